@@ -77,6 +77,7 @@ spec:
   retention: {age: 24h, bytes: 1000, messages: 7}
   scrubInterval: 0s
   memory: 256MB
+  segmentSize: 2MiB
 `)
 	want := v1alpha1.NewCluster()
 	want.Name, want.Labels, want.Annotations = "demo", map[string]string{"team": "7"}, map[string]string{"note": "yes"}
@@ -84,23 +85,23 @@ spec:
 	want.Spec.Shards, want.Spec.ReplicationFactor, want.Spec.DataRoot, want.Spec.RestartPolicy = 7, 1, "/srv/wiber", v1alpha1.RestartNever
 	want.Spec.Backoff = v1alpha1.Backoff{Initial: 2e9, Max: 3e9}
 	want.Spec.TerminationGracePeriod, want.Spec.AutoCreateTopics, want.Spec.ElectionTimeout, want.Spec.DedupIDs, want.Spec.ScrubInterval = 0, false, 250e6, 5, 0
-	want.Spec.Memory = 256e6
+	want.Spec.Memory, want.Spec.SegmentSize = 256e6, 2<<20
 	want.Spec.Retention = v1alpha1.Retention{Age: 24 * 3600e9, Bytes: 1000, Messages: 7}
 	if !reflect.DeepEqual(got, want) {
 		t.Errorf("got\n%+v\nwant\n%+v", got, want)
 	}
 }
 
-// A controller can have stored the cluster before there was this setting.
-func TestClusterWithoutMemoryGetsTheDefault(t *testing.T) {
+// A controller can have stored the cluster before there were these settings.
+func TestClusterWithoutSizesGetsTheDefaults(t *testing.T) {
 	stored := decodeCluster(t, demo)
-	stored.Spec.Memory = 0
+	stored.Spec.Memory, stored.Spec.SegmentSize = 0, 0
 	text, err := json.Marshal(stored)
 	if err != nil {
 		t.Fatal(err)
 	}
-	if got := decodeCluster(t, string(text)).Spec.Memory; got != v1alpha1.DefaultMemory {
-		t.Errorf("the node gets memory: %v", got)
+	if got := decodeCluster(t, string(text)).Spec; got.Memory != v1alpha1.DefaultMemory || got.SegmentSize != v1alpha1.DefaultSegmentSize {
+		t.Errorf("the node gets memory: %v, segmentSize: %v", got.Memory, got.SegmentSize)
 	}
 }
 

@@ -440,12 +440,19 @@ func (n *node) limits() memory {
 	return divideMemory(spec.Memory, spec.Shards+1, len(spec.Nodes))
 }
 
+// firstSegmentBytes limits the size of a segment that is created while a write waits for it.
+const firstSegmentBytes = 4 << 20
+
 // startEngine recovers the log and the state, and then opens the links to the other nodes, unless
 // the node is read-only.
 func (n *node) startEngine() (err error) {
 	began := n.clock.Mono()
 	readOnly, limits := n.readOnly != "", n.limits()
-	log, err := n.folder.OpenLog(wal.Options{Mono: n.clock.Mono, ReadOnly: readOnly, TailBytes: limits.tail, IndexCacheBytes: limits.index})
+	segment := int64(n.o.Cluster.Spec.SegmentSize)
+	log, err := n.folder.OpenLog(wal.Options{
+		Mono: n.clock.Mono, ReadOnly: readOnly, TailBytes: limits.tail, IndexCacheBytes: limits.index,
+		SegmentBytes: segment, FirstSegmentBytes: min(segment, firstSegmentBytes),
+	})
 	if err != nil {
 		return refusal(err)
 	}

@@ -52,6 +52,9 @@ type ClusterSpec struct {
 	// connections, requests, queues and caches, whose limits are kept; the rest is for topics and
 	// message ids.
 	Memory Size `json:"memory,omitzero"`
+	// SegmentSize is the size of the files of a node's log, a multiple of 4KiB. Disk space is
+	// freed one file at a time. A change applies to new files.
+	SegmentSize Size `json:"segmentSize,omitzero"`
 }
 
 // NodeSpec is the desired state of a node. Default derives missing ports from Port.
@@ -145,6 +148,7 @@ func NewCluster() *Cluster {
 			DedupIDs:               DefaultDedupIDs,
 			ScrubInterval:          DefaultScrubInterval,
 			Memory:                 DefaultMemory,
+			SegmentSize:            DefaultSegmentSize,
 		},
 	}
 }

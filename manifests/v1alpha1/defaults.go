@@ -19,6 +19,7 @@ const (
 	DefaultDedupIDs               = 1_000_000
 	DefaultScrubInterval          = Duration(7 * 24 * time.Hour)
 	DefaultMemory                 = Size(1 << 30)
+	DefaultSegmentSize            = Size(64 << 20)
 
 	DefaultPartitions      = 1
 	DefaultDedupWindow     = Duration(10 * time.Minute)
@@ -48,6 +49,9 @@ const (
 	MaxScrubInterval    = Duration(366 * 24 * time.Hour)
 	MinMemory           = Size(128 << 20)
 	MaxMemory           = Size(1 << 40)
+	MinSegmentSize      = Size(1 << 20)
+	MaxSegmentSize      = Size(1 << 30)
+	segmentSizeUnit     = Size(4 << 10)
 	MinBackoff          = Duration(10 * time.Millisecond)
 	MaxBackoff          = Duration(time.Hour)
 	maxHostLength       = 253

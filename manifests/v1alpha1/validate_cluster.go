@@ -43,6 +43,9 @@ func (c *Cluster) Validate() FieldErrors {
 		errs.add("spec.scrubInterval", "is %v; the range is %v to %v; 0s turns it off", i, MinScrubInterval, MaxScrubInterval)
 	}
 	inRange(&errs, "spec.memory", s.Memory, MinMemory, MaxMemory)
+	if n := s.SegmentSize; n < MinSegmentSize || n > MaxSegmentSize || n%segmentSizeUnit != 0 {
+		errs.add("spec.segmentSize", "is %v; use a multiple of %v from %v to %v", n, segmentSizeUnit, MinSegmentSize, MaxSegmentSize)
+	}
 	return errs
 }
 

@@ -102,6 +102,9 @@ func TestValidateCluster(t *testing.T) {
 		{"a short retention", func(c *Cluster) { c.Spec.Retention.Age = 1 }, []string{"spec.retention.age: is 1ns; the range is 1s to 876000h"}},
 		{"a short scrub interval", func(c *Cluster) { c.Spec.ScrubInterval = Duration(time.Minute) }, []string{"spec.scrubInterval: is 1m; the range is 1h to 8784h; 0s turns it off"}},
 		{"little memory", func(c *Cluster) { c.Spec.Memory = 64e6 }, []string{"spec.memory: is 64MB; the range is 128MiB to 1024GiB"}},
+		{"small segments", func(c *Cluster) { c.Spec.SegmentSize = 512 << 10 }, []string{"spec.segmentSize: is 512KiB; use a multiple of 4KiB from 1MiB to 1GiB"}},
+		{"large segments", func(c *Cluster) { c.Spec.SegmentSize = 2 << 30 }, []string{"spec.segmentSize: is 2GiB; use a multiple of 4KiB from 1MiB to 1GiB"}},
+		{"an odd segment size", func(c *Cluster) { c.Spec.SegmentSize = 10e6 }, []string{"spec.segmentSize: is 10MB; use a multiple of 4KiB from 1MiB to 1GiB"}},
 		{"no scrub", func(c *Cluster) { c.Spec.ScrubInterval = 0 }, nil},
 		{"no ids", func(c *Cluster) { c.Spec.DedupIDs = 0 }, []string{"spec.dedupIds: is 0;"}},
 	} {
