@@ -59,6 +59,7 @@ type fakeNodes struct {
 	drained  []string                        // reasons that were sent to nodes
 	replaced map[string]*nodestatus.Replacement
 	load     *nodestatus.Load
+	storage  nodestatus.Storage
 	topic    func(addr string, r topicRequest, into any) (http.Header, error)
 }
 
@@ -132,7 +133,7 @@ func (f *fakeNodes) Status(_ context.Context, addr string) (nodestatus.Status, e
 	for node, state := range f.gossip[id] {
 		gossip = append(gossip, nodestatus.Gossip{Node: node, State: state})
 	}
-	return nodestatus.Status{Node: id, Cluster: "demo", Version: "test", Incarnation: 7, Gossip: gossip, Problems: f.problems[id], Replacement: f.replaced[id], Load: f.load, Groups: []nodestatus.Group{
+	return nodestatus.Status{Node: id, Cluster: "demo", Version: "test", Incarnation: 7, Gossip: gossip, Problems: f.problems[id], Replacement: f.replaced[id], Load: f.load, Storage: f.storage, Groups: []nodestatus.Group{
 		{ID: catalogue, Role: role, Leader: leader, Term: term, Commit: 100, Applied: cmp.Or(f.applied, 90)},
 		{ID: "0", Role: role, Leader: leader, Term: term + 1, Commit: 50, Applied: 50, Messages: &stored},
 	}}, err

@@ -34,6 +34,8 @@ type node struct {
 	// diskFilling is set after an event about its disk, until there is enough space again. Only the
 	// worker of its key uses it.
 	diskFilling bool
+	// repairs has the repaired files for which there are events.
+	repairs repairs
 	// clear: the worker has to end the node's back-off or halt. refusal is why a requested restart
 	// is not carried out.
 	clear   bool

@@ -112,6 +112,7 @@ func (c *Controller) recordReports(n *node) {
 	n.problems = st.Problems
 	c.mu.Unlock()
 	news = append(news, problems...)
+	news = append(news, n.repairs.update(n.key, st)...)
 	if text := diskFilling(st.Load, n.diskFilling); st.Load != nil && (text != "") != n.diskFilling {
 		if n.diskFilling = text != ""; n.diskFilling {
 			news = append(news, about(n.key, v1alpha1.EventWarning, v1alpha1.EventDiskFilling, text))

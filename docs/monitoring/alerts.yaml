@@ -107,3 +107,9 @@ groups:
         annotations:
           summary: "{{ $labels.file }} of {{ $labels.instance }} is damaged"
           description: "The disk has changed data. The other nodes still have it. See docs/operations.md#data-is-damaged"
+      - alert: WiberDataRepaired
+        expr: increase(wiber_repaired_files_total[1h]) > 0
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} has repaired damaged files"
+          description: "The disk has changed data: check it. See docs/operations.md#data-is-damaged"

@@ -93,6 +93,8 @@ const (
 	EventReplaced = "Replaced"
 	// EventDataDamaged: a node has a damaged file.
 	EventDataDamaged = "DataDamaged"
+	// EventDataRepaired: a node has replaced a damaged file.
+	EventDataRepaired = "DataRepaired"
 	// EventDiskFull: a node only serves reads until its disk has space.
 	EventDiskFull = "DiskFull"
 	// EventDiskFilling: a node's disk is full soon.

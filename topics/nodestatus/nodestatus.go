@@ -15,6 +15,7 @@ type Status struct {
 	Gossip      []Gossip  `json:"gossip"`
 	Links       []Link    `json:"links"`
 	Problems    []Problem `json:"problems"`
+	Storage     Storage   `json:"storage"`
 	Load        *Load     `json:"load,omitempty"` // absent in the first second
 	// Replacement is set while the node is being replaced by a new replica.
 	Replacement *Replacement `json:"replacement,omitempty"`

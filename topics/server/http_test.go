@@ -55,7 +55,7 @@ func TestHTTP(t *testing.T) {
 			`"followers":[{"node":"n2","match":1,"lag":2,"active":true}]}],` +
 			`"clock":{"state":"synchronised","offsetMicros":12,"eps":40,"driftPpm":-0.5,"lamport":7,"reference":1795341600000000,"testClock":"","ahead":[],` +
 			`"peers":[{"node":"n2","state":"unknown","offsetMicros":null,"eps":-1,"driftPpm":null,"boundMicros":0,"ageMillis":0}]},"gossip":[{"node":"n1","state":"alive","since":"0001-01-01T00:00:00Z"},` +
-			`{"node":"n2","state":"suspect","since":"0001-01-01T00:00:00Z"}],"links":[{"node":"n2","up":true,"since":"0001-01-01T00:00:00Z"}],"problems":[],"load":{"seconds":10,"diskBytes":4096,"diskFreeBytes":1073741824,"diskFullSeconds":7200,"clients":0,"subscriptions":0,"messagesPerSecond":0}}`},
+			`{"node":"n2","state":"suspect","since":"0001-01-01T00:00:00Z"}],"links":[{"node":"n2","up":true,"since":"0001-01-01T00:00:00Z"}],"problems":[],"storage":{"freedBytes":20,"compactedBytes":21,"fetchedBytes":22,"snapshots":23,"repairs":24},"load":{"seconds":10,"diskBytes":4096,"diskFreeBytes":1073741824,"diskFullSeconds":7200,"clients":0,"subscriptions":0,"messagesPerSecond":0}}`},
 		{"identity", "GET /v1/identity", "", "", 200, `{"cluster":"demo","node":"n1","uid":"u1","incarnation":1,"pid":7,"bootId":"b1","dataDir":"/data/n1","keyId":"k1"}`},
 		{"no topics", "GET /topics", "", "", 200, `[]`},
 		{"no topic objects", "GET /v1/topics", "", "", 200, `"kind":"TopicList","metadata":{"resourceVersion":"0"},"items":[]}`},

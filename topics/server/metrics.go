@@ -106,6 +106,7 @@ func (s *Server) scrape(out web.Scrape) {
 	out.Gauge("wiber_node_info", "Always 1; the labels have the node, its cluster and its version.", 1, "node", status.Node, "cluster", status.Cluster, "version", status.Version)
 	out.Bool("wiber_node_ready", "1 if the node is ready, else 0.", len(b.NotReady()) == 0)
 	scrapeDamage(out, status.Problems)
+	scrapeStorage(out, status.Storage)
 	for _, g := range status.Groups {
 		out.Gauge("wiber_group_term", "Raft term of a group.", float64(g.Term), "group", g.ID)
 		out.Gauge("wiber_group_commit_index", "Raft index up to which a group's entries are committed, as this node knows.", float64(g.Commit), "group", g.ID)
@@ -153,6 +154,14 @@ func (s *Server) scrape(out web.Scrape) {
 	for what, probes := range map[string]uint64{"asked": n.ProbesAsked, "answered": n.ProbesAnswered} {
 		out.Counter("wiber_clock_probes_total", "Clock probes sent by this node: requests (asked) and replies (answered).", probes, "what", what)
 	}
+}
+
+func scrapeStorage(out web.Scrape, s nodestatus.Storage) {
+	out.Counter("wiber_freed_bytes_total", "Bytes of the files that were freed because their messages had expired, were deleted or were compacted.", s.FreedBytes)
+	out.Counter("wiber_compacted_bytes_total", "Bytes that compaction has copied.", s.CompactedBytes)
+	out.Counter("wiber_fetched_bytes_total", "Bytes fetched from peers to catch up or to repair files.", s.FetchedBytes)
+	out.Counter("wiber_snapshots_installed_total", "Snapshots installed because a leader's log no longer had the entries that this node needed.", s.Snapshots)
+	out.Counter("wiber_repaired_files_total", "Damaged files that were replaced.", s.Repairs)
 }
 
 // scrapeDamage reports the damaged files, or a single 0.

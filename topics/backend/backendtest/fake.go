@@ -401,7 +401,8 @@ func (f *Fake) Status() nodestatus.Status {
 	}, Gossip: []nodestatus.Gossip{{Node: "n1", State: "alive"}, {Node: "n2", State: "suspect"}}, Links: []nodestatus.Link{{Node: "n2", Up: true}},
 		Clock: nodestatus.Clock{State: "synchronised", OffsetMicros: 12, Eps: 40, DriftPPM: &fakeDrift, Lamport: 7, Reference: Start, Ahead: []nodestatus.Ahead{},
 			Peers: []nodestatus.PeerClock{{Node: "n2", State: "unknown", Eps: wire.Unsynchronised}}},
-		Load: &nodestatus.Load{Seconds: 10, DiskBytes: 4096, DiskFreeBytes: &fakeFree, DiskFullSeconds: 7200}}
+		Storage: nodestatus.Storage{FreedBytes: 20, CompactedBytes: 21, FetchedBytes: 22, Snapshots: 23, Repairs: 24},
+		Load:    &nodestatus.Load{Seconds: 10, DiskBytes: 4096, DiskFreeBytes: &fakeFree, DiskFullSeconds: 7200}}
 }
 
 // Identity implements backend.Node.
