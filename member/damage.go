@@ -11,6 +11,7 @@ import (
 	"sync"
 
 	"github.com/wiber/wiber/manifests/v1alpha1"
+	"github.com/wiber/wiber/raftnode"
 	"github.com/wiber/wiber/raftnode/vfs"
 	"github.com/wiber/wiber/raftnode/wal"
 	"github.com/wiber/wiber/topics"
@@ -134,21 +135,54 @@ func (e *Engine) damageProblems() (problems []nodestatus.Problem) {
 	found, node := e.scrub.damages.all(), e.nodeName(e.id)
 	for _, name := range slices.Sorted(maps.Keys(found)) {
 		d := found[name]
-		text := fmt.Sprintf("%s on node %s is damaged at offset %d: %s; %s", name, node, d.Offset, d.Reason, damageAdvice(name, node, len(e.member.Nodes)))
+		text := fmt.Sprintf("%s on node %s is damaged at offset %d: %s; %s", name, node, d.Offset, d.Reason, e.damageAdvice(name))
 		problems = append(problems, nodestatus.Problem{Reason: v1alpha1.EventDataDamaged, File: name, Message: text})
 	}
 	return problems
 }
 
-// damageAdvice returns what to do about a damaged file of a node in a cluster with this number of nodes.
-func damageAdvice(file, node string, nodes int) string {
+// damageAdvice returns what to do about a damaged file.
+func (e *Engine) damageAdvice(file string) string {
 	switch {
-	case path.Ext(file) == ".idx":
-		return fmt.Sprintf("restart %s, and it creates the file again", node)
-	case nodes == 1:
-		return "there is no other copy in the cluster: restore its topics from a backup into a new cluster"
-	case !replaceable(nodes):
-		return fmt.Sprintf("the other node has its messages, but cannot replace %s: back up the topics, and restore them into a new cluster", node)
+	case len(e.member.Nodes) > 1:
+		return "the node replaces it with messages from the other nodes, which must be running; check the disk"
+	case path.Ext(file) == ".idx" && e.logIsWhole():
+		return fmt.Sprintf("restart %s, and it creates the file again", e.nodeName(e.id))
 	}
-	return fmt.Sprintf("the other nodes have its messages; check the disk, stop %s, remove its folder, and start it", node)
+	return "there is no other copy in the cluster: restore its topics from a backup into a new cluster"
+}
+
+// logIsWhole reports whether the log has all entries since the first.
+func (e *Engine) logIsWhole() bool {
+	return !slices.ContainsFunc(e.groups, func(g *group) bool { return e.log.Group(uint64(g.id)).Base() > 0 })
+}
+
+// archiveUnindexed handles index files that are missing at a start, if the log cannot be applied from
+// its beginning to create them again. Their segments count as damaged, so that Reclaim replaces them.
+func (e *Engine) archiveUnindexed() error {
+	saved, err := e.c.Folder.indexed()
+	if sealed := e.log.Sealed(); err == nil && len(sealed) > 0 && sealed[0].Number <= saved && !e.logIsWhole() {
+		err = e.log.Commit(wal.Change{Archive: saved})
+	}
+	for _, s := range e.log.Segments() {
+		if s.Lost != nil {
+			e.noteDamage(vfs.Join("log", path.Base(s.Lost.Segment)), damage{s.Lost.Offset, s.Lost.Err.Error(), true})
+		}
+	}
+	return err
+}
+
+// loseState sets a damaged checkpoint aside, so that its group starts without a state and fetches one.
+func (e *Engine) loseState(damaged *store.CorruptError) error {
+	if len(e.member.Nodes) == 1 || errors.Is(damaged, store.ErrVersion) {
+		return damaged
+	}
+	files, err := e.settling.state.SetAside(damaged.Group, false)
+	if err != nil {
+		return errors.Join(damaged, err)
+	}
+	id := raftnode.GroupID(damaged.Group)
+	e.settling.damaged[id] = vfs.Join("state", path.Base(damaged.File))
+	e.c.Logger.Error("a checkpoint is damaged; moving its files aside and fetching the state from another node; check the disk", id.Attr(), "files", files, "err", damaged)
+	return nil
 }

@@ -232,12 +232,3 @@ func checkpointBeyondLog(t *testing.T, damaged bool) {
 		}
 	}
 }
-
-// A folder may only be removed if the other nodes can replace the node.
-func TestAdviceForDamagedSegments(t *testing.T) {
-	for nodes, remove := range map[int]bool{1: false, 2: false, 3: true, 5: true} {
-		if got := damageAdvice("log/000000000001.wal", "n1", nodes); strings.Contains(got, "remove its folder") != remove {
-			t.Errorf("%d nodes: %s", nodes, got)
-		}
-	}
-}

@@ -26,7 +26,7 @@ import (
 //	raft loop      Tick, Step, PeerUp, PeerDown, Linked, Appended, Applied, Release, Pump
 //	append loop    Append
 //	apply loops    Apply, one caller per group
-//	settle loop    Settle, Expire, Scrub
+//	settle loop    Settle, Expire, Reclaim, Scrub
 //	any goroutine  all others
 //
 // The engine calls EngineConfig.Wake when Pump may have something to do.
@@ -47,13 +47,16 @@ type Engine struct {
 		mu  sync.Mutex       // guards met
 		met map[uint64]Start // the newest start of each peer that was connected
 	}
-	changes  changes
-	lookups  lookups
-	limited  *slog.Logger // for messages that peers and clients can cause
-	settling settling     // owned by the settle loop
-	expired  uint64       // version of the catalogue at the last Expire; owned by the settle loop
-	scrub    scrubbing    // likewise, except for damages
-	draining bool         // owned by the raft loop
+	changes   changes
+	lookups   lookups
+	limited   *slog.Logger // for messages that peers and clients can cause
+	settling  settling     // owned by the settle loop
+	expired   uint64       // version of the catalogue at the last Expire; owned by the settle loop
+	scrub     scrubbing    // likewise, except for damages
+	reclaim   reclaiming   // owned by the settle loop
+	transfers transfers    // likewise, except for the inbox
+	storage   storageCounters
+	draining  bool // owned by the raft loop
 }
 
 // EngineConfig configures an Engine.
@@ -69,8 +72,10 @@ type EngineConfig struct {
 	// Mono is the clock for timeouts.
 	Mono func() time.Duration
 	// Wake has the raft loop call Pump. It must not block.
-	Wake   func()
-	Logger *slog.Logger
+	Wake func()
+	// WakeSettle has the settle loop call Settle. It must not block. Default: nothing.
+	WakeSettle func()
+	Logger     *slog.Logger
 
 	DedupIDs         uint64
 	AutoCreateTopics bool
@@ -102,12 +107,17 @@ func NewEngine(c EngineConfig) (*Engine, error) {
 	if m == nil || id.raftID() == 0 {
 		return nil, fmt.Errorf("node %s belongs to no cluster yet", id.Node)
 	}
+	if c.WakeSettle == nil {
+		c.WakeSettle = func() {}
+	}
 	e := &Engine{
 		c: c, id: id.raftID(), member: m, log: c.Log,
 		session: topics.ForwardingSession{RaftID: id.raftID(), Start: uint64(id.Start)},
 		limited: loglimit.New(c.Logger),
 	}
 	e.starts.met = make(map[uint64]Start)
+	e.settling.damaged = make(map[raftnode.GroupID]string)
+	e.transfers.catchUps, e.transfers.lastID = make([]*catchUp, m.Shards+1), e.session.Start<<32
 	if err := e.startScrub(); err != nil {
 		return nil, err
 	}
@@ -134,7 +144,8 @@ func NewEngine(c EngineConfig) (*Engine, error) {
 		ID: e.id, Groups: ids, Log: c.Log,
 		Conf:        func(id raftnode.GroupID) *raftnode.ConfState { return e.groups[id].conf },
 		Proposer:    func(id raftnode.GroupID) raftnode.Proposer { return proposer{e.groups[id]} },
-		Applied:     func(id raftnode.GroupID) uint64 { return e.groups[id].applied() },
+		Applied:     func(id raftnode.GroupID) uint64 { return max(e.groups[id].applied(), e.groups[id].lost.Load()) },
+		Stateless:   func(id raftnode.GroupID) bool { return e.groups[id].stateless() },
 		Committed:   func(id raftnode.GroupID) uint64 { return e.groups[id].committed.Load() },
 		Damaged:     func(err error) { _ = e.readError(err) },
 		Incarnation: e.session.Start, Logger: c.Logger,
@@ -226,7 +237,10 @@ func (e *Engine) Tick() {
 	status := e.Status()
 	for i, g := range e.groups {
 		g.mu.Lock()
-		g.stalled = g.lagging.update(&status[i], now)
+		g.stalled = e.withoutFetching(g, g.lagging.update(&status[i], now))
+		if status[i].NeedsSnapshot != 0 {
+			g.laterLocked(e.c.WakeSettle)
+		}
 		g.forward.Tick()
 		if g.state.Proposing {
 			g.leader.Tick()
@@ -336,6 +350,9 @@ func (e *Engine) Pump() Work {
 	if err := e.diverged.Load(); err != nil {
 		return Work{Err: err}
 	}
+	if err := e.switchGroups(); err != nil {
+		return Work{Err: err}
+	}
 	var w Work
 	for {
 		e.flush()
@@ -350,6 +367,10 @@ func (e *Engine) Pump() Work {
 		// requests at once.
 		for _, s := range out.States {
 			e.onState(s)
+		}
+		for _, id := range out.Stopped {
+			e.groups[id].phase.Store(phaseStopped)
+			e.c.WakeSettle()
 		}
 		for _, m := range out.Send {
 			e.c.Transport.Send(m.To, transport.Message{Kind: transport.KindRaft, Group: uint64(m.Group), Raft: m.Raft})

@@ -35,6 +35,8 @@ const (
 	segmentKey = "segment"
 	// indexedKey has the number of the last segment with an index file at the last checkpoint.
 	indexedKey = "indexed"
+	// snapshotsKey has the last snapshot that replaced the log of each group.
+	snapshotsKey = "snapshots"
 	// scrubKey has the position of the scrub, and the damaged segments.
 	scrubKey = "scrub"
 )
@@ -153,7 +155,7 @@ func (f *Folder) CountStart() (older bool, err error) {
 	return older, err
 }
 
-// OpenLog recovers the node's log, or creates it. It sets FS, Dir, Start, Newest and Begun in o.
+// OpenLog recovers the node's log, or creates it. It sets FS, Dir, Start, Newest, Snapshots and Begun in o.
 // CountStart must have been called, unless o is ReadOnly.
 //
 // The number of each new segment is written to node.json before the segment is used. Otherwise, a
@@ -162,6 +164,9 @@ func (f *Folder) CountStart() (older bool, err error) {
 // all segments are missing.
 func (f *Folder) OpenLog(o wal.Options) (*wal.WAL, error) {
 	if _, err := f.meta.Get(segmentKey, &o.Newest); err != nil {
+		return nil, err
+	}
+	if _, err := f.meta.Get(snapshotsKey, &o.Snapshots); err != nil {
 		return nil, err
 	}
 	if logged, err := f.hasLog(); err == nil && !logged && o.Newest > 0 {

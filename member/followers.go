@@ -2,6 +2,7 @@ package member
 
 import (
 	"fmt"
+	"slices"
 	"time"
 
 	"github.com/wiber/wiber/manifests/v1alpha1"
@@ -42,6 +43,12 @@ func (f followers) update(s *raftnode.GroupStatus, now time.Duration) (stalled [
 	return stalled
 }
 
+// withoutFetching removes the replicas that need a snapshot. They store no entries while they fetch it,
+// and report themselves if that makes no progress.
+func (e *Engine) withoutFetching(g *group, stalled []raftnode.PeerStatus) []raftnode.PeerStatus {
+	return slices.DeleteFunc(stalled, func(p raftnode.PeerStatus) bool { return p.Match < e.log.Group(uint64(g.id)).Base() })
+}
+
 // problems returns the problems of the cluster that this node knows of.
 func (e *Engine) problems() []nodestatus.Problem {
 	problems := e.damageProblems()
@@ -51,6 +58,10 @@ func (e *Engine) problems() []nodestatus.Problem {
 		g.mu.Unlock()
 		if v.Differ != nil {
 			problems = append(problems, nodestatus.Problem{Reason: v1alpha1.EventReplicasDiffer, Group: g.id.String(), Message: e.difference(v)})
+		}
+		if since := g.fetched.Load(); since != 0 && e.c.Mono()-time.Duration(since) >= stalledAfter {
+			problems = append(problems, nodestatus.Problem{Reason: v1alpha1.EventReplicaStalled, Group: g.id.String(),
+				Message: fmt.Sprintf("%s needs a snapshot, but has received nothing for %v: start all nodes, and check their logs and disks", e.nodeName(e.id), stalledAfter)})
 		}
 		for _, p := range stalled {
 			problems = append(problems, nodestatus.Problem{Reason: v1alpha1.EventReplicaStalled, Group: g.id.String(),

@@ -33,6 +33,10 @@ type group struct {
 	dirty atomic.Bool // there may be something to send or propose
 	// committed is the highest commit index that another node has reported.
 	committed atomic.Uint64
+	// lost is the index of a damaged checkpoint until another node has sent its state, otherwise 0.
+	lost    atomic.Uint64
+	fetched atomic.Int64 // while a snapshot is needed: the time of the last progress
+	phase   atomic.Int32 // phaseRunning, unless a snapshot is being installed
 
 	mu      sync.Mutex // guards the fields below; released with unlock
 	calls   []func()   // see laterLocked
@@ -111,6 +115,16 @@ func (g *group) unlock() {
 func (g *group) setConfLocked(c *raftnode.ConfState) {
 	g.conf = c
 	g.compare.SetVoters(c.Voters)
+}
+
+// stateless reports whether the state is empty because the checkpoint was damaged.
+func (g *group) stateless() bool { return g.lost.Load() != 0 }
+
+// appliedIndex is applied for callers without the lock.
+func (g *group) appliedIndex() uint64 {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	return g.applied()
 }
 
 func (g *group) applied() uint64 {

@@ -212,13 +212,15 @@ func pause(ctx context.Context, clock timesvc.Clock, d time.Duration) {
 	}
 }
 
-// settleLoop writes index files and checkpoints for sealed segments, removes expired messages, and
-// looks for damaged files.
+// settleLoop writes index files and checkpoints for sealed segments, removes expired messages, frees
+// disk space, runs transfers, and looks for damaged files.
 func (n *node) settleLoop(ctx context.Context, e *Engine) error {
 	ticker := n.clock.NewTicker(settleEvery)
 	defer ticker.Stop()
 	scrub := n.clock.NewTimer(0)
 	defer scrub.Stop()
+	soon := n.clock.NewTimer(0)
+	defer soon.Stop()
 	for {
 		select {
 		case <-ctx.Done():
@@ -230,14 +232,29 @@ func (n *node) settleLoop(ctx context.Context, e *Engine) error {
 			}
 			scrub.Reset(pause)
 		case <-ticker.C():
-		}
-		for more := true; more && ctx.Err() == nil; {
-			var err error
-			if more, err = e.Settle(); err != nil {
-				return err
+			e.Expire()
+			if err := e.Reclaim(); err != nil {
+				return fmt.Errorf("cannot free disk space; exiting: %w", err)
 			}
+		case <-n.settlec:
+		case <-soon.C():
 		}
-		e.Expire()
+		more, err := e.Settle()
+		switch {
+		case err != nil:
+			return err
+		case more:
+			n.wakeSettle()
+		case e.throttled():
+			soon.Reset(throttlePause)
+		}
+	}
+}
+
+func (n *node) wakeSettle() {
+	select {
+	case n.settlec <- struct{}{}:
+	default:
 	}
 }
 

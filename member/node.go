@@ -60,17 +60,18 @@ func peerAddr(n v1alpha1.NodeSpec) string { return net.JoinHostPort(n.Host, strc
 
 // node is the state that the goroutines of a running node share.
 type node struct {
-	o      Options
-	clock  timesvc.Clock
-	log    *slog.Logger
-	self   v1alpha1.NodeSpec
-	dir    string
-	tick   time.Duration
-	start  time.Time
-	guard  *access.Guard
-	folder *Folder
-	links  *links
-	inbox  inbox
+	o       Options
+	clock   timesvc.Clock
+	log     *slog.Logger
+	self    v1alpha1.NodeSpec
+	dir     string
+	tick    time.Duration
+	start   time.Time
+	guard   *access.Guard
+	folder  *Folder
+	links   *links
+	inbox   inbox
+	settlec chan struct{} // wakes the settle loop
 
 	drain  chan struct{} // closed when the node has to drain
 	once   sync.Once     // closes drain
@@ -176,7 +177,7 @@ func open(o Options) (n *node, release func(), err error) {
 	n = &node{
 		o: o, clock: o.Clock, log: o.Logger.With("node", o.Node), self: self, dir: filepath.Join(root.Name(), o.Node),
 		tick: time.Duration(o.Cluster.Spec.ElectionTimeout) / electionTicks, guard: newGuard(o),
-		inbox: newInbox(), links: &links{ready: make(chan struct{})}, drain: make(chan struct{}),
+		inbox: newInbox(), settlec: make(chan struct{}, 1), links: &links{ready: make(chan struct{})}, drain: make(chan struct{}),
 	}
 	n.start = n.wall()
 	if err := fsys.SyncDir(root.Name()); err != nil {
@@ -460,7 +461,7 @@ func (n *node) startEngine() (err error) {
 	e, err := NewEngine(EngineConfig{
 		Folder: n.folder, Log: log, Transport: n.links,
 		Reference: n.time.ref.Now, Raw: n.clock.Raw,
-		Mono: n.clock.Mono, Wake: n.inbox.wake, Logger: n.log,
+		Mono: n.clock.Mono, Wake: n.inbox.wake, WakeSettle: n.wakeSettle, Logger: n.log,
 		DedupIDs: uint64(spec.DedupIDs), AutoCreateTopics: spec.AutoCreateTopics, Retention: retention(spec.Retention), ReadOnly: readOnly,
 		ScrubInterval: spec.ScrubInterval.Duration(), Memory: spec.Memory,
 	})

@@ -150,6 +150,9 @@ func (e *Engine) Extent(s topics.Stream) (topics.Extent, error) {
 	if !ok {
 		return topics.Extent{}, backend.ErrTopicGone
 	}
+	if g.stateless() {
+		return topics.Extent{}, wire.Errorf(wire.Internal, "node %s is fetching the state of %s, because its copy was damaged: try again, or read from another node", e.nodeName(e.id), g.id.Name())
+	}
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	return g.broker.Extent(s), nil

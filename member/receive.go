@@ -38,6 +38,8 @@ func (e *Engine) Receive(from uint64, m transport.Message) {
 		err = e.receiveClosedRequest(g, from, m.Body)
 	case transport.KindClosed:
 		err = e.receiveClosed(g, m.Body)
+	case transport.KindFetch, transport.KindChunk:
+		e.receiveTransfer(from, m)
 	case transport.KindChain:
 		err = e.receiveChain(g, from, m.Body)
 	}

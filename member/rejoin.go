@@ -27,13 +27,14 @@ func (n *node) replacement() *nodestatus.Replacement {
 	return r
 }
 
-// copied returns how much of the cluster's log this node has applied, in percent. It is less than 100
+// copied returns how much of the cluster's log this node has applied or fetched, in percent. It is less than 100
 // until the node votes in all groups.
 func (e *Engine) copied() int {
 	var applied, committed uint64
 	for _, s := range e.Status() {
-		applied += s.Applied
-		committed += max(s.Applied, s.Commit, e.groups[s.Group].committed.Load())
+		has := max(s.Applied, e.log.Group(uint64(s.Group)).Stored().Through)
+		applied += has
+		committed += max(has, s.Commit, s.NeedsSnapshot, e.groups[s.Group].committed.Load())
 	}
 	return int(min(applied*100/max(committed, 1), 99))
 }

@@ -55,7 +55,7 @@ type ScrubFile struct {
 // startScrub reads where the scrub continues, and which files were damaged.
 func (e *Engine) startScrub() error {
 	for _, index := range e.log.Recovered().DamagedIndexes {
-		e.c.Logger.Error("an index file is damaged; moving it aside and creating it again from the log; check the disk", "file", index.Segment+".damaged", "offset", index.Offset, "reason", index.Err)
+		e.c.Logger.Error("an index file is damaged; moving it aside and creating it again; check the disk", "file", index.Segment+".damaged", "offset", index.Offset, "reason", index.Err)
 	}
 	var saved savedScrub
 	if _, err := e.c.Folder.meta.Get(scrubKey, &saved); err != nil {
@@ -110,6 +110,9 @@ func (e *Engine) ScrubFiles() []ScrubFile {
 	}
 	state := e.settling.state
 	for _, f := range state.Files() {
+		if len(e.settling.damaged) > 0 {
+			break // some were set aside
+		}
 		files = append(files, ScrubFile{vfs.Join("state", f.Name), f.Size, func(from, n int64) (int64, error) { return state.Check(f, from, n) }})
 	}
 	slices.SortFunc(files, func(a, b ScrubFile) int { return cmp.Compare(a.Name, b.Name) })
@@ -161,8 +164,8 @@ func (e *Engine) scrubNext(files []ScrubFile, n int64) (read int64, err error) {
 }
 
 // foundDamage handles a file that the scrub could not read. A state file is replaced by a checkpoint of
-// the whole state. An index file is created again at the next start. Of a segment, only the damaged
-// part cannot be read.
+// the whole state. Segments and index files are replaced by Reclaim; until then, only their damaged parts
+// cannot be read.
 func (e *Engine) foundDamage(name string, err error) error {
 	d, ok := damageOf(err)
 	if !ok {
@@ -174,6 +177,7 @@ func (e *Engine) foundDamage(name string, err error) error {
 	case ".state":
 		e.c.Logger.Error("a state file is damaged; replacing it with a new checkpoint; check the disk", "file", name, "offset", d.Offset, "reason", d.Reason)
 		e.settling.renew = true
+		e.storage.repaired(name)
 		return nil
 	case ".idx":
 		if err := e.log.SetIndexAside(path.Base(name)); err != nil {
@@ -187,7 +191,7 @@ func (e *Engine) foundDamage(name string, err error) error {
 // saveScrub writes the position and the damaged segments to node.json.
 func (e *Engine) saveScrub() error {
 	saved := savedScrub{Next: e.scrub.at, Damaged: e.scrub.damages.all()}
-	maps.DeleteFunc(saved.Damaged, func(name string, _ damage) bool { return !strings.HasSuffix(name, ".wal") })
+	maps.DeleteFunc(saved.Damaged, func(name string, _ damage) bool { return strings.HasSuffix(name, ".idx") })
 	e.scrub.saved = max(e.c.Mono(), 1)
 	err := e.c.Folder.meta.Update(map[string]any{scrubKey: saved})
 	if errors.Is(err, syscall.ENOSPC) { // node.json has not changed, and will be written later

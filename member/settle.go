@@ -4,6 +4,7 @@ import (
 	"errors"
 	"fmt"
 	"path"
+	"syscall"
 
 	"github.com/wiber/wiber/raftnode"
 	"github.com/wiber/wiber/raftnode/vfs"
@@ -21,6 +22,8 @@ type settling struct {
 	// indexed is the last segment with an index file when taken was created.
 	indexed uint64
 	renew   bool // a state file is damaged: the next checkpoint contains the whole state
+	// damaged has the state files that were damaged at the start and that the log cannot replace, by group.
+	damaged map[raftnode.GroupID]string
 }
 
 // restore restores the state machines from the last checkpoint.
@@ -30,6 +33,9 @@ func (e *Engine) restore() error {
 		return err
 	}
 	e.settling.state = state
+	if err := e.archiveUnindexed(); err != nil {
+		return err
+	}
 	indexed, any := indexedUpTo(e.log)
 	if any {
 		e.settling.indexed = indexed
@@ -63,12 +69,17 @@ func (e *Engine) restore() error {
 // restoreGroup restores the state and the configuration of a group from its checkpoint, if it has one.
 func (e *Engine) restoreGroup(g *group) error {
 	state := e.settling.state
-	if err := state.Restore(uint64(g.id), g.sm); err != nil {
-		return err
-	}
 	m, ok := state.Manifest(uint64(g.id))
+	if base := e.log.Group(uint64(g.id)).Base(); m.Applied < base {
+		return &LostError{fmt.Sprintf("the log of %s begins after entry %d, but its checkpoint ends at %d: node.json is an older copy", g.id.Name(), base, m.Applied)}
+	}
 	if !ok {
 		return nil
+	}
+	if e.settling.damaged[g.id] != "" {
+		g.lost.Store(m.Applied)
+	} else if err := state.Restore(uint64(g.id), g.sm); err != nil {
+		return err
 	}
 	conf, err := raftnode.DecodeConf(m.ConfState)
 	if err != nil {
@@ -79,8 +90,8 @@ func (e *Engine) restoreGroup(g *group) error {
 }
 
 // setAside handles an error of restore. If a state file is damaged, it sets the checkpoint of that
-// group aside, so that the group is restored from the log, which contains all entries since the
-// first. If the log lacks entries, or for any other error, it returns err.
+// group aside, so that the group is restored from the log or, if segments were freed, from another
+// node. If the log lacks its newest entries, or for any other error, it returns err.
 func (e *Engine) setAside(err error) error {
 	var damaged *store.CorruptError
 	if !errors.As(err, &damaged) {
@@ -92,7 +103,10 @@ func (e *Engine) setAside(err error) error {
 			return err
 		}
 	}
-	files, aerr := e.settling.state.SetAside(damaged.Group)
+	if e.log.Group(damaged.Group).Base() > 0 {
+		return e.loseState(damaged)
+	}
+	files, aerr := e.settling.state.SetAside(damaged.Group, true)
 	if aerr != nil {
 		return errors.Join(err, aerr)
 	}
@@ -122,14 +136,32 @@ func indexedUpTo(log *wal.WAL) (segment uint64, any bool) {
 }
 
 // Settle does one step of the settle loop: it writes the index file of the oldest sealed segment
-// that every group has applied, or the checkpoint after it. It returns false if there was nothing
-// to do. After an error the process must exit.
+// that every group has applied, or the checkpoint after it, frees segments, or continues transfers. It
+// returns false if there was nothing to do. After an error the process must exit.
 func (e *Engine) Settle() (bool, error) {
+	if e.transfers.installing != nil { // no other checkpoint may be taken in the meantime
+		return e.install()
+	}
+	var busy bool
+	var errs []error
+	for _, step := range []func() (bool, error){e.checkpoint, e.free, e.transfer} {
+		done, err := step()
+		if err != nil && !errors.Is(err, syscall.ENOSPC) {
+			return false, err
+		}
+		busy, errs = busy || done, append(errs, err) // on a full disk, the other steps may still work
+	}
+	return busy, errors.Join(errs...)
+}
+
+// checkpoint writes the next index file or checkpoint.
+func (e *Engine) checkpoint() (bool, error) {
 	if e.settling.taken != nil {
 		return e.save()
 	}
 	if e.settling.renew {
-		return true, e.renew()
+		e.settling.renew = false
+		return true, e.take(true)
 	}
 	sealed := e.log.Sealed()
 	if len(sealed) == 0 || !e.allApplied(sealed[0]) {
@@ -162,6 +194,9 @@ func (e *Engine) Settle() (bool, error) {
 }
 
 func (e *Engine) takeLocked(g *group) error {
+	if g.stateless() || g.applied() == 0 {
+		return nil
+	}
 	conf, err := raftnode.EncodeConf(g.conf)
 	if err == nil {
 		e.settling.taken = append(e.settling.taken, store.GroupState{Group: uint64(g.id), ConfState: conf, State: g.sm.Checkpoint()})
@@ -169,12 +204,13 @@ func (e *Engine) takeLocked(g *group) error {
 	return err
 }
 
-// renew takes a checkpoint of the whole state, which replaces all state files.
-func (e *Engine) renew() error {
-	e.settling.renew = false
+// take takes a checkpoint. One of the whole state replaces all state files.
+func (e *Engine) take(whole bool) error {
 	for _, g := range e.groups {
 		g.mu.Lock()
-		g.sm.ForgetCheckpoints()
+		if whole {
+			g.sm.ForgetCheckpoints()
+		}
 		err := e.takeLocked(g)
 		g.mu.Unlock()
 		if err != nil {
@@ -190,11 +226,7 @@ func (e *Engine) allApplied(s wal.Sealed) bool {
 		if r.Group >= uint64(len(e.groups)) {
 			continue // this node does not have the group
 		}
-		g := e.groups[r.Group]
-		g.mu.Lock()
-		applied := g.applied()
-		g.mu.Unlock()
-		if applied < r.Last {
+		if e.groups[r.Group].appliedIndex() < r.Last {
 			return false
 		}
 	}

@@ -137,7 +137,7 @@ func (e *Engine) readAhead() error {
 			return err
 		}
 		g.atStart = last
-		for clocked := false; last > g.applied() && (!clocked || g.id == raftnode.Catalogue); last-- {
+		for clocked := false; last > max(g.applied(), g.lost.Load()) && (!clocked || g.id == raftnode.Catalogue); last-- {
 			entries, err := log.Entries(last, last+1, math.MaxUint64)
 			if err != nil {
 				return err

@@ -33,6 +33,9 @@ func (c Config) withDefaults() (Config, error) {
 	if c.Committed == nil {
 		c.Committed = func(GroupID) uint64 { return 0 }
 	}
+	if c.Stateless == nil {
+		c.Stateless = func(GroupID) bool { return false }
+	}
 	if c.Applied == nil {
 		c.Applied = func(GroupID) uint64 { return 0 }
 	}

@@ -52,6 +52,11 @@ type core struct {
 	out      []outstanding
 	outBytes uint64
 
+	// Snapshots.
+	needs             uint64 // where the log of a leader began that had no entries for this node
+	stateless         bool   // see Config.Stateless
+	stopping, stopped bool   // see Host.Stop
+
 	// Proposing.
 	proposer Proposer
 	wake     bool   // the proposer may have work
@@ -102,7 +107,7 @@ func newCore(g GroupID, cfg *Config, log storage, left *int64) (*core, error) {
 	c := &core{
 		group: g, cfg: cfg, log: log, hard: hard, behind: hard.GetCommit() > hs.GetCommit(),
 		applied: applied, stable: applied, next: applied + 1,
-		proposer: cfg.Proposer(g), wake: true,
+		proposer: cfg.Proposer(g), wake: true, stateless: cfg.Stateless(g),
 	}
 	c.setConf(conf)
 	c.begin()
@@ -162,7 +167,7 @@ func (c *core) touch() { c.idle, c.dirty, c.stuck = false, true, false }
 // advances those that have nothing to write. It stops at a Ready with a record, which the Host
 // adds to an append.
 func (c *core) run(out *Output) {
-	if c.idle {
+	if c.idle || c.stopping {
 		return
 	}
 	for !c.taken {
@@ -303,7 +308,8 @@ func (c *core) committed(ents []*raftpb.Entry) {
 	c.stable = last
 }
 
-func (c *core) full() bool { return c.outBytes >= c.cfg.MaxApplyBytes }
+// full reports whether no more entries can be delivered now.
+func (c *core) full() bool { return c.stateless || c.outBytes >= c.cfg.MaxApplyBytes }
 
 // deliver outputs committed entries to apply, until MaxApplyBytes are outstanding.
 func (c *core) deliver(out *Output) {
@@ -470,6 +476,13 @@ func (c *core) status() GroupStatus {
 	g := GroupStatus{Group: c.group, Role: s.Role, Leader: s.Leader, Term: s.Term, Commit: s.Commit, Applied: c.applied,
 		Voters: c.members.conf.GetVoters(), Learners: c.members.conf.GetLearners()}
 	g.Last, _ = c.log.LastIndex()
+	g.Released = min(c.applied, c.rn.BasicStatus().Applied)
+	if c.stateless {
+		g.Applied, g.Released, g.NeedsSnapshot = 0, 0, c.applied
+	}
+	if c.needs > s.Commit {
+		g.NeedsSnapshot = c.needs
+	}
 	if s.Role != Leader {
 		return g
 	}

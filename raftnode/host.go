@@ -44,17 +44,25 @@ func New(c Config) (*Host, error) {
 func newHost(c Config, log func(GroupID) storage) (*Host, error) {
 	h := &Host{cfg: c, links: links{make(map[uint64]bool), new(uint64)}, left: new(int64(stepBytes))}
 	for _, g := range c.Groups {
-		core, err := newCore(g, &h.cfg, log(g), h.left)
+		core, err := h.start(g, log(g))
 		if err != nil {
 			return nil, err
-		}
-		core.reads.salt, core.links = c.Incarnation, &h.links
-		if core.alone() {
-			core.campaign()
 		}
 		h.cores = append(h.cores, core)
 	}
 	return h, nil
+}
+
+func (h *Host) start(g GroupID, log storage) (*core, error) {
+	c, err := newCore(g, &h.cfg, log, h.left)
+	if err != nil {
+		return nil, err
+	}
+	c.reads.salt, c.links = h.cfg.Incarnation, &h.links
+	if c.alone() {
+		c.campaign()
+	}
+	return c, nil
 }
 
 // Next returns what the caller has to do now, or false if there is nothing.
@@ -79,6 +87,9 @@ func (h *Host) Next() (Output, bool) {
 			h.queue = append(h.queue, c)
 		}
 	}
+	if !h.appending {
+		h.reportStopped(&out)
+	}
 	if !h.appending && len(h.queue) > 0 {
 		out.Append = h.join()
 	}
@@ -86,7 +97,7 @@ func (h *Host) Next() (Output, bool) {
 		h.held = true
 	}
 	out.Drained = h.nowDrained()
-	more := len(out.Send)+len(out.Append)+len(out.Apply)+len(out.Reads)+len(out.States) > 0 || out.Held || out.Drained
+	more := len(out.Send)+len(out.Append)+len(out.Apply)+len(out.Reads)+len(out.States)+len(out.Stopped) > 0 || out.Held || out.Drained
 	if !more {
 		*h.left = stepBytes
 	}
@@ -118,7 +129,7 @@ func (h *Host) join() []wal.Record {
 func (h *Host) commits() []wal.Record {
 	var recs []wal.Record
 	for _, c := range h.cores {
-		if c.behind && !c.taken {
+		if c.behind && !c.taken && !c.stopping {
 			recs = append(recs, wal.Record{Group: uint64(c.group), HardState: c.hardState()})
 		}
 	}
@@ -144,10 +155,14 @@ func (h *Host) Appended() {
 // Tick advances the time by one tick. It never waits for the disk.
 func (h *Host) Tick() {
 	for _, c := range h.cores {
+		if c.stopping {
+			continue
+		}
 		c.rn.Tick()
 		c.touch()
 		c.tickReads(&h.early)
 		c.tickLeadership()
+		c.announceBase(&h.early)
 	}
 	h.release(true)
 	// Write the last commit indexes when the log has been idle for two ticks.
@@ -174,6 +189,12 @@ func (h *Host) Receive(g GroupID, m *raftpb.Message) error {
 	}
 	if err != nil {
 		return fmt.Errorf("raftnode: group %s: %s of node %d: %w", g, m.GetType(), m.GetFrom(), err)
+	}
+	if c.stopping || c.stateless && m.GetType() == raftpb.MsgTimeoutNow {
+		return nil
+	}
+	if m.GetType() == raftpb.MsgSnap {
+		m = c.receiveBase(m)
 	}
 	if err := c.checkLost(m); err != nil {
 		return err
@@ -220,7 +241,7 @@ func (h *Host) Wake(g GroupID) {
 // that starts now. The result is a Read with the same ctx, at the latest after an election
 // timeout. The same ctx may be used again, because raft gets a unique one for each request.
 func (h *Host) ReadIndex(g GroupID, ctx uint64) {
-	c := h.core(g)
+	c := h.running(g)
 	if c == nil {
 		h.early.Reads = append(h.early.Reads, Read{Group: g, Ctx: ctx, Err: ErrNoLeader})
 		return
@@ -263,7 +284,9 @@ func (h *Host) Linked(peer uint64, up bool) { h.links.set(peer, up) }
 // failed. The groups that it led elect a new leader at once.
 func (h *Host) PeerClosed(peer uint64) {
 	for _, c := range h.cores {
-		c.peerClosed(peer)
+		if !c.stopping {
+			c.peerClosed(peer)
+		}
 	}
 }
 
@@ -312,7 +335,7 @@ func (h *Host) nowDrained() bool {
 // previous id of the same node is removed in the same step. Voters of nodes that have no wanted
 // id remain.
 func (h *Host) Want(g GroupID, voters []uint64) {
-	if c := h.core(g); c != nil {
+	if c := h.running(g); c != nil {
 		c.want(voters)
 	}
 }

@@ -128,7 +128,7 @@ func (c *core) nextTurn() int {
 // committed entries are undelivered. Raft would scan all of these for configuration changes.
 func (c *core) campaign() {
 	b := c.rn.BasicStatus()
-	if self := c.peers.find(c.cfg.ID); self == nil || !self.voter {
+	if self := c.peers.find(c.cfg.ID); self == nil || !self.voter || c.stateless {
 		return
 	}
 	if b.RaftState == raft.StateLeader || b.Lead != raft.None || b.GetCommit() > c.stable+maxLag {

@@ -40,8 +40,7 @@ func (c *core) checkPlausible(m *raftpb.Message) error {
 }
 
 // check returns an error for messages at which raft would panic and for types that no Host
-// sends. Proposals are not forwarded by raft, and there are no snapshots because the whole log
-// is kept.
+// sends. Proposals are not forwarded by raft.
 func (h *Host) check(m *raftpb.Message) error {
 	if m.GetTo() != h.cfg.ID {
 		return fmt.Errorf("it is for node %d", m.GetTo())
@@ -55,6 +54,10 @@ func (h *Host) check(m *raftpb.Message) error {
 	switch m.GetType() {
 	case raftpb.MsgApp:
 		return checkEntries(m)
+	case raftpb.MsgSnap:
+		if m.GetIndex() == 0 || m.GetLogTerm() == 0 || m.GetLogTerm() > m.GetTerm() {
+			return fmt.Errorf("no log begins after entry %d of term %d", m.GetIndex(), m.GetLogTerm())
+		}
 	case raftpb.MsgHeartbeat, raftpb.MsgHeartbeatResp:
 		if n := len(m.GetContext()); n != 0 && n != 8 {
 			return fmt.Errorf("its context has %d bytes", n)
@@ -119,10 +122,10 @@ func (c *core) checkCommitted(m *raftpb.Message) error {
 	index, term := m.GetIndex(), m.GetLogTerm()
 	for i := 0; index <= c.stable; i++ {
 		own, err := c.log.Term(index)
-		if err != nil {
+		if err != nil && !errors.Is(err, raft.ErrCompacted) {
 			return fmt.Errorf("raftnode: group %s: term of entry %d: %w", c.group, index, err)
 		}
-		if own != term {
+		if err == nil && own != term {
 			return fmt.Errorf("%s: entry %d is committed here with term %d, but the leader has it with term %d: acknowledged %w",
 				c.group.Name(), index, own, term, ErrOthersLost)
 		}
@@ -159,7 +162,7 @@ func (c *core) send(out *Output, m *raftpb.Message) {
 	p := c.peers.find(m.GetTo()) // nil for a response to a leader that this node does not know as a member yet
 	switch m.GetType() {
 	case raftpb.MsgVote, raftpb.MsgPreVote:
-		if m.GetIndex() < c.cfg.Committed(c.group) {
+		if c.stateless || m.GetIndex() < c.cfg.Committed(c.group) {
 			return // raft's election timeout also starts campaigns; see Config.Committed
 		}
 	case raftpb.MsgApp:

@@ -154,6 +154,9 @@ type Config struct {
 	// commit index raises that; one above the end of the log is an error, because entries are
 	// missing.
 	Applied func(GroupID) uint64
+	// Stateless reports that the state at the index Applied is lost. The group then votes and stores
+	// entries, but delivers none and does not campaign. Default: false.
+	Stateless func(GroupID) bool
 	// Incarnation must be unique for each start of the node, and not 0. It makes the contexts
 	// of reads unique across restarts.
 	Incarnation uint64
@@ -249,6 +252,8 @@ type Output struct {
 	Reads []Read
 	// States are the new states of groups whose role, leader, term or readiness changed.
 	States []State
+	// Stopped are the groups for which Host.Stop is complete.
+	Stopped []GroupID
 	// Held: messages with only a new commit index are delayed, because one with entries often
 	// follows and makes them unnecessary. Call Release after a millisecond, so that none is
 	// delayed by more than two. The next Tick sends all of them in any case.
@@ -268,6 +273,10 @@ type GroupStatus struct {
 	Applied uint64 // last applied index
 	Last    uint64 // last index in this node's log
 	Synced  uint64 // on the leader: last index known to be on its own disk
+	// Released is the last entry that this node needs only for its followers.
+	Released uint64
+	// NeedsSnapshot is 0 unless this replica can only continue with a snapshot at this index or above.
+	NeedsSnapshot uint64
 	// Voters and Learners are the configuration that this node knows. They must not be modified.
 	Voters, Learners []uint64
 	// Peers are the other members, by id; only on the leader.

@@ -1,6 +1,8 @@
 package topics
 
 import (
+	"container/list"
+
 	"github.com/wiber/wiber/member/sim/planted"
 	"github.com/wiber/wiber/topics/wire"
 )
@@ -14,6 +16,7 @@ type Broker struct {
 	seen       uint64 // the highest catalogue index in the log: older catalogues may have dropped topics
 	stored     uint64 // messages, since the state was created or restored
 	bytes      uint64 // of all partitions, as in Extent
+	removals   uint64 // see Removed
 	topics     map[uint64]topicState
 	partitions map[Stream]*partition
 	recent     *partition // the last one that was published to
@@ -62,7 +65,7 @@ const maxWindowUS = 1 << 60
 func NewBroker() *Broker {
 	return &Broker{
 		machine: newMachine(), dedupIDs: defaultDedupIDs, round: 1, topics: map[uint64]topicState{}, partitions: map[Stream]*partition{},
-		producers: producerTable{known: map[producerKey]*producer{}, changed: map[*producer]bool{}},
+		producers: producerTable{known: map[producerKey]*producer{}, order: list.New(), changed: map[*producer]bool{}},
 	}
 }
 
@@ -76,6 +79,12 @@ func (b *Broker) Apply(e Entry) ([]Outcome, error) {
 
 // Bytes returns the size of the messages of all partitions in the log.
 func (b *Broker) Bytes() uint64 { return b.bytes }
+
+// remove records that messages of this size were removed.
+func (b *Broker) remove(bytes uint64) {
+	b.bytes -= bytes
+	b.removals++
+}
 
 // Stored returns the number of messages stored by Apply since the state was created or restored.
 // It differs between replicas.
@@ -235,7 +244,7 @@ func (b *Broker) publish(e *Entry, c *Command, p *Publish, t topicState, r *Resu
 func (b *Broker) begin(s Stream, offset uint64) (code Code, next uint64) {
 	p := b.partition(s)
 	if offset > p.Next && offset <= maxRestoredOffset && (p.Next == 0 || p.restored != 0) {
-		b.bytes -= p.Bytes
+		b.remove(p.Bytes)
 		p.Extent = Extent{First: offset, Next: offset}
 		b.touch(p)
 	}
@@ -340,7 +349,7 @@ func (b *Broker) drop(c *Command, r *Result) {
 	for p := range t.partitions {
 		if part := b.partitions[stream(uid, p)]; part != nil {
 			b.hot.forget(part)
-			b.bytes -= part.Bytes
+			b.remove(part.Bytes)
 			delete(b.partitions, part.Stream)
 		}
 	}

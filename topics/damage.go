@@ -16,7 +16,7 @@ type DamagedError struct {
 
 // Error implements error.
 func (e *DamagedError) Error() string {
-	return fmt.Sprintf("segment %d is damaged at offset %d: %v", e.Pos.Segment, e.Pos.Offset, e.Err)
+	return fmt.Sprintf("%s is damaged at offset %d: %v", e.Pos.File(), e.Pos.Offset, e.Err)
 }
 
 // Unwrap returns the reason.

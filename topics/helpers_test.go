@@ -285,3 +285,6 @@ func (l *memoryLog) ScanBack(s Stream, until uint64, limit int) (found []Located
 	}
 	return found, nil
 }
+
+func (l *memoryLog) Pin()   {}
+func (l *memoryLog) Unpin() {}

@@ -26,7 +26,7 @@ func runsOf(dedupIDs uint64) int { return int(dedupIDs) + 4*rememberedSeqs }
 // is no room for another producer, the one that was silent for longest is forgotten.
 type producerTable struct {
 	known map[producerKey]*producer
-	order list.List // of *producer, in the order of their last commands
+	order *list.List // of *producer, in the order of their last commands
 	// heard is the time of the last command of any producer, and forgotten that of the last
 	// producer that was forgotten.
 	heard, forgotten uint64

@@ -17,12 +17,13 @@ type HotLog interface {
 	ReadAt(p []byte, pos Pos) error
 	// FindTime returns a stream's first batch with TS >= ts.
 	FindTime(s Stream, ts uint64) (StreamRecord, Pos, bool, error)
-	// Scan returns up to max batches in ascending order, from the one that contains from or the
-	// first above it.
+	// Scan returns up to max consecutive batches in ascending order, from the one that contains from.
 	Scan(s Stream, from uint64, max int) ([]Located, error)
-	// ScanBack returns up to max batches in descending order, from the one that contains until-1
-	// or the first below it.
+	// ScanBack is Scan in descending order, from the batch that contains until-1.
 	ScanBack(s Stream, until uint64, max int) ([]Located, error)
+	// Pin prevents segments from being freed until Unpin is called.
+	Pin()
+	Unpin()
 }
 
 // ErrNoBatch means that no batch contains the offset: the message has expired, or the topic was
@@ -36,9 +37,6 @@ type StoredBatch struct {
 	// Batch has the records. It must not be changed.
 	Batch []byte
 }
-
-// Next returns the offset after the batch.
-func (b *StoredBatch) Next() uint64 { return b.Base + uint64(b.Count) }
 
 // Reader reads the batches of a shard. It is safe for concurrent use. It needs the shard's lock
 // only to look up positions, not to read the log.
@@ -72,6 +70,8 @@ const (
 // one, until they have maxBytes. It returns at least one batch, or none if from is the next
 // offset.
 func (r *Reader) Read(s Stream, from uint64, maxBytes int) ([]StoredBatch, error) {
+	r.log.Pin()
+	defer r.log.Unpin()
 	found, err := r.scan(s, from, maxBytes, math.MaxInt)
 	if err != nil {
 		return nil, err
@@ -82,6 +82,8 @@ func (r *Reader) Read(s Stream, from uint64, maxBytes int) ([]StoredBatch, error
 // ReadBack returns the batches of a stream with a base below before, newest first, until they
 // have maxBytes. It returns at least one batch, or none at the start of the stream.
 func (r *Reader) ReadBack(s Stream, before uint64, maxBytes int) ([]StoredBatch, error) {
+	r.log.Pin()
+	defer r.log.Unpin()
 	found, err := r.scanBack(s, before, maxBytes)
 	if err != nil {
 		return nil, err
@@ -91,6 +93,8 @@ func (r *Reader) ReadBack(s Stream, before uint64, maxBytes int) ([]StoredBatch,
 
 // At returns the batch that contains an offset, or ErrNoBatch.
 func (r *Reader) At(s Stream, offset uint64) (StoredBatch, error) {
+	r.log.Pin()
+	defer r.log.Unpin()
 	found, err := r.scan(s, offset, 1, 1)
 	if err != nil {
 		return StoredBatch{}, err
@@ -108,6 +112,8 @@ func (r *Reader) At(s Stream, offset uint64) (StoredBatch, error) {
 // OffsetAt returns the base of the first batch of a stream with a timestamp of ts or later, or
 // the next offset if there is none.
 func (r *Reader) OffsetAt(s Stream, ts uint64) (uint64, error) {
+	r.log.Pin()
+	defer r.log.Unpin()
 	r.mu.Lock()
 	m := r.broker.findTime(s, ts)
 	r.mu.Unlock()
@@ -120,7 +126,7 @@ func (r *Reader) OffsetAt(s Stream, ts uint64) (uint64, error) {
 		return 0, fmt.Errorf("find stamp %d of %v: %w", ts, s, err)
 	}
 	if ok && old.Base < m.next {
-		return max(old.Base, m.start), nil
+		return max(min(old.Base, m.offset), m.start), nil
 	}
 	return m.offset, nil
 }
@@ -245,15 +251,23 @@ func (r *Reader) scanBack(s Stream, before uint64, maxBytes int) (found []Locate
 	return found, nil
 }
 
-// fetch reads batches, adjacent ones with a single read. If most of the bytes are not needed, it
-// copies the others so that they can be freed.
+// fetch reads batches.
 func (r *Reader) fetch(found []Located) ([]StoredBatch, error) {
-	batches := make([]StoredBatch, len(found))
+	batches := make([]StoredBatch, 0, len(found))
+	if err := r.each(found, func(b StoredBatch, _ []byte) { batches = append(batches, b) }); err != nil {
+		return nil, err
+	}
+	return batches, nil
+}
+
+// each reads and checks batches, adjacent ones with a single read. If most of the bytes are not
+// needed, it copies the others so that they can be freed.
+func (r *Reader) each(found []Located, fn func(b StoredBatch, command []byte)) error {
 	for i := 0; i < len(found); {
 		n, lo, hi := neighbours(found[i:])
 		span := make([]byte, hi-lo)
 		if err := r.log.ReadAt(span, Pos{Segment: found[i].Pos.Segment, Offset: lo}); err != nil {
-			return nil, fmt.Errorf("read %d bytes at segment %d offset %d: %w", len(span), found[i].Pos.Segment, lo, err)
+			return fmt.Errorf("read %d bytes at segment %d offset %d: %w", len(span), found[i].Pos.Segment, lo, err)
 		}
 		wanted := 0
 		for _, l := range found[i : i+n] {
@@ -265,18 +279,24 @@ func (r *Reader) fetch(found []Located) ([]StoredBatch, error) {
 			if wanted < len(span)/2 {
 				command = slices.Clone(command)
 			}
-			stored, err := DecodeStored(command)
-			if err == nil && (stored.UID != l.UID || stored.Partition != l.StreamRecord.Partition || stored.Stamp.TS != l.TS || stored.Batch.Count() != int(l.Count)) {
-				err = malformed("the batch does not match the index")
-			}
+			stored, err := decodeIndexed(command, &l.StreamRecord)
 			if err != nil {
-				return nil, fmt.Errorf("offset %d of %v: %w", l.Base, l.Stream, &DamagedError{l.Pos, err})
+				return fmt.Errorf("offset %d of %v: %w", l.Base, l.Stream, &DamagedError{l.Pos, err})
 			}
-			batches[i] = StoredBatch{Located: l, Stamp: stored.Stamp, Batch: stored.Batch}
+			fn(StoredBatch{Located: l, Stamp: stored.Stamp, Batch: stored.Batch}, command)
 			i++
 		}
 	}
-	return batches, nil
+	return nil
+}
+
+// decodeIndexed decodes a command, which must be the one that a row of an index describes.
+func decodeIndexed(command []byte, r *StreamRecord) (Stored, error) {
+	stored, err := DecodeStored(command)
+	if err == nil && (stored.UID != r.UID || stored.Partition != r.Partition || stored.Stamp.TS != r.TS || stored.Batch.Count() != int(r.Count)) {
+		err = malformed("the batch does not match the index")
+	}
+	return stored, err
 }
 
 // neighbours returns how many of the first positions to read at once, and the range to read.

@@ -52,7 +52,7 @@ func (b *Broker) trim(c *Command, r *Result) {
 	for i := range f.Cuts {
 		if p := b.partitions[f.Cuts[i].Stream]; p != nil && f.Cuts[i].fits(&p.Extent) {
 			p.First, p.Bytes, p.Oldest = f.Cuts[i].First, p.Bytes-f.Cuts[i].Bytes, f.Cuts[i].Oldest
-			b.bytes -= f.Cuts[i].Bytes
+			b.remove(f.Cuts[i].Bytes)
 			b.touch(p)
 			r.Offset++
 		}

@@ -176,13 +176,18 @@ func (c *checks) recoveredEntries(n *node, id int, g *wal.Group, last uint64) bo
 	terms := make([]uint64, last)
 	for i := range terms {
 		var err error
-		if terms[i], err = g.Term(uint64(i) + 1); err != nil {
+		if index := uint64(i) + 1; index < g.Base() {
+			terms[i] = c.entries[indexKey{raftnode.GroupID(id), index}].term
+		} else if terms[i], err = g.Term(index); err != nil {
 			c.fail("%s: term of entry %d of group %d: %v", n.name, i+1, id, err)
 			return false
 		}
 	}
 	synced := n.durable[id]
 	n.durable[id] = terms // they may include a write whose end the node did not see
+	if base := int(g.Base()); base > 0 && (len(synced) < base || synced[base-1] != terms[base-1]) {
+		return true // a snapshot has replaced a log without its last entry
+	}
 	if len(synced) > len(terms) {
 		// The log may be shorter if that write replaced entries by those of a later leader.
 		if last == 0 || terms[last-1] <= synced[last-1] {
@@ -451,7 +456,7 @@ func (c *checks) atRest() bool {
 		var chain topics.Chain
 		var at uint64
 		for i, n := range c.w.nodes {
-			if n.engine == nil || n.altered != nil || n.erased {
+			if n.engine == nil || n.altered != nil || n.erased || n.wounded != nil {
 				return false
 			}
 			ch, index := n.engine.Chain(id)

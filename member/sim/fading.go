@@ -4,6 +4,7 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/wiber/wiber/topics"
@@ -63,6 +64,9 @@ func (f *fading) publish() {
 	}
 	t.sent++
 	m := &faded{of: t, payload: fmt.Sprintf("%s %d", t.name, t.sent), began: f.w.now}
+	if f.w.reclaims { // so that much of the log is dead
+		m.payload += strings.Repeat(".", f.w.rnd.IntN(6000))
+	}
 	n.publish(&backend.Publish{Topic: topic.Name, UID: topic.UID, Done: m}, m.payload)
 }
 
@@ -91,6 +95,9 @@ func (f *fading) checkTopic(n *node, t *fadingTopic) {
 	}
 	s := topic.Stream(0)
 	e, err := n.engine.Extent(s)
+	if n.unreadable(err) {
+		return
+	}
 	if err != nil {
 		f.w.checks.fail("%s: %s: %v", n.name, t.name, err)
 		return
@@ -109,7 +116,7 @@ func (f *fading) checkTopic(n *node, t *fadingTopic) {
 	t.stored = slices.DeleteFunc(t.stored, func(m *faded) bool {
 		expired := m.offset < t.first
 		if expired && t.keep.Bytes == 0 && f.w.now-m.began < age*999/1000 { // the clocks drift
-			f.w.checks.fail("%s has lost %q, acknowledged at %d, after %v: the retention of its topic keeps it for %v", n.name, m.payload, m.offset, f.w.now-m.began, age)
+			f.w.checks.fail("%s has lost %.20q, acknowledged at %d, after %v: the retention of its topic keeps it for %v", n.name, m.payload, m.offset, f.w.now-m.began, age)
 		}
 		return expired
 	})
@@ -125,11 +132,11 @@ func (f *fading) checkTopic(n *node, t *fadingTopic) {
 			continue
 		}
 		if err != nil || len(batches) == 0 {
-			f.w.checks.fail("%s cannot read %q at %d: %v", n.name, m.payload, m.offset, err)
+			f.w.checks.fail("%s cannot read %.20q at %d: %v", n.name, m.payload, m.offset, err)
 			return
 		}
 		if got, err := value(batches[0].Batch); err != nil || got != m.payload {
-			f.w.checks.fail("%s has %.20q at %d of topic %s, and %q was acknowledged there: %v", n.name, got, m.offset, t.name, m.payload, err)
+			f.w.checks.fail("%s has %.20q at %d of topic %s, and %.20q was acknowledged there: %v", n.name, got, m.offset, t.name, m.payload, err)
 		}
 	}
 }

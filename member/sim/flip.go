@@ -58,7 +58,7 @@ func (m nemesis) find(disk *vfstest.Mem, value []byte) (file string, at int64) {
 		return "", 0
 	}
 	for _, name := range names {
-		if !strings.HasSuffix(name, ".wal") {
+		if !strings.HasSuffix(name, ".wal") && !strings.HasSuffix(name, ".store") {
 			continue
 		}
 		b, err := disk.ReadFile(vfs.Join(logDir, name), 1<<30)

@@ -10,7 +10,6 @@ import (
 	"github.com/wiber/wiber/raftnode/transport/transporttest"
 	"github.com/wiber/wiber/raftnode/vfs"
 	"github.com/wiber/wiber/raftnode/vfs/vfstest"
-	"github.com/wiber/wiber/raftnode/wal"
 )
 
 // nemesis causes faults.
@@ -87,7 +86,11 @@ func (m nemesis) act() {
 			n.faults.Add(vfstest.Rule{Op: op, After: w.rnd.IntN(4), Count: 1, Err: errDisk, Torn: w.chance(0.5)})
 		}
 	case 14:
-		m.diverge(n)
+		if w.reclaims {
+			m.wound(n)
+		} else {
+			m.diverge(n)
+		}
 	case 15:
 		m.flipServed(n)
 	case 19, 20:
@@ -106,7 +109,11 @@ func (m nemesis) act() {
 	case 25:
 		m.erase(n)
 	case 26, 27, 28, 29:
-		m.rot(n)
+		if w.reclaims && fault != 26 {
+			m.wound(n)
+		} else {
+			m.rot(n)
+		}
 	case 30, 31:
 		m.fill(n)
 	}
@@ -205,7 +212,7 @@ func (m nemesis) damage(n *node, how func(disk *vfstest.Mem, synced string, off 
 		return
 	}
 	n.powerCut()
-	if file, off, ok := m.syncedByte(n.disk); ok {
+	if file, off, ok := m.syncedByte(n); ok {
 		whole := n.disk
 		n.disk = whole.Crash() // a copy, because everything is synced
 		if err := how(n.disk, file, off); err != nil {
@@ -244,10 +251,8 @@ func (m nemesis) loseTail(disk *vfstest.Mem, _ string, _ int64) error {
 }
 
 // syncedByte returns the position of a random byte in a log that was certainly synced.
-func (m nemesis) syncedByte(disk *vfstest.Mem) (file string, off int64, ok bool) {
-	o := m.logOptions(reader{m.seeded()})
-	o.FS, o.Dir = disk.Crash(), logDir
-	log, err := wal.Open(o)
+func (m nemesis) syncedByte(n *node) (file string, off int64, ok bool) {
+	log, err := m.openLog(n.disk.Crash(), n.name)
 	if err != nil {
 		m.checks.fail("open a copy of a log: %v", err)
 		return "", 0, false
@@ -268,7 +273,7 @@ func (m nemesis) erase(n *node) {
 		return
 	}
 	for _, o := range m.nodes {
-		if o.erased || o.identity().Member == nil || o.altered != nil {
+		if o.erased || o.wounded != nil || o.identity().Member == nil || o.altered != nil {
 			return
 		}
 	}

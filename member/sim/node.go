@@ -47,25 +47,26 @@ type node struct {
 	record
 
 	// The process. life changes at each start and end; events of earlier lives are ignored.
-	life    uint64
-	born    time.Duration  // time of the start
-	drift   int64          // of the raw clock, in parts per million
-	wall    time.Duration  // error of the reference time before synced
-	synced  time.Duration  // when the clocks of the others are known
-	faults  *vfstest.Fault // in front of disk
-	folder  *member.Folder // available until the next start
-	up      bool
-	paused  bool     // stopped with SIGSTOP
-	kept    []func() // events during the pause
-	boot    *member.Bootstrap
-	engine  *member.Engine
-	log     *wal.WAL
-	link    *transporttest.MemNode
-	woken   bool
-	held    bool
-	applyAt []time.Duration // when each group's apply loop is idle
-	holds   time.Duration   // the catalogue applies nothing until then
-	appends uint64
+	life     uint64
+	born     time.Duration  // time of the start
+	drift    int64          // of the raw clock, in parts per million
+	wall     time.Duration  // error of the reference time before synced
+	synced   time.Duration  // when the clocks of the others are known
+	faults   *vfstest.Fault // in front of disk
+	folder   *member.Folder // available until the next start
+	up       bool
+	paused   bool     // stopped with SIGSTOP
+	kept     []func() // events during the pause
+	boot     *member.Bootstrap
+	engine   *member.Engine
+	log      *wal.WAL
+	link     *transporttest.MemNode
+	woken    bool
+	held     bool
+	applyAt  []time.Duration // when each group's apply loop is idle
+	holds    time.Duration   // the catalogue applies nothing until then
+	appends  uint64
+	settleAt time.Duration // of the next step of the settle loop
 }
 
 // record is what the checks know about a node. It survives the process.
@@ -79,6 +80,7 @@ type record struct {
 	lost    [][]uint64    // what the erased folder had synced, like durable
 	altered *alteredEntry // an entry that differs from that of the others; the node must notice it
 	rotten  *rot          // a damaged file; the node must find it
+	wounded *wound        // a damaged file; the node must repair it
 	cured   []string      // files that were damaged in this process
 }
 
@@ -257,7 +259,7 @@ func (n *node) recover() error {
 		Folder: n.folder, Log: log, Transport: spy{n},
 		Reference: n.reference, Raw: n.raw,
 		Mono: func() time.Duration { return n.w.now },
-		Wake: n.wake, Logger: slog.New(slog.DiscardHandler),
+		Wake: n.wake, WakeSettle: func() { n.settleIn(n.w.diskDelay()) }, Logger: slog.New(slog.DiscardHandler),
 		DedupIDs: n.w.dedupIDs, AutoCreateTopics: true, ScrubInterval: scrubInterval,
 	})
 	if err != nil {
@@ -271,7 +273,8 @@ func (n *node) recover() error {
 	n.applyAt = make([]time.Duration, n.w.o.Shards+1)
 	n.w.note(1, n.id, n.life)
 	n.after(n.w.between(0, tickEvery), n.tick)
-	n.after(n.w.between(0, tickEvery), n.settle)
+	n.settleAt = 0
+	n.settleIn(n.w.between(0, tickEvery))
 	n.after(n.w.between(0, tickEvery), n.expire)
 	n.after(n.w.between(0, tickEvery), n.scrub)
 	n.wake()
@@ -458,23 +461,46 @@ func (n *node) putTopic(name string, spec topics.Spec, annotations ...topics.Ann
 	n.wake()
 }
 
+// settleIn schedules the next step of the settle loop, unless an earlier one is scheduled.
+func (n *node) settleIn(d time.Duration) {
+	at := n.w.now + d
+	if n.settleAt != 0 && n.settleAt <= at {
+		return
+	}
+	n.settleAt = at
+	n.after(d, func() {
+		if n.settleAt == at {
+			n.settleAt = 0
+			n.settle()
+		}
+	})
+}
+
 // settle is the settle loop.
 func (n *node) settle() {
+	before := n.engine.Storage()
 	done, err := n.engine.Settle()
+	n.w.checks.settled(n, before)
 	switch {
 	case err != nil:
 		n.fatal("settle", err)
 	case done:
 		n.w.count("index files and checkpoints")
-		n.after(n.w.diskDelay(), n.settle)
+		n.settleIn(n.w.diskDelay())
 	default:
-		n.after(n.w.between(50*time.Millisecond, 200*time.Millisecond), n.settle)
+		n.settleIn(n.w.between(50*time.Millisecond, 200*time.Millisecond))
 	}
 }
 
-// expire removes expired messages, as the settle loop does.
+// expire removes expired messages and frees their space, as the settle loop does.
 func (n *node) expire() {
 	n.engine.Expire()
+	if n.w.reclaims {
+		if err := n.engine.Reclaim(); err != nil {
+			n.fatal("reclaim", err)
+			return
+		}
+	}
 	n.after(n.w.between(100*time.Millisecond, time.Second), n.expire)
 }
 

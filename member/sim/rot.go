@@ -24,7 +24,7 @@ type rot struct {
 // rot flips a bit in a random complete file of a running node. The bit is flipped back when the process
 // ends, at the latest.
 func (m nemesis) rot(n *node) {
-	if !n.up || n.paused || n.engine == nil || n.altered != nil || n.rotten != nil || n.disk.Off() {
+	if !n.up || n.paused || n.engine == nil || n.altered != nil || n.rotten != nil || n.wounded != nil || n.disk.Off() {
 		return
 	}
 	files := n.engine.ScrubFiles()
@@ -36,6 +36,9 @@ func (m nemesis) rot(n *node) {
 	// and for other nodes.
 	state := m.chance(0.3) // there are more state files than others
 	files = slices.DeleteFunc(files, func(f member.ScrubFile) bool {
+		if m.reclaims && strings.HasSuffix(f.Name, ".idx") {
+			return true // it would be set aside for good; see wound
+		}
 		segment, ok := strings.CutSuffix(f.Name, ".wal")
 		return ok && !slices.Contains(names, segment+".idx") || state != strings.HasSuffix(f.Name, ".state")
 	})
@@ -51,18 +54,19 @@ func (m nemesis) rot(n *node) {
 	n.after(time.Second, func() { m.foundRot(n, 20) })
 }
 
-// foundRot checks that a node has found the damaged file, or does so within some more seconds. A state
-// file must have been replaced.
+// foundRot checks that a node has found the damaged file, or does so within some more seconds. It may
+// already have replaced it.
 func (m nemesis) foundRot(n *node, seconds int) {
 	switch {
 	case n.rotten == nil:
 		return
-	case strings.HasSuffix(n.rotten.file, ".state"):
-		if !slices.ContainsFunc(n.engine.ScrubFiles(), func(f member.ScrubFile) bool { return f.Name == n.rotten.file }) {
+	case !slices.Contains(n.engine.DamagedFiles(), n.rotten.file) &&
+		!slices.ContainsFunc(n.engine.ScrubFiles(), func(f member.ScrubFile) bool { return f.Name == n.rotten.file }):
+		if strings.HasSuffix(n.rotten.file, ".state") {
 			m.count("replaced state files")
-			n.rotten = nil
-			return
 		}
+		n.rotten = nil
+		return
 	case slices.Contains(n.engine.DamagedFiles(), n.rotten.file):
 		m.count("damaged files found")
 		n.cure()
@@ -93,7 +97,7 @@ func (n *node) scrub() {
 		return
 	}
 	for _, name := range n.engine.DamagedFiles() {
-		if !slices.Contains(n.cured, name) && (n.rotten == nil || name != n.rotten.file) {
+		if !slices.Contains(n.cured, name) && (n.rotten == nil || name != n.rotten.file) && (n.wounded == nil || name != n.wounded.file) {
 			n.w.checks.fail("%s reports that %s is damaged, and it is not", n.name, name)
 		}
 	}
@@ -103,5 +107,5 @@ func (n *node) scrub() {
 // unreadable reports whether a node may refuse a read because of its damaged file.
 func (n *node) unreadable(err error) bool {
 	var e *wire.Error
-	return n.rotten != nil && errors.As(err, &e) && e.Code == wire.Internal
+	return (n.rotten != nil || n.wounded != nil) && errors.As(err, &e) && e.Code == wire.Internal
 }

@@ -83,6 +83,7 @@ func newWorld(o Options) *world {
 	o.Nodes, o.Shards, o.Duration = cmp.Or(o.Nodes, 3), cmp.Or(o.Shards, 2), cmp.Or(o.Duration, 30*time.Second)
 	w := &world{o: o, dedupIDs: 1_000_000, rnd: rand.New(rand.NewPCG(o.Seed, 0x57696265)), trace: newTrace()}
 	w.report.Counts = map[string]int{}
+	w.reclaims = o.Seed%3 != 0
 	w.checks = newChecks(w)
 	w.net = transporttest.NewMem(transporttest.MemOptions{Schedule: w.after, Rand: w.seeded(), Faults: fairWeather})
 	if w.chance(0.5) {
@@ -122,6 +123,9 @@ func (w *world) unrest() string {
 	for _, n := range w.nodes {
 		if n.altered != nil {
 			s += fmt.Sprintf("; %s has a different message and has not noticed it", n.name)
+		}
+		if n.wounded != nil {
+			s += fmt.Sprintf("; %s has not repaired %s", n.name, n.wounded.file)
 		}
 		if n.erased {
 			s += fmt.Sprintf("; the new replica of %s does not vote in all groups", n.name)

@@ -74,6 +74,8 @@ func TestSimSeeds(t *testing.T) {
 		"restored messages during a replacement", "session reads",
 		"starts with many missing entries", "topics with more partitions", "torn tails of logs", "unknown outcomes",
 		"wrong clocks at a start",
+		"steps that free segments", "chunks copied by compaction", "chunks fetched from others", "snapshots", "snapshots during a replacement",
+		"repaired segments", "repaired checkpoints",
 	} {
 		if sum.Counts[what] == 0 {
 			t.Errorf("no %s in %d seeds: the run proves nothing about them", what, seeds)
@@ -94,6 +96,7 @@ func TestPlantedBugsAreFound(t *testing.T) {
 		planted.UncheckedStamps, planted.ForgottenKnown, planted.OlderCatalogue, planted.EpochsIgnored, planted.PartitionsIgnored,
 		planted.AgeByTimestamps, planted.PartialCheckpoint, planted.RestoredForgotten,
 		planted.ReusedAccepted, planted.StaleAccepted, planted.ErasedAccepted, planted.ForgedStart, planted.MovedIDs,
+		planted.FreedWhileLive, planted.FreedBeforeCheckpoint, planted.MergedWithoutCopy, planted.TransferFromApplied, planted.SnapshotNotSaved,
 	} {
 		t.Run(bug, func(t *testing.T) {
 			cmd := exec.Command(program, "-test.v", "-test.run", "^TestPlantedBugIsFound$")

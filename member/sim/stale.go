@@ -17,7 +17,7 @@ type backup struct {
 
 // backUp copies the disk of a running node.
 func (m nemesis) backUp(n *node) {
-	if !n.up || n.engine == nil || n.disk.Off() || n.altered != nil || n.rotten != nil {
+	if !n.up || n.engine == nil || n.disk.Off() || n.altered != nil || n.rotten != nil || n.wounded != nil {
 		return
 	}
 	b := &backup{disk: n.disk.Crash(), start: n.identity().Start}

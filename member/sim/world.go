@@ -37,6 +37,9 @@ type world struct {
 	deck   []int // the next kinds of faults
 	// flooded is true if a flood fills the tables of ids.
 	flooded bool
+	// reclaims is true if nodes free and compact segments. Otherwise their logs stay whole, which
+	// diverge needs.
+	reclaims bool
 	// wrong is the initial error of all machines' clocks.
 	wrong time.Duration
 }

@@ -38,6 +38,10 @@ const (
 	KindClosed Kind = 6
 	// KindChain is a replica's chain hash, which the others compare with theirs.
 	KindChain Kind = 7
+	// KindFetch asks a replica for stored messages, or for a snapshot.
+	KindFetch Kind = 8
+	// KindChunk is the response to a KindFetch.
+	KindChunk Kind = 9
 )
 
 var kinds = [...]string{
@@ -48,6 +52,8 @@ var kinds = [...]string{
 	KindClosedRequest: "closed timestamp request",
 	KindClosed:        "closed timestamp",
 	KindChain:         "chain",
+	KindFetch:         "fetch",
+	KindChunk:         "chunk",
 }
 
 func (k Kind) valid() bool { return k >= KindRaft && int(k) < len(kinds) }

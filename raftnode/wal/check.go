@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"io"
 	"io/fs"
+	"slices"
 	"strings"
 	"syscall"
 )
@@ -21,12 +22,12 @@ type Complete struct {
 // File returns the name of the segment's file.
 func (p Pos) File() string { return segmentName(p.Segment) }
 
-// Complete returns the complete files, sorted by name.
+// Complete returns the complete files.
 func (w *WAL) Complete() []Complete {
 	w.mu.RLock()
 	defer w.mu.RUnlock()
 	var files []Complete
-	for _, seg := range w.segments {
+	for _, seg := range slices.Concat(w.archive, w.segments) {
 		if x := seg.index; x != nil && !x.aside.Load() {
 			files = append(files, Complete{indexName(seg.number), x.bytes()})
 		}
@@ -42,10 +43,7 @@ func (w *WAL) Complete() []Complete {
 // to continue, which is Complete.Bytes at the end. If the file is damaged or missing, the error is a
 // *CorruptError.
 func (w *WAL) Check(name string, from, n int64) (next int64, err error) {
-	number, isIndex := parseName(name, indexSuffix)
-	if !isIndex {
-		number, _ = parseName(name, segmentSuffix)
-	}
+	number, isIndex := numberOf(name), strings.HasSuffix(name, indexSuffix)
 	w.mu.RLock()
 	seg := w.segmentLocked(number)
 	w.mu.RUnlock()
@@ -121,7 +119,7 @@ func (s *segment) check(f io.ReaderAt, from, n int64) (int64, error) {
 
 // check verifies the checksums of a record's entries.
 func (r record) check() error {
-	if r.kind == kindState {
+	if r.kind != kindEntries {
 		return nil
 	}
 	var bad error
@@ -161,9 +159,9 @@ func (x *indexFile) check(f io.ReaderAt, from, n int64) (int64, error) {
 func (x *indexFile) bytes() int64 { return int64(x.foot.start(sections)+1) * blockBytes }
 
 // SetIndexAside renames a damaged index file to its name with ".damaged", so that the next start
-// creates it again. Until then, its intact blocks are still used.
+// does not use it. Until then, its intact blocks are still used.
 func (w *WAL) SetIndexAside(name string) error {
-	number, _ := parseName(name, indexSuffix)
+	number := numberOf(name)
 	w.mu.RLock()
 	seg := w.segmentLocked(number)
 	w.mu.RUnlock()

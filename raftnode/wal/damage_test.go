@@ -153,7 +153,7 @@ func goldenLog(t testing.TB) (*vfstest.Mem, *WAL) {
 	w := mustOpen(t, small(m, 42))
 	mustAppend(t, w, Record{Group: 0, HardState: hard(1, 1, 0), Entries: run(0, 1, 1, 3, 40)}, Record{Group: 7, HardState: hard(2, 3, 0), Entries: run(7, 2, 1, 1, 0)})
 	mustAppend(t, w, Record{Group: 0, HardState: hard(3, 1, 3), Entries: run(0, 3, 4, 5, 1500)})
-	mustAppend(t, w, Record{Group: 0, HardState: hard(3, 1, 5), Entries: run(0, 3, 6, 6, 30)}, Record{Group: 0, Entries: run(0, 3, 2, 3, 40), Carried: true})
+	mustAppend(t, w, Record{Group: 0, HardState: hard(3, 1, 5), Entries: run(0, 3, 6, 6, 30)})
 	mustAppend(t, w, Record{Group: 7, Entries: run(7, 2, 2, 3, 1000)})
 	if err := w.Idle(); err != nil {
 		t.Fatal(err)
@@ -237,7 +237,7 @@ func readEverything(m *vfstest.Mem) error {
 	for _, s := range []Stream{{9, 1}, {4, 0}, {1, 1}} {
 		for _, call := range []func() error{
 			func() error { _, err := w.Scan(s, 0, 100); return err },
-			func() error { _, err := w.ScanBack(s, 1<<63, 100); return err },
+			func() error { _, err := w.ScanBack(s, 5, 100); return err },
 			func() error { _, _, _, err := w.FindTime(s, 100); return err },
 		} {
 			if err := call(); err != nil {
@@ -268,7 +268,7 @@ func FuzzSegment(f *testing.F) {
 		}
 		f.Add(b)
 	}
-	entries := appendEntries(nil, kindEntries, 2, run(2, 1, 1, 2, 10))
+	entries := appendEntries(nil, 2, run(2, 1, 1, 2, 10))
 	seed()
 	seed(nil)
 	seed(appendState(entries, 1, hard(1, 2, 0)), entries, nil)

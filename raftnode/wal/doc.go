@@ -7,9 +7,12 @@
 //
 // Open recovers the log (see recover.go). It never moves, truncates or deletes data
 // that it cannot read; for damage it returns a *CorruptError with the segment and the
-// offset. Group implements raft's Storage. ReadAt, Find, FindTime and Scan serve
+// offset. Group implements raft's Storage. ReadAt, FindTime and Scan serve
 // readers of messages, from the log and from the index files of sealed segments.
 // Check finds damage in files that do not change any more.
+//
+// Commit frees segments, and adds store segments with copies of their live batches
+// (archive.go). The caller decides which batches are live.
 //
 // Invariants, each with a test of the same name:
 //

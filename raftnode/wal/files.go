@@ -15,16 +15,36 @@ import (
 // Names in the log's folder.
 const (
 	segmentSuffix = ".wal"
+	storeSuffix   = ".store"
 	indexSuffix   = ".idx"
 	spareName     = "spare"
 	nextName      = "next" + vfs.TempSuffix
 	nameDigits    = 12
 )
 
+// Store segments have numbers above storeNumbers, and their names contain the difference.
+const storeNumbers = 1 << 48
+
 func segmentName(number uint64) string {
+	if number > storeNumbers {
+		return fmt.Sprintf("%0*d", nameDigits, number-storeNumbers) + storeSuffix
+	}
 	return fmt.Sprintf("%0*d", nameDigits, number) + segmentSuffix
 }
-func indexName(number uint64) string { return fmt.Sprintf("%0*d", nameDigits, number) + indexSuffix }
+
+func indexName(number uint64) string {
+	return strings.TrimSuffix(segmentName(number), segmentSuffix) + indexSuffix
+}
+
+// numberOf returns the number of the segment or store segment to which a file belongs, 0 if none.
+func numberOf(name string) uint64 {
+	for suffix, base := range map[string]uint64{segmentSuffix: 0, indexSuffix: 0, storeSuffix: storeNumbers, storeSuffix + indexSuffix: storeNumbers} {
+		if n, ok := parseName(name, suffix); ok {
+			return base + n
+		}
+	}
+	return 0
+}
 
 func (w *WAL) path(name string) string { return vfs.Join(w.o.Dir, name) }
 
@@ -118,6 +138,16 @@ func (c *fileCache) acquire(name string) (*openFile, error) {
 	of.users++
 	of.used = c.clock
 	return of, nil
+}
+
+// forget closes a file that has no readers any more.
+func (c *fileCache) forget(name string) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if of := c.open[name]; of != nil {
+		of.f.Close()
+		delete(c.open, name)
+	}
 }
 
 func (c *fileCache) shrinkLocked() {

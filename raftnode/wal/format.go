@@ -34,7 +34,7 @@ const (
 const (
 	kindState   = 1 // a group's hard state
 	kindEntries = 2 // entries; what lay at their indexes and above is gone
-	kindCarried = 3 // entries written again; nothing is gone
+	kindBatches = 4 // in a store segment: count bytes of batches
 )
 
 var castagnoli = crc32.MakeTable(crc32.Castagnoli)
@@ -144,8 +144,8 @@ func appendState(b []byte, group uint64, hs *raftpb.HardState) []byte {
 	return le.AppendUint64(b, hs.GetCommit())
 }
 
-func appendEntries(b []byte, kind byte, group uint64, entries []*raftpb.Entry) []byte {
-	b = appendRecordHead(b, kind, group, len(entries))
+func appendEntries(b []byte, group uint64, entries []*raftpb.Entry) []byte {
+	b = appendRecordHead(b, kindEntries, group, len(entries))
 	b = le.AppendUint64(b, entries[0].GetIndex())
 	for _, e := range entries {
 		at := len(b)
@@ -220,7 +220,12 @@ func (r *record) decode(b []byte, off int64) (int, error) {
 		}
 		r.term, r.vote, r.commit = le.Uint64(b), le.Uint64(b[8:]), le.Uint64(b[16:])
 		return stateBytes, nil
-	case kindEntries, kindCarried:
+	case kindBatches:
+		if len(b) < r.count {
+			return 0, errRecord
+		}
+		return r.count, nil
+	case kindEntries:
 		if len(b) < 8 {
 			return 0, errRecord
 		}
@@ -287,6 +292,7 @@ type frames struct {
 	off    int64  // of the next frame
 	number uint64 // of the next frame
 	synced int64  // the largest synced-through seen
+	traces bool   // behind has found the segment's life, so there are remains of a frame
 
 	buf    []byte // a window of the file
 	bufOff int64
@@ -387,6 +393,7 @@ func (f *frames) behind(from int64) (count int, synced, used int64, err error) {
 			if start < from {
 				continue
 			}
+			f.traces = true
 			fr, _, err := f.at(start)
 			var bad errFrame
 			switch {

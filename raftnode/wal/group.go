@@ -24,9 +24,12 @@ type Group struct {
 	// Guarded by w.mu.
 	hs      *raftpb.HardState // the newest appended; nil if there is none
 	durable *raftpb.HardState // the newest that an fdatasync covers
+	base    uint64            // index of the last entry that is no longer in the log
+	begins  Pos               // Open skips entries before this position; see Snapshot
+	stored  Stored            // as in the manifest
 	last    uint64            // index of the last entry
-	terms   []termRun         // by first
-	// Invariant: spans follow each other without a gap, from 1 to last.
+	terms   []termRun         // by first; includes the term of base
+	// Invariant: spans follow each other without a gap, from base+1 to last.
 	spans []span
 
 	// Invariant: between calls the tail ends with last.
@@ -69,13 +72,12 @@ func (g *Group) apply(seg *segment, r record) error {
 		g.hs = &raftpb.HardState{Term: &r.term, Vote: &r.vote, Commit: &r.commit}
 		return nil
 	}
+	if r.kind != kindEntries {
+		return fmt.Errorf("a record of kind %d in the raft log", r.kind)
+	}
 	end := r.first + uint64(r.count)
 	if r.first > g.last+1 {
 		return fmt.Errorf("entry %d of group %d does not follow entry %d", r.first, g.id, g.last)
-	}
-	if r.kind == kindCarried && end <= g.last+1 {
-		g.carry(seg, r)
-		return nil
 	}
 	if err := g.cut(r.first); err != nil {
 		return err
@@ -111,6 +113,9 @@ func (g *Group) cut(first uint64) error {
 	if first > g.last {
 		return nil
 	}
+	if first <= g.base {
+		return fmt.Errorf("entry %d of group %d would replace one that is in a checkpoint", first, g.id)
+	}
 	for n := len(g.spans); n > 0 && g.spans[n-1].end() > first; n = len(g.spans) {
 		s := &g.spans[n-1]
 		if s.seg.index != nil && !s.gone {
@@ -142,25 +147,6 @@ func (g *Group) cut(first uint64) error {
 	return nil
 }
 
-// carry notes that entries which the log has lie in a newer segment too.
-func (g *Group) carry(seg *segment, r record) {
-	s := span{first: r.first, n: r.count, seg: seg}
-	r.each(func(_ uint64, ref ref, _ uint64) { s.refs = append(s.refs, ref) })
-	var spans []span
-	for _, old := range g.spans {
-		if old.first < s.first {
-			spans = append(spans, old.part(old.first, s.first))
-		}
-	}
-	spans = append(spans, s)
-	for _, old := range g.spans {
-		if old.end() > s.end() {
-			spans = append(spans, old.part(s.end(), old.end()))
-		}
-	}
-	g.spans = spans
-}
-
 // InitialState implements raft.Storage. The configuration is empty, because the log does not know it.
 func (g *Group) InitialState() (*raftpb.HardState, *raftpb.ConfState, error) {
 	g.w.mu.RLock()
@@ -176,8 +162,15 @@ func (g *Group) Durable() *raftpb.HardState {
 	return g.durable
 }
 
-// FirstIndex implements raft.Storage. The log is kept whole, so it is 1.
-func (g *Group) FirstIndex() (uint64, error) { return 1, nil }
+// FirstIndex implements raft.Storage.
+func (g *Group) FirstIndex() (uint64, error) { return g.Base() + 1, nil }
+
+// Base returns the last entry that is no longer in the log, 0 if the log is whole.
+func (g *Group) Base() uint64 {
+	g.w.mu.RLock()
+	defer g.w.mu.RUnlock()
+	return g.base
+}
 
 // LastIndex implements raft.Storage.
 func (g *Group) LastIndex() (uint64, error) {
@@ -191,18 +184,24 @@ func (g *Group) Term(i uint64) (uint64, error) {
 	g.w.mu.RLock()
 	defer g.w.mu.RUnlock()
 	switch {
-	case i == 0:
-		return 0, nil
+	case i < g.base:
+		return 0, raft.ErrCompacted
 	case i > g.last:
 		return 0, raft.ErrUnavailable
 	}
+	return g.termLocked(i), nil
+}
+
+func (g *Group) termLocked(i uint64) uint64 {
+	if i == 0 {
+		return 0
+	}
 	n := sort.Search(len(g.terms), func(k int) bool { return g.terms[k].first > i })
-	return g.terms[n-1].term, nil
+	return g.terms[n-1].term
 }
 
 // Snapshot implements raft.Storage. It returns
-// raft.ErrSnapshotTemporarilyUnavailable: the log is kept whole, so nobody
-// needs one.
+// raft.ErrSnapshotTemporarilyUnavailable, because followers fetch snapshots themselves.
 func (g *Group) Snapshot() (*raftpb.Snapshot, error) {
 	return nil, raft.ErrSnapshotTemporarilyUnavailable
 }
@@ -213,7 +212,7 @@ func (g *Group) Entries(lo, hi, maxSize uint64) ([]*raftpb.Entry, error) {
 	g.w.mu.RLock()
 	last, tailFirst := g.last, g.tailFirst
 	switch {
-	case lo < 1:
+	case lo <= g.base:
 		g.w.mu.RUnlock()
 		return nil, raft.ErrCompacted
 	case hi > last+1:
@@ -269,6 +268,8 @@ const (
 
 // read reads entries from the disk, as many as lie together at a time.
 func (g *Group) read(lo, hi, maxSize uint64) ([]*raftpb.Entry, error) {
+	g.w.Pin()
+	defer g.w.Unpin()
 	var entries []*raftpb.Entry
 	size := uint64(0)
 	for lo < hi {
@@ -307,6 +308,10 @@ func (g *Group) read(lo, hi, maxSize uint64) ([]*raftpb.Entry, error) {
 // refs returns where entries from lo on lie, as many as one span knows.
 func (g *Group) refs(lo, hi uint64) (span, error) {
 	g.w.mu.RLock()
+	if lo <= g.base {
+		g.w.mu.RUnlock()
+		return span{}, raft.ErrCompacted
+	}
 	i := sort.Search(len(g.spans), func(k int) bool { return g.spans[k].end() > lo })
 	if i == len(g.spans) || g.spans[i].first > lo {
 		g.w.mu.RUnlock()
@@ -377,9 +382,6 @@ func (g *Group) Cached() uint64 {
 
 // Pos returns where an entry's data lies.
 func (g *Group) Pos(index uint64) (Pos, error) {
-	if index == 0 {
-		return Pos{}, raft.ErrCompacted
-	}
 	p, err := g.refs(index, index+1)
 	if err != nil {
 		return Pos{}, err
@@ -404,14 +406,8 @@ type tailItem struct {
 // entryCost estimates the memory of an entry.
 func entryCost(e *raftpb.Entry) int64 { return int64(cap(e.Data)) + 160 }
 
-// add puts entries that were just applied to a group into its tail, but for
-// those that are there already (carried ones).
+// add puts entries that were just appended to a group into its tail.
 func (t *tailBudget) add(g *Group, entries []*raftpb.Entry) {
-	next := g.tailFirst + uint64(len(g.tail))
-	if next > g.last {
-		return
-	}
-	entries = entries[next-entries[0].GetIndex():]
 	g.tail = append(g.tail, entries...)
 	for _, e := range entries {
 		t.bytes += entryCost(e)

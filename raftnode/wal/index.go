@@ -16,14 +16,14 @@ import (
 // footer, which has the positions of the sections. See docs/format/index.md.
 const (
 	indexMagic   = "WIBERIDX"
-	indexVersion = 1
+	indexVersion = 2 // version 1, without the sizes of streams, is read too
 	blockData    = blockBytes - 4
 
 	groupRow  = 40 // group, first, n, at, last
 	termRow   = 24 // group, first, term
 	entryRow  = 8  // off, size and type
 	filterRow = 64 // one line of the filter
-	streamRow = 64 // uid, partition, n, at, first offset, next offset, first and last stamp
+	streamRow = 64 // uid, partition, n, at, first offset, next offset, first and last stamp, bytes
 	batchRow  = 48 // base, ts, term, index, count, len, offset
 
 	sections = 6
@@ -87,7 +87,7 @@ func decodeFooter(b []byte, size int64) (footer, uint32, error) {
 	if !validBlock(b, 0, 0) {
 		return f, version, errors.New("the footer's checksum is wrong")
 	}
-	if version != indexVersion {
+	if version != indexVersion && version != 1 {
 		return f, version, errVersion
 	}
 	f.life, f.number, f.end = le.Uint64(b[16:]), le.Uint64(b[24:]), int64(le.Uint64(b[32:]))
@@ -102,7 +102,7 @@ func decodeFooter(b []byte, size int64) (footer, uint32, error) {
 	if f.rows[secStreams] > 0 && f.rows[secFilter] == 0 {
 		return f, version, errors.New("the footer has no filter")
 	}
-	if f.end < headerBytes || f.end > maxSegmentBytes {
+	if f.end < headerBytes || f.end > maxSegmentBytes && f.number < storeNumbers {
 		return f, version, errors.New("the footer has an invalid end")
 	}
 	return f, version, nil
@@ -206,28 +206,23 @@ func (w *WAL) Sealed() []Sealed {
 	defer w.mu.RUnlock()
 	var list []Sealed
 	for _, seg := range w.segments {
-		if !seg.sealed || seg.index != nil {
-			continue
+		if seg.sealed && seg.index == nil {
+			list = append(list, Sealed{seg.number, w.rangesLocked(seg)})
 		}
-		s := Sealed{Number: seg.number}
-		for _, id := range w.groupIDs() {
-			r := GroupRange{Group: id, First: 1}
-			for _, sp := range w.groups[id].spans {
-				if sp.seg != seg {
-					continue
-				}
-				if r.Last == 0 {
-					r.First = sp.first
-				}
-				r.Last = sp.end() - 1
-			}
-			if r.Last > 0 {
-				s.Groups = append(s.Groups, r)
-			}
-		}
-		list = append(list, s)
 	}
 	return list
+}
+
+// rangesLocked returns the entries of the raft log that are in a segment.
+func (w *WAL) rangesLocked(seg *segment) (ranges []GroupRange) {
+	for _, id := range w.groupIDs() {
+		for _, sp := range w.groups[id].spans {
+			if sp.seg == seg { // at most one
+				ranges = append(ranges, GroupRange{id, sp.first, sp.end() - 1})
+			}
+		}
+	}
+	return ranges
 }
 
 // WriteIndex creates the index file of a sealed segment durably. All entries of
@@ -291,7 +286,7 @@ func (w *WAL) indexRows(number uint64) (*segment, []indexed, error) {
 func (w *WAL) adopt(seg *segment, index *indexFile, rows []indexed) error {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	seg.index = index
+	seg.index, seg.ranges = index, w.rangesLocked(seg)
 	for _, row := range rows {
 		found := row.span.n == 0
 		spans := w.groups[row.group].spans
@@ -311,9 +306,7 @@ func (w *WAL) adopt(seg *segment, index *indexFile, rows []indexed) error {
 // sortStreams sorts batches by stream and offset, and checks that their offsets
 // and timestamps increase.
 func sortStreams(streams []StreamRecord, end int64) error {
-	slices.SortFunc(streams, func(a, b StreamRecord) int {
-		return cmp.Or(compareStreams(a.Stream, b.Stream), cmp.Compare(a.Base, b.Base))
-	})
+	slices.SortFunc(streams, StreamRecord.Compare)
 	for i, r := range streams {
 		if r.Count == 0 || r.Base+uint64(r.Count) < r.Base || r.Offset < headerBytes || r.Offset+int64(r.Len) > end {
 			return fmt.Errorf("batch %d of topic %d/%d is outside the segment", r.Base, r.UID, r.Partition)
@@ -326,6 +319,11 @@ func sortStreams(streams []StreamRecord, end int64) error {
 		}
 	}
 	return nil
+}
+
+// Compare orders batches by stream and offset.
+func (r StreamRecord) Compare(o StreamRecord) int {
+	return cmp.Or(compareStreams(r.Stream, o.Stream), cmp.Compare(r.Base, o.Base))
 }
 
 func compareStreams(a, b Stream) int {
@@ -417,7 +415,8 @@ func addStreams(iw *indexWriter, streams []StreamRecord) {
 			rows = append(rows, streamRange{Stream: r.Stream, at: uint64(i), first: r.Base, firstTS: r.TS})
 		}
 		s := &rows[len(rows)-1]
-		s.n, s.next, s.lastTS = s.n+1, r.Base+uint64(r.Count), r.TS
+		s.n, s.next, s.lastTS = s.n+1, r.Next(), r.TS
+		s.bytes += uint64(r.Len)
 	}
 	lines := filterLines(len(rows))
 	filter := make([]byte, lines*filterRow)
@@ -449,6 +448,12 @@ type streamRange struct {
 	n, at           uint64 // its batches: n rows, beginning with row at
 	first, next     uint64 // first offset, and the one after the last
 	firstTS, lastTS uint64
+	bytes           uint64
+}
+
+// valid reports whether the stream has batches in a file.
+func (s streamRange) valid(f footer) bool {
+	return s.n > 0 && s.at+s.n > s.at && s.at+s.n <= f.rows[secBatches] && s.first < s.next
 }
 
 func (s streamRange) encode(b []byte) {
@@ -460,7 +465,7 @@ func (s streamRange) encode(b []byte) {
 	le.PutUint64(b[32:], s.next)
 	le.PutUint64(b[40:], s.firstTS)
 	le.PutUint64(b[48:], s.lastTS)
-	le.PutUint64(b[56:], 0)
+	le.PutUint64(b[56:], s.bytes)
 }
 
 func decodeStream(b []byte) streamRange {
@@ -468,7 +473,7 @@ func decodeStream(b []byte) streamRange {
 		Stream: Stream{le.Uint64(b), le.Uint32(b[8:])},
 		n:      uint64(le.Uint32(b[12:])), at: le.Uint64(b[16:]),
 		first: le.Uint64(b[24:]), next: le.Uint64(b[32:]),
-		firstTS: le.Uint64(b[40:]), lastTS: le.Uint64(b[48:]),
+		firstTS: le.Uint64(b[40:]), lastTS: le.Uint64(b[48:]), bytes: le.Uint64(b[56:]),
 	}
 }
 

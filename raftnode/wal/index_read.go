@@ -3,7 +3,6 @@ package wal
 import (
 	"errors"
 	"fmt"
-	"slices"
 	"sort"
 	"sync"
 	"sync/atomic"
@@ -30,7 +29,7 @@ func (w *WAL) readIndex(seg *segment) (*indexFile, error) {
 	name := indexName(seg.number)
 	size, err := w.fs.Size(w.path(name))
 	if err != nil {
-		return nil, fmt.Errorf("wal: %w", err)
+		return nil, unreadable(w.path(name), 0, err)
 	}
 	b := make([]byte, min(size, blockBytes))
 	if err := w.files.read(name, b, size-int64(len(b))); err != nil {
@@ -76,11 +75,16 @@ func (w *WAL) loadIndex(seg *segment) error {
 			return x.corrupt(secGroups, i, errors.New("the entries of a group are not in the file"))
 		}
 		sp := span{first: le.Uint64(b[8:]), n: int(n), seg: seg, at: int(at)}
+		seg.include(GroupRange{id, max(sp.first, 1), max(sp.end(), 1) - 1})
 		g := w.groupLocked(id)
+		if seg.number < g.begins.Segment {
+			continue
+		}
 		if terms[id], err = g.load(sp, last, terms[id]); err != nil {
 			return x.corrupt(secGroups, i, err)
 		}
 	}
+	seg.lasts = w.lastsLocked()
 	return nil
 }
 
@@ -107,13 +111,17 @@ func (g *Group) load(sp span, last uint64, terms []termRun) ([]termRun, error) {
 	if last < g.last {
 		return terms, g.cut(last + 1)
 	}
+	g.reserve(last, sp.seg)
+	return terms, nil
+}
+
+// reserve reserves the indexes up to last, for entries of a segment that a later one replaces.
+func (g *Group) reserve(last uint64, seg *segment) {
 	if last > g.last {
-		// A later segment replaces these entries; reserve their indexes.
 		g.addTerm(termRun{first: g.last + 1})
-		g.spans = append(g.spans, span{first: g.last + 1, n: int(last - g.last), seg: sp.seg, gone: true})
+		g.spans = append(g.spans, span{first: g.last + 1, n: int(last - g.last), seg: seg, gone: true})
 		g.last = last
 	}
-	return terms, nil
 }
 
 // row returns row i of a section. It is shared and must not be changed.
@@ -196,7 +204,7 @@ func (x *indexFile) stream(s Stream) (streamRange, bool, error) {
 	if r.Stream != s {
 		return none, false, nil
 	}
-	if r.n == 0 || r.at+r.n < r.at || r.at+r.n > x.foot.rows[secBatches] || r.first >= r.next {
+	if !r.valid(x.foot) {
 		return none, false, x.corrupt(secStreams, i, errors.New("a stream has no batches"))
 	}
 	return r, true, nil
@@ -239,142 +247,6 @@ func (x *indexFile) batch(s streamRange, i uint64) (Located, error) {
 		return Located{}, x.corrupt(secBatches, i, errors.New("a batch is outside its segment"))
 	}
 	return Located{r, Pos{x.foot.number, r.Offset}}, nil
-}
-
-// indexes returns the index files, the newest first.
-func (w *WAL) indexes() []*indexFile {
-	w.mu.RLock()
-	defer w.mu.RUnlock()
-	list := make([]*indexFile, 0, len(w.segments))
-	for _, seg := range slices.Backward(w.segments) {
-		if seg.index != nil {
-			list = append(list, seg.index)
-		}
-	}
-	return list
-}
-
-// Find returns the batch with an offset of a stream, if its segment has an index
-// file.
-func (w *WAL) Find(s Stream, offset uint64) (StreamRecord, Pos, bool, error) {
-	found, err := w.Scan(s, offset, 1)
-	if err != nil || len(found) == 0 || found[0].Base > offset {
-		return StreamRecord{}, Pos{}, false, err
-	}
-	return found[0].StreamRecord, found[0].Pos, true, nil
-}
-
-// part has the batches of a stream in one index file.
-type part struct {
-	x *indexFile
-	s streamRange
-}
-
-// parts returns the ranges of a stream in the index files, newest first, until done
-// returns true. Offsets and timestamps of a stream increase from segment to
-// segment, so older files are not needed.
-func (w *WAL) parts(s Stream, done func(streamRange) bool) ([]part, error) {
-	var list []part
-	for _, x := range w.indexes() {
-		r, ok, err := x.stream(s)
-		if err != nil {
-			return nil, err
-		}
-		if !ok {
-			continue
-		}
-		list = append(list, part{x, r})
-		if done(r) {
-			break
-		}
-	}
-	return list, nil
-}
-
-// FindTime returns the first batch of a stream with TS >= ts, of those in segments
-// with an index file.
-func (w *WAL) FindTime(s Stream, ts uint64) (StreamRecord, Pos, bool, error) {
-	list, err := w.parts(s, func(r streamRange) bool { return r.firstTS < ts })
-	if err != nil {
-		return StreamRecord{}, Pos{}, false, err
-	}
-	for _, p := range slices.Backward(list) {
-		i, row, err := p.x.search(secBatches, p.s.at, p.s.at+p.s.n, func(b []byte) bool { return decodeBatch(b, s).TS >= ts })
-		if err != nil {
-			return StreamRecord{}, Pos{}, false, err
-		}
-		if row != nil {
-			l, err := p.x.batch(p.s, i)
-			return l.StreamRecord, l.Pos, err == nil, err
-		}
-	}
-	return StreamRecord{}, Pos{}, false, nil
-}
-
-// Scan returns up to max batches of a stream in ascending order, from the one that
-// contains from or the first above it. It only finds those in segments with an
-// index file.
-func (w *WAL) Scan(s Stream, from uint64, max int) ([]Located, error) {
-	list, err := w.parts(s, func(r streamRange) bool { return r.first <= from })
-	if err != nil {
-		return nil, err
-	}
-	var out []Located
-	for _, p := range slices.Backward(list) {
-		end := p.s.at + p.s.n
-		i, row, err := p.x.search(secBatches, p.s.at, end, func(b []byte) bool {
-			r := decodeBatch(b, s)
-			return r.Base+uint64(r.Count) > from
-		})
-		if err != nil {
-			return nil, err
-		}
-		for ; row != nil && i < end && len(out) < max; i++ {
-			l, err := p.x.batch(p.s, i)
-			if err != nil {
-				return nil, err
-			}
-			out = append(out, l)
-		}
-		if len(out) >= max {
-			break
-		}
-	}
-	return out, nil
-}
-
-// ScanBack returns up to max batches of a stream in descending order, from the one
-// that contains until-1 or the first below it. It only finds those in segments with
-// an index file.
-func (w *WAL) ScanBack(s Stream, until uint64, max int) ([]Located, error) {
-	left := uint64(max)
-	list, err := w.parts(s, func(r streamRange) bool {
-		if r.next <= until {
-			left -= min(left, r.n)
-		}
-		return left == 0
-	})
-	if err != nil {
-		return nil, err
-	}
-	var out []Located
-	for _, p := range list {
-		end, row, err := p.x.search(secBatches, p.s.at, p.s.at+p.s.n, func(b []byte) bool { return le.Uint64(b) >= until })
-		if err != nil {
-			return nil, err
-		}
-		if row == nil {
-			end = p.s.at + p.s.n
-		}
-		for i := end; i > p.s.at && len(out) < max; i-- {
-			l, err := p.x.batch(p.s, i-1)
-			if err != nil {
-				return nil, err
-			}
-			out = append(out, l)
-		}
-	}
-	return out, nil
 }
 
 // blockCache caches blocks of index files, and removes those that were not used

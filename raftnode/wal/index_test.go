@@ -60,7 +60,7 @@ func indexedLog(t testing.TB, o Options, rnd *rand.Rand, segments int, streams u
 	return w, all
 }
 
-// Compares Find, FindTime, Scan and ScanBack with a sorted slice.
+// Compares FindTime, Scan and ScanBack with a sorted slice.
 func TestLookups(t *testing.T) {
 	for _, streams := range []uint64{1, 3, 400} {
 		rnd := seeded(streams)
@@ -91,13 +91,6 @@ func checkLookups(t *testing.T, w *WAL, rnd *rand.Rand, s Stream, want []Located
 		i, _ := slices.BinarySearchFunc(want, offset, func(b Located, off uint64) int {
 			return cmp.Compare(b.Base+uint64(b.Count), off+1)
 		})
-		r, pos, ok, err := w.Find(s, offset)
-		if err != nil {
-			t.Fatal(err)
-		}
-		if ok != (offset < end) || ok && (r != want[i].StreamRecord || pos != want[i].Pos) {
-			t.Fatalf("Find(%v, %d) = %v, %v, %v", s, offset, r, pos, ok)
-		}
 		got, err := w.Scan(s, offset, maxN)
 		if err != nil || !slices.Equal(got, want[i:min(i+maxN, len(want))]) {
 			t.Fatalf("Scan(%v, %d, %d) = %d batches, %v", s, offset, maxN, len(got), err)
@@ -106,14 +99,14 @@ func checkLookups(t *testing.T, w *WAL, rnd *rand.Rand, s Stream, want []Located
 		j, _ := slices.BinarySearchFunc(want, offset, func(b Located, off uint64) int { return cmp.Compare(b.Base, off) })
 		back := slices.Clone(want[max(j-maxN, 0):j])
 		slices.Reverse(back)
-		got, err = w.ScanBack(s, offset, maxN)
+		got, err = w.ScanBack(s, min(offset, end), maxN)
 		if err != nil || !slices.Equal(got, back) {
 			t.Fatalf("ScanBack(%v, %d, %d) = %d batches, want %d, %v", s, offset, maxN, len(got), len(back), err)
 		}
 
 		ts := firstTS - 1 + rnd.Uint64N(lastTS-firstTS+3)
 		k, _ := slices.BinarySearchFunc(want, ts, func(b Located, ts uint64) int { return cmp.Compare(b.TS, ts) })
-		r, pos, ok, err = w.FindTime(s, ts)
+		r, pos, ok, err := w.FindTime(s, ts)
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -158,8 +151,8 @@ func TestProbes(t *testing.T) {
 	w, _ := indexedLog(t, o, seeded(3), 100, 1000)
 	before := w.Preads()
 	for i := range uint64(200) {
-		if _, _, ok, err := w.Find(Stream{UID: 1e15 + i}, 0); ok || err != nil {
-			t.Fatal(ok, err)
+		if found, err := w.Scan(Stream{UID: 1e15 + i}, 0, 1); found != nil || err != nil {
+			t.Fatal(found, err)
 		}
 	}
 	if n := w.Preads() - before; n > 300 {

@@ -4,7 +4,6 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"strings"
 	"time"
 
 	"github.com/wiber/wiber/raftnode/vfs"
@@ -14,8 +13,8 @@ import (
 // Pos is a position in the log: the number of a segment, and an offset in its
 // file. The Pos of an entry is that of its data.
 type Pos struct {
-	Segment uint64
-	Offset  int64
+	Segment uint64 `json:"segment"`
+	Offset  int64  `json:"offset"`
 }
 
 // Record has a new hard state of a group, entries, or both. HardState is nil if it
@@ -26,9 +25,6 @@ type Record struct {
 	Group     uint64
 	HardState *raftpb.HardState
 	Entries   []*raftpb.Entry
-	// Carried entries are already in the log, and are written again because their
-	// segment will be removed. They replace nothing above them.
-	Carried bool
 }
 
 // Options configure a log. Zero values mean the defaults.
@@ -37,7 +33,7 @@ type Options struct {
 	FS vfs.FS
 	// Dir is the folder of the log. Open creates it if it does not exist.
 	Dir string
-	// Rand is the source of the segments' lives. Default: crypto/rand.
+	// Rand is the source of the segments' lives; Append and Store both read it. Default: crypto/rand.
 	Rand io.Reader
 	// SegmentBytes is the size of the segments that PrepareSpare creates, except for the
 	// first ones after a start, which are smaller. With larger ones there are fewer
@@ -63,6 +59,8 @@ type Options struct {
 	// before it has any frames. It must store the number durably. After an error the log
 	// cannot be written any more. Default: nothing.
 	Begun func(segment uint64) error
+	// Snapshots has the last snapshot that each group was restored from.
+	Snapshots []Snapshot
 	// ReadOnly opens the log without changing any files. Append and Idle return
 	// ErrReadOnly.
 	ReadOnly bool
@@ -78,11 +76,7 @@ type CorruptError struct {
 
 // Error implements error.
 func (e *CorruptError) Error() string {
-	way := ""
-	if strings.HasSuffix(e.Segment, indexSuffix) {
-		way = "; the node creates this file again at its next start"
-	}
-	return fmt.Sprintf("wal: %s is damaged at offset %d: %v%s", e.Segment, e.Offset, e.Err, way)
+	return fmt.Sprintf("wal: %s is damaged at offset %d: %v", e.Segment, e.Offset, e.Err)
 }
 
 // Unwrap returns the reason.
@@ -96,7 +90,7 @@ type VersionError struct {
 
 // Error implements error.
 func (e *VersionError) Error() string {
-	return fmt.Sprintf("wal: %s has format version %d, but this version of Wiber supports only %d: use the version that wrote it", e.File, e.Version, formatVersion)
+	return fmt.Sprintf("wal: %s has format version %d, which this version of Wiber does not support: use the version that wrote it", e.File, e.Version)
 }
 
 // ErrReadOnly means that the log was opened with Options.ReadOnly.
@@ -122,7 +116,9 @@ type Recovery struct {
 
 // GroupRange is the range of a group's entries in the log or in a segment.
 type GroupRange struct {
-	Group, First, Last uint64 // First > Last: none
+	Group uint64 `json:"group"`
+	First uint64 `json:"first"`
+	Last  uint64 `json:"last"` // below First: none
 }
 
 // Sealed is a sealed segment without an index file. The file can be created when
@@ -150,6 +146,9 @@ type StreamRecord struct {
 	Offset      int64
 	Len         uint32
 }
+
+// Next returns the offset after the batch.
+func (r StreamRecord) Next() uint64 { return r.Base + uint64(r.Count) }
 
 // Located is a StreamRecord with its position in the log.
 type Located struct {

@@ -7,6 +7,7 @@ import (
 	"io/fs"
 	"path"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/wiber/wiber/member/sim/planted"
@@ -70,6 +71,7 @@ func Open(o Options) (*WAL, error) {
 			files:     &fileCache{fs: o.FS, dir: o.Dir, open: map[string]*openFile{}},
 			blocks:    newBlockCache(o.IndexCacheBytes),
 			tail:      tailBudget{limit: o.TailBytes},
+			lastStore: storeNumbers,
 			recovered: Recovery{DamagedIndexes: damaged},
 		}
 		err := w.open()
@@ -89,6 +91,10 @@ func (w *WAL) open() error {
 	if err := w.fs.MkdirAll(w.o.Dir); err != nil {
 		return fmt.Errorf("wal: %w", err)
 	}
+	if err := w.loadManifest(); err != nil {
+		return err
+	}
+	w.before = w.lastsLocked()
 	dir, err := w.list()
 	if err != nil {
 		return err
@@ -118,6 +124,9 @@ func (w *WAL) open() error {
 		}
 		return nil
 	}
+	if err := w.sweep(dir.unlisted); err != nil {
+		return err
+	}
 	states := w.appendStates(make([]byte, frameHead, 4096))
 	if err := w.begin(next, int64(len(states))); err != nil {
 		return err
@@ -146,6 +155,7 @@ func (w *WAL) open() error {
 type listing struct {
 	segments []uint64
 	indexed  map[uint64]bool
+	unlisted []string // neither in the raft log nor in the archive
 }
 
 // list reads the names in the folder, and removes files that were not complete when
@@ -158,7 +168,11 @@ func (w *WAL) list() (listing, error) {
 	}
 	top := uint64(0)
 	for _, name := range names {
-		if n, ok := parseName(name, segmentSuffix); ok {
+		if n := numberOf(strings.TrimSuffix(name, vfs.TempSuffix)); n > 0 && n < w.first || n > storeNumbers {
+			if w.segmentLocked(n) == nil {
+				l.unlisted = append(l.unlisted, name)
+			}
+		} else if n, ok := parseName(name, segmentSuffix); ok {
 			if k := len(l.segments); k > 0 && l.segments[k-1]+1 != n {
 				return l, &CorruptError{w.path(segmentName(l.segments[k-1] + 1)), 0, errors.New("the segment is missing")}
 			}
@@ -179,6 +193,9 @@ func (w *WAL) list() (listing, error) {
 				return l, fmt.Errorf("wal: %w", err)
 			}
 		}
+	}
+	if w.first > 1 && !slices.Contains(l.segments, w.first) {
+		return l, &CorruptError{w.path(segmentName(w.first)), 0, errors.New("the segment is missing")}
 	}
 	if k := len(l.segments); top > 0 && (k == 0 || l.segments[k-1] <= top) {
 		return l, &CorruptError{w.path(segmentName(top + 1)), 0, fmt.Errorf("the segment is missing: segment %d has an index file, so another followed it", top)}
@@ -202,14 +219,14 @@ func (w *WAL) recover(dir listing) (header, error) {
 		if err != nil {
 			return h, err
 		}
-		if i == 0 && h.prevLife != 0 {
+		if i == 0 && w.first == 1 && h.prevLife != 0 {
 			return h, &CorruptError{w.path(segmentName(number - 1)), 0, errors.New("the segment is missing")}
 		}
 		if i > 0 && h.prevLife != prev.life {
 			return h, &CorruptError{w.path(segmentName(number)), 0, fmt.Errorf("the segment does not follow segment %d, whose life is %016x", prev.number, prev.life)}
 		}
 		heads = append(heads, h)
-		if k := len(w.starts); k == 0 || w.starts[k-1] != h.start {
+		if !slices.Contains(w.starts, h.start) {
 			w.starts = append(w.starts, h.start)
 		}
 		prev = h
@@ -362,7 +379,7 @@ func (w *WAL) scanFrames(seg *segment, name string, fr *frames) (reason, err err
 			return nil, fmt.Errorf("wal: read %s at %d: %w", name, at, err)
 		}
 		w.recovered.Frames++
-		err = eachRecord(payload, off, func(r record) error { return w.groupLocked(r.group).apply(seg, r) })
+		err = eachRecord(payload, off, func(r record) error { return w.groupLocked(r.group).recover(seg, r) })
 		if err != nil {
 			return nil, &CorruptError{name, at, err}
 		}
@@ -379,6 +396,9 @@ func (w *WAL) endOfLog(seg *segment, name string, fr *frames, reason error) erro
 	}
 	if synced > fr.off && planted.Bug != planted.TruncateOnCRC {
 		return &CorruptError{name, fr.off, fmt.Errorf("%w; a later frame reports that everything up to %d was durable", reason, synced)}
+	}
+	if w.first > 1 && !fr.traces {
+		used = fr.off // the file may be reused, and then has old bytes instead of zeros
 	}
 	w.recovered.TornFrames, w.recovered.TornBytes = count, used-fr.off
 	w.recovered.Synced = Pos{seg.number, max(fr.synced, headerBytes)}
@@ -399,9 +419,10 @@ func (w *WAL) recoveredGroups() error {
 			return &CorruptError{w.path(segmentName(w.recovered.End.Segment)), w.recovered.End.Offset,
 				fmt.Errorf("group %d has committed entry %d, but the log ends at %d", id, g.hs.GetCommit(), g.last)}
 		}
+		g.hs = committed(g.hs, g.base)
 		g.durable = g.hs
 		g.tailFirst = g.last + 1
-		w.recovered.Groups = append(w.recovered.Groups, GroupRange{id, 1, g.last})
+		w.recovered.Groups = append(w.recovered.Groups, GroupRange{id, g.base + 1, g.last})
 	}
 	return nil
 }

@@ -44,7 +44,7 @@ func (s *story) step(d *datadriven.TestData) (string, error) {
 	switch d.Cmd {
 	case "open": // [tail=bytes]: kill the process, if one runs, and open the log
 		return s.open(d)
-	case "append": // a record per line: group=1 [entries=1-3 term=1 size=20] [carried] [hs=term,vote,commit]
+	case "append": // a record per line: group=1 [entries=1-3 term=1 size=20] [hs=term,vote,commit]
 		return s.append(d)
 	case "idle":
 		before := s.w.Syncs()
@@ -154,8 +154,6 @@ func (s *story) append(d *datadriven.TestData) (string, error) {
 				_, err = fmt.Sscan(val, &term)
 			case "size":
 				_, err = fmt.Sscan(val, &size)
-			case "carried":
-				r.Carried = true
 			case "hs":
 				var a, b, c uint64
 				_, err = fmt.Sscanf(val, "%d,%d,%d", &a, &b, &c)
@@ -247,7 +245,7 @@ func (s *story) frames(d *datadriven.TestData) (string, error) {
 			case kindState:
 				out += fmt.Sprintf(" [group %d hs %d,%d,%d]", r.group, r.term, r.vote, r.commit)
 			default:
-				out += fmt.Sprintf(" [group %d %s %d-%d]", r.group, map[byte]string{kindEntries: "entries", kindCarried: "carried"}[r.kind], r.first, r.first+uint64(r.count)-1)
+				out += fmt.Sprintf(" [group %d entries %d-%d]", r.group, r.first, r.first+uint64(r.count)-1)
 			}
 			return nil
 		})

@@ -1,7 +1,7 @@
 package wal
 
 import (
-	"encoding/binary"
+	"cmp"
 	"fmt"
 	"io"
 	"slices"
@@ -12,13 +12,15 @@ import (
 	"github.com/wiber/wiber/timesvc/latency"
 )
 
-// WAL is the log. Append and Idle are for one goroutine, the append loop; all
-// other methods may be called by any.
+// WAL is the log. Append and Idle are for one goroutine, the append loop. WriteIndex, Check,
+// Commit, Group.Restore and Stores are for another one. All other methods may be called by any.
 type WAL struct {
 	o         Options
 	fs        vfs.FS
 	recovered Recovery
 	starts    []uint64 // Options.Start of the processes that wrote the log; fixed after Open
+	first     uint64   // the first segment of the raft log when it was opened
+	lastStore uint64   // number of the newest store segment
 	files     *fileCache
 	blocks    *blockCache
 
@@ -34,9 +36,13 @@ type WAL struct {
 	quiet  bool              // the disk says that everything is durable
 	err    error             // the first error; the log is dead
 
+	pins     sync.RWMutex // see Pin; taken before mu
 	mu       sync.RWMutex // guards what follows; not held across a sync
 	groups   map[uint64]*Group
-	segments []*segment // by number; the last is the active one
+	segments []*segment  // the raft log, by number; the last is the active one
+	before   []groupLast // lasts of the segment before these
+	archive  []*segment  // by number
+	reusable []string    // names of freed files
 	tail     tailBudget
 
 	spareMu  sync.Mutex   // held while a spare is made
@@ -55,7 +61,9 @@ type segment struct {
 	index        *indexFile // nil: its entries are in memory
 	// lasts are the groups' last entries when the segment was sealed, for
 	// its index file: entries that a later segment replaced are counted.
-	lasts []groupLast
+	lasts  []groupLast
+	ranges []GroupRange  // see Segment.Groups
+	lost   *CorruptError // see Segment.Lost
 }
 
 type groupLast struct{ group, last uint64 }
@@ -122,9 +130,7 @@ func (w *WAL) check(recs []Record) (sync bool, err error) {
 		}
 		if n := len(r.Entries); n > 0 {
 			sync = true
-			if end := r.Entries[n-1].GetIndex(); !r.Carried || end > last {
-				last = end
-			}
+			last = r.Entries[n-1].GetIndex()
 			w.lasts[r.Group] = last
 		}
 		if hs := r.HardState; hs != nil {
@@ -145,11 +151,7 @@ func (w *WAL) encode(b []byte, recs []Record) []byte {
 	b = append(b, make([]byte, frameHead)...)
 	for _, r := range recs {
 		if len(r.Entries) > 0 {
-			kind := byte(kindEntries)
-			if r.Carried {
-				kind = kindCarried
-			}
-			b = appendEntries(b, kind, r.Group, r.Entries)
+			b = appendEntries(b, r.Group, r.Entries)
 		}
 		if hs := r.HardState; hs != nil && (hs.GetTerm() != 0 || hs.GetVote() != 0 || hs.GetCommit() != 0) {
 			b = appendState(b, r.Group, hs)
@@ -300,18 +302,30 @@ func (w *WAL) roll(need int64) error {
 			return err
 		}
 	}
+	w.mu.RLock()
 	prev := w.segments[len(w.segments)-1]
+	w.mu.RUnlock()
 	return w.begin(header{number: prev.number + 1, prevLife: prev.life, prevEnd: w.off, firstFrame: w.number}, need)
 }
 
-// begin makes the segment that h describes but for its life.
-func (w *WAL) begin(h header, need int64) error {
-	for h.life == 0 || h.life == h.prevLife {
+// newLife returns the life of a new segment.
+func (w *WAL) newLife() (life uint64, err error) {
+	for life == 0 {
 		var b [8]byte
 		if _, err := io.ReadFull(w.o.Rand, b[:]); err != nil {
-			return fmt.Errorf("wal: generate the life of a segment: %w", err)
+			return 0, fmt.Errorf("wal: generate the life of a segment: %w", err)
 		}
-		h.life = binary.LittleEndian.Uint64(b[:])
+		life = le.Uint64(b[:])
+	}
+	return life, nil
+}
+
+// begin makes the segment that h describes but for its life.
+func (w *WAL) begin(h header, need int64) (err error) {
+	for h.life == 0 || h.life == h.prevLife {
+		if h.life, err = w.newLife(); err != nil {
+			return err
+		}
 	}
 	f, temp, size, err := w.empty(headerBytes + need)
 	if err != nil {
@@ -391,7 +405,7 @@ func (w *WAL) NeedsSpare() bool {
 	return w.segments[len(w.segments)-1].end-headerBytes > w.o.FirstSegmentBytes/4
 }
 
-// PrepareSpare makes the next segment's file: allocated, zero-written, synced.
+// PrepareSpare makes the next segment's file: a freed one, or a new one with zeros.
 // It returns at once if there is one. Each spare is twice as large as the previous
 // one, up to SegmentBytes, because writing zeros slows down the syncs of Append, and
 // a young log should not wait for more of them than it needs.
@@ -400,6 +414,9 @@ func (w *WAL) PrepareSpare() error {
 	defer w.spareMu.Unlock()
 	if w.spare.Load() > 0 {
 		return nil
+	}
+	if name := w.takeReusable(); name != "" {
+		return w.reuse(name)
 	}
 	temp := w.path(spareName + vfs.TempSuffix)
 	size := min(2*max(w.prepared, w.o.FirstSegmentBytes), w.o.SegmentBytes)
@@ -482,19 +499,12 @@ func (w *WAL) ReadAt(p []byte, pos Pos) error {
 }
 
 func (w *WAL) segmentLocked(number uint64) *segment {
-	i, ok := slices.BinarySearchFunc(w.segments, number, func(s *segment, n uint64) int {
-		switch {
-		case s.number < n:
-			return -1
-		case s.number > n:
-			return 1
+	for _, list := range [][]*segment{w.segments, w.archive} {
+		if i, ok := slices.BinarySearchFunc(list, number, func(s *segment, n uint64) int { return cmp.Compare(s.number, n) }); ok {
+			return list[i]
 		}
-		return 0
-	})
-	if !ok {
-		return nil
 	}
-	return w.segments[i]
+	return nil
 }
 
 // Starts returns the starts of the node in which the log was written, by the numbers that

@@ -128,9 +128,9 @@ func (s *State) Restore(group uint64, into Machine) error {
 	return nil
 }
 
-// SetAside discards the checkpoint of a group: it renames the files, so that they are not
-// removed, and deletes the manifest. It returns the new names. After a crash it can be repeated.
-func (s *State) SetAside(group uint64) (files []string, err error) {
+// SetAside renames the files of a group's checkpoint, so that they are not removed, and returns the new
+// names. If forget is set, it also deletes the manifest. After a crash it can be repeated.
+func (s *State) SetAside(group uint64, forget bool) (files []string, err error) {
 	m, ok := s.manifests[group]
 	if !ok {
 		return nil, nil
@@ -148,6 +148,9 @@ func (s *State) SetAside(group uint64) (files []string, err error) {
 	}
 	if err := s.fs.SyncDir(s.dir); err != nil {
 		return nil, fmt.Errorf("set the checkpoint of group %d aside: %w", group, err)
+	}
+	if !forget {
+		return files, nil
 	}
 	delete(s.manifests, group)
 	if err := s.meta.Update(map[string]any{checkpointsKey: manifests{s.sequence, s.manifests}}); err != nil {

@@ -75,4 +75,15 @@ const (
 	// MovedIDs (member): an id is not looked up in the partition that it had before its
 	// topic got more partitions.
 	MovedIDs = "moved_ids"
+	// FreedWhileLive (member): a partition's batches in a segment count as dead if the first one is.
+	FreedWhileLive = "freed_while_live"
+	// FreedBeforeCheckpoint (member): segments are freed although a restart would still need them.
+	FreedBeforeCheckpoint = "freed_before_checkpoint"
+	// MergedWithoutCopy (member): compaction frees small store segments without copying their batches.
+	MergedWithoutCopy = "merged_without_copy"
+	// TransferFromApplied (member): a replica fetches only batches that it has not applied, although the
+	// snapshot also replaces the positions of those that are in no index file.
+	TransferFromApplied = "transfer_from_applied"
+	// SnapshotNotSaved (member): node.json does not record that a snapshot has replaced a group's log.
+	SnapshotNotSaved = "snapshot_not_saved"
 )

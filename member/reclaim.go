@@ -1,0 +1,318 @@
+package member
+
+import (
+	"math"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/wiber/wiber/member/sim/planted"
+	"github.com/wiber/wiber/raftnode/vfs"
+	"github.com/wiber/wiber/raftnode/wal"
+	"github.com/wiber/wiber/topics/nodestatus"
+)
+
+// reclaiming is the state with which a node frees disk space. A batch is live if its topic exists and it
+// has not expired. Segments without live batches are freed; others are compacted first (compact.go).
+// Each node decides alone.
+//
+// Invariant: a segment is freed only when the saved checkpoint needs nothing in it, so that a node can
+// read all messages of its state immediately after a restart.
+type reclaiming struct {
+	usage      map[uint64]*usage // by the number of the segment
+	surveyed   uint64            // the segment after which the survey continues
+	compaction *compaction       // nil if none is running
+	changes    []plannedChange   // waiting for a checkpoint
+	appended   uint64            // bytes of the log at the last Reclaim
+	written    time.Duration     // when appended has last changed
+}
+
+// usage is what is known about a segment.
+type usage struct {
+	wal.Segment
+	live     []int64       // bytes by group; estimated, but 0 only if there is no live batch; nil: unknown
+	removals uint64        // Engine.removals when live was computed
+	retry    time.Duration // after a failure, the segment is not compacted before this time
+}
+
+func (u *usage) dead() int64 {
+	if u.live == nil {
+		return 0
+	}
+	dead := u.Bytes
+	for _, n := range u.live {
+		dead -= n
+	}
+	return dead
+}
+
+// plannedChange is a change of the log that waits until a checkpoint has reached its AsOf.
+type plannedChange struct {
+	wal.Change
+	compacted bool
+	due       time.Duration // from then on, a checkpoint is taken for it
+}
+
+const (
+	// surveyRows limits the rows of index files that one survey reads. A file counts as at least fileRows.
+	surveyRows = 1 << 17
+	fileRows   = 64
+	// followerSegments is the number of segments that are kept at most for a replica that is catching up.
+	followerSegments = 32
+	// checkpointWait is how long dead segments wait for the checkpoint after the next sealed segment.
+	checkpointWait = 1500 * time.Millisecond
+	// reuseWait is the time without an append after which freed files are no longer kept for reuse.
+	reuseWait = 3 * time.Second
+)
+
+// Reclaim decides which segments to free, compact or repair; Settle then does it. The settle loop calls
+// it about once a second. After an error the process must exit.
+func (e *Engine) Reclaim() error {
+	r, now := &e.reclaim, e.c.Mono()
+	if len(e.DamagedFiles()) > 0 {
+		if err := e.confirmDamage(e.ScrubFiles()); err != nil {
+			return err
+		}
+	}
+	e.plan()
+	if appended := e.log.Bytes(); appended != r.appended {
+		r.appended, r.written = appended, now
+	}
+	if now-r.written >= reuseWait || e.diskFull() {
+		return e.log.Shrink()
+	}
+	return nil
+}
+
+// diskFull reports whether space must be freed at any cost.
+func (e *Engine) diskFull() bool { return false }
+
+// plan plans to free the dead segments, and begins the next compaction.
+func (e *Engine) plan() {
+	r := &e.reclaim
+	segments := e.released()
+	e.survey(segments)
+	var dead wal.Change
+	var deadBytes int64
+	var mixed []*usage
+	for _, u := range e.unneeded(segments) {
+		if u.dead() == u.Bytes {
+			dead.Free, deadBytes = append(dead.Free, u.Number), deadBytes+u.Bytes
+		} else {
+			mixed = append(mixed, u)
+		}
+	}
+	// The few bytes that a restart leaves are not worth a checkpoint, nor the beginning of the raft log.
+	if deadBytes >= e.log.SegmentBytes()/64 {
+		dead.AsOf = e.appliedIndexes()
+		r.changes = append(r.changes, plannedChange{Change: dead, due: e.c.Mono() + checkpointWait})
+	}
+	if r.compaction == nil && !slices.ContainsFunc(r.changes, func(c plannedChange) bool { return c.compacted }) {
+		e.beginCompaction(segments, mixed)
+	}
+}
+
+// released returns the segments whose entries this node has applied, and that are not about to be freed.
+func (e *Engine) released() (list []*usage) {
+	r, status := &e.reclaim, e.Status()
+	known, planned := r.usage, make(map[uint64]bool)
+	for _, c := range r.changes {
+		for _, number := range c.Free {
+			planned[number] = true
+		}
+	}
+	r.usage = make(map[uint64]*usage, len(known))
+	for _, s := range e.log.Segments() {
+		u := known[s.Number]
+		if u == nil {
+			u = &usage{}
+		}
+		u.Segment, r.usage[s.Number] = s, u
+		needed := slices.ContainsFunc(s.Groups, func(g wal.GroupRange) bool {
+			return g.Group >= uint64(len(status)) || g.Last > status[g.Group].Released
+		})
+		if !s.Archived && (needed || s.Number > e.settling.indexed) {
+			break // the raft log has no gaps
+		}
+		if !needed && !planned[s.Number] {
+			list = append(list, u)
+		}
+	}
+	return list
+}
+
+// unneeded removes the segments with entries that other replicas are about to get from this node.
+func (e *Engine) unneeded(segments []*usage) []*usage {
+	if e.diskFull() {
+		return segments
+	}
+	sent := make([]uint64, len(e.groups)) // the last entry that no other replica needs
+	for i, s := range e.Status() {
+		sent[i] = math.MaxUint64
+		for _, p := range s.Peers {
+			if p.Active && p.Match >= e.log.Group(uint64(i)).Base() {
+				sent[i] = min(sent[i], p.Match)
+			}
+		}
+	}
+	for _, o := range e.transfers.offers {
+		if o.snapshot != nil {
+			sent[o.Group] = min(sent[o.Group], o.First-1)
+		}
+	}
+	for i, u := range segments {
+		if !u.Archived && u.Number+followerSegments > e.settling.indexed &&
+			slices.ContainsFunc(u.Groups, func(g wal.GroupRange) bool { return g.Last > sent[g.Group] }) {
+			return segments[:i]
+		}
+	}
+	return segments
+}
+
+// survey computes the live bytes of segments that are new, or in which messages may have been removed.
+// With many topics it takes several calls to get through all of them.
+func (e *Engine) survey(segments []*usage) {
+	r, removals := &e.reclaim, e.removals()
+	next := 1 + slices.IndexFunc(segments, func(u *usage) bool { return u.Number == r.surveyed })
+	for i, rows := 0, 0; i < len(segments) && rows < surveyRows; i++ {
+		u := segments[(next+i)%len(segments)]
+		if u.live != nil && u.removals == removals {
+			continue
+		}
+		live := make([]int64, len(e.groups))
+		err := e.log.Usage(u.Number, func(s wal.Usage) {
+			g := e.shard(s.Stream)
+			live[g.id] += liveBytes(s, g.firstLive(s.Stream))
+			rows++
+		})
+		if rows, r.surveyed = rows+fileRows, u.Number; err != nil {
+			e.limited.Warn("cannot find out how much of a segment is in use", "err", e.readError(err))
+			continue
+		}
+		u.live, u.removals = live, removals
+	}
+}
+
+// liveBytes estimates the size of a stream's batches in a segment from the offset first on.
+func liveBytes(s wal.Usage, first uint64) int64 {
+	switch {
+	case first <= s.First:
+		return s.Bytes
+	case first >= s.Next || planted.Bug == planted.FreedWhileLive:
+		return 0
+	}
+	return max(1, int64(float64(s.Bytes)*float64(s.Next-first)/float64(s.Next-s.First)))
+}
+
+// removals returns a number that changes when messages expire or are deleted.
+func (e *Engine) removals() (n uint64) {
+	for _, g := range e.groups[1:] {
+		g.mu.Lock()
+		n += g.broker.Removed()
+		g.mu.Unlock()
+	}
+	return n
+}
+
+func (e *Engine) appliedIndexes() map[uint64]uint64 {
+	indexes := make(map[uint64]uint64, len(e.groups))
+	for _, g := range e.groups {
+		indexes[uint64(g.id)] = g.appliedIndex()
+	}
+	return indexes
+}
+
+// free makes the next planned change that the checkpoint allows, or takes a checkpoint for one.
+func (e *Engine) free() (busy bool, err error) {
+	r := &e.reclaim
+	for i, c := range r.changes {
+		saved, applied := true, true
+		for id, index := range c.AsOf {
+			m, _ := e.settling.state.Manifest(id)
+			saved = saved && m.Applied >= index
+			applied = applied && e.groups[id].appliedIndex() >= index
+		}
+		if saved || planted.Bug == planted.FreedBeforeCheckpoint {
+			if err := e.commitChange(c.Change); err != nil {
+				return false, err
+			}
+			if r.changes = slices.Delete(r.changes, i, i+1); c.compacted {
+				e.plan()
+			}
+			return true, nil
+		}
+		if applied && e.settling.taken == nil && !e.settling.renew && (e.c.Mono() >= c.due || e.diskFull()) {
+			return true, e.take(false)
+		}
+	}
+	return false, nil
+}
+
+// commitChange changes the log's files.
+func (e *Engine) commitChange(c wal.Change) error {
+	damaged, bytes := e.scrub.damages.all(), int64(0)
+	for _, s := range e.log.Segments() {
+		if !slices.Contains(c.Free, s.Number) {
+			continue
+		}
+		bytes += s.Bytes
+		for _, name := range s.Names() {
+			if _, ok := damaged[vfs.Join("log", name)]; ok {
+				c.Damaged = append(c.Damaged, name)
+			}
+		}
+	}
+	if err := e.log.Commit(c); err != nil {
+		return err
+	}
+	// The positions in offers may be in the freed segments.
+	e.transfers.offers = slices.DeleteFunc(e.transfers.offers, func(o *offer) bool {
+		return slices.ContainsFunc(o.batches, func(b wal.Located) bool { return slices.Contains(c.Free, b.Pos.Segment) })
+	})
+	e.storage.update(func(s *nodestatus.Storage) { s.FreedBytes += uint64(bytes) })
+	for _, name := range c.Damaged {
+		name = vfs.Join("log", name)
+		e.storage.repaired(name)
+		e.scrub.damages.remove(name)
+		e.c.Logger.Info("replaced a damaged file", "file", name)
+	}
+	return nil
+}
+
+// storageCounters has the counters for Engine.Storage.
+type storageCounters struct {
+	mu sync.Mutex // guards s
+	s  nodestatus.Storage
+}
+
+// Storage returns what this process has freed, copied and repaired.
+func (e *Engine) Storage() (s nodestatus.Storage) {
+	e.storage.update(func(now *nodestatus.Storage) { s = *now })
+	return s
+}
+
+func (c *storageCounters) update(change func(*nodestatus.Storage)) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	change(&c.s)
+}
+
+func (c *storageCounters) copied(local bool, bytes int) {
+	c.update(func(s *nodestatus.Storage) {
+		if local {
+			s.CompactedBytes += uint64(bytes)
+		} else {
+			s.FetchedBytes += uint64(bytes)
+		}
+	})
+}
+
+func (c *storageCounters) repaired(file string) {
+	const kept = 16
+	c.update(func(s *nodestatus.Storage) {
+		if !slices.Contains(s.Repaired, file) {
+			s.Repairs++
+			s.Repaired = slices.Concat(s.Repaired[max(0, len(s.Repaired)+1-kept):], []string{file})
+		}
+	})
+}

@@ -1,0 +1,106 @@
+package sim
+
+import (
+	"bytes"
+	"path"
+	"slices"
+	"time"
+
+	"github.com/wiber/wiber/member"
+	"github.com/wiber/wiber/raftnode"
+	"github.com/wiber/wiber/raftnode/vfs"
+	"github.com/wiber/wiber/topics/nodestatus"
+)
+
+// wound is a flipped bit that, unlike a rot, is never flipped back. The node must replace the file, and
+// keeps its raft id.
+type wound struct {
+	file    string // in the node's folder
+	content []byte // with the flipped bit
+}
+
+// wound damages a complete file of a node, if all other nodes have intact data. Half of the time the
+// process is killed before it can notice that.
+func (m nemesis) wound(n *node) {
+	if len(m.nodes) < 3 || !n.up || n.paused || n.engine == nil || n.rotten != nil || n.disk.Off() ||
+		slices.ContainsFunc(m.nodes, func(o *node) bool { return o.erased || o.wounded != nil }) {
+		return
+	}
+	// The checkpoint may not contain the last of the segments yet.
+	var old []string
+	segments := n.log.Segments()
+	for _, s := range segments[:max(len(segments)-1, 0)] {
+		old = append(old, s.Names()...)
+	}
+	state := m.chance(0.4)
+	const header = 4096 // of a segment of the raft log, without which the node is replaced
+	files := slices.DeleteFunc(n.engine.ScrubFiles(), func(f member.ScrubFile) bool {
+		if state {
+			return path.Ext(f.Name) != ".state"
+		}
+		return !slices.Contains(old, path.Base(f.Name)) || f.Bytes <= header
+	})
+	if len(files) == 0 {
+		return
+	}
+	f := files[m.rnd.IntN(len(files))]
+	name, off := vfs.Join(nodeDir, f.Name), m.rnd.Int64N(f.Bytes)
+	if path.Ext(name) == ".wal" {
+		off = max(off, header)
+	}
+	if err := n.disk.Flip(name, off, uint(m.rnd.IntN(8))); err != nil {
+		m.checks.fail("flip: %v", err)
+	}
+	content, _ := n.disk.ReadFile(name, 1<<30)
+	n.wounded = &wound{f.Name, content}
+	if m.chance(0.5) {
+		m.crash(n, n.kill)
+	}
+	m.awaitRepair(n)
+}
+
+// awaitRepair waits until a node no longer uses its damaged file. A run does not end before.
+func (m nemesis) awaitRepair(n *node) {
+	if n.engine != nil && !n.disk.Off() && len(n.engine.DamagedFiles()) == 0 && !n.needsSnapshot() {
+		if content, _ := n.disk.ReadFile(vfs.Join(nodeDir, n.wounded.file), 1<<30); !bytes.Equal(content, n.wounded.content) {
+			n.wounded = nil
+			return
+		}
+	}
+	m.after(500*time.Millisecond, func() { m.awaitRepair(n) })
+}
+
+func (n *node) needsSnapshot() bool {
+	return slices.ContainsFunc(n.engine.Status(), func(s raftnode.GroupStatus) bool { return s.NeedsSnapshot != 0 })
+}
+
+// settled counts what a step of the settle loop has done, and records the log after a snapshot.
+func (c *checks) settled(n *node, before nodestatus.Storage) {
+	now := n.engine.Storage()
+	for what, happened := range map[string]bool{
+		"steps that free segments":    now.FreedBytes > before.FreedBytes,
+		"chunks copied by compaction": now.CompactedBytes > before.CompactedBytes,
+		"chunks fetched from others":  now.FetchedBytes > before.FetchedBytes,
+		"repaired segments":           now.Repairs > before.Repairs && now.FreedBytes > before.FreedBytes,
+		"repaired checkpoints":        now.Repairs > before.Repairs && now.Snapshots > before.Snapshots,
+	} {
+		if happened {
+			c.w.count(what)
+		}
+	}
+	if now.Snapshots == before.Snapshots {
+		return
+	}
+	c.w.countReplacing("snapshots", 1)
+	for id := range n.durable {
+		g := n.log.Group(uint64(id))
+		last, _ := g.LastIndex()
+		c.recoveredEntries(n, id, g, last)
+		if _, index := n.engine.Chain(raftnode.GroupID(id)); index > 0 {
+			c.applied(n, raftnode.GroupID(id))
+		}
+	}
+	if !c.w.calm && c.w.chance(0.1) {
+		n.after(c.w.between(0, 20*time.Millisecond), func() { nemesis{c.w}.crash(n, n.powerCut) })
+	}
+}

@@ -1,0 +1,302 @@
+package member
+
+import (
+	"errors"
+	"fmt"
+	"hash/crc32"
+	"slices"
+	"syscall"
+
+	"github.com/wiber/wiber/member/sim/planted"
+	"github.com/wiber/wiber/raftnode"
+	"github.com/wiber/wiber/raftnode/wal"
+	"github.com/wiber/wiber/topics"
+	"github.com/wiber/wiber/topics/nodestatus"
+	"github.com/wiber/wiber/topics/store"
+)
+
+// catchUp brings a replica up to date whose leader no longer has the entries that it needs, or whose
+// checkpoint is damaged:
+//
+//  1. It fetches the batches that are not in its index files, range by range. Each range is durable, so
+//     it continues there after a restart. Readers still see the old state.
+//  2. The last range ends at the source's applied index. It fetches the state at that index.
+//  3. It stops the group, saves the state as its checkpoint, and restarts the group.
+//
+// The group votes all the time, except during step 3.
+type catchUp struct {
+	fetcher
+	info     topics.SnapshotInfo
+	snapshot []byte       // the part that was received
+	state    stateMachine // restored from the whole snapshot
+	conf     *raftnode.ConfState
+}
+
+// The phases of a group. The settle loop sets phaseStop and phaseRestart, and the raft loop the others.
+const (
+	phaseRunning = iota
+	phaseStop
+	phaseStopping
+	phaseStopped
+	phaseRestart
+)
+
+// maxSnapshotBytes limits what a source can make this node keep in memory.
+const maxSnapshotBytes = 4 << 30
+
+// catchUp does the next step for a group that needs a snapshot.
+func (e *Engine) catchUp(g *group) (busy bool, err error) {
+	if g.phase.Load() != phaseRunning {
+		return false, nil // its status is outdated
+	}
+	c, needs := e.transfers.catchUps[g.id], e.Status()[g.id].NeedsSnapshot
+	switch {
+	case needs == 0:
+		e.endCatchUp(g)
+		return false, nil
+	case c == nil:
+		e.c.Logger.Info("fetching messages and a snapshot from other nodes", g.id.Attr(), "index", needs)
+		c = &catchUp{fetcher: fetcher{g: g}}
+		e.transfers.catchUps[g.id] = c
+		g.fetched.Store(int64(e.c.Mono()))
+		e.nextRange(c)
+	case c.state != nil:
+		return e.beginInstall(c), nil
+	}
+	chunk, failed := e.poll(&c.fetcher)
+	if chunk == nil {
+		if failed && (c.store == nil || c.failures > len(e.member.Nodes)) { // other sources have other snapshots
+			e.nextRange(c)
+		}
+		return failed, nil
+	}
+	if c.fetch.Snapshot {
+		e.receiveSnapshot(c, chunk)
+	} else if err := e.receiveRange(c, chunk); err != nil {
+		e.nextRange(c)
+		c.due = e.c.Mono() + fetchTimeout
+		return false, err
+	}
+	g.fetched.Store(int64(e.c.Mono()))
+	return true, nil
+}
+
+func (e *Engine) endCatchUp(g *group) {
+	if c := e.transfers.catchUps[g.id]; c != nil {
+		c.abort()
+		e.transfers.catchUps[g.id] = nil
+		g.fetched.Store(0)
+	}
+}
+
+// nextRange continues after the last range that is durable.
+func (e *Engine) nextRange(c *catchUp) {
+	c.abort()
+	stored := e.log.Group(uint64(c.g.id)).Stored()
+	if planted.Bug == planted.TransferFromApplied {
+		stored.Through = max(stored.Through, c.g.appliedIndex())
+	}
+	*c = catchUp{fetcher: c.fetcher}
+	c.fetch = topics.Fetch{First: stored.Through + 1, MinIndex: max(stored.AsOf, e.Status()[c.g.id].NeedsSnapshot)}
+}
+
+// receiveRange stores a chunk of batches.
+func (e *Engine) receiveRange(c *catchUp, chunk *topics.Chunk) error {
+	if err := e.write(&c.fetcher, chunk); err != nil || chunk.More {
+		return err
+	}
+	complete := c.store
+	c.store = nil // after an error, the manifest may list it
+	if err := e.log.Commit(wal.Change{Add: []*wal.Store{complete}, AsOf: map[uint64]uint64{complete.Group: c.asOf}}); err != nil {
+		return err
+	}
+	if c.info = chunk.Snapshot; c.info.Term != 0 {
+		c.fetch.Snapshot = true
+	} else {
+		e.nextRange(c)
+	}
+	return nil
+}
+
+// receiveSnapshot adds a chunk to the snapshot, and decodes it after the last one.
+func (e *Engine) receiveSnapshot(c *catchUp, chunk *topics.Chunk) {
+	c.snapshot = append(c.snapshot, chunk.Data...)
+	c.fetch.Offset = uint64(len(c.snapshot))
+	if chunk.More && c.fetch.Offset < maxSnapshotBytes {
+		return
+	}
+	if err := c.decode(); err != nil {
+		e.refuse(c.source, c.g.id, fmt.Errorf("snapshot: %w", err))
+		e.nextRange(c)
+		e.changeSource(&c.fetcher)
+	}
+}
+
+func (c *catchUp) decode() (err error) {
+	if crc32.Checksum(c.snapshot, castagnoli) != c.info.Sum {
+		return errors.New("its checksum is wrong")
+	}
+	if c.conf, err = raftnode.DecodeConf([]byte(c.info.Conf)); err != nil {
+		return err
+	}
+	if c.state = topics.NewCatalogue(); c.g.broker != nil {
+		c.state = topics.NewBroker()
+	}
+	if err := c.state.Restore(topics.SnapshotRecords(c.snapshot)); err != nil {
+		return err
+	}
+	if index, term := c.state.Applied(); index != c.fetch.Last || term > c.info.Term {
+		return fmt.Errorf("it ends at entry %d of term %d, which was not requested", index, term)
+	}
+	c.snapshot = nil
+	return nil
+}
+
+// outdated reports whether a snapshot is older than this replica, or needs batches that it has left
+// out or freed.
+func (e *Engine) outdated(c *catchUp) bool {
+	stored := e.log.Group(uint64(c.g.id)).Stored()
+	return c.fetch.Last < max(stored.AsOf, stored.Through, c.g.lost.Load(), c.g.appliedIndex()+1)
+}
+
+// installable reports whether a snapshot can be installed now, and whether the log has its last entry.
+//
+// This node must know the source's term. Otherwise it could acknowledge the snapshot's index to an
+// earlier leader that has other entries. A log with the entry is kept, because later entries may be
+// acknowledged; then D2 applies as to any checkpoint.
+func (e *Engine) installable(c *catchUp) (ok, inLog bool) {
+	log := e.log.Group(uint64(c.g.id))
+	index, term := c.state.Applied()
+	own, err := log.Term(index)
+	inLog = err == nil && own == term
+	return log.Durable().GetTerm() >= c.info.Term && (!inLog || raftnode.CanCheckpoint(e.log, c.g.id, index)), inLog
+}
+
+// beginInstall stops the group if its snapshot can be installed.
+func (e *Engine) beginInstall(c *catchUp) (busy bool) {
+	if e.outdated(c) {
+		e.nextRange(c)
+		return true
+	}
+	if ok, _ := e.installable(c); ok && e.settling.taken == nil {
+		e.transfers.installing = c
+		c.g.phase.Store(phaseStop)
+		e.c.Wake()
+	}
+	return false
+}
+
+// switchGroups stops and restarts groups for the settle loop.
+func (e *Engine) switchGroups() error {
+	for _, g := range e.groups {
+		switch g.phase.Load() {
+		case phaseStop:
+			g.phase.Store(phaseStopping)
+			e.host.Stop(g.id)
+		case phaseRestart:
+			if err := e.host.Restart(g.id); err != nil {
+				return err
+			}
+			e.publishStatus()
+			g.phase.Store(phaseRunning)
+		}
+	}
+	return nil
+}
+
+// install installs the snapshot when its group has stopped, and restarts the group.
+func (e *Engine) install() (busy bool, err error) {
+	c := e.transfers.installing
+	g := c.g
+	if g.phase.Load() != phaseStopped {
+		return false, nil
+	}
+	if ok, inLog := e.installable(c); ok && !e.outdated(c) { // the group may have continued until it stopped
+		if err = e.saveSnapshot(c, inLog); err == nil {
+			e.replaceState(c)
+		} else if !errors.Is(err, syscall.ENOSPC) {
+			return false, err // the snapshot may be on disk, so the group must not continue without it
+		}
+	}
+	e.transfers.installing = nil
+	e.endCatchUp(g)
+	g.phase.Store(phaseRestart)
+	e.c.Wake()
+	return true, err
+}
+
+// saveSnapshot saves the state as the group's checkpoint. Unless the log has its last entry, the same
+// write of node.json discards the group's log.
+func (e *Engine) saveSnapshot(c *catchUp, inLog bool) error {
+	id := uint64(c.g.id)
+	var snapshots []wal.Snapshot
+	if _, err := e.c.Folder.meta.Get(snapshotsKey, &snapshots); err != nil {
+		return err
+	}
+	log := e.log.Group(id)
+	snapshot := log.NewSnapshot(c.state.Applied())
+	if !inLog && planted.Bug != planted.SnapshotNotSaved {
+		snapshots = append(slices.DeleteFunc(snapshots, func(s wal.Snapshot) bool { return s.Group == id }), snapshot)
+	}
+	c.state.ForgetCheckpoints()
+	state := store.GroupState{Group: id, ConfState: []byte(c.info.Conf), State: c.state.Checkpoint()}
+	if err := e.settling.state.Save([]store.GroupState{state}, map[string]any{snapshotsKey: snapshots}); err != nil {
+		return fmt.Errorf("cannot save the snapshot of %s: %w", c.g.id.Name(), err)
+	}
+	if !inLog {
+		log.Restore(snapshot)
+	}
+	return nil
+}
+
+// replaceState makes the new state visible, and notifies all watchers, because anything may have changed.
+func (e *Engine) replaceState(c *catchUp) {
+	g := c.g
+	g.mu.Lock()
+	switch state := c.state.(type) {
+	case *topics.Broker:
+		g.broker.Replace(state)
+	case *topics.Catalogue:
+		e.cat.cat.Replace(state)
+	}
+	g.setConfLocked(c.conf)
+	g.lost.Store(0)
+	last := g.sm.LastStamp().TS
+	g.mu.Unlock()
+	if g.id == raftnode.Catalogue {
+		e.cat.forgetChanges()
+		e.catalogueApplied(nil)
+	}
+	for _, other := range e.groups {
+		if other == g || g.id == raftnode.Catalogue {
+			other.notifyAll()
+		}
+	}
+	g.announce(last)
+	e.storage.update(func(s *nodestatus.Storage) { s.Snapshots++ })
+	e.c.Logger.Info("installed a snapshot", g.id.Attr(), "index", c.fetch.Last, "from", e.nodeName(c.source))
+	if file, ok := e.settling.damaged[g.id]; ok {
+		delete(e.settling.damaged, g.id)
+		e.storage.repaired(file)
+	}
+}
+
+// forgetChanges makes all watchers read all topics.
+func (c *catalogue) forgetChanges() {
+	version := c.Version()
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.changes, c.cut, c.unseen = nil, version, maxTopicChanges
+}
+
+// notifyAll ends the waits for applied entries, and notifies the watchers of all streams.
+func (g *group) notifyAll() {
+	g.mu.Lock()
+	defer g.unlock()
+	g.endWaitsLocked()
+	for _, watches := range g.watches {
+		for _, w := range watches {
+			g.laterLocked(w.call)
+		}
+	}
+}

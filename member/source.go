@@ -1,0 +1,241 @@
+package member
+
+import (
+	"cmp"
+	"hash/crc32"
+	"slices"
+	"time"
+
+	"github.com/wiber/wiber/raftnode"
+	"github.com/wiber/wiber/raftnode/transport"
+	"github.com/wiber/wiber/raftnode/wal"
+	"github.com/wiber/wiber/topics"
+)
+
+// request is a Fetch of another node, or of this one.
+type request struct {
+	from uint64
+	g    *group
+	topics.Fetch
+}
+
+// offer is what a source has prepared for the requests of one node for one group.
+type offer struct {
+	to uint64
+	wal.GroupRange
+	batches []topics.Located // by stream and offset
+	asOf    uint64
+	used    time.Duration // time of the last request
+
+	// If the range ends at the applied index, the state after it. While such an offer exists, Reclaim
+	// keeps its entries and the later ones.
+	snapshot []byte
+	info     topics.SnapshotInfo
+}
+
+const (
+	// offerTimeout is the time without a request after which an offer is dropped.
+	offerTimeout = 5 * time.Second
+	// rangeBatches is the number of batches above which a source does not extend a range.
+	rangeBatches = 1 << 15
+)
+
+var castagnoli = crc32.MakeTable(crc32.Castagnoli)
+
+// storeBytes is the size up to which ranges are joined in one store segment.
+func (e *Engine) storeBytes() int64 { return min(e.log.SegmentBytes(), 64<<20) / 2 }
+
+// chunkBytes is the size of a chunk, unless a single batch is larger.
+func (e *Engine) chunkBytes() int { return min(int(e.log.SegmentBytes()/4), 512<<10) }
+
+// enqueue adds a request, which replaces an unanswered one of the same node for the same group.
+func (t *transfers) enqueue(r request) {
+	if i := slices.IndexFunc(t.requests, func(o request) bool { return o.from == r.from && o.g == r.g }); i >= 0 {
+		t.requests[i] = r
+	} else {
+		t.requests = append(t.requests, r)
+	}
+}
+
+// throttled reports whether requests are waiting, so that Settle should be called after throttlePause.
+func (e *Engine) throttled() bool { return len(e.transfers.requests) > 0 }
+
+// serve answers the next request, and reports whether it has.
+func (e *Engine) serve() bool {
+	t, now := &e.transfers, e.c.Mono()
+	t.offers = slices.DeleteFunc(t.offers, func(o *offer) bool { return now-o.used > offerTimeout })
+	if !t.throttle.allows(now, e.log.Bytes()) || len(t.requests) == 0 {
+		return false
+	}
+	r := t.requests[0]
+	t.requests = t.requests[1:]
+	c, err := e.chunk(r)
+	if err != nil {
+		e.limited.Warn("cannot read messages for a transfer", r.g.id.Attr(), "err", e.readError(err))
+		t.dropOffer(r)
+		c = topics.Chunk{Refused: true}
+	}
+	c.ID = r.ID
+	t.throttle.credit -= int64(len(c.Data))
+	if r.from != e.id {
+		e.send(r.from, r.g, transport.KindChunk, c.Encode())
+	} else if f := e.fetcherOf(r.g, e.id, r.ID); f != nil {
+		f.chunk = &c
+	}
+	return true
+}
+
+func (t *transfers) dropOffer(r request) {
+	t.offers = slices.DeleteFunc(t.offers, func(o *offer) bool { return o.to == r.from && o.Group == uint64(r.g.id) })
+}
+
+// chunk returns the response to a request.
+func (e *Engine) chunk(r request) (topics.Chunk, error) {
+	o, err := e.offerFor(r)
+	if o == nil || r.Snapshot && r.Offset >= uint64(len(o.snapshot)) {
+		return topics.Chunk{Refused: true}, err
+	}
+	o.used = e.c.Mono()
+	c := topics.Chunk{Last: o.Last, AsOf: o.asOf, Snapshot: o.info}
+	if r.Snapshot {
+		rest := o.snapshot[r.Offset:]
+		c.Data = rest[:min(len(rest), e.chunkBytes())]
+		c.More = len(c.Data) < len(rest)
+		return c, nil
+	}
+	if i, _ := slices.BinarySearchFunc(o.batches, r.From, topics.Located.Compare); i < len(o.batches) {
+		err = r.g.reader.Fill(&c, o.batches[i:], e.chunkBytes())
+	}
+	return c, err
+}
+
+// offerFor returns the offer for a request, or nil if this node does not have the data.
+func (e *Engine) offerFor(r request) (*offer, error) {
+	t, wanted := &e.transfers, wal.GroupRange{Group: uint64(r.g.id), First: r.First, Last: r.Last}
+	if i := slices.IndexFunc(t.offers, func(o *offer) bool { return o.to == r.from && o.GroupRange == wanted }); i >= 0 {
+		return t.offers[i], nil
+	}
+	applied := r.g.appliedIndex()
+	if r.Snapshot || applied < max(1, r.MinIndex, r.First-1, r.Last) {
+		return nil, nil
+	}
+	o := &offer{to: r.from, GroupRange: wanted}
+	var err error
+	switch indexed := min(applied, e.log.Group(o.Group).Stored().Through); {
+	case r.Last != 0:
+		err = e.list(r.g, o, wanted)
+	case r.First <= indexed:
+		err = e.listSegments(r.g, o, indexed)
+	default:
+		err = e.takeSnapshot(r.g, o)
+	}
+	if err != nil {
+		return nil, err
+	}
+	slices.SortFunc(o.batches, func(a, b topics.Located) int {
+		return cmp.Or(a.Compare(b.StreamRecord), cmp.Compare(b.Pos.Segment, a.Pos.Segment))
+	})
+	o.batches = slices.CompactFunc(o.batches, func(a, b topics.Located) bool { return a.Compare(b.StreamRecord) == 0 })
+	t.dropOffer(r)
+	t.offers = append(t.offers, o)
+	return o, nil
+}
+
+// list adds the live batches of applied entries to an offer.
+func (e *Engine) list(g *group, o *offer, r wal.GroupRange) error {
+	if g.broker != nil {
+		indexed, err := e.log.Batches(r, g.firstLive)
+		if err != nil {
+			return err
+		}
+		g.mu.Lock()
+		unindexed := g.broker.Unindexed(r)
+		g.mu.Unlock()
+		o.batches = append(append(o.batches, indexed...), unindexed()...)
+	}
+	o.asOf = g.appliedIndex()
+	return nil
+}
+
+func (g *group) firstLive(s topics.Stream) uint64 {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	return g.broker.FirstLive(s)
+}
+
+// listSegments chooses the end of an offer's range, at most last: it adds one segment after the other,
+// until the batches fill a store segment.
+func (e *Engine) listSegments(g *group, o *offer, last uint64) error {
+	ends := []uint64{last}
+	for _, s := range e.log.Segments() {
+		if r, ok := s.Range(o.Group); ok && r.Last >= o.First && r.Last < last {
+			ends = append(ends, r.Last)
+		}
+	}
+	slices.Sort(ends)
+	o.Last = o.First - 1
+	bytes := int64(0)
+	for _, end := range slices.Compact(ends) {
+		n := len(o.batches)
+		if err := e.list(g, o, wal.GroupRange{Group: o.Group, First: o.Last + 1, Last: end}); err != nil {
+			return err
+		}
+		for _, b := range o.batches[n:] {
+			bytes += int64(b.Len)
+		}
+		if o.Last = end; bytes >= e.storeBytes() || len(o.batches) >= rangeBatches {
+			break
+		}
+	}
+	return nil
+}
+
+// takeSnapshot completes an offer whose entries are in no index file. It ends at the applied index,
+// and has exactly the batches that are live in the snapshot.
+func (e *Engine) takeSnapshot(g *group, o *offer) error {
+	unindexed := func() []topics.Located { return nil }
+	g.mu.Lock()
+	g.sm.ForgetCheckpoints()
+	state := g.sm.Checkpoint()
+	g.sm.ForgetCheckpoints() // this one is not saved, so the next one must be whole too
+	o.Last, o.asOf = state.Applied, state.Applied
+	if g.broker != nil {
+		unindexed = g.broker.Unindexed(o.GroupRange)
+	}
+	term := max(g.state.Term, e.log.Group(o.Group).Durable().GetTerm())
+	conf, err := raftnode.EncodeConf(g.conf)
+	g.mu.Unlock()
+	o.batches, o.snapshot = unindexed(), state.Snapshot()
+	o.info = topics.SnapshotInfo{Term: term, Sum: crc32.Checksum(o.snapshot, castagnoli), Conf: string(conf)}
+	return err
+}
+
+// throttle limits what a node reads for transfers while its log is being written: as much as is
+// appended, so that a replica catches up under any load, and throttleRate more.
+type throttle struct {
+	credit   int64         // bytes
+	at       time.Duration // of the last call
+	appended uint64        // at the last call
+	busy     time.Duration // the throttle applies until then
+}
+
+const (
+	throttleRate  = 16 << 20 // bytes per second
+	throttleBurst = 4 << 20
+	throttlePause = 5 * time.Millisecond
+	// throttleFor is the time after an append in which the throttle applies.
+	throttleFor = 20 * time.Millisecond
+)
+
+// allows reports whether a chunk may be read now. appended is the number of bytes written to the log.
+func (t *throttle) allows(now time.Duration, appended uint64) bool {
+	if appended != t.appended {
+		t.busy = now + throttleFor
+	}
+	t.credit = min(t.credit+int64(appended-t.appended)+int64((now-t.at).Seconds()*throttleRate), throttleBurst)
+	t.at, t.appended = now, appended
+	if now >= t.busy {
+		t.credit = max(t.credit, 0)
+	}
+	return t.credit >= 0
+}

@@ -1,0 +1,228 @@
+package member
+
+import (
+	"errors"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/wiber/wiber/raftnode"
+	"github.com/wiber/wiber/raftnode/transport"
+	"github.com/wiber/wiber/raftnode/wal"
+	"github.com/wiber/wiber/topics"
+)
+
+// A transfer copies the live batches of a range of one group's entries into a store segment, chunk by
+// chunk. If a source refuses a chunk or does not respond, the next source continues at the same batch.
+// The node itself is a source like the others, so this one mechanism serves compaction and repair
+// (reclaim.go), and replicas that need a snapshot (snapshot.go). source.go has the other side.
+
+// transfers is the state of all transfers. It belongs to the settle loop, except for the inbox.
+type transfers struct {
+	mu    sync.Mutex // guards inbox
+	inbox []received
+
+	lastID     uint64     // of a Fetch; differs between starts
+	catchUps   []*catchUp // by group; nil if it needs no snapshot
+	installing *catchUp   // its group is being stopped
+
+	requests []request // not answered yet, in order
+	offers   []*offer
+	throttle throttle
+}
+
+// received is a Fetch or a Chunk.
+type received struct {
+	from uint64
+	transport.Message
+}
+
+const (
+	// maxReceived limits the inbox. A node has at most two unanswered requests for each group.
+	maxReceived = 1024
+	// fetchTimeout is the time after which the next source is asked. It doubles with each timeout in a
+	// row, up to eight times as much.
+	fetchTimeout = time.Second
+	// fetchPause is the time between two attempts after all sources have failed.
+	fetchPause = 200 * time.Millisecond
+)
+
+// fetcher is the receiving side of a transfer.
+type fetcher struct {
+	g        *group
+	fetch    topics.Fetch  // the next request; its ID is 0 until it is sent
+	local    bool          // this node is the first source
+	source   uint64        // raft id; 0 before the first request
+	failures int           // in a row
+	timeouts int           // in a row
+	due      time.Duration // of the next request, or of its timeout
+	chunk    *topics.Chunk // the response
+
+	store *wal.Store // nil before the first chunk
+	asOf  uint64     // the highest of all chunks
+}
+
+// receiveTransfer passes a message to the settle loop.
+func (e *Engine) receiveTransfer(from uint64, m transport.Message) {
+	t := &e.transfers
+	t.mu.Lock()
+	if len(t.inbox) < maxReceived {
+		t.inbox = append(t.inbox, received{from, m})
+	}
+	t.mu.Unlock()
+	e.c.WakeSettle()
+}
+
+// transfer does one step of each transfer.
+func (e *Engine) transfer() (busy bool, err error) {
+	t := &e.transfers
+	t.mu.Lock()
+	inbox := t.inbox
+	t.inbox = nil
+	t.mu.Unlock()
+	for _, m := range inbox {
+		if err := e.dispatch(m); err != nil {
+			e.refuse(m.from, raftnode.GroupID(m.Group), err)
+		}
+	}
+	busy, err = e.compact()
+	for _, g := range e.groups {
+		if err == nil && t.installing == nil {
+			var done bool
+			done, err = e.catchUp(g)
+			busy = busy || done
+		}
+	}
+	return e.serve() || busy, err
+}
+
+// dispatch queues a request, or passes a response to its fetcher.
+func (e *Engine) dispatch(m received) error {
+	g := e.groups[m.Group]
+	if m.Kind == transport.KindFetch {
+		f, err := topics.DecodeFetch(m.Body)
+		if err == nil {
+			e.transfers.enqueue(request{m.from, g, f})
+		}
+		return err
+	}
+	c, err := topics.DecodeChunk(m.Body)
+	f := e.fetcherOf(g, m.from, c.ID)
+	if err != nil || f == nil {
+		return err
+	}
+	if c.AsOf >= raftnode.MaxIndex {
+		return errors.New("a chunk has an impossible index")
+	}
+	if !c.Refused {
+		if err := c.Check(&f.fetch); err != nil {
+			return err
+		}
+	}
+	f.chunk = &c
+	return nil
+}
+
+// fetcherOf returns the fetcher that is waiting for a response, or nil.
+func (e *Engine) fetcherOf(g *group, source, id uint64) *fetcher {
+	waits := func(f *fetcher) bool { return f.g == g && f.source == source && f.fetch.ID == id && id != 0 }
+	if c := e.transfers.catchUps[g.id]; c != nil && waits(&c.fetcher) {
+		return &c.fetcher
+	}
+	if c := e.reclaim.compaction; c != nil && waits(&c.fetcher) {
+		return &c.fetcher
+	}
+	return nil
+}
+
+// poll returns the response to a fetcher's request, or nil if there is none yet. It sends the request
+// when that is due. failed reports that it will ask another source.
+func (e *Engine) poll(f *fetcher) (c *topics.Chunk, failed bool) {
+	now := e.c.Mono()
+	c, f.chunk = f.chunk, nil
+	switch {
+	case c != nil && !c.Refused:
+		f.fetch.ID, f.due = 0, now
+		f.failures, f.timeouts = 0, 0
+		e.storage.copied(f.source == e.id, len(c.Data))
+		return c, false
+	case c == nil && now < f.due:
+		return nil, false
+	case f.fetch.ID == 0:
+		e.request(f)
+		return nil, false
+	case c == nil:
+		f.timeouts++
+	}
+	e.changeSource(f)
+	return nil, true
+}
+
+// request sends a fetcher's next request.
+func (e *Engine) request(f *fetcher) {
+	if f.source == 0 {
+		f.source = e.sources(f)[0]
+	}
+	e.transfers.lastID++
+	f.fetch.ID, f.due = e.transfers.lastID, e.c.Mono()+fetchTimeout<<min(f.timeouts, 3)
+	if f.source == e.id {
+		e.transfers.enqueue(request{e.id, f.g, f.fetch})
+	} else {
+		e.send(f.source, f.g, transport.KindFetch, f.fetch.Encode())
+	}
+}
+
+// changeSource makes a fetcher ask the next source.
+func (e *Engine) changeSource(f *fetcher) {
+	sources := e.sources(f)
+	f.source = sources[(slices.Index(sources, f.source)+1)%len(sources)]
+	f.fetch.ID, f.due = 0, e.c.Mono()
+	if f.failures++; f.failures%len(sources) == 0 {
+		f.due += fetchPause
+	}
+}
+
+// sources returns the nodes that a fetcher may ask, the preferred one first. The leader is preferred
+// to other peers, because it then keeps the entries that follow its snapshot.
+func (e *Engine) sources(f *fetcher) (ids []uint64) {
+	leader := e.Status()[f.g.id].Leader
+	if leader != 0 && leader != e.id {
+		ids = append(ids, leader)
+	}
+	for _, n := range e.Membership().Nodes {
+		if n.number() != raftnode.NodeOf(leader) && n.number() != raftnode.NodeOf(e.id) {
+			ids = append(ids, n.RaftID)
+		}
+	}
+	if f.local || len(ids) == 0 {
+		return slices.Insert(ids, 0, e.id)
+	}
+	return ids
+}
+
+// write adds a chunk to the fetcher's store segment, and finishes that after the last one. After an
+// error the caller must call abort.
+func (e *Engine) write(f *fetcher, c *topics.Chunk) error {
+	if f.store == nil {
+		f.fetch.Last = c.Last
+		f.store = e.log.NewStore(wal.GroupRange{Group: uint64(f.g.id), First: f.fetch.First, Last: c.Last})
+	}
+	f.asOf = max(f.asOf, c.AsOf)
+	if c.More {
+		last := c.Batches[len(c.Batches)-1]
+		f.fetch.From = topics.StreamRecord{Stream: last.Stream, Base: last.Next()}
+		e.request(f) // the source reads while this node writes
+	}
+	if err := f.store.Add(c.Batches, c.Data); err != nil || c.More {
+		return err
+	}
+	return f.store.Finish()
+}
+
+// abort removes the store segment that is being written.
+func (f *fetcher) abort() {
+	if f.store != nil {
+		f.store.Abort()
+		f.store = nil
+	}
+}

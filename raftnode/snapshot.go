@@ -1,0 +1,80 @@
+package raftnode
+
+import (
+	"go.etcd.io/raft/v3"
+	"go.etcd.io/raft/v3/raftpb"
+	"go.etcd.io/raft/v3/tracker"
+)
+
+// raft itself never sends or restores a snapshot. A leader only tells a follower where its log begins
+// (MsgSnap). The follower reports GroupStatus.NeedsSnapshot, and its node fetches one from any other
+// node. To install it, the node stops the group and restarts it, which for raft is a crash.
+
+// announceBase sends the beginning of this leader's log to the followers that need earlier entries.
+func (c *core) announceBase(out *Output) {
+	b := c.rn.BasicStatus()
+	first, err := c.log.FirstIndex()
+	if b.RaftState != raft.StateLeader || err != nil || first == 1 {
+		return
+	}
+	term, err := c.log.Term(first - 1)
+	if err != nil {
+		return // more was freed just now
+	}
+	c.rn.WithProgress(func(id uint64, _ raft.ProgressType, pr tracker.Progress) {
+		if id != c.cfg.ID && pr.Next < first && c.peers.find(id).active() {
+			c.send(out, &raftpb.Message{
+				Type: raftpb.MsgSnap.Enum(), From: new(c.cfg.ID), To: new(id), Term: new(b.GetTerm()),
+				Index: new(first - 1), LogTerm: new(term),
+			})
+		}
+	})
+}
+
+// receiveBase processes a MsgSnap, and returns it as an empty MsgApp. If this node has the entry, or
+// a later snapshot, raft's response makes the leader continue from there.
+func (c *core) receiveBase(m *raftpb.Message) *raftpb.Message {
+	if term, err := c.log.Term(m.GetIndex()); m.GetTerm() >= c.rn.BasicStatus().GetTerm() && (err != nil || term != m.GetLogTerm()) {
+		c.needs = m.GetIndex()
+	}
+	return &raftpb.Message{Type: raftpb.MsgApp.Enum(), From: m.From, To: m.To, Term: m.Term, Index: m.Index, LogTerm: m.LogTerm}
+}
+
+// Stop stops a group. Output.Stopped reports when it has no outstanding append or apply. Until
+// Restart, it ignores messages and ticks, and does not access the log.
+func (h *Host) Stop(g GroupID) { h.core(g).stopping = true }
+
+// reportStopped adds the groups that have just stopped to the output. No append may be outstanding.
+func (h *Host) reportStopped(out *Output) {
+	for _, c := range h.cores {
+		if c.stopping && !c.stopped && !c.taken && len(c.out) == 0 {
+			c.stopped = true
+			out.Stopped = append(out.Stopped, c.group)
+		}
+	}
+}
+
+// Restart starts a stopped group from the log and the Config, as New does.
+func (h *Host) Restart(g GroupID) error {
+	old := h.core(g)
+	old.dropReads(&h.early, ErrReadDropped)
+	c, err := h.start(g, old.log)
+	if err != nil {
+		return err
+	}
+	c.state, c.reads.last, c.lead.draining = old.state, old.reads.last, h.draining
+	for i := range h.cores {
+		if h.cores[i] == old {
+			h.cores[i] = c
+		}
+	}
+	return nil
+}
+
+// running returns a group, or nil if it is unknown or is being stopped.
+func (h *Host) running(g GroupID) *core {
+	if c := h.core(g); c != nil && !c.stopping {
+		return c
+	}
+	return nil
+}

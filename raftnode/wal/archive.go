@@ -1,0 +1,288 @@
+package wal
+
+import (
+	"cmp"
+	"errors"
+	"fmt"
+	"io/fs"
+	"slices"
+)
+
+// The raft log consists of consecutive segments. When one is freed, all earlier ones move to the
+// archive: their messages can still be read, but raft no longer has their entries. Store segments
+// are in the archive from the beginning.
+
+// Segment describes a segment that has an index file or is in the archive.
+type Segment struct {
+	Number   uint64
+	Bytes    int64        // in use
+	Groups   []GroupRange // the entries whose batches it contains; must not be modified
+	Archived bool
+	// Lost is set if the index file was damaged or missing at the start, and cannot be created again.
+	Lost *CorruptError
+}
+
+// IsStore reports whether this is a store segment.
+func (s Segment) IsStore() bool { return s.Number > storeNumbers }
+
+// Names returns the names of the segment's file and of its index file.
+func (s Segment) Names() []string { return []string{segmentName(s.Number), indexName(s.Number)} }
+
+// Range returns the entries of a group, false if the segment has none.
+func (s Segment) Range(group uint64) (GroupRange, bool) {
+	i := slices.IndexFunc(s.Groups, func(r GroupRange) bool { return r.Group == group })
+	if i < 0 {
+		return GroupRange{}, false
+	}
+	return s.Groups[i], true
+}
+
+// Segments returns the archive, and then the raft log in order, up to the first segment without an
+// index file.
+func (w *WAL) Segments() []Segment {
+	w.mu.RLock()
+	defer w.mu.RUnlock()
+	list := make([]Segment, 0, len(w.archive)+len(w.segments))
+	for _, seg := range w.archive {
+		list = append(list, Segment{seg.number, seg.end, seg.ranges, true, seg.lost})
+	}
+	for _, seg := range w.segments {
+		if seg.index == nil {
+			break
+		}
+		list = append(list, Segment{seg.number, seg.end, seg.ranges, false, nil})
+	}
+	return list
+}
+
+// SegmentBytes returns Options.SegmentBytes, or its default.
+func (w *WAL) SegmentBytes() int64 { return w.o.SegmentBytes }
+
+// Stored describes the batches of a group that index files list.
+type Stored struct {
+	// Through is the entry up to which they list all batches, except those that had expired or were
+	// deleted when the entry AsOf was applied.
+	Through uint64 `json:"through"`
+	AsOf    uint64 `json:"asOf"`
+}
+
+// Stored returns which batches of the group are in WAL.Segments.
+func (g *Group) Stored() Stored {
+	g.w.mu.RLock()
+	defer g.w.mu.RUnlock()
+	s := g.stored
+	for _, sp := range g.spans {
+		if sp.seg.index == nil {
+			break
+		}
+		s.Through = max(s.Through, sp.end()-1)
+	}
+	return s
+}
+
+// Change is a change of the log's files. All entries in the segments that leave the raft log must be
+// in a saved checkpoint.
+type Change struct {
+	Add  []*Store // finished ones
+	Free []uint64 // numbers of segments; unknown ones are ignored
+	// Damaged has the names of freed files that are kept for inspection, with the suffix ".damaged".
+	Damaged []string
+	// Archive moves the segments up to this one to the archive, even if they have no index file.
+	Archive uint64
+	// AsOf has, by group, the applied index of the state by which batches were left out or freed.
+	AsOf map[uint64]uint64
+}
+
+// Commit makes a change atomically and durably. It waits until the log is not pinned. After ENOSPC
+// it can be repeated; after any other error the process must exit.
+func (w *WAL) Commit(c Change) error {
+	w.mu.RLock()
+	n, archive, freed := w.planLocked(c)
+	m := w.manifestLocked(archive, n)
+	w.mu.RUnlock()
+	for i := range m.Groups {
+		g := &m.Groups[i]
+		g.AsOf = max(g.AsOf, c.AsOf[g.Group])
+		for _, s := range c.Add {
+			if s.Group == g.Group {
+				g.Through = max(g.Through, s.Last)
+			}
+		}
+	}
+	b, err := m.encode()
+	if err == nil && !w.o.ReadOnly {
+		err = w.fs.WriteFile(w.path(manifestName), b)
+	}
+	if err != nil {
+		return fmt.Errorf("wal: write the manifest: %w", err)
+	}
+	w.switchTo(m, archive, n)
+	for _, seg := range freed {
+		if err := w.release(seg, c.Damaged); err != nil {
+			return fmt.Errorf("wal: free %s: %w", segmentName(seg.number), err)
+		}
+	}
+	return nil
+}
+
+// planLocked returns how many segments leave the raft log, the new archive, and the freed segments.
+func (w *WAL) planLocked(c Change) (n int, archive, freed []*segment) {
+	for i, seg := range w.segments[:len(w.segments)-1] {
+		if seg.number <= c.Archive || slices.Contains(c.Free, seg.number) {
+			n = i + 1
+		}
+	}
+	for _, seg := range slices.Concat(w.archive, w.segments[:n]) {
+		switch {
+		case slices.Contains(c.Free, seg.number):
+			freed = append(freed, seg)
+		case seg.index == nil && seg.lost == nil:
+			lost := *seg
+			lost.lost = &CorruptError{w.path(indexName(seg.number)), 0, errors.New("the file is damaged or missing")}
+			lost.ranges = w.rangesLocked(seg)
+			for _, r := range seg.ranges { // from before a snapshot
+				lost.include(r)
+			}
+			archive = append(archive, &lost)
+		default:
+			archive = append(archive, seg)
+		}
+	}
+	for _, s := range c.Add {
+		if s.seg != nil && w.segmentLocked(s.seg.number) == nil {
+			archive = append(archive, s.seg)
+		}
+	}
+	slices.SortFunc(archive, func(a, b *segment) int { return cmp.Compare(a.number, b.number) })
+	return n, archive, freed
+}
+
+// include adds entries to the ranges of a segment.
+func (s *segment) include(r GroupRange) {
+	if r.First > r.Last {
+		return
+	}
+	for i, known := range s.ranges {
+		if known.Group == r.Group {
+			s.ranges[i] = GroupRange{r.Group, min(known.First, r.First), max(known.Last, r.Last)}
+			return
+		}
+	}
+	s.ranges = append(s.ranges, r)
+}
+
+// switchTo makes a new manifest visible.
+func (w *WAL) switchTo(m manifest, archive []*segment, n int) {
+	w.pins.Lock()
+	defer w.pins.Unlock()
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	if n > 0 {
+		w.before = w.segments[n-1].lasts
+	}
+	w.archive, w.segments = archive, slices.Clone(w.segments[n:])
+	for _, saved := range m.Groups {
+		g := w.groups[saved.Group]
+		g.compact(saved.Index)
+		g.stored = saved.Stored
+	}
+}
+
+// Pin prevents segments from being freed until Unpin is called, so that positions stay valid.
+// Lookups and ReadAt need it if they run beside Commit. Calls must not be nested.
+func (w *WAL) Pin() { w.pins.RLock() }
+
+// Unpin ends a Pin.
+func (w *WAL) Unpin() { w.pins.RUnlock() }
+
+// release removes the files of a freed segment, or keeps its file for reuse.
+func (w *WAL) release(seg *segment, damaged []string) error {
+	w.files.forget(indexName(seg.number) + damagedSuffix)
+	for _, name := range []string{indexName(seg.number), segmentName(seg.number)} {
+		w.files.forget(name)
+		var err error
+		if slices.Contains(damaged, name) {
+			err = w.setAside(name)
+		} else if !w.keepForReuse(name) {
+			err = w.fs.Remove(w.path(name))
+		}
+		if err != nil && !errors.Is(err, fs.ErrNotExist) {
+			return err
+		}
+	}
+	return nil
+}
+
+// keepForReuse reports whether a freed file is kept as a future spare. Retention frees up to a
+// sixteenth of a topic at once, so a larger log keeps more of them.
+func (w *WAL) keepForReuse(name string) bool {
+	size, err := w.fs.Size(w.path(name))
+	if _, ok := parseName(name, segmentSuffix); !ok || err != nil || size != w.o.SegmentBytes {
+		return false
+	}
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	if len(w.reusable) >= 4+(len(w.archive)+len(w.segments))/16 {
+		return false
+	}
+	w.reusable = append(w.reusable, name)
+	return true
+}
+
+// takeReusable returns the name of a file that was kept for reuse, "" if there is none.
+func (w *WAL) takeReusable() (name string) {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	if len(w.reusable) > 0 {
+		name, w.reusable = w.reusable[0], w.reusable[1:]
+	}
+	return name
+}
+
+// reuse makes a freed file the spare. It needs no zeros, because its frames have another life.
+func (w *WAL) reuse(name string) error {
+	f, err := w.fs.Open(w.path(name))
+	if err == nil {
+		err = errors.Join(f.Evict(), f.Close()) // see vfs.File.Zero
+	}
+	if err == nil {
+		err = w.fs.Rename(w.path(name), w.path(spareName))
+	}
+	if err == nil {
+		err = w.fs.SyncDir(w.o.Dir)
+	}
+	if err != nil {
+		return fmt.Errorf("wal: reuse a segment: %w", err)
+	}
+	w.prepared = w.o.SegmentBytes
+	w.spare.Store(w.o.SegmentBytes)
+	return nil
+}
+
+// Shrink removes the freed files that were kept for reuse.
+func (w *WAL) Shrink() error {
+	for name := w.takeReusable(); name != ""; name = w.takeReusable() {
+		if err := w.fs.Remove(w.path(name)); err != nil && !errors.Is(err, fs.ErrNotExist) {
+			return fmt.Errorf("wal: %w", err)
+		}
+	}
+	return nil
+}
+
+// sweep removes files that the previous process has freed, or has not added to the manifest. The
+// folder is synced first, because that process may have exited before its manifest was durable.
+func (w *WAL) sweep(unlisted []string) error {
+	if len(unlisted) == 0 {
+		return nil
+	}
+	err := w.fs.SyncDir(w.o.Dir)
+	for _, name := range unlisted {
+		if err == nil {
+			err = w.fs.Remove(w.path(name))
+		}
+	}
+	if err != nil {
+		return fmt.Errorf("wal: %w", err)
+	}
+	return nil
+}

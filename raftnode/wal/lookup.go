@@ -1,0 +1,197 @@
+package wal
+
+import (
+	"cmp"
+	"errors"
+	"fmt"
+	"slices"
+)
+
+// Lookups of batches cover the segments with an index file. They rely on no order of the segments:
+// a batch may be in several, and expired ones may be missing anywhere.
+
+// part has the batches of a stream in one index file.
+type part struct {
+	x *indexFile
+	s streamRange
+}
+
+// searched returns the segments that have, or had, an index file, roughly the oldest first.
+func (w *WAL) searched() []*segment {
+	w.mu.RLock()
+	defer w.mu.RUnlock()
+	return slices.DeleteFunc(slices.Concat(w.archive, w.segments), func(s *segment) bool { return s.index == nil && s.lost == nil })
+}
+
+// parts calls fn with the parts of a stream until it is done. If it never is, parts returns the
+// first error, because the wanted batch may be in a damaged file.
+func (w *WAL) parts(s Stream, fn func(part) (done bool, err error)) (first error) {
+	for _, seg := range slices.Backward(w.searched()) {
+		if seg.lost != nil {
+			first = cmp.Or(first, error(seg.lost))
+			continue
+		}
+		r, done, err := seg.index.stream(s)
+		if done {
+			done, err = fn(part{seg.index, r})
+		}
+		if done && err == nil {
+			return nil
+		}
+		first = cmp.Or(first, err)
+	}
+	return first
+}
+
+// seek returns the row of the first batch for which fn returns true, or the end of the part.
+func (p part) seek(fn func(StreamRecord) bool) (uint64, error) {
+	end := p.s.at + p.s.n
+	i, row, err := p.x.search(secBatches, p.s.at, end, func(b []byte) bool { return fn(decodeBatch(b, p.s.Stream)) })
+	if row == nil {
+		return end, err
+	}
+	return i, nil
+}
+
+// Scan returns up to max consecutive batches of a stream in ascending order, from the one that
+// contains from.
+func (w *WAL) Scan(s Stream, from uint64, max int) ([]Located, error) {
+	return w.walk(s, from, max, false)
+}
+
+// ScanBack returns up to max consecutive batches of a stream in descending order, from the one that
+// contains until-1.
+func (w *WAL) ScanBack(s Stream, until uint64, max int) ([]Located, error) {
+	return w.walk(s, until-1, max, true)
+}
+
+// walk returns an error only if it finds no batch. Otherwise the caller's next lookup gets it.
+func (w *WAL) walk(s Stream, offset uint64, max int, back bool) (found []Located, err error) {
+	for n := -1; n < len(found) && len(found) < max; {
+		n = len(found)
+		err = w.parts(s, func(p part) (bool, error) {
+			if offset < p.s.first || offset >= p.s.next {
+				return false, nil
+			}
+			i, err := p.seek(func(r StreamRecord) bool { return r.Next() > offset })
+			for i >= p.s.at && i < p.s.at+p.s.n && len(found) < max {
+				var l Located
+				if l, err = p.x.batch(p.s, i); err != nil || offset < l.Base || offset >= l.Next() {
+					break
+				}
+				if found = append(found, l); back {
+					i, offset = i-1, l.Base-1
+				} else {
+					i, offset = i+1, l.Next()
+				}
+			}
+			return len(found) > n, err
+		})
+	}
+	if len(found) > 0 {
+		return found, nil
+	}
+	return nil, err
+}
+
+// FindTime returns the first batch of a stream with TS >= ts.
+func (w *WAL) FindTime(s Stream, ts uint64) (StreamRecord, Pos, bool, error) {
+	var best Located
+	older := uint64(0) // all messages below this offset are older
+	err := w.parts(s, func(p part) (bool, error) {
+		i, err := p.seek(func(r StreamRecord) bool { return r.TS >= ts })
+		var before, l Located
+		if err == nil && i > p.s.at {
+			before, err = p.x.batch(p.s, i-1)
+		}
+		if err == nil && i < p.s.at+p.s.n {
+			l, err = p.x.batch(p.s, i)
+		}
+		if l.Count > 0 && (best.Count == 0 || l.Base < best.Base) {
+			best = l
+		}
+		older = max(older, before.Next())
+		return best.Count > 0 && best.Base == older, err
+	})
+	return best.StreamRecord, best.Pos, best.Count > 0 && err == nil, err
+}
+
+// eachPart calls fn with all parts of a segment.
+func (s *segment) eachPart(fn func(part) error) error {
+	if s.lost != nil {
+		return s.lost
+	}
+	for i := range s.index.foot.rows[secStreams] {
+		row, err := s.index.row(secStreams, i)
+		if err != nil {
+			return err
+		}
+		r := decodeStream(row)
+		if !r.valid(s.index.foot) {
+			return s.index.corrupt(secStreams, i, errors.New("a stream has no batches"))
+		}
+		if err := fn(part{s.index, r}); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// Usage describes the batches of a stream in one segment.
+type Usage struct {
+	Stream
+	First, Next uint64 // offsets
+	Bytes       int64
+}
+
+// Usage calls fn for each stream in one of WAL.Segments.
+func (w *WAL) Usage(number uint64, fn func(Usage)) error {
+	w.mu.RLock()
+	seg := w.segmentLocked(number)
+	w.mu.RUnlock()
+	if seg == nil {
+		return fmt.Errorf("wal: there is no segment %d", number)
+	}
+	return seg.eachPart(func(p part) error {
+		u := Usage{p.s.Stream, p.s.first, p.s.next, int64(p.s.bytes)}
+		for i := uint64(0); p.s.bytes == 0 && i < p.s.n; i++ { // version 1 has no sizes
+			l, err := p.x.batch(p.s, p.s.at+i)
+			if err != nil {
+				return err
+			}
+			u.Bytes += int64(l.Len)
+		}
+		fn(u)
+		return nil
+	})
+}
+
+// Batches returns the live batches of a range of entries, in any order and possibly more than once.
+// first returns the first live offset of a stream, math.MaxUint64 if it is not one of the group.
+func (w *WAL) Batches(r GroupRange, first func(Stream) uint64) (found []Located, err error) {
+	overlaps := func(o GroupRange) bool { return o.Group == r.Group && o.First <= r.Last && o.Last >= r.First }
+	for _, seg := range w.searched() {
+		if !slices.ContainsFunc(seg.ranges, overlaps) {
+			continue
+		}
+		err := seg.eachPart(func(p part) error {
+			from := first(p.s.Stream)
+			if from >= p.s.next {
+				return nil
+			}
+			i, err := p.seek(func(b StreamRecord) bool { return b.Next() > from && b.Index >= r.First })
+			for ; i < p.s.at+p.s.n; i++ {
+				l, err := p.x.batch(p.s, i)
+				if err != nil || l.Index > r.Last {
+					return err
+				}
+				found = append(found, l)
+			}
+			return err
+		})
+		if err != nil {
+			return nil, err
+		}
+	}
+	return found, nil
+}

@@ -1,0 +1,74 @@
+package wal
+
+import (
+	"slices"
+
+	"go.etcd.io/raft/v3/raftpb"
+)
+
+// Snapshot records that a group's entries were replaced by the state of another node after the
+// entry (Index, Term). The group's entries before At are no longer part of its log.
+type Snapshot struct {
+	Group uint64 `json:"group"`
+	Index uint64 `json:"index"`
+	Term  uint64 `json:"term"`
+	At    Pos    `json:"at"`
+}
+
+// NewSnapshot returns a snapshot for Restore. Nothing may be appended to the group until then, and
+// Stored must have reached index.
+func (g *Group) NewSnapshot(index, term uint64) Snapshot {
+	g.w.mu.RLock()
+	defer g.w.mu.RUnlock()
+	active := g.w.segments[len(g.w.segments)-1]
+	return Snapshot{g.id, index, term, Pos{active.number, active.end}}
+}
+
+// Restore discards all entries of the group; the next one follows the snapshot. The caller must have
+// saved the snapshot in one step with the state, and passes it to Open from now on.
+func (g *Group) Restore(s Snapshot) {
+	g.w.mu.Lock()
+	defer g.w.mu.Unlock()
+	g.reset(s.Index, s.Term)
+	g.hs, g.durable = committed(g.hs, s.Index), committed(g.durable, s.Index)
+	for _, seg := range g.w.segments { // those that were sealed since NewSnapshot
+		for i := range seg.lasts {
+			if seg.number >= s.At.Segment && seg.lasts[i].group == g.id {
+				seg.lasts[i].last = s.Index
+			}
+		}
+	}
+}
+
+// committed returns a hard state whose commit index is at least index.
+func committed(hs *raftpb.HardState, index uint64) *raftpb.HardState {
+	if hs.GetCommit() >= index {
+		return hs
+	}
+	return &raftpb.HardState{Term: new(hs.GetTerm()), Vote: new(hs.GetVote()), Commit: &index}
+}
+
+// reset makes the group an empty log after an entry.
+func (g *Group) reset(index, term uint64) {
+	g.w.tail.drop(g, len(g.tail))
+	g.base, g.last, g.tailFirst = index, index, index+1
+	g.terms, g.spans = []termRun{{index, term}}, nil
+}
+
+// compact forgets the entries up to index, which is the end of a span.
+func (g *Group) compact(index uint64) {
+	g.base = index
+	g.spans = slices.DeleteFunc(g.spans, func(s span) bool { return s.first <= index })
+	for len(g.terms) > 1 && g.terms[1].first <= index {
+		g.terms = g.terms[1:]
+	}
+}
+
+// recover is apply for a record that Open has read. It skips entries from before a snapshot.
+func (g *Group) recover(seg *segment, r record) error {
+	if at := g.begins; r.kind == kindEntries && (seg.number < at.Segment || seg.number == at.Segment && r.off < at.Offset) {
+		seg.include(GroupRange{g.id, r.first, min(r.first+uint64(r.count)-1, g.base)})
+		return nil
+	}
+	return g.apply(seg, r)
+}

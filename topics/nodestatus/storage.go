@@ -1,0 +1,13 @@
+package nodestatus
+
+// Storage counts what a node has done to free disk space and to get data from its peers, since
+// its process started.
+type Storage struct {
+	FreedBytes     uint64 `json:"freedBytes"`     // of freed files
+	CompactedBytes uint64 `json:"compactedBytes"` // copied by compaction
+	FetchedBytes   uint64 `json:"fetchedBytes"`   // from peers
+	Snapshots      uint64 `json:"snapshots"`      // installed
+	Repairs        uint64 `json:"repairs"`        // damaged files that were replaced
+	// Repaired has the paths of the last 16 of these files in the node's folder, oldest first.
+	Repaired []string `json:"repaired,omitempty"`
+}

@@ -1,0 +1,215 @@
+package topics
+
+import (
+	"io"
+	"math"
+	"slices"
+
+	"github.com/wiber/wiber/raftnode/wal"
+)
+
+// Fetch asks a replica for the live batches of a range of entries, or for its snapshot. See
+// docs/format/transfer.md.
+type Fetch struct {
+	ID uint64 // repeated in the Chunk
+	// First and Last are the range. If Last is 0, the replica chooses it.
+	First, Last uint64
+	// MinIndex is an entry that the replica must have applied.
+	MinIndex uint64
+	// From is where to continue: only Stream and Base are used.
+	From StreamRecord
+	// Snapshot asks for the state after the entry Last, from the byte Offset.
+	Snapshot bool
+	Offset   uint64
+}
+
+// Chunk is the response to a Fetch.
+type Chunk struct {
+	ID      uint64
+	Refused bool   // the replica does not have the data, or its copy is damaged
+	Last    uint64 // of the range
+	AsOf    uint64 // the applied index of the state by which batches were left out
+	More    bool   // the range, or the snapshot, has further chunks
+	// Snapshot describes the replica's state after Last, if it has kept that for the caller.
+	Snapshot SnapshotInfo
+	// Batches are sorted by stream and offset. Their Offset is not sent.
+	Batches []StreamRecord
+	// Data has the commands of the batches, or a part of the snapshot.
+	Data []byte
+}
+
+// SnapshotInfo describes a snapshot. It is zero if there is none.
+type SnapshotInfo struct {
+	Term uint64 // the replica's current term when it took the snapshot
+	Sum  uint32 // CRC32C of the snapshot
+	Conf string // the encoded configuration of the group
+}
+
+// MaxChunkBatches is the maximum number of batches in a Chunk.
+const MaxChunkBatches = 8192
+
+// Encode returns the message.
+func (f *Fetch) Encode() []byte { return encode(f) }
+
+// DecodeFetch decodes the message of Fetch.Encode.
+func DecodeFetch(b []byte) (f Fetch, err error) {
+	x := coder{b: b, decoding: true}
+	if f.fields(&x); f.First == 0 {
+		x.fail()
+	}
+	return f, x.end("fetch")
+}
+
+func (f *Fetch) fields(x *coder) {
+	x.version()
+	x.u64(&f.ID, &f.First, &f.Last, &f.MinIndex, &f.From.UID)
+	x.u32(&f.From.Partition)
+	x.u64(&f.From.Base)
+	x.bool(&f.Snapshot)
+	x.u64(&f.Offset)
+}
+
+// Encode returns the message.
+func (c *Chunk) Encode() []byte { return append(encode(c), c.Data...) }
+
+// DecodeChunk decodes the message of Chunk.Encode. Data aliases b.
+func DecodeChunk(b []byte) (c Chunk, err error) {
+	x := coder{b: b, decoding: true}
+	c.fields(&x)
+	c.Data = x.take(len(x.b))
+	return c, x.end("chunk")
+}
+
+func (c *Chunk) fields(x *coder) {
+	x.version()
+	x.u64(&c.ID)
+	x.bool(&c.Refused)
+	x.u64(&c.Last, &c.AsOf)
+	x.bool(&c.More)
+	x.u64(&c.Snapshot.Term)
+	x.u32(&c.Snapshot.Sum)
+	x.str(&c.Snapshot.Conf, math.MaxUint16)
+	repeated(x, &c.Batches, MaxChunkBatches, func(r *StreamRecord, x *coder) {
+		x.u64(&r.UID, &r.Base, &r.TS, &r.Term, &r.Index)
+		x.u32(&r.Partition, &r.Count, &r.Len)
+	})
+}
+
+// Check returns an error unless the chunk has intact batches that f has asked for, in order.
+func (c *Chunk) Check(f *Fetch) error {
+	if f.Last != 0 && c.Last != f.Last || c.Last+1 < f.First || c.AsOf < c.Last || c.More && len(c.Data) == 0 {
+		return malformed("a chunk of another range")
+	}
+	from, data := f.From, c.Data
+	for _, r := range c.Batches {
+		if r.Compare(from) < 0 || r.Index < f.First || r.Index > c.Last || int(r.Len) > len(data) {
+			return malformed("a chunk with a batch that was not requested")
+		}
+		if _, err := decodeIndexed(data[:r.Len], &r); err != nil {
+			return err
+		}
+		from, data = StreamRecord{Stream: r.Stream, Base: r.Next()}, data[r.Len:]
+	}
+	if len(data) > 0 && !f.Snapshot {
+		return malformed("a chunk with %d extra bytes", len(data))
+	}
+	return nil
+}
+
+// FirstLive returns the first offset of a stream, or math.MaxUint64 if the shard does not have it.
+func (b *Broker) FirstLive(s Stream) uint64 {
+	if p := b.partitions[s]; p != nil {
+		return p.First
+	}
+	return math.MaxUint64
+}
+
+// Removed returns a number that changes when messages expire or are deleted.
+func (b *Broker) Removed() uint64 { return b.removals }
+
+// Unindexed returns a function that lists the batches of a range of entries that are live now, and
+// that are in no index file. That function does not need the shard's lock.
+func (b *Broker) Unindexed(r wal.GroupRange) func() []Located {
+	type liveStream struct {
+		sealedStream
+		segment *hotSegment
+		first   uint64
+	}
+	var streams []liveStream
+	for _, g := range b.hot.segments {
+		if !slices.ContainsFunc(g.entries, func(e hotEntry) bool { return e.index >= r.First && e.index <= r.Last }) {
+			continue
+		}
+		fixed := &hotSegment{number: g.number, entries: g.entries}
+		for p, s := range g.streams {
+			streams = append(streams, liveStream{sealedStream{p.Stream, s.items}, fixed, p.First})
+		}
+	}
+	return func() (found []Located) {
+		for _, s := range streams {
+			for i := range s.items {
+				if l := s.segment.located(s.Stream, &s.items[i]); l.Next() > s.first && l.Index >= r.First && l.Index <= r.Last {
+					found = append(found, l)
+				}
+			}
+		}
+		return found
+	}
+}
+
+// Fill reads the first of these batches into a chunk, until it has maxBytes. It stops before a
+// damaged batch, and returns the error if that is the first one.
+func (r *Reader) Fill(c *Chunk, batches []Located, maxBytes int) error {
+	n, bytes := 0, 0
+	for ; n < min(len(batches), MaxChunkBatches) && bytes < maxBytes; n++ {
+		bytes += int(batches[n].Len)
+	}
+	c.Batches, c.Data = make([]StreamRecord, 0, n), make([]byte, 0, bytes)
+	err := r.each(batches[:n], func(b StoredBatch, command []byte) {
+		c.Batches, c.Data = append(c.Batches, b.StreamRecord), append(c.Data, command...)
+	})
+	if c.More = len(c.Batches) < len(batches); len(c.Batches) > 0 {
+		return nil
+	}
+	return err
+}
+
+// Snapshot encodes a checkpoint of the whole state for another replica, without the positions in
+// this node's log.
+func (c *Checkpoint) Snapshot() []byte {
+	c.Sort()
+	var x coder
+	for i := range c.Len() {
+		if key, value, deleted := c.Record(i); !deleted && key[0] != stateItem {
+			x.u32(new(uint32(len(key))), new(uint32(len(value))))
+			x.bytes(key)
+			x.bytes(value)
+		}
+	}
+	return x.b
+}
+
+// SnapshotRecords returns the records of a snapshot for Restore.
+func SnapshotRecords(snapshot []byte) func() (key, value []byte, err error) {
+	x := coder{b: snapshot, decoding: true}
+	return func() (key, value []byte, err error) {
+		if len(x.b) == 0 {
+			return nil, nil, io.EOF
+		}
+		var k, v uint32
+		x.u32(&k, &v)
+		key, value = x.take(int(k)), x.take(int(v))
+		return key, value, x.err
+	}
+}
+
+// Replace replaces the state by one that was restored from a snapshot, which must not be used
+// afterwards.
+func (b *Broker) Replace(restored *Broker) {
+	restored.stored, restored.removals = b.stored, b.removals+1
+	restored.hot = hotIndex{unloaded: b.hot.unloaded, indexed: b.hot.indexed}
+	*b = *restored
+}
+
+// Replace replaces the state; see Broker.Replace.
+func (c *Catalogue) Replace(restored *Catalogue) { *c = *restored }
