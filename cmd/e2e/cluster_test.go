@@ -46,6 +46,9 @@ func runTests(m *testing.M) int {
 	defer os.RemoveAll(dir)
 	wiberctl = filepath.Join(dir, "wiberctl")
 	build := exec.Command("go", "build", "-o", wiberctl, "github.com/wiber/wiber/cmd/wiberctl")
+	if other := os.Getenv("WIBER_E2E_PROGRAM"); other != "" { // to compare versions
+		build = exec.Command("cp", other, wiberctl)
+	}
 	if out, err := build.CombinedOutput(); err != nil {
 		fmt.Fprintf(os.Stderr, "build wiberctl: %v\n%s", err, out)
 		return 1
@@ -363,9 +366,18 @@ func (c *cluster) others(name string) []string {
 
 // status returns the state of a node's groups.
 func (c *cluster) status(node string) ([]nodestatus.Group, error) {
-	var status nodestatus.Status
-	err := getJSON(fmt.Sprintf("http://%s/v1/status", net.JoinHostPort(c.host, strconv.Itoa(c.port[node]+200))), &status)
+	status, err := c.nodeStatus(node)
 	return status.Groups, err
+}
+
+// nodeStatus returns a node's /v1/status.
+func (c *cluster) nodeStatus(node string) (status nodestatus.Status, err error) {
+	err = getJSON(c.nodeURL(node, "/v1/status"), &status)
+	return status, err
+}
+
+func (c *cluster) nodeURL(node, path string) string {
+	return "http://" + net.JoinHostPort(c.host, strconv.Itoa(c.port[node]+200)) + path
 }
 
 var httpClient = &http.Client{Timeout: 5 * time.Second}

@@ -1,0 +1,159 @@
+package e2e
+
+import (
+	"fmt"
+	"io/fs"
+	"os"
+	"path/filepath"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/wiber/wiber/manifests/v1alpha1"
+	"github.com/wiber/wiber/topics/nodestatus"
+)
+
+var smallSegments = manifest{spec: "  segmentSize: 1MiB\n"}
+
+func TestDeletingATopicFreesItsSpace(t *testing.T) {
+	need(t)
+	c := newCluster(t, smallSegments)
+	c.start()
+	kept, large := longLived(), &feed{topic: "large", size: 16 << 10, burst: 8, every: 5 * time.Millisecond}
+	c.startFeeds(kept, large)
+	c.awaitBytes(large, 32<<20)
+	c.finishFeeds(kept, large)
+	c.run("delete", "topic", large.topic, "--allow-data-loss")
+	for _, node := range c.names {
+		eventually(t, 15*time.Second, node+" has freed the space", func() error {
+			if size, files := c.diskUse(node); size > 12<<20 {
+				return fmt.Errorf("it has %d bytes in %d files", size, files)
+			}
+			return nil
+		})
+	}
+	c.checkFeeds(kept)
+}
+
+func TestFollowerBehindTheLogCatchesUpUnderLoad(t *testing.T) {
+	need(t)
+	c := newCluster(t, smallSegments)
+	c.start()
+	kept, expiring := longLived(), shortLived()
+	c.startFeeds(kept, expiring)
+	c.awaitBytes(expiring, 1<<20)
+	c.run("stop", "n3")
+	c.awaitTurnover("n1", "n2")
+	c.run("start", "n3")
+	c.awaitReady("n3")
+	c.checkFeeds(kept, expiring)
+	if s := c.storage("n3"); s.Snapshots == 0 || s.FetchedBytes == 0 {
+		t.Errorf("n3 has caught up without a transfer: %+v", s)
+	}
+	c.finishFeeds(kept, expiring)
+	c.checkNoEvents(v1alpha1.EventReplacing, v1alpha1.EventDataDamaged, v1alpha1.EventDataRepaired)
+}
+
+func TestErasedNodeIsRebuiltAfterSegmentsWereFreed(t *testing.T) {
+	need(t)
+	c := newCluster(t, smallSegments)
+	c.start()
+	kept, expiring := longLived(), shortLived()
+	c.startFeeds(kept, expiring)
+	c.awaitTurnover(c.names...)
+	c.wipe("n2")
+	c.checkFeeds(kept, expiring)
+	if s := c.storage("n2"); s.Snapshots == 0 || s.FetchedBytes == 0 {
+		t.Errorf("n2 was rebuilt without a transfer: %+v", s)
+	}
+	// The new replica starts from the data that it has fetched, and counts for the majority.
+	c.run("restart", "n2")
+	c.finishFeeds(kept, expiring)
+	c.run("stop", "n3")
+	c.run("pub", kept.topic, "after")
+}
+
+// longLived returns a feed that leaves a few messages in every segment, which only compaction can
+// free then.
+func longLived() *feed {
+	return &feed{topic: "kept", size: 32, burst: 1, every: 50 * time.Millisecond}
+}
+
+// shortLived returns a feed of 4 MiB a second, of which 1 MiB is kept.
+func shortLived() *feed {
+	return &feed{topic: "expiring", retention: v1alpha1.Retention{Messages: 128}, size: 8 << 10, burst: 5, every: 10 * time.Millisecond}
+}
+
+// awaitTurnover waits until nodes have freed all segments that their logs have now.
+func (c *cluster) awaitTurnover(nodes ...string) {
+	c.t.Helper()
+	data := os.DirFS(filepath.Join(c.dir, ".data"))
+	var segments []string
+	for _, node := range nodes {
+		names, err := fs.Glob(data, node+"/log/[0-9]*.wal")
+		if len(names) == 0 {
+			c.t.Fatalf("%s has no segments: %v", node, err)
+		}
+		segments = append(segments, names...)
+	}
+	eventually(c.t, 30*time.Second, "the segments are freed", func() error {
+		for _, name := range segments {
+			if _, err := fs.Stat(data, name); err == nil {
+				return fmt.Errorf("%s exists", name)
+			}
+		}
+		return nil
+	})
+}
+
+// wipe stops a node, erases its folder, and waits until it has been rebuilt.
+func (c *cluster) wipe(node string) {
+	c.t.Helper()
+	c.run("stop", node)
+	c.erase(node)
+	c.run("start", node)
+	c.awaitReady(c.names...)
+}
+
+func (c *cluster) erase(node string) {
+	c.t.Helper()
+	if err := os.RemoveAll(filepath.Join(c.dir, ".data", node)); err != nil {
+		c.t.Fatal(err)
+	}
+}
+
+// storage returns the counters of a running node.
+func (c *cluster) storage(node string) nodestatus.Storage {
+	c.t.Helper()
+	var status nodestatus.Status
+	eventually(c.t, 10*time.Second, node+" reports its status", func() (err error) {
+		status, err = c.nodeStatus(node)
+		return err
+	})
+	return status.Storage
+}
+
+// diskUse returns the size and number of the files in a node's folder.
+func (c *cluster) diskUse(node string) (size int64, files int) {
+	filepath.Walk(filepath.Join(c.dir, ".data", node), func(_ string, info fs.FileInfo, err error) error {
+		if err == nil && !info.IsDir() { // the node removes files at the same time
+			size += info.Size()
+			files++
+		}
+		return nil
+	})
+	return size, files
+}
+
+// checkNoEvents fails the test if there is an event with one of the reasons. A node that gets lost
+// data from its peers would otherwise hide the loss.
+func (c *cluster) checkNoEvents(reasons ...string) {
+	c.t.Helper()
+	for line := range strings.Lines(c.run("events")) {
+		for _, reason := range reasons {
+			if strings.Contains(line, " "+reason+" ") {
+				c.t.Fatalf("unexpected event: %s", line)
+			}
+		}
+	}
+}
