@@ -1,10 +1,12 @@
 package e2e
 
 import (
+	"cmp"
 	"fmt"
 	"io/fs"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -84,23 +86,26 @@ func shortLived() *feed {
 	return &feed{topic: "expiring", retention: v1alpha1.Retention{Messages: 128}, size: 8 << 10, burst: 5, every: 10 * time.Millisecond}
 }
 
-// awaitTurnover waits until nodes have freed all segments that their logs have now.
+// awaitTurnover waits until each node has freed a segment that it has not begun yet. Its raft log
+// then has none of its current entries, although older segments may remain.
 func (c *cluster) awaitTurnover(nodes ...string) {
 	c.t.Helper()
 	data := os.DirFS(filepath.Join(c.dir, ".data"))
-	var segments []string
-	for _, node := range nodes {
-		names, err := fs.Glob(data, node+"/log/[0-9]*.wal")
-		if len(names) == 0 {
-			c.t.Fatalf("%s has no segments: %v", node, err)
+	newest, before := map[string]string{}, map[string][]string{}
+	turned := func(node string) bool {
+		now, _ := fs.Glob(data, node+"/log/[0-9]*.wal")
+		if len(now) == 0 {
+			c.t.Fatalf("%s has no segments", node)
 		}
-		segments = append(segments, names...)
+		newest[node] = cmp.Or(newest[node], slices.Max(now))
+		freed := slices.ContainsFunc(before[node], func(name string) bool { return name > newest[node] && !slices.Contains(now, name) })
+		before[node] = now
+		return freed
 	}
-	eventually(c.t, 30*time.Second, "the segments are freed", func() error {
-		for _, name := range segments {
-			if _, err := fs.Stat(data, name); err == nil {
-				return fmt.Errorf("%s exists", name)
-			}
+	left := slices.Clone(nodes)
+	eventually(c.t, 30*time.Second, "new segments are freed", func() error {
+		if left = slices.DeleteFunc(left, turned); len(left) > 0 {
+			return fmt.Errorf("the segments are %v", before[left[0]])
 		}
 		return nil
 	})
