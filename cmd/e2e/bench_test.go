@@ -26,13 +26,14 @@ type bench struct {
 	b     *testing.B
 	nodes map[string]*exec.Cmd
 	wrap  func(node string) []string // a command that runs a node, or nil
+	size  int                        // of messages
 }
 
 func newBench(b *testing.B, wrap func(b *bench, node string) []string) *bench {
 	if testing.Short() {
 		b.Skip("it starts a real cluster")
 	}
-	m := &bench{cluster: newCluster(b, manifest{}), b: b, nodes: map[string]*exec.Cmd{}}
+	m := &bench{cluster: newCluster(b, manifest{}), b: b, nodes: map[string]*exec.Cmd{}, size: measureBytes}
 	if wrap != nil {
 		m.wrap = func(node string) []string { return wrap(m, node) }
 	}
@@ -95,7 +96,7 @@ func answersOK(url string) bool {
 	return resp.StatusCode == http.StatusOK
 }
 
-// lean is a connection that publishes messages of measureBytes.
+// lean is a connection that publishes messages of bench.size.
 type lean struct {
 	conn    net.Conn
 	in      *bufio.Reader
@@ -108,7 +109,7 @@ func (m *bench) dial(node, topic string) (*lean, error) {
 		return nil, err
 	}
 	l := &lean{conn: conn, in: bufio.NewReaderSize(conn, 64<<10)}
-	l.request = fmt.Appendf(nil, "PUBN %s %d\n%s\n", topic, measureBytes, bytes.Repeat([]byte{'x'}, measureBytes))
+	l.request = fmt.Appendf(nil, "PUBN %s %d\n%s\n", topic, m.size, bytes.Repeat([]byte{'x'}, m.size))
 	if _, err := l.in.ReadSlice('\n'); err != nil {
 		return nil, err
 	}
@@ -290,9 +291,22 @@ func machineCPU() (sum time.Duration) {
 
 // memory returns a node's resident memory in MB, and its maximum so far.
 func (m *bench) memory(node string) (rss, peak float64) {
-	status, err := os.ReadFile(fmt.Sprintf("/proc/%d/status", m.nodes[node].Process.Pid))
+	return memoryOf(m.b, m.nodes[node].Process.Pid)
+}
+
+// totalMemory returns the resident memory of all nodes in MB.
+func (m *bench) totalMemory() (sum float64) {
+	for _, node := range m.names {
+		rss, _ := m.memory(node)
+		sum += rss
+	}
+	return sum
+}
+
+func memoryOf(t testing.TB, pid int) (rss, peak float64) {
+	status, err := os.ReadFile(fmt.Sprintf("/proc/%d/status", pid))
 	if err != nil {
-		m.b.Fatal(err)
+		t.Fatal(err)
 	}
 	for line := range strings.Lines(string(status)) {
 		if f := strings.Fields(line); len(f) == 3 {
