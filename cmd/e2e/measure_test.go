@@ -30,6 +30,7 @@ const (
 	measureWindow = 3 * time.Second
 	measureWarmUp = time.Second
 	restartCount  = 1_000_000
+	smallEntries  = 4 // unanswered requests of each client that result in many small entries
 )
 
 // sample has a value of each repetition by metric.
@@ -125,9 +126,10 @@ func BenchmarkMeasurePublish(b *testing.B) {
 				s.add("p50-ms", w.percentile(50))
 				s.add("p99-ms", w.percentile(99))
 				s.add("cpu-us/msg", float64(w.cpu.Microseconds())/float64(w.acks))
+				s.add("all-rss-MB", m.totalMemory())
 				s.add("foreign-%", w.foreign)
 			}
-			s.report(b, "acks/s", "p50-ms", "p99-ms", "cpu-us/msg", "foreign-%")
+			s.report(b, "acks/s", "p50-ms", "p99-ms", "cpu-us/msg", "all-rss-MB", "foreign-%")
 		})
 	}
 	m.stop(syscall.SIGTERM, m.names...)
@@ -245,7 +247,7 @@ func BenchmarkMeasureMillion(b *testing.B) {
 			node := m.names[i%3]
 			m.stop(syscall.SIGKILL, node)
 			others := m.others(node)
-			m.fillFrom(200_000, others...)
+			m.fillFrom(200_000, smallEntries, others...)
 			began := clock.Mono()
 			m.start(node)
 			m.caughtUp(others[0], node)
@@ -280,14 +282,14 @@ func (m *bench) restart(s sample, nodes ...string) {
 // fill publishes n messages without waiting for each, and returns when all nodes have applied them.
 func (m *bench) fill(n int) time.Duration {
 	m.b.Helper()
-	took := m.fillFrom(n, m.names...)
+	took := m.fillFrom(n, smallEntries, m.names...)
 	m.caughtUp(m.names...)
 	return took
 }
 
-func (m *bench) fillFrom(n int, nodes ...string) time.Duration {
+func (m *bench) fillFrom(n, flight int, nodes ...string) time.Duration {
 	m.b.Helper()
-	const clients, flight = 64, 4 // many small entries
+	const clients = 64
 	began := clock.Mono()
 	m.each(clients, func(i int) error {
 		c, err := m.dial(nodes[i%len(nodes)], measureTopic(i))

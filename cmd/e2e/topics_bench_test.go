@@ -54,8 +54,29 @@ func BenchmarkMeasureTopics(b *testing.B) {
 			s.report(b, "p50-ms", "p99-ms", "max-ms", "foreign-%")
 		})
 	}
+	b.Run("election", func(b *testing.B) {
+		s := sample{}
+		for b.Loop() {
+			s.add("gap-ms", m.electionGap(measureTopic(0)).Seconds()*1000)
+		}
+		s.report(b, "gap-ms")
+	})
 	m.benchRestarts(b)
 	m.stop(syscall.SIGTERM, m.names...)
+}
+
+// electionGap kills the leader of a topic, and returns the time until another node acknowledges a
+// message.
+func (m *bench) electionGap(topic string) time.Duration {
+	leader := m.leader(topic)
+	began := clock.Mono()
+	m.stop(syscall.SIGKILL, leader)
+	m.publishTimes(topic, 1, m.others(leader)...)
+	gap := clock.Mono() - began
+	m.start(leader)
+	m.ready(m.names...)
+	m.caughtUp(m.names...)
+	return gap
 }
 
 // createTopics creates topics by publishing a message to each.

@@ -1,0 +1,208 @@
+package e2e
+
+import (
+	"errors"
+	"fmt"
+	"net/http"
+	"os"
+	"strings"
+	"syscall"
+	"testing"
+	"time"
+)
+
+// The benchmarks in this file are "make measure-storage". They work like those of "make measure",
+// but with messages of 1 KiB.
+
+var (
+	historyMB = setting("WIBER_MEASURE_MB", 10_000)
+	rebuilds  = setting("WIBER_MEASURE_REBUILDS", 6) // each may take minutes
+)
+
+func newStorageBench(b *testing.B) *bench {
+	m := newBench(b, nil)
+	m.size = 1 << 10
+	m.makeTopics()
+	return m
+}
+
+// BenchmarkStorageFirstSeconds measures one publish at a time in the first seconds of a cluster,
+// during which the nodes prepare their next segments.
+func BenchmarkStorageFirstSeconds(b *testing.B) {
+	machine(b, b.TempDir())
+	s := sample{}
+	for b.Loop() {
+		m := newStorageBench(b)
+		w := m.run(pubLoad{1, 1, m.spread}, 0, 2*time.Second)
+		s.add("p50-ms", w.percentile(50))
+		s.add("p99-ms", w.percentile(99))
+		s.add("max-ms", w.percentile(100))
+		s.add("foreign-%", w.foreign)
+		m.stop(syscall.SIGKILL, m.names...)
+	}
+	s.report(b, "p50-ms", "p99-ms", "max-ms", "foreign-%")
+}
+
+// BenchmarkStorageTurnover measures publishing at full load while the log only grows, while whole
+// segments expire, and while each segment also has messages that are kept.
+func BenchmarkStorageTurnover(b *testing.B) {
+	machine(b, b.TempDir())
+	for _, mode := range []string{"growing", "freeing", "compacting"} {
+		b.Run(mode, func(b *testing.B) {
+			m := newStorageBench(b)
+			if mode != "growing" {
+				m.limitTopics(16 << 20)
+			}
+			if mode == "compacting" {
+				defer m.trickle("kept").stop()
+			}
+			m.fillMB(min(historyMB, 400)) // until segments have their full size and are reused
+			s := sample{}
+			for b.Loop() {
+				m.fullLoad(s)
+			}
+			s.report(b, fullLoadUnits...)
+		})
+	}
+}
+
+// BenchmarkStorageHistory stores 10 GB once. Then it restarts nodes, rebuilds an erased one, and
+// measures publishing without and during a rebuild.
+func BenchmarkStorageHistory(b *testing.B) {
+	m := newStorageBench(b)
+	machine(b, m.dir)
+	took := m.fillMB(historyMB)
+	m.caughtUp(m.names...)
+	fmt.Printf("\n%s: %d MB were acknowledged in %s\n", b.Name(), historyMB, took.Round(100*time.Millisecond))
+	m.benchRestarts(b)
+	b.Run("rebuild", func(b *testing.B) {
+		s := sample{}
+		for i := 0; b.Loop(); i++ {
+			if i < rebuilds {
+				took := m.rebuild("n3").Seconds()
+				s.add("rebuilt-s", took)
+				s.add("history-MB/s", float64(historyMB)/took)
+			}
+		}
+		s.report(b, "rebuilt-s", "history-MB/s")
+	})
+	for _, rebuilding := range []bool{false, true} {
+		b.Run(fmt.Sprintf("publish/rebuilding=%t", rebuilding), func(b *testing.B) {
+			s := sample{}
+			for b.Loop() {
+				if rebuilding && m.isRebuilt("n3") {
+					m.startErased("n3")
+					wait(measureWarmUp)
+				}
+				m.fullLoad(s)
+			}
+			s.report(b, fullLoadUnits...)
+		})
+	}
+	m.stop(syscall.SIGKILL, m.names...)
+}
+
+var fullLoadUnits = []string{"acks/s", "p99-ms", "written/payload", "all-rss-MB", "freed-MB", "compacted-MB", "fetched-MB", "foreign-%"}
+
+// fullLoad publishes to all topics through n1 and n2 for one window. The storage counters are those
+// of n3; they show whether the window measured what it should.
+func (m *bench) fullLoad(s sample) {
+	written, before := m.written(), m.storage("n3")
+	w := m.run(pubLoad{measureTopics, 128, func(i int) (string, string) { return m.names[i%2], measureTopic(i) }}, 0, measureWindow)
+	if w.acks == 0 {
+		m.b.Fatalf("no message was acknowledged in %s", measureWindow)
+	}
+	s.add("written/payload", float64(m.written()-written)/float64(w.acks*m.size))
+	s.add("acks/s", float64(w.acks)/w.seconds)
+	s.add("p99-ms", w.percentile(99))
+	s.add("all-rss-MB", m.totalMemory())
+	s.add("foreign-%", w.foreign)
+	after := m.storage("n3")
+	s.add("freed-MB", float64(after.FreedBytes-before.FreedBytes)/1e6)
+	s.add("compacted-MB", float64(after.CompactedBytes-before.CompactedBytes)/1e6)
+	s.add("fetched-MB", float64(after.FetchedBytes-before.FetchedBytes)/1e6)
+}
+
+// written returns the bytes that all nodes have written to disk, as the kernel counts them.
+func (m *bench) written() (sum int64) {
+	for _, cmd := range m.nodes {
+		counters, err := os.ReadFile(fmt.Sprintf("/proc/%d/io", cmd.Process.Pid))
+		_, rest, _ := strings.Cut(string(counters), "\nwrite_bytes:")
+		var n int64
+		if _, scanErr := fmt.Sscan(rest, &n); scanErr != nil {
+			m.b.Fatal(errors.Join(err, scanErr))
+		}
+		sum += n
+	}
+	return sum
+}
+
+func (m *bench) fillMB(n int) time.Duration {
+	return m.fillFrom(n*1e6/m.size, 128, m.names...)
+}
+
+// limitTopics sets the retention of the topics of makeTopics.
+func (m *bench) limitTopics(bytes int) {
+	for i := range measureTopics {
+		spec := strings.NewReader(fmt.Sprintf(`{"retention": {"bytes": %d}}`, bytes))
+		req, err := http.NewRequest(http.MethodPut, m.nodeURL("n1", "/v1/topics/"+measureTopic(i)), spec)
+		if err != nil {
+			m.b.Fatal(err)
+		}
+		req.Header.Set("Content-Type", "application/json")
+		resp, err := httpClient.Do(req)
+		if err != nil {
+			m.b.Fatal(err)
+		}
+		resp.Body.Close()
+		if resp.StatusCode != http.StatusOK {
+			m.b.Fatalf("set the retention of %s: %s", measureTopic(i), resp.Status)
+		}
+	}
+}
+
+// trickle publishes 16 messages at a time, about a hundredth of the full load.
+func (m *bench) trickle(topic string) *load {
+	c, err := m.dial("n1", topic)
+	if err != nil {
+		m.b.Fatal(err)
+	}
+	l := &load{cancel: func() { c.conn.Close() }}
+	l.wg.Go(func() {
+		for c.send(16) == nil {
+			for range 16 {
+				if c.acked() != nil {
+					return
+				}
+			}
+		}
+	})
+	return l
+}
+
+// rebuild erases a node, and returns the time from its start until it is a ready voter.
+func (m *bench) rebuild(node string) time.Duration {
+	m.startErased(node)
+	began := clock.Mono()
+	eventually(m.b, 5*time.Minute, node+" is rebuilt", func() error {
+		if !m.isRebuilt(node) {
+			return errors.New("it is not ready")
+		}
+		return nil
+	})
+	return clock.Mono() - began
+}
+
+func (m *bench) startErased(node string) {
+	m.stop(syscall.SIGTERM, node)
+	m.erase(node)
+	m.start(node)
+}
+
+func (m *bench) isRebuilt(node string) bool {
+	if !answersOK(m.nodeURL(node, "/readyz")) {
+		return false
+	}
+	status, err := m.nodeStatus(node)
+	return err == nil && status.Replacement == nil
+}
