@@ -8,6 +8,13 @@ SECONDS ?= 30
 RUNS    ?= 1
 BENCH   ?= .
 COUNT   ?= 1
+MINUTES ?= 30
+KILL    ?= 60
+WIPE    ?= 300
+CUTS    ?= 10
+MB      ?= 10000
+REBUILDS ?= 6
+PROGRAM ?=
 FUZZTIME ?= 10s
 PKG     ?= ./...
 PLATFORMS ?= linux/amd64 linux/arm64 darwin/amd64 darwin/arm64
@@ -22,7 +29,7 @@ RACED  = $$($(GO) list ./... | grep -v /cmd/e2e$$)
 
 .PHONY: help
 help: ## this list
-	@awk -F ':.*## ' '/^[a-z0-9]+:.*## / { printf "  make %-10s %s\n", $$1, $$2 }' Makefile
+	@awk -F ':.*## ' '/^[a-z0-9-]+:.*## / { printf "  make %-16s %s\n", $$1, $$2 }' Makefile
 
 .PHONY: build
 build: ## build bin/wiberctl
@@ -61,6 +68,14 @@ soak: ## simulated clusters from ever new seeds, until one fails or Ctrl-C
 		WIBER_SIM_FIRST=$$first WIBER_SIM_SEEDS=100 WIBER_SIM_SECONDS=60 $(GO) test -count=1 -timeout 10h -run '^TestSim' ./member/sim || exit 1; \
 	done
 
+.PHONY: soak-real
+soak-real: ## real processes with retention for MINUTES=30: a kill every KILL=60 seconds, an erased node every WIPE=300
+	WIBER_SOAK_MINUTES=$(MINUTES) WIBER_SOAK_KILL_SECONDS=$(KILL) WIBER_SOAK_WIPE_SECONDS=$(WIPE) $(GO) test -tags long -count=1 -v -timeout 0 -run '^TestSoak$$' ./cmd/e2e
+
+.PHONY: power-cut
+power-cut: ## power cuts of an ext4 image with all nodes on it, as root on Linux: CUTS=10
+	WIBER_E2E_CUTS=$(CUTS) $(GO) test -tags long -count=1 -v -timeout 180m -run '^TestPowerCut' ./cmd/e2e
+
 .PHONY: e2e
 e2e: ## real processes, killed and stopped, a line per run: RUNS=20, SEED=4711 for the first one
 	WIBER_E2E_RUNS=$(RUNS) WIBER_E2E_SEED=$(SEED) $(GO) test -count=1 -v -timeout 180m -run '^TestEndToEnd$$' ./cmd/e2e
@@ -80,6 +95,10 @@ gap: ## how long a publisher stops when the leader of its shard is killed: RUNS=
 .PHONY: measure
 measure: ## what three real nodes do, fsync on: rates, latencies, processor, syncs, memory, restarts
 	$(GO) test -run '^$$' -bench '^BenchmarkMeasure' -benchtime 6x -timeout 60m ./cmd/e2e
+
+.PHONY: measure-storage
+measure-storage: ## freeing, compaction, restarts and rebuilds: MB=10000 of history on each node, REBUILDS=6, BENCH=History, PROGRAM=another wiberctl
+	WIBER_MEASURE_MB=$(MB) WIBER_MEASURE_REBUILDS=$(REBUILDS) WIBER_E2E_PROGRAM=$(abspath $(PROGRAM)) $(GO) test -run '^$$' -bench '^BenchmarkStorage$(BENCH)' -benchtime 6x -timeout 180m ./cmd/e2e
 
 .PHONY: screenshots
 screenshots: ## replace the screenshots in docs/img (needs chromium)
