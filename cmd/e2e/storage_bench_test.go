@@ -5,10 +5,13 @@ import (
 	"fmt"
 	"net/http"
 	"os"
+	"strconv"
 	"strings"
 	"syscall"
 	"testing"
 	"time"
+
+	"golang.org/x/sys/unix"
 )
 
 // The benchmarks in this file are "make measure-storage". They work like those of "make measure",
@@ -56,7 +59,7 @@ func BenchmarkStorageTurnover(b *testing.B) {
 			if mode == "compacting" {
 				defer m.trickle("kept").stop()
 			}
-			m.fillMB(min(historyMB, 400)) // until segments have their full size and are reused
+			m.fillMB(min(historyMB, 800)) // until segments have their full size and are reused
 			s := sample{}
 			for b.Loop() {
 				m.fullLoad(s)
@@ -123,18 +126,20 @@ func (m *bench) fullLoad(s sample) {
 	s.add("fetched-MB", float64(after.FetchedBytes-before.FetchedBytes)/1e6)
 }
 
-// written returns the bytes that all nodes have written to disk, as the kernel counts them.
-func (m *bench) written() (sum int64) {
-	for _, cmd := range m.nodes {
-		counters, err := os.ReadFile(fmt.Sprintf("/proc/%d/io", cmd.Process.Pid))
-		_, rest, _ := strings.Cut(string(counters), "\nwrite_bytes:")
-		var n int64
-		if _, scanErr := fmt.Sscan(rest, &n); scanErr != nil {
-			m.b.Fatal(errors.Join(err, scanErr))
-		}
-		sum += n
+// written returns the bytes that were written to the nodes' disk, also by other programs; 0 if that
+// is unknown. The counters of processes are too high: they count a whole folio of the page cache
+// for each small write.
+func (m *bench) written() int64 {
+	var dir unix.Stat_t
+	if err := unix.Stat(m.dir, &dir); err != nil {
+		m.b.Fatal(err)
 	}
-	return sum
+	stat, _ := os.ReadFile(fmt.Sprintf("/sys/dev/block/%d:%d/stat", unix.Major(uint64(dir.Dev)), unix.Minor(uint64(dir.Dev))))
+	var sectors int64
+	if fields := strings.Fields(string(stat)); len(fields) > 6 {
+		sectors, _ = strconv.ParseInt(fields[6], 10, 64)
+	}
+	return sectors * 512
 }
 
 func (m *bench) fillMB(n int) time.Duration {
