@@ -191,6 +191,9 @@ func FuzzMessages(f *testing.F) {
 	}))
 	f.Add(EncodeNack(nil, n1, Nack{Expect: 5, Busy: true}))
 	f.Add(EncodeClosedRequest(nil))
+	f.Add((&Fetch{ID: 1, First: 2, Last: 9, From: StreamRecord{Stream: stream(4, 1), Base: 7}}).Encode())
+	f.Add((&Chunk{ID: 1, Last: 9, AsOf: 9, Batches: []StreamRecord{{Index: 3, Count: 1, Len: 4}}, Data: []byte("data")}).Encode())
+	f.Add(NewBroker().Checkpoint().Snapshot())
 	f.Add(EncodeChain(nil, ChainReport{Index: 3, Chain: Chain{1}}))
 	f.Add(EncodeClosed(nil, ClosedTimestamp{Term: 1, After: 2, TS: 3}))
 	f.Fuzz(func(t *testing.T, b []byte) {
@@ -209,6 +212,15 @@ func FuzzMessages(f *testing.F) {
 		if c, err := DecodeChain(b, 2); err == nil && !bytes.Equal(EncodeChain(nil, c), b) {
 			t.Fatal("a chain hash does not encode to itself")
 		}
+		if r, err := DecodeFetch(b); err == nil && !bytes.Equal(r.Encode(), b) {
+			t.Fatal("a fetch does not encode to itself")
+		}
+		if c, err := DecodeChunk(b); err == nil {
+			if _ = c.Check(&Fetch{First: 1}); !bytes.Equal(c.Encode(), b) {
+				t.Fatal("a chunk does not encode to itself")
+			}
+		}
+		_ = NewBroker().Restore(SnapshotRecords(b))
 		if err := DecodeClosedRequest(b); err == nil && !bytes.Equal(EncodeClosedRequest(nil), b) {
 			t.Fatal("a request for a closed timestamp does not encode to itself")
 		}

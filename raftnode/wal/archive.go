@@ -2,6 +2,7 @@ package wal
 
 import (
 	"cmp"
+	"encoding/json"
 	"errors"
 	"fmt"
 	"io/fs"
@@ -109,9 +110,9 @@ func (w *WAL) Commit(c Change) error {
 			}
 		}
 	}
-	b, err := m.encode()
+	text, err := json.Marshal(m)
 	if err == nil && !w.o.ReadOnly {
-		err = w.fs.WriteFile(w.path(manifestName), b)
+		err = w.fs.WriteFile(w.path(manifestName), sealManifest(text))
 	}
 	if err != nil {
 		return fmt.Errorf("wal: write the manifest: %w", err)

@@ -11,9 +11,10 @@ import (
 // indexFile reads the index file of a sealed segment. The footer is in memory, and
 // the other blocks are read through the block cache.
 type indexFile struct {
-	w     *WAL
-	foot  footer
-	aside atomic.Bool // the file is damaged and was renamed: see SetIndexAside
+	w      *WAL
+	foot   footer
+	starts [sections]uint64 // foot.start of each section
+	aside  atomic.Bool      // the file is damaged and was renamed: see SetIndexAside
 }
 
 // name returns the current name of the file.
@@ -45,7 +46,11 @@ func (w *WAL) readIndex(seg *segment) (*indexFile, error) {
 	if err != nil {
 		return nil, &CorruptError{w.path(name), max(size-blockBytes, 0), err}
 	}
-	return &indexFile{w: w, foot: foot}, nil
+	x := &indexFile{w: w, foot: foot}
+	for s := range x.starts {
+		x.starts[s] = foot.start(s)
+	}
+	return x, nil
 }
 
 // loadIndex adds the entries of a sealed segment to the groups, from its index
@@ -130,7 +135,7 @@ func (x *indexFile) row(section int, i uint64) ([]byte, error) {
 		return nil, x.corrupt(section, i, errors.New("a row is missing"))
 	}
 	per := rowsPerBlock(section)
-	b, err := x.block(x.foot.start(section) + i/per)
+	b, err := x.block(x.starts[section] + i/per)
 	if err != nil {
 		return nil, err
 	}
@@ -140,7 +145,7 @@ func (x *indexFile) row(section int, i uint64) ([]byte, error) {
 
 // corrupt returns the error for an invalid row.
 func (x *indexFile) corrupt(section int, i uint64, reason error) error {
-	block := x.foot.start(section) + i/rowsPerBlock(section)
+	block := x.starts[section] + i/rowsPerBlock(section)
 	return &CorruptError{x.w.path(indexName(x.foot.number)), int64(block) * blockBytes, reason}
 }
 

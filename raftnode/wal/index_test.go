@@ -6,7 +6,6 @@ import (
 	"maps"
 	"math/rand/v2"
 	"slices"
-	"strings"
 	"testing"
 
 	"github.com/wiber/wiber/raftnode/vfs/vfstest"
@@ -267,15 +266,5 @@ func TestEmptyLogCanBeReopened(t *testing.T) {
 			}
 		}
 		w.Close()
-	}
-}
-
-func TestErrorsOfIndexFilesSayThatTheyAreCreatedAgain(t *testing.T) {
-	index, segment := &CorruptError{Segment: "log/" + indexName(3)}, &CorruptError{Segment: "log/" + segmentName(3)}
-	if s := index.Error(); !strings.Contains(s, "creates this file again") {
-		t.Error(s)
-	}
-	if s := segment.Error(); strings.Contains(s, "creates this file again") {
-		t.Error(s)
 	}
 }

@@ -65,33 +65,58 @@ func (w *WAL) ScanBack(s Stream, until uint64, max int) ([]Located, error) {
 	return w.walk(s, until-1, max, true)
 }
 
-// walk returns an error only if it finds no batch. Otherwise the caller's next lookup gets it.
-func (w *WAL) walk(s Stream, offset uint64, max int, back bool) (found []Located, err error) {
-	for n := -1; n < len(found) && len(found) < max; {
-		n = len(found)
-		err = w.parts(s, func(p part) (bool, error) {
-			if offset < p.s.first || offset >= p.s.next {
-				return false, nil
+// walk looks at each index file at most once. It returns an error only if it finds no batch; otherwise
+// the caller's next lookup gets it.
+func (w *WAL) walk(s Stream, offset uint64, max int, back bool) ([]Located, error) {
+	k := walker{offset: offset, max: max, back: back}
+	var waiting []part // with other offsets, which may follow
+	err := w.parts(s, func(p part) (bool, error) {
+		if waiting = append(waiting, p); !k.in(p) {
+			return false, nil
+		}
+		for i := len(waiting) - 1; i >= 0 && len(k.found) < max; i-- {
+			if !k.in(waiting[i]) {
+				continue
 			}
-			i, err := p.seek(func(r StreamRecord) bool { return r.Next() > offset })
-			for i >= p.s.at && i < p.s.at+p.s.n && len(found) < max {
-				var l Located
-				if l, err = p.x.batch(p.s, i); err != nil || offset < l.Base || offset >= l.Next() {
-					break
-				}
-				if found = append(found, l); back {
-					i, offset = i-1, l.Base-1
-				} else {
-					i, offset = i+1, l.Next()
-				}
+			if err := k.take(waiting[i]); err != nil {
+				return false, err
 			}
-			return len(found) > n, err
-		})
-	}
-	if len(found) > 0 {
-		return found, nil
+			waiting = slices.Delete(waiting, i, i+1)
+			i = len(waiting)
+		}
+		return len(k.found) == max, nil
+	})
+	if len(k.found) > 0 {
+		return k.found, nil
 	}
 	return nil, err
+}
+
+// walker collects consecutive batches.
+type walker struct {
+	offset uint64 // in the next batch
+	max    int
+	back   bool
+	found  []Located
+}
+
+func (k *walker) in(p part) bool { return k.offset >= p.s.first && k.offset < p.s.next }
+
+// take adds the batches of a part, up to its end or to a gap.
+func (k *walker) take(p part) error {
+	i, err := p.seek(func(r StreamRecord) bool { return r.Next() > k.offset })
+	for i >= p.s.at && i < p.s.at+p.s.n && len(k.found) < k.max {
+		l, err := p.x.batch(p.s, i)
+		if err != nil || k.offset < l.Base || k.offset >= l.Next() {
+			return err
+		}
+		if k.found = append(k.found, l); k.back {
+			i, k.offset = i-1, l.Base-1
+		} else {
+			i, k.offset = i+1, l.Next()
+		}
+	}
+	return err
 }
 
 // FindTime returns the first batch of a stream with TS >= ts.

@@ -43,10 +43,10 @@ type manifestFile struct {
 	Groups []GroupRange `json:"groups"`
 }
 
-func (m *manifest) encode() ([]byte, error) {
-	text, err := json.Marshal(m)
+// sealManifest returns the file with a manifest's JSON.
+func sealManifest(text []byte) []byte {
 	b := le.AppendUint32([]byte(manifestMagic), formatVersion)
-	return append(le.AppendUint32(b, crc32.Checksum(text, castagnoli)), text...), err
+	return append(le.AppendUint32(b, crc32.Checksum(text, castagnoli)), text...)
 }
 
 func decodeManifest(b []byte) (m manifest, err error) {

@@ -1,0 +1,190 @@
+package member
+
+import (
+	"bytes"
+	"fmt"
+	"maps"
+	"math/rand/v2"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/wiber/wiber/topics"
+	"github.com/wiber/wiber/topics/backend"
+	"github.com/wiber/wiber/topics/batch"
+)
+
+// storeModel is a node, and a plain map with the messages that were published to its topics.
+type storeModel struct {
+	*single
+	sent map[string][]string
+	keep map[string]int // the lowest retention that a topic has had, in messages
+}
+
+func newStoreModel(t *testing.T, seed uint64) *storeModel {
+	return &storeModel{scrubbed(t, newSingle(t, seed).disk.Kill(), new(bytes.Buffer)), map[string][]string{}, map[string]int{}}
+}
+
+func (m *storeModel) change(r topics.Request) {
+	m.Change(r, 0, func(topics.Result, error) {})
+	m.tick()
+}
+
+func (m *storeModel) publish(name string, size int) {
+	if m.sent[name] == nil {
+		m.change(made(name))
+	}
+	topic, _ := m.Topic(name)
+	value := fmt.Sprint(name, len(m.sent[name]), strings.Repeat(".", size))
+	var got answered
+	m.Publish(&backend.Publish{Topic: name, UID: topic.UID, Batch: batch.AppendRecord(nil, &batch.Record{Value: []byte(value)}), Done: &got})
+	if m.pump(); got.err != nil {
+		m.t.Fatal(got.err)
+	}
+	m.sent[name] = append(m.sent[name], value)
+}
+
+func (m *storeModel) retain(name string, messages int) {
+	if m.keep[name] == 0 || messages < m.keep[name] {
+		spec := topics.DefaultSpec
+		spec.Messages, m.keep[name] = uint64(messages), messages
+		m.change(topics.NewPut(topics.TopicChange{Name: name, Spec: spec}))
+	}
+}
+
+func (m *storeModel) delete(name string) {
+	if topic, ok := m.Topic(name); ok {
+		m.change(topics.NewDelete(topics.Delete{Name: name, UID: topic.UID}))
+	}
+	delete(m.sent, name)
+	delete(m.keep, name)
+}
+
+// run does what the settle loop does in some seconds.
+func (m *storeModel) run(seconds int) {
+	for range seconds {
+		m.Expire()
+		m.pump()
+		if err := m.Reclaim(); err != nil {
+			m.t.Fatal(err)
+		}
+		m.wait(time.Second)
+		m.settleAll()
+	}
+}
+
+// check reads all topics forwards, backwards and by time.
+func (m *storeModel) check() {
+	m.t.Helper()
+	for name, sent := range m.sent {
+		topic, _ := m.Topic(name)
+		s := topic.Stream(0)
+		first, next, _ := m.Bounds(s)
+		if keep := m.keep[name]; int(next) != len(sent) || first > 0 && (keep == 0 || int(next-first) < keep) {
+			m.t.Fatalf("%s has offsets %d to %d of %d messages, and keeps %d", name, first, next, len(sent), keep)
+		}
+		forwards, err := m.Read(s, first, 1<<30)
+		backwards, berr := m.ReadBack(s, next, 1<<30)
+		if slices.Reverse(backwards); len(forwards) != int(next-first) || len(backwards) != len(forwards) {
+			m.t.Fatalf("%s: %d and %d of %d messages: %v, %v", name, len(forwards), len(backwards), next-first, err, berr)
+		}
+		for i, b := range forwards {
+			it := batch.Iterate(b.Batch, 1<<20)
+			at, err := m.Seek(s, b.TS)
+			if !it.Next() || string(it.Record().Value) != sent[int(first)+i] || !bytes.Equal(b.Batch, backwards[i].Batch) || at != b.Base {
+				m.t.Fatalf("%s has %.20q at %d, whose time is found at %d, %v", name, it.Record().Value, b.Base, at, err)
+			}
+		}
+	}
+}
+
+// checkSpace checks that at most a quarter of the sealed segments is dead, or one segment.
+func (m *storeModel) checkSpace() {
+	m.t.Helper()
+	var total int64
+	for _, s := range m.log.Segments() {
+		total += s.Bytes - 4096
+	}
+	if live := int64(m.messageBytes()); total > live*4/3+m.log.SegmentBytes() {
+		m.t.Errorf("%d bytes in segments for %d bytes of messages", total, live)
+	}
+}
+
+func TestStoreEqualsAMap(t *testing.T) {
+	for seed := range uint64(3) {
+		m, rnd := newStoreModel(t, seed), rand.New(rand.NewPCG(seed, 1))
+		for range 1500 {
+			name := fmt.Sprint("t", rnd.IntN(6))
+			switch n := rnd.IntN(100); {
+			case n < 90:
+				m.publish(name, rnd.IntN(8000))
+			case n < 91:
+				m.retain(name, 1+rnd.IntN(30))
+			case n < 92:
+				m.delete(name)
+			case n < 93:
+				m.single = scrubbed(t, m.disk.Crash(), new(bytes.Buffer))
+				m.check()
+			default:
+				m.run(1)
+				m.check()
+			}
+		}
+		m.run(5)
+		m.checkSpace()
+		for _, name := range slices.Sorted(maps.Keys(m.sent)) {
+			m.delete(name)
+		}
+		if m.run(5); len(m.log.Segments()) > 0 {
+			t.Errorf("segments without topics: %+v", m.log.Segments())
+		}
+	}
+}
+
+func TestRetentionAloneCopiesNothing(t *testing.T) {
+	m := newStoreModel(t, 1)
+	m.retain("events", 20)
+	for range 30 {
+		for range 10 {
+			m.publish("events", 4000)
+		}
+		m.run(1)
+	}
+	if s := m.Storage(); s.FreedBytes < 1e6 || s.CompactedBytes != 0 {
+		t.Errorf("%+v", s)
+	}
+	m.check()
+}
+
+// Each segment has one message that never expires.
+func TestLongLivedTopicEndsUpInFewFiles(t *testing.T) {
+	m := newStoreModel(t, 1)
+	m.retain("events", 1)
+	for range 100 {
+		m.publish("settings", 10)
+		m.publish("events", 50_000)
+		m.run(1)
+	}
+	if n, copied := len(m.log.Segments()), m.Storage().CompactedBytes; n > 10 || copied > 10*100*200 {
+		t.Errorf("%d segments, %d bytes copied", n, copied)
+	}
+	m.check()
+}
+
+func TestThrottleFollowsTheLog(t *testing.T) {
+	const chunk = 512 << 10
+	for perSecond, want := range map[uint64]int{0: 10_000 * chunk, 1000: 10 * throttleRate, 50e6: 10*throttleRate + 500e6} {
+		var th throttle
+		read := 0
+		for ms := range uint64(10_000) {
+			if th.allows(time.Duration(ms)*time.Millisecond, ms*perSecond/1000) {
+				th.credit -= chunk
+				read += chunk
+			}
+		}
+		if read < want-chunk || read > want+chunk {
+			t.Errorf("with %d bytes appended per second, %d were read in 10 s, want %d", perSecond, read, want)
+		}
+	}
+}
