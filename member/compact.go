@@ -6,16 +6,15 @@ import (
 	"time"
 
 	"github.com/wiber/wiber/member/sim/planted"
-	"github.com/wiber/wiber/raftnode/vfs"
 	"github.com/wiber/wiber/raftnode/wal"
 	"github.com/wiber/wiber/topics"
 )
 
-// compaction replaces a segment by store segments with its live batches, one for each shard. It also
+// compaction replaces segments by store segments with their live batches, one shard at a time. It also
 // repairs a damaged segment, because batches that this node cannot read come from other nodes.
 type compaction struct {
 	fetcher // of the current range
-	victim  *usage
+	victims []*usage
 	ranges  []wal.GroupRange // still to be copied
 	change  wal.Change
 }
@@ -23,88 +22,108 @@ type compaction struct {
 // compactionRetry is the time after which a failed compaction is tried again.
 const compactionRetry = 5 * time.Second
 
-// beginCompaction compacts a damaged one of all segments, or else one of the candidates if that is due.
+// beginCompaction repairs a damaged one of all segments, or else compacts candidates if that is due.
 func (e *Engine) beginCompaction(all, candidates []*usage) {
-	victim := cmp.Or(e.damagedSegment(all), e.mostlyDead(candidates))
-	if victim == nil {
+	c := &compaction{}
+	if i := slices.IndexFunc(all, func(u *usage) bool { return u.damaged && e.c.Mono() >= u.retry }); i >= 0 {
+		c.victims = all[i : i+1]
+	} else if c.victims = e.mostlyDead(candidates); c.victims == nil {
 		return
 	}
-	c := &compaction{victim: victim, change: wal.Change{Free: []uint64{victim.Number}, AsOf: e.appliedIndexes()}}
-	for _, r := range victim.Groups {
-		switch {
-		case e.groups[r.Group].broker == nil:
-		case victim.live == nil || e.diskFull() && victim.live[r.Group] > 0:
-			c.ranges = append(c.ranges, r)
-		case victim.live[r.Group] > 0:
-			c.ranges = append(c.ranges, c.merge(r, all, e.storeBytes()))
+	c.change.AsOf = e.appliedIndexes()
+	for _, u := range c.victims {
+		c.change.Free = append(c.change.Free, u.Number)
+	}
+	for _, g := range e.groups[1:] {
+		for _, s := range e.stretches(uint64(g.id), all, c.victims) {
+			c.ranges, c.change.Free = append(c.ranges, s.GroupRange), append(c.change.Free, s.merged...)
 		}
 	}
 	e.reclaim.compaction = c
-	e.nextShard(c)
+	e.nextStretch(c)
 }
 
-// damagedSegment returns a segment to repair, or nil.
-func (e *Engine) damagedSegment(segments []*usage) *usage {
-	damaged := e.scrub.damages.all()
-	if len(damaged) == 0 {
-		return nil
-	}
-	for _, u := range segments {
-		if e.c.Mono() >= u.retry && slices.ContainsFunc(u.Names(), func(name string) bool { return damaged[vfs.Join("log", name)].confirmed }) {
-			return u
-		}
-	}
-	return nil
-}
-
-// mostlyDead returns the segment with the largest dead share if more than a quarter of the log is dead,
-// otherwise nil. Less than one segment is not worth it: with retention, the oldest segment is always
-// partly dead, and is soon freed without a copy.
-func (e *Engine) mostlyDead(segments []*usage) (victim *usage) {
-	var total, dead int64
-	share := func(u *usage) float64 { return float64(u.dead()) / float64(u.Bytes) }
+// mostlyDead returns the segments with the largest dead share if more than a quarter of the log is dead.
+// Less than one segment is not worth it: with retention, the oldest segment is always partly dead, and
+// is soon freed without a copy.
+//
+// Shares are compared in tenths, so that neighbours are compacted together. The live batches of the
+// result fit into one segment.
+func (e *Engine) mostlyDead(segments []*usage) (victims []*usage) {
+	var total, dead, best int64
 	for _, u := range segments {
 		total += u.Bytes
-		if u.dead() <= wal.StoreOverhead && u.IsStore() {
+		if u.IsStore() && u.dead() <= wal.StoreOverhead {
 			continue // a copy would be as large
 		}
 		dead += u.dead()
-		if share(u) > 0.25 && e.c.Mono() >= u.retry && (victim == nil || share(u) > share(victim)) {
-			victim = u
+		switch share := 10 * u.dead() / u.Bytes; {
+		case u.dead() <= u.Bytes/4 || u.damaged || e.c.Mono() < u.retry:
+		case share > best:
+			victims, best = []*usage{u}, share
+		case share == best:
+			victims = append(victims, u)
 		}
 	}
-	if dead > max(total/4, e.log.SegmentBytes()) || e.diskFull() {
-		return victim
+	if dead <= max(total/4, e.log.SegmentBytes()) && !e.diskFull() {
+		return nil
 	}
-	return nil
+	live := int64(0)
+	for i, u := range victims {
+		if live += u.Bytes - u.dead(); i > 0 && live > e.storeBytes() {
+			return victims[:i]
+		}
+	}
+	return victims
 }
 
-// merge extends a range of the victim over neighbouring store segments, up to limit bytes, so that a
-// small topic that outlives many segments does not leave a file for each. A neighbour is at most twice
-// as large as what it is merged with, so each batch is copied only a logarithmic number of times.
-func (c *compaction) merge(r wal.GroupRange, segments []*usage, limit int64) wal.GroupRange {
-	of := func(u *usage) wal.GroupRange { own, _ := u.Range(r.Group); return own }
-	segments = slices.DeleteFunc(slices.Clone(segments), func(u *usage) bool { return of(u).Last == 0 })
+// stretch is a range of a shard's entries in neighbouring segments.
+type stretch struct {
+	wal.GroupRange
+	bytes  int64    // live
+	copied bool     // it includes a victim, and becomes a store segment
+	merged []uint64 // store segments that are not victims
+}
+
+// stretches returns the ranges of a shard that have to be copied to free the victims. They include
+// neighbouring store segments, so that a small topic that outlives many segments ends up in few files.
+func (e *Engine) stretches(group uint64, segments, victims []*usage) (list []stretch) {
+	of := func(u *usage) wal.GroupRange { r, _ := u.Range(group); return r }
+	segments = slices.DeleteFunc(slices.Clone(segments), func(u *usage) bool { return of(u).Last == 0 || u.live != nil && u.live[group] == 0 })
 	slices.SortStableFunc(segments, func(a, b *usage) int { return cmp.Compare(of(a).Last, of(b).Last) })
-	at, bytes := slices.Index(segments, c.victim), c.victim.live[r.Group]
-	for _, step := range []int{-1, 1} {
-		for i := at + step; i >= 0 && i < len(segments); i += step {
-			u := segments[i]
-			if !u.IsStore() || u.live == nil || u.live[r.Group] > min(2*bytes, limit-bytes) {
-				break
-			}
-			bytes += u.live[r.Group]
-			c.change.Free = append(c.change.Free, u.Number)
-			if planted.Bug != planted.MergedWithoutCopy {
-				r.First, r.Last = min(r.First, of(u).First), max(r.Last, of(u).Last)
-			}
+	for _, u := range segments {
+		s := stretch{GroupRange: of(u), bytes: u.Bytes, copied: slices.Contains(victims, u)}
+		if u.live != nil {
+			s.bytes = u.live[group]
 		}
+		if !s.copied && u.IsStore() && !u.damaged && !e.diskFull() {
+			s.merged = []uint64{u.Number}
+		}
+		for len(list) > 0 && s.join(list[len(list)-1], e.storeBytes()) {
+			list = list[:len(list)-1]
+		}
+		list = append(list, s)
 	}
-	return r
+	return slices.DeleteFunc(list, func(s stretch) bool { return !s.copied })
 }
 
-// nextShard begins to copy the next range. After the last one, it plans to free the old segments.
-func (e *Engine) nextShard(c *compaction) {
+// join adds the previous stretch, and reports whether it has. A store segment is only merged with at
+// least half as much, so each batch is copied a logarithmic number of times.
+func (s *stretch) join(previous stretch, limit int64) bool {
+	takes := func(a, b stretch) bool { return a.copied && (b.copied || b.merged != nil && b.bytes <= 2*a.bytes) }
+	if s.bytes+previous.bytes > limit || !takes(*s, previous) && !takes(previous, *s) {
+		return false
+	}
+	if planted.Bug != planted.MergedWithoutCopy {
+		s.First = min(s.First, previous.First)
+	}
+	s.bytes += previous.bytes
+	s.copied, s.merged = true, append(s.merged, previous.merged...)
+	return true
+}
+
+// nextStretch begins to copy the next range. After the last one, it plans to free the old segments.
+func (e *Engine) nextStretch(c *compaction) {
 	if len(c.ranges) == 0 {
 		e.reclaim.compaction = nil
 		e.reclaim.changes = append(e.reclaim.changes, plannedChange{Change: c.change, compacted: true})
@@ -131,11 +150,14 @@ func (e *Engine) compact() (busy bool, err error) {
 		for _, s := range c.change.Add {
 			s.Abort()
 		}
-		e.reclaim.compaction, c.victim.retry = nil, e.c.Mono()+compactionRetry
+		for _, u := range c.victims {
+			u.retry = e.c.Mono() + compactionRetry
+		}
+		e.reclaim.compaction = nil
 	case chunk != nil && !chunk.More:
 		c.change.Add = append(c.change.Add, c.store)
 		c.change.AsOf[c.store.Group] = max(c.change.AsOf[c.store.Group], c.asOf)
-		e.nextShard(c)
+		e.nextStretch(c)
 	}
 	return chunk != nil || failed, err
 }

@@ -32,6 +32,7 @@ type usage struct {
 	wal.Segment
 	live     []int64       // bytes by group; estimated, but 0 only if there is no live batch; nil: unknown
 	removals uint64        // Engine.removals when live was computed
+	damaged  bool          // the segment or its index file
 	retry    time.Duration // after a failure, the segment is not compacted before this time
 }
 
@@ -114,7 +115,7 @@ func (e *Engine) plan() {
 
 // released returns the segments whose entries this node has applied, and that are not about to be freed.
 func (e *Engine) released() (list []*usage) {
-	r, status := &e.reclaim, e.Status()
+	r, status, damaged := &e.reclaim, e.Status(), e.scrub.damages.all()
 	known, planned := r.usage, make(map[uint64]bool)
 	for _, c := range r.changes {
 		for _, number := range c.Free {
@@ -128,6 +129,7 @@ func (e *Engine) released() (list []*usage) {
 			u = &usage{}
 		}
 		u.Segment, r.usage[s.Number] = s, u
+		u.damaged = len(damaged) > 0 && slices.ContainsFunc(s.Names(), func(name string) bool { return damaged[vfs.Join("log", name)].confirmed })
 		needed := slices.ContainsFunc(s.Groups, func(g wal.GroupRange) bool {
 			return g.Group >= uint64(len(status)) || g.Last > status[g.Group].Released
 		})

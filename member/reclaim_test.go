@@ -172,6 +172,22 @@ func TestLongLivedTopicEndsUpInFewFiles(t *testing.T) {
 	m.check()
 }
 
+// One checkpoint is enough for many segments, so compaction keeps up with a busy log.
+func TestMostlyDeadSegmentsAreCompactedTogether(t *testing.T) {
+	m := newStoreModel(t, 1)
+	for range 50 {
+		m.publish("settings", 10)
+		m.publish("events", 50_000)
+	}
+	m.delete("events")
+	m.settleAll()
+	if m.plan(); len(m.reclaim.compaction.victims) < 49 || len(m.reclaim.compaction.ranges) > 0 {
+		t.Errorf("%d segments, and further ranges %v", len(m.reclaim.compaction.victims), m.reclaim.compaction.ranges)
+	}
+	m.run(1)
+	m.check()
+}
+
 func TestThrottleFollowsTheLog(t *testing.T) {
 	const chunk = 512 << 10
 	for perSecond, want := range map[uint64]int{0: 10_000 * chunk, 1000: 10 * throttleRate, 50e6: 10*throttleRate + 500e6} {
