@@ -253,6 +253,7 @@ func (a *app) pub(ctx context.Context, f pubFlags, topic string, next func() (cl
 	if err := out.drain(ctx, a.clock, take, look); err != nil {
 		return err
 	}
+	a.stdout.flush() // before the messages on standard error
 	if ctx.Err() != nil {
 		return fmt.Errorf("interrupted: %ss acknowledged: %d, sent with unknown outcome: %d", noun, sum.Messages, len(out.tokens))
 	}
