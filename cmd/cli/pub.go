@@ -54,6 +54,9 @@ message. Lines end with LF: a CR is part of the message, an empty line is an emp
 message, and the last line needs no LF. Put -- before a TEXT that begins with -, as in
 pub temperatures -- -5.
 
+If standard input is a file and the output is a terminal, pub shows its progress and a
+summary instead of the receipts, as with -q. Use --quiet=false to see the receipts.
+
 With --key-separator, each line consists of a key, the separator and the value: with
 --key-separator : the line "table-7:two coffees" has the key table-7. The key ends at the
 first separator, and a line without a separator is an error. '\t' is a tab.
@@ -84,6 +87,9 @@ does not stop if the topic already has a message with the same id.`,
 			m, err := f.message(args[0], fromStdin)
 			if err != nil {
 				return usage(cmd, err)
+			}
+			if fromStdin && a.output == "" && !cmd.Flags().Changed("quiet") {
+				f.quiet = isRegularFile(a.stdin) && isTerminal(a.stdout.w)
 			}
 			next := f.lines(m, a.stdin)
 			if !fromStdin {

@@ -118,6 +118,15 @@ func isTerminal(stream any) bool {
 	return ok
 }
 
+func isRegularFile(stream any) bool {
+	file, ok := stream.(*os.File)
+	if !ok {
+		return false
+	}
+	info, err := file.Stat()
+	return err == nil && info.Mode().IsRegular()
+}
+
 // colours reports whether standard output may have colours.
 func (a *app) colours() bool { return isTerminal(a.stdout.w) && a.settings.Colours() }
 
