@@ -88,6 +88,7 @@ var flagsElsewhere = byName(map[string]string{
 	"history --since, sub --last, sub --since, sub --tail": "use --from, as in --from 10m",
 	"history --tail":                                       "use --last N",
 	"history -f, history --follow":                         `use "wiberctl sub TOPIC" to follow a topic`,
+	"history -i, history --ignore-case":                    "to ignore case, use --grep '(?i)TEXT'",
 	"history -t, pub -t, sub -t":                           "the topic is the first argument",
 	"pub -f, pub --file, pub -l":                           "to publish the lines of a file, use pub TOPIC - < FILE",
 	"pub -k":                                               "use --key KEY",
