@@ -422,6 +422,16 @@ func TestPageSearchesMessages(t *testing.T) {
 	b.awaitText(".messages", "No message")
 }
 
+// The filter of arriving messages does not search the whole topic, and says what does.
+func TestPageFilterPointsToHistory(t *testing.T) {
+	f := newFakeController(t, 3)
+	b := newBrowser(t)
+	b.open(f.server.URL + "/#/topic/orders")
+	b.awaitText(".arriving", "No new messages yet")
+	b.fill(".messages input[type=search]", "nowhere")
+	b.awaitText(".arriving", "Use History to search all messages.")
+}
+
 // A page and a message can be reloaded and shared, and the back button does not go through every
 // page.
 func TestPageHistoryHasAddresses(t *testing.T) {
