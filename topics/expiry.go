@@ -19,6 +19,7 @@ type Expiry struct {
 	reader   *Reader
 	leader   *Leader
 	defaults Retention
+	term     uint64   // of the Leader at the last Run
 	changed  []Stream // partitions to look at
 	// due has the time at which to look at a partition again, by a clock that is never adjusted.
 	// queue has the same in order, and entries that no longer apply.
@@ -54,8 +55,14 @@ func (x *Expiry) Changed(s Stream) { x.changed = append(x.changed, s) }
 func (x *Expiry) Run(now time.Duration) (pending bool, err error) {
 	x.reader.mu.Lock()
 	x.changed = append(x.changed, x.reader.broker.takeTouched()...)
-	pending = len(x.leader.cuts) > 0
+	pending, term := len(x.leader.cuts) > 0, x.leader.term
 	x.reader.mu.Unlock()
+	if term != 0 && term != x.term { // the previous leader may have left expired messages
+		for _, e := range x.queue {
+			x.changed = append(x.changed, e.Stream)
+		}
+	}
+	x.term = term
 	if pending {
 		return true, nil
 	}

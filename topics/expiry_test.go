@@ -203,6 +203,22 @@ func TestAgeNeedsTimestampAndElapsedTime(t *testing.T) {
 	}
 }
 
+// The messages expire while this replica is a follower, and the old leader does not remove them.
+func TestNewLeaderRemovesExpiredMessagesAtOnce(t *testing.T) {
+	e := newExpiring(t, Retention{Messages: 1})
+	s := stream(e.topic("a", nil), 0)
+	e.write(s, "old")
+	e.write(s, "new")
+	e.leader.Reset(0)
+	if _, err := e.x.Run(time.Duration(e.raw) * time.Microsecond); err != nil {
+		t.Fatal(err)
+	}
+	e.lead(2)
+	if e.expire(); e.broker.Extent(s).First != 1 {
+		t.Errorf("%+v", e.broker.Extent(s))
+	}
+}
+
 // A quiet shard writes a Clock each hour while messages can expire, so that time passes in it.
 func TestQuietShardExpires(t *testing.T) {
 	e := newExpiring(t, Retention{})
