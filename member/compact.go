@@ -151,7 +151,9 @@ func (e *Engine) compact() (busy bool, err error) {
 			s.Abort()
 		}
 		for _, u := range c.victims {
-			u.retry = e.c.Mono() + compactionRetry
+			if u.retry = e.c.Mono() + compactionRetry; u.damaged && len(e.member.Nodes) == 1 {
+				u.retry += time.Hour // it fails again until the damaged messages have expired
+			}
 		}
 		e.reclaim.compaction = nil
 	case chunk != nil && !chunk.More:
