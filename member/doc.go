@@ -8,7 +8,7 @@
 //	raft loop     owns the raft groups, and does not wait for writes
 //	append loop   writes the log, with one fdatasync for all waiting records
 //	apply loops   one per group: apply entries, answer requests, notify readers
-//	settle loop   writes index files and checkpoints
+//	settle loop   writes index files and checkpoints, frees segments, and runs transfers
 //	spare loop    creates the log's next segment in advance
 //
 // Invariants (docs/architecture.md, section 11), with tests whose names begin with theirs:

@@ -93,7 +93,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.instance }} has {{ $value | humanize1024 }}B of disk space left"
-          description: "A node exits when its disk is full. Its log only grows, so make room or enlarge the file system. See docs/operations.md#the-disk-is-full-or-fails"
+          description: "A node exits when its disk is full. Set a retention, make room, or enlarge the file system. See docs/operations.md#the-disk-is-full-or-fails"
       - alert: WiberDiskFullSoon
         expr: predict_linear(wiber_data_folder_free_bytes[1h], 4 * 3600) < 0
         for: 10m
