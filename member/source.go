@@ -149,7 +149,7 @@ func (e *Engine) list(g *group, o *offer, r wal.GroupRange) error {
 			return err
 		}
 		g.mu.Lock()
-		unindexed := g.broker.Unindexed(r)
+		unindexed := g.broker.Unindexed(r.First, r.Last)
 		g.mu.Unlock()
 		o.batches = append(append(o.batches, indexed...), unindexed()...)
 	}
@@ -200,7 +200,7 @@ func (e *Engine) takeSnapshot(g *group, o *offer) error {
 	g.sm.ForgetCheckpoints() // this one is not saved, so the next one must be whole too
 	o.Last, o.asOf = state.Applied, state.Applied
 	if g.broker != nil {
-		unindexed = g.broker.Unindexed(o.GroupRange)
+		unindexed = g.broker.Unindexed(o.First, o.Last)
 	}
 	term := max(g.state.Term, e.log.Group(o.Group).Durable().GetTerm())
 	conf, err := raftnode.EncodeConf(g.conf)

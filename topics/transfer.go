@@ -4,8 +4,6 @@ import (
 	"io"
 	"math"
 	"slices"
-
-	"github.com/wiber/wiber/raftnode/wal"
 )
 
 // Fetch asks a replica for the live batches of a range of entries, or for its snapshot. See
@@ -127,9 +125,9 @@ func (b *Broker) FirstLive(s Stream) uint64 {
 // Removed returns a number that changes when messages expire or are deleted.
 func (b *Broker) Removed() uint64 { return b.removals }
 
-// Unindexed returns a function that lists the batches of a range of entries that are live now, and
+// Unindexed returns a function that lists the batches of the entries first to last that are live now, and
 // that are in no index file. That function does not need the shard's lock.
-func (b *Broker) Unindexed(r wal.GroupRange) func() []Located {
+func (b *Broker) Unindexed(first, last uint64) func() []Located {
 	type liveStream struct {
 		sealedStream
 		segment *hotSegment
@@ -137,7 +135,7 @@ func (b *Broker) Unindexed(r wal.GroupRange) func() []Located {
 	}
 	var streams []liveStream
 	for _, g := range b.hot.segments {
-		if !slices.ContainsFunc(g.entries, func(e hotEntry) bool { return e.index >= r.First && e.index <= r.Last }) {
+		if !slices.ContainsFunc(g.entries, func(e hotEntry) bool { return e.index >= first && e.index <= last }) {
 			continue
 		}
 		fixed := &hotSegment{number: g.number, entries: g.entries}
@@ -148,7 +146,7 @@ func (b *Broker) Unindexed(r wal.GroupRange) func() []Located {
 	return func() (found []Located) {
 		for _, s := range streams {
 			for i := range s.items {
-				if l := s.segment.located(s.Stream, &s.items[i]); l.Next() > s.first && l.Index >= r.First && l.Index <= r.Last {
+				if l := s.segment.located(s.Stream, &s.items[i]); l.Next() > s.first && l.Index >= first && l.Index <= last {
 					found = append(found, l)
 				}
 			}
