@@ -210,7 +210,9 @@ func (l *Leader) expired(age, oldest uint64) (ts uint64, left time.Duration) {
 	}
 	if planted.Bug != planted.AgeByTimestamps {
 		written := uint64(0)
-		if elapsed >= age {
+		if elapsed-l.broker.elapsed >= age { // the last entry may have no sample
+			written = l.broker.last.TS
+		} else if elapsed >= age {
 			written = l.broker.samples.before(elapsed - age)
 		}
 		ts = min(ts, written)

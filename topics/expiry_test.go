@@ -219,6 +219,17 @@ func TestNewLeaderRemovesExpiredMessagesAtOnce(t *testing.T) {
 	}
 }
 
+// The message follows the last clock sample within a second, and no entry follows it.
+func TestLastMessageOfAShardExpiresOnTime(t *testing.T) {
+	e := newExpiring(t, Retention{AgeUS: 2e6})
+	s := stream(e.topic("a", nil), 0)
+	e.write(s, "x")
+	e.pass(3e6)
+	if e.expire(); e.broker.Extent(s).First != 1 {
+		t.Errorf("%+v", e.broker.Extent(s))
+	}
+}
+
 // A quiet shard writes a Clock each hour while messages can expire, so that time passes in it.
 func TestQuietShardExpires(t *testing.T) {
 	e := newExpiring(t, Retention{})
