@@ -55,23 +55,23 @@ type ensemble struct {
 
 	// The reference at the time at is this node's clock plus corr. While synchronised, corr
 	// changes by at most RhoPPM.
-	corr, at int64
-	began    int64    // creation time
-	credit   int64    // unused part of the allowed change of corr, in millionths of a nanosecond
-	within   interval // offset of the median clock at the time at; unknown before the first synchronisation
-	seen     interval // the same at the time seenAt, when a majority was last read
-	seenAt   int64
-	state    State
-	why      string // reason, if unsynchronised
-	steps    int    // jumps of the reference after the first synchronisation
-	ever     bool   // was synchronised at least once
-	fit      fit    // drift of the median clock against this node's
+	corr, at   int64
+	began      int64    // creation time
+	credit     int64    // unused part of the allowed change of corr, in millionths of a nanosecond
+	within     interval // offset of the median clock at the time at; unknown before the first synchronisation
+	observed   interval // the same at the time observedAt, when a majority was last read
+	observedAt int64
+	state      State
+	why        string // reason, if unsynchronised
+	steps      int    // jumps of the reference after the first synchronisation
+	ever       bool   // was synchronised at least once
+	fit        fit    // drift of the median clock against this node's
 
 	los, his []int64 // scratch
 }
 
 func newEnsemble(voters, self int, now int64) *ensemble {
-	return &ensemble{at: now, began: now, peers: make([]peerClock, voters), self: self, ahead: make([]bool, voters), within: unknown, seen: unknown, state: Unsyncd}
+	return &ensemble{at: now, began: now, peers: make([]peerClock, voters), self: self, ahead: make([]bool, voters), within: unknown, observed: unknown, state: Unsyncd}
 }
 
 // forget drops the readings of a peer whose clock has restarted.
@@ -82,7 +82,7 @@ func (e *ensemble) reset() {
 	for i := range e.peers {
 		e.forget(i)
 	}
-	e.seen, e.fit = unknown, fit{}
+	e.observed, e.fit = unknown, fit{}
 	e.desync("its own clock stopped while the machine was suspended, and the other clocks have not been read since")
 }
 
@@ -156,15 +156,15 @@ func (e *ensemble) advance(now int64) (corr, eps int64) {
 	now = max(now, e.at)
 	passed := now - e.at
 	e.at = now
-	seen, guess := e.medianOffset(now), e.corr
+	observed, guess := e.medianOffset(now), e.corr
 	switch {
-	case seen.known():
-		e.seen, e.seenAt, guess = seen, now, seen.mid() // the middle minimises eps
+	case observed.known():
+		e.observed, e.observedAt, guess = observed, now, observed.mid() // the middle minimises eps
 	case e.contradicted():
 		// A majority responds, but with contradictions: this node's own clock may be wrong.
-		e.seen = unknown
+		e.observed = unknown
 	}
-	e.within = e.seen.grown(rho(now - e.seenAt))
+	e.within = e.observed.grown(rho(now - e.observedAt))
 	if !e.within.known() {
 		e.desync(e.unknownWhy())
 		return e.corr, -1
@@ -177,7 +177,7 @@ func (e *ensemble) advance(now int64) (corr, eps int64) {
 		e.desync("its time may differ from the majority's by more than 500 ms")
 		return e.corr, -1
 	}
-	return e.resync(seen.known(), guess)
+	return e.resync(observed.known(), guess)
 }
 
 // resync tries to leave the unsynchronised state. No guarantee was given in that state, so the

@@ -97,9 +97,9 @@ func (a *app) backup(ctx context.Context, folder, node string, patterns []wire.T
 		return err
 	}
 	defer c.Close()
-	level := wire.ReadLinearizable
+	consistency := wire.ReadLinearizable
 	if node != "" {
-		level = wire.ReadLocal
+		consistency = wire.ReadLocal
 	}
 	store, err := a.topicStore(ctx)
 	if err != nil {
@@ -110,7 +110,7 @@ func (a *app) backup(ctx context.Context, folder, node string, patterns []wire.T
 		topics, err = selectTopics(topics, func(t *v1alpha1.Topic) string { return t.Name }, patterns)
 	}
 	if err == nil {
-		info.Topics, err = ends(ctx, c, q, level, topics)
+		info.Topics, err = ends(ctx, c, q, consistency, topics)
 	}
 	if err != nil {
 		return err
@@ -127,7 +127,7 @@ func (a *app) backup(ctx context.Context, folder, node string, patterns []wire.T
 		return err
 	}
 	sum := copiedTopics{Topics: len(topics)}
-	sum.Messages, err = a.readTopics(ctx, c, w, level, info)
+	sum.Messages, err = a.readTopics(ctx, c, w, consistency, info)
 	if err == nil {
 		err = store.unchanged(ctx, topics)
 	}
@@ -154,7 +154,7 @@ func incomplete(ctx context.Context, folder string, err error) error {
 
 // ends returns the topics with the ends of their partitions. With wire.ReadLinearizable, these are after
 // all messages that were acknowledged before the call.
-func ends(ctx context.Context, c *client.Client, q *quiet, level wire.Consistency, topics []v1alpha1.Topic) (all []backup.Topic, err error) {
+func ends(ctx context.Context, c *client.Client, q *quiet, consistency wire.Consistency, topics []v1alpha1.Topic) (all []backup.Topic, err error) {
 	q.limit = historyTimeout
 	answered := q.soon(ctx)
 	defer answered()
@@ -165,7 +165,7 @@ func ends(ctx context.Context, c *client.Client, q *quiet, level wire.Consistenc
 		}
 		to := backup.Topic{Object: v1alpha1.Topic{TypeMeta: t.TypeMeta, ObjectMeta: v1alpha1.ObjectMeta{Name: t.Name, Annotations: t.Annotations}, Spec: t.Spec}}
 		for p := range t.Status.Partitions {
-			h := c.History(ctx, fmt.Sprintf("%s/%d", t.Name, p), client.HistoryOptions{From: wire.Position{Kind: wire.Latest}, Read: level})
+			h := c.History(ctx, fmt.Sprintf("%s/%d", t.Name, p), client.HistoryOptions{From: wire.Position{Kind: wire.Latest}, Read: consistency})
 			for h.Next() { // published in the meantime
 			}
 			h.Close()
@@ -184,7 +184,7 @@ func ends(ctx context.Context, c *client.Client, q *quiet, level wire.Consistenc
 }
 
 // readTopics writes the messages of all topics, and returns their number.
-func (a *app) readTopics(ctx context.Context, c *client.Client, w *backup.Writer, level wire.Consistency, info *backup.Info) (count int, err error) {
+func (a *app) readTopics(ctx context.Context, c *client.Client, w *backup.Writer, consistency wire.Consistency, info *backup.Info) (count int, err error) {
 	total := uint64(0)
 	for i := range info.Topics {
 		total += info.Topics[i].Messages()
@@ -197,7 +197,7 @@ func (a *app) readTopics(ctx context.Context, c *client.Client, w *backup.Writer
 			if next == 0 {
 				continue
 			}
-			o := client.HistoryOptions{Until: wire.OffsetPosition(next), Read: level}
+			o := client.HistoryOptions{Until: wire.OffsetPosition(next), Read: consistency}
 			err := readPartition(ctx, c, w, t.Object.Name, p, o, func() {
 				count++
 				bar.showSome(count)

@@ -128,11 +128,11 @@ func (f *historyFlags) options(now time.Time) (client.HistoryOptions, error) {
 	if options.Until, err = position("--until", f.until, now); err != nil {
 		return options, err
 	}
-	level, refused := wire.ParseConsistency(f.read)
+	consistency, refused := wire.ParseConsistency(f.read)
 	if refused != nil {
 		return options, fmt.Errorf("--read: %s", refused.Text)
 	}
-	options.Read = level
+	options.Read = consistency
 	return options, nil
 }
 

@@ -162,7 +162,7 @@ func Cluster(spec *v1alpha1.ClusterSpec, state State) []Action {
 // Action if it would be carried out.
 func RefuseRestart(spec *v1alpha1.ClusterSpec, state State, id string) Action {
 	v := newView(spec, state)
-	n := v.seen[id]
+	n := v.observed[id]
 	if !n.Alive || n.Draining {
 		return Action{}
 	}
@@ -186,13 +186,13 @@ func RefuseStop(spec *v1alpha1.ClusterSpec, state State, id string) Action {
 
 // view has a spec and the observed state in a form for lookups.
 type view struct {
-	spec   *v1alpha1.ClusterSpec
-	state  State
-	seen   map[string]Node
-	nodes  []Node // in the order of the spec, then the others by id
-	wanted int    // nodes that should run
-	alive  int    // running nodes of the spec
-	ready  int    // ready nodes of the spec
+	spec     *v1alpha1.ClusterSpec
+	state    State
+	observed map[string]Node
+	nodes    []Node // in the order of the spec, then the others by id
+	wanted   int    // nodes that should run
+	alive    int    // running nodes of the spec
+	ready    int    // ready nodes of the spec
 	// otherKey: a quorum of nodes has another key than the controller.
 	otherKey bool
 	// down are nodes that are being stopped, up those that are being started.
@@ -200,13 +200,13 @@ type view struct {
 }
 
 func newView(spec *v1alpha1.ClusterSpec, state State) *view {
-	v := &view{spec: spec, state: state, seen: make(map[string]Node, len(state.Nodes))}
+	v := &view{spec: spec, state: state, observed: make(map[string]Node, len(state.Nodes))}
 	_, v.otherKey = OtherKey(spec, state)
 	for _, n := range state.Nodes {
-		v.seen[n.ID] = n
+		v.observed[n.ID] = n
 	}
 	for _, want := range spec.Nodes {
-		n := v.seen[want.ID]
+		n := v.observed[want.ID]
 		n.ID = want.ID
 		v.nodes = append(v.nodes, n)
 		if v.shouldRun(want.ID) {

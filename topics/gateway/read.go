@@ -103,11 +103,11 @@ func historyOptions(r *http.Request) (t wire.TopicSelector, opt client.HistoryOp
 		return t, opt, q.err
 	}
 	if q.Has("read") {
-		level, err := wire.ParseConsistency(q.Get("read"))
+		consistency, err := wire.ParseConsistency(q.Get("read"))
 		if err != nil {
 			return t, opt, wire.Errorf(err.Code, "read: %s", err.Text)
 		}
-		opt.Read = level
+		opt.Read = consistency
 	}
 	opt.Reverse, err = web.Flag(r, "reverse")
 	return t, opt, err
