@@ -21,7 +21,7 @@ type docs struct {
 	tree  fs.FS
 	wrong []string
 	tests map[string]bool            // names of all test functions
-	of    map[string]map[string]bool // the same by folder
+	of    map[string]map[string]bool // names of the test functions in each folder
 }
 
 var (

@@ -62,7 +62,7 @@ func TestD6IdentityIsOnDiskFirst(t *testing.T) {
 	}
 }
 
-// An older copy of node.json, or of the whole folder, counts some starts again. Their numbers must
+// Restoring an older node.json, or an older folder, sets the count of starts back. Start numbers must
 // still be new, because leaders ignore requests that look like those of earlier starts.
 func TestNoStartNumberIsUsedTwice(t *testing.T) {
 	start := func(disk *vfstest.Mem) (*vfstest.Mem, Start) {
@@ -77,7 +77,7 @@ func TestNoStartNumberIsUsedTwice(t *testing.T) {
 	}
 	disk := vfstest.NewMem(rand.New(rand.NewPCG(1, 1)))
 	disk, first := start(disk)
-	older := disk.Crash() // everything is synced: a copy
+	older := disk.Crash() // everything is synced, so Crash returns a complete copy
 	file, err := disk.ReadFile(nodefile.Name, nodefile.MaxBytes)
 	if err != nil {
 		t.Fatal(err)

@@ -20,7 +20,7 @@ type peer struct {
 	linked, applied uint64
 
 	delayed *raftpb.Message // a MsgApp without entries that was not sent yet
-	aged    bool            // delayed was already there at the last release
+	aged    bool            // delayed has waited for one call of release; the next one sends it
 	sent    uint64          // highest commit index sent in this term
 }
 

@@ -59,7 +59,7 @@ type ensemble struct {
 	began      int64    // creation time
 	credit     int64    // unused part of the allowed change of corr, in millionths of a nanosecond
 	within     interval // offset of the median clock at the time at; unknown before the first synchronisation
-	observed   interval // the same at the time observedAt, when a majority was last read
+	observed   interval // offset of the median clock at observedAt, when a majority was last read
 	observedAt int64
 	state      State
 	why        string // reason, if unsynchronised

@@ -20,8 +20,8 @@ import (
 // clock: the caller passes times of one monotonic clock.
 type Merge struct {
 	delay   time.Duration
-	byStamp mergeHeap // sources with a head
-	byAge   mergeHeap // the same
+	byStamp mergeHeap // sources with a head, ordered by its timestamp
+	byAge   mergeHeap // sources with a head, ordered by how long it has waited
 	origins map[uint64]*mergeOrigin
 	least   uint64 // lower bound of all origins' closed timestamps
 	high    uint64 // largest timestamp released

@@ -45,7 +45,7 @@ type waitingStart struct {
 // quietStart is how long a node may be starting before up prints the reason.
 const quietStart = 3 * time.Second
 
-// follow prints events until ctx ends, which is no error. It reports a lost connection to lost.
+// follow prints events until ctx ends, which is not an error. It reports a lost connection to lost.
 func (f *follower) follow(ctx context.Context, lost io.Writer) error {
 	ctx, cancel := context.WithCancel(ctx)
 	watched := make(chan error, 1)

@@ -264,7 +264,7 @@ type keeper struct {
 }
 
 // keep opens a stream and passes it to read. When the stream breaks, it opens it again. It returns when
-// ctx ends, which is no error, when read returns a *stopError, when the controller refuses the request,
+// ctx ends, which is not an error, when read returns a *stopError, when the controller refuses the request,
 // or if the first connection fails.
 func (k *keeper) keep(ctx context.Context, open func() (io.ReadCloser, error), read func(io.Reader) error) error {
 	broken := false

@@ -153,7 +153,7 @@ func (a *app) readContext(ctx context.Context) (_ context.Context, stop func()) 
 }
 
 // whileRead runs a function that only prints. It ends when standard output has no reader, as in "sub
-// orders | head -n 1", which is no error.
+// orders | head -n 1", which is not an error.
 func (a *app) whileRead(ctx context.Context, show func(context.Context) error) error {
 	ctx, stop := a.readContext(ctx)
 	defer stop()
@@ -202,7 +202,7 @@ type progress struct {
 	start time.Duration // on the clock's Mono
 	what  string        // what is counted, such as "lines acknowledged"
 	shown bool
-	last  time.Duration // of showSome
+	last  time.Duration // when showSome last printed
 }
 
 // showSome is show for a loop that calls it for each message: it rarely has an effect.

@@ -71,7 +71,7 @@ timestamps. sub delays a message while an older one may still arrive, but not lo
 	return cmd
 }
 
-// sub prints messages until ctx ends, which is no error.
+// sub prints messages until ctx ends, which is not an error.
 func (a *app) sub(ctx context.Context, topics string, options client.SubscribeOptions) error {
 	c, q, err := a.dial(ctx, "", client.Options{Timeout: math.MaxInt64}) // until ctx ends, also if no node is running yet
 	if ctx.Err() != nil {

@@ -81,7 +81,7 @@ func (a *app) up(ctx context.Context, o upOptions) error {
 	if err != nil {
 		return err
 	}
-	every := *s // up follows the clusters that it applies, whatever cluster is in the settings
+	every := *s // up ignores the cluster in the settings: it follows those that it applies
 	every.cluster = ""
 	f := &follower{
 		app: a, server: &every, upOptions: o, joins: who == isController && !o.detach, since: a.clock.Now(),
@@ -118,9 +118,9 @@ func (a *app) up(ctx context.Context, o upOptions) error {
 	var exited *exitedError
 	switch {
 	case ctx.Err() != nil:
-		err = nil // a signal is no error
+		err = nil // a signal is not an error
 	case errors.As(context.Cause(running), &exited):
-		if exited.err == nil { // by "wiberctl down"
+		if exited.err == nil { // "wiberctl down" stopped the controller
 			fmt.Fprintln(a.stdout, "controller stopped")
 		}
 		return exited.err
@@ -175,9 +175,9 @@ func (f *follower) begin(ctx context.Context, s *server, documents []manifests.D
 	return clusterNames(documents), f.send(ctx, s, documents)
 }
 
-// existing returns the names of the existing clusters if up continues with them instead of applying
-// the documents. The built-in cluster, which is used without a file, is applied only if there is no
-// cluster yet, or only this one.
+// existing returns the names of the clusters that up resumes, or nil if up must apply the documents.
+// A file is always applied. Without a file, the built-in cluster is applied if it already exists, or
+// if there is no cluster yet.
 func (f *follower) existing(ctx context.Context, documents []manifests.Document) (names []string, err error) {
 	var there v1alpha1.ClusterList
 	warnings, err := f.server.read(ctx, http.MethodGet, apiPath+"clusters", nil, &there)

@@ -325,7 +325,7 @@ func (w *waiter) reach(ctx context.Context) error {
 	}
 }
 
-// await returns when an object meets the conditions. At the deadline it returns why it does not.
+// await waits until an object meets the conditions. After a timeout, why describes the unmet one.
 func (w *waiter) await(ctx context.Context, r resource, name string, wanted conditions) (why string, err error) {
 	uid := ""
 	for {

@@ -91,7 +91,7 @@ func (a *app) poll(ctx context.Context, k *keeper, w *watcher) error {
 		}
 	})
 	var stop *stopError
-	if errors.As(err, &stop) { // of the first list
+	if errors.As(err, &stop) { // the first list failed
 		return stop.err
 	}
 	return err

@@ -69,7 +69,7 @@ func TestOrigins(t *testing.T) {
 		{"localhost:8080", "", "", 200, 200}, // no browser
 		{"localhost:8080", "", "none", 200, 200},
 		{"localhost:8080", "", "same-origin", 200, 200},
-		{"localhost:8080", "", "cross-site", 200, 403}, // a link; a form
+		{"localhost:8080", "", "cross-site", 200, 403}, // a link from another site is allowed, a form is not
 		{"localhost:8080", "", "same-site", 200, 403},
 		{"localhost:8080", "http://localhost:8080", "", 200, 200},
 		{"localhost", "http://localhost", "", 200, 200},

@@ -26,7 +26,7 @@ type Metrics struct {
 type PassMetrics struct {
 	Kind           string
 	Passes, Failed uint64
-	Time           time.Duration // of all
+	Time           time.Duration // total duration
 }
 
 // EventMetrics counts the events with one reason, including repeated ones.

@@ -79,7 +79,7 @@ type Options struct {
 type Server struct {
 	back    Backend
 	clock   timesvc.Clock
-	log     *slog.Logger // of package loglimit, because clients cause all these messages
+	log     *slog.Logger // rate-limited, because clients cause all these messages
 	streams *web.Streams
 	uploads *web.Uploads
 	metrics *metrics

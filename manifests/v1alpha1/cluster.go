@@ -49,7 +49,7 @@ type ClusterSpec struct {
 	// damage on the disk. 0: never.
 	ScrubInterval Duration `json:"scrubInterval"`
 	// Memory is how much memory each node should use at most. About half of it is divided among
-	// connections, requests, queues and caches, whose limits are kept; the rest is for topics and
+	// connections, requests, queues and caches, as enforced limits. The rest is for topics and
 	// message ids.
 	Memory Size `json:"memory,omitzero"`
 }
@@ -121,8 +121,8 @@ const (
 	ClusterStopped = "Stopped"
 	// ClusterUpdating: nodes are still running with settings of an earlier spec.
 	ClusterUpdating = "Updating"
-	// ClusterUpdateBlocked: the same, but they cannot be restarted, because other nodes are
-	// stopped and the majority would be lost.
+	// ClusterUpdateBlocked: nodes with outdated settings cannot be restarted, because other
+	// nodes are stopped and the majority would be lost.
 	ClusterUpdateBlocked = "UpdateBlocked"
 	// ClusterNoQuorum: the nodes that should run are not a majority. It is also a reason of
 	// ClusterQuorumAvailable.

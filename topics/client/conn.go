@@ -32,7 +32,7 @@ type conn struct {
 	clock timesvc.Clock
 	// patience is how long next waits for the node; 0: without a limit.
 	patience time.Duration
-	quiet    timesvc.Timer // of next
+	quiet    timesvc.Timer // limits how long next waits
 }
 
 // dial connects to a node and waits for its greeting. The connection is closed when ctx ends.

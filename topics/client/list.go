@@ -62,7 +62,7 @@ func (c *Client) MaxMessage(ctx context.Context, want int) (int, error) {
 	r := c.newReader(ctx, wire.Ping, 0, dialTimeout)
 	defer r.close()
 	err := r.retry(func() error { return r.connect(&wire.Request{Verb: wire.Ping}) })
-	return int(c.max.Load()), err // of the greeting
+	return int(c.max.Load()), err // the node's greeting has set max
 }
 
 // list sends a request to one node after the other until one has answered it completely. It

@@ -153,9 +153,9 @@ func (p *Producer) outdated(e *entry, refused *wire.Error) bool {
 		return ok
 	case refused.Code == wire.Gap: // the message before it was refused; a new epoch stops earlier tries that are still on their way
 		lost = len(p.refused) > 0
-	case refused.Code == wire.NoProducer: // it was silent for a long time
+	case refused.Code == wire.NoProducer: // the shard has forgotten this idle producer
 		lost = !e.doubt
-	case refused.Code == wire.Fenced: // by a PRODUCER request of its own that a node answered late
+	case refused.Code == wire.Fenced: // one of this producer's earlier PRODUCER requests was applied late
 		lost = !e.doubt && p.random
 	}
 	if lost {

@@ -130,7 +130,7 @@ func (p *Producer) broken(err error) bool {
 	p.mu.Lock()
 	now := p.c.opt.Clock.Mono()
 	if isLockedOut(err) && p.max == 0 {
-		p.max = int(p.c.max.Load()) // of the greeting, for which Send may wait
+		p.max = int(p.c.max.Load()) // Send may be waiting for this limit from the greeting
 		p.changed.Broadcast()
 	}
 	unanswered := p.queue.Items()[:p.sent]

@@ -48,7 +48,7 @@ type Producer struct {
 	// pooled: it belongs to the pool of Publish. It continues if a topic is deleted and created
 	// again.
 	pooled bool
-	used   time.Duration // of the pool: when it was used last, on the clock's Mono
+	used   time.Duration // when it was last returned to the pool, on the clock's Mono
 	node   atomic.Int64  // see route.at
 	wait   time.Duration // how long a node may wait for a leader
 	cancel context.CancelFunc
@@ -67,7 +67,7 @@ type Producer struct {
 	since    time.Duration // on the clock's Mono: when the node began to owe an answer
 	max      int           // the largest message of the last greeting; 0 before it
 	greet    bool          // Send waits for the first greeting
-	limit    int           // of messages on the wire
+	limit    int           // maximum number of messages on the wire
 	block    []byte        // the rest of it takes the next request
 	stopped  error         // set: no more messages are taken
 	refusal  error         // see Refusal

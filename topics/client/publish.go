@@ -70,7 +70,7 @@ func (c *Client) PublishAll(ctx context.Context, ms []Message) []Result {
 			break
 		}
 	}
-	if p.Flush(ctx) != nil { // then the unanswered messages get their results from Close
+	if p.Flush(ctx) != nil { // Close delivers the results of the unanswered messages
 		p.stop(context.Cause(ctx))
 		p.Close()
 	}
@@ -98,7 +98,7 @@ func (l *pool) take(ctx context.Context, c *Client) (*Producer, error) {
 		l.mu.Lock()
 		n := len(l.idle)
 		if n == 0 {
-			first := l.made // they use different nodes
+			first := l.made // each new Producer starts with the next node
 			l.made++
 			l.mu.Unlock()
 			p, err := c.newProducer("", true, first)

@@ -20,7 +20,7 @@ var errLags = errors.New("the node is behind")
 // nodes are built on it.
 type reader struct {
 	route
-	ctx      context.Context // of an iteration: Next has none
+	ctx      context.Context // stored because Next takes no context
 	cancel   context.CancelCauseFunc
 	verb     wire.Verb
 	patience time.Duration // how long a node may be silent while it owes a reply

@@ -325,7 +325,7 @@ func (s *Subscription) begin(c *cursor, l *wire.TopicLine, ask wire.TopicSelecto
 		}
 	case wire.BackInTime:
 		micros, _ := s.opt.From.Time(s.cn.hello.Now)
-		s.opt.From = wire.Position{Kind: wire.AtTime, Micros: micros} // the same for all
+		s.opt.From = wire.Position{Kind: wire.AtTime, Micros: micros} // all partitions start at the same time
 		c.from = s.opt.From
 	}
 	return nil

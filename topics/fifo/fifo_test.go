@@ -11,7 +11,7 @@ func TestQueueKeepsTheOrder(t *testing.T) {
 	var q Queue[int]
 	var model []int
 	for i := range 100_000 {
-		if rng.IntN(1000) < 500+200*(i/20_000%2) || len(model) == 0 { // longer and shorter in turn
+		if rng.IntN(1000) < 500+200*(i/20_000%2) || len(model) == 0 { // the queue grows in every second phase
 			q.Push(i)
 			model = append(model, i)
 		} else {

@@ -22,7 +22,7 @@ const maxReserved = 128
 type crowd struct {
 	mu   sync.Mutex // guards the rest; under it, only locks of budgets are taken
 	open map[*session]bool
-	own  []*session // of open, those with a reserved place, oldest first
+	own  []*session // the open sessions that have a reserved place, oldest first
 }
 
 // enter adds a session. If there are already as many as allowed, it removes the one that has

@@ -49,7 +49,7 @@ type readAhead struct {
 	open    bool // cur has records that were not returned
 	cur     topics.StoredBatch
 	it      batch.Iterator
-	left    []batch.Record // of cur, when reading down
+	left    []batch.Record // remaining records of cur, when reading in reverse
 }
 
 func newReader(s *session, t *topics.Topic, partition uint32, lo, hi uint64, down bool, chunk int) *reader {

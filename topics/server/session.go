@@ -44,7 +44,7 @@ type session struct {
 
 	// For readLoop only.
 	in    *wire.Reader
-	held  int64 // of Server.unfinished
+	held  int64 // bytes taken from Server.unfinished
 	known bool  // the client is local, or gave a password
 
 	mu            sync.Mutex         // never held during I/O or a call of the backend

@@ -227,7 +227,7 @@ func (sub *subscription) add(w *selection, t *topics.Topic, p uint32, from mark)
 	src := &source{sub: sub, by: w, r: newReader(sub.s, t, p, at, math.MaxUint64, false, turnBytes)}
 	src.r.cut = sub.cut
 	src.r.exact = from.Kind == wire.AtOffset || from.Kind == wire.Latest
-	src.r.since, _ = from.Time(now) // of messages that come before a time in the future
+	src.r.since, _ = from.Time(now) // if the time is in the future, skip the messages before it
 	if from.cursor != nil {
 		src.r.since = from.cursor.since(b, stream) // likewise, if this node is behind the cursor
 	}

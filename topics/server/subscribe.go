@@ -27,7 +27,7 @@ type subscription struct {
 	left    uint64 // messages that may still be sent
 	version uint64 // of the catalogue, up to which sources are complete
 	sources map[topics.Stream]*source
-	found   []*source // by prepare, in the order of topics and partitions
+	found   []*source // set by prepare, in the order of topics and partitions
 
 	// Indexes in want, which may have an entry for each of thousands of partitions. They do not change.
 	named map[string][]int // topics and partitions, by topic

@@ -71,7 +71,7 @@ type listWriter struct {
 	wanted func() bool
 	stop   func() bool // ends the call of extend when the server shuts down
 	began  bool        // something was sent
-	err    error       // of the client
+	err    error       // error from writing to the client
 
 	mu sync.Mutex // held while a deadline is set
 }

@@ -90,7 +90,7 @@ func (s *Streams) Open(w http.ResponseWriter, r *http.Request) (*Stream, error) 
 		return nil, wire.Errorf(wire.Busy, "the server is shutting down; reconnect")
 	}
 	s.open++
-	_ = http.NewResponseController(w).SetReadDeadline(time.Time{}) // its end would end the request's context
+	_ = http.NewResponseController(w).SetReadDeadline(time.Time{}) // an expired deadline would cancel the request's context
 	st := &Stream{s: s, w: w, r: r}
 	st.ctx, st.cancel = context.WithCancel(r.Context())
 	st.stop = context.AfterFunc(s.ctx, func() {

@@ -26,7 +26,7 @@ type Fake struct {
 	Shards       uint32 // default 4
 	NoAutoCreate bool
 	Max          int      // MaxMessageBytes of the node and of topics created by publishing
-	Reasons      []string // of NotReady
+	Reasons      []string // what NotReady returns
 
 	mu          sync.Mutex
 	now         uint64
@@ -78,10 +78,10 @@ type producer struct {
 
 // watch is a call of Watch, WatchTopics or AwaitClosed.
 type watch struct {
-	stream topics.Stream // of Watch
+	stream topics.Stream // set by Watch
 	topics bool
-	wants  func(name string) bool // of WatchTopics
-	group  uint64                 // of AwaitClosed, with ts
+	wants  func(name string) bool // set by WatchTopics
+	group  uint64                 // set by AwaitClosed, like ts
 	ts     uint64                 // 0: not an AwaitClosed
 	mu     sync.Mutex             // held while wake runs, so that stop waits for it
 	wake   func()                 // nil after stop
