@@ -133,6 +133,21 @@ func (p *Producer) broken(err error) bool {
 		p.max = int(p.c.max.Load()) // Send may be waiting for this limit from the greeting
 		p.changed.Broadcast()
 	}
+	p.markUnansweredLocked(err)
+	kept, failed := p.splitBacklogLocked(err, now)
+	p.requeueLocked(kept, now)
+	ended := p.stopped != nil
+	p.mu.Unlock()
+	for _, o := range failed {
+		p.deliver(o.entry, o.result)
+	}
+	p.tellWaiting(true)
+	return ended
+}
+
+// markUnansweredLocked records that the sent messages may have been written. With errRetry, the
+// oldest one has had its answer.
+func (p *Producer) markUnansweredLocked(err error) {
 	unanswered := p.queue.Items()[:p.sent]
 	if len(unanswered) > 0 && errors.Is(err, errRetry) {
 		unanswered = unanswered[1:]
@@ -140,9 +155,11 @@ func (p *Producer) broken(err error) bool {
 	for i := range unanswered {
 		unanswered[i].doubt = true
 	}
-	var kept []entry
-	var failed []outcome
-	first := len(p.refused)
+}
+
+// splitBacklogLocked separates the messages that can be sent again from those that fail. The first
+// failure stops the Producer, so all later messages fail too.
+func (p *Producer) splitBacklogLocked(err error, now time.Duration) (kept []entry, failed []outcome) {
 	for _, e := range slices.Concat(p.refused, p.queue.Items()) {
 		reason := p.failure(&e, err, now)
 		if reason == nil {
@@ -158,25 +175,24 @@ func (p *Producer) broken(err error) bool {
 			p.stopped = fmt.Errorf("%w: %w", ErrProducerEnded, reason)
 		}
 	}
-	late := 0 // they have less time than their requests say
+	return kept, failed
+}
+
+// requeueLocked replaces the backlog by kept, which must be a prefix of it.
+func (p *Producer) requeueLocked(kept []entry, now time.Duration) {
+	// Requests near their deadline are encoded again, with a shorter timeout.
+	late := 0
 	for late < len(kept) && kept[late].deadline-now < p.wait {
 		late++
 	}
 	if err := p.change(kept[:late], func(*entry, *wire.Request) error { return nil }); err != nil && p.stopped == nil {
 		p.stopped = err
 	}
-	first = min(first, len(kept))
+	first := min(len(p.refused), len(kept))
 	p.backlog = backlog{refused: kept[:first:first], queue: fifo.Of(kept[first:])}
 	for _, e := range kept {
 		p.bytes += len(e.request)
 	}
-	ended := p.stopped != nil
-	p.mu.Unlock()
-	for _, o := range failed {
-		p.deliver(o.entry, o.result)
-	}
-	p.tellWaiting(true)
-	return ended
 }
 
 // failure returns why a message cannot be sent again after a connection has broken with err, or
