@@ -12,7 +12,7 @@
 //	               status
 //
 // Decisions are made under one lock from the last observed state of all nodes, and change that
-// state at once. So two nodes are never stopped because each relied on the other.
+// state at once. So two workers cannot each stop a node while counting on the other node to stay up.
 //
 // Nodes continue to run when the controller exits. The next controller adopts them without a
 // restart, by their records or by their responses (adopt.go), and then treats them like its own. It

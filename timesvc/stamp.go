@@ -26,9 +26,9 @@ type Stamper struct {
 	lamport Lamport
 }
 
-// Next returns a stamp greater than all earlier ones: the reference time ref with its eps or,
-// if ref has not passed the last stamp, one microsecond after that stamp. Then eps grows by
-// the difference to ref.
+// Next returns a stamp greater than all earlier ones. Normally this is the reference time ref with
+// its eps. If ref has not passed the last stamp, it is one microsecond after that stamp, and eps
+// grows by the difference to ref.
 func (s *Stamper) Next(ref, eps int64) Stamp {
 	ts := max(s.last+1, ref)
 	s.last = ts

@@ -11,8 +11,8 @@ import (
 // other terms are not bound by it.
 type ClosedTimestamp struct{ Term, After, TS uint64 }
 
-// Check returns an error if no correct leader sends c at the reference time now, when the
-// group's last known timestamp is last. The next leader assigns timestamps above the ones
+// Check returns an error if c is too far ahead of now, the reference time, and of last, the
+// group's last known timestamp. The next leader assigns timestamps above the ones
 // that it has received, so one in the distant future would move them there permanently.
 func (c ClosedTimestamp) Check(now int64, last uint64) error {
 	if limit := max(uint64(max(now, 0)), last) + clocksApartUS; c.TS > limit {

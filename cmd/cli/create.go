@@ -23,7 +23,7 @@ type createOptions struct {
 	timeout time.Duration
 }
 
-// topicFlags replaces fields in errors by their flags.
+// topicFlags replaces field names in error messages with flag names.
 var topicFlags = strings.NewReplacer(
 	"spec.partitions", "--partitions", "spec.dedupWindow", "--dedup-window",
 	"spec.maxMessageBytes", "--max-message-bytes", "spec.deletionPolicy", "--deletion-policy",
