@@ -11,6 +11,7 @@ import (
 	"net/http"
 	"os"
 	"os/exec"
+	"os/signal"
 	"path/filepath"
 	"regexp"
 	"strconv"
@@ -63,6 +64,11 @@ func slowController() {
 // A script has a cluster.yaml with three nodes and a one.yaml with one, free ports for them
 // (PORT1..PORT3, HTTP1..HTTP3), and GATEWAY_PORT with another free port.
 func TestScripts(t *testing.T) {
+	if signal.Ignored(syscall.SIGHUP) {
+		// Under nohup, child processes would ignore the SIGHUP that scripts send. They inherit
+		// an ignored signal, but not a handler.
+		signal.Notify(make(chan os.Signal, 1), syscall.SIGHUP)
+	}
 	testscript.Run(t, testscript.Params{
 		Dir:                 "testdata",
 		RequireExplicitExec: true,
