@@ -35,10 +35,6 @@ func TestMain(m *testing.M) {
 	if len(os.Args) > 1 && (os.Args[1] == "controller" || os.Args[1] == "node") {
 		program()
 	}
-	if signal.Ignored(syscall.SIGHUP) && strings.HasSuffix(os.Args[0], ".test") {
-		// Under nohup, the scripts' commands would ignore SIGHUP too. They do not inherit a handler.
-		signal.Notify(make(chan os.Signal, 1), syscall.SIGHUP)
-	}
 	testscript.Main(m, map[string]func(){"wiberctl": program, "slowcontroller": slowController})
 }
 
