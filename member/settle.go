@@ -154,6 +154,10 @@ func (e *Engine) Settle() (bool, error) {
 	return busy, errors.Join(errs...)
 }
 
+// checkpointSegments is the largest number of segments that share a checkpoint when the settle loop is
+// behind. A checkpoint needs many syncs, so with one for each segment the loop might never catch up.
+const checkpointSegments = 16
+
 // checkpoint writes the next index file or checkpoint.
 func (e *Engine) checkpoint() (bool, error) {
 	if e.settling.taken != nil {
@@ -179,18 +183,15 @@ func (e *Engine) checkpoint() (bool, error) {
 		return false, err
 	}
 	e.settling.indexed = segment
-	for _, g := range e.groups {
+	for _, g := range e.groups[1:] {
 		g.mu.Lock()
-		if g.broker != nil {
-			g.broker.Unload(segment)
-		}
-		err := e.takeLocked(g)
+		g.broker.Unload(segment)
 		g.mu.Unlock()
-		if err != nil {
-			return false, err
-		}
 	}
-	return true, nil
+	if len(sealed) > 1 && e.allApplied(sealed[1]) && segment%checkpointSegments != 0 {
+		return true, nil
+	}
+	return true, e.take(false)
 }
 
 func (e *Engine) takeLocked(g *group) error {
