@@ -168,6 +168,20 @@ func TestSnapshotReplacesTheEntriesOfOneGroup(t *testing.T) {
 	}
 }
 
+// The first frame of a segment has the hard states from before the segment was created.
+func TestSnapshotDuringARollKeepsItsCommitIndex(t *testing.T) {
+	w := mustOpen(t, small(vfstest.NewMem(seeded(1)), 1))
+	mustAppend(t, w, Record{Group: 2, HardState: hard(1, 0, 1), Entries: run(2, 1, 1, 1, 10)})
+	g := w.Group(2)
+	w.o.Begun = func(uint64) error {
+		g.Restore(g.NewSnapshot(5, 1))
+		return nil
+	}
+	if fillSegments(t, w, 1); g.Durable().GetCommit() != 5 {
+		t.Errorf("after a snapshot at entry 5: %v", g.Durable())
+	}
+}
+
 func TestIndexFilesOfVersion1AreRead(t *testing.T) {
 	m, _ := goldenLog(t)
 	old, err := os.ReadFile("testdata/golden/version1.idx")

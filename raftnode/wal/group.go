@@ -69,7 +69,8 @@ func (s span) part(lo, hi uint64) span {
 // recovered.
 func (g *Group) apply(seg *segment, r record) error {
 	if r.kind == kindState {
-		g.hs = &raftpb.HardState{Term: &r.term, Vote: &r.vote, Commit: &r.commit}
+		// The first frame of a segment may have been encoded before a Restore.
+		g.hs = committed(&raftpb.HardState{Term: &r.term, Vote: &r.vote, Commit: &r.commit}, g.base)
 		return nil
 	}
 	if r.kind != kindEntries {
