@@ -89,6 +89,23 @@ func TestFreedFileIsReusedWithoutZeros(t *testing.T) {
 	}
 }
 
+// When all earlier segments are freed, the first frame has the only copy of terms and votes.
+func TestDamagedHardStatesAfterFreeingAreNoTornWrite(t *testing.T) {
+	m := vfstest.NewMem(seeded(1))
+	mustAppend(t, mustOpen(t, small(m, 1)), Record{Group: 1, HardState: hard(7, 2, 1), Entries: run(1, 1, 1, 1, 10)})
+	m = m.Kill()
+	w := mustOpen(t, small(m, 2))
+	fillSegments(t, w, 0)
+	mustCommit(t, w, Change{Free: []uint64{1}})
+	if _, err := w.file.WriteAt([]byte{0xff}, headerBytes+frameHead); err != nil {
+		t.Fatal(err)
+	}
+	var damaged *CorruptError
+	if _, err := Open(small(m.Kill(), 3)); !errors.As(err, &damaged) {
+		t.Errorf("a log without its vote is opened: %v", err)
+	}
+}
+
 func TestCommitIsAtomic(t *testing.T) {
 	for step, done := 1, false; !done; step++ {
 		m := vfstest.NewMem(seeded(uint64(step)))
