@@ -89,6 +89,31 @@ func TestSubscriptionReportsExpiredMessages(t *testing.T) {
 	}
 }
 
+// With a snapshot, a node gets topics, messages and their expiry all at once.
+func TestSubscriptionReportsMessagesThatASnapshotSkips(t *testing.T) {
+	for _, c := range []struct{ known, line, want string }{
+		{"a", "SUB a s1", "-ERR RANGE sub=s1 next=4 offset 0 of topic=a is below the start: first=4\n"},
+		{"b", "SUB a s1 from=1", "-ERR RANGE sub=s1 next=4 offset 1 of topic=a is below the start: first=4\n"},
+		{"b", "SUB a s1 from=5", "MSG a s1 5 "},
+	} {
+		fake := backendtest.New()
+		makeTopics(t, fake, 1, c.known)
+		s := newTestSession(t, fake)
+		answer(t, s, c.line)
+		makeTopics(t, fake, 1, "a")
+		for range 6 {
+			fake.Append("a", 0, oneRecord(t, "x"))
+		}
+		fake.Trim("a", 0, 4)
+		for s.pump() {
+		}
+		if !strings.HasPrefix(string(s.out), c.want) {
+			t.Errorf("%s: %s, want %s", c.line, s.out, c.want)
+		}
+		s.end()
+	}
+}
+
 // A stream over HTTP continues after expired messages, and says which are missing.
 func TestStreamsSayWhatHasExpired(t *testing.T) {
 	d := newDoor(t)

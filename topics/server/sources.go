@@ -190,19 +190,17 @@ func (sub *subscription) beginPartition(ctx context.Context, w *selection, t *to
 // SUB has a time, a cursor or an offset that the partition has not reached yet.
 func (sub *subscription) join(w *selection, t *topics.Topic, p uint32) {
 	from := w.start(t)
-	least := uint64(0)
-	switch from.Kind {
-	case wire.AtTime, wire.AtCursor:
-	case wire.AtOffset:
-		w.used, least, from = true, from.Offset, earliest
-	default:
+	wanted := from.Position
+	if from.Kind != wire.AtTime && from.Kind != wire.AtCursor {
 		from = earliest
 	}
 	src, err := sub.add(w, t, p, from)
 	if err != nil {
 		return // the topic was deleted: the next change of the catalogue says so
 	}
-	src.r.lo = max(src.r.lo, least)
+	if wanted.Kind == wire.AtOffset {
+		w.used, src.r.lo, src.r.exact = true, wanted.Offset, true
+	}
 	sub.s.sources++
 	src.follow()
 	if sub.order != nil {
@@ -226,7 +224,7 @@ func (sub *subscription) add(w *selection, t *topics.Topic, p uint32, from mark)
 	w.used = w.used || from.Kind == wire.AtOffset
 	src := &source{sub: sub, by: w, r: newReader(sub.s, t, p, at, math.MaxUint64, false, turnBytes)}
 	src.r.cut = sub.cut
-	src.r.exact = from.Kind == wire.AtOffset || from.Kind == wire.Latest
+	src.r.exact = from.Kind == wire.AtOffset || from.Kind == wire.Latest || from.Kind == wire.Unset
 	src.r.since, _ = from.Time(now) // if the time is in the future, skip the messages before it
 	if from.cursor != nil {
 		src.r.since = from.cursor.since(b, stream) // likewise, if this node is behind the cursor
