@@ -7,6 +7,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/wiber/wiber/topics"
 	"github.com/wiber/wiber/topics/backend/backendtest"
 	"github.com/wiber/wiber/topics/wire"
 )
@@ -148,5 +149,26 @@ func TestStreamsSayWhatHasExpired(t *testing.T) {
 	}
 	if want := []string{"id: 1:@1", "", "event: expired", `data: {"expired":[{"partition":0,"from":1,"until":4}]}`, ""}; !slices.Equal(got, want) {
 		t.Errorf("got %q, want %q", got, want)
+	}
+}
+
+// stateless is a node that is fetching the state of its shards.
+type stateless struct{ *backendtest.Fake }
+
+func (stateless) Bounds(topics.Stream) (first, next uint64, err error) {
+	return 0, 0, wire.Errorf(wire.Internal, "fetching the state")
+}
+
+func TestSubscriptionEndsIfANewTopicCannotBeRead(t *testing.T) {
+	fake := backendtest.New()
+	s := newTestSession(t, fake)
+	defer s.end()
+	s.srv.backend = stateless{fake}
+	answer(t, s, "SUB a s1 from=3")
+	makeTopics(t, fake, 1, "a")
+	for s.pump() {
+	}
+	if want := "-ERR INTERNAL sub=s1 next=3 fetching the state\n"; string(s.out) != want {
+		t.Errorf("got %q, want %q", s.out, want)
 	}
 }

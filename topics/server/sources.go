@@ -188,7 +188,7 @@ func (sub *subscription) beginPartition(ctx context.Context, w *selection, t *to
 
 // join adds a partition that was created after the SUB. It begins at its start, unless the
 // SUB has a time, a cursor or an offset that the partition has not reached yet.
-func (sub *subscription) join(w *selection, t *topics.Topic, p uint32) {
+func (sub *subscription) join(w *selection, t *topics.Topic, p uint32) error {
 	from := w.start(t)
 	wanted := from.Position
 	if from.Kind != wire.AtTime && from.Kind != wire.AtCursor {
@@ -196,7 +196,7 @@ func (sub *subscription) join(w *selection, t *topics.Topic, p uint32) {
 	}
 	src, err := sub.add(w, t, p, from)
 	if err != nil {
-		return // the topic was deleted: the next change of the catalogue says so
+		return err
 	}
 	if wanted.Kind == wire.AtOffset {
 		w.used, src.r.lo, src.r.exact = true, wanted.Offset, true
@@ -206,6 +206,7 @@ func (sub *subscription) join(w *selection, t *topics.Topic, p uint32) {
 	if sub.order != nil {
 		sub.order.news(src) // the closed timestamps of this round include its messages
 	}
+	return nil
 }
 
 // add creates the source of a partition.

@@ -295,7 +295,10 @@ func (s *session) refresh(sub *subscription) {
 				s.fail(sub, sub.tooMany())
 				return
 			}
-			sub.join(w, c.Topic, p)
+			if err := sub.join(w, c.Topic, p); err != nil && !errors.Is(err, backend.ErrTopicGone) {
+				s.fail(sub, err)
+				return
+			}
 		}
 	}
 }
