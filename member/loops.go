@@ -245,7 +245,7 @@ func (n *node) settleLoop(ctx context.Context, e *Engine) error {
 			return err
 		case more:
 			n.wakeSettle()
-		case e.throttled():
+		case e.throttled(), e.settling.taken != nil: // a checkpoint waits for the next append
 			soon.Reset(throttlePause)
 		}
 	}

@@ -1,0 +1,31 @@
+package member
+
+import (
+	"context"
+	"testing"
+	"testing/synctest"
+
+	"github.com/wiber/wiber/timesvc"
+)
+
+// Under load, a new checkpoint is usually ahead of the durable commit. If it waited for the loop's
+// ticker, only one segment per second could be indexed and freed.
+func TestCheckpointIsSavedSoonAfterItsCommit(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s := newSingle(t, 1)
+		s.publishUntilSealed()
+		n := &node{clock: timesvc.NewSystem(timesvc.Skew{}), settlec: make(chan struct{}, 1)}
+		ctx, cancel := context.WithTimeout(t.Context(), settleEvery/10)
+		defer cancel()
+		done := make(chan error)
+		go func() { done <- n.settleLoop(ctx, s.Engine) }()
+		synctest.Wait()
+		for range 5 {
+			s.tick()
+		}
+		s.idle()
+		if err := <-done; err != nil || s.checkpointed(s.groups[0]) == 0 {
+			t.Errorf("the checkpoint is not saved: %v", err)
+		}
+	})
+}
