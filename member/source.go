@@ -205,6 +205,10 @@ func (e *Engine) takeSnapshot(g *group, o *offer) error {
 	term := max(g.state.Term, e.log.Group(o.Group).Durable().GetTerm())
 	conf, err := raftnode.EncodeConf(g.conf)
 	g.mu.Unlock()
+	if o.First <= min(o.Last, e.log.Group(o.Group).Stored().Through) {
+		// Entries of indexed segments were replayed just now. The snapshot follows with a later range.
+		return e.list(g, o, o.GroupRange)
+	}
 	o.batches, o.snapshot = unindexed(), state.Snapshot()
 	o.info = topics.SnapshotInfo{Term: term, Sum: crc32.Checksum(o.snapshot, castagnoli), Conf: string(conf)}
 	return err
