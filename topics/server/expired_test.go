@@ -7,6 +7,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/wiber/wiber/topics"
 	"github.com/wiber/wiber/topics/backend/backendtest"
 	"github.com/wiber/wiber/topics/wire"
 )
@@ -89,6 +90,31 @@ func TestSubscriptionReportsExpiredMessages(t *testing.T) {
 	}
 }
 
+// With a snapshot, a node gets topics, messages and their expiry all at once.
+func TestSubscriptionReportsMessagesThatASnapshotSkips(t *testing.T) {
+	for _, c := range []struct{ known, line, want string }{
+		{"a", "SUB a s1", "-ERR RANGE sub=s1 next=4 offset 0 of topic=a is below the start: first=4\n"},
+		{"b", "SUB a s1 from=1", "-ERR RANGE sub=s1 next=4 offset 1 of topic=a is below the start: first=4\n"},
+		{"b", "SUB a s1 from=5", "MSG a s1 5 "},
+	} {
+		fake := backendtest.New()
+		makeTopics(t, fake, 1, c.known)
+		s := newTestSession(t, fake)
+		answer(t, s, c.line)
+		makeTopics(t, fake, 1, "a")
+		for range 6 {
+			fake.Append("a", 0, oneRecord(t, "x"))
+		}
+		fake.Trim("a", 0, 4)
+		for s.pump() {
+		}
+		if !strings.HasPrefix(string(s.out), c.want) {
+			t.Errorf("%s: %s, want %s", c.line, s.out, c.want)
+		}
+		s.end()
+	}
+}
+
 // A stream over HTTP continues after expired messages, and says which are missing.
 func TestStreamsSayWhatHasExpired(t *testing.T) {
 	d := newDoor(t)
@@ -123,5 +149,26 @@ func TestStreamsSayWhatHasExpired(t *testing.T) {
 	}
 	if want := []string{"id: 1:@1", "", "event: expired", `data: {"expired":[{"partition":0,"from":1,"until":4}]}`, ""}; !slices.Equal(got, want) {
 		t.Errorf("got %q, want %q", got, want)
+	}
+}
+
+// stateless is a node that is fetching the state of its shards.
+type stateless struct{ *backendtest.Fake }
+
+func (stateless) Bounds(topics.Stream) (first, next uint64, err error) {
+	return 0, 0, wire.Errorf(wire.Internal, "fetching the state")
+}
+
+func TestSubscriptionEndsIfANewTopicCannotBeRead(t *testing.T) {
+	fake := backendtest.New()
+	s := newTestSession(t, fake)
+	defer s.end()
+	s.srv.backend = stateless{fake}
+	answer(t, s, "SUB a s1 from=3")
+	makeTopics(t, fake, 1, "a")
+	for s.pump() {
+	}
+	if want := "-ERR INTERNAL sub=s1 next=3 fetching the state\n"; string(s.out) != want {
+		t.Errorf("got %q, want %q", s.out, want)
 	}
 }
