@@ -288,5 +288,17 @@ func (f *osFile) Zero(size int64) error {
 	return f.Evict()
 }
 
+// Allocate implements File.
+func (f *osFile) Allocate(size int64) error {
+	if err := allocate(f.File, size); err != nil {
+		return fmt.Errorf("allocate %d bytes for %s: %w", size, f.Name(), err)
+	}
+	off, err := f.Size()
+	for ; err == nil && off < size; off += zeroStep { // allocate is not supported
+		_, err = f.WriteAt(make([]byte, min(size-off, zeroStep)), off)
+	}
+	return err
+}
+
 // Evict implements File.
 func (f *osFile) Evict() error { return dropCache(f.File) }

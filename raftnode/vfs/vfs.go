@@ -22,6 +22,7 @@ import (
 	"io"
 	"path"
 	"strings"
+	"syscall"
 )
 
 // FS is a file system. Names are paths with slashes, absolute or relative to the working
@@ -44,7 +45,7 @@ type FS interface {
 	ReadFile(name string, limit int64) ([]byte, error)
 	// WriteFile replaces a file's content atomically: it writes and syncs a temporary file
 	// (TempSuffix), renames it to name, and syncs the folder. After a crash the file has
-	// either the old or the new content.
+	// either the old or the new content. After ENOSPC it has the old one.
 	WriteFile(name string, data []byte) error
 	// MkdirAll creates a folder and its parents durably. It is not an error if the folder
 	// exists.
@@ -86,6 +87,9 @@ type File interface {
 	// write. With the pages out of the cache, no large folio makes a small write count as a
 	// megabyte.
 	Zero(size int64) error
+	// Allocate extends the file with zeros to size, and takes the disk space for them. It does not
+	// sync, and writes nothing if the file system allows that.
+	Allocate(size int64) error
 	// Evict removes clean pages from the page cache, so that the next read comes from the
 	// device. Unsynced data is kept. Recovery calls it after Sync, because a failed fsync may
 	// have marked pages as clean that are not on the device.
@@ -135,7 +139,10 @@ func WriteFile(fsys FS, name string, data []byte) error {
 	if err := fsys.Rename(temp, name); err != nil {
 		return err
 	}
-	return fsys.SyncDir(path.Dir(name))
+	if err = fsys.SyncDir(path.Dir(name)); errors.Is(err, syscall.ENOSPC) {
+		return errors.New(err.Error()) // not wrapped, because the outcome is unknown
+	}
+	return err
 }
 
 // ReadFile implements FS.ReadFile with the other methods of fsys.

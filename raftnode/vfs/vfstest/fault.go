@@ -17,7 +17,7 @@ const (
 	OpCreate   Op = "create"
 	OpOpen     Op = "open"
 	OpRead     Op = "read"
-	OpWrite    Op = "write" // also File.Zero
+	OpWrite    Op = "write" // also File.Zero and File.Allocate
 	OpSync     Op = "sync"
 	OpTruncate Op = "truncate"
 	OpRename   Op = "rename"
@@ -51,6 +51,7 @@ type Fault struct {
 
 	mu    sync.Mutex
 	rules []*Rule
+	free  func() int64 // see Limit
 }
 
 // NewFault returns fsys without rules.
@@ -218,9 +219,6 @@ func (f *Fault) Lock(name string) (io.Closer, error) {
 	return f.fs.Lock(name)
 }
 
-// Free implements FS.
-func (f *Fault) Free(dir string) (uint64, error) { return f.fs.Free(dir) }
-
 type faultFile struct {
 	f    *Fault
 	file vfs.File
@@ -237,7 +235,7 @@ func (f *faultFile) ReadAt(p []byte, off int64) (int, error) {
 
 // WriteAt implements File.
 func (f *faultFile) WriteAt(p []byte, off int64) (int, error) {
-	err, torn := f.f.hit(OpWrite, f.name)
+	err, torn := f.hitWrite(off + int64(len(p)))
 	if err == nil {
 		return f.file.WriteAt(p, off)
 	}
@@ -275,10 +273,18 @@ func (f *faultFile) Truncate(size int64) error {
 
 // Zero implements File.
 func (f *faultFile) Zero(size int64) error {
-	if err, _ := f.f.hit(OpWrite, f.name); err != nil {
+	if err, _ := f.hitWrite(size); err != nil {
 		return err
 	}
 	return f.file.Zero(size)
+}
+
+// Allocate implements File.
+func (f *faultFile) Allocate(size int64) error {
+	if err, _ := f.hitWrite(size); err != nil {
+		return err
+	}
+	return f.file.Allocate(size)
 }
 
 // Evict implements File.

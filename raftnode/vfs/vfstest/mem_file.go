@@ -151,6 +151,14 @@ func (f *memFile) Zero(size int64) error {
 	return err
 }
 
+// Allocate implements File.
+func (f *memFile) Allocate(size int64) error {
+	if now, err := f.Size(); err != nil || now >= size {
+		return err
+	}
+	return f.Truncate(size)
+}
+
 // Evict implements File.
 func (f *memFile) Evict() error {
 	f.m.mu.Lock()

@@ -1,0 +1,103 @@
+package vfs
+
+import (
+	"errors"
+	"io/fs"
+	"sync"
+	"syscall"
+)
+
+// Reserve is a file system that holds disk space in a file, where other programs cannot take it. If
+// creating or writing a new file fails with ENOSPC, it releases a part of that space and retries.
+// The file has no content and is never synced.
+type Reserve struct {
+	FS
+	name string
+	mu   sync.Mutex // held while the file's size changes
+}
+
+// releaseSlack is released in addition to the bytes of a write, for metadata and partial blocks.
+const releaseSlack = 16 << 10
+
+// NewReserve returns fsys with a reserve in the named file, which need not exist.
+func NewReserve(fsys FS, name string) *Reserve { return &Reserve{FS: fsys, name: name} }
+
+// Held returns the size of the reserve, 0 if it is unknown.
+func (r *Reserve) Held() int64 {
+	size, _ := r.Size(r.name)
+	return size
+}
+
+// Hold changes the size of the reserve.
+func (r *Reserve) Hold(size int64) error {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	return r.holdLocked(size)
+}
+
+func (r *Reserve) holdLocked(size int64) error {
+	held := r.Held()
+	if size == held {
+		return nil
+	}
+	f, err := r.Open(r.name)
+	if errors.Is(err, fs.ErrNotExist) {
+		f, err = r.FS.Create(r.name)
+	}
+	if err != nil {
+		return err
+	}
+	if size < held {
+		return errors.Join(f.Truncate(size), f.Close())
+	}
+	return errors.Join(f.Allocate(size), f.Close())
+}
+
+// retry repeats an operation that needs some bytes until it has enough space, or the reserve is empty.
+func (r *Reserve) retry(bytes int64, op func() error) error {
+	for bytes += releaseSlack; ; bytes *= 2 {
+		if err := op(); !errors.Is(err, syscall.ENOSPC) || !r.release(bytes) {
+			return err
+		}
+	}
+}
+
+func (r *Reserve) release(bytes int64) bool {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	held := r.Held()
+	return held > 0 && r.holdLocked(max(held-bytes, 0)) == nil
+}
+
+// Create implements FS.
+func (r *Reserve) Create(name string) (f File, err error) {
+	if err := r.retry(0, func() error { f, err = r.FS.Create(name); return err }); err != nil {
+		return nil, err
+	}
+	return reserveFile{f, r}, nil
+}
+
+// Rename implements FS.
+func (r *Reserve) Rename(from, to string) error {
+	return r.retry(0, func() error { return r.FS.Rename(from, to) })
+}
+
+// WriteFile implements FS.
+func (r *Reserve) WriteFile(name string, data []byte) error { return WriteFile(r, name, data) }
+
+// reserveFile is a file that may use the reserve. A failed Sync is never retried.
+type reserveFile struct {
+	File
+	r *Reserve
+}
+
+// WriteAt implements File.
+func (f reserveFile) WriteAt(p []byte, off int64) (n int, err error) {
+	err = f.r.retry(int64(len(p)), func() error { n, err = f.File.WriteAt(p, off); return err })
+	return n, err
+}
+
+// Zero implements File.
+func (f reserveFile) Zero(size int64) error {
+	return f.r.retry(size, func() error { return f.File.Zero(size) })
+}

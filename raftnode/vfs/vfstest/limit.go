@@ -1,0 +1,51 @@
+package vfstest
+
+import (
+	"io/fs"
+	"syscall"
+)
+
+// Bytes returns the size of all files.
+func (m *Mem) Bytes() (n int64) {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	for _, f := range m.live {
+		n += int64(len(f.data))
+	}
+	return n
+}
+
+// Limit makes writes fail with ENOSPC if a file would grow by more bytes than free returns. That is
+// also the result of Free. nil removes the limit.
+func (f *Fault) Limit(free func() int64) {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	f.free = free
+}
+
+func (f *Fault) limit() (free int64, limited bool) {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	if f.free == nil {
+		return 0, false
+	}
+	return max(f.free(), 0), true
+}
+
+// Free implements FS.
+func (f *Fault) Free(dir string) (uint64, error) {
+	if free, limited := f.limit(); limited {
+		return uint64(free), nil
+	}
+	return f.fs.Free(dir)
+}
+
+// hitWrite is Fault.hit for a write that ends at an offset.
+func (f *faultFile) hitWrite(end int64) (err error, torn bool) {
+	if size, err := f.Size(); err == nil && end > size {
+		if free, limited := f.f.limit(); limited && end-size > free {
+			return &fs.PathError{Op: string(OpWrite), Path: f.name, Err: syscall.ENOSPC}, false
+		}
+	}
+	return f.f.hit(OpWrite, f.name)
+}
