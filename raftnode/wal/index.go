@@ -351,10 +351,11 @@ func (w *WAL) writeIndexFile(name string, seg *segment, rows []indexed, streams 
 	if err == nil {
 		err = w.fs.Rename(temp, name)
 	}
-	if err == nil {
-		err = w.fs.SyncDir(w.o.Dir)
+	if err != nil {
+		_ = w.fs.Remove(temp) // on a full disk, its space is needed
+		return err
 	}
-	return err
+	return w.fs.SyncDir(w.o.Dir)
 }
 
 // addEntries writes the sections for reads of raft entries.

@@ -56,8 +56,8 @@ type Options struct {
 	// If the log ends before that segment, its end is missing, and Open returns an error.
 	Newest uint64
 	// Begun is called with the number of each new segment, when its name is durable and
-	// before it has any frames. It must store the number durably. After an error the log
-	// cannot be written any more. Default: nothing.
+	// before it has any frames. It must store the number durably. After an error other
+	// than ENOSPC the log cannot be written any more. Default: nothing.
 	Begun func(segment uint64) error
 	// Snapshots has the last snapshot that each group was restored from.
 	Snapshots []Snapshot

@@ -69,14 +69,13 @@ type segment struct {
 type groupLast struct{ group, last uint64 }
 
 // Append writes records of any groups as one frame, with one fdatasync if
-// entries, a term or a vote changed. After an error every further call returns
-// that error.
+// entries, a term or a vote changed. After an error other than ErrNoSpace, every
+// further call returns that error.
 func (w *WAL) Append(recs []Record) error {
 	if w.err != nil {
 		return w.err
 	}
-	w.err = w.append(recs)
-	return w.err
+	return w.fail(w.append(recs))
 }
 
 func (w *WAL) append(recs []Record) error {
@@ -265,8 +264,7 @@ func (w *WAL) Idle() error {
 	if w.err != nil || w.quiet {
 		return w.err
 	}
-	w.err = w.idle()
-	return w.err
+	return w.fail(w.idle())
 }
 
 func (w *WAL) idle() error {
@@ -305,7 +303,7 @@ func (w *WAL) roll(need int64) error {
 	w.mu.RLock()
 	prev := w.segments[len(w.segments)-1]
 	w.mu.RUnlock()
-	return w.begin(header{number: prev.number + 1, prevLife: prev.life, prevEnd: w.off, firstFrame: w.number}, need)
+	return w.rollError(w.begin(header{number: prev.number + 1, prevLife: prev.life, prevEnd: w.off, firstFrame: w.number}, need))
 }
 
 // newLife returns the life of a new segment.
@@ -339,6 +337,9 @@ func (w *WAL) begin(h header, need int64) (err error) {
 	if err == nil {
 		err = w.fs.Rename(temp, name)
 	}
+	if err == nil && temp == w.path(spareName) {
+		defer w.spare.Store(0) // only then may PrepareSpare take the name again
+	}
 	if err == nil {
 		err = w.fs.SyncDir(w.o.Dir)
 	}
@@ -348,9 +349,6 @@ func (w *WAL) begin(h header, need int64) (err error) {
 	if err != nil {
 		f.Close()
 		return fmt.Errorf("wal: create segment %d: %w", h.number, err)
-	}
-	if temp == w.path(spareName) {
-		w.spare.Store(0) // only now: PrepareSpare may take the name again
 	}
 	w.files.pin(segmentName(h.number), f)
 	w.file, w.life, w.room = f, h.life, size
@@ -419,7 +417,10 @@ func (w *WAL) PrepareSpare() error {
 		return w.reuse(name)
 	}
 	temp := w.path(spareName + vfs.TempSuffix)
-	size := min(2*max(w.prepared, w.o.FirstSegmentBytes), w.o.SegmentBytes)
+	size := w.spareBytes()
+	if size == 0 {
+		return nil // Append creates small segments
+	}
 	f, err := w.zeroed(temp, size)
 	if err == nil {
 		err = f.Close()
