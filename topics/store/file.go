@@ -68,7 +68,10 @@ func newFileWriter(fsys vfs.FS, name string, group, sequence uint64) (*fileWrite
 		return nil, err
 	}
 	w := &fileWriter{f: f, sum: sha256.New(), block: make([]byte, blockHead, blockBytes+4096)}
-	return w, w.write(fileHeader(group, sequence))
+	if err := w.write(fileHeader(group, sequence)); err != nil {
+		return nil, errors.Join(err, f.Close())
+	}
+	return w, nil
 }
 
 func fileHeader(group, sequence uint64) []byte {
@@ -123,14 +126,14 @@ func (w *fileWriter) flush() error {
 // finish completes and syncs the file. The caller must sync the folder.
 func (w *fileWriter) finish(name string) (File, error) {
 	if err := w.flush(); err != nil {
-		return File{}, err
+		return File{}, errors.Join(err, w.f.Close())
 	}
 	end := binary.LittleEndian.AppendUint64(make([]byte, 8, endBytes), w.records)
 	if err := w.write(end); err != nil {
-		return File{}, err
+		return File{}, errors.Join(err, w.f.Close())
 	}
 	if err := w.f.Sync(); err != nil {
-		return File{}, err
+		return File{}, errors.Join(err, w.f.Close())
 	}
 	return File{Name: name, Size: w.off, Records: w.records, SHA256: hex.EncodeToString(w.sum.Sum(nil))}, w.f.Close()
 }

@@ -54,7 +54,8 @@ func (m *Meta) Get(key string, into any) (found bool, err error) {
 }
 
 // Update sets values, and deletes keys whose value is nil, in one atomic step. When it returns
-// nil, the change is durable. After an error the outcome is unknown, and the process must exit.
+// nil, the change is durable. After ENOSPC nothing has changed. After any other error the outcome
+// is unknown, and the process must exit.
 func (m *Meta) Update(values map[string]any) error {
 	m.mu.Lock()
 	defer m.mu.Unlock()

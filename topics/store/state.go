@@ -7,6 +7,7 @@ import (
 	"io/fs"
 	"maps"
 	"strings"
+	"syscall"
 
 	"github.com/wiber/wiber/raftnode/vfs"
 	"github.com/wiber/wiber/topics"
@@ -162,9 +163,17 @@ func (s *State) SetAside(group uint64, forget bool) (files []string, err error) 
 // Save writes one checkpoint of several groups: it writes and syncs their files, replaces
 // their manifests in one step, together with other values of Meta, and then removes the files
 // that are no longer listed. When it returns nil, the checkpoint is durable. After a *CorruptError,
-// an older file is damaged and nothing has changed: save the whole state instead. After any other
-// error the process must exit.
+// an older file is damaged and nothing has changed: save the whole state instead. After ENOSPC
+// nothing has changed either, and it can be repeated. After any other error the process must exit.
 func (s *State) Save(groups []GroupState, values map[string]any) error {
+	err := s.save(groups, values)
+	if errors.Is(err, syscall.ENOSPC) {
+		_ = s.sweep() // the next Save removes the incomplete files too
+	}
+	return err
+}
+
+func (s *State) save(groups []GroupState, values map[string]any) error {
 	if len(groups) == 0 {
 		return nil
 	}
@@ -185,7 +194,10 @@ func (s *State) Save(groups []GroupState, values map[string]any) error {
 		return fmt.Errorf("checkpoint: %w", err)
 	}
 	s.manifests = next
-	return s.sweep()
+	if err := s.sweep(); !errors.Is(err, syscall.ENOSPC) { // some file systems need space to remove a file
+		return err
+	}
+	return nil
 }
 
 // write writes a delta, or merges the deltas into a new base if there are many.
