@@ -27,6 +27,9 @@ func (c Config) withDefaults() (Config, error) {
 	if c.Proposer == nil {
 		c.Proposer = func(GroupID) Proposer { return nil }
 	}
+	if c.Full == nil {
+		c.Full = func() bool { return false }
+	}
 	if c.Damaged == nil {
 		c.Damaged = func(error) {}
 	}

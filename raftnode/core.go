@@ -69,6 +69,8 @@ type core struct {
 	members membership
 	peers   peers // the members of the configuration
 
+	noSpace bool // see GroupStatus.NoSpace
+
 	reads readQueue
 	lead  leadership
 	links *links // shared by all groups of the Host
@@ -410,7 +412,7 @@ func (c *core) propose() {
 		c.kept = nil
 	}
 	c.proposeChange(b)
-	if c.proposer == nil || c.stuck || b.LeadTransferee != 0 || !c.proposing(b) || c.kept == nil && !c.wake {
+	if c.proposer == nil || c.stuck || b.LeadTransferee != 0 || !c.proposing(b) || c.yielding() || c.kept == nil && !c.wake {
 		return
 	}
 	data := c.kept
@@ -466,7 +468,9 @@ func (c *core) observe(out *Output) {
 		c.members.change, c.members.changing = nil, false
 		for i := range c.peers {
 			c.peers[i].linked, c.peers[i].applied, c.peers[i].sent = 0, 0, 0
+			c.peers[i].disk = diskUnknown
 		}
+		c.noSpace = false
 	}
 }
 
@@ -474,7 +478,7 @@ func (c *core) observe(out *Output) {
 func (c *core) status() GroupStatus {
 	s := c.current()
 	g := GroupStatus{Group: c.group, Role: s.Role, Leader: s.Leader, Term: s.Term, Commit: s.Commit, Applied: c.applied,
-		Voters: c.members.conf.GetVoters(), Learners: c.members.conf.GetLearners()}
+		Voters: c.members.conf.GetVoters(), Learners: c.members.conf.GetLearners(), NoSpace: c.noSpace}
 	g.Last, _ = c.log.LastIndex()
 	g.Released = min(c.applied, c.rn.BasicStatus().Applied)
 	if c.stateless {
@@ -492,7 +496,8 @@ func (c *core) status() GroupStatus {
 			g.Synced = pr.Match
 			return
 		}
-		g.Peers = append(g.Peers, PeerStatus{ID: id, Match: pr.Match, Active: c.peers.find(id).active(), Learner: typ == raft.ProgressTypeLearner})
+		p := c.peers.find(id)
+		g.Peers = append(g.Peers, PeerStatus{ID: id, Match: pr.Match, Active: p.active(), Full: p.disk == diskFull, Learner: typ == raft.ProgressTypeLearner})
 	})
 	return g
 }

@@ -199,6 +199,7 @@ func (h *Host) Receive(g GroupID, m *raftpb.Message) error {
 	if err := c.checkLost(m); err != nil {
 		return err
 	}
+	c.receiveSpace(m)
 	stale := c.peers.maybeStale(m.GetFrom())
 	if !stale {
 		c.peers.markActive(m.GetFrom())

@@ -48,16 +48,20 @@ func (c *core) begin() {
 }
 
 // majorityWithoutSelf reports whether the available voters without this node are a majority, so
-// that they can elect a leader. A new leader may not have received a message from all of them yet.
+// that they can elect a leader.
 func (c *core) majorityWithoutSelf() bool {
 	n, voters := 0, c.peers.voters()
 	for i := range voters {
-		if v := &voters[i]; v.id != c.cfg.ID && !v.gone && (c.lead.led <= activeTicks || v.active()) {
+		if v := &voters[i]; v.id != c.cfg.ID && c.available(v) {
 			n++
 		}
 	}
 	return n > len(voters)/2
 }
+
+// available reports whether a leader can count on another member. A new leader may not have received
+// a message from all of them yet.
+func (c *core) available(p *peer) bool { return !p.gone && (c.lead.led <= activeTicks || p.active()) }
 
 // changed stops the scheduled campaigns if there is a leader.
 func (l *leadership) changed(s State) {
@@ -196,10 +200,15 @@ func (c *core) tickLeadership() {
 		}
 	}
 	b := c.rn.BasicStatus()
+	if b.RaftState == raft.StateLeader {
+		c.noSpace = c.lacksSpace()
+	}
 	if b.RaftState == raft.StateLeader && b.LeadTransferee == raft.None {
 		if l.draining || l.damaged {
 			l.damaged = false
 			c.drain()
+		} else if c.cfg.Full() {
+			c.yield()
 		} else if !c.connect() {
 			c.spread()
 		}
@@ -224,7 +233,7 @@ func (c *core) connect() bool {
 	to, most := uint64(0), *c.links.count
 	voters := c.peers.voters()
 	for i := range voters {
-		if v := &voters[i]; v.id != c.cfg.ID && v.linked > most && v.active() && c.caughtUp(v.id) {
+		if v := &voters[i]; v.id != c.cfg.ID && v.linked > most && v.disk != diskFull && v.active() && c.caughtUp(v.id) {
 			to, most = v.id, v.linked
 		}
 	}
@@ -246,7 +255,7 @@ func (c *core) connect() bool {
 func (c *core) spread() {
 	l := &c.lead
 	to := &c.peers[0]
-	if to.id == c.cfg.ID || !to.active() || to.linked < *c.links.count || !c.caughtUp(to.id) {
+	if to.id == c.cfg.ID || !to.active() || to.disk == diskFull || to.linked < *c.links.count || !c.caughtUp(to.id) {
 		l.steady = min(l.steady, 0)
 		return
 	}

@@ -160,6 +160,7 @@ func checkEntries(m *raftpb.Message) error {
 // commit index on the follower is preceded by the delayed one.
 func (c *core) send(out *Output, m *raftpb.Message) {
 	p := c.peers.find(m.GetTo()) // nil for a response to a leader that this node does not know as a member yet
+	c.reportSpace(m)
 	switch m.GetType() {
 	case raftpb.MsgVote, raftpb.MsgPreVote:
 		if c.stateless || m.GetIndex() < c.cfg.Committed(c.group) {

@@ -18,6 +18,7 @@ type peer struct {
 	// From its heartbeat responses in this term: the number of nodes to which it is connected, and
 	// the last entry that it has applied.
 	linked, applied uint64
+	disk            diskState
 
 	delayed *raftpb.Message // a MsgApp without entries that was not sent yet
 	aged    bool            // delayed was already there at the last release

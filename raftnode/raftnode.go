@@ -167,6 +167,9 @@ type Config struct {
 	// Damaged is called when a follower needs an entry that is damaged in this node's log. Default:
 	// nothing.
 	Damaged func(error)
+	// Full reports whether this node's disk is full. The node then leads only groups in which no
+	// up-to-date voter has space. Default: false.
+	Full func() bool
 	// Logger receives raft's own log messages. Default: none. The Host does not log.
 	Logger *slog.Logger
 
@@ -277,6 +280,9 @@ type GroupStatus struct {
 	Released uint64
 	// NeedsSnapshot is 0 unless this replica can only continue with a snapshot at this index or above.
 	NeedsSnapshot uint64
+	// NoSpace: according to the leader, fewer than a majority of the voters are available and have
+	// disk space. Its Proposer should return only small entries.
+	NoSpace bool
 	// Voters and Learners are the configuration that this node knows. They must not be modified.
 	Voters, Learners []uint64
 	// Peers are the other members, by id; only on the leader.
@@ -288,5 +294,6 @@ type PeerStatus struct {
 	ID      uint64
 	Match   uint64 // last index known to be on its disk
 	Active  bool   // it has sent a message recently
+	Full    bool   // its disk is full
 	Learner bool   // it receives the entries, but does not vote
 }

@@ -1,0 +1,68 @@
+package raftnode
+
+import "go.etcd.io/raft/v3/raftpb"
+
+// Followers report a full disk in their heartbeat responses. The leader decides whether a majority
+// has space, and reports that in its heartbeats. Both use the field Reject, which raft ignores in
+// these messages. A full leader transfers the group to a voter with space.
+
+// diskState is what a leader knows about the disk of a member.
+type diskState uint8
+
+const (
+	diskUnknown diskState = iota // no heartbeat response in this term
+	diskFree
+	diskFull
+)
+
+// reportSpace completes a heartbeat or its response.
+func (c *core) reportSpace(m *raftpb.Message) {
+	if t := m.GetType(); t == raftpb.MsgHeartbeat && c.noSpace || t == raftpb.MsgHeartbeatResp && c.cfg.Full() {
+		m.Reject = new(true)
+	}
+}
+
+// receiveSpace reads what reportSpace has added.
+func (c *core) receiveSpace(m *raftpb.Message) {
+	switch m.GetType() {
+	case raftpb.MsgHeartbeat:
+		if m.GetTerm() == c.state.Term {
+			c.noSpace = m.GetReject()
+		}
+	case raftpb.MsgHeartbeatResp:
+		if p := c.peers.find(m.GetFrom()); p != nil {
+			if p.disk = diskFree; m.GetReject() {
+				p.disk = diskFull
+			}
+		}
+	}
+}
+
+// lacksSpace reports whether a voter is full, and the available voters with space are no majority.
+func (c *core) lacksSpace() bool {
+	full, free, voters := 0, 0, c.peers.voters()
+	for i := range voters {
+		switch v, self := &voters[i], voters[i].id == c.cfg.ID; {
+		case !self && !c.available(v):
+		case v.disk == diskFull || self && c.cfg.Full():
+			full++
+		default:
+			free++
+		}
+	}
+	return full > 0 && free <= len(voters)/2
+}
+
+// yielding reports whether a leader must not propose, because its disk is full and the group can
+// continue with another leader.
+func (c *core) yielding() bool { return !c.noSpace && c.cfg.Full() }
+
+// yield transfers the group to a voter that has space and is up to date, if there is one.
+func (c *core) yield() {
+	for _, v := range c.peers.voters() {
+		if v.disk == diskFree && v.active() && c.caughtUp(v.id) {
+			c.transfer(v.id)
+			return
+		}
+	}
+}
