@@ -42,6 +42,8 @@ const (
 	// NotNext: a restored message does not follow the last one of its partition, or the
 	// partition has messages that were not restored. Result.Expected is the next offset.
 	NotNext Code = 14
+	// NoSpace: fewer than a majority of the shard's replicas have disk space.
+	NoSpace Code = 15
 )
 
 // Word returns the error word of the text protocol, "" for OK.
@@ -55,7 +57,7 @@ func (c Code) Word() string {
 		return "RANGE"
 	case Gap:
 		return "GAP"
-	case Busy, NotFormed:
+	case Busy, NotFormed, NoSpace:
 		return "BUSY"
 	case BadTopic:
 		return "BAD_TOPIC"
@@ -102,6 +104,8 @@ func (c Code) Text(expected uint64) string {
 		return "a later epoch has begun: another program publishes with the producer's name"
 	case NoProducer:
 		return "the producer is unknown in this partition, or has expired: get an epoch with PRODUCER"
+	case NoSpace:
+		return "disk full: fewer than a majority of the shard's replicas have space; delete a topic, lower its retention, or free disk space"
 	case NotNext:
 		return "messages can only be restored in order, and into a partition without other messages: its next offset is " + strconv.FormatUint(expected, 10)
 	}

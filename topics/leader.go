@@ -29,6 +29,8 @@ type LeaderOptions struct {
 	// Replicas returns how much of the log each replica has on disk; nil: unknown. It is called
 	// under the group's lock.
 	Replicas func() []Replica
+	// NoSpace reports whether publishes must be refused because disks are full; nil: never.
+	NoSpace func() bool
 	// Machine is the group's *Broker or *Catalogue.
 	Machine Machine
 	// View is the node's copy of the catalogue. Only the Leader of a *Broker needs it.
@@ -415,7 +417,8 @@ func (l *Leader) take(f *forming, s *inbound) bool {
 }
 
 // prepare adds a request to the entry of a shard, after the settings of its topic if the shard
-// does not have them. If the topic or partition does not exist, it adds a Refused instead.
+// does not have them. If the topic or partition does not exist, or there is no space for a
+// publish, it adds a Refused instead.
 func (l *Leader) prepare(f *forming, from ForwardingSession, r *Request) {
 	refuse := func(c Code, s Stream) {
 		f.command(KindRefused, from, r.Sequence, r.Lamport, encode(&refused{c, s.UID, s.Partition}))
@@ -451,6 +454,8 @@ func (l *Leader) prepare(f *forming, from ForwardingSession, r *Request) {
 		refuse(NoTopic, s)
 	case s.Partition >= t.Spec.Partitions:
 		refuse(OutOfRange, s)
+	case r.Kind == KindPublish && l.o.NoSpace != nil && l.o.NoSpace():
+		refuse(NoSpace, s)
 	case r.Kind == KindConfigure:
 		f.command(KindConfigure, from, r.Sequence, 0, l.configure(t))
 	default:
