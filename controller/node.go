@@ -65,7 +65,7 @@ type reported struct {
 	draining bool
 	// held: it has no process because of a hold.
 	held bool
-	// diskFull: it only serves reads until its disk has space.
+	// diskFull: it stores no messages until its disk has space.
 	diskFull bool
 }
 
@@ -277,7 +277,7 @@ func (c *Controller) probe(ctx context.Context, n *node, cl *v1alpha1.Cluster) {
 	default:
 		m.notReady = briefly(ready)
 	}
-	if why := m.diskFull(); why != "" {
+	if why := m.diskFull(); why != "" && !m.ready {
 		m.notReady = why // it may not have known this when it responded to Ready
 	}
 }

@@ -208,7 +208,7 @@ func (c *Controller) raftStatus(n *node, st *v1alpha1.NodeStatus) (joined bool) 
 	return joined
 }
 
-// diskFull returns the node's message if it only serves reads until its disk has space, or "".
+// diskFull returns the node's message if it stores no messages until its disk has space, or "".
 func (m *machine) diskFull() string {
 	for _, p := range m.status.Problems {
 		if p.Reason == v1alpha1.EventDiskFull {

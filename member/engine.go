@@ -56,6 +56,7 @@ type Engine struct {
 	reclaim   reclaiming   // owned by the settle loop
 	transfers transfers    // likewise, except for the inbox
 	storage   storageCounters
+	space     space
 	draining  bool // owned by the raft loop
 }
 
@@ -148,6 +149,7 @@ func NewEngine(c EngineConfig) (*Engine, error) {
 		Stateless:   func(id raftnode.GroupID) bool { return e.groups[id].stateless() },
 		Committed:   func(id raftnode.GroupID) uint64 { return e.groups[id].committed.Load() },
 		Damaged:     func(err error) { _ = e.readError(err) },
+		Full:        e.diskFull,
 		Incarnation: e.session.Start, Logger: c.Logger,
 		ElectionTicks: electionTicks, HeartbeatTicks: heartbeatTicks,
 		MaxApplyBytes: uint64(e.limits().apply),
@@ -196,6 +198,7 @@ func (e *Engine) makeGroups(shards int) error {
 		} else {
 			g.broker = topics.NewBroker()
 			g.sm, o.Machine, o.View = g.broker, g.broker, e.cat
+			o.NoSpace = func() bool { return e.Status()[g.id].NoSpace }
 			g.reader = topics.NewReader(&g.mu, g.broker, e.log)
 		}
 		leader, err := topics.NewLeader(o)
@@ -291,6 +294,9 @@ func (e *Engine) deadlineLocked(g *group, now time.Duration) time.Duration {
 // it is ignored, and Step returns an error. After an error that is raftnode.ErrLost or
 // raftnode.ErrElected this node must exit.
 func (e *Engine) Step(m transport.Message) error {
+	if e.dropsAppend(m) {
+		return nil
+	}
 	err := e.host.Receive(raftnode.GroupID(m.Group), m.Raft)
 	if errors.Is(err, raftnode.ErrElected) {
 		return fmt.Errorf("message of node %s: %w: a node with an older copy of its folder voted for this node; restart this node", e.nodeName(m.Raft.GetFrom()), err)
@@ -508,6 +514,3 @@ func (e *Engine) watchLeaderLocked(g *group) {
 		e.c.Logger.Warn("no leader: nothing can be written until a majority of the nodes is connected", attrs...)
 	})
 }
-
-// Append writes records to the log, and syncs it. After an error the process must exit.
-func (e *Engine) Append(recs []wal.Record) error { return e.log.Append(recs) }

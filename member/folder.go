@@ -19,7 +19,7 @@ import (
 // Folder is the folder of a node, with its identity and checkpoint manifest (node.json), log and
 // state files. The caller must have locked it. Methods may be called concurrently.
 type Folder struct {
-	fs   vfs.FS
+	fs   *vfs.Reserve
 	dir  string
 	rand io.Reader
 	meta *store.Meta
@@ -48,7 +48,7 @@ const restoreAdvice = "restore the folder from a backup made after the node last
 // empty. rand is the source of uids and start numbers. If the folder must not be used, OpenFolder
 // changes nothing and returns a *RefusedError, or a *LostError if the cluster can replace the node.
 func OpenFolder(fsys vfs.FS, dir, node string, rand io.Reader) (*Folder, error) {
-	f := &Folder{fs: fsys, dir: dir, rand: rand}
+	f := newFolder(fsys, dir, rand)
 	path := f.path(nodefile.Name)
 	names, err := fsys.ReadDir(dir)
 	if err != nil {
@@ -79,6 +79,10 @@ func OpenFolder(fsys vfs.FS, dir, node string, rand io.Reader) (*Folder, error) 
 		return nil, &RefusedError{fmt.Sprintf("folder %s belongs to node %q, not to %q; do not start %q with it, because it may be an older copy; for %q, %s", dir, f.id.Node, node, f.id.Node, node, restoreAdvice)}
 	}
 	return f, nil
+}
+
+func newFolder(fsys vfs.FS, dir string, rand io.Reader) *Folder {
+	return &Folder{fs: vfs.NewReserve(fsys, vfs.Join(dir, "log/reserve")), dir: dir, rand: rand}
 }
 
 func (f *Folder) path(name string) string { return vfs.Join(f.dir, name) }

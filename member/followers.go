@@ -31,7 +31,7 @@ func (f followers) update(s *raftnode.GroupStatus, now time.Duration) (stalled [
 	for _, p := range s.Peers {
 		was, lags := f[p.ID]
 		switch {
-		case !p.Active || p.Match >= s.Commit:
+		case !p.Active || p.Full || p.Match >= s.Commit:
 			delete(f, p.ID)
 		case !lags || was.match != p.Match:
 			was.match, was.since = p.Match, now
@@ -51,7 +51,7 @@ func (e *Engine) withoutFetching(g *group, stalled []raftnode.PeerStatus) []raft
 
 // problems returns the problems of the cluster that this node knows of.
 func (e *Engine) problems() []nodestatus.Problem {
-	problems := e.damageProblems()
+	problems := append(e.damageProblems(), e.spaceProblems()...)
 	for _, g := range e.groups {
 		g.mu.Lock()
 		v, stalled := g.verdict, g.stalled

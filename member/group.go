@@ -33,6 +33,7 @@ type group struct {
 	dirty atomic.Bool // there may be something to send or propose
 	// committed is the highest commit index that another node has reported.
 	committed atomic.Uint64
+	dropped   atomic.Uint64 // an entry that was dropped because the disk is full
 	// lost is the index of a damaged checkpoint until another node has sent its state, otherwise 0.
 	lost    atomic.Uint64
 	fetched atomic.Int64 // while a snapshot is needed: the time of the last progress

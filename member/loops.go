@@ -2,6 +2,7 @@ package member
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"runtime"
 	"sync"
@@ -160,8 +161,11 @@ func (n *node) appendLoop(ctx context.Context, e *Engine, appendc <-chan []wal.R
 		case <-ctx.Done():
 			return nil
 		case recs := <-appendc:
-			if err := e.Append(recs); err != nil {
+			if err := n.whenSpace(ctx, wal.ErrNoSpace, func() error { return e.Append(recs) }); err != nil {
 				return fmt.Errorf("cannot write the log; exiting (no acknowledged message is lost; check the disk, then restart the node): %w", err)
+			}
+			if ctx.Err() != nil {
+				return nil // the records may not be written
 			}
 			n.inbox.do(e.Appended)
 			if e.log.NeedsSpare() {
@@ -172,15 +176,26 @@ func (n *node) appendLoop(ctx context.Context, e *Engine, appendc <-chan []wal.R
 			}
 			idle.Reset(idleAfter)
 		case <-idle.C():
-			if err := e.log.Idle(); err != nil {
+			if err := n.whenSpace(ctx, wal.ErrNoSpace, e.log.Idle); err != nil {
 				return fmt.Errorf("cannot write the log; exiting: %w", err)
 			}
 		}
 	}
 }
 
+// whenSpace repeats a write while it fails with the error full. If ctx ends first, it returns nil.
+func (n *node) whenSpace(ctx context.Context, full error, write func() error) error {
+	for ctx.Err() == nil {
+		if err := write(); !errors.Is(err, full) {
+			return err
+		}
+		pause(ctx, n.clock, spaceInterval)
+	}
+	return nil
+}
+
 // spareLoop creates the log's next segment in advance. If that fails, the append that needs the
-// segment tries again, and returns the error.
+// segment tries again.
 func (n *node) spareLoop(ctx context.Context, e *Engine, sparec <-chan struct{}) error {
 	logged := ""
 	for {

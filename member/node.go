@@ -340,7 +340,9 @@ func (n *node) run(ctx context.Context) (err error) {
 	e := n.engine.Load()
 	defer func() {
 		if err == nil && !e.c.ReadOnly {
-			err = e.log.Idle()
+			if err = e.log.Idle(); errors.Is(err, wal.ErrNoSpace) {
+				err = nil // the log is synced
+			}
 		}
 		if cerr := e.log.Close(); err == nil {
 			err = cerr

@@ -33,6 +33,9 @@ func (e *Engine) Publish(p *backend.Publish) {
 	if err == nil {
 		err = e.checkRestored(p.Restored, &t)
 	}
+	if err == nil && e.Status()[e.shard(t.Stream(p.Partition)).id].NoSpace {
+		err = resultError(topics.Result{Code: topics.NoSpace}) // a refusal by the leader would need space in the log
+	}
 	if err != nil {
 		p.Done.Complete(wire.Receipt{}, err)
 		return

@@ -103,6 +103,9 @@ func (e *Engine) Barrier(ctx context.Context, consistency wire.Consistency, inde
 	over := new(atomic.Bool) // reads that were given up must not accumulate while there is no leader
 	defer over.Store(true)
 	for _, i := range indexes {
+		if err := e.checkDropped(raftnode.GroupID(i.Group), consistency, i.Index); err != nil {
+			return 0, err
+		}
 		signal := func() { done <- struct{}{} }
 		if consistency == wire.ReadLinearizable {
 			e.linearizable(raftnode.GroupID(i.Group), over, signal)

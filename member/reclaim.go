@@ -84,9 +84,6 @@ func (e *Engine) Reclaim() error {
 	return nil
 }
 
-// diskFull reports whether space must be freed at any cost.
-func (e *Engine) diskFull() bool { return false }
-
 // plan plans to free the dead segments, and begins the next compaction.
 func (e *Engine) plan() {
 	r := &e.reclaim
@@ -150,7 +147,7 @@ func (e *Engine) unneeded(segments []*usage) []*usage {
 	for i, s := range e.Status() {
 		sent[i] = math.MaxUint64
 		for _, p := range s.Peers {
-			if p.Active && p.Match >= e.log.Group(uint64(i)).Base() {
+			if p.Active && !p.Full && p.Match >= e.log.Group(uint64(i)).Base() {
 				sent[i] = min(sent[i], p.Match)
 			}
 		}

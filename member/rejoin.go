@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"slices"
 	"strings"
+	"syscall"
 
 	"github.com/wiber/wiber/raftnode"
 	"github.com/wiber/wiber/topics/nodestatus"
@@ -105,7 +106,7 @@ func (n *node) endReplacement(ctx context.Context, e *Engine) error {
 		}
 	}
 	if e.c.Folder.Identity().Replacement != nil {
-		if err := e.c.Folder.EndReplacement(); err != nil {
+		if err := n.whenSpace(ctx, syscall.ENOSPC, e.c.Folder.EndReplacement); err != nil || ctx.Err() != nil {
 			return err
 		}
 		n.log.Info("this node is a complete replica again")

@@ -49,7 +49,7 @@ func (id Identity) nextUID() UID {
 // Retire records in a node's folder that its data must not be used any more. The caller must have
 // locked the folder. A damaged node.json is renamed.
 func Retire(fsys vfs.FS, dir, node string, rand io.Reader, reason string, now time.Time) (*Folder, error) {
-	f := &Folder{fs: fsys, dir: dir, rand: rand}
+	f := newFolder(fsys, dir, rand)
 	found, err := f.readIdentity()
 	if errors.Is(err, nodefile.ErrDamaged) {
 		if err := f.moveAside(nodefile.Name); err != nil {
@@ -121,6 +121,9 @@ func (f *Folder) replace(m *Membership) error {
 		if err != nil {
 			return fmt.Errorf("copy the identity of the old data: %w", err)
 		}
+	}
+	if err := f.fs.Hold(0); err != nil {
+		return fmt.Errorf("release the reserve of the old data: %w", err)
 	}
 	for _, name := range dataFolders {
 		if err := f.moveAside(name); err != nil {

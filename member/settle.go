@@ -135,10 +135,10 @@ func indexedUpTo(log *wal.WAL) (segment uint64, any bool) {
 	return rec.End.Segment, rec.Segments > 0
 }
 
-// Settle does one step of the settle loop: it writes the index file of the oldest sealed segment
+// settle does one step of the settle loop: it writes the index file of the oldest sealed segment
 // that every group has applied, or the checkpoint after it, frees segments, or continues transfers. It
-// returns false if there was nothing to do. After an error the process must exit.
-func (e *Engine) Settle() (bool, error) {
+// returns false if there was nothing to do. After an error other than ENOSPC the process must exit.
+func (e *Engine) settle() (bool, error) {
 	if e.transfers.installing != nil { // no other checkpoint may be taken in the meantime
 		return e.install()
 	}
@@ -245,6 +245,9 @@ func (e *Engine) save() (bool, error) {
 	if errors.As(err, &damaged) {
 		e.settling.taken = nil
 		return true, e.foundDamage(vfs.Join("state", path.Base(damaged.File)), err)
+	}
+	if errors.Is(err, syscall.ENOSPC) {
+		return false, err
 	}
 	if err != nil {
 		return false, fmt.Errorf("cannot write the checkpoint; exiting (no acknowledged message is lost; check the disk, then restart the node): %w", err)

@@ -62,6 +62,10 @@ func (e *Engine) catchUp(g *group) (busy bool, err error) {
 		e.nextRange(c)
 	case c.state != nil:
 		return e.beginInstall(c), nil
+	case c.chunk != nil && len(c.chunk.Batches) > 0 && !e.mayFetch():
+		e.nextRange(c) // the range may be smaller at the next attempt
+		c.due = e.c.Mono() + fetchTimeout
+		return false, nil
 	}
 	chunk, failed := e.poll(&c.fetcher)
 	if chunk == nil {
@@ -108,6 +112,9 @@ func (e *Engine) receiveRange(c *catchUp, chunk *topics.Chunk) error {
 	complete := c.store
 	c.store = nil // after an error, the manifest may list it
 	if err := e.log.Commit(wal.Change{Add: []*wal.Store{complete}, AsOf: map[uint64]uint64{complete.Group: c.asOf}}); err != nil {
+		if errors.Is(err, syscall.ENOSPC) && e.log.Group(complete.Group).Stored().Through < complete.Last {
+			complete.Abort()
+		}
 		return err
 	}
 	if c.info = chunk.Snapshot; c.info.Term != 0 {

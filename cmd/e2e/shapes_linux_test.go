@@ -1,22 +1,16 @@
 package e2e
 
 import (
-	"bytes"
-	"context"
 	"encoding/json"
 	"errors"
 	"fmt"
 	"os"
-	"os/exec"
 	"path/filepath"
 	"regexp"
 	"strings"
-	"sync"
 	"syscall"
 	"testing"
 	"time"
-
-	"github.com/wiber/wiber/topics/client"
 )
 
 // mountSmall mounts a file system in memory at a new folder, or skips the test.
@@ -43,129 +37,22 @@ func TestReadOnlyFolderIsNamed(t *testing.T) {
 	}
 }
 
-// A node exits with a clear error when its disk is full, and the others continue. When there is
-// space again, it restarts and catches up.
-func TestFullDisk(t *testing.T) {
-	if testing.Short() {
-		t.Skip("it starts real nodes")
-	}
-	c := newCluster(t, manifest{})
-	small := mountSmall(t, "size=24m")
-	roots := map[string]string{"n1": filepath.Join(c.dir, ".data"), "n2": filepath.Join(c.dir, ".data"), "n3": small}
-	running := map[string]*exec.Cmd{}
-	outputs := map[string]*bytes.Buffer{}
-	start := func(node string) {
-		cmd := c.command("node", "--id", node, "--config", filepath.Join(c.dir, "cluster.yaml"), "--data-root", roots[node])
-		outputs[node] = new(bytes.Buffer)
-		cmd.Stdout, cmd.Stderr = outputs[node], outputs[node]
-		if err := cmd.Start(); err != nil {
-			t.Fatal(err)
-		}
-		running[node] = cmd
-	}
-	for _, node := range c.names {
-		start(node)
-	}
-	t.Cleanup(func() {
-		for _, cmd := range running {
-			cmd.Process.Kill()
-			cmd.Wait()
-		}
-	})
-	endc := make(chan error, 1)
-	go func() { endc <- running["n3"].Wait() }()
-
-	cl := c.client(client.Options{}, "n1", "n2")
-	producer, err := cl.Producer(client.ProducerOptions{})
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer producer.Close()
-	const messages, size = 600, 64 << 10
-	for i := range messages {
-		value := bytes.Repeat([]byte{byte(i)}, size)
-		if err := producer.Send(t.Context(), client.Message{Topic: "full", Value: value}, nil); err != nil {
-			t.Fatal(err)
-		}
-	}
-	if err := producer.Flush(t.Context()); err != nil {
-		t.Fatal(err)
-	}
-	select {
-	case err = <-endc:
-	case <-clock.NewTimer(30 * time.Second).C():
-		t.Fatal("n3 still runs with a full disk")
-	}
-	if err == nil || !strings.Contains(outputs["n3"].String(), "no space left on device") {
-		t.Errorf("n3 ended with %v:\n%s", err, outputs["n3"].String())
-	}
-	if err := syscall.Mount("tmpfs", small, "tmpfs", syscall.MS_REMOUNT, "size=512m"); err != nil {
-		t.Fatalf("make the disk larger: %v", err)
-	}
-	start("n3")
-	c.awaitSettled()
-	count := func(node string) int {
-		out := c.run("history", "full", "--nodes", strings.Join(c.addresses(c.names...), ","), "--node", node, "--read", "local", "-o", "json")
-		return strings.Count(out, "\n")
-	}
-	for _, node := range c.names {
-		if n := count(node); n != messages {
-			t.Errorf("%s holds %d of %d messages", node, n, messages)
-		}
-	}
-}
-
 // Clusters with a full disk can be inspected, stopped and started: the controller keeps in memory
-// what it cannot write, and status shows why nodes are down.
+// what it cannot write, and status shows the reason. The logs are too small for a reserve, so nodes
+// that are started are read-only.
 func TestCommandsWorkOnAFullDisk(t *testing.T) {
 	if testing.Short() {
 		t.Skip("it starts real nodes")
 	}
-	small := mountSmall(t, "size=150m")
-	c := newCluster(t, manifest{})
-	manifest, err := os.ReadFile(filepath.Join(c.dir, "cluster.yaml"))
-	if err != nil {
-		t.Fatal(err)
-	}
-	c.dir = small
-	c.write("cluster.yaml", string(manifest))
-	t.Cleanup(c.endAll) // before the disk is unmounted
+	c := newClusterOn(t, "size=150m", manifest{})
+	small := c.dir
 	c.run("apply", "-f", "cluster.yaml", "--wait")
 	c.run("pub", "orders", "hello")
 	fill(t, filepath.Join(small, "fill"))
 	const full = "no space left on device"
 
-	// The nodes exit when their logs need more space.
-	cl := c.client(client.Options{}, c.names...)
-	value := bytes.Repeat([]byte("x"), 700<<10)
-	ctx, cancel := context.WithCancel(t.Context())
-	var publisher sync.WaitGroup
-	publisher.Go(func() {
-		for ctx.Err() == nil {
-			_, _ = cl.Publish(ctx, client.Message{Topic: "orders", Value: value})
-		}
-	})
-	eventually(t, 60*time.Second, "status and describe say why the nodes are down", func() error {
-		for _, args := range [][]string{{"status"}, {"describe", "cluster/e2e"}} {
-			if out, stderr, err := c.try(args...); err != nil || !strings.Contains(out, full) {
-				return fmt.Errorf("%v: %v\n%s%s", args, err, out, stderr)
-			}
-		}
-		// The leader may exit before it has sent the last entry to one of the others. That node
-		// needs no space, because nothing can be written any more.
-		var others []string
-		for _, node := range c.names {
-			if out, stderr, err := c.try("describe", "node/"+node); err != nil || !strings.Contains(out, full) {
-				others = append(others, fmt.Sprintf("%s: %v\n%s%s", node, err, out, stderr))
-			}
-		}
-		if len(others) > 1 {
-			return fmt.Errorf("%q", others)
-		}
-		return nil
-	})
-	cancel()
-	publisher.Wait()
+	c.awaitOutput(full, "status")
+	c.awaitOutput(full, "describe", "cluster/e2e")
 	c.awaitLocalRead("n1", "n2", "n3")
 	eventually(t, 30*time.Second, "the topics are shown", func() error {
 		for _, args := range [][]string{{"status"}, {"get", "topics"}} {

@@ -93,7 +93,7 @@ const (
 	EventReplaced = "Replaced"
 	// EventDataDamaged: a node has a damaged file.
 	EventDataDamaged = "DataDamaged"
-	// EventDiskFull: a node only serves reads until its disk has space.
+	// EventDiskFull: a node stores no new messages until its disk has space.
 	EventDiskFull = "DiskFull"
 	// EventDiskFilling: a node's disk is full soon.
 	EventDiskFilling = "DiskFilling"

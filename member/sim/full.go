@@ -10,33 +10,48 @@ import (
 	"github.com/wiber/wiber/raftnode/vfs/vfstest"
 )
 
-// fill fills a node's disk for some time, so that it cannot create files.
+// fill fills a node's disk for some time: either no bytes are free, or no files can be created, so that
+// the reserve is of no use.
 func (m nemesis) fill(n *node) {
-	if !n.up || n.full {
+	if !n.up || n.limited() {
 		return
 	}
-	n.full = true
+	if n.full = m.chance(0.5); !n.full {
+		size := n.disk.Bytes()
+		n.space = func() int64 { return size - n.disk.Bytes() }
+	}
 	n.limit()
 	m.countReplacing("full disks", 1)
-	m.after(m.between(500*time.Millisecond, 5*time.Second), n.free)
+	if m.chance(0.3) {
+		m.crash(n, n.kill)
+	}
+	m.after(m.between(500*time.Millisecond, 5*time.Second), func() {
+		if !m.calm {
+			n.free()
+		}
+	})
 }
 
-// limit makes a full disk refuse new files of the node's process.
+// limit applies the limits of the disk to the node's process.
 func (n *node) limit() {
+	n.faults.Limit(n.space)
 	if n.full {
 		n.faults.Add(vfstest.Rule{Op: vfstest.OpCreate, Err: syscall.ENOSPC})
 	}
 }
 
+func (n *node) limited() bool { return n.full || n.space != nil }
+
 // free ends the time in which a node's disk is full.
 func (n *node) free() {
-	if n.full = false; n.faults != nil {
+	if n.full, n.space = false, nil; n.faults != nil {
 		n.faults.Clear()
+		n.limit()
 	}
 }
 
 // noSpace reports whether an error is that of the node's full disk.
-func (n *node) noSpace(err error) bool { return n.full && errors.Is(err, syscall.ENOSPC) }
+func (n *node) noSpace(err error) bool { return n.limited() && errors.Is(err, syscall.ENOSPC) }
 
 // readOnly starts a node whose normal start has failed because its disk is full. It has to apply the
 // same entries as the others, and returns its messages.

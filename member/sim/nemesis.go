@@ -208,7 +208,7 @@ func (m nemesis) leader() (best *node) {
 // damage starts a node with a log that lacks synced data. The node must notice that and not start
 // (D4). Then its log is restored.
 func (m nemesis) damage(n *node, how func(disk *vfstest.Mem, synced string, off int64) error) {
-	if !n.up || n.engine == nil || n.full {
+	if !n.up || n.engine == nil || n.limited() {
 		return
 	}
 	n.powerCut()

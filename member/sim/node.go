@@ -38,6 +38,7 @@ type node struct {
 	skew    time.Duration // error of the reference time
 	machine time.Duration // error of the machine's clock, until it is corrected at a restart
 	full    bool          // files cannot be created
+	space   func() int64  // returns the free bytes of the disk; nil: unlimited
 	backup  *backup
 	forge   func(transport.Message) // if set, processes the next raft message instead of the engine
 	// replaced is true while another process runs as this node, on its backup. original is the node
@@ -423,7 +424,11 @@ func (n *node) pump() {
 }
 
 func (n *node) append(recs []wal.Record) {
-	if err := n.engine.Append(recs); err != nil {
+	if err := n.engine.Append(recs); errors.Is(err, wal.ErrNoSpace) {
+		n.w.count("appends that waited for space")
+		n.after(tickEvery, func() { n.append(recs) })
+		return
+	} else if err != nil {
 		n.fatal("append", err)
 		return
 	}
@@ -433,7 +438,7 @@ func (n *node) append(recs []wal.Record) {
 	last := n.appends
 	n.after(idleAfter, func() {
 		if n.appends == last {
-			if err := n.log.Idle(); err != nil {
+			if err := n.log.Idle(); err != nil && !errors.Is(err, wal.ErrNoSpace) {
 				n.fatal("idle", err)
 			}
 		}
@@ -520,12 +525,8 @@ func (n *node) fatal(what string, err error) {
 	switch {
 	case errors.Is(err, vfstest.ErrPowerOff):
 		n.powerCut()
-	case errors.Is(err, errDisk), n.noSpace(err):
-		if n.full {
-			n.w.count("exits because of full disks")
-		} else {
-			n.w.count("disk errors")
-		}
+	case errors.Is(err, errDisk):
+		n.w.count("disk errors")
 		n.kill()
 		nemesis{n.w}.restart(n)
 	default:

@@ -71,6 +71,9 @@ func Run(o Options) (Report, error) {
 	if w.checks.violation == nil {
 		w.checks.final()
 	}
+	if w.checks.violation == nil && w.reclaims && o.Seed%2 == 1 {
+		overflow(w)
+	}
 	stats := w.net.Stats()
 	w.report.Counts["dropped messages"] = int(stats.Lost + stats.Cut + stats.Down)
 	w.report.Virtual = w.now

@@ -64,9 +64,9 @@ func TestSimSeeds(t *testing.T) {
 	for _, what := range []string{
 		"acknowledgements", "catalogues behind their shards", "closed timestamps of leaders", "crashes",
 		"damaged files found", "damaged replicas that stopped", "deleted topics", "disk errors", "dropped messages", "duplicates",
-		"elections", "erased folders", "exits because of full disks", "expired messages", "expired messages during a replacement",
+		"elections", "erased folders", "expired messages", "expired messages during a replacement",
 		"flipped bits in files of running nodes", "flipped bits in files of running nodes during a replacement", "flipped bits in logs",
-		"full disks", "full disks during a replacement", "impossible numbers",
+		"appends that waited for space", "recoveries from a shared full disk", "full disks", "full disks during a replacement", "impossible numbers",
 		"index files and checkpoints", "jumps of the cluster's time", "linearizable reads", "local reads",
 		"logs without their last segments", "messages that fill the tables of ids", "new replicas of erased folders", "paused processes",
 		"read-only nodes", "reads of subscribers", "refused backups", "refused messages with a known id or number",
@@ -96,6 +96,7 @@ func TestPlantedBugsAreFound(t *testing.T) {
 		planted.UncheckedStamps, planted.ForgottenKnown, planted.OlderCatalogue, planted.EpochsIgnored, planted.PartitionsIgnored,
 		planted.AgeByTimestamps, planted.PartialCheckpoint, planted.RestoredForgotten,
 		planted.ReusedAccepted, planted.StaleAccepted, planted.ErasedAccepted, planted.ForgedStart, planted.MovedIDs,
+		planted.NoReserve,
 		planted.FreedWhileLive, planted.FreedBeforeCheckpoint, planted.MergedWithoutCopy, planted.TransferFromApplied, planted.SnapshotNotSaved,
 	} {
 		t.Run(bug, func(t *testing.T) {

@@ -72,6 +72,9 @@ const (
 	ErasedAccepted = "erased_accepted"
 	// ForgedStart (member): requests of starts that a node never had are accepted.
 	ForgedStart = "forged_start"
+	// NoReserve (member): no disk space is reserved, so a node cannot free any after another
+	// program has filled the disk.
+	NoReserve = "no_reserve"
 	// MovedIDs (member): an id is not looked up in the partition that it had before its
 	// topic got more partitions.
 	MovedIDs = "moved_ids"

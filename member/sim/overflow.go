@@ -1,0 +1,97 @@
+package sim
+
+import (
+	"errors"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/wiber/wiber/topics"
+	"github.com/wiber/wiber/topics/backend"
+	"github.com/wiber/wiber/topics/wire"
+)
+
+// overflow ends a run: all nodes share a disk, which becomes full while a client publishes. After the
+// topic is deleted, or its retention is lowered, all nodes must have space again.
+func overflow(w *world) {
+	b := &ballast{w: w, topic: "ballast"}
+	b.await("the ballast is stored", func() bool { return b.stored >= ballastMessages })
+
+	size := w.diskBytes() // another program has filled the disk
+	if w.chance(0.5) {
+		size += int64(len(w.nodes)) * 256 << 10 // the client fills it
+	}
+	for _, n := range w.nodes {
+		n.space = func() int64 { return size - w.diskBytes() }
+		n.limit()
+	}
+	b.await("publishes are refused on a full disk", func() bool { return b.refused > 0 })
+
+	spec := topics.DefaultSpec
+	spec.Retention.Messages = 1
+	change := topics.NewPut(topics.TopicChange{Name: b.topic, Spec: spec})
+	if w.chance(0.5) {
+		change = topics.NewDelete(topics.Delete{Name: b.topic})
+	}
+	b.topic = ""
+	if n := w.work.anyNode(); n != nil {
+		n.engine.Change(change, restWithin, func(topics.Result, error) {})
+	}
+	b.await("all nodes free the ballast", func() bool {
+		return size-w.diskBytes() > int64(len(w.nodes))*ballastMessages*ballastBytes/2 &&
+			!slices.ContainsFunc(w.nodes, func(n *node) bool { return n.engine == nil })
+	})
+
+	b = &ballast{w: w, topic: "afterwards"}
+	b.await("publishes are accepted again", func() bool { return b.stored > 0 })
+	b.topic = ""
+	b.await("all nodes catch up", w.checks.atRest)
+	w.count("recoveries from a shared full disk")
+}
+
+const (
+	ballastMessages = 96
+	ballastBytes    = 8 << 10
+)
+
+// ballast is a client that publishes large messages.
+type ballast struct {
+	w               *world
+	topic           string // "": it publishes nothing
+	stored, refused int
+}
+
+// await publishes until a condition is true.
+func (b *ballast) await(what string, done func() bool) {
+	w := b.w
+	for end := w.now + restWithin; w.checks.violation == nil && !done(); {
+		if w.now > end {
+			w.checks.fail("timed out waiting until %s: %s", what, w.unrest())
+		}
+		if n := w.work.anyNode(); n != nil && b.topic != "" {
+			if t, ok := n.engine.Topic(b.topic); ok {
+				n.publish(&backend.Publish{Topic: t.Name, UID: t.UID, Done: b}, strings.Repeat("b", ballastBytes))
+			} else {
+				n.putTopic(b.topic, topics.DefaultSpec)
+			}
+		}
+		w.until(w.now+w.between(0, 10*time.Millisecond), func() bool { return false })
+	}
+}
+
+// Complete implements backend.Completer.
+func (b *ballast) Complete(_ wire.Receipt, err error) {
+	if err == nil {
+		b.stored++
+	} else if e, ok := errors.AsType[*wire.Error](err); ok && e.Code == wire.Busy && e.Text == topics.NoSpace.Text(0) {
+		b.refused++
+	}
+}
+
+// diskBytes returns the size of the files of all nodes.
+func (w *world) diskBytes() (bytes int64) {
+	for _, n := range w.nodes {
+		bytes += n.disk.Bytes()
+	}
+	return bytes
+}

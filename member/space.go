@@ -1,0 +1,201 @@
+package member
+
+import (
+	"errors"
+	"fmt"
+	"sync"
+	"sync/atomic"
+	"syscall"
+	"time"
+
+	"github.com/wiber/wiber/manifests/v1alpha1"
+	"github.com/wiber/wiber/member/sim/planted"
+	"github.com/wiber/wiber/raftnode"
+	"github.com/wiber/wiber/raftnode/transport"
+	"github.com/wiber/wiber/raftnode/wal"
+	"github.com/wiber/wiber/topics"
+	"github.com/wiber/wiber/topics/nodestatus"
+	"github.com/wiber/wiber/topics/wire"
+)
+
+// space is what a node knows about its disk space (docs/adr/039.md). The node holds a reserve, which
+// any of its writes may use. Its disk is full if little is free besides the complete reserve. Then it
+// stores no new messages, so that the reserve remains for freeing space.
+type space struct {
+	full     atomic.Bool
+	appended uint64 // bytes of the log at the last measurement of the append loop, which owns it
+	// The time of the next check of the reserve, and the bytes of the log at the last one. Owned by the
+	// settle loop.
+	due     time.Duration
+	checked uint64
+
+	mu        sync.Mutex    // guards the fields below
+	available int64         // free space and the reserve
+	reserve   int64         // the size of the complete reserve
+	freeing   int64         // the part of it that freeing space needs
+	failing   time.Duration // until then the disk is full, because a write has failed
+}
+
+const (
+	// A disk becomes full when fewer than fullBelow of the smallest segments fit besides the reserve,
+	// and is no longer full when freeFrom of them fit.
+	fullBelow = 4
+	freeFrom  = 6
+	// reserveEvery is the minimum time between two checks of the reserve, unless the log grows fast.
+	reserveEvery = 200 * time.Millisecond
+	// fullAfterFailure is the time for which a disk is full after ENOSPC. The file system may report
+	// free space nevertheless, for example if it has no more inodes.
+	fullAfterFailure = 2 * time.Second
+)
+
+// diskFull reports whether this node has no space for new messages.
+func (e *Engine) diskFull() bool { return e.space.full.Load() }
+
+// Append writes records to the log, and syncs it. After wal.ErrNoSpace it must be called again later
+// with the same records. After any other error the process must exit.
+func (e *Engine) Append(recs []wal.Record) error {
+	err := e.log.Append(recs)
+	if errors.Is(err, wal.ErrNoSpace) {
+		e.ranOut(err)
+	} else if n := e.log.Bytes(); int64(n-e.space.appended) >= e.log.FirstSegmentBytes()/4 {
+		e.space.appended = n
+		e.measureSpace()
+		e.c.WakeSettle() // the reserve grows with the log
+	}
+	return err
+}
+
+// Settle does one step of the settle loop, and returns false if there was nothing to do. What fails
+// because the disk is full is retried by a later call. After an error the process must exit.
+func (e *Engine) Settle() (bool, error) {
+	e.keepReserve()
+	busy, err := e.settle()
+	if errors.Is(err, syscall.ENOSPC) {
+		e.ranOut(err)
+		return busy, nil
+	}
+	return busy, err
+}
+
+// ranOut records that a write has failed although it could use the reserve.
+func (e *Engine) ranOut(err error) {
+	e.limited.Error("the disk is full and the reserve is used up; retrying until there is space", "err", err)
+	e.space.mu.Lock()
+	e.space.failing = e.c.Mono() + fullAfterFailure
+	e.space.mu.Unlock()
+	e.measureSpace()
+}
+
+// keepReserve adjusts the reserve to the size of the node's data, as far as there is space.
+func (e *Engine) keepReserve() {
+	s, r, now := &e.space, e.c.Folder.fs, e.c.Mono()
+	if now < s.due && int64(e.log.Bytes()-s.checked) < e.log.FirstSegmentBytes() {
+		return
+	}
+	s.due, s.checked = now+reserveEvery, e.log.Bytes()
+	freeing, finishing := e.reserveBytes()
+	s.mu.Lock()
+	s.freeing, s.reserve = freeing, freeing+finishing
+	s.mu.Unlock()
+	possible := e.measureSpace() - e.log.FirstSegmentBytes()/4 // other programs need a little space too
+	if planted.Bug == planted.NoReserve {
+		return
+	}
+	if err := r.Hold(min(freeing+finishing, max(r.Held(), possible))); err != nil && !errors.Is(err, syscall.ENOSPC) {
+		e.limited.Warn("cannot reserve disk space", "err", err)
+	}
+}
+
+// reserveBytes returns the two parts of the reserve. Freeing space needs a checkpoint, a compaction,
+// and small segments for commands and votes. Before that, the publishes that leaders have already
+// proposed must be finished. A small log needs less of both, and an unused one nothing.
+func (e *Engine) reserveBytes() (freeing, finishing int64) {
+	small, used := e.log.FirstSegmentBytes(), e.log.UsedBytes()
+	if used < small/4 {
+		return 0, 0
+	}
+	freeing = min(used/2, e.log.SegmentBytes()) + small
+	for _, g := range e.groups {
+		m, _ := e.settling.state.Manifest(uint64(g.id))
+		for _, f := range m.Files {
+			freeing += f.Size
+		}
+	}
+	finishing = min(used/4, int64(e.limits().leader*len(e.groups)))
+	return (freeing/small + 1) * small, (finishing/small + 1) * small
+}
+
+// measureSpace decides whether the disk is full, and returns the free space with the reserve.
+func (e *Engine) measureSpace() int64 {
+	s, f := &e.space, e.c.Folder
+	free, err := f.fs.Free(f.dir)
+	if err != nil {
+		return 0 // the folder was removed, which is reported elsewhere
+	}
+	available := int64(min(free, 1<<62)) + f.fs.Held()
+	s.mu.Lock()
+	s.available = available
+	fit, was := (available-s.reserve)/e.log.FirstSegmentBytes(), s.full.Load()
+	full := fit < fullBelow || was && fit < freeFrom || e.c.Mono() < s.failing
+	s.full.Store(full)
+	s.mu.Unlock()
+	if full && !was {
+		e.c.Logger.Error("the disk is full; this node stores no new messages", "free_bytes", free)
+	} else if was && !full {
+		e.c.Logger.Info("the disk has space again", "free_bytes", free)
+	}
+	return available
+}
+
+// leaves reports whether at least this percentage is left of what freeing space needs.
+func (s *space) leaves(percent int64) bool {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return s.available >= s.freeing*percent/100
+}
+
+// mayFetch reports whether there is space for the next chunk of a catch-up. A full node tries it too,
+// because it learns only from the snapshot which of its messages were removed.
+func (e *Engine) mayFetch() bool {
+	e.measureSpace()
+	return e.space.leaves(50)
+}
+
+// dropsAppend reports whether a raft message must be dropped because the disk is full. If the shard
+// has no majority with space, its leader proposes no more publishes. The earlier ones are then
+// accepted, because no Drop or Trim can commit before them.
+func (e *Engine) dropsAppend(m transport.Message) bool {
+	if !e.diskFull() || m.Group >= uint64(len(e.groups)) || e.Status()[m.Group].NoSpace && e.space.leaves(100) {
+		return false
+	}
+	for _, entry := range m.Raft.GetEntries() {
+		for it := topics.Commands(entry.GetData()); it.Next(); {
+			if it.Command.Kind == topics.KindPublish {
+				e.groups[m.Group].dropped.Store(entry.GetIndex())
+				return true
+			}
+		}
+	}
+	return false
+}
+
+// checkDropped refuses a read that would wait for entries for which this node has no space.
+func (e *Engine) checkDropped(id raftnode.GroupID, consistency wire.Consistency, index uint64) error {
+	if !e.diskFull() || e.Status()[id].NoSpace && e.space.leaves(100) {
+		return nil
+	}
+	g := e.groups[id]
+	if first := g.dropped.Load(); first <= g.appliedIndex() || consistency != wire.ReadLinearizable && index < first {
+		return nil
+	}
+	return wire.Errorf(wire.NoQuorum, "the disk of node %s is full, so it lacks the latest messages of %s: use another node, or read with read=local", e.nodeName(e.id), id.Name())
+}
+
+// spaceProblems returns the problem of a full disk, if there is one.
+func (e *Engine) spaceProblems() []nodestatus.Problem {
+	if !e.diskFull() {
+		return nil
+	}
+	return []nodestatus.Problem{{Reason: v1alpha1.EventDiskFull, Message: fmt.Sprintf(
+		"the disk of %s is full (%v), so it stores no new messages: delete a topic, lower its retention, or free space on the disk", e.nodeName(e.id), syscall.ENOSPC)}}
+}
