@@ -93,14 +93,14 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.instance }} has {{ $value | humanize1024 }}B of disk space left"
-          description: "A node exits when its disk is full. Its log only grows, so make room or enlarge the file system. See docs/operations.md#the-disk-is-full-or-fails"
+          description: "A node stores no messages when its disk is full. Lower the retention, make room or enlarge the file system. See docs/operations.md#the-disk-is-full-or-fails"
       - alert: WiberDiskFullSoon
         expr: predict_linear(wiber_data_folder_free_bytes[1h], 4 * 3600) < 0
         for: 10m
         labels: {severity: critical}
         annotations:
           summary: "The disk of {{ $labels.instance }} will be full within 4 hours"
-          description: "At the rate of the last hour. A node exits when its disk is full: make room, enlarge the file system, or publish less. See docs/operations.md#the-disk-is-full-or-fails"
+          description: "At the rate of the last hour. A node stores no messages when its disk is full: make room, enlarge the file system, or publish less. See docs/operations.md#the-disk-is-full-or-fails"
       - alert: WiberDataDamaged
         expr: wiber_damaged_files > 0
         labels: {severity: warning}
