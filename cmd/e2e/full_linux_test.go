@@ -6,6 +6,7 @@ import (
 	"context"
 	"fmt"
 	"net"
+	"net/http"
 	"os"
 	"path/filepath"
 	"strings"
@@ -18,15 +19,13 @@ import (
 	"github.com/wiber/wiber/topics/client"
 )
 
-const smallSegments = "  segmentSize: 1MiB\n"
-
 // A node whose disk is full stays up and forwards, and the others continue. It catches up by itself
 // when a topic is deleted, or when the disk is enlarged.
 func TestFullDisk(t *testing.T) {
 	if testing.Short() {
 		t.Skip("it starts real nodes")
 	}
-	c := newCluster(t, manifest{spec: smallSegments})
+	c := newCluster(t, smallSegments)
 	small := mountSmall(t, "size=24m")
 	for node, root := range map[string]string{"n1": filepath.Join(c.dir, ".data"), "n2": filepath.Join(c.dir, ".data"), "n3": small} {
 		cmd, out := c.command("node", "--id", node, "--config", filepath.Join(c.dir, "cluster.yaml"), "--data-root", root), new(bytes.Buffer)
@@ -63,7 +62,15 @@ func TestFullDisk(t *testing.T) {
 	}
 
 	overfill("first")
-	c.run("delete", "topic", "first", nodes)
+	request, err := http.NewRequest(http.MethodDelete, c.nodeURL("n3", "/v1/topics/first?allow-data-loss=true"), nil)
+	if err != nil {
+		t.Fatal(err)
+	}
+	response, err := http.DefaultClient.Do(request)
+	if err != nil || response.StatusCode >= 300 {
+		t.Fatalf("delete the topic: %v, %v", response, err)
+	}
+	response.Body.Close()
 	c.awaitSettled()
 
 	overfill("second")
@@ -82,7 +89,7 @@ func TestNodesRecoverFromASharedFullDisk(t *testing.T) {
 	if testing.Short() {
 		t.Skip("it starts real nodes")
 	}
-	c := newClusterOn(t, "size=100m", manifest{spec: smallSegments})
+	c := newClusterOn(t, "size=100m", smallSegments)
 	retention := c.write("topic.yaml", "apiVersion: wiber.dev/v1alpha1\nkind: Topic\nmetadata:\n  name: first\nspec:\n  retention:\n    messages: 1\n")
 	c.run("apply", "-f", "cluster.yaml", "--wait")
 	c.run("pub", "orders", "hello")
@@ -92,15 +99,15 @@ func TestNodesRecoverFromASharedFullDisk(t *testing.T) {
 		remedy []string
 	}{
 		{"first", []string{"apply", "-f", retention}},
-		{"second", []string{"delete", "topic", "second"}},
+		{"second", []string{"delete", "topic", "second", "--allow-data-loss"}},
 	} {
 		stop := c.flood(round.topic)
+		c.awaitOutput("stores no new messages", "status")
+		fill(t, filepath.Join(c.dir, round.topic))
 		for _, node := range c.names {
 			c.awaitOutput("the disk of "+node+" is full", "describe", "node", node)
 		}
-		c.awaitOutput("is full", "status")
 		stop()
-		fill(t, filepath.Join(c.dir, round.topic))
 		c.awaitReply("n1", "PUB "+round.topic+" x", "-ERR BUSY disk full: ")
 		c.run("restart", "n3")
 		c.awaitOutput("| hello", "history", "orders", "--read=linearizable", "--node=n3")
