@@ -21,7 +21,7 @@ type peer struct {
 	disk            diskState
 
 	delayed *raftpb.Message // a MsgApp without entries that was not sent yet
-	aged    bool            // delayed was already there at the last release
+	aged    bool            // delayed has waited for one call of release; the next one sends it
 	sent    uint64          // highest commit index sent in this term
 }
 
