@@ -26,6 +26,11 @@ func overflow(w *world) {
 		n.limit()
 	}
 	b.await("publishes are refused on a full disk", func() bool { return b.refused > 0 })
+	end := w.now + 2*time.Second
+	b.await("another program has taken what the nodes can free", func() bool {
+		size = w.diskBytes()
+		return w.now >= end
+	})
 
 	spec := topics.DefaultSpec
 	spec.Retention.Messages = 1
