@@ -41,7 +41,8 @@ const (
 	// and is no longer full when freeFrom of them fit.
 	fullBelow = 4
 	freeFrom  = 6
-	// reserveEvery is the minimum time between two checks of the reserve, unless the log grows fast.
+	// reserveEvery is the minimum time between two checks of the reserve, unless the log grows fast
+	// or the disk is full.
 	reserveEvery = 200 * time.Millisecond
 	// fullAfterFailure is the time for which a disk is full after ENOSPC. The file system may report
 	// free space nevertheless, for example if it has no more inodes.
@@ -68,8 +69,8 @@ func (e *Engine) Append(recs []wal.Record) error {
 // Settle does one step of the settle loop, and returns false if there was nothing to do. What fails
 // because the disk is full is retried by a later call. After an error the process must exit.
 func (e *Engine) Settle() (bool, error) {
-	e.keepReserve()
 	busy, err := e.settle()
+	e.keepReserve() // before another program takes what the step has freed
 	if errors.Is(err, syscall.ENOSPC) {
 		e.ranOut(err)
 		return busy, nil
@@ -89,7 +90,7 @@ func (e *Engine) ranOut(err error) {
 // keepReserve adjusts the reserve to the size of the node's data, as far as there is space.
 func (e *Engine) keepReserve() {
 	s, r, now := &e.space, e.c.Folder.fs, e.c.Mono()
-	if now < s.due && int64(e.log.Bytes()-s.checked) < e.log.FirstSegmentBytes() {
+	if !e.diskFull() && now < s.due && int64(e.log.Bytes()-s.checked) < e.log.FirstSegmentBytes() {
 		return
 	}
 	s.due, s.checked = now+reserveEvery, e.log.Bytes()
@@ -97,11 +98,16 @@ func (e *Engine) keepReserve() {
 	s.mu.Lock()
 	s.freeing, s.reserve = freeing, freeing+finishing
 	s.mu.Unlock()
-	possible := e.measureSpace() - e.log.FirstSegmentBytes()/4 // other programs need a little space too
+	possible := e.measureSpace()
 	if planted.Bug == planted.NoReserve {
 		return
 	}
-	if err := r.Hold(min(freeing+finishing, max(r.Held(), possible))); err != nil && !errors.Is(err, syscall.ENOSPC) {
+	size := min(freeing+finishing, max(r.Held(), possible))
+	err := r.Hold(size)
+	if errors.Is(err, syscall.ENOSPC) { // the file system may need some blocks for metadata
+		err = r.Hold((r.Held() + size) / 2)
+	}
+	if err != nil && !errors.Is(err, syscall.ENOSPC) {
 		e.limited.Warn("cannot reserve disk space", "err", err)
 	}
 }

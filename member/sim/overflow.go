@@ -51,7 +51,9 @@ func overflow(w *world) {
 	b.await("publishes are accepted again", func() bool { return b.stored > 0 })
 	b.topic = ""
 	b.await("all nodes catch up", w.checks.atRest)
-	w.count("recoveries from a shared full disk")
+	if w.checks.violation == nil {
+		w.count("recoveries from a shared full disk")
+	}
 }
 
 const (
