@@ -95,7 +95,7 @@ const (
 	EventDataDamaged = "DataDamaged"
 	// EventDataRepaired: a node has replaced a damaged file.
 	EventDataRepaired = "DataRepaired"
-	// EventDiskFull: a node only serves reads until its disk has space.
+	// EventDiskFull: a node stores no new messages until its disk has space.
 	EventDiskFull = "DiskFull"
 	// EventDiskFilling: a node's disk is full soon.
 	EventDiskFilling = "DiskFilling"
