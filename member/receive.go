@@ -141,7 +141,7 @@ func (e *Engine) firstReceipts(g *group, results []topics.Result) {
 		}
 		if err != nil {
 			e.limited.Error("cannot read the first receipt of a duplicate", g.id.Attr(), "offset", r.Offset, "err", e.readError(err))
-			r.NoOffset = true // the message is stored, but its receipt is unknown
+			r.Code, r.Duplicate = topics.Unreadable, false
 			continue
 		}
 		r.Stamp = first.Stamp

@@ -248,3 +248,28 @@ func TestMergeOfDamagedStateFiles(t *testing.T) {
 		t.Errorf("%d messages, %v; the node says %s", n, err, said.String())
 	}
 }
+
+// The node cannot tell whether the message is a duplicate, or a different one with the same id.
+func TestDuplicateOfADamagedMessageIsNotAcknowledged(t *testing.T) {
+	s := newSingle(t, 11)
+	topic, _ := s.Topic("a")
+	publish := func(value string) error {
+		var got answered
+		s.Publish(&backend.Publish{Topic: "a", UID: topic.UID, ID: "1", Batch: batch.AppendRecord(nil, &batch.Record{Value: []byte(value)}), Done: &got})
+		s.pump()
+		return got.err
+	}
+	if err := publish("first"); err != nil {
+		t.Fatal(err)
+	}
+	stored, err := s.Read(topic.Stream(0), 0, 1)
+	if err == nil {
+		err = s.disk.Flip(path.Join("log", stored[0].Pos.File()), stored[0].Pos.Offset+20, 1)
+	}
+	if err != nil {
+		t.Fatal(err)
+	}
+	if e, ok := errors.AsType[*wire.Error](publish("second")); !ok || e.Code != wire.Internal {
+		t.Errorf("err = %v", e)
+	}
+}

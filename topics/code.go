@@ -44,6 +44,9 @@ const (
 	NotNext Code = 14
 	// NoSpace: fewer than a majority of the shard's replicas have disk space.
 	NoSpace Code = 15
+	// Unreadable: the id or number is known, but the leader cannot read the stored message to compare
+	// it. This code is only sent to the requesting node, and is not part of the state.
+	Unreadable Code = 16
 )
 
 // Word returns the error word of the text protocol, "" for OK.
@@ -104,6 +107,8 @@ func (c Code) Text(expected uint64) string {
 		return "a later epoch has begun: another program publishes with the producer's name"
 	case NoProducer:
 		return "the producer is unknown in this partition, or has expired: get an epoch with PRODUCER"
+	case Unreadable:
+		return "a message with this id or number is stored, but the leader's copy is damaged and cannot be compared: try again when it is repaired"
 	case NoSpace:
 		return "disk full: fewer than a majority of the shard's replicas have space; delete a topic, lower its retention, or free disk space"
 	case NotNext:
