@@ -197,7 +197,7 @@ func liveBytes(s wal.Usage, first uint64) int64 {
 	switch {
 	case first <= s.First:
 		return s.Bytes
-	case first >= s.Next || planted.Bug == planted.FreedWhileLive:
+	case first >= s.Next:
 		return 0
 	}
 	return max(1, int64(float64(s.Bytes)*float64(s.Next-first)/float64(s.Next-s.First)))

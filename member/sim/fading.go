@@ -140,3 +140,15 @@ func (f *fading) checkTopic(n *node, t *fadingTopic) {
 		}
 	}
 }
+
+// checkCheckpoint checks that a node that has just started has all messages of its checkpoint, although
+// they may have expired since (D7).
+func (f *fading) checkCheckpoint(n *node) {
+	for _, t := range f.topics {
+		if topic, ok := n.engine.Topic(t.name); ok && n.original == nil {
+			if _, err := n.engine.Read(topic.Stream(0), 0, 1<<20); err != nil && !n.unreadable(err) {
+				f.w.checks.fail("%s cannot read topic %s after its start: %v", n.name, t.name, err)
+			}
+		}
+	}
+}

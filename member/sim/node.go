@@ -267,6 +267,7 @@ func (n *node) recover() error {
 		return err
 	}
 	n.engine = e
+	n.w.fading.checkCheckpoint(n)
 	n.link = n.w.net.Attach(n.id, uint64(n.identity().Start), n.receiver())
 	if n.link.Greet(); n.engine == nil {
 		return nil // the peers have refused it

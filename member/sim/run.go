@@ -108,7 +108,7 @@ func newWorld(o Options) *world {
 	}
 	w.churn = newChurn(w)
 	w.growth = newGrowth(w)
-	newFading(w)
+	w.fading = newFading(w)
 	return w
 }
 

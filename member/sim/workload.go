@@ -335,11 +335,11 @@ func (l *workload) read() {
 		return
 	}
 	s := l.streams[l.w.rnd.IntN(len(l.streams))]
-	level := l.w.rnd.IntN(3)
-	n.do(func() { l.readAt(n, s, level) })()
+	consistency := l.w.rnd.IntN(3)
+	n.do(func() { l.readAt(n, s, consistency) })()
 }
 
-func (l *workload) readAt(n *node, s streamName, level int) {
+func (l *workload) readAt(n *node, s streamName, consistency int) {
 	t, ok := n.engine.Topic(s.topic)
 	if !ok || s.partition >= t.Partitions {
 		return
@@ -347,7 +347,7 @@ func (l *workload) readAt(n *node, s streamName, level int) {
 	stream := topics.Stream{UID: t.UID, Partition: s.partition}
 	group := l.w.group(stream)
 	end := l.w.checks.acked[stream]
-	switch level {
+	switch consistency {
 	case 0:
 		l.w.count("local reads")
 		l.w.checks.read(n, stream, 0)

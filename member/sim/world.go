@@ -31,6 +31,7 @@ type world struct {
 	work   *workload
 	churn  *churn
 	growth *growth
+	fading *fading
 	checks *checks
 	report Report
 	calm   bool  // there are no more faults

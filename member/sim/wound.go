@@ -74,7 +74,8 @@ func (n *node) needsSnapshot() bool {
 	return slices.ContainsFunc(n.engine.Status(), func(s raftnode.GroupStatus) bool { return s.NeedsSnapshot != 0 })
 }
 
-// settled counts what a step of the settle loop has done, and records the log after a snapshot.
+// settled counts what a step of the settle loop has done, and records the log after a snapshot. The
+// power may fail right after such a step.
 func (c *checks) settled(n *node, before nodestatus.Storage) {
 	now := n.engine.Storage()
 	for what, happened := range map[string]bool{
@@ -87,6 +88,9 @@ func (c *checks) settled(n *node, before nodestatus.Storage) {
 		if happened {
 			c.w.count(what)
 		}
+	}
+	if now.FreedBytes > before.FreedBytes && !c.w.calm && c.w.chance(0.02) {
+		n.after(0, func() { nemesis{c.w}.crash(n, n.powerCut) })
 	}
 	if now.Snapshots == before.Snapshots {
 		return

@@ -5,6 +5,8 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+
+	"github.com/wiber/wiber/member/sim/planted"
 )
 
 // Lookups of batches cover the segments with an index file. They rely on no order of the segments:
@@ -201,7 +203,7 @@ func (w *WAL) Batches(r GroupRange, first func(Stream) uint64) (found []Located,
 		}
 		err := seg.eachPart(func(p part) error {
 			from := first(p.s.Stream)
-			if from >= p.s.next {
+			if from >= p.s.next || planted.Bug == planted.FreedWhileLive && from > p.s.first {
 				return nil
 			}
 			i, err := p.seek(func(b StreamRecord) bool { return b.Next() > from && b.Index >= r.First })

@@ -78,7 +78,7 @@ const (
 	// MovedIDs (member): an id is not looked up in the partition that it had before its
 	// topic got more partitions.
 	MovedIDs = "moved_ids"
-	// FreedWhileLive (member): a partition's batches in a segment count as dead if the first one is.
+	// FreedWhileLive (raftnode/wal): a partition's batches in a segment count as dead if the first one is.
 	FreedWhileLive = "freed_while_live"
 	// FreedBeforeCheckpoint (member): segments are freed although a restart would still need them.
 	FreedBeforeCheckpoint = "freed_before_checkpoint"
