@@ -8,6 +8,7 @@ import (
 
 	"github.com/wiber/wiber/member"
 	"github.com/wiber/wiber/raftnode/vfs"
+	"github.com/wiber/wiber/raftnode/vfs/vfstest"
 	"github.com/wiber/wiber/topics/wire"
 )
 
@@ -104,8 +105,9 @@ func (n *node) scrub() {
 	n.after(max(pause, time.Millisecond), n.scrub)
 }
 
-// unreadable reports whether a node may refuse a read because of its damaged file.
+// unreadable reports whether a node may refuse a read because of its damaged file, or because its
+// power has just failed.
 func (n *node) unreadable(err error) bool {
 	var e *wire.Error
-	return (n.rotten != nil || n.wounded != nil) && errors.As(err, &e) && e.Code == wire.Internal
+	return errors.Is(err, vfstest.ErrPowerOff) || (n.rotten != nil || n.wounded != nil) && errors.As(err, &e) && e.Code == wire.Internal
 }
