@@ -204,3 +204,14 @@ func TestThrottleFollowsTheLog(t *testing.T) {
 		}
 	}
 }
+
+// A range begins again, for example on a full disk, while a chunk from its middle is waiting. If that
+// chunk were stored, the batches before it would be missing.
+func TestChunkOfAnAbandonedRangeIsNotStored(t *testing.T) {
+	s := newSingle(t, 1)
+	c := &catchUp{fetcher: fetcher{g: s.groups[1], fetch: topics.Fetch{ID: 7}, chunk: &topics.Chunk{ID: 7}}}
+	s.nextRange(c)
+	if chunk, _ := s.poll(&c.fetcher); chunk != nil {
+		t.Errorf("%+v", chunk)
+	}
+}

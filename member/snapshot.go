@@ -101,6 +101,7 @@ func (e *Engine) nextRange(c *catchUp) {
 		stored.Through = max(stored.Through, c.g.appliedIndex())
 	}
 	*c = catchUp{fetcher: c.fetcher}
+	c.chunk = nil // it answers a request for the previous range
 	c.fetch = topics.Fetch{First: stored.Through + 1, MinIndex: max(stored.AsOf, e.Status()[c.g.id].NeedsSnapshot)}
 }
 
