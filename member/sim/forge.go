@@ -57,6 +57,7 @@ func (m nemesis) forgeRaft(n *node) {
 	which := m.rnd.IntN(3)
 	n.forge = func(message transport.Message) {
 		r := message.Raft
+		r.Entries = nil // a node with a full disk would drop the message without checking it
 		switch which {
 		case 0:
 			r.Term = new(uint64(1<<64 - 3))
