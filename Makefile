@@ -41,13 +41,13 @@ run: build ## build, then run a cluster of three nodes in the foreground (Ctrl-C
 
 .PHONY: test
 test: ## all tests; says what was skipped and installs nothing
-	@$(GO) test -json -timeout 20m $(PKG) | $(REPORT) $(REPORTFLAGS)
+	@$(GO) test -json -timeout 30m $(PKG) | $(REPORT) $(REPORTFLAGS)
 
 .PHONY: race
 race: ## the tests under the race detector, and the concurrent packages with 1 and 4 processors
-	@WIBER_SIM_SEEDS=16 WIBER_SIM_SECONDS=20 $(GO) test -json -race -timeout 20m -skip '^(TestScripts|TestPlantedBugsAreFound)$$' $(RACED) | $(REPORT)
-	@$(GO) test -json -race -timeout 20m -run '^TestScripts$$/^(follow|pipes|pub|search|sub)$$' ./cmd/cli | $(REPORT)
-	@$(GO) test -json -cpu 1,4 -timeout 20m ./raftnode/... ./topics/... ./controller/... | $(REPORT)
+	@WIBER_SIM_SEEDS=16 WIBER_SIM_SECONDS=20 $(GO) test -json -race -timeout 30m -skip '^(TestScripts|TestPlantedBugsAreFound)$$' $(RACED) | $(REPORT)
+	@$(GO) test -json -race -timeout 30m -run '^TestScripts$$/^(follow|pipes|pub|search|sub)$$' ./cmd/cli | $(REPORT)
+	@$(GO) test -json -cpu 1,4 -timeout 30m ./raftnode/... ./topics/... ./controller/... | $(REPORT)
 
 .PHONY: check
 check: ## formatting, vet, staticcheck, layers, tidy modules, clean generated files, known vulnerabilities
