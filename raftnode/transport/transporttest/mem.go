@@ -176,6 +176,7 @@ func (n *Mem) HealAll() {
 			}
 		}
 	}
+	clear(n.cuts) // of nodes that are not attached yet
 }
 
 // Severed reports whether one of the directions between two nodes is interrupted.
