@@ -32,8 +32,10 @@ func (m nemesis) forge(n *node) {
 	case 2:
 		request := topics.NewStart()
 		request.Sequence = 1
-		n.engine.Receive(o.id, transport.Message{Kind: transport.KindRequests, Group: group,
-			Body: topics.EncodeRequests(nil, topics.ForwardingSession{RaftID: o.id, Start: start}, []topics.Request{request})})
+		for group := range uint64(m.o.Shards + 1) { // only a leader would accept it
+			n.engine.Receive(o.id, transport.Message{Kind: transport.KindRequests, Group: group,
+				Body: topics.EncodeRequests(nil, topics.ForwardingSession{RaftID: o.id, Start: start}, []topics.Request{request})})
+		}
 		m.after(time.Second, func() { m.unknown(o, member.Start(start)) })
 	case 3:
 		term := n.engine.Status()[group].Term
