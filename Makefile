@@ -45,7 +45,7 @@ test: ## all tests; says what was skipped and installs nothing
 
 .PHONY: race
 race: ## the tests under the race detector, and the concurrent packages with 1 and 4 processors
-	@WIBER_SIM_SEEDS=16 WIBER_SIM_SECONDS=20 $(GO) test -json -race -timeout 30m -skip '^(TestScripts|TestPlantedBugsAreFound)$$' $(RACED) | $(REPORT)
+	@WIBER_SIM_SEEDS=20 WIBER_SIM_SECONDS=20 $(GO) test -json -race -timeout 30m -skip '^(TestScripts|TestPlantedBugsAreFound)$$' $(RACED) | $(REPORT)
 	@$(GO) test -json -race -timeout 30m -run '^TestScripts$$/^(follow|pipes|pub|search|sub)$$' ./cmd/cli | $(REPORT)
 	@$(GO) test -json -cpu 1,4 -timeout 30m ./raftnode/... ./topics/... ./controller/... | $(REPORT)
 
