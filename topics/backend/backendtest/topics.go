@@ -2,6 +2,7 @@ package backendtest
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"sort"
 	"strconv"
@@ -79,8 +80,13 @@ func (f *Fake) EnsureTopic(ctx context.Context, name string) (*topics.Topic, err
 	object.Annotations = map[string]string{v1alpha1.AnnotationCreatedBy: v1alpha1.CreatedByPublish}
 	object.Spec.MaxMessageBytes = f.Max
 	_, _, err := f.PutTopic(ctx, object)
-	t, _ := f.Topic(name)
-	return t, err
+	if t, ok := f.Topic(name); ok { // a test may have created it in the meantime, with more partitions
+		return t, nil
+	}
+	if _, refused := errors.AsType[*backend.RefusedError](err); err == nil || refused { // or deleted it again
+		return f.EnsureTopic(ctx, name)
+	}
+	return nil, err
 }
 
 // FindTopic implements backend.Topics. It calls Barrier first, as a real node does.
