@@ -112,8 +112,8 @@ func TestOtherUsersThatCloseAtOnceAreNotLocal(t *testing.T) {
 // Another user could send a command, reset the connection, and wait until a process of ours
 // gets the same port.
 func TestOwnerOfAResetConnection(t *testing.T) {
-	ln := listen(t)
-	first, err := net.Dial("tcp", ln.Addr().String())
+	ln, dialer := listen(t), dialerWithOnePort(t)
+	first, err := dialer.Dial("tcp", ln.Addr().String())
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -121,7 +121,7 @@ func TestOwnerOfAResetConnection(t *testing.T) {
 		t.Fatal(err)
 	}
 	first.Close()
-	second, err := (&net.Dialer{LocalAddr: first.LocalAddr()}).Dial("tcp", ln.Addr().String())
+	second, err := dialer.Dial("tcp", ln.Addr().String())
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -135,6 +135,33 @@ func TestOwnerOfAResetConnection(t *testing.T) {
 		if uid, ok := userOf(conn); ok != known {
 			t.Error(uid, ok)
 		}
+	}
+}
+
+// dialerWithOnePort returns a dialer whose connections all come from the same port. A socket holds
+// the port until the test ends: the kernel shares other ports among the connections of all programs,
+// so they cannot be bound again.
+func dialerWithOnePort(t *testing.T) *net.Dialer {
+	t.Helper()
+	check := func(err error) {
+		t.Helper()
+		if err != nil {
+			t.Fatal(err)
+		}
+	}
+	share := func(fd int) error { return unix.SetsockoptInt(fd, unix.SOL_SOCKET, unix.SO_REUSEPORT, 1) }
+	holder, err := unix.Socket(unix.AF_INET, unix.SOCK_STREAM|unix.SOCK_CLOEXEC, 0)
+	check(err)
+	t.Cleanup(func() { unix.Close(holder) })
+	check(unix.Bind(holder, &unix.SockaddrInet4{Addr: [4]byte{127, 0, 0, 1}}))
+	check(share(holder))
+	bound, err := unix.Getsockname(holder)
+	check(err)
+	return &net.Dialer{
+		LocalAddr: &net.TCPAddr{IP: net.IPv4(127, 0, 0, 1), Port: bound.(*unix.SockaddrInet4).Port},
+		Control: func(_, _ string, socket syscall.RawConn) error {
+			return socket.Control(func(fd uintptr) { check(share(int(fd))) })
+		},
 	}
 }
 
