@@ -5,9 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"math/rand/v2"
 	"net"
-	"sync/atomic"
 	"time"
 
 	"github.com/wiber/wiber/timesvc"
@@ -30,7 +28,7 @@ type conn struct {
 	ctx   context.Context // ends when the connection is closed from this side
 	end   context.CancelCauseFunc
 	clock timesvc.Clock
-	// patience is how long next waits for the node; 0: without a limit.
+	// patience is how long next waits for the node, or 0 for no limit.
 	patience time.Duration
 	quiet    timesvc.Timer // limits how long next waits
 }
@@ -114,50 +112,9 @@ func (cn *conn) expect(reply *wire.Reply, kind wire.Kind) error {
 	return nil
 }
 
-// isLockedOut reports whether a node refused a connection because of the password, so that
-// trying again is useless.
+// isLockedOut reports whether a node refused a connection because of the password. A retry cannot
+// help then.
 func isLockedOut(err error) bool {
 	var refused *wire.Error
 	return errors.As(err, &refused) && refused.Code == wire.NoPassword
-}
-
-// route leads a reader or a Producer from one node to the next after a failure.
-type route struct {
-	c     *Client
-	at    *atomic.Int64 // counts the changes to the next node; readers share it
-	node  int64         // the value of at when connect was called
-	began time.Duration // on the clock's Mono: when connect was called
-	fails int           // in a row
-}
-
-func (r *route) connect(ctx context.Context) (*conn, error) {
-	r.node, r.began = r.at.Load(), r.c.opt.Clock.Mono()
-	return r.c.dial(ctx, r.c.opt.Nodes[r.node%int64(len(r.c.opt.Nodes))])
-}
-
-// leave makes connect use another node, and returns how long to wait before. There is a pause each
-// time that all nodes have failed: 25 ms to 1 s since the last connect, twice as long each time, with
-// jitter.
-func (r *route) leave() time.Duration {
-	r.at.CompareAndSwap(r.node, r.node+1)
-	r.fails++
-	nodes := len(r.c.opt.Nodes)
-	if r.fails%nodes != 0 {
-		return 0
-	}
-	pause := min(25*time.Millisecond<<min(r.fails/nodes-1, 10), time.Second)
-	return pause/2 + rand.N(pause) - (r.c.opt.Clock.Mono() - r.began)
-}
-
-// sleep waits for d, or until ctx ends.
-func sleep(ctx context.Context, clock timesvc.Clock, d time.Duration) {
-	if d <= 0 {
-		return
-	}
-	t := clock.NewTimer(d)
-	defer t.Stop()
-	select {
-	case <-t.C():
-	case <-ctx.Done():
-	}
 }

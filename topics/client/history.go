@@ -70,7 +70,7 @@ func (c *Client) History(ctx context.Context, topic string, opt HistoryOptions) 
 // Next reads the next message and reports whether there is one.
 func (h *History) Next() bool {
 	if !h.over {
-		if err := h.retry(h.read); err != nil {
+		if err := h.do(h.read); err != nil {
 			h.end(err)
 		}
 	}

@@ -61,7 +61,7 @@ func (c *Client) MaxMessage(ctx context.Context, want int) (int, error) {
 	}
 	r := c.newReader(ctx, wire.Ping, 0, dialTimeout)
 	defer r.close()
-	err := r.retry(func() error { return r.connect(&wire.Request{Verb: wire.Ping}) })
+	err := r.do(func() error { return r.connect(&wire.Request{Verb: wire.Ping}) })
 	return int(c.max.Load()), err // the node's greeting has set max
 }
 
@@ -70,7 +70,7 @@ func (c *Client) MaxMessage(ctx context.Context, want int) (int, error) {
 func (c *Client) list(ctx context.Context, q *wire.Request, limit time.Duration, begin func(), line func(*wire.Reply)) error {
 	r := c.newReader(ctx, q.Verb, c.patience(), limit)
 	defer r.close()
-	return r.retry(func() error {
+	return r.do(func() error {
 		begin()
 		if err := r.connect(q); err != nil {
 			return err

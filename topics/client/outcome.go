@@ -10,7 +10,8 @@ import (
 	"github.com/wiber/wiber/topics/wire"
 )
 
-// answered settles the oldest sent message with a reply. An error ends the connection.
+// answered handles the reply to the oldest sent message. If it returns an error, the connection is
+// closed.
 func (p *Producer) answered(reply *wire.Reply) error {
 	p.mu.Lock()
 	p.replies++
@@ -46,7 +47,7 @@ func (p *Producer) answered(reply *wire.Reply) error {
 	if p.stopped == nil && reply.Err.Code.Retryable() && p.c.opt.Clock.Mono() < e.deadline && (e.named || !e.doubt) {
 		p.refusal = reply.Err
 		p.mu.Unlock()
-		return fmt.Errorf("%w: %w", errRetry, reply.Err) // in order, everything is sent again
+		return fmt.Errorf("%w: %w", errRetry, reply.Err) // the next connection sends all messages again, in order
 	}
 	failed := p.pop()
 	if class == wire.NotWritten && failed.doubt && !certain(reply.Err) {
@@ -71,8 +72,8 @@ func (p *Producer) answered(reply *wire.Reply) error {
 	return err
 }
 
-// certain reports whether a refusal implies that no earlier try was written either: otherwise
-// the shard would have recognised the message's number.
+// certain reports whether a refusal proves that no earlier attempt was written either. The shard
+// returns these errors only for a sequence number that it has not seen.
 func certain(err error) bool {
 	var refused *wire.Error
 	return errors.As(err, &refused) && (refused.Code == wire.Reused || refused.Code == wire.Partitions)
@@ -101,8 +102,8 @@ func (p *Producer) pop() entry {
 	return e
 }
 
-// doubtful returns the length of the queue up to the last message that is on the wire, or
-// may be written.
+// doubtful returns the length of the queue up to the last message that is in flight or may have
+// been written.
 func (p *Producer) doubtful() int {
 	end := p.queue.Len()
 	for end > p.sent && !p.queue.Items()[end-1].doubt {
@@ -125,8 +126,8 @@ func (p *Producer) drained() error {
 }
 
 // broken decides which messages are sent again after a connection has broken, and fails the
-// others. It reports whether the Producer has ended.
-func (p *Producer) broken(err error) bool {
+// others. If the Producer has ended, it returns the reason.
+func (p *Producer) broken(err error) error {
 	p.mu.Lock()
 	now := p.c.opt.Clock.Mono()
 	if isLockedOut(err) && p.max == 0 {
@@ -136,17 +137,17 @@ func (p *Producer) broken(err error) bool {
 	p.markUnansweredLocked(err)
 	kept, failed := p.splitBacklogLocked(err, now)
 	p.requeueLocked(kept, now)
-	ended := p.stopped != nil
+	stopped := p.stopped
 	p.mu.Unlock()
 	for _, o := range failed {
 		p.deliver(o.entry, o.result)
 	}
 	p.tellWaiting(true)
-	return ended
+	return stopped
 }
 
-// markUnansweredLocked records that the sent messages may have been written. With errRetry, the
-// oldest one has had its answer.
+// markUnansweredLocked records that the sent messages may have been written. If err is errRetry,
+// the oldest one is left out, because that error is its answer.
 func (p *Producer) markUnansweredLocked(err error) {
 	unanswered := p.queue.Items()[:p.sent]
 	if len(unanswered) > 0 && errors.Is(err, errRetry) {
@@ -209,7 +210,7 @@ func (p *Producer) failure(e *entry, err error, now time.Duration) error {
 	return nil
 }
 
-// stop makes the Producer take and send no more messages. The first reason is kept.
+// stop makes the Producer stop accepting and sending messages. The first reason is kept.
 func (p *Producer) stop(err error) {
 	p.mu.Lock()
 	defer p.mu.Unlock()

@@ -13,10 +13,11 @@ import (
 // forever, as a reader's limit, means that it has none.
 const forever = math.MaxInt64
 
-// errLags is the error of a node that does not know yet what another node has answered.
+// errLags means that a node has not yet applied something that another node has returned.
 var errLags = errors.New("the node is behind")
 
-// reader asks one node after the other. History, Subscription and the lists of topics and
+// reader sends a request and reads its replies, on another node if one fails.
+// History, Subscription and the lists of topics and
 // nodes are built on it.
 type reader struct {
 	route
@@ -24,11 +25,11 @@ type reader struct {
 	cancel   context.CancelCauseFunc
 	verb     wire.Verb
 	patience time.Duration // how long a node may be silent while it owes a reply
-	limit    time.Duration // how long retry tries
+	limit    time.Duration // how long do keeps retrying
 
 	cn    *conn // or nil
 	reply wire.Reply
-	over  bool
+	over  bool  // the iteration has ended
 	err   error // why it ended
 }
 
@@ -43,20 +44,18 @@ func (c *Client) newReader(ctx context.Context, verb wire.Verb, patience, limit 
 	return r
 }
 
-// retry calls step until it succeeds, with another connection after each error. It returns an
-// error if trying again is useless, if ctx has ended, or when the limit has passed and every
-// node had its turn.
-func (r *reader) retry(step func() error) error {
+// do calls step until it succeeds, with a new connection after each error. It returns an error if
+// a retry cannot help, if ctx has ended, or if the limit has passed and every node was tried.
+func (r *reader) do(step func() error) error {
 	since := r.c.opt.Clock.Mono()
-	var last error // the best explanation
-	for r.fails = 0; ; {
-		err := context.Cause(r.ctx)
-		if err == nil {
-			err = step()
+	var last error // the most informative error so far: a node's answer is preferred
+	attempt := func() error {
+		if err := context.Cause(r.ctx); err != nil {
+			return err
 		}
-		if err == nil {
-			return nil
-		}
+		return step()
+	}
+	return r.retry(r.ctx, attempt, func(err error) error {
 		if r.cn != nil {
 			err = fmt.Errorf("%s: %w", r.cn.addr, err)
 		}
@@ -74,12 +73,12 @@ func (r *reader) retry(step func() error) error {
 		if refused != nil || !errors.As(last, &refused) {
 			last = err
 		}
-		pause := r.leave()
-		if late && r.fails >= len(r.c.opt.Nodes) {
-			return fmt.Errorf("client: %v: no response within %v; last error: %w", r.verb, r.limit, last)
+		if !late || r.fails < len(r.c.opt.Nodes) {
+			return nil
 		}
-		sleep(r.ctx, r.c.opt.Clock, pause)
-	}
+		r.skipNode()
+		return fmt.Errorf("client: %v: no response within %v; last error: %w", r.verb, r.limit, last)
+	})
 }
 
 // connect connects to a node and sends a request.
@@ -100,7 +99,7 @@ func (r *reader) disconnect() {
 	}
 }
 
-// close ends the reader and what it is waiting for.
+// close closes the reader and interrupts a call that is waiting.
 func (r *reader) close() {
 	r.cancel(ErrClosed)
 	r.disconnect()

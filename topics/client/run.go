@@ -15,30 +15,35 @@ const writeBytes = 256 << 10
 
 var errRetry = errors.New("the node asked to try again")
 
-// run connects when there is something to send, and after a failure to the next node. It returns
-// when the Producer has ended.
+// run sends the Producer's messages, on another node if one fails. It returns when the Producer
+// has ended.
 func (p *Producer) run(ctx context.Context) {
 	defer close(p.done)
 	r := route{c: p.c, at: &p.node}
-	for p.waitWork(ctx) {
-		before := p.outcomes()
-		err := p.numberAgain(ctx)
-		if err == nil {
-			var cn *conn
-			if cn, err = r.connect(ctx); err == nil {
-				err = p.serve(cn)
-			}
-		}
-		if p.outcomes() != before {
-			r.fails = 0
-		}
-		if p.broken(err) {
-			break
-		}
-		sleep(ctx, p.c.opt.Clock, r.leave())
-	}
+	_ = r.retry(ctx, func() error { return p.attempt(ctx, &r) }, p.broken) // the error is p.stopped
 	p.stop(ErrClosed)
-	p.broken(nil) // fails the remaining messages
+	_ = p.broken(nil) // fails the remaining messages
+}
+
+// attempt connects when there is something to send, and uses the connection until it breaks. It
+// returns nil if ctx ends before there is something to send.
+func (p *Producer) attempt(ctx context.Context, r *route) error {
+	if !p.waitWork(ctx) {
+		return nil
+	}
+	before := p.outcomes()
+	if err := p.numberAgain(ctx); err != nil {
+		return err
+	}
+	cn, err := r.connect(ctx)
+	if err != nil {
+		return err
+	}
+	err = p.serve(cn)
+	if p.outcomes() != before {
+		r.fails = 0
+	}
+	return err
 }
 
 // waitWork waits until there is something to send. It returns false when ctx ends.
@@ -67,10 +72,11 @@ func (p *Producer) outcomes() uint64 {
 	return p.finished
 }
 
-// serve uses one connection until it breaks, and returns the reason. The next one begins with
-// as many messages on the wire as this one answered, and sends one more for each answer (like
-// TCP's slow start): if a connection breaks before any answer arrives, sending the whole window
-// again would never end.
+// serve uses one connection until it breaks, and returns the reason.
+//
+// The next connection starts slowly, like TCP: it first sends only as many messages as this one got
+// answers, and raises that limit with each answer. Otherwise a connection that always breaks before
+// the whole window is sent would never make progress.
 func (p *Producer) serve(cn *conn) error {
 	p.mu.Lock()
 	p.max, p.greet = cn.hello.Max, false
@@ -111,7 +117,7 @@ func (p *Producer) writeLoop(cn *conn) {
 	}
 }
 
-// gather returns the next requests to send, which count as sent from then on.
+// gather appends the next requests to buf, and marks them as sent.
 func (p *Producer) gather(buf []byte) []byte {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -132,8 +138,8 @@ func (p *Producer) gather(buf []byte) []byte {
 	return buf
 }
 
-// watch closes a connection whose node does not answer, and one whose oldest message has
-// passed its deadline. With Options.Direct there is no other node to try.
+// watch closes the connection if the oldest message passes its deadline, or if the node stops
+// answering. With Options.Direct it waits for a silent node, because there is no other.
 func (p *Producer) watch(cn *conn) {
 	clock := p.c.opt.Clock
 	tick := clock.NewTicker(max(p.c.opt.Stall/8, time.Millisecond))

@@ -174,7 +174,7 @@ func (s *Subscription) advance(begin bool) bool {
 	case s.opt.Limit > 0 && s.got >= s.opt.Limit:
 		s.end(nil)
 	default:
-		if err := s.retry(func() error { return s.read(begin) }); err != nil {
+		if err := s.do(func() error { return s.read(begin) }); err != nil {
 			s.end(err)
 		}
 	}

@@ -1,0 +1,66 @@
+package client
+
+import (
+	"context"
+	"math/rand/v2"
+	"sync/atomic"
+	"time"
+)
+
+// route selects the node to connect to, and retries on the next node after a failure. Producers
+// and readers differ only in the errors after which they give up.
+type route struct {
+	c     *Client
+	at    *atomic.Int64 // the current node, modulo the number of nodes; all readers share one
+	node  int64         // the value of at when connect was called
+	began time.Duration // when connect was called, on the monotonic clock
+	fails int           // consecutive failures; an attempt that makes progress may reset it
+}
+
+// retry calls attempt until it succeeds. After each failure it calls giveUp, and returns its result
+// unless that is nil. Otherwise it moves to the next node and backs off. When ctx ends, only the
+// back-off is cut short: attempt or giveUp must end the loop.
+func (r *route) retry(ctx context.Context, attempt func() error, giveUp func(error) error) error {
+	r.fails = 0
+	for {
+		err := attempt()
+		if err == nil {
+			return nil
+		}
+		r.fails++
+		if err := giveUp(err); err != nil {
+			return err
+		}
+		r.skipNode()
+		r.backOff(ctx)
+	}
+}
+
+// connect connects to the current node.
+func (r *route) connect(ctx context.Context) (*conn, error) {
+	r.node, r.began = r.at.Load(), r.c.opt.Clock.Mono()
+	return r.c.dial(ctx, r.c.opt.Nodes[r.node%int64(len(r.c.opt.Nodes))])
+}
+
+// skipNode moves to the next node, unless another reader has already done so.
+func (r *route) skipNode() { r.at.CompareAndSwap(r.node, r.node+1) }
+
+// backOff pauses each time that all nodes have failed. The pause is counted from the last connect,
+// doubles from 25 ms to 1 s, and has jitter.
+func (r *route) backOff(ctx context.Context) {
+	nodes, clock := len(r.c.opt.Nodes), r.c.opt.Clock
+	if r.fails%nodes != 0 {
+		return
+	}
+	pause := min(25*time.Millisecond<<min(r.fails/nodes-1, 10), time.Second)
+	left := pause/2 + rand.N(pause) - (clock.Mono() - r.began)
+	if left <= 0 {
+		return
+	}
+	timer := clock.NewTimer(left)
+	defer timer.Stop()
+	select {
+	case <-timer.C():
+	case <-ctx.Done():
+	}
+}
