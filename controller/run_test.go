@@ -23,6 +23,7 @@ import (
 	clusterkey "github.com/wiber/wiber/config/key"
 	"github.com/wiber/wiber/controller/apiserver"
 	"github.com/wiber/wiber/controller/proc"
+	"github.com/wiber/wiber/controller/proc/proctest"
 	"github.com/wiber/wiber/manifests"
 	"github.com/wiber/wiber/manifests/v1alpha1"
 	"github.com/wiber/wiber/topics/nodestatus"
@@ -180,29 +181,17 @@ func eventually(t *testing.T, deadline time.Duration, cond func() bool) {
 	}
 }
 
-// freePorts returns unused ports.
-func freePorts(t *testing.T, n int) []int {
-	t.Helper()
-	var ports []int
-	for range n {
-		l, err := net.Listen("tcp", "127.0.0.1:0")
-		if err != nil {
-			t.Fatal(err)
-		}
-		defer l.Close()
-		ports = append(ports, l.Addr().(*net.TCPAddr).Port)
-	}
-	return ports
-}
-
 func machineCluster(t *testing.T) *v1alpha1.Cluster {
 	c := v1alpha1.NewCluster()
 	c.Name = "demo"
 	c.Spec.DataRoot = filepath.Join(t.TempDir(), "data")
-	p := freePorts(t, 9)
+	base, held, err := proctest.FreePorts("127.0.0.1", 3)
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() { held.Close() })
 	for i := range 3 {
-		c.Spec.Nodes = append(c.Spec.Nodes, v1alpha1.NodeSpec{ID: "n" + strconv.Itoa(i+1), Host: "127.0.0.1",
-			Port: p[3*i], PeerPort: p[3*i+1], HTTPPort: p[3*i+2]})
+		c.Spec.Nodes = append(c.Spec.Nodes, v1alpha1.NodeSpec{ID: "n" + strconv.Itoa(i+1), Host: "127.0.0.1", Port: base + i})
 	}
 	c.Default()
 	return c
