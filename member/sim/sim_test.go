@@ -6,6 +6,7 @@ import (
 	"path/filepath"
 	"reflect"
 	"regexp"
+	"runtime/debug"
 	"strconv"
 	"testing"
 	"testing/cryptotest"
@@ -13,6 +14,13 @@ import (
 
 	"github.com/wiber/wiber/member/sim/planted"
 )
+
+// The simulation has a small heap and allocates quickly, so the default would spend much of its time
+// on garbage collection.
+func TestMain(m *testing.M) {
+	debug.SetGCPercent(400)
+	m.Run()
+}
 
 // setting returns a number from the environment. WIBER_SIM_SEEDS seeds are run, starting with
 // WIBER_SIM_FIRST, each with WIBER_SIM_SECONDS of faults, or only WIBER_SIM_SEED.

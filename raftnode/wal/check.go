@@ -101,7 +101,7 @@ func (s *segment) check(f io.ReaderAt, from, n int64) (int64, error) {
 	}
 	// The checksum of a frame covers the segment's life and the offset. So a valid frame is the one
 	// that was written there, and its number does not have to be compared.
-	fr := &frames{r: f, life: s.life, size: s.end}
+	fr := &frames{r: f, life: s.life, size: s.end, ahead: int(min(max(n, blockBytes), windowBytes))}
 	for off, end := from, from+n; ; {
 		if off >= min(end, s.end) {
 			return off, nil

@@ -2,6 +2,7 @@ package wal
 
 import (
 	"bytes"
+	"cmp"
 	"encoding/binary"
 	"errors"
 	"fmt"
@@ -296,6 +297,7 @@ type frames struct {
 
 	buf    []byte // a window of the file
 	bufOff int64
+	ahead  int // the minimum size of a read; default windowBytes
 }
 
 const windowBytes = 1 << 20
@@ -349,7 +351,7 @@ func (f *frames) at(off int64) (frame, []byte, error) {
 // window returns n bytes at off, which lie inside the file.
 func (f *frames) window(off int64, n int) ([]byte, error) {
 	if off < f.bufOff || off+int64(n) > f.bufOff+int64(len(f.buf)) {
-		want := int(min(int64(max(n, windowBytes)), f.size-off))
+		want := int(min(int64(max(n, cmp.Or(f.ahead, windowBytes))), f.size-off))
 		if cap(f.buf) < want {
 			f.buf = make([]byte, want)
 		}

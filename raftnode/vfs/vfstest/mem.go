@@ -12,6 +12,7 @@ import (
 	"io/fs"
 	"math/rand/v2"
 	"path"
+	"slices"
 	"sort"
 	"sync"
 
@@ -47,6 +48,17 @@ type memNode struct {
 	// stale: a failed sync has marked pages as clean that are not on disk, so data is not disk plus
 	// changes.
 	stale bool
+	// shared is set if data and disk may be used by another node too. See unshare.
+	shared bool
+}
+
+// unshare must be called before data or disk are modified. Most files never change after a Crash, so
+// they are copied only here.
+func (n *memNode) unshare() {
+	if n.shared {
+		n.data, n.disk = slices.Clone(n.data), slices.Clone(n.disk)
+		n.shared = false
+	}
 }
 
 // change is a write since the last sync. For a truncation, data contains zeros for the removed
@@ -95,8 +107,13 @@ func (m *Mem) Crash() *Mem {
 	for _, name := range sortedKeys(names) {
 		n := names[name]
 		if copies[n] == nil {
-			disk := m.reached(n)
-			copies[n] = &memNode{data: append([]byte(nil), disk...), disk: disk}
+			disk := n.disk
+			if len(n.changes) == 0 {
+				n.shared = true
+			} else {
+				disk = m.reached(n)
+			}
+			copies[n] = &memNode{data: disk, disk: disk, shared: true}
 		}
 		c.live[name], c.durable[name] = copies[n], copies[n]
 	}
@@ -151,6 +168,7 @@ func (m *Mem) Flip(name string, off int64, bit uint) error {
 	if off < 0 || off >= int64(len(n.data)) {
 		return fmt.Errorf("flip %s: offset %d is outside its %d bytes", name, off, len(n.data))
 	}
+	n.unshare()
 	n.data[off] ^= 1 << (bit % 8)
 	if off < int64(len(n.disk)) {
 		n.disk[off] ^= 1 << (bit % 8)
@@ -222,11 +240,12 @@ func (m *Mem) reached(n *memNode) []byte {
 
 // patch writes data at off, and fills a gap before it with zeros.
 func patch(b []byte, off int64, data []byte) []byte {
-	if off == int64(len(b)) {
-		return append(b, data...)
+	end := off + int64(len(data))
+	if int64(cap(b)) < end {
+		b = append(make([]byte, 0, max(end, 2*int64(len(b)))), b...) // append alone grows large slices in small steps
 	}
-	if end := off + int64(len(data)); int64(len(b)) < end {
-		b = resize(b, end)
+	if int64(len(b)) < end {
+		b = resize(b, max(off, int64(len(b))))[:end]
 	}
 	copy(b[off:], data)
 	return b

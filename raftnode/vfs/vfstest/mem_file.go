@@ -70,6 +70,7 @@ func (n *memNode) write(p []byte, off int64) {
 	if len(p) == 0 {
 		return
 	}
+	n.unshare()
 	n.data = patch(n.data, off, p)
 	n.changes = append(n.changes, change{off: off, data: append([]byte(nil), p...), size: int64(len(n.data))})
 }
@@ -124,6 +125,7 @@ func (f *memFile) Truncate(size int64) error {
 }
 
 func (n *memNode) truncate(size int64) {
+	n.unshare()
 	c := change{off: size, size: size}
 	if cut := int64(len(n.data)) - size; cut > 0 {
 		c.data = make([]byte, cut)
