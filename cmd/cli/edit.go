@@ -201,7 +201,9 @@ func (s *server) putEdited(ctx context.Context, read *v1alpha1.ObjectMeta, kind 
 	if _, err := prepare([]manifests.Document{{Object: o}}); err != nil {
 		return answer{}, err
 	}
-	m.UID, m.ResourceVersion, m.Generation = read.UID, read.ResourceVersion, read.Generation
+	m.UID = read.UID
+	m.ResourceVersion = read.ResourceVersion
+	m.Generation = read.Generation
 	// Ctrl-C in the editor has canceled ctx.
 	ctx, stop := signal.NotifyContext(context.WithoutCancel(ctx), os.Interrupt, syscall.SIGTERM)
 	defer stop()

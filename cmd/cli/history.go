@@ -114,7 +114,9 @@ func (f *historyFlags) place(text string) (topic string, err error) {
 	if err != nil {
 		return "", fmt.Errorf("%q is not an offset, as in %s@42", offset, topic)
 	}
-	f.from, f.until, f.limit = offset, strconv.FormatUint(n+1, 10), 0
+	f.from = offset
+	f.until = strconv.FormatUint(n+1, 10)
+	f.limit = 0
 	return topic, nil
 }
 

@@ -45,7 +45,10 @@ func (f *pubFlags) lines(m client.Message, stdin io.Reader) func() (client.Messa
 		if refused != nil {
 			return m, fmt.Errorf("line %d: %s", r.number, refused.Text)
 		}
-		m.Key, m.ID, m.Headers, m.Value = read.Key, read.ID, read.Headers, read.Value
+		m.Key = read.Key
+		m.ID = read.ID
+		m.Headers = read.Headers
+		m.Value = read.Value
 		return m, nil
 	}
 }

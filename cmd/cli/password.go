@@ -105,7 +105,9 @@ func (a *app) login() (name, password string, err error) {
 
 // client returns a client for these nodes.
 func (a *app) client(nodes []string, options client.Options) (*client.Client, error) {
-	options.Nodes, options.Clock, options.Login = nodes, a.clock, a.login
+	options.Nodes = nodes
+	options.Clock = a.clock
+	options.Login = a.login
 	options.Dial = func(ctx context.Context, address string) (net.Conn, error) { return a.connect(ctx, "tcp", address) }
 	return client.New(options)
 }

@@ -25,13 +25,16 @@ type quiet struct {
 	*app
 	client    *client.Client
 	addresses []string
-	limit     time.Duration // how long the client retries; 0: forever
+	limit     time.Duration    // how long the client retries; 0: forever
+	producer  *client.Producer // set only by pub
+	stall     stall
+}
 
-	// The fields below are only used by pub.
-	producer *client.Producer
-	outcomes int           // at the last call of look
-	since    time.Duration // the time of the last outcome, or when no message was waiting
-	printed  string        // the last printed reason
+// stall is the current period without a response.
+type stall struct {
+	since    time.Duration // when look last saw progress, or no pending message
+	outcomes int           // the number of outcomes at that time
+	printed  string        // the reason that was last printed
 }
 
 // soon prints why there is no response, unless the returned function is called in time.
@@ -41,8 +44,8 @@ func (q *quiet) soon(ctx context.Context) (answered func() bool) {
 
 // say prints why there is no response, unless it has printed the same reason before.
 func (q *quiet) say(ctx context.Context) {
-	if why := q.why(ctx); why != q.printed && ctx.Err() == nil {
-		q.printed = why
+	if why := q.why(ctx); why != q.stall.printed && ctx.Err() == nil {
+		q.stall.printed = why
 		until := ""
 		if q.limit > 0 {
 			until = fmt.Sprintf(" for up to %gs", q.limit.Seconds())
@@ -54,11 +57,11 @@ func (q *quiet) say(ctx context.Context) {
 // look is called regularly with the number of outcomes, and whether messages are waiting for one.
 func (q *quiet) look(ctx context.Context, outcomes int, waiting bool) {
 	now := q.clock.Mono()
-	if q.since == 0 || !waiting || outcomes != q.outcomes {
-		q.outcomes, q.since, q.printed = outcomes, now, ""
+	if q.stall.since == 0 || !waiting || outcomes != q.stall.outcomes {
+		q.stall = stall{since: now, outcomes: outcomes}
 		return
 	}
-	if now-q.since >= quietFor {
+	if now-q.stall.since >= quietFor {
 		q.say(ctx)
 	}
 }
