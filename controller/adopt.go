@@ -16,9 +16,9 @@ import (
 	"github.com/wiber/wiber/topics/nodestatus"
 )
 
-// Running nodes are adopted: by the record of an earlier controller (load), or by their response on
-// the node's port (findRunning). Then they are treated like nodes that this controller has started,
-// but the way in which they exit may remain unknown.
+// The controller adopts a running node in two ways: from the record that an earlier controller
+// wrote (load), or by asking the node's HTTP port for its identity (findRunning). An adopted node
+// is managed like any other, except that its exit code may be unavailable.
 
 // load reads the record of a node once, and adopts the recorded process if it is still running.
 func (c *Controller) load(n *node) error {
@@ -45,7 +45,7 @@ func (c *Controller) load(n *node) error {
 		return err
 	}
 	if run.Process == nil {
-		c.logEnd(&run) // the last controller may have exited before it did this
+		c.logEnd(&run) // the previous controller may have exited before writing the line
 		m.loaded = true
 		return nil
 	}
@@ -61,7 +61,7 @@ func (c *Controller) load(n *node) error {
 }
 
 // adoptRecorded adopts the recorded process, whose pid, start time and boot id are unchanged. The
-// first probe compares the node's response.
+// first probe then checks the identity that the node reports (see confirm).
 func (c *Controller) adoptRecorded(n *node, cl *v1alpha1.Cluster, p proc.Process) error {
 	m := &n.machine
 	c.attach(n, p, true)
@@ -73,8 +73,8 @@ func (c *Controller) adoptRecorded(n *node, cl *v1alpha1.Cluster, p proc.Process
 	c.log.Warn("node adopted", "cluster", n.key.cluster, "node", n.key.node, "pid", pid, "reason", "recorded by an earlier controller")
 	c.normal(n.key, v1alpha1.EventAdopted, "pid %d, started by an earlier controller", pid)
 	if m.run.Stopping {
-		// The earlier controller may have exited before it sent the signal. A second one does no
-		// harm.
+		// The earlier controller may have exited before it sent the signal. Sending it twice is
+		// harmless.
 		m.stopping = true
 		c.mu.Lock()
 		n.observed.Draining = true
@@ -112,9 +112,9 @@ func (c *Controller) recordMissedExit(n *node, cl *v1alpha1.Cluster) error {
 	return nil
 }
 
-// findRunning adopts an unrecorded process of the node. It was started by a user, or by a
-// controller that exited before it could record it, or the records are lost. The node's response
-// identifies it, and is compared with the system.
+// findRunning adopts a process of the node that has no record. This happens if a user started the
+// process, if a controller exited before recording it, or if the records were lost. The identity
+// that the node reports is checked against the operating system (see claim).
 func (c *Controller) findRunning(ctx context.Context, n *node, cl *v1alpha1.Cluster) error {
 	m := &n.machine
 	spec, ok := cl.Spec.Node(n.key.node)
@@ -124,11 +124,11 @@ func (c *Controller) findRunning(ctx context.Context, n *node, cl *v1alpha1.Clus
 	answer, err := c.o.nodes.Identity(ctx, address(spec, spec.HTTPPort))
 	if err != nil || answer.Node == "" {
 		m.refused = ""
-		return nil // there is no node; if another program has the port, a start reports that
+		return nil // no node answers; if another program uses the port, start reports it
 	}
 	p, err := c.claim(ctx, n.key, &cl.Spec, spec, answer)
 	if errors.Is(err, proc.ErrGone) {
-		return nil // it exited after its response
+		return nil // the process exited after it responded
 	}
 	if err != nil {
 		if m.refused != err.Error() {
@@ -149,8 +149,8 @@ func (c *Controller) findRunning(ctx context.Context, n *node, cl *v1alpha1.Clus
 	run.Executable, run.LogFile = "", logFile(cl.Spec.DataRoot, spec.ID)
 	run.DataDir = filepath.Join(cl.Spec.DataRoot, spec.ID)
 	run.Ports = []int{spec.Port, spec.PeerPort, spec.HTTPPort}
-	// The settings of the process are unknown. Assume those of the spec, so that it continues to
-	// run.
+	// The settings of the process are unknown. Assume that they match the spec, so that the node is
+	// not restarted.
 	run.Settings, run.Generation = settingsHash(&cl.Spec), cl.Generation
 	run.UID, run.Incarnation, run.KeyID = answer.UID, answer.Incarnation, answer.KeyID
 	run.NextStart, run.Again, run.Stopping = time.Time{}, false, false
@@ -167,9 +167,9 @@ func (c *Controller) findRunning(ctx context.Context, n *node, cl *v1alpha1.Clus
 	return c.resumeHold(n)
 }
 
-// claim returns the process of a response if it belongs to this node: the cluster, name and data
-// folder match, the system knows the pid, and the port returns the same response after the process
-// was opened. So a reused pid is not mistaken for the node.
+// claim returns the process that sent answer, if that process is this node. The cluster, node name
+// and data folder must match, and the pid must exist. claim asks for the identity again after
+// opening the process, so that a reused pid is not mistaken for the node.
 func (c *Controller) claim(ctx context.Context, k key, cluster *v1alpha1.ClusterSpec, spec v1alpha1.NodeSpec, answer nodestatus.Identity) (proc.Process, error) {
 	if answer.Node != k.node || answer.Cluster != k.cluster {
 		return nil, fmt.Errorf("port %d is in use by node %s of cluster %s (pid %d); stop it or choose another port", spec.HTTPPort, answer.Node, answer.Cluster, answer.PID)
@@ -195,8 +195,8 @@ func (c *Controller) claim(ctx context.Context, k key, cluster *v1alpha1.Cluster
 	return p, nil
 }
 
-// confirm compares the response of a node that was not found by it with the record, once for each
-// process, and records its incarnation.
+// confirm checks that the process that answers on the node's port is the recorded one, and records
+// its incarnation. It does nothing if the process is already confirmed.
 func (c *Controller) confirm(ctx context.Context, n *node, cl *v1alpha1.Cluster, spec v1alpha1.NodeSpec) error {
 	m := &n.machine
 	if m.confirmed {
@@ -236,16 +236,16 @@ func sameFolder(a, b string) bool {
 	return err == nil && os.SameFile(one, other)
 }
 
-// save writes the node's record. If that fails, the next pass retries it first.
+// save writes the node's record. If that fails, the next pass starts by retrying the write.
 func (c *Controller) save(n *node) {
 	n.machine.unsaved = true
-	if err := c.saved(n); err != nil {
+	if err := c.saveIfChanged(n); err != nil {
 		c.log.Error("cannot write the record of a node", "cluster", n.key.cluster, "node", n.key.node, "err", err)
 	}
 }
 
-// saved writes the record if it has unsaved changes.
-func (c *Controller) saved(n *node) error {
+// saveIfChanged writes the record if it has unsaved changes.
+func (c *Controller) saveIfChanged(n *node) error {
 	if !n.machine.unsaved {
 		return nil
 	}
@@ -254,8 +254,8 @@ func (c *Controller) saved(n *node) error {
 	return err
 }
 
-// portsFree returns an error that names the process if one of the node's ports is in use by another
-// process than the node's own.
+// portsFree returns an error if a process other than the node itself uses one of the node's ports.
+// The error names that process.
 func (c *Controller) portsFree(ctx context.Context, k key, cluster *v1alpha1.ClusterSpec, spec v1alpha1.NodeSpec) error {
 	for _, p := range []struct {
 		network string

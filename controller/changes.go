@@ -8,7 +8,7 @@ import (
 	"github.com/wiber/wiber/manifests/v1alpha1"
 )
 
-// maxChanges is the maximum number of changes in an event.
+// maxChanges is the maximum number of changes listed in one event.
 const maxChanges = 5
 
 // clusterChanges describes the changes of a cluster: "stopping n1, n2" or "dedupIds changed from
@@ -38,7 +38,8 @@ func clusterChanges(old, cl *v1alpha1.Cluster) string {
 	return describeChanges(append(parts, specChanges(old.Spec, cl.Spec)...))
 }
 
-// topicChanges describes the changes of a topic. old is nil if it was created at the same time.
+// topicChanges describes the changes of a topic. old is nil if a concurrent request created the
+// topic.
 func topicChanges(old, t *v1alpha1.Topic) string {
 	if old == nil {
 		return plural(t.Spec.Partitions, "partition")

@@ -13,8 +13,8 @@ import (
 	"github.com/wiber/wiber/manifests/v1alpha1"
 )
 
-// purgeAnnotation marks a cluster whose data is to be removed: at the end of its deletion or, if it
-// is not being deleted, before its nodes start again.
+// purgeAnnotation marks a cluster whose data must be removed. The data is removed when the deletion
+// of the cluster completes or, if the cluster is not being deleted, before its nodes start again.
 const purgeAnnotation = v1alpha1.Group + "/purge-data"
 
 // reconcileCluster performs one pass over a cluster: it creates and removes Node objects, wakes
@@ -86,9 +86,9 @@ func (c *Controller) reconcileCluster(cl *v1alpha1.Cluster) (again time.Duration
 	return resync, nil
 }
 
-// reportedReady reports whether the status of a node says that it is ready. It is written after the
-// decisions about the node, and the cluster must not be ready before it, because clients that wait
-// for the cluster may read its nodes next.
+// reportedReady reports whether the stored status of a node says that it is ready. That status lags
+// behind the observed state. The cluster must not become ready first, because a client that waits
+// for the cluster may read the nodes next.
 func reportedReady(objects []v1alpha1.Node, id string) bool {
 	return slices.ContainsFunc(objects, func(n v1alpha1.Node) bool {
 		return n.Name == id && v1alpha1.IsConditionTrue(n.Status.Conditions, v1alpha1.NodeReady)
@@ -98,7 +98,7 @@ func reportedReady(objects []v1alpha1.Node, id string) bool {
 // lives reports whether the node has a process or is about to get one. Controller.mu must be held.
 func (n *node) lives() bool { return n.starting || n.observed.Alive || n.reported.pid != 0 }
 
-// makeNodes creates a Node object and the state in memory for each node of the spec.
+// makeNodes creates a Node object and the in-memory state for each node of the spec.
 func (c *Controller) makeNodes(cl *v1alpha1.Cluster) error {
 	settings := settingsHash(&cl.Spec)
 	for _, spec := range cl.Spec.Nodes {
@@ -161,7 +161,7 @@ func (c *Controller) forgetNode(k key) error {
 	return err
 }
 
-// forgetCluster completes the deletion of a cluster without processes.
+// forgetCluster completes the deletion of a cluster after all its processes have exited.
 func (c *Controller) forgetCluster(cl *v1alpha1.Cluster) error {
 	if cl.Annotations[purgeAnnotation] != "" {
 		_, kept, err := c.purge(cl)

@@ -17,7 +17,7 @@ import (
 	"github.com/wiber/wiber/manifests/v1alpha1"
 )
 
-// killWait is how long Kill waits for the exit after a signal that a node may handle slowly.
+// killWait is how long Kill waits for the process to exit. A node may be slow to handle a signal.
 const killWait = 60 * time.Second
 
 // pick returns the named cluster, or the only one if the name is empty.
@@ -42,8 +42,8 @@ func severalClusters(clusters []v1alpha1.Cluster) error {
 	return v1alpha1.NewStatus(v1alpha1.ReasonBadRequest, "there are several clusters (%s); choose one with --cluster, or ?cluster= in a URL", strings.Join(names, ", "))
 }
 
-// pickNode returns a node and its cluster. The cluster may be empty if only one has a node with
-// this id.
+// pickNode returns a node and its cluster. The cluster name may be empty if only one cluster has a
+// node with this id.
 func (c *Controller) pickNode(cluster, id string) (*v1alpha1.Cluster, v1alpha1.NodeSpec, error) {
 	clusters, err := c.pickClusters(cluster)
 	if err != nil {
@@ -144,14 +144,15 @@ func (c *Controller) Restart(ctx context.Context, cluster, id string, force bool
 	case n.observed.Request != plan.None || n.observed.Draining:
 		refusal.Reason = "it is already being stopped or restarted"
 	case !force:
-		// If another node is the reason, the restart only waits.
+		// Refuse only if the quorum would be lost. If another node is merely being stopped or
+		// started, the restart waits for it.
 		if a := plan.RefuseRestart(&cl.Spec, c.stateLocked(cl), id); a.Quorum {
 			refusal = a
 		}
 	}
 	if refusal.Reason == "" {
 		n.refusal = plan.Action{}
-		n.clear = true // a hold is ended below
+		n.clear = true // any hold is released below
 		if n.lives() {
 			n.observed.Request = plan.Restart
 			if force {
@@ -171,8 +172,8 @@ func (c *Controller) Restart(ctx context.Context, cluster, id string, force bool
 	return c.waitStarted(ctx, n, before)
 }
 
-// refusedAction records and returns why a node is not stopped or restarted, and how to force it if
-// that is possible.
+// refusedAction records an event and returns an error that says why a node cannot be stopped or
+// restarted. If --force would help, the error says so.
 func (c *Controller) refusedAction(k key, refusal plan.Action, forced string) error {
 	why := refusal.Reason
 	if refusal.Quorum {
@@ -181,16 +182,16 @@ func (c *Controller) refusedAction(k key, refusal plan.Action, forced string) er
 	return c.refused(k, false, v1alpha1.Conflict(v1alpha1.KindNode, k.node, why))
 }
 
-// waitObserved waits until this controller has observed all nodes of a cluster. Before, the effect
-// of a stop is unknown.
+// waitObserved waits until this controller has observed all nodes of a cluster. Until then, it
+// cannot tell whether stopping a node would lose the quorum.
 func (c *Controller) waitObserved(ctx context.Context, cluster string) error {
 	return c.wait(ctx, func() (bool, error) {
 		return !slices.ContainsFunc(c.nodesLocked(cluster), func(n *node) bool { return n.reported.generation == 0 }), nil
 	})
 }
 
-// waitStarted waits until the node has started in another process than before, or returns why it
-// has not.
+// waitStarted waits until the node has started with a pid other than before.pid. It returns an
+// error if the start fails or is refused.
 func (c *Controller) waitStarted(ctx context.Context, n *node, before reported) error {
 	var refusal plan.Action
 	err := c.wait(ctx, func() (bool, error) {
@@ -218,13 +219,13 @@ func (c *Controller) waitStarted(ctx context.Context, n *node, before reported) 
 	return err
 }
 
-// startedLocked reports whether the start of a node with a process is complete: it is ready, has
-// had enough time, only serves reads because its disk is full, or has recovered and waits for other
-// nodes that are not running.
+// startedLocked reports whether a request can stop waiting for a node that was started. That is the
+// case if the node is ready, has used up awaitReady, serves only reads because its disk is full, or
+// has recovered its log but too few nodes are running for a quorum.
 func (c *Controller) startedLocked(n *node) bool {
 	switch {
 	case !n.observed.Alive:
-		return false // it has exited, which is not reported yet
+		return false // the process has exited, but n.reported does not show it yet
 	case n.observed.Ready || n.reported.diskFull || c.clock.Mono() >= n.observed.AwaitedUntil:
 		return true
 	}
@@ -237,7 +238,7 @@ func (c *Controller) startedLocked(n *node) bool {
 	return len(n.groups) > 0 && alive < plan.Quorum(len(all))
 }
 
-// notWantedLocked returns an error if the node should no longer run because of another request.
+// notWantedLocked returns an error if another request has since stopped, held or deleted the node.
 func (c *Controller) notWantedLocked(n *node) error {
 	cl, err := c.cluster(n.key.cluster)
 	if err != nil && v1alpha1.ReasonOf(err) != v1alpha1.ReasonNotFound {
@@ -260,7 +261,7 @@ func (c *Controller) notWantedLocked(n *node) error {
 }
 
 // Stop implements apiserver.Backend. It returns an error and changes nothing if the quorum would be
-// lost. While another node is being stopped or started it waits.
+// lost. If another node is being stopped or started, Stop waits for that to finish.
 func (c *Controller) Stop(ctx context.Context, cluster, id string, force bool) error {
 	cl, _, err := c.pickNode(cluster, id)
 	if err != nil {
@@ -431,8 +432,9 @@ func (c *Controller) StopAll(ctx context.Context, cluster string) error {
 	return nil
 }
 
-// Shutdown implements apiserver.Backend. It continues when the request ends, because a partial
-// shutdown is useless. The next controller starts all nodes that should run, including halted ones.
+// Shutdown implements apiserver.Backend. It continues even if the request is canceled, because a
+// partial shutdown is useless. The next controller starts all nodes that should run, including
+// halted ones.
 func (c *Controller) Shutdown(ctx context.Context, withData bool) (apiserver.Shutdown, error) {
 	out := apiserver.Shutdown{Identity: proc.Identity{PID: os.Getpid()}, Stopped: []string{}}
 	if self, err := c.procs.Identify(out.PID); err == nil {
@@ -487,8 +489,9 @@ func (c *Controller) Shutdown(ctx context.Context, withData bool) (apiserver.Shu
 	return out, nil
 }
 
-// setStopped stops or starts nodes in the spec of a cluster, unless check returns an error; it may
-// be nil. The spec cannot change between the check and the write, because applyMu is held.
+// setStopped marks nodes as stopped or running in the spec of a cluster. If check is not nil and
+// returns an error, nothing changes. applyMu keeps the spec from changing between the check and the
+// write.
 func (c *Controller) setStopped(cluster string, stopped bool, check func(*v1alpha1.Cluster) error, ids ...string) error {
 	c.applyMu.Lock()
 	defer c.applyMu.Unlock()
@@ -515,8 +518,8 @@ func (c *Controller) setStopped(cluster string, stopped bool, check func(*v1alph
 	return c.propagate(cl)
 }
 
-// propagate updates what depends on a spec after it was stored: the file that nodes read, the Node
-// objects, so that clients get the new generations, and holds. applyMu must be held.
+// propagate applies a newly stored spec to the cluster file that nodes read, the Node objects (so
+// that clients see the new generations) and the holds. applyMu must be held.
 func (c *Controller) propagate(cl *v1alpha1.Cluster) error {
 	c.writeFiles(cl.Name)
 	if err := c.makeNodes(cl); err != nil {
@@ -525,7 +528,7 @@ func (c *Controller) propagate(cl *v1alpha1.Cluster) error {
 	return c.releaseStopped(cl)
 }
 
-// apiError converts errors of the store to those of the API.
+// apiError converts a store error to an API error.
 func apiError(o v1alpha1.Object, err error) error {
 	kind, name := o.Type().Kind, o.Meta().Name
 	switch {

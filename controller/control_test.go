@@ -35,7 +35,7 @@ func (w *world) stoppedInSpec() (ids []string) {
 	return ids
 }
 
-// ready returns the condition Ready, if it is about the latest spec.
+// ready returns the cluster's Ready condition if it refers to the latest spec.
 func (w *world) ready() *v1alpha1.Condition {
 	w.t.Helper()
 	cl, err := w.cluster("demo")
@@ -81,8 +81,8 @@ func TestStopKeepsMajority(t *testing.T) {
 	})
 }
 
-// Several users send requests at once. As long as nothing is forced, no process dies and a majority
-// should run, a majority remains, and in the end the requests are fulfilled.
+// Several users send requests at once. A majority stays up as long as nothing is forced, no process
+// dies and the spec asks for a majority. In the end all requests are fulfilled.
 func TestConcurrentRequestsKeepMajority(t *testing.T) {
 	seed := rand.Uint64()
 	t.Logf("seed %d", seed)
@@ -145,7 +145,7 @@ func TestClusterIsReadyWithNewSpec(t *testing.T) {
 			t.Errorf("it is Ready after %d starts", len(w.fake.Started()))
 		}
 
-		// Settings that restart no node have no other effect either.
+		// A spec change that restarts no node leaves the cluster Ready throughout.
 		since := w.ready().LastTransitionTime
 		must(t, w.Stop(t.Context(), "", "n3", false))
 		w.becomesReady()
@@ -248,7 +248,7 @@ func TestOneOfFiveNodesRestartsAtATime(t *testing.T) {
 	})
 }
 
-// A node that hangs was ready in its last probe.
+// A node may have started to hang since its last probe, so a stop probes the other nodes first.
 func TestStopProbesOtherNodesFirst(t *testing.T) {
 	for name, stop := range map[string]func(w *world) error{
 		"restart": func(w *world) error { return w.Restart(w.t.Context(), "", "n2", false) },
@@ -301,8 +301,8 @@ func TestStopEndsHold(t *testing.T) {
 	}
 }
 
-// Another version of this program may compute a different hash for the same settings. It restarts
-// no node because of this, even if other parts of the spec have changed.
+// Another version of this program may compute a different hash for the same settings. That must not
+// restart any node, even if other parts of the spec have changed.
 func TestAdoptedNodesKeepSettingsOfAnotherVersion(t *testing.T) {
 	story(t, func(t *testing.T, w *world) {
 		w.running(nil)

@@ -31,14 +31,14 @@ import (
 const (
 	// resync is the interval between passes over a cluster without changes.
 	resync = 10 * time.Second
-	// probeEvery is the interval between probes of a running node. While a new node is not ready,
-	// it is probed more often, for at most startingFor: first after probeFirst, then after twice
-	// the time, up to probeStarting.
+	// probeEvery is the interval between probes of a running node. A new node that is not ready yet
+	// is probed more often, for at most startingFor. That interval starts at probeFirst and doubles
+	// up to probeStarting.
 	probeEvery    = time.Second
 	probeFirst    = 10 * time.Millisecond
 	probeStarting = 200 * time.Millisecond
 	startingFor   = 30 * time.Second
-	// awaitReady is how long other nodes are not disrupted because a started node is not ready yet.
+	// awaitReady is how long a newly started node that is not ready may delay stopping other nodes.
 	awaitReady = time.Minute
 	// unknownAfter is the number of failed probes in a row after which a node is Unknown.
 	unknownAfter = 3
@@ -58,12 +58,12 @@ const (
 	shutdownGrace = 5 * time.Second
 )
 
-// Controller reconciles clusters. Each worker owns the machine of the node whose key it processes;
-// the observed state that workers share is in nodes.
+// Controller reconciles clusters. A worker has exclusive access to node.machine while it processes
+// that node's key. The other fields of a node are shared between workers and guarded by mu.
 type Controller struct {
 	o     Options
 	store *store.Store
-	// the only way to record events
+	// All events must be recorded through this recorder.
 	events *recorder
 	procs  proc.Processes
 	clock  timesvc.Clock
@@ -89,12 +89,12 @@ type Controller struct {
 	mu       sync.Mutex
 	nodes    map[key]*node
 	reports  reports
-	kept     map[string][]string // by uid of a cluster while a request waits for its deletion: what the purge has kept, and why
-	down     string              // why all nodes of all clusters are to be stopped, usually empty
+	kept     map[string][]string // by cluster uid: what a purge did not remove, for the waiting DELETE
+	down     string              // why all nodes must stop; empty except during a shutdown
 	changedc chan struct{}       // closed and replaced when the reported state changes
 }
 
-// key identifies a cluster (without node) or a node.
+// key identifies a node, or a cluster if node is empty.
 type key struct{ cluster, node string }
 
 func (k key) String() string {
@@ -159,7 +159,7 @@ func Run(ctx context.Context, o Options) error {
 	}
 	st.Watch(c.storeChanged)
 	allowed := access.Options{Hosts: hosts, HasHost: c.hasHost, Origins: o.AllowedOrigins}
-	if !o.ReadOnly { // read-only controllers are for sharing the page
+	if !o.ReadOnly { // a read-only controller needs no password, so its page can be shared
 		allowed.Passwords = o.key.Password
 	}
 	guard := access.New(allowed)
@@ -219,7 +219,8 @@ func (c *Controller) hasHost(name string) bool {
 	})
 }
 
-// readKey reads the key for nodes. It creates it only in the controller's own folder.
+// readKey reads the key that the nodes share. A missing key file is created only if it is the
+// default one in the state folder.
 func readKey(o Options) (k *clusterkey.Key, err error) {
 	if o.KeyFile == filepath.Join(o.State, clusterkey.File) {
 		k, _, err = clusterkey.ReadOrCreate(o.KeyFile)
@@ -232,7 +233,7 @@ func readKey(o Options) (k *clusterkey.Key, err error) {
 	return k, nil
 }
 
-// listen opens the API's port. The error names the process that uses it.
+// listen opens the API's port. If the port is in use, the error names the process that uses it.
 func listen(ctx context.Context, addr string) (net.Listener, error) {
 	l, err := access.Listen(ctx, addr)
 	if err == nil {
@@ -295,8 +296,8 @@ func (c *Controller) runWorker() {
 	}
 }
 
-// reconcile performs one pass over a key. again is the time until the next pass, 0 if only a change
-// requires one.
+// reconcile performs one pass over a key. again is the time until the next pass, or 0 if no pass is
+// needed until something changes.
 func (c *Controller) reconcile(ctx context.Context, k key) (again time.Duration, err error) {
 	cl, err := c.cluster(k.cluster)
 	if v1alpha1.ReasonOf(err) == v1alpha1.ReasonNotFound {
@@ -371,8 +372,8 @@ func (c *Controller) restore() error {
 	return nil
 }
 
-// storeChanged queues the cluster of a changed object. This includes the controller's own changes
-// of a status.
+// storeChanged queues the cluster of a changed object. It is also called for the controller's own
+// status updates.
 func (c *Controller) storeChanged(k store.Key) {
 	switch k.Kind {
 	case v1alpha1.KindCluster:
@@ -431,7 +432,8 @@ func (c *Controller) stateLocked(cl *v1alpha1.Cluster) plan.State {
 	return state
 }
 
-// nodesLocked returns the nodes of a cluster, or of all if it is empty, sorted by key.
+// nodesLocked returns the nodes of a cluster, or of all clusters if the name is empty, sorted by
+// key.
 func (c *Controller) nodesLocked(cluster string) []*node {
 	var nodes []*node
 	for _, n := range c.nodes {

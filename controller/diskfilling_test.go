@@ -8,7 +8,8 @@ import (
 	"github.com/wiber/wiber/topics/nodestatus"
 )
 
-// There is one warning before a disk is full, and another one only after it had enough space.
+// A disk that is filling up causes one warning. The warning repeats only if the disk had enough
+// space in between.
 func TestWarningBeforeADiskIsFull(t *testing.T) {
 	story(t, func(t *testing.T, w *world) {
 		w.running(nil)

@@ -14,10 +14,10 @@ import (
 	"github.com/wiber/wiber/controller/store"
 )
 
-// This file has the wording for how a node's process ended and when it restarts. The
-// node's status, its events and the last line of its log share it.
+// This file has the wording for how a node's process ended and when it restarts. The same wording
+// is used in the node's status, its events and the last line of its log.
 
-// userSignal is a terminating signal of a user.
+// userSignal is a terminating signal that was sent at a user's request.
 type userSignal struct {
 	pid    int
 	signal syscall.Signal

@@ -155,8 +155,8 @@ func TestLogHasReasonForFailedStart(t *testing.T) {
 	})
 }
 
-// If the controller is killed between writing the record and the log line, or after both, the log
-// has one line in the end.
+// The log ends up with exactly one line about the exit, whether the controller is killed before or
+// after writing that line.
 func TestExitIsLoggedOnce(t *testing.T) {
 	for _, written := range []bool{true, false} {
 		story(t, func(t *testing.T, w *world) {
@@ -181,7 +181,7 @@ func TestExitIsLoggedOnce(t *testing.T) {
 	}
 }
 
-// The line of the controller is not used as the node's own reason.
+// A line that the controller appended is not mistaken for the node's own error.
 func TestReasonIsNotFromControllersLine(t *testing.T) {
 	path := filepath.Join(t.TempDir(), "console.log")
 	must(t, os.WriteFile(path, []byte("error: no space left on device\n"), 0o644))

@@ -15,22 +15,24 @@ import (
 )
 
 const (
-	// eventWindow is how long after its last occurrence an event is counted instead of recorded
-	// again.
+	// An event that repeats within eventWindow of its last occurrence increments the count of the
+	// existing event instead of creating a new one.
 	eventWindow = 10 * time.Minute
-	// eventDelay is how long an event waits for others, so that a burst of them requires one fsync.
+	// eventDelay is how long events are collected before they are written, so that a burst needs
+	// only one fsync.
 	eventDelay = 50 * time.Millisecond
 	// maxPending limits the events in memory while the disk accepts no writes.
 	maxPending = store.EventsPerCluster
 )
 
-// recorder writes events. Recording one does not wait: run writes them in bursts, and flush before
-// they are read. A controller that is killed loses the events of the last eventDelay.
+// recorder writes events to the store. record never waits for the disk: run writes pending events
+// in batches, and readers call flush first. A controller that is killed loses the events of the
+// last eventDelay.
 type recorder struct {
 	store *store.Store
 	clock timesvc.Clock
 	log   *slog.Logger
-	wakec chan struct{} // capacity 1; set when an event is pending
+	wakec chan struct{} // signals that an event is pending
 
 	flushMu sync.Mutex // held during a flush; taken before mu
 
@@ -66,7 +68,7 @@ func newRecorder(st *store.Store, clock timesvc.Clock, log *slog.Logger) *record
 	return &recorder{store: st, clock: clock, log: log, wakec: make(chan struct{}, 1), recent: map[eventKey]*recentEvent{}, counts: map[eventKind]uint64{}}
 }
 
-// load reads the events of an earlier controller, so that they continue to be counted.
+// load reads the events of an earlier controller, so that repeats add to their counts.
 func (r *recorder) load() error {
 	events, _, err := r.store.Events("")
 	if err != nil {
@@ -110,7 +112,7 @@ func (r *recorder) record(e v1alpha1.Event) {
 	}
 }
 
-// run writes events until ctx ends. Later events require a flush.
+// run writes events until ctx ends. Events recorded after that are written only by flush.
 func (r *recorder) run(ctx context.Context) {
 	for {
 		select {
@@ -179,8 +181,8 @@ func (r *recorder) take() []*v1alpha1.Event {
 	return events
 }
 
-// normal records an event that requires no action, about a node, or about a cluster if the key has
-// no node.
+// normal records an event that requires no action. The event is about the node or the cluster that
+// k identifies.
 func (c *Controller) normal(k key, reason, format string, args ...any) {
 	c.events.record(about(k, v1alpha1.EventNormal, reason, fmt.Sprintf(format, args...)))
 }
@@ -226,15 +228,16 @@ func (c *Controller) applied(old, cl *v1alpha1.Cluster, result store.Result, err
 	}
 }
 
-// deleted records the deletion of a cluster. Its uid can no longer be looked up.
+// deleted records the deletion of a cluster. It sets the uid itself, because the store can no
+// longer look it up.
 func (c *Controller) deleted(cl *v1alpha1.Cluster) {
 	e := about(key{cluster: cl.Name}, v1alpha1.EventNormal, v1alpha1.EventDeleted, "all of its nodes have stopped")
 	e.InvolvedObject.UID = cl.UID
 	c.events.record(e)
 }
 
-// exited records the exit of a process, and what happens next. For a held node, the event Held
-// describes that.
+// exited records the exit of a process, and what happens next. A held node gets no BackOff event,
+// because its Held event already says what happens next.
 func (c *Controller) exited(k key, pid int, asked bool, run store.Run, next string, held bool) {
 	if asked {
 		c.normal(k, v1alpha1.EventExited, "pid %d: %s", pid, run.LastTermination.Reason)
@@ -249,9 +252,9 @@ func (c *Controller) exited(k key, pid int, asked bool, run store.Run, next stri
 	}
 }
 
-// readiness records that a node has become ready or not ready. It is called with the result of a
-// probe, nil if the node is ready, before m.ready is updated. An adopted node that is already ready
-// causes no event.
+// readiness records that a node has become ready or not ready. notReady is the result of a probe,
+// nil if the node is ready. It must be called before m.ready is updated. An adopted node that is
+// already ready causes no event.
 func (c *Controller) readiness(n *node, notReady error) {
 	m := &n.machine
 	switch {
@@ -268,7 +271,7 @@ func (c *Controller) Events(cluster string, object v1alpha1.ObjectReference) (v1
 	c.events.flush()
 	items, version, err := c.store.Events(cluster)
 	if err == nil && cluster != "" && len(items) == 0 {
-		_, err = c.cluster(cluster) // a deleted cluster has events for some time
+		_, err = c.cluster(cluster) // the events of a deleted cluster are kept for a while
 	}
 	if object.Kind != "" {
 		items = slices.DeleteFunc(items, func(e v1alpha1.Event) bool {
@@ -295,7 +298,7 @@ func (c *Controller) Event(cluster, name string) (*v1alpha1.Event, error) {
 		return nil, err
 	}
 	for i := range items {
-		if items[i].Name == name { // it contains a unique version
+		if items[i].Name == name { // names are unique across clusters
 			return &items[i], nil
 		}
 	}

@@ -54,7 +54,7 @@ func TestEventsOfANode(t *testing.T) {
 			"Warning BackOff×1 restarting in ",
 			"Normal Starting×1", "Normal Started×1", "Normal Ready×1")
 
-		// Starting may be counted in the first event.
+		// Starting is not checked, because it may be merged into the earlier Starting event.
 		must(t, w.Restart(t.Context(), "", "n3", false))
 		follows(t, w.eventLines(v1alpha1.KindNode, "n3"), "Normal Ready×1", "Normal Draining×1 sent SIGTERM to pid ", "Normal Exited×1 pid ", "Normal Started×1 pid ")
 
@@ -80,8 +80,8 @@ func TestEventsOfANode(t *testing.T) {
 	})
 }
 
-// The connections of a process close before its exit is visible. Only the exit is an event, not
-// that the node does not respond.
+// The connections of a process close before its exit is visible. That must cause only an Exited
+// event, not a NotReady event.
 func TestExitingNodeHasNoNotReadyEvent(t *testing.T) {
 	story(t, func(t *testing.T, w *world) {
 		w.running(nil)

@@ -16,15 +16,15 @@ import (
 	"github.com/wiber/wiber/topics/nodefile"
 )
 
-// The data folder of a node contains its identity (docs/format/identity.md). The controller reads
-// it before a cluster uses a folder and before it removes one.
+// The data folder of a node contains its identity (docs/format/identity.md). The controller checks
+// that identity before it lets a cluster use a folder, and before it removes a folder.
 
 // Files that a node creates in its folder, in addition to its logs.
 const (
 	lockFile     = "lock"
 	manifestFile = nodefile.Name
-	// purgedFile is the name of the manifest after a purge has started. No node starts in such a
-	// folder, and the purge can be continued.
+	// A purge first renames the manifest to purgedFile. No node starts in such a folder, and an
+	// interrupted purge can be resumed.
 	purgedFile = nodefile.Purged
 )
 
@@ -75,9 +75,9 @@ func ownerOf(dir string) (*owner, error) {
 	return o, nil
 }
 
-// missingData returns an error if nodes of a cluster have run before, but no node that should run
-// now has its data. Otherwise they would form a new, empty cluster. If one node has its data, it
-// tells the others that they are members.
+// missingData returns an error if the nodes that should run have run before, but none of them still
+// has its data. Starting them would form a new, empty cluster. One node with data is enough,
+// because it tells the others that they are members.
 func (c *Controller) missingData(cl *v1alpha1.Cluster) error {
 	var missing []string
 	for _, n := range cl.Spec.Nodes {
@@ -104,8 +104,9 @@ func (c *Controller) missingData(cl *v1alpha1.Cluster) error {
 		strings.Join(missing, ", "), cl.Spec.DataRoot)
 }
 
-// foreignFolder returns an error if a data folder that the cluster did not use before belongs to
-// another node. If the owner cannot be read, the node that uses the folder reports that.
+// foreignFolder returns an error if a data folder that is new to the cluster belongs to another
+// node or contains unrelated files. A folder whose owner cannot be read is accepted; the node
+// reports the problem when it starts.
 func foreignFolder(cl, old *v1alpha1.Cluster) v1alpha1.FieldErrors {
 	for _, n := range cl.Spec.Nodes {
 		if old != nil {
@@ -155,8 +156,8 @@ func foreignFiles(dir string) []string {
 	return others
 }
 
-// purgeApplied purges the data of a cluster that remains. Until that is complete, the intention is
-// recorded in the store.
+// purgeApplied removes the data of a cluster that is not being deleted. The cluster carries
+// purgeAnnotation until the purge is complete.
 func (c *Controller) purgeApplied(cl *v1alpha1.Cluster) (removed, kept []string, err error) {
 	if err := c.markPurge(cl.Name, true); err != nil {
 		return nil, nil, err
@@ -167,8 +168,7 @@ func (c *Controller) purgeApplied(cl *v1alpha1.Cluster) (removed, kept []string,
 	return removed, kept, c.markPurge(cl.Name, false)
 }
 
-// markPurge sets or removes the mark of a cluster whose data is to be removed. A cluster that is
-// being deleted already has one.
+// markPurge sets or removes purgeAnnotation. It leaves a cluster that is being deleted unchanged.
 func (c *Controller) markPurge(name string, is bool) error {
 	c.applyMu.Lock()
 	defer c.applyMu.Unlock()
@@ -195,11 +195,11 @@ func setPurge(cl *v1alpha1.Cluster, is bool) {
 	}
 }
 
-// purge removes the data of a cluster's nodes. It returns the folders from which it removed data,
-// and those in which something remains, with the reason.
+// purge removes the data of a cluster's nodes. removed lists the folders whose data it removed.
+// kept lists the folders that it could not remove completely, each with the reason.
 //
-// All folders are marked before anything is removed. The caller must have recorded the intention,
-// so that another controller continues after a crash.
+// The manifests of all folders are renamed before anything is removed. The caller must have set
+// purgeAnnotation, so that the next controller resumes the purge after a crash.
 func (c *Controller) purge(cl *v1alpha1.Cluster) (removed, kept []string, err error) {
 	c.purgeMu.Lock()
 	defer c.purgeMu.Unlock()
@@ -251,7 +251,7 @@ func (c *Controller) purge(cl *v1alpha1.Cluster) (removed, kept []string, err er
 		dir := node.Name()
 		if err := removeNode(node); err != nil {
 			keep(dir, fmt.Errorf("cannot remove all of its data: %w", err))
-			continue // no node can start in it
+			continue // purgedFile keeps nodes from starting in this folder
 		}
 		_ = root.Remove(filepath.Base(dir)) // fails if it contains something else, or a disk is mounted there
 		removed = append(removed, dir)
@@ -310,7 +310,7 @@ func exists(path string) bool {
 	return err == nil
 }
 
-// removeNode removes the files of a node from its folder, the mark last.
+// removeNode removes the files of a node from its folder. purgedFile is removed last.
 func removeNode(node *os.Root) error {
 	for _, name := range []string{"log", "state", "log" + nodefile.Replaced, "state" + nodefile.Replaced, manifestFile + nodefile.Replaced, manifestFile + ".tmp"} {
 		if err := node.RemoveAll(name); err != nil {
@@ -339,7 +339,7 @@ func removeNode(node *os.Root) error {
 	return nil
 }
 
-// syncFolder makes changes of the names in a folder durable.
+// syncFolder syncs a folder, so that renames and removals in it are durable.
 func syncFolder(dir string) error {
 	f, err := os.Open(dir)
 	if err != nil {

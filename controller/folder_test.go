@@ -16,8 +16,8 @@ import (
 	nodestore "github.com/wiber/wiber/topics/store"
 )
 
-// nodeFolder creates a folder as a node of the given cluster leaves it. Without a cluster, the node
-// was started and has not joined yet.
+// nodeFolder creates the data folder of a node of the given cluster. An empty cluster name means
+// that the node was started but has not joined yet.
 func nodeFolder(t *testing.T, dir, cluster, node string) {
 	t.Helper()
 	must(t, writeFile(filepath.Join(dir, "logs", "console.log"), []byte("node runs\n")))
@@ -131,7 +131,7 @@ func TestInterruptedPurgeIsCompleted(t *testing.T) {
 		for _, id := range []string{"n1", "n2", "n3"} {
 			w.fake.Exit(id, 0)
 		}
-		// The state after a controller was killed between the first folder and the others.
+		// Simulate a controller that was killed while purging the first folder.
 		must(t, os.Rename(filepath.Join(root, "n1", "node.json"), filepath.Join(root, "n1", "node.json.purged")))
 		must(t, os.RemoveAll(filepath.Join(root, "n1", "log")))
 		st, err := store.Open(filepath.Join(w.dir, "controller.db"), store.Options{Clock: w.clock})
@@ -159,8 +159,7 @@ func TestInterruptedPurgeIsCompleted(t *testing.T) {
 	})
 }
 
-// A data folder of another node is rejected before anything is stored. If a disk is not mounted, no
-// new, empty cluster is created.
+// If the disk with the data is not mounted, the nodes must not form a new, empty cluster.
 func TestNodesWithoutTheirDataAreNotStarted(t *testing.T) {
 	story(t, func(t *testing.T, w *world) {
 		cl := w.demo(nil)
@@ -200,7 +199,7 @@ func TestNodesWithoutTheirDataAreNotStarted(t *testing.T) {
 func TestDataFolderOfAnotherNodeIsRejected(t *testing.T) {
 	for name, c := range map[string]struct {
 		make func(t *testing.T, dir string)
-		says []string // accepted
+		says []string // parts of the error; nil if the folder is accepted
 	}{
 		"its own data, kept":         {func(t *testing.T, dir string) { nodeFolder(t, dir, "demo", "n2") }, nil},
 		"a node that has not joined": {func(t *testing.T, dir string) { nodeFolder(t, dir, "", "n2") }, nil},

@@ -7,13 +7,13 @@ import (
 	"github.com/wiber/wiber/manifests/v1alpha1"
 )
 
-// After an apply, a Ready condition of the process with the previous settings is not about the
-// node's new generation.
+// After an apply, a node must not report the new generation as observed while its process still has
+// the previous settings.
 func TestGenerationIsObservedWhenProcessHasIt(t *testing.T) {
 	for _, c := range []struct {
 		name    string
 		change  func(*v1alpha1.Cluster)
-		reaches bool // the processes of the nodes
+		reaches bool // whether the change affects the nodes' processes
 	}{
 		{"a setting of the cluster", func(c *v1alpha1.Cluster) { c.Spec.ElectionTimeout *= 2 }, true},
 		{"another one", func(c *v1alpha1.Cluster) { c.Spec.DedupIDs *= 2 }, true},

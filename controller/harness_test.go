@@ -45,15 +45,15 @@ type fakeNodes struct {
 	hung     map[string]bool
 	starting map[string]bool                 // has not joined its cluster: it has an identity but no status
 	dying    map[string]bool                 // closes its connections and exits 20 ms later
-	slow     time.Duration                   // time until a process is ready
+	slow     time.Duration                   // how long a process takes to become ready
 	observed map[int]time.Time               // pid -> time of its first probe
 	uid      map[string]string               // node -> uid of its folder
 	identity map[string]nodestatus.Identity  // address -> response of another program
-	keyFile  string                          // that nodes read
+	keyFile  string                          // the key file that nodes read
 	keys     map[int]string                  // pid -> id of its key
-	applied  uint64                          // of the catalogue, default 90
+	applied  uint64                          // applied index of the catalogue; default 90
 	stored   uint64                          // messages of shard 0
-	leads    groupLeader                     // of all groups, default n1 in term 3
+	leads    groupLeader                     // leader of all groups; default n1 in term 3
 	gossip   map[string]map[string]string    // node -> its reports about the others
 	problems map[string][]nodestatus.Problem // by node
 	drained  []string                        // reasons that were sent to nodes
@@ -139,7 +139,7 @@ func (f *fakeNodes) Status(_ context.Context, addr string) (nodestatus.Status, e
 	}}, err
 }
 
-// groupLeader returns the leader and term of the catalogue. Shard 0 has the same leader in the next
+// groupLeader is the leader and term of the catalogue. Shard 0 has the same leader in the next
 // term.
 type groupLeader struct {
 	node string
@@ -219,7 +219,7 @@ func (w *world) begin() {
 	}
 }
 
-// try is begin for a controller that may fail to start.
+// try is like begin, but returns the error if the controller fails to start.
 func (w *world) try() error {
 	w.t.Helper()
 	o, err := Options{State: w.dir, Executable: "/bin/sh", Clock: timesvc.NewSystem(timesvc.Skew{}), Processes: w.fake, nodes: w.nodes}.withDefaults()

@@ -12,14 +12,15 @@ import (
 	"github.com/wiber/wiber/manifests/v1alpha1"
 )
 
-// A hold keeps a node down that should run, to simulate a fault. It is stored before the process
-// gets its signal, so that it also applies if another controller detects the exit. It ends when the
-// user starts or restarts the node, also without the controller, or stops it in the spec.
+// A hold keeps a node down although the spec says that it should run, to simulate a fault. The hold
+// is stored before the signal is sent, so that it survives a controller restart. It ends when it
+// expires, when the user starts or restarts the node (even by hand), or when the node is stopped in
+// the spec.
 
 // holding is a hold in memory, guarded by Controller.mu.
 type holding struct {
 	store.Hold
-	until time.Duration // on the monotonic clock, or 0
+	until time.Duration // end of the hold on the monotonic clock; 0 if it has no time limit
 }
 
 // expired reports whether the hold has ended.
@@ -53,11 +54,11 @@ func (c *Controller) Hold(ctx context.Context, cluster, id string, sig syscall.S
 	c.mu.Lock()
 	n := c.nodeLocked(k)
 	before := n.hold
-	n.hold = h // no start is decided from now on
+	n.hold = h // prevents further starts
 	c.mu.Unlock()
 	c.queue.Add(k)
 
-	// Wait for a start that was already decided.
+	// Wait for a start that is already in progress.
 	var p proc.Process
 	err = c.wait(ctx, func() (bool, error) {
 		p = n.process
@@ -150,7 +151,7 @@ func (c *Controller) releaseIf(n *node, cond func(*holding) bool) error {
 }
 
 // loadHold reads the hold of an earlier controller. The remaining time is computed with the wall
-// clock, and is at most the original time.
+// clock, and is capped at the hold's original duration.
 func (c *Controller) loadHold(n *node) error {
 	written, err := c.store.Hold(n.key.cluster, n.key.node)
 	if err != nil || written == nil {
@@ -167,9 +168,9 @@ func (c *Controller) loadHold(n *node) error {
 	return nil
 }
 
-// resumeHold is called after a process was adopted. If the hold was meant to end this process, the
-// earlier controller exited before it sent the signal, which is sent now. Any other process was
-// started by the user, which ends the hold.
+// resumeHold is called after a process was adopted. If the hold names this process, the previous
+// controller exited before sending the signal, so resumeHold sends it. Any other process must have
+// been started by the user, which ends the hold.
 func (c *Controller) resumeHold(n *node) error {
 	c.mu.Lock()
 	h := c.heldLocked(n)
@@ -192,7 +193,7 @@ func (c *Controller) resumeHold(n *node) error {
 	return nil
 }
 
-// recordSignal records a terminating signal of a user.
+// recordSignal remembers a terminating signal that a user requested.
 func (c *Controller) recordSignal(n *node, pid int, sig syscall.Signal) {
 	c.mu.Lock()
 	defer c.mu.Unlock()

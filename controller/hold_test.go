@@ -34,7 +34,7 @@ func TestHeldNodeStaysDownUntilStarted(t *testing.T) {
 			if cl.Spec.Nodes[1].Stopped {
 				t.Error("a hold changed the spec")
 			}
-			w.apply(nil) // an apply does not end it either
+			w.apply(nil) // an apply does not end the hold either
 			w.stop()
 			w.begin() // nor does another controller
 			w.during(10*time.Minute, "it stays down", func() bool { return w.starts("n2") == 1 && w.status("n2").Reason == "Held" })

@@ -10,12 +10,12 @@ import (
 	"github.com/wiber/wiber/topics/nodestatus"
 )
 
-// The controller passes the key that it read at its start to all nodes. Nodes that were already
-// running may have another one. They continue to run, and the cluster is not Ready until all have
-// the same.
+// The controller reads the key at startup and passes it to every node that it starts. Nodes that
+// were already running may have a different key. They keep running, but the cluster is not Ready
+// until all nodes use the controller's key.
 
-// keepKey restores a missing key file before a node is started. It returns an error if the node
-// could not connect to the others.
+// keepKey restores a missing key file before a node is started. It returns an error if a quorum
+// runs with a different key, because the new process could not connect to them.
 func (c *Controller) keepKey(k key, cl *v1alpha1.Cluster) error {
 	c.mu.Lock()
 	state := c.stateLocked(cl)
@@ -31,12 +31,12 @@ func (c *Controller) keepKey(k key, cl *v1alpha1.Cluster) error {
 	return err
 }
 
-// cutOff returns why no node is started while a quorum has another key.
+// cutOff returns the message for a start that is refused because a quorum uses a different key.
 func cutOff(others []string) string {
 	return fmt.Sprintf("%s run with another key than this controller, and a node that is started now cannot reach them: run \"wiberctl down\", then \"wiberctl up\"", strings.Join(others, ", "))
 }
 
-// keysDiffer returns a problem if nodes are running with another key than the controller's.
+// keysDiffer returns a problem if nodes are running with a key other than the controller's.
 func keysDiffer(spec *v1alpha1.ClusterSpec, state plan.State) []nodestatus.Problem {
 	others, quorum := plan.OtherKey(spec, state)
 	if len(others) == 0 {

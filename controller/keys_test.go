@@ -43,7 +43,7 @@ func TestDeletedKeyFileIsRestored(t *testing.T) {
 	})
 }
 
-// The controller has another key than the running nodes.
+// The controller's key differs from that of the running nodes.
 func TestNodesWithAnotherKeyKeepRunning(t *testing.T) {
 	story(t, func(t *testing.T, w *world) {
 		w.running(nil)

@@ -166,7 +166,7 @@ func TestStatusOfHaltedNodeHasCause(t *testing.T) {
 		if got := w.status("n2").Reason; got != "exit code 78: node.json: the file is damaged; restore it" {
 			t.Errorf("reason %q", got)
 		}
-		// The previous event has the cause.
+		// The cause is in the Exited event, so the Halted event does not repeat it.
 		if got := w.eventsOf("n2", v1alpha1.EventHalted); len(got) != 1 || !strings.Contains(got[0], "restarting cannot help until the cause is fixed") {
 			t.Errorf("events %q", got)
 		}
@@ -488,8 +488,8 @@ func TestShutdownKeepsSpec(t *testing.T) {
 	}
 }
 
-// A start is successful when the node is ready, because a node with a damaged log exits after its
-// process was started.
+// A start succeeds only when the node is ready, because the process may still exit, for example if
+// its log is damaged.
 func TestStartReportsExit(t *testing.T) {
 	for name, act := range map[string]func(w *world) error{
 		"start":   func(w *world) error { return w.Start(w.t.Context(), "", "n2") },
@@ -558,7 +558,7 @@ func TestRunningNodesAreAdopted(t *testing.T) {
 		before := w.pids()
 		w.stop()
 		w.begin()
-		st := w.status("n2") // when the controller responds
+		st := w.status("n2") // the status must be current as soon as the controller has started
 		if st.PID != before[1] || st.Restarts != 1 || st.Incarnation != 7 {
 			t.Errorf("%+v", st)
 		}
@@ -632,7 +632,7 @@ func TestAdoptedNodeRestartsAfterUnknownExit(t *testing.T) {
 }
 
 // The pid of an exited node belongs to another process when the controller restarts. That process
-// is neither adopted nor changed.
+// is neither adopted nor signaled.
 func TestReusedPidIsNotAdopted(t *testing.T) {
 	story(t, func(t *testing.T, w *world) {
 		w.running(nil)
@@ -715,7 +715,7 @@ func (w *world) eventsOf(id, reason string) (lines []string) {
 	return lines
 }
 
-// byHand starts a node like a user, so that its ports are in use.
+// byHand starts a node like a user, and marks its ports as in use.
 func (w *world) byHand(cl *v1alpha1.Cluster, id string) (pid int) {
 	w.t.Helper()
 	p, err := w.fake.Start(proc.Spec{Node: id})
@@ -735,8 +735,9 @@ func (w *world) freePorts(cl *v1alpha1.Cluster, id string) {
 	}
 }
 
-// A node without a record is identified by its response: a user started it, the controller was
-// killed before it could write the record, or the state folder was removed.
+// A node without a record is adopted based on the identity that it reports. The record is missing
+// if a user started it, the controller was killed before it could write the record, or the state
+// folder was removed.
 func TestNodeWithoutRecordIsAdopted(t *testing.T) {
 	story(t, func(t *testing.T, w *world) {
 		cl := w.demo(nil)
@@ -777,7 +778,7 @@ func TestNodeWithoutRecordIsAdopted(t *testing.T) {
 	})
 }
 
-// Another program that responds like the node is reported, but neither adopted nor changed.
+// Another program that responds like the node is reported, but neither adopted nor signaled.
 func TestOtherProgramOnPortIsNotAdopted(t *testing.T) {
 	for name, c := range map[string]struct {
 		change func(id *nodestatus.Identity)
@@ -815,8 +816,8 @@ func TestOtherProgramOnPortIsNotAdopted(t *testing.T) {
 	}
 }
 
-// The controller was killed between a start and its record, and the process does not respond yet.
-// Until it does, the lock of its log prevents a second process.
+// The controller was killed between starting a process and recording it, and the process does not
+// respond yet. Until it does, the lock of its log prevents a second process.
 func TestUnrecordedStartIsAdopted(t *testing.T) {
 	story(t, func(t *testing.T, w *world) {
 		p, err := w.fake.Start(proc.Spec{Node: "n1"})

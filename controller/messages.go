@@ -15,13 +15,14 @@ import (
 	"github.com/wiber/wiber/topics/gateway"
 )
 
-// clientStall is how long a node may be silent before the client tries another one. A message is
-// given to each for one second less, which is longer than an election.
+// clientStall is how long a node may be silent before the client tries another one. The client
+// gives each node one second less than this to accept a message, which is still longer than an
+// election.
 const clientStall = 4 * time.Second
 
-// clients has the topic client of each cluster for the gateway, created on first use. When the
-// addresses of a cluster change, the next request gets a new client, and the old one is closed
-// after its last use.
+// clients holds the topic clients that the gateway uses, one per cluster, created on first use.
+// When the addresses of a cluster change, the next request gets a new client, and the old one is
+// closed after its last use.
 type clients struct {
 	clock timesvc.Clock
 	login access.Login
@@ -93,7 +94,7 @@ func (m *clients) retireLocked(cluster string) {
 	}
 }
 
-// close retires all.
+// close retires all clients.
 func (m *clients) close() {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -114,8 +115,8 @@ func (c *Controller) Messages(cluster string) (*client.Client, func(), error) {
 	return c.clients.take(cl)
 }
 
-// anyExpected reports whether a node of the cluster is running or will be started. Otherwise a
-// request need not wait for its timeout.
+// anyExpected reports whether a node of the cluster is running or will be started. If none is, a
+// request can fail immediately instead of timing out.
 func (c *Controller) anyExpected(cl *v1alpha1.Cluster) bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()

@@ -43,7 +43,7 @@ func (c *Controller) Metrics() apiserver.Metrics {
 	}
 }
 
-// metrics returns the number of events since the start, in order.
+// metrics returns the event counts since the controller started, sorted by reason and type.
 func (r *recorder) metrics() []apiserver.EventMetrics {
 	r.mu.Lock()
 	defer r.mu.Unlock()

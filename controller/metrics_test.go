@@ -35,7 +35,7 @@ func TestEventsAreCounted(t *testing.T) {
 			}
 		}
 
-		// An event that occurs again is one event in the list, but is counted.
+		// A repeated event appears once in the list, but the metric counts every occurrence.
 		refusals := events(v1alpha1.EventRefused)
 		must(t, w.Stop(t.Context(), "", "n2", false))
 		for range 3 {

@@ -7,8 +7,9 @@ import (
 	"github.com/wiber/wiber/manifests/v1alpha1"
 )
 
-// followCopy makes clusters use the data next to a state folder that was copied or moved. Their
-// specs have absolute paths, so otherwise they would use the original's data.
+// followCopy detects that the state folder was copied or moved, and points each cluster at the data
+// that was copied or moved with it. Specs contain absolute paths, so the clusters would otherwise
+// keep using the original data.
 func (c *Controller) followCopy() error {
 	before, err := c.store.Folder()
 	if err != nil || before == c.o.State {
@@ -28,8 +29,8 @@ func (c *Controller) followCopy() error {
 	return c.store.SetFolder(c.o.State)
 }
 
-// moveData changes the data root of a cluster to the folder at the same relative path from the
-// state folder, if it contains the cluster's data.
+// moveData sets the data root of a cluster to the same path relative to the new state folder, if
+// the cluster's data is there. before is the previous state folder.
 func (c *Controller) moveData(cl *v1alpha1.Cluster, before string) error {
 	was := cl.Spec.DataRoot
 	way, err := filepath.Rel(before, was)
@@ -63,8 +64,8 @@ func (c *Controller) moveData(cl *v1alpha1.Cluster, before string) error {
 	return nil
 }
 
-// hasData reports whether a folder contains the data of this cluster: the folder of a node with its
-// last known uid.
+// hasData reports whether root contains the data of this cluster, that is, at least one node folder
+// with the uid recorded for that node.
 func (c *Controller) hasData(cl *v1alpha1.Cluster, root string) bool {
 	for _, id := range ids(cl) {
 		run, err := c.store.Run(cl.Name, id)

@@ -23,29 +23,30 @@ type node struct {
 	key     key
 	machine machine
 
-	// observed is the input of plan. Decisions change it at once.
+	// observed is the input of plan. Each decision updates it immediately.
 	observed plan.Node
 	// process is the running process, for signals, or nil.
 	process proc.Process
 	// groups are the raft groups in the node's last response.
 	groups []nodestatus.Group
-	// problems are those of the node's last response, valid while its process is running.
+	// problems are the problems in the node's last response. They are valid only while its process
+	// is running.
 	problems []nodestatus.Problem
-	// diskFilling is set after an event about its disk, until there is enough space again. Only the
-	// worker of its key uses it.
+	// diskFilling is set from a DiskFilling event until the disk has enough space again. Only the
+	// node's worker uses it.
 	diskFilling bool
-	// repairs has the repaired files for which there are events.
+	// repairs counts the repaired files that were already reported as events.
 	repairs repairs
-	// clear: the worker has to end the node's back-off or halt. refusal is why a requested restart
-	// is not carried out.
+	// clear tells the worker to end the node's back-off or halt. refusal says why a requested
+	// restart was refused.
 	clear   bool
 	refusal plan.Action
-	// hold keeps the node down, nil if there is none. It changes together with the store, under
-	// Controller.holdMu.
+	// hold keeps the node down, nil if there is none. Controller.holdMu keeps it consistent with
+	// the stored hold.
 	hold *holding
-	// signal is the last terminating signal of a user.
+	// signal is the last terminating signal that a user requested.
 	signal userSignal
-	// starting: a start was decided, and its result is not in reported yet.
+	// starting is set from the decision to start the node until reported has the result.
 	starting bool
 	// reported is the result of the last pass. Requests wait for it.
 	reported reported
@@ -57,48 +58,48 @@ type reported struct {
 	// generation is the generation of the spec in this pass.
 	generation int64
 	pid        int
-	// attempts counts the attempts to start the node, failure is the error of the last one or
+	// attempts counts the attempts to start the node. failure is the error of the last attempt, or
 	// empty.
 	attempts int
 	failure  string
 	// exited describes the last exit if it was unexpected and no process was started since.
 	exited string
-	// draining: the process was asked to exit.
+	// draining is set if the process was asked to exit.
 	draining bool
-	// held: it has no process because of a hold.
+	// held is set if the node has no process because of a hold.
 	held bool
-	// diskFull: it stores no messages until its disk has space.
+	// diskFull is set if the node stores no messages because its disk is full.
 	diskFull bool
 }
 
-// machine is the state of a node that only the worker of its key uses.
+// machine is the part of a node's state that only the node's worker uses.
 type machine struct {
 	loaded  bool
 	run     store.Run
 	process proc.Process
-	// adopted: the process was started by another controller or a user.
+	// adopted is set if the process was started by another controller or a user.
 	adopted bool
-	// confirmed: the node's response matches the record.
+	// confirmed is set once the identity that the node reports is known to match the record.
 	confirmed bool
 	// refused is why a process that responds on the node's port was not adopted.
 	refused string
-	// unsaved: run is not in the store yet.
+	// unsaved is set if run has changes that are not in the store yet.
 	unsaved bool
-	// decidedAt is the time of the last decision, on the monotonic clock, and generation the
-	// generation of its spec.
+	// decidedAt is the time of the last decision, on the monotonic clock. generation is the
+	// generation of the spec that the decision was based on.
 	decidedAt  time.Duration
 	generation int64
 	// startedAt is when the process was started or adopted, on the monotonic clock.
 	startedAt time.Duration
-	// stopping: the process was asked to exit.
+	// stopping is set if the process was asked to exit.
 	stopping  bool
 	notBefore time.Duration // end of the back-off, on the monotonic clock
 	why       string        // reason of the back-off
 
 	status    nodestatus.Status // the node's last response
-	everReady bool              // since this process was started or adopted
-	unready   bool              // this process was once not ready, so its becoming ready is an event
-	ready     bool              // according to the last probe
+	everReady bool              // the process has been ready since it was started or adopted
+	unready   bool              // the process was seen not ready, so becoming ready is an event
+	ready     bool              // result of the last probe
 	notReady  string            // why it is not ready
 	misses    int               // failed probes in a row
 	attempts  int
@@ -117,7 +118,7 @@ func (c *Controller) reconcileNode(ctx context.Context, k key, cl *v1alpha1.Clus
 	if err := c.load(n); err != nil {
 		return 0, err
 	}
-	if err := c.saved(n); err != nil {
+	if err := c.saveIfChanged(n); err != nil {
 		return 0, err
 	}
 	if err := c.detectExit(n, cl); err != nil {
@@ -135,7 +136,7 @@ func (c *Controller) reconcileNode(ctx context.Context, k key, cl *v1alpha1.Clus
 	if ok {
 		c.act(ctx, n, action)
 	}
-	if err := c.saved(n); err != nil {
+	if err := c.saveIfChanged(n); err != nil {
 		return 0, err // do not report a process that is not recorded
 	}
 	if action.Kind == plan.Start && m.process != nil {
@@ -147,7 +148,7 @@ func (c *Controller) reconcileNode(ctx context.Context, k key, cl *v1alpha1.Clus
 	return c.nextPass(m, action), nil
 }
 
-// attach makes a running process the node's, and queues the node when it exits.
+// attach sets p as the node's process, and queues the node when p exits.
 func (c *Controller) attach(n *node, p proc.Process, adopted bool) {
 	m := &n.machine
 	m.process, m.adopted, m.confirmed, m.startedAt = p, adopted, false, c.clock.Mono()
@@ -204,7 +205,7 @@ func (c *Controller) detectExit(n *node, cl *v1alpha1.Cluster) error {
 	if said := lastError(run.LogFile); exit.Known && exit.Code > 0 && said != "" {
 		reason += ": " + said
 		if exit.Code == v1alpha1.ExitNoRestart {
-			run.Halted = reason // it names the cause
+			run.Halted = reason // the node's own error is more specific
 		}
 	} else if err := diskError(run.DataDir); err != nil && !how.Requested && exit.Signal == "" {
 		reason += ": " + err.Error()
@@ -246,12 +247,12 @@ func (c *Controller) probe(ctx context.Context, n *node, cl *v1alpha1.Cluster) {
 		err = fmt.Errorf("node %s of cluster %s responds on its port %d", st.Node, st.Cluster, spec.HTTPPort)
 	}
 	if err == nil && len(st.Groups) > 0 {
-		m.confirmed = m.confirmed && m.run.Incarnation == st.Incarnation // it may have a new folder
+		m.confirmed = m.confirmed && m.run.Incarnation == st.Incarnation // check again if the incarnation changed
 		err = c.confirm(ctx, n, cl, spec)
 	}
 	if err != nil && m.ready && c.exiting(m.process) {
 		m.ready = false
-		return // its exit has queued the next pass, which reports it
+		return // the exit has queued another pass, which will report it
 	}
 	if err != nil {
 		m.misses++
@@ -280,12 +281,12 @@ func (c *Controller) probe(ctx context.Context, n *node, cl *v1alpha1.Cluster) {
 		m.notReady = briefly(ready)
 	}
 	if why := m.diskFull(); why != "" && !m.ready {
-		m.notReady = why // it may not have known this when it responded to Ready
+		m.notReady = why // the earlier response to Ready may not mention the full disk
 	}
 }
 
-// exiting reports whether a process that has stopped responding is exiting. Its connections are
-// closed shortly before its exit is visible.
+// exiting reports whether a process that has stopped responding is exiting. The connections of a
+// process close shortly before its exit is visible.
 func (c *Controller) exiting(p proc.Process) bool {
 	timer := c.clock.NewTimer(exitTimeout)
 	defer timer.Stop()
@@ -313,7 +314,7 @@ func briefly(err error) string {
 	return err.Error()
 }
 
-// copyTo updates the input of plan. keyID identifies the controller's key.
+// copyTo copies the state that plan needs to observed. keyID identifies the controller's key.
 func (m *machine) copyTo(observed *plan.Node, keyID string) {
 	observed.Alive = m.process != nil
 	observed.OtherKey = observed.Alive && m.run.KeyID != keyID
@@ -352,7 +353,7 @@ func (c *Controller) probeOthers(ctx context.Context, cl *v1alpha1.Cluster, id s
 	wg.Wait()
 }
 
-// decide returns the action for a node. Before a disruptive one it probes the other nodes and
+// decide returns the action for a node. If the action is disruptive, it probes the other nodes and
 // decides again.
 func (c *Controller) decide(ctx context.Context, n *node, cluster string) (a plan.Action, ok bool, err error) {
 	a, ok, err = c.choose(n, cluster, false)
@@ -367,13 +368,13 @@ func (c *Controller) decide(ctx context.Context, n *node, cluster string) (a pla
 	return c.choose(n, cluster, true)
 }
 
-// choose returns the action of plan and changes the observed state accordingly, so that other
-// decisions take it into account. For a disruptive action it does so only if the other nodes were
-// probed.
-func (c *Controller) choose(n *node, cluster string, asked bool) (a plan.Action, ok bool, err error) {
+// choose asks plan for the node's action and updates the observed state, so that later decisions
+// take the action into account. A disruptive action is applied to the state only if probed is set,
+// meaning that the other nodes have just been probed.
+func (c *Controller) choose(n *node, cluster string, probed bool) (a plan.Action, ok bool, err error) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	cl, err := c.cluster(cluster) // the latest version, as for all decisions
+	cl, err := c.cluster(cluster) // always decide on the latest spec
 	if err != nil {
 		return a, false, err
 	}
@@ -383,7 +384,7 @@ func (c *Controller) choose(n *node, cluster string, asked bool) (a plan.Action,
 		c.forget(n)
 	}
 	if m.process == nil && n.observed.Request != plan.None {
-		n.observed.Request = plan.None // it has exited, and is started like any other node
+		n.observed.Request = plan.None // the process has exited; a normal start follows
 		c.forget(n)
 	}
 	n.process = m.process
@@ -405,12 +406,12 @@ func (c *Controller) choose(n *node, cluster string, asked bool) (a plan.Action,
 			a, ok = action, true
 		}
 	}
-	if a.Disruptive && !asked {
+	if a.Disruptive && !probed {
 		return a, ok, nil
 	}
 	n.starting = ok && a.Kind == plan.Start
 	if ok && a.Kind == plan.Wait && a.Quorum && n.observed.Request == plan.Restart && !n.observed.Draining {
-		// It was possible when it was requested, but no longer is.
+		// The restart was safe when it was requested, but would now lose the quorum.
 		n.observed.Request, n.refusal = plan.None, a
 	}
 	if ok && a.Kind == plan.Stop {
@@ -444,7 +445,7 @@ func (c *Controller) act(ctx context.Context, n *node, a plan.Action) {
 		repeated := m.failure == err.Error()
 		m.failure = err.Error()
 		delay := logInUseDelay
-		if !errors.Is(err, proc.ErrLogInUse) { // it is already running, and will respond
+		if !errors.Is(err, proc.ErrLogInUse) { // ErrLogInUse is not a failure: the node is running and will be adopted
 			m.run.Failures++
 			delay = c.startDelay(n)
 		}
@@ -472,8 +473,8 @@ func (c *Controller) act(ctx context.Context, n *node, a plan.Action) {
 	}
 }
 
-// explainStop sends an adopted node the reason for its stop, because a user who started it reads
-// its log and not the controller's events. The signal that follows stops it in any case.
+// explainStop tells an adopted node why it is being stopped. A user who started the node by hand
+// reads its log, not the controller's events. Errors are only logged, because SIGTERM follows.
 func (c *Controller) explainStop(ctx context.Context, n *node, why string) {
 	cl, err := c.cluster(n.key.cluster)
 	if err != nil {
@@ -491,7 +492,7 @@ func (c *Controller) explainStop(ctx context.Context, n *node, why string) {
 	}
 }
 
-// signal sends a signal. The next pass detects if the process has exited.
+// signal sends a signal. If the process has already exited, the next pass detects that.
 func (c *Controller) signal(n *node, sig syscall.Signal) {
 	p := n.machine.process
 	if err := p.Signal(sig); err != nil && !errors.Is(err, proc.ErrGone) {
@@ -516,7 +517,7 @@ func (c *Controller) nextPass(m *machine, a plan.Action) time.Duration {
 			again = min(max(age, probeFirst), probeStarting)
 		}
 	}
-	// Times that were in the future when the action was decided may have passed.
+	// Compare with the time of the decision, because a deadline may have passed since then.
 	for _, at := range []time.Duration{a.At, m.notBefore} {
 		if at > m.decidedAt {
 			again = min(again, at-c.clock.Mono())

@@ -112,8 +112,8 @@ func (c *Controller) PutCluster(cl *v1alpha1.Cluster, dryRun bool) (apiserver.Pu
 	return put, nil
 }
 
-// creatable returns an error if the client has read an earlier object with this name, because it
-// may not know that it was deleted.
+// creatable returns an error if a new object has a uid or resourceVersion. The client then read it
+// before it was deleted, and may not know about the deletion.
 func creatable(o v1alpha1.Object) error {
 	if m := o.Meta(); m.UID != "" || m.ResourceVersion != "" {
 		return v1alpha1.Conflict(o.Type().Kind, m.Name, "it has been deleted; to create it again, remove metadata.uid and metadata.resourceVersion")
@@ -148,8 +148,8 @@ func (c *Controller) admit(cl, old *v1alpha1.Cluster) error {
 	return nil
 }
 
-// foreignPorts returns an error for each port of a new cluster that another program uses. Running
-// nodes of this cluster may use them.
+// foreignPorts returns an error for each port of a new cluster that another program uses. A port
+// that a node of this cluster already uses is accepted.
 func (c *Controller) foreignPorts(cl *v1alpha1.Cluster) v1alpha1.FieldErrors {
 	var errs v1alpha1.FieldErrors
 	for i, n := range cl.Spec.Nodes {
@@ -163,7 +163,7 @@ func (c *Controller) foreignPorts(cl *v1alpha1.Cluster) v1alpha1.FieldErrors {
 	return errs
 }
 
-// changes returns warnings about unexpected effects of a new spec.
+// changes returns warnings about effects of a new spec that the user may not expect.
 func changes(old, cl *v1alpha1.Cluster) []string {
 	var warnings, running, stopped []string
 	for _, n := range cl.Spec.Nodes {
@@ -229,7 +229,7 @@ func (c *Controller) DeleteCluster(ctx context.Context, name string, withData, d
 	return c.keptOf(uid), err
 }
 
-// keptOf returns what the purge of a deleted cluster has kept, and forgets it.
+// keptOf returns and clears the list of what the purge of a deleted cluster did not remove.
 func (c *Controller) keptOf(uid string) (kept []string) {
 	c.mu.Lock()
 	defer c.mu.Unlock()

@@ -12,8 +12,8 @@ import (
 	"github.com/wiber/wiber/topics/nodestatus"
 )
 
-// gossipFresh is how long a node's last report about others is valid, because a node that hangs
-// reports nothing.
+// gossipFresh is how long a node's report about the other nodes stays valid. Reports must expire,
+// because a node that hangs no longer updates them.
 const gossipFresh = 5 * time.Second
 
 // The states of other nodes in a node's reports.
@@ -24,7 +24,7 @@ const (
 	gossipLeft    = "left"
 )
 
-// gossipEvents has the event for each state that has a meaning.
+// gossipEvents maps a gossip state to its event. Other states are ignored.
 var gossipEvents = map[string]struct {
 	eventType v1alpha1.EventType
 	reason    string
@@ -35,8 +35,8 @@ var gossipEvents = map[string]struct {
 	gossipLeft:    {v1alpha1.EventNormal, v1alpha1.EventLeft},
 }
 
-// reports has what nodes reported about groups and each other, to detect changes. It is guarded by
-// Controller.mu.
+// reports holds what the nodes last reported about raft groups and about each other, so that
+// changes can be detected. It is guarded by Controller.mu.
 type reports struct {
 	leaders map[group]leadership
 	views   map[key]view // by reporting node
@@ -59,7 +59,7 @@ type leadership struct {
 	term   uint64
 }
 
-// view has a node's reports about the others.
+// view is what one node last reported about the other nodes.
 type view struct {
 	at     time.Duration // on the monotonic clock
 	states map[string]string
@@ -69,8 +69,8 @@ func newReports() reports {
 	return reports{leaders: map[group]leadership{}, views: map[key]view{}}
 }
 
-// remember restores the leaders that an earlier controller recorded, so that they cause no event if
-// they are unchanged.
+// remember restores the leaders that an earlier controller recorded, so that an unchanged leader
+// causes no event.
 func (o *reports) remember(nodes []v1alpha1.Node) {
 	for _, n := range nodes {
 		for _, id := range n.Status.LeaderOf {
@@ -124,13 +124,14 @@ func (c *Controller) recordReports(n *node) {
 }
 
 const (
-	// fullSoon and littleSpace are the limits for a warning that a disk will be full.
+	// A disk causes a warning if it will be full within fullSoon, or has fewer than littleSpace
+	// bytes free.
 	fullSoon    = 24 * time.Hour
 	littleSpace = 1 << 30
 )
 
-// diskFilling returns a warning if a node's disk is full soon, or "". After a warning, the limits are
-// twice as high, so that small changes do not cause others.
+// diskFilling returns a warning if a node's disk will soon be full, or "". If warned is set, the
+// thresholds are doubled, so that small fluctuations do not repeat the warning.
 func diskFilling(l *nodestatus.Load, warned bool) string {
 	factor := 1
 	if warned {
@@ -226,9 +227,9 @@ func (o *reports) updateView(from key, told []nodestatus.Gossip, now time.Durati
 	return news
 }
 
-// missedBy returns a reason and a message if most nodes with a current report see a node as
-// suspect, dead or gone. Otherwise it returns "", because a node with such a report may itself be
-// disconnected.
+// missedBy returns a reason and a message if most nodes with a recent report see node k as suspect,
+// dead or left. Otherwise it returns empty strings, because the few nodes that miss k may
+// themselves be disconnected.
 func (o *reports) missedBy(k key, now time.Duration) (reason, message string) {
 	var by []string
 	of, states := 0, map[string]bool{}

@@ -123,20 +123,20 @@ func TestReportsAboutOtherNodes(t *testing.T) {
 		w.sees("n3", "n2=dead n1=alive")
 		w.within(5*time.Second, "n2 is seen as dead", func() bool { return w.joined("n2").Reason == "Dead" })
 
-		// Its reports are outdated and no longer count.
+		// n2 hangs, so its reports are outdated and no longer count.
 		w.sees("n2", "n1=dead n3=dead")
 		w.during(10*time.Second, "n1 counts as joined", func() bool { return w.joined("n1").Status == v1alpha1.ConditionTrue })
 
 		w.nodes.set(func() { w.nodes.hung["n2"] = false })
 		w.sees("n2", "n1=alive n3=alive")
 		w.sees("n1", "n2=alive n3=alive")
-		w.sees("n3", "n1=alive") // a missing node is unchanged
+		w.sees("n3", "n1=alive") // n2 is not mentioned, so its state is unchanged
 		w.within(5*time.Second, "n2 is back for n1", func() bool { return w.joined("n2").Status == v1alpha1.ConditionTrue })
 		w.sees("n3", "n1=alive n2=alive")
 		w.pass(3 * probeEvery)
 		follows(t, w.eventLines(v1alpha1.KindNode, "n2"), "Warning Suspect×1 n1 sees it as suspect", "Warning Suspect×1 n3 sees it as suspect",
 			"Warning Dead×1", "Warning Dead×1", "Normal Alive×1", "Normal Alive×1")
-		if n := len(w.eventLines(v1alpha1.KindNode, "n2")); n != healthy+7 { // and NotReady; Ready is counted
+		if n := len(w.eventLines(v1alpha1.KindNode, "n2")); n != healthy+7 { // the six above and NotReady; Ready is merged
 			t.Errorf("%d events:\n%s", n-healthy, strings.Join(w.eventLines(v1alpha1.KindNode, "n2"), "\n"))
 		}
 		list, err := w.Events("demo", v1alpha1.ObjectReference{Kind: v1alpha1.KindNode, Name: "n2"})
@@ -151,7 +151,7 @@ func TestReportsAboutOtherNodes(t *testing.T) {
 	})
 }
 
-// The state "unknown" has no meaning. It occurs shortly after a start.
+// The gossip state "unknown", which occurs shortly after a start, is ignored.
 func TestUnknownNodesCauseNoEvents(t *testing.T) {
 	story(t, func(t *testing.T, w *world) {
 		w.running(nil)

@@ -27,8 +27,8 @@ type Options struct {
 	// AllowedHosts and AllowedOrigins are Hosts and Origins of access.Options. The host in Listen
 	// and the hosts of nodes are always allowed.
 	AllowedHosts, AllowedOrigins []string
-	// UIDir is a folder with the files of the web page, for its development. Default: the embedded
-	// files.
+	// UIDir is a folder with the files of the web page, for use while developing the page. Default:
+	// the embedded files.
 	UIDir string
 	// ReadOnly makes the HTTP API reject requests that change something, and hides the page's
 	// buttons. Clusters are still reconciled.
@@ -51,7 +51,7 @@ type Options struct {
 	Clock timesvc.Clock
 	// Logger receives changes of state. Default: none.
 	Logger *slog.Logger
-	// Processes manage the processes. Run closes them. Default: those of the machine.
+	// Processes starts and finds the processes of nodes. Run closes it. Default: proc.NewOS().
 	Processes proc.Processes
 	// Listening is called once with the address of the API when it accepts requests.
 	Listening func(addr string)
@@ -62,7 +62,7 @@ type Options struct {
 	nodes nodeClient
 }
 
-// withDefaults returns the options with all defaults.
+// withDefaults returns the options with the defaults filled in.
 func (o Options) withDefaults() (Options, error) {
 	if o.Listen == "" {
 		o.Listen = DefaultListen

@@ -20,7 +20,7 @@ import (
 )
 
 const (
-	// probeTimeout is the maximum response time of a node for its state.
+	// probeTimeout is how long a node has to answer a probe.
 	probeTimeout = time.Second
 	// maxNodeAnswer is the maximum size of a response. A list of a million topics is larger, and
 	// results in an error.
@@ -44,12 +44,12 @@ type nodeClient interface {
 // topicRequest is a request to /v1/topics.
 type topicRequest struct {
 	method string
-	name   string // of a topic; empty for the list
+	name   string // topic name; empty to list all topics
 	query  url.Values
 	body   any
 }
 
-// catalogue is the id of the catalogue's group.
+// catalogue is the id of the catalogue's raft group.
 const catalogue = v1alpha1.GroupCatalogue
 
 // notReadyError is the response of a node that is not ready.
@@ -102,7 +102,7 @@ func (h *httpNodes) Drain(ctx context.Context, addr, reason string) error {
 	return h.probe(ctx, http.MethodPost, addr, "/v1/drain", url.Values{"reason": {reason}}, nil)
 }
 
-// probe is do with a timeout.
+// probe calls do with a timeout of probeTimeout.
 func (h *httpNodes) probe(ctx context.Context, method, addr, path string, query url.Values, into any) error {
 	ctx, cancel := context.WithTimeout(ctx, probeTimeout)
 	defer cancel()
@@ -118,7 +118,7 @@ func (h *httpNodes) Topic(ctx context.Context, addr string, r topicRequest, into
 	return h.do(ctx, r.method, addr, target, r.query, r.body, into)
 }
 
-// do sends a request and decodes the response into a value, unless it is nil. A status of 400 or
+// do sends a request. If into is not nil, it receives the decoded response. A status of 400 or
 // above results in a *nodeError.
 func (h *httpNodes) do(ctx context.Context, method, addr, path string, query url.Values, body, into any) (http.Header, error) {
 	u := url.URL{Scheme: "http", Host: addr, Path: path, RawQuery: query.Encode()}

@@ -14,8 +14,8 @@ import (
 	"github.com/wiber/wiber/manifests/v1alpha1"
 )
 
-// openStore opens the controller's file. A damaged one is moved aside: recoverClusters restores the
-// clusters, and running nodes are found by their ports.
+// openStore opens the controller's database. A damaged file is moved aside and replaced by an empty
+// one. recoverClusters then restores the clusters, and findRunning adopts the running nodes.
 func openStore(o Options) (*store.Store, error) {
 	path := filepath.Join(o.State, "controller.db")
 	st, err := store.Open(path, store.Options{Clock: o.Clock})
@@ -30,8 +30,8 @@ func openStore(o Options) (*store.Store, error) {
 	return store.Open(path, store.Options{Clock: o.Clock})
 }
 
-// recoverClusters restores clusters that have a file but are missing in the store. The file of a
-// cluster exists until the cluster is deleted, so the store was damaged.
+// recoverClusters restores clusters that have a file but are missing in the store. A cluster's file
+// is removed when the cluster is deleted, so such a file means that the store was damaged.
 func (c *Controller) recoverClusters() error {
 	entries, err := os.ReadDir(filepath.Dir(c.clusterFile("")))
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
@@ -70,7 +70,7 @@ func written(cl *v1alpha1.Cluster) v1alpha1.ObjectMeta {
 	return m
 }
 
-// readCluster reads a file of writeCluster.
+// readCluster reads a file that writeCluster wrote.
 func readCluster(file string) (*v1alpha1.Cluster, error) {
 	docs, err := manifests.Decode([]string{file}, nil)
 	if err != nil {

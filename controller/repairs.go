@@ -10,8 +10,8 @@ import (
 // repairs is the number of repaired files that a process of a node has reported. A repair can begin
 // and end between two probes, so the node's problems do not show all of them.
 //
-// It is not saved: a controller that adopts a node repeats the events, rather than miss those of
-// the time without a controller.
+// The count is not stored. A controller that adopts a node therefore repeats earlier events, which
+// is better than missing the repairs made while no controller was running.
 type repairs struct {
 	incarnation uint64
 	count       uint64

@@ -15,19 +15,19 @@ import (
 	"github.com/wiber/wiber/manifests/v1alpha1"
 )
 
-// rootLock is a file in a data root that its controller locks, with information about the
-// controller.
+// rootLock is the name of the lock file in a data root. The file identifies the controller that
+// holds the lock.
 const rootLock = "controller.lock"
 
-// roots has the locks of the data roots of this controller's clusters. They prevent two controllers
-// from managing the same nodes.
+// roots holds the locks on the data roots of this controller's clusters. They prevent two
+// controllers from managing the same nodes.
 type roots struct {
 	mu    sync.Mutex
 	locks map[string]*os.File // by the folder's path without symbolic links
 }
 
-// takeRoot creates a data root with folders for the nodes and locks it, unless this controller
-// already has. If another controller holds the lock, the error wraps a *heldError.
+// takeRoot creates a data root with a folder for each node, and locks it unless this controller
+// already holds the lock. If another controller holds it, the error wraps a *heldError.
 func (c *Controller) takeRoot(root string, nodes ...string) error {
 	opened, err := dataroot.Open(root)
 	if err != nil {
@@ -65,7 +65,7 @@ func rootError(root string, err error) error {
 	return fmt.Errorf("lock the data root: %w; choose another data root", err)
 }
 
-// checkRoot returns the error that takeRoot would return because of another controller, and creates
+// checkRoot returns the same error as takeRoot if another controller holds the lock. It creates
 // nothing.
 func (c *Controller) checkRoot(root string) error {
 	f, err := os.Open(filepath.Join(root, rootLock))
@@ -103,8 +103,8 @@ func (c *Controller) admitRoot(cl *v1alpha1.Cluster, dryRun bool) error {
 	return v1alpha1.Invalid(v1alpha1.KindCluster, cl.Name, v1alpha1.FieldErrors{{Field: "spec.dataRoot", Message: err.Error()}})
 }
 
-// leaveRoot unlocks a data root without clusters, and removes it if it is empty. applyMu must be
-// held.
+// leaveRoot unlocks a data root that no cluster uses any more, and removes the folder if it is
+// empty. applyMu must be held.
 func (c *Controller) leaveRoot(root string) error {
 	clusters, err := c.pickClusters("")
 	if err != nil {

@@ -12,8 +12,8 @@ import (
 	"github.com/wiber/wiber/manifests/v1alpha1"
 )
 
-// Two controllers of the same nodes would undo each other's actions. The second one reports the
-// first.
+// Two controllers of the same nodes would undo each other's actions. The second controller fails
+// with an error that names the first.
 func TestDataRootHasOneController(t *testing.T) {
 	story(t, func(t *testing.T, first *world) {
 		first.running(nil)
@@ -44,7 +44,7 @@ func TestDataRootHasOneController(t *testing.T) {
 			t.Errorf("pids %v, were %v", got, pids)
 		}
 
-		// The first one does not take them back.
+		// The first controller cannot take the nodes back.
 		if err := first.try(); err == nil || !strings.Contains(err.Error(), second.dir) || !strings.Contains(err.Error(), "cluster demo") {
 			t.Errorf("both have it: %v", err)
 		}

@@ -208,8 +208,8 @@ func machineCluster(t *testing.T) *v1alpha1.Cluster {
 	return c
 }
 
-// A test of the whole controller with real processes over HTTP: start, kill a node, restart the
-// controller, shut down.
+// TestRun tests the whole controller over HTTP, with real processes: start, kill a node, restart
+// the controller, shut down.
 func TestRun(t *testing.T) {
 	state := filepath.Join(t.TempDir(), "state")
 	cl := machineCluster(t)

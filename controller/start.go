@@ -20,9 +20,9 @@ import (
 
 // start starts the node's process.
 //
-// The record is written without a process before the start, and with it before the start is
-// reported. If the controller exits in between, the next one finds the node by its response; until
-// then, the lock of its log prevents a second process.
+// The record is written twice: before the process starts, and again with the process's identity
+// before the start is reported. If the controller exits in between, the next one finds the node on
+// its HTTP port. Until the node answers there, the lock on its log prevents a second process.
 func (c *Controller) start(ctx context.Context, n *node) error {
 	file, cl, err := c.writeCluster(n.key.cluster)
 	if err != nil && (cl == nil || !hasSettings(file, cl)) {
@@ -80,12 +80,12 @@ func (c *Controller) start(ctx context.Context, n *node) error {
 	run.Process = &id
 	n.machine.run = run
 	c.attach(n, p, false)
-	n.machine.unsaved = true // the pass writes it before it reports the start
+	n.machine.unsaved = true // reconcileNode saves the record before it reports the start
 	return nil
 }
 
-// accessArgs returns the arguments with which a node's HTTP server allows the same clients as the
-// controller.
+// accessArgs returns the arguments that make a node's HTTP server accept the same hosts and origins
+// as the controller.
 func (c *Controller) accessArgs() (args []string) {
 	if list := c.o.AllowedHosts; len(list) > 0 {
 		args = append(args, "--allowed-hosts", strings.Join(list, ","))
@@ -96,8 +96,8 @@ func (c *Controller) accessArgs() (args []string) {
 	return args
 }
 
-// writeCluster writes the latest spec of a cluster to the file that its nodes read. It returns both
-// even if the file cannot be written.
+// writeCluster writes the latest spec of a cluster to the file that its nodes read. It returns the
+// path and the cluster even if the file cannot be written.
 func (c *Controller) writeCluster(name string) (file string, cl *v1alpha1.Cluster, err error) {
 	c.fileMu.Lock()
 	defer c.fileMu.Unlock()
@@ -123,8 +123,8 @@ func (c *Controller) clusterFile(name string) string {
 	return filepath.Join(c.o.State, "clusters", name+".yaml")
 }
 
-// hasSettings reports whether the file of a cluster, which cannot be written now, has the current
-// settings.
+// hasSettings reports whether the cluster file already has the current settings, in which case a
+// node can start even if the file cannot be rewritten.
 func hasSettings(file string, cl *v1alpha1.Cluster) bool {
 	old, err := readCluster(file)
 	return err == nil && settingsHash(&old.Spec) == settingsHash(&cl.Spec)
@@ -141,8 +141,8 @@ func settingsHash(spec *v1alpha1.ClusterSpec) string {
 	return hash(s)
 }
 
-// wantedHash returns a hash of the spec that concerns a node. When it changes, a halted node is
-// started again.
+// wantedHash returns a hash of the parts of the spec that affect a node. When it changes, a halted
+// node is started again.
 func wantedHash(spec *v1alpha1.ClusterSpec, id string) string {
 	s := (&v1alpha1.Cluster{Spec: *spec}).Clone().Spec
 	for i := range s.Nodes {

@@ -35,8 +35,8 @@ func (e *heldError) Error() string {
 }
 
 const (
-	// lockTimeout is how long to wait for the lock of a controller that has exited: a process that
-	// it was just starting may still have the file open.
+	// lockTimeout is how long to wait for a lock whose holder has exited. A child process that the
+	// holder was just starting may still have the file open.
 	lockTimeout = 5 * time.Second
 	lockRetry   = 20 * time.Millisecond
 )
@@ -56,8 +56,9 @@ func lockState(ctx context.Context, clock timesvc.Clock, dir string, info lockIn
 	return f, nil
 }
 
-// lock locks a file for this process and writes info to it. The lock ends with the process. If the
-// process that holds it has exited, lock waits for it; otherwise the error is a *heldError.
+// lock locks a file for this process and writes info to it. The lock is released when the process
+// exits. If another running process holds the lock, the error is a *heldError. If the holder has
+// exited, lock retries for up to lockTimeout.
 func lock(ctx context.Context, clock timesvc.Clock, path string, info lockInfo, gone func(pid int) bool) (*os.File, error) {
 	b, err := json.Marshal(info)
 	if err != nil {
@@ -70,7 +71,7 @@ func lock(ctx context.Context, clock timesvc.Clock, path string, info lockInfo, 
 		}
 		switch err := syscall.Flock(int(f.Fd()), syscall.LOCK_EX|syscall.LOCK_NB); {
 		case err == nil && !proc.HasName(f, path):
-			f.Close() // it was removed by its holder
+			f.Close() // the previous holder removed the file
 			continue
 		case err == nil:
 			// The lock is valid even if the file is empty, for example on a full disk.
@@ -90,7 +91,7 @@ func lock(ctx context.Context, clock timesvc.Clock, path string, info lockInfo, 
 	}
 }
 
-// exitedIn returns a function that reports whether no process has a pid.
+// exitedIn returns a function that reports whether the process with a given pid has exited.
 func exitedIn(procs proc.Processes) func(pid int) bool {
 	return func(pid int) bool {
 		_, err := procs.Identify(pid)
@@ -98,7 +99,7 @@ func exitedIn(procs proc.Processes) func(pid int) bool {
 	}
 }
 
-// holderOf reads the content of a lock file, empty if it is unreadable.
+// holderOf reads a lock file. It returns the zero value if the file is unreadable.
 func holderOf(f *os.File) (holder lockInfo) {
 	b := make([]byte, 1<<10)
 	n, _ := f.ReadAt(b, 0)
@@ -108,7 +109,7 @@ func holderOf(f *os.File) (holder lockInfo) {
 	return holder
 }
 
-// pause waits for d. It returns false if ctx ends before.
+// pause waits for d. It returns false if ctx ends first.
 func pause(ctx context.Context, clock timesvc.Clock, d time.Duration) bool {
 	timer := clock.NewTimer(d)
 	defer timer.Stop()
@@ -152,7 +153,7 @@ func install(executable, state string) (string, error) {
 	return path, nil
 }
 
-// hashFile returns the name for a copy of a program.
+// hashFile returns the hash of a program, which is used as the name of its copy.
 func hashFile(path string) (string, error) {
 	f, err := os.Open(path)
 	if err != nil {

@@ -10,8 +10,8 @@ import (
 	"github.com/wiber/wiber/timesvc"
 )
 
-// If a controller is killed while it starts a node, the new process holds the lock until it has
-// executed the node's program.
+// If a controller is killed while it starts a node, the new process holds the lock until it calls
+// exec.
 func TestLockWaitsForExitedController(t *testing.T) {
 	dir, clock := t.TempDir(), timesvc.NewSystem(timesvc.Skew{})
 	alive := func(int) bool { return false }

@@ -15,7 +15,7 @@ import (
 	"github.com/wiber/wiber/topics/nodestatus"
 )
 
-// caughtUp is the maximum number of missing entries of a node that is caught up.
+// caughtUp is how many entries a node may lag behind and still count as caught up.
 const caughtUp = 1000
 
 // writeStatus writes the node's status and wakes requests that wait for it.
@@ -68,8 +68,8 @@ func (c *Controller) recordReplacement(k key, before, now *nodestatus.Replacemen
 	}
 }
 
-// observedGeneration returns the latest generation of the node that its process has. A process that
-// is about to be stopped or restarted has an earlier one.
+// observedGeneration returns the latest generation of the Node object that is in effect. It does
+// not advance while the process still has to be stopped or restarted.
 func (m *machine) observedGeneration(obj *v1alpha1.Node) int64 {
 	if m.process == nil || m.run.Settings == obj.Spec.SettingsHash && !obj.Spec.Stopped {
 		return obj.Generation
@@ -140,8 +140,8 @@ func (c *Controller) phase(n *node, wanted bool) (v1alpha1.NodePhase, string) {
 	return v1alpha1.NodePending, ""
 }
 
-// nextStart returns when a node without a process is started, if that is known: at the end of its
-// hold and its back-off.
+// nextStart returns when a node without a process is started, which is after both its hold and its
+// back-off have ended. It returns the zero time if that is unknown.
 func (c *Controller) nextStart(n *node) (at time.Time) {
 	m := &n.machine
 	if m.notBefore > c.clock.Mono() {
@@ -173,8 +173,9 @@ func livePhase(m *machine) (v1alpha1.NodePhase, string) {
 	return v1alpha1.NodeStarting, m.notReady
 }
 
-// raftStatus adds the state of the node's groups, and reports whether it knows the leader of each.
-// The lag is relative to the highest commit index that any node of the cluster knows.
+// raftStatus adds the state of the node's raft groups to st, and reports whether the node knows the
+// leader of every group. The lag is relative to the highest commit index that any node of the
+// cluster knows.
 func (c *Controller) raftStatus(n *node, st *v1alpha1.NodeStatus) (joined bool) {
 	m := &n.machine
 	if m.process == nil || len(m.status.Groups) == 0 || m.misses >= unknownAfter {
@@ -208,7 +209,7 @@ func (c *Controller) raftStatus(n *node, st *v1alpha1.NodeStatus) (joined bool) 
 	return joined
 }
 
-// diskFull returns the node's message if it stores no messages until its disk has space, or "".
+// diskFull returns the message of the node's DiskFull problem, or "" if there is none.
 func (m *machine) diskFull() string {
 	for _, p := range m.status.Problems {
 		if p.Reason == v1alpha1.EventDiskFull {
@@ -218,8 +219,8 @@ func (m *machine) diskFull() string {
 	return ""
 }
 
-// nodeConditions sets the conditions of a node. Whether it has joined depends first on the reports
-// of the other nodes, because a node that hangs reports nothing.
+// nodeConditions sets the conditions of a node. For the Joined condition, the reports of the other
+// nodes take precedence, because a node that hangs reports nothing.
 func (c *Controller) nodeConditions(n *node, st *v1alpha1.NodeStatus, knowsLeaders bool) {
 	const yes, no, unknown = v1alpha1.ConditionTrue, v1alpha1.ConditionFalse, v1alpha1.ConditionUnknown
 	m := &n.machine
@@ -283,12 +284,12 @@ func (c *Controller) clusterStatus(cl *v1alpha1.Cluster, state plan.State, actio
 		states[n.ID] = n
 	}
 	wanted, wantedReady := 0, 0
-	var missing, stopped string // the first one each
+	var missing, stopped string // describe the first such node
 	var outdated []string
 	for _, n := range cl.Spec.Nodes {
 		ready := states[n.ID].Ready
 		if ready {
-			st.ReadyNodes++ // including nodes that are draining, which still vote
+			st.ReadyNodes++ // includes nodes that should stop but are still ready
 		}
 		switch {
 		case n.Stopped || state.Down != "":
@@ -349,8 +350,8 @@ func (c *Controller) clusterStatus(cl *v1alpha1.Cluster, state plan.State, actio
 	return st
 }
 
-// stuck returns what the user can do if all nodes that should run are ready, but none can be
-// restarted with new settings because others are stopped. Otherwise it returns "".
+// stuck returns advice for the user if an outdated node cannot be restarted without losing the
+// quorum. Otherwise it returns "".
 func stuck(outdated []string, actions []plan.Action) string {
 	for _, a := range actions {
 		if a.Quorum && slices.Contains(outdated, a.Node) {

@@ -13,38 +13,38 @@ import (
 )
 
 const (
-	// throughputFor is how long the messages per second of a cluster are kept. They need 86 kB in
-	// memory and about as much in the store.
+	// throughputFor is how long the messages per second of a cluster are kept. The counts need 86
+	// kB in memory and about as much in the store.
 	throughputFor = 6 * time.Hour
-	// throughputLate is the time after which all responding nodes have reported a second.
+	// throughputLate is how long it takes until all responding nodes have reported a given second.
 	throughputLate = 2 * time.Second
-	// throughputGap is the maximum time between two reports of a node over which its messages are
-	// distributed.
+	// throughputGap is the longest interval between two reports of a node that the new messages are
+	// still spread over.
 	throughputGap = time.Minute
 	// throughputSave is the interval between writes to the store.
 	throughputSave = 10 * time.Second
 )
 
-// throughput has the number of messages that each cluster stored per second. Those of a shard are
-// reported by its leader in each status, and distributed over the time since the previous one. The
-// first report of a new leader is only a starting point, so up to a second is missing after an
-// election.
+// throughput tracks how many messages each cluster stored per second. The leader of a shard reports
+// a message counter in each status, and the increase is spread evenly over the time since the
+// previous status. A new leader's first report only sets the baseline, so up to a second is missing
+// after an election.
 //
-// The next controller continues with the data in the store. Each write includes the last reports
-// from which the seconds were computed. So after a kill no message is counted twice, and none is
-// missing if the next controller starts within throughputGap.
+// The next controller continues from the data in the store. Each write includes the last reports
+// that the counts were computed from. If a controller is killed, no message is counted twice, and
+// none is lost as long as the next controller starts within throughputGap.
 type throughput struct {
 	mu       sync.Mutex
 	clusters map[string]*ring
 }
 
-// ring has the latest seconds of a cluster.
+// ring is a ring buffer with the message counts of one cluster, one per second.
 type ring struct {
 	nodes  map[string]store.Reported
 	counts []float32 // by Unix second modulo its length; NaN without a report
 	newest int64     // Unix second
-	// unsaved is the first second that changed since the last write, or 0. news: there were
-	// messages or another leader since then.
+	// unsaved is the first second that changed since the last write, or 0. news is set if messages
+	// were stored or a leader changed since that write.
 	unsaved int64
 	news    bool
 }
@@ -62,7 +62,7 @@ func (t *throughput) ofLocked(cluster string) *ring {
 	return s
 }
 
-// take processes the status of a node.
+// take counts the messages that a node has stored as a leader since its previous status.
 func (t *throughput) take(k key, st *nodestatus.Status, now time.Time) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -88,8 +88,8 @@ func (t *throughput) take(k key, st *nodestatus.Status, now time.Time) {
 	same := was.Incarnation == is.Incarnation
 	quiet := same && was.Stored == is.Stored && maps.Equal(was.Leads, is.Leads)
 	s.news = s.news || !quiet
-	// While no counter of a leader increases, the cluster stores nothing, regardless of the time
-	// between reports.
+	// If a leader's counters are unchanged, no messages were stored in between, however long the
+	// gap is.
 	took := now.Sub(was.At)
 	if counts && same && took > 0 && (took <= throughputGap || quiet && len(is.Leads) > 0) {
 		s.spread(was.At, now, float64(grown))
@@ -147,8 +147,8 @@ func (t *throughput) restore(h store.Throughput, now time.Time) {
 	s.unsaved = 0
 }
 
-// changes returns the unsaved data of clusters that stored messages since the last call, or with
-// all, of all clusters.
+// changes returns the unsaved data and marks it as saved. Unless all is set, it skips clusters that
+// had no new messages and no leader change since their last write.
 func (t *throughput) changes(all bool) (changes []store.Throughput) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -214,7 +214,8 @@ func (t *throughput) forget(cluster string) {
 	delete(t.clusters, cluster)
 }
 
-// since returns the seconds since a time that all nodes have reported.
+// since returns the per-second counts starting at from. It leaves out the latest seconds, which
+// some nodes may not have reported yet.
 func (t *throughput) since(cluster string, from, now time.Time) (out apiserver.Throughput) {
 	t.mu.Lock()
 	defer t.mu.Unlock()

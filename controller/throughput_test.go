@@ -32,8 +32,8 @@ func text(out apiserver.Throughput) string {
 	return b.String()
 }
 
-// Each message is counted once, in a second as close to its storage as the intervals between probes
-// allow.
+// Each message is counted once, as close to the second in which it was stored as the probe interval
+// allows.
 func TestThroughput(t *testing.T) {
 	at := func(seconds float64) time.Time {
 		return time.Unix(1000, 0).Add(time.Duration(seconds * float64(time.Second)))
@@ -46,7 +46,7 @@ func TestThroughput(t *testing.T) {
 	rates.take(n1, says("leader", 1, 5000), at(0)) // earlier messages do not count
 	rates.take(n2, says("follower", 1, 70), at(0))
 	rates.take(n1, says("leader", 1, 5010), at(1))
-	rates.take(n2, says("follower", 1, 80), at(1)) // the same ones
+	rates.take(n2, says("follower", 1, 80), at(1)) // the same messages as on n1
 	rates.take(n1, says("leader", 1, 5040), at(2.5))
 	if got := rates.text(at(-9), at(9)); got != "1000: 10 20 10" {
 		t.Errorf("with one leader: %s", got)
@@ -55,8 +55,8 @@ func TestThroughput(t *testing.T) {
 		t.Errorf("an incomplete second is included: %s", got)
 	}
 
-	// n1 exits and n2 becomes the leader. n1 restarts and counts from 0, including messages that it
-	// reads from its log again, which do not count.
+	// n1 exits and n2 becomes the leader. n1 restarts and counts from 0. The messages that it
+	// replays from its log are not counted again.
 	rates.take(n2, says("leader", 1, 115), at(4))
 	rates.take(n2, says("leader", 1, 120), at(5))
 	rates.take(n1, says("follower", 2, 0), at(7))
@@ -87,8 +87,8 @@ func (w *world) publish(seconds int, perSecond uint64) {
 	}
 }
 
-// history returns the number of messages since a time, and the number of seconds with some, with
-// none, and with an unknown number.
+// history returns the number of messages since a time, and the number of seconds with messages
+// (busy), without messages (idle) and without data (unknown).
 func (w *world) history(since time.Time) (messages float64, busy, idle, unknown int) {
 	w.t.Helper()
 	out, err := w.Throughput("demo", since)
@@ -122,7 +122,7 @@ func TestThroughputSurvivesRestart(t *testing.T) {
 			}
 		}
 
-		// Messages during a short time without a controller are distributed over it.
+		// Messages stored during a short controller outage are spread over that time.
 		w.publish(35, 10)
 		w.stop()
 		w.publish(30, 10)
@@ -137,7 +137,7 @@ func TestThroughputSurvivesRestart(t *testing.T) {
 		w.publish(20, 10)
 		expect("after a long time", 100, 0, 200)
 
-		// If nothing was stored, this is known.
+		// If nothing was stored during the outage, its seconds count as idle, not unknown.
 		w.pass(5 * time.Minute)
 		w.stop()
 		w.pass(10 * time.Minute)
@@ -161,7 +161,7 @@ func TestThroughputIsWrittenOnlyWithMessages(t *testing.T) {
 	var rates throughput
 	rates.take(n1, says("leader", 1, 5000), at(-1))
 	rates.take(n1, says("leader", 1, 5000), at(0))
-	rates.changes(false) // the leader
+	rates.changes(false) // discard the write caused by the new leader
 	for i := range 100 {
 		rates.take(n1, says("leader", 1, 5000), at(i+1))
 		if got := rates.changes(false); len(got) != 0 {

@@ -37,7 +37,7 @@ func (c *Controller) Topics(ctx context.Context, cluster string) (v1alpha1.Topic
 		items, version = append(items, of.items...), of.version
 	}
 	list := v1alpha1.NewList(v1alpha1.KindTopic, items)
-	if len(clusters) == 1 { // several are not watched together
+	if len(clusters) == 1 { // a watch covers only one cluster
 		list.Metadata.ResourceVersion = version
 	}
 	return list, nil
@@ -67,8 +67,8 @@ func (c *Controller) PutTopic(ctx context.Context, cluster string, t *v1alpha1.T
 	return c.putTopic(ctx, cluster, t, false, dryRun)
 }
 
-// CreateTopic implements apiserver.Backend. If a node dies before it answers, the next one
-// may report the topic that this very request has created as existing.
+// CreateTopic implements apiserver.Backend. If a node creates the topic but dies before it answers,
+// the retry on the next node may fail because the topic already exists.
 func (c *Controller) CreateTopic(ctx context.Context, cluster string, t *v1alpha1.Topic, dryRun bool) (apiserver.Put, error) {
 	return c.putTopic(ctx, cluster, t, true, dryRun)
 }
@@ -108,7 +108,7 @@ func (c *Controller) putTopic(ctx context.Context, cluster string, t *v1alpha1.T
 	}
 	result := topicResult(old, t)
 	if dryRun {
-		if old != nil && t.Annotations == nil { // they are kept
+		if old != nil && t.Annotations == nil { // a PUT without annotations keeps the existing ones
 			t.Annotations = old.Annotations
 		}
 		return apiserver.Put{Object: t, Result: string(result), Warnings: warnings}, nil
@@ -139,7 +139,7 @@ func (c *Controller) putTopic(ctx context.Context, cluster string, t *v1alpha1.T
 	return apiserver.Put{Object: now, Result: string(result), Warnings: warnings}, nil
 }
 
-// checkBase checks the version on which a write is based.
+// checkBase returns a conflict if t has a uid or resourceVersion that differs from old's.
 func checkBase(t, old *v1alpha1.Topic) error {
 	if t.UID != "" && t.UID != old.UID || t.ResourceVersion != "" && t.ResourceVersion != old.ResourceVersion {
 		return apiError(t, store.ErrConflict)
@@ -183,8 +183,8 @@ func (c *Controller) DeleteTopic(ctx context.Context, cluster, name string, allo
 }
 
 // tryNodes sends a request to one node after the other until one responds, starting with ready
-// ones. These requests are idempotent. It skips a node that hangs, because the request would wait
-// there until ctx ends.
+// ones. Retrying is safe because the requests are idempotent. Each node is probed first, so that a
+// node that hangs cannot block the request until ctx ends.
 func (c *Controller) tryNodes(ctx context.Context, cl *v1alpha1.Cluster, r topicRequest, into any) (http.Header, error) {
 	var ready, others []string
 	c.mu.Lock()
@@ -232,7 +232,7 @@ func (e *nodeError) final() bool {
 	return true
 }
 
-// topicError converts a node's error to one of the API.
+// topicError converts a node's error to an API error.
 func topicError(name string, ne *nodeError) error {
 	switch ne.status {
 	case http.StatusNotFound:

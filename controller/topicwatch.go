@@ -20,30 +20,30 @@ import (
 const (
 	// topicsEvery is how often a watch of topics looks for changes.
 	topicsEvery = time.Second
-	// topicsTimeout is how long it waits for a list before it tries again.
+	// topicsTimeout is how long a watch waits for a list before it tries again.
 	topicsTimeout = 5 * time.Second
-	// topicsShare limits the load of long lists: watches request the next one when this many
-	// times the duration of the last request has passed.
+	// topicsShare limits the load that large lists cause: between two lists, watches wait at least
+	// topicsShare times the duration of the last request.
 	topicsShare = 10
 )
 
 // topicList is the topics of a cluster as one of its nodes listed them. Requests share it, so
 // it is never modified.
 type topicList struct {
-	items    []v1alpha1.Topic   // by name
-	versions map[topicID]string // of the items
+	items    []v1alpha1.Topic   // sorted by name
+	versions map[topicID]string // resourceVersion of each item
 	version  string             // a hash of versions, so that it is the same after a restart
-	index    uint64             // of the catalogue: items include all changes up to it
+	index    uint64             // items include all changes up to this catalogue index
 	took     time.Duration      // duration of the request
 }
 
 type topicID struct{ name, uid string }
 
-// topicLister lists the topics of one cluster, with one request at a time. It keeps the
-// latest list: watches share it, and one can continue from it.
+// topicLister lists the topics of one cluster, with one request at a time. It keeps the latest
+// list, which all watches share and from which a watch can resume.
 type topicLister struct {
 	latest atomic.Pointer[topicList] // nil before the first list
-	turn   chan struct{}             // holds an element during a request
+	turn   chan struct{}             // semaphore held during a request
 	began  time.Duration             // when the request for latest began, on the monotonic clock; guarded by turn
 
 	changedc chan struct{} // closed and replaced after a change through this controller; guarded by Controller.mu
@@ -69,8 +69,8 @@ func (c *Controller) topicsChanged(cl *v1alpha1.Cluster) {
 	l.changedc = make(chan struct{})
 }
 
-// awaitTopics returns when it is time to look for changes. changed is true if there was one
-// through this controller since changedc was read.
+// awaitTopics returns when it is time to look for changes. changed is true if changedc was closed,
+// that is, if a topic was changed through this controller.
 func (c *Controller) awaitTopics(ctx context.Context, changedc chan struct{}) (changed bool, err error) {
 	timer := c.clock.NewTimer(topicsEvery)
 	defer timer.Stop()
@@ -84,9 +84,10 @@ func (c *Controller) awaitTopics(ctx context.Context, changedc chan struct{}) (c
 	}
 }
 
-// listTopics returns a list of a cluster's topics that is at least as new as the call. For a
-// watch that has a list already, it may be topicsEvery older, or more if lists take long, and it stays the latest one
-// until a node has applied more of the catalogue.
+// listTopics returns the topics of a cluster. Normally the list is at least as new as the call. A
+// watch that already has a list sets again to accept the cached one. The cached list is then
+// refreshed only if it is older than topicsEvery (more if listing is slow) and a node has since
+// applied more of the catalogue.
 func (c *Controller) listTopics(ctx context.Context, cl *v1alpha1.Cluster, l *topicLister, again bool) (*topicList, error) {
 	since := c.clock.Mono()
 	select {
@@ -140,9 +141,9 @@ func (c *Controller) catalogueIndex(cluster string) (index uint64) {
 	return index
 }
 
-// topicWatch is a watch of the topics of one cluster. The cluster stores them, not the
-// controller, so the watch compares lists. It does not see changes between two lists that
-// undo each other.
+// topicWatch is a watch of the topics of one cluster. Topics are stored in the cluster, not in the
+// controller, so the watch compares successive lists. It does not see changes between two lists
+// that undo each other.
 type topicWatch struct {
 	c      *Controller
 	o      apiserver.WatchOptions
@@ -151,7 +152,7 @@ type topicWatch struct {
 	sent   *topicList // what the client has; nil if the watch cannot continue from its version
 	latest *topicList
 
-	changedc chan struct{} // of lister, from before latest was listed
+	changedc chan struct{} // lister.changedc, read before latest was listed
 }
 
 func (w *topicWatch) readChanged() {
@@ -214,8 +215,8 @@ func (w *topicWatch) Next(ctx context.Context) ([]v1alpha1.WatchEvent, error) {
 	}
 }
 
-// events returns what changed since its last call: deleted topics first. The first time, a
-// bookmark follows the existing topics.
+// events returns the changes since its last call, deletions first. For a new watch, it returns the
+// existing topics followed by a bookmark.
 func (w *topicWatch) events() (events []v1alpha1.WatchEvent, err error) {
 	old, now := w.sent, w.latest
 	w.sent = now

@@ -95,7 +95,7 @@ func (w *world) watchingTopics(o apiserver.WatchOptions) *watching {
 			r.mu.Lock()
 			r.events, r.err = append(r.events, events...), err
 			if err == nil {
-				r.version = watch.Version() // not while Next runs
+				r.version = watch.Version() // Version must not be called while Next runs
 			}
 			r.mu.Unlock()
 			if err != nil {
@@ -167,7 +167,7 @@ func TestTopicsAreWatched(t *testing.T) {
 		// There were other lists in between, so the watch cannot continue from this one.
 		_, err = w.watchingTopics(apiserver.WatchOptions{Version: list.Metadata.ResourceVersion}).have()
 		refused(t, err, v1alpha1.ReasonExpired, "list the objects again")
-		// From the latest list, nothing is missing.
+		// A watch that starts from the latest list misses nothing.
 		list, err = w.Topics(t.Context(), "")
 		must(t, err)
 		cat.set("users", 4, 1)
@@ -197,7 +197,7 @@ func TestTopicsAreWatched(t *testing.T) {
 			t.Errorf("%q", got)
 		}
 
-		// Another controller has no earlier list, but the version of the same topics is equal.
+		// A new controller has no earlier list, but computes the same version for the same topics.
 		version = back.Version()
 		back.cancel()
 		w.stop()
@@ -217,7 +217,7 @@ func TestTopicsAreWatched(t *testing.T) {
 	})
 }
 
-// No time passes.
+// A change made through this controller is reported without waiting for the next poll.
 func TestWatchReportsOwnChangesAtOnce(t *testing.T) {
 	story(t, func(t *testing.T, w *world) {
 		cat := w.catalogue()
@@ -259,7 +259,7 @@ func TestWatchesOfTopicsShareLists(t *testing.T) {
 
 		w.pass(2 * topicsEvery) // the watches have the last change
 
-		// Without a response of a node the watches wait, and then continue.
+		// While no node responds, the watches wait. Afterwards they continue.
 		w.nodes.set(func() { w.nodes.hung["n1"], w.nodes.hung["n2"], w.nodes.hung["n3"] = true, true, true })
 		w.pass(time.Minute)
 		for _, watch := range all {

@@ -12,14 +12,14 @@ import (
 	"github.com/wiber/wiber/manifests/v1alpha1"
 )
 
-// A full disk stops neither the controller nor its commands: the store continues in memory, and
-// files that nodes read are written later.
+// The controller keeps working when its disk is full: the store continues in memory, and the files
+// that nodes read are written later.
 
 // saveEvery is the interval between attempts to write changes that are only in memory.
 const saveEvery = 5 * time.Second
 
-// runSave writes changes of the store that are only in memory to the disk, until ctx ends. It
-// reports when such a period begins and ends.
+// runSave periodically tries to write the store's unsaved changes to disk, until ctx ends. It
+// reports when saving starts to fail and when it works again.
 func (c *Controller) runSave(ctx context.Context) {
 	ticker := c.clock.NewTicker(saveEvery)
 	defer ticker.Stop()
@@ -37,7 +37,7 @@ func (c *Controller) runSave(ctx context.Context) {
 	}
 }
 
-// reportUnsaved records whether the state can be saved.
+// reportUnsaved reports whether the state can be saved.
 func (c *Controller) reportUnsaved() {
 	unsaved := c.Unsaved()
 	if unsaved == "" {
@@ -71,16 +71,16 @@ func (c *Controller) Unsaved() string {
 	return fmt.Sprintf("the controller cannot save its state in %s: %v; %s, or the latest changes are lost when the controller exits", c.o.State, err, remedy)
 }
 
-// writeFiles writes the file that nodes of a cluster read. If that fails, the next start retries
-// it.
+// writeFiles writes the file that nodes of a cluster read. If that fails, it is retried before a
+// node starts.
 func (c *Controller) writeFiles(cluster string) {
 	if _, _, err := c.writeCluster(cluster); err != nil {
 		c.log.Warn("cannot write the cluster file of the nodes; retrying before a node starts", "cluster", cluster, "err", err)
 	}
 }
 
-// diskError returns why it is not possible to write to a folder, or nil. A node on a full disk
-// cannot log why it exits.
+// diskError tries to write to a folder and returns the error, if any. It explains the exit of a
+// node that could not log the reason itself because its disk is full.
 func diskError(dir string) error {
 	f, err := os.CreateTemp(dir, ".writable-*")
 	if err == nil {

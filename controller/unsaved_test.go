@@ -8,7 +8,8 @@ import (
 	"github.com/wiber/wiber/topics/nodestatus"
 )
 
-// A node on a full disk serves only reads until there is space, for any length of time.
+// A node with a full disk serves only reads until space is freed, which may take any amount of
+// time.
 func TestStartDoesNotWaitForDiskSpace(t *testing.T) {
 	for name, act := range map[string]func(w *world) error{
 		"start":   func(w *world) error { return w.Start(w.t.Context(), "", "n2") },

@@ -124,7 +124,7 @@ func (w *watch) Next(ctx context.Context) ([]v1alpha1.WatchEvent, error) {
 	}
 }
 
-// expired adds what the client has to do when a watch cannot continue.
+// expired converts store.ErrExpired to an API error that tells the client how to continue.
 func expired(err error) error {
 	if errors.Is(err, store.ErrExpired) {
 		return v1alpha1.NewStatus(v1alpha1.ReasonExpired, "%v; list the objects again, and watch from the new resourceVersion", err)
@@ -132,8 +132,8 @@ func expired(err error) error {
 	return err
 }
 
-// involves reports whether a change is an event about the object. It returns true if there is no
-// object.
+// involves reports whether a change is an event about the object. An empty reference matches every
+// change.
 func involves(o v1alpha1.ObjectReference, change store.Change) bool {
 	if o.Kind == "" {
 		return true

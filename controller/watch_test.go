@@ -30,7 +30,7 @@ func (s event) String() string { return string(s.kind) + " " + s.name }
 type watching struct {
 	w *world
 	apiserver.Watch
-	cancel func() // ends what reads it
+	cancel func() // stops the goroutine that reads the watch
 }
 
 func (w *world) watching(o apiserver.WatchOptions) *watching {
@@ -137,7 +137,7 @@ func TestWatchContinuesFromVersion(t *testing.T) {
 		w.within(5*time.Second, "n2 runs again", func() bool { return w.status("n2").Phase == v1alpha1.NodeRunning })
 		rest := first.must()
 
-		// From the bookmark, from the last object, and from a version in between.
+		// Resume from the bookmark, from the last object, and from a version in between.
 		for i, from := range []string{version, before[len(before)-1].version, rest[0].version} {
 			again := w.watching(apiserver.WatchOptions{Kind: v1alpha1.KindNode, Version: from})
 			want := rest

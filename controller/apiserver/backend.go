@@ -12,9 +12,10 @@ import (
 
 // Backend executes the requests. Package controller implements it.
 //
-// All methods may be called concurrently. An error for the client is or wraps a *v1alpha1.Status;
-// any other is an internal error. The name of a cluster may be empty if there is only one. An action
-// returns when it is complete, or when ctx ends; it then continues in the background.
+// All methods may be called concurrently. An error meant for the client is or wraps a
+// *v1alpha1.Status; any other error is internal. The cluster name may be empty if there is only one
+// cluster. An action returns when it is complete. If ctx ends first, the method returns and the
+// action continues in the background.
 type Backend interface {
 	// NodeStates returns the nodes of one cluster, or of all, sorted by id.
 	NodeStates(cluster string) ([]NodeState, error)
@@ -23,24 +24,24 @@ type Backend interface {
 	StartAll(ctx context.Context, cluster string) error
 	// StopAll stops all nodes, and returns when their processes have exited.
 	StopAll(ctx context.Context, cluster string) error
-	// Shutdown stops all nodes until the next start of the controller, which exits soon after the
-	// return. With purge it removes their data folders.
+	// Shutdown stops all nodes and makes the controller exit soon afterwards. The next controller
+	// starts the nodes again. With purge, Shutdown also removes their data folders.
 	Shutdown(ctx context.Context, purge bool) (Shutdown, error)
 
 	// Kill sends a signal. If the signal ends a process, Kill returns when it has exited; the
 	// controller then restarts it.
 	Kill(ctx context.Context, cluster, id string, sig syscall.Signal) error
-	// Hold is Kill with a signal that ends a process, and keeps the node down for d or, if d is 0,
-	// until a restart or start. The node may already be down.
+	// Hold sends a terminating signal like Kill, and keeps the node down for d. If d is 0, the node
+	// stays down until Start or Restart. The node may already be down.
 	Hold(ctx context.Context, cluster, id string, sig syscall.Signal, d time.Duration) error
 	// Restart drains and stops the node, and returns when it has started again, like Start. Restart
 	// and Stop fail if the cluster would lose its quorum, unless forced.
 	Restart(ctx context.Context, cluster, id string, force bool) error
 	// Stop returns when the process has exited. The node stays stopped until Start.
 	Stop(ctx context.Context, cluster, id string, force bool) error
-	// Start returns when the node is ready, and a Conflict with the reason if its process exits first.
-	// It returns earlier, without an error, after a minute, or if the node waits for nodes
-	// that do not run or for disk space.
+	// Start returns when the node is ready. If the process exits first, it returns a Conflict with
+	// the reason. It stops waiting and returns nil after a minute, or if the node cannot become
+	// ready because too few nodes are running or its disk is full.
 	Start(ctx context.Context, cluster, id string) error
 
 	// Clusters returns all clusters, or only the named one.
@@ -56,10 +57,10 @@ type Backend interface {
 	// when the controller exits. Otherwise it is empty.
 	Unsaved() string
 
-	// Messages returns the client for the messages of a cluster. release is called when the request no
-	// longer needs it.
+	// Messages returns the client for the messages of a cluster. The caller must call release when
+	// it no longer needs the client.
 	Messages(cluster string) (c *client.Client, release func(), err error)
-	// NodeAddr returns the address of a node's HTTP.
+	// NodeAddr returns the address of a node's HTTP server.
 	NodeAddr(cluster, id string) (string, error)
 
 	Nodes(cluster string) (v1alpha1.NodeList, error)
@@ -81,7 +82,7 @@ type Backend interface {
 	Events(cluster string, object v1alpha1.ObjectReference) (v1alpha1.EventList, error)
 	Event(cluster, name string) (*v1alpha1.Event, error)
 
-	// Metrics returns the counters since the start.
+	// Metrics returns the counters since the controller started.
 	Metrics() Metrics
 
 	Topics(ctx context.Context, cluster string) (v1alpha1.TopicList, error)

@@ -34,8 +34,8 @@ func (s *Server) throughput(r *http.Request) (any, error) {
 	return s.back.Throughput(cluster(r), since)
 }
 
-// timeParam returns a parameter that is a time or a duration back from now, and the zero time if it is
-// absent.
+// timeParam parses a parameter that is either a time or a duration before now. It returns the zero
+// time if the parameter is absent.
 func (s *Server) timeParam(r *http.Request, name string) (t time.Time, err error) {
 	q := r.URL.Query()
 	if !q.Has(name) {
@@ -47,7 +47,8 @@ func (s *Server) timeParam(r *http.Request, name string) (t time.Time, err error
 	return t, nil
 }
 
-// acting returns the handler of an action. When the action is complete, it answers with the nodes.
+// acting returns the handler of an action. When the action is complete, the handler responds with
+// the state of the nodes.
 func (s *Server) acting(do func(*http.Request) error) web.Handler {
 	return func(w http.ResponseWriter, r *http.Request) error {
 		web.AllowTime(w, actTimeout)
@@ -109,7 +110,7 @@ func (s *Server) kill(r *http.Request) error {
 // maxHold is the longest time for which a node can be held down.
 const maxHold = 365 * 24 * time.Hour
 
-// holdTime returns the parameter for, and 0 if it is absent.
+// holdTime returns the value of the "for" parameter, or 0 if it is absent.
 func holdTime(r *http.Request) (time.Duration, error) {
 	if !r.URL.Query().Has("for") {
 		return 0, nil
@@ -122,7 +123,7 @@ func holdTime(r *http.Request) (time.Duration, error) {
 	return d, nil
 }
 
-// forced returns a request for an action on a node that accepts force=true.
+// forced adapts an action on a node so that it gets its arguments, including force, from a request.
 func forced(do func(ctx context.Context, cluster, id string, force bool) error) func(*http.Request) error {
 	return func(r *http.Request) error {
 		force, err := web.Flag(r, "force")

@@ -23,8 +23,8 @@ func (s *Server) routeEvents(mux *web.Mux) {
 	}))
 }
 
-// involved returns the object of the parameter for, such as node/n2. Without the parameter it has no
-// kind, which means every object.
+// involved returns the object that the "for" parameter names, such as node/n2. Without the
+// parameter it returns an empty reference, which matches every object.
 func involved(r *http.Request) (o v1alpha1.ObjectReference, err error) {
 	if !r.URL.Query().Has("for") {
 		return o, nil

@@ -33,7 +33,7 @@ func (s *Server) routeNodes(mux *web.Mux, login access.Login) {
 	})
 }
 
-// forward passes a GET to the node's own HTTP. Changes must go through the controller, which
+// forward passes a GET to the node's HTTP server. Changes must go through the controller, which
 // knows about other operations on the node.
 func (s *Server) forward(w http.ResponseWriter, r *http.Request, transport http.RoundTripper) error {
 	if web.MayChange(r) {
@@ -60,12 +60,12 @@ func (s *Server) forward(w http.ResponseWriter, r *http.Request, transport http.
 			q := p.In.URL.Query()
 			q.Del("cluster")
 			p.Out.URL.RawQuery = q.Encode()
-			for _, name := range []string{"Origin", "Authorization", "Cookie"} { // they are for this server
+			for _, name := range []string{"Origin", "Authorization", "Cookie"} { // meant for the controller, not the node
 				p.Out.Header.Del(name)
 			}
 		},
 		ModifyResponse: func(resp *http.Response) error {
-			for _, name := range []string{"Server", "Cache-Control", "X-Content-Type-Options"} { // this server's are set already
+			for _, name := range []string{"Server", "Cache-Control", "X-Content-Type-Options"} { // the controller has already set these
 				resp.Header.Del(name)
 			}
 			return nil

@@ -33,8 +33,8 @@ func (s *Server) routeLogs(mux *web.Mux) {
 	mux.Route("/nodes/{id}/logs/incarnations", web.Get(reading(s.logRuns)))
 }
 
-// logRun is an incarnation that has a log. Previous is the parameter that selects it until the next
-// one begins.
+// logRun describes the log of one incarnation. Previous is the value of the "previous" parameter
+// that selects this log; it changes when the node starts again.
 type logRun struct {
 	Previous int        `json:"previous"`
 	From     *time.Time `json:"from,omitempty"`
@@ -88,9 +88,9 @@ func (s *Server) logs(w http.ResponseWriter, r *http.Request) error {
 	})
 }
 
-// openLog opens the log that the request asks for. previous=true is the last process that has exited.
-// If the node has no process, this is the newest log. It is opened before NodeRuns, because
-// a start may rename the log at any time.
+// openLog opens the log that the request asks for. previous=true selects the last process that has
+// exited, which is the newest log if the node is not running. That log is opened before the call of
+// NodeRuns, because a start may rename it at any time.
 func (s *Server) openLog(r *http.Request, id, path string, o proc.LogOptions) (*proc.LogReader, error) {
 	s.awaitLog(r, id, path)
 	if r.URL.Query().Get("previous") != "true" {
@@ -134,7 +134,7 @@ func (s *Server) awaitLog(r *http.Request, id, path string) {
 	}
 }
 
-// logOptions returns the options of a request. By default, it gets the whole log.
+// logOptions returns the options of a request. The default is the whole log.
 func (s *Server) logOptions(r *http.Request) (o proc.LogOptions, err error) {
 	o = proc.LogOptions{Tail: -1, Clock: s.clock}
 	if o.Follow, err = web.Flag(r, "follow"); err != nil {
@@ -177,8 +177,8 @@ func (s *Server) logOptions(r *http.Request) (o proc.LogOptions, err error) {
 	return o, nil
 }
 
-// sendLog sends lines until the end of the log, of the connection or of the node. It returns the code and
-// the reason with which a WebSocket is closed.
+// sendLog sends lines until the log ends, the connection closes or the node is deleted. It returns
+// the WebSocket close code and reason.
 func (s *Server) sendLog(r *http.Request, st *web.Stream, log *proc.LogReader) (code int, reason string) {
 	for {
 		ctx, cancel := context.WithTimeout(st.Context(), existsEvery)

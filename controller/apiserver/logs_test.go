@@ -92,7 +92,8 @@ func TestLogsAnswerPlainText(t *testing.T) {
 	}
 }
 
-// The previous process is the last one that has exited. While the node is down, this is the newest.
+// The previous process is the last one that has exited. While the node is down, its log is the
+// newest one.
 func TestThePreviousLogOfANodeThatIsDown(t *testing.T) {
 	f := &fakeBackend{log: logged(t), nodes: []NodeState{{ID: "n1", Running: true}, {ID: "n2"}}}
 	for query, want := range map[string]string{"?previous=true&tail=1": "three\n", "?previous=1": "before\n"} {
@@ -120,7 +121,7 @@ func TestTheLogOfARunningNodeIsNotThatOfThePreviousProcess(t *testing.T) {
 }
 
 func TestThePreviousLogIsThatOfAnEndedProcessDuringAStart(t *testing.T) {
-	for _, runs := range []bool{false, true} { // afterwards: the start may also come after the look
+	for _, runs := range []bool{false, true} { // whether NodeRuns already sees the new process
 		f := &fakeBackend{log: logged(t), nodes: []NodeState{{ID: "n2", Running: runs}}}
 		f.looked = func() {
 			log, err := proc.OpenLog(f.log)

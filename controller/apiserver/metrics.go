@@ -36,8 +36,8 @@ type EventMetrics struct {
 	Events uint64
 }
 
-// metrics count the requests. Labels are bounded: unknown paths and methods have one value.
-// docs/metrics.md lists all metrics.
+// metrics holds the request metrics. All unknown paths and methods share one label value, which
+// bounds the number of series. docs/metrics.md lists all metrics.
 type metrics struct {
 	requests *prometheus.CounterVec
 	latency  *prometheus.HistogramVec
@@ -57,7 +57,7 @@ func newMetrics() *metrics {
 	}
 }
 
-// count counts the requests that next answers, by their paths in mux.
+// count wraps next so that requests are counted and timed, labeled with their pattern in mux.
 func (s *Server) count(mux *web.Mux, next http.Handler) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		_, path := mux.Handler(r)
@@ -78,7 +78,8 @@ func (s *Server) count(mux *web.Mux, next http.Handler) http.Handler {
 	})
 }
 
-// counted is a ResponseWriter that remembers the status. It supports what the one below does.
+// counted is a ResponseWriter that remembers the status. It passes Flush and Hijack on to the
+// wrapped writer.
 type counted struct {
 	http.ResponseWriter
 	status int

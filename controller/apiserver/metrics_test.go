@@ -118,7 +118,7 @@ func TestRefusedRequestsAreCounted(t *testing.T) {
 	s.shows(`wiber_controller_requests_total{method="GET",path="/cluster/nodes",status="403"} 1`)
 }
 
-// Streams are counted while they are open, and have no duration.
+// Streams are counted while they are open, but their duration is not measured.
 func TestStreamsAreCountedAndNotTimed(t *testing.T) {
 	both(t, func(t *testing.T, s *watchServer, how string) {
 		c := s.dial(how, watchPath)
@@ -150,7 +150,7 @@ func TestAllMetricsAreDocumented(t *testing.T) {
 	s.back.objects = []v1alpha1.Node{
 		node("n1", v1alpha1.NodeStatus{Phase: v1alpha1.NodeRunning, Restarts: 2, Conditions: []v1alpha1.Condition{{Type: v1alpha1.NodeReady, Status: v1alpha1.ConditionTrue}}}),
 		node("n2", v1alpha1.NodeStatus{Phase: v1alpha1.NodeStopped, Reason: v1alpha1.NodeHeld}),
-		node("n3", v1alpha1.NodeStatus{}), // not looked at yet
+		node("n3", v1alpha1.NodeStatus{}), // not observed yet
 	}
 	s.back.metrics = Metrics{
 		Version: "v1",

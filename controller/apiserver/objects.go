@@ -39,8 +39,8 @@ func (s *Server) routeObjects(mux *web.Mux) {
 	mux.Route(apiPrefix+"topics/{name}", topics)
 }
 
-// reading returns a handler that answers with a value: an object as YAML if the client asks for that,
-// and everything else as JSON.
+// reading returns a handler that responds with the result of f. An API object is sent as YAML if
+// the client prefers that; everything else is sent as JSON.
 func reading(f func(*http.Request) (any, error)) web.Handler {
 	return func(w http.ResponseWriter, r *http.Request) error {
 		ctx, cancel := context.WithTimeout(r.Context(), askTimeout)
@@ -82,7 +82,7 @@ func answerYAML(w http.ResponseWriter, o v1alpha1.Object) error {
 	return nil
 }
 
-// object returns the object in the body of a PUT, which must have the name of the path.
+// object returns the object in the body of a PUT, whose name must match the one in the path.
 func (s *Server) object(w http.ResponseWriter, r *http.Request, kind string) (v1alpha1.Object, error) {
 	b, err := s.uploads.Read(w, r, manifests.MaxFileBytes)
 	if err != nil {
@@ -211,8 +211,8 @@ func (s *Server) deleteTopic(w http.ResponseWriter, r *http.Request) error {
 	return web.WriteJSON(w, http.StatusOK, v1alpha1.NewSuccess(v1alpha1.KindTopic, name))
 }
 
-// topicName returns the topic of the path, if its name is valid. It becomes part of the path of a
-// request to a node, where a/../b would be another topic.
+// topicName returns the topic name in the path, if it is valid. The name becomes part of a URL sent
+// to a node, where a name like a/../b would select a different topic.
 func topicName(r *http.Request) (string, error) {
 	name := r.PathValue("name")
 	if v1alpha1.CheckName(v1alpha1.KindTopic, name) != nil {

@@ -12,7 +12,7 @@
 //	GET  …/{clusters|nodes|topics|events}[/{name}]?watch=1
 //	GET  /nodes/{id}/logs[/incarnations]          the log of a node
 //	     /topics …                                messages: package topics/gateway
-//	GET  /nodes/{id}/…                            a node's own HTTP
+//	GET  /nodes/{id}/…                            forwarded to the node's HTTP server
 //
 // docs/http.md describes them with their parameters. Errors under /apis are a metav1.Status; elsewhere
 // they have the form of web.WriteError. Every request passes the Guard (config/access) first, and a
@@ -56,20 +56,20 @@ const (
 	askTimeout = 15 * time.Second
 )
 
-// Options are what a server needs.
+// Options configure a Server.
 type Options struct {
 	Backend Backend
-	// Guard decides which requests are allowed. Default: that of zero access.Options.
+	// Guard decides which requests are allowed. Default: access.New(access.Options{}).
 	Guard *access.Guard
 	// Login is for nodes that require a password.
 	Login access.Login
-	// Warning, if not empty, is in the header Warning of every list of clusters.
+	// Warning, if not empty, is sent in the Warning header of every response that lists clusters.
 	Warning string
 	// ReadOnly refuses every request that may change something.
 	ReadOnly bool
 	// Page answers "/" and the paths below ui.Prefix; nil for no page.
 	Page http.Handler
-	// Clock is the system's by default.
+	// Clock defaults to the system clock.
 	Clock timesvc.Clock
 	// Logger gets unexpected errors. Default: none.
 	Logger *slog.Logger
@@ -79,7 +79,7 @@ type Options struct {
 type Server struct {
 	back    Backend
 	clock   timesvc.Clock
-	log     *slog.Logger // rate-limited, because clients cause all these messages
+	log     *slog.Logger // rate-limited, because clients can trigger every message
 	streams *web.Streams
 	uploads *web.Uploads
 	metrics *metrics
@@ -158,7 +158,7 @@ func (s *Server) handler(o Options) http.Handler {
 	}))
 }
 
-// cluster returns the parameter that every path accepts.
+// cluster returns the "cluster" parameter, which every path accepts.
 func cluster(r *http.Request) string { return r.URL.Query().Get("cluster") }
 
 // dryRun reports whether the request has dryRun=All.
@@ -177,8 +177,8 @@ func badRequest(format string, args ...any) error {
 	return v1alpha1.NewStatus(v1alpha1.ReasonBadRequest, format, args...)
 }
 
-// stream answers with texts that run sends, until it returns the code and the reason with which a
-// WebSocket is closed.
+// stream responds with a stream and calls run to write to it. run returns the WebSocket close code
+// and reason.
 func (s *Server) stream(w http.ResponseWriter, r *http.Request, contentType string, run func(*web.Stream) (code int, reason string)) error {
 	if r.Method == http.MethodHead {
 		return nil
@@ -196,7 +196,7 @@ func (s *Server) stream(w http.ResponseWriter, r *http.Request, contentType stri
 	return nil
 }
 
-// fail answers with an error in the format of the path.
+// fail responds with an error: a Status under /apis, and the format of web.WriteError elsewhere.
 func (s *Server) fail(w http.ResponseWriter, r *http.Request, err error) {
 	st := s.statusOf(r, err)
 	if !strings.HasPrefix(r.URL.Path, "/apis/") && r.URL.Path != "/apis" {

@@ -34,10 +34,10 @@ type fakeBackend struct {
 	nodes    []NodeState
 	looked   func() // called before NodeRuns answers
 	log      string
-	addr     string // of every node's HTTP
+	addr     string // HTTP address of every node
 	metrics  Metrics
 	clusters []v1alpha1.Cluster
-	objects  []v1alpha1.Node // of every cluster
+	objects  []v1alpha1.Node // returned for every cluster
 }
 
 func (f *fakeBackend) ask(format string, args ...any) error {
@@ -366,8 +366,8 @@ func TestReadOnlyRefusesEveryChange(t *testing.T) {
 	}
 }
 
-// Errors of the guard, the routes, the gateway and the page have the format of their path, too: a
-// Status under /apis, and an error object elsewhere.
+// Errors from the guard, the routes, the gateway and the page all use the format that their path
+// requires: a Status under /apis, and an error object elsewhere.
 func TestRefusalsHaveTheFormatOfTheirPath(t *testing.T) {
 	page, err := ui.New(ui.Options{})
 	if err != nil {
@@ -376,7 +376,7 @@ func TestRefusalsHaveTheFormatOfTheirPath(t *testing.T) {
 	h := handlerOf(Options{Backend: &fakeBackend{}, Page: page})
 	const api = "/apis/wiber.dev/v1alpha1/"
 	for _, family := range []struct {
-		path  string   // an existing one
+		path  string   // a path that exists
 		allow string   // its methods
 		wrong []string // paths that do not exist
 		word  func(v1alpha1.StatusReason) string
@@ -419,7 +419,7 @@ func TestRefusalsHaveTheFormatOfTheirPath(t *testing.T) {
 			return w.Header()
 		}
 		method := strings.Split(family.allow, ", ")[0]
-		if family.path != "/" { // which needs no checks
+		if family.path != "/" { // the page is served for any Host and Origin
 			refused(method, family.path, func(r *http.Request) { r.Host = "evil.example" }, 403, v1alpha1.ReasonForbidden)
 			refused(method, family.path, func(r *http.Request) { r.Header.Set("Origin", "http://evil.example") }, 403, v1alpha1.ReasonForbidden)
 		}
@@ -473,7 +473,8 @@ func TestNoNodesAreAnEmptyList(t *testing.T) {
 	}
 }
 
-// config/access tests which requests are refused. They must not reach the backend.
+// Refused requests must not reach the backend. Package config/access tests which requests are
+// refused.
 func TestRequestsOfOtherSitesDoNotReachTheBackend(t *testing.T) {
 	for header, value := range map[string]string{"Host": "evil.example", "Origin": "http://evil.example", "Sec-Fetch-Site": "cross-site"} {
 		f := &fakeBackend{}

@@ -12,7 +12,7 @@ import (
 	"github.com/wiber/wiber/topics/web/webtest"
 )
 
-// Clients that do not complete their requests are refused when others need the memory of their bodies.
+// Clients that never finish sending their bodies are cut off when other requests need the memory.
 func TestSlowBodiesAreBounded(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		h := handlerOf(Options{Backend: &fakeBackend{}})
@@ -23,7 +23,7 @@ func TestSlowBodiesAreBounded(t *testing.T) {
 		}
 		var slow []webtest.SlowClient
 		ended := make(chan struct{})
-		for range 32 { // all that there is for bodies
+		for range 32 { // enough to use all memory reserved for bodies
 			w, body := webtest.NewSlowClient()
 			slow = append(slow, w)
 			go func() { put(w, body, manifests.MaxFileBytes); ended <- struct{}{} }()

@@ -65,7 +65,7 @@ func gatewayOf(t *testing.T) (url string, node *backendtest.Fake) {
 	return web.URL, node
 }
 
-// The test cases of package gateway, with the controller.
+// Runs the test cases of package gateway against the controller's API.
 func TestTopicPaths(t *testing.T) {
 	url, _ := gatewayOf(t)
 	datadriven.RunTest(t, "../../topics/gateway/testdata/topics.txt", func(t *testing.T, d *datadriven.TestData) string {
@@ -125,7 +125,7 @@ func TestAStreamHasAllMessagesSinceItBegan(t *testing.T) {
 	publish(t, url, "orders", "before")
 	live := follow(t, url, "/topics/orders/stream")
 	all := follow(t, url, "/topics/orders%2F0/stream?from=earliest")
-	for i := range 50 { // at once: the stream has its place when it is open
+	for i := range 50 { // no need to wait: an open stream already has its start position
 		publish(t, url, "orders", fmt.Sprint(i))
 	}
 	for i := -1; i < 50; i++ {

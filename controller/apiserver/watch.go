@@ -14,26 +14,27 @@ import (
 	"github.com/wiber/wiber/topics/web"
 )
 
-// bookmarkEvery is the interval of bookmarks on a watch without changes. They also show dead
-// connections.
+// bookmarkEvery is the interval of bookmarks on a watch without changes. Sending them also detects
+// dead connections.
 const bookmarkEvery = 20 * time.Second
 
 // WatchOptions say what is watched.
 type WatchOptions struct {
 	Kind string
-	// Cluster and Name, if given, are those of the objects.
+	// Cluster and Name, if not empty, restrict the watch to that cluster and object name.
 	Cluster, Name string
 	// Object, if it has a kind, selects the events of one object.
 	Object v1alpha1.ObjectReference
-	// Version is the resourceVersion to continue from. Empty begins with all existing objects and a
-	// bookmark.
+	// Version is the resourceVersion to continue from. If it is empty, the watch begins with all
+	// existing objects and a bookmark.
 	Version string
 }
 
-// Watch returns the changes after a version. It is for one goroutine, and needs no closing.
+// Watch returns the changes after a version. It is not safe for concurrent use and need not be
+// closed.
 type Watch interface {
-	// Next returns at least one event. It waits for it until ctx ends. Any other error, which may
-	// be a *v1alpha1.Status, ends the watch.
+	// Next waits for at least one event, or until ctx ends. An error other than ctx.Err() ends the
+	// watch; it may be a *v1alpha1.Status.
 	Next(ctx context.Context) ([]v1alpha1.WatchEvent, error)
 	// Version is the version up to which Next has returned all changes.
 	Version() string

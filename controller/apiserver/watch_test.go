@@ -277,7 +277,7 @@ func TestIdleWatchesHaveBookmarks(t *testing.T) {
 		w := &slowWriter{ResponseRecorder: httptest.NewRecorder()}
 		begin := time.Now()
 		handlerOf(Options{Backend: back, Clock: timesvc.NewSystem(timesvc.Skew{})}).ServeHTTP(w, r)
-		// A bookmark, and then one that the client does not read.
+		// The client reads the first bookmark, and the write of the second one times out.
 		if d := time.Since(begin); d != 2*bookmarkEvery+10*time.Second {
 			t.Errorf("disconnected after %v", d)
 		}

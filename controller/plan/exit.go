@@ -9,14 +9,14 @@ import (
 
 // Exit describes how a process exited.
 type Exit struct {
-	// Requested: the controller had asked it to exit.
+	// Requested is set if the controller asked the process to exit.
 	Requested bool
-	// Killed: a user has sent it a terminating signal. The node is restarted, and the exit does not
-	// count as a failure.
+	// Killed is set if a user sent the process a terminating signal. The node is restarted, and the
+	// exit does not count as a failure.
 	Killed bool
 	// Known is false if the exit code is unknown.
 	Known bool
-	// Code is the exit code, not 0 if a signal ended the process.
+	// Code is the exit code. It is nonzero if a signal ended the process.
 	Code int
 	// Reason describes the exit, for example as "exit code 1" or "killed by SIGKILL".
 	Reason string
@@ -38,7 +38,7 @@ type Outcome struct {
 // before it. jitter, between -1 and 1, changes the delay by up to a tenth.
 //
 // The delay doubles from backoff.initial to backoff.max, and the number of restarts is not limited.
-// Failures before a run of at least twice backoff.max no longer count.
+// A process that ran for at least twice backoff.max resets the failure count.
 func After(spec *v1alpha1.ClusterSpec, failures int, e Exit, jitter float64) Outcome {
 	if e.Requested {
 		return Outcome{}
@@ -68,7 +68,8 @@ func halted(policy v1alpha1.RestartPolicy, e Exit) string {
 	return ""
 }
 
-// Delay returns the delay of a restart after a number of failures in a row, at least one.
+// Delay returns the restart delay after the given number of consecutive failures. Zero failures
+// count as one.
 func Delay(b v1alpha1.Backoff, failures int, jitter float64) time.Duration {
 	d, most := b.Initial.Duration(), b.Max.Duration()
 	for i := 1; i < failures && d < most; i++ {

@@ -2,9 +2,10 @@
 // get the spec and the observed state, and return actions with reasons. There is no clock; times
 // are durations on a clock of the caller.
 //
-// Starting a node is always safe. Stopping one while others continue is a disruption. At most one
-// node is disrupted at a time, until it is ready again, and the cluster keeps its quorum, except
-// when nothing is lost (see Cluster) or the user forces the stop.
+// Starting a node is always safe. Stopping one while the others keep running is a disruption, which
+// lasts until the node is ready again. At most one node is disrupted at a time, and the cluster
+// keeps its quorum unless the user forces the stop or one of the exceptions listed at Cluster
+// applies.
 //
 // Invariants, each with a test of the same name:
 //
@@ -52,16 +53,16 @@ type Action struct {
 	Kind   Kind
 	Node   string
 	Reason string
-	// Disruptive: one node less is available because of the action.
+	// Disruptive is set if the action makes a node unavailable while others keep running.
 	Disruptive bool
 	// At is the end of a Wait.
 	At time.Duration
-	// Quorum: the Wait preserves the quorum. It ends when more nodes are ready, or when the user
-	// forces the stop.
+	// Quorum is set if the Wait protects the quorum. Such a Wait ends when more nodes are ready, or
+	// when the user forces the stop.
 	Quorum bool
 }
 
-// Request is a request of a user for a single action, in contrast to the spec.
+// Request is a one-time action that a user has requested. It is not part of the spec.
 type Request int
 
 // The requests.
@@ -69,29 +70,30 @@ const (
 	None Request = iota
 	// Restart stops the node if a quorum remains. Then it is started like any node that should run.
 	Restart
-	// Force stops it in any case.
+	// Force stops the node even if the quorum is lost.
 	Force
 )
 
 // Node is the observed state of a node.
 type Node struct {
 	ID string
-	// Alive: it has a process. Ready: it serves requests.
+	// Alive is set if the node has a process, and Ready if it serves requests.
 	Alive, Ready bool
-	// AwaitedUntil is the time until which no other node is disrupted because this one was started
-	// and is not ready yet. It is 0 if the process was ready before.
+	// AwaitedUntil is the deadline for a newly started node to become ready. While the node is
+	// awaited, no other node is disrupted. It is 0 once the process has been ready.
 	AwaitedUntil time.Duration
-	// Draining: it was asked to exit. KillAt is the end of its grace period.
+	// Draining is set if the process was asked to exit. KillAt is the end of its grace period.
 	Draining bool
 	KillAt   time.Duration
 	// Request is the user's request that is not completed yet.
 	Request Request
-	// Outdated: the process has other settings than the spec.
+	// Outdated is set if the settings of the process differ from the spec.
 	Outdated bool
-	// OtherKey: the process has another key than the controller, which passes its own to nodes that
-	// it starts.
+	// OtherKey is set if the key of the process differs from the one that the controller passes to
+	// the nodes it starts.
 	OtherKey bool
-	// Held: it is held down by user request, until HeldUntil if that is not 0.
+	// Held is set if the node is held down by user request. HeldUntil is the end of the hold, or 0
+	// if it has no time limit.
 	Held      bool
 	HeldUntil time.Duration
 	// Halted is why the node is not started until the user acts, or empty.
@@ -107,17 +109,17 @@ type State struct {
 	Now time.Duration
 	// Down is why all nodes are to be stopped regardless of the spec, or empty.
 	Down string
-	// Nodes are the nodes of the spec, and others that still have a process. Missing nodes have no
-	// process.
+	// Nodes are the nodes of the spec, and others that still have a process. A node that is not
+	// listed has no process.
 	Nodes []Node
 }
 
 // Quorum returns the size of a majority of n nodes.
 func Quorum(n int) int { return n/2 + 1 }
 
-// OtherKey returns the nodes that run with another key than the controller's, and whether they are
-// a quorum. In that case no node is restarted, because it could not connect to the others. A
-// cluster of one node has no such problem.
+// OtherKey returns the nodes whose key differs from the controller's, and whether they form a
+// quorum. If they do, no node is restarted, because it could not connect to the others. A cluster
+// of one node has no such problem.
 func OtherKey(spec *v1alpha1.ClusterSpec, state State) (others []string, quorum bool) {
 	if len(spec.Nodes) == 1 {
 		return nil, false
@@ -175,7 +177,7 @@ func RefuseRestart(spec *v1alpha1.ClusterSpec, state State, id string) Action {
 
 // RefuseStop returns the Wait that would delay stopping a node, or the zero Action if it can be
 // stopped. spec is the current one, in which the node should run. If fewer nodes than a quorum
-// should run afterwards, the user does not need a quorum, and the node can be stopped.
+// should run afterwards, the user has chosen to give up the quorum, and the node can be stopped.
 func RefuseStop(spec *v1alpha1.ClusterSpec, state State, id string) Action {
 	v := newView(spec, state)
 	if !v.shouldRun(id) || v.wanted-1 < Quorum(len(spec.Nodes)) {
@@ -184,7 +186,7 @@ func RefuseStop(spec *v1alpha1.ClusterSpec, state State, id string) Action {
 	return RefuseRestart(spec, state, id)
 }
 
-// view has a spec and the observed state in a form for lookups.
+// view indexes a spec and the observed state for lookups.
 type view struct {
 	spec     *v1alpha1.ClusterSpec
 	state    State
@@ -193,7 +195,7 @@ type view struct {
 	wanted   int    // nodes that should run
 	alive    int    // running nodes of the spec
 	ready    int    // ready nodes of the spec
-	// otherKey: a quorum of nodes has another key than the controller.
+	// otherKey is set if a quorum of nodes uses a key other than the controller's.
 	otherKey bool
 	// down are nodes that are being stopped, up those that are being started.
 	down, up []string
@@ -243,7 +245,7 @@ func (v *view) shouldRun(id string) bool {
 	return ok && !n.Stopped && v.state.Down == ""
 }
 
-// waitFor returns a Wait if another node than n is in nodes.
+// waitFor returns a Wait if nodes contains a node other than n.
 func waitFor(nodes []string, n Node) (Action, bool) {
 	i := slices.IndexFunc(nodes, func(id string) bool { return id != n.ID })
 	if i < 0 {
@@ -298,7 +300,8 @@ func (v *view) startReason(n Node) string {
 func (v *view) running(n Node) (Action, bool) {
 	quorum := Quorum(len(v.spec.Nodes))
 	stop := Action{Kind: Stop, Node: n.ID, Disruptive: true}
-	// The node is not part of a quorum, or the user does not need one.
+	// Stopping loses nothing if the node is not ready and there is no quorum anyway, or if the spec
+	// itself runs fewer nodes than a quorum.
 	lossless := !n.Ready && v.ready < quorum || v.wanted < quorum
 	_, inSpec := v.spec.Node(n.ID)
 	switch {
@@ -340,7 +343,8 @@ func (v *view) running(n Node) (Action, bool) {
 	return stop, true
 }
 
-// keepQuorum returns the Wait of a node without which only this many nodes would be ready.
+// keepQuorum returns the Wait for a node that cannot be stopped without losing the quorum. left is
+// the number of nodes that would remain ready.
 func (v *view) keepQuorum(id string, left int) Action {
 	nodes := len(v.spec.Nodes)
 	return Action{Kind: Wait, Node: id, Quorum: true, Reason: fmt.Sprintf(

@@ -276,8 +276,8 @@ type simulation struct {
 	State
 	quorum   int
 	starting map[string]bool
-	// incompatible: nodes with the previous settings and with the new ones cannot communicate, so
-	// that no node is ready before a quorum has the new ones.
+	// incompatible is set if nodes with the previous settings and with the new ones cannot
+	// communicate, so that no node is ready before a quorum has the new ones.
 	incompatible bool
 }
 

@@ -18,14 +18,15 @@ import (
 // fdFolder has an entry for each open file of this process.
 const fdFolder = "/proc/self/fd"
 
-// handle refers to one process by a pidfd, which requires Linux 5.10. The runtime's poller waits
-// for it, without a thread.
+// handle refers to one process by a pidfd, which requires Linux 5.10. Waiting uses the runtime's
+// poller and does not block a thread.
 type handle struct {
 	file *os.File
 	conn syscall.RawConn
 }
 
-// openHandle opens a pidfd. The caller has to compare the identities afterwards.
+// openHandle opens a pidfd. The caller must then check the identity again, because the pid may have
+// been reused.
 func openHandle(id Identity) (*handle, error) {
 	fd, err := unix.PidfdOpen(id.PID, unix.PIDFD_NONBLOCK)
 	if errors.Is(err, unix.ESRCH) {
@@ -90,8 +91,8 @@ func (h *handle) exit(id Identity) Exit {
 	return e
 }
 
-// zombieStatus returns how a zombie ended. The system reports 0 to processes without permission, so
-// it checks whether it may send signals to the zombie.
+// zombieStatus returns how a zombie ended. Linux shows a status of 0 to a reader without
+// permission, so zombieStatus first checks that it may signal the zombie.
 func (h *handle) zombieStatus(id Identity) (status syscall.WaitStatus, ok bool) {
 	var err error
 	if cerr := h.conn.Control(func(fd uintptr) { err = unix.PidfdSendSignal(int(fd), 0, nil, 0) }); cerr != nil || err != nil {
@@ -141,7 +142,7 @@ func identify(pid int, zombieToo bool) (Identity, error) {
 	return Identity{PID: pid, StartTime: st.started, BootID: boot}, nil
 }
 
-// statLine has fields of /proc/PID/stat.
+// statLine holds selected fields of /proc/PID/stat.
 type statLine struct {
 	state   byte               // field 3
 	started uint64             // field 22, clock ticks since boot
@@ -172,7 +173,7 @@ func parseStat(line []byte) (st statLine, err error) {
 // ticksPerSecond is the unit of start times, which is the same on all Linux systems.
 const ticksPerSecond = 100
 
-// StartedAt returns the start time of a running process, accurate to some hundredths of a second.
+// StartedAt returns the start time of a running process, accurate to a few hundredths of a second.
 // ok is false if it is from another boot.
 func (id Identity) StartedAt(now time.Time) (time.Time, bool) {
 	boot, err := bootID()

@@ -26,7 +26,7 @@ func orphan(t *testing.T, script string) (id Identity, reap func()) {
 	return id, func() { _ = cmd.Wait() }
 }
 
-// Before a process is reaped, other processes than its parent can read its exit code.
+// Before a process is reaped, processes other than its parent can read its exit code.
 func TestExitOfZombie(t *testing.T) {
 	for script, want := range map[string]Exit{
 		"exit 7":        {Known: true, Code: 7},

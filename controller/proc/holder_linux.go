@@ -28,7 +28,7 @@ func holder(network, addr string) (pid int, command string) {
 	}
 	ip, err := netip.ParseAddr(host)
 	if err != nil {
-		ip = netip.IPv4Unspecified() // for a host name, any process with the port is likely enough
+		ip = netip.IPv4Unspecified() // for a host name, match the port on any address
 	}
 	sockets := make(map[string]bool)
 	for _, table := range []string{"/proc/net/" + network, "/proc/net/" + network + "6"} {
@@ -62,8 +62,8 @@ func holder(network, addr string) (pid int, command string) {
 	return 0, ""
 }
 
-// describe returns the usual name of a program. For a node it is in the arguments, because
-// controllers run copies of the program.
+// describe returns a name for a program that users recognise. A node is named after its arguments,
+// because its executable is a copy that is named by a hash.
 func describe(comm string, args []string) string {
 	if len(args) < 4 || args[1] != "node" || args[2] != "--id" {
 		return comm

@@ -27,13 +27,13 @@ const (
 var ErrLogInUse = errors.New("a previous process is still writing to it")
 
 // OpenLog opens a new, empty log for a new process and creates its folder. An existing log that is
-// not empty is renamed: console.log to console.1.log, that of the next process to console.2.log,
-// and so on. Parts that RotateLog has renamed come before it: console.2.1.log, console.2.2.log,
+// not empty is renamed: console.log to console.1.log, the next process's log to console.2.log, and
+// so on. Parts that RotateLog has renamed come before it: console.2.1.log, console.2.2.log,
 // console.2.log.
 //
 // The file is locked (flock) while it is open here or in a process that has it as its output. While
-// such a process is running, OpenLog fails with ErrLogInUse and changes nothing. So no second
-// process is started if a controller exits between starting a process and recording its pid.
+// such a process is running, OpenLog fails with ErrLogInUse and changes nothing. This prevents a
+// second process if a controller exits between starting a process and recording its pid.
 func OpenLog(path string) (*os.File, error) {
 	if err := os.MkdirAll(filepath.Dir(path), 0o755); err != nil {
 		return nil, err
@@ -59,12 +59,12 @@ func OpenLog(path string) (*os.File, error) {
 	return openLocked(path, os.O_CREATE|os.O_WRONLY)
 }
 
-// RotateLog renames the log of this process to a part of its output and opens a new one, locked
-// like that of OpenLog. An empty log is reused. The caller must keep the old file open until it
-// writes to the new one. After an error the old one has its name again.
+// RotateLog renames the log of this process to its next numbered part, and opens a new log that is
+// locked as in OpenLog. An empty log is reused. The caller must keep the old file open until it
+// writes to the new one. On error the rename is undone.
 //
-// If the process dies in between, console.log is missing or empty, and OpenLog renames the part to
-// the name of a last part.
+// If the process dies in between, console.log is missing or empty, and the next OpenLog makes the
+// newest part the final one (console.2.3.log becomes console.2.log).
 func RotateLog(path string) (*os.File, error) {
 	old, err := makeRoom(path)
 	if err != nil {
@@ -86,8 +86,8 @@ func RotateLog(path string) (*os.File, error) {
 }
 
 // ReopenLog opens a new log for a process whose log, old, was renamed or removed by another program
-// such as logrotate. If that program gave old the name of an ended process's log, ReopenLog renames
-// it to a part of this process's log.
+// such as logrotate. If old now has a name like console.1.log, it would look like the log of a
+// process that has exited, so ReopenLog renames it to a part of this process's log.
 func ReopenLog(old *os.File, path string) (*os.File, error) {
 	st, err := old.Stat()
 	if err != nil {
@@ -238,8 +238,8 @@ func setAside(path string) error {
 	return os.Rename(path, oldLog{run: nextPart(old).run}.file(path))
 }
 
-// endRun renames the newest part to a last part if its process died while it rotated its log. While
-// the process is running, the part is locked.
+// endRun makes the newest part the final one if its process died during a rotation. It fails with
+// ErrLogInUse if the process is still running.
 func endRun(path string) error {
 	old, err := oldLogs(path)
 	if err != nil || len(old) == 0 || old[len(old)-1].last() {
@@ -254,7 +254,7 @@ func endRun(path string) error {
 }
 
 // makeRoom removes the oldest files so that the log can be renamed. It returns the logs that
-// existed before, because numbers are not reused.
+// existed before the removal, so that their numbers are not reused.
 func makeRoom(path string) (old []oldLog, err error) {
 	if old, err = oldLogs(path); err != nil {
 		return nil, err
@@ -279,8 +279,8 @@ func makeRoom(path string) (old []oldLog, err error) {
 	return old, nil
 }
 
-// oldLog is a renamed log: run identifies the process, part is the number of the part from 1, or 0
-// for the last one.
+// oldLog is a renamed log. run numbers the process. part numbers the rotated parts from 1, and is 0
+// for the final part.
 type oldLog struct{ run, part int }
 
 func (l oldLog) last() bool { return l.part == 0 }
@@ -295,7 +295,7 @@ func (l oldLog) file(path string) string {
 	return fmt.Sprintf("%s.%d.%d%s", stem, l.run, l.part, ext)
 }
 
-// nextPart returns what the log becomes when it is rotated.
+// nextPart returns the name that the current log gets when it is rotated.
 func nextPart(old []oldLog) oldLog {
 	if len(old) == 0 {
 		return oldLog{1, 1}
@@ -336,7 +336,7 @@ func oldLogs(path string) ([]oldLog, error) {
 	return old, nil
 }
 
-// number returns a positive number, or 0.
+// number parses a positive number. It returns 0 for any other text.
 func number(text string) int {
 	n, err := strconv.Atoi(text)
 	if err != nil {

@@ -23,7 +23,7 @@ type OS struct {
 	wg     sync.WaitGroup
 }
 
-// NewOS returns the processes of this machine. Call Close afterwards.
+// NewOS returns the Processes implementation for this machine. The caller must call Close.
 func NewOS() *OS {
 	ctx, cancel := context.WithCancel(context.Background())
 	return &OS{ctx: ctx, cancel: cancel}
@@ -140,7 +140,7 @@ func is(id Identity) error {
 // Identify implements Processes.
 func (o *OS) Identify(pid int) (Identity, error) { return identify(pid, false) }
 
-// CheckPort implements Processes by listening for a moment.
+// CheckPort implements Processes by briefly listening on the address.
 func (o *OS) CheckPort(network, addr string) error {
 	l, err := listen(o.ctx, network, addr)
 	if err == nil {
@@ -173,7 +173,7 @@ func (o *OS) watch(id Identity, h *handle, cmd *exec.Cmd) *osProcess {
 	o.wg.Go(func() {
 		defer h.close()
 		if err := h.wait(o.ctx); err != nil {
-			return // closed while the process is running
+			return // Close was called while the process was running
 		}
 		if cmd != nil {
 			_ = cmd.Wait() // the error is also in ProcessState

@@ -86,8 +86,8 @@ func TestProcessHasOwnSessionAndLog(t *testing.T) {
 	}
 }
 
-// A process inherits neither the settings of the user's shell nor its open files, such as a lock of
-// flock.
+// A process inherits neither the settings of the user's shell nor its open files, such as a lock
+// held by flock(1).
 func TestProcessInheritsNoSettingsOrFiles(t *testing.T) {
 	t.Setenv("WIBER_CLUSTER", "five")
 	t.Setenv("HTTP_PROXY", "http://127.0.0.1:1")
@@ -98,7 +98,7 @@ func TestProcessInheritsNoSettingsOrFiles(t *testing.T) {
 	}
 	t.Setenv("TZ", "Asia/Tokyo")
 	dir := t.TempDir()
-	open, err := syscall.Open(dir, syscall.O_RDONLY, 0) // without O_CLOEXEC, as the files that a shell passes on
+	open, err := syscall.Open(dir, syscall.O_RDONLY, 0) // without O_CLOEXEC, like a file inherited from a shell
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -15,7 +15,7 @@ func HasReader(f *os.File) bool {
 	}
 	read := true
 	err = conn.Control(func(fd uintptr) {
-		fds := []unix.PollFd{{Fd: int32(fd), Events: unix.POLLHUP}} // macOS reports it only if asked
+		fds := []unix.PollFd{{Fd: int32(fd), Events: unix.POLLHUP}} // macOS reports POLLHUP only if requested
 		if _, err := unix.Poll(fds, 0); err == nil {
 			read = fds[0].Revents&(unix.POLLERR|unix.POLLHUP|unix.POLLNVAL) == 0
 		}

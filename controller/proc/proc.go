@@ -14,8 +14,8 @@ var ErrGone = errors.New("proc: the process has ended")
 // Identity identifies a process, even after its pid was reused.
 type Identity struct {
 	PID int `json:"pid"`
-	// StartTime is the start time of the process in a unit of the system: clock ticks since boot on
-	// Linux (field 22 of /proc/PID/stat).
+	// StartTime is the start time of the process in a system-specific unit: clock ticks since boot
+	// on Linux (field 22 of /proc/PID/stat).
 	StartTime uint64 `json:"startTime"`
 	// BootID is different after each boot of the machine.
 	BootID string `json:"bootId"`
@@ -46,8 +46,8 @@ type Spec struct {
 // Exit describes how a process ended.
 type Exit struct {
 	// Known is false if the process ended in an unknown way. This is possible for processes that
-	// are not children of this one: Linux reports their exit until they are reaped, and from 6.15
-	// on also afterwards; macOS reports it only to the parent.
+	// are not children of this one: Linux reports their exit until they are reaped, and since 6.15
+	// also afterwards; macOS reports it only to the parent.
 	Known bool
 	// Code is the exit code; -1 if a signal ended the process or the code is unknown.
 	Code int
@@ -102,8 +102,8 @@ type Processes interface {
 type PortError struct {
 	// Network is "tcp" or "udp", Addr the address with host and port.
 	Network, Addr string
-	// InUse: another process is listening there. Otherwise this machine does not have the address
-	// or may not use it.
+	// InUse is set if another process is listening on the address. Otherwise this machine does not
+	// have the address or may not use it.
 	InUse bool
 	// PID and Command identify that process, for example as "nginx" or "Wiber node n1". They are 0
 	// and "" if it is unknown.

@@ -117,7 +117,7 @@ func TestPortInUse(t *testing.T) {
 	}
 }
 
-// The logs of earlier processes have a maximum total size, which does not apply to the newest one.
+// The total size of old logs is limited, but the newest of them is always kept.
 func TestOldLogsHaveMaximumSize(t *testing.T) {
 	path := filepath.Join(t.TempDir(), "console.log")
 	for range 4 {

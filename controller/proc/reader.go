@@ -63,7 +63,7 @@ type LogReader struct {
 	path   string
 	o      LogOptions
 	log    *runLog // nil until a followed log exists
-	offset int64   // of the next read
+	offset int64   // position of the next read
 	end    int64   // where to stop; negative for no limit
 	more   bool    // continue with the log of a later process
 	tail   int     // lines to return from the first log
@@ -112,7 +112,7 @@ func (r *LogReader) choose(runs [][]string) ([]string, error) {
 	for i := 0; i < oldest && r.tail >= 0; i++ {
 		left, err := o.leftOf(runs[i], r.tail)
 		if err != nil {
-			continue // it was removed because it was among the oldest
+			continue // the log was just removed to make room
 		}
 		if left == 0 {
 			return runs[i], nil
@@ -122,8 +122,8 @@ func (r *LogReader) choose(runs [][]string) ([]string, error) {
 	return runs[oldest], nil
 }
 
-// leftOf returns how many of the last n lines are not in the log of this process but in earlier
-// ones.
+// leftOf returns how many of the last n lines must come from earlier processes because this
+// process's log is too short.
 func (o *LogOptions) leftOf(names []string, n int) (left int, err error) {
 	log, err := openFiles(names)
 	if err != nil {
@@ -215,7 +215,7 @@ func LogRuns(path string) ([]LogRun, error) {
 	for _, names := range files {
 		log, err := openFiles(names)
 		if errors.Is(err, os.ErrNotExist) {
-			continue // it was removed because it was among the oldest
+			continue // the log was just removed to make room
 		}
 		if err != nil {
 			return nil, err
@@ -237,18 +237,18 @@ func LogRuns(path string) ([]LogRun, error) {
 // firstTime returns the first time in the log, zero if the first lines have none.
 func (l *runLog) firstTime() time.Time {
 	block := make([]byte, logBlock)
-	n, _ := l.ReadAt(block, 0) // a block that cannot be read has no time
+	n, _ := l.ReadAt(block, 0) // a read error results in the zero time
 	at, _ := firstTime(block[:n])
 	return at
 }
 
-// begunBefore returns the first log, of logs sorted from new to old, that starts before the given
-// time, or the oldest one.
+// begunBefore returns the index of the newest run that starts before at, or of the oldest run if
+// none does. runs is sorted newest first.
 func begunBefore(runs [][]string, at time.Time) int {
 	for i, names := range runs {
 		log, err := openFiles(names)
 		if err != nil {
-			continue // it was removed because it was among the oldest
+			continue // the log was just removed to make room
 		}
 		first := log.firstTime()
 		_ = log.close()
@@ -259,8 +259,8 @@ func begunBefore(runs [][]string, at time.Time) int {
 	return len(runs) - 1
 }
 
-// tailOffset returns the offset of the last n lines, and how many lines are missing. It reads
-// blocks from the end.
+// tailOffset returns the offset of the last n lines, and how many lines are missing if the file has
+// fewer than n. It reads blocks from the end.
 func tailOffset(f io.ReaderAt, size int64, n int) (offset int64, left int, err error) {
 	switch {
 	case n < 0:
@@ -491,9 +491,8 @@ func (r *LogReader) move() (lines []byte, moved bool, err error) {
 	return nil, true, errors.Join(err, berr)
 }
 
-// following opens the file after one that was renamed, and returns the line that reports a restart
-// if another process has written it. next is nil between the rename and the creation of the new
-// file.
+// following opens the file that comes after a renamed one. marker is the line to show in between,
+// for example if the node restarted. next is nil until the new file exists and has output.
 func (r *LogReader) following(renamed os.FileInfo) (next *runLog, marker string, err error) {
 	runs, err := listRuns(r.path)
 	if err != nil {

@@ -171,8 +171,8 @@ func TestLogRuns(t *testing.T) {
 	}
 }
 
-// Lines since a time come from all processes that were running since then, with a line for each
-// restart.
+// With Since, the reader returns the lines of all processes that have run since that time, with a
+// marker line for each restart.
 func TestSinceReadsEarlierProcesses(t *testing.T) {
 	const begins = "--- the node restarted; its previous output is in console.%d.log ---\n"
 	mark1, mark2 := fmt.Sprintf(begins, 1), fmt.Sprintf(begins, 2)

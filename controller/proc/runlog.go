@@ -12,8 +12,8 @@ import (
 // runLog is the output of one process. Its files can be read as one.
 type runLog struct {
 	files []*os.File
-	// ends has the end offset in the whole of each file but the last. These files no longer grow,
-	// because there was output after them.
+	// ends holds the end offset, within the combined log, of every file but the last. Those files
+	// no longer grow, because a later file has output.
 	ends []int64
 }
 
@@ -83,7 +83,7 @@ func (l *runLog) close() error {
 // last returns the file that may still grow.
 func (l *runLog) last() *os.File { return l.files[len(l.files)-1] }
 
-// begin returns the start offset of a file in the whole.
+// begin returns the start offset of file i within the combined log.
 func (l *runLog) begin(i int) int64 {
 	if i == 0 {
 		return 0

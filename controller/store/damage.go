@@ -16,7 +16,8 @@ import (
 // ErrDamaged means that the file is damaged.
 var ErrDamaged = errors.New("store: the controller's state is damaged")
 
-// check detects damage that would crash bbolt. An empty file results from an interrupted creation.
+// check detects damage that would crash bbolt. An empty file is accepted, because an interrupted
+// creation leaves one behind.
 func check(path string) error {
 	if st, err := os.Stat(path); errors.Is(err, os.ErrNotExist) || err == nil && st.Size() == 0 {
 		return nil
@@ -28,8 +29,8 @@ func check(path string) error {
 	return err
 }
 
-// verify reads all values, because bbolt has no checksums for them. Damaged throughput is accepted,
-// because only the damaged parts are ignored when it is read.
+// verify reads all values, because bbolt has no checksums for them. It skips the throughput bucket,
+// whose damaged entries are ignored when they are read.
 func verify(tx *bbolt.Tx) error {
 	for _, b := range []struct {
 		name []byte

@@ -13,7 +13,7 @@ import (
 	"github.com/wiber/wiber/manifests/v1alpha1"
 )
 
-// busy creates a file as a controller leaves it.
+// busy returns the content of a store file that a controller has used.
 func busy(t *testing.T) []byte {
 	t.Helper()
 	path := filepath.Join(t.TempDir(), "db")
@@ -50,7 +50,7 @@ func busy(t *testing.T) []byte {
 	return whole
 }
 
-// Data of a later version is not damage.
+// Data written by a later version is not reported as damage.
 func TestUnknownDataIsAccepted(t *testing.T) {
 	path := filepath.Join(t.TempDir(), "db")
 	if err := os.WriteFile(path, busy(t), 0o600); err != nil {
@@ -69,8 +69,8 @@ func TestUnknownDataIsAccepted(t *testing.T) {
 	open(t, path)
 }
 
-// After any part of the file was overwritten or cut off, it either works or is reported as damaged
-// and left unchanged.
+// If any part of the file is overwritten or cut off, the store either works or reports damage and
+// leaves the file unchanged.
 func TestDamageIsReported(t *testing.T) {
 	whole := busy(t)
 	path := filepath.Join(t.TempDir(), "db")

@@ -17,7 +17,8 @@ import (
 )
 
 const (
-	// EventsPerCluster is how many events of a cluster are kept, and how many of its topics.
+	// EventsPerCluster is how many events are kept for a cluster and its nodes. The same number is
+	// kept separately for its topics.
 	EventsPerCluster = 1000
 	// deletedClusters is the number of deleted clusters whose events are kept: those with the
 	// latest events.
@@ -26,9 +27,9 @@ const (
 
 var eventsBucket = []byte("events")
 
-// rings has the number of stored events of each ring, and the version of the last one. Each cluster
-// has one ring for its topics and one for everything else, so that many topics cannot displace the
-// events of its nodes.
+// rings tracks the size and the latest version of each ring. A ring is a bounded list of events
+// that drops the oldest first. Each cluster has one ring for its topics and one for everything
+// else, so that many topics cannot displace the events of its nodes.
 type rings map[string]ring
 
 const topicRing = "/topics" // appended to the name of the cluster, which contains no slash
@@ -46,9 +47,9 @@ type ring struct {
 	last  uint64
 }
 
-// PutEvents writes events in one transaction. An event with a name replaces the stored one; another
-// one gets a name, a uid and its creation time. A missing uid of the involved object is added. On
-// success events contains the stored events.
+// PutEvents writes events in one transaction. An event whose name is already stored replaces the
+// stored one. Any other event gets a name, a uid and a creation time. If the involved object has no
+// uid, it is filled in. On success the elements of events are updated to what was stored.
 func (s *Store) PutEvents(events []*v1alpha1.Event) error {
 	s.writeMu.Lock()
 	defer s.writeMu.Unlock()
@@ -184,8 +185,8 @@ func loadRings(tx *bbolt.Tx) rings {
 	return rings
 }
 
-// Events returns the events of a cluster, or of all if it is empty, ordered by the time of their
-// last occurrence, and the resourceVersion of the list.
+// Events returns the events of a cluster, or of all clusters if the name is empty, ordered by the
+// time of their last occurrence, and the resourceVersion of the list.
 func (s *Store) Events(cluster string) (items []v1alpha1.Event, version string, err error) {
 	err = s.view(func(tx *bbolt.Tx) error {
 		version = formatVersion(revision(tx))

@@ -90,7 +90,7 @@ func TestEventsAreBounded(t *testing.T) {
 			burst = append(burst, event("demo", fmt.Sprint(i*400+j), i*400+j))
 		}
 		putEvents(t, s, burst...)
-		if i == 1 { // the count outlives a restart
+		if i == 1 { // the count survives a restart
 			if err := s.Close(); err != nil {
 				t.Fatal(err)
 			}
@@ -101,7 +101,7 @@ func TestEventsAreBounded(t *testing.T) {
 	if len(got) != EventsPerCluster || got[0] != "200×1" || got[EventsPerCluster-1] != "1199×1" || len(reasons(t, s, "demo2")) != 1 {
 		t.Errorf("%d events, from %s to %s", len(got), got[0], got[len(got)-1])
 	}
-	oldest.Count = 2 // it was removed, so it is a new one
+	oldest.Count = 2 // the event was dropped, so it is stored as a new one
 	putEvents(t, s, oldest)
 	if got := reasons(t, s, ""); len(got) != EventsPerCluster+1 || oldest.Name == "n1.4" {
 		t.Errorf("%d events; the oldest is %s now", len(got), oldest.Name)

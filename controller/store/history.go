@@ -16,8 +16,8 @@ import (
 var ErrExpired = errors.New("store: the version is too old")
 
 const (
-	// historyChanges and historyBytes limit the stored changes of one kind, which are those of some
-	// minutes of a busy cluster. Followers that are further behind get ErrExpired.
+	// historyChanges and historyBytes limit the history of one kind. They cover a few minutes of a
+	// busy cluster. Followers that are further behind get ErrExpired.
 	historyChanges = 1024
 	historyBytes   = 8 << 20
 )
@@ -33,7 +33,7 @@ type Change struct {
 	Object json.RawMessage
 }
 
-// history has the latest changes of one kind, in memory and in the order of their versions.
+// history holds the latest changes of one kind, in memory and in the order of their versions.
 // Followers read it at their own pace; one that is too far behind gets ErrExpired.
 type history struct {
 	mu      sync.Mutex

@@ -25,7 +25,7 @@ func ended() context.Context {
 	return ctx
 }
 
-// model is what a client knows that listed a kind and follows it: the version of each object by
+// model is a client that lists a kind and then follows it. It tracks the version of each object by
 // name.
 type model struct {
 	*Follower
@@ -76,7 +76,7 @@ func listed(t *testing.T, s *Store, kind string) (objects map[string]string, ver
 	return objects, version
 }
 
-// apply applies a change and checks that it is a valid next one.
+// apply applies a change and checks that it is consistent with the earlier ones.
 func (m *model) apply(t *testing.T, c Change) {
 	t.Helper()
 	name := c.Key.Namespace + "/" + c.Key.Name
@@ -152,7 +152,7 @@ func change(t *testing.T, s *Store, r *rand.Rand) {
 	}
 }
 
-// Followers have the same state as a list, at random moments.
+// Whenever a follower has caught up, its state equals a fresh list.
 func TestFollowersMatchList(t *testing.T) {
 	seed := rand.Uint64()
 	t.Logf("seed %d", seed)

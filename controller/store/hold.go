@@ -15,8 +15,8 @@ var holdsBucket = []byte("holds")
 type Hold struct {
 	Cluster string `json:"cluster"`
 	Node    string `json:"node"`
-	// Since is when it began, Until when it ends. A zero Until means that it ends when the node is
-	// started by the user.
+	// Since and Until are the start and the end of the hold. If Until is zero, the hold lasts until
+	// the user starts the node.
 	Since time.Time `json:"since"`
 	Until time.Time `json:"until,omitzero"`
 	// Process is the process that was to be terminated, nil if there was none, and Signal the name

@@ -6,7 +6,7 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// memoryFile returns an empty file in memory, which ends with the process.
+// memoryFile returns an empty file in memory, which disappears when the process exits.
 func memoryFile() (*os.File, error) {
 	const name = "controller.db in memory"
 	fd, err := unix.MemfdCreate(name, unix.MFD_CLOEXEC)

@@ -7,8 +7,8 @@ import (
 	"os"
 )
 
-// memoryFile returns an empty file that ends with the process. This system has no files in memory,
-// so it is in the folder for temporary files, which may be on another disk.
+// memoryFile returns an empty file that disappears when the process exits. This system has no files
+// in memory, so it is in the folder for temporary files, which may be on another disk.
 func memoryFile() (*os.File, error) {
 	f, err := os.CreateTemp("", "wiber-controller-*")
 	if err != nil {

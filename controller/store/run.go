@@ -18,28 +18,28 @@ import (
 type Run struct {
 	Cluster string `json:"cluster"`
 	Node    string `json:"node"`
-	// Starts counts the starts. It is written before the process is started, so it may include a
-	// start without a process.
+	// Starts counts the starts. It is written before the process is started, so it may include
+	// starts that failed.
 	Starts uint64 `json:"starts"`
 	// Process is the last started process, nil after its exit was observed.
 	Process *proc.Identity `json:"process,omitempty"`
-	// StartedAt is its start time.
+	// StartedAt is the start time of that process.
 	StartedAt time.Time `json:"startedAt,omitzero"`
 	// Executable, DataDir, LogFile and Ports are the parameters of the start.
 	Executable string `json:"executable,omitempty"`
 	DataDir    string `json:"dataDir,omitempty"`
 	LogFile    string `json:"logFile,omitempty"`
 	Ports      []int  `json:"ports,omitempty"`
-	// Settings is a hash of the settings with which it was started, Generation the latest
-	// generation of the cluster's spec with the same settings.
+	// Settings is a hash of the settings that the process was started with. Generation is the
+	// latest generation of the cluster's spec that has the same settings.
 	Settings   string `json:"settings,omitempty"`
 	Generation int64  `json:"generation,omitempty"`
 	// UID and Incarnation are what the node reported about its folder.
 	UID         string `json:"uid,omitempty"`
 	Incarnation uint64 `json:"incarnation,omitempty"`
-	// KeyID identifies the key with which it was started.
+	// KeyID identifies the key that the process was started with.
 	KeyID string `json:"keyId,omitempty"`
-	// Stopping: it was asked to exit and is still running.
+	// Stopping is set if the process was asked to exit and is still running.
 	Stopping bool `json:"stopping,omitempty"`
 	// Restarts counts the starts after unexpected exits, RestartedAt is the time of the last one.
 	Restarts    int       `json:"restarts,omitempty"`
@@ -68,7 +68,7 @@ func (s *Store) Run(cluster, node string) (Run, error) {
 	return r, err
 }
 
-// record reads what a bucket has for a node. found is false if it has nothing.
+// record reads a node's entry in a bucket. found is false if there is none.
 func (s *Store) record(bucket []byte, cluster, node string, into any) (found bool, err error) {
 	err = s.view(func(tx *bbolt.Tx) error {
 		v := tx.Bucket(bucket).Get(nodeKey(cluster, node))

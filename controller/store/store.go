@@ -17,9 +17,9 @@
 //	                            list's version gets each change once, in order, or an
 //	                            error if some are no longer available.
 //	ContinuesWithoutDisk:       while the disk accepts no writes, the store works in
-//	                            memory; Save writes the changes when it does again.
+//	                            memory; Save writes the changes once it recovers.
 //	EventsAreBounded:           the latest EventsPerCluster events of each cluster are
-//	                            kept, and as many of its topics.
+//	                            kept, and as many for its topics.
 //
 // Topics are not stored here but in the cluster's catalogue. Start reading at Store.Put.
 package store
@@ -87,7 +87,7 @@ func KeyOf(o v1alpha1.Object) Key {
 	return Key{Kind: o.Type().Kind, Namespace: m.Namespace, Name: m.Name}
 }
 
-const sep = "\x00" // in no kind, name or id
+const sep = "\x00" // cannot occur in a kind, name or id
 
 func (k Key) bytes() []byte { return []byte(k.Kind + sep + k.Namespace + sep + k.Name) }
 
@@ -323,8 +323,9 @@ func (s *Store) Put(o v1alpha1.Object, dryRun bool) (Result, error) {
 	return result, err
 }
 
-// checkBase checks the version on which a write is based. If the generation is still the same, only
-// the status, labels or annotations have changed, and the writer replaces the latter two.
+// checkBase returns ErrConflict if a write is based on an outdated object. An old resourceVersion
+// is accepted if the generation is unchanged: then only the status, labels or annotations differ,
+// and Put replaces labels and annotations anyway.
 func checkBase(m v1alpha1.ObjectMeta, old stored) error {
 	sameSpec := m.ResourceVersion == old.Metadata.ResourceVersion || m.Generation != 0 && m.Generation == old.Metadata.Generation
 	if m.UID != "" && m.UID != old.Metadata.UID || m.ResourceVersion != "" && !sameSpec {
@@ -476,9 +477,9 @@ func (s *Store) update(k Key, dryRun bool, f func(*bbolt.Tx) (*Change, error)) e
 }
 
 // Follow returns a Follower of the changes of a kind after the resourceVersion of a list. It
-// returns ErrExpired if the version is from another file. If it is too old, Follower.Next returns
-// that error; the history is in memory, so it does not reach back beyond the start of the
-// controller.
+// returns ErrExpired if the version cannot be from this store. If the version is merely too old,
+// Follower.Next returns ErrExpired instead. The history is kept in memory, so it begins when the
+// controller starts.
 func (s *Store) Follow(kind, version string) (*Follower, error) {
 	after, err := strconv.ParseUint(version, 10, 64)
 	if err != nil {
@@ -501,8 +502,8 @@ func revision(tx *bbolt.Tx) uint64 {
 	return 0
 }
 
-// lastChange returns the version of the last change of a kind. If the last writer was an older
-// program, which does not store that, it returns the latest version of all.
+// lastChange returns the version of the last change of a kind. Older versions of this program do
+// not store a version per kind; if one of them wrote last, lastChange returns the overall revision.
 func lastChange(tx *bbolt.Tx, kind string) uint64 {
 	var last, newest uint64
 	for _, k := range kinds {

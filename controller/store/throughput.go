@@ -15,7 +15,7 @@ import (
 
 var throughputBucket = []byte("throughput")
 
-// maxPerSecond is more than any cluster stores; a larger number is damaged.
+// maxPerSecond is more than any cluster can store, so a larger count indicates damage.
 const maxPerSecond = 1e9
 
 // Throughput is the number of messages that a cluster stored per second, and the reports from which

@@ -20,7 +20,7 @@ func minute(begin int64, n float32) Minute {
 	return m
 }
 
-// minutes returns the stored minutes of a cluster, with their first seconds.
+// minutes returns the stored minutes of a cluster, each with the count of its first second.
 func minutes(t *testing.T, s *Store, cluster string) map[int64]float32 {
 	t.Helper()
 	got, err := s.Throughput(cluster)
@@ -50,7 +50,7 @@ func TestThroughputIsStored(t *testing.T) {
 	if err := errors.Join(s.db.Update(func(tx *bbolt.Tx) error { return tx.DeleteBucket(throughputBucket) }), s.Close()); err != nil {
 		t.Fatal(err)
 	}
-	s = open(t, path) // a file of a program that did not know of it
+	s = open(t, path) // like a file from a version without the throughput bucket
 	put(t, s, demo("demo"), Created)
 	put(t, s, demo("demo2"), Created)
 	nodes := map[string]Reported{"n1": {At: start, Incarnation: 7, Stored: 30, Leads: map[string]uint64{"0": 30}}}

@@ -17,8 +17,8 @@ import (
 // of the file in memory, so that clusters can still be read, stopped and deleted. These changes are
 // lost if the process exits before Save has written them.
 
-// unsavedVersions are skipped when the copy is created. So a later process that reads only the old
-// file does not reuse versions that watchers received from the copy.
+// unsavedVersions is added to the revision when the copy is created. A later process that sees only
+// the old file then cannot reuse versions that watchers received from the copy.
 const unsavedVersions = 1 << 32
 
 // view runs f in a read-only transaction.
@@ -50,12 +50,13 @@ func (s *Store) commit(f func(*bbolt.Tx) error) error {
 	return try()
 }
 
-// continueInMemory replaces the file by a copy in memory because of an error.
+// continueInMemory switches to an in-memory copy of the file. cause is the error of the failed
+// write.
 func (s *Store) continueInMemory(cause error) error {
 	s.dbMu.Lock()
 	defer s.dbMu.Unlock()
 	if s.unsaved != nil {
-		return nil // another writer was first
+		return nil // another writer has already switched
 	}
 	file, err := memoryFile()
 	if err != nil {
@@ -80,8 +81,7 @@ func (s *Store) continueInMemory(cause error) error {
 	return nil
 }
 
-// reason returns the system's error behind a failed write, because bbolt returns only its text,
-// after the names of its own steps.
+// reason recovers the errno of a failed write from bbolt's error, which contains it only as text.
 func reason(err error) error {
 	for _, errno := range []syscall.Errno{syscall.ENOSPC, syscall.EDQUOT, syscall.EROFS, syscall.EIO, syscall.EACCES} {
 		if strings.Contains(err.Error(), errno.Error()) {
@@ -102,7 +102,7 @@ func (s *Store) Unsaved() error {
 // possible.
 func (s *Store) Save() error {
 	if s.Unsaved() == nil {
-		return nil // without waiting for the transactions of others
+		return nil // fast path: do not wait for open transactions
 	}
 	s.dbMu.Lock()
 	defer s.dbMu.Unlock()

@@ -8,7 +8,7 @@ import (
 	"testing"
 )
 
-// The error is the system's, without the steps of bbolt.
+// Unsaved returns the plain errno, without the text that bbolt adds.
 func TestUnsavedReturnsTheSystemsError(t *testing.T) {
 	s := open(t, filepath.Join(t.TempDir(), "controller.db"))
 	breakDisk(t, s)

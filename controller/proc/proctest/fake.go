@@ -104,7 +104,8 @@ func (f *Fake) Close() {
 	}
 }
 
-// TakePort makes CheckPort return an error for an address. pid and command identify its user.
+// TakePort makes CheckPort return an error for an address. pid and command identify the process
+// that supposedly uses it.
 func (f *Fake) TakePort(network, addr string, pid int, command string) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -132,7 +133,7 @@ func (f *Fake) Stubborn(node string, is bool) {
 	f.stubs[node] = is
 }
 
-// Forgetful reports exits only to the parent, like older kernels.
+// Forgetful makes the Fake report exits only to the parent, like older kernels.
 func (f *Fake) Forgetful(is bool) {
 	f.mu.Lock()
 	defer f.mu.Unlock()

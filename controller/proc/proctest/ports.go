@@ -8,9 +8,9 @@ import (
 	"strconv"
 )
 
-// FreePorts returns a port for the clients of the first of some nodes on a host. The ports after it
-// are for the other nodes, and base+9 on 127.0.0.1 is for a controller. These ports, and those that
-// nodes derive from them, are free, and no other test gets them until held is closed.
+// FreePorts reserves ports for a cluster on host. Node i gets the client port base+i, and base+9 on
+// 127.0.0.1 is for a controller. These ports and those that the nodes derive from them are free,
+// and no other test gets them until held is closed.
 func FreePorts(host string, nodes int) (base int, held io.Closer, err error) {
 	for range 1000 {
 		base, held, err := reserve()
@@ -31,9 +31,9 @@ func FreePorts(host string, nodes int) (base int, held io.Closer, err error) {
 	return 0, nil, errors.New("no free ports were found")
 }
 
-// reserve reserves 400 ports until held is closed, because several test processes, also of
-// different users, look for ports at the same time. It listens on the last of them, which no
-// node uses. They are below the ports of outgoing connections.
+// reserve reserves a block of 400 ports until held is closed, so that concurrent test processes,
+// even of different users, get different blocks. The reservation is a listener on the last port of
+// the block, which no node uses. All blocks are below the ephemeral port range.
 func reserve() (base int, held io.Closer, err error) {
 	base = 11000 + 400*rand.IntN(47)
 	held, err = net.Listen("tcp", net.JoinHostPort("127.0.0.1", strconv.Itoa(base+399)))

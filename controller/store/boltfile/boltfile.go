@@ -50,16 +50,16 @@ const (
 	minPageSize = 1 << 10
 	maxPageSize = 16 << 20
 
-	headerBytes  = 16 // of a page: id (8), type (2), count (2), further pages (4)
-	elementBytes = 16 // of a key in a page
+	headerBytes  = 16 // page header: id (8), type (2), count (2), overflow pages (4)
+	elementBytes = 16 // header of each key in a page
 	metaBytes    = 64 // the last 8 are the checksum
 
 	branchPage   = 0x01
 	leafPage     = 0x02
 	freelistPage = 0x10
 
-	bucketFlag  = 0x01 // of a key in a leaf: its value is a bucket
-	bucketBytes = 16   // of a bucket: its first page (8), a sequence (8); page 0: the page follows
+	bucketFlag  = 0x01 // marks a leaf key whose value is a bucket
+	bucketBytes = 16   // bucket header: root page (8), sequence (8); root 0 means inline
 	noFreelist  = ^uint64(0)
 )
 
@@ -163,8 +163,9 @@ type element struct {
 	bucket     bool   // in a leaf: value is a bucket
 }
 
-// elements returns the keys of a page, and checks that they are ascending, start with first, and
-// are below end, unless these are nil. bbolt looks up pages by their first key.
+// elements returns the keys of a page and checks that they are ascending. If first is not nil, the
+// first key must equal it, because bbolt looks up pages by their first key. If end is not nil, all
+// keys must be less than end.
 func (f *file) elements(p page, first, end []byte) ([]element, error) {
 	if p.kind != leafPage && (p.kind != branchPage || p.count == 0) {
 		return nil, f.damaged("%s contains no keys (type %#x)", p.name, p.kind)
@@ -267,7 +268,8 @@ func (f *file) walkBucket(in page, b element) error {
 	return nil
 }
 
-// checkFreelist checks that the pages in the list of free pages are not in use. Call walk before.
+// checkFreelist checks that the pages in the list of free pages are not in use. walk must be called
+// first.
 func (f *file) checkFreelist() error {
 	if f.freelist == noFreelist {
 		return nil // bbolt creates it when it opens the file

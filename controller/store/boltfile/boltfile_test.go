@@ -200,7 +200,7 @@ func change(b []byte, seed uint64) []byte {
 
 // use opens, reads and writes a file.
 func use(t *testing.T, path string, o bbolt.Options, seed uint64) {
-	o.NoSync, o.NoGrowSync = true, true // nothing of it is kept
+	o.NoSync, o.NoGrowSync = true, true // the file is thrown away
 	db, err := bbolt.Open(path, 0o600, &o)
 	if err != nil {
 		t.Fatalf("seed %d was accepted and does not open: %v", seed, err)
