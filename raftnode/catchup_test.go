@@ -14,8 +14,8 @@ import (
 	"go.etcd.io/raft/v3/raftpb"
 )
 
-// A leader whose followers are far behind in all groups reads a limited amount from files before
-// it does anything else, and they still catch up.
+// When followers are far behind in all groups, the leader reads only a limited amount from files in
+// each step, and the followers still catch up.
 func TestReadsForFollowersAreLimited(t *testing.T) {
 	const size, tail = 20_000, 64 << 10
 	c := newCatchUp(t, wal.Options{FS: vfstest.NewMem(rand.New(rand.NewPCG(1, 1))), Dir: "wal", Rand: cryptorand.Reader, TailBytes: tail}, 4, 200, size)
@@ -26,8 +26,8 @@ func TestReadsForFollowersAreLimited(t *testing.T) {
 }
 
 // BenchmarkCatchUp adds a node to a leader with a long log on this machine's disk. It measures how
-// long the leader is busy with the follower before it can do anything else: a step processes all
-// messages that have arrived, like the raft loop of a node, without the time of its appends.
+// long the leader is busy with the follower before it can do anything else. Like a node's raft
+// loop, each step processes all messages that have arrived. Time spent in appends is not counted.
 func BenchmarkCatchUp(b *testing.B) {
 	for _, size := range []int{1 << 10, 64 << 10, 1 << 20} {
 		b.Run(fmt.Sprintf("entry=%d", size), func(b *testing.B) {
@@ -50,7 +50,7 @@ func BenchmarkCatchUp(b *testing.B) {
 	}
 }
 
-// catchUp has a leader, and a new node whose disk needs no time.
+// catchUp consists of a leader and a new node whose appends complete instantly.
 type catchUp struct {
 	t        testing.TB
 	log      *wal.WAL // of the leader
@@ -105,7 +105,7 @@ func newCatchUp(t testing.TB, o wal.Options, groups, entries, size int) *catchUp
 	return c
 }
 
-// run runs both until the new node is a voter of all groups.
+// run runs both nodes until the new node is a voter of all groups.
 func (c *catchUp) run() {
 	for !c.settled() {
 		if len(c.inbox[0])+len(c.inbox[1]) == 0 {

@@ -9,9 +9,9 @@ import (
 	"go.etcd.io/raft/v3/raftpb"
 )
 
-// D1: nothing that depends on a write is sent before the write is durable. The cluster checks
-// each message against the sender's disk, and each applied entry against all disks. Here the
-// disks are slow, so that messages could overtake them, and nodes crash during appends.
+// D1: nothing that depends on a write is sent before the write is durable. The cluster checks each
+// message against the sender's disk, and each applied entry against all disks. Here the disks are
+// slow, so that messages could overtake writes, and nodes crash during appends.
 func TestD1(t *testing.T) {
 	for seed := range uint64(6) {
 		c := newCluster(t, options{nodes: 3, groups: 2, seed: seed, sync: 80 * time.Millisecond, wal: seed%2 == 1})

@@ -29,8 +29,8 @@ type cluster struct {
 	now   time.Duration
 	seq   uint64
 	queue events
-	nodes []*node                    // by number; the one with the newest id
-	every []*node                    // also those that were replaced
+	nodes []*node                    // by node number; only the newest id of each node
+	every []*node                    // all nodes, including replaced ones
 	conf  func(n *node, step string) // called when a node appends or applies a change of the configuration, if set
 
 	leaders map[[2]uint64]uint64 // group, term -> leader
@@ -79,7 +79,7 @@ type node struct {
 	pending []wal.Record
 	work    map[GroupID]*backlog
 	applied map[GroupID]uint64
-	confs   map[GroupID][2]*ConfState // after the last applied entry, and before its last change
+	confs   map[GroupID][2]*ConfState // the configuration after the last applied entry, and the previous one
 	saved   map[GroupID]checkpoint
 	lazy    bool // it does not report applied entries
 	reads   map[uint64]Read
@@ -195,7 +195,7 @@ func (n *node) tick() {
 	})
 }
 
-// later runs an event unless the node restarts before.
+// later schedules an event, which is skipped if the node restarts first.
 func (n *node) later(after time.Duration, event func()) {
 	gen := n.gen
 	n.c.after(after, func() {
@@ -255,7 +255,7 @@ func (n *node) pump() {
 	}
 }
 
-// finish finishes the append, unless the disk hangs.
+// finish completes the append, unless the disk hangs.
 func (n *node) finish() {
 	if n.frozen {
 		n.later(10*time.Millisecond, n.finish)

@@ -9,7 +9,7 @@ import (
 
 const (
 	maxInflightMessages = 256      // unacknowledged messages of one group to one follower
-	maxAppendBytes      = 16 << 20 // of an append with records of several groups; a single record may be larger
+	maxAppendBytes      = 16 << 20 // limits an append that combines several groups; a single record may be larger
 )
 
 // withDefaults returns a copy with defaults for all zero fields, or an error if the

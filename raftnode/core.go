@@ -16,16 +16,16 @@ type storage interface {
 	raft.Storage
 	// Pos returns the position of an entry's data in the log.
 	Pos(index uint64) (wal.Pos, error)
-	// Cached returns the first index from which on Entries reads no files.
+	// Cached returns the first index that Entries can serve from memory.
 	Cached() uint64
 }
 
-// core is one group of a node.
+// core runs one raft group on this node.
 //
-// It takes one Ready at a time. The record of a Ready is written by the next append, and only
-// when that is durable is the Ready advanced and the next one taken. Messages and ticks are
-// processed at any time. A Ready without entries, term or vote is advanced at once: its commit
-// index is written with the next append and costs no sync.
+// It handles one Ready at a time. The Ready's record is written by the next append. Once that
+// append is durable, the Ready is advanced and the next one is taken. Messages and ticks are
+// processed at any time. A Ready without entries, term or vote is advanced immediately; its commit
+// index is written with the next append and needs no sync of its own.
 type core struct {
 	group GroupID
 	cfg   *Config
@@ -38,9 +38,9 @@ type core struct {
 	rd       raft.Ready
 	held     []Message         // messages to send when the append is durable
 	record   wal.Record        // what the append has to write
-	hard     *raftpb.HardState // of the last Ready
+	hard     *raftpb.HardState // the latest hard state from raft
 	behind   bool              // the commit index in hard was not written yet
-	dirty    bool              // raft may have more than committed entries
+	dirty    bool              // raft may have work other than committed entries
 	idle     bool              // run has nothing to do until the next input
 	readying bool              // raft is creating a Ready
 
@@ -53,7 +53,7 @@ type core struct {
 	outBytes uint64
 
 	// Snapshots.
-	needs             uint64 // where the log of a leader began that had no entries for this node
+	needs             uint64 // the leader's base index, if this node lacks that entry
 	stateless         bool   // see Config.Stateless
 	stopping, stopped bool   // see Host.Stop
 
@@ -62,7 +62,7 @@ type core struct {
 	wake     bool   // the proposer may have work
 	kept     []byte // taken from the proposer but dropped by raft; proposed again later
 	keptTerm uint64
-	stuck    bool // raft dropped the proposal, and there was no input since
+	stuck    bool // raft dropped the proposal; retry after the next input
 	ownTerm  uint64
 	ownIndex uint64 // index of the empty entry with which ownTerm began; 0 until it is known
 
@@ -76,13 +76,14 @@ type core struct {
 	links *links // shared by all groups of the Host
 }
 
-// entryOverhead is the memory of an entry besides its data.
+// entryOverhead estimates the memory that an entry uses in addition to its data.
 const entryOverhead = 256
 
 // outstanding is a run of entries that was delivered and is not applied yet.
 type outstanding struct{ last, bytes uint64 }
 
-// newCore starts a group from its log. It returns errors for states at which raft would panic.
+// newCore starts a group from its log. It returns an error for any state that would make raft
+// panic.
 func newCore(g GroupID, cfg *Config, log storage, left *int64) (*core, error) {
 	hs, _, err := log.InitialState()
 	if err != nil {
@@ -138,7 +139,7 @@ func newCore(g GroupID, cfg *Config, log storage, left *int64) (*core, error) {
 	return c, nil
 }
 
-// withState is a log with the state from which raft starts.
+// withState overrides the initial state that raft reads from the log.
 type withState struct {
 	pacedLog
 	hard *raftpb.HardState
@@ -149,14 +150,14 @@ func (r withState) InitialState() (*raftpb.HardState, *raftpb.ConfState, error) 
 	return r.hard, r.conf, nil
 }
 
-// sending reports whether entries that raft reads now are for a follower. Otherwise they are for a
-// Ready, or for the search for changes of the configuration before a campaign.
+// sending reports whether raft is reading entries to send to a follower. Raft also reads entries to
+// build a Ready, and to look for configuration changes before a campaign.
 func (c *core) sending() bool {
 	return !c.readying && c.rn.BasicStatus().RaftState == raft.StateLeader
 }
 
-// step passes a message to raft. Its errors are ignored: they mean that the message came at
-// the wrong time, and its sender retries.
+// step passes a message to raft. Errors are ignored: they mean that the message arrived at the
+// wrong time, and the sender will retry.
 func (c *core) step(m *raftpb.Message) {
 	_ = c.rn.Step(m)
 	c.touch()
@@ -175,8 +176,8 @@ func (c *core) run(out *Output) {
 	for !c.taken {
 		c.observe(out)
 		c.propose()
-		// With too many unapplied entries, committed entries alone are no reason to take a
-		// Ready. They are read from the log later.
+		// If too many entries are unapplied, do not take a Ready that has only committed entries. They
+		// are read from the log later.
 		if c.full() && !c.dirty || !c.rn.HasReady() {
 			break
 		}
@@ -188,7 +189,7 @@ func (c *core) run(out *Output) {
 	c.idle = true
 }
 
-// take takes a Ready and outputs what does not depend on its append.
+// take gets the next Ready from raft and outputs the parts that need not wait for the append.
 func (c *core) take(out *Output) {
 	c.readying = true
 	rd := c.rn.Ready()
@@ -233,9 +234,9 @@ func (c *core) take(out *Output) {
 // leavesAtOnce reports whether a message may be sent before the append of its Ready is
 // durable.
 //
-// MsgApp and MsgHeartbeat: a leader's term and vote are durable before it leads, it counts its
-// own entries only after the append, and its commit index is durable on a majority. MsgPreVote
-// does not bind the sender.
+// MsgApp and MsgHeartbeat are safe: a leader's term and vote are durable before it leads, it counts
+// its own entries only after the append, and its commit index is durable on a majority. MsgPreVote
+// is safe because it commits the sender to nothing.
 //
 // MsgVote waits for the append, although raft does not require it. The request contains the
 // candidate's term and the end of its log. If the candidate crashed before both are durable,
@@ -266,7 +267,7 @@ func (c *core) advance(out *Output) {
 	c.held = c.held[:0]
 	c.committed(c.rd.CommittedEntries)
 	c.rn.Advance(c.rd)
-	// After a Ready with only committed entries, raft has at most more committed entries.
+	// If the Ready had only committed entries, advancing it creates no other kind of work.
 	if c.rd.MustSync || c.rd.SoftState != nil || len(c.rd.Messages) > 0 || !raft.IsEmptyHardState(c.rd.HardState) {
 		c.dirty = true
 	}
@@ -389,7 +390,7 @@ func (c *core) appliedTo(index uint64) {
 	c.unpark()
 }
 
-// findOwn finds the empty entry with which this node's term as leader began.
+// findOwn records the index of the empty entry that starts this node's term as leader.
 func (c *core) findOwn(ents []*raftpb.Entry) {
 	b := c.rn.BasicStatus()
 	if b.RaftState != raft.StateLeader || c.ownTerm == b.GetTerm() {
@@ -454,7 +455,8 @@ func (c *core) current() State {
 	return s
 }
 
-// observe reports a changed state and drops what depended on the previous one.
+// observe reports a changed state and resets everything that depended on the previous leader or
+// term.
 func (c *core) observe(out *Output) {
 	now, was := c.current(), c.state
 	if now.Role == was.Role && now.Leader == was.Leader && now.Term == was.Term && now.Proposing == was.Proposing {

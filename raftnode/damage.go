@@ -8,9 +8,9 @@ import (
 	"go.etcd.io/raft/v3/raftpb"
 )
 
-// damageable is a log whose older entries may be damaged on this node's disk. Raft stops the process if
-// it cannot read an entry for a follower, unless the entry was removed. So damaged entries look like
-// removed ones, and the group is transferred to a voter that has them.
+// damageable wraps a log whose older entries may be damaged on disk. Raft panics if it cannot read
+// an entry for a follower, unless the entry was compacted. So damageable reports damaged entries as
+// compacted, and the leader transfers the group to another voter.
 type damageable struct {
 	storage
 	core *core

@@ -7,8 +7,8 @@ import (
 	"time"
 )
 
-// A follower that was down needs an entry that is damaged on the leader's disk. It gets it from another
-// node, and the leader continues to run.
+// A follower that was down needs an entry that is damaged on the leader's disk. The follower gets
+// the entry from another node, and the leader keeps running.
 func TestFollowerCatchesUpDespiteADamagedLeader(t *testing.T) {
 	reported := 0
 	c := newCluster(t, options{nodes: 3, seed: 5, wal: true, change: func(c *Config) { c.Damaged = func(error) { reported++ } }})

@@ -21,8 +21,8 @@ type disk interface {
 	crash(under []wal.Record)
 }
 
-// sliceDisk is a simple log in memory. After a crash an outstanding append is there completely
-// or not at all.
+// sliceDisk is a simple log in memory. After a crash an outstanding append is either stored
+// completely or lost.
 type sliceDisk struct {
 	c    *cluster
 	logs map[GroupID]*memLog

@@ -180,7 +180,7 @@ func TestCommitOnlyMessagesAreDelayed(t *testing.T) {
 	}
 }
 
-// A proposal that raft drops is proposed again in the same term, and forgotten after it,
+// A proposal that raft drops is proposed again in the same term, and discarded when the term ends,
 // because its senders then retry with the next leader.
 func TestDroppedProposalIsRetriedInItsTerm(t *testing.T) {
 	c := newCluster(t, options{nodes: 3, seed: 5, change: func(c *Config) { c.maxUncommittedBytes = 1000 }})

@@ -8,20 +8,20 @@ import (
 	"go.etcd.io/raft/v3/raftpb"
 )
 
-// Host contains all raft groups of a node. It is not safe for concurrent use: one goroutine
-// calls its inputs, and then Next until that returns false.
+// Host runs all raft groups of a node. It is not safe for concurrent use: one goroutine calls an
+// input method, and then calls Next until it returns false.
 type Host struct {
 	cfg      Config
 	cores    []*core // in the order of Config.Groups
 	queue    []*core // groups whose records wait for the next append
 	inAppend []*core // groups whose records are in the outstanding append
-	early    Output  // output of the inputs, returned by the next call of Next
+	early    Output  // produced by the input methods, and returned by the next call of Next
 	links    links   // connections to the other nodes
 
 	left *int64 // see pacedLog
 
 	appending bool // an append is outstanding
-	appended  bool // it is durable, and Next was not called since
+	appended  bool // the append is durable, and Next has not been called since
 	idleTicks int  // ticks without an outstanding or waiting append
 	held      bool // Output.Held was set since the last Release
 	draining  bool
@@ -67,9 +67,9 @@ func (h *Host) start(g GroupID, log storage) (*core, error) {
 
 // Next returns what the caller has to do now, or false if there is nothing.
 //
-// First it advances the groups whose append has become durable. Then every group without a
-// current Ready takes the next one. If no append is outstanding, all waiting records become
-// the next one.
+// First it advances the groups whose append has become durable. Then every group without a current
+// Ready takes the next one. If no append is outstanding, the waiting records are combined into a
+// new append.
 func (h *Host) Next() (Output, bool) {
 	out := h.early
 	h.early = Output{}
@@ -105,8 +105,8 @@ func (h *Host) Next() (Output, bool) {
 }
 
 // join returns the next append: the waiting records in order, up to maxAppendBytes, and the
-// unwritten commit indexes of other groups. Checkpoints need these on disk, but they are not
-// worth an append of their own.
+// unwritten commit indexes of other groups. Checkpoints need the commit indexes on disk, but
+// writing them is not worth a separate append.
 func (h *Host) join() []wal.Record {
 	var recs []wal.Record
 	var bytes uint64
@@ -175,9 +175,8 @@ func (h *Host) Tick() {
 	}
 }
 
-// Receive processes a message of another node. It returns an error, and has no other effect,
-// if the message is invalid. If the error is ErrLost, this node has lost entries and must
-// stop.
+// Receive processes a message from another node. It returns an error, and has no other effect, if
+// the message is invalid. If the error is ErrLost, this node has lost entries and must stop.
 func (h *Host) Receive(g GroupID, m *raftpb.Message) error {
 	c := h.core(g)
 	if c == nil {
@@ -238,9 +237,9 @@ func (h *Host) Wake(g GroupID) {
 	}
 }
 
-// ReadIndex requests the index that this node must have applied to serve a linearizable read
-// that starts now. The result is a Read with the same ctx, at the latest after an election
-// timeout. The same ctx may be used again, because raft gets a unique one for each request.
+// ReadIndex requests the index that this node must have applied to serve a linearizable read that
+// starts now. The result is a Read with the same ctx, at the latest after an election timeout.
+// Callers may reuse a ctx, because the Host gives raft a unique context for each request.
 func (h *Host) ReadIndex(g GroupID, ctx uint64) {
 	c := h.running(g)
 	if c == nil {
@@ -261,10 +260,10 @@ func (h *Host) release(all bool) {
 	}
 }
 
-// links are the nodes to which this node can send, shared by all its groups.
+// links is the set of nodes to which this node can send. All groups share it.
 type links struct {
 	up map[uint64]bool
-	// count is len(up). Messages point to it, so it is replaced and never modified.
+	// count is len(up). Outgoing messages share the pointer, so set allocates a new value each time.
 	count *uint64
 }
 
@@ -277,8 +276,8 @@ func (l *links) set(peer uint64, up bool) {
 	l.count = new(uint64(len(l.up)))
 }
 
-// Linked reports whether messages can be sent to a peer. A leader transfers its groups to a
-// voter that is connected to more nodes than itself.
+// Linked reports whether messages can be sent to a peer. A leader transfers its groups to a voter
+// that is connected to more nodes than the leader is.
 func (h *Host) Linked(peer uint64, up bool) { h.links.set(peer, up) }
 
 // PeerClosed reports that a peer's connection closed, which means that the peer has probably
@@ -315,7 +314,7 @@ func (h *Host) Leads() int {
 	return n
 }
 
-// nowDrained reports, once, that no group is left to transfer.
+// nowDrained reports whether the last group has just been transferred.
 func (h *Host) nowDrained() bool {
 	if !h.draining {
 		return false
@@ -333,8 +332,8 @@ func (h *Host) nowDrained() bool {
 // this node leads the group and no change is in progress. Call it at each tick.
 //
 // A missing voter is added as a learner. When it has caught up, it becomes a voter, and the
-// previous id of the same node is removed in the same step. Voters of nodes that have no wanted
-// id remain.
+// previous id of the same node is removed in the same step. A voter whose node is not listed in
+// voters is kept.
 func (h *Host) Want(g GroupID, voters []uint64) {
 	if c := h.running(g); c != nil {
 		c.want(voters)

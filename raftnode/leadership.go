@@ -9,26 +9,25 @@ import (
 // rankTicks is the delay between the campaigns of two voters.
 const rankTicks = 2
 
-// leadership decides who leads a group, in addition to raft's timers. Voters campaign in turn
-// after the leader has failed, and a leader transfers the group to the best voter: the one
-// connected to the most nodes or, among equals, the preferred one.
+// leadership decides who leads a group, in addition to raft's timers. Voters campaign in turn after
+// the leader has failed, and a leader transfers the group to the best voter: the one that is
+// connected to the most nodes. Ties go to the preferred voter.
 //
-// When a leader fails, all others see its connections close within a millisecond. If all
-// campaigned at once, the vote would often be split and cost an election timeout. So the first
-// in the group's order of preference campaigns at once, and each other one rankTicks later,
-// until there is a leader. Raft's election timeout remains the fallback. All campaigns start
-// with a pre-vote, so a closed connection alone does not depose a leader that the others still
-// hear from.
+// When a leader fails, all others see its connections close within a millisecond. If all campaigned
+// at once, the vote would often be split and cost an election timeout. So the voters campaign in
+// the group's order of preference, rankTicks apart, until there is a leader. Raft's election
+// timeout remains the fallback. All campaigns start with a pre-vote, so a closed connection alone
+// does not depose a leader that the others still hear from.
 type leadership struct {
 	turn  int             // ticks until this node campaigns; 0: not scheduled
 	until int             // remaining ticks in which campaigns are scheduled
 	early *raftpb.Message // a vote request that arrived while there was a leader
-	age   int             // of early, in ticks
+	age   int             // ticks since early arrived
 
 	commit   uint64 // commit index at the last tick
 	led      int    // ticks since the leader or the term changed
-	steady   int    // ticks in which the preferred voter could have led
-	worse    int    // ticks in which another voter was connected to more nodes
+	steady   int    // ticks for which the preferred voter has been ready to lead
+	worse    int    // ticks for which another voter has had more connections
 	draining bool
 	damaged  bool // a follower needs an entry that is damaged on this node
 }
@@ -37,8 +36,8 @@ type leadership struct {
 // unavailable. Nodes send heartbeats every three ticks, and one may be lost.
 const activeTicks = 7
 
-// maxLag is the maximum number of committed but undelivered entries with which a node
-// campaigns.
+// maxLag limits how far behind a node may be: it does not campaign if more committed entries than
+// this are undelivered.
 const maxLag = 1000
 
 // begin schedules a campaign, because no leader is known at the start.
@@ -47,8 +46,8 @@ func (c *core) begin() {
 	c.lead.until = 2 * c.cfg.ElectionTicks
 }
 
-// majorityWithoutSelf reports whether the available voters without this node are a majority, so
-// that they can elect a leader.
+// majorityWithoutSelf reports whether the other available voters form a majority, so that they can
+// elect a leader without this node.
 func (c *core) majorityWithoutSelf() bool {
 	n, voters := 0, c.peers.voters()
 	for i := range voters {
@@ -59,11 +58,12 @@ func (c *core) majorityWithoutSelf() bool {
 	return n > len(voters)/2
 }
 
-// available reports whether a leader can count on another member. A new leader may not have received
-// a message from all of them yet.
+// available reports whether the leader considers a member available. A new leader has not heard
+// from all members yet, so for activeTicks it assumes that they are.
 func (c *core) available(p *peer) bool { return !p.gone && (c.lead.led <= activeTicks || p.active()) }
 
-// changed stops the scheduled campaigns if there is a leader.
+// changed resets the counters after a change of leader or term. If there is a leader now, it
+// cancels the scheduled campaigns.
 func (l *leadership) changed(s State) {
 	l.steady, l.worse, l.led = 0, 0, 0
 	if s.Leader != 0 {
@@ -92,7 +92,7 @@ func (c *core) peerClosed(peer uint64) {
 	c.touch()
 	l.until = 2 * c.cfg.ElectionTicks
 	l.turn = rankTicks * c.peers.rank(c.cfg.ID)
-	// Another follower may have noticed it earlier and already sent its request.
+	// Another follower may have noticed the failure first and already requested this node's vote.
 	if early := l.early; early != nil && l.age < rankTicks && early.GetFrom() != peer {
 		l.early = nil
 		c.receiveVote(early)
@@ -103,8 +103,9 @@ func (c *core) peerClosed(peer uint64) {
 	}
 }
 
-// receiveStale processes a message from a leader that has probably failed since. Its entries
-// are accepted, but it is not accepted as leader again, and a campaign continues.
+// receiveStale processes a message from a leader that has probably failed since sending it. The
+// entries are accepted, but the sender does not become this node's leader again, and a campaign in
+// progress continues.
 func (c *core) receiveStale(m *raftpb.Message) {
 	was := c.current()
 	c.step(m)
@@ -128,8 +129,8 @@ func (c *core) nextTurn() int {
 	return rankTicks * max(n, 1)
 }
 
-// campaign starts a pre-vote, unless this node is no voter, there is a leader, or too many
-// committed entries are undelivered. Raft would scan all of these for configuration changes.
+// campaign starts a pre-vote, unless this node is not a voter, there is a leader, or too many
+// committed entries are undelivered. Raft would scan all those entries for configuration changes.
 func (c *core) campaign() {
 	b := c.rn.BasicStatus()
 	if self := c.peers.find(c.cfg.ID); self == nil || !self.voter || c.stateless {
@@ -147,10 +148,10 @@ func (c *core) campaign() {
 
 // receiveVote processes a request for a vote or a pre-vote.
 //
-// While there is a leader, raft ignores the request. It is kept, in case this node learns in a
-// moment that the leader has failed. Requests from voters without all committed entries are
-// ignored. If the candidate's log is behind this node's, it cannot get this node's vote, so
-// this node campaigns without waiting for its turn.
+// While there is a leader, raft ignores the request. The request is saved in case this node learns
+// in a moment that the leader has failed. Requests from candidates that lack committed entries are
+// ignored. If the candidate's log is behind this node's, it cannot get this node's vote, so this
+// node campaigns without waiting for its turn.
 func (c *core) receiveVote(m *raftpb.Message) {
 	if m.GetIndex() < c.cfg.Committed(c.group) {
 		return
@@ -225,8 +226,8 @@ func (c *core) receiveHeartbeatResp(m *raftpb.Message) {
 }
 
 // connect transfers the group to a voter that is connected to more nodes than this node, and
-// returns whether there is one. Without this, a voter that is disconnected only from this node
-// would have no leader, because the others still hear this node and start no election. Each
+// reports whether such a voter exists. Without this, a voter that is disconnected only from this
+// node would have no leader, because the others still hear this node and start no election. Each
 // transfer goes to a voter with more connections, so the group cannot move back and forth.
 func (c *core) connect() bool {
 	l := &c.lead
@@ -249,9 +250,9 @@ func (c *core) connect() bool {
 	return true
 }
 
-// spread transfers the group to its preferred voter when that has been available, up to date
-// and as well connected as this node for spreadTicks. After a failed transfer it waits ten
-// times as long.
+// spread transfers the group to its preferred voter once that voter has been available, up to date
+// and at least as well connected as this node for spreadTicks. After a failed transfer, spread
+// waits ten times as long.
 func (c *core) spread() {
 	l := &c.lead
 	to := &c.peers[0]
@@ -266,8 +267,8 @@ func (c *core) spread() {
 	c.transfer(to.id)
 }
 
-// caughtUp reports whether a member has everything that was committed a tick ago, and has
-// applied most of it. In a busy group, the newest entries are always on their way.
+// caughtUp reports whether a member has everything that was committed a tick ago, and has applied
+// most of it. In a busy group, the newest entries are always in flight.
 func (c *core) caughtUp(id uint64) bool {
 	p := c.peers.find(id)
 	if p == nil || p.applied+maxLag < c.lead.commit {

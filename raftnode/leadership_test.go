@@ -9,10 +9,10 @@ import (
 	"go.etcd.io/raft/v3/raftpb"
 )
 
-// After a leader has failed, the first of the others in the group's order of preference leads
-// within a few round trips, because the voters do not campaign at the same time. Only if the
-// failed leader's last entries arrive during the election may two compete. Then the next turn
-// decides, long before an election timeout.
+// After a leader fails, the most preferred remaining voter takes over within a few round trips,
+// because the voters do not campaign at the same time. Two voters can compete only if the failed
+// leader's last entries arrive during the election. The next scheduled campaign then resolves this,
+// long before an election timeout.
 func TestFailoverAfterClosedConnection(t *testing.T) {
 	var worst, worstHalf time.Duration
 	for seed := range uint64(200) {
@@ -99,8 +99,8 @@ func TestFollowerWithLongerLogCampaigns(t *testing.T) {
 	}
 }
 
-// A group returns to its preferred voter when that is available and up to date. No proposal is
-// lost.
+// A group returns to its preferred voter once that voter is available and up to date. No proposal
+// is lost.
 func TestLeadershipReturnsToThePreferredVoter(t *testing.T) {
 	c := newCluster(t, options{nodes: 3, groups: 3, seed: 6, wal: true})
 	for g := range GroupID(3) {
@@ -285,7 +285,7 @@ func TestTheBestConnectedVoterLeads(t *testing.T) {
 	}
 }
 
-// All voters have lost the connection to the failed one, so no other leader would be better.
+// All voters lose their connection to the failed voter, so none of them would be a better leader.
 func TestFailedVoterCausesNoElection(t *testing.T) {
 	c := newCluster(t, options{nodes: 3, seed: 1})
 	c.untilLeader(0)

@@ -10,14 +10,14 @@ import (
 	"google.golang.org/protobuf/proto"
 )
 
-// A raft id consists of a node's number, from 1, in the lower nodeBits, and above it the number
-// of times that the node's folder was replaced.
+// The lower nodeBits of a raft id hold the node's number, starting at 1. The upper bits count how
+// often the node's folder was replaced.
 const nodeBits = 16
 
 // NodeOf returns the number of the node to which a raft id belongs.
 func NodeOf(id uint64) uint64 { return id & (1<<nodeBits - 1) }
 
-// Replacement returns the raft id of the node's next folder.
+// Replacement returns the raft id that a node gets when its folder is replaced.
 func Replacement(id uint64) uint64 { return id + 1<<nodeBits }
 
 // ConfState is the configuration of a group: its voters and learners. While a change of the
@@ -28,8 +28,8 @@ type ConfState = raftpb.ConfState
 // maxConfBytes limits an encoded configuration.
 const maxConfBytes = 64 << 10
 
-// EncodeConf returns a configuration in the format of checkpoints and of Entry.Conf, which is
-// the same on all nodes.
+// EncodeConf encodes a configuration for checkpoints and Entry.Conf. The encoding is the same on
+// all nodes.
 func EncodeConf(c *ConfState) ([]byte, error) {
 	return proto.MarshalOptions{Deterministic: true}.Marshal(normalized(c))
 }
@@ -50,7 +50,7 @@ func DecodeConf(b []byte) (*ConfState, error) {
 	return normalized(c), nil
 }
 
-// Members returns the raft ids in Conf: voters, also those that are being replaced, and learners.
+// Members returns the raft ids in Conf: the voters, including outgoing ones, and the learners.
 func (e *Entry) Members() ([]uint64, error) {
 	c, err := DecodeConf(e.Conf)
 	if err != nil {
@@ -102,8 +102,8 @@ type confAt struct {
 	conf  []byte
 }
 
-// at returns the configuration after an entry that has changed it. Entries are delivered in
-// order, so the earlier ones are no longer needed.
+// at returns the configuration that results from the change at index. Entries are delivered in
+// order, so it discards the earlier configurations.
 func (m *membership) at(index uint64) []byte {
 	for m.past[0].index < index {
 		m.past = m.past[1:]
@@ -121,9 +121,9 @@ func (c *core) alone() bool {
 	return len(conf.Voters) == 1 && conf.Voters[0] == c.cfg.ID && len(conf.VotersOutgoing) == 0
 }
 
-// changeConf changes the configuration when the entry of the change is committed and on this
-// node's disk. The Ready with the entry is not advanced yet, so that raft then proposes by
-// itself to leave a joint configuration.
+// changeConf applies a configuration change once its entry is committed and on this node's disk. It
+// runs before the entry's Ready is advanced, so that raft automatically proposes to leave a joint
+// configuration.
 func (c *core) changeConf(e *raftpb.Entry) {
 	change, err := decodeChange(e)
 	if err != nil {
@@ -140,7 +140,7 @@ func (c *core) changeConf(e *raftpb.Entry) {
 	c.touch()
 }
 
-// decodeChange returns the change of an entry that is not a normal one.
+// decodeChange decodes the configuration change in an entry.
 func decodeChange(e *raftpb.Entry) (*raftpb.ConfChangeV2, error) {
 	change := new(raftpb.ConfChangeV2)
 	if e.GetType() != raftpb.EntryConfChangeV2 {
@@ -158,7 +158,7 @@ func (c *core) want(voters []uint64) {
 	if c.members.changing || b.LeadTransferee != 0 || !c.proposing(b) {
 		return
 	}
-	var changes []*raftpb.ConfChangeSingle // none: leave a joint configuration
+	var changes []*raftpb.ConfChangeSingle // an empty list leaves a joint configuration
 	if len(c.members.conf.VotersOutgoing) == 0 {
 		changes = nextChange(c.members.conf, voters, c.caughtUp)
 		if changes == nil {
@@ -168,7 +168,7 @@ func (c *core) want(voters []uint64) {
 		return
 	}
 	for _, s := range changes {
-		if s.GetNodeId() == c.cfg.ID { // another leader removes this node
+		if s.GetNodeId() == c.cfg.ID { // let another leader remove this node
 			c.drain()
 			return
 		}
@@ -176,9 +176,9 @@ func (c *core) want(voters []uint64) {
 	c.members.change, c.idle = &raftpb.ConfChangeV2{Changes: changes}, false
 }
 
-// quiet reports whether raft has applied all entries of its log. raft leaves a joint configuration
-// by itself when it applies an entry, but not while it transfers the group. So if the
-// configuration is still joint and the group is quiet, this node has to leave it.
+// quiet reports whether raft has applied all entries of its log. Raft leaves a joint configuration
+// automatically when it applies an entry, but not during a leadership transfer. So if a quiet group
+// is still in a joint configuration, the leader must propose to leave it.
 func (c *core) quiet(b raft.BasicStatus) bool {
 	last, err := c.log.LastIndex()
 	return err == nil && b.Applied == last && !c.taken && !c.rn.HasReady()
@@ -200,7 +200,7 @@ func (c *core) proposeChange(b raft.BasicStatus) {
 // nil. A missing voter is added as a learner. When it has caught up, one change makes it a voter
 // and removes the node's previous id.
 //
-// The generations of a node only increase: a leader whose list of wanted voters is old never
+// The generations of a node only increase: a leader whose list of wanted voters is outdated never
 // reverts a replacement.
 func nextChange(c *ConfState, wanted []uint64, caughtUp func(uint64) bool) []*raftpb.ConfChangeSingle {
 	change := func(t raftpb.ConfChangeType, id uint64) *raftpb.ConfChangeSingle {
@@ -212,7 +212,7 @@ func nextChange(c *ConfState, wanted []uint64, caughtUp func(uint64) bool) []*ra
 		if slices.Contains(c.Voters, id) || slices.ContainsFunc(c.Voters, newer) || slices.ContainsFunc(c.Learners, newer) {
 			continue
 		}
-		if i := slices.IndexFunc(c.Learners, older); i >= 0 { // it was replaced again
+		if i := slices.IndexFunc(c.Learners, older); i >= 0 { // the learner's folder was replaced again
 			return []*raftpb.ConfChangeSingle{change(raftpb.ConfChangeRemoveNode, c.Learners[i])}
 		}
 		if !slices.Contains(c.Learners, id) {

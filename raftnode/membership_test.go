@@ -173,8 +173,8 @@ func (n *node) checkpoint() {
 }
 
 // onMajority reports whether an entry is on the disks of a majority of the voters, and of the
-// previous ones while these are replaced. The folders of replaced nodes count as they were when
-// they were erased.
+// previous ones while these are replaced. For a replaced node, it uses the content of the folder at
+// the time it was erased.
 func (c *cluster) onMajority(g GroupID, e Entry, conf *ConfState) bool {
 	on, onOutgoing := 0, 0
 	for _, n := range c.every {
@@ -191,9 +191,9 @@ func (c *cluster) onMajority(g GroupID, e Entry, conf *ConfState) bool {
 	return on > len(conf.Voters)/2 && (len(conf.VotersOutgoing) == 0 || onOutgoing > len(conf.VotersOutgoing)/2)
 }
 
-// settled reports whether all groups consist of the newest ids of all nodes, and all disks have
-// the commit index of the last change. Before that, another folder must not be erased: a node that
-// does not know that a joint configuration was left needs a majority of the previous voters.
+// settled reports whether all groups consist of the newest ids of all nodes, and all disks have the
+// commit index of the last change. No further folder may be erased until then, because a node that
+// still sees a joint configuration needs a majority of the previous voters.
 func (c *cluster) settled() bool {
 	wanted := normalized(&ConfState{Voters: c.wanted()})
 	for g := range GroupID(c.o.groups) {
@@ -233,7 +233,7 @@ func TestErasedNodeIsReplaced(t *testing.T) {
 			l.propose(1, fmt.Sprint("during", i))
 			c.run(time.Millisecond)
 			for _, a := range l.applies[len(l.applies)-1:] {
-				if a.Replicas != 0 && a.Replicas != 3 { // 0: it was a follower
+				if a.Replicas != 0 && a.Replicas != 3 { // 0 on a follower
 					t.Fatalf("an entry is on %d of %d replicas", a.Synced, a.Replicas)
 				}
 			}

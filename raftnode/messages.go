@@ -16,8 +16,8 @@ const (
 	maxTermJump = 1 << 32
 	// maxTerm leaves room for further terms.
 	maxTerm = 1 << 62
-	// MaxIndex is above every index of a log: a million entries per second for two thousand
-	// years.
+	// MaxIndex is greater than any real log index. Reaching it would take a million entries per
+	// second for two thousand years.
 	MaxIndex = 1 << 56
 )
 
@@ -39,8 +39,8 @@ func (c *core) checkPlausible(m *raftpb.Message) error {
 	return nil
 }
 
-// check returns an error for messages at which raft would panic and for types that no Host
-// sends. Proposals are not forwarded by raft.
+// check returns an error for messages that would make raft panic, and for types that no Host sends.
+// This includes proposals, because raft's proposal forwarding is disabled.
 func (h *Host) check(m *raftpb.Message) error {
 	if m.GetTo() != h.cfg.ID {
 		return fmt.Errorf("it is for node %d", m.GetTo())
@@ -76,11 +76,11 @@ func (h *Host) check(m *raftpb.Message) error {
 	return nil
 }
 
-// checkLost returns an error if a message proves that committed entries are missing. raft
-// would panic in both cases:
+// checkLost returns an error if a message proves that committed entries are missing. There are two
+// cases, and raft would panic in both:
 //
-// A leader sends a follower a commit index only up to what the follower has acknowledged. If
-// it is above the end of the log, this node has lost entries (ErrLost).
+// A leader sends a follower a commit index only up to what the follower has acknowledged. If that
+// index is beyond the end of the log, this node has lost entries (ErrLost).
 //
 // A follower acknowledges only what the leader has sent, or what was committed before. If it
 // acknowledges more, this node should not have been elected (ErrElected).
@@ -155,11 +155,11 @@ func checkEntries(m *raftpb.Message) error {
 	return nil
 }
 
-// send sends a message. It delays a MsgApp that contains only a new commit index, because one
-// with entries often follows at once and makes it unnecessary. A message that needs this
-// commit index on the follower is preceded by the delayed one.
+// send adds a message to the output. A MsgApp that carries only a new commit index is delayed,
+// because a MsgApp with entries often follows and makes it unnecessary. The delayed message is sent
+// before any message that relies on the follower knowing the commit index.
 func (c *core) send(out *Output, m *raftpb.Message) {
-	p := c.peers.find(m.GetTo()) // nil for a response to a leader that this node does not know as a member yet
+	p := c.peers.find(m.GetTo()) // nil when responding to a leader that is not a known member yet
 	c.reportSpace(m)
 	switch m.GetType() {
 	case raftpb.MsgVote, raftpb.MsgPreVote:
@@ -181,7 +181,7 @@ func (c *core) send(out *Output, m *raftpb.Message) {
 	out.Send = append(out.Send, Message{To: m.GetTo(), Group: c.group, Raft: m})
 }
 
-// delay keeps a MsgApp that contains only a new commit index, and returns whether it does.
+// delay holds back m if it carries only a new commit index, and reports whether it did.
 func (p *peer) delay(m *raftpb.Message) bool {
 	if q := p.delayed; q != nil && (m.GetTerm() > q.GetTerm() || m.GetTerm() == q.GetTerm() && m.GetCommit() >= q.GetCommit()) {
 		p.delayed, p.aged = nil, false
@@ -194,7 +194,8 @@ func (p *peer) delay(m *raftpb.Message) bool {
 	return false
 }
 
-// release sends the delayed messages that were there at the last release, or all.
+// release sends the messages that were already delayed at the previous call. If all is set, it
+// sends every delayed message.
 func (c *core) release(out *Output, all bool) {
 	for i := range c.peers {
 		if p := &c.peers[i]; all || p.aged {

@@ -16,7 +16,7 @@ const stepBytes = 512 << 10
 type pacedLog struct {
 	storage
 	left *int64 // bytes that may still be read in this step, shared by all groups
-	// sending reports whether raft reads for a follower, and not to apply entries.
+	// sending reports whether raft is reading entries for a follower rather than to apply them.
 	sending func() bool
 }
 

@@ -7,16 +7,15 @@ import (
 	"go.etcd.io/raft/v3/raftpb"
 )
 
-// peer is a member of a group's configuration, possibly this node, and what the core knows
-// about it.
+// peer is the core's view of one member of the group, which may be this node.
 type peer struct {
 	id    uint64
-	voter bool // in the newest configuration; not a learner, nor a voter that is being removed
+	voter bool // a voter in the newest configuration; false for learners and outgoing voters
 
 	heard int  // ticks since its last message, or since its connection closed
 	gone  bool // its connection closed, and no message has arrived since
-	// From its heartbeat responses in this term: the number of nodes to which it is connected, and
-	// the last entry that it has applied.
+	// The member reports these in its heartbeat responses: how many nodes it is connected to, its
+	// applied index, and the state of its disk. They are reset when the leader or term changes.
 	linked, applied uint64
 	disk            diskState
 
@@ -82,7 +81,7 @@ func (p peers) rank(id uint64) int {
 	return n
 }
 
-// markActive records a message of a member.
+// markActive records that a message from a member has arrived.
 func (p peers) markActive(id uint64) {
 	if m := p.find(id); m != nil {
 		m.heard, m.gone = 0, false

@@ -6,9 +6,9 @@ import (
 	"log/slog"
 )
 
-// raftLogger writes raft's log messages. Its info messages are logged as debug, because there
-// is one per vote and message; the node logs state changes itself, from Output.States. If raft
-// fails, the panic contains the group and the reason.
+// raftLogger adapts slog to raft.Logger. Raft's info messages are logged at debug level, because
+// raft writes one for every vote; the node logs state changes itself, from Output.States. Fatal and
+// Panic both panic with the group and the reason.
 type raftLogger struct {
 	log   *slog.Logger // nil: no output
 	group GroupID

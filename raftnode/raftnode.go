@@ -1,17 +1,16 @@
 // Package raftnode runs the raft groups of one node: it orders entries, makes them
 // durable on a majority, and delivers them to be applied.
 //
-// Host contains all groups of a node, each in a core. Both are state machines without
-// goroutines, clocks, disk or network access, and locks. The caller (a node's raft
-// loop, or a simulation) passes inputs one at a time (Tick, Receive, Appended, Applied,
-// Wake, ReadIndex, …), and then calls Next until it returns nothing more: messages to
-// send, one append to the log, entries to apply, results of reads. The same inputs give
-// the same outputs, except for raft's election jitter, which comes from crypto/rand.
+// Host contains all groups of a node, each in a core. Both are state machines that use no
+// goroutines, locks, clocks, disk or network. The caller (a node's raft loop, or a simulation)
+// passes inputs one at a time (Tick, Receive, Appended, Applied, Wake, ReadIndex, …), and then
+// calls Next until there is no more output. The output consists of messages to send, one append to
+// the log, entries to apply, and results of reads. The same inputs give the same outputs, except
+// for raft's election jitter, which comes from crypto/rand.
 //
-// A node has at most one outstanding append, which contains the records of all groups
-// (group commit). A group with a record in it takes no further Ready until the append is
-// durable, but still processes messages and ticks. So slower disks lead to larger
-// appends, without any setting.
+// A node has at most one outstanding append, which contains the records of all groups (group
+// commit). A group with a record in it takes no further Ready until the append is durable, but
+// still processes messages and ticks. So appends automatically grow when the disk is slow.
 //
 // Invariants, each with a test of the same name:
 //
@@ -109,8 +108,8 @@ var ErrBusy = errors.New("raftnode: too many reads are waiting in the group")
 // not vote.
 var ErrLost = errors.New("entries are lost")
 
-// ErrOthersLost is an ErrLost that was caused by the other nodes: their log differs from entries that
-// are committed in this one, which may be the last copy.
+// ErrOthersLost is an ErrLost caused by the other nodes: their logs conflict with entries that are
+// committed on this node. This node may hold the last copy of those entries.
 var ErrOthersLost = fmt.Errorf("%w on a majority of the nodes", ErrLost)
 
 // ErrElected means that this node was elected although it lacks committed entries: another
@@ -128,9 +127,8 @@ type Proposer interface {
 	// has no outstanding append for the group. So it should combine everything that is
 	// waiting, up to MaxEntryBytes.
 	//
-	// The Host owns the result, and proposes it at most once in this term. If the term ends
-	// before, the entry is dropped, and the senders of its requests have to retry with the
-	// next leader.
+	// The Host owns the result, and proposes it at most once in this term. If the term ends first,
+	// the entry is dropped, and the senders of its requests have to retry with the next leader.
 	NextEntry(term uint64) []byte
 }
 
@@ -139,9 +137,9 @@ type Config struct {
 	// ID is this node's raft id. If it is not in a group's configuration, or is a learner there,
 	// this node receives the group's entries, but does not campaign.
 	ID uint64
-	// Conf returns the configuration of a group at the index Applied: that of its checkpoint, or
-	// the founding one. The preferred leader of group g among n voters is the one with the rank
-	// g % n in the order of the nodes' numbers, then the following one, and so on.
+	// Conf returns a group's configuration at the index Applied, which is the one in its checkpoint
+	// or else the initial one. With n voters sorted by node number, the preferred leader of group g
+	// is voter g % n, followed by the next voter, and so on.
 	Conf func(GroupID) *ConfState
 	// Groups are the groups of this node, without duplicates.
 	Groups []GroupID
@@ -149,10 +147,10 @@ type Config struct {
 	Log *wal.WAL
 	// Proposer returns the Proposer of a group, or nil if it has none.
 	Proposer func(GroupID) Proposer
-	// Applied returns the index up to which a group's state was restored from its checkpoint.
-	// Entries above it are delivered. Default: 0 for all groups. An index above the log's
-	// commit index raises that; one above the end of the log is an error, because entries are
-	// missing.
+	// Applied returns the index up to which a group's state was restored from its checkpoint. Entries
+	// above it are delivered. Default: 0 for all groups. If the index is above the log's commit
+	// index, the commit index is raised. If it is beyond the end of the log, entries are missing and
+	// New fails.
 	Applied func(GroupID) uint64
 	// Stateless reports that the state at the index Applied is lost. The group then votes and stores
 	// entries, but delivers none and does not campaign. Default: false.
@@ -160,9 +158,9 @@ type Config struct {
 	// Incarnation must be unique for each start of the node, and not 0. It makes the contexts
 	// of reads unique across restarts.
 	Incarnation uint64
-	// Committed returns an index up to which a group's log is committed, as reported by other
-	// nodes; 0 if unknown. It may increase at any time. Every valid leader has this entry.
-	// Without it this node does not campaign, and it does not vote for candidates without it.
+	// Committed returns an index up to which a group's log is committed, as reported by other nodes;
+	// 0 if unknown. It may increase at any time. Every valid leader has this entry. This node does
+	// not campaign while it lacks the entry, and does not vote for candidates that lack it.
 	Committed func(GroupID) uint64
 	// Damaged is called when a follower needs an entry that is damaged in this node's log. Default:
 	// nothing.
@@ -202,8 +200,8 @@ type Message struct {
 // Entry is a committed entry. Data must not be modified; it is nil for the empty entry at the
 // start of a term. Pos is the position of the data in the log.
 //
-// If the entry has changed the configuration, Conf is the resulting one, encoded by EncodeConf,
-// and Data is nil. Otherwise Conf is nil. A checkpoint contains the last one.
+// If the entry has changed the configuration, Conf is the resulting one, encoded by EncodeConf, and
+// Data is nil. Otherwise Conf is nil. A checkpoint contains the latest configuration.
 type Entry struct {
 	Index, Term uint64
 	Data        []byte
@@ -216,8 +214,8 @@ type Entry struct {
 type Apply struct {
 	Group   GroupID
 	Entries []Entry
-	// Synced is how many of the Replicas, which are the voters, are known to have the last entry
-	// on disk. Both are 0 if this node is not the leader.
+	// Replicas is the number of voters, and Synced is how many of them are known to have the last
+	// entry on disk. Both are 0 if this node is not the leader.
 	Synced, Replicas int
 }
 
@@ -236,20 +234,20 @@ type State struct {
 	Role   Role
 	Leader uint64 // 0: unknown
 	Term   uint64
-	Commit uint64 // when the state was taken
-	// Proposing: this node leads, has applied all entries of earlier terms, and takes entries
-	// from its Proposer.
+	Commit uint64 // the commit index when the state was reported
+	// Proposing is set if this node is the leader, has applied all entries of earlier terms, and
+	// takes entries from its Proposer.
 	Proposing bool
 }
 
 // Output is what the caller of a Host has to do.
 type Output struct {
-	// Send: send these messages now. Raft tolerates loss and reordering.
+	// Send lists the messages to send now. Raft tolerates loss and reordering.
 	Send []Message
-	// Append: write these records with one append, and call Appended when it is durable. There
-	// is at most one outstanding append. If it fails, the process must exit.
+	// Append lists the records to write in a single append. Call Appended when they are durable. At
+	// most one append is outstanding. If it fails, the process must exit.
 	Append []wal.Record
-	// Apply: apply these entries, in order per group.
+	// Apply lists the entries to apply, in order within each group.
 	Apply []Apply
 	// Reads are the results of ReadIndex.
 	Reads []Read
@@ -257,12 +255,12 @@ type Output struct {
 	States []State
 	// Stopped are the groups for which Host.Stop is complete.
 	Stopped []GroupID
-	// Held: messages with only a new commit index are delayed, because one with entries often
-	// follows and makes them unnecessary. Call Release after a millisecond, so that none is
-	// delayed by more than two. The next Tick sends all of them in any case.
+	// Held is set if messages that carry only a new commit index are being delayed, because a message
+	// with entries often follows and makes them unnecessary. Call Release after 1 ms, so that no
+	// message is delayed by more than 2 ms. The next Tick sends all of them in any case.
 	Held bool
-	// Drained: after TransferAll, this node leads no group for which the other available
-	// voters could elect a leader.
+	// Drained is set when TransferAll is complete: this node no longer leads any group in which the
+	// other available voters could elect a leader.
 	Drained bool
 }
 
@@ -276,12 +274,12 @@ type GroupStatus struct {
 	Applied uint64 // last applied index
 	Last    uint64 // last index in this node's log
 	Synced  uint64 // on the leader: last index known to be on its own disk
-	// Released is the last entry that this node needs only for its followers.
+	// Released is the index up to which this node no longer needs the log, except to serve followers.
 	Released uint64
 	// NeedsSnapshot is 0 unless this replica can only continue with a snapshot at this index or above.
 	NeedsSnapshot uint64
-	// NoSpace: according to the leader, fewer than a majority of the voters are available and have
-	// disk space. Its Proposer should return only small entries.
+	// NoSpace is set if the leader reports that fewer than a majority of the voters are available and
+	// have disk space. The group's Proposer should return only small entries.
 	NoSpace bool
 	// Voters and Learners are the configuration that this node knows. They must not be modified.
 	Voters, Learners []uint64

@@ -9,14 +9,14 @@ import (
 	"github.com/wiber/wiber/member/sim/planted"
 )
 
-// maxReads limits the waiting reads of a group, both this node's and, per member, those of
-// other nodes. Callers need only one at a time, because reads share it.
+// maxReads limits a group's pending reads from this node, and those from each other member. Callers
+// need only one at a time, because concurrent reads can share a read index.
 const maxReads = 64
 
 // readQueue has the pending read index requests.
 type readQueue struct {
 	asked  []askedRead
-	others []*raftpb.Message // from other nodes, until this leader can answer
+	others []*raftpb.Message // requests from other nodes, parked until this leader can answer
 	salt   uint64            // the node's incarnation
 	last   uint64            // number of the last request
 }
@@ -30,11 +30,11 @@ type askedRead struct {
 
 // readIndex passes a request to raft, or parks it until raft can answer correctly.
 //
-// Raft's own queue for early requests has no limit and outlives the term. With a single voter
-// raft does not wait at all: it returns the commit index of the log, which after a crash may
-// be below acknowledged entries. So a leader's raft gets requests only when the empty entry of
-// its own term is committed or, with a single voter, applied. All entries that were ever
-// acknowledged are below it.
+// Raft's own queue for early requests has no limit and outlives the term. With a single voter raft
+// does not wait at all: it returns the commit index of the log, which after a crash may be below
+// acknowledged entries. So a leader passes requests to raft only after the empty entry of its term
+// is committed (with a single voter: applied). That entry follows every entry that was acknowledged
+// in earlier terms.
 func (c *core) readIndex(out *Output, ctx uint64) {
 	s := c.current()
 	switch {
@@ -56,7 +56,7 @@ func (c *core) readIndex(out *Output, ctx uint64) {
 	}
 }
 
-// answersReads reports whether raft on this leader may get read requests.
+// answersReads reports whether this leader may pass read requests to raft.
 func (c *core) answersReads(s State) bool {
 	own := c.ownTerm == s.Term && c.ownIndex > 0
 	if c.alone() {
@@ -70,8 +70,8 @@ func (c *core) ask(number uint64) {
 	c.touch()
 }
 
-// receiveRead processes a request of another node. If this node is not the leader, it ignores
-// the request, and the sender retries.
+// receiveRead processes a request from another node. If this node is not the leader, it ignores the
+// request, and the sender retries.
 func (c *core) receiveRead(m *raftpb.Message) {
 	s := c.current()
 	switch {

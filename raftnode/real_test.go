@@ -177,7 +177,7 @@ func (n *realNode) do(f func()) {
 // propose returns a channel that is closed when this node has applied the proposal.
 func (n *realNode) propose(number uint64) <-chan struct{} { return n.proposeBytes(number, realBytes) }
 
-// proposeBytes proposes a multiple of realBytes, of which the first ones have the number.
+// proposeBytes proposes size bytes that start with number. size must be a multiple of realBytes.
 func (n *realNode) proposeBytes(number uint64, size int) <-chan struct{} {
 	c := make(chan struct{})
 	data := make([]byte, size)
@@ -325,8 +325,8 @@ func BenchmarkReal(b *testing.B) {
 	}
 }
 
-// BenchmarkPublishDuringCatchUp measures single proposals while a node catches up that was away for
-// 512 MiB, and before that, while it is away.
+// BenchmarkPublishDuringCatchUp measures single proposals, first while a node is down, and then
+// while it catches up on the 512 MiB that it missed.
 func BenchmarkPublishDuringCatchUp(b *testing.B) {
 	c := newReal(b, 3)
 	id, n := c.leader()

@@ -11,7 +11,8 @@ import (
 )
 
 // A replacement of a node is disturbed at each step: whenever a node appends, syncs or applies a
-// change of the configuration. It is always completed, by the same leader or the next one.
+// change of the configuration. The replacement always completes, under the same leader or the next
+// one.
 func TestReplacementIsCompleted(t *testing.T) {
 	restart := func(n *node, after time.Duration) {
 		if n.up {
@@ -84,8 +85,9 @@ func disturbReplacement(t *testing.T, step int, disturb func(*cluster, *node)) b
 	return steps > step
 }
 
-// All nodes are replaced one after the other, so that no member is left of the founding
-// configuration. The next one still starts with it, and does not know its leader at first.
+// All nodes are replaced one after the other, until no member of the initial configuration is left.
+// Later replacements still start with that configuration, so at first their leader is not a known
+// member.
 func TestAllNodesAreReplaced(t *testing.T) {
 	c := newCluster(t, options{nodes: 3, groups: 2, seed: 3})
 	for round := range uint64(2) {

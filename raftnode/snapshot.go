@@ -6,11 +6,12 @@ import (
 	"go.etcd.io/raft/v3/tracker"
 )
 
-// raft itself never sends or restores a snapshot. A leader only tells a follower where its log begins
-// (MsgSnap). The follower reports GroupStatus.NeedsSnapshot, and its node fetches one from any other
-// node. To install it, the node stops the group and restarts it, which for raft is a crash.
+// Raft itself never sends or restores a snapshot. A leader only tells a follower where its log
+// begins (MsgSnap). The follower reports GroupStatus.NeedsSnapshot, and its node fetches a snapshot
+// from any other node. To install it, the node stops and restarts the group, which looks like a
+// crash to raft.
 
-// announceBase sends the beginning of this leader's log to the followers that need earlier entries.
+// announceBase tells followers that need compacted entries where this leader's log begins.
 func (c *core) announceBase(out *Output) {
 	b := c.rn.BasicStatus()
 	first, err := c.log.FirstIndex()
@@ -19,7 +20,7 @@ func (c *core) announceBase(out *Output) {
 	}
 	term, err := c.log.Term(first - 1)
 	if err != nil {
-		return // more was freed just now
+		return // the log was compacted after FirstIndex returned
 	}
 	c.rn.WithProgress(func(id uint64, _ raft.ProgressType, pr tracker.Progress) {
 		if id != c.cfg.ID && pr.Next < first && c.peers.find(id).active() {

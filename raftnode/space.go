@@ -3,8 +3,8 @@ package raftnode
 import "go.etcd.io/raft/v3/raftpb"
 
 // Followers report a full disk in their heartbeat responses. The leader decides whether a majority
-// has space, and reports that in its heartbeats. Both use the field Reject, which raft ignores in
-// these messages. A full leader transfers the group to a voter with space.
+// has space, and reports that in its heartbeats. Both messages use the Reject field, which raft
+// ignores in them. A leader with a full disk transfers the group to a voter with space.
 
 // diskState is what a leader knows about the disk of a member.
 type diskState uint8
@@ -15,7 +15,7 @@ const (
 	diskFull
 )
 
-// reportSpace completes a heartbeat or its response.
+// reportSpace marks an outgoing heartbeat or heartbeat response if disk space is lacking.
 func (c *core) reportSpace(m *raftpb.Message) {
 	if t := m.GetType(); t == raftpb.MsgHeartbeat && c.noSpace || t == raftpb.MsgHeartbeatResp && c.cfg.Full() {
 		m.Reject = new(true)
@@ -38,7 +38,8 @@ func (c *core) receiveSpace(m *raftpb.Message) {
 	}
 }
 
-// lacksSpace reports whether a voter is full, and the available voters with space are no majority.
+// lacksSpace reports whether a voter's disk is full and the available voters with space do not form
+// a majority.
 func (c *core) lacksSpace() bool {
 	full, free, voters := 0, 0, c.peers.voters()
 	for i := range voters {

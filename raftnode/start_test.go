@@ -17,8 +17,8 @@ func entries(n int) (ents []*raftpb.Entry) {
 	return ents
 }
 
-// The applied state may be ahead of the commit index in the log, because commit indexes are
-// not synced. Then the commit index is raised. It cannot be ahead of the log's end.
+// The applied state may be ahead of the commit index in the log, because commit indexes are not
+// synced. The commit index is then raised. The applied state must not be beyond the end of the log.
 func TestTheCheckpointMayBeAheadOfTheCommit(t *testing.T) {
 	for _, x := range []struct {
 		name                  string
@@ -150,9 +150,9 @@ func TestLeaderWithoutCommittedEntriesStops(t *testing.T) {
 	}
 }
 
-// Two of three nodes lack entries that the third one has committed, and one of them knows it.
-// That one does not campaign and does not vote, so no leader is elected while the third node
-// is down.
+// Two of three nodes lack entries that the third one has committed, and one of the two knows this.
+// That node does not campaign and does not vote, so no leader is elected while the third node is
+// down.
 func TestNoLeaderWithoutCommittedEntries(t *testing.T) {
 	reported := map[uint64]uint64{} // Config.Committed by node
 	c := newCluster(t, options{nodes: 3, seed: 7, change: func(o *Config) {

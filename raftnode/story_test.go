@@ -184,7 +184,7 @@ func (s *story) settle(t *testing.T, d *datadriven.TestData) {
 	}
 }
 
-// alone advances the time of an isolated node, and prints only its states and reads.
+// alone advances the clock of an isolated node, and prints only its states and reads.
 func (s *story) alone(i, ticks int) {
 	for range ticks {
 		s.hosts[i].Tick()

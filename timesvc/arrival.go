@@ -66,7 +66,7 @@ type pair struct{ raw, wall, width time.Duration }
 
 func (p pair) ahead() time.Duration { return p.wall - p.raw }
 
-// pair reads both clocks. narrow is false if the reading was interrupted each time.
+// pair reads both clocks. It tries three times; narrow is false if every attempt was interrupted.
 func (s *System) pair() (p pair, narrow bool) {
 	for range 3 {
 		first := readRaw()

@@ -8,8 +8,8 @@ import (
 	"time"
 )
 
-// A packet's arrival lies between sending and reading it. With kernel timestamps it does not
-// depend on when the packet is read.
+// A packet's arrival time is between the times when it is sent and read. With kernel timestamps it
+// does not depend on when the packet is read.
 func TestArrivals(t *testing.T) {
 	for name, skew := range map[string]Skew{
 		"true":     {},

@@ -12,7 +12,7 @@ import (
 type wander struct {
 	rng        *rand.Rand
 	most       float64
-	at, shows  float64 // it showed shows at the true time at
+	at, shows  float64 // shows is the clock's value at the true time given by at
 	rate, next float64 // it runs at rate until next
 }
 
@@ -196,7 +196,7 @@ func TestReferenceWithinEps(t *testing.T) {
 	t.Logf("%d checks, 0 violations", checks)
 }
 
-// The bound kept is as small as the best of all readings.
+// Keeping only the best reading gives as tight a bound as keeping all readings.
 func TestBestReadingAgainstAList(t *testing.T) {
 	rng := rand.New(rand.NewPCG(5, 33))
 	for range 200 {

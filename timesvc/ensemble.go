@@ -10,11 +10,11 @@ import (
 type State string
 
 const (
-	// Synchronised: the clocks of a majority of voters were read recently.
+	// Synchronised means that the clocks of a majority of voters were read recently.
 	Synchronised State = "synchronised"
-	// Holdover: no majority was read recently; eps grows by RhoPPM.
+	// Holdover means that no majority was read recently; eps grows by RhoPPM.
 	Holdover State = "holdover"
-	// Unsyncd: too few clocks can be trusted, or eps would exceed MaxEps.
+	// Unsyncd means that too few clocks can be trusted, or eps would exceed MaxEps.
 	Unsyncd State = "unsynchronised"
 )
 
@@ -39,9 +39,9 @@ const (
 	nsPerUS     = int64(time.Microsecond)
 )
 
-// ensemble computes the cluster's reference time: the median of the voters' clocks, or the
-// mean of the middle two if their number is even. Times are nanoseconds on this node's clock.
-// An offset is how far another clock is ahead of it.
+// ensemble computes the cluster's reference time: the median of the voters' clocks, or the mean of
+// the middle two if their number is even. Times are nanoseconds on this node's clock. An offset is
+// how far another clock is ahead of this node's.
 //
 // A clock that was not read could show any time, so the median is known only when a majority
 // was read. A minority of wrong clocks can move the reference at most to the nearest correct
@@ -53,12 +53,12 @@ type ensemble struct {
 	self  int
 	ahead []bool // by voter: ignored, because more than MaxEps ahead
 
-	// The reference at the time at is this node's clock plus corr. While synchronised, corr
-	// changes by at most RhoPPM.
+	// The reference is this node's clock plus corr; at is the time of the last update. While
+	// synchronised, corr changes by at most RhoPPM.
 	corr, at   int64
 	began      int64    // creation time
 	credit     int64    // unused part of the allowed change of corr, in millionths of a nanosecond
-	within     interval // offset of the median clock at the time at; unknown before the first synchronisation
+	within     interval // offset of the median clock at the last update; unknown before the first synchronisation
 	observed   interval // offset of the median clock at observedAt, when a majority was last read
 	observedAt int64
 	state      State
@@ -159,9 +159,9 @@ func (e *ensemble) advance(now int64) (corr, eps int64) {
 	observed, guess := e.medianOffset(now), e.corr
 	switch {
 	case observed.known():
-		e.observed, e.observedAt, guess = observed, now, observed.mid() // the middle minimises eps
+		e.observed, e.observedAt, guess = observed, now, observed.mid() // the midpoint minimises eps
 	case e.contradicted():
-		// A majority responds, but with contradictions: this node's own clock may be wrong.
+		// A majority responds, but the readings are inconsistent. This node's own clock may be wrong.
 		e.observed = unknown
 	}
 	e.within = e.observed.grown(rho(now - e.observedAt))
@@ -181,7 +181,7 @@ func (e *ensemble) advance(now int64) (corr, eps int64) {
 }
 
 // resync tries to leave the unsynchronised state. No guarantee was given in that state, so the
-// reference may jump: forward always, backward only if it is too far ahead to be slewed.
+// reference may jump: forward by any amount, but backward only if it is too far ahead to be slewed.
 func (e *ensemble) resync(known bool, guess int64) (corr, eps int64) {
 	switch {
 	case !known:

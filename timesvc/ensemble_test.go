@@ -12,15 +12,14 @@ const (
 	millisecond = int64(time.Millisecond)
 )
 
-// read adds a perfect reading of a peer at the time at: it is ahead by offset, after a round
-// trip of 20 us.
+// read adds an exact reading of a peer that is ahead by offset, with a round trip of 20 us.
 func (e *ensemble) read(voter int, offset, at int64) (broke bool) {
 	const way = 10_000
 	return e.peers[voter].add(Exchange{T1: at - 2*way, T2: at - way + offset, T3: at - way + offset, T4: at})
 }
 
-// asSeenBy returns a node's ensemble when the voters' clocks differ from the true time by
-// these amounts; math.MinInt64: never read.
+// asSeenBy returns the ensemble of node self. clocks lists how far each voter's clock is from the
+// true time; math.MinInt64 means that the clock was never read.
 func asSeenBy(self int, clocks ...int64) *ensemble {
 	e := newEnsemble(len(clocks), self, 1000*second)
 	e.began = 0
@@ -39,7 +38,7 @@ func TestReferenceIsTheMedian(t *testing.T) {
 		name   string
 		clocks []int64 // difference to the true time
 		self   int
-		want   int64 // expected difference of the reference; no: unsynchronised
+		want   int64 // expected error of the reference, or the constant no if unsynchronised
 		eps    int64 // maximum
 		why    string
 	}{

@@ -34,8 +34,8 @@ func (x Exchange) sound() bool {
 	return 0 <= x.T1 && x.T1 <= x.T4 && x.T4 < most && 0 <= x.T2 && x.T2 <= x.T3 && x.T3 < most
 }
 
-// reading is the result of an exchange: at the time at on this node's clock, the peer's clock
-// was ahead by offset ± half.
+// reading is the result of an exchange: the peer's clock was ahead by offset ± half. at is the time
+// of the reading on this node's clock.
 type reading struct{ offset, half, at int64 }
 
 // reading computes the offset from the timestamps. ok is false if the peer claims to have held
@@ -62,7 +62,7 @@ func (x Exchange) reading() (r reading, ok bool) {
 // bound returns the maximum error of the reading at the time now.
 func (r reading) bound(now int64) int64 { return r.half + rho(now-r.at) }
 
-// interval contains a clock's offset.
+// interval is a range that is known to contain a clock's offset.
 type interval struct{ lo, hi int64 }
 
 var unknown = interval{math.MinInt64, math.MaxInt64}
@@ -170,7 +170,7 @@ func (p *peerClock) drift() (ppm float64, ok bool) { return p.fit.ppm, p.fit.ok 
 // display; no bound and no reference time depends on it.
 type fit struct {
 	best []reading // the best reading of each second, oldest first
-	from int64     // start of the last reading's second
+	from int64     // start of the second that the last element of best covers
 	ppm  float64
 	ok   bool
 }
@@ -210,7 +210,7 @@ func (f *fit) slope() {
 	f.ppm, f.ok = slopes[len(slopes)/2]*1e6, true
 }
 
-// moved returns the estimated change over age, limited to rho.
+// moved estimates how much the offset changes in age nanoseconds, at a rate of at most RhoPPM.
 func (f *fit) moved(age int64) int64 {
 	if !f.ok {
 		return 0

@@ -13,11 +13,11 @@ import (
 // A message that arrives after a newer one was released is released at once and marked as
 // late.
 //
-// Merge holds one message per source, its head, and only the timestamp of it. The caller
-// offers the next message after the head was taken. Before calling Next, the caller must offer
-// a head for every source that has messages, because closed timestamps do not cover messages
-// that have arrived but were not offered. Merge is not safe for concurrent use, and reads no
-// clock: the caller passes times of one monotonic clock.
+// Merge tracks one message per source, called its head, and stores only its timestamp. The caller
+// offers the next message after the head was taken. Before calling Next, the caller must offer a
+// head for every source that has messages, because closed timestamps do not cover messages that
+// have arrived but were not offered. Merge is not safe for concurrent use, and reads no clock: the
+// caller passes times of one monotonic clock.
 type Merge struct {
 	delay   time.Duration
 	byStamp mergeHeap // sources with a head, ordered by its timestamp
@@ -49,10 +49,9 @@ type mergeOrigin struct {
 type Released struct {
 	Source *MergeSource
 	TS     uint64
-	// Late: a newer message was released before.
+	// Late is set if a newer message has already been released.
 	Late bool
-	// Forced: released because of the maximum delay, before all origins had closed its
-	// timestamp.
+	// Forced is set if the maximum delay expired before all origins had closed the timestamp.
 	Forced bool
 }
 
@@ -127,8 +126,8 @@ func (m *Merge) Next(now time.Duration) (Released, bool) {
 	first := m.byStamp.items[0]
 	r := Released{Source: first, TS: first.ts, Late: first.ts < m.high}
 	if !r.Late && !m.closed(r.TS) {
-		// The message that has reached the maximum delay may be a newer one. Then this one has
-		// to be released first.
+		// The message that has waited longest may be a newer one. When its delay expires, this older
+		// message must be released first.
 		if until, _ := m.Until(); now < until {
 			return Released{}, false
 		}

@@ -18,7 +18,7 @@ const (
 
 	idleAfter = int64(3 * time.Second)
 
-	fastResponses  = 10                    // responses
+	fastResponses  = 10                    // see probeFast
 	maxUnanswered  = 50                    // unanswered requests in a row before probeUnreachable applies
 	noKeyPause     = 50 * time.Millisecond // before checking again whether there is a key
 	maxOutstanding = 16                    // maximum number of unanswered requests to one peer; older ones are dropped
@@ -70,7 +70,7 @@ type prober struct {
 	responses   int   // responses since the peer's clock started
 	silent      int   // requests since the last response
 	out         []request
-	eps         int64 // as last reported by the peer, like flags and lamport
+	eps         int64 // as last reported by the peer, as are flags and lamport
 	flags       uint8
 	lamport     uint64
 	heard       bool
@@ -106,7 +106,7 @@ func NewReference(o ReferenceOptions) (*Reference, error) {
 	return r, nil
 }
 
-// anchor sets the start of the node's clock, from the fastest of up to five readings.
+// anchor sets the start of the node's clock, using the quickest of up to five readings.
 func (r *Reference) anchor() {
 	narrowest := time.Duration(1<<63 - 1)
 	for range 5 {
@@ -121,7 +121,7 @@ func (r *Reference) anchor() {
 	}
 }
 
-// narrow is the maximum time of an uninterrupted reading of two clocks.
+// narrow is the longest that reading both clocks may take. A slower reading was interrupted.
 const narrow = 20 * time.Microsecond
 
 // pair reads the wall clock and the raw clock.
@@ -283,9 +283,9 @@ type News struct {
 	Contradicts uint64
 }
 
-// Receive processes a packet that arrived at the time at of Clock.Raw. It appends the response,
-// which the caller has to send at once, to dst; nil if there is none. Malformed, forged and
-// replayed packets have no effect.
+// Receive processes a packet; at is its arrival time on Clock.Raw. If the packet needs a response,
+// Receive appends it to dst and the caller must send it immediately. Otherwise response is nil.
+// Malformed, forged and replayed packets have no effect.
 func (r *Reference) Receive(dst, packet []byte, at time.Duration) (response []byte, news News) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -335,9 +335,8 @@ func (r *Reference) Receive(dst, packet []byte, at time.Duration) (response []by
 	return nil, news
 }
 
-// maxMissed limits by how many restarts or suspensions a probe may be ahead of the previous
-// one. Without the limit, one probe with an extreme number would make all later ones look
-// outdated.
+// maxMissed is the maximum number of restarts or suspensions accepted between two probes of a peer.
+// Without the limit, one probe with an extreme number would make all later ones look outdated.
 const maxMissed = 1 << 20
 
 // current reports whether a probe is from the peer's latest known clock or a later one. The
@@ -349,9 +348,9 @@ func (p *prober) current(q *probe) bool {
 	return q.incarnation == p.connected || q.incarnation > p.incarnation && (!p.heard || q.incarnation>>32-p.incarnation>>32 <= maxMissed)
 }
 
-// Connected sets the incarnation of a connected peer. Its probes are accepted even if an
-// earlier one had a higher incarnation: after an operator has restored the newest folder of a
-// node that had started on another one, the start number may be lower.
+// Connected sets the incarnation of a connected peer. Probes with this incarnation are accepted
+// even if an earlier probe had a higher one. That can happen if a node was started on the wrong
+// folder and an operator then restored the right one, which has a lower start number.
 func (r *Reference) Connected(peer, incarnation uint64) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -360,8 +359,9 @@ func (r *Reference) Connected(peer, incarnation uint64) {
 	}
 }
 
-// NoteLamport updates the Lamport value that this node reports to others. It increases with each
-// timestamp; while it does, clocks are compared more often, so that timestamps are accurate.
+// NoteLamport updates the Lamport value that this node reports to others. The value increases with
+// each timestamp. While it keeps increasing, clocks are compared more often, to keep timestamps
+// accurate.
 func (r *Reference) NoteLamport(n uint64) {
 	r.mu.Lock()
 	defer r.mu.Unlock()

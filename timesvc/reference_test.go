@@ -115,8 +115,8 @@ func TestThreeNodesAgree(t *testing.T) {
 	}
 }
 
-// Each peer gets 50 requests a second at first, then 10 while timestamps are assigned and 2
-// otherwise, and one if it does not respond.
+// Each peer gets 50 requests per second at first. After that it gets 10 per second while timestamps
+// are being assigned, 2 while the cluster is idle, and 1 if it does not respond.
 func TestProbesSlowDown(t *testing.T) {
 	b := newBench(t, timesvc.Skew{}, timesvc.Skew{}, timesvc.Skew{})
 	b.run(time.Second)
@@ -186,7 +186,8 @@ func TestRestartedPeerHasANewClock(t *testing.T) {
 	}
 }
 
-// If such a probe were accepted, all later probes of the node would look outdated.
+// If a probe with an extreme incarnation or epoch were accepted, all later probes of the node would
+// look outdated.
 func TestExtremeIncarnationIsIgnored(t *testing.T) {
 	for _, q := range []struct {
 		incarnation uint64
@@ -202,8 +203,8 @@ func TestExtremeIncarnationIsIgnored(t *testing.T) {
 	}
 }
 
-// A node ran on a wrong folder with three starts. On its own folder it has fewer, and its
-// probes are accepted once it is connected.
+// A node ran on the wrong folder, which had start number 3. Its own folder has a lower start
+// number, and its probes are accepted once it is connected.
 func TestConnectedIncarnationIsAccepted(t *testing.T) {
 	b := newBench(t, timesvc.Skew{}, timesvc.Skew{}, timesvc.Skew{})
 	b.begin(2, 3<<32|5)

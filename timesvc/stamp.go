@@ -77,10 +77,10 @@ func (l *Lamport) Now() uint64 { return l.n }
 // lamportAhead is how far the clocks of clients may be ahead, in microseconds: an hour.
 const lamportAhead = 3600 * 1_000_000
 
-// LamportLimit returns the largest Lamport value to accept from a client at the reference time
-// ref. Clients send back values they have received, of which seen is the largest, or
-// microseconds since 1970. Accepting larger values would permanently bring the shard's clock
-// closer to MaxLamport.
+// LamportLimit returns the largest Lamport value to accept from a client at the reference time ref.
+// Clients send either a value that they have received (seen is the largest of these) or the time in
+// microseconds since 1970. Accepting larger values would permanently bring the shard's clock closer
+// to MaxLamport.
 func LamportLimit(ref int64, seen uint64) uint64 {
 	return min(max(uint64(max(ref, 0))+lamportAhead, seen), MaxLamport)
 }

@@ -10,10 +10,10 @@ const SteerPPM = 100
 const (
 	steerEvery = int64(time.Second)     // minimum time between two changes of the rate
 	steerFor   = int64(4 * time.Second) // steering stops if the wall clock was not read for this time
-	steerOver  = 8                      // seconds in which the difference would be corrected
+	steerOver  = 8                      // the rate is chosen to remove the difference in this many seconds
 
 	lookEvery = int64(50 * time.Millisecond) // minimum time between two readings of the wall clock
-	stepped   = int64(time.Millisecond)      // a larger change between two readings, beyond rho, is a step
+	stepped   = int64(time.Millisecond)      // a change that exceeds rho by more than this counts as a step
 	calm      = int64(10 * time.Second)      // minimum time after a step before the wall clock is followed
 )
 
@@ -30,7 +30,8 @@ type steering struct {
 	since       int64 // time of the last step
 }
 
-// leg is a period with a constant rate. It starts at the time from, when the correction is moved.
+// leg is a period with a constant steering rate. from is its start time, and moved is the
+// correction at that time.
 type leg struct {
 	from, moved int64
 	ppb         int64 // parts per billion
@@ -40,7 +41,7 @@ func (l leg) at(t int64) int64 {
 	return l.moved + min(max(t-l.from, 0), steerFor)*l.ppb/int64(time.Second)
 }
 
-// at returns the correction at the time t, which may be slightly in the past.
+// at returns the correction at time t, which may be slightly in the past.
 func (s *steering) at(t int64) int64 {
 	if t < s.now.from {
 		return s.before.at(t)
@@ -51,8 +52,8 @@ func (s *steering) at(t int64) int64 {
 // due reports whether to read the wall clock.
 func (s *steering) due(t int64) bool { return t-s.looked >= lookEvery }
 
-// look records that the wall clock was ahead of the raw clock by ahead at the time t, which
-// must not decrease.
+// look records a reading of the wall clock: ahead is the wall clock minus the raw clock at time t.
+// t must not decrease between calls.
 func (s *steering) look(t, ahead int64) {
 	if moved := ahead - s.ahead; max(moved, -moved) > stepped+rho(t-s.looked) {
 		s.since = t

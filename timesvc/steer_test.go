@@ -6,8 +6,8 @@ import (
 	"time"
 )
 
-// steered is a node's clock: a wander that is steered towards a wall clock, which is in turn
-// right, wrong, or set back and forth.
+// steered is a node's clock: a wander that is steered towards a wall clock, which at different
+// times is right, wrong, or set back and forth.
 type steered struct {
 	*wander
 	steer         steering

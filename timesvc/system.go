@@ -7,7 +7,7 @@ import (
 
 // System reads the machine's clocks. Tests can distort them with a Skew.
 type System struct {
-	start time.Time     // with the monotonic reading, the origin of Mono
+	start time.Time     // the origin of Mono; includes a monotonic reading
 	raw   time.Duration // raw clock at the same moment
 	skew  Skew
 
@@ -43,9 +43,10 @@ func (s *System) Raw() (elapsed time.Duration, epoch uint32) {
 	return s.elapsed(readRaw()) + s.asleep, s.epoch
 }
 
-// checkSuspendLocked detects whether the machine was suspended. Then the wall clock has moved
-// relative to the monotonic clock, which stops. Only if it has is the boot clock read, a
-// system call, to see whether the wall clock was merely set.
+// checkSuspendLocked detects whether the machine was suspended. The monotonic clock stops during a
+// suspension, so the wall clock moves relative to it. Setting the wall clock has the same effect,
+// and the boot clock tells the two cases apart. Reading the boot clock is a system call, so it is
+// done only after the wall clock has moved.
 func (s *System) checkSuspendLocked() {
 	now := time.Now()
 	wall := time.Duration(now.UnixNano()) - now.Sub(s.start)
@@ -124,6 +125,6 @@ func (t systemTicker) C() <-chan time.Time   { return t.t.C }
 func (t systemTicker) Stop()                 { t.t.Stop() }
 func (t systemTicker) Reset(d time.Duration) { t.t.Reset(t.skew.Real(d)) }
 
-// Deadline returns the time in d for a connection's SetDeadline, which uses the operating
+// Deadline returns the time d from now, for a connection's SetDeadline. Deadlines use the operating
 // system's clock even if the node has a test clock.
 func Deadline(d time.Duration) time.Time { return time.Now().Add(d) }

@@ -18,7 +18,7 @@ const (
 	frameHeadBytes = 8                  // length and checksum
 	frameMetaBytes = 9                  // kind and group
 	MaxFrameBytes  = 64 << 20           // maximum length that a reader accepts
-	maxStepBytes   = 1 << 20            // a reader allocates at most this much, or the amount received so far, in advance
+	maxStepBytes   = 1 << 20            // a reader grows its buffer in steps of this size; see fill
 	maxPayload     = MaxFrameBytes - 64 // maximum payload that a sender builds
 )
 

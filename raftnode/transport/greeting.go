@@ -22,19 +22,19 @@ const (
 type Hello struct {
 	// Incarnation identifies this start of the node.
 	Incarnation uint64
-	// Committed is the index up to which each group's log is committed, as far as the node
-	// knows. It has the length of Synced.
+	// Committed is the index up to which each group's log is committed, as far as the node knows. It
+	// has the same length as Synced.
 	Committed []uint64
 	Known
 }
 
 // Known is what a node knows about another one.
 type Known struct {
-	// ID is the newest raft id of the other node. If the other node has a newer one, the other
-	// fields are about its earlier folder; if it has an older one, its folder was replaced.
+	// ID is the newest known raft id of the other node. If that node's actual id is newer, the other
+	// fields describe its previous folder. If its actual id is older, its folder has been replaced.
 	// Default: the id with which it is connected.
 	ID uint64
-	// Start is the newest incarnation with which the other node took part; 0 if unknown.
+	// Start is the newest incarnation in which the other node took part in the cluster; 0 if unknown.
 	Start uint64
 	// Synced is the index up to which the other node has acknowledged each group's log.
 	Synced []uint64
@@ -109,7 +109,7 @@ func (h *Hello) appendHead(b []byte, magic string, version, x uint16, from uint6
 	return binary.LittleEndian.AppendUint64(b, h.ID)
 }
 
-// appendRest appends the fields at their end.
+// appendRest appends the fields that follow the head, and the checksum of b[start:].
 func (h *Hello) appendRest(b []byte, start int, text string) []byte {
 	for i, index := range h.Synced {
 		b = binary.LittleEndian.AppendUint64(b, index)

@@ -21,7 +21,7 @@ import (
 // queue is full; their senders repeat them.
 type link struct {
 	t     *TCP
-	node  uint64 // its number
+	node  uint64 // the peer's node number
 	addr  string
 	queue queue
 	kickc chan struct{} // the peer has connected: dial now
@@ -31,7 +31,7 @@ type link struct {
 	buf     []byte
 }
 
-// flushBytes is the amount of encoded data after which it is written.
+// flushBytes is how much encoded data flush collects before each write.
 const flushBytes = 1 << 20
 
 // run connects and sends until ctx ends, and reconnects after errors.
@@ -241,10 +241,10 @@ type queued struct {
 	to uint64
 }
 
-// queue has the messages to one peer, limited in bytes and number.
+// queue holds the messages for one peer. Both their total size and their number are limited.
 type queue struct {
 	maxBytes, maxMessages int
-	wakec                 chan struct{} // has a token when messages are queued
+	wakec                 chan struct{} // signals that messages are queued
 
 	mu      sync.Mutex // guards the fields below
 	waiting []queued

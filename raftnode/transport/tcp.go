@@ -35,18 +35,18 @@ type TCPOptions struct {
 	// LocalHost is the source address of outgoing connections, so that tests can block the
 	// traffic between two nodes by address. Default: chosen by the system.
 	LocalHost string
-	// Key authenticates the nodes. Connections are encrypted; between processes of one machine
-	// only the greeting is. Connections passed to Serve must have been accepted with the same
-	// key. nil: plain text, for tests.
+	// Key authenticates the nodes. Connections are encrypted, but on the same machine only the
+	// greeting is encrypted. Connections passed to Serve must have been accepted with the same key.
+	// If it is nil, connections use plain text, which is for tests only.
 	Key *key.Key
 	// Receiver is called from the goroutines of the connections: sequentially for one
 	// connection, concurrently for different ones. Calls of OnUp and OnDown for a peer
 	// alternate. A callback that blocks delays only this peer. Callbacks must not call Close.
 	Receiver Receiver
-	// Logger receives changes of connections. Default: none.
+	// Logger logs connection events. Default: none.
 	Logger *slog.Logger
-	// QueueBytes limits the messages that wait for one peer, and those for this node. Further ones
-	// are dropped. Default: 32 MiB.
+	// QueueBytes limits the size of each peer's send queue, and of the queue of messages that this
+	// node sends to itself. Messages that do not fit are dropped. Default: 32 MiB.
 	QueueBytes int
 
 	// Only tests set the following fields.
@@ -56,7 +56,7 @@ type TCPOptions struct {
 }
 
 const (
-	queueMessages = 4096        // of the queue of each peer
+	queueMessages = 4096        // maximum number of messages in each queue
 	dialTimeout   = time.Second // for connecting and greeting
 )
 
@@ -106,11 +106,11 @@ type TCP struct {
 type peer struct {
 	mu    sync.Mutex // held during OnUp and OnDown, so that they alternate
 	up    bool       // the last call was OnUp
-	last  process    // that of conns; zero if there are none
+	last  process    // the process that conns belong to; zero if there are none
 	conns map[*peerConn]bool
 }
 
-// process is one start of a peer.
+// process identifies one incarnation of a peer.
 type process struct{ peer, incarnation uint64 }
 
 // compare returns a positive number if p started after other.
@@ -359,9 +359,9 @@ func (t *TCP) connected(c *peerConn) bool {
 }
 
 // ended closes and removes a connection. Unless this node has closed it, the peer has probably
-// failed. When a process ends, all its connections close at the same time. The end of the
-// accepted connection counts, because it follows the peer's last messages; without an accepted
-// connection, the end of the dialled one counts.
+// failed. When a process ends, all its connections close at the same time. OnDown is called when
+// the accepted connection ends, because by then the peer's last messages have been delivered. The
+// end of the dialled connection triggers OnDown only if there is no accepted one.
 func (t *TCP) ended(c *peerConn) {
 	_ = c.Close()
 	p := t.peers[nodeOf(c.peer)]

@@ -70,7 +70,7 @@ func start(t *testing.T, ln net.Listener, o TCPOptions) *peerNode {
 	return n
 }
 
-// stop stops the node like the end of its process: all connections are closed.
+// stop simulates the exit of the node's process: all connections are closed.
 func (n *peerNode) stop() {
 	_ = n.ln.Close()
 	n.Close()
@@ -364,8 +364,8 @@ func TestInvalidGreetingsAreRefused(t *testing.T) {
 	}
 }
 
-// Two nodes exchange what they know about each other before anything else. If one of them does
-// not accept it, no message is sent, in either direction.
+// Two nodes exchange what they know about each other before anything else. If one of them refuses
+// the other, no message is sent in either direction.
 func TestHelloIsExchanged(t *testing.T) {
 	lna, lnb := listen(t, "127.0.0.1"), listen(t, "127.0.0.1")
 	peers := map[uint64]string{1: lna.Addr().String(), 2: lnb.Addr().String()}
@@ -383,7 +383,7 @@ func TestHelloIsExchanged(t *testing.T) {
 		hellos <- h
 		return errors.New("it has lost entry 5")
 	}}})
-	for range 4 { // dials of both
+	for range 4 { // both nodes dial
 		if got := await(t, hellos, "what node 1 knows"); !reflect.DeepEqual(got, want) {
 			t.Errorf("node 2 received %+v", got)
 		}

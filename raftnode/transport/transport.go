@@ -1,10 +1,10 @@
 // Package transport sends messages between the nodes of a cluster: raft's own messages, and
 // requests and results of the upper layer, which it does not interpret.
 //
-// Delivery is not guaranteed: a message arrives complete or not at all. Nothing is
-// retransmitted, so raft and the Forwarder in package topics repeat what is lost. Send never
-// blocks: a message is dropped if the queue is full. The virtual network of package
-// transporttest can also delay, reorder and duplicate messages.
+// Delivery is not guaranteed: a message arrives complete or not at all. Nothing is retransmitted,
+// so raft and the Forwarder in package topics resend lost messages. Send never blocks: a message is
+// dropped if the queue is full. The virtual network of package transporttest can also delay,
+// reorder and duplicate messages.
 //
 // TCP is the production transport, with one connection per direction and peer, dialled by the
 // sender.
@@ -80,16 +80,16 @@ type Message struct {
 	Body []byte
 }
 
-// nodeOf returns the number of the node with a raft id. It is raftnode.NodeOf, which this package
-// cannot import because raftnode's tests use it.
+// nodeOf returns the number of the node with a raft id. It duplicates raftnode.NodeOf, which this
+// package cannot import because raftnode's tests use it.
 func nodeOf(id uint64) uint64 { return id & 0xffff }
 
 // Transport sends messages to nodes by their raft ids.
 type Transport interface {
 	// Send queues a message for a node and never blocks. The message is dropped if the node is
-	// unknown, not connected, or connected with another raft id, because its folder was replaced,
-	// or if its queue is full. Messages to the node itself are delivered without the network.
-	// Send may be called concurrently. After Close it does nothing.
+	// unknown or not connected, if its queue is full, or if it has a different raft id because its
+	// folder was replaced. Messages to the node itself are delivered without the network. Send may be
+	// called concurrently. After Close it does nothing.
 	Send(to uint64, m Message)
 	// Close closes all connections and waits for all goroutines. No callback is called after
 	// it has returned.
@@ -110,8 +110,8 @@ type Receiver struct {
 	// OnLink is called when this node becomes able, or unable, to send to a peer. If only the
 	// peer can connect to this node, OnUp is called without OnLink.
 	OnLink func(peer uint64, up bool)
-	// OnFirst is called before the first message of a connection is delivered. Only then has
-	// the peer certainly started to take part; it may exit after the greeting.
+	// OnFirst is called before the first message of a connection is delivered. Only a message proves
+	// that the peer takes part in the cluster, because a peer may exit right after the greeting.
 	OnFirst func(peer, incarnation uint64)
 
 	// Hello returns this node's part of the greeting for a peer, for connections in both
@@ -124,8 +124,7 @@ type Receiver struct {
 	Accept func(peer uint64, h Hello) error
 }
 
-// WithDefaults returns the receiver with an empty function for each callback but
-// OnMessage that is nil.
+// WithDefaults returns a copy in which nil callbacks, except OnMessage, are replaced by no-ops.
 func (r Receiver) WithDefaults() Receiver {
 	if r.OnUp == nil {
 		r.OnUp = func(uint64) {}
@@ -148,8 +147,7 @@ func (r Receiver) WithDefaults() Receiver {
 	return r
 }
 
-// weight is a message's size for the limits of a queue: roughly its encoded size, without
-// encoding it.
+// weight estimates a message's encoded size, for the limits of a queue.
 func (m *Message) weight() int {
 	n := 64 + len(m.Body)
 	if m.Raft != nil {

@@ -9,7 +9,7 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// directBytes is the alignment that direct reads need: of the position, the length and the memory.
+// directBytes is the alignment that direct reads require for the offset, the length and the buffer.
 const directBytes = 4096
 
 // OpenDirect implements FS.
@@ -21,7 +21,7 @@ func (o OS) OpenDirect(name string) (File, error) {
 	if !errors.Is(err, unix.EINVAL) {
 		return nil, err
 	}
-	// The file system has no direct reads.
+	// The file system does not support direct reads.
 	f, err = o.open(name, os.O_RDONLY)
 	if err != nil {
 		return nil, err
@@ -32,7 +32,7 @@ func (o OS) OpenDirect(name string) (File, error) {
 // directFile is a file that is read without the page cache.
 type directFile struct {
 	osFile
-	cached bool // reads use the page cache, and what they have read is removed from it
+	cached bool // direct reads are not supported; evict the file from the page cache after each read
 }
 
 // ReadAt implements io.ReaderAt.

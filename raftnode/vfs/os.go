@@ -72,7 +72,7 @@ func (o OS) stat(name string) (st fs.FileInfo, err error) {
 	return st, err
 }
 
-// inside calls do with the name relative to the root. Its errors contain the complete path.
+// inside calls do with the name relative to the root. Returned errors contain the complete path.
 func (o OS) inside(op, name string, do func(short string) error) error {
 	short, err := filepath.Rel(o.root.Name(), name)
 	if err == nil {
@@ -204,8 +204,8 @@ func (o OS) Lock(name string) (io.Closer, error) {
 		return nil, fmt.Errorf("lock %s: %w", name, err)
 	}
 	pid := strconv.Itoa(os.Getpid()) + "\n"
-	// The pid is only used in messages, so a full disk is not an error. Truncate keeps the
-	// block of a file that already has one.
+	// The pid is only used in messages, so a full disk is not an error. Truncating after the write
+	// keeps the file's disk block, if it already has one.
 	n, _ := f.WriteAt([]byte(pid), 0)
 	if err := f.Truncate(int64(n)); err != nil {
 		f.Close()
@@ -294,7 +294,7 @@ func (f *osFile) Allocate(size int64) error {
 		return fmt.Errorf("allocate %d bytes for %s: %w", size, f.Name(), err)
 	}
 	off, err := f.Size()
-	for ; err == nil && off < size; off += zeroStep { // allocate is not supported
+	for ; err == nil && off < size; off += zeroStep { // write zeros if allocate is not supported
 		_, err = f.WriteAt(make([]byte, min(size-off, zeroStep)), off)
 	}
 	return err

@@ -53,7 +53,8 @@ func (r *Reserve) holdLocked(size int64) error {
 	return errors.Join(f.Allocate(size), f.Close())
 }
 
-// retry repeats an operation that needs some bytes until it has enough space, or the reserve is empty.
+// retry runs op, which needs about the given number of bytes. After ENOSPC it releases part of the
+// reserve and tries again, until the reserve is empty.
 func (r *Reserve) retry(bytes int64, op func() error) error {
 	for bytes += releaseSlack; ; bytes *= 2 {
 		if err := op(); !errors.Is(err, syscall.ENOSPC) || !r.release(bytes) {

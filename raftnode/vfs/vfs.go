@@ -36,9 +36,9 @@ type FS interface {
 	Open(name string) (File, error)
 	// OpenRead opens an existing file for reading only.
 	OpenRead(name string) (File, error)
-	// OpenDirect opens an existing file for reading from the device. Its reads do not use the page
-	// cache, so they find damage on the device, and cached data of other readers stays there. If the
-	// file system does not support this, reads remove the file from the cache.
+	// OpenDirect opens an existing file for reading from the device. Reads bypass the page cache, so
+	// they detect damage on the device and do not evict other readers' data. If the file system does
+	// not support this, reads remove the file from the cache.
 	OpenDirect(name string) (File, error)
 	// ReadFile returns a file's content. A file larger than limit is an error, and nothing is
 	// allocated for it.
@@ -82,13 +82,13 @@ type File interface {
 	Size() (int64, error)
 	// Truncate changes the file's length; added bytes are zero.
 	Truncate(size int64) error
-	// Zero fills the file with size zero bytes, syncs them, and removes them from the page
-	// cache. Later writes in this range do not change metadata, so Sync costs one device
-	// write. With the pages out of the cache, no large folio makes a small write count as a
-	// megabyte.
+	// Zero fills the file with size zero bytes, syncs them, and removes them from the page cache.
+	// Later writes in this range do not change metadata, so Sync costs one device write. Evicting the
+	// pages keeps a small write from dirtying a large folio, which would be counted as a megabyte of
+	// I/O.
 	Zero(size int64) error
-	// Allocate extends the file with zeros to size, and takes the disk space for them. It does not
-	// sync, and writes nothing if the file system allows that.
+	// Allocate extends the file with zeros to size, and reserves the disk space. It does not sync,
+	// and writes zeros only if the file system cannot preallocate.
 	Allocate(size int64) error
 	// Evict removes clean pages from the page cache, so that the next read comes from the
 	// device. Unsynced data is kept. Recovery calls it after Sync, because a failed fsync may

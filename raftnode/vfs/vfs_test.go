@@ -180,7 +180,7 @@ func openRoot(t *testing.T, dir string) *os.Root {
 	return root
 }
 
-// A link may refer to a file outside the folder that its user needs.
+// A symbolic link must not give access to files outside the folder, which may be the user's own.
 func TestNoLinkLeadsOutOfAFolder(t *testing.T) {
 	dir := t.TempDir()
 	inside, outside := filepath.Join(dir, "inside"), filepath.Join(dir, "outside")
@@ -217,7 +217,7 @@ func TestNoLinkLeadsOutOfAFolder(t *testing.T) {
 	}
 }
 
-// Reads without the page cache return the same as others, at any position and length.
+// direct checks that direct reads return the same data as normal reads, at any offset and length.
 func direct(t *testing.T, fsys vfs.FS, name string) {
 	t.Helper()
 	rng := rand.New(rand.NewPCG(1, 2))

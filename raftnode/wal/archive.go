@@ -11,7 +11,7 @@ import (
 
 // The raft log consists of consecutive segments. When one is freed, all earlier ones move to the
 // archive: their messages can still be read, but raft no longer has their entries. Store segments
-// are in the archive from the beginning.
+// are in the archive from their creation.
 
 // Segment describes a segment that has an index file or is in the archive.
 type Segment struct {
@@ -19,7 +19,7 @@ type Segment struct {
 	Bytes    int64        // in use
 	Groups   []GroupRange // the entries whose batches it contains; must not be modified
 	Archived bool
-	// Lost is set if the index file was damaged or missing at the start, and cannot be created again.
+	// Lost is set if Open found the index file damaged or missing, and it cannot be rebuilt.
 	Lost *CorruptError
 }
 
@@ -29,7 +29,7 @@ func (s Segment) IsStore() bool { return s.Number > storeNumbers }
 // Names returns the names of the segment's file and of its index file.
 func (s Segment) Names() []string { return []string{segmentName(s.Number), indexName(s.Number)} }
 
-// Range returns the entries of a group, false if the segment has none.
+// Range returns the range of a group's entries, or false if the segment has none.
 func (s Segment) Range(group uint64) (GroupRange, bool) {
 	i := slices.IndexFunc(s.Groups, func(r GroupRange) bool { return r.Group == group })
 	if i < 0 {
@@ -38,8 +38,8 @@ func (s Segment) Range(group uint64) (GroupRange, bool) {
 	return s.Groups[i], true
 }
 
-// Segments returns the archive, and then the raft log in order, up to the first segment without an
-// index file.
+// Segments returns the archived segments, followed by those of the raft log in order. It stops
+// before the first segment of the raft log that has no index file.
 func (w *WAL) Segments() []Segment {
 	w.mu.RLock()
 	defer w.mu.RUnlock()
@@ -59,9 +59,9 @@ func (w *WAL) Segments() []Segment {
 // SegmentBytes returns Options.SegmentBytes, or its default.
 func (w *WAL) SegmentBytes() int64 { return w.o.SegmentBytes }
 
-// Stored describes the batches of a group that index files list.
+// Stored describes which of a group's batches can be found through index files.
 type Stored struct {
-	// Through is the entry up to which they list all batches, except those that had expired or were
+	// The index files list all batches up to the entry Through, except those that had expired or been
 	// deleted when the entry AsOf was applied.
 	Through uint64 `json:"through"`
 	AsOf    uint64 `json:"asOf"`
@@ -84,18 +84,18 @@ func (g *Group) Stored() Stored {
 // Change is a change of the log's files. All entries in the segments that leave the raft log must be
 // in a saved checkpoint.
 type Change struct {
-	Add  []*Store // finished ones
+	Add  []*Store // store segments on which Finish was called
 	Free []uint64 // numbers of segments; unknown ones are ignored
 	// Damaged has the names of freed files that are kept for inspection, with the suffix ".damaged".
 	Damaged []string
 	// Archive moves the segments up to this one to the archive, even if they have no index file.
 	Archive uint64
-	// AsOf has, by group, the applied index of the state by which batches were left out or freed.
+	// AsOf maps each group to the applied index of the state that decided which batches are live.
 	AsOf map[uint64]uint64
 }
 
-// Commit makes a change atomically and durably. It waits until the log is not pinned. After ENOSPC
-// it can be repeated; after any other error the process must exit.
+// Commit applies a change atomically and durably. It waits until the log is not pinned. After
+// ENOSPC it can be retried; after any other error the process must exit.
 func (w *WAL) Commit(c Change) error {
 	w.mu.RLock()
 	n, archive, freed := w.planLocked(c)
@@ -190,7 +190,7 @@ func (w *WAL) switchTo(m manifest, archive []*segment, n int) {
 }
 
 // Pin prevents segments from being freed until Unpin is called, so that positions stay valid.
-// Lookups and ReadAt need it if they run beside Commit. Calls must not be nested.
+// Lookups and ReadAt need it if they run concurrently with Commit. Calls must not be nested.
 func (w *WAL) Pin() { w.pins.RLock() }
 
 // Unpin ends a Pin.
@@ -240,7 +240,8 @@ func (w *WAL) takeReusable() (name string) {
 	return name
 }
 
-// reuse makes a freed file the spare. It needs no zeros, because its frames have another life.
+// reuse makes a freed file the spare. The file need not be zeroed, because its old frames carry a
+// different life and are therefore invalid.
 func (w *WAL) reuse(name string) error {
 	f, err := w.fs.Open(w.path(name))
 	if err == nil {
@@ -270,8 +271,8 @@ func (w *WAL) Shrink() error {
 	return nil
 }
 
-// sweep removes files that the previous process has freed, or has not added to the manifest. The
-// folder is synced first, because that process may have exited before its manifest was durable.
+// sweep removes files that the previous process freed or never added to the manifest. The folder is
+// synced first, because that process may have exited before its manifest was durable.
 func (w *WAL) sweep(unlisted []string) error {
 	if len(unlisted) == 0 {
 		return nil

@@ -35,7 +35,8 @@ func fillSegments(t *testing.T, w *WAL, n int) {
 	}
 }
 
-// storeOf returns a finished store segment with one byte for each offset, which is also its timestamp.
+// storeOf returns a finished store segment with a one-byte batch for each offset. The offset is
+// also used as the timestamp.
 func storeOf(t *testing.T, w *WAL, r GroupRange, offsets ...uint64) *Store {
 	t.Helper()
 	s := w.NewStore(r)
@@ -124,7 +125,7 @@ func TestCommitIsAtomic(t *testing.T) {
 	}
 }
 
-// Store segments are in no order, may overlap, and may lack batches that had expired on their source.
+// Store segments are unordered, may overlap, and may lack batches that had expired on their source.
 func TestLookupsInOverlappingSegments(t *testing.T) {
 	w := mustOpen(t, small(vfstest.NewMem(seeded(1)), 1))
 	r, s := GroupRange{1, 1, 1}, Stream{UID: 1}
@@ -226,7 +227,7 @@ func TestIndexFilesOfVersion1AreRead(t *testing.T) {
 	}
 }
 
-// FuzzManifest opens a log with any text in its manifest, and a correct checksum.
+// FuzzManifest opens a log whose manifest has arbitrary content and a valid checksum.
 func FuzzManifest(f *testing.F) {
 	f.Add(`{"first":2,"groups":[{"group":0,"index":6,"term":3,"last":6},{"group":7,"index":1,"term":2,"last":1}],"archive":[{"number":1}]}`)
 	f.Fuzz(func(t *testing.T, text string) {

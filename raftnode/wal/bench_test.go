@@ -10,7 +10,7 @@ import (
 	"go.etcd.io/raft/v3/raftpb"
 )
 
-// BenchmarkAppend is one frame with one entry and one fdatasync on a real disk.
+// BenchmarkAppend measures writing and syncing a frame with one entry on a real disk.
 func BenchmarkAppend(b *testing.B) {
 	for _, size := range []int{200, 64 << 10, 1 << 20} {
 		b.Run(fmt.Sprintf("bytes=%d/fsync=on", size), func(b *testing.B) {
@@ -38,7 +38,7 @@ func BenchmarkAppend(b *testing.B) {
 	}
 }
 
-// BenchmarkEncode is Append without a disk: what a frame costs the processor.
+// BenchmarkEncode measures the CPU cost of Append, without a disk.
 func BenchmarkEncode(b *testing.B) {
 	for _, size := range []int{200, 64 << 10} {
 		b.Run(fmt.Sprintf("bytes=%d/fsync=memory", size), func(b *testing.B) {
@@ -58,7 +58,7 @@ func BenchmarkEncode(b *testing.B) {
 	}
 }
 
-// discard is a file system whose files take every write and keep none.
+// discard is a file system that accepts and discards all writes.
 type discard struct{ vfs.FS }
 
 func (d discard) Create(name string) (vfs.File, error) {
@@ -72,8 +72,8 @@ func (sink) WriteAt(p []byte, _ int64) (int, error) { return len(p), nil }
 func (sink) Zero(int64) error                       { return nil }
 func (sink) Sync() error                            { return nil }
 
-// BenchmarkRecover opens a log of 260 MB: a million messages of 128 bytes,
-// joined into entries of 64, without index files and with them.
+// BenchmarkRecover opens a log of 260 MB: a million messages of 128 bytes, 64 per entry, with and
+// without index files.
 func BenchmarkRecover(b *testing.B) {
 	const perEntry, entries = 64, 1_000_000 / 64
 	for _, indexed := range []bool{false, true} {

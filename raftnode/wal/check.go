@@ -38,10 +38,10 @@ func (w *WAL) Complete() []Complete {
 	return files
 }
 
-// Check reads a complete file from the device and verifies its checksums. It begins at from, which
-// is 0 or a result of Check, and reads at least n bytes, or up to the file's end. It returns where
-// to continue, which is Complete.Bytes at the end. If the file is damaged or missing, the error is a
-// *CorruptError.
+// Check reads a complete file from the device and verifies its checksums. It starts at from, which
+// must be 0 or the result of an earlier Check, and reads at least n bytes or to the end of the
+// file. It returns the offset at which to continue, or Complete.Bytes at the end. If the file is
+// damaged or missing, the error is a *CorruptError.
 func (w *WAL) Check(name string, from, n int64) (next int64, err error) {
 	number, isIndex := numberOf(name), strings.HasSuffix(name, indexSuffix)
 	w.mu.RLock()
@@ -158,8 +158,8 @@ func (x *indexFile) check(f io.ReaderAt, from, n int64) (int64, error) {
 // bytes returns the size of the file.
 func (x *indexFile) bytes() int64 { return int64(x.foot.start(sections)+1) * blockBytes }
 
-// SetIndexAside renames a damaged index file to its name with ".damaged", so that the next start
-// does not use it. Until then, its intact blocks are still used.
+// SetIndexAside adds the suffix ".damaged" to the name of a damaged index file, so that the next
+// start does not use it. Until then, its intact blocks are still used.
 func (w *WAL) SetIndexAside(name string) error {
 	number := numberOf(name)
 	w.mu.RLock()
@@ -186,7 +186,7 @@ func (w *WAL) setAside(name string) error {
 	return nil
 }
 
-// damagedIndex returns the error if it is about an index file, or nil.
+// damagedIndex returns the CorruptError in err if it refers to an index file, and nil otherwise.
 func damagedIndex(err error) *CorruptError {
 	var c *CorruptError
 	if errors.As(err, &c) && strings.HasSuffix(c.Segment, indexSuffix) {

@@ -117,8 +117,8 @@ func TestOpenWithDamagedIndexFiles(t *testing.T) {
 	}
 }
 
-// The intact blocks of a damaged index file are used until the next start, and the next start
-// creates it again.
+// The intact blocks of a damaged index file are used until the next start, after which the file is
+// rebuilt.
 func TestSetIndexAside(t *testing.T) {
 	m := vfstest.NewMem(seeded(1))
 	o := small(m, 1)

@@ -16,15 +16,14 @@ var (
 	crashSeeds = flag.Uint64("crash.seeds", 1000, "how many seeds TestDurable runs")
 )
 
-// twin is the dumb model of a group.
+// twin is a simple model of a group.
 type twin struct {
 	log []*raftpb.Entry
 	hs  *raftpb.HardState
 }
 
-// model is the dumb twin of a log: the operations in order, and how many of
-// them a power cut must leave. Recovery must find the state after some number
-// of operations that is at least synced.
+// model is a simple model of a log: the operations in order, and how many of them must survive a
+// power failure. Recovery must find the state after the first n operations, for some n >= synced.
 type model struct {
 	ops    [][]Record
 	synced int
@@ -51,7 +50,7 @@ func (m *model) after(n int) map[uint64]*twin {
 	return groups
 }
 
-// matches says whether the log is the model after n operations.
+// matches returns an error unless the log equals the model after n operations.
 func (m *model) matches(w *WAL, n int) error {
 	want := m.after(n)
 	for group := range uint64(4) {
@@ -84,10 +83,9 @@ func (m *model) matches(w *WAL, n int) error {
 	return nil
 }
 
-// TestDurable crashes logs at random moments, in random ways, some of them
-// several times, and compares what Open finds with the twin: all that Append
-// acknowledged is there, nothing else is, and it is a prefix of what was
-// appended.
+// TestDurable crashes logs at random points and in random ways, sometimes repeatedly, and compares
+// the recovered log with the model. It must be a prefix of what was appended, and must contain
+// everything that Append acknowledged.
 func TestDurable(t *testing.T) {
 	first, n := uint64(1), *crashSeeds
 	if testing.Short() {
@@ -178,7 +176,7 @@ func (m *model) recovered(w *WAL, seen map[string]int) error {
 	return fmt.Errorf("of %d operations %d were acknowledged; the log is none of these states: %w", len(m.ops), m.synced, err)
 }
 
-// live appends until the power goes, a sync fails, or the dice say stop.
+// live appends for a random number of steps, or until a power failure or a failed sync.
 func (m *model) live(w *WAL, fault *vfstest.Fault, disk *vfstest.Mem, rnd *rand.Rand, seen map[string]int) error {
 	steps := rnd.IntN(40)
 	switch rnd.IntN(3) {
@@ -237,8 +235,8 @@ func (m *model) live(w *WAL, fault *vfstest.Fault, disk *vfstest.Mem, rnd *rand.
 	return nil
 }
 
-// next makes a random append: of some groups entries, sometimes over those
-// that are not committed, and hard states.
+// next returns a random append with entries and hard states for some groups. The entries sometimes
+// replace uncommitted ones.
 func (m *model) next(rnd *rand.Rand, seen map[string]int) []Record {
 	now := m.after(len(m.ops))
 	var recs []Record
@@ -282,8 +280,8 @@ func (m *model) next(rnd *rand.Rand, seen map[string]int) []Record {
 	return recs
 }
 
-// commits appends a row of commits without a sync between them, so that a
-// crash can keep a later frame without an earlier one.
+// commits appends a series of commit indexes without a sync between them, so that a crash can keep
+// a later frame without an earlier one.
 func (m *model) commits(w *WAL, rnd *rand.Rand) error {
 	for range 8 + rnd.IntN(16) {
 		now := m.after(len(m.ops))
@@ -306,8 +304,7 @@ func (m *model) commits(w *WAL, rnd *rand.Rand) error {
 	return nil
 }
 
-// index makes the index file of the first sealed segment whose entries are
-// committed, as far as the disk knows.
+// index writes the index file of the first sealed segment if its entries are durably committed.
 func (m *model) index(w *WAL) error {
 	sealed := w.Sealed()
 	if len(sealed) == 0 {

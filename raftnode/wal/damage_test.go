@@ -13,8 +13,8 @@ import (
 	"github.com/wiber/wiber/raftnode/vfs/vfstest"
 )
 
-// TestD4Damage flips one bit in every place below the synced-through, one at a
-// time: Open names the segment and changes no file.
+// TestD4Damage flips single bits throughout the synced part of the log. Each time, Open must report
+// the damaged segment and change no file.
 func TestD4Damage(t *testing.T) {
 	if planted.Bug == planted.TruncateOnCRC {
 		t.Skip("built with the bug that this test finds")
@@ -37,7 +37,7 @@ func TestD4Damage(t *testing.T) {
 		name := "wal/" + segmentName(seg.number)
 		end := seg.end
 		if !seg.sealed {
-			end -= frameHead // the empty frame itself is not proven
+			end -= frameHead // no later frame records that the empty frame was synced
 		}
 		for off := int64(0); off < end; off += 13 {
 			disk := m.Crash() // everything is synced, so this is a copy
@@ -64,8 +64,8 @@ func TestD4Damage(t *testing.T) {
 	t.Logf("%d flips, all found", flips)
 }
 
-// TestNewestSegmentsAreMissed takes the newest segments of a log away: who
-// remembers what Begun said learns of it, whatever is left.
+// TestNewestSegmentsAreMissed removes the newest segments of a log. Open must detect this if
+// Options.Newest is the last number that was passed to Begun.
 func TestNewestSegmentsAreMissed(t *testing.T) {
 	m := vfstest.NewMem(seeded(2))
 	o := small(m, 2)
@@ -129,8 +129,7 @@ func dump(t *testing.T, m *vfstest.Mem) string {
 	return out
 }
 
-// TestPlantedBug: with planted.TruncateOnCRC damage cuts the log, without it damage
-// stops Open.
+// With planted.TruncateOnCRC, Open truncates the log at the damage. Without it, Open fails.
 func TestPlantedBug(t *testing.T) {
 	m := vfstest.NewMem(seeded(1))
 	w := mustOpen(t, small(m, 1))
@@ -147,7 +146,7 @@ func TestPlantedBug(t *testing.T) {
 	}
 }
 
-// goldenLog makes the log whose files are in testdata/golden.
+// goldenLog creates the log whose files are in testdata/golden.
 func goldenLog(t testing.TB) (*vfstest.Mem, *WAL) {
 	m := vfstest.NewMem(seeded(42))
 	w := mustOpen(t, small(m, 42))
@@ -169,9 +168,9 @@ func goldenLog(t testing.TB) (*vfstest.Mem, *WAL) {
 	return m, w
 }
 
-// TestGolden: the files that version 1 wrote are the files that it writes. If
-// this fails the format has changed: raise its version, keep reading the old
-// one, and write the page anew. WAL_GOLDEN=write makes the files.
+// TestGolden checks that the log writes the same files as format version 1. If it fails, the format
+// has changed: increase the version, keep support for reading the old one, and update docs/format.
+// Set WAL_GOLDEN=write to regenerate the files.
 func TestGolden(t *testing.T) {
 	m, _ := goldenLog(t)
 	for _, name := range []string{segmentName(1), segmentName(2), indexName(1)} {
@@ -199,7 +198,7 @@ func TestGolden(t *testing.T) {
 	}
 }
 
-// memWith returns a disk with a log of these files, each a multiple of a block.
+// memWith returns a disk whose log folder contains the given files.
 func memWith(t testing.TB, files map[string][]byte) *vfstest.Mem {
 	m := vfstest.NewMem(seeded(1))
 	if err := m.MkdirAll("wal"); err != nil {
@@ -213,8 +212,7 @@ func memWith(t testing.TB, files map[string][]byte) *vfstest.Mem {
 	return m
 }
 
-// readEverything opens a log and reads all of it. It returns an error where the
-// log must be refused.
+// readEverything opens a log and reads all of it. It returns an error if the log is invalid.
 func readEverything(m *vfstest.Mem) error {
 	w, err := Open(small(m, 5))
 	if err != nil {
@@ -248,15 +246,15 @@ func readEverything(m *vfstest.Mem) error {
 	return nil
 }
 
-// typed says whether an error is one that Open may return for strange bytes.
+// typed reports whether err is nil or one of the errors that Open may return for invalid data.
 func typed(err error) bool {
 	var c *CorruptError
 	var v *VersionError
 	return err == nil || errors.As(err, &c) || errors.As(err, &v)
 }
 
-// FuzzSegment reads any bytes as what follows the header of the last segment.
-// What is accepted is read the same way again.
+// FuzzSegment puts arbitrary bytes after the header of the last segment. If Open accepts them,
+// reopening the log must give the same result.
 func FuzzSegment(f *testing.F) {
 	h := header{life: 3, number: 1, firstFrame: 1}
 	seed := func(recs ...[]byte) {
@@ -290,7 +288,7 @@ func FuzzSegment(f *testing.F) {
 	})
 }
 
-// FuzzHeader reads any bytes as the first block of a segment.
+// FuzzHeader uses arbitrary bytes as the first block of a segment.
 func FuzzHeader(f *testing.F) {
 	f.Add(header{life: 3, number: 1, firstFrame: 1}.encode()[:60])
 	f.Add([]byte(segmentMagic))
@@ -306,8 +304,8 @@ func FuzzHeader(f *testing.F) {
 	})
 }
 
-// FuzzRecords reads any bytes as the payload of a frame whose checksum is
-// right, so that the decoder behind the checksum is reached.
+// FuzzRecords uses arbitrary bytes as the payload of a frame. The checksum is valid, so that the
+// input reaches the record decoder.
 func FuzzRecords(f *testing.F) {
 	m, w := goldenLog(f)
 	data, err := m.ReadFile("wal/"+segmentName(1), 1<<20)
@@ -336,8 +334,8 @@ func FuzzRecords(f *testing.F) {
 	})
 }
 
-// FuzzIndex reads any bytes as the index file of a sealed segment. The blocks
-// get right checksums first, so that what lies behind them is reached.
+// FuzzIndex uses arbitrary bytes as the index file of a sealed segment. The blocks get valid
+// checksums, so that the input reaches the decoder.
 func FuzzIndex(f *testing.F) {
 	m, w := goldenLog(f)
 	files := map[string][]byte{}

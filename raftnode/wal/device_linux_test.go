@@ -7,9 +7,8 @@ import (
 	"testing"
 )
 
-// TestSmallAppendStaysSmall: an append of 200 bytes writes a few kilobytes. In
-// a segment that was zeroed with large writes and left in the page cache it
-// would count as a megabyte.
+// An append of 200 bytes writes only a few kilobytes. It would be counted as a megabyte if the
+// segment had stayed in the page cache after it was zeroed with large writes.
 func TestSmallAppendStaysSmall(t *testing.T) {
 	w := mustOpen(t, Options{Dir: t.TempDir()})
 	before := writeBytes(t)
@@ -24,7 +23,7 @@ func TestSmallAppendStaysSmall(t *testing.T) {
 	}
 }
 
-// writeBytes returns what this process has caused to be written to a disk.
+// writeBytes returns the number of bytes that this process has written to disk.
 func writeBytes(t *testing.T) int64 {
 	data, err := os.ReadFile("/proc/self/io")
 	if err != nil {

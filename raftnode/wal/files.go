@@ -22,7 +22,8 @@ const (
 	nameDigits    = 12
 )
 
-// Store segments have numbers above storeNumbers, and their names contain the difference.
+// Store segments have numbers above storeNumbers. Their file names contain the number minus
+// storeNumbers.
 const storeNumbers = 1 << 48
 
 func segmentName(number uint64) string {

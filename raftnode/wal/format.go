@@ -11,8 +11,7 @@ import (
 	"go.etcd.io/raft/v3/raftpb"
 )
 
-// The layout of a segment; docs/format/wal.md draws it. All numbers are little
-// endian.
+// The layout of a segment; see docs/format/wal.md. All numbers are little endian.
 const (
 	formatVersion = 1
 	segmentMagic  = "WIBERWAL"
@@ -22,9 +21,9 @@ const (
 	recordHead    = 16         // kind, zeros, count, group
 	stateBytes    = 24         // term, vote, commit
 	entryHead     = 16         // crc, size and type, term
-	sizeBits      = 30         // of an entry's size; the type has the rest
+	sizeBits      = 30         // bits for an entry's size; the remaining bits hold its type
 
-	// MaxFrameBytes is the largest payload of a frame: what one Append may hold.
+	// MaxFrameBytes is the maximum size of a frame's payload, and therefore of one Append.
 	MaxFrameBytes = 256 << 20
 	// maxSegmentBytes keeps every offset in 32 bits.
 	maxSegmentBytes = 1 << 30
@@ -33,23 +32,24 @@ const (
 // Kinds of records.
 const (
 	kindState   = 1 // a group's hard state
-	kindEntries = 2 // entries; what lay at their indexes and above is gone
-	kindBatches = 4 // in a store segment: count bytes of batches
+	kindEntries = 2 // entries; they replace all existing entries from their first index on
+	kindBatches = 4 // record batches in a store segment; count is their size in bytes
 )
 
 var castagnoli = crc32.MakeTable(crc32.Castagnoli)
 
 var le = binary.LittleEndian
 
-// header is the first block of a segment. It seals the one before.
+// header is the first block of a segment. It seals the previous segment by recording where that
+// segment ends.
 type header struct {
 	life, number uint64
 	prevLife     uint64 // 0 for the first segment
-	prevEnd      int64  // where the valid frames of the segment before end
+	prevEnd      int64  // end of the valid frames in the previous segment
 	firstFrame   uint64 // the number of the first frame in this segment
-	start        uint64 // Options.Start of the process that began it
-	size         int64  // of the file, until it is sealed
-	version      uint32 // as read
+	start        uint64 // Options.Start of the process that created the segment
+	size         int64  // size of the file; it may be truncated once the segment is sealed
+	version      uint32 // set by decodeHeader
 }
 
 func (h header) encode() []byte {
@@ -67,7 +67,7 @@ func (h header) encode() []byte {
 	return b
 }
 
-// errVersion is turned into a VersionError by who knows the file's name.
+// errVersion is converted to a VersionError by the caller, which knows the file name.
 var errVersion = errors.New("unknown format version")
 
 func decodeHeader(b []byte) (header, error) {
@@ -93,16 +93,16 @@ func decodeHeader(b []byte) (header, error) {
 	return h, nil
 }
 
-// frame is what stands before a payload.
+// frame holds the fields of a frame's head.
 type frame struct {
 	number uint64
-	synced int64 // up to this offset of the segment an earlier fdatasync covers
+	synced int64 // the segment was synced up to this offset before the frame was written
 	length int
 }
 
-// seal writes a frame's head into b, whose payload is in place, for a segment
-// of this life and an offset in it. The checksum covers both: a frame that was
-// copied, or written at the wrong place, is no frame.
+// seal fills in the frame head at the start of b, which already contains the payload. The checksum
+// also covers the segment's life and the frame's offset, so a frame that was copied or written to
+// the wrong place is invalid.
 func (fr frame) seal(b []byte, life uint64, off int64) {
 	le.PutUint32(b[4:], uint32(len(b)-frameHead))
 	le.PutUint64(b[8:], life)
@@ -119,8 +119,8 @@ func frameCRC(b []byte, life uint64, off int64) uint32 {
 	return crc32.Update(crc, castagnoli, b[4:])
 }
 
-// parseHead reads a frame's head without its checksum. room is how many bytes
-// the segment has from the frame's start on.
+// parseHead decodes a frame's head without verifying the checksum. room is the number of bytes from
+// the start of the frame to the end of the segment.
 func parseHead(b []byte, life uint64, off, room int64) (frame, error) {
 	if le.Uint64(b[8:]) != life {
 		return frame{}, errors.New("the frame belongs to a previous use of the segment")
@@ -164,8 +164,8 @@ func appendRecordHead(b []byte, kind byte, group uint64, count int) []byte {
 	return le.AppendUint64(b, group)
 }
 
-// entryCRC covers an entry with its place in the group's log, so that an entry
-// read alone is checked too. b is the entry from its head on.
+// entryCRC returns the checksum of an entry, its group and its index, so that the entry can be
+// verified without its frame. b starts at the entry's head.
 func entryCRC(b []byte, group, index uint64) uint32 {
 	var seed [16]byte
 	le.PutUint64(seed[:], group)
@@ -174,7 +174,7 @@ func entryCRC(b []byte, group, index uint64) uint32 {
 	return crc32.Update(crc, castagnoli, b[4:])
 }
 
-// record is one decoded record of a payload. Its entries are walked with each.
+// record is one decoded record of a payload. The method each iterates over its entries.
 type record struct {
 	kind               byte
 	group              uint64
@@ -187,8 +187,8 @@ type record struct {
 
 var errRecord = errors.New("a record extends past its frame")
 
-// eachRecord calls fn for the records of a payload that begins at off of its
-// segment. It allocates nothing that the payload's length does not justify.
+// eachRecord calls fn for each record in a payload that starts at offset off in its segment. It
+// never allocates based on a length read from the payload.
 func eachRecord(payload []byte, off int64, fn func(record) error) error {
 	for len(payload) > 0 {
 		if len(payload) < recordHead {
@@ -260,8 +260,8 @@ func (r record) each(fn func(index uint64, ref ref, term uint64)) {
 	}
 }
 
-// ref says where an entry lies in its segment: 8 bytes an entry is what the
-// log keeps in memory for segments without an index file.
+// ref is the location of an entry in its segment. For segments without an index file, the log keeps
+// these 8 bytes per entry in memory.
 type ref struct {
 	off      uint32 // of the entry's head
 	sizeType uint32
@@ -271,7 +271,7 @@ func (r ref) size() int   { return int(r.sizeType & (1<<sizeBits - 1)) }
 func (r ref) end() int64  { return int64(r.off) + entryHead + int64(r.size()) }
 func (r ref) data() int64 { return int64(r.off) + entryHead }
 
-// decodeEntry reads an entry that was read alone. Its data aliases b.
+// decodeEntry verifies and decodes a single entry. The entry's data aliases b.
 func decodeEntry(b []byte, r ref, group, index uint64) (*raftpb.Entry, error) {
 	if le.Uint32(b[4:]) != r.sizeType || entryCRC(b, group, index) != le.Uint32(b) {
 		return nil, fmt.Errorf("the checksum of entry %d of group %d is wrong", index, group)
@@ -292,7 +292,7 @@ type frames struct {
 	off    int64  // of the next frame
 	number uint64 // of the next frame
 	synced int64  // the largest synced-through seen
-	traces bool   // behind has found the segment's life, so there are remains of a frame
+	traces bool   // set if behind found the segment's life, which indicates the remains of a frame
 
 	buf    []byte // a window of the file
 	bufOff int64
@@ -300,14 +300,14 @@ type frames struct {
 
 const windowBytes = 1 << 20
 
-// errFrame is the reason why the bytes at an offset are no frame.
+// errFrame explains why the bytes at an offset are not a valid frame.
 type errFrame struct{ reason error }
 
 func (e errFrame) Error() string { return e.reason.Error() }
 
-// next returns the next frame's payload and its offset. An errFrame says that
-// there is no valid frame here; any other error that the disk could not be
-// read. The payload is valid until the next call.
+// next returns the next frame's payload and its offset. It returns an errFrame if there is no valid
+// frame at this position; any other error is a read error. The payload is valid until the next
+// call.
 func (f *frames) next() (payload []byte, off int64, err error) {
 	fr, b, err := f.at(f.off)
 	if err != nil {
@@ -346,7 +346,7 @@ func (f *frames) at(off int64) (frame, []byte, error) {
 	return fr, b, nil
 }
 
-// window returns n bytes at off, which lie inside the file.
+// window returns n bytes at off. The range must be within the file.
 func (f *frames) window(off int64, n int) ([]byte, error) {
 	if off < f.bufOff || off+int64(n) > f.bufOff+int64(len(f.buf)) {
 		want := int(min(int64(max(n, windowBytes)), f.size-off))
@@ -362,10 +362,10 @@ func (f *frames) window(off int64, n int) ([]byte, error) {
 	return f.buf[off-f.bufOff:][:n], nil
 }
 
-// behind looks for valid frames behind the first invalid one. They cannot be
-// reached by their lengths, so every place where the segment's life stands is
-// tried. It returns how many there are, the largest synced-through among them,
-// and the offset behind the last byte that is not zero.
+// behind searches for valid frames after the first invalid one. Frame lengths cannot be followed
+// past that point, so it tries every position where the segment's life occurs. It returns the
+// number of valid frames, the largest synced-through among them, and the offset after the last
+// non-zero byte.
 func (f *frames) behind(from int64) (count int, synced, used int64, err error) {
 	var life [8]byte
 	le.PutUint64(life[:], f.life)
@@ -381,7 +381,7 @@ func (f *frames) behind(from int64) (count int, synced, used int64, err error) {
 		}
 		next := off + int64(len(b))
 		if next < f.size {
-			next -= int64(len(life)) - 1 // a life may lie across two chunks
+			next -= int64(len(life)) - 1 // a life may span two chunks
 		}
 		for p := 0; ; p++ {
 			i := bytes.Index(b[p:], life[:])

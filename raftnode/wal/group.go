@@ -10,25 +10,24 @@ import (
 	"go.etcd.io/raft/v3/raftpb"
 )
 
-// Group is one group's part of the log and implements raft.Storage. Its
-// methods may be called by any goroutine, beside Append.
+// Group is one group's part of the log and implements raft.Storage. Its methods may be called from
+// any goroutine, concurrently with Append.
 //
-// The newest entries are in memory, as Append got them (the tail). Of older
-// ones the group knows where they lie: for segments without an index file 8
-// bytes an entry, for the others the segment. Terms are kept as runs, so that
-// Term never reads.
+// The newest entries (the tail) are kept in memory, as they were passed to Append. For older
+// entries the group keeps only their location: a ref per entry if the segment has no index file,
+// otherwise just the segment. Terms are stored as runs, so Term never reads from disk.
 type Group struct {
 	w  *WAL
 	id uint64
 
 	// Guarded by w.mu.
-	hs      *raftpb.HardState // the newest appended; nil if there is none
-	durable *raftpb.HardState // the newest that an fdatasync covers
+	hs      *raftpb.HardState // the latest appended hard state; nil if there is none
+	durable *raftpb.HardState // the latest synced hard state
 	base    uint64            // index of the last entry that is no longer in the log
 	begins  Pos               // Open skips entries before this position; see Snapshot
 	stored  Stored            // as in the manifest
 	last    uint64            // index of the last entry
-	terms   []termRun         // by first; includes the term of base
+	terms   []termRun         // sorted by first; includes the term of base
 	// Invariant: spans follow each other without a gap, from base+1 to last.
 	spans []span
 
@@ -37,18 +36,18 @@ type Group struct {
 	tail      []*raftpb.Entry
 }
 
-// termRun says that the entries from first on have a term, up to the next run.
+// termRun gives the term of the entries from first up to the next run.
 type termRun struct{ first, term uint64 }
 
-// span is n entries of one segment.
+// span is a run of n consecutive entries in one segment.
 type span struct {
 	first uint64
 	n     int
 	seg   *segment
-	refs  []ref // nil: in the segment's index file, from entry at on
+	refs  []ref // nil if the refs are in the segment's index file, starting at row at
 	at    int
-	// gone: a later segment replaces these entries, so the index file does not
-	// list them. Recovery alone has such spans, until it reads that segment.
+	// gone is set if a later segment replaces these entries, so the index file does not list them.
+	// Such spans exist only during recovery, until the later segment has been read.
 	gone bool
 }
 
@@ -65,8 +64,7 @@ func (s span) part(lo, hi uint64) span {
 	return p
 }
 
-// apply takes one record of a frame, when it is appended and when it is
-// recovered.
+// apply updates the group with one record of a frame. Both Append and recovery use it.
 func (g *Group) apply(seg *segment, r record) error {
 	if r.kind == kindState {
 		// The first frame of a segment may have been encoded before a Restore.
@@ -99,8 +97,8 @@ func (g *Group) addTerm(run termRun) {
 	}
 }
 
-// activeSpan returns the last span if entries from first on can join it, else
-// a new one.
+// activeSpan returns the span for new entries that start at first: the last span if they continue
+// it, otherwise a new one.
 func (g *Group) activeSpan(seg *segment, first uint64) *span {
 	if n := len(g.spans); n > 0 && g.spans[n-1].seg == seg && g.spans[n-1].end() == first {
 		return &g.spans[n-1]
@@ -109,7 +107,7 @@ func (g *Group) activeSpan(seg *segment, first uint64) *span {
 	return &g.spans[len(g.spans)-1]
 }
 
-// cut drops the entries from first on: a new leader replaces them.
+// cut drops the entries from first on, because a new leader is replacing them.
 func (g *Group) cut(first uint64) error {
 	if first > g.last {
 		return nil
@@ -155,8 +153,8 @@ func (g *Group) InitialState() (*raftpb.HardState, *raftpb.ConfState, error) {
 	return g.hs, &raftpb.ConfState{}, nil
 }
 
-// Durable returns the newest hard state that an fdatasync covers, nil if there
-// is none. A checkpoint may be made up to its commit. Nobody may change it.
+// Durable returns the latest synced hard state, or nil if there is none. A checkpoint may be taken
+// up to its commit index. The result must not be modified.
 func (g *Group) Durable() *raftpb.HardState {
 	g.w.mu.RLock()
 	defer g.w.mu.RUnlock()
@@ -166,7 +164,7 @@ func (g *Group) Durable() *raftpb.HardState {
 // FirstIndex implements raft.Storage.
 func (g *Group) FirstIndex() (uint64, error) { return g.Base() + 1, nil }
 
-// Base returns the last entry that is no longer in the log, 0 if the log is whole.
+// Base returns the index of the last entry that was removed from the log, or 0 if none was.
 func (g *Group) Base() uint64 {
 	g.w.mu.RLock()
 	defer g.w.mu.RUnlock()
@@ -207,8 +205,8 @@ func (g *Group) Snapshot() (*raftpb.Snapshot, error) {
 	return nil, raft.ErrSnapshotTemporarilyUnavailable
 }
 
-// Entries implements raft.Storage. What lies above the bounded tail is read
-// from the disk, and checked.
+// Entries implements raft.Storage. Entries older than the in-memory tail are read from disk and
+// verified.
 func (g *Group) Entries(lo, hi, maxSize uint64) ([]*raftpb.Entry, error) {
 	g.w.mu.RLock()
 	last, tailFirst := g.last, g.tailFirst
@@ -232,7 +230,7 @@ func (g *Group) Entries(lo, hi, maxSize uint64) ([]*raftpb.Entry, error) {
 	return g.read(lo, hi, maxSize)
 }
 
-// limit cuts entries to maxSize bytes, but keeps one.
+// limit truncates entries to maxSize bytes, but keeps at least one entry.
 func limit(entries []*raftpb.Entry, maxSize uint64) []*raftpb.Entry {
 	size := uint64(0)
 	for i, e := range entries {
@@ -243,7 +241,7 @@ func limit(entries []*raftpb.Entry, maxSize uint64) []*raftpb.Entry {
 	return entries
 }
 
-// wireSize is an entry's size as raft counts it: encoded as protobuf.
+// wireSize returns the size of an entry encoded as protobuf, which is how raft counts it.
 func wireSize(term, index uint64, data int) uint64 {
 	n := 2 + 1 + varint(term) + 1 + varint(index)
 	if data > 0 {
@@ -260,14 +258,13 @@ func varint(v uint64) uint64 {
 	return n
 }
 
-// maxRead bounds the bytes of one read of entries, and maxRefs their number;
-// more entries take more reads.
+// maxRead limits the bytes of a single disk read, and maxRefs the number of entries in it.
 const (
 	maxRead = 1 << 20
 	maxRefs = 4096
 )
 
-// read reads entries from the disk, as many as lie together at a time.
+// read reads entries from disk, combining nearby entries into one read.
 func (g *Group) read(lo, hi, maxSize uint64) ([]*raftpb.Entry, error) {
 	g.w.Pin()
 	defer g.w.Unpin()
@@ -306,7 +303,8 @@ func (g *Group) read(lo, hi, maxSize uint64) ([]*raftpb.Entry, error) {
 	return entries, nil
 }
 
-// refs returns where entries from lo on lie, as many as one span knows.
+// refs returns the locations of the entries in [lo, hi), up to the end of the span that contains
+// lo.
 func (g *Group) refs(lo, hi uint64) (span, error) {
 	g.w.mu.RLock()
 	if lo <= g.base {
@@ -319,7 +317,7 @@ func (g *Group) refs(lo, hi uint64) (span, error) {
 		return span{}, raft.ErrUnavailable
 	}
 	p := g.spans[i].part(lo, min(hi, lo+maxRefs))
-	p.refs = slices.Clone(p.refs) // Append may cut and fill the span again
+	p.refs = slices.Clone(p.refs) // Append may truncate the span and overwrite its refs
 	index := p.seg.index
 	g.w.mu.RUnlock()
 	if index == nil {
@@ -330,12 +328,11 @@ func (g *Group) refs(lo, hi uint64) (span, error) {
 	return p, err
 }
 
-// readBuffers hold what is read before the entries wanted are copied out.
+// readBuffers is a pool of scratch buffers for readRun.
 var readBuffers = sync.Pool{New: func() any { return new([]byte) }}
 
-// readRun reads the first n entries of a span with one read. Other groups'
-// entries lie between them, and nobody shall keep those in memory: the entries
-// are copied out of what was read.
+// readRun reads the first n entries of a span with one read. The range also contains entries of
+// other groups, so the wanted entries are copied out to avoid keeping the whole buffer alive.
 func (g *Group) readRun(run span, n int) ([]*raftpb.Entry, error) {
 	name := segmentName(run.seg.number)
 	start := int64(run.refs[0].off)
@@ -374,14 +371,14 @@ func (g *Group) readRun(run span, n int) ([]*raftpb.Entry, error) {
 	return entries, nil
 }
 
-// Cached returns the first index from which on Entries reads no files.
+// Cached returns the first index that Entries can serve from memory.
 func (g *Group) Cached() uint64 {
 	g.w.mu.RLock()
 	defer g.w.mu.RUnlock()
 	return g.tailFirst
 }
 
-// Pos returns where an entry's data lies.
+// Pos returns the position of an entry's data.
 func (g *Group) Pos(index uint64) (Pos, error) {
 	p, err := g.refs(index, index+1)
 	if err != nil {
@@ -390,15 +387,15 @@ func (g *Group) Pos(index uint64) (Pos, error) {
 	return Pos{Segment: p.seg.number, Offset: p.refs[0].data()}, nil
 }
 
-// tailBudget bounds the tails of all groups together. The oldest entries go
-// first, whatever their group.
+// tailBudget limits the total size of all groups' tails. The oldest entries are evicted first,
+// regardless of their group.
 type tailBudget struct {
 	limit, bytes int64
 	queue        []tailItem // in the order of appending
 }
 
-// tailItem says that a group got entries up to an index. If they were replaced
-// since, the item is stale and only drops a little early.
+// tailItem records that entries up to last were appended to a group. If they have been replaced
+// since, the item is stale, and merely causes the new entries to be evicted a little early.
 type tailItem struct {
 	g    *Group
 	last uint64

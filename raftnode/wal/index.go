@@ -16,7 +16,7 @@ import (
 // footer, which has the positions of the sections. See docs/format/index.md.
 const (
 	indexMagic   = "WIBERIDX"
-	indexVersion = 2 // version 1, without the sizes of streams, is read too
+	indexVersion = 2 // version 1, which lacks the sizes of streams, can still be read
 	blockData    = blockBytes - 4
 
 	groupRow  = 40 // group, first, n, at, last
@@ -50,8 +50,7 @@ type footer struct {
 
 func rowsPerBlock(section int) uint64 { return uint64(blockData / rowBytes[section]) }
 
-// start returns the first block of a section, or the footer's block for the
-// number of sections.
+// start returns the first block of a section. start(sections) is the footer's block.
 func (f footer) start(section int) uint64 {
 	block := uint64(0)
 	for s := range section {
@@ -70,7 +69,7 @@ func (f footer) encode() []byte {
 	for s, n := range f.rows {
 		le.PutUint64(b[40+8*s:], n)
 	}
-	sealBlock(b, 0, 0) // its own number and life are inside
+	sealBlock(b, 0, 0) // the footer already contains the segment's number and life
 	return b
 }
 
@@ -193,10 +192,10 @@ func (iw *indexWriter) flush() {
 	iw.buf = iw.buf[:0]
 }
 
-// indexed has the entries of a group in a segment, for its index file.
+// indexed describes a group's entries in a segment, for writing the index file.
 type indexed struct {
 	group uint64
-	span  span   // with a copy of its refs; none if the segment has no live entries
+	span  span   // has its own copy of refs; empty if the segment has no live entries
 	last  uint64 // the group's last entry at the segment's end, even if it was replaced later
 }
 
@@ -225,10 +224,9 @@ func (w *WAL) rangesLocked(seg *segment) (ranges []GroupRange) {
 	return ranges
 }
 
-// WriteIndex creates the index file of a sealed segment durably. All entries of
-// the segment must have been applied. streams has the batches that they have
-// stored, in any order, and is sorted in place. After that, the positions of the
-// segment's entries are read from the file.
+// WriteIndex creates the index file of a sealed segment durably. All entries of the segment must
+// have been applied. streams lists the batches stored by those entries, in any order; it is sorted
+// in place. From then on, the positions of the segment's entries are read from the file.
 func (w *WAL) WriteIndex(number uint64, streams []StreamRecord) error {
 	seg, rows, err := w.indexRows(number)
 	if err != nil {
@@ -352,7 +350,7 @@ func (w *WAL) writeIndexFile(name string, seg *segment, rows []indexed, streams 
 		err = w.fs.Rename(temp, name)
 	}
 	if err != nil {
-		_ = w.fs.Remove(temp) // on a full disk, its space is needed
+		_ = w.fs.Remove(temp) // free the space, in case the disk is full
 		return err
 	}
 	return w.fs.SyncDir(w.o.Dir)
@@ -452,7 +450,7 @@ type streamRange struct {
 	bytes           uint64
 }
 
-// valid reports whether the stream has batches in a file.
+// valid reports whether the range is non-empty and within the file.
 func (s streamRange) valid(f footer) bool {
 	return s.n > 0 && s.at+s.n > s.at && s.at+s.n <= f.rows[secBatches] && s.first < s.next
 }

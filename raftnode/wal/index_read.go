@@ -25,7 +25,7 @@ func (x *indexFile) name() string {
 	return indexName(x.foot.number)
 }
 
-// readIndex opens a segment's index file and checks that it belongs to it.
+// readIndex opens a segment's index file and checks that the file belongs to that segment.
 func (w *WAL) readIndex(seg *segment) (*indexFile, error) {
 	name := indexName(seg.number)
 	size, err := w.fs.Size(w.path(name))
@@ -93,8 +93,8 @@ func (w *WAL) loadIndex(seg *segment) error {
 	return nil
 }
 
-// load adds a span of an index file. last was the group's last entry at the end of
-// the segment. It returns the terms of the next spans.
+// load adds a span of an index file. last was the group's last entry at the end of the segment. It
+// returns the term runs that remain for later spans.
 func (g *Group) load(sp span, last uint64, terms []termRun) ([]termRun, error) {
 	if sp.n > 0 {
 		if sp.first == 0 || sp.first > g.last+1 || sp.end() <= sp.first {
@@ -120,7 +120,7 @@ func (g *Group) load(sp span, last uint64, terms []termRun) ([]termRun, error) {
 	return terms, nil
 }
 
-// reserve reserves the indexes up to last, for entries of a segment that a later one replaces.
+// reserve extends the log up to last with placeholders for entries that a later segment replaces.
 func (g *Group) reserve(last uint64, seg *segment) {
 	if last > g.last {
 		g.addTerm(termRun{first: g.last + 1})
@@ -184,8 +184,8 @@ func (x *indexFile) refs(at, n int) ([]ref, error) {
 	return refs, nil
 }
 
-// stream returns the range of a stream, false if the file has no batches of it. In
-// that case, the filter usually needs to read only one block.
+// stream returns the range of a stream, or false if the file has no batches of that stream. Thanks
+// to the filter, a miss usually reads only one block.
 func (x *indexFile) stream(s Stream) (streamRange, bool, error) {
 	var none streamRange
 	n := x.foot.rows[secStreams]
@@ -300,7 +300,7 @@ func (c *blockCache) put(key blockKey, b []byte) {
 		c.ring = append(c.ring, cb)
 		return
 	}
-	for c.ring[c.hand].used { // a second chance
+	for c.ring[c.hand].used { // clock algorithm: a recently used block gets a second chance
 		c.ring[c.hand].used = false
 		c.hand = (c.hand + 1) % len(c.ring)
 	}

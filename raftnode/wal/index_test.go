@@ -59,7 +59,7 @@ func indexedLog(t testing.TB, o Options, rnd *rand.Rand, segments int, streams u
 	return w, all
 }
 
-// Compares FindTime, Scan and ScanBack with a sorted slice.
+// TestLookups compares FindTime, Scan and ScanBack with a sorted slice.
 func TestLookups(t *testing.T) {
 	for _, streams := range []uint64{1, 3, 400} {
 		rnd := seeded(streams)
@@ -159,7 +159,7 @@ func TestProbes(t *testing.T) {
 	}
 }
 
-// Flips bits in an index file: each is detected, and no lookup returns a wrong
+// TestIndexDamage flips bits in an index file. Each flip is detected, and no lookup returns a wrong
 // result.
 func TestIndexDamage(t *testing.T) {
 	m := vfstest.NewMem(seeded(1))
@@ -191,8 +191,8 @@ func TestIndexDamage(t *testing.T) {
 	t.Logf("%d flips found in %d bytes", found, size)
 }
 
-// allRight reads the first two segments from their files, with new caches. Open would
-// create a new segment each time.
+// allRight reads the first two segments from their files, with new caches. It avoids Open, which
+// would create a new segment each time.
 func allRight(m *vfstest.Mem, old *WAL, all map[Stream][]Located) error {
 	fresh := &WAL{o: old.o, fs: m, groups: map[uint64]*Group{}, lasts: map[uint64]uint64{},
 		files: &fileCache{fs: m, dir: "wal", open: map[string]*openFile{}}, blocks: newBlockCache(1 << 20)}

@@ -9,8 +9,8 @@ import (
 	"github.com/wiber/wiber/member/sim/planted"
 )
 
-// Lookups of batches cover the segments with an index file. They rely on no order of the segments:
-// a batch may be in several, and expired ones may be missing anywhere.
+// Lookups of batches cover the segments with an index file. They do not assume any order of the
+// segments: a batch may be in several segments, and expired batches may be missing anywhere.
 
 // part has the batches of a stream in one index file.
 type part struct {
@@ -25,8 +25,8 @@ func (w *WAL) searched() []*segment {
 	return slices.DeleteFunc(slices.Concat(w.archive, w.segments), func(s *segment) bool { return s.index == nil && s.lost == nil })
 }
 
-// parts calls fn with the parts of a stream until it is done. If it never is, parts returns the
-// first error, because the wanted batch may be in a damaged file.
+// parts calls fn for each part of a stream until fn returns done. If fn never does, parts returns
+// the first error, because the wanted batch may be in a damaged file.
 func (w *WAL) parts(s Stream, fn func(part) (done bool, err error)) (first error) {
 	for _, seg := range slices.Backward(w.searched()) {
 		if seg.lost != nil {
@@ -55,23 +55,23 @@ func (p part) seek(fn func(StreamRecord) bool) (uint64, error) {
 	return i, nil
 }
 
-// Scan returns up to max consecutive batches of a stream in ascending order, from the one that
-// contains from.
+// Scan returns up to max consecutive batches of a stream in ascending order, starting with the
+// batch that contains the offset from.
 func (w *WAL) Scan(s Stream, from uint64, max int) ([]Located, error) {
 	return w.walk(s, from, max, false)
 }
 
-// ScanBack returns up to max consecutive batches of a stream in descending order, from the one that
-// contains until-1.
+// ScanBack returns up to max consecutive batches of a stream in descending order, starting with the
+// batch that contains the offset until-1.
 func (w *WAL) ScanBack(s Stream, until uint64, max int) ([]Located, error) {
 	return w.walk(s, until-1, max, true)
 }
 
-// walk looks at each index file at most once. It returns an error only if it finds no batch; otherwise
-// the caller's next lookup gets it.
+// walk implements Scan and ScanBack. It visits each index file at most once. It returns an error
+// only if it found no batch; otherwise the caller's next lookup hits the error.
 func (w *WAL) walk(s Stream, offset uint64, max int, back bool) ([]Located, error) {
 	k := walker{offset: offset, max: max, back: back}
-	var waiting []part // with other offsets, which may follow
+	var waiting []part // parts that do not contain the current offset, but may be needed later
 	err := w.parts(s, func(p part) (bool, error) {
 		if waiting = append(waiting, p); !k.in(p) {
 			return false, nil
@@ -96,7 +96,7 @@ func (w *WAL) walk(s Stream, offset uint64, max int, back bool) ([]Located, erro
 
 // walker collects consecutive batches.
 type walker struct {
-	offset uint64 // in the next batch
+	offset uint64 // an offset in the next batch to collect
 	max    int
 	back   bool
 	found  []Located
@@ -194,7 +194,8 @@ func (w *WAL) Usage(number uint64, fn func(Usage)) error {
 }
 
 // Batches returns the live batches of a range of entries, in any order and possibly more than once.
-// first returns the first live offset of a stream, math.MaxUint64 if it is not one of the group.
+// The function first returns the first live offset of a stream, or math.MaxUint64 if the stream
+// does not belong to the group.
 func (w *WAL) Batches(r GroupRange, first func(Stream) uint64) (found []Located, err error) {
 	overlaps := func(o GroupRange) bool { return o.Group == r.Group && o.First <= r.Last && o.Last >= r.First }
 	for _, seg := range w.searched() {

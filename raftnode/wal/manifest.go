@@ -17,8 +17,8 @@ const (
 	maxManifestBytes = 256 << 20
 )
 
-// manifest says where the raft log begins, and which other files contain messages. A log from
-// which nothing was freed, and that has no store segments, has none.
+// manifest says where the raft log begins, and which other files contain messages. A log has no
+// manifest until a segment is freed or a store segment is added.
 type manifest struct {
 	First   uint64          `json:"first"`  // the first segment of the raft log
 	Starts  []uint64        `json:"starts"` // see WAL.Starts
@@ -43,7 +43,7 @@ type manifestFile struct {
 	Groups []GroupRange `json:"groups"`
 }
 
-// sealManifest returns the file with a manifest's JSON.
+// sealManifest adds the header to a manifest's JSON and returns the file's content.
 func sealManifest(text []byte) []byte {
 	b := le.AppendUint32([]byte(manifestMagic), formatVersion)
 	return append(le.AppendUint32(b, crc32.Checksum(text, castagnoli)), text...)

@@ -35,9 +35,9 @@ type Options struct {
 	Dir string
 	// Rand is the source of the segments' lives; Append and Store both read it. Default: crypto/rand.
 	Rand io.Reader
-	// SegmentBytes is the size of the segments that PrepareSpare creates, except for the
-	// first ones after a start, which are smaller. With larger ones there are fewer
-	// checkpoints, and a start applies more entries. Default: 64 MiB.
+	// SegmentBytes is the size of the segments that PrepareSpare creates, except for the first ones
+	// after a start, which are smaller. Larger segments mean fewer checkpoints, but more entries to
+	// apply at startup. Default: 64 MiB.
 	SegmentBytes int64
 	// FirstSegmentBytes is the size of segments that Open or Append create because there
 	// is no spare. Default: 4 MiB.
@@ -102,15 +102,15 @@ var ErrTooLarge = errors.New("wal: append exceeds the maximum frame size")
 // Recovery describes the log that Open has read.
 type Recovery struct {
 	Segments   int    // segments on disk, before the new one
-	Indexed    int    // of them, with an index file: not scanned
+	Indexed    int    // segments that were not scanned because they have an index file
 	Frames     uint64 // valid frames read
 	TornBytes  int64  // bytes after the end of the log that are not zero
 	TornFrames int    // valid frames after the end, which are lost because an earlier one is incomplete
 	Synced     Pos    // the largest synced-through: everything before it was durable
 	End        Pos    // the end of the log
 	Groups     []GroupRange
-	// DamagedIndexes are index files that could not be used. They were renamed to their names with
-	// ".damaged", unless the log is ReadOnly, and their segments were read instead.
+	// DamagedIndexes are index files that could not be used. Their segments were scanned instead.
+	// Unless the log is ReadOnly, the files were renamed with the suffix ".damaged".
 	DamagedIndexes []*CorruptError
 }
 
@@ -118,11 +118,11 @@ type Recovery struct {
 type GroupRange struct {
 	Group uint64 `json:"group"`
 	First uint64 `json:"first"`
-	Last  uint64 `json:"last"` // below First: none
+	Last  uint64 `json:"last"` // less than First if the range is empty
 }
 
-// Sealed is a sealed segment without an index file. The file can be created when
-// each group has applied its entries up to Last.
+// Sealed is a sealed segment without an index file. The index file can be created when each group
+// has applied its entries up to Last.
 type Sealed struct {
 	Number uint64
 	Groups []GroupRange // by group
@@ -134,9 +134,9 @@ type Stream struct {
 	Partition uint32
 }
 
-// StreamRecord is a batch of a stream in an index file: Count messages, the first
-// with the offset Base, with the timestamp TS, from the entry (Term, Index). It has
-// Len bytes at Offset in its segment.
+// StreamRecord describes one batch in an index file. The batch has Count messages starting at
+// offset Base, has the timestamp TS, and comes from the entry (Term, Index). It occupies Len bytes
+// at Offset in its segment.
 type StreamRecord struct {
 	Stream
 	Base        uint64

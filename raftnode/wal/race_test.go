@@ -8,9 +8,9 @@ import (
 	"github.com/wiber/wiber/raftnode/vfs"
 )
 
-// TestConcurrent runs the log as a node does: one goroutine appends, others
-// read entries and bytes, prepare segments and write index files. The race
-// detector and the contents decide.
+// TestConcurrent runs the log as a node does: one goroutine appends, others read entries and bytes,
+// prepare segments and write index files. It checks the data that was read, and relies on the race
+// detector.
 func TestConcurrent(t *testing.T) {
 	o := small(vfs.OS{}, 1)
 	o.Dir = t.TempDir()

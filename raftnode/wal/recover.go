@@ -120,7 +120,7 @@ func (w *WAL) open() error {
 	if w.o.ReadOnly {
 		w.err = ErrReadOnly
 		if n := len(w.segments); n > 0 {
-			w.segments[n-1].sealed = true // nothing follows in it
+			w.segments[n-1].sealed = true // nothing will be appended to it
 		}
 		return nil
 	}
@@ -328,8 +328,8 @@ func (w *WAL) scan(seg *segment, h header) (uint64, error) {
 	}
 	defer f.Close()
 	if !seg.sealed {
-		// Everything that is read next counts as durable. So the page cache is written
-		// to the device, and then read from there.
+		// Everything that recovery reads is treated as durable. So sync the file and evict it from the
+		// page cache, to read what is really on the device.
 		if err := f.Sync(); err != nil {
 			return 0, fmt.Errorf("wal: recover: %w", err)
 		}
@@ -398,7 +398,7 @@ func (w *WAL) endOfLog(seg *segment, name string, fr *frames, reason error) erro
 		return &CorruptError{name, fr.off, fmt.Errorf("%w; a later frame reports that everything up to %d was durable", reason, synced)}
 	}
 	if w.first > 1 && !fr.traces {
-		used = fr.off // the file may be reused, and then has old bytes instead of zeros
+		used = fr.off // a reused file contains old data instead of zeros
 	}
 	w.recovered.TornFrames, w.recovered.TornBytes = count, used-fr.off
 	w.recovered.Synced = Pos{seg.number, max(fr.synced, headerBytes)}
@@ -427,9 +427,9 @@ func (w *WAL) recoveredGroups() error {
 	return nil
 }
 
-// trim removes the zeros after the end of the log from the segment that recovery has
-// sealed, so that restarts do not fill the disk. If there is other data, the file is
-// not truncated. Errors are ignored, because they only cost space.
+// trim truncates the trailing zeros of the segment that recovery has sealed, so that restarts do
+// not fill the disk. A file with torn data after the end of the log is left as it is. Errors are
+// ignored, because they only waste space.
 func (w *WAL) trim() {
 	if len(w.segments) < 2 || w.recovered.TornBytes > 0 {
 		return

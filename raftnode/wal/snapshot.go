@@ -15,8 +15,8 @@ type Snapshot struct {
 	At    Pos    `json:"at"`
 }
 
-// NewSnapshot returns a snapshot for Restore. Nothing may be appended to the group until then, and
-// Stored must have reached index.
+// NewSnapshot returns a snapshot to pass to Restore. Nothing may be appended to the group between
+// the two calls, and Stored must have reached index.
 func (g *Group) NewSnapshot(index, term uint64) Snapshot {
 	g.w.mu.RLock()
 	defer g.w.mu.RUnlock()
@@ -24,8 +24,8 @@ func (g *Group) NewSnapshot(index, term uint64) Snapshot {
 	return Snapshot{g.id, index, term, Pos{active.number, active.end}}
 }
 
-// Restore discards all entries of the group; the next one follows the snapshot. The caller must have
-// saved the snapshot in one step with the state, and passes it to Open from now on.
+// Restore discards all entries of the group; the next entry follows the snapshot. The caller must
+// have saved the snapshot atomically with the group's state, and must pass it to Open from now on.
 func (g *Group) Restore(s Snapshot) {
 	g.w.mu.Lock()
 	defer g.w.mu.Unlock()
@@ -48,7 +48,7 @@ func committed(hs *raftpb.HardState, index uint64) *raftpb.HardState {
 	return &raftpb.HardState{Term: new(hs.GetTerm()), Vote: new(hs.GetVote()), Commit: &index}
 }
 
-// reset makes the group an empty log after an entry.
+// reset empties the group's log, so that it continues after the entry (index, term).
 func (g *Group) reset(index, term uint64) {
 	g.w.tail.drop(g, len(g.tail))
 	g.base, g.last, g.tailFirst = index, index, index+1
@@ -64,7 +64,7 @@ func (g *Group) compact(index uint64) {
 	}
 }
 
-// recover is apply for a record that Open has read. It skips entries from before a snapshot.
+// recover applies a record that Open has read, but skips entries from before a snapshot.
 func (g *Group) recover(seg *segment, r record) error {
 	if at := g.begins; r.kind == kindEntries && (seg.number < at.Segment || seg.number == at.Segment && r.off < at.Offset) {
 		seg.include(GroupRange{g.id, r.first, min(r.first+uint64(r.count)-1, g.base)})

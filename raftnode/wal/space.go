@@ -10,7 +10,8 @@ import (
 // Nothing was written, and the call can be repeated.
 var ErrNoSpace = errors.New("wal: the disk is full")
 
-// fail returns the result of a write. Any error except ErrNoSpace ends the log.
+// fail records and returns the result of a write. After any error except ErrNoSpace, all further
+// writes fail.
 func (w *WAL) fail(err error) error {
 	if !errors.Is(err, ErrNoSpace) {
 		w.err = err
@@ -18,9 +19,9 @@ func (w *WAL) fail(err error) error {
 	return err
 }
 
-// rollError returns ErrNoSpace if a roll has failed because the disk is full. The new segment may
-// already have its name, and its header says where the active one ends. So that one takes no more
-// frames, and the next roll replaces the new one.
+// rollError converts ENOSPC from a roll to ErrNoSpace. The new segment may already exist under its
+// final name, with a header that records where the active segment ends. So no more frames may be
+// added to the active segment, and the next roll replaces the new segment.
 func (w *WAL) rollError(err error) error {
 	if !errors.Is(err, syscall.ENOSPC) {
 		return err

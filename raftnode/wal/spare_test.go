@@ -10,8 +10,8 @@ import (
 	"go.etcd.io/raft/v3/raftpb"
 )
 
-// A next segment for which the disk has no room leaves nothing behind: what is
-// left of the disk belongs to index files and checkpoints.
+// If a spare does not fit on the disk, its file is removed, because index files and checkpoints
+// need the remaining space.
 func TestASpareThatDoesNotFitLeavesNothingBehind(t *testing.T) {
 	f := vfstest.NewFault(vfstest.NewMem(seeded(1)))
 	w := mustOpen(t, small(f, 1))
@@ -29,8 +29,8 @@ func TestASpareThatDoesNotFitLeavesNothingBehind(t *testing.T) {
 	}
 }
 
-// A young log does not wait for more zeros than it needs: each spare is twice as large
-// as the previous one.
+// Spares start small, so that a new log writes few zeros. Each is twice as large as the previous
+// one.
 func TestSparesGrow(t *testing.T) {
 	m := vfstest.NewMem(seeded(1))
 	o := small(m, 1)

@@ -7,8 +7,8 @@ import (
 )
 
 // Store writes a store segment, which contains the live batches of a range of one group's entries.
-// Readers find them after Commit. A range without batches needs no file. After an error, call Abort.
-// It is for the goroutine that calls Commit.
+// Readers find them after Commit. A range without batches needs no file. After an error, call
+// Abort. Only the goroutine that calls Commit may use a Store.
 type Store struct {
 	GroupRange
 	w       *WAL
@@ -18,7 +18,7 @@ type Store struct {
 	records []StreamRecord
 }
 
-// StoreOverhead is more than the bytes of a small store segment that are not batches.
+// StoreOverhead is an upper bound for the size of a small store segment, excluding its batches.
 const StoreOverhead = 2 * headerBytes
 
 // NewStore begins a store segment.

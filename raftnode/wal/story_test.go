@@ -11,8 +11,7 @@ import (
 	"github.com/wiber/wiber/raftnode/vfs/vfstest"
 )
 
-// TestStories runs the files of testdata/stories: one log each, told step by
-// step.
+// TestStories runs the files in testdata/stories. Each file drives one log step by step.
 func TestStories(t *testing.T) {
 	if planted.Bug == planted.TruncateOnCRC {
 		t.Skip("built with a bug that the stories tell of")
@@ -50,12 +49,12 @@ func (s *story) step(d *datadriven.TestData) (string, error) {
 		before := s.w.Syncs()
 		err := s.w.Idle()
 		return fmt.Sprintf("%d syncs\n", s.w.Syncs()-before), err
-	case "power-off": // after=k: in the k-th change from now on
+	case "power-off": // after=k: fail during the k-th change from now
 		k := 0
 		d.ScanArgs(s.t, "after", &k)
 		s.disk.PowerOffAfter(k)
 		return "", nil
-	case "crash": // [try=n]: what is not synced is lost in part; the n-th way
+	case "crash": // [try=n]: lose part of the unsynced data; n selects the random outcome
 		try := 1
 		if d.HasArg("try") {
 			d.ScanArgs(s.t, "try", &try)
@@ -66,9 +65,9 @@ func (s *story) step(d *datadriven.TestData) (string, error) {
 		s.disk = s.disk.Crash()
 		s.w = nil
 		return "", nil
-	case "log": // group=1: what it has
+	case "log": // group=1: print the group's hard state and entries
 		return s.log(d)
-	case "frames": // segment=1: its header and what lies in it
+	case "frames": // segment=1: print its header and frames
 		return s.frames(d)
 	case "index": // segment=1: write its index file
 		n := uint64(0)
@@ -188,8 +187,8 @@ func (s *story) log(d *datadriven.TestData) (string, error) {
 	return s.group(id), nil
 }
 
-// group describes a group: its hard state and its entries by terms. Every
-// entry is read and compared with what run makes.
+// group describes a group: its hard state and its entries by terms. Every entry is read and
+// compared with the entry that run generates.
 func (s *story) group(id uint64) string {
 	g := s.w.Group(id)
 	hs, _, _ := g.InitialState()
@@ -269,7 +268,7 @@ func (s *story) copy(d *datadriven.TestData) (string, error) {
 	return "", s.overwrite(to, data[at:at+n], at)
 }
 
-// overwrite changes a file behind the log's back.
+// overwrite modifies a file directly, bypassing the log.
 func (s *story) overwrite(name string, data []byte, at int64) error {
 	f, err := s.disk.Open("wal/" + name)
 	if err != nil {

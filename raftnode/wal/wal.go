@@ -12,8 +12,9 @@ import (
 	"github.com/wiber/wiber/timesvc/latency"
 )
 
-// WAL is the log. Append and Idle are for one goroutine, the append loop. WriteIndex, Check,
-// Commit, Group.Restore and Stores are for another one. All other methods may be called by any.
+// WAL is the write-ahead log. Append and Idle must be called from a single goroutine, the append
+// loop. WriteIndex, Check, Commit, Group.Restore and the methods of Store must be called from one
+// other goroutine. All other methods may be called from any goroutine.
 type WAL struct {
 	o         Options
 	fs        vfs.FS
@@ -24,29 +25,29 @@ type WAL struct {
 	files     *fileCache
 	blocks    *blockCache
 
-	// The append loop's own.
-	file   vfs.File // the active segment's
+	// Owned by the append loop.
+	file   vfs.File // the active segment's file
 	life   uint64
 	room   int64  // the active segment's size
 	off    int64  // where the next frame goes
-	synced int64  // up to here an fdatasync covers the active segment
+	synced int64  // the active segment is synced up to this offset
 	number uint64 // of the next frame
 	buf    []byte
-	lasts  map[uint64]uint64 // scratch of check
-	quiet  bool              // the disk says that everything is durable
-	err    error             // the first error; the log is dead
+	lasts  map[uint64]uint64 // scratch space for check
+	quiet  bool              // the last frame records that all earlier frames are synced; see Idle
+	err    error             // the first error; all further writes fail
 
 	pins     sync.RWMutex // see Pin; taken before mu
 	mu       sync.RWMutex // guards what follows; not held across a sync
 	groups   map[uint64]*Group
 	segments []*segment  // the raft log, by number; the last is the active one
-	before   []groupLast // lasts of the segment before these
+	before   []groupLast // segment.lasts of the segment before segments[0]
 	archive  []*segment  // by number
 	reusable []string    // names of freed files
 	tail     tailBudget
 
-	spareMu  sync.Mutex   // held while a spare is made
-	prepared int64        // the size of the last spare that was made, under spareMu
+	spareMu  sync.Mutex   // held while a spare is created
+	prepared int64        // the size of the previous spare; guarded by spareMu
 	spare    atomic.Int64 // the size of the prepared file, 0 if there is none
 	syncs    latency.Histogram
 	written  atomic.Uint64
@@ -57,10 +58,10 @@ type WAL struct {
 type segment struct {
 	number, life uint64
 	end          int64      // of the valid frames
-	sealed       bool       // the next segment says where this one ends
-	index        *indexFile // nil: its entries are in memory
-	// lasts are the groups' last entries when the segment was sealed, for
-	// its index file: entries that a later segment replaced are counted.
+	sealed       bool       // the next segment's header records where this one ends
+	index        *indexFile // nil while the positions of its entries are in memory
+	// lasts holds each group's last index at the time the segment was sealed, for the index file. It
+	// counts entries even if a later segment has replaced them.
 	lasts  []groupLast
 	ranges []GroupRange  // see Segment.Groups
 	lost   *CorruptError // see Segment.Lost
@@ -107,7 +108,7 @@ func (w *WAL) append(recs []Record) error {
 	return w.publish(recs, at, sync || rolled, rolled)
 }
 
-// check validates records against the log, and says whether they need a sync.
+// check validates records against the log, and reports whether they need a sync.
 func (w *WAL) check(recs []Record) (sync bool, err error) {
 	clear(w.lasts)
 	for _, r := range recs {
@@ -159,8 +160,7 @@ func (w *WAL) encode(b []byte, recs []Record) []byte {
 	return b
 }
 
-// appendStates encodes the hard states of all groups: a new segment begins
-// with them.
+// appendStates encodes the hard states of all groups. Every new segment begins with them.
 func (w *WAL) appendStates(b []byte) []byte {
 	w.mu.RLock()
 	defer w.mu.RUnlock()
@@ -172,8 +172,8 @@ func (w *WAL) appendStates(b []byte) []byte {
 	return b
 }
 
-// write puts one frame, whose head is still empty, at the end of the active
-// segment, and returns the offset of its payload.
+// write fills in the head of the frame in b, writes the frame at the end of the active segment, and
+// returns the offset of its payload.
 func (w *WAL) write(b []byte, sync bool) (payload int64, err error) {
 	at := w.off
 	frame{number: w.number, synced: w.synced}.seal(b, w.life, at)
@@ -192,9 +192,9 @@ func (w *WAL) write(b []byte, sync bool) (payload int64, err error) {
 	return at + frameHead, nil
 }
 
-// pad fills the block in which a frame ends with zeros if the frame begins
-// that block: what lies there now is zero or nothing anybody needs, and a
-// block that is written whole does not have to be read first.
+// pad extends a frame with zeros to the end of its last block, unless earlier frames share that
+// block. The padding overwrites only unused bytes, and the kernel does not have to read a block
+// that is written in full.
 func (w *WAL) pad(b []byte, at int64) []byte {
 	end := at + int64(len(b))
 	full := min((end+blockBytes-1)/blockBytes*blockBytes, w.room)
@@ -257,9 +257,9 @@ func (w *WAL) publish(recs []Record, at int64, synced, rolled bool) error {
 	return nil
 }
 
-// Idle makes everything appended provably durable: what an unsynced frame holds
-// is synced, and an empty frame says so. Call it when nothing was appended for
-// 100 ms. It does nothing if the disk says so already.
+// Idle syncs any unsynced frames, and then writes an empty frame that records the sync, so that
+// recovery can tell damage from a torn write. Call it when nothing was appended for 100 ms. It does
+// nothing if there was no append since the last call.
 func (w *WAL) Idle() error {
 	if w.err != nil || w.quiet {
 		return w.err
@@ -290,10 +290,9 @@ func (w *WAL) idle() error {
 	return w.publish(nil, at, true, rolled)
 }
 
-// roll seals the active segment and begins the next, in which a frame of need
-// bytes fits. The order matters: the old segment is synced before the new
-// header says where it ends, the new header is on the disk before the file gets
-// its name, and the name before somebody else is told of it (Begun).
+// roll seals the active segment and starts a new one with room for a frame of need bytes. The order
+// matters: sync the old segment, write and sync the new header (which records where the old segment
+// ends), give the new file its final name, and only then call Options.Begun.
 func (w *WAL) roll(need int64) error {
 	if w.synced < w.off {
 		if err := w.sync(); err != nil {
@@ -318,7 +317,7 @@ func (w *WAL) newLife() (life uint64, err error) {
 	return life, nil
 }
 
-// begin makes the segment that h describes but for its life.
+// begin creates the segment that h describes, with a new life, and makes it the active one.
 func (w *WAL) begin(h header, need int64) (err error) {
 	for h.life == 0 || h.life == h.prevLife {
 		if h.life, err = w.newLife(); err != nil {
@@ -338,7 +337,7 @@ func (w *WAL) begin(h header, need int64) (err error) {
 		err = w.fs.Rename(temp, name)
 	}
 	if err == nil && temp == w.path(spareName) {
-		defer w.spare.Store(0) // only then may PrepareSpare take the name again
+		defer w.spare.Store(0) // PrepareSpare may reuse the name only after begin has returned
 	}
 	if err == nil {
 		err = w.fs.SyncDir(w.o.Dir)
@@ -362,8 +361,8 @@ func (w *WAL) begin(h header, need int64) (err error) {
 	return nil
 }
 
-// empty returns a zeroed file of at least need bytes: the spare if it is ready
-// and large enough, else a small one that is made now.
+// empty returns an unused file of at least need bytes: the spare if it is ready and large enough,
+// otherwise a newly created small file.
 func (w *WAL) empty(need int64) (f vfs.File, name string, size int64, err error) {
 	if size = w.spare.Load(); size >= need {
 		name = w.path(spareName)
@@ -376,24 +375,24 @@ func (w *WAL) empty(need int64) (f vfs.File, name string, size int64, err error)
 	return f, name, size, err
 }
 
-// zeroed makes a file of zeros under a temporary name.
+// zeroed creates a zero-filled file under a temporary name.
 func (w *WAL) zeroed(name string, size int64) (vfs.File, error) {
-	_ = w.fs.Remove(name) // left over from a crash; Create says so if it stays
+	_ = w.fs.Remove(name) // left over from a crash; if it cannot be removed, Create fails
 	f, err := w.fs.Create(name)
 	if err != nil {
 		return nil, err
 	}
 	if err := f.Zero(size); err != nil {
 		f.Close()
-		_ = w.fs.Remove(name) // on a full disk, what it holds is needed
+		_ = w.fs.Remove(name) // free the space, in case the disk is full
 		return nil, err
 	}
 	return f, nil
 }
 
-// NeedsSpare says that PrepareSpare should be called, from another goroutine:
-// there is no spare, and the active segment holds more than a quarter of
-// FirstSegmentBytes. A node that does nothing prepares nothing.
+// NeedsSpare reports whether PrepareSpare should be called (from another goroutine). It returns
+// true if there is no spare and the active segment holds more than a quarter of FirstSegmentBytes,
+// so an idle node never prepares a spare.
 func (w *WAL) NeedsSpare() bool {
 	if w.spare.Load() > 0 {
 		return false
@@ -403,10 +402,9 @@ func (w *WAL) NeedsSpare() bool {
 	return w.segments[len(w.segments)-1].end-headerBytes > w.o.FirstSegmentBytes/4
 }
 
-// PrepareSpare makes the next segment's file: a freed one, or a new one with zeros.
-// It returns at once if there is one. Each spare is twice as large as the previous
-// one, up to SegmentBytes, because writing zeros slows down the syncs of Append, and
-// a young log should not wait for more of them than it needs.
+// PrepareSpare prepares the file for the next segment, by reusing a freed file or creating a
+// zero-filled one. It returns immediately if a spare exists. Writing zeros slows down the syncs of
+// Append, so spares start small and double in size up to SegmentBytes.
 func (w *WAL) PrepareSpare() error {
 	w.spareMu.Lock()
 	defer w.spareMu.Unlock()
@@ -439,7 +437,7 @@ func (w *WAL) PrepareSpare() error {
 	return nil
 }
 
-// Group returns the group with this id, and makes an empty one if there is none.
+// Group returns the group with this id, creating an empty one if needed.
 func (w *WAL) Group(id uint64) *Group {
 	w.mu.RLock()
 	g := w.groups[id]
@@ -470,7 +468,7 @@ func (w *WAL) lastsLocked() []groupLast {
 	return lasts
 }
 
-// groupIDs returns the groups in order; mu is held.
+// groupIDs returns the sorted ids of all groups. The caller must hold mu.
 func (w *WAL) groupIDs() []uint64 {
 	ids := make([]uint64, 0, len(w.groups))
 	for id := range w.groups {
@@ -480,8 +478,8 @@ func (w *WAL) groupIDs() []uint64 {
 	return ids
 }
 
-// ReadAt reads len(p) bytes from one segment. It may run beside Append. What
-// it returns carries no checksum of the log's: the reader checks the command's.
+// ReadAt reads len(p) bytes from one segment. It may run concurrently with Append. It does not
+// verify the log's checksums; the caller must verify the command's own checksum.
 func (w *WAL) ReadAt(p []byte, pos Pos) error {
 	w.mu.RLock()
 	seg := w.segmentLocked(pos.Segment)
@@ -508,28 +506,28 @@ func (w *WAL) segmentLocked(number uint64) *segment {
 	return nil
 }
 
-// Starts returns the starts of the node in which the log was written, by the numbers that
-// were their Options.Start, the present one at the end. It must not be changed.
+// Starts returns the Options.Start of every process that has written the log, ending with the
+// current one. The result must not be modified.
 func (w *WAL) Starts() []uint64 { return w.starts }
 
-// Recovered tells what Open found.
+// Recovered returns what Open found.
 func (w *WAL) Recovered() Recovery { return w.recovered }
 
 // SyncTimes returns how long the fdatasyncs of Append and Idle took since Open.
 func (w *WAL) SyncTimes() latency.Snapshot { return w.syncs.Snapshot() }
 
-// Syncs counts them.
+// Syncs returns the number of fdatasyncs by Append and Idle since Open.
 func (w *WAL) Syncs() uint64 { return w.SyncTimes().Count() }
 
 // Frames counts the frames written since Open.
 func (w *WAL) Frames() uint64 { return w.written.Load() }
 
-// Bytes counts the bytes of those frames.
+// Bytes returns the total size of the frames that were written.
 func (w *WAL) Bytes() uint64 { return w.bytes.Load() }
 
 // Preads counts the reads of the disk since Open, by any caller.
 func (w *WAL) Preads() uint64 { return w.files.preads.Load() }
 
-// Close closes the files. It syncs nothing; call Idle before it. No other call
-// may run or follow.
+// Close closes the files without syncing them; call Idle first. No other method may be called
+// during or after Close.
 func (w *WAL) Close() error { return w.files.close() }

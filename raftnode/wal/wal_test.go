@@ -18,7 +18,7 @@ import (
 	"go.etcd.io/raft/v3/raftpb"
 )
 
-// randReader makes lives from a seeded generator.
+// randReader generates segment lives from a seeded generator.
 type randReader struct{ r *rand.Rand }
 
 func (r randReader) Read(p []byte) (int, error) {
@@ -60,8 +60,8 @@ func entry(term, index uint64, data []byte) *raftpb.Entry {
 	return &raftpb.Entry{Term: &term, Index: &index, Type: &typ, Data: data}
 }
 
-// run returns entries first..last of a term, each with size bytes of data that
-// name group, index and term.
+// run returns entries first..last of a term, each with size bytes of data derived from its group,
+// index and term.
 func run(group, term, first, last uint64, size int) []*raftpb.Entry {
 	var list []*raftpb.Entry
 	for i := first; i <= last; i++ {
@@ -70,7 +70,7 @@ func run(group, term, first, last uint64, size int) []*raftpb.Entry {
 			data = append(data, data...)
 		}
 		if size == 0 {
-			data = nil // as raft's empty entries are
+			data = nil // like raft's empty entries
 		}
 		list = append(list, entry(term, i, data[:size:size]))
 	}
@@ -159,7 +159,7 @@ func TestAppendAndReopen(t *testing.T) {
 	}
 }
 
-// TestStorage holds Group to the rules of raft.Storage.
+// TestStorage checks that Group follows the contract of raft.Storage.
 func TestStorage(t *testing.T) {
 	w := mustOpen(t, small(vfstest.NewMem(seeded(1)), 1))
 	g := w.Group(5)
@@ -203,8 +203,8 @@ func limitEntries(entries []*raftpb.Entry, max uint64) int {
 	return len(limit(entries, max))
 }
 
-// TestSyncs counts the fsyncs: one for entries, a term or a vote, none for a
-// commit, and an idle log stays silent.
+// TestSyncs counts fsyncs. New entries, a new term or a new vote need one. A new commit index needs
+// none, and neither does a log that stays idle.
 func TestSyncs(t *testing.T) {
 	w := mustOpen(t, small(vfstest.NewMem(seeded(1)), 1))
 	steps := []struct {
@@ -250,7 +250,7 @@ func TestSyncsAreTimed(t *testing.T) {
 	}
 }
 
-// TestDurableCommit: a commit counts as durable only after a sync.
+// A commit index counts as durable only after a sync.
 func TestDurableCommit(t *testing.T) {
 	w := mustOpen(t, small(vfstest.NewMem(seeded(1)), 1))
 	mustAppend(t, w, Record{Group: 1, HardState: hard(1, 0, 0), Entries: run(1, 1, 1, 4, 3)})
@@ -266,8 +266,8 @@ func TestDurableCommit(t *testing.T) {
 	}
 }
 
-// TestContiguous: what would leave a gap, go back or not fit is refused, and
-// ends the log.
+// An append that would leave a gap, lower the term or is otherwise invalid is rejected, and all
+// later appends fail.
 func TestContiguous(t *testing.T) {
 	for name, recs := range map[string][]Record{
 		"a gap":                {{Group: 1, Entries: run(1, 1, 5, 6, 1)}},
@@ -291,7 +291,7 @@ func TestContiguous(t *testing.T) {
 	}
 }
 
-// TestTwoRecordsOfOneGroup: the second cuts what the first wrote.
+// If an append has two records of one group, the second may replace entries of the first.
 func TestTwoRecordsOfOneGroup(t *testing.T) {
 	m := vfstest.NewMem(seeded(1))
 	w := mustOpen(t, small(m, 1))
@@ -335,7 +335,7 @@ func TestNoPread(t *testing.T) {
 	}
 }
 
-// TestReadsJoin: a follower that was away costs few reads.
+// Adjacent entries are read together, so a follower that catches up causes few disk reads.
 func TestReadsJoin(t *testing.T) {
 	o := small(vfstest.NewMem(seeded(1)), 1)
 	o.SegmentBytes, o.FirstSegmentBytes, o.TailBytes = 1<<20, 1<<20, 1
@@ -356,8 +356,8 @@ func TestReadsJoin(t *testing.T) {
 	}
 }
 
-// TestSpare: the next segment is prepared beside the appends and then used; if
-// it is not there or too small, the log goes on all the same.
+// The next segment is prepared in the background and then used. If the spare is missing or too
+// small, appends still succeed.
 func TestSpare(t *testing.T) {
 	m := vfstest.NewMem(seeded(1))
 	w := mustOpen(t, small(m, 1))
@@ -402,8 +402,8 @@ func TestSpare(t *testing.T) {
 	}
 }
 
-// TestD3FailedWriteEndsTheLog: after a failed write or sync every call returns
-// the error, and nothing of the append is visible.
+// D3: after a failed write or sync every call returns the error, and nothing of the append is
+// visible.
 func TestD3FailedWriteEndsTheLog(t *testing.T) {
 	for _, rule := range []vfstest.Rule{
 		{Op: vfstest.OpSync, Name: segmentSuffix, Err: errors.New("input/output error")},
@@ -413,7 +413,7 @@ func TestD3FailedWriteEndsTheLog(t *testing.T) {
 		w := mustOpen(t, small(f, 1))
 		mustAppend(t, w, Record{Group: 1, Entries: run(1, 1, 1, 3, 5)})
 		rule.Count = 1
-		// The active segment was made under another name.
+		// The active segment was created under a temporary name.
 		rule.Name = ""
 		f.Add(rule)
 		err := w.Append([]Record{{Group: 1, Entries: run(1, 1, 4, 4, 5)}})
@@ -429,7 +429,7 @@ func TestD3FailedWriteEndsTheLog(t *testing.T) {
 	}
 }
 
-// A log can be read on a disk that takes no more writes.
+// A log can be read on a disk that rejects writes.
 func TestReadOnlyWritesNothing(t *testing.T) {
 	f := vfstest.NewFault(vfstest.NewMem(seeded(1)))
 	o := small(f, 1)
@@ -471,8 +471,7 @@ func TestOpenErrors(t *testing.T) {
 	}
 }
 
-// Entries that were read back hold no memory of the other groups' entries that
-// lie between them.
+// Entries read from disk do not retain the memory of other groups' entries stored between them.
 func TestReadEntriesHoldOnlyThemselves(t *testing.T) {
 	const groups, rounds, size = 16, 100, 10 << 10
 	fs := vfstest.NewMem(seeded(1))
@@ -489,7 +488,7 @@ func TestReadEntriesHoldOnlyThemselves(t *testing.T) {
 	heap := func() int64 {
 		var m runtime.MemStats
 		runtime.GC()
-		runtime.GC() // pools are empty after two
+		runtime.GC() // it takes two collections to empty a sync.Pool
 		runtime.ReadMemStats(&m)
 		return int64(m.HeapAlloc)
 	}
@@ -505,7 +504,7 @@ func TestReadEntriesHoldOnlyThemselves(t *testing.T) {
 	runtime.KeepAlive(entries)
 }
 
-// The newest segment says which start of the node wrote it.
+// The newest segment records which start of the node wrote it.
 func TestLastStart(t *testing.T) {
 	disk := vfstest.NewMem(seeded(3))
 	last := func() uint64 {

@@ -1,10 +1,10 @@
 // Package loglimit rate-limits log messages that others can trigger without limit: clients,
 // unknown hosts that connect to a port, misbehaving peers. Other messages are logged directly.
 //
-// Invariant: a logger writes each message at most once per Every, independent of its
-// attributes. The attribute count says how often it was logged since the previous line, if
-// more than once (TestOneLinePerPeriodWithACount). A few bytes are kept for each distinct
-// message, so messages must be constants.
+// Invariant: a logger writes each message at most once per Every, independent of its attributes. If
+// a message occurred more than once since its previous line, the "count" attribute says how often
+// (TestOneLinePerPeriodWithACount). A few bytes are kept for each distinct message, so messages
+// must be constants.
 //
 // The package reads no clock: it uses the times of the records. Start reading at New.
 package loglimit
@@ -25,9 +25,9 @@ func New(l *slog.Logger) *slog.Logger {
 	return slog.New(&handler{next: l.Handler(), counts: &counts{by: make(map[string]*count)}})
 }
 
-// Library returns a handler for the log of a library, whose messages are not constants. Each
-// record is logged to l as message, with the library's text in the attribute reason, so all of
-// them share one limit.
+// Library returns a handler for the log of a library, whose messages are not constants. Each record
+// is logged to l with the given message and with the library's text in the "reason" attribute, so
+// all records share one limit.
 func Library(l *slog.Logger, message string) slog.Handler {
 	return &library{New(l).Handler(), message}
 }
@@ -44,7 +44,7 @@ type counts struct {
 }
 
 type count struct {
-	n    int       // since the last line
+	n    int       // occurrences since the last line
 	next time.Time // earliest time of the next line
 }
 

@@ -8,9 +8,9 @@ import (
 	"github.com/wiber/wiber/timesvc"
 )
 
-// Virtual is a simulated time shared by any number of nodes. Each node has its own clock over
-// it, which can be set and can drift. Time only moves in Advance. A Virtual and its clocks are
-// not safe for concurrent use.
+// Virtual is a simulated time shared by any number of nodes. Each node has its own clock based on
+// it, which can be set and can drift. Time only moves in Advance. A Virtual and its clocks are not
+// safe for concurrent use.
 type Virtual struct {
 	start time.Time
 	now   time.Duration // since start
@@ -30,7 +30,7 @@ func (v *Virtual) Node(skew timesvc.Skew) *VirtualClock {
 	return &VirtualClock{v: v, born: v.now, skew: skew}
 }
 
-// VirtualClock is one node's clock over a Virtual. It has no timers.
+// VirtualClock is one node's clock, driven by a Virtual. It has no timers.
 type VirtualClock struct {
 	timesvc.Clock // nil
 

@@ -176,7 +176,7 @@ func (n *Mem) HealAll() {
 			}
 		}
 	}
-	clear(n.cuts) // of nodes that are not attached yet
+	clear(n.cuts) // also restore nodes that are not attached yet
 }
 
 // Severed reports whether one of the directions between two nodes is interrupted.
@@ -206,7 +206,8 @@ func (e *MemNode) Greet() {
 	}
 }
 
-// connected calls OnUp. For an earlier incarnation of the peer it first calls OnDown.
+// connected calls OnUp. If an earlier incarnation of the peer is still connected, it calls OnDown
+// first.
 func (e *MemNode) connected(peer *MemNode) {
 	if e.linked[peer.id] == peer {
 		return

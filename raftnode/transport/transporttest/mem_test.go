@@ -87,7 +87,8 @@ func (n *network) attach(id uint64) *MemNode {
 	})
 }
 
-// The same seed has the same faults, another seed has others, and each configured fault occurs.
+// The same seed produces the same faults, a different seed produces different ones, and each
+// configured fault occurs.
 func TestMemRepeatsExactly(t *testing.T) {
 	play := func(seed uint64) ([]string, MemStats) {
 		n := newNetwork(seed, MemFaults{MinDelay: time.Millisecond, MaxDelay: 9 * time.Millisecond, Loss: 0.1, Duplicate: 0.1, Late: 0.1, LateBy: time.Second})
@@ -129,7 +130,7 @@ func TestMemCutsOneDirection(t *testing.T) {
 	}
 }
 
-// A long interruption ends the connections in both directions. They are restored with it.
+// A long interruption ends the connections in both directions. They are restored when it ends.
 func TestMemEndsSilentConnections(t *testing.T) {
 	n := newNetwork(1, MemFaults{})
 	n.trace = nil

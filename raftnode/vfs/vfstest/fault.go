@@ -34,7 +34,7 @@ type Rule struct {
 	Name string
 	// After is the number of matching calls that succeed first.
 	After int
-	// Count is the number of calls that fail then; 0 means all.
+	// Count is the number of calls that fail after that; 0 means all.
 	Count int
 	// Err is the error; nil makes the call succeed, which is useful with Do.
 	Err error
@@ -54,7 +54,7 @@ type Fault struct {
 	free  func() int64 // see Limit
 }
 
-// NewFault returns fsys without rules.
+// NewFault wraps fsys. It starts without rules.
 func NewFault(fsys vfs.FS) *Fault { return &Fault{fs: fsys} }
 
 // Add adds a rule. The first matching rule applies.
@@ -78,7 +78,7 @@ func (f *Fault) ReadOnly() {
 	}
 }
 
-// hit returns the result of the matching rule: err to fail, torn to write the first half.
+// hit applies the matching rule. It returns the error to fail with, and whether the write is torn.
 func (f *Fault) hit(op Op, name string) (err error, torn bool) {
 	r := f.match(op, name)
 	if r == nil {

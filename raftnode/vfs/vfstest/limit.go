@@ -15,8 +15,8 @@ func (m *Mem) Bytes() (n int64) {
 	return n
 }
 
-// Limit makes writes fail with ENOSPC if a file would grow by more bytes than free returns. That is
-// also the result of Free. nil removes the limit.
+// Limit makes writes fail with ENOSPC if a file would grow by more bytes than free returns. Free
+// then returns the same value. A nil function removes the limit.
 func (f *Fault) Limit(free func() int64) {
 	f.mu.Lock()
 	defer f.mu.Unlock()

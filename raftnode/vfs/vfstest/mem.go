@@ -21,9 +21,10 @@ import (
 // ErrPowerOff is returned by all calls of a Mem without power.
 var ErrPowerOff = errors.New("vfs: power is off")
 
-// Mem is a file system in memory that simulates power failures. Each file has the content that
-// programs see, the content on disk, and the changes in between; each folder has the changes of its
-// names. Crash decides which changes have reached the disk, for each sector independently.
+// Mem is a file system in memory that simulates power failures. For each file it tracks the content
+// that programs see, the content on disk, and the unsynced writes. For each folder it tracks the
+// unsynced changes of names. Crash decides which changes have reached the disk, for each sector
+// independently.
 //
 // All random decisions use the generator passed to NewMem, so the same calls have the same effects.
 type Mem struct {
@@ -44,8 +45,8 @@ type memNode struct {
 	data    []byte // what programs see
 	disk    []byte // what certainly remains after a power failure
 	changes []change
-	// stale: a failed sync has marked pages as clean that are not on disk, so data is not disk plus
-	// changes.
+	// stale is set after a failed sync has marked unwritten pages as clean. From then on, data
+	// differs from disk with the changes applied.
 	stale bool
 }
 
@@ -104,8 +105,8 @@ func (m *Mem) Crash() *Mem {
 }
 
 // Kill returns the file system for the next process after this one was killed: all written data is
-// there, synced or not, and locks are free. The original is switched off. If it has no power,
-// neither has the result.
+// there, synced or not, and locks are free. m is switched off. If m was already off, the result is
+// off too.
 func (m *Mem) Kill() *Mem {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -174,8 +175,8 @@ func (m *Mem) chooser() func(i, n int) bool {
 	return func(int, int) bool { return m.rnd.Float64() < p }
 }
 
-// reached returns a node's disk with a random part of its changes: each sector has its content
-// after one of them.
+// reached returns a file's content on disk after a random subset of its unsynced changes. Each
+// sector is in the state it had at some point since the last sync.
 func (m *Mem) reached(n *memNode) []byte {
 	disk := append([]byte(nil), n.disk...)
 	if len(n.changes) == 0 {

@@ -88,8 +88,8 @@ func (f *memFile) Sync() error {
 	return nil
 }
 
-// failSync is a failing sync: a part has reached the disk, and all pages count as clean, so no
-// later sync writes the rest.
+// failSync simulates a failed sync: only some changes reach the disk, but all pages are marked
+// clean, so no later sync writes the rest.
 func (f *memFile) failSync() {
 	f.m.mu.Lock()
 	defer f.m.mu.Unlock()

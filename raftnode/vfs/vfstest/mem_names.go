@@ -11,9 +11,9 @@ import (
 	"github.com/wiber/wiber/raftnode/vfs"
 )
 
-// This file has the names of files and folders of a Mem.
+// This file implements Mem's operations on file and folder names.
 
-// nameChange is a created (from is empty), removed (to is empty) or changed name.
+// nameChange records that a name was created (from is empty), removed (to is empty) or renamed.
 type nameChange struct {
 	from, to string
 	node     *memNode // nil: a renamed folder

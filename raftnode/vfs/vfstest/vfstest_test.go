@@ -33,8 +33,8 @@ func write(t *testing.T, fsys vfs.FS, name, data string, off int64, sync bool) v
 	return f
 }
 
-// After many crashes of the same state, the synced part is always there, and the rest sometimes,
-// partially and out of order.
+// The same state is crashed many times. Synced data always survives. Unsynced data survives only
+// sometimes, possibly in part and out of order.
 func TestMemCrash(t *testing.T) {
 	m := newMem(2)
 	if err := m.MkdirAll("d"); err != nil {
@@ -144,7 +144,7 @@ func TestMemPowerOff(t *testing.T) {
 	}
 }
 
-// The page cache remains after the process was killed, its locks do not.
+// The page cache survives when the process is killed, but the process's locks do not.
 func TestMemKill(t *testing.T) {
 	m := newMem(4)
 	f := write(t, m, "f", "unsynced", 0, false)
