@@ -164,7 +164,11 @@ func (c *core) step(m *raftpb.Message) {
 }
 
 // touch records that raft may have new work.
-func (c *core) touch() { c.idle, c.dirty, c.stuck = false, true, false }
+func (c *core) touch() {
+	c.idle = false
+	c.dirty = true
+	c.stuck = false
+}
 
 // run does everything that does not need the disk: it proposes an entry, takes Readys, and
 // advances those that have nothing to write. It stops at a Ready with a record, which the Host
@@ -271,7 +275,9 @@ func (c *core) advance(out *Output) {
 	if c.rd.MustSync || c.rd.SoftState != nil || len(c.rd.Messages) > 0 || !raft.IsEmptyHardState(c.rd.HardState) {
 		c.dirty = true
 	}
-	c.rd, c.record, c.taken = raft.Ready{}, wal.Record{}, false
+	c.rd = raft.Ready{}
+	c.record = wal.Record{}
+	c.taken = false
 	c.idle, c.stuck = false, false
 }
 
@@ -398,7 +404,8 @@ func (c *core) findOwn(ents []*raftpb.Entry) {
 	}
 	for _, e := range ents {
 		if e.GetTerm() == b.GetTerm() {
-			c.ownTerm, c.ownIndex, c.wake = b.GetTerm(), e.GetIndex(), true
+			c.ownTerm, c.ownIndex = b.GetTerm(), e.GetIndex()
+			c.wake = true
 			return
 		}
 	}
@@ -469,8 +476,8 @@ func (c *core) observe(out *Output) {
 		c.lead.changed(now)
 		c.members.change, c.members.changing = nil, false
 		for i := range c.peers {
-			c.peers[i].linked, c.peers[i].applied, c.peers[i].sent = 0, 0, 0
-			c.peers[i].disk = diskUnknown
+			c.peers[i].peerReport = peerReport{disk: diskUnknown}
+			c.peers[i].sent = 0
 		}
 		c.noSpace = false
 	}
@@ -484,7 +491,9 @@ func (c *core) status() GroupStatus {
 	g.Last, _ = c.log.LastIndex()
 	g.Released = min(c.applied, c.rn.BasicStatus().Applied)
 	if c.stateless {
-		g.Applied, g.Released, g.NeedsSnapshot = 0, 0, c.applied
+		g.Applied = 0
+		g.Released = 0
+		g.NeedsSnapshot = c.applied
 	}
 	if c.needs > s.Commit {
 		g.NeedsSnapshot = c.needs

@@ -170,7 +170,9 @@ func (h *Host) Tick() {
 		h.idleTicks = 0
 	} else if h.idleTicks++; h.idleTicks >= 2 && len(h.early.Append) == 0 {
 		if recs := h.commits(); len(recs) > 0 {
-			h.early.Append, h.appending, h.idleTicks = recs, true, 0
+			h.early.Append = recs
+			h.appending = true
+			h.idleTicks = 0
 		}
 	}
 }

@@ -65,7 +65,9 @@ func (c *core) available(p *peer) bool { return !p.gone && (c.lead.led <= active
 // changed resets the counters after a change of leader or term. If there is a leader now, it
 // cancels the scheduled campaigns.
 func (l *leadership) changed(s State) {
-	l.steady, l.worse, l.led = 0, 0, 0
+	l.steady = 0
+	l.worse = 0
+	l.led = 0
 	if s.Leader != 0 {
 		l.turn, l.until = 0, 0
 	}

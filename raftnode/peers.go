@@ -14,14 +14,19 @@ type peer struct {
 
 	heard int  // ticks since its last message, or since its connection closed
 	gone  bool // its connection closed, and no message has arrived since
-	// The member reports these in its heartbeat responses: how many nodes it is connected to, its
-	// applied index, and the state of its disk. They are reset when the leader or term changes.
-	linked, applied uint64
-	disk            diskState
+	peerReport
 
 	delayed *raftpb.Message // a MsgApp without entries that was not sent yet
 	aged    bool            // delayed has waited for one call of release; the next one sends it
 	sent    uint64          // highest commit index sent in this term
+}
+
+// peerReport is what a member reports in its heartbeat responses. It is reset when the leader or
+// the term changes.
+type peerReport struct {
+	linked  uint64 // number of nodes to which the member is connected
+	applied uint64 // its last applied index
+	disk    diskState
 }
 
 // peers are the members of a group's configuration: the voters in order of preference for this

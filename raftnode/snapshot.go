@@ -63,7 +63,9 @@ func (h *Host) Restart(g GroupID) error {
 	if err != nil {
 		return err
 	}
-	c.state, c.reads.last, c.lead.draining = old.state, old.reads.last, h.draining
+	c.state = old.state
+	c.reads.last = old.reads.last
+	c.lead.draining = h.draining
 	for i := range h.cores {
 		if h.cores[i] == old {
 			h.cores[i] = c

@@ -126,7 +126,8 @@ func (p *peerClock) add(x Exchange) (broke bool) {
 		both := p.meet.grown(rho(now - p.met)).and(seen)
 		if both.empty() {
 			p.breaks(now)
-			p.best, p.meet, p.met = r, seen, now
+			p.best = r
+			p.meet, p.met = seen, now
 			return true
 		}
 		seen = both
@@ -134,7 +135,8 @@ func (p *peerClock) add(x Exchange) (broke bool) {
 	if !p.have || r.bound(now) <= p.best.bound(now) {
 		p.best = r
 	}
-	p.have, p.meet, p.met = true, seen, now
+	p.have = true
+	p.meet, p.met = seen, now
 	p.agreed++
 	if p.distrusted && now-p.broke >= trustAfter && p.agreed >= trustReadings {
 		p.distrusted = false
@@ -143,7 +145,9 @@ func (p *peerClock) add(x Exchange) (broke bool) {
 }
 
 func (p *peerClock) breaks(now int64) {
-	p.distrusted, p.broke, p.agreed = true, now, 0
+	p.distrusted = true
+	p.broke = now
+	p.agreed = 0
 }
 
 // offset returns the interval that contains the peer's offset at the time now.

@@ -70,10 +70,15 @@ type prober struct {
 	responses   int   // responses since the peer's clock started
 	silent      int   // requests since the last response
 	out         []request
-	eps         int64 // as last reported by the peer, as are flags and lamport
-	flags       uint8
-	lamport     uint64
-	heard       bool
+	peerReport
+}
+
+// peerReport is the state that a peer reported in its last probe.
+type peerReport struct {
+	heard   bool // false until the first probe arrives
+	eps     int64
+	flags   uint8
+	lamport uint64
 }
 
 type request struct {
@@ -113,7 +118,9 @@ func (r *Reference) anchor() {
 		raw, epoch, wall, width := r.pair()
 		if width < narrowest {
 			narrowest = width
-			r.raw, r.epoch, r.base = raw, epoch, wall
+			r.raw = raw
+			r.epoch = epoch
+			r.base = wall
 		}
 		if narrowest < narrow {
 			return
@@ -178,7 +185,9 @@ func (r *Reference) localLocked() int64 {
 		r.ens.reset()
 		for i := range r.peers {
 			p := &r.peers[i]
-			p.out, p.responses, p.next = nil, 0, 0
+			p.out = nil
+			p.responses = 0
+			p.next = 0
 		}
 	}
 	if r.steer.due(int64(raw - r.raw)) {
@@ -308,13 +317,15 @@ func (r *Reference) Receive(dst, packet []byte, at time.Duration) (response []by
 		r.ens.forget(i)
 		*p = prober{connected: p.connected, incarnation: q.incarnation, epoch: q.epoch, out: p.out}
 	}
-	p.heard, p.eps, p.flags, p.lamport = true, q.eps, q.flags, q.lamport
+	p.peerReport = peerReport{heard: true, eps: q.eps, flags: q.flags, lamport: q.lamport}
 	if q.kind == probeRequest {
 		if p.silent >= maxUnanswered {
 			p.silent, p.next = 0, 0 // the peer is reachable again
 		}
 		a := r.newProbe(probeResponse, q.from, r.localLocked())
-		a.nonce, a.received, a.sent = q.nonce, came, max(r.localLocked(), came)
+		a.nonce = q.nonce
+		a.received = came
+		a.sent = max(r.localLocked(), came)
 		return r.codec.seal(dst, &a), news
 	}
 	k := slices.IndexFunc(p.out, func(o request) bool { return o.nonce == q.nonce })

@@ -84,9 +84,13 @@ func decodeHeader(b []byte) (header, error) {
 	if crc32.Checksum(b[:headerBytes-4], castagnoli) != le.Uint32(b[headerBytes-4:]) {
 		return h, errors.New("the header's checksum is wrong")
 	}
-	h.life, h.number = le.Uint64(b[16:]), le.Uint64(b[24:])
-	h.prevLife, h.prevEnd = le.Uint64(b[32:]), int64(le.Uint64(b[40:]))
-	h.firstFrame, h.start, h.size = le.Uint64(b[48:]), le.Uint64(b[56:]), int64(le.Uint64(b[64:]))
+	h.life = le.Uint64(b[16:])
+	h.number = le.Uint64(b[24:])
+	h.prevLife = le.Uint64(b[32:])
+	h.prevEnd = int64(le.Uint64(b[40:]))
+	h.firstFrame = le.Uint64(b[48:])
+	h.start = le.Uint64(b[56:])
+	h.size = int64(le.Uint64(b[64:]))
 	if h.life == 0 || h.number == 0 || h.firstFrame == 0 || h.size < headerBytes {
 		return h, errors.New("the header has an invalid value")
 	}
@@ -218,7 +222,9 @@ func (r *record) decode(b []byte, off int64) (int, error) {
 		if len(b) < stateBytes || r.count != 0 {
 			return 0, errRecord
 		}
-		r.term, r.vote, r.commit = le.Uint64(b), le.Uint64(b[8:]), le.Uint64(b[16:])
+		r.term = le.Uint64(b)
+		r.vote = le.Uint64(b[8:])
+		r.commit = le.Uint64(b[16:])
 		return stateBytes, nil
 	case kindBatches:
 		if len(b) < r.count {
@@ -229,7 +235,9 @@ func (r *record) decode(b []byte, off int64) (int, error) {
 		if len(b) < 8 {
 			return 0, errRecord
 		}
-		r.first, r.body, r.off = le.Uint64(b), b[8:], off+8
+		r.first = le.Uint64(b)
+		r.body = b[8:]
+		r.off = off + 8
 		if r.count == 0 || r.first == 0 || r.first+uint64(r.count) < r.first {
 			return 0, errors.New("a record's entries have no valid index")
 		}

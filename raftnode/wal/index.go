@@ -89,7 +89,7 @@ func decodeFooter(b []byte, size int64) (footer, uint32, error) {
 	if version != indexVersion && version != 1 {
 		return f, version, errVersion
 	}
-	f.life, f.number, f.end = le.Uint64(b[16:]), le.Uint64(b[24:]), int64(le.Uint64(b[32:]))
+	f = footer{life: le.Uint64(b[16:]), number: le.Uint64(b[24:]), end: int64(le.Uint64(b[32:]))}
 	for s := range f.rows {
 		if f.rows[s] = le.Uint64(b[40+8*s:]); f.rows[s] > uint64(size) {
 			return f, version, errors.New("the footer counts more rows than the file contains")
@@ -414,7 +414,9 @@ func addStreams(iw *indexWriter, streams []StreamRecord) {
 			rows = append(rows, streamRange{Stream: r.Stream, at: uint64(i), first: r.Base, firstTS: r.TS})
 		}
 		s := &rows[len(rows)-1]
-		s.n, s.next, s.lastTS = s.n+1, r.Next(), r.TS
+		s.n = s.n + 1
+		s.next = r.Next()
+		s.lastTS = r.TS
 		s.bytes += uint64(r.Len)
 	}
 	lines := filterLines(len(rows))

@@ -51,7 +51,9 @@ func committed(hs *raftpb.HardState, index uint64) *raftpb.HardState {
 // reset empties the group's log, so that it continues after the entry (index, term).
 func (g *Group) reset(index, term uint64) {
 	g.w.tail.drop(g, len(g.tail))
-	g.base, g.last, g.tailFirst = index, index, index+1
+	g.base = index
+	g.last = index
+	g.tailFirst = index + 1
 	g.terms, g.spans = []termRun{{index, term}}, nil
 }
 

@@ -26,16 +26,11 @@ type WAL struct {
 	blocks    *blockCache
 
 	// Owned by the append loop.
-	file   vfs.File // the active segment's file
-	life   uint64
-	room   int64  // the active segment's size
-	off    int64  // where the next frame goes
-	synced int64  // the active segment is synced up to this offset
-	number uint64 // of the next frame
-	buf    []byte
-	lasts  map[uint64]uint64 // scratch space for check
-	quiet  bool              // the last frame records that all earlier frames are synced; see Idle
-	err    error             // the first error; all further writes fail
+	activeSegment
+	buf   []byte
+	lasts map[uint64]uint64 // scratch space for check
+	quiet bool              // the last frame records that all earlier frames are synced; see Idle
+	err   error             // the first error; all further writes fail
 
 	pins     sync.RWMutex // see Pin; taken before mu
 	mu       sync.RWMutex // guards what follows; not held across a sync
@@ -52,6 +47,16 @@ type WAL struct {
 	syncs    latency.Histogram
 	written  atomic.Uint64
 	bytes    atomic.Uint64
+}
+
+// activeSegment is the segment that Append writes to, and the write position in it.
+type activeSegment struct {
+	file   vfs.File
+	life   uint64
+	room   int64  // size of the file
+	off    int64  // where the next frame goes
+	synced int64  // the file is synced up to this offset
+	number uint64 // of the next frame
 }
 
 // segment is one file of the log.
@@ -350,8 +355,10 @@ func (w *WAL) begin(h header, need int64) (err error) {
 		return fmt.Errorf("wal: create segment %d: %w", h.number, err)
 	}
 	w.files.pin(segmentName(h.number), f)
-	w.file, w.life, w.room = f, h.life, size
-	w.off, w.synced, w.number = headerBytes, headerBytes, h.firstFrame
+	w.activeSegment = activeSegment{
+		file: f, life: h.life, room: size,
+		off: headerBytes, synced: headerBytes, number: h.firstFrame,
+	}
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	if n := len(w.segments); n > 0 && w.segments[n-1].lasts == nil {

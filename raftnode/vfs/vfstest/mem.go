@@ -28,16 +28,21 @@ var ErrPowerOff = errors.New("vfs: power is off")
 //
 // All random decisions use the generator passed to NewMem, so the same calls have the same effects.
 type Mem struct {
-	mu      sync.Mutex
-	rnd     *rand.Rand
+	mu  sync.Mutex
+	rnd *rand.Rand
+	memTree
+	locks map[string]bool
+	off   bool
+	fuse  int // remaining changes until the power fails; 0: never
+	free  uint64
+}
+
+// memTree holds the files and folders of a Mem.
+type memTree struct {
 	live    map[string]*memNode // by cleaned path
 	durable map[string]*memNode
 	dirs    map[string]bool // folders are durable at once, as MkdirAll guarantees
 	pending map[string][]nameChange
-	locks   map[string]bool
-	off     bool
-	fuse    int // remaining changes until the power fails; 0: never
-	free    uint64
 }
 
 // memNode is the content of a file, independent of its name.
@@ -61,9 +66,11 @@ type change struct {
 // NewMem returns an empty file system. rnd must not be used elsewhere at the same time.
 func NewMem(rnd *rand.Rand) *Mem {
 	return &Mem{
-		rnd: rnd, live: map[string]*memNode{}, durable: map[string]*memNode{},
-		dirs: map[string]bool{".": true, "/": true}, pending: map[string][]nameChange{},
-		locks: map[string]bool{}, free: 1 << 40,
+		memTree: memTree{
+			live: map[string]*memNode{}, durable: map[string]*memNode{},
+			dirs: map[string]bool{".": true, "/": true}, pending: map[string][]nameChange{},
+		},
+		rnd: rnd, locks: map[string]bool{}, free: 1 << 40,
 	}
 }
 
@@ -112,8 +119,9 @@ func (m *Mem) Kill() *Mem {
 	defer m.mu.Unlock()
 	c := NewMem(m.rnd)
 	c.off = m.off
-	c.live, c.durable, c.dirs, c.pending, c.free = m.live, m.durable, m.dirs, m.pending, m.free
-	m.live, m.durable, m.dirs, m.pending = nil, nil, nil, nil
+	c.free = m.free
+	c.memTree = m.memTree
+	m.memTree = memTree{}
 	m.off = true
 	return c
 }
