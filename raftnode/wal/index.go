@@ -414,7 +414,7 @@ func addStreams(iw *indexWriter, streams []StreamRecord) {
 			rows = append(rows, streamRange{Stream: r.Stream, at: uint64(i), first: r.Base, firstTS: r.TS})
 		}
 		s := &rows[len(rows)-1]
-		s.n = s.n + 1
+		s.n++
 		s.next = r.Next()
 		s.lastTS = r.TS
 		s.bytes += uint64(r.Len)
