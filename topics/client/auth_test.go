@@ -9,7 +9,7 @@ import (
 	"github.com/wiber/wiber/topics/wire"
 )
 
-// uses has every way to use a cluster.
+// uses lists every way in which a client can use a cluster.
 var uses = map[string]func(t *testing.T, c *Client) error{
 	"publish": func(t *testing.T, c *Client) error {
 		_, err := c.Publish(t.Context(), Message{Topic: "t", Value: []byte("x")})
@@ -73,7 +73,7 @@ func TestThePasswordIsSent(t *testing.T) {
 	}
 }
 
-// Without the right password, trying again is useless.
+// A client with a missing or wrong password does not retry.
 func TestNoRetryWithoutAPassword(t *testing.T) {
 	for name, login := range map[string]func() (string, string, error){
 		"none":    nil,

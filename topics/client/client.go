@@ -8,17 +8,18 @@
 //	defer c.Close()
 //	receipt, err := c.Publish(ctx, client.Message{Topic: "orders", Value: []byte("two coffees")})
 //
-// Publish stores a message once, whatever breaks, and returns its receipt. For many messages:
+// Publish stores a message only once, even across retries, and returns its receipt. To publish
+// many messages, use one of these:
 //
 //	PublishAll   several messages, in order, and their results
 //	Producer     a series without an end, in order, without waiting for each message
 //
-// To read, use History for what a topic contains, and Subscribe for new messages too.
+// To read, use History for the existing messages of a topic, and Subscribe to follow new ones too.
 //
-// All messages are published by Producers, of which Publish and PublishAll share a pool. A
-// message that was sent but not answered has an unknown outcome. It is sent again with the name
-// and number that its Producer gave it, or with its ID, so that the cluster recognises it.
-// PublishError says whether a message that failed may be stored.
+// Every message is published by a Producer; Publish and PublishAll share a pool of them. A message
+// that was sent but not answered has an unknown outcome. It is sent again with its ID, or with the
+// name and sequence number that its Producer gave it, so that the cluster can deduplicate it.
+// PublishError says whether a failed message may have been stored.
 //
 // Invariants, each with a test of the same name:
 //
@@ -31,7 +32,7 @@
 //	NoGapNoRepeat:           a Subscription delivers every offset of a partition once,
 //	                         in order, after any number of disconnects.
 //
-// The client does not know which node leads what: any node accepts any request. The protocol is
+// The client does not track leaders, because any node accepts any request. The protocol is
 // described in docs/protocol.md. Start reading at Producer.Send and Producer.run.
 package client
 
@@ -53,34 +54,36 @@ type Options struct {
 	// Nodes are the client addresses (host:port) of the cluster's nodes, at least one. The
 	// client connects to the first one, and after a failure to the next one.
 	Nodes []string
-	// Clock is the system's clock by default; tests use others.
+	// Clock defaults to the system clock; tests replace it.
 	Clock timesvc.Clock
-	// Login returns the name and password for nodes that require one: "wiberctl password
-	// NAME" prints the password. It may be called concurrently. Processes of the user that
-	// runs the nodes, on the same Linux machine, need none.
+	// Login returns the name and password for nodes that require them; "wiberctl password NAME"
+	// prints the password. It may be called concurrently. On Linux, a process needs no password if
+	// it runs on the same machine and as the same user as the node.
 	Login func() (name, password string, err error)
 	// Dial opens connections; default TCP.
 	Dial func(ctx context.Context, addr string) (net.Conn, error)
-	// Timeout is how long a node may wait for a leader when a Producer publishes, and how long
-	// a read is tried without an answer; default 10 s.
+	// Timeout is how long a node may wait for a leader when a Producer publishes, and how long a
+	// read is retried without getting an answer; default 10 s.
 	Timeout time.Duration
-	// Deadline is how long the client tries to publish a message, on all nodes together;
+	// Deadline is the total time for which the client retries a message, across all nodes;
 	// default 60 s.
 	Deadline time.Duration
-	// Stall is how long a node with unanswered requests may stay silent before
-	// another one is tried; default 5 s. With a smaller value, a hung node is noticed sooner,
-	// and more messages are sent twice. Publish gives a node a second less to find a leader.
+	// Stall is how long a node with unanswered requests may stay silent before the client tries
+	// another node; default 5 s. A smaller value detects a hung node sooner, but causes more
+	// messages to be sent twice. Publish lets a node wait for a leader for one second less than
+	// Stall.
 	Stall time.Duration
 	// WindowMessages is the largest number of unanswered messages; default 4,096.
 	// When the window is full, Send waits.
 	WindowMessages int
-	// WindowBytes is their largest total size; default 8 MiB. One message may be larger.
+	// WindowBytes limits the total size of unanswered messages; default 8 MiB. A single message may
+	// exceed it.
 	WindowBytes int
-	// Connections is the largest number of calls of Publish and PublishAll that run at the
-	// same time, each with its own connection; default 64. Further calls wait.
+	// Connections limits the number of concurrent Publish and PublishAll calls, each of which uses
+	// its own connection; default 64. Further calls wait.
 	Connections int
-	// Direct is for a node's own HTTP server: the node runs in this process, and there is no
-	// other one to try. Publish then sends messages without a producer's number.
+	// Direct is set by a node's own HTTP server, where the node runs in the same process and there
+	// is no other node to try. Publish then sends messages without a sequence number.
 	Direct bool
 }
 
@@ -126,15 +129,15 @@ type Client struct {
 	opt  Options
 	pool pool
 	node atomic.Int64 // see route.at
-	max  atomic.Int64 // the largest message, as the last greeting said; 0 before it
+	max  atomic.Int64 // maximum message size from the latest greeting; 0 before the first
 
-	ctx     context.Context // ends with Close
+	ctx     context.Context // cancelled by Close
 	cancel  context.CancelCauseFunc
 	mu      sync.Mutex // held while a goroutine is added to running
 	running sync.WaitGroup
 }
 
-// New returns a Client; no connection is made yet. Close it.
+// New returns a Client that is not connected yet. The caller must close it.
 func New(opt Options) (*Client, error) {
 	opt, err := opt.withDefaults()
 	if err != nil {
@@ -154,7 +157,7 @@ func (c *Client) Close() error {
 	return nil
 }
 
-// start runs f in a goroutine, for which Close waits.
+// start runs f in a goroutine that Close waits for.
 func (c *Client) start(f func()) error {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -171,27 +174,27 @@ type Message struct {
 	// by the ID, or else round-robin.
 	Topic string
 	Key   []byte // nil: none
-	// ID identifies the message, whichever program publishes it: if the same message is
-	// published again within the topic's dedupWindow (default 10 minutes), it is not stored
-	// again, and gets the first receipt with Duplicate set. Never use an ID for another message:
-	// IDs are remembered longer if there is room. Duplicate may also be set if this client
-	// sent the message twice. nil: none.
+	// ID identifies the message across all publishers; nil means no ID. If the same message is
+	// published again within the topic's dedupWindow (default 10 minutes), it is not stored again,
+	// and the original receipt is returned with Duplicate set. Duplicate may also be set if this
+	// client retried the message. Never reuse an ID for a different message, because IDs may be
+	// remembered for longer than dedupWindow.
 	ID      []byte
 	Headers []wire.Header
 	Value   []byte
-	// Restored is the offset and the stamp that a message from a backup had; nil for a new one.
-	// Topic must name its partition, which takes its old messages only in order, and only if it
-	// has no others. Without a TS no message is stored, and the partition, which must be empty,
-	// continues at the offset.
+	// Restored holds the original offset and stamp of a message from a backup, and is nil for a new
+	// message. Topic must name the partition. The partition accepts restored messages only in
+	// order, and only if it contains no other messages. If TS is 0, no message is stored; instead
+	// the partition, which must be empty, continues at the given offset.
 	Restored *wire.Restored
-	// Timeout replaces Options.Deadline for this message, if not 0. The result may come up to
-	// a second later, with a node's answer to the last try.
+	// Timeout replaces Options.Deadline for this message, if not 0. The result may take up to a
+	// second longer, because the client waits for the answer to the last attempt.
 	Timeout time.Duration
 }
 
 // Result is the outcome of publishing a message.
 type Result struct {
-	// N is the message's number, from 1, among those of its Producer or call of PublishAll.
+	// N is the position of the message, from 1, in its Producer or PublishAll call.
 	N uint64
 	// Receipt is the acknowledgement, if Err is nil.
 	Receipt wire.Receipt
@@ -202,9 +205,9 @@ type Result struct {
 // PublishError says why a message was not acknowledged, and whether it may
 // be stored nevertheless. Get it with errors.As.
 type PublishError struct {
-	// Class is wire.NotWritten if the message is not stored and will not be, so that it can be
-	// published again. With wire.Unknown and wire.Fault it may be stored: to prevent that it is
-	// stored twice, publish it again only if it has an ID, and within the topic's dedupWindow.
+	// Class is wire.NotWritten if the message is not stored and never will be, so it is safe to
+	// publish it again. With wire.Unknown and wire.Fault the message may be stored. To avoid a
+	// duplicate, publish it again only if it has an ID, and only within the topic's dedupWindow.
 	Class wire.Class
 	// Err is the node's *wire.Error, or a context's or connection's error.
 	Err error
@@ -232,18 +235,18 @@ func (e *PublishError) Is(target error) bool {
 
 // Errors of this package. They are wrapped: use errors.Is.
 var (
-	// ErrClosed: the Client, Producer or iterator was closed.
+	// ErrClosed means that the Client, Producer or iterator was closed.
 	ErrClosed = errors.New("client: closed")
-	// ErrReused: the message was not written, because its ID belongs to a message with
-	// another key, value or headers. Give it a different ID.
+	// ErrReused means that the message was not written, because its ID belongs to a message with a
+	// different key, value or headers. Give it a different ID.
 	ErrReused = errors.New("client: the ID was already used for a different message")
-	// ErrFenced: another program began later to publish under the Producer's name.
-	// Stop one of them, or give them different names.
+	// ErrFenced means that another program has started to publish under the Producer's name. Stop
+	// one of them, or give them different names.
 	ErrFenced = errors.New("client: another program publishes under this name")
-	// ErrDeadline: Options.Deadline, or the message's Timeout, has passed without an
+	// ErrDeadline means that Options.Deadline, or the message's Timeout, has passed without an
 	// acknowledgement.
 	ErrDeadline = errors.New("client: no acknowledgement before the deadline")
-	// ErrProducerEnded: an earlier message of this Producer, or of the same call of PublishAll,
-	// failed. This one was not written, to keep the order. Create a new Producer.
+	// ErrProducerEnded means that an earlier message of the same Producer or PublishAll call
+	// failed. To preserve the order, this message was not written. Create a new Producer.
 	ErrProducerEnded = errors.New("client: the producer has ended: an earlier message failed")
 )

@@ -10,7 +10,7 @@ import (
 	"github.com/wiber/wiber/topics/wire"
 )
 
-// What to do with a message that was not acknowledged.
+// This example shows how to handle a message that was not acknowledged.
 func ExamplePublishError() {
 	c, err := client.New(client.Options{Nodes: []string{"127.0.0.1:9101", "127.0.0.1:9102", "127.0.0.1:9103"}})
 	if err != nil {

@@ -107,8 +107,7 @@ func (c *fakeCluster) producer(name string, t wire.TopicSelector) *fakeProducer 
 	return c.producers[key]
 }
 
-// grow adds partitions to a topic. Each partition accepts the old number for one step longer than
-// the previous one.
+// grow adds partitions to a topic. Partition i learns of the new partition count after i*step.
 func (c *fakeCluster) grow(name string, partitions int, step time.Duration) {
 	c.mu.Lock()
 	defer c.mu.Unlock()

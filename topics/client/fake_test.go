@@ -25,7 +25,7 @@ type fakeCluster struct {
 	producers map[string]*fakeProducer // by name, partition and uid
 	epochs    uint64
 	ids       map[string]wire.Receipt
-	forgets   bool           // ids: the topics' dedupWindow is 0
+	forgets   bool           // ids are forgotten at once, as with a dedupWindow of 0
 	asked     map[string]int // requests by verb
 	nodes     map[string]*fakeNode
 	grown     *sync.Cond // signals new messages and topics
@@ -52,13 +52,13 @@ type fakeNode struct {
 	paused bool
 	full   bool // connections are greeted with BUSY
 	mute   bool // PRODUCER has no answer
-	// batches: published messages are answered together, when no more are buffered.
+	// batches makes the node answer publishes together, once its input buffer is empty.
 	batches bool
 	// script decides how to handle the n-th request of a connection, from 1. By default it is answered.
 	script func(n int, q *wire.Request) fakeAction
 	// behind is how many messages of each partition the node does not have yet.
 	behind int
-	stale  uint64 // subtracted from the uids that it reports, like those of a lagging node
+	stale  uint64 // subtracted from the uids that it reports, to simulate a lagging node
 	conns  map[net.Conn]bool
 	dialed int
 }
@@ -131,8 +131,8 @@ func (c *fakeCluster) publish(name string, partition int, text string) {
 	c.appendLocked(wire.TopicSelector{Name: name, Partition: partition}, &wire.Request{Payload: []byte(text)})
 }
 
-// duplicates, dials and questions count duplicate messages, connections to a node and requests
-// with a verb, so far.
+// duplicates, dials and questions return the number of duplicate messages, of connections to a
+// node, and of requests with a verb.
 func (c *fakeCluster) duplicates() int {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -302,7 +302,7 @@ func (n *fakeNode) serve(conn net.Conn) {
 			answer, cut := n.history(&q, do.lose)
 			out.put(answer)
 			if cut {
-				out.put([]byte{}) // the writer has taken the answer when it takes this
+				out.put([]byte{}) // once the writer dequeues this, it has written the answer
 				out.drained()
 				return
 			}
@@ -357,12 +357,12 @@ func (n *fakeNode) topics(asked []wire.TopicSelector) (out []byte) {
 	return wire.AppendEndCount(out, count)
 }
 
-// uid is that of a topic, as the node knows it.
+// uid returns the uid of a topic as this node knows it.
 func (n *fakeNode) uid(topic string) uint64 { return n.c.uids[topic] - n.stale }
 
 func (n *fakeNode) end(p *fakePartition) int { return max(0, len(p.messages)-n.behind) }
 
-// history answers; with half set, only the first half of the messages is sent.
+// history answers HISTORY. If half is set, only the first half of the messages is sent.
 func (n *fakeNode) history(q *wire.Request, half bool) (out []byte, cut bool) {
 	n.c.mu.Lock()
 	defer n.c.mu.Unlock()
@@ -414,13 +414,14 @@ func (n *fakeNode) history(q *wire.Request, half bool) (out []byte, cut bool) {
 	return wire.AppendEnd(out, &wire.End{Topic: q.Topic.Name, N: uint64(len(found)), Next: wire.OffsetPosition(0), AsOf: 77}), false
 }
 
-// fakeSub is a SUB. The fake delivers its partitions in turn, by order of time too.
+// fakeSub is a SUB. The fake delivers its partitions round-robin, even if order by time is
+// requested.
 type fakeSub struct {
 	sid    string
 	topics []wire.TopicSelector
 	uids   []uint64                  // see wire.Request
-	at     map[string]uint64         // by topic/partition: the next offset,
-	of     map[string]*fakePartition // of this one
+	at     map[string]uint64         // the next offset, by topic/partition
+	of     map[string]*fakePartition // the partition that each offset in at belongs to
 }
 
 func (n *fakeNode) subscribe(q *wire.Request) (*fakeSub, *wire.Error) {
@@ -570,7 +571,7 @@ func (c *fakeCluster) client(t testing.TB, change func(*Options), nodes ...strin
 	return cl
 }
 
-// within fails the test unless f returns in d of the bubble's time.
+// within fails the test unless f returns within d of synctest time.
 func within(t *testing.T, d time.Duration, f func()) {
 	t.Helper()
 	start := time.Now()

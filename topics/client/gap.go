@@ -6,14 +6,13 @@ import (
 	"github.com/wiber/wiber/topics/wire"
 )
 
-// Gap is a range of messages that have expired before they were delivered: those with offsets
-// from From to before Until.
+// Gap is the range of offsets [From, Until) whose messages expired before they were delivered.
 type Gap struct {
 	At          wire.TopicSelector // the partition
 	From, Until uint64
 }
 
-// String returns a sentence for users.
+// String describes the gap in a sentence for users.
 func (g Gap) String() string {
 	if g.Until == g.From+1 {
 		return fmt.Sprintf("message %d of %s has expired and is skipped", g.From, g.At)
@@ -21,7 +20,7 @@ func (g Gap) String() string {
 	return fmt.Sprintf("messages %d to %d of %s have expired and are skipped", g.From, g.Until-1, g.At)
 }
 
-// report calls f, if given, for a gap that is not empty.
+// report calls f with the gap, unless f is nil or the gap is empty.
 func (g Gap) report(f func(Gap)) {
 	if f != nil && g.From < g.Until {
 		f(g)

@@ -9,8 +9,7 @@ import (
 	"github.com/wiber/wiber/topics/wire"
 )
 
-// A Subscription whose next messages have expired continues after them, and reports which they
-// are.
+// A Subscription whose next messages have expired continues after them and reports the gap.
 func TestASubscriptionContinuesAfterExpiredMessages(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newFakeCluster("a", "b")
@@ -33,7 +32,7 @@ func TestASubscriptionContinuesAfterExpiredMessages(t *testing.T) {
 	})
 }
 
-// While a subscription is disconnected, messages expire.
+// Messages expire while a subscription is disconnected.
 func TestMessagesExpireDuringADisconnect(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newFakeCluster("a")
@@ -60,8 +59,8 @@ func TestMessagesExpireDuringADisconnect(t *testing.T) {
 	})
 }
 
-// A History continues after messages that expire while it is read. An offset that has expired
-// before is an error.
+// A History continues after messages that expire while it is being read. Starting at an offset that
+// has already expired is an error.
 func TestAHistoryContinuesAfterExpiredMessages(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newFakeCluster("a", "b")

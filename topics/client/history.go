@@ -11,22 +11,22 @@ import (
 
 // HistoryOptions select what a History returns, as the options of HISTORY do.
 type HistoryOptions struct {
-	// From (inclusive) and Until (exclusive) limit the range; unset: everything. Use
+	// From (inclusive) and Until (exclusive) limit the range; by default it is unlimited. Use
 	// wire.OffsetPosition, or wire.ParsePosition for texts such as "earliest", "42", "-10m" and
-	// "2026-11-22T07:00:00Z". To continue after another History, use the Next of its End: as
-	// From, or as Until if it was a reverse one.
+	// "2026-11-22T07:00:00Z". To continue a previous History, pass its End().Next as From, or as
+	// Until when reading in reverse.
 	From, Until wire.Position
-	Last        uint64 // only the newest messages of the range, this many; 0: all
+	Last        uint64 // return only the newest Last messages of the range; 0: all
 	Limit       uint64 // the largest number of messages; 0: no limit
-	MaxBytes    uint64 // the largest total size of messages, but at least one; 0: no limit
-	MaxValue    uint64 // longer values are cut, and have a Size; 0: no limit
+	MaxBytes    uint64 // limits the total size, but one message is always returned; 0: no limit
+	MaxValue    uint64 // longer values are truncated and have Size set; 0: no limit
 	Reverse     bool   // newest first
-	// Read is the consistency level. With wire.ReadLinearizable the answer includes all messages
-	// that were acknowledged to any client before. The zero value, wire.ReadSession, may even
-	// miss messages of this Client, because a History has its own connection.
+	// Read is the consistency level. With wire.ReadLinearizable the answer includes every message
+	// already acknowledged to any client. The zero value, wire.ReadSession, may miss even this
+	// Client's messages, because a History has its own connection.
 	Read wire.Consistency
-	// Expired, if given, is called by Next for messages that have expired while the History was
-	// being read. It continues after them.
+	// Expired, if not nil, is called by Next when messages expire while the History is being read.
+	// The History continues after them.
 	Expired func(Gap)
 }
 
@@ -39,8 +39,8 @@ type HistoryOptions struct {
 //	}
 //	err := h.Err()
 //
-// It is for one goroutine. If the connection breaks, it continues with another node and
-// neither skips nor repeats messages.
+// A History is not safe for concurrent use. If the connection breaks, it continues with another
+// node and neither skips nor repeats messages.
 type History struct {
 	reader
 	q      wire.Request
@@ -56,7 +56,7 @@ type History struct {
 // History reads the messages of a topic (name or name/partition). The request
 // is sent with the first Next.
 func (c *Client) History(ctx context.Context, topic string, opt HistoryOptions) *History {
-	// A node gets time to answer with an error of its own.
+	// Wait longer than the node does, so that the node can report its own timeout.
 	h := &History{reader: c.newReader(ctx, wire.History, c.opt.Timeout+2*time.Second, c.opt.Timeout), expired: opt.Expired}
 	t, err := wire.ParseTopic(topic)
 	if err != nil {
@@ -120,7 +120,7 @@ func (h *History) ask() error {
 	switch {
 	case errors.As(err, &refused):
 		return err
-	case err != nil: // all nodes were tried
+	case err != nil: // every node has already been tried
 		h.end(err)
 		return nil
 	case over:
@@ -183,8 +183,9 @@ func (h *History) finish(e wire.End) {
 	h.end(nil)
 }
 
-// Place returns where a History continues after the current message: as From, or for a
-// reverse one as Until. In the other direction it begins with the current message.
+// Place returns the position after the current message. To continue there, pass it as From, or as
+// Until when reading in reverse. A History in the opposite direction that starts there begins with
+// the current message.
 func (h *History) Place() (wire.Position, error) {
 	q, _, err := h.question()
 	if q.Reverse {

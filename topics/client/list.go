@@ -23,15 +23,15 @@ func (c *Client) Topics(ctx context.Context, patterns ...string) ([]wire.TopicLi
 	return lines, err
 }
 
-// EachTopic calls each for the lines that Topics returns for all topics, ordered by name and
-// partition, while they arrive. If the connection breaks, it continues with another node.
+// EachTopic calls each for every partition of every topic as the lines arrive, ordered by name and
+// partition. If the connection breaks, it continues with another node.
 func (c *Client) EachTopic(ctx context.Context, each func(*wire.TopicLine)) error {
 	var last wire.TopicLine
 	begun := false
 	return c.list(ctx, &wire.Request{Verb: wire.Topics}, c.opt.Timeout, func() {}, func(r *wire.Reply) {
 		l := &r.Topic
 		if begun && (l.Topic < last.Topic || l.Topic == last.Topic && l.Partition <= last.Partition) {
-			return // from before the disconnect
+			return // already delivered before the disconnect
 		}
 		begun, last = true, *l
 		each(l)
@@ -52,9 +52,9 @@ func (c *Client) Time(ctx context.Context) ([]wire.ClockLine, error) {
 	return lines, err
 }
 
-// MaxMessage returns the size of the largest message (payload, key and headers) that any topic
-// allows, as a node said last. If that is less than want, it asks a node again, because the
-// maximum can grow.
+// MaxMessage returns the largest message size (payload, key and headers) that any topic allows. It
+// uses the value that a node last reported. If that value is less than want, it asks a node again,
+// because the maximum can grow.
 func (c *Client) MaxMessage(ctx context.Context, want int) (int, error) {
 	if largest := int(c.max.Load()); largest > 0 && want <= largest {
 		return largest, nil
@@ -65,8 +65,8 @@ func (c *Client) MaxMessage(ctx context.Context, want int) (int, error) {
 	return int(c.max.Load()), err // the node's greeting has set max
 }
 
-// list sends a request to one node after the other until one has answered it completely. It
-// calls begin before each try, and line for each line of the answer.
+// list sends a request to each node in turn until one has answered it completely. It calls begin
+// before each attempt, and line for each line of the answer.
 func (c *Client) list(ctx context.Context, q *wire.Request, limit time.Duration, begin func(), line func(*wire.Reply)) error {
 	r := c.newReader(ctx, q.Verb, c.patience(), limit)
 	defer r.close()
@@ -93,7 +93,7 @@ func (c *Client) list(ctx context.Context, q *wire.Request, limit time.Duration,
 	})
 }
 
-// patience is how long one node may take to answer, so that there is time for the others.
+// patience returns how long to wait for one node, so that time remains to try the others.
 func (c *Client) patience() time.Duration {
 	return min(c.opt.Stall, c.opt.Timeout/time.Duration(len(c.opt.Nodes)))
 }

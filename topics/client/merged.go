@@ -8,15 +8,15 @@ import (
 	"github.com/wiber/wiber/topics/wire"
 )
 
-// merged is the position of a History of several partitions. After a disconnect the History
-// continues with a cursor that is created from it.
+// merged tracks the position of a History that reads several partitions. After a disconnect, the
+// History resumes from a cursor built from this position.
 type merged struct {
-	next map[int]uint64 // by partition: where to continue
+	next map[int]uint64 // the offset to resume at, by partition
 	// ts and partition are those of the first message.
 	ts        uint64
 	partition int
-	// begin is the cursor of the position where the History began, or nil if it was not needed
-	// yet. It applies to the partitions that are not in next.
+	// begin is the cursor for the position where the History began. It covers the partitions that
+	// are not in next, and is nil until it is first needed.
 	begin *wire.Cursor
 }
 
@@ -47,8 +47,9 @@ func (g *merged) place(h *History) (wire.Position, error) {
 	return wire.Position{Kind: wire.AtCursor, Cursor: c.String()}, nil
 }
 
-// findBegin gets the cursor of the position where the History began, from the end of another
-// History. That one is empty, or has only messages with the first timestamp.
+// findBegin gets the cursor for the position where h began. It runs a second History over the range
+// that bounds returns, and takes the cursor from its End. That range is either empty or contains
+// only messages with the timestamp of the first message.
 func (g *merged) findBegin(h *History) error {
 	from, until := g.bounds(&h.q)
 	b := h.c.History(h.ctx, h.q.Topic.Name, HistoryOptions{From: from, Until: until, MaxValue: 1, Read: h.q.Read})
@@ -67,7 +68,7 @@ func (g *merged) findBegin(h *History) error {
 		return b.Err()
 	}
 	c, refused := wire.ParseCursor(b.End().Next.Cursor)
-	if refused != nil { // it has one partition now
+	if refused != nil { // no cursor: the topic now has a single partition
 		return fmt.Errorf("client: HISTORY %v: the topic was deleted", h.q.Topic)
 	}
 	for _, o := range c.Offsets {
@@ -79,8 +80,9 @@ func (g *merged) findBegin(h *History) error {
 	return nil
 }
 
-// bounds returns the range of the History of findBegin. It is the requested position if
-// that does not depend on the current end, and otherwise the timestamp of the first message.
+// bounds returns the range that findBegin reads. If the requested start does not depend on the
+// current end of the topic, that is an empty range at the start. Otherwise the range is derived
+// from the timestamp of the first message.
 func (g *merged) bounds(q *wire.Request) (from, until wire.Position) {
 	at := q.From
 	if q.Reverse {

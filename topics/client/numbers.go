@@ -13,29 +13,30 @@ import (
 
 // producerTopic is what a Producer knows about a topic.
 type producerTopic struct {
-	uid        uint64 // 0: any topic of the name
+	uid        uint64 // 0 matches any topic with this name
 	partitions int
 	numbers    map[int]*numbers // by partition
-	turn       int              // for messages without key and id
+	turn       int              // round-robin counter for messages without key and id
 }
 
-// numbers is the state of a Producer's numbering in one partition.
+// numbers is a Producer's sequence number state for one partition.
 type numbers struct {
 	topic *producerTopic
-	begun bool   // false: ask for an epoch
-	epoch uint64 // 0: none, which is enough for one message at a time
+	begun bool   // if false, the Producer must request an epoch first
+	epoch uint64 // 0: no epoch, which suffices for one message at a time
 	last  uint64 // the last assigned number
-	lost  bool   // the epoch is useless once all messages sent have been answered
+	lost  bool   // a new epoch is needed once all sent messages have been answered
 }
 
 var (
 	// errNoEpoch is returned for a message to a partition without an epoch.
 	errNoEpoch = errors.New("the producer has no epoch in the partition")
-	// errNumbers ends a connection, because an epoch is needed before anything is sent again.
+	// errNumbers closes a connection because a new epoch is needed before messages are resent.
 	errNumbers = errors.New("the messages need new numbers")
 )
 
-// ask begins an epoch in a partition, unless there is one, and returns the last number there.
+// ask begins an epoch in a partition, unless the Producer already has one. It returns the last
+// sequence number used in the partition.
 func (p *Producer) ask(ctx context.Context, t wire.TopicSelector) (last uint64, err error) {
 	t.Partition = max(t.Partition, 0)
 	ctx, cancel := context.WithTimeoutCause(ctx, p.c.opt.Deadline, ErrDeadline)
@@ -82,7 +83,8 @@ func (p *Producer) addTopic(name string, partitions int) *producerTopic {
 	return t
 }
 
-// addNumbers replaces the numbers of a partition. Messages keep the earlier ones.
+// addNumbers replaces the sequence number state of a partition. Queued messages keep pointing to
+// the previous state.
 func (p *Producer) addNumbers(t *producerTopic, partition int, n numbers) *numbers {
 	if t.numbers[partition] == nil {
 		p.streams++
@@ -92,20 +94,20 @@ func (p *Producer) addNumbers(t *producerTopic, partition int, n numbers) *numbe
 	return &n
 }
 
-// number gives a message its partition and its number there. It returns errNoEpoch if the
-// Producer must ask for an epoch first. The Producer is locked.
+// number assigns a partition and a sequence number to a message. It returns errNoEpoch if the
+// Producer must request an epoch first. The caller holds p.mu.
 //
-// If the topic got more partitions since an earlier try, the partition is chosen again by the
-// key or the id. A message without them keeps its partition, so that later ones do not
-// overtake it, unless the topic had only one.
+// If the topic has gained partitions since an earlier attempt, the partition is chosen again from
+// the key or the id. A message with neither keeps its partition, so that later messages do not
+// overtake it, unless the topic had only one partition.
 func (p *Producer) number(e *entry, q *wire.Request) error {
 	if e.alone && p.c.opt.Direct {
-		return nil // the node identifies its own requests
+		return nil // the node deduplicates its own retries
 	}
 	t := p.topics[q.Topic.Name]
 	switch {
 	case t != nil:
-	case e.alone: // if it has several partitions, the node says so
+	case e.alone: // assume one partition; the node refuses the message if there are more
 		t = p.addTopic(q.Topic.Name, 1)
 	default:
 		return errNoEpoch
@@ -114,7 +116,7 @@ func (p *Producer) number(e *entry, q *wire.Request) error {
 	if by == nil {
 		by = q.ID
 	}
-	if q.Topic.Partition == wire.AnyPartition || q.Partitions != 0 { // the caller named none
+	if q.Topic.Partition == wire.AnyPartition || q.Partitions != 0 { // the caller named no partition
 		before := q.Partitions
 		q.Partitions = uint32(t.partitions)
 		if by != nil {
@@ -141,17 +143,19 @@ func (p *Producer) number(e *entry, q *wire.Request) error {
 	return nil
 }
 
-// outdated reports whether a message was refused only because the Producer did not know of a
-// change. It is certainly not written then, and gets another number. The Producer is locked.
+// outdated reports whether a message was refused only because the Producer's state was out of date.
+// Such a message was certainly not written, and gets a new sequence number. The caller holds p.mu.
 func (p *Producer) outdated(e *entry, refused *wire.Error) bool {
 	lost := false
 	switch {
 	case e.numbers == nil:
-	case refused.Code == wire.Partitions: // no earlier try was written: otherwise the shard would know the number
+	case refused.Code == wire.Partitions:
+		// No earlier attempt was written, or the shard would have recognised the sequence number.
 		n, ok := refused.PartitionCount()
 		e.numbers.topic.partitions = max(int(n), 1)
 		return ok
-	case refused.Code == wire.Gap: // the message before it was refused; a new epoch stops earlier tries that are still on their way
+	case refused.Code == wire.Gap:
+		// The previous message was refused. A new epoch fences off attempts that are still in flight.
 		lost = len(p.refused) > 0
 	case refused.Code == wire.NoProducer: // the shard has forgotten this idle producer
 		lost = !e.doubt
@@ -164,9 +168,9 @@ func (p *Producer) outdated(e *entry, refused *wire.Error) bool {
 	return lost
 }
 
-// renumber gives all remaining messages new numbers, in their order. None of them is written
-// or on its way. With errNoEpoch it returns the partition whose epoch is needed first. The
-// Producer is locked.
+// renumber assigns new sequence numbers to all remaining messages, in order. None of them may be
+// written or in flight. If it fails with errNoEpoch, it also returns the partition that needs an
+// epoch. The caller holds p.mu.
 func (p *Producer) renumber() (wire.TopicSelector, error) {
 	p.refused = append(p.refused, p.queue.Items()...)
 	p.queue = fifo.Queue[entry]{}
@@ -178,7 +182,7 @@ func (p *Producer) renumber() (wire.TopicSelector, error) {
 	var missing wire.TopicSelector
 	err := p.change(p.refused, func(e *entry, q *wire.Request) error {
 		err := p.number(e, q)
-		missing = q.Topic // with the partition that it got
+		missing = q.Topic // includes the partition that number chose
 		return err
 	})
 	if err != nil {
@@ -188,7 +192,7 @@ func (p *Producer) renumber() (wire.TopicSelector, error) {
 	return missing, nil
 }
 
-// change encodes messages again after a change of their requests.
+// change decodes the request of each entry, lets the callback modify it, and encodes it again.
 func (p *Producer) change(entries []entry, change func(e *entry, q *wire.Request) error) error {
 	var requests []byte
 	for i := range entries {
@@ -211,8 +215,8 @@ func (p *Producer) change(entries []entry, change func(e *entry, q *wire.Request
 	return nil
 }
 
-// numberAgain gives refused messages new numbers if it is time for that, and asks for the
-// epochs that are needed first.
+// numberAgain renumbers the refused messages once no outcome is unknown, and requests any epochs
+// that this needs.
 func (p *Producer) numberAgain(ctx context.Context) error {
 	for {
 		p.mu.Lock()

@@ -13,11 +13,11 @@ import (
 //
 //	<uid>[/<partition>]:<offset>,<offset>…[@<position>]
 //
-// with the next offset of each partition, such as 3:17. The offset of a partition without
-// delivered messages is empty; the subscription then begins there at position, which is
-// earliest by default.
+// with the next offset of each partition, for example 3:17. The offset is empty for a partition
+// that has delivered no messages. The subscription starts such a partition at <position>, which
+// defaults to earliest.
 type place struct {
-	uid       uint64 // of the topic with these offsets; 0: the topic did not exist
+	uid       uint64 // the topic that the offsets belong to; 0 if it did not exist
 	partition int    // wire.AnyPartition: the offsets are of partitions 0, 1, …
 	next      []uint64
 	from      wire.Position
@@ -25,12 +25,12 @@ type place struct {
 
 const (
 	unknownOffset = math.MaxUint64
-	// maxPlace is the largest size of the text. It is enough for all partitions that a topic
-	// can have, and a cursor.
+	// maxPlace limits the length of an encoded place. It leaves room for the maximum number of
+	// partitions and a cursor.
 	maxPlace = 4 << 20
 )
 
-// String returns the place as parsePlace reads it.
+// String encodes the place.
 func (p *place) String() string {
 	b := strconv.AppendUint(nil, p.uid, 10)
 	if p.partition != wire.AnyPartition {
@@ -51,7 +51,7 @@ func (p *place) String() string {
 	return string(b)
 }
 
-// parsePlace reads what String returned.
+// parsePlace is the inverse of place.String.
 func parsePlace(text string) (*place, *wire.Error) {
 	p := &place{partition: wire.AnyPartition, from: wire.Position{Kind: wire.Earliest}}
 	offsets, from, based := strings.Cut(text, "@")
@@ -109,7 +109,7 @@ func (s *Subscription) Place() string {
 	}
 	t := s.asked[0]
 	p := place{partition: t.Partition, from: s.opt.From}
-	if p.from.Kind == wire.Latest { // the partitions that existed then have offsets
+	if p.from.Kind == wire.Latest { // partitions that existed at the start already have offsets
 		p.from.Kind = wire.Earliest
 	}
 	first, end := 0, s.partitions

@@ -58,8 +58,8 @@ func TestStoredOnce(t *testing.T) {
 	}
 }
 
-// A message with an id is stored once, even if its topic forgets ids at once. It is a duplicate if
-// the id was known, and may be reported as one if an answer was lost.
+// A message with an id is stored once, even if its topic forgets ids immediately. It is reported as
+// a duplicate if the id was already known, and may be reported as one if an answer was lost.
 func TestAMessageWithAnIDIsStoredOnce(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newFakeCluster("a", "b")
@@ -152,7 +152,7 @@ func TestPublishLeavesAPausedNode(t *testing.T) {
 	})
 }
 
-// A node with too many connections accepts one later.
+// A node that has too many connections is retried later.
 func TestAFullNodeIsTriedAgain(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newFakeCluster("a", "b")
@@ -177,7 +177,7 @@ func TestAFullNodeIsTriedAgain(t *testing.T) {
 func TestPublishWaitsForALeaderUntilItsTimeout(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newFakeCluster("a", "b", "c")
-		var leader time.Time // from then on there is one
+		var leader time.Time // when a leader becomes available
 		for _, n := range []string{"a", "b", "c"} {
 			c.set(n, func(n *fakeNode) {
 				n.script = func(_ int, q *wire.Request) fakeAction {
@@ -245,7 +245,7 @@ func TestTheNumberOfARefusedMessageIsReused(t *testing.T) {
 		if want := []string{"true 1", "true 2", "true 2", "true 3", "true 3"}; !slices.Equal(sent, want) {
 			t.Errorf("sent %v, want %v", sent, want)
 		}
-		// The topic is created again and does not know the producer.
+		// The recreated topic does not know the producer.
 		c.remove("t")
 		c.mu.Lock()
 		clear(c.producers)
@@ -268,7 +268,7 @@ func TestAnUnsentMessageIsNotWritten(t *testing.T) {
 		if !errors.As(err, &pe) || pe.Class != wire.NotWritten || !errors.Is(err, ErrDeadline) || time.Since(at) > 5*time.Second {
 			t.Errorf("%v after %v", err, time.Since(at))
 		}
-		// If a node receives it and never answers, the outcome is unknown.
+		// If a node receives the message and never answers, the outcome is unknown.
 		c.set("a", func(n *fakeNode) {
 			n.down, n.script = false, func(int, *wire.Request) fakeAction { return fakeAction{silent: true} }
 		})

@@ -19,68 +19,68 @@ const (
 
 	// wireTimeout is how long a node waits for a leader by default.
 	wireTimeout = 10 * time.Second
-	// answerGrace is how much longer than its Timeout a message waits for a node's answer,
-	// which may say that it was certainly not written.
+	// answerGrace is how long the client keeps waiting for a node's answer after a message's
+	// Timeout. The answer may confirm that the message was not written.
 	answerGrace = time.Second
 
-	// alwaysAllowed is the size of the largest message that every node accepts.
+	// alwaysAllowed is a message size that every node accepts, whatever its configuration.
 	alwaysAllowed = 1 << 10
 )
 
 // ProducerOptions configure a Producer.
 type ProducerOptions struct {
-	// Name is the producer's name in the cluster; default a random one. A program with a
-	// name of its own can continue after a restart: see Producer.Last. If two programs use
-	// a name for the same partition, the one that began first fails with ErrFenced.
+	// Name is the producer's name in the cluster; the default is random. A program that uses a
+	// fixed name can resume after a restart; see Producer.Last. If two programs use the same name
+	// for the same partition, the one that started first fails with ErrFenced.
 	Name string
 }
 
-// Producer publishes a series of messages without waiting for each. It numbers them under its
-// name, so that each is stored once and, in each partition, in the order of the calls of Send,
-// even if connections break and messages are sent again. Methods may be called concurrently.
+// Producer publishes a series of messages without waiting for each. It gives them sequence numbers,
+// so each is stored once and each partition keeps the order of the Send calls, even if connections
+// break and messages are resent. Methods may be called concurrently.
 //
-// The goroutine run owns the connection, reads replies and calls the done functions; writeLoop
-// and watch run as long as a connection. They share the queue.
+// The run goroutine owns the connection, reads replies and calls the done functions. Each
+// connection also has a writeLoop and a watch goroutine. All three share the queue.
 type Producer struct {
 	c      *Client
 	name   string
-	random bool // the name: no other program has it
-	// pooled: it belongs to the pool of Publish. It continues if a topic is deleted and created
-	// again.
+	random bool // the name is random, so no other program uses it
+	// pooled is set if the Producer belongs to the pool that Publish uses. Such a Producer keeps
+	// working if a topic is deleted and recreated.
 	pooled bool
-	used   time.Duration // when it was last returned to the pool, on the clock's Mono
+	used   time.Duration // monotonic time at which it was last returned to the pool
 	node   atomic.Int64  // see route.at
 	wait   time.Duration // how long a node may wait for a leader
 	cancel context.CancelFunc
 	done   chan struct{} // closed when run has returned
-	wakec  chan struct{} // holds one: there may be something to send
-	asking chan struct{} // full while a call asks for an epoch
+	wakec  chan struct{} // signals that there may be something to send
+	asking chan struct{} // semaphore, held while an epoch is requested
 
 	mu       sync.Mutex // guards the fields below; not held across I/O or a call of a done function
-	changed  sync.Cond  // room in the window, outcomes, or the end
-	waiting  int        // in changed.Wait
+	changed  sync.Cond  // signals room in the window, a new outcome, or a stop
+	waiting  int        // goroutines blocked in changed.Wait
 	topics   map[string]*producerTopic
-	streams  int    // partitions in topics
-	taken    uint64 // messages taken
+	streams  int    // number of partitions with sequence number state
+	taken    uint64 // messages accepted by Send
 	finished uint64 // outcomes delivered
 	replies  uint64
-	since    time.Duration // on the clock's Mono: when the node began to owe an answer
-	max      int           // the largest message of the last greeting; 0 before it
-	greet    bool          // Send waits for the first greeting
-	limit    int           // maximum number of messages on the wire
-	block    []byte        // the rest of it takes the next request
-	stopped  error         // set: no more messages are taken
+	since    time.Duration // monotonic time since which an answer has been outstanding
+	max      int           // maximum message size from the latest greeting; 0 before the first
+	greet    bool          // a Send is waiting for the first greeting
+	limit    int           // maximum number of messages in flight
+	block    []byte        // the next request is encoded into its spare capacity
+	stopped  error         // once set, no more messages are accepted
 	refusal  error         // see Refusal
 	backlog
 }
 
-// backlog is the unanswered messages of a Producer.
+// backlog holds the unanswered messages of a Producer.
 type backlog struct {
 	queue fifo.Queue[entry]
-	sent  int // how many of the queue are on the wire: the first ones
-	bytes int // of all requests
-	// refused are messages older than queue that need other numbers. They get them when the
-	// outcome of all messages sent after them is known; until then nothing new is sent.
+	sent  int // number of messages at the head of queue that are in flight
+	bytes int // total size of the encoded requests
+	// refused holds messages that precede queue and need new sequence numbers. They are renumbered
+	// once every message sent after them has a known outcome. Until then, nothing new is sent.
 	refused []entry
 }
 
@@ -89,16 +89,16 @@ type entry struct {
 	n        uint64
 	request  []byte
 	done     func(Result)
-	deadline time.Duration // on the clock's Mono: it is not sent again after that
-	alone    bool          // no message follows it: the Producer survives if it is refused
-	// named: the cluster recognises the message if it is sent again.
+	deadline time.Duration // monotonic time after which the message is not resent
+	alone    bool          // no message follows, so a refusal does not stop the Producer
+	// named is set if the message has an id or a sequence number, so that a retry is deduplicated.
 	named bool
-	// doubt: it was sent, and the outcome is unknown.
+	// doubt is set if the message was sent and its outcome is unknown.
 	doubt bool
 	// numbers and seq identify the message, unless numbers is nil.
 	numbers *numbers
 	seq     uint64
-	// after are later messages that were answered while this one waits for another number.
+	// after holds later messages that were answered while this one waits to be renumbered.
 	after []outcome
 }
 
@@ -108,7 +108,7 @@ type outcome struct {
 	result Result
 }
 
-// Producer starts a producer with a connection of its own. Close it.
+// Producer starts a producer with its own connection. The caller must close it.
 func (c *Client) Producer(opt ProducerOptions) (*Producer, error) {
 	if len(opt.Name) > wire.MaxProducerBytes {
 		return nil, wire.Errorf(wire.Syntax, "a producer's name has at most %d bytes, but this one has %d", wire.MaxProducerBytes, len(opt.Name))
@@ -121,7 +121,7 @@ func (c *Client) newProducer(name string, pooled bool, first int) (*Producer, er
 		limit: c.opt.WindowMessages, wait: c.opt.Timeout,
 		done: make(chan struct{}), wakec: make(chan struct{}, 1), asking: make(chan struct{}, 1), topics: make(map[string]*producerTopic)}
 	if pooled {
-		p.wait = max(c.opt.Stall-answerGrace, c.opt.Stall/2) // then another node is tried
+		p.wait = max(c.opt.Stall-answerGrace, c.opt.Stall/2) // answer before the client tries another node
 	}
 	if c.opt.Direct {
 		p.wait = wire.MaxTimeout
@@ -133,20 +133,20 @@ func (c *Client) newProducer(name string, pooled bool, first int) (*Producer, er
 	return p, c.start(func() { p.run(ctx) })
 }
 
-// Send takes a message and calls done once, when its outcome is known, in the
-// order of the calls of Send, from one goroutine; done must not block and may be
-// nil. Send waits while the window is full, and for a node when a partition is used for the
-// first time; if it returns an error, the message was not taken and done is not called. The
-// bytes of m may be used again when Send returns.
+// Send queues a message and calls done once, when the outcome is known. The done functions are
+// called from one goroutine, in the order of the Send calls; done must not block and may be nil.
+// Send blocks while the window is full, and waits for a node the first time a partition is used. If
+// it returns an error, the message was not queued and done is not called. The caller may reuse the
+// bytes of m after Send returns.
 //
-// A message is sent again under its number until Options.Deadline. The first
-// message that fails, refused or not answered in time, ends the Producer: all
-// later ones fail too, each with its own class, and so does Send. Only a message
-// whose ID belongs to another one (ErrReused) fails alone.
+// A message is retried with the same sequence number until Options.Deadline. The first message that
+// is refused or times out ends the Producer. All later messages then fail too, each with its own
+// class, and so do further calls to Send. The exception is ErrReused, which affects only that
+// message.
 //
-// When a topic gets more partitions, the Producer continues. Messages that move to another
-// partition may come after later ones there that have other keys. When it is deleted, the
-// Producer ends, even if there is a new topic of that name.
+// If a topic gains partitions, the Producer continues. A message that moves to another partition
+// may be stored there after later messages with other keys. If a topic is deleted, the Producer
+// ends, even if a new topic has the same name.
 func (p *Producer) Send(ctx context.Context, m Message, done func(Result)) error {
 	return p.send(ctx, &m, false, done)
 }
@@ -172,8 +172,8 @@ func (p *Producer) send(ctx context.Context, m *Message, alone bool, done func(R
 	}
 }
 
-// take puts a message into the queue. It numbers the message under the lock, so that the
-// numbers have the order of the queue.
+// take queues a message. It assigns the sequence number under the lock, so that numbers follow the
+// order of the queue.
 func (p *Producer) take(ctx context.Context, q *wire.Request, e entry) error {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -212,8 +212,8 @@ func (p *Producer) room(ctx context.Context, size int) error {
 	})
 }
 
-// greeted waits for the first greeting if the message might exceed a node's
-// maximum: instead of answering a much larger one, the node closes the connection.
+// greeted waits for the first greeting if the message might exceed the node's maximum size. A node
+// closes the connection instead of answering a message that is far too large.
 func (p *Producer) greeted(ctx context.Context, size int) error {
 	if p.max > 0 || size <= alwaysAllowed {
 		return nil
@@ -227,7 +227,7 @@ func (p *Producer) greeted(ctx context.Context, size int) error {
 	return p.await(ctx, func() bool { return p.stopped != nil || p.max > 0 })
 }
 
-// await waits until ok. It returns an error if the Producer or ctx has ended.
+// await waits until ok returns true. It returns an error if the Producer or ctx has ended.
 func (p *Producer) await(ctx context.Context, ok func() bool) error {
 	if !ok() && ctx.Err() == nil {
 		stop := context.AfterFunc(ctx, func() {
@@ -248,8 +248,8 @@ func (p *Producer) await(ctx context.Context, ok func() bool) error {
 	return context.Cause(ctx)
 }
 
-// encode appends a request to the current block. A block is freed when the last of its
-// requests is answered. The node waits for a leader no longer than the message has time.
+// encode appends a request to the current block. A block is freed when the last of its requests is
+// answered. The request's timeout is capped at the time that the message has left.
 func (p *Producer) encode(q *wire.Request, timeout time.Duration) []byte {
 	if q.Timeout = min(max(timeout, time.Millisecond), p.wait); q.Timeout == wireTimeout {
 		q.Timeout = 0
@@ -260,13 +260,13 @@ func (p *Producer) encode(q *wire.Request, timeout time.Duration) []byte {
 	}
 	at := len(p.block)
 	out := wire.AppendRequest(p.block, q)
-	if cap(out) == cap(p.block) { // it fitted; otherwise the request has a block of its own
+	if cap(out) == cap(p.block) { // otherwise the request did not fit and has its own allocation
 		p.block = out
 	}
 	return out[at:len(out):len(out)]
 }
 
-// wake has writeLoop or run look for something to send.
+// wake tells writeLoop or run that there may be something to send.
 func (p *Producer) wake() {
 	select {
 	case p.wakec <- struct{}{}:
@@ -274,16 +274,16 @@ func (p *Producer) wake() {
 	}
 }
 
-// reusable reports whether a Producer of the pool can publish more: its connection must allow
-// the largest messages, whose size can grow.
+// reusable reports whether a pooled Producer can be used again. Its connection must accept the
+// current maximum message size, which can grow.
 func (p *Producer) reusable() bool {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	return p.stopped == nil && p.streams < maxPooledNumbers && (p.max == 0 || int64(p.max) >= p.c.max.Load())
 }
 
-// Publish is Send, and waits for the outcome. If ctx ends first, the error is
-// a *PublishError of class Unknown, and the message may still be written.
+// Publish calls Send and waits for the outcome. If ctx ends first, the error is a *PublishError of
+// class Unknown, and the message may still be written.
 func (p *Producer) Publish(ctx context.Context, m Message) (wire.Receipt, error) {
 	outcome := make(chan Result, 1)
 	if err := p.Send(ctx, m, func(r Result) { outcome <- r }); err != nil {
@@ -292,19 +292,19 @@ func (p *Producer) Publish(ctx context.Context, m Message) (wire.Receipt, error)
 	select {
 	case r := <-outcome:
 		return r.Receipt, r.Err
-	case <-ctx.Done(): // it has a number and cannot be withdrawn
+	case <-ctx.Done(): // the message has a sequence number and cannot be withdrawn
 		return wire.Receipt{}, &PublishError{Class: wire.Unknown, Err: context.Cause(ctx)}
 	}
 }
 
-// Last returns how many messages the producer has published to a partition (topic/partition,
-// or a topic for its partition 0), including those of earlier runs under its name. It is 0 for
-// a new name, and for one that was forgotten, 7 days after its last message. Earlier runs cannot
-// write to the partition any more.
+// Last returns how many messages the producer has published to a partition, including earlier runs
+// under the same name. topic is topic/partition, or just a topic for partition 0. The result is 0
+// if the name is new or has been forgotten, which happens 7 days after its last message. After
+// Last, earlier runs can no longer write to the partition.
 //
-// A program that knows which message was its n-th continues after a restart without losing
-// or repeating any: it calls Last before it sends, and begins with the next message. It names
-// the partition in Message.Topic if the topic has several, or may get more.
+// A program that can find its n-th message again can resume after a restart without losing or
+// repeating messages. It calls Last before sending and starts with the next message. It must name
+// the partition in Message.Topic if the topic has several partitions or may get more.
 func (p *Producer) Last(ctx context.Context, topic string) (uint64, error) {
 	t, err := wire.ParseTopic(topic)
 	if err != nil {
@@ -313,8 +313,8 @@ func (p *Producer) Last(ctx context.Context, topic string) (uint64, error) {
 	return p.ask(ctx, t)
 }
 
-// Flush waits until all messages taken before have their outcomes. It returns ctx's
-// error, or an error that wraps ErrProducerEnded if a message failed.
+// Flush waits until all messages queued so far have an outcome. It returns ctx's error, or an error
+// that wraps ErrProducerEnded if a message failed.
 func (p *Producer) Flush(ctx context.Context) error {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -322,16 +322,16 @@ func (p *Producer) Flush(ctx context.Context) error {
 	return p.await(ctx, func() bool { return p.finished >= target })
 }
 
-// Refusal returns the *wire.Error for which the Producer last had to send messages again,
-// or nil if a message has been acknowledged since. It explains a missing outcome.
+// Refusal returns the *wire.Error that most recently made the Producer resend messages, or nil if a
+// message has been acknowledged since. Use it to explain why an outcome is delayed.
 func (p *Producer) Refusal() error {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	return p.refusal
 }
 
-// Close ends the producer. Unanswered messages fail; call Flush before. It must
-// not be called from a done function.
+// Close ends the producer. Unanswered messages fail, so call Flush first. Close must not be called
+// from a done function.
 func (p *Producer) Close() error {
 	p.stop(ErrClosed)
 	p.cancel()

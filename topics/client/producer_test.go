@@ -12,8 +12,8 @@ import (
 	"github.com/wiber/wiber/topics/wire"
 )
 
-// Every message is stored once, and those with the same key in order, in the partition that the
-// key has at that time. The outcomes have the order of the messages.
+// Every message is stored once, in the partition that its key maps to at that time. Messages with
+// the same key stay in order, and outcomes are reported in the order of the messages.
 func TestAProducerContinuesWhilePartitionsAreAdded(t *testing.T) {
 	for _, name := range []string{"", "me"} {
 		for seed := range uint64(4) {
@@ -212,8 +212,8 @@ func TestPublishFollowsNewPartitions(t *testing.T) {
 	})
 }
 
-// The first node disconnects without an answer. Because the second one refuses the partition,
-// the message is certainly not written.
+// The first node disconnects without an answer. The second node refuses the partition, which proves
+// that the first attempt was not written.
 func TestPublishFollowsNewPartitionsAfterADisconnect(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newFakeCluster("a", "b")
@@ -240,8 +240,8 @@ func TestPublishFollowsNewPartitionsAfterADisconnect(t *testing.T) {
 	})
 }
 
-// A node may process a PRODUCER request long after it was repeated on another node. This begins
-// another epoch, although no other program uses the name.
+// A node may process a PRODUCER request long after the client retried it on another node. That
+// begins a new epoch, although no other program uses the name.
 func TestALateEpochDoesNotEndARandomProducer(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newFakeCluster("a")

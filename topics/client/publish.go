@@ -12,30 +12,28 @@ import (
 )
 
 const (
-	// idleTimeout is how long an unused Producer of the pool keeps its connection.
+	// idleTimeout is how long an unused pooled Producer keeps its connection.
 	idleTimeout = 30 * time.Second
-	// maxPooledNumbers is the number of partitions for which a Producer of the pool
-	// remembers its numbers.
+	// maxPooledNumbers is the number of partitions after which a pooled Producer is replaced, which
+	// bounds its sequence number state.
 	maxPooledNumbers = 4096
 )
 
-// Publish publishes a message and waits for its receipt. It tries one node after the other
-// until Options.Deadline, or the message's Timeout. The message is stored at most once, and
-// its failure does not affect others; messages that are published at the same time have no
-// order. The error is a *PublishError. If ctx ends first, the message may still be written,
-// unless the error's class is NotWritten.
+// Publish publishes a message and waits for its receipt. It tries each node in turn until
+// Options.Deadline or the message's Timeout. The message is stored at most once, and its failure
+// does not affect others. Concurrent calls are not ordered. The error is a *PublishError. If ctx
+// ends first, the message may still be written, unless the error's class is NotWritten.
 func (c *Client) Publish(ctx context.Context, m Message) (wire.Receipt, error) {
 	r := c.PublishAll(ctx, []Message{m})[0]
 	return r.Receipt, r.Err
 }
 
-// PublishAll publishes several messages without waiting for each, and returns the result of
-// each. The first message's Timeout applies to all together.
+// PublishAll publishes several messages without waiting for each, and returns their results. The
+// first message's Timeout applies to the whole call.
 //
-// Each is stored at most once, and those of a partition are stored in their order: after a
-// message that failed, none of the later ones is written there. Only a message whose ID belongs
-// to another one (ErrReused) fails alone. So if all have IDs, the same call again stores the
-// missing ones, still in order.
+// Each message is stored at most once, and in order within its partition. After a message fails, no
+// later message is written to that partition, unless the error is ErrReused. So if all messages
+// have IDs, repeating the call stores the missing ones, still in order.
 func (c *Client) PublishAll(ctx context.Context, ms []Message) []Result {
 	results := make([]Result, len(ms))
 	if len(ms) == 0 {
@@ -61,7 +59,7 @@ func (c *Client) PublishAll(ctx context.Context, ms []Message) []Result {
 		hasID := m.ID != nil
 		err := p.send(ctx, &m, len(ms) == 1, func(r Result) {
 			r.N = uint64(i + 1)
-			r.Receipt.Duplicate = r.Receipt.Duplicate && hasID // otherwise only this client sent it twice
+			r.Receipt.Duplicate = r.Receipt.Duplicate && hasID // do not report the client's own retries
 			results[i] = r
 		})
 		if err != nil {
@@ -77,13 +75,13 @@ func (c *Client) PublishAll(ctx context.Context, ms []Message) []Result {
 	return results
 }
 
-// pool has the Producers of Publish and PublishAll. Each call uses one alone, so that a
-// message never waits for those of other calls.
+// pool holds the Producers that Publish and PublishAll use. Each call has a Producer to itself, so
+// its messages never wait for those of other calls.
 type pool struct {
 	tokens chan struct{} // one for each Producer in use
 
 	mu   sync.Mutex  // guards the fields below; not held across I/O
-	idle []*Producer // the last used one at the end
+	idle []*Producer // the most recently used is last
 	made int
 }
 
@@ -117,7 +115,7 @@ func (l *pool) take(ctx context.Context, c *Client) (*Producer, error) {
 	}
 }
 
-// put returns a Producer, and closes those that were not used for idleTimeout.
+// put returns a Producer to the pool, and closes those that were idle for idleTimeout.
 func (l *pool) put(p *Producer) {
 	now := p.c.opt.Clock.Mono()
 	p.used = now

@@ -121,7 +121,7 @@ func TestEachPartitionHasNumbersOfItsOwn(t *testing.T) {
 			case 2:
 				m.Topic, to = "orders/1", 1
 			case 3:
-				to = i / 4 % 3 // in turn
+				to = i / 4 % 3 // round-robin
 			}
 			want[to] = append(want[to], string(m.Value))
 			if err := p.Send(t.Context(), m, nil); err != nil {
@@ -229,7 +229,7 @@ func TestARefusedRetryLeavesTheOutcomeUnknown(t *testing.T) {
 	})
 }
 
-// The client leaves a node that does not answer after Options.Stall.
+// The client switches to another node if one does not answer within Options.Stall.
 func TestAProducerLeavesASilentNode(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newFakeCluster("a", "b")
@@ -257,7 +257,7 @@ func TestAProducerLeavesASilentNode(t *testing.T) {
 	})
 }
 
-// The time since the request counts, not the time since the last answer.
+// Silence is measured from the request, not from the last answer.
 func TestAnIdleNodeIsNotSilent(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newFakeCluster("a")
@@ -358,7 +358,8 @@ func TestNoResendWithoutIdentity(t *testing.T) {
 	})
 }
 
-// A message with an id is sent until it is acknowledged, with its first receipt.
+// A message with an id is retried until it is acknowledged, and gets the receipt of its first
+// write.
 func TestAnIDIsSentUntilItIsAcknowledged(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newFakeCluster("a", "b")
@@ -435,7 +436,8 @@ func TestAFullWindowWaits(t *testing.T) {
 	})
 }
 
-// While one Send waits for the answer to PRODUCER, others end with their own contexts.
+// While one Send waits for the answer to PRODUCER, other calls can be cancelled by their own
+// contexts.
 func TestConcurrentSendsHaveTheirOwnContexts(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newFakeCluster("a")
@@ -536,7 +538,7 @@ func TestOptionsAreChecked(t *testing.T) {
 	}
 }
 
-// The message is not written, even if it was sent twice, and the later ones are.
+// A message with a reused id is not written, even if it was sent twice. Later messages are written.
 func TestAReusedIDFailsAlone(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newFakeCluster("a", "b")

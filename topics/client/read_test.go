@@ -318,7 +318,7 @@ func TestErrorsThatEndASubscription(t *testing.T) {
 	})
 }
 
-// A Subscription leaves a node that sends nothing.
+// A Subscription switches to another node if its node goes silent.
 func TestASubscriptionLeavesASilentNode(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newFakeCluster("a", "b")
@@ -478,12 +478,12 @@ func TestANodeWithAnOldTopicIsLeft(t *testing.T) {
 	})
 }
 
-// A node without the last messages refuses the position that another node gave. This does not
-// end the subscription.
+// A lagging node refuses a position that came from another node. This does not end the
+// subscription.
 func TestALaggingNodeIsLeft(t *testing.T) {
 	for name, tt := range map[string]struct {
-		exists bool // the topic, when the subscription begins
-		lose   bool // the first SUB, before it is accepted
+		exists bool // the topic exists when the subscription begins
+		lose   bool // the first SUB is lost before it is accepted
 	}{"a topic that was waited for": {}, "a connection that broke before SUB was accepted": {exists: true, lose: true}} {
 		for _, byTime := range []bool{false, true} {
 			t.Run(fmt.Sprint(name, " by time=", byTime), func(t *testing.T) {

@@ -15,29 +15,29 @@ import (
 	"github.com/wiber/wiber/topics/wire"
 )
 
-// refreshEvery is how often a Subscription asks which topics there are.
+// refreshEvery is how often a Subscription refreshes its list of topics.
 const refreshEvery = 2 * time.Second
 
 // SubscribeOptions select what a Subscription delivers.
 type SubscribeOptions struct {
-	// From is where to begin, as in HistoryOptions; unset means latest: messages that are
-	// published from then on. An offset needs a topic with one partition, or topic/partition.
+	// From is where to begin, as in HistoryOptions. The default is latest, which delivers only new
+	// messages. An offset needs a topic with one partition, or topic/partition.
 	From wire.Position
 	// After is a result of Subscription.Place: the subscription continues there, without gaps
 	// or repeated messages, and From has no effect.
 	After string
 	// Limit ends the subscription after this many messages; 0: no limit.
 	Limit uint64
-	// MaxValue cuts longer values, which then have a Size; 0: no limit.
+	// MaxValue truncates longer values, which then have Size set; 0: no limit.
 	MaxValue uint64
 	// ByTime merges all partitions by timestamp. A message that arrives after a newer one was
 	// delivered has Late set.
 	ByTime bool
-	// MaxDelay is how long, with ByTime, a message waits for others at most;
-	// wire.DefaultMaxDelay if 0.
+	// MaxDelay limits how long a message waits for older ones with ByTime; the default is
+	// wire.DefaultMaxDelay.
 	MaxDelay time.Duration
-	// Expired, if given, is called by Next for messages that have expired before they could be
-	// delivered. The subscription continues after them.
+	// Expired, if not nil, is called by Next when messages expire before they are delivered. The
+	// subscription continues after them.
 	Expired func(Gap)
 }
 
@@ -50,34 +50,34 @@ type SubscribeOptions struct {
 //	}
 //	err := s.Err()
 //
-// It is for one goroutine. A topic that begins to match a pattern, a new partition, and a topic
-// that is deleted and created again are read from their beginning.
+// A Subscription is not safe for concurrent use. New topics that match a pattern, new partitions
+// and recreated topics are read from their beginning.
 //
-// It knows the next offset of each partition. On each connection it sends one SUB, with these
-// partitions and offsets first. The topics that the caller asked for follow, and apply to
-// partitions that are not known yet.
+// A Subscription tracks the next offset of each partition. On each connection it sends one SUB. The
+// SUB lists the known partitions with their offsets first, and then the topics that the caller
+// asked for, which cover partitions that are not known yet.
 type Subscription struct {
 	reader
 	opt   SubscribeOptions
 	asked []wire.TopicSelector
-	after *place // of SubscribeOptions.After, or nil
+	after *place // parsed from SubscribeOptions.After, or nil
 
 	cursors map[stream]*cursor
 	// partitions is one more than the highest partition in cursors.
 	partitions int
-	begun      bool   // a node has listed the topics: From has been applied
+	begun      bool   // the topics have been listed and From has been applied
 	held       bool   // a node has accepted the cursors
 	past       lag    // nodes report that a cursor is past the end
 	high       uint64 // the newest timestamp delivered
 	got        uint64 // messages delivered
 
-	// On this connection:
-	asking *atomic.Bool     // a TOPICS request has no answer
-	lines  []wire.TopicLine // of that answer
-	sid    string           // of the SUB, or "" before it
+	// State of the current connection.
+	asking *atomic.Bool     // a TOPICS request is outstanding
+	lines  []wire.TopicLine // the lines of its answer so far
+	sid    string           // id of the current SUB; "" until one is sent
 	sids   int
 
-	using sync.Mutex // held by Next, and by Close once it has made Next return
+	using sync.Mutex // held by Next, and by Close after it has interrupted Next
 }
 
 // stream is one partition of a topic.
@@ -86,20 +86,20 @@ type stream struct {
 	partition int
 }
 
-// cursor is the position of a partition: next is the offset of the next message. If the topic
-// has been created again since, and has another uid, a node begins at its first message.
+// cursor is the position in a partition; next is the offset of the next message. If the topic has
+// been recreated and has a different uid, the node starts at its first message instead.
 type cursor struct {
-	uid   uint64        // of the topic to which next belongs; 0: any topic of the name
-	from  wire.Position // until next is known
+	uid   uint64        // the topic that next belongs to; 0 matches any topic with the name
+	from  wire.Position // used until next is known
 	next  uint64
 	known bool
-	old   lag // nodes still have an earlier topic of the name
+	old   lag // nodes still report a previous topic with this name
 }
 
 // lag records whether nodes are behind a cursor, and since when.
 type lag struct {
 	is    bool
-	since time.Duration // on the clock's Mono
+	since time.Duration // monotonic time
 }
 
 func (c *cursor) position() wire.Position {
@@ -113,7 +113,7 @@ func (c *cursor) position() wire.Position {
 // partition, and patterns (* is one dot-separated word, > the rest). It waits for a topic that
 // does not exist. The request is sent with the first Next, or Begin.
 func (c *Client) Subscribe(ctx context.Context, topics string, opt SubscribeOptions) *Subscription {
-	// A node lists the topics every refreshEvery.
+	// A healthy node sends at least a list of topics every refreshEvery.
 	s := &Subscription{reader: c.newReader(ctx, wire.Sub, c.opt.Stall+refreshEvery, c.opt.Timeout), opt: opt, cursors: make(map[stream]*cursor)}
 	if s.opt.From.Kind == wire.Unset {
 		s.opt.From.Kind = wire.Latest
@@ -153,9 +153,9 @@ func (s *Subscription) parse(topics string) error {
 	return nil
 }
 
-// Begin returns when the subscription has its position: with Latest, it then delivers
-// everything that is published from now on. It returns false at the end, like Next, which calls
-// Begin if necessary.
+// Begin waits until the subscription has its start position. With Latest, every message published
+// after Begin returns is delivered. Like Next, it returns false when the subscription has ended.
+// Next calls Begin if necessary.
 func (s *Subscription) Begin() bool { return s.advance(true) }
 
 // Waiting reports whether the subscription has begun and none of its topics exists yet.
@@ -216,8 +216,8 @@ func (s *Subscription) read(begin bool) error {
 	return nil
 }
 
-// list connects and asks for the topics, then and every refreshEvery, which also shows that
-// the node responds.
+// list connects and requests the list of topics, immediately and then every refreshEvery. The
+// answers also show that the node is alive.
 func (s *Subscription) list() error {
 	q := wire.Request{Verb: wire.Topics, Topics: s.asked}
 	if err := s.connect(&q); err != nil {
@@ -253,7 +253,7 @@ func (s *Subscription) deliver(m *wire.Message) bool {
 	}
 	c.uid, c.next, c.known, c.old = m.UID, m.Offset+1, true, lag{}
 	if s.opt.ByTime {
-		m.Late = m.Late || m.TS < s.high // this node does not know what another one has sent
+		m.Late = m.Late || m.TS < s.high // this node does not know what a previous node delivered
 		s.high = max(s.high, m.TS)
 	}
 	return true
@@ -355,8 +355,9 @@ func (s *Subscription) subscribe() error {
 	return err
 }
 
-// toCome returns where partitions begin that do not exist yet: at their first message, or at the
-// time that the caller asked for. An offset applies only to the first topic of the name.
+// toCome returns the start position for partitions that do not exist yet: their first message, or
+// the time that the caller asked for. An offset applies only to the first topic with the name, not
+// to a recreated one.
 func (s *Subscription) toCome(t wire.TopicSelector) wire.Position {
 	switch from := s.opt.From; {
 	case from.Kind == wire.AtTime, from.Kind == wire.AtOffset && !t.IsPattern() && !s.knows(t):
@@ -365,7 +366,7 @@ func (s *Subscription) toCome(t wire.TopicSelector) wire.Position {
 	return wire.Position{Kind: wire.Earliest}
 }
 
-// knows reports whether a topic that t selects has existed.
+// knows reports whether the subscription has seen a topic that t selects.
 func (s *Subscription) knows(t wire.TopicSelector) bool {
 	for key, c := range s.cursors {
 		if c.uid != 0 && t.Matches(key.topic, key.partition) {
@@ -375,8 +376,8 @@ func (s *Subscription) knows(t wire.TopicSelector) bool {
 	return false
 }
 
-// lagging notes that a node is behind a cursor, and reports whether it may still
-// catch up. If all nodes have been behind for a long time, they are right.
+// lagging records that a node is behind a cursor, and reports whether it may still catch up. Once
+// nodes have been behind for Options.Deadline, the cursor is assumed to be wrong.
 func (s *Subscription) lagging(l *lag) bool {
 	now := s.c.opt.Clock.Mono()
 	if !l.is {
@@ -385,8 +386,8 @@ func (s *Subscription) lagging(l *lag) bool {
 	return now-l.since <= s.c.opt.Deadline
 }
 
-// refused handles an error: that of a subscription that fell behind or whose next message has
-// expired, which is repeated, or of a request.
+// refused handles an error from the node. If the subscription fell behind or its next message has
+// expired, refused subscribes again. Other errors are returned.
 func (s *Subscription) refused(e *wire.Error) error {
 	sid, ended := e.Field("sub")
 	if ended && sid != s.sid {
@@ -410,8 +411,8 @@ func (s *Subscription) refused(e *wire.Error) error {
 	return e
 }
 
-// given reports whether a node gave or accepted the cursors. Another node that refuses
-// them as out of range then lags; otherwise the caller's offset is wrong.
+// given reports whether the cursors came from a node or were accepted by one. If so, a node that
+// refuses them as out of range is lagging. If not, the caller's offset is wrong.
 func (s *Subscription) given() bool {
 	for _, c := range s.cursors {
 		if c.known {

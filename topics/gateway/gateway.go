@@ -5,14 +5,14 @@
 //	GET  /topics/{topic}/messages         read a range
 //	GET  /topics/{topic}/stream           follow a topic with server-sent events or a WebSocket
 //
-// {topic} may be followed by /partition. The controller serves these paths for a whole cluster
-// and each node for itself. Both pass in a topics/client, through which all messages go. So a
-// stream continues when a node fails, without gaps or duplicates, and a message is sent
-// again only with an identity.
+// {topic} may be followed by /partition. The controller serves these paths for a whole cluster, and
+// each node serves them for itself. In both cases all messages go through a topics/client. As a
+// result, a stream survives a node failure without gaps or duplicates, and a message is retried
+// only if it can be deduplicated.
 //
 // The size, the duration and the number of requests are limited.
 //
-// Not here: who may connect (config/access), and what the HTTP servers have in common (topics/web).
+// Access control is in config/access, and the code that the HTTP servers share is in topics/web.
 // docs/http.md describes the paths. Start reading at Gateway.Register.
 package gateway
 
@@ -31,19 +31,20 @@ import (
 	"github.com/wiber/wiber/topics/wire"
 )
 
-// Options are what a Gateway needs.
+// Options configure a Gateway.
 type Options struct {
-	// Client returns the client of the cluster that a request means. release is called when the
-	// request no longer needs it.
+	// Client returns the client for the cluster that a request addresses. The Gateway calls release
+	// when the request no longer needs the client.
 	Client func(r *http.Request) (c *client.Client, release func(), err error)
-	// Streams and Uploads are those of the HTTP server.
+	// Streams and Uploads are shared with the rest of the HTTP server.
 	Streams *web.Streams
 	Uploads *web.Uploads
-	// MaxPublishes, MaxReads and MaxStreams limit what runs at the same time; the defaults are
-	// 256, 256 and 1,024. A publish counts when its body is complete. Further publishes and reads
-	// wait for up to two seconds and then fail with BUSY; further streams fail at once.
+	// MaxPublishes, MaxReads and MaxStreams limit concurrent requests; the defaults are 256, 256
+	// and 1,024. A publish counts only once its body has been received. At the limit, publishes and
+	// reads wait for up to two seconds and then fail with BUSY; streams fail immediately.
 	MaxPublishes, MaxReads, MaxStreams int
-	// Refused, if given, is called with the code of each failed publish that no node has counted.
+	// Refused, if not nil, is called with the error code of each failed publish that is not already
+	// counted in a node's metrics.
 	Refused func(wire.Code)
 }
 
@@ -78,7 +79,7 @@ func (g *Gateway) Register(mux *web.Mux) {
 	mux.HandleFunc("/topics/{topic}/{rest...}", notFound)
 }
 
-// notFound answers an unknown path of a topic with the paths that exist.
+// notFound answers an unknown path under a topic with an error that lists the valid paths.
 func notFound(w http.ResponseWriter, r *http.Request) {
 	path, name := "/topics/{topic}", r.PathValue("topic")
 	if t, err := wire.ParseTopic(name + "/" + r.PathValue("rest")); err == nil {
@@ -89,14 +90,13 @@ func notFound(w http.ResponseWriter, r *http.Request) {
 	web.WriteError(w, wire.Errorf(web.NotFound, "%s not found: publish and read messages at %s/messages, and follow them at %s/stream", r.URL.Path, path, path))
 }
 
-// place takes one of the places for requests that run at the same time. The caller releases it. If
-// all are taken, it waits for the timeout or, if that is shorter, for the time in which slow
-// clients are disconnected.
-func place(r *http.Request, places *web.Budget, what string, timeout time.Duration) error {
+// acquireSlot takes one of the slots that limit concurrent requests; the caller must release it. If
+// none is free, it waits until the timeout, but no longer than it takes to disconnect slow clients.
+func acquireSlot(r *http.Request, slots *web.Budget, what string, timeout time.Duration) error {
 	ctx, cancel := context.WithTimeout(r.Context(), min(timeout, 2*web.Patience))
 	defer cancel()
-	if _, err := places.Acquire(ctx, 1); err != nil {
-		return wire.Errorf(wire.Busy, "there are already %d %s in progress, the maximum: try again", places.Total(), what)
+	if _, err := slots.Acquire(ctx, 1); err != nil {
+		return wire.Errorf(wire.Busy, "there are already %d %s in progress, the maximum: try again", slots.Total(), what)
 	}
 	return nil
 }
@@ -126,7 +126,8 @@ func readParams(r *http.Request) (*params, wire.TopicSelector) {
 	return p, t
 }
 
-// number returns a number from 1 to most, or absent.
+// number parses a parameter as a number from 1 to most. It returns absent if the parameter is
+// missing.
 func (p *params) number(name string, most, absent uint64) uint64 {
 	if !p.Has(name) {
 		return absent
@@ -153,8 +154,8 @@ func (p *params) position(name string) wire.Position {
 	return at
 }
 
-// problem returns an error of the client as one of the text protocol. If it does not contain one,
-// no node has responded.
+// problem converts an error of the client to a protocol error. If err does not wrap a protocol
+// error, no node has responded.
 func problem(err error) *wire.Error {
 	var refused *wire.Error
 	var failed *client.PublishError

@@ -14,19 +14,19 @@ import (
 )
 
 const (
-	// linesMost limits the bytes of a body with several messages, and messagesMost their number.
+	// linesMost and messagesMost limit the size and the message count of a multi-message body.
 	linesMost    = 16 << 20
 	messagesMost = 10_000
-	// lineBytes is the memory that a message needs besides its text until it is answered.
+	// lineBytes is the memory overhead of a message until it is answered.
 	lineBytes = 512
 )
 
-// countLines returns how many messages readLines can return for a body at most.
+// countLines returns an upper bound on the number of messages in a body.
 func countLines(body []byte) int { return min(bytes.Count(body, []byte("\n"))+1, messagesMost) }
 
-// readLines returns the messages of a body: each line that is not empty is a message as JSON or, if
-// message is false, a JSON document, which is the value. If the request has an id, each message
-// gets this id with the number of the message.
+// readLines returns one message for each non-empty line of a body. If message is true, a line is a
+// whole message encoded as JSON; otherwise it is a JSON document that becomes the value. If the
+// request has an id, the n-th message gets the id "<id>-<n>".
 func readLines(asked client.Message, message bool, body []byte) ([]client.Message, error) {
 	ms := make([]client.Message, 0, countLines(body))
 	at := 0
@@ -62,8 +62,8 @@ func readLines(asked client.Message, message bool, body []byte) ([]client.Messag
 	return ms, nil
 }
 
-// answerLines returns the outcome of each message, in order. If one was not acknowledged, the
-// response has the status of an error, which is beside them.
+// answerLines writes the outcome of each message, in order. If any message was not acknowledged,
+// the response has an error status, and an "error" field next to the outcomes.
 func (g *Gateway) answerLines(w http.ResponseWriter, results []client.Result) {
 	head := "{"
 	if e := seriesError(results); e != nil {
@@ -88,8 +88,9 @@ func (g *Gateway) answerLines(w http.ResponseWriter, results []client.Result) {
 	out.End("]}\n")
 }
 
-// seriesError returns the error of a request if not all of its messages were acknowledged. If
-// none was, it has the code of the first, or TIMEOUT if one of them may be stored.
+// seriesError returns the error for a request as a whole, or nil if all its messages were
+// acknowledged. If none was acknowledged, the code is that of the first failure, or TIMEOUT if any
+// message may have been stored.
 func seriesError(results []client.Result) *wire.Error {
 	var first *wire.Error
 	stored, at := 0, 0

@@ -19,7 +19,7 @@ import (
 const (
 	// MessageType is the media type of a message as JSON, with its key, id and headers.
 	MessageType = "application/vnd.wiber.message+json"
-	// LinesType is the media type of lines that are such messages.
+	// LinesType is the media type of a body with one such message per line.
 	LinesType = "application/vnd.wiber.message+ndjson"
 )
 
@@ -34,8 +34,8 @@ type media struct {
 	gzip    bool
 }
 
-// mediaOf returns the format according to the headers. The content of the body does not matter.
-// docs/http.md lists what clients send and what is published.
+// mediaOf determines the format from the headers alone, without looking at the body. docs/http.md
+// lists what clients send and what is published.
 func mediaOf(h http.Header) (m media, err error) {
 	switch coding := strings.ToLower(strings.Join(h.Values("Content-Encoding"), ", ")); coding {
 	case "", "identity":
@@ -79,7 +79,8 @@ func (m media) content(body io.Reader) io.Reader {
 	return &unzipped{from: body}
 }
 
-// unzipped is the content of a gzip file. gzip.NewReader already reads, so it is called by Read.
+// unzipped decompresses a gzip stream. It delays gzip.NewReader until the first Read, because
+// NewReader reads from its input.
 type unzipped struct {
 	from io.Reader
 	z    *gzip.Reader
@@ -96,7 +97,8 @@ func (u *unzipped) Read(p []byte) (n int, err error) {
 	return u.z.Read(p)
 }
 
-// decodeInto reads a body of MessageType into m, which has what the path and the query say.
+// decodeInto decodes a body of MessageType into m, which already holds the fields from the path and
+// the query.
 func decodeInto(m *client.Message, body []byte) error {
 	decoded, err := wire.ParseMessage(body)
 	if err != nil {

@@ -21,8 +21,8 @@ import (
 type node struct {
 	most  atomic.Int64 // the largest message
 	dials atomic.Int64
-	asked chan struct{} // if given, receives a value for each message
-	takes chan struct{} // a message is acknowledged for each value
+	asked chan struct{} // if not nil, gets a value for each message
+	takes chan struct{} // each value lets the node acknowledge one message
 }
 
 func (n *node) dial(context.Context, string) (net.Conn, error) {
@@ -33,7 +33,7 @@ func (n *node) dial(context.Context, string) (net.Conn, error) {
 		_, err := theirs.Write(wire.AppendHello(nil, &wire.Hello{Node: "n1", Max: int(n.most.Load())}))
 		in := wire.NewReader(theirs, 16<<20)
 		for q := (wire.Request{}); err == nil && in.Next(&q) == nil; {
-			answer := wire.AppendEndCount(nil, 0) // of TOPICS
+			answer := wire.AppendEndCount(nil, 0) // the answer to TOPICS
 			if q.Verb == wire.Pubn {
 				if n.asked != nil {
 					n.asked <- struct{}{}

@@ -18,8 +18,8 @@ const (
 	publishTimeout = 10 * time.Second // the protocol's default
 	// answerGrace is how long after its timeout a publish waits for the answer of the node.
 	answerGrace = 5 * time.Second
-	// bodyMost limits the body of one message. It is above the largest message of any topic in
-	// base64.
+	// bodyMost limits the body of a single message. It exceeds the base64 size of the largest
+	// message that any topic allows.
 	bodyMost = 24 << 20
 )
 
@@ -56,7 +56,8 @@ func (g *Gateway) publishBody(w http.ResponseWriter, r *http.Request) error {
 	if err != nil {
 		return g.refused(err)
 	}
-	if err := place(r, g.publishes, "publishes", m.Timeout); err != nil { // when the body is complete: slow clients take no place
+	// The slot is taken only after the body has been read, so that slow clients do not hold one.
+	if err := acquireSlot(r, g.publishes, "publishes", m.Timeout); err != nil {
 		return g.refused(err)
 	}
 	defer g.publishes.Release(1)
@@ -77,7 +78,7 @@ func (g *Gateway) publishBody(w http.ResponseWriter, r *http.Request) error {
 	return g.refused(err)
 }
 
-// refused returns the error of a publish that no node has counted, and counts it.
+// refused counts a failed publish that no node has counted, and returns its protocol error.
 func (g *Gateway) refused(err error) error {
 	e := problem(err)
 	if g.o.Refused != nil {
@@ -86,7 +87,8 @@ func (g *Gateway) refused(err error) error {
 	return e
 }
 
-// readMessage returns a message without its body.
+// readMessage returns a message with the fields from the path and the query. It does not read the
+// body.
 func readMessage(r *http.Request) (m client.Message, err error) {
 	q, t := readParams(r)
 	if q.err == nil && q.Has("partition") {
@@ -115,8 +117,8 @@ func readMessage(r *http.Request) (m client.Message, err error) {
 	return m, q.err
 }
 
-// readMessages reads the body of a POST: one message, or one in each line if lines is true. m has
-// what the path and the query say of them.
+// readMessages reads the body of a POST, which is either one message or, if lines is true, one
+// message per line. m holds the fields from the path and the query.
 func readMessages(w http.ResponseWriter, r *http.Request, body *web.Upload, c *client.Client, m client.Message) (ms []client.Message, lines bool, err error) {
 	ctx, cancel := context.WithTimeout(r.Context(), m.Timeout)
 	defer cancel()
@@ -190,7 +192,7 @@ func largest(ctx context.Context, c *client.Client, want int) int {
 	return most
 }
 
-// longest returns the maximum length of a body, if message is that of a message.
+// longest returns the maximum length of a body, given the maximum size of a message.
 func (m media) longest(message int) int64 {
 	switch {
 	case m.lines:

@@ -15,14 +15,14 @@ import (
 )
 
 const (
-	readTimeout = 2 * time.Minute // of a history, from the request to the last message
+	readTimeout = 2 * time.Minute // for a whole history request
 	listTimeout = 15 * time.Second
 
 	historyLimit    = 1_000 // messages, by default
 	historyMost     = 10_000
 	historyBytes    = 8 << 20 // by default
 	historyMaxBytes = 64 << 20
-	keepBuffer      = 1 << 20 // a larger buffer of one message is not reused
+	keepBuffer      = 1 << 20 // message buffers larger than this are not reused
 )
 
 var errTimeout = errors.New("timed out")
@@ -51,7 +51,7 @@ func (g *Gateway) history(w http.ResponseWriter, r *http.Request) error {
 		end := h.End()
 		next := end.Next.String()
 		if end.Next.Kind == wire.AtCursor {
-			next = `"` + next + `"` // which needs no escapes
+			next = `"` + next + `"` // a cursor needs no escaping
 		}
 		tail = `],"next":` + next + `,"asOf":` + strconv.FormatUint(end.AsOf, 10)
 		if len(gaps) > 0 {
@@ -61,9 +61,9 @@ func (g *Gateway) history(w http.ResponseWriter, r *http.Request) error {
 	})
 }
 
-// read answers with a list that do writes. do returns what follows the items.
+// read answers with a JSON list. do writes the items and returns the text that follows them.
 func (g *Gateway) read(w http.ResponseWriter, r *http.Request, timeout time.Duration, head string, do func(context.Context, *client.Client, *web.List) (tail string, err error)) error {
-	if err := place(r, g.reads, "reads", timeout); err != nil {
+	if err := acquireSlot(r, g.reads, "reads", timeout); err != nil {
 		return err
 	}
 	defer g.reads.Release(1)
@@ -134,8 +134,8 @@ func (g *Gateway) list(w http.ResponseWriter, r *http.Request) error {
 	})
 }
 
-// appendTopic appends a line of TOPICS as JSON. Its lines are sorted by topic; before is the topic
-// of the previous line, or "".
+// appendTopic appends one line of a TOPICS answer as JSON. The lines are sorted by topic; before is
+// the topic of the previous line, or "".
 func appendTopic(b []byte, l *wire.TopicLine, before string) []byte {
 	switch {
 	case before == l.Topic:

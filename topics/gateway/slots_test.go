@@ -11,7 +11,7 @@ import (
 	"github.com/wiber/wiber/topics/wire"
 )
 
-// If all places are taken, a request fails with BUSY. A released place can be taken again.
+// If all slots are taken, a request fails with BUSY. A released slot can be taken again.
 func TestTooManyRequestsAreBusy(t *testing.T) { synctest.Test(t, tooManyRequests) }
 
 func tooManyRequests(t *testing.T) {

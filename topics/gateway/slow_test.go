@@ -77,7 +77,7 @@ func TestASlowBodyLosesItsMemory(t *testing.T) {
 	}
 }
 
-// A publish takes a place when its body is complete, so slow clients take none.
+// A publish takes a slot only after its body has been read, so slow clients hold none.
 func TestASlowBodyTakesNoPlace(t *testing.T) {
 	beside(t, Options{MaxPublishes: 1}, nil, func(g *slowGateway) {
 		slow, ended := g.slow(5)
@@ -119,7 +119,7 @@ func TestAnUnreadResponseLosesItsPlace(t *testing.T) {
 		select {
 		case <-ended:
 			g.Fatal("disconnected, although no other request waits")
-		case <-time.After(5 * time.Second): // no other request needs the place
+		case <-time.After(5 * time.Second): // no other request needs the slot
 		}
 		other := httptest.NewRecorder()
 		if list(other); other.Code != http.StatusOK {

@@ -13,13 +13,13 @@ import (
 	"github.com/wiber/wiber/topics/wire"
 )
 
-// maxEventPartitions limits the partitions of an event stream. The id of each event has an
-// offset for each, and a browser sends it back in a header, which nginx limits to 8 KiB.
+// maxEventPartitions limits the partitions of an event stream. An event id contains one offset per
+// partition, and browsers send it back in a header, which nginx limits to 8 KiB.
 const maxEventPartitions = 500
 
-// stream answers GET /topics/{topic}/stream with a message per server-sent event or, on a
-// WebSocket, per text frame. If an error occurs after the response has begun, the last event has
-// the type error; a WebSocket has a frame {"error":{…}} and closes with code 1008.
+// stream answers GET /topics/{topic}/stream with one message per server-sent event or WebSocket
+// text frame. If an error occurs after the response has begun, an event stream ends with an event
+// of type error. A WebSocket gets a frame {"error":{…}} and is closed with code 1008.
 func (g *Gateway) stream(w http.ResponseWriter, r *http.Request) error {
 	q, t := readParams(r)
 	opt := client.SubscribeOptions{From: q.position("from"), MaxValue: q.number("maxvalue", math.MaxUint64, 0)}
@@ -34,7 +34,7 @@ func (g *Gateway) stream(w http.ResponseWriter, r *http.Request) error {
 		w.Header().Set("Content-Type", web.EventStream)
 		return nil
 	}
-	if err := place(r, g.follows, "streams", 0); err != nil {
+	if err := acquireSlot(r, g.follows, "streams", 0); err != nil {
 		return err
 	}
 	defer g.follows.Release(1)
@@ -55,8 +55,10 @@ func (g *Gateway) stream(w http.ResponseWriter, r *http.Request) error {
 	opt.Expired = func(g client.Gap) { gaps = append(gaps, g) }
 	sub := c.Subscribe(st.Context(), t.String(), opt)
 	defer sub.Close()
+	// A web page cannot read the error of a failed WebSocket handshake, so a WebSocket gets
+	// permanent errors in a frame instead, at the end of this function.
 	if !sub.Begin() && (!frames || problem(sub.Err()).Code.Retryable()) {
-		return problem(sub.Err()) // a web page sees no errors before the WebSocket is open: it gets the others in a frame
+		return problem(sub.Err())
 	}
 	if !frames && strings.Count(sub.Place(), ",") >= maxEventPartitions {
 		return wire.Errorf(wire.Range, "%s has more than %d partitions, the maximum of an event stream: follow one, as /topics/%s/0/stream, or use a WebSocket", t.Name, maxEventPartitions, t.Name)
@@ -76,14 +78,16 @@ func (g *Gateway) stream(w http.ResponseWriter, r *http.Request) error {
 		err = st.Send(fmt.Appendf(nil, ": %s does not exist yet; waiting for it\n\n", t))
 	}
 	if !frames && err == nil {
-		err = send("", nil) // the position: a client that reconnects before the first message misses nothing
+		// Send the position, so that a client that reconnects before the first message misses
+		// nothing.
+		err = send("", nil)
 	}
 	var message []byte
 	for err == nil && sub.Next() {
 		if len(gaps) > 0 {
 			data := append(appendExpired([]byte{'{'}, gaps), '}')
 			if !frames {
-				data = appendEvent(nil, "expired", "", data) // without an id: the next message was not sent yet
+				data = appendEvent(nil, "expired", "", data) // no id, because the next message is not sent yet
 			}
 			if err = st.Send(data); err != nil {
 				break

@@ -9,8 +9,8 @@ import (
 	"github.com/wiber/wiber/config/access"
 )
 
-// Before AUTH, requests that show or change something are refused, and the connection remains
-// usable. The log shows it, because a client that has disconnected gets no reply.
+// Before AUTH, requests that read or change data are refused, but the connection remains usable.
+// The refusal is also logged, because a client that has already disconnected gets no reply.
 func TestRequestsNeedAPassword(t *testing.T) {
 	var log lineBuffer
 	st := newStory(t, func(o *Options) {

@@ -53,7 +53,7 @@ func withBreaks(t *testing.T, test func(t *testing.T, p *paged, c *client.Client
 	}
 }
 
-// history reads with a client, and calls between after each message.
+// history reads a history with a client, and calls the between function after each message.
 func (p *paged) history(c *client.Client, o client.HistoryOptions, between func()) (found []at, next wire.Position) {
 	p.t.Helper()
 	h := c.History(p.t.Context(), "a", o)
@@ -111,8 +111,8 @@ func TestAHistoryContinuesAfterBreaks(t *testing.T) {
 	})
 }
 
-// Messages that arrive while the client reads, some with a timestamp in the past, cause no gap
-// and no repetition.
+// Messages that arrive while the client reads, some with a timestamp in the past, cause no gaps or
+// duplicates.
 func TestAHistoryContinuesWhileTheTopicGrows(t *testing.T) {
 	withBreaks(t, func(t *testing.T, p *paged, c *client.Client) {
 		more := 60

@@ -9,9 +9,9 @@ import (
 	"github.com/wiber/wiber/topics/wire"
 )
 
-// This file has the waits before a read. A client may know of a topic, a partition or an
-// offset from another node. So before a session answers that something does not exist, this
-// node catches up with the leader, unless the read is local.
+// This file implements the waits that precede a read. A client may have learned of a topic,
+// partition or offset from another node. So unless the read is local, this node catches up with the
+// leader before it answers that something does not exist.
 
 // resolve finds a topic and waits until it may be read. It returns the time up to which the
 // answer is complete.
@@ -48,8 +48,8 @@ func (s *Server) catchUp(ctx context.Context, group uint64) error {
 	return err
 }
 
-// catchUpMissing catches up with the catalogue if this node does not have one of the topics or
-// partitions, or the topic of a cursor.
+// catchUpMissing catches up with the catalogue if this node does not know one of the named topics
+// or partitions, or the topic that a cursor refers to.
 func (s *session) catchUpMissing(ctx context.Context, named []wire.TopicSelector, marks ...mark) error {
 	for _, want := range named {
 		t, ok := s.srv.backend.Topic(want.Name)
@@ -75,7 +75,7 @@ func (s *session) awaitPosition(ctx context.Context, consistency wire.Consistenc
 		}
 		ahead, err = m.isAhead(b, stream)
 	}
-	if err == nil && ahead && m.cursor != nil { // offsetOf refuses an offset, with the end
+	if err == nil && ahead && m.cursor != nil { // for an offset, offsetOf returns a better error
 		return wire.Errorf(wire.Range, "the cursor is past the end of the data on this node: read without read=local")
 	}
 	return err

@@ -12,24 +12,24 @@ import (
 	"github.com/wiber/wiber/topics/wire"
 )
 
-// This file decides which connections are closed in favour of others: idle ones if there are
-// too many connections, and slow ones if memory is short.
+// This file decides which connections are closed in favour of others: idle ones if there are too
+// many connections, and slow ones if memory is short.
 
-// maxReserved is the largest number of reserved places.
+// maxReserved limits the places that are reserved for trusted clients.
 const maxReserved = 128
 
-// crowd is the sessions over the network. Their number is limited.
+// crowd tracks the network sessions and limits their number.
 type crowd struct {
-	mu   sync.Mutex // guards the rest; under it, only locks of budgets are taken
+	mu   sync.Mutex // guards the fields below; only budget locks are taken under it
 	open map[*session]bool
 	own  []*session // the open sessions that have a reserved place, oldest first
 }
 
-// enter adds a session. If there are already as many as allowed, it removes the one that has
-// been idle for longest. If none is idle, programs of the node's own user, such as the
-// controller, still get a reserved place; if those are taken too, the session that has had one
-// for longest is removed. gone is the session to close, if any, and why completes "this one,
-// which …". ok is false if there is no place.
+// enter adds a session. At the limit, it evicts the session that has been idle for longest. If none
+// is idle, a trusted client such as the controller still gets a reserved place. If all reserved
+// places are taken too, the session that has held one for longest is evicted. gone is the evicted
+// session, if any, which the caller must close; why completes the phrase "this one, which …". ok is
+// false if s was not added.
 func (c *crowd) enter(s *session, most int) (gone *session, why string, ok bool) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -74,8 +74,8 @@ func (c *crowd) leaveLocked(s *session) {
 	c.own = slices.DeleteFunc(c.own, func(other *session) bool { return other == s })
 }
 
-// idleSince returns since when the client has not waited for anything, or has not read for
-// SlowAfter. It returns 0 if neither is the case.
+// idleSince returns the time at which the session became idle, or 0 if it is not idle. A session is
+// idle if its client is not waiting for anything, or has not read for SlowAfter.
 func (s *session) idleSince() int64 {
 	if since := s.taking.since.Load(); since != 0 && s.srv.clock.Mono()-time.Duration(since-1) >= s.srv.opts.SlowAfter {
 		return since
@@ -95,16 +95,19 @@ func (s *session) rest() {
 	s.resting.Store(since)
 }
 
-// dismiss closes the connection after sending the reason, if the client reads it soon.
+// dismiss sends the reason and closes the connection. It waits at most linger for the client to
+// read.
 func (s *session) dismiss(why *wire.Error) {
 	s.srv.clock.AfterFunc(linger, func() { s.conn.Close() })
 	s.dismissed.Store(true)
-	s.update(func() { s.pushLocked(&reply{err: why, done: true, last: true}) }) // before stopReading, after which writeLoop ends when the queue is empty
+	// Queue the reply first, because after stopReading writeLoop exits as soon as the queue is
+	// empty.
+	s.update(func() { s.pushLocked(&reply{err: why, done: true, last: true}) })
 	s.stopReading()
 }
 
-// hold reserves memory for the request that is being read, in addition to what it has; 0
-// releases it. Only readLoop calls it.
+// hold reserves additional memory for the request that is being read. If bytes is 0, it releases
+// all of that memory. Only readLoop calls it.
 func (s *session) hold(ctx context.Context, bytes int) error {
 	b := s.srv.unfinished
 	if bytes == 0 {
@@ -124,9 +127,8 @@ func (s *session) hold(ctx context.Context, bytes int) error {
 	return err
 }
 
-// largeBatches reserves memory for batches of more than largeBytes that a session has read
-// and not sent yet. Only the first batch of a session waits for memory, so sessions cannot
-// wait for each other.
+// largeBatches reserves memory for batches of more than largeBytes that a session has read but not
+// yet sent. A session waits for memory only while it holds none, so sessions cannot deadlock.
 type largeBatches struct {
 	budget *web.Budget
 	bytes  atomic.Int64 // reserved
@@ -134,7 +136,7 @@ type largeBatches struct {
 
 const largeBytes = 128 << 10
 
-// try reserves memory for a batch unless other sessions use all of it.
+// try reserves memory for a batch without waiting, and reports whether the batch may be kept.
 func (l *largeBatches) try(bytes int) bool {
 	n := min(int64(bytes), l.budget.Total())
 	if bytes <= largeBytes || l.bytes.Load() > 0 {
@@ -160,21 +162,21 @@ func (l *largeBatches) release() {
 	}
 }
 
-// patience closes the connection when the server has waited for the client too long: after
-// most, or after a second if others need the memory that the session holds.
+// patience closes the connection of a client that keeps the server waiting too long. The limit is
+// most, or one second if other sessions need the memory that this one holds.
 type patience struct {
 	s      *session
-	wanted func() bool // others wait for memory that this client occupies
+	wanted func() bool // reports whether others are waiting for this session's memory
 	most   time.Duration
 	reason string // for the log
 	timer  timesvc.Timer
-	since  atomic.Int64 // on the clock's Mono, plus 1; 0: the server does not wait
+	since  atomic.Int64 // monotonic start of the wait, plus 1; 0 if the server is not waiting
 }
 
 const (
 	// patienceWhenFull is how long a client may hold memory that others wait for.
 	patienceWhenFull = time.Second
-	// fewBytes is too little memory to close a connection for it.
+	// fewBytes is an amount of memory that is not worth closing a connection for.
 	fewBytes = 4 << 10
 )
 

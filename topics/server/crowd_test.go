@@ -13,8 +13,8 @@ import (
 	"time"
 )
 
-// A new client gets the place of the one that has been idle for longest. Clients that
-// wait for an answer or for messages keep theirs.
+// A new client replaces the one that has been idle for longest. Clients that are waiting for an
+// answer or for messages stay connected.
 func TestIdleClientsMakeRoom(t *testing.T) {
 	st := newStory(t, func(o *Options) { o.MaxConnections = 4 })
 	_ = st.event([]string{"topic", "a"})
@@ -60,7 +60,8 @@ func TestIdleClientsMakeRoom(t *testing.T) {
 	st.expect("reads", "MSG b s 0", "2")
 }
 
-// This node's HTTP publishes through sessions of its own, which need no place.
+// The node's HTTP server publishes through internal sessions, which do not count towards the
+// connection limit.
 func TestClientsDoNotLockOutHTTP(t *testing.T) {
 	inBubble(t, Options{MaxConnections: 1}, func(t *testing.T, b *bubble) {
 		conn, _ := b.tcp.Dial(t.Context(), "", "")
@@ -78,8 +79,8 @@ func TestClientsDoNotLockOutHTTP(t *testing.T) {
 	})
 }
 
-// Clients that publish and do not read their answers fill the node's memory. They lose
-// their connections as soon as others have waited for it for a second.
+// Clients that publish without reading the answers fill the node's memory. They are disconnected
+// once other clients have waited a second for memory.
 func TestClientsThatDoNotReadDoNotBlockOthers(t *testing.T) {
 	inBubble(t, Options{SessionBytes: 64 << 10, NodeBytes: 256 << 10}, func(t *testing.T, b *bubble) {
 		for range 10 {
@@ -115,8 +116,8 @@ func TestClientsThatDoNotReadDoNotBlockOthers(t *testing.T) {
 	})
 }
 
-// Clients that request large messages and do not read them do not fill the node's memory.
-// They lose their connections as soon as others have waited for it for a second.
+// Clients that request large messages without reading them cannot exhaust the node's memory. They
+// are disconnected once other clients have waited a second for memory.
 func TestLargeMessagesForClientsThatDoNotRead(t *testing.T) {
 	for name, request := range map[string]string{
 		"subscribe": "SUB t from=earliest\n", "by time": "SUB t from=earliest order=time\n",
@@ -165,8 +166,8 @@ func heapBytes() int64 {
 	return int64(m.HeapAlloc)
 }
 
-// Requests without an end are counted for the memory of the node from their beginning,
-// and make room for others after a second.
+// Incomplete requests count against the node's memory from the start. After a second they are
+// dropped to make room for others.
 func TestUnfinishedRequestsAreBounded(t *testing.T) {
 	for name, begin := range map[string]string{"line": "PUB t ", "payload": "PUBN t 1048576\n"} {
 		t.Run(name, func(t *testing.T) {
@@ -176,7 +177,8 @@ func TestUnfinishedRequestsAreBounded(t *testing.T) {
 					conn, _ := b.tcp.Dial(t.Context(), "", "")
 					defer conn.Close()
 					go func() { _, _ = io.Copy(io.Discard, conn) }()
-					_ = conn.SetWriteDeadline(time.Now().Add(time.Millisecond)) // until it is no longer read
+					// write until the server stops reading
+					_ = conn.SetWriteDeadline(time.Now().Add(time.Millisecond))
 					n, err := io.WriteString(conn, begin+strings.Repeat("x", 1<<20-1))
 					if err != nil && !errors.Is(err, os.ErrDeadlineExceeded) {
 						t.Fatal(err)
@@ -203,7 +205,7 @@ func TestUnfinishedRequestsAreBounded(t *testing.T) {
 	}
 }
 
-// The body of every HTTP request is counted for the memory of the node while it is read.
+// The body of every HTTP request counts against the node's memory while it is read.
 func TestBodiesAreCounted(t *testing.T) {
 	for _, path := range []string{"POST /topics/t/messages", "PUT /v1/topics/t"} {
 		inBubble(t, Options{}, func(t *testing.T, b *bubble) {

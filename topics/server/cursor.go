@@ -8,13 +8,13 @@ import (
 	"github.com/wiber/wiber/topics/wire"
 )
 
-// mark is a position of a request, with its cursor decoded.
+// mark is a position from a request, with its cursor decoded.
 type mark struct {
 	wire.Position
 	cursor *cursor // for AtCursor
 }
 
-// cursor is a wire.Cursor of this cluster.
+// cursor is a wire.Cursor resolved against the groups of this cluster.
 type cursor struct {
 	wire.Cursor
 	stamps  map[uint64]uint64 // by group
@@ -56,14 +56,14 @@ func groupsOf(b backend.Reader, uid uint64, partitions uint32) (groups []uint64)
 	return groups
 }
 
-// newer returns whether the cursor belongs to a later topic of that name, or has more
-// partitions than t. This node's catalogue is behind then.
+// newer reports whether the cursor belongs to a later topic with the same name, or has more
+// partitions than t. Either suggests that this node's catalogue is behind.
 func (m mark) newer(t *topics.Topic) bool {
 	return m.cursor != nil && (m.cursor.UID > t.UID || m.cursor.UID == t.UID && m.cursor.Partitions > t.Partitions)
 }
 
-// check refuses a cursor of another topic. Unless the read is local, this node has caught up
-// with the leader before.
+// check refuses a cursor that belongs to another topic. Unless the read is local, the caller must
+// have caught up with the leader.
 func (m mark) check(t *topics.Topic, consistency wire.Consistency) error {
 	switch {
 	case m.newer(t) && consistency == wire.ReadLocal:
@@ -74,8 +74,7 @@ func (m mark) check(t *topics.Topic, consistency wire.Consistency) error {
 	return nil
 }
 
-// isAhead returns whether this node does not have all messages of a partition that are before
-// the position.
+// isAhead reports whether the position is beyond the messages that this node has of a partition.
 func (m mark) isAhead(b backend.Reader, s topics.Stream) (bool, error) {
 	if m.Kind != wire.AtOffset && m.cursor == nil {
 		return false, nil
@@ -110,11 +109,11 @@ func (c *cursor) offset(b backend.Reader, s topics.Stream, first uint64) (uint64
 	return b.Seek(s, c.since(b, s))
 }
 
-// progress is how far a history of several partitions has been read.
+// progress tracks how far a history of several partitions has been read.
 type progress struct {
 	next []uint64 // by partition: the next offset; in reverse, the last one that was sent
-	// last has the last timestamp of each group when the reading began. Later messages have
-	// greater timestamps.
+	// last holds each group's last timestamp at the start of the read. Later messages have greater
+	// timestamps.
 	last map[uint64]uint64
 	// stamp is the approximate position in all partitions. It affects only the length of the
 	// cursor.
@@ -130,8 +129,8 @@ func lastStamps(b backend.Reader, t *topics.Topic) map[uint64]uint64 {
 	return stamps
 }
 
-// begin sets next to the offsets of a position. unset is the kind of a position that was not
-// given.
+// begin initialises the progress at a position whose offsets are next. unset is the kind to assume
+// if the request gave no position.
 func (p *progress) begin(at mark, next []uint64, unset wire.PositionKind, now uint64) {
 	p.next = slices.Clone(next)
 	kind := at.Kind
@@ -160,9 +159,9 @@ func (p *progress) sent(m *wire.Message, reverse bool) {
 	p.next[m.Partition], p.stamp = m.Offset+1, max(p.stamp, m.TS)
 }
 
-// cursor returns the current position. It has a timestamp for each group, and an offset for
-// each partition where the timestamp leads to another offset. Later messages do not change
-// that, because their timestamps are greater than those in last.
+// cursor returns the current position. The cursor has a timestamp for each group, plus an explicit
+// offset for each partition in which that timestamp would resolve to the wrong offset. It stays
+// valid when messages are added, because their timestamps are greater than those in last.
 func (p *progress) cursor(b backend.Reader, uid uint64) (wire.Position, error) {
 	c := wire.Cursor{UID: uid, Partitions: uint32(len(p.next))}
 	stamps := make(map[uint64]uint64)

@@ -29,7 +29,7 @@ type paged struct {
 	last map[uint64]uint64
 }
 
-// at is the place of a message.
+// at identifies a message by partition and offset.
 type at struct {
 	ts        uint64
 	partition int
@@ -88,7 +88,7 @@ func (p *paged) page(options string) (found []at, next string) {
 	}
 }
 
-// read reads pages until one is empty, and calls between after each.
+// read reads pages until one is empty, and calls the between function after each page.
 func (p *paged) read(options, from string, between func()) (found []at) {
 	p.t.Helper()
 	for next := ""; ; {
@@ -106,7 +106,7 @@ func (p *paged) read(options, from string, between func()) (found []at) {
 	}
 }
 
-// time is the position at which pages by time begin.
+// time returns the start position for paging by time.
 func (p *paged) time() string {
 	return wire.Position{Kind: wire.AtTime, Micros: backendtest.Start + 8}.String()
 }
@@ -133,8 +133,8 @@ func TestPagesAreTheWholeHistory(t *testing.T) {
 	}
 }
 
-// Messages and partitions that are added between two pages do not change the pages of the
-// others. In ascending order they are read too, for all timestamps.
+// Adding messages and partitions between two pages neither skips nor repeats existing messages. In
+// ascending order the new messages are read too, whatever their timestamps.
 func TestPagesWhileTheTopicGrows(t *testing.T) {
 	for seed := range uint64(150) {
 		p := newPaged(t, seed)
@@ -200,7 +200,7 @@ func TestANodeThatLagsCatchesUpWithACursor(t *testing.T) {
 	}
 }
 
-// In a list of positions, a cursor belongs to the topic at the same place.
+// In a list of positions, a cursor applies to the topic with the same index.
 func TestAListOfPositionsMayHaveCursors(t *testing.T) {
 	fake := backendtest.New()
 	makeTopics(t, fake, 1, "old")

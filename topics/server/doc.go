@@ -7,7 +7,7 @@
 // up, or if too many topics are being created. Publishes to a topic that is being created wait
 // for it, and do not block those to other topics.
 //
-// Invariants, each held by a test or a transcript of that story:
+// Invariants, each checked by the tests or transcripts named:
 //
 //	Order:     replies have the order of the requests, except for those with a tag
 //	           (order.txt).
@@ -31,6 +31,6 @@
 //	           (TestOrderByTimeLosesNothing, TestOrderByTimeLimitsMemory,
 //	           TestOrderByTimeWaitsForMaxDelay).
 //
-// Not here: the encoding of the protocol (topics/wire), the meaning of a publish (topics), raft.
+// The encoding of the protocol is in topics/wire, and the semantics of a publish are in topics.
 // Start reading at session.handle and session.writeLoop.
 package server

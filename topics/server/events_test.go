@@ -25,7 +25,7 @@ type events struct {
 	close func()
 }
 
-// follow opens an event stream, like a browser whose last event had the id last.
+// follow opens an event stream, sending last as the Last-Event-ID like a browser.
 func follow(t *testing.T, c *http.Client, url, last string) *events {
 	t.Helper()
 	ctx, leave := context.WithCancel(t.Context())
@@ -232,7 +232,7 @@ func TestErrorsOfEvents(t *testing.T) {
 	}
 }
 
-// A stream without messages has a comment every 20 seconds. It ends when the client disconnects or the node
+// An idle stream gets a comment every 20 seconds. It ends when the client disconnects or the node
 // stops.
 func TestIdleEventStreamsHaveComments(t *testing.T) {
 	inBubble(t, Options{}, func(t *testing.T, b *bubble) {

@@ -18,7 +18,7 @@ func TestHistoryReportsExpiredMessages(t *testing.T) {
 	for _, c := range []struct {
 		line       string
 		partitions int
-		sent       int    // messages before the others expire
+		sent       int    // messages sent before the rest expire
 		want       string // the last line
 	}{
 		{"HISTORY a from=0", 1, 0, "-ERR RANGE offset 0 of topic=a is below the start: first=4"},

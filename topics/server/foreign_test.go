@@ -14,13 +14,13 @@ import (
 	"time"
 )
 
-// A web page can make a browser send HTTP to any port of this machine, with a body of
-// its choice. Nothing of it is carried out, whatever the method.
+// A web page can make a browser send an HTTP request with any body to any port of this machine. The
+// text port must not execute any of it, whatever the method.
 func TestTextPortRefusesWebPages(t *testing.T) {
 	for name, request := range map[string]string{
 		"a form": "POST / HTTP/1.1\r\nHost: 127.0.0.1:9101\r\nContent-Type: text/plain\r\n\r\nPUB orders evil\r\n",
 		"LF":     "GET / HTTP/1.1\nHost: 127.0.0.1:9101\n\nPUB orders evil\n",
-		// Each verb is a method that another web site may be allowed to use.
+		// A web page may be able to use a verb as the HTTP method.
 		"verb as method":     "PING / HTTP/1.1\r\nHost: 127.0.0.1:9101\r\n\r\nPUB orders evil\r\n",
 		"unknown method":     "BREW * HTTP/1.1\r\n\r\nPUB orders evil\r\n",
 		"proxy":              "CONNECT orders:80 HTTP/1.1\r\n\r\nPUB orders evil\r\n",
@@ -63,7 +63,7 @@ func TestTheTextPortDoesNotSpeakTLS(t *testing.T) {
 	}
 }
 
-// What only looks like HTTP is still a request.
+// A valid request that merely resembles HTTP is still served.
 func TestRequestsThatLookLikeHTTP(t *testing.T) {
 	st := newStory(t)
 	st.hear("", 1)

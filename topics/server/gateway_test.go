@@ -456,8 +456,8 @@ func TestStreamsOverWebSocket(t *testing.T) {
 	}
 }
 
-// JSON can be six times as large as the message. Clients that do not accept such frames can limit the
-// values, or continue after the message.
+// JSON can be six times as large as the message. A client that rejects such large frames can
+// truncate the values, or continue after the message.
 func TestAStreamWithALargeMessage(t *testing.T) {
 	d := newDoor(t)
 	for _, v := range []string{"first", strings.Repeat("\x01", 10_000), "last"} {
@@ -563,8 +563,8 @@ func TestALongTimeoutOverHTTP(t *testing.T) {
 	})
 }
 
-// Clients that do not read long responses are disconnected after ten seconds, and delay the end of the
-// node by at most one.
+// Clients that do not read long responses are disconnected after ten seconds, and delay the node's
+// shutdown by at most one second.
 func TestClientsThatDoNotReadAreDisconnected(t *testing.T) {
 	for _, path := range []string{"/topics/t/messages", "/topics", "/v1/topics"} {
 		t.Run(path, func(t *testing.T) { stuckReaders(t, path) })
@@ -591,7 +591,7 @@ func stuckReaders(t *testing.T, path string) {
 			synctest.Wait()
 			return func() bool {
 				synctest.Wait()
-				_ = conn.SetReadDeadline(time.Now().Add(-time.Second)) // only check
+				_ = conn.SetReadDeadline(time.Now().Add(-time.Second)) // poll without blocking
 				_, err := conn.Read(make([]byte, 1))
 				_ = conn.SetReadDeadline(time.Time{})
 				return errors.Is(err, io.EOF)
@@ -616,7 +616,7 @@ func stuckReaders(t *testing.T, path string) {
 	})
 }
 
-// A stream whose client does not read does not delay the end of the node.
+// A stream whose client does not read does not delay the node's shutdown.
 func TestAStuckStreamDoesNotDelayShutdown(t *testing.T) {
 	inBubble(t, Options{}, func(t *testing.T, b *bubble) {
 		dialer := websocket.Dialer{NetDialContext: b.web.Dial}
@@ -630,7 +630,7 @@ func TestAStuckStreamDoesNotDelayShutdown(t *testing.T) {
 		}
 		synctest.Wait()
 		b.end()
-		time.Sleep(2100 * time.Millisecond) // for the message, and for the goodbye
+		time.Sleep(2100 * time.Millisecond) // one timeout for the message and one for the close frame
 		synctest.Wait()
 		if n := b.s.streams.Len(); n != 0 {
 			t.Errorf("%d streams are open", n)
@@ -710,8 +710,8 @@ func TestAnErrorForATooLargeBodyArrives(t *testing.T) {
 	}
 }
 
-// curl -F waits for the end of the error before it ends its body, and the node waits for the body. The
-// response needs a length, so that neither has to time out.
+// curl -F waits for the end of the error response before it finishes its body, while the node waits
+// for the body. The response needs a Content-Length, so that neither side has to time out.
 func TestRefusalIsSentBeforeTheBodyEnds(t *testing.T) {
 	d := newDoor(t)
 	conn, err := net.Dial("tcp", strings.TrimPrefix(d.url, "http://"))
@@ -745,8 +745,8 @@ func TestALargerMaximumAppliesImmediately(t *testing.T) {
 	})
 }
 
-// A client that does not read its stream is disconnected, and its place is free again. Publishes and
-// other streams of the topic are not delayed.
+// A client that does not read its stream is disconnected, which frees its slot. Publishes and other
+// streams of the topic are not delayed.
 func TestAStreamClientThatDoesNotReadIsDisconnected(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s, err := New(Options{Backend: backendtest.New(), Clock: timesvc.NewSystem(timesvc.Skew{})})
@@ -792,7 +792,7 @@ func TestAStreamClientThatDoesNotReadIsDisconnected(t *testing.T) {
 			t.Fatal(err)
 		}
 		begin := time.Now()
-		for i := range 100 { // more messages than a subscription has credit for
+		for i := range 100 {
 			publish(fmt.Sprint(i))
 			if _, frame, err := other.ReadMessage(); err != nil || !strings.Contains(string(frame), fmt.Sprintf(`"value":"%d"`, i)) {
 				t.Fatalf("message %d: %s, %v", i, frame, err)

@@ -10,8 +10,8 @@ import (
 	"github.com/wiber/wiber/topics/wire"
 )
 
-// history is a HISTORY. It waits for the required consistency, converts its options to a
-// range of offsets in each partition, and sends the messages chunk by chunk.
+// history serves a HISTORY request. It waits for the required consistency, converts the options to
+// a range of offsets in each partition, and sends the messages chunk by chunk.
 type history struct {
 	s *session
 	q wire.Request // its slices must not be used: they belong to the session's reader
@@ -30,8 +30,8 @@ func newHistory(s *session, q *wire.Request) *history { return &history{s: s, q:
 
 // prepare implements job.
 func (h *history) prepare(ctx context.Context) *wire.Error {
-	// The timeout is for the consistency only: finding the messages takes time, but needs no
-	// majority.
+	// The timeout covers only the wait for consistency. Finding the messages can take long, but
+	// does not need a majority.
 	waiting, cancel := context.WithTimeout(ctx, h.s.srv.opts.ReadTimeout)
 	defer cancel()
 	err := h.catchUp(waiting)
@@ -86,7 +86,7 @@ func (h *history) merged() bool {
 // plan creates the readers.
 func (h *history) plan(ctx context.Context) error {
 	t, last, reverse := h.topic, h.q.Last, h.q.Reverse
-	h.progress.last = lastStamps(h.s.srv.backend, t) // before the ends of the partitions
+	h.progress.last = lastStamps(h.s.srv.backend, t) // must be read before the ends of the partitions
 	lo, hi := make([]uint64, t.Partitions), make([]uint64, t.Partitions)
 	for p := range t.Partitions {
 		if !h.q.Topic.Matches(t.Name, int(p)) {
@@ -140,7 +140,7 @@ func (h *history) merge(lo, hi []uint64, down bool) *merge {
 	return m
 }
 
-// newest raises lo so that only the newest messages are left, as many as last= says.
+// newest raises lo so that the range contains only the newest last= messages.
 func (h *history) newest(ctx context.Context, lo, hi []uint64) error {
 	m := h.merge(lo, hi, true)
 	copy(lo, hi)
@@ -227,7 +227,7 @@ func (h *history) emit(dst []byte) ([]byte, bool) {
 	return dst, true
 }
 
-// isFull returns whether a message exceeds maxbytes=. The first one never does.
+// isFull counts a message and reports whether it exceeds maxbytes=. The first message never does.
 func (h *history) isFull(m *wire.Message) bool {
 	h.bytes += uint64(m.Bytes())
 	return h.q.MaxBytes > 0 && h.bytes > h.q.MaxBytes && h.end.N > 0

@@ -78,8 +78,8 @@ func writeStatus(w http.ResponseWriter, status nodestatus.Status) error {
 	return web.WriteJSON(w, http.StatusOK, status)
 }
 
-// partitions returns what this node knows of a topic's partitions, or nil if the topic has
-// been deleted.
+// partitions returns this node's view of a topic's partitions, or nil if the topic has been
+// deleted.
 func (s *Server) partitions(t *topics.Topic) []v1alpha1.PartitionStatus {
 	all := make([]v1alpha1.PartitionStatus, 0, t.Partitions)
 	for p := range t.Partitions {
@@ -163,8 +163,8 @@ func (s *Server) getTopicObject(w http.ResponseWriter, r *http.Request) error {
 	return wire.Errorf(wire.NoTopic, "topic %s does not exist", name)
 }
 
-// putTopic accepts the spec of a topic, or a whole Topic object, whose annotations are then stored,
-// too. With create=true it refuses a topic that exists.
+// putTopic accepts either a topic spec or a whole Topic object. For an object, it also stores the
+// annotations. With create=true it refuses a topic that already exists.
 func (s *Server) putTopic(w http.ResponseWriter, r *http.Request) error {
 	name := r.PathValue("topic")
 	put := s.backend.PutTopic

@@ -10,8 +10,8 @@ import (
 	"github.com/wiber/wiber/topics/gateway"
 )
 
-// inside connects the node's HTTP server with its own sessions, through connections in memory. So
-// HTTP requests have the order, limits and identities of the text protocol.
+// inside connects the node's HTTP server to its own sessions through in-memory connections. HTTP
+// requests thus get the same ordering, limits and deduplication as the text protocol.
 type inside struct {
 	conns   chan net.Conn // for ServeTCP
 	client  *client.Client

@@ -10,29 +10,27 @@ import (
 	"github.com/wiber/wiber/topics/wire"
 )
 
-// lane has the publishes of one session to one topic name. They are submitted in the order of
-// their requests, also if the topic has to be created, is deleted and created again, or gets
-// more partitions. session.mu guards it.
+// lane holds the publishes of one session to one topic name. It submits them in request order, even
+// if the topic has to be created, is recreated, or gains partitions. session.mu guards it.
 //
-// Usually the backend gets a publish at once. Others wait in the lane until a goroutine has
-// found or created the topic. If the topic has changed, the lane uses the new one only when
-// the outcome of all submitted publishes is known: some of them may have to be repeated first.
+// Usually a publish goes straight to the backend. Otherwise it waits in the lane until routeLoop
+// has found or created the topic. If the topic has changed, the lane switches to the new one only
+// after all submitted publishes have an outcome, because some may have to be retried first.
 type lane struct {
 	name    string
-	topic   *topics.Topic // of the publishes that the backend has; nil: no more may be submitted to it
-	out     int           // publishes that the backend has
+	topic   *topics.Topic // the topic of the submitted publishes; nil blocks further ones
+	out     int           // number of submitted publishes without an outcome
 	waiting []*publish
-	routing bool // routeLoop runs
+	routing bool // routeLoop is running
 }
 
-// maxRouting is how many topics one session looks for or creates at the same time.
+// maxRouting limits how many topics one session looks up or creates concurrently.
 const maxRouting = 64
 
-// idle returns whether the next publish need not wait for others.
+// idle reports whether no earlier publish is waiting in the lane.
 func (l *lane) idle() bool { return len(l.waiting) == 0 && !l.routing }
 
-// use returns whether publishes may be submitted to a topic now, and makes it the topic of the
-// lane.
+// use reports whether publishes may be submitted to t now. If so, t becomes the lane's topic.
 func (l *lane) use(t *topics.Topic) bool {
 	if l.out > 0 && (l.topic == nil || l.topic.UID != t.UID || l.topic.Partitions != t.Partitions) {
 		l.topic = nil
@@ -42,7 +40,7 @@ func (l *lane) use(t *topics.Topic) bool {
 	return true
 }
 
-// repeat puts back a publish whose topic has changed.
+// repeat requeues a publish whose topic has changed.
 func (l *lane) repeat(p *publish) {
 	i, _ := slices.BinarySearchFunc(l.waiting, p, func(a, b *publish) int { return cmp.Compare(a.number, b.number) })
 	l.waiting = slices.Insert(l.waiting, i, p)
@@ -83,14 +81,14 @@ func (s *session) laneLocked(topic string) *lane {
 	return l
 }
 
-// leaveLocked records that a publish has an outcome, or was put back.
+// leaveLocked records that a submitted publish has an outcome or was requeued.
 func (s *session) leaveLocked(l *lane) {
 	l.out--
 	s.startLocked(l)
 }
 
-// startLocked starts routeLoop if publishes wait and may be submitted. It removes an empty
-// lane.
+// startLocked starts routeLoop if there are waiting publishes that may be submitted. It removes the
+// lane if it is empty.
 func (s *session) startLocked(l *lane) {
 	switch {
 	case l.routing || l.out > 0 && (l.topic == nil || len(l.waiting) == 0):
@@ -108,7 +106,7 @@ func (s *session) startLocked(l *lane) {
 	}
 }
 
-// routeLoop finds or creates the topic of the publishes that wait, and submits them.
+// routeLoop finds or creates the topic for the waiting publishes, and submits them.
 func (s *session) routeLoop(l *lane) {
 	for {
 		s.mu.Lock()
@@ -138,7 +136,7 @@ func (s *session) routeLoop(l *lane) {
 	}
 }
 
-// submitWaiting submits the publishes that wait, up to the first one that needs another topic.
+// submitWaiting submits waiting publishes until it reaches one whose needs t does not meet.
 func (s *session) submitWaiting(l *lane, t *topics.Topic) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -152,8 +150,8 @@ func (s *session) submitWaiting(l *lane, t *topics.Topic) {
 	}
 }
 
-// refuseWaiting refuses the publishes that wait: after a timeout those whose time is over,
-// otherwise the first ones, which have the same needs.
+// refuseWaiting fails waiting publishes. After a timeout, it fails those whose deadline has passed.
+// Otherwise it fails the ones at the head of the lane that have the given needs.
 func (s *session) refuseWaiting(l *lane, of needs, err error, timedOut bool) {
 	now, same := s.srv.clock.Mono(), true
 	var refused []*publish

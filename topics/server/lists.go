@@ -12,8 +12,8 @@ import (
 	"github.com/wiber/wiber/topics/wire"
 )
 
-// currentWithin is how long a list of topics waits for the newest changes. Without a leader,
-// it shows what this node has.
+// currentWithin is how long a topic listing waits for the latest changes. After that, for example
+// without a leader, it uses this node's state.
 const currentWithin = 500 * time.Millisecond
 
 // current waits until this node has all acknowledged changes of topics.
@@ -23,8 +23,8 @@ func (s *Server) current(ctx context.Context) error {
 	return s.catchUp(ctx, backend.Catalogue)
 }
 
-// currentMessages waits until this node has all acknowledged messages, and so the ends of all
-// partitions.
+// currentMessages waits until this node has all acknowledged messages, so that it reports
+// up-to-date ends of partitions.
 func (s *Server) currentMessages(ctx context.Context) {
 	ctx, cancel := context.WithTimeout(ctx, currentWithin)
 	defer cancel()
@@ -35,10 +35,10 @@ func (s *Server) currentMessages(ctx context.Context) {
 	_, _ = s.backend.Barrier(ctx, wire.ReadLinearizable, indexes)
 }
 
-// topicList is a TOPICS: a line for each partition, topic by topic.
+// topicList serves a TOPICS request, with one line per partition, topic by topic.
 type topicList struct {
 	s     *session
-	want  []wire.TopicSelector // none: all
+	want  []wire.TopicSelector // empty selects all topics
 	after string               // the last topic in the answer
 	n     int
 }
@@ -47,9 +47,9 @@ func newTopicList(s *session, q *wire.Request) *topicList {
 	return &topicList{s: s, want: slices.Clone(q.Topics)}
 }
 
-// prepare implements job. The list includes what the connection has written, and each named
-// topic that exists in the cluster: a client that numbers its messages would otherwise take
-// the topic for a new one with one partition.
+// prepare implements job. The list must reflect the connection's own writes and include every named
+// topic that exists in the cluster. Otherwise a producer would assume that the topic is new and has
+// one partition.
 func (l *topicList) prepare(ctx context.Context) *wire.Error {
 	ctx, cancel := context.WithTimeout(ctx, l.s.srv.opts.ReadTimeout)
 	defer cancel()

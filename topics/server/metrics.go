@@ -10,21 +10,21 @@ import (
 	"github.com/wiber/wiber/topics/wire"
 )
 
-// The results of publishes that succeeded, and of those whose code has no counter. All others are the
-// codes of their errors.
+// Values of the result label, besides the error codes. resultOther is for codes that have no
+// counter of their own.
 const (
 	resultOK        = "OK"
 	resultDuplicate = "DUPLICATE"
 	resultOther     = "OTHER"
 )
 
-// metrics are the counters of a server. No metric has the name of a topic, because a node may have
-// a million of them. docs/metrics.md lists all metrics.
+// metrics are the counters of a server. No metric is labelled by topic, because a node may have a
+// million topics. docs/metrics.md lists all metrics.
 type metrics struct {
 	publishes map[string]*atomic.Uint64 // by result; its keys never change
 	latency   latency.Histogram         // of acknowledged publishes
-	bytes     atomic.Uint64             // of their messages
-	sent      atomic.Uint64             // messages, to subscribers and readers
+	bytes     atomic.Uint64             // size of the acknowledged messages
+	sent      atomic.Uint64             // messages sent to subscribers and readers
 	slow      atomic.Uint64             // subscriptions that ended because their client was too slow
 }
 
@@ -37,7 +37,7 @@ func newMetrics() *metrics {
 	return m
 }
 
-// acknowledged counts a publish that was acknowledged, after the time taken.
+// acknowledged counts an acknowledged publish and records its latency.
 func (m *metrics) acknowledged(duplicate bool, bytes int, taken time.Duration) {
 	result := resultOK
 	if duplicate {
@@ -57,17 +57,17 @@ func (m *metrics) refused(code wire.Code) {
 	c.Add(1)
 }
 
-// Work is what a Server has done for its clients since New, and the number of its clients.
+// Work holds a Server's totals since New, and its current numbers of clients and subscriptions.
 type Work struct {
 	Published latency.Snapshot // publishes that were acknowledged, and how long they took
-	Failed    uint64           // publishes that were not
-	Sent      uint64           // messages, to subscribers and readers
+	Failed    uint64           // publishes that were not acknowledged
+	Sent      uint64           // messages sent to subscribers and readers
 
-	Clients       int // connections, without those of the node's own HTTP
+	Clients       int // connections, excluding those of the node's own HTTP server
 	Subscriptions int
 }
 
-// Work returns the present values.
+// Work returns the current values.
 func (s *Server) Work() Work {
 	w := Work{Published: s.metrics.latency.Snapshot(), Sent: s.metrics.sent.Load(), Clients: int(s.clients.Load()), Subscriptions: int(s.subscriptions.Load())}
 	for result, n := range s.metrics.publishes {
@@ -164,7 +164,7 @@ func scrapeStorage(out web.Scrape, s nodestatus.Storage) {
 	out.Counter("wiber_repaired_files_total", "Damaged files that were replaced.", s.Repairs)
 }
 
-// scrapeDamage reports the damaged files, or a single 0.
+// scrapeDamage reports 1 for each damaged file, or a single 0 if there is none.
 func scrapeDamage(out web.Scrape, problems []nodestatus.Problem) {
 	gauge := func(file string, value float64) {
 		out.Gauge("wiber_damaged_files", "1 for each damaged file in the node's data folder; 0 if there is none.", value, "file", file)

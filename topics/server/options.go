@@ -20,29 +20,28 @@ type Backend interface {
 	backend.Node
 }
 
-// Options configure a Server. Backend and Clock are required. A limit of zero is its default.
+// Options configure a Server. Backend and Clock are required. Zero means the default.
 type Options struct {
 	Backend Backend
 	Clock   timesvc.Clock
 	Logger  *slog.Logger // default: none
 
-	// Guard decides which clients and HTTP requests are allowed. Default: that of zero
-	// access.Options.
+	// Guard decides which clients and HTTP requests are allowed. The default is a Guard with
+	// default access.Options.
 	Guard *access.Guard
 
-	// MaxConnections limits the connections of clients. A further one replaces the connection
-	// that has been idle for longest; if none is idle, it gets BUSY. Default 10,000. There are
-	// additional places, a sixteenth and at most 128, for clients that need no password, so
-	// that they can always connect. A session needs about 16 KiB, and the memory of its
-	// unanswered requests.
+	// MaxConnections limits client connections; default 10,000. At the limit, a new connection
+	// replaces the one that has been idle for longest, or gets BUSY if none is idle. Another
+	// MaxConnections/16 places, at most 128, are reserved for clients that need no password, so
+	// that they can always connect. A session needs about 16 KiB plus the memory of its unanswered
+	// requests.
 	MaxConnections int
-	// SessionBytes limits the memory of a session's unanswered requests. When it is used up,
-	// the session stops reading. Default 8 MiB. With more, a client can have more requests in
-	// progress, and use more memory.
+	// SessionBytes limits the memory of a session's unanswered requests; default 8 MiB. At the
+	// limit, the session stops reading. A larger value lets a client have more requests in flight.
 	SessionBytes int
-	// NodeBytes limits the memory of the unanswered requests of all sessions. Requests that are
-	// not complete yet can have half of that in addition, and large messages that are sent to
-	// clients the same again. Default 64 MiB.
+	// NodeBytes limits the memory of the unanswered requests of all sessions; default 64 MiB. In
+	// addition, partly received requests may use up to NodeBytes/2, and large outgoing messages up
+	// to NodeBytes.
 	NodeBytes int
 	// MaxSources limits the partitions that the subscriptions of one session follow.
 	// Default 100,000.
@@ -53,14 +52,15 @@ type Options struct {
 	PublishTimeout time.Duration
 	ReadTimeout    time.Duration
 
-	// If a client does not read for SlowAfter (default 10 s), those of its subscriptions end
-	// that are at least SlowBehind (default 10,000) messages behind. After CutAfter (default
-	// 60 s), its connection is closed; after a second if others wait for its memory.
+	// If a client does not read for SlowAfter (default 10 s), the server ends each of its
+	// subscriptions that is at least SlowBehind (default 10,000) messages behind. The connection is
+	// closed after CutAfter (default 60 s), or after one second if other sessions are waiting for
+	// its memory.
 	SlowAfter  time.Duration
 	SlowBehind uint64
 	CutAfter   time.Duration
 
-	// DrainTimeout is how long a server that shuts down completes requests. Default 5 s.
+	// DrainTimeout is how long the server keeps answering requests during shutdown. Default 5 s.
 	DrainTimeout time.Duration
 }
 
@@ -69,8 +69,8 @@ const MaxConnections = 10_000
 
 const (
 	flushBytes = 64 << 10    // replies are written to the connection in chunks of about this size
-	readBytes  = 64 << 10    // read from the log at once, for one reader
-	linger     = time.Second // for the client to read the last replies
+	readBytes  = 64 << 10    // how much one reader reads from the log at a time
+	linger     = time.Second // time for the client to read the last replies
 	forEver    = time.Duration(math.MaxInt64)
 )
 

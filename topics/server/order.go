@@ -7,39 +7,39 @@ import (
 	"github.com/wiber/wiber/topics/wire"
 )
 
-// ordered merges the sources of a subscription in order of time. It belongs to writeLoop, as
-// the subscription does.
+// ordered merges the sources of a subscription by timestamp. Like the subscription, it is owned by
+// writeLoop.
 //
-// Each round takes the closed timestamps of the shards, then the notifications of new
-// messages, reads the next message of each source, and sends those that the merge releases.
-// The order matters: all messages up to the closed timestamps are then among the
-// notifications.
+// Each round first reads the shards' closed timestamps and then collects the notifications of new
+// messages. This order guarantees that the notifications cover every message up to the closed
+// timestamps. The round then reads the next message of each source and sends the messages that the
+// merge releases.
 //
-// Of a message that waits, the timestamp and the offset are kept in memory. Its bytes are
-// kept as long as all sources of the subscription together hold less than orderBytes.
+// A waiting message always keeps its timestamp and offset in memory. It keeps its bytes only while
+// the subscription's sources hold less than orderBytes in total.
 type ordered struct {
 	sub   *subscription
 	merge *timesvc.Merge
 	of    map[*timesvc.MergeSource]*source
-	fresh []*source // may have something to read
+	fresh []*source // sources that may have something to read
 	held  int       // bytes of batches that sources hold
 	delay time.Duration
 
 	timer  timesvc.Timer // starts another round
-	waits  []func()      // stop waiting for closed timestamps
+	waits  []func()      // each cancels a wait for a closed timestamp
 	silent map[uint64]bool
 }
 
 const (
 	orderBytes = 1 << 20
-	orderLoads = 256 // sources read at once, before others get their turn
-	// A shard whose closed timestamp is too low is asked again when its clock should have
-	// reached the message, within these bounds.
+	orderLoads = 256 // sources read per turn, so that other work is not starved
+	// If a shard's closed timestamp is below the next message, the shard is asked again when its
+	// clock should have reached that message. These constants bound the interval.
 	askAgainMin = 5 * time.Millisecond
 	askAgainMax = 50 * time.Millisecond
 )
 
-// arrival says that the messages below next were readable at a time.
+// arrival records the time at which the messages below offset next became readable.
 type arrival struct {
 	next uint64
 	at   time.Duration
@@ -83,7 +83,7 @@ func (o *ordered) news(src *source) {
 	}
 }
 
-// updateClosed takes the closed timestamps of the shards.
+// updateClosed passes the shards' current closed timestamps to the merge.
 func (o *ordered) updateClosed() {
 	o.merge.Origins(func(group uint64) { o.merge.SetClosed(group, o.sub.s.srv.backend.Closed(group)) })
 }
@@ -185,8 +185,8 @@ func (o *ordered) release(r timesvc.Released) bool {
 	return more && o.load(src)
 }
 
-// report logs that messages are sent although a shard may still have older ones, once until
-// the shard responds again.
+// report logs that messages are being sent although a shard may still have older ones. It logs each
+// shard only once until that shard responds again.
 func (o *ordered) report(ts uint64) {
 	o.merge.Behind(ts, func(group, _ uint64) {
 		if !o.silent[group] {
@@ -197,8 +197,8 @@ func (o *ordered) report(ts uint64) {
 	})
 }
 
-// await asks the shards that delay the next message for their closed timestamps. The session
-// wakes when they have reached the message, or when its maximum delay is over.
+// await requests closed timestamps from the shards that hold up the next message. The session wakes
+// when they reach the message's timestamp, or when the maximum delay has passed.
 func (o *ordered) await(now time.Duration) {
 	o.stopWaits()
 	until, ok := o.merge.Until()
@@ -236,7 +236,7 @@ func (o *ordered) stopWaits() {
 	}
 }
 
-// pending returns whether messages wait for others.
+// pending reports whether any messages are still waiting to be merged.
 func (o *ordered) pending() bool {
 	_, ok := o.merge.Until()
 	return ok || len(o.fresh) > 0

@@ -66,8 +66,8 @@ func TestANewTopicIsInOrderFromItsFirstMessage(t *testing.T) {
 	s.end()
 }
 
-// With a silent shard, a message waits for maxdelay from its arrival, and later ones do not
-// wait longer. Messages of the silent shard are sent as late.
+// If a shard is silent, each message waits no longer than maxdelay from its own arrival.
+// Messages that the silent shard delivers afterwards are marked as late.
 func TestOrderByTimeWaitsForMaxDelay(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		fake := backendtest.New()
@@ -100,7 +100,7 @@ func TestOrderByTimeWaitsForMaxDelay(t *testing.T) {
 		if d := time.Since(began); d != 350*time.Millisecond {
 			t.Fatalf("the second message came after %v", d)
 		}
-		if len(said) != 1 { // once for both
+		if len(said) != 1 { // one log line for both messages
 			t.Fatalf("%d lines were logged", len(said))
 		}
 		if line := <-said; !strings.Contains(line, "a shard has not confirmed that it has no older messages") || !strings.Contains(line, "shard=2") {
@@ -132,9 +132,9 @@ func (w lineWriter) Write(b []byte) (int, error) {
 	return len(b), nil
 }
 
-// Topics have partitions on all shards, some shards are silent for a while, and messages have
-// from one byte to more than fits into memory. Each message is sent once and in the order of
-// its partition, those that are not late are in order of time, and the memory limit is kept.
+// The topics have partitions on all shards, some shards are silent for a while, and messages range
+// from one byte to more than the memory limit. Each message must be sent once and in partition
+// order. Messages that are not late must be ordered by time, and the memory limit must hold.
 func TestOrderByTimeLosesNothing(t *testing.T) {
 	for seed := range uint64(6) {
 		rng := rand.New(rand.NewPCG(seed, 3))
@@ -204,8 +204,8 @@ func TestOrderByTimeLosesNothing(t *testing.T) {
 	}
 }
 
-// With a silent shard, a message of every partition waits, and all together hold no more
-// memory than allowed.
+// If a shard is silent, every partition has a waiting message. Together these messages stay within
+// the memory limit.
 func TestOrderByTimeLimitsMemory(t *testing.T) {
 	fake := backendtest.New()
 	names := []string{"a", "b", "c", "d", "e", "f", "g", "h"}

@@ -10,8 +10,8 @@ import (
 	"github.com/wiber/wiber/topics/wire"
 )
 
-// epoch is a PRODUCER: a producer begins an epoch in one partition. It is processed after the
-// publishes before it, so the next number in the answer is greater than theirs.
+// epoch serves a PRODUCER request, which begins an epoch in one partition. It runs after the
+// preceding publishes, so the next sequence number in its answer is greater than theirs.
 type epoch struct {
 	srv      *Server
 	target   target

@@ -13,19 +13,19 @@ import (
 	"github.com/wiber/wiber/topics/wire"
 )
 
-// publish is a PUB or PUBN: its reply, and what the backend gets.
+// publish is a PUB or PUBN request. It combines the reply and the request for the backend.
 type publish struct {
 	reply
 	backend.Publish
 	s *session
 
 	target
-	moved    bool // the shard has refused the number of partitions
-	hashed   bool // Hash is of the key or the id
-	withUID  bool // in the receipt
+	moved    bool // the shard refused the partition count as outdated
+	hashed   bool // Hash is set, from the key or the id
+	withUID  bool // include the topic's uid in the receipt
 	noack    bool
 	deadline time.Duration // on the monotonic clock
-	since    time.Duration // likewise: when the request arrived
+	since    time.Duration // when the request arrived, on the monotonic clock
 	tries    int
 	lane     *lane
 
@@ -37,12 +37,12 @@ type publish struct {
 type target struct {
 	to     wire.TopicSelector
 	needs  needs
-	chosen uint32 // the client chose the partition from this number of partitions; 0: it did not
+	chosen uint32 // the partition count that the client based its choice on; 0 if none
 }
 
 // needs is what a publish requires of its topic.
 type needs struct {
-	uid        uint64 // 0: any topic of the name
+	uid        uint64 // 0 matches any topic with the name
 	partitions uint32 // minimum
 	bytes      int    // size of the message, as maxMessageBytes counts it
 }
@@ -51,10 +51,10 @@ func (n needs) metBy(t *topics.Topic) bool {
 	return (n.uid == 0 || n.uid == t.UID) && n.partitions <= t.Partitions && n.bytes <= int(t.Spec.MaxMessageBytes)
 }
 
-const maxTries = 3 // for a topic that is deleted while a request is processed
+const maxTries = 3 // attempts of a request whose topic is deleted while it runs
 
-// publish submits a message. It waits for memory, and if the session already looks for
-// maxRouting topics, for one of them, but not for the outcome of earlier requests.
+// publish submits a message without waiting for the outcome of earlier requests. It blocks only for
+// memory, or while the session is already looking up maxRouting topics.
 func (s *session) publish(ctx context.Context, q *wire.Request) error {
 	if q.Lamport > timesvc.MaxLamport {
 		return s.answer(ctx, &reply{tag: q.Tag, err: wire.Errorf(wire.Range, "lam=%d is above %d", q.Lamport, timesvc.MaxLamport)})
@@ -216,7 +216,7 @@ func (p *publish) fail(err error) {
 	moved := errors.Is(err, backend.ErrPartitions)
 	again := (moved || errors.Is(err, backend.ErrTopicGone) && p.tries < maxTries) && !s.ended
 	if again {
-		if p.moved = p.moved || moved; !moved { // each try waits for another number of partitions
+		if p.moved = p.moved || moved; !moved { // retries after a change of the partition count are not counted
 			p.tries++
 		}
 		p.lane.repeat(p)
@@ -231,7 +231,7 @@ func (p *publish) fail(err error) {
 	s.finish(&p.reply, e)
 }
 
-// refuse ends a publish that the backend never had, so it was certainly not written.
+// refuse fails a publish that never reached the backend, and so was certainly not written.
 func (p *publish) refuse(err error) {
 	var e *wire.Error
 	unknown := errors.As(err, &e) && e.Code.Class() == wire.Unknown

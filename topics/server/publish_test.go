@@ -30,7 +30,7 @@ func TestPublishOrderInARecreatedTopic(t *testing.T) {
 	_ = st.event([]string{"topic", "a"})
 	say(2)
 	st.say("", "PING")
-	st.expect("", "PONG") // so the third publish was read
+	st.expect("", "PONG") // proves that the third publish has been read
 	st.fake.ReleaseOne(0)
 	st.fake.ReleaseOne(0)
 	st.fake.WaitHeld(3)
@@ -48,7 +48,7 @@ func TestPublishOrderInARecreatedTopic(t *testing.T) {
 	}
 }
 
-// A publish does not fail when one before it, which waits for the same new topic, times out.
+// A publish does not fail because an earlier one, which waits for the same new topic, times out.
 func TestAShortTimeoutEndsOnlyItsOwnPublish(t *testing.T) {
 	st := newStory(t)
 	st.hear("", 1)
@@ -56,7 +56,7 @@ func TestAShortTimeoutEndsOnlyItsOwnPublish(t *testing.T) {
 		if end, _ := ctx.Deadline(); time.Until(end) > time.Second {
 			return nil
 		}
-		<-ctx.Done() // it takes longer than the first one has
+		<-ctx.Done() // outlast the timeout of the first publish
 		return ctx.Err()
 	})
 	st.say("", "PUBN a 1 timeout=50ms\n0", "PUBN a 1\n1")
@@ -88,9 +88,8 @@ func TestAHigherLimitHoldsOnEveryNode(t *testing.T) {
 	}
 }
 
-// While a connection publishes, its topic is deleted, created again and extended at random
-// moments. The messages that the last topic has are in the order of the requests, and none is
-// stored twice.
+// While a connection publishes, its topic is deleted, recreated and given more partitions at random
+// moments. The messages in the final topic are in request order, and none is stored twice.
 func TestPublishOrderWhileTheTopicChanges(t *testing.T) {
 	for seed := range uint64(30) {
 		rng := rand.New(rand.NewPCG(seed, 3))

@@ -13,12 +13,12 @@ import (
 // maxUnpacked is the maximum size of the decompressed records of one batch.
 const maxUnpacked = 64 << 20
 
-// storedBytes is the memory that a stored batch needs in addition to its bytes: a
-// topics.StoredBatch, and the header of its command in the log.
+// storedBytes is the memory overhead of a stored batch: a topics.StoredBatch plus the header of its
+// command in the log.
 const storedBytes = 208
 
-// mergeBytes limits the memory that the readers of one history hold. It is enough for a chunk
-// of each of a thousand partitions.
+// mergeBytes limits the memory that the readers of one history hold. It is enough for one chunk
+// from each of a thousand partitions.
 const mergeBytes = 4 << 20
 
 // reader returns the messages in a range of offsets of one partition, one at a time, in
@@ -30,13 +30,13 @@ type reader struct {
 	down   bool
 	chunk  int    // bytes to read at once
 	since  uint64 // messages with smaller timestamps are skipped
-	whole  bool   // the log has all of [lo, hi): a missing batch is an error
-	cut    uint64 // longer values are cut, if not 0
-	// exact: if the message at lo has expired, that is an error. Otherwise the reader begins at the
-	// first message that is left.
+	whole  bool   // the log must have all of [lo, hi), so a missing batch is an error
+	cut    uint64 // if not 0, values are truncated to this length
+	// exact makes it an error if the message at lo has expired. Without it, the reader skips to the
+	// first remaining message.
 	exact bool
 
-	parked bool // for merge: the current message has to be read again
+	parked bool // set by merge if the current message must be read again
 	readAhead
 
 	msg wire.Message // the current message; its bytes belong to the batch
@@ -58,7 +58,8 @@ func newReader(s *session, t *topics.Topic, partition uint32, lo, hi uint64, dow
 	return r
 }
 
-// partitionOf returns a partition as in replies.
+// partitionOf returns a partition in the form used in replies, which omit the number if the topic
+// has only one partition.
 func partitionOf(t *topics.Topic, partition uint32) wire.TopicSelector {
 	if t.Partitions == 1 {
 		return wire.TopicSelector{Name: t.Name, Partition: wire.AnyPartition}
@@ -114,7 +115,7 @@ func (r *reader) next() (*wire.Message, error) {
 	}
 }
 
-// load reads a chunk. It moves the range if messages have expired.
+// load reads the next chunk. It advances lo past expired messages.
 func (r *reader) load() (err error) {
 	b := r.s.srv.backend
 	if r.down {
@@ -146,13 +147,13 @@ func (r *reader) load() (err error) {
 	return nil
 }
 
-// rest releases what was read ahead. next reads it again.
+// rest releases the read-ahead buffers. A later call to next reads the data again.
 func (r *reader) rest() {
 	r.readAhead = readAhead{}
 	r.msg.Key, r.msg.ID, r.msg.Value, r.msg.Headers = nil, nil, nil, nil
 }
 
-// park is rest, but next returns the current message again.
+// park is like rest, but also rewinds so that next returns the current message again.
 func (r *reader) park() {
 	head := r.msg.Offset
 	r.rest()
@@ -230,14 +231,14 @@ func (r *reader) message(record *batch.Record) *wire.Message {
 	return m
 }
 
-// merge returns the messages of several readers in the order of their timestamps, and then of
-// their partitions, or in the reverse order. When all readers together hold mergeBytes, it
-// keeps only the positions of the messages that wait for others.
+// merge returns the messages of several readers, ordered by timestamp and then by partition, or in
+// reverse. Once the readers hold mergeBytes in total, it keeps only the positions of further
+// waiting messages.
 type merge struct {
 	down    bool
 	readers []*reader // sorted by their current messages, except those in fresh
-	fresh   []*reader // have no current message
-	held    int       // by all readers
+	fresh   []*reader // readers that must advance to their next message
+	held    int       // bytes held by all readers
 }
 
 // next returns the next message, or nil at the end.
@@ -263,7 +264,7 @@ func (m *merge) next() (*wire.Message, error) {
 	return msg, err
 }
 
-// insert moves a reader to its next message, and sorts it in if there is one.
+// insert advances a reader and, if it has another message, inserts it into m.readers.
 func (m *merge) insert(r *reader) error {
 	m.held -= r.held
 	msg, err := r.next()

@@ -109,7 +109,7 @@ func TestHistoryAgainstASortedSlice(t *testing.T) {
 		for range rng.IntN(60) {
 			p := rng.IntN(object.Spec.Partitions)
 			values := make([]string, 1+rng.IntN(3)*rng.IntN(2))
-			fake.SetTime(backendtest.Start + rng.Uint64N(1000)) // mostly the same clock tick
+			fake.SetTime(backendtest.Start + rng.Uint64N(1000)) // many messages get the same timestamp
 			fake.Append("a", uint32(p), batchOf(t, values...))
 			for range values {
 				ts, _ := fake.Now()
@@ -292,7 +292,7 @@ func (b slowBack) ReadBack(s topics.Stream, until uint64, maxBytes int) ([]topic
 	return b.Fake.ReadBack(s, until, maxBytes)
 }
 
-// A HISTORY does not fail with NO_QUORUM because it takes long to find its messages.
+// A HISTORY that takes long to find its messages does not fail with NO_QUORUM.
 func TestASlowSearchIsNotNoQuorum(t *testing.T) {
 	st := newStory(t, func(o *Options) {
 		o.ReadTimeout = 50 * time.Millisecond
@@ -308,11 +308,11 @@ func TestASlowSearchIsNotNoQuorum(t *testing.T) {
 	}
 }
 
-// lagging is a node that does not have the last message of each partition, the last partition
-// of the topic "more" and the topic "new" until it has caught up with the leader.
+// lagging is a node that is behind. Until it catches up with the leader, it lacks the last message
+// of each partition, the last partition of the topic "more", and the topic "new".
 type lagging struct {
 	*backendtest.Fake
-	takes   time.Duration // 0: there is no leader
+	takes   time.Duration // time needed to catch up; 0: there is no leader
 	current bool
 }
 
@@ -408,7 +408,7 @@ func answer(t *testing.T, s *session, line string) string {
 // it returns an error.
 func TestANodeThatLagsCatchesUpBeforeItRefuses(t *testing.T) {
 	const unknown = "-ERR NO_QUORUM "
-	for request, want := range map[string][2]string{ // beside a leader, and without
+	for request, want := range map[string][2]string{ // the answers with and without a leader
 		"HISTORY a from=2":                   {"+END a ", unknown},
 		"HISTORY a from=2 until=2":           {"+END a ", unknown},
 		"HISTORY a reverse from=2":           {"+END a ", unknown},
@@ -460,8 +460,8 @@ func TestANodeThatLagsCatchesUpBeforeItRefuses(t *testing.T) {
 	}
 }
 
-// A node that is behind shows topics that a client may know from another node, or what it has
-// if there is no leader. Without a leader it does not answer that a topic does not exist.
+// A node that is behind catches up before it lists topics. Without a leader it lists what it has,
+// and never claims that a topic does not exist.
 func TestANodeThatLagsShowsNewTopics(t *testing.T) {
 	for _, c := range []struct{ request, with, without string }{
 		{"/topics", `"name":"new"`, `"name":"a"`},

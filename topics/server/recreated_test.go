@@ -27,7 +27,7 @@ func TestSubscriptionContinuesInARecreatedTopic(t *testing.T) {
 
 func recreateTopicWhileDisconnected(t *testing.T, b *bubble, byTime bool) {
 	var mu sync.Mutex
-	var conn net.Conn // the one used last
+	var conn net.Conn // the most recent connection
 	c, err := client.New(client.Options{Nodes: []string{"n1"}, Dial: func(ctx context.Context, addr string) (net.Conn, error) {
 		mu.Lock()
 		defer mu.Unlock()
@@ -47,7 +47,7 @@ func recreateTopicWhileDisconnected(t *testing.T, b *bubble, byTime bool) {
 			t.Fatal(body)
 		}
 	}
-	pause := func() { // long enough for a look at what topics there are
+	pause := func() { // long enough for the client to refresh its topics
 		time.Sleep(3 * time.Second)
 		synctest.Wait()
 	}

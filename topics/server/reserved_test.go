@@ -32,9 +32,9 @@ func (b *bubble) ask(request string) (answer string, in *bufio.Reader) {
 	return answer, in
 }
 
-// If all connections are busy, clients of the node's own user, such as the controller,
-// can still connect. They share a few reserved places. If those are taken too, the oldest
-// of them is closed.
+// If all connections are busy, clients that run as the node's user, such as the controller, can
+// still connect. They share a few reserved places. If those are taken too, the oldest connection in
+// a reserved place is closed.
 func TestOwnProgramsHaveReservedPlaces(t *testing.T) {
 	var own atomic.Bool
 	guard := access.New(access.Options{Passwords: func(string) string { return "secret" }, IsLocal: func(net.Conn) bool { return own.Load() }})
@@ -67,8 +67,8 @@ func TestOwnProgramsHaveReservedPlaces(t *testing.T) {
 	})
 }
 
-// A client that does not read makes room for another one, although it has something to
-// wait for.
+// A client that does not read is closed to make room for another one, even though it has replies
+// pending.
 func TestClientsThatDoNotReadMakeRoom(t *testing.T) {
 	inBubble(t, Options{MaxConnections: 1}, func(t *testing.T, b *bubble) {
 		conn, _ := b.tcp.Dial(t.Context(), "", "")

@@ -9,10 +9,10 @@ import (
 	"github.com/wiber/wiber/topics/wire"
 )
 
-// resume returns how to subscribe again without missing or repeating a message: next= with a
-// position for each topic that the SUB named, in the form of from=. A pattern has no
-// position. If there is one, topics= lists the topics to subscribe to: those that the pattern
-// matched, and the pattern itself for topics that are created later.
+// resume returns the fields that tell a client how to subscribe again without missing or repeating
+// a message. next= has one position per topic, in the syntax of from=. If the SUB had a pattern,
+// topics= lists what to subscribe to: the topics that the pattern matched, followed by the pattern
+// itself for topics that are created later.
 func (sub *subscription) resume() string {
 	var topics, next []string
 	add := func(name string, partition int, at wire.Position) {
@@ -44,15 +44,15 @@ func (sub *subscription) resume() string {
 	return text
 }
 
-// reached returns the position in the partitions of one topic: an offset if that is
-// sufficient, else a cursor.
+// reached returns the position reached in the partitions of one topic. It is an offset if that is
+// sufficient, and a cursor otherwise.
 func (sub *subscription) reached(w *selection, partitions []*source) wire.Position {
 	b, r := sub.s.srv.backend, partitions[0].r
 	if now, _ := b.Now(); r.since > now { // the SUB named a time in the future
 		return wire.Position{Kind: wire.AtTime, Micros: r.since}
 	}
 	single := !r.msg.Partitioned || w.Partition != wire.AnyPartition
-	if single && (!sub.withUID || w.uid == r.stream.UID) { // uid= names the topic of the offset
+	if single && (!sub.withUID || w.uid == r.stream.UID) { // the offset is unambiguous
 		return wire.OffsetPosition(partitions[0].position())
 	}
 	slices.SortFunc(partitions, func(a, b *source) int { return cmp.Compare(a.r.stream.Partition, b.r.stream.Partition) })
@@ -65,7 +65,7 @@ func (sub *subscription) reached(w *selection, partitions []*source) wire.Positi
 	return wire.Position{Kind: wire.AtCursor, Cursor: c.String()}
 }
 
-// next returns where a topic begins that is created later; see join.
+// next returns the start position for a topic that is created later; see join.
 func (w *selection) next() wire.Position {
 	if kind := w.from.Kind; kind == wire.AtTime || kind == wire.AtCursor || kind == wire.AtOffset && !w.used {
 		return w.from.Position

@@ -12,9 +12,9 @@ import (
 	"github.com/wiber/wiber/topics/wire"
 )
 
-// Each subscription ends after one write because its client is too slow. The next one, from
-// the position in the error, continues there without a gap, also with messages, partitions and
-// topics that were added in between.
+// Each subscription ends after one write because its client is too slow. The next subscription
+// starts from the position in the error and misses nothing, even if messages, partitions and topics
+// were added in between.
 func TestASlowSubscriptionContinuesFromNext(t *testing.T) {
 	for _, sub := range []struct{ topics, options string }{
 		{"one", ""}, {"many", ""}, {"many", "order=time"}, {"many", "uid=0"}, {"many/2", ""},

@@ -32,7 +32,8 @@ func (d *door) series(path, kind, body string) (int, answered) {
 	return status, a
 }
 
-// In each partition, the messages of a request have the order of its lines, and so have the receipts.
+// Within each partition, the messages of a request are stored in line order. The receipts are in
+// line order too.
 func TestLinesKeepTheirOrder(t *testing.T) {
 	d := newDoor(t)
 	d.topic("t", 3)
@@ -59,7 +60,7 @@ func TestLinesKeepTheirOrder(t *testing.T) {
 	}
 }
 
-// If a message fails, no later message of its partition is stored. The same request again, with an id,
+// If a message fails, no later message of its partition is stored. Repeating the request with an id
 // stores the missing messages in order.
 func TestARequestWithAFailedMessageCanBeRepeated(t *testing.T) {
 	d := newDoor(t)

@@ -22,10 +22,10 @@ type Server struct {
 	opts    Options
 	backend Backend
 	clock   timesvc.Clock
-	log     *slog.Logger // with rate limits, because clients cause these messages
-	bytes   *web.Budget  // of the unanswered requests of all sessions, and of HTTP bodies
-	// unfinished is the budget of requests that are being read and are longer than the buffer
-	// of a connection. Complete requests do not need it, so they never wait for incomplete ones.
+	log     *slog.Logger // rate-limited, because clients can trigger these messages
+	bytes   *web.Budget  // for the unanswered requests of all sessions, and HTTP bodies
+	// unfinished is the budget for partly read requests that exceed the connection's buffer. It is
+	// separate from bytes, so that complete requests never wait for incomplete ones.
 	unfinished *web.Budget
 	large      *web.Budget // for largeBatches
 	crowd      crowd
@@ -67,9 +67,9 @@ func New(opts Options) (*Server, error) {
 	return s, nil
 }
 
-// ServeTCP serves the text protocol until ctx ends. Then it closes the listener, answers the
-// requests that it has read, for at most DrainTimeout, closes the connections, waits for all
-// goroutines and returns nil. An error is that of the listener.
+// ServeTCP serves the text protocol until ctx ends. It then closes the listener and, for at most
+// DrainTimeout, answers the requests that it has already read. Finally it closes the connections,
+// waits for all goroutines and returns nil. It returns an error only if the listener fails.
 func (s *Server) ServeTCP(ctx context.Context, ln net.Listener) error {
 	// hard ends the sessions that are still open after DrainTimeout.
 	hard, cut := context.WithCancel(context.WithoutCancel(ctx))
@@ -83,7 +83,7 @@ func (s *Server) ServeTCP(ctx context.Context, ln net.Listener) error {
 		drained.Reset(s.opts.DrainTimeout)
 	})()
 	defer func() {
-		s.streams.Stop() // before they see the end of the client
+		s.streams.Stop() // first, so that streams report a shutdown and not a closed client
 		_ = s.inside.client.Close()
 		_ = s.streams.Close(context.Background())
 	}()
@@ -116,8 +116,8 @@ func (s *Server) ServeTCP(ctx context.Context, ln net.Listener) error {
 	return err
 }
 
-// acceptLoop accepts connections until ctx ends. It retries after errors that may pass, such as
-// too many open files.
+// acceptLoop accepts connections until ctx ends. It retries after temporary errors, such as too
+// many open files.
 func (s *Server) acceptLoop(ctx context.Context, ln net.Listener, serve func(net.Conn)) error {
 	const first, most = 5 * time.Millisecond, time.Second
 	wait := first
@@ -176,8 +176,8 @@ func (s *Server) serveClient(drain, hard context.Context, conn net.Conn) {
 	s.serveSession(drain, hard, n)
 }
 
-// problem converts an error of the backend to the client's error. late is the code for a
-// context that has ended.
+// problem converts a backend error to the error that the client gets. late is the code to use if a
+// context has ended.
 func (s *Server) problem(err error, late wire.Code) *wire.Error {
 	var e *wire.Error
 	switch {

@@ -129,7 +129,7 @@ func TestPublishToADeletedTopicIsResolvedAgain(t *testing.T) {
 	_ = st.event([]string{"delete", "a"})
 	_ = st.event([]string{"topic", "a", "2"})
 	st.fake.Release()
-	got := st.hear("", 3) // in turn, from any partition
+	got := st.hear("", 3) // round-robin, starting at any partition
 	if !strings.HasPrefix(got[0], "+ACK a/") || got[0] == got[1] || got[0][:8] != got[2][:8] || got[2] != got[0][:8]+" 1" {
 		t.Fatalf("heard %q", got)
 	}
@@ -175,8 +175,8 @@ func TestReadsWaitForTheirConsistency(t *testing.T) {
 	}
 }
 
-// A client that numbers its messages asks how many partitions a topic has. A node that has not
-// applied the creation of the topic yet must not answer that it does not exist.
+// A producer asks how many partitions a topic has. A node that has not yet applied the topic's
+// creation must not answer that the topic does not exist.
 func TestATopicThatThisNodeDoesNotKnowYetIsListed(t *testing.T) {
 	st := newStory(t)
 	st.hear("", 1)
@@ -253,8 +253,7 @@ func TestUnansweredRequestsAreBounded(t *testing.T) {
 	}
 }
 
-// Unanswered requests of one session block others while the memory of the node is used up, and
-// not longer.
+// Unanswered requests of one session block other sessions only while the node's memory is used up.
 func TestTheNodesBudgetIsShared(t *testing.T) {
 	st := newStory(t, func(o *Options) { o.NodeBytes = 4 * 700 })
 	st.hear("", 1)
@@ -269,8 +268,8 @@ func TestTheNodesBudgetIsShared(t *testing.T) {
 	st.hear("", 4)
 }
 
-// pipeStory serves one client over a pipe, where a write ends only when all of it was read. So
-// the test knows when the server is writing.
+// pipeStory serves one client over a pipe. A write to a pipe returns only when all of it has been
+// read, so the test knows when the server is writing.
 func pipeStory(t *testing.T, fake *backendtest.Fake, change ...func(*Options)) net.Conn {
 	o := Options{Backend: fake, Clock: timesvc.NewSystem(timesvc.Skew{}), SlowBehind: 100}
 	for _, f := range change {
@@ -329,7 +328,7 @@ func TestASlowSubscriptionEndsWithAnError(t *testing.T) {
 		if got := line(); got != "+SUB slow" {
 			t.Fatal(got)
 		}
-		line() // of the first message: the server is in the middle of a write
+		line() // part of the first message; the server is now blocked in a write
 		<-time.After(11 * time.Second)
 		sent := 0
 		for {

@@ -18,14 +18,14 @@ import (
 
 // session serves one client connection.
 //
-// readLoop reads requests. It gives publishes to the backend, and puts a reply for each
-// request into the queue. writeLoop writes replies when they are done, in the order of the
-// queue except for tagged ones, and the messages of subscriptions. What has to wait for the
-// node, such as the barrier before a read, waits in a goroutine of its own.
+// readLoop reads requests, passes publishes to the backend, and queues a reply for each request.
+// writeLoop writes completed replies and the messages of subscriptions. Replies are written in
+// queue order, except for tagged ones. Anything that has to wait for the node, such as the barrier
+// before a read, runs in its own goroutine.
 //
-// Memory is limited: unanswered requests by the budgets of the session and of the server (when
-// one is used up, readLoop stops reading), and out by one chunk. Subscriptions hold positions,
-// not messages.
+// Memory is bounded. Unanswered requests count against the budgets of the session and the server,
+// and readLoop stops reading when either is used up. The output buffer holds about one chunk.
+// Subscriptions hold positions, not messages.
 type session struct {
 	srv   *Server
 	id    uint64 // unique in the server
@@ -35,49 +35,49 @@ type session struct {
 	wakec chan struct{}   // wakes writeLoop
 	work  sync.WaitGroup  // all goroutines except writeLoop
 
-	taking    *patience // the client does not read
-	sending   *patience // the client does not complete a long request
+	taking    *patience // times out a client that does not read
+	sending   *patience // times out a client that does not finish a long request
 	large     largeBatches
 	resting   atomic.Int64
 	dismissed atomic.Bool
 	draining  atomic.Bool
 
-	// For readLoop only.
+	// Owned by readLoop.
 	in    *wire.Reader
 	held  int64 // bytes taken from Server.unfinished
 	known bool  // the client is local, or gave a password
 
 	mu            sync.Mutex         // never held during I/O or a call of the backend
 	queue         fifo.Queue[*reply] // in the order of the requests
-	tagged        []*reply           // done; these need not wait for others
-	openTagged    []*reply           // publishes with a tag in the order of the requests, some of them done
-	pruneAt       int                // length of openTagged at which the done ones are removed
+	tagged        []*reply           // completed tagged replies, which may be written out of order
+	openTagged    []*reply           // tagged publishes in request order, including some completed ones
+	pruneAt       int                // length of openTagged at which completed ones are removed
 	numbers       uint64             // number of the last reply
 	written       map[uint64]uint64  // by group: the index of the session's last write
 	lanes         map[string]*lane   // by topic
-	routing       int                // lanes whose routeLoop runs
-	routed        sync.Cond          // routing has become smaller
+	routing       int                // number of lanes with a running routeLoop
+	routed        sync.Cond          // signalled when routing decreases
 	turn          map[uint64]uint32  // by the uid of a topic, for nextPartition
-	news          []*source          // have something to read
-	following     []*subscription    // subs
-	topicsChanged bool               // one that following selects
-	lastRequest   bool               // there are no further requests
+	news          []*source          // sources with something new to read
+	following     []*subscription    // the values of subs, for other goroutines
+	topicsChanged bool               // a subscribed topic may have changed
+	lastRequest   bool               // readLoop has exited
 	ended         bool               // no goroutine may be started
 
-	// For writeLoop only.
+	// Owned by writeLoop.
 	out     []byte
 	sent    uint64 // messages in out
 	current *reply // a job that is being written
 	subs    map[string]*subscription
 	names   uint64 // last sid that the session chose
 	active  []*source
-	ordered []*ordered // of subs
-	sources int        // of all subs
-	watch   func()     // ends the watch of the catalogue
-	quit    bool       // close the connection after out
+	ordered []*ordered // the merge state of each time-ordered subscription
+	sources int        // total number of sources in subs
+	watch   func()     // stops watching the catalogue
+	quit    bool       // close the connection once out is written
 }
 
-// reply is the answer to one request: one of err, text, pub and job.
+// reply is the answer to one request. Its content is one of err, text, pub and job.
 type reply struct {
 	cost   int64 // taken from both budgets until the reply is written
 	number uint64
@@ -85,18 +85,18 @@ type reply struct {
 
 	// Guarded by session.mu until done.
 	done    bool
-	started bool // job.prepare runs
+	started bool // job.prepare has been started
 
 	err  *wire.Error
 	text []byte
 	pub  *publish
 	job  job
-	last bool // the connection is closed after it
+	last bool // close the connection after this reply
 }
 
 // job is a request that is processed when all earlier ones have been answered.
 type job interface {
-	// prepare waits for what the answer needs. It runs in a goroutine of its own.
+	// prepare waits until the answer can be produced. It runs in its own goroutine.
 	prepare(ctx context.Context) *wire.Error
 	// emit appends a part of the answer and returns whether there is more.
 	emit(dst []byte) (out []byte, more bool)
@@ -133,8 +133,8 @@ func (s *session) stopReading() {
 	_ = s.conn.SetReadDeadline(time.Unix(1, 0)) // in the past: reading fails at once
 }
 
-// serve runs the session until the client disconnects, or hard ends. When drain ends, it
-// answers the requests that it has read and returns.
+// serve runs the session until the client disconnects or hard is cancelled. When drain is
+// cancelled, it answers the requests that it has already read and returns.
 func (s *session) serve(drain, hard context.Context) {
 	ctx, cancel := context.WithCancel(hard)
 	defer cancel()
@@ -191,8 +191,8 @@ func (s *session) end() {
 	}
 }
 
-// hangUp closes the connection so that the client still gets the last replies. If bytes of the
-// client are unread when the connection closes, the system may discard the replies.
+// hangUp half-closes the connection and discards remaining input, so that the client receives the
+// last replies. Closing a socket with unread input may make the system discard them.
 func (s *session) hangUp(hard context.Context) {
 	half, ok := s.conn.(interface{ CloseWrite() error })
 	if !ok || half.CloseWrite() != nil || hard.Err() != nil {
@@ -201,7 +201,7 @@ func (s *session) hangUp(hard context.Context) {
 	t := s.srv.clock.AfterFunc(linger, func() { s.conn.Close() })
 	defer t.Stop()
 	_ = s.conn.SetReadDeadline(time.Time{})
-	s.work.Wait() // readLoop ends, as its context has
+	s.work.Wait() // readLoop exits, because its context is cancelled
 	_, _ = io.Copy(io.Discard, s.conn)
 }
 
@@ -233,7 +233,7 @@ func (s *session) readLoop(ctx context.Context) {
 	}
 }
 
-// handle processes one request. It returns false after the last one.
+// handle processes one request. It returns false if no more requests should be read.
 func (s *session) handle(ctx context.Context, q *wire.Request) bool {
 	if !s.known && !slices.Contains(beforeAuth, q.Verb) {
 		s.srv.log.Warn("refused a request: the client gave no password", "addr", s.conn.RemoteAddr().String())
@@ -349,7 +349,7 @@ func (s *session) expectTaggedLocked(r *reply) {
 	s.openTagged = append(s.openTagged, r)
 }
 
-// taggedBeforeLocked returns whether a tagged publish up to that number has no outcome yet.
+// taggedBeforeLocked reports whether any tagged publish up to the given number is still pending.
 func (s *session) taggedBeforeLocked(number uint64) bool {
 	for _, r := range s.openTagged {
 		if r.number > number {

@@ -11,14 +11,14 @@ import (
 	"github.com/wiber/wiber/topics/wire"
 )
 
-// selection is a topic, a partition or a pattern of a SUB, and the position where it
-// begins. If several match a partition, the first one applies.
+// selection is one topic, partition or pattern of a SUB, with its start position. If several
+// selections match a partition, the first one applies.
 type selection struct {
 	wire.TopicSelector
 	from mark
-	uid  uint64 // of the topic to which from belongs, as the client gave it; 0: any
-	// used: a partition began at the offset in from. Partitions that are created later have
-	// offsets of their own, and begin at their start.
+	uid  uint64 // the topic that from belongs to, according to the client; 0: any
+	// used is set once a partition has started at the offset in from. Partitions that are created
+	// later have unrelated offsets, so they start at their beginning.
 	used bool
 }
 
@@ -45,8 +45,9 @@ func (w *selection) isMissing(t *topics.Topic) bool {
 	return w.Name == t.Name && !has(t, w.TopicSelector) && (w.boundTo() == 0 || w.boundTo() == t.UID)
 }
 
-// selects returns the selection that applies to a partition, nil if there is none. A topic
-// that is older than the one of the position was deleted; this node's catalogue is behind.
+// selects returns the selection that applies to a partition, or nil. It also returns nil if t is
+// older than the topic that the position belongs to, which means that t was deleted and this
+// node's catalogue is behind.
 func (sub *subscription) selects(t *topics.Topic, partition uint32) *selection {
 	first := len(sub.want)
 	for _, indexes := range [][]int{sub.named[t.Name], sub.wild} {
@@ -96,9 +97,9 @@ func (sub *subscription) parseStarts() (err error) {
 	return nil
 }
 
-// catchUp waits for the newest catalogue if this node does not have a selected partition,
-// or the topic of a cursor. It does not wait for topics that do not exist yet, but refuses
-// names that no topic can have.
+// catchUp waits for the latest catalogue if this node does not know a selected partition or the
+// topic of a cursor. It does not wait for topics that do not exist yet, but it refuses invalid
+// topic names.
 func (sub *subscription) catchUp(ctx context.Context) error {
 	for i := range sub.want {
 		w := &sub.want[i]
@@ -186,8 +187,8 @@ func (sub *subscription) beginPartition(ctx context.Context, w *selection, t *to
 	return nil
 }
 
-// join adds a partition that was created after the SUB. It begins at its start, unless the
-// SUB has a time, a cursor or an offset that the partition has not reached yet.
+// join adds a partition that was created after the SUB. The partition is read from its beginning,
+// unless the SUB gave a time, a cursor or an offset that it has not reached yet.
 func (sub *subscription) join(w *selection, t *topics.Topic, p uint32) error {
 	from := w.start(t)
 	wanted := from.Position
@@ -204,7 +205,7 @@ func (sub *subscription) join(w *selection, t *topics.Topic, p uint32) error {
 	sub.s.sources++
 	src.follow()
 	if sub.order != nil {
-		sub.order.news(src) // the closed timestamps of this round include its messages
+		sub.order.news(src) // this round's closed timestamps already cover its messages
 	}
 	return nil
 }

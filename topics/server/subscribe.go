@@ -13,28 +13,28 @@ import (
 	"github.com/wiber/wiber/topics/wire"
 )
 
-// subscription is a SUB. It belongs to the goroutine that runs prepare, and then to
-// writeLoop.
+// subscription serves a SUB request. It is owned first by the goroutine that runs prepare, and then
+// by writeLoop.
 type subscription struct {
 	s          *session
 	sid        string
 	want       []selection
 	sharedFrom bool     // the client gave one position for all of want
 	withUID    bool     // messages are sent with the uid of their topic
-	cut        uint64   // longer values are cut, if not 0
-	order      *ordered // nil: not in order of time
+	cut        uint64   // if not 0, values are truncated to this length
+	order      *ordered // nil unless messages are ordered by time
 
 	left    uint64 // messages that may still be sent
-	version uint64 // of the catalogue, up to which sources are complete
+	version uint64 // the catalogue version that sources reflects
 	sources map[topics.Stream]*source
 	found   []*source // set by prepare, in the order of topics and partitions
 
-	// Indexes in want, which may have an entry for each of thousands of partitions. They do not change.
+	// named and wild are immutable indexes into want, which may have thousands of entries.
 	named map[string][]int // topics and partitions, by topic
 	wild  []int            // patterns
 }
 
-// source is a partition that a subscription follows: a position in the log.
+// source is a subscription's read position in one partition.
 type source struct {
 	sub    *subscription
 	by     *selection
@@ -43,7 +43,7 @@ type source struct {
 	active bool   // in session.active
 	dead   bool
 
-	// In order of time only.
+	// Used only when messages are ordered by time.
 	merged *timesvc.MergeSource
 	came   []arrival // ascending; the first one covers the next message
 	head   uint64    // offset of the message that was offered to the merge
@@ -210,7 +210,7 @@ func (s *session) pump() bool {
 	return worked
 }
 
-// holding returns whether messages in order of time wait for older ones.
+// holding reports whether a time-ordered subscription is holding back messages.
 func (s *session) holding() bool {
 	return !s.draining.Load() && slices.ContainsFunc(s.ordered, (*ordered).pending)
 }
@@ -233,8 +233,8 @@ func (s *session) read(src *source) bool {
 	return true
 }
 
-// handle handles an error of the source's reader: a deleted topic ends the source, anything else
-// the subscription. It returns whether the subscription continues.
+// handle processes an error from the source's reader. If the topic was deleted, only the source
+// ends; any other error ends the subscription. It reports whether the subscription continues.
 func (src *source) handle(err error) bool {
 	if err != nil && !errors.Is(err, backend.ErrTopicGone) {
 		src.sub.s.fail(src.sub, err)
@@ -246,8 +246,8 @@ func (src *source) handle(err error) bool {
 	return true
 }
 
-// send appends a message to out. It returns false if that was the last one of the
-// subscription, which has ended.
+// send appends a message to out. It returns false if the subscription has reached its limit and
+// ended.
 func (sub *subscription) send(m *wire.Message) bool {
 	s := sub.s
 	s.out = wire.AppendMessage(s.out, sub.sid, m)
@@ -357,7 +357,7 @@ func (sub *subscription) behind() (total uint64) {
 	return total
 }
 
-// unsubscribe is an UNSUB.
+// unsubscribe serves an UNSUB request.
 type unsubscribe struct {
 	s   *session
 	sid string

@@ -15,7 +15,8 @@ import (
 	"github.com/wiber/wiber/topics/wire"
 )
 
-// Self is what a node knows before it has joined its cluster. A Backend is one, too.
+// Self is the part of a node that is available before it joins its cluster. Every Backend
+// implements it.
 type Self interface {
 	Identity() nodestatus.Identity
 	Status() nodestatus.Status
@@ -24,14 +25,15 @@ type Self interface {
 	Drain(ctx context.Context, reason string) error
 }
 
-// Web is the HTTP server of a node. Until Join, it answers only who the node is and what it waits
-// for; other requests fail with NOT_READY, not NOT_FOUND. It may be used concurrently.
+// Web is the HTTP server of a node. Before Join, it serves only the node's identity, health and
+// status, and drain requests. Other requests fail with NOT_READY rather than NOT_FOUND. It may be
+// used concurrently.
 type Web struct {
 	http    *http.Server
 	handler atomic.Pointer[http.Handler]
 }
 
-// NewWeb returns the HTTP server of a node with at most that many connections.
+// NewWeb returns a node's HTTP server, limited to the given number of connections.
 func NewWeb(self Self, guard *access.Guard, log *slog.Logger, connections int) *Web {
 	w := new(Web)
 	mux := web.NewMux(func(w http.ResponseWriter, _ *http.Request, err error) { web.WriteError(w, err) })
@@ -92,7 +94,7 @@ func routeSelf(mux *web.Mux, self Self) {
 	mux.Route("/v1/drain", web.Post(func(w http.ResponseWriter, r *http.Request) error {
 		ctx, cancel := context.WithTimeout(r.Context(), changeWithin)
 		defer cancel()
-		const longest = 300 // in the node's log
+		const longest = 300 // bytes of the reason that are logged
 		reason := r.URL.Query().Get("reason")
 		if err := self.Drain(ctx, strings.ToValidUTF8(reason[:min(len(reason), longest)], "")); err != nil {
 			return err

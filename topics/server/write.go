@@ -7,7 +7,7 @@ import (
 	"github.com/wiber/wiber/topics/wire"
 )
 
-// outs has the buffers of sessions that have nothing to write.
+// outs pools the output buffers of idle sessions.
 var outs buffers
 
 type buffers struct{ pool sync.Pool } // of *[]byte
@@ -19,7 +19,7 @@ func (b *buffers) take() []byte {
 	return nil
 }
 
-// put keeps a buffer without content.
+// put returns an empty buffer to the pool.
 func (b *buffers) put(p []byte) {
 	if cap(p) > 0 {
 		b.pool.Put(&p)
@@ -81,10 +81,10 @@ func (s *session) writeLoop(ctx context.Context) error {
 	}
 }
 
-// takeReplies moves the replies that may be written now to dst: tagged ones, then those at the
-// head of the queue that are done. It stops after a job, which becomes current. If a job at the
-// head of the queue is not prepared, it starts that. idle means that there will be no more
-// replies and messages.
+// takeReplies moves the replies that may be written now to dst: first the tagged ones, then the
+// completed ones at the head of the queue. It stops at a prepared job, which becomes s.current. If
+// the head of the queue is an unprepared job, it starts preparing it. idle is true if there will be
+// no more replies or messages.
 func (s *session) takeReplies(dst []*reply) (_ []*reply, idle bool) {
 	const most = 256
 	s.mu.Lock()
@@ -142,8 +142,8 @@ func (s *session) emit() {
 	}
 }
 
-// flush writes out to the connection. If that took too long, it ends the subscriptions that
-// are far behind.
+// flush writes s.out to the connection. If the write takes SlowAfter or longer, it ends the
+// subscriptions that are far behind.
 func (s *session) flush() error {
 	const keep = 256 << 10
 	if s.sent > 0 {

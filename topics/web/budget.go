@@ -6,9 +6,9 @@ import (
 	"sync"
 )
 
-// Budget limits what requests use until they are answered: bytes of memory, or places. Requests
-// get their share in the order in which they came, so that small requests do not
-// overtake a large one forever. It may be used concurrently.
+// Budget is a weighted semaphore that limits the memory or the number of requests in progress.
+// Waiters are served in FIFO order, so that small requests cannot starve a large one. It may be
+// used concurrently.
 type Budget struct {
 	total int64
 
@@ -25,8 +25,8 @@ type budgetWaiter struct {
 // NewBudget returns a budget of total units.
 func NewBudget(total int) *Budget { return &Budget{total: int64(total)} }
 
-// Acquire takes n units, and waits for them until ctx ends. It returns the number to
-// release later: n or, if that is more than the whole budget, the whole budget.
+// Acquire takes n units, waiting until they are available or ctx ends. n is capped at the size of
+// the budget. It returns the number of units taken, which the caller must release.
 func (b *Budget) Acquire(ctx context.Context, n int64) (int64, error) {
 	n = min(n, b.total)
 	b.mu.Lock()
@@ -47,13 +47,13 @@ func (b *Budget) Acquire(ctx context.Context, n int64) (int64, error) {
 	if i := slices.Index(b.queue, w); i >= 0 {
 		b.queue = slices.Delete(b.queue, i, i+1)
 	} else {
-		b.used -= n // it was granted in the same moment
+		b.used -= n // the units were granted just as ctx ended
 	}
 	b.grantLocked()
 	return 0, ctx.Err()
 }
 
-// Try takes n bytes if they are available at once.
+// Try takes n units if they are available without waiting.
 func (b *Budget) Try(n int64) bool {
 	b.mu.Lock()
 	defer b.mu.Unlock()
@@ -84,7 +84,7 @@ func (b *Budget) grantLocked() {
 	}
 }
 
-// Wanted reports whether a request waits.
+// Wanted reports whether any request is waiting.
 func (b *Budget) Wanted() bool {
 	b.mu.Lock()
 	defer b.mu.Unlock()

@@ -30,7 +30,7 @@ func budgetIsGrantedInOrder(t *testing.T) {
 		waits(2 + i)
 	}
 	b.Release(5)
-	cancel() // the first in the queue leaves; 8 still do not fit, and 1 does not overtake
+	cancel() // the first waiter leaves; the 8 units still do not fit, and the 1 must not overtake
 	if err := <-gaveUp; !errors.Is(err, context.Canceled) {
 		t.Fatal(err)
 	}

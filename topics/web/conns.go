@@ -12,10 +12,10 @@ import (
 	"github.com/wiber/wiber/timesvc/loglimit"
 )
 
-// NewServer returns an HTTP server with at most that many connections. When all are in use, a
-// new one replaces the connection that has been idle for longest or, if none is
-// idle, the one whose request began first. So idle or slow clients do not block others,
-// such as the controller, which checks the health of its nodes.
+// NewServer returns an HTTP server that is limited to the given number of connections. At the
+// limit, a new connection replaces the one that has been idle for longest or, if none is idle, the
+// one with the oldest request. Idle or slow clients therefore cannot lock out others, such as the
+// controller's health checks.
 //
 // A request begins when its header is complete.
 func NewServer(h http.Handler, guard *access.Guard, log *slog.Logger, connections int) *http.Server {
@@ -52,9 +52,9 @@ type conns struct {
 }
 
 type conn struct {
-	serving  bool   // a request
-	hijacked bool   // it belongs to the request, and ends with it
-	since    uint64 // the event at which serving last changed
+	serving  bool   // a request is in progress
+	hijacked bool   // the handler owns the connection, which ends with the request
+	since    uint64 // the value of events when serving last changed
 }
 
 // changed is the ConnState hook of the server.

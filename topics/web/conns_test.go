@@ -42,7 +42,7 @@ func TestANewConnectionReplacesAnOldOne(t *testing.T) {
 			return ours
 		}
 		closed := func(c net.Conn) bool {
-			_ = c.SetReadDeadline(time.Now().Add(-time.Second)) // only check
+			_ = c.SetReadDeadline(time.Now().Add(-time.Second)) // poll without blocking
 			_, err := c.Read(make([]byte, 1))
 			_ = c.SetReadDeadline(time.Time{})
 			return !errors.Is(err, os.ErrDeadlineExceeded)

@@ -23,7 +23,8 @@ const (
 	Partial              wire.Code = "PARTIAL" // only some of the messages were acknowledged
 )
 
-// reasons has the reason, and so the HTTP status, of each code that is not the word of one.
+// reasons maps error codes to status reasons, which determine the HTTP status. Codes that
+// v1alpha1.ReasonOfWord recognises are not listed.
 var reasons = map[wire.Code]v1alpha1.StatusReason{
 	wire.UnknownVerb: v1alpha1.ReasonBadRequest,
 	wire.BadTopic:    v1alpha1.ReasonBadRequest,
@@ -40,7 +41,8 @@ var reasons = map[wire.Code]v1alpha1.StatusReason{
 	Partial:          v1alpha1.ReasonInternalError,
 }
 
-// Status returns a *wire.Error as a Status. It returns nil if err wraps neither.
+// Status returns the Status that err wraps, or converts the *wire.Error that it wraps. It returns
+// nil if err wraps neither.
 func Status(err error) *v1alpha1.Status {
 	var st *v1alpha1.Status
 	var e *wire.Error
@@ -57,7 +59,8 @@ func Status(err error) *v1alpha1.Status {
 // WriteError answers with a *wire.Error or *v1alpha1.Status, as {"error":{"code":…,"message":…}}.
 func WriteError(w http.ResponseWriter, err error) {
 	body := append(ErrorJSON(err), '\n')
-	w.Header().Set("Content-Length", strconv.Itoa(len(body))) // a client that still sends its body can see the end
+	// The length lets a client that is still sending its body see where the response ends.
+	w.Header().Set("Content-Length", strconv.Itoa(len(body)))
 	WriteErrorHeader(w, err)
 	_, _ = w.Write(body) // an error means that the client has disconnected
 }

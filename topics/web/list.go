@@ -10,26 +10,27 @@ import (
 	"github.com/wiber/wiber/timesvc"
 )
 
-// listPart is what a client has to read within writeWait.
+// listPart is the number of bytes that a client must read within writeWait.
 const listPart = 64 << 10
 
-// List is a JSON response with a list, which is sent while it is written, so that a list of any
-// length needs little memory. The header is sent with the first part: until then, the
-// handler can still return an error.
+// List streams a JSON response that contains a list, so that a list of any length needs little
+// memory. The HTTP header is sent with the first part; until then, the handler can still return an
+// error.
 //
-// A client that does not read for ten seconds is disconnected. When the server shuts down, it has
-// one second. A List is for one goroutine. Close it before the handler returns.
+// A client that does not read for ten seconds is disconnected; during shutdown the limit is one
+// second. A List is not safe for concurrent use. Close it before the handler returns.
 type List struct {
 	*bufio.Writer
 	out *listWriter
 	sep string
 }
 
-// NewList begins a response with the text head. If wanted is given, it reports whether other
-// requests wait for the place of this one; the client then has one second, too.
+// NewList begins a response with the text head. wanted, if not nil, reports whether other requests
+// are waiting for this request's slot. If they are, a client that does not read is disconnected
+// after one second.
 func (s *Streams) NewList(w http.ResponseWriter, head string, wanted func() bool) *List {
 	out := &listWriter{s: s, w: w, wanted: wanted}
-	out.stop = context.AfterFunc(s.ctx, out.extend) // nothing else wakes a write that waits for its client
+	out.stop = context.AfterFunc(s.ctx, out.extend) // on shutdown, shorten the deadline of a blocked write
 	l := &List{bufio.NewWriterSize(out, listPart), out, ""}
 	_, _ = l.WriteString(head) // Add returns the error
 	return l
@@ -49,8 +50,8 @@ func (l *List) End(tail string) {
 	_ = l.Flush() // an error means that the client has disconnected
 }
 
-// Fail returns the error that the handler returns. If a part of the list has been sent, it closes
-// the connection instead, so that the response does not look complete.
+// Fail returns the error for the handler to return. If part of the list has already been sent, it
+// aborts the connection instead, so that the response does not look complete.
 func (l *List) Fail(err error) error {
 	switch {
 	case l.out.err != nil:
@@ -69,7 +70,7 @@ type listWriter struct {
 	s      *Streams
 	w      http.ResponseWriter
 	wanted func() bool
-	stop   func() bool // ends the call of extend when the server shuts down
+	stop   func() bool // unregisters the shutdown callback
 	began  bool        // something was sent
 	err    error       // error from writing to the client
 

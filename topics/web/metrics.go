@@ -12,8 +12,8 @@ import (
 	"github.com/wiber/wiber/timesvc/latency"
 )
 
-// Metrics answers GET /metrics with what collect reports for each request, the other collectors, and
-// the metrics of the Go runtime and the process.
+// Metrics returns the handler for GET /metrics. It serves the metrics that collect reports on each
+// request, those of the other collectors, and those of the Go runtime and the process.
 func Metrics(collect func(Scrape), others ...prometheus.Collector) Handler {
 	registry := prometheus.NewRegistry()
 	registry.MustRegister(append(others, scraper(collect), collectors.NewGoCollector(), collectors.NewProcessCollector(collectors.ProcessCollectorOpts{}))...)
@@ -33,7 +33,7 @@ func (scraper) Describe(chan<- *prometheus.Desc) {}
 // Collect implements prometheus.Collector.
 func (f scraper) Collect(out chan<- prometheus.Metric) { f(out) }
 
-// Scrape gets the metrics of one request. Labels are pairs of name and value.
+// Scrape receives the metrics for one request. Labels are given as name, value pairs.
 type Scrape chan<- prometheus.Metric
 
 // Gauge reports a value that can rise and fall.
@@ -60,7 +60,7 @@ func (s Scrape) value(kind prometheus.ValueType, name, help string, v float64, l
 	s <- prometheus.MustNewConstMetric(desc, kind, v, values...)
 }
 
-// Summary reports the number and the total duration of something.
+// Summary reports a count of events and their total duration.
 func (s Scrape) Summary(name, help string, count uint64, sum time.Duration, labels ...string) {
 	desc, values := describe(name, help, labels)
 	s <- prometheus.MustNewConstSummary(desc, count, sum.Seconds(), nil, values...)

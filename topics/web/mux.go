@@ -3,11 +3,11 @@
 // responses: lists of any length (List) and streams (Stream).
 //
 // Invariants: a parameter or body that would have no effect is refused
-// (TestMuxChecksMethodsParametersAndBodies). A client that reads or sends too slowly is disconnected, and
-// does not delay others (TestAClientThatDoesNotReadIsDisconnected).
+// (TestMuxChecksMethodsParametersAndBodies). A client that reads or sends too slowly is
+// disconnected, and does not delay others (TestAClientThatDoesNotReadIsDisconnected).
 //
-// Not here: who may connect (config/access), and what the paths do (topics/server, topics/gateway,
-// controller/apiserver). Start reading at Mux.Route.
+// Access control is in config/access, and the handlers are in topics/server, topics/gateway and
+// controller/apiserver. Start reading at Mux.Route.
 package web
 
 import (
@@ -46,7 +46,7 @@ func (m *Mux) NotFound(w http.ResponseWriter, r *http.Request) {
 // Handler answers a request, or returns an error if it has written nothing.
 type Handler func(http.ResponseWriter, *http.Request) error
 
-// Method is what one method of a path does.
+// Method describes the handler for one HTTP method of a path.
 type Method struct {
 	Do     Handler
 	Params []string // the query parameters that it accepts
@@ -104,8 +104,8 @@ func (m *Mux) serve(w http.ResponseWriter, r *http.Request, methods Methods) err
 	return method.Do(w, r)
 }
 
-// ServeHTTP implements http.Handler. http.ServeMux redirects paths like /a/../b; for a
-// request that may change something, they are not found instead.
+// ServeHTTP implements http.Handler. http.ServeMux redirects paths like /a/../b. If the request may
+// change something, Mux answers "not found" instead.
 func (m *Mux) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	escaped := r.URL.EscapedPath()
 	clean := path.Clean(escaped)
@@ -116,12 +116,14 @@ func (m *Mux) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	m.ServeMux.ServeHTTP(w, r)
 }
 
-// MayChange reports whether a request may change something: all but GET and HEAD may.
+// MayChange reports whether a request may change state, that is, whether its method is neither GET
+// nor HEAD.
 func MayChange(r *http.Request) bool {
 	return r.Method != http.MethodGet && r.Method != http.MethodHead
 }
 
-// Guarded returns next, which is or leads to this Mux, behind a guard.
+// Guarded wraps next in a guard and reports the guard's refusals through m. next is m itself or a
+// handler that calls it.
 func (m *Mux) Guarded(g *access.Guard, next http.Handler) http.Handler {
 	return g.Handler(next, func(w http.ResponseWriter, r *http.Request, err error) {
 		code := wire.Denied
@@ -148,6 +150,6 @@ func Flag(r *http.Request, name string) (bool, error) {
 // zone matches a time whose + has become a space.
 var zone = regexp.MustCompile(`(?i)(t\S+) (\d\d:\d\d)$`)
 
-// Time returns the value of a parameter that may be a time. In a query + means a space, so
-// 2026-01-01T00:00:00+01:00 loses its sign: Time puts it back.
+// Time returns the value of a parameter that may be a time. Query decoding turns the + of
+// 2026-01-01T00:00:00+01:00 into a space, so Time restores it.
 func Time(q url.Values, name string) string { return zone.ReplaceAllString(q.Get(name), "$1+$2") }

@@ -49,7 +49,8 @@ func TestMuxChecksMethodsParametersAndBodies(t *testing.T) {
 	}
 }
 
-// While a body is read, its memory counts in the limit for bodies and in that of the server.
+// While a body is being read, its memory counts against both the limit for bodies and the server's
+// limit.
 func TestAnUploadReleasesItsMemory(t *testing.T) {
 	memory := NewBudget(1 << 20)
 	u := NewUploads(timesvc.NewSystem(timesvc.Skew{}), memory)

@@ -11,11 +11,11 @@ import (
 // writeWait is how long a client may read nothing before it is disconnected.
 const writeWait = 10 * time.Second
 
-// Patience is how long a client may be slow while other requests wait for its memory or place.
+// Patience is how long a client may stall while other requests wait for its memory or slot.
 const Patience = time.Second
 
-// hurry calls cut once, as soon as the client has had Patience and others want what it has. It
-// does not call it after stop has returned. wanted may be nil.
+// hurry checks wanted every Patience, and calls cut once when it returns true. cut is never called
+// after stop has returned. If wanted is nil, hurry does nothing.
 func hurry(clock timesvc.Clock, wanted func() bool, cut func()) (stop func()) {
 	if wanted == nil {
 		return func() {}
@@ -44,8 +44,8 @@ func hurry(clock timesvc.Clock, wanted func() bool, cut func()) (stop func()) {
 	}
 }
 
-// AllowTime raises the deadlines of a request that may take d: when the server's deadline for
-// reading passes, the request's context ends.
+// AllowTime extends the deadlines of a request that may take d. Otherwise the server's read
+// deadline would cancel the request's context.
 func AllowTime(w http.ResponseWriter, d time.Duration) {
 	control := http.NewResponseController(w)
 	_ = control.SetReadDeadline(time.Time{}) // not every writer supports deadlines

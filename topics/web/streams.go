@@ -20,27 +20,27 @@ const (
 	pongWait = 50 * time.Second
 	// closeWait is how long a client may take to confirm that a WebSocket is closed.
 	closeWait = time.Second
-	// maxClientFrame limits the messages of clients, which are not accepted anyway.
+	// maxClientFrame limits the size of messages from clients, which are refused anyway.
 	maxClientFrame = 4 << 10
 )
 
 // EventStream is the media type of server-sent events.
 const EventStream = "text/event-stream"
 
-// Streams are the long responses of a server. They end before the server shuts down. It may
-// be used concurrently.
+// Streams tracks the long-lived responses of a server, so that they can be ended at shutdown. It
+// may be used concurrently.
 type Streams struct {
 	clock  timesvc.Clock
-	ctx    context.Context // ends with Stop
+	ctx    context.Context // cancelled by Stop
 	cancel context.CancelFunc
 
 	mu     sync.Mutex
 	open   int
 	ending bool
-	idle   chan struct{} // closed when ending and none is open
+	idle   chan struct{} // closed once ending is set and no stream is open
 }
 
-// NewStreams returns Streams of which none is open. Close it to end them.
+// NewStreams returns an empty set of streams. The caller must close it.
 func NewStreams(clock timesvc.Clock) *Streams {
 	s := &Streams{clock: clock, idle: make(chan struct{})}
 	s.ctx, s.cancel = context.WithCancel(context.Background())

@@ -19,7 +19,7 @@ import (
 	"github.com/wiber/wiber/topics/web/webtest"
 )
 
-// streamsOf serves streams, to which feed sends, until the test ends.
+// streamsOf serves streams until the test ends. feed produces the content of each stream.
 func streamsOf(t *testing.T, feed func(*http.Request, *Stream)) (l *webtest.Listener, s *Streams) {
 	l = webtest.NewListener()
 	s = NewStreams(timesvc.NewSystem(timesvc.Skew{}))
