@@ -21,7 +21,7 @@ import (
 	"github.com/chromedp/chromedp/kb"
 )
 
-// browser is a tab of a headless Chromium. Errors in the page fail the test at its end.
+// browser is a tab of a headless Chromium. Errors in the page fail the test when it ends.
 type browser struct {
 	t   testing.TB
 	ctx context.Context
@@ -202,7 +202,7 @@ func (b *browser) timezone(id string) {
 	}
 }
 
-// onLoad runs a script in every page before its own.
+// onLoad runs a script in every page before the page's own scripts.
 func (b *browser) onLoad(script string) {
 	b.t.Helper()
 	if _, err := chromedp.Call(b.ctx, page.AddScriptToEvaluateOnNewDocument, page.AddScriptToEvaluateOnNewDocumentParams{Source: script}); err != nil {
@@ -210,7 +210,7 @@ func (b *browser) onLoad(script string) {
 	}
 }
 
-// open loads the page, also if only the fragment of the URL changes.
+// open loads the page, even if only the fragment of the URL changes.
 func (b *browser) open(url string) {
 	b.t.Helper()
 	b.must(chromedp.Navigate("about:blank"), chromedp.Navigate(url))

@@ -107,9 +107,9 @@ func (h *byHand) awaitNodes(nodes ...string) {
 	})
 }
 
-// now returns the time in microseconds, by the test's clock since the nodes started. The machine's
-// clock may be stepped, as that of a virtual machine after a pause, which nodes do not follow at
-// once.
+// now returns the time in microseconds: the wall time at which the nodes started, plus the
+// monotonic time since. The wall clock itself may be stepped, for example after a virtual machine
+// is paused, and nodes do not follow such a step immediately.
 func (h *byHand) now() int64 { return h.began.Add(time.Since(h.began)).UnixMicro() }
 
 // clockOf reads the clock of a node. before and after are the times of the test's clock around the
@@ -142,7 +142,7 @@ func (h *byHand) publish(cl *client.Client, m client.Message) wire.Receipt {
 	return r
 }
 
-// ledBy creates topics until the node leads one, and returns it.
+// ledBy creates topics until the node leads one, and returns that topic.
 func (h *byHand) ledBy(node string) string {
 	h.t.Helper()
 	topic := ""
@@ -172,7 +172,7 @@ const ppm = 1_000_000
 // timestamps are correct within eps. Without the other nodes eps grows by the declared drift.
 func TestClockOff(t *testing.T) {
 	h := newByHand(t, map[string]string{"n2": "+250ms,300ppm"})
-	// Its clock started between the start of the process and its first output.
+	// n2's clock started between the start of the process and its first output.
 	began := h.started["n2"]
 	words, err := os.Stat(h.output("n2"))
 	if err != nil || words.Size() == 0 {
@@ -189,7 +189,7 @@ func TestClockOff(t *testing.T) {
 			if c.State != "synchronised" || c.DriftPPM == nil || c.TestClock != "+250ms,300ppm" {
 				return fmt.Errorf("%+v", c)
 			}
-			// The clock existed a second after the start of the process.
+			// The clock started at most a second after the process.
 			least := 250_000 + 300*(before-began.UnixMicro()-1_000_000)/ppm
 			most := 250_000 + 300*(after-began.UnixMicro())/ppm
 			if c.OffsetMicros+c.Eps < least || c.OffsetMicros-c.Eps > most || c.Eps > 20_000 {
@@ -235,7 +235,7 @@ func TestClockOff(t *testing.T) {
 		h.kill("n2", syscall.SIGSTOP)
 		wait(2 * time.Second)
 		h.kill("n2", syscall.SIGCONT)
-		for range 20 { // at once, and while the clock is read again
+		for range 20 { // immediately, and while the node resynchronises
 			c, before, after, err := h.clockOf("n2")
 			if err != nil {
 				t.Fatal(err)
@@ -325,8 +325,9 @@ func TestStrobedClock(t *testing.T) {
 	}
 }
 
-// Two nodes with clocks that differ by three seconds, while the third is down, serve requests but
-// are not ready. The third node decides, and the clock that was ahead has no effect on the others.
+// Two nodes whose clocks differ by three seconds serve requests while the third node is down, but
+// are not ready. The third node breaks the tie, and the clock that was ahead does not affect the
+// others.
 func TestTwoClocksThatDiffer(t *testing.T) {
 	h := newByHand(t, map[string]string{"n2": "+3s"})
 	topic := h.ledBy("n2")

@@ -400,12 +400,12 @@ func getJSONBy(client *http.Client, url string, v any) error {
 	return json.Unmarshal(body, v)
 }
 
-// busy is the factor for timeouts on a busy machine: with a busy disk a sync takes seconds, and a
-// start needs many.
+// busy multiplies timeouts to allow for a loaded machine. On a busy disk a sync takes seconds, and
+// starting a node needs many syncs.
 const busy = 4
 
-// eventually waits until cond returns nil. After the limit, which is longer on a busy machine, it
-// fails the test with the last error. All waiting for processes uses it.
+// eventually waits until cond returns nil, and fails the test with the last error after the limit.
+// The limit is extended on a busy machine. Use it for every wait for a process.
 func eventually(t testing.TB, limit time.Duration, what string, cond func() error) {
 	t.Helper()
 	limit *= busy
@@ -422,8 +422,8 @@ func eventually(t testing.TB, limit time.Duration, what string, cond func() erro
 	}
 }
 
-// wait pauses where the test is about time itself: for an injected pause, or the interval of a
-// publisher.
+// wait sleeps. Use it only where time itself matters, such as for an injected pause or a
+// publisher's interval.
 func wait(d time.Duration) {
 	timer := clock.NewTimer(d)
 	<-timer.C()

@@ -16,8 +16,8 @@ import (
 	"github.com/wiber/wiber/topics/client"
 )
 
-// More idle connections than a process may have open, to every port of a node and of the
-// controller, do not prevent them from serving others, nor the node from writing its log.
+// Every port of a node and of the controller gets more idle connections than the process may have
+// open. Both still serve other clients, and the node still writes its log.
 func TestIdleConnectionsDoNotBlockOthers(t *testing.T) {
 	t.Parallel()
 	c := newCluster(t, manifest{nodes: 1})
@@ -51,8 +51,8 @@ func TestIdleConnectionsDoNotBlockOthers(t *testing.T) {
 	}
 }
 
-// The clients of a node with little memory send many times as much as fits. The node reads more
-// slowly, and stores and acknowledges everything.
+// Clients send many times more data than fits into a node's memory. The node slows down its
+// reading, and stores and acknowledges everything.
 func TestLittleMemoryUnderLoad(t *testing.T) {
 	t.Parallel()
 	const clients, messages, size, limit = 16, 24, 1_000_000, 128 << 20

@@ -23,7 +23,7 @@ import (
 // slowDisk is the duration of fdatasync on a slow disk.
 const slowDisk = 200 * time.Millisecond
 
-// needStrace skips a test if system calls cannot be changed.
+// needStrace skips a test if strace cannot inject faults into system calls.
 func needStrace(t *testing.T) {
 	t.Helper()
 	if testing.Short() {
@@ -38,8 +38,8 @@ func needStrace(t *testing.T) {
 	}
 }
 
-// inject changes a system call of a running node until the returned function is called or the node
-// exits.
+// inject injects a fault into a system call of a running node, until the returned function is
+// called or the node exits.
 func (c *cluster) inject(node, fault string) (heal func()) {
 	c.t.Helper()
 	var problem bytes.Buffer
@@ -51,7 +51,7 @@ func (c *cluster) inject(node, fault string) (heal func()) {
 	pid := c.pid(node)
 	eventually(c.t, 10*time.Second, "strace is attached to every thread of "+node, func() error {
 		if _, err := os.Stat(fmt.Sprintf("/proc/%d", pid)); err != nil {
-			return nil // the fault of the first thread has terminated it
+			return nil // the injected fault has already terminated the node
 		}
 		return traced(pid, cmd.Process.Pid)
 	})
@@ -101,8 +101,8 @@ func (c *cluster) publishTimes(topic string, n int, nodes ...string) []time.Dura
 	return times
 }
 
-// A message is acknowledged when a majority has synced it: with two slow disks of three, not before
-// one of them has finished.
+// A message is acknowledged only when a majority has synced it. If two of three disks are slow, it
+// must wait for one of them.
 func TestNoAcknowledgementBeforeTheSecondDisk(t *testing.T) {
 	needStrace(t)
 	c := newCluster(t, manifest{spec: "  electionTimeout: 5s\n"})
@@ -138,8 +138,8 @@ func TestSlowDiskDelaysOnlyItsShards(t *testing.T) {
 			continue
 		}
 		measured++
-		// A message that waits for the slow disk takes at least slowDisk. So do some others if the
-		// machine's own disk is busy.
+		// A message that waits for the slow disk takes at least slowDisk. Some other messages may
+		// take as long if the machine's own disk is busy.
 		if median, _ := medianAndMax(c.publishTimes(topic, 20, leader)); median >= slowDisk {
 			t.Errorf("%s, led by %s: half of the messages were acknowledged after %s or more although only %s has a slow disk", topic, leader, median, slow)
 		}

@@ -6,6 +6,6 @@
 //
 //	make e2e RUNS=20
 //
-// Package member/sim has exactly repeatable tests of clusters, and cmd/cli tests of single
-// commands. Start reading at TestEndToEnd, then at history.check.
+// Deterministic cluster tests are in member/sim, and tests of single commands are in cmd/cli. Start
+// reading at TestEndToEnd, then at history.check.
 package e2e

@@ -207,8 +207,8 @@ var (
 	places  = regexp.MustCompile(`(?m)^[a-z]+(/\d+)?@\d+ `)
 )
 
-// normal replaces what differs between runs: numbers, times, roles, and the widths of columns. It
-// converts the digits of positions such as orders/1@0 to letters, because they must be equal.
+// normal masks what differs between runs: numbers, times, roles and column widths. Positions such
+// as orders/1@0 must match exactly, so it protects their digits by converting them to letters.
 func normal(text string) string {
 	text = strings.TrimSpace(text)
 	text = places.ReplaceAllStringFunc(text, func(place string) string {

@@ -15,8 +15,8 @@ import (
 const doorsMessages = 300 // through each port, in each repetition
 
 // BenchmarkMeasureDoors compares the latency of publishing 128 bytes through a node's text
-// protocol, the same node's HTTP, and the controller's, with three nodes and fsync. The ports are
-// used in turn, message by message, so that the state of the machine is the same.
+// protocol, the same node's HTTP, and the controller's HTTP, with three nodes and fsync. It rotates
+// through the ports message by message, so that all three see the same machine load.
 func BenchmarkMeasureDoors(b *testing.B) {
 	c := newCluster(b, manifest{})
 	c.start()
@@ -79,8 +79,8 @@ func BenchmarkMeasureDoors(b *testing.B) {
 	result.report(b, "text_ms", "node_http_ms", "gateway_ms")
 }
 
-// BenchmarkMeasureLines compares publishing messages of 128 bytes one by one with many in the lines
-// of one request, through the controller, with three nodes and fsync.
+// BenchmarkMeasureLines compares one request per 128-byte message with many messages per request.
+// It publishes through the controller, with three nodes and fsync.
 func BenchmarkMeasureLines(b *testing.B) {
 	c := newCluster(b, manifest{})
 	c.start()

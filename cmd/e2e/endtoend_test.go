@@ -48,9 +48,9 @@ var endToEndTopics = []struct {
 	partitions int
 }{{"alpha", 1}, {"beta", 1}, {"gamma", 3}}
 
-// TestEndToEnd publishes through all nodes while leaders are killed, a node hangs, and once all
-// processes are killed at the same time. In the end every node has exactly the acknowledged
-// messages, at the offsets in their receipts.
+// TestEndToEnd publishes through all nodes while leaders are killed and a node hangs. At one point
+// all processes are killed together. In the end every node has exactly the acknowledged messages,
+// at the offsets in their receipts.
 func TestEndToEnd(t *testing.T) {
 	if testing.Short() {
 		t.Skip("a run takes most of a minute")
@@ -187,8 +187,8 @@ func (l *load) stop() {
 	l.wg.Wait()
 }
 
-// startPublishers starts six publishers: for each topic one with ids and one with sequence numbers,
-// each on a different node first.
+// startPublishers starts six publishers: for each topic, one with ids and one with sequence
+// numbers. They start on different nodes.
 func startPublishers(c *cluster, h *history) *load {
 	ctx, cancel := context.WithCancel(context.Background())
 	l := &load{cancel: cancel}
@@ -284,7 +284,7 @@ func (p *publisher) withNumbers(ctx context.Context, t testing.TB, cl *client.Cl
 			}
 			<-ticker.C()
 		}
-		producer.Flush(context.Background()) // the errors are those of the messages
+		producer.Flush(context.Background()) // errors are reported for each message
 		producer.Close()
 	}
 }

@@ -16,7 +16,7 @@ import (
 )
 
 // feed is the only publisher of a topic with one partition. It retries every message until it is
-// acknowledged, so its message number n must have offset n, and the offset determines the value.
+// acknowledged, so the n-th message must have offset n, and the offset determines the value.
 type feed struct {
 	topic     string
 	retention v1alpha1.Retention
@@ -31,7 +31,7 @@ type feed struct {
 	sentAt []time.Duration // by offset
 }
 
-// maxOverhead is more than the bytes that the log adds to a message.
+// maxOverhead is an upper bound on the bytes that the log adds to a message.
 const maxOverhead = 200
 
 // startFeeds creates the topics, and publishes until the feeds are stopped or the test ends.
@@ -61,7 +61,7 @@ func (f *feed) run(ctx context.Context, c *cluster, cl *client.Client) error {
 	defer producer.Close()
 	done := func(r client.Result) {
 		if r.Err != nil {
-			return // Send or Flush returns it
+			return // Send or Flush reports the error
 		}
 		if got := r.Receipt.Offset; got != r.N-1 && got != wire.NoOffset {
 			c.t.Errorf("%s: message %d was acknowledged with offset %d", f.topic, r.N-1, got)
@@ -94,7 +94,7 @@ func (f *feed) value(offset uint64) []byte {
 	return value
 }
 
-// mayHaveExpired reports whether the topic's retention allows that a message is gone.
+// mayHaveExpired reports whether the topic's retention allows a message to be deleted.
 func (f *feed) mayHaveExpired(offset uint64) bool {
 	f.mu.Lock()
 	defer f.mu.Unlock()

@@ -11,8 +11,8 @@ import (
 	"github.com/wiber/wiber/topics/client"
 )
 
-// A publisher that sends a message every 5 ms through another node waits less than 3 s when the
-// leader of the topic is killed.
+// A publisher sends a message every 5 ms through a follower. When the leader of the topic is
+// killed, the publisher waits less than 3 s.
 func TestLeaderKillStopsAPublisherForLessThan3s(t *testing.T) {
 	if testing.Short() {
 		t.Skip("it starts a real cluster")

@@ -54,8 +54,8 @@ func (c *cluster) post(path, value string) (r httpReceipt, tries int) {
 }
 
 // A stream through the gateway stays open while the nodes are killed in turn, including the one
-// that serves it. It has the messages that are published through the gateway once and in order, and
-// so do the pages of the history.
+// that serves it. Both the stream and the pages of the history contain each published message once
+// and in order.
 func TestGatewayStreamContinuesAfterNodeFailure(t *testing.T) {
 	if testing.Short() {
 		t.Skip("it starts a real cluster")
@@ -155,9 +155,9 @@ func TestGatewayStreamContinuesAfterNodeFailure(t *testing.T) {
 	t.Run("lines and events", c.linesAndEventsSurviveNodeFailures)
 }
 
-// Publishes without an id are stored once, although the gateway tries several nodes while they are
-// killed in turn: acknowledged ones at the offset in the receipt, and those with an unknown outcome
-// at most once.
+// The gateway tries several nodes while they are killed in turn, but stores no message twice, even
+// without an id. Acknowledged messages are at the offset in their receipt, and messages with an
+// unknown outcome are stored at most once.
 func TestGatewayStoresMessagesWithoutIDOnce(t *testing.T) {
 	if testing.Short() {
 		t.Skip("it starts a real cluster")

@@ -45,9 +45,9 @@ func (c *cluster) awaitGossip(limit time.Duration, node string, want ...string) 
 	return clock.Mono() - begin
 }
 
-// A process that is paused with SIGSTOP is suspect within 5 s and dead within 15 s in the status of
-// every other node. Events have the node that reported it, and the node's condition Joined is False
-// until it continues.
+// When a process is paused with SIGSTOP, every other node reports it as suspect within 5 s and as
+// dead within 15 s. The events name the reporting node, and the paused node's Joined condition is
+// False until it resumes.
 func TestPausedProcessIsSuspect(t *testing.T) {
 	if testing.Short() {
 		t.Skip("it starts a real cluster")

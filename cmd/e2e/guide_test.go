@@ -122,14 +122,15 @@ for row in sqlite3.connect("results.db").execute("SELECT count(*), count(DISTINC
 	results(func(n int) bool { return n == 200 })
 }
 
-// limited returns a context with a timeout for programs that hang.
+// limited returns a context with a timeout, in case a program hangs.
 func limited(t *testing.T) context.Context {
 	ctx, cancel := context.WithTimeout(t.Context(), 60*time.Second*busy)
 	t.Cleanup(cancel)
 	return ctx
 }
 
-// readThrough writes the programs of the guide with another address instead of the controller's.
+// readThrough writes out the guide's programs, changed to connect to addr instead of the
+// controller.
 func (c *cluster) readThrough(addr string) {
 	c.t.Helper()
 	_, files := guide(c.t.(*testing.T))
@@ -213,7 +214,7 @@ func TestGuideMachines(t *testing.T) {
 	}
 	c := newCluster(t, manifest{})
 	bin := c.bin()
-	var places []string // all machines are this one
+	var places []string // this machine stands in for all of them
 	for i, node := range c.names {
 		host := fmt.Sprintf("10.0.0.%d", i+1)
 		places = append(places,

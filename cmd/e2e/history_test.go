@@ -158,8 +158,8 @@ func (h *history) check(node string, streams map[stream][]stored) []error {
 		case !ok:
 			fail("%s was acknowledged at %s/%d@%d and is lost", key, r.Topic, r.Partition, r.Offset)
 		case r.Offset == wire.NoOffset && r.Duplicate && a.id == "":
-			// It was sent again after a thousand other messages of its producer: the cluster knows
-			// that it is stored, but not its offset.
+			// The message was resent after a thousand later messages of its producer. The cluster
+			// knows that it is stored, but no longer knows its offset.
 		case r.Topic != m.Topic || r.Partition != m.Partition || r.Offset != m.Offset:
 			fail("%s was acknowledged at %s/%d@%d and is at %s/%d@%d", key, r.Topic, r.Partition, r.Offset, m.Topic, m.Partition, m.Offset)
 		case r.TS != m.TS || r.Eps != m.Eps || r.Lamport != m.Lamport:
@@ -182,7 +182,7 @@ func sameReceipt(first, again wire.Receipt) error {
 	return nil
 }
 
-// check finds planted violations.
+// history.check detects deliberately introduced violations.
 func TestCheckFindsEveryViolation(t *testing.T) {
 	record := func(h *history, publisher, number int, id string, o outcome, offset uint64) {
 		h.record(&attempt{publisher: publisher, number: number, topic: "a", id: id, outcome: o,

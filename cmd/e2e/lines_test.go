@@ -160,7 +160,8 @@ func linesSurvive(t *testing.T, topic, path string) {
 	c.run("down")
 }
 
-// gate passes a quarter of its input each time it is opened, so that a kill happens between.
+// gate lets through a quarter of its input each time it is opened, so that a node can be killed
+// between the parts.
 type gate struct {
 	r     io.Reader
 	size  int64

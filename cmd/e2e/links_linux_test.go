@@ -114,7 +114,7 @@ func (s *separated) rule(verb, a, b string) {
 func (s *separated) in(node string, f func() error) error {
 	done := make(chan error, 1)
 	go func() {
-		runtime.LockOSThread() // and the thread ends with this goroutine
+		runtime.LockOSThread() // never unlocked, so the thread exits with this goroutine
 		ns, err := os.Open("/run/netns/" + s.prefix + node)
 		if err == nil {
 			defer ns.Close()
@@ -221,9 +221,9 @@ func (s *separated) serve(ctx context.Context, wg *sync.WaitGroup, node string) 
 
 var cutFor = time.Duration(setting("WIBER_E2E_CUT_SECONDS", 15)) * time.Second
 
-// While two of three nodes cannot reach each other, the third leads: all three are ready and serve
-// clients after a few seconds, also after a restart. When the link works again, they connect at
-// once.
+// While two of three nodes cannot reach each other, the third becomes the leader. After a few
+// seconds all three are ready and serve clients, even after a restart. When the link is restored,
+// the two nodes reconnect immediately.
 func TestOneBrokenLinkOfThree(t *testing.T) {
 	s := newSeparated(t)
 	users, stop := context.WithCancel(t.Context())

@@ -19,10 +19,10 @@ import (
 	"github.com/wiber/wiber/raftnode/vfs"
 )
 
-// The benchmarks in this file are "make measure": three node processes with fsync, and without a
-// controller, which would use processor time. Each client has one connection and one unanswered
-// request, with messages of 128 bytes. An iteration is a repetition. docs/measurements.md explains
-// the reported medians and ranges.
+// The benchmarks in this file are run by "make measure". They use three node processes with fsync,
+// and no controller, because it would use processor time. Each client has one connection and one
+// unanswered request, with messages of 128 bytes. Each benchmark iteration is one repetition.
+// docs/measurements.md explains the reported medians and ranges.
 
 const (
 	measureTopics = 8 // with one partition each, so two in each of the four shards
@@ -30,10 +30,10 @@ const (
 	measureWindow = 3 * time.Second
 	measureWarmUp = time.Second
 	restartCount  = 1_000_000
-	smallEntries  = 4 // unanswered requests of each client that result in many small entries
+	smallEntries  = 4 // requests in flight per client; few enough to produce many small entries
 )
 
-// sample has a value of each repetition by metric.
+// sample maps each metric to its values, one per repetition.
 type sample map[string][]float64
 
 func (s sample) add(what string, v float64) { s[what] = append(s[what], v) }
@@ -135,8 +135,8 @@ func BenchmarkMeasurePublish(b *testing.B) {
 	m.stop(syscall.SIGTERM, m.names...)
 }
 
-// quiet returns the first result during which other processes used little of the machine, or the
-// best of a few.
+// quiet runs a load until other processes use little of the machine during the run. After a few
+// attempts it returns the best result.
 func (m *bench) quiet(l pubLoad) window {
 	best := m.run(l, measureWarmUp, measureWindow)
 	for tries := 1; best.foreign > 15 && tries < 5; tries++ {

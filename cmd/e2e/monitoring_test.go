@@ -16,7 +16,7 @@ import (
 	"go.yaml.in/yaml/v3"
 )
 
-// series are the metrics in /metrics: the values of labels by metric and label.
+// series holds the contents of /metrics, as label values by metric name and label name.
 type series map[string]map[string][]string
 
 var (
@@ -54,7 +54,7 @@ var promNames = []string{"and", "or", "unless", "bool", "offset"}
 // promLists are the keywords before a list of labels.
 var promLists = []string{"by", "without", "on", "ignoring", "group_left", "group_right"}
 
-// check returns the metrics, labels and values of labels in an expression that do not exist.
+// check returns the metrics, labels and label values in an expression that do not exist.
 func (s series) check(expr string) (wrong []string) {
 	tokens := promToken.FindAllString(expr, -1)
 	at := func(i int) string {

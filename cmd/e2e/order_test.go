@@ -18,10 +18,10 @@ import (
 	"github.com/wiber/wiber/topics/wire"
 )
 
-// There are three leaders. The clock of one is first 200 ms ahead and then 200 ms behind, and
-// finally a leader is killed. A subscription ordered by time misses no message, and none is late,
-// although no message is delayed for nearly max-delay, because the shards send closed timestamps.
-// The delay is measured against an unordered subscription on the same node.
+// There are three leaders. One leader's clock is first 200 ms ahead and then 200 ms behind, and
+// finally a leader is killed. A subscription ordered by time misses no message, and none is late.
+// Because the shards send closed timestamps, the added delay stays well below max-delay. The delay
+// is measured against an unordered subscription on the same node.
 func TestOrderByTimeAcrossLeaders(t *testing.T) {
 	if testing.Short() {
 		t.Skip("it starts a real cluster")
@@ -138,8 +138,8 @@ func publish(t *testing.T, cl *client.Client, topic, value string) {
 	}
 }
 
-// publishAtRandom publishes to the topics in turn, a message every few milliseconds, and returns
-// the number of acknowledged messages, which is all. It calls happens after a quarter of the time.
+// publishAtRandom publishes a message to a random topic every few milliseconds, and returns the
+// number of messages. All of them must be acknowledged. It calls happens after a quarter of d.
 func publishAtRandom(t *testing.T, cl *client.Client, topics []string, d time.Duration, happens func()) int {
 	t.Helper()
 	n := 0
@@ -221,7 +221,7 @@ func (s *collected) has(n int) error {
 	return nil
 }
 
-// check returns an error if a partition is incomplete or not in order, or if messages that are not
+// check fails the test if a partition is incomplete or out of order, or if messages that are not
 // late are not ordered by time.
 func (s *collected) check(t *testing.T) {
 	t.Helper()
@@ -238,8 +238,8 @@ func (s *collected) check(t *testing.T) {
 	}
 }
 
-// against returns the sorted delays of the messages since the last call compared with another
-// subscription, and how many of them are late.
+// against compares the messages received since the last call with those of another subscription. It
+// returns the additional delays, sorted, and the number of late messages.
 func (s *collected) against(o *collected) (added []time.Duration, late int) {
 	at := map[string]time.Duration{}
 	o.mu.Lock()

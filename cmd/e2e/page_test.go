@@ -143,7 +143,7 @@ func pageKill(t *testing.T, c *cluster, b *browser) (old string) {
 	b.excuse(true) // the page may send another request to a killed node
 	old, before := killLeader(t, c, b)
 	b.awaitText(".eventlist .event", "LeaderChanged")
-	// The page may be a moment old, and this node may have been killed before.
+	// The page may be slightly out of date, and this node may have been killed before.
 	eventually(t, 30*time.Second, old+" has another process", func() error {
 		if c.pid(old) == before {
 			return fmt.Errorf("it still has pid %d", before)
@@ -159,8 +159,8 @@ func pageKill(t *testing.T, c *cluster, b *browser) (old string) {
 
 const everyNodeLeads = "[...document.querySelectorAll('.picture .card')].every((e) => e.querySelector('.cell.on'))"
 
-// killLeader kills the leader of the catalogue. It returns when the visible consoles show at the
-// same time how it exited and which node is the new leader.
+// killLeader kills the leader of the catalogue. It returns once the consoles show both how it
+// exited and which node is the new leader.
 func killLeader(t *testing.T, c *cluster, b *browser) (old string, pid int) {
 	b.await("every node leads", everyNodeLeads)
 	old = ask[string](b, "document.querySelector('.groups tbody tr:first-child td a').textContent")
@@ -188,8 +188,8 @@ func killLeader(t *testing.T, c *cluster, b *browser) (old string, pid int) {
 	return old, pid
 }
 
-// pageHold stops and restarts a node, holds one down with the page's button and another one for a
-// time with the command line, and starts them.
+// pageHold stops and restarts a node. Then it holds one node down with the page's button and
+// another for a limited time from the command line, and starts both again.
 func pageHold(t *testing.T, c *cluster, b *browser) {
 	b.show("#/node/n2")
 	b.awaitText(".nodehead .phase", "Running")
@@ -249,7 +249,7 @@ func pageTimeline(b *browser, node string) {
 	b.await("the line of that moment is marked", "document.querySelector('.ln.flash')")
 }
 
-// The controller counts published messages also while no page is open.
+// The controller counts published messages even while no page is open.
 func pageThroughput(t *testing.T, c *cluster) {
 	eventually(t, 10*time.Second, "the messages were counted", func() error {
 		resp, err := http.Get(c.page() + "cluster/throughput?since=5m")

@@ -13,8 +13,8 @@ import (
 // console returns the selector of a node's console on the page.
 func console(node int) string { return fmt.Sprintf(".nodes li:nth-child(%d)", node) }
 
-// visible is true while the console of a node shows a complete line with a text, also within the
-// window.
+// visible returns a JavaScript expression that is true while a line with the text is fully visible,
+// both in the node's console and in the window.
 func visible(node int, text, more string) string {
 	return fmt.Sprintf(`[...document.querySelectorAll('%s .ln%s')].some((e) => {
 		const [a, b] = [e.getBoundingClientRect(), e.closest('.lines').getBoundingClientRect()];
@@ -39,8 +39,8 @@ func newFakeElection(t *testing.T) *fakeController {
 	return f
 }
 
-// On a laptop and on a phone, all consoles are visible and updated. That of a killed node shows how
-// it exited, and then the next process.
+// On a laptop and on a phone, all consoles are visible and up to date. The console of a killed node
+// shows how it exited, followed by the output of the next process.
 func TestPageConsolesShowAKilledLeader(t *testing.T) {
 	for _, size := range [][2]int64{{1280, 800}, {390, 844}} {
 		f := newFakeElection(t)
@@ -91,7 +91,7 @@ func TestPageConsolesShowWhyTheLastRunEnded(t *testing.T) {
 	b.await("and this run below it", fmt.Sprintf("document.querySelector('%s .lines').innerText.match(/killed by SIGKILL[^]*the node restarted[^]*node runs in demo/)", console(1)))
 }
 
-// A selected line shows its time in all consoles.
+// Selecting a line scrolls all consoles to its time.
 func TestPageConsolesShareATime(t *testing.T) {
 	f := newFakeElection(t)
 	b := newBrowser(t)
@@ -176,7 +176,7 @@ func TestPageConsolesHaveOneSearchAndOnePause(t *testing.T) {
 	b.awaitText(".pause", "Pause")
 }
 
-// TestPageConsolesFillTheWindow: each node has a column, and resizing keeps the visible lines.
+// Each node has a column, and resizing the window keeps the same lines visible.
 func TestPageConsolesFillTheWindow(t *testing.T) {
 	f := newFakeController(t, 5)
 	b := newBrowser(t)

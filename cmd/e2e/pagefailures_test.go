@@ -8,8 +8,8 @@ import (
 	"github.com/chromedp/chromedp/kb"
 )
 
-// After an unknown outcome, the message and the id with which it can be repeated are kept when the
-// user opens another view.
+// After an unknown outcome, the page keeps the message and its id for a retry, even if the user
+// opens another view.
 func TestPageKeepsUnpublishedMessages(t *testing.T) {
 	f := newFakeController(t, 3)
 	f.others = map[string]int{"payments": 1}

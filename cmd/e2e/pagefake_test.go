@@ -24,8 +24,8 @@ import (
 	"github.com/wiber/wiber/ui"
 )
 
-// fakeController responds to the page like a controller, with the state that a test sets. It can
-// have states that take real processes long to reach.
+// fakeController responds to the page like a controller, with whatever state a test sets. This
+// allows states that real processes would take long to reach.
 type fakeController struct {
 	server *httptest.Server
 	start  time.Time
@@ -36,7 +36,7 @@ type fakeController struct {
 	clusters []string
 	ready    [2]string // the status and reason of the clusters' condition
 	nodes    []object
-	statuses map[string]object // /v1/status by cluster/node, as the fields below
+	statuses map[string]object // /v1/status by cluster/node, like the maps below
 	events   []object
 	outputs  map[string]string
 	before   map[string][]string // outputs of the previous processes, the latest first
@@ -188,8 +188,8 @@ func (f *fakeController) requests() []string {
 	return slices.Clone(f.asked)
 }
 
-// awaitRequests waits until the page has requested these actions. It shows that it requests them a
-// moment before the request arrives.
+// awaitRequests waits until the page has requested these actions. The page displays an action
+// slightly before its request arrives.
 func (f *fakeController) awaitRequests(t *testing.T, want ...string) {
 	t.Helper()
 	eventually(t, 10*time.Second, fmt.Sprintf("the page asked for %q", want), func() error {
@@ -280,7 +280,7 @@ func (f *fakeController) routes(page http.Handler) http.Handler {
 		answerJSON(w, list)
 	})
 	mux.HandleFunc("GET /cluster/throughput", func(w http.ResponseWriter, r *http.Request) {
-		messages := make([]any, 200) // older than any page
+		messages := make([]any, 200) // reaches back further than any page has been open
 		for i := range messages {
 			messages[i] = 100 + i
 		}
@@ -320,8 +320,8 @@ func answerJSON(w http.ResponseWriter, v any) {
 	_ = json.NewEncoder(w).Encode(v)
 }
 
-// watch sends all objects of a kind and a bookmark; send sends later changes. A plain GET, with
-// which the page finds out why a watch fails, returns a list.
+// watch sends all objects of a kind, followed by a bookmark. Later changes are sent by send. A
+// plain GET returns a list; the page uses it to find out why a watch fails.
 func (f *fakeController) watch(w http.ResponseWriter, r *http.Request, kind string) {
 	f.mu.Lock()
 	items := map[string][]object{"nodes": f.nodes, "events": f.events}[kind]

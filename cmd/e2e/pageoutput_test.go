@@ -12,8 +12,8 @@ import (
 	"github.com/chromedp/chromedp/kb"
 )
 
-// inSight is true while a complete line with a text is visible in the output. more is an additional
-// condition.
+// inSight returns a JavaScript expression that is true while a line with the text is fully visible
+// in the output. more is an additional condition.
 func inSight(text, more string) string {
 	return fmt.Sprintf(`[...document.querySelectorAll('.ln%s')].some((e) => {
 		const [a, b] = [e.getBoundingClientRect(), document.querySelector('.lines').getBoundingClientRect()];
@@ -49,7 +49,7 @@ func TestPageFindsTheProcess(t *testing.T) {
 	b.show(f.at(-101.5)) // the end of a process that had been silent for long
 	b.await("a silent run is found too", inSight("run 4, second 60", ".flash"))
 	b.awaitText(".note", "No output at")
-	b.show(f.at(-100.3)) // a start is just before the first line
+	b.show(f.at(-100.3)) // a process starts just before its first line
 	b.await("a start is found at the start", inSight("run 5, second 0", ".flash"))
 	b.show(f.at(-120))
 	b.awaitText(".note", "No output at")
@@ -62,7 +62,7 @@ func TestPageFindsTheProcess(t *testing.T) {
 	b.await("nothing is explained", "!document.querySelector('.note')")
 }
 
-// The time is before the last ten thousand lines of the process.
+// The page finds a time that is more than ten thousand lines before the end of the log.
 func TestPageFindsATimeInALongLog(t *testing.T) {
 	f := newFakeController(t, 3)
 	var output strings.Builder
@@ -132,8 +132,8 @@ func TestPageOutputKeepsItsPlace(t *testing.T) {
 	b.press("All")
 }
 
-// A line begins with its local time, like events, its level and its message. The displayed text is
-// searched and copied.
+// A line shows its local time (in the format of events), its level and its message. Searching and
+// copying use the displayed text.
 func TestPageOutputFormat(t *testing.T) {
 	f := newFakeController(t, 3)
 	written := `time=2026-01-05T23:30:01.250Z level=WARN msg="the \"disk\" is slow" node=n1 took=2s next=2026-01-05T23:30:02.5Z` + "\n" + "\tmain.go:7\n"

@@ -34,7 +34,8 @@ func pageWithAPassword(t *testing.T, sends bool) {
 	guarded := guard.Handler(f.routes(page), func(w http.ResponseWriter, r *http.Request, err error) {
 		if isStream(r) {
 			refusedStreams.Add(1)
-			http.Error(w, err.Error(), http.StatusForbidden) // Chromium did send it, and would forget it after a 401
+			// Chromium does send the password, and would forget it after a 401.
+			http.Error(w, err.Error(), http.StatusForbidden)
 			return
 		}
 		refused.Add(1)
@@ -73,7 +74,7 @@ func (b *browser) logIn(name, password string) {
 	b.t.Helper()
 	required := chromedp.Events(b.ctx, fetch.AuthRequired)
 	paused := chromedp.Events(b.ctx, fetch.RequestPaused)
-	go func() { // both end with the tab
+	go func() { // both goroutines end with the tab
 		for e, err := range required {
 			if err != nil {
 				return

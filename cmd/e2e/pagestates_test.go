@@ -38,7 +38,7 @@ func TestPageHeldNode(t *testing.T) {
 		t.Errorf("the buttons are %s", got)
 	}
 
-	// A node without a process has no term and no lag, and no other value is zero.
+	// A node without a process shows no term and no lag, and no other value is shown as zero.
 	facts := ask[string](b, "[...document.querySelector('.facts').childNodes].map((e) => e.nodeType === 1 ? [...e.children].map((c) => c.textContent).join('=') : e.data.trim()).join(' ')")
 	for _, want := range []string{"pid=–", "up=–", "lag=–", "leads=–", "restarts=4"} {
 		if !strings.Contains(facts, want) {
@@ -49,7 +49,7 @@ func TestPageHeldNode(t *testing.T) {
 		t.Errorf("the facts have a zero: %s", facts)
 	}
 
-	// The overview shows the same, as a failure like a crash.
+	// The overview shows the same state, styled as a failure like a crash.
 	b.show("#/")
 	b.awaitText(".nodes li:nth-child(2)", "Held down")
 	b.awaitText(".picture .card.tone-bad", "lag –")
@@ -65,8 +65,8 @@ func TestPageHeldNode(t *testing.T) {
 	f.awaitRequests(t, "/cluster/node/n2/kill?hold=true", "/cluster/node/n2/start")
 }
 
-// A node that is not restarted is shown as a failure, with the reason, and one that a user has
-// stopped as stopped.
+// A halted node is shown as a failure, with the reason. A node that a user stopped is shown as
+// stopped.
 func TestPageHaltedNode(t *testing.T) {
 	f := newFakeController(t, 3)
 	b := newBrowser(t)
@@ -95,8 +95,8 @@ func TestPageNewReplica(t *testing.T) {
 	b.awaitText(".facts", "its data folder was empty")
 }
 
-// The process of the node is paused (SIGSTOP), with open connections. Requests that wait for it
-// show this before the controller reports it.
+// The node's process is paused (SIGSTOP), but its connections stay open. The page shows that its
+// requests hang before the controller reports the node.
 func TestPageHangingNode(t *testing.T) {
 	f := newFakeController(t, 3)
 	b := newBrowser(t)
@@ -162,7 +162,7 @@ func TestPageSeveralClusters(t *testing.T) {
 	b.show("#/node/n1?cluster=demo")
 	b.awaitText(".ln", "node runs in demo")
 
-	// The page never shows another cluster than that in the address.
+	// The page never shows a cluster other than the one in the address.
 	b.show("#/node/n1?cluster=gone")
 	b.awaitText("h1", "Cluster gone not found")
 	b.press("demo")
@@ -342,8 +342,8 @@ func TestPageCountsFailures(t *testing.T) {
 	}
 }
 
-// The address contains the selected time. Times without data are not drawn as if no node was
-// running.
+// The address contains the selected time. Periods without data are drawn differently from periods
+// in which no node was running.
 func TestPageTimelineHasAnAddress(t *testing.T) {
 	f := newFakeController(t, 3)
 	f.events = nil
@@ -373,8 +373,8 @@ func TestPageTimelineHasAnAddress(t *testing.T) {
 	b.awaitText(".unknown", "no data")
 }
 
-// The cluster was created in the same second as its first event, so there is no unknown time before
-// it.
+// The cluster was created in the same second as its first event, so the timeline shows no unknown
+// period before that event.
 func TestPageTimelineBeginsWithTheCluster(t *testing.T) {
 	f := newFakeController(t, 3)
 	f.events = nil

@@ -65,7 +65,7 @@ func TestPageShowsJSONAsItWasWritten(t *testing.T) {
 	}
 }
 
-// A header with the name key or offset is different from the message's own key or offset.
+// A header named "key" or "offset" is shown separately from the message's own key or offset.
 func TestPageKeepsHeadersApart(t *testing.T) {
 	f := newFakeController(t, 3)
 	f.messages[179]["headers"] = object{"key": "a header", "empty": "", "offset": "99"}
@@ -91,7 +91,7 @@ func TestPageShowsBinaryHeaders(t *testing.T) {
 	b.awaitText(".detail .headers", "byannaraw\ufffd")
 }
 
-// TestPageShowsTimeOfLastMessage: it is updated when messages arrive.
+// The time of the last message is updated when messages arrive.
 func TestPageShowsTimeOfLastMessage(t *testing.T) {
 	f := newFakeController(t, 3)
 	f.others = map[string]int{"payments": 1}
@@ -139,7 +139,7 @@ func TestPageArrivingBeginsWithExistingMessages(t *testing.T) {
 	b.await("what comes is above", "document.querySelector('.msgs').textContent.includes('brand new') && "+rows+".length === 21")
 }
 
-// Offsets and times of any length are aligned, also those of earlier messages.
+// Offsets and times of any length are aligned, including those of earlier messages.
 func TestPageMessagesAreAligned(t *testing.T) {
 	f := newFakeController(t, 3)
 	f.partitions = 2
@@ -242,7 +242,7 @@ func TestPageArrivingIsPausedWhileReading(t *testing.T) {
 	ask[chromedp.Void](b, "document.getElementById('main').scrollTop = 0")
 	b.awaitText(".msgrow", "while one reads")
 
-	// The filter is that of History, and applies to existing messages too.
+	// The list uses the same filter as History, and applies it to existing messages too.
 	b.fill(".live input", "RESUME 2")
 	b.await("only what contains it is left", rows+".length === 11")
 	f.arrive(0, "other")
@@ -257,7 +257,7 @@ func TestPageArrivingSkipsAhead(t *testing.T) {
 	b := newBrowser(t)
 	b.open(f.server.URL + "/#/topic/orders")
 	b.awaitText(".messages [role=status]", "Listening")
-	f.arrive(3*time.Second, "on time") // by a clock that is 3 s behind that of the browser
+	f.arrive(3*time.Second, "on time") // the cluster's clock is 3 s behind the browser's
 	f.arrive(3*time.Second, "on time too")
 	b.awaitText(".msgrow", "on time too")
 	f.mu.Lock()
@@ -422,7 +422,7 @@ func TestPageSearchesMessages(t *testing.T) {
 	b.awaitText(".messages", "No message")
 }
 
-// The filter of arriving messages does not search the whole topic, and says what does.
+// The filter for arriving messages does not search the whole topic, and points to History instead.
 func TestPageFilterPointsToHistory(t *testing.T) {
 	f := newFakeController(t, 3)
 	b := newBrowser(t)
@@ -474,7 +474,8 @@ func TestPageDoesNotPublishByAccident(t *testing.T) {
 	button := "[...document.querySelectorAll('.publish button')].at(-1)"
 	ask[chromedp.Void](b, button+".dispatchEvent(new MouseEvent('click', {bubbles: true, detail: 1}))")
 	b.awaitText(".receipt", "Acknowledged")
-	ask[chromedp.Void](b, button+".dispatchEvent(new MouseEvent('click', {bubbles: true, detail: 2}))") // of a double click
+	// the second click of a double click
+	ask[chromedp.Void](b, button+".dispatchEvent(new MouseEvent('click', {bubbles: true, detail: 2}))")
 	b.press("Publish")
 	b.awaitText(".answer", "The message has no value.")
 	b.press("Publish an empty message")
@@ -543,7 +544,8 @@ func TestPageShowsWhatItPublished(t *testing.T) {
 	first("while an older page is shown")
 }
 
-// The form is below the messages and can be reached with one tap, and its message becomes visible.
+// On a phone, the publish form is below the messages and one tap away. The published message
+// becomes visible.
 func TestPageShowsMessagesFirstOnPhone(t *testing.T) {
 	f := newFakeController(t, 3)
 	b := newBrowser(t)
@@ -620,7 +622,7 @@ func TestPagePublishesAgainOnce(t *testing.T) {
 	b.fill("#p-value", "second")
 	b.await("the id is gone", "!document.querySelector('#p-id').value")
 
-	// So has a text that is entered during a request.
+	// Text that is entered during a request also gets a new id.
 	for _, c := range []struct {
 		refusal *refusal
 		answer  string

@@ -26,7 +26,7 @@ type fakeTopics struct {
 	version    int                           // of all topics; any change increases it
 	published  []object                      // by the page
 	written    map[string]object             // receipts by id
-	readable   int                           // the number of responses to a search until one hangs, including that one; 0: none hangs
+	readable   int                           // the n-th response to a search hangs; 0: none hangs
 	unreadable *refusal                      // the response to reads; nil serves them
 }
 
@@ -270,8 +270,8 @@ func (f *fakeController) history(w http.ResponseWriter, r *http.Request) {
 	answerJSON(w, object{"messages": cutValues(list, most), "next": next})
 }
 
-// place returns a function that reports whether a message is before a position. It is nil if all
-// messages are.
+// place returns a function that reports whether a message is before a position. The function is nil
+// for an empty position and for "earliest".
 func (f *fakeController) place(word, partition string, end int) (below func(object) bool, refused *refusal) {
 	var ts int64
 	var p, o int

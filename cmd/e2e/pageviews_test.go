@@ -24,7 +24,7 @@ func TestPageDrawsClustersOfAnySize(t *testing.T) {
 				const outer = document.querySelector('.picture').getBoundingClientRect();
 				const cards = [...document.querySelectorAll('.picture .card .body')].map((e) => e.getBoundingClientRect());
 				const wrong = [];
-				const gap = cards.length <= 5 ? 16 : 0; // in which a line is seen
+				const gap = cards.length <= 5 ? 16 : 0; // room for the line between two cards
 				cards.forEach((a, i) => {
 					if (a.left < outer.left || a.right > outer.right || a.top < outer.top || a.bottom > outer.bottom) wrong.push('n' + (i + 1) + ' is not inside');
 					cards.slice(i + 1).forEach((b, j) => {
@@ -99,7 +99,7 @@ func TestPageShowsTheLoadOfANode(t *testing.T) {
 	}
 }
 
-// The page has a hundred elements for ten thousand lines.
+// The page renders ten thousand lines with about a hundred elements.
 func TestPageTerminal(t *testing.T) {
 	f := newFakeController(t, 3)
 	var output strings.Builder
@@ -157,10 +157,10 @@ func TestPageTerminal(t *testing.T) {
 	b.fill(".search input", "")
 	b.must(chromedp.SendKeys(chromedp.CSS(".search input"), kb.Escape))
 
-	// A long line has several rows, for which the right space is reserved. Without wrapping it has
-	// one row that scrolls horizontally.
+	// A long line wraps to several rows and gets the right height. Without wrapping it has one row
+	// that scrolls horizontally.
 	long := "[...document.querySelectorAll('.ln')].find((e) => e.textContent.startsWith('red plain'))"
-	b.keys(kb.End) // it follows already if all remaining lines are visible
+	b.keys(kb.End) // no effect if all remaining lines are already visible
 	b.await("the long line is wrapped", long+"?.offsetHeight >= 3 * 18")
 	b.await("no line is wider than its place", "(({scrollWidth, clientWidth}) => scrollWidth <= clientWidth)(document.querySelector('.lines'))")
 	b.await("the last line ends where the list ends", "Math.abs(document.querySelector('.part').getBoundingClientRect().bottom - document.querySelector('.whole').getBoundingClientRect().bottom) < 1")
@@ -183,7 +183,7 @@ func TestPageTerminal(t *testing.T) {
 	b.await("the moment is in sight", "[...document.querySelectorAll('.ln.flash')].some((e) => e.getBoundingClientRect().top > 0)")
 }
 
-// views are all views, with a text that shows that each is complete.
+// views lists all views, each with a text that appears once the view has loaded.
 var views = []struct{ name, fragment, complete string }{
 	{"cluster", "#/", ".groups tbody tr:nth-child(5) .lead"},
 	{"consoles", "#/consoles", ".nodes li:nth-child(3) .ln"},
@@ -263,7 +263,7 @@ func TestPageIsAccessible(t *testing.T) {
 	}
 }
 
-// The test adds the layout shifts that the browser reports.
+// The test sums the layout shifts that the browser reports.
 func TestPageLayoutIsStable(t *testing.T) {
 	f := newFakeController(t, 3)
 	b := newBrowser(t)
@@ -272,7 +272,7 @@ func TestPageLayoutIsStable(t *testing.T) {
 		b.size(width, map[int64]int64{1280: 800, 390: 844}[width])
 		for _, v := range views {
 			if v.name == "arriving" || v.name == "nowhere" {
-				continue // is part of history, and has no view
+				continue // "arriving" is part of history, and "nowhere" is not a view
 			}
 			b.open(f.server.URL + "/" + v.fragment)
 			b.await(v.name+" is complete", fmt.Sprintf("document.querySelector(%q)", v.complete))
@@ -308,7 +308,7 @@ func TestPageFits(t *testing.T) {
 		b.await("what just happened is in sight, and marked", fmt.Sprintf("document.querySelector('.event.fresh')?.getBoundingClientRect().bottom < %d", height))
 	}
 
-	// The tabs do not move when the name of the cluster's state is longer.
+	// The tabs do not move when the cluster's state has a longer name.
 	b.size(1280, 800)
 	b.awaitText(".health", "Ready 5/5")
 	before := ask[float64](b, "document.querySelector('.bar nav').getBoundingClientRect().left")

@@ -16,9 +16,9 @@ import (
 	"github.com/wiber/wiber/manifests/v1alpha1"
 )
 
-// TestPowerCutLosesNoAcknowledgedMessage is "make power-cut". All nodes and the controller share an
-// ext4 file system, which loses what was not synced while segments are freed, reused and compacted.
-// Each node must recover from its own files.
+// TestPowerCutLosesNoAcknowledgedMessage is run by "make power-cut". All nodes and the controller
+// share an ext4 file system. It loses its unsynced data while segments are being freed, reused and
+// compacted. Each node must recover from its own files.
 func TestPowerCutLosesNoAcknowledgedMessage(t *testing.T) {
 	c := newCluster(t, smallSegments)
 	disk := c.mountImage()

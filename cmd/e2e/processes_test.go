@@ -381,7 +381,7 @@ func TestProcessesAreKilledAtRandom(t *testing.T) {
 			s.begin()
 		}
 		wait(time.Duration(random.IntN(2000)) * time.Millisecond)
-		if random.IntN(2) == 0 { // otherwise the next kill would affect a cluster without a spare node
+		if random.IntN(2) == 0 { // otherwise the next kill may hit a cluster that is still degraded
 			s.answers()
 			s.awaitReady(s.names...)
 		}

@@ -31,8 +31,8 @@ import (
 // proxyHost is a name that browsers resolve to this machine.
 const proxyHost = "wiber.localhost"
 
-// proxy is nginx in front of a cluster's controller: with the configuration in docs/operations.md
-// at tls, and with its default settings at plain.
+// proxy is nginx in front of a cluster's controller. The tls address uses the configuration in
+// docs/operations.md, and the plain address uses nginx's default settings.
 type proxy struct {
 	tls, plain string // addresses of the page, without a trailing slash
 	client     *http.Client
@@ -74,7 +74,7 @@ server {
 `, server, c.gateway, plainPort))
 	ctx, cancel := context.WithCancel(t.Context())
 	cmd := exec.CommandContext(ctx, program, "-p", c.dir, "-c", config, "-e", "stderr")
-	cmd.Cancel = func() error { return cmd.Process.Signal(os.Interrupt) } // it stops its workers
+	cmd.Cancel = func() error { return cmd.Process.Signal(os.Interrupt) } // SIGINT also stops the workers
 	cmd.WaitDelay = 10 * time.Second
 	cmd.Stderr = t.Output()
 	if err := cmd.Start(); err != nil {
@@ -141,7 +141,7 @@ func (p *proxy) authorization() string {
 	return "Basic " + base64.StdEncoding.EncodeToString([]byte("anna:"+p.password))
 }
 
-// ask sends a request with headers, as pairs.
+// ask sends a request. The headers are given as name, value pairs.
 func (p *proxy) ask(method, url string, header ...string) (status int, body string, err error) {
 	r, err := http.NewRequest(method, url, nil)
 	if err != nil {

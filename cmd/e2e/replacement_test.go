@@ -11,10 +11,10 @@ import (
 	"github.com/wiber/wiber/manifests/v1alpha1"
 )
 
-// BenchmarkReplacement is "make replace": the time from the kill of a node to the start of its next
-// process, without the back-off. An iteration is one kill; "adopted" kills a node that a previous
-// controller had started. The start is the time at which the log of the new process replaces the
-// previous one, just before exec. It is checked every millisecond.
+// BenchmarkReplacement is run by "make replace". It measures the time from the kill of a node to
+// the start of its next process, excluding the back-off. Each iteration is one kill; "adopted"
+// kills a node that a previous controller started. The start is detected by polling every
+// millisecond for the log of the new process, which replaces the previous log just before exec.
 func BenchmarkReplacement(b *testing.B) {
 	for _, adopted := range []bool{false, true} {
 		name := "started"

@@ -24,7 +24,7 @@ func mountSmall(t *testing.T, options string) string {
 	return dir
 }
 
-// The error for a folder that is not writable has its path.
+// The error for a read-only folder contains the folder's path.
 func TestReadOnlyFolderIsNamed(t *testing.T) {
 	if testing.Short() {
 		t.Skip("it starts a process")
@@ -37,9 +37,9 @@ func TestReadOnlyFolderIsNamed(t *testing.T) {
 	}
 }
 
-// Clusters with a full disk can be inspected, stopped and started: the controller keeps in memory
-// what it cannot write, and status shows the reason. The logs are too small for a reserve, so nodes
-// that are started are read-only.
+// A cluster with a full disk can be inspected, stopped and started. The controller keeps in memory
+// what it cannot write, and status shows the reason. The logs are too small to have a reserve, so
+// nodes start read-only.
 func TestCommandsWorkOnAFullDisk(t *testing.T) {
 	if testing.Short() {
 		t.Skip("it starts real nodes")

@@ -15,7 +15,7 @@ import (
 	"github.com/wiber/wiber/controller/proc/proctest"
 )
 
-// Clusters of one and of five nodes work, also without a minority of their nodes.
+// Clusters of one and of five nodes work, even while a minority of their nodes is down.
 func TestOneAndFiveNodes(t *testing.T) {
 	if testing.Short() {
 		t.Skip("it starts real clusters")
@@ -152,7 +152,8 @@ func (c *cluster) runNode(limit time.Duration, node, dataRoot string) (output st
 	return out.String(), cmd.ProcessState.ExitCode()
 }
 
-// The error for a folder that another process uses names that process, which is not affected.
+// If another process is using a folder, the error names that process, and the process is not
+// affected.
 func TestLockedFolderIsNamed(t *testing.T) {
 	if testing.Short() {
 		t.Skip("it starts a real cluster")

@@ -70,7 +70,7 @@ func startSoak(t *testing.T) *soak {
 		limited("by-messages", v1alpha1.Retention{Messages: 4096}),
 		limited("by-bytes", v1alpha1.Retention{Bytes: 4 << 20}),
 		limited("by-age", v1alpha1.Retention{Age: v1alpha1.Duration(12 * time.Second)}),
-		// These outlive their segments, and for the first 80 minutes none expires.
+		// These messages outlive their segments, and none expires in the first 80 minutes.
 		{topic: "kept", retention: v1alpha1.Retention{Messages: 10_000}, size: 32, burst: 1, every: 500 * time.Millisecond},
 	}
 	s.startFeeds(s.feeds...)
@@ -132,8 +132,8 @@ func (s *soak) measure() {
 	fmt.Println(line)
 }
 
-// checkFlat compares the second quarter of the run with the last one. In the first, the log and
-// the caches fill up.
+// checkFlat compares the second quarter of the run with the last one. It ignores the first quarter,
+// in which the log and the caches fill up.
 func (s *soak) checkFlat() {
 	median := func(v []float64) float64 { return slices.Sorted(slices.Values(v))[len(v)/2] }
 	for _, what := range slices.Sorted(maps.Keys(s.usage)) {
@@ -142,7 +142,7 @@ func (s *soak) checkFlat() {
 		fmt.Printf("%-14s  second quarter %5.1f, last quarter %5.1f (medians), maximum %5.1f\n", what, early, late, slices.Max(v))
 		limit := 1.25 * early
 		if strings.HasSuffix(what, "files") {
-			limit = 1.5 * early // their number changes a lot with each checkpoint
+			limit = 1.5 * early // the number of files varies a lot between checkpoints
 		}
 		if late > limit {
 			s.t.Errorf("%s: grew to more than %.1f", what, limit)

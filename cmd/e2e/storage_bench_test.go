@@ -126,9 +126,9 @@ func (m *bench) fullLoad(s sample) {
 	s.add("fetched-MB", float64(after.FetchedBytes-before.FetchedBytes)/1e6)
 }
 
-// written returns the bytes that were written to the nodes' disk, also by other programs; 0 if that
-// is unknown. The counters of processes are too high: they count a whole folio of the page cache
-// for each small write.
+// written returns the bytes written to the nodes' disk by all programs, or 0 if that is unknown.
+// Per-process counters are too high, because they count a whole page cache folio for each small
+// write.
 func (m *bench) written() int64 {
 	var dir unix.Stat_t
 	if err := unix.Stat(m.dir, &dir); err != nil {

@@ -75,8 +75,8 @@ func TestErasedNodeIsRebuiltAfterSegmentsWereFreed(t *testing.T) {
 	c.run("pub", kept.topic, "after")
 }
 
-// longLived returns a feed that leaves a few messages in every segment, which only compaction can
-// free then.
+// longLived returns a feed that leaves a few messages in every segment, so that only compaction can
+// free the segment.
 func longLived() *feed {
 	return &feed{topic: "kept", size: 32, burst: 1, every: 50 * time.Millisecond}
 }
@@ -86,8 +86,8 @@ func shortLived() *feed {
 	return &feed{topic: "expiring", retention: v1alpha1.Retention{Messages: 128}, size: 8 << 10, burst: 5, every: 10 * time.Millisecond}
 }
 
-// awaitTurnover waits until each node has freed a segment that it has not begun yet. Its raft log
-// then has none of its current entries, although older segments may remain.
+// awaitTurnover waits until each node has freed a segment that was created after the call. The raft
+// log then no longer has any entry from before the call, although older segments may remain.
 func (c *cluster) awaitTurnover(nodes ...string) {
 	c.t.Helper()
 	data := os.DirFS(filepath.Join(c.dir, ".data"))
@@ -150,8 +150,8 @@ func (c *cluster) diskUse(node string) (size int64, files int) {
 	return size, files
 }
 
-// checkNoEvents fails the test if there is an event with one of the reasons. A node that gets lost
-// data from its peers would otherwise hide the loss.
+// checkNoEvents fails the test if there is an event with one of the reasons. Without this check, a
+// node could hide lost data by fetching it from its peers.
 func (c *cluster) checkNoEvents(reasons ...string) {
 	c.t.Helper()
 	for line := range strings.Lines(c.run("events")) {
