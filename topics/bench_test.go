@@ -8,7 +8,7 @@ import (
 	"time"
 )
 
-// publishes returns n publish requests of one topic, with ids or numbers.
+// publishes returns n publish requests for one topic, optionally with ids or sequence numbers.
 func publishes(t testing.TB, s Stream, n int, ids, seqs bool, first uint64) []Request {
 	b := makeBatch(t, 1, string(make([]byte, 128)))
 	rs := make([]Request, n)
@@ -114,8 +114,8 @@ func BenchmarkNextEntry(b *testing.B) {
 	}
 }
 
-// BenchmarkUnderLock measures what the settle loop does under a shard's lock, which delays
-// publishes: with a segment of 120,000 batches, and three sessions whose remembered results are
+// BenchmarkUnderLock measures the work that the settle loop does under a shard's lock, which delays
+// publishes. It uses a segment of 120,000 batches and three sessions whose remembered results are
 // all new.
 func BenchmarkUnderLock(b *testing.B) {
 	fill := func(b *testing.B, g *group, s Stream, first uint64) {
@@ -138,7 +138,7 @@ func BenchmarkUnderLock(b *testing.B) {
 	s := stream(g.topic("a", nil), 0)
 	for _, what := range []string{"seal", "checkpoint"} {
 		b.Run(what, func(b *testing.B) {
-			segment := g.index // above all before
+			segment := g.index // higher than all earlier segments
 			var m measured
 			for b.Loop() {
 				segment++
@@ -156,8 +156,9 @@ func BenchmarkUnderLock(b *testing.B) {
 	}
 }
 
-// measured replaces the results of a benchmark by those of a short part of each iteration. A
-// stopped timer would not work: the preparations of so many iterations would take hours.
+// measured times a short part of each iteration and reports that as the benchmark's result.
+// StopTimer would not work: the benchmark would run so many iterations that their setup takes
+// hours.
 type measured struct {
 	took          time.Duration
 	bytes, allocs uint64
@@ -182,7 +183,7 @@ func (m *measured) report(b *testing.B) {
 }
 
 // BenchmarkExpiry looks for expired messages after one message was written to each of many
-// partitions. op is one partition.
+// partitions. One op is one partition.
 func BenchmarkExpiry(b *testing.B) {
 	for _, keep := range []Retention{{}, {AgeUS: 3600e6, Messages: 1000}} {
 		b.Run(fmt.Sprintf("age=%v", keep.AgeUS > 0), func(b *testing.B) {

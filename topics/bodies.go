@@ -8,7 +8,7 @@ import (
 	"github.com/wiber/wiber/topics/wire"
 )
 
-// configure is the body of a Configure command: all that a shard knows about a topic.
+// configure is the body of a Configure command. It contains all topic settings that a shard needs.
 type configure struct {
 	UID uint64
 	// Catalogue is the applied index of the catalogue from which the settings were read.
@@ -39,17 +39,18 @@ type drop struct{ UID, Catalogue uint64 }
 
 func (c *drop) fields(x *coder) { x.u64(&c.UID, &c.Catalogue) }
 
-// Replica is how much of a group's log a replica has.
+// Replica records how much of a group's log a replica has on disk.
 type Replica struct {
 	RaftID uint64
-	// Synced is the newest committed entry that is known to be on its disk.
+	// Synced is the index of the newest committed entry known to be on the replica's disk.
 	Synced uint64
 }
 
 func (r *Replica) fields(x *coder) { x.u64(&r.RaftID, &r.Synced) }
 
-// clock is the body of a Clock command: the leader's chain hash at an index that it has
-// applied, for the replicas to compare with theirs, and what each replica has on its disk.
+// clock is the body of a Clock command. It carries the leader's chain hash at an applied index,
+// which the replicas compare with their own. It also records how much of the log each replica has
+// on disk.
 type clock struct {
 	Leader   uint64 // raft id
 	Index    uint64
@@ -63,7 +64,7 @@ func (c *clock) fields(x *coder) {
 	repeated(x, &c.Replicas, maxNodes, (*Replica).fields)
 }
 
-// Replicas returns the replicas in a Clock; false if c is another command.
+// Replicas returns the replicas listed in a Clock command, or false if c is not a valid Clock.
 func (c *Command) Replicas() ([]Replica, bool) {
 	var f clock
 	if c.Kind != KindClock || decode(c.Body, &f) != nil {
@@ -72,13 +73,13 @@ func (c *Command) Replicas() ([]Replica, bool) {
 	return f.Replicas, true
 }
 
-// before reports whether all indexes are below that of the entry with the command.
+// before reports whether all indexes in c are below index.
 func (c *clock) before(index uint64) bool {
 	return c.Index < index && !slices.ContainsFunc(c.Replicas, func(r Replica) bool { return r.Synced >= index })
 }
 
-// refused is the body of a Refused command, which uses up the number of a request that the
-// leader has refused.
+// refused is the body of a Refused command. The leader writes it in place of a request that it
+// refuses, so that the request's sequence number is still consumed.
 type refused struct {
 	Code      Code
 	UID       uint64
@@ -103,7 +104,7 @@ func (c *limits) fields(x *coder) {
 	}
 }
 
-// Form is the catalogue's first command: the cluster and its nodes.
+// Form is the body of the catalogue's first command. It describes the cluster and its nodes.
 type Form struct {
 	ClusterInfo
 	Nodes []Node
@@ -150,9 +151,9 @@ type Replace struct {
 	From, To [16]byte // the uids of the folders
 }
 
-// NewReplace returns the request that replaces a node's folder. The result's offset is the new raft
-// id, also if the folder was replaced before. It is refused with Conflict if the name is unknown or
-// has neither of the uids.
+// NewReplace returns the request that replaces a node's folder. Result.Offset is the node's new
+// raft id, even if this replacement was already applied. The request is refused with Conflict if
+// the node is unknown, or if its uid is neither From nor To.
 func NewReplace(p Replace) Request { return Request{Kind: KindReplace, Body: encode(&p)} }
 
 func (p *Replace) fields(x *coder) {
@@ -161,21 +162,21 @@ func (p *Replace) fields(x *coder) {
 	x.bytes(p.To[:])
 }
 
-// looseNameBytes is the longest topic name that a decoder accepts, so that the result for
-// a name that is a little too long is BadTopic.
+// looseNameBytes is the longest topic name that a decoder accepts. It is above the real limit, so
+// that a name that is slightly too long yields BadTopic rather than Malformed.
 const looseNameBytes = 4096
 
 // TopicChange is the body of Create and Put.
 type TopicChange struct {
 	Name string
 	Spec Spec
-	// Annotations replace the topic's if SetAnnotations is set.
+	// If SetAnnotations is set, Annotations replaces the topic's annotations.
 	SetAnnotations bool
 	Annotations    []Annotation
 }
 
-// NewCreate returns the request that creates a topic. If it exists, the result is Unchanged
-// with its uid.
+// NewCreate returns the request that creates a topic. If the topic already exists, the result has
+// the effect Unchanged and the existing topic's uid.
 func NewCreate(c TopicChange) Request { return c.request(KindCreate) }
 
 // NewPut returns the request that creates a topic or changes it to this spec. The
@@ -229,8 +230,7 @@ func NewStart() Request { return Request{Kind: KindStart} }
 // Delete is the body of a Delete command.
 type Delete struct {
 	Name string
-	// UID, if not 0, must be the topic's, so that a newer topic with the same name is not
-	// deleted.
+	// UID, if not 0, must match the topic's uid. This protects a newer topic with the same name.
 	UID uint64
 }
 
@@ -242,8 +242,8 @@ func (d *Delete) fields(x *coder) {
 	x.u64(&d.UID)
 }
 
-// Confirm is the body of a Confirm command: the shards of a topic have applied the change
-// in the catalogue's entry at Index.
+// Confirm is the body of a Confirm command. It states that the shards of a topic have applied the
+// change made by the catalogue entry at Index.
 type Confirm struct{ UID, Index uint64 }
 
 // NewConfirm returns the request that confirms a change.

@@ -13,22 +13,23 @@ import (
 type Broker struct {
 	machine
 	dedupIDs   uint64
-	seen       uint64 // the highest catalogue index in the log: older catalogues may have dropped topics
-	stored     uint64 // messages, since the state was created or restored
-	bytes      uint64 // of all partitions, as in Extent
+	seen       uint64 // highest catalogue index in the log; an older catalogue may still list dropped topics
+	stored     uint64 // messages stored since the state was created or restored
+	bytes      uint64 // sum of Extent.Bytes over all partitions
 	removals   uint64 // see Removed
 	topics     map[uint64]topicState
 	partitions map[Stream]*partition
-	recent     *partition // the last one that was published to
+	recent     *partition // caches the most recently used partition
 	ids        idTable
 	producers  producerTable
 	samples    clockSamples
 	hot        hotIndex
-	// touched has the partitions that were written to or trimmed in this round, which TakeTouched
-	// ends.
+	// touched lists the partitions that were written to or trimmed in the current round. takeTouched
+	// starts a new round.
 	touched []Stream
 	round   uint64
-	// Changed since the last checkpoint: topics, possibly more than once, and partitions.
+	// changed and dirty list the topics and partitions that changed since the last checkpoint. A
+	// topic may be listed more than once.
 	changed []topicState
 	dirty   []*partition
 }
@@ -37,28 +38,29 @@ type Broker struct {
 type topicState struct {
 	uid           uint64
 	partitions    uint32
-	deleted       bool // only in Broker.changed
+	deleted       bool // set only in entries of Broker.changed
 	generation    uint64
 	dedupWindowUS uint64
 }
 
-// partition is created by its first batch.
+// partition is the state of one partition. It is created when its first batch is stored.
 type partition struct {
 	Stream
 	Extent
-	dirty bool   // in Broker.dirty
-	round uint64 // in which it was last added to Broker.touched
-	// restored is the timestamp of the last record if all of them were restored, otherwise 0.
+	dirty bool   // listed in Broker.dirty
+	round uint64 // the last round in which it was added to Broker.touched
+	// restored is the timestamp of the last record if all records came from a backup, otherwise 0.
 	restored uint64
 }
 
 // defaultDedupIDs is the number of ids that a shard remembers by default.
 const defaultDedupIDs = 1_000_000
 
-// maxRestoredOffset leaves room for more messages.
+// maxRestoredOffset is the highest offset that a restored message may have. It keeps the offsets of
+// later messages from overflowing.
 const maxRestoredOffset = 1 << 62
 
-// maxWindowUS prevents an overflow of the end of a window: 30,000 years.
+// maxWindowUS caps a dedup window at over 30,000 years, so that its end cannot overflow.
 const maxWindowUS = 1 << 60
 
 // NewBroker returns the state of a shard with an empty log.
@@ -69,8 +71,8 @@ func NewBroker() *Broker {
 	}
 }
 
-// Apply applies a committed entry. It returns the results of all requests in it that were not
-// applied before, valid until the next Apply. After an error the process must exit.
+// Apply applies a committed entry and returns the results of the requests in it that were not
+// applied before. The results are valid until the next Apply. After an error the process must exit.
 func (b *Broker) Apply(e Entry) ([]Outcome, error) {
 	outcomes, err := b.apply(&e, b)
 	b.samples.add(b.elapsed, b.last.TS)
@@ -120,7 +122,7 @@ func (b *Broker) execute(e *Entry, c *Command, r *Result) {
 	}
 }
 
-// message executes a command with the body Publish.
+// message executes a Publish, Producer, Lookup or Skip command.
 func (b *Broker) message(e *Entry, c *Command, r *Result) {
 	p, err := decodePublish(c.Body)
 	if err != nil || !p.valid(c.Kind) {
@@ -164,8 +166,8 @@ func (b *Broker) message(e *Entry, c *Command, r *Result) {
 	}
 }
 
-// publish checks the producer's number and the id of a batch, and assigns its offset. It does
-// not compare the content of duplicates: see Result.Content.
+// publish checks the sequence number and the id of a batch, and assigns its offset. It does not
+// compare the content of duplicates; see Result.Content.
 func (b *Broker) publish(e *Entry, c *Command, p *Publish, t topicState, r *Result) {
 	now := b.elapsed
 	key := producerKey{p.Producer, stream(p.UID, p.Partition)}
@@ -204,7 +206,8 @@ func (b *Broker) publish(e *Entry, c *Command, p *Publish, t topicState, r *Resu
 			}
 			return
 		}
-		// An older message may have the same id, because its window had ended.
+		// The id may already belong to an earlier message. That is not a duplicate: the earlier
+		// message's window had ended when this one was first published.
 		remember = remember && !known && b.ids.makeRoom(now, b.dedupIDs)
 	case known:
 		r.Duplicate, r.ByID, r.Offset = true, true, first
@@ -238,9 +241,9 @@ func (b *Broker) publish(e *Entry, c *Command, p *Publish, t topicState, r *Resu
 	b.hot.add(e, c, part, r)
 }
 
-// begin has a partition continue at an offset, because the messages below it had expired when they
-// were backed up. It returns NotNext and the next offset if the partition is beyond it, or has messages
-// that were not restored.
+// begin advances a partition that is being restored to offset, because the messages below offset
+// had expired during the backup. It returns NotNext and the next offset if the partition is already
+// past offset, or would lose messages that did not come from a backup.
 func (b *Broker) begin(s Stream, offset uint64) (code Code, next uint64) {
 	p := b.partition(s)
 	if offset > p.Next && offset <= maxRestoredOffset && (p.Next == 0 || p.restored != 0) {
@@ -254,9 +257,9 @@ func (b *Broker) begin(s Stream, offset uint64) (code Code, next uint64) {
 	return OK, 0
 }
 
-// accept prepares a partition for a restored message. It returns false if the partition has a
-// message with this offset, or if this message is not the next one. now is the timestamp of the
-// command: later messages get higher ones.
+// accept prepares a partition for a restored message. It returns false if the partition already has
+// a message at this offset, or if the message is out of order. The message must be older than now,
+// the command's timestamp, so that later messages get higher timestamps.
 func (b *Broker) accept(s Stream, m *wire.Restored, now uint64, r *Result) bool {
 	start, next := b.Offsets(s)
 	empty, restored := next == 0, uint64(0)
@@ -305,8 +308,8 @@ func (b *Broker) touch(p *partition) {
 	}
 }
 
-// takeTouched returns the partitions that have changed since the last call, and after a restart
-// all partitions.
+// takeTouched returns the partitions that have changed since the last call. The first call after a
+// restart returns all partitions.
 func (b *Broker) takeTouched() []Stream {
 	touched := b.touched
 	b.touched = nil
@@ -374,11 +377,12 @@ func (b *Broker) Generation(uid uint64) (uint64, bool) {
 // DedupIDs returns the maximum and the current number of remembered ids.
 func (b *Broker) DedupIDs() (limit, remembered uint64) { return b.dedupIDs, b.ids.count }
 
-// Offsets returns the first and the next offset of a stream, 0 and 0 if it has no messages.
+// Offsets returns the first and the next offset of a stream. Both are 0 if the stream never had
+// messages.
 func (b *Broker) Offsets(s Stream) (first, next uint64) {
 	e := b.Extent(s)
 	return e.First, e.Next
 }
 
-// forgets reports whether ids or producers may be forgotten when time passes.
+// forgets reports whether the shard has ids or producers that expire as time passes.
 func (b *Broker) forgets() bool { return b.ids.inWindow(b.elapsed) || len(b.producers.known) > 0 }

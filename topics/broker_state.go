@@ -8,8 +8,8 @@ import (
 	"github.com/wiber/wiber/member/sim/planted"
 )
 
-// Checkpoint copies what changed since the last one. Its records must be durable before the
-// next one is taken, or the process must exit: they are returned only once.
+// Checkpoint copies what has changed since the last checkpoint. Each change is returned only once,
+// so the caller must make the records durable before it takes the next checkpoint, or else exit.
 func (b *Broker) Checkpoint() *Checkpoint {
 	c := b.checkpoint(b)
 	c.ids, c.producers = b.ids.border, b.producers.forgotten
@@ -109,7 +109,7 @@ func (t *idTable) checkpoint(c *Checkpoint) {
 	})
 }
 
-// itemRecord is the position of a batch.
+// itemRecord is the state record that stores the position of a batch in the log.
 type itemRecord struct {
 	segment uint64
 	Stream
@@ -148,9 +148,9 @@ func (h *hotIndex) checkpoint(c *Checkpoint) {
 	}
 }
 
-// Restore reads the state that checkpoints wrote, into a new Broker: all records in the
-// order of their keys, the newest of several with the same key, until next returns io.EOF.
-// Key and value are not kept. After an error the Broker must not be used.
+// Restore loads checkpointed state into a new Broker. next must return the records in key order,
+// only the newest one for each key, and then io.EOF. Restore does not retain key or value. After an
+// error the Broker must not be used.
 func (b *Broker) Restore(next func() (key, value []byte, err error)) error {
 	err := b.restore(next, b)
 	byTime := func(a, b *producer) int { return cmp.Compare(a.heard, b.heard) }
@@ -195,7 +195,7 @@ func (b *Broker) restoreID(r *restoring) {
 	}
 	b.ids.grow(max(b.dedupIDs, b.ids.count+1))
 	if b.ids.slots[b.ids.find(&s.Hash)].expiry != 0 {
-		r.key.fail() // twice
+		r.key.fail() // duplicate record
 		return
 	}
 	b.ids.put(s)

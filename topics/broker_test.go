@@ -125,8 +125,9 @@ func rehearse(t *testing.T, g *group) {
 	}
 }
 
-// If a number is older than the last 1,000 of its producer, it is a duplicate without an offset.
-// Without an epoch it is refused, because another program may have used the name.
+// A sequence number that is older than its producer's last 1,000 is a duplicate without an offset.
+// If the producer has no epoch, it is refused instead, because another program may have used the
+// same name.
 func TestOldNumbersHaveNoOffset(t *testing.T) {
 	for _, epoch := range []bool{true, false} {
 		t.Run(fmt.Sprint("epoch=", epoch), func(t *testing.T) { oldNumbers(t, epoch) })
@@ -171,8 +172,8 @@ func oldNumbers(t *testing.T, epoch bool) {
 	}
 }
 
-// If dedupIds ids are inside their windows, a shard refuses further ones until the windows end.
-// It still accepts messages without an id, and recognises the known ids.
+// When a shard remembers dedupIds ids and all are inside their windows, it refuses new ids until a
+// window ends. It still accepts messages without an id, and still recognises the known ids.
 func TestTooManyIDsAreRefused(t *testing.T) {
 	g := newGroup(t)
 	g.leader.o.DedupIDs = 1000
@@ -206,7 +207,7 @@ func TestTooManyIDsAreRefused(t *testing.T) {
 	}
 }
 
-// Ids that replace forgotten ones need no more memory.
+// New ids reuse the memory of forgotten ones.
 func TestIDsNeedLittleMemory(t *testing.T) {
 	heap := func() int {
 		var m runtime.MemStats
@@ -265,8 +266,8 @@ func TestIDsAreRememberedWhileThereIsRoom(t *testing.T) {
 	expect("the fourth is known", long, "d", true)
 }
 
-// An idle leader writes a Clock each hour if the shard can forget something, because an entry
-// cannot contain more time.
+// An idle leader writes a Clock every hour while the shard has ids or producers that can expire,
+// because one entry can record little more than an hour of elapsed time.
 func TestIdleShardWritesClocks(t *testing.T) {
 	g := newGroup(t)
 	a := stream(g.topic("a", func(s *Spec) { s.DedupWindowUS = 5400e6 }), 0)
@@ -288,8 +289,8 @@ func TestIdleShardWritesClocks(t *testing.T) {
 	}
 }
 
-// Ids are remembered for their window and producers for seven days, by elapsed time, even if the
-// clock of a leader or of the whole cluster is wrong. They are forgotten when that time is over.
+// Ids are remembered for their window, and producers for seven days. Both are measured in elapsed
+// time, so a wrong clock on a leader or on the whole cluster neither shortens nor extends them.
 func TestWrongClocksDoNotShortenWindows(t *testing.T) {
 	const minute, window = 60_000_000, 120_000_000
 	for _, wrong := range []int64{5 * 60 * minute, 8 * 24 * 60 * minute, -5 * 60 * minute} {
@@ -345,8 +346,8 @@ func TestWrongClocksDoNotShortenWindows(t *testing.T) {
 	}
 }
 
-// Time between two terms, and while the machine was suspended, is not counted. All other time
-// is, even in terms that are shorter than the window.
+// Elapsed time excludes the time between two terms and the time during which the host was
+// suspended. It includes all other time, even in terms that are shorter than the window.
 func TestTimeBetweenTermsIsNotCounted(t *testing.T) {
 	g := newGroup(t)
 	epoch := uint32(0)

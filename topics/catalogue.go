@@ -20,13 +20,13 @@ type Catalogue struct {
 	nextUID uint64
 	byName  map[string]*topicRecord // without deleted topics
 	byUID   map[uint64]*topicRecord
-	sorted  *btree.BTreeG[*topicRecord] // byName in the order of names
+	sorted  *btree.BTreeG[*topicRecord] // the records of byName, sorted by name
 	largest uint32                      // see LargestMessage
-	// pending has the changes that shards have to apply, in order. Up to settled of them may
-	// already be confirmed.
+	// pending lists, in log order, the changes that shards still have to apply. Confirmed changes are
+	// removed lazily; settled counts the confirmations since the last cleanup.
 	pending []place
 	settled int
-	grown   []uint64       // uids of topics with earlier numbers of partitions
+	grown   []uint64       // uids of topics whose earlier field is not empty
 	changed []*topicRecord // since the last checkpoint
 }
 
@@ -40,8 +40,8 @@ type topicRecord struct {
 	// pending is the index of the last change that the topic's shards have not confirmed, 0 if
 	// there is none.
 	pending    uint64
-	deleted    bool   // removed when its shards have confirmed the deletion
-	partitions uint32 // in use
+	deleted    bool   // the record is kept until the shards confirm the deletion
+	partitions uint32 // number in use; see Topic.Partitions
 	earlier    []earlier
 	window     uint64 // the longest dedupWindow that the topic has had
 }
@@ -134,8 +134,8 @@ func (c *Catalogue) enter(cmd *Command, r *Result) {
 	}
 }
 
-// replacement is the difference between a raft id and the next one of the same node:
-// raftnode.Replacement, which this package must not import.
+// replacement is added to a node's raft id each time its folder is replaced. It must match
+// raftnode.Replacement.
 const replacement = 1 << 16
 
 func (c *Catalogue) replace(cmd *Command, r *Result) {
@@ -194,7 +194,8 @@ func (c *Catalogue) create(t TopicChange, ts uint64) *topicRecord {
 	return rec
 }
 
-// modify replaces a topic's record by a copy that can be modified until the end of the command.
+// modify replaces a topic's record by a copy and returns the copy. The caller may modify it until
+// the end of the current command.
 func (c *Catalogue) modify(rec *topicRecord) *topicRecord {
 	fresh := *rec
 	c.insert(&fresh)
@@ -316,8 +317,8 @@ func (c *Catalogue) Topics(after string, limit int) []Topic {
 	return ts
 }
 
-// LargestMessage returns the largest maxMessageBytes of all topics since the catalogue was
-// created or restored, at least the default.
+// LargestMessage returns the largest maxMessageBytes that any topic has had since the catalogue was
+// created or restored. The result is at least the default.
 func (c *Catalogue) LargestMessage() int { return int(c.largest) }
 
 // Shard returns the data shard of a stream.

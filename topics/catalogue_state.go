@@ -7,7 +7,7 @@ import (
 	"github.com/wiber/wiber/topics/wire"
 )
 
-// Checkpoint copies what changed since the last one; see Broker.Checkpoint.
+// Checkpoint copies what has changed since the last checkpoint; see Broker.Checkpoint.
 func (c *Catalogue) Checkpoint() *Checkpoint {
 	p := c.checkpoint(c)
 	changed := c.changed
@@ -54,8 +54,7 @@ func (e *earlier) fields(x *coder) {
 	x.u64(&e.until)
 }
 
-// Restore reads the state that checkpoints wrote, into a new Catalogue; see
-// Broker.Restore.
+// Restore loads checkpointed state into a new Catalogue; see Broker.Restore.
 func (c *Catalogue) Restore(next func() (key, value []byte, err error)) error {
 	err := c.restore(next, c)
 	slices.SortFunc(c.pending, func(a, b place) int { return cmp.Or(cmp.Compare(a.index, b.index), cmp.Compare(a.uid, b.uid)) })

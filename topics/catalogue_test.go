@@ -66,7 +66,8 @@ func with(s Spec, change func(*Spec)) Spec {
 	return s
 }
 
-// A node that was not running when the cluster was formed gets its uid later, once.
+// Only the first Form has an effect. A node that was not running when the cluster was formed
+// records its uid later, and only once.
 func TestOnlyTheFirstFormIsValid(t *testing.T) {
 	c := NewCatalogue()
 	g := &group{t: t, cat: c}
@@ -143,8 +144,8 @@ func TestReplacedFolderGetsTheNextRaftID(t *testing.T) {
 	}
 }
 
-// A deletion is pending until it is confirmed, also after a restart, even if later changes are
-// confirmed first.
+// A deletion stays pending until it is confirmed, even across a restart and even if later changes
+// are confirmed first.
 func TestPendingChanges(t *testing.T) {
 	g := newGroup(t)
 	for i := range 5 {

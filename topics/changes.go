@@ -5,8 +5,8 @@ import (
 	"slices"
 )
 
-// Change is a change of a topic that its shards have to apply. It is pending in the catalogue
-// until a Confirm.
+// Change is a change to a topic that the topic's shards have to apply. It stays pending in the
+// catalogue until a Confirm command is applied.
 type Change struct {
 	// Index is the index of the catalogue's entry with the change.
 	Index  uint64
@@ -17,10 +17,10 @@ type Change struct {
 	Request Request
 }
 
-// earlier is a previous number of partitions.
+// earlier is a partition count that a topic had before it grew.
 type earlier struct {
 	partitions uint32
-	until      uint64 // in the catalogue's elapsed time: after that, ids from this time are forgotten
+	until      uint64 // the catalogue's elapsed time at which all ids stored under this count have expired
 }
 
 // MaxEarlier limits how often partitions can be added to a topic within its dedupWindow.
@@ -29,8 +29,8 @@ const MaxEarlier = 16
 // place identifies a pending change.
 type place struct{ index, uid uint64 }
 
-// Pending returns pending changes from entries above index, in order. It stops at the end of an
-// entry when it has at least most of them.
+// Pending returns the pending changes from entries above index, in order. It stops after most
+// changes, but never in the middle of an entry.
 func (c *Catalogue) Pending(index uint64, most int) (changes []Change) {
 	i, _ := slices.BinarySearchFunc(c.pending, index+1, func(p place, at uint64) int { return cmp.Compare(p.index, at) })
 	for ; i < len(c.pending); i++ {
@@ -55,8 +55,8 @@ func (c *Catalogue) Confirmed(uid uint64) bool {
 	return rec == nil || rec.pending == 0
 }
 
-// Deleting returns the last deleted topic with this name, if its shards have not confirmed the
-// deletion.
+// Deleting returns the uid of the most recently deleted topic with this name whose shards have not
+// yet confirmed the deletion.
 func (c *Catalogue) Deleting(name string) (uid uint64, ok bool) {
 	for _, p := range slices.Backward(c.pending) {
 		if rec := c.waits(p); rec != nil && rec.deleted && rec.name == name {
@@ -83,7 +83,7 @@ func (c *Catalogue) shards(rec *topicRecord) []uint32 {
 	return shards
 }
 
-// wait adds a pending change of a topic.
+// wait marks the topic's change at index as pending.
 func (c *Catalogue) wait(rec *topicRecord, index uint64) {
 	rec.pending = index
 	c.pending = append(c.pending, place{index, rec.uid})
@@ -118,7 +118,7 @@ func (c *Catalogue) confirm(cmd *Command, r *Result) {
 
 func (c *Catalogue) forgotten(e earlier) bool { return e.until <= c.elapsed }
 
-// remembered returns the earlier numbers of partitions that are still needed to find ids.
+// remembered returns the topic's earlier partition counts that are still needed to look up ids.
 func (c *Catalogue) remembered(rec *topicRecord) (partitions []uint32) {
 	for _, e := range rec.earlier {
 		if !c.forgotten(e) {
@@ -128,8 +128,8 @@ func (c *Catalogue) remembered(rec *topicRecord) (partitions []uint32) {
 	return partitions
 }
 
-// nextExpiry returns the elapsed time at which the next earlier number of partitions can be
-// forgotten; false if there is none.
+// nextExpiry returns the elapsed time at which the next earlier partition count of any topic
+// expires, or false if there is none.
 func (c *Catalogue) nextExpiry() (us uint64, ok bool) {
 	c.grown = slices.DeleteFunc(c.grown, func(uid uint64) bool {
 		rec := c.byUID[uid]

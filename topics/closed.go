@@ -5,15 +5,14 @@ import (
 	"github.com/wiber/wiber/timesvc"
 )
 
-// ClosedTimestamp is a leader's statement that its log gets no further entry with a
-// timestamp at or below TS in this term. It is valid for replicas that have applied all
-// entries up to the timestamp After, the last one that the leader had assigned. Leaders of
-// other terms are not bound by it.
+// ClosedTimestamp is a leader's promise to assign no further timestamp at or below TS in this term.
+// After is the last timestamp that the leader had assigned; a replica may rely on the promise once
+// it has applied all entries up to After. The promise does not bind leaders of other terms.
 type ClosedTimestamp struct{ Term, After, TS uint64 }
 
-// Check returns an error if c is too far ahead of now, the reference time, and of last, the
-// group's last known timestamp. The next leader assigns timestamps above the ones
-// that it has received, so one in the distant future would move them there permanently.
+// Check returns an error if c is too far ahead of both now (the reference time) and last (the
+// group's last known timestamp). A new leader assigns timestamps above the closed timestamps that
+// it has received, so a bogus value would permanently move them into the future.
 func (c ClosedTimestamp) Check(now int64, last uint64) error {
 	if limit := max(uint64(max(now, 0)), last) + clocksApartUS; c.TS > limit {
 		return malformed("a closed timestamp of %d, more than a day ahead of %d", c.TS, limit-clocksApartUS)
@@ -21,10 +20,12 @@ func (c ClosedTimestamp) Check(now int64, last uint64) error {
 	return nil
 }
 
-// CloseTimestamp closes all timestamps before the reference time. This delays no entry,
-// because later ones get higher timestamps anyway. ok is false if this node does not lead,
-// has not applied all entries of earlier terms, or is not synchronised: the next leader would
-// have to continue above a wrong time.
+// CloseTimestamp closes all timestamps before the reference time. This delays no entry, because
+// later entries get higher timestamps anyway.
+//
+// ok is false if this node is not the leader, or has not applied all entries of earlier terms. It
+// is also false if the clock is not synchronised, because the next leader would have to continue
+// from a wrong time.
 func (l *Leader) CloseTimestamp() (c ClosedTimestamp, ok bool) {
 	if l.term == 0 {
 		return ClosedTimestamp{}, false
@@ -37,7 +38,7 @@ func (l *Leader) CloseTimestamp() (c ClosedTimestamp, ok bool) {
 		return ClosedTimestamp{}, false
 	}
 	l.given = max(l.given, int64(l.o.Machine.LastStamp().TS))
-	closed := max(l.given, l.stamper.Last(), now-1) // the next entry may still get now
+	closed := max(l.given, l.stamper.Last(), now-1) // the next entry may still be stamped with now
 	l.stamper.Observe(timesvc.Stamp{TS: closed})
 	c = ClosedTimestamp{Term: l.term, After: uint64(l.given), TS: uint64(closed)}
 	if planted.Bug == planted.ClosedUnbound {
@@ -46,9 +47,9 @@ func (l *Leader) CloseTimestamp() (c ClosedTimestamp, ok bool) {
 	return c, true
 }
 
-// Above makes this node assign timestamps above ts while it leads in this term. It is not
-// required, but it keeps the closed timestamps of earlier leaders valid, as far as this node
-// knows them.
+// Above makes this node assign only timestamps above ts for the rest of its term as leader. This is
+// not required for correctness, but it honours the closed timestamps that this node has received
+// from earlier leaders.
 func (l *Leader) Above(ts uint64) {
 	if l.term != 0 {
 		l.stamper.Observe(timesvc.Stamp{TS: int64(ts)})

@@ -2,9 +2,9 @@ package topics
 
 import "testing"
 
-// A leader assigns no timestamp that it has closed in its term, whatever its clock does.
-// Closing one does not make other timestamps less exact, and entries that the shard writes
-// for itself do not get it.
+// A leader never assigns a timestamp that it has closed in its term, whatever its clock does.
+// Closing a timestamp does not reduce the accuracy of later ones. Commands other than publishes
+// repeat the last assigned timestamp, not the closed one.
 func TestClosedTimestampsAreNotAssigned(t *testing.T) {
 	g := newGroup(t)
 	g.eps = 0
@@ -37,7 +37,7 @@ func TestClosedTimestampsAreNotAssigned(t *testing.T) {
 		t.Fatalf("%+v", r)
 	}
 
-	// After is the timestamp of an entry that is not applied yet.
+	// The field After includes entries that are proposed but not yet applied.
 	number++
 	g.send(n1, number, NewPublish(g.message(a, "x"), 0, 0))
 	inFlight := g.leader.NextEntry(1)
@@ -64,7 +64,7 @@ func TestClosedTimestampsAreNotAssigned(t *testing.T) {
 		t.Fatalf("timestamp %d was assigned after %d was closed", r.TS, p.TS)
 	}
 
-	// A leader of another term is bound only by what it has received.
+	// The leader of a later term is bound only by the closed timestamps that it has received.
 	g.now = 20_000_000
 	p = closeTimestamp()
 	g.now = 10_000_000
@@ -88,7 +88,8 @@ func TestClosedTimestampsAreNotAssigned(t *testing.T) {
 	}
 }
 
-// The next leader would assign timestamps above it.
+// A closed timestamp far in the future is refused, because the next leader would have to assign
+// timestamps above it.
 func TestClosedTimestampInTheFutureIsRefused(t *testing.T) {
 	const now, day = 1_795_341_600_000_000, 24 * 3600 * 1_000_000
 	for _, c := range []struct {

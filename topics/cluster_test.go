@@ -18,14 +18,14 @@ type cluster struct {
 	now   int64
 
 	catalogue []Entry
-	log       []Entry // of the shard; up to commit it never changes
-	formed    []int64 // when each entry of log was
+	log       []Entry // the shard's log; entries up to commit never change
+	formed    []int64 // when each entry of log was created
 	commit    int
-	leader    int // index in nodes, the newest term's
+	leader    int // index in nodes of the newest term's leader
 	term      uint64
 	flying    []flight
 
-	submitted map[uint64]Publish // token ->
+	submitted map[uint64]Publish // by token
 	completed map[uint64]Result
 	withdrawn map[uint64]bool
 	owner     map[uint64]ForwardingSession
@@ -41,8 +41,8 @@ type clusterNode struct {
 	broker    *Broker
 	leader    *Leader
 	forwarder *Forwarder
-	term      uint64            // as which it believes to lead, 0: not
-	tickets   map[uint64]uint64 // token -> ticket of what was submitted
+	term      uint64            // the term in which the node believes it leads, or 0
+	tickets   map[uint64]uint64 // tickets of submitted requests, by token
 }
 
 // flight is a message in the network.
@@ -67,7 +67,7 @@ func newCluster(t *testing.T, seed uint64) *cluster {
 	return c
 }
 
-// start starts a node again. It applies the cluster's log.
+// start starts or restarts a node, and applies the cluster's log.
 func (n *clusterNode) start() {
 	var err error
 	n.counter++
@@ -323,9 +323,9 @@ func (n *clusterNode) apply() {
 	}
 }
 
-// Every request that was sent is applied exactly once, in the order of its node, and its result
-// is that in the log: despite lost, repeated and reordered messages, elections that truncate the
-// log, and restarts.
+// Every request that was sent is applied exactly once, in the order in which its node sent it, and
+// the node receives the result that is in the log. This holds despite lost, repeated and reordered
+// messages, elections that truncate the log, and restarts.
 func TestOnceInOrder(t *testing.T) {
 	var refused, cut, resent, restarts int
 	for seed := range uint64(40) {

@@ -14,7 +14,7 @@ const (
 	NoTopic Code = 1
 	// OutOfRange: the topic has no such partition.
 	OutOfRange Code = 2
-	// Gap: the producer's number is not the next one, which is Result.Expected.
+	// Gap: the producer's sequence number is not the next one. Result.Expected is the next one.
 	Gap Code = 3
 	// Busy: the shard already remembers the maximum number of ids, and all of them are
 	// inside their windows.
@@ -44,8 +44,9 @@ const (
 	NotNext Code = 14
 	// NoSpace: fewer than a majority of the shard's replicas have disk space.
 	NoSpace Code = 15
-	// Unreadable: the id or number is known, but the leader cannot read the stored message to compare
-	// it. This code is only sent to the requesting node, and is not part of the state.
+	// Unreadable: the id or sequence number is known, but the leader cannot read the stored message
+	// to compare it with the new one. This code is only sent to the requesting node, and is not part
+	// of the replicated state.
 	Unreadable Code = 16
 )
 

@@ -11,10 +11,11 @@ import (
 type coder struct {
 	b        []byte // encoding: the result; decoding: the rest of the input
 	decoding bool
-	err      error // decoding: all following fields are zero
+	err      error // set if decoding has failed; later fields are not read
 }
 
-// fields is a format: the fields of a value in their order.
+// fields is implemented by values that can be encoded and decoded. The method passes each field to
+// the coder, in order.
 type fields interface{ fields(x *coder) }
 
 func encode(f fields) []byte {
@@ -30,7 +31,8 @@ func decode(b []byte, f fields) error {
 	return x.end("the body of a command")
 }
 
-// fail reports invalid input. It has no effect while encoding: the decoder will refuse it.
+// fail marks the input as invalid. It does nothing while encoding; the invalid value is rejected
+// when it is decoded.
 func (x *coder) fail() {
 	if x.decoding {
 		x.b, x.err = nil, ErrMalformed
@@ -114,7 +116,7 @@ func (x *coder) u64(vs ...*uint64) {
 	}
 }
 
-// key32 and key64 code numbers of keys: big endian, so that keys sort by them.
+// key32 and key64 code the numbers in keys. They use big endian, so that keys sort numerically.
 func (x *coder) key32(v *uint32) {
 	if !x.decoding {
 		x.b = binary.BigEndian.AppendUint32(x.b, *v)
@@ -131,8 +133,8 @@ func (x *coder) key64(v *uint64) {
 	}
 }
 
-// str codes a string after its length in 16 bits. A decoder accepts up to limit bytes;
-// longer strings than fit are truncated, which is far above every limit.
+// str codes a string with a 16-bit length prefix. Decoding fails if the string is longer than
+// limit. Encoding truncates a string to 65,535 bytes, the most that the prefix can express.
 func (x *coder) str(s *string, limit int) {
 	n := uint16(min(len(*s), math.MaxUint16))
 	x.u16(&n)
@@ -146,14 +148,14 @@ func (x *coder) str(s *string, limit int) {
 	*s = string(x.take(int(n)))
 }
 
-// repeated codes the number of items in 32 bits and the items.
+// repeated codes a 32-bit count followed by the items.
 func repeated[T any](x *coder, items *[]T, limit int, item func(*T, *coder)) {
 	n := uint32(len(*items))
 	x.u32(&n)
 	repeatedN(x, items, int(n), limit, item)
 }
 
-// repeatedN codes n items. A decoder accepts up to limit.
+// repeatedN codes n items. Decoding fails if n exceeds limit.
 func repeatedN[T any](x *coder, items *[]T, n, limit int, item func(*T, *coder)) {
 	if x.decoding {
 		if n > limit {

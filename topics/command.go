@@ -37,12 +37,13 @@ const (
 	KindReplace Kind = 23
 )
 
-// repeatsStamp reports whether commands of this kind have the timestamp of the previous
-// command: all commands of a shard except its messages.
+// repeatsStamp reports whether commands of this kind reuse the timestamp of the previous command.
+// That is true of all shard commands except Publish.
 func (k Kind) repeatsStamp() bool { return k > KindPublish && k < KindForm }
 
-// entryVersion is the version of the entry format, and oldestEntryVersion the oldest one that can be
-// read: it has fewer kinds. Entries with other versions are refused.
+// entryVersion is the version of the entry format. oldestEntryVersion is the oldest version that
+// can still be read; it differs only in having fewer kinds of commands. Entries with other versions
+// are refused.
 const (
 	entryVersion       = 8
 	oldestEntryVersion = 7
@@ -67,7 +68,7 @@ const (
 	// maxDedupIDs limits the number of ids that a shard remembers.
 	maxDedupIDs = 1 << 28
 
-	headBytes = 5 // of an entry, before its first command
+	headBytes = 5 // size of an entry's header, which precedes the first command
 )
 
 // ErrMalformed is wrapped by all errors of this package's decoders.
@@ -90,10 +91,11 @@ type Command struct {
 	// Sum is the checksum: see commandSum.
 	Sum   uint32
 	Delta int // position of the command in the entry's data
-	Len   int // with header
+	Len   int // length, including the header
 }
 
-// read decodes the command's body. If that fails, the result's code is Malformed.
+// read decodes the command's body and reports whether it succeeded. On failure it sets r.Code to
+// Malformed.
 func (c *Command) read(into fields, r *Result) bool {
 	if decode(c.Body, into) != nil {
 		r.Code = Malformed
@@ -106,17 +108,17 @@ func (c *Command) read(into fields, r *Result) bool {
 type Publish struct {
 	UID       uint64
 	Partition uint32
-	// Partitions is the number of partitions from which Partition was chosen by the
-	// message's key or id; 0 if it was not.
+	// Partitions is the partition count that was used to compute Partition from the message's key or
+	// id. It is 0 if the partition was chosen in another way.
 	Partitions uint32
 	// ID is HashID of the message's id.
 	HasID bool
 	ID    Hash
-	// Producer is HashProducer of the producer's name, and Seq its number of the first
-	// record, from 1.
+	// Producer is HashProducer of the producer's name. Seq is the sequence number of the first
+	// record; sequence numbers start at 1.
 	HasProducer bool
 	Producer    Hash
-	Epoch       uint64 // 0: the producer has not requested one
+	Epoch       uint64 // 0 if the producer has not requested an epoch
 	Seq         uint64
 	// Restored is the offset and the stamp that a message from a backup had, nil for a new one.
 	Restored *wire.Restored
@@ -132,7 +134,7 @@ const (
 	flagChosen   = 4
 	flagRestored = 8
 
-	publishFlagsAt = 12 // in the body of a publish
+	publishFlagsAt = 12 // position of the flags in the body of a publish
 )
 
 // NewPublish returns the request that publishes p. lamport is the client's Lamport time, 0 for
@@ -156,8 +158,9 @@ func NewLookup(p Publish, catalogue uint64) Request {
 	return Request{Kind: KindLookup, Catalogue: catalogue, Body: encode(&p)}
 }
 
-// NewSkip returns the request that uses up a producer's number without a message. With Restored, the
-// partition continues at that offset, without the messages below it. It must not have new messages.
+// NewSkip returns the request that consumes a producer's sequence number without storing a message.
+// If p.Restored is set, the partition also advances to that offset and drops the messages below it.
+// In that case the partition must contain only restored messages.
 func NewSkip(p Publish, catalogue uint64) Request {
 	return Request{Kind: KindSkip, Catalogue: catalogue, Body: encode(&p)}
 }
@@ -252,7 +255,7 @@ func decodePublish(b []byte) (p Publish, err error) {
 // Stored is a publish command that was read from the log.
 type Stored struct {
 	Session ForwardingSession
-	Stamp   Stamp // of the message, which may be a restored one
+	Stamp   Stamp // for a restored message, its original stamp
 	Publish
 }
 
@@ -291,8 +294,8 @@ func commandSum(b []byte) uint32 {
 	return crc32.Checksum(b[4:], castagnoli)
 }
 
-// beginEntry begins the payload of an entry, passed microseconds after the leader's previous
-// one.
+// beginEntry appends the header of an entry. passed is the time since the leader's previous entry,
+// in microseconds.
 func beginEntry(b []byte, passed uint32) []byte {
 	return binary.LittleEndian.AppendUint32(append(b, entryVersion), passed)
 }
@@ -308,8 +311,8 @@ func (c *Command) fields(x *coder) {
 	}
 }
 
-// AppendCommand appends a command to an entry's payload. If there is none yet, it begins one
-// in which no time has passed.
+// AppendCommand appends a command to the entry payload b. If b is empty, it first appends an entry
+// header with an elapsed time of 0.
 func AppendCommand(b []byte, c Command) []byte {
 	if len(b) == 0 {
 		b = beginEntry(b, 0)

@@ -17,10 +17,10 @@ type ChainReport struct {
 // DivergedError means that this node's copy of a group differs from that of a majority. The
 // process must exit, and the node must not use this copy any more.
 type DivergedError struct {
-	Group string // its name
+	Group string // name of the group
 	Index uint64 // where the copies were compared; the difference may be older
 	Node  string
-	Peers []string // the known nodes of the majority
+	Peers []string // the nodes of the majority, as far as they are known
 }
 
 // Error implements error.
@@ -40,7 +40,8 @@ type Comparison struct {
 	kept   map[uint64][]ChainReport // by raft id, the newest last
 }
 
-// NewComparison returns the Comparison of replica self, which may be a learner, with the voters.
+// NewComparison returns a Comparison that compares replica self with the voters. self may be a
+// learner.
 func NewComparison(self uint64, voters []uint64) *Comparison {
 	return &Comparison{self: self, voters: voters, kept: map[uint64][]ChainReport{}}
 }
@@ -54,8 +55,8 @@ func (c *Comparison) SetVoters(voters []uint64) {
 
 func (c *Comparison) counts(id uint64) bool { return id == c.self || slices.Contains(c.voters, id) }
 
-// Add adds a report. It returns false if the replica is not a voter, or has reported this index
-// before.
+// Add records a report. It returns false if the report is from neither a voter nor this replica, or
+// if the sender has already reported this index.
 func (c *Comparison) Add(r ChainReport) bool {
 	if _, known := c.at(r.RaftID, r.Index); known || !c.counts(r.RaftID) {
 		return false
@@ -77,7 +78,8 @@ func (c *Comparison) at(id, index uint64) (Chain, bool) {
 	return Chain{}, false
 }
 
-// Contradicts returns this replica's own report for the index of r, if its chain hash differs.
+// Contradicts reports whether this replica has a different chain hash than r at the same index. own
+// is this replica's report.
 func (c *Comparison) Contradicts(r ChainReport) (own ChainReport, ok bool) {
 	chain, known := c.at(c.self, r.Index)
 	return ChainReport{RaftID: c.self, Index: r.Index, Chain: chain}, known && chain != r.Chain
@@ -89,10 +91,10 @@ type Verdict struct {
 	Differ []uint64
 	// Index is the newest index at which they were compared.
 	Index uint64
-	// Outvoted means that a majority agrees on other data, so this replica is damaged. Differ is
-	// that majority.
+	// Outvoted is set if a majority agrees on different data, which means that this replica is
+	// damaged. Differ then lists that majority.
 	Outvoted bool
-	// Confirmed means that this replica and others with the same data are a majority.
+	// Confirmed is set if some replica differs, but a majority has the same data as this one.
 	Confirmed bool
 }
 
@@ -123,8 +125,8 @@ func (c *Comparison) Verdict() Verdict {
 	return v
 }
 
-// sides returns the replicas that agree with own, including this one, and the largest group that
-// agrees on a different chain hash.
+// sides returns the voters that agree with own, and the largest set of voters that agree on a
+// different chain hash.
 func (c *Comparison) sides(own ChainReport) (same, others []uint64) {
 	sides := map[Chain][]uint64{}
 	for _, id := range c.voters {

@@ -93,7 +93,7 @@ func TestReplicasCompareTheirState(t *testing.T) {
 	}
 }
 
-// A leader cannot know later entries than its own.
+// A Clock is invalid if it refers to its own entry or a later one.
 func TestInvalidClockIsIgnored(t *testing.T) {
 	for _, c := range []clock{{Leader: 1, Index: 1}, {Leader: 1, Replicas: []Replica{{1, 1}}}, {Leader: 1, Replicas: []Replica{{1, 1 << 60}}}} {
 		b := NewBroker()
@@ -145,8 +145,8 @@ func TestVerdict(t *testing.T) {
 	}
 }
 
-// Replica 3 is replaced by 13, first a learner. Its data is compared from the beginning, and the reports
-// of 3 no longer count.
+// Replica 3 is replaced by replica 13, which starts as a learner. The data of 13 is compared from
+// the start, and the reports of 3 no longer count.
 func TestComparisonAfterAReplacement(t *testing.T) {
 	a, b := Chain{1}, Chain{2}
 	old, learner := NewComparison(1, []uint64{1, 2, 3}), NewComparison(13, []uint64{1, 2, 3})
@@ -172,7 +172,8 @@ func TestComparisonAfterAReplacement(t *testing.T) {
 	}
 }
 
-// The memory for the reports of a replica is limited, and they do not replace those of others.
+// Only a limited number of reports is kept per replica, and one replica's reports never evict
+// another's.
 func TestComparisonIsBounded(t *testing.T) {
 	c := NewComparison(1, []uint64{1, 2, 3})
 	c.Add(ChainReport{RaftID: 1, Index: 1})

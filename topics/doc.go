@@ -1,13 +1,13 @@
 // Package topics implements topics on replicated logs.
 //
-// Catalogue is the state machine of the catalogue group: the topics and nodes of a cluster.
-// Broker is the state machine of a data shard: it assigns offsets to published batches, and
-// recognises duplicates. Forwarder sends a node's requests to a group's leader, whose Leader
-// puts them into log entries. Reader reads the stored batches of a partition. Expiry finds those
-// that are no longer kept.
+// Catalogue is the state machine of the catalogue group, which stores the topics and nodes of a
+// cluster. Broker is the state machine of a data shard: it assigns offsets to published batches and
+// recognises duplicates. Forwarder sends a node's requests to a group's leader, where Leader puts
+// them into log entries. Reader reads the stored batches of a partition. Expiry finds the batches
+// that have exceeded their topic's retention.
 //
-// All except Reader and Expiry are deterministic and have no goroutine, clock, lock or logger. The
-// caller protects the objects of a group with one lock.
+// All of these except Reader and Expiry are deterministic and have no goroutine, clock, lock or
+// logger. The caller protects the objects of a group with one lock.
 //
 // A publish passes through NewPublish, Forwarder.Submit, Leader.Receive, Leader.NextEntry,
 // Broker.Apply on every replica, and Forwarder.Results.

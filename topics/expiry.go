@@ -9,49 +9,50 @@ import (
 	"github.com/wiber/wiber/member/sim/planted"
 )
 
-// Expiry finds the messages of a shard that its topics' retention does not keep, and has the
-// Leader remove them. It looks only at partitions that have changed, and at those whose oldest
-// message may have expired. Every replica has one, so that a new leader can continue at once.
+// Expiry finds the messages of a shard that exceed their topic's retention, and asks the Leader to
+// remove them. It checks only partitions that have changed or whose oldest message may have
+// expired. Every replica runs an Expiry, so that a new leader can take over immediately.
 //
-// It is for one goroutine. It takes the shard's lock for each partition, and reads the log
-// without it.
+// Expiry is not safe for concurrent use. It takes the shard's lock for each partition, and reads
+// the log without holding the lock.
 type Expiry struct {
 	reader   *Reader
 	leader   *Leader
 	defaults Retention
-	term     uint64   // of the Leader at the last Run
-	changed  []Stream // partitions to look at
-	// due has the time at which to look at a partition again, by a clock that is never adjusted.
-	// queue has the same in order, and entries that no longer apply.
+	term     uint64   // the Leader's term at the last Run
+	changed  []Stream // partitions to check in the next Run
+	// due is the monotonic time at which each partition must be checked again. queue orders these
+	// times. It may also contain stale entries, which no longer match due.
 	due   map[Stream]time.Duration
 	queue expiryQueue
 }
 
-// NewExpiry returns the Expiry of a shard. defaults apply to topics without own limits.
+// NewExpiry returns the Expiry of a shard. defaults applies to topics that set no limits of their
+// own.
 func NewExpiry(r *Reader, l *Leader, defaults Retention) *Expiry {
 	return &Expiry{reader: r, leader: l, defaults: defaults, due: map[Stream]time.Duration{}}
 }
 
 const (
-	// lookAgain is the time after which a partition is looked at again if it has expired messages:
-	// this node may not lead the shard, or the command may be lost.
+	// lookAgain is the delay before a partition with expired messages is checked again. The retry is
+	// needed because this node may not be the leader, or the Trim command may be lost.
 	lookAgain = time.Minute
 	// maxScanned limits the number of batches that are removed from a partition at once.
 	maxScanned = 1 << 20
 	// locatedAtOnce is the number of positions that are looked up at once. Each lookup takes longer if
 	// the log has many files.
 	locatedAtOnce = 1024
-	// retentionSlack determines the size of the steps in which messages are removed: a partition
-	// may exceed its limits by a retentionSlack-th.
+	// retentionSlack lets a partition exceed its size and message limits by 1/retentionSlack, so that
+	// messages are removed in larger steps.
 	retentionSlack = 16
 )
 
-// Changed has the next Run look at a partition, because its topic's settings have changed.
+// Changed schedules a partition for the next Run. Call it when the topic's settings have changed.
 func (x *Expiry) Changed(s Stream) { x.changed = append(x.changed, s) }
 
-// Run looks at the partitions for which it is time; now is the time of a clock that is never
-// adjusted. It reports whether the Leader has something to write. An error concerns some
-// partitions, which are looked at again later.
+// Run checks the partitions that have changed or are due at now, which is a monotonic time. It
+// reports whether the Leader has an entry to write. An error affects only some partitions, and they
+// are checked again later.
 func (x *Expiry) Run(now time.Duration) (pending bool, err error) {
 	x.reader.mu.Lock()
 	x.changed = append(x.changed, x.reader.broker.takeTouched()...)
@@ -78,7 +79,7 @@ func (x *Expiry) Run(now time.Duration) (pending bool, err error) {
 		x.changed = x.changed[1:]
 		c, lerr := x.look(s, x.keep(s), now)
 		if lerr != nil {
-			err = fmt.Errorf("find expired messages: %w", lerr) // the others are not affected
+			err = fmt.Errorf("find expired messages: %w", lerr) // continue with the other partitions
 		}
 		if c.First > c.From {
 			cuts = append(cuts, c)
@@ -98,8 +99,10 @@ func (x *Expiry) keep(s Stream) Retention {
 	return t.Spec.Retention.Or(x.defaults)
 }
 
-// current removes the cuts of partitions whose limits have changed since. The shard has confirmed
-// the change only if this node's copy of the catalogue has it. It is called under the shard's lock.
+// current drops the cuts whose partitions' limits have changed since the cuts were computed, and
+// schedules those partitions again. It drops all cuts if this node's copy of the catalogue is
+// behind the shard's log, because the copy may then lack a confirmed change. The caller must hold
+// the shard's lock.
 func (x *Expiry) current(cuts []Cut) []Cut {
 	behind := x.leader.o.View.Version() < x.reader.broker.seen
 	return slices.DeleteFunc(cuts, func(c Cut) bool {
@@ -141,7 +144,7 @@ func (x *Expiry) look(s Stream, keep Retention, now time.Duration) (Cut, error) 
 
 func exceeds(n, limit uint64) bool { return limit > 0 && n > limit && n-limit > limit/retentionSlack }
 
-// again looks at a partition again at a time, or earlier.
+// again schedules a partition to be checked no later than at.
 func (x *Expiry) again(s Stream, at time.Duration) {
 	if due, ok := x.due[s]; !ok || at < due {
 		x.due[s] = at
@@ -149,8 +152,8 @@ func (x *Expiry) again(s Stream, at time.Duration) {
 	}
 }
 
-// cut returns the cut after the last batch that is not kept. Messages with timestamps up to
-// expired are too old.
+// cut returns the Cut that removes all batches that exceed the limits in keep. Messages with a
+// timestamp at or below expired are too old.
 func (x *Expiry) cut(s Stream, e Extent, keep Retention, expired uint64) (Cut, error) {
 	c := Cut{Stream: s, From: e.First, First: e.First, keep: keep}
 	above := func(n, limit uint64) bool { return limit > 0 && n >= limit }
@@ -178,8 +181,8 @@ func (x *Expiry) cut(s Stream, e Extent, keep Retention, expired uint64) (Cut, e
 	return c, nil
 }
 
-// trim adds cuts to the next entry, and reports whether there is one to write. ages is set if
-// messages of the shard expire by age.
+// trim queues cuts for the next entry, and reports whether it queued any. ages says whether the
+// shard has messages that will expire later.
 func (l *Leader) trim(cuts []Cut, ages bool) bool {
 	if l.term == 0 {
 		return false
@@ -191,9 +194,9 @@ func (l *Leader) trim(cuts []Cut, ages bool) bool {
 	return len(cuts) > 0
 }
 
-// expired returns the highest timestamp of messages that are older than age, by both the
-// timestamps and the time that has passed in the shard; 0 if age is 0. left is the approximate
-// time until the message with the timestamp oldest expires.
+// expired returns the highest timestamp whose messages are older than age, or 0 if age is 0. A
+// message must be that old both by its timestamp and by the shard's elapsed time. left estimates
+// the time until the message with the timestamp oldest expires.
 func (l *Leader) expired(age, oldest uint64) (ts uint64, left time.Duration) {
 	if age == 0 {
 		return 0, 0
@@ -221,16 +224,16 @@ func (l *Leader) expired(age, oldest uint64) (ts uint64, left time.Duration) {
 	return ts, time.Duration(min(max(wait, age/sampleSpacing, second), maxWaitUS)) * time.Microsecond
 }
 
-// maxWaitUS prevents an overflow of a time.Duration: 30 years.
+// maxWaitUS caps a wait at about 30 years, so that it fits into a time.Duration.
 const maxWaitUS = 1e15
 
-// expiryEntry is a partition to look at.
+// expiryEntry is a scheduled check of a partition.
 type expiryEntry struct {
 	Stream
 	at time.Duration
 }
 
-// expiryQueue is a heap.
+// expiryQueue is a min-heap ordered by time.
 type expiryQueue []expiryEntry
 
 func (q expiryQueue) Len() int           { return len(q) }

@@ -8,7 +8,7 @@ import (
 	"time"
 )
 
-// stored is a message of the plain map that TestTrimmedBrokerEqualsMap compares a Broker with.
+// stored is a message in the reference map of TestTrimmedBrokerEqualsMap.
 type stored struct {
 	value string
 	bytes uint64
@@ -161,7 +161,7 @@ func TestAgeNeedsTimestampAndElapsedTime(t *testing.T) {
 	for _, c := range []struct {
 		name       string
 		wrong      int64 // error of the clock when the message is written
-		later      int64 // and afterwards
+		later      int64 // error of the clock after that
 		passed     int64
 		first      uint64
 		restarting bool
@@ -219,7 +219,8 @@ func TestNewLeaderRemovesExpiredMessagesAtOnce(t *testing.T) {
 	}
 }
 
-// The message follows the last clock sample within a second, and no entry follows it.
+// A shard's last message expires on time, even if it was written less than a second after the last
+// clock sample and so has no sample of its own.
 func TestLastMessageOfAShardExpiresOnTime(t *testing.T) {
 	e := newExpiring(t, Retention{AgeUS: 2e6})
 	s := stream(e.topic("a", nil), 0)
@@ -230,7 +231,8 @@ func TestLastMessageOfAShardExpiresOnTime(t *testing.T) {
 	}
 }
 
-// A quiet shard writes a Clock each hour while messages can expire, so that time passes in it.
+// An idle shard writes a Clock every hour while it has messages that can expire, so that its
+// elapsed time advances.
 func TestQuietShardExpires(t *testing.T) {
 	e := newExpiring(t, Retention{})
 	s := stream(e.topic("a", func(s *Spec) { s.AgeUS = 24 * 3600e6 }), 0)
@@ -246,7 +248,7 @@ func TestQuietShardExpires(t *testing.T) {
 	}
 }
 
-// The age of a sample determines the distance to its neighbours.
+// Older samples are further apart, so their number stays small.
 func TestClockSamplesAreFew(t *testing.T) {
 	var l clockSamples
 	const day = 24 * 3600 * second
@@ -285,7 +287,7 @@ func TestTrimOnlyRemoves(t *testing.T) {
 		first uint64
 	}{
 		{Cut{Stream: s, From: 0, First: 2, Bytes: 2 * size, Oldest: 7}, 2},
-		{Cut{Stream: s, From: 0, First: 3, Bytes: 3 * size, Oldest: 7}, 2},     // computed before the last one
+		{Cut{Stream: s, From: 0, First: 3, Bytes: 3 * size, Oldest: 7}, 2},     // computed before the previous cut was applied
 		{Cut{Stream: s, From: 2, First: 1, Bytes: 0, Oldest: 7}, 2},            // backwards
 		{Cut{Stream: s, From: 2, First: 6, Bytes: 3 * size, Oldest: 0}, 2},     // above the next offset
 		{Cut{Stream: s, From: 2, First: 3, Bytes: 4 * size, Oldest: 7}, 2},     // more bytes than there are
@@ -305,8 +307,8 @@ func TestTrimOnlyRemoves(t *testing.T) {
 	}
 }
 
-// A leader whose copy of the catalogue is behind does not remove messages: the limits that it knows
-// may have been removed.
+// A leader whose copy of the catalogue is behind does not remove messages, because the limits in
+// that copy may have been lifted since.
 func TestOlderCatalogueRemovesNothing(t *testing.T) {
 	e := newExpiring(t, Retention{})
 	s := stream(e.topic("a", func(s *Spec) { s.Messages = 1 }), 0)
@@ -325,7 +327,7 @@ func TestOlderCatalogueRemovesNothing(t *testing.T) {
 	}
 }
 
-// expiringLock is the lock of a shard in which messages expire while a reader does not hold it.
+// expiringLock is a shard lock that expires messages while the reader is not holding it.
 type expiringLock struct {
 	sync.Mutex
 	turns  int
@@ -339,8 +341,8 @@ func (l *expiringLock) Lock() {
 	}
 }
 
-// Read ends before messages that expire while it looks up positions, so that its caller sees the
-// gap.
+// If messages expire while Read is looking up positions, Read stops before them, so that its caller
+// notices the gap.
 func TestReadHasNoGaps(t *testing.T) {
 	g := newGroup(t)
 	s := stream(g.topic("a", nil), 0)
@@ -362,8 +364,8 @@ func TestReadHasNoGaps(t *testing.T) {
 	}
 }
 
-// A new cluster keeps restored messages for the whole age of their topic's retention, although they
-// are older.
+// A new cluster keeps restored messages for the topic's full retention age, even if their
+// timestamps are older than that.
 func TestRestoredMessagesDoNotExpireAtOnce(t *testing.T) {
 	e := newExpiring(t, Retention{AgeUS: 1000e6})
 	s := stream(e.topic("a", nil), 0)

@@ -88,7 +88,8 @@ func TestGoldenMessages(t *testing.T) {
 	golden(t, "closed.hex", EncodeClosed(nil, ClosedTimestamp{Term: 3, After: 1795341600000000, TS: 1795341600123456}), "raise messageVersion")
 }
 
-// Logs of the previous version can be read: that version has no Replace, and is the same otherwise.
+// Logs in the previous entry version can be read. That version differs only in lacking the Replace
+// command.
 func TestPreviousEntryVersionCanBeRead(t *testing.T) {
 	for version, readable := range map[byte]bool{oldestEntryVersion - 1: false, oldestEntryVersion: true, entryVersion: true, entryVersion + 1: false} {
 		data := goldenEntry(t)

@@ -6,16 +6,16 @@ import (
 	"github.com/wiber/wiber/topics/fifo"
 )
 
-// errQueueFull means that a request was not accepted, and so certainly not written: too many
-// are waiting for the group's leader.
+// errQueueFull means that too many requests are waiting for the group's leader. The request was not
+// accepted, so it was certainly not written.
 var errQueueFull = errors.New("topics: too many requests are waiting for the shard's leader: try again")
 
 type forwarderLimits struct {
-	window       int // unanswered requests; at most rememberedResults
-	windowBytes  int // the bodies of unanswered requests, which may have to be sent again
-	queueBytes   int // the bodies of requests that were not sent yet
-	messageBytes int // the bodies that Outgoing returns at once; a larger one is returned alone
-	resendTicks  int // all unanswered requests are sent again after so many ticks without an answer
+	window       int // number of unanswered requests; at most rememberedResults
+	windowBytes  int // total size of unanswered requests, which are kept for resending
+	queueBytes   int // total size of requests that were not sent yet
+	messageBytes int // total size that Outgoing returns at once; a larger request is returned alone
+	resendTicks  int // ticks without an answer before all unanswered requests are resent
 }
 
 // Completion is an answered request.
@@ -24,10 +24,9 @@ type Completion struct {
 	Result Result
 }
 
-// Forwarder sends a node's requests to a group's leader, in order. Each request that was sent
-// is applied and answered exactly once: after a disconnect or a change of the leader all
-// unanswered requests are sent again, and the leader recognises repetitions by their sequence
-// numbers.
+// Forwarder sends a node's requests to a group's leader, in order. Each request that was sent is
+// applied and answered exactly once. After a disconnect or a leader change, the Forwarder resends
+// all unanswered requests, and the leader recognises duplicates by their sequence numbers.
 //
 // It is not safe for concurrent use.
 type Forwarder struct {
@@ -41,9 +40,9 @@ type Forwarder struct {
 	windowBytes  int
 
 	waiting      fifo.Queue[waiting] // requests without a sequence number
-	firstTicket  uint64              // of the first waiting request
+	firstTicket  uint64              // ticket of the first waiting request
 	waitingBytes int
-	waitingLive  int // not withdrawn
+	waitingLive  int // number of waiting requests that were not withdrawn
 
 	sending
 	completions []Completion // reused by every Results
@@ -52,7 +51,7 @@ type Forwarder struct {
 // sending is the progress of sending the window to the current leader.
 type sending struct {
 	cursor  uint64 // the next sequence number to send; base <= cursor <= next
-	paused  bool   // until the next tick
+	paused  bool   // send nothing until the next tick
 	quiet   int    // ticks since the last answer
 	backoff int    // how often resendTicks was doubled
 	resent  uint64 // requests below this sequence number were sent again since the last tick
@@ -70,10 +69,10 @@ type waiting struct {
 	withdrawn bool
 }
 
-// NewForwarder returns the Forwarder of a new forwarding session. If there is no
-// answer for resendTicks ticks, it sends all unanswered requests again, and then after twice
-// that time, up to 8 times. windowBytes limits the unanswered requests, queueBytes those that
-// were not sent yet.
+// NewForwarder returns the Forwarder of a new forwarding session. If no answer arrives for
+// resendTicks ticks, it resends all unanswered requests. The interval doubles after each resend, up
+// to 8 times resendTicks. windowBytes limits the total size of unanswered requests, and queueBytes
+// the total size of unsent ones.
 func NewForwarder(session ForwardingSession, resendTicks, windowBytes, queueBytes int) *Forwarder {
 	return &Forwarder{
 		session: session, limits: forwarderLimits{rememberedResults, windowBytes, queueBytes, 1 << 20, resendTicks},
@@ -81,8 +80,8 @@ func NewForwarder(session ForwardingSession, resendTicks, windowBytes, queueByte
 	}
 }
 
-// Submit adds a request to the queue. The Completion has the token; Withdraw needs the
-// ticket. r.Body must not be changed later.
+// Submit queues a request. token is returned in the request's Completion. The ticket can be passed
+// to Withdraw. r.Body must not be modified after the call.
 func (f *Forwarder) Submit(r Request, token uint64) (ticket uint64, err error) {
 	size := len(r.Body) + requestOverhead
 	if f.waitingBytes > 0 && f.waitingBytes+size > f.limits.queueBytes {
@@ -95,8 +94,9 @@ func (f *Forwarder) Submit(r Request, token uint64) (ticket uint64, err error) {
 	return ticket, nil
 }
 
-// Withdraw removes a request that was never sent, so it is certainly not written. It returns
-// false if the request was sent: then its outcome is unknown until its Completion.
+// Withdraw removes a request that has not been sent, which guarantees that it is never written. It
+// returns false if the request was already sent; its outcome is then unknown until its Completion
+// arrives.
 func (f *Forwarder) Withdraw(ticket uint64) bool {
 	if ticket < f.firstTicket || ticket-f.firstTicket >= uint64(f.waiting.Len()) {
 		return false
@@ -120,11 +120,12 @@ func (f *Forwarder) SetLeader(leader, term uint64) {
 	f.Broken()
 }
 
-// Broken reports that sent requests may be lost: all unanswered ones are sent again.
+// Broken tells the Forwarder that sent requests may have been lost. It then resends all unanswered
+// requests.
 func (f *Forwarder) Broken() { f.sending = sending{cursor: f.base} }
 
-// Outgoing returns the next requests to send, and the leader. After any other call, call it
-// until it returns no requests.
+// Outgoing returns the next requests to send and the leader to send them to. After calling any
+// other method, call Outgoing until it returns no requests.
 func (f *Forwarder) Outgoing() (to uint64, requests []Request) {
 	if f.leader == 0 || f.paused {
 		return 0, nil
@@ -198,8 +199,9 @@ func (f *Forwarder) grow() {
 	}
 }
 
-// Results completes requests, in any order. It ignores results for another start of
-// the node, and repeated ones. The completions are valid until the next call.
+// Results completes the requests that results belong to, which may be in any order. It ignores
+// duplicate results and results for another session. The returned slice is valid until the next
+// call.
 func (f *Forwarder) Results(to ForwardingSession, results []Result) []Completion {
 	f.completions = f.completions[:0]
 	if to != f.session {
@@ -224,9 +226,10 @@ func (f *Forwarder) Results(to ForwardingSession, results []Result) []Completion
 	return f.completions
 }
 
-// Nack continues with the request that the leader expects. The leader sends a nack for every
-// message after a gap, so further ones are ignored until the next tick. If the leader is busy,
-// or still has to apply answered requests, sending continues at the next tick.
+// Nack resumes sending at the request that the leader expects. The leader sends a nack for every
+// message after a gap, so further nacks for the resent requests are ignored until the next tick. If
+// the leader is busy, or has not yet applied requests that were already answered, sending pauses
+// until the next tick.
 func (f *Forwarder) Nack(to ForwardingSession, n Nack) {
 	if to != f.session || n.Expect >= f.cursor {
 		return

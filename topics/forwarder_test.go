@@ -17,7 +17,7 @@ func submit(t *testing.T, f *Forwarder, token uint64) (ticket uint64) {
 	return ticket
 }
 
-// sent returns the numbers of all requests from Outgoing.
+// sent drains Outgoing and returns the sequence numbers of the requests.
 func sent(f *Forwarder) (numbers []uint64) {
 	for {
 		_, rs := f.Outgoing()
@@ -78,7 +78,7 @@ func TestUnansweredRequestsAreSentAgainInOrder(t *testing.T) {
 	wantNumbers(t, sent(f))
 	f.Nack(n1, Nack{Expect: 4})
 	wantNumbers(t, sent(f), 4)
-	f.Nack(n1, Nack{Expect: 4}) // of the same gap
+	f.Nack(n1, Nack{Expect: 4}) // a second nack for the same gap
 	wantNumbers(t, sent(f))
 	f.Tick()
 	wantNumbers(t, sent(f))
@@ -86,7 +86,7 @@ func TestUnansweredRequestsAreSentAgainInOrder(t *testing.T) {
 	wantNumbers(t, sent(f), 2, 4)
 	f.Tick()
 	f.Tick()
-	wantNumbers(t, sent(f)) // silence lasts: twice as long
+	wantNumbers(t, sent(f)) // still no answer, so the interval has doubled
 	f.Tick()
 	f.Tick()
 	wantNumbers(t, sent(f), 2, 4)
@@ -118,11 +118,11 @@ func TestOneResendPerGap(t *testing.T) {
 	wantNumbers(t, sent(f), 9)
 	submit(t, f, 9)
 	wantNumbers(t, sent(f), 10)
-	f.Nack(n1, Nack{Expect: 9}) // another gap, in what was sent later
+	f.Nack(n1, Nack{Expect: 9}) // a new gap, among the requests sent later
 	wantNumbers(t, sent(f), 9, 10)
 	f.Nack(n1, Nack{Expect: 5})
 	wantNumbers(t, sent(f))
-	f.Tick() // what was sent again is lost, too
+	f.Tick() // the resent requests were lost too
 	f.Nack(n1, Nack{Expect: 5})
 	wantNumbers(t, sent(f), 5, 6, 7, 8, 9, 10)
 }
@@ -139,13 +139,13 @@ func TestNewLeaderCostsOneWindow(t *testing.T) {
 		results  []Result
 		nack     *Nack
 	}
-	var links []message // all take equally long
+	var links []message // all messages have the same delay
 	const delay, breaks, rounds = 7, 5, 200
 	highest, again, allowed, answered := uint64(0), 0, 0, uint64(0)
 	token := uint64(0)
 	f.SetLeader(2, g.term)
 	for now := range breaks * rounds {
-		if now%rounds == rounds-1 { // the leader dies with what is on its way to it and from it
+		if now%rounds == rounds-1 { // the leader dies, and the messages in flight are lost
 			unanswered, _ := f.Pending()
 			allowed += unanswered
 			links = nil
@@ -208,7 +208,7 @@ func TestTheWindowSlidesInOrder(t *testing.T) {
 	}
 	wantNumbers(t, sent(f), 1, 2, 3, 4)
 	f.Results(n1, []Result{{Sequence: 2}, {Sequence: 3}, {Sequence: 4}})
-	wantNumbers(t, sent(f)) // the leader remembers no more than a window
+	wantNumbers(t, sent(f)) // 1 is unanswered, so the window cannot advance
 	f.Results(n1, []Result{{Sequence: 1}})
 	wantNumbers(t, sent(f), 5, 6, 7, 8)
 }

@@ -33,7 +33,7 @@ type group struct {
 	log    *memoryLog
 	now    int64 // the reference time
 	eps    int64
-	raw    int64 // what has passed in truth, in microseconds
+	raw    int64 // the true elapsed time, in microseconds
 	index  uint64
 	term   uint64
 	catIdx uint64

@@ -12,7 +12,7 @@ import (
 type hotIndex struct {
 	segments []*hotSegment // ascending
 	unloaded uint64        // segments up to this one have index files
-	indexed  bool          // there are such segments
+	indexed  bool          // set if any segment has an index file; otherwise unloaded is not valid
 }
 
 type hotSegment struct {
@@ -24,20 +24,20 @@ type hotSegment struct {
 // hotStream has the batches of one stream in one segment, in the order of their offsets.
 type hotStream struct {
 	items []hotItem
-	saved int // the first items, which are in a checkpoint
+	saved int // number of leading items that are already in a checkpoint
 }
 
 // hotEntry is the raft entry that contains a batch.
 type hotEntry struct{ index, term uint64 }
 
-// hotItem is one batch: 32 bytes.
+// hotItem is the position of one batch. It takes 32 bytes.
 type hotItem struct {
 	base   uint64
 	ts     uint64
 	offset uint32 // of the command in the segment
 	length uint32 // of the command
 	count  uint32
-	entry  uint32 // in hotSegment.entries
+	entry  uint32 // index into hotSegment.entries
 }
 
 func (it *hotItem) end() uint64 { return it.base + uint64(it.count) }
@@ -54,7 +54,8 @@ func (h *hotIndex) add(e *Entry, c *Command, p *partition, r *Result) {
 // has reports whether the segment has an index file.
 func (h *hotIndex) has(segment uint64) bool { return h.indexed && segment <= h.unloaded }
 
-// position narrows an offset in a segment. Segments have 64 MiB, or one larger entry.
+// position converts an offset in a segment to 32 bits. It fits because a segment holds at most 64
+// MiB, or a single larger entry.
 func position(offset int64) uint32 {
 	if offset < 0 || offset > math.MaxUint32 {
 		panic("topics: a log segment of more than 4 GiB")
@@ -116,8 +117,8 @@ func (h *hotIndex) oldest(p *partition) (uint64, bool) {
 	return 0, false
 }
 
-// scan returns up to limit batches in ascending order, from the one that contains offset
-// from or the first above it.
+// scan returns up to limit batches in ascending order. It starts at the batch that contains offset
+// from, or at the next batch if there is no such batch.
 func (h *hotIndex) scan(p *partition, from uint64, limit int) (found []Located) {
 	for _, g := range h.segments {
 		items := g.items(p)
@@ -131,7 +132,7 @@ func (h *hotIndex) scan(p *partition, from uint64, limit int) (found []Located) 
 	return found
 }
 
-// scanBack returns up to limit batches with a base below before, the newest first.
+// scanBack returns up to limit batches whose base offset is less than before, newest first.
 func (h *hotIndex) scanBack(p *partition, before uint64, limit int) (found []Located) {
 	for _, g := range slices.Backward(h.segments) {
 		items := g.items(p)
@@ -177,15 +178,15 @@ type Sealed struct {
 	streams []sealedStream
 }
 
-// sealedStream has batches of a stream. They are never modified.
+// sealedStream holds the positions of a stream's batches. The items are never modified.
 type sealedStream struct {
 	Stream
 	items []hotItem
 }
 
-// Seal returns the positions of the batches in a sealed segment, for its index file. All
-// entries of the segment must be applied. Records does most of the work, without the
-// shard's lock.
+// Seal returns the positions of the batches in a sealed segment, for writing its index file. All
+// entries of the segment must be applied. The expensive work is left to Sealed.Records, which does
+// not need the shard's lock.
 func (b *Broker) Seal(segment uint64) Sealed {
 	i := slices.IndexFunc(b.hot.segments, func(g *hotSegment) bool { return g.number == segment })
 	if i < 0 {
@@ -213,6 +214,6 @@ func (s Sealed) Records(to []StreamRecord) []StreamRecord {
 	return to
 }
 
-// Unload removes the positions in all segments up to this one from memory: they have
-// index files.
+// Unload drops the in-memory positions of all segments up to and including this one. These segments
+// must have index files.
 func (b *Broker) Unload(segment uint64) { b.hot.unload(segment) }

@@ -9,24 +9,24 @@ import (
 	"github.com/wiber/wiber/member/sim/planted"
 )
 
-// idTable remembers ids of messages, by a hash over topic, partition and id. Each id has a
-// window, by the shard's elapsed time, in which it is never forgotten. After that it is
-// remembered until there is no room for a new one; then the ids whose windows ended in the
-// earliest second are forgotten first.
+// idTable remembers message ids for deduplication, keyed by a hash of topic, partition and id. Each
+// id has a window, measured in the shard's elapsed time, during which it is never forgotten. After
+// its window, an id is kept until room is needed for a new one. Ids are then forgotten in the order
+// in which their windows ended, one second's worth at a time.
 //
-// Only border determines which ids are forgotten. So this depends on the log, and not on
-// when they are removed from the table.
+// An id counts as forgotten as soon as border passes it, even if it still occupies a slot. The
+// result of a lookup therefore depends only on the log, not on when slots are freed.
 //
-// The table uses open addressing, and needs 40 bytes for each id. A map, from which so many ids
-// are deleted, would need 200.
+// The table uses open addressing and needs 40 bytes per id. A Go map with this many deletions would
+// need 200.
 type idTable struct {
 	slots []idSlot
 	used  int // slots in use, including those of forgotten ids; at most four fifths
-	// border is a second of elapsed time, not after the current one: ids whose windows ended before it
-	// are forgotten.
+	// border is an elapsed time in seconds, never in the future. Ids whose windows ended before
+	// border are forgotten.
 	border  uint64
 	count   uint64     // remembered ids
-	buckets []idBucket // of remembered ids, sorted by second
+	buckets []idBucket // counts of remembered ids, sorted by second
 	// fresh are the ids inserted since the last checkpoint; if there were more than
 	// maxFresh, manyFresh is set and all ids count as fresh.
 	fresh     []idSlot
@@ -35,11 +35,11 @@ type idTable struct {
 
 const maxFresh = 1 << 19
 
-// idSlot is an id, or free.
+// idSlot is a slot of an idTable. It holds one id or is free.
 type idSlot struct {
 	Hash
 	offset uint64 // of the first message with this id
-	expiry uint64 // the end of its window, in microseconds of elapsed time; 0: the slot is free
+	expiry uint64 // end of the id's window, in microseconds of elapsed time; 0 if the slot is free
 }
 
 // idBucket counts the ids whose windows end in the same second.
@@ -56,8 +56,8 @@ func (t *idTable) inWindow(now uint64) bool {
 	return n > 0 && t.buckets[n-1].second >= now/second
 }
 
-// makeRoom forgets ids until fewer than limit are remembered; false if it cannot,
-// because all others are inside their windows.
+// makeRoom forgets ids until fewer than limit remain. It returns false if that is impossible
+// because the remaining ids are still inside their windows.
 func (t *idTable) makeRoom(now, limit uint64) bool {
 	for t.count >= limit {
 		if len(t.buckets) == 0 || t.buckets[0].second >= now/second {
@@ -84,7 +84,7 @@ func (t *idTable) lookup(h Hash) (offset uint64, ok bool) {
 	return s.offset, true
 }
 
-// insert remembers an id that is not remembered. The caller has made room.
+// insert adds an id that is not currently remembered. The caller must have called makeRoom.
 func (t *idTable) insert(s idSlot, limit uint64) {
 	t.grow(limit)
 	t.put(s)
@@ -134,14 +134,14 @@ func (t *idTable) after(i int) int {
 	return 0
 }
 
-// grow makes sure that there is a free slot for another id. When the table has the size that
-// limit needs, it removes the forgotten ids instead of growing.
+// grow makes sure that there is a free slot for another id. Once the table is large enough for
+// limit ids, it frees the slots of forgotten ids instead of growing.
 func (t *idTable) grow(limit uint64) {
 	full := func() bool { return (t.used+1)*5 > len(t.slots)*4 }
 	if !full() {
 		return
 	}
-	// There is room for a sixteenth more than the limit, so that cleaning is rare.
+	// Allow for 1/16 more ids than the limit, so that clean is rarely needed.
 	most := int(limit+limit/16)*5/4 + 64
 	if len(t.slots) >= most {
 		if t.clean(); !full() {
@@ -162,8 +162,8 @@ func (t *idTable) grow(limit uint64) {
 	}
 }
 
-// clean removes the forgotten ids. It begins after a free slot, so that no search for an id
-// crosses the beginning.
+// clean frees the slots of forgotten ids. It starts after a free slot, so that no probe sequence
+// spans the starting point.
 func (t *idTable) clean() {
 	start := slices.IndexFunc(t.slots, func(s idSlot) bool { return s.expiry == 0 })
 	for n := 1; n <= len(t.slots); n++ {
@@ -174,12 +174,12 @@ func (t *idTable) clean() {
 	}
 }
 
-// remove frees a slot, and moves the ids after it that would not be found any more.
+// remove frees slot i, and shifts later ids back where the gap would break their probe sequence.
 func (t *idTable) remove(i int) {
 	t.used--
 	for j := t.after(i); t.slots[j].expiry != 0; j = t.after(j) {
 		home := t.home(&t.slots[j].Hash)
-		// j may move to i only if its home is not between them.
+		// The id at j may move to i only if its home slot is not between i and j.
 		if i <= j && (home <= i || home > j) || i > j && home <= i && home > j {
 			t.slots[i] = t.slots[j]
 			i = j

@@ -15,7 +15,7 @@ func busy(t *testing.T, seed uint64) *group {
 	g := newGroup(t)
 	for i := range 400 {
 		g.pass(rng.Int64N(60_000))
-		g.now -= rng.Int64N(40_000) // a reference that also goes back
+		g.now -= rng.Int64N(40_000) // the reference time sometimes goes back
 		if rng.IntN(20) == 0 {
 			g.now += rng.Int64N(20_000_000) - 10_000_000
 			g.lead(g.term + 1)
@@ -112,8 +112,8 @@ func TestRising(t *testing.T) {
 	}
 }
 
-// Apply ignores commands without the next number of their session, and those of earlier sessions
-// of a node.
+// Apply ignores a command that does not have its session's next sequence number, or that belongs to
+// an earlier session of its node.
 func TestOnlyTheNextNumberCounts(t *testing.T) {
 	b := NewBroker()
 	one := makeBatch(t, 1, "x")
@@ -190,7 +190,7 @@ func TestDedupWindowRunsFromTheFirstWrite(t *testing.T) {
 	}
 	configured := uint64(0)
 	for _, c := range []struct {
-		ts, window uint64 // a new window, if not 0
+		ts, window uint64 // window, if not 0, changes the topic's dedupWindow
 		id         string
 		duplicate  bool
 		code       Code
@@ -199,10 +199,10 @@ func TestDedupWindowRunsFromTheFirstWrite(t *testing.T) {
 		{1_000_001, 0, "a", true, OK},
 		{3_400_000, 0, "a", true, OK},
 		{3_999_999, 0, "b", false, Busy},
-		{4_000_000, 10, "b", false, OK}, // the shorter window counts for this one
+		{4_000_000, 10, "b", false, OK}, // the shorter window applies to this id
 		{4_999_999, 0, "a", false, Busy},
 		{5_000_000, 5_000_000, "a", false, OK},
-		{5_000_001, 10, "b", false, Busy}, // and not for one that was written before
+		{5_000_001, 10, "b", false, Busy}, // but not to an id that was written earlier
 		{9_999_999, 0, "a", true, OK},
 		{10_999_999, 0, "b", false, Busy},
 		{11_000_000, 0, "b", false, OK},

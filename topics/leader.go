@@ -13,8 +13,8 @@ import (
 	"github.com/wiber/wiber/topics/fifo"
 )
 
-// CatalogueView is the node's copy of the catalogue, as a shard's Leader needs it. It is called
-// under the shard's lock, and may only take the catalogue's.
+// CatalogueView gives a shard's Leader access to the node's copy of the catalogue. Its methods are
+// called with the shard's lock held, and must take no lock other than the catalogue's.
 type CatalogueView interface {
 	// Version returns the applied index.
 	Version() uint64
@@ -26,10 +26,10 @@ type CatalogueView interface {
 type LeaderOptions struct {
 	// ID is this node's raft id.
 	ID uint64
-	// Replicas returns how much of the log each replica has on disk; nil: unknown. It is called
-	// under the group's lock.
+	// Replicas returns how much of the log each replica has on disk. It is called with the group's
+	// lock held, and may be nil.
 	Replicas func() []Replica
-	// NoSpace reports whether publishes must be refused because disks are full; nil: never.
+	// NoSpace reports whether publishes must be refused because disks are full. It may be nil.
 	NoSpace func() bool
 	// Machine is the group's *Broker or *Catalogue.
 	Machine Machine
@@ -38,8 +38,8 @@ type LeaderOptions struct {
 	// Reference returns the cluster's reference time and its maximum error, in microseconds. The
 	// error is -1 if the clock is not synchronised.
 	Reference func() (us, eps int64)
-	// Raw is timesvc.Clock.Raw of this node. It measures the elapsed time, because it is never
-	// adjusted.
+	// Raw is this node's timesvc.Clock.Raw. That clock is never adjusted, so the Leader uses it to
+	// measure elapsed time.
 	Raw func() (elapsed time.Duration, epoch uint32)
 	// DedupIDs is the cluster's dedupIds (default 1,000,000). The leader writes it into the log
 	// if the log has another value.
@@ -47,8 +47,8 @@ type LeaderOptions struct {
 	// EntryBytes is the maximum size of an entry with more than one command (default 1 MiB). A
 	// higher value increases throughput and latency.
 	EntryBytes int
-	// QueueBytes is the maximum size of waiting requests (default 64 MiB). Further ones are
-	// refused with a Nack that is Busy.
+	// QueueBytes is the maximum total size of waiting requests (default 64 MiB). Further requests are
+	// refused with a Nack that has Busy set.
 	QueueBytes int
 }
 
@@ -75,32 +75,32 @@ func (o LeaderOptions) withDefaults() (LeaderOptions, error) {
 // requestOverhead is added to the size of a request's body in all limits.
 const requestOverhead = 96
 
-// A leader writes a Clock
-//   - to let the replicas compare their state: as the first command of a term, clockSoonestUS
-//     after its beginning if there is no other command, and then within compareEvery of any
-//     other command;
-//   - to let time pass, if something can be forgotten: clockLatestUS after the last entry. An
-//     entry cannot contain much more time, and time that is not in the log is lost at the end
-//     of the term.
+// A leader writes a Clock command for two reasons:
+//   - To let the replicas compare their state. Every term starts with a Clock, which is written
+//     after clockSoonestUS if no other command arrives first. Later, a Clock follows within
+//     compareEvery of any other command.
+//   - To advance the elapsed time while anything can expire. An idle leader writes a Clock
+//     clockLatestUS after its last entry, because one entry cannot record much more time, and time
+//     that is not in the log is lost when the term ends.
 const (
 	clockSoonestUS = 1_000_000
 	clockLatestUS  = 3600 * 1_000_000
 	compareEvery   = time.Minute
 )
 
-// clocksApartUS is more than two synchronised clocks can differ: a day.
+// clocksApartUS is one day, a safe upper bound for the difference between two synchronised clocks.
 const clocksApartUS = 24 * 3600 * 1_000_000
 
-// Leader accepts the requests to a group on the node that leads it. It accepts those of each
-// forwarding session in order, assigns timestamps, and puts them into log entries. It is
-// protected by the same lock as its machine.
+// Leader handles a group's requests on the node that leads the group. It accepts the requests of
+// each forwarding session in order, assigns timestamps, and puts the requests into log entries. It
+// is protected by the same lock as its state machine.
 type Leader struct {
 	o      LeaderOptions
 	broker *Broker // nil for the catalogue
 	term   uint64  // 0: not leading
 
 	inbound []*inbound // sorted by raft id
-	turn    int        // index in inbound of the next request
+	turn    int        // round-robin position in inbound
 	queued  int        // size of the waiting requests
 	stamper timesvc.Stamper
 	given   int64 // the newest timestamp in an entry; closed timestamps may be above it
@@ -109,14 +109,14 @@ type Leader struct {
 	first    bool          // there is no entry of this term yet
 	clocked  time.Duration // time of the last Clock of this term, by Raw
 	formed   time.Duration // time of the last entry of this term, or of its beginning
-	epoch    uint32        // of clocked and formed
+	epoch    uint32        // the epoch of Raw in which clocked and formed were read
 
 	// Only for a shard:
 	catalogue  uint64            // version of the node's copy of the catalogue
 	configured map[uint64]uint64 // by uid: the generation that was proposed in this term
 	limits     bool              // DedupIDs was checked in this term
 	cuts       []Cut             // for the next entry
-	ages       bool              // messages will expire by age, so time must pass
+	ages       bool              // messages will expire by age, so elapsed time must keep advancing
 }
 
 // inbound has the waiting requests of a forwarding session.
@@ -137,16 +137,17 @@ func NewLeader(o LeaderOptions) (*Leader, error) {
 	return l, nil
 }
 
-// Reset begins a term in which this node leads the group, or, with term 0, ends its leadership.
-// Waiting requests are dropped: their nodes send them again.
+// Reset begins a term in which this node leads the group. A term of 0 ends its leadership. Waiting
+// requests are dropped; the nodes that sent them will resend them.
 func (l *Leader) Reset(term uint64) {
 	*l = Leader{o: l.o, broker: l.broker, term: term, first: term != 0, configured: map[uint64]uint64{}}
 	l.formed, l.epoch = l.o.Raw()
 	l.clocked = l.formed
 }
 
-// passed returns the microseconds since the last entry of this term, or since its beginning, and
-// the current time. Time that the machine was suspended is not included.
+// passed returns the microseconds since the last entry of this term, or since the start of the term
+// if there is no entry yet. It also returns the current time of Raw. Time during which the host was
+// suspended is not counted.
 func (l *Leader) passed() (us uint32, now time.Duration) {
 	now, epoch := l.o.Raw()
 	if epoch != l.epoch {
@@ -162,9 +163,9 @@ func (l *Leader) look() {
 	}
 }
 
-// Receive accepts requests with consecutive sequence numbers. answers has the results of those
-// that were already applied. It ignores others that it already has. If a request is missing, or
-// cannot be accepted now, it returns a nack.
+// Receive queues requests with consecutive sequence numbers. For requests that were already
+// applied, it returns the results in answers. It ignores requests that are already queued or
+// proposed. It returns a nack if there is a gap, or if it cannot accept a request now.
 func (l *Leader) Receive(from ForwardingSession, requests []Request) (answers []Result, nack *Nack) {
 	if l.term == 0 || from.RaftID == 0 || len(requests) == 0 {
 		return nil, nil
@@ -204,8 +205,8 @@ func (l *Leader) Receive(from ForwardingSession, requests []Request) (answers []
 	return answers, nil
 }
 
-// session returns the queue of a session, or nil if the node has restarted since. A new
-// session replaces the earlier one of the node, whose results are not needed any more.
+// session returns the queue of a session, or nil if the node has since restarted. A node's new
+// session replaces its previous one, whose results are no longer needed.
 func (l *Leader) session(from ForwardingSession) *inbound {
 	i, ok := slices.BinarySearchFunc(l.inbound, from.RaftID, func(s *inbound, id uint64) int { return cmp.Compare(s.from.RaftID, id) })
 	if !ok {
@@ -247,7 +248,8 @@ func (l *Leader) Tick() {
 	}
 }
 
-// Pending reports whether NextEntry would return an entry. If so, the Host must be woken.
+// Pending reports whether NextEntry would return an entry. If it would, the caller must wake the
+// raftnode.Host.
 func (l *Leader) Pending() bool {
 	if l.term == 0 {
 		return false
@@ -264,9 +266,9 @@ func (l *Leader) Pending() bool {
 	return false
 }
 
-// knows reports whether the node's copy of the catalogue is new enough for a request: at least
-// as new as the one that resolved the topic's name, and as the settings in the shard's log. An
-// older copy may contain deleted topics.
+// knows reports whether the node's copy of the catalogue is new enough for a request. The copy must
+// be at least as new as the one that resolved the topic's name, and as the settings in the shard's
+// log. An older copy may still contain deleted topics.
 func (l *Leader) knows(r Request) bool {
 	if l.broker == nil {
 		return true
@@ -306,7 +308,7 @@ func (l *Leader) NextEntry(term uint64) []byte {
 	}
 	l.join(&f)
 	if cap(f.data)-len(f.data) > len(f.data)/2 {
-		return slices.Clone(f.data) // the log keeps it in memory
+		return slices.Clone(f.data) // drop the spare capacity, because the log keeps the entry in memory
 	}
 	return f.data
 }
@@ -329,8 +331,9 @@ func (f *forming) lookup(uid uint64) (*Topic, bool) {
 	return &f.topic, f.topic.UID == uid && uid != 0
 }
 
-// command appends a command. Only publishes get a new timestamp, because each one increases the
-// next by at least a microsecond, so it could get ahead of the clock.
+// command appends a command to the entry. In a shard, only publishes get a new timestamp: each new
+// timestamp is at least a microsecond above the previous one, so assigning too many would run ahead
+// of the clock.
 func (f *forming) command(k Kind, from ForwardingSession, sequence, lamport uint64, body []byte) {
 	if f.data == nil && f.l.first {
 		f.l.clock(f)
@@ -341,7 +344,8 @@ func (f *forming) command(k Kind, from ForwardingSession, sequence, lamport uint
 	stamper := &f.l.stamper
 	s := Stamp{TS: uint64(f.l.given), Eps: timesvc.Unsynchronised, Lamport: stamper.Lamport()}
 	if !k.repeatsStamp() {
-		// The node that accepted the message has checked it with its own clock.
+		// The node that accepted the message has already checked the Lamport time against its own
+		// clock.
 		stamper.Merge(min(lamport, timesvc.LamportLimit(f.us+clocksApartUS, stamper.Lamport())))
 		next := stamper.Next(f.us, f.eps)
 		s = Stamp{TS: uint64(next.TS), Eps: next.Eps, Lamport: next.Lamport}
@@ -350,7 +354,7 @@ func (f *forming) command(k Kind, from ForwardingSession, sequence, lamport uint
 	f.data = AppendCommand(f.data, Command{Kind: k, Session: from, Sequence: sequence, Stamp: s, Body: body})
 }
 
-// begin begins an entry whose first command has a body of this size.
+// begin starts a new entry. first is the body size of its first command.
 func (l *Leader) begin(first int) []byte {
 	passed, now := l.passed()
 	l.formed = now
@@ -379,7 +383,7 @@ func (l *Leader) clock(f *forming) {
 	l.clocked = l.formed
 }
 
-// join adds waiting requests, one of each session in turn.
+// join adds waiting requests to the entry, taking one from each session in turn.
 func (l *Leader) join(f *forming) {
 	idle := 0
 	for idle < len(l.inbound) && !f.full() {
@@ -416,9 +420,9 @@ func (l *Leader) take(f *forming, s *inbound) bool {
 	return true
 }
 
-// prepare adds a request to the entry of a shard, after the settings of its topic if the shard
-// does not have them. If the topic or partition does not exist, or there is no space for a
-// publish, it adds a Refused instead.
+// prepare adds a request to a shard's entry. If the shard lacks the topic's current settings, it
+// adds them first. If the topic or partition does not exist, or there is no disk space for a
+// publish, it adds a Refused command instead of the request.
 func (l *Leader) prepare(f *forming, from ForwardingSession, r *Request) {
 	refuse := func(c Code, s Stream) {
 		f.command(KindRefused, from, r.Sequence, r.Lamport, encode(&refused{c, s.UID, s.Partition}))

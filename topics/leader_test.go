@@ -21,8 +21,9 @@ func kinds(t *testing.T, data []byte) (ks []Kind) {
 	return ks
 }
 
-// The first publish to a topic is preceded by the topic's settings in the same entry, and so is
-// the first one after a change. Others are not, even if the first one is not applied yet.
+// The first publish to a topic, and the first one after its settings change, is preceded by the
+// settings in the same entry. Later publishes are not, even if the first one has not been applied
+// yet.
 func TestSettingsPrecedeTheFirstPublish(t *testing.T) {
 	g := newGroup(t)
 	a := stream(g.topic("a", nil), 0)
@@ -46,8 +47,8 @@ func TestSettingsPrecedeTheFirstPublish(t *testing.T) {
 	}
 }
 
-// A request waits until the leader's copy of the catalogue is as new as the one that resolved
-// the topic. Later requests of the session wait too, but not those of others.
+// A request waits until the leader's copy of the catalogue is as new as the one that resolved the
+// topic. Later requests of the session wait too, but requests of other sessions do not.
 func TestRequestsWaitForTheCatalogue(t *testing.T) {
 	g := newGroup(t)
 	a := stream(g.topic("a", nil), 0)
@@ -94,8 +95,8 @@ func TestRefusalsUseTheirNumber(t *testing.T) {
 	}
 }
 
-// Receive accepts each number once, answers a gap with the expected number, and returns the
-// results of applied numbers.
+// Receive accepts each sequence number once, answers a gap with the expected number, and returns
+// the results of requests that were already applied.
 func TestDuplicatesInFlightGapsAndAnswers(t *testing.T) {
 	g := newGroup(t)
 	a := stream(g.topic("a", nil), 0)
@@ -273,7 +274,7 @@ func TestLeaderWithOlderCatalogueWaits(t *testing.T) {
 	if outs := g.step(); len(outs) != 0 || g.leader.Pending() {
 		t.Fatalf("decided with an older catalogue: %+v", outs)
 	}
-	// The Configure of an older copy has no effect, even if it is in the log.
+	// A Configure based on an older copy of the catalogue has no effect, even if it reaches the log.
 	g.apply(AppendCommand(nil, Command{Kind: KindConfigure, Stamp: Stamp{TS: g.broker.last.TS + 1}, Body: encode(&configure{a.UID, older.Version(), 1, 1, 0})}))
 	if got := g.broker.topicUIDs(); len(got) != 0 {
 		t.Fatalf("topics %v were configured again", got)

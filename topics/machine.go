@@ -31,11 +31,12 @@ type Machine interface {
 	LastStamp() Stamp
 	// Chain returns the chain hash at the applied index.
 	Chain() Chain
-	// Synced returns the highest index that a replica had on its disk according to the log,
-	// 0 if unknown. The entry was committed, so the replica must always have it.
+	// Synced returns the highest index that the log records as being on a replica's disk, or 0 if
+	// unknown. That entry was committed, so the replica must never lose it.
 	Synced(raftID uint64) uint64
-	// Compared returns the newest index whose chain hash is in the log, and the newest entry
-	// with a command that is not a Clock, both since the machine was created or restored.
+	// Compared returns the newest index whose chain hash was written to the log, and the index of the
+	// newest entry with a command other than Clock. Both cover only the entries applied since the
+	// machine was created or restored.
 	Compared() (index, changed uint64)
 }
 
@@ -45,7 +46,7 @@ const recentChains = 256
 // machine is the part of the replicated state that Broker and Catalogue share.
 type machine struct {
 	applied, term uint64
-	last          Stamp // of the last command in the log
+	last          Stamp // stamp of the last command in the log
 	// elapsed is the sum of the times that leaders have measured between their entries, in
 	// microseconds. It determines when ids and producers are forgotten.
 	elapsed  uint64
@@ -76,7 +77,7 @@ type chainAt struct {
 	chain Chain
 }
 
-// The interface Machine describes these methods.
+// The following methods implement Machine.
 
 func (m *machine) Applied() (index, term uint64)     { return m.applied, m.term }
 func (m *machine) LastStamp() Stamp                  { return m.last }
@@ -100,8 +101,8 @@ func (m *machine) ChainAt(index uint64) (Chain, bool) {
 // applied.
 func (m *machine) Reports() []ChainReport { return m.reports }
 
-// apply executes the commands of an entry in order, those of a session only if they have its
-// next sequence number.
+// apply executes the commands of an entry in order. It skips a session's command unless the command
+// has the session's next sequence number.
 func (m *machine) apply(e *Entry, s state) ([]Outcome, error) {
 	if e.Index <= m.applied {
 		return nil, nil // applied before the checkpoint
@@ -193,7 +194,7 @@ func (m *machine) clock(e *Entry, c *Command, r *Result) {
 	}
 }
 
-// hash adds a result to the input of the chain hash. The command itself is included with its
+// hash adds a result to the input of the chain hash. The command itself is already covered by its
 // checksum.
 func (m *machine) hash(r *Result) {
 	b := m.hashing

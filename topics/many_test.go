@@ -30,8 +30,9 @@ func (g *group) fill(n int) {
 	}
 }
 
-// BenchmarkManyTopics measures the memory of topics with one message each, and what is done under
-// the locks that publishes need: a page of a list after a creation, and checkpoints of new topics.
+// BenchmarkManyTopics measures the memory used by topics with one message each. It also measures
+// the work done under locks that publishes need: listing a page of topics after a creation, and
+// checkpointing new topics.
 func BenchmarkManyTopics(b *testing.B) {
 	for _, n := range []int{100_000, 1_000_000} {
 		b.Run(fmt.Sprintf("topics=%d", n), func(b *testing.B) {

@@ -1,6 +1,7 @@
 package topics
 
-// messageVersion is the first byte of all messages. docs/format/requests.md describes them.
+// messageVersion is the first byte of every message. docs/format/requests.md describes the
+// messages.
 const messageVersion = 2
 
 const (
@@ -188,7 +189,7 @@ func (r *ChainReport) message(x *coder) {
 	x.bytes(r.Chain[:])
 }
 
-// maxStampTS is the maximum of a closed timestamp: timestamps are int64.
+// maxStampTS is the highest valid closed timestamp, because timestamps must fit into an int64.
 const maxStampTS = 1<<63 - 1
 
 func (x *coder) version() {

@@ -14,7 +14,7 @@ type model struct {
 	topics    map[uint64]configure
 	written   []modelBatch
 	producers map[string]*modelProducer // by name and stream
-	heard     []string                  // of them, the one that was silent longest first
+	heard     []string                  // keys of producers, least recently active first
 	epochs    uint64
 	dedupIDs  int
 }
@@ -32,13 +32,13 @@ type modelBatch struct {
 	base   uint64
 	count  uint32
 	id     Hash
-	hasID  bool // and it is remembered
+	hasID  bool // set if the batch has an id that is still remembered
 	expiry uint64
 }
 
 type modelProducer struct {
 	epoch, before, last uint64
-	offsets             map[uint64]uint64 // of the numbers of this epoch
+	offsets             map[uint64]uint64 // by sequence number, for the current epoch
 	heard               uint64
 }
 
@@ -152,8 +152,8 @@ func (m *model) byID(p Publish) (base uint64, ok bool) {
 	return 0, false
 }
 
-// room forgets ids until there is room for another, those whose windows ended in the earliest
-// second first. It returns false if all others are inside their windows.
+// room forgets ids until there is room for a new one, starting with those whose windows ended
+// first. It returns false if the remaining ids are all inside their windows.
 func (m *model) room(ts uint64) bool {
 	for {
 		remembered, first := 0, uint64(math.MaxUint64)
@@ -176,7 +176,7 @@ func (m *model) room(ts uint64) bool {
 	}
 }
 
-// hear records a command of a producer. A new one may replace another.
+// hear records a command of a producer. A new producer may evict another.
 func (m *model) hear(key string, ts uint64) *modelProducer {
 	for name, q := range m.producers {
 		if ts-q.heard >= producerSilenceUS {

@@ -36,8 +36,8 @@ func TestAShardRefusesAnotherNumberOfPartitions(t *testing.T) {
 	}
 }
 
-// A topic uses new partitions when its shards have confirmed them. The earlier numbers of
-// partitions are remembered as long as the ids from that time.
+// A topic starts to use new partitions once its shards have confirmed them. Its earlier partition
+// counts are remembered as long as the ids that were stored under them.
 func TestEarlierPartitions(t *testing.T) {
 	g := newGroup(t)
 	window := func(n uint32) func(*Spec) { return func(s *Spec) { s.Partitions, s.DedupWindowUS = n, 10e6 } }
@@ -85,8 +85,8 @@ func TestEarlierPartitions(t *testing.T) {
 	}
 }
 
-// A new dedupWindow applies to all messages that are published after the change was confirmed, and no
-// message expires by an earlier retention then.
+// Once a change is confirmed, the new dedupWindow applies to all later messages, and the old
+// retention no longer removes any message.
 func TestNewSettingsWaitForTheShards(t *testing.T) {
 	g := newGroup(t)
 	uid := g.topic("a", func(s *Spec) { s.DedupWindowUS = 0 })
@@ -108,8 +108,8 @@ func TestNewSettingsWaitForTheShards(t *testing.T) {
 	}
 }
 
-// An id is looked up in the partition where it was stored, and the producer's number is used up
-// in the new one.
+// After a topic has grown, an id is looked up in its old partition, and the producer's sequence
+// number is consumed in the new one.
 func TestLookupAndSkip(t *testing.T) {
 	g := newGroup(t)
 	was := stream(g.topic("a", func(s *Spec) { s.Partitions = 2 }), 0)

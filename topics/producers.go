@@ -8,32 +8,35 @@ import (
 	"github.com/wiber/wiber/member/sim/planted"
 )
 
-// rememberedSeqs is how many of a producer's newest numbers are remembered with their offsets.
+// rememberedSeqs is the number of recent sequence numbers per producer whose offsets are
+// remembered.
 const rememberedSeqs = 1000
 
 // producerSilenceUS is the elapsed time after which a silent producer is forgotten.
 const producerSilenceUS = 7 * 24 * 3600 * 1_000_000
 
-// producersOf returns how many producers a shard remembers: 100,000 by default, which need about
-// 30 MB.
+// producersOf returns the maximum number of producers that a shard remembers. The default of
+// 100,000 needs about 30 MB.
 func producersOf(dedupIDs uint64) int { return int(max(dedupIDs/10, 1)) }
 
-// runsOf returns how many runs all producers can have together. It is enough for rememberedSeqs
-// numbers of at least one producer.
+// runsOf returns the maximum total number of runs of all producers. It is always enough for one
+// producer to remember rememberedSeqs sequence numbers.
 func runsOf(dedupIDs uint64) int { return int(dedupIDs) + 4*rememberedSeqs }
 
-// producerTable remembers the numbers of producers, for each partition separately. If there
-// is no room for another producer, the one that was silent for longest is forgotten.
+// producerTable tracks the sequence numbers of producers, separately for each partition. When it is
+// full, it forgets the least recently active producer.
 type producerTable struct {
 	known map[producerKey]*producer
 	order *list.List // of *producer, in the order of their last commands
-	// heard is the time of the last command of any producer, and forgotten that of the last
-	// producer that was forgotten.
+	// heard is the highest producer.heard so far. forgotten is producer.heard of the producer that
+	// was forgotten most recently.
 	heard, forgotten uint64
-	epochs           uint64             // the newest epoch of any producer; epochs are not reused
-	runs             int                // of all producers
-	long             *list.Element      // producers before it in order have at most one run; nil: all have
-	changed          map[*producer]bool // since the last checkpoint
+	epochs           uint64 // the newest epoch of any producer; epochs are not reused
+	runs             int    // total number of runs of all producers
+	// long is where shorten resumes in order. All producers before it have at most one run. If long
+	// is nil, that is true of every producer.
+	long    *list.Element
+	changed map[*producer]bool // since the last checkpoint
 }
 
 type producerKey struct {
@@ -44,15 +47,15 @@ type producerKey struct {
 // producer is the state of a producer in one partition.
 type producer struct {
 	producerKey
-	epoch  uint64 // 0: none was begun
-	before uint64 // the last number before the epoch
-	last   uint64 // its last number
-	heard  uint64 // elapsed time of its last command, a microsecond later than any before
-	runs   []run  // ascending; they contain the newest rememberedSeqs numbers, unless shortened
+	epoch  uint64 // 0 if the producer never requested an epoch
+	before uint64 // the last sequence number before the epoch began
+	last   uint64 // the last sequence number
+	heard  uint64 // elapsed time of its last command, increased if needed to make it unique
+	runs   []run  // ascending; they cover the newest rememberedSeqs numbers, unless shorten dropped some
 	place  *list.Element
 }
 
-// run is a range of numbers with consecutive offsets, or whose messages are elsewhere.
+// run maps a range of sequence numbers to consecutive offsets, or to elsewhere.
 type run struct {
 	seq, offset uint64
 	count       uint32
@@ -61,22 +64,22 @@ type run struct {
 // elsewhere is the offset of a run whose messages are in other partitions.
 const elsewhere = math.MaxUint64
 
-// seqVerdict is the result of checking a batch's numbers. The zero value means that they are
-// new.
+// seqVerdict is the result of checking a batch's sequence numbers. The zero value means that the
+// batch is new.
 type seqVerdict struct {
 	known    bool // the batch is a duplicate
-	located  bool // offset is that of the duplicate
+	located  bool // the offset of the original batch is known
 	offset   uint64
-	code     Code   // if the numbers are refused
-	expected uint64 // the next number, with code Gap
+	code     Code   // why the batch is refused, or OK
+	expected uint64 // the next sequence number, if code is Gap
 }
 
-// check decides whether a batch with the numbers seq..seq+count-1 is new, a duplicate, or
-// refused. A batch of which only a part is known is refused.
+// check decides whether a batch with the sequence numbers seq..seq+count-1 is new, a duplicate, or
+// refused. A batch that only partly overlaps known numbers is refused.
 //
-// Numbers from before the epoch are refused, because they may belong to new messages of a
-// program that has started again at 1. The same applies to numbers without an epoch that are too
-// old to be remembered.
+// Numbers from before the current epoch are refused rather than treated as duplicates, because they
+// may be new messages from a program that has restarted at 1. If the producer has no epoch, the
+// same applies to numbers that are too old to be remembered.
 func (t *producerTable) check(k producerKey, epoch, seq uint64, count uint32) seqVerdict {
 	p := t.known[k]
 	switch {
@@ -127,7 +130,7 @@ func (p *producer) offset(seq uint64) (uint64, bool) {
 	return elsewhere, true
 }
 
-// touch records a command of the producer.
+// touch marks the producer as the most recently active one.
 func (t *producerTable) touch(p *producer, now uint64) {
 	t.pass(p)
 	t.order.MoveToBack(p.place)
@@ -139,15 +142,15 @@ func (t *producerTable) touch(p *producer, now uint64) {
 	t.changed[p] = true
 }
 
-// pass updates long before a producer is moved or removed.
+// pass advances t.long past p. Call it before p is moved or removed.
 func (t *producerTable) pass(p *producer) {
 	if t.long == p.place {
 		t.long = p.place.Next()
 	}
 }
 
-// hear is touch for a producer that may be new. A new one replaces the one that was silent for
-// longest, if there are too many.
+// hear returns the producer for k and marks it as active. If the producer is new and the table is
+// full, the least recently active producer is forgotten first.
 func (t *producerTable) hear(k producerKey, now, dedupIDs uint64) *producer {
 	p := t.known[k]
 	if p == nil {
@@ -161,7 +164,7 @@ func (t *producerTable) hear(k producerKey, now, dedupIDs uint64) *producer {
 	return p
 }
 
-// add records new numbers.
+// add records that count sequence numbers starting at seq were stored at offset.
 func (t *producerTable) add(k producerKey, seq, offset uint64, count uint32, now, dedupIDs uint64) {
 	p := t.hear(k, now, dedupIDs)
 	had := len(p.runs)
@@ -184,8 +187,8 @@ func (r run) precedes(offset uint64) bool {
 	return r.offset+uint64(r.count) == offset
 }
 
-// trim removes runs without any of the newest numbers, when they are more than half, so that the
-// cost of moving the others is amortised.
+// trim drops the runs that are older than the newest rememberedSeqs numbers. It waits until more
+// than half of the runs are that old, to amortise the cost of moving the rest.
 func (p *producer) trim() {
 	if len(p.runs) < 8 || p.last < rememberedSeqs {
 		return
@@ -200,8 +203,8 @@ func (p *producer) trim() {
 	}
 }
 
-// shorten reduces producers to their newest run, beginning with those that were silent for
-// longest, until there are at most so many runs.
+// shorten limits the total number of runs to most. It drops all but the newest run of each
+// producer, starting with the least recently active producer.
 func (t *producerTable) shorten(most int) {
 	for ; t.runs > most && t.long != nil; t.long = t.long.Next() {
 		p := t.long.Value.(*producer)
@@ -213,7 +216,7 @@ func (t *producerTable) shorten(most int) {
 	}
 }
 
-// insert adds a producer as the one that was heard last.
+// insert adds a producer as the most recently active one.
 func (t *producerTable) insert(p *producer) {
 	t.known[p.producerKey] = p
 	t.runs += len(p.runs)
@@ -223,7 +226,7 @@ func (t *producerTable) insert(p *producer) {
 	}
 }
 
-// silent returns the producer that was silent for longest, nil if there is none.
+// silent returns the least recently active producer, or nil if there is none.
 func (t *producerTable) silent() *producer {
 	if e := t.order.Front(); e != nil {
 		return e.Value.(*producer)

@@ -14,8 +14,8 @@ func (g *group) numbered(s Stream, name string, seq uint64) Publish {
 	return p
 }
 
-// A program that starts again at 1 gets an error, and not the answer that its messages are
-// duplicates. A program with an older epoch is refused. Within an epoch, repeated messages are
+// A program that restarts its sequence numbers at 1 gets an error; its messages are not mistaken
+// for duplicates. A program with an older epoch is refused. Within an epoch, repeated messages are
 // duplicates.
 func TestRestartedProducerIsNotADuplicate(t *testing.T) {
 	g := newGroup(t)
@@ -57,7 +57,8 @@ func TestRestartedProducerIsNotADuplicate(t *testing.T) {
 	}
 }
 
-// A shard remembers a tenth as many producers as ids, also after a restart.
+// A shard remembers at most dedupIds/10 producers and forgets the least recently active one first,
+// even across a restart.
 func TestProducerSilentForLongestIsForgotten(t *testing.T) {
 	g := newGroup(t)
 	g.leader.o.DedupIDs = 30

@@ -54,21 +54,21 @@ func NewReader(mu sync.Locker, b *Broker, log HotLog) *Reader {
 // lookup is the maximum number of positions that are looked up at once.
 const lookup = 256
 
-// positions returns how many positions to look up in order to read so many bytes.
+// positions returns how many positions to look up for a read of the given size.
 func positions(bytes int) int {
 	return min(lookup, 1+bytes/(HeaderBytes+batch.HeaderBytes))
 }
 
-// maxSpan is the maximum size of a read from the log, and maxHole that of the unneeded bytes
-// between two batches in it.
+// maxSpan is the maximum size of one read from the log. maxHole is the largest gap between two
+// batches that are still fetched with a single read.
 const (
 	maxSpan = 1 << 20
 	maxHole = 16 << 10
 )
 
-// Read returns the batches of a stream from the one that contains offset from, or from the first
-// one, until they have maxBytes. It returns at least one batch, or none if from is the next
-// offset.
+// Read returns batches of a stream until their total size reaches maxBytes. It starts at the batch
+// that contains offset from, or at the oldest batch if that offset has expired. It returns at least
+// one batch, unless from is at the end of the stream.
 func (r *Reader) Read(s Stream, from uint64, maxBytes int) ([]StoredBatch, error) {
 	r.log.Pin()
 	defer r.log.Unpin()
@@ -79,8 +79,9 @@ func (r *Reader) Read(s Stream, from uint64, maxBytes int) ([]StoredBatch, error
 	return r.fetch(found)
 }
 
-// ReadBack returns the batches of a stream with a base below before, newest first, until they
-// have maxBytes. It returns at least one batch, or none at the start of the stream.
+// ReadBack returns the batches of a stream whose base offset is less than before, newest first,
+// until their total size reaches maxBytes. It returns at least one batch, unless before is at the
+// start of the stream.
 func (r *Reader) ReadBack(s Stream, before uint64, maxBytes int) ([]StoredBatch, error) {
 	r.log.Pin()
 	defer r.log.Unpin()
@@ -120,7 +121,8 @@ func (r *Reader) OffsetAt(s Stream, ts uint64) (uint64, error) {
 	if m.certain {
 		return m.offset, nil
 	}
-	// Older batches are in index files, and so are those that were unloaded since.
+	// Search the index files. They hold the older batches, including any that were unloaded after the
+	// lock was released.
 	old, _, ok, err := r.log.FindTime(s, ts)
 	if err != nil {
 		return 0, fmt.Errorf("find stamp %d of %v: %w", ts, s, err)
@@ -134,8 +136,8 @@ func (r *Reader) OffsetAt(s Stream, ts uint64) (uint64, error) {
 // timeLookup is the result of a search by time in memory.
 type timeLookup struct {
 	start, next uint64
-	offset      uint64 // of the first batch in memory
-	certain     bool   // there is no such batch in an index file
+	offset      uint64 // base of the first match in memory, or next if there is none
+	certain     bool   // no index file can contain an earlier match
 }
 
 func (b *Broker) findTime(s Stream, ts uint64) timeLookup {
@@ -186,8 +188,8 @@ func (r *Reader) scan(s Stream, from uint64, maxBytes, most int) (found []Locate
 	return found, nil
 }
 
-// locate returns up to limit positions, from the batch that contains from or the first one, and the
-// offsets of the partition.
+// locate returns up to limit positions, starting at the batch that contains from, or at the oldest
+// batch if from has expired. It also returns the partition's first and next offset.
 func (r *Reader) locate(s Stream, from uint64, limit int) (found []Located, start, next uint64, err error) {
 	r.mu.Lock()
 	start, next = r.broker.Offsets(s)
@@ -260,8 +262,9 @@ func (r *Reader) fetch(found []Located) ([]StoredBatch, error) {
 	return batches, nil
 }
 
-// each reads and checks batches, adjacent ones with a single read. If most of the bytes are not
-// needed, it copies the others so that they can be freed.
+// each reads and verifies batches, and calls fn for each one. Nearby batches are fetched with a
+// single read. If they make up less than half of the bytes read, they are copied, so that the large
+// buffer can be freed.
 func (r *Reader) each(found []Located, fn func(b StoredBatch, command []byte)) error {
 	for i := 0; i < len(found); {
 		n, lo, hi := neighbours(found[i:])
@@ -290,7 +293,7 @@ func (r *Reader) each(found []Located, fn func(b StoredBatch, command []byte)) e
 	return nil
 }
 
-// decodeIndexed decodes a command, which must be the one that a row of an index describes.
+// decodeIndexed decodes a command and checks that it matches the index record r.
 func decodeIndexed(command []byte, r *StreamRecord) (Stored, error) {
 	stored, err := DecodeStored(command)
 	if err == nil && (stored.UID != r.UID || stored.Partition != r.Partition || stored.Stamp.TS != r.TS || stored.Batch.Count() != int(r.Count)) {
@@ -299,7 +302,8 @@ func decodeIndexed(command []byte, r *StreamRecord) (Stored, error) {
 	return stored, err
 }
 
-// neighbours returns how many of the first positions to read at once, and the range to read.
+// neighbours returns how many leading positions of found can be fetched with a single read, and the
+// byte range of that read.
 func neighbours(found []Located) (n int, lo, hi int64) {
 	lo = found[0].Pos.Offset
 	hi = lo + int64(found[0].Len)

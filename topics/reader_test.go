@@ -245,7 +245,8 @@ func (s *spans) ReadAt(p []byte, pos Pos) error {
 	return s.HotLog.ReadAt(p, pos)
 }
 
-// Small messages between large ones are read together with them, but do not keep them in memory.
+// Small messages that lie between large ones are fetched with the same read, but do not keep the
+// large buffer in memory.
 func TestSmallMessagesKeepNoLargeBuffers(t *testing.T) {
 	g := newGroup(t)
 	uid := g.topic("a", func(s *Spec) { s.Partitions = 2 })

@@ -48,7 +48,7 @@ func TestRestoredMessagesKeepOffsetAndStamp(t *testing.T) {
 	rehearse(t, g)
 }
 
-// A partition takes restored messages only in their order, and only before any others.
+// A partition accepts restored messages only in order, and only while it has no other messages.
 func TestRestoredMessagesMustFollowEachOther(t *testing.T) {
 	g := newGroup(t)
 	g.now = 2 * day

@@ -2,17 +2,18 @@ package topics
 
 import "slices"
 
-// rememberedResults is how many of a session's newest results are remembered,
-// and so how many of its requests may be unanswered.
+// rememberedResults is the number of recent results that are kept per session. It is therefore also
+// the maximum number of unanswered requests in a session.
 const rememberedResults = 4096
 
-// session is the replicated state of a node's forwarding session: only of its newest start.
+// session is the replicated state of a node's forwarding session. Only the session of the node's
+// latest start is kept.
 type session struct {
 	ForwardingSession
 	next  uint64 // the sequence number that Apply accepts next
 	saved uint64 // the results of lower sequence numbers are in a checkpoint
-	// ring has the newest results, at most rememberedResults. That of sequence number n is at
-	// (n-1) % rememberedResults.
+	// ring holds the newest results, at most rememberedResults. The result of sequence number n is at
+	// index (n-1) % rememberedResults.
 	ring []Result
 }
 
@@ -57,8 +58,9 @@ func (s *session) remember(r Result) {
 	s.next = r.Sequence + 1
 }
 
-// retain forgets everything about replicas that were replaced by newer ones of the same node. Their
-// raft ids are never used again. A new replica may have sent requests before it is a member.
+// retain drops the state of replicas that were replaced by a newer replica of the same node. Their
+// raft ids are never used again. Other non-members are kept, because a new replica may send
+// requests before it becomes a member.
 func (m *machine) retain(members []uint64) {
 	replaced := func(id uint64) bool {
 		return !slices.Contains(members, id) &&
@@ -81,7 +83,7 @@ func (m *machine) retain(members []uint64) {
 // oldest returns the lowest sequence number whose result is remembered.
 func (s *session) oldest() uint64 { return max(s.next, rememberedResults+1) - rememberedResults }
 
-// unsaved returns a copy of the remembered results that are in no checkpoint.
+// unsaved returns a copy of the remembered results that are not in a checkpoint yet.
 func (s *session) unsaved() []Result {
 	first := max(s.saved, s.oldest())
 	from, to := (first-1)%rememberedResults, (s.next-1)%rememberedResults

@@ -28,10 +28,11 @@ const resultKeyBytes = 13
 // MaxStateValueBytes limits the size of a record's value.
 const MaxStateValueBytes = 4 << 20
 
-// Checkpoint has the changes of a state machine since its last checkpoint. The first one has
-// the whole state. The machine can continue while it is read.
+// Checkpoint holds the changes of a state machine since its previous checkpoint. The first
+// checkpoint holds the whole state. The machine may keep applying entries while a Checkpoint is
+// read.
 type Checkpoint struct {
-	// Applied and Term are those of the last applied entry, and Chain is its chain hash.
+	// Applied, Term and Chain are the index, term and chain hash of the last applied entry.
 	Applied, Term uint64
 	Chain         Chain
 	// Full is set if this is the whole state, which replaces all earlier checkpoints.
@@ -39,7 +40,8 @@ type Checkpoint struct {
 
 	coder
 	records []stateRef
-	// later encodes what was only copied under the group's lock, because encoding takes longer.
+	// later holds deferred encoding work. Under the group's lock the data is only copied, which is
+	// faster; Sort encodes it afterwards.
 	later []func()
 	// For StateFilter:
 	ids       uint64 // idTable.border
@@ -57,8 +59,8 @@ type stateRef struct {
 // Len returns the number of records.
 func (c *Checkpoint) Len() int { return len(c.records) }
 
-// Sort completes the records, sorts them by key, and keeps the newest with each key. Call it
-// before Len and Record. It does not need the group's lock.
+// Sort finishes encoding the records, sorts them by key, and keeps only the newest record for each
+// key. Call it before Len and Record. It does not need the group's lock.
 func (c *Checkpoint) Sort() {
 	for _, encode := range c.later {
 		encode()
@@ -75,7 +77,7 @@ func (c *Checkpoint) Record(i int) (key, value []byte, deleted bool) {
 	return c.b[r.at : r.at+r.key], c.b[r.at+r.key : r.at+r.key+r.value], r.deleted
 }
 
-// stateRecord is the format of a record.
+// stateRecord is a record of a state file. Its methods encode or decode the key and the value.
 type stateRecord interface {
 	key(x *coder)
 	value(x *coder)
@@ -88,7 +90,7 @@ func (c *Checkpoint) add(kind byte, r stateRecord) {
 	ref.value, ref.deleted = len(c.b)-ref.at-ref.key, false
 }
 
-// delete adds the deletion of a record in earlier checkpoints.
+// delete adds a tombstone, which hides the record with this key in earlier checkpoints.
 func (c *Checkpoint) delete(kind byte, r stateRecord) {
 	at := len(c.b)
 	c.b = append(c.b, kind)
@@ -101,7 +103,7 @@ func (c *Checkpoint) grow(n, size int) {
 	c.b, c.records = slices.Grow(c.b, n*size), slices.Grow(c.records, n)
 }
 
-// state is the part of the state in which Broker and Catalogue differ.
+// state is the part of a state machine that Broker and Catalogue implement differently.
 type state interface {
 	execute(e *Entry, c *Command, r *Result)
 	// meta codes the first record, after the fields of machine.
@@ -132,7 +134,7 @@ func (r *Replica) value(x *coder) { x.u64(&r.Synced) }
 // resultRecord is a remembered result of a session.
 type resultRecord struct {
 	raftID uint64
-	place  uint32 // in session.ring
+	place  uint32 // index into session.ring
 	Result
 }
 
@@ -151,7 +153,7 @@ func (m *machine) checkpoint(s state) *Checkpoint {
 	for id := range m.removed {
 		if m.sessions[id] == nil {
 			c.delete(stateSession, &session{ForwardingSession: ForwardingSession{RaftID: id}})
-			for place := range uint32(rememberedResults) { // there may be some of earlier starts
+			for place := range uint32(rememberedResults) { // earlier sessions may have left results in any place
 				c.delete(stateResult, &resultRecord{raftID: id, place: place})
 			}
 		}
@@ -183,7 +185,7 @@ func (c *Checkpoint) addResults(raftID uint64, results []Result) {
 	})
 }
 
-// restoring is a record that is read into a state machine.
+// restoring is a record that is being restored into a state machine.
 type restoring struct {
 	kind       byte
 	key, value coder
@@ -249,7 +251,8 @@ func (m *machine) restoreRecord(r *restoring, s state) {
 	}
 }
 
-// restoreResult ignores results of earlier sessions of a node.
+// restoreResult restores a remembered result, unless it is left over from an earlier session of the
+// node.
 func (m *machine) restoreResult(r *restoring) {
 	var result resultRecord
 	if !r.read(&result) {
@@ -286,9 +289,9 @@ func (m *machine) restoredSessions() error {
 	return nil
 }
 
-// StateFilter decides which records are kept when files are merged into a new base: not
-// forgotten ids and producers, and not the partitions of dropped topics. It needs all records,
-// in the order of their keys.
+// StateFilter decides which records to keep when state files are merged into a new base. It drops
+// forgotten ids and producers, the partitions of deleted topics, and positions that are now in
+// index files. Keep must be called for every record, in key order.
 type StateFilter struct {
 	c    *Checkpoint
 	uids []uint64
@@ -315,7 +318,7 @@ func (f *StateFilter) Keep(key, value []byte) bool {
 		k.key64(&n)
 		return f.exists(n)
 	case stateProducer:
-		v.take(24) // epoch, and two numbers
+		v.take(24) // skip epoch, before and last
 		v.u64(&n)
 		return n > f.c.producers
 	case stateID:
@@ -328,7 +331,7 @@ func (f *StateFilter) Keep(key, value []byte) bool {
 	return true
 }
 
-// exists reports whether a topic exists. Uids come in ascending order.
+// exists reports whether a topic exists. It must be called with uids in ascending order.
 func (f *StateFilter) exists(uid uint64) bool {
 	for f.at < len(f.uids) && f.uids[f.at] < uid {
 		f.at++

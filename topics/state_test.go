@@ -64,8 +64,8 @@ func (f files) reader() func() (key, value []byte, err error) {
 	}
 }
 
-// When a replica was removed from the group, its session and what it has acknowledged are forgotten,
-// also in checkpoints. The same happens on all replicas, because it is part of the log.
+// When a replica is removed from the group, its session and its synced index are forgotten, in
+// checkpoints too. All replicas do the same, because the removal is part of the log.
 func TestRemovedReplicaIsForgotten(t *testing.T) {
 	g := newGroup(t)
 	g.leader.o.Replicas = func() []Replica { return []Replica{{1, 1}, {2, 1}} }
@@ -76,7 +76,7 @@ func TestRemovedReplicaIsForgotten(t *testing.T) {
 	g.step()
 	disk := files{}
 	disk.save(t, g.broker.Checkpoint(), false)
-	g.send(ForwardingSession{2, 2}, 1, NewPublish(g.message(s, "z"), 0, 0)) // it has restarted, and has fewer results now
+	g.send(ForwardingSession{2, 2}, 1, NewPublish(g.message(s, "z"), 0, 0)) // node 2 has restarted, so its new session has fewer results
 	g.step()
 	disk.save(t, g.broker.Checkpoint(), false)
 	before := g.broker.Chain()
@@ -110,8 +110,8 @@ func TestRemovedReplicaIsForgotten(t *testing.T) {
 	}
 }
 
-// A node that was lost twice sends requests under its third raft id before it is a member. They are
-// not forgotten when the group removes the second id.
+// A node whose folder was lost twice sends requests under its third raft id before it is a member.
+// Its session survives when the group removes the second id.
 func TestSessionOfANewReplicaIsKeptBeforeItIsAMember(t *testing.T) {
 	g := newGroup(t)
 	s := stream(g.topic("a", nil), 0)
@@ -317,7 +317,8 @@ func (g *group) restart(disk, catDisk files) {
 	g.lead(g.term + 1)
 }
 
-// A checkpoint is written while the catalogue continues.
+// A checkpoint is not affected by entries that the catalogue applies while the checkpoint is being
+// written.
 func TestCheckpointOfTheCatalogueKeepsItsState(t *testing.T) {
 	g := newGroup(t)
 	grow := func(name string, partitions uint32) {

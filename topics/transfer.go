@@ -16,7 +16,7 @@ type Fetch struct {
 	MinIndex uint64
 	// From is where to continue: only Stream and Base are used.
 	From StreamRecord
-	// Snapshot asks for the state after the entry Last, from the byte Offset.
+	// Snapshot requests the state after entry Last instead of batches, starting at byte Offset.
 	Snapshot bool
 	Offset   uint64
 }
@@ -25,10 +25,11 @@ type Fetch struct {
 type Chunk struct {
 	ID      uint64
 	Refused bool   // the replica does not have the data, or its copy is damaged
-	Last    uint64 // of the range
-	AsOf    uint64 // the applied index of the state by which batches were left out
+	Last    uint64 // last entry of the range
+	AsOf    uint64 // batches that had expired or were deleted at this applied index are omitted
 	More    bool   // the range, or the snapshot, has further chunks
-	// Snapshot describes the replica's state after Last, if it has kept that for the caller.
+	// Snapshot describes the replica's state after Last, if the replica has kept a snapshot for the
+	// caller to fetch.
 	Snapshot SnapshotInfo
 	// Batches are sorted by stream and offset. Their Offset is not sent.
 	Batches []StreamRecord
@@ -93,7 +94,8 @@ func (c *Chunk) fields(x *coder) {
 	})
 }
 
-// Check returns an error unless the chunk has intact batches that f has asked for, in order.
+// Check returns an error unless the chunk's batches are intact, in order, and within the range that
+// f requested.
 func (c *Chunk) Check(f *Fetch) error {
 	if f.Last != 0 && c.Last != f.Last || c.Last+1 < f.First || c.AsOf < c.Last || c.More && len(c.Data) == 0 {
 		return malformed("a chunk of another range")
@@ -125,8 +127,8 @@ func (b *Broker) FirstLive(s Stream) uint64 {
 // Removed returns a number that changes when messages expire or are deleted.
 func (b *Broker) Removed() uint64 { return b.removals }
 
-// Unindexed returns a function that lists the batches of the entries first to last that are live now, and
-// that are in no index file. That function does not need the shard's lock.
+// Unindexed returns a function that lists the batches in entries first to last that are currently
+// live and not in an index file. The function can be called without the shard's lock.
 func (b *Broker) Unindexed(first, last uint64) func() []Located {
 	type liveStream struct {
 		sealedStream
@@ -155,8 +157,8 @@ func (b *Broker) Unindexed(first, last uint64) func() []Located {
 	}
 }
 
-// Fill reads the first of these batches into a chunk, until it has maxBytes. It stops before a
-// damaged batch, and returns the error if that is the first one.
+// Fill reads batches into c, in order, until c holds maxBytes. It stops before a damaged batch, and
+// returns an error only if it could not read any batch.
 func (r *Reader) Fill(c *Chunk, batches []Located, maxBytes int) error {
 	n, bytes := 0, 0
 	for ; n < min(len(batches), MaxChunkBatches) && bytes < maxBytes; n++ {
@@ -201,8 +203,8 @@ func SnapshotRecords(snapshot []byte) func() (key, value []byte, err error) {
 	}
 }
 
-// Replace replaces the state by one that was restored from a snapshot, which must not be used
-// afterwards.
+// Replace replaces b's state with restored, which was restored from a snapshot. The caller must not
+// use restored afterwards.
 func (b *Broker) Replace(restored *Broker) {
 	restored.stored, restored.removals = b.stored, b.removals+1
 	restored.hot = hotIndex{unloaded: b.hot.unloaded, indexed: b.hot.indexed}

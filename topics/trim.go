@@ -2,9 +2,9 @@ package topics
 
 import "sort"
 
-// Extent describes the messages that a partition has.
+// Extent describes the messages that are currently stored in a partition.
 type Extent struct {
-	First, Next uint64 // the first offset, and that of the next message
+	First, Next uint64 // offsets of the oldest message and of the next one to be written
 	Bytes       uint64 // size of the messages in the log
 	Oldest      uint64 // timestamp of the first message, 0 if there is none
 }
@@ -25,7 +25,7 @@ type Cut struct {
 	Bytes       uint64 // size of the removed batches
 	Oldest      uint64 // timestamp of the message at First, 0 if no message is left
 
-	keep Retention // for which it was made; not in the log
+	keep Retention // the limits that the cut was computed for; not written to the log
 }
 
 func (c *Cut) fields(x *coder) {
@@ -42,8 +42,8 @@ type trim struct{ Cuts []Cut }
 
 func (c *trim) fields(x *coder) { repeated(x, &c.Cuts, maxCuts, (*Cut).fields) }
 
-// trim moves the first offsets of partitions. They never decrease, and never exceed the next
-// offset.
+// trim advances the first offsets of partitions. A first offset never decreases and never exceeds
+// the next offset.
 func (b *Broker) trim(c *Command, r *Result) {
 	var f trim
 	if !c.read(&f, r) {
@@ -59,8 +59,8 @@ func (b *Broker) trim(c *Command, r *Result) {
 	}
 }
 
-// fits reports whether a cut was made for a partition with this extent, apart from messages
-// that were added since. If it leaves no message, there must not be any.
+// fits reports whether the cut is still valid for a partition with extent e. Messages may have been
+// appended since the cut was computed, unless the cut was meant to empty the partition.
 func (c *Cut) fits(e *Extent) bool {
 	return c.From == e.First && c.First > e.First && c.First <= e.Next && c.Bytes <= e.Bytes && (c.First == e.Next) == (c.Oldest == 0)
 }
@@ -70,15 +70,16 @@ type clockSample struct{ elapsed, ts uint64 }
 
 func (s *clockSample) fields(x *coder) { x.u64(&s.elapsed, &s.ts) }
 
-// clockSamples relate the elapsed time of a shard to its timestamps, in ascending order. They
-// are a second apart, and older ones further: up to a sampleSpacing-th of their age.
+// clockSamples maps the elapsed time of a shard to its timestamps, in ascending order. Recent
+// samples are a second apart. Older samples are thinned out, to gaps of up to 1/sampleSpacing of
+// their age.
 type clockSamples []clockSample
 
 // maxSamples is the maximum number of samples in a state file.
 const maxSamples = 1 << 14
 
-// sampleSpacing determines the precision of old samples: 3 %. A shard that is ten years old has
-// less than a thousand of them.
+// sampleSpacing sets the precision of old samples to about 3%. A shard that is ten years old has
+// fewer than a thousand samples.
 const sampleSpacing = 32
 
 // add adds a sample if the last one is at least a second old, and removes samples that are too
@@ -100,8 +101,8 @@ func (l *clockSamples) add(elapsed, ts uint64) {
 	*l = all[:kept]
 }
 
-// before returns a timestamp: all messages up to it were written at or before the elapsed time.
-// It is 0 if there is none.
+// before returns a timestamp such that all messages up to it were written at or before the given
+// elapsed time. It returns 0 if no sample is that old.
 func (l clockSamples) before(elapsed uint64) uint64 {
 	i := sort.Search(len(l), func(i int) bool { return l[i].elapsed > elapsed })
 	if i == 0 {

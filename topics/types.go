@@ -20,8 +20,8 @@ type Request struct {
 	// Sequence is the sequence number in the session. The Forwarder sets it when it first
 	// sends the request.
 	Sequence uint64
-	// Catalogue is the catalogue index at which the topic's name was resolved: the leader
-	// waits until its own copy has reached it. 0 for requests to the catalogue.
+	// Catalogue is the catalogue index at which the topic's name was resolved. The leader waits until
+	// its own copy of the catalogue has reached this index. It is 0 in requests to the catalogue.
 	Catalogue uint64
 	Lamport   uint64 // the client's Lamport time, 0 for none
 	// Kind and Body are the command. Body must not be changed.
@@ -40,7 +40,7 @@ const (
 	Confirmed  Effect = 4 // the topic's shards have applied its last change
 )
 
-// String returns the effect in lower case, as in the answers of HTTP.
+// String returns the effect in lower case, as used in HTTP responses.
 func (e Effect) String() string {
 	switch e {
 	case Created:
@@ -62,20 +62,21 @@ type Result struct {
 	Effect   Effect
 	// NoOffset is set for a duplicate that is so old that its offset is unknown.
 	NoOffset bool
-	// ByID is set for a duplicate with a known id, not a known producer's number.
+	// ByID is set if a duplicate was recognised by its id, and not only by its sequence number.
 	ByID      bool
 	Partition uint32
 	Count     uint32 // records in the batch
 	UID       uint64 // of the topic
-	// Expected is the producer's next number, for the code Gap and for KindProducer.
+	// Expected is the producer's next sequence number for the code Gap and for KindProducer. For the
+	// code NotNext, it is the partition's next offset.
 	Expected uint64
-	// Content is batch.ContentHash of the stored message, for a duplicate. The leader sets it
-	// when it answers, like Synced and Replicas. 0: it cannot be read.
+	// Content is set only for a duplicate. It is batch.ContentHash of the stored message, or 0 if
+	// that message cannot be read. Like Synced and Replicas, it is filled in by the leader when it
+	// answers.
 	Content uint64
-	// Ack is what the client's receipt says. Offset is that of the first record, for a
-	// duplicate that of the first write; for KindProducer it is the epoch. For a duplicate
-	// with an offset, the leader replaces timestamp and entry by those of the first write,
-	// which it reads from the log.
+	// Ack holds the fields of the client's receipt. Offset is the offset of the first record, or the
+	// epoch for KindProducer. For a duplicate, Offset is that of the original write. If that offset
+	// is known, the leader also reads the original stamp, term and index from the log.
 	wire.Ack
 }
 
@@ -118,11 +119,12 @@ type Spec struct {
 }
 
 // Retention limits how long the messages of a partition are kept. Messages are removed in whole
-// batches, the oldest first. In a Spec, 0 is the cluster's default; there, 0 is no limit.
+// batches, oldest first. In a Spec, 0 selects the cluster's default. In the cluster's defaults, 0
+// means no limit.
 type Retention struct {
 	// AgeUS is how long messages are kept, in microseconds.
 	AgeUS uint64
-	// Bytes and Messages are the size and the number of the newest messages, which are kept.
+	// Bytes and Messages limit the total size and the number of messages that are kept.
 	Bytes, Messages uint64
 }
 
@@ -148,8 +150,9 @@ type Topic struct {
 	// Partitions is the number of partitions in use. It is lower than Spec.Partitions until
 	// all shards of the topic have applied the change.
 	Partitions uint32
-	// Earlier has the numbers of partitions that were in use within the last dedupWindow,
-	// oldest first. Messages with known ids may be in the partitions chosen with them.
+	// Earlier lists the partition counts that the topic had within the last dedupWindow, oldest
+	// first. A message with a given id may be stored in the partition that one of these counts
+	// selects.
 	Earlier []uint32
 }
 

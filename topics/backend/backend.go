@@ -2,8 +2,8 @@
 // Reader, Topics and Node. Package member implements them, package server uses them, and
 // backendtest.Fake implements them in memory for tests.
 //
-// All methods may be called concurrently. Methods without a context return at once, from
-// what this node has applied; they never wait for the log or another node.
+// All methods may be called concurrently. Methods without a context answer from the state that this
+// node has applied; they never wait for the log or for another node.
 //
 // Errors that are or wrap a *wire.Error are sent to the client as they are. A context's error
 // becomes NO_QUORUM for a read and TIMEOUT for a change. Any other error is logged, and the
@@ -38,7 +38,7 @@ type RefusedError struct{ Reason string }
 // Error returns the reason.
 func (e *RefusedError) Error() string { return e.Reason }
 
-// Catalogue is the raft group of the topics. Data shard s has group s+1.
+// Catalogue is the id of the raft group that stores the list of topics. Data shard s is group s+1.
 const Catalogue uint64 = 0
 
 // Publisher writes messages.
@@ -52,22 +52,23 @@ type Publisher interface {
 	// to the backend until Complete is called.
 	Publish(p *Publish)
 
-	// BeginEpoch begins a new epoch of a producer in a partition, and returns it with the
-	// producer's next number. Messages of older epochs are refused from then on. Errors and
-	// the timeout are as for Publish: a request that took effect later would refuse the
-	// program that sent it.
+	// BeginEpoch begins a new epoch of a producer in a partition. It returns the epoch and the
+	// producer's next sequence number. From then on, messages of older epochs are refused.
+	//
+	// Errors and the timeout are the same as for Publish. An unsent request is withdrawn at the
+	// timeout, because if it took effect later, it would fence the caller's own messages.
 	BeginEpoch(ctx context.Context, s topics.Stream, producer string, timeout time.Duration) (epoch, next uint64, err error)
 }
 
 // Reader reads messages and follows partitions.
 type Reader interface {
-	// Barrier waits until this node may answer a read of the given groups. Linearizable: it
-	// has applied everything that was acknowledged before the call. Session: it has applied
-	// each group up to the given index. Local: Barrier does not wait. The groups are the
-	// shards that are read and, for a linearizable read, the catalogue.
+	// Barrier waits until this node may answer a read of the given groups. For a linearizable read,
+	// it waits until the node has applied everything that was acknowledged before the call. For a
+	// session read, it waits until each group is applied up to the given index. For a local read, it
+	// does not wait. indexes lists the shards to be read and, for a linearizable read, the catalogue.
 	//
-	// The data is complete up to asOf, in microseconds: for a linearizable read the cluster's
-	// time at the call, otherwise the smallest last timestamp of the groups.
+	// The data is complete up to asOf, in microseconds. For a linearizable read, asOf is the
+	// cluster's time at the call. Otherwise it is the minimum of the groups' last timestamps.
 	Barrier(ctx context.Context, consistency wire.Consistency, indexes []MinIndex) (asOf uint64, err error)
 
 	// Group returns the group that stores a partition.
@@ -75,34 +76,35 @@ type Reader interface {
 	// Bounds returns the first offset that a partition still has, and the offset that its
 	// next message gets.
 	Bounds(s topics.Stream) (first, next uint64, err error)
-	// Extent returns the same, and the size and the age of the messages that the partition has.
+	// Extent is like Bounds, but also returns the size of the messages and the timestamp of the
+	// oldest one.
 	Extent(s topics.Stream) (topics.Extent, error)
 	// Seek returns the offset of the first record with a timestamp of at least ts, or the
 	// next offset if there is none. It may read from disk.
 	Seek(s topics.Stream, ts uint64) (offset uint64, err error)
-	// Read returns applied batches in the order of their offsets. The first one contains
-	// from; more follow while they fit into maxBytes. If from is at or after the end, there
-	// are none. It may read from disk.
+	// Read returns applied batches in offset order. The first batch contains offset from, and more
+	// follow as long as they fit into maxBytes. The result is empty if from is at or past the end.
+	// Read may access the disk.
 	Read(s topics.Stream, from uint64, maxBytes int) ([]topics.StoredBatch, error)
-	// ReadBack is Read in descending order. The first batch contains the offset before until.
+	// ReadBack is like Read, but in descending order. The first batch contains offset until-1.
 	ReadBack(s topics.Stream, until uint64, maxBytes int) ([]topics.StoredBatch, error)
 
-	// Watch calls wake each time after new batches have become readable in the partition, and
-	// after its topic was deleted. There may be additional calls. wake must not block, and is
-	// not called after stop has returned.
+	// Watch calls wake whenever new batches become readable in the partition, and when its topic is
+	// deleted. Spurious calls are possible. wake must not block, and is not called after stop has
+	// returned.
 	Watch(s topics.Stream, wake func()) (stop func())
 
 	// LastTS returns the timestamp of the last entry of the group that this node has applied,
 	// in microseconds. Messages in later entries have greater timestamps.
 	LastTS(group uint64) uint64
-	// Closed returns the group's closed timestamp in microseconds: watchers were notified of
-	// all messages at or before it, and the log and the leader's closed timestamps exclude
-	// further ones.
+	// Closed returns the group's closed timestamp in microseconds. Watchers have been notified of all
+	// messages at or before it. According to the log and the leader's closed timestamps, no further
+	// message will get such a timestamp.
 	Closed(group uint64) uint64
-	// AwaitClosed asks the group's leader for its closed timestamp, and calls wake once when
-	// the timestamp has reached ts. The leader's clock may not have reached ts, or the request
-	// may be lost, so the caller repeats the call after a while. wake must not block, and may
-	// be called before AwaitClosed returns, but not after stop has returned.
+	// AwaitClosed asks the group's leader for its closed timestamp, and calls wake once when the
+	// timestamp has reached ts. The leader's clock may not have reached ts, or the request may be
+	// lost, so the caller must retry after a while. wake must not block, and may be called before
+	// AwaitClosed returns, but not after stop has returned.
 	AwaitClosed(group, ts uint64, wake func()) (stop func())
 }
 
@@ -114,29 +116,28 @@ type Topics interface {
 	Topics(after string, limit int) []*topics.Topic
 	// TopicObject returns a topic as an object of the API, without its status.
 	TopicObject(name string) (*v1alpha1.Topic, bool)
-	// TopicChanges returns the topics that were created, changed or deleted since a version of
-	// the catalogue, and its current version. Since version 0 these are all topics.
+	// TopicChanges returns the topics that were created, changed or deleted since a version of the
+	// catalogue, and the current version. If since is 0, it returns all topics.
 	TopicChanges(since uint64) (changes []TopicChange, version uint64)
 	// CatalogueVersion returns the current version.
 	CatalogueVersion() uint64
-	// WatchTopics calls wake after a topic for which wants returns true was created, changed or
-	// deleted, and rarely without such a change. If wants is nil, it calls wake after each change of
-	// the catalogue. Otherwise it is like Reader.Watch.
+	// WatchTopics calls wake when a topic for which wants returns true is created, changed or
+	// deleted. If wants is nil, it calls wake after every change of the catalogue. The rules of
+	// Reader.Watch apply, but spurious calls are rare.
 	WatchTopics(wants func(name string) bool, wake func()) (stop func())
 
-	// FindTopic returns the topic that the cluster has now, or a NO_TOPIC error. It never
-	// returns a topic for whose uid ErrTopicGone was returned before. If ErrPartitions was
-	// returned for the number of partitions, it waits for the new number.
+	// FindTopic returns the cluster's current topic with this name, or a NO_TOPIC error. It never
+	// returns a topic that has already caused ErrTopicGone. After ErrPartitions, it waits until the
+	// topic has its new number of partitions.
 	FindTopic(ctx context.Context, name string) (*topics.Topic, error)
-	// EnsureTopic is FindTopic, but creates a missing topic, unless the cluster creates no
-	// topics by publishing.
+	// EnsureTopic is like FindTopic, but creates a missing topic unless autoCreateTopics is disabled.
 	//
 	// EnsureTopic, PutTopic, CreateTopic and DeleteTopic return when the change is committed
 	// and this node's copy of the catalogue has it.
 	EnsureTopic(ctx context.Context, name string) (*topics.Topic, error)
-	// PutTopic creates the topic or changes it to this spec, and returns the result. The
-	// object must be valid. If its annotations are nil, the topic keeps its own. The error is
-	// a *RefusedError if the topic cannot be changed in this way.
+	// PutTopic creates the topic or changes it to this spec, and returns the result. The object must
+	// be valid. If its annotations are nil, the topic keeps its current annotations. The error is a
+	// *RefusedError if the topic cannot be changed in this way.
 	PutTopic(ctx context.Context, t *v1alpha1.Topic) (*v1alpha1.Topic, topics.Effect, error)
 	// CreateTopic creates the topic. If it exists, CreateTopic returns it and
 	// topics.Unchanged.
@@ -161,7 +162,7 @@ type Node interface {
 	Leader(group uint64) string
 	// Nodes returns the configured nodes in the order of the cluster's file.
 	Nodes() []NodeInfo
-	// Clocks returns their clocks, in the same order.
+	// Clocks returns the clocks of the nodes, in the same order as Nodes.
 	Clocks() []wire.ClockLine
 	// Drain starts to shut the node down: it hands over leadership, completes the requests
 	// that it has accepted, and exits. Drain returns before that.
@@ -173,21 +174,22 @@ type Publish struct {
 	Topic     string
 	UID       uint64 // of the topic when its name was resolved; see ErrTopicGone
 	Partition uint32
-	// Partitions, if not 0, is the number of partitions from which Partition was chosen, as
-	// Hash modulo Partitions; see ErrPartitions.
+	// Partitions, if not 0, is the partition count that was used to compute Partition as Hash %
+	// Partitions; see ErrPartitions.
 	Partitions uint32
 	Hash       uint32 // of the message's key or id
 	Session    uint64 // only publishes of the same session must keep their order
 
-	// Batch is a record batch, version 2, with one record. Its header wiber.id has the ID.
+	// Batch is a version 2 record batch with one record. If there is an ID, the record carries it in
+	// the header wiber.id.
 	Batch []byte
 
 	ID       string // "": none
 	Producer string // "": none
 	Seq      uint64 // number of the message, counted by the producer from 1
-	Epoch    uint64 // of the producer; 0: the producer's name is used only once
-	Lamport  uint64 // of the client, 0: none
-	// Restored is that of wire.Request. Without a TS there is no Batch.
+	Epoch    uint64 // the producer's epoch, or 0 if its name is used only once
+	Lamport  uint64 // the client's Lamport time, or 0
+	// Restored is copied from wire.Request. If its TS is 0, there is no Batch.
 	Restored *wire.Restored
 
 	Timeout time.Duration
@@ -196,9 +198,9 @@ type Publish struct {
 
 // Completer receives the outcome of a publish.
 type Completer interface {
-	// Complete must not block. If err is nil, r has the Partition and the Ack; the fields
-	// about the topic are not set. A duplicate by its id may be in the partition that the id
-	// had while the topic had fewer partitions.
+	// Complete must not block. If err is nil, r has Partition and Ack set, but not the fields that
+	// describe the topic. For a duplicate id, Partition may be the one that the id mapped to when the
+	// topic had fewer partitions.
 	Complete(r wire.Receipt, err error)
 }
 
@@ -244,17 +246,17 @@ type Counters struct {
 
 	LeaderChanges map[string]uint64 // by group, as seen by this node
 
-	// ForwardsSent and ForwardsWaiting are the unanswered requests that were sent to their
-	// leaders, and those that wait for a leader.
+	// ForwardsSent is the number of requests that were sent to a leader and are still unanswered.
+	// ForwardsWaiting is the number of requests that were not sent yet.
 	ForwardsSent, ForwardsWaiting int
 
 	// MessagesDropped counts raft messages that were not sent, because a queue was full or
 	// the peer was not connected.
 	MessagesDropped uint64
 
-	// UDP packets of the peer port. Those that were received but not used are counted as
-	// PacketsUntaken (not expected at that time), PacketsStrange (no node sends such packets)
-	// and PacketsNoRoom (gossip's queue was full).
+	// These count the UDP packets on the peer port. A received packet that is dropped is counted in
+	// PacketsUntaken if it was not expected at that time, in PacketsStrange if no node would send it,
+	// and in PacketsNoRoom if the gossip queue was full.
 	PacketsSent, PacketsReceived                  uint64
 	PacketsUntaken, PacketsStrange, PacketsNoRoom uint64
 

@@ -1,6 +1,6 @@
-// Package backup reads and writes backups of topics: files in a folder, or the same files as a tar
-// stream. docs/format/backup.md describes them. It does not know clusters: the command line reads
-// the messages from one, and publishes them to another.
+// Package backup reads and writes backups of topics. A backup is a set of files, stored in a folder
+// or as a tar stream; docs/format/backup.md describes them. The package does not talk to a cluster:
+// the command line reads the messages from one cluster and publishes them to another.
 //
 // Invariants, each with a test of the same name:
 //
@@ -21,7 +21,8 @@ import (
 	"github.com/wiber/wiber/topics/wire"
 )
 
-// The files of a backup, in this order. The folder has the files with messages.
+// The files of a backup, in the order in which they are written. The message files are in
+// messagesFolder.
 const (
 	infoName       = "backup.json"
 	messagesFolder = "messages/"
@@ -32,7 +33,7 @@ const (
 const (
 	// version is the version of the format.
 	version = 1
-	// fileBytes is the size at which a file with messages ends, before it is compressed.
+	// fileBytes is the uncompressed size at which a new message file is started.
 	fileBytes = 16 << 20
 	// maxCompressing is how many files are compressed at the same time. They need about 20 MB each.
 	maxCompressing = 4
@@ -40,15 +41,17 @@ const (
 	maxInfoBytes = 1 << 30
 )
 
-// maxLine is the longest line: the largest message.
+// maxLine is the maximum length of a line, which is the JSON of the largest message.
 var maxLine = wire.MaxJSON(v1alpha1.MaxMessageBytes)
 
-// Info describes a backup. It is its first file.
+// Info describes a backup. It is stored in the backup's first file.
 type Info struct {
 	Version int `json:"version"`
-	// ID is random. An interrupted restore continues only with the same backup.
+	// ID is a random identifier. An interrupted restore can be resumed only from a backup with the
+	// same ID.
 	ID string `json:"id"`
-	// Time is when the backup began: it has all messages that were acknowledged before.
+	// Time is when the backup began. The backup contains all messages that were acknowledged before
+	// then.
 	Time   time.Time `json:"time"`
 	Topics []Topic   `json:"topics"`
 }
@@ -57,7 +60,7 @@ type Info struct {
 type Topic struct {
 	// Object has the name, the annotations and the spec.
 	Object v1alpha1.Topic `json:"object"`
-	// Next has the next offset of each partition: the backup has all messages below it, except for
+	// Next is the next offset of each partition. The backup contains all messages below it, except
 	// those that had expired.
 	Next []uint64 `json:"next"`
 }
@@ -92,12 +95,12 @@ func parseInfo(text []byte) (*Info, error) {
 	return info, nil
 }
 
-// progress is how far the messages of a backup were written or read.
+// progress tracks, by topic and partition, how far a backup has been written or read.
 type progress map[string][]partition
 
 type partition struct {
 	begun bool
-	end   uint64 // from Info
+	end   uint64 // Topic.Next of this partition
 	first uint64 // the first offset: earlier messages have expired
 	next  uint64 // offset after the last message
 	ts    uint64 // of the last message
@@ -141,14 +144,16 @@ func (p progress) add(m *wire.Message) error {
 	return nil
 }
 
-// expire records that all messages below first have expired, also those that are in the backup.
+// expire records that all messages below first have expired, including any that are already in the
+// backup.
 func (at *partition) expire(first uint64) {
 	first = min(first, at.end)
 	at.begun, at.first, at.next = true, first, first
 }
 
-// complete returns the first offset of each partition, or an error if messages are missing at the end
-// of one. All messages of a partition may have expired before the backup.
+// complete returns the first offset of each partition, or an error if a partition's last messages
+// are missing. A partition without any messages is valid: they may all have expired before the
+// backup.
 func (p progress) complete() (map[string][]uint64, error) {
 	first := map[string][]uint64{}
 	for topic, all := range p {

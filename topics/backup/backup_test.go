@@ -103,8 +103,8 @@ func TestRoundTrip(t *testing.T) {
 	}
 }
 
-// The messages of a partition may expire while they are backed up, or all of them. The backup has a gap
-// then, and says at which offset each partition begins.
+// Some or all messages of a partition may expire during the backup. The backup then has a gap, and
+// records the offset at which each partition begins.
 func TestExpiredMessages(t *testing.T) {
 	info, messages := example()
 	info.Topics[1].Next = []uint64{20, 9, 5}
@@ -184,7 +184,7 @@ func TestIncompleteRefused(t *testing.T) {
 			t.Errorf("%s: the file can be opened", what)
 		}
 	}
-	end := bytes.Index(stream, []byte(sumsName)) // the rest is its header, its content, and zeros
+	end := bytes.Index(stream, []byte(sumsName)) // only the tar header and content of SHA256SUMS, and padding, follow
 	for n := 0; n < end+512+100; n += 100 {
 		check(fmt.Sprintf("the first %d bytes", n), stream[:n])
 	}
@@ -255,7 +255,7 @@ func BenchmarkParseMessage(b *testing.B) {
 	}
 }
 
-// Any input is refused or read, and the messages that were read can be written again.
+// Any input is either refused, or yields messages that can be written to a new backup.
 func FuzzReader(f *testing.F) {
 	f.Add(exampleStream(f))
 	f.Add(exampleStream(f)[:3000])
@@ -291,7 +291,7 @@ func FuzzReader(f *testing.F) {
 	})
 }
 
-// A line that was read is written in a form with the same meaning. The fast parser agrees with
+// A parsed line keeps its meaning when it is written again. The fast parser agrees with
 // encoding/json.
 func FuzzMessage(f *testing.F) {
 	_, messages := example()

@@ -9,8 +9,8 @@ import (
 	"github.com/wiber/wiber/topics/wire"
 )
 
-// parseMessage reads the JSON of wire.Message.AppendJSON. Lines that another program has written, and
-// those with headers or base64, take longer.
+// parseMessage parses the JSON that wire.Message.AppendJSON writes. It has a fast path for the
+// common form, and falls back to parseAny for lines with headers, base64 or different formatting.
 func parseMessage(line []byte) (*wire.Message, error) {
 	s := scanner{rest: line}
 	m := &wire.Message{Topic: string(s.text(`{"topic":`))}
@@ -39,12 +39,12 @@ func parseMessage(line []byte) (*wire.Message, error) {
 // scanner reads fields in the order of AppendJSON.
 type scanner struct {
 	rest  []byte
-	other bool // the line has another form
+	other bool // set if the line is not in the expected form
 }
 
 func (s *scanner) has(name string) bool { return bytes.HasPrefix(s.rest, []byte(name)) }
 
-// after removes the name of a field.
+// after consumes the name of a field, or sets other if the input does not start with it.
 func (s *scanner) after(name string) {
 	if s.other = s.other || !s.has(name); !s.other {
 		s.rest = s.rest[len(name):]
@@ -63,7 +63,8 @@ func (s *scanner) number(name string, bits int) uint64 {
 	return n
 }
 
-// text returns a copy of a string, which is not nil.
+// text consumes a string field and returns a copy of its value. An empty string yields an empty
+// slice, not nil.
 func (s *scanner) text(name string) []byte {
 	s.after(name)
 	if s.other || len(s.rest) == 0 || s.rest[0] != '"' {
@@ -116,7 +117,7 @@ func unescape(text []byte) (c byte, size int) {
 	return 0, 0
 }
 
-// storedMessage is the JSON of a message without headers, which most messages do not have.
+// storedMessage is the JSON form of a message. Headers are rare, so they are left unparsed.
 type storedMessage struct {
 	Topic       string          `json:"topic"`
 	Partition   int             `json:"partition"`
@@ -134,7 +135,7 @@ type storedMessage struct {
 	Headers64   json.RawMessage `json:"headersBase64"`
 }
 
-// parseAny reads any JSON of a message.
+// parseAny is the slow path of parseMessage. It accepts any valid JSON form of a message.
 func parseAny(line []byte) (*wire.Message, error) {
 	var s storedMessage
 	if err := json.Unmarshal(line, &s); err != nil {
@@ -143,7 +144,7 @@ func parseAny(line []byte) (*wire.Message, error) {
 	m := &wire.Message{Key: field(s.Key, s.KeyBase64), ID: field(s.ID, s.IDBase64), Value: field(s.Value, s.ValueBase64)}
 	if s.Headers != nil || s.Headers64 != nil {
 		var err *wire.Error
-		if m, err = wire.ParseMessage(line); err != nil { // it keeps the order of headers
+		if m, err = wire.ParseMessage(line); err != nil { // unlike json.Unmarshal, it preserves the order of headers
 			return nil, err
 		}
 	}
@@ -155,7 +156,7 @@ func parseAny(line []byte) (*wire.Message, error) {
 	return m, nil
 }
 
-// field returns a field of bytes, which is in one of two forms or missing.
+// field returns the value of a field that is stored as text or as base64, or nil if it is missing.
 func field(text *string, coded []byte) []byte {
 	if text != nil {
 		return []byte(*text)

@@ -18,12 +18,12 @@ import (
 	"github.com/wiber/wiber/topics/wire"
 )
 
-// Reader reads a backup. It is for one goroutine.
+// Reader reads a backup. It is not safe for concurrent use.
 type Reader struct {
 	from     source
 	info     *Info
 	progress progress
-	sums     bytes.Buffer        // of the files that were read, as in SHA256SUMS
+	sums     bytes.Buffer        // checksums of the files read so far, in the format of SHA256SUMS
 	first    map[string][]uint64 // from first.json
 	name     string              // of the current file
 	lines    []byte              // the rest of the current file
@@ -36,8 +36,8 @@ type source interface {
 	next() (name string, content io.Reader, err error)
 }
 
-// Open reads the backup in a folder, or in a file with a tar stream. It checks all of it before it
-// returns, so that nothing is restored from a damaged backup. The caller closes the Closer.
+// Open opens the backup in a folder or a tar file. It verifies all checksums before it returns, so
+// that nothing is restored from a damaged backup. The caller must close the Closer.
 func Open(name string) (*Reader, io.Closer, error) {
 	st, err := os.Stat(name)
 	if err != nil {
@@ -106,7 +106,7 @@ func openFolder(folder fs.FS) (*Reader, error) {
 	return newReader(&folderSource{folder: folder, names: names})
 }
 
-// check compares the checksums of all files.
+// check verifies the checksums of all files.
 func check(from source) error {
 	var r Reader
 	for {
@@ -160,9 +160,9 @@ func newReader(from source) (*Reader, error) {
 // Info returns the description of the backup. It must not be changed.
 func (r *Reader) Info() *Info { return r.info }
 
-// Next returns the next message. The messages of a partition come in order. If offsets are missing
-// between two of them, all earlier messages of the partition have expired during the backup; the same
-// applies if they are missing before Topic.Next. Next returns io.EOF only if the backup is complete and
+// Next returns the next message. The messages of a partition are returned in order. A gap in a
+// partition's offsets, between two messages or before Topic.Next, means that all messages before
+// the gap expired during the backup. Next returns io.EOF only if the backup is complete and
 // undamaged.
 func (r *Reader) Next() (*wire.Message, error) {
 	for len(r.lines) == 0 {
@@ -175,7 +175,7 @@ func (r *Reader) Next() (*wire.Message, error) {
 	m, err := parseMessage(line)
 	if err == nil {
 		if at, err := r.progress.at(m.Topic, m.Partition); err == nil && at.begun && m.Offset > at.next {
-			at.expire(m.Offset) // end compares it with first.json
+			at.expire(m.Offset) // Reader.complete checks the gap against first.json
 		}
 		err = r.progress.add(m)
 	}
@@ -185,7 +185,8 @@ func (r *Reader) Next() (*wire.Message, error) {
 	return m, nil
 }
 
-// nextFile reads the next file with messages. Nothing of a damaged file is returned.
+// nextFile reads the next file of the backup. It reads a message file completely, so that no
+// message from a damaged file is returned.
 func (r *Reader) nextFile() error {
 	name, content, err := r.from.next()
 	switch {
@@ -239,7 +240,7 @@ func (r *Reader) end(content io.Reader) error {
 	return io.EOF
 }
 
-// complete checks that the messages are those that first.json lists.
+// complete checks that the messages that were read match the first offsets in first.json.
 func (r *Reader) complete() error {
 	for topic, all := range r.progress {
 		for i, first := range r.first[topic] {

@@ -19,14 +19,15 @@ import (
 	"github.com/wiber/wiber/topics/wire"
 )
 
-// Writer writes a backup. It is complete only after Close. It is for one goroutine.
+// Writer writes a backup, which is complete only after Close. It is not safe for concurrent use.
 type Writer struct {
 	to       target
 	sums     bytes.Buffer // SHA256SUMS
 	progress progress
-	bytes    int64 // written
+	bytes    int64 // total size of the files written so far
 
-	// lines has messages of one partition. name is the file that they belong to.
+	// lines buffers the messages of the current file, all from one partition. name is that file's
+	// name.
 	lines []byte
 	name  string
 	topic string
@@ -82,8 +83,8 @@ func (w *Writer) put(name string, data []byte) error {
 	return w.to.put(name, data)
 }
 
-// Expired records that all messages of a partition below the offset first have expired, also those
-// that were written. The next message of the partition is the one at first.
+// Expired records that all messages of a partition below offset first have expired, including any
+// that were already added. The partition's next message must have offset first.
 func (w *Writer) Expired(topic string, part int, first uint64) error {
 	at, err := w.progress.at(topic, part)
 	if err == nil {
@@ -119,8 +120,8 @@ func (w *Writer) endFile() error {
 	f, lines := &file{name: w.name, donec: make(chan struct{})}, w.lines
 	go func() {
 		defer close(f.donec)
-		z, _ := gzip.NewWriterLevel(&f.data, gzip.BestSpeed) // the level exists
-		_, _ = z.Write(lines)                                // into memory
+		z, _ := gzip.NewWriterLevel(&f.data, gzip.BestSpeed) // fails only for an invalid level
+		_, _ = z.Write(lines)                                // writing to memory cannot fail
 		_ = z.Close()
 	}()
 	w.lines = nil
@@ -128,7 +129,7 @@ func (w *Writer) endFile() error {
 	return w.write(min(runtime.GOMAXPROCS(0), maxCompressing))
 }
 
-// write writes the oldest files, until at most so many are being compressed.
+// write writes out the oldest files until no more than most remain in compressing.
 func (w *Writer) write(most int) error {
 	for len(w.compressing) > most {
 		f := w.compressing[0]
@@ -164,11 +165,11 @@ func (w *Writer) Close() (bytes int64, err error) {
 // folderTarget writes files to a disk.
 type folderTarget struct {
 	root    string
-	folders map[string]bool // those with new files, relative to root
+	folders map[string]bool // folders that contain new files, relative to root
 }
 
 func (t *folderTarget) put(name string, data []byte) error {
-	if name == sumsName { // the files that it lists must be durable before
+	if name == sumsName { // the files listed in SHA256SUMS must be durable first
 		if err := t.sync(); err != nil {
 			return err
 		}

@@ -1,6 +1,6 @@
 // Package batch builds, checks and reads Kafka record batches, version 2.
 //
-// A batch is the unit that Wiber stores. The log and the readers get the same bytes.
+// A batch is the unit that Wiber stores. Readers get the same bytes that were written to the log.
 //
 // Invariants, each with a test of the same name:
 //
@@ -25,7 +25,7 @@ const (
 	IDHeader = "wiber.id"
 
 	magic       = 2  // the version of the format
-	prefixBytes = 12 // up to the length field
+	prefixBytes = 12 // the header up to and including the length field
 
 	// Positions of the header fields; docs/format/batch.md has the table.
 	atLength        = 8
@@ -78,13 +78,13 @@ var castagnoli = crc32.MakeTable(crc32.Castagnoli)
 // fewer than HeaderBytes bytes.
 type Batch []byte
 
-// Whole reports whether the header is that of one complete batch. It does not check the
-// records.
+// Whole reports whether the header is valid and describes exactly the bytes of b. It does not check
+// the records.
 func (b Batch) Whole() bool {
 	return len(b) >= HeaderBytes && b[atMagic] == magic && b.size() == len(b) && b.Count() >= 1 && b.Count()-1 == b.lastOffsetDelta()
 }
 
-// Intact reports whether the records have the checksum in the header.
+// Intact reports whether the batch matches the checksum in its header.
 func (b Batch) Intact() bool { return b.sum() == b.crc() }
 
 // Count returns the number of records.
@@ -110,13 +110,14 @@ type Header struct {
 
 // Record is one message of a batch.
 type Record struct {
-	Key     []byte   // nil: none; an empty key is a key
+	Key     []byte   // nil if there is no key; an empty key is valid
 	ID      []byte   // the value of the header IDHeader; nil: none
 	Value   []byte   // the payload; nil is Kafka's null
 	Headers []Header // without IDHeader
 	// Timestamp is in milliseconds since 1970.
 	Timestamp int64
-	// OffsetDelta is the record's offset minus that of the first one. The Iterator sets it.
+	// OffsetDelta is the record's offset relative to the first record of the batch. The Iterator sets
+	// it.
 	OffsetDelta int32
 }
 

@@ -5,7 +5,7 @@ import (
 	"fmt"
 )
 
-// Attribute bits. Check accepts only those of the codec.
+// Attribute bits. Check refuses a batch that has any bit set other than the codec bits.
 const (
 	attrCodec         = 0x07
 	attrLogAppendTime = 0x08
@@ -16,7 +16,7 @@ const (
 // limits are the limits of Check.
 type limits struct {
 	bytes       int // of the whole batch
-	records     int // their number
+	records     int // number of records
 	recordBytes int // Record.Bytes, in an uncompressed batch
 }
 
@@ -114,8 +114,9 @@ func splitRecord(p []byte) (body, rest []byte, err error) {
 	return p[:n], p[n:], nil
 }
 
-// parseRecord reads a record into r, without copying its bytes. r.Timestamp is set to the
-// delta, and r.Headers only if keep is set. It returns the record's size, as Record.Bytes.
+// parseRecord parses a record into r without copying its bytes. It sets r.Timestamp to the
+// timestamp delta, and fills r.Headers only if keep is set. It returns the record's size as defined
+// by Record.Bytes.
 func parseRecord(p []byte, r *Record, keep bool) (int, error) {
 	if len(p) < 1 {
 		return 0, fmt.Errorf("%w: empty record", ErrCorrupt)
@@ -182,7 +183,8 @@ func varint(p []byte) (int64, []byte, error) {
 	return v, p[n:], nil
 }
 
-// nullable returns a field after its length, and the bytes after it. Length -1 is null: nil.
+// nullable returns a length-prefixed field and the bytes after it. A length of -1 means null, which
+// is returned as nil.
 func nullable(p []byte) (v, rest []byte, err error) {
 	n, p, err := varint(p)
 	if err != nil {

@@ -7,10 +7,9 @@ import (
 	"slices"
 )
 
-// ContentHash returns a hash of the keys, values, headers and ids of a batch's records. It
-// is the same for a repeated message: timestamps and the order of headers have no effect.
-// Compressed records are decompressed to at most maxBytes. The hash is 0 only if the batch
-// cannot be read.
+// ContentHash returns a hash of the keys, values, headers and ids of a batch's records. It ignores
+// timestamps and the order of headers, so a resent message has the same hash. Compressed records
+// are decompressed to at most maxBytes. The hash is 0 only if the batch cannot be read.
 func ContentHash(b Batch, maxBytes int) uint64 {
 	sum := sha256.New()
 	var length [8]byte

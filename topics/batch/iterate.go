@@ -15,7 +15,7 @@ import (
 //	}
 //	return it.Err()
 //
-// It does not check the CRC; Check does. An Iterator is for one goroutine.
+// An Iterator does not verify the CRC; Check does. It is not safe for concurrent use.
 type Iterator struct {
 	rest  []byte
 	base  int64
@@ -63,8 +63,9 @@ func (it *Iterator) Next() bool {
 	return true
 }
 
-// Record returns the current record. Next overwrites it and its Headers, but not the bytes
-// of key, id, value and headers, which belong to the batch or to its decompressed copy.
+// Record returns the current record. Next overwrites the Record and its Headers slice. The bytes of
+// the key, id, value and headers stay valid, because they point into the batch or its decompressed
+// copy.
 func (it *Iterator) Record() *Record { return &it.rec }
 
 // Err returns why Next stopped early, or nil.

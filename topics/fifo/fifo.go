@@ -8,7 +8,7 @@ type Queue[T any] struct {
 	head  int // items before it were popped
 }
 
-// Of returns a queue of the items, and keeps the slice.
+// Of returns a queue that contains items. The queue takes ownership of the slice.
 func Of[T any](items []T) Queue[T] { return Queue[T]{items: items} }
 
 // Len returns the number of items.

@@ -23,11 +23,11 @@ import (
 const (
 	// Name is the file's name in a node's folder.
 	Name = "node.json"
-	// Purged is its name while the folder is being purged. A node does not start with such a
-	// folder, and the purge can be continued.
+	// Purged is the file's name while the folder is being purged. A node refuses to start in such a
+	// folder, and an interrupted purge can be resumed.
 	Purged = Name + ".purged"
-	// Replaced is the suffix of the old data, including this file, of a node that is being replaced
-	// by a new replica.
+	// Replaced is the suffix added to a node's old data, including this file, when the node is
+	// replaced by a new replica.
 	Replaced = ".replaced"
 	// MaxBytes is the maximum size of the file.
 	MaxBytes = 64 << 20

@@ -60,7 +60,7 @@ func TestOtherVersionIsReported(t *testing.T) {
 	}
 }
 
-// Decoded values encode to the same values.
+// Decoded values are unchanged after encoding and decoding them again.
 func FuzzDecode(f *testing.F) {
 	f.Add(example(f))
 	f.Add([]byte("{}\n{}"))

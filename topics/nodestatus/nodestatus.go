@@ -1,15 +1,15 @@
-// Package nodestatus has the JSON types of a node's /v1/status and /v1/identity, for the
-// node that answers and the programs that ask. docs/http.md describes the fields.
+// Package nodestatus defines the JSON types of a node's /v1/status and /v1/identity, shared by the
+// node and its clients. docs/http.md describes the fields.
 package nodestatus
 
 import "time"
 
-// Status is the answer of /v1/status.
+// Status is the response of /v1/status.
 type Status struct {
 	Node        string    `json:"node"`
 	Cluster     string    `json:"cluster"`
 	Version     string    `json:"version"`
-	Incarnation uint64    `json:"incarnation"` // how often the data folder was started
+	Incarnation uint64    `json:"incarnation"` // number of starts with this data folder
 	Groups      []Group   `json:"groups"`
 	Clock       Clock     `json:"clock"`
 	Gossip      []Gossip  `json:"gossip"`
@@ -21,16 +21,17 @@ type Status struct {
 	Replacement *Replacement `json:"replacement,omitempty"`
 }
 
-// Replacement describes how a node that has lost its data gets a copy of the other nodes' data.
+// Replacement describes the progress of a node that has lost its data and is copying it from the
+// other nodes.
 type Replacement struct {
-	Reason  string    `json:"reason"` // why its earlier data is not used any more
+	Reason  string    `json:"reason"` // why the old data is no longer used
 	Since   time.Time `json:"since"`
-	Waiting string    `json:"waiting,omitempty"` // for what it waits before it can begin
-	Percent int       `json:"percent"`           // of the entries that it has
-	OldData string    `json:"oldData,omitempty"` // where its earlier data is
+	Waiting string    `json:"waiting,omitempty"` // what the node is waiting for before it can begin
+	Percent int       `json:"percent"`           // share of the entries copied so far
+	OldData string    `json:"oldData,omitempty"` // path of the old data
 }
 
-// Identity is the answer of /v1/identity.
+// Identity is the response of /v1/identity.
 type Identity struct {
 	Cluster     string `json:"cluster"`
 	Node        string `json:"node"`
@@ -71,12 +72,13 @@ type Gossip struct {
 	Node  string    `json:"node"`
 	State string    `json:"state"` // alive, suspect, dead or left; unknown before the first contact
 	Since time.Time `json:"since"`
-	// The rest is what the node last reported about itself; absent if it never did.
+	// The remaining fields are what the node last reported about itself. They are absent if it has
+	// never reported.
 	Incarnation uint64   `json:"incarnation,omitempty"`
 	Role        string   `json:"role,omitempty"`
-	Leads       []string `json:"leads,omitempty"`     // groups, not all of them if there are very many
+	Leads       []string `json:"leads,omitempty"`     // groups that it leads; truncated if there are very many
 	Addr        string   `json:"addr,omitempty"`      // for clients, host:port
-	HTTPAddr    string   `json:"httpAddr,omitempty"`  // likewise
+	HTTPAddr    string   `json:"httpAddr,omitempty"`  // for HTTP, host:port
 	CPUMillis   uint32   `json:"cpuMillis,omitempty"` // CPU time used in the last second
 }
 
@@ -87,8 +89,8 @@ type Link struct {
 	Since time.Time `json:"since"`
 }
 
-// Problem prevents a cluster from being healthy until an operator acts, even if the node
-// serves requests.
+// Problem is a condition that needs an operator. The cluster is not healthy until it is resolved,
+// even if the node serves requests.
 type Problem struct {
 	Reason  string `json:"reason"`         // one word, for programs
 	Group   string `json:"group"`          // as in Group.ID
@@ -126,14 +128,13 @@ type PeerClock struct {
 	OffsetMicros *int64   `json:"offsetMicros"`
 	Eps          int64    `json:"eps"`
 	DriftPPM     *float64 `json:"driftPpm"`
-	// BoundMicros is the maximum error of the current reading when it was taken, and
-	// AgeMillis its age.
+	// BoundMicros is the maximum error of the current reading at the time it was taken. AgeMillis is
+	// the age of that reading.
 	BoundMicros int64 `json:"boundMicros"`
 	AgeMillis   int64 `json:"ageMillis"`
 }
 
-// Load is what a node did in the last seconds, and the resources that it uses. Unknown
-// values are omitted.
+// Load describes a node's recent activity and resource usage. Unknown values are omitted.
 type Load struct {
 	Seconds       int      `json:"seconds"`                 // the period of CPU, MessagesPerSecond and the percentiles
 	CPU           *float64 `json:"cpu,omitempty"`           // average number of busy CPUs
@@ -151,7 +152,7 @@ type Load struct {
 	SyncMicros        *Percentiles `json:"syncMicros,omitempty"` // fdatasync of the log
 }
 
-// Percentiles are of durations, in microseconds.
+// Percentiles holds latency percentiles in microseconds.
 type Percentiles struct {
 	P50  int64 `json:"p50"`
 	P99  int64 `json:"p99"`

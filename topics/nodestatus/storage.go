@@ -8,6 +8,7 @@ type Storage struct {
 	FetchedBytes   uint64 `json:"fetchedBytes"`   // from peers
 	Snapshots      uint64 `json:"snapshots"`      // installed
 	Repairs        uint64 `json:"repairs"`        // damaged files that were replaced
-	// Repaired has the paths of the last 16 of these files in the node's folder, oldest first.
+	// Repaired lists the last 16 repaired files, oldest first. The paths are relative to the node's
+	// folder.
 	Repaired []string `json:"repaired,omitempty"`
 }

@@ -24,10 +24,10 @@ func (s *State) Files() []File {
 	return files
 }
 
-// Check reads a state file from the device and verifies its checksums. It begins at from, which is
-// 0 or a result of Check, and reads at least n bytes, or up to the file's end. It returns where to
-// continue, which is File.Size at the end. If the file is damaged or missing, the error is a
-// *CorruptError.
+// Check reads part of a state file from the device and verifies its checksums. It starts at from,
+// which must be 0 or the result of a previous Check, and reads at least n bytes unless the file
+// ends first. It returns the offset at which to continue, or File.Size when the whole file is
+// checked. If the file is damaged or missing, the error is a *CorruptError.
 func (s *State) Check(file File, from, n int64) (next int64, err error) {
 	var group, sequence uint64
 	if _, err := fmt.Sscanf(file.Name, "g%d-%x"+stateSuffix, &group, &sequence); err != nil {

@@ -1,9 +1,9 @@
 // Package store keeps a node's identity and checkpoint manifest in node.json (Meta), and the
 // state of its groups in state files (State).
 //
-// State files are sorted, have checksums, and are never changed. The state of a group is a
-// base and several deltas, one per checkpoint. If a key is in more than one file, the newest
-// file counts. When there are many deltas, they are merged into a new base.
+// State files are sorted, have checksums, and are never changed. The state of a group is a base and
+// several deltas, one per checkpoint. If a key is in more than one file, the newest file wins. When
+// there are many deltas, they are merged into a new base.
 //
 // Invariants, each with a test of the same name:
 //

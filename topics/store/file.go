@@ -19,7 +19,7 @@ import (
 
 // The parts of a state file; docs/format/state.md has the diagram.
 const (
-	fileMagic   = "WBSTATE" // and the version
+	fileMagic   = "WBSTATE" // followed by the version byte
 	fileVersion = 7
 	headerBytes = 24       // magic, version, group, sequence number
 	blockHead   = 8        // length, CRC32C
@@ -57,7 +57,7 @@ type fileWriter struct {
 	f       vfs.File
 	off     int64
 	sum     hash.Hash
-	block   []byte // with space for its head
+	block   []byte // the current block, including space for its header
 	last    []byte
 	records uint64
 }
@@ -87,7 +87,7 @@ func (w *fileWriter) write(b []byte) error {
 	return err
 }
 
-// add writes a record. A deleted one hides the records with this key in older files.
+// add writes a record. A deleted record hides the records with this key in older files.
 func (w *fileWriter) add(key, value []byte, deleted bool) error {
 	if w.records > 0 && bytes.Compare(w.last, key) >= 0 {
 		return errors.New("store: state records out of order")
@@ -138,8 +138,8 @@ func (w *fileWriter) finish(name string) (File, error) {
 	return File{Name: name, Size: w.off, Records: w.records, SHA256: hex.EncodeToString(w.sum.Sum(nil))}, w.f.Close()
 }
 
-// fileReader reads one state file from the beginning to the end. Its records are valid only
-// when it has ended with io.EOF: then the whole file has the checksum in the manifest.
+// fileReader reads a state file sequentially. The checksum of the whole file is compared with the
+// manifest only at the end, so the records can be trusted only after next has returned io.EOF.
 type fileReader struct {
 	path    string
 	group   uint64
@@ -282,8 +282,8 @@ func (r *fileReader) end(at int64) error {
 	return io.EOF
 }
 
-// merge reads several files as one. If a key is in more than one, the newest file counts.
-// Deleted records are left out.
+// merge reads several files as one. If a key is in more than one, the newest file wins. Deleted
+// records are left out.
 type merge struct {
 	files      []*fileReader // oldest first
 	open       []*fileReader // those that have not ended
@@ -307,7 +307,7 @@ func openMerge(fsys vfs.FS, dir string, files []File, group uint64) (*merge, err
 	return m, nil
 }
 
-// skip reads the next record of each file that is at key.
+// skip advances every file whose current record has this key.
 func (m *merge) skip(key []byte) (err error) {
 	m.open = slices.DeleteFunc(m.open, func(r *fileReader) bool {
 		if err != nil || !bytes.Equal(r.key, key) {

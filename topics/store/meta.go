@@ -39,7 +39,7 @@ func OpenMeta(fsys vfs.FS, path string) (*Meta, error) {
 	return m, nil
 }
 
-// Get decodes the value of key into into, and reports whether it exists.
+// Get decodes the value stored under key, and reports whether the key exists.
 func (m *Meta) Get(key string, into any) (found bool, err error) {
 	m.mu.Lock()
 	raw, ok := m.values[key]
@@ -66,7 +66,7 @@ func (m *Meta) Update(values map[string]any) error {
 	return m.replaceLocked(next, values)
 }
 
-// Reset is Update, but deletes all other keys.
+// Reset is like Update, but also deletes all other keys.
 func (m *Meta) Reset(values map[string]any) error {
 	m.mu.Lock()
 	defer m.mu.Unlock()

@@ -36,7 +36,7 @@ type File struct {
 	SHA256  string `json:"sha256"` // in hex
 }
 
-// manifests is the value of checkpointsKey.
+// manifests is the value stored in Meta under checkpointsKey.
 type manifests struct {
 	Next   uint64               `json:"next"`   // sequence number of the next state file
 	Groups map[uint64]*Manifest `json:"groups"` // by group
@@ -55,7 +55,7 @@ type State struct {
 	fs        vfs.FS
 	dir       string
 	meta      *Meta
-	maxDeltas int // before they are merged into a new base
+	maxDeltas int // number of deltas that triggers a merge into a new base
 	manifests map[uint64]*Manifest
 	sequence  uint64 // of the next file
 }
@@ -129,8 +129,9 @@ func (s *State) Restore(group uint64, into Machine) error {
 	return nil
 }
 
-// SetAside renames the files of a group's checkpoint, so that they are not removed, and returns the new
-// names. If forget is set, it also deletes the manifest. After a crash it can be repeated.
+// SetAside renames the files of a group's checkpoint, so that Save does not remove them, and
+// returns the new names. If forget is set, it also deletes the group's manifest. It is safe to call
+// again after a crash.
 func (s *State) SetAside(group uint64, forget bool) (files []string, err error) {
 	m, ok := s.manifests[group]
 	if !ok {
@@ -160,15 +161,17 @@ func (s *State) SetAside(group uint64, forget bool) (files []string, err error) 
 	return files, nil
 }
 
-// Save writes one checkpoint of several groups: it writes and syncs their files, replaces
-// their manifests in one step, together with other values of Meta, and then removes the files
-// that are no longer listed. When it returns nil, the checkpoint is durable. After a *CorruptError,
-// an older file is damaged and nothing has changed: save the whole state instead. After ENOSPC
-// nothing has changed either, and it can be repeated. After any other error the process must exit.
+// Save writes one checkpoint of several groups. It writes and syncs their files, atomically updates
+// their manifests and the given values in Meta, and then removes the files that are no longer
+// listed. When it returns nil, the checkpoint is durable.
+//
+// A *CorruptError means that an older file is damaged; nothing has changed, and the caller should
+// save the whole state instead. After ENOSPC nothing has changed either, and the call can be
+// retried. After any other error the process must exit.
 func (s *State) Save(groups []GroupState, values map[string]any) error {
 	err := s.save(groups, values)
 	if errors.Is(err, syscall.ENOSPC) {
-		_ = s.sweep() // the next Save removes the incomplete files too
+		_ = s.sweep() // if this fails, the next Save removes the incomplete files
 	}
 	return err
 }

@@ -111,7 +111,7 @@ func TestWholeCheckpoint(t *testing.T) {
 		disk := vfstest.NewMem(rng)
 		shards := []*shard{newShard(t), newShard(t)}
 		st := open(t, disk)
-		var applied [2]uint64 // of the checkpoint that a restart must find
+		var applied [2]uint64 // applied indexes of the checkpoint that a restart must find
 		for range 60 {
 			for _, s := range shards {
 				for range rng.IntN(4) {

@@ -2,8 +2,8 @@ package wire
 
 import "strconv"
 
-// The functions in this file append the parts of a line. The name of a field includes what
-// precedes and follows it, as in " ts=".
+// The functions in this file append the parts of a line. A name argument includes the separators
+// around the field's name, as in " ts=".
 
 func appendNumber[T int | int64 | uint32 | uint64](dst []byte, name string, n T) []byte {
 	dst = append(dst, name...)
@@ -32,7 +32,7 @@ func appendText[T string | []byte](dst []byte, name string, v T) []byte {
 	return appendEscaped(append(dst, name...), v)
 }
 
-// appendWord appends a last argument that may be missing.
+// appendWord appends a space and an optional last argument. It appends nothing if v is empty.
 func appendWord[T string | []byte](dst []byte, v T) []byte {
 	if len(v) == 0 {
 		return dst
@@ -40,7 +40,7 @@ func appendWord[T string | []byte](dst []byte, v T) []byte {
 	return append(append(dst, ' '), v...)
 }
 
-// appendKeyAndID appends those that a message has.
+// appendKeyAndID appends key= and id=, omitting whichever is nil.
 func appendKeyAndID(dst, key, id []byte) []byte {
 	if key != nil {
 		dst = appendText(dst, " key=", key)

@@ -7,20 +7,20 @@ import (
 	"strings"
 )
 
-// Cursor is a position in all partitions of a topic. Clients get it as next= of a HISTORY, or
-// of a subscription that ended with an error, and send it as from= or until=.
+// Cursor is a position in all partitions of a topic. Clients receive it as next= in the reply to
+// HISTORY, or in the error that ends a subscription. They send it back as from= or until=.
 //
-// Timestamps increase within a shard. So a cursor has one timestamp for all partitions of a
-// shard, and offsets only for partitions whose position differs from it.
+// Timestamps increase within a shard, so one timestamp describes the position in all partitions of
+// that shard. A cursor needs offsets only for the partitions whose position differs from it.
 type Cursor struct {
 	UID uint64 // of the topic
-	// Partitions is the number of partitions when the cursor was created. In partitions that
-	// were added later, the position is the start.
+	// Partitions is the number of partitions when the cursor was created. Partitions that were added
+	// later are read from their start.
 	Partitions uint32
-	// Stamps has a timestamp for each shard that has some of these partitions, in the order of
-	// the first partition of each. The position is after all messages up to this timestamp.
+	// Stamps has one timestamp for each shard that holds any of these partitions, ordered by the
+	// shard's lowest partition. The position is after all messages up to this timestamp.
 	Stamps []uint64
-	// Offsets are the positions in other partitions, in the order of the partitions.
+	// Offsets overrides the position for individual partitions. It is sorted by partition.
 	Offsets []PartitionOffset
 }
 
@@ -32,8 +32,9 @@ type PartitionOffset struct {
 
 const (
 	cursorPrefix = "c1_" // includes the version
-	// MaxCursorBytes is the maximum length of a cursor's text. A cursor for 4 shards has about
-	// 40 bytes, for 1,024 shards up to 11 KiB, and with offsets for MaxPartitions 700 KiB.
+	// MaxCursorBytes is the maximum length of a cursor's text. A cursor takes about 40 bytes for 4
+	// shards and up to 11 KiB for 1,024 shards. With offsets for MaxPartitions partitions it takes
+	// 700 KiB.
 	MaxCursorBytes = 1 << 20
 )
 
@@ -86,7 +87,7 @@ func ParseCursor(s string) (Cursor, *Error) {
 	f := uvarints{b: b}
 	c := Cursor{UID: f.next(1<<64 - 1), Partitions: uint32(f.next(MaxPartitions))}
 	top := f.next(1<<63 - 1)
-	for range f.next(uint64(len(f.b))) { // each has at least one byte
+	for range f.next(uint64(len(f.b))) { // each timestamp takes at least one byte
 		c.Stamps = append(c.Stamps, top-f.next(top))
 	}
 	for least := uint64(0); len(f.b) > 0 && !f.bad; {

@@ -48,7 +48,7 @@ func TestCursorsAreSmall(t *testing.T) {
 	for shards, most := range map[int]int{4: 80, 1024: 12 << 10} {
 		c := Cursor{UID: 1 << 20, Partitions: 10_000, Offsets: []PartitionOffset{{9_999, 1 << 40}}}
 		for i := range shards {
-			c.Stamps = append(c.Stamps, uint64(1795341600123456-i*86_400_000_000)) // the last message of each is a day older
+			c.Stamps = append(c.Stamps, uint64(1795341600123456-i*86_400_000_000)) // each shard's timestamp is a day older than the previous one
 		}
 		if n := len(c.String()); n > most {
 			t.Errorf("%d shards: %d characters", shards, n)

@@ -18,7 +18,7 @@ const (
 	NoTopic     Code = "NO_TOPIC"     // the topic does not exist
 	TooLarge    Code = "TOO_LARGE"    // the message exceeds the maximum
 	Range       Code = "RANGE"        // the partition or offset does not exist
-	Gap         Code = "GAP"          // seq is not the producer's next, which is expected=
+	Gap         Code = "GAP"          // seq is out of order; expected= has the producer's next number
 	Partitions  Code = "PARTITIONS"   // the number of partitions has changed: choose the partition again
 	Fenced      Code = "FENCED"       // a later epoch of the producer has begun
 	NoProducer  Code = "NO_PRODUCER"  // the partition does not know the producer: request an epoch
@@ -41,7 +41,7 @@ const (
 	// Unknown: the request may have had an effect. Retry it only with the same id, or the
 	// same producer and sequence number.
 	Unknown
-	// Fault is Unknown because of an unexpected error, which is in the node's log.
+	// Fault: like Unknown, but caused by an unexpected error. The node's log has the details.
 	Fault
 )
 
@@ -57,7 +57,8 @@ func (c Class) String() string {
 	}
 }
 
-// Class returns the class of a code. That of a code of a later version is Unknown.
+// Class returns the class of a code. Unrecognised codes, such as those of later versions, have the
+// class Unknown.
 func (c Code) Class() Class {
 	switch c {
 	case Syntax, UnknownVerb, BadTopic, NoTopic, TooLarge, Range, Gap, Partitions, Fenced, NoProducer, Reused, NoQuorum, Busy, NoPassword, Denied:
@@ -79,8 +80,8 @@ type Error struct {
 	Code Code
 	Text string // one line; it may contain fields (name=value)
 	Tag  string // tag= of the request, or ""
-	// Close means that no further request can be read from the connection, so the node must
-	// close it after sending the error. It is not sent.
+	// Close means that no further request can be read from the connection, so the node must close it
+	// after sending the error. The field itself is not sent.
 	Close bool
 }
 
@@ -102,7 +103,8 @@ func (e *Error) Field(name string) (string, bool) {
 	return "", false
 }
 
-// number returns the value of a field of errors with a code.
+// number returns the value of a numeric field, or false if the field is missing or the error does
+// not have the given code.
 func (e *Error) number(code Code, name string, bits int) (uint64, bool) {
 	v, _ := e.Field(name)
 	n, err := strconv.ParseUint(v, 10, bits)
@@ -133,8 +135,8 @@ func NoProducerError(producer string) *Error {
 	return Errorf(NoProducer, "producer %s is unknown in this partition; it may have expired, or the topic may have been deleted: get its epoch and next number with PRODUCER", clipped(producer))
 }
 
-// ReusedIDError is the error for an id that belongs to a different message, which has this
-// offset.
+// ReusedIDError is the error for an id that already belongs to a different message, which is stored
+// at offset.
 func ReusedIDError(id string, at TopicSelector, offset uint64) *Error {
 	return Errorf(Reused, "id %s was already used for a different message (%s@%d)", clipped(id), at, offset)
 }
@@ -156,8 +158,8 @@ func clipped(name string) string {
 // Expected returns the expected sequence number of a GAP error.
 func (e *Error) Expected() (uint64, bool) { return e.number(Gap, "expected", 64) }
 
-// PartitionsError is the error for a message whose partition was chosen from a number of
-// partitions that has changed since. It contains the current one.
+// PartitionsError is the error for a message whose partition was computed from an outdated number
+// of partitions. The text contains the current number.
 func PartitionsError(topic string, now uint32) *Error {
 	return Errorf(Partitions, "%s has partitions=%d now: choose the partition again", topic, now)
 }
@@ -168,12 +170,12 @@ func (e *Error) PartitionCount() (uint32, bool) {
 	return uint32(n), ok
 }
 
-// PastEndError is the error for an offset above end, the next offset of the partition.
+// PastEndError is the error for an offset greater than end, the partition's next offset.
 func PastEndError(offset, end uint64) *Error {
 	return Errorf(Range, "offset %d is past the end: end=%d", offset, end)
 }
 
-// BelowStartError is the error for an offset below first, the oldest one that a partition has.
+// BelowStartError is the error for an offset less than first, the partition's oldest offset.
 func BelowStartError(at TopicSelector, offset, first uint64) *Error {
 	return Errorf(Range, "offset %d of topic=%s is below the start: first=%d", offset, at, first)
 }

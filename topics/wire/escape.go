@@ -4,7 +4,7 @@ import "strconv"
 
 const hexDigits = "0123456789ABCDEF"
 
-// plain reports whether c represents itself in the value of an option.
+// plain reports whether c needs no escaping in the value of an option.
 func plain(c byte) bool { return c > ' ' && c < 0x7f && c != '%' }
 
 // appendEscaped appends s with space, %, control and non-ASCII bytes as %XX.
@@ -15,7 +15,7 @@ func appendEscapedName[T string | []byte](dst []byte, s T) []byte {
 	return appendEscapedWith(dst, s, '=')
 }
 
-// appendEscapedWith also escapes the byte special.
+// appendEscapedWith is like appendEscaped, but also escapes the byte special.
 func appendEscapedWith[T string | []byte](dst []byte, s T, special byte) []byte {
 	from := 0
 	for i := range len(s) {

@@ -15,8 +15,8 @@ import (
 	"github.com/wiber/wiber/topics/batch"
 )
 
-// MaxJSON returns the maximum length of the JSON for a message of this size. A byte can become
-// six (\u0001).
+// MaxJSON returns the maximum length of the JSON for a message of this size. Escaping can turn one
+// byte into six (\u0001).
 func MaxJSON(message int) int { return 6*message + 64<<10 }
 
 // ParseMessage parses the JSON of a message to be published. It has the format of AppendJSON;
@@ -24,10 +24,10 @@ func MaxJSON(message int) int { return 6*message + 64<<10 }
 //
 //	{"key":"…","id":"…","headers":{"…":"…"},"value":"…"}
 //
-// A message with an offset was read from a topic. The other fields that the cluster has set
-// (topic, partition, ts, eps, lamport and late) are then ignored. Without an offset they are
-// errors, because they would have no effect. So are unknown and repeated fields, wrong types,
-// and text that would be stored differently.
+// A message with an offset is assumed to have been read from a topic, so the other fields that the
+// cluster sets (topic, partition, ts, eps, lamport and late) are ignored. Without an offset these
+// fields are errors, because they would have no effect. Unknown or repeated fields, wrong types,
+// and text that cannot be stored unchanged are also errors.
 func ParseMessage(text []byte) (*Message, *Error) {
 	switch {
 	case !utf8.Valid(text):
@@ -215,6 +215,6 @@ func codeUnit(text []byte) rune {
 	if len(text) < 6 || text[0] != '\\' || text[1] != 'u' {
 		return 0
 	}
-	n, _ := strconv.ParseUint(string(text[2:6]), 16, 16) // 0 with an error
+	n, _ := strconv.ParseUint(string(text[2:6]), 16, 16) // n is 0 on error
 	return rune(n)
 }

@@ -10,7 +10,7 @@ import (
 )
 
 const (
-	firstBuffer   = 1 << 10 // of a connection with short requests, one at a time; a node has many, most of them idle
+	firstBuffer   = 1 << 10 // initial buffer size; small because a node has many mostly idle connections
 	requestBuffer = 16 << 10
 	replyBuffer   = 64 << 10
 	growBytes     = 64 << 10
@@ -18,14 +18,14 @@ const (
 	lineOverhead  = 64 << 10
 )
 
-// lineReader reads the lines and payloads of one connection. They are valid until the next
-// call of line.
+// lineReader reads the lines and payloads of one connection. The slices that it returns are valid
+// until the next call of line.
 type lineReader struct {
 	r       io.Reader
-	br      *bufio.Reader // of r; has firstBuffer until grow
-	size    int           // of br after grow
+	br      *bufio.Reader // reads from r; its size is firstBuffer until grow is called
+	size    int           // the size of br after grow
 	scratch []byte        // a line or payload that is longer than the buffer of br
-	decoded []byte        // values from the line; not nil, because an empty value is not a missing one
+	decoded []byte        // unescaped values of the current line; never nil, because a nil value means missing
 	names   map[string]string
 
 	hold func(bytes int) error // Reader.Hold; nil if memory is not counted
@@ -36,8 +36,8 @@ func newLineReader(r io.Reader, bufferBytes int) lineReader {
 	return lineReader{r: r, br: bufio.NewReaderSize(r, firstBuffer), size: bufferBytes, names: make(map[string]string)}
 }
 
-// grow replaces the first buffer by one of the full size. Slices of the first one stay valid. part was
-// read from it, and is read again.
+// grow replaces the initial buffer with a full-size one. Slices of the old buffer stay valid. part
+// is data that was already consumed and must be read again.
 func (l *lineReader) grow(part []byte) {
 	rest, _ := l.br.Peek(l.br.Buffered())
 	received := slices.Concat(part, rest)
@@ -62,7 +62,7 @@ func (l *lineReader) line(most int) (line []byte, cut bool, err error) {
 	if err := l.free(); err != nil {
 		return nil, false, err
 	}
-	if l.isSmall() && l.br.Buffered() > 0 { // the peer does not wait for each response
+	if l.isSmall() && l.br.Buffered() > 0 { // the peer is pipelining
 		l.grow(nil)
 	}
 	part, err := l.br.ReadSlice('\n')
@@ -104,7 +104,7 @@ func (l *lineReader) line(most int) (line []byte, cut bool, err error) {
 	return nil, cut, err
 }
 
-// need counts memory for the request before it is allocated.
+// need reserves memory for the current request through hold. Call it before allocating.
 func (l *lineReader) need(bytes int) error {
 	if l.hold == nil || bytes <= l.held {
 		return nil
@@ -114,7 +114,7 @@ func (l *lineReader) need(bytes int) error {
 	return l.hold(more)
 }
 
-// free releases the memory that need has counted.
+// free releases the memory that need has reserved.
 func (l *lineReader) free() error {
 	if l.held == 0 {
 		return nil
@@ -123,7 +123,7 @@ func (l *lineReader) free() error {
 	return l.hold(0)
 }
 
-// copied returns the next n bytes, which may be more than the buffer of br has.
+// copied reads the next n bytes into scratch. n may exceed the buffer size of br.
 func (l *lineReader) copied(n int) ([]byte, error) {
 	if err := l.free(); err != nil { // otherwise connections could wait for each other's memory
 		return nil, err
@@ -156,7 +156,8 @@ func (l *lineReader) payloadAndEnd(n int) (p []byte, ended bool, err error) {
 		ended, err = l.end()
 		return p, ended, err
 	}
-	// Read one byte at a time, because a client that has sent LF may wait for the reply.
+	// Peek at the line end one byte at a time. A client that has sent only LF may be waiting for the
+	// reply, so asking for two bytes could block.
 	if p, err = l.br.Peek(n + 1); err != nil {
 		return nil, false, cutShort(err)
 	}

@@ -42,8 +42,8 @@ func ParseTopic(s string) (TopicSelector, *Error) {
 	return TopicSelector{name, partition}, nil
 }
 
-// ParsePattern is ParseTopic for a name in which words between dots may be `*` (any word), and
-// the last one `>` (one or more words).
+// ParsePattern is like ParseTopic, but allows wildcards. Any dot-separated word may be `*`, which
+// matches one word. The last word may be `>`, which matches one or more words.
 func ParsePattern(s string) (TopicSelector, *Error) {
 	if !strings.ContainsAny(s, "*>") {
 		return ParseTopic(s)
@@ -73,8 +73,8 @@ func ParsePattern(s string) (TopicSelector, *Error) {
 	return TopicSelector{name, partition}, nil
 }
 
-// CheckTopicName returns BAD_TOPIC unless name has 1 to 249 of the characters A-Z a-z 0-9 . _ -.
-// It must not become stricter, because existing topics have such names.
+// CheckTopicName returns BAD_TOPIC unless name has 1 to 249 of the characters A-Z a-z 0-9 . _ -. It
+// must not become stricter, because existing topics may have any such name.
 func CheckTopicName(name string) *Error {
 	if name == "" || len(name) > MaxTopicBytes {
 		return Errorf(BadTopic, "a topic name has 1 to %d characters, but this one has %d", MaxTopicBytes, len(name))
@@ -88,8 +88,9 @@ func CheckTopicName(name string) *Error {
 	return nil
 }
 
-// CheckNewTopicName is CheckTopicName for a topic that does not exist yet: it also refuses
-// . and .., which clients and servers remove from URLs. Earlier versions could create them.
+// CheckNewTopicName is like CheckTopicName, but for a topic that does not exist yet. It also
+// refuses "." and "..", which HTTP clients and servers remove from URL paths. Earlier versions
+// allowed these names.
 func CheckNewTopicName(name string) *Error {
 	if name == "." || name == ".." {
 		return Errorf(BadTopic, "a topic cannot be named . or .., because the paths of URLs cannot contain them: choose another name")

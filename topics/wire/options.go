@@ -11,13 +11,13 @@ import (
 // option is an option of requests: name=value, or only the name of a flag.
 type option struct {
 	name  string
-	verbs uint32 // the verbs that have it, as bits
+	verbs uint32 // bit set of the verbs that accept the option
 	read  func(p *parser, name, value []byte)
 }
 
 func isFlag(name string) bool { return name == "noack" || name == "reverse" }
 
-// headerPrefix is the beginning of the name of a header's option.
+// headerPrefix starts the name of an option that sets a message header.
 const headerPrefix = "hdr."
 
 var options = [...]option{
@@ -100,7 +100,7 @@ func (p *parser) producerName(name, value []byte) {
 	p.q.Producer = p.r.in.name(p.bounded(name, value, MaxProducerBytes))
 }
 
-// order completes the options of a SUB.
+// order validates the options of a SUB and fills in the default of maxdelay=.
 func (p *parser) order() {
 	q := p.q
 	switch {
@@ -149,8 +149,8 @@ func (p *parser) uids(name, value []byte) {
 	}
 }
 
-// restored reads offset,ts,eps,lam of a message from a backup, or only the offset at which a partition
-// continues.
+// restored parses restore=. The value is either offset,ts,eps,lam of a message from a backup, or
+// just the offset at which a partition continues.
 func (p *parser) restored(name, value []byte) {
 	parts := bytes.Split(value, []byte{','})
 	ok := len(parts) == 4 || len(parts) == 1
@@ -194,7 +194,7 @@ func (p *parser) header(name, value []byte) {
 	p.q.Headers = append(p.q.Headers, Header{Name: n, Value: value})
 }
 
-// parsed returns the value of an option that has a format of its own.
+// parsed parses the value of an option with parse, and records any error in p.
 func parsed[T any](p *parser, name, value []byte, parse func(string) (T, *Error)) T {
 	v, err := parse(string(value))
 	if err != nil {
@@ -243,7 +243,7 @@ func (p *parser) uint(name, value []byte) uint64 {
 	return n
 }
 
-// count reads a number from 1 on.
+// count parses a positive number.
 func (p *parser) count(name, value []byte) uint64 {
 	n := p.uint(name, value)
 	if n == 0 {

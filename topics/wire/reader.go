@@ -20,12 +20,12 @@ const (
 
 // Reader reads the requests of one connection. It must not be used concurrently.
 type Reader struct {
-	// HTTPPort is the port for HTTP, which clients that send HTTP to this port get in an
-	// error. Set it before the first call of Next.
+	// HTTPPort is the node's HTTP port. It appears in the error for clients that send HTTP to the
+	// text port. Set it before the first call of Next.
 	HTTPPort int
-	// Hold, if set, is called with the number of bytes that the Reader is about to allocate
-	// for a request that is longer than its buffer, and with 0 when it has released them. Next
-	// returns its error.
+	// Hold, if set, is called before the Reader allocates memory for a request that is longer than
+	// its buffer, with the number of additional bytes. It is called with 0 when the Reader has
+	// released that memory. If Hold returns an error, Next returns it.
 	Hold func(bytes int) error
 
 	in     lineReader
@@ -42,10 +42,10 @@ func NewReader(r io.Reader, maxMessageBytes int) *Reader {
 // Buffered returns the number of bytes that were received and not yet read.
 func (r *Reader) Buffered() int { return r.in.br.Buffered() }
 
-// Next resets q and reads the next request into it. It skips empty lines. An *Error is the
-// reply to an invalid request, whose valid parts are in q; close the connection only if Close
-// is set. Other errors are those of the connection: io.EOF after a complete request,
-// io.ErrUnexpectedEOF within one.
+// Next resets q and reads the next request into it. It skips empty lines. For an invalid request it
+// returns an *Error to send as the reply, and q holds the parts that were valid. The caller should
+// then close the connection only if Error.Close is set. Any other error comes from the connection:
+// io.EOF between requests, or io.ErrUnexpectedEOF within one.
 func (r *Reader) Next(q *Request) error {
 	r.in.hold = r.Hold
 	q.reset()
@@ -84,7 +84,7 @@ type parser struct {
 	r    *Reader
 	q    *Request
 	rest []byte // of the line
-	err  *Error // the first one
+	err  *Error // the first error
 
 	hasEpoch bool // epoch= is given; it may be 0
 }
@@ -95,7 +95,8 @@ func (p *parser) fail(code Code, format string, args ...any) {
 	}
 }
 
-// failAndClose replaces previous errors by one after which no further request can be read.
+// failAndClose records an error after which no further request can be read. It replaces any earlier
+// error.
 func (p *parser) failAndClose(code Code, format string, args ...any) {
 	p.err = Errorf(code, format, args...)
 	p.err.Close = true
@@ -107,8 +108,8 @@ func (p *parser) word() (w []byte) {
 	return w
 }
 
-// request reads the rest of the line, and the payload. It returns errors of the connection;
-// those of the client are in p.err.
+// request reads the rest of the line and the payload. It returns only connection errors. Errors in
+// the request itself are recorded in p.err.
 func (p *parser) request(verb []byte) error {
 	q := p.q
 	q.Verb = parseVerb(verb)
@@ -160,10 +161,10 @@ func (p *parser) request(verb []byte) error {
 	return nil
 }
 
-// otherProtocol returns the name of the protocol to which a line with an unknown verb belongs,
-// or "". A web page can make a browser send HTTP or TLS to this port with requests of this
-// protocol in the body, so the rest must not be read. If the method of an HTTP request is one of our verbs,
-// a header follows.
+// otherProtocol returns "HTTP" or "TLS" if a line with an unknown verb belongs to that protocol,
+// and "" otherwise. Such a connection must be closed, because a web page can make a browser send
+// HTTP or TLS to this port with Wiber requests in the body. If the HTTP method happens to be one of
+// our verbs, the header line that follows is detected instead.
 func otherProtocol(verb, rest []byte) string {
 	target, _ := word(rest)
 	version := rest[bytes.LastIndexByte(rest, ' ')+1:]
@@ -259,7 +260,7 @@ func (p *parser) auth() {
 	case len(secret) == 0:
 		p.fail(Syntax, "%s: an argument is missing", usage)
 	case len(p.word()) > 0:
-		p.fail(Syntax, "%s: there are more than two arguments", usage) // do not repeat them: they may be parts of a password
+		p.fail(Syntax, "%s: there are more than two arguments", usage) // do not echo them: they may be part of a password
 	case !ok1 || !ok2:
 		p.fail(Syntax, "%s: an argument has a %% without two hexadecimal digits", usage)
 	}

@@ -288,7 +288,8 @@ func TestClasses(t *testing.T) {
 	}
 }
 
-// Thousands of connections are idle, or send short requests one at a time.
+// A Reader keeps a small buffer while requests are short and arrive one at a time, because a node
+// may have thousands of such connections.
 func TestReaderOfShortRequestsIsSmall(t *testing.T) {
 	pr, pw := io.Pipe()
 	r := NewReader(pr, testMax)

@@ -60,8 +60,8 @@ type ReplyReader struct {
 	fields fields // of the current line
 }
 
-// NewReplyReader returns a ReplyReader for messages of at most maxMessageBytes (default 1 GiB),
-// or max= of the greeting if that is less.
+// NewReplyReader returns a ReplyReader for messages of at most maxMessageBytes (default 1 GiB). A
+// lower max= in the greeting reduces the limit.
 func NewReplyReader(r io.Reader, maxMessageBytes int) *ReplyReader {
 	if maxMessageBytes <= 0 {
 		maxMessageBytes = 1 << 30
@@ -72,9 +72,9 @@ func NewReplyReader(r io.Reader, maxMessageBytes int) *ReplyReader {
 // Buffered returns the number of bytes that were received and not yet read.
 func (r *ReplyReader) Buffered() int { return r.in.br.Buffered() }
 
-// Next reads the next reply into p. For an -ERR line it returns no error, but a Reply of
-// KindError. Its errors wrap ErrMalformed or are those of the connection: io.EOF after a
-// complete reply, io.ErrUnexpectedEOF within one.
+// Next reads the next reply into p. An -ERR line is returned as a Reply of KindError, not as an
+// error. Errors either wrap ErrMalformed or come from the connection: io.EOF between replies, or
+// io.ErrUnexpectedEOF within one.
 func (r *ReplyReader) Next(p *Reply) error {
 	line, cut, err := r.in.line(4*min(r.max, 256<<20) + lineOverhead)
 	if err != nil {
@@ -102,7 +102,7 @@ func (r *ReplyReader) Next(p *Reply) error {
 	return nil
 }
 
-// replies are the first words of lines, the most frequent ones first.
+// replies maps the first word of a line to its parser. The most frequent replies come first.
 var replies = [...]struct {
 	word string
 	kind Kind
@@ -129,7 +129,7 @@ type fields struct {
 	r    *ReplyReader
 	rest []byte
 	bad  bool  // something is malformed
-	err  error // of the payload
+	err  error // error from reading a message or its payload
 }
 
 func (f *fields) word() []byte {

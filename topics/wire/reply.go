@@ -38,8 +38,8 @@ type Restored struct {
 	Stamp
 }
 
-// Ack is what the cluster decides about a message: the part of a receipt that does not
-// depend on the request.
+// Ack is the part of a receipt that the cluster assigns, as opposed to the part that comes from the
+// request.
 type Ack struct {
 	Offset uint64 // NoOffset if no longer known
 	Stamp
@@ -50,39 +50,37 @@ type Ack struct {
 	Duplicate bool
 }
 
-// Receipt is the acknowledgement of a message. Its JSON is that of the command line and
-// HTTP.
+// Receipt is the acknowledgement of a message. The command line and the HTTP API use its JSON form.
 type Receipt struct {
 	Topic     string
 	Partition int
-	// Partitioned: the topic has more than one partition, and is written
-	// topic/partition on the wire. Not in JSON.
+	// Partitioned is set if the topic has more than one partition. The topic is then written as
+	// topic/partition on the wire. The field is not in the JSON form.
 	Partitioned bool
-	// UID is the topic's, as in TopicLine, for a PUBN that asked for it, else 0. Not
-	// in JSON.
+	// UID is the topic's uid if the PUBN had uid=, otherwise 0. It is not in the JSON form.
 	UID uint64
 	Ack
 }
 
-// Message is one message of a topic. Its JSON is that of the command line and HTTP.
+// Message is one message of a topic. The command line and the HTTP API use its JSON form.
 type Message struct {
 	Topic       string
 	Partition   int
 	Partitioned bool // as in Receipt
-	// UID is TopicLine.UID if the SUB has uid=, else 0. Not in JSON.
+	// UID is the topic's uid if the SUB had uid=, otherwise 0. It is not in the JSON form.
 	UID    uint64
 	Offset uint64
 	Stamp
 	Key     []byte // nil: none
 	ID      []byte // nil: none
 	Headers []Header
-	Late    bool // a newer message was sent before, although the SUB has order=time
+	Late    bool // set if a SUB with order=time has already delivered a newer message
 	Value   []byte
-	// Size is the size of the payload if maxvalue= has truncated Value, else 0.
+	// Size is the original size of the payload if maxvalue= has truncated Value, otherwise 0.
 	Size int
 }
 
-// Cut truncates the payload to at most most bytes, without splitting a character.
+// Cut truncates the payload to no more than most bytes, without splitting a UTF-8 character.
 func (m *Message) Cut(most int) {
 	if len(m.Value) <= most {
 		return
@@ -106,8 +104,8 @@ type End struct {
 	Partition   int
 	Partitioned bool   // as in Receipt
 	N           uint64 // number of lines or messages before this one
-	// Next is from= of the next page, or with reverse its until=: an offset, or for several
-	// partitions a cursor.
+	// Next is the position of the next page. Pass it as from=, or as until= when reading in reverse.
+	// It is an offset for one partition, and a cursor for several.
 	Next Position
 	AsOf uint64 // the time up to which the reply is complete
 }
@@ -121,8 +119,8 @@ type TopicLine struct {
 	Leader     string // name of a node, or "" if there is none
 	First      uint64 // offset of the oldest message
 	Next       uint64 // offset of the next message
-	// UID identifies the topic: another topic that is later created with the same name has a
-	// greater one. 0 if unknown.
+	// UID identifies the topic, and is 0 if unknown. A topic that is later created with the same name
+	// has a greater UID.
 	UID uint64
 	// Bytes is the size of the messages in the log of each node.
 	Bytes uint64

@@ -72,8 +72,8 @@ func ParseConsistency(s string) (Consistency, *Error) {
 // Header is a header of a message.
 type Header = batch.Header
 
-// Request is one request. Fields that its verb does not have are zero. Slices that Reader.Next
-// has set are valid until its next call.
+// Request is one request. Fields that do not apply to its verb are zero. Slices set by Reader.Next
+// are valid until the next call of Next.
 type Request struct {
 	Verb Verb
 
@@ -97,20 +97,20 @@ type Request struct {
 	Timeout  time.Duration // PUBN, PRODUCER timeout=; 0 if not given
 	NoAck    bool          // PUBN noack
 	Tag      string        // PUBN tag=
-	// Partitions is the number of partitions from which the client has chosen one by key or
-	// id; 0 if not given.
+	// Partitions is the partition count that the client used to compute the partition from the key or
+	// id, or 0 if not given.
 	Partitions uint32 // PUBN partitions=
-	// Restored is the offset and the stamp of a message from a backup; nil for a new one. Without a
-	// TS there is no message, and an empty partition continues at the offset.
+	// Restored is the offset and stamp of a message from a backup, or nil for a new message. If its
+	// TS is 0, the request has no message and only advances the partition to the offset.
 	Restored *Restored // PUBN restore=
 
 	From Position // HISTORY, SUB
 	// Froms has a position for each of Topics if From is unset.
 	Froms []Position // SUB
-	// UIDs has one uid= for each of Topics, or for Topic. The request applies only to the topic
-	// with that uid, or if it is 0, to any topic with the name. If UIDs is not empty, messages
-	// and receipts have a UID.
-	UIDs     []uint64      // SUB, PUBN
+	// UIDs has one uid for each of Topics, or a single one for Topic. The request applies only to the
+	// topic with that uid; 0 matches any topic with the name. If UIDs is not empty, messages and
+	// receipts include the topic's uid.
+	UIDs     []uint64      // SUB, PUBN, PRODUCER
 	ByTime   bool          // SUB order=time
 	MaxDelay time.Duration // SUB maxdelay=; 0 unless ByTime
 	Until    Position      // HISTORY

@@ -1,4 +1,4 @@
-// Package backendtest has a backend for tests.
+// Package backendtest provides an in-memory backend for tests.
 package backendtest
 
 import (
@@ -22,7 +22,7 @@ import (
 // up from Start by one microsecond, the term is 1, and the index of a group counts its
 // publishes.
 type Fake struct {
-	// To be set before use, if at all.
+	// These fields are optional, and must be set before the Fake is used.
 	Shards       uint32 // default 4
 	NoAutoCreate bool
 	Max          int      // MaxMessageBytes of the node and of topics created by publishing
@@ -44,7 +44,7 @@ type Fake struct {
 	hold        bool
 	unannounced int               // batches whose watchers have not been notified yet
 	announced   uint64            // the timestamp before the first of them
-	silent      map[uint64]uint64 // by group: its closed timestamp, which stays
+	silent      map[uint64]uint64 // by group: the closed timestamp at which Silence froze it
 	ensure      func(ctx context.Context, name string) error
 	barrier     func(ctx context.Context, consistency wire.Consistency, indexes []backend.MinIndex) error
 	draining    bool
@@ -73,7 +73,7 @@ type partition struct {
 
 type producer struct {
 	epoch, before uint64
-	receipts      []wire.Receipt // of all its numbers
+	receipts      []wire.Receipt // one per sequence number
 }
 
 // watch is a call of Watch, WatchTopics or AwaitClosed.
@@ -81,8 +81,8 @@ type watch struct {
 	stream topics.Stream // set by Watch
 	topics bool
 	wants  func(name string) bool // set by WatchTopics
-	group  uint64                 // set by AwaitClosed, like ts
-	ts     uint64                 // 0: not an AwaitClosed
+	group  uint64                 // set by AwaitClosed
+	ts     uint64                 // set by AwaitClosed, otherwise 0
 	mu     sync.Mutex             // held while wake runs, so that stop waits for it
 	wake   func()                 // nil after stop
 }
@@ -137,7 +137,7 @@ func (f *Fake) Release() {
 	}
 }
 
-// ReleaseOne carries out one held publish, counted from 0. Others are still held.
+// ReleaseOne carries out the held publish with index i. The others stay held.
 func (f *Fake) ReleaseOne(i int) {
 	f.mu.Lock()
 	p := f.held[i]
@@ -146,7 +146,7 @@ func (f *Fake) ReleaseOne(i int) {
 	f.carryOut(p)
 }
 
-// Silence stops the closed timestamp of a group until Speak.
+// Silence freezes the closed timestamp of a group until Speak is called.
 func (f *Fake) Silence(group uint64) {
 	f.mu.Lock()
 	f.silent[group] = f.now
@@ -216,7 +216,7 @@ func (f *Fake) watch(w *watch) (stop func()) {
 	}
 }
 
-// wake calls the watchers for which is returns true. It is called with mu.
+// wake wakes the watchers that match the predicate is. The predicate is called with mu held.
 func (f *Fake) wake(is func(w *watch) bool) {
 	f.mu.Lock()
 	var called []*watch
@@ -243,7 +243,7 @@ func (f *Fake) wakeTopics(name string) {
 	f.wake(func(w *watch) bool { return w.topics && (w.wants == nil || w.wants(name)) })
 }
 
-// wakeClosed ends the AwaitClosed whose closed timestamp has been reached.
+// wakeClosed wakes the callers of AwaitClosed whose timestamps have been closed.
 func (f *Fake) wakeClosed() {
 	f.wake(func(w *watch) bool {
 		if w.ts == 0 || w.ts > f.closedLocked(w.group) {
@@ -254,21 +254,21 @@ func (f *Fake) wakeClosed() {
 	})
 }
 
-// OnEnsure has EnsureTopic call check first, and return its error.
+// OnEnsure makes EnsureTopic call check first, and fail if check returns an error.
 func (f *Fake) OnEnsure(check func(ctx context.Context, name string) error) {
 	f.mu.Lock()
 	f.ensure = check
 	f.mu.Unlock()
 }
 
-// OnBarrier has Barrier call check first, and return its error.
+// OnBarrier makes Barrier call check first, and fail if check returns an error.
 func (f *Fake) OnBarrier(check func(ctx context.Context, consistency wire.Consistency, indexes []backend.MinIndex) error) {
 	f.mu.Lock()
 	f.barrier = check
 	f.mu.Unlock()
 }
 
-// SetTime moves the clock forward to us, or does nothing if it is later.
+// SetTime advances the clock to us. It never moves the clock back.
 func (f *Fake) SetTime(us uint64) {
 	f.mu.Lock()
 	f.now = max(f.now, us)
@@ -288,7 +288,7 @@ func (f *Fake) Trim(topic string, partition uint32, first uint64) {
 	p.batches = slices.DeleteFunc(p.batches, func(b topics.StoredBatch) bool { return b.Base < first })
 }
 
-// Lose loses all messages of a partition, whose next offset is then next.
+// Lose discards all messages of a partition and sets its next offset.
 func (f *Fake) Lose(topic string, partition uint32, next uint64) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -308,7 +308,8 @@ func (f *Fake) Damage(topic string, partition uint32, offset uint64) {
 	}
 }
 
-// Watches returns how many Watch, WatchTopics and AwaitClosed were not stopped.
+// Watches returns the number of Watch, WatchTopics and AwaitClosed calls that have not been
+// stopped.
 func (f *Fake) Watches() int {
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -325,8 +326,9 @@ func (f *Fake) Draining() bool {
 // Append stores a batch as it is, as if a client had sent it whole.
 func (f *Fake) Append(topic string, partition uint32, b []byte) { f.AppendAt(topic, partition, b, 0) }
 
-// AppendAt is Append with a timestamp, if it is not 0, as from a shard whose leader's clock is
-// behind. The shard must be silent, and the timestamp greater than its others.
+// AppendAt is like Append, but uses the timestamp ts unless it is 0. This simulates a shard whose
+// leader's clock is behind. Silence must have been called for the shard, and ts must be greater
+// than the shard's other timestamps.
 func (f *Fake) AppendAt(topic string, partition uint32, b []byte, ts uint64) {
 	f.mu.Lock()
 	if ts == 0 {

@@ -60,7 +60,7 @@ func (f *Fake) publishLocked(p *backend.Publish) (r wire.Receipt, stored bool, e
 			}
 			r.Duplicate, r.Synced = true, 3
 			return r, false, nil
-		case p.Seq == next && known: // the number is taken, as in topics.Broker
+		case p.Seq == next && known: // the sequence number is consumed, as in topics.Broker
 			of.receipts = append(of.receipts, byID)
 			part.producers[p.Producer] = of
 		}
@@ -98,13 +98,13 @@ func (f *Fake) BeginEpoch(_ context.Context, s topics.Stream, producer string, _
 	return of.epoch, of.before + 1, nil
 }
 
-// holds reports whether the batch at an offset of p says the same as b.
+// holds reports whether the batch at an offset of p has the same content as b.
 func (f *Fake) holds(p *partition, offset uint64, b []byte) bool {
 	i := sort.Search(len(p.batches), func(i int) bool { return p.batches[i].Base >= offset })
 	return batch.ContentHash(p.batches[i].Batch, f.Max) == batch.ContentHash(b, f.Max)
 }
 
-// place is where a publish goes, as replies write it.
+// place returns the topic and partition of a publish, in the form used in replies.
 func (f *Fake) place(p *backend.Publish) wire.TopicSelector {
 	if f.topics[p.Topic].Partitions == 1 {
 		return wire.TopicSelector{Name: p.Topic, Partition: wire.AnyPartition}
