@@ -152,14 +152,22 @@ func (c *Controller) findRunning(ctx context.Context, n *node, cl *v1alpha1.Clus
 	// The settings of the process are unknown. Assume that they match the spec, so that the node is
 	// not restarted.
 	run.Settings, run.Generation = settingsHash(&cl.Spec), cl.Generation
-	run.UID, run.Incarnation, run.KeyID = answer.UID, answer.Incarnation, answer.KeyID
-	run.NextStart, run.Again, run.Stopping = time.Time{}, false, false
-	run.Halted, run.Failures, run.EndLine = "", 0, ""
+	run.UID = answer.UID
+	run.Incarnation = answer.Incarnation
+	run.KeyID = answer.KeyID
+	run.NextStart = time.Time{}
+	run.Again = false
+	run.Stopping = false
+	run.Halted = ""
+	run.Failures = 0
+	run.EndLine = ""
 	if err := c.store.PutRun(run); err != nil {
 		return err
 	}
 	m.run = run
-	m.failure, m.notBefore, m.why = "", 0, ""
+	m.failure = ""
+	m.notBefore = 0
+	m.why = ""
 	c.attach(n, p, true)
 	m.confirmed = true
 	c.log.Warn("node adopted", "cluster", n.key.cluster, "node", n.key.node, "pid", id.PID, "reason", "found running on its port")
@@ -217,7 +225,9 @@ func (c *Controller) confirm(ctx context.Context, n *node, cl *v1alpha1.Cluster,
 	}
 	m.confirmed, m.refused = true, ""
 	if m.run.UID != answer.UID || m.run.Incarnation != answer.Incarnation || m.run.KeyID != answer.KeyID {
-		m.run.UID, m.run.Incarnation, m.run.KeyID = answer.UID, answer.Incarnation, answer.KeyID
+		m.run.UID = answer.UID
+		m.run.Incarnation = answer.Incarnation
+		m.run.KeyID = answer.KeyID
 		c.save(n)
 	}
 	return nil

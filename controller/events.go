@@ -103,7 +103,9 @@ func (r *recorder) record(e v1alpha1.Event) {
 		known.Count++
 		known.LastTimestamp, known.pending = now, true
 	} else {
-		e.Count, e.FirstTimestamp, e.LastTimestamp = 1, now, now
+		e.Count = 1
+		e.FirstTimestamp = now
+		e.LastTimestamp = now
 		r.recent[h] = &recentEvent{e, true}
 	}
 	select {

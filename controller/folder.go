@@ -71,7 +71,9 @@ func ownerOf(dir string) (*owner, error) {
 	if err := json.Unmarshal(values["identity"], &identity); err != nil {
 		return nil, fmt.Errorf("the identity in %s: %w", dir, err)
 	}
-	o.node, o.uid, o.cluster = identity.Node, identity.UID, identity.Member.Cluster
+	o.node = identity.Node
+	o.uid = identity.UID
+	o.cluster = identity.Member.Cluster
 	return o, nil
 }
 

@@ -49,7 +49,10 @@ func (c *Controller) moveData(cl *v1alpha1.Cluster, before string) error {
 		}
 		run.DataDir, run.LogFile = filepath.Join(root, id), logFile(root, id)
 		if copied {
-			run.Process, run.Stopping, run.EndLine = nil, false, "" // they belong to the original
+			// The recorded process belongs to the original folder.
+			run.Process = nil
+			run.Stopping = false
+			run.EndLine = ""
 		}
 		if err := c.store.PutRun(run); err != nil {
 			return err

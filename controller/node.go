@@ -74,36 +74,43 @@ type reported struct {
 
 // machine is the part of a node's state that only the node's worker uses.
 type machine struct {
-	loaded  bool
-	run     store.Run
+	processState
+
+	loaded bool
+	run    store.Run
+	// unsaved is set if run has changes that are not in the store yet.
+	unsaved bool
+	// refused is why a process that responds on the node's port was not adopted.
+	refused string
+	// decidedAt is the time of the last decision, on the monotonic clock. generation is the
+	// generation of the spec that the decision was based on.
+	decidedAt  time.Duration
+	generation int64
+	notBefore  time.Duration // end of the back-off, on the monotonic clock
+	why        string        // reason of the back-off
+
+	status   nodestatus.Status // the node's last response
+	attempts int
+	failure  string // error of the last start
+}
+
+// processState describes the running process of a node. It is zero while there is none.
+type processState struct {
 	process proc.Process
 	// adopted is set if the process was started by another controller or a user.
 	adopted bool
 	// confirmed is set once the identity that the node reports is known to match the record.
 	confirmed bool
-	// refused is why a process that responds on the node's port was not adopted.
-	refused string
-	// unsaved is set if run has changes that are not in the store yet.
-	unsaved bool
-	// decidedAt is the time of the last decision, on the monotonic clock. generation is the
-	// generation of the spec that the decision was based on.
-	decidedAt  time.Duration
-	generation int64
 	// startedAt is when the process was started or adopted, on the monotonic clock.
 	startedAt time.Duration
 	// stopping is set if the process was asked to exit.
-	stopping  bool
-	notBefore time.Duration // end of the back-off, on the monotonic clock
-	why       string        // reason of the back-off
+	stopping bool
 
-	status    nodestatus.Status // the node's last response
-	everReady bool              // the process has been ready since it was started or adopted
-	unready   bool              // the process was seen not ready, so becoming ready is an event
-	ready     bool              // result of the last probe
-	notReady  string            // why it is not ready
-	misses    int               // failed probes in a row
-	attempts  int
-	failure   string // error of the last start
+	everReady bool   // the process has been ready since it was started or adopted
+	unready   bool   // the process was seen not ready, so becoming ready is an event
+	ready     bool   // result of the last probe
+	notReady  string // why it is not ready
+	misses    int    // failed probes in a row
 }
 
 // reconcileNode performs one pass over a node: observe, decide, act, and write its status.
@@ -151,9 +158,13 @@ func (c *Controller) reconcileNode(ctx context.Context, k key, cl *v1alpha1.Clus
 // attach sets p as the node's process, and queues the node when p exits.
 func (c *Controller) attach(n *node, p proc.Process, adopted bool) {
 	m := &n.machine
-	m.process, m.adopted, m.confirmed, m.startedAt = p, adopted, false, c.clock.Mono()
-	m.stopping, m.everReady, m.ready, m.misses = false, false, false, 0
-	m.unready, m.notReady = !adopted, "it is not responding yet"
+	m.processState = processState{
+		process:   p,
+		adopted:   adopted,
+		startedAt: c.clock.Mono(),
+		unready:   !adopted,
+		notReady:  "it is not responding yet",
+	}
 	m.status = nodestatus.Status{}
 	c.wg.Go(func() {
 		select {
@@ -223,7 +234,7 @@ func (c *Controller) detectExit(n *node, cl *v1alpha1.Cluster) error {
 		log.Warn("node exited", "restarts", run.Restarts, "delay", outcome.Delay, "halted", outcome.Halted)
 	}
 	m.run = run
-	m.process, m.adopted, m.stopping, m.ready, m.everReady, m.misses = nil, false, false, false, false, 0
+	m.processState = processState{}
 	m.status = nodestatus.Status{Incarnation: m.status.Incarnation, Version: m.status.Version}
 	m.failure = ""
 	m.notBefore, m.why = c.clock.Mono()+outcome.Delay, reason
@@ -424,7 +435,9 @@ func (c *Controller) choose(n *node, cluster string, probed bool) (a plan.Action
 // forget ends the back-off or halt of a node.
 func (c *Controller) forget(n *node) {
 	m := &n.machine
-	m.run.Halted, m.run.Failures, m.run.NextStart = "", 0, time.Time{}
+	m.run.Halted = ""
+	m.run.Failures = 0
+	m.run.NextStart = time.Time{}
 	m.notBefore, m.why = 0, ""
 }
 

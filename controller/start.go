@@ -57,7 +57,9 @@ func (c *Controller) start(ctx context.Context, n *node) error {
 	run.Settings, run.Generation = settingsHash(&cl.Spec), cl.Generation
 	run.KeyID = c.o.key.ID()
 	run.NextStart = time.Time{}
-	run.Stopping, run.Incarnation, run.EndLine = false, 0, ""
+	run.Stopping = false
+	run.Incarnation = 0
+	run.EndLine = ""
 	if run.Again {
 		run.Again = false
 		run.Restarts++
@@ -134,7 +136,9 @@ func hasSettings(file string, cl *v1alpha1.Cluster) bool {
 // the controller uses.
 func settingsHash(spec *v1alpha1.ClusterSpec) string {
 	s := (&v1alpha1.Cluster{Spec: *spec}).Clone().Spec
-	s.RestartPolicy, s.Backoff, s.TerminationGracePeriod = "", v1alpha1.Backoff{}, 0
+	s.RestartPolicy = ""
+	s.Backoff = v1alpha1.Backoff{}
+	s.TerminationGracePeriod = 0
 	for i := range s.Nodes {
 		s.Nodes[i].Stopped, s.Nodes[i].Labels = false, nil
 	}

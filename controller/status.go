@@ -197,7 +197,9 @@ func (c *Controller) raftStatus(n *node, st *v1alpha1.NodeStatus) (joined bool) 
 			st.Lag = max(st.Lag, last-g.Applied)
 		}
 		if g.ID == catalogue {
-			st.Term, st.Commit, st.Applied = g.Term, g.Commit, g.Applied
+			st.Term = g.Term
+			st.Commit = g.Commit
+			st.Applied = g.Applied
 		}
 		if g.Role == string(v1alpha1.RoleLeader) {
 			st.LeaderOf = append(st.LeaderOf, g.ID)

@@ -55,7 +55,9 @@ func (s *Server) forward(w http.ResponseWriter, r *http.Request, transport http.
 	proxy := &httputil.ReverseProxy{
 		Transport: transport,
 		Rewrite: func(p *httputil.ProxyRequest) {
-			p.Out.URL.Scheme, p.Out.URL.Host, p.Out.Host = "http", addr, addr
+			p.Out.URL.Scheme = "http"
+			p.Out.URL.Host = addr
+			p.Out.Host = addr
 			p.Out.URL.Path, p.Out.URL.RawPath = "/"+r.PathValue("path"), ""
 			q := p.In.URL.Query()
 			q.Del("cluster")

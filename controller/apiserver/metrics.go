@@ -114,7 +114,9 @@ func (c *counted) FlushError() error {
 func (c *counted) Hijack() (net.Conn, *bufio.ReadWriter, error) {
 	conn, rw, err := http.NewResponseController(c.ResponseWriter).Hijack()
 	if err == nil {
-		c.status, c.sent, c.stream = http.StatusSwitchingProtocols, true, true
+		c.status = http.StatusSwitchingProtocols
+		c.sent = true
+		c.stream = true
 	}
 	return conn, rw, err
 }

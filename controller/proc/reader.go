@@ -483,7 +483,9 @@ func (r *LogReader) move() (lines []byte, moved bool, err error) {
 		}
 	}
 	err = r.log.close()
-	r.log, r.offset, r.marker = next, 0, marker
+	r.log = next
+	r.offset = 0
+	r.marker = marker
 	_, berr := r.bound()
 	if r.end == 0 {
 		r.marker = "" // none of its lines will be returned

@@ -102,7 +102,10 @@ func (s *Store) ForgetFailures(cluster, node string) error {
 	if err != nil || r.Halted == "" && r.Failures == 0 {
 		return err
 	}
-	r.Halted, r.HaltedUnder, r.Failures, r.NextStart = "", "", 0, time.Time{}
+	r.Halted = ""
+	r.HaltedUnder = ""
+	r.Failures = 0
+	r.NextStart = time.Time{}
 	return s.PutRun(r)
 }
 

@@ -77,7 +77,9 @@ func (s *Store) continueInMemory(cause error) error {
 	if err != nil {
 		return errors.Join(err, memory.Close())
 	}
-	s.file, s.db, s.unsaved = s.db, memory, reason(cause)
+	s.file = s.db
+	s.db = memory
+	s.unsaved = reason(cause)
 	return nil
 }
 
@@ -119,7 +121,9 @@ func (s *Store) saveLocked() error {
 		return s.unsaved
 	}
 	err = errors.Join(s.db.Close(), s.file.Close())
-	s.file, s.db, s.unsaved = nil, disk, nil
+	s.file = nil
+	s.db = disk
+	s.unsaved = nil
 	return err
 }
 

@@ -119,7 +119,9 @@ func (f *file) readMeta(at uint64) {
 		return
 	}
 	f.pageSize, f.txid = size, txid
-	f.root, f.freelist, f.pages = order.Uint64(m[16:]), order.Uint64(m[32:]), order.Uint64(m[40:])
+	f.root = order.Uint64(m[16:])
+	f.freelist = order.Uint64(m[32:])
+	f.pages = order.Uint64(m[40:])
 }
 
 // page is a page with its overflow pages, or a page that is embedded in a value.
