@@ -136,7 +136,9 @@ func (p *Producer) number(e *entry, q *wire.Request) error {
 	t.turn = turn
 	n.last++
 	e.numbers, e.seq = n, n.last
-	q.Producer, q.Epoch, q.Seq = p.name, n.epoch, n.last
+	q.Producer = p.name
+	q.Epoch = n.epoch
+	q.Seq = n.last
 	if t.uid != 0 {
 		q.UIDs = []uint64{t.uid}
 	}

@@ -71,13 +71,17 @@ type Subscription struct {
 	high       uint64 // the newest timestamp delivered
 	got        uint64 // messages delivered
 
-	// State of the current connection.
+	subState
+	sids int // number of SUBs sent; the last one is the current sid
+
+	using sync.Mutex // held by Next, and by Close after it has interrupted Next
+}
+
+// subState is the part of a Subscription's state that is reset for each connection.
+type subState struct {
 	asking *atomic.Bool     // a TOPICS request is outstanding
 	lines  []wire.TopicLine // the lines of its answer so far
 	sid    string           // id of the current SUB; "" until one is sent
-	sids   int
-
-	using sync.Mutex // held by Next, and by Close after it has interrupted Next
 }
 
 // stream is one partition of a topic.
@@ -225,7 +229,7 @@ func (s *Subscription) list() error {
 	}
 	asking := new(atomic.Bool)
 	asking.Store(true)
-	s.asking, s.lines, s.sid = asking, nil, ""
+	s.subState = subState{asking: asking}
 	cn, clock := s.cn, s.c.opt.Clock
 	return s.c.start(func() {
 		tick := clock.NewTicker(refreshEvery)
@@ -251,7 +255,7 @@ func (s *Subscription) deliver(m *wire.Message) bool {
 	if m.UID < c.uid || m.UID == c.uid && c.known && m.Offset < c.next {
 		return false
 	}
-	c.uid, c.next, c.known, c.old = m.UID, m.Offset+1, true, lag{}
+	*c = cursor{uid: m.UID, from: c.from, next: m.Offset + 1, known: true}
 	if s.opt.ByTime {
 		m.Late = m.Late || m.TS < s.high // this node does not know what a previous node delivered
 		s.high = max(s.high, m.TS)
@@ -337,7 +341,9 @@ func (s *Subscription) subscribe() error {
 	s.sid = strconv.Itoa(s.sids)
 	q := wire.Request{Verb: wire.Sub, SID: s.sid, ByTime: s.opt.ByTime, MaxDelay: s.opt.MaxDelay, MaxValue: s.opt.MaxValue}
 	add := func(t wire.TopicSelector, from wire.Position, uid uint64) {
-		q.Topics, q.Froms, q.UIDs = append(q.Topics, t), append(q.Froms, from), append(q.UIDs, uid)
+		q.Topics = append(q.Topics, t)
+		q.Froms = append(q.Froms, from)
+		q.UIDs = append(q.UIDs, uid)
 	}
 	for _, key := range slices.SortedFunc(maps.Keys(s.cursors), func(a, b stream) int {
 		return cmp.Or(cmp.Compare(a.topic, b.topic), cmp.Compare(a.partition, b.partition))

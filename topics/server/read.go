@@ -150,7 +150,10 @@ func (r *reader) load() (err error) {
 // rest releases the read-ahead buffers. A later call to next reads the data again.
 func (r *reader) rest() {
 	r.readAhead = readAhead{}
-	r.msg.Key, r.msg.ID, r.msg.Value, r.msg.Headers = nil, nil, nil, nil
+	r.msg.Key = nil
+	r.msg.ID = nil
+	r.msg.Value = nil
+	r.msg.Headers = nil
 }
 
 // park is like rest, but also rewinds so that next returns the current message again.
@@ -223,7 +226,10 @@ func (r *reader) message(record *batch.Record) *wire.Message {
 	r.exact = true
 	m := &r.msg
 	m.Offset, m.Stamp = r.offset(record), r.cur.Stamp
-	m.Key, m.ID, m.Value, m.Size = record.Key, record.ID, record.Value, 0
+	m.Key = record.Key
+	m.ID = record.ID
+	m.Value = record.Value
+	m.Size = 0
 	if r.cut > 0 && uint64(len(m.Value)) > r.cut {
 		m.Cut(int(r.cut))
 	}

@@ -200,7 +200,9 @@ func (sub *subscription) join(w *selection, t *topics.Topic, p uint32) error {
 		return err
 	}
 	if wanted.Kind == wire.AtOffset {
-		w.used, src.r.lo, src.r.exact = true, wanted.Offset, true
+		w.used = true
+		src.r.lo = wanted.Offset
+		src.r.exact = true
 	}
 	sub.s.sources++
 	src.follow()
