@@ -50,7 +50,7 @@ func (e *Engine) Apply(a raftnode.Apply) error {
 	return nil
 }
 
-// applyLocked applies an entry to the state machine, and notes a change of the configuration.
+// applyLocked applies an entry to the state machine, and records any configuration change.
 func (g *group) applyLocked(entry raftnode.Entry) ([]topics.Outcome, error) {
 	outcomes, err := g.sm.Apply(entry)
 	if err != nil {
@@ -69,7 +69,7 @@ func (g *group) applyLocked(entry raftnode.Entry) ([]topics.Outcome, error) {
 	return outcomes, nil
 }
 
-// answer sends the results of applied requests to the nodes that have sent the requests.
+// answer sends the results of applied requests to the nodes that submitted them.
 func (e *Engine) answer(g *group, a *raftnode.Apply, all []topics.Outcome) {
 	bySession := make(map[topics.ForwardingSession][]topics.Result)
 	for _, o := range all {

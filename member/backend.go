@@ -18,8 +18,9 @@ import (
 // errDrained is returned if the node has to stop before it has joined its cluster.
 var errDrained = errors.New("stopped before it had joined its cluster")
 
-// nodeBackend is the server.Backend of a node: the engine, with information about the process.
-// Until the node has joined its cluster, it has no engine and is only a server.Self.
+// nodeBackend implements server.Backend by combining the engine with information about the process.
+// Until the node has joined its cluster, Engine is nil and only the methods of server.Self may be
+// called.
 type nodeBackend struct {
 	*Engine
 	n *node
@@ -66,8 +67,8 @@ func (b nodeBackend) Nodes() []backend.NodeInfo {
 // Clocks implements backend.Node.
 func (b nodeBackend) Clocks() []wire.ClockLine { return b.n.time.lines() }
 
-// maxReadyLag is the maximum number of committed entries that a ready node has not applied in a
-// group.
+// maxReadyLag is how many committed entries of a group may be unapplied while the node still counts
+// as ready.
 const maxReadyLag = 1000
 
 // NotReady implements backend.Node.
@@ -101,8 +102,8 @@ func (b nodeBackend) NotReady() (reasons []string) {
 	return reasons
 }
 
-// headless reports whether a group has had no leader for an election timeout, or since the start.
-// Shorter gaps are part of each change of the leader.
+// headless reports whether a group has had no leader for an election timeout, or since the node
+// started. Shorter gaps are normal when the leader changes.
 func (e *Engine) headless(id raftnode.GroupID) bool {
 	g := e.groups[id]
 	g.mu.Lock()
@@ -123,7 +124,7 @@ func (b nodeBackend) Status() nodestatus.Status {
 			Term: g.Term, Commit: max(g.Commit, applied), Applied: applied, Chain: chain.String(), Messages: b.stored(g.Group)}
 		for _, p := range g.Peers {
 			if p.ID != b.newestID(p.ID) {
-				continue // a folder that is being replaced
+				continue // the previous replica of a node that is being replaced
 			}
 			status.Followers = append(status.Followers, nodestatus.Follower{Node: b.nodeName(p.ID), Match: p.Match,
 				Lag: g.Last - min(p.Match, g.Last), Active: p.Active})
@@ -152,8 +153,8 @@ func (b nodeBackend) Status() nodestatus.Status {
 	return s
 }
 
-// removedFolder is the problem of a node whose folder was removed. The node continues to run, because
-// its open files may be the last copy of the data.
+// removedFolder returns the problem to report when the node's folder was removed. The node keeps
+// running, because its open files may be the last copy of the data.
 func (n *node) removedFolder() nodestatus.Problem {
 	advice := "run wiberctl backup DIR now"
 	if replaceable(len(n.o.Cluster.Spec.Nodes)) {

@@ -11,8 +11,8 @@ import (
 	"github.com/wiber/wiber/member/sim/planted"
 )
 
-// PeerInfo is what a node with an empty folder sends to each configured peer, and what the peer
-// responds about itself.
+// PeerInfo describes a node during bootstrap. A node with an empty folder sends its PeerInfo to
+// each configured peer, which responds with its own.
 type PeerInfo struct {
 	Cluster string   `json:"cluster"`
 	Node    string   `json:"node"`
@@ -20,10 +20,10 @@ type PeerInfo struct {
 	Forming []string `json:"forming,omitempty"` // the nodes that form the cluster, according to the settings
 	// Member is nil if the node has not joined the cluster yet.
 	Member *Membership `json:"member,omitempty"`
-	// Replaces is the uid with which the cluster knows the node. It asks to be replaced by a new
-	// replica with UID.
+	// Replaces is set if the node asks to be replaced by a new replica. It is the node's old uid,
+	// and UID is the new one.
 	Replaces UID `json:"replaces,omitempty"`
-	// Refused is the response to Replaces: why the node cannot be replaced now.
+	// Refused is set in a response if the replacement is not possible now. It gives the reason.
 	Refused string `json:"refused,omitempty"`
 }
 
@@ -40,19 +40,19 @@ type PeerInfo struct {
 // Not for concurrent use.
 type Bootstrap struct {
 	c       BootstrapConfig
-	answers map[string]PeerInfo // of the empty nodes
-	lost    map[string]error    // the peers that do not respond
+	answers map[string]PeerInfo // responses of the nodes with empty folders
+	lost    map[string]error    // errors of the peers that do not respond
 	decided *Membership
 	refused error
 
-	replaces UID // the uid with which the cluster knows this node, if it has to be replaced
-	// refusals are the reasons of the peers for not replacing this node, "" if it is being done.
+	replaces UID // this node's old uid, if it has to be replaced
+	// refusals holds each peer's reason for not replacing this node, or "" if the peer has agreed.
 	refusals map[string]string
 }
 
 // BootstrapConfig configures a Bootstrap.
 type BootstrapConfig struct {
-	Self    Identity // synced; without a Member, or retired
+	Self    Identity // already on disk; either has no Member or is retired
 	Cluster string
 	Shards  int
 	Forming []string // the nodes that form the cluster
@@ -61,8 +61,7 @@ type BootstrapConfig struct {
 	NewID func() string
 }
 
-// NewBootstrap returns a Bootstrap without any response yet. A cluster of one node is formed at
-// once.
+// NewBootstrap returns a new Bootstrap. A cluster of one node is formed immediately.
 func NewBootstrap(c BootstrapConfig) *Bootstrap {
 	b := &Bootstrap{c: c, answers: make(map[string]PeerInfo), lost: make(map[string]error), refusals: make(map[string]string)}
 	b.form()
@@ -102,14 +101,15 @@ func (b *Bootstrap) Handle(peer string, a PeerInfo) {
 	case b.Replaced():
 		b.refusals[peer] = peer + " has not joined the cluster, either"
 	case len(a.Forming) == 0:
-		delete(b.answers, peer) // it has just started
+		delete(b.answers, peer) // the peer has just started
 	default:
 		b.answers[peer] = a
 		b.form()
 	}
 }
 
-// Lost must be called when a peer does not respond: its earlier response may be outdated.
+// Lost must be called when a peer does not respond. It discards the peer's earlier response, which
+// may be outdated.
 func (b *Bootstrap) Lost(peer string, err error) {
 	b.lost[peer] = err
 	delete(b.answers, peer)
@@ -134,7 +134,7 @@ func (b *Bootstrap) Waiting() string {
 		}
 	}
 	if len(names) == 0 && len(b.c.Forming) > 0 && b.c.Forming[0] != b.c.Self.Node {
-		names = b.c.Forming[:1] // which forms the cluster
+		names = b.c.Forming[:1] // the first node forms the cluster
 	}
 	return "waiting for " + b.withKeys(names) + " to form or join the cluster"
 }
@@ -151,7 +151,7 @@ func (b *Bootstrap) waitingForReplacement() string {
 	return "the cluster has not accepted it yet"
 }
 
-// withKeys joins names of peers, and marks those that have a different key.
+// withKeys returns a comma-separated list of peer names, noting which peers have a different key.
 func (b *Bootstrap) withKeys(names []string) string {
 	names = slices.Clone(names)
 	for i, name := range names {

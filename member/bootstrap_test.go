@@ -121,7 +121,7 @@ func TestD6ErasedFolderJoinsAsANewReplica(t *testing.T) {
 	}
 }
 
-// A node whose data was lost never forms a cluster, and says what it is waiting for.
+// A node whose data was lost never forms a cluster, and reports what it is waiting for.
 func TestRetiredNodeWaitsForAMajority(t *testing.T) {
 	all := []string{"n1", "n2", "n3"}
 	member := &Membership{Shards: 4, Nodes: []NodeIdentity{{"n1", 1, "old"}, {"n2", 2, "u2"}, {"n3", 3, "u3"}}}
@@ -192,7 +192,7 @@ func TestCrashBeforeTheMembershipIsSynced(t *testing.T) {
 		w.start(n, w.order...)
 	}
 	w.settle()
-	w.nodes["n2"].id.Member = nil // decided, but the disk has only its uid
+	w.nodes["n2"].id.Member = nil // n2 decided to join, but only its uid reached the disk
 	w.start("n2", w.order...)
 	w.settle()
 	if w.nodes["n2"].id.raftID() != 2 {

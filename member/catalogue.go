@@ -25,21 +25,23 @@ type catalogue struct {
 
 	mu      sync.Mutex // guards the fields below
 	changes []topicChange
-	cut     uint64 // changes up to this index are no longer in changes
-	noted   uint64 // changes up to this index are in changes; cat may be newer
-	// refused has, by uid, the numbers of partitions that a shard has refused because the topic
-	// has more, or deletedTopic. An entry is removed when this copy has the change, too.
+	cut     uint64 // changes up to this index have been dropped from the list
+	noted   uint64 // changes up to this index have been recorded; cat may be newer
+	// refused records that a shard knows a newer version of a topic than this copy does. It maps
+	// the topic's uid to the outdated partition count that the shard refused, or to deletedTopic.
+	// The entry is removed when this copy catches up.
 	refused map[uint64]uint32
 	watches []*topicWatch
-	// unseen is the number of changes since all watches were called. That is done before changes
-	// are removed that a watcher has not read, because TopicChanges would then return all topics.
+	// unseen counts the changes since all watchers were last woken. All of them are woken before
+	// changes they have not read are dropped, because TopicChanges would otherwise have to return
+	// every topic.
 	unseen int
 }
 
-// topicWatch is a call of WatchTopics.
+// topicWatch is a watcher registered with WatchTopics.
 type topicWatch struct {
 	watch
-	wants func(name string) bool // nil: all changes of the catalogue
+	wants func(name string) bool // filters by topic name; nil matches every change
 }
 
 const deletedTopic = math.MaxUint32
@@ -76,7 +78,7 @@ func (c *catalogue) lookup(name string) (topics.Topic, bool) {
 	return c.cat.Lookup(name)
 }
 
-// largestMessage returns the size of messages that connections must be able to transfer.
+// largestMessage returns the largest message size that connections must support.
 func (c *catalogue) largestMessage() int {
 	c.g.mu.Lock()
 	defer c.g.mu.Unlock()
@@ -100,7 +102,7 @@ func (e *Engine) catalogueApplied(outcomes []topics.Outcome) {
 			switch o.Effect {
 			case topics.Confirmed:
 				if _, ok := e.cat.Topic(o.UID); !ok {
-					continue // the deletion was noted before
+					continue // the deletion has already been recorded
 				}
 			case topics.Deleted:
 				deleted = append(deleted, o.UID)
@@ -114,7 +116,7 @@ func (e *Engine) catalogueApplied(outcomes []topics.Outcome) {
 		if g.state.Proposing {
 			g.dirty.Store(true)
 		}
-		if len(deleted) > 0 { // there may be many watches
+		if len(deleted) > 0 { // the scan is expensive if there are many watches
 			g.notifyDeletedLocked(deleted)
 		}
 		g.unlock()
@@ -157,7 +159,8 @@ func (c *catalogue) note(index, uid uint64) string {
 	return name
 }
 
-// noteAll records that all changes up to an index are noted, and which topics were deleted.
+// noteAll records that note has been called for all changes up to index. It also removes the
+// deleted topics from refused.
 func (c *catalogue) noteAll(index uint64, deleted []uint64) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -212,7 +215,7 @@ func (e *Engine) Topics(after string, limit int) []*topics.Topic {
 	list := e.cat.cat.Topics(after, limit)
 	e.cat.g.mu.Unlock()
 	out := make([]*topics.Topic, 0, len(list))
-	for _, t := range list { // separately, so that a kept topic does not keep the others
+	for _, t := range list { // copy each topic, so that retaining one does not retain the whole list
 		out = append(out, &t)
 	}
 	return out
@@ -235,7 +238,7 @@ func (e *Engine) TopicChanges(since uint64) (changes []backend.TopicChange, vers
 }
 
 // since returns the changes after a version, and the current version. known is false if some of
-// them are no longer available.
+// those changes have been dropped.
 func (c *catalogue) since(since uint64) (news []topicChange, version uint64, known bool) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -246,8 +249,8 @@ func (c *catalogue) since(since uint64) (news []topicChange, version uint64, kno
 	return slices.Clone(c.changes[at:]), c.noted, true
 }
 
-// allTopics returns all topics as changes. It locks the catalogue only for a page at a time,
-// because each publish needs it.
+// allTopics returns all topics as changes. It locks the catalogue for one page at a time, because
+// every publish needs that lock.
 func (e *Engine) allTopics() (changes []backend.TopicChange) {
 	const page = 256
 	for after := ""; ; after = changes[len(changes)-1].Name {
@@ -356,8 +359,8 @@ func (e *Engine) FindTopic(ctx context.Context, name string) (*topics.Topic, err
 	return e.grown(ctx, t)
 }
 
-// grown returns the topic when this node's copy of the catalogue has a number of partitions
-// that no shard has refused.
+// grown returns the current version of t. If a shard has refused t's partition count as outdated,
+// grown waits until this node's catalogue has a higher count.
 func (e *Engine) grown(ctx context.Context, t *topics.Topic) (*topics.Topic, error) {
 	if !e.cat.isRefused(t) {
 		return t, nil
@@ -377,8 +380,8 @@ func (e *Engine) grown(ctx context.Context, t *topics.Topic) (*topics.Topic, err
 	return t, err
 }
 
-// awaitCatalogue waits until ready returns true. It is called at first, and after each change of
-// this node's copy of the catalogue.
+// awaitCatalogue waits until ready returns true. It calls ready immediately, and again after each
+// change to this node's copy of the catalogue.
 func (e *Engine) awaitCatalogue(ctx context.Context, ready func() bool) error {
 	changed := make(chan struct{}, 1)
 	defer e.WatchTopics(nil, func() {

@@ -22,8 +22,8 @@ import (
 type lonely struct {
 	*Engine
 	t       *testing.T
-	index   uint64 // of the catalogue's last entry
-	numbers uint64 // of the requests in them
+	index   uint64 // index of the catalogue's last entry
+	numbers uint64 // sequence number of the last request
 }
 
 // outside receives the messages that an engine sends.
@@ -110,7 +110,7 @@ func TestTopicChangesDuringApplyAreReportedLater(t *testing.T) {
 	}
 }
 
-// answered contains the error of a publish.
+// answered records the result of a publish.
 type answered struct {
 	receipt wire.Receipt
 	err     error
@@ -118,8 +118,8 @@ type answered struct {
 
 func (a *answered) Complete(r wire.Receipt, err error) { a.receipt, a.err = r, err }
 
-// A shard has refused a message because its topic is deleted. This node, whose catalogue still has
-// the topic, does not return it again, but creates a new one.
+// A shard has refused a message because its topic is deleted. This node's catalogue still has the
+// topic, but the node must create a new topic instead of returning the old one.
 func TestTopicDeletedByAShardIsCreatedAgain(t *testing.T) {
 	e := newLonely(t, 1, quiet)
 	e.commit(formed(), made("a"))
@@ -171,7 +171,8 @@ func TestNodeThatMayBeBehindDoesNotReportAMissingTopic(t *testing.T) {
 	}
 }
 
-// The entry was committed while this node was a follower, and is applied when it leads.
+// A receipt counts replicas even if the entry was committed while this node was a follower, and is
+// applied after it became leader.
 func TestReceiptOfANewLeaderCountsReplicas(t *testing.T) {
 	e := newLonely(t, 3, quiet)
 	e.session = topics.ForwardingSession{RaftID: 3, Start: 7}
@@ -189,7 +190,8 @@ func TestReceiptOfANewLeaderCountsReplicas(t *testing.T) {
 	}
 }
 
-// The first message of a new leader makes the others send it their requests, which it must accept.
+// Peers send their requests as soon as they hear from a new leader, so the leader must be ready to
+// accept them before it sends its first message.
 func TestLeaderIsReadyBeforeItSendsMessages(t *testing.T) {
 	var nodes [3]*lonely
 	var queue []func()
@@ -244,7 +246,8 @@ func TestLeaderIsReadyBeforeItSendsMessages(t *testing.T) {
 	}
 }
 
-// A node may respond before it knows which nodes form the cluster. This is no reason to refuse it.
+// A peer may respond before it knows which nodes form the cluster. It must be asked again, not
+// refused.
 func TestNodeThatHasJustStartedIsAskedAgain(t *testing.T) {
 	w := newFolders(t, "n1", "n2")
 	w.start("n1", "n1", "n2")
@@ -260,8 +263,8 @@ func TestNodeThatHasJustStartedIsAskedAgain(t *testing.T) {
 	}
 }
 
-// If the stored message of a duplicate cannot be read, its receipt does not contain the timestamp
-// of the repetition.
+// If the original of a duplicate cannot be read, the receipt must not contain the timestamp of the
+// retry.
 func TestDuplicateWithoutAFirstReceipt(t *testing.T) {
 	e := newLonely(t, 1, quiet)
 	again := []topics.Result{{UID: 9, Ack: wire.Ack{Offset: 4, Stamp: topics.Stamp{TS: 77}, Index: 12, Duplicate: true}}}
@@ -307,7 +310,7 @@ func TestRefusedNumberOfPartitionsIsNotReturnedAgain(t *testing.T) {
 	}
 }
 
-// A node that starts alone may need the shard of a stream before it knows the topic. It crashed.
+// A node that starts alone may need the shard of a stream before it knows the topic.
 func TestShardsAreKnownBeforeTheCatalogue(t *testing.T) {
 	e := newLonely(t, 1, quiet)
 	if a, b := e.Group(topics.Stream{UID: 1}), e.Group(topics.Stream{UID: 1, Partition: 1}); a == b || a > 2 || b > 2 {
@@ -315,7 +318,8 @@ func TestShardsAreKnownBeforeTheCatalogue(t *testing.T) {
 	}
 }
 
-// Each new topic would otherwise wake thousands of subscribers of other topics.
+// A change wakes only the watchers of that topic. Otherwise each new topic would wake thousands of
+// unrelated subscribers.
 func TestOnlyWatchesOfAChangedTopicAreCalled(t *testing.T) {
 	e := newLonely(t, 1, quiet)
 	e.commit(formed())
@@ -328,7 +332,8 @@ func TestOnlyWatchesOfAChangedTopicAreCalled(t *testing.T) {
 		t.Errorf("after topics a and c were created, the calls are %v", calls)
 	}
 
-	// A watch that was never called would get all topics with its next TopicChanges.
+	// Every watcher is woken before its unread changes are dropped. Otherwise its next TopicChanges
+	// would return all topics.
 	_, version := e.TopicChanges(0)
 	for i := range 2 * maxTopicChanges {
 		e.commit(made(fmt.Sprintf("x%d", i)))

@@ -9,22 +9,22 @@ import (
 	"github.com/wiber/wiber/topics/wire"
 )
 
-// changes sends pending changes of topics from the catalogue to the shards, and confirms them
-// when the shards have applied them. Only the leader of the catalogue does this. A new leader
-// starts again with all changes that are not confirmed, because applying one twice has no
+// changes tracks the topic changes that are being sent from the catalogue to the shards. Only the
+// catalogue's leader sends changes, and it confirms each one once the shards have applied it. A new
+// leader resends all unconfirmed changes, which is safe because applying a change twice has no
 // effect.
 type changes struct {
 	mu    sync.Mutex
-	term  uint64 // in which this node leads the catalogue, or 0
-	begun uint64 // the changes of entries up to this index were sent
-	again uint64 // the first of these entries with a failed change, or 0
-	due   bool   // failed changes can be sent again, after all others
+	term  uint64 // the term in which this node leads the catalogue, or 0
+	begun uint64 // changes up to this index have been sent
+	again uint64 // the lowest index of a failed change, or 0
+	due   bool   // failed changes may be retried once all others are sent
 	out   map[changeKey]bool
 }
 
 type changeKey struct{ index, uid uint64 }
 
-// maxChanges is the approximate maximum number of changes that are sent and not answered.
+// maxChanges is the approximate limit on changes in flight.
 const maxChanges = 4096
 
 // next returns the changes to send now.
@@ -60,7 +60,7 @@ func (c *changes) next(cat *catalogue) []topics.Change {
 	return news
 }
 
-// end records that a change was answered. A failed one is sent again later.
+// end records the result of a change. A failed change is retried later.
 func (c *changes) end(p *topics.Change, err error) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -90,7 +90,7 @@ func (e *Engine) bring(p *topics.Change) {
 	var mu sync.Mutex
 	left, failed := len(p.Shards), error(nil)
 	answered := func(r topics.Result, err error) {
-		if err == nil && r.Code != topics.NoTopic { // the topic was deleted, which is another change
+		if err == nil && r.Code != topics.NoTopic { // NoTopic is fine: a later change deleted the topic
 			err = resultError(r)
 		}
 		mu.Lock()

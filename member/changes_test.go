@@ -8,8 +8,8 @@ import (
 	"github.com/wiber/wiber/topics"
 )
 
-// A shard without a leader, and more deletions for it than can be sent at a time, do not delay a
-// later deletion.
+// A shard has no leader, and more pending deletions than can be in flight at once. This must not
+// delay a later deletion.
 func TestFailedChangesAreSentLast(t *testing.T) {
 	e := newLonely(t, 1, quiet)
 	requests := []topics.Request{formed()}

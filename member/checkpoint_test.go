@@ -28,9 +28,9 @@ type single struct {
 	t     *testing.T
 	log   *wal.WAL
 	disk  *vfstest.Mem
-	fault *vfstest.Fault // in front of disk
+	fault *vfstest.Fault // wraps disk to inject faults
 	inbox inbox
-	wait  func(time.Duration) // of scrubbed
+	wait  func(time.Duration) // advances the clock; set by scrubbed
 }
 
 // onlyN1 is the cluster of a single node.
@@ -161,8 +161,9 @@ func (s *single) checkpointed(g *group) uint64 {
 	return m.Applied
 }
 
-// A message is applied when a majority has it on disk, and the log contains that commit only with
-// the next append. The checkpoint waits for it, so that the log proves its contents.
+// A message is applied once a majority has it on disk, but the log records that commit only with
+// the next append. The checkpoint must wait for that append, so that it never gets ahead of the
+// log's durable commit.
 func TestD2CheckpointWaitsForTheDurableCommit(t *testing.T) {
 	s := newSingle(t, 1)
 	s.publishUntilSealed()
@@ -178,7 +179,7 @@ func TestD2CheckpointWaitsForTheDurableCommit(t *testing.T) {
 	if !s.settle() {
 		t.Fatal("the sealed segment was not settled")
 	}
-	want := make([]uint64, len(s.groups)) // the copy is of this moment
+	want := make([]uint64, len(s.groups)) // the applied indexes when the checkpoint was taken
 	for i, g := range s.groups {
 		want[i] = g.applied()
 	}
@@ -206,8 +207,9 @@ func TestD2CheckpointWaitsForTheDurableCommit(t *testing.T) {
 	}
 }
 
-// The power may fail at any time while a checkpoint is saved. Then the disk has complete state
-// files for the manifest, old or new, and the log contains all of their entries as committed.
+// The power may fail at any point while a checkpoint is saved. Afterwards the state files must be
+// complete for the manifest on disk, whether old or new, and the log must show all of their entries
+// as committed.
 func TestD2CheckpointIsValidAfterAnyCrash(t *testing.T) {
 	s := newSingle(t, 2)
 	transactions := 0
@@ -221,7 +223,7 @@ func TestD2CheckpointIsValidAfterAnyCrash(t *testing.T) {
 	s.fault.Add(vfstest.Rule{Op: vfstest.OpRename, Name: nodefile.Name, Do: func() { transactions++; look() }})
 	s.fault.Add(vfstest.Rule{Op: vfstest.OpSyncDir, Do: look})
 	removed := false
-	for range 12 { // more than what is merged into a new base
+	for range 12 { // enough checkpoints to cause a merge into a new base
 		s.publishUntilSealed()
 		for s.settle() {
 		}
@@ -239,12 +241,12 @@ func TestD2CheckpointIsValidAfterAnyCrash(t *testing.T) {
 		}
 		removed = removed || len(after) < len(before)+len(s.groups)
 	}
-	if transactions != 2*12 || !removed { // for each segment that began, and for each checkpoint
+	if transactions != 2*12 || !removed { // one per new segment and one per checkpoint
 		t.Errorf("%d transactions; files were merged and removed: %v", transactions, removed)
 	}
 }
 
-// holds returns the error that a start from this disk would have.
+// holds returns the error that starting from this disk would cause, or nil.
 func holds(disk *vfstest.Mem, groups int) error {
 	f, err := OpenFolder(disk, ".", "n1", cryptorand.Reader)
 	if err != nil {

@@ -16,38 +16,38 @@ import (
 )
 
 const (
-	// clockPatience is how long a node waits for the clocks of the others before it takes part in
-	// raft, so that a leader knows whether its clock is wrong before it assigns timestamps.
+	// clockPatience is how long a node waits for clock synchronisation before it takes part in
+	// raft. The wait lets a leader find out that its clock is wrong before it assigns timestamps.
 	clockPatience = time.Second
-	// checkClocksEvery is the interval at which changes of the clocks are logged.
+	// checkClocksEvery is how often the clocks are checked for state changes to log.
 	checkClocksEvery = 100 * time.Millisecond
 	resolveEvery     = 10 * time.Second
-	// probePurpose is the purpose of the key of probes (docs/format/probe.md).
+	// probePurpose is the label from which the key for probes is derived (docs/format/probe.md).
 	probePurpose = "clock probe"
 )
 
-// clock sends and receives the probes of a Reference, and logs changes of the clocks.
+// clock sends and receives probes for a timesvc.Reference, and logs when a clock changes state.
 type clock struct {
 	n               *node
 	ref             *timesvc.Reference
-	asked, answered atomic.Uint64 // probes sent, and responses to those of others
+	asked, answered atomic.Uint64 // numbers of probes sent and answered
 	member          *Membership
 	self            uint64                                     // this node's number
-	addr            map[uint64]*atomic.Pointer[netip.AddrPort] // of the peers, by number; nil until the name is resolved
+	addr            map[uint64]*atomic.Pointer[netip.AddrPort] // peer addresses by node number; nil until resolved
 	synced          chan struct{}                              // closed at the first synchronisation
-	test            string                                     // WIBER_TEST_CLOCK
+	test            string                                     // the skew set by WIBER_TEST_CLOCK, if any
 
-	// Owned by probeLoop. Durations are on the clock's Mono.
+	// The following fields are owned by probeLoop. Times are readings of the monotonic clock.
 	began   time.Duration
 	checked time.Duration
-	logged  timesvc.State     // the last logged state
-	peers   map[uint64]string // and of the peers
+	logged  timesvc.State     // the last logged state of this node's clock
+	peers   map[uint64]string // the last logged state of each peer's clock
 
 	response []byte // buffer; owned by the goroutine that reads packets
 }
 
-// startClock counts this start, whose number identifies the clock for the others, and creates
-// the clock.
+// startClock assigns this start its number and creates the clock. Peers use the start number to
+// tell this clock from those of earlier starts.
 func (n *node) startClock() (*clock, error) {
 	older, err := n.folder.CountStart()
 	if err != nil {
@@ -242,8 +242,8 @@ func (c *clock) lines() []wire.ClockLine {
 	return lines
 }
 
-// clockLine returns the clock of a peer, with the state that it reports itself if this node trusts
-// it. Eps is the maximum of its own eps and the error of the offset.
+// clockLine describes a peer's clock. If this node trusts the peer, the state is the one that the
+// peer reports. Eps is the larger of the peer's own eps and the error of the measured offset.
 func clockLine(name string, p *timesvc.PeerStatus) wire.ClockLine {
 	l := wire.ClockLine{Node: name, Known: p.Known, Offset: p.Offset, Eps: timesvc.Unsynchronised,
 		DriftKnown: p.DriftKnown, Drift: p.Drift, State: p.State, Lamport: p.Lamport, Test: p.TestClock}
@@ -282,9 +282,9 @@ func known(ok bool, v float64) *float64 {
 	return &v
 }
 
-// watchStampsLocked logs when the last timestamp of a group gets too far ahead of the reference
-// time now, and when that is over. It is called at each tick, because the reference time goes back
-// when a node with a wrong clock has read the others' clocks.
+// watchStampsLocked logs when a group's last timestamp gets too far ahead of the reference time,
+// and again when the time has caught up. It runs on every tick, because the reference time can jump
+// back when a node with a wrong clock synchronises.
 func (e *Engine) watchStampsLocked(g *group, now int64) {
 	was := g.ahead
 	if g.ahead = int64(g.sm.LastStamp().TS) - now; g.ahead <= timesvc.MaxEps {
@@ -302,8 +302,8 @@ func (e *Engine) watchStampsLocked(g *group, now int64) {
 	}
 }
 
-// ahead returns the microseconds from the reference time to the last timestamp of each group in
-// which that is more than 500 ms.
+// ahead returns the groups whose last timestamp is more than 500 ms ahead of the reference time,
+// with the difference in microseconds.
 func (e *Engine) ahead() map[raftnode.GroupID]int64 {
 	ahead := make(map[raftnode.GroupID]int64)
 	for _, g := range e.groups {

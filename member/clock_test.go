@@ -24,8 +24,8 @@ type stamped struct {
 
 func (s *stamped) LastStamp() topics.Stamp { return s.last }
 
-// A warning is logged once when the timestamps of a group get more than 500 ms ahead of the
-// reference time, and a message when that is over.
+// One warning is logged when a group's timestamps get more than 500 ms ahead of the reference time,
+// and one message when the time has caught up.
 func TestTimestampsAhead(t *testing.T) {
 	var said bytes.Buffer
 	now := int64(1_795_341_600_000_000)
@@ -35,7 +35,7 @@ func TestTimestampsAhead(t *testing.T) {
 		Logger: slog.New(slog.NewTextHandler(&said, nil)),
 	}}
 	for _, step := range []struct {
-		passed, ahead int64 // since the last step; of the stamp beside the reference time
+		passed, ahead int64 // time since the last step; lead of the stamp over the reference time
 		shown         int64
 		says          string
 	}{
@@ -48,8 +48,8 @@ func TestTimestampsAhead(t *testing.T) {
 		{1_000, -5, 0, ""},
 		{1_000, 700_000, 700_000, "level=WARN"},
 		{1_000, -5, 0, "level=INFO"},
-		// This node's own clock was wrong. Now that it has read the others, the time is an hour
-		// earlier, but the timestamps are the same.
+		// This node's own clock was wrong. After synchronising, the reference time is an hour
+		// earlier, but the timestamps are unchanged.
 		{-3_600_000_000, 3_600_000_000, 3_600_000_000, "level=WARN"},
 	} {
 		now += step.passed
@@ -70,8 +70,8 @@ func TestTimestampsAhead(t *testing.T) {
 	}
 }
 
-// The state of a peer is the one that it reports, if this node can trust it, and eps includes the
-// error of the reading.
+// A trusted peer is shown with the state that it reports, and its eps includes the error of the
+// reading.
 func TestClockLineOfAPeer(t *testing.T) {
 	for want, p := range map[string]timesvc.PeerStatus{
 		"synchronised 12":   {State: timesvc.PeerOK, Known: true, Bound: 12, Heard: true, Eps: 9, ReportedState: timesvc.Synchronised},

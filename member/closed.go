@@ -9,20 +9,21 @@ import (
 )
 
 // closedTime is what a node knows about the closed timestamps of a group. The last applied
-// timestamp is always closed, because timestamps increase within a log. For a higher one,
-// while the group is idle, the node sends a request to the leader.
+// timestamp is always closed, because timestamps increase within a log. To get a higher closed
+// timestamp while the group is idle, the node asks the leader.
 type closedTime struct {
-	// announced is the last timestamp whose watchers have been notified. It is set after
-	// that, so a subscriber that reads it, and then its notifications, misses no message.
+	// announced is the last timestamp for which watchers have been notified. It is updated after
+	// the notifications, so a subscriber that first reads it and then checks its notifications
+	// misses no message.
 	announced uint64
-	received  topics.ClosedTimestamp // the last one
-	valid     topics.ClosedTimestamp // the last one whose After is announced
-	highest   uint64                 // of all terms; this node assigns higher ones as leader
+	received  topics.ClosedTimestamp // the latest one from a leader
+	valid     topics.ClosedTimestamp // the latest one with After <= announced
+	highest   uint64                 // across all terms; as leader, this node stamps above it
 	requested time.Duration          // time of the last request, on the engine's clock
 	waits     []*closedWait
 }
 
-// closedWait is notified when ts is closed.
+// closedWait is a waiter that is notified when ts is closed.
 type closedWait struct {
 	ts uint64
 	w  watch
@@ -31,8 +32,8 @@ type closedWait struct {
 // closedRequestInterval is the minimum time between two requests to the leader of a group.
 const closedRequestInterval = 5 * time.Millisecond
 
-// closedLocked returns the group's closed timestamp. One that a leader of another term has
-// sent does not count, because the current leader may assign lower timestamps.
+// closedLocked returns the group's closed timestamp. It ignores closed timestamps from other terms,
+// because the current leader may assign lower timestamps.
 func (g *group) closedLocked() uint64 {
 	c := &g.closed
 	if c.received.Term == g.state.Term && c.received.After <= c.announced {
@@ -50,21 +51,21 @@ func (g *group) receivedLocked(c topics.ClosedTimestamp) {
 	if c.Term < last.Term && last.Term <= g.state.Term || c.Term == last.Term && c.TS < last.TS {
 		return
 	}
-	g.closedLocked() // the last one may be valid now, and c not yet
+	g.closedLocked() // promote the previous one first, because c may not be valid yet
 	g.closed.received = c
 	g.rememberLocked(c)
 }
 
-// rememberLocked records a closed timestamp for the terms in which this node leads. One that
-// does not exceed the last assigned timestamp is ignored: it is in the log, and if that
-// entry is lost, so is the error of its leader's clock.
+// rememberLocked records a closed timestamp, so that this node assigns only higher timestamps if it
+// becomes leader. It ignores c unless c is above the last assigned timestamp. That timestamp is in
+// the log already, and if its entry is lost, any clock error in it should be forgotten too.
 func (g *group) rememberLocked(c topics.ClosedTimestamp) {
 	if c.TS > c.After {
 		g.closed.highest = max(g.closed.highest, c.TS)
 	}
 }
 
-// endClosedWaitsLocked notifies the waits for timestamps that are closed now.
+// endClosedWaitsLocked notifies and removes the waiters whose timestamp is now closed.
 func (g *group) endClosedWaitsLocked() {
 	closed := g.closedLocked()
 	g.closed.waits = slices.DeleteFunc(g.closed.waits, func(w *closedWait) bool {
@@ -140,7 +141,7 @@ func (e *Engine) receiveClosedRequest(g *group, from uint64, body []byte) error 
 	return nil
 }
 
-// receiveClosed takes a leader's closed timestamp.
+// receiveClosed processes a closed timestamp from a leader.
 func (e *Engine) receiveClosed(g *group, body []byte) error {
 	c, err := topics.DecodeClosed(body)
 	if err != nil {

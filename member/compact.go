@@ -10,10 +10,10 @@ import (
 	"github.com/wiber/wiber/topics"
 )
 
-// compaction replaces segments by store segments with their live batches, one shard at a time. It also
-// repairs a damaged segment, because batches that this node cannot read come from other nodes.
+// compaction replaces segments with store segments that contain only their live batches, one shard
+// at a time. It also repairs damaged segments, by fetching unreadable batches from other nodes.
 type compaction struct {
-	fetcher // of the current range
+	fetcher // copies the current range
 	victims []*usage
 	ranges  []wal.GroupRange // still to be copied
 	change  wal.Change
@@ -22,7 +22,8 @@ type compaction struct {
 // compactionRetry is the time after which a failed compaction is tried again.
 const compactionRetry = 5 * time.Second
 
-// beginCompaction repairs a damaged one of all segments, or else compacts candidates if that is due.
+// beginCompaction starts to repair a damaged segment in all, if there is one. Otherwise it starts
+// to compact some of the candidates, if enough of their data is dead.
 func (e *Engine) beginCompaction(all, candidates []*usage) {
 	c := &compaction{}
 	if i := slices.IndexFunc(all, func(u *usage) bool { return u.damaged && e.c.Mono() >= u.retry }); i >= 0 {
@@ -43,18 +44,19 @@ func (e *Engine) beginCompaction(all, candidates []*usage) {
 	e.nextStretch(c)
 }
 
-// mostlyDead returns the segments with the largest dead share if more than a quarter of the log is dead.
-// Less than one segment is not worth it: with retention, the oldest segment is always partly dead, and
-// is soon freed without a copy.
+// mostlyDead returns the segments with the largest share of dead bytes. Unless the disk is full, it
+// returns nil until the dead bytes exceed both a quarter of the total and the size of one segment.
+// Compacting less would be wasted work: with retention, the oldest segment is always partly dead,
+// and will soon be freed without copying.
 //
-// Shares are compared in tenths, so that neighbours are compacted together. The live batches of the
-// result fit into one segment.
+// Shares are rounded down to tenths, so that neighbouring segments are compacted together. The live
+// batches of the returned segments fit into one segment.
 func (e *Engine) mostlyDead(segments []*usage) (victims []*usage) {
 	var total, dead, best int64
 	for _, u := range segments {
 		total += u.Bytes
 		if u.IsStore() && u.dead() <= wal.StoreOverhead {
-			continue // a copy would be as large
+			continue // a copy would be no smaller
 		}
 		dead += u.dead()
 		switch share := 10 * u.dead() / u.Bytes; {
@@ -80,13 +82,13 @@ func (e *Engine) mostlyDead(segments []*usage) (victims []*usage) {
 // stretch is a range of a shard's entries in neighbouring segments.
 type stretch struct {
 	wal.GroupRange
-	bytes  int64    // live
-	copied bool     // it includes a victim, and becomes a store segment
-	merged []uint64 // store segments that are not victims
+	bytes  int64    // size of the live batches
+	copied bool     // the stretch includes a victim, so it is copied to a store segment
+	merged []uint64 // store segments that are included although they are not victims
 }
 
-// stretches returns the ranges of a shard that have to be copied to free the victims. They include
-// neighbouring store segments, so that a small topic that outlives many segments ends up in few files.
+// stretches returns the ranges of a shard that have to be copied to free the victims. The ranges
+// include neighbouring store segments, so that a small, long-lived topic ends up in few files.
 func (e *Engine) stretches(group uint64, segments, victims []*usage) (list []stretch) {
 	of := func(u *usage) wal.GroupRange { r, _ := u.Range(group); return r }
 	segments = slices.DeleteFunc(slices.Clone(segments), func(u *usage) bool { return of(u).Last == 0 || u.live != nil && u.live[group] == 0 })
@@ -107,8 +109,9 @@ func (e *Engine) stretches(group uint64, segments, victims []*usage) (list []str
 	return slices.DeleteFunc(list, func(s stretch) bool { return !s.copied })
 }
 
-// join adds the previous stretch, and reports whether it has. A store segment is only merged with at
-// least half as much, so each batch is copied a logarithmic number of times.
+// join tries to merge the previous stretch into s, and reports whether it did. A store segment is
+// merged only into a stretch of at least half its size, so each batch is copied a logarithmic
+// number of times.
 func (s *stretch) join(previous stretch, limit int64) bool {
 	takes := func(a, b stretch) bool { return a.copied && (b.copied || b.merged != nil && b.bytes <= 2*a.bytes) }
 	if s.bytes+previous.bytes > limit || !takes(*s, previous) && !takes(previous, *s) {
@@ -152,7 +155,7 @@ func (e *Engine) compact() (busy bool, err error) {
 		}
 		for _, u := range c.victims {
 			if u.retry = e.c.Mono() + compactionRetry; u.damaged && len(e.member.Nodes) == 1 {
-				u.retry += time.Hour // it fails again until the damaged messages have expired
+				u.retry += time.Hour // retries will fail until the damaged messages expire
 			}
 		}
 		e.reclaim.compaction = nil

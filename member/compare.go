@@ -10,8 +10,8 @@ import (
 	"github.com/wiber/wiber/topics"
 )
 
-// Replicas compare their states at each Clock in the log: each sends its chain hash at that
-// index to the others. A replica that differs from a majority stops (Work.Err).
+// Replicas compare their states at each Clock command in the log, by sending each other their chain
+// hash at that index. A replica that differs from a majority stops (see Work.Err).
 
 // replicas returns the last synced entry of each replica of a group that this node leads.
 func (e *Engine) replicas(id raftnode.GroupID) []topics.Replica {
@@ -23,13 +23,13 @@ func (e *Engine) replicas(id raftnode.GroupID) []topics.Replica {
 	return all
 }
 
-// clockedLocked compares this replica with the leader's chain hash, if the last applied entry
-// has one. It returns this replica's report for the others.
+// clockedLocked compares this replica's chain hash with the leader's, if the last applied entry
+// contains the leader's hash. It returns the report to send to the other replicas.
 func (g *group) clockedLocked(self uint64) (own topics.ChainReport, ok bool) {
 	for _, theirs := range g.sm.Reports() {
 		chain, known := g.sm.ChainAt(theirs.Index)
 		if !known {
-			continue // the checkpoint is newer
+			continue // the index precedes this replica's checkpoint
 		}
 		own, ok = topics.ChainReport{RaftID: self, Index: theirs.Index, Chain: chain}, true
 		g.compare.Add(own)
@@ -38,8 +38,8 @@ func (g *group) clockedLocked(self uint64) (own topics.ChainReport, ok bool) {
 	return own, ok
 }
 
-// report sends this replica's chain hash to all others, including learners, which compare their data
-// before they vote.
+// report sends this replica's chain hash to all other replicas. Learners get it too, so that they
+// can verify their data before they become voters.
 func (e *Engine) report(g *group, conf *raftnode.ConfState, own topics.ChainReport) {
 	for _, id := range slices.Concat(conf.Voters, conf.Learners) {
 		if id != e.id {
@@ -52,8 +52,8 @@ func (e *Engine) sendChain(g *group, to uint64, r topics.ChainReport) {
 	e.send(to, g, transport.KindChain, topics.EncodeChain(nil, r))
 }
 
-// receiveChain processes another replica's chain hash. If it differs, this replica sends its own
-// again, because the other one may not have received it.
+// receiveChain processes another replica's chain hash. If the hashes differ, this replica resends
+// its own, in case the other replica missed it.
 func (e *Engine) receiveChain(g *group, from uint64, body []byte) error {
 	r, err := topics.DecodeChain(body, from)
 	if err != nil {

@@ -20,8 +20,8 @@ import (
 	"github.com/wiber/wiber/topics/wire"
 )
 
-// damages has the damaged files that are still in use: segments and index files. A damaged state file
-// is replaced at once.
+// damages is the set of damaged segments and index files that are still in use. State files are not
+// included, because they are replaced immediately.
 type damages struct {
 	mu    sync.Mutex        // guards files
 	files map[string]damage // by path in the node's folder
@@ -31,8 +31,8 @@ type damages struct {
 type damage struct {
 	Offset int64  `json:"offset"`
 	Reason string `json:"reason"`
-	// confirmed: the scrub has checked the file since the start. Until then, the damage may have been
-	// repaired, or it was only in memory.
+	// confirmed is set once the scrub has verified the damage in this process. Unconfirmed damage
+	// may have been repaired since, or may have existed only in memory.
 	confirmed bool
 }
 
@@ -42,7 +42,7 @@ func (d *damages) all() map[string]damage {
 	return maps.Clone(d.files)
 }
 
-// add records a damaged file, and reports whether it was unknown.
+// add records a damaged file, and reports whether it is new to the set.
 func (d *damages) add(name string, found damage) bool {
 	d.mu.Lock()
 	defer d.mu.Unlock()
@@ -59,7 +59,7 @@ func (d *damages) remove(name string) {
 	delete(d.files, name)
 }
 
-// damageOf returns the damage that an error describes, false if it describes none.
+// damageOf returns the damage that err describes. ok is false if err is not about damaged data.
 func damageOf(err error) (d damage, ok bool) {
 	var log *wal.CorruptError
 	var state *store.CorruptError
@@ -79,8 +79,8 @@ func (e *Engine) noteDamage(name string, d damage) {
 	}
 }
 
-// readError returns the error of a read for its client. If the data on this node is damaged, it records
-// that. The client can read the messages on another node.
+// readError converts the error of a read into an error for the client. If err shows that a file is
+// damaged, readError records the damage and advises the client to read from another node.
 func (e *Engine) readError(err error) error {
 	var batch *topics.DamagedError
 	var file *wal.CorruptError
@@ -103,8 +103,8 @@ func (e *Engine) readError(err error) error {
 	return wire.Errorf(wire.Internal, "the copy of these messages on node %s is damaged (%s): %s", e.nodeName(e.id), name, advice)
 }
 
-// confirmDamage checks the files that readers have reported, and those that were damaged before the
-// start.
+// confirmDamage rechecks the files with unconfirmed damage: those that readers have reported, and
+// those that were recorded before the node started.
 func (e *Engine) confirmDamage(files []ScrubFile) error {
 	found := e.scrub.damages.all()
 	for _, name := range slices.Sorted(maps.Keys(found)) {
@@ -157,8 +157,9 @@ func (e *Engine) logIsWhole() bool {
 	return !slices.ContainsFunc(e.groups, func(g *group) bool { return e.log.Group(uint64(g.id)).Base() > 0 })
 }
 
-// archiveUnindexed handles index files that are missing at a start, if the log cannot be applied from
-// its beginning to create them again. Their segments count as damaged, so that Reclaim replaces them.
+// archiveUnindexed handles index files that are missing at startup and cannot be rebuilt, because
+// the beginning of the log has been freed. It marks their segments as damaged, so that Reclaim
+// replaces them.
 func (e *Engine) archiveUnindexed() error {
 	saved, err := e.c.Folder.indexed()
 	if sealed := e.log.Sealed(); err == nil && len(sealed) > 0 && sealed[0].Number <= saved && !e.logIsWhole() {

@@ -33,7 +33,7 @@ func TestNodeWithoutItsLogDoesNotVote(t *testing.T) {
 	if err := os.Rename(log, log+".aside"); err != nil {
 		t.Fatal(err)
 	}
-	for range 2 { // the first refusal leaves nothing that helps the second start
+	for range 2 { // the second start must be refused too
 		err := startNode(t, c, "n1").ends(t)
 		if exitCode(err) != v1alpha1.ExitNoRestart || !strings.Contains(err.Error(), log) {
 			t.Fatalf("err = %v", err)
@@ -59,7 +59,7 @@ func TestNodeWithoutItsLogDoesNotVote(t *testing.T) {
 func TestLogWithoutItsLastSegmentsIsRefused(t *testing.T) {
 	s := newSingle(t, 4)
 	for range 3 {
-		s.publishUntilSealed() // nothing is settled: no index file shows that another segment followed
+		s.publishUntilSealed() // without settling, so that no index file reveals the missing segments
 	}
 	disk := s.disk.Kill()
 	names, err := disk.ReadDir("log")
@@ -70,7 +70,7 @@ func TestLogWithoutItsLastSegmentsIsRefused(t *testing.T) {
 	if err := disk.Remove(path.Join("log", newest)); err != nil {
 		t.Fatal(err)
 	}
-	for range 2 { // the refusal leaves nothing that helps the second start
+	for range 2 { // the second start must be refused too
 		_, err := openSmallLog(startFolder(t, disk, "n1", nil))
 		if err == nil {
 			t.Fatal("a log without its end was opened")
@@ -115,7 +115,8 @@ func forget(t *testing.T, disk vfs.FS, key string) {
 	}
 }
 
-// The log contains everything, so a start only takes longer. The damaged files are kept.
+// A damaged checkpoint only slows down the start, because the log contains everything. The damaged
+// files are kept.
 func TestDamagedCheckpointIsRebuiltFromTheLog(t *testing.T) {
 	s := checkpointed(t, 5)
 	topic, _ := s.Topic("a")
@@ -187,8 +188,8 @@ func TestDamagedCheckpointIsRebuiltFromTheLog(t *testing.T) {
 	}
 }
 
-// The log lacks entries of a checkpoint, so it cannot replace a damaged checkpoint or missing index
-// files.
+// A log that lacks entries of the checkpoint cannot be used to rebuild a damaged checkpoint or
+// missing index files.
 func TestCheckpointBeyondTheLogIsNotRebuilt(t *testing.T) {
 	for _, damaged := range []bool{true, false} {
 		t.Run(fmt.Sprintf("damaged=%v", damaged), func(t *testing.T) { checkpointBeyondLog(t, damaged) })

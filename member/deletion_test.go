@@ -7,8 +7,8 @@ import (
 	"testing"
 )
 
-// A topic is deleted through one node, and the next message is published through another one, which
-// may not know that yet. All acknowledged messages can be read.
+// A topic is deleted through one node, and the next message is published through another node,
+// which may not know of the deletion yet. All acknowledged messages must be readable.
 func TestPublishAfterADeletionCreatesTheTopicAgain(t *testing.T) {
 	c := testCluster(t, 3)
 	for _, s := range c.Spec.Nodes {

@@ -2,8 +2,8 @@ package member
 
 import "time"
 
-// diskUse has the free space of a disk during the last day, to forecast when the disk is full. Free
-// space includes what other nodes and programs on the same disk use.
+// diskUse records the free space of a disk over the last day, to forecast when the disk will be
+// full. It therefore also reflects other nodes and programs that use the same disk.
 type diskUse struct {
 	samples []freeSpace
 }
@@ -16,15 +16,15 @@ type freeSpace struct {
 const (
 	diskInterval = 5 * time.Minute
 	diskSamples  = 24 * 60 / 5
-	// diskWindow is the shortest time from which a forecast is made.
+	// diskWindow is the minimum history needed for a forecast.
 	diskWindow = time.Hour
-	// diskAhead limits how far a forecast looks ahead, in multiples of the time that it looks back.
+	// diskAhead limits how far a forecast looks ahead, as a multiple of the history it is based on.
 	diskAhead = 8
 )
 
-// add records the free space, and returns the time until the disk is full if its use continues to
-// grow at the same rate. The time is 0 if the use does not grow, or if that much time would need a
-// longer history.
+// add records the free space, and returns the time until the disk is full at the current rate of
+// growth. It returns 0 if usage is not growing, or if the history is too short to look that far
+// ahead.
 func (d *diskUse) add(now freeSpace) time.Duration {
 	if n := len(d.samples); n == 0 || now.at-d.samples[n-1].at >= diskInterval {
 		d.samples = append(d.samples[max(0, n-diskSamples):], now)

@@ -1,7 +1,7 @@
 // Package member is one node of a cluster. It combines the replicated log (raftnode), the topics in
 // it (topics), the cluster's time (timesvc) and the server for clients (topics/server).
 //
-// Run runs a node from its start to its end. Bootstrap decides how a node with an empty folder
+// Run runs a node from startup to shutdown. Bootstrap decides how a node with an empty folder
 // joins a cluster. Engine contains everything that makes decisions, and is called by these
 // goroutines (loops.go):
 //
@@ -11,12 +11,12 @@
 //	settle loop   writes index files and checkpoints, frees segments, and runs transfers
 //	spare loop    creates the log's next segment in advance
 //
-// Invariants (docs/architecture.md, section 11), with tests whose names begin with theirs:
+// Invariants (docs/architecture.md, section 11), each with tests named after it:
 //
 //	D2  A checkpoint is saved when the log's durable commit has reached it: first the state
 //	    files, then the manifest of all groups, and then old files are removed.
-//	D3  A failed write or sync ends the node.
-//	D6  A folder contains cluster id, raft id and uid, synced, before its first vote, and a node
+//	D3  A failed write or sync stops the node.
+//	D6  A node syncs its cluster id, raft id and uid to its folder before its first vote. A node
 //	    that has lost its data never votes under its previous raft id.
 //
 // This package does not interpret log entries (topics does) or start processes (controller does).

@@ -24,7 +24,7 @@ func TestLastNodeStopsWithUnansweredRequests(t *testing.T) {
 		}
 	}
 	v.say("PUBN orders 6 tag=a\nsecond")
-	if got := v.ask("PING"); got != "PONG" { // the publish was taken, and waits
+	if got := v.ask("PING"); got != "PONG" { // the publish has been accepted and is waiting
 		t.Fatal(got)
 	}
 	began := time.Now()

@@ -33,8 +33,8 @@ import (
 type Engine struct {
 	c       EngineConfig
 	id      uint64
-	member  *Membership              // of the folder; it does not change
-	session topics.ForwardingSession // of this start of the node
+	member  *Membership              // as stored in the folder; never changes
+	session topics.ForwardingSession // identifies this start of the node
 	log     *wal.WAL
 	host    *raftnode.Host
 	groups  []*group // by raftnode.GroupID
@@ -42,19 +42,19 @@ type Engine struct {
 	status  atomic.Pointer[[]raftnode.GroupStatus]
 	// diverged is set if this node's data differs from that of a majority.
 	diverged atomic.Pointer[topics.DivergedError]
-	recorded atomic.Bool // the request that records this start in the catalogue was sent
+	recorded atomic.Bool // set while the request to record this start is in flight or has succeeded
 	starts   struct {
 		mu  sync.Mutex       // guards met
 		met map[uint64]Start // the newest start of each peer that was connected
 	}
 	changes   changes
 	lookups   lookups
-	limited   *slog.Logger // for messages that peers and clients can cause
+	limited   *slog.Logger // rate-limited, for messages that peers and clients can trigger
 	settling  settling     // owned by the settle loop
 	expired   uint64       // version of the catalogue at the last Expire; owned by the settle loop
-	scrub     scrubbing    // likewise, except for damages
+	scrub     scrubbing    // owned by the settle loop, except for damages
 	reclaim   reclaiming   // owned by the settle loop
-	transfers transfers    // likewise, except for the inbox
+	transfers transfers    // owned by the settle loop, except for the inbox
 	storage   storageCounters
 	space     space
 	draining  bool // owned by the raft loop
@@ -62,7 +62,7 @@ type Engine struct {
 
 // EngineConfig configures an Engine.
 type EngineConfig struct {
-	Folder    *Folder  // a member of a cluster; CountStart was called
+	Folder    *Folder  // must have joined a cluster, and CountStart must have been called
 	Log       *wal.WAL // not closed by the engine
 	Transport transport.Transport
 	// Reference returns the cluster's reference time in microseconds and its maximum error,
@@ -72,21 +72,21 @@ type EngineConfig struct {
 	Raw func() (elapsed time.Duration, epoch uint32)
 	// Mono is the clock for timeouts.
 	Mono func() time.Duration
-	// Wake has the raft loop call Pump. It must not block.
+	// Wake tells the raft loop to call Pump. It must not block.
 	Wake func()
-	// WakeSettle has the settle loop call Settle. It must not block. Default: nothing.
+	// WakeSettle tells the settle loop to call Settle. It must not block, and may be nil.
 	WakeSettle func()
 	Logger     *slog.Logger
 
 	DedupIDs         uint64
 	AutoCreateTopics bool
-	// Retention applies to topics without own limits.
+	// Retention applies to topics that set no limits of their own.
 	Retention topics.Retention
-	// ScrubInterval is the time in which Scrub reads all files once; 0: never.
+	// ScrubInterval is how long Scrub takes to read all files once. Zero disables scrubbing.
 	ScrubInterval time.Duration
 	// Memory is the cluster's spec.memory. Default: v1alpha1.DefaultMemory.
 	Memory v1alpha1.Size
-	// ReadOnly is for a Log that is ReadOnly: the engine applies the committed entries, and
+	// ReadOnly must be set if Log is read-only. The engine then applies the committed entries, but
 	// does not take part in the cluster.
 	ReadOnly bool
 }
@@ -94,8 +94,8 @@ type EngineConfig struct {
 const (
 	// electionTicks is the number of ticks in an election timeout.
 	electionTicks = 10
-	// heartbeatTicks is the number of ticks between two heartbeats of a leader. At least one may be
-	// lost before a follower starts an election.
+	// heartbeatTicks is the number of ticks between a leader's heartbeats. It is low enough that
+	// one lost heartbeat does not cause an election.
 	heartbeatTicks = 3
 	// requestTimeout is the default timeout of a request.
 	requestTimeout = 10 * time.Second
@@ -162,8 +162,8 @@ func NewEngine(c EngineConfig) (*Engine, error) {
 	return e, nil
 }
 
-// founding returns the configuration of all groups when the cluster was formed: each node with its
-// first raft id, which is its number.
+// founding returns the configuration that every group had when the cluster was formed. A node's
+// first raft id equals its node number.
 func (e *Engine) founding() *raftnode.ConfState {
 	c := &raftnode.ConfState{}
 	for _, n := range e.member.Nodes {
@@ -270,14 +270,15 @@ func (e *Engine) Tick() {
 	e.publishStatus()
 }
 
-// led reports whether all groups have a leader. Then nothing depends on the exact time of a tick.
+// led reports whether all groups have a leader and the node is not draining. In that state, the
+// exact timing of ticks does not matter.
 func (e *Engine) led() bool {
 	return !e.draining && !slices.ContainsFunc(e.Status(), func(g raftnode.GroupStatus) bool { return g.Leader == 0 })
 }
 
-// deadlineLocked returns the time now: requests with an earlier deadline have expired. If this
-// node is draining and has had no leader for half an election timeout, it returns the maximum,
-// so that all requests expire. Otherwise nodes that are stopped together would wait for each
+// deadlineLocked returns the cutoff for expiring requests, which is normally now. If this node is
+// draining and no other node has led the group for half an election timeout, it returns the maximum
+// time, so that all requests expire. Otherwise nodes that are stopped together would wait for each
 // other.
 func (e *Engine) deadlineLocked(g *group, now time.Duration) time.Duration {
 	if !e.draining || g.state.Leader != 0 && g.state.Leader != e.id {
@@ -290,9 +291,8 @@ func (e *Engine) deadlineLocked(g *group, now time.Duration) time.Duration {
 	return math.MaxInt64
 }
 
-// Step processes a raft message of another node. If no correct node sends such a message,
-// it is ignored, and Step returns an error. After an error that is raftnode.ErrLost or
-// raftnode.ErrElected this node must exit.
+// Step processes a raft message from another node. It ignores invalid messages and returns an error
+// for them. If the error is raftnode.ErrLost or raftnode.ErrElected, this node must exit.
 func (e *Engine) Step(m transport.Message) error {
 	if e.dropsAppend(m) {
 		return nil
@@ -319,7 +319,8 @@ func (e *Engine) Applied(g raftnode.GroupID, index uint64) { e.host.Applied(g, i
 // Release sends the commit messages that were held back; see Work.Held.
 func (e *Engine) Release() { e.host.Release() }
 
-// PeerDown must be called when a peer has closed its connection: it has probably exited.
+// PeerDown must be called when a peer has closed its connection, which probably means that it has
+// exited.
 func (e *Engine) PeerDown(peer uint64) {
 	e.host.PeerClosed(peer)
 	e.resend(peer)
@@ -350,8 +351,8 @@ func (e *Engine) drain() {
 	e.host.TransferAll()
 }
 
-// Pump does everything that does not have to wait, and returns the work for the disk and
-// the apply loops.
+// Pump does all work that can be done without blocking, and returns the work for the append loop
+// and the apply loops.
 func (e *Engine) Pump() Work {
 	if err := e.diverged.Load(); err != nil {
 		return Work{Err: err}
@@ -369,8 +370,8 @@ func (e *Engine) Pump() Work {
 		for _, r := range out.Reads {
 			e.onRead(r)
 		}
-		// Before the messages are sent: when the others know the new leader, they send it
-		// requests at once.
+		// Update the states before sending messages, because peers send requests to a new leader as
+		// soon as they hear from it.
 		for _, s := range out.States {
 			e.onState(s)
 		}
@@ -477,8 +478,8 @@ func (e *Engine) onState(s raftnode.State) {
 	}
 }
 
-// leaderlessTicks is the time without a leader after which a warning is logged. Transfers of
-// leadership and elections take less, even with one split vote.
+// leaderlessTicks is how long a group may be without a leader before a warning is logged.
+// Leadership transfers and elections take less time, even with one split vote.
 const leaderlessTicks = 3 * electionTicks
 
 // newLeaderLocked logs the group's new leader.

@@ -31,17 +31,18 @@ type Folder struct {
 // The keys in node.json, besides those of the checkpoints.
 const (
 	identityKey = "identity"
-	// segmentKey has the number of the log's last segment.
+	// segmentKey stores the number of the log's last segment.
 	segmentKey = "segment"
-	// indexedKey has the number of the last segment with an index file at the last checkpoint.
+	// indexedKey stores the number of the last segment that had an index file at the last
+	// checkpoint.
 	indexedKey = "indexed"
-	// snapshotsKey has the last snapshot that replaced the log of each group.
+	// snapshotsKey stores, for each group, the last snapshot that replaced its log.
 	snapshotsKey = "snapshots"
-	// scrubKey has the position of the scrub, and the damaged segments.
+	// scrubKey stores the position of the scrub and the list of damaged segments.
 	scrubKey = "scrub"
 )
 
-// restoreAdvice is the end of all messages that recommend a backup.
+// restoreAdvice ends every error message that recommends restoring a backup.
 const restoreAdvice = "restore the folder from a backup made after the node last ran, never from an older one while other nodes run"
 
 // OpenFolder reads a node's folder, which must exist. It creates and syncs a uid if the folder is
@@ -94,7 +95,7 @@ const lockName = "lock"
 // then writes to files that no longer have a name.
 func (f *Folder) Removed() bool {
 	lock, err := f.fs.Lock(f.path(lockName))
-	if err == nil { // it is another file than the one that is locked
+	if err == nil { // locking succeeds only if this is not the file that the process holds
 		lock.Close()
 	}
 	return err == nil || errors.Is(err, fs.ErrNotExist)
@@ -129,8 +130,8 @@ func (f *Folder) update(change func(*Identity)) error {
 	return nil
 }
 
-// Join writes the node's membership to disk. If the folder is retired, its data is moved aside
-// before.
+// Join writes the node's membership to disk. If the folder is retired, Join first moves its data
+// aside.
 func (f *Folder) Join(m *Membership) error {
 	if f.Identity().Retired() {
 		return f.replace(m)
@@ -186,7 +187,7 @@ func (f *Folder) openState() (*store.State, error) {
 	return store.OpenState(f.fs, f.path("state"), f.meta)
 }
 
-// indexed returns the last segment with an index file at the last checkpoint, or 0.
+// indexed returns the last segment that had an index file at the last checkpoint, or 0.
 func (f *Folder) indexed() (segment uint64, err error) {
 	_, err = f.meta.Get(indexedKey, &segment)
 	return segment, err

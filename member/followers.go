@@ -10,12 +10,12 @@ import (
 	"github.com/wiber/wiber/topics/nodestatus"
 )
 
-// stalledAfter is the time after which it is a problem that a replica responds, lacks entries, and
-// stores nothing. Long pauses of a disk are shorter.
+// stalledAfter is how long a reachable replica that is behind may store nothing before it is
+// reported as stalled. It is longer than ordinary disk stalls.
 const stalledAfter = 10 * time.Second
 
-// followers contains the replicas that lack committed entries: the last entry that they have
-// stored, and since when.
+// followers tracks the replicas that lack committed entries, by raft id. It records the last entry
+// that each one has stored, and when that was first seen.
 type followers map[uint64]struct {
 	match uint64
 	since time.Duration
@@ -43,8 +43,8 @@ func (f followers) update(s *raftnode.GroupStatus, now time.Duration) (stalled [
 	return stalled
 }
 
-// withoutFetching removes the replicas that need a snapshot. They store no entries while they fetch it,
-// and report themselves if that makes no progress.
+// withoutFetching filters out the replicas that need a snapshot. They store no entries while they
+// fetch it, and they report a stalled fetch themselves.
 func (e *Engine) withoutFetching(g *group, stalled []raftnode.PeerStatus) []raftnode.PeerStatus {
 	return slices.DeleteFunc(stalled, func(p raftnode.PeerStatus) bool { return p.Match < e.log.Group(uint64(g.id)).Base() })
 }

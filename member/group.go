@@ -26,25 +26,26 @@ type stateMachine interface {
 // group is a raft group with its state machine, the queue of its leader, and this node's
 // requests to the leader.
 //
-// Lock order: a shard's mu, then the catalogue's. Callbacks of sessions, reads of the disk and
-// anything else that blocks are not allowed while a mu is held.
+// Lock order: a shard's mu, then the catalogue's. While holding mu, do not call session callbacks,
+// read from disk, or do anything else that blocks.
 type group struct {
 	id    raftnode.GroupID
 	dirty atomic.Bool // there may be something to send or propose
 	// committed is the highest commit index that another node has reported.
 	committed atomic.Uint64
-	dropped   atomic.Uint64 // an entry that was dropped because the disk is full
-	// lost is the index of a damaged checkpoint until another node has sent its state, otherwise 0.
+	dropped   atomic.Uint64 // index of the publish entry last dropped because the disk was full
+	// lost is the index of the group's damaged checkpoint, or 0. It is reset when the state has
+	// been fetched from another node.
 	lost    atomic.Uint64
-	fetched atomic.Int64 // while a snapshot is needed: the time of the last progress
+	fetched atomic.Int64 // time of the last progress in fetching a snapshot; 0 if none is needed
 	phase   atomic.Int32 // phaseRunning, unless a snapshot is being installed
 
 	mu      sync.Mutex // guards the fields below; released with unlock
 	calls   []func()   // see laterLocked
 	sm      stateMachine
 	broker  *topics.Broker // sm of a data shard; nil for the catalogue
-	reader  *topics.Reader // of a data shard
-	expiry  *topics.Expiry // of a data shard; owned by the settle loop
+	reader  *topics.Reader // nil for the catalogue
+	expiry  *topics.Expiry // nil for the catalogue; owned by the settle loop
 	leader  *topics.Leader
 	forward *topics.Forwarder
 
@@ -54,22 +55,22 @@ type group struct {
 	lastLeader      uint64          // the last known leader
 	headless        int             // ticks since a leader was known
 	leaderlessDrain int             // ticks for which this node has been draining without a leader
-	changes         uint64          // number of changes of the leader
-	early           []earlyRequests // arrived after this node was elected, before it could propose
+	changes         uint64          // number of leader changes
+	early           []earlyRequests // received after this node was elected but before it could propose
 	earlyRequests   int             // number of requests in early
 
 	pending  map[uint64]*pending // by token
 	token    uint64
-	earliest time.Duration // no deadline in pending is earlier; 0 if there is none
-	ahead    int64         // microseconds from the reference time to the last timestamp, if more than 500 ms
+	earliest time.Duration // lower bound of the deadlines in pending, or 0
+	ahead    int64         // lead of the last timestamp over the reference time in µs; 0 unless above 500 ms
 
-	compare  *topics.Comparison // of the replicas
+	compare  *topics.Comparison // compares the chain hashes of the replicas
 	verdict  topics.Verdict     // the last result of compare
-	atStart  uint64             // the last entry of the log at the start
-	replayed uint64             // number of messages up to atStart
+	atStart  uint64             // index of the last log entry when the node started
+	replayed uint64             // number of messages stored by replaying the log up to atStart
 
-	clocked []topics.Replica // from the entries that were not applied at the start
-	lagging followers        // on the leader
+	clocked []topics.Replica // from the last Clock command that was unapplied at startup
+	lagging followers        // maintained only on the leader
 	stalled []raftnode.PeerStatus
 	closed  closedTime
 	reads   readRounds
@@ -92,14 +93,14 @@ type earlyRequests struct {
 
 const maxEarlyRequests = 4 * 4096
 
-// appliedWait is notified when the group has applied index.
+// appliedWait is a waiter that is notified when the group has applied index.
 type appliedWait struct {
 	index uint64
-	over  *atomic.Bool // the caller has given up
+	over  *atomic.Bool // set when the caller has given up
 	done  func()
 }
 
-// laterLocked has unlock call f.
+// laterLocked schedules f to be called by unlock, after the lock is released.
 func (g *group) laterLocked(f func()) { g.calls = append(g.calls, f) }
 
 // unlock releases the lock, and then calls the functions that were passed to laterLocked.
@@ -121,7 +122,7 @@ func (g *group) setConfLocked(c *raftnode.ConfState) {
 // stateless reports whether the state is empty because the checkpoint was damaged.
 func (g *group) stateless() bool { return g.lost.Load() != 0 }
 
-// appliedIndex is applied for callers without the lock.
+// appliedIndex is like applied, but acquires the lock.
 func (g *group) appliedIndex() uint64 {
 	g.mu.Lock()
 	defer g.mu.Unlock()
@@ -148,7 +149,7 @@ func (g *group) submitLocked(r topics.Request, deadline time.Duration, done func
 	return nil
 }
 
-// completeLocked ends answered requests.
+// completeLocked schedules the callbacks of answered requests.
 func (g *group) completeLocked(completions []topics.Completion) {
 	for _, c := range completions {
 		if p := g.pending[c.Token]; p != nil {
@@ -158,8 +159,8 @@ func (g *group) completeLocked(completions []topics.Completion) {
 	}
 }
 
-// expireLocked ends requests whose deadline has passed. A request that was never sent is
-// certainly not written; the outcome of others is unknown.
+// expireLocked fails the requests whose deadline has passed. If a request was never sent, the error
+// says that nothing was written. Otherwise it says that the outcome is unknown.
 func (g *group) expireLocked(now time.Duration) {
 	if g.earliest == 0 || now < g.earliest {
 		return
@@ -188,7 +189,7 @@ func (g *group) expireLocked(now time.Duration) {
 	}
 }
 
-// endWaitsLocked ends the waits for indexes that are applied now.
+// endWaitsLocked notifies the waiters whose index has been applied, and drops those that gave up.
 func (g *group) endWaitsLocked() {
 	applied := g.applied()
 	g.waits = slices.DeleteFunc(g.waits, func(w appliedWait) bool {

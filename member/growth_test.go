@@ -17,7 +17,7 @@ import (
 	"github.com/wiber/wiber/topics/wire"
 )
 
-// putPartitions adds partitions to a topic through the HTTP of a node.
+// putPartitions adds partitions to a topic through a node's HTTP API.
 func putPartitions(ctx context.Context, port, partitions int) error {
 	req, err := http.NewRequestWithContext(ctx, http.MethodPut, fmt.Sprintf("http://127.0.0.1:%d/v1/topics/orders", port),
 		strings.NewReader(fmt.Sprintf(`{"partitions":%d}`, partitions)))
@@ -151,8 +151,8 @@ func TestNextLeaderFinishesAddingPartitions(t *testing.T) {
 	})
 }
 
-// The same 100 messages with ids are published again through another node after each time that
-// their topic gets more partitions. Each is stored once, and has its first receipt.
+// The same 100 messages with ids are republished through another node each time their topic gets
+// more partitions. Each message is stored once, and gets its original receipt.
 func TestIDsStayKnownWhenATopicGetsMorePartitions(t *testing.T) {
 	c := testCluster(t, 3)
 	for _, s := range c.Spec.Nodes {
@@ -207,7 +207,7 @@ func TestIDsStayKnownWhenATopicGetsMorePartitions(t *testing.T) {
 	if got := v.ask("PUBN orders 1 id=1\ny"); got != "-ERR REUSED id 1 was already used for a different message (orders/0@1)" {
 		t.Error(got)
 	}
-	// The number of a message counts as used if its id is stored in another partition.
+	// A sequence number counts as used even if the message's id is stored in another partition.
 	for range 2 {
 		for seq, id := range []int{1, 2, 8} {
 			if got := v.ask("PUBN orders/2 1 partitions=7 id=%d p=x seq=%d epoch=0\nx", id, seq+1); place(got) != first[id] {

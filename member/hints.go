@@ -16,7 +16,8 @@ import (
 // This file connects a node to gossip, whose results are shown to users. The Engine does not use
 // them.
 
-// runGossip takes part in gossip until ctx ends. If that is impossible, the node runs without it.
+// runGossip takes part in gossip until ctx ends. If gossip cannot be started, the node runs without
+// it.
 func (n *node) runGossip(ctx context.Context, e *Engine) {
 	self, err := gossip.Advertise(n.self.Host, n.self.PeerPort)
 	if err != nil {
@@ -30,7 +31,7 @@ func (n *node) runGossip(ctx context.Context, e *Engine) {
 		}
 	}
 	local := localAddr(n.self.Host)
-	dialling := context.WithoutCancel(ctx) // when ctx has ended, gossip notifies the peers
+	dialling := context.WithoutCancel(ctx) // gossip still dials peers to say farewell after ctx ends
 	cluster := n.identity().Member
 	g, err := gossip.New(gossip.Options{
 		Node: n.o.Node, Cluster: cluster.ClusterID, Key: n.o.Key.Derive(cluster.ClusterID, "gossip"),
@@ -62,7 +63,7 @@ func (n *node) runGossip(ctx context.Context, e *Engine) {
 		}
 	})
 	n.gossip.Store(g)
-	for _, m := range cluster.Nodes { // they may have connected before
+	for _, m := range cluster.Nodes { // peers may have connected before gossip started
 		g.Connected(m.Name, uint64(e.met(e.newestID(m.RaftID))))
 	}
 	g.Run(ctx)

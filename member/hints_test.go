@@ -48,8 +48,8 @@ func leaders(s nodestatus.Status) string {
 	return strings.Join(all, ", ")
 }
 
-// All gossip of a leading node is lost, and nothing else. The others suspect it, and then declare
-// it dead, but continue to publish through it.
+// A leader's gossip is dropped, but its other traffic is not. The other nodes suspect it and then
+// declare it dead, but continue to publish through it.
 func TestFalseSuspicionMovesNoLeader(t *testing.T) {
 	c := testCluster(t, 3)
 	c.Spec.Shards = 3
@@ -76,7 +76,7 @@ func TestFalseSuspicionMovesNoLeader(t *testing.T) {
 	}
 	eventually(t, 30*time.Second, all("alive", "n1", "n2", "n3"))
 	victim := "n1"
-	eventually(t, 60*time.Second, func() bool { // each group is led by its preferred voter, where leadership stays
+	eventually(t, 60*time.Second, func() bool { // wait until leadership has settled on each group's preferred voter
 		s := statusOf(t, c, "n1")
 		for i, g := range s.Groups {
 			if g.Leader != others[i%3] {

@@ -57,15 +57,15 @@ func (m *Membership) nodeName(id uint64) string {
 type Identity struct {
 	Node   string      `json:"node"`
 	UID    UID         `json:"uid"`
-	Start  Start       `json:"start"`            // of the last start
+	Start  Start       `json:"start"`            // the number of the latest start
 	Member *Membership `json:"member,omitempty"` // nil if the node has not joined a cluster yet
 	// Replacement is set while the node is being replaced by a new replica.
 	Replacement *Replacement `json:"replacement,omitempty"`
 }
 
-// Start identifies a start of a node. The upper 32 bits count the starts of the folder, the others
-// are random, so that the numbers of two starts differ even if the folder was replaced by an older
-// copy.
+// Start identifies a start of a node. The upper 32 bits count the starts of the folder. The lower
+// 32 bits are random, so that two starts get different numbers even if the folder was replaced by
+// an older copy.
 type Start uint64
 
 // next returns the number of the start after s.
@@ -98,9 +98,9 @@ func (e *RefusedError) Unwrap() error { return ErrNotRestartable }
 // ExitCode returns the exit code of the process for this error.
 func (e *RefusedError) ExitCode() int { return v1alpha1.ExitNoRestart }
 
-// LostError means that the node's folder lacks or has damaged what the node has promised, so that it
-// must not vote. The other nodes can replace it by a new replica, if they are a majority. Otherwise a
-// restart does not help.
+// LostError means that data the node has acknowledged is missing or damaged, so the node must not
+// vote. If the other nodes form a majority, they can replace it with a new replica. Otherwise the
+// error is permanent, and a restart does not help.
 type LostError struct{ Reason string }
 
 func (e *LostError) Error() string { return e.Reason }
@@ -111,17 +111,17 @@ func (e *LostError) Unwrap() error { return ErrNotRestartable }
 // ExitCode returns the exit code of the process for this error.
 func (e *LostError) ExitCode() int { return v1alpha1.ExitNoRestart }
 
-// refusal returns the error for a cluster that cannot replace the node.
+// refusal converts e into the error to report when the cluster cannot replace the node.
 func (e *LostError) refusal() error {
 	return &RefusedError{e.Reason + ": the node must not vote without the data that it has acknowledged, and the other nodes are no majority that could replace it; nothing was changed; " + restoreAdvice}
 }
 
-// replaceable reports whether a cluster with this number of nodes can replace one: the others must
-// be a majority.
+// replaceable reports whether a cluster of this size can replace a node, which requires that the
+// remaining nodes form a majority.
 func replaceable(nodes int) bool { return nodes-1 > nodes/2 }
 
-// refusal returns a LostError for errors that mean damaged data, a RefusedError for data that the
-// other nodes cannot replace, and other errors unchanged.
+// refusal classifies err. It returns a LostError if this node's data is damaged, a RefusedError if
+// a new replica would not solve the problem, and otherwise err itself.
 func refusal(err error) error {
 	var log *wal.CorruptError
 	var version *wal.VersionError

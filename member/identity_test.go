@@ -14,8 +14,8 @@ import (
 	"github.com/wiber/wiber/topics/store"
 )
 
-// Only errors that mean that the folder lacks something, or is damaged, are a LostError: the other
-// nodes have what it lacks.
+// An error is a LostError only if it means that the folder is damaged or incomplete, which the
+// other nodes can fix.
 func TestLostErrorMeansThatTheOthersHaveTheData(t *testing.T) {
 	for name, c := range map[string]struct {
 		err  error

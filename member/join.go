@@ -56,8 +56,8 @@ func (n *node) join(ctx context.Context) error {
 	}
 }
 
-// joined writes the decision of the bootstrap to disk. Without one, it returns what the node is
-// waiting for.
+// joined writes the bootstrap's decision to disk. If there is no decision yet, it returns what the
+// node is waiting for.
 func (n *node) joined() (done bool, waiting string, err error) {
 	n.boot.mu.Lock()
 	defer n.boot.mu.Unlock()
@@ -107,8 +107,8 @@ func (n *node) askPeers(ctx context.Context) {
 	}
 }
 
-// spaceForReplica returns why the disk cannot hold the data of a new replica in addition to the old
-// data, or "".
+// spaceForReplica checks that the disk can hold a new replica next to the old data. It returns a
+// description of the problem, or "" if there is none.
 func (n *node) spaceForReplica() string {
 	if !n.identity().Retired() {
 		return ""

@@ -8,8 +8,8 @@ import (
 	"github.com/wiber/wiber/raftnode"
 )
 
-// Each transfer and election has a short time without a leader. Only a longer one is logged, once
-// for each group.
+// Every transfer and election leaves a group without a leader briefly. Only longer gaps are logged,
+// once per group.
 func TestOnlyLongGapsWithoutALeaderAreLogged(t *testing.T) {
 	e := newLonely(t, 1, quiet)
 	var said bytes.Buffer
@@ -30,7 +30,7 @@ func TestOnlyLongGapsWithoutALeaderAreLogged(t *testing.T) {
 	for _, step := range []struct {
 		what   string
 		leader uint64
-		ticks  int // without a leader, before it leads
+		ticks  int // ticks without a leader before this one takes over
 		want   string
 	}{
 		{"the first leader", 2, 0, "level=INFO msg=\"leader changed\" shard=0 leader=n2 term=2\n"},

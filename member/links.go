@@ -15,15 +15,14 @@ import (
 )
 
 const (
-	// linkPatience is how long a peer that has connected may have to wait for the engine.
+	// linkPatience is how long an incoming connection waits for the engine to be created.
 	linkPatience = time.Second
-	// maxInboxMessages is the length of the inbox from which on raft messages are dropped. raft
-	// sends them again.
+	// maxInboxMessages is the inbox length at which raft messages are dropped. Raft resends them.
 	maxInboxMessages = 8192
 )
 
-// links are the raft links to the other nodes. They are opened after the engine was created. Until
-// then, connections of peers have to wait, and sent messages are lost.
+// links are the raft connections to the other nodes. They are opened once the engine exists. Until
+// then, incoming connections wait and outgoing messages are dropped.
 type links struct {
 	tcp   atomic.Pointer[transport.TCP]
 	ready chan struct{} // closed by open
@@ -136,7 +135,7 @@ func (n *node) receiver(e *Engine) transport.Receiver {
 	return r
 }
 
-// step passes a raft message to the engine. It returns only errors that end the node.
+// step passes a raft message to the engine. It returns fatal errors, and logs all others.
 func step(e *Engine, m transport.Message) error {
 	err := e.Step(m)
 	if err == nil || errors.Is(err, raftnode.ErrLost) || errors.Is(err, raftnode.ErrElected) {

@@ -18,13 +18,13 @@ import (
 	"github.com/wiber/wiber/topics/server"
 )
 
-// loadLoop reads the node's counters once a second. The changes within the last ten seconds are the
-// load in /v1/status, and, every ten seconds, a line in the log.
+// loadLoop samples the node's counters once a second. The difference over the last ten seconds is
+// reported as the load in /v1/status, and is logged every ten seconds.
 
 const (
 	sampleEvery   = time.Second
 	windowSamples = 10
-	folderSamples = 30 // between two measurements of the data folder, which may have thousands of files
+	folderSamples = 30 // samples between measurements of the data folder, which may have thousands of files
 )
 
 // sample contains the node's counters at one time.
@@ -33,7 +33,7 @@ type sample struct {
 	cpu    time.Duration // processor time used
 	work   server.Work
 	syncs  latency.Snapshot
-	stored uint64 // messages in all shards, without those that the start has read from the log
+	stored uint64 // messages stored in all shards, excluding those replayed at startup
 }
 
 // loadLoop samples the counters until ctx ends.
@@ -63,8 +63,8 @@ func (n *node) loadLoop(ctx context.Context, e *Engine, srv *server.Server) {
 			n.load.Store(l)
 		}
 		if i > 0 && i%windowSamples == 0 {
-			// The line is the log message, unlike elsewhere, because users watch the log in a
-			// narrow window.
+			// Unlike other log calls, this one puts the values in the message, so that the line
+			// fits a narrow terminal.
 			if line := now.describe(samples[0]); line != "" {
 				n.log.Info(line)
 			}

@@ -16,7 +16,7 @@ import (
 	"github.com/wiber/wiber/topics/server"
 )
 
-// durations returns n durations d.
+// durations returns a histogram with n observations of d.
 func durations(n int, d time.Duration) latency.Snapshot {
 	var h latency.Histogram
 	for range n {

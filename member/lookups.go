@@ -11,13 +11,13 @@ import (
 	"github.com/wiber/wiber/topics/wire"
 )
 
-// lookups contains the publishes with ids whose topic got more partitions within its dedupWindow.
-// Before they are sent, the ids are looked up in the partitions that they belonged to earlier.
-// Later publishes of the same session to the same partition wait, so that they keep their
-// order.
+// lookups holds the publishes that are waiting for an id lookup. If a topic gained partitions
+// within its dedupWindow, a message's id may be stored in another partition, which must be checked
+// before the message is sent. Later publishes from the same session to the same partition queue up
+// behind it to preserve their order.
 type lookups struct {
 	mu     sync.Mutex
-	queues map[lookupKey]*lookupQueue // none is empty
+	queues map[lookupKey]*lookupQueue // empty queues are deleted
 }
 
 type lookupKey struct {
@@ -27,15 +27,15 @@ type lookupKey struct {
 
 type lookupQueue struct {
 	waiting []*lookup
-	busy    bool // the first one is being sent
+	busy    bool // the first publish is being sent
 }
 
 // lookup is a publish in a queue.
 type lookup struct {
 	p        *backend.Publish
 	deadline time.Duration
-	left     int           // number of missing answers
-	known    *wire.Receipt // of a message that is already stored with this id
+	left     int           // number of outstanding lookups
+	known    *wire.Receipt // receipt of the stored message with this id, if one was found
 	err      error
 }
 
@@ -72,8 +72,8 @@ func (l *lookups) queue(k lookupKey, q *lookup) bool {
 	return true
 }
 
-// ready returns the first publish of a queue if it can be sent now, or nil. The others have to
-// wait until done is called.
+// ready returns the first publish of a queue if it can be sent now, or nil. After returning a
+// publish, it returns nil for that queue until done is called.
 func (l *lookups) ready(k lookupKey) *lookup {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -95,8 +95,8 @@ func (l *lookups) done(k lookupKey) {
 	}
 }
 
-// expire removes the publishes whose deadline has passed, and returns them and the keys of their
-// queues.
+// expire removes and returns the publishes whose deadline has passed. It also returns the keys of
+// the affected queues.
 func (l *lookups) expire(now time.Duration) (late []*backend.Publish, keys []lookupKey) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -120,7 +120,7 @@ func (l *lookups) expire(now time.Duration) (late []*backend.Publish, keys []loo
 	return late, keys
 }
 
-// expireLookups ends the publishes in queues whose deadline has passed.
+// expireLookups fails the queued publishes whose deadline has passed.
 func (e *Engine) expireLookups(now time.Duration) {
 	late, keys := e.lookups.expire(now)
 	for _, p := range late {
@@ -131,8 +131,8 @@ func (e *Engine) expireLookups(now time.Duration) {
 	}
 }
 
-// lookUp looks for the publish's id in earlier partitions, and sends the publish when they
-// have answered and the ones before it were sent.
+// lookUp looks for the publish's id in the earlier partitions. The publish is sent once all lookups
+// have returned and the publishes ahead of it have been sent.
 func (e *Engine) lookUp(p *backend.Publish, earlier []uint32) {
 	k := lookupKey{p.Session, topics.Stream{UID: p.UID, Partition: p.Partition}}
 	q := &lookup{p: p, deadline: e.c.Mono() + p.Timeout, left: len(earlier)}
@@ -162,7 +162,8 @@ func (e *Engine) lookUp(p *backend.Publish, earlier []uint32) {
 	}
 }
 
-// sendReady sends the publishes at the front of a queue that have all answers.
+// sendReady sends publishes from the front of a queue until it reaches one with outstanding
+// lookups.
 func (e *Engine) sendReady(k lookupKey) {
 	for {
 		q := e.lookups.ready(k)
@@ -195,9 +196,9 @@ func notLookedUp(err error) error {
 	return wire.Errorf(wire.NoQuorum, "partitions were added to the topic, and checking for the id in a previous partition timed out: nothing was written; try again")
 }
 
-// skip marks the producer's number as used in the partition, because a message with the same
-// id is stored in another one. Then it ends the publish with the receipt known, or with the
-// error reused.
+// skip marks the producer's sequence number as used without storing the message, because another
+// partition already has a message with the same id. It then completes the publish with that
+// message's receipt, or with reused if that is not nil.
 func (e *Engine) skip(p *backend.Publish, known wire.Receipt, reused error) {
 	s := topics.Stream{UID: p.UID, Partition: p.Partition}
 	cmd := topics.Publish{UID: p.UID, Partition: p.Partition, HasProducer: true, Producer: topics.HashProducer(p.Producer), Epoch: p.Epoch, Seq: p.Seq}

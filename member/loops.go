@@ -14,7 +14,7 @@ import (
 )
 
 const (
-	idleAfter   = 100 * time.Millisecond // time without an append until the log records that it is durable
+	idleAfter   = 100 * time.Millisecond // idle time after which the log records that it is durable
 	holdCommits = time.Millisecond
 	settleEvery = time.Second
 	retrySpare  = 5 * time.Second // after a failure to create the next segment
@@ -56,9 +56,9 @@ func (n *node) runLoops(ctx context.Context, e *Engine, drained func()) error {
 
 // raftLoop owns the raft groups. It leaves writes and syncs to the other loops.
 //
-// It rarely has to read the log: if raft needs entries that are older than the log's tail in memory
-// (after a start, for a follower that was down, or when applying is far behind), or if a duplicate
-// is requested again, whose first receipt is in the log.
+// In rare cases it reads the log from disk. Raft may need entries older than the in-memory tail:
+// after a start, for a follower that was down, or when applying is far behind. Answering a resent
+// duplicate also requires reading its original receipt.
 func (n *node) raftLoop(ctx context.Context, e *Engine, appendc chan<- []wal.Record,
 	queues []*queue[raftnode.Apply], drained func()) error {
 	ticks := n.newTicks()
@@ -77,11 +77,11 @@ func (n *node) raftLoop(ctx context.Context, e *Engine, appendc chan<- []wal.Rec
 			held = false
 			e.Release()
 		case <-n.inbox.c:
-			// Other goroutines may be about to add more calls. Under load, this combines several
-			// requests in one message to their leader.
+			// Yield so that other goroutines can add more calls. Under load, this batches several
+			// requests into one message to the leader.
 			runtime.Gosched()
 		}
-		for range ticks.due() { // before the calls, because they may start to count ticks
+		for range ticks.due() { // tick first, so that past ticks do not count against timeouts the calls start
 			e.Tick()
 		}
 		for _, call := range n.inbox.take() {
@@ -112,14 +112,14 @@ func (n *node) raftLoop(ctx context.Context, e *Engine, appendc chan<- []wal.Rec
 }
 
 // ticks tells the raft loop when to call Engine.Tick. While all groups have a leader, the loop
-// wakes up for several ticks at once, because each wake-up of an idle process costs more than the
-// ticks.
+// wakes up once for several ticks, because waking an idle process costs more than the ticks
+// themselves.
 type ticks struct {
 	clock timesvc.Clock
 	every time.Duration
 	last  time.Duration // the time of the last tick
 	timer timesvc.Timer
-	next  time.Duration // when timer fires; 0 if it has
+	next  time.Duration // when timer will fire; 0 if it has fired
 }
 
 func (n *node) newTicks() *ticks {
@@ -127,8 +127,8 @@ func (n *node) newTicks() *ticks {
 	return &ticks{clock: n.clock, every: n.tick, last: now, timer: n.clock.NewTimer(n.tick), next: now + n.tick}
 }
 
-// due returns the number of ticks since the last call. After a pause of the process it returns few
-// ticks, because the messages of the leaders are still unread.
+// due returns the number of ticks since the last call, up to heartbeatTicks. The cap prevents an
+// election after the process was paused, when the leaders' messages are still unread.
 func (t *ticks) due() int {
 	now := t.clock.Mono()
 	n := int((now - t.last) / t.every)
@@ -140,7 +140,7 @@ func (t *ticks) due() int {
 	return n
 }
 
-// arm sets the timer.
+// arm sets the timer for the next tick or, if led is true, for the next heartbeat.
 func (t *ticks) arm(led bool) {
 	next := t.last + t.every
 	if led {
@@ -183,7 +183,7 @@ func (n *node) appendLoop(ctx context.Context, e *Engine, appendc <-chan []wal.R
 	}
 }
 
-// whenSpace repeats a write while it fails with the error full. If ctx ends first, it returns nil.
+// whenSpace retries write for as long as its error matches full. If ctx ends first, it returns nil.
 func (n *node) whenSpace(ctx context.Context, full error, write func() error) error {
 	for ctx.Err() == nil {
 		if err := write(); !errors.Is(err, full) {

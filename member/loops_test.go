@@ -25,8 +25,8 @@ func (a *acknowledged) Complete(_ wire.Receipt, err error) {
 	}
 }
 
-// A write or a sync fails once, and the next one would succeed. The node exits, because it is
-// unknown what the disk contains, and nothing that depends on the write is acknowledged.
+// A write or a sync fails once, although a retry would succeed. The node must exit, because the
+// disk's contents are unknown, and must not acknowledge anything that depends on the write.
 func TestD3FailedWriteEndsTheNode(t *testing.T) {
 	for name, c := range map[string]struct {
 		rule    vfstest.Rule

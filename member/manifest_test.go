@@ -79,8 +79,8 @@ func TestFolderOfAnotherNodeIsRefused(t *testing.T) {
 	}
 }
 
-// node.json was replaced by an older copy, as the node's error message advises. Leaders once
-// mistook its requests for those of an earlier start, and repeated the old answers.
+// node.json is replaced by an older copy, as the node's error message advises. Leaders must not
+// mistake the node's requests for those of an earlier start and repeat the old answers.
 func TestOlderNodeFileLosesNoMessages(t *testing.T) {
 	c := testCluster(t, 3)
 	nodes := startAll(t, c)

@@ -7,8 +7,8 @@ import (
 	"github.com/wiber/wiber/topics"
 )
 
-// form writes the list of nodes into the catalogue (D6). Only the first Form in its log has
-// an effect.
+// form writes the list of nodes into the catalogue (D6). Only the first Form command in the
+// catalogue's log has an effect.
 func (e *Engine) form() {
 	if e.cat.isFormed() {
 		return
@@ -27,15 +27,15 @@ func (e *Engine) enter(name string, uid UID) {
 	e.Change(topics.NewEnter(topics.Enter{Name: name, UID: id16(string(uid))}), 0, func(topics.Result, error) {})
 }
 
-// replace gives a node whose folder is lost or damaged a new raft id in the catalogue. The node
-// continues with an empty folder that has the uid to.
+// replace assigns a new raft id in the catalogue to a node whose folder is lost or damaged. from
+// and to are the uids of the node's old and new folders.
 func (e *Engine) replace(name string, from, to UID) {
 	r := topics.Replace{Name: name, From: id16(string(from)), To: id16(string(to))}
 	e.Change(topics.NewReplace(r), 0, func(topics.Result, error) {})
 }
 
-// Membership returns the membership of the folder, with the uids and raft ids that the catalogue
-// has recorded since.
+// Membership returns the membership stored in the folder, updated with newer uids and raft ids from
+// the catalogue.
 func (e *Engine) Membership() *Membership {
 	m := *e.member
 	m.Nodes = slices.Clone(m.Nodes)
@@ -51,8 +51,8 @@ func (e *Engine) Membership() *Membership {
 	return &m
 }
 
-// raftIDs returns the current raft ids of all nodes, which all groups should have as voters. There are
-// none before the cluster is formed.
+// raftIDs returns the current raft ids of all nodes, which are the desired voters of every group.
+// The result is empty until the cluster is formed.
 func (c *catalogue) raftIDs() []uint64 {
 	c.g.mu.Lock()
 	defer c.g.mu.Unlock()

@@ -7,20 +7,21 @@ import (
 	"github.com/wiber/wiber/topics/server"
 )
 
-// memory has the limits of the parts of a node, in bytes. It is the only place that divides the
-// cluster's spec.memory. Together the limits are at most half of it: the rest is for the state (topics,
-// message ids, producers), which is limited by their number, and for garbage.
+// memory holds the memory limits, in bytes, of the parts of a node. This file is the only place
+// that divides the cluster's spec.memory. The limits add up to at most half of it. The rest is left
+// for garbage and for the state (topics, message ids, producers), which is limited by count
+// instead.
 //
-// Each part also accepts a single request or entry that is larger than its limit, so every message
-// that a topic allows can be published and read with any memory.
+// Each part also accepts a single request or entry that exceeds its limit, so any message that a
+// topic allows can be published and read, however low spec.memory is.
 type memory struct {
-	clients  int   // number of connections; each needs sessionBytes without its requests
-	requests int   // unanswered ones of all clients; see server.Options.NodeBytes
+	clients  int   // number of connections, each of which needs sessionBytes plus its requests
+	requests int   // unanswered requests of all clients; see server.Options.NodeBytes
 	session  int   // unanswered requests of one client
-	leader   int   // of one group: requests that wait until they are written to the log
-	window   int   // of one group: requests of this node that its leader has not answered
-	link     int   // messages that wait for one node, or for this node itself
-	apply    int   // of one group: committed entries that are not applied yet
+	leader   int   // per group: requests waiting to be written to the log
+	window   int   // per group: this node's requests that the leader has not answered
+	link     int   // per node, including this one: queued messages
+	apply    int   // per group: committed entries that are not applied yet
 	tail     int64 // the newest entries of the log
 	index    int64 // blocks of index files
 }
@@ -28,11 +29,10 @@ type memory struct {
 // sessionBytes is the memory of an idle connection with a subscription.
 const sessionBytes = 16 << 10
 
-// leastQueue is the limit of the queues of one group even if there are so many groups that their
-// shares are smaller.
+// leastQueue is the minimum limit for a group's queues, however many groups share the memory.
 const leastQueue = 256 << 10
 
-// divideMemory returns the limits for spec.memory, 0 for its default.
+// divideMemory divides total, which is spec.memory, into limits. A total of 0 selects the default.
 func divideMemory(total v1alpha1.Size, groups, nodes int) memory {
 	part := int64(cmp.Or(total, v1alpha1.DefaultMemory)) / 32
 	m := memory{

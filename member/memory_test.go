@@ -19,7 +19,7 @@ func TestLimitsFitIntoHalfOfTheMemory(t *testing.T) {
 	}
 }
 
-// Even with the smallest memory, and so many groups that nothing is left for each, all parts have some.
+// Every part gets some memory, even with the minimum spec.memory and the maximum number of groups.
 func TestEachPartHasMemory(t *testing.T) {
 	m := divideMemory(v1alpha1.MinMemory, v1alpha1.MaxShards+1, 5)
 	for name, n := range map[string]int{"clients": m.clients * sessionBytes, "requests": m.requests, "leader": m.leader, "window": m.window, "link": m.link, "apply": m.apply, "tail": int(m.tail), "index": int(m.index)} {
@@ -29,9 +29,9 @@ func TestEachPartHasMemory(t *testing.T) {
 	}
 }
 
-// sum returns the memory that all parts use together at most. The requests that wait for a group's
-// leader are those of clients, and count once.
+// sum returns the most memory that all parts can use together. It leaves out window, because those
+// requests are already counted as client requests.
 func (m memory) sum(groups, nodes int) int64 {
-	requests := int64(m.requests) * 5 / 2 // with incomplete ones, and large messages for clients
+	requests := int64(m.requests) * 5 / 2 // allow for incomplete requests and for large messages to clients
 	return int64(m.clients*sessionBytes) + requests + int64((m.leader+m.apply)*groups) + int64(m.link*nodes) + m.tail + m.index
 }

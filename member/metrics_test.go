@@ -50,7 +50,7 @@ func TestMetricsOfARunningCluster(t *testing.T) {
 	payload := strings.Repeat("x", 10_000)
 	for range 10 {
 		v.say("PUB orders %s", payload)
-		for acks, messages := 0, 0; acks+messages < 2; { // they may change places
+		for acks, messages := 0, 0; acks+messages < 2; { // the ack and the message may arrive in either order
 			switch line := v.line(); {
 			case strings.HasPrefix(line, "+ACK "):
 				acks++

@@ -42,8 +42,8 @@ type Options struct {
 	DataRoot string
 	// Bootstrap contains the nodes that form the cluster. Default: all nodes that are not stopped.
 	Bootstrap []string
-	// AllowedHosts and AllowedOrigins are Hosts and Origins of access.Options. The host names of
-	// the cluster are added.
+	// AllowedHosts and AllowedOrigins are passed to access.Options as Hosts and Origins. The
+	// cluster's own host names are always allowed.
 	AllowedHosts, AllowedOrigins []string
 	// Key authenticates the nodes of the cluster.
 	Key     *key.Key
@@ -51,8 +51,8 @@ type Options struct {
 	Logger  *slog.Logger
 	Version string
 
-	cutGossip   *atomic.Bool  // for tests: while it is true, all gossip of the node is lost
-	sampleEvery time.Duration // for tests: replaces the constant if not 0
+	cutGossip   *atomic.Bool  // for tests: drops all of the node's gossip while true
+	sampleEvery time.Duration // for tests: overrides the constant sampleEvery if not 0
 }
 
 // peerAddr returns the address of a node's peer port.
@@ -80,7 +80,7 @@ type node struct {
 	boot struct {
 		mu   sync.Mutex // guards the fields below
 		b    *Bootstrap
-		wait string // for what the node is waiting
+		wait string // what the node is waiting for
 		full string // why the disk cannot hold the data of a new replica
 	}
 
@@ -88,10 +88,10 @@ type node struct {
 	ports    ports
 	packets  *packetPort
 	time     *clock // the cluster's time
-	readOnly string // the reason if the node is read-only
+	readOnly string // why the node is read-only; empty if it is not
 
 	engine atomic.Pointer[Engine]
-	gossip atomic.Pointer[gossip.Gossip]   // nil until the node takes part
+	gossip atomic.Pointer[gossip.Gossip]   // nil until gossip has started
 	load   atomic.Pointer[nodestatus.Load] // nil in the first second
 }
 
@@ -99,8 +99,8 @@ type node struct {
 // accepted requests and transfers leadership. Errors that are ErrNotRestartable cannot be fixed by
 // a restart.
 //
-// If the node's folder lacks what the node has promised, and the other nodes are a majority, the
-// node continues as a new replica.
+// If the node's folder has lost data that the node acknowledged, and the other nodes form a
+// majority, the node continues as a new replica.
 func Run(ctx context.Context, o Options) error {
 	for {
 		again, err := runOnce(ctx, o)
@@ -111,7 +111,8 @@ func Run(ctx context.Context, o Options) error {
 	}
 }
 
-// runOnce runs the node until it exits, or has to continue as a new replica because of err.
+// runOnce runs the node until it stops. again is true if the node has to restart as a new replica,
+// and err is then the reason.
 func runOnce(ctx context.Context, o Options) (again bool, err error) {
 	n, release, err := open(o)
 	if err != nil {
@@ -136,7 +137,7 @@ func runOnce(ctx context.Context, o Options) (again bool, err error) {
 	return true, err
 }
 
-// newGuard returns the guard of the node's HTTP.
+// newGuard returns the access guard for the node's HTTP server.
 func newGuard(o Options) *access.Guard {
 	hosts := slices.Clone(o.AllowedHosts)
 	for _, n := range o.Cluster.Spec.Nodes {
@@ -291,7 +292,7 @@ func (p ports) close() {
 
 // run joins the cluster, recovers the log, and serves until the node has drained.
 func (n *node) run(ctx context.Context) (err error) {
-	hard, cut := context.WithCancelCause(context.WithoutCancel(ctx)) // ends everything at once
+	hard, cut := context.WithCancelCause(context.WithoutCancel(ctx)) // canceling hard stops everything without draining
 	defer cut(nil)
 	defer context.AfterFunc(ctx, func() { n.beginDrain("the process was asked to exit") })()
 	var wg sync.WaitGroup
@@ -420,7 +421,7 @@ func (n *node) awaitDrained(hard context.Context, served, drained <-chan struct{
 	return nil
 }
 
-// beginDrain starts to drain the node. An empty reason means a request without one.
+// beginDrain starts to drain the node. The reason may be empty if an HTTP request gave none.
 func (n *node) beginDrain(reason string) {
 	n.once.Do(func() {
 		n.reason = cmp.Or(reason, "requested over HTTP")

@@ -19,14 +19,14 @@ import (
 	"github.com/wiber/wiber/timesvc"
 )
 
-// testCluster returns a cluster in a temporary folder, on free ports. They are below those that the
-// system assigns to connections, which could use the port of a node that is down, and different from
-// those of cmd/e2e.
+// testCluster returns a cluster in a temporary folder, on free ports. The ports are below the
+// ephemeral range, so that an outgoing connection cannot take the port of a node that is down. They
+// also differ from the ports of cmd/e2e.
 func testCluster(t *testing.T, nodes int) *v1alpha1.Cluster {
 	t.Helper()
 	c := v1alpha1.NewCluster()
 	c.Name = "demo"
-	c.Spec.DataRoot = filepath.Join(t.TempDir(), "w [1] 100%d") // a path is no pattern, and may have spaces
+	c.Spec.DataRoot = filepath.Join(t.TempDir(), "w [1] 100%d") // catches code that treats a path as a glob or format string
 	c.Spec.ReplicationFactor = nodes
 	for i := range nodes {
 		var ports [3]int
@@ -137,7 +137,7 @@ func (v *conversation) ask(format string, args ...any) string {
 	return v.line()
 }
 
-// busy is a factor for timeouts, because a sync of a busy disk takes seconds.
+// busy scales timeouts, because a sync can take seconds on a busy disk.
 const busy = 4
 
 func eventually(t *testing.T, within time.Duration, cond func() bool) {
@@ -196,7 +196,8 @@ func TestThreeNodesKeepAcknowledgedMessages(t *testing.T) {
 	}
 }
 
-// A link in the folder of a node could lead to any file of its user.
+// A node must not follow a symbolic link out of the data root, because the link could point to any
+// file that the node's user owns.
 func TestNodeFollowsNoLinkOutOfTheDataRoot(t *testing.T) {
 	for _, name := range []string{"n1", "n1/logs", "n1/log", "n1/lock", "n1/node.json"} {
 		c := testCluster(t, 1)

@@ -13,7 +13,7 @@ import (
 )
 
 const (
-	maxPacketBytes = 64 << 10 // the maximum of UDP
+	maxPacketBytes = 64 << 10 // the largest possible UDP packet
 	retryRead      = 100 * time.Millisecond
 )
 
@@ -27,8 +27,8 @@ type packet struct {
 // packetPort is the UDP side of the peer port. It passes each packet to the handler for its first
 // byte, and drops packets without a handler.
 //
-// Gossip and probes have handlers only from joining the cluster until draining. Other nodes may
-// send them earlier or later, so only packets that no node sends are logged.
+// Gossip and probes have handlers only after the node has joined the cluster and before it drains.
+// Peers may send such packets at other times too, so only packets of an unknown kind are logged.
 //
 // Handlers are called by one goroutine with one buffer, so they must not block or keep the payload.
 // They can be set at any time, and send may be called by any goroutine.
@@ -36,13 +36,13 @@ type packetPort struct {
 	conn  *net.UDPConn
 	clock timesvc.Clock
 	warn  func(what string, args ...any) // rate-limited
-	kinds [256]bool                      // the first bytes of packets that nodes send
+	kinds [256]bool                      // the known kinds of packets, indexed by first byte
 
 	handlers  [256]atomic.Pointer[func(packet)]
 	sent      atomic.Uint64
 	received  atomic.Uint64 // packets passed to a handler
-	untaken   atomic.Uint64 // dropped packets of nodes
-	strangers atomic.Uint64 // dropped packets that no node sends
+	untaken   atomic.Uint64 // packets of a known kind that were dropped for lack of a handler
+	strangers atomic.Uint64 // packets of an unknown kind, which are dropped
 }
 
 // listenPackets opens the UDP side of a port.

@@ -88,8 +88,8 @@ func TestPacketsArePassedOnByTheirFirstByte(t *testing.T) {
 	}
 }
 
-// A starting or draining node receives gossip and probes for which it has no handler. They are
-// counted, but only packets that no node sends are logged.
+// A starting or draining node receives gossip and probes for which it has no handler. These are
+// counted, but only packets of an unknown kind are logged.
 func TestOnlyUnknownPacketsAreLogged(t *testing.T) {
 	a, _ := openPackets(t)
 	b, warned := openPackets(t)
@@ -124,7 +124,7 @@ func TestReadingAPacketAllocatesNothing(t *testing.T) {
 		_ = a.send(payload, b.addr())
 		<-came
 	})
-	if n > 2 { // addr() makes two
+	if n > 2 { // addr() allocates twice
 		t.Errorf("a packet costs %.1f allocations", n)
 	}
 }

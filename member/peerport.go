@@ -18,17 +18,18 @@ import (
 	"github.com/wiber/wiber/timesvc"
 )
 
-// joinByte is the first byte of a connection from a node with an empty folder. See
-// docs/format/peer.md for the others.
+// joinByte is the first byte of a connection from a node with an empty folder. docs/format/peer.md
+// lists the first bytes of the other kinds of connections.
 const joinByte = 'B'
 
 const (
 	maxPeerInfoBytes = 64 << 10
 	askTimeout       = 2 * time.Second
-	// handTimeout limits the time until a connection is authenticated and its purpose is known.
+	// handTimeout limits how long a new connection may take to authenticate and send its first
+	// byte.
 	handTimeout = 5 * time.Second
-	// maxPending is the maximum number of connections in that phase. Nodes need only milliseconds
-	// for it, so if the oldest one has to be closed, it is not from a node.
+	// maxPending limits the connections that have not got that far. At the limit, the oldest one is
+	// closed. It is unlikely to be from a node, because nodes need only milliseconds.
 	maxPending  = 64
 	retryAccept = 100 * time.Millisecond
 )
@@ -42,13 +43,13 @@ type peerPort struct {
 	clock timesvc.Clock
 	reply func(PeerInfo) PeerInfo
 	warn  func(what string, args ...any) // rate-limited
-	// gossip and links take over the connection; the first byte is still unread.
+	// gossip and links take ownership of a connection whose first byte is still unread.
 	gossip func(net.Conn)
 	links  func(net.Conn)
 
 	mu      sync.Mutex // guards the fields below
 	conns   map[net.Conn]bool
-	pending []net.Conn // the ones that were not handed over yet, oldest first
+	pending []net.Conn // connections that have not been handed over yet, oldest first
 	done    bool
 
 	wg sync.WaitGroup
@@ -67,8 +68,8 @@ func (p *peerPort) serve(ctx context.Context) error {
 			if ctx.Err() != nil || errors.Is(err, net.ErrClosed) {
 				return nil
 			}
-			// For example, too many open files. The node keeps running, because the cluster needs
-			// it.
+			// The cause may be temporary, such as too many open files. Keep running, because the
+			// cluster needs this node.
 			p.warn("cannot accept connections on the peer port; retrying", "err", err)
 			pause(ctx, p.clock, retryAccept)
 			continue

@@ -9,7 +9,7 @@ import (
 	"github.com/wiber/wiber/timesvc"
 )
 
-// crowded is a listener on a machine with too many open files, for a moment.
+// crowded is a listener that temporarily fails with "too many open files".
 type crowded struct {
 	net.Listener
 	errs int

@@ -1,16 +1,17 @@
 package member
 
 const (
-	// ownFiles are reserved for the log, the state, the peers, and the connections of the node's
-	// own user. Without them, the node may be unable to open its log, and exits.
+	// ownFiles is the number of file descriptors reserved for the log, state files, peers, and
+	// connections from the user that runs the node. Without this reserve, the node could fail to
+	// open its log and exit.
 	ownFiles = 384
-	// webPlaces is enough for the maximum number of concurrent streams, publishes and reads, and
-	// for the controller.
+	// webPlaces is the maximum number of HTTP connections. It covers the limits on concurrent
+	// streams, publishes and reads, plus the controller.
 	webPlaces = 2048
 )
 
-// places returns the maximum numbers of client connections and of HTTP connections for a limit of
-// open files. There are at most most clients.
+// places divides the limit of open files between client connections and HTTP connections. The
+// argument most is an upper bound for client connections.
 func places(openFiles, most int) (clients, web int) {
 	rest := openFiles - min(ownFiles, openFiles/2)
 	web = min(webPlaces, rest/3)

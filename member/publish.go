@@ -34,7 +34,7 @@ func (e *Engine) Publish(p *backend.Publish) {
 		err = e.checkRestored(p.Restored, &t)
 	}
 	if err == nil && e.Status()[e.shard(t.Stream(p.Partition)).id].NoSpace {
-		err = resultError(topics.Result{Code: topics.NoSpace}) // a refusal by the leader would need space in the log
+		err = resultError(topics.Result{Code: topics.NoSpace}) // refuse here, since the leader's refusal would need log space
 	}
 	if err != nil {
 		p.Done.Complete(wire.Receipt{}, err)
@@ -61,7 +61,8 @@ func (e *Engine) submitPublish(p *backend.Publish) {
 	if len(p.Batch) == 0 {
 		request = topics.NewSkip(cmd, e.cat.Version())
 	} else {
-		// The body ends with a copy of the batch. Both are needed until the answer, so keep only one.
+		// The body ends with a copy of the batch. Share that copy, so that the message is not in
+		// memory twice while the request is pending.
 		p.Batch = request.Body[len(request.Body)-len(p.Batch):]
 	}
 	e.submit(shard, request, p.Timeout, func(r topics.Result, err error) {
@@ -72,9 +73,9 @@ func (e *Engine) submitPublish(p *backend.Publish) {
 	})
 }
 
-// publishError is resultError for a publish. For a duplicate, it also compares the contents:
-// they must be those of the stored message. If the shard knows a newer version of the topic
-// than this node, that is recorded.
+// publishError is like resultError, but for a publish. It also checks that a duplicate has the same
+// content as the stored message. If the result shows that this node's version of the topic is
+// outdated, publishError records that in e.cat.
 func (e *Engine) publishError(p *backend.Publish, r topics.Result) error {
 	switch r.Code {
 	case topics.NoTopic:
@@ -112,8 +113,8 @@ func (e *Engine) checkLamport(n uint64) error {
 }
 
 // checkRestored refuses new messages for a topic that is being restored, and restored messages for
-// other topics. Timestamps in the future are refused too: all later messages of the shard would get
-// higher ones.
+// other topics. It also refuses timestamps far in the future, because they would push up the
+// timestamps of all later messages in the shard.
 func (e *Engine) checkRestored(m *wire.Restored, t *topics.Topic) error {
 	restoring := slices.ContainsFunc(t.Annotations, func(a topics.Annotation) bool { return a.Key == v1alpha1.AnnotationRestoring })
 	switch {
@@ -162,10 +163,11 @@ func receipt(r topics.Result) wire.Receipt {
 	return wire.Receipt{Partition: int(r.Partition), Ack: r.Ack}
 }
 
-// contentHash returns a hash that is equal for repetitions of a message.
+// contentHash returns a hash that is the same for a message and its retries.
 func contentHash(b []byte) uint64 { return batch.ContentHash(b, topics.MaxCommandBytes) }
 
-// reusedError is the error of a message whose id or number belongs to a different message.
+// reusedError returns the error for a message whose id or sequence number was already used by a
+// different message.
 func reusedError(p *backend.Publish, r topics.Result, t topics.Topic) error {
 	at := wire.TopicSelector{Name: t.Name, Partition: wire.AnyPartition}
 	if t.Partitions > 1 {
@@ -202,8 +204,8 @@ func await(ctx context.Context, start func(done func(topics.Result, error))) (to
 	}
 }
 
-// RequestEpoch is BeginEpoch without waiting. done may be called by any goroutine. The epoch is
-// Base in the result, and the next number is Expected.
+// RequestEpoch is the asynchronous form of BeginEpoch. done may be called by any goroutine. In the
+// result, Offset is the epoch and Expected is the next sequence number.
 func (e *Engine) RequestEpoch(s topics.Stream, producer string, timeout time.Duration, done func(topics.Result, error)) {
 	stream := topics.Stream(s)
 	r := topics.NewProducer(stream, topics.HashProducer(producer), e.cat.Version())

@@ -12,8 +12,8 @@ import (
 	"github.com/wiber/wiber/topics/batch"
 )
 
-// A value that is too high is refused, and does not affect the next message. One that counts
-// microseconds is accepted, and the receipt has a higher one.
+// A Lamport value that is too high is refused, and does not affect the next message. A value that
+// is a time in microseconds is accepted, and the receipt has a higher one.
 func TestClientCannotStopALamportClock(t *testing.T) {
 	c := testCluster(t, 1)
 	n := startNode(t, c, "n1")
@@ -52,7 +52,7 @@ func TestReusedIDsAndNumbersAreRefused(t *testing.T) {
 		{"p=till seq=1 epoch=0", "a", "+ACK pay 1 "},
 		{"p=till seq=1 epoch=0", "a", "+ACK pay 1 "},
 		{"p=till seq=1 epoch=0", "b", "-ERR REUSED number 1 of producer till was already used for a different message (pay@1)"},
-		// The id decides, and the number counts as used.
+		// The id takes precedence, and the sequence number counts as used.
 		{"p=till seq=2 epoch=0 id=7", "pay 99", "-ERR REUSED id 7 was "},
 		{"p=till seq=2 epoch=0 id=7", "pay 99", "-ERR REUSED id 7 was "},
 		{"p=till seq=3 epoch=0 id=7", "pay 10", "+ACK pay 0 "},
@@ -103,7 +103,8 @@ func TestRestartedProducerContinues(t *testing.T) {
 	}
 }
 
-// Requests that wait for an answer use most of a node's memory under load.
+// A pending message is kept in memory only once, because pending requests use most of a node's
+// memory under load.
 func TestWaitingMessageIsKeptOnce(t *testing.T) {
 	e := newLonely(t, 1, quiet)
 	e.commit(formed(), made("a"))

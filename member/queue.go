@@ -4,7 +4,7 @@ import "sync"
 
 // queue passes items to the goroutine that processes them. Adding an item never blocks.
 type queue[T any] struct {
-	// c has a value if there may be items, or if wake was called.
+	// c signals that there may be items, or that wake was called.
 	c chan struct{}
 
 	mu    sync.Mutex // guards items
@@ -42,8 +42,8 @@ func (q *queue[T]) take() []T {
 	return items
 }
 
-// inbox contains the calls of the engine that other goroutines leave to the raft loop. An error
-// ends the node.
+// inbox queues engine calls that other goroutines want the raft loop to make. If a call returns an
+// error, the node stops.
 type inbox struct{ *queue[func() error] }
 
 func newInbox() inbox { return inbox{newQueue[func() error]()} }

@@ -19,7 +19,7 @@ const (
 	spaceInterval = time.Second
 )
 
-// errSpace ends a read-only node.
+// errSpace stops a read-only node when its disk has space again.
 var errSpace = errors.New("the disk has free space again; restart this node to leave read-only mode")
 
 // noSpace reports whether a start has failed because the disk is full.

@@ -16,10 +16,10 @@ import (
 // time. Reads that arrive in the meantime wait for the next one, because an answer is valid
 // only for reads that had started before its request.
 type readRounds struct {
-	asking  []appliedWait // reads of the current request; nil if there is none
-	waiting []appliedWait // reads for the next request; their index is not known yet
-	ctx     uint64        // of the current request; never used twice
-	age     int           // ticks since the current request
+	asking  []appliedWait // reads covered by the request in flight; nil if there is none
+	waiting []appliedWait // reads waiting for the next request; their index is not known yet
+	ctx     uint64        // identifies the request in flight; never reused
+	age     int           // ticks since the request was sent
 }
 
 // nextLocked starts a request if reads are waiting and the group has a leader.
@@ -33,7 +33,7 @@ func (r *readRounds) nextLocked(leader bool) (ctx uint64, ask bool) {
 	return r.ctx, true
 }
 
-// repeatLocked ends the current request without an answer. Its reads join the next one.
+// repeatLocked abandons the request in flight, and moves its reads to the next request.
 func (r *readRounds) repeatLocked() {
 	if r.asking != nil {
 		r.waiting = append(r.asking, r.waiting...)
@@ -42,7 +42,8 @@ func (r *readRounds) repeatLocked() {
 	}
 }
 
-// tickLocked repeats a request without an answer after half an election timeout.
+// tickLocked drops canceled reads, and retries a request that has been unanswered for half an
+// election timeout.
 func (r *readRounds) tickLocked() {
 	r.waiting = slices.DeleteFunc(r.waiting, func(w appliedWait) bool { return w.over.Load() })
 	if r.asking == nil {
@@ -61,7 +62,7 @@ func (e *Engine) onRead(r raftnode.Read) {
 	switch {
 	case r.Ctx != g.reads.ctx:
 	case r.Err != nil:
-		g.reads.repeatLocked() // at the next tick, or when there is a new leader
+		g.reads.repeatLocked() // retried at the next tick, or when there is a new leader
 	default:
 		confirmed, g.reads.asking = g.reads.asking, nil
 		g.dirty.Store(true)
@@ -78,7 +79,7 @@ func (e *Engine) Linearizable(id raftnode.GroupID, done func()) {
 	e.linearizable(id, new(atomic.Bool), done)
 }
 
-// linearizable is Linearizable for a caller that can give up, by setting over.
+// linearizable is like Linearizable, but the caller can cancel the read by setting over.
 func (e *Engine) linearizable(id raftnode.GroupID, over *atomic.Bool, done func()) {
 	g := e.groups[id]
 	g.mu.Lock()
@@ -100,7 +101,7 @@ func (e *Engine) Barrier(ctx context.Context, consistency wire.Consistency, inde
 		return e.lastStamp(indexes, now), nil
 	}
 	done := make(chan struct{}, len(indexes))
-	over := new(atomic.Bool) // reads that were given up must not accumulate while there is no leader
+	over := new(atomic.Bool) // cancels the reads, so that they do not pile up while there is no leader
 	defer over.Store(true)
 	for _, i := range indexes {
 		if err := e.checkDropped(raftnode.GroupID(i.Group), consistency, i.Index); err != nil {
@@ -126,7 +127,7 @@ func (e *Engine) Barrier(ctx context.Context, consistency wire.Consistency, inde
 	return e.lastStamp(indexes, now), nil
 }
 
-// lastStamp returns the oldest of the groups' last timestamps on this node, at most now.
+// lastStamp returns the oldest of the groups' last applied timestamps, capped at now.
 func (e *Engine) lastStamp(indexes []backend.MinIndex, now uint64) uint64 {
 	asOf := now
 	for _, i := range indexes {

@@ -8,8 +8,8 @@ import (
 	"github.com/wiber/wiber/topics"
 )
 
-// Receive processes a message of another node that is not raft's. Malformed messages are
-// ignored: requests are sent again until they are answered.
+// Receive processes a non-raft message from another node. Malformed messages are logged and
+// ignored, which is safe because requests are resent until they are answered.
 func (e *Engine) Receive(from uint64, m transport.Message) {
 	if m.Group >= uint64(len(e.groups)) {
 		return
@@ -53,13 +53,14 @@ func (e *Engine) send(to uint64, g *group, kind transport.Kind, body []byte) {
 	e.c.Transport.Send(to, transport.Message{Kind: kind, Group: uint64(g.id), Body: body})
 }
 
-// wake has the raft loop look at a group.
+// wake tells the raft loop that a group may have something to send or propose.
 func (e *Engine) wake(g *group) {
 	g.dirty.Store(true)
 	e.c.Wake()
 }
 
-// receiveRequests takes the requests of another node for the leader of a group.
+// receiveRequests processes requests that another node has forwarded to this node as the group's
+// leader.
 func (e *Engine) receiveRequests(g *group, from uint64, body []byte) error {
 	session, requests, err := topics.DecodeRequests(body)
 	if err == nil {
@@ -102,7 +103,7 @@ func (e *Engine) answerLocked(g *group, to topics.ForwardingSession, answers []t
 	})
 }
 
-// deliver sends results to the node that has sent the requests.
+// deliver sends results to the node that submitted the requests.
 func (e *Engine) deliver(g *group, to topics.ForwardingSession, results []topics.Result) {
 	e.firstReceipts(g, results)
 	if to != e.session {
@@ -112,7 +113,7 @@ func (e *Engine) deliver(g *group, to topics.ForwardingSession, results []topics
 	e.complete(g, to, results)
 }
 
-// complete ends the requests of this node that have results.
+// complete passes results to this node's pending requests.
 func (e *Engine) complete(g *group, to topics.ForwardingSession, results []topics.Result) {
 	g.mu.Lock()
 	g.completeLocked(g.forward.Results(to, results))
@@ -120,14 +121,14 @@ func (e *Engine) complete(g *group, to topics.ForwardingSession, results []topic
 	e.wake(g) // the window may have room for more requests
 }
 
-// refuse logs that a message was ignored because no correct node sends it.
+// refuse logs that an invalid message was ignored.
 func (e *Engine) refuse(from uint64, g raftnode.GroupID, err error) {
 	e.limited.Warn("a message was refused", "peer", e.nodeName(from), g.Attr(), "err", err)
 }
 
-// firstReceipts completes the results of duplicates with the receipt and the content of the
-// stored message, which it reads from the log. It is called by the goroutine that delivers
-// the results: an apply loop, the reader of a link, or the raft loop.
+// firstReceipts fills in the results of duplicates with the receipt and content hash of the
+// original message, which it reads from the log. It runs on the goroutine that delivers the
+// results: an apply loop, the reader of a link, or the raft loop.
 func (e *Engine) firstReceipts(g *group, results []topics.Result) {
 	for i := range results {
 		r := &results[i]

@@ -12,27 +12,29 @@ import (
 	"github.com/wiber/wiber/topics/nodestatus"
 )
 
-// reclaiming is the state with which a node frees disk space. A batch is live if its topic exists and it
-// has not expired. Segments without live batches are freed; others are compacted first (compact.go).
-// Each node decides alone.
+// reclaiming holds the state for freeing disk space. A batch is live if its topic exists and the
+// batch has not expired. Segments without live batches are freed, and other segments are compacted
+// first (compact.go). Each node decides independently.
 //
 // Invariant: a segment is freed only when the saved checkpoint needs nothing in it, so that a node can
 // read all messages of its state immediately after a restart.
 type reclaiming struct {
-	usage      map[uint64]*usage // by the number of the segment
+	usage      map[uint64]*usage // by segment number
 	surveyed   uint64            // the segment after which the survey continues
 	compaction *compaction       // nil if none is running
 	changes    []plannedChange   // waiting for a checkpoint
-	appended   uint64            // bytes of the log at the last Reclaim
-	written    time.Duration     // when appended has last changed
+	appended   uint64            // bytes written to the log as of the last Reclaim
+	written    time.Duration     // when appended last changed
 }
 
 // usage is what is known about a segment.
 type usage struct {
 	wal.Segment
-	live     []int64       // bytes by group; estimated, but 0 only if there is no live batch; nil: unknown
+	// live holds the estimated live bytes of each group, or nil if they are unknown. An estimate is
+	// 0 only if the group has no live batch.
+	live     []int64
 	removals uint64        // Engine.removals when live was computed
-	damaged  bool          // the segment or its index file
+	damaged  bool          // the segment or its index file is damaged
 	retry    time.Duration // after a failure, the segment is not compacted before this time
 }
 
@@ -51,18 +53,20 @@ func (u *usage) dead() int64 {
 type plannedChange struct {
 	wal.Change
 	compacted bool
-	due       time.Duration // from then on, a checkpoint is taken for it
+	due       time.Duration // when to take a checkpoint just for this change
 }
 
 const (
-	// surveyRows limits the rows of index files that one survey reads. A file counts as at least fileRows.
+	// surveyRows limits how many index rows one survey reads. Each file counts as fileRows
+	// additional rows.
 	surveyRows = 1 << 17
 	fileRows   = 64
-	// followerSegments is the number of segments that are kept at most for a replica that is catching up.
+	// followerSegments is the maximum number of segments kept for a replica that is catching up.
 	followerSegments = 32
-	// checkpointWait is how long dead segments wait for the checkpoint after the next sealed segment.
+	// checkpointWait is how long dead segments wait for a regular checkpoint before an extra one is
+	// taken to free them.
 	checkpointWait = 1500 * time.Millisecond
-	// reuseWait is the time without an append after which freed files are no longer kept for reuse.
+	// reuseWait is how long freed files are kept for reuse after the last append.
 	reuseWait = 3 * time.Second
 )
 
@@ -85,7 +89,7 @@ func (e *Engine) Reclaim() error {
 	return nil
 }
 
-// plan plans to free the dead segments, and begins the next compaction.
+// plan schedules the dead segments to be freed, and begins the next compaction.
 func (e *Engine) plan() {
 	r := &e.reclaim
 	segments := e.released()
@@ -100,7 +104,8 @@ func (e *Engine) plan() {
 			mixed = append(mixed, u)
 		}
 	}
-	// The few bytes that a restart leaves are not worth a checkpoint, nor the beginning of the raft log.
+	// A restart can leave a tiny dead segment. Freeing it is not worth taking a checkpoint and
+	// losing the beginning of the raft log.
 	if deadBytes >= e.log.SegmentBytes()/64 {
 		dead.AsOf = e.appliedIndexes()
 		r.changes = append(r.changes, plannedChange{Change: dead, due: e.c.Mono() + checkpointWait})
@@ -131,7 +136,7 @@ func (e *Engine) released() (list []*usage) {
 			return g.Group >= uint64(len(status)) || g.Last > status[g.Group].Released
 		})
 		if !s.Archived && (needed || s.Number > e.settling.indexed) {
-			break // the raft log has no gaps
+			break // segments must leave the raft log in order, without gaps
 		}
 		if !needed && !planned[s.Number] {
 			list = append(list, u)
@@ -140,12 +145,12 @@ func (e *Engine) released() (list []*usage) {
 	return list
 }
 
-// unneeded removes the segments with entries that other replicas are about to get from this node.
+// unneeded filters out the segments with entries that other replicas still need from this node.
 func (e *Engine) unneeded(segments []*usage) []*usage {
 	if e.diskFull() {
 		return segments
 	}
-	sent := make([]uint64, len(e.groups)) // the last entry that no other replica needs
+	sent := make([]uint64, len(e.groups)) // per group, the last entry that no other replica needs
 	for i, s := range e.Status() {
 		sent[i] = math.MaxUint64
 		for _, p := range s.Peers {
@@ -168,8 +173,8 @@ func (e *Engine) unneeded(segments []*usage) []*usage {
 	return segments
 }
 
-// survey computes the live bytes of segments that are new, or in which messages may have been removed.
-// With many topics it takes several calls to get through all of them.
+// survey computes the live bytes of segments that are new or may have lost messages since the last
+// survey. With many topics, it takes several calls to cover all segments.
 func (e *Engine) survey(segments []*usage) {
 	r, removals := &e.reclaim, e.removals()
 	next := 1 + slices.IndexFunc(segments, func(u *usage) bool { return u.Number == r.surveyed })
@@ -192,7 +197,7 @@ func (e *Engine) survey(segments []*usage) {
 	}
 }
 
-// liveBytes estimates the size of a stream's batches in a segment from the offset first on.
+// liveBytes estimates the size of a stream's batches in a segment, starting at offset first.
 func liveBytes(s wal.Usage, first uint64) int64 {
 	switch {
 	case first <= s.First:
@@ -221,7 +226,8 @@ func (e *Engine) appliedIndexes() map[uint64]uint64 {
 	return indexes
 }
 
-// free makes the next planned change that the checkpoint allows, or takes a checkpoint for one.
+// free commits the next planned change that the saved checkpoint covers, or takes a checkpoint for
+// a change that is due.
 func (e *Engine) free() (busy bool, err error) {
 	r := &e.reclaim
 	for i, c := range r.changes {
@@ -247,7 +253,7 @@ func (e *Engine) free() (busy bool, err error) {
 	return false, nil
 }
 
-// commitChange changes the log's files.
+// commitChange applies a change to the log's files.
 func (e *Engine) commitChange(c wal.Change) error {
 	damaged, bytes := e.scrub.damages.all(), int64(0)
 	for _, s := range e.log.Segments() {
@@ -264,7 +270,7 @@ func (e *Engine) commitChange(c wal.Change) error {
 	if err := e.log.Commit(c); err != nil {
 		return err
 	}
-	// The positions in offers may be in the freed segments.
+	// Drop the offers that refer to freed segments.
 	e.transfers.offers = slices.DeleteFunc(e.transfers.offers, func(o *offer) bool {
 		return slices.ContainsFunc(o.batches, func(b wal.Located) bool { return slices.Contains(c.Free, b.Pos.Segment) })
 	})
@@ -278,7 +284,7 @@ func (e *Engine) commitChange(c wal.Change) error {
 	return nil
 }
 
-// storageCounters has the counters for Engine.Storage.
+// storageCounters holds the counters for Engine.Storage.
 type storageCounters struct {
 	mu sync.Mutex // guards s
 	s  nodestatus.Storage

@@ -61,7 +61,7 @@ func (m *storeModel) delete(name string) {
 	delete(m.keep, name)
 }
 
-// run does what the settle loop does in some seconds.
+// run simulates the given number of seconds of the settle loop.
 func (m *storeModel) run(seconds int) {
 	for range seconds {
 		m.Expire()
@@ -99,7 +99,8 @@ func (m *storeModel) check() {
 	}
 }
 
-// checkSpace checks that at most a quarter of the sealed segments is dead, or one segment.
+// checkSpace checks that the dead bytes are at most a quarter of the sealed segments, or at most
+// one segment.
 func (m *storeModel) checkSpace() {
 	m.t.Helper()
 	var total int64
@@ -205,8 +206,8 @@ func TestThrottleFollowsTheLog(t *testing.T) {
 	}
 }
 
-// A range begins again, for example on a full disk, while a chunk from its middle is waiting. If that
-// chunk were stored, the batches before it would be missing.
+// A range is restarted, for example on a full disk, while a chunk from its middle is waiting. If
+// that chunk were stored, the batches before it would be missing.
 func TestChunkOfAnAbandonedRangeIsNotStored(t *testing.T) {
 	s := newSingle(t, 1)
 	c := &catchUp{fetcher: fetcher{g: s.groups[1], fetch: topics.Fetch{ID: 7}, chunk: &topics.Chunk{ID: 7}}}

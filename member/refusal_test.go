@@ -50,7 +50,7 @@ func TestNodeReportsWhyItMustNotRun(t *testing.T) {
 	})
 
 	v = dialNode(t, c, "n3")
-	v.say("HISTORY orders read=linearizable") // so n3's log holds it
+	v.say("HISTORY orders read=linearizable") // ensures that n3's log has the message
 	if got := v.line(); !strings.HasPrefix(got, "MSG orders - 0 ") {
 		t.Fatal(got)
 	}
@@ -120,7 +120,7 @@ func TestPublishWithoutAMajorityFails(t *testing.T) {
 	if got := v.ask("PUB orders one"); !strings.HasPrefix(got, "+ACK orders 0 ") {
 		t.Fatal(got)
 	}
-	v.say("HISTORY orders") // in this session: n1 has applied what it acknowledged
+	v.say("HISTORY orders") // session consistency: n1 has applied what it acknowledged
 	for _, want := range []string{"MSG orders - 0 ", "one", "+END orders n=1 "} {
 		if got := v.line(); !strings.HasPrefix(got, want) {
 			t.Fatalf("%q, wanted %q", got, want)
@@ -133,7 +133,7 @@ func TestPublishWithoutAMajorityFails(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	// After the last node has stepped down, it keeps all requests.
+	// Once the last node has stepped down, it sends no requests, so they fail with NO_QUORUM.
 	eventually(t, 15*time.Second, func() bool {
 		v.say("PUBN orders 3 timeout=300ms\ntwo")
 		return strings.HasPrefix(v.line(), "-ERR NO_QUORUM ")

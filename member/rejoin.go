@@ -11,7 +11,8 @@ import (
 	"github.com/wiber/wiber/topics/nodestatus"
 )
 
-// replacement describes the replacement of this node by a new replica, nil if there is none.
+// replacement returns the progress of this node's replacement by a new replica, or nil if the node
+// is not being replaced.
 func (n *node) replacement() *nodestatus.Replacement {
 	id := n.identity()
 	if id.Replacement == nil {
@@ -28,8 +29,8 @@ func (n *node) replacement() *nodestatus.Replacement {
 	return r
 }
 
-// copied returns how much of the cluster's log this node has applied or fetched, in percent. It is less than 100
-// until the node votes in all groups.
+// copied returns the percentage of the cluster's log that this node has applied or fetched. It is
+// at most 99, because the replacement is complete only when the node votes in all groups.
 func (e *Engine) copied() int {
 	var applied, committed uint64
 	for _, s := range e.Status() {
@@ -40,9 +41,10 @@ func (e *Engine) copied() int {
 	return int(min(applied*100/max(committed, 1), 99))
 }
 
-// Reply completes the response of this node to q, which is from a node with an empty or retired folder.
-// It also writes that node's uid into the catalogue, if the node was stopped when the cluster was
-// formed or has to be replaced. connected reports whether a process of that node is connected.
+// Reply fills in and returns a, this node's response to q. The sender of q is a node with an empty
+// or retired folder. If the sender was stopped when the cluster was formed or has to be replaced,
+// Reply also writes its uid into the catalogue. connected says whether a process of that node
+// already has a raft link to this one.
 func (e *Engine) Reply(a, q PeerInfo, connected bool) PeerInfo {
 	a.Member = e.Membership()
 	m, ok := a.Member.byName(q.Node)

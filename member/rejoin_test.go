@@ -68,8 +68,8 @@ func TestNodeRejoinsAsANewReplica(t *testing.T) {
 	}
 }
 
-// A node is replaced only if no process of it is connected, and a majority of the nodes is running and has
-// all data.
+// A node is replaced only if none of its processes is connected, and a majority of the nodes is
+// running with complete data.
 func TestPeersRefuseAReplacement(t *testing.T) {
 	c := newEngines(t, 1)
 	c.form()

@@ -15,8 +15,8 @@ import (
 	"github.com/wiber/wiber/topics/store"
 )
 
-// A node that lacks what it has promised, such as votes or acknowledged entries, must not use its
-// data. It rejoins its cluster as a new replica with another raft id:
+// A node that has lost votes or acknowledged entries must not use its data. It rejoins its cluster
+// as a new replica with another raft id:
 //
 //	Retire           node.json gets the reason and the next uid; the data is unchanged
 //	                 the peers enter the uid in the catalogue
@@ -25,9 +25,9 @@ import (
 //
 // After a crash, each step can be repeated.
 
-// Replacement is why and since when a node is being replaced by a new replica.
+// Replacement records why and since when a node is being replaced by a new replica.
 type Replacement struct {
-	// UID is the uid of the new replica. Before Join, Identity.UID is a different one.
+	// UID is the uid of the new replica. It differs from Identity.UID until Join is called.
 	UID    UID       `json:"uid"`
 	Reason string    `json:"reason"`
 	Since  time.Time `json:"since"`
@@ -74,7 +74,8 @@ func (f *Folder) readIdentity() (found bool, err error) {
 	return f.meta.Get(identityKey, &f.id)
 }
 
-// retire is Retire for an open folder. If the folder is retired already, the first reason remains.
+// retire is like Retire, but for an open folder. If the folder is already retired, the original
+// reason is kept.
 func (f *Folder) retire(reason string, now time.Time) error {
 	id := f.Identity()
 	if id.Retired() {
@@ -107,7 +108,7 @@ func (f *Folder) newUID() (UID, error) {
 	return UID(hex.EncodeToString(uid[:])), nil
 }
 
-// dataFolders have the data of a node.
+// dataFolders are the subfolders that hold a node's data.
 var dataFolders = []string{"log", "state"}
 
 // replace moves the old data aside, and then writes the identity of the new replica.
@@ -142,8 +143,8 @@ func (f *Folder) replace(m *Membership) error {
 }
 
 // moveAside adds the suffix nodefile.Replaced to the name of a file or folder, if it exists. If the
-// new name exists too, it has the data from before an earlier replacement that was not completed.
-// Then the newer, incomplete data is removed.
+// new name is taken, it holds the data from before an earlier, unfinished replacement. That data is
+// kept, and the newer, incomplete data is removed instead.
 func (f *Folder) moveAside(name string) error {
 	names, err := f.fs.ReadDir(f.dir)
 	switch {
@@ -164,7 +165,7 @@ func (f *Folder) moveAside(name string) error {
 
 // remove removes a file, or a folder with files.
 func (f *Folder) remove(name string) error {
-	files, _ := f.fs.ReadDir(f.path(name)) // an error if it is a file
+	files, _ := f.fs.ReadDir(f.path(name)) // fails if name is a file, which is fine
 	for _, file := range files {
 		if err := f.fs.Remove(vfs.Join(f.path(name), file)); err != nil {
 			return err
@@ -206,7 +207,8 @@ func (f *Folder) RemoveReplaced() (removed bool, err error) {
 	return removed, err
 }
 
-// lacksSpace returns how many bytes the disk lacks to hold a second copy of the node's data, or 0.
+// lacksSpace returns how many more free bytes the disk needs for a second copy of the node's data,
+// or 0.
 func (f *Folder) lacksSpace() (missing uint64, err error) {
 	names, err := f.fs.ReadDir(f.dir)
 	if err != nil {
@@ -215,7 +217,7 @@ func (f *Folder) lacksSpace() (missing uint64, err error) {
 	var needed uint64
 	for _, dir := range dataFolders {
 		if !slices.Contains(names, dir) || slices.Contains(names, dir+nodefile.Replaced) {
-			continue // it will not be kept
+			continue // moveAside will not keep this folder
 		}
 		files, err := f.fs.ReadDir(f.path(dir))
 		if err != nil {

@@ -108,7 +108,7 @@ func (c *engines) stop(n *networked) *vfstest.Mem {
 	return n.disk.Kill()
 }
 
-// until runs the nodes until done returns true, and calls each at every tick.
+// until runs the nodes until done returns true. The function each is called on every tick.
 func (c *engines) until(what string, each func(), done func() bool) {
 	c.t.Helper()
 	const tick = 100 * time.Millisecond
@@ -245,8 +245,8 @@ func (c *engines) formFrom(nodes ...string) *Membership {
 	return m
 }
 
-// The folder of n3 is lost. Another one with a new raft id catches up and votes, in all groups, while
-// messages are published. The old folder can no longer be used.
+// The folder of n3 is lost. While messages are published, a new replica with a new raft id catches
+// up and becomes a voter in all groups. The old folder can no longer be used.
 func TestNodeWithANewFolderReplacesTheOldOne(t *testing.T) {
 	c := newEngines(t, 1)
 	m := c.form()
@@ -346,7 +346,7 @@ func replaceAll(t *testing.T, seed uint64) {
 					joined = now
 					return true
 				}
-				n.replace(name, m.Nodes[i].UID, uid) // as often as the node asks
+				n.replace(name, m.Nodes[i].UID, uid) // repeat the request, as a real node does
 			}
 			return false
 		})

@@ -10,7 +10,7 @@ import (
 	"github.com/wiber/wiber/timesvc"
 )
 
-// A topic that is being restored takes only messages of the backup, and other topics take none.
+// A topic that is being restored accepts only restored messages, and other topics refuse them.
 func TestOnlyTopicsThatAreBeingRestoredTakeOldMessages(t *testing.T) {
 	c := testCluster(t, 1)
 	n := startNode(t, c, "n1")

@@ -14,14 +14,14 @@ import (
 	"github.com/wiber/wiber/raftnode/vfs"
 )
 
-// scrubbing is the state of the scrub. It reads all files that do not change any more, once in
-// EngineConfig.ScrubInterval, to find data that the disk has damaged: sealed segments of the log,
-// index files and state files. Files are named by their paths in the node's folder.
+// scrubbing is the state of the scrub, which looks for data that the disk has damaged. Once per
+// EngineConfig.ScrubInterval, the scrub reads all immutable files: sealed segments, index files and
+// state files. Files are identified by their paths in the node's folder.
 type scrubbing struct {
 	at    scrubPosition
 	due   time.Duration // when the next part is due, by EngineConfig.Mono
-	saved time.Duration // when at was saved; 0: not since the start
-	read  atomic.Uint64 // bytes
+	saved time.Duration // when the position was last saved; 0 if not yet in this process
+	read  atomic.Uint64 // total bytes read
 
 	damages damages
 }
@@ -35,24 +35,24 @@ type scrubPosition struct {
 // savedScrub is the value of scrubKey in node.json.
 type savedScrub struct {
 	Next    scrubPosition     `json:"next"`
-	Damaged map[string]damage `json:"damaged,omitempty"` // segments
+	Damaged map[string]damage `json:"damaged,omitempty"` // only segments are saved
 }
 
 const (
-	scrubBytes = 1 << 20          // read at once
-	scrubParts = 20               // steps of a pass over few bytes, about
-	scrubLook  = time.Minute      // the longest pause, after which files that readers have reported are checked
-	scrubSave  = 10 * time.Minute // between two writes of the position
+	scrubBytes = 1 << 20          // maximum bytes per step
+	scrubParts = 20               // approximate number of steps per pass if there is little data
+	scrubLook  = time.Minute      // maximum pause, so that damage found by readers is checked soon
+	scrubSave  = 10 * time.Minute // how often the position is saved
 )
 
-// ScrubFile is a file that does not change any more.
+// ScrubFile is an immutable file that the scrub checks.
 type ScrubFile struct {
 	Name  string // path in the node's folder
-	Bytes int64  // in use
+	Bytes int64  // size of the part that is in use
 	check func(from, n int64) (next int64, err error)
 }
 
-// startScrub reads where the scrub continues, and which files were damaged.
+// startScrub loads the scrub's position and the list of damaged files.
 func (e *Engine) startScrub() error {
 	for _, index := range e.log.Recovered().DamagedIndexes {
 		e.c.Logger.Error("an index file is damaged; moving it aside and creating it again; check the disk", "file", index.Segment+".damaged", "offset", index.Offset, "reason", index.Err)
@@ -111,7 +111,7 @@ func (e *Engine) ScrubFiles() []ScrubFile {
 	state := e.settling.state
 	for _, f := range state.Files() {
 		if len(e.settling.damaged) > 0 {
-			break // some were set aside
+			break // some state files were set aside
 		}
 		files = append(files, ScrubFile{vfs.Join("state", f.Name), f.Size, func(from, n int64) (int64, error) { return state.Check(f, from, n) }})
 	}
@@ -119,7 +119,8 @@ func (e *Engine) ScrubFiles() []ScrubFile {
 	return files
 }
 
-// scrubPart checks the next n bytes or a little more, of one or several files. It returns how many.
+// scrubPart checks at least n bytes, across files if necessary, and returns the number of bytes
+// checked.
 func (e *Engine) scrubPart(files []ScrubFile, n int64) (read int64, err error) {
 	for read == 0 || read < n {
 		next, err := e.scrubNext(files, n-read)
@@ -131,7 +132,7 @@ func (e *Engine) scrubPart(files []ScrubFile, n int64) (read int64, err error) {
 	return read, nil
 }
 
-// scrubNext checks the next n bytes or a little more, but only of one file. It returns how many.
+// scrubNext checks about n bytes of a single file, and returns the number of bytes checked.
 func (e *Engine) scrubNext(files []ScrubFile, n int64) (read int64, err error) {
 	at := &e.scrub.at
 	i := slices.IndexFunc(files, func(f ScrubFile) bool {

@@ -17,8 +17,8 @@ import (
 	"github.com/wiber/wiber/topics/wire"
 )
 
-// scrubbed returns the node after a restart from a disk, with a scrub interval of an hour and a clock
-// that advances while pass waits.
+// scrubbed restarts a node from a disk. The node has a scrub interval of an hour, and a fake clock
+// that wait advances.
 func scrubbed(t *testing.T, disk *vfstest.Mem, said *bytes.Buffer) *single {
 	t.Helper()
 	s, err := startSingle(t, disk, slog.New(slog.NewTextHandler(said, nil)))
@@ -123,8 +123,8 @@ func TestScrubReadsSmallFilesTogether(t *testing.T) {
 	}
 }
 
-// A pass finds a flipped bit in any file, and only this one, while messages are written. Then everything
-// is repaired that the node can repair.
+// While messages are being written, one pass of the scrub finds a flipped bit in any file, and
+// reports no other file. The node then repairs whatever it can.
 func TestScrubFindsAndRepairsDamage(t *testing.T) {
 	rng := rand.New(rand.NewPCG(1, 9))
 	whole := checkpointed(t, 9).disk.Kill()
@@ -182,8 +182,8 @@ func TestScrubFindsAndRepairsDamage(t *testing.T) {
 	}
 }
 
-// A reader finds damage in a segment. The client gets an error for these messages, and everything else
-// works.
+// A reader finds damage in a segment. The client gets an error for the damaged messages, and
+// everything else keeps working.
 func TestReadOfDamagedMessages(t *testing.T) {
 	var said bytes.Buffer
 	s := scrubbed(t, checkpointed(t, 10).disk.Kill(), &said)
@@ -249,7 +249,8 @@ func TestMergeOfDamagedStateFiles(t *testing.T) {
 	}
 }
 
-// The node cannot tell whether the message is a duplicate, or a different one with the same id.
+// If the original message is damaged, the node cannot tell a duplicate from a different message
+// with the same id.
 func TestDuplicateOfADamagedMessageIsNotAcknowledged(t *testing.T) {
 	s := newSingle(t, 11)
 	topic, _ := s.Topic("a")

@@ -19,10 +19,11 @@ type settling struct {
 	// taken is a checkpoint that is not saved yet. It must wait until the log's durable commit has
 	// reached it (D2).
 	taken []store.GroupState
-	// indexed is the last segment with an index file when taken was created.
+	// indexed is the last segment that had an index file when the checkpoint was taken.
 	indexed uint64
-	renew   bool // a state file is damaged: the next checkpoint contains the whole state
-	// damaged has the state files that were damaged at the start and that the log cannot replace, by group.
+	renew   bool // set if a state file is damaged, so that the next checkpoint is a full one
+	// damaged holds, by group, the state files that were found damaged at startup and cannot be
+	// rebuilt from the log.
 	damaged map[raftnode.GroupID]string
 }
 
@@ -89,9 +90,10 @@ func (e *Engine) restoreGroup(g *group) error {
 	return nil
 }
 
-// setAside handles an error of restore. If a state file is damaged, it sets the checkpoint of that
-// group aside, so that the group is restored from the log or, if segments were freed, from another
-// node. If the log lacks its newest entries, or for any other error, it returns err.
+// setAside handles an error from restore. If a state file is damaged, it sets that group's
+// checkpoint aside, so that the state is rebuilt from the log or, if segments were freed, fetched
+// from another node. It returns err if the log lacks its newest entries, or if err has another
+// cause.
 func (e *Engine) setAside(err error) error {
 	var damaged *store.CorruptError
 	if !errors.As(err, &damaged) {
@@ -119,14 +121,14 @@ func (e *Engine) setAside(err error) error {
 	return nil
 }
 
-// indexesMissing reports whether index files are missing that existed at the last checkpoint. Their
-// contents are not in the checkpoint, and have to be read from the whole log.
+// indexesMissing reports whether any index file that existed at the last checkpoint is missing. The
+// checkpoint does not contain the index data, so it has to be rebuilt from the whole log.
 func (e *Engine) indexesMissing(indexed uint64, any bool) (bool, error) {
 	saved, err := e.c.Folder.indexed()
 	return saved > 0 && (!any || indexed < saved), err
 }
 
-// indexedUpTo returns the last segment up to which all have index files.
+// indexedUpTo returns the last segment such that it and all earlier segments have index files.
 func indexedUpTo(log *wal.WAL) (segment uint64, any bool) {
 	if sealed := log.Sealed(); len(sealed) > 0 {
 		return sealed[0].Number - 1, sealed[0].Number > 1
@@ -154,8 +156,8 @@ func (e *Engine) settle() (bool, error) {
 	return busy, errors.Join(errs...)
 }
 
-// checkpointSegments is the largest number of segments that share a checkpoint when the settle loop is
-// behind. A checkpoint needs many syncs, so with one for each segment the loop might never catch up.
+// checkpointSegments is the maximum number of segments that share a checkpoint when the settle loop
+// is behind. A checkpoint needs many syncs, so with one per segment the loop might never catch up.
 const checkpointSegments = 16
 
 // checkpoint writes the next index file or checkpoint.
@@ -205,7 +207,8 @@ func (e *Engine) takeLocked(g *group) error {
 	return err
 }
 
-// take takes a checkpoint. One of the whole state replaces all state files.
+// take takes a checkpoint. If whole is true, the checkpoint contains the whole state and replaces
+// all state files.
 func (e *Engine) take(whole bool) error {
 	for _, g := range e.groups {
 		g.mu.Lock()

@@ -15,20 +15,20 @@ import (
 	"github.com/wiber/wiber/topics/store"
 )
 
-// catchUp brings a replica up to date whose leader no longer has the entries that it needs, or whose
-// checkpoint is damaged:
+// catchUp brings a replica up to date when the leader no longer has the entries it needs, or when
+// its checkpoint is damaged. It has three steps:
 //
-//  1. It fetches the batches that are not in its index files, range by range. Each range is durable, so
-//     it continues there after a restart. Readers still see the old state.
+//  1. It fetches the batches that are not in its index files, range by range. After a restart, it
+//     resumes after the last complete range. Readers still see the old state.
 //  2. The last range ends at the source's applied index. It fetches the state at that index.
 //  3. It stops the group, saves the state as its checkpoint, and restarts the group.
 //
-// The group votes all the time, except during step 3.
+// The replica keeps voting, except during step 3.
 type catchUp struct {
 	fetcher
 	info     topics.SnapshotInfo
-	snapshot []byte       // the part that was received
-	state    stateMachine // restored from the whole snapshot
+	snapshot []byte       // the bytes received so far
+	state    stateMachine // set once the whole snapshot is decoded
 	conf     *raftnode.ConfState
 }
 
@@ -41,13 +41,13 @@ const (
 	phaseRestart
 )
 
-// maxSnapshotBytes limits what a source can make this node keep in memory.
+// maxSnapshotBytes limits the size of a received snapshot, which is held in memory.
 const maxSnapshotBytes = 4 << 30
 
 // catchUp does the next step for a group that needs a snapshot.
 func (e *Engine) catchUp(g *group) (busy bool, err error) {
 	if g.phase.Load() != phaseRunning {
-		return false, nil // its status is outdated
+		return false, nil // the group's status is outdated
 	}
 	c, needs := e.transfers.catchUps[g.id], e.Status()[g.id].NeedsSnapshot
 	switch {
@@ -69,7 +69,7 @@ func (e *Engine) catchUp(g *group) (busy bool, err error) {
 	}
 	chunk, failed := e.poll(&c.fetcher)
 	if chunk == nil {
-		if failed && (c.store == nil || c.failures > len(e.member.Nodes)) { // other sources have other snapshots
+		if failed && (c.store == nil || c.failures > len(e.member.Nodes)) { // a snapshot cannot be resumed from another source
 			e.nextRange(c)
 		}
 		return failed, nil
@@ -93,7 +93,7 @@ func (e *Engine) endCatchUp(g *group) {
 	}
 }
 
-// nextRange continues after the last range that is durable.
+// nextRange starts to fetch the entries that follow the last durable range.
 func (e *Engine) nextRange(c *catchUp) {
 	c.abort()
 	stored := e.log.Group(uint64(c.g.id)).Stored()
@@ -101,7 +101,7 @@ func (e *Engine) nextRange(c *catchUp) {
 		stored.Through = max(stored.Through, c.g.appliedIndex())
 	}
 	*c = catchUp{fetcher: c.fetcher}
-	c.chunk = nil // it answers a request for the previous range
+	c.chunk = nil // drop any response for the previous range
 	c.fetch = topics.Fetch{First: stored.Through + 1, MinIndex: max(stored.AsOf, e.Status()[c.g.id].NeedsSnapshot)}
 }
 
@@ -111,7 +111,7 @@ func (e *Engine) receiveRange(c *catchUp, chunk *topics.Chunk) error {
 		return err
 	}
 	complete := c.store
-	c.store = nil // after an error, the manifest may list it
+	c.store = nil // must not be aborted: the manifest may list it even if Commit fails
 	if err := e.log.Commit(wal.Change{Add: []*wal.Store{complete}, AsOf: map[uint64]uint64{complete.Group: c.asOf}}); err != nil {
 		if errors.Is(err, syscall.ENOSPC) && e.log.Group(complete.Group).Stored().Through < complete.Last {
 			complete.Abort()
@@ -160,8 +160,8 @@ func (c *catchUp) decode() (err error) {
 	return nil
 }
 
-// outdated reports whether a snapshot is older than this replica, or needs batches that it has left
-// out or freed.
+// outdated reports whether a snapshot is too old to install: it is older than this replica's state,
+// or it refers to batches that this replica has skipped or freed.
 func (e *Engine) outdated(c *catchUp) bool {
 	stored := e.log.Group(uint64(c.g.id)).Stored()
 	return c.fetch.Last < max(stored.AsOf, stored.Through, c.g.lost.Load(), c.g.appliedIndex()+1)
@@ -169,9 +169,10 @@ func (e *Engine) outdated(c *catchUp) bool {
 
 // installable reports whether a snapshot can be installed now, and whether the log has its last entry.
 //
-// This node must know the source's term. Otherwise it could acknowledge the snapshot's index to an
-// earlier leader that has other entries. A log with the entry is kept, because later entries may be
-// acknowledged; then D2 applies as to any checkpoint.
+// This node must have synced the source's term first. Otherwise it could acknowledge the snapshot's
+// index to an earlier leader that has different entries. If the log has the snapshot's last entry,
+// the log is kept, because later entries may have been acknowledged. In that case D2 applies, as
+// for any checkpoint.
 func (e *Engine) installable(c *catchUp) (ok, inLog bool) {
 	log := e.log.Group(uint64(c.g.id))
 	index, term := c.state.Applied()
@@ -219,7 +220,7 @@ func (e *Engine) install() (busy bool, err error) {
 	if g.phase.Load() != phaseStopped {
 		return false, nil
 	}
-	if ok, inLog := e.installable(c); ok && !e.outdated(c) { // the group may have continued until it stopped
+	if ok, inLog := e.installable(c); ok && !e.outdated(c) { // the group may have advanced before it stopped
 		if err = e.saveSnapshot(c, inLog); err == nil {
 			e.replaceState(c)
 		} else if !errors.Is(err, syscall.ENOSPC) {
@@ -233,8 +234,8 @@ func (e *Engine) install() (busy bool, err error) {
 	return true, err
 }
 
-// saveSnapshot saves the state as the group's checkpoint. Unless the log has its last entry, the same
-// write of node.json discards the group's log.
+// saveSnapshot saves the snapshot's state as the group's checkpoint. If the log lacks the
+// snapshot's last entry, the same write to node.json also discards the group's log.
 func (e *Engine) saveSnapshot(c *catchUp, inLog bool) error {
 	id := uint64(c.g.id)
 	var snapshots []wal.Snapshot
@@ -289,7 +290,7 @@ func (e *Engine) replaceState(c *catchUp) {
 	}
 }
 
-// forgetChanges makes all watchers read all topics.
+// forgetChanges discards the list of changes, so that every watcher reloads all topics.
 func (c *catalogue) forgetChanges() {
 	version := c.Version()
 	c.mu.Lock()

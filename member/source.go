@@ -12,23 +12,23 @@ import (
 	"github.com/wiber/wiber/topics"
 )
 
-// request is a Fetch of another node, or of this one.
+// request is a Fetch from another node or from this one.
 type request struct {
 	from uint64
 	g    *group
 	topics.Fetch
 }
 
-// offer is what a source has prepared for the requests of one node for one group.
+// offer is the data that a source has prepared to answer one node's requests for one group.
 type offer struct {
 	to uint64
 	wal.GroupRange
-	batches []topics.Located // by stream and offset
+	batches []topics.Located // sorted by stream and offset
 	asOf    uint64
 	used    time.Duration // time of the last request
 
-	// If the range ends at the applied index, the state after it. While such an offer exists, Reclaim
-	// keeps its entries and the later ones.
+	// snapshot is the state after the range. It is set only if the range ends at the applied index.
+	// While such an offer exists, Reclaim keeps the entries of the range and all later ones.
 	snapshot []byte
 	info     topics.SnapshotInfo
 }
@@ -48,7 +48,7 @@ func (e *Engine) storeBytes() int64 { return min(e.log.SegmentBytes(), 64<<20) /
 // chunkBytes is the size of a chunk, unless a single batch is larger.
 func (e *Engine) chunkBytes() int { return min(int(e.log.SegmentBytes()/4), 512<<10) }
 
-// enqueue adds a request, which replaces an unanswered one of the same node for the same group.
+// enqueue adds a request, replacing any unanswered request from the same node for the same group.
 func (t *transfers) enqueue(r request) {
 	if i := slices.IndexFunc(t.requests, func(o request) bool { return o.from == r.from && o.g == r.g }); i >= 0 {
 		t.requests[i] = r
@@ -57,10 +57,11 @@ func (t *transfers) enqueue(r request) {
 	}
 }
 
-// throttled reports whether requests are waiting, so that Settle should be called after throttlePause.
+// throttled reports whether requests are waiting. If so, Settle should be called again after
+// throttlePause.
 func (e *Engine) throttled() bool { return len(e.transfers.requests) > 0 }
 
-// serve answers the next request, and reports whether it has.
+// serve answers the next request, and reports whether it did.
 func (e *Engine) serve() bool {
 	t, now := &e.transfers, e.c.Mono()
 	t.offers = slices.DeleteFunc(t.offers, func(o *offer) bool { return now-o.used > offerTimeout })
@@ -163,8 +164,8 @@ func (g *group) firstLive(s topics.Stream) uint64 {
 	return g.broker.FirstLive(s)
 }
 
-// listSegments chooses the end of an offer's range, at most last: it adds one segment after the other,
-// until the batches fill a store segment.
+// listSegments chooses where an offer's range ends. It adds one segment at a time until the batches
+// fill a store segment or the range reaches last.
 func (e *Engine) listSegments(g *group, o *offer, last uint64) error {
 	ends := []uint64{last}
 	for _, s := range e.log.Segments() {
@@ -190,14 +191,14 @@ func (e *Engine) listSegments(g *group, o *offer, last uint64) error {
 	return nil
 }
 
-// takeSnapshot completes an offer whose entries are in no index file. It ends at the applied index,
-// and has exactly the batches that are live in the snapshot.
+// takeSnapshot fills in an offer whose entries are not in any index file. The offer ends at the
+// applied index, and has exactly the batches that are live in the snapshot.
 func (e *Engine) takeSnapshot(g *group, o *offer) error {
 	unindexed := func() []topics.Located { return nil }
 	g.mu.Lock()
 	g.sm.ForgetCheckpoints()
 	state := g.sm.Checkpoint()
-	g.sm.ForgetCheckpoints() // this one is not saved, so the next one must be whole too
+	g.sm.ForgetCheckpoints() // this checkpoint is not saved, so the next one cannot be a delta
 	o.Last, o.asOf = state.Applied, state.Applied
 	if g.broker != nil {
 		unindexed = g.broker.Unindexed(o.First, o.Last)
@@ -206,7 +207,8 @@ func (e *Engine) takeSnapshot(g *group, o *offer) error {
 	conf, err := raftnode.EncodeConf(g.conf)
 	g.mu.Unlock()
 	if o.First <= min(o.Last, e.log.Group(o.Group).Stored().Through) {
-		// Entries of indexed segments were replayed just now. The snapshot follows with a later range.
+		// Entries of indexed segments were replayed in the meantime. Offer only their batches; the
+		// snapshot will come with a later range.
 		return e.list(g, o, o.GroupRange)
 	}
 	o.batches, o.snapshot = unindexed(), state.Snapshot()
@@ -214,20 +216,20 @@ func (e *Engine) takeSnapshot(g *group, o *offer) error {
 	return err
 }
 
-// throttle limits what a node reads for transfers while its log is being written: as much as is
-// appended, so that a replica catches up under any load, and throttleRate more.
+// throttle limits how fast a node reads for transfers while its log is being written. The limit is
+// the append rate plus throttleRate, so that a replica catches up under any load.
 type throttle struct {
 	credit   int64         // bytes
-	at       time.Duration // of the last call
-	appended uint64        // at the last call
-	busy     time.Duration // the throttle applies until then
+	at       time.Duration // time of the last call to allows
+	appended uint64        // bytes written to the log as of that call
+	busy     time.Duration // the throttle applies until this time
 }
 
 const (
 	throttleRate  = 16 << 20 // bytes per second
 	throttleBurst = 4 << 20
 	throttlePause = 5 * time.Millisecond
-	// throttleFor is the time after an append in which the throttle applies.
+	// throttleFor is how long the throttle applies after an append.
 	throttleFor = 20 * time.Millisecond
 )
 

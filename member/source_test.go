@@ -6,8 +6,9 @@ import (
 	"github.com/wiber/wiber/raftnode/wal"
 )
 
-// After a restart, the apply loop may apply entries of indexed segments between the decision to take a
-// snapshot and the snapshot. Their batches are not in the hot index.
+// After a restart, the apply loop may replay entries of indexed segments after the source has
+// decided to take a snapshot, but before it takes it. The offer must include their batches, which
+// are not in the hot index.
 func TestOfferIncludesBatchesOfReplayedEntries(t *testing.T) {
 	s := checkpointed(t, 1)
 	topic, _ := s.Topic("a")

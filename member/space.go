@@ -18,34 +18,34 @@ import (
 	"github.com/wiber/wiber/topics/wire"
 )
 
-// space is what a node knows about its disk space (docs/adr/039.md). The node holds a reserve, which
-// any of its writes may use. Its disk is full if little is free besides the complete reserve. Then it
-// stores no new messages, so that the reserve remains for freeing space.
+// space tracks a node's disk space (docs/adr/039.md). The node holds a reserve, which any of its
+// writes may use. The disk counts as full when little space is free beyond the reserve. The node
+// then stores no new messages, so that the reserve stays available for the work of freeing space.
 type space struct {
 	full     atomic.Bool
-	appended uint64 // bytes of the log at the last measurement of the append loop, which owns it
-	// The time of the next check of the reserve, and the bytes of the log at the last one. Owned by the
-	// settle loop.
+	appended uint64 // bytes written to the log as of the append loop's last measurement; owned by that loop
+	// due is the time of the next check of the reserve, and checked is the number of bytes written
+	// to the log as of the last check. Both are owned by the settle loop.
 	due     time.Duration
 	checked uint64
 
 	mu        sync.Mutex    // guards the fields below
-	available int64         // free space and the reserve
-	reserve   int64         // the size of the complete reserve
-	freeing   int64         // the part of it that freeing space needs
-	failing   time.Duration // until then the disk is full, because a write has failed
+	available int64         // free space plus the reserve that is held
+	reserve   int64         // the target size of the reserve
+	freeing   int64         // the part of the reserve that is needed to free space
+	failing   time.Duration // after a failed write, the disk counts as full until this time
 }
 
 const (
-	// A disk becomes full when fewer than fullBelow of the smallest segments fit besides the reserve,
-	// and is no longer full when freeFrom of them fit.
+	// A disk becomes full when it has room for fewer than fullBelow minimum-size segments beyond
+	// the reserve. It stops being full when it has room for freeFrom of them.
 	fullBelow = 4
 	freeFrom  = 6
 	// reserveEvery is the minimum time between two checks of the reserve, unless the log grows fast
 	// or the disk is full.
 	reserveEvery = 200 * time.Millisecond
-	// fullAfterFailure is the time for which a disk is full after ENOSPC. The file system may report
-	// free space nevertheless, for example if it has no more inodes.
+	// fullAfterFailure is how long a disk counts as full after ENOSPC. The file system may still
+	// report free space, for example if it has run out of inodes.
 	fullAfterFailure = 2 * time.Second
 )
 
@@ -66,11 +66,11 @@ func (e *Engine) Append(recs []wal.Record) error {
 	return err
 }
 
-// Settle does one step of the settle loop, and returns false if there was nothing to do. What fails
-// because the disk is full is retried by a later call. After an error the process must exit.
+// Settle does one step of the settle loop, and returns false if there was nothing to do. Work that
+// fails because the disk is full is retried by a later call. After an error the process must exit.
 func (e *Engine) Settle() (bool, error) {
 	busy, err := e.settle()
-	e.keepReserve() // before another program takes what the step has freed
+	e.keepReserve() // claim the freed space before another program does
 	if errors.Is(err, syscall.ENOSPC) {
 		e.ranOut(err)
 		return busy, nil
@@ -78,7 +78,7 @@ func (e *Engine) Settle() (bool, error) {
 	return busy, err
 }
 
-// ranOut records that a write has failed although it could use the reserve.
+// ranOut records that a write has failed for lack of space, even with the reserve.
 func (e *Engine) ranOut(err error) {
 	e.limited.Error("the disk is full and the reserve is used up; retrying until there is space", "err", err)
 	e.space.mu.Lock()
@@ -87,7 +87,7 @@ func (e *Engine) ranOut(err error) {
 	e.measureSpace()
 }
 
-// keepReserve adjusts the reserve to the size of the node's data, as far as there is space.
+// keepReserve adjusts the reserve to the size of the node's data, as far as the free space allows.
 func (e *Engine) keepReserve() {
 	s, r, now := &e.space, e.c.Folder.fs, e.c.Mono()
 	if !e.diskFull() && now < s.due && int64(e.log.Bytes()-s.checked) < e.log.FirstSegmentBytes() {
@@ -112,9 +112,10 @@ func (e *Engine) keepReserve() {
 	}
 }
 
-// reserveBytes returns the two parts of the reserve. Freeing space needs a checkpoint, a compaction,
-// and small segments for commands and votes. Before that, the publishes that leaders have already
-// proposed must be finished. A small log needs less of both, and an unused one nothing.
+// reserveBytes returns the two parts of the reserve. freeing covers the work of freeing space: a
+// checkpoint, a compaction, and small segments for commands and votes. finishing covers the
+// publishes that leaders have already proposed, which must be written first. Both are smaller for a
+// small log, and zero for an almost empty one.
 func (e *Engine) reserveBytes() (freeing, finishing int64) {
 	small, used := e.log.FirstSegmentBytes(), e.log.UsedBytes()
 	if used < small/4 {
@@ -131,7 +132,7 @@ func (e *Engine) reserveBytes() (freeing, finishing int64) {
 	return (freeing/small + 1) * small, (finishing/small + 1) * small
 }
 
-// measureSpace decides whether the disk is full, and returns the free space with the reserve.
+// measureSpace updates whether the disk is full, and returns the free space plus the reserve.
 func (e *Engine) measureSpace() int64 {
 	s, f := &e.space, e.c.Folder
 	free, err := f.fs.Free(f.dir)
@@ -153,23 +154,24 @@ func (e *Engine) measureSpace() int64 {
 	return available
 }
 
-// leaves reports whether at least this percentage is left of what freeing space needs.
+// leaves reports whether the available space is at least percent% of the amount needed to free
+// space.
 func (s *space) leaves(percent int64) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return s.available >= s.freeing*percent/100
 }
 
-// mayFetch reports whether there is space for the next chunk of a catch-up. A full node tries it too,
-// because it learns only from the snapshot which of its messages were removed.
+// mayFetch reports whether there is space for the next chunk of a catch-up. Even a full node
+// fetches, because only the snapshot tells it which of its messages were removed.
 func (e *Engine) mayFetch() bool {
 	e.measureSpace()
 	return e.space.leaves(50)
 }
 
-// dropsAppend reports whether a raft message must be dropped because the disk is full. If the shard
-// has no majority with space, its leader proposes no more publishes. The earlier ones are then
-// accepted, because no Drop or Trim can commit before them.
+// dropsAppend reports whether a raft message must be dropped because the disk is full. There is one
+// exception. If no majority of the shard has space, the leader stops proposing publishes, and those
+// already proposed are accepted, because no Drop or Trim can commit before them.
 func (e *Engine) dropsAppend(m transport.Message) bool {
 	if !e.diskFull() || m.Group >= uint64(len(e.groups)) || e.Status()[m.Group].NoSpace && e.space.leaves(100) {
 		return false

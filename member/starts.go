@@ -11,11 +11,12 @@ import (
 	"github.com/wiber/wiber/topics"
 )
 
-// A node that runs on an older copy of its folder, or on one that was replaced, lacks votes and entries on which the others
-// rely. When two nodes connect, each sends what it knows about the other: its latest start, which
-// is recorded in the catalogue, and the entries that it has acknowledged. A node whose folder lacks
-// that start or those entries exits before it sends anything else. All of this belongs to a raft id:
-// a new folder has a new one, and has not promised anything yet.
+// A node that runs on an older copy of its folder, or on a folder that was replaced, lacks votes
+// and entries that the other nodes rely on. To detect this, two nodes that connect tell each other
+// what they know about the other side: its latest start, which is recorded in the catalogue, and
+// the entries that it has acknowledged. A node whose folder lacks that start or those entries stops
+// before it sends anything else. The check is per raft id, so it does not affect a new replica,
+// which has a new id.
 
 // recordStart records this start in the catalogue. It is called at each tick, and sends the request
 // again if it failed.
@@ -30,7 +31,7 @@ func (e *Engine) recordStart() {
 	})
 }
 
-// newestID returns the newest raft id of the node to which an id belongs, as far as this node knows.
+// newestID returns the newest known raft id of the node that id belongs to.
 func (e *Engine) newestID(id uint64) uint64 {
 	node := raftnode.NodeOf(id)
 	for _, n := range e.Membership().Nodes {
@@ -52,13 +53,14 @@ func (e *Engine) NewestStart(raftID uint64) Start {
 	return newest
 }
 
-// maxStartsMissed is the maximum number of starts of a node that the others do not know of, because
-// it was never connected. If a higher start number were accepted, the node's correct ones would be
-// refused permanently.
+// maxStartsMissed limits how far a node's start count may be ahead of the last one that its peers
+// have seen. If an absurdly high start number were accepted, the node's real starts would be
+// refused forever.
 const maxStartsMissed = 1 << 20
 
-// checkSession returns an error if a peer sends requests in the name of another node or of a later
-// start. They would make the group refuse all requests of earlier starts.
+// checkSession returns an error if a peer's requests claim to be from another node, or from a later
+// start than the connected one. Accepting a later start would make the group refuse all requests
+// from earlier starts.
 func (e *Engine) checkSession(peer uint64, from topics.ForwardingSession) error {
 	if start := Start(from.Start); from.RaftID != peer || start > e.met(peer) && planted.Bug != planted.ForgedStart {
 		return fmt.Errorf("requests of start %d of node %s, which is not connected", start.Count(), e.nodeName(from.RaftID))
@@ -82,8 +84,8 @@ func (e *Engine) met(peer uint64) Start {
 	return e.starts.met[peer]
 }
 
-// Greetings adds the functions to r that compare this node with the peer of a new connection. stop
-// is called if this node must exit.
+// Greetings returns r with the handshake callbacks set, which compare this node with the peer of
+// each new connection. stop is called if this node must exit.
 func (e *Engine) Greetings(r transport.Receiver, stop func(error)) transport.Receiver {
 	r.OnFirst = e.takesPart
 	r.Hello = func(peer uint64) transport.Hello {
@@ -111,8 +113,8 @@ func (e *Engine) Greetings(r transport.Receiver, stop func(error)) transport.Rec
 	return r
 }
 
-// committed returns each group's commit index. It does not include the reports of other nodes,
-// because a wrong one would then stay in the cluster permanently.
+// committed returns each group's commit index. It leaves out the indexes that other nodes have
+// reported, because a wrong value would otherwise circulate in the cluster forever.
 func (e *Engine) committed() []uint64 {
 	indexes := make([]uint64, len(e.groups))
 	for i, s := range e.Status() {
@@ -127,8 +129,8 @@ func (g *group) raiseCommitted(index uint64) {
 	}
 }
 
-// readAhead reads the starts of other nodes, and each group's last Clock, from entries that are not
-// applied yet. They are correct even if the entries are not committed.
+// readAhead scans the unapplied entries for the starts of nodes and for each group's last Clock
+// command. This information is valid even if the entries are not committed.
 func (e *Engine) readAhead() error {
 	for _, g := range e.groups {
 		log := e.log.Group(uint64(g.id))
@@ -157,8 +159,8 @@ func (e *Engine) readAhead() error {
 	return nil
 }
 
-// synced returns the last entry of each group that a peer has acknowledged, according to the last
-// Clock, and to this node if it leads the group.
+// synced returns, for each group, the last entry that a peer has acknowledged. It uses the last
+// Clock command and, if this node leads the group, the peer's replication progress.
 func (e *Engine) synced(peer uint64) []uint64 {
 	indexes := make([]uint64, len(e.groups))
 	for i, g := range e.groups {
@@ -179,9 +181,10 @@ func (e *Engine) synced(peer uint64) []uint64 {
 	return indexes
 }
 
-// compare returns an error if this node's folder was replaced, or if the log lacks a start or an entry
-// that a peer has seen of this node. The log contains the numbers of all starts that wrote it.
-// Impossible numbers are ignored: this node must not exit because of them.
+// compare checks this node's folder against what a peer knows about it. It returns an error if the
+// folder was replaced, or if the log lacks a start or an entry that the peer has seen. (The log
+// records the number of every start that wrote to it.) Impossible numbers are ignored, so that a
+// faulty peer cannot make this node exit.
 func (e *Engine) compare(peer uint64, known transport.Known) error {
 	if planted.Bug == planted.StaleAccepted {
 		return nil

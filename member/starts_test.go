@@ -80,7 +80,7 @@ func TestNodeOnAnOlderFolderDoesNotVote(t *testing.T) {
 						t.Fatal(got)
 					}
 				}
-				readAt(t, c, "n1", "orders") // so it has them
+				readAt(t, c, "n1", "orders") // ensures that n1 has the messages
 			}
 			publish(0, 5)
 			older, newest := filepath.Join(t.TempDir(), "older"), filepath.Join(t.TempDir(), "newest")
@@ -105,7 +105,7 @@ func TestNodeOnAnOlderFolderDoesNotVote(t *testing.T) {
 			stop("n3")
 
 			replaceFolder(t, c, "n1", older)
-			for range 2 { // the first start does not help the next one
+			for range 2 { // the second start must be refused too
 				n1 := startNode(t, c, "n1")
 				eventually(t, 20*time.Second, func() bool {
 					r := statusOf(t, c, "n1").Replacement
@@ -130,8 +130,9 @@ func TestNodeOnAnOlderFolderDoesNotVote(t *testing.T) {
 	}
 }
 
-// A copy that was made while the node was running contains its last start. But the other nodes know
-// which entries it has acknowledged since, and it rejoins as a new replica because it lacks them.
+// A copy made while the node was running contains the node's latest start, so the start number does
+// not reveal that it is old. But the peers know which entries the node has acknowledged since. The
+// node lacks those entries, so it rejoins as a new replica.
 func TestNodeThatLostAcknowledgedEntriesRejoins(t *testing.T) {
 	c := testCluster(t, 3)
 	nodes := startAll(t, c)
@@ -143,7 +144,7 @@ func TestNodeThatLostAcknowledgedEntriesRejoins(t *testing.T) {
 				t.Fatal(got)
 			}
 		}
-		readAt(t, c, "n1", "topic-1") // so it has them
+		readAt(t, c, "n1", "topic-1") // ensures that n1 has the messages
 	}
 	publish(0)
 	older := filepath.Join(t.TempDir(), "older")
@@ -163,8 +164,8 @@ func TestNodeThatLostAcknowledgedEntriesRejoins(t *testing.T) {
 	endAll(t, nodes)
 }
 
-// A starting node uses the starts in its log before it knows that they are committed, because a
-// node on an older folder may connect.
+// A starting node uses the start numbers in its log before it knows that they are committed,
+// because a peer with an older folder may connect at any time.
 func TestNodeKnowsTheStartsInItsLogBeforeItGreets(t *testing.T) {
 	s := newSingle(t, 1)
 	before := s.NewestStart(1)

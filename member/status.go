@@ -7,8 +7,8 @@ import (
 	"github.com/wiber/wiber/topics"
 )
 
-// syncedAt returns how many replicas are known to have synced the entry at an index that is
-// applied, and so synced by a majority.
+// syncedAt returns how many voters are known to have synced an applied entry, and the total number
+// of voters. Because the entry is applied, synced is at least a majority.
 func (e *Engine) syncedAt(id raftnode.GroupID, index uint64) (synced, replicas int) {
 	status := e.Status()[id]
 	n, have := len(status.Voters), 1
@@ -25,7 +25,7 @@ func (e *Engine) publishStatus() {
 	e.status.Store(&s)
 }
 
-// Status returns the status of all groups at the last tick or change of a leader.
+// Status returns the status of all groups as of the last tick or leader change.
 func (e *Engine) Status() []raftnode.GroupStatus { return *e.status.Load() }
 
 // Chain returns a group's chain hash after its last applied entry, and the index of that entry.
@@ -58,8 +58,8 @@ func (e *Engine) stored(id raftnode.GroupID) *uint64 {
 	return &n
 }
 
-// storedSinceStart returns how many messages the shards have stored, without those that were in the
-// log at the start.
+// storedSinceStart returns how many messages the shards have stored, excluding those replayed from
+// the log at startup.
 func (e *Engine) storedSinceStart() (n uint64) {
 	for _, g := range e.groups[1:] {
 		g.mu.Lock()

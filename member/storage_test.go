@@ -15,8 +15,8 @@ import (
 	"github.com/wiber/wiber/topics/wire"
 )
 
-// traffic is a set of clients of two topics. "bulk" has large messages, which soon expire. "kept" has
-// small ones between them, so that segments must be compacted.
+// traffic is a set of clients of two topics. "bulk" has large messages that expire soon. "kept" has
+// small, long-lived messages in between, so that segments must be compacted.
 type traffic struct {
 	t       *testing.T
 	ctx     context.Context
@@ -69,7 +69,8 @@ func (x *traffic) publish() {
 	x.acked++
 }
 
-// read reads "kept" from its beginning, again and again. It returns the length of the last history.
+// read repeatedly reads "kept" from its beginning. It returns a counter with the length of the
+// latest read.
 func (x *traffic) read(node string) *atomic.Uint64 {
 	length := new(atomic.Uint64)
 	x.run(node, func(c *client.Client) error {
@@ -124,8 +125,8 @@ func (x *traffic) reach(readers ...*atomic.Uint64) {
 	}
 }
 
-// The simulation has one goroutine. This test runs freeing, compaction and snapshots in the real loops,
-// for the race detector.
+// The simulation is single-threaded, so this test runs freeing, compaction and snapshots in the
+// real loops, where the race detector can check them.
 func TestClientsContinueDuringCompactionAndSnapshots(t *testing.T) {
 	c := testCluster(t, 3)
 	c.Spec.SegmentSize, c.Spec.Retention.Bytes, c.Spec.Shards = 1<<20, 1<<20, 2

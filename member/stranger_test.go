@@ -48,7 +48,7 @@ func TestPeerPortRequiresTheKey(t *testing.T) {
 		_, _ = io.WriteString(conn, say)
 		_ = conn.SetReadDeadline(time.Now().Add(10 * time.Second))
 		got, _ := io.ReadAll(conn)
-		if text := string(got); strings.Contains(text, "demo") || len(got) > 7 { // 7: a TLS alert
+		if text := string(got); strings.Contains(text, "demo") || len(got) > 7 { // a TLS alert has 7 bytes
 			t.Errorf("%q is answered with %q", say, text)
 		}
 		_ = conn.Close()
@@ -106,7 +106,7 @@ func TestGarbageDoesNotFillTheLog(t *testing.T) {
 	if err := n.end(t); err != nil {
 		t.Fatal(err)
 	}
-	if n := strings.Count(said.String(), "\n") - before; n > 10 { // the shutdown logs some
+	if n := strings.Count(said.String(), "\n") - before; n > 10 { // the shutdown logs a few lines
 		t.Errorf("%d lines:\n%s", n, said.String())
 	}
 }

@@ -43,7 +43,7 @@ func TestTicks(t *testing.T) {
 	})
 }
 
-// Messages wake the raft loop as well, and the ticks keep their times.
+// Ticks stay on schedule even if messages wake the raft loop in between.
 func TestTicksAreOnTimeInABusyLoop(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n := &node{clock: timesvc.NewSystem(timesvc.Skew{}), tick: 100 * time.Millisecond}

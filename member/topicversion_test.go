@@ -11,7 +11,7 @@ func TestTopicVersionChangesWithTheTopic(t *testing.T) {
 	versions := map[string]int{}
 	for i, topic := range []topics.Topic{
 		{UID: 1, Generation: 1},
-		{UID: 2, Generation: 1}, // deleted and made again
+		{UID: 2, Generation: 1}, // deleted and created again
 		{UID: 1, Generation: 2},
 		{UID: 1, Generation: 1, Annotations: []topics.Annotation{note("a", "bc")}},
 		{UID: 1, Generation: 1, Annotations: []topics.Annotation{note("ab", "c")}},
@@ -23,7 +23,7 @@ func TestTopicVersionChangesWithTheTopic(t *testing.T) {
 		}
 		versions[v] = i
 	}
-	// Two nodes agree, and so do two starts.
+	// The version is fixed, so it is the same on every node and after a restart.
 	if got := topicVersion(&topics.Topic{UID: 1, Generation: 1, Name: "orders"}); got != "17633223511170641925" {
 		t.Errorf("version %s", got)
 	}

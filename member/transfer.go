@@ -12,19 +12,20 @@ import (
 	"github.com/wiber/wiber/topics"
 )
 
-// A transfer copies the live batches of a range of one group's entries into a store segment, chunk by
-// chunk. If a source refuses a chunk or does not respond, the next source continues at the same batch.
-// The node itself is a source like the others, so this one mechanism serves compaction and repair
-// (reclaim.go), and replicas that need a snapshot (snapshot.go). source.go has the other side.
+// A transfer copies the live batches of a range of one group's entries into a store segment, chunk
+// by chunk. If a source refuses a chunk or does not respond, the transfer continues at the same
+// batch with the next source. A node can be its own source, so the same mechanism serves compaction
+// and repair (compact.go) as well as replicas that need a snapshot (snapshot.go). This file has the
+// receiving side, and source.go has the sending side.
 
 // transfers is the state of all transfers. It belongs to the settle loop, except for the inbox.
 type transfers struct {
 	mu    sync.Mutex // guards inbox
 	inbox []received
 
-	lastID     uint64     // of a Fetch; differs between starts
-	catchUps   []*catchUp // by group; nil if it needs no snapshot
-	installing *catchUp   // its group is being stopped
+	lastID     uint64     // id of the last Fetch; unique across starts
+	catchUps   []*catchUp // by group; nil for a group that needs no snapshot
+	installing *catchUp   // the catch-up whose group is being stopped to install the snapshot
 
 	requests []request // not answered yet, in order
 	offers   []*offer
@@ -40,8 +41,8 @@ type received struct {
 const (
 	// maxReceived limits the inbox. A node has at most two unanswered requests for each group.
 	maxReceived = 1024
-	// fetchTimeout is the time after which the next source is asked. It doubles with each timeout in a
-	// row, up to eight times as much.
+	// fetchTimeout is how long to wait for a response before asking the next source. It doubles
+	// with each consecutive timeout, up to a factor of eight.
 	fetchTimeout = time.Second
 	// fetchPause is the time between two attempts after all sources have failed.
 	fetchPause = 200 * time.Millisecond
@@ -51,15 +52,15 @@ const (
 type fetcher struct {
 	g        *group
 	fetch    topics.Fetch  // the next request; its ID is 0 until it is sent
-	local    bool          // this node is the first source
+	local    bool          // ask this node first
 	source   uint64        // raft id; 0 before the first request
-	failures int           // in a row
-	timeouts int           // in a row
-	due      time.Duration // of the next request, or of its timeout
-	chunk    *topics.Chunk // the response
+	failures int           // consecutive failures
+	timeouts int           // consecutive timeouts
+	due      time.Duration // when to send the next request or, once it is sent, when it times out
+	chunk    *topics.Chunk // the response, if one has arrived
 
 	store *wal.Store // nil before the first chunk
-	asOf  uint64     // the highest of all chunks
+	asOf  uint64     // the highest AsOf of all chunks
 }
 
 // receiveTransfer passes a message to the settle loop.
@@ -135,8 +136,9 @@ func (e *Engine) fetcherOf(g *group, source, id uint64) *fetcher {
 	return nil
 }
 
-// poll returns the response to a fetcher's request, or nil if there is none yet. It sends the request
-// when that is due. failed reports that it will ask another source.
+// poll returns the response to a fetcher's request, or nil if there is none yet. It also sends the
+// request when it is due. failed reports that the source refused or timed out, and that the fetcher
+// has moved to the next source.
 func (e *Engine) poll(f *fetcher) (c *topics.Chunk, failed bool) {
 	now := e.c.Mono()
 	c, f.chunk = f.chunk, nil
@@ -182,8 +184,9 @@ func (e *Engine) changeSource(f *fetcher) {
 	}
 }
 
-// sources returns the nodes that a fetcher may ask, the preferred one first. The leader is preferred
-// to other peers, because it then keeps the entries that follow its snapshot.
+// sources returns the nodes that a fetcher may ask, in order of preference. The leader comes before
+// other peers, because a source keeps the entries that follow its snapshot, and the leader will
+// have to send those entries.
 func (e *Engine) sources(f *fetcher) (ids []uint64) {
 	leader := e.Status()[f.g.id].Leader
 	if leader != 0 && leader != e.id {
@@ -200,8 +203,8 @@ func (e *Engine) sources(f *fetcher) (ids []uint64) {
 	return ids
 }
 
-// write adds a chunk to the fetcher's store segment, and finishes that after the last one. After an
-// error the caller must call abort.
+// write adds a chunk to the fetcher's store segment, and finishes the segment after the last chunk.
+// After an error the caller must call abort.
 func (e *Engine) write(f *fetcher, c *topics.Chunk) error {
 	if f.store == nil {
 		f.fetch.Last = c.Last

@@ -20,7 +20,7 @@ func (s sample) describe(before sample) string {
 		}
 	}
 	count(in, "in")
-	if 2*stored > 3*in { // otherwise they are mostly the same messages
+	if 2*stored > 3*in { // otherwise "stored" mostly repeats "in"
 		count(stored, "stored")
 	}
 	count(out, "out")
@@ -28,7 +28,7 @@ func (s sample) describe(before sample) string {
 	switch len(parts) {
 	case 0:
 		return ""
-	case 1: // several counts are clear without the word
+	case 1: // the word "messages" is added only to a lone count
 		word := " messages "
 		if strings.HasPrefix(parts[0], "1 ") {
 			word = " message "

@@ -6,19 +6,19 @@
 // It uses hashicorp/memberlist over the packets and connections of the peer port.
 // Everything is encrypted with a key of the cluster and labelled with the cluster's id.
 //
-// Each node sends a heartbeat once a second: its Meta, with an increasing number. A node
-// that receives one, directly or through others, knows that the sender was alive a moment
-// ago, and memberlist drops earlier suspicions. The states are:
+// Each node sends a heartbeat once a second. The heartbeat is the node's Meta, with an increasing
+// number. A node that receives it, directly or through others, knows that the sender was alive a
+// moment ago, and memberlist drops earlier suspicions. The states are:
 //
 //	unknown  no message since this node started
 //	alive    a heartbeat, or a response to a probe, within suspectAfter
-//	suspect  none, but memberlist has not declared the node dead yet
+//	suspect  neither of these, but memberlist has not declared the node dead yet
 //	dead     declared dead by memberlist: no response to direct and indirect probes
 //	left     the node reported that it is stopping
 //
-// memberlist does not report its own suspicions, so State does not contain them. With the
-// settings in this package, both occur within seconds of each other.
+// memberlist does not expose its own suspicions, so the suspect state is based on missing
+// heartbeats instead. With the settings in this package, the two agree within seconds.
 //
-// Elections use closed connections instead (package raftnode). Start reading at
+// Elections rely on closed connections instead of gossip (see package raftnode). Start reading at
 // Gossip.Run, then view.
 package gossip

@@ -21,9 +21,9 @@ import (
 	"github.com/wiber/wiber/timesvc/loglimit"
 )
 
-// The intervals of gossip. A node that stops without leaving is suspect after 3 to 4 s. It is
-// dead 6 s after a failed probe, which takes another 1 to 5 s. Shorter times cause false
-// alarms on busy machines, where a process may wait 200 ms for the CPU.
+// Gossip timing. A node that stops without leaving becomes suspect after 3 to 4 s. A probe of it
+// fails after 1 to 5 s, and it is declared dead 6 s after that. Shorter times cause false alarms on
+// busy machines, where a process may wait 200 ms for the CPU.
 const (
 	heartbeatInterval = time.Second
 	suspectAfter      = 3 * time.Second
@@ -36,8 +36,8 @@ const (
 type Options struct {
 	Node    string            // this node's name
 	Cluster string            // the cluster's id
-	Key     [32]byte          // derived from the installation's key for the cluster and for gossip
-	Self    netip.AddrPort    // this node's peer port, as the others reach it
+	Key     [32]byte          // the cluster's gossip key, derived from the installation's key
+	Self    netip.AddrPort    // the address at which other nodes reach this node's peer port
 	Peers   map[string]string // peer ports of the other nodes: name -> host:port
 	// Meta returns the content of the next heartbeat. It is called from one goroutine.
 	Meta func() Meta
@@ -91,8 +91,8 @@ func New(o Options) (*Gossip, error) {
 	c.AwarenessMaxMultiplier = 3
 	c.SuspicionMult, c.SuspicionMaxTimeoutMult = 6, 1
 	c.PushPullInterval = 10 * time.Second
-	// Each heartbeat is sent in four rounds. With two, some would not reach a node whose link to the
-	// sender is broken, because memberlist chooses the receivers at random.
+	// Each heartbeat is sent in four rounds. memberlist picks the receivers at random, so with two
+	// rounds, some heartbeats would miss a node whose direct link to the sender is broken.
 	c.GossipInterval, c.GossipNodes, c.RetransmitMult = heartbeatInterval/4, 3, 4
 	c.GossipToTheDeadTime = time.Minute
 	list, err := memberlist.Create(c)
@@ -117,8 +117,8 @@ func (g *Gossip) Members() []Member { return g.view.list() }
 // normally.
 var ErrLeave = errors.New("gossip: the node is leaving")
 
-// Connected sets the incarnation of a connected node. Its messages are accepted even if an
-// earlier one had a higher incarnation.
+// Connected records the incarnation of a node that has connected. Messages with that incarnation
+// are accepted even if an earlier message had a higher one.
 func (g *Gossip) Connected(node string, incarnation uint64) { g.view.connected(node, incarnation) }
 
 // Dropped returns the number of packets that were dropped because the queue was full.
@@ -166,8 +166,8 @@ func (g *Gossip) every(ctx context.Context, d time.Duration, f func()) {
 	}
 }
 
-// joinLoop contacts nodes that are not part of the gossip, after a start or a network
-// partition, and exchanges the state with them.
+// joinLoop periodically contacts the nodes that are missing from the gossip, for example after a
+// start or a network partition, and exchanges state with them.
 func (g *Gossip) joinLoop(ctx context.Context) {
 	g.join()
 	g.every(ctx, joinInterval, g.join)
@@ -180,7 +180,7 @@ func (g *Gossip) join() {
 	}
 }
 
-// nextMeta creates the next Meta.
+// nextMeta updates this node's Meta for the next heartbeat.
 func (g *Gossip) nextMeta(leaving bool) {
 	m := g.o.Meta().clone()
 	g.mu.Lock()
@@ -201,7 +201,7 @@ func (g *Gossip) sendHeartbeat() {
 	_ = g.list.UpdateNode(heartbeatInterval / 2) // the next heartbeat replaces one that was not sent
 }
 
-// farewell notifies each node that this one is stopping, over a connection. memberlist's own
+// farewell tells each peer, over a direct connection, that this node is stopping. memberlist's own
 // Leave would take two rounds of gossip.
 func (g *Gossip) farewell() {
 	g.nextMeta(true)
@@ -225,7 +225,7 @@ func (g *Gossip) farewell() {
 	wg.Wait()
 }
 
-// heardFarewell processes a message of farewell.
+// heardFarewell processes a peer's farewell message.
 func (g *Gossip) heardFarewell(b []byte) {
 	if len(b) == 0 || len(b) <= int(b[0]) {
 		return
@@ -303,8 +303,8 @@ func (c callbacks) NotifyAlive(n *memberlist.Node) error {
 	return nil
 }
 
-// logWriter logs memberlist's messages. They are logged as debug, except for those about
-// senders with another key or another cluster's label.
+// logWriter forwards memberlist's log output at debug level. Messages about senders with a
+// different key or cluster label are logged as warnings.
 type logWriter struct{ g *Gossip }
 
 var foreign = []string{"Decrypt packet failed", "unacceptable label", "failed to receive", "Conflicting address", "not a node of this cluster"}

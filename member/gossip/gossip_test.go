@@ -24,7 +24,7 @@ type world struct {
 	log *lines
 	// starts is the number of started nodes, and the incarnation of the last one.
 	starts uint64
-	// packets and bytes were sent in total.
+	// packets and bytes count all traffic sent.
 	packets, bytes int
 	mu             sync.Mutex // guards the fields below
 	nodes          map[string]*host
@@ -76,7 +76,7 @@ func (w *world) others(name string) map[string]string {
 	return peers
 }
 
-func (w *world) lost(from, to string) bool { // under mu
+func (w *world) lost(from, to string) bool { // the caller holds mu
 	h := w.nodes[to]
 	return h == nil || h.paused || w.nodes[from] != nil && w.nodes[from].paused || w.cut(from, to)
 }

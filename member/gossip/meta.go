@@ -11,11 +11,11 @@ import (
 // Meta is what a node reports about itself.
 type Meta struct {
 	Heartbeat   uint64 // increases with each heartbeat of an incarnation
-	Incarnation uint64 // start number of the node's folder, and random bits
+	Incarnation uint64 // the node's start number; see member.Start
 	Leaving     bool   // the node is stopping
-	Leader      bool   // it leads at least one group
-	// Leads are the groups that it leads: 0 is the catalogue, s + 1 data shard s. Only the
-	// first maxLeads are sent.
+	Leader      bool   // the node leads at least one group
+	// Leads lists the groups that the node leads: 0 is the catalogue, and s + 1 is data shard s.
+	// Only the first maxLeads are sent.
 	Leads []uint32
 	// The address for clients and browsers. A host that is too long is omitted.
 	Host                 string
@@ -36,8 +36,8 @@ const (
 
 var errMeta = errors.New("gossip: malformed metadata")
 
-// metaHead is the first part of an encoded Meta (docs/format/gossip.md). The host and the led
-// groups follow, each with its length in front.
+// metaHead is the first part of an encoded Meta (docs/format/gossip.md). It is followed by Host and
+// Leads, each prefixed with its length.
 type metaHead struct {
 	Version, Flags         uint8
 	Heartbeat, Incarnation uint64
@@ -45,7 +45,7 @@ type metaHead struct {
 	ClientPort, HTTPPort   uint16
 }
 
-// encode returns m in at most metaBytes.
+// encode returns the encoding of m, which is at most metaBytes long.
 func (m *Meta) encode() []byte {
 	h := metaHead{Version: metaVersion, Heartbeat: m.Heartbeat, Incarnation: m.Incarnation, CPUMillis: m.CPUMillis,
 		ClientPort: m.ClientPort, HTTPPort: m.HTTPPort}
@@ -87,8 +87,8 @@ func decodeMeta(b []byte) (Meta, error) {
 	return m, nil
 }
 
-// cutBytes returns the items at the start of b, whose number is in the first byte, and the rest of
-// b.
+// cutBytes splits a list off the start of b. The first byte is the number of items, which must not
+// exceed most, and each item is size bytes long.
 func cutBytes(b []byte, most, size int) (items, rest []byte, ok bool) {
 	if len(b) == 0 || int(b[0]) > most || len(b) <= int(b[0])*size {
 		return nil, nil, false
@@ -97,15 +97,15 @@ func cutBytes(b []byte, most, size int) (items, rest []byte, ok bool) {
 	return b[1:end], b[end:], true
 }
 
-// Maximum differences between two messages of a node: a million starts, counted in the upper
-// half of an incarnation, and heartbeats of a century. Without these limits, one message with
-// an extreme number would make all later ones look outdated.
+// These constants limit how far a node's message may be ahead of its previous one: a million starts
+// (the upper half of an incarnation), or a century of heartbeats. Without the limits, one message
+// with an extreme number would make all later ones look outdated.
 const (
 	maxStartsMissed     = 1 << 20
 	maxHeartbeatsMissed = 1 << 32
 )
 
-// follows reports whether m may be newer than o or the same message.
+// follows reports whether m is the same message as o or a plausible successor.
 func (m *Meta) follows(o *Meta) bool {
 	if o.Heartbeat == 0 {
 		return true // no message yet

@@ -32,7 +32,7 @@ type transport struct {
 	packetc chan *memberlist.Packet
 	streamc chan net.Conn
 	streams atomic.Int32
-	dropped atomic.Uint64 // because the queue was full
+	dropped atomic.Uint64 // packets dropped because the queue was full
 
 	mu   sync.Mutex // guards done
 	done bool
@@ -71,7 +71,7 @@ func (t *transport) stream(c net.Conn) {
 	}
 }
 
-// stream is an incoming connection with a limited number of bytes.
+// stream is an incoming connection from which at most maxStream bytes can be read.
 type stream struct {
 	net.Conn
 	t    *transport

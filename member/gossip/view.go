@@ -27,8 +27,8 @@ type Member struct {
 	Meta  Meta      // last report of the node; zero if there was none
 }
 
-// view derives the states of nodes from their messages. It contains the nodes of the cluster
-// from the start, and ignores others.
+// view derives the states of nodes from their messages. It tracks a fixed set of nodes, and ignores
+// all others.
 //
 // heard and gone are called by memberlist's goroutines, tick by Gossip's.
 type view struct {
@@ -69,14 +69,14 @@ func (v *view) heard(node string, meta *Meta, wall time.Time, mono time.Duration
 		return nil
 	}
 	if meta != nil && !meta.follows(&s.Meta) && (meta.Incarnation != s.connected || meta.Incarnation == s.Meta.Incarnation) {
-		return nil // outdated and forwarded, or forged
+		return nil // the message is outdated or forged
 	}
 	s.heard = mono
 	to := Alive
 	if meta != nil {
 		s.Meta = meta.clone()
 	} else if s.State == Left || s.State == Unknown {
-		return nil // response to a probe from before the node left; a heartbeat will follow if it is back
+		return nil // a probe response alone does not revive the node; wait for a heartbeat
 	}
 	if s.Meta.Leaving {
 		to = Left
@@ -107,8 +107,8 @@ func (v *view) gone(node string, wall time.Time) *change {
 	return s.turn(Dead, wall)
 }
 
-// tick marks nodes without a recent message as suspect. If this process or machine was paused
-// itself, all nodes get the full time again.
+// tick marks nodes without a recent message as suspect. If this process was itself paused, tick
+// restarts the timeout of every node instead.
 func (v *view) tick(wall time.Time, mono time.Duration) (changes []change) {
 	v.mu.Lock()
 	defer v.mu.Unlock()

@@ -19,17 +19,16 @@ import (
 	"github.com/wiber/wiber/topics/wire"
 )
 
-// checks observes a run, and keeps the first violation. What it knows about each node is in
-// node.record.
+// checks observes a run and records the first violation. Its per-node data is in node.record.
 type checks struct {
 	w         *world
 	violation error
 
 	leaders map[termKey]leader
-	entries map[indexKey]*entry        // the applied ones
-	content map[topics.Stream][]string // by offset: the message that a node has returned
+	entries map[indexKey]*entry        // entries that some node has applied
+	content map[topics.Stream][]string // the payloads that nodes have returned, by offset
 	acked   map[topics.Stream]position // the end of the acknowledged messages
-	sent    map[requestsKey]uint64     // the highest number of the sent requests
+	sent    map[requestsKey]uint64     // the highest sequence number sent
 }
 
 type (
@@ -47,7 +46,7 @@ type (
 	}
 	leader struct {
 		n          *node
-		rightClock bool // at its start
+		rightClock bool // the node's clock was correct when it started
 	}
 	entry struct {
 		term  uint64
@@ -56,7 +55,8 @@ type (
 	}
 	vote     struct{ term, to uint64 }
 	position struct{ next, index uint64 }
-	// closed is a closed timestamp of a node, and the last one that it had applied by then.
+	// closed is a closed timestamp that a node reported, with the last timestamp that the node had
+	// applied at the time.
 	closed struct{ term, ts, applied uint64 }
 )
 
@@ -184,12 +184,12 @@ func (c *checks) recoveredEntries(n *node, id int, g *wal.Group, last uint64) bo
 		}
 	}
 	synced := n.durable[id]
-	n.durable[id] = terms // they may include a write whose end the node did not see
+	n.durable[id] = terms // may include a write that completed as the node crashed
 	if base := int(g.Base()); base > 0 && (len(synced) < base || synced[base-1] != terms[base-1]) {
-		return true // a snapshot has replaced a log without its last entry
+		return true // a snapshot replaced the log, which lacked the snapshot's last entry
 	}
 	if len(synced) > len(terms) {
-		// The log may be shorter if that write replaced entries by those of a later leader.
+		// The log may be shorter if that write overwrote entries with those of a later leader.
 		if last == 0 || terms[last-1] <= synced[last-1] {
 			c.fail("%s lost synced entries of group %d: the log ends at %d, and %d were synced", n.name, id, last, len(synced))
 			return false
@@ -205,9 +205,10 @@ func (c *checks) recoveredEntries(n *node, id int, g *wal.Group, last uint64) bo
 	return true
 }
 
-// applying checks committed entries before a node applies them. All nodes must apply the same ones,
-// with timestamps above those that the node has reported as closed. A leader whose clock is right
-// must not assign timestamps in the future, even if it has received wrong ones.
+// applying checks committed entries before a node applies them. All nodes must apply the same
+// entries, and their timestamps must be above those that the node has reported as closed. A leader
+// with a correct clock must not assign timestamps in the future, even if it has received wrong
+// ones.
 func (c *checks) applying(n *node, a raftnode.Apply) {
 	closed, last := n.closed[a.Group], n.engine.LastStamp(a.Group).TS
 	latest := uint64(truth(c.w.now + max(c.w.middle(), c.w.wrong) + 2*time.Second))
@@ -231,11 +232,12 @@ func (c *checks) applying(n *node, a raftnode.Apply) {
 	}
 }
 
-// manyEntries is the number of missing entries from which a start counts as a late catch-up.
+// manyEntries is how many entries a node must be missing at startup for the report to count it as
+// far behind.
 const manyEntries = 30
 
 // applied checks that all replicas have the same state after the same entry (D5), and that the
-// entries that it reports as synced are on disk.
+// entries that n reports as synced really are on disk.
 func (c *checks) applied(n *node, group raftnode.GroupID) {
 	if n.altered != nil {
 		return
@@ -426,8 +428,8 @@ func (c *checks) refused(n *node, err error) {
 	c.fail("%s is refused: %v", n.name, err)
 }
 
-// joined checks that a node whose folder was erased does not join under its previous raft id, with which
-// it may have voted (D6).
+// joined checks that a node whose folder was erased does not rejoin under its previous raft id,
+// because it may have voted with that id (D6).
 func (c *checks) joined(n *node, m *member.Membership) {
 	for _, o := range m.Nodes {
 		if o.Name == n.name && o.RaftID != n.id {
@@ -436,7 +438,7 @@ func (c *checks) joined(n *node, m *member.Membership) {
 	}
 }
 
-// replaced detects that a node whose folder was erased votes in all groups.
+// replaced marks the replacement of an erased node as complete once the node votes in all groups.
 func (c *checks) replaced(n *node) {
 	if !n.erased {
 		return

@@ -18,14 +18,14 @@ import (
 	"github.com/wiber/wiber/topics/store"
 )
 
-// alteredEntry is an entry with a different message than on the other nodes, and valid checksums.
+// alteredEntry is a log entry whose message was changed on one node. Its checksums are valid.
 type alteredEntry struct {
 	group, index uint64
-	data         []byte // on the other nodes
+	data         []byte // the original data
 }
 
-// diverge changes a message in a node's log. The node must stop when it can compare itself with a
-// majority (D5). Then the message is restored.
+// diverge changes a message in a node's log. The node must stop as soon as it can compare its state
+// with a majority (D5). The original message is then restored.
 func (m nemesis) diverge(n *node) {
 	altered := slices.ContainsFunc(m.nodes, func(o *node) bool { return o.altered != nil })
 	if len(m.nodes) < 3 || altered || !n.up || n.engine == nil {
@@ -56,8 +56,8 @@ func (m nemesis) diverge(n *node) {
 	m.restart(n)
 }
 
-// syncedByAll returns the last committed entry of a group that all nodes have synced, so that they
-// do not receive it from the node with the changed message.
+// syncedByAll returns the last committed entry of a group that all nodes have synced. Changing an
+// entry up to that index is safe, because n will not send it to another node.
 func (m nemesis) syncedByAll(n *node, group uint64) uint64 {
 	last := n.engine.Status()[group].Commit
 	ours := n.durable[group]
@@ -71,8 +71,8 @@ func (m nemesis) syncedByAll(n *node, group uint64) uint64 {
 	return last
 }
 
-// expose ends the leader of the group until the damaged node has stopped, because the replicas
-// compare their states at the start of each term.
+// expose repeatedly kills the group's leader until the damaged node has stopped. This forces new
+// terms, and replicas compare their states at the start of each term.
 func (m nemesis) expose(n *node) {
 	if n.altered == nil {
 		return
@@ -106,8 +106,8 @@ func (m nemesis) stopped(n *node, err error) {
 	m.restart(n)
 }
 
-// rewrite replaces the disk of a node that is down. The new one has the same identity and log
-// entries, whose data is changed by change, and no checkpoints.
+// rewrite replaces the disk of a node that is down. The new disk has the same identity and log
+// entries, but no checkpoints. The data of each entry is passed through change.
 func (m nemesis) rewrite(n *node, change func(group, index uint64, data []byte) []byte) {
 	disk := emptyDisk(m.world)
 	err := copyIdentity(disk, n.disk)

@@ -7,13 +7,15 @@
 //
 //	make sim SEED=n
 //
-// A run has two phases: first faults, then none, so that all nodes must come to rest in the same
-// state. The checks are in checks.go. Among others: at most one leader per term; no lost vote;
-// equal chain hashes at equal indexes (D5); acknowledged messages are in the synced logs of a
-// majority (D1), and stored once at their offset; reads return what was acknowledged before.
+// A run has two phases. Faults are injected in the first. In the second they stop, and all nodes
+// must converge to the same state. The checks are in checks.go. They include: each term has at most
+// one leader; no vote is lost; chain hashes are equal at equal indexes (D5); an acknowledged
+// message is in the synced logs of a majority (D1) and is stored exactly once, at its offset; and a
+// read returns everything that was acknowledged before it.
 //
 // Some nodes start with a wrong clock, which must not affect the others. In some runs, all clocks
-// are wrong by hours, and are corrected one by one: no id may be forgotten when the time jumps.
+// are wrong by hours and are corrected one by one. No message id may be forgotten when the time
+// jumps.
 //
 // Tests with planted bugs (member/sim/planted) show that the checks work: each bug must be found
 // within 40 seeds.

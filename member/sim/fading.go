@@ -12,8 +12,8 @@ import (
 	"github.com/wiber/wiber/topics/wire"
 )
 
-// fading contains clients of topics whose messages expire soon. A message must not be missing as
-// long as the retention of its topic keeps it, whatever the clocks show.
+// fading is a workload for topics with a short retention. It checks that no message disappears
+// before its retention ends, whatever the clocks show.
 type fading struct {
 	w      *world
 	topics []*fadingTopic
@@ -141,8 +141,8 @@ func (f *fading) checkTopic(n *node, t *fadingTopic) {
 	}
 }
 
-// checkCheckpoint checks that a node that has just started has all messages of its checkpoint, although
-// they may have expired since (D7).
+// checkCheckpoint checks that a node that has just started can read all messages in its checkpoint,
+// including those that have expired since (D7).
 func (f *fading) checkCheckpoint(n *node) {
 	for _, t := range f.topics {
 		if topic, ok := n.engine.Topic(t.name); ok && n.original == nil {

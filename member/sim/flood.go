@@ -11,9 +11,9 @@ import (
 	"github.com/wiber/wiber/topics/wire"
 )
 
-// flood is a client that fills the shards' tables of ids and producers, with ids whose dedupWindow
-// is very short, and with names that are used once. The ids of the other clients must still be
-// known for their whole dedupWindow, and no publish may be refused because a table is full.
+// flood is a client that fills the shards' tables of ids and producers. It uses ids with a very
+// short dedupWindow, and producer names that appear only once. The other clients' ids must still be
+// remembered for their whole dedupWindow, and no publish may be refused because a table is full.
 type flood struct {
 	w    *world
 	made int // number of ids
@@ -21,14 +21,14 @@ type flood struct {
 
 const (
 	floodTopic = "flood"
-	// floodedIDs is the size of a shard's table for each second of the run. The other clients use
-	// about 23 ids a second, and together with the flood about 100.
+	// floodedIDs is the capacity of a shard's table per second of the run. The other clients use
+	// about 23 ids a second, and the flood raises that to about 100.
 	floodedIDs = 40
-	// floodedAtOnce is added to the size, for the ids of one second: shards forget ids by whole
-	// seconds, and after an election many requests arrive at once.
+	// floodedAtOnce is extra capacity for the ids of a single second. Shards forget ids in whole
+	// seconds, and many requests arrive at once after an election.
 	floodedAtOnce = 400
-	// floodedPace is the factor by which the other clients are slower, so that a small flood fills
-	// the table.
+	// floodedPace is the factor by which other clients with ids are slowed down, so that a small
+	// flood is enough to fill the table.
 	floodedPace = 6
 )
 
@@ -49,7 +49,7 @@ func (f *flood) run() {
 	for i := range uint32(10) {
 		number := f.made
 		if f.w.chance(0.2) {
-			number = f.w.rnd.IntN(f.made + 1) // a repetition, which may be forgotten
+			number = f.w.rnd.IntN(f.made + 1) // repeat an id, which may have been forgotten
 		} else {
 			f.made++
 		}

@@ -8,8 +8,8 @@ import (
 	"github.com/wiber/wiber/topics"
 )
 
-// forge sends impossible numbers to a node, as a defective node may do. They must have no effect:
-// in the log, they would stop a group or block a node permanently.
+// forge sends impossible numbers to a node, as a faulty peer might. They must have no effect. If
+// they reached the log, they would stop a group or block a node permanently.
 func (m nemesis) forge(n *node) {
 	o := m.nodes[m.rnd.IntN(len(m.nodes))]
 	if o == n || !n.up || n.paused || n.engine == nil || o.identity().Member == nil {

@@ -10,8 +10,8 @@ import (
 	"github.com/wiber/wiber/raftnode/vfs/vfstest"
 )
 
-// fill fills a node's disk for some time: either no bytes are free, or no files can be created, so that
-// the reserve is of no use.
+// fill makes a node's disk full for some time. Either no bytes are free, or no files can be
+// created. In the second case the reserve does not help.
 func (m nemesis) fill(n *node) {
 	if !n.up || n.limited() {
 		return
@@ -42,7 +42,7 @@ func (n *node) limit() {
 
 func (n *node) limited() bool { return n.full || n.space != nil }
 
-// free ends the time in which a node's disk is full.
+// free removes the limits from a node's disk.
 func (n *node) free() {
 	if n.full, n.space = false, nil; n.faults != nil {
 		n.faults.Clear()
@@ -50,11 +50,11 @@ func (n *node) free() {
 	}
 }
 
-// noSpace reports whether an error is that of the node's full disk.
+// noSpace reports whether err was caused by the node's full disk.
 func (n *node) noSpace(err error) bool { return n.limited() && errors.Is(err, syscall.ENOSPC) }
 
-// readOnly starts a node whose normal start has failed because its disk is full. It has to apply the
-// same entries as the others, and returns its messages.
+// readOnly starts a node in read-only mode after its normal start failed on a full disk. The node
+// must apply the same entries as the others, and serve local reads.
 func (n *node) readOnly() error {
 	o := n.w.logOptions(n.random())
 	o.ReadOnly = true

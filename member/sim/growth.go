@@ -21,11 +21,11 @@ type growth struct {
 	acked  []*order
 }
 
-// period is the time of the first and the last message of a key with a number of partitions.
+// period holds the times of the first and last write of a key under one partition count.
 type period struct{ first, last time.Duration }
 
-// order is a message with a key and an id. It is sent until it is acknowledged, and sometimes
-// again.
+// order is a message with a key and an id. It is retried until it is acknowledged, and is sometimes
+// sent again afterwards.
 type order struct {
 	g       *growth
 	key     uint32
@@ -84,7 +84,7 @@ func (g *growth) publish() {
 	o.send()
 }
 
-// send publishes the order through a random node, and again if there is no result.
+// send publishes the order through a random node, and retries if there is no result.
 func (o *order) send() {
 	o.tries++
 	s := &try{o: o, n: o.g.w.work.anyNode(), number: o.tries}
@@ -141,7 +141,8 @@ func (s *try) Complete(r wire.Receipt, err error) {
 	o.acked, o.receipt = true, r
 }
 
-// written records a message of a key whose partition was chosen from a number of partitions.
+// written records a write of a key under a partition count, and checks that the key was not being
+// written to another partition at the same time.
 func (g *growth) written(key, partitions uint32, at time.Duration) {
 	if g.writes[key] == nil {
 		g.writes[key] = map[uint32]*period{}

@@ -27,7 +27,7 @@ func TestClusterWorksWithABrokenLink(t *testing.T) {
 			w.until(cut, func() bool { return false })
 			w.net.Cut(a, b)
 			w.net.Cut(b, a)
-			var longest time.Duration // without a leader, or for a publish
+			var longest time.Duration // the longest wait for a leader or a publish
 			since := map[any]time.Duration{}
 			waits := func(what any, waiting bool) {
 				if !waiting {

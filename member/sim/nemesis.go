@@ -15,10 +15,11 @@ import (
 // nemesis causes faults.
 type nemesis struct{ *world }
 
-// faults is the number of cases in act. Some faults have several.
+// faults is the number of case values in act. Some faults have several values, to make them more
+// frequent.
 const faults = 32
 
-// act periodically causes a random fault. None is repeated before all others have occurred, so that
+// act periodically injects a random fault. It goes through the faults in shuffled rounds, so that
 // rare ones also occur in short runs.
 func (m nemesis) act() {
 	w := m.world
@@ -119,7 +120,7 @@ func (m nemesis) act() {
 	}
 }
 
-// crash ends a node, and restarts it later.
+// crash stops a node by calling how, and restarts it later.
 func (m nemesis) crash(n *node, how func()) {
 	if !n.up {
 		return
@@ -163,8 +164,8 @@ func (m nemesis) afterVote(n *node) {
 	}
 }
 
-// afterClosed may turn a leader off when its closed timestamp has arrived, so that the next leader
-// has to keep to it.
+// afterClosed may turn a leader off just after its closed timestamp has been delivered, to check
+// that the next leader honours the timestamp.
 func (m nemesis) afterClosed(n *node) {
 	if !m.calm && m.chance(0.02) {
 		n.after(500*time.Microsecond, func() { m.crash(n, n.powerCut) })
@@ -250,7 +251,7 @@ func (m nemesis) loseTail(disk *vfstest.Mem, _ string, _ int64) error {
 	return nil
 }
 
-// syncedByte returns the position of a random byte in a log that was certainly synced.
+// syncedByte returns the position of a random log byte that is known to be synced.
 func (m nemesis) syncedByte(n *node) (file string, off int64, ok bool) {
 	log, err := m.openLog(n.disk.Crash(), n.name)
 	if err != nil {
@@ -284,7 +285,7 @@ func (m nemesis) erase(n *node) {
 	m.count("erased folders")
 	n.erased, n.lost = true, synced
 	n.start()
-	// The others need their files now.
+	// Damage or fill some disks now, while the new replica depends on the other nodes' files.
 	for _, o := range m.nodes {
 		fault := []func(*node){m.rot, m.fill, func(*node) {}}[m.rnd.IntN(3)]
 		m.after(m.between(0, 300*time.Millisecond), func() {
@@ -314,7 +315,7 @@ func (m nemesis) heal() {
 	m.restartAll()
 }
 
-// restartAll restarts nodes that are down until the end of the run.
+// restartAll starts the nodes that are down, and keeps doing so until the run ends.
 func (m nemesis) restartAll() {
 	for _, n := range m.nodes {
 		if !n.up {

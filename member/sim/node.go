@@ -41,23 +41,24 @@ type node struct {
 	space   func() int64  // returns the free bytes of the disk; nil: unlimited
 	backup  *backup
 	forge   func(transport.Message) // if set, processes the next raft message instead of the engine
-	// replaced is true while another process runs as this node, on its backup. original is the node
-	// that such a process replaces.
+	// replaced is true while a copy of this node runs on its backup. In that copy, original points
+	// to the real node.
 	replaced bool
 	original *node
 	record
 
-	// The process. life changes at each start and end; events of earlier lives are ignored.
+	// The process. life is incremented at each start and exit, so that events from an earlier
+	// process can be ignored.
 	life     uint64
 	born     time.Duration  // time of the start
-	drift    int64          // of the raw clock, in parts per million
-	wall     time.Duration  // error of the reference time before synced
-	synced   time.Duration  // when the clocks of the others are known
-	faults   *vfstest.Fault // in front of disk
+	drift    int64          // drift of the raw clock, in parts per million
+	wall     time.Duration  // error of the reference time until the clock is synchronised
+	synced   time.Duration  // when the clock becomes synchronised
+	faults   *vfstest.Fault // wraps disk to inject faults
 	folder   *member.Folder // available until the next start
 	up       bool
 	paused   bool     // stopped with SIGSTOP
-	kept     []func() // events during the pause
+	kept     []func() // events deferred during a pause
 	boot     *member.Bootstrap
 	engine   *member.Engine
 	log      *wal.WAL
@@ -65,9 +66,9 @@ type node struct {
 	woken    bool
 	held     bool
 	applyAt  []time.Duration // when each group's apply loop is idle
-	holds    time.Duration   // the catalogue applies nothing until then
+	holds    time.Duration   // the catalogue applies nothing until this time
 	appends  uint64
-	settleAt time.Duration // of the next step of the settle loop
+	settleAt time.Duration // time of the settle loop's next step
 }
 
 // record is what the checks know about a node. It survives the process.
@@ -76,13 +77,13 @@ type record struct {
 	durable [][]uint64    // the terms of the synced entries of each group, from index 1
 	closed  []closed      // the closed timestamps of each group since the last start
 	behind  uint64        // number of entries that were missing at the last start
-	damaged bool          // the log is damaged, and the node must not start
+	damaged bool          // the log is damaged, so the node must refuse to start
 	erased  bool          // the folder was erased, and the new replica does not vote in all groups yet
-	lost    [][]uint64    // what the erased folder had synced, like durable
-	altered *alteredEntry // an entry that differs from that of the others; the node must notice it
+	lost    [][]uint64    // the value of durable before the folder was erased
+	altered *alteredEntry // an entry that differs from the other nodes' copy; the node must notice it
 	rotten  *rot          // a damaged file; the node must find it
 	wounded *wound        // a damaged file; the node must repair it
-	cured   []string      // files that were damaged in this process
+	cured   []string      // files that were damaged and restored during this process
 }
 
 func newNode(w *world, name string, id uint64, disk *vfstest.Mem) *node {
@@ -101,8 +102,8 @@ func emptyDisk(w *world) *vfstest.Mem {
 	return disk
 }
 
-// do returns a function that runs f in the node's process, if that still runs. During a pause, f is
-// kept until the process continues.
+// do returns a function that runs f, unless the node's current process has exited by then. If the
+// process is paused, f is deferred until it resumes.
 func (n *node) do(f func()) func() {
 	life := n.life
 	return func() {
@@ -270,7 +271,7 @@ func (n *node) recover() error {
 	n.w.fading.checkCheckpoint(n)
 	n.link = n.w.net.Attach(n.id, uint64(n.identity().Start), n.receiver())
 	if n.link.Greet(); n.engine == nil {
-		return nil // the peers have refused it
+		return nil // the peers have refused this node
 	}
 	n.applyAt = make([]time.Duration, n.w.o.Shards+1)
 	n.w.note(1, n.id, n.life)
@@ -303,8 +304,8 @@ func (n *node) openFailed(err error) {
 	n.die()
 }
 
-// reference returns the node's reference time and its eps, in microseconds. Until the clocks of the
-// others are known, that is the time of its own clock.
+// reference returns the node's reference time and its eps, in microseconds. Until the node is
+// synchronised, it returns the time of the node's own clock.
 func (n *node) reference() (us, eps int64) {
 	if n.w.now < n.synced {
 		return truth(n.w.now + n.machine + n.wall + n.skew), timesvc.Unsynchronised
@@ -322,7 +323,7 @@ func (n *node) raw() (elapsed time.Duration, epoch uint32) {
 	return d + d*time.Duration(n.drift)/1_000_000, 0
 }
 
-// truth returns the real time in microseconds at a time of the run.
+// truth converts a time since the start of the run to the true Unix time in microseconds.
 func truth(at time.Duration) int64 {
 	return time.Date(2026, 1, 1, 0, 0, 0, 0, time.UTC).Add(at).UnixMicro()
 }
@@ -364,8 +365,8 @@ func (n *node) tick() {
 	n.after(tickEvery, n.tick)
 }
 
-// awaitClosed waits for a closed timestamp of a shard, as a subscriber does. The node must keep to
-// what it has reported before and after.
+// awaitClosed waits for a closed timestamp of a shard, as a subscriber does. It records the node's
+// closed timestamp before and after the wait, so that the checks can verify it is honoured.
 func (n *node) awaitClosed() {
 	if n.w.o.Shards == 0 || !n.w.chance(0.5) {
 		return
@@ -461,7 +462,7 @@ func (n *node) publish(p *backend.Publish, value string) {
 	n.wake()
 }
 
-// putTopic creates or changes a topic. There may be no answer.
+// putTopic creates or changes a topic, and ignores the result.
 func (n *node) putTopic(name string, spec topics.Spec, annotations ...topics.Annotation) {
 	n.engine.Change(topics.NewPut(topics.TopicChange{Name: name, Spec: spec, SetAnnotations: len(annotations) > 0, Annotations: annotations}), time.Second, func(topics.Result, error) {})
 	n.wake()
@@ -478,7 +479,7 @@ func (n *node) apply(a raftnode.Apply) {
 	n.wake()
 }
 
-// fatal ends the process after a failure of its disk (D3). There must not be other errors.
+// fatal stops the process after a disk failure (D3). Any other error is a violation.
 func (n *node) fatal(what string, err error) {
 	switch {
 	case errors.Is(err, vfstest.ErrPowerOff):
@@ -525,7 +526,7 @@ func (n *node) powerCut() {
 	n.disk = n.disk.Crash()
 }
 
-// resume ends a pause, and runs the events that were kept.
+// resume ends a pause, and runs the deferred events.
 func (n *node) resume() {
 	if !n.paused {
 		return
@@ -574,7 +575,7 @@ func (w *world) byName(name string) *node {
 
 func (w *world) newID() string { return fmt.Sprintf("%016x%016x", w.rnd.Uint64(), w.rnd.Uint64()) }
 
-// diskDelay returns the duration of an append. A few take long.
+// diskDelay returns a random duration for an append. A few appends are slow.
 func (w *world) diskDelay() time.Duration {
 	if !w.calm && w.chance(0.01) {
 		return w.between(10*time.Millisecond, 200*time.Millisecond)

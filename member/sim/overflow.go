@@ -11,8 +11,9 @@ import (
 	"github.com/wiber/wiber/topics/wire"
 )
 
-// overflow ends a run: all nodes share a disk, which becomes full while a client publishes. After the
-// topic is deleted, or its retention is lowered, all nodes must have space again.
+// overflow is an optional last phase of a run. All nodes share a disk, which fills up while a
+// client publishes. After the topic is deleted or its retention is lowered, all nodes must have
+// space again.
 func overflow(w *world) {
 	b := &ballast{w: w, topic: "ballast"}
 	b.await("the ballast is stored", func() bool { return b.stored >= ballastMessages })
@@ -64,7 +65,7 @@ const (
 // ballast is a client that publishes large messages.
 type ballast struct {
 	w               *world
-	topic           string // "": it publishes nothing
+	topic           string // if empty, nothing is published
 	stored, refused int
 }
 

@@ -9,8 +9,8 @@ import (
 	"github.com/wiber/wiber/member/sim/planted"
 )
 
-// This test exists only in builds with a planted bug, which TestPlantedBugsAreFound creates: the
-// simulation must find the bug within 40 seeds.
+// The simulation must find the planted bug within 40 seeds. This test exists only in the builds
+// that TestPlantedBugsAreFound creates.
 func TestPlantedBugIsFound(t *testing.T) {
 	const seeds = 40
 	for seed := uint64(1); seed <= seeds; seed++ {

@@ -8,8 +8,8 @@ import (
 	"github.com/wiber/wiber/topics/wire"
 )
 
-// restart replaces a publisher with another one of the same name, while messages of the first one
-// may still be on their way. The new one asks which messages are stored, and then sends different
+// restart replaces a publisher with a new one of the same name, while the old one's messages may
+// still be in flight. The new publisher asks which messages are stored, and then sends different
 // ones.
 func (p *publisher) restart() {
 	defer p.w.after(p.w.between(2*time.Second, 12*time.Second), p.restart)
@@ -69,8 +69,8 @@ func (p *publisher) begin(epoch, next uint64) {
 	p.send()
 }
 
-// forged checks that a different message with a known id or number is refused. If the first message
-// cannot be read, there is a receipt without an offset instead.
+// forged checks that a different message with a known id or sequence number is refused. If the
+// original message cannot be read, a receipt without an offset is allowed instead.
 func (c *checks) forged(a *attempt, r wire.Receipt, err error) {
 	var e *wire.Error
 	switch {

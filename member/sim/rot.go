@@ -15,7 +15,7 @@ import (
 // scrubInterval is the time in which a node checks all of its files for damage.
 const scrubInterval = 2 * time.Second
 
-// rot is a flipped bit in a file that a running node has completed. The node must find it.
+// rot is a flipped bit in an immutable file of a running node. The node must find it.
 type rot struct {
 	file string // in the node's folder
 	off  int64
@@ -33,12 +33,12 @@ func (m nemesis) rot(n *node) {
 	for _, f := range files {
 		names = append(names, f.Name)
 	}
-	// All entries of a segment with an index file were applied, so this node needs them only for readers
-	// and for other nodes.
-	state := m.chance(0.3) // there are more state files than others
+	// Damage only segments that have an index file. All of their entries are applied, so the node
+	// needs them only for readers and for other nodes.
+	state := m.chance(0.3) // pick the kind first, because state files outnumber the others
 	files = slices.DeleteFunc(files, func(f member.ScrubFile) bool {
 		if m.reclaims && strings.HasSuffix(f.Name, ".idx") {
-			return true // it would be set aside for good; see wound
+			return true // the file would be set aside permanently; wound covers this case
 		}
 		segment, ok := strings.CutSuffix(f.Name, ".wal")
 		return ok && !slices.Contains(names, segment+".idx") || state != strings.HasSuffix(f.Name, ".state")
@@ -55,8 +55,8 @@ func (m nemesis) rot(n *node) {
 	n.after(time.Second, func() { m.foundRot(n, 20) })
 }
 
-// foundRot checks that a node has found the damaged file, or does so within some more seconds. It may
-// already have replaced it.
+// foundRot checks that a node finds the damaged file within the given number of seconds. The node
+// may already have replaced the file.
 func (m nemesis) foundRot(n *node, seconds int) {
 	switch {
 	case n.rotten == nil:
@@ -84,13 +84,13 @@ func (n *node) cure() {
 	if r := n.rotten; r != nil {
 		path := vfs.Join(nodeDir, r.file)
 		if n.disk.Flip(path, r.off, r.bit) != nil {
-			_ = n.disk.Flip(path+".damaged", r.off, r.bit) // or the file was replaced
+			_ = n.disk.Flip(path+".damaged", r.off, r.bit) // fails if the file was replaced, which is fine
 		}
 		n.cured, n.rotten = append(n.cured, r.file), nil
 	}
 }
 
-// scrub is the node's search for damaged files. It must not find others.
+// scrub runs the node's scrub, and checks that it reports only files that really are damaged.
 func (n *node) scrub() {
 	pause, err := n.engine.Scrub()
 	if err != nil {
@@ -105,8 +105,8 @@ func (n *node) scrub() {
 	n.after(max(pause, time.Millisecond), n.scrub)
 }
 
-// unreadable reports whether a node may refuse a read because of its damaged file, or because its
-// power has just failed.
+// unreadable reports whether err is an acceptable read error, because the node has a damaged file
+// or has just lost power.
 func (n *node) unreadable(err error) bool {
 	var e *wire.Error
 	return errors.Is(err, vfstest.ErrPowerOff) || (n.rotten != nil || n.wounded != nil) && errors.As(err, &e) && e.Code == wire.Internal

@@ -25,7 +25,7 @@ type Report struct {
 	Trace   string        // hash of all events
 	Virtual time.Duration // simulated time
 	Events  uint64
-	// Counts has the number of times that something has happened, by its name in the plural.
+	// Counts maps each kind of event, named in the plural, to the number of times it happened.
 	Counts map[string]int
 }
 

@@ -14,8 +14,9 @@ import (
 	"github.com/wiber/wiber/member/sim/planted"
 )
 
-// setting returns a number from the environment. WIBER_SIM_SEEDS seeds are run, starting with
-// WIBER_SIM_FIRST, each with WIBER_SIM_SECONDS of faults, or only WIBER_SIM_SEED.
+// setting returns a number from the environment. WIBER_SIM_SEEDS is the number of seeds to run,
+// WIBER_SIM_FIRST is the first seed, and WIBER_SIM_SECONDS is the duration of the faults.
+// WIBER_SIM_SEED selects a single seed instead.
 func setting(t *testing.T, name string, byDefault uint64) uint64 {
 	t.Helper()
 	text := os.Getenv(name)

@@ -27,9 +27,9 @@ func (m nemesis) backUp(n *node) {
 	n.backup = b
 }
 
-// restoreBackup starts a node on its backup, if another node knows that it has done more since. The
-// process must exit before it sends anything, even if it is started several times. Then the node
-// continues on its own disk.
+// restoreBackup starts a node on its backup, if a peer knows that the node has made progress since
+// the backup. The process must exit before it sends anything, even if it is started several times.
+// The node then continues on its own disk.
 func (m nemesis) restoreBackup(n *node) {
 	if m.calm || n.backup == nil || !n.up || n.engine == nil || !m.known(n) {
 		return

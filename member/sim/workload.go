@@ -12,15 +12,15 @@ import (
 	"github.com/wiber/wiber/topics/wire"
 )
 
-// workload contains the clients: publishers with numbers, with ids and with neither, readers with
-// each consistency level, and subscribers.
+// workload contains the clients. These are publishers that use sequence numbers, ids or neither,
+// readers at each consistency level, and subscribers.
 type workload struct {
 	w           *world
 	streams     []streamName
 	publishers  []*publisher
 	subscribers []*subscriber
 	outstanding []*attempt
-	stopped     bool // there are no new messages, but the others are still sent
+	stopped     bool // no new messages are created, but existing ones are still sent
 }
 
 // streamName is a partition of a topic.
@@ -41,22 +41,22 @@ const (
 // message is a message of a publisher.
 type message struct {
 	by      *publisher
-	number  uint64 // from 1
+	number  uint64 // starts at 1
 	payload string
 	id      string
 
 	acked     bool
 	receipt   wire.Receipt
 	stream    topics.Stream
-	abandoned bool // the outcome is unknown, and the message cannot be sent again without id or number
-	stored    bool // according to the response to PRODUCER
-	dropped   bool // by a publisher that was replaced; it must not be stored any more
+	abandoned bool // the outcome is unknown, and a retry is unsafe without an id or sequence number
+	stored    bool // the response to PRODUCER showed that the message is stored
+	dropped   bool // its publisher restarted without it, so it must never be stored
 	tries     int
-	flying    bool // the first attempt has no result yet
+	flying    bool // an attempt is in flight
 }
 
-// before returns the offset and the stamp that a restored message had. They are much older than those
-// of other messages.
+// before returns the original offset and stamp of a restored message. The stamp is much older than
+// those of other messages.
 func (m *message) before() *wire.Restored {
 	return &wire.Restored{Offset: m.number - 1, Stamp: wire.Stamp{TS: 10 * m.number, Eps: 3, Lamport: m.number}}
 }
@@ -91,7 +91,7 @@ type sending uint8
 
 const (
 	wanted   sending = iota
-	repeated         // an acknowledged message
+	repeated         // an acknowledged message is sent again
 	forged           // a different message with the id or number of an acknowledged one
 )
 
@@ -129,7 +129,7 @@ func newWorkload(w *world) *workload {
 	return l
 }
 
-// makeTopics creates the topics, until a node has them.
+// makeTopics creates the topics, and retries until a node has all of them.
 func (l *workload) makeTopics() {
 	n := l.anyNode()
 	missing := n == nil
@@ -196,7 +196,7 @@ func (p *publisher) send() {
 	for !p.pausing && p.flying < publisherWindow && p.next < len(p.messages) {
 		m := p.messages[p.next]
 		if m.ended() || m.flying && p.kind == plain {
-			p.next++ // without id and number, a message is sent once
+			p.next++ // a message without an id or sequence number is not sent twice
 			continue
 		}
 		if !p.attempt(m, wanted) {
@@ -207,7 +207,7 @@ func (p *publisher) send() {
 	}
 }
 
-// pause waits, and then sends all messages again that have not ended, through another node.
+// pause waits, and then resends all unfinished messages through a random node.
 func (p *publisher) pause() {
 	if p.pausing {
 		return
@@ -291,7 +291,7 @@ func (a *attempt) Complete(r wire.Receipt, err error) {
 			as := repeated + sending(p.w.rnd.IntN(2))
 			latest := 8 * time.Second
 			if p.kind == withID {
-				latest = 20 * time.Second // far within the dedupWindow, whatever the clocks do
+				latest = 20 * time.Second // well within the dedupWindow, whatever the clocks do
 			}
 			p.w.after(p.w.between(time.Millisecond, latest), func() { p.attempt(a.m, as) })
 		}
@@ -365,7 +365,7 @@ func (l *workload) readAt(n *node, s streamName, consistency int) {
 	n.wake()
 }
 
-// subscriber reads a stream from its start, through changing nodes.
+// subscriber reads a stream from its start, using a random node for each read.
 type subscriber struct {
 	w    *world
 	of   streamName

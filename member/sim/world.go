@@ -35,7 +35,7 @@ type world struct {
 	checks *checks
 	report Report
 	calm   bool  // there are no more faults
-	deck   []int // the next kinds of faults
+	deck   []int // the faults that remain in the current round; see nemesis.act
 	// flooded is true if a flood fills the tables of ids.
 	flooded bool
 	// reclaims is true if nodes free and compact segments. Otherwise their logs stay whole, which
@@ -95,7 +95,8 @@ func (w *world) until(end time.Duration, stop func() bool) {
 // count counts an event for the Report.
 func (w *world) count(what string) { w.report.Counts[what]++ }
 
-// countReplacing counts n events, and separately those that occur while a new replica is filled.
+// countReplacing counts n events. If a node is being replaced, it also counts them under a separate
+// name.
 func (w *world) countReplacing(what string, n int) {
 	w.report.Counts[what] += n
 	if slices.ContainsFunc(w.nodes, func(n *node) bool { return n.erased }) {

@@ -12,8 +12,8 @@ import (
 	"github.com/wiber/wiber/topics/nodestatus"
 )
 
-// wound is a flipped bit that, unlike a rot, is never flipped back. The node must replace the file, and
-// keeps its raft id.
+// wound is a flipped bit that, unlike a rot, is never flipped back. The node must replace the file
+// without getting a new raft id.
 type wound struct {
 	file    string // in the node's folder
 	content []byte // with the flipped bit
@@ -26,14 +26,14 @@ func (m nemesis) wound(n *node) {
 		slices.ContainsFunc(m.nodes, func(o *node) bool { return o.erased || o.wounded != nil }) {
 		return
 	}
-	// The checkpoint may not contain the last of the segments yet.
+	// Skip the last segment, which the checkpoint may not cover yet.
 	var old []string
 	segments := n.log.Segments()
 	for _, s := range segments[:max(len(segments)-1, 0)] {
 		old = append(old, s.Names()...)
 	}
 	state := m.chance(0.4)
-	const header = 4096 // of a segment of the raft log, without which the node is replaced
+	const header = 4096 // size of a segment's header; damage there makes the node rejoin as a new replica
 	files := slices.DeleteFunc(n.engine.ScrubFiles(), func(f member.ScrubFile) bool {
 		if state {
 			return path.Ext(f.Name) != ".state"
@@ -59,7 +59,7 @@ func (m nemesis) wound(n *node) {
 	m.awaitRepair(n)
 }
 
-// awaitRepair waits until a node no longer uses its damaged file. A run does not end before.
+// awaitRepair waits until a node no longer uses its damaged file. The run does not end until then.
 func (m nemesis) awaitRepair(n *node) {
 	if n.engine != nil && !n.disk.Off() && len(n.engine.DamagedFiles()) == 0 && !n.needsSnapshot() {
 		if content, _ := n.disk.ReadFile(vfs.Join(nodeDir, n.wounded.file), 1<<30); !bytes.Equal(content, n.wounded.content) {

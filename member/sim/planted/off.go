@@ -2,5 +2,5 @@
 
 package planted
 
-// Bug is the bug that this build has: none.
+// Bug is the name of the planted bug. It is empty in normal builds.
 const Bug = ""

@@ -4,5 +4,5 @@ package planted
 
 import "os"
 
-// Bug is the bug that this build has.
+// Bug is the name of the planted bug.
 var Bug = os.Getenv("WIBER_PLANTED_BUG")

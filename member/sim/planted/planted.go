@@ -1,19 +1,19 @@
 // Package planted lists known bugs, which tests build into the program to prove that the simulation
 // finds them.
 //
-// A build with the tag "planted" has the bug that the variable WIBER_PLANTED_BUG
-// names. In all other builds Bug is an empty constant, so the compiler removes
-// every bug, and the program contains none. The code that has a bug asks for it:
+// A build with the tag "planted" has the bug named by the environment variable WIBER_PLANTED_BUG.
+// In all other builds Bug is an empty constant, so the compiler removes the faulty code. Each bug
+// is guarded by a check like this:
 //
 //	if planted.Bug == planted.VoteNotPersisted {
 //
-// The tests of member/sim run the simulation with each of them.
+// The tests of member/sim run the simulation with each bug.
 package planted
 
-// The bugs, by the package that has them.
+// The bugs. Each comment names the package that contains the bug.
 const (
-	// TruncateOnCRC (raftnode/wal): recovery treats damage before the synced-through
-	// as the end of the log.
+	// TruncateOnCRC (raftnode/wal): recovery treats damage before the synced-through offset as the
+	// end of the log.
 	TruncateOnCRC = "truncate_on_crc"
 
 	// AckBeforeFsync (raftnode): messages that must wait for an append are sent at once.
@@ -27,13 +27,14 @@ const (
 
 	// DedupInMemory (topics): ids and producers are only in memory, so a restart forgets them.
 	DedupInMemory = "dedup_in_memory"
-	// ClosedUnbound (topics): a closed timestamp is used before the entries that were in
-	// flight when it was sent are applied.
+	// ClosedUnbound (topics): a closed timestamp is used too early, before the entries that
+	// preceded it have been applied.
 	ClosedUnbound = "closed_unbound"
 	// ClosedUnsynchronised (topics): a leader that does not know the time closes
 	// timestamps by its own clock.
 	ClosedUnsynchronised = "closed_unsynchronised"
-	// TimeByStamps (topics): a shard forgets by its stamps, which jump with the clocks.
+	// TimeByStamps (topics): a shard expires ids and producers by timestamps, which jump with the
+	// clocks.
 	TimeByStamps = "time_by_stamps"
 	// ChainWithoutMessages (topics): the chain hash does not cover the commands' checksums,
 	// so replicas with different messages look equal.
@@ -41,8 +42,8 @@ const (
 	// UncheckedStamps (topics): the bytes in front of a record batch are read without
 	// verifying their checksum.
 	UncheckedStamps = "unchecked_stamps"
-	// ForgottenKnown (topics): a forgotten id is known until its place in the table is
-	// cleaned, which does not happen at the same time on all replicas.
+	// ForgottenKnown (topics): an expired id is still recognised until its slot in the table is
+	// cleared, which happens at different times on different replicas.
 	ForgottenKnown = "forgotten_known"
 	// OlderCatalogue (topics): a leader decides with a copy of the catalogue that is older
 	// than the one its shard's log refers to.
@@ -59,8 +60,8 @@ const (
 	// PartialCheckpoint (topics): the checkpoint that replaces a damaged one contains only the
 	// latest changes.
 	PartialCheckpoint = "partial_checkpoint"
-	// RestoredForgotten (topics): checkpoints do not contain that a partition has only restored
-	// messages, so after a restart it refuses the next one.
+	// RestoredForgotten (topics): checkpoints do not record that a partition has only restored
+	// messages, so after a restart the partition refuses the next restored message.
 	RestoredForgotten = "restored_forgotten"
 
 	// ReusedAccepted (member): a different message under a known id or number is
@@ -84,8 +85,9 @@ const (
 	FreedBeforeCheckpoint = "freed_before_checkpoint"
 	// MergedWithoutCopy (member): compaction frees small store segments without copying their batches.
 	MergedWithoutCopy = "merged_without_copy"
-	// TransferFromApplied (member): a replica fetches only batches that it has not applied, although the
-	// snapshot also replaces the positions of those that are in no index file.
+	// TransferFromApplied (member): a replica fetches only the batches that it has not applied. It
+	// also needs the applied ones that are in no index file, because the snapshot discards their
+	// positions.
 	TransferFromApplied = "transfer_from_applied"
 	// SnapshotNotSaved (member): node.json does not record that a snapshot has replaced a group's log.
 	SnapshotNotSaved = "snapshot_not_saved"
