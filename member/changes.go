@@ -14,12 +14,17 @@ import (
 // leader resends all unconfirmed changes, which is safe because applying a change twice has no
 // effect.
 type changes struct {
-	mu    sync.Mutex
-	term  uint64 // the term in which this node leads the catalogue, or 0
-	begun uint64 // changes up to this index have been sent
-	again uint64 // the lowest index of a failed change, or 0
-	due   bool   // failed changes may be retried once all others are sent
-	out   map[changeKey]bool
+	mu  sync.Mutex
+	due bool // failed changes may be retried once all others are sent
+	changeProgress
+}
+
+// changeProgress is the part of changes that is reset in each term.
+type changeProgress struct {
+	term  uint64             // the term in which this node leads the catalogue, or 0
+	begun uint64             // changes up to this index have been sent
+	again uint64             // the lowest index of a failed change, or 0
+	out   map[changeKey]bool // the changes in flight
 }
 
 type changeKey struct{ index, uid uint64 }
@@ -38,7 +43,7 @@ func (c *changes) next(cat *catalogue) []topics.Change {
 		term = cat.g.state.Term
 	}
 	if c.term != term {
-		c.term, c.begun, c.again, c.out = term, 0, 0, make(map[changeKey]bool)
+		c.changeProgress = changeProgress{term: term, out: make(map[changeKey]bool)}
 	}
 	if term == 0 || len(c.out) >= maxChanges {
 		return nil

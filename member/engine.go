@@ -197,7 +197,9 @@ func (e *Engine) makeGroups(shards int) error {
 			e.cat = newCatalogue(g, cat)
 		} else {
 			g.broker = topics.NewBroker()
-			g.sm, o.Machine, o.View = g.broker, g.broker, e.cat
+			g.sm = g.broker
+			o.Machine = g.broker
+			o.View = e.cat
 			o.NoSpace = func() bool { return e.Status()[g.id].NoSpace }
 			g.reader = topics.NewReader(&g.mu, g.broker, e.log)
 		}

@@ -177,7 +177,9 @@ func (f *Folder) OpenLog(o wal.Options) (*wal.WAL, error) {
 	if logged, err := f.hasLog(); err == nil && !logged && o.Newest > 0 {
 		return nil, &LostError{fmt.Sprintf("node %s ran before, but its log %s is empty or missing", f.id.Node, f.path("log"))}
 	}
-	o.FS, o.Dir, o.Start = f.fs, f.path("log"), uint64(f.Identity().Start)
+	o.FS = f.fs
+	o.Dir = f.path("log")
+	o.Start = uint64(f.Identity().Start)
 	o.Begun = func(segment uint64) error { return f.meta.Update(map[string]any{segmentKey: segment}) }
 	return wal.Open(o)
 }

@@ -128,7 +128,9 @@ func (n *node) gossipStates() []nodestatus.Gossip {
 	for _, m := range members {
 		s := nodestatus.Gossip{Node: m.Node, State: string(m.State), Since: m.Since}
 		if m.Meta.Heartbeat > 0 {
-			s.Incarnation, s.CPUMillis, s.Role = Start(m.Meta.Incarnation).Count(), m.Meta.CPUMillis, raftnode.Follower.String()
+			s.Incarnation = Start(m.Meta.Incarnation).Count()
+			s.CPUMillis = m.Meta.CPUMillis
+			s.Role = raftnode.Follower.String()
 			if m.Meta.Leader {
 				s.Role = raftnode.Leader.String()
 			}

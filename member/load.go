@@ -55,7 +55,9 @@ func (n *node) loadLoop(ctx context.Context, e *Engine, srv *server.Server) {
 		samples = append(samples, now)
 		if i > 0 {
 			l := now.load(samples[0])
-			l.MemoryBytes, l.DiskBytes, l.MessageBytes = residentBytes(), folder, e.messageBytes()
+			l.MemoryBytes = residentBytes()
+			l.DiskBytes = folder
+			l.MessageBytes = e.messageBytes()
 			if free, err := (vfs.OS{}).Free(n.dir); err == nil {
 				l.DiskFreeBytes = &free
 				l.DiskFullSeconds = int64(disk.add(freeSpace{now.at, free}).Seconds())

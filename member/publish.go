@@ -55,7 +55,10 @@ func (e *Engine) submitPublish(p *backend.Publish) {
 		cmd.HasID, cmd.ID = true, topics.HashID(stream, p.ID)
 	}
 	if p.Producer != "" {
-		cmd.HasProducer, cmd.Producer, cmd.Epoch, cmd.Seq = true, topics.HashProducer(p.Producer), p.Epoch, p.Seq
+		cmd.HasProducer = true
+		cmd.Producer = topics.HashProducer(p.Producer)
+		cmd.Epoch = p.Epoch
+		cmd.Seq = p.Seq
 	}
 	request := topics.NewPublish(cmd, p.Lamport, e.cat.Version())
 	if len(p.Batch) == 0 {

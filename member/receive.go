@@ -146,7 +146,9 @@ func (e *Engine) firstReceipts(g *group, results []topics.Result) {
 			continue
 		}
 		r.Stamp = first.Stamp
-		r.Term, r.Index, r.Content = first.Term, first.Index, contentHash(first.Batch)
+		r.Term = first.Term
+		r.Index = first.Index
+		r.Content = contentHash(first.Batch)
 		r.Synced, r.Replicas = e.syncedAt(g.id, r.Index)
 	}
 }

@@ -295,7 +295,9 @@ func (c *catalogue) forgetChanges() {
 	version := c.Version()
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	c.changes, c.cut, c.unseen = nil, version, maxTopicChanges
+	c.changes = nil
+	c.cut = version
+	c.unseen = maxTopicChanges
 }
 
 // notifyAll ends the waits for applied entries, and notifies the watchers of all streams.

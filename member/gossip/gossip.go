@@ -74,12 +74,17 @@ func New(o Options) (*Gossip, error) {
 	g.net = newTransport(&g.o)
 	g.nextMeta(false)
 	c := memberlist.DefaultLANConfig()
-	c.Name, c.Label, c.SecretKey = o.Node, o.Cluster, o.Key[:]
+	c.Name = o.Node
+	c.Label = o.Cluster
+	c.SecretKey = o.Key[:]
 	c.Transport = g.net
 	c.ProtocolVersion = memberlist.ProtocolVersionMax
 	c.LogOutput = logWriter{g}
 	callbacks := callbacks{g}
-	c.Delegate, c.Events, c.Ping, c.Alive = callbacks, callbacks, callbacks, callbacks
+	c.Delegate = callbacks
+	c.Events = callbacks
+	c.Ping = callbacks
+	c.Alive = callbacks
 	c.EnableCompression = false // compression would increase the size of a Meta
 	c.TCPTimeout = streamTimeout
 	// Accept a known name with a new address soon. Addresses come from the cluster's
@@ -93,7 +98,9 @@ func New(o Options) (*Gossip, error) {
 	c.PushPullInterval = 10 * time.Second
 	// Each heartbeat is sent in four rounds. memberlist picks the receivers at random, so with two
 	// rounds, some heartbeats would miss a node whose direct link to the sender is broken.
-	c.GossipInterval, c.GossipNodes, c.RetransmitMult = heartbeatInterval/4, 3, 4
+	c.GossipInterval = heartbeatInterval / 4
+	c.GossipNodes = 3
+	c.RetransmitMult = 4
 	c.GossipToTheDeadTime = time.Minute
 	list, err := memberlist.Create(c)
 	if err != nil {

@@ -302,7 +302,10 @@ func (c *checks) acknowledged(a *attempt, r wire.Receipt) {
 	}
 	if m.acked {
 		before := m.receipt
-		before.Synced, before.Duplicate, r.Synced, r.Duplicate = 0, false, 0, false
+		before.Synced = 0
+		before.Duplicate = false
+		r.Synced = 0
+		r.Duplicate = false
 		if before != r && r.Offset != wire.NoOffset {
 			c.fail("the receipt of %.20s was %+v, and is %+v", m.payload, before, r)
 		}

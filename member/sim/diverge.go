@@ -117,7 +117,9 @@ func (m nemesis) rewrite(n *node, change func(group, index uint64, data []byte) 
 	}
 	for i := 0; err == nil && i < len(old.Starts())-1; i++ { // each start begins a segment
 		o := m.logOptions(reader{m.seeded()})
-		o.FS, o.Dir, o.Start = disk, logDir, old.Starts()[i]
+		o.FS = disk
+		o.Dir = logDir
+		o.Start = old.Starts()[i]
 		log, err = wal.Open(o)
 	}
 	if err == nil {

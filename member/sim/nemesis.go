@@ -281,7 +281,11 @@ func (m nemesis) erase(n *node) {
 	n.powerCut()
 	synced := n.durable
 	empty := newNode(m.world, n.name, raftnode.Replacement(n.id), emptyDisk(m.world))
-	n.id, n.disk, n.record, n.folder, n.backup = empty.id, empty.disk, empty.record, nil, nil
+	n.id = empty.id
+	n.disk = empty.disk
+	n.record = empty.record
+	n.folder = nil
+	n.backup = nil
 	m.count("erased folders")
 	n.erased, n.lost = true, synced
 	n.start()

@@ -125,7 +125,11 @@ func (n *node) start() {
 		return
 	}
 	n.life++
-	n.up, n.paused, n.kept, n.woken, n.held = true, false, nil, false, false
+	n.up = true
+	n.paused = false
+	n.kept = nil
+	n.woken = false
+	n.held = false
 	n.closed = make([]closed, n.w.o.Shards+1)
 	n.wall, n.synced = 0, n.w.now+n.w.between(0, 200*time.Millisecond)
 	n.born, n.drift = n.w.now, n.w.rnd.Int64N(1001)-500
@@ -503,9 +507,13 @@ func (n *node) die() {
 	}
 	n.cure()
 	n.cured = nil
-	n.up, n.paused, n.kept = false, false, nil
+	n.up = false
+	n.paused = false
+	n.kept = nil
 	n.life++
-	n.engine, n.boot, n.log = nil, nil, nil
+	n.engine = nil
+	n.boot = nil
+	n.log = nil
 	if n.link != nil {
 		n.w.net.Crash(n.id)
 		n.link = nil

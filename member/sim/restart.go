@@ -62,7 +62,10 @@ func (p *publisher) begin(epoch, next uint64) {
 	for _, m := range p.messages {
 		m.stored = true
 	}
-	p.epoch, p.first, p.next, p.pausing = epoch, len(p.messages), len(p.messages), false
+	p.epoch = epoch
+	p.first = len(p.messages)
+	p.next = len(p.messages)
+	p.pausing = false
 	p.w.count("restarts of publishers")
 	p.w.note(5, epoch, next)
 	p.at = p.w.work.anyNode()

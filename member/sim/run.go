@@ -83,7 +83,9 @@ func Run(o Options) (Report, error) {
 
 // newWorld creates the nodes, which start within half a second, and their clients.
 func newWorld(o Options) *world {
-	o.Nodes, o.Shards, o.Duration = cmp.Or(o.Nodes, 3), cmp.Or(o.Shards, 2), cmp.Or(o.Duration, 30*time.Second)
+	o.Nodes = cmp.Or(o.Nodes, 3)
+	o.Shards = cmp.Or(o.Shards, 2)
+	o.Duration = cmp.Or(o.Duration, 30*time.Second)
 	w := &world{o: o, dedupIDs: 1_000_000, rnd: rand.New(rand.NewPCG(o.Seed, 0x57696265)), trace: newTrace()}
 	w.report.Counts = map[string]int{}
 	w.reclaims = o.Seed%3 != 0

@@ -36,7 +36,9 @@ func (m nemesis) restoreBackup(n *node) {
 	}
 	n.powerCut()
 	old := newNode(m.world, n.name, n.id, n.backup.disk)
-	old.skew, old.machine, old.original = n.skew, n.machine, n
+	old.skew = n.skew
+	old.machine = n.machine
+	old.original = n
 	n.replaced = true
 	old.start()
 }

@@ -250,7 +250,9 @@ func (p *publisher) attempt(m *message, as sending) bool {
 	p.w.work.outstanding = append(p.w.work.outstanding, a)
 	pub := &backend.Publish{Topic: t.Name, UID: t.UID, Partition: p.to.partition, ID: m.id, Done: a}
 	if p.kind == withSeq {
-		pub.Producer, pub.Seq, pub.Epoch = p.name, m.number, p.epoch
+		pub.Producer = p.name
+		pub.Seq = m.number
+		pub.Epoch = p.epoch
 	}
 	if p.kind == restored {
 		pub.Restored = m.before()
