@@ -106,7 +106,9 @@ func (b *Broker) execute(e *Entry, c *Command, r *Result) {
 	case KindRefused:
 		var f refused
 		err := decode(c.Body, &f)
-		r.Code, r.UID, r.Partition = f.Code, f.UID, f.Partition
+		r.Code = f.Code
+		r.UID = f.UID
+		r.Partition = f.Partition
 		if err != nil {
 			r.Code = Malformed
 		}
@@ -188,7 +190,9 @@ func (b *Broker) publish(e *Entry, c *Command, p *Publish, t topicState, r *Resu
 	switch {
 	case v.known:
 		b.producers.touch(b.producers.known[key], now)
-		r.Duplicate, r.ByID, r.Offset = true, known, first
+		r.Duplicate = true
+		r.ByID = known
+		r.Offset = first
 		if !known {
 			r.Offset, r.NoOffset = v.offset, !v.located
 		}
@@ -210,7 +214,9 @@ func (b *Broker) publish(e *Entry, c *Command, p *Publish, t topicState, r *Resu
 		// message's window had ended when this one was first published.
 		remember = remember && !known && b.ids.makeRoom(now, b.dedupIDs)
 	case known:
-		r.Duplicate, r.ByID, r.Offset = true, true, first
+		r.Duplicate = true
+		r.ByID = true
+		r.Offset = first
 		if p.HasProducer {
 			b.producers.add(key, p.Seq, r.Offset, r.Count, now, b.dedupIDs)
 		}
@@ -322,7 +328,9 @@ func (b *Broker) configure(c *Command, r *Result) {
 	if !c.read(&f, r) {
 		return
 	}
-	r.UID, r.Offset, r.Count = f.UID, f.Generation, f.Partitions
+	r.UID = f.UID
+	r.Offset = f.Generation
+	r.Count = f.Partitions
 	if f.Catalogue < b.seen && planted.Bug != planted.OlderCatalogue {
 		r.Code = Conflict // the topic may have been deleted since
 		return

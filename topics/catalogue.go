@@ -106,7 +106,9 @@ func (c *Catalogue) form(cmd *Command, r *Result) {
 	case c.formed:
 		r.Effect = Unchanged
 	default:
-		c.info, c.formed, c.nodes = f.ClusterInfo, true, f.Nodes
+		c.info = f.ClusterInfo
+		c.formed = true
+		c.nodes = f.Nodes
 		r.Effect, r.Count = Created, uint32(len(f.Nodes))
 	}
 }
@@ -180,7 +182,9 @@ func (c *Catalogue) put(e *Entry, cmd *Command, r *Result) {
 	} else if cmd.Kind == KindPut {
 		rec = c.change(e, rec, t, r)
 	}
-	r.UID, r.Offset, r.Count = rec.uid, rec.generation, rec.spec.Partitions
+	r.UID = rec.uid
+	r.Offset = rec.generation
+	r.Count = rec.spec.Partitions
 }
 
 func (c *Catalogue) create(t TopicChange, ts uint64) *topicRecord {

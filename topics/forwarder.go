@@ -252,7 +252,9 @@ func (f *Forwarder) Tick() {
 		return
 	}
 	if f.quiet++; f.quiet >= f.limits.resendTicks<<f.backoff {
-		f.cursor, f.quiet, f.backoff = f.base, 0, min(f.backoff+1, 3)
+		f.cursor = f.base
+		f.quiet = 0
+		f.backoff = min(f.backoff+1, 3)
 	}
 }
 

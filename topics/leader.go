@@ -151,7 +151,9 @@ func (l *Leader) Reset(term uint64) {
 func (l *Leader) passed() (us uint32, now time.Duration) {
 	now, epoch := l.o.Raw()
 	if epoch != l.epoch {
-		l.formed, l.clocked, l.epoch = now, now, epoch
+		l.formed = now
+		l.clocked = now
+		l.epoch = epoch
 	}
 	return uint32(min(max(now-l.formed, 0).Microseconds(), math.MaxUint32)), now
 }

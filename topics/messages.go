@@ -79,7 +79,9 @@ func (r *Result) fields(x *coder) {
 	x.u16(&zero)
 	if x.decoding {
 		r.Synced, r.Replicas = int(synced), int(replicas)
-		r.Duplicate, r.NoOffset, r.ByID = flags&1 != 0, flags&2 != 0, flags&4 != 0
+		r.Duplicate = flags&1 != 0
+		r.NoOffset = flags&2 != 0
+		r.ByID = flags&4 != 0
 	}
 	if zero != 0 || flags > 7 {
 		x.fail()

@@ -114,7 +114,9 @@ func (t *producerTable) begin(k producerKey, now, dedupIDs uint64) (epoch, next 
 	p := t.hear(k, now, dedupIDs)
 	t.epochs++
 	t.runs -= len(p.runs)
-	p.epoch, p.before, p.runs = t.epochs, p.last, nil
+	p.epoch = t.epochs
+	p.before = p.last
+	p.runs = nil
 	return p.epoch, p.last + 1
 }
 

@@ -50,9 +50,10 @@ func (b *Broker) trim(c *Command, r *Result) {
 		return
 	}
 	for i := range f.Cuts {
-		if p := b.partitions[f.Cuts[i].Stream]; p != nil && f.Cuts[i].fits(&p.Extent) {
-			p.First, p.Bytes, p.Oldest = f.Cuts[i].First, p.Bytes-f.Cuts[i].Bytes, f.Cuts[i].Oldest
-			b.remove(f.Cuts[i].Bytes)
+		cut := &f.Cuts[i]
+		if p := b.partitions[cut.Stream]; p != nil && cut.fits(&p.Extent) {
+			p.Extent = Extent{First: cut.First, Next: p.Next, Bytes: p.Bytes - cut.Bytes, Oldest: cut.Oldest}
+			b.remove(cut.Bytes)
 			b.touch(p)
 			r.Offset++
 		}

@@ -140,7 +140,9 @@ func (p progress) add(m *wire.Message) error {
 	if !at.begun {
 		at.first = m.Offset
 	}
-	at.begun, at.next, at.ts = true, m.Offset+1, m.TS
+	at.begun = true
+	at.next = m.Offset + 1
+	at.ts = m.TS
 	return nil
 }
 
@@ -148,7 +150,9 @@ func (p progress) add(m *wire.Message) error {
 // backup.
 func (at *partition) expire(first uint64) {
 	first = min(first, at.end)
-	at.begun, at.first, at.next = true, first, first
+	at.begun = true
+	at.first = first
+	at.next = first
 }
 
 // complete returns the first offset of each partition, or an error if a partition's last messages

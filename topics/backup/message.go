@@ -151,7 +151,9 @@ func parseAny(line []byte) (*wire.Message, error) {
 	if m.Value == nil {
 		return nil, errors.New("a message has no value")
 	}
-	m.Topic, m.Partition, m.Offset = s.Topic, s.Partition, s.Offset
+	m.Topic = s.Topic
+	m.Partition = s.Partition
+	m.Offset = s.Offset
 	m.Stamp = wire.Stamp{TS: s.TS, Eps: s.Eps, Lamport: s.Lamport}
 	return m, nil
 }

@@ -327,7 +327,9 @@ func AppendEpoch(dst []byte, e *Epoch) []byte {
 // Clone returns a deep copy of m.
 func (m *Message) Clone() Message {
 	c := *m
-	c.Key, c.ID, c.Value = bytes.Clone(m.Key), bytes.Clone(m.ID), bytes.Clone(m.Value)
+	c.Key = bytes.Clone(m.Key)
+	c.ID = bytes.Clone(m.ID)
+	c.Value = bytes.Clone(m.Value)
 	if m.Headers != nil {
 		c.Headers = make([]Header, len(m.Headers))
 		for i, h := range m.Headers {

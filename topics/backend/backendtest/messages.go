@@ -126,7 +126,7 @@ func (f *Fake) storeLocked(s topics.Stream, b []byte, ts uint64) wire.Receipt {
 		Offset: part.next, Stamp: wire.Stamp{TS: ts, Lamport: f.now - Start}, Term: 1, Index: f.index[group], Synced: 2, Replicas: 3,
 	}}
 	stored := topics.StoredBatch{Stamp: r.Stamp, Batch: b}
-	stored.Base, stored.Count, stored.Term, stored.Index = r.Offset, uint32(count), r.Term, r.Index
+	stored.StreamRecord = topics.StreamRecord{Base: r.Offset, Count: uint32(count), Term: r.Term, Index: r.Index}
 	part.batches = append(part.batches, stored)
 	part.next += uint64(count)
 	return r

@@ -145,7 +145,9 @@ func (f *Fake) putLocked(want *v1alpha1.Topic) (*v1alpha1.Topic, topics.Effect, 
 			return nil, 0, &backend.RefusedError{Reason: fmt.Sprintf("spec.partitions: %d is less than %d: partitions can only grow", after.Spec.Partitions, old.object.Spec.Partitions)}
 		}
 		effect = topics.Configured
-		after.UID, after.Generation, after.CreationTimestamp = old.object.UID, old.object.Generation+1, old.object.CreationTimestamp
+		after.UID = old.object.UID
+		after.Generation = old.object.Generation + 1
+		after.CreationTimestamp = old.object.CreationTimestamp
 	} else {
 		f.uids++
 		after.UID, after.Generation = strconv.FormatUint(f.uids, 10), 1
