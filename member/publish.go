@@ -210,9 +210,8 @@ func await(ctx context.Context, start func(done func(topics.Result, error))) (to
 // RequestEpoch is the asynchronous form of BeginEpoch. done may be called by any goroutine. In the
 // result, Offset is the epoch and Expected is the next sequence number.
 func (e *Engine) RequestEpoch(s topics.Stream, producer string, timeout time.Duration, done func(topics.Result, error)) {
-	stream := topics.Stream(s)
-	r := topics.NewProducer(stream, topics.HashProducer(producer), e.cat.Version())
-	e.submit(e.shard(stream).id, r, timeout, func(r topics.Result, err error) {
+	r := topics.NewProducer(s, topics.HashProducer(producer), e.cat.Version())
+	e.submit(e.shard(s).id, r, timeout, func(r topics.Result, err error) {
 		if err == nil {
 			err = resultError(r)
 		}

@@ -224,8 +224,7 @@ func (w *watch) end() {
 
 // Watch implements backend.Reader. It calls wake when a stream has new messages.
 func (e *Engine) Watch(s topics.Stream, wake func()) (stop func()) {
-	stream := topics.Stream(s)
-	g := e.shard(stream)
+	g := e.shard(s)
 	w := &watch{wake: wake}
 	g.mu.Lock()
 	defer g.mu.Unlock()
