@@ -15,8 +15,8 @@ import (
 )
 
 // docs collects the errors in the Markdown files of a tree: broken links, and names of tests that
-// do not exist. It does not follow links with a scheme. In package comments it checks the names of
-// tests, and that the listed invariants have a test with the same name.
+// do not exist. It does not follow links with a scheme. It also checks package comments: every test
+// that they name must exist, and every listed invariant must have a test of the same name.
 type docs struct {
 	tree  fs.FS
 	wrong []string
@@ -272,7 +272,7 @@ func TestBrokenLinksAreFound(t *testing.T) {
 	}
 }
 
-// checkDocs finds missing tests of planted invariants.
+// checkDocs reports invariants that have no test.
 func TestMissingTestsAreFound(t *testing.T) {
 	const head = "// Package a is one.\n//\n// Invariants, each with a test of the same name:\n//\n"
 	for _, tc := range []struct{ name, comment, want string }{
@@ -298,7 +298,7 @@ func TestMissingTestsAreFound(t *testing.T) {
 	}
 }
 
-// The table in this package is equal to that in docs/architecture.md.
+// The layers table in this package matches the tables in the documents.
 func TestTablesOfLayersAreEqual(t *testing.T) {
 	names := []string{"base", "tools", "consensus", "topics", "server", "processes", "programs"}
 	for _, page := range []string{"../docs/architecture.md", "../docs/adr/002.md"} {

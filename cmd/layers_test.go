@@ -1,7 +1,7 @@
 // Package cmd contains the tests of the import rules in docs/architecture.md.
 //
-// The tests parse the import declarations. The result of "go list" would be cached, so that
-// violations could be missed.
+// The tests parse the source files themselves. If they ran "go list", go test could reuse a cached
+// result and miss new violations.
 package cmd
 
 import (
@@ -20,9 +20,9 @@ import (
 
 const module = "github.com/wiber/wiber"
 
-// layers is the table in section 3 of docs/architecture.md: a package may import lower layers and,
-// in its own row, packages to its left on the same side of a bar. Packages in row 0 do not import
-// each other.
+// layers is the table in section 3 of docs/architecture.md. A package may import packages of lower
+// rows. In its own row it may import the packages to its left, but not across a "|". Packages in
+// row 0 do not import each other.
 var layers = [][]string{
 	{"timesvc", "timesvc/latency", "timesvc/loglimit", "raftnode/vfs", "topics/batch", "topics/fifo", "topics/nodefile", "topics/nodestatus", "controller/store/boltfile", "config", "config/access", "config/key", "config/dataroot", "member/sim/planted", "ui"},
 	{"timesvc/timesvctest", "raftnode/vfs/vfstest", "raftnode/wal", "topics/wire", "manifests/v1alpha1", "topics/backup", "topics/client", "topics/web", "topics/web/webtest", "topics/gateway", "member/gossip", "manifests", "controller/plan", "controller/proc", "controller/proc/proctest", "controller/store"},
@@ -37,8 +37,8 @@ var layers = [][]string{
 // everything.
 var testsOnly = []string{"cmd", "cmd/e2e"}
 
-// never lists imports that the table would allow. Packages in or below the first column must not
-// import packages in or below the second, with exceptions.
+// never lists imports that are forbidden although layers allows them. Packages in or below from
+// must not import packages in or below to, other than those in except.
 var never = []struct{ from, to, except, why string }{
 	{"raftnode", "topics", "", "raftnode never knows topics"},
 	{"controller", "topics", "topics/client topics/web topics/gateway topics/nodefile topics/nodestatus", "the controller speaks to nodes as any client does"},
@@ -85,7 +85,7 @@ var testDoors = map[string][]string{
 	"github.com/cockroachdb/datadriven": {"raftnode/…", "topics/…", "controller/…", "member/…", "timesvc"},
 }
 
-// guards are standard packages that only some packages may import, except in tests.
+// guards restricts imports of standard packages in code other than tests.
 var guards = []struct {
 	imports string
 	from    []string // all packages, if empty

@@ -20,15 +20,15 @@ import (
 
 // nodeAction is a command that changes the state of one node: kill, restart, start or stop.
 type nodeAction struct {
-	done  string // the result in the output; query may change it
+	done  string // the result to print, such as "stopped"; query may change it
 	query func() (url.Values, error)
-	// warn returns a warning about the result, if any, for the node's name and the nodes in the
-	// response.
+	// warn, if not nil, returns a warning to print, or "". It gets the node's name and the nodes in
+	// the controller's response.
 	warn func(name string, nodes []apiserver.NodeState) string
 }
 
-// actionCommand completes the command of an action. The controller has the same name for the action,
-// and responds when the change is complete.
+// actionCommand makes cmd perform the action. The command's name is also the action's name in the
+// controller's API. The controller responds when the change is complete.
 func (a *app) actionCommand(cmd *cobra.Command, action *nodeAction) *cobra.Command {
 	var name string
 	cmd.Args, cmd.ValidArgsFunction = parsed(&name, parseNode), a.completeNode
@@ -83,7 +83,7 @@ lose its majority, unless you use --force.`,
 	return cmd
 }
 
-// warnOfQuorum returns a warning if a cluster has lost its majority. There is none if all nodes are
+// warnOfQuorum returns a warning if a cluster has lost its majority, unless all of its nodes are
 // stopped.
 func warnOfQuorum(_ string, nodes []apiserver.NodeState) string {
 	all, running := map[string]int{}, map[string]int{}
@@ -124,7 +124,7 @@ func warnOfUnready(name string, nodes []apiserver.NodeState) string {
 	return ""
 }
 
-// forced returns the query of an action with --force.
+// forced returns a nodeAction.query that passes --force on to the controller.
 func forced(force *bool) func() (url.Values, error) {
 	return func() (url.Values, error) {
 		if *force {

@@ -71,7 +71,7 @@ the background.`,
 	return cmd
 }
 
-// filesFlag adds -f. The purpose is part of its help.
+// filesFlag adds the -f flag. purpose is inserted into the flag's help text.
 func filesFlag(cmd *cobra.Command, files *[]string, purpose string) {
 	cmd.Flags().StringArrayVarP(files, "filename", "f", nil, "a `file`, a folder, or - for standard input"+purpose+"; may be repeated")
 }
@@ -119,8 +119,8 @@ func (a *app) apply(ctx context.Context, o applyOptions) error {
 	return nil
 }
 
-// documents reads the objects in files, and prepares them for the controller. If a list in them is
-// empty, it prints that there is nothing to do, and returns nil.
+// documents reads the objects in files and prepares them for the controller. If the files contain
+// only empty lists, it prints that there is nothing to do and returns nil.
 func (a *app) documents(ctx context.Context, verb string, files []string) ([]manifests.Document, error) {
 	documents, err := a.decode(ctx, files)
 	if errors.Is(err, manifests.ErrEmptyList) {
@@ -136,8 +136,8 @@ func (a *app) documents(ctx context.Context, verb string, files []string) ([]man
 	return documents, a.checkCluster(documents)
 }
 
-// prepare orders the documents, clusters first, and removes the fields that the controller sets. It
-// makes the data root absolute. If there is exactly one cluster, topics without one belong to it.
+// prepare moves clusters to the front, removes the fields that the controller sets, and makes data
+// roots absolute. If there is exactly one cluster, topics without a namespace are assigned to it.
 func prepare(documents []manifests.Document) ([]manifests.Document, error) {
 	var clusters, others []manifests.Document
 	for _, d := range documents {
@@ -164,8 +164,8 @@ func prepare(documents []manifests.Document) ([]manifests.Document, error) {
 	return append(clusters, others...), nil
 }
 
-// checkCluster returns an error if a topic belongs to another cluster than --cluster, which would
-// have no effect.
+// checkCluster returns an error if a topic's namespace differs from --cluster, because the flag
+// would be silently ignored.
 func (a *app) checkCluster(documents []manifests.Document) error {
 	for _, d := range documents {
 		if ns := d.Object.Meta().Namespace; a.cluster != "" && ns != "" && ns != a.cluster {
@@ -175,8 +175,8 @@ func (a *app) checkCluster(documents []manifests.Document) error {
 	return nil
 }
 
-// send applies the documents and prints the results. After a refusal it continues with the next
-// one, unless the cluster is unavailable, because that concerns all of them.
+// send applies the documents and prints the results. If the controller refuses a document, send
+// continues with the next one, unless the reason is that the cluster is unavailable.
 func (a *app) send(ctx context.Context, s *server, documents []manifests.Document) error {
 	for _, d := range documents {
 		answer, err := s.object(ctx, http.MethodPut, d.Object, nil)
@@ -209,8 +209,8 @@ func nameOf(o v1alpha1.Object) string {
 	return strings.ToLower(o.Type().Kind) + "." + v1alpha1.Group + "/" + o.Meta().Name
 }
 
-// object reads or sends an object. It retries until the timeout while the cluster of a topic is
-// unavailable, because it may be starting.
+// object gets or puts an object, depending on method. For a topic it retries until s.timeout while
+// the cluster is unavailable, because the cluster may be starting.
 func (s *server) object(parent context.Context, method string, o v1alpha1.Object, query url.Values) (answer, error) {
 	ctx := parent
 	if s.timeout > 0 {
@@ -257,7 +257,7 @@ func (a *answer) result() string {
 	return cmp.Or(a.header.Get(v1alpha1.ResultHeader), "configured")
 }
 
-// needsAction are the reasons for which a cluster does not become ready without a user's action.
+// needsAction lists the reasons of the Ready condition that only a user can resolve.
 var needsAction = []string{
 	v1alpha1.ClusterStopped, v1alpha1.ClusterNoQuorum, v1alpha1.ClusterUpdateBlocked, v1alpha1.EventKeysDiffer, v1alpha1.EventDiskFull,
 }
@@ -327,8 +327,8 @@ func (a *app) waitClusterReady(ctx context.Context, s *server, name string, time
 	}
 }
 
-// firstNode returns the first node of a cluster for which describe returns a text, with the text. It
-// is empty if there is none, or the controller does not respond.
+// firstNode returns "node NAME: TEXT" for the first node of the cluster for which describe returns
+// a non-empty TEXT. It returns "" if there is no such node or the request fails.
 func (s *server) firstNode(ctx context.Context, cluster string, describe func(*v1alpha1.Node) string) string {
 	nodes, _ := list[v1alpha1.Node](ctx, s, "nodes", url.Values{"cluster": {cluster}})
 	for _, n := range nodes {

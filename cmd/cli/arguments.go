@@ -15,8 +15,8 @@ import (
 	"github.com/wiber/wiber/topics/wire"
 )
 
-// elsewhere says what to use instead of commands of other tools: kubectl, docker compose, kcat,
-// redis-cli and the tools of Kafka.
+// elsewhere maps commands of other tools (kubectl, docker compose, kcat, redis-cli and Kafka's) to
+// a hint about what to use in wiberctl.
 var elsewhere = byName(map[string]string{
 	"annotate, label":           `"wiberctl edit" changes labels and annotations`,
 	"api-resources":             `"wiberctl get" shows clusters, nodes, topics and events`,
@@ -51,7 +51,7 @@ var elsewhere = byName(map[string]string{
 	"xlen":                      `"wiberctl get topic TOPIC" shows how many messages a topic has`,
 })
 
-// byName splits keys that have several names, separated by commas.
+// byName expands keys such as "list, ls" into one entry per name.
 func byName(advice map[string]string) map[string]string {
 	all := map[string]string{}
 	for names, text := range advice {
@@ -62,7 +62,7 @@ func byName(advice map[string]string) map[string]string {
 	return all
 }
 
-// suggestCommand adds what to use instead to cobra's error about an unknown command.
+// suggestCommand adds the hint from elsewhere to cobra's error about an unknown command.
 func suggestCommand(err error) error {
 	if err == nil {
 		return nil
@@ -74,8 +74,8 @@ func suggestCommand(err error) error {
 	return err
 }
 
-// flagsElsewhere says what to use instead of flags of other tools or commands. The keys are a command
-// and a flag.
+// flagsElsewhere maps flags that users know from other tools or commands to a hint about what to
+// use instead. Each key has the form "command flag".
 var flagsElsewhere = byName(map[string]string{
 	"create --replicas, create --replication-factor":       "every node holds every topic",
 	"create --retention":                                   "use --retention-age, --retention-bytes or --retention-messages",
@@ -101,8 +101,8 @@ var flagsElsewhere = byName(map[string]string{
 	"sub -n":                                               "use --from, as in --from 10m, or --limit N",
 })
 
-// suggestFlag adds what to use instead to the error about an unknown flag: the text in flagsElsewhere,
-// otherwise the advice, if any.
+// suggestFlag adds a hint to the error about an unknown flag. It uses advice if flagsElsewhere has
+// no hint for the flag.
 func suggestFlag(cmd *cobra.Command, err error, advice string) error {
 	var unknown *pflag.NotExistError
 	if !errors.As(err, &unknown) {
@@ -118,7 +118,7 @@ func suggestFlag(cmd *cobra.Command, err error, advice string) error {
 	return fmt.Errorf("%w; %s", err, advice)
 }
 
-// arguments checks the number of arguments. The error is tooFew, or tooMany with the arguments.
+// arguments returns a check of the number of arguments. tooFew and tooMany are the error messages.
 func arguments(least, most int, tooFew, tooMany string) cobra.PositionalArgs {
 	return func(_ *cobra.Command, args []string) error {
 		switch {
@@ -131,7 +131,7 @@ func arguments(least, most int, tooFew, tooMany string) cobra.PositionalArgs {
 	}
 }
 
-// parsed stores the result of parse. Errors in arguments are usage errors.
+// parsed returns an argument check that calls parse and stores the result in *to.
 func parsed[T any](to *T, parse func(args []string) (T, error)) cobra.PositionalArgs {
 	return func(_ *cobra.Command, args []string) (err error) {
 		*to, err = parse(args)
@@ -139,8 +139,8 @@ func parsed[T any](to *T, parse func(args []string) (T, error)) cobra.Positional
 	}
 }
 
-// noArguments returns an error if there are arguments. It suggests a flag if the command has one for
-// them.
+// noArguments returns an error if there are arguments. If the command has a flag that the user
+// probably meant, such as -f, the error suggests it.
 func noArguments(cmd *cobra.Command, args []string) error {
 	if len(args) == 0 {
 		return nil
@@ -155,7 +155,7 @@ func noArguments(cmd *cobra.Command, args []string) error {
 	return fmt.Errorf("%s takes no arguments, not %q", cmd.Name(), strings.Join(args, " "))
 }
 
-// flagError replaces pflag's errors about missing and invalid values.
+// flagError rewrites pflag's errors about missing and invalid values to say what is expected.
 func flagError(err error) error {
 	var missing *pflag.ValueRequiredError
 	if errors.As(err, &missing) {
@@ -182,7 +182,8 @@ func flagError(err error) error {
 // ageDays matches years and days, which time.ParseDuration does not support.
 var ageDays = regexp.MustCompile(`^(-?)(?:(\d{1,3})y)?(?:(\d{1,5})d)?`)
 
-// readAge converts an age in a table to a duration: 3d4h to 72h4h.
+// readAge converts an age as printed in tables to the syntax of time.ParseDuration: 3d4h becomes
+// 72h4h.
 func readAge(text string) string {
 	m := ageDays.FindStringSubmatch(text)
 	if m[2] == "" && m[3] == "" {
@@ -193,9 +194,9 @@ func readAge(text string) string {
 	return fmt.Sprintf("%s%dh%s", m[1], (years*365+days)*24, text[len(m[0]):])
 }
 
-// readTime adds the time zone of now, and its date if there is none, to a time. It returns other texts
-// unchanged. If the time must be in the past, a later one without a date is an error, because it may be
-// meant for yesterday.
+// readTime converts a local time to RFC 3339, taking the zone and any missing date from now. It
+// returns any other text unchanged. If past is set, a time of day that is later than now is an
+// error, because the user may have meant yesterday.
 func readTime(text string, now time.Time, past bool) (string, error) {
 	for _, layout := range []string{"2006-01-02T15:04:05", "2006-01-02 15:04:05", "2006-01-02T15:04", "2006-01-02 15:04", "2006-01-02"} {
 		if t, err := time.ParseInLocation(layout, text, now.Location()); err == nil {

@@ -19,13 +19,13 @@ import (
 	"github.com/wiber/wiber/manifests"
 )
 
-// startTimeout is how long a controller in the background may take until it responds.
+// startTimeout is how long to wait for a new background controller to respond.
 const startTimeout = 15 * time.Second
 
-// controllerLog is the file in the state folder with the output of a controller in the background.
+// controllerLog is the file in the state folder that receives a background controller's output.
 const controllerLog = "controller.log"
 
-// presence is the process that listens at the controller's address.
+// presence is the kind of process that listens at the controller's address.
 type presence int
 
 const (
@@ -85,7 +85,7 @@ If your controller uses another port, specify it with GATEWAY_PORT=8090 or --ser
 To start a controller on that port: GATEWAY_PORT=8090 wiberctl up`, base, program)
 }
 
-// otherPort is advice for errors.
+// otherPort is the hint for a user whose controller port belongs to another user.
 const otherPort = "To start your own cluster, use another port: GATEWAY_PORT=8090 wiberctl up"
 
 // checkPort returns an error if the controller's port belongs to another program or user.
@@ -99,8 +99,8 @@ func (s *server) checkPort(who presence) error {
 	return nil
 }
 
-// orOtherPort adds advice to the error of a command that starts clusters. If a password is required,
-// the controller may belong to another user.
+// orOtherPort adds the otherPort hint to an error about a missing password, because the controller
+// may then belong to another user.
 func orOtherPort(err error) error {
 	if errors.As(err, new(*access.LoginError)) {
 		return fmt.Errorf("%w\n%s", err, otherPort)
@@ -127,9 +127,9 @@ func (a *app) ensureController(ctx context.Context, s *server) error {
 	return a.startInBackground(ctx, s, base.Host)
 }
 
-// startInBackground starts a controller that listens on an address, which is that of s, and returns
-// when it responds. The controller gets the settings as arguments, because it has neither this
-// environment nor the settings file.
+// startInBackground starts a controller on the address listen and waits until s can reach it. The
+// settings are passed as arguments, because the new process sees neither this environment nor the
+// settings file.
 func (a *app) startInBackground(ctx context.Context, s *server, listen string) error {
 	if err := a.checkWritable(); err != nil {
 		return err
@@ -167,10 +167,10 @@ func (a *app) startInBackground(ctx context.Context, s *server, listen string) e
 	return nil
 }
 
-// readyTimeout is how long the clusters of up -d may take to become ready.
+// readyTimeout is how long "up -d" waits for the clusters to become ready.
 const readyTimeout = time.Minute
 
-// detached is up -d. It returns when the clusters are ready.
+// detached implements "up -d". It returns when the clusters are ready.
 func (f *follower) detached(ctx context.Context, s *server, who presence, listen string, documents []manifests.Document) error {
 	if who != isController {
 		if err := f.startInBackground(ctx, s, listen); err != nil {
@@ -188,7 +188,7 @@ func (f *follower) detached(ctx context.Context, s *server, who presence, listen
 	return nil
 }
 
-// comesUp waits until the controller responds, and reports whether it does.
+// comesUp reports whether the controller responds within startTimeout.
 func (s *server) comesUp(ctx context.Context) bool {
 	ctx, cancel := context.WithTimeout(ctx, startTimeout)
 	defer cancel()

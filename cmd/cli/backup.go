@@ -65,7 +65,8 @@ newest acknowledged messages may be missing.`,
 	return cmd
 }
 
-// uninterrupted calls do. If do uses a pipe, it does not wait for the other program when ctx ends.
+// uninterrupted calls do. If pipe is set, it returns as soon as ctx ends, because do may be blocked
+// on the pipe.
 func uninterrupted(ctx context.Context, pipe bool, do func() error) error {
 	if !pipe {
 		return do()
@@ -88,8 +89,8 @@ func (a *app) completeBackup(cmd *cobra.Command, args []string, _ string) ([]str
 	return slices.DeleteFunc(a.names(cmd, v1alpha1.KindTopic), func(name string) bool { return slices.Contains(args[1:], name) }), noFiles
 }
 
-// backup writes a backup to a folder, or to standard output for -. With node, it reads only what that
-// node has.
+// backup writes a backup to folder, or to standard output if folder is "-". If node is set, it
+// copies only the data on that node.
 func (a *app) backup(ctx context.Context, folder, node string, patterns []wire.TopicSelector) error {
 	start, info := a.clock.Mono(), &backup.Info{ID: rand.Text(), Time: a.clock.Now().UTC()}
 	c, q, err := a.dial(ctx, node, client.Options{Timeout: historyTimeout})
@@ -141,7 +142,7 @@ func (a *app) backup(ctx context.Context, folder, node string, patterns []wire.T
 	return sum.print(out, "backed up", a.output)
 }
 
-// incomplete returns the error of a backup that was begun.
+// incomplete returns the error for a backup that failed after writing had begun.
 func incomplete(ctx context.Context, folder string, err error) error {
 	if ctx.Err() != nil {
 		err = errInterrupted
@@ -152,8 +153,8 @@ func incomplete(ctx context.Context, folder string, err error) error {
 	return err
 }
 
-// ends returns the topics with the ends of their partitions. With wire.ReadLinearizable, these are after
-// all messages that were acknowledged before the call.
+// ends returns the topics with the end offset of each partition. With wire.ReadLinearizable, all
+// messages acknowledged before the call are below these offsets.
 func ends(ctx context.Context, c *client.Client, q *quiet, consistency wire.Consistency, topics []v1alpha1.Topic) (all []backup.Topic, err error) {
 	q.limit = historyTimeout
 	answered := q.soon(ctx)
@@ -166,7 +167,7 @@ func ends(ctx context.Context, c *client.Client, q *quiet, consistency wire.Cons
 		to := backup.Topic{Object: v1alpha1.Topic{TypeMeta: t.TypeMeta, ObjectMeta: v1alpha1.ObjectMeta{Name: t.Name, Annotations: t.Annotations}, Spec: t.Spec}}
 		for p := range t.Status.Partitions {
 			h := c.History(ctx, fmt.Sprintf("%s/%d", t.Name, p), client.HistoryOptions{From: wire.Position{Kind: wire.Latest}, Read: consistency})
-			for h.Next() { // published in the meantime
+			for h.Next() { // skip messages that were published in the meantime
 			}
 			h.Close()
 			var refused *wire.Error
@@ -183,7 +184,7 @@ func ends(ctx context.Context, c *client.Client, q *quiet, consistency wire.Cons
 	return all, nil
 }
 
-// readTopics writes the messages of all topics, and returns their number.
+// readTopics copies the messages of all topics to w and returns their number.
 func (a *app) readTopics(ctx context.Context, c *client.Client, w *backup.Writer, consistency wire.Consistency, info *backup.Info) (count int, err error) {
 	total := uint64(0)
 	for i := range info.Topics {
@@ -210,8 +211,8 @@ func (a *app) readTopics(ctx context.Context, c *client.Client, w *backup.Writer
 	return count, nil
 }
 
-// readPartition writes the messages of a partition that o selects. If some expire in the meantime,
-// it continues at the first offset that is left.
+// readPartition copies the messages that o selects from a partition to w. If messages expire during
+// the copy, it records the gap and continues after it.
 func readPartition(ctx context.Context, c *client.Client, w *backup.Writer, topic string, p int, o client.HistoryOptions, written func()) (err error) {
 	o.Expired = func(g client.Gap) { err = errors.Join(err, w.Expired(topic, p, g.Until)) }
 	h := c.History(ctx, fmt.Sprintf("%s/%d", topic, p), o)
@@ -228,7 +229,7 @@ func readPartition(ctx context.Context, c *client.Client, w *backup.Writer, topi
 	return err
 }
 
-// newProgress returns the progress of a command, or nil if standard error is no terminal.
+// newProgress returns a progress indicator, or nil if standard error is not a terminal.
 func (a *app) newProgress(what string) *progress {
 	if !isTerminal(a.stderr) {
 		return nil
@@ -240,7 +241,7 @@ func (a *app) newProgress(what string) *progress {
 type copiedTopics struct {
 	Topics   int     `json:"topics"`
 	Messages int     `json:"messages"`
-	Bytes    int64   `json:"bytes,omitempty"` // of the backup's files
+	Bytes    int64   `json:"bytes,omitempty"` // total size of the backup's files
 	Seconds  float64 `json:"seconds"`
 }
 

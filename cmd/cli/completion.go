@@ -15,7 +15,7 @@ import (
 	"github.com/wiber/wiber/manifests/v1alpha1"
 )
 
-// completionTimeout is the timeout for names from the controller.
+// completionTimeout is how long completion waits for the controller to list names.
 const completionTimeout = 500 * time.Millisecond
 
 // completionCommand prints a completion script.
@@ -156,7 +156,7 @@ func (a *app) completeObjects(kinds ...string) cobra.CompletionFunc {
 	}
 }
 
-// completeObject completes the kind, and after the slash the name, of an object in a flag.
+// completeObject completes a single KIND/NAME: first the kind, then the name after the slash.
 func (a *app) completeObject(kinds ...string) cobra.CompletionFunc {
 	return func(cmd *cobra.Command, _ []string, typed string) ([]string, cobra.ShellCompDirective) {
 		if strings.Contains(typed, "/") {

@@ -86,7 +86,7 @@ func (a *app) controllerOptions() (controller.Options, error) {
 	return o, err
 }
 
-// set stores the result of read.
+// set calls read and stores the result in *to.
 func set[T any](to *T, read func() (T, error)) (err error) {
 	*to, err = read()
 	return err
@@ -107,8 +107,8 @@ func (a *app) stateFolder() (string, error) {
 	return state, nil
 }
 
-// controllerConsole returns the output of a controller in the background, and nil for others. Its
-// standard error is controller.log, which is rotated like the log of a node.
+// controllerConsole returns a console that rotates controller.log if that file is standard error,
+// as it is for a background controller. Otherwise it returns nil.
 func (a *app) controllerConsole(state string) *console {
 	path := filepath.Join(state, controllerLog)
 	if out, ok := a.stderr.(*os.File); ok && proc.HasName(out, path) {
@@ -143,7 +143,7 @@ func builtInDocuments() ([]manifests.Document, error) {
 	return prepare(documents)
 }
 
-// ownController is a controller in this process.
+// ownController is a controller that runs in this process.
 type ownController struct {
 	cancel context.CancelFunc
 	exited context.Context // done when the controller has exited; the cause is an *exitedError

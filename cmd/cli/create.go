@@ -31,7 +31,8 @@ var topicFlags = strings.NewReplacer(
 	"metadata.name: ", "",
 )
 
-// retentionFlags are the limits of the retention. If one is not set, the cluster's limit applies.
+// retentionFlags are the flags for retention limits. If a flag is not set, the cluster's limit
+// applies.
 var retentionFlags = []string{"retention-age", "retention-bytes", "retention-messages"}
 
 // createCommand creates a topic from its flags.

@@ -72,7 +72,7 @@ Deleting a topic deletes its messages. It therefore needs the deletionPolicy Del
 	return cmd
 }
 
-// namedDocuments returns the objects in arguments.
+// namedDocuments returns a document for each object that the arguments name.
 func namedDocuments(args []string) ([]manifests.Document, error) {
 	targets, err := parseTargets(args)
 	if err != nil {
@@ -90,8 +90,8 @@ func namedDocuments(args []string) ([]manifests.Document, error) {
 	return all, nil
 }
 
-// check returns an error if an object cannot be deleted or a flag has no effect. It moves topics to
-// the front.
+// check returns an error if an object cannot be deleted or a flag has no effect. It also sorts
+// documents so that topics come first.
 func (o *deleteOptions) check(documents []manifests.Document) error {
 	clusters, topics := 0, 0
 	for _, d := range documents {
@@ -113,12 +113,13 @@ func (o *deleteOptions) check(documents []manifests.Document) error {
 		return errors.New("--allow-data-loss can only be used to delete topics")
 	}
 	slices.SortStableFunc(documents, func(x, y manifests.Document) int {
-		return strings.Compare(y.Object.Type().Kind, x.Object.Type().Kind) // Topic, Cluster
+		return strings.Compare(y.Object.Type().Kind, x.Object.Type().Kind) // Topic before Cluster
 	})
 	return nil
 }
 
-// delete deletes the objects one after the other. After a refusal it continues with the next one.
+// delete deletes the objects in order. If the controller refuses to delete one, it continues with
+// the next.
 func (a *app) delete(ctx context.Context, o deleteOptions, documents []manifests.Document) error {
 	s := a.controller()
 	for _, d := range documents {

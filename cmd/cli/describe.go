@@ -75,8 +75,8 @@ func (a *app) describe(ctx context.Context, targets []target) error {
 	return a.failure()
 }
 
-// description is an object with its events. The fields of spec and status that have no format
-// of their own are in parts, as the controller sent them.
+// description is what describe shows for an object. Fields without a special format are kept in
+// parts, as the controller sent them.
 type description struct {
 	resource   resource
 	meta       v1alpha1.ObjectMeta
@@ -84,9 +84,9 @@ type description struct {
 	observed   int64
 	conditions []v1alpha1.Condition
 	partitions []v1alpha1.PartitionStatus
-	retention  v1alpha1.Retention // of a topic: the limits that apply
+	retention  v1alpha1.Retention // a topic's effective limits
 	last       *v1alpha1.Termination
-	load       *nodestatus.Load // of a node; nil if it does not respond
+	load       *nodestatus.Load // a node's load; nil if the node does not respond
 	events     []v1alpha1.Event
 }
 
@@ -130,7 +130,7 @@ func objectOf(fields []field) json.RawMessage {
 	return append(b, '}')
 }
 
-// newDescription reads an object.
+// newDescription decodes an object from the controller's JSON.
 func newDescription(r resource, item json.RawMessage) (*description, error) {
 	d := &description{resource: r}
 	var status json.RawMessage
@@ -151,8 +151,8 @@ func newDescription(r resource, item json.RawMessage) (*description, error) {
 	return d, nil
 }
 
-// extract reads fields of a JSON object into values, and returns the others. It ignores fields whose
-// value is nil.
+// extract decodes the fields of a JSON object into the pointers in values, by name, and returns the
+// fields that values does not list. A nil entry in values discards the field.
 func extract(object json.RawMessage, values map[string]any) (others []field, err error) {
 	fields, err := fieldsOf(object)
 	for _, f := range fields {
@@ -284,7 +284,7 @@ func (d *description) printEvents(b *strings.Builder, now time.Time) {
 	t.indented(b)
 }
 
-// printPart prints a field: a single value on one line, others as YAML.
+// printPart prints a field: a scalar on one line, an object or list as indented YAML.
 func printPart(b *strings.Builder, part field) error {
 	label := strings.ToUpper(part.name[:min(1, len(part.name))]) + part.name[min(1, len(part.name)):]
 	text, err := manifests.JSONToYAML(part.value)
@@ -303,7 +303,7 @@ func printPart(b *strings.Builder, part field) error {
 	return nil
 }
 
-// moment returns a time and its age.
+// moment formats a time together with its age.
 func moment(at, now time.Time) string {
 	if at.IsZero() {
 		return "<unknown>"
@@ -311,7 +311,7 @@ func moment(at, now time.Time) string {
 	return fmt.Sprintf("%s (%s ago)", at.UTC().Format(time.RFC3339), age(at, now))
 }
 
-// pairs returns labels or annotations in one line.
+// pairs formats labels or annotations on one line.
 func pairs(m map[string]string) string {
 	var all []string
 	for _, name := range slices.Sorted(maps.Keys(m)) {

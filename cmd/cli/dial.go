@@ -30,8 +30,9 @@ func nodesFlag(cmd *cobra.Command) {
 	cmd.Flags().String(config.Nodes, "", "client `addresses` of the nodes, as host:port,…, to use instead of asking the controller")
 }
 
-// dial returns a client for the addresses in --nodes, otherwise for those that the controller lists.
-// With node, it uses only that node. The returned quiet prints why there is no response.
+// dial returns a client for the addresses in --nodes or, by default, for the nodes that the
+// controller lists. If node is set, the client uses only that node. The returned quiet explains to
+// the user why a response is slow.
 func (a *app) dial(ctx context.Context, node string, options client.Options) (*client.Client, *quiet, error) {
 	addresses, err := a.addresses(ctx, node)
 	if err != nil {
@@ -41,8 +42,8 @@ func (a *app) dial(ctx context.Context, node string, options client.Options) (*c
 	return c, &quiet{app: a, client: c, addresses: addresses}, err
 }
 
-// connect opens all connections. If the user can read the cluster's key, it connects only to processes
-// of the cluster's owner.
+// connect is the dial function for all connections of wiberctl. If the user can read the cluster's
+// key, it refuses local servers that do not belong to the key's owner, this user or root.
 func (a *app) connect(ctx context.Context, network, address string) (net.Conn, error) {
 	dialer := net.Dialer{Timeout: 30 * time.Second}
 	owner, ok := a.keyOwner()
@@ -56,9 +57,9 @@ func (a *app) connect(ctx context.Context, network, address string) (net.Conn, e
 	return conn, err
 }
 
-// keyOwner returns the user who owns the key file. It returns false for users of another user's cluster:
-// they have a password, or cannot read the key. Errors in settings are reported by login, if a password
-// is needed.
+// keyOwner returns the user who owns the key file. ok is false if the caller has configured a
+// password or cannot read the key, as when using another user's cluster. Invalid settings are
+// ignored here; login reports them if a password is needed.
 func (a *app) keyOwner() (uid int, ok bool) {
 	if login, err := a.settings.Login(); err == nil && login != "" {
 		return 0, false
@@ -132,8 +133,8 @@ func (a *app) listedAddresses(ctx context.Context, node string) ([]string, error
 	return addresses, nil
 }
 
-// nodeAddresses returns the client addresses of the nodes, or of one by name. Running nodes come first.
-// The order is random, so that clients use different nodes.
+// nodeAddresses returns the client addresses of all nodes, or of the named one if name is set.
+// Running nodes come first. Apart from that the order is random, to spread clients over the nodes.
 func nodeAddresses(nodes []v1alpha1.Node, name string) []string {
 	var running, others []string
 	for _, i := range rand.Perm(len(nodes)) {

@@ -50,7 +50,7 @@ func (a *app) down(ctx context.Context, purge bool) error {
 		query.Set("purge", "true")
 	}
 	if a.cluster != "" {
-		query.Set("cluster", a.cluster) // the controller refuses it, and says what to do instead
+		query.Set("cluster", a.cluster) // the controller refuses this and explains what to do instead
 	}
 	done, err := s.shutdown(ctx, query)
 	var none *unreachableError
@@ -109,7 +109,8 @@ func (a *app) printStopped(done shutdown) {
 	a.warn(append(done.Kept, done.warnings...))
 }
 
-// shutdown stops the controller and the nodes of all clusters, whatever cluster is in the settings.
+// shutdown stops the controller and the nodes of all clusters. It ignores the cluster in the
+// settings.
 func (s *server) shutdown(ctx context.Context, query url.Values) (done shutdown, err error) {
 	all := *s
 	all.cluster = ""

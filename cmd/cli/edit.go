@@ -51,7 +51,7 @@ it without another change; the file with your changes is then kept.`,
 	}
 }
 
-// editable returns the object in the arguments.
+// editable returns the cluster or topic that the arguments name.
 func editable(args []string) (v1alpha1.Object, error) {
 	if len(args) > 0 {
 		targets, err := parseTargets(args)
@@ -127,7 +127,7 @@ func (a *app) edit(ctx context.Context, o v1alpha1.Object) error {
 	}
 }
 
-// keptEditError means that an edit was not applied, and that the file with it was kept.
+// keptEditError means that an edit was not applied and the edited file was kept.
 type keptEditError struct {
 	err  error
 	path string
@@ -139,7 +139,8 @@ func (e *keptEditError) Error() string {
 
 func (e *keptEditError) Unwrap() error { return e.err }
 
-// editHeader returns the comment at the top of the file: the help and the errors of the text below.
+// editHeader returns the comment at the top of the file: the help text, followed by the errors of
+// the previous attempt.
 func editHeader(refusal error) string {
 	if refusal == nil {
 		return editHelp
@@ -204,7 +205,7 @@ func (s *server) putEdited(ctx context.Context, read *v1alpha1.ObjectMeta, kind 
 	m.UID = read.UID
 	m.ResourceVersion = read.ResourceVersion
 	m.Generation = read.Generation
-	// Ctrl-C in the editor has canceled ctx.
+	// Ctrl-C in the editor may have canceled ctx, so start a new context.
 	ctx, stop := signal.NotifyContext(context.WithoutCancel(ctx), os.Interrupt, syscall.SIGTERM)
 	defer stop()
 	return s.object(ctx, http.MethodPut, o, nil)

@@ -53,16 +53,16 @@ func (e *usageError) Unwrap() error { return e.err }
 // errInterrupted means that a signal stopped a command before it was complete.
 var errInterrupted = errors.New("interrupted")
 
-// silentError ends the program after the reason was printed. The exit status is that of other
-// errors of the command if status is 0.
+// silentError makes a command fail after the reason has already been printed. If status is 0, the
+// command's usual error status is used.
 type silentError struct{ status int }
 
 func (silentError) Error() string { return "already reported" }
 
 func (e silentError) ExitCode() int { return e.status }
 
-// errorStatusKey is the annotation of commands whose errors have another exit status than 1,
-// because 1 is a result.
+// errorStatusKey is the annotation that sets a command's exit status for errors. diff needs it,
+// because its status 1 means that there are differences.
 const errorStatusKey = "wiber.dev/error-status"
 
 // errorStatus returns the exit status of a command's errors.
@@ -77,8 +77,8 @@ func errorStatus(cmd *cobra.Command) int {
 // that must not be restarted.
 type exitCoder interface{ ExitCode() int }
 
-// report prints err, if any, and returns the exit status: that of err if it has one, otherwise
-// status.
+// report prints err, if any, and returns the exit status. status is the default for errors without
+// their own exit code.
 func report(w io.Writer, err error, status int) int {
 	if err == nil {
 		return 0
@@ -104,8 +104,8 @@ func printError(w io.Writer, err error) {
 	fmt.Fprintln(w, text)
 }
 
-// fail prints an error that concerns one of several objects. The command continues with the
-// others, and returns failure at the end.
+// fail prints an error about one of several objects and records it. The command continues with the
+// other objects and returns a.failure() at the end.
 func (a *app) fail(err error) {
 	a.failed = true
 	printError(a.stderr, err)

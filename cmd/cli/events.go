@@ -92,7 +92,7 @@ func (o *eventOptions) query() url.Values {
 	return url.Values{"for": {o.of}}
 }
 
-// wants reports whether an event has one of the types.
+// wants reports whether an event matches --types.
 func (o *eventOptions) wants(item json.RawMessage) bool {
 	var e struct {
 		Type string `json:"type"`
@@ -100,7 +100,7 @@ func (o *eventOptions) wants(item json.RawMessage) bool {
 	return len(o.types) == 0 || json.Unmarshal(item, &e) == nil && slices.Contains(o.types, e.Type)
 }
 
-// events prints the events, and with -w new ones until ctx ends.
+// events prints the events. With -w it keeps printing new ones until ctx ends.
 func (a *app) events(ctx context.Context, o eventOptions) error {
 	if o.watch {
 		return a.watchTargets(ctx, []target{{resource: v1alpha1.KindEvent}}, func(w *watcher) { w.query, w.wants = o.query(), o.wants })

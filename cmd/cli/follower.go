@@ -19,14 +19,14 @@ import (
 // followEvery is the interval at which the nodes are checked.
 const followEvery = 200 * time.Millisecond
 
-// follower prints events, and a hint when the clusters are ready.
+// follower produces the output of up: the events, and a hint when the clusters are ready.
 type follower struct {
 	*app
 	upOptions
 	server   *server
 	clusters map[string]bool // the applied clusters; empty: all
-	joins    bool            // whether up follows a controller that was running before
-	existed  bool            // whether the controller had a cluster before
+	joins    bool            // whether up follows a controller that was already running
+	existed  bool            // whether the controller already had a cluster
 	since    time.Time       // earlier events are not printed
 
 	// The fields below belong to the goroutine of follow.
@@ -39,13 +39,14 @@ type follower struct {
 // waitingStart is a starting node.
 type waitingStart struct {
 	since  time.Duration
-	reason string // as last printed
+	reason string // the reason that was last printed
 }
 
 // quietStart is how long a node may be starting before up prints the reason.
 const quietStart = 3 * time.Second
 
-// follow prints events until ctx ends, which is not an error. It reports a lost connection to lost.
+// follow prints events until ctx ends, which is not an error. Messages about a lost connection are
+// written to lost.
 func (f *follower) follow(ctx context.Context, lost io.Writer) error {
 	ctx, cancel := context.WithCancel(ctx)
 	watched := make(chan error, 1)
@@ -67,8 +68,8 @@ func (f *follower) follow(ctx context.Context, lost io.Writer) error {
 	}
 }
 
-// watchEvents prints events until ctx ends. The initial list of the watch may contain events since
-// the start of up.
+// watchEvents prints events until ctx ends. That includes the watch's initial list, which may
+// contain events that occurred after up started.
 func (f *follower) watchEvents(ctx context.Context, lost io.Writer) error {
 	w := &watcher{resource: v1alpha1.KindEvent, report: func(changes []change) error {
 		for _, c := range changes {
@@ -100,8 +101,8 @@ func (f *follower) line(at time.Time, object, what string) {
 	fmt.Fprintf(f.stdout, "%s  %-*s  %s\n", at.Local().Format(time.TimeOnly), len("cluster/default"), object, what)
 }
 
-// look checks the clusters until they are ready. It prints why nodes are not running, and at the end
-// the hint.
+// look checks the clusters once and prints why nodes are not running. When the clusters have
+// settled it prints the hint, and later calls do nothing.
 func (f *follower) look(ctx context.Context) error {
 	if f.ready {
 		return nil
@@ -123,7 +124,7 @@ func (f *follower) look(ctx context.Context) error {
 	}
 	clusters = slices.DeleteFunc(clusters, func(c v1alpha1.Cluster) bool { return !f.follows(c.Name) })
 	settled := !slices.ContainsFunc(clusters, func(c v1alpha1.Cluster) bool { return !isSettled(&c, nodes) })
-	// Events arrive with a delay. The hint is printed at the next check, so that it follows them.
+	// Events arrive with a delay, so wait for one more check to print the hint after them.
 	if f.ready = settled && f.almost && len(clusters) > 0; f.ready {
 		f.announce(clusters)
 	}
@@ -195,8 +196,8 @@ func (f *follower) announce(clusters []v1alpha1.Cluster) {
 	}))
 }
 
-// hint prints the address of the page and commands to try, and opens the page with --open. serves
-// reports whether messages can be published.
+// hint prints the address of the web page and commands to try. With --open it also opens the page.
+// serves is set if the cluster accepts messages.
 func (f *follower) hint(serves bool) {
 	program, flag := programName(os.Args[0]), ""
 	if f.server.base != baseOf(controller.DefaultListen) {
@@ -217,7 +218,7 @@ func (f *follower) hint(serves bool) {
 	if f.detach {
 		fmt.Fprintf(&b, "To stop all nodes and the controller:\n  %s down%s\n", program, flag)
 	} else {
-		b.WriteByte('\n') // before the next event
+		b.WriteByte('\n') // separate the hint from the next event
 	}
 	io.WriteString(f.stdout, b.String())
 	if f.open {

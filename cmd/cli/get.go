@@ -44,7 +44,7 @@ controller restarts.`,
 	return cmd
 }
 
-// found contains objects of one kind, with the JSON of the controller.
+// found holds objects of one kind, as the controller's JSON.
 type found struct {
 	resource resource
 	items    []json.RawMessage
@@ -65,7 +65,7 @@ func (a *app) get(ctx context.Context, targets []target) error {
 	return a.failure()
 }
 
-// findAll reads the targets. It prints the controller's refusals: see fail.
+// findAll reads the targets. If the controller refuses a request, it calls a.fail and continues.
 func (a *app) findAll(ctx context.Context, s *server, targets []target) ([]found, error) {
 	var all []found
 	for _, t := range targets {

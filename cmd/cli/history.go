@@ -17,7 +17,7 @@ import (
 	"github.com/wiber/wiber/topics/wire"
 )
 
-// historyTimeout is the timeout for a response.
+// historyTimeout is how long history and backup wait for a node's response.
 const historyTimeout = 10 * time.Second
 
 // historyFlags are the flags of history.
@@ -101,7 +101,7 @@ func historyArguments(cmd *cobra.Command, args []string) error {
 	return arguments(1, 1, "specify a topic: history TOPIC", "one topic at a time")(cmd, args)
 }
 
-// place reads TOPIC or TOPIC@OFFSET. An offset selects a single message.
+// place parses TOPIC or TOPIC@OFFSET. For an offset, it sets the flags to select that one message.
 func (f *historyFlags) place(text string) (topic string, err error) {
 	topic, offset, one := strings.Cut(text, "@")
 	if !one {
@@ -177,9 +177,10 @@ func (a *app) history(ctx context.Context, topic, node string, options client.Hi
 	return nil
 }
 
-// search finds messages in the history of a topic. The node would not be faster at filtering them,
-// because most of the time is needed to read them. It searches all partitions: a key has messages
-// in several of them if partitions were added, or if a publisher specified the partition.
+// search finds messages in the history of a topic. It filters on the client: most of the time goes
+// into reading the messages, so filtering on the node would not be faster. It searches all
+// partitions even for one key, because a key can be in several if partitions were added or a
+// publisher chose the partition.
 type search struct {
 	client *client.Client
 	topic  string
@@ -187,8 +188,8 @@ type search struct {
 	heard  func() bool              // called when there is a response
 }
 
-// matching returns the filter for a key, if hasKey, and a regular expression for the value, in which ^
-// and $ match at line breaks. It is nil if all messages match.
+// matching returns the filter for --key and --grep, or nil if all messages match. In the
+// expression, ^ and $ also match at line breaks.
 func matching(key string, hasKey bool, expression string) (func(*wire.Message) bool, error) {
 	if !hasKey && expression == "" {
 		return nil, nil
@@ -230,8 +231,8 @@ func (s *search) each(ctx context.Context, options client.HistoryOptions, take f
 	return n, h.End().Next, h.Err()
 }
 
-// newest replaces the option Last, which counts all messages, by options for the newest messages that
-// match.
+// newest converts options.Last, which the node would apply to all messages, into options that
+// select the newest matching messages.
 func (s *search) newest(ctx context.Context, options client.HistoryOptions) (client.HistoryOptions, error) {
 	last := options.Last
 	options.Last = 0

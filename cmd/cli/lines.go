@@ -14,7 +14,8 @@ import (
 	"github.com/wiber/wiber/topics/wire"
 )
 
-// lines returns the messages in standard input, then io.EOF. m has the fields that all messages have.
+// lines returns a function that returns the next message from stdin, or io.EOF at the end. m is the
+// template for all messages.
 func (f *pubFlags) lines(m client.Message, stdin io.Reader) func() (client.Message, error) {
 	if !f.json {
 		separator := []byte(strings.ReplaceAll(f.separator, `\t`, "\t"))
@@ -59,7 +60,7 @@ func endsEarly(line []byte) bool {
 	return errors.Is(json.NewDecoder(bytes.NewReader(line)).Decode(&value), io.ErrUnexpectedEOF)
 }
 
-// repeat returns m count times, then io.EOF.
+// repeat returns a function that returns m count times, and then io.EOF.
 func repeat(m client.Message, count int) func() (client.Message, error) {
 	return func() (client.Message, error) {
 		if count == 0 {
@@ -70,12 +71,12 @@ func repeat(m client.Message, count int) func() (client.Message, error) {
 	}
 }
 
-// lineReader splits a stream into lines. A line ends only with LF: CR is part of it, and it may be empty.
-// The last line needs no LF.
+// lineReader splits a stream into lines at LF. A CR is part of the line, lines may be empty, and
+// the last line needs no LF.
 type lineReader struct {
 	r      *bufio.Reader
-	max    int // the longest line, in bytes
-	number int // of the last returned line, from 1
+	max    int // maximum length of a line, in bytes
+	number int // number of the last returned line, starting at 1
 }
 
 func newLineReader(r io.Reader, max int) *lineReader {
@@ -89,8 +90,7 @@ func (e *lineTooLongError) Error() string {
 	return fmt.Sprintf("line %d is longer than the maximum of %d bytes", e.number, e.max)
 }
 
-// next returns the next line without its LF, or io.EOF. The caller owns the line. Memory grows only with
-// the input.
+// next returns the next line without its LF, or io.EOF. The caller owns the line.
 func (l *lineReader) next() ([]byte, error) {
 	var line []byte
 	l.number++
@@ -124,17 +124,17 @@ const keepBoth = "to keep both, publish to a topic with dedupWindow: 0s"
 
 var errRepeated = errors.New("already used by an earlier line")
 
-// outcome is the result of a message, and its id.
+// outcome is the result of publishing a message, with the message's id.
 type outcome struct {
 	client.Result
 	id string
 }
 
-// copied finds lines of pub --json that are not stored because of their ids. It is normal that a
-// previous run or a retry of the client has stored a message. But if two lines of this run have the
-// same offset, one of them is lost.
+// copied detects lines of "pub --json" that were dropped because their id repeats an earlier
+// line's. A duplicate receipt alone is normal: a previous run or a retry may have stored the
+// message. But if two lines of this run get the same offset, one of them was not stored.
 //
-// It has a bit for each offset of the previous lines, in blocks.
+// It is a bit set of the offsets seen so far, allocated in blocks.
 type copied map[offsetBlock]*[blockOffsets / 64]uint64
 
 type offsetBlock struct {
@@ -144,7 +144,7 @@ type offsetBlock struct {
 
 const blockOffsets = 4096
 
-// check returns the error of a message, if any.
+// check records the offset of a message, and returns an error if the message was not stored.
 func (c copied) check(o *outcome) error {
 	r := &o.Receipt
 	switch {

@@ -98,7 +98,7 @@ func (o *logOptions) check(args []string, now time.Time) error {
 	if err != nil {
 		return fmt.Errorf("--since: %w", err)
 	}
-	// As an absolute time, because it is sent again after a lost connection.
+	// Convert to an absolute time, so that it means the same if the request is sent again.
 	o.since = at.UTC().Format(time.RFC3339Nano)
 	return nil
 }
@@ -160,13 +160,13 @@ func (a *app) logs(ctx context.Context, o logOptions, name string) error {
 // logSource is the log of a node.
 type logSource struct {
 	name, cluster string
-	prefix        string // of its lines in the output
+	prefix        string // printed before each line
 }
 
 func (l *logSource) path() string { return "/nodes/" + url.PathEscape(l.name) + "/logs" }
 
-// followLog prints a log until ctx ends. After a lost connection it continues at the time of the last
-// line, and skips the lines that it has printed.
+// followLog prints a log until ctx ends. After a lost connection it resumes at the time of the last
+// line and skips the lines that were already printed.
 func (a *app) followLog(ctx context.Context, k *keeper, o logOptions, from logSource) error {
 	var at resumePoint
 	open := func() (io.ReadCloser, error) {
@@ -195,15 +195,15 @@ func (a *app) followLog(ctx context.Context, k *keeper, o logOptions, from logSo
 
 // resumePoint is the position in a log after the last printed line.
 type resumePoint struct {
-	last  time.Time // the time of the last line that has one
-	since [][]byte  // the printed lines since last
-	again int       // how many of them the new connection has repeated; -1 if it is past them
+	last  time.Time // the timestamp of the last line that had one
+	since [][]byte  // the lines printed since that timestamp first appeared
+	again int       // how many of those lines the new connection has repeated; -1 once it is past them
 }
 
 // maxResumeLines limits the memory of a resumePoint.
 const maxResumeLines = 1000
 
-// resume changes a query to continue from here.
+// resume changes query so that the log continues at p.
 func (p *resumePoint) resume(query url.Values) {
 	p.again = -1
 	if p.last.IsZero() {
@@ -223,7 +223,7 @@ func (p *resumePoint) printed(line []byte) bool {
 			return true
 		}
 		if p.again < len(p.since) && bytes.HasPrefix(line, []byte("--- ")) {
-			return true // it precedes a printed line
+			return true // a restart marker that precedes an already printed line
 		}
 		p.again = -1
 	}
@@ -236,8 +236,8 @@ func (p *resumePoint) printed(line []byte) bool {
 	return false
 }
 
-// logSources returns the logs of nodes. The prefix of a line is the node's name, and that of its
-// cluster if there are several.
+// logSources returns a source for each node. The prefix is the node's name, and includes the
+// cluster if there are several clusters.
 func logSources(nodes []v1alpha1.Node, colours bool) (sources []logSource) {
 	several := slices.ContainsFunc(nodes, func(n v1alpha1.Node) bool { return n.Namespace != nodes[0].Namespace })
 	for i := range nodes {
@@ -257,8 +257,8 @@ func logSources(nodes []v1alpha1.Node, colours bool) (sources []logSource) {
 // nameColours are the terminal colours of the names: cyan, yellow, green, magenta, blue.
 var nameColours = []int{36, 33, 32, 35, 34}
 
-// mergeLogs prints logs without following them, ordered by time. A line without a time follows the
-// previous one.
+// mergeLogs prints the existing lines of the logs, merged by time. A line without a timestamp stays
+// after the line before it.
 func (a *app) mergeLogs(ctx context.Context, o logOptions, sources []logSource) error {
 	type reading struct {
 		logSource
@@ -304,7 +304,7 @@ func (a *app) mergeLogs(ctx context.Context, o logOptions, sources []logSource) 
 // logLines splits a log into lines. A line that is longer than the buffer is returned in parts.
 type logLines struct {
 	r  *bufio.Reader
-	at time.Time // of the latest line that has a time
+	at time.Time // the timestamp of the last line that had one
 }
 
 func newLogLines(r io.Reader) *logLines { return &logLines{r: bufio.NewReaderSize(r, 128<<10)} }
@@ -321,7 +321,8 @@ func (l *logLines) next() ([]byte, error) {
 	return bytes.TrimSuffix(line, []byte("\n")), nil
 }
 
-// printLog prints a line of a log. at is its time, or that of the previous line with one.
+// printLog prints a line of a log. at is the line's timestamp or, if it has none, the most recent
+// one.
 func (a *app) printLog(o logOptions, from logSource, line []byte, at time.Time) {
 	b := []byte(from.prefix)
 	if o.timestamps {

@@ -7,8 +7,8 @@ import (
 	"testing"
 )
 
-// A new connection repeats the lines since the last one with a time, and the lines that mark restarts.
-// Each is printed once.
+// After a reconnect, the controller resends the lines since the last timestamp and the restart
+// markers. None of them may be printed twice.
 func TestResumedLogRepeatsNoLines(t *testing.T) {
 	const old, fresh = "time=2026-11-22T10:00:01.000Z msg=1|trace|", "time=2026-11-22T10:00:02.000Z msg=2|"
 	for _, c := range []struct{ first, resume, again, want string }{
@@ -17,7 +17,7 @@ func TestResumedLogRepeatsNoLines(t *testing.T) {
 		{old + "--- new ---|boot|", "10:00:01Z", old + "--- new ---|boot|" + fresh, fresh},
 		{old + "--- new ---|" + fresh, "10:00:02Z", "--- new ---|" + fresh + "more|", "more|"},
 		{old + "--- new ---|" + fresh, "10:00:02Z", fresh + "--- newer ---|more|", "--- newer ---|more|"},
-		{old, "10:00:01Z", fresh + old, fresh + old}, // what was printed is not there any more
+		{old, "10:00:01Z", fresh + old, fresh + old}, // the printed lines are no longer in the log
 	} {
 		var p resumePoint
 		query := url.Values{"tail": {"3"}, "since": {"5m"}}

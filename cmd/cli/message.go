@@ -11,7 +11,7 @@ import (
 	"github.com/wiber/wiber/topics/wire"
 )
 
-// messageOutputs are the values of -o of commands that print messages.
+// messageOutputs are the -o formats for commands that print messages.
 const messageOutputs = "json value"
 
 // printer prints messages and receipts in the format of -o.
@@ -94,7 +94,8 @@ func appendField(b []byte, name string, value []byte) []byte {
 	return appendText(b, value)
 }
 
-// appendText appends a text, as a quoted Go string if a terminal cannot show it on one line.
+// appendText appends text. It uses a quoted Go string if a terminal cannot show the text on one
+// line.
 func appendText(b, text []byte) []byte {
 	hidden := func(r rune) bool { return !unicode.IsPrint(r) && r != '\t' }
 	if !utf8.Valid(text) || bytes.ContainsFunc(text, hidden) {

@@ -72,7 +72,7 @@ a key file with "openssl rand -hex 32", copy it to each machine, and specify it 
 	return cmd
 }
 
-// node runs a node of the cluster in the file.
+// node runs one node of the cluster in the file. named is set if the user gave --config.
 func (a *app) node(ctx context.Context, f nodeFlags, named bool) error {
 	cluster, err := a.nodeCluster(ctx, f.config, named)
 	if err != nil {
@@ -114,8 +114,9 @@ func (a *app) node(ctx context.Context, f nodeFlags, named bool) error {
 	return member.Run(ctx, o)
 }
 
-// nodeKey reads the key of a cluster. Without --key-file it uses that of the controller in this folder.
-// It creates this key if all nodes are on this machine and do not have another key yet.
+// nodeKey reads the cluster's key. Without --key-file it uses the key in the controller's state
+// folder. If that file is missing, it creates a key, unless the nodes are on several machines or
+// already share another key.
 func (a *app) nodeKey(ctx context.Context, c *v1alpha1.Cluster, root, id string) (*key.Key, error) {
 	path, err := a.settings.KeyFile()
 	if err != nil {
@@ -151,8 +152,8 @@ func (a *app) nodeKey(ctx context.Context, c *v1alpha1.Cluster, root, id string)
 	return k, nil
 }
 
-// formed reports whether a node in this data root belongs to the cluster already, so that the nodes have
-// a key.
+// formed reports whether any node in the data root has already joined the cluster, which means that
+// the nodes already have a key.
 func formed(c *v1alpha1.Cluster, root string) (bool, error) {
 	for _, n := range c.Spec.Nodes {
 		path := filepath.Join(root, n.ID, nodefile.Name)
@@ -178,7 +179,8 @@ func formed(c *v1alpha1.Cluster, root string) (bool, error) {
 	return false, nil
 }
 
-// nodeCluster reads the cluster in a file. The default file need not exist.
+// nodeCluster reads the cluster in a file. If the user named no file and the default one does not
+// exist, it returns the built-in cluster.
 func (a *app) nodeCluster(ctx context.Context, path string, named bool) (*v1alpha1.Cluster, error) {
 	var documents []manifests.Document
 	var err error
@@ -221,11 +223,12 @@ func nodeIDs(c *v1alpha1.Cluster) []string {
 }
 
 // console writes a node's output to the terminal and to console.log in the node's folder. If the
-// controller has started the node, standard output is this file, and the output is written only once.
+// controller started the node, standard output is already that file, and the output is written only
+// once. The file also receives the runtime's crash output.
 //
-// The first output opens the file, and renames an older one. A node has no output before it locks its
-// folder, so the log of a running node is never renamed. A new file is started when the log reaches the
-// limit, or when another program has renamed it (see watch). It also receives the output of a crash.
+// The first write opens the file and renames any older one. A node writes nothing before it has
+// locked its folder, so the log of another running process is never renamed. A new file is started
+// when the log reaches the limit, or when another program has renamed it (see watch).
 type console struct {
 	out   io.Writer
 	path  string
@@ -237,7 +240,7 @@ type console struct {
 	due    int64    // the size at which the log is rotated
 }
 
-// openLocked opens the file, unless out is that file.
+// openLocked opens the log file, unless c.out is already that file.
 func (c *console) openLocked() error {
 	if out, ok := c.out.(*os.File); ok && proc.HasName(out, c.path) {
 		c.log = out
@@ -250,7 +253,7 @@ func (c *console) openLocked() error {
 	return c.useLocked(file)
 }
 
-// useLocked makes a file the log.
+// useLocked closes the current log and switches to file.
 func (c *console) useLocked(file *os.File) error {
 	// Otherwise the runtime writes the reason of a crash only to standard error.
 	if err := debug.SetCrashOutput(file, debug.CrashOptions{}); err != nil {
@@ -276,8 +279,8 @@ func (c *console) rotateLocked() error {
 	return c.continueLocked(next)
 }
 
-// continueLocked replaces the log by a new file. If the log is out, standard output and standard error may
-// be the same file and are redirected.
+// continueLocked switches the log to the file next. If the log is c.out, it redirects c.out
+// instead, along with standard output and standard error if they are the same file.
 func (c *console) continueLocked(next *os.File) error {
 	var err error
 	if c.log != c.out {
@@ -300,7 +303,7 @@ func (c *console) continueLocked(next *os.File) error {
 	return err
 }
 
-// renamedEvery is the interval at which the name of the log is checked.
+// renamedEvery is how often watch checks whether the log was renamed.
 const renamedEvery = time.Second
 
 // watch starts a new file when another program has renamed or removed the log, until stop is called.
@@ -329,7 +332,7 @@ func (c *console) reopen() {
 	if err == nil {
 		err = c.continueLocked(next)
 	}
-	if err == nil { // otherwise it is tried again
+	if err == nil { // after an error, the next check retries
 		slog.New(slog.NewTextHandler(c.log, nil)).Info("the log file was renamed or removed and continues here", "path", c.path)
 	}
 }
@@ -365,7 +368,7 @@ func (c *console) close() {
 	c.closeLocked()
 }
 
-// closeLocked closes the log, unless it is out.
+// closeLocked closes the log, unless the log is c.out.
 func (c *console) closeLocked() {
 	if c.log != nil && c.log != c.out {
 		c.log.Close()

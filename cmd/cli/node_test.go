@@ -16,7 +16,8 @@ import (
 	"github.com/wiber/wiber/controller/proc"
 )
 
-// The log of a node is rotated while the node writes to it, in a terminal and below a controller.
+// A node's log is rotated while the node writes to it, whether it runs in a terminal or under a
+// controller.
 func TestConsoleRotatesWithoutLosingLines(t *testing.T) {
 	for _, terminal := range []bool{true, false} {
 		path := filepath.Join(t.TempDir(), "logs", "console.log")

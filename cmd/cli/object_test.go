@@ -45,7 +45,7 @@ func TestTimeoutOfApplyIsForEachObject(t *testing.T) {
 		name       string
 		controller delayedController
 		err        string
-		took       time.Duration // of each of send and preview
+		took       time.Duration // expected duration of send, and of preview
 	}{
 		{"slow", delayedController{time.Second, http.StatusOK, `{}`}, "", 100 * time.Second},
 		{"hanging", delayedController{time.Hour, http.StatusOK, `{}`}, "http://controller did not answer within 5s", 5 * time.Second},
@@ -69,7 +69,7 @@ func TestTimeoutOfApplyIsForEachObject(t *testing.T) {
 					}
 					took := time.Since(begin)
 					if what == "dry run" && c.err == "" {
-						took /= 2 // it reads each object and sends it
+						took /= 2 // a dry run makes two requests per object
 					}
 					if took != c.took {
 						t.Errorf("%s took %s, want %s", what, took, c.took)

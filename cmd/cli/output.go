@@ -12,7 +12,7 @@ import (
 	"k8s.io/client-go/util/jsonpath"
 )
 
-// objectOutputs are the values of -o of commands that print objects.
+// objectOutputs are the -o formats for commands that print objects.
 const objectOutputs = "wide json yaml name jsonpath"
 
 // printJSON prints a value as JSON, with the indentation of kubectl.
@@ -47,15 +47,15 @@ func printJSONPath(w io.Writer, template string, value []byte) error {
 	return err
 }
 
-// numbers converts the numbers in a JSON value: integers to int64, so that they are printed
-// unchanged, others to float64. Filters compare them.
+// numbers converts each json.Number in value, so that jsonpath filters can compare it. Integers
+// become int64, which prints them exactly; other numbers become float64.
 func numbers(value any) any {
 	switch v := value.(type) {
 	case json.Number:
 		if i, err := v.Int64(); err == nil {
 			return i
 		}
-		f, _ := v.Float64() // out of range: infinite
+		f, _ := v.Float64() // a number out of range becomes infinity
 		return f
 	case map[string]any:
 		for name := range v {

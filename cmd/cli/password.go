@@ -17,7 +17,7 @@ import (
 	"github.com/wiber/wiber/topics/client"
 )
 
-// ownName is the client name of wiberctl for users who can read the key.
+// ownName is the client name that wiberctl logs in with when it can read the key.
 const ownName = "wiberctl"
 
 // passwordCommand prints the password of a client.
@@ -54,7 +54,7 @@ key changes.`,
 	return cmd
 }
 
-// keyFile returns the path of the key of the cluster in this folder.
+// keyFile returns the path of the key file: --key-file, or the key in the state folder.
 func (a *app) keyFile() (string, error) {
 	if path, err := a.settings.KeyFile(); path != "" || err != nil {
 		return path, err
@@ -63,7 +63,7 @@ func (a *app) keyFile() (string, error) {
 	return filepath.Join(state, key.File), err
 }
 
-// key reads the key of the cluster in this folder.
+// key reads the cluster's key from keyFile.
 func (a *app) key() (*key.Key, error) {
 	path, err := a.keyFile()
 	if err != nil {

@@ -124,7 +124,7 @@ func TestJSONPath(t *testing.T) {
 	}
 }
 
-// Errors of nodes contain options of the protocol.
+// Protocol options in a node's error are rewritten as flags.
 func TestErrorsOfNodesContainFlags(t *testing.T) {
 	for text, want := range map[string]string{
 		"try again, or ask with read=local":    "NO_QUORUM try again, or ask with --read local",

@@ -20,11 +20,11 @@ import (
 const (
 	// pubInFlight is the maximum number of sent messages without a printed receipt.
 	pubInFlight = 8192
-	// unanswered is the maximum number of sent messages without a response. The cluster keeps as many
-	// receipts for a producer, so that a message that is sent again still gets its offset.
+	// unanswered is the maximum number of sent messages without a response. The cluster remembers
+	// this many receipts per producer, so a retried message still gets its offset.
 	unanswered = 1000
-	// leaderTimeout is how long a node waits for a leader. It is shorter than the client's timeout for
-	// a silent node.
+	// leaderTimeout is how long a node waits for a leader. It is shorter than the time after which
+	// the client gives up on a node that does not respond.
 	leaderTimeout = 4 * time.Second
 	// pubDeadline is how long a publish is retried.
 	pubDeadline = time.Minute
@@ -37,7 +37,7 @@ type pubFlags struct {
 	count   int
 	json    bool
 	quiet   bool
-	// separator separates the key and the value of a line; empty: lines have no key.
+	// separator separates the key and the value of a line. If it is empty, lines have no key.
 	separator string
 
 	hasKey, hasID, hasSeparator bool
@@ -137,13 +137,14 @@ func (f *pubFlags) arguments(_ *cobra.Command, args []string) error {
 	return nil
 }
 
-// fromStdin reports whether standard input is published. After --, - is a text.
+// fromStdin reports whether the messages come from standard input. A "-" after "--" is literal
+// text.
 func (f *pubFlags) fromStdin(cmd *cobra.Command, args []string) bool {
 	dash := cmd.ArgsLenAtDash()
 	return len(args) == 1 || args[1] == "-" && (dash < 0 || dash > 1)
 }
 
-// message checks the flags, and returns a message with the fields that all messages have.
+// message checks the flags and returns the template for all messages.
 func (f *pubFlags) message(topic string, fromStdin bool) (client.Message, error) {
 	m := client.Message{Topic: topic}
 	switch {
@@ -191,8 +192,9 @@ type published struct {
 	Seconds    float64 `json:"seconds"`
 }
 
-// pub publishes the messages of next and prints the receipts. Another goroutine reads and sends the
-// messages. After an error pub does not wait for it, because it may be reading from a terminal.
+// pub publishes the messages that next returns and prints the receipts. Another goroutine reads and
+// sends the messages. After an error pub does not wait for that goroutine, because it may be
+// blocked reading from a terminal.
 func (a *app) pub(ctx context.Context, f pubFlags, topic string, next func() (client.Message, error), fromStdin bool) error {
 	c, q, err := a.dial(ctx, "", client.Options{WindowMessages: unanswered, Timeout: leaderTimeout, Deadline: pubDeadline})
 	if err != nil {
@@ -290,24 +292,24 @@ func (a *app) pub(ctx context.Context, f pubFlags, topic string, next func() (cl
 // refusedShown is the maximum number of refused messages that are printed.
 const refusedShown = 10
 
-// isDuplicateID reports whether a message was refused because of its id. The messages after it are
-// published.
+// isDuplicateID reports whether a message was refused because of its id. pub continues after such
+// an error.
 func isDuplicateID(err error) bool {
 	return errors.Is(err, client.ErrReused) || errors.Is(err, errRepeated)
 }
 
 // sending is the state that pub's two goroutines share.
 type sending struct {
-	tokens  chan struct{} // one for each message that was sent and not yet taken
-	resultc chan outcome  // outcomes in order; never full, because of tokens; never closed
+	tokens  chan struct{} // holds a token for each sent message whose outcome is not yet handled
+	resultc chan outcome  // outcomes in order; tokens keeps it from blocking; never closed
 	endc    chan struct{} // closed when the last outcome is in resultc
-	// err is why sending ended early. at is the number of the message that was not accepted, from 1, or 0
-	// for other errors. Both are valid when endc is closed.
+	// err is the reason why sending ended early. at is the number of the message that the producer
+	// rejected, starting at 1, or 0 for other errors. Both are valid once endc is closed.
 	err error
 	at  int
 }
 
-// send starts to send the messages of next, until it returns io.EOF or ctx ends.
+// send starts a goroutine that sends the messages from next until io.EOF or until ctx ends.
 func send(ctx context.Context, producer *client.Producer, next func() (client.Message, error)) *sending {
 	out := &sending{
 		tokens:  make(chan struct{}, pubInFlight),
@@ -317,7 +319,7 @@ func send(ctx context.Context, producer *client.Producer, next func() (client.Me
 	go func() {
 		defer close(out.endc)
 		out.err = out.run(ctx, producer, next)
-		// The errors of messages are in their outcomes.
+		// Errors of individual messages are reported through their outcomes.
 		if err := producer.Flush(ctx); ctx.Err() != nil && out.err == nil {
 			out.err = err
 		}
@@ -325,7 +327,7 @@ func send(ctx context.Context, producer *client.Producer, next func() (client.Me
 	return out
 }
 
-// run sends the messages of next, and returns why it ended early.
+// run sends the messages from next. It returns nil at io.EOF.
 func (out *sending) run(ctx context.Context, producer *client.Producer, next func() (client.Message, error)) error {
 	for n := 1; ; n++ {
 		m, err := next()
@@ -348,8 +350,8 @@ func (out *sending) run(ctx context.Context, producer *client.Producer, next fun
 	}
 }
 
-// drain calls take for each outcome, until the last one, an error of take, or the end of ctx. It calls
-// look regularly.
+// drain calls take for each outcome until all are handled, take fails or ctx ends. It also calls
+// look periodically.
 func (out *sending) drain(ctx context.Context, clock timesvc.Clock, take func(outcome) error, look func()) error {
 	ticker := clock.NewTicker(quietFor / 4)
 	defer ticker.Stop()
@@ -370,8 +372,8 @@ func (out *sending) drain(ctx context.Context, clock timesvc.Clock, take func(ou
 	return nil
 }
 
-// behind waits for the outcomes of the messages after one that failed. It returns how many of them are
-// stored, or may be.
+// behind waits for the outcomes of the messages sent after a failed one. It returns how many of
+// them were or may have been stored.
 func (out *sending) behind(ctx context.Context, producer *client.Producer) (stored int) {
 	_ = producer.Flush(ctx)
 	for len(out.resultc) > 0 {
@@ -384,8 +386,9 @@ func (out *sending) behind(ctx context.Context, producer *client.Producer) (stor
 	return stored
 }
 
-// outcomeError adds the number of a message to its error. All messages before it are acknowledged,
-// because outcomes are in order. Some of those after it may be stored.
+// outcomeError adds the message's number to its error. All earlier messages are acknowledged,
+// because outcomes arrive in order. behind is the number of later messages that may have been
+// stored.
 func outcomeError(r client.Result, noun string, several bool, behind int) error {
 	if !several {
 		return r.Err

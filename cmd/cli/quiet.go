@@ -16,11 +16,11 @@ import (
 const (
 	// quietFor is how long a command waits for a response before it prints why there is none.
 	quietFor = 2 * time.Second
-	// quietLook is how long it may take to find the reason.
+	// quietLook is the timeout for finding the reason.
 	quietLook = time.Second
 )
 
-// quiet prints why there is no response, while the client retries.
+// quiet tells the user why there is no response while the client is retrying.
 type quiet struct {
 	*app
 	client    *client.Client
@@ -37,7 +37,7 @@ type stall struct {
 	printed  string        // the reason that was last printed
 }
 
-// soon prints why there is no response, unless the returned function is called in time.
+// soon prints why there is no response, unless answered is called within quietFor.
 func (q *quiet) soon(ctx context.Context) (answered func() bool) {
 	return q.clock.AfterFunc(quietFor, func() { q.say(ctx) }).Stop
 }
@@ -54,7 +54,8 @@ func (q *quiet) say(ctx context.Context) {
 	}
 }
 
-// look is called regularly with the number of outcomes, and whether messages are waiting for one.
+// look prints the reason if pub has made no progress for quietFor. pub calls it periodically with
+// the number of outcomes so far, and whether any message is pending.
 func (q *quiet) look(ctx context.Context, outcomes int, waiting bool) {
 	now := q.clock.Mono()
 	if q.stall.since == 0 || !waiting || outcomes != q.stall.outcomes {
@@ -66,8 +67,9 @@ func (q *quiet) look(ctx context.Context, outcomes int, waiting bool) {
 	}
 }
 
-// explain adds the reason to the error of a publish that timed out: that of a busy node, otherwise the
-// current state of the nodes, because the client only knows its last connection.
+// explain adds a reason to the error of a publish that timed out. If a node was busy, that is the
+// reason. Otherwise explain checks all nodes, because the client knows only about its last
+// connection.
 func (q *quiet) explain(ctx context.Context, err error) error {
 	var failed *client.PublishError
 	if !errors.As(err, &failed) || !errors.Is(err, client.ErrDeadline) {
@@ -79,7 +81,7 @@ func (q *quiet) explain(ctx context.Context, err error) error {
 	return &client.PublishError{Class: failed.Class, Err: fmt.Errorf("timed out waiting for an acknowledgement: %s", q.why(ctx))}
 }
 
-// busyReason returns the error of a busy node, or nil.
+// busyReason returns the BUSY error that err wraps, or nil.
 func busyReason(err error) *wire.Error {
 	var refused *wire.Error
 	if errors.As(err, &refused) && refused.Code == wire.Busy {
@@ -88,7 +90,7 @@ func busyReason(err error) *wire.Error {
 	return nil
 }
 
-// why returns the reason, after connecting to every node.
+// why connects to every node and returns the likely reason why there is no response.
 func (q *quiet) why(ctx context.Context) string {
 	ctx, cancel := context.WithTimeout(ctx, quietLook)
 	defer cancel()
@@ -107,7 +109,7 @@ func (q *quiet) why(ctx context.Context) string {
 	}
 	wg.Go(func() {
 		if nodes, err := q.client.Info(ctx); err == nil {
-			total = len(nodes) // --nodes may contain only some
+			total = len(nodes) // --nodes may list only some of the nodes
 		}
 	})
 	wg.Wait()
@@ -128,8 +130,8 @@ func (q *quiet) why(ctx context.Context) string {
 // protocolOptions matches options of the text protocol that are flags of history and sub.
 var protocolOptions = regexp.MustCompile(`\b(read|from|until)=\w*`)
 
-// inFlags replaces protocol options in a node's error, such as read=local, by flags, and adds what to
-// do about a topic or message that does not exist.
+// inFlags rewrites a node's error for the command line: protocol options such as read=local become
+// flags. It adds a hint if the topic does not exist or the messages have expired.
 func inFlags(err error) error {
 	var refused *wire.Error
 	if !errors.As(err, &refused) {

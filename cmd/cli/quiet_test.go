@@ -71,7 +71,7 @@ func TestPubPrintsTheReasonOfABusyNode(t *testing.T) {
 		t.Fatal(err)
 	}
 	<-tries
-	<-tries // so the client has read the first refusal
+	<-tries // a second try shows that the client has read the first refusal
 	q.say(t.Context())
 	if got, want := stderr.String(), "BUSY all ids are inside their windows: raise dedupIds; still retrying, press Ctrl-C to stop\n"; got != want {
 		t.Errorf("got %q, want %q", got, want)

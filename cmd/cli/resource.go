@@ -34,7 +34,7 @@ func resourceOf(name string) (resource, error) {
 	return resource(kind), nil
 }
 
-// reference is an object by name, without a spec.
+// reference identifies an object by kind and name. It has no spec.
 type reference struct {
 	v1alpha1.TypeMeta
 	v1alpha1.ObjectMeta
@@ -44,16 +44,16 @@ func refer(r resource, name string) v1alpha1.Object {
 	return &reference{v1alpha1.TypeMeta{Kind: string(r)}, v1alpha1.ObjectMeta{Name: name}}
 }
 
-// resourceNames are the resources in messages.
+// resourceNames lists the resources for error messages.
 var resourceNames = []string{"clusters", "nodes", "topics", "events"}
 
-// target is all objects of a resource, or some by name.
+// target selects objects of one resource: all of them, or the named ones.
 type target struct {
 	resource resource
 	names    []string // empty: all
 }
 
-// parseTargets reads the objects in arguments: KIND[,KIND…] [NAME…], or KIND/NAME….
+// parseTargets parses arguments of the form KIND[,KIND…] [NAME…] or KIND/NAME….
 func parseTargets(args []string) ([]target, error) {
 	if len(args) == 0 {
 		return nil, errors.New("specify objects: KIND, KIND NAME or KIND/NAME, as in topic/orders")
@@ -133,7 +133,7 @@ func parseNode(args []string) (string, error) {
 	return "", &severalNodesError{args}
 }
 
-// severalNodesError means that there are arguments for more than one node.
+// severalNodesError means that the arguments name more than one node.
 type severalNodesError struct{ args []string }
 
 func (e *severalNodesError) Error() string {

@@ -60,7 +60,7 @@ the topics.`,
 	return cmd
 }
 
-// restore restores a backup from a folder or a file, or from standard input for -.
+// restore restores a backup from a folder or a file, or from standard input if from is "-".
 func (a *app) restore(ctx context.Context, from string, patterns []wire.TopicSelector, dryRun string) error {
 	start := a.clock.Mono()
 	r, err := a.openBackup(from)
@@ -115,9 +115,10 @@ func (a *app) openBackup(from string) (openedBackup, error) {
 // restoring is the state of a restore.
 type restoring struct {
 	*app
-	id     string // of the backup
+	id     string // the backup's id
 	topics []backup.Topic
-	// next has the next offset of each partition, by topic: the cluster has the messages below it.
+	// next holds the next offset of each partition, by topic. Messages below it are already
+	// restored.
 	next   map[string][]uint64
 	exists map[string]bool // topics that an interrupted restore has created
 
@@ -182,8 +183,9 @@ func (r *restoring) run(ctx context.Context, from *backup.Reader) (count int, er
 	return count, err
 }
 
-// marked returns a topic with the annotation for a restore; an empty id removes it. Until then the
-// topic takes messages of any size: its maximum may have been higher when they were published.
+// marked returns a copy of t with the restoring annotation set to id. An empty id removes the
+// annotation. While it is marked, the topic accepts messages of any size, because its limit may
+// have been higher when they were published.
 func marked(t *v1alpha1.Topic, id string) *v1alpha1.Topic {
 	t = t.Clone()
 	if id != "" {
@@ -222,7 +224,7 @@ func (r *restoring) publish(ctx context.Context, from *backup.Reader) (int, erro
 			Restored: &wire.Restored{Offset: m.Offset, Stamp: m.Stamp},
 		}, done)
 	}
-	// skip has a partition continue at an offset. The messages below it had expired.
+	// skip advances a partition to an offset, past messages that had expired before the backup.
 	skip := func(topic string, partition int, offset uint64) error {
 		return send(&wire.Message{Topic: topic, Partition: partition, Offset: offset})
 	}
@@ -251,8 +253,8 @@ func (r *restoring) publish(ctx context.Context, from *backup.Reader) (int, erro
 	return count, r.quiet.explain(context.WithoutCancel(ctx), err)
 }
 
-// each calls do for the messages that the cluster does not have, and returns their number. It reads
-// the backup to its end.
+// each calls do for each message that is not yet restored, and returns their number. It reads the
+// backup to its end.
 func (r *restoring) each(ctx context.Context, from *backup.Reader, do func(*wire.Message) error) (count int, err error) {
 	bar := r.newProgress("messages read")
 	defer bar.clear()

@@ -1,11 +1,12 @@
-// Package cli is the command line. Most commands use the controller's HTTP API or the nodes' client
-// ports (topics/client); up, controller and node run a controller or a node in this process.
+// Package cli implements the wiberctl command line. Most commands use the controller's HTTP API or
+// the nodes' client ports (topics/client). The commands up, controller and node run a controller or
+// a node in this process.
 //
 // Arguments, output, errors and exit statuses follow kubectl where possible. Errors are printed to
-// standard error as "error: …" or "Error from server (Reason): …". The exit status is 0 on success and 1
-// after an error, except for a node that must not be restarted, and for diff, where 1 means that there
-// are differences. A command that only prints exits when its output is closed; one that changes
-// something completes the change.
+// standard error as "error: …" or "Error from server (Reason): …". The exit status is 0 on success
+// and 1 after an error. The exceptions are a node that must not be restarted, and diff, where 1
+// means that there are differences. If standard output is closed, a command that only prints exits,
+// and a command that changes something completes the change.
 //
 // Package manifests checks manifests, config provides the settings, and controller handles the
 // requests. Start reading at Main, then at app.root.
@@ -32,17 +33,19 @@ import (
 	"github.com/wiber/wiber/timesvc"
 )
 
-// Main runs a command line, without the program's name, and returns the exit status. The first SIGINT,
-// SIGTERM or SIGHUP cancels the command. After it, SIGINT and SIGTERM terminate the process.
+// Main runs a command line, without the program's name, and returns the exit status. The first
+// SIGINT, SIGTERM or SIGHUP cancels the command. A further SIGINT or SIGTERM terminates the
+// process.
 func Main(args []string, stdin io.Reader, stdout, stderr io.Writer) int {
 	ctx := context.Background()
-	if !signal.Ignored(syscall.SIGHUP) { // nohup
-		// Never stopped, because a terminal that is closed sends SIGHUP more than once.
+	if !signal.Ignored(syscall.SIGHUP) { // it is ignored under nohup
+		// This handler is never removed, because closing a terminal sends SIGHUP more than once.
 		ctx, _ = signal.NotifyContext(ctx, syscall.SIGHUP)
 	}
 	ctx, stop := signal.NotifyContext(ctx, os.Interrupt, syscall.SIGTERM)
-	// Restore the default effect after the first signal, not when the command returns: a signal while
-	// the process exits must not change the exit status.
+	// Restore the default signal handling after the first signal, rather than when the command
+	// returns. Otherwise a signal that arrives while the process exits would change the exit
+	// status.
 	context.AfterFunc(ctx, stop)
 	// Otherwise a write to a closed standard output terminates the process.
 	signal.Notify(make(chan os.Signal, 1), syscall.SIGPIPE)
@@ -74,8 +77,8 @@ type app struct {
 
 	settings *config.Config // valid when a command runs
 	output   string         // the output format if the command supports it, otherwise empty
-	cluster  string         // --cluster; the setting may also have other sources
-	failed   bool           // see fail
+	cluster  string         // the --cluster flag only, not the environment or the settings file
+	failed   bool           // set by fail
 }
 
 // outputsKey is the annotation with the values of -o that a command supports, separated by spaces.
@@ -105,7 +108,7 @@ nodes on this machine and prints the address of the web page.`,
 		return usage(cmd, suggestFlag(cmd, flagError(err), ""))
 	})
 
-	// config reads the values of these flags, the environment and the settings file.
+	// Package config reads these flags, along with the environment and the settings file.
 	flags := root.PersistentFlags()
 	flags.String(config.Server, "", "the controller's `URL` (default http://127.0.0.1:8080, or with GATEWAY_PORT that port)")
 	flags.String(config.Cluster, "", "the `name` of the cluster; needed only if there are several")
@@ -166,13 +169,13 @@ func helpCommand() *cobra.Command {
 	}
 }
 
-// readSettings reads the settings of a command. The command checks those that it uses.
+// readSettings sets up a.settings and checks -o. Other settings are checked when they are used.
 func (a *app) readSettings(cmd *cobra.Command) error {
 	given := map[string]string{}
 	cmd.Flags().Visit(func(f *pflag.Flag) { given[f.Name] = f.Value.String() })
 	a.settings, a.cluster = config.New(given), given[config.Cluster]
 	output, err := a.settings.Output()
-	if output == "" || err != nil { // an error is not in a flag, so it is ignored like an unsupported format
+	if output == "" || err != nil { // only the settings file can cause an error; ignore it here
 		return nil
 	}
 	known := strings.Fields(cmd.Annotations[outputsKey])
@@ -191,8 +194,8 @@ func (a *app) readSettings(cmd *cobra.Command) error {
 	return usage(cmd, err)
 }
 
-// controller returns a client of the controller in the settings. If they are invalid, every request
-// returns the error.
+// controller returns a client for the configured controller. If the settings are invalid, every
+// request returns that error.
 func (a *app) controller() *server {
 	base, err := a.settings.Server()
 	s := a.controllerAt(base)

@@ -39,10 +39,11 @@ func rowsOf(f found, now time.Time) (*rows, error) {
 	}
 }
 
-// columns are the headers of one kind of object, without NAME. The wide ones need -o wide.
+// columns are the column headers for one kind of object, without NAME. The wide columns are shown
+// only with -o wide.
 type columns struct {
 	narrow, wide []string
-	nameless     bool // no column NAME: users do not need the names of events
+	nameless     bool // omit the NAME column, which is of no use for events
 }
 
 // cell returns the cell of a column.
@@ -72,8 +73,8 @@ func makeRows[T any](f found, now time.Time, c columns, cells func(*T, time.Time
 	return r, nil
 }
 
-// table returns the table. Names include the kind if withKind is set. There is a column for the
-// cluster if the objects belong to several.
+// table builds the table. Names include the kind if withKind is set. A CLUSTER column is added if
+// the objects belong to several clusters.
 func (r *rows) table(res resource, withKind, wide bool) *table {
 	header := r.narrow
 	if wide {
@@ -135,7 +136,7 @@ func clusterState(c *v1alpha1.Cluster) string {
 	case is(v1alpha1.ClusterProgressing):
 		return "Progressing"
 	case ready != nil && ready.Status == v1alpha1.ConditionFalse:
-		return ready.Reason // KeysDiffer, ReplicasDiffer
+		return ready.Reason // such as KeysDiffer or ReplicasDiffer
 	}
 	return "Unknown"
 }
@@ -159,7 +160,7 @@ func nodeCells(n *v1alpha1.Node, now time.Time) []string {
 	}
 	ready := v1alpha1.ConditionUnknown
 	if c := v1alpha1.FindCondition(s.Conditions, v1alpha1.NodeReady); c != nil {
-		ready = c.Status // also for an older spec: STATUS then shows a pending update
+		ready = c.Status // even for an older spec; STATUS then shows "update pending"
 	}
 	return []string{
 		string(ready),
@@ -234,8 +235,8 @@ func nodeState(n *v1alpha1.Node, now time.Time) string {
 	return fmt.Sprintf("%s%s in %s", state, next, duration.HumanDuration(wait))
 }
 
-// notRunning returns the state and the full reason of a node that should be running but is
-// not. It is empty for other nodes.
+// notRunning returns the state and the full reason if a node should be running but is not.
+// Otherwise it returns "".
 func notRunning(n *v1alpha1.Node, now time.Time) string {
 	if n.Spec.Stopped || n.Status.Phase == v1alpha1.NodeRunning {
 		return ""
@@ -246,8 +247,8 @@ func notRunning(n *v1alpha1.Node, now time.Time) string {
 	return nodeState(n, now)
 }
 
-// notStarted returns why the controller does not start a node that should be running, and how
-// to start it. It is empty for other nodes.
+// notStarted returns why the controller does not start a node that should be running, and how to
+// start it. For any other node it returns "".
 func notStarted(n *v1alpha1.Node) string {
 	s := &n.Status
 	if s.Phase != v1alpha1.NodeStopped || n.Spec.Stopped || s.Reason == "" || s.NextStart != nil {

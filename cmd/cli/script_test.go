@@ -38,8 +38,8 @@ func TestMain(m *testing.M) {
 	testscript.Main(m, map[string]func(){"wiberctl": program, "slowcontroller": slowController})
 }
 
-// slowController responds at GATEWAY_PORT like a controller that is shut down. It exits a moment after
-// it has closed its port, and writes the file "ended" at the end.
+// slowController acts like a controller at GATEWAY_PORT that is slow to shut down. After closing
+// its port it waits a moment, writes the file "ended" and exits.
 func slowController() {
 	self, err := proc.NewOS().Identify(os.Getpid())
 	if err != nil {
@@ -60,9 +60,9 @@ func slowController() {
 	_ = os.WriteFile("ended", nil, 0o644)
 }
 
-// TestScripts runs the scripts in testdata with the real program: controllers and nodes are processes.
-// A script has a cluster.yaml with three nodes and a one.yaml with one, free ports for them
-// (PORT1..PORT3, HTTP1..HTTP3), and GATEWAY_PORT with another free port.
+// TestScripts runs the scripts in testdata with the real program, so controllers and nodes are
+// separate processes. Each script gets a cluster.yaml with three nodes, a one.yaml with one node,
+// free ports for them (PORT1..PORT3, HTTP1..HTTP3), and another free port in GATEWAY_PORT.
 func TestScripts(t *testing.T) {
 	if signal.Ignored(syscall.SIGHUP) {
 		// Under nohup, child processes would ignore the SIGHUP that scripts send. They inherit
@@ -168,7 +168,8 @@ func eventually(ts *testscript.TestScript, neg bool, args []string) {
 	ts.Fatalf("timed out after %s waiting for %q; the last output is\n%s", limit, args[1], out)
 }
 
-// runAsOtherUser is exec as a user with access to the script's folder. It needs root.
+// runAsOtherUser is like the script command exec, but runs the program as another user, who is
+// given access to the script's folder. It needs root.
 func runAsOtherUser(ts *testscript.TestScript, neg bool, args []string) {
 	wiberctl, err := lookPath(ts, "wiberctl")
 	ts.Check(err)
@@ -212,7 +213,8 @@ type occupied struct{}
 
 type listenerBox struct{ io.Closer }
 
-// occupy listens on a port, by TCP, or by UDP on the peer port of a node that has this port.
+// occupy listens on a TCP port. With peer-udp, it listens instead on the UDP peer port of the node
+// with that client port.
 func occupy(ts *testscript.TestScript, _ bool, args []string) {
 	if len(args) == 0 || len(args) > 2 || len(args) == 2 && args[1] != "peer-udp" {
 		ts.Fatalf("usage: occupy PORT [peer-udp]")
@@ -236,8 +238,9 @@ func release(ts *testscript.TestScript, _ bool, _ []string) {
 	ts.Check(ts.Value(occupied{}).(*listenerBox).Close())
 }
 
-// damage changes one byte of a file, which a node may be using: at an offset, or in a text that the file
-// contains. If the name is a pattern, it takes the first matching file that has the byte.
+// damage changes one byte of a file that a node may be using. The byte is given by its offset, or
+// by a text that the file contains. If FILE is a pattern, the first matching file that has such a
+// byte is changed.
 func damage(ts *testscript.TestScript, _ bool, args []string) {
 	if len(args) != 2 {
 		ts.Fatalf("usage: damage FILE OFFSET|TEXT")

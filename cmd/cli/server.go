@@ -33,7 +33,7 @@ type server struct {
 	cluster string
 	http    *http.Client
 	clock   timesvc.Clock
-	timeout time.Duration // of each call of object; 0: none
+	timeout time.Duration // for each call of the object method; 0 means none
 	wrong   error         // returned by every request if the settings are invalid
 }
 
@@ -47,7 +47,7 @@ func (e *unreachableError) Error() string {
 	return e.advise(`Start a controller with "wiberctl up" or "wiberctl controller", or specify another address with --server.`).Error()
 }
 
-// advise returns the error with a different last line.
+// advise returns the error with what in place of the default advice.
 func (e *unreachableError) advise(what string) error {
 	return fmt.Errorf("cannot connect to the controller at %s: %w\n%s", e.base, rootCause(e.err), what)
 }
@@ -248,13 +248,13 @@ func (s *server) open(ctx context.Context, path string, query url.Values) (io.Re
 	return resp.Body, nil
 }
 
-// stopError closes a stream for good, with an error that may be nil.
+// stopError tells keep not to reopen the stream. keep returns err, which may be nil.
 type stopError struct{ err error }
 
 func (e *stopError) Error() string { return fmt.Sprint(e.err) }
 
-// keeper opens streams of the controller again when they break. If several break, it prints only one
-// message.
+// keeper reopens streams from the controller when they break. If several streams break together, it
+// prints only one message.
 type keeper struct {
 	server *server
 	stderr io.Writer
@@ -263,9 +263,9 @@ type keeper struct {
 	broken int        // the number of broken streams
 }
 
-// keep opens a stream and passes it to read. When the stream breaks, it opens it again. It returns when
-// ctx ends, which is not an error, when read returns a *stopError, when the controller refuses the request,
-// or if the first connection fails.
+// keep opens a stream, passes it to read, and reopens it whenever it breaks. It returns nil when
+// ctx ends. It also returns if read returns a *stopError, the controller refuses the request, or
+// the first connection fails.
 func (k *keeper) keep(ctx context.Context, open func() (io.ReadCloser, error), read func(io.Reader) error) error {
 	broken := false
 	defer func() {
@@ -305,7 +305,8 @@ func (k *keeper) keep(ctx context.Context, open func() (io.ReadCloser, error), r
 	}
 }
 
-// count changes the number of broken streams, and prints the text for the first and the last of them.
+// count adds change to the number of broken streams. It prints text when the first stream breaks or
+// the last one recovers.
 func (k *keeper) count(change int, text string) {
 	k.mu.Lock()
 	defer k.mu.Unlock()

@@ -54,10 +54,10 @@ latest events. For details, use "get", "time", "events" and "describe".`,
 type clusterScreen struct {
 	cluster   *v1alpha1.Cluster
 	nodes     []v1alpha1.Node
-	loads     []*nodestatus.Load // of the nodes; nil if unknown
+	loads     []*nodestatus.Load // one per node; nil if unknown
 	events    []v1alpha1.Event
 	topics    []wire.TopicLine
-	topicsErr error // why topics is unknown
+	topicsErr error // the error from listing the topics
 	clocks    clockReport
 	clocksErr error
 }
@@ -152,8 +152,8 @@ func (a *app) askNodes(ctx context.Context, c *clusterScreen) {
 	wg.Wait()
 }
 
-// servesReads reports whether a node serves at least local reads. A node that is not ready does
-// if it has reported its role: it is waiting for a leader, or its disk is full.
+// servesReads reports whether a node serves at least local reads. That includes a node that is not
+// ready but has reported its role: such a node is waiting for a leader or has a full disk.
 func servesReads(n *v1alpha1.Node) bool {
 	return n.Status.Phase == v1alpha1.NodeRunning || n.Status.Phase == v1alpha1.NodeStarting && n.Status.Role != ""
 }

@@ -22,12 +22,12 @@ import (
 // readerEvery is the interval at which standard output is checked for a reader.
 const readerEvery = 100 * time.Millisecond
 
-// errUnread is the cause of the end of a command that only prints.
+// errUnread is the cause with which readContext cancels its context.
 var errUnread = errors.New("standard output is closed")
 
-// output is standard output. Write never returns an error, because what a command does must not depend
-// on the reader of its output: after the first error the rest is discarded, and Main reports the error
-// when the command is complete. Commands that only print end earlier: see whileRead.
+// output wraps standard output. Write never returns an error, so that a command completes its work
+// even if its output is not read. After the first error, further output is discarded, and Main
+// reports the error at the end. Commands that only print stop early instead; see whileRead.
 //
 // It may be used concurrently.
 type output struct {
@@ -37,7 +37,7 @@ type output struct {
 
 	mu     sync.Mutex // guards the fields below
 	err    error
-	buffer []byte // the lines of print that are not written yet
+	buffer []byte // lines from print that are not written yet
 }
 
 const (
@@ -60,7 +60,7 @@ func (o *output) Write(p []byte) (int, error) {
 	return len(p), nil
 }
 
-// print writes a line after a short time, so that many lines need few writes.
+// print buffers a line for up to flushAfter, so that many lines need few writes.
 func (o *output) print(line []byte) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
@@ -94,7 +94,7 @@ func (o *output) writeLocked(p []byte) {
 	}
 }
 
-// close writes the buffer and returns the first error, except when the reader has closed the output.
+// close flushes the buffer and returns the first write error. A closed pipe is not an error.
 func (o *output) close() error {
 	o.mu.Lock()
 	defer o.mu.Unlock()
@@ -105,7 +105,7 @@ func (o *output) close() error {
 	return o.err
 }
 
-// terminalSize returns the size of a terminal. ok is false if the stream is not one.
+// terminalSize returns the size of a terminal. ok is false if stream is not a terminal.
 func terminalSize(stream any) (columns, rows int, ok bool) {
 	if file, isFile := stream.(*os.File); isFile {
 		return proc.TerminalSize(file)
@@ -146,8 +146,8 @@ func (o *output) awaitLost(ctx context.Context) {
 	}
 }
 
-// readContext returns a context that also ends when standard output has no reader. The caller calls
-// stop.
+// readContext returns a context that is also canceled when standard output has no reader. The
+// caller must call stop.
 func (a *app) readContext(ctx context.Context) (_ context.Context, stop func()) {
 	ctx, cancel := context.WithCancelCause(ctx)
 	var watcher sync.WaitGroup
@@ -161,8 +161,8 @@ func (a *app) readContext(ctx context.Context) (_ context.Context, stop func()) 
 	}
 }
 
-// whileRead runs a function that only prints. It ends when standard output has no reader, as in "sub
-// orders | head -n 1", which is not an error.
+// whileRead runs show, which must only print. If standard output loses its reader, as in "sub
+// orders | head -n 1", it cancels show and returns nil.
 func (a *app) whileRead(ctx context.Context, show func(context.Context) error) error {
 	ctx, stop := a.readContext(ctx)
 	defer stop()
@@ -173,8 +173,8 @@ func (a *app) whileRead(ctx context.Context, show func(context.Context) error) e
 	return err
 }
 
-// decode reads manifests from files, folders, and standard input for -. When ctx ends, it returns without
-// waiting for standard input.
+// decode reads manifests from files and folders, and from standard input for "-". When ctx ends, it
+// returns without waiting for standard input.
 func (a *app) decode(ctx context.Context, files []string) ([]manifests.Document, error) {
 	paths := make([]string, len(files))
 	for i, file := range files {
@@ -204,17 +204,17 @@ func (a *app) decode(ctx context.Context, files []string) ([]manifests.Document,
 // progressAfter is how long a command runs before it shows its progress.
 const progressAfter = time.Second
 
-// progress shows the number of processed messages on a terminal. nil shows nothing.
+// progress shows the number of processed messages on a terminal. A nil *progress shows nothing.
 type progress struct {
 	w     io.Writer
 	clock timesvc.Clock
-	start time.Duration // on the clock's Mono
+	start time.Duration // a reading of clock.Mono
 	what  string        // what is counted, such as "lines acknowledged"
 	shown bool
 	last  time.Duration // when showSome last printed
 }
 
-// showSome is show for a loop that calls it for each message: it rarely has an effect.
+// showSome is a rate-limited show, cheap enough to call for every message.
 func (p *progress) showSome(count int) {
 	if p == nil || count%1024 != 0 {
 		return
@@ -225,7 +225,7 @@ func (p *progress) showSome(count int) {
 	}
 }
 
-// show replaces the number.
+// show updates the displayed count.
 func (p *progress) show(count int) {
 	if p == nil || p.clock.Mono()-p.start < progressAfter {
 		return
@@ -251,9 +251,9 @@ func redrawFlag(cmd *cobra.Command, watch *bool) {
 	cmd.Flags().BoolVarP(watch, "watch", "w", false, "update the output every 2 seconds, until Ctrl-C")
 }
 
-// redraw repeats the output of show until ctx ends. On a terminal it replaces the previous
-// output; elsewhere an empty line separates them. Only an error of the first call of show ends
-// the command.
+// redraw calls show periodically and prints its output until ctx ends. On a terminal each output
+// replaces the previous one; otherwise they are separated by an empty line. An error ends the
+// command only on the first call; later errors are displayed.
 func (a *app) redraw(ctx context.Context, show func(ctx context.Context, w io.Writer) error) error {
 	return a.whileRead(ctx, func(ctx context.Context) error {
 		for first := true; ; first = false {
@@ -282,8 +282,8 @@ func (a *app) redraw(ctx context.Context, show func(ctx context.Context, w io.Wr
 	})
 }
 
-// frame returns the output that replaces the content of a terminal of this size, 0 if unknown,
-// by the text. Text that does not fit is cut, so that the terminal does not scroll.
+// frame returns the output that redraws a terminal with text. columns and rows are the terminal's
+// size, or 0 if unknown. Text that does not fit is cut off, so that the terminal does not scroll.
 func frame(text string, columns, rows int) string {
 	const (
 		home      = "\x1b[H"
@@ -291,7 +291,7 @@ func frame(text string, columns, rows int) string {
 		clearRest = "\x1b[J"
 	)
 	lines := strings.Split(strings.TrimSuffix(text, "\n"), "\n")
-	if rows > 1 && len(lines) > rows-1 { // the last one is for the cursor
+	if rows > 1 && len(lines) > rows-1 { // leave the last row for the cursor
 		lines = lines[:rows-1]
 	}
 	var b strings.Builder

@@ -73,7 +73,7 @@ timestamps. sub delays a message while an older one may still arrive, but not lo
 
 // sub prints messages until ctx ends, which is not an error.
 func (a *app) sub(ctx context.Context, topics string, options client.SubscribeOptions) error {
-	c, q, err := a.dial(ctx, "", client.Options{Timeout: math.MaxInt64}) // until ctx ends, also if no node is running yet
+	c, q, err := a.dial(ctx, "", client.Options{Timeout: math.MaxInt64}) // retry until ctx ends, even if no node is running yet
 	if ctx.Err() != nil {
 		return nil
 	}
@@ -105,7 +105,7 @@ func (a *app) sub(ctx context.Context, topics string, options client.SubscribeOp
 
 // printGap prints which messages have expired before they were read.
 func (a *app) printGap(g client.Gap) {
-	a.stdout.flush() // the messages before the gap
+	a.stdout.flush() // print the messages before the gap first
 	fmt.Fprintln(a.stderr, g)
 }
 

@@ -101,12 +101,12 @@ type clockReport struct {
 	ahead time.Duration
 }
 
-// clocks reads the clocks from all addresses. What a node reports about itself has precedence over the
-// reports of others. It returns an error only if no node responds.
+// clocks reads the clocks from all addresses. A node's report about itself takes precedence over
+// what other nodes report about it. clocks returns an error only if no node responds.
 func (a *app) clocks(ctx context.Context, addresses []string) (clockReport, error) {
 	type view struct {
 		node  string // the node that responded
-		knows bool   // the cluster's time
+		knows bool   // whether that node knows the cluster's time
 		ahead time.Duration
 		lines []wire.ClockLine
 		err   error
@@ -194,13 +194,13 @@ func millis(micros int64) float64 {
 	return float64(micros) / float64(time.Millisecond/time.Microsecond)
 }
 
-// wallTolerance is the maximum difference between the cluster's time and this machine's clock without a
-// warning.
+// wallTolerance is how far the cluster's time may differ from this machine's clock before a warning
+// is printed.
 const wallTolerance = time.Second
 
-// wallDifference returns how far the cluster's time is at least ahead of this machine's clock. It is
-// negative if the cluster's time is behind. before and after are readings of the clock around the
-// greeting.
+// wallDifference returns how far the cluster's time is ahead of this machine's clock, or a negative
+// value if it is behind. It returns the smallest difference that the measurement allows. before and
+// after are the local times before and after the greeting h was received.
 func wallDifference(h *wire.Hello, before, after time.Time) time.Duration {
 	reported, eps := time.UnixMicro(int64(h.Now)), time.Duration(max(h.Eps, 0))*time.Microsecond
 	if ahead := reported.Sub(after) - eps; ahead > 0 {

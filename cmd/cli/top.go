@@ -58,7 +58,7 @@ func parseTop(args []string) (string, error) {
 		return "", nil
 	}
 	if r, err := resourceOf(args[0]); err == nil && len(args) == 1 && r == v1alpha1.KindNode {
-		return "", nil // kubectl top nodes
+		return "", nil // "top nodes", as in kubectl
 	}
 	return parseNode(args)
 }
@@ -90,8 +90,8 @@ func (a *app) top(ctx context.Context, w io.Writer, name string) error {
 	return nil
 }
 
-// loads reads the loads of the nodes. Those without a process, and those that do not respond in time,
-// have none.
+// loads reads the load of each node. An entry is nil if the node has no process or does not respond
+// in time.
 func (s *server) loads(ctx context.Context, nodes []v1alpha1.Node) []*nodestatus.Load {
 	loads := make([]*nodestatus.Load, len(nodes))
 	var wg sync.WaitGroup
@@ -140,7 +140,8 @@ func loadCells(n *v1alpha1.Node, l *nodestatus.Load) []string {
 	return []string{cpu, memory, size, disk, messages}
 }
 
-// freeCell returns the free space of a node's disk, and when it is full: "20Gi, full in 3d".
+// freeCell returns the free space on a node's disk and the estimated time until it is full, such as
+// "20Gi, full in 3d".
 func freeCell(l *nodestatus.Load) string {
 	if l == nil || l.DiskFreeBytes == nil {
 		return unknownCell

@@ -40,7 +40,7 @@ func (a *app) topicStore(ctx context.Context) (*topicStore, error) {
 			return nil, fmt.Errorf("--nodes %s: %w", address, err)
 		}
 		s := a.controllerAt("http://" + net.JoinHostPort(host, strconv.Itoa(n+v1alpha1.HTTPPortOffset)))
-		s.cluster = "" // a node has only one
+		s.cluster = "" // a node belongs to only one cluster
 		return &topicStore{s, "/v1/topics"}, nil
 	}
 	return nil, fmt.Errorf("no node can be reached: %w", errors.Join(errs...))
@@ -81,7 +81,7 @@ func (s *topicStore) unchanged(ctx context.Context, topics []v1alpha1.Topic) err
 	return nil
 }
 
-// topicPatterns reads names of topics, which may have * and >.
+// topicPatterns parses topic names, which may contain the wildcards * and >.
 func topicPatterns(args []string) (patterns []wire.TopicSelector, err error) {
 	for _, arg := range args {
 		p, refused := wire.ParsePattern(arg)

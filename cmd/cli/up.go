@@ -62,8 +62,8 @@ nothing. Without -f, up continues with the existing cluster.`,
 	return cmd
 }
 
-// up finds or starts the controller, applies the documents, prints the events, and stops the
-// controller and its nodes if it has started them.
+// up finds or starts the controller, applies the documents and prints the events. If it runs the
+// controller in this process, it stops the controller and the nodes at the end.
 func (a *app) up(ctx context.Context, o upOptions) error {
 	documents, err := a.upDocuments(ctx, o.file)
 	if err != nil {
@@ -81,7 +81,7 @@ func (a *app) up(ctx context.Context, o upOptions) error {
 	if err != nil {
 		return err
 	}
-	every := *s // up ignores the cluster in the settings: it follows those that it applies
+	every := *s // up follows the clusters that it applies, not the one in the settings
 	every.cluster = ""
 	f := &follower{
 		app: a, server: &every, upOptions: o, joins: who == isController && !o.detach, since: a.clock.Now(),
@@ -104,12 +104,13 @@ func (a *app) up(ctx context.Context, o upOptions) error {
 	if err != nil {
 		return err
 	}
-	// The events of the controller include its warnings.
+	// Log only errors, because the controller's warnings are also printed as events.
 	options.Logger = slog.New(slog.NewTextHandler(a.stderr, &slog.HandlerOptions{Level: slog.LevelError}))
 	own := startController(options)
 	defer own.cancel()
 	stop := sync.OnceValues(func() (shutdown, error) { return s.stopOwn(own) })
-	// After a signal, stop at once: output may block until it is read, as in "wiberctl up | less".
+	// After a signal, stop from another goroutine. This one may be blocked writing output, as in
+	// "wiberctl up | less".
 	defer context.AfterFunc(ctx, func() { _, _ = stop() })()
 	running, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
@@ -145,7 +146,7 @@ func (f *follower) run(ctx context.Context, s *server, documents []manifests.Doc
 	fmt.Fprintf(f.stdout, "controller started; the page is at %s\n", s.base)
 	_, err := f.begin(ctx, s, documents)
 	if refusalCode(err) == http.StatusServiceUnavailable || errors.As(err, new(*unreachableError)) {
-		// Another command, such as down, shuts the controller down.
+		// Another command, such as down, is shutting the controller down. Wait for it to exit.
 		_ = pause(ctx, f.clock, exitTimeout)
 	}
 	if err != nil {
@@ -228,7 +229,8 @@ func isBuiltIn(c, builtIn *v1alpha1.Cluster) bool {
 	return c.Name == builtIn.Name && reflect.DeepEqual(spec, builtIn.Spec)
 }
 
-// clustersOf returns the clusters in the documents, and those of their topics.
+// clustersOf returns the names of the clusters that the documents declare or that their topics
+// belong to.
 func clustersOf(documents []manifests.Document) map[string]bool {
 	all := map[string]bool{}
 	for _, d := range documents {
@@ -267,7 +269,7 @@ func baseOf(listen string) string {
 	return "http://" + net.JoinHostPort(host, port)
 }
 
-// awaitController returns when the controller responds.
+// awaitController waits until the controller responds or ctx ends.
 func (s *server) awaitController(ctx context.Context) error {
 	return until(ctx, s.clock, func() bool {
 		who, _ := s.look(ctx)
@@ -288,7 +290,8 @@ func (s *server) stopOwn(own *ownController) (done shutdown, err error) {
 	return done, err
 }
 
-// programName returns the command that runs this program again. "go run" deletes its executable.
+// programName returns the command with which the user can run this program again. Under "go run"
+// that is not arg0, because the executable is temporary.
 func programName(arg0 string) string {
 	if strings.Contains(arg0, string(filepath.Separator)+"go-build") {
 		return "go run ./cmd/wiberctl"

@@ -109,9 +109,9 @@ type conditions []condition
 // condition is one --for.
 type condition struct {
 	kind  string // condition, create, delete or jsonpath
-	name  string // of the condition, or the jsonpath template
+	name  string // the condition's name, or the jsonpath template
 	value string
-	any   bool // any value except an empty one
+	any   bool // whether any non-empty value matches
 }
 
 func parseConditions(texts []string) (conditions, error) {
@@ -301,8 +301,8 @@ func (w *waiter) pause(ctx context.Context) (bool, error) {
 	return true, nil
 }
 
-// reach returns when a process responds at the controller's address. The controller may have been
-// started a moment ago.
+// reach waits until a process responds at the controller's address, because the controller may
+// still be starting.
 func (w *waiter) reach(ctx context.Context) error {
 	for first := true; ; first = false {
 		who, err := w.server.look(ctx)
@@ -325,7 +325,8 @@ func (w *waiter) reach(ctx context.Context) error {
 	}
 }
 
-// await waits until an object meets the conditions. After a timeout, why describes the unmet one.
+// await waits until an object meets the conditions. After a timeout, why describes the unmet
+// condition.
 func (w *waiter) await(ctx context.Context, r resource, name string, wanted conditions) (why string, err error) {
 	uid := ""
 	for {

@@ -44,7 +44,7 @@ func TestConditions(t *testing.T) {
 			t.Errorf("%s of nothing: %v, %q; want %q", c.text, ok, why, c.whyNone)
 		}
 	}
-	// As in kubectl, a condition without a generation has that of the status, if any.
+	// As in kubectl, a condition without an observedGeneration uses the status's, if there is one.
 	for status, ok := range map[string]bool{`"observedGeneration":3,`: true, `"observedGeneration":2,`: false, ``: true} {
 		object := json.RawMessage(`{"metadata":{"name":"orders","generation":3},"status":{` + status + `"conditions":[{"type":"Ready","status":"True"}]}}`)
 		if got, why := (conditions{{kind: "condition", name: "Ready", value: "True"}}).met(object); got != ok {
@@ -65,7 +65,8 @@ func TestConditions(t *testing.T) {
 	}
 }
 
-// Several lines may have the same time, and the log may have been replaced.
+// Following a log resumes after the last line, even if several lines have the same time or the log
+// was replaced.
 func TestFollowedLogContinuesAfterTheLastLine(t *testing.T) {
 	var p resumePoint
 	print := func(lines ...string) string {

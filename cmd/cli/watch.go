@@ -34,8 +34,8 @@ type change struct {
 // only what has changed since the previous one ended.
 type watcher struct {
 	resource resource
-	names    []string                        // only these; empty: all
-	query    url.Values                      // of the list
+	names    []string                        // the objects to watch; empty means all
+	query    url.Values                      // query parameters of the request
 	wants    func(item json.RawMessage) bool // nil: all
 	report   func(changes []change) error    // called once for the existing objects, then for changes
 	known    map[string]json.RawMessage      // the reported objects; nil before the first list
@@ -65,9 +65,9 @@ func (a *app) watch(ctx context.Context, k *keeper, w *watcher) error {
 	})
 }
 
-// poll reports changes of topics until ctx ends. The controller refuses a watch of topics while no
-// node responds, because the cluster stores them. poll lists them repeatedly instead, and ignores
-// such errors.
+// poll reports changes of topics until ctx ends. Topics are stored in the cluster, so the
+// controller refuses to watch them while no node responds. poll therefore lists them repeatedly and
+// ignores such errors.
 func (a *app) poll(ctx context.Context, k *keeper, w *watcher) error {
 	look := func() error {
 		items, err := list[json.RawMessage](ctx, k.server, w.resource.plural(), w.query)
@@ -106,7 +106,7 @@ func (w *watcher) take(e v1alpha1.WatchEvent) error {
 			return err
 		}
 		if status.Code == http.StatusGone || status.Code == http.StatusServiceUnavailable {
-			return &status // the watch is opened again
+			return &status // keep reopens the watch
 		}
 		return &stopError{&serverError{int(status.Code), string(status.Reason), status.Message}}
 	case v1alpha1.WatchBookmark:
@@ -121,10 +121,10 @@ func (w *watcher) take(e v1alpha1.WatchEvent) error {
 		}
 		return stopped(w.update(e.Object, e.Type == v1alpha1.WatchDeleted))
 	}
-	return nil // also for unknown types, of a newer controller
+	return nil // ignore unknown types from a newer controller
 }
 
-// stopped wraps an error that opening the stream again cannot fix.
+// stopped wraps err in a *stopError, so that keep does not reopen the stream.
 func stopped(err error) error {
 	if err == nil {
 		return nil
@@ -217,7 +217,7 @@ func (a *app) watchTargets(ctx context.Context, targets []target, adjust func(*w
 	return errors.Join(errs...)
 }
 
-// widestLive is the maximum width that a cell gives its column in later rows.
+// widestLive is the maximum width to which a long cell widens its column for later rows.
 const widestLive = 36
 
 // changePrinter prints changes in the format of -o. It may be used concurrently.
@@ -227,14 +227,14 @@ type changePrinter struct {
 	start    time.Time
 
 	mu      sync.Mutex // guards the fields below
-	kind    resource   // of the table with the latest header
-	printed bool       // whether there is a document before the next one
+	kind    resource   // the kind whose header was printed last
+	printed bool       // whether a document was already printed
 }
 
 // liveRows are the printed rows of one kind.
 type liveRows struct {
 	widths []int
-	last   map[string]string // the latest row of each object, with ages as of the start
+	last   map[string]string // each object's latest row, with ages relative to changePrinter.start
 }
 
 func (p *changePrinter) print(r resource, rows *liveRows, changes []change) error {
@@ -274,7 +274,8 @@ func (p *changePrinter) print(r resource, rows *liveRows, changes []change) erro
 	return nil
 }
 
-// printRows prints a row for each change, unless the object's latest row differs only in ages.
+// printRows prints a row for each change. It skips rows that differ from the object's previous row
+// only in their ages.
 func (p *changePrinter) printRows(r resource, rows *liveRows, changes []change, wide bool) error {
 	var t *table
 	for _, c := range changes {

@@ -53,7 +53,7 @@ func TestReopenedWatchReportsOnlyChanges(t *testing.T) {
 	take(event("ADDED", "n1", "1"), event("ADDED", "n2", "2"), event("ADDED", "n3", "3"))
 	expect()
 	take(bookmark)
-	expect("n1@1,n2@2,n3@3") // at once: one table
+	expect("n1@1,n2@2,n3@3") // reported together, so that they form one table
 	take(event("MODIFIED", "n1", "4"), event("DELETED", "n3", "5"), bookmark, event("ODD", "n1", "6"))
 	expect("n1@4", "n3@5 deleted")
 

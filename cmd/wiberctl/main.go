@@ -1,6 +1,5 @@
-// Command wiberctl is all of Wiber in one binary: the command line, the
-// controller (wiberctl controller) and a node (wiberctl node). Everything it
-// does is in package cli.
+// Command wiberctl is Wiber's only binary. It contains the command line, the controller (wiberctl
+// controller) and the node (wiberctl node). The implementation is in package cli.
 package main
 
 import (
