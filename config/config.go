@@ -7,8 +7,8 @@
 // key. Unknown keys in the settings file are errors; unknown variables are ignored. A setting
 // is checked only when it is used.
 //
-// Package manifests parses clusters; this package only contains the text of the built-in one.
-// It is the only package that imports viper. Start reading at Config.
+// This package contains the text of the built-in cluster, but package manifests parses it. No other
+// package imports viper. Start reading at Config.
 package config
 
 import (
@@ -37,8 +37,8 @@ const ClusterFile = "config/cluster.yaml"
 // ClusterYAML returns the text of the built-in demo cluster. The caller owns the result.
 func ClusterYAML() []byte { return slices.Clone(clusterYAML) }
 
-// The names of the settings: the flag is --name, the variable WIBER_NAME with _ instead of -,
-// and the key in the settings file is the name itself.
+// The names of the settings. The setting key-file, for example, has the flag --key-file, the
+// variable WIBER_KEY_FILE and the key key-file in the settings file.
 const (
 	Server         = "server"
 	Cluster        = "cluster"
@@ -72,8 +72,8 @@ type Config struct {
 	file  func() (settingsFile, error)
 }
 
-// New returns the settings. flags are the values of the given flags by name. Names that are not
-// settings are ignored.
+// New returns the settings. flags maps the name of each flag on the command line to its value.
+// Names that are not settings are ignored.
 func New(flags map[string]string) *Config {
 	return &Config{flags: flags, file: sync.OnceValues(readFile)}
 }
@@ -92,7 +92,7 @@ func (c *Config) ServerIsDefault() bool {
 	return err == nil && (from == fromDefault || from == gatewayPort)
 }
 
-// Cluster is the cluster that commands apply to. Empty: the only one.
+// Cluster is the cluster that commands apply to. It may be empty if there is only one.
 func (c *Config) Cluster() (string, error) { return c.text(Cluster, nil) }
 
 // Output is the output format of commands.
@@ -121,26 +121,27 @@ func (c *Config) AllowedHosts() ([]string, error) { return c.list(AllowedHosts, 
 // AllowedOrigins are the web sites whose pages may use the API: see Origins in access.Options.
 func (c *Config) AllowedOrigins() ([]string, error) { return c.list(AllowedOrigins, validOrigin) }
 
-// UIDir is a folder with the files of the web page. Empty: the page in the program.
+// UIDir is a folder with the files of the web page. If it is empty, the built-in page is used.
 func (c *Config) UIDir() (string, error) { return c.path(UIDir) }
 
 // ReadOnly makes the controller reject all requests that change something.
 func (c *Config) ReadOnly() (bool, error) { return c.truth(ReadOnly) }
 
-// KeyFile is the file with the nodes' shared key. Empty: the file key in the folder State.
+// KeyFile is the file with the nodes' shared key. If it is empty, the file "key" in the State
+// folder is used.
 func (c *Config) KeyFile() (string, error) { return c.path(KeyFile) }
 
-// DataRoot is the folder with the nodes' folders, for a node that is started manually. Empty:
-// the data root of its cluster.
+// DataRoot is the folder with the nodes' folders, for a node that is started manually. If it is
+// empty, the cluster's data root is used.
 func (c *Config) DataRoot() (string, error) { return c.path(DataRoot) }
 
-// Nodes are the client addresses, host:port, that commands connect to. Empty: those that the
-// controller lists.
+// Nodes are the client addresses, host:port, that commands connect to. If there are none, commands
+// ask the controller.
 func (c *Config) Nodes() ([]string, error) { return c.list(Nodes, validAddress) }
 
-// Login is the name and password, NAME:PASSWORD, of a user who cannot read the cluster's key.
-// It has no flag, because other users can see flags, and a settings file that contains it must
-// not be readable by others.
+// Login is the name and password, NAME:PASSWORD, of a user who cannot read the cluster's key. It
+// has no flag, because other users can see flags. A settings file that contains it must not be
+// readable by others.
 func (c *Config) Login() (string, error) {
 	login, err := c.text(Login, validLogin)
 	if from := c.From(Login); err == nil && login != "" && from != variableOf(Login) {
@@ -153,8 +154,8 @@ func (c *Config) Login() (string, error) {
 // It has no flag or key in the settings file.
 func (c *Config) TestClock() string { return os.Getenv("WIBER_TEST_CLOCK") }
 
-// Colours reports whether output to terminals may have colours. The variables are shared with
-// other programs: see https://no-color.org.
+// Colours reports whether output to terminals may have colours. It follows the common variables
+// TERM and NO_COLOR (https://no-color.org).
 func (c *Config) Colours() bool { return os.Getenv("NO_COLOR") == "" && os.Getenv("TERM") != "dumb" }
 
 // From returns the source of a setting for messages: "--server", "WIBER_SERVER", the path of
@@ -220,9 +221,9 @@ func (c *Config) fallback(name string) (value any, from string, err error) {
 	return nil, fromDefault, nil
 }
 
-// port returns the controller's default port. In Kubernetes, if there is a Service named
-// gateway, GATEWAY_PORT is set to a URL such as tcp://10.96.0.12:80 in every container. It is
-// ignored.
+// port returns the controller's default port. It ignores a GATEWAY_PORT that is a URL, such as
+// tcp://10.96.0.12:80, because Kubernetes sets that in every container if a Service is named
+// gateway.
 func (c *Config) port() (port, from string, err error) {
 	value := os.Getenv(gatewayPort)
 	if value == "" || strings.Contains(value, "://") {
@@ -240,7 +241,7 @@ type settingsFile struct {
 	values map[string]any
 }
 
-// read reads a setting. Errors of parse get the source of the setting.
+// read looks up and parses a setting. It adds the setting's source to errors from parse.
 func read[T any](c *Config, name string, parse func(value any) (T, error)) (result T, err error) {
 	value, _, err := c.lookup(name)
 	if value == nil || err != nil {
@@ -317,9 +318,9 @@ func (c *Config) path(name string) (string, error) {
 	return s, c.wrong(name, err)
 }
 
-// Path replaces a leading ~ in a path by the user's home folder. Shells do not expand it after
-// a =, as in --state=~/wiber, and nothing expands it in files. Anything else that a shell
-// would expand is an error.
+// Path expands a leading ~ in a path to the user's home folder. This is needed because shells do
+// not expand it in --state=~/wiber, and nothing expands it in files. Variables and ~user are
+// errors.
 func Path(path string) (string, error) {
 	first, rest, _ := strings.Cut(path, "/")
 	switch {

@@ -49,7 +49,7 @@ func setHome(t *testing.T, home string) {
 	t.Setenv("XDG_CONFIG_HOME", home)
 }
 
-// values has all settings.
+// values holds the value of every setting.
 type values struct {
 	Server, Cluster, Output, Listen, State, UIDir, KeyFile, DataRoot string
 	AllowedHosts, AllowedOrigins, Nodes                              []string
@@ -158,7 +158,7 @@ func TestOnlyUsedSettingsAreChecked(t *testing.T) {
 	}
 }
 
-// The home folder cannot be read, for example with HOME=/dev/null or that of another user.
+// The home folder may be unreadable, for example if HOME is /dev/null or belongs to another user.
 func TestUnreadableHomeFolder(t *testing.T) {
 	file := filepath.Join(t.TempDir(), "file")
 	if err := os.WriteFile(file, nil, 0o644); err != nil {
@@ -183,7 +183,7 @@ func TestErrorsNameTheSource(t *testing.T) {
 	for _, tc := range []struct {
 		name     string
 		settings settings
-		want     string // with FILE for the settings file
+		want     string // FILE stands for the path of the settings file
 	}{
 		{"a flag", settings{flags: map[string]string{"server": "localhost:8080"}}, `--server: "localhost:8080" is not an address such as http://127.0.0.1:8080`},
 		{"a variable", settings{env: map[string]string{"WIBER_SERVER": "ftp://x"}}, `WIBER_SERVER: "ftp://x" is not`},

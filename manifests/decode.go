@@ -160,7 +160,7 @@ func (d *decoder) header(root *yaml.Node, key string) (string, bool) {
 	return n.Value, true
 }
 
-// declared is an object that users can write.
+// declared is an object that users can declare in a manifest.
 type declared interface {
 	v1alpha1.Object
 	Validate() v1alpha1.FieldErrors
@@ -194,7 +194,7 @@ func (d *decoder) object(root *yaml.Node, kind, prefix string) {
 	d.finish(root, object, object.Validate(), prefix)
 }
 
-// sameType checks that an item has the kind and version of its list.
+// sameType checks that an object has the expected kind and version, which matters for list items.
 func (d *decoder) sameType(root *yaml.Node, got *v1alpha1.TypeMeta, kind, prefix string) bool {
 	if got.Kind != kind {
 		d.errorf(lineOf(root, "kind"), prefix+"kind", "is %q in a list of %s objects", got.Kind, kind)
@@ -207,7 +207,7 @@ func (d *decoder) sameType(root *yaml.Node, got *v1alpha1.TypeMeta, kind, prefix
 	return true
 }
 
-// finish adds the validation errors, or the object if there are none.
+// finish records the validation errors or, if there are none, the object.
 func (d *decoder) finish(root *yaml.Node, object v1alpha1.Object, errs v1alpha1.FieldErrors, prefix string) {
 	d.invalid(root, errs, prefix)
 	if len(errs) == 0 {
@@ -232,8 +232,8 @@ func withoutSpec(errs v1alpha1.FieldErrors) v1alpha1.FieldErrors {
 	return errs
 }
 
-// line returns the line of a field or, if it was not written, of the innermost parent that
-// was.
+// line returns the line of a field. If the field is not in the document, it returns the line of the
+// nearest parent that is.
 func (d *decoder) line(path string, otherwise int) int {
 	for path != "" {
 		if line, ok := d.lines[path]; ok {
@@ -244,7 +244,7 @@ func (d *decoder) line(path string, otherwise int) int {
 	return otherwise
 }
 
-// shortForm reads a plain list of nodes.
+// shortForm reads a cluster in the short form, which is only a list of nodes.
 func (d *decoder) shortForm(root *yaml.Node) {
 	var short struct {
 		Nodes []v1alpha1.NodeSpec `json:"nodes"`

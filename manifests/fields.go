@@ -10,8 +10,8 @@ import (
 
 var fieldCache sync.Map // reflect.Type -> map[string]reflect.StructField
 
-// fieldsOf returns the fields of a struct by JSON name, including those of embedded structs
-// without a name.
+// fieldsOf returns the fields of a struct by JSON name. It includes the fields of embedded structs
+// that have no JSON name.
 func fieldsOf(t reflect.Type) map[string]reflect.StructField {
 	if cached, ok := fieldCache.Load(t); ok {
 		return cached.(map[string]reflect.StructField)
@@ -33,7 +33,8 @@ func fieldsOf(t reflect.Type) map[string]reflect.StructField {
 	return fields
 }
 
-// suggestion returns the most similar known field, or all known fields if none is similar.
+// suggestion returns a hint for an unknown field. It names the most similar known field, or lists
+// all of them if none is similar.
 func suggestion(word string, fields map[string]reflect.StructField) string {
 	names := slices.Sorted(maps.Keys(fields))
 	best, distance := "", 3
@@ -48,8 +49,7 @@ func suggestion(word string, fields map[string]reflect.StructField) string {
 	return "; known fields: " + strings.Join(names, ", ")
 }
 
-// editDistance returns the number of letters to change, add or remove to convert a to b, or
-// limit if it is not less.
+// editDistance returns the Levenshtein distance between a and b, capped at limit.
 func editDistance(a, b string, limit int) int {
 	if len(a) > len(b)+limit || len(b) > len(a)+limit {
 		return limit

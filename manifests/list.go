@@ -8,8 +8,8 @@ import (
 	"github.com/wiber/wiber/manifests/v1alpha1"
 )
 
-// list reads a list as printed by "get -o yaml": a ClusterList, a TopicList, or a List of
-// objects of any kind. In the latter it skips the nodes that the controller has created.
+// list reads a list as printed by "get -o yaml": a ClusterList, a TopicList, or a List of objects
+// of any kind. In a List it skips the Node objects that the controller has created.
 func (d *decoder) list(root *yaml.Node, kind string) {
 	for i := 0; i+1 < len(root.Content); i += 2 {
 		switch key := root.Content[i]; key.Value {

@@ -4,7 +4,7 @@
 // Decoding is strict. An unknown, misspelt or repeated field, a wrong type or an invalid
 // value is an error with file, line and field:
 //
-//	cluster.yaml:7: spec.nodes[1].port: 91o2 is not a number
+//	cluster.yaml:7: spec.nodes[1].port: is the string "91o2"; use a whole decimal number
 //
 // All documents of all files are read, completed with defaults and validated before
 // anything is returned. If one of them is invalid, only errors are returned, so callers
@@ -59,11 +59,11 @@ const DefaultCluster = "default"
 // the output of "get topics -o yaml" for a cluster without topics.
 var ErrEmptyList = errors.New("empty list")
 
-// Document is a declared object, with defaults and validated.
+// Document is a declared object, validated and with its defaults set.
 type Document struct {
 	// Object is a *v1alpha1.Cluster or a *v1alpha1.Topic.
 	Object v1alpha1.Object
-	// File and Line are the start of the document. File is the path as given, or "stdin".
+	// File and Line locate the start of the document. File is the path as given, or "stdin".
 	File string
 	Line int
 }
@@ -76,7 +76,7 @@ type Error struct {
 	Message string
 }
 
-// Error returns "file:line: field: message" without the unknown parts.
+// Error returns "file:line: field: message", omitting the parts that are unknown.
 func (e *Error) Error() string {
 	var b strings.Builder
 	if e.File != "" {

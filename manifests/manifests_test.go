@@ -92,7 +92,7 @@ spec:
 	}
 }
 
-// A controller can have stored the cluster before there were these settings.
+// A cluster may have been stored by a version that did not have these settings yet.
 func TestClusterWithoutSizesGetsTheDefaults(t *testing.T) {
 	stored := decodeCluster(t, demo)
 	stored.Spec.Memory, stored.Spec.SegmentSize = 0, 0

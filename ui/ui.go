@@ -1,6 +1,6 @@
-// Package ui serves the web page, from files in the program or, for development, from a folder.
+// Package ui serves the web page from embedded files or, for development, from a folder.
 //
-//	GET /                 the page, which is the same for all views (they are in the fragment)
+//	GET /                 the page, the same for all views; the URL fragment selects the view
 //	GET /ui/{version}/…   its modules, styles and images
 //
 // The files of ui/web are served without a build step; only their comments are removed. The version
@@ -8,9 +8,9 @@
 // versions. A path with another version returns the current file, which is not cached. The page
 // itself is revalidated on each request.
 //
-// Modules import each other by relative paths, and vendored ones by their names, which the import
-// map in the page resolves. The map is the only inline script; its hash is in the
-// Content-Security-Policy, which allows neither other sources nor inline styles nor frames.
+// Modules import each other by relative paths. They import vendored modules by name, through the
+// page's import map. That map is the only inline script, and its hash is in the
+// Content-Security-Policy. The policy allows no other origins, inline styles or frames.
 //
 // The page gets its data from the HTTP API of the same server. Start reading at New, and in ui/web
 // at app.js.
@@ -46,7 +46,7 @@ const Prefix = "/ui/"
 
 const indexFile = "index.html"
 
-// bare has the vendored files by the names under which modules import them.
+// bare maps the import names of vendored modules to their files.
 var bare = map[string]string{
 	"preact":               "vendor/preact.mjs",
 	"preact/hooks":         "vendor/preact-hooks.mjs",
@@ -162,8 +162,8 @@ func newFile(name string, data []byte) *file {
 	return f
 }
 
-// comments matches lines with only a comment, which are an eighth of our modules. Empty lines
-// remain in their place, so that line numbers match the source.
+// comments matches lines that contain only a comment; they make up an eighth of our modules. They
+// are replaced by empty lines, so that line numbers still match the source.
 var comments = regexp.MustCompile(`(?m)^[ \t]*// .*$`)
 
 func digest(data []byte) string {
@@ -171,7 +171,8 @@ func digest(data []byte) string {
 	return hex.EncodeToString(sum[:12])
 }
 
-// kindOf returns the content type. It does not use the machine's table, which may be different.
+// kindOf returns the content type of a file. It avoids the system's MIME table, which varies
+// between machines.
 func kindOf(name string) string {
 	switch path.Ext(name) {
 	case ".js", ".mjs":

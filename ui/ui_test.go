@@ -31,7 +31,7 @@ func page(t *testing.T, o Options) http.Handler {
 	return h
 }
 
-// get requests a path; header is name, value, name, value, …
+// get requests a path. header alternates names and values.
 func get(h http.Handler, target string, header ...string) *httptest.ResponseRecorder {
 	r := httptest.NewRequest(http.MethodGet, target, nil)
 	for i := 0; i < len(header); i += 2 {
@@ -270,7 +270,8 @@ func TestModulesAndImportsAreValid(t *testing.T) {
 	}
 }
 
-// A compiler produces the same output for the sent modules as for the source.
+// Removing the comments does not change the code: a module compiles to the same output as its
+// source.
 func TestModulesAreSentWithoutComments(t *testing.T) {
 	h := page(t, Options{})
 	err := fs.WalkDir(os.DirFS("web"), ".", func(name string, _ fs.DirEntry, err error) error {
@@ -298,7 +299,7 @@ func TestModulesAreSentWithoutComments(t *testing.T) {
 	}
 }
 
-// The total size of everything that a browser loads before it can show the cluster.
+// The files that a browser loads before it can show the cluster stay below a size limit.
 func TestFirstViewIsSmall(t *testing.T) {
 	const limit = 50_000 // bytes, compressed
 	h := page(t, Options{})
@@ -306,7 +307,7 @@ func TestFirstViewIsSmall(t *testing.T) {
 	all := links(get(h, "/").Body.String())
 	slices.Sort(all)
 	for _, target := range slices.Compact(all) {
-		if !strings.Contains(target, "uplot") { // the import map names it; the timeline loads it
+		if !strings.Contains(target, "uplot") { // listed in the import map, but loaded only by the timeline
 			size += get(h, target, "Accept-Encoding", "gzip").Body.Len()
 		}
 	}

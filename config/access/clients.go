@@ -37,7 +37,7 @@ func (g *Guard) ConnContext(ctx context.Context, conn net.Conn) context.Context 
 // IsTrusted reports whether the client of an accepted connection needs no password.
 func (g *Guard) IsTrusted(conn net.Conn) bool { return g.passwords == nil || g.isLocal(conn) }
 
-// HasPassword reports whether the password is that of a client with this name.
+// HasPassword reports whether password is correct for the client with this name.
 func (g *Guard) HasPassword(name, password string) bool {
 	return g.passwords != nil && CheckName(name) == nil && isEqual(g.passwords(name), password)
 }
@@ -49,7 +49,7 @@ func isEqual(a, b string) bool { return subtle.ConstantTimeCompare([]byte(a), []
 // other users' programs.
 func (g *Guard) authenticate(w http.ResponseWriter, r *http.Request) error {
 	if g.passwords == nil || isOpen(r) && r.URL.Path != "/" {
-		return nil // not "/": the browser must ask for the password before it loads the rest of the page
+		return nil // "/" needs the password, so that the browser asks for it before it loads the page
 	}
 	if local, _ := r.Context().Value(localKey{}).(bool); local && !isForwarded(r) {
 		return nil
@@ -73,8 +73,8 @@ func isWebSocket(r *http.Request) bool {
 	return strings.EqualFold(r.Header.Get("Upgrade"), "websocket")
 }
 
-// isForwarded reports whether a proxy has forwarded a request. Then the connection says
-// nothing about the client.
+// isForwarded reports whether a request came through a proxy. In that case the connection's user is
+// the proxy's, not the client's.
 func isForwarded(r *http.Request) bool {
 	for name := range r.Header {
 		if name == "Forwarded" || name == "Via" || name == "X-Real-Ip" || strings.HasPrefix(name, "X-Forwarded-") {

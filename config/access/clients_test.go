@@ -17,7 +17,7 @@ var closed = New(Options{
 	Origins:   []string{"https://ops.example"},
 })
 
-// request sends a request over a connection that is local or not.
+// request sends a request to closed. local selects whether the connection counts as local.
 func request(local bool, method, target string, change func(*http.Request)) *httptest.ResponseRecorder {
 	var conn net.Conn
 	if local {

@@ -11,9 +11,9 @@
 //     the page's origin. The check includes GET, because WebSockets start with one;
 //     http.CrossOriginProtection allows every GET.
 //
-// Then the client is authenticated. Processes of the same user on this machine, and of
-// root, need no password: the kernel returns the user of an accepted connection. All other
-// clients need the password for their name. The text protocol uses the same checks.
+// After these checks the client is authenticated. Local processes of the same user or of root need
+// no password, because the kernel reports the user of an accepted connection. All other clients
+// need the password for their name. The text protocol authenticates in the same way.
 //
 // Invariants: health, readiness, metrics and the page's files are open to everyone
 // (TestOpenPaths, TestWhoNeedsAPassword). The page also works behind a proxy that
@@ -37,8 +37,8 @@ type Options struct {
 	// Hosts are the allowed names in the Host header, without ports. IP addresses and
 	// localhost are always allowed.
 	Hosts []string
-	// HasHost reports whether another name belongs to the installation. The name is in lower
-	// case. Optional; must be safe for concurrent use.
+	// HasHost reports whether a name that is not in Hosts belongs to the installation. The name is
+	// in lower case. Optional; must be safe for concurrent use.
 	HasHost func(name string) bool
 	// Origins are web sites whose pages may use the API, for example https://ops.example.
 	Origins []string
@@ -73,8 +73,8 @@ func New(o Options) *Guard {
 	return g
 }
 
-// Handler passes allowed requests to next, and all others with the reason to refuse. Pages of
-// allowed origins get the CORS headers with which they can read responses.
+// Handler passes allowed requests to next. For all others it calls refuse with the reason. It adds
+// CORS headers for allowed origins, so that their pages can read the responses.
 func (g *Guard) Handler(next http.Handler, refuse func(http.ResponseWriter, *http.Request, error)) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if err := g.check(r); err != nil {
@@ -106,9 +106,10 @@ func (g *Guard) check(r *http.Request) error {
 	return nil
 }
 
-// isOpen reports whether a request is allowed for everyone: load balancers send any Host or
-// none, and the page must be loaded before it can show an error. It checks the path that
-// http.ServeMux matches.
+// isOpen reports whether a request is allowed for everyone. Health checks and metrics are open
+// because load balancers send an arbitrary Host or none. The page's files are open because the page
+// must load before it can show an error. isOpen checks the same form of the path that http.ServeMux
+// matches.
 func isOpen(r *http.Request) bool {
 	if r.Method != http.MethodGet && r.Method != http.MethodHead {
 		return false
@@ -131,8 +132,8 @@ func (g *Guard) allowsHost(name string) bool {
 	return name != "" && g.hasHost != nil && g.hasHost(name)
 }
 
-// allowsPage reports whether a request comes from no web page, from one of ours, or from an
-// allowed origin. Otherwise it returns the page's origin for the error message.
+// allowsPage reports whether a request comes from our own page, from an allowed origin, or not from
+// a web page at all. If not, it returns the page's origin for the error message.
 func (g *Guard) allowsPage(r *http.Request) (origin string, ok bool) {
 	origin = strings.Join(r.Header.Values("Origin"), ", ")
 	site := r.Header.Get("Sec-Fetch-Site")
@@ -140,13 +141,13 @@ func (g *Guard) allowsPage(r *http.Request) (origin string, ok bool) {
 	case g.origins[strings.ToLower(origin)]:
 		return "", true
 	case site == "same-origin":
-		// The browser has compared the page's address with the one it requested, which a proxy
-		// may have replaced since. Browsers send this header only over TLS and on loopback,
-		// where DNS rebinding is impossible.
+		// The browser has checked that the page and the request have the same origin. The Host
+		// header may differ, because a proxy can replace it. Browsers send Sec-Fetch-Site only over
+		// TLS and on loopback, where DNS rebinding is impossible.
 		return "", true
 	case site != "" && site != "none":
 		if origin == "" {
-			return "another site", r.Method == http.MethodGet || r.Method == http.MethodHead // a link
+			return "another site", r.Method == http.MethodGet || r.Method == http.MethodHead // allow following a link
 		}
 		return fmt.Sprintf("%q", origin), false
 	default:

@@ -7,8 +7,8 @@ import (
 	"testing"
 )
 
-// ask sends a request with these headers, given as pairs, and returns the response. Allowed
-// requests return 200.
+// ask sends a request and returns the response, which is 200 if the request is allowed. header
+// alternates names and values.
 func ask(g *Guard, method, target, host string, header ...string) *httptest.ResponseRecorder {
 	r := httptest.NewRequest(method, target, nil)
 	r.Host = host

@@ -10,10 +10,10 @@ import (
 	"slices"
 )
 
-// Dial returns a DialContext function for processes that know the key. On this machine it
-// connects only to processes of root, this user, or owners. While our process is not running,
-// another user could listen on its port, receive messages and passwords, and send false
-// responses. In that case it returns an *OwnerError.
+// Dial returns a DialContext function for processes that know the key. It returns an *OwnerError if
+// the server is on this machine and belongs to a user other than root, this user or one of owners.
+// Without this check, another user could listen on our port while our server is down, receive
+// messages and passwords, and send false responses.
 func Dial(d net.Dialer, owners ...int) func(ctx context.Context, network, address string) (net.Conn, error) {
 	return func(ctx context.Context, network, address string) (net.Conn, error) {
 		conn, err := d.DialContext(ctx, network, address)
@@ -28,9 +28,9 @@ func Dial(d net.Dialer, owners ...int) func(ctx context.Context, network, addres
 	}
 }
 
-// serverOf returns the user at the other end of a new connection. Before the connection is
-// accepted, that is the user of the listening socket. It may be accepted between the two
-// lookups, so the first one is repeated.
+// serverOf returns the user at the other end of a new connection. Until the server accepts the
+// connection, that is the owner of the listening socket. The server may accept it between the two
+// lookups, so the first lookup is repeated.
 func serverOf(conn net.Conn) (uid int, ok bool) {
 	if uid, ok = userOf(conn); ok {
 		return uid, true
@@ -58,8 +58,7 @@ func (e *OwnerError) Error() string {
 // concurrent use.
 type Login func() (name, password string, err error)
 
-// LoginAs returns a Login for processes that know the key. Use it only with connections of
-// Dial.
+// LoginAs returns a Login for processes that know the key. Use it only on connections made by Dial.
 func LoginAs(name string, passwords Passwords) Login {
 	return func() (string, string, error) { return name, passwords(name), nil }
 }

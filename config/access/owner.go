@@ -18,11 +18,11 @@ func IsLoopback(ctx context.Context, host string) bool {
 	return err == nil && !slices.ContainsFunc(ips, func(ip netip.Addr) bool { return !ip.Unmap().IsLoopback() })
 }
 
-// Listen listens on a TCP address. It looks up the user of each client when it accepts the
-// connection, for Local.
+// Listen listens on a TCP address. The listener looks up each client's user as it accepts the
+// connection, and Local uses the result.
 func Listen(ctx context.Context, address string) (net.Listener, error) {
 	config := net.ListenConfig{Control: delayEnds}
-	config.SetMultipathTCP(false) // does not support the filter of delayEnds
+	config.SetMultipathTCP(false) // Multipath TCP does not support the filter of delayEnds
 	ln, err := config.Listen(ctx, "tcp", address)
 	if err != nil {
 		return nil, err
@@ -62,7 +62,7 @@ func Local(conn net.Conn) bool {
 	return ok && (uid == 0 || uid == os.Geteuid())
 }
 
-// userOf returns the user at the other end of a TCP connection, if that is on this machine and
+// userOf returns the user at the other end of a TCP connection, if that end is on this machine and
 // in the same network namespace.
 func userOf(conn net.Conn) (uid int, ok bool) {
 	if c, is := conn.(*client); is {
@@ -76,7 +76,8 @@ func userOf(conn net.Conn) (uid int, ok bool) {
 	if uid, ok = owner(remote.AddrPort(), local.AddrPort()); !ok {
 		return 0, false
 	}
-	// If the other end was reset, a socket of another user may have the same addresses now.
+	// Check that our end is still open. After a reset, the addresses may belong to another user's
+	// socket.
 	_, open := owner(local.AddrPort(), remote.AddrPort())
 	return uid, open
 }

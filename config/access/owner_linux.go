@@ -10,14 +10,14 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// When a program closes its socket, Linux 6.17 and later keep the user until the other side
-// acknowledges the end of the connection; earlier versions return 0. delayEnds is for clients
-// that send a command and close the connection before it is accepted, such as "echo" in a
-// shell: the kernel drops packets with the FIN flag, and receives them again about 200 ms
-// later. Accepted connections inherit this until acceptEnd.
+// delayEnds attaches a filter that drops packets with the FIN flag; the client resends them about
+// 200 ms later. This keeps the user known for clients that send a command and close the connection
+// before it is accepted, such as "echo" in a shell. Linux 6.17 and later report the user of a
+// closed socket until its FIN is acknowledged; earlier versions report 0. Accepted connections
+// inherit the filter until acceptEnd removes it.
 //
-// Newer kernels require CAP_NET_ADMIN for the filter. Without it, the kernel acknowledges the
-// end after about 40 ms, and the user of a connection that is accepted later is unknown.
+// Newer kernels require CAP_NET_ADMIN for the filter. Without the filter, the kernel acknowledges
+// the FIN after about 40 ms, and the user of a connection that is accepted later is unknown.
 func delayEnds(_, _ string, socket syscall.RawConn) error {
 	filter := []unix.SockFilter{
 		{Code: unix.BPF_LD | unix.BPF_B | unix.BPF_ABS, K: 13}, // the flags in the TCP header
@@ -61,14 +61,13 @@ const (
 	noCookie         = ^uint32(0)
 )
 
-// owner returns the user of the socket that is bound to one address and connected to the
-// other.
+// owner returns the user of the socket with the local address of and the remote address to.
 func owner(of, to netip.AddrPort) (uid int, ok bool) {
 	s, ok := lookUp(of, to)
 	return s.uid, ok && s.of == bare(of) && s.to == bare(to) && s.state != tcpListen
 }
 
-// bare returns an address in the form of the kernel's response.
+// bare removes the zone and the IPv4 mapping from an address, so that addresses can be compared.
 func bare(a netip.AddrPort) netip.AddrPort {
 	return netip.AddrPortFrom(a.Addr().Unmap().WithZone(""), a.Port())
 }
@@ -90,8 +89,8 @@ type socket struct {
 	uid    int
 }
 
-// lookUp requests a socket from the kernel, which may return another one that listens on the
-// same port.
+// lookUp asks the kernel for the socket with these addresses. If there is none, the kernel may
+// return a socket that listens on the same port.
 func lookUp(of, to netip.AddrPort) (s socket, ok bool) {
 	fd, err := syscall.Socket(syscall.AF_NETLINK, syscall.SOCK_DGRAM|syscall.SOCK_CLOEXEC, netlinkSockDiag)
 	if err != nil {

@@ -138,9 +138,9 @@ func TestOwnerOfAResetConnection(t *testing.T) {
 	}
 }
 
-// dialerWithOnePort returns a dialer whose connections all come from the same port. A socket holds
-// the port until the test ends: the kernel shares other ports among the connections of all programs,
-// so they cannot be bound again.
+// dialerWithOnePort returns a dialer whose connections all come from the same port. A socket
+// reserves the port until the test ends. Otherwise the kernel could give it to a connection of
+// another program, and binding it again would fail.
 func dialerWithOnePort(t *testing.T) *net.Dialer {
 	t.Helper()
 	check := func(err error) {
@@ -219,7 +219,7 @@ func acceptOther(t *testing.T) net.Conn {
 	return conn
 }
 
-// The kernel returns uid 0 for a closed socket after the other side has acknowledged the end.
+// The kernel returns uid 0 for a closed socket once the other side has acknowledged its FIN.
 func TestOwnerOfAClosedSocket(t *testing.T) {
 	if address := os.Getenv(asOther); address != "" {
 		sendAndClose(t, address)
@@ -270,8 +270,8 @@ func TestOtherUsersAreNotLocal(t *testing.T) {
 	}
 }
 
-// Another user may listen on our port while our process is not running. No request may be sent
-// to it, even if it closes the connection before its user is looked up.
+// Another user may listen on our port while our process is not running. No request may be sent to
+// that server, even if it closes the connection before its user is looked up.
 func TestDialRejectsServersOfOtherUsers(t *testing.T) {
 	if os.Getenv(asOther) != "" {
 		ln, err := net.Listen("tcp", "127.0.0.1:0")

@@ -7,7 +7,7 @@
 // os.Root, which rejects symbolic links that lead out of the folder. Disks that are mounted in
 // the folder work.
 //
-// Package topics/nodefile knows the content of the nodes' folders. Start reading at Open.
+// The content of the nodes' folders is defined in package topics/nodefile. Start reading at Open.
 package dataroot
 
 import (
@@ -106,7 +106,7 @@ func check(path string, mode os.FileMode, owner, user int) error {
 	return nil
 }
 
-// cause removes the path from an error of an os.Root, where it is relative.
+// cause strips the path from an os.Root error, because that path is relative to the root.
 func cause(err error) error {
 	var p *os.PathError
 	if errors.As(err, &p) {

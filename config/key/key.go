@@ -32,15 +32,15 @@ const File = "key"
 // Bytes is the size of a key.
 const Bytes = 32
 
-// maxFileBytes is the maximum that is read from a key file.
+// maxFileBytes is the maximum number of bytes read from a key file.
 const maxFileBytes = 1 << 10
 
 // Key is the key of an installation. It is safe for concurrent use. fmt and slog do not print
 // its value.
 type Key struct {
 	secret [Bytes]byte
-	// remote encrypts entire connections, local possibly only the greeting. Both are used for
-	// clients and servers, with a certificate of this process.
+	// remote is for connections that stay encrypted. local also allows encryption to end after the
+	// greeting. Both serve as client and server configuration, with this process's certificate.
 	remote, local *tls.Config
 }
 
@@ -136,8 +136,8 @@ func readOrCreate(path string, link func(old, new string) error) (k *Key, create
 	return k, created, err
 }
 
-// Restore writes the key to its file again if the file is missing, and reports whether it did.
-// If the file has a different key, it returns an error and does not change it.
+// Restore writes the key to its file again if the file is missing, and reports whether it did. If
+// the file has a different key, Restore returns an error and leaves the file unchanged.
 func (k *Key) Restore(path string) (restored bool, err error) {
 	secret, err := read(path)
 	switch {

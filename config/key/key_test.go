@@ -62,7 +62,7 @@ func TestDerivedKeysDiffer(t *testing.T) {
 	}
 }
 
-// The settings of client programs contain passwords.
+// Passwords must not change between versions, because clients store them in their settings.
 func TestPasswordsStayTheSame(t *testing.T) {
 	a, b := newKey(t, 1), newKey(t, 2)
 	if got := a.Password("billing"); got != "fd3679740ce0c3af2c7331090213778c" {
@@ -280,7 +280,7 @@ func (elsewhere) RemoteAddr() net.Addr { return &net.TCPAddr{IP: net.IPv4(192, 0
 func TestEncryptionEndsWithTheGreetingOnLoopback(t *testing.T) {
 	for _, test := range []struct {
 		name      string
-		near, far bool // that side sees another machine
+		near, far bool // whether that side sees the peer as remote
 		plain     bool
 	}{
 		{"one machine", false, false, true},
@@ -327,7 +327,7 @@ func TestDifferentKeys(t *testing.T) {
 	}
 }
 
-// Clients that use plain text, no certificate or another protocol.
+// Clients are rejected if they use plain text, no certificate or another protocol.
 func TestUnknownClients(t *testing.T) {
 	for name, test := range map[string]struct {
 		stranger func(net.Conn)

@@ -41,7 +41,7 @@ var (
 func (k *Key) authority() (*ecdsa.PrivateKey, *x509.Certificate, error) {
 	var private *ecdsa.PrivateKey
 	for n := 0; private == nil; n++ {
-		// One of 2^32 candidates is not a valid private key of the curve.
+		// About one candidate in 2^32 is not a valid private key for the curve.
 		private, _ = ecdsa.ParseRawPrivateKey(elliptic.P256(), k.derive("", "ca "+strconv.Itoa(n), 32))
 	}
 	public, err := private.PublicKey.Bytes()
@@ -54,7 +54,7 @@ func (k *Key) authority() (*ecdsa.PrivateKey, *x509.Certificate, error) {
 		NotBefore: validFrom, NotAfter: validUntil,
 		IsCA: true, BasicConstraintsValid: true, KeyUsage: x509.KeyUsageCertSign,
 	}
-	der, err := x509.CreateCertificate(nil, template, template, &private.PublicKey, private) // nil: a deterministic signature
+	der, err := x509.CreateCertificate(nil, template, template, &private.PublicKey, private) // no random source, so that the signature is deterministic
 	if err != nil {
 		return nil, nil, err
 	}
@@ -108,8 +108,8 @@ type Conn struct {
 	first []byte // read by First, but not yet by Read
 }
 
-// Client starts TLS on a dialled connection and checks that the other side has the key. With
-// greeting, encryption may end after the greeting; both sides then call Greeted. If ctx ends
+// Client starts TLS on a dialled connection and checks that the other side has the key. If greeting
+// is set, encryption may end after the greeting, and both sides must then call Greeted. If ctx ends
 // before the handshake is complete, c is closed. After an error the caller must close c.
 func (k *Key) Client(ctx context.Context, c net.Conn, greeting bool) (*Conn, error) {
 	config := k.remote
@@ -159,9 +159,9 @@ func sameMachine(c net.Conn) bool {
 	return true
 }
 
-// Greeted returns the connection to use after the greeting: c itself or, between nodes on one
-// machine, the unencrypted connection below it. The greeting ends with its answer: neither
-// side may send anything else before.
+// Greeted returns the connection to use after the greeting. That is c itself or, between nodes on
+// one machine, the underlying unencrypted connection. Neither side may send anything else until the
+// greeting has been answered.
 func Greeted(c net.Conn) net.Conn {
 	if c, ok := c.(*Conn); ok && c.ConnectionState().NegotiatedProtocol == protocolGreeting {
 		return c.NetConn()

@@ -22,7 +22,7 @@ type ClusterSpec struct {
 	// Replicas is a short form of Nodes: n1..nN on 127.0.0.1 with client ports from 9101.
 	// Default replaces it by Nodes, so stored objects do not have it.
 	Replicas int `json:"replicas,omitempty" written:"positive"`
-	// Shards is the number of data shards, without the catalogue. Immutable.
+	// Shards is the number of data shards, not counting the catalogue. Immutable.
 	Shards int `json:"shards"`
 	// ReplicationFactor is the number of nodes with a copy of each shard. Default: min(3,
 	// nodes). Values other than the number of nodes are not supported yet.
@@ -45,11 +45,11 @@ type ClusterSpec struct {
 	DedupIDs int `json:"dedupIds"`
 	// Retention applies to topics that do not set their own limits. Default: no limits.
 	Retention Retention `json:"retention,omitzero"`
-	// ScrubInterval is the time in which each node reads all of its data once, to find
-	// damage on the disk. 0: never.
+	// ScrubInterval is the period over which each node reads all of its data once, to find damage
+	// on the disk. 0 turns scrubbing off.
 	ScrubInterval Duration `json:"scrubInterval"`
-	// Memory is how much memory each node should use at most. About half of it is divided among
-	// connections, requests, queues and caches, as enforced limits. The rest is for topics and
+	// Memory is the most memory that each node should use. About half of it is divided into
+	// enforced limits for connections, requests, queues and caches. The rest is for topics and
 	// message ids.
 	Memory Size `json:"memory,omitzero"`
 	// SegmentSize is the size of the files of a node's log, a multiple of 4KiB. Disk space is

@@ -1,9 +1,9 @@
 // Package v1alpha1 contains the types of the wiber.dev/v1alpha1 API, which are used in
 // manifests and in the controller's HTTP API.
 //
-// A kind has a spec (the desired state), a status (the observed state) and metadata with
-// the JSON names and meaning of Kubernetes' metav1. The package also sets defaults and
-// validates specs, both without access to anything but the object.
+// Each kind has a spec (the desired state), a status (the observed state) and metadata with the
+// JSON names and meaning of Kubernetes' metav1. The package also sets defaults and validates specs,
+// without any I/O.
 //
 // A new object is read in three steps:
 //

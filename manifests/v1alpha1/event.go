@@ -11,8 +11,7 @@ type Event struct {
 	ObjectMeta `json:"metadata"`
 	// InvolvedObject is the object that the event is about.
 	InvolvedObject ObjectReference `json:"involvedObject"`
-	// EventType is a warning if the user may have to act. (The name Type is taken by a
-	// method.)
+	// EventType is EventWarning if the user may have to act. (The name Type is taken by a method.)
 	EventType EventType `json:"type"`
 	// Reason is a CamelCase word for programs, Message a sentence for users.
 	Reason  string `json:"reason"`
@@ -80,10 +79,10 @@ const (
 	EventSuspect       = "Suspect"
 	EventDead          = "Dead"
 	EventLeft          = "Left"
-	EventAlive         = "Alive" // again, after one of the states above
+	EventAlive         = "Alive" // alive again after Suspect, Dead or Left
 
-	// EventReplicasDiffer: replicas of a group have different data. It is also a reason why a
-	// cluster is not Ready, as are the next four.
+	// EventReplicasDiffer: replicas of a group have different data. Like several of the reasons
+	// below, it can also be the reason why a cluster is not Ready.
 	EventReplicasDiffer = "ReplicasDiffer"
 	// EventReplicaStalled: a replica does not follow its leader.
 	EventReplicaStalled = "ReplicaStalled"
@@ -97,7 +96,7 @@ const (
 	EventDataRepaired = "DataRepaired"
 	// EventDiskFull: a node stores no new messages until its disk has space.
 	EventDiskFull = "DiskFull"
-	// EventDiskFilling: a node's disk is full soon.
+	// EventDiskFilling: a node's disk will be full soon.
 	EventDiskFilling = "DiskFilling"
 	// EventKeysDiffer: nodes are running with a different key than the controller.
 	EventKeysDiffer = "KeysDiffer"

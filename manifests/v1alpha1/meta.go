@@ -21,23 +21,23 @@ const (
 )
 
 // AnnotationCreatedBy is set to CreatedByPublish on topics that were created by a publish.
-// They do not count as drift.
 const (
 	AnnotationCreatedBy = Group + "/created-by"
 	CreatedByPublish    = "publish"
 )
 
 // AnnotationRestoring marks a topic that "wiberctl restore" has not completed. Its value is the id
-// of the backup. The topic takes no other messages. An update with an empty value removes it.
+// of the backup. While it is set, the topic accepts only restored messages. An update with an empty
+// value removes the annotation.
 const AnnotationRestoring = Group + "/restoring"
 
-// ResultHeader is the header of the response to a PUT: whether the object was created,
-// configured or left unchanged.
+// ResultHeader is the response header that says whether a PUT created the object, configured it or
+// left it unchanged.
 const ResultHeader = "Wiber-Result"
 
-// ExitNoRestart is the exit code of a node that needs the user to act before it is started
-// again, for example because its data folder is damaged, erased, or has other immutable
-// settings. It takes precedence over the restart policy.
+// ExitNoRestart is the exit code of a node that must not be restarted until the user acts. For
+// example, its data folder may be damaged or erased, or may have been created with different
+// immutable settings. This code takes precedence over the restart policy.
 const ExitNoRestart = 78
 
 // TypeMeta has the kind and API version of an object.
@@ -111,7 +111,7 @@ type (
 	EventList   = List[Event]
 )
 
-// NewList returns a list of items of the given kind; KindNode returns a NodeList. It does not
+// NewList returns a list of items of the given kind, such as a NodeList for KindNode. It does not
 // copy items.
 func NewList[T any](kind string, items []T) List[T] {
 	if items == nil {
@@ -123,8 +123,8 @@ func NewList[T any](kind string, items []T) List[T] {
 // Resource returns the lower-case plural of a kind for URLs and messages: "nodes" for "Node".
 func Resource(kind string) string { return strings.ToLower(kind) + "s" }
 
-// KindOf returns the kind for a word in singular or plural, in any case. ok is false if there
-// is no such kind.
+// KindOf returns the kind for a word in singular or plural, ignoring case. ok is false unless the
+// kind is Cluster, Node or Topic.
 func KindOf(word string) (kind string, ok bool) {
 	word = strings.ToLower(word)
 	for _, kind := range []string{KindCluster, KindNode, KindTopic} {

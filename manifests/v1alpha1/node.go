@@ -16,8 +16,8 @@ type Node struct {
 	Status     NodeStatus     `json:"status,omitzero"`
 }
 
-// NodeObjectSpec has all settings of the node's process, so that each change of them
-// increments the generation.
+// NodeObjectSpec holds all settings of the node's process, so that changing any of them increments
+// the generation.
 type NodeObjectSpec struct {
 	// NodeSpec is the node's entry in the spec of its cluster.
 	NodeSpec `json:",inline"`
@@ -30,7 +30,7 @@ type NodeStatus struct {
 	// ObservedGeneration is the generation of the running process, or that of the object if no
 	// process is running.
 	ObservedGeneration int64 `json:"observedGeneration,omitempty"`
-	// Phase is the node's state in one word, Reason its reason for users.
+	// Phase is the node's state in one word. Reason explains it to users.
 	Phase  NodePhase `json:"phase,omitempty"`
 	Reason string    `json:"reason,omitempty"`
 	// PID is the process id, or 0.
@@ -43,7 +43,7 @@ type NodeStatus struct {
 	RestartedAt *MicroTime `json:"restartedAt,omitempty"`
 	// Role is RoleLeader if the node leads any shard.
 	Role Role `json:"role,omitempty"`
-	// Term and Commit are the catalogue's.
+	// Term and Commit are the raft term and commit index of the catalogue group.
 	Term   uint64 `json:"term"`
 	Commit uint64 `json:"commit"`
 	// Applied is the index up to which the node has applied the catalogue.
@@ -92,7 +92,7 @@ const (
 	NodeUnknown          NodePhase = "Unknown"          // the process is running but does not respond
 )
 
-// NodePhases are all phases, in the order in which a node passes them.
+// NodePhases lists all phases in lifecycle order.
 var NodePhases = []NodePhase{NodePending, NodeStarting, NodeRunning, NodeDraining, NodeStopped, NodeRestarting, NodeCrashLoopBackOff, NodeUnknown}
 
 // GroupCatalogue is the name of the catalogue in LeaderOf. The other groups are shards.

@@ -57,7 +57,7 @@ const (
 	ReasonTimeout            StatusReason = "Timeout"
 )
 
-// reasons has the HTTP code of each reason, and its code outside of /apis.
+// reasons maps each reason to its HTTP status and to the error code used outside of /apis.
 var reasons = map[StatusReason]struct {
 	code int32
 	word string
@@ -78,8 +78,8 @@ var reasons = map[StatusReason]struct {
 	ReasonTimeout:            {http.StatusGatewayTimeout, "TIMEOUT"},
 }
 
-// Word returns the error code for paths outside of /apis, which return {"error":{"code":…}}.
-// If the text protocol has a code for this error, it is the same.
+// Word returns the error code for paths outside of /apis, which return {"error":{"code":…}}. It
+// matches the text protocol's code for the same error, if there is one.
 func (r StatusReason) Word() string {
 	if known, ok := reasons[r]; ok {
 		return known.word

@@ -15,15 +15,15 @@ type Topic struct {
 type TopicSpec struct {
 	// Partitions is the number of partitions. It can only increase.
 	Partitions int `json:"partitions"`
-	// DedupWindow is the minimum time that message ids are remembered. They are remembered
-	// longer while the shard has room (dedupIds). 0: not remembered.
+	// DedupWindow is the minimum time for which message ids are remembered. They are remembered
+	// longer while the shard has room (see ClusterSpec.DedupIDs). 0 turns deduplication off.
 	DedupWindow Duration `json:"dedupWindow"`
 	// MaxMessageBytes is the maximum size of a message: payload, key and headers.
 	MaxMessageBytes int `json:"maxMessageBytes"`
-	// DeletionPolicy determines whether the messages are deleted with the topic.
+	// DeletionPolicy determines whether the topic is protected from deletion.
 	DeletionPolicy DeletionPolicy `json:"deletionPolicy"`
-	// Retention limits how long messages are kept. The cluster's retention applies to limits that
-	// are not set.
+	// Retention limits how long messages are kept. Limits that are not set default to the
+	// cluster's.
 	Retention Retention `json:"retention,omitzero"`
 }
 
@@ -40,7 +40,8 @@ type Retention struct {
 	Messages int64 `json:"messages,omitempty" written:"positive"`
 }
 
-// DeletionPolicy determines what happens to the messages of a deleted topic.
+// DeletionPolicy determines whether deleting a topic, and with it its messages, needs explicit
+// confirmation.
 type DeletionPolicy string
 
 // The deletion policies.
@@ -53,8 +54,7 @@ const (
 
 // TopicStatus is a topic's state on the node that returned it.
 type TopicStatus struct {
-	// Retention has the limits that apply: those of the spec and, if they are not set, those of the
-	// cluster.
+	// Retention holds the effective limits: the spec's where set, otherwise the cluster's.
 	Retention Retention `json:"retention,omitzero"`
 	// Partitions are sorted by number.
 	Partitions []PartitionStatus `json:"partitions,omitempty"`
@@ -83,8 +83,7 @@ func NewTopic() *Topic {
 	}
 }
 
-// DefaultTopicSpec returns the default spec, which is also that of topics that are created by
-// a publish.
+// DefaultTopicSpec returns the default spec. Topics that are created by a publish also get it.
 func DefaultTopicSpec() TopicSpec {
 	return TopicSpec{
 		Partitions:      DefaultPartitions,

@@ -71,7 +71,8 @@ func oneOf[T ~string](errs *FieldErrors, field string, value T, values ...T) {
 	}
 }
 
-// fixedOnceApplied is a format for the old and the new value.
+// fixedOnceApplied is the message for a changed immutable field. It takes the old and the new
+// value.
 const fixedOnceApplied = "is immutable: cannot change from %v to %v"
 
 // fixed adds an error if an immutable field has changed.
@@ -84,8 +85,8 @@ func fixed[T comparable](errs *FieldErrors, field string, value, old T) {
 const namePattern = "1 to 63 characters of a-z, 0-9 and -, not beginning or ending with -"
 
 var (
-	// dnsLabel matches the names of all objects except topics and events, because they are used
-	// for folders and in addresses.
+	// dnsLabel matches valid names of clusters and nodes. These are restricted because they are
+	// used in folder names and addresses.
 	dnsLabel  = regexp.MustCompile(`^[a-z0-9]([a-z0-9-]{0,61}[a-z0-9])?$`)
 	labelWord = regexp.MustCompile(`^[A-Za-z0-9]([A-Za-z0-9._-]{0,61}[A-Za-z0-9])?$`)
 )

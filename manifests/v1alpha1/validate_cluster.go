@@ -9,7 +9,7 @@ import (
 	"strings"
 )
 
-// Validate returns the errors of the cluster, in the order of the fields. Call Default before.
+// Validate returns the errors of the cluster, in the order of the fields. Call Default first.
 func (c *Cluster) Validate() FieldErrors {
 	var errs FieldErrors
 	checkName(&errs, "metadata.name", KindCluster, c.Name)
@@ -97,8 +97,8 @@ func validateHost(errs *FieldErrors, field, host string) {
 	}
 }
 
-// validateReplication requires that the factor is the number of nodes, because the placement
-// of shards on some of the nodes is not supported yet.
+// validateReplication requires the factor to equal the number of nodes, because placing shards on a
+// subset of the nodes is not supported yet.
 func (s *ClusterSpec) validateReplication(errs *FieldErrors) {
 	const field = "spec.replicationFactor"
 	switch nodes := len(s.Nodes); {
@@ -126,8 +126,8 @@ func (n *NodeSpec) ports() []nodePort {
 	}
 }
 
-// isDerived reports whether a port has its default value, so that messages explain it by the
-// client port.
+// isDerived reports whether a port has its default value. Error messages about such a port refer to
+// the client port that it is derived from.
 func (n *NodeSpec) isDerived(p nodePort) bool {
 	return p.derived > 0 && p.number == n.Port+p.derived
 }
@@ -168,9 +168,9 @@ func (n *NodeSpec) socket(p nodePort) socket {
 	return socket{host, p.number}
 }
 
-// validateCollisions adds an error for nodes that use a port in taken, which has the name of the
-// field that uses it, or a port of an earlier node. It reports only the first collision of a
-// node, because the others usually have the same cause.
+// validateCollisions adds an error for each node that uses a port in taken or a port of an earlier
+// node. taken maps each used port to a description for the message. Only a node's first collision
+// is reported, because the others usually have the same cause.
 func (s *ClusterSpec) validateCollisions(errs *FieldErrors, taken map[socket]string) {
 	for i := range s.Nodes {
 		n := &s.Nodes[i]
@@ -188,7 +188,7 @@ func (s *ClusterSpec) validateCollisions(errs *FieldErrors, taken map[socket]str
 	}
 }
 
-// portField returns the field to change for a different port, and the start of the error
+// portField returns the field that the user must edit to change a port, and the start of the error
 // message.
 func portField(i int, n *NodeSpec, p nodePort) (field, says string) {
 	if n.isDerived(p) {

@@ -58,8 +58,8 @@ func TestValidateCluster(t *testing.T) {
 	for _, tc := range []struct {
 		name   string
 		change func(*Cluster)
-		want   []string // beginnings of the errors; none: valid
-	}{ // prefixes of the errors; none: valid
+		want   []string // prefixes of the expected errors; empty if the cluster is valid
+	}{
 		{"a valid cluster", nil, nil},
 		{"five nodes with their factor", func(c *Cluster) { five(c); c.Spec.ReplicationFactor = 5 }, nil},
 		{"five nodes without it", five, []string{"spec.replicationFactor: is 3 (the default is min(3, nodes)), but a value below the number of nodes, 5, is not supported yet; use replicationFactor: 5"}},

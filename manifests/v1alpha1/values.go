@@ -105,7 +105,8 @@ func (s *Size) UnmarshalText(text []byte) error {
 	return nil
 }
 
-// Time is a time in seconds, like metav1.Time: RFC 3339 in UTC, or null.
+// Time is a time with a precision of seconds, like metav1.Time. It is encoded as RFC 3339 in UTC,
+// or null.
 type Time struct{ time.Time }
 
 // MarshalJSON returns RFC 3339 in UTC without fractional seconds, or null for the zero time.
@@ -117,7 +118,7 @@ func (t *Time) UnmarshalJSON(data []byte) error { return unmarshalTime(&t.Time, 
 // UnmarshalText accepts RFC 3339, with or without fractional seconds.
 func (t *Time) UnmarshalText(text []byte) error { return parseTime(&t.Time, string(text)) }
 
-// MicroTime is a time in microseconds, like metav1.MicroTime.
+// MicroTime is a time with a precision of microseconds, like metav1.MicroTime.
 type MicroTime struct{ time.Time }
 
 // MarshalJSON returns RFC 3339 in UTC with six fractional digits, or null for the zero time.
