@@ -7,22 +7,26 @@ import (
 	"go.etcd.io/raft/v3/raftpb"
 )
 
-// peer is a member of a group's configuration, possibly this node, and what the core knows
-// about it.
+// peer is the core's view of one member of the group, which may be this node.
 type peer struct {
 	id    uint64
-	voter bool // in the newest configuration; not a learner, nor a voter that is being removed
+	voter bool // a voter in the newest configuration; false for learners and outgoing voters
 
 	heard int  // ticks since its last message, or since its connection closed
 	gone  bool // its connection closed, and no message has arrived since
-	// From its heartbeat responses in this term: the number of nodes to which it is connected, and
-	// the last entry that it has applied.
-	linked, applied uint64
-	disk            diskState
+	peerReport
 
 	delayed *raftpb.Message // a MsgApp without entries that was not sent yet
 	aged    bool            // delayed has waited for one call of release; the next one sends it
 	sent    uint64          // highest commit index sent in this term
+}
+
+// peerReport is what a member reports in its heartbeat responses. It is reset when the leader or
+// the term changes.
+type peerReport struct {
+	linked  uint64 // number of nodes to which the member is connected
+	applied uint64 // its last applied index
+	disk    diskState
 }
 
 // peers are the members of a group's configuration: the voters in order of preference for this
@@ -82,7 +86,7 @@ func (p peers) rank(id uint64) int {
 	return n
 }
 
-// markActive records a message of a member.
+// markActive records that a message from a member has arrived.
 func (p peers) markActive(id uint64) {
 	if m := p.find(id); m != nil {
 		m.heard, m.gone = 0, false

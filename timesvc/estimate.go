@@ -34,8 +34,8 @@ func (x Exchange) sound() bool {
 	return 0 <= x.T1 && x.T1 <= x.T4 && x.T4 < most && 0 <= x.T2 && x.T2 <= x.T3 && x.T3 < most
 }
 
-// reading is the result of an exchange: at the time at on this node's clock, the peer's clock
-// was ahead by offset ± half.
+// reading is the result of an exchange: the peer's clock was ahead by offset ± half. at is the time
+// of the reading on this node's clock.
 type reading struct{ offset, half, at int64 }
 
 // reading computes the offset from the timestamps. ok is false if the peer claims to have held
@@ -62,7 +62,7 @@ func (x Exchange) reading() (r reading, ok bool) {
 // bound returns the maximum error of the reading at the time now.
 func (r reading) bound(now int64) int64 { return r.half + rho(now-r.at) }
 
-// interval contains a clock's offset.
+// interval is a range that is known to contain a clock's offset.
 type interval struct{ lo, hi int64 }
 
 var unknown = interval{math.MinInt64, math.MaxInt64}
@@ -126,7 +126,8 @@ func (p *peerClock) add(x Exchange) (broke bool) {
 		both := p.meet.grown(rho(now - p.met)).and(seen)
 		if both.empty() {
 			p.breaks(now)
-			p.best, p.meet, p.met = r, seen, now
+			p.best = r
+			p.meet, p.met = seen, now
 			return true
 		}
 		seen = both
@@ -134,7 +135,8 @@ func (p *peerClock) add(x Exchange) (broke bool) {
 	if !p.have || r.bound(now) <= p.best.bound(now) {
 		p.best = r
 	}
-	p.have, p.meet, p.met = true, seen, now
+	p.have = true
+	p.meet, p.met = seen, now
 	p.agreed++
 	if p.distrusted && now-p.broke >= trustAfter && p.agreed >= trustReadings {
 		p.distrusted = false
@@ -143,7 +145,9 @@ func (p *peerClock) add(x Exchange) (broke bool) {
 }
 
 func (p *peerClock) breaks(now int64) {
-	p.distrusted, p.broke, p.agreed = true, now, 0
+	p.distrusted = true
+	p.broke = now
+	p.agreed = 0
 }
 
 // offset returns the interval that contains the peer's offset at the time now.
@@ -170,7 +174,7 @@ func (p *peerClock) drift() (ppm float64, ok bool) { return p.fit.ppm, p.fit.ok 
 // display; no bound and no reference time depends on it.
 type fit struct {
 	best []reading // the best reading of each second, oldest first
-	from int64     // start of the last reading's second
+	from int64     // start of the second that the last element of best covers
 	ppm  float64
 	ok   bool
 }
@@ -210,7 +214,7 @@ func (f *fit) slope() {
 	f.ppm, f.ok = slopes[len(slopes)/2]*1e6, true
 }
 
-// moved returns the estimated change over age, limited to rho.
+// moved estimates how much the offset changes in age nanoseconds, at a rate of at most RhoPPM.
 func (f *fit) moved(age int64) int64 {
 	if !f.ok {
 		return 0

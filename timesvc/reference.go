@@ -18,7 +18,7 @@ const (
 
 	idleAfter = int64(3 * time.Second)
 
-	fastResponses  = 10                    // responses
+	fastResponses  = 10                    // see probeFast
 	maxUnanswered  = 50                    // unanswered requests in a row before probeUnreachable applies
 	noKeyPause     = 50 * time.Millisecond // before checking again whether there is a key
 	maxOutstanding = 16                    // maximum number of unanswered requests to one peer; older ones are dropped
@@ -70,10 +70,15 @@ type prober struct {
 	responses   int   // responses since the peer's clock started
 	silent      int   // requests since the last response
 	out         []request
-	eps         int64 // as last reported by the peer, like flags and lamport
-	flags       uint8
-	lamport     uint64
-	heard       bool
+	peerReport
+}
+
+// peerReport is the state that a peer reported in its last probe.
+type peerReport struct {
+	heard   bool // false until the first probe arrives
+	eps     int64
+	flags   uint8
+	lamport uint64
 }
 
 type request struct {
@@ -106,14 +111,16 @@ func NewReference(o ReferenceOptions) (*Reference, error) {
 	return r, nil
 }
 
-// anchor sets the start of the node's clock, from the fastest of up to five readings.
+// anchor sets the start of the node's clock, using the quickest of up to five readings.
 func (r *Reference) anchor() {
 	narrowest := time.Duration(1<<63 - 1)
 	for range 5 {
 		raw, epoch, wall, width := r.pair()
 		if width < narrowest {
 			narrowest = width
-			r.raw, r.epoch, r.base = raw, epoch, wall
+			r.raw = raw
+			r.epoch = epoch
+			r.base = wall
 		}
 		if narrowest < narrow {
 			return
@@ -121,7 +128,7 @@ func (r *Reference) anchor() {
 	}
 }
 
-// narrow is the maximum time of an uninterrupted reading of two clocks.
+// narrow is the longest that reading both clocks may take. A slower reading was interrupted.
 const narrow = 20 * time.Microsecond
 
 // pair reads the wall clock and the raw clock.
@@ -178,7 +185,9 @@ func (r *Reference) localLocked() int64 {
 		r.ens.reset()
 		for i := range r.peers {
 			p := &r.peers[i]
-			p.out, p.responses, p.next = nil, 0, 0
+			p.out = nil
+			p.responses = 0
+			p.next = 0
 		}
 	}
 	if r.steer.due(int64(raw - r.raw)) {
@@ -283,9 +292,9 @@ type News struct {
 	Contradicts uint64
 }
 
-// Receive processes a packet that arrived at the time at of Clock.Raw. It appends the response,
-// which the caller has to send at once, to dst; nil if there is none. Malformed, forged and
-// replayed packets have no effect.
+// Receive processes a packet; at is its arrival time on Clock.Raw. If the packet needs a response,
+// Receive appends it to dst and the caller must send it immediately. Otherwise response is nil.
+// Malformed, forged and replayed packets have no effect.
 func (r *Reference) Receive(dst, packet []byte, at time.Duration) (response []byte, news News) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -308,13 +317,15 @@ func (r *Reference) Receive(dst, packet []byte, at time.Duration) (response []by
 		r.ens.forget(i)
 		*p = prober{connected: p.connected, incarnation: q.incarnation, epoch: q.epoch, out: p.out}
 	}
-	p.heard, p.eps, p.flags, p.lamport = true, q.eps, q.flags, q.lamport
+	p.peerReport = peerReport{heard: true, eps: q.eps, flags: q.flags, lamport: q.lamport}
 	if q.kind == probeRequest {
 		if p.silent >= maxUnanswered {
 			p.silent, p.next = 0, 0 // the peer is reachable again
 		}
 		a := r.newProbe(probeResponse, q.from, r.localLocked())
-		a.nonce, a.received, a.sent = q.nonce, came, max(r.localLocked(), came)
+		a.nonce = q.nonce
+		a.received = came
+		a.sent = max(r.localLocked(), came)
 		return r.codec.seal(dst, &a), news
 	}
 	k := slices.IndexFunc(p.out, func(o request) bool { return o.nonce == q.nonce })
@@ -335,9 +346,8 @@ func (r *Reference) Receive(dst, packet []byte, at time.Duration) (response []by
 	return nil, news
 }
 
-// maxMissed limits by how many restarts or suspensions a probe may be ahead of the previous
-// one. Without the limit, one probe with an extreme number would make all later ones look
-// outdated.
+// maxMissed is the maximum number of restarts or suspensions accepted between two probes of a peer.
+// Without the limit, one probe with an extreme number would make all later ones look outdated.
 const maxMissed = 1 << 20
 
 // current reports whether a probe is from the peer's latest known clock or a later one. The
@@ -349,9 +359,9 @@ func (p *prober) current(q *probe) bool {
 	return q.incarnation == p.connected || q.incarnation > p.incarnation && (!p.heard || q.incarnation>>32-p.incarnation>>32 <= maxMissed)
 }
 
-// Connected sets the incarnation of a connected peer. Its probes are accepted even if an
-// earlier one had a higher incarnation: after an operator has restored the newest folder of a
-// node that had started on another one, the start number may be lower.
+// Connected sets the incarnation of a connected peer. Probes with this incarnation are accepted
+// even if an earlier probe had a higher one. That can happen if a node was started on the wrong
+// folder and an operator then restored the right one, which has a lower start number.
 func (r *Reference) Connected(peer, incarnation uint64) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -360,8 +370,9 @@ func (r *Reference) Connected(peer, incarnation uint64) {
 	}
 }
 
-// NoteLamport updates the Lamport value that this node reports to others. It increases with each
-// timestamp; while it does, clocks are compared more often, so that timestamps are accurate.
+// NoteLamport updates the Lamport value that this node reports to others. The value increases with
+// each timestamp. While it keeps increasing, clocks are compared more often, to keep timestamps
+// accurate.
 func (r *Reference) NoteLamport(n uint64) {
 	r.mu.Lock()
 	defer r.mu.Unlock()

@@ -1,6 +1,7 @@
 package topics
 
-// messageVersion is the first byte of all messages. docs/format/requests.md describes them.
+// messageVersion is the first byte of every message. docs/format/requests.md describes the
+// messages.
 const messageVersion = 2
 
 const (
@@ -78,7 +79,9 @@ func (r *Result) fields(x *coder) {
 	x.u16(&zero)
 	if x.decoding {
 		r.Synced, r.Replicas = int(synced), int(replicas)
-		r.Duplicate, r.NoOffset, r.ByID = flags&1 != 0, flags&2 != 0, flags&4 != 0
+		r.Duplicate = flags&1 != 0
+		r.NoOffset = flags&2 != 0
+		r.ByID = flags&4 != 0
 	}
 	if zero != 0 || flags > 7 {
 		x.fail()
@@ -188,7 +191,7 @@ func (r *ChainReport) message(x *coder) {
 	x.bytes(r.Chain[:])
 }
 
-// maxStampTS is the maximum of a closed timestamp: timestamps are int64.
+// maxStampTS is the highest valid closed timestamp, because timestamps must fit into an int64.
 const maxStampTS = 1<<63 - 1
 
 func (x *coder) version() {

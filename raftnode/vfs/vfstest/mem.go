@@ -22,22 +22,28 @@ import (
 // ErrPowerOff is returned by all calls of a Mem without power.
 var ErrPowerOff = errors.New("vfs: power is off")
 
-// Mem is a file system in memory that simulates power failures. Each file has the content that
-// programs see, the content on disk, and the changes in between; each folder has the changes of its
-// names. Crash decides which changes have reached the disk, for each sector independently.
+// Mem is a file system in memory that simulates power failures. For each file it tracks the content
+// that programs see, the content on disk, and the unsynced writes. For each folder it tracks the
+// unsynced changes of names. Crash decides which changes have reached the disk, for each sector
+// independently.
 //
 // All random decisions use the generator passed to NewMem, so the same calls have the same effects.
 type Mem struct {
-	mu      sync.Mutex
-	rnd     *rand.Rand
+	mu  sync.Mutex
+	rnd *rand.Rand
+	memTree
+	locks map[string]bool
+	off   bool
+	fuse  int // remaining changes until the power fails; 0: never
+	free  uint64
+}
+
+// memTree holds the files and folders of a Mem.
+type memTree struct {
 	live    map[string]*memNode // by cleaned path
 	durable map[string]*memNode
 	dirs    map[string]bool // folders are durable at once, as MkdirAll guarantees
 	pending map[string][]nameChange
-	locks   map[string]bool
-	off     bool
-	fuse    int // remaining changes until the power fails; 0: never
-	free    uint64
 }
 
 // memNode is the content of a file, independent of its name.
@@ -45,8 +51,8 @@ type memNode struct {
 	data    []byte // what programs see
 	disk    []byte // what certainly remains after a power failure
 	changes []change
-	// stale: a failed sync has marked pages as clean that are not on disk, so data is not disk plus
-	// changes.
+	// stale is set after a failed sync has marked unwritten pages as clean. From then on, data
+	// differs from disk with the changes applied.
 	stale bool
 	// shared is set if data and disk may be used by another node too. See unshare.
 	shared bool
@@ -72,9 +78,11 @@ type change struct {
 // NewMem returns an empty file system. rnd must not be used elsewhere at the same time.
 func NewMem(rnd *rand.Rand) *Mem {
 	return &Mem{
-		rnd: rnd, live: map[string]*memNode{}, durable: map[string]*memNode{},
-		dirs: map[string]bool{".": true, "/": true}, pending: map[string][]nameChange{},
-		locks: map[string]bool{}, free: 1 << 40,
+		memTree: memTree{
+			live: map[string]*memNode{}, durable: map[string]*memNode{},
+			dirs: map[string]bool{".": true, "/": true}, pending: map[string][]nameChange{},
+		},
+		rnd: rnd, locks: map[string]bool{}, free: 1 << 40,
 	}
 }
 
@@ -121,15 +129,16 @@ func (m *Mem) Crash() *Mem {
 }
 
 // Kill returns the file system for the next process after this one was killed: all written data is
-// there, synced or not, and locks are free. The original is switched off. If it has no power,
-// neither has the result.
+// there, synced or not, and locks are free. m is switched off. If m was already off, the result is
+// off too.
 func (m *Mem) Kill() *Mem {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	c := NewMem(m.rnd)
 	c.off = m.off
-	c.live, c.durable, c.dirs, c.pending, c.free = m.live, m.durable, m.dirs, m.pending, m.free
-	m.live, m.durable, m.dirs, m.pending = nil, nil, nil, nil
+	c.free = m.free
+	c.memTree = m.memTree
+	m.memTree = memTree{}
 	m.off = true
 	return c
 }
@@ -192,8 +201,8 @@ func (m *Mem) chooser() func(i, n int) bool {
 	return func(int, int) bool { return m.rnd.Float64() < p }
 }
 
-// reached returns a node's disk with a random part of its changes: each sector has its content
-// after one of them.
+// reached returns a file's content on disk after a random subset of its unsynced changes. Each
+// sector is in the state it had at some point since the last sync.
 func (m *Mem) reached(n *memNode) []byte {
 	disk := append([]byte(nil), n.disk...)
 	if len(n.changes) == 0 {
