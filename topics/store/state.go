@@ -271,9 +271,10 @@ func (s *State) writeBase(group uint64, files []File, filter *topics.StateFilter
 	if err != nil {
 		return File{}, err
 	}
+	defer records.close() // the files are only read
 	w, name, err := s.create(group)
 	if err != nil {
-		return File{}, errors.Join(err, records.close())
+		return File{}, err
 	}
 	for {
 		key, value, err := records.next()
@@ -284,7 +285,7 @@ func (s *State) writeBase(group uint64, files []File, filter *topics.StateFilter
 			err = w.add(key, value, false)
 		}
 		if err != nil {
-			return File{}, errors.Join(err, w.f.Close(), records.close())
+			return File{}, errors.Join(err, w.f.Close())
 		}
 	}
 }

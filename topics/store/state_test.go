@@ -27,6 +27,8 @@ type shard struct {
 // maxIDs is the number of ids that a shard remembers.
 const maxIDs = 1000
 
+var le = binary.LittleEndian
+
 func newShard(t *testing.T) *shard {
 	return &shard{t: t, broker: topics.NewBroker(), ts: 1e6, last: 1e6}
 }
@@ -43,11 +45,14 @@ func (s *shard) publish(rng *rand.Rand, n int) {
 	if len(s.log) == 0 {
 		for uid := uint64(1); uid <= 50; uid++ {
 			s.ts++
-			body := make([]byte, 28) // uid, partitions, generation, window
-			body[0], body[8], body[12], body[20], body[22] = byte(uid), 4, 1, 0, 100
+			body := le.AppendUint64(nil, uid)
+			body = le.AppendUint64(body, uid) // index in the catalogue
+			body = le.AppendUint32(body, 4)   // partitions
+			body = le.AppendUint64(body, 1)   // generation
+			body = le.AppendUint64(body, 5e6) // dedupWindow
 			data = topics.AppendCommand(data, topics.Command{Kind: topics.KindConfigure, Stamp: topics.Stamp{TS: s.ts}, Body: body})
 		}
-		limits := binary.LittleEndian.AppendUint64(nil, maxIDs)
+		limits := le.AppendUint64(nil, maxIDs)
 		data = topics.AppendCommand(data, topics.Command{Kind: topics.KindLimits, Stamp: topics.Stamp{TS: s.ts}, Body: limits})
 	}
 	from := topics.ForwardingSession{RaftID: 1 + rng.Uint64N(2), Start: 1}
@@ -60,13 +65,18 @@ func (s *shard) publish(rng *rand.Rand, n int) {
 			Kind: topics.KindPublish, Session: from, Sequence: next + uint64(i), Stamp: topics.Stamp{TS: s.ts}, Body: topics.NewPublish(p, 0, 0).Body,
 		})
 	}
-	binary.LittleEndian.PutUint32(data[1:], uint32(s.ts-s.last)) // how much time has passed
+	le.PutUint32(data[1:], uint32(s.ts-s.last)) // how much time has passed
 	s.last = s.ts
 	e := topics.Entry{Index: uint64(len(s.log) + 1), Term: 1, Data: data, Pos: topics.Pos{Segment: uint64(len(s.log)/10 + 1)}}
 	s.log = append(s.log, e)
 	outs, err := s.broker.Apply(e)
 	if err != nil || len(outs) != n {
 		s.t.Fatal(len(outs), err)
+	}
+	for _, out := range outs {
+		if code := out.Result.Code; code != topics.OK && code != topics.Busy { // Busy: maxIDs is reached
+			s.t.Fatalf("a publish was refused: %+v", out)
+		}
 	}
 }
 
@@ -131,6 +141,9 @@ func TestWholeCheckpoint(t *testing.T) {
 				next[i] = groups[i].State.Applied
 			}
 			err := st.Save(groups, nil)
+			if n := disk.OpenFiles(); n > 0 {
+				t.Fatalf("%d files are still open after a checkpoint (error: %v)", n, err)
+			}
 			if err == nil {
 				for i, g := range groups {
 					applied[i] = g.State.Applied
@@ -250,7 +263,7 @@ func TestMergeRemovesForgottenRecords(t *testing.T) {
 			ids++
 		}
 	}
-	if ids > maxIDs+500 || smallest == largest {
+	if ids == 0 || ids > maxIDs+500 || smallest == largest {
 		t.Fatalf("%d ids in the files, bases of %d to %d records", ids, smallest, largest)
 	}
 }

@@ -36,6 +36,7 @@ type Mem struct {
 	off   bool
 	fuse  int // remaining changes until the power fails; 0: never
 	free  uint64
+	files int // number of open files
 }
 
 // memTree holds the files and folders of a Mem.
@@ -157,6 +158,13 @@ func (m *Mem) Off() bool {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	return m.off
+}
+
+// OpenFiles returns the number of files that were opened and not closed.
+func (m *Mem) OpenFiles() int {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	return m.files
 }
 
 // SetFree sets the result of Free. It has no other effect; use Fault to simulate ENOSPC.
@@ -311,6 +319,7 @@ func (m *Mem) Create(name string) (vfs.File, error) {
 	if err != nil {
 		return nil, err
 	}
+	m.files++
 	return &memFile{m: m, n: n, name: name}, nil
 }
 
@@ -333,6 +342,7 @@ func (m *Mem) open(name string, readOnly bool) (vfs.File, error) {
 	if n == nil {
 		return nil, notExist("open", name)
 	}
+	m.files++
 	return &memFile{m: m, n: n, name: name, readOnly: readOnly}, nil
 }
 
