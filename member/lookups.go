@@ -1,6 +1,8 @@
 package member
 
 import (
+	"cmp"
+	"maps"
 	"slices"
 	"sync"
 	"time"
@@ -23,6 +25,10 @@ type lookups struct {
 type lookupKey struct {
 	session uint64
 	stream  topics.Stream
+}
+
+func (k lookupKey) compare(o lookupKey) int {
+	return cmp.Or(cmp.Compare(k.session, o.session), cmp.Compare(k.stream.UID, o.stream.UID), cmp.Compare(k.stream.Partition, o.stream.Partition))
 }
 
 type lookupQueue struct {
@@ -100,7 +106,8 @@ func (l *lookups) done(k lookupKey) {
 func (l *lookups) expire(now time.Duration) (late []*backend.Publish, keys []lookupKey) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	for k, queue := range l.queues {
+	for _, k := range slices.SortedFunc(maps.Keys(l.queues), lookupKey.compare) { // so that simulations repeat exactly
+		queue := l.queues[k]
 		begun := len(late)
 		queue.waiting = slices.DeleteFunc(queue.waiting, func(q *lookup) bool {
 			expired := q.deadline <= now && (!queue.busy || q != queue.waiting[0])

@@ -92,3 +92,16 @@ func TestPublishThatWaitsForALookupKeepsItsTimeout(t *testing.T) {
 		t.Errorf("after 2 minutes the first has %v, and %d queues are left", first.err, len(e.lookups.queues))
 	}
 }
+
+// The simulation repeats exactly only if the order does not depend on that of a map.
+func TestLookupsExpireInAFixedOrder(t *testing.T) {
+	var l lookups
+	var want []*backend.Publish
+	for session := range uint64(20) {
+		want = append(want, new(backend.Publish))
+		l.queue(lookupKey{session: session}, &lookup{p: want[session], left: 1})
+	}
+	if late, _ := l.expire(time.Second); !slices.Equal(late, want) {
+		t.Error("the publishes do not expire in the order of their sessions")
+	}
+}
