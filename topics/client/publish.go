@@ -39,6 +39,9 @@ func (c *Client) PublishAll(ctx context.Context, ms []Message) []Result {
 	if len(ms) == 0 {
 		return results
 	}
+	for i := range results {
+		results[i].N = uint64(i + 1)
+	}
 	timeout := cmp.Or(ms[0].Timeout, c.opt.Deadline)
 	until := c.opt.Clock.Mono() + timeout
 	ctx, cancel := context.WithTimeoutCause(ctx, timeout+2*answerGrace, ErrDeadline)
@@ -58,7 +61,7 @@ func (c *Client) PublishAll(ctx context.Context, ms []Message) []Result {
 		m.Timeout = max(until-c.opt.Clock.Mono(), time.Millisecond)
 		hasID := m.ID != nil
 		err := p.send(ctx, &m, len(ms) == 1, func(r Result) {
-			r.N = uint64(i + 1)
+			r.N = results[i].N
 			r.Receipt.Duplicate = r.Receipt.Duplicate && hasID // do not report the client's own retries
 			results[i] = r
 		})

@@ -574,3 +574,17 @@ func TestAReusedIDFailsAlone(t *testing.T) {
 		}
 	})
 }
+
+// Results are numbered even if their messages were never sent.
+func TestPublishAllNumbersAllResults(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := newFakeCluster("a")
+		c.create("t", 1, 0)
+		results := c.client(t, nil, "a").PublishAll(t.Context(), []Message{{Topic: "t"}, {Topic: "no such name"}, {Topic: "t"}})
+		for i, r := range results {
+			if r.N != uint64(i+1) || (r.Err == nil) != (i == 0) {
+				t.Errorf("result %d has the number %d and the error %v", i+1, r.N, r.Err)
+			}
+		}
+	})
+}
