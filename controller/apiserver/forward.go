@@ -79,7 +79,7 @@ func (s *Server) forward(w http.ResponseWriter, r *http.Request, transport http.
 	case failed == nil:
 		return nil
 	case errors.Is(failed, context.DeadlineExceeded):
-		return v1alpha1.NewStatus(v1alpha1.ReasonTimeout, "node %s did not respond within %v", id, forwardTimeout)
+		return v1alpha1.NewStatus(v1alpha1.ReasonTimeout, "node %s did not respond within %v", id, headerTimeout)
 	}
 	return v1alpha1.NewStatus(v1alpha1.ReasonServiceUnavailable, "node %s is not responding: %v", id, failed)
 }

@@ -1,6 +1,7 @@
 package apiserver
 
 import (
+	"context"
 	"fmt"
 	"io"
 	"net/http"
@@ -79,5 +80,21 @@ func TestGetRequestsAreForwardedToNodes(t *testing.T) {
 	node.Close()
 	if status, body, _ := ask("GET", "/nodes/n1/v1/status"); status != 503 || !strings.Contains(body, "node n1 is not responding") {
 		t.Errorf("a dead node: %d %s", status, body)
+	}
+}
+
+// silentNode fails like an http.Transport whose ResponseHeaderTimeout has passed.
+type silentNode struct{}
+
+func (silentNode) RoundTrip(*http.Request) (*http.Response, error) {
+	return nil, context.DeadlineExceeded
+}
+
+func TestForwardReportsTheTimeoutThatHasPassed(t *testing.T) {
+	s := &Server{back: &fakeBackend{addr: "127.0.0.1:1"}}
+	r := httptest.NewRequest(http.MethodGet, "/nodes/n1/v1/status", nil)
+	r.SetPathValue("id", "n1")
+	if err := s.forward(httptest.NewRecorder(), r, silentNode{}); err == nil || !strings.Contains(err.Error(), "did not respond within 10s") {
+		t.Error(err)
 	}
 }
