@@ -25,7 +25,7 @@ func TestWarningBeforeADiskIsFull(t *testing.T) {
 			report(load.hours, load.free)
 		}
 		want := []string{
-			"Warning DiskFilling×1 its disk is full in about 20 hours if its use continues to grow as in the last hours; 20.0 GiB are free",
+			"Warning DiskFilling×1 its disk will be full in about 20 hours at the current rate of growth; 20.0 GiB are free",
 			"Warning DiskFilling×1 its disk is nearly full: only 0.5 GiB are free",
 		}
 		if got := w.eventsOf("n2", v1alpha1.EventDiskFilling); !slices.Equal(got, want) {

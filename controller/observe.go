@@ -148,7 +148,7 @@ func diskFilling(l *nodestatus.Load, warned bool) string {
 		if left > 2*time.Hour {
 			in = fmt.Sprintf("%.0f hours", left.Hours())
 		}
-		return fmt.Sprintf("its disk is full in about %s if its use continues to grow as in the last hours; %s are free", in, free)
+		return fmt.Sprintf("its disk will be full in about %s at the current rate of growth; %s are free", in, free)
 	case *l.DiskFreeBytes < littleSpace*uint64(factor):
 		return fmt.Sprintf("its disk is nearly full: only %s are free", free)
 	}

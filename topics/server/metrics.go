@@ -97,7 +97,7 @@ func (s *Server) scrape(out web.Scrape) {
 		}
 		out.Gauge("wiber_message_bytes", "Size of the messages that have not expired.", float64(l.MessageBytes))
 		if l.DiskFullSeconds > 0 {
-			out.Gauge("wiber_data_folder_full_seconds", "Time until that file system is full if its use continues to grow; absent if unknown.", float64(l.DiskFullSeconds))
+			out.Gauge("wiber_data_folder_full_seconds", "Time until the disk of the data folder is full at the current rate of growth; absent if unknown.", float64(l.DiskFullSeconds))
 		}
 		if l.DiskFreeBytes != nil {
 			out.Gauge("wiber_data_folder_free_bytes", "Free space of the file system that holds the data folder, for this user.", float64(*l.DiskFreeBytes))
@@ -133,7 +133,7 @@ func (s *Server) scrape(out web.Scrape) {
 	}
 	out.Gauge("wiber_sessions", "Client connections, including those of this node's own HTTP server.", float64(s.sessions.Load()))
 	out.Gauge("wiber_subscriptions", "Open subscriptions.", float64(s.subscriptions.Load()))
-	out.Gauge("wiber_streams", "Open WebSockets of topics.", float64(s.streams.Len()))
+	out.Gauge("wiber_streams", "Open streams of topics over HTTP: WebSockets and server-sent events.", float64(s.streams.Len()))
 	out.Gauge("wiber_unanswered_bytes", "Memory reserved for unanswered requests.", float64(s.bytes.InUse()))
 
 	n := b.Counters()
