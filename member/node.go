@@ -249,47 +249,6 @@ func nodeIDs(c *v1alpha1.Cluster, withStopped bool) []string {
 	return ids
 }
 
-// ports are the listeners of a node. The peer port is open for TCP and UDP.
-type ports struct {
-	client, peer, http net.Listener
-	packets            *net.UDPConn
-}
-
-// listen opens all ports.
-func (n *node) listen(ctx context.Context) error {
-	p := &n.ports
-	for _, l := range []struct {
-		name string
-		port int
-		open func(addr string) error
-	}{
-		{"port", n.self.Port, func(addr string) (err error) { p.client, err = access.Listen(ctx, addr); return err }},
-		{"peerPort", n.self.PeerPort, func(addr string) (err error) { p.peer, err = net.Listen("tcp", addr); return err }},
-		{"peerPort", n.self.PeerPort, func(string) (err error) {
-			p.packets, err = listenPackets(n.self.Host, n.self.PeerPort)
-			return err
-		}},
-		{"httpPort", n.self.HTTPPort, func(addr string) (err error) { p.http, err = access.Listen(ctx, addr); return err }},
-	} {
-		if err := l.open(net.JoinHostPort(n.self.Host, strconv.Itoa(l.port))); err != nil {
-			p.close()
-			return fmt.Errorf("%s of node %s: %w; free the port, or choose another one in the file", l.name, n.o.Node, err)
-		}
-	}
-	return nil
-}
-
-func (p ports) close() {
-	for _, ln := range []net.Listener{p.client, p.peer, p.http} {
-		if ln != nil {
-			_ = ln.Close()
-		}
-	}
-	if p.packets != nil {
-		_ = p.packets.Close()
-	}
-}
-
 // run joins the cluster, recovers the log, and serves until the node has drained.
 func (n *node) run(ctx context.Context) (err error) {
 	hard, cut := context.WithCancelCause(context.WithoutCancel(ctx)) // canceling hard stops everything without draining

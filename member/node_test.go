@@ -69,7 +69,13 @@ func startNodeWith(t *testing.T, c *v1alpha1.Cluster, id string, change func(*Op
 	log := slog.New(slog.NewTextHandler(testWriter{t}, nil))
 	o := Options{Node: id, Cluster: c, Clock: timesvc.NewSystem(timesvc.Skew{}), Logger: log, Version: "test", Key: testKey}
 	change(&o)
-	go func() { n.done <- Run(ctx, o) }()
+	go func() {
+		err := Run(ctx, o)
+		if err != nil {
+			log.Error("the node has ended", "node", id, "err", err)
+		}
+		n.done <- err
+	}()
 	return n
 }
 
@@ -192,6 +198,27 @@ func TestThreeNodesKeepAcknowledgedMessages(t *testing.T) {
 	for id, n := range nodes {
 		if err := n.end(t); err != nil {
 			t.Fatalf("%s: %v", id, err)
+		}
+	}
+}
+
+// A node that has lost data listens on its ports again immediately, as a new replica.
+func TestPortsAreFreeWhenANodeHasEnded(t *testing.T) {
+	o := Options{Node: "n1", Cluster: testCluster(t, 3), Clock: timesvc.NewSystem(timesvc.Skew{}), Logger: slog.New(slog.DiscardHandler), Key: testKey}
+	n, release, err := open(o)
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer release()
+	n.beginDrain("") // so that run returns at once
+	for i := range 3000 {
+		if err := n.listen(t.Context()); err != nil {
+			t.Fatalf("start %d: %v", i+1, err)
+		}
+		err := n.run(t.Context())
+		n.ports.close()
+		if err != nil {
+			t.Fatal(err)
 		}
 	}
 }

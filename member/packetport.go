@@ -91,9 +91,9 @@ func (p *packetPort) arrivals() *timesvc.Arrivals {
 }
 
 // serve reads packets until ctx ends. It retries after all errors, because a node can run without
-// packets.
+// packets. The caller closes the connection.
 func (p *packetPort) serve(ctx context.Context) {
-	defer context.AfterFunc(ctx, func() { _ = p.conn.Close() })()
+	defer context.AfterFunc(ctx, func() { _ = p.conn.SetReadDeadline(time.Unix(1, 0)) })() // interrupts a read
 	buf, oob := make([]byte, maxPacketBytes), make([]byte, timesvc.ArrivalBytes)
 	arrivals := p.arrivals()
 	for {

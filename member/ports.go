@@ -1,0 +1,69 @@
+package member
+
+import (
+	"context"
+	"fmt"
+	"net"
+	"strconv"
+	"sync"
+
+	"github.com/wiber/wiber/config/access"
+)
+
+// ports are the listeners of a node. The peer port is open for TCP and UDP.
+type ports struct {
+	client, peer, http net.Listener
+	packets            *net.UDPConn
+}
+
+// listener is a net.Listener whose port is free when any call of Close returns. A second Close of a
+// plain one returns at once, even if another goroutine has not finished closing the socket.
+type listener struct {
+	net.Listener
+	close func() error
+}
+
+func (l listener) Close() error { return l.close() }
+
+func newListener(ln net.Listener, err error) (net.Listener, error) {
+	if err != nil {
+		return nil, err
+	}
+	return listener{ln, sync.OnceValue(ln.Close)}, nil
+}
+
+// listen opens all ports.
+func (n *node) listen(ctx context.Context) error {
+	p := &n.ports
+	for _, l := range []struct {
+		name string
+		port int
+		open func(addr string) error
+	}{
+		{"port", n.self.Port, func(addr string) (err error) { p.client, err = newListener(access.Listen(ctx, addr)); return err }},
+		{"peerPort", n.self.PeerPort, func(addr string) (err error) { p.peer, err = newListener(net.Listen("tcp", addr)); return err }},
+		{"peerPort", n.self.PeerPort, func(string) (err error) {
+			p.packets, err = listenPackets(n.self.Host, n.self.PeerPort)
+			return err
+		}},
+		{"httpPort", n.self.HTTPPort, func(addr string) (err error) { p.http, err = newListener(access.Listen(ctx, addr)); return err }},
+	} {
+		if err := l.open(net.JoinHostPort(n.self.Host, strconv.Itoa(l.port))); err != nil {
+			p.close()
+			return fmt.Errorf("%s of node %s: %w; free the port, or choose another one in the file", l.name, n.o.Node, err)
+		}
+	}
+	return nil
+}
+
+// close returns when all ports are free.
+func (p ports) close() {
+	for _, ln := range []net.Listener{p.client, p.peer, p.http} {
+		if ln != nil {
+			_ = ln.Close()
+		}
+	}
+	if p.packets != nil {
+		_ = p.packets.Close()
+	}
+}
