@@ -30,7 +30,7 @@ func (c *Controller) Topics(ctx context.Context, cluster string) (v1alpha1.Topic
 	var items []v1alpha1.Topic
 	var version string
 	for _, cl := range clusters {
-		of, err := c.listTopics(ctx, &cl, c.topicLister(&cl), false)
+		of, err := c.listTopics(ctx, &cl, c.topicLister(&cl), requireFresh)
 		if err != nil {
 			return v1alpha1.TopicList{}, err
 		}
@@ -220,8 +220,9 @@ func (c *Controller) tryNodes(ctx context.Context, cl *v1alpha1.Cluster, r topic
 	return nil, v1alpha1.NewStatus(v1alpha1.ReasonServiceUnavailable, "no node of cluster %q is responding: %s", cl.Name, why)
 }
 
-// final reports whether the error concerns the topic, so that other nodes would return the same. A
-// node whose cluster is still forming returns 404 for the path.
+// final reports whether every node would return the same error, so that trying another is useless.
+// A 404 is final only if its code says that the topic does not exist, because a node whose cluster
+// is still forming also returns 404.
 func (e *nodeError) final() bool {
 	switch e.status {
 	case http.StatusServiceUnavailable:

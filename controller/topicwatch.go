@@ -22,8 +22,8 @@ const (
 	topicsEvery = time.Second
 	// topicsTimeout is how long a watch waits for a list before it tries again.
 	topicsTimeout = 5 * time.Second
-	// topicsShare limits the load that large lists cause: between two lists, watches wait at least
-	// topicsShare times the duration of the last request.
+	// topicsShare limits the load that large lists cause. If a list took d to fetch, watches
+	// request the next one no sooner than topicsShare*d after the previous request.
 	topicsShare = 10
 )
 
@@ -44,7 +44,9 @@ type topicID struct{ name, uid string }
 type topicLister struct {
 	latest atomic.Pointer[topicList] // nil before the first list
 	turn   chan struct{}             // semaphore held during a request
-	began  time.Duration             // when the request for latest began, on the monotonic clock; guarded by turn
+	// requestedAt is when the last successful request began, on the monotonic clock. It is guarded
+	// by turn.
+	requestedAt time.Duration
 
 	changedc chan struct{} // closed and replaced after a change through this controller; guarded by Controller.mu
 }
@@ -84,12 +86,20 @@ func (c *Controller) awaitTopics(ctx context.Context, changedc chan struct{}) (c
 	}
 }
 
-// listTopics returns the topics of a cluster. Normally the list is at least as new as the call. A
-// watch that already has a list sets again to accept the cached one. The cached list is then
-// refreshed only if it is older than topicsEvery (more if listing is slow) and a node has since
-// applied more of the catalogue.
-func (c *Controller) listTopics(ctx context.Context, cl *v1alpha1.Cluster, l *topicLister, again bool) (*topicList, error) {
-	since := c.clock.Mono()
+// freshness says how recent a list of topics must be.
+type freshness int
+
+const (
+	// requireFresh accepts only a list that was requested from a node after the call began.
+	requireFresh freshness = iota
+	// allowCached also accepts the cached list, unless it is due for a refresh.
+	allowCached
+)
+
+// listTopics returns the topics of a cluster, from the cache if want allows it and otherwise from a
+// node. It never returns a list that is older than the cached one.
+func (c *Controller) listTopics(ctx context.Context, cl *v1alpha1.Cluster, l *topicLister, want freshness) (*topicList, error) {
+	calledAt := c.clock.Mono()
 	select {
 	case l.turn <- struct{}{}:
 	case <-ctx.Done():
@@ -97,18 +107,21 @@ func (c *Controller) listTopics(ctx context.Context, cl *v1alpha1.Cluster, l *to
 	}
 	defer func() { <-l.turn }()
 	latest := l.latest.Load()
-	if latest != nil && again {
-		since -= max(topicsEvery, topicsShare*latest.took)
-	}
-	if latest != nil && (l.began > since || again && c.catalogueIndex(cl.Name) <= latest.index) {
-		return latest, nil
+	if latest != nil {
+		age := calledAt - l.requestedAt
+		if age < 0 {
+			return latest, nil // another caller requested it while this one was waiting
+		}
+		if want == allowCached && !c.refreshDue(cl, latest, age) {
+			return latest, nil
+		}
 	}
 	began := c.clock.Mono()
 	var answer v1alpha1.TopicList
 	if _, err := c.tryNodes(ctx, cl, topicRequest{method: http.MethodGet}, &answer); err != nil {
 		return nil, err
 	}
-	l.began = began
+	l.requestedAt = began
 	index, _ := strconv.ParseUint(answer.Metadata.ResourceVersion, 10, 64)
 	if latest != nil && index < latest.index {
 		return latest, nil // the node that answered lags behind
@@ -125,6 +138,13 @@ func (c *Controller) listTopics(ctx context.Context, cl *v1alpha1.Cluster, l *to
 	list.version = strconv.FormatUint(hash.Sum64(), 10)
 	l.latest.Store(list)
 	return list, nil
+}
+
+// refreshDue reports whether a cached list of the given age should be replaced. It should be if the
+// polling interval has passed and the catalogue has advanced since the list was made.
+func (c *Controller) refreshDue(cl *v1alpha1.Cluster, cached *topicList, age time.Duration) bool {
+	interval := max(topicsEvery, topicsShare*cached.took)
+	return age >= interval && c.catalogueIndex(cl.Name) > cached.index
 }
 
 // catalogueIndex returns the highest index of the catalogue that a node reported as applied.
@@ -169,7 +189,7 @@ func (c *Controller) watchTopics(ctx context.Context, o apiserver.WatchOptions) 
 	w := &topicWatch{c: c, o: o, cl: cl, lister: c.topicLister(cl)}
 	w.readChanged()
 	before := w.lister.latest.Load()
-	if w.latest, err = c.listTopics(ctx, cl, w.lister, false); err != nil {
+	if w.latest, err = c.listTopics(ctx, cl, w.lister, requireFresh); err != nil {
 		return nil, err
 	}
 	switch {
@@ -207,8 +227,12 @@ func (w *topicWatch) Next(ctx context.Context) ([]v1alpha1.WatchEvent, error) {
 		w.readChanged()
 		took := w.latest.took
 		asking, cancel := context.WithTimeout(ctx, topicsTimeout+topicsShare*took)
-		again := !changed || topicsShare*took > topicsEvery
-		if latest, err := w.c.listTopics(asking, cl, w.lister, again); err == nil { // otherwise retry
+		// Report a change made through this controller immediately, unless listing is slow.
+		want := allowCached
+		if slow := topicsShare*took > topicsEvery; changed && !slow {
+			want = requireFresh
+		}
+		if latest, err := w.c.listTopics(asking, cl, w.lister, want); err == nil { // otherwise retry
 			w.latest = latest
 		}
 		cancel()
