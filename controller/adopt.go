@@ -66,7 +66,8 @@ func (c *Controller) adoptRecorded(n *node, cl *v1alpha1.Cluster, p proc.Process
 	m := &n.machine
 	c.attach(n, p, true)
 	if m.run.Generation == cl.Generation {
-		// Another version of this program may compute a different hash for the same settings.
+		// The spec is unchanged, so the process has the current settings. Recompute their hash,
+		// because another version of this program may have hashed them differently.
 		m.run.Settings = settingsHash(&cl.Spec)
 	}
 	pid := p.Identity().PID

@@ -5,8 +5,9 @@ import (
 	"testing"
 )
 
-// A user starts a node that is stopped in the spec. The controller adopts it as soon as it responds
-// to /v1/identity, before it has recovered its log and has a status.
+// A user starts a node by hand although the spec says that it is stopped. The controller adopts it
+// as soon as it responds to /v1/identity, even before it has recovered its log, and then stops it
+// and tells it why.
 func TestStartingNodeGetsReasonForStop(t *testing.T) {
 	story(t, func(t *testing.T, w *world) {
 		w.running(nil)

@@ -86,9 +86,9 @@ func (c *Controller) reconcileCluster(cl *v1alpha1.Cluster) (again time.Duration
 	return resync, nil
 }
 
-// reportedReady reports whether the stored status of a node says that it is ready. That status lags
-// behind the observed state. The cluster must not become ready first, because a client that waits
-// for the cluster may read the nodes next.
+// reportedReady reports whether the stored status of a node says that it is ready. The cluster
+// becomes Ready only after these statuses are written, so a client that waits for the cluster and
+// then reads its nodes finds them ready too.
 func reportedReady(objects []v1alpha1.Node, id string) bool {
 	return slices.ContainsFunc(objects, func(n v1alpha1.Node) bool {
 		return n.Name == id && v1alpha1.IsConditionTrue(n.Status.Conditions, v1alpha1.NodeReady)
@@ -115,7 +115,7 @@ func (c *Controller) makeNodes(cl *v1alpha1.Cluster) error {
 		case store.Created:
 			c.normal(key{cl.Name, spec.ID}, v1alpha1.EventCreated, "on %s", address(spec, spec.Port))
 		case store.Configured:
-			c.queue.Add(key{cl.Name, spec.ID}) // its process may already have the new generation
+			c.queue.Add(key{cl.Name, spec.ID}) // its status may have to report the new generation
 		}
 		c.node(key{cl.Name, spec.ID})
 	}

@@ -152,7 +152,7 @@ func (c *Controller) Restart(ctx context.Context, cluster, id string, force bool
 	}
 	if refusal.Reason == "" {
 		n.refusal = plan.Action{}
-		n.clear = true // any hold is released below
+		n.clear = true // end its back-off or halt; a hold is released below
 		if n.lives() {
 			n.observed.Request = plan.Restart
 			if force {
@@ -219,9 +219,9 @@ func (c *Controller) waitStarted(ctx context.Context, n *node, before reported) 
 	return err
 }
 
-// startedLocked reports whether a request can stop waiting for a node that was started. That is the
-// case if the node is ready, has used up awaitReady, serves only reads because its disk is full, or
-// has recovered its log but too few nodes are running for a quorum.
+// startedLocked reports whether a request can stop waiting for a node that was started. It can if
+// the node is ready, is still not ready after awaitReady, or is read-only because its disk is full.
+// It also can if the node has recovered its log but too few nodes are running to form a quorum.
 func (c *Controller) startedLocked(n *node) bool {
 	switch {
 	case !n.observed.Alive:
@@ -238,7 +238,8 @@ func (c *Controller) startedLocked(n *node) bool {
 	return len(n.groups) > 0 && alive < plan.Quorum(len(all))
 }
 
-// notWantedLocked returns an error if another request has since stopped, held or deleted the node.
+// notWantedLocked returns an error if another request has stopped, held or deleted the node while
+// the caller was waiting for it to start.
 func (c *Controller) notWantedLocked(n *node) error {
 	cl, err := c.cluster(n.key.cluster)
 	if err != nil && v1alpha1.ReasonOf(err) != v1alpha1.ReasonNotFound {
@@ -360,7 +361,7 @@ func (c *Controller) startNodes(ctx context.Context, cl *v1alpha1.Cluster, ids .
 		n.clear, n.refusal = true, plan.Action{}
 		w := waiting{n, n.reported}
 		if !n.reported.draining && !n.observed.Draining {
-			w.before.pid = 0 // it may already be running
+			w.before.pid = 0 // a process that is already running counts as started
 		}
 		nodes = append(nodes, w)
 	}

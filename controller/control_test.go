@@ -52,8 +52,9 @@ func (w *world) becomesReady() {
 	w.within(30*time.Second, "the cluster is ready", func() bool { return w.ready().Status == v1alpha1.ConditionTrue })
 }
 
-// A user may stop two of three nodes. But when one has died, stopping another one is rejected,
-// because the user may not know the effect.
+// A user may give up the quorum on purpose by stopping two of three nodes. But if one node is down
+// because of a fault, stopping a second is rejected: the user may not know that it would lose the
+// quorum.
 func TestStopKeepsMajority(t *testing.T) {
 	story(t, func(t *testing.T, w *world) {
 		w.running(nil)
@@ -100,10 +101,10 @@ func TestConcurrentRequestsKeepMajority(t *testing.T) {
 					switch what := r.IntN(8); {
 					case what < 3:
 						_ = w.Restart(ctx, "", id, false) // rejected requests are expected
-					case what < 7 && hand < 2: // so at most two are stopped at once
+					case what < 7 && hand < 2: // only two users stop nodes, so three of five keep running
 						_ = w.Stop(ctx, "", id, false)
 						time.Sleep(time.Duration(r.IntN(3000)) * time.Millisecond)
-						for w.Start(context.WithoutCancel(ctx), "", id) != nil { // the other user stops it too
+						for w.Start(context.WithoutCancel(ctx), "", id) != nil { // fails if the other user stops the same node
 							time.Sleep(100 * time.Millisecond)
 						}
 					default:

@@ -31,14 +31,15 @@ import (
 const (
 	// resync is the interval between passes over a cluster without changes.
 	resync = 10 * time.Second
-	// probeEvery is the interval between probes of a running node. A new node that is not ready yet
-	// is probed more often, for at most startingFor. That interval starts at probeFirst and doubles
-	// up to probeStarting.
+	// probeEvery is the interval between probes of a running node. A starting node is probed more
+	// often until it is ready, but for at most startingFor: its interval begins at probeFirst and
+	// doubles up to probeStarting.
 	probeEvery    = time.Second
 	probeFirst    = 10 * time.Millisecond
 	probeStarting = 200 * time.Millisecond
 	startingFor   = 30 * time.Second
-	// awaitReady is how long a newly started node that is not ready may delay stopping other nodes.
+	// awaitReady is how long the controller waits for a newly started node to become ready before
+	// it allows another node to be stopped.
 	awaitReady = time.Minute
 	// unknownAfter is the number of failed probes in a row after which a node is Unknown.
 	unknownAfter = 3

@@ -86,9 +86,9 @@ func logLine(at time.Time, level slog.Level, msg string, attrs ...any) string {
 	return line.String()
 }
 
-// logEnd appends the line about the end of the last process to its log. The line is
-// stored first and appended only if the log lacks it, so it appears exactly once even
-// if the controller dies in between.
+// logEnd appends run.EndLine to the node's log, unless the log already has it. The line is stored
+// in the record before it is appended, so it appears exactly once even if the controller dies
+// between the two steps.
 func (c *Controller) logEnd(run *store.Run) {
 	if run.EndLine != "" {
 		c.appendLog(run, run.EndLine)

@@ -77,9 +77,10 @@ func ownerOf(dir string) (*owner, error) {
 	return o, nil
 }
 
-// missingData returns an error if the nodes that should run have run before, but none of them still
-// has its data. Starting them would form a new, empty cluster. One node with data is enough,
-// because it tells the others that they are members.
+// missingData returns an error if all nodes that have run before and should run now have lost their
+// data, for example because a disk is not mounted. Starting them would form a new, empty cluster.
+// If one node still has its data, starting is safe: that node tells the others that the cluster
+// already exists.
 func (c *Controller) missingData(cl *v1alpha1.Cluster) error {
 	var missing []string
 	for _, n := range cl.Spec.Nodes {
@@ -297,7 +298,8 @@ func (c *Controller) lockFolder(cluster, id string, node *os.Root) (lock *os.Fil
 	return lock, nil
 }
 
-// forgetFolder records that the node's next folder will be a new one.
+// forgetFolder clears the recorded uid of a node's folder, so that missingData does not report the
+// purged data as lost.
 func (c *Controller) forgetFolder(cluster, id string) error {
 	run, err := c.store.Run(cluster, id)
 	if err != nil || run.UID == "" {

@@ -140,7 +140,7 @@ func TestInterruptedPurgeIsCompleted(t *testing.T) {
 		must(t, st.Get(store.Key{Kind: v1alpha1.KindCluster, Name: "demo"}, cl))
 		cl.Annotations = map[string]string{purgeAnnotation: "true"}
 		for i := range cl.Spec.Nodes {
-			cl.Spec.Nodes[i].Stopped = true // the node starts with a new folder
+			cl.Spec.Nodes[i].Stopped = true // a started node would create a new folder
 		}
 		_, err = st.Put(cl, false)
 		must(t, err)
@@ -180,11 +180,12 @@ func TestNodesWithoutTheirDataAreNotStarted(t *testing.T) {
 		const says = "the data of n1, n2, n3 is missing from "
 		w.within(5*time.Second, "its status says so", func() bool { return strings.Contains(w.status("n2").Reason, says) })
 		w.during(time.Minute, "none is started", func() bool { return len(w.pids()) == 0 })
-		must(t, os.RemoveAll(cl.Spec.DataRoot)) // the mount point
+		must(t, os.RemoveAll(cl.Spec.DataRoot)) // remove the empty mount point
 		must(t, os.Rename(away, cl.Spec.DataRoot))
 		w.within(70*time.Second, "they are started", func() bool { return len(w.pids()) == 3 })
 
-		// A single node without data learns from the others that it was a member.
+		// If only one node has lost its data, it is started, because the others tell it that it is
+		// already a member.
 		must(t, os.RemoveAll(filepath.Join(cl.Spec.DataRoot, "n2")))
 		w.fake.Exit("n2", 1)
 		w.within(70*time.Second, "n2 is started", func() bool { return len(w.pids()) == 3 })

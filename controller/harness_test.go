@@ -194,8 +194,8 @@ func (s slowStarts) Start(spec proc.Spec) (proc.Process, error) {
 	return p, err
 }
 
-// oddName is part of the path of all tests' folders, because a path may contain spaces and
-// characters of patterns and formats.
+// oddName is part of the path of every test folder. It checks that paths with spaces, glob
+// characters and format verbs work.
 const oddName = "w [1] 100%d"
 
 // story runs a test in a bubble, with a controller without clusters.

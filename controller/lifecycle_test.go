@@ -305,7 +305,7 @@ func TestStopAndStart(t *testing.T) {
 		if cl, _ := w.cluster("demo"); cl.Spec.Nodes[0].Stopped {
 			t.Error("a refused stop changed the spec")
 		}
-		// The same change by apply is carried out later.
+		// The same stop through apply is accepted, and is carried out once n3 is ready again.
 		w.apply(func(c *v1alpha1.Cluster) { c.Spec.Nodes[0].Stopped = true })
 		w.during(time.Minute, "n1 keeps running", func() bool { return len(w.fake.Running("n1")) == 1 })
 		w.nodes.set(func() { delete(w.nodes.unready, "n3") })
@@ -514,8 +514,8 @@ func TestStartReportsExit(t *testing.T) {
 	}
 }
 
-// A start does not wait forever for a node that cannot become ready, because too few others are
-// running or it needs more than a minute.
+// Start returns even if the node does not become ready: immediately if too few nodes are running
+// for a quorum, and otherwise after awaitReady.
 func TestStartDoesNotWaitForOtherNodes(t *testing.T) {
 	story(t, func(t *testing.T, w *world) {
 		w.running(nil)
@@ -570,7 +570,8 @@ func TestRunningNodesAreAdopted(t *testing.T) {
 			t.Errorf("events %q", got)
 		}
 
-		// The exit of an adopted node is known, including the exit code that prevents a restart.
+		// The controller sees the exit code of an adopted node. It restarts the node after code 1,
+		// but not after ExitNoRestart.
 		w.fake.Exit("n1", 1)
 		w.within(2*time.Second, "it is started like any other", func() bool {
 			st := w.status("n1")
@@ -631,8 +632,8 @@ func TestAdoptedNodeRestartsAfterUnknownExit(t *testing.T) {
 	})
 }
 
-// The pid of an exited node belongs to another process when the controller restarts. That process
-// is neither adopted nor signaled.
+// A node exits while no controller is running, and another process reuses its pid. The next
+// controller neither adopts nor signals that process.
 func TestReusedPidIsNotAdopted(t *testing.T) {
 	story(t, func(t *testing.T, w *world) {
 		w.running(nil)

@@ -15,8 +15,8 @@ import (
 	"github.com/wiber/wiber/topics/gateway"
 )
 
-// clientStall is how long a node may be silent before the client tries another one. The client
-// gives each node one second less than this to accept a message, which is still longer than an
+// clientStall is how long the client waits for a silent node before it tries another one. A node's
+// timeout for accepting a message is one second shorter, which still leaves enough time for an
 // election.
 const clientStall = 4 * time.Second
 

@@ -379,9 +379,10 @@ func (c *Controller) decide(ctx context.Context, n *node, cluster string) (a pla
 	return c.choose(n, cluster, true)
 }
 
-// choose asks plan for the node's action and updates the observed state, so that later decisions
-// take the action into account. A disruptive action is applied to the state only if probed is set,
-// meaning that the other nodes have just been probed.
+// choose asks plan for the node's action and records it in the observed state, so that later
+// decisions take it into account. probed says whether the other nodes have just been probed. If
+// they have not, a disruptive action is returned without being recorded, so that the caller can
+// probe them and choose again.
 func (c *Controller) choose(n *node, cluster string, probed bool) (a plan.Action, ok bool, err error) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -486,8 +487,9 @@ func (c *Controller) act(ctx context.Context, n *node, a plan.Action) {
 	}
 }
 
-// explainStop tells an adopted node why it is being stopped. A user who started the node by hand
-// reads its log, not the controller's events. Errors are only logged, because SIGTERM follows.
+// explainStop tells an adopted node why it is being stopped, so that the reason appears in the
+// node's log. A user who started the node by hand looks there, not at the controller's events.
+// Errors are only logged, because SIGTERM follows anyway.
 func (c *Controller) explainStop(ctx context.Context, n *node, why string) {
 	cl, err := c.cluster(n.key.cluster)
 	if err != nil {

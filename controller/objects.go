@@ -112,8 +112,9 @@ func (c *Controller) PutCluster(cl *v1alpha1.Cluster, dryRun bool) (apiserver.Pu
 	return put, nil
 }
 
-// creatable returns an error if a new object has a uid or resourceVersion. The client then read it
-// before it was deleted, and may not know about the deletion.
+// creatable returns an error if an object that does not exist is submitted with a uid or
+// resourceVersion. The client must have read the object before it was deleted, and may not know
+// about the deletion.
 func creatable(o v1alpha1.Object) error {
 	if m := o.Meta(); m.UID != "" || m.ResourceVersion != "" {
 		return v1alpha1.Conflict(o.Type().Kind, m.Name, "it has been deleted; to create it again, remove metadata.uid and metadata.resourceVersion")
@@ -229,7 +230,8 @@ func (c *Controller) DeleteCluster(ctx context.Context, name string, withData, d
 	return c.keptOf(uid), err
 }
 
-// keptOf returns and clears the list of what the purge of a deleted cluster did not remove.
+// keptOf returns the folders that the purge of a deleted cluster left behind, and then forgets
+// them.
 func (c *Controller) keptOf(uid string) (kept []string) {
 	c.mu.Lock()
 	defer c.mu.Unlock()

@@ -227,9 +227,9 @@ func (o *reports) updateView(from key, told []nodestatus.Gossip, now time.Durati
 	return news
 }
 
-// missedBy returns a reason and a message if most nodes with a recent report see node k as suspect,
-// dead or left. Otherwise it returns empty strings, because the few nodes that miss k may
-// themselves be disconnected.
+// missedBy returns a reason and a message if a majority of the nodes that reported recently see
+// node k as suspect, dead or left. Otherwise it returns empty strings: if only a minority cannot
+// reach k, they may be the ones that are disconnected.
 func (o *reports) missedBy(k key, now time.Duration) (reason, message string) {
 	var by []string
 	of, states := 0, map[string]bool{}

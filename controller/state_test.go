@@ -10,8 +10,8 @@ import (
 	"github.com/wiber/wiber/timesvc"
 )
 
-// If a controller is killed while it starts a node, the new process holds the lock until it calls
-// exec.
+// A controller is killed while it starts a node. The forked child shares the controller's lock
+// until it calls exec, so the next controller must wait for the lock instead of failing.
 func TestLockWaitsForExitedController(t *testing.T) {
 	dir, clock := t.TempDir(), timesvc.NewSystem(timesvc.Skew{})
 	alive := func(int) bool { return false }

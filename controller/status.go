@@ -140,8 +140,8 @@ func (c *Controller) phase(n *node, wanted bool) (v1alpha1.NodePhase, string) {
 	return v1alpha1.NodePending, ""
 }
 
-// nextStart returns when a node without a process is started, which is after both its hold and its
-// back-off have ended. It returns the zero time if that is unknown.
+// nextStart returns when a node that is down will be started: once both its hold and its back-off
+// have ended. It returns the zero time if that is unknown.
 func (c *Controller) nextStart(n *node) (at time.Time) {
 	m := &n.machine
 	if m.notBefore > c.clock.Mono() {

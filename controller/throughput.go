@@ -18,8 +18,8 @@ const (
 	throughputFor = 6 * time.Hour
 	// throughputLate is how long it takes until all responding nodes have reported a given second.
 	throughputLate = 2 * time.Second
-	// throughputGap is the longest interval between two reports of a node that the new messages are
-	// still spread over.
+	// throughputGap limits the time over which new messages are spread. If two reports of a node
+	// are further apart, the messages stored between them are not counted.
 	throughputGap = time.Minute
 	// throughputSave is the interval between writes to the store.
 	throughputSave = 10 * time.Second

@@ -164,7 +164,8 @@ func TestTopicsAreWatched(t *testing.T) {
 			t.Errorf("%q", got)
 		}
 
-		// There were other lists in between, so the watch cannot continue from this one.
+		// A watch cannot resume from the first list, because newer lists have replaced it in the
+		// cache.
 		_, err = w.watchingTopics(apiserver.WatchOptions{Version: list.Metadata.ResourceVersion}).have()
 		refused(t, err, v1alpha1.ReasonExpired, "list the objects again")
 		// A watch that starts from the latest list misses nothing.
@@ -244,7 +245,7 @@ func TestWatchesOfTopicsShareLists(t *testing.T) {
 			wg.Go(func() { all[i] = w.watchingTopics(apiserver.WatchOptions{}) })
 		}
 		wg.Wait()
-		if cat.lists.Load() > 2 { // the second one started after all requests
+		if cat.lists.Load() > 2 { // one list for the first watch, and one shared by all that waited
 			t.Errorf("%d lists for %d new watches", cat.lists.Load(), len(all))
 		}
 		cat.slow = 0

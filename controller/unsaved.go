@@ -37,7 +37,8 @@ func (c *Controller) runSave(ctx context.Context) {
 	}
 }
 
-// reportUnsaved reports whether the state can be saved.
+// reportUnsaved logs that saving the state has started to fail or works again, and queues each
+// cluster for a status update. A failure is also recorded as an event.
 func (c *Controller) reportUnsaved() {
 	unsaved := c.Unsaved()
 	if unsaved == "" {

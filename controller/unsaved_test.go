@@ -8,8 +8,8 @@ import (
 	"github.com/wiber/wiber/topics/nodestatus"
 )
 
-// A node with a full disk serves only reads until space is freed, which may take any amount of
-// time.
+// A node with a full disk stays read-only until space is freed. That may take any amount of time,
+// so Start and Restart do not wait for it.
 func TestStartDoesNotWaitForDiskSpace(t *testing.T) {
 	for name, act := range map[string]func(w *world) error{
 		"start":   func(w *world) error { return w.Start(w.t.Context(), "", "n2") },
@@ -22,7 +22,7 @@ func TestStartDoesNotWaitForDiskSpace(t *testing.T) {
 			}
 			const why = "read-only until 16 MiB of disk space are free"
 			w.nodes.set(func() {
-				w.nodes.unready["n2"] = "starting" // Ready was called before the node had detected this
+				w.nodes.unready["n2"] = "starting" // /readyz answered before the node noticed the full disk
 				w.nodes.problems = map[string][]nodestatus.Problem{"n2": {{Reason: v1alpha1.EventDiskFull, Message: why}}}
 			})
 			began := time.Now()

@@ -61,10 +61,10 @@ func TestManifestWithUnknownFieldIsRejected(t *testing.T) {
 		must(t, json.Unmarshal(l.ask("GET", "/apis/wiber.dev/v1alpha1/"+path, nil, 200), &o))
 		return o
 	}
-	// The status has been written and no longer changes.
+	// Wait until the status has been written and no longer changes.
 	last, same := "", 0
 	eventually(t, 20*time.Second, func() bool {
-		now := read("nodes").Metadata.ResourceVersion // of all objects in the store
+		now := read("nodes").Metadata.ResourceVersion // changes when any object in the store changes
 		if same++; now != last {
 			last, same = now, 0
 		}

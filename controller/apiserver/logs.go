@@ -89,8 +89,9 @@ func (s *Server) logs(w http.ResponseWriter, r *http.Request) error {
 }
 
 // openLog opens the log that the request asks for. previous=true selects the last process that has
-// exited, which is the newest log if the node is not running. That log is opened before the call of
-// NodeRuns, because a start may rename it at any time.
+// exited: the newest log if the node is down, and the one before it if the node is running. openLog
+// opens the newest log first and only then asks whether the node is running. In the opposite order,
+// a start between the two steps would make it return the log of the new process.
 func (s *Server) openLog(r *http.Request, id, path string, o proc.LogOptions) (*proc.LogReader, error) {
 	s.awaitLog(r, id, path)
 	if r.URL.Query().Get("previous") != "true" {
@@ -112,8 +113,8 @@ func (s *Server) openLog(r *http.Request, id, path string, o proc.LogOptions) (*
 	return proc.ReadLog(path, o)
 }
 
-// awaitLog waits while a running node has no log file. If another program has renamed the file, the
-// node creates a new one within a second; until then, the newest log is that of the previous process.
+// awaitLog waits until a running node has a log file. The file is missing for up to a second after
+// another program has renamed it. A reader that did not wait would get the previous process's log.
 func (s *Server) awaitLog(r *http.Request, id, path string) {
 	ctx, cancel := context.WithTimeout(r.Context(), renameTimeout)
 	defer cancel()

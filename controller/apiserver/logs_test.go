@@ -103,8 +103,9 @@ func TestThePreviousLogOfANodeThatIsDown(t *testing.T) {
 	}
 }
 
-// If another program renames the log of a running node, the file is missing until the node creates it
-// again. The newest file is then that of the previous process.
+// If another program renames the log of a running node, the file is missing until the node
+// recreates it. A request must wait for the new file instead of returning the previous process's
+// log.
 func TestTheLogOfARunningNodeIsNotThatOfThePreviousProcess(t *testing.T) {
 	f := &fakeBackend{log: logged(t), nodes: []NodeState{{ID: "n2", Running: true}}}
 	if err := os.Rename(f.log, f.log+".1"); err != nil {
@@ -255,7 +256,7 @@ func TestALogClientThatDoesNotReadIsDisconnected(t *testing.T) {
 		}
 		defer f.Close()
 		want := "three\n"
-		for i := range 9 { // until just before the other client is disconnected
+		for i := range 9 { // 9 s, just before the client that does not read is disconnected
 			line := fmt.Sprintf("line %d\n", i)
 			want += line
 			if _, err := io.WriteString(f, line); err != nil {

@@ -101,7 +101,8 @@ func New(o Options) *Server {
 		back: o.Backend, clock: o.Clock, log: loglimit.New(o.Logger),
 		streams: web.NewStreams(o.Clock), uploads: web.NewUploads(o.Clock, nil), metrics: newMetrics(),
 	}
-	// Half of the open files are reserved for the store, the logs and connections to the nodes.
+	// Clients may use at most half of the file descriptors. The rest is for the store, the logs and
+	// connections to the nodes.
 	s.http = web.NewServer(s.handler(o), o.Guard, o.Logger, min(maxConnections, config.OpenFiles()/2))
 	return s
 }

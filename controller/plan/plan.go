@@ -79,8 +79,9 @@ type Node struct {
 	ID string
 	// Alive is set if the node has a process, and Ready if it serves requests.
 	Alive, Ready bool
-	// AwaitedUntil is the deadline for a newly started node to become ready. While the node is
-	// awaited, no other node is disrupted. It is 0 once the process has been ready.
+	// AwaitedUntil is the deadline for a newly started node to become ready. No other node is
+	// disrupted until this one is ready or the deadline passes. It is 0 once the process has been
+	// ready.
 	AwaitedUntil time.Duration
 	// Draining is set if the process was asked to exit. KillAt is the end of its grace period.
 	Draining bool
@@ -176,8 +177,9 @@ func RefuseRestart(spec *v1alpha1.ClusterSpec, state State, id string) Action {
 }
 
 // RefuseStop returns the Wait that would delay stopping a node, or the zero Action if it can be
-// stopped. spec is the current one, in which the node should run. If fewer nodes than a quorum
-// should run afterwards, the user has chosen to give up the quorum, and the node can be stopped.
+// stopped now. spec is the spec before the node is marked as stopped. If that mark would leave
+// fewer than a quorum of nodes running in the spec, the user is giving up the quorum on purpose, so
+// the stop is allowed.
 func RefuseStop(spec *v1alpha1.ClusterSpec, state State, id string) Action {
 	v := newView(spec, state)
 	if !v.shouldRun(id) || v.wanted-1 < Quorum(len(spec.Nodes)) {
@@ -245,7 +247,8 @@ func (v *view) shouldRun(id string) bool {
 	return ok && !n.Stopped && v.state.Down == ""
 }
 
-// waitFor returns a Wait if nodes contains a node other than n.
+// waitFor returns a Wait for n if another node is being stopped or started. nodes lists the nodes
+// that are.
 func waitFor(nodes []string, n Node) (Action, bool) {
 	i := slices.IndexFunc(nodes, func(id string) bool { return id != n.ID })
 	if i < 0 {

@@ -243,7 +243,7 @@ func random(r *rand.Rand) (*v1alpha1.ClusterSpec, State) {
 	for i := range s.Nodes {
 		s.Nodes[i].Stopped = coin(20)
 		if coin(5) {
-			continue // its state is unknown
+			continue // leave the node out of the observed state
 		}
 		n := Node{ID: s.Nodes[i].ID, Alive: coin(75), Outdated: coin(20)}
 		n.Ready = n.Alive && coin(80)
@@ -276,8 +276,8 @@ type simulation struct {
 	State
 	quorum   int
 	starting map[string]bool
-	// incompatible is set if nodes with the previous settings and with the new ones cannot
-	// communicate, so that no node is ready before a quorum has the new ones.
+	// incompatible is set if nodes with the old settings cannot communicate with nodes that have
+	// the new ones. A restarted node then becomes ready only when a quorum has the new settings.
 	incompatible bool
 }
 

@@ -85,9 +85,9 @@ func RotateLog(path string) (*os.File, error) {
 	return f, nil
 }
 
-// ReopenLog opens a new log for a process whose log, old, was renamed or removed by another program
-// such as logrotate. If old now has a name like console.1.log, it would look like the log of a
-// process that has exited, so ReopenLog renames it to a part of this process's log.
+// ReopenLog opens a new log after another program, such as logrotate, has renamed or removed the
+// open log old. If old is now named like console.1.log, readers would take it for the log of an
+// exited process. ReopenLog therefore renames it again, as RotateLog would have named it.
 func ReopenLog(old *os.File, path string) (*os.File, error) {
 	st, err := old.Stat()
 	if err != nil {

@@ -63,7 +63,8 @@ func socketPair(t *testing.T) (near *os.File, far net.Conn) {
 	return near, far
 }
 
-// A user who can read a file can lock it, and no process is started while its log is locked.
+// Only the owner may read the log. Any user who can read it could also lock it, which would keep
+// the node from starting.
 func TestOthersCannotLockTheLog(t *testing.T) {
 	log, err := OpenLog(filepath.Join(t.TempDir(), "console.log"))
 	if err != nil {

@@ -36,18 +36,19 @@ var (
 type LogOptions struct {
 	// Tail is the maximum number of lines, from the end; negative means all.
 	Tail int
-	// Since skips the lines before the first one with this or a later time. Reading starts with the
-	// process that was running then, and continues with later ones, unless Previous is set. Zero
-	// reads the log of one process.
+	// Since skips the lines that were logged before this time. Reading starts with the process that
+	// was running then and, unless Previous is set, continues with later processes. If Since is
+	// zero, the log of a single process is read.
 	Since time.Time
-	// Until stops before the first line with this or a later time. Tail counts from there. Zero
-	// means no limit.
+	// Until stops reading at the first line that was logged at or after this time, and excludes
+	// that line. Tail counts backwards from there. Zero means no limit.
 	Until time.Time
 	// Previous selects an earlier process: 0 is the latest one, 1 the one before.
 	Previous int
 	// Follow waits for more lines at the end, and continues with later processes.
 	Follow bool
-	// Resume continues following after an interruption. It skips lines as Since does.
+	// Resume is the time from which a follower continues after an interruption. Earlier lines are
+	// skipped, as with Since.
 	Resume time.Time
 	// Clock is only required for Follow.
 	Clock timesvc.Clock
@@ -122,8 +123,8 @@ func (r *LogReader) choose(runs [][]string) ([]string, error) {
 	return runs[oldest], nil
 }
 
-// leftOf returns how many of the last n lines must come from earlier processes because this
-// process's log is too short.
+// leftOf returns how many lines this process's log is short of n. Those lines must come from
+// earlier processes.
 func (o *LogOptions) leftOf(names []string, n int) (left int, err error) {
 	log, err := openFiles(names)
 	if err != nil {
@@ -175,8 +176,8 @@ func (r *LogReader) seek() error {
 	return nil
 }
 
-// bound sets where to stop in the open log, and whether to continue with a later one. It returns
-// the current end of the lines to read.
+// bound sets r.end, the offset at which reading of the open log stops, and r.more, whether a later
+// log follows. It returns the offset at which the selected lines currently end.
 func (r *LogReader) bound() (end int64, err error) {
 	r.end, r.more = -1, false
 	if !r.o.Follow && !r.o.Since.IsZero() && r.o.Previous == 0 {
@@ -293,8 +294,8 @@ func tailOffset(f io.ReaderAt, size int64, n int) (offset int64, left int, err e
 	return 0, n - 1, nil // there is no LF before the first line
 }
 
-// sinceOffset returns the offset of the first line with a time not before since. It searches blocks
-// from the end for an earlier line, and then reads forward line by line.
+// sinceOffset returns the offset of the first line that was logged at or after since. It searches
+// backwards block by block until it finds an older line, and then reads forward line by line.
 func sinceOffset(f io.ReaderAt, size int64, since time.Time) (int64, error) {
 	if since.IsZero() {
 		return 0, nil
@@ -469,7 +470,7 @@ func (r *LogReader) move() (lines []byte, moved bool, err error) {
 		}
 		return nil, false, nil
 	}
-	// The file was renamed. It no longer grows once the next one has output.
+	// The file was renamed. The process may keep writing to it until the next file has output.
 	next, marker, err := r.following(open)
 	if err != nil || next == nil {
 		return nil, false, err

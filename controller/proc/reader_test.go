@@ -144,7 +144,7 @@ func TestLogRuns(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	for i, name := range slices.Delete(files, 1, 2) { // the time of a process is that of its newest part
+	for i, name := range slices.Delete(files, 1, 2) { // skip the older part: Until comes from the newest file of each process
 		if err := os.Chtimes(name, time.Time{}, at(10-i)); err != nil {
 			t.Fatal(err)
 		}
@@ -416,7 +416,7 @@ func TestResumeStartsInEarlierProcess(t *testing.T) {
 			}
 		})
 	}
-	// All available logs may be newer.
+	// If the resume time is before the oldest log, reading starts with that log.
 	path := logOf(t, three)
 	r, err := ReadLog(path, LogOptions{Tail: -1, Follow: true, Resume: time.Date(2026, 11, 22, 10, 0, 0, 0, time.UTC)})
 	if err != nil {

@@ -17,8 +17,8 @@ type runLog struct {
 	ends []int64
 }
 
-// openRun opens the log of one of the processes that wrote to it. choose gets the files of all
-// processes, as returned by listRuns, and returns those of one.
+// openRun opens the log of one process. choose selects the process: it gets the files of all
+// processes, as listRuns returns them, and returns the files to open.
 func openRun(path string, choose func(runs [][]string) ([]string, error)) (*runLog, error) {
 	const most = 10
 	for tries := 1; ; tries++ {
@@ -52,7 +52,7 @@ func openFiles(names []string) (*runLog, error) {
 		}
 		l.files = append(l.files, f)
 	}
-	// The process may still write to a file until the next one has output.
+	// Leave out an empty last file, because the process may still be writing to the one before it.
 	if n := len(l.files); n > 1 {
 		if st, err := l.files[n-1].Stat(); err == nil && st.Size() == 0 {
 			l.files[n-1].Close()

@@ -20,8 +20,8 @@ const (
 	// EventsPerCluster is how many events are kept for a cluster and its nodes. The same number is
 	// kept separately for its topics.
 	EventsPerCluster = 1000
-	// deletedClusters is the number of deleted clusters whose events are kept: those with the
-	// latest events.
+	// deletedClusters is how many deleted clusters keep their events. The clusters with the most
+	// recent events are chosen.
 	deletedClusters = 16
 )
 

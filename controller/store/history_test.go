@@ -252,7 +252,8 @@ func TestSlowFollowerGetsErrExpired(t *testing.T) {
 		t.Error("changes of another kind cut it off")
 	}
 
-	// A client of an earlier controller can continue only if no change is missing.
+	// After a restart the history is empty, so a client can resume only if it has already seen the
+	// last change of its kind.
 	newest := n.ResourceVersion
 	put(t, s, demo("demo"), Created) // another kind
 	if err := s.Close(); err != nil {
@@ -269,7 +270,8 @@ func TestSlowFollowerGetsErrExpired(t *testing.T) {
 		}
 	}
 
-	// An older program does not store the versions of kinds.
+	// Simulate a write by an older version of this program, which advances only the overall
+	// revision and not the version of each kind.
 	err = s.db.Update(func(tx *bbolt.Tx) error {
 		return tx.Bucket(metaBucket).Put(revisionKey, binary.BigEndian.AppendUint64(nil, 5000))
 	})

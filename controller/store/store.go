@@ -370,8 +370,9 @@ func (s *Store) MarkDeleted(o v1alpha1.Object) error {
 	})
 }
 
-// Delete removes an object, and the throughput of a cluster. It returns ErrNotFound if there is
-// none, and ErrConflict if it has another uid. An empty uid matches any.
+// Delete removes an object. For a cluster it also removes the throughput data. It returns
+// ErrNotFound if the object does not exist, and ErrConflict if it has another uid. An empty uid
+// matches any.
 func (s *Store) Delete(k Key, uid string) error {
 	return s.update(k, false, func(tx *bbolt.Tx) (*Change, error) {
 		old, err := s.readUID(tx, k, uid)

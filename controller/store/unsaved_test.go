@@ -80,7 +80,8 @@ func TestContinuesWithoutDisk(t *testing.T) {
 		t.Error("a second process can open it", second.Close())
 	}
 
-	// A process that is killed now loses the changes, and no version is used again.
+	// If the process were killed now, the changes would be lost. The next process must not reuse
+	// the versions that were assigned in memory.
 	b, err := os.ReadFile(path)
 	if err != nil {
 		t.Fatal(err)

@@ -142,7 +142,7 @@ func TestAcceptedFilesOpen(t *testing.T) {
 			dir := t.TempDir()
 			passed := 0
 			for seed := range uint64(300) {
-				path := filepath.Join(dir, fmt.Sprint(seed)) // writing over a file may wait for the disk
+				path := filepath.Join(dir, fmt.Sprint(seed)) // a new file each time, because overwriting may wait for the disk
 				if err := os.WriteFile(path, change(bytes.Clone(whole), seed), 0o600); err != nil {
 					t.Fatal(err)
 				}
