@@ -52,7 +52,7 @@ type Bootstrap struct {
 
 // BootstrapConfig configures a Bootstrap.
 type BootstrapConfig struct {
-	Self    Identity // already on disk; either has no Member or is retired
+	Self    Identity // the identity on disk; it has no Member yet, or is retired
 	Cluster string
 	Shards  int
 	Forming []string // the nodes that form the cluster

@@ -96,7 +96,8 @@ func TestClusterOfOneNodeIsFormedAtOnce(t *testing.T) {
 	}
 }
 
-// A node whose folder was erased joins only when the cluster knows its new uid, with another raft id.
+// A node whose folder was erased waits until the cluster knows its new uid, and then joins with a
+// new raft id.
 func TestD6ErasedFolderJoinsAsANewReplica(t *testing.T) {
 	w := newFolders(t, "n1", "n2", "n3")
 	for _, n := range w.order {

@@ -32,9 +32,9 @@ type catalogue struct {
 	// The entry is removed when this copy catches up.
 	refused map[uint64]uint32
 	watches []*topicWatch
-	// unseen counts the changes since all watchers were last woken. All of them are woken before
-	// changes they have not read are dropped, because TopicChanges would otherwise have to return
-	// every topic.
+	// unseen counts the changes since all watchers were last woken. When it reaches half of the
+	// list's capacity, every watcher is woken, so that it can read the changes before they are
+	// dropped. Otherwise its next TopicChanges would have to return every topic.
 	unseen int
 }
 
@@ -460,8 +460,8 @@ func (e *Engine) putTopic(ctx context.Context, t *v1alpha1.Topic, request func(t
 	return after, r.Effect, nil
 }
 
-// DeleteTopic implements backend.Topics. It checks the topic's deletionPolicy in the latest
-// catalogue, which this node may not have applied yet.
+// DeleteTopic implements backend.Topics. It first waits until this node's catalogue is up to date,
+// so that it checks the topic's current deletionPolicy.
 func (e *Engine) DeleteTopic(ctx context.Context, name string, allowDataLoss bool) error {
 	if err := e.catalogueBarrier(ctx); err != nil {
 		return err

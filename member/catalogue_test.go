@@ -88,8 +88,8 @@ func made(name string) topics.Request {
 	return topics.NewCreate(topics.TopicChange{Name: name, Spec: topics.DefaultSpec})
 }
 
-// A subscriber that asks for new topics while an entry is being applied gets the topics of that
-// entry with its next request at the latest.
+// A subscriber calls TopicChanges while an entry that creates a topic is half applied. It must get
+// that topic from this call or the next one.
 func TestTopicChangesDuringApplyAreReportedLater(t *testing.T) {
 	e := newLonely(t, 1, quiet)
 	e.commit(formed(), made("a"))
@@ -149,8 +149,8 @@ func TestTopicDeletedByAShardIsCreatedAgain(t *testing.T) {
 	}
 }
 
-// Without the confirmation of a majority, a node does not report that a topic does not exist, or
-// that it can be deleted.
+// A node that cannot reach a majority may have an outdated catalogue. For a topic that it does not
+// know, it must return NO_QUORUM instead of reporting that the topic does not exist.
 func TestNodeThatMayBeBehindDoesNotReportAMissingTopic(t *testing.T) {
 	e := newLonely(t, 1, quiet)
 	e.commit(formed())

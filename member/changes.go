@@ -15,7 +15,7 @@ import (
 // effect.
 type changes struct {
 	mu  sync.Mutex
-	due bool // failed changes may be retried once all others are sent
+	due bool // set by retry: resend the failed changes if no new ones are waiting
 	changeProgress
 }
 
@@ -75,8 +75,8 @@ func (c *changes) end(p *topics.Change, err error) {
 	}
 }
 
-// retry allows failed changes to be sent again. Changes that were not sent yet come first, so
-// that many changes for a shard without a leader do not delay the others.
+// retry allows failed changes to be sent again. New changes are sent first, so that a backlog of
+// failures for a leaderless shard does not delay changes for other shards.
 func (c *changes) retry() {
 	c.mu.Lock()
 	defer c.mu.Unlock()

@@ -8,8 +8,8 @@ import (
 	"github.com/wiber/wiber/topics"
 )
 
-// A shard has no leader, and more pending deletions than can be in flight at once. This must not
-// delay a later deletion.
+// A whole window of deletions (maxChanges) fails because a shard has no leader. The next deletion
+// must be sent before the failed ones are retried.
 func TestFailedChangesAreSentLast(t *testing.T) {
 	e := newLonely(t, 1, quiet)
 	requests := []topics.Request{formed()}

@@ -246,7 +246,8 @@ func TestD2CheckpointIsValidAfterAnyCrash(t *testing.T) {
 	}
 }
 
-// holds returns the error that starting from this disk would cause, or nil.
+// holds checks that a node could start from this disk, and that the log shows every checkpointed
+// entry as committed.
 func holds(disk *vfstest.Mem, groups int) error {
 	f, err := OpenFolder(disk, ".", "n1", cryptorand.Reader)
 	if err != nil {

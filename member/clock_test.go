@@ -35,8 +35,8 @@ func TestTimestampsAhead(t *testing.T) {
 		Logger: slog.New(slog.NewTextHandler(&said, nil)),
 	}}
 	for _, step := range []struct {
-		passed, ahead int64 // time since the last step; lead of the stamp over the reference time
-		shown         int64
+		passed, ahead int64 // µs since the last step; µs by which the stamp is ahead
+		reported      int64
 		says          string
 	}{
 		{0, -1_000_000, 0, ""},
@@ -58,7 +58,7 @@ func TestTimestampsAhead(t *testing.T) {
 		g.mu.Lock()
 		e.watchStampsLocked(g, now)
 		g.unlock()
-		if got := e.ahead()[g.id]; got != step.shown {
+		if got := e.ahead()[g.id]; got != step.reported {
 			t.Fatalf("%+v: shows %d", step, got)
 		}
 		if text := said.String(); (text == "") != (step.says == "") || !strings.Contains(text, step.says) {

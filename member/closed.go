@@ -12,13 +12,13 @@ import (
 // timestamp is always closed, because timestamps increase within a log. To get a higher closed
 // timestamp while the group is idle, the node asks the leader.
 type closedTime struct {
-	// announced is the last timestamp for which watchers have been notified. It is updated after
-	// the notifications, so a subscriber that first reads it and then checks its notifications
-	// misses no message.
+	// announced is the last timestamp for which watchers have been notified. It is updated only
+	// after they are notified, so a subscriber that reads it already has the notifications for all
+	// messages up to that timestamp.
 	announced uint64
-	received  topics.ClosedTimestamp // the latest one from a leader
-	valid     topics.ClosedTimestamp // the latest one with After <= announced
-	highest   uint64                 // across all terms; as leader, this node stamps above it
+	received  topics.ClosedTimestamp // the latest closed timestamp from a leader
+	valid     topics.ClosedTimestamp // the latest one that is usable, which means After <= announced
+	highest   uint64                 // the highest of any term; as leader, this node stamps above it
 	requested time.Duration          // time of the last request, on the engine's clock
 	waits     []*closedWait
 }
@@ -51,14 +51,15 @@ func (g *group) receivedLocked(c topics.ClosedTimestamp) {
 	if c.Term < last.Term && last.Term <= g.state.Term || c.Term == last.Term && c.TS < last.TS {
 		return
 	}
-	g.closedLocked() // promote the previous one first, because c may not be valid yet
+	g.closedLocked() // move received to valid if it is usable, because c may not be usable yet
 	g.closed.received = c
 	g.rememberLocked(c)
 }
 
 // rememberLocked records a closed timestamp, so that this node assigns only higher timestamps if it
-// becomes leader. It ignores c unless c is above the last assigned timestamp. That timestamp is in
-// the log already, and if its entry is lost, any clock error in it should be forgotten too.
+// becomes leader. It skips a closed timestamp that merely repeats the timestamp of the leader's
+// last entry (c.After). The log already has that value. It may come from a wrong clock, so if the
+// entry is lost, the value should be forgotten with it.
 func (g *group) rememberLocked(c topics.ClosedTimestamp) {
 	if c.TS > c.After {
 		g.closed.highest = max(g.closed.highest, c.TS)

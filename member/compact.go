@@ -22,8 +22,9 @@ type compaction struct {
 // compactionRetry is the time after which a failed compaction is tried again.
 const compactionRetry = 5 * time.Second
 
-// beginCompaction starts to repair a damaged segment in all, if there is one. Otherwise it starts
-// to compact some of the candidates, if enough of their data is dead.
+// beginCompaction starts a compaction. If one of the segments in the list all is damaged, the
+// compaction repairs it. Otherwise it compacts some of the candidates, if enough of their data is
+// dead.
 func (e *Engine) beginCompaction(all, candidates []*usage) {
 	c := &compaction{}
 	if i := slices.IndexFunc(all, func(u *usage) bool { return u.damaged && e.c.Mono() >= u.retry }); i >= 0 {
@@ -84,11 +85,12 @@ type stretch struct {
 	wal.GroupRange
 	bytes  int64    // size of the live batches
 	copied bool     // the stretch includes a victim, so it is copied to a store segment
-	merged []uint64 // store segments that are included although they are not victims
+	merged []uint64 // neighbouring store segments that are merged into the copy
 }
 
-// stretches returns the ranges of a shard that have to be copied to free the victims. The ranges
-// include neighbouring store segments, so that a small, long-lived topic ends up in few files.
+// stretches returns the ranges of a shard that must be copied so that victims, the segments chosen
+// for compaction, can be freed. The ranges include neighbouring store segments, so that a small,
+// long-lived topic ends up in few files.
 func (e *Engine) stretches(group uint64, segments, victims []*usage) (list []stretch) {
 	of := func(u *usage) wal.GroupRange { r, _ := u.Range(group); return r }
 	segments = slices.DeleteFunc(slices.Clone(segments), func(u *usage) bool { return of(u).Last == 0 || u.live != nil && u.live[group] == 0 })

@@ -15,8 +15,8 @@ import (
 	"github.com/wiber/wiber/topics"
 )
 
-// n1 differs from n2, and it is unknown which of them is correct. When n3 agrees with n2, n1 stops,
-// with an explanation.
+// n1 differs from n2, and it is unknown which of them is correct. Once n3 agrees with n2, n1 is
+// outvoted and stops with an error that says so.
 func TestReplicaThatDiffersFromAMajorityStops(t *testing.T) {
 	m := &Membership{ClusterID: "c", Cluster: "demo", Shards: 1, Nodes: []NodeIdentity{{Name: "n1", RaftID: 1, UID: "a"}, {Name: "n2", RaftID: 2}, {Name: "n3", RaftID: 3}}}
 	folder := startFolder(t, vfstest.NewMem(rand.New(rand.NewPCG(1, 1))), "n1", m)

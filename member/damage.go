@@ -109,7 +109,7 @@ func (e *Engine) confirmDamage(files []ScrubFile) error {
 	found := e.scrub.damages.all()
 	for _, name := range slices.Sorted(maps.Keys(found)) {
 		i := slices.IndexFunc(files, func(f ScrubFile) bool { return f.Name == name })
-		if found[name].confirmed || i < 0 { // the log's last segment is checked when it is complete
+		if found[name].confirmed || i < 0 { // files lacks the active segment, which is checked once sealed
 			continue
 		}
 		_, err := files[i].check(0, math.MaxInt64/2)

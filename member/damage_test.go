@@ -188,8 +188,8 @@ func TestDamagedCheckpointIsRebuiltFromTheLog(t *testing.T) {
 	}
 }
 
-// A log that lacks entries of the checkpoint cannot be used to rebuild a damaged checkpoint or
-// missing index files.
+// If the log ends before the checkpoint, it cannot rebuild a damaged checkpoint or missing index
+// files. The node must refuse to start, and leave the state files in place.
 func TestCheckpointBeyondTheLogIsNotRebuilt(t *testing.T) {
 	for _, damaged := range []bool{true, false} {
 		t.Run(fmt.Sprintf("damaged=%v", damaged), func(t *testing.T) { checkpointBeyondLog(t, damaged) })

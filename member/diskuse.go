@@ -3,7 +3,8 @@ package member
 import "time"
 
 // diskUse records the free space of a disk over the last day, to forecast when the disk will be
-// full. It therefore also reflects other nodes and programs that use the same disk.
+// full. Because it measures free space, the forecast includes other nodes and programs that use the
+// same disk.
 type diskUse struct {
 	samples []freeSpace
 }

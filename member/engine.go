@@ -45,7 +45,7 @@ type Engine struct {
 	recorded atomic.Bool // set while the request to record this start is in flight or has succeeded
 	starts   struct {
 		mu  sync.Mutex       // guards met
-		met map[uint64]Start // the newest start of each peer that was connected
+		met map[uint64]Start // the newest start of each peer that has connected
 	}
 	changes   changes
 	lookups   lookups
@@ -229,13 +229,13 @@ func (p proposer) NextEntry(term uint64) []byte {
 type Work struct {
 	Append  []wal.Record     // call Engine.Append, then Appended
 	Apply   []raftnode.Apply // call Engine.Apply for each, in order within a group, then Applied
-	Held    bool             // call Release within a millisecond
-	Drained bool             // this node is draining, and no longer leads any group
+	Held    bool             // commit messages are being held back; call Release within 1 ms
+	Drained bool             // this node is draining, and has handed over all the groups it can
 	Err     error            // this node's data is damaged; the process must exit
 }
 
-// Tick must be called ten times per election timeout. While all groups have a leader, a few calls
-// may be made together.
+// Tick must be called ten times per election timeout. While all groups have a leader, the caller
+// may delay a few ticks and then make the calls back to back.
 func (e *Engine) Tick() {
 	now := e.c.Mono()
 	reference, _ := e.c.Reference()
@@ -278,10 +278,10 @@ func (e *Engine) led() bool {
 	return !e.draining && !slices.ContainsFunc(e.Status(), func(g raftnode.GroupStatus) bool { return g.Leader == 0 })
 }
 
-// deadlineLocked returns the cutoff for expiring requests, which is normally now. If this node is
-// draining and no other node has led the group for half an election timeout, it returns the maximum
-// time, so that all requests expire. Otherwise nodes that are stopped together would wait for each
-// other.
+// deadlineLocked returns the cutoff for expiring requests, which is normally now. A draining node
+// waits half an election timeout for another node to lead the group. If none does, the cutoff
+// becomes the maximum time, which expires all requests. Without this, nodes that are stopped
+// together would wait for each other.
 func (e *Engine) deadlineLocked(g *group, now time.Duration) time.Duration {
 	if !e.draining || g.state.Leader != 0 && g.state.Leader != e.id {
 		g.leaderlessDrain = 0

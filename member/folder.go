@@ -95,7 +95,7 @@ const lockName = "lock"
 // then writes to files that no longer have a name.
 func (f *Folder) Removed() bool {
 	lock, err := f.fs.Lock(f.path(lockName))
-	if err == nil { // locking succeeds only if this is not the file that the process holds
+	if err == nil { // the original file is still locked, so this must be a different one
 		lock.Close()
 	}
 	return err == nil || errors.Is(err, fs.ErrNotExist)
@@ -164,9 +164,9 @@ func (f *Folder) CountStart() (older bool, err error) {
 // CountStart must have been called, unless o is ReadOnly.
 //
 // The number of each new segment is written to node.json before the segment is used. Otherwise, a
-// log that has lost its last segments would look complete, and the node would vote without entries
-// that it has acknowledged. For such a log, OpenLog returns a *wal.CorruptError, or a *LostError if
-// all segments are missing.
+// log that has lost its last segments would look complete, and the node would vote although it has
+// lost acknowledged entries. For such a log, OpenLog returns a *wal.CorruptError, or a *LostError
+// if all segments are missing.
 func (f *Folder) OpenLog(o wal.Options) (*wal.WAL, error) {
 	if _, err := f.meta.Get(segmentKey, &o.Newest); err != nil {
 		return nil, err

@@ -14,8 +14,8 @@ import (
 // reported as stalled. It is longer than ordinary disk stalls.
 const stalledAfter = 10 * time.Second
 
-// followers tracks the replicas that lack committed entries, by raft id. It records the last entry
-// that each one has stored, and when that was first seen.
+// followers tracks the replicas that lack committed entries, by raft id. For each one, it records
+// the last entry that the replica has stored, and when that index last changed.
 type followers map[uint64]struct {
 	match uint64
 	since time.Duration

@@ -7,9 +7,8 @@ import (
 	"github.com/wiber/wiber/raftnode"
 )
 
-// A replica that responds, but stores nothing although it lacks entries, is a problem after some
-// time. One that makes slow progress is not, and neither is one that is down, which is reported
-// elsewhere.
+// A replica is reported as stalled if it responds and is behind, but stores nothing for
+// stalledAfter. A slow replica is not reported, and a replica that is down is reported elsewhere.
 func TestStalledReplicaIsReported(t *testing.T) {
 	f := followers{}
 	at := time.Duration(0)

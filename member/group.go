@@ -33,7 +33,7 @@ type group struct {
 	dirty atomic.Bool // there may be something to send or propose
 	// committed is the highest commit index that another node has reported.
 	committed atomic.Uint64
-	dropped   atomic.Uint64 // index of the publish entry last dropped because the disk was full
+	dropped   atomic.Uint64 // index of the last publish entry that was dropped on a full disk
 	// lost is the index of the group's damaged checkpoint, or 0. It is reset when the state has
 	// been fetched from another node.
 	lost    atomic.Uint64
@@ -62,14 +62,14 @@ type group struct {
 	pending  map[uint64]*pending // by token
 	token    uint64
 	earliest time.Duration // lower bound of the deadlines in pending, or 0
-	ahead    int64         // lead of the last timestamp over the reference time in µs; 0 unless above 500 ms
+	ahead    int64         // µs by which the last timestamp is ahead of the reference time; 0 if 500 ms or less
 
 	compare  *topics.Comparison // compares the chain hashes of the replicas
 	verdict  topics.Verdict     // the last result of compare
 	atStart  uint64             // index of the last log entry when the node started
 	replayed uint64             // number of messages stored by replaying the log up to atStart
 
-	clocked []topics.Replica // from the last Clock command that was unapplied at startup
+	clocked []topics.Replica // each replica's synced index, from Clock commands; see readAhead
 	lagging followers        // maintained only on the leader
 	stalled []raftnode.PeerStatus
 	closed  closedTime

@@ -120,8 +120,8 @@ func (e *LostError) refusal() error {
 // remaining nodes form a majority.
 func replaceable(nodes int) bool { return nodes-1 > nodes/2 }
 
-// refusal classifies err. It returns a LostError if this node's data is damaged, a RefusedError if
-// a new replica would not solve the problem, and otherwise err itself.
+// refusal classifies err. It returns a LostError if this node's data is damaged, and a RefusedError
+// for a permanent problem that a new replica would not solve. Other errors are returned unchanged.
 func refusal(err error) error {
 	var log *wal.CorruptError
 	var version *wal.VersionError

@@ -14,7 +14,7 @@ import (
 	"github.com/wiber/wiber/topics/store"
 )
 
-// An error is a LostError only if it means that the folder is damaged or incomplete, which the
+// Only a damaged or incomplete folder causes a LostError, because that is what a new copy from the
 // other nodes can fix.
 func TestLostErrorMeansThatTheOthersHaveTheData(t *testing.T) {
 	for name, c := range map[string]struct {

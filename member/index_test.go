@@ -9,8 +9,8 @@ import (
 	"github.com/wiber/wiber/topics"
 )
 
-// If index files are missing, the node reads the whole log, and not only what the checkpoint
-// contains.
+// If index files are missing, the node rebuilds them by replaying the whole log instead of starting
+// from the checkpoint.
 func TestMissingIndexFilesAreRebuilt(t *testing.T) {
 	s := newSingle(t, 3)
 	checkpoint := func() {

@@ -30,7 +30,7 @@ func TestOnlyLongGapsWithoutALeaderAreLogged(t *testing.T) {
 	for _, step := range []struct {
 		what   string
 		leader uint64
-		ticks  int // ticks without a leader before this one takes over
+		ticks  int // ticks without a leader before the new one takes over
 		want   string
 	}{
 		{"the first leader", 2, 0, "level=INFO msg=\"leader changed\" shard=0 leader=n2 term=2\n"},

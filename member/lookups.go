@@ -14,9 +14,9 @@ import (
 )
 
 // lookups holds the publishes that are waiting for an id lookup. If a topic gained partitions
-// within its dedupWindow, a message's id may be stored in another partition, which must be checked
-// before the message is sent. Later publishes from the same session to the same partition queue up
-// behind it to preserve their order.
+// within its dedupWindow, a retried message may already be stored in the partition that its key
+// mapped to before. That partition must be checked for the id before the message is sent. Later
+// publishes from the same session to the same partition queue up behind it to preserve their order.
 type lookups struct {
 	mu     sync.Mutex
 	queues map[lookupKey]*lookupQueue // empty queues are deleted
@@ -204,8 +204,8 @@ func notLookedUp(err error) error {
 }
 
 // skip marks the producer's sequence number as used without storing the message, because another
-// partition already has a message with the same id. It then completes the publish with that
-// message's receipt, or with reused if that is not nil.
+// partition already has a message with the same id. It then completes the publish with known, the
+// receipt of that message. If reused is not nil, the publish fails with that error instead.
 func (e *Engine) skip(p *backend.Publish, known wire.Receipt, reused error) {
 	s := topics.Stream{UID: p.UID, Partition: p.Partition}
 	cmd := topics.Publish{UID: p.UID, Partition: p.Partition, HasProducer: true, Producer: topics.HashProducer(p.Producer), Epoch: p.Epoch, Seq: p.Seq}

@@ -12,8 +12,8 @@ import (
 	"github.com/wiber/wiber/topics/wire"
 )
 
-// While an id is looked up in the partition that it had before, later publishes of the same session
-// to the same partition have to wait. Those of other sessions do not.
+// While a message's id is looked up in its previous partition, later publishes from the same
+// session to the same partition wait behind it. Publishes from other sessions are sent at once.
 func TestPublishesKeepTheirOrderDuringALookup(t *testing.T) {
 	for _, c := range []struct {
 		what   string
@@ -68,8 +68,7 @@ func TestPublishesKeepTheirOrderDuringALookup(t *testing.T) {
 	}
 }
 
-// A message without an id has to wait for the lookup of another one, but not longer than its own
-// timeout.
+// A publish that is queued behind another one's id lookup still fails when its own timeout expires.
 func TestPublishThatWaitsForALookupKeepsItsTimeout(t *testing.T) {
 	e := newLonely(t, 1, quiet)
 	now := time.Duration(0)
@@ -93,7 +92,8 @@ func TestPublishThatWaitsForALookupKeepsItsTimeout(t *testing.T) {
 	}
 }
 
-// The simulation repeats exactly only if the order does not depend on that of a map.
+// Publishes must expire in a fixed order, not in map iteration order, so that the simulation is
+// deterministic.
 func TestLookupsExpireInAFixedOrder(t *testing.T) {
 	var l lookups
 	var want []*backend.Publish

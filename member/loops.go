@@ -21,7 +21,7 @@ const (
 )
 
 // runLoops runs an engine until ctx ends or a loop fails. It returns when all loops have ended. If
-// the node drains, drained is called when it no longer leads any group.
+// the node drains, drained is called once it has handed over all the groups it can.
 func (n *node) runLoops(ctx context.Context, e *Engine, drained func()) error {
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
@@ -81,7 +81,9 @@ func (n *node) raftLoop(ctx context.Context, e *Engine, appendc chan<- []wal.Rec
 			// requests into one message to the leader.
 			runtime.Gosched()
 		}
-		for range ticks.due() { // tick first, so that past ticks do not count against timeouts the calls start
+		// Process the ticks before the inbox. A call from the inbox may start a timeout, and ticks
+		// that were due earlier must not count towards it.
+		for range ticks.due() {
 			e.Tick()
 		}
 		for _, call := range n.inbox.take() {
@@ -127,8 +129,9 @@ func (n *node) newTicks() *ticks {
 	return &ticks{clock: n.clock, every: n.tick, last: now, timer: n.clock.NewTimer(n.tick), next: now + n.tick}
 }
 
-// due returns the number of ticks since the last call, up to heartbeatTicks. The cap prevents an
-// election after the process was paused, when the leaders' messages are still unread.
+// due returns the number of ticks since the last call, up to heartbeatTicks. Without the cap, a
+// process that resumes after a pause would start an election before it has read the leaders'
+// waiting messages.
 func (t *ticks) due() int {
 	now := t.clock.Mono()
 	n := int((now - t.last) / t.every)

@@ -66,8 +66,8 @@ func TestDamagedManifestIsReported(t *testing.T) {
 	acknowledge(1)
 }
 
-// A copy of n2's folder in the place of n1's may be older than n2's own folder, so running n2 on it
-// could lose messages.
+// n1 finds n2's data in its folder, and refuses to start. The error also warns against starting n2
+// on that data, because it may be an outdated copy.
 func TestFolderOfAnotherNodeIsRefused(t *testing.T) {
 	disk := vfstest.NewMem(rand.New(rand.NewPCG(1, 1)))
 	if _, err := OpenFolder(disk, ".", "n2", cryptorand.Reader); err != nil {

@@ -96,8 +96,8 @@ type node struct {
 }
 
 // Run runs a node until ctx ends or an error occurs. When ctx ends, the node drains: it answers
-// accepted requests and transfers leadership. Errors that are ErrNotRestartable cannot be fixed by
-// a restart.
+// accepted requests and transfers leadership. If the returned error matches ErrNotRestartable, a
+// restart will not help.
 //
 // If the node's folder has lost data that the node acknowledged, and the other nodes form a
 // majority, the node continues as a new replica.
@@ -342,7 +342,7 @@ func (n *node) run(ctx context.Context) (err error) {
 	defer func() {
 		if err == nil && !e.c.ReadOnly {
 			if err = e.log.Idle(); errors.Is(err, wal.ErrNoSpace) {
-				err = nil // the log is synced
+				err = nil // harmless, because all entries are already synced
 			}
 		}
 		if cerr := e.log.Close(); err == nil {
@@ -358,7 +358,7 @@ func (n *node) run(ctx context.Context) (err error) {
 	if e.c.ReadOnly {
 		start(func() error { return n.awaitSpace(hard) })
 	} else {
-		n.links.tcp.Load().Greet(hard) // the peers may refuse this node, and then it must not vote
+		n.links.tcp.Load().Greet(hard) // before raft starts, so that a node that its peers refuse never votes
 		wg.Go(func() { n.runGossip(gossiping, e) })
 	}
 

@@ -31,7 +31,7 @@ func testCluster(t *testing.T, nodes int) *v1alpha1.Cluster {
 	for i := range nodes {
 		var ports [3]int
 		for k := range ports {
-			for free := false; !free; { // for TCP and UDP
+			for free := false; !free; { // find a port that is free for both TCP and UDP
 				ports[k] = 3000 + rand.IntN(5000)
 				ln, err := net.Listen("tcp", fmt.Sprint("127.0.0.1:", ports[k]))
 				if err != nil {

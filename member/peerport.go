@@ -28,8 +28,9 @@ const (
 	// handTimeout limits how long a new connection may take to authenticate and send its first
 	// byte.
 	handTimeout = 5 * time.Second
-	// maxPending limits the connections that have not got that far. At the limit, the oldest one is
-	// closed. It is unlikely to be from a node, because nodes need only milliseconds.
+	// maxPending limits the connections that have not yet authenticated and sent their first byte.
+	// At the limit, the oldest one is closed. It is unlikely to be from a node, because nodes need
+	// only milliseconds.
 	maxPending  = 64
 	retryAccept = 100 * time.Millisecond
 )

@@ -10,8 +10,8 @@ const (
 	webPlaces = 2048
 )
 
-// places divides the limit of open files between client connections and HTTP connections. The
-// argument most is an upper bound for client connections.
+// places divides the limit of open files between client connections and HTTP connections. It never
+// returns more client connections than the argument most.
 func places(openFiles, most int) (clients, web int) {
 	rest := openFiles - min(ownFiles, openFiles/2)
 	web = min(webPlaces, rest/3)

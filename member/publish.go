@@ -115,9 +115,9 @@ func (e *Engine) checkLamport(n uint64) error {
 	return nil
 }
 
-// checkRestored refuses new messages for a topic that is being restored, and restored messages for
-// other topics. It also refuses timestamps far in the future, because they would push up the
-// timestamps of all later messages in the shard.
+// checkRestored ensures that a topic that is being restored accepts only restored messages, and
+// that other topics accept only new ones. It also refuses timestamps far in the future, because
+// they would push up the timestamps of all later messages in the shard.
 func (e *Engine) checkRestored(m *wire.Restored, t *topics.Topic) error {
 	restoring := slices.ContainsFunc(t.Annotations, func(a topics.Annotation) bool { return a.Key == v1alpha1.AnnotationRestoring })
 	switch {

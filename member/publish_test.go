@@ -37,8 +37,8 @@ func TestClientCannotStopALamportClock(t *testing.T) {
 	}
 }
 
-// A message with a known id or number is a duplicate only if its content is the same. Otherwise,
-// each leader refuses it.
+// A message with a known id or number is a duplicate only if its content is the same. With
+// different content, it is refused.
 func TestReusedIDsAndNumbersAreRefused(t *testing.T) {
 	c := testCluster(t, 1)
 	n := startNode(t, c, "n1")

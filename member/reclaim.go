@@ -16,8 +16,8 @@ import (
 // batch has not expired. Segments without live batches are freed, and other segments are compacted
 // first (compact.go). Each node decides independently.
 //
-// Invariant: a segment is freed only when the saved checkpoint needs nothing in it, so that a node can
-// read all messages of its state immediately after a restart.
+// Invariant: a segment is kept for as long as the saved checkpoint refers to any of its messages.
+// After a restart, the node can therefore read every message in the restored state.
 type reclaiming struct {
 	usage      map[uint64]*usage // by segment number
 	surveyed   uint64            // the segment after which the survey continues
@@ -49,7 +49,8 @@ func (u *usage) dead() int64 {
 	return dead
 }
 
-// plannedChange is a change of the log that waits until a checkpoint has reached its AsOf.
+// plannedChange is a change to the log's files. It is committed once the saved checkpoint has
+// reached the indexes in AsOf.
 type plannedChange struct {
 	wal.Change
 	compacted bool
@@ -150,7 +151,7 @@ func (e *Engine) unneeded(segments []*usage) []*usage {
 	if e.diskFull() {
 		return segments
 	}
-	sent := make([]uint64, len(e.groups)) // per group, the last entry that no other replica needs
+	sent := make([]uint64, len(e.groups)) // per group: other replicas need only the entries after this index
 	for i, s := range e.Status() {
 		sent[i] = math.MaxUint64
 		for _, p := range s.Peers {
@@ -226,8 +227,8 @@ func (e *Engine) appliedIndexes() map[uint64]uint64 {
 	return indexes
 }
 
-// free commits the next planned change that the saved checkpoint covers, or takes a checkpoint for
-// a change that is due.
+// free commits a planned change if the saved checkpoint covers it. If a change has waited too long
+// for a regular checkpoint, free takes an extra one.
 func (e *Engine) free() (busy bool, err error) {
 	r := &e.reclaim
 	for i, c := range r.changes {

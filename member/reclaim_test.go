@@ -15,7 +15,7 @@ import (
 	"github.com/wiber/wiber/topics/batch"
 )
 
-// storeModel is a node, and a plain map with the messages that were published to its topics.
+// storeModel pairs a node with a reference model: a map of the messages published to each topic.
 type storeModel struct {
 	*single
 	sent map[string][]string
@@ -158,7 +158,8 @@ func TestRetentionAloneCopiesNothing(t *testing.T) {
 	m.check()
 }
 
-// Each segment has one message that never expires.
+// Each segment has one message that never expires. Compaction must gather these messages in a few
+// files, without copying them many times.
 func TestLongLivedTopicEndsUpInFewFiles(t *testing.T) {
 	m := newStoreModel(t, 1)
 	m.retain("events", 1)

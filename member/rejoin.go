@@ -41,10 +41,10 @@ func (e *Engine) copied() int {
 	return int(min(applied*100/max(committed, 1), 99))
 }
 
-// Reply fills in and returns a, this node's response to q. The sender of q is a node with an empty
-// or retired folder. If the sender was stopped when the cluster was formed or has to be replaced,
-// Reply also writes its uid into the catalogue. connected says whether a process of that node
-// already has a raft link to this one.
+// Reply answers the query q from a node with an empty or retired folder. It completes the partial
+// response a and returns it. If the sender was stopped when the cluster was formed or has to be
+// replaced, Reply also writes its uid into the catalogue. connected says whether a process of that
+// node already has a raft link to this one.
 func (e *Engine) Reply(a, q PeerInfo, connected bool) PeerInfo {
 	a.Member = e.Membership()
 	m, ok := a.Member.byName(q.Node)

@@ -52,7 +52,7 @@ func TestNodeRejoinsAsANewReplica(t *testing.T) {
 			if left, err := filepath.Glob(filepath.Join(folder, "*.replaced")); len(left) > 0 || err != nil {
 				t.Errorf("the old data was not removed: %v, %v", left, err)
 			}
-			// n2 is needed for a majority.
+			// Stop n3, so that a majority needs the new n2.
 			if err := nodes["n3"].end(t); err != nil {
 				t.Fatal(err)
 			}
@@ -103,8 +103,8 @@ func TestPeersRefuseAReplacement(t *testing.T) {
 	}
 }
 
-// A node that was lost, and never starts again, does not prevent the replacement of another one, as long
-// as a majority of the nodes has all data.
+// n5 is being replaced, but never comes back. n4 can still be replaced, because three of the five
+// nodes have all the data.
 func TestNodeIsReplacedWhileAnotherIsDown(t *testing.T) {
 	c := newEngines(t, 1)
 	c.formFrom("n1", "n2", "n3", "n4", "n5")

@@ -81,7 +81,7 @@ func (f *Folder) retire(reason string, now time.Time) error {
 	if id.Retired() {
 		return nil
 	}
-	if id.UID != "" && id.Replacement == nil { // any old data is from a completed replacement
+	if id.UID != "" && id.Replacement == nil { // data that was moved aside is a leftover of a completed replacement
 		if _, err := f.RemoveReplaced(); err != nil {
 			return fmt.Errorf("remove the data from before an earlier replacement: %w", err)
 		}

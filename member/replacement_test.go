@@ -209,7 +209,7 @@ func (p *publishing) missing(t *testing.T, n *networked) (missing int) {
 	return missing
 }
 
-// voters reports whether all nodes know these voters, and no learners, in all groups.
+// voters reports whether, on every node, every group has exactly these voters and no learners.
 func (c *engines) voters(want ...uint64) bool {
 	for _, n := range c.nodes {
 		for _, g := range n.Status() {
@@ -282,7 +282,8 @@ func TestNodeWithANewFolderReplacesTheOldOne(t *testing.T) {
 		}
 	}
 
-	// n3 and n2 are a majority. n2 restarts from a checkpoint with the new configuration.
+	// Stop n1, so that a majority needs the new n3. Also restart n2, which must get the new
+	// configuration from its checkpoint.
 	if m, ok := n2.settling.state.Manifest(0); !ok || m.Applied < replaced {
 		t.Errorf("n2 has no checkpoint since the replacement, only at entry %d", m.Applied)
 	}
@@ -300,8 +301,8 @@ func TestNodeWithANewFolderReplacesTheOldOne(t *testing.T) {
 	}
 }
 
-// Nodes lose power at random times, and one after the other loses its folder, while messages are
-// published. Afterwards all nodes have all acknowledged messages, and the same state.
+// While messages are published, nodes lose power at random times, and each node in turn loses its
+// folder. Afterwards all nodes have all acknowledged messages, and the same state.
 func TestReplacementsDuringPowerFailures(t *testing.T) {
 	for seed := range uint64(10) {
 		t.Run(fmt.Sprintf("seed %d", seed), func(t *testing.T) { replaceAll(t, seed) })

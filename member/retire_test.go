@@ -62,8 +62,8 @@ func rejoin(disk vfs.FS) (*Folder, error) {
 	return f, disk.WriteFile("log/1.wal", []byte("new"))
 }
 
-// The power fails at each step of a replacement, and the next start completes it. The old data is
-// never lost before the new replica votes, and never used under the new identity.
+// The power fails at each step of a replacement, and the next start completes it. The old data must
+// be kept throughout, and must never be used under the new identity.
 func TestReplacementSurvivesAnyCrash(t *testing.T) {
 	for step := 1; ; step++ {
 		completed := false
@@ -159,8 +159,8 @@ func TestSecondReplacementKeepsTheOldestData(t *testing.T) {
 	}
 }
 
-// The power failed before the old data of a completed replacement was removed. If the node is lost
-// again, its newer data is kept.
+// A replacement completes, but its old data is not yet removed. A second replacement then keeps the
+// current data, not that leftover.
 func TestNextReplacementKeepsTheNewestCompleteData(t *testing.T) {
 	disk := usedFolder(t, 1)
 	f, err := rejoin(disk)
@@ -215,7 +215,8 @@ func TestSpaceForASecondCopy(t *testing.T) {
 		missing, err := f.lacksSpace()
 		return fmt.Sprint(missing, err)
 	}
-	if got := lacks(9) + ", " + lacks(5); got != "0 <nil>, 4 <nil>" { // there are 9 bytes
+	// The folder holds 9 bytes of data, so a copy needs 9 free bytes.
+	if got := lacks(9) + ", " + lacks(5); got != "0 <nil>, 4 <nil>" {
 		t.Error(got)
 	}
 	if f, err = rejoin(disk); err != nil {

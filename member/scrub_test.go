@@ -157,7 +157,7 @@ func TestScrubFindsAndRepairsDamage(t *testing.T) {
 			}
 
 			if path.Ext(f.Name) == ".wal" && off < 4096 {
-				continue // the start needs the headers of all segments
+				continue // a node with a damaged segment header cannot restart
 			}
 			said.Reset()
 			again := scrubbed(t, s.disk.Kill(), &said)
@@ -217,7 +217,7 @@ func TestReadOfDamagedMessages(t *testing.T) {
 		t.Error(got.err)
 	}
 
-	// The damage was only in memory, or was repaired.
+	// Undo the flip, as if the damage had been only in memory. The scrub must clear the problem.
 	if err := s.disk.Flip(file, at, 1); err != nil {
 		t.Fatal(err)
 	}

@@ -92,8 +92,8 @@ func (e *Engine) restoreGroup(g *group) error {
 
 // setAside handles an error from restore. If a state file is damaged, it sets that group's
 // checkpoint aside, so that the state is rebuilt from the log or, if segments were freed, fetched
-// from another node. It returns err if the log lacks its newest entries, or if err has another
-// cause.
+// from another node. It returns err unchanged if err has another cause, or if the log ends before a
+// checkpoint and so cannot rebuild it.
 func (e *Engine) setAside(err error) error {
 	var damaged *store.CorruptError
 	if !errors.As(err, &damaged) {
@@ -137,9 +137,9 @@ func indexedUpTo(log *wal.WAL) (segment uint64, any bool) {
 	return rec.End.Segment, rec.Segments > 0
 }
 
-// settle does one step of the settle loop: it writes the index file of the oldest sealed segment
-// that every group has applied, or the checkpoint after it, frees segments, or continues transfers. It
-// returns false if there was nothing to do. After an error other than ENOSPC the process must exit.
+// settle does one step of each of the settle loop's jobs: writing index files and checkpoints,
+// freeing segments, and running transfers. It returns false if there was nothing to do. After an
+// error other than ENOSPC the process must exit.
 func (e *Engine) settle() (bool, error) {
 	if e.transfers.installing != nil { // no other checkpoint may be taken in the meantime
 		return e.install()

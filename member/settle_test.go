@@ -8,8 +8,9 @@ import (
 	"github.com/wiber/wiber/timesvc"
 )
 
-// Under load, a new checkpoint is usually ahead of the durable commit. If it waited for the loop's
-// ticker, only one segment per second could be indexed and freed.
+// Under load, a new checkpoint usually has to wait for the durable commit. The settle loop must
+// retry it soon. If the loop waited for its next tick, it could index and free only one segment per
+// second.
 func TestCheckpointIsSavedSoonAfterItsCommit(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := newSingle(t, 1)

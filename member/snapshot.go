@@ -63,7 +63,7 @@ func (e *Engine) catchUp(g *group) (busy bool, err error) {
 	case c.state != nil:
 		return e.beginInstall(c), nil
 	case c.chunk != nil && len(c.chunk.Batches) > 0 && !e.mayFetch():
-		e.nextRange(c) // the range may be smaller at the next attempt
+		e.nextRange(c) // no space; start over later, when the range may have fewer live batches
 		c.due = e.c.Mono() + fetchTimeout
 		return false, nil
 	}
@@ -111,7 +111,7 @@ func (e *Engine) receiveRange(c *catchUp, chunk *topics.Chunk) error {
 		return err
 	}
 	complete := c.store
-	c.store = nil // must not be aborted: the manifest may list it even if Commit fails
+	c.store = nil // keep abort from removing it: the manifest may list it even if Commit fails
 	if err := e.log.Commit(wal.Change{Add: []*wal.Store{complete}, AsOf: map[uint64]uint64{complete.Group: c.asOf}}); err != nil {
 		if errors.Is(err, syscall.ENOSPC) && e.log.Group(complete.Group).Stored().Through < complete.Last {
 			complete.Abort()
@@ -167,7 +167,8 @@ func (e *Engine) outdated(c *catchUp) bool {
 	return c.fetch.Last < max(stored.AsOf, stored.Through, c.g.lost.Load(), c.g.appliedIndex()+1)
 }
 
-// installable reports whether a snapshot can be installed now, and whether the log has its last entry.
+// installable reports whether a snapshot can be installed now, and whether the log contains the
+// snapshot's last entry.
 //
 // This node must have synced the source's term first. Otherwise it could acknowledge the snapshot's
 // index to an earlier leader that has different entries. If the log has the snapshot's last entry,

@@ -36,13 +36,13 @@ type offer struct {
 const (
 	// offerTimeout is the time without a request after which an offer is dropped.
 	offerTimeout = 5 * time.Second
-	// rangeBatches is the number of batches above which a source does not extend a range.
+	// rangeBatches is the number of batches at which a source stops extending a range.
 	rangeBatches = 1 << 15
 )
 
 var castagnoli = crc32.MakeTable(crc32.Castagnoli)
 
-// storeBytes is the size up to which ranges are joined in one store segment.
+// storeBytes is the target size of a store segment. Ranges are merged until they reach it.
 func (e *Engine) storeBytes() int64 { return min(e.log.SegmentBytes(), 64<<20) / 2 }
 
 // chunkBytes is the size of a chunk, unless a single batch is larger.
@@ -191,8 +191,9 @@ func (e *Engine) listSegments(g *group, o *offer, last uint64) error {
 	return nil
 }
 
-// takeSnapshot fills in an offer whose entries are not in any index file. The offer ends at the
-// applied index, and has exactly the batches that are live in the snapshot.
+// takeSnapshot fills in the last offer of a catch-up, which covers the entries that no index file
+// has yet. The offer ends at the applied index. It contains a snapshot at that index, and the
+// batches of the range that are live in that snapshot.
 func (e *Engine) takeSnapshot(g *group, o *offer) error {
 	unindexed := func() []topics.Located { return nil }
 	g.mu.Lock()

@@ -6,9 +6,9 @@ import (
 	"github.com/wiber/wiber/raftnode/wal"
 )
 
-// After a restart, the apply loop may replay entries of indexed segments after the source has
-// decided to take a snapshot, but before it takes it. The offer must include their batches, which
-// are not in the hot index.
+// A source that has just restarted decides to take a snapshot. Before it does, the apply loop
+// replays entries of segments that already have index files. Their batches are not in the hot
+// index, but the offer must still include them.
 func TestOfferIncludesBatchesOfReplayedEntries(t *testing.T) {
 	s := checkpointed(t, 1)
 	topic, _ := s.Topic("a")

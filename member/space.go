@@ -32,7 +32,7 @@ type space struct {
 	mu        sync.Mutex    // guards the fields below
 	available int64         // free space plus the reserve that is held
 	reserve   int64         // the target size of the reserve
-	freeing   int64         // the part of the reserve that is needed to free space
+	freeing   int64         // working space for freeing segments; part of the reserve
 	failing   time.Duration // after a failed write, the disk counts as full until this time
 }
 
@@ -154,8 +154,7 @@ func (e *Engine) measureSpace() int64 {
 	return available
 }
 
-// leaves reports whether the available space is at least percent% of the amount needed to free
-// space.
+// leaves reports whether the available space is at least the given percentage of s.freeing.
 func (s *space) leaves(percent int64) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -169,9 +168,11 @@ func (e *Engine) mayFetch() bool {
 	return e.space.leaves(50)
 }
 
-// dropsAppend reports whether a raft message must be dropped because the disk is full. There is one
-// exception. If no majority of the shard has space, the leader stops proposing publishes, and those
-// already proposed are accepted, because no Drop or Trim can commit before them.
+// dropsAppend reports whether a raft message must be dropped because the disk is full. A full node
+// normally drops all messages that contain publishes. The exception is when so many nodes are full
+// that the shard has no majority with space. The leader then stops proposing publishes, and this
+// node accepts the ones already proposed. They must commit first, or the Drop or Trim that frees
+// space could never commit.
 func (e *Engine) dropsAppend(m transport.Message) bool {
 	if !e.diskFull() || m.Group >= uint64(len(e.groups)) || e.Status()[m.Group].NoSpace && e.space.leaves(100) {
 		return false
@@ -187,7 +188,8 @@ func (e *Engine) dropsAppend(m transport.Message) bool {
 	return false
 }
 
-// checkDropped refuses a read that would wait for entries for which this node has no space.
+// checkDropped refuses a read that would wait for entries that this node has dropped because its
+// disk is full.
 func (e *Engine) checkDropped(id raftnode.GroupID, consistency wire.Consistency, index uint64) error {
 	if !e.diskFull() || e.Status()[id].NoSpace && e.space.leaves(100) {
 		return nil

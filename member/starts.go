@@ -53,9 +53,9 @@ func (e *Engine) NewestStart(raftID uint64) Start {
 	return newest
 }
 
-// maxStartsMissed limits how far a node's start count may be ahead of the last one that its peers
-// have seen. If an absurdly high start number were accepted, the node's real starts would be
-// refused forever.
+// maxStartsMissed limits how far a node's start count may jump beyond the last count that its peers
+// know. If an absurdly high start number were accepted, the node's real starts would be refused
+// forever.
 const maxStartsMissed = 1 << 20
 
 // checkSession returns an error if a peer's requests claim to be from another node, or from a later

@@ -58,9 +58,10 @@ func becomesReady(t *testing.T, c *v1alpha1.Cluster, node string) {
 	})
 }
 
-// n1 is started on an older copy of its folder while n3 is down. n1 and n2 would be a majority in
-// which only n2 has the latest messages. n1 learns that from n2, and waits for n3 without voting.
-// With its own folder it rejoins, and nothing is lost.
+// n1 is started on an older copy of its folder while n3 is down. If n1 voted, it would form a
+// majority with n2 although it has lost messages. Instead, it learns from n2 that its folder is
+// outdated, and waits without voting. Once it has its current folder back, it rejoins and nothing
+// is lost.
 func TestNodeOnAnOlderFolderDoesNotVote(t *testing.T) {
 	for _, restarted := range []bool{true, false} {
 		t.Run(fmt.Sprintf("restarted since the copy=%v", restarted), func(t *testing.T) {

@@ -69,7 +69,7 @@ func TestPeerPortRequiresTheKey(t *testing.T) {
 	}
 }
 
-// Garbage is sent to all ports.
+// Garbage sent to all ports of a node causes only a few log lines.
 func TestGarbageDoesNotFillTheLog(t *testing.T) {
 	c := testCluster(t, 1)
 	var said lines

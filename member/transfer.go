@@ -185,8 +185,8 @@ func (e *Engine) changeSource(f *fetcher) {
 }
 
 // sources returns the nodes that a fetcher may ask, in order of preference. The leader comes before
-// other peers, because a source keeps the entries that follow its snapshot, and the leader will
-// have to send those entries.
+// the other peers. A source keeps the entries that follow the snapshot it serves, and it is the
+// leader that must send those entries afterwards.
 func (e *Engine) sources(f *fetcher) (ids []uint64) {
 	leader := e.Status()[f.g.id].Leader
 	if leader != 0 && leader != e.id {

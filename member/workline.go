@@ -20,7 +20,7 @@ func (s sample) describe(before sample) string {
 		}
 	}
 	count(in, "in")
-	if 2*stored > 3*in { // otherwise "stored" mostly repeats "in"
+	if 2*stored > 3*in { // show "stored" only if it is clearly larger than "in"
 		count(stored, "stored")
 	}
 	count(out, "out")

@@ -84,8 +84,8 @@ func (o *output) stored(t *testing.T) (all int) {
 	return all
 }
 
-// A client publishes through one node, another one reads from the second, and the third has no
-// client. Messages that a start reads from the log are not counted as stored.
+// n1 has a publisher, n2 has a subscriber, and n3 has no clients. After n3 restarts, the messages
+// that it replays from its log must not be counted as stored.
 func TestNodesLogTheirWork(t *testing.T) {
 	c := testCluster(t, 3)
 	outputs, nodes := map[string]*output{}, map[string]*testNode{}

@@ -87,8 +87,8 @@ func New(o Options) (*Gossip, error) {
 	c.Alive = callbacks
 	c.EnableCompression = false // compression would increase the size of a Meta
 	c.TCPTimeout = streamTimeout
-	// Accept a known name with a new address soon. Addresses come from the cluster's
-	// configuration, and only nodes have the key.
+	// Let a dead node return with a new address after only a second. This is safe because addresses
+	// come from the cluster's configuration, and only nodes have the key.
 	c.DeadNodeReclaimTime = time.Second
 	c.ProbeInterval, c.ProbeTimeout = time.Second, 500*time.Millisecond
 	// A slow node extends its probe interval to at most 3 s, so that it still detects a dead
@@ -182,7 +182,8 @@ func (g *Gossip) joinLoop(ctx context.Context) {
 
 func (g *Gossip) join() {
 	for _, name := range g.view.missing(g.peers) {
-		// The transport looks up the address by name, but memberlist requires a valid one.
+		// The address is a placeholder that memberlist requires. The transport looks up the real
+		// one by name.
 		_, _ = g.list.Join([]string{name + "/127.0.0.1:1"})
 	}
 }
@@ -222,8 +223,8 @@ func (g *Gossip) farewell() {
 			continue
 		}
 		wg.Go(func() {
-			// memberlist may modify its own Node concurrently; the transport needs only the
-			// name.
+			// Pass a new Node, because memberlist may be modifying its own. The transport needs
+			// only the name.
 			if err := g.list.SendReliable(&memberlist.Node{Name: name}, msg); err != nil {
 				g.log(slog.LevelDebug, "cannot tell a node that this one is stopping", "peer", name, "err", err)
 			}

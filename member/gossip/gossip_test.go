@@ -166,7 +166,7 @@ func (w *world) endAll() {
 			w.end(name, nil)
 		}
 	}
-	time.Sleep(10 * time.Second) // memberlist's probes end by themselves
+	time.Sleep(10 * time.Second) // let memberlist's remaining probes time out
 }
 
 func (w *world) set(f func()) {
@@ -253,7 +253,7 @@ func TestLeave(t *testing.T) {
 		w.end("n2", ErrLeave)
 		w.within(100*time.Millisecond, "n2", Left, "n1", "n3")
 		time.Sleep(30 * time.Second)
-		w.within(0, "n2", Left, "n1", "n3") // and the state remains
+		w.within(0, "n2", Left, "n1", "n3") // still left after 30 s
 		w.start("n2", 1)
 		w.within(5*time.Second, "n2", Alive, "n1", "n2", "n3")
 		w.within(5*time.Second, "n1", Alive, "n2")
@@ -288,7 +288,7 @@ func TestRestartAfterKill(t *testing.T) {
 		w.set(func() { w.peers["n2"] = "127.0.0.1:9999" })
 		w.end("n1", nil)
 		w.end("n3", nil)
-		for _, n := range []string{"n1", "n2", "n3"} { // with another address
+		for _, n := range []string{"n1", "n2", "n3"} { // n2 has a new address
 			w.start(n, 1)
 		}
 		w.allAlive()
@@ -382,7 +382,8 @@ func TestMeta(t *testing.T) {
 	})
 }
 
-// A node that was paused itself waits the full time again before it suspects another node.
+// After its own process was paused, a node waits another full suspectAfter before it suspects a
+// peer.
 func TestPausedObserver(t *testing.T) {
 	v := newView([]string{"n1", "n2"}, 3*time.Second, time.Time{}, 0)
 	v.heard("n2", &Meta{Heartbeat: 1}, time.Time{}, 0)

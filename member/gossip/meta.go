@@ -87,8 +87,8 @@ func decodeMeta(b []byte) (Meta, error) {
 	return m, nil
 }
 
-// cutBytes splits a list off the start of b. The first byte is the number of items, which must not
-// exceed most, and each item is size bytes long.
+// cutBytes splits a list off the start of b. The first byte is the number of items, and each item
+// is size bytes long. It fails if b is too short, or if the count is above the limit most.
 func cutBytes(b []byte, most, size int) (items, rest []byte, ok bool) {
 	if len(b) == 0 || int(b[0]) > most || len(b) <= int(b[0])*size {
 		return nil, nil, false

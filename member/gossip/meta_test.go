@@ -88,8 +88,9 @@ func FuzzMeta(f *testing.F) {
 	})
 }
 
-// The messages of a connected node are accepted even if an earlier start on a wrong folder had a
-// higher incarnation, and even if an old message from that start arrives again.
+// A node once started on a wrong folder, and reported a higher incarnation than it has now. Once it
+// has connected, its messages with the lower incarnation are accepted, even after an old message
+// arrives again.
 func TestConnectedIncarnationIsAccepted(t *testing.T) {
 	v := newView([]string{"n1"}, time.Second, time.Time{}, 0)
 	wrong, own := Meta{Incarnation: 3 << 32, Heartbeat: 5}, Meta{Incarnation: 1 << 32, Heartbeat: 1}

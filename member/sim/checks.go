@@ -171,7 +171,8 @@ func (c *checks) recovered(n *node, log *wal.WAL) {
 	}
 }
 
-// recoveredEntries compares the entries of a group, up to last, with the synced ones.
+// recoveredEntries checks a group's log, which ends at index last, against the entries that the
+// node is known to have synced.
 func (c *checks) recoveredEntries(n *node, id int, g *wal.Group, last uint64) bool {
 	terms := make([]uint64, last)
 	for i := range terms {
@@ -186,10 +187,11 @@ func (c *checks) recoveredEntries(n *node, id int, g *wal.Group, last uint64) bo
 	synced := n.durable[id]
 	n.durable[id] = terms // may include a write that completed as the node crashed
 	if base := int(g.Base()); base > 0 && (len(synced) < base || synced[base-1] != terms[base-1]) {
-		return true // a snapshot replaced the log, which lacked the snapshot's last entry
+		return true // the log was discarded when a snapshot was installed
 	}
 	if len(synced) > len(terms) {
-		// The log may be shorter if that write overwrote entries with those of a later leader.
+		// A shorter log is fine if the last write before the crash replaced its tail with entries
+		// from a later leader.
 		if last == 0 || terms[last-1] <= synced[last-1] {
 			c.fail("%s lost synced entries of group %d: the log ends at %d, and %d were synced", n.name, id, last, len(synced))
 			return false

@@ -186,10 +186,10 @@ func copyLog(to, from *wal.WAL, groups int, change func(group, index uint64, dat
 	return nil
 }
 
-// otherMessage returns the data of an entry with a different first message and valid checksums, or
-// nil if it has no message.
+// otherMessage returns a copy of an entry's data in which the first message is changed and the
+// checksums are recomputed. It returns nil if the entry has no message.
 func otherMessage(data []byte) []byte {
-	const crc, covered = 17, 21 // in a record batch
+	const crc, covered = 17, 21 // offsets in a record batch: the checksum, and the first byte it covers
 	var out []byte
 	changed := false
 	for it := topics.Commands(data); it.Next(); {

@@ -115,7 +115,7 @@ func (f *fading) checkTopic(n *node, t *fadingTopic) {
 	age := time.Duration(t.keep.AgeUS) * time.Microsecond
 	t.stored = slices.DeleteFunc(t.stored, func(m *faded) bool {
 		expired := m.offset < t.first
-		if expired && t.keep.Bytes == 0 && f.w.now-m.began < age*999/1000 { // the clocks drift
+		if expired && t.keep.Bytes == 0 && f.w.now-m.began < age*999/1000 { // allow for clock drift
 			f.w.checks.fail("%s has lost %.20q, acknowledged at %d, after %v: the retention of its topic keeps it for %v", n.name, m.payload, m.offset, f.w.now-m.began, age)
 		}
 		return expired

@@ -52,7 +52,7 @@ func (m nemesis) ackedMessage() *message {
 
 // find returns the position of a value in a node's log.
 func (m nemesis) find(disk *vfstest.Mem, value []byte) (file string, at int64) {
-	value = append(value, 0) // append the header count, so that p1:1 does not match p1:10
+	value = append(value, 0) // include the 0 that follows a value, so that p1:1 does not match p1:10
 	names, err := disk.ReadDir(logDir)
 	if err != nil {
 		return "", 0

@@ -16,7 +16,7 @@ import (
 // remembered for their whole dedupWindow, and no publish may be refused because a table is full.
 type flood struct {
 	w    *world
-	made int // number of ids
+	made int // number of distinct ids used so far
 }
 
 const (

@@ -15,7 +15,7 @@ import (
 // each id must be stored once.
 type growth struct {
 	w      *world
-	want   uint32 // partitions
+	want   uint32 // the desired number of partitions
 	made   int
 	writes map[uint32]map[uint32]*period // by key and number of partitions
 	acked  []*order

@@ -15,8 +15,8 @@ import (
 // nemesis causes faults.
 type nemesis struct{ *world }
 
-// faults is the number of case values in act. Some faults have several values, to make them more
-// frequent.
+// faults is the number of values that act's switch handles. Some faults have several values, so
+// that they occur more often.
 const faults = 32
 
 // act periodically injects a random fault. It goes through the faults in shuffled rounds, so that
@@ -215,7 +215,7 @@ func (m nemesis) damage(n *node, how func(disk *vfstest.Mem, synced string, off 
 	n.powerCut()
 	if file, off, ok := m.syncedByte(n); ok {
 		whole := n.disk
-		n.disk = whole.Crash() // a copy, because everything is synced
+		n.disk = whole.Crash() // everything is synced, so Crash returns an exact copy
 		if err := how(n.disk, file, off); err != nil {
 			m.checks.fail("damage a log: %v", err)
 		}
@@ -266,9 +266,8 @@ func (m nemesis) syncedByte(n *node) (file string, off int64, ok bool) {
 	return vfs.Join(logDir, fmt.Sprintf("%012d.wal", synced.Segment)), start + m.rnd.Int64N(synced.Offset-start), true
 }
 
-// erase starts a node with an empty folder, while the others have its data. It must rejoin as a new
-// replica with another raft id. Only one node has an incomplete replica at a time, because the others
-// must be a majority.
+// erase restarts a node with an empty folder. It must rejoin as a new replica with another raft id.
+// Only one node is erased at a time, so that a majority always has all the data.
 func (m nemesis) erase(n *node) {
 	if len(m.nodes) < 3 || !n.up || n.engine == nil || n.altered != nil || n.damaged {
 		return

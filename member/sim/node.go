@@ -36,13 +36,13 @@ type node struct {
 	// The machine.
 	disk    *vfstest.Mem
 	skew    time.Duration // error of the reference time
-	machine time.Duration // error of the machine's clock, until it is corrected at a restart
+	machine time.Duration // error of the machine's clock; a restart may correct it
 	full    bool          // files cannot be created
 	space   func() int64  // returns the free bytes of the disk; nil: unlimited
 	backup  *backup
 	forge   func(transport.Message) // if set, processes the next raft message instead of the engine
-	// replaced is true while a copy of this node runs on its backup. In that copy, original points
-	// to the real node.
+	// restoreBackup runs a second node value on this node's backup. While it does, replaced is true
+	// in the real node, and original is set in the second one and points to the real node.
 	replaced bool
 	original *node
 	record
@@ -136,7 +136,7 @@ func (n *node) start() {
 	if n.identity().Start > 0 && n.w.chance(0.5) {
 		n.w.correctClock(n)
 	}
-	if !n.w.calm && n.w.chance(0.2) { // its clock is wrong, and the others do not respond yet
+	if !n.w.calm && n.w.chance(0.2) { // start with a wrong clock that takes a while to synchronise
 		n.wall, n.synced = n.w.between(-20*time.Minute, 20*time.Minute), n.w.now+n.w.between(time.Second, 10*time.Second)
 		if n.w.chance(0.2) {
 			n.wall += 365 * 24 * time.Hour

@@ -18,9 +18,9 @@ func overflow(w *world) {
 	b := &ballast{w: w, topic: "ballast"}
 	b.await("the ballast is stored", func() bool { return b.stored >= ballastMessages })
 
-	size := w.diskBytes() // another program has filled the disk
+	size := w.diskBytes() // the disk's capacity: by default, it is already full
 	if w.chance(0.5) {
-		size += int64(len(w.nodes)) * 256 << 10 // the client fills it
+		size += int64(len(w.nodes)) * 256 << 10 // leave some room for the client to fill
 	}
 	for _, n := range w.nodes {
 		n.space = func() int64 { return size - w.diskBytes() }

@@ -46,7 +46,8 @@ func (p *publisher) askEpoch() {
 	}
 }
 
-// begin starts an epoch. The messages before next are stored, and the others will never be.
+// begin starts an epoch. Messages with a number below next are stored. Later ones from the previous
+// epoch must never be stored.
 func (p *publisher) begin(epoch, next uint64) {
 	if next > uint64(len(p.messages))+1 {
 		p.w.checks.fail("%s sent %d messages, and the next is %d", p.name, len(p.messages), next)

@@ -22,8 +22,8 @@ type rot struct {
 	bit  uint
 }
 
-// rot flips a bit in a random complete file of a running node. The bit is flipped back when the process
-// ends, at the latest.
+// rot flips a bit in a random complete file of a running node. The bit is flipped back when the
+// node has found the damage, or when its process ends.
 func (m nemesis) rot(n *node) {
 	if !n.up || n.paused || n.engine == nil || n.altered != nil || n.rotten != nil || n.wounded != nil || n.disk.Off() {
 		return

@@ -15,8 +15,8 @@ import (
 	"github.com/wiber/wiber/member/sim/planted"
 )
 
-// The simulation has a small heap and allocates quickly, so the default would spend much of its time
-// on garbage collection.
+// The simulation has a small heap and allocates quickly, so with the default GC setting it would
+// spend much of its time on garbage collection.
 func TestMain(m *testing.M) {
 	debug.SetGCPercent(400)
 	m.Run()
@@ -68,7 +68,7 @@ func TestSimSeeds(t *testing.T) {
 	}
 	t.Logf("%d seeds: %s", seeds, sum)
 	if seeds < 10 {
-		return // too few for every kind of event
+		return // too few seeds to expect every kind of event
 	}
 	for _, what := range []string{
 		"acknowledgements", "catalogues behind their shards", "closed timestamps of leaders", "crashes",

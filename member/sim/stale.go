@@ -43,7 +43,8 @@ func (m nemesis) restoreBackup(n *node) {
 	old.start()
 }
 
-// known reports whether a connected node knows of a start or an entry of n that its backup lacks.
+// known reports whether a connected peer could tell that n's backup is outdated, because it knows
+// of a later start of n or of a later entry that n has synced.
 func (m nemesis) known(n *node) bool {
 	for _, o := range m.nodes {
 		if o == n || !o.up || o.paused || o.engine == nil || m.net.Severed(o.id, n.id) {
@@ -62,14 +63,14 @@ func (m nemesis) known(n *node) bool {
 	return false
 }
 
-// exposed ends a process that ran on a backup.
+// exposed ends a process that ran on a backup and has detected that its folder is outdated.
 func (m nemesis) exposed(old *node) {
 	n := old.original
 	m.count("refused backups")
 	old.kill()
 	n.replaced = false
 	m.after(m.between(0, time.Second), func() {
-		if !n.up && m.known(n) && m.chance(0.7) { // it is started again
+		if !n.up && m.known(n) && m.chance(0.7) { // try the backup again
 			n.replaced = true
 			old.start()
 			return

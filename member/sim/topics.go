@@ -12,7 +12,8 @@ import (
 )
 
 // churn contains clients that delete topics, and publish to the same names, so that the topics are
-// created again. When a deletion is confirmed, no later message may be stored in the deleted topic.
+// created again. A message that is published after a deletion is confirmed must not be stored in
+// the deleted topic.
 type churn struct {
 	w       *world
 	names   []string
@@ -21,7 +22,8 @@ type churn struct {
 	sent    int
 }
 
-// letter is a message that is published to the name of a topic.
+// letter is a message that is addressed by topic name, so a retry may reach a new topic with that
+// name.
 type letter struct {
 	c       *churn
 	n       *node

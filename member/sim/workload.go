@@ -50,7 +50,7 @@ type message struct {
 	stream    topics.Stream
 	abandoned bool // the outcome is unknown, and a retry is unsafe without an id or sequence number
 	stored    bool // the response to PRODUCER showed that the message is stored
-	dropped   bool // its publisher restarted without it, so it must never be stored
+	dropped   bool // it was not stored when its publisher restarted, so it must never be
 	tries     int
 	flying    bool // an attempt is in flight
 }

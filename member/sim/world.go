@@ -114,7 +114,8 @@ func (w *world) note(words ...uint64) {
 	w.trace.Write(b)
 }
 
-// middle returns the error of the cluster's time, which is that of the median clock.
+// middle returns how far the cluster's time is from the true time. The cluster's time follows the
+// median clock.
 func (w *world) middle() time.Duration {
 	right := 0
 	for _, n := range w.nodes {

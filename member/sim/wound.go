@@ -12,11 +12,11 @@ import (
 	"github.com/wiber/wiber/topics/nodestatus"
 )
 
-// wound is a flipped bit that, unlike a rot, is never flipped back. The node must replace the file
-// without getting a new raft id.
+// wound is a flipped bit that is never flipped back, unlike those in rot.go. The node must replace
+// the file without getting a new raft id.
 type wound struct {
 	file    string // in the node's folder
-	content []byte // with the flipped bit
+	content []byte // the file's content after the flip
 }
 
 // wound damages a complete file of a node, if all other nodes have intact data. Half of the time the

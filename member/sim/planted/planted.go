@@ -45,8 +45,8 @@ const (
 	// ForgottenKnown (topics): an expired id is still recognised until its slot in the table is
 	// cleared, which happens at different times on different replicas.
 	ForgottenKnown = "forgotten_known"
-	// OlderCatalogue (topics): a leader decides with a copy of the catalogue that is older
-	// than the one its shard's log refers to.
+	// OlderCatalogue (topics): a shard's leader uses its copy of the catalogue even if the shard's
+	// log already refers to a newer version.
 	OlderCatalogue = "older_catalogue"
 	// EpochsIgnored (topics): a producer can still publish after another process has
 	// started a newer epoch.
@@ -71,23 +71,24 @@ const (
 	StaleAccepted = "stale_accepted"
 	// ErasedAccepted (member): a node with an erased folder joins under its previous raft id.
 	ErasedAccepted = "erased_accepted"
-	// ForgedStart (member): requests of starts that a node never had are accepted.
+	// ForgedStart (member): requests with a forged start number are accepted.
 	ForgedStart = "forged_start"
 	// NoReserve (member): no disk space is reserved, so a node cannot free any after another
 	// program has filled the disk.
 	NoReserve = "no_reserve"
-	// MovedIDs (member): an id is not looked up in the partition that it had before its
-	// topic got more partitions.
+	// MovedIDs (member): after a topic gains partitions, a message's id is not looked up in the
+	// partition that its key mapped to before.
 	MovedIDs = "moved_ids"
-	// FreedWhileLive (raftnode/wal): a partition's batches in a segment count as dead if the first one is.
+	// FreedWhileLive (raftnode/wal): all of a partition's batches in a segment count as dead as
+	// soon as the first one is dead.
 	FreedWhileLive = "freed_while_live"
 	// FreedBeforeCheckpoint (member): segments are freed although a restart would still need them.
 	FreedBeforeCheckpoint = "freed_before_checkpoint"
 	// MergedWithoutCopy (member): compaction frees small store segments without copying their batches.
 	MergedWithoutCopy = "merged_without_copy"
-	// TransferFromApplied (member): a replica fetches only the batches that it has not applied. It
-	// also needs the applied ones that are in no index file, because the snapshot discards their
-	// positions.
+	// TransferFromApplied (member): a replica starts to fetch after its applied index instead of
+	// after its last indexed entry. It loses the batches in between, because installing the
+	// snapshot discards their positions.
 	TransferFromApplied = "transfer_from_applied"
 	// SnapshotNotSaved (member): node.json does not record that a snapshot has replaced a group's log.
 	SnapshotNotSaved = "snapshot_not_saved"
