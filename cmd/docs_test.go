@@ -35,7 +35,8 @@ var (
 	invariant  = regexp.MustCompile(`(?m)^//\t([A-Z][A-Za-z0-9]*):`)
 )
 
-// promise is the text in a package comment before the list of invariants.
+// promise is the phrase with which a package comment introduces its list of invariants. Each
+// invariant in such a list must have a test.
 const promise = "each with a test of the same name"
 
 // checkDocs returns the errors, one per line, and the number of pages.
@@ -235,7 +236,7 @@ func TestIndexListsEachPage(t *testing.T) {
 	}
 }
 
-// checkDocs finds planted errors, and nothing else.
+// checkDocs reports each broken link or test name in these pages, and accepts the valid ones.
 func TestBrokenLinksAreFound(t *testing.T) {
 	for _, tc := range []struct{ name, text, want string }{
 		{"a file", "[a](b.md)", ""},

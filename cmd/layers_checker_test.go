@@ -6,8 +6,8 @@ import (
 	"testing/fstest"
 )
 
-// The checker finds a planted violation of each rule, and accepts the most similar code that is
-// allowed.
+// For each rule, the checker reports code that breaks the rule and accepts similar code that does
+// not.
 func TestViolationsAreFound(t *testing.T) {
 	w := module + "/"
 	for _, tc := range []struct {

@@ -37,8 +37,9 @@ var layers = [][]string{
 // everything.
 var testsOnly = []string{"cmd", "cmd/e2e"}
 
-// never lists imports that are forbidden although layers allows them. Packages in or below from
-// must not import packages in or below to, other than those in except.
+// never lists imports that are forbidden although the layers table allows them. A package in the
+// folder "from" must not import one in the folder "to", unless "except" lists it. Each folder
+// includes its subfolders.
 var never = []struct{ from, to, except, why string }{
 	{"raftnode", "topics", "", "raftnode never knows topics"},
 	{"controller", "topics", "topics/client topics/web topics/gateway topics/nodefile topics/nodestatus", "the controller speaks to nodes as any client does"},
@@ -46,18 +47,18 @@ var never = []struct{ from, to, except, why string }{
 	{"controller", "member", "", "the controller speaks to nodes as any client does"},
 }
 
-// doubleUsers are the packages outside of tests that may import test doubles, which are the
-// packages whose names end in "test". Doubles may import each other.
+// doubleUsers may import test doubles (packages whose names end in "test") from non-test code. Test
+// doubles may also import each other.
 var doubleUsers = []string{"member/sim"}
 
-// only lists the names that a package may use from another.
+// only narrows an import: the package "from" may use only the listed names of the package "of".
 var only = []struct{ from, of, names string }{
 	{"topics", "raftnode", "Entry"},
 	{"topics", "raftnode/wal", "Pos Stream StreamRecord Located"}, // the position of an Entry, and the content of index files
 }
 
-// doors lists the packages that may import a dependency. A name with /… includes the packages below
-// it. Dependencies of tests are in testDoors.
+// doors maps each external dependency to the packages that may import it. A name that ends in /…
+// includes its subpackages. Dependencies that only tests use are in testDoors.
 var doors = map[string][]string{
 	"github.com/spf13/cobra":                {"cmd/cli"},
 	"github.com/spf13/pflag":                {"cmd/cli"},
@@ -76,7 +77,7 @@ var doors = map[string][]string{
 	"golang.org/x/sys":                      {"raftnode/vfs", "raftnode/transport", "controller/proc", "controller/store", "timesvc", "config/access", "cmd/e2e"},
 }
 
-// testDoors lists the packages whose tests may import a dependency that nothing else imports.
+// testDoors maps each test-only dependency to the packages whose tests may import it.
 var testDoors = map[string][]string{
 	"github.com/twmb/franz-go/pkg/kmsg": {"topics/batch", "topics/client", "topics/server", "cmd/e2e"},
 	"github.com/rogpeppe/go-internal":   {"cmd/…"},
@@ -117,7 +118,7 @@ var starters = map[string][]string{
 	"golang.org/x/sys/unix": {"Exec"},
 }
 
-// pure are the packages without goroutines.
+// pure lists the packages that must not start goroutines.
 var pure = []string{"raftnode", "topics", "topics/batch", "topics/wire", "controller/plan", "manifests/v1alpha1"}
 
 // topLevel are the folders of the repository, except for those in .gitignore and those that begin

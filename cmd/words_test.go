@@ -17,7 +17,7 @@ import (
 // find them. Write what the program does: "the node restarts", "is in use", "retries".
 var unusual = regexp.MustCompile(`(?i)\b(nobody|somebody|anybody|everybody|whoever|meanwhile|anew|(goes?|went) on|(is|are|was|were|be) told|who asks|stands? (there|behind)|takes? nothing|knows? (no|nothing)|in vain|all the same)\b`)
 
-// Messages, help texts, the page and the documents use common words.
+// Messages, help texts, the web page and the documents contain none of the unusual phrases.
 func TestTextsUseCommonWords(t *testing.T) {
 	tree := os.DirFS("..")
 	err := fs.WalkDir(tree, ".", func(name string, d fs.DirEntry, err error) error {
@@ -45,7 +45,7 @@ func TestTextsUseCommonWords(t *testing.T) {
 	}
 }
 
-// pageComment matches a comment in the files of the page.
+// pageComment matches a comment in the web page's JavaScript.
 var pageComment = regexp.MustCompile(`^\s*//.*|\s// .*`)
 
 // textsOf returns the lines of a file that users may read, with their numbers.

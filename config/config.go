@@ -85,8 +85,9 @@ func (c *Config) Server() (string, error) {
 	return strings.TrimRight(s, "/"), err
 }
 
-// ServerIsDefault reports whether the controller's address is the default one, so that a
-// command may start a controller there. GATEWAY_PORT only changes the default.
+// ServerIsDefault reports whether the controller's address is the default one, so that a command
+// may start a controller there. An address whose port comes from GATEWAY_PORT still counts as the
+// default.
 func (c *Config) ServerIsDefault() bool {
 	_, from, err := c.lookup(Server)
 	return err == nil && (from == fromDefault || from == gatewayPort)
@@ -251,8 +252,8 @@ func read[T any](c *Config, name string, parse func(value any) (T, error)) (resu
 	return result, c.wrong(name, err)
 }
 
-// readFile reads the settings file. A missing or unreadable file is an error only if
-// $WIBER_CONFIG names it.
+// readFile reads the settings file. If $WIBER_CONFIG names a file, that file must exist. The
+// default file is skipped if it is missing or its folder is inaccessible.
 func readFile() (settingsFile, error) {
 	path := os.Getenv(fileVariable)
 	if path == "" {
@@ -319,8 +320,8 @@ func (c *Config) path(name string) (string, error) {
 }
 
 // Path expands a leading ~ in a path to the user's home folder. This is needed because shells do
-// not expand it in --state=~/wiber, and nothing expands it in files. Variables and ~user are
-// errors.
+// not expand it in --state=~/wiber, and nothing expands it in files. Path returns an error for
+// $VARIABLE and ~user, which it does not expand.
 func Path(path string) (string, error) {
 	first, rest, _ := strings.Cut(path, "/")
 	switch {
@@ -409,7 +410,8 @@ func validURL(s string) error {
 	return nil
 }
 
-// hostName matches names and IP addresses. Browsers send other characters in the form xn--….
+// hostName matches host names and IP addresses. ASCII is enough, because browsers send
+// international names in punycode (xn--…).
 var hostName = regexp.MustCompile(`^(?:[A-Za-z0-9_.-]+|\[?[0-9A-Fa-f:.]+\]?)$`)
 
 func validHost(s string) error {

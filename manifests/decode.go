@@ -39,8 +39,8 @@ type decoder struct {
 	lines  map[string]int // line of each field in the current document, by path
 }
 
-// stop is a panic value that aborts the current document after an error was added to errs. It
-// is recovered by stopped.
+// The decoder panics with stop{} to abort the current document, after adding an error to errs. The
+// stopped method recovers from it.
 type stop struct{}
 
 func (d *decoder) stopped() {
@@ -90,8 +90,8 @@ func (d *decoder) parse(data []byte) []*yaml.Node {
 // byteOrderMark is added by some editors at the start of a file.
 var byteOrderMark = []byte("\ufeff")
 
-// withoutMarks removes the byte order marks at the start of lines. Concatenated files have
-// them between their documents.
+// withoutMarks removes byte order marks from the start of every line, not just the first. If files
+// were concatenated, each of their documents may begin with one.
 func withoutMarks(data []byte) []byte {
 	data = bytes.TrimPrefix(data, byteOrderMark)
 	return bytes.ReplaceAll(data, append([]byte("\n"), byteOrderMark...), []byte("\n"))

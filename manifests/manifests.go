@@ -52,7 +52,8 @@ const (
 // Stdin is the path for standard input.
 const Stdin = "-"
 
-// DefaultCluster is the name of a cluster in the short form, a plain list of nodes.
+// DefaultCluster is the name given to a cluster that is declared in the short form, which has only
+// a list of nodes.
 const DefaultCluster = "default"
 
 // ErrEmptyList is wrapped by the error for files that contain a list but no object, such as

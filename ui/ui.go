@@ -5,8 +5,8 @@
 //
 // The files of ui/web are served without a build step; only their comments are removed. The version
 // in the path is a hash of all files, so browsers can cache them permanently and never mix two
-// versions. A path with another version returns the current file, which is not cached. The page
-// itself is revalidated on each request.
+// versions. A request with an outdated version gets the current file, but browsers must revalidate
+// it on each use. The same holds for the page itself.
 //
 // Modules import each other by relative paths. They import vendored modules by name, through the
 // page's import map. That map is the only inline script, and its hash is in the
@@ -200,8 +200,8 @@ func compress(data []byte) []byte {
 }
 
 // makeIndex replaces the placeholders in the page: the version, whether the page is read-only, the
-// import map, and the modules that the browser can preload. Modules whose first line starts with
-// "lazy" are loaded when they are needed.
+// import map, and the modules that the browser should preload. Modules that begin with the comment
+// "// lazy" are not preloaded; the browser loads them when they are needed.
 func (s *site) makeIndex(source []byte, readOnly bool) error {
 	imports := map[string]string{}
 	for name, target := range bare {

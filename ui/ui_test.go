@@ -316,7 +316,7 @@ func TestFirstViewIsSmall(t *testing.T) {
 	}
 }
 
-// All modules are imported.
+// Every module except the entry points is imported by another module.
 func TestEveryModuleIsUsed(t *testing.T) {
 	imports := regexp.MustCompile(`(?:from|import)\s*\(?\s*'(\.[^']+)'`)
 	used := map[string]bool{"app.js": true, "theme.js": true}

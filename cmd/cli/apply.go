@@ -209,8 +209,8 @@ func nameOf(o v1alpha1.Object) string {
 	return strings.ToLower(o.Type().Kind) + "." + v1alpha1.Group + "/" + o.Meta().Name
 }
 
-// object gets or puts an object, depending on method. For a topic it retries until s.timeout while
-// the cluster is unavailable, because the cluster may be starting.
+// object gets or puts an object, depending on method. A request for a topic is retried for up to
+// s.timeout while the cluster is unavailable, because the cluster may still be starting.
 func (s *server) object(parent context.Context, method string, o v1alpha1.Object, query url.Values) (answer, error) {
 	ctx := parent
 	if s.timeout > 0 {
@@ -327,8 +327,8 @@ func (a *app) waitClusterReady(ctx context.Context, s *server, name string, time
 	}
 }
 
-// firstNode returns "node NAME: TEXT" for the first node of the cluster for which describe returns
-// a non-empty TEXT. It returns "" if there is no such node or the request fails.
+// firstNode calls describe for each node of the cluster and returns the first non-empty result, as
+// "node NAME: RESULT". It returns "" if all results are empty or the nodes cannot be listed.
 func (s *server) firstNode(ctx context.Context, cluster string, describe func(*v1alpha1.Node) string) string {
 	nodes, _ := list[v1alpha1.Node](ctx, s, "nodes", url.Values{"cluster": {cluster}})
 	for _, n := range nodes {

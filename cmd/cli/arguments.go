@@ -62,7 +62,8 @@ func byName(advice map[string]string) map[string]string {
 	return all
 }
 
-// suggestCommand adds the hint from elsewhere to cobra's error about an unknown command.
+// suggestCommand adds a hint to cobra's error about an unknown command, if the elsewhere map has
+// one.
 func suggestCommand(err error) error {
 	if err == nil {
 		return nil
@@ -118,7 +119,8 @@ func suggestFlag(cmd *cobra.Command, err error, advice string) error {
 	return fmt.Errorf("%w; %s", err, advice)
 }
 
-// arguments returns a check of the number of arguments. tooFew and tooMany are the error messages.
+// arguments returns a validator that accepts between least and most arguments. tooFew and tooMany
+// are its error messages.
 func arguments(least, most int, tooFew, tooMany string) cobra.PositionalArgs {
 	return func(_ *cobra.Command, args []string) error {
 		switch {
@@ -179,7 +181,8 @@ func flagError(err error) error {
 	return fmt.Errorf("--%s %s: must be %s", invalid.GetFlag().Name, invalid.GetValue(), want)
 }
 
-// ageDays matches years and days, which time.ParseDuration does not support.
+// ageDays matches the years and days at the start of an age. time.ParseDuration does not support
+// these units.
 var ageDays = regexp.MustCompile(`^(-?)(?:(\d{1,3})y)?(?:(\d{1,5})d)?`)
 
 // readAge converts an age as printed in tables to the syntax of time.ParseDuration: 3d4h becomes

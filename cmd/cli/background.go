@@ -85,7 +85,7 @@ If your controller uses another port, specify it with GATEWAY_PORT=8090 or --ser
 To start a controller on that port: GATEWAY_PORT=8090 wiberctl up`, base, program)
 }
 
-// otherPort is the hint for a user whose controller port belongs to another user.
+// otherPort is the hint to print when another user's process is listening on the controller's port.
 const otherPort = "To start your own cluster, use another port: GATEWAY_PORT=8090 wiberctl up"
 
 // checkPort returns an error if the controller's port belongs to another program or user.
@@ -99,8 +99,8 @@ func (s *server) checkPort(who presence) error {
 	return nil
 }
 
-// orOtherPort adds the otherPort hint to an error about a missing password, because the controller
-// may then belong to another user.
+// orOtherPort adds the otherPort hint if err says that a password is missing. A controller that
+// asks for a password we do not have probably belongs to another user.
 func orOtherPort(err error) error {
 	if errors.As(err, new(*access.LoginError)) {
 		return fmt.Errorf("%w\n%s", err, otherPort)
@@ -151,7 +151,7 @@ func (a *app) startInBackground(ctx context.Context, s *server, listen string) e
 	}
 	logFile := filepath.Join(o.State, controllerLog)
 	pid, err := proc.StartDetached(proc.Spec{Executable: o.Executable, Args: args, LogFile: logFile})
-	running := errors.Is(err, proc.ErrLogInUse) // another command may have started it a moment ago
+	running := errors.Is(err, proc.ErrLogInUse) // another command may just have started a controller
 	if err != nil && !running {
 		return fmt.Errorf("start a controller: %w; change to a folder that you can write to, or set WIBER_STATE to one", err)
 	}

@@ -65,8 +65,8 @@ newest acknowledged messages may be missing.`,
 	return cmd
 }
 
-// uninterrupted calls do. If pipe is set, it returns as soon as ctx ends, because do may be blocked
-// on the pipe.
+// uninterrupted calls do and returns its error. If pipe is set, do may block on a pipe, where it
+// cannot notice an interrupt. In that case uninterrupted stops waiting for do when ctx ends.
 func uninterrupted(ctx context.Context, pipe bool, do func() error) error {
 	if !pipe {
 		return do()

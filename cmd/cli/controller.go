@@ -107,8 +107,8 @@ func (a *app) stateFolder() (string, error) {
 	return state, nil
 }
 
-// controllerConsole returns a console that rotates controller.log if that file is standard error,
-// as it is for a background controller. Otherwise it returns nil.
+// controllerConsole returns a console that rotates controller.log. It returns nil unless standard
+// error is redirected to that file, as it is for a background controller.
 func (a *app) controllerConsole(state string) *console {
 	path := filepath.Join(state, controllerLog)
 	if out, ok := a.stderr.(*os.File); ok && proc.HasName(out, path) {

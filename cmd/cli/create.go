@@ -139,7 +139,7 @@ func (a *app) create(ctx context.Context, o createOptions, t *v1alpha1.Topic) er
 	return a.printCreated(t, answer.body, done)
 }
 
-// printCreated prints a line as apply does, or the object in the format of -o.
+// printCreated prints a one-line result like that of apply. With -o it prints the object instead.
 func (a *app) printCreated(t *v1alpha1.Topic, object json.RawMessage, done string) error {
 	if a.output == "" {
 		fmt.Fprintf(a.stdout, "%s %s\n", nameOf(t), done)

@@ -31,8 +31,8 @@ func nodesFlag(cmd *cobra.Command) {
 }
 
 // dial returns a client for the addresses in --nodes or, by default, for the nodes that the
-// controller lists. If node is set, the client uses only that node. The returned quiet explains to
-// the user why a response is slow.
+// controller lists. If node is set, the client uses only that node. dial also returns a *quiet,
+// which can tell the user why a response is slow.
 func (a *app) dial(ctx context.Context, node string, options client.Options) (*client.Client, *quiet, error) {
 	addresses, err := a.addresses(ctx, node)
 	if err != nil {
@@ -42,8 +42,9 @@ func (a *app) dial(ctx context.Context, node string, options client.Options) (*c
 	return c, &quiet{app: a, client: c, addresses: addresses}, err
 }
 
-// connect is the dial function for all connections of wiberctl. If the user can read the cluster's
-// key, it refuses local servers that do not belong to the key's owner, this user or root.
+// connect is the dial function for all connections of wiberctl. It protects the password that is
+// derived from the cluster's key: if that password is in use, a server on this machine must run as
+// the key's owner, as this user or as root.
 func (a *app) connect(ctx context.Context, network, address string) (net.Conn, error) {
 	dialer := net.Dialer{Timeout: 30 * time.Second}
 	owner, ok := a.keyOwner()
@@ -57,9 +58,9 @@ func (a *app) connect(ctx context.Context, network, address string) (net.Conn, e
 	return conn, err
 }
 
-// keyOwner returns the user who owns the key file. ok is false if the caller has configured a
-// password or cannot read the key, as when using another user's cluster. Invalid settings are
-// ignored here; login reports them if a password is needed.
+// keyOwner returns the user who owns the key file. ok is false if the key is not used, because a
+// password is configured or the file cannot be opened. That is typical for a client of another
+// user's cluster. Invalid settings are ignored here; login reports them if a password is needed.
 func (a *app) keyOwner() (uid int, ok bool) {
 	if login, err := a.settings.Login(); err == nil && login != "" {
 		return 0, false

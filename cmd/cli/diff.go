@@ -116,8 +116,9 @@ func (a *app) preview(ctx context.Context, s *server, documents []manifests.Docu
 	return a.failure()
 }
 
-// preview compares the current object with the result of applying o. It does not ask the controller
-// about a topic in a cluster that does not exist yet.
+// preview compares the current object with the result of applying o. inNewCluster means that o is a
+// topic whose cluster does not exist yet. The controller cannot check such a topic, so preview
+// reports it as new without sending a request.
 func (s *server) preview(ctx context.Context, o v1alpha1.Object, inNewCluster bool) (*preview, error) {
 	before, after := answer{body: []byte("{}")}, answer{status: http.StatusCreated}
 	var err error

@@ -22,7 +22,7 @@ import (
 // editTimeout is how long the controller may take to read or change an object.
 const editTimeout = time.Minute
 
-// editHelp is the comment at the top of the file.
+// editHelp is the comment at the top of the file that the user edits.
 const editHelp = `# Edit the object below. Comments at the top are ignored.
 # Saving the file and closing the editor applies the changes; without changes the edit is cancelled.
 `
@@ -168,7 +168,7 @@ func (a *app) openEditor(path, header string, text []byte) ([]byte, error) {
 	if err := os.WriteFile(path, append([]byte(header), text...), 0o600); err != nil {
 		return text, fmt.Errorf("write the file to edit: %w", err)
 	}
-	interrupts := make(chan os.Signal, 1) // Ctrl-C is for the editor
+	interrupts := make(chan os.Signal, 1) // Ctrl-C in the editor must not end wiberctl
 	signal.Notify(interrupts, os.Interrupt)
 	defer signal.Stop(interrupts)
 	editor := a.settings.Editor()

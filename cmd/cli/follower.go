@@ -33,7 +33,7 @@ type follower struct {
 	ready   bool                     // whether the hint was printed
 	almost  bool                     // whether the clusters were ready at the last check
 	waiting map[string]*waitingStart // the starting nodes
-	down    map[string]string        // why nodes are not started, as last printed
+	down    map[string]string        // for each node, the last printed reason why it is not started
 }
 
 // waitingStart is a starting node.
@@ -42,7 +42,8 @@ type waitingStart struct {
 	reason string // the reason that was last printed
 }
 
-// quietStart is how long a node may be starting before up prints the reason.
+// quietStart is how long a node may stay in the Starting phase before up prints what it is waiting
+// for.
 const quietStart = 3 * time.Second
 
 // follow prints events until ctx ends, which is not an error. Messages about a lost connection are
@@ -68,8 +69,8 @@ func (f *follower) follow(ctx context.Context, lost io.Writer) error {
 	}
 }
 
-// watchEvents prints events until ctx ends. That includes the watch's initial list, which may
-// contain events that occurred after up started.
+// watchEvents prints events until ctx ends. It also goes through the events that already exist when
+// the watch opens, because some of them may have occurred after up started.
 func (f *follower) watchEvents(ctx context.Context, lost io.Writer) error {
 	w := &watcher{resource: v1alpha1.KindEvent, report: func(changes []change) error {
 		for _, c := range changes {
@@ -124,7 +125,8 @@ func (f *follower) look(ctx context.Context) error {
 	}
 	clusters = slices.DeleteFunc(clusters, func(c v1alpha1.Cluster) bool { return !f.follows(c.Name) })
 	settled := !slices.ContainsFunc(clusters, func(c v1alpha1.Cluster) bool { return !isSettled(&c, nodes) })
-	// Events arrive with a delay, so wait for one more check to print the hint after them.
+	// Print the hint only when two checks in a row find the clusters settled. Events arrive with a
+	// delay, and the hint should appear after them.
 	if f.ready = settled && f.almost && len(clusters) > 0; f.ready {
 		f.announce(clusters)
 	}
@@ -132,8 +134,8 @@ func (f *follower) look(ctx context.Context) error {
 	return nil
 }
 
-// isSettled reports whether a cluster is ready, or cannot become ready until a user starts the other
-// nodes.
+// isSettled reports whether there is nothing left to wait for: either the cluster is ready, or each
+// node that is not ready stays down until a user starts it.
 func isSettled(c *v1alpha1.Cluster, nodes []v1alpha1.Node) bool {
 	ready := v1alpha1.FindCondition(c.Status.Conditions, v1alpha1.ClusterReady)
 	if ready == nil || ready.ObservedGeneration != c.Generation {

@@ -178,9 +178,10 @@ func (a *app) history(ctx context.Context, topic, node string, options client.Hi
 }
 
 // search finds messages in the history of a topic. It filters on the client: most of the time goes
-// into reading the messages, so filtering on the node would not be faster. It searches all
-// partitions even for one key, because a key can be in several if partitions were added or a
-// publisher chose the partition.
+// into reading the messages, so filtering on the node would not be faster.
+//
+// Even a search for one key reads all partitions. Messages with the same key can be in several
+// partitions if partitions were added or a publisher chose the partition.
 type search struct {
 	client *client.Client
 	topic  string
@@ -231,8 +232,9 @@ func (s *search) each(ctx context.Context, options client.HistoryOptions, take f
 	return n, h.End().Next, h.Err()
 }
 
-// newest converts options.Last, which the node would apply to all messages, into options that
-// select the newest matching messages.
+// newest returns options that select the last options.Last matching messages. The node cannot do
+// this, because it would also count messages that do not match. So for oldest-first output, newest
+// first reads backwards to find the position at which to start.
 func (s *search) newest(ctx context.Context, options client.HistoryOptions) (client.HistoryOptions, error) {
 	last := options.Last
 	options.Last = 0

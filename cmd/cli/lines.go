@@ -130,9 +130,9 @@ type outcome struct {
 	id string
 }
 
-// copied detects lines of "pub --json" that were dropped because their id repeats an earlier
-// line's. A duplicate receipt alone is normal: a previous run or a retry may have stored the
-// message. But if two lines of this run get the same offset, one of them was not stored.
+// copied detects lines of "pub --json" that were dropped because an earlier line had the same id. A
+// receipt that says "duplicate" does not prove this, because a previous run or a retry may have
+// stored the same line. But if two lines of this run get the same offset, one of them was dropped.
 //
 // It is a bit set of the offsets seen so far, allocated in blocks.
 type copied map[offsetBlock]*[blockOffsets / 64]uint64

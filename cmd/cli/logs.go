@@ -180,7 +180,7 @@ func (a *app) followLog(ctx context.Context, k *keeper, o logOptions, from logSo
 		for {
 			line, err := lines.next()
 			if err != nil {
-				return err // the stream broke: a followed log has no end
+				return err // even io.EOF means a broken stream, because a followed log never ends
 			}
 			if at.printed(line) {
 				continue
@@ -197,7 +197,7 @@ func (a *app) followLog(ctx context.Context, k *keeper, o logOptions, from logSo
 type resumePoint struct {
 	last  time.Time // the timestamp of the last line that had one
 	since [][]byte  // the lines printed since that timestamp first appeared
-	again int       // how many of those lines the new connection has repeated; -1 once it is past them
+	again int       // how many of those lines were resent after a reconnect; -1 once a new line arrives
 }
 
 // maxResumeLines limits the memory of a resumePoint.

@@ -115,8 +115,8 @@ func (a *app) node(ctx context.Context, f nodeFlags, named bool) error {
 }
 
 // nodeKey reads the cluster's key. Without --key-file it uses the key in the controller's state
-// folder. If that file is missing, it creates a key, unless the nodes are on several machines or
-// already share another key.
+// folder, and creates that file if it is missing. It returns an error instead if the other nodes
+// would not have the new key: if they are on other machines, or already use another key.
 func (a *app) nodeKey(ctx context.Context, c *v1alpha1.Cluster, root, id string) (*key.Key, error) {
 	path, err := a.settings.KeyFile()
 	if err != nil {
@@ -226,9 +226,9 @@ func nodeIDs(c *v1alpha1.Cluster) []string {
 // controller started the node, standard output is already that file, and the output is written only
 // once. The file also receives the runtime's crash output.
 //
-// The first write opens the file and renames any older one. A node writes nothing before it has
-// locked its folder, so the log of another running process is never renamed. A new file is started
-// when the log reaches the limit, or when another program has renamed it (see watch).
+// The first write renames any existing log and opens a new one. A node writes nothing until it has
+// locked its folder, so it never renames the log of a running process. The console also starts a
+// new file when the log reaches the limit, or when another program renames it (see watch).
 type console struct {
 	out   io.Writer
 	path  string
@@ -255,7 +255,7 @@ func (c *console) openLocked() error {
 
 // useLocked closes the current log and switches to file.
 func (c *console) useLocked(file *os.File) error {
-	// Otherwise the runtime writes the reason of a crash only to standard error.
+	// By default the runtime writes crash output only to standard error. Send it to the log too.
 	if err := debug.SetCrashOutput(file, debug.CrashOptions{}); err != nil {
 		file.Close()
 		return fmt.Errorf("write crash output to %s: %w", c.path, err)
@@ -271,7 +271,7 @@ func (c *console) rotateLocked() error {
 	if err != nil || st.Size() < c.due {
 		return err
 	}
-	c.due = st.Size() + c.limit // when to try again after an error
+	c.due = st.Size() + c.limit // if the rotation fails, retry at this size
 	next, err := proc.RotateLog(c.path)
 	if err != nil {
 		return err
@@ -279,8 +279,9 @@ func (c *console) rotateLocked() error {
 	return c.continueLocked(next)
 }
 
-// continueLocked switches the log to the file next. If the log is c.out, it redirects c.out
-// instead, along with standard output and standard error if they are the same file.
+// continueLocked switches the log to the file next. If c.out is itself the log, as under a
+// controller, its file descriptor is redirected to next. So are standard output and standard error,
+// if they point to the old log.
 func (c *console) continueLocked(next *os.File) error {
 	var err error
 	if c.log != c.out {
@@ -306,7 +307,8 @@ func (c *console) continueLocked(next *os.File) error {
 // renamedEvery is how often watch checks whether the log was renamed.
 const renamedEvery = time.Second
 
-// watch starts a new file when another program has renamed or removed the log, until stop is called.
+// watch periodically checks whether another program has renamed or removed the log, and if so
+// starts a new file. It runs in the background until stop is called.
 func (c *console) watch(clock timesvc.Clock) (stop func()) {
 	ctx, cancel := context.WithCancel(context.Background())
 	var watcher sync.WaitGroup

@@ -81,7 +81,7 @@ func TestFormsOfANode(t *testing.T) {
 	}
 }
 
-// Ages in tables are valid as relative times in flags.
+// An age printed in a table, such as 3d5h, can be passed to a flag such as --from.
 func TestAgesAreRelativeTimes(t *testing.T) {
 	for _, d := range []time.Duration{5 * time.Second, 5*time.Minute + 3*time.Second, 7*time.Hour + 9*time.Minute, 30 * time.Hour, 77 * time.Hour, 72 * time.Hour, 3 * 365 * 24 * time.Hour, (3*365 + 2) * 24 * time.Hour} {
 		written := duration.HumanDuration(d)
@@ -189,7 +189,7 @@ func TestNodeRow(t *testing.T) {
 		Status: v1alpha1.NodeStatus{
 			Phase: v1alpha1.NodeCrashLoopBackOff, Reason: "exit code 1", Restarts: 3, Term: 7, Commit: 1201, Lag: 2,
 			NextStart:       &v1alpha1.MicroTime{Time: now.Add(14 * time.Second)},
-			LastTermination: &v1alpha1.Termination{At: v1alpha1.MicroTime{Time: now.Add(-time.Second)}}, // by user request
+			LastTermination: &v1alpha1.Termination{At: v1alpha1.MicroTime{Time: now.Add(-time.Second)}}, // a requested exit, which RESTARTS ignores
 			RestartedAt:     &v1alpha1.MicroTime{Time: now.Add(-12 * time.Second)},
 			DataDir:         "/data/n2",
 			Conditions:      []v1alpha1.Condition{{Type: v1alpha1.NodeReady, Status: v1alpha1.ConditionFalse, ObservedGeneration: 3}},
@@ -254,7 +254,7 @@ func TestNodeStateShowsTheNextStart(t *testing.T) {
 	}
 }
 
-// A node that still has its previous settings is ready.
+// A node that still runs with its previous settings is shown as ready, with "update pending".
 func TestNodeRowShowsAPendingUpdate(t *testing.T) {
 	node := &v1alpha1.Node{ObjectMeta: v1alpha1.ObjectMeta{Generation: 2}, Status: v1alpha1.NodeStatus{Phase: v1alpha1.NodeRunning, ObservedGeneration: 1,
 		Conditions: []v1alpha1.Condition{{Type: v1alpha1.NodeReady, Status: v1alpha1.ConditionTrue, ObservedGeneration: 1}}}}
@@ -276,7 +276,7 @@ func TestConditionOfAnOlderSpecIsUnknown(t *testing.T) {
 	}
 }
 
-// The cluster is not ready although every node is.
+// If a cluster is not ready although its nodes are, its state is the reason of the Ready condition.
 func TestClusterStateIsTheReasonOfACondition(t *testing.T) {
 	c := &v1alpha1.Cluster{Status: v1alpha1.ClusterStatus{Conditions: []v1alpha1.Condition{
 		{Type: v1alpha1.ClusterReady, Status: v1alpha1.ConditionFalse, Reason: v1alpha1.EventKeysDiffer},
@@ -319,7 +319,7 @@ func TestVersionOfABuild(t *testing.T) {
 
 func TestWarningForNodesOnTheNetwork(t *testing.T) {
 	c := v1alpha1.NewCluster()
-	for i, host := range []string{"127.0.0.1", "::1", "LOCALHOST", "::ffff:127.0.0.2"} { // a name is looked up
+	for i, host := range []string{"127.0.0.1", "::1", "LOCALHOST", "::ffff:127.0.0.2"} { // LOCALHOST must be resolved
 		c.Spec.Nodes = append(c.Spec.Nodes, v1alpha1.NodeSpec{ID: fmt.Sprint("n", i), Host: host})
 	}
 	if got := exposed(t.Context(), c); got != nil {

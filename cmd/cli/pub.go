@@ -21,10 +21,12 @@ const (
 	// pubInFlight is the maximum number of sent messages without a printed receipt.
 	pubInFlight = 8192
 	// unanswered is the maximum number of sent messages without a response. The cluster remembers
-	// this many receipts per producer, so a retried message still gets its offset.
+	// only this many receipts per producer. Staying within that limit ensures that a retried
+	// message still gets a receipt with its offset.
 	unanswered = 1000
-	// leaderTimeout is how long a node waits for a leader. It is shorter than the time after which
-	// the client gives up on a node that does not respond.
+	// leaderTimeout is how long a node waits for a leader before it returns an error. It is shorter
+	// than the default of client.Options.Stall, so the client does not mistake a waiting node for a
+	// dead one.
 	leaderTimeout = 4 * time.Second
 	// pubDeadline is how long a publish is retried.
 	pubDeadline = time.Minute
@@ -301,7 +303,7 @@ func isDuplicateID(err error) bool {
 // sending is the state that pub's two goroutines share.
 type sending struct {
 	tokens  chan struct{} // holds a token for each sent message whose outcome is not yet handled
-	resultc chan outcome  // outcomes in order; tokens keeps it from blocking; never closed
+	resultc chan outcome  // outcomes in order; has room for one per token; never closed
 	endc    chan struct{} // closed when the last outcome is in resultc
 	// err is the reason why sending ended early. at is the number of the message that the producer
 	// rejected, starting at 1, or 0 for other errors. Both are valid once endc is closed.

@@ -16,11 +16,12 @@ import (
 const (
 	// quietFor is how long a command waits for a response before it prints why there is none.
 	quietFor = 2 * time.Second
-	// quietLook is the timeout for finding the reason.
+	// quietLook is the timeout for checking the nodes to find out why there is no response.
 	quietLook = time.Second
 )
 
-// quiet tells the user why there is no response while the client is retrying.
+// quiet explains a long silence: while the client is retrying, it tells the user why there is no
+// response.
 type quiet struct {
 	*app
 	client    *client.Client
@@ -32,12 +33,13 @@ type quiet struct {
 
 // stall is the current period without a response.
 type stall struct {
-	since    time.Duration // when look last saw progress, or no pending message
+	since    time.Duration // when look last found a new outcome, or nothing to wait for
 	outcomes int           // the number of outcomes at that time
 	printed  string        // the reason that was last printed
 }
 
-// soon prints why there is no response, unless answered is called within quietFor.
+// soon starts a timer that prints why there is no response after quietFor. Call answered to cancel
+// it.
 func (q *quiet) soon(ctx context.Context) (answered func() bool) {
 	return q.clock.AfterFunc(quietFor, func() { q.say(ctx) }).Stop
 }
@@ -67,9 +69,9 @@ func (q *quiet) look(ctx context.Context, outcomes int, waiting bool) {
 	}
 }
 
-// explain adds a reason to the error of a publish that timed out. If a node was busy, that is the
-// reason. Otherwise explain checks all nodes, because the client knows only about its last
-// connection.
+// explain adds a reason to the error of a publish that timed out. If a node had responded with
+// BUSY, explain uses that response. Otherwise it checks all nodes, because the client's error
+// describes only its last connection.
 func (q *quiet) explain(ctx context.Context, err error) error {
 	var failed *client.PublishError
 	if !errors.As(err, &failed) || !errors.Is(err, client.ErrDeadline) {
@@ -127,7 +129,8 @@ func (q *quiet) why(ctx context.Context) string {
 	return "no response yet; the nodes may be electing a leader"
 }
 
-// protocolOptions matches options of the text protocol that are flags of history and sub.
+// protocolOptions matches the text protocol's options read=, from= and until=. The command line has
+// flags with the same names.
 var protocolOptions = regexp.MustCompile(`\b(read|from|until)=\w*`)
 
 // inFlags rewrites a node's error for the command line: protocol options such as read=local become

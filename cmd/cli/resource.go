@@ -26,7 +26,7 @@ func resourceOf(name string) (resource, error) {
 	word := strings.TrimSuffix(strings.ToLower(name), "."+v1alpha1.Group)
 	kind, ok := v1alpha1.KindOf(word)
 	if word == "event" || word == "events" {
-		kind, ok = v1alpha1.KindEvent, true // manifests cannot contain events
+		kind, ok = v1alpha1.KindEvent, true // KindOf does not know events
 	}
 	if !ok {
 		return "", fmt.Errorf("unknown resource type %q: use one of %s (an object is KIND/NAME, as in node/n1)", name, strings.Join(resourceNames, ", "))

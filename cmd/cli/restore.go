@@ -127,8 +127,9 @@ type restoring struct {
 	store  *topicStore
 }
 
-// connect connects to the cluster, and checks that no topic exists, except for those of an
-// interrupted restore.
+// connect connects to the cluster and checks that the topics to restore do not exist yet. Topics
+// that an interrupted restore of the same backup has created are allowed, and are continued where
+// it stopped.
 func (r *restoring) connect(ctx context.Context) (err error) {
 	r.client, r.quiet, err = r.dial(ctx, "", client.Options{Timeout: leaderTimeout, Deadline: pubDeadline})
 	if err != nil {
@@ -183,9 +184,9 @@ func (r *restoring) run(ctx context.Context, from *backup.Reader) (count int, er
 	return count, err
 }
 
-// marked returns a copy of t with the restoring annotation set to id. An empty id removes the
-// annotation. While it is marked, the topic accepts messages of any size, because its limit may
-// have been higher when they were published.
+// marked returns a copy of t with the restoring annotation set to id. If id is empty, applying the
+// copy removes the annotation. Otherwise the copy also gets the highest possible message size
+// limit, because the backup may contain messages from a time when the topic's limit was higher.
 func marked(t *v1alpha1.Topic, id string) *v1alpha1.Topic {
 	t = t.Clone()
 	if id != "" {

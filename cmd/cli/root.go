@@ -4,9 +4,11 @@
 //
 // Arguments, output, errors and exit statuses follow kubectl where possible. Errors are printed to
 // standard error as "error: …" or "Error from server (Reason): …". The exit status is 0 on success
-// and 1 after an error. The exceptions are a node that must not be restarted, and diff, where 1
-// means that there are differences. If standard output is closed, a command that only prints exits,
-// and a command that changes something completes the change.
+// and 1 after an error, with two exceptions: a node that must not be restarted exits with 78, and
+// diff exits with 1 if there are differences and 2 after an error.
+//
+// If standard output is closed, read-only commands exit early. Commands that change something still
+// complete the change.
 //
 // Package manifests checks manifests, config provides the settings, and controller handles the
 // requests. Start reading at Main, then at app.root.
@@ -38,16 +40,16 @@ import (
 // process.
 func Main(args []string, stdin io.Reader, stdout, stderr io.Writer) int {
 	ctx := context.Background()
-	if !signal.Ignored(syscall.SIGHUP) { // it is ignored under nohup
+	if !signal.Ignored(syscall.SIGHUP) { // nohup ignores SIGHUP; keep it that way
 		// This handler is never removed, because closing a terminal sends SIGHUP more than once.
 		ctx, _ = signal.NotifyContext(ctx, syscall.SIGHUP)
 	}
 	ctx, stop := signal.NotifyContext(ctx, os.Interrupt, syscall.SIGTERM)
-	// Restore the default signal handling after the first signal, rather than when the command
-	// returns. Otherwise a signal that arrives while the process exits would change the exit
-	// status.
+	// After the first signal, restore the default handling so that a second one terminates the
+	// process. stop is deliberately not deferred: a first signal that arrived just after the
+	// command returned would then kill the process and change its exit status.
 	context.AfterFunc(ctx, stop)
-	// Otherwise a write to a closed standard output terminates the process.
+	// Catch SIGPIPE, so that a write to a closed standard output does not terminate the process.
 	signal.Notify(make(chan os.Signal, 1), syscall.SIGPIPE)
 
 	clock := timesvc.NewSystem(timesvc.Skew{})
@@ -92,7 +94,7 @@ func (a *app) root() *cobra.Command {
 		Long: `wiberctl runs and manages a Wiber cluster. To get started, run "wiberctl up": it starts three
 nodes on this machine and prints the address of the web page.`,
 		Version: versionText(),
-		// No Args, so that an unknown command is reported before unknown flags.
+		// Args is left unset, so that cobra reports an unknown command before any unknown flags.
 		SilenceErrors:     true,
 		SilenceUsage:      true,
 		PersistentPreRunE: func(cmd *cobra.Command, _ []string) error { return a.readSettings(cmd) },
@@ -115,7 +117,7 @@ nodes on this machine and prints the address of the web page.`,
 	flags.StringP(config.Output, "o", "", "output `format`: wide, json, yaml, name, value or jsonpath=…; supported formats depend on the command")
 	flags.Bool(config.NoHeaders, false, "print tables without the header line")
 
-	root.Flags().Bool("version", false, "print the version of this program") // otherwise cobra adds -v too
+	root.Flags().Bool("version", false, "print the version of this program") // cobra's default flag would also add -v
 
 	help := helpCommand()
 	root.SetHelpCommand(help)
@@ -184,7 +186,7 @@ func (a *app) readSettings(cmd *cobra.Command) error {
 	case slices.Contains(known, kind):
 		a.output = output
 		return nil
-	case given[config.Output] == "": // from the environment or the settings file: ignored if not supported
+	case given[config.Output] == "": // an unsupported format is an error only if it came from -o
 		return nil
 	case len(known) == 0:
 		err = fmt.Errorf("%s does not support -o", cmd.CommandPath())

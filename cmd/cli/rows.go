@@ -160,7 +160,7 @@ func nodeCells(n *v1alpha1.Node, now time.Time) []string {
 	}
 	ready := v1alpha1.ConditionUnknown
 	if c := v1alpha1.FindCondition(s.Conditions, v1alpha1.NodeReady); c != nil {
-		ready = c.Status // even for an older spec; STATUS then shows "update pending"
+		ready = c.Status // even if it is for an older spec; STATUS then shows "update pending"
 	}
 	return []string{
 		string(ready),
@@ -193,7 +193,7 @@ func shardsLed(n *v1alpha1.Node) (count int) {
 // reasonWidth is the maximum number of characters of a node's reason in a table.
 const reasonWidth = 48
 
-// folders matches the folders of an absolute path.
+// folders matches the directory part of an absolute path, such as /srv/n1/ in /srv/n1/node.json.
 var folders = regexp.MustCompile(`\B/([^/\s:;,]+/)+`)
 
 // shorten shortens a text for a table. It first removes the folders from paths.
@@ -213,7 +213,7 @@ func nodeState(n *v1alpha1.Node, now time.Time) string {
 	s := &n.Status
 	phase := cmp.Or(s.Phase, v1alpha1.NodePending)
 	state := string(phase)
-	// The time until the next start replaces the reason.
+	// While a restart is pending, show the countdown instead of the reason.
 	counting := (phase == v1alpha1.NodeRestarting || phase == v1alpha1.NodeCrashLoopBackOff) && s.NextStart != nil
 	if s.Reason != "" && phase != v1alpha1.NodeRunning && !counting {
 		state += ", " + shorten(oneLine(s.Reason))

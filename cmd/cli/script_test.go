@@ -65,8 +65,8 @@ func slowController() {
 // free ports for them (PORT1..PORT3, HTTP1..HTTP3), and another free port in GATEWAY_PORT.
 func TestScripts(t *testing.T) {
 	if signal.Ignored(syscall.SIGHUP) {
-		// Under nohup, child processes would ignore the SIGHUP that scripts send. They inherit
-		// an ignored signal, but not a handler.
+		// Under nohup, SIGHUP is ignored. Child processes would inherit that and miss the SIGHUP
+		// that scripts send. Installing a handler here gives them the default behavior again.
 		signal.Notify(make(chan os.Signal, 1), syscall.SIGHUP)
 	}
 	testscript.Run(t, testscript.Params{
@@ -118,8 +118,8 @@ func setUpScript(env *testscript.Env) error {
 	return nil
 }
 
-// endProcessesIn kills the processes that a script has not stopped. The arguments of controllers and
-// nodes contain the script's folder.
+// endProcessesIn kills the controllers and nodes that a script has left running. It recognizes them
+// by the script's folder in their command lines.
 func endProcessesIn(folder string) {
 	entries, err := os.ReadDir("/proc")
 	if err != nil {
@@ -208,13 +208,13 @@ func isExecutable(path string) bool {
 	return err == nil && info.Mode().IsRegular() && info.Mode()&0o111 != 0
 }
 
-// occupied is the key of a script's listener.
+// occupied is the key under which a script's environment stores the listener that occupy opens.
 type occupied struct{}
 
 type listenerBox struct{ io.Closer }
 
-// occupy listens on a TCP port. With peer-udp, it listens instead on the UDP peer port of the node
-// with that client port.
+// occupy listens on the TCP port PORT. With the argument peer-udp, it listens on UDP port PORT+100
+// instead, which is the peer port of the node whose client port is PORT.
 func occupy(ts *testscript.TestScript, _ bool, args []string) {
 	if len(args) == 0 || len(args) > 2 || len(args) == 2 && args[1] != "peer-udp" {
 		ts.Fatalf("usage: occupy PORT [peer-udp]")

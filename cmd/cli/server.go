@@ -33,7 +33,7 @@ type server struct {
 	cluster string
 	http    *http.Client
 	clock   timesvc.Clock
-	timeout time.Duration // for each call of the object method; 0 means none
+	timeout time.Duration // limits each call of server.object; 0 means no limit
 	wrong   error         // returned by every request if the settings are invalid
 }
 
@@ -47,7 +47,7 @@ func (e *unreachableError) Error() string {
 	return e.advise(`Start a controller with "wiberctl up" or "wiberctl controller", or specify another address with --server.`).Error()
 }
 
-// advise returns the error with what in place of the default advice.
+// advise returns the same error with different advice, given in what.
 func (e *unreachableError) advise(what string) error {
 	return fmt.Errorf("cannot connect to the controller at %s: %w\n%s", e.base, rootCause(e.err), what)
 }
@@ -174,7 +174,7 @@ func decodeError(base string, header http.Header, status int, body []byte) error
 		case refusal.Error.Message != "":
 			reason := refusal.Error.Code
 			if r, ok := v1alpha1.ReasonOfWord(reason); ok {
-				reason = string(r) // the reason that /apis uses
+				reason = string(r) // for example NotFound for NOT_FOUND, as /apis would return
 			}
 			return &serverError{status, reason, refusal.Error.Message}
 		case refusal.Message != "":

@@ -19,7 +19,7 @@ import (
 	"github.com/wiber/wiber/timesvc"
 )
 
-// readerEvery is the interval at which standard output is checked for a reader.
+// readerEvery is how often to check whether a process is still reading standard output.
 const readerEvery = 100 * time.Millisecond
 
 // errUnread is the cause with which readContext cancels its context.
@@ -214,7 +214,7 @@ type progress struct {
 	last  time.Duration // when showSome last printed
 }
 
-// showSome is a rate-limited show, cheap enough to call for every message.
+// showSome is like show, but skips most updates, so it is cheap enough to call for every message.
 func (p *progress) showSome(count int) {
 	if p == nil || count%1024 != 0 {
 		return

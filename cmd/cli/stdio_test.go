@@ -12,7 +12,8 @@ import (
 	"github.com/wiber/wiber/timesvc"
 )
 
-// silentInput is a terminal without input.
+// silentInput is a standard input on which the user never types: Read closes readc and blocks
+// forever.
 type silentInput struct{ readc chan struct{} }
 
 func (s *silentInput) Read([]byte) (int, error) {

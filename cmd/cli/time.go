@@ -199,8 +199,9 @@ func millis(micros int64) float64 {
 const wallTolerance = time.Second
 
 // wallDifference returns how far the cluster's time is ahead of this machine's clock, or a negative
-// value if it is behind. It returns the smallest difference that the measurement allows. before and
-// after are the local times before and after the greeting h was received.
+// value if it is behind. before and after are the local times before and after the greeting h was
+// received. The round trip and h.Eps make the measurement a range; the result is the value in that
+// range that is closest to zero.
 func wallDifference(h *wire.Hello, before, after time.Time) time.Duration {
 	reported, eps := time.UnixMicro(int64(h.Now)), time.Duration(max(h.Eps, 0))*time.Microsecond
 	if ahead := reported.Sub(after) - eps; ahead > 0 {

@@ -34,7 +34,7 @@ func (a *app) topicStore(ctx context.Context) (*topicStore, error) {
 			errs = append(errs, err)
 			continue
 		}
-		host, port, _ := net.SplitHostPort(address) // greet has connected to it
+		host, port, _ := net.SplitHostPort(address) // valid, because greet has connected to it
 		n, err := strconv.Atoi(port)
 		if err != nil {
 			return nil, fmt.Errorf("--nodes %s: %w", address, err)

@@ -109,8 +109,8 @@ func (a *app) up(ctx context.Context, o upOptions) error {
 	own := startController(options)
 	defer own.cancel()
 	stop := sync.OnceValues(func() (shutdown, error) { return s.stopOwn(own) })
-	// After a signal, stop from another goroutine. This one may be blocked writing output, as in
-	// "wiberctl up | less".
+	// After a signal, stop the cluster from another goroutine, because this one may be blocked
+	// writing output, as in "wiberctl up | less".
 	defer context.AfterFunc(ctx, func() { _, _ = stop() })()
 	running, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
@@ -176,9 +176,9 @@ func (f *follower) begin(ctx context.Context, s *server, documents []manifests.D
 	return clusterNames(documents), f.send(ctx, s, documents)
 }
 
-// existing returns the names of the clusters that up resumes, or nil if up must apply the documents.
-// A file is always applied. Without a file, the built-in cluster is applied if it already exists, or
-// if there is no cluster yet.
+// existing returns the names of the existing clusters that up continues with, or nil if up must
+// apply the documents. A file given with -f is always applied. Without -f, up applies the built-in
+// cluster, unless the controller has clusters and none of them is the built-in one.
 func (f *follower) existing(ctx context.Context, documents []manifests.Document) (names []string, err error) {
 	var there v1alpha1.ClusterList
 	warnings, err := f.server.read(ctx, http.MethodGet, apiPath+"clusters", nil, &there)

@@ -10,7 +10,7 @@ import (
 	"github.com/spf13/cobra"
 )
 
-// number is the version under development. Its release is the commit tagged v0.1.0.
+// number is the version under development. It is released by tagging a commit with v0.1.0.
 const number = "0.1.0"
 
 // pseudoVersion matches the version that Go gives a commit without a tag.

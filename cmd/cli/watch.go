@@ -39,8 +39,8 @@ type watcher struct {
 	wants    func(item json.RawMessage) bool // nil: all
 	report   func(changes []change) error    // called once for the existing objects, then for changes
 	known    map[string]json.RawMessage      // the reported objects; nil before the first list
-	listing  bool                            // whether the watch has not sent its bookmark yet
-	listed   []json.RawMessage               // the objects before the bookmark
+	listing  bool                            // whether the initial list is still arriving; a bookmark ends it
+	listed   []json.RawMessage               // the part of the initial list received so far
 }
 
 // watch reports changes until ctx ends.
@@ -65,9 +65,9 @@ func (a *app) watch(ctx context.Context, k *keeper, w *watcher) error {
 	})
 }
 
-// poll reports changes of topics until ctx ends. Topics are stored in the cluster, so the
-// controller refuses to watch them while no node responds. poll therefore lists them repeatedly and
-// ignores such errors.
+// poll reports changes of topics until ctx ends. It lists them repeatedly instead of watching them:
+// topics are stored on the nodes, so the controller refuses a watch while no node responds. poll
+// just skips a list that fails for this reason.
 func (a *app) poll(ctx context.Context, k *keeper, w *watcher) error {
 	look := func() error {
 		items, err := list[json.RawMessage](ctx, k.server, w.resource.plural(), w.query)
@@ -174,7 +174,7 @@ func (w *watcher) replace(items []json.RawMessage) error {
 		}
 	}
 	for _, key := range slices.Sorted(maps.Keys(w.known)) {
-		if current[key] == nil && w.resource != v1alpha1.KindEvent { // old events are removed automatically
+		if current[key] == nil && w.resource != v1alpha1.KindEvent { // do not report the removal of old events
 			changes = append(changes, change{w.known[key], true})
 		}
 	}
@@ -217,7 +217,8 @@ func (a *app) watchTargets(ctx context.Context, targets []target, adjust func(*w
 	return errors.Join(errs...)
 }
 
-// widestLive is the maximum width to which a long cell widens its column for later rows.
+// widestLive limits how wide a column can grow during a watch. A longer cell is printed in full,
+// but later rows are padded only to this width.
 const widestLive = 36
 
 // changePrinter prints changes in the format of -o. It may be used concurrently.

@@ -49,7 +49,7 @@ func isEqual(a, b string) bool { return subtle.ConstantTimeCompare([]byte(a), []
 // other users' programs.
 func (g *Guard) authenticate(w http.ResponseWriter, r *http.Request) error {
 	if g.passwords == nil || isOpen(r) && r.URL.Path != "/" {
-		return nil // "/" needs the password, so that the browser asks for it before it loads the page
+		return nil // "/" is excluded, so that the browser asks for the password before it loads the page
 	}
 	if local, _ := r.Context().Value(localKey{}).(bool); local && !isForwarded(r) {
 		return nil
@@ -59,8 +59,8 @@ func (g *Guard) authenticate(w http.ResponseWriter, r *http.Request) error {
 		return nil
 	}
 	if !isWebSocket(r) {
-		// Some browsers send no password with a WebSocket request, and would ask the user
-		// again.
+		// Do not ask for a password in response to a WebSocket request. Some browsers omit the
+		// saved password from such requests, and would then prompt the user a second time.
 		w.Header().Set("WWW-Authenticate", `Basic realm="Wiber", charset="UTF-8"`)
 	}
 	if given {
@@ -73,8 +73,8 @@ func isWebSocket(r *http.Request) bool {
 	return strings.EqualFold(r.Header.Get("Upgrade"), "websocket")
 }
 
-// isForwarded reports whether a request came through a proxy. In that case the connection's user is
-// the proxy's, not the client's.
+// isForwarded reports whether a request came through a proxy. If so, the user who owns the
+// connection is the one who runs the proxy, which says nothing about the client.
 func isForwarded(r *http.Request) bool {
 	for name := range r.Header {
 		if name == "Forwarded" || name == "Via" || name == "X-Real-Ip" || strings.HasPrefix(name, "X-Forwarded-") {

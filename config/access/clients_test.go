@@ -100,8 +100,8 @@ func TestPreflightNeedsNoPassword(t *testing.T) {
 	}
 }
 
-// A browser would send a cookie to every port of the host, including those of other users'
-// programs.
+// Responses set no cookies, because a browser would send them to every port of the host, including
+// those of other users' programs.
 func TestNoCookies(t *testing.T) {
 	w := request(false, "GET", "/", basic("billing", "secret-of-billing"))
 	if cookies := w.Result().Cookies(); w.Code != 200 || len(cookies) != 0 {

@@ -1,8 +1,8 @@
 // Package access checks who may use the HTTP and client ports of an installation. Every
 // HTTP request to a controller or a node passes through Guard.Handler.
 //
-// Any web page can make the browser that shows it send requests to ports that the
-// browser's machine can reach. Two checks reject these:
+// Any web page can make a visitor's browser send requests to the ports that the visitor's machine
+// can reach. Two checks reject such requests:
 //
 //   - Host: with DNS rebinding, a page's own host name resolves to our address. The browser
 //     treats both as the same site, and only the name in the Host header shows the
@@ -11,9 +11,9 @@
 //     the page's origin. The check includes GET, because WebSockets start with one;
 //     http.CrossOriginProtection allows every GET.
 //
-// After these checks the client is authenticated. Local processes of the same user or of root need
-// no password, because the kernel reports the user of an accepted connection. All other clients
-// need the password for their name. The text protocol authenticates in the same way.
+// The Guard then authenticates the client. Local processes of the same user or of root need no
+// password, because the kernel reports which user is at the other end of a connection. All other
+// clients must send a name and its password. The text protocol authenticates in the same way.
 //
 // Invariants: health, readiness, metrics and the page's files are open to everyone
 // (TestOpenPaths, TestWhoNeedsAPassword). The page also works behind a proxy that
@@ -42,8 +42,8 @@ type Options struct {
 	HasHost func(name string) bool
 	// Origins are web sites whose pages may use the API, for example https://ops.example.
 	Origins []string
-	// Passwords returns the passwords of clients that are not Local. If nil, no client needs a
-	// password.
+	// Passwords provides the passwords of clients. Clients for which Local returns true need none.
+	// If Passwords is nil, no client needs one.
 	Passwords Passwords
 	// IsLocal replaces Local in tests.
 	IsLocal func(net.Conn) bool
@@ -108,8 +108,8 @@ func (g *Guard) check(r *http.Request) error {
 
 // isOpen reports whether a request is allowed for everyone. Health checks and metrics are open
 // because load balancers send an arbitrary Host or none. The page's files are open because the page
-// must load before it can show an error. isOpen checks the same form of the path that http.ServeMux
-// matches.
+// must load before it can show an error. isOpen checks the escaped path, as http.ServeMux does, so
+// that an escaped slash cannot make the two disagree.
 func isOpen(r *http.Request) bool {
 	if r.Method != http.MethodGet && r.Method != http.MethodHead {
 		return false

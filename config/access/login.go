@@ -10,10 +10,10 @@ import (
 	"slices"
 )
 
-// Dial returns a DialContext function for processes that know the key. It returns an *OwnerError if
-// the server is on this machine and belongs to a user other than root, this user or one of owners.
-// Without this check, another user could listen on our port while our server is down, receive
-// messages and passwords, and send false responses.
+// Dial returns a DialContext function for processes that know the key. If the server is on this
+// machine, it must run as root, as this user or as one of owners; otherwise the function returns an
+// *OwnerError. Without this check, another user could listen on our port while our server is down,
+// receive messages and passwords, and send false responses.
 func Dial(d net.Dialer, owners ...int) func(ctx context.Context, network, address string) (net.Conn, error) {
 	return func(ctx context.Context, network, address string) (net.Conn, error) {
 		conn, err := d.DialContext(ctx, network, address)
@@ -28,9 +28,9 @@ func Dial(d net.Dialer, owners ...int) func(ctx context.Context, network, addres
 	}
 }
 
-// serverOf returns the user at the other end of a new connection. Until the server accepts the
-// connection, that is the owner of the listening socket. The server may accept it between the two
-// lookups, so the first lookup is repeated.
+// serverOf returns the user at the other end of a new connection. If the server has not accepted
+// the connection yet, userOf fails, and serverOf uses the owner of the listening socket. If that
+// fails too, it tries userOf again, because the server may have accepted in the meantime.
 func serverOf(conn net.Conn) (uid int, ok bool) {
 	if uid, ok = userOf(conn); ok {
 		return uid, true

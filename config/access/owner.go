@@ -50,10 +50,10 @@ func (l clientListener) Accept() (net.Conn, error) {
 	return &client{conn, uid, known}, nil
 }
 
-// Local reports whether an accepted connection comes from a process on this machine that runs
-// as this user or as root, or from a net.Pipe. It returns false on systems that do not provide
-// the user, such as macOS. Accept the connection with Listen, because the user of a closed
-// socket may be unknown.
+// Local reports whether an accepted connection comes from a process on this machine that runs as
+// this user or as root, or from a net.Pipe. It returns false on systems that do not provide the
+// user, such as macOS. The connection should come from a listener made by Listen. Otherwise the
+// user may be unknown once the client has closed its socket.
 func Local(conn net.Conn) bool {
 	if conn.RemoteAddr().Network() == "pipe" {
 		return true
@@ -76,8 +76,8 @@ func userOf(conn net.Conn) (uid int, ok bool) {
 	if uid, ok = owner(remote.AddrPort(), local.AddrPort()); !ok {
 		return 0, false
 	}
-	// Check that our end is still open. After a reset, the addresses may belong to another user's
-	// socket.
+	// Check that our end is still open. If the connection was reset, another socket may have reused
+	// the client's address, and the lookup above would have returned the user of that socket.
 	_, open := owner(local.AddrPort(), remote.AddrPort())
 	return uid, open
 }

@@ -10,14 +10,16 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// delayEnds attaches a filter that drops packets with the FIN flag; the client resends them about
-// 200 ms later. This keeps the user known for clients that send a command and close the connection
-// before it is accepted, such as "echo" in a shell. Linux 6.17 and later report the user of a
-// closed socket until its FIN is acknowledged; earlier versions report 0. Accepted connections
-// inherit the filter until acceptEnd removes it.
+// delayEnds lets us identify clients that send a command and close their socket before we accept
+// the connection, such as "echo" in a shell. Linux 6.17 and later report the user of a closed
+// socket only until its FIN is acknowledged; earlier versions always report 0.
+//
+// delayEnds therefore attaches a filter to the listener that drops FIN packets. The client resends
+// the FIN about 200 ms later. An accepted connection inherits the filter, and acceptEnd removes it
+// once the user has been looked up.
 //
 // Newer kernels require CAP_NET_ADMIN for the filter. Without the filter, the kernel acknowledges
-// the FIN after about 40 ms, and the user of a connection that is accepted later is unknown.
+// the FIN after about 40 ms. If we accept the connection later than that, its user is unknown.
 func delayEnds(_, _ string, socket syscall.RawConn) error {
 	filter := []unix.SockFilter{
 		{Code: unix.BPF_LD | unix.BPF_B | unix.BPF_ABS, K: 13}, // the flags in the TCP header
@@ -49,8 +51,9 @@ var keepsUsers = func() bool {
 	return err == nil && (major > 6 || major == 6 && minor >= 17)
 }()
 
-// Constants of the request and response of sock_diag(7), which package syscall lacks: struct
-// inet_diag_req_v2 and struct inet_diag_msg, each after a struct nlmsghdr.
+// Constants for sock_diag(7) that package syscall lacks. The request is a struct nlmsghdr followed
+// by a struct inet_diag_req_v2. The response is a struct nlmsghdr followed by a struct
+// inet_diag_msg.
 const (
 	netlinkSockDiag  = 4
 	sockDiagByFamily = 20
@@ -61,7 +64,8 @@ const (
 	noCookie         = ^uint32(0)
 )
 
-// owner returns the user of the socket with the local address of and the remote address to.
+// owner returns the user who owns a connected socket. The parameter "of" is the socket's local
+// address, and "to" is its remote address.
 func owner(of, to netip.AddrPort) (uid int, ok bool) {
 	s, ok := lookUp(of, to)
 	return s.uid, ok && s.of == bare(of) && s.to == bare(to) && s.state != tcpListen
@@ -78,7 +82,7 @@ func listener(at netip.AddrPort) (uid int, ok bool) {
 	if !at.Addr().Unmap().Is4() {
 		anyone = netip.IPv6Unspecified()
 	}
-	s, ok := lookUp(at, netip.AddrPortFrom(anyone, 0)) // no socket is connected to port 0
+	s, ok := lookUp(at, netip.AddrPortFrom(anyone, 0)) // no connection has remote port 0, so this finds the listener
 	return s.uid, ok && s.of.Port() == at.Port() && s.state == tcpListen
 }
 
@@ -147,8 +151,9 @@ func scope(a netip.Addr) uint32 {
 	return uint32(in.Index)
 }
 
-// read decodes a response. ok is false if the user is unknown. The inode is 0 for a socket
-// without a process: a closed one, or one that is not accepted yet.
+// read decodes a response. ok is false if the user is unknown. That is usually the case if the
+// inode is 0, which means that no process holds the socket: it is closed, or not accepted yet. For
+// the exception, see delayEnds.
 func read(answer []byte) (s socket, ok bool) {
 	native, network := binary.NativeEndian, binary.BigEndian
 	if len(answer) < answerBytes || native.Uint16(answer[4:]) != sockDiagByFamily {

@@ -70,7 +70,7 @@ func TestClientsThatCloseAtOnce(t *testing.T) {
 	known := keepsUsers && delaysEnds(t)
 	ln := listen(t)
 	begin, n := time.Now(), 0
-	for ; time.Since(begin) < 100*time.Millisecond; n++ { // longer than the kernel delays an acknowledgement
+	for ; time.Since(begin) < 100*time.Millisecond; n++ { // outlast the kernel's delayed ACK of about 40 ms
 		sendAndClose(t, ln.Addr().String())
 	}
 	for range n {
@@ -109,8 +109,8 @@ func TestOtherUsersThatCloseAtOnceAreNotLocal(t *testing.T) {
 	}
 }
 
-// Another user could send a command, reset the connection, and wait until a process of ours
-// gets the same port.
+// A connection that was reset has no known user. Otherwise another user could send a command, reset
+// the connection, and be mistaken for the next process of ours that gets the same client port.
 func TestOwnerOfAResetConnection(t *testing.T) {
 	ln, dialer := listen(t), dialerWithOnePort(t)
 	first, err := dialer.Dial("tcp", ln.Addr().String())
@@ -219,7 +219,8 @@ func acceptOther(t *testing.T) net.Conn {
 	return conn
 }
 
-// The kernel returns uid 0 for a closed socket once the other side has acknowledged its FIN.
+// The kernel returns uid 0 for a closed socket once its FIN is acknowledged. userOf must report
+// that user as unknown, not as root.
 func TestOwnerOfAClosedSocket(t *testing.T) {
 	if address := os.Getenv(asOther); address != "" {
 		sendAndClose(t, address)
@@ -240,8 +241,9 @@ func TestOwnerOfAClosedSocket(t *testing.T) {
 	}
 }
 
-// A client on another machine may use the same port number as a listener of root on this
-// machine. The kernel then returns the listening socket.
+// If no connected socket matches a lookup, the kernel returns a socket that listens on the same
+// port. owner must ignore it. Otherwise a remote client could pass as root by using the port number
+// of one of root's listeners.
 func TestOwnerIgnoresListeners(t *testing.T) {
 	ln, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
@@ -270,8 +272,8 @@ func TestOtherUsersAreNotLocal(t *testing.T) {
 	}
 }
 
-// Another user may listen on our port while our process is not running. No request may be sent to
-// that server, even if it closes the connection before its user is looked up.
+// Another user may listen on our port while our process is not running. Dial must refuse that
+// server before any request is sent.
 func TestDialRejectsServersOfOtherUsers(t *testing.T) {
 	if os.Getenv(asOther) != "" {
 		ln, err := net.Listen("tcp", "127.0.0.1:0")
@@ -300,7 +302,7 @@ func TestDialRejectsServersOfOtherUsers(t *testing.T) {
 		Base:  &http.Transport{DialContext: Dial(net.Dialer{})},
 		Login: LoginAs("wiberctl", func(string) string { return "secret" }),
 	}}
-	for range 20 { // before and after the connection is accepted
+	for range 20 { // repeat, because the lookup races with the server's Accept
 		var other *OwnerError
 		if _, err := c.Get("http://" + strings.TrimSpace(address)); !errors.As(err, &other) || other.UID != otherUser {
 			t.Fatal(err)
@@ -308,7 +310,8 @@ func TestDialRejectsServersOfOtherUsers(t *testing.T) {
 	}
 }
 
-// The server's user is found before and after the connection is accepted.
+// Dial accepts a server of this user, and finds its user even before it has accepted the
+// connection.
 func TestOwnServers(t *testing.T) {
 	for _, listen := range []string{"127.0.0.1:0", ":0", "[::1]:0"} {
 		ln, err := net.Listen("tcp", listen)

@@ -1,11 +1,11 @@
 // Package dataroot opens the folder that contains the nodes' folders. It prevents other users
 // of the machine from redirecting the files of a node or controller.
 //
-// The folder must belong to the user of this process, or to root, who creates mount points and
-// can change every file anyway. It must not be writable for everyone. It may be writable for a
-// group, because only its owner or root can have allowed that. Files are opened through an
-// os.Root, which rejects symbolic links that lead out of the folder. Disks that are mounted in
-// the folder work.
+// The folder must belong to the user of this process or to root. Root is allowed because it owns
+// mount points and can change every file anyway. The folder must not be world-writable. It may be
+// group-writable, because only its owner or root can have allowed that. Files are opened through an
+// os.Root, which rejects symbolic links that lead out of the folder but allows disks that are
+// mounted inside it.
 //
 // The content of the nodes' folders is defined in package topics/nodefile. Start reading at Open.
 package dataroot
@@ -77,9 +77,8 @@ func trusted(root *os.Root, name, path string) error {
 	return checkFolder(path, st)
 }
 
-// Check returns an error if other users can change a folder outside of data roots, such as the
-// state folder of a controller. A missing folder is not an error, because the caller creates
-// it.
+// Check applies Open's ownership and permission checks to any other folder, such as the state
+// folder of a controller. A missing folder is not an error, because the caller creates it.
 func Check(path string) error {
 	st, err := os.Stat(path)
 	if err != nil {

@@ -39,8 +39,9 @@ const maxFileBytes = 1 << 10
 // its value.
 type Key struct {
 	secret [Bytes]byte
-	// remote is for connections that stay encrypted. local also allows encryption to end after the
-	// greeting. Both serve as client and server configuration, with this process's certificate.
+	// remote and local are the TLS configurations, each used for both client and server, with this
+	// process's certificate. With remote, a connection stays encrypted. local is for connections
+	// within one machine, and lets them switch to plain text after the greeting.
 	remote, local *tls.Config
 }
 
@@ -154,8 +155,8 @@ func (k *Key) Restore(path string) (restored bool, err error) {
 	return false, nil
 }
 
-// write writes a key file atomically: publish renames or links the complete temporary file to
-// path. A link fails if path exists.
+// write writes a key file atomically. It writes a temporary file and then calls publish to put it
+// at path. publish is os.Rename, or os.Link if an existing file must not be replaced.
 func write(path string, secret [Bytes]byte, publish func(old, new string) error) error {
 	dir := filepath.Dir(path)
 	if err := os.MkdirAll(dir, 0o755); err != nil {

@@ -275,8 +275,8 @@ type elsewhere struct{ net.Conn }
 
 func (elsewhere) RemoteAddr() net.Addr { return &net.TCPAddr{IP: net.IPv4(192, 0, 2, 1), Port: 1} }
 
-// Encryption ends after the greeting only if both sides see loopback addresses, because one
-// side may be behind a proxy.
+// Encryption ends after the greeting only if both sides see loopback addresses. One side is not
+// enough, because its peer may be a local proxy for a remote node.
 func TestEncryptionEndsWithTheGreetingOnLoopback(t *testing.T) {
 	for _, test := range []struct {
 		name      string

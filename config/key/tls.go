@@ -18,14 +18,15 @@ import (
 	"time"
 )
 
-// peerName is the name in the certificate of every node. Nodes identify themselves inside the
-// connection, and their addresses may change.
+// peerName is the name in the certificate of every node. Certificates need no individual names,
+// because nodes identify themselves after the handshake. They contain no addresses, because those
+// may change.
 const peerName = "node.wiber"
 
 // The protocols for ALPN.
 const (
 	protocol = "wiber/1"
-	// protocolGreeting encrypts only the greeting of a connection within one machine.
+	// protocolGreeting is for connections within one machine: only the greeting is encrypted.
 	protocolGreeting = "wiber/1 greeting"
 )
 
@@ -91,7 +92,7 @@ func (k *Key) configure() error {
 		MinVersion: tls.VersionTLS13, Time: checkedAt, ServerName: peerName, RootCAs: pool, ClientCAs: pool,
 		ClientAuth: tls.RequireAndVerifyClientCert, Certificates: []tls.Certificate{{Certificate: [][]byte{der}, PrivateKey: private}},
 		NextProtos: []string{protocol},
-		// A ticket would be sent after the greeting, between unencrypted frames.
+		// A session ticket could arrive after the switch to plain text, and corrupt the stream.
 		SessionTicketsDisabled: true,
 	}
 	k.local = k.remote.Clone()

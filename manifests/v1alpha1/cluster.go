@@ -13,14 +13,14 @@ type Cluster struct {
 	Status     ClusterStatus `json:"status,omitzero"`
 }
 
-// ClusterSpec is the desired state of a cluster. Fields with the tag written:"positive" use 0
-// for "not set", so the decoder rejects an explicit 0.
+// ClusterSpec is the desired state of a cluster. In fields with the tag written:"positive", 0 means
+// "not set". The decoder therefore rejects a manifest that sets such a field to 0.
 type ClusterSpec struct {
 	// Nodes are the nodes, at most MaxNodes. Their order determines their raft ids when the
 	// cluster is formed.
 	Nodes []NodeSpec `json:"nodes,omitempty"`
 	// Replicas is a short form of Nodes: n1..nN on 127.0.0.1 with client ports from 9101.
-	// Default replaces it by Nodes, so stored objects do not have it.
+	// Cluster.Default expands it into Nodes and clears it, so it is always 0 in stored objects.
 	Replicas int `json:"replicas,omitempty" written:"positive"`
 	// Shards is the number of data shards, not counting the catalogue. Immutable.
 	Shards int `json:"shards"`
@@ -40,8 +40,8 @@ type ClusterSpec struct {
 	// ElectionTimeout is how long a group waits for its leader before it elects another one.
 	// With a shorter timeout failover is faster, but a slow disk may cause an election.
 	ElectionTimeout Duration `json:"electionTimeout"`
-	// DedupIDs is the number of message ids that a shard remembers, at about 40 bytes each. It
-	// remembers a tenth as many producers, at up to 600 bytes each.
+	// DedupIDs is the number of message ids that a shard remembers, at about 40 bytes each. A shard
+	// also remembers DedupIDs/10 producers, at up to 600 bytes each.
 	DedupIDs int `json:"dedupIds"`
 	// Retention applies to topics that do not set their own limits. Default: no limits.
 	Retention Retention `json:"retention,omitzero"`
@@ -57,7 +57,7 @@ type ClusterSpec struct {
 	SegmentSize Size `json:"segmentSize,omitzero"`
 }
 
-// NodeSpec is the desired state of a node. Default derives missing ports from Port.
+// NodeSpec is the desired state of a node. Cluster.Default derives missing ports from Port.
 type NodeSpec struct {
 	// ID is the node's name in its cluster.
 	ID string `json:"id"`
@@ -72,7 +72,7 @@ type NodeSpec struct {
 	HTTPPort int `json:"httpPort,omitempty" written:"positive"`
 	// Stopped keeps the node's process stopped.
 	Stopped bool `json:"stopped"`
-	// Labels have no effect.
+	// Labels are for the user's own notes; Wiber does not act on them.
 	Labels map[string]string `json:"labels,omitempty"`
 }
 
@@ -105,9 +105,9 @@ type ClusterStatus struct {
 
 // The conditions of a cluster.
 const (
-	// ClusterReady: all nodes that should run are ready with the settings of the spec, and at
-	// least one should run. The reason is ClusterStopped if none should, and ClusterUpdating
-	// or ClusterUpdateBlocked while a node has other settings.
+	// ClusterReady: every node that the user has not stopped is ready and runs with the current
+	// spec. If the user has stopped all nodes, it is false with the reason ClusterStopped. While a
+	// node runs with outdated settings, the reason is ClusterUpdating or ClusterUpdateBlocked.
 	ClusterReady = "Ready"
 	// ClusterProgressing: the controller is still applying the spec.
 	ClusterProgressing = "Progressing"
@@ -127,8 +127,8 @@ const (
 	// ClusterUpdateBlocked: nodes with outdated settings cannot be restarted, because other
 	// nodes are stopped and the majority would be lost.
 	ClusterUpdateBlocked = "UpdateBlocked"
-	// ClusterNoQuorum: the nodes that should run are not a majority. It is also a reason of
-	// ClusterQuorumAvailable.
+	// ClusterNoQuorum: so many nodes are stopped that the rest are not a majority.
+	// ClusterQuorumAvailable uses the same reason when too few nodes are ready.
 	ClusterNoQuorum = "NoQuorum"
 )
 

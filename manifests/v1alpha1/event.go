@@ -56,7 +56,7 @@ const (
 	EventConfigured = "Configured"
 	EventDeleting   = "Deleting" // its nodes are being stopped
 	EventDeleted    = "Deleted"
-	EventRefused    = "Refused"   // a request was rejected because it would do harm
+	EventRefused    = "Refused"   // a request was rejected as unsafe
 	EventRecovered  = "Recovered" // restored after the controller's state was lost
 	EventNotSaved   = "NotSaved"  // the controller cannot write to its disk
 

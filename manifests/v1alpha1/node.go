@@ -21,21 +21,22 @@ type Node struct {
 type NodeObjectSpec struct {
 	// NodeSpec is the node's entry in the spec of its cluster.
 	NodeSpec `json:",inline"`
-	// SettingsHash is a hash of the cluster's settings with which its nodes are started.
+	// SettingsHash is a hash of the cluster-wide settings that are passed to a node when it starts.
 	SettingsHash string `json:"settingsHash,omitempty"`
 }
 
 // NodeStatus is the observed state of a node.
 type NodeStatus struct {
-	// ObservedGeneration is the generation of the running process, or that of the object if no
-	// process is running.
+	// ObservedGeneration is the generation of the spec that the running process was started with.
+	// If no process is running, it is the object's current generation.
 	ObservedGeneration int64 `json:"observedGeneration,omitempty"`
 	// Phase is the node's state in one word. Reason explains it to users.
 	Phase  NodePhase `json:"phase,omitempty"`
 	Reason string    `json:"reason,omitempty"`
 	// PID is the process id, or 0.
 	PID int `json:"pid"`
-	// Incarnation is the start number in the node's folder.
+	// Incarnation identifies the node's latest start. It is the start number that is stored in the
+	// node's folder.
 	Incarnation uint64 `json:"incarnation"`
 	// Restarts is the number of restarts after unexpected exits, RestartedAt the time of the
 	// last one.
@@ -48,7 +49,8 @@ type NodeStatus struct {
 	Commit uint64 `json:"commit"`
 	// Applied is the index up to which the node has applied the catalogue.
 	Applied uint64 `json:"applied"`
-	// Lag is the largest number of committed but unapplied entries among its groups.
+	// Lag is the number of entries that are committed but not yet applied, in the group in which
+	// the node is furthest behind.
 	Lag uint64 `json:"lag"`
 	// LeaderOf are the groups that the node leads: "catalogue", "0", "1", …
 	LeaderOf []string `json:"leaderOf,omitempty"`
@@ -98,7 +100,8 @@ var NodePhases = []NodePhase{NodePending, NodeStarting, NodeRunning, NodeDrainin
 // GroupCatalogue is the name of the catalogue in LeaderOf. The other groups are shards.
 const GroupCatalogue = "catalogue"
 
-// NodeHeld is the reason of a node that is Stopped because of a hold.
+// NodeHeld is the reason of a node that is Stopped because a user is holding it down, for example
+// with "wiberctl kill --hold".
 const NodeHeld = "Held"
 
 // Role is a node's role in its groups.

@@ -27,16 +27,16 @@ type TopicSpec struct {
 	Retention Retention `json:"retention,omitzero"`
 }
 
-// Retention limits how long the messages of a partition are kept. The oldest ones are removed in
-// small steps, so a partition can exceed the limits by about 7 %. 0 means that a limit is not
-// set, so the decoder rejects an explicit 0.
+// Retention limits how long the messages of a partition are kept. The oldest messages are removed
+// in batches, so a partition can exceed the limits by about 7 %. A limit of 0 means "not set", so
+// the decoder rejects a manifest that sets one to 0.
 type Retention struct {
 	// Age is the time for which messages are kept. Time in which the cluster is off does not
 	// count.
 	Age Duration `json:"age,omitempty" written:"positive"`
-	// Bytes is the size of the newest messages that are kept in each partition.
+	// Bytes limits the total size of the messages in each partition. The newest are kept.
 	Bytes int64 `json:"bytes,omitempty" written:"positive"`
-	// Messages is the number of the newest messages that are kept in each partition.
+	// Messages limits the number of messages in each partition. The newest are kept.
 	Messages int64 `json:"messages,omitempty" written:"positive"`
 }
 

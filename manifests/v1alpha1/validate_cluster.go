@@ -265,8 +265,8 @@ func (c *Cluster) fixedAddresses(errs *FieldErrors, old *Cluster) {
 	}
 }
 
-// ValidateAmong returns errors for ports and data folders that another cluster uses. It skips
-// a cluster with the same name.
+// ValidateAmong returns an error if c uses a port or a data folder of one of the other clusters. An
+// entry in others with c's own name is skipped.
 func (c *Cluster) ValidateAmong(others []Cluster) FieldErrors {
 	var errs FieldErrors
 	taken := map[socket]string{}
