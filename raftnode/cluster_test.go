@@ -137,7 +137,7 @@ func (c *cluster) voters() []uint64 {
 	return v
 }
 
-// node returns the node to which an id belongs. It may have a newer id.
+// node returns the current node for a raft id. If its folder was replaced, it has a newer id.
 func (c *cluster) node(id uint64) *node { return c.nodes[NodeOf(id)-1] }
 
 // start starts a new incarnation from the disk.
@@ -186,7 +186,7 @@ func (n *node) start() {
 }
 
 func (n *node) tick() {
-	n.later(100*time.Millisecond, func() {
+	n.schedule(100*time.Millisecond, func() {
 		for g := range n.c.o.groups {
 			n.host.Want(GroupID(g), n.c.wanted())
 		}
@@ -195,8 +195,8 @@ func (n *node) tick() {
 	})
 }
 
-// later schedules an event, which is skipped if the node restarts first.
-func (n *node) later(after time.Duration, event func()) {
+// schedule adds an event, which is skipped if the node restarts first.
+func (n *node) schedule(after time.Duration, event func()) {
 	gen := n.gen
 	n.c.after(after, func() {
 		if n.up && n.gen == gen {
@@ -246,10 +246,10 @@ func (n *node) pump() {
 			if !n.up {
 				return
 			}
-			n.later(time.Duration(n.c.rnd.Int64N(int64(n.c.o.sync)))+1, n.finish)
+			n.schedule(time.Duration(n.c.rnd.Int64N(int64(n.c.o.sync)))+1, n.finish)
 		}
 		if out.Held {
-			n.later(time.Millisecond, func() { n.host.Release() })
+			n.schedule(time.Millisecond, func() { n.host.Release() })
 		}
 		n.drained = n.drained || out.Drained
 	}
@@ -258,7 +258,7 @@ func (n *node) pump() {
 // finish completes the append, unless the disk hangs.
 func (n *node) finish() {
 	if n.frozen {
-		n.later(10*time.Millisecond, n.finish)
+		n.schedule(10*time.Millisecond, n.finish)
 		return
 	}
 	recs := n.pending
@@ -303,7 +303,7 @@ func (n *node) apply(a Apply) {
 		return
 	}
 	g, index := a.Group, a.Entries[len(a.Entries)-1].Index
-	n.later(time.Duration(n.c.rnd.Int64N(int64(200*time.Microsecond))), func() { n.host.Applied(g, index) })
+	n.schedule(time.Duration(n.c.rnd.Int64N(int64(200*time.Microsecond))), func() { n.host.Applied(g, index) })
 }
 
 // propose adds data to the proposer of a node.

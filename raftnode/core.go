@@ -39,8 +39,8 @@ type core struct {
 	held     []Message         // messages to send when the append is durable
 	record   wal.Record        // what the append has to write
 	hard     *raftpb.HardState // the latest hard state from raft
-	behind   bool              // the commit index in hard was not written yet
-	dirty    bool              // raft may have work other than committed entries
+	behind   bool              // hard has a commit index that is not in the log yet
+	dirty    bool              // the next Ready may hold more than just committed entries
 	idle     bool              // run has nothing to do until the next input
 	readying bool              // raft is creating a Ready
 
@@ -53,7 +53,7 @@ type core struct {
 	outBytes uint64
 
 	// Snapshots.
-	needs             uint64 // the leader's base index, if this node lacks that entry
+	needs             uint64 // the leader's last compacted index, if this node lacks that entry
 	stateless         bool   // see Config.Stateless
 	stopping, stopped bool   // see Host.Stop
 
@@ -180,8 +180,8 @@ func (c *core) run(out *Output) {
 	for !c.taken {
 		c.observe(out)
 		c.propose()
-		// If too many entries are unapplied, do not take a Ready that has only committed entries. They
-		// are read from the log later.
+		// While too many entries are waiting to be applied, skip a Ready that would only bring more of
+		// them. They are read from the log later.
 		if c.full() && !c.dirty || !c.rn.HasReady() {
 			break
 		}
@@ -219,7 +219,8 @@ func (c *core) take(out *Output) {
 		c.advance(out)
 		return
 	}
-	// Committed entries of earlier Readys are already on disk.
+	// Committed entries that an earlier Ready wrote are already on disk, so they can be applied
+	// without waiting for this append.
 	if n := committedBelow(rd.CommittedEntries, rd.Entries); n > 0 {
 		c.committed(rd.CommittedEntries[:n])
 	}
@@ -293,8 +294,8 @@ func committedBelow(committed, appended []*raftpb.Entry) int {
 	return n
 }
 
-// committed marks entries as ready to apply. They are kept in memory if they are next in
-// order; otherwise deliver reads them from the log.
+// committed marks entries as ready to apply. If deliver has no backlog, they are kept in memory for
+// it; otherwise it reads them from the log later.
 func (c *core) committed(ents []*raftpb.Entry) {
 	if len(ents) == 0 {
 		return

@@ -144,7 +144,7 @@ func recordBytes(r *wal.Record) uint64 {
 	return n
 }
 
-// Appended reports that the outstanding append is durable.
+// Appended tells the Host that the outstanding append is durable.
 func (h *Host) Appended() {
 	if !h.appending || h.appended {
 		panic("raftnode: an append was reported as durable, but none is outstanding")
@@ -225,14 +225,14 @@ func (h *Host) Receive(g GroupID, m *raftpb.Message) error {
 	return nil
 }
 
-// Applied reports that a group's entries up to index are applied.
+// Applied tells the Host that a group's entries up to index are applied.
 func (h *Host) Applied(g GroupID, index uint64) {
 	if c := h.core(g); c != nil {
 		c.appliedTo(index)
 	}
 }
 
-// Wake reports that a group's Proposer has a new entry.
+// Wake tells the Host that a group's Proposer has a new entry.
 func (h *Host) Wake(g GroupID) {
 	if c := h.core(g); c != nil {
 		c.wake, c.idle = true, false
@@ -251,8 +251,8 @@ func (h *Host) ReadIndex(g GroupID, ctx uint64) {
 	c.readIndex(&h.early, ctx)
 }
 
-// Release sends the messages that were already delayed at the previous Release. If others
-// remain, the next Output sets Held again.
+// Release sends the delayed messages (see Output.Held) that have been waiting since before the
+// previous call. Newer ones wait for the next call, and the next Output sets Held again.
 func (h *Host) Release() { h.release(false) }
 
 func (h *Host) release(all bool) {
@@ -278,11 +278,11 @@ func (l *links) set(peer uint64, up bool) {
 	l.count = new(uint64(len(l.up)))
 }
 
-// Linked reports whether messages can be sent to a peer. A leader transfers its groups to a voter
-// that is connected to more nodes than the leader is.
+// Linked tells the Host whether this node can send messages to a peer. A leader transfers its
+// groups to a voter that is connected to more nodes than the leader is.
 func (h *Host) Linked(peer uint64, up bool) { h.links.set(peer, up) }
 
-// PeerClosed reports that a peer's connection closed, which means that the peer has probably
+// PeerClosed tells the Host that a peer's connection closed, which means that the peer has probably
 // failed. The groups that it led elect a new leader at once.
 func (h *Host) PeerClosed(peer uint64) {
 	for _, c := range h.cores {
@@ -292,9 +292,9 @@ func (h *Host) PeerClosed(peer uint64) {
 	}
 }
 
-// TransferAll transfers all groups that this node leads, now or later, to up-to-date voters.
-// Output.Drained reports when it is done. It does not wait for groups whose other voters are
-// too few to elect a leader.
+// TransferAll hands each group that this node leads, now or later, to an up-to-date voter.
+// Output.Drained is set when all are handed over, except those whose other voters are too few to
+// elect a leader.
 func (h *Host) TransferAll() {
 	h.draining, h.drained = true, false
 	for _, c := range h.cores {

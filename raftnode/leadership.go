@@ -20,7 +20,7 @@ const rankTicks = 2
 // does not depose a leader that the others still hear from.
 type leadership struct {
 	turn  int             // ticks until this node campaigns; 0: not scheduled
-	until int             // remaining ticks in which campaigns are scheduled
+	until int             // ticks until this node stops scheduling campaigns
 	early *raftpb.Message // a vote request that arrived while there was a leader
 	age   int             // ticks since early arrived
 
@@ -36,11 +36,11 @@ type leadership struct {
 // unavailable. Nodes send heartbeats every three ticks, and one may be lost.
 const activeTicks = 7
 
-// maxLag limits how far behind a node may be: it does not campaign if more committed entries than
-// this are undelivered.
+// maxLag is how many committed entries a node may be behind in applying. A node that is further
+// behind does not campaign, and does not count as caught up.
 const maxLag = 1000
 
-// begin schedules a campaign, because no leader is known at the start.
+// begin schedules this node's first campaign, because a group starts without a known leader.
 func (c *core) begin() {
 	c.lead.turn = 1 + rankTicks*c.peers.rank(c.cfg.ID)
 	c.lead.until = 2 * c.cfg.ElectionTicks
@@ -131,8 +131,9 @@ func (c *core) nextTurn() int {
 	return rankTicks * max(n, 1)
 }
 
-// campaign starts a pre-vote, unless this node is not a voter, there is a leader, or too many
-// committed entries are undelivered. Raft would scan all those entries for configuration changes.
+// campaign starts a pre-vote if the group has no leader and this node is able to lead: it is a
+// voter, has its applied state, and has all entries known to be committed. It must also be at most
+// maxLag entries behind, because raft scans all unapplied entries for configuration changes.
 func (c *core) campaign() {
 	b := c.rn.BasicStatus()
 	if self := c.peers.find(c.cfg.ID); self == nil || !self.voter || c.stateless {
@@ -228,9 +229,9 @@ func (c *core) receiveHeartbeatResp(m *raftpb.Message) {
 }
 
 // connect transfers the group to a voter that is connected to more nodes than this node, and
-// reports whether such a voter exists. Without this, a voter that is disconnected only from this
-// node would have no leader, because the others still hear this node and start no election. Each
-// transfer goes to a voter with more connections, so the group cannot move back and forth.
+// reports whether such a voter exists. This helps a voter that has lost only its link to this
+// leader: it cannot start an election, because the others still hear from the leader. Each transfer
+// goes to a voter with more connections, so the group cannot move back and forth.
 func (c *core) connect() bool {
 	l := &c.lead
 	to, most := uint64(0), *c.links.count
@@ -252,9 +253,9 @@ func (c *core) connect() bool {
 	return true
 }
 
-// spread transfers the group to its preferred voter once that voter has been available, up to date
-// and at least as well connected as this node for spreadTicks. After a failed transfer, spread
-// waits ten times as long.
+// spread transfers the group to its preferred voter once that voter has been ready for spreadTicks.
+// Ready means available, up to date, with disk space, and at least as well connected as this node.
+// If the transfer fails, spread waits ten times as long before the next attempt.
 func (c *core) spread() {
 	l := &c.lead
 	to := &c.peers[0]
@@ -270,7 +271,8 @@ func (c *core) spread() {
 }
 
 // caughtUp reports whether a member has everything that was committed a tick ago, and has applied
-// most of it. In a busy group, the newest entries are always in flight.
+// most of it. Requiring the newest entries would never succeed in a busy group, where they are
+// always in flight.
 func (c *core) caughtUp(id uint64) bool {
 	p := c.peers.find(id)
 	if p == nil || p.applied+maxLag < c.lead.commit {

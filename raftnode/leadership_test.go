@@ -150,8 +150,8 @@ func TestTransferAll(t *testing.T) {
 		l.propose(g, fmt.Sprint("after", g))
 		c.untilDone(fmt.Sprint("after", g))
 	}
-	// The others try to transfer groups back to their preferred voter, which does not keep
-	// them.
+	// The draining node is still the preferred voter of some groups. If the others hand those back,
+	// it must pass them on again.
 	n.drained = false
 	c.run(5 * time.Second)
 	if n.host.Leads() != 0 {
@@ -169,8 +169,8 @@ func TestSingleNodeIsDrainedAtOnce(t *testing.T) {
 	}
 }
 
-// When all nodes stop at the same time, each finishes as soon as the remaining ones could not
-// elect a leader.
+// When all nodes drain at the same time, none waits forever: a node may exit as soon as the
+// remaining nodes are too few to elect a leader.
 func TestAllNodesDrainTogether(t *testing.T) {
 	var worst time.Duration
 	for seed := range uint64(60) {
@@ -246,8 +246,8 @@ func TestHangingDisk(t *testing.T) {
 	}
 }
 
-// If two voters cannot reach each other, a voter that reaches both becomes and remains leader.
-// With five voters and two broken links it is the one without a broken link.
+// If two voters cannot reach each other, a voter that reaches both becomes and remains leader. With
+// five voters and two broken links, the only voter that still reaches all others leads.
 func TestTheBestConnectedVoterLeads(t *testing.T) {
 	for _, o := range []struct {
 		nodes int
@@ -285,7 +285,8 @@ func TestTheBestConnectedVoterLeads(t *testing.T) {
 	}
 }
 
-// All voters lose their connection to the failed voter, so none of them would be a better leader.
+// When a follower fails, every other voter loses one connection. None is better connected than the
+// leader, so the leadership stays where it is.
 func TestFailedVoterCausesNoElection(t *testing.T) {
 	c := newCluster(t, options{nodes: 3, seed: 1})
 	c.untilLeader(0)

@@ -176,9 +176,9 @@ func (c *core) want(voters []uint64) {
 	c.members.change, c.idle = &raftpb.ConfChangeV2{Changes: changes}, false
 }
 
-// quiet reports whether raft has applied all entries of its log. Raft leaves a joint configuration
-// automatically when it applies an entry, but not during a leadership transfer. So if a quiet group
-// is still in a joint configuration, the leader must propose to leave it.
+// quiet reports whether raft has applied all entries of its log. Raft normally leaves a joint
+// configuration by itself when it applies an entry, but skips this during a leadership transfer. A
+// quiet group has no further entry to trigger it, so the leader must propose the change itself.
 func (c *core) quiet(b raft.BasicStatus) bool {
 	last, err := c.log.LastIndex()
 	return err == nil && b.Applied == last && !c.taken && !c.rn.HasReady()

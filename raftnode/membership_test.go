@@ -172,9 +172,9 @@ func (n *node) checkpoint() {
 	}
 }
 
-// onMajority reports whether an entry is on the disks of a majority of the voters, and of the
-// previous ones while these are replaced. For a replaced node, it uses the content of the folder at
-// the time it was erased.
+// onMajority reports whether an entry is on the disks of a majority of the voters. In a joint
+// configuration it must also be on a majority of the outgoing voters. A replaced node counts with
+// the entries that it had when it was erased.
 func (c *cluster) onMajority(g GroupID, e Entry, conf *ConfState) bool {
 	on, onOutgoing := 0, 0
 	for _, n := range c.every {
@@ -191,9 +191,10 @@ func (c *cluster) onMajority(g GroupID, e Entry, conf *ConfState) bool {
 	return on > len(conf.Voters)/2 && (len(conf.VotersOutgoing) == 0 || onOutgoing > len(conf.VotersOutgoing)/2)
 }
 
-// settled reports whether all groups consist of the newest ids of all nodes, and all disks have the
-// commit index of the last change. No further folder may be erased until then, because a node that
-// still sees a joint configuration needs a majority of the previous voters.
+// settled reports whether all replacements are complete: every group consists of the newest ids of
+// all nodes, and every disk records the last change as committed. Only then may the next folder be
+// erased, because a node that still sees a joint configuration needs a majority of the previous
+// voters.
 func (c *cluster) settled() bool {
 	wanted := normalized(&ConfState{Voters: c.wanted()})
 	for g := range GroupID(c.o.groups) {

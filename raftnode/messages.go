@@ -11,10 +11,10 @@ import (
 // Limits that no correct node reaches. Terms and indexes of messages are written to the log,
 // so an extreme value would block the group permanently.
 const (
-	// maxTermJump is the maximum difference between a message's term and this node's: one
-	// election per millisecond for 49 days while this node was down.
+	// maxTermJump is how far a message's term may be ahead of this node's. To get that far ahead, the
+	// others would need one election per millisecond for 49 days.
 	maxTermJump = 1 << 32
-	// maxTerm leaves room for further terms.
+	// maxTerm is low enough that later elections cannot overflow the term.
 	maxTerm = 1 << 62
 	// MaxIndex is greater than any real log index. Reaching it would take a million entries per
 	// second for two thousand years.
@@ -164,7 +164,7 @@ func (c *core) send(out *Output, m *raftpb.Message) {
 	switch m.GetType() {
 	case raftpb.MsgVote, raftpb.MsgPreVote:
 		if c.stateless || m.GetIndex() < c.cfg.Committed(c.group) {
-			return // raft's election timeout also starts campaigns; see Config.Committed
+			return // this node must not lead, but raft's own election timeout made it campaign
 		}
 	case raftpb.MsgApp:
 		if p != nil && p.delay(m) {

@@ -25,7 +25,7 @@ func (l pacedLog) Entries(lo, hi, maxSize uint64) ([]*raftpb.Entry, error) {
 		return l.storage.Entries(lo, hi, maxSize)
 	}
 	if *l.left <= 0 {
-		return nil, raft.ErrCompacted // raft then asks for a snapshot, and there is none
+		return nil, raft.ErrCompacted // raft tries a snapshot instead, gets none, and sends nothing
 	}
 	ents, err := l.storage.Entries(lo, hi, min(maxSize, uint64(*l.left)))
 	for _, e := range ents {

@@ -93,8 +93,8 @@ func (p peers) markActive(id uint64) {
 	}
 }
 
-// maybeStale reports whether a message of this member may have been sent before the member
-// failed, because its connection has just closed.
+// maybeStale reports whether the member's connection has just closed. A message from it that
+// arrives now may have been sent before it failed, so it does not prove that the member is alive.
 func (p peers) maybeStale(id uint64) bool {
 	m := p.find(id)
 	return m != nil && m.gone && m.heard < rankTicks

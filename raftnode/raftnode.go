@@ -112,8 +112,8 @@ var ErrLost = errors.New("entries are lost")
 // committed on this node. This node may hold the last copy of those entries.
 var ErrOthersLost = fmt.Errorf("%w on a majority of the nodes", ErrLost)
 
-// ErrElected means that this node was elected although it lacks committed entries: another
-// node has lost entries that it had acknowledged, and voted for it. This node must restart.
+// ErrElected means that this node was elected although it lacks committed entries. That happens if
+// it got the vote of a node that had lost acknowledged entries. This node must restart.
 var ErrElected = errors.New("this node was elected, but lacks committed entries")
 
 // MaxEntryBytes is the maximum size of an entry's data. It leaves room for the headers of a
@@ -152,8 +152,9 @@ type Config struct {
 	// index, the commit index is raised. If it is beyond the end of the log, entries are missing and
 	// New fails.
 	Applied func(GroupID) uint64
-	// Stateless reports that the state at the index Applied is lost. The group then votes and stores
-	// entries, but delivers none and does not campaign. Default: false.
+	// Stateless reports whether this node has lost a group's applied state. If so, the node still
+	// votes and stores the group's entries, but it neither applies them nor campaigns. Default:
+	// false.
 	Stateless func(GroupID) bool
 	// Incarnation must be unique for each start of the node, and not 0. It makes the contexts
 	// of reads unique across restarts.
@@ -165,8 +166,8 @@ type Config struct {
 	// Damaged is called when a follower needs an entry that is damaged in this node's log. Default:
 	// nothing.
 	Damaged func(error)
-	// Full reports whether this node's disk is full. The node then leads only groups in which no
-	// up-to-date voter has space. Default: false.
+	// Full reports whether this node's disk is full. A full node hands each group it leads to an
+	// up-to-date voter with space, if there is one. Default: false.
 	Full func() bool
 	// Logger receives raft's own log messages. Default: none. The Host does not log.
 	Logger *slog.Logger
@@ -181,7 +182,10 @@ type Config struct {
 
 	// Only tests set the following fields.
 
-	spreadTicks         int    // time for which a preferred voter must be ready to lead; default: 3 x ElectionTicks
+	// spreadTicks is how long the preferred voter must have been ready before leadership moves to
+	// it. Default: 3 x ElectionTicks.
+	spreadTicks int
+
 	maxMessageBytes     uint64 // entries in one message or Ready, except for a single larger one; default: 1 MiB
 	maxInflightBytes    uint64 // unacknowledged entries of one group to one follower; default: 4 MiB
 	maxUncommittedBytes uint64 // a leader's uncommitted proposals; default: 64 MiB
@@ -255,12 +259,13 @@ type Output struct {
 	States []State
 	// Stopped are the groups for which Host.Stop is complete.
 	Stopped []GroupID
-	// Held is set if messages that carry only a new commit index are being delayed, because a message
-	// with entries often follows and makes them unnecessary. Call Release after 1 ms, so that no
-	// message is delayed by more than 2 ms. The next Tick sends all of them in any case.
+	// Held is set if the Host is delaying messages that carry only a new commit index; a message with
+	// entries often follows and makes them unnecessary. Call Release 1 ms later. A delayed message is
+	// sent by the second Release at the latest, so it waits at most 2 ms. The next Tick sends all of
+	// them in any case.
 	Held bool
-	// Drained is set when TransferAll is complete: this node no longer leads any group in which the
-	// other available voters could elect a leader.
+	// Drained is set when TransferAll is complete: this node has handed over all its groups, except
+	// those whose other voters are too few to elect a leader.
 	Drained bool
 }
 
@@ -274,9 +279,11 @@ type GroupStatus struct {
 	Applied uint64 // last applied index
 	Last    uint64 // last index in this node's log
 	Synced  uint64 // on the leader: last index known to be on its own disk
-	// Released is the index up to which this node no longer needs the log, except to serve followers.
+	// Released is the last index that this node has finished with. It needs the entries up to there
+	// only to send them to followers.
 	Released uint64
-	// NeedsSnapshot is 0 unless this replica can only continue with a snapshot at this index or above.
+	// NeedsSnapshot is set if this replica needs a snapshot to continue. It is the lowest index that
+	// the snapshot may have.
 	NeedsSnapshot uint64
 	// NoSpace is set if the leader reports that fewer than a majority of the voters are available and
 	// have disk space. The group's Proposer should return only small entries.

@@ -9,8 +9,8 @@ import (
 	"github.com/wiber/wiber/member/sim/planted"
 )
 
-// maxReads limits a group's pending reads from this node, and those from each other member. Callers
-// need only one at a time, because concurrent reads can share a read index.
+// maxReads limits a group's pending reads per member, including this node. Callers need only one at
+// a time, because concurrent reads can share a read index.
 const maxReads = 64
 
 // readQueue has the pending read index requests.
@@ -30,11 +30,11 @@ type askedRead struct {
 
 // readIndex passes a request to raft, or parks it until raft can answer correctly.
 //
-// Raft's own queue for early requests has no limit and outlives the term. With a single voter raft
-// does not wait at all: it returns the commit index of the log, which after a crash may be below
-// acknowledged entries. So a leader passes requests to raft only after the empty entry of its term
-// is committed (with a single voter: applied). That entry follows every entry that was acknowledged
-// in earlier terms.
+// Raft cannot be trusted with requests that reach a new leader too early. Its queue for them is
+// unbounded and survives a change of term. With a single voter it does not queue them at all, but
+// returns the log's commit index, which after a crash may be below acknowledged entries. So a
+// leader parks requests until the empty entry that starts its term is committed (with a single
+// voter: applied). That entry comes after every entry acknowledged in earlier terms.
 func (c *core) readIndex(out *Output, ctx uint64) {
 	s := c.current()
 	switch {

@@ -55,8 +55,8 @@ func TestReplacementIsCompleted(t *testing.T) {
 	}
 }
 
-// disturbReplacement replaces node 3 and calls disturb at one step. It returns false if there are
-// fewer steps.
+// disturbReplacement replaces node 3 and calls disturb at one step. It returns false if the
+// replacement completed before reaching that step.
 func disturbReplacement(t *testing.T, step int, disturb func(*cluster, *node)) bool {
 	c := newCluster(t, options{nodes: 3, seed: uint64(step), wal: step%2 == 1})
 	c.untilLeader(0).propose(0, "before")
@@ -86,8 +86,8 @@ func disturbReplacement(t *testing.T, step int, disturb func(*cluster, *node)) b
 }
 
 // All nodes are replaced one after the other, until no member of the initial configuration is left.
-// Later replacements still start with that configuration, so at first their leader is not a known
-// member.
+// Every new node still starts from that configuration, so the later ones must follow a leader that
+// they do not know as a member yet.
 func TestAllNodesAreReplaced(t *testing.T) {
 	c := newCluster(t, options{nodes: 3, groups: 2, seed: 3})
 	for round := range uint64(2) {
@@ -107,8 +107,8 @@ func TestAllNodesAreReplaced(t *testing.T) {
 	}
 }
 
-// The process of the previous folder continues to run, and leads a group. It transfers the group,
-// and does not disturb the others after it was removed.
+// A node is replaced while its old process is still running and leads a group. The old process
+// hands the group over, and causes no elections after it has been removed.
 func TestRemovedReplicaDoesNotDisturb(t *testing.T) {
 	c := newCluster(t, options{nodes: 3, groups: 3, seed: 4})
 	for g := range GroupID(3) {
@@ -155,8 +155,8 @@ func TestLearnerDoesNotCampaign(t *testing.T) {
 	c.untilSettled()
 }
 
-// While a leader transfers its group, raft does not leave a joint configuration. If the transfer
-// fails and there are no further entries, the leader leaves it later.
+// Raft stays in a joint configuration during a leadership transfer. If the transfer fails, the
+// leader must still leave that configuration, even if no further entries are proposed.
 func TestJointConfigurationIsLeftAfterAFailedTransfer(t *testing.T) {
 	c := newCluster(t, options{nodes: 5, seed: 6})
 	l := c.untilLeader(0)

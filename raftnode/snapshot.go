@@ -32,8 +32,10 @@ func (c *core) announceBase(out *Output) {
 	})
 }
 
-// receiveBase processes a MsgSnap, and returns it as an empty MsgApp. If this node has the entry, or
-// a later snapshot, raft's response makes the leader continue from there.
+// receiveBase handles a MsgSnap, which names the last entry that the leader has compacted. If this
+// node lacks that entry, it records that it needs a snapshot. The message is returned as an empty
+// MsgApp for raft: once this node has the entry or a later snapshot, raft acknowledges it, and the
+// leader resumes replication from there.
 func (c *core) receiveBase(m *raftpb.Message) *raftpb.Message {
 	if term, err := c.log.Term(m.GetIndex()); m.GetTerm() >= c.rn.BasicStatus().GetTerm() && (err != nil || term != m.GetLogTerm()) {
 		c.needs = m.GetIndex()

@@ -54,8 +54,8 @@ func (c *core) lacksSpace() bool {
 	return full > 0 && free <= len(voters)/2
 }
 
-// yielding reports whether a leader must not propose, because its disk is full and the group can
-// continue with another leader.
+// yielding reports whether this leader has stopped proposing in order to hand the group over: its
+// own disk is full, but a majority of the voters has space.
 func (c *core) yielding() bool { return !c.noSpace && c.cfg.Full() }
 
 // yield transfers the group to a voter that has space and is up to date, if there is one.

@@ -138,8 +138,8 @@ func TestFollowerDetectsThatItsLeaderLostEntries(t *testing.T) {
 	}
 }
 
-// A leader that lacks committed entries is stopped by the response of a follower that has
-// them. It has lost nothing itself, and may restart.
+// A leader that lacks committed entries stops when a follower acknowledges them. The error is
+// ErrElected rather than ErrLost: the leader has lost nothing itself, so it may restart.
 func TestLeaderWithoutCommittedEntriesStops(t *testing.T) {
 	c := newCluster(t, options{nodes: 3, seed: 5})
 	leader := c.untilLeader(0)
@@ -150,9 +150,8 @@ func TestLeaderWithoutCommittedEntriesStops(t *testing.T) {
 	}
 }
 
-// Two of three nodes lack entries that the third one has committed, and one of the two knows this.
-// That node does not campaign and does not vote, so no leader is elected while the third node is
-// down.
+// The leader crashes, and one of the two followers is told that both lack a committed entry. That
+// follower neither campaigns nor votes for the other, so no leader is elected.
 func TestNoLeaderWithoutCommittedEntries(t *testing.T) {
 	reported := map[uint64]uint64{} // Config.Committed by node
 	c := newCluster(t, options{nodes: 3, seed: 7, change: func(o *Config) {

@@ -30,9 +30,9 @@ type Hello struct {
 
 // Known is what a node knows about another one.
 type Known struct {
-	// ID is the newest known raft id of the other node. If that node's actual id is newer, the other
-	// fields describe its previous folder. If its actual id is older, its folder has been replaced.
-	// Default: the id with which it is connected.
+	// ID is the other node's raft id, as far as this node knows. The other node compares it with its
+	// own id. If ID is lower, the fields below describe its previous folder. If ID is higher, its
+	// folder has been replaced by a newer one. Default: the id with which it is connected.
 	ID uint64
 	// Start is the newest incarnation in which the other node took part in the cluster; 0 if unknown.
 	Start uint64

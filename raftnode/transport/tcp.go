@@ -372,7 +372,7 @@ func (t *TCP) ended(c *peerConn) {
 	}
 	delete(p.conns, c)
 	if len(p.conns) == 0 {
-		p.last = process{} // do not compare the next connection with this process
+		p.last = process{} // the next connection may have any incarnation
 	}
 	accepted := false
 	for other := range p.conns {

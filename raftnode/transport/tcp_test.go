@@ -191,8 +191,8 @@ func TestNodeOfARaftID(t *testing.T) {
 	}
 }
 
-// The folder of node 2 is replaced while node 1 runs. Node 1 connects to it as before, although the
-// new folder counts its starts from 1, and drops messages for the earlier one.
+// The folder of node 2 is replaced while node 1 runs. Node 1 accepts the new process although its
+// incarnation starts again at 1, and drops messages addressed to the old raft id.
 func TestPeerWithANewFolder(t *testing.T) {
 	la, lb := listen(t, "127.0.0.1"), listen(t, "127.0.0.1")
 	peers := map[uint64]string{1: la.Addr().String(), 2: lb.Addr().String()}
@@ -219,8 +219,8 @@ func TestPeerWithANewFolder(t *testing.T) {
 	}
 }
 
-// Both nodes notice that the folder of node 2 was replaced, whichever of them dials, and send
-// nothing.
+// Node 2 runs on a folder that has since been replaced. Whichever node dials, the connection is
+// refused, and node 2 learns the newer id.
 func TestReplacedFolderIsRefused(t *testing.T) {
 	for _, dials := range []uint64{1, 2} {
 		la, lb := listen(t, "127.0.0.1"), listen(t, "127.0.0.1")
@@ -294,7 +294,7 @@ func TestOutageLogsOneWarning(t *testing.T) {
 	if line := await(t, lines, "a warning"); !strings.Contains(line, `level=WARN msg="peer not connected" peer=n2 addr=`+addr+` err="connection refused"`) {
 		t.Fatal(line)
 	}
-	start(t, listenNow(), TCPOptions{ID: 2, Peers: peers}) // after any number of dials
+	start(t, listenNow(), TCPOptions{ID: 2, Peers: peers}) // the failed dials until now must log nothing more
 	a.expect(t, "up 2")
 	if line := await(t, lines, "the connection"); !strings.Contains(line, `level=INFO msg="peer connected" peer=n2`) {
 		t.Fatal(line)
@@ -395,8 +395,8 @@ func TestHelloIsExchanged(t *testing.T) {
 	}
 }
 
-// A node that can be reached by its peer, but cannot connect to it, is notified by OnUp but
-// not by OnLink.
+// Node 2 can connect to node 1, but not the other way round. Node 1 gets OnUp, but only node 2 gets
+// OnLink.
 func TestLinkInOneDirection(t *testing.T) {
 	lna, lnb := listen(t, "127.0.0.1"), listen(t, "127.0.0.1")
 	links := make(chan string, 10)
@@ -481,7 +481,7 @@ func TestBlockedPeer(t *testing.T) {
 		t.Errorf("%d bytes are queued", n)
 	}
 	a.links[2].queue.mu.Unlock()
-	for len(a.statec) == 0 { // after filling the kernel's buffers of some megabytes
+	for len(a.statec) == 0 { // fill the kernel's buffers (several megabytes) until a write blocks
 		a.Send(2, Message{Kind: KindRequests, Body: body})
 	}
 	a.expect(t, "down 2") // after the write timeout

@@ -83,9 +83,9 @@ type File interface {
 	// Truncate changes the file's length; added bytes are zero.
 	Truncate(size int64) error
 	// Zero fills the file with size zero bytes, syncs them, and removes them from the page cache.
-	// Later writes in this range do not change metadata, so Sync costs one device write. Evicting the
-	// pages keeps a small write from dirtying a large folio, which would be counted as a megabyte of
-	// I/O.
+	// Later writes in this range do not change metadata, so Sync costs one device write. The pages
+	// are evicted because the kernel caches large writes in large units (folios), and counts a small
+	// write to one of them as a megabyte of I/O.
 	Zero(size int64) error
 	// Allocate extends the file with zeros to size, and reserves the disk space. It does not sync,
 	// and writes zeros only if the file system cannot preallocate.
@@ -140,7 +140,7 @@ func WriteFile(fsys FS, name string, data []byte) error {
 		return err
 	}
 	if err = fsys.SyncDir(path.Dir(name)); errors.Is(err, syscall.ENOSPC) {
-		return errors.New(err.Error()) // not wrapped, because the outcome is unknown
+		return errors.New(err.Error()) // hide ENOSPC, which would promise that the file is unchanged
 	}
 	return err
 }

@@ -61,8 +61,8 @@ func (w *WAL) SegmentBytes() int64 { return w.o.SegmentBytes }
 
 // Stored describes which of a group's batches can be found through index files.
 type Stored struct {
-	// The index files list all batches up to the entry Through, except those that had expired or been
-	// deleted when the entry AsOf was applied.
+	// The index files cover the group's entries up to the index Through. They may omit batches that
+	// had already expired or been deleted at the applied index AsOf.
 	Through uint64 `json:"through"`
 	AsOf    uint64 `json:"asOf"`
 }
@@ -141,7 +141,7 @@ func (w *WAL) planLocked(c Change) (n int, archive, freed []*segment) {
 			lost := *seg
 			lost.lost = &CorruptError{w.path(indexName(seg.number)), 0, errors.New("the file is damaged or missing")}
 			lost.ranges = w.rangesLocked(seg)
-			for _, r := range seg.ranges { // from before a snapshot
+			for _, r := range seg.ranges { // add entries that a snapshot removed from the raft log
 				lost.include(r)
 			}
 			archive = append(archive, &lost)
@@ -214,8 +214,8 @@ func (w *WAL) release(seg *segment, damaged []string) error {
 	return nil
 }
 
-// keepForReuse reports whether a freed file is kept as a future spare. Retention frees up to a
-// sixteenth of a topic at once, so a larger log keeps more of them.
+// keepForReuse reports whether a freed file is kept as a future spare. Retention can free a
+// sixteenth of a topic at once, so the number of kept files grows with the log.
 func (w *WAL) keepForReuse(name string) bool {
 	size, err := w.fs.Size(w.path(name))
 	if _, ok := parseName(name, segmentSuffix); !ok || err != nil || size != w.o.SegmentBytes {

@@ -74,7 +74,8 @@ func TestFreedSegmentEndsTheRaftLogAndOlderOnesStay(t *testing.T) {
 	}
 }
 
-// The old frames in a reused file are neither entries nor a torn write.
+// A reused file still contains its old frames. Recovery must not mistake them for entries or for a
+// torn write.
 func TestFreedFileIsReusedWithoutZeros(t *testing.T) {
 	m := vfstest.NewMem(seeded(1))
 	disk := vfstest.NewFault(m)
@@ -90,7 +91,8 @@ func TestFreedFileIsReusedWithoutZeros(t *testing.T) {
 	}
 }
 
-// When all earlier segments are freed, the first frame has the only copy of terms and votes.
+// Once all earlier segments are freed, the first frame holds the only copy of the terms and votes.
+// If it is damaged, Open must fail instead of dropping it as a torn write.
 func TestDamagedHardStatesAfterFreeingAreNoTornWrite(t *testing.T) {
 	m := vfstest.NewMem(seeded(1))
 	mustAppend(t, mustOpen(t, small(m, 1)), Record{Group: 1, HardState: hard(7, 2, 1), Entries: run(1, 1, 1, 1, 10)})
@@ -151,7 +153,8 @@ func TestLookupsInOverlappingSegments(t *testing.T) {
 	}
 }
 
-// The old entries extend beyond the snapshot, but were never committed.
+// A snapshot at index 5 discards all entries of group 1, including the uncommitted ones up to 9.
+// Group 2 keeps its entries.
 func TestSnapshotReplacesTheEntriesOfOneGroup(t *testing.T) {
 	m := vfstest.NewMem(seeded(1))
 	w := mustOpen(t, small(m, 1))
@@ -186,7 +189,8 @@ func TestSnapshotReplacesTheEntriesOfOneGroup(t *testing.T) {
 	}
 }
 
-// The first frame of a segment has the hard states from before the segment was created.
+// A snapshot is restored while a new segment is being created. The segment's first frame has the
+// earlier hard state, which must not lower the commit index again.
 func TestSnapshotDuringARollKeepsItsCommitIndex(t *testing.T) {
 	w := mustOpen(t, small(vfstest.NewMem(seeded(1)), 1))
 	mustAppend(t, w, Record{Group: 2, HardState: hard(1, 0, 1), Entries: run(2, 1, 1, 1, 10)})

@@ -48,7 +48,7 @@ func BenchmarkEncode(b *testing.B) {
 			b.ReportAllocs()
 			index := uint64(0)
 			for b.Loop() {
-				index = index%1000 + 1 // stays in the segment
+				index = index%1000 + 1 // reuse indexes and the write offset, so that the segment never fills up
 				w.off = headerBytes
 				if err := w.Append([]Record{{Group: 1, Entries: []*raftpb.Entry{entry(1, index, data)}}}); err != nil {
 					b.Fatal(err)

@@ -99,8 +99,8 @@ func (s *segment) check(f io.ReaderAt, from, n int64) (int64, error) {
 		}
 		from, n = headerBytes, n-headerBytes
 	}
-	// The checksum of a frame covers the segment's life and the offset. So a valid frame is the one
-	// that was written there, and its number does not have to be compared.
+	// The checksum of a frame covers the segment's life and the offset. A frame with a valid checksum
+	// is therefore in the right place, and its number need not be checked.
 	fr := &frames{r: f, life: s.life, size: s.end, ahead: int(min(max(n, blockBytes), windowBytes))}
 	for off, end := from, from+n; ; {
 		if off >= min(end, s.end) {

@@ -301,7 +301,7 @@ type frames struct {
 	off    int64  // of the next frame
 	number uint64 // of the next frame
 	synced int64  // the largest synced-through seen
-	traces bool   // set if behind found the segment's life, which indicates the remains of a frame
+	traces bool   // the method behind found the remains of a frame of this life
 
 	buf    []byte // a window of the file
 	bufOff int64

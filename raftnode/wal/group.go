@@ -67,7 +67,8 @@ func (s span) part(lo, hi uint64) span {
 // apply updates the group with one record of a frame. Both Append and recovery use it.
 func (g *Group) apply(seg *segment, r record) error {
 	if r.kind == kindState {
-		// The first frame of a segment may have been encoded before a Restore.
+		// Keep the commit index at or above base. The hard states that begin a segment may have been
+		// encoded just before a Restore raised it.
 		g.hs = committed(&raftpb.HardState{Term: &r.term, Vote: &r.vote, Commit: &r.commit}, g.base)
 		return nil
 	}

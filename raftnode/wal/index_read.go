@@ -93,8 +93,8 @@ func (w *WAL) loadIndex(seg *segment) error {
 	return nil
 }
 
-// load adds a span of an index file. last was the group's last entry at the end of the segment. It
-// returns the term runs that remain for later spans.
+// load adds a span from an index file to the group. last is the group's last index at the time the
+// segment was sealed. load consumes the span's term runs from terms, and returns the rest.
 func (g *Group) load(sp span, last uint64, terms []termRun) ([]termRun, error) {
 	if sp.n > 0 {
 		if sp.first == 0 || sp.first > g.last+1 || sp.end() <= sp.first {

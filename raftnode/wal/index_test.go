@@ -254,7 +254,8 @@ func TestWriteIndexRefuses(t *testing.T) {
 	}
 }
 
-// A node that waits for the others may restart several times before it writes anything.
+// A log without any frames can be reopened repeatedly. This happens when a node restarts while it
+// is still waiting for the others.
 func TestEmptyLogCanBeReopened(t *testing.T) {
 	o := small(vfstest.NewMem(seeded(1)), 1)
 	mustOpen(t, o).Close()

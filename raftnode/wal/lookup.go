@@ -67,8 +67,9 @@ func (w *WAL) ScanBack(s Stream, until uint64, max int) ([]Located, error) {
 	return w.walk(s, until-1, max, true)
 }
 
-// walk implements Scan and ScanBack. It visits each index file at most once. It returns an error
-// only if it found no batch; otherwise the caller's next lookup hits the error.
+// walk implements Scan and ScanBack. It visits each index file at most once. If an error occurs
+// after some batches were found, it returns them without the error, which the caller's next lookup
+// will run into.
 func (w *WAL) walk(s Stream, offset uint64, max int, back bool) ([]Located, error) {
 	k := walker{offset: offset, max: max, back: back}
 	var waiting []part // parts that do not contain the current offset, but may be needed later
@@ -124,7 +125,7 @@ func (k *walker) take(p part) error {
 // FindTime returns the first batch of a stream with TS >= ts.
 func (w *WAL) FindTime(s Stream, ts uint64) (StreamRecord, Pos, bool, error) {
 	var best Located
-	older := uint64(0) // all messages below this offset are older
+	older := uint64(0) // all messages below this offset are older than ts
 	err := w.parts(s, func(p part) (bool, error) {
 		i, err := p.seek(func(r StreamRecord) bool { return r.TS >= ts })
 		var before, l Located
@@ -194,8 +195,8 @@ func (w *WAL) Usage(number uint64, fn func(Usage)) error {
 }
 
 // Batches returns the live batches of a range of entries, in any order and possibly more than once.
-// The function first returns the first live offset of a stream, or math.MaxUint64 if the stream
-// does not belong to the group.
+// The callback first must return a stream's first live offset, or math.MaxUint64 if the stream does
+// not belong to the group.
 func (w *WAL) Batches(r GroupRange, first func(Stream) uint64) (found []Located, err error) {
 	overlaps := func(o GroupRange) bool { return o.Group == r.Group && o.First <= r.Last && o.Last >= r.First }
 	for _, seg := range w.searched() {

@@ -33,7 +33,8 @@ type Options struct {
 	FS vfs.FS
 	// Dir is the folder of the log. Open creates it if it does not exist.
 	Dir string
-	// Rand is the source of the segments' lives; Append and Store both read it. Default: crypto/rand.
+	// Rand generates each segment's life, the random number that identifies its file. Append and
+	// Store both read it. Default: crypto/rand.
 	Rand io.Reader
 	// SegmentBytes is the size of the segments that PrepareSpare creates, except for the first ones
 	// after a start, which are smaller. Larger segments mean fewer checkpoints, but more entries to
@@ -105,7 +106,7 @@ type Recovery struct {
 	Indexed    int    // segments that were not scanned because they have an index file
 	Frames     uint64 // valid frames read
 	TornBytes  int64  // bytes after the end of the log that are not zero
-	TornFrames int    // valid frames after the end, which are lost because an earlier one is incomplete
+	TornFrames int    // valid frames that were dropped because they follow an incomplete one
 	Synced     Pos    // the largest synced-through: everything before it was durable
 	End        Pos    // the end of the log
 	Groups     []GroupRange

@@ -259,7 +259,7 @@ func (w *WAL) recover(dir listing) (header, error) {
 		prev.firstFrame = next
 	}
 	last := w.segments[len(w.segments)-1]
-	if (w.recovered.Indexed > 0 || w.first > 1) && !scanned && heads[len(heads)-1].firstFrame > 1 { // something was written
+	if (w.recovered.Indexed > 0 || w.first > 1) && !scanned && heads[len(heads)-1].firstFrame > 1 { // frames were written at some time
 		return prev, &CorruptError{w.path(segmentName(last.number)), headerBytes, errors.New("the hard states that a segment begins with are missing")}
 	}
 	w.recovered.End = Pos{last.number, last.end}

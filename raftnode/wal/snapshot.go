@@ -6,8 +6,8 @@ import (
 	"go.etcd.io/raft/v3/raftpb"
 )
 
-// Snapshot records that a group's entries were replaced by the state of another node after the
-// entry (Index, Term). The group's entries before At are no longer part of its log.
+// Snapshot records that a group was restored from another node's state as of the entry (Index,
+// Term). The group's entries stored before the position At are no longer part of its log.
 type Snapshot struct {
 	Group uint64 `json:"group"`
 	Index uint64 `json:"index"`
@@ -31,7 +31,7 @@ func (g *Group) Restore(s Snapshot) {
 	defer g.w.mu.Unlock()
 	g.reset(s.Index, s.Term)
 	g.hs, g.durable = committed(g.hs, s.Index), committed(g.durable, s.Index)
-	for _, seg := range g.w.segments { // those that were sealed since NewSnapshot
+	for _, seg := range g.w.segments { // correct the segments that were sealed since NewSnapshot
 		for i := range seg.lasts {
 			if seg.number >= s.At.Segment && seg.lasts[i].group == g.id {
 				seg.lasts[i].last = s.Index

@@ -8,8 +8,8 @@ import (
 	"github.com/wiber/wiber/raftnode/vfs/vfstest"
 )
 
-// If any step of creating a segment fails on a full disk, later appends work and survive a crash, even
-// those that would have fitted into the previous segment.
+// Creating a segment fails with ENOSPC, at each step in turn. Once there is space again, the next
+// append must succeed and survive a crash, even if it is small enough for the previous segment.
 func TestAppendContinuesAfterAFullDisk(t *testing.T) {
 	for _, spare := range []bool{false, true} {
 		for _, rule := range []vfstest.Rule{

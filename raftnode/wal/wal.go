@@ -197,9 +197,9 @@ func (w *WAL) write(b []byte, sync bool) (payload int64, err error) {
 	return at + frameHead, nil
 }
 
-// pad extends a frame with zeros to the end of its last block, unless earlier frames share that
-// block. The padding overwrites only unused bytes, and the kernel does not have to read a block
-// that is written in full.
+// pad extends a frame with zeros to the end of its last block, so that the kernel can write that
+// block without reading it first. The padding overwrites only unused bytes. A frame is not padded
+// if its last block also holds earlier frames.
 func (w *WAL) pad(b []byte, at int64) []byte {
 	end := at + int64(len(b))
 	full := min((end+blockBytes-1)/blockBytes*blockBytes, w.room)

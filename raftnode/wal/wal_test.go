@@ -413,7 +413,8 @@ func TestD3FailedWriteEndsTheLog(t *testing.T) {
 		w := mustOpen(t, small(f, 1))
 		mustAppend(t, w, Record{Group: 1, Entries: run(1, 1, 1, 3, 5)})
 		rule.Count = 1
-		// The active segment was created under a temporary name.
+		// Match any file: Fault knows the active segment only by the temporary name it was created
+		// with.
 		rule.Name = ""
 		f.Add(rule)
 		err := w.Append([]Record{{Group: 1, Entries: run(1, 1, 4, 4, 5)}})

@@ -65,7 +65,7 @@ type MemNode struct {
 	up          bool
 	met         map[*MemNode]bool   // incarnations with which greetings were exchanged
 	heard       map[*MemNode]bool   // incarnations from which a message has arrived
-	seen        map[uint64]uint64   // sender -> number of its latest message, to count reordered ones
+	latest      map[uint64]uint64   // sender -> number of its latest message, to count reordered ones
 	linked      map[uint64]*MemNode // peers for which the last call was OnUp
 }
 
@@ -78,7 +78,7 @@ func NewMem(o MemOptions) *Mem {
 // that were sent to its previous incarnation may arrive. After the network's delay, the node and
 // its peers check each other's greetings and call OnUp, before the first message arrives.
 func (n *Mem) Attach(id, incarnation uint64, r transport.Receiver) *MemNode {
-	e := &MemNode{net: n, id: id, incarnation: incarnation, recv: r.WithDefaults(), up: true, met: make(map[*MemNode]bool), heard: make(map[*MemNode]bool), seen: make(map[uint64]uint64), linked: make(map[uint64]*MemNode)}
+	e := &MemNode{net: n, id: id, incarnation: incarnation, recv: r.WithDefaults(), up: true, met: make(map[*MemNode]bool), heard: make(map[*MemNode]bool), latest: make(map[uint64]uint64), linked: make(map[uint64]*MemNode)}
 	i, found := slices.BinarySearchFunc(n.nodes, id, func(e *MemNode, id uint64) int {
 		switch {
 		case e.id < id:
@@ -102,8 +102,8 @@ func (n *Mem) Attach(id, incarnation uint64, r transport.Receiver) *MemNode {
 	return e
 }
 
-// Crash disconnects a node. Its peers call OnDown after the network's delay or, if they cannot
-// receive anything from it, after the limit for silent connections.
+// Crash disconnects a node. Its peers call OnDown after the network's delay. A peer that is cut off
+// from the node notices only after transport.Silence.
 func (n *Mem) Crash(id uint64) {
 	e := n.node(id)
 	if e == nil || !e.up {
@@ -311,10 +311,10 @@ func (n *Mem) deliver(sender *MemNode, to, seq uint64, p memPayload) {
 		n.stats.Refused++
 		return
 	}
-	if seq < e.seen[from] {
+	if seq < e.latest[from] {
 		n.stats.Overtaken++
 	}
-	e.seen[from] = max(e.seen[from], seq)
+	e.latest[from] = max(e.latest[from], seq)
 	n.stats.Delivered++
 	if !e.heard[sender] && sender != e {
 		e.heard[sender] = true

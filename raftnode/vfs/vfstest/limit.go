@@ -15,8 +15,9 @@ func (m *Mem) Bytes() (n int64) {
 	return n
 }
 
-// Limit makes writes fail with ENOSPC if a file would grow by more bytes than free returns. Free
-// then returns the same value. A nil function removes the limit.
+// Limit simulates a nearly full disk; the function free returns the bytes that are left. A write
+// that would grow a file by more fails with ENOSPC, and Fault.Free reports that number. A nil
+// function removes the limit.
 func (f *Fault) Limit(free func() int64) {
 	f.mu.Lock()
 	defer f.mu.Unlock()

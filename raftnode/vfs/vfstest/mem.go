@@ -52,15 +52,16 @@ type memNode struct {
 	data    []byte // what programs see
 	disk    []byte // what certainly remains after a power failure
 	changes []change
-	// stale is set after a failed sync has marked unwritten pages as clean. From then on, data
-	// differs from disk with the changes applied.
+	// stale is set after a failed sync has marked unwritten pages as clean. data then contains bytes
+	// that will never reach the disk, until Evict drops them.
 	stale bool
-	// shared is set if data and disk may be used by another node too. See unshare.
+	// shared is set if data and disk may share memory with each other or with another memNode. See
+	// unshare.
 	shared bool
 }
 
-// unshare must be called before data or disk are modified. Most files never change after a Crash, so
-// they are copied only here.
+// unshare must be called before data or disk are modified. Crash shares them instead of copying
+// them, because most files never change afterwards.
 func (n *memNode) unshare() {
 	if n.shared {
 		n.data, n.disk = slices.Clone(n.data), slices.Clone(n.disk)
@@ -284,8 +285,8 @@ func (n *memNode) sync() {
 	n.changes = nil
 }
 
-// stepLocked is called before each change. If the power fails during this one, half is true: the
-// caller carries out a part of it and returns the error.
+// stepLocked is called before each change. half is true if the power fails during this change. The
+// caller then carries out part of the change and returns the error.
 func (m *Mem) stepLocked() (half bool, err error) {
 	if m.off {
 		return false, ErrPowerOff
