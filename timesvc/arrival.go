@@ -30,8 +30,8 @@ func NewArrivals(clock Clock, socket syscall.RawConn) *Arrivals {
 	return a
 }
 
-// maxClockShift is how far the wall clock may move against the raw clock between two packets
-// before kernel timestamps are ignored.
+// maxClockShift is how much the difference between the wall clock and the raw clock may change from
+// one packet to the next. After a larger change, the packet's kernel timestamp is ignored.
 const maxClockShift = time.Microsecond
 
 // At returns the arrival time, on Clock.Raw, of the packet that was just read together with
@@ -66,7 +66,8 @@ type pair struct{ raw, wall, width time.Duration }
 
 func (p pair) ahead() time.Duration { return p.wall - p.raw }
 
-// pair reads both clocks. It tries three times; narrow is false if every attempt was interrupted.
+// pair reads both clocks as close together as possible, in up to three attempts. narrow reports
+// whether one attempt took at most 2 us.
 func (s *System) pair() (p pair, narrow bool) {
 	for range 3 {
 		first := readRaw()

@@ -12,25 +12,25 @@ import (
 type wander struct {
 	rng        *rand.Rand
 	most       float64
-	at, shows  float64 // shows is the clock's value at the true time given by at
+	at, value  float64 // a true time, and what the clock read then
 	rate, next float64 // it runs at rate until next
 }
 
 func newWander(rng *rand.Rand, start, most float64) *wander {
-	return &wander{rng: rng, most: most, shows: start, rate: 1}
+	return &wander{rng: rng, most: most, value: start, rate: 1}
 }
 
 // read returns the clock's time at the true time t, which must not decrease.
 func (w *wander) read(t float64) int64 {
 	for t >= w.next {
-		w.shows, w.at = w.shows+(w.next-w.at)*w.rate, w.next
+		w.value, w.at = w.value+(w.next-w.at)*w.rate, w.next
 		w.rate = 1 + (2*w.rng.Float64()-1)*w.most/1e6
 		if w.rng.IntN(3) == 0 { // often the maximum
 			w.rate = 1 + w.most/1e6*float64(1-2*w.rng.IntN(2))
 		}
 		w.next = w.at + w.rng.Float64()*30e9
 	}
-	return int64(w.shows + (t-w.at)*w.rate)
+	return int64(w.value + (t-w.at)*w.rate)
 }
 
 // link is a network connection with loss and random delays that differ by direction.
@@ -122,7 +122,7 @@ func TestReferenceWithinEps(t *testing.T) {
 		nodes := make([]*ensemble, n)
 		for i := range n {
 			spread := []float64{1e5, 2e8, 2e9}[rng.IntN(3)]
-			// 249.9: the drift between two of these clocks is less than 500 ppm.
+			// Each clock drifts by at most 249.9 ppm, so any two stay within RhoPPM of each other.
 			clocks[i] = newSteered(rng, year2026+(2*rng.Float64()-1)*spread, 249.9)
 			nodes[i] = newEnsemble(n, i, clocks[i].read(0))
 		}

@@ -31,8 +31,8 @@ const (
 	freshFor = int64(3 * time.Second)
 	maxEpsNS = MaxEps * 1000
 
-	// If the known clocks differ by more than agreeWithin, the first synchronisation waits up
-	// to settleFor for the remaining ones. A wrong first reference would be corrected only
+	// The first synchronisation waits up to settleFor for clocks that were not read yet, unless those
+	// already read agree to within agreeWithin. A wrong first reference could only be corrected
 	// slowly, by slewing.
 	agreeWithin = int64(2 * time.Millisecond)
 	settleFor   = int64(time.Second)
@@ -99,8 +99,8 @@ func (e *ensemble) offset(voter int, now int64) interval {
 	return e.peers[voter].offset(now)
 }
 
-// medianOffset returns the offset of the median clock at the time now. If a clock is more than
-// MaxEps ahead of it, only the lower bound of its offset is used.
+// medianOffset returns the offset of the median clock at the time now. A clock that is more than
+// MaxEps ahead of the median still counts as being ahead, but by an unknown amount.
 func (e *ensemble) medianOffset(now int64) interval {
 	clear(e.ahead)
 	i := e.order(now)
@@ -150,8 +150,9 @@ func median(v []int64) int64 {
 	return a + (b-a)/2
 }
 
-// advance updates the reference to the time now, which must not decrease. It returns the
-// difference to this node's clock and eps, in nanoseconds; eps is negative if unsynchronised.
+// advance updates the reference to the time now, which must not decrease. It returns corr, which is
+// the reference minus this node's clock, and eps, both in nanoseconds. eps is negative if the node
+// is unsynchronised.
 func (e *ensemble) advance(now int64) (corr, eps int64) {
 	now = max(now, e.at)
 	passed := now - e.at
@@ -231,7 +232,8 @@ func (e *ensemble) missing() bool {
 	return false
 }
 
-// distance returns the maximum difference between the median clock and a reference.
+// distance returns how far the reference could be from the median clock if its correction were
+// corr.
 func (e *ensemble) distance(corr int64) int64 { return max(e.within.hi-corr, corr-e.within.lo) }
 
 // fresh counts the usable clocks that were read recently, including this node's.
@@ -262,7 +264,8 @@ func (e *ensemble) peerState(v int) string {
 	return PeerOK
 }
 
-// contradicted reports whether a majority is missing only because clocks are distrusted.
+// contradicted reports whether the trusted clocks are too few for a majority, but would be enough
+// together with the distrusted ones.
 func (e *ensemble) contradicted() bool {
 	known, distrusted := 0, 0
 	for v := range e.peers {

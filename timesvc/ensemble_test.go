@@ -38,8 +38,8 @@ func TestReferenceIsTheMedian(t *testing.T) {
 		name   string
 		clocks []int64 // difference to the true time
 		self   int
-		want   int64 // expected error of the reference, or the constant no if unsynchronised
-		eps    int64 // maximum
+		want   int64 // expected reference minus true time; the constant no means unsynchronised
+		eps    int64 // the largest acceptable eps
 		why    string
 	}{
 		{"a single node", []int64{7}, 0, 7, 0, ""},
@@ -166,7 +166,7 @@ func TestOwnClockJumps(t *testing.T) {
 // slowly, and eps covers the difference.
 func TestReferenceIsSlewed(t *testing.T) {
 	e := asSeenBy(0, 0, 100*millisecond, 200*millisecond)
-	corr, _ := e.advance(e.at) // that of voter 1
+	corr, _ := e.advance(e.at) // voter 1 has the median clock
 	from := e.at
 	e.forget(1) // it was restarted with another clock
 	last := from + corr
@@ -189,9 +189,8 @@ func TestReferenceIsSlewed(t *testing.T) {
 	}
 }
 
-// If the clocks of a majority suddenly differ much from the reference, for example because
-// they were corrected and restarted, the node becomes unsynchronised before its reference
-// jumps.
+// A majority of the clocks is suddenly far from the reference, for example because those nodes
+// restarted with corrected clocks. The node must become unsynchronised before its reference jumps.
 func TestReferenceJumpsOnlyWhenUnsynchronised(t *testing.T) {
 	e := asSeenBy(0, 0, 1000, 2000)
 	e.advance(e.at)

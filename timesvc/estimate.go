@@ -42,10 +42,11 @@ type reading struct{ offset, half, at int64 }
 // the request for longer than the whole exchange took, which is impossible for clocks within
 // rho.
 //
-// Let q and a be the moments of T2 and T3 on this node's clock, and o the offset. T2 = q +
-// o(q) and T3 = a + o(a), so the mean of T2-T1 and T3-T4 is the mean of o(q) and o(a) with an
-// error of at most half the network delay (T4-T1)-(a-q). a-q differs from T3-T2 by at most
-// rho, and o changes by at most rho times the age. Together: delay/2 + rho(age + T4-T1).
+// The error bound is derived as follows. Let q and a be the times on this node's clock at which the
+// peer took T2 and T3, and o(t) the offset at time t. Then T2 = q + o(q) and T3 = a + o(a). So the
+// mean of T2-T1 and T3-T4 equals the mean of o(q) and o(a), give or take half the network delay
+// (T4-T1)-(a-q). Drift adds two errors: T3-T2 only approximates a-q, and the offset keeps changing
+// as the reading ages. The total is at most delay/2 + rho(age + T4-T1).
 func (x Exchange) reading() (r reading, ok bool) {
 	whole, held := x.T4-x.T1, x.T3-x.T2
 	delay := whole - held
@@ -96,8 +97,8 @@ type peerClock struct {
 	best reading
 	have bool
 
-	// meet is the intersection of all readings at the time met. If it becomes empty, this
-	// clock or the peer's drifted by more than RhoPPM or jumped.
+	// meet is the range of offsets that is consistent with all readings, as of the time met. If it
+	// becomes empty, this clock or the peer's drifted by more than RhoPPM or jumped.
 	meet interval
 	met  int64
 
@@ -121,22 +122,22 @@ func (p *peerClock) add(x Exchange) (broke bool) {
 	p.last = r
 	p.fit.add(r)
 	now := max(r.at, p.met)
-	seen := interval{r.offset - r.bound(now), r.offset + r.bound(now)}
+	observed := interval{r.offset - r.bound(now), r.offset + r.bound(now)}
 	if p.have {
-		both := p.meet.grown(rho(now - p.met)).and(seen)
+		both := p.meet.grown(rho(now - p.met)).and(observed)
 		if both.empty() {
 			p.breaks(now)
 			p.best = r
-			p.meet, p.met = seen, now
+			p.meet, p.met = observed, now
 			return true
 		}
-		seen = both
+		observed = both
 	}
 	if !p.have || r.bound(now) <= p.best.bound(now) {
 		p.best = r
 	}
 	p.have = true
-	p.meet, p.met = seen, now
+	p.meet, p.met = observed, now
 	p.agreed++
 	if p.distrusted && now-p.broke >= trustAfter && p.agreed >= trustReadings {
 		p.distrusted = false
@@ -169,9 +170,9 @@ func (p *peerClock) estimate(now int64) int64 {
 // there are enough readings.
 func (p *peerClock) drift() (ppm float64, ok bool) { return p.fit.ppm, p.fit.ok }
 
-// fit estimates the drift of a clock as the median slope between all pairs of the best
-// readings of the last seconds (Theil–Sen), which tolerates outliers. It is only used for
-// display; no bound and no reference time depends on it.
+// fit estimates the drift of a clock. It keeps the best reading of each recent second, and takes
+// the median of the slopes between all pairs of them (Theil–Sen), which tolerates outliers. It is
+// only used for display; no bound and no reference time depends on it.
 type fit struct {
 	best []reading // the best reading of each second, oldest first
 	from int64     // start of the second that the last element of best covers

@@ -1,6 +1,7 @@
 package timesvc
 
-// The tests in package timesvc_test use timesvctest, which imports this package.
+// Exported for package timesvc_test. Its tests cannot be in this package, because they use
+// timesvctest, which imports it.
 const (
 	MaxUnanswered = maxUnanswered
 	NoKeyPause    = noKeyPause

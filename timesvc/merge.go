@@ -6,18 +6,18 @@ import (
 	"time"
 )
 
-// Merge orders the messages of several sources by timestamp, and those with equal timestamps
-// by the names and parts of their sources. Each source belongs to an origin, as a partition to
-// its shard. A message is released when every origin has closed its timestamp, which means
-// that no older message will follow, or when a waiting message has reached the maximum delay.
-// A message that arrives after a newer one was released is released at once and marked as
-// late.
+// Merge orders the messages of several sources (partitions) by timestamp. Ties are ordered by the
+// source's name and part. Each source belongs to an origin (its shard). An origin closes a
+// timestamp to promise that it will send no further message at or below it. The oldest message is
+// released when all origins have closed its timestamp, or when any waiting message has reached the
+// maximum delay. A message that arrives after a newer one was released is released at once and
+// marked as late.
 //
 // Merge tracks one message per source, called its head, and stores only its timestamp. The caller
 // offers the next message after the head was taken. Before calling Next, the caller must offer a
-// head for every source that has messages, because closed timestamps do not cover messages that
-// have arrived but were not offered. Merge is not safe for concurrent use, and reads no clock: the
-// caller passes times of one monotonic clock.
+// head for every source that has messages; otherwise Merge could release a newer message ahead of
+// them. Merge is not safe for concurrent use, and reads no clock: the caller passes times of one
+// monotonic clock.
 type Merge struct {
 	delay   time.Duration
 	byStamp mergeHeap // sources with a head, ordered by its timestamp
@@ -38,7 +38,7 @@ type MergeSource struct {
 	place   [2]int // index in byStamp and byAge; -1 without a head
 }
 
-// mergeOrigin closes timestamps for several sources: a shard for its partitions.
+// mergeOrigin is a shard. Its closed timestamp applies to all its sources.
 type mergeOrigin struct {
 	id      uint64
 	closed  uint64
@@ -138,7 +138,7 @@ func (m *Merge) Next(now time.Duration) (Released, bool) {
 	return r, true
 }
 
-// Until returns when the next message is released even if its timestamp is not closed. ok is
+// Until returns the time at which the longest-waiting message reaches the maximum delay. ok is
 // false if no message is waiting.
 func (m *Merge) Until() (time.Duration, bool) {
 	if m.byAge.Len() == 0 {

@@ -83,7 +83,8 @@ func TestMergeStory(t *testing.T) {
 	m.Offer(a, 305, 1001*ms)
 	takes(1201*ms, "a 305 forced")
 
-	// Shard 3 continues: a message older than those released is late and goes at once.
+	// Shard 3 resumes. Its message is older than those already released, so it is released at once
+	// and marked as late.
 	m.Offer(c, 250, 1300*ms)
 	takes(1300*ms, "c 250 late")
 	m.Offer(c, 400, 1301*ms)
@@ -150,11 +151,11 @@ func TestMergeAgainstModel(t *testing.T) {
 		m := NewMerge(delay)
 		w := &modelMerge{delay: delay, heads: map[*MergeSource]mergeHead{}, closed: map[uint64]uint64{}}
 		origins := 1 + rng.Uint64N(4)
-		silence := seed%3 == 0 // if false, timestamps are closed soon
+		silence := seed%3 == 0 // shards close timestamps rarely or never
 		clock := make([]uint64, origins)
 		type queued struct {
 			s           *MergeSource
-			held, queue []mergeHead // in transit; arrived
+			held, queue []mergeHead // messages in transit, and messages that have arrived
 		}
 		var all []*queued
 		for o := range origins {

@@ -38,8 +38,9 @@ type ReferenceOptions struct {
 // the voters' clocks, which it compares by probes.
 //
 // The node's own clock starts with the wall clock and advances with Clock.Raw. It is steered
-// towards the wall clock by at most SteerPPM, so it follows the corrections of a time daemon
-// but not steps. Before the first synchronisation this clock is the reference.
+// towards the wall clock by at most SteerPPM, so it follows a time daemon's gradual corrections but
+// does not jump when the wall clock is set. Before the first synchronisation this clock is the
+// reference.
 //
 // Reference has no goroutine and no socket: the caller sends the result of Request when
 // NextRequest is due, and passes received packets to Receive. It is safe for concurrent use.
@@ -251,9 +252,9 @@ func (r *Reference) Request(dst []byte) (to uint64, packet []byte, ok bool) {
 	return 0, dst, false
 }
 
-// nextTickLocked returns the next time at which the reference time is a multiple of every. So
-// a node sends the requests to all peers together, and synchronised nodes send at the same
-// moment, which saves wake-ups.
+// nextTickLocked returns the next time at which the reference time is a multiple of the interval
+// every. Aligning requests like this saves wake-ups: a node probes all its peers together, and
+// synchronised nodes probe at the same moment.
 func (r *Reference) nextTickLocked(now, every int64) int64 {
 	return now + every - (now+r.ens.corr)%every
 }
@@ -414,7 +415,8 @@ type PeerStatus struct {
 	Offset, Bound int64
 	Drift         float64 // against the reference, parts per million
 	DriftKnown    bool
-	// Reading is the maximum error of the best reading when it was taken, Age the time since.
+	// Reading is the maximum error that the best reading had when it was taken. Age is how long ago
+	// that was.
 	Reading, Age time.Duration
 	// Heard reports whether the peer has sent a probe. The fields below are its last report.
 	Heard         bool

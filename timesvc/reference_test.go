@@ -203,8 +203,8 @@ func TestExtremeIncarnationIsIgnored(t *testing.T) {
 	}
 }
 
-// A node ran on the wrong folder, which had start number 3. Its own folder has a lower start
-// number, and its probes are accepted once it is connected.
+// A node is started on the wrong folder (start number 3), and then on its own (start number 1). Its
+// probes look outdated, but are accepted once Connected reports the lower incarnation.
 func TestConnectedIncarnationIsAccepted(t *testing.T) {
 	b := newBench(t, timesvc.Skew{}, timesvc.Skew{}, timesvc.Skew{})
 	b.begin(2, 3<<32|5)
@@ -326,8 +326,8 @@ func TestNoProbesWithoutAKey(t *testing.T) {
 
 func abs(v int64) int64 { return max(v, -v) }
 
-// A wall clock that is set back and forth is not followed. A single step is followed by at
-// most 100 us a second.
+// The node's clock ignores a wall clock that keeps being set back and forth. After a single step,
+// it catches up by at most 100 us per second.
 func TestStepsAreFollowedSlowly(t *testing.T) {
 	v := timesvctest.NewVirtual(epoch)
 	c := v.Node(timesvc.Skew{})

@@ -27,8 +27,8 @@ type Stamper struct {
 }
 
 // Next returns a stamp greater than all earlier ones. Normally this is the reference time ref with
-// its eps. If ref has not passed the last stamp, it is one microsecond after that stamp, and eps
-// grows by the difference to ref.
+// its eps. If ref is not later than the previous stamp, Next uses that stamp plus one microsecond
+// instead, and adds the distance from ref to eps.
 func (s *Stamper) Next(ref, eps int64) Stamp {
 	ts := max(s.last+1, ref)
 	s.last = ts
@@ -78,9 +78,9 @@ func (l *Lamport) Now() uint64 { return l.n }
 const lamportAhead = 3600 * 1_000_000
 
 // LamportLimit returns the largest Lamport value to accept from a client at the reference time ref.
-// Clients send either a value that they have received (seen is the largest of these) or the time in
-// microseconds since 1970. Accepting larger values would permanently bring the shard's clock closer
-// to MaxLamport.
-func LamportLimit(ref int64, seen uint64) uint64 {
-	return min(max(uint64(max(ref, 0))+lamportAhead, seen), MaxLamport)
+// A correct client sends either a value that it has received, which is at most observed, or its
+// time in microseconds since 1970. Larger values are refused because the shard's clock never goes
+// back: they would push it towards MaxLamport for good.
+func LamportLimit(ref int64, observed uint64) uint64 {
+	return min(max(uint64(max(ref, 0))+lamportAhead, observed), MaxLamport)
 }

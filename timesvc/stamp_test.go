@@ -136,17 +136,17 @@ func BenchmarkStamperNext(b *testing.B) {
 func TestLamportLimit(t *testing.T) {
 	const now = 1_795_341_600_000_000
 	for _, c := range []struct {
-		ref  int64
-		seen uint64
-		want uint64
+		ref      int64
+		observed uint64
+		want     uint64
 	}{
 		{now, 5, now + 3_600_000_000},
-		{now, now + 7_200_000_000, now + 7_200_000_000}, // issued while the time was wrong
+		{now, now + 7_200_000_000, now + 7_200_000_000}, // a value issued while the clock was ahead stays valid
 		{0, now, now},
 		{-now, 5, 3_600_000_000},
 		{1 << 62, 5, MaxLamport},
 	} {
-		if got := LamportLimit(c.ref, c.seen); got != c.want {
+		if got := LamportLimit(c.ref, c.observed); got != c.want {
 			t.Errorf("%+v: %d", c, got)
 		}
 	}

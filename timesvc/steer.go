@@ -13,14 +13,14 @@ const (
 	steerOver  = 8                      // the rate is chosen to remove the difference in this many seconds
 
 	lookEvery = int64(50 * time.Millisecond) // minimum time between two readings of the wall clock
-	stepped   = int64(time.Millisecond)      // a change that exceeds rho by more than this counts as a step
+	stepped   = int64(time.Millisecond)      // a jump this much larger than drift can explain is a step
 	calm      = int64(10 * time.Second)      // minimum time after a step before the wall clock is followed
 )
 
-// steering corrects a node's clock towards its wall clock. The raw clock is stable but,
-// depending on the oscillator, wrong by up to about 2 s a day, and a time daemon corrects only
-// the wall clock. Steps of the wall clock are not followed at once, and not at all while they
-// keep occurring.
+// steering corrects a node's clock towards its wall clock. The raw clock is stable but, depending
+// on the oscillator, wrong by up to about 2 s a day, and a time daemon corrects only the wall
+// clock. After the wall clock jumps (a step), steering pauses until there has been no further step
+// for the time calm.
 //
 // It is not safe for concurrent use. Times are nanoseconds of the raw clock.
 type steering struct {

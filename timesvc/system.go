@@ -27,12 +27,12 @@ func NewSystem(skew Skew) *System {
 	return s
 }
 
-// awake returns the negative monotonic time. Its sum with readBoot grows only while the
-// machine is suspended.
+// awake returns the monotonic time since the start, negated. So readBoot() + awake() is the boot
+// clock minus the monotonic clock, which grows only while the machine is suspended.
 func (s *System) awake() time.Duration { return -time.Since(s.start) }
 
-// minSuspend is the shortest suspension that is detected. The kernel's clocks are less
-// accurate than that relative to each other.
+// minSuspend is the shortest suspension that is detected. A smaller difference between the kernel's
+// clocks may be noise.
 const minSuspend = 5 * time.Millisecond
 
 // Raw implements Clock.

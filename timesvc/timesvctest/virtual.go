@@ -32,7 +32,7 @@ func (v *Virtual) Node(skew timesvc.Skew) *VirtualClock {
 
 // VirtualClock is one node's clock, driven by a Virtual. It has no timers.
 type VirtualClock struct {
-	timesvc.Clock // nil
+	timesvc.Clock // always nil; embedded only to satisfy the interface
 
 	v    *Virtual
 	born time.Duration // true time of creation
