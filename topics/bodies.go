@@ -152,8 +152,8 @@ type Replace struct {
 }
 
 // NewReplace returns the request that replaces a node's folder. Result.Offset is the node's new
-// raft id, even if this replacement was already applied. The request is refused with Conflict if
-// the node is unknown, or if its uid is neither From nor To.
+// raft id. Repeating the request returns the same id. The request is refused with Conflict if the
+// node is unknown, or if its uid is neither From nor To.
 func NewReplace(p Replace) Request { return Request{Kind: KindReplace, Body: encode(&p)} }
 
 func (p *Replace) fields(x *coder) {
@@ -162,8 +162,8 @@ func (p *Replace) fields(x *coder) {
 	x.bytes(p.To[:])
 }
 
-// looseNameBytes is the longest topic name that a decoder accepts. It is above the real limit, so
-// that a name that is slightly too long yields BadTopic rather than Malformed.
+// looseNameBytes is the longest topic name that a decoder accepts. It is above the real limit, so a
+// slightly too long name gets the error BadTopic rather than Malformed.
 const looseNameBytes = 4096
 
 // TopicChange is the body of Create and Put.

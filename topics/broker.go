@@ -12,8 +12,12 @@ import (
 // not safe for concurrent use.
 type Broker struct {
 	machine
-	dedupIDs   uint64
-	seen       uint64 // highest catalogue index in the log; an older catalogue may still list dropped topics
+	dedupIDs uint64
+
+	// catalogueIndex is the highest catalogue index in any Configure or Drop of this shard's log. A
+	// copy of the catalogue that is behind it may still list topics that the shard has dropped.
+	catalogueIndex uint64
+
 	stored     uint64 // messages stored since the state was created or restored
 	bytes      uint64 // sum of Extent.Bytes over all partitions
 	removals   uint64 // see Removed
@@ -49,7 +53,8 @@ type partition struct {
 	Extent
 	dirty bool   // listed in Broker.dirty
 	round uint64 // the last round in which it was added to Broker.touched
-	// restored is the timestamp of the last record if all records came from a backup, otherwise 0.
+	// restored is the timestamp of the partition's last message, as long as all its messages came
+	// from a backup. Otherwise it is 0.
 	restored uint64
 }
 
@@ -82,7 +87,7 @@ func (b *Broker) Apply(e Entry) ([]Outcome, error) {
 // Bytes returns the size of the messages of all partitions in the log.
 func (b *Broker) Bytes() uint64 { return b.bytes }
 
-// remove records that messages of this size were removed.
+// remove records that messages with this total size were removed.
 func (b *Broker) remove(bytes uint64) {
 	b.bytes -= bytes
 	b.removals++
@@ -210,8 +215,8 @@ func (b *Broker) publish(e *Entry, c *Command, p *Publish, t topicState, r *Resu
 			}
 			return
 		}
-		// The id may already belong to an earlier message. That is not a duplicate: the earlier
-		// message's window had ended when this one was first published.
+		// A restored message is stored even if its id is known. The original cluster stored both
+		// messages, so the id must have been reused after its dedup window.
 		remember = remember && !known && b.ids.makeRoom(now, b.dedupIDs)
 	case known:
 		r.Duplicate = true
@@ -247,9 +252,9 @@ func (b *Broker) publish(e *Entry, c *Command, p *Publish, t topicState, r *Resu
 	b.hot.add(e, c, part, r)
 }
 
-// begin advances a partition that is being restored to offset, because the messages below offset
-// had expired during the backup. It returns NotNext and the next offset if the partition is already
-// past offset, or would lose messages that did not come from a backup.
+// begin drops a partition's messages and makes it continue at offset. A restore uses it to skip
+// messages that expired during the backup. begin returns NotNext and the next offset if the
+// partition is already past offset, or if it has messages that did not come from a backup.
 func (b *Broker) begin(s Stream, offset uint64) (code Code, next uint64) {
 	p := b.partition(s)
 	if offset > p.Next && offset <= maxRestoredOffset && (p.Next == 0 || p.restored != 0) {
@@ -264,8 +269,8 @@ func (b *Broker) begin(s Stream, offset uint64) (code Code, next uint64) {
 }
 
 // accept prepares a partition for a restored message. It returns false if the partition already has
-// a message at this offset, or if the message is out of order. The message must be older than now,
-// the command's timestamp, so that later messages get higher timestamps.
+// a message at this offset, or if the message is out of order. now is the command's timestamp. The
+// message must be older than that, so that later messages get higher timestamps.
 func (b *Broker) accept(s Stream, m *wire.Restored, now uint64, r *Result) bool {
 	start, next := b.Offsets(s)
 	empty, restored := next == 0, uint64(0)
@@ -331,11 +336,11 @@ func (b *Broker) configure(c *Command, r *Result) {
 	r.UID = f.UID
 	r.Offset = f.Generation
 	r.Count = f.Partitions
-	if f.Catalogue < b.seen && planted.Bug != planted.OlderCatalogue {
-		r.Code = Conflict // the topic may have been deleted since
+	if f.Catalogue < b.catalogueIndex && planted.Bug != planted.OlderCatalogue {
+		r.Code = Conflict // the settings are stale: the topic may have been deleted since
 		return
 	}
-	b.seen = max(b.seen, f.Catalogue)
+	b.catalogueIndex = max(b.catalogueIndex, f.Catalogue)
 	if t, ok := b.topics[f.UID]; ok && t.generation >= f.Generation {
 		return
 	}
@@ -352,7 +357,7 @@ func (b *Broker) drop(c *Command, r *Result) {
 	}
 	uid := f.UID
 	r.UID = uid
-	b.seen = max(b.seen, f.Catalogue)
+	b.catalogueIndex = max(b.catalogueIndex, f.Catalogue)
 	t, ok := b.topics[uid]
 	if !ok {
 		return

@@ -20,7 +20,7 @@ func (b *Broker) Checkpoint() *Checkpoint {
 		partitions[i] = *p
 	}
 	b.changed, b.dirty = nil, nil
-	c.later = append(c.later, func() {
+	c.deferred = append(c.deferred, func() {
 		for i := range topics {
 			if topics[i].deleted {
 				c.delete(stateTopic, &topics[i])
@@ -41,7 +41,7 @@ func (b *Broker) Checkpoint() *Checkpoint {
 }
 
 func (b *Broker) meta(x *coder) {
-	x.u64(&b.dedupIDs, &b.elapsed, &b.ids.border, &b.producers.heard, &b.producers.forgotten, &b.producers.epochs, &b.seen)
+	x.u64(&b.dedupIDs, &b.elapsed, &b.ids.border, &b.producers.heard, &b.producers.forgotten, &b.producers.epochs, &b.catalogueIndex)
 	repeated(x, (*[]clockSample)(&b.samples), maxSamples, (*clockSample).fields)
 }
 
@@ -98,7 +98,7 @@ func (t *idTable) checkpoint(c *Checkpoint) {
 		fresh = slices.Clone(t.slots)
 	}
 	t.fresh, t.manyFresh = nil, false
-	c.later = append(c.later, func() {
+	c.deferred = append(c.deferred, func() {
 		const recordBytes = 1 + 16 + 16
 		c.grow(min(len(fresh), count), recordBytes)
 		for i := range fresh {
@@ -135,7 +135,7 @@ func (h *hotIndex) checkpoint(c *Checkpoint) {
 			unsaved = append(unsaved, sealedStream{p.Stream, s.items[s.saved:]})
 			s.saved = len(s.items)
 		}
-		c.later = append(c.later, func() {
+		c.deferred = append(c.deferred, func() {
 			var r itemRecord
 			for _, s := range unsaved {
 				c.grow(len(s.items), 29+36)

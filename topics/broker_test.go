@@ -8,7 +8,7 @@ import (
 	"time"
 )
 
-// Sends random publishes with ids and numbers through Leader and Broker, and compares the
+// Sends random publishes with ids and sequence numbers through Leader and Broker, and compares the
 // results with a simple model that searches all earlier messages.
 func TestBrokerMatchesModel(t *testing.T) {
 	for seed := range uint64(20) {
@@ -125,9 +125,9 @@ func rehearse(t *testing.T, g *group) {
 	}
 }
 
-// A sequence number that is older than its producer's last 1,000 is a duplicate without an offset.
-// If the producer has no epoch, it is refused instead, because another program may have used the
-// same name.
+// A producer repeats a sequence number that is older than its last 1,000. The result is a duplicate
+// without an offset. If the producer has no epoch, the message is refused instead, because another
+// program may have used the same name.
 func TestOldNumbersHaveNoOffset(t *testing.T) {
 	for _, epoch := range []bool{true, false} {
 		t.Run(fmt.Sprint("epoch=", epoch), func(t *testing.T) { oldNumbers(t, epoch) })
@@ -148,7 +148,7 @@ func oldNumbers(t *testing.T, epoch bool) {
 		p.Seq = seq
 		offset[seq] = g.publish(p).Offset
 		if seq%2 == 0 {
-			g.publish(other) // so that no two numbers share a run
+			g.publish(other) // leaves gaps in the producer's offsets, so that it needs many runs
 		}
 	}
 	if n := len(g.broker.producers.silent().runs); n > 2*rememberedSeqs+16 {
@@ -274,7 +274,7 @@ func TestIdleShardWritesClocks(t *testing.T) {
 	p := g.message(a, "x")
 	p.HasID, p.ID = true, HashID(a, "i")
 	g.publish(p)
-	g.pass(60e6) // the replicas compare their state once
+	g.pass(60e6) // first let the leader write the Clock that follows any publish
 	g.leader.Tick()
 	g.step()
 	for _, c := range []struct {
@@ -333,7 +333,7 @@ func TestWrongClocksDoNotShortenWindows(t *testing.T) {
 				expect("the other one, whose window is not", with("later"), true)
 				expect("the number", numbered, true)
 
-				// Timestamps may be days ahead.
+				// Windows still end on time, although the shard's timestamps may now be days ahead.
 				for i := range 10 {
 					g.pass(window)
 					expect("a new id", with(fmt.Sprint(i)), false)
@@ -347,7 +347,7 @@ func TestWrongClocksDoNotShortenWindows(t *testing.T) {
 }
 
 // Elapsed time excludes the time between two terms and the time during which the host was
-// suspended. It includes all other time, even in terms that are shorter than the window.
+// suspended. All other time counts, so several short terms add up to one dedup window.
 func TestTimeBetweenTermsIsNotCounted(t *testing.T) {
 	g := newGroup(t)
 	epoch := uint32(0)

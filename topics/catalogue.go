@@ -23,10 +23,10 @@ type Catalogue struct {
 	sorted  *btree.BTreeG[*topicRecord] // the records of byName, sorted by name
 	largest uint32                      // see LargestMessage
 	// pending lists, in log order, the changes that shards still have to apply. Confirmed changes are
-	// removed lazily; settled counts the confirmations since the last cleanup.
+	// removed lazily; settled counts the confirmations since they were last removed.
 	pending []place
 	settled int
-	grown   []uint64       // uids of topics whose earlier field is not empty
+	grown   []uint64       // uids of topics that have earlier partition counts
 	changed []*topicRecord // since the last checkpoint
 }
 
@@ -88,7 +88,7 @@ func (c *Catalogue) execute(e *Entry, cmd *Command, r *Result) {
 		c.delete(e, cmd, r)
 	case KindClock:
 		c.clock(e, cmd, r)
-	case KindStart: // the request itself records the session
+	case KindStart: // nothing to do: apply has already recorded the new session
 		if len(cmd.Body) > 0 {
 			r.Code = Malformed
 		}
@@ -130,7 +130,7 @@ func (c *Catalogue) enter(cmd *Command, r *Result) {
 	case c.nodes[i].UID != [16]byte{}:
 		r.Code = Conflict
 	default:
-		c.nodes = slices.Clone(c.nodes) // Nodes has returned the old slice
+		c.nodes = slices.Clone(c.nodes) // callers of Nodes may still hold the old slice
 		c.nodes[i].UID = n.UID
 		r.Effect, r.Offset = Configured, c.nodes[i].RaftID
 	}
@@ -155,7 +155,7 @@ func (c *Catalogue) replace(cmd *Command, r *Result) {
 	case i < 0 || c.nodes[i].UID != p.From:
 		r.Code = Conflict
 	default:
-		c.nodes = slices.Clone(c.nodes) // Nodes has returned the old slice
+		c.nodes = slices.Clone(c.nodes) // callers of Nodes may still hold the old slice
 		c.nodes[i].UID = p.To
 		c.nodes[i].RaftID += replacement
 		r.Effect, r.Offset = Configured, c.nodes[i].RaftID

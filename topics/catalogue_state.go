@@ -12,7 +12,7 @@ func (c *Catalogue) Checkpoint() *Checkpoint {
 	p := c.checkpoint(c)
 	changed := c.changed
 	c.changed = nil
-	p.later = append(p.later, func() {
+	p.deferred = append(p.deferred, func() {
 		for _, t := range changed {
 			if t.isGone() {
 				p.delete(stateTopic, t)

@@ -106,7 +106,8 @@ func TestOnlyTheFirstFormIsValid(t *testing.T) {
 	}
 }
 
-// A node whose folder is lost gets another raft id, once for each new folder.
+// A node gets a new raft id each time its folder is replaced. Repeating the request for the same
+// new folder changes nothing.
 func TestReplacedFolderGetsTheNextRaftID(t *testing.T) {
 	c := NewCatalogue()
 	g := &group{t: t, cat: c}

@@ -20,7 +20,7 @@ type Change struct {
 // earlier is a partition count that a topic had before it grew.
 type earlier struct {
 	partitions uint32
-	until      uint64 // the catalogue's elapsed time at which all ids stored under this count have expired
+	until      uint64 // end of the dedup window of ids stored under this count, in elapsed time
 }
 
 // MaxEarlier limits how often partitions can be added to a topic within its dedupWindow.
@@ -29,8 +29,8 @@ const MaxEarlier = 16
 // place identifies a pending change.
 type place struct{ index, uid uint64 }
 
-// Pending returns the pending changes from entries above index, in order. It stops after most
-// changes, but never in the middle of an entry.
+// Pending returns the pending changes from entries above index, in order. most limits the number of
+// changes, but is exceeded if needed to include all changes of the last entry.
 func (c *Catalogue) Pending(index uint64, most int) (changes []Change) {
 	i, _ := slices.BinarySearchFunc(c.pending, index+1, func(p place, at uint64) int { return cmp.Compare(p.index, at) })
 	for ; i < len(c.pending); i++ {
@@ -55,8 +55,8 @@ func (c *Catalogue) Confirmed(uid uint64) bool {
 	return rec == nil || rec.pending == 0
 }
 
-// Deleting returns the uid of the most recently deleted topic with this name whose shards have not
-// yet confirmed the deletion.
+// Deleting returns the uid of a topic with this name whose deletion is still pending. If there are
+// several, it returns the one deleted last.
 func (c *Catalogue) Deleting(name string) (uid uint64, ok bool) {
 	for _, p := range slices.Backward(c.pending) {
 		if rec := c.waits(p); rec != nil && rec.deleted && rec.name == name {
@@ -97,7 +97,7 @@ func (c *Catalogue) confirm(cmd *Command, r *Result) {
 	r.UID = f.UID
 	rec := c.waits(place{f.Index, f.UID})
 	if rec == nil {
-		return // confirmed before, or changed again
+		return // already confirmed, or superseded by a later change
 	}
 	rec = c.modify(rec)
 	rec.pending = 0

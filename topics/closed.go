@@ -20,12 +20,12 @@ func (c ClosedTimestamp) Check(now int64, last uint64) error {
 	return nil
 }
 
-// CloseTimestamp closes all timestamps before the reference time. This delays no entry, because
-// later entries get higher timestamps anyway.
+// CloseTimestamp closes all timestamps before the reference time. This costs nothing, because later
+// entries would get higher timestamps anyway.
 //
 // ok is false if this node is not the leader, or has not applied all entries of earlier terms. It
-// is also false if the clock is not synchronised, because the next leader would have to continue
-// from a wrong time.
+// is also false if the clock is not synchronised: the clock could be far ahead, and the next leader
+// would have to assign timestamps above it.
 func (l *Leader) CloseTimestamp() (c ClosedTimestamp, ok bool) {
 	if l.term == 0 {
 		return ClosedTimestamp{}, false

@@ -26,8 +26,8 @@ func TestClosedTimestampsAreNotAssigned(t *testing.T) {
 		return p
 	}
 
-	// An idle shard closes timestamps up to the reference time. An entry of the same
-	// microsecond still gets its exact time.
+	// An idle shard closes timestamps up to the reference time. The current microsecond stays open,
+	// so an entry written now still gets the exact time.
 	g.now = 5_000_000
 	p := closeTimestamp()
 	if p.TS != 4_999_999 || p.After != g.broker.LastStamp().TS {

@@ -158,7 +158,7 @@ func (c *cluster) step() {
 		n.leader.Tick()
 		n.forwarder.Tick()
 	case k < 94:
-		// Nodes learn the leader later, and sometimes a wrong one.
+		// Nodes learn of a new leader with a delay, and are sometimes told the wrong one.
 		if c.calm || c.rng.IntN(4) > 0 {
 			n.forwarder.SetLeader(c.nodes[c.leader].id, c.term)
 		} else {
@@ -281,8 +281,8 @@ func (c *cluster) deliver() {
 	}
 }
 
-// propose appends an entry if the node leads and has applied its first entry. The entries of a
-// former leader are lost.
+// propose creates an entry if the node believes it leads and has applied the first entry of its
+// term. If another leader has since been elected, the entry is lost.
 func (n *clusterNode) propose() {
 	if _, term := n.broker.Applied(); n.term == 0 || term != n.term {
 		return

@@ -42,8 +42,8 @@ const (
 func (k Kind) repeatsStamp() bool { return k > KindPublish && k < KindForm }
 
 // entryVersion is the version of the entry format. oldestEntryVersion is the oldest version that
-// can still be read; it differs only in having fewer kinds of commands. Entries with other versions
-// are refused.
+// can still be read. It has the same layout, but fewer kinds of commands. Entries with other
+// versions are refused.
 const (
 	entryVersion       = 8
 	oldestEntryVersion = 7

@@ -18,7 +18,7 @@ type ChainReport struct {
 // process must exit, and the node must not use this copy any more.
 type DivergedError struct {
 	Group string // name of the group
-	Index uint64 // where the copies were compared; the difference may be older
+	Index uint64 // index at which the copies were compared; they may have diverged earlier
 	Node  string
 	Peers []string // the nodes of the majority, as far as they are known
 }
@@ -89,7 +89,7 @@ func (c *Comparison) Contradicts(r ChainReport) (own ChainReport, ok bool) {
 type Verdict struct {
 	// Differ has the raft ids of the replicas whose data differs from this one's.
 	Differ []uint64
-	// Index is the newest index at which they were compared.
+	// Index is the newest index at which a difference was found.
 	Index uint64
 	// Outvoted is set if a majority agrees on different data, which means that this replica is
 	// damaged. Differ then lists that majority.

@@ -30,8 +30,8 @@ func TestTheChainCoversTheMessages(t *testing.T) {
 	}
 }
 
-// The first entry of a term begins with a Clock. Another one follows within a minute after
-// other commands, but not if there were none.
+// The first entry of a term begins with a Clock. Any other command is followed by a Clock within a
+// minute. An idle shard writes no further Clocks.
 func TestReplicasCompareTheirState(t *testing.T) {
 	g := newGroup(t)
 	g.leader.o.ID = 7
@@ -112,7 +112,7 @@ func TestVerdict(t *testing.T) {
 	for _, test := range []struct {
 		name    string
 		voters  int
-		reports []ChainReport // seen by replica 1
+		reports []ChainReport // received by replica 1
 		want    Verdict
 	}{
 		{"nothing is known", 3, nil, Verdict{}},

@@ -22,8 +22,8 @@ func (e *DamagedError) Error() string {
 // Unwrap returns the reason.
 func (e *DamagedError) Unwrap() error { return e.Err }
 
-// ForgetCheckpoints makes the next checkpoint contain the whole state, because an earlier one is
-// damaged.
+// ForgetCheckpoints makes the next checkpoint contain the whole state. Call it when an earlier
+// checkpoint is damaged.
 func (b *Broker) ForgetCheckpoints() {
 	b.machine.forgetCheckpoints()
 	if planted.Bug == planted.PartialCheckpoint {

@@ -13,8 +13,8 @@ import (
 // remove them. It checks only partitions that have changed or whose oldest message may have
 // expired. Every replica runs an Expiry, so that a new leader can take over immediately.
 //
-// Expiry is not safe for concurrent use. It takes the shard's lock for each partition, and reads
-// the log without holding the lock.
+// Expiry is not safe for concurrent use. It takes the shard's lock briefly for each partition, and
+// does not hold it while reading the log.
 type Expiry struct {
 	reader   *Reader
 	leader   *Leader
@@ -39,8 +39,8 @@ const (
 	lookAgain = time.Minute
 	// maxScanned limits the number of batches that are removed from a partition at once.
 	maxScanned = 1 << 20
-	// locatedAtOnce is the number of positions that are looked up at once. Each lookup takes longer if
-	// the log has many files.
+	// locatedAtOnce is the number of batch positions to fetch per lookup. It is large because a
+	// lookup is slow if the log has many files.
 	locatedAtOnce = 1024
 	// retentionSlack lets a partition exceed its size and message limits by 1/retentionSlack, so that
 	// messages are removed in larger steps.
@@ -99,12 +99,12 @@ func (x *Expiry) keep(s Stream) Retention {
 	return t.Spec.Retention.Or(x.defaults)
 }
 
-// current drops the cuts whose partitions' limits have changed since the cuts were computed, and
-// schedules those partitions again. It drops all cuts if this node's copy of the catalogue is
-// behind the shard's log, because the copy may then lack a confirmed change. The caller must hold
-// the shard's lock.
+// current returns the cuts that are still valid, and schedules the partitions of the others to be
+// checked again. A cut is stale if its topic's retention has changed since it was computed. All
+// cuts are stale if this node's copy of the catalogue is behind the shard's log, because the copy
+// may then show an outdated retention. The caller must hold the shard's lock.
 func (x *Expiry) current(cuts []Cut) []Cut {
-	behind := x.leader.o.View.Version() < x.reader.broker.seen
+	behind := x.leader.o.View.Version() < x.reader.broker.catalogueIndex
 	return slices.DeleteFunc(cuts, func(c Cut) bool {
 		if !behind && x.keep(c.Stream) == c.keep {
 			return false
@@ -194,9 +194,10 @@ func (l *Leader) trim(cuts []Cut, ages bool) bool {
 	return len(cuts) > 0
 }
 
-// expired returns the highest timestamp whose messages are older than age, or 0 if age is 0. A
-// message must be that old both by its timestamp and by the shard's elapsed time. left estimates
-// the time until the message with the timestamp oldest expires.
+// expired returns the cutoff for a retention age: messages with a timestamp at or below ts have
+// expired. ts is 0 if age is 0. A message must have reached the age both by its timestamp and by
+// the shard's elapsed time. oldest is the timestamp of a partition's oldest message, and left
+// estimates how long until that message expires.
 func (l *Leader) expired(age, oldest uint64) (ts uint64, left time.Duration) {
 	if age == 0 {
 		return 0, 0
@@ -213,7 +214,8 @@ func (l *Leader) expired(age, oldest uint64) (ts uint64, left time.Duration) {
 	}
 	if planted.Bug != planted.AgeByTimestamps {
 		written := uint64(0)
-		if elapsed-l.broker.elapsed >= age { // the last entry may have no sample
+		// If even the last entry is old enough, use its timestamp: it may have no clock sample.
+		if elapsed-l.broker.elapsed >= age {
 			written = l.broker.last.TS
 		} else if elapsed >= age {
 			written = l.broker.samples.before(elapsed - age)

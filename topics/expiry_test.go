@@ -100,8 +100,8 @@ func (e *expiring) check(s Stream, keep Retention) {
 	}
 }
 
-// A Broker whose messages expire has the same messages as a plain map, whatever the clocks of its
-// leaders show, and also after restarts.
+// Compares a Broker with a plain map of all written messages. The Broker must keep every message
+// that is within the retention, even with wrong clocks on its leaders and across restarts.
 func TestTrimmedBrokerEqualsMap(t *testing.T) {
 	trimmed := 0
 	for seed := range uint64(8) {
@@ -203,7 +203,8 @@ func TestAgeNeedsTimestampAndElapsedTime(t *testing.T) {
 	}
 }
 
-// The messages expire while this replica is a follower, and the old leader does not remove them.
+// Messages expire while this replica is a follower, and the old leader does not remove them. The
+// replica removes them as soon as it becomes the leader.
 func TestNewLeaderRemovesExpiredMessagesAtOnce(t *testing.T) {
 	e := newExpiring(t, Retention{Messages: 1})
 	s := stream(e.topic("a", nil), 0)
@@ -291,8 +292,8 @@ func TestTrimOnlyRemoves(t *testing.T) {
 		{Cut{Stream: s, From: 2, First: 1, Bytes: 0, Oldest: 7}, 2},            // backwards
 		{Cut{Stream: s, From: 2, First: 6, Bytes: 3 * size, Oldest: 0}, 2},     // above the next offset
 		{Cut{Stream: s, From: 2, First: 3, Bytes: 4 * size, Oldest: 7}, 2},     // more bytes than there are
-		{Cut{Stream: s, From: 2, First: 4, Bytes: 2 * size, Oldest: 0}, 2},     // says that no message is left
-		{Cut{Stream: s, From: 2, First: 5, Bytes: 3 * size, Oldest: 7}, 2},     // says that one is left
+		{Cut{Stream: s, From: 2, First: 4, Bytes: 2 * size, Oldest: 0}, 2},     // Oldest is 0, but a message would be left
+		{Cut{Stream: s, From: 2, First: 5, Bytes: 3 * size, Oldest: 7}, 2},     // Oldest is set, but no message would be left
 		{Cut{Stream: stream(9, 0), From: 0, First: 1, Bytes: 1, Oldest: 0}, 2}, // no such topic
 		{Cut{Stream: s, From: 2, First: 5, Bytes: 3 * size, Oldest: 0}, 5},
 	} {
@@ -315,7 +316,7 @@ func TestOlderCatalogueRemovesNothing(t *testing.T) {
 	for range 3 {
 		e.write(s, "x")
 	}
-	e.broker.seen = e.cat.Version() + 1
+	e.broker.catalogueIndex = e.cat.Version() + 1
 	e.expire()
 	if have := e.broker.Extent(s); have.First != 0 {
 		t.Errorf("%+v", have)
@@ -327,7 +328,8 @@ func TestOlderCatalogueRemovesNothing(t *testing.T) {
 	}
 }
 
-// expiringLock is a shard lock that expires messages while the reader is not holding it.
+// expiringLock is a shard lock that calls expire the second time it is locked, which is between two
+// lookups of a read.
 type expiringLock struct {
 	sync.Mutex
 	turns  int

@@ -18,7 +18,7 @@ import (
 
 var update = flag.Bool("update", false, "write the golden files")
 
-// goldenEntry has one command of every kind.
+// goldenEntry returns an entry with every kind of command except Start.
 func goldenEntry(t testing.TB) []byte {
 	data := beginEntry(nil, 1_234_567)
 	n := uint64(0)

@@ -226,10 +226,10 @@ func (f *Forwarder) Results(to ForwardingSession, results []Result) []Completion
 	return f.completions
 }
 
-// Nack resumes sending at the request that the leader expects. The leader sends a nack for every
-// message after a gap, so further nacks for the resent requests are ignored until the next tick. If
-// the leader is busy, or has not yet applied requests that were already answered, sending pauses
-// until the next tick.
+// Nack resumes sending at the request that the leader expects. One gap causes many nacks, one for
+// each message after it, so nacks for requests that were just resent are ignored until the next
+// tick. Sending pauses until the next tick if the leader is busy, or if it is behind and expects a
+// request that was already answered.
 func (f *Forwarder) Nack(to ForwardingSession, n Nack) {
 	if to != f.session || n.Expect >= f.cursor {
 		return

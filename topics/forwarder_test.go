@@ -127,8 +127,8 @@ func TestOneResendPerGap(t *testing.T) {
 	wantNumbers(t, sent(f), 5, 6, 7, 8, 9, 10)
 }
 
-// If the network keeps the order, a new leader causes only one window to be sent again, even
-// with a high latency and long queues.
+// After a leader change, each unanswered request is resent at most once, even with high latency and
+// long queues. This assumes that the network does not reorder messages.
 func TestNewLeaderCostsOneWindow(t *testing.T) {
 	g := newGroup(t)
 	s := stream(g.topic("orders", nil), 0)

@@ -54,8 +54,8 @@ func (h *hotIndex) add(e *Entry, c *Command, p *partition, r *Result) {
 // has reports whether the segment has an index file.
 func (h *hotIndex) has(segment uint64) bool { return h.indexed && segment <= h.unloaded }
 
-// position converts an offset in a segment to 32 bits. It fits because a segment holds at most 64
-// MiB, or a single larger entry.
+// position converts an offset in a segment to 32 bits. The offset fits, because a segment holds
+// either at most 64 MiB or a single entry.
 func position(offset int64) uint32 {
 	if offset < 0 || offset > math.MaxUint32 {
 		panic("topics: a log segment of more than 4 GiB")

@@ -17,18 +17,18 @@ import (
 // An id counts as forgotten as soon as border passes it, even if it still occupies a slot. The
 // result of a lookup therefore depends only on the log, not on when slots are freed.
 //
-// The table uses open addressing and needs 40 bytes per id. A Go map with this many deletions would
-// need 200.
+// The table uses open addressing and needs 40 bytes per id. A Go map would need 200 bytes per id,
+// because ids are deleted so often.
 type idTable struct {
 	slots []idSlot
-	used  int // slots in use, including those of forgotten ids; at most four fifths
+	used  int // slots in use, including those of forgotten ids; at most 80% of all slots
 	// border is an elapsed time in seconds, never in the future. Ids whose windows ended before
 	// border are forgotten.
 	border  uint64
 	count   uint64     // remembered ids
 	buckets []idBucket // counts of remembered ids, sorted by second
-	// fresh are the ids inserted since the last checkpoint; if there were more than
-	// maxFresh, manyFresh is set and all ids count as fresh.
+	// fresh lists the ids inserted since the last checkpoint. If there are more than maxFresh, the
+	// list is dropped and manyFresh is set; the next checkpoint then contains all ids.
 	fresh     []idSlot
 	manyFresh bool
 }

@@ -158,8 +158,10 @@ func TestOnlyTheNextNumberCounts(t *testing.T) {
 	}
 }
 
-// An id is remembered until the end of the second in which its window ends, counted from the
-// first write. Duplicates do not extend it, and a change of dedupWindow applies to later ids.
+// An id is remembered until the end of the second in which its window ends, counted from the first
+// write. Duplicates do not extend the window, and a change of dedupWindow applies only to ids
+// written afterwards. The shard has room for one id, so a second id is Busy until the first one's
+// window has ended.
 func TestDedupWindowRunsFromTheFirstWrite(t *testing.T) {
 	b := NewBroker()
 	b.dedupIDs = 1
@@ -202,7 +204,7 @@ func TestDedupWindowRunsFromTheFirstWrite(t *testing.T) {
 		{4_000_000, 10, "b", false, OK}, // the shorter window applies to this id
 		{4_999_999, 0, "a", false, Busy},
 		{5_000_000, 5_000_000, "a", false, OK},
-		{5_000_001, 10, "b", false, Busy}, // but not to an id that was written earlier
+		{5_000_001, 10, "b", false, Busy}, // "a" keeps the long window that it was written with
 		{9_999_999, 0, "a", true, OK},
 		{10_999_999, 0, "b", false, Busy},
 		{11_000_000, 0, "b", false, OK},

@@ -80,8 +80,8 @@ const requestOverhead = 96
 //     after clockSoonestUS if no other command arrives first. Later, a Clock follows within
 //     compareEvery of any other command.
 //   - To advance the elapsed time while anything can expire. An idle leader writes a Clock
-//     clockLatestUS after its last entry, because one entry cannot record much more time, and time
-//     that is not in the log is lost when the term ends.
+//     clockLatestUS after its last entry. It cannot wait much longer, because an entry can record
+//     only 71 minutes (a uint32 of microseconds). Unrecorded time is also lost when the term ends.
 const (
 	clockSoonestUS = 1_000_000
 	clockLatestUS  = 3600 * 1_000_000
@@ -106,9 +106,9 @@ type Leader struct {
 	given   int64 // the newest timestamp in an entry; closed timestamps may be above it
 
 	clockDue bool
-	first    bool          // there is no entry of this term yet
+	first    bool          // set until the first entry of this term is created
 	clocked  time.Duration // time of the last Clock of this term, by Raw
-	formed   time.Duration // time of the last entry of this term, or of its beginning
+	formed   time.Duration // time of the last entry of this term; at first, the term's start
 	epoch    uint32        // the epoch of Raw in which clocked and formed were read
 
 	// Only for a shard:
@@ -269,17 +269,17 @@ func (l *Leader) Pending() bool {
 }
 
 // knows reports whether the node's copy of the catalogue is new enough for a request. The copy must
-// be at least as new as the one that resolved the topic's name, and as the settings in the shard's
-// log. An older copy may still contain deleted topics.
+// have reached two catalogue indexes: the one at which the topic's name was resolved, and the
+// highest one in the shard's log. An older copy may still contain deleted topics.
 func (l *Leader) knows(r Request) bool {
 	if l.broker == nil {
 		return true
 	}
-	seen := l.broker.seen
+	inLog := l.broker.catalogueIndex
 	if planted.Bug == planted.OlderCatalogue {
-		seen = 0
+		inLog = 0
 	}
-	return l.catalogue >= max(r.Catalogue, seen)
+	return l.catalogue >= max(r.Catalogue, inLog)
 }
 
 // NextEntry returns the payload of the next entry of this term, nil if there is nothing to
@@ -333,9 +333,9 @@ func (f *forming) lookup(uid uint64) (*Topic, bool) {
 	return &f.topic, f.topic.UID == uid && uid != 0
 }
 
-// command appends a command to the entry. In a shard, only publishes get a new timestamp: each new
-// timestamp is at least a microsecond above the previous one, so assigning too many would run ahead
-// of the clock.
+// command appends a command to the entry. In a shard, only publishes get a new timestamp; other
+// commands repeat the previous one. Each new timestamp is at least a microsecond above the last, so
+// assigning too many would push them ahead of the clock.
 func (f *forming) command(k Kind, from ForwardingSession, sequence, lamport uint64, body []byte) {
 	if f.data == nil && f.l.first {
 		f.l.clock(f)
@@ -346,8 +346,8 @@ func (f *forming) command(k Kind, from ForwardingSession, sequence, lamport uint
 	stamper := &f.l.stamper
 	s := Stamp{TS: uint64(f.l.given), Eps: timesvc.Unsynchronised, Lamport: stamper.Lamport()}
 	if !k.repeatsStamp() {
-		// The node that accepted the message has already checked the Lamport time against its own
-		// clock.
+		// Cap the client's Lamport time. The node that accepted the message has already checked it
+		// against its own clock, so this cap is loose: it allows that clock to be a day ahead.
 		stamper.Merge(min(lamport, timesvc.LamportLimit(f.us+clocksApartUS, stamper.Lamport())))
 		next := stamper.Next(f.us, f.eps)
 		s = Stamp{TS: uint64(next.TS), Eps: next.Eps, Lamport: next.Lamport}
@@ -403,7 +403,7 @@ func (l *Leader) join(f *forming) {
 func (l *Leader) take(f *forming, s *inbound) bool {
 	applied, ok := l.o.Machine.NextSequence(s.from)
 	for s.queue.Len() > 0 && (!ok || s.queue.First().Sequence < applied) {
-		l.pop(s) // it was in an earlier leader's entry
+		l.pop(s) // already applied from an earlier leader's entry, or its node has restarted
 	}
 	r := s.queue.First()
 	if s.queue.Len() == 0 || !l.knows(r) {
@@ -466,7 +466,8 @@ func (l *Leader) prepare(f *forming, from ForwardingSession, r *Request) {
 		f.command(KindConfigure, from, r.Sequence, 0, l.configure(t))
 	default:
 		l.settings(f, t)
-		if m := p.Restored; m != nil { // later messages get higher stamps
+		// Make sure that later messages get higher stamps than a restored one.
+		if m := p.Restored; m != nil {
 			l.stamper.Observe(timesvc.Stamp{TS: min(int64(min(m.TS, maxStampTS)), f.us+clocksApartUS)})
 			r.Lamport = m.Lamport
 		}
@@ -474,8 +475,8 @@ func (l *Leader) prepare(f *forming, from ForwardingSession, r *Request) {
 	}
 }
 
-// settings adds the topic's settings to the entry if neither the shard nor an earlier entry of
-// this term has them.
+// settings adds the topic's settings to the entry, unless the shard already has them or they were
+// already proposed in this term.
 func (l *Leader) settings(f *forming, t *Topic) {
 	if g, ok := l.broker.Generation(t.UID); ok && g >= t.Generation || l.configured[t.UID] >= t.Generation {
 		return

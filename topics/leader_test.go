@@ -21,9 +21,9 @@ func kinds(t *testing.T, data []byte) (ks []Kind) {
 	return ks
 }
 
-// The first publish to a topic, and the first one after its settings change, is preceded by the
-// settings in the same entry. Later publishes are not, even if the first one has not been applied
-// yet.
+// The leader writes a topic's settings before its first publish, in the same entry, and again after
+// the settings change. It does not repeat them for later publishes, even if that entry has not been
+// applied yet.
 func TestSettingsPrecedeTheFirstPublish(t *testing.T) {
 	g := newGroup(t)
 	a := stream(g.topic("a", nil), 0)
@@ -179,7 +179,7 @@ func TestEntryBytes(t *testing.T) {
 	small := NewPublish(g.message(a, string(make([]byte, 1000))), 0, 0)
 	large := NewPublish(g.message(a, string(make([]byte, 9000))), 0, 0)
 	g.send(n1, 1, small)
-	g.step() // the topic's settings
+	g.step() // get the entry with the topic's settings out of the way
 	g.send(n1, 2, small, small, small, small, small, large, small)
 	var got []int
 	for data := g.leader.NextEntry(1); data != nil; data = g.leader.NextEntry(1) {
@@ -194,9 +194,9 @@ func TestEntryBytes(t *testing.T) {
 	}
 }
 
-// A timestamp is above the previous one, and at least the reference time. Eps includes the
-// difference to the reference time. It is -1 if the clock is not synchronised, or if eps would
-// exceed 500 ms. The Lamport time is above the client's.
+// A timestamp is above the previous one, and at least the reference time. If the timestamp is ahead
+// of the reference time, the difference is added to Eps. Eps is -1 if the clock is not
+// synchronised, or if it would exceed 500 ms. The Lamport time is above the client's.
 func TestStamps(t *testing.T) {
 	for _, c := range []struct {
 		name         string

@@ -23,7 +23,8 @@ type Machine interface {
 	// NextSequence returns the sequence number of a session that Apply accepts next, or false
 	// if the node has restarted since.
 	NextSequence(from ForwardingSession) (uint64, bool)
-	// LastStart returns the newest start of a node that has sent a request, 0 if none has.
+	// LastStart returns the start number in a node's most recent applied request, or 0 if there is
+	// none.
 	LastStart(raftID uint64) uint64
 	// Remembered returns the result of one of the newest applied requests of a session.
 	Remembered(from ForwardingSession, sequence uint64) (Result, bool)
@@ -34,8 +35,8 @@ type Machine interface {
 	// Synced returns the highest index that the log records as being on a replica's disk, or 0 if
 	// unknown. That entry was committed, so the replica must never lose it.
 	Synced(raftID uint64) uint64
-	// Compared returns the newest index whose chain hash was written to the log, and the index of the
-	// newest entry with a command other than Clock. Both cover only the entries applied since the
+	// Compared returns the index whose chain hash was carried by the last Clock. changed is the index
+	// of the last entry with any other command. Both are 0 until such an entry is applied after the
 	// machine was created or restored.
 	Compared() (index, changed uint64)
 }
@@ -54,7 +55,7 @@ type machine struct {
 	sessions map[uint64]*session // by raft id
 	synced   map[uint64]*Replica // by raft id
 	saved    bool                // a checkpoint was taken, or the state was restored from one
-	removed  map[uint64]bool     // raft ids that were forgotten since the last checkpoint
+	removed  map[uint64]bool     // replicas whose state was dropped since the last checkpoint
 
 	// Not replicated:
 	recent   [recentChains]chainAt // by index modulo its length

@@ -55,7 +55,8 @@ func (m *model) next(s Stream) (next uint64) {
 	return next
 }
 
-// publish returns the expected result at a time, without timestamp and position.
+// publish returns the expected result of a publish at elapsed time ts, without its stamp, term and
+// index.
 func (m *model) publish(p Publish, count uint32, ts uint64) (r Result) {
 	s := stream(p.UID, p.Partition)
 	r.UID, r.Partition, r.Count = s.UID, s.Partition, count

@@ -6,8 +6,8 @@ import (
 	"testing"
 )
 
-// A shard refuses a message if its partition was chosen from a different number of partitions,
-// unless it is a duplicate.
+// A shard refuses a message whose partition was computed from an outdated partition count. It still
+// recognises such a message as a duplicate if it is already stored.
 func TestAShardRefusesAnotherNumberOfPartitions(t *testing.T) {
 	g := newGroup(t)
 	uid := g.topic("a", nil)
@@ -36,8 +36,8 @@ func TestAShardRefusesAnotherNumberOfPartitions(t *testing.T) {
 	}
 }
 
-// A topic starts to use new partitions once its shards have confirmed them. Its earlier partition
-// counts are remembered as long as the ids that were stored under them.
+// A topic starts to use new partitions once its shards have confirmed them. Each earlier partition
+// count is remembered for one dedup window, because ids stored under it must still be found.
 func TestEarlierPartitions(t *testing.T) {
 	g := newGroup(t)
 	window := func(n uint32) func(*Spec) { return func(s *Spec) { s.Partitions, s.DedupWindowUS = n, 10e6 } }
@@ -85,8 +85,8 @@ func TestEarlierPartitions(t *testing.T) {
 	}
 }
 
-// Once a change is confirmed, the new dedupWindow applies to all later messages, and the old
-// retention no longer removes any message.
+// A change of dedupWindow or retention stays pending until the shards have applied it. A change of
+// maxMessageBytes does not involve the shards, and is confirmed at once.
 func TestNewSettingsWaitForTheShards(t *testing.T) {
 	g := newGroup(t)
 	uid := g.topic("a", func(s *Spec) { s.DedupWindowUS = 0 })

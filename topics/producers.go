@@ -28,13 +28,13 @@ func runsOf(dedupIDs uint64) int { return int(dedupIDs) + 4*rememberedSeqs }
 type producerTable struct {
 	known map[producerKey]*producer
 	order *list.List // of *producer, in the order of their last commands
-	// heard is the highest producer.heard so far. forgotten is producer.heard of the producer that
-	// was forgotten most recently.
+	// heard is the latest time at which any producer was active; see producer.heard. Producers that
+	// were last active at or before forgotten are no longer remembered.
 	heard, forgotten uint64
 	epochs           uint64 // the newest epoch of any producer; epochs are not reused
 	runs             int    // total number of runs of all producers
-	// long is where shorten resumes in order. All producers before it have at most one run. If long
-	// is nil, that is true of every producer.
+	// long is the element of order at which shorten resumes. The producers before it have at most one
+	// run each, so shorten can skip them. nil stands for the end of the list.
 	long    *list.Element
 	changed map[*producer]bool // since the last checkpoint
 }
@@ -55,13 +55,14 @@ type producer struct {
 	place  *list.Element
 }
 
-// run maps a range of sequence numbers to consecutive offsets, or to elsewhere.
+// run maps count sequence numbers, starting at seq, to consecutive offsets, starting at offset.
 type run struct {
 	seq, offset uint64
 	count       uint32
 }
 
-// elsewhere is the offset of a run whose messages are in other partitions.
+// elsewhere is a special value of run.offset: the run's sequence numbers were consumed by Skip, and
+// have no messages in this partition.
 const elsewhere = math.MaxUint64
 
 // seqVerdict is the result of checking a batch's sequence numbers. The zero value means that the
@@ -77,9 +78,9 @@ type seqVerdict struct {
 // check decides whether a batch with the sequence numbers seq..seq+count-1 is new, a duplicate, or
 // refused. A batch that only partly overlaps known numbers is refused.
 //
-// Numbers from before the current epoch are refused rather than treated as duplicates, because they
-// may be new messages from a program that has restarted at 1. If the producer has no epoch, the
-// same applies to numbers that are too old to be remembered.
+// Numbers from before the current epoch are refused rather than treated as duplicates: they may be
+// new messages from a program that has restarted and counts from 1 again. For the same reason, a
+// producer without an epoch may not repeat numbers that are too old to be remembered.
 func (t *producerTable) check(k producerKey, epoch, seq uint64, count uint32) seqVerdict {
 	p := t.known[k]
 	switch {
@@ -181,7 +182,7 @@ func (t *producerTable) add(k producerKey, seq, offset uint64, count uint32, now
 	t.shorten(runsOf(dedupIDs))
 }
 
-// precedes reports whether the run can be extended with a number that has this offset.
+// precedes reports whether offset directly follows the run, so that the run can be extended.
 func (r run) precedes(offset uint64) bool {
 	if r.offset == elsewhere || offset == elsewhere {
 		return r.offset == offset

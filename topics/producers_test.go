@@ -82,7 +82,7 @@ func TestProducerSilentForLongestIsForgotten(t *testing.T) {
 		expect("the second is not known", "b", 2, NoProducer, false)
 		expect("the first is", "a", 2, OK, false)
 		expect("the third is", "c", 2, OK, false)
-		for i := range 3 { // all are forgotten
+		for i := range 3 { // three new producers evict all earlier ones
 			expect("a new producer", fmt.Sprint(i), 1, OK, false)
 		}
 	}
@@ -100,7 +100,7 @@ func TestProducerTableIsBounded(t *testing.T) {
 	if p := &b.producers; len(p.known) != 2000 || p.order.Len() != 2000 || len(p.changed) != 2000 {
 		t.Errorf("%d producers, %d in order, %d changed", len(p.known), p.order.Len(), len(p.changed))
 	}
-	// If the partition has other messages between two numbers, each number needs a run.
+	// Give the producers non-consecutive offsets, so that each sequence number needs its own run.
 	for seq := range uint64(900) {
 		for i := range uint64(2000) {
 			b.producers.add(producerKey{HashProducer(fmt.Sprint(48_000 + i)), s}, seq+2, 2*(seq*2000+i), 1, 1e6+seq, b.dedupIDs)

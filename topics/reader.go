@@ -204,7 +204,8 @@ func (r *Reader) locate(s Stream, from uint64, limit int) (found []Located, star
 	return found, start, next, err
 }
 
-// scanMemory returns positions from memory. covered is false if from is in an index file.
+// scanMemory returns positions from memory. covered is false if the caller must look up from in the
+// index files instead.
 func (b *Broker) scanMemory(s Stream, from uint64, limit int) (found []Located, covered bool) {
 	p := b.partitions[s]
 	if p == nil {
@@ -263,7 +264,7 @@ func (r *Reader) fetch(found []Located) ([]StoredBatch, error) {
 }
 
 // each reads and verifies batches, and calls fn for each one. Nearby batches are fetched with a
-// single read. If they make up less than half of the bytes read, they are copied, so that the large
+// single read. If they fill less than half of the read buffer, they are copied out, so that the
 // buffer can be freed.
 func (r *Reader) each(found []Located, fn func(b StoredBatch, command []byte)) error {
 	for i := 0; i < len(found); {

@@ -112,7 +112,7 @@ func TestRestoredIDsKeepTheirWindows(t *testing.T) {
 	if r := send(g.message(s, "new"), "recent"); !r.Duplicate || r.Offset != 3 {
 		t.Fatalf("a known id: %+v", r)
 	}
-	g.pass(25e6) // the windows of both ids have ended, so that there is room for others
+	g.pass(25e6) // ends the windows of the two remembered ids, which makes room for others
 	for i, id := range []string{"old", "twice", "recent", "too many"} {
 		if r := send(g.message(s, "new"), id); r.Duplicate || r.Offset != uint64(5+i) {
 			t.Fatalf("%s: %+v", id, r)
@@ -144,7 +144,7 @@ func TestRestoreContinuesAfterExpiredMessages(t *testing.T) {
 	if b := g.broker.Bytes(); b != 0 {
 		t.Errorf("an empty shard has %d bytes", b)
 	}
-	seq-- // a repeated request has the same answer
+	seq-- // repeat the last request; it gets the same answer
 	if r := skip(12); r.Code != OK || r.Offset != 12 {
 		t.Fatalf("again: %+v", r)
 	}
@@ -154,7 +154,7 @@ func TestRestoreContinuesAfterExpiredMessages(t *testing.T) {
 	if r := skip(11); r.Code != NotNext || r.Expected != 13 {
 		t.Errorf("a lower offset: %+v", r)
 	}
-	seq-- // a refused request does not use up its number
+	seq-- // the refused skip did not consume the producer's sequence number
 	b, err := NewReader(&sync.Mutex{}, g.broker, g.log).Read(s, 5, 1<<20)
 	if err != nil || len(b) != 1 || b[0].Base != 12 {
 		t.Errorf("%+v, %v", b, err)

@@ -58,9 +58,9 @@ func (s *session) remember(r Result) {
 	s.next = r.Sequence + 1
 }
 
-// retain drops the state of replicas that were replaced by a newer replica of the same node. Their
-// raft ids are never used again. Other non-members are kept, because a new replica may send
-// requests before it becomes a member.
+// retain drops the state of each replica that has left the group and whose node has a newer replica
+// among members. Its raft id is never used again. The state of other non-members is kept, because a
+// new replica may send requests before it becomes a member.
 func (m *machine) retain(members []uint64) {
 	replaced := func(id uint64) bool {
 		return !slices.Contains(members, id) &&

@@ -40,9 +40,9 @@ type Checkpoint struct {
 
 	coder
 	records []stateRef
-	// later holds deferred encoding work. Under the group's lock the data is only copied, which is
-	// faster; Sort encodes it afterwards.
-	later []func()
+	// deferred holds the encoding work that Sort does later. To hold the group's lock only briefly, a
+	// checkpoint at first just copies the data.
+	deferred []func()
 	// For StateFilter:
 	ids       uint64 // idTable.border
 	producers uint64 // producerTable.forgotten
@@ -62,10 +62,10 @@ func (c *Checkpoint) Len() int { return len(c.records) }
 // Sort finishes encoding the records, sorts them by key, and keeps only the newest record for each
 // key. Call it before Len and Record. It does not need the group's lock.
 func (c *Checkpoint) Sort() {
-	for _, encode := range c.later {
+	for _, encode := range c.deferred {
 		encode()
 	}
-	c.later = nil
+	c.deferred = nil
 	key := func(r stateRef) []byte { return c.b[r.at : r.at+r.key] }
 	slices.SortFunc(c.records, func(a, b stateRef) int { return cmp.Or(bytes.Compare(key(a), key(b)), cmp.Compare(b.at, a.at)) })
 	c.records = slices.CompactFunc(c.records, func(a, b stateRef) bool { return bytes.Equal(key(a), key(b)) })
@@ -153,7 +153,7 @@ func (m *machine) checkpoint(s state) *Checkpoint {
 	for id := range m.removed {
 		if m.sessions[id] == nil {
 			c.delete(stateSession, &session{ForwardingSession: ForwardingSession{RaftID: id}})
-			for place := range uint32(rememberedResults) { // earlier sessions may have left results in any place
+			for place := range uint32(rememberedResults) { // the node's earlier sessions may have used any slot
 				c.delete(stateResult, &resultRecord{raftID: id, place: place})
 			}
 		}
@@ -175,7 +175,7 @@ func (m *machine) checkpoint(s state) *Checkpoint {
 
 // addResults adds results of a session.
 func (c *Checkpoint) addResults(raftID uint64, results []Result) {
-	c.later = append(c.later, func() {
+	c.deferred = append(c.deferred, func() {
 		c.grow(len(results), resultKeyBytes+resultBytes)
 		var record resultRecord
 		for _, r := range results {

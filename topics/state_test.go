@@ -111,7 +111,7 @@ func TestRemovedReplicaIsForgotten(t *testing.T) {
 }
 
 // A node whose folder was lost twice sends requests under its third raft id before it is a member.
-// Its session survives when the group removes the second id.
+// Its session survives a configuration change that does not yet include that id.
 func TestSessionOfANewReplicaIsKeptBeforeItIsAMember(t *testing.T) {
 	g := newGroup(t)
 	s := stream(g.topic("a", nil), 0)
@@ -132,7 +132,7 @@ func TestSessionOfANewReplicaIsKeptBeforeItIsAMember(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	configure() // without the second id
+	configure() // a configuration with neither the second nor the third id
 	if next, _ := g.broker.NextSequence(ForwardingSession{third, 1}); next != 2 {
 		t.Errorf("the next request of the new replica has number %d, want 2", next)
 	}
@@ -157,7 +157,7 @@ func TestRestoreAndTailEqualsReplay(t *testing.T) {
 	}
 }
 
-// restarts returns the number of remembered ids at the end.
+// restarts runs the test with one seed, and returns the number of ids remembered at the end.
 func restarts(t *testing.T, seed uint64) uint64 {
 	rng := rand.New(rand.NewPCG(seed, 4))
 	g := newGroup(t)
@@ -165,7 +165,7 @@ func restarts(t *testing.T, seed uint64) uint64 {
 	twin := NewBroker() // never restarts
 	disk, catDisk := files{}, files{}
 	var taken *Checkpoint // not on disk yet
-	var at int            // entries up to here are applied by the twin
+	var at int            // number of entries that the twin has applied
 	names := []string{"a", "b", "c"}
 	for i := range 900 {
 		g.pass(rng.Int64N(300_000))
@@ -303,7 +303,8 @@ func (g *group) restart(disk, catDisk files) {
 		g.t.Fatal(err)
 	}
 	if c.Version() == g.cat.Version() {
-		// The test does not have the log of the catalogue.
+		// The test keeps no log of the catalogue to replay, so it can use the restored catalogue only
+		// if the checkpoint is current.
 		if c.Chain() != g.cat.Chain() || fmt.Sprint(c.Topics("", math.MaxInt), c.Nodes(), c.info, c.nextUID) != fmt.Sprint(g.cat.Topics("", math.MaxInt), g.cat.Nodes(), g.cat.info, g.cat.nextUID) {
 			g.t.Fatal("the catalogue differs after a restart")
 		}

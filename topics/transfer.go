@@ -10,7 +10,7 @@ import (
 // docs/format/transfer.md.
 type Fetch struct {
 	ID uint64 // repeated in the Chunk
-	// First and Last are the range. If Last is 0, the replica chooses it.
+	// First and Last are the range. If Last is 0, the replica chooses the end of the range.
 	First, Last uint64
 	// MinIndex is an entry that the replica must have applied.
 	MinIndex uint64
@@ -127,8 +127,8 @@ func (b *Broker) FirstLive(s Stream) uint64 {
 // Removed returns a number that changes when messages expire or are deleted.
 func (b *Broker) Removed() uint64 { return b.removals }
 
-// Unindexed returns a function that lists the batches in entries first to last that are currently
-// live and not in an index file. The function can be called without the shard's lock.
+// Unindexed captures the live batches of the entries first to last that are not in an index file
+// yet. The returned function lists them, and can be called without the shard's lock.
 func (b *Broker) Unindexed(first, last uint64) func() []Located {
 	type liveStream struct {
 		sealedStream

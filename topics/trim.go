@@ -60,8 +60,9 @@ func (b *Broker) trim(c *Command, r *Result) {
 	}
 }
 
-// fits reports whether the cut is still valid for a partition with extent e. Messages may have been
-// appended since the cut was computed, unless the cut was meant to empty the partition.
+// fits reports whether the cut is still valid for a partition with extent e. Appending messages
+// does not invalidate a cut, except one that was meant to empty the partition: its Oldest would be
+// wrong.
 func (c *Cut) fits(e *Extent) bool {
 	return c.From == e.First && c.First > e.First && c.First <= e.Next && c.Bytes <= e.Bytes && (c.First == e.Next) == (c.Oldest == 0)
 }
@@ -102,8 +103,8 @@ func (l *clockSamples) add(elapsed, ts uint64) {
 	*l = all[:kept]
 }
 
-// before returns a timestamp such that all messages up to it were written at or before the given
-// elapsed time. It returns 0 if no sample is that old.
+// before returns the timestamp of the newest sample at or before the given elapsed time, or 0 if
+// there is none. All messages up to that timestamp had been written by then.
 func (l clockSamples) before(elapsed uint64) uint64 {
 	i := sort.Search(len(l), func(i int) bool { return l[i].elapsed > elapsed })
 	if i == 0 {

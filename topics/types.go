@@ -8,8 +8,8 @@ import (
 	"github.com/wiber/wiber/topics/wire"
 )
 
-// ForwardingSession identifies the numbered requests of one start of a node.
-// RaftID is 0 for a leader's own commands.
+// ForwardingSession identifies one run of a node, from its start to its exit. The requests that the
+// node sends during that run are numbered from 1. RaftID is 0 for a leader's own commands.
 type ForwardingSession struct {
 	RaftID uint64
 	Start  uint64 // the start number; it increases with each start
@@ -71,8 +71,8 @@ type Result struct {
 	// code NotNext, it is the partition's next offset.
 	Expected uint64
 	// Content is set only for a duplicate. It is batch.ContentHash of the stored message, or 0 if
-	// that message cannot be read. Like Synced and Replicas, it is filled in by the leader when it
-	// answers.
+	// that message cannot be read. Apply does not set Content, Synced or Replicas; the leader fills
+	// them in when it answers.
 	Content uint64
 	// Ack holds the fields of the client's receipt. Offset is the offset of the first record, or the
 	// epoch for KindProducer. For a duplicate, Offset is that of the original write. If that offset
@@ -128,7 +128,7 @@ type Retention struct {
 	Bytes, Messages uint64
 }
 
-// Or returns r with the defaults for limits that are 0.
+// Or returns r with each limit that is 0 replaced by its default.
 func (r Retention) Or(defaults Retention) Retention {
 	return Retention{cmp.Or(r.AgeUS, defaults.AgeUS), cmp.Or(r.Bytes, defaults.Bytes), cmp.Or(r.Messages, defaults.Messages)}
 }
@@ -151,8 +151,8 @@ type Topic struct {
 	// all shards of the topic have applied the change.
 	Partitions uint32
 	// Earlier lists the partition counts that the topic had within the last dedupWindow, oldest
-	// first. A message with a given id may be stored in the partition that one of these counts
-	// selects.
+	// first. An id maps to a different partition under each count, so a duplicate check must also
+	// look in those partitions.
 	Earlier []uint32
 }
 

@@ -47,9 +47,9 @@ type Publisher interface {
 	// partition get their offsets in the order of the calls. p.Done.Complete is called
 	// exactly once, from any goroutine, possibly before Publish returns.
 	//
-	// After p.Timeout a publish that was never sent to a leader fails with NO_QUORUM (not
-	// written), and one that was sent with TIMEOUT (outcome unknown). p and p.Batch belong
-	// to the backend until Complete is called.
+	// When p.Timeout passes, the publish fails. The error is NO_QUORUM (not written) if it was never
+	// sent to a leader, and TIMEOUT (outcome unknown) if it was. p and p.Batch belong to the backend
+	// until Complete is called.
 	Publish(p *Publish)
 
 	// BeginEpoch begins a new epoch of a producer in a partition. It returns the epoch and the
@@ -83,7 +83,7 @@ type Reader interface {
 	// next offset if there is none. It may read from disk.
 	Seek(s topics.Stream, ts uint64) (offset uint64, err error)
 	// Read returns applied batches in offset order. The first batch contains offset from, and more
-	// follow as long as they fit into maxBytes. The result is empty if from is at or past the end.
+	// follow up to a total size of about maxBytes. The result is empty if from is at or past the end.
 	// Read may access the disk.
 	Read(s topics.Stream, from uint64, maxBytes int) ([]topics.StoredBatch, error)
 	// ReadBack is like Read, but in descending order. The first batch contains offset until-1.
@@ -97,14 +97,14 @@ type Reader interface {
 	// LastTS returns the timestamp of the last entry of the group that this node has applied,
 	// in microseconds. Messages in later entries have greater timestamps.
 	LastTS(group uint64) uint64
-	// Closed returns the group's closed timestamp in microseconds. Watchers have been notified of all
-	// messages at or before it. According to the log and the leader's closed timestamps, no further
-	// message will get such a timestamp.
+	// Closed returns the group's closed timestamp in microseconds. No further message will get a
+	// timestamp at or below it, as far as this node knows from its log and from the leader. Watchers
+	// have already been notified of all messages up to it.
 	Closed(group uint64) uint64
-	// AwaitClosed asks the group's leader for its closed timestamp, and calls wake once when the
-	// timestamp has reached ts. The leader's clock may not have reached ts, or the request may be
-	// lost, so the caller must retry after a while. wake must not block, and may be called before
-	// AwaitClosed returns, but not after stop has returned.
+	// AwaitClosed asks the group's leader for its closed timestamp, and calls wake once when Closed
+	// has reached ts. The request may be lost, or the leader's answer may still be below ts, so the
+	// caller must retry after a while. wake must not block, and may be called before AwaitClosed
+	// returns, but not after stop has returned.
 	AwaitClosed(group, ts uint64, wake func()) (stop func())
 }
 
@@ -121,13 +121,13 @@ type Topics interface {
 	TopicChanges(since uint64) (changes []TopicChange, version uint64)
 	// CatalogueVersion returns the current version.
 	CatalogueVersion() uint64
-	// WatchTopics calls wake when a topic for which wants returns true is created, changed or
-	// deleted. If wants is nil, it calls wake after every change of the catalogue. The rules of
+	// WatchTopics calls wake when a topic is created, changed or deleted, if wants returns true for
+	// its name. If wants is nil, it calls wake after every change of the catalogue. The rules of
 	// Reader.Watch apply, but spurious calls are rare.
 	WatchTopics(wants func(name string) bool, wake func()) (stop func())
 
-	// FindTopic returns the cluster's current topic with this name, or a NO_TOPIC error. It never
-	// returns a topic that has already caused ErrTopicGone. After ErrPartitions, it waits until the
+	// FindTopic returns the cluster's current topic with this name, or a NO_TOPIC error. After
+	// ErrTopicGone, it never returns the deleted topic again. After ErrPartitions, it waits until the
 	// topic has its new number of partitions.
 	FindTopic(ctx context.Context, name string) (*topics.Topic, error)
 	// EnsureTopic is like FindTopic, but creates a missing topic unless autoCreateTopics is disabled.
@@ -142,9 +142,9 @@ type Topics interface {
 	// CreateTopic creates the topic. If it exists, CreateTopic returns it and
 	// topics.Unchanged.
 	CreateTopic(ctx context.Context, t *v1alpha1.Topic) (*v1alpha1.Topic, topics.Effect, error)
-	// DeleteTopic deletes a topic with its messages. The error is a *RefusedError if the
-	// topic's deletion policy is Retain and data loss is not allowed, and NO_TOPIC if it
-	// does not exist.
+	// DeleteTopic deletes a topic with its messages. If the topic's deletion policy is Retain,
+	// allowDataLoss must be set, or the error is a *RefusedError. If the topic does not exist, the
+	// error is NO_TOPIC.
 	DeleteTopic(ctx context.Context, name string, allowDataLoss bool) error
 }
 
@@ -187,7 +187,7 @@ type Publish struct {
 	ID       string // "": none
 	Producer string // "": none
 	Seq      uint64 // number of the message, counted by the producer from 1
-	Epoch    uint64 // the producer's epoch, or 0 if its name is used only once
+	Epoch    uint64 // the producer's epoch; 0 if the producer's name is never reused
 	Lamport  uint64 // the client's Lamport time, or 0
 	// Restored is copied from wire.Request. If its TS is 0, there is no Batch.
 	Restored *wire.Restored
@@ -199,8 +199,8 @@ type Publish struct {
 // Completer receives the outcome of a publish.
 type Completer interface {
 	// Complete must not block. If err is nil, r has Partition and Ack set, but not the fields that
-	// describe the topic. For a duplicate id, Partition may be the one that the id mapped to when the
-	// topic had fewer partitions.
+	// describe the topic. For a duplicate id, Partition is where the original is stored, which may
+	// differ from the requested one if the topic has grown since.
 	Complete(r wire.Receipt, err error)
 }
 
@@ -222,8 +222,8 @@ type Info struct {
 	Cluster string
 	Version string
 	Shards  int // data shards of the cluster
-	// MaxMessageBytes is the size of the largest message that any topic accepts, at least the
-	// default of topics.
+	// MaxMessageBytes is the size of the largest message that any topic accepts. It is never below
+	// the default limit of a topic.
 	MaxMessageBytes int
 	HTTPPort        int
 }

@@ -156,8 +156,8 @@ func (at *partition) expire(first uint64) {
 }
 
 // complete returns the first offset of each partition, or an error if a partition's last messages
-// are missing. A partition without any messages is valid: they may all have expired before the
-// backup.
+// are missing. A partition without any messages is valid, because they may all have expired before
+// the backup.
 func (p progress) complete() (map[string][]uint64, error) {
 	first := map[string][]uint64{}
 	for topic, all := range p {

@@ -184,12 +184,13 @@ func TestIncompleteRefused(t *testing.T) {
 			t.Errorf("%s: the file can be opened", what)
 		}
 	}
-	end := bytes.Index(stream, []byte(sumsName)) // only the tar header and content of SHA256SUMS, and padding, follow
+	// end is the start of the last file, SHA256SUMS. Its 512-byte tar header comes first.
+	end := bytes.Index(stream, []byte(sumsName))
 	for n := 0; n < end+512+100; n += 100 {
 		check(fmt.Sprintf("the first %d bytes", n), stream[:n])
 	}
 	for _, name := range []string{infoName, "messages/orders/0", "messages/letters/0", firstName, sumsName} {
-		at := bytes.Index(stream, []byte(name)) + 512 + 20 // in the content
+		at := bytes.Index(stream, []byte(name)) + 512 + 20 // past the 512-byte tar header, inside the file's content
 		changed := bytes.Clone(stream)
 		changed[at] ^= 1
 		check("a changed byte in "+name, changed)

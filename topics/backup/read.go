@@ -160,10 +160,10 @@ func newReader(from source) (*Reader, error) {
 // Info returns the description of the backup. It must not be changed.
 func (r *Reader) Info() *Info { return r.info }
 
-// Next returns the next message. The messages of a partition are returned in order. A gap in a
-// partition's offsets, between two messages or before Topic.Next, means that all messages before
-// the gap expired during the backup. Next returns io.EOF only if the backup is complete and
-// undamaged.
+// Next returns the next message. The messages of a partition are returned in order. A partition's
+// offsets may have a gap, either between two messages or between the last message and Topic.Next.
+// It means that all messages up to the end of the gap expired during the backup. Next returns
+// io.EOF only if the backup is complete and undamaged.
 func (r *Reader) Next() (*wire.Message, error) {
 	for len(r.lines) == 0 {
 		if err := r.nextFile(); err != nil {
@@ -288,7 +288,8 @@ func (r *Reader) read(name string, content io.Reader, most int) ([]byte, error) 
 	return text, r.sum(name, bytes.NewReader(text))
 }
 
-// fill reads content into the buffer. Memory grows only with the content.
+// fill reads content into the buffer. most is only a limit: memory is allocated as the content
+// arrives.
 func (r *Reader) fill(content io.Reader, most int) ([]byte, error) {
 	r.buffer.Reset()
 	n, err := r.buffer.ReadFrom(io.LimitReader(content, int64(most)+1))

@@ -129,7 +129,8 @@ func (w *Writer) endFile() error {
 	return w.write(min(runtime.GOMAXPROCS(0), maxCompressing))
 }
 
-// write writes out the oldest files until no more than most remain in compressing.
+// write waits for the oldest files in w.compressing and writes them, until len(w.compressing) <=
+// most.
 func (w *Writer) write(most int) error {
 	for len(w.compressing) > most {
 		f := w.compressing[0]

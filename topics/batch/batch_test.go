@@ -212,7 +212,7 @@ func allocated(f func()) uint64 {
 	return after.TotalAlloc - before.TotalAlloc
 }
 
-// If a batch contains a length of 2 GB, no memory is allocated for it.
+// A length field that claims 2 GB is refused without allocating that memory.
 func TestBounded(t *testing.T) {
 	const much = math.MaxInt32
 	varints := func(vs ...int64) (p []byte) {

@@ -22,9 +22,9 @@ type limits struct {
 
 var defaultLimits = limits{bytes: 16 << 20, records: 1_000_000, recordBytes: 16 << 20}
 
-// Check reports whether b is exactly one record batch that Wiber can store. It reads all
-// records of an uncompressed batch, and none of a compressed one. It does not allocate.
-// The error wraps ErrCorrupt, ErrUnsupported or ErrTooLarge.
+// Check returns an error unless b is exactly one record batch that Wiber can store. It reads all
+// records of an uncompressed batch, and none of a compressed one. It does not allocate. The error
+// wraps ErrCorrupt, ErrUnsupported or ErrTooLarge.
 func Check(b []byte) error { return defaultLimits.check(b) }
 
 func (l limits) check(b []byte) error {

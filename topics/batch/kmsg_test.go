@@ -77,7 +77,7 @@ func TestWeReadKmsgsBatches(t *testing.T) {
 			for _, h := range w.Headers {
 				r.Headers = append(r.Headers, kmsg.Header{Key: string(h.Name), Value: h.Value})
 			}
-			r.Length = int32(len(r.AppendTo(nil)) - 1) // a length of 0 takes one byte
+			r.Length = int32(len(r.AppendTo(nil)) - 1) // minus the length field itself, which is one byte while it is 0
 			body = r.AppendTo(body)
 		}
 		h := Batch(want)

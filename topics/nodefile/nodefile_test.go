@@ -60,7 +60,7 @@ func TestOtherVersionIsReported(t *testing.T) {
 	}
 }
 
-// Decoded values are unchanged after encoding and decoding them again.
+// Decode does not panic, and the values that it returns can be encoded and decoded again.
 func FuzzDecode(f *testing.F) {
 	f.Add(example(f))
 	f.Add([]byte("{}\n{}"))

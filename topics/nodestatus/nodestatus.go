@@ -136,11 +136,11 @@ type PeerClock struct {
 
 // Load describes a node's recent activity and resource usage. Unknown values are omitted.
 type Load struct {
-	Seconds       int      `json:"seconds"`                 // the period of CPU, MessagesPerSecond and the percentiles
+	Seconds       int      `json:"seconds"`                 // CPU, MessagesPerSecond and percentiles cover this period
 	CPU           *float64 `json:"cpu,omitempty"`           // average number of busy CPUs
 	MemoryBytes   uint64   `json:"memoryBytes,omitempty"`   // resident
 	DiskBytes     uint64   `json:"diskBytes,omitempty"`     // of the files in the data folder
-	DiskFreeBytes *uint64  `json:"diskFreeBytes,omitempty"` // of its file system, for this user
+	DiskFreeBytes *uint64  `json:"diskFreeBytes,omitempty"` // free space that this user may use on its file system
 	// DiskFullSeconds is the time until the file system is full if its use continues to grow.
 	DiskFullSeconds int64  `json:"diskFullSeconds,omitempty"`
 	MessageBytes    uint64 `json:"messageBytes,omitempty"` // of the messages that have not expired

@@ -197,7 +197,9 @@ func (s *State) save(groups []GroupState, values map[string]any) error {
 		return fmt.Errorf("checkpoint: %w", err)
 	}
 	s.manifests = next
-	if err := s.sweep(); !errors.Is(err, syscall.ENOSPC) { // some file systems need space to remove a file
+	// Some file systems need free space to remove a file. The checkpoint is already durable, so
+	// ignore ENOSPC; the next Save removes the files.
+	if err := s.sweep(); !errors.Is(err, syscall.ENOSPC) {
 		return err
 	}
 	return nil
@@ -243,7 +245,8 @@ func (s *State) create(group uint64) (*fileWriter, string, error) {
 		name := fmt.Sprintf("g%d-%016x%s", group, s.sequence, stateSuffix)
 		w, err := newFileWriter(s.fs, vfs.Join(s.dir, name), group, s.sequence)
 		s.sequence++
-		if !errors.Is(err, fs.ErrExist) { // in use, or left by a crash
+		// If the name exists, for example left over from a crash, try the next sequence number.
+		if !errors.Is(err, fs.ErrExist) {
 			return w, name, err
 		}
 	}

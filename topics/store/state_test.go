@@ -244,7 +244,8 @@ func TestMergeRemovesForgottenRecords(t *testing.T) {
 			smallest, largest = min(smallest, m.Files[0].Records), max(largest, m.Files[0].Records)
 		}
 	}
-	// The files have 200 partitions, 50 topics, and in the end 4,000 results, but not 4,000 ids.
+	// After 4,000 publishes with ids, the files should hold only about maxIDs ids, because merges
+	// drop the forgotten ones.
 	m, _ := st.Manifest(1)
 	ids := uint64(0)
 	records, err := openMerge(disk, "node/state", m.Files, 1)

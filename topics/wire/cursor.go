@@ -11,14 +11,15 @@ import (
 // HISTORY, or in the error that ends a subscription. They send it back as from= or until=.
 //
 // Timestamps increase within a shard, so one timestamp describes the position in all partitions of
-// that shard. A cursor needs offsets only for the partitions whose position differs from it.
+// that shard. A cursor needs an offset only for a partition that is at a different position than
+// its shard's timestamp implies.
 type Cursor struct {
 	UID uint64 // of the topic
 	// Partitions is the number of partitions when the cursor was created. Partitions that were added
 	// later are read from their start.
 	Partitions uint32
-	// Stamps has one timestamp for each shard that holds any of these partitions, ordered by the
-	// shard's lowest partition. The position is after all messages up to this timestamp.
+	// Stamps has one timestamp for each shard of the topic, ordered by the shard's lowest partition.
+	// The cursor points just after the shard's last message with a timestamp at or below it.
 	Stamps []uint64
 	// Offsets overrides the position for individual partitions. It is sorted by partition.
 	Offsets []PartitionOffset

@@ -116,8 +116,8 @@ func Errorf(code Code, format string, args ...any) *Error {
 	return &Error{Code: code, Text: fmt.Sprintf(format, args...)}
 }
 
-// GapError is the error for a seq that is neither the producer's next number nor that of a
-// known message.
+// GapError is the error for an out-of-order seq: it skips numbers, or is too old to be recognised
+// as a duplicate.
 func GapError(seq, expected uint64) *Error {
 	if seq < expected {
 		return Errorf(Gap, "number %d is already used: expected=%d", seq, expected)

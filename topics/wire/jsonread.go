@@ -24,10 +24,10 @@ func MaxJSON(message int) int { return 6*message + 64<<10 }
 //
 //	{"key":"…","id":"…","headers":{"…":"…"},"value":"…"}
 //
-// A message with an offset is assumed to have been read from a topic, so the other fields that the
-// cluster sets (topic, partition, ts, eps, lamport and late) are ignored. Without an offset these
-// fields are errors, because they would have no effect. Unknown or repeated fields, wrong types,
-// and text that cannot be stored unchanged are also errors.
+// The fields topic, partition, ts, eps, lamport and late are set by the cluster, so a publisher
+// cannot choose them. They are ignored if the message also has an offset, which shows that it was
+// read from a topic. Otherwise they are errors. Unknown or repeated fields, wrong types, and text
+// that cannot be stored unchanged are also errors.
 func ParseMessage(text []byte) (*Message, *Error) {
 	switch {
 	case !utf8.Valid(text):

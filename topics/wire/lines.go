@@ -49,8 +49,8 @@ func (l *lineReader) grow(part []byte) {
 
 func (l *lineReader) isSmall() bool { return l.br.Size() < l.size }
 
-// line returns the next line without LF or CRLF. If it has more than most bytes, the rest is
-// discarded and cut is set. At the end of the stream the error is io.EOF, or
+// line returns the next line without LF or CRLF. If the line is longer than the limit most, the
+// rest is discarded and cut is set. At the end of the stream the error is io.EOF, or
 // io.ErrUnexpectedEOF within a line.
 func (l *lineReader) line(most int) (line []byte, cut bool, err error) {
 	if cap(l.scratch) > keepScratch {
@@ -76,12 +76,13 @@ func (l *lineReader) line(most int) (line []byte, cut bool, err error) {
 	l.scratch = l.scratch[:0]
 	for {
 		if room := most - len(l.scratch); len(part) > room {
-			// The line end does not count.
+			// The line end does not count towards the limit.
 			over := part[room:]
 			cut = cut || len(trimEOL(over)) > 0
 			part = part[:room]
 		}
-		if n := 2 * (len(l.scratch) + len(part)); n > l.held { // options are copied when they are decoded
+		// A line needs twice its length in memory, because decoding its options copies them.
+		if n := 2 * (len(l.scratch) + len(part)); n > l.held {
 			if err := l.need(max(growBytes, 2*n)); err != nil {
 				return nil, false, err
 			}
@@ -125,7 +126,9 @@ func (l *lineReader) free() error {
 
 // copied reads the next n bytes into scratch. n may exceed the buffer size of br.
 func (l *lineReader) copied(n int) ([]byte, error) {
-	if err := l.free(); err != nil { // otherwise connections could wait for each other's memory
+	// Release the line's memory before reserving more. Connections that hold memory while they wait
+	// for more could deadlock.
+	if err := l.free(); err != nil {
 		return nil, err
 	}
 	if err := l.need(n); err != nil {

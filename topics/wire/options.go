@@ -210,7 +210,7 @@ func parseOrder(s string) (byTime bool, err *Error) {
 	return s == "time", nil
 }
 
-// bounded returns the value if it has 1 to most bytes.
+// bounded returns the value, or records an error if it is empty or longer than the limit most.
 func (p *parser) bounded(name, value []byte, most int) []byte {
 	if len(value) == 0 || len(value) > most {
 		p.fail(Syntax, "%s= has 1 to %d bytes, but this one has %d", name, most, len(value))

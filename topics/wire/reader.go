@@ -23,9 +23,9 @@ type Reader struct {
 	// HTTPPort is the node's HTTP port. It appears in the error for clients that send HTTP to the
 	// text port. Set it before the first call of Next.
 	HTTPPort int
-	// Hold, if set, is called before the Reader allocates memory for a request that is longer than
-	// its buffer, with the number of additional bytes. It is called with 0 when the Reader has
-	// released that memory. If Hold returns an error, Next returns it.
+	// Hold, if set, lets the caller limit memory. When a request does not fit into the Reader's
+	// buffer, the Reader calls Hold with the number of extra bytes before it allocates them. It calls
+	// Hold(0) when it has released that memory. If Hold returns an error, Next returns it.
 	Hold func(bytes int) error
 
 	in     lineReader

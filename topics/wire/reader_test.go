@@ -196,7 +196,8 @@ func TestLargePayloads(t *testing.T) {
 	}
 }
 
-// A client that has sent LF waits for the reply, so reading another byte would block.
+// Next must not read past the LF after a payload. The client is then waiting for the reply, so the
+// read would block.
 func TestReaderStopsAfterTheRequest(t *testing.T) {
 	pr, pw := io.Pipe()
 	go func() { _, _ = pw.Write([]byte("PUBN t 3\nabc\n")) }()
@@ -270,8 +271,8 @@ func TestClasses(t *testing.T) {
 		if c.Class() != NotWritten {
 			t.Errorf("%s: %v", c, c.Class())
 		}
-		if later := c == NoQuorum || c == Busy; c.Retryable() != later {
-			t.Errorf("%s: Later is %v", c, c.Retryable())
+		if retryable := c == NoQuorum || c == Busy; c.Retryable() != retryable {
+			t.Errorf("%s: Retryable is %v", c, c.Retryable())
 		}
 	}
 	if Timeout.Class() != Unknown || !Timeout.Retryable() || Internal.Class() != Fault || Code("NEW").Class() != Unknown {

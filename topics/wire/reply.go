@@ -38,8 +38,7 @@ type Restored struct {
 	Stamp
 }
 
-// Ack is the part of a receipt that the cluster assigns, as opposed to the part that comes from the
-// request.
+// Ack holds the fields of a receipt that the cluster assigns to a message.
 type Ack struct {
 	Offset uint64 // NoOffset if no longer known
 	Stamp
@@ -80,7 +79,7 @@ type Message struct {
 	Size int
 }
 
-// Cut truncates the payload to no more than most bytes, without splitting a UTF-8 character.
+// Cut truncates the payload so that len(m.Value) <= most, without splitting a UTF-8 character.
 func (m *Message) Cut(most int) {
 	if len(m.Value) <= most {
 		return

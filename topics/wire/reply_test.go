@@ -191,7 +191,8 @@ func randomRequest(rng *rand.Rand) Request {
 	return q
 }
 
-// normal makes empty slices comparable with reflect.DeepEqual.
+// normal returns a copy of q with empty slices set to nil, because reflect.DeepEqual tells the two
+// apart.
 func (q *Request) normal() Request {
 	c := *q
 	if len(c.Headers) == 0 {

@@ -105,7 +105,7 @@ type Request struct {
 	Restored *Restored // PUBN restore=
 
 	From Position // HISTORY, SUB
-	// Froms has a position for each of Topics if From is unset.
+	// Froms is used instead of From if each of Topics has its own position.
 	Froms []Position // SUB
 	// UIDs has one uid for each of Topics, or a single one for Topic. The request applies only to the
 	// topic with that uid; 0 matches any topic with the name. If UIDs is not empty, messages and

@@ -17,9 +17,9 @@ import (
 	"github.com/wiber/wiber/topics/wire"
 )
 
-// Fake implements the interfaces of package backend in memory, as a node that is a majority
-// by itself. Publishes complete at once, and every number is predictable: timestamps count
-// up from Start by one microsecond, the term is 1, and the index of a group counts its
+// Fake implements the interfaces of package backend in memory, like a single node that needs no
+// other node to commit. Publishes complete at once, and every number is predictable: timestamps
+// count up from Start by one microsecond, the term is 1, and the index of a group counts its
 // publishes.
 type Fake struct {
 	// These fields are optional, and must be set before the Fake is used.
@@ -43,14 +43,14 @@ type Fake struct {
 	heldMore    sync.Cond
 	hold        bool
 	unannounced int               // batches whose watchers have not been notified yet
-	announced   uint64            // the timestamp before the first of them
+	announced   uint64            // the clock's time before the first of them was stored
 	silent      map[uint64]uint64 // by group: the closed timestamp at which Silence froze it
 	ensure      func(ctx context.Context, name string) error
 	barrier     func(ctx context.Context, consistency wire.Consistency, indexes []backend.MinIndex) error
 	draining    bool
 }
 
-// Start is the first timestamp of a Fake, in microseconds.
+// Start is the initial time of a Fake's clock, in microseconds.
 const Start = 1_795_341_600_000_000
 
 type topic struct {
@@ -216,7 +216,7 @@ func (f *Fake) watch(w *watch) (stop func()) {
 	}
 }
 
-// wake wakes the watchers that match the predicate is. The predicate is called with mu held.
+// wake wakes the watchers that match a predicate, which is called with mu held.
 func (f *Fake) wake(is func(w *watch) bool) {
 	f.mu.Lock()
 	var called []*watch
@@ -323,7 +323,7 @@ func (f *Fake) Draining() bool {
 	return f.draining
 }
 
-// Append stores a batch as it is, as if a client had sent it whole.
+// Append stores a ready-made batch unchanged. Unlike in a publish, it may have several records.
 func (f *Fake) Append(topic string, partition uint32, b []byte) { f.AppendAt(topic, partition, b, 0) }
 
 // AppendAt is like Append, but uses the timestamp ts unless it is 0. This simulates a shard whose
