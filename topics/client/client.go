@@ -62,16 +62,16 @@ type Options struct {
 	Login func() (name, password string, err error)
 	// Dial opens connections; default TCP.
 	Dial func(ctx context.Context, addr string) (net.Conn, error)
-	// Timeout is how long a node may wait for a leader when a Producer publishes, and how long a
-	// read is retried without getting an answer; default 10 s.
+	// Timeout has two uses. It is how long a node may wait for a leader when a Producer publishes,
+	// and how long the client retries a read that gets no answer. The default is 10 s.
 	Timeout time.Duration
 	// Deadline is the total time for which the client retries a message, across all nodes;
 	// default 60 s.
 	Deadline time.Duration
 	// Stall is how long a node with unanswered requests may stay silent before the client tries
 	// another node; default 5 s. A smaller value detects a hung node sooner, but causes more
-	// messages to be sent twice. Publish lets a node wait for a leader for one second less than
-	// Stall.
+	// messages to be sent twice. Publish asks the node to stop waiting for a leader one second
+	// before Stall expires, so that the node can answer in time.
 	Stall time.Duration
 	// WindowMessages is the largest number of unanswered messages; default 4,096.
 	// When the window is full, Send waits.
@@ -184,8 +184,8 @@ type Message struct {
 	Value   []byte
 	// Restored holds the original offset and stamp of a message from a backup, and is nil for a new
 	// message. Topic must name the partition. The partition accepts restored messages only in
-	// order, and only if it contains no other messages. If TS is 0, no message is stored; instead
-	// the partition, which must be empty, continues at the given offset.
+	// order, and only if it contains no other messages. As a special case, a TS of 0 stores no
+	// message and only sets the next offset of an empty partition.
 	Restored *wire.Restored
 	// Timeout replaces Options.Deadline for this message, if not 0. The result may take up to a
 	// second longer, because the client waits for the answer to the last attempt.

@@ -18,8 +18,8 @@ const dialTimeout = time.Second
 // errStalled closes the connection to a node that does not answer.
 var errStalled = errors.New("the node stopped responding")
 
-// conn is a connection to a node that has sent its greeting. One goroutine reads; all may
-// write and close it.
+// conn is a connection to a node that has sent its greeting. Only one goroutine may read from it,
+// but any may write to it or close it.
 type conn struct {
 	net.Conn
 	addr  string

@@ -8,7 +8,8 @@ import (
 	"github.com/wiber/wiber/topics/wire"
 )
 
-// A node whose copy of the messages is damaged answers reads with INTERNAL. Another node has them.
+// A node whose copy of the messages is damaged answers reads with INTERNAL. The client then reads
+// them from another node.
 func TestReadsLeaveADamagedNode(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newFakeCluster("a", "b")

@@ -51,7 +51,7 @@ type fakeNode struct {
 	// paused is like a stopped process: connections are accepted, but nothing is answered.
 	paused bool
 	full   bool // connections are greeted with BUSY
-	mute   bool // PRODUCER has no answer
+	mute   bool // PRODUCER requests are never answered
 	// batches makes the node answer publishes together, once its input buffer is empty.
 	batches bool
 	// script decides how to handle the n-th request of a connection, from 1. By default it is answered.

@@ -45,7 +45,7 @@ type History struct {
 	reader
 	q      wire.Request
 	got    uint64
-	bytes  uint64 // of the messages delivered
+	bytes  uint64 // total size of the messages delivered
 	at     uint64 // offset of the message delivered last
 	merged *merged
 	last   wire.End
@@ -83,7 +83,8 @@ func (h *History) question() (q wire.Request, over bool, err error) {
 	if h.got == 0 {
 		return q, false, nil
 	}
-	// The range now begins after the delivered messages, so last= would select others.
+	// Replace last= with a limit. The new range excludes the delivered messages, so last= could
+	// select different messages than it did the first time.
 	most := q.Limit
 	if q.Last > 0 && (most == 0 || q.Last < most) {
 		most = q.Last

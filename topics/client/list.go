@@ -7,8 +7,8 @@ import (
 	"github.com/wiber/wiber/topics/wire"
 )
 
-// Topics lists topics, a line for each partition, as known to the node that answers.
-// Patterns (a topic, or with * and >) select some; without any, all are listed.
+// Topics returns one line per partition, as known to the node that answers. Each pattern is a topic
+// name and may contain the wildcards * and >. Without patterns, all topics are listed.
 func (c *Client) Topics(ctx context.Context, patterns ...string) ([]wire.TopicLine, error) {
 	q := wire.Request{Verb: wire.Topics}
 	for _, s := range patterns {
@@ -45,7 +45,7 @@ func (c *Client) Info(ctx context.Context) ([]wire.NodeLine, error) {
 	return lines, err
 }
 
-// Time lists the nodes' clocks, as known to one of them.
+// Time lists the nodes' clocks, as known to the node that answers.
 func (c *Client) Time(ctx context.Context) ([]wire.ClockLine, error) {
 	var lines []wire.ClockLine
 	err := c.list(ctx, &wire.Request{Verb: wire.Time}, c.opt.Timeout, func() { lines = nil }, func(r *wire.Reply) { lines = append(lines, r.Clock) })

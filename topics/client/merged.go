@@ -12,7 +12,7 @@ import (
 // History resumes from a cursor built from this position.
 type merged struct {
 	next map[int]uint64 // the offset to resume at, by partition
-	// ts and partition are those of the first message.
+	// ts and partition belong to the first message that the History delivered.
 	ts        uint64
 	partition int
 	// begin is the cursor for the position where the History began. It covers the partitions that
@@ -80,9 +80,10 @@ func (g *merged) findBegin(h *History) error {
 	return nil
 }
 
-// bounds returns the range that findBegin reads. If the requested start does not depend on the
-// current end of the topic, that is an empty range at the start. Otherwise the range is derived
-// from the timestamp of the first message.
+// bounds returns the range that findBegin reads. If the History began at a fixed position, such as
+// a time or a cursor, this is the empty range at that position. If its start depended on the
+// current time or end of the topic, as with Last, asking again could give a different position, so
+// the range is derived from the first message's timestamp instead.
 func (g *merged) bounds(q *wire.Request) (from, until wire.Position) {
 	at := q.From
 	if q.Reverse {

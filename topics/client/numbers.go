@@ -23,7 +23,7 @@ type producerTopic struct {
 type numbers struct {
 	topic *producerTopic
 	begun bool   // if false, the Producer must request an epoch first
-	epoch uint64 // 0: no epoch, which suffices for one message at a time
+	epoch uint64 // 0 if none; a Producer needs none to send one message at a time
 	last  uint64 // the last assigned number
 	lost  bool   // a new epoch is needed once all sent messages have been answered
 }
@@ -98,8 +98,9 @@ func (p *Producer) addNumbers(t *producerTopic, partition int, n numbers) *numbe
 // Producer must request an epoch first. The caller holds p.mu.
 //
 // If the topic has gained partitions since an earlier attempt, the partition is chosen again from
-// the key or the id. A message with neither keeps its partition, so that later messages do not
-// overtake it, unless the topic had only one partition.
+// the key or the id. A message with neither key nor id keeps its partition, so that later messages
+// cannot overtake it. The exception is a topic that had only one partition before: its messages are
+// spread round-robin.
 func (p *Producer) number(e *entry, q *wire.Request) error {
 	if e.alone && p.c.opt.Direct {
 		return nil // the node deduplicates its own retries
@@ -152,12 +153,14 @@ func (p *Producer) outdated(e *entry, refused *wire.Error) bool {
 	switch {
 	case e.numbers == nil:
 	case refused.Code == wire.Partitions:
-		// No earlier attempt was written, or the shard would have recognised the sequence number.
+		// If an earlier attempt had been written, the shard would have recognised the sequence
+		// number and acknowledged a duplicate.
 		n, ok := refused.PartitionCount()
 		e.numbers.topic.partitions = max(int(n), 1)
 		return ok
 	case refused.Code == wire.Gap:
-		// The previous message was refused. A new epoch fences off attempts that are still in flight.
+		// The gap is expected if an earlier message was refused. Renumbering then needs a new
+		// epoch, to fence off attempts with the old numbers that are still in flight.
 		lost = len(p.refused) > 0
 	case refused.Code == wire.NoProducer: // the shard has forgotten this idle producer
 		lost = !e.doubt
@@ -217,8 +220,8 @@ func (p *Producer) change(entries []entry, change func(e *entry, q *wire.Request
 	return nil
 }
 
-// numberAgain renumbers the refused messages once no outcome is unknown, and requests any epochs
-// that this needs.
+// numberAgain renumbers the refused messages once the outcome of every sent message is known. It
+// requests new epochs where necessary.
 func (p *Producer) numberAgain(ctx context.Context) error {
 	for {
 		p.mu.Lock()

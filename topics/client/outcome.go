@@ -55,7 +55,7 @@ func (p *Producer) answered(reply *wire.Reply) error {
 	}
 	switch {
 	case p.stopped != nil:
-	case reply.Err.Code == wire.Reused: // its number counts as used, so the order is kept
+	case reply.Err.Code == wire.Reused: // it used up its sequence number, so later messages can follow
 	case failed.alone && class == wire.NotWritten:
 		if failed.numbers != nil {
 			failed.numbers.last = failed.seq - 1
@@ -102,8 +102,8 @@ func (p *Producer) pop() entry {
 	return e
 }
 
-// doubtful returns the length of the queue up to the last message that is in flight or may have
-// been written.
+// doubtful returns the length of the shortest prefix of the queue that contains every message that
+// is in flight or may have been written.
 func (p *Producer) doubtful() int {
 	end := p.queue.Len()
 	for end > p.sent && !p.queue.Items()[end-1].doubt {
@@ -112,8 +112,8 @@ func (p *Producer) doubtful() int {
 	return end
 }
 
-// drained gives refused messages new numbers once the outcome of all others is known. If an
-// epoch is needed first, the connection ends.
+// drained gives refused messages new numbers once the outcome of all others is known. If a new
+// epoch is needed first, it returns errNumbers, which closes the connection.
 func (p *Producer) drained() error {
 	if p.doubtful() > 0 {
 		return nil
@@ -146,8 +146,8 @@ func (p *Producer) broken(err error) error {
 	return stopped
 }
 
-// markUnansweredLocked records that the sent messages may have been written. If err is errRetry,
-// the oldest one is left out, because that error is its answer.
+// markUnansweredLocked records that the sent messages may have been written. If err is errRetry, it
+// skips the oldest one, because the node has answered that message.
 func (p *Producer) markUnansweredLocked(err error) {
 	unanswered := p.queue.Items()[:p.sent]
 	if len(unanswered) > 0 && errors.Is(err, errRetry) {
@@ -233,8 +233,8 @@ func (p *Producer) deliver(e entry, r Result) {
 	}
 }
 
-// tellWaiting wakes Send and Flush: at once when all received replies are read,
-// otherwise when half of the window is free.
+// tellWaiting wakes blocked Send and Flush calls. Unless now is true, it does so only if more than
+// half of the window is free, to avoid a wake-up for every reply.
 func (p *Producer) tellWaiting(now bool) {
 	p.mu.Lock()
 	defer p.mu.Unlock()

@@ -172,8 +172,8 @@ func TestAFullNodeIsTriedAgain(t *testing.T) {
 	})
 }
 
-// Without a leader, nodes wait for timeout= and then answer that nothing was written. The client
-// tries until the message's own timeout.
+// Without a leader, a node waits until the request's timeout= and then answers that nothing was
+// written. The client tries until the message's own timeout.
 func TestPublishWaitsForALeaderUntilItsTimeout(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newFakeCluster("a", "b", "c")
@@ -216,7 +216,7 @@ func TestPublishWaitsForALeaderUntilItsTimeout(t *testing.T) {
 				}
 			})
 		}
-		time.Sleep(time.Minute) // until no node is waiting
+		time.Sleep(time.Minute) // let the scripts that are still sleeping finish
 	})
 }
 

@@ -90,7 +90,7 @@ type entry struct {
 	request  []byte
 	done     func(Result)
 	deadline time.Duration // monotonic time after which the message is not resent
-	alone    bool          // no message follows, so a refusal does not stop the Producer
+	alone    bool          // a single Publish; its refusal does not stop the Producer
 	// named is set if the message has an id or a sequence number, so that a retry is deduplicated.
 	named bool
 	// doubt is set if the message was sent and its outcome is unknown.
@@ -121,7 +121,7 @@ func (c *Client) newProducer(name string, pooled bool, first int) (*Producer, er
 		limit: c.opt.WindowMessages, wait: c.opt.Timeout,
 		done: make(chan struct{}), wakec: make(chan struct{}, 1), asking: make(chan struct{}, 1), topics: make(map[string]*producerTopic)}
 	if pooled {
-		p.wait = max(c.opt.Stall-answerGrace, c.opt.Stall/2) // answer before the client tries another node
+		p.wait = max(c.opt.Stall-answerGrace, c.opt.Stall/2) // so that the node answers before Stall expires
 	}
 	if c.opt.Direct {
 		p.wait = wire.MaxTimeout
@@ -212,8 +212,9 @@ func (p *Producer) room(ctx context.Context, size int) error {
 	})
 }
 
-// greeted waits for the first greeting if the message might exceed the node's maximum size. A node
-// closes the connection instead of answering a message that is far too large.
+// greeted waits for the first greeting if the message might exceed the node's maximum size. The
+// greeting contains that maximum. The client must check it, because a node closes the connection if
+// a message is far too large.
 func (p *Producer) greeted(ctx context.Context, size int) error {
 	if p.max > 0 || size <= alwaysAllowed {
 		return nil
@@ -302,9 +303,9 @@ func (p *Producer) Publish(ctx context.Context, m Message) (wire.Receipt, error)
 // if the name is new or has been forgotten, which happens 7 days after its last message. After
 // Last, earlier runs can no longer write to the partition.
 //
-// A program that can find its n-th message again can resume after a restart without losing or
-// repeating messages. It calls Last before sending and starts with the next message. It must name
-// the partition in Message.Topic if the topic has several partitions or may get more.
+// A program that can reproduce its input, such as the lines of a file, can resume after a restart
+// without losing or repeating messages: it calls Last before sending, and skips that many messages.
+// It must name the partition in Message.Topic if the topic has several partitions or may get more.
 func (p *Producer) Last(ctx context.Context, topic string) (uint64, error) {
 	t, err := wire.ParseTopic(topic)
 	if err != nil {

@@ -114,7 +114,7 @@ func TestAProducerSurvivesShortConnections(t *testing.T) {
 	})
 }
 
-// Nothing is written to a new topic of the same name.
+// A Producer ends when its topic is deleted, and writes nothing to a new topic with the same name.
 func TestADeletedTopicEndsItsProducer(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		for _, again := range []bool{false, true} {
@@ -174,7 +174,7 @@ func TestAProducerContinuesAfterARestart(t *testing.T) {
 	})
 }
 
-// The cluster forgets inactive producers.
+// A Producer keeps working after it was idle for so long that the cluster has forgotten it.
 func TestAForgottenProducerContinues(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newFakeCluster("a")
@@ -212,8 +212,9 @@ func TestPublishFollowsNewPartitions(t *testing.T) {
 	})
 }
 
-// The first node disconnects without an answer. The second node refuses the partition, which proves
-// that the first attempt was not written.
+// The first node disconnects without an answer. The second node answers that the partition count
+// has changed. That proves that the first attempt was not written, so the message can go to its new
+// partition.
 func TestPublishFollowsNewPartitionsAfterADisconnect(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newFakeCluster("a", "b")
@@ -240,8 +241,9 @@ func TestPublishFollowsNewPartitionsAfterADisconnect(t *testing.T) {
 	})
 }
 
-// A node may process a PRODUCER request long after the client retried it on another node. That
-// begins a new epoch, although no other program uses the name.
+// A node may process a PRODUCER request long after the client retried it on another node. The late
+// request begins a new epoch and fences off the producer's current one. A Producer with a random
+// name knows that it has no rival, and continues.
 func TestALateEpochDoesNotEndARandomProducer(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newFakeCluster("a")

@@ -14,8 +14,8 @@ import (
 const (
 	// idleTimeout is how long an unused pooled Producer keeps its connection.
 	idleTimeout = 30 * time.Second
-	// maxPooledNumbers is the number of partitions after which a pooled Producer is replaced, which
-	// bounds its sequence number state.
+	// A pooled Producer is replaced once it has published to maxPooledNumbers partitions. This
+	// bounds the memory for its sequence numbers.
 	maxPooledNumbers = 4096
 )
 

@@ -341,7 +341,8 @@ func TestNoResendWithoutIdentity(t *testing.T) {
 				t.Errorf("%s was sent %d times by two clients", text, sent[text])
 			}
 			for _, err := range []error{err, alone} {
-				if err != nil { // "both" may already use the other node
+				// The two-node client may already have switched to node b, and then succeeds.
+				if err != nil {
 					wantClass(t, err, wire.Unknown, nil)
 				}
 			}
@@ -378,7 +379,7 @@ func TestAnIDIsSentUntilItIsAcknowledged(t *testing.T) {
 	})
 }
 
-// The client refuses messages for which a node would close the connection.
+// The client refuses an oversized message itself, because a node would close the connection.
 func TestATooLargeMessageIsNotSent(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newFakeCluster("a")

@@ -189,7 +189,7 @@ func TestNoGapNoRepeat(t *testing.T) {
 	for name, tt := range map[string]struct {
 		topics string
 		from   wire.Position
-		want   map[string]uint64 // first offset by partition, of 400 each
+		want   map[string]uint64 // first offset by partition; each partition gets 400 messages
 	}{
 		"one topic":          {"a", wire.Position{Kind: wire.Earliest}, map[string]uint64{"a/0": 0}},
 		"from latest":        {"a", wire.Position{}, map[string]uint64{"a/0": 20}},
@@ -381,7 +381,7 @@ func followRecreatedTopic(t *testing.T, byTime bool, older int, breaks string) {
 		if life > 0 {
 			brk("before")
 			c.remove("t")
-			if life%4 > 1 { // with and without TOPICS while it does not exist
+			if life%4 > 1 { // in some rounds, let the client list the topics while t is gone
 				time.Sleep(3 * time.Second)
 			}
 			brk("while it is gone")
@@ -389,7 +389,8 @@ func followRecreatedTopic(t *testing.T, byTime bool, older int, breaks string) {
 				time.Sleep(3 * time.Second)
 			}
 			c.create("t", 1, 0)
-			time.Sleep(time.Duration(life%2) * 3 * time.Second) // with and without TOPICS before its first message
+			// In some rounds, let the client list the topics while the new t is still empty.
+			time.Sleep(time.Duration(life%2) * 3 * time.Second)
 			brk("between")
 		}
 		for i := range messages {
@@ -448,7 +449,8 @@ func TestAnOffsetInAFutureTopic(t *testing.T) {
 	}
 }
 
-// The client does not continue on a node that does not know yet that a topic was created again.
+// The topic was recreated, but node b still reports the old one. The subscription avoids b. If only
+// b remains, it starts over there after Options.Deadline.
 func TestANodeWithAnOldTopicIsLeft(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newFakeCluster("a", "b")
@@ -468,7 +470,7 @@ func TestANodeWithAnOldTopicIsLeft(t *testing.T) {
 			}
 			f.take(s.Message())
 		}
-		c.set("a", func(n *fakeNode) { n.down = true }) // only the other one remains
+		c.set("a", func(n *fakeNode) { n.down = true }) // only the stale node b remains
 		c.cut("a")
 		within(t, 90*time.Second, func() {
 			if !s.Next() || s.Message().Offset != 0 {

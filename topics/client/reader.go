@@ -10,10 +10,10 @@ import (
 	"github.com/wiber/wiber/topics/wire"
 )
 
-// forever, as a reader's limit, means that it has none.
+// forever is the limit of a reader that never gives up.
 const forever = math.MaxInt64
 
-// errLags means that a node has not yet applied something that another node has returned.
+// errLags means that this node has not caught up with data that the client got from another node.
 var errLags = errors.New("the node is behind")
 
 // reader sends a request and reads its replies, on another node if one fails.
@@ -44,8 +44,8 @@ func (c *Client) newReader(ctx context.Context, verb wire.Verb, patience, limit 
 	return r
 }
 
-// do calls step until it succeeds, with a new connection after each error. It returns an error if
-// a retry cannot help, if ctx has ended, or if the limit has passed and every node was tried.
+// do calls step until it succeeds, with a new connection after each error. It gives up if the error
+// is permanent, if ctx has ended, or once r.limit has passed and every node has been tried.
 func (r *reader) do(step func() error) error {
 	since := r.c.opt.Clock.Mono()
 	var last error // the most informative error so far: a node's answer is preferred

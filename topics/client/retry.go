@@ -17,9 +17,9 @@ type route struct {
 	fails int           // consecutive failures; an attempt that makes progress may reset it
 }
 
-// retry calls attempt until it succeeds. After each failure it calls giveUp, and returns its result
-// unless that is nil. Otherwise it moves to the next node and backs off. When ctx ends, only the
-// back-off is cut short: attempt or giveUp must end the loop.
+// retry calls attempt until it succeeds. After each failure it calls giveUp. If giveUp returns an
+// error, retry returns it; otherwise retry moves to the next node and backs off. Cancelling ctx
+// only interrupts the back-off, so attempt or giveUp must check ctx to end the loop.
 func (r *route) retry(ctx context.Context, attempt func() error, giveUp func(error) error) error {
 	r.fails = 0
 	for {
@@ -45,8 +45,8 @@ func (r *route) connect(ctx context.Context) (*conn, error) {
 // skipNode moves to the next node, unless another reader has already done so.
 func (r *route) skipNode() { r.at.CompareAndSwap(r.node, r.node+1) }
 
-// backOff pauses each time that all nodes have failed. The pause is counted from the last connect,
-// doubles from 25 ms to 1 s, and has jitter.
+// backOff pauses after each round in which all nodes have failed. The pause is counted from the
+// last connect, doubles from 25 ms to 1 s, and has jitter.
 func (r *route) backOff(ctx context.Context) {
 	nodes, clock := len(r.c.opt.Nodes), r.c.opt.Clock
 	if r.fails%nodes != 0 {

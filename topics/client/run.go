@@ -20,7 +20,7 @@ var errRetry = errors.New("the node asked to try again")
 func (p *Producer) run(ctx context.Context) {
 	defer close(p.done)
 	r := route{c: p.c, at: &p.node}
-	_ = r.retry(ctx, func() error { return p.attempt(ctx, &r) }, p.broken) // the error is p.stopped
+	_ = r.retry(ctx, func() error { return p.attempt(ctx, &r) }, p.broken) // the error is already stored in p.stopped
 	p.stop(ErrClosed)
 	_ = p.broken(nil) // fails the remaining messages
 }
@@ -74,9 +74,9 @@ func (p *Producer) outcomes() uint64 {
 
 // serve uses one connection until it breaks, and returns the reason.
 //
-// The next connection starts slowly, like TCP: it first sends only as many messages as this one got
-// answers, and raises that limit with each answer. Otherwise a connection that always breaks before
-// the whole window is sent would never make progress.
+// The next connection starts slowly, like TCP: its limit of messages in flight starts at the number
+// of answers that this connection received, and grows with each answer. Otherwise a connection that
+// always breaks before the whole window is sent would never make progress.
 func (p *Producer) serve(cn *conn) error {
 	p.mu.Lock()
 	p.max, p.greet = cn.hello.Max, false

@@ -54,8 +54,8 @@ type SubscribeOptions struct {
 // and recreated topics are read from their beginning.
 //
 // A Subscription tracks the next offset of each partition. On each connection it sends one SUB. The
-// SUB lists the known partitions with their offsets first, and then the topics that the caller
-// asked for, which cover partitions that are not known yet.
+// SUB first lists the known partitions with their offsets. It then repeats the caller's topics and
+// patterns, to catch partitions that are not known yet.
 type Subscription struct {
 	reader
 	opt   SubscribeOptions
@@ -113,11 +113,13 @@ func (c *cursor) position() wire.Position {
 	return c.from
 }
 
-// Subscribe subscribes to a comma-separated list of topics, topics with
-// partition, and patterns (* is one dot-separated word, > the rest). It waits for a topic that
-// does not exist. The request is sent with the first Next, or Begin.
+// Subscribe subscribes to a comma-separated list of topics, partitions (topic/partition) and
+// patterns. In a pattern, * matches one dot-separated word and > matches all remaining words. If a
+// topic does not exist yet, the subscription waits for it. Nothing is sent until the first call to
+// Next or Begin.
 func (c *Client) Subscribe(ctx context.Context, topics string, opt SubscribeOptions) *Subscription {
-	// A healthy node sends at least a list of topics every refreshEvery.
+	// The client requests the list of topics every refreshEvery, so a healthy node is never silent
+	// for much longer than that.
 	s := &Subscription{reader: c.newReader(ctx, wire.Sub, c.opt.Stall+refreshEvery, c.opt.Timeout), opt: opt, cursors: make(map[stream]*cursor)}
 	if s.opt.From.Kind == wire.Unset {
 		s.opt.From.Kind = wire.Latest
@@ -169,7 +171,8 @@ func (s *Subscription) Waiting() bool { return s.begun && s.partitions == 0 }
 // has ended, after Close, or after an error.
 func (s *Subscription) Next() bool { return s.advance(false) }
 
-// advance reads until the next message, or until the subscription has begun.
+// advance reads the next message. If begin is true, it returns as soon as the subscription has
+// begun instead.
 func (s *Subscription) advance(begin bool) bool {
 	s.using.Lock()
 	defer s.using.Unlock()
@@ -417,8 +420,8 @@ func (s *Subscription) refused(e *wire.Error) error {
 	return e
 }
 
-// given reports whether the cursors came from a node or were accepted by one. If so, a node that
-// refuses them as out of range is lagging. If not, the caller's offset is wrong.
+// given reports whether the cursors came from a node or were accepted by one. It decides what a
+// RANGE error means: if true, this node is behind; if false, the caller gave a wrong offset.
 func (s *Subscription) given() bool {
 	for _, c := range s.cursors {
 		if c.known {

@@ -43,8 +43,8 @@ type Options struct {
 	// and 1,024. A publish counts only once its body has been received. At the limit, publishes and
 	// reads wait for up to two seconds and then fail with BUSY; streams fail immediately.
 	MaxPublishes, MaxReads, MaxStreams int
-	// Refused, if not nil, is called with the error code of each failed publish that is not already
-	// counted in a node's metrics.
+	// Refused, if not nil, is called with the error code of each publish that fails without an
+	// answer from a node. Nodes count their own refusals.
 	Refused func(wire.Code)
 }
 
@@ -91,7 +91,8 @@ func notFound(w http.ResponseWriter, r *http.Request) {
 }
 
 // acquireSlot takes one of the slots that limit concurrent requests; the caller must release it. If
-// none is free, it waits until the timeout, but no longer than it takes to disconnect slow clients.
+// none is free, it waits until the timeout, but at most 2*web.Patience, which is long enough for a
+// slow client to be disconnected and free its slot.
 func acquireSlot(r *http.Request, slots *web.Budget, what string, timeout time.Duration) error {
 	ctx, cancel := context.WithTimeout(r.Context(), min(timeout, 2*web.Patience))
 	defer cancel()
@@ -154,8 +155,8 @@ func (p *params) position(name string) wire.Position {
 	return at
 }
 
-// problem converts an error of the client to a protocol error. If err does not wrap a protocol
-// error, no node has responded.
+// problem converts an error of the client to a protocol error. An error that wraps no protocol
+// error means that no node responded.
 func problem(err error) *wire.Error {
 	var refused *wire.Error
 	var failed *client.PublishError

@@ -83,7 +83,7 @@ func (g *Gateway) answerLines(w http.ResponseWriter, results []client.Result) {
 			}
 			item = web.ErrorJSON(e)
 		}
-		_ = out.Add(item) // all messages are counted, even if the client has disconnected
+		_ = out.Add(item) // keep going after a disconnect, so that every failure is counted
 	}
 	out.End("]}\n")
 }

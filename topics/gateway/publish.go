@@ -30,8 +30,8 @@ func (g *Gateway) publish(w http.ResponseWriter, r *http.Request) error {
 	if !errors.As(err, &e) || e.Code != wire.TooLarge && e.Code != web.UnsupportedMediaType || r.Header.Get("Expect") != "" {
 		return err
 	}
-	// Read and discard the rest of the body: a client that sends everything before it reads would
-	// find a broken connection instead of the error.
+	// Read and discard the rest of the body. Otherwise a client that sends its whole body before it
+	// reads would see a broken connection instead of the error.
 	control := http.NewResponseController(w)
 	_ = control.EnableFullDuplex() // not every writer supports it
 	web.WriteError(w, e)
@@ -182,8 +182,8 @@ func readMessages(w http.ResponseWriter, r *http.Request, body *web.Upload, c *c
 	return ms, kind.lines, nil
 }
 
-// largest returns the maximum size of a message. It asks a node if that is unknown or less than
-// want.
+// largest returns the maximum size of a message. It uses the client's cached value, but asks a node
+// if there is none or if it is less than want.
 func largest(ctx context.Context, c *client.Client, want int) int {
 	most, err := c.MaxMessage(ctx, min(want, v1alpha1.MaxMessageBytes))
 	if err != nil {

@@ -18,9 +18,9 @@ const (
 	readTimeout = 2 * time.Minute // for a whole history request
 	listTimeout = 15 * time.Second
 
-	historyLimit    = 1_000 // messages, by default
+	historyLimit    = 1_000 // default of limit=
 	historyMost     = 10_000
-	historyBytes    = 8 << 20 // by default
+	historyBytes    = 8 << 20 // default of maxbytes=
 	historyMaxBytes = 64 << 20
 	keepBuffer      = 1 << 20 // message buffers larger than this are not reused
 )

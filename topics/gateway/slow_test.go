@@ -57,8 +57,8 @@ func (g *slowGateway) publish() {
 	}
 }
 
-// A client that does not complete its request does not prevent others from publishing, even if the
-// request is short.
+// A client that never finishes its body loses its memory to another publisher, whether the body is
+// large or small.
 func TestASlowBodyLosesItsMemory(t *testing.T) {
 	for _, length := range []int{1 << 20, 8 << 10} {
 		beside(t, Options{}, web.NewBudget(2*length), func(g *slowGateway) {

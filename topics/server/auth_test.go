@@ -10,7 +10,7 @@ import (
 )
 
 // Before AUTH, requests that read or change data are refused, but the connection remains usable.
-// The refusal is also logged, because a client that has already disconnected gets no reply.
+// The refusal is also logged, because a client that sends and disconnects never sees the error.
 func TestRequestsNeedAPassword(t *testing.T) {
 	var log lineBuffer
 	st := newStory(t, func(o *Options) {

@@ -30,7 +30,7 @@ func (c *brittle) Read(b []byte) (int, error) {
 	return n, err
 }
 
-// withBreaks runs a test for many topics, with a client whose connections break.
+// withBreaks runs a test against 100 random topics, using a client whose connections break.
 func withBreaks(t *testing.T, test func(t *testing.T, p *paged, c *client.Client)) {
 	for seed := range uint64(100) {
 		t.Run(fmt.Sprint("seed=", seed), func(t *testing.T) {
@@ -69,7 +69,7 @@ func (p *paged) history(c *client.Client, o client.HistoryOptions, between func(
 	return found, h.End().Next
 }
 
-// For all options, the client reads the same messages with and without breaks, and can
+// For all options, the client reads the same messages as it would without disconnects, and can
 // continue from next=.
 func TestAHistoryContinuesAfterBreaks(t *testing.T) {
 	withBreaks(t, func(t *testing.T, p *paged, c *client.Client) {

@@ -13,8 +13,8 @@ import (
 // partition or offset from another node. So unless the read is local, this node catches up with the
 // leader before it answers that something does not exist.
 
-// resolve finds a topic and waits until it may be read. It returns the time up to which the
-// answer is complete.
+// resolve finds a topic and waits until it may be read. It also returns the as_of timestamp: this
+// node has all messages up to that time.
 func (s *session) resolve(ctx context.Context, want wire.TopicSelector, consistency wire.Consistency, marks ...mark) (*topics.Topic, uint64, error) {
 	b := s.srv.backend
 	if consistency == wire.ReadSession {
@@ -60,7 +60,7 @@ func (s *session) catchUpMissing(ctx context.Context, named []wire.TopicSelector
 	return nil
 }
 
-// has returns whether a topic has the named partition, if one is named.
+// has reports whether t has the partition that want names. It is true if want names none.
 func has(t *topics.Topic, want wire.TopicSelector) bool {
 	return want.Partition == wire.AnyPartition || uint64(want.Partition) < uint64(t.Partitions)
 }
@@ -103,7 +103,7 @@ func (s *session) indexes(t *topics.Topic, partition int, consistency wire.Consi
 	return indexes
 }
 
-// allWritten returns the last index in each group that the connection has written to.
+// allWritten returns the index of the connection's last write in each group.
 func (s *session) allWritten() []backend.MinIndex {
 	s.mu.Lock()
 	defer s.mu.Unlock()

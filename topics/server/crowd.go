@@ -12,10 +12,10 @@ import (
 	"github.com/wiber/wiber/topics/wire"
 )
 
-// This file decides which connections are closed in favour of others: idle ones if there are too
+// This file decides which connections to close when resources run out: idle ones if there are too
 // many connections, and slow ones if memory is short.
 
-// maxReserved limits the places that are reserved for trusted clients.
+// maxReserved limits the extra connection slots ("places") that are reserved for trusted clients.
 const maxReserved = 128
 
 // crowd tracks the network sessions and limits their number.
@@ -28,8 +28,8 @@ type crowd struct {
 // enter adds a session. At the limit, it evicts the session that has been idle for longest. If none
 // is idle, a trusted client such as the controller still gets a reserved place. If all reserved
 // places are taken too, the session that has held one for longest is evicted. gone is the evicted
-// session, if any, which the caller must close; why completes the phrase "this one, which …". ok is
-// false if s was not added.
+// session, if any, which the caller must close; why is the reason, such as "was idle the longest".
+// ok is false if s was not added.
 func (c *crowd) enter(s *session, most int) (gone *session, why string, ok bool) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -106,8 +106,8 @@ func (s *session) dismiss(why *wire.Error) {
 	s.stopReading()
 }
 
-// hold reserves additional memory for the request that is being read. If bytes is 0, it releases
-// all of that memory. Only readLoop calls it.
+// hold reserves more memory for the request that is being read. hold(ctx, 0) releases all the
+// memory reserved so far. Only readLoop calls it.
 func (s *session) hold(ctx context.Context, bytes int) error {
 	b := s.srv.unfinished
 	if bytes == 0 {
@@ -115,7 +115,7 @@ func (s *session) hold(ctx context.Context, bytes int) error {
 		s.held = 0
 		return nil
 	}
-	n := min(int64(bytes), b.Total()-s.held) // the longest possible request gets the whole budget
+	n := min(int64(bytes), b.Total()-s.held) // never reserve more than the whole budget
 	if n == 0 {
 		return nil
 	}
@@ -162,8 +162,9 @@ func (l *largeBatches) release() {
 	}
 }
 
-// patience closes the connection of a client that keeps the server waiting too long. The limit is
-// most, or one second if other sessions need the memory that this one holds.
+// patience closes the connection of a client that keeps the server waiting too long. It normally
+// waits for patience.most, but only for one second if other sessions need the memory that this one
+// holds.
 type patience struct {
 	s      *session
 	wanted func() bool // reports whether others are waiting for this session's memory
@@ -176,7 +177,7 @@ type patience struct {
 const (
 	// patienceWhenFull is how long a client may hold memory that others wait for.
 	patienceWhenFull = time.Second
-	// fewBytes is an amount of memory that is not worth closing a connection for.
+	// A session that holds no more than fewBytes is not closed to free its memory.
 	fewBytes = 4 << 10
 )
 

@@ -43,8 +43,8 @@ func newMark(b backend.Reader, pos wire.Position) (mark, error) {
 	return mark{pos, c}, nil
 }
 
-// groupsOf returns the groups that store a topic's partitions, in the order of the first
-// partition of each.
+// groupsOf returns the groups that store a topic's partitions. It lists each group once, in the
+// order in which partitions 0, 1, … first use them.
 func groupsOf(b backend.Reader, uid uint64, partitions uint32) (groups []uint64) {
 	seen := make(map[uint64]bool)
 	for p := range partitions {
@@ -74,7 +74,7 @@ func (m mark) check(t *topics.Topic, consistency wire.Consistency) error {
 	return nil
 }
 
-// isAhead reports whether the position is beyond the messages that this node has of a partition.
+// isAhead reports whether the position is past the end of this node's copy of the partition.
 func (m mark) isAhead(b backend.Reader, s topics.Stream) (bool, error) {
 	if m.Kind != wire.AtOffset && m.cursor == nil {
 		return false, nil
@@ -89,8 +89,9 @@ func (m mark) isAhead(b backend.Reader, s topics.Stream) (bool, error) {
 	return m.cursor.since(b, s) > b.LastTS(b.Group(s))+1, nil
 }
 
-// since returns the first timestamp after the cursor in a partition, 0 if the cursor has an
-// offset for it.
+// since returns the timestamp from which to continue reading a partition. It returns 0 if the
+// cursor has an explicit offset for the partition, or if the partition was added after the cursor
+// was made.
 func (c *cursor) since(b backend.Reader, s topics.Stream) uint64 {
 	if _, ok := c.offsets[s.Partition]; ok || s.Partition >= c.Partitions {
 		return 0
@@ -98,7 +99,8 @@ func (c *cursor) since(b backend.Reader, s topics.Stream) uint64 {
 	return c.stamps[b.Group(s)] + 1
 }
 
-// offset returns the cursor's offset in a partition whose first offset is first.
+// offset returns the offset at which the cursor continues in a partition. first is the partition's
+// oldest unexpired offset.
 func (c *cursor) offset(b backend.Reader, s topics.Stream, first uint64) (uint64, error) {
 	if offset, ok := c.offsets[s.Partition]; ok {
 		return max(offset, first), nil
@@ -115,8 +117,8 @@ type progress struct {
 	// last holds each group's last timestamp at the start of the read. Later messages have greater
 	// timestamps.
 	last map[uint64]uint64
-	// stamp is the approximate position in all partitions. It affects only the length of the
-	// cursor.
+	// stamp is roughly the timestamp that the read has reached. A poor estimate only makes the
+	// cursor longer, because more partitions need an explicit offset.
 	stamp uint64
 }
 
@@ -129,8 +131,8 @@ func lastStamps(b backend.Reader, t *topics.Topic) map[uint64]uint64 {
 	return stamps
 }
 
-// begin initialises the progress at a position whose offsets are next. unset is the kind to assume
-// if the request gave no position.
+// begin initialises the progress. at is the start position, and next holds its offset in each
+// partition. The parameter unset is the default, for a request that gave no position.
 func (p *progress) begin(at mark, next []uint64, unset wire.PositionKind, now uint64) {
 	p.next = slices.Clone(next)
 	kind := at.Kind

@@ -47,7 +47,8 @@ func follow(t *testing.T, c *http.Client, url, last string) *events {
 	return &events{t: t, lines: bufio.NewReader(resp.Body), close: func() { leave(); resp.Body.Close() }}
 }
 
-// next returns the next event. A comment has the kind ":" and its text as data.
+// next returns the next event. A comment line is returned as an event of kind ":", with the
+// comment's text as data.
 func (s *events) next() (e event, err error) {
 	for {
 		line, err := s.lines.ReadString('\n')
@@ -201,7 +202,8 @@ func TestEventsOfARecreatedTopic(t *testing.T) {
 	}
 }
 
-// A stream returns an error as an event, or as the response if it has not begun.
+// An error is sent as an event if the stream has begun, and as an ordinary error response
+// otherwise.
 func TestErrorsOfEvents(t *testing.T) {
 	d := newDoor(t)
 	if status, body, _ := d.ask("POST", "/topics/t/messages", "", "one"); status != 200 {

@@ -12,8 +12,8 @@ import (
 	"github.com/wiber/wiber/topics/wire"
 )
 
-// Messages expire while a history is being read. It must not skip them silently, unless it began
-// at a time or at the start and has not returned a message yet.
+// Messages expire while a history is being read. That is an error, unless the history began at a
+// time or at the start of the topic and has not sent a message yet. In that case it skips them.
 func TestHistoryReportsExpiredMessages(t *testing.T) {
 	for _, c := range []struct {
 		line       string
@@ -90,7 +90,8 @@ func TestSubscriptionReportsExpiredMessages(t *testing.T) {
 	}
 }
 
-// With a snapshot, a node gets topics, messages and their expiry all at once.
+// When a node installs a snapshot, messages and even their topic can appear and expire in one step.
+// A subscription that misses messages this way ends with an error.
 func TestSubscriptionReportsMessagesThatASnapshotSkips(t *testing.T) {
 	for _, c := range []struct{ known, line, want string }{
 		{"a", "SUB a s1", "-ERR RANGE sub=s1 next=4 offset 0 of topic=a is below the start: first=4\n"},

@@ -293,7 +293,7 @@ func TestTheLimitAppliesToLast(t *testing.T) {
 	}
 }
 
-// A refused request returns a code of the protocol with its HTTP status, and writes nothing.
+// A refused request returns a protocol error code and the matching HTTP status, and writes nothing.
 func TestRefusalsOverHTTP(t *testing.T) {
 	d := newDoor(t)
 	if status, body, _ := d.ask("POST", "/topics/t/messages", "", "one"); status != 200 {
@@ -403,8 +403,8 @@ func (d *door) dial(path string) *websocket.Conn {
 	return ws
 }
 
-// A stream has the existing and the new messages. It ends with an error if it cannot continue, and with
-// a close code when the node drains.
+// A stream delivers both existing and new messages. It ends with an error if it cannot continue,
+// and with a close code when the node drains.
 func TestStreamsOverWebSocket(t *testing.T) {
 	d := newDoor(t)
 	publish := func(v string) {
@@ -456,8 +456,8 @@ func TestStreamsOverWebSocket(t *testing.T) {
 	}
 }
 
-// JSON can be six times as large as the message. A client that rejects such large frames can
-// truncate the values, or continue after the message.
+// JSON can be six times as large as the message. A client that rejects such large frames can ask
+// for truncated values, or resume at the next offset.
 func TestAStreamWithALargeMessage(t *testing.T) {
 	d := newDoor(t)
 	for _, v := range []string{"first", strings.Repeat("\x01", 10_000), "last"} {
@@ -506,7 +506,7 @@ type bubble struct {
 	end  func() // stops the node
 }
 
-// inBubble runs a test with such a node. It fails if the node does not stop.
+// inBubble runs a test against a node in a synctest bubble. It fails if the node does not stop.
 func inBubble(t *testing.T, o Options, test func(t *testing.T, b *bubble)) {
 	t.Helper()
 	synctest.Test(t, func(t *testing.T) {
@@ -652,8 +652,8 @@ func (b *bubble) begin(length int) (answer func() string, leave func()) {
 	return func() string { <-done; return received.String() }, func() { conn.Close() }
 }
 
-// Incomplete bodies use at most half of the node's memory for requests. Bodies that are longer than any
-// message are refused without reading them.
+// Incomplete bodies use at most half of the node's memory for requests. A body that exceeds the
+// maximum message size is refused without being read.
 func TestIncompleteBodiesAreLimited(t *testing.T) {
 	inBubble(t, Options{}, func(t *testing.T, b *bubble) {
 		for range 40 {
@@ -729,7 +729,7 @@ func TestRefusalIsSentBeforeTheBodyEnds(t *testing.T) {
 	}
 }
 
-// After a topic with a larger maximum was created, HTTP accepts larger messages immediately.
+// As soon as a topic with a larger maximum message size exists, HTTP accepts messages of that size.
 func TestALargerMaximumAppliesImmediately(t *testing.T) {
 	inBubble(t, Options{}, func(t *testing.T, b *bubble) {
 		if status, body := b.publish("/topics/t/messages", "small"); status != 200 {

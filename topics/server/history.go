@@ -23,15 +23,15 @@ type history struct {
 	progress progress
 	end      wire.End
 	left     uint64 // messages that may still be sent
-	bytes    uint64 // of the messages that were sent
+	bytes    uint64 // total size of the messages sent
 }
 
 func newHistory(s *session, q *wire.Request) *history { return &history{s: s, q: *q} }
 
 // prepare implements job.
 func (h *history) prepare(ctx context.Context) *wire.Error {
-	// The timeout covers only the wait for consistency. Finding the messages can take long, but
-	// does not need a majority.
+	// The timeout covers only catching up. Locating the messages can be slow, but it is local work
+	// and must not fail with NO_QUORUM.
 	waiting, cancel := context.WithTimeout(ctx, h.s.srv.opts.ReadTimeout)
 	defer cancel()
 	err := h.catchUp(waiting)
@@ -44,8 +44,8 @@ func (h *history) prepare(ctx context.Context) *wire.Error {
 	return nil
 }
 
-// catchUp finds the topic, and waits until this node has everything before the positions of
-// the request.
+// catchUp finds the topic, and waits until this node has all messages up to the request's from= and
+// until= positions.
 func (h *history) catchUp(ctx context.Context) (err error) {
 	if h.from, err = newMark(h.s.srv.backend, h.q.From); err != nil {
 		return err
@@ -140,7 +140,7 @@ func (h *history) merge(lo, hi []uint64, down bool) *merge {
 	return m
 }
 
-// newest raises lo so that the range contains only the newest last= messages.
+// newest raises lo so that the ranges together contain only the newest h.q.Last messages.
 func (h *history) newest(ctx context.Context, lo, hi []uint64) error {
 	m := h.merge(lo, hi, true)
 	copy(lo, hi)
@@ -171,7 +171,7 @@ func (h *history) span(p uint32) (lo, hi uint64, err error) {
 	}
 	until := h.until
 	if until.Kind == wire.AtOffset {
-		until.Offset = max(until.Offset, first) // nothing is left below an expired offset
+		until.Offset = max(until.Offset, first) // an expired until= gives an empty range, not an error
 	}
 	if hi, err = offsetOf(b, h.topic, p, until, next, first, next, now); err != nil {
 		return 0, 0, err
@@ -179,8 +179,8 @@ func (h *history) span(p uint32) (lo, hi uint64, err error) {
 	return lo, max(lo, min(hi, next)), nil
 }
 
-// offsetOf returns the offset of a position in a partition that has the offsets
-// [first, next). unset is the offset of a position that was not given.
+// offsetOf returns the offset of a position in a partition that has the offsets [first, next). If
+// the request gave no position, it returns the default offset passed as unset.
 func offsetOf(b backend.Reader, t *topics.Topic, partition uint32, pos mark, unset, first, next, now uint64) (uint64, error) {
 	stream := t.Stream(partition)
 	switch pos.Kind {

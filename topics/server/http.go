@@ -21,11 +21,11 @@ import (
 )
 
 const (
-	maxBody      = 256 << 10 // of a Topic object
+	maxBody      = 256 << 10 // maximum size of a Topic object
 	changeWithin = 10 * time.Second
 )
 
-// Handler returns all paths of a node. It may be used concurrently.
+// Handler returns the handler for all of a node's HTTP paths. It may be used concurrently.
 func (s *Server) Handler() http.Handler {
 	mux := web.NewMux(s.fail)
 	routeSelf(mux, s.backend)

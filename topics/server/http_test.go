@@ -130,7 +130,7 @@ func TestHTTP(t *testing.T) {
 	}
 }
 
-// Earlier versions could create topics with this name.
+// A topic can no longer be named ".", but one that an earlier version created may still exist.
 func TestATopicNamedDotCanBeReadAndDeleted(t *testing.T) {
 	fake := backendtest.New()
 	old := v1alpha1.NewTopic()

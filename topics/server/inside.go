@@ -13,7 +13,7 @@ import (
 // inside connects the node's HTTP server to its own sessions through in-memory connections. HTTP
 // requests thus get the same ordering, limits and deduplication as the text protocol.
 type inside struct {
-	conns   chan net.Conn // for ServeTCP
+	conns   chan net.Conn // new connections, which ServeTCP serves
 	client  *client.Client
 	gateway *gateway.Gateway
 }

@@ -18,7 +18,7 @@ import (
 // after all submitted publishes have an outcome, because some may have to be retried first.
 type lane struct {
 	name    string
-	topic   *topics.Topic // the topic of the submitted publishes; nil blocks further ones
+	topic   *topics.Topic // where submitted publishes went; if nil, new ones wait until out is 0
 	out     int           // number of submitted publishes without an outcome
 	waiting []*publish
 	routing bool // routeLoop is running
@@ -150,8 +150,9 @@ func (s *session) submitWaiting(l *lane, t *topics.Topic) {
 	}
 }
 
-// refuseWaiting fails waiting publishes. After a timeout, it fails those whose deadline has passed.
-// Otherwise it fails the ones at the head of the lane that have the given needs.
+// refuseWaiting fails waiting publishes after a failed topic lookup. If the lookup timed out, it
+// fails those whose deadline has passed. Otherwise it fails the first publish, for which the lookup
+// was made, and those right behind it that have the same needs.
 func (s *session) refuseWaiting(l *lane, of needs, err error, timedOut bool) {
 	now, same := s.srv.clock.Mono(), true
 	var refused []*publish

@@ -12,11 +12,11 @@ import (
 	"github.com/wiber/wiber/topics/wire"
 )
 
-// currentWithin is how long a topic listing waits for the latest changes. After that, for example
-// without a leader, it uses this node's state.
+// currentWithin is how long a topic listing waits for this node to catch up. If that takes longer,
+// for example because there is no leader, the listing uses the state that this node has.
 const currentWithin = 500 * time.Millisecond
 
-// current waits until this node has all acknowledged changes of topics.
+// current waits until this node has applied every acknowledged change to the catalogue.
 func (s *Server) current(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, currentWithin)
 	defer cancel()
@@ -48,8 +48,8 @@ func newTopicList(s *session, q *wire.Request) *topicList {
 }
 
 // prepare implements job. The list must reflect the connection's own writes and include every named
-// topic that exists in the cluster. Otherwise a producer would assume that the topic is new and has
-// one partition.
+// topic that exists in the cluster. If a topic were missing, a producer would assume that it is new
+// and has one partition.
 func (l *topicList) prepare(ctx context.Context) *wire.Error {
 	ctx, cancel := context.WithTimeout(ctx, l.s.srv.opts.ReadTimeout)
 	defer cancel()

@@ -20,7 +20,7 @@ func TestAllMetricsAreDocumented(t *testing.T) {
 	}
 	d.ask("POST", "/topics/t/7/messages", "", "hello")
 	d.ask("POST", "/topics/t/messages", "", strings.Repeat("x", 2<<20))
-	// too large together with its key
+	// This value fits on its own, but exceeds the limit together with its key.
 	d.ask("POST", "/topics/t/messages?key="+strings.Repeat("k", 100), "", strings.Repeat("x", 1<<20))
 	d.ask("POST", "/topics/t/messages?timeout=never", "", "x")
 	if status, body, _ := d.ask("GET", "/topics/t/messages", "", ""); status != 200 {

@@ -33,8 +33,8 @@ type Options struct {
 	// MaxConnections limits client connections; default 10,000. At the limit, a new connection
 	// replaces the one that has been idle for longest, or gets BUSY if none is idle. Another
 	// MaxConnections/16 places, at most 128, are reserved for clients that need no password, so
-	// that they can always connect. A session needs about 16 KiB plus the memory of its unanswered
-	// requests.
+	// that they can connect even then. A session needs about 16 KiB plus the memory of its
+	// unanswered requests.
 	MaxConnections int
 	// SessionBytes limits the memory of a session's unanswered requests; default 8 MiB. At the
 	// limit, the session stops reading. A larger value lets a client have more requests in flight.
@@ -47,8 +47,8 @@ type Options struct {
 	// Default 100,000.
 	MaxSources int
 
-	// PublishTimeout is the timeout of publishes without timeout=. ReadTimeout is how long a
-	// read waits until this node has the required data. Default 10 s.
+	// PublishTimeout is the timeout of publishes without timeout=. ReadTimeout is how long a read
+	// waits for this node to catch up. Both default to 10 s.
 	PublishTimeout time.Duration
 	ReadTimeout    time.Duration
 

@@ -15,8 +15,8 @@ import (
 // timestamps. The round then reads the next message of each source and sends the messages that the
 // merge releases.
 //
-// A waiting message always keeps its timestamp and offset in memory. It keeps its bytes only while
-// the subscription's sources hold less than orderBytes in total.
+// The timestamp and offset of a waiting message always stay in memory. Its bytes are dropped, and
+// read again later, if the subscription's sources hold more than orderBytes in total.
 type ordered struct {
 	sub   *subscription
 	merge *timesvc.Merge
@@ -33,8 +33,8 @@ type ordered struct {
 const (
 	orderBytes = 1 << 20
 	orderLoads = 256 // sources read per turn, so that other work is not starved
-	// If a shard's closed timestamp is below the next message, the shard is asked again when its
-	// clock should have reached that message. These constants bound the interval.
+	// If the next message is newer than a shard's closed timestamp, the shard is asked again once
+	// its clock should have passed the message's timestamp. These constants bound that wait.
 	askAgainMin = 5 * time.Millisecond
 	askAgainMax = 50 * time.Millisecond
 )
@@ -198,7 +198,7 @@ func (o *ordered) report(ts uint64) {
 }
 
 // await requests closed timestamps from the shards that hold up the next message. The session wakes
-// when they reach the message's timestamp, or when the maximum delay has passed.
+// when the closed timestamps reach the message's timestamp, or when the maximum delay has passed.
 func (o *ordered) await(now time.Duration) {
 	o.stopWaits()
 	until, ok := o.merge.Until()

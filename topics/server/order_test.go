@@ -71,7 +71,7 @@ func TestANewTopicIsInOrderFromItsFirstMessage(t *testing.T) {
 func TestOrderByTimeWaitsForMaxDelay(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		fake := backendtest.New()
-		makeTopics(t, fake, 1, "a", "b") // of the groups 2 and 3
+		makeTopics(t, fake, 1, "a", "b") // a is in group 2, b in group 3
 		said := make(chan string, 100)
 		conn := pipeStory(t, fake, func(o *Options) { o.Logger = slog.New(slog.NewTextHandler(lineWriter(said), nil)) })
 		in := bufio.NewReader(conn)
@@ -132,9 +132,9 @@ func (w lineWriter) Write(b []byte) (int, error) {
 	return len(b), nil
 }
 
-// The topics have partitions on all shards, some shards are silent for a while, and messages range
-// from one byte to more than the memory limit. Each message must be sent once and in partition
-// order. Messages that are not late must be ordered by time, and the memory limit must hold.
+// The topics have partitions on all shards, some shards are silent for a while, and the messages
+// together exceed the memory limit. Each message must be sent once and in partition order. Messages
+// that are not late must be ordered by time, and the memory limit must hold.
 func TestOrderByTimeLosesNothing(t *testing.T) {
 	for seed := range uint64(6) {
 		rng := rand.New(rand.NewPCG(seed, 3))
@@ -204,8 +204,8 @@ func TestOrderByTimeLosesNothing(t *testing.T) {
 	}
 }
 
-// If a shard is silent, every partition has a waiting message. Together these messages stay within
-// the memory limit.
+// While the shards are silent, every partition has a message waiting to be merged. Together these
+// messages stay within the memory limit.
 func TestOrderByTimeLimitsMemory(t *testing.T) {
 	fake := backendtest.New()
 	names := []string{"a", "b", "c", "d", "e", "f", "g", "h"}

@@ -11,7 +11,8 @@ import (
 )
 
 // epoch serves a PRODUCER request, which begins an epoch in one partition. It runs after the
-// preceding publishes, so the next sequence number in its answer is greater than theirs.
+// connection's earlier publishes have completed, so the next sequence number in its answer takes
+// them into account.
 type epoch struct {
 	srv      *Server
 	target   target

@@ -37,7 +37,7 @@ type publish struct {
 type target struct {
 	to     wire.TopicSelector
 	needs  needs
-	chosen uint32 // the partition count that the client based its choice on; 0 if none
+	chosen uint32 // the partition count that the client assumed; 0 if it gave none
 }
 
 // needs is what a publish requires of its topic.
@@ -51,7 +51,7 @@ func (n needs) metBy(t *topics.Topic) bool {
 	return (n.uid == 0 || n.uid == t.UID) && n.partitions <= t.Partitions && n.bytes <= int(t.Spec.MaxMessageBytes)
 }
 
-const maxTries = 3 // attempts of a request whose topic is deleted while it runs
+const maxTries = 3 // limits the retries of a request whose topic keeps being deleted or changed
 
 // publish submits a message without waiting for the outcome of earlier requests. It blocks only for
 // memory, or while the session is already looking up maxRouting topics.
@@ -102,9 +102,9 @@ func newTarget(q *wire.Request) target {
 	return t
 }
 
-// find returns a topic that meets the needs. It creates a missing topic, unless the client
-// requires a certain uid or a partition that a new topic does not have. This node's catalogue
-// may be behind the client's, so find catches up before it refuses.
+// find returns a topic that meets the needs. It creates a missing topic, unless a new topic could
+// not satisfy the request because the client named a uid or a partition above 0. This node's
+// catalogue may be behind the client's, so find catches up before it refuses.
 func (p *target) find(ctx context.Context, b backend.Topics) (*topics.Topic, error) {
 	name := p.to.Name
 	badName := wire.CheckNewTopicName(name)
@@ -166,7 +166,8 @@ func (p *publish) choosePartition(t *topics.Topic) error {
 	return nil
 }
 
-// nextPartition returns the topic's partitions in turn. Sessions begin with different ones.
+// nextPartition returns the topic's partitions in turn. Different sessions start at different
+// partitions.
 func (s *session) nextPartition(t *topics.Topic) uint32 {
 	const remembered = 4096
 	s.mu.Lock()

@@ -14,9 +14,9 @@ import (
 	"github.com/wiber/wiber/topics/wire"
 )
 
-// When a topic is deleted and created again while a connection publishes, the new topic gets
-// the remaining messages in the order in which they were sent. A later message that already
-// finds the new topic does not overtake them.
+// When a topic is deleted and created again while a connection publishes, the new topic gets the
+// remaining messages in the order in which they were sent. A message that is sent after the topic
+// was recreated does not overtake them.
 func TestPublishOrderInARecreatedTopic(t *testing.T) {
 	st := newStory(t)
 	st.hear("", 1)
@@ -48,7 +48,8 @@ func TestPublishOrderInARecreatedTopic(t *testing.T) {
 	}
 }
 
-// A publish does not fail because an earlier one, which waits for the same new topic, times out.
+// Two publishes wait for the same topic to be created. The first one times out, and the second
+// still succeeds.
 func TestAShortTimeoutEndsOnlyItsOwnPublish(t *testing.T) {
 	st := newStory(t)
 	st.hear("", 1)
@@ -65,7 +66,8 @@ func TestAShortTimeoutEndsOnlyItsOwnPublish(t *testing.T) {
 	}
 }
 
-// A node that does not know a higher limit yet asks the leader before it refuses a message.
+// Before a node refuses a message as too large, it checks with the leader whether the topic's limit
+// has been raised.
 func TestAHigherLimitHoldsOnEveryNode(t *testing.T) {
 	st := newStory(t)
 	st.hear("", 1)

@@ -58,8 +58,8 @@ func newReader(s *session, t *topics.Topic, partition uint32, lo, hi uint64, dow
 	return r
 }
 
-// partitionOf returns a partition in the form used in replies, which omit the number if the topic
-// has only one partition.
+// partitionOf names a partition as replies do: without its number if the topic has only one
+// partition.
 func partitionOf(t *topics.Topic, partition uint32) wire.TopicSelector {
 	if t.Partitions == 1 {
 		return wire.TopicSelector{Name: t.Name, Partition: wire.AnyPartition}
@@ -238,8 +238,8 @@ func (r *reader) message(record *batch.Record) *wire.Message {
 }
 
 // merge returns the messages of several readers, ordered by timestamp and then by partition, or in
-// reverse. Once the readers hold mergeBytes in total, it keeps only the positions of further
-// waiting messages.
+// reverse. Once the readers hold mergeBytes in total, further readers drop their data, keep only
+// their position, and read the message again when its turn comes.
 type merge struct {
 	down    bool
 	readers []*reader // sorted by their current messages, except those in fresh

@@ -50,7 +50,7 @@ func TestHistoryReadsInsideBatchesOfSeveralRecords(t *testing.T) {
 	st.fake.Append("a", 0, batchOf(t, "4", "5"))
 	for _, c := range []struct {
 		options string
-		want    string // offsets, and next
+		want    string // the offsets, followed by the value of next=
 	}{
 		{"", "0 1 2 3 4 5 6"},
 		{"from=1 until=5", "1 2 3 4 5"},
@@ -90,7 +90,7 @@ func newTestSession(t testing.TB, fake *backendtest.Fake) *session {
 	return s
 }
 
-// HISTORY returns the same as a sorted slice of all messages.
+// HISTORY agrees with a simple model: a sorted slice of all messages.
 func TestHistoryAgainstASortedSlice(t *testing.T) {
 	for seed := range uint64(60) {
 		rng := rand.New(rand.NewPCG(seed, 5))

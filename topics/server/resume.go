@@ -11,8 +11,8 @@ import (
 
 // resume returns the fields that tell a client how to subscribe again without missing or repeating
 // a message. next= has one position per topic, in the syntax of from=. If the SUB had a pattern,
-// topics= lists what to subscribe to: the topics that the pattern matched, followed by the pattern
-// itself for topics that are created later.
+// topics= lists what to subscribe to: first the topics that the pattern has matched, then the
+// pattern itself, to catch topics that are created later.
 func (sub *subscription) resume() string {
 	var topics, next []string
 	add := func(name string, partition int, at wire.Position) {
@@ -44,8 +44,8 @@ func (sub *subscription) resume() string {
 	return text
 }
 
-// reached returns the position reached in the partitions of one topic. It is an offset if that is
-// sufficient, and a cursor otherwise.
+// reached returns how far the subscription has read one topic. The result is a plain offset if that
+// is unambiguous, and otherwise a cursor.
 func (sub *subscription) reached(w *selection, partitions []*source) wire.Position {
 	b, r := sub.s.srv.backend, partitions[0].r
 	if now, _ := b.Now(); r.since > now { // the SUB named a time in the future

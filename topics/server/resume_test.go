@@ -12,9 +12,9 @@ import (
 	"github.com/wiber/wiber/topics/wire"
 )
 
-// Each subscription ends after one write because its client is too slow. The next subscription
-// starts from the position in the error and misses nothing, even if messages, partitions and topics
-// were added in between.
+// The test repeatedly subscribes, lets the server send one chunk, and ends the subscription as too
+// slow. Each new subscription starts at the next= of the previous error. No message is missed, even
+// if messages, partitions and topics are added in between.
 func TestASlowSubscriptionContinuesFromNext(t *testing.T) {
 	for _, sub := range []struct{ topics, options string }{
 		{"one", ""}, {"many", ""}, {"many", "order=time"}, {"many", "uid=0"}, {"many/2", ""},
@@ -83,8 +83,8 @@ func TestASlowSubscriptionContinuesFromNext(t *testing.T) {
 	}
 }
 
-// next= is also correct before the first message of a topic, and if an offset would belong to
-// another topic.
+// next= is correct for a subscription that has not delivered anything yet. If the topic's uid is
+// not the one that the client gave, next= is a cursor, because a plain offset would be ambiguous.
 func TestNextBeforeTheFirstMessage(t *testing.T) {
 	fake := backendtest.New()
 	makeTopics(t, fake, 1, "a")

@@ -83,7 +83,7 @@ func (s *Server) ServeTCP(ctx context.Context, ln net.Listener) error {
 		drained.Reset(s.opts.DrainTimeout)
 	})()
 	defer func() {
-		s.streams.Stop() // first, so that streams report a shutdown and not a closed client
+		s.streams.Stop() // before Close, so that streams report a shutdown and not ErrClosed
 		_ = s.inside.client.Close()
 		_ = s.streams.Close(context.Background())
 	}()
@@ -176,8 +176,8 @@ func (s *Server) serveClient(drain, hard context.Context, conn net.Conn) {
 	s.serveSession(drain, hard, n)
 }
 
-// problem converts a backend error to the error that the client gets. late is the code to use if a
-// context has ended.
+// problem converts a backend error to the error that the client gets. The parameter late is the
+// error code to use for a timeout or a cancellation.
 func (s *Server) problem(err error, late wire.Code) *wire.Error {
 	var e *wire.Error
 	switch {

@@ -32,7 +32,7 @@ func (st *story) say(conn string, lines ...string) {
 	}
 }
 
-// hear returns the next n lines, without the parts that only transcripts check.
+// hear returns the server's next n lines, each cut off before " ts=".
 func (st *story) hear(conn string, n int) []string {
 	st.t.Helper()
 	var lines []string
@@ -210,7 +210,7 @@ func TestAReadWithoutAMajority(t *testing.T) {
 func TestTooManyConnections(t *testing.T) {
 	st := newStory(t, func(o *Options) { o.MaxConnections = 1 })
 	st.hear("", 1)
-	st.say("", "SUB a s") // so it is not idle
+	st.say("", "SUB a s") // a subscriber is never evicted as idle
 	st.expect("", "+SUB s")
 	st.expect("2", "-ERR BUSY too many connections (the maximum is 1): try another node, or later")
 	if line, _ := st.step("S2: ?"); line != "S2: <EOF>" {
@@ -230,8 +230,8 @@ func TestTooManyConnections(t *testing.T) {
 	})
 }
 
-// When a client sends requests without reading replies, the node stops reading at the budget
-// of the session.
+// When a client sends requests without reading replies, the node stops reading once the session's
+// budget is used up.
 func TestUnansweredRequestsAreBounded(t *testing.T) {
 	const most = 10
 	st := newStory(t, func(o *Options) { o.SessionBytes = most * 700 })
@@ -395,8 +395,8 @@ func TestDrainCompletesRequests(t *testing.T) {
 	}
 	st.conns["idle"].Close()
 	st.fake.Release()
-	// Whether the subscription still gets the two messages depends on which session notices the
-	// drain first.
+	// The subscription may or may not deliver the two messages before the drain stops it, so its
+	// lines are ignored.
 	var got []string
 	for len(got) == 0 || !strings.HasPrefix(got[len(got)-1], "+END") {
 		line := st.hear("", 1)[0]
@@ -438,7 +438,7 @@ func TestDrainHasATimeout(t *testing.T) {
 		if line, err := in.ReadString('\n'); err != io.EOF || time.Since(begin) != 5*time.Second {
 			t.Errorf("heard %q, %v after %v", line, err, time.Since(begin))
 		}
-		b.fake.Release() // the memory is released
+		b.fake.Release() // complete the held publish, which frees its memory
 	})
 }
 

@@ -69,7 +69,7 @@ type session struct {
 	sent    uint64 // messages in out
 	current *reply // a job that is being written
 	subs    map[string]*subscription
-	names   uint64 // last sid that the session chose
+	names   uint64 // counter for generating sids
 	active  []*source
 	ordered []*ordered // the merge state of each time-ordered subscription
 	sources int        // total number of sources in subs
@@ -286,8 +286,8 @@ func (s *session) auth(ctx context.Context, q *wire.Request) error {
 	return s.answer(ctx, &reply{text: wire.AppendOK(nil)})
 }
 
-// admit takes the reply's cost from both budgets. The session's own budget comes first, so
-// that a client that does not read its replies does not block others.
+// admit takes the reply's cost from both budgets. It waits for the session's budget first, so that
+// a client that does not read its replies blocks there, and not in the queue of the shared budget.
 func (s *session) admit(ctx context.Context, r *reply, bytes int) error {
 	cost, err := s.bytes.Acquire(ctx, int64(replyCost+bytes))
 	if err != nil {
@@ -338,7 +338,7 @@ func (s *session) pushLocked(r *reply) {
 	s.queue.Push(r)
 }
 
-// expectTaggedLocked records a publish whose reply need not wait for others.
+// expectTaggedLocked records a publish whose reply may be written out of order.
 func (s *session) expectTaggedLocked(r *reply) {
 	if len(s.openTagged) >= s.pruneAt {
 		s.openTagged = slices.DeleteFunc(s.openTagged, func(r *reply) bool { return r.done })

@@ -16,7 +16,7 @@ import (
 type selection struct {
 	wire.TopicSelector
 	from mark
-	uid  uint64 // the topic that from belongs to, according to the client; 0: any
+	uid  uint64 // uid of the topic that from refers to; 0 matches any
 	// used is set once a partition has started at the offset in from. Partitions that are created
 	// later have unrelated offsets, so they start at their beginning.
 	used bool
@@ -45,9 +45,9 @@ func (w *selection) isMissing(t *topics.Topic) bool {
 	return w.Name == t.Name && !has(t, w.TopicSelector) && (w.boundTo() == 0 || w.boundTo() == t.UID)
 }
 
-// selects returns the selection that applies to a partition, or nil. It also returns nil if t is
-// older than the topic that the position belongs to, which means that t was deleted and this
-// node's catalogue is behind.
+// selects returns the selection that applies to a partition, or nil. It also returns nil if the
+// selection's position refers to a newer topic with the same name. In that case t has been deleted,
+// and this node's catalogue is behind.
 func (sub *subscription) selects(t *topics.Topic, partition uint32) *selection {
 	first := len(sub.want)
 	for _, indexes := range [][]int{sub.named[t.Name], sub.wild} {
@@ -188,7 +188,7 @@ func (sub *subscription) beginPartition(ctx context.Context, w *selection, t *to
 }
 
 // join adds a partition that was created after the SUB. The partition is read from its beginning,
-// unless the SUB gave a time, a cursor or an offset that it has not reached yet.
+// unless the SUB gave a time, a cursor, or an offset that no other partition has used.
 func (sub *subscription) join(w *selection, t *topics.Topic, p uint32) error {
 	from := w.start(t)
 	wanted := from.Position
@@ -207,7 +207,9 @@ func (sub *subscription) join(w *selection, t *topics.Topic, p uint32) error {
 	sub.s.sources++
 	src.follow()
 	if sub.order != nil {
-		sub.order.news(src) // this round's closed timestamps already cover its messages
+		// Load the source in this round. Otherwise the closed timestamps that the round has read
+		// could release newer messages ahead of this partition's.
+		sub.order.news(src)
 	}
 	return nil
 }

@@ -45,9 +45,9 @@ type source struct {
 
 	// Used only when messages are ordered by time.
 	merged *timesvc.MergeSource
-	came   []arrival // ascending; the first one covers the next message
+	came   []arrival // when the unsent messages arrived, oldest first
 	head   uint64    // offset of the message that was offered to the merge
-	parked bool      // that message has to be read again
+	parked bool      // the bytes of head were dropped; read it again
 	fresh  bool      // in ordered.fresh
 
 	queued bool // in session.news; guarded by session.mu
@@ -123,7 +123,7 @@ func (sub *subscription) emit(dst []byte) ([]byte, bool) {
 		src.follow()
 	}
 	sub.found = nil
-	s.update(func() { s.topicsChanged = true }) // there may be changes since prepare
+	s.update(func() { s.topicsChanged = true }) // topics may have changed since prepare
 	return wire.AppendSub(dst, sub.sid), false
 }
 
@@ -138,7 +138,7 @@ func (sub *subscription) follows(name string) bool {
 	return len(sub.named[name]) > 0 || slices.ContainsFunc(sub.wild, func(i int) bool { return sub.want[i].MatchesName(name) })
 }
 
-// follow starts to watch the partition, and reads the messages that it already has.
+// follow starts watching the partition, and schedules a read of its existing messages.
 func (src *source) follow() {
 	src.stop = src.sub.s.srv.backend.Watch(src.r.stream, src.wake)
 	src.wake()
@@ -159,8 +159,8 @@ func (src *source) wake() {
 	}
 }
 
-// pump appends messages of the subscriptions to out, a chunk of each source in turn, until
-// out is full. It returns whether it did anything.
+// pump appends the subscriptions' messages to out until it is full, taking one chunk from each
+// source in turn. It reports whether it did anything.
 func (s *session) pump() bool {
 	if s.draining.Load() {
 		return false

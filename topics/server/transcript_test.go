@@ -34,8 +34,8 @@ var update = flag.Bool("update", false, "write what the server answered into tes
 //	S> "raw\r"         the server's next bytes
 //	S: <EOF>           the server closes
 //
-// C2 and S2 are a second connection, and so on. An expected line must be the
-// next one: whatever is not expected fails the story at the next S.
+// C2 and S2 are a second connection, and so on. Each S line must match the server's very next
+// output, so unexpected output fails the test at the next S line.
 func TestTranscripts(t *testing.T) {
 	files, err := filepath.Glob("testdata/*.txt")
 	if err != nil || len(files) == 0 {

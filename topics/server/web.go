@@ -48,7 +48,7 @@ func NewWeb(self Self, guard *access.Guard, log *slog.Logger, connections int) *
 
 func (w *Web) setHandler(h http.Handler) { w.handler.Store(&h) }
 
-// Join serves all paths from now on.
+// Join switches to serving all of s's paths, once the node has joined its cluster.
 func (w *Web) Join(s *Server) { w.setHandler(s.Handler()) }
 
 // ServeHTTP implements http.Handler.
@@ -56,8 +56,8 @@ func (w *Web) ServeHTTP(rw http.ResponseWriter, r *http.Request) {
 	(*w.handler.Load()).ServeHTTP(rw, r)
 }
 
-// Serve serves HTTP until ctx ends. Then it gives open requests a second, so that the last part of
-// a response is not lost, and closes all connections.
+// Serve serves HTTP until ctx ends. It then gives open requests one second to finish, and closes
+// all connections.
 func (w *Web) Serve(ctx context.Context, ln net.Listener) error {
 	closed := make(chan struct{})
 	stop := context.AfterFunc(ctx, func() {

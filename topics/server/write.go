@@ -26,10 +26,10 @@ func (b *buffers) put(p []byte) {
 	}
 }
 
-// writeLoop writes replies and messages until the session is complete or the connection
-// fails. A round appends the replies that are done, a chunk of the current job, and a chunk of
-// each subscription that has new messages. It writes to the socket when a chunk is full or
-// there is nothing to append.
+// writeLoop writes replies and messages until the connection fails, or until readLoop has exited
+// and every reply is written. A round appends the replies that are done, a chunk of the current
+// job, and a chunk of each subscription that has new messages. It writes to the socket once it has
+// flushBytes, or when there is nothing more to append.
 func (s *session) writeLoop(ctx context.Context) error {
 	var done []*reply
 	for {

@@ -30,7 +30,9 @@ func budgetIsGrantedInOrder(t *testing.T) {
 		waits(2 + i)
 	}
 	b.Release(5)
-	cancel() // the first waiter leaves; the 8 units still do not fit, and the 1 must not overtake
+	// The request for 10 gives up. The request for 8 still does not fit, and the request for 1 must
+	// not overtake it.
+	cancel()
 	if err := <-gaveUp; !errors.Is(err, context.Canceled) {
 		t.Fatal(err)
 	}

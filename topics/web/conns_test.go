@@ -49,7 +49,7 @@ func TestANewConnectionReplacesAnOldOne(t *testing.T) {
 		}
 		const long = "GET /long HTTP/1.1\r\nHost: x\r\n\r\n"
 		conns := []net.Conn{open(long), open("GET / HT"), open(""), open(long)}
-		for _, gone := range []int{1, 2, 0, 3} { // the slow one, the idle one, and the longest requests
+		for _, gone := range []int{1, 2, 0, 3} { // the slow one, the idle one, then the oldest requests
 			next := open(long)
 			for i, c := range conns {
 				if closed(c) != (i == gone) {
@@ -64,7 +64,8 @@ func TestANewConnectionReplacesAnOldOne(t *testing.T) {
 				t.Errorf("connection %d: %v", i, err)
 			}
 		}
-		// A connection that is used again is not the oldest.
+		// A new request resets a connection's idle time, so conns[3] becomes the one idle for
+		// longest.
 		for _, c := range conns[:3] {
 			fmt.Fprint(c, "GET / HTTP/1.1\r\nHost: x\r\n\r\n")
 			if _, err := http.ReadResponse(bufio.NewReader(c), nil); err != nil {

@@ -41,8 +41,8 @@ var reasons = map[wire.Code]v1alpha1.StatusReason{
 	Partial:          v1alpha1.ReasonInternalError,
 }
 
-// Status returns the Status that err wraps, or converts the *wire.Error that it wraps. It returns
-// nil if err wraps neither.
+// Status returns err as a Status. err must wrap a *v1alpha1.Status or a *wire.Error; otherwise the
+// result is nil.
 func Status(err error) *v1alpha1.Status {
 	var st *v1alpha1.Status
 	var e *wire.Error

@@ -50,8 +50,9 @@ func (l *List) End(tail string) {
 	_ = l.Flush() // an error means that the client has disconnected
 }
 
-// Fail returns the error for the handler to return. If part of the list has already been sent, it
-// aborts the connection instead, so that the response does not look complete.
+// Fail handles an error that interrupts the list. If nothing has been sent yet, it returns err,
+// which the handler should return. Otherwise it aborts the connection, so that the response does
+// not look complete.
 func (l *List) Fail(err error) error {
 	switch {
 	case l.out.err != nil:
@@ -97,7 +98,7 @@ func (l *listWriter) Write(p []byte) (n int, err error) {
 	return n, err
 }
 
-// extend gives the client time for the next part.
+// extend sets a new write deadline for the next part.
 func (l *listWriter) extend() {
 	l.mu.Lock()
 	defer l.mu.Unlock()

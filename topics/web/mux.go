@@ -32,8 +32,8 @@ type Mux struct {
 	fail   func(http.ResponseWriter, *http.Request, error)
 }
 
-// NewMux returns a Mux without paths. fail answers failed requests. Every route accepts the query
-// parameters params.
+// NewMux returns a Mux without paths. fail writes the response when a request fails. params lists
+// the query parameters that every route accepts.
 func NewMux(fail func(http.ResponseWriter, *http.Request, error), params ...string) *Mux {
 	return &Mux{http.NewServeMux(), params, fail}
 }
@@ -43,7 +43,7 @@ func (m *Mux) NotFound(w http.ResponseWriter, r *http.Request) {
 	m.fail(w, r, wire.Errorf(NotFound, "%s not found", r.URL.Path))
 }
 
-// Handler answers a request, or returns an error if it has written nothing.
+// Handler answers a request. It may return an error only if it has not written a response.
 type Handler func(http.ResponseWriter, *http.Request) error
 
 // Method describes the handler for one HTTP method of a path.
@@ -56,12 +56,12 @@ type Method struct {
 // Methods are the methods of a path. HEAD is GET without the body.
 type Methods map[string]Method
 
-// Get returns the methods of a path that can only be read.
+// Get returns Methods that allow only GET and HEAD.
 func Get(do Handler, params ...string) Methods {
 	return Methods{http.MethodGet: {Do: do, Params: params}}
 }
 
-// Post returns the methods of a path that only takes POST, without a body.
+// Post returns Methods that allow only POST, without a body.
 func Post(do Handler, params ...string) Methods {
 	return Methods{http.MethodPost: {Do: do, Params: params}}
 }
@@ -104,8 +104,8 @@ func (m *Mux) serve(w http.ResponseWriter, r *http.Request, methods Methods) err
 	return method.Do(w, r)
 }
 
-// ServeHTTP implements http.Handler. http.ServeMux redirects paths like /a/../b. If the request may
-// change something, Mux answers "not found" instead.
+// ServeHTTP implements http.Handler. http.ServeMux redirects paths like /a/../b. For a request that
+// may change state, Mux answers "not found" instead.
 func (m *Mux) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	escaped := r.URL.EscapedPath()
 	clean := path.Clean(escaped)
@@ -134,7 +134,7 @@ func (m *Mux) Guarded(g *access.Guard, next http.Handler) http.Handler {
 	})
 }
 
-// Flag returns the value of a parameter that is true or false, and false if it is absent.
+// Flag returns the value of a boolean query parameter. An absent parameter is false.
 func Flag(r *http.Request, name string) (bool, error) {
 	q := r.URL.Query()
 	switch v := q.Get(name); {
@@ -147,7 +147,7 @@ func Flag(r *http.Request, name string) (bool, error) {
 	}
 }
 
-// zone matches a time whose + has become a space.
+// zone matches a time whose zone offset has lost its + to query decoding; see Time.
 var zone = regexp.MustCompile(`(?i)(t\S+) (\d\d:\d\d)$`)
 
 // Time returns the value of a parameter that may be a time. Query decoding turns the + of

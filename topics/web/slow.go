@@ -14,8 +14,9 @@ const writeWait = 10 * time.Second
 // Patience is how long a client may stall while other requests wait for its memory or slot.
 const Patience = time.Second
 
-// hurry checks wanted every Patience, and calls cut once when it returns true. cut is never called
-// after stop has returned. If wanted is nil, hurry does nothing.
+// hurry cuts off a slow client when other requests need its resources. It polls wanted at intervals
+// of Patience, and calls cut the first time wanted returns true. cut is never called after stop has
+// returned. If wanted is nil, hurry does nothing.
 func hurry(clock timesvc.Clock, wanted func() bool, cut func()) (stop func()) {
 	if wanted == nil {
 		return func() {}

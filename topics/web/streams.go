@@ -81,8 +81,8 @@ func (s *Streams) Len() int {
 // Ending reports whether the streams were asked to end.
 func (s *Streams) Ending() bool { return s.ctx.Err() != nil }
 
-// Open returns a new stream for the response to a request. The caller ends it with End, also
-// if Begin fails or is not called.
+// Open returns a new stream for the response to a request. The caller must call End, even if Begin
+// fails or is not called.
 func (s *Streams) Open(w http.ResponseWriter, r *http.Request) (*Stream, error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -95,13 +95,13 @@ func (s *Streams) Open(w http.ResponseWriter, r *http.Request) (*Stream, error) 
 	st.ctx, st.cancel = context.WithCancel(r.Context())
 	st.stop = context.AfterFunc(s.ctx, func() {
 		st.cancel()
-		// Nothing else wakes a Send that waits for its client.
+		// A Send that is blocked in a write ignores the context, so shorten its deadline.
 		_ = http.NewResponseController(w).SetWriteDeadline(st.deadline())
 	})
 	return st, nil
 }
 
-// wait returns how long a client may read nothing: less when the server shuts down.
+// wait returns the write timeout, which is shorter during shutdown.
 func (s *Streams) wait() time.Duration {
 	if s.Ending() {
 		return Patience
@@ -118,9 +118,9 @@ func (s *Streams) leave() {
 	}
 }
 
-// Stream is a response without a known end: texts, which are sent at once. They are parts of the
-// body or, if the client asked for a WebSocket, text frames. (Browsers allow six HTTP/1.1
-// connections per host but more WebSockets.)
+// Stream is an open-ended response. Each text is sent immediately, as the next part of the body or,
+// if the client asked for a WebSocket, as a text frame. (WebSockets are supported because they do
+// not count towards a browser's limit of six HTTP/1.1 connections per host.)
 //
 // It has no queue: Send waits for the client, so that a slow client slows down only its own
 // stream. A client that reads nothing for ten seconds is disconnected.
@@ -133,7 +133,7 @@ type Stream struct {
 	r      *http.Request
 	ctx    context.Context
 	cancel context.CancelFunc
-	stop   func() bool     // removes the callback for the end of the server
+	stop   func() bool     // unregisters the shutdown callback
 	ws     *websocket.Conn // nil if there is none
 
 	mu    sync.Mutex // held while a part of a body is written
@@ -151,8 +151,8 @@ func (st *Stream) Context() context.Context { return st.ctx }
 // Frames reports whether texts are sent as frames of a WebSocket.
 func (st *Stream) Frames() bool { return st.ws != nil }
 
-// Begin sends the header of the response. contentType is the type of a body. After an error,
-// the handler can still answer.
+// Begin sends the header of the response. contentType is ignored for a WebSocket. If Begin fails,
+// nothing has been sent, so the handler can still write an error response.
 func (st *Stream) Begin(contentType string) error {
 	header := st.w.Header()
 	header.Set("Cache-Control", "no-store")
@@ -186,8 +186,8 @@ func (st *Stream) upgrade(header http.Header) error {
 	return nil
 }
 
-// runReader reads until the client disconnects. If the client sends a message, End tells it that
-// messages are not accepted here, because it may believe that it has published them.
+// runReader reads until the client disconnects. A client that sends a message may believe that it
+// has published it, so runReader cancels the stream, and End explains why in the close frame.
 func (st *Stream) runReader() {
 	defer close(st.readc)
 	defer st.cancel()
@@ -261,14 +261,16 @@ func (st *Stream) End(code int, reason string) {
 	if st.spoke.Load() {
 		code, reason = websocket.CloseUnsupportedData, "this WebSocket does not accept messages: publish with POST /topics/{topic}/messages"
 	}
-	const longest = 123 // bytes of a reason in a frame of 125
+	const longest = 123 // a close frame holds 125 bytes, 2 of them for the code
 	message := websocket.FormatCloseMessage(code, reason[:min(len(reason), longest)])
 	if st.ws.WriteControl(websocket.CloseMessage, message, timesvc.Deadline(closeWait)) != nil {
 		return
 	}
 	timer := st.s.clock.NewTimer(closeWait)
 	defer timer.Stop()
-	select { // closing a connection with unread data would discard what was sent
+	// Wait for the client to close its side. Closing a socket that has unread input resets the
+	// connection, and the client could lose the last frames.
+	select {
 	case <-st.readc:
 	case <-timer.C():
 	}

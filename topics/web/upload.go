@@ -27,10 +27,11 @@ const (
 type Uploads struct {
 	clock  timesvc.Clock
 	bodies *Budget
-	memory *Budget // nil, or also limits them
+	memory *Budget // optional shared budget that bodies also count against
 }
 
-// NewUploads returns Uploads that use at most half of memory, if that is not nil.
+// NewUploads returns a new Uploads. If memory is not nil, bodies count against that budget, and may
+// use at most half of it.
 func NewUploads(clock timesvc.Clock, memory *Budget) *Uploads {
 	most := uploadsMost
 	if memory != nil {
@@ -39,8 +40,8 @@ func NewUploads(clock timesvc.Clock, memory *Budget) *Uploads {
 	return &Uploads{clock, NewBudget(most), memory}
 }
 
-// Read returns the body of a request, which may have up to most bytes. Its memory counts while it
-// is read.
+// Read returns the body of a request, or an error if it is longer than most bytes. The body counts
+// against the memory limit only until Read returns.
 func (u *Uploads) Read(w http.ResponseWriter, r *http.Request, most int64) ([]byte, error) {
 	ctx, cancel := context.WithTimeout(r.Context(), readTimeout)
 	defer cancel()
@@ -55,23 +56,23 @@ func (u *Uploads) Read(w http.ResponseWriter, r *http.Request, most int64) ([]by
 	return b.Bytes(), err
 }
 
-// New returns an Upload without content. Release it.
+// New returns an empty Upload. The caller must release it.
 func (u *Uploads) New() *Upload { return &Upload{from: u} }
 
 // Upload is the body of a request, with the memory that it uses.
 type Upload struct {
 	content bytes.Buffer
 	from    *Uploads
-	held    int64 // bytes of both budgets
+	held    int64 // bytes reserved in each of the two budgets
 }
 
 // Bytes returns the body.
 func (u *Upload) Bytes() []byte { return u.content.Bytes() }
 
-// Read reads the whole body when there is memory for it. If its length is unknown (-1), it
-// gets little memory at first, and if that is not enough, as much as the longest body needs;
-// the rest is released afterwards. longest returns the maximum length of this body, or an
-// error if a body with the given number of bytes is too long.
+// Read reserves memory for the body and reads all of it. If the length is unknown (-1), it reserves
+// a small amount first. If the body outgrows that, it reserves the maximum length and releases the
+// excess at the end. Read calls longest with the least size that the body is known to have; longest
+// returns the maximum length, or an error if that size is already too large.
 func (u *Upload) Read(ctx context.Context, w http.ResponseWriter, body io.Reader, length int64, longest func(least int64) (int64, error)) error {
 	for least := max(length, 0); ; least = int64(u.content.Len()) {
 		room, err := longest(least)
@@ -112,8 +113,8 @@ func (u *Uploads) wanted() bool {
 	return u.bodies.Wanted() || u.memory != nil && u.memory.Wanted()
 }
 
-// Hold changes the memory of the body to n bytes. It holds nothing while it waits: otherwise
-// requests that need more could wait for each other.
+// Hold changes the body's reservation to n bytes. It releases the old reservation before it waits,
+// because otherwise requests that all need more memory could deadlock.
 func (u *Upload) Hold(ctx context.Context, n int64) error {
 	u.Release()
 	taken, err := u.from.bodies.Acquire(ctx, n)

@@ -1,4 +1,4 @@
-// Package webtest has what tests of HTTP servers need instead of a network.
+// Package webtest provides in-memory replacements for the network, for testing HTTP servers.
 package webtest
 
 import (
@@ -10,8 +10,8 @@ import (
 	"time"
 )
 
-// Listener accepts connections that are in memory: nothing is buffered, and in a synctest
-// bubble, deadlines use its time.
+// Listener accepts in-memory connections. They are unbuffered, and inside a synctest bubble their
+// deadlines use the bubble's fake clock.
 type Listener struct {
 	conns chan net.Conn
 	done  chan struct{}
@@ -43,11 +43,11 @@ func (l *Listener) Dial(context.Context, string, string) (net.Conn, error) {
 	return ours, nil
 }
 
-// SlowClient receives the response to a request whose body is not complete. A read deadline
-// ends the body, as on a real connection.
+// SlowClient is a ResponseWriter for a request whose body arrives slowly. Setting a read deadline
+// makes reading the body fail at once, as an expired deadline does on a real connection.
 type SlowClient struct {
 	*httptest.ResponseRecorder
-	Body *io.PipeWriter // of the request
+	Body *io.PipeWriter // the test writes the request's body here
 }
 
 // NewSlowClient returns a client and the body of its request.
