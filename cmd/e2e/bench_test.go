@@ -25,7 +25,7 @@ type bench struct {
 	*cluster
 	b     *testing.B
 	nodes map[string]*exec.Cmd
-	wrap  func(node string) []string // a command that runs a node, or nil
+	wrap  func(node string) []string // returns a wrapper command, such as strace; may be nil
 	size  int                        // of messages
 }
 
@@ -52,7 +52,7 @@ func (m *bench) start(node string) {
 		args = append(m.wrap(node), args...)
 	}
 	cmd := exec.Command(args[0], args[1:]...)
-	cmd.Dir = m.dir // where the nodes share their key
+	cmd.Dir = m.dir // the nodes find their shared key in this folder
 	cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true}
 	if err := cmd.Start(); err != nil {
 		m.b.Fatal(err)
@@ -211,7 +211,7 @@ func (m *bench) publish(l pubLoad, i int, begin, end time.Duration) ([]time.Dura
 		return nil, err
 	}
 	defer c.conn.Close()
-	sent := make([]time.Duration, l.flight) // a ring: responses are in order
+	sent := make([]time.Duration, l.flight) // ring buffer of send times; responses arrive in order
 	var took []time.Duration
 	first := clock.Mono()
 	for k := range sent {
@@ -280,7 +280,7 @@ func machineCPU() (sum time.Duration) {
 	stat, _ := os.ReadFile("/proc/stat")
 	line, _, _ := strings.Cut(string(stat), "\n")
 	for i, f := range strings.Fields(line) {
-		if i == 0 || i == 4 || i == 5 || i > 8 { // the name, idle, waiting for a disk, guests
+		if i == 0 || i == 4 || i == 5 || i > 8 { // skip the label and the idle, iowait and guest columns
 			continue
 		}
 		n, _ := strconv.Atoi(f)

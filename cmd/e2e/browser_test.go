@@ -324,8 +324,8 @@ type violation struct {
 	Nodes  []string `json:"nodes"`
 }
 
-// axe checks the accessibility of the page, and returns the serious and critical findings. Only
-// contrast depends on the theme.
+// axe checks the accessibility of the page, and returns the serious and critical findings.
+// onlyContrast limits the check to colour contrast, the only rule that depends on the theme.
 func (b *browser) axe(onlyContrast bool) []violation {
 	b.t.Helper()
 	if !ask[bool](b, "!!window.axe") {
@@ -340,7 +340,7 @@ func (b *browser) axe(onlyContrast bool) []violation {
 		only = "['color-contrast']"
 	}
 	b.mu.Lock()
-	preload := !b.excusing // axe reads the style sheets again for one of its rules
+	preload := !b.excusing // preloading fetches the style sheets, which may fail now
 	b.mu.Unlock()
 	return ask[[]violation](b, fmt.Sprintf(`axe.run(document, {resultTypes: ['violations'], preload: %t, runOnly: %s})`, preload, only)+`.then((r) => r.violations
 		.filter((v) => v.impact === 'serious' || v.impact === 'critical')

@@ -121,8 +121,8 @@ func (h *byHand) clockOf(node string) (c nodestatus.Clock, before, after int64, 
 	return status.Clock, before, h.now(), err
 }
 
-// publish publishes a message and checks that its timestamp is between before and after, within
-// eps.
+// publish publishes a message and checks that its timestamp lies within the duration of the call,
+// give or take eps.
 func (h *byHand) publish(cl *client.Client, m client.Message) wire.Receipt {
 	h.t.Helper()
 	before := h.now()
@@ -169,7 +169,8 @@ func (h *byHand) ledBy(node string) string {
 const ppm = 1_000_000
 
 // One of three clocks is 250 ms ahead and 300 ppm too fast. The node reports this, and all
-// timestamps are correct within eps. Without the other nodes eps grows by the declared drift.
+// timestamps are correct within eps. When the node loses contact with the others, its eps grows at
+// the maximum drift of 500 ppm.
 func TestClockOff(t *testing.T) {
 	h := newByHand(t, map[string]string{"n2": "+250ms,300ppm"})
 	// n2's clock started between the start of the process and its first output.
@@ -305,7 +306,7 @@ func TestStrobedClock(t *testing.T) {
 			t.Fatalf("%+v after %+v", r, last)
 		}
 		first, last = append(first, r), r
-		wait(50 * time.Millisecond) // for thirty steps
+		wait(50 * time.Millisecond) // 3 s in total, so the clock steps 30 times
 	}
 	for i, r := range first {
 		again := h.publish(cl, client.Message{Topic: topic, ID: fmt.Appendf(nil, "id-%d", i), Value: []byte(strconv.Itoa(i))})
@@ -392,7 +393,7 @@ func TestClocksAgreeOnTheWrongTime(t *testing.T) {
 	if out := h.run("status"); !strings.Contains(out, "\n"+behind) {
 		t.Errorf("status:\n%s", out)
 	}
-	// The advice in the warning works.
+	// The warning advises restarting the nodes. Check that this fixes the time.
 	for _, node := range h.names {
 		h.run("restart", node)
 		h.awaitReady(h.names...)

@@ -68,7 +68,7 @@ type cluster struct {
 
 	up *exec.Cmd // the running "wiberctl up", or nil
 
-	openFiles int // the limit of each process; 0: that of the test
+	openFiles int // ulimit -n of each process; 0 inherits the test's limit
 }
 
 // manifest has the settings of a new cluster.
@@ -87,7 +87,7 @@ func newCluster(t testing.TB, m manifest) *cluster {
 	if m.host == "" {
 		m.host = "127.0.0.1"
 	}
-	// Paths with special characters work.
+	// The odd folder name checks that paths with special characters work.
 	c := &cluster{t: t, dir: filepath.Join(t.TempDir(), "w [1] 100%d"), host: m.host, port: map[string]int{}}
 	if err := os.Mkdir(c.dir, 0o755); err != nil {
 		t.Fatal(err)
@@ -300,7 +300,7 @@ func (c *cluster) awaitReady(names ...string) {
 	})
 }
 
-// addresses returns the client addresses of the nodes, ordered by name.
+// addresses returns the client addresses of the named nodes, in the order given.
 func (c *cluster) addresses(names ...string) []string {
 	var addresses []string
 	for _, name := range names {
@@ -309,7 +309,7 @@ func (c *cluster) addresses(names ...string) []string {
 	return addresses
 }
 
-// client returns a client that first connects to the first of the nodes.
+// client returns a client that tries the named nodes in the order given.
 func (c *cluster) client(o client.Options, names ...string) *client.Client {
 	c.t.Helper()
 	o.Nodes, o.Clock = c.addresses(names...), clock
@@ -353,7 +353,7 @@ func (c *cluster) leader(topic string) string {
 	return leader
 }
 
-// others returns the names except for one.
+// others returns the names of all nodes except the given one.
 func (c *cluster) others(name string) []string {
 	var names []string
 	for _, n := range c.names {

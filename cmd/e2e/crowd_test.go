@@ -16,8 +16,8 @@ import (
 	"github.com/wiber/wiber/topics/client"
 )
 
-// Every port of a node and of the controller gets more idle connections than the process may have
-// open. Both still serve other clients, and the node still writes its log.
+// The test opens more idle connections to each port of a node and of the controller than their file
+// limit allows. Both still serve other clients, and the node still writes its log.
 func TestIdleConnectionsDoNotBlockOthers(t *testing.T) {
 	t.Parallel()
 	c := newCluster(t, manifest{nodes: 1})

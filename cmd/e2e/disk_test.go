@@ -101,8 +101,8 @@ func (c *cluster) publishTimes(topic string, n int, nodes ...string) []time.Dura
 	return times
 }
 
-// A message is acknowledged only when a majority has synced it. If two of three disks are slow, it
-// must wait for one of them.
+// A message is acknowledged only when a majority has synced it. If two of three disks are slow, the
+// acknowledgement must wait for one of them.
 func TestNoAcknowledgementBeforeTheSecondDisk(t *testing.T) {
 	needStrace(t)
 	c := newCluster(t, manifest{spec: "  electionTimeout: 5s\n"})
@@ -138,8 +138,8 @@ func TestSlowDiskDelaysOnlyItsShards(t *testing.T) {
 			continue
 		}
 		measured++
-		// A message that waits for the slow disk takes at least slowDisk. Some other messages may
-		// take as long if the machine's own disk is busy.
+		// A message that waits for the slow disk takes at least slowDisk. The test uses the median,
+		// because a few others may take as long if the machine's real disk is busy.
 		if median, _ := medianAndMax(c.publishTimes(topic, 20, leader)); median >= slowDisk {
 			t.Errorf("%s, led by %s: half of the messages were acknowledged after %s or more although only %s has a slow disk", topic, leader, median, slow)
 		}

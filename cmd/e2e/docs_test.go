@@ -17,7 +17,8 @@ import (
 
 // The commands in console blocks have the output that the pages show.
 func TestConsoleBlocks(t *testing.T) {
-	for _, pages := range [][]string{{"README.md", "docs/http.md"}, {"docs/operations.md"}, {"docs/guide.md"}} { // pages that users read one after the other
+	// The pages of a group share one cluster, because each builds on the previous one.
+	for _, pages := range [][]string{{"README.md", "docs/http.md"}, {"docs/operations.md"}, {"docs/guide.md"}} {
 		t.Run(pages[0], func(t *testing.T) {
 			var steps []step
 			files := map[string]string{}
@@ -50,7 +51,7 @@ func readPage(t *testing.T, name string) string {
 	return string(text)
 }
 
-// need skips a test that starts clusters with -short, or if a program is missing.
+// need skips the test in -short mode, or if one of the programs is not installed.
 func need(t *testing.T, programs ...string) {
 	t.Helper()
 	if testing.Short() {
@@ -72,7 +73,8 @@ type step struct {
 
 var fileBlock = regexp.MustCompile("(?ms)^```[a-z]+\n(?:#|//) (\\S+\\.\\w+)\n(.*?)^```$")
 
-// fileBlocks returns the blocks of a page that begin with the name of a file, by base name.
+// fileBlocks returns the code blocks of a page whose first line is a comment with a file name. The
+// map's keys are the base names of those files.
 func fileBlocks(text string) map[string]string {
 	files := map[string]string{}
 	for _, m := range fileBlock.FindAllStringSubmatch(text, -1) {
@@ -155,7 +157,7 @@ func runConsole(t *testing.T, steps []step, files map[string]string) {
 			s.command += " -f cluster.yaml"
 		}
 		if s.command == "make run" {
-			if c.up != nil { // it was stopped, and the data is kept
+			if c.up != nil { // an earlier step stopped the cluster; restart it with its data
 				c.up.Wait()
 				if err := os.Remove(filepath.Join(c.dir, "up.log")); err != nil {
 					t.Fatal(err)
@@ -167,7 +169,7 @@ func runConsole(t *testing.T, steps []step, files map[string]string) {
 		}
 		want := normal(strings.Join(s.output, "\n"))
 		got, err := c.shell(real.Replace(s.command), bin)
-		// The status of a node may be a second old.
+		// A node's status may be up to a second old, so curl commands are retried.
 		for begin := clock.Mono(); strings.HasPrefix(s.command, "curl http") && (err != nil || !matches(want, normal(got))) && clock.Mono()-begin < 5*time.Second; {
 			wait(100 * time.Millisecond)
 			got, err = c.shell(real.Replace(s.command), bin)
@@ -184,7 +186,7 @@ func runConsole(t *testing.T, steps []step, files map[string]string) {
 	}
 }
 
-// awaitUp waits until the output of up is that of the page.
+// awaitUp waits until "wiberctl up" has printed the output that the page shows.
 func (c *cluster) awaitUp(t *testing.T, s step) {
 	t.Helper()
 	eventually(t, 60*time.Second, "up prints what the page shows", func() error {
@@ -225,7 +227,7 @@ func normal(text string) string {
 	return spaces.ReplaceAllString(text, " ")
 }
 
-// matches compares two outputs. A line with … matches any lines.
+// matches compares two outputs. In want, … matches any text, including several lines.
 func matches(want, got string) bool {
 	pattern := regexp.QuoteMeta(want)
 	pattern = strings.ReplaceAll(pattern, "…\n", "(?s:.*)")

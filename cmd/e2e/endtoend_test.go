@@ -296,7 +296,7 @@ func sendAgain(c *cluster, h *history, random *rand.Rand) {
 	h.mu.Lock()
 	var chosen []*attempt
 	for range min(30, len(h.ackedIDs)) {
-		// Half of them are among the latest, which the failure may have affected.
+		// Pick half of them from the latest 500, which the failure is most likely to have affected.
 		from := 0
 		if random.IntN(2) == 0 {
 			from = max(0, len(h.ackedIDs)-500)

@@ -20,7 +20,7 @@ import (
 type feed struct {
 	topic     string
 	retention v1alpha1.Retention
-	size      int           // of a message
+	size      int           // bytes per message
 	burst     int           // messages that are sent together
 	every     time.Duration // between bursts
 

@@ -19,8 +19,8 @@ import (
 	"github.com/wiber/wiber/topics/client"
 )
 
-// A node whose disk is full stays up and forwards, and the others continue. It catches up by itself
-// when a topic is deleted, or when the disk is enlarged.
+// A node whose disk is full stays up and forwards publishes, and the other nodes keep working. It
+// catches up by itself when a topic is deleted, or when the disk is enlarged.
 func TestFullDisk(t *testing.T) {
 	if testing.Short() {
 		t.Skip("it starts real nodes")

@@ -97,7 +97,7 @@ func TestGatewayStreamContinuesAfterNodeFailure(t *testing.T) {
 			c.signal(c.names[i/30], syscall.SIGKILL)
 		}
 		if i%30 == 29 {
-			c.awaitReady(c.names...) // a majority remains
+			c.awaitReady(c.names...) // so that the next kill leaves a majority
 		}
 		_, tries := c.post(fmt.Sprintf("/topics/live/messages?id=m%d", i), fmt.Sprint(i))
 		retried += tries - 1
@@ -214,7 +214,7 @@ func TestGatewayStoresMessagesWithoutIDOnce(t *testing.T) {
 			}
 			return nil
 		})
-		c.awaitReady(c.names...) // a majority remains
+		c.awaitReady(c.names...) // so that the next kill leaves a majority
 	}
 	done.Store(true)
 	publishing.Wait()
@@ -303,7 +303,7 @@ func TestGatewayRetriesOnOtherNodes(t *testing.T) {
 	c.signal("n2", syscall.SIGSTOP)
 	more(1000)
 	done.Store(true)
-	publishing.Wait() // for the nine that may have used n2
+	publishing.Wait() // any of the nine may have a request that went to n2
 	c.signal("n2", syscall.SIGCONT)
 }
 
@@ -365,7 +365,7 @@ func (c *cluster) linesAndEventsSurviveNodeFailures(t *testing.T) {
 		})
 		follow((i + 1) * lines)
 		if i%3 == 2 {
-			c.awaitReady(c.names...) // a majority remains
+			c.awaitReady(c.names...) // so that the next kill leaves a majority
 		}
 	}
 }

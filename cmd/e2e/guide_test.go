@@ -67,7 +67,7 @@ func TestGuideReaders(t *testing.T) {
 	}
 }
 
-// Workers that are killed store the result of each job once.
+// The guide's workers store each job's result exactly once, even if they are killed and restarted.
 func TestGuideWorkers(t *testing.T) {
 	need(t, "python3")
 	c := newCluster(t, manifest{nodes: 1})
@@ -214,7 +214,7 @@ func TestGuideMachines(t *testing.T) {
 	}
 	c := newCluster(t, manifest{})
 	bin := c.bin()
-	var places []string // this machine stands in for all of them
+	var places []string // maps the guide's three machines to ports on this one
 	for i, node := range c.names {
 		host := fmt.Sprintf("10.0.0.%d", i+1)
 		places = append(places,

@@ -115,7 +115,7 @@ func (h *history) check(node string, streams map[stream][]stored) []error {
 	}
 	seen := map[string]stored{}
 	for s, messages := range streams {
-		newest := map[int]int{} // by publisher with sequence numbers
+		newest := map[int]int{} // latest number seen, for each publisher that uses sequence numbers
 		for i, m := range messages {
 			if m.Offset != uint64(i) {
 				fail("%s/%d: offset %d, want %d", s.topic, s.partition, m.Offset, i)

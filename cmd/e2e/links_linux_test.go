@@ -149,7 +149,7 @@ func (s *separated) get(node, path string, v any) error {
 
 func (s *separated) ready(node string) error { return s.get(node, "/readyz", new(any)) }
 
-// linked reports whether a node is connected to all others.
+// linked returns nil if a node is connected to all others.
 func (s *separated) linked(node string) error {
 	var status nodestatus.Status
 	err := s.get(node, "/v1/status", &status)
@@ -179,7 +179,7 @@ func (l *longest) get() time.Duration {
 	return l.d
 }
 
-// served contains the longest durations on one node.
+// served records how long a node took, at worst, to report ready, to publish and to read.
 type served struct{ ready, publish, read longest }
 
 // serve publishes, reads and checks the readiness of one node, until ctx ends.

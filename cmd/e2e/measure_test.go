@@ -135,8 +135,8 @@ func BenchmarkMeasurePublish(b *testing.B) {
 	m.stop(syscall.SIGTERM, m.names...)
 }
 
-// quiet runs a load until other processes use little of the machine during the run. After a few
-// attempts it returns the best result.
+// quiet repeats a load, up to five times, until it gets a run in which other processes use at most
+// 15% of the machine. It returns the least disturbed run.
 func (m *bench) quiet(l pubLoad) window {
 	best := m.run(l, measureWarmUp, measureWindow)
 	for tries := 1; best.foreign > 15 && tries < 5; tries++ {
@@ -206,7 +206,7 @@ func BenchmarkMeasureIdle(b *testing.B) {
 	m.stop(syscall.SIGTERM, m.names...)
 }
 
-// benchRestarts restarts nodes: one in each repetition, and all three.
+// benchRestarts measures restarts, first of one node at a time and then of all three together.
 func (m *bench) benchRestarts(b *testing.B) {
 	b.Run("restart=one", func(b *testing.B) {
 		s := sample{}
@@ -225,8 +225,8 @@ func (m *bench) benchRestarts(b *testing.B) {
 }
 
 // BenchmarkMeasureMillion stores 1,000,000 messages, each published in its own request. Then it
-// restarts nodes: one in each repetition, and all three. Finally a node catches up on 200,000
-// messages.
+// restarts the nodes, first one at a time and then all together. Finally a node catches up on
+// 200,000 messages.
 func BenchmarkMeasureMillion(b *testing.B) {
 	m := newBench(b, nil)
 	machine(b, m.dir)

@@ -132,7 +132,8 @@ func TestExpressionsAreComparedWithTheMetrics(t *testing.T) {
 	}
 }
 
-// expression is a query in docs/monitoring, with the text that shows its labels.
+// expression is a PromQL query from docs/monitoring. text is the legend or alert text, which may
+// refer to the query's labels.
 type expression struct{ where, expr, text string }
 
 func alertRules(t *testing.T) (all []expression) {

@@ -211,7 +211,7 @@ func (s *collected) end() {
 	<-s.done
 }
 
-// has reports whether at least n messages have arrived.
+// has returns nil if exactly n messages have arrived.
 func (s *collected) has(n int) error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -221,8 +221,8 @@ func (s *collected) has(n int) error {
 	return nil
 }
 
-// check fails the test if a partition is incomplete or out of order, or if messages that are not
-// late are not ordered by time.
+// check fails the test if a partition has a gap or is out of order, or if a message is wrongly
+// marked. A message must be marked as late exactly if a newer one arrived before it.
 func (s *collected) check(t *testing.T) {
 	t.Helper()
 	s.mu.Lock()

@@ -143,7 +143,8 @@ func pageKill(t *testing.T, c *cluster, b *browser) (old string) {
 	b.excuse(true) // the page may send another request to a killed node
 	old, before := killLeader(t, c, b)
 	b.awaitText(".eventlist .event", "LeaderChanged")
-	// The page may be slightly out of date, and this node may have been killed before.
+	// Wait for a new pid. The page alone proves nothing: it may lag, and its restart count may stem
+	// from an earlier kill.
 	eventually(t, 30*time.Second, old+" has another process", func() error {
 		if c.pid(old) == before {
 			return fmt.Errorf("it still has pid %d", before)
@@ -267,7 +268,7 @@ func pageThroughput(t *testing.T, c *cluster) {
 				sum += *n
 			}
 		}
-		if sum < 100 || sum > 125 { // 121, and each second is rounded by at most 0.05
+		if sum < 100 || sum > 125 { // 121 were published, but each second's count is rounded
 			return fmt.Errorf("%.1f were counted", sum)
 		}
 		return nil

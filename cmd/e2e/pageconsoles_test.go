@@ -137,7 +137,7 @@ func TestPageConsolesHaveOneSearchAndOnePause(t *testing.T) {
 	b.keys("/")
 	b.await("/ goes to the field", "document.activeElement === document.querySelector('.nodepanel input')")
 	b.fill(".nodepanel input", "/says that n2|second 4./")
-	b.awaitText(".found", "36 lines") // 11 of each node, and the election
+	b.awaitText(".found", "36 lines") // 12 per node: 11 "second" lines and the election
 	b.fill(".nodepanel input", "says that")
 	b.awaitText(".found", "3 lines")
 	for n := 1; n <= 3; n++ {

@@ -87,8 +87,8 @@ func TestPageRetriesReads(t *testing.T) {
 	b.await("the refusal is gone", "!document.querySelector('.messages [role=alert]')")
 }
 
-// Without nodes or a majority, the page shows at once why messages cannot be read and why a publish
-// takes long. The topic does not look empty.
+// If no node or only a minority is running, the page shows at once why messages cannot be read and
+// why a publish takes long. The topic does not look empty.
 func TestPageShowsWhyReadsFail(t *testing.T) {
 	f := newFakeController(t, 3)
 	stopped := object{"phase": "Stopped", "pid": 0}

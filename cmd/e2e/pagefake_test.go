@@ -36,7 +36,7 @@ type fakeController struct {
 	clusters []string
 	ready    [2]string // the status and reason of the clusters' condition
 	nodes    []object
-	statuses map[string]object // /v1/status by cluster/node, like the maps below
+	statuses map[string]object // /v1/status; this and the maps below are keyed by "cluster/node"
 	events   []object
 	outputs  map[string]string
 	before   map[string][]string // outputs of the previous processes, the latest first
@@ -46,7 +46,7 @@ type fakeController struct {
 	sockets  map[*socket]string
 	asked    []string // POST requests
 	down     bool     // refuses all connections
-	most     int      // the maximum number of messages per second in the throughput; 0: no limit
+	most     int      // messages in the one-second burst; 0 for no burst
 }
 
 type object = map[string]any
@@ -158,7 +158,7 @@ func (f *fakeController) cluster(name string) object {
 	return object{"metadata": object{"name": name, "generation": 1, "creationTimestamp": f.made}, "spec": object{"shards": 4}, "status": object{"conditions": []object{ready}}}
 }
 
-// burst adds a second with this number of messages to the throughput.
+// burst adds a one-second spike with this many messages to the reported throughput.
 func (f *fakeController) burst(messages int) {
 	f.mu.Lock()
 	f.most = messages
@@ -172,7 +172,7 @@ func (f *fakeController) hang(node string) {
 	f.mu.Unlock()
 }
 
-// hears sets the state that a node of demo reports about another one.
+// hears sets the gossip state that one node of the cluster demo reports for another.
 func (f *fakeController) hears(node, of, state string) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -200,7 +200,7 @@ func (f *fakeController) awaitRequests(t *testing.T, want ...string) {
 	})
 }
 
-// of returns the node of a request. The cluster is required only if there are several.
+// of returns the "cluster/node" that a request addresses. The cluster defaults to demo.
 func of(r *http.Request) string {
 	return cmp.Or(r.FormValue("cluster"), "demo") + "/" + r.PathValue("id")
 }
@@ -280,7 +280,7 @@ func (f *fakeController) routes(page http.Handler) http.Handler {
 		answerJSON(w, list)
 	})
 	mux.HandleFunc("GET /cluster/throughput", func(w http.ResponseWriter, r *http.Request) {
-		messages := make([]any, 200) // reaches back further than any page has been open
+		messages := make([]any, 200) // 200 s of history, longer than any test keeps a page open
 		for i := range messages {
 			messages[i] = 100 + i
 		}

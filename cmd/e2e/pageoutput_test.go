@@ -13,7 +13,7 @@ import (
 )
 
 // inSight returns a JavaScript expression that is true while a line with the text is fully visible
-// in the output. more is an additional condition.
+// in the output. more is an additional CSS selector that the line must match, such as ".flash".
 func inSight(text, more string) string {
 	return fmt.Sprintf(`[...document.querySelectorAll('.ln%s')].some((e) => {
 		const [a, b] = [e.getBoundingClientRect(), document.querySelector('.lines').getBoundingClientRect()];
@@ -26,7 +26,8 @@ func (f *fakeController) at(seconds float64) string {
 	return "#/node/n1?at=" + f.start.Add(time.Duration(seconds*float64(time.Second))).UTC().Format("2006-01-02T15:04:05.000Z")
 }
 
-// The page finds the process that was running at a time, and its nearest line.
+// Given a time, the page shows the output of the process that was running then, and marks the
+// nearest line.
 func TestPageFindsTheProcess(t *testing.T) {
 	f := newFakeController(t, 3)
 	f.outputs["demo/n1"] = f.line(0, "INFO", "the sixth run begins") + f.line(1, "INFO", "it serves")
@@ -44,9 +45,9 @@ func TestPageFindsTheProcess(t *testing.T) {
 	b.await("the run is named", "document.querySelector('.runs').selectedIndex === 3")
 	b.show(f.at(-274))
 	b.await("the nearest is not always the one before", inSight("run 3, second 30", ".flash"))
-	b.show(f.at(-139.5)) // the end of the previous process
+	b.show(f.at(-139.5)) // just after run 4's last line
 	b.await("an end is found at the end", inSight("run 4, second 60", ".flash"))
-	b.show(f.at(-101.5)) // the end of a process that had been silent for long
+	b.show(f.at(-101.5)) // long after run 4's last line, shortly before run 5
 	b.await("a silent run is found too", inSight("run 4, second 60", ".flash"))
 	b.awaitText(".note", "No output at")
 	b.show(f.at(-100.3)) // a process starts just before its first line

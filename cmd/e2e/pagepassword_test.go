@@ -34,7 +34,8 @@ func pageWithAPassword(t *testing.T, sends bool) {
 	guarded := guard.Handler(f.routes(page), func(w http.ResponseWriter, r *http.Request, err error) {
 		if isStream(r) {
 			refusedStreams.Add(1)
-			// Chromium does send the password, and would forget it after a 401.
+			// This test removed the password, but Chromium did send it. Answer 403, because after a
+			// 401 Chromium would forget the password.
 			http.Error(w, err.Error(), http.StatusForbidden)
 			return
 		}

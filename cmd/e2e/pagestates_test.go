@@ -12,7 +12,7 @@ import (
 	"github.com/chromedp/chromedp"
 )
 
-// A node is killed and held down, for a time and without a limit, until it is started.
+// The page shows a node that is held down, either for a limited time or until a user starts it.
 func TestPageHeldNode(t *testing.T) {
 	f := newFakeController(t, 3)
 	b := newBrowser(t)
@@ -95,8 +95,8 @@ func TestPageNewReplica(t *testing.T) {
 	b.awaitText(".facts", "its data folder was empty")
 }
 
-// The node's process is paused (SIGSTOP), but its connections stay open. The page shows that its
-// requests hang before the controller reports the node.
+// The node's process is paused (SIGSTOP), but its connections stay open. The page's requests to it
+// hang. The page shows it first as not ready and then as unknown, with broken links.
 func TestPageHangingNode(t *testing.T) {
 	f := newFakeController(t, 3)
 	b := newBrowser(t)
@@ -185,14 +185,15 @@ func TestPageTimelineOfRepeatedEvents(t *testing.T) {
 	b.awaitText(".timeline .eventlist", "it waits (×7)")
 }
 
-// referenceTime returns a cluster's time that is this far ahead of the wall clock.
+// referenceTime is a duration that is encoded in JSON as the current wall time plus that duration.
 type referenceTime time.Duration
 
 func (ahead referenceTime) MarshalJSON() ([]byte, error) {
 	return strconv.AppendInt(nil, clock.Now().Add(time.Duration(ahead)).UnixMicro(), 10), nil
 }
 
-// Clocks that agree with each other may all be wrong.
+// The nodes' clocks may agree with each other and still be wrong, so the page warns if the
+// cluster's time differs from the controller's clock.
 func TestPageComparesTheClusterTimeWithTheWallClock(t *testing.T) {
 	f := newFakeController(t, 3)
 	setTime := func(ahead time.Duration) {
@@ -246,7 +247,8 @@ func TestPagePublishFails(t *testing.T) {
 	b.await("the refusal is gone", "!document.querySelector('.answer .refusal')")
 }
 
-// The page does not request a topic that does not exist, and shows no error.
+// For a topic that does not exist, the page shows a hint instead of an error, and requests no
+// messages.
 func TestPageMissingTopic(t *testing.T) {
 	f := newFakeController(t, 3)
 	b := newBrowser(t)
@@ -257,7 +259,8 @@ func TestPageMissingTopic(t *testing.T) {
 	}
 }
 
-// An address may contain an invalid name of a topic, which would change the path of a request.
+// The page rejects an invalid topic name in its URL, because a name such as ".." would change the
+// path of its API requests.
 func TestPageTopicWithAnInvalidName(t *testing.T) {
 	f := newFakeController(t, 3)
 	b := newBrowser(t)
@@ -351,7 +354,7 @@ func TestPageTimelineHasAnAddress(t *testing.T) {
 	f.event("Node", "n2", "Normal", "Started", "pid 4002", 19*time.Minute)
 	b := newBrowser(t)
 	b.open(f.server.URL + "/#/timeline")
-	b.awaitText(".charthead", "299 messages/s") // as on the controller, from the first response
+	b.awaitText(".charthead", "299 messages/s") // the latest value in the controller's first response
 	b.press("1 h")
 	b.press("Warnings")
 	b.press("Earlier")

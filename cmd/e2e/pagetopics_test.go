@@ -15,7 +15,8 @@ import (
 	"github.com/wiber/wiber/manifests/v1alpha1"
 )
 
-// rows are the displayed messages from the top, as partition@offset or offset.
+// rows is a JavaScript expression that lists the displayed messages from top to bottom, each as
+// partition@offset or offset.
 const rows = "[...document.querySelectorAll('.msgrow .off')].map((e) => e.textContent)"
 
 // clickRow clicks a message with the mouse.
@@ -106,7 +107,7 @@ func TestPageShowsTimeOfLastMessage(t *testing.T) {
 	b.awaitText(".viewhead", "0 messages · 0/s · 1 partition · last message –")
 }
 
-// The response to an earlier request may arrive late.
+// A late response to an earlier request does not move the time of the last message backwards.
 func TestPageTimeOfLastMessageDoesNotGoBack(t *testing.T) {
 	f := newFakeController(t, 3)
 	b := newBrowser(t)
@@ -128,7 +129,7 @@ func TestPageTimeOfLastMessageDoesNotGoBack(t *testing.T) {
 	b.awaitText(".viewhead", at)
 }
 
-// The list begins with the existing messages, which are marked.
+// The Arriving list starts with the latest existing messages, under the divider "Earlier".
 func TestPageArrivingBeginsWithExistingMessages(t *testing.T) {
 	f := newFakeController(t, 3)
 	b := newBrowser(t)
@@ -274,8 +275,8 @@ func TestPageArrivingSkipsAhead(t *testing.T) {
 	b.awaitText(".msgrow", "after all")
 }
 
-// The pages of three partitions contain each message once in both directions, even if more messages
-// than a page have the same timestamp.
+// Paging through three partitions shows each message once, in both directions, even if the messages
+// with one timestamp fill more than a page.
 func TestPageHistoryOfAllPartitions(t *testing.T) {
 	f := newFakeController(t, 3)
 	f.partitions = 3
@@ -322,7 +323,7 @@ func TestPageHistoryOfAllPartitions(t *testing.T) {
 		t.Errorf("the list moved from %v to %v", before, after)
 	}
 
-	// More messages have the same timestamp than a response contains.
+	// Paging also works if the messages with one timestamp do not fit into one response.
 	f.mu.Lock()
 	for p := range 2 {
 		next := f.add(p, f.start.Add(time.Hour), "")
@@ -417,7 +418,7 @@ func TestPageSearchesMessages(t *testing.T) {
 	b.awaitText(".search [role=status]", "Found 0 in 1,000 messages, back to ")
 	b.press("Stop")
 	b.awaitText(".messages", "No match so far")
-	b.press("Older messages") // from the match
+	b.press("Older messages") // continues where the search was stopped
 	b.awaitText(".search [role=status]", "Found 0 in 2,000 messages, back to the oldest")
 	b.awaitText(".messages", "No message")
 }
@@ -432,8 +433,8 @@ func TestPageFilterPointsToHistory(t *testing.T) {
 	b.awaitText(".arriving", "Use History to search all messages.")
 }
 
-// A page and a message can be reloaded and shared, and the back button does not go through every
-// page.
+// Each page of the history and each message has a URL that can be reloaded and shared. The
+// browser's back button leaves the history in one step, instead of going through every page.
 func TestPageHistoryHasAddresses(t *testing.T) {
 	f := newFakeController(t, 3)
 	b := newBrowser(t)
@@ -474,7 +475,7 @@ func TestPageDoesNotPublishByAccident(t *testing.T) {
 	button := "[...document.querySelectorAll('.publish button')].at(-1)"
 	ask[chromedp.Void](b, button+".dispatchEvent(new MouseEvent('click', {bubbles: true, detail: 1}))")
 	b.awaitText(".receipt", "Acknowledged")
-	// the second click of a double click
+	// The second click of a double click publishes nothing.
 	ask[chromedp.Void](b, button+".dispatchEvent(new MouseEvent('click', {bubbles: true, detail: 2}))")
 	b.press("Publish")
 	b.awaitText(".answer", "The message has no value.")
@@ -492,8 +493,8 @@ func TestPageDoesNotPublishByAccident(t *testing.T) {
 	})
 }
 
-// The message is shown at once, also when the list is paused or filtered, and the receipt links to
-// it.
+// A published message is shown at once, even if the list is paused or filtered, and the receipt
+// links to it.
 func TestPageShowsWhatItPublished(t *testing.T) {
 	f := newFakeController(t, 3)
 	b := newBrowser(t)

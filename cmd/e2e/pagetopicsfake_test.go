@@ -16,15 +16,15 @@ import (
 	"github.com/wiber/wiber/manifests/v1alpha1"
 )
 
-// fakeTopics are the topics of a fakeController. The messages of orders are sorted by timestamp,
-// partition and offset. The controller's mu guards it.
+// fakeTopics are the topics of a fakeController. The messages of the topic orders are sorted by
+// timestamp, partition and offset. The controller's mu guards it.
 type fakeTopics struct {
-	partitions int                           // of orders
+	partitions int                           // number of partitions of the topic orders
 	others     map[string]int                // partitions by name
 	leaderless bool                          // no partition has a leader: reads wait for one
-	settings   map[string]v1alpha1.TopicSpec // of changed topics; otherwise the defaults
-	version    int                           // of all topics; any change increases it
-	published  []object                      // by the page
+	settings   map[string]v1alpha1.TopicSpec // specs of changed topics; others have the defaults
+	version    int                           // resource version, shared by all topics
+	published  []object                      // messages that the page has published
 	written    map[string]object             // receipts by id
 	readable   int                           // the n-th response to a search hangs; 0: none hangs
 	unreadable *refusal                      // the response to reads; nil serves them

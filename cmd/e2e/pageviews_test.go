@@ -74,10 +74,10 @@ func TestPageShowsTheStatusOfNodes(t *testing.T) {
 	b.awaitText(".nodes li:nth-child(2)", "Down, next start in")
 	b.awaitText(".nodes li:nth-child(2)", "exit code 1")
 	b.awaitText(".picture .card:nth-of-type(2)", "lag –")                // unknown
-	b.awaitText(".groups tbody tr:nth-child(2) td:nth-child(2)", "none") // whatever the other nodes reported last
+	b.awaitText(".groups tbody tr:nth-child(2) td:nth-child(2)", "none") // although the other nodes' last reports still name n2
 	b.awaitText(".health", "4/5")
 
-	// An error has the server's text, with its advice.
+	// When the server refuses an action, the page shows the server's error text.
 	b.excuse(true) // the browser reports the refusal as a failed request
 	b.press("Restart n1")
 	b.awaitText(".refusal", "its restart would cost the quorum")
@@ -142,7 +142,7 @@ func TestPageTerminal(t *testing.T) {
 	// The search finds lines that are not visible. Filtering by level does not hide stack traces.
 	b.keys("/")
 	b.await("/ goes to the field", "document.activeElement === document.querySelector('.search input')")
-	b.fill(".search input", "needle") // the key types its character even if the page prevents it
+	b.fill(".search input", "needle") // fill also removes the "/" that the simulated key press typed
 	b.awaitText(".found", "1 line")
 	b.keys(kb.Enter)
 	b.awaitText(".ln.mine mark", "needle")
@@ -170,7 +170,7 @@ func TestPageTerminal(t *testing.T) {
 	b.press("Wrap")
 	b.await("and back", long+"?.offsetHeight >= 3 * 18")
 
-	// A time is found, also in the previous process.
+	// A link to a time scrolls to that time, even if it is in the previous process's output.
 	at := f.start.Add(-60e9).UTC().Format("2006-01-02T15:04:05.000Z")
 	b.show("#/node/n1?at=" + at)
 	b.awaitText(".ln.flash", "the run before")
@@ -183,7 +183,7 @@ func TestPageTerminal(t *testing.T) {
 	b.await("the moment is in sight", "[...document.querySelectorAll('.ln.flash')].some((e) => e.getBoundingClientRect().top > 0)")
 }
 
-// views lists all views, each with a text that appears once the view has loaded.
+// views lists all views, each with a selector that matches once the view has loaded.
 var views = []struct{ name, fragment, complete string }{
 	{"cluster", "#/", ".groups tbody tr:nth-child(5) .lead"},
 	{"consoles", "#/consoles", ".nodes li:nth-child(3) .ln"},
@@ -263,7 +263,7 @@ func TestPageIsAccessible(t *testing.T) {
 	}
 }
 
-// The test sums the layout shifts that the browser reports.
+// Views do not jump while they load. The test sums the layout shifts that the browser reports.
 func TestPageLayoutIsStable(t *testing.T) {
 	f := newFakeController(t, 3)
 	b := newBrowser(t)
@@ -290,7 +290,7 @@ func TestPageLayoutIsStable(t *testing.T) {
 // phone.
 func TestPageFits(t *testing.T) {
 	f := newFakeController(t, 5)
-	f.event("Node", "n3", "Warning", "BackOff", "exited unexpectedly (4 times in a row); restarting in 8s", -time.Hour) // remains the latest
+	f.event("Node", "n3", "Warning", "BackOff", "exited unexpectedly (4 times in a row); restarting in 8s", -time.Hour) // dated in the future, so it stays the latest event
 	b := newBrowser(t)
 	for _, width := range []int64{1280, 390} {
 		height := map[int64]int64{1280: 800, 390: 844}[width]
@@ -395,7 +395,7 @@ func TestPageShowsALostConnection(t *testing.T) {
 		t.Errorf("%s (%s): %s\n\t%s", v.ID, v.Impact, v.Help, strings.Join(v.Nodes, "\n\t"))
 	}
 	turn := "Number(document.querySelector('.banner .num[aria-hidden]')?.textContent.match(/\\d+/) ?? 0)"
-	for range 2 { // the countdown shows that time is not stopped
+	for range 2 { // let time pass: wait for two ticks of the countdown
 		before := ask[int](b, turn)
 		b.await("the countdown continues", fmt.Sprintf("%s !== %d", turn, before))
 	}
@@ -412,7 +412,7 @@ func TestPageShowsALostConnection(t *testing.T) {
 	b.await("the banner goes", "!document.querySelector('.banner')")
 	b.awaitText(".conn", "Live")
 	b.awaitText(".nodes li:nth-child(3)", "Stopped")
-	b.awaitText(".health", "Ready 2/3") // of all nodes, as in the command line
+	b.awaitText(".health", "Ready 2/3") // the stopped node counts in the total, as in wiberctl
 }
 
 // The mark of a crash is above the other events of the same time, so that a click opens it.
@@ -432,7 +432,8 @@ func TestPageTimelineShowsTheCrashOnTop(t *testing.T) {
 	}
 }
 
-// The usual throughput is still visible next to a second with a thousand times as many messages.
+// After a one-second burst with a thousand times the usual throughput, the chart still shows the
+// usual throughput clearly.
 func TestPageTimelineKeepsItsShapeAfterABurst(t *testing.T) {
 	f := newFakeController(t, 3)
 	b := newBrowser(t)

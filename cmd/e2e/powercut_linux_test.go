@@ -17,8 +17,8 @@ import (
 )
 
 // TestPowerCutLosesNoAcknowledgedMessage is run by "make power-cut". All nodes and the controller
-// share an ext4 file system. It loses its unsynced data while segments are being freed, reused and
-// compacted. Each node must recover from its own files.
+// share an ext4 file system. The test makes it lose its unsynced data while segments are being
+// freed, reused and compacted. Each node must recover from its own files.
 func TestPowerCutLosesNoAcknowledgedMessage(t *testing.T) {
 	c := newCluster(t, smallSegments)
 	disk := c.mountImage()

@@ -160,8 +160,9 @@ func (s *rawSub) gapless(n int) error {
 	return nil
 }
 
-// After the controller was killed with SIGKILL at any time, pids and restart counts are unchanged,
-// an open subscription continues, and a node that exited in the meantime is restarted.
+// The controller is killed with SIGKILL at random moments and restarted. The nodes keep their pids
+// and restart counts, an open subscription continues, and a node that exited while the controller
+// was down is restarted.
 func TestControllerIsKilledAtAnyTime(t *testing.T) {
 	if testing.Short() {
 		t.Skip("it starts a real cluster")
@@ -237,8 +238,8 @@ func TestControllerIsKilledAtAnyTime(t *testing.T) {
 	}
 	before = s.answers()
 
-	// The controller is killed while it starts a node. In the end the node has one process, and
-	// never two.
+	// The controller is killed while it starts a node. The node must end up with exactly one
+	// process.
 	for range 3 {
 		if err := syscall.Kill(s.pid("n3"), syscall.SIGKILL); err != nil {
 			t.Fatal(err)
@@ -297,7 +298,7 @@ func TestNodesStartedByHandAreAdopted(t *testing.T) {
 		t.Errorf("no event reports it:\n%s", out)
 	}
 
-	// After a kill, it reports the signal and restarts the node.
+	// After a kill, the controller reports the signal and restarts the node.
 	s.run("kill", "n2")
 	if err := <-ended["n2"]; err == nil || !strings.Contains(err.Error(), "killed") {
 		t.Errorf("n2 ended with %v", err)

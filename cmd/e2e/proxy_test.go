@@ -36,7 +36,7 @@ const proxyHost = "wiber.localhost"
 type proxy struct {
 	tls, plain string // addresses of the page, without a trailing slash
 	client     *http.Client
-	password   string // of the client anna
+	password   string // password of the user anna
 }
 
 // startProxy starts nginx, or skips the test.
@@ -160,7 +160,7 @@ func (p *proxy) ask(method, url string, header ...string) (status int, body stri
 	return resp.StatusCode, string(b), err
 }
 
-// Requests of browsers work through a proxy, with the configuration in the documentation and with
+// Browser requests work through a proxy, with the configuration in the documentation and with
 // nginx's default settings.
 func TestBehindAProxy(t *testing.T) {
 	findNginx(t)

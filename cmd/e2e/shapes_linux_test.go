@@ -38,8 +38,8 @@ func TestReadOnlyFolderIsNamed(t *testing.T) {
 }
 
 // A cluster with a full disk can be inspected, stopped and started. The controller keeps in memory
-// what it cannot write, and status shows the reason. The logs are too small to have a reserve, so
-// nodes start read-only.
+// what it cannot write, and status shows the reason. The nodes have written too little to have set
+// aside a disk reserve, so they start read-only.
 func TestCommandsWorkOnAFullDisk(t *testing.T) {
 	if testing.Short() {
 		t.Skip("it starts real nodes")

@@ -50,7 +50,8 @@ func TestOneAndFiveNodes(t *testing.T) {
 	}
 }
 
-// A replication factor that needs placement is refused.
+// A replication factor below the number of nodes is refused, because replica placement is not
+// implemented.
 func TestFewerReplicasThanNodesAreRefused(t *testing.T) {
 	if testing.Short() {
 		t.Skip("it starts a process")
@@ -81,8 +82,8 @@ func TestOtherHostAndPorts(t *testing.T) {
 	}
 }
 
-// The nodes of a crashed controller keep running. The next controller adopts and lists them with
-// their pids, and restarts them.
+// The nodes of a crashed controller keep running. The next controller adopts them, reports their
+// pids, and restarts them if they exit.
 func TestUpOverACrashedRun(t *testing.T) {
 	if testing.Short() {
 		t.Skip("it starts a real cluster")
@@ -97,7 +98,7 @@ func TestUpOverACrashedRun(t *testing.T) {
 	c.up.Process.Kill()
 	c.up.Wait()
 	c.up = nil
-	// No message is lost without a controller.
+	// Publishing works while there is no controller.
 	address := strings.Join(c.addresses(c.names...), ",")
 	c.run("pub", "shape", "between", "--nodes", address)
 
@@ -170,7 +171,8 @@ func TestLockedFolderIsNamed(t *testing.T) {
 	}
 }
 
-// A node whose folder was erased gets a new copy of the messages, and is then needed for a majority.
+// A node whose folder was erased gets a new copy of the messages, and can then form a majority with
+// one other node.
 func TestErasedFolderIsReplaced(t *testing.T) {
 	if testing.Short() {
 		t.Skip("it starts a real cluster")

@@ -29,7 +29,7 @@ type soak struct {
 // a minute, while nodes are killed and erased. After each fault, every node must have every
 // acknowledged and unexpired message once. The use of disk and memory must not grow.
 //
-// n1 is spared until the end, because a restart would hide a leak.
+// n1 is not killed until the end, because restarting it would hide a leak.
 func TestSoak(t *testing.T) {
 	duration := time.Duration(setting("WIBER_SOAK_MINUTES", 30)) * time.Minute
 	killEvery := time.Duration(setting("WIBER_SOAK_KILL_SECONDS", 60)) * time.Second

@@ -46,8 +46,9 @@ func BenchmarkStorageFirstSeconds(b *testing.B) {
 	s.report(b, "p50-ms", "p99-ms", "max-ms", "foreign-%")
 }
 
-// BenchmarkStorageTurnover measures publishing at full load while the log only grows, while whole
-// segments expire, and while each segment also has messages that are kept.
+// BenchmarkStorageTurnover measures publishing at full load in three modes: the log only grows,
+// whole segments expire, or segments must be compacted because each holds some messages that are
+// kept.
 func BenchmarkStorageTurnover(b *testing.B) {
 	machine(b, b.TempDir())
 	for _, mode := range []string{"growing", "freeing", "compacting"} {
@@ -108,7 +109,7 @@ func BenchmarkStorageHistory(b *testing.B) {
 var fullLoadUnits = []string{"acks/s", "p99-ms", "written/payload", "all-rss-MB", "freed-MB", "compacted-MB", "fetched-MB", "foreign-%"}
 
 // fullLoad publishes to all topics through n1 and n2 for one window. The storage counters are those
-// of n3; they show whether the window measured what it should.
+// of n3; they confirm that freeing, compaction or fetching really happened during the window.
 func (m *bench) fullLoad(s sample) {
 	written, before := m.written(), m.storage("n3")
 	w := m.run(pubLoad{measureTopics, 128, func(i int) (string, string) { return m.names[i%2], measureTopic(i) }}, 0, measureWindow)
@@ -127,8 +128,8 @@ func (m *bench) fullLoad(s sample) {
 }
 
 // written returns the bytes written to the nodes' disk by all programs, or 0 if that is unknown.
-// Per-process counters are too high, because they count a whole page cache folio for each small
-// write.
+// Per-process counters would overstate it, because they count a whole page cache folio for each
+// small write.
 func (m *bench) written() int64 {
 	var dir unix.Stat_t
 	if err := unix.Stat(m.dir, &dir); err != nil {

@@ -68,7 +68,8 @@ func TestErasedNodeIsRebuiltAfterSegmentsWereFreed(t *testing.T) {
 	if s := c.storage("n2"); s.Snapshots == 0 || s.FetchedBytes == 0 {
 		t.Errorf("n2 was rebuilt without a transfer: %+v", s)
 	}
-	// The new replica starts from the data that it has fetched, and counts for the majority.
+	// After a restart, the new replica still has the data that it fetched, and forms a majority
+	// with n1.
 	c.run("restart", "n2")
 	c.finishFeeds(kept, expiring)
 	c.run("stop", "n3")
@@ -141,7 +142,7 @@ func (c *cluster) storage(node string) nodestatus.Storage {
 // diskUse returns the size and number of the files in a node's folder.
 func (c *cluster) diskUse(node string) (size int64, files int) {
 	filepath.Walk(filepath.Join(c.dir, ".data", node), func(_ string, info fs.FileInfo, err error) error {
-		if err == nil && !info.IsDir() { // the node removes files at the same time
+		if err == nil && !info.IsDir() { // the running node may remove a file during the walk
 			size += info.Size()
 			files++
 		}
