@@ -17,6 +17,9 @@ import (
 // scrubbing is the state of the scrub, which looks for data that the disk has damaged. Once per
 // EngineConfig.ScrubInterval, the scrub reads all immutable files: sealed segments, index files and
 // state files. Files are identified by their paths in the node's folder.
+//
+// A pass reads the files in descending order of their names. New files get higher numbers, so a
+// pass ends however fast they appear.
 type scrubbing struct {
 	at    scrubPosition
 	due   time.Duration // when the next part is due, by EngineConfig.Mono
@@ -102,7 +105,7 @@ func (e *Engine) Scrub() (pause time.Duration, err error) {
 	return min(max(e.scrub.due-now, 0), scrubLook), nil
 }
 
-// ScrubFiles returns the files that Scrub checks, sorted by name.
+// ScrubFiles returns the files that Scrub checks, in the order of a pass.
 func (e *Engine) ScrubFiles() []ScrubFile {
 	var files []ScrubFile
 	for _, f := range e.log.Complete() {
@@ -115,7 +118,7 @@ func (e *Engine) ScrubFiles() []ScrubFile {
 		}
 		files = append(files, ScrubFile{vfs.Join("state", f.Name), f.Size, func(from, n int64) (int64, error) { return state.Check(f, from, n) }})
 	}
-	slices.SortFunc(files, func(a, b ScrubFile) int { return cmp.Compare(a.Name, b.Name) })
+	slices.SortFunc(files, func(a, b ScrubFile) int { return cmp.Compare(b.Name, a.Name) })
 	return files
 }
 
@@ -136,10 +139,12 @@ func (e *Engine) scrubPart(files []ScrubFile, n int64) (read int64, err error) {
 func (e *Engine) scrubNext(files []ScrubFile, n int64) (read int64, err error) {
 	at := &e.scrub.at
 	i := slices.IndexFunc(files, func(f ScrubFile) bool {
-		return f.Name > at.File || f.Name == at.File && at.Offset < f.Bytes
+		return f.Name < at.File || f.Name == at.File && at.Offset < f.Bytes
 	})
 	if i < 0 {
-		e.c.Logger.Info("checked all files for damage", "damaged", len(e.scrub.damages.all()))
+		if at.File != "" {
+			e.c.Logger.Info("checked all files for damage", "damaged", len(e.scrub.damages.all()))
+		}
 		i, *at = 0, scrubPosition{}
 	}
 	f := files[i]

@@ -6,6 +6,7 @@ import (
 	"log/slog"
 	"math/rand/v2"
 	"path"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -25,6 +26,11 @@ func scrubbed(t *testing.T, disk *vfstest.Mem, said *bytes.Buffer) *single {
 	if err != nil {
 		t.Fatal(err)
 	}
+	return s.withClock()
+}
+
+// withClock sets the scrub interval and the fake clock, and waits until the node leads.
+func (s *single) withClock() *single {
 	now := time.Duration(0)
 	s.c.ScrubInterval = time.Hour
 	s.c.Mono = func() time.Duration { now++; return now }
@@ -89,7 +95,7 @@ func TestScrubReadsEverythingOnce(t *testing.T) {
 	}
 	at, read := s.scrub.at, s.scrub.read.Load()
 	again := scrubbed(t, s.disk.Kill(), new(bytes.Buffer))
-	if at.File == "" || again.scrub.at.File < "log/000000000003" {
+	if at.File == "" || again.scrub.at.File == "" || again.scrub.at.File > "log/000000000003" {
 		t.Fatalf("the scrub was at %v, and continues at %v", at, again.scrub.at)
 	}
 	again.scrubFor(time.Minute)
@@ -272,5 +278,34 @@ func TestDuplicateOfADamagedMessageIsNotAcknowledged(t *testing.T) {
 	}
 	if e, ok := errors.AsType[*wire.Error](publish("second")); !ok || e.Code != wire.Internal {
 		t.Errorf("err = %v", e)
+	}
+}
+
+// Retention replaces segments much faster than the scrub reads them.
+func TestScrubReachesLongLivedFilesDuringTurnover(t *testing.T) {
+	m := newStoreModel(t, 1)
+	m.retain("events", 8)
+	turnOver := func() {
+		m.publish("events", 50_000)
+		m.run(1)
+		m.scrubFor(time.Minute)
+	}
+	for range 20 {
+		m.publish("settings", 500)
+		m.publish("events", 50_000)
+		m.run(1)
+	}
+	for range 30 {
+		turnOver()
+	}
+	files := m.ScrubFiles()
+	name := files[slices.IndexFunc(files, func(f ScrubFile) bool { return path.Ext(f.Name) == ".store" })].Name
+	if err := m.disk.Flip(name, 100, 1); err != nil {
+		t.Fatal(err)
+	}
+	for end := m.c.Mono() + m.c.ScrubInterval*11/10; !slices.Contains(m.DamagedFiles(), name); turnOver() {
+		if m.c.Mono() > end {
+			t.Fatalf("%s was not read; the scrub is at %v", name, m.scrub.at)
+		}
 	}
 }
