@@ -109,7 +109,7 @@ func (e *Engine) confirmDamage(files []ScrubFile) error {
 	found := e.scrub.damages.all()
 	for _, name := range slices.Sorted(maps.Keys(found)) {
 		i := slices.IndexFunc(files, func(f ScrubFile) bool { return f.Name == name })
-		if found[name].confirmed || i < 0 { // files lacks the active segment, which is checked once sealed
+		if found[name].confirmed || i < 0 {
 			continue
 		}
 		_, err := files[i].check(0, math.MaxInt64/2)
@@ -143,7 +143,10 @@ func (e *Engine) damageProblems() (problems []nodestatus.Problem) {
 
 // damageAdvice returns what to do about a damaged file.
 func (e *Engine) damageAdvice(file string) string {
+	files := e.log.Files()
 	switch {
+	case len(e.member.Nodes) > 1 && path.Base(file) == files[len(files)-1].Name:
+		return fmt.Sprintf("the node repairs this segment when it is full; restart %s to get a new copy of its data now, and check the disk", e.nodeName(e.id))
 	case len(e.member.Nodes) > 1:
 		return "the node replaces it with messages from the other nodes, which must be running; check the disk"
 	case path.Ext(file) == ".idx" && e.logIsWhole():

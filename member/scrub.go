@@ -15,18 +15,32 @@ import (
 )
 
 // scrubbing is the state of the scrub, which looks for data that the disk has damaged. Once per
-// EngineConfig.ScrubInterval, the scrub reads all immutable files: sealed segments, index files and
-// state files. Files are identified by their paths in the node's folder.
+// EngineConfig.ScrubInterval, the scrub reads all segments, including the active one, and all index
+// files and state files. Files are identified by their paths in the node's folder.
 //
 // A pass reads the files in descending order of their names. New files get higher numbers, so a
 // pass ends however fast they appear.
 type scrubbing struct {
 	at    scrubPosition
-	due   time.Duration // when the next part is due, by EngineConfig.Mono
+	last  scrubStep
 	saved time.Duration // when the position was last saved; 0 if not yet in this process
 	read  atomic.Uint64 // total bytes read
 
 	damages damages
+}
+
+// scrubStep describes a step of the scrub, which determines when the next one is due.
+type scrubStep struct {
+	at    time.Duration // by EngineConfig.Mono
+	read  int64         // bytes
+	total int64         // size of all files at that time
+}
+
+// due returns the time of the next step. total is the current size of all files: if it has grown,
+// the step is due earlier.
+func (s scrubStep) due(total int64, interval time.Duration) time.Duration {
+	share := float64(s.read) / float64(max(s.total, total))
+	return s.at + time.Duration(share*float64(interval))
 }
 
 // scrubPosition is where the scrub continues after a restart.
@@ -48,7 +62,7 @@ const (
 	scrubSave  = 10 * time.Minute // how often the position is saved
 )
 
-// ScrubFile is an immutable file that the scrub checks.
+// ScrubFile is a file that the scrub checks.
 type ScrubFile struct {
 	Name  string // path in the node's folder
 	Bytes int64  // size of the part that is in use
@@ -66,7 +80,7 @@ func (e *Engine) startScrub() error {
 	}
 	e.scrub.at = saved.Next
 	e.scrub.damages.files = make(map[string]damage)
-	for _, f := range e.log.Complete() {
+	for _, f := range e.log.Files() {
 		name := vfs.Join("log", f.Name)
 		if d, ok := saved.Damaged[name]; ok {
 			e.scrub.damages.files[name] = d
@@ -86,29 +100,28 @@ func (e *Engine) Scrub() (pause time.Duration, err error) {
 	for _, f := range files {
 		total += f.Bytes
 	}
-	if e.c.ScrubInterval == 0 || total == 0 {
+	if e.c.ScrubInterval == 0 {
 		return scrubLook, nil
 	}
-	if now >= e.scrub.due {
+	if due := e.scrub.last.due(total, e.c.ScrubInterval); now >= due {
 		read, err := e.scrubPart(files, min(scrubBytes, total/scrubParts))
 		if err != nil {
 			return 0, err
 		}
-		share := float64(read) / float64(total)
-		e.scrub.due = max(e.scrub.due, now-time.Second) + time.Duration(share*float64(e.c.ScrubInterval))
+		e.scrub.last = scrubStep{at: max(due, now-time.Second), read: read, total: total}
 		if e.scrub.saved == 0 || now-e.scrub.saved >= scrubSave {
 			if err := e.saveScrub(); err != nil {
 				return 0, err
 			}
 		}
 	}
-	return min(max(e.scrub.due-now, 0), scrubLook), nil
+	return min(max(e.scrub.last.due(total, e.c.ScrubInterval)-now, 0), scrubLook), nil
 }
 
 // ScrubFiles returns the files that Scrub checks, in the order of a pass.
 func (e *Engine) ScrubFiles() []ScrubFile {
 	var files []ScrubFile
-	for _, f := range e.log.Complete() {
+	for _, f := range e.log.Files() {
 		files = append(files, ScrubFile{vfs.Join("log", f.Name), f.Bytes, func(from, n int64) (int64, error) { return e.log.Check(f.Name, from, n) }})
 	}
 	state := e.settling.state

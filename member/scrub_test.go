@@ -309,3 +309,24 @@ func TestScrubReachesLongLivedFilesDuringTurnover(t *testing.T) {
 		}
 	}
 }
+
+// On a quiet node, all messages can stay in the active segment for months.
+func TestScrubReadsTheActiveSegment(t *testing.T) {
+	m := newStoreModel(t, 1)
+	m.scrubFor(time.Minute) // the log is almost empty at the first step
+	for range 10 {
+		m.publish("orders", 4000)
+	}
+	topic, _ := m.Topic("orders")
+	last, err := m.Read(topic.Stream(0), 9, 1)
+	if err != nil {
+		t.Fatal(err)
+	}
+	name := path.Join("log", last[0].Pos.File())
+	if err := m.disk.Flip(name, last[0].Pos.Offset+200, 1); err != nil {
+		t.Fatal(err)
+	}
+	if m.scrubFor(m.c.ScrubInterval); !slices.Equal(m.DamagedFiles(), []string{name}) {
+		t.Errorf("the damaged files are %v, want %s", m.DamagedFiles(), name)
+	}
+}

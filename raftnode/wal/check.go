@@ -13,8 +13,9 @@ import (
 // damagedSuffix is added to the name of a damaged index file.
 const damagedSuffix = ".damaged"
 
-// Complete is a file that does not change any more: a sealed segment or its index file.
-type Complete struct {
+// File is a segment or an index file. Its first Bytes bytes do not change any more, but the active
+// segment grows.
+type File struct {
 	Name  string // in the log's folder
 	Bytes int64  // in use; a segment's file may be longer
 }
@@ -22,30 +23,31 @@ type Complete struct {
 // File returns the name of the segment's file.
 func (p Pos) File() string { return segmentName(p.Segment) }
 
-// Complete returns the complete files.
-func (w *WAL) Complete() []Complete {
+// Files returns the files that Check can read. The last one is the active segment.
+func (w *WAL) Files() []File {
 	w.mu.RLock()
 	defer w.mu.RUnlock()
-	var files []Complete
+	var files []File
 	for _, seg := range slices.Concat(w.archive, w.segments) {
 		if x := seg.index; x != nil && !x.aside.Load() {
-			files = append(files, Complete{indexName(seg.number), x.bytes()})
+			files = append(files, File{indexName(seg.number), x.bytes()})
 		}
-		if seg.sealed {
-			files = append(files, Complete{segmentName(seg.number), seg.end})
-		}
+		files = append(files, File{segmentName(seg.number), seg.end})
 	}
 	return files
 }
 
-// Check reads a complete file from the device and verifies its checksums. It starts at from, which
+// Check reads one of Files from the device and verifies its checksums. It starts at from, which
 // must be 0 or the result of an earlier Check, and reads at least n bytes or to the end of the
-// file. It returns the offset at which to continue, or Complete.Bytes at the end. If the file is
+// file. It returns the offset at which to continue, or File.Bytes at the end. If the file is
 // damaged or missing, the error is a *CorruptError.
 func (w *WAL) Check(name string, from, n int64) (next int64, err error) {
 	number, isIndex := numberOf(name), strings.HasSuffix(name, indexSuffix)
 	w.mu.RLock()
 	seg := w.segmentLocked(number)
+	if seg != nil {
+		seg = &segment{number: number, life: seg.life, end: seg.end, index: seg.index} // Append may move the end
+	}
 	w.mu.RUnlock()
 	if seg == nil || isIndex && seg.index == nil {
 		return from, fmt.Errorf("wal: check %s: there is no such file", name)
@@ -83,7 +85,7 @@ func unreadable(path string, off int64, err error) error {
 	return &CorruptError{path, off, err}
 }
 
-// check verifies the header and the frames of a sealed segment, and the entries in them.
+// check verifies the header and the frames of a segment, and the entries in them.
 func (s *segment) check(f io.ReaderAt, from, n int64) (int64, error) {
 	if from == 0 {
 		b := make([]byte, headerBytes)

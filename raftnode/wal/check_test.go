@@ -9,10 +9,10 @@ import (
 	"github.com/wiber/wiber/raftnode/vfs/vfstest"
 )
 
-// checkAll checks all complete files in steps of random size, and returns the errors.
+// checkAll checks all files in steps of random size, and returns the errors.
 func checkAll(t *testing.T, w *WAL, steps interface{ Int64N(int64) int64 }) (found []*CorruptError) {
 	t.Helper()
-	for _, file := range w.Complete() {
+	for _, file := range w.Files() {
 		for at := int64(0); at < file.Bytes; {
 			next, err := w.Check(file.Name, at, 1+steps.Int64N(10_000))
 			var c *CorruptError
@@ -32,9 +32,9 @@ func checkAll(t *testing.T, w *WAL, steps interface{ Int64N(int64) int64 }) (fou
 func TestCheckFindsFlippedBits(t *testing.T) {
 	m, rnd := vfstest.NewMem(seeded(1)), seeded(5)
 	w, _ := indexedLog(t, small(m, 1), seeded(4), 4, 3)
-	files := w.Complete()
-	if len(files) != 8 {
-		t.Fatalf("complete files: %v", files)
+	files := w.Files()
+	if len(files) != 9 {
+		t.Fatalf("files: %v", files)
 	}
 	if found := checkAll(t, w, rnd); found != nil {
 		t.Fatalf("undamaged: %v", found)
@@ -133,8 +133,8 @@ func TestSetIndexAside(t *testing.T) {
 			t.Errorf("%v: %d batches, want %d, %v", s, len(got), len(batches), err)
 		}
 	}
-	if files := w.Complete(); slices.ContainsFunc(files, func(f Complete) bool { return f.Name == indexName(2) }) {
-		t.Errorf("complete files: %v", files)
+	if files := w.Files(); slices.ContainsFunc(files, func(f File) bool { return f.Name == indexName(2) }) {
+		t.Errorf("files: %v", files)
 	}
 	if err := w.Idle(); err != nil {
 		t.Fatal(err)
