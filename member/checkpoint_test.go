@@ -60,10 +60,16 @@ func openSmallLog(f *Folder) (*wal.WAL, error) {
 // startSingle starts a node on a disk.
 func startSingle(t *testing.T, disk *vfstest.Mem, logger *slog.Logger) (*single, error) {
 	t.Helper()
+	return startSingleWith(t, disk, logger, openSmallLog)
+}
+
+// startSingleWith is startSingle with another function that opens the log.
+func startSingleWith(t *testing.T, disk *vfstest.Mem, logger *slog.Logger, openLog func(*Folder) (*wal.WAL, error)) (*single, error) {
+	t.Helper()
 	s := &single{t: t, disk: disk, fault: vfstest.NewFault(disk), inbox: newInbox()}
 	folder := startFolder(t, s.fault, "n1", onlyN1)
 	var err error
-	if s.log, err = openSmallLog(folder); err != nil {
+	if s.log, err = openLog(folder); err != nil {
 		return nil, err
 	}
 	s.Engine, err = NewEngine(EngineConfig{

@@ -54,6 +54,7 @@ func (e *Engine) beginCompaction(all, candidates []*usage) {
 // batches of the returned segments fit into one segment.
 func (e *Engine) mostlyDead(segments []*usage) (victims []*usage) {
 	var total, dead, best int64
+	room := e.space.roomForCopies()
 	for _, u := range segments {
 		total += u.Bytes
 		if u.IsStore() && u.dead() <= wal.StoreOverhead {
@@ -61,7 +62,7 @@ func (e *Engine) mostlyDead(segments []*usage) (victims []*usage) {
 		}
 		dead += u.dead()
 		switch share := 10 * u.dead() / u.Bytes; {
-		case u.dead() <= u.Bytes/4 || u.damaged || e.c.Mono() < u.retry:
+		case !e.worthCopying(u, room) || u.damaged || e.c.Mono() < u.retry:
 		case share > best:
 			victims, best = []*usage{u}, share
 		case share == best:
@@ -73,11 +74,40 @@ func (e *Engine) mostlyDead(segments []*usage) (victims []*usage) {
 	}
 	live := int64(0)
 	for i, u := range victims {
-		if live += u.Bytes - u.dead(); i > 0 && live > e.storeBytes() {
+		live += u.Bytes - u.dead()
+		room -= u.copyBytes()
+		if i > 0 && (live > e.storeBytes() || room < 0) {
 			return victims[:i]
 		}
 	}
 	return victims
+}
+
+// worthCopying reports whether enough of a segment is dead to compact it. Normally that is more
+// than a quarter. On a full disk, it is enough that the copy fits into room and saves 1/64 of the
+// segment. A fresh copy has fewer dead bytes than that, so it is not copied again.
+func (e *Engine) worthCopying(u *usage, room int64) bool {
+	if u.dead() > u.Bytes/4 {
+		return true
+	}
+	if u.live == nil || !e.diskFull() {
+		return false
+	}
+	saved := u.Bytes + u.IndexBytes - u.copyBytes()
+	return saved > u.Bytes/64 && u.copyBytes() <= room
+}
+
+// copyBytes estimates the disk space for a copy of the segment's live batches. The estimate is
+// generous: it assumes that the index does not shrink.
+func (u *usage) copyBytes() int64 {
+	const perStore = 32 << 10 // the header of a store segment, and the padding of its index file
+	bytes := u.IndexBytes
+	for _, live := range u.live {
+		if live > 0 {
+			bytes += live + perStore
+		}
+	}
+	return bytes
 }
 
 // stretch is a range of a shard's entries in neighbouring segments.

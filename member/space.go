@@ -33,6 +33,7 @@ type space struct {
 	available int64         // free space plus the reserve that is held
 	reserve   int64         // the target size of the reserve
 	freeing   int64         // working space for freeing segments; part of the reserve
+	copying   int64         // the part of freeing that is for the copies of a compaction
 	failing   time.Duration // after a failed write, the disk counts as full until this time
 }
 
@@ -94,9 +95,10 @@ func (e *Engine) keepReserve() {
 		return
 	}
 	s.due, s.checked = now+reserveEvery, e.log.Bytes()
-	freeing, finishing := e.reserveBytes()
+	freeing, copying, finishing := e.reserveBytes()
 	s.mu.Lock()
 	s.freeing, s.reserve = freeing, freeing+finishing
+	s.copying = copying
 	s.mu.Unlock()
 	possible := e.measureSpace()
 	if planted.Bug == planted.NoReserve {
@@ -115,13 +117,14 @@ func (e *Engine) keepReserve() {
 // reserveBytes returns the two parts of the reserve. freeing covers the work of freeing space: a
 // checkpoint, a compaction, and small segments for commands and votes. finishing covers the
 // publishes that leaders have already proposed, which must be written first. Both are smaller for a
-// small log, and zero for an almost empty one.
-func (e *Engine) reserveBytes() (freeing, finishing int64) {
+// small log, and zero for an almost empty one. copying is the compaction's share of freeing.
+func (e *Engine) reserveBytes() (freeing, copying, finishing int64) {
 	small, used := e.log.FirstSegmentBytes(), e.log.UsedBytes()
 	if used < small/4 {
-		return 0, 0
+		return 0, 0, 0
 	}
-	freeing = min(used/2, e.log.SegmentBytes()) + small
+	copying = min(used/2, e.log.SegmentBytes())
+	freeing = copying + small
 	for _, g := range e.groups {
 		m, _ := e.settling.state.Manifest(uint64(g.id))
 		for _, f := range m.Files {
@@ -129,7 +132,7 @@ func (e *Engine) reserveBytes() (freeing, finishing int64) {
 		}
 	}
 	finishing = min(used/4, int64(e.limits().leader*len(e.groups)))
-	return (freeing/small + 1) * small, (finishing/small + 1) * small
+	return (freeing/small + 1) * small, copying, (finishing/small + 1) * small
 }
 
 // measureSpace updates whether the disk is full, and returns the free space plus the reserve.
@@ -159,6 +162,14 @@ func (s *space) leaves(percent int64) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return s.available >= s.freeing*percent/100
+}
+
+// roomForCopies returns how many bytes a compaction may write. The rest of the available space is
+// needed for commands, votes, and the checkpoint after which the old segments are freed.
+func (s *space) roomForCopies() int64 {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return s.available - (s.freeing - s.copying)
 }
 
 // mayFetch reports whether there is space for the next chunk of a catch-up. Even a full node

@@ -20,7 +20,16 @@ type Segment struct {
 	Groups   []GroupRange // the entries whose batches it contains; must not be modified
 	Archived bool
 	// Lost is set if Open found the index file damaged or missing, and it cannot be rebuilt.
-	Lost *CorruptError
+	Lost       *CorruptError
+	IndexBytes int64 // size of the index file; 0 if it is lost
+}
+
+func (s *segment) describe(archived bool) Segment {
+	d := Segment{Number: s.number, Bytes: s.end, Groups: s.ranges, Archived: archived, Lost: s.lost}
+	if s.index != nil {
+		d.IndexBytes = s.index.bytes()
+	}
+	return d
 }
 
 // IsStore reports whether this is a store segment.
@@ -45,13 +54,13 @@ func (w *WAL) Segments() []Segment {
 	defer w.mu.RUnlock()
 	list := make([]Segment, 0, len(w.archive)+len(w.segments))
 	for _, seg := range w.archive {
-		list = append(list, Segment{seg.number, seg.end, seg.ranges, true, seg.lost})
+		list = append(list, seg.describe(true))
 	}
 	for _, seg := range w.segments {
 		if seg.index == nil {
 			break
 		}
-		list = append(list, Segment{seg.number, seg.end, seg.ranges, false, nil})
+		list = append(list, seg.describe(false))
 	}
 	return list
 }
