@@ -187,7 +187,9 @@ func (e *Engine) compact() (busy bool, err error) {
 		}
 		for _, u := range c.victims {
 			if u.retry = e.c.Mono() + compactionRetry; u.damaged && len(e.member.Nodes) == 1 {
-				u.retry += time.Hour // retries will fail until the damaged messages expire
+				// There is no other copy. Damaged messages stop the repair until they expire. With
+				// a damaged index file it may never succeed, because the live batches are unknown.
+				u.retry += time.Hour
 			}
 		}
 		e.reclaim.compaction = nil
