@@ -10,6 +10,7 @@ import (
 	"strconv"
 	"strings"
 	"sync"
+	"syscall"
 	"testing"
 	"time"
 
@@ -93,6 +94,53 @@ func TestLittleMemoryUnderLoad(t *testing.T) {
 	}
 	if peak := peakMemory(t, pid); peak > limit*3/2 {
 		t.Errorf("%d MB were sent to a node with 134 MB of memory, and it used %d MB", clients*messages*size/1_000_000, peak/1_000_000)
+	}
+}
+
+// A node with the default memory of 1 GiB keeps 10,000 idle clients, each with a subscription.
+func TestTenThousandIdleClients(t *testing.T) {
+	t.Parallel()
+	// The clients have 5/32 of the memory, and as much again for garbage.
+	const clients, openFiles, limit = 10_000, 16_384, 320 << 20
+	var files syscall.Rlimit
+	if err := syscall.Getrlimit(syscall.RLIMIT_NOFILE, &files); err != nil || files.Cur < openFiles {
+		t.Skipf("the limit of open files is %d, and the test needs %d", files.Cur, openFiles)
+	}
+	c := newCluster(t, manifest{nodes: 1})
+	c.start()
+	c.run("create", "topic", "orders")
+	pid, address := c.pid("n1"), c.addresses("n1")[0]
+	before := peakMemory(t, pid)
+	deadline := time.Now().Add(3 * time.Minute)
+	await := func(client int, replies *bufio.Scanner, prefix string) {
+		t.Helper()
+		if !replies.Scan() || !strings.HasPrefix(replies.Text(), prefix) {
+			t.Fatalf("client %d gets %q, %v; want %s", client, replies.Text(), replies.Err(), prefix)
+		}
+	}
+	subscribers := make([]*bufio.Scanner, clients-1) // the publisher is the last client
+	for i := range subscribers {
+		conn, err := net.Dial("tcp", address)
+		if err != nil {
+			t.Fatal(err)
+		}
+		defer conn.Close()
+		conn.SetDeadline(deadline)
+		fmt.Fprintln(conn, "SUB orders")
+		subscribers[i] = bufio.NewScanner(conn)
+		subscribers[i].Scan() // the greeting
+		await(i, subscribers[i], "+SUB ")
+	}
+	idle := peakMemory(t, pid)
+
+	c.run("pub", "orders", "hello")
+	for i, replies := range subscribers {
+		await(i, replies, "MSG ")
+	}
+	peak := peakMemory(t, pid)
+	t.Logf("resident memory: %d MiB without clients, %d MiB with idle clients, %d MiB after a message to all", before>>20, idle>>20, peak>>20)
+	if peak-before > limit {
+		t.Errorf("the clients need %d MiB, want at most %d MiB", (peak-before)>>20, limit>>20)
 	}
 }
 
