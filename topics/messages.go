@@ -1,17 +1,24 @@
 package topics
 
+import "slices"
+
 // messageVersion is the first byte of every message. docs/format/requests.md describes the
 // messages.
 const messageVersion = 2
 
 const (
+	sessionBytes       = 17 // with the version
 	requestHeaderBytes = 29
 	resultBytes        = 95
 )
 
 // EncodeRequests appends the message that carries requests to a leader.
 func EncodeRequests(b []byte, from ForwardingSession, requests []Request) []byte {
-	x := coder{b: b}
+	size := sessionBytes
+	for i := range requests {
+		size += requestHeaderBytes + len(requests[i].Body)
+	}
+	x := coder{b: slices.Grow(b, size)}
 	x.session(&from)
 	for i := range requests {
 		requests[i].fields(&x)
@@ -55,7 +62,7 @@ func DecodeRequests(b []byte) (from ForwardingSession, requests []Request, err e
 
 // EncodeResults appends the message that returns results to the node of a session.
 func EncodeResults(b []byte, to ForwardingSession, results []Result) []byte {
-	x := coder{b: b}
+	x := coder{b: slices.Grow(b, sessionBytes+len(results)*resultBytes)}
 	x.session(&to)
 	for i := range results {
 		results[i].fields(&x)

@@ -153,7 +153,14 @@ func (w *WAL) check(recs []Record) (sync bool, err error) {
 
 // encode appends a frame's empty head and the records to b.
 func (w *WAL) encode(b []byte, recs []Record) []byte {
-	b = append(b, make([]byte, frameHead)...)
+	size := frameHead + blockBytes // with space for pad
+	for _, r := range recs {
+		size += 2*recordHead + 8 + stateBytes
+		for _, e := range r.Entries {
+			size += entryHead + len(e.GetData())
+		}
+	}
+	b = append(slices.Grow(b, size), make([]byte, frameHead)...)
 	for _, r := range recs {
 		if len(r.Entries) > 0 {
 			b = appendEntries(b, r.Group, r.Entries)
