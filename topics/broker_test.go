@@ -50,10 +50,11 @@ func twin(t *testing.T, seed uint64) {
 		if rng.IntN(2) == 0 {
 			p.HasID, p.ID = true, HashID(s, fmt.Sprint(rng.IntN(40)))
 		}
+		var key string // of the producer in seqs and epochs
 		if rng.IntN(2) == 0 {
 			name := fmt.Sprint(rng.IntN(2))
 			p.HasProducer, p.Producer = true, HashProducer(name)
-			key := fmt.Sprint(name, s)
+			key = fmt.Sprint(name, s)
 			if rng.IntN(20) == 0 {
 				begun := g.send1(NewProducer(s, p.Producer, 0))
 				want := m.begin(p, elapsed(g.log.entries))
@@ -87,12 +88,8 @@ func twin(t *testing.T, seed uint64) {
 		if got != want {
 			t.Fatalf("seed %d: publish %+v\n got %+v\nwant %+v", seed, p, got, want)
 		}
-		if p.HasProducer && got.Code == OK && !(got.Duplicate && p.Seq <= seqs[fmt.Sprint(p.Producer, s)]) {
-			for k := range 2 {
-				if name := fmt.Sprint(k); HashProducer(name) == p.Producer {
-					seqs[fmt.Sprint(name, s)] = p.Seq + uint64(count) - 1
-				}
-			}
+		if p.HasProducer && got.Code == OK && !(got.Duplicate && p.Seq <= seqs[key]) {
+			seqs[key] = p.Seq + uint64(count) - 1
 		}
 		switch {
 		case got.Duplicate && got.NoOffset:

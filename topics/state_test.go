@@ -403,11 +403,19 @@ func FuzzRestore(f *testing.F) {
 	p.HasID, p.ID = true, HashID(a, "i")
 	p.HasProducer, p.Producer, p.Seq = true, HashProducer("p"), 1
 	g.publish(p)
+	seeded := map[byte]bool{}
 	for _, c := range []*Checkpoint{g.broker.Checkpoint(), g.cat.Checkpoint()} {
-		meta := c.b[c.records[0].at : c.records[0].at+c.records[0].key+c.records[0].value]
+		c.Sort()
+		_, meta, _ := c.Record(0)
 		for i := range c.Len() {
 			key, value, _ := c.Record(i)
-			f.Add(meta[1:], key, value)
+			f.Add(meta, key, value)
+			seeded[key[0]] = true
+		}
+	}
+	for _, kind := range []byte{stateMeta, stateTopic, statePartition, stateProducer, stateID, stateSession, stateResult, stateItem} {
+		if !seeded[kind] {
+			f.Errorf("no seed has a record of kind %d", kind)
 		}
 	}
 	f.Fuzz(func(t *testing.T, meta, key, value []byte) {

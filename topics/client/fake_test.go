@@ -411,7 +411,14 @@ func (n *fakeNode) history(q *wire.Request, half bool) (out []byte, cut bool) {
 	if half {
 		return out, true
 	}
-	return wire.AppendEnd(out, &wire.End{Topic: q.Topic.Name, N: uint64(len(found)), Next: wire.OffsetPosition(0), AsOf: 77}), false
+	var next uint64
+	if len(found) > 0 {
+		next = found[len(found)-1].Offset
+		if !q.Reverse {
+			next++
+		}
+	}
+	return wire.AppendEnd(out, &wire.End{Topic: q.Topic.Name, N: uint64(len(found)), Next: wire.OffsetPosition(next), AsOf: 77}), false
 }
 
 // fakeSub is a SUB. The fake delivers its partitions round-robin, even if order by time is

@@ -28,17 +28,17 @@ func TestAHistoryContinuesAfterADisconnect(t *testing.T) {
 		name string
 		opt  HistoryOptions
 		want []string
-		next uint64
+		next uint64 // the offset of the next page
 	}{
-		{"all", HistoryOptions{}, numbered(100), 0},
-		{"a range", HistoryOptions{From: offset(10), Until: offset(30)}, numbered(100)[10:30], 0},
-		{"a limit", HistoryOptions{From: offset(10), Limit: 7}, numbered(100)[10:17], 0},
-		{"the last", HistoryOptions{Last: 9}, numbered(100)[91:], 0},
-		{"the last, limited", HistoryOptions{Last: 9, Limit: 4}, numbered(100)[91:95], 0},
+		{"all", HistoryOptions{}, numbered(100), 100},
+		{"a range", HistoryOptions{From: offset(10), Until: offset(30)}, numbered(100)[10:30], 30},
+		{"a limit", HistoryOptions{From: offset(10), Limit: 7}, numbered(100)[10:17], 17},
+		{"the last", HistoryOptions{Last: 9}, numbered(100)[91:], 100},
+		{"the last, limited", HistoryOptions{Last: 9, Limit: 4}, numbered(100)[91:95], 95},
 		{"reverse", HistoryOptions{Reverse: true}, reversed, 0},
-		{"reverse, limited", HistoryOptions{Reverse: true, Limit: 5}, reversed[:5], 0},
-		{"the last, reverse", HistoryOptions{Reverse: true, Last: 5, Limit: 3}, reversed[:3], 0},
-		{"one", HistoryOptions{Last: 1}, numbered(100)[99:], 0},
+		{"reverse, limited", HistoryOptions{Reverse: true, Limit: 5}, reversed[:5], 95},
+		{"the last, reverse", HistoryOptions{Reverse: true, Last: 5, Limit: 3}, reversed[:3], 97},
+		{"one", HistoryOptions{Last: 1}, numbered(100)[99:], 100},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
@@ -63,8 +63,8 @@ func TestAHistoryContinuesAfterADisconnect(t *testing.T) {
 				if !slices.Equal(got, tt.want) || h.Err() != nil {
 					t.Errorf("read %v, %v\nwant %v", got, h.Err(), tt.want)
 				}
-				if h.End().N != uint64(len(tt.want)) {
-					t.Errorf("end %+v", h.End())
+				if end := h.End(); end.N != uint64(len(tt.want)) || end.Next != offset(tt.next) {
+					t.Errorf("end %+v, want %d messages and the next page at %d", end, len(tt.want), tt.next)
 				}
 				if len(tt.want) > 1 && c.dials("a")+c.dials("c") < 2 {
 					t.Error("there was no disconnect")

@@ -32,8 +32,22 @@ func TestQueueKeepsTheOrder(t *testing.T) {
 func TestQueueReusesItsMemory(t *testing.T) {
 	q := Of(make([]*int, 100))
 	item := new(int)
-	if n := testing.AllocsPerRun(10_000, func() { q.Push(item); q.Pop() }); n != 0 {
-		t.Errorf("Push and Pop allocate %v times", n)
+	for range 10_000 {
+		q.Push(item)
+		q.Pop()
+	}
+	if n := cap(q.items); n > 4*q.Len() {
+		t.Errorf("a queue of %d items has grown to a capacity of %d", q.Len(), n)
+	}
+	// AllocsPerRun rounds its average down, so all calls are made in a single run.
+	allocs := testing.AllocsPerRun(1, func() {
+		for range 10_000 {
+			q.Push(item)
+			q.Pop()
+		}
+	})
+	if allocs != 0 {
+		t.Errorf("Push and Pop allocate %v times", allocs)
 	}
 	for q.Len() > 0 {
 		q.Pop()

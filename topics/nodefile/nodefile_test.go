@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"encoding/json"
 	"errors"
+	"maps"
 	"testing"
 )
 
@@ -60,7 +61,8 @@ func TestOtherVersionIsReported(t *testing.T) {
 	}
 }
 
-// Decode does not panic, and the values that it returns can be encoded and decoded again.
+// Decode does not panic, and the values that it returns are the same after encoding and
+// decoding them again.
 func FuzzDecode(f *testing.F) {
 	f.Add(example(f))
 	f.Add([]byte("{}\n{}"))
@@ -73,8 +75,20 @@ func FuzzDecode(f *testing.F) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		if _, err := Decode(again); err != nil {
+		got, err := Decode(again)
+		if err != nil {
 			t.Fatal(err)
 		}
+		if !maps.EqualFunc(got, v, sameJSON) {
+			t.Fatalf("got %s, want %s", got, v)
+		}
 	})
+}
+
+// sameJSON reports whether two values differ only in white space and HTML escapes, which Encode
+// changes.
+func sameJSON(a, b json.RawMessage) bool {
+	x, errA := json.Marshal(a)
+	y, errB := json.Marshal(b)
+	return errA == nil && errB == nil && bytes.Equal(x, y)
 }

@@ -60,8 +60,10 @@ func TestANewTopicIsInOrderFromItsFirstMessage(t *testing.T) {
 	fake.Append("a", 0, oneRecord(t, "younger"))
 	for s.pump() {
 	}
-	if out := string(s.out); strings.Contains(out, "late=1") || strings.Index(out, "older") > strings.Index(out, "younger") {
-		t.Fatalf("out of order:\n%s", out)
+	out := string(s.out)
+	older, younger := strings.Index(out, "older"), strings.Index(out, "younger")
+	if older < 0 || younger < older || strings.Contains(out, "late=1") {
+		t.Fatalf("want the older message, then the younger one, and neither marked as late:\n%s", out)
 	}
 	s.end()
 }

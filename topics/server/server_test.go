@@ -11,6 +11,7 @@ import (
 	"slices"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -255,17 +256,47 @@ func TestUnansweredRequestsAreBounded(t *testing.T) {
 
 // Unanswered requests of one session block other sessions only while the node's memory is used up.
 func TestTheNodesBudgetIsShared(t *testing.T) {
-	st := newStory(t, func(o *Options) { o.NodeBytes = 4 * 700 })
-	st.hear("", 1)
-	_ = st.event([]string{"topic", "a"})
-	st.fake.Hold()
-	st.say("", "PUB a 0", "PUB a 1", "PUB a 2", "PUB a 3")
-	st.fake.WaitHeld(4)
-	st.hear("2", 1)
-	st.say("2", "PING")
-	st.fake.Release()
-	st.expect("2", "PONG")
-	st.hear("", 4)
+	// Three publishes leave room for a PING. A fourth fits, but leaves no room.
+	inBubble(t, Options{NodeBytes: 4 * 700}, func(t *testing.T, b *bubble) {
+		makeTopics(t, b.fake, 1, "a")
+		publisher, _ := b.tcp.Dial(t.Context(), "", "")
+		defer publisher.Close()
+		go func() { _, _ = io.Copy(io.Discard, publisher) }()
+		other, _ := b.tcp.Dial(t.Context(), "", "")
+		defer other.Close()
+		var pongs atomic.Int32
+		go func() {
+			for in := bufio.NewScanner(other); in.Scan(); {
+				if in.Text() == "PONG" {
+					pongs.Add(1)
+				}
+			}
+		}()
+		send := func(conn net.Conn, text string) {
+			go func() { _, _ = io.WriteString(conn, text) }()
+			synctest.Wait()
+		}
+
+		b.fake.Hold()
+		send(publisher, "PUB a 0\nPUB a 1\nPUB a 2\n")
+		send(other, "PING\n")
+		if pongs.Load() != 1 {
+			t.Error("PING is not answered although memory is free")
+		}
+		send(publisher, "PUB a 3\n")
+		if held := b.fake.Held(); held != 4 {
+			t.Errorf("%d publishes are unanswered, want 4", held)
+		}
+		send(other, "PING\n")
+		if pongs.Load() > 1 {
+			t.Error("PING is answered although the memory is used up")
+		}
+		b.fake.Release()
+		synctest.Wait()
+		if pongs.Load() != 2 {
+			t.Error("PING is not answered after the memory was released")
+		}
+	})
 }
 
 // pipeStory serves one client over a pipe. A write to a pipe returns only when all of it has been
