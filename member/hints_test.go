@@ -116,8 +116,7 @@ func TestFalseSuspicionMovesNoLeader(t *testing.T) {
 			}
 			break
 		}
-		found = found || strings.HasPrefix(line, "NODE "+victim+" ") && strings.Contains(line, " gossip=") &&
-			(victim == "n2" || strings.Contains(line, " gossip=dead"))
+		found = found || strings.HasPrefix(line, "NODE "+victim+" ") && strings.Contains(line, " gossip=dead")
 	}
 	cut[victim].Store(false)
 	eventually(t, 30*time.Second, all("alive", "n1", "n2", "n3"))

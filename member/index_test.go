@@ -66,8 +66,8 @@ func TestMissingIndexFilesAreRebuilt(t *testing.T) {
 		}
 		from = batches[len(batches)-1].Next()
 	}
-	if c, ok := g.broker.ChainAt(applied); ok && c != chain {
-		t.Errorf("the chain at %d is %s, and was %s", applied, c, chain)
+	if c, ok := g.broker.ChainAt(applied); !ok || c != chain {
+		t.Errorf("the chain at %d is %s (found: %t), want %s", applied, c, ok, chain)
 	}
 }
 

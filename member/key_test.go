@@ -4,7 +4,9 @@ import (
 	"io/fs"
 	"os"
 	"path/filepath"
+	"strings"
 	"testing"
+	"time"
 
 	"github.com/wiber/wiber/config/key"
 	"github.com/wiber/wiber/manifests/v1alpha1"
@@ -31,18 +33,33 @@ func endAll(t *testing.T, nodes map[string]*testNode) {
 // Log, state and identity have mode 0600.
 func TestOnlyTheUserOfANodeCanReadItsFiles(t *testing.T) {
 	c := testCluster(t, 1)
+	c.Spec.SegmentSize = v1alpha1.MinSegmentSize
+	folder := os.DirFS(filepath.Join(c.Spec.DataRoot, "n1"))
 	nodes := startAll(t, c)
-	dialNode(t, c, "n1").ask("PUB orders hello")
+	v := dialNode(t, c, "n1")
+	eventually(t, 60*time.Second, func() bool { // state files are written once a segment is full
+		if got := v.ask("PUB orders " + strings.Repeat("x", 60_000)); !strings.HasPrefix(got, "+ACK ") {
+			t.Fatal(got)
+		}
+		files, _ := fs.Glob(folder, "state/*")
+		return len(files) > 0
+	})
 	endAll(t, nodes)
 	for _, pattern := range []string{"node.json", "log/*", "state/*"} {
-		folder := os.DirFS(filepath.Join(c.Spec.DataRoot, "n1"))
 		files, err := fs.Glob(folder, pattern)
 		if err != nil {
 			t.Fatal(err)
 		}
+		if len(files) == 0 {
+			t.Errorf("no file matches %s", pattern)
+		}
 		for _, f := range files {
-			if st, err := fs.Stat(folder, f); err != nil || st.Mode().Perm() != 0o600 {
-				t.Errorf("%s: %v %v", f, st.Mode(), err)
+			st, err := fs.Stat(folder, f)
+			if err != nil {
+				t.Fatal(err)
+			}
+			if st.Mode().Perm() != 0o600 {
+				t.Errorf("%s has mode %v", f, st.Mode())
 			}
 		}
 	}

@@ -63,8 +63,8 @@ func becomesReady(t *testing.T, c *v1alpha1.Cluster, node string) {
 // outdated, and waits without voting. Once it has its current folder back, it rejoins and nothing
 // is lost.
 func TestNodeOnAnOlderFolderDoesNotVote(t *testing.T) {
-	for _, restarted := range []bool{true, false} {
-		t.Run(fmt.Sprintf("restarted since the copy=%v", restarted), func(t *testing.T) {
+	for _, starts := range []int{1, 2} {
+		t.Run(fmt.Sprintf("starts since the copy=%d", starts), func(t *testing.T) {
 			c := testCluster(t, 3)
 			nodes := startAll(t, c)
 			stop := func(id string) {
@@ -96,7 +96,7 @@ func TestNodeOnAnOlderFolderDoesNotVote(t *testing.T) {
 			}
 			restart()
 			publish(5, 10)
-			if restarted {
+			if starts == 2 {
 				stop("n1")
 				restart()
 				publish(10, 12)
@@ -121,7 +121,7 @@ func TestNodeOnAnOlderFolderDoesNotVote(t *testing.T) {
 			nodes["n1"] = startNode(t, c, "n1")
 			becomesReady(t, c, "n1")
 			n := 10
-			if restarted {
+			if starts == 2 {
 				n = 12
 			}
 			publish(n, n+1)
