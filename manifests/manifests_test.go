@@ -181,20 +181,21 @@ func expect(t *testing.T, err error, want []string) {
 
 func TestBounded(t *testing.T) {
 	deep := strings.Repeat("[", 100) + strings.Repeat("]", 100)
-	laughs := "a: &a [x,x,x,x,x,x,x,x,x,x]\n"
-	for c := 'b'; c < 'k'; c++ {
-		p := string(c - 1)
-		laughs += string(c) + ": &" + string(c) + " [" + strings.Repeat("*"+p+",", 10) + "]\n"
-	}
+	const header = "apiVersion: wiber.dev/v1alpha1\nkind: Cluster\n"
+	// Each of 1,000 topics has the same 50,000 partitions.
+	partitions := "[&p {}" + strings.Repeat(",*p", 49_999) + "]"
+	topic := "{apiVersion: wiber.dev/v1alpha1, kind: Topic, metadata: {name: a}, status: {partitions: " + partitions + "}}"
+	nested := "apiVersion: wiber.dev/v1alpha1\nkind: TopicList\nitems: [&t " + topic + strings.Repeat(",*t", 999) + "]\n"
 	many := "nodes: [&n {id: n1, host: 127.0.0.1, port: 9101}" + strings.Repeat(",*n", 100_000) + "]\n"
 	for _, tc := range []struct{ name, text, want string }{
 		{"a huge file", strings.Repeat("#", MaxFileBytes+1), "cluster.yaml: is larger than the maximum of 1048576 bytes"},
-		{"deep YAML", demo + "  labels: " + deep + "\n", "cluster.yaml:9: spec.labels: unknown field"},
+		// The decoder reads YAML only as deep as the Go types go, which is less than maxDepth.
+		{"deep YAML", header + "spec: {nodes: " + deep + "}\n", "cluster.yaml:3: spec.nodes[0]: is a list, not an object"},
 		{"deep JSON", `{"spec":` + deep + `}`, "cluster.yaml: values are nested more than 32 levels deep"},
-		{"very deep YAML", strings.Repeat("[", 500_000), "cluster.yaml: not YAML: "},
-		{"aliases of aliases", laughs, `cluster.yaml:1: apiVersion: is ""`},
+		{"very deep YAML", strings.Repeat("[", 500_000), "cluster.yaml: not YAML: exceeded max depth"},
+		{"aliases of aliases", nested, "cluster.yaml:3: items[1].status.partitions[49984]: the file has more than 200000 values"},
 		{"an alias many times", many, "cluster.yaml:1: nodes[24999].id: the file has more than 200000 values"},
-		{"an alias of itself", "apiVersion: wiber.dev/v1alpha1\nkind: Cluster\nmetadata: &a\n  labels: *a\n", ""},
+		{"an alias of itself", header + "metadata: &a\n  labels: *a\n", "cluster.yaml:3: metadata.labels.labels: is an object, not a string"},
 	} {
 		t.Run(tc.name, func(t *testing.T) {
 			_, err := DecodeBytes("cluster.yaml", []byte(tc.text))
