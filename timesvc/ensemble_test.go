@@ -157,7 +157,7 @@ func TestOwnClockJumps(t *testing.T) {
 		e.read(1, 20*millisecond, from+s*second)
 		e.read(2, 20*millisecond, from+s*second)
 	}
-	if corr, eps := e.advance(from + 30*second); eps < 0 || (corr-20*millisecond) > eps || e.steps != 1 {
+	if corr, eps := e.advance(from + 30*second); eps < 0 || abs(corr-20*millisecond) > eps || e.steps != 1 {
 		t.Fatalf("corr %d, eps %d, %d steps", corr, eps, e.steps)
 	}
 }
