@@ -22,8 +22,9 @@ PLATFORMS ?= linux/amd64 linux/arm64 darwin/amd64 darwin/arm64
 REPORT := $(GO) run ./.ci/report.go
 # End-to-end tests start real processes and are slow under the race detector,
 # which cannot look into those processes anyway. The same holds for most scripts of
-# cmd/cli: only those of commands with several goroutines run under it.
-RACED  = $$($(GO) list ./... | grep -v /cmd/e2e$$)
+# cmd/cli: only those of commands with several goroutines run under it. The simulation
+# has only one goroutine, so it cannot have a race.
+RACED  = $$($(GO) list ./... | grep -v -e /cmd/e2e$$ -e /member/sim$$)
 
 .DEFAULT_GOAL := help
 
@@ -45,7 +46,7 @@ test: ## all tests; says what was skipped and installs nothing
 
 .PHONY: race
 race: ## the tests under the race detector, and the concurrent packages with 1 and 4 processors
-	@WIBER_SIM_SEEDS=20 WIBER_SIM_SECONDS=20 $(GO) test -json -race -timeout 30m -skip '^(TestScripts|TestPlantedBugsAreFound)$$' $(RACED) | $(REPORT)
+	@$(GO) test -json -race -timeout 30m -skip '^TestScripts$$' $(RACED) | $(REPORT)
 	@$(GO) test -json -race -timeout 30m -run '^TestScripts$$/^(follow|pipes|pub|search|sub)$$' ./cmd/cli | $(REPORT)
 	@$(GO) test -json -cpu 1,4 -timeout 30m ./raftnode/... ./topics/... ./controller/... | $(REPORT)
 

@@ -109,6 +109,7 @@ func TestPlantedBugsAreFound(t *testing.T) {
 		planted.FreedWhileLive, planted.FreedBeforeCheckpoint, planted.MergedWithoutCopy, planted.TransferFromApplied, planted.SnapshotNotSaved,
 	} {
 		t.Run(bug, func(t *testing.T) {
+			t.Parallel()
 			cmd := exec.Command(program, "-test.v", "-test.run", "^TestPlantedBugIsFound$")
 			cmd.Env = append(os.Environ(), "WIBER_PLANTED_BUG="+bug)
 			out, err := cmd.CombinedOutput()
