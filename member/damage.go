@@ -175,7 +175,7 @@ func (e *Engine) archiveUnindexed() error {
 
 // loseState sets a damaged checkpoint aside, so that its group starts without a state and fetches one.
 func (e *Engine) loseState(damaged *store.CorruptError) error {
-	if len(e.member.Nodes) == 1 || errors.Is(damaged, store.ErrVersion) {
+	if len(e.member.Nodes) == 1 {
 		return damaged
 	}
 	files, err := e.settling.state.SetAside(damaged.Group, false)

@@ -162,7 +162,7 @@ func TestDamagedCheckpointIsRebuiltFromTheLog(t *testing.T) {
 				}
 				from += uint64(len(batches))
 			}
-			if !strings.Contains(said.String(), name) || strings.Contains(said.String(), "damaged;") != (what != "the version") {
+			if !strings.Contains(said.String(), name) || !strings.Contains(said.String(), "damaged;") {
 				t.Errorf("%s of %s: the node says %q", what, name, said.String())
 			}
 			_, err = disk.Size(path.Join("state", name) + ".damaged")

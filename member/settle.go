@@ -112,10 +112,6 @@ func (e *Engine) setAside(err error) error {
 	if aerr != nil {
 		return errors.Join(err, aerr)
 	}
-	if errors.Is(err, store.ErrVersion) {
-		e.c.Logger.Info("a checkpoint was written by another version; rebuilding the state from the whole log", raftnode.GroupID(damaged.Group).Attr(), "files", files)
-		return nil
-	}
 	e.c.Logger.Error("a checkpoint is damaged; moving its files aside and rebuilding the state from the whole log; check the disk",
 		raftnode.GroupID(damaged.Group).Attr(), "files", files, "err", err)
 	return nil

@@ -33,8 +33,8 @@ const (
 
 var castagnoli = crc32.MakeTable(crc32.Castagnoli)
 
-// ErrVersion is wrapped by the CorruptError of a file that another version of Wiber has written.
-var ErrVersion = errors.New("its format has another version")
+// ErrVersion means that a state file is intact, but another version of Wiber has written it.
+var ErrVersion = errors.New("use the version that wrote it")
 
 // CorruptError means that a state file is damaged or missing.
 type CorruptError struct {
@@ -183,11 +183,33 @@ func (r *fileReader) open(group uint64) error {
 	if err != nil {
 		return err
 	}
+	if v := head[7]; v != fileVersion {
+		return r.otherVersion(v)
+	}
 	if string(head[:7]) != fileMagic || binary.LittleEndian.Uint64(head[8:]) != group {
 		return r.corrupt(0, "not a state file of group %d", group)
 	}
-	if v := head[7]; v != fileVersion {
-		return r.corrupt(0, "%w: %d, and this version of Wiber supports only %d", ErrVersion, v, fileVersion)
+	return nil
+}
+
+// otherVersion returns the error for a file with an unknown version. It reads the rest of the file,
+// because only the checksum shows whether the version byte is damaged.
+func (r *fileReader) otherVersion(version byte) error {
+	for r.off < r.file.Size {
+		if _, err := r.take(int(min(r.file.Size-r.off, blockBytes))); err != nil {
+			return err
+		}
+	}
+	if err := r.checkSum(); err != nil {
+		return err
+	}
+	return fmt.Errorf("store: %s has format version %d, but this version of Wiber supports only %d: %w", r.path, version, fileVersion, ErrVersion)
+}
+
+// checkSum compares the checksum of the file with the manifest. The whole file must have been read.
+func (r *fileReader) checkSum() error {
+	if hex.EncodeToString(r.sum.Sum(nil)) != r.file.SHA256 {
+		return r.corrupt(0, "its checksum is not the manifest's")
 	}
 	return nil
 }
@@ -276,8 +298,8 @@ func (r *fileReader) end(at int64) error {
 	if r.off != r.file.Size || records != r.records || records != r.file.Records {
 		return r.corrupt(at, "it ends after %d records, the manifest says %d", r.records, r.file.Records)
 	}
-	if hex.EncodeToString(r.sum.Sum(nil)) != r.file.SHA256 {
-		return r.corrupt(0, "its checksum is not the manifest's")
+	if err := r.checkSum(); err != nil {
+		return err
 	}
 	return io.EOF
 }

@@ -1,0 +1,81 @@
+package member
+
+import (
+	"bytes"
+	"crypto/sha256"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"log/slog"
+	"path"
+	"slices"
+	"strings"
+	"testing"
+
+	"github.com/wiber/wiber/raftnode/vfs/vfstest"
+	"github.com/wiber/wiber/topics/nodefile"
+	"github.com/wiber/wiber/topics/store"
+)
+
+func must(t *testing.T, err error) {
+	t.Helper()
+	if err != nil {
+		t.Fatal(err)
+	}
+}
+
+// stateFiles returns the paths of the files in the folder of the checkpoints.
+func stateFiles(t *testing.T, disk *vfstest.Mem) (files []string) {
+	t.Helper()
+	names, err := disk.ReadDir("state")
+	must(t, err)
+	for _, name := range names {
+		files = append(files, path.Join("state", name))
+	}
+	return files
+}
+
+// raiseVersion changes a state file and its checksum in node.json, as if a later version had written it.
+func raiseVersion(t *testing.T, disk *vfstest.Mem, file string) {
+	t.Helper()
+	content, err := disk.ReadFile(file, 1<<20)
+	must(t, err)
+	before := fmt.Appendf(nil, "%x", sha256.Sum256(content))
+	content[7]++
+	after := fmt.Appendf(nil, "%x", sha256.Sum256(content))
+	must(t, disk.WriteFile(file, content))
+	meta, err := store.OpenMeta(disk, nodefile.Name)
+	must(t, err)
+	var checkpoints json.RawMessage
+	_, err = meta.Get("checkpoints", &checkpoints)
+	must(t, err)
+	checkpoints = bytes.Replace(checkpoints, before, after, 1)
+	must(t, meta.Update(map[string]any{"checkpoints": checkpoints}))
+}
+
+// A new replica would discard data that the other version can still read.
+func TestCheckpointOfAnotherVersionIsRefused(t *testing.T) {
+	freed := newStoreModel(t, 1)
+	for range 5 {
+		freed.publish("events", 50_000)
+	}
+	freed.delete("events")
+	freed.run(5)
+	if freed.logIsWhole() {
+		t.Fatal("no segment was freed")
+	}
+	for name, s := range map[string]*single{"freed segments": freed.single, "whole log": checkpointed(t, 5)} {
+		disk := s.disk.Kill()
+		files := stateFiles(t, disk)
+		for _, file := range files {
+			raiseVersion(t, disk, file)
+		}
+		_, err := startSingle(t, disk, slog.New(slog.DiscardHandler))
+		if _, ok := errors.AsType[*RefusedError](refusal(err)); !ok || !strings.Contains(err.Error(), "use the version that wrote it") {
+			t.Errorf("%s: %T %v", name, refusal(err), err)
+		}
+		if now := stateFiles(t, disk); !slices.Equal(now, files) {
+			t.Errorf("%s: the state files are %q, and were %q", name, now, files)
+		}
+	}
+}
