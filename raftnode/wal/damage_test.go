@@ -47,9 +47,7 @@ func TestD4Damage(t *testing.T) {
 			before := dump(t, disk)
 			_, err := Open(small(disk, 9))
 			var c *CorruptError
-			var v *VersionError
 			switch {
-			case errors.As(err, &v) && off >= 8 && off < 12:
 			case !errors.As(err, &c):
 				t.Fatalf("%s, byte %d: %v", name, off, err)
 			case c.Segment != name && off >= headerBytes || c.Offset > off:
@@ -62,6 +60,36 @@ func TestD4Damage(t *testing.T) {
 		}
 	}
 	t.Logf("%d flips, all found", flips)
+}
+
+// A version is believed only if the checksum is right. Otherwise the version field is damaged.
+func TestVersionIsCoveredByTheChecksum(t *testing.T) {
+	text := []byte(`{"first":1}`)
+	for name, c := range map[string]struct {
+		content []byte
+		seal    func(b []byte)
+	}{
+		segmentName(1): {header{life: 3, number: 1, firstFrame: 1, size: headerBytes}.encode(), func(b []byte) {
+			le.PutUint32(b[headerBytes-4:], crc32.Checksum(b[:headerBytes-4], castagnoli))
+		}},
+		manifestName: {sealManifest(text), func(b []byte) {
+			le.PutUint32(b[12:], crc32.Update(le.Uint32(b[8:])-1, castagnoli, text))
+		}},
+	} {
+		for bit := range 32 {
+			b := bytes.Clone(c.content)
+			b[8+bit/8] ^= 1 << (bit % 8)
+			err := readEverything(memWith(t, map[string][]byte{name: b}))
+			if _, ok := errors.AsType[*CorruptError](err); !ok {
+				t.Errorf("%s, bit %d of the version: %v", name, bit, err)
+			}
+			c.seal(b)
+			err = readEverything(memWith(t, map[string][]byte{name: b}))
+			if _, ok := errors.AsType[*VersionError](err); !ok {
+				t.Errorf("%s, version %d: %v", name, le.Uint32(b[8:]), err)
+			}
+		}
+	}
 }
 
 // TestNewestSegmentsAreMissed removes the newest segments of a log. Open must detect this if

@@ -79,11 +79,11 @@ func decodeHeader(b []byte) (header, error) {
 	if string(b[:8]) != segmentMagic {
 		return h, errors.New("no segment header")
 	}
-	if h.version = le.Uint32(b[8:]); h.version != formatVersion {
-		return h, errVersion
-	}
 	if crc32.Checksum(b[:headerBytes-4], castagnoli) != le.Uint32(b[headerBytes-4:]) {
 		return h, errors.New("the header's checksum is wrong")
+	}
+	if h.version = le.Uint32(b[8:]); h.version != formatVersion {
+		return h, errVersion
 	}
 	h.life = le.Uint64(b[16:])
 	h.number = le.Uint64(b[24:])

@@ -46,17 +46,23 @@ type manifestFile struct {
 // sealManifest adds the header to a manifest's JSON and returns the file's content.
 func sealManifest(text []byte) []byte {
 	b := le.AppendUint32([]byte(manifestMagic), formatVersion)
-	return append(le.AppendUint32(b, crc32.Checksum(text, castagnoli)), text...)
+	return append(le.AppendUint32(b, manifestCRC(formatVersion, text)), text...)
+}
+
+// manifestCRC returns the checksum of a manifest. It depends on the version, so that a damaged version
+// field is not mistaken for another version.
+func manifestCRC(version uint32, text []byte) uint32 {
+	return crc32.Update(version-1, castagnoli, text)
 }
 
 func decodeManifest(b []byte) (m manifest, err error) {
 	switch {
 	case len(b) < manifestHead || string(b[:8]) != manifestMagic:
 		return m, errors.New("no manifest header")
+	case le.Uint32(b[12:]) != manifestCRC(le.Uint32(b[8:]), b[manifestHead:]):
+		return m, errors.New("the checksum is wrong")
 	case le.Uint32(b[8:]) != formatVersion:
 		return m, errVersion
-	case le.Uint32(b[12:]) != crc32.Checksum(b[manifestHead:], castagnoli):
-		return m, errors.New("the checksum is wrong")
 	}
 	if err := json.Unmarshal(b[manifestHead:], &m); err != nil {
 		return m, err

@@ -52,9 +52,11 @@ type header struct {
 	CRC32C  string `json:"crc32c"`
 }
 
-func headerOf(body []byte) ([]byte, error) {
-	sum := crc32.Checksum(body, crc32.MakeTable(crc32.Castagnoli))
-	return json.Marshal(header{format, version, fmt.Sprintf("%08x", sum)})
+// headerOf returns the header for a body. The checksum depends on the version, so that a damaged
+// version is not mistaken for another version.
+func headerOf(version int, body []byte) header {
+	sum := crc32.Update(uint32(version-1), crc32.MakeTable(crc32.Castagnoli), body)
+	return header{format, version, fmt.Sprintf("%08x", sum)}
 }
 
 // Encode returns the content of the file.
@@ -64,7 +66,7 @@ func Encode(v Values) ([]byte, error) {
 		return nil, err
 	}
 	body = append(body, '\n')
-	head, err := headerOf(body)
+	head, err := json.Marshal(headerOf(version, body))
 	if err != nil {
 		return nil, err
 	}
@@ -78,13 +80,13 @@ func Encode(v Values) ([]byte, error) {
 // Decode decodes the content of the file. An error wraps ErrDamaged or ErrVersion.
 func Decode(b []byte) (Values, error) {
 	head, body, _ := bytes.Cut(b, []byte("\n"))
-	want, err := headerOf(body)
+	want, err := json.Marshal(headerOf(version, body))
 	if err != nil {
 		return nil, err
 	}
 	if !bytes.Equal(head, want) {
 		var h header
-		if json.Unmarshal(head, &h) == nil && h.Format == format && h.Version != version && h.Version > 0 {
+		if json.Unmarshal(head, &h) == nil && h.Version != version && h == headerOf(h.Version, body) {
 			return nil, fmt.Errorf("%w: it has version %d, but this version of Wiber supports only %d", ErrVersion, h.Version, version)
 		}
 		return nil, ErrDamaged

@@ -4,6 +4,8 @@ import (
 	"bytes"
 	"encoding/json"
 	"errors"
+	"fmt"
+	"hash/crc32"
 	"testing"
 )
 
@@ -40,8 +42,8 @@ func TestDamageIsFound(t *testing.T) {
 		for bit := range 8 {
 			changed := bytes.Clone(whole)
 			changed[at] ^= 1 << bit
-			if v, err := Decode(changed); err == nil {
-				t.Fatalf("bit %d of byte %d was changed, and %s was read", bit, at, v)
+			if _, err := Decode(changed); !errors.Is(err, ErrDamaged) {
+				t.Fatalf("bit %d of byte %d was changed: %v", bit, at, err)
 			}
 		}
 		if _, err := Decode(whole[:at]); !errors.Is(err, ErrDamaged) {
@@ -54,7 +56,9 @@ func TestDamageIsFound(t *testing.T) {
 }
 
 func TestOtherVersionIsReported(t *testing.T) {
-	b := bytes.Replace(example(t), []byte(`"version":1`), []byte(`"version":2`), 1)
+	const body = "{}\n"
+	sum := crc32.Update(1, crc32.MakeTable(crc32.Castagnoli), []byte(body))
+	b := fmt.Appendf(nil, `{"format":"wiber-node","version":2,"crc32c":"%08x"}`+"\n"+body, sum)
 	if _, err := Decode(b); !errors.Is(err, ErrVersion) {
 		t.Fatal(err)
 	}
