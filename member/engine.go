@@ -367,6 +367,7 @@ func (e *Engine) Pump() Work {
 		e.flush()
 		out, ok := e.host.Next()
 		if !ok {
+			w.Err = e.host.Err()
 			return w
 		}
 		for _, r := range out.Reads {

@@ -79,3 +79,23 @@ func TestCheckpointOfAnotherVersionIsRefused(t *testing.T) {
 		}
 	}
 }
+
+// Without its checkpoint the node has to apply the whole log again, and one of the entries is damaged.
+func TestDamagedEntryInAReplayIsALostError(t *testing.T) {
+	s := checkpointed(t, 5)
+	topic, _ := s.Topic("a")
+	g := s.shard(topic.Stream(0))
+	pos, err := s.log.Group(uint64(g.id)).Pos(1)
+	must(t, err)
+	disk := s.disk.Kill()
+	must(t, disk.Flip(path.Join("log", pos.File()), pos.Offset-1, 1))
+	for _, file := range stateFiles(t, disk) {
+		must(t, disk.Remove(file))
+	}
+	n, err := startSingle(t, disk, slog.New(slog.DiscardHandler))
+	must(t, err)
+	err = n.Pump().Err
+	if _, ok := errors.AsType[*LostError](refusal(err)); !ok || !strings.Contains(err.Error(), pos.File()) {
+		t.Errorf("%T %v", refusal(err), err)
+	}
+}

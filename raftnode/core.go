@@ -32,6 +32,7 @@ type core struct {
 	rn    *raft.RawNode
 	log   storage
 	state State // as last reported in Output.States
+	err   error // see Host.Err
 
 	// The current Ready.
 	taken    bool // there is a Ready that is not advanced yet
@@ -177,7 +178,7 @@ func (c *core) run(out *Output) {
 	if c.idle || c.stopping {
 		return
 	}
-	for !c.taken {
+	for !c.taken && c.err == nil {
 		c.observe(out)
 		c.propose()
 		// If too many entries are unapplied, do not take a Ready that has only committed entries. They
@@ -322,12 +323,16 @@ func (c *core) full() bool { return c.stateless || c.outBytes >= c.cfg.MaxApplyB
 
 // deliver outputs committed entries to apply, until MaxApplyBytes are outstanding.
 func (c *core) deliver(out *Output) {
-	for c.next <= c.stable && !c.full() {
+	for c.next <= c.stable && !c.full() && c.err == nil {
 		ents := c.recent
 		c.recent = nil
 		if len(ents) == 0 || ents[0].GetIndex() != c.next {
 			var err error
 			ents, err = c.log.Entries(c.next, c.stable+1, min(c.cfg.maxMessageBytes, c.cfg.MaxApplyBytes-c.outBytes))
+			if isDamage(err) {
+				c.fail(err)
+				return
+			}
 			if err != nil || len(ents) == 0 || ents[0].GetIndex() != c.next {
 				panic(fmt.Sprintf("raftnode: group %s: read committed entries %d..%d of the log: got %d: %v", c.group, c.next, c.stable, len(ents), err))
 			}
@@ -349,7 +354,9 @@ func (c *core) deliver(out *Output) {
 
 func (c *core) entry(e *raftpb.Entry) Entry {
 	pos, err := c.log.Pos(e.GetIndex())
-	if err != nil {
+	if isDamage(err) {
+		c.fail(err)
+	} else if err != nil {
 		panic(fmt.Sprintf("raftnode: group %s: position of entry %d in the log: %v", c.group, e.GetIndex(), err))
 	}
 	x := Entry{Index: e.GetIndex(), Term: e.GetTerm(), Pos: pos}

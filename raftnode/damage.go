@@ -2,6 +2,7 @@ package raftnode
 
 import (
 	"errors"
+	"fmt"
 
 	"github.com/wiber/wiber/raftnode/wal"
 	"go.etcd.io/raft/v3"
@@ -9,8 +10,12 @@ import (
 )
 
 // damageable wraps a log whose older entries may be damaged on disk. Raft panics if it cannot read
-// an entry for a follower, unless the entry was compacted. So damageable reports damaged entries as
-// compacted, and the leader transfers the group to another voter.
+// an entry, so damageable hides the error:
+//
+//   - An entry for a follower is reported as compacted, and the leader transfers the group to
+//     another voter.
+//   - An entry that this node has to apply stops the Host. Raft gets an empty entry instead, which
+//     has no effect, because a stopped Host outputs nothing.
 type damageable struct {
 	storage
 	core *core
@@ -19,11 +24,37 @@ type damageable struct {
 // Entries implements raft.Storage.
 func (d damageable) Entries(lo, hi, maxSize uint64) ([]*raftpb.Entry, error) {
 	entries, err := d.storage.Entries(lo, hi, maxSize)
-	var damaged *wal.CorruptError
-	if errors.As(err, &damaged) {
-		d.core.lead.damaged = true
-		d.core.cfg.Damaged(err)
-		return nil, raft.ErrCompacted
+	if !isDamage(err) {
+		return entries, err
 	}
-	return entries, err
+	if !d.core.sending() {
+		d.core.fail(err)
+		return []*raftpb.Entry{{Index: &lo}}, nil
+	}
+	d.core.lead.damaged = true
+	d.core.cfg.Damaged(err)
+	return nil, raft.ErrCompacted
+}
+
+func isDamage(err error) bool {
+	_, ok := errors.AsType[*wal.CorruptError](err)
+	return ok
+}
+
+// fail records that a committed entry cannot be applied, because it is damaged.
+func (c *core) fail(err error) {
+	if c.err == nil {
+		c.err = fmt.Errorf("raftnode: group %s: read committed entries: %w", c.group, err)
+	}
+}
+
+// Err returns the error that has stopped the Host, or nil. The error wraps a *wal.CorruptError: an
+// entry that this node has to apply is damaged, so the replica cannot continue.
+func (h *Host) Err() error {
+	for _, c := range h.cores {
+		if c.err != nil {
+			return c.err
+		}
+	}
+	return nil
 }

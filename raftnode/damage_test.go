@@ -1,10 +1,14 @@
 package raftnode
 
 import (
+	"errors"
 	"fmt"
 	"strings"
 	"testing"
 	"time"
+
+	"github.com/wiber/wiber/raftnode/wal"
+	"go.etcd.io/raft/v3/raftpb"
 )
 
 // A follower that was down needs an entry that is damaged on the leader's disk. The follower gets
@@ -35,4 +39,68 @@ func TestFollowerCatchesUpDespiteADamagedLeader(t *testing.T) {
 	if !leader.up || leader.gen != 1 || reported == 0 {
 		t.Errorf("the damaged node runs: %v; it has reported the damage %d times", leader.up, reported)
 	}
+}
+
+// rottingLog reports damage at one of its reads.
+type rottingLog struct {
+	*memLog
+	intact int // the number of reads before that one; negative after it
+}
+
+var errRotten = &wal.CorruptError{Err: errors.New("the checksum is wrong")}
+
+func (l *rottingLog) Entries(lo, hi, maxSize uint64) ([]*raftpb.Entry, error) {
+	if l.intact--; l.intact == -1 {
+		return nil, errRotten
+	}
+	return l.memLog.Entries(lo, hi, maxSize)
+}
+
+func (l *rottingLog) Pos(index uint64) (wal.Pos, error) {
+	if l.intact--; l.intact == -1 {
+		return wal.Pos{}, errRotten
+	}
+	return l.memLog.Pos(index)
+}
+
+// A node applies its log after a start, and each of the reads fails in turn. A single node also
+// reads the log when it campaigns.
+func TestDamagedEntryToApplyStopsTheHost(t *testing.T) {
+	for _, voters := range [][]uint64{{1}, {1, 2, 3}} {
+		for intact := 0; ; intact++ {
+			hard := &raftpb.HardState{Term: new(uint64(1)), Commit: new(uint64(10))}
+			log := &rottingLog{&memLog{hard: hard, ents: entries(10)}, intact}
+			err := replay(t, voters, log)
+			if log.intact >= 0 && err == nil {
+				break
+			}
+			if !errors.Is(err, errRotten) {
+				t.Fatalf("%d voters, read %d: %v", len(voters), intact, err)
+			}
+		}
+	}
+}
+
+// replay starts a host, checks the entries that it delivers, and returns its error.
+func replay(t *testing.T, voters []uint64, log storage) error {
+	cfg, err := Config{ID: 1, Conf: founding(voters...), Groups: []GroupID{0}, Incarnation: 1, MaxApplyBytes: 1}.withDefaults()
+	if err != nil {
+		t.Fatal(err)
+	}
+	cfg.maxMessageBytes = 40 // three entries, of which the host reads some again
+	h, err := newHost(cfg, func(GroupID) storage { return log })
+	if err != nil {
+		t.Fatal(err)
+	}
+	for out, ok := h.Next(); ok; out, ok = h.Next() {
+		for _, a := range out.Apply {
+			for _, e := range a.Entries {
+				if string(e.Data) != "x" || e.Pos.Offset == 0 {
+					t.Fatalf("delivered %+v", e)
+				}
+				h.Applied(0, e.Index)
+			}
+		}
+	}
+	return h.Err()
 }

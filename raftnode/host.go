@@ -65,7 +65,8 @@ func (h *Host) start(g GroupID, log storage) (*core, error) {
 	return c, nil
 }
 
-// Next returns what the caller has to do now, or false if there is nothing.
+// Next returns what the caller has to do now, or false if there is nothing. After false, the caller
+// must check Err.
 //
 // First it advances the groups whose append has become durable. Then every group without a current
 // Ready takes the next one. If no append is outstanding, the waiting records are combined into a
@@ -86,6 +87,9 @@ func (h *Host) Next() (Output, bool) {
 		if free && c.taken {
 			h.queue = append(h.queue, c)
 		}
+	}
+	if h.Err() != nil {
+		return Output{}, false
 	}
 	if !h.appending {
 		h.reportStopped(&out)
