@@ -173,6 +173,23 @@ func (e *Engine) archiveUnindexed() error {
 	return err
 }
 
+// countRebuiltIndexes counts as repaired the index files that are damaged or missing at startup, and
+// that Settle creates again from their segments.
+func (e *Engine) countRebuiltIndexes() error {
+	saved, err := e.c.Folder.indexed()
+	if err != nil || e.c.ReadOnly {
+		return err
+	}
+	for _, s := range e.log.Sealed() {
+		name := s.IndexName()
+		damaged := slices.ContainsFunc(e.log.Recovered().DamagedIndexes, func(c *wal.CorruptError) bool { return path.Base(c.Segment) == name })
+		if damaged || s.Number <= saved {
+			e.storage.repaired(vfs.Join("log", name))
+		}
+	}
+	return nil
+}
+
 // loseState sets a damaged checkpoint aside, so that its group starts without a state and fetches one.
 func (e *Engine) loseState(damaged *store.CorruptError) error {
 	if len(e.member.Nodes) == 1 {

@@ -99,3 +99,22 @@ func TestDamagedEntryInAReplayIsALostError(t *testing.T) {
 		t.Errorf("%T %v", refusal(err), err)
 	}
 }
+
+func TestRebuiltFilesAreReportedAsRepaired(t *testing.T) {
+	whole := checkpointed(t, 5).disk.Kill()
+	if got := scrubbed(t, whole.Crash(), new(bytes.Buffer)).Storage(); got.Repairs != 0 {
+		t.Errorf("without damage: %+v", got)
+	}
+	for _, file := range []string{stateFiles(t, whole)[0], "log/000000000002.idx"} {
+		size, err := whole.Size(file)
+		must(t, err)
+		damaged, missing := whole.Crash(), whole.Crash()
+		must(t, damaged.Flip(file, size-1, 0))
+		must(t, missing.Remove(file))
+		for name, disk := range map[string]*vfstest.Mem{"damaged": damaged, "missing": missing} {
+			if got := scrubbed(t, disk, new(bytes.Buffer)).Storage(); got.Repairs != 1 || got.Repaired[0] != file {
+				t.Errorf("%s is %s: %+v", file, name, got)
+			}
+		}
+	}
+}

@@ -64,7 +64,7 @@ func (e *Engine) restore() error {
 	}
 	e.cat.noted = e.cat.Version()
 	e.expired = e.cat.noted
-	return nil
+	return e.countRebuiltIndexes()
 }
 
 // restoreGroup restores the state and the configuration of a group from its checkpoint, if it has one.
@@ -114,6 +114,7 @@ func (e *Engine) setAside(err error) error {
 	}
 	e.c.Logger.Error("a checkpoint is damaged; moving its files aside and rebuilding the state from the whole log; check the disk",
 		raftnode.GroupID(damaged.Group).Attr(), "files", files, "err", err)
+	e.storage.repaired(vfs.Join("state", path.Base(damaged.File)))
 	return nil
 }
 

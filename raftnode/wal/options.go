@@ -128,6 +128,9 @@ type Sealed struct {
 	Groups []GroupRange // by group
 }
 
+// IndexName returns the name that the segment's index file will have.
+func (s Sealed) IndexName() string { return indexName(s.Number) }
+
 // Stream identifies a partition of a topic.
 type Stream struct {
 	UID       uint64
