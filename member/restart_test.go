@@ -7,14 +7,20 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
+	"os"
 	"path"
+	"path/filepath"
 	"slices"
 	"strings"
 	"testing"
+	"time"
 
+	"github.com/wiber/wiber/raftnode/vfs"
 	"github.com/wiber/wiber/raftnode/vfs/vfstest"
+	"github.com/wiber/wiber/topics/client"
 	"github.com/wiber/wiber/topics/nodefile"
 	"github.com/wiber/wiber/topics/store"
+	"github.com/wiber/wiber/topics/wire"
 )
 
 func must(t *testing.T, err error) {
@@ -115,6 +121,66 @@ func TestRebuiltFilesAreReportedAsRepaired(t *testing.T) {
 			if got := scrubbed(t, disk, new(bytes.Buffer)).Storage(); got.Repairs != 1 || got.Repaired[0] != file {
 				t.Errorf("%s is %s: %+v", file, name, got)
 			}
+		}
+	}
+}
+
+func TestOldSegmentWithADamagedHeaderIsRepaired(t *testing.T) {
+	s := checkpointed(t, 5)
+	want, err := s.readAll()
+	must(t, err)
+	whole := s.disk.Kill()
+	for _, file := range []string{"log/000000000001.wal", "log/000000000002.wal"} {
+		disk := whole.Crash()
+		must(t, disk.Flip(file, 20, 0))
+		m := &storeModel{single: scrubbed(t, disk, new(bytes.Buffer))}
+		m.run(5)
+		if got := m.Storage().Repaired; !slices.Equal(got, []string{file}) {
+			t.Errorf("%s: repaired %q", file, got)
+		}
+		again := scrubbed(t, disk.Kill(), new(bytes.Buffer))
+		if got, err := again.readAll(); got != want || err != nil || len(again.DamagedFiles()) > 0 {
+			t.Errorf("%s: %d of %d messages, %v; damaged: %q", file, got, want, err, again.DamagedFiles())
+		}
+	}
+}
+
+// Two of three nodes lose an old segment while they are down. If both had to be replaced, the
+// cluster would have no majority.
+func TestMissingOldSegmentsAreFetched(t *testing.T) {
+	c := testCluster(t, 3)
+	c.Spec.SegmentSize, c.Spec.Shards = 1<<20, 1
+	nodes := startAll(t, c)
+	x := &traffic{t: t, ctx: t.Context(), cluster: c}
+	x.writer = x.connect("n1")
+	const file = "log/000000000001.wal"
+	damaged := []string{"n1", "n2"}
+	for id := range nodes {
+		x.await(func() bool {
+			meta, err := store.OpenMeta(vfs.OS{}, filepath.Join(c.Spec.DataRoot, id, nodefile.Name))
+			must(t, err)
+			indexed, err := (&Folder{meta: meta}).indexed()
+			return err == nil && indexed > 1
+		})
+	}
+	x.writer.Close()
+	endAll(t, nodes)
+	for _, id := range damaged {
+		must(t, os.Remove(filepath.Join(c.Spec.DataRoot, id, file)))
+	}
+	defer endAll(t, startAll(t, c))
+	for _, id := range damaged {
+		eventually(t, 30*time.Second, func() bool { return slices.Contains(statusOf(t, c, id).Storage.Repaired, file) })
+		reader := x.connect(id)
+		defer reader.Close()
+		h := reader.History(x.ctx, "kept", client.HistoryOptions{Read: wire.ReadLinearizable})
+		defer h.Close()
+		n := uint64(0)
+		for h.Next() && bytes.Equal(h.Message().Value, valueAt("kept", n)) {
+			n++
+		}
+		if n != x.acked || h.Err() != nil {
+			t.Errorf("%s has %d of %d messages: %v", id, n, x.acked, h.Err())
 		}
 	}
 }

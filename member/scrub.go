@@ -69,6 +69,9 @@ func (e *Engine) startScrub() error {
 			e.scrub.damages.files[name] = d
 		}
 	}
+	for _, c := range e.log.Recovered().DamagedSegments {
+		e.noteDamage(vfs.Join("log", path.Base(c.Segment)), damage{Offset: c.Offset, Reason: c.Err.Error()})
+	}
 	return nil
 }
 

@@ -33,7 +33,7 @@ func (m nemesis) wound(n *node) {
 		old = append(old, s.Names()...)
 	}
 	state := m.chance(0.4)
-	const header = 4096 // size of a segment's header; damage there makes the node rejoin as a new replica
+	const header = 4096 // size of a segment's header; damage there can make the node rejoin as a new replica
 	files := slices.DeleteFunc(n.engine.ScrubFiles(), func(f member.ScrubFile) bool {
 		if state {
 			return path.Ext(f.Name) != ".state"

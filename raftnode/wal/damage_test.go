@@ -7,6 +7,7 @@ import (
 	"hash/crc32"
 	"os"
 	"path/filepath"
+	"slices"
 	"testing"
 
 	"github.com/wiber/wiber/member/sim/planted"
@@ -88,6 +89,49 @@ func TestVersionIsCoveredByTheChecksum(t *testing.T) {
 			if _, ok := errors.AsType[*VersionError](err); !ok {
 				t.Errorf("%s, version %d: %v", name, le.Uint32(b[8:]), err)
 			}
+		}
+	}
+}
+
+func TestIndexFilesReplaceAHeader(t *testing.T) {
+	m, w := goldenLog(t)
+	for i := uint64(1); len(w.segments) < 3; i++ {
+		mustAppend(t, w, Record{Group: 1, Entries: run(1, 1, i, i, 700)})
+	}
+	if err := errors.Join(w.Idle(), w.WriteIndex(2, nil)); err != nil {
+		t.Fatal(err)
+	}
+	m = m.Kill()
+	want := mustOpen(t, small(m.Crash(), 2)).Recovered().Groups
+	first, second := "wal/"+segmentName(1), "wal/"+segmentName(2)
+	for name, c := range map[string]struct {
+		harm  func(d *vfstest.Mem) error
+		opens bool
+	}{
+		"a damaged header":  {func(d *vfstest.Mem) error { return d.Flip(second, 20, 0) }, true},
+		"a missing file":    {func(d *vfstest.Mem) error { return d.Remove(second) }, true},
+		"two missing files": {func(d *vfstest.Mem) error { return errors.Join(d.Remove(first), d.Remove(second)) }, true},
+		"another segment":   {func(d *vfstest.Mem) error { return d.Rename(first, second) }, false},
+		"without its index": {func(d *vfstest.Mem) error { return errors.Join(d.Remove(second), d.Flip("wal/"+indexName(2), 0, 0)) }, false},
+		"no previous index": {func(d *vfstest.Mem) error { return errors.Join(d.Remove(second), d.Remove("wal/"+indexName(1))) }, false},
+		"the last header":   {func(d *vfstest.Mem) error { return d.Flip("wal/"+segmentName(3), 20, 0) }, false},
+	} {
+		disk := m.Crash()
+		if err := c.harm(disk); err != nil {
+			t.Fatal(err)
+		}
+		before := dump(t, disk)
+		w, err := Open(small(disk, 3))
+		_, corrupt := errors.AsType[*CorruptError](err)
+		switch {
+		case !c.opens:
+			if !corrupt || dump(t, disk) != before {
+				t.Errorf("%s: want damage and unchanged files, got %v", name, err)
+			}
+		case err != nil:
+			t.Errorf("%s: %v", name, err)
+		case !slices.Equal(w.Recovered().Groups, want) || len(w.Recovered().DamagedSegments) == 0:
+			t.Errorf("%s: %+v", name, w.Recovered())
 		}
 	}
 }

@@ -51,6 +51,7 @@ type header struct {
 	start        uint64 // Options.Start of the process that created the segment
 	size         int64  // size of the file; it may be truncated once the segment is sealed
 	version      uint32 // set by decodeHeader
+	rebuilt      bool   // set by recoverHeader; firstFrame, start and size are then unknown
 }
 
 func (h header) encode() []byte {

@@ -25,26 +25,37 @@ func (x *indexFile) name() string {
 	return indexName(x.foot.number)
 }
 
-// readIndex opens a segment's index file and checks that the file belongs to that segment.
-func (w *WAL) readIndex(seg *segment) (*indexFile, error) {
-	name := indexName(seg.number)
+// readFooter returns the footer of a segment's index file, and its offset.
+func (w *WAL) readFooter(number uint64) (foot footer, at int64, err error) {
+	name := indexName(number)
 	size, err := w.fs.Size(w.path(name))
 	if err != nil {
-		return nil, unreadable(w.path(name), 0, err)
+		return foot, 0, unreadable(w.path(name), 0, err)
 	}
-	b := make([]byte, min(size, blockBytes))
-	if err := w.files.read(name, b, size-int64(len(b))); err != nil {
-		return nil, err
+	at = max(size-blockBytes, 0)
+	b := make([]byte, size-at)
+	if err := w.files.read(name, b, at); err != nil {
+		return foot, at, err
 	}
 	foot, version, err := decodeFooter(b, size)
 	switch {
 	case errors.Is(err, errVersion):
-		return nil, &VersionError{w.path(name), version}
-	case err == nil && (foot.number != seg.number || foot.life != seg.life || foot.end != seg.end):
-		err = fmt.Errorf("the index belongs to segment %d with life %016x and end %d", foot.number, foot.life, foot.end)
+		return foot, at, &VersionError{w.path(name), version}
+	case err != nil:
+		return foot, at, &CorruptError{w.path(name), at, err}
 	}
+	return foot, at, nil
+}
+
+// readIndex opens a segment's index file and checks that the file belongs to that segment.
+func (w *WAL) readIndex(seg *segment) (*indexFile, error) {
+	foot, at, err := w.readFooter(seg.number)
 	if err != nil {
-		return nil, &CorruptError{w.path(name), max(size-blockBytes, 0), err}
+		return nil, err
+	}
+	if foot.number != seg.number || foot.life != seg.life || foot.end != seg.end {
+		err := fmt.Errorf("the index belongs to segment %d with life %016x and end %d", foot.number, foot.life, foot.end)
+		return nil, &CorruptError{w.path(indexName(seg.number)), at, err}
 	}
 	x := &indexFile{w: w, foot: foot}
 	for s := range x.starts {

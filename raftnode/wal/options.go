@@ -112,6 +112,9 @@ type Recovery struct {
 	// DamagedIndexes are index files that could not be used. Their segments were scanned instead.
 	// Unless the log is ReadOnly, the files were renamed with the suffix ".damaged".
 	DamagedIndexes []*CorruptError
+	// DamagedSegments are segments that are missing or have a damaged header. They are still part of
+	// the log, because their index files describe them.
+	DamagedSegments []*CorruptError
 }
 
 // GroupRange is the range of a group's entries in the log or in a segment.

@@ -58,7 +58,8 @@ func (o Options) withDefaults() (Options, error) {
 //     begins with the hard states of all groups.
 //
 // In all other cases Open returns a *CorruptError or a *VersionError, and changes no
-// files. Damaged index files are not an error: see Recovery.DamagedIndexes.
+// files. Damaged index files are not an error, nor is damage in a segment that has an index
+// file: see Recovery.DamagedIndexes and Recovery.DamagedSegments.
 func Open(o Options) (*WAL, error) {
 	o, err := o.withDefaults()
 	if err != nil {
@@ -153,7 +154,7 @@ func (w *WAL) open() error {
 
 // listing has the files in the log's folder.
 type listing struct {
-	segments []uint64
+	segments []uint64 // includes those of which only the index file is left
 	indexed  map[uint64]bool
 	unlisted []string // neither in the raft log nor in the archive
 }
@@ -173,11 +174,9 @@ func (w *WAL) list() (listing, error) {
 				l.unlisted = append(l.unlisted, name)
 			}
 		} else if n, ok := parseName(name, segmentSuffix); ok {
-			if k := len(l.segments); k > 0 && l.segments[k-1]+1 != n {
-				return l, &CorruptError{w.path(segmentName(l.segments[k-1] + 1)), 0, errors.New("the segment is missing")}
-			}
 			l.segments = append(l.segments, n)
 		} else if n, ok := parseName(name, indexSuffix); ok {
+			l.segments = append(l.segments, n)
 			l.indexed[n] = !slices.ContainsFunc(w.recovered.DamagedIndexes, func(c *CorruptError) bool { return c.Segment == w.path(name) })
 			top = max(top, n)
 		} else if name == spareName {
@@ -192,6 +191,12 @@ func (w *WAL) list() (listing, error) {
 			if err := w.fs.Remove(w.path(name)); err != nil {
 				return l, fmt.Errorf("wal: %w", err)
 			}
+		}
+	}
+	l.segments = slices.Compact(l.segments)
+	for i, n := range l.segments {
+		if want := l.segments[0] + uint64(i); n != want {
+			return l, &CorruptError{w.path(segmentName(want)), 0, errors.New("the segment is missing")}
 		}
 	}
 	if w.first > 1 && !slices.Contains(l.segments, w.first) {
@@ -215,7 +220,7 @@ func (w *WAL) recover(dir listing) (header, error) {
 	var prev header
 	heads := make([]header, 0, len(dir.segments))
 	for i, number := range dir.segments {
-		h, err := readHeader(w.fs, w.o.Dir, number)
+		h, err := w.recoverHeader(dir, number)
 		if err != nil {
 			return h, err
 		}
@@ -226,7 +231,7 @@ func (w *WAL) recover(dir listing) (header, error) {
 			return h, &CorruptError{w.path(segmentName(number)), 0, fmt.Errorf("the segment does not follow segment %d, whose life is %016x", prev.number, prev.life)}
 		}
 		heads = append(heads, h)
-		if !slices.Contains(w.starts, h.start) {
+		if !slices.Contains(w.starts, h.start) && !h.rebuilt {
 			w.starts = append(w.starts, h.start)
 		}
 		prev = h
@@ -266,10 +271,38 @@ func (w *WAL) recover(dir listing) (header, error) {
 	return header{number: last.number + 1, prevLife: last.life, prevEnd: last.end, firstFrame: prev.firstFrame}, nil
 }
 
+// recoverHeader returns the header of a segment. If the header is damaged or the file is missing, it
+// rebuilds the header from the index files of this segment and the previous one, if both are intact.
+func (w *WAL) recoverHeader(dir listing, number uint64) (header, error) {
+	h, err := readHeader(w.fs, w.o.Dir, number)
+	damage, ok := errors.AsType[*CorruptError](err)
+	// The file of another segment is not accepted, because its batches have valid checksums.
+	if !ok || h.number != 0 {
+		return h, err
+	}
+	first := number == w.first
+	if !dir.indexed[number] || !first && !dir.indexed[number-1] {
+		return h, damage
+	}
+	own, _, err := w.readFooter(number)
+	var prev footer
+	if err == nil && !first {
+		prev, _, err = w.readFooter(number - 1)
+	}
+	if err != nil {
+		return h, err
+	}
+	w.recovered.DamagedSegments = append(w.recovered.DamagedSegments, damage)
+	return header{life: own.life, number: number, prevLife: prev.life, prevEnd: prev.end, rebuilt: true}, nil
+}
+
 // readHeader reads the header of a segment's file.
 func readHeader(fsys vfs.FS, dir string, number uint64) (header, error) {
 	name := vfs.Join(dir, segmentName(number))
 	f, err := fsys.OpenRead(name)
+	if errors.Is(err, fs.ErrNotExist) {
+		return header{}, &CorruptError{name, 0, errors.New("the segment is missing")}
+	}
 	if err != nil {
 		return header{}, fmt.Errorf("wal: %w", err)
 	}
