@@ -7,6 +7,7 @@ import (
 	"hash/crc32"
 	"os"
 	"path/filepath"
+	"slices"
 	"testing"
 
 	"github.com/wiber/wiber/member/sim/planted"
@@ -47,9 +48,7 @@ func TestD4Damage(t *testing.T) {
 			before := dump(t, disk)
 			_, err := Open(small(disk, 9))
 			var c *CorruptError
-			var v *VersionError
 			switch {
-			case errors.As(err, &v) && off >= 8 && off < 12:
 			case !errors.As(err, &c):
 				t.Fatalf("%s, byte %d: %v", name, off, err)
 			case c.Segment != name && off >= headerBytes || c.Offset > off:
@@ -62,6 +61,79 @@ func TestD4Damage(t *testing.T) {
 		}
 	}
 	t.Logf("%d flips, all found", flips)
+}
+
+// A version is believed only if the checksum is right. Otherwise the version field is damaged.
+func TestVersionIsCoveredByTheChecksum(t *testing.T) {
+	text := []byte(`{"first":1}`)
+	for name, c := range map[string]struct {
+		content []byte
+		seal    func(b []byte)
+	}{
+		segmentName(1): {header{life: 3, number: 1, firstFrame: 1, size: headerBytes}.encode(), func(b []byte) {
+			le.PutUint32(b[headerBytes-4:], crc32.Checksum(b[:headerBytes-4], castagnoli))
+		}},
+		manifestName: {sealManifest(text), func(b []byte) {
+			le.PutUint32(b[12:], crc32.Update(le.Uint32(b[8:])-1, castagnoli, text))
+		}},
+	} {
+		for bit := range 32 {
+			b := bytes.Clone(c.content)
+			b[8+bit/8] ^= 1 << (bit % 8)
+			err := readEverything(memWith(t, map[string][]byte{name: b}))
+			if _, ok := errors.AsType[*CorruptError](err); !ok {
+				t.Errorf("%s, bit %d of the version: %v", name, bit, err)
+			}
+			c.seal(b)
+			err = readEverything(memWith(t, map[string][]byte{name: b}))
+			if _, ok := errors.AsType[*VersionError](err); !ok {
+				t.Errorf("%s, version %d: %v", name, le.Uint32(b[8:]), err)
+			}
+		}
+	}
+}
+
+func TestIndexFilesReplaceAHeader(t *testing.T) {
+	m, w := goldenLog(t)
+	for i := uint64(1); len(w.segments) < 3; i++ {
+		mustAppend(t, w, Record{Group: 1, Entries: run(1, 1, i, i, 700)})
+	}
+	if err := errors.Join(w.Idle(), w.WriteIndex(2, nil)); err != nil {
+		t.Fatal(err)
+	}
+	m = m.Kill()
+	want := mustOpen(t, small(m.Crash(), 2)).Recovered().Groups
+	first, second := "wal/"+segmentName(1), "wal/"+segmentName(2)
+	for name, c := range map[string]struct {
+		harm  func(d *vfstest.Mem) error
+		opens bool
+	}{
+		"a damaged header":  {func(d *vfstest.Mem) error { return d.Flip(second, 20, 0) }, true},
+		"a missing file":    {func(d *vfstest.Mem) error { return d.Remove(second) }, true},
+		"two missing files": {func(d *vfstest.Mem) error { return errors.Join(d.Remove(first), d.Remove(second)) }, true},
+		"another segment":   {func(d *vfstest.Mem) error { return d.Rename(first, second) }, false},
+		"without its index": {func(d *vfstest.Mem) error { return errors.Join(d.Remove(second), d.Flip("wal/"+indexName(2), 0, 0)) }, false},
+		"no previous index": {func(d *vfstest.Mem) error { return errors.Join(d.Remove(second), d.Remove("wal/"+indexName(1))) }, false},
+		"the last header":   {func(d *vfstest.Mem) error { return d.Flip("wal/"+segmentName(3), 20, 0) }, false},
+	} {
+		disk := m.Crash()
+		if err := c.harm(disk); err != nil {
+			t.Fatal(err)
+		}
+		before := dump(t, disk)
+		w, err := Open(small(disk, 3))
+		_, corrupt := errors.AsType[*CorruptError](err)
+		switch {
+		case !c.opens:
+			if !corrupt || dump(t, disk) != before {
+				t.Errorf("%s: want damage and unchanged files, got %v", name, err)
+			}
+		case err != nil:
+			t.Errorf("%s: %v", name, err)
+		case !slices.Equal(w.Recovered().Groups, want) || len(w.Recovered().DamagedSegments) == 0:
+			t.Errorf("%s: %+v", name, w.Recovered())
+		}
+	}
 }
 
 // TestNewestSegmentsAreMissed removes the newest segments of a log. Open must detect this if
