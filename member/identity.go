@@ -132,7 +132,7 @@ func refusal(err error) error {
 		return &RefusedError{err.Error()}
 	case errors.As(err, &log) || errors.As(err, &state) || errors.As(err, &diverged) || errors.Is(err, nodefile.ErrDamaged) || errors.Is(err, raftnode.ErrLost):
 		return &LostError{err.Error()}
-	case errors.As(err, &version) || errors.Is(err, store.ErrVersion) || errors.Is(err, nodefile.ErrVersion) || errors.Is(err, topics.ErrMalformed):
+	case errors.As(err, &version) || errors.As(err, new(*store.VersionError)) || errors.Is(err, nodefile.ErrVersion) || errors.Is(err, topics.ErrMalformed):
 		return &RefusedError{err.Error()}
 	}
 	return err

@@ -70,19 +70,29 @@ func TestCheckpointOfAnotherVersionIsRefused(t *testing.T) {
 	if freed.logIsWhole() {
 		t.Fatal("no segment was freed")
 	}
-	for name, s := range map[string]*single{"freed segments": freed.single, "whole log": checkpointed(t, 5)} {
-		disk := s.disk.Kill()
-		files := stateFiles(t, disk)
-		for _, file := range files {
-			raiseVersion(t, disk, file)
-		}
-		_, err := startSingle(t, disk, slog.New(slog.DiscardHandler))
-		if _, ok := errors.AsType[*RefusedError](refusal(err)); !ok || !strings.Contains(err.Error(), "use the version that wrote it") {
-			t.Errorf("%s: %T %v", name, refusal(err), err)
-		}
-		if now := stateFiles(t, disk); !slices.Equal(now, files) {
-			t.Errorf("%s: the state files are %q, and were %q", name, now, files)
-		}
+	disk := freed.disk.Kill()
+	files := stateFiles(t, disk)
+	for _, file := range files {
+		raiseVersion(t, disk, file)
+	}
+	_, err := startSingle(t, disk, slog.New(slog.DiscardHandler))
+	if _, ok := errors.AsType[*RefusedError](refusal(err)); !ok || !strings.Contains(err.Error(), "use the version that wrote it") {
+		t.Errorf("%T %v", refusal(err), err)
+	}
+	if now := stateFiles(t, disk); !slices.Equal(now, files) {
+		t.Errorf("the state files are %q, and were %q", now, files)
+	}
+}
+
+// This is how a node is upgraded as long as it has not freed a segment.
+func TestCheckpointOfAnotherVersionIsRebuiltFromAWholeLog(t *testing.T) {
+	disk := checkpointed(t, 5).disk.Kill()
+	for _, file := range stateFiles(t, disk) {
+		raiseVersion(t, disk, file)
+	}
+	n := scrubbed(t, disk, new(bytes.Buffer))
+	if _, ok := n.Topic("a"); !ok || n.Storage().Repairs != 0 {
+		t.Errorf("the topic exists: %v; repairs: %d", ok, n.Storage().Repairs)
 	}
 }
 

@@ -90,13 +90,17 @@ func (e *Engine) restoreGroup(g *group) error {
 	return nil
 }
 
-// setAside handles an error from restore. If a state file is damaged, it sets that group's
-// checkpoint aside, so that the state is rebuilt from the log or, if segments were freed, fetched
-// from another node. It returns err unchanged if err has another cause, or if the log ends before a
-// checkpoint and so cannot rebuild it.
+// setAside handles an error from restore. It sets a group's checkpoint aside in two cases:
+//
+//   - A state file is damaged. The state is then rebuilt from the log or, if segments were freed,
+//     fetched from another node.
+//   - A state file has another version, and the log is whole. The state is rebuilt from the log.
+//
+// Otherwise it returns err. It also does so if the log ends before a checkpoint.
 func (e *Engine) setAside(err error) error {
-	var damaged *store.CorruptError
-	if !errors.As(err, &damaged) {
+	damaged, isDamaged := errors.AsType[*store.CorruptError](err)
+	other, isOther := errors.AsType[*store.VersionError](err)
+	if !isDamaged && !(isOther && e.logIsWhole()) {
 		return err
 	}
 	for _, g := range e.groups {
@@ -104,6 +108,11 @@ func (e *Engine) setAside(err error) error {
 		if ok && !raftnode.CanCheckpoint(e.log, g.id, m.Applied) {
 			return err
 		}
+	}
+	if isOther {
+		e.c.Logger.Info("a checkpoint was written by another version; rebuilding the state from the whole log", raftnode.GroupID(other.Group).Attr())
+		_, err := e.settling.state.SetAside(other.Group, true)
+		return err
 	}
 	if e.log.Group(damaged.Group).Base() > 0 {
 		return e.loseState(damaged)

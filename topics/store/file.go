@@ -33,8 +33,17 @@ const (
 
 var castagnoli = crc32.MakeTable(crc32.Castagnoli)
 
-// ErrVersion means that a state file is intact, but another version of Wiber has written it.
-var ErrVersion = errors.New("use the version that wrote it")
+// VersionError means that a state file is intact, but another version of Wiber has written it.
+type VersionError struct {
+	Group   uint64
+	File    string
+	Version byte
+}
+
+// Error implements error.
+func (e *VersionError) Error() string {
+	return fmt.Sprintf("store: %s has format version %d, but this version of Wiber supports only %d: use the version that wrote it", e.File, e.Version, fileVersion)
+}
 
 // CorruptError means that a state file is damaged or missing.
 type CorruptError struct {
@@ -203,7 +212,7 @@ func (r *fileReader) otherVersion(version byte) error {
 	if err := r.checkSum(); err != nil {
 		return err
 	}
-	return fmt.Errorf("store: %s has format version %d, but this version of Wiber supports only %d: %w", r.path, version, fileVersion, ErrVersion)
+	return &VersionError{r.group, r.path, version}
 }
 
 // checkSum compares the checksum of the file with the manifest. The whole file must have been read.

@@ -109,8 +109,8 @@ func (s *State) Manifest(group uint64) (Manifest, bool) {
 }
 
 // Restore reads the last checkpoint of a group into a new state machine, if there is one. If a
-// file is damaged, the error is a *CorruptError. If a file has another version, the error wraps
-// ErrVersion. After an error the state machine must not be used.
+// file is damaged, the error is a *CorruptError. If a file has another version, it is a
+// *VersionError. After an error the state machine must not be used.
 func (s *State) Restore(group uint64, into Machine) error {
 	m, ok := s.manifests[group]
 	if !ok {
