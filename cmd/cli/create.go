@@ -60,7 +60,7 @@ With --dry-run=client -o yaml it prints the topic as a file for apply.`,
 			}
 			for _, name := range retentionFlags {
 				if f := cmd.Flags().Lookup(name); err == nil && f.Changed && f.Value.String() == f.DefValue {
-					err = fmt.Errorf("--%s: must not be 0; omit it to use the limit of the cluster, or set a limit that is never reached to keep all messages", name)
+					err = fmt.Errorf("--%s: must not be 0; omit it to use the limit of the cluster; to keep all messages, override each limit of the cluster with one that is never reached", name)
 				}
 			}
 			if err != nil {

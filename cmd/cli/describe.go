@@ -85,6 +85,7 @@ type description struct {
 	conditions []v1alpha1.Condition
 	partitions []v1alpha1.PartitionStatus
 	retention  v1alpha1.Retention // a topic's effective limits
+	inherited  v1alpha1.Retention // those of them that come from the cluster's default
 	last       *v1alpha1.Termination
 	load       *nodestatus.Load // a node's load; nil if the node does not respond
 	events     []v1alpha1.Event
@@ -143,6 +144,11 @@ func newDescription(r resource, item json.RawMessage) (*description, error) {
 		if len(rest) > 0 {
 			parts = append(parts, field{"status", objectOf(rest)})
 		}
+	}
+	if err == nil && r == v1alpha1.KindTopic {
+		var t v1alpha1.Topic
+		err = json.Unmarshal(item, &t)
+		d.inherited = d.retention.StricterThan(t.Spec.Retention)
 	}
 	if err != nil {
 		return nil, fmt.Errorf("the controller's %s cannot be read: %w", r.singular(), err)
@@ -213,7 +219,7 @@ func (d *description) text(now time.Time) (string, error) {
 		}
 	}
 	if d.resource == v1alpha1.KindTopic {
-		line("Kept", kept(d.retention))
+		line("Kept", kept(d.retention, d.inherited))
 	}
 	if d.load != nil && d.load.DiskFreeBytes != nil {
 		line("Disk", fmt.Sprintf("%s used by this node, free: %s", bytesCell(d.load.DiskBytes), freeCell(d.load)))
@@ -254,15 +260,28 @@ func (d *description) text(now time.Time) (string, error) {
 }
 
 // kept describes which messages of a topic are kept.
-func kept(r v1alpha1.Retention) string {
-	all := limits(r)
+func kept(r, inherited v1alpha1.Retention) string {
+	all := r.Limits()
 	if len(all) == 0 {
 		return "all messages"
 	}
-	if r.Age > 0 {
-		all[0] += " (without time in which the cluster is off)"
+	for i, limit := range all {
+		var notes []string
+		if slices.Contains(inherited.Limits(), limit) {
+			notes = append(notes, "the cluster's default")
+		}
+		if i == 0 && r.Age > 0 {
+			notes = append(notes, "without time in which the cluster is off")
+		}
+		if len(notes) > 0 {
+			all[i] += " (" + strings.Join(notes, ", ") + ")"
+		}
 	}
-	return "the newest messages of each partition: " + strings.Join(all, ", ")
+	text := "the newest messages of each partition: " + strings.Join(all, ", ")
+	if len(all) > 1 {
+		text += "; the limit that is reached first applies"
+	}
+	return text
 }
 
 func (d *description) printEvents(b *strings.Builder, now time.Time) {

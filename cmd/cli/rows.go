@@ -280,26 +280,12 @@ func topicCells(t *v1alpha1.Topic, now time.Time) []string {
 		size,
 		leaders,
 		age(t.CreationTimestamp.Time, now),
-		strings.Join(limits(t.Status.Retention), ", "),
+		strings.Join(t.Status.Retention.Limits(), ", "),
 		t.Spec.DedupWindow.String(),
 		string(t.Spec.DeletionPolicy),
 		strconv.Itoa(t.Spec.MaxMessageBytes),
 		t.Annotations[v1alpha1.AnnotationCreatedBy],
 	}
-}
-
-// limits returns the limits of a retention, such as "168h" and "1000 messages".
-func limits(r v1alpha1.Retention) (all []string) {
-	if r.Age > 0 {
-		all = append(all, r.Age.String())
-	}
-	if r.Bytes > 0 {
-		all = append(all, fmt.Sprintf("%d bytes", r.Bytes))
-	}
-	if r.Messages > 0 {
-		all = append(all, fmt.Sprintf("%d messages", r.Messages))
-	}
-	return all
 }
 
 func eventCells(e *v1alpha1.Event, now time.Time) []string {

@@ -43,7 +43,8 @@ type ClusterSpec struct {
 	// DedupIDs is the number of message ids that a shard remembers, at about 40 bytes each. It
 	// remembers a tenth as many producers, at up to 600 bytes each.
 	DedupIDs int `json:"dedupIds"`
-	// Retention applies to topics that do not set their own limits. Default: no limits.
+	// Retention has the default limits. Each applies to the topics that do not set it.
+	// Default: no limits.
 	Retention Retention `json:"retention,omitzero"`
 	// ScrubInterval is the period over which each node reads all of its data once, to find damage
 	// on the disk. 0 turns scrubbing off.

@@ -1,6 +1,10 @@
 package v1alpha1
 
-import "slices"
+import (
+	"cmp"
+	"fmt"
+	"slices"
+)
 
 // Topic is a named set of partitions, which are ordered streams of messages. Topics are stored
 // in the cluster's catalogue; the controller only shows them as objects.
@@ -38,6 +42,37 @@ type Retention struct {
 	Bytes int64 `json:"bytes,omitempty" written:"positive"`
 	// Messages is the number of the newest messages that are kept in each partition.
 	Messages int64 `json:"messages,omitempty" written:"positive"`
+}
+
+// Limits returns the limits that are set, such as "168h" and "1000 messages".
+func (r Retention) Limits() (all []string) {
+	if r.Age > 0 {
+		all = append(all, r.Age.String())
+	}
+	if r.Bytes > 0 {
+		all = append(all, fmt.Sprintf("%d bytes", r.Bytes))
+	}
+	if r.Messages > 0 {
+		all = append(all, fmt.Sprintf("%d messages", r.Messages))
+	}
+	return all
+}
+
+// Or returns r, with the limits of defaults where r has none.
+func (r Retention) Or(defaults Retention) Retention {
+	return Retention{Age: cmp.Or(r.Age, defaults.Age), Bytes: cmp.Or(r.Bytes, defaults.Bytes), Messages: cmp.Or(r.Messages, defaults.Messages)}
+}
+
+// StricterThan returns the limits of r that are lower than in other, or that other does not set.
+func (r Retention) StricterThan(other Retention) Retention {
+	return Retention{Age: ifStricter(r.Age, other.Age), Bytes: ifStricter(r.Bytes, other.Bytes), Messages: ifStricter(r.Messages, other.Messages)}
+}
+
+func ifStricter[T ~int64](limit, other T) T {
+	if other == 0 || limit < other {
+		return limit
+	}
+	return 0
 }
 
 // DeletionPolicy determines whether deleting a topic, and with it its messages, needs explicit
