@@ -166,6 +166,9 @@ func (c *Controller) foreignPorts(cl *v1alpha1.Cluster) v1alpha1.FieldErrors {
 // changes returns warnings about effects of a new spec that the user may not expect.
 func changes(old, cl *v1alpha1.Cluster) []string {
 	var warnings, running, stopped []string
+	if lowered := cl.Spec.Retention.StricterThan(old.Spec.Retention).Limits(); len(lowered) > 0 {
+		warnings = append(warnings, fmt.Sprintf("the default retention is lowered to %s: older messages will be removed from all topics that do not set the same limit", strings.Join(lowered, ", ")))
+	}
 	for _, n := range cl.Spec.Nodes {
 		if n.Stopped {
 			stopped = append(stopped, n.ID)

@@ -97,14 +97,12 @@ func (c *Controller) putTopic(ctx context.Context, cluster string, t *v1alpha1.T
 	if err != nil {
 		return apiserver.Put{}, err
 	}
+	var warnings []string
 	if old != nil {
 		if errs := t.ValidateUpdate(old); len(errs) > 0 {
 			return apiserver.Put{}, v1alpha1.Invalid(v1alpha1.KindTopic, t.Name, errs)
 		}
-	}
-	var warnings []string
-	if old != nil && t.Spec.Partitions > old.Spec.Partitions {
-		warnings = append(warnings, fmt.Sprintf("topic %s gets more partitions: new messages of some keys go to other partitions than before", t.Name))
+		warnings = topicWarnings(old, t, cl.Spec.Retention)
 	}
 	result := topicResult(old, t)
 	if dryRun {
@@ -137,6 +135,18 @@ func (c *Controller) putTopic(ctx context.Context, cluster string, t *v1alpha1.T
 	case store.Unchanged:
 	}
 	return apiserver.Put{Object: now, Result: string(result), Warnings: warnings}, nil
+}
+
+// topicWarnings returns warnings about effects of a topic's new spec that the user may not expect.
+func topicWarnings(old, t *v1alpha1.Topic, defaults v1alpha1.Retention) (warnings []string) {
+	if t.Spec.Partitions > old.Spec.Partitions {
+		warnings = append(warnings, fmt.Sprintf("topic %s gets more partitions: new messages of some keys go to other partitions than before", t.Name))
+	}
+	before, after := old.Spec.Retention.Or(defaults), t.Spec.Retention.Or(defaults)
+	if lowered := after.StricterThan(before).Limits(); len(lowered) > 0 {
+		warnings = append(warnings, fmt.Sprintf("the retention of topic %s is lowered to %s: older messages will be removed", t.Name, strings.Join(lowered, ", ")))
+	}
+	return warnings
 }
 
 // checkBase returns a conflict if t has a uid or resourceVersion that differs from old's.
