@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"strings"
 
 	"github.com/spf13/cobra"
 
@@ -27,6 +28,9 @@ a tar stream in standard input.
 Messages keep their partitions, offsets, times, keys, ids and headers. None of the topics may
 exist: restore never adds messages to other topics. Until the restore is complete, the topics
 have the annotation wiber.dev/restoring and take no other messages.
+
+Topics keep the retention limits that they set themselves. The other limits come from the
+default of this cluster, and may remove restored messages: --dry-run=server warns about that.
 
 If the restore is interrupted, run the same command again: it continues. To give up, delete
 the topics.`,
@@ -92,6 +96,9 @@ func (a *app) restore(ctx context.Context, from string, patterns []wire.TopicSel
 	}
 	if err != nil {
 		return err
+	}
+	if dryRun != "client" {
+		a.warn(to.retentionWarnings(ctx))
 	}
 	sum.Seconds = (a.clock.Mono() - start).Seconds()
 	return sum.print(a.stdout, done, a.output)
@@ -181,6 +188,33 @@ func (r *restoring) run(ctx context.Context, from *backup.Reader) (count int, er
 		err = fmt.Errorf("%w; the topics are incomplete: run the same command again to continue, or delete them", err)
 	}
 	return count, err
+}
+
+// retentionWarnings returns a warning if topics with messages inherit limits from the cluster.
+func (r *restoring) retentionWarnings(ctx context.Context) []string {
+	defaults, err := r.store.defaultRetention(ctx)
+	if err != nil {
+		return []string{fmt.Sprintf("cannot check whether the cluster's default retention removes restored messages: %v", err)}
+	}
+	var names []string
+	var all v1alpha1.Retention
+	for i := range r.topics {
+		t := &r.topics[i]
+		own := t.Object.Spec.Retention
+		if inherited := own.Or(defaults).StricterThan(own); inherited != (v1alpha1.Retention{}) && t.Messages() > 0 {
+			names = append(names, t.Object.Name)
+			all = all.Or(inherited)
+		}
+	}
+	if len(names) == 0 {
+		return nil
+	}
+	topics := "topic " + names[0]
+	if len(names) > 1 {
+		topics += fmt.Sprintf(" and %d more", len(names)-1)
+	}
+	return []string{fmt.Sprintf("the cluster's default retention (%s) applies to %s: messages beyond it will be removed; to keep them, raise the default before you restore",
+		strings.Join(all.Limits(), ", "), topics)}
 }
 
 // marked returns a copy of t with the restoring annotation set to id. An empty id removes the

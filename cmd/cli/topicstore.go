@@ -20,6 +20,8 @@ type topicStore struct {
 	path string
 }
 
+const nodeTopicsPath = "/v1/topics"
+
 func (a *app) topicStore(ctx context.Context) (*topicStore, error) {
 	given, err := a.settings.Nodes()
 	if err != nil {
@@ -41,7 +43,7 @@ func (a *app) topicStore(ctx context.Context) (*topicStore, error) {
 		}
 		s := a.controllerAt("http://" + net.JoinHostPort(host, strconv.Itoa(n+v1alpha1.HTTPPortOffset)))
 		s.cluster = "" // a node belongs to only one cluster
-		return &topicStore{s, "/v1/topics"}, nil
+		return &topicStore{s, nodeTopicsPath}, nil
 	}
 	return nil, fmt.Errorf("no node can be reached: %w", errors.Join(errs...))
 }
@@ -51,6 +53,25 @@ func (s *topicStore) list(ctx context.Context) ([]v1alpha1.Topic, error) {
 	var l v1alpha1.TopicList
 	err := s.get(ctx, s.path, nil, &l)
 	return l.Items, err
+}
+
+// defaultRetention returns the cluster's default retention. A node does not report it, so with
+// --nodes the result has only the limits that existing topics have inherited.
+func (s *topicStore) defaultRetention(ctx context.Context) (defaults v1alpha1.Retention, err error) {
+	if s.path == nodeTopicsPath {
+		topics, err := s.list(ctx)
+		for i := range topics {
+			defaults = defaults.Or(topics[i].Status.Retention.StricterThan(topics[i].Spec.Retention))
+		}
+		return defaults, err
+	}
+	clusters, err := list[v1alpha1.Cluster](ctx, s.server, "clusters", nil)
+	for i := range clusters {
+		if s.cluster == "" || s.cluster == clusters[i].Name {
+			defaults = clusters[i].Spec.Retention
+		}
+	}
+	return defaults, err
 }
 
 // put creates or changes a topic. With create it is an error if the topic exists.
