@@ -326,7 +326,13 @@ func (d *decoder) structure(n *yaml.Node, v reflect.Value, path string, depth in
 		before := len(d.errs)
 		d.lines[at] = key.Line
 		field := v.FieldByIndex(f.Index)
-		d.value(n.Content[2*i+1], field, at, depth+1)
+		if value := n.Content[2*i+1]; f.Tag.Get("unit") == "optional" && d.resolve(value, at).Tag == "!!str" {
+			var size v1alpha1.Size
+			d.text(d.resolve(value, at), &size, at)
+			field.SetInt(int64(size))
+		} else {
+			d.value(value, field, at, depth+1)
+		}
 		if len(d.errs) == before && f.Tag.Get("written") == "positive" && field.Int() < 1 {
 			least := any(1)
 			if _, ok := field.Interface().(v1alpha1.Duration); ok {

@@ -74,7 +74,7 @@ spec:
   autoCreateTopics: false
   electionTimeout: 250ms
   dedupIds: 5
-  retention: {age: 24h, bytes: 1000, messages: 7}
+  retention: {age: 1d, bytes: 1KB, messages: 7}
   scrubInterval: 0s
   memory: 256MB
   segmentSize: 2MiB
@@ -403,17 +403,19 @@ func TestDecodeTopicSpec(t *testing.T) {
 		t.Errorf("got %+v, %v", got, err)
 	}
 	for text, message := range map[string]string{
-		`{"partitions":0}`:            "partitions: is 0; the range is 1 to 10000",
-		`{"partition":1}`:             "partition: unknown field; did you mean partitions?",
-		`{"retention":{"size":5}}`:    "retention.size: unknown field",
-		`{"retention":{"bytes":0}}`:   "retention.bytes: is 0; the minimum is 1",
-		`{"retention":{"age":"0s"}}`:  "retention.age: is 0s; the minimum is 1s",
-		`{"retention":{"age":"1ms"}}`: "retention.age: is 1ms; the range is 1s to 876000h",
-		`{"dedupWindow":120}`:         `dedupWindow: duration "120" needs a unit`,
-		`[]`:                          "is a list, not an object",
-		"partitions: 1\n---\na: 1\n":  "the request contains 2 documents; send one",
-		strings.Repeat(" ", 1<<20+1):  "is larger than the maximum of 1048576 bytes",
-		`{"partitions":1} {"more":1}`: "not YAML",
+		`{"partitions":0}`:             "partitions: is 0; the range is 1 to 10000",
+		`{"partition":1}`:              "partition: unknown field; did you mean partitions?",
+		`{"retention":{"size":5}}`:     "retention.size: unknown field",
+		`{"retention":{"bytes":0}}`:    "retention.bytes: is 0; the minimum is 1",
+		`{"retention":{"bytes":"0B"}}`: "retention.bytes: is 0; the minimum is 1",
+		`{"retention":{"bytes":"1M"}}`: `retention.bytes: "1M" is not a size`,
+		`{"retention":{"age":"0s"}}`:   "retention.age: is 0s; the minimum is 1s",
+		`{"retention":{"age":"1ms"}}`:  "retention.age: is 1ms; the range is 1s to 876000h",
+		`{"dedupWindow":120}`:          `dedupWindow: duration "120" needs a unit`,
+		`[]`:                           "is a list, not an object",
+		"partitions: 1\n---\na: 1\n":   "the request contains 2 documents; send one",
+		strings.Repeat(" ", 1<<20+1):   "is larger than the maximum of 1048576 bytes",
+		`{"partitions":1} {"more":1}`:  "not YAML",
 	} {
 		_, err := DecodeTopicSpec([]byte(text))
 		if err == nil || !strings.HasPrefix(err.Error(), message) {

@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"errors"
 	"fmt"
-	"regexp"
 	"strconv"
 	"strings"
 	"time"
@@ -12,6 +11,7 @@ import (
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
 
+	"github.com/wiber/wiber/manifests/v1alpha1"
 	"github.com/wiber/wiber/topics/wire"
 )
 
@@ -166,6 +166,9 @@ func flagError(err error) error {
 	if !errors.As(err, &invalid) {
 		return err
 	}
+	if invalid.GetFlag().Value.Type() == "func" { // its parser says what is expected
+		return fmt.Errorf("--%s: %w", invalid.GetFlag().Name, invalid.Unwrap())
+	}
 	want := map[string]string{
 		"int":      "a whole number",
 		"int64":    "a whole number",
@@ -177,21 +180,6 @@ func flagError(err error) error {
 		return err
 	}
 	return fmt.Errorf("--%s %s: must be %s", invalid.GetFlag().Name, invalid.GetValue(), want)
-}
-
-// ageDays matches years and days, which time.ParseDuration does not support.
-var ageDays = regexp.MustCompile(`^(-?)(?:(\d{1,3})y)?(?:(\d{1,5})d)?`)
-
-// readAge converts an age as printed in tables to the syntax of time.ParseDuration: 3d4h becomes
-// 72h4h.
-func readAge(text string) string {
-	m := ageDays.FindStringSubmatch(text)
-	if m[2] == "" && m[3] == "" {
-		return text
-	}
-	years, _ := strconv.Atoi(m[2]) // 0 if there are none
-	days, _ := strconv.Atoi(m[3])
-	return fmt.Sprintf("%s%dh%s", m[1], (years*365+days)*24, text[len(m[0]):])
 }
 
 // readTime converts a local time to RFC 3339, taking the zone and any missing date from now. It
@@ -227,7 +215,7 @@ func position(flag, value string, now time.Time) (wire.Position, error) {
 	if err != nil {
 		return wire.Position{}, fmt.Errorf("%s: %w", flag, err)
 	}
-	text = readAge(text)
+	text = v1alpha1.ExpandDays(text)
 	if _, err := strconv.ParseUint(text, 10, 64); err != nil {
 		if back, err := time.ParseDuration(text); err == nil && back >= 0 {
 			return wire.Position{Kind: wire.BackInTime, Back: back}, nil

@@ -8,6 +8,7 @@ import (
 	"net/http"
 	"net/url"
 	"slices"
+	"strconv"
 	"strings"
 	"time"
 
@@ -47,9 +48,9 @@ topic exists; to change its settings, use edit or apply.
 With --dry-run=client -o yaml it prints the topic as a file for apply.`,
 		Example: `  wiberctl create topic orders --partitions 3
   wiberctl create topic events --dedup-window 0s --deletion-policy Delete
-  wiberctl create topic logs --retention-age 168h --retention-bytes 10000000000
+  wiberctl create topic logs --retention-age 7d --retention-bytes 10GB
   wiberctl create topic orders --partitions 3 --dry-run=client -o yaml > orders.yaml`,
-		Annotations: map[string]string{outputsKey: "json yaml name"},
+		Annotations: map[string]string{outputsKey: "json yaml name", helpArgumentKey: " topic"},
 		ValidArgsFunction: func(_ *cobra.Command, args []string, _ string) ([]string, cobra.ShellCompDirective) {
 			return []string{"topic"}[:max(0, 1-len(args))], noFiles
 		},
@@ -58,8 +59,9 @@ With --dry-run=client -o yaml it prints the topic as a file for apply.`,
 			if err == nil {
 				err = checkDryRun(o.dryRun)
 			}
-			for _, name := range retentionFlags {
-				if f := cmd.Flags().Lookup(name); err == nil && f.Changed && f.Value.String() == f.DefValue {
+			r := o.spec.Retention
+			for i, limit := range []int64{int64(r.Age), r.Bytes, r.Messages} {
+				if name := retentionFlags[i]; err == nil && cmd.Flags().Changed(name) && limit == 0 {
 					err = fmt.Errorf("--%s: must not be 0; omit it to use the limit of the cluster; to keep all messages, override each limit of the cluster with one that is never reached", name)
 				}
 			}
@@ -74,8 +76,8 @@ With --dry-run=client -o yaml it prints the topic as a file for apply.`,
 	flags.DurationVar((*time.Duration)(&o.spec.DedupWindow), "dedup-window", time.Duration(o.spec.DedupWindow), "minimum time for which message ids are remembered; 0s turns deduplication off")
 	flags.IntVar(&o.spec.MaxMessageBytes, "max-message-bytes", o.spec.MaxMessageBytes, "the largest message, in `bytes`: payload, key and headers together")
 	flags.StringVar((*string)(&o.spec.DeletionPolicy), "deletion-policy", string(o.spec.DeletionPolicy), "`Retain|Delete`: with Retain, the topic can only be deleted with --allow-data-loss")
-	flags.DurationVar((*time.Duration)(&o.spec.Retention.Age), "retention-age", 0, "remove messages after this `duration`, such as 168h (default: the cluster's)")
-	flags.Int64Var(&o.spec.Retention.Bytes, "retention-bytes", 0, "keep only the newest messages of each partition, of this size in `bytes` (default: the cluster's)")
+	flags.Func("retention-age", "remove messages after this `duration`, such as 12h or 7d (default: the cluster's)", o.setAge)
+	flags.Func("retention-bytes", "keep only the newest messages of each partition, of this `size`, such as 10GB (default: the cluster's)", o.setBytes)
 	flags.Int64Var(&o.spec.Retention.Messages, "retention-messages", 0, "keep only the newest messages of each partition, this `number` of them (default: the cluster's)")
 	dryRunFlag(cmd, &o.dryRun, "client only checks the flags; server also checks the topic with the controller")
 	flags.DurationVar(&o.timeout, "timeout", time.Minute, "how long to wait for a cluster that is starting")
@@ -84,6 +86,21 @@ With --dry-run=client -o yaml it prints the topic as a file for apply.`,
 	}
 	complete(cmd, "deletion-policy", oneOf(string(v1alpha1.DeletionRetain), string(v1alpha1.DeletionDelete)))
 	return cmd
+}
+
+func (o *createOptions) setAge(text string) error {
+	return o.spec.Retention.Age.UnmarshalText([]byte(text))
+}
+
+// setBytes accepts a number of bytes, or a size with a unit.
+func (o *createOptions) setBytes(text string) error {
+	if n, err := strconv.ParseInt(text, 10, 64); err == nil {
+		o.spec.Retention.Bytes = n
+		return nil
+	}
+	size, err := v1alpha1.ParseSize(text)
+	o.spec.Retention.Bytes = int64(size)
+	return err
 }
 
 // topic returns the topic that the arguments and flags describe.

@@ -40,12 +40,16 @@ func (e *usageError) Error() string {
 	return fmt.Sprintf("%v\nSee '%s --help' for usage.", e.err, e.command)
 }
 
+// helpArgumentKey is the annotation with text that errors add to the name of a command when they
+// point to its help.
+const helpArgumentKey = "wiber.dev/help-argument"
+
 // usage returns err as a mistake in the use of a command. It returns nil if err is nil.
 func usage(cmd *cobra.Command, err error) error {
 	if err == nil {
 		return nil
 	}
-	return &usageError{cmd.CommandPath(), err}
+	return &usageError{cmd.CommandPath() + cmd.Annotations[helpArgumentKey], err}
 }
 
 func (e *usageError) Unwrap() error { return e.err }

@@ -93,7 +93,7 @@ func (o *logOptions) check(args []string, now time.Time) error {
 	text, err := readTime(o.since, now, true)
 	var at time.Time
 	if err == nil {
-		at, err = proc.ParseLogSince(readAge(text), now)
+		at, err = proc.ParseLogSince(v1alpha1.ExpandDays(text), now)
 	}
 	if err != nil {
 		return fmt.Errorf("--since: %w", err)

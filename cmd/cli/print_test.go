@@ -85,7 +85,7 @@ func TestFormsOfANode(t *testing.T) {
 func TestAgesAreRelativeTimes(t *testing.T) {
 	for _, d := range []time.Duration{5 * time.Second, 5*time.Minute + 3*time.Second, 7*time.Hour + 9*time.Minute, 30 * time.Hour, 77 * time.Hour, 72 * time.Hour, 3 * 365 * 24 * time.Hour, (3*365 + 2) * 24 * time.Hour} {
 		written := duration.HumanDuration(d)
-		if got, err := time.ParseDuration(readAge(written)); err != nil || got != d {
+		if got, err := time.ParseDuration(v1alpha1.ExpandDays(written)); err != nil || got != d {
 			t.Errorf("%s is read as %v, %v; want %v", written, got, err, d)
 		}
 		if p, err := position("--from", "-"+written, time.Time{}); err != nil || p.Back != d {
@@ -93,7 +93,7 @@ func TestAgesAreRelativeTimes(t *testing.T) {
 		}
 	}
 	for _, text := range []string{"", "earliest", "42", "-10m", "2026-11-22T10:00:00Z", "day", "d"} {
-		if got := readAge(text); got != text {
+		if got := v1alpha1.ExpandDays(text); got != text {
 			t.Errorf("%q becomes %q", text, got)
 		}
 	}

@@ -17,7 +17,7 @@ spec:
   autoCreateTopics: true
   electionTimeout: 1s
   dedupIds: 1000000             # message ids that a shard remembers, about 40 bytes each, and a tenth as many producers
-  retention: {}                 # each limit applies to topics that do not set it; {age: 168h, bytes: 10000000000} removes older messages
+  retention: {}                 # each limit applies to topics that do not set it; {age: 7d, bytes: 10GB} removes older messages
   scrubInterval: 168h           # the time in which a node reads all of its data once, to find damage on the disk; 0s: never
   memory: 1GiB                  # how much memory each node should use at most, at least 128MiB
   segmentSize: 64MiB            # of the files of a node's log, 1MiB to 1GiB; disk space is freed one file at a time

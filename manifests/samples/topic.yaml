@@ -8,4 +8,4 @@ spec:
   dedupWindow: 10m              # minimum time for which message ids are remembered
   maxMessageBytes: 1048576      # payload + key + headers
   deletionPolicy: Retain        # Retain | Delete
-  retention: {}                 # {age: 168h, bytes: 10000000000, messages: 1000000}, each per partition; each omitted limit is the cluster's
+  retention: {}                 # {age: 7d, bytes: 10GB, messages: 1000000}, each per partition; each omitted limit is the cluster's

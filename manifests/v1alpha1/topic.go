@@ -38,8 +38,9 @@ type Retention struct {
 	// Age is the time for which messages are kept. Time in which the cluster is off does not
 	// count.
 	Age Duration `json:"age,omitempty" written:"positive"`
-	// Bytes is the size of the newest messages that are kept in each partition.
-	Bytes int64 `json:"bytes,omitempty" written:"positive"`
+	// Bytes is the size of the newest messages that are kept in each partition. It can also be
+	// written as a Size, but is always encoded as a number.
+	Bytes int64 `json:"bytes,omitempty" written:"positive" unit:"optional"`
 	// Messages is the number of the newest messages that are kept in each partition.
 	Messages int64 `json:"messages,omitempty" written:"positive"`
 }

@@ -6,13 +6,14 @@ import (
 	"errors"
 	"fmt"
 	"math"
+	"regexp"
 	"strconv"
 	"strings"
 	"time"
 )
 
-// Duration is a non-negative duration, written for example as 10s, 1m30s or 250ms. The unit is
-// required.
+// Duration is a non-negative duration, written for example as 10s, 1m30s, 250ms or 7d. The unit
+// is required.
 type Duration time.Duration
 
 // Duration returns the duration as a time.Duration.
@@ -38,11 +39,26 @@ func ParseDuration(s string) (Duration, error) {
 	if strings.HasPrefix(s, "-") || strings.HasPrefix(s, "+") {
 		return 0, fmt.Errorf("duration %q must not have a sign; use a duration such as 10s", s)
 	}
-	d, err := time.ParseDuration(s)
+	d, err := time.ParseDuration(ExpandDays(s))
 	if err != nil || d < 0 {
 		return 0, fmt.Errorf("%q is not a duration such as 10s, 1m30s or 250ms", s)
 	}
 	return Duration(d), nil
+}
+
+// ageDays matches years and days, which time.ParseDuration does not support.
+var ageDays = regexp.MustCompile(`^(-?)(?:(\d{1,3})y)?(?:(\d{1,5})d)?`)
+
+// ExpandDays converts an age as printed in tables to the syntax of time.ParseDuration: 3d4h becomes
+// 72h4h.
+func ExpandDays(text string) string {
+	m := ageDays.FindStringSubmatch(text)
+	if m[2] == "" && m[3] == "" {
+		return text
+	}
+	years, _ := strconv.Atoi(m[2]) // 0 if there are none
+	days, _ := strconv.Atoi(m[3])
+	return fmt.Sprintf("%s%dh%s", m[1], (years*365+days)*24, text[len(m[0]):])
 }
 
 // MarshalText implements encoding.TextMarshaler.

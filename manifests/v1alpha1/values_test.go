@@ -8,12 +8,12 @@ import (
 )
 
 func TestParseDuration(t *testing.T) {
-	for text, want := range map[string]time.Duration{"10s": 10 * time.Second, "1m30s": 90 * time.Second, "250ms": 250 * time.Millisecond, "0s": 0, "2m": 2 * time.Minute, "1.5h": 90 * time.Minute} {
+	for text, want := range map[string]time.Duration{"10s": 10 * time.Second, "1m30s": 90 * time.Second, "250ms": 250 * time.Millisecond, "0s": 0, "2m": 2 * time.Minute, "1.5h": 90 * time.Minute, "1d12h": 36 * time.Hour} {
 		if got, err := ParseDuration(text); err != nil || got.Duration() != want {
 			t.Errorf("%s: got %v, %v", text, got, err)
 		}
 	}
-	for text, message := range map[string]string{"10": "needs a unit, as in 10s", "0": "needs a unit", "-1s": "sign", "+1s": "sign", "": "not a duration", "1d": "not a duration",
+	for text, message := range map[string]string{"10": "needs a unit, as in 10s", "0": "needs a unit", "-1s": "sign", "+1s": "sign", "": "not a duration", "1w": "not a duration",
 		"1s ": "not a duration", "ten": "not a duration", "10000000h": "not a duration", "NaN": "unit"} {
 		if _, err := ParseDuration(text); err == nil || !strings.Contains(err.Error(), message) {
 			t.Errorf("%q: got error %v, want %q in it", text, err, message)
