@@ -1,6 +1,11 @@
 package member
 
-import "time"
+import (
+	"errors"
+	"io/fs"
+	"path/filepath"
+	"time"
+)
 
 // diskUse records the free space of a disk over the last day, to forecast when the disk will be
 // full. It therefore also reflects other nodes and programs that use the same disk.
@@ -41,4 +46,54 @@ func (d *diskUse) add(now freeSpace) time.Duration {
 		}
 	}
 	return 0
+}
+
+// folderSize tracks the size of a folder. Measuring it takes a system call for each file, so it is
+// done when the free space of the disk has changed, and otherwise only rarely.
+type folderSize struct {
+	dir string
+	// The results of the last measurement, and the free space just before it.
+	bytes uint64
+	files int
+	free  uint64
+	age   int // samples since then
+}
+
+const (
+	// folderSamples is the maximum number of samples between measurements.
+	folderSamples = 30
+	// filesPerSample spaces out the measurements of a folder with many files.
+	filesPerSample = 250
+)
+
+// sample returns the size of the folder. free is the current free space of its disk.
+func (f *folderSize) sample(free uint64) uint64 {
+	f.age++
+	changed := free != f.free && f.age > f.files/filesPerSample
+	if changed || f.files == 0 || f.age >= folderSamples {
+		f.bytes, f.files = folderBytes(f.dir)
+		f.free, f.age = free, 0
+	}
+	return f.bytes
+}
+
+// folderBytes returns the size and the number of all files in a folder, 0 if it cannot be read.
+func folderBytes(dir string) (all uint64, files int) {
+	err := filepath.WalkDir(dir, func(_ string, entry fs.DirEntry, err error) error {
+		if err == nil && entry.Type().IsRegular() {
+			var info fs.FileInfo
+			if info, err = entry.Info(); err == nil {
+				all += uint64(info.Size())
+				files++
+			}
+		}
+		if errors.Is(err, fs.ErrNotExist) {
+			return nil // removed in the meantime
+		}
+		return err
+	})
+	if err != nil {
+		return 0, 0
+	}
+	return all, files
 }

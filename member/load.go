@@ -3,11 +3,8 @@ package member
 import (
 	"cmp"
 	"context"
-	"errors"
-	"io/fs"
 	"math"
 	"os"
-	"path/filepath"
 	"strconv"
 	"strings"
 	"time"
@@ -24,7 +21,6 @@ import (
 const (
 	sampleEvery   = time.Second
 	windowSamples = 10
-	folderSamples = 30 // samples between measurements of the data folder, which may have thousands of files
 )
 
 // sample contains the node's counters at one time.
@@ -41,12 +37,9 @@ func (n *node) loadLoop(ctx context.Context, e *Engine, srv *server.Server) {
 	ticker := n.clock.NewTicker(cmp.Or(n.o.sampleEvery, sampleEvery))
 	defer ticker.Stop()
 	var samples []sample
-	var folder uint64
+	folder := folderSize{dir: n.dir}
 	var disk diskUse
 	for i := 0; ; i++ {
-		if i%folderSamples == 0 {
-			folder = folderBytes(n.dir)
-		}
 		if len(samples) > windowSamples {
 			samples = append(samples[:0], samples[1:]...)
 		}
@@ -56,9 +49,10 @@ func (n *node) loadLoop(ctx context.Context, e *Engine, srv *server.Server) {
 		if i > 0 {
 			l := now.load(samples[0])
 			l.MemoryBytes = residentBytes()
-			l.DiskBytes = folder
 			l.MessageBytes = e.messageBytes()
-			if free, err := (vfs.OS{}).Free(n.dir); err == nil {
+			free, err := (vfs.OS{}).Free(n.dir)
+			l.DiskBytes = folder.sample(free)
+			if err == nil {
 				l.DiskFreeBytes = &free
 				l.DiskFullSeconds = int64(disk.add(freeSpace{now.at, free}).Seconds())
 			}
@@ -105,27 +99,6 @@ func percentiles(s latency.Snapshot) *nodestatus.Percentiles {
 		return nil
 	}
 	return &nodestatus.Percentiles{P50: s.Quantile(0.5).Microseconds(), P99: s.Quantile(0.99).Microseconds(), P999: s.Quantile(0.999).Microseconds()}
-}
-
-// folderBytes returns the size of all files in a folder, 0 if it cannot be read.
-func folderBytes(dir string) uint64 {
-	var all uint64
-	err := filepath.WalkDir(dir, func(_ string, entry fs.DirEntry, err error) error {
-		if err == nil && entry.Type().IsRegular() {
-			var info fs.FileInfo
-			if info, err = entry.Info(); err == nil {
-				all += uint64(info.Size())
-			}
-		}
-		if errors.Is(err, fs.ErrNotExist) {
-			return nil // removed in the meantime
-		}
-		return err
-	})
-	if err != nil {
-		return 0
-	}
-	return all
 }
 
 // residentBytes returns the memory of this process, or 0 if it is unknown, as on macOS.

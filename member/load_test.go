@@ -2,6 +2,7 @@ package member
 
 import (
 	"encoding/json"
+	"errors"
 	"net"
 	"net/http"
 	"os"
@@ -53,11 +54,30 @@ func TestFolderBytes(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	if got := folderBytes(dir); got != 310 {
+	if got, _ := folderBytes(dir); got != 310 {
 		t.Errorf("%d bytes, want 310", got)
 	}
-	if got := folderBytes(filepath.Join(dir, "missing")); got != 0 {
+	if got, _ := folderBytes(filepath.Join(dir, "missing")); got != 0 {
 		t.Errorf("a missing folder has %d bytes", got)
+	}
+}
+
+func TestFolderIsRarelyMeasuredOnAnIdleDisk(t *testing.T) {
+	f := folderSize{dir: t.TempDir()}
+	for _, step := range []struct{ size, free, samples, want uint64 }{
+		{size: 10, free: 900, samples: 1, want: 10},
+		{size: 20, free: 900, samples: folderSamples - 1, want: 10},
+		{size: 20, free: 900, samples: 1, want: 20},
+		{size: 30, free: 800, samples: 1, want: 30},
+	} {
+		if err := os.WriteFile(filepath.Join(f.dir, "file"), make([]byte, step.size), 0o600); err != nil {
+			t.Fatal(err)
+		}
+		for range step.samples {
+			if got := f.sample(step.free); got != step.want {
+				t.Fatalf("%+v: got %d bytes", step, got)
+			}
+		}
 	}
 }
 
@@ -78,4 +98,16 @@ func loadOf(t *testing.T, c *v1alpha1.Cluster, id string) nodestatus.Load {
 		return nodestatus.Load{}
 	}
 	return *status.Load
+}
+
+func TestDiskUseFollowsTheFolder(t *testing.T) {
+	c := testCluster(t, 1)
+	startNodeWith(t, c, "n1", func(*Options) {})
+	eventually(t, 20*time.Second, func() bool { return loadOf(t, c, "n1").DiskBytes > 0 })
+	const size = 1 << 30 // more than the node's own files; only its first block is written
+	name := filepath.Join(c.Spec.DataRoot, "n1", "large")
+	if err := errors.Join(os.WriteFile(name, make([]byte, 64<<10), 0o600), os.Truncate(name, size)); err != nil {
+		t.Fatal(err)
+	}
+	eventually(t, 20*time.Second, func() bool { return loadOf(t, c, "n1").DiskBytes > size })
 }
