@@ -103,11 +103,13 @@ func loadOf(t *testing.T, c *v1alpha1.Cluster, id string) nodestatus.Load {
 func TestDiskUseFollowsTheFolder(t *testing.T) {
 	c := testCluster(t, 1)
 	startNodeWith(t, c, "n1", func(*Options) {})
-	eventually(t, 20*time.Second, func() bool { return loadOf(t, c, "n1").DiskBytes > 0 })
-	const size = 1 << 30 // more than the node's own files; only its first block is written
+	dialNode(t, c, "n1") // waits until the node listens
+	eventually(t, 5*time.Second, func() bool { return loadOf(t, c, "n1").DiskBytes > 0 })
+	const size = 1 << 30 // more than the node's own files
 	name := filepath.Join(c.Spec.DataRoot, "n1", "large")
-	if err := errors.Join(os.WriteFile(name, make([]byte, 64<<10), 0o600), os.Truncate(name, size)); err != nil {
+	// The large file is sparse. The second one changes the free space.
+	if err := errors.Join(os.WriteFile(name, nil, 0o600), os.Truncate(name, size), os.WriteFile(name+"2", make([]byte, 64<<10), 0o600)); err != nil {
 		t.Fatal(err)
 	}
-	eventually(t, 20*time.Second, func() bool { return loadOf(t, c, "n1").DiskBytes > size })
+	eventually(t, 5*time.Second, func() bool { return loadOf(t, c, "n1").DiskBytes > size })
 }
