@@ -432,6 +432,37 @@ func TestPageFilterPointsToHistory(t *testing.T) {
 	b.awaitText(".arriving", "Use History to search all messages.")
 }
 
+func TestPageSaysThatMessagesHaveExpired(t *testing.T) {
+	f := newFakeController(t, 3)
+	b := newBrowser(t)
+	b.onLoad(`{
+		const real = window.fetch;
+		const error = {code: 'RANGE', message: 'offset 5 of topic=orders is below the start: first=4900'};
+		window.fetch = async (url, options) => (url.includes('from=5&') ? Response.json({error}, {status: 400}) : real(url, options));
+	}`)
+	b.open(f.server.URL + "/#/topic/orders?show=history&from=5")
+	b.awaitText(".messages", "These messages have expired. Show the oldest messages, from offset 4,900")
+	b.await("there is nothing to retry", "!document.querySelector('.messages .refusal')")
+	ask[chromedp.Void](b, "document.querySelector('.messages .blank a').click()")
+	b.awaitText(".foot", "offsets 0 – 49")
+}
+
+func TestPageShowsAllColumnsOfPartitions(t *testing.T) {
+	f := newFakeController(t, 3)
+	b := newBrowser(t)
+	b.size(1280, 900)
+	b.open(f.server.URL + "/#/topic/orders")
+	b.awaitText(".partitions", "Size")
+	if !ask[bool](b, `(() => {
+		const box = document.querySelector('.partitions .scroll');
+		const cells = box.querySelectorAll('td');
+		['12,345,678', '123,456,789', '999.9 MiB'].forEach((text, i) => (cells[3 + i].textContent = text));
+		return box.scrollWidth <= box.clientWidth;
+	})()`) {
+		t.Error("the table is wider than its panel")
+	}
+}
+
 // A page and a message can be reloaded and shared, and the back button does not go through every
 // page.
 func TestPageHistoryHasAddresses(t *testing.T) {

@@ -26,6 +26,10 @@ function around(up, place, { found, more, first, last }) {
   return { list: found, newer: place === undefined ? null : { from: write(first) }, older: more ? { until: write(last) } : null };
 }
 
+// firstKept returns the first offset that is left if an error says that the requested messages have
+// expired, otherwise undefined.
+const firstKept = (error) => (error?.code === 'RANGE' ? /below the start: first=(\d+)/.exec(error.message)?.[1] : undefined);
+
 function Pages({ name, topic, sent }) {
   const query = route.value.query;
   const asked = Object.fromEntries(['partition', 'from', 'until', 'contains', 'open'].map((k) => [k, query.get(k) ?? undefined]));
@@ -48,10 +52,14 @@ function Pages({ name, topic, sent }) {
 
   const reload = () => setAgain((n) => n + 1);
 
-  // show opens another page of the same partitions with the same search.
-  const show = (changes) => {
+  // link returns the address of another page of the same partitions with the same search.
+  const link = (changes) => {
     const next = { show: 'history', partition: asked.partition, contains: asked.contains, ...changes };
-    go(to('topic', name, Object.fromEntries(Object.entries(next).filter(([, v]) => v !== undefined && v !== ''))), true);
+    return to('topic', name, Object.fromEntries(Object.entries(next).filter(([, v]) => v !== undefined && v !== '')));
+  };
+
+  const show = (changes) => {
+    go(link(changes), true);
     reload(); // also if it is the same page
   };
 
@@ -88,7 +96,10 @@ function Pages({ name, topic, sent }) {
       put(answer);
     } catch (err) {
       if (isOver()) return;
-      if (!signal.aborted) {
+      if (firstKept(err)) {
+        setError(err);
+        setResult(null);
+      } else if (!signal.aborted) {
         setError(err);
         const timer = setTimeout(reload, readAgain);
         signal.addEventListener('abort', () => clearTimeout(timer));
@@ -113,7 +124,8 @@ function Pages({ name, topic, sent }) {
 
   const list = (!wrong && result?.list) || [];
   const busy = !!looking;
-  const lack = (error || busy) && lacks(ends, error);
+  const first = firstKept(error);
+  const lack = !first && (error || busy) && lacks(ends, error);
   const newer = result?.newer || (result && end > result.end ? { from: write(result.first) } : null);
   const step = (word, label, changes) => html`<button class="small" disabled=${busy || !changes} onClick=${() => show(changes)} aria-label=${label}>${word}</button>`;
   // A search starts at the offset or time that the user has entered, or at the newest message.
@@ -131,7 +143,8 @@ function Pages({ name, topic, sent }) {
     <${Search} contains=${asked.contains} wrong=${wrong} looking=${looking} result=${result} up=${asked.from !== undefined} show=${(contains) => show({ contains, until: begin })} stop=${() => stop.current.abort()}>
       ${many && html`<label>Partition <select value=${asked.partition ?? ''} onChange=${(e) => show({ partition: e.target.value })}><option value="">All</option>${topic.partitions.map((p) => html`<option value=${p.partition}>${p.partition}</option>`)}</select></label>`}
     <//>
-    ${(error || lack) && html`<p class="refusal" role="alert"><span>${lack ? html`<${Unreadable} why=${lack} />` : `${error.code}: ${error.message}`}</span>${error && html`<button class="small" onClick=${reload}>Try again</button>`}</p>`}
+    ${first && html`<p class="blank" role="status">These messages have expired. <a href=${link({ from: 'earliest' })}>Show the oldest messages, from offset ${count(Number(first))}</a></p>`}
+    ${!first && (error || lack) && html`<p class="refusal" role="alert"><span>${lack ? html`<${Unreadable} why=${lack} />` : `${error.code}: ${error.message}`}</span>${error && html`<button class="small" onClick=${reload}>Try again</button>`}</p>`}
     <div aria-busy=${busy} class=${busy && !re ? 'busy' : ''}><${Messages} list=${list} many=${many} re=${re} opened=${opened} toggle=${(m) => setOpened(toggled(opened, m))} /></div>
     ${wrong && html`<p class="blank">Not a regular expression</p>`}
     ${!busy && !error && !wrong && result && list.length === 0 && html`<p class="blank">${re && result.more ? 'No match so far. Click Older to continue.' : re ? `No message matches${begin ? ' up to this point' : ''}.` : asked.until ? 'No messages before this point.' : 'There are no messages yet.'}</p>`}

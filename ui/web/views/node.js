@@ -67,7 +67,7 @@ function Load({ load, fact }) {
     ${fact('memory', known(load.memoryBytes, bytes))}
     ${fact('disk', known(load.diskBytes, bytes))}
     ${fact('free space', html`${known(load.diskFreeBytes, bytes)}${!!load.diskFullSeconds && html`, <span class=${load.diskFullSeconds < 86400 ? 'tone-bad' : ''}>full in ${age(1000 * load.diskFullSeconds)}</span>`}`)}
-    ${fact('messages', known(load.messageBytes, bytes))}
+    ${fact('size of messages', known(load.messageBytes, bytes))}
     ${fact('clients', known(load.clients, count))}
     ${fact('messages in', known(load.messagesPerSecond, (n) => rate(n) + '/s'))}
     ${fact('publish p50 · p99 · p99.9', percentiles(load.publishMicros))}

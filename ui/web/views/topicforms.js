@@ -11,7 +11,7 @@ import { forget } from './publish.js';
 export const validName = /^(?!\.\.?$)[A-Za-z0-9._-]{1,249}$/;
 
 // duration matches durations, such as 1h30m.
-const duration = '([0-9]+([.][0-9]+)?(ns|us|µs|ms|s|m|h))+';
+const duration = '([0-9]+y)?([0-9]+d)?([0-9]+([.][0-9]+)?(ns|us|µs|ms|s|m|h))*';
 
 // retentionOf returns the limits of the form that are set, or undefined.
 function retentionOf({ age, bytes, messages } = {}) {
@@ -109,7 +109,7 @@ export function Settings({ about, close }) {
       <input class="medium" type="number" min="1" step="1" required ...${field('maxMessageBytes')} />
       ${note('maxMessageBytes', `${bytes(Number(spec.maxMessageBytes))} for value, key and headers together.`)}
       <fieldset class="keep"><legend>Retention of each partition</legend>
-        <label>Age<input pattern=${duration} title="A duration such as 90m or 168h" autocomplete="off" ...${limit('age')} /></label>
+        <label>Age<input pattern=${duration} title="A duration such as 90m or 7d" autocomplete="off" ...${limit('age')} /></label>
         <label>Bytes<input type="number" min="1" step="1" ...${limit('bytes')} /></label>
         <label>Messages<input type="number" min="1" step="1" ...${limit('messages')} /></label>
       </fieldset>
