@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"os"
 	"path/filepath"
 	"reflect"
 	"strings"
@@ -152,6 +153,21 @@ func TestReasonOfExit(t *testing.T) {
 			t.Errorf("reason %q", got)
 		}
 		if got := w.eventsOf("n2", v1alpha1.EventExited); len(got) != 1 || !strings.HasSuffix(got[0], ": "+want) {
+			t.Errorf("events %q", got)
+		}
+	})
+}
+
+// The node's log is removed with its folder, so the controller has to find the reason.
+func TestReasonOfExitWithoutFolder(t *testing.T) {
+	story(t, func(t *testing.T, w *world) {
+		w.running(nil)
+		cl, err := w.cluster("demo")
+		must(t, err)
+		must(t, os.RemoveAll(filepath.Join(cl.Spec.DataRoot, "n2")))
+		w.fake.Exit("n2", 1)
+		w.within(time.Second, "its end is seen", func() bool { return w.status("n2").LastTermination != nil })
+		if got := w.eventsOf("n2", v1alpha1.EventExited); len(got) != 1 || !strings.HasSuffix(got[0], "exit code 1: its data folder was removed") {
 			t.Errorf("events %q", got)
 		}
 	})

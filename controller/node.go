@@ -218,6 +218,8 @@ func (c *Controller) detectExit(n *node, cl *v1alpha1.Cluster) error {
 		if exit.Code == v1alpha1.ExitNoRestart {
 			run.Halted = reason // the node's own error is more specific
 		}
+	} else if exit.Known && exit.Code > 0 && !exists(run.DataDir) {
+		reason += ": its data folder was removed"
 	} else if err := diskError(run.DataDir); err != nil && !how.Requested && exit.Signal == "" {
 		reason += ": " + err.Error()
 	}
