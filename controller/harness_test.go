@@ -194,8 +194,8 @@ func (s slowStarts) Start(spec proc.Spec) (proc.Process, error) {
 	return p, err
 }
 
-// oddName is part of the path of all tests' folders, because a path may contain spaces and
-// characters of patterns and formats.
+// oddName is part of the path of every test folder. It checks that paths with spaces, glob
+// characters and format verbs work.
 const oddName = "w [1] 100%d"
 
 // story runs a test in a bubble, with a controller without clusters.
@@ -344,7 +344,7 @@ func (w *world) within(d time.Duration, what string, cond func() bool) {
 // during checks that a condition remains true for some time.
 func (w *world) during(d time.Duration, what string, cond func() bool) {
 	w.t.Helper()
-	for end := time.Now().Add(d); time.Now().Before(end); time.Sleep(50 * time.Millisecond) {
+	for end := time.Now().Add(d); time.Now().Before(end); time.Sleep(max(50*time.Millisecond, d/500)) {
 		synctest.Wait()
 		if !cond() {
 			w.t.Fatalf("does not hold any more: %s\n%s", what, w.picture())

@@ -9,8 +9,8 @@ import (
 	"github.com/wiber/wiber/topics"
 )
 
-// If index files are missing, the node reads the whole log, and not only what the checkpoint
-// contains.
+// If index files are missing, the node rebuilds them by replaying the whole log instead of starting
+// from the checkpoint.
 func TestMissingIndexFilesAreRebuilt(t *testing.T) {
 	s := newSingle(t, 3)
 	checkpoint := func() {
@@ -66,8 +66,8 @@ func TestMissingIndexFilesAreRebuilt(t *testing.T) {
 		}
 		from = batches[len(batches)-1].Next()
 	}
-	if c, ok := g.broker.ChainAt(applied); ok && c != chain {
-		t.Errorf("the chain at %d is %s, and was %s", applied, c, chain)
+	if c, ok := g.broker.ChainAt(applied); !ok || c != chain {
+		t.Errorf("the chain at %d is %s (found: %t), want %s", applied, c, ok, chain)
 	}
 }
 

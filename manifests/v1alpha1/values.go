@@ -46,7 +46,8 @@ func ParseDuration(s string) (Duration, error) {
 	return Duration(d), nil
 }
 
-// ageDays matches years and days, which time.ParseDuration does not support.
+// ageDays matches the years and days at the start of an age. time.ParseDuration does not support
+// these units.
 var ageDays = regexp.MustCompile(`^(-?)(?:(\d{1,3})y)?(?:(\d{1,5})d)?`)
 
 // ExpandDays converts an age as printed in tables to the syntax of time.ParseDuration: 3d4h becomes

@@ -153,7 +153,14 @@ func (w *WAL) check(recs []Record) (sync bool, err error) {
 
 // encode appends a frame's empty head and the records to b.
 func (w *WAL) encode(b []byte, recs []Record) []byte {
-	b = append(b, make([]byte, frameHead)...)
+	size := frameHead + blockBytes // with space for pad
+	for _, r := range recs {
+		size += 2*recordHead + 8 + stateBytes
+		for _, e := range r.Entries {
+			size += entryHead + len(e.GetData())
+		}
+	}
+	b = append(slices.Grow(b, size), make([]byte, frameHead)...)
 	for _, r := range recs {
 		if len(r.Entries) > 0 {
 			b = appendEntries(b, r.Group, r.Entries)
@@ -197,9 +204,9 @@ func (w *WAL) write(b []byte, sync bool) (payload int64, err error) {
 	return at + frameHead, nil
 }
 
-// pad extends a frame with zeros to the end of its last block, unless earlier frames share that
-// block. The padding overwrites only unused bytes, and the kernel does not have to read a block
-// that is written in full.
+// pad extends a frame with zeros to the end of its last block, so that the kernel can write that
+// block without reading it first. The padding overwrites only unused bytes. A frame is not padded
+// if its last block also holds earlier frames.
 func (w *WAL) pad(b []byte, at int64) []byte {
 	end := at + int64(len(b))
 	full := min((end+blockBytes-1)/blockBytes*blockBytes, w.room)

@@ -51,7 +51,7 @@ type fakeNode struct {
 	// paused is like a stopped process: connections are accepted, but nothing is answered.
 	paused bool
 	full   bool // connections are greeted with BUSY
-	mute   bool // PRODUCER has no answer
+	mute   bool // PRODUCER requests are never answered
 	// batches makes the node answer publishes together, once its input buffer is empty.
 	batches bool
 	// script decides how to handle the n-th request of a connection, from 1. By default it is answered.
@@ -411,7 +411,14 @@ func (n *fakeNode) history(q *wire.Request, half bool) (out []byte, cut bool) {
 	if half {
 		return out, true
 	}
-	return wire.AppendEnd(out, &wire.End{Topic: q.Topic.Name, N: uint64(len(found)), Next: wire.OffsetPosition(0), AsOf: 77}), false
+	var next uint64
+	if len(found) > 0 {
+		next = found[len(found)-1].Offset
+		if !q.Reverse {
+			next++
+		}
+	}
+	return wire.AppendEnd(out, &wire.End{Topic: q.Topic.Name, N: uint64(len(found)), Next: wire.OffsetPosition(next), AsOf: 77}), false
 }
 
 // fakeSub is a SUB. The fake delivers its partitions round-robin, even if order by time is

@@ -28,17 +28,17 @@ func TestAHistoryContinuesAfterADisconnect(t *testing.T) {
 		name string
 		opt  HistoryOptions
 		want []string
-		next uint64
+		next uint64 // the offset of the next page
 	}{
-		{"all", HistoryOptions{}, numbered(100), 0},
-		{"a range", HistoryOptions{From: offset(10), Until: offset(30)}, numbered(100)[10:30], 0},
-		{"a limit", HistoryOptions{From: offset(10), Limit: 7}, numbered(100)[10:17], 0},
-		{"the last", HistoryOptions{Last: 9}, numbered(100)[91:], 0},
-		{"the last, limited", HistoryOptions{Last: 9, Limit: 4}, numbered(100)[91:95], 0},
+		{"all", HistoryOptions{}, numbered(100), 100},
+		{"a range", HistoryOptions{From: offset(10), Until: offset(30)}, numbered(100)[10:30], 30},
+		{"a limit", HistoryOptions{From: offset(10), Limit: 7}, numbered(100)[10:17], 17},
+		{"the last", HistoryOptions{Last: 9}, numbered(100)[91:], 100},
+		{"the last, limited", HistoryOptions{Last: 9, Limit: 4}, numbered(100)[91:95], 95},
 		{"reverse", HistoryOptions{Reverse: true}, reversed, 0},
-		{"reverse, limited", HistoryOptions{Reverse: true, Limit: 5}, reversed[:5], 0},
-		{"the last, reverse", HistoryOptions{Reverse: true, Last: 5, Limit: 3}, reversed[:3], 0},
-		{"one", HistoryOptions{Last: 1}, numbered(100)[99:], 0},
+		{"reverse, limited", HistoryOptions{Reverse: true, Limit: 5}, reversed[:5], 95},
+		{"the last, reverse", HistoryOptions{Reverse: true, Last: 5, Limit: 3}, reversed[:3], 97},
+		{"one", HistoryOptions{Last: 1}, numbered(100)[99:], 100},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
@@ -63,8 +63,8 @@ func TestAHistoryContinuesAfterADisconnect(t *testing.T) {
 				if !slices.Equal(got, tt.want) || h.Err() != nil {
 					t.Errorf("read %v, %v\nwant %v", got, h.Err(), tt.want)
 				}
-				if h.End().N != uint64(len(tt.want)) {
-					t.Errorf("end %+v", h.End())
+				if end := h.End(); end.N != uint64(len(tt.want)) || end.Next != offset(tt.next) {
+					t.Errorf("end %+v, want %d messages and the next page at %d", end, len(tt.want), tt.next)
 				}
 				if len(tt.want) > 1 && c.dials("a")+c.dials("c") < 2 {
 					t.Error("there was no disconnect")
@@ -189,7 +189,7 @@ func TestNoGapNoRepeat(t *testing.T) {
 	for name, tt := range map[string]struct {
 		topics string
 		from   wire.Position
-		want   map[string]uint64 // first offset by partition, of 400 each
+		want   map[string]uint64 // first offset by partition; each partition gets 400 messages
 	}{
 		"one topic":          {"a", wire.Position{Kind: wire.Earliest}, map[string]uint64{"a/0": 0}},
 		"from latest":        {"a", wire.Position{}, map[string]uint64{"a/0": 20}},
@@ -381,7 +381,7 @@ func followRecreatedTopic(t *testing.T, byTime bool, older int, breaks string) {
 		if life > 0 {
 			brk("before")
 			c.remove("t")
-			if life%4 > 1 { // with and without TOPICS while it does not exist
+			if life%4 > 1 { // in some rounds, let the client list the topics while t is gone
 				time.Sleep(3 * time.Second)
 			}
 			brk("while it is gone")
@@ -389,7 +389,8 @@ func followRecreatedTopic(t *testing.T, byTime bool, older int, breaks string) {
 				time.Sleep(3 * time.Second)
 			}
 			c.create("t", 1, 0)
-			time.Sleep(time.Duration(life%2) * 3 * time.Second) // with and without TOPICS before its first message
+			// In some rounds, let the client list the topics while the new t is still empty.
+			time.Sleep(time.Duration(life%2) * 3 * time.Second)
 			brk("between")
 		}
 		for i := range messages {
@@ -448,7 +449,8 @@ func TestAnOffsetInAFutureTopic(t *testing.T) {
 	}
 }
 
-// The client does not continue on a node that does not know yet that a topic was created again.
+// The topic was recreated, but node b still reports the old one. The subscription avoids b. If only
+// b remains, it starts over there after Options.Deadline.
 func TestANodeWithAnOldTopicIsLeft(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newFakeCluster("a", "b")
@@ -468,7 +470,7 @@ func TestANodeWithAnOldTopicIsLeft(t *testing.T) {
 			}
 			f.take(s.Message())
 		}
-		c.set("a", func(n *fakeNode) { n.down = true }) // only the other one remains
+		c.set("a", func(n *fakeNode) { n.down = true }) // only the stale node b remains
 		c.cut("a")
 		within(t, 90*time.Second, func() {
 			if !s.Next() || s.Message().Offset != 0 {

@@ -11,6 +11,7 @@ import (
 	"slices"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -32,7 +33,7 @@ func (st *story) say(conn string, lines ...string) {
 	}
 }
 
-// hear returns the next n lines, without the parts that only transcripts check.
+// hear returns the server's next n lines, each cut off before " ts=".
 func (st *story) hear(conn string, n int) []string {
 	st.t.Helper()
 	var lines []string
@@ -210,7 +211,7 @@ func TestAReadWithoutAMajority(t *testing.T) {
 func TestTooManyConnections(t *testing.T) {
 	st := newStory(t, func(o *Options) { o.MaxConnections = 1 })
 	st.hear("", 1)
-	st.say("", "SUB a s") // so it is not idle
+	st.say("", "SUB a s") // a subscriber is never evicted as idle
 	st.expect("", "+SUB s")
 	st.expect("2", "-ERR BUSY too many connections (the maximum is 1): try another node, or later")
 	if line, _ := st.step("S2: ?"); line != "S2: <EOF>" {
@@ -230,8 +231,8 @@ func TestTooManyConnections(t *testing.T) {
 	})
 }
 
-// When a client sends requests without reading replies, the node stops reading at the budget
-// of the session.
+// When a client sends requests without reading replies, the node stops reading once the session's
+// budget is used up.
 func TestUnansweredRequestsAreBounded(t *testing.T) {
 	const most = 10
 	st := newStory(t, func(o *Options) { o.SessionBytes = most * 700 })
@@ -255,17 +256,47 @@ func TestUnansweredRequestsAreBounded(t *testing.T) {
 
 // Unanswered requests of one session block other sessions only while the node's memory is used up.
 func TestTheNodesBudgetIsShared(t *testing.T) {
-	st := newStory(t, func(o *Options) { o.NodeBytes = 4 * 700 })
-	st.hear("", 1)
-	_ = st.event([]string{"topic", "a"})
-	st.fake.Hold()
-	st.say("", "PUB a 0", "PUB a 1", "PUB a 2", "PUB a 3")
-	st.fake.WaitHeld(4)
-	st.hear("2", 1)
-	st.say("2", "PING")
-	st.fake.Release()
-	st.expect("2", "PONG")
-	st.hear("", 4)
+	// Three publishes leave room for a PING. A fourth fits, but leaves no room.
+	inBubble(t, Options{NodeBytes: 4 * 700}, func(t *testing.T, b *bubble) {
+		makeTopics(t, b.fake, 1, "a")
+		publisher, _ := b.tcp.Dial(t.Context(), "", "")
+		defer publisher.Close()
+		go func() { _, _ = io.Copy(io.Discard, publisher) }()
+		other, _ := b.tcp.Dial(t.Context(), "", "")
+		defer other.Close()
+		var pongs atomic.Int32
+		go func() {
+			for in := bufio.NewScanner(other); in.Scan(); {
+				if in.Text() == "PONG" {
+					pongs.Add(1)
+				}
+			}
+		}()
+		send := func(conn net.Conn, text string) {
+			go func() { _, _ = io.WriteString(conn, text) }()
+			synctest.Wait()
+		}
+
+		b.fake.Hold()
+		send(publisher, "PUB a 0\nPUB a 1\nPUB a 2\n")
+		send(other, "PING\n")
+		if pongs.Load() != 1 {
+			t.Error("PING is not answered although memory is free")
+		}
+		send(publisher, "PUB a 3\n")
+		if held := b.fake.Held(); held != 4 {
+			t.Errorf("%d publishes are unanswered, want 4", held)
+		}
+		send(other, "PING\n")
+		if pongs.Load() > 1 {
+			t.Error("PING is answered although the memory is used up")
+		}
+		b.fake.Release()
+		synctest.Wait()
+		if pongs.Load() != 2 {
+			t.Error("PING is not answered after the memory was released")
+		}
+	})
 }
 
 // pipeStory serves one client over a pipe. A write to a pipe returns only when all of it has been
@@ -395,8 +426,8 @@ func TestDrainCompletesRequests(t *testing.T) {
 	}
 	st.conns["idle"].Close()
 	st.fake.Release()
-	// Whether the subscription still gets the two messages depends on which session notices the
-	// drain first.
+	// The subscription may or may not deliver the two messages before the drain stops it, so its
+	// lines are ignored.
 	var got []string
 	for len(got) == 0 || !strings.HasPrefix(got[len(got)-1], "+END") {
 		line := st.hear("", 1)[0]
@@ -438,7 +469,7 @@ func TestDrainHasATimeout(t *testing.T) {
 		if line, err := in.ReadString('\n'); err != io.EOF || time.Since(begin) != 5*time.Second {
 			t.Errorf("heard %q, %v after %v", line, err, time.Since(begin))
 		}
-		b.fake.Release() // the memory is released
+		b.fake.Release() // complete the held publish, which frees its memory
 	})
 }
 
