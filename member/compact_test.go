@@ -1,0 +1,125 @@
+package member
+
+import (
+	"bytes"
+	"fmt"
+	"log/slog"
+	"math/rand/v2"
+	"path"
+	"slices"
+	"strings"
+	"testing"
+
+	"github.com/wiber/wiber/raftnode/vfs/vfstest"
+	"github.com/wiber/wiber/raftnode/wal"
+)
+
+// fullOfFiveTopics returns a node whose disk is full of five interleaved topics, t0 to t4. The disk
+// has capacity bytes, and the node logs to said.
+func fullOfFiveTopics(t *testing.T, capacity *int64, said *bytes.Buffer) *storeModel {
+	t.Helper()
+	disk := vfstest.NewMem(rand.New(rand.NewPCG(1, 2)))
+	s, err := startSingleWith(t, disk, slog.New(slog.NewTextHandler(said, nil)), func(f *Folder) (*wal.WAL, error) {
+		return f.OpenLog(wal.Options{SegmentBytes: 1 << 20, FirstSegmentBytes: 64 << 10})
+	})
+	if err != nil {
+		t.Fatal(err)
+	}
+	s.fault.Limit(func() int64 { return *capacity - disk.Bytes() })
+	m := &storeModel{s.withClock(), map[string][]string{}, map[string]int{}}
+	for i := 0; disk.Bytes() < 12<<20; i++ {
+		if err := m.log.PrepareSpare(); err != nil {
+			t.Fatal(err)
+		}
+		if m.publish(fmt.Sprint("t", i%5), 20_000); i%50 == 0 {
+			m.run(1)
+		}
+	}
+	m.run(2)
+	*capacity = disk.Bytes()
+	if m.run(5); !m.diskFull() || m.Storage().CompactedBytes > 0 {
+		t.Fatalf("full: %v; %+v", m.diskFull(), m.Storage())
+	}
+	return m
+}
+
+func TestDeletingOneOfFiveTopicsFreesAFullDisk(t *testing.T) {
+	var said bytes.Buffer
+	capacity := int64(1 << 30)
+	m := fullOfFiveTopics(t, &capacity, &said)
+	m.delete("t0")
+	if m.run(10); m.diskFull() {
+		t.Fatalf("the disk is still full: %+v", m.Storage())
+	}
+	m.publish("t1", 10)
+
+	// Another program takes all space that becomes free. No message is copied twice.
+	for range 30 {
+		capacity = m.disk.Bytes()
+		m.run(1)
+	}
+	copied := m.Storage().CompactedBytes
+	if m.run(10); m.Storage().CompactedBytes != copied || copied > uint64(m.messageBytes()) {
+		t.Errorf("%d and then %d bytes were copied, of %d", copied, m.Storage().CompactedBytes, m.messageBytes())
+	}
+	if strings.Contains(said.String(), "the reserve is used up") {
+		t.Error(said.String())
+	}
+	m.check()
+}
+
+func TestCopyThatDoesNotFitIsNotStarted(t *testing.T) {
+	var said bytes.Buffer
+	capacity := int64(1 << 30)
+	m := fullOfFiveTopics(t, &capacity, &said)
+	m.delete("t0")
+	if err := m.c.Folder.fs.Hold(300 << 10); err != nil { // most of the reserve was used
+		t.Fatal(err)
+	}
+	capacity = m.disk.Bytes()
+	m.measureSpace()
+	if m.run(10); strings.Contains(said.String(), "the reserve is used up") {
+		t.Error(said.String())
+	}
+}
+
+// This is a limitation, which docs/operations.md describes.
+func TestLostIndexOnASingleNodeStopsRetention(t *testing.T) {
+	m := newStoreModel(t, 1)
+	for _, name := range []string{"freed", "events"} {
+		for range 10 {
+			m.publish(name, 30_000)
+		}
+	}
+	m.delete("freed")
+	m.run(5)
+	segments := m.log.Segments()
+	lost := segments[len(segments)-3]
+	disk := m.disk.Kill()
+	if err := disk.Remove(path.Join("log", lost.Names()[1])); err != nil {
+		t.Fatal(err)
+	}
+	m.single = scrubbed(t, disk, new(bytes.Buffer))
+	for range 10 {
+		m.publish("events", 30_000)
+		m.publish("other", 30_000)
+	}
+	first := func(name string) uint64 {
+		topic, _ := m.Topic(name)
+		offset, _, _ := m.Bounds(topic.Stream(0))
+		return offset
+	}
+	m.retain("events", 1)
+	m.retain("other", 1)
+	if m.run(5); first("events") >= 10 || first("other") != 9 {
+		t.Errorf("the first offsets are %d and %d", first("events"), first("other"))
+	}
+
+	m.delete("events")
+	m.delete("other")
+	m.run(5)
+	kept := slices.ContainsFunc(m.log.Segments(), func(s wal.Segment) bool { return s.Number == lost.Number })
+	if !kept || len(m.log.Segments()) > 1 || len(m.problems()) != 1 {
+		t.Errorf("segments: %+v; problems: %v", m.log.Segments(), m.problems())
+	}
+}
