@@ -231,13 +231,17 @@ func (s *State) write(g GroupState) (*Manifest, error) {
 	return m, nil
 }
 
+// mergeBytes is the size of deltas below which only their number causes a merge. Under load, each
+// delta of a shard has about 1 MiB of results that replace those of the previous one.
+const mergeBytes = 4 << 20
+
 // many reports whether the deltas should be merged into a new base.
 func (s *State) many(files []File) bool {
 	deltas := int64(0)
 	for _, f := range files[1:] {
 		deltas += f.Size
 	}
-	return len(files) > 1 && (len(files)-1 >= s.maxDeltas || deltas > 1<<20 && deltas*2 > files[0].Size)
+	return len(files) > 1 && (len(files)-1 >= s.maxDeltas || deltas > mergeBytes && deltas*2 > files[0].Size)
 }
 
 func (s *State) create(group uint64) (*fileWriter, string, error) {
