@@ -41,8 +41,8 @@ func divideMemory(total v1alpha1.Size, groups, nodes int) memory {
 		session:  min(int(2*part)/8, 8<<20),
 		link:     int(2*part) / nodes,
 		apply:    max(int(part)/groups, leastQueue),
-		tail:     part / 2,
-		index:    part / 4,
+		tail:     part / 4,
+		index:    part / 8,
 	}
 	m.leader = max(int(2*part)/groups, leastQueue)
 	m.window = m.leader / nodes // a leader has room for the requests of all nodes

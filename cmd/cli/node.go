@@ -9,7 +9,6 @@ import (
 	"io"
 	"io/fs"
 	"log/slog"
-	"math"
 	"os"
 	"path/filepath"
 	"runtime/debug"
@@ -90,9 +89,7 @@ func (a *app) node(ctx context.Context, f nodeFlags, named bool) error {
 	if err != nil {
 		return err
 	}
-	if debug.SetMemoryLimit(-1) == math.MaxInt64 { // GOMEMLIMIT is not set
-		debug.SetMemoryLimit(int64(cluster.Spec.Memory))
-	}
+	limitMemory(cluster.Spec.Memory)
 	o := member.Options{Node: f.id, Cluster: cluster, Bootstrap: f.bootstrap, Clock: timesvc.NewSystem(skew), Version: version()}
 	if err := cmp.Or(
 		set(&o.DataRoot, a.settings.DataRoot),
@@ -112,6 +109,16 @@ func (a *app) node(ctx context.Context, f nodeFlags, named bool) error {
 	defer console.watch(a.clock)()
 	o.Logger = slog.New(slog.NewTextHandler(console, nil))
 	return member.Run(ctx, o)
+}
+
+// limitMemory configures the garbage collector, unless GOMEMLIMIT or GOGC do.
+func limitMemory(limit v1alpha1.Size) {
+	if os.Getenv("GOMEMLIMIT") == "" {
+		debug.SetMemoryLimit(int64(limit))
+	}
+	if os.Getenv("GOGC") == "" {
+		debug.SetGCPercent(75) // most of the heap is messages, which have no pointers and are cheap to collect
+	}
 }
 
 // nodeKey reads the cluster's key. Without --key-file it uses the key in the controller's state
