@@ -263,7 +263,9 @@ func (n *node) settleLoop(ctx context.Context, e *Engine) error {
 			return err
 		case more:
 			n.wakeSettle()
-		case e.throttled(), e.settling.taken != nil: // a checkpoint waits for the next append
+		case e.throttled(), e.settling.taken != nil:
+			// Try again soon: transfers are waiting for the throttle, or a checkpoint is waiting
+			// for the log's durable commit index to reach it.
 			soon.Reset(throttlePause)
 		}
 	}

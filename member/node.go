@@ -198,7 +198,7 @@ func open(o Options) (n *node, release func(), err error) {
 	n.folder, err = OpenFolder(fsys, n.dir, o.Node, rand.Reader)
 	if lost, ok := errors.AsType[*LostError](err); ok {
 		if err = lost.refusal(); replaceable(len(o.Cluster.Spec.Nodes)) {
-			n.folder, err = Retire(fsys, n.dir, o.Node, rand.Reader, lost.Reason, n.start)
+			n.folder, err = retireFolder(fsys, n.dir, o.Node, rand.Reader, lost.Reason, n.start)
 		}
 	}
 	if err == nil {

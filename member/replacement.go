@@ -46,9 +46,9 @@ func (id Identity) nextUID() UID {
 	return id.UID
 }
 
-// Retire records in a node's folder that its data must not be used any more. The caller must have
+// retireFolder records in a node's folder that its data must not be used any more. The caller must have
 // locked the folder. A damaged node.json is renamed.
-func Retire(fsys vfs.FS, dir, node string, rand io.Reader, reason string, now time.Time) (*Folder, error) {
+func retireFolder(fsys vfs.FS, dir, node string, rand io.Reader, reason string, now time.Time) (*Folder, error) {
 	f := newFolder(fsys, dir, rand)
 	found, err := f.readIdentity()
 	if errors.Is(err, nodefile.ErrDamaged) {

@@ -192,7 +192,7 @@ func TestFolderWithADamagedIdentityIsRetired(t *testing.T) {
 		if lost := (*LostError)(nil); !errors.As(err, &lost) {
 			t.Fatalf("%s: %v", name, err)
 		}
-		if _, err := Retire(disk, ".", "n1", cryptorand.Reader, err.Error(), time.Unix(7, 0)); err != nil {
+		if _, err := retireFolder(disk, ".", "n1", cryptorand.Reader, err.Error(), time.Unix(7, 0)); err != nil {
 			t.Fatalf("%s: %v", name, err)
 		}
 		if _, err := rejoin(disk); err != nil {
