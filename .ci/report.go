@@ -96,7 +96,8 @@ func main() {
 	}
 }
 
-// closing reports whether a package's line says how it ended.
+// closing reports whether line is one of the summary lines that go test prints at the end of a
+// package, such as "ok ..." or "FAIL ...".
 func closing(line string) bool {
 	for _, start := range []string{"ok ", "FAIL\t", "?  ", "--- "} {
 		if strings.HasPrefix(line, start) {

@@ -132,8 +132,8 @@ func (c *Config) ReadOnly() (bool, error) { return c.truth(ReadOnly) }
 // folder is used.
 func (c *Config) KeyFile() (string, error) { return c.path(KeyFile) }
 
-// DataRoot is the folder with the nodes' folders, for a node that is started manually. If it is
-// empty, the cluster's data root is used.
+// DataRoot is the folder that contains the nodes' folders. The setting applies to a node that is
+// started manually. If it is empty, the cluster's data root is used.
 func (c *Config) DataRoot() (string, error) { return c.path(DataRoot) }
 
 // Nodes are the client addresses, host:port, that commands connect to. If there are none, commands
@@ -141,8 +141,8 @@ func (c *Config) DataRoot() (string, error) { return c.path(DataRoot) }
 func (c *Config) Nodes() ([]string, error) { return c.list(Nodes, validAddress) }
 
 // Login is the name and password, NAME:PASSWORD, of a user who cannot read the cluster's key. It
-// has no flag, because other users can see flags. A settings file that contains it must not be
-// readable by others.
+// has no flag, because other users of the machine can see the command line of a process. A settings
+// file that contains it must not be readable by others.
 func (c *Config) Login() (string, error) {
 	login, err := c.text(Login, validLogin)
 	if from := c.From(Login); err == nil && login != "" && from != variableOf(Login) {

@@ -45,7 +45,9 @@ func (c *Controller) load(n *node) error {
 		return err
 	}
 	if run.Process == nil {
-		c.logEnd(&run) // the previous controller may have exited before writing the line
+		// The previous controller may have recorded the exit of the process, and then exited itself
+		// before it wrote the line about that exit to the node's log.
+		c.logEnd(&run)
 		m.loaded = true
 		return nil
 	}
@@ -177,8 +179,9 @@ func (c *Controller) findRunning(ctx context.Context, n *node, cl *v1alpha1.Clus
 }
 
 // claim returns the process that sent answer, if that process is this node. The cluster, node name
-// and data folder must match, and the pid must exist. claim asks for the identity again after
-// opening the process, so that a reused pid is not mistaken for the node.
+// and data folder must match, and the pid must exist. After it has got a handle on the process,
+// claim asks the node for its identity a second time. Otherwise the node could have exited after
+// its first answer, and the handle could refer to another process that has reused the pid.
 func (c *Controller) claim(ctx context.Context, k key, cluster *v1alpha1.ClusterSpec, spec v1alpha1.NodeSpec, answer nodestatus.Identity) (proc.Process, error) {
 	if answer.Node != k.node || answer.Cluster != k.cluster {
 		return nil, fmt.Errorf("port %d is in use by node %s of cluster %s (pid %d); stop it or choose another port", spec.HTTPPort, answer.Node, answer.Cluster, answer.PID)

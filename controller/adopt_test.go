@@ -5,9 +5,9 @@ import (
 	"testing"
 )
 
-// A user starts a node by hand although the spec says that it is stopped. The controller adopts it
-// as soon as it responds to /v1/identity, even before it has recovered its log, and then stops it
-// and tells it why.
+// A user starts a node by hand although the spec says that it is stopped. The controller adopts the
+// node as soon as it responds to /v1/identity, even before it has recovered its log. Then the
+// controller stops the node, and sends it the reason for the stop.
 func TestStartingNodeGetsReasonForStop(t *testing.T) {
 	story(t, func(t *testing.T, w *world) {
 		w.running(nil)

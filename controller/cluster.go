@@ -186,7 +186,9 @@ func (c *Controller) forgetCluster(cl *v1alpha1.Cluster) error {
 	file := c.clusterFile(cl.Name)
 	err = os.Remove(file)
 	if err == nil {
-		err = syncFolder(filepath.Dir(file)) // otherwise recoverClusters may find it after a power failure
+		// Make the removal durable. Otherwise the file could reappear after a power failure, and
+		// recoverClusters could restore the deleted cluster from it.
+		err = syncFolder(filepath.Dir(file))
 	}
 	if err != nil && !errors.Is(err, os.ErrNotExist) {
 		return err

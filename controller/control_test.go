@@ -15,7 +15,7 @@ import (
 	"github.com/wiber/wiber/manifests/v1alpha1"
 )
 
-// five applies the demo cluster with five nodes.
+// five changes a cluster to have five nodes. Pass it to world.apply or world.running.
 func five(c *v1alpha1.Cluster) {
 	c.Spec.Nodes, c.Spec.Replicas, c.Spec.ReplicationFactor = nil, 5, 5
 	c.Default()
@@ -82,8 +82,9 @@ func TestStopKeepsMajority(t *testing.T) {
 	})
 }
 
-// Several users send requests at once. A majority stays up as long as nothing is forced, no process
-// dies and the spec asks for a majority. In the end all requests are fulfilled.
+// Several users restart, stop and start nodes and change settings at the same time. A majority of
+// the nodes must stay ready throughout, given that no request uses force, no process crashes, and
+// at most two of the five nodes are stopped in the spec. In the end all five nodes are ready.
 func TestConcurrentRequestsKeepMajority(t *testing.T) {
 	seed := rand.Uint64()
 	t.Logf("seed %d", seed)
@@ -224,7 +225,7 @@ func TestOppositeRequestEndsWait(t *testing.T) {
 	}
 }
 
-// A restarted node is unavailable until it is ready again.
+// Until a restarted node is ready again, requests to restart or stop other nodes wait for it.
 func TestOneOfFiveNodesRestartsAtATime(t *testing.T) {
 	story(t, func(t *testing.T, w *world) {
 		w.running(five)

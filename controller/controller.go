@@ -31,9 +31,9 @@ import (
 const (
 	// resync is the interval between passes over a cluster without changes.
 	resync = 10 * time.Second
-	// probeEvery is the interval between probes of a running node. A starting node is probed more
-	// often until it is ready, but for at most startingFor: its interval begins at probeFirst and
-	// doubles up to probeStarting.
+	// probeEvery is the interval between probes of a running node. A node that has just started is
+	// probed more often: the interval begins at probeFirst and doubles up to probeStarting. This
+	// faster probing ends when the node is ready or has run for startingFor.
 	probeEvery    = time.Second
 	probeFirst    = 10 * time.Millisecond
 	probeStarting = 200 * time.Millisecond
@@ -46,8 +46,9 @@ const (
 	// exitTimeout is how long to wait for the exit of a process after it has closed its
 	// connections.
 	exitTimeout = 50 * time.Millisecond
-	// logInUseDelay is the delay after a start that failed because an unrecorded process of the
-	// node is running.
+	// logInUseDelay is how long to wait before retrying a start that failed because the node's log
+	// file is locked. The lock means that the node already has a process, of which the controller
+	// has no record.
 	logInUseDelay = time.Second
 	// workers is the number of keys that are reconciled at the same time. A node that hangs blocks
 	// a worker for up to twice probeTimeout.

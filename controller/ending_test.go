@@ -16,7 +16,7 @@ import (
 	"github.com/wiber/wiber/manifests/v1alpha1"
 )
 
-// writes appends to the log of a node's process, like the process itself.
+// writes replaces the content of a node's log with text, as if the node's process had written it.
 func (w *world) writes(id, text string) (path string) {
 	w.t.Helper()
 	path = logFile(filepath.Join(w.dir, "data"), id)

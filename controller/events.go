@@ -273,7 +273,9 @@ func (c *Controller) Events(cluster string, object v1alpha1.ObjectReference) (v1
 	c.events.flush()
 	items, version, err := c.store.Events(cluster)
 	if err == nil && cluster != "" && len(items) == 0 {
-		_, err = c.cluster(cluster) // the events of a deleted cluster are kept for a while
+		// Report an unknown cluster only if it has no events, because the events of a deleted
+		// cluster are kept for a while and can still be listed.
+		_, err = c.cluster(cluster)
 	}
 	if object.Kind != "" {
 		items = slices.DeleteFunc(items, func(e v1alpha1.Event) bool {

@@ -54,7 +54,8 @@ func TestEventsOfANode(t *testing.T) {
 			"Warning BackOff×1 restarting in ",
 			"Normal Starting×1", "Normal Started×1", "Normal Ready×1")
 
-		// Starting is not checked, because it may be merged into the earlier Starting event.
+		// The restart's Starting event is not checked: if its message equals that of n3's first
+		// start, it only increases the count of that earlier event.
 		must(t, w.Restart(t.Context(), "", "n3", false))
 		follows(t, w.eventLines(v1alpha1.KindNode, "n3"), "Normal Ready×1", "Normal Draining×1 sent SIGTERM to pid ", "Normal Exited×1 pid ", "Normal Started×1 pid ")
 

@@ -96,7 +96,9 @@ func (c *Controller) missingData(cl *v1alpha1.Cluster) error {
 		}
 		found, err := ownerOf(filepath.Join(cl.Spec.DataRoot, n.ID))
 		if err != nil || found != nil && found.uid == run.UID {
-			return nil // if the folder is damaged, its node reports that
+			// Either this node still has its data, or its identity cannot be read. In the second
+			// case the node itself reports the problem when it starts.
+			return nil
 		}
 		missing = append(missing, n.ID)
 	}

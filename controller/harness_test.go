@@ -139,8 +139,8 @@ func (f *fakeNodes) Status(_ context.Context, addr string) (nodestatus.Status, e
 	}}, err
 }
 
-// groupLeader is the leader and term of the catalogue. Shard 0 has the same leader in the next
-// term.
+// groupLeader is the leader and term that the fake nodes report for the catalogue. For shard 0 they
+// report the same leader and a term that is higher by one.
 type groupLeader struct {
 	node string
 	term uint64
@@ -198,7 +198,7 @@ func (s slowStarts) Start(spec proc.Spec) (proc.Process, error) {
 // characters and format verbs work.
 const oddName = "w [1] 100%d"
 
-// story runs a test in a bubble, with a controller without clusters.
+// story runs f in a synctest bubble, with a newly started controller that has no clusters yet.
 func story(t *testing.T, f func(t *testing.T, w *world)) {
 	synctest.Test(t, func(t *testing.T) {
 		fake := proctest.NewFake()

@@ -120,8 +120,9 @@ func TestInvalidHoldIsRejected(t *testing.T) {
 	})
 }
 
-// The controller is killed after it has stored the hold and before it sends the signal. The next
-// one sends it, but not to a different process.
+// The controller is killed after it has stored a hold but before the node has exited. The next
+// controller sends the signal to the process that the hold names. It does not signal a process that
+// a user starts later.
 func TestStoredHoldIsCarriedOut(t *testing.T) {
 	story(t, func(t *testing.T, w *world) {
 		w.running(nil)

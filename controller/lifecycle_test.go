@@ -158,7 +158,8 @@ func TestReasonOfExit(t *testing.T) {
 	})
 }
 
-// The node's log is removed with its folder, so the controller has to find the reason.
+// If a node's data folder is removed, its log is gone too, so the reason for the exit cannot be
+// read from the log. The controller must notice the missing folder and report that instead.
 func TestReasonOfExitWithoutFolder(t *testing.T) {
 	story(t, func(t *testing.T, w *world) {
 		w.running(nil)

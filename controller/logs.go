@@ -24,8 +24,8 @@ func (c *Controller) NodeLog(cluster, id string) (string, error) {
 	return logFile(cl.Spec.DataRoot, spec.ID), nil
 }
 
-// outcomeWithin is how long to wait for the result of a start. It is usually available at once,
-// unless the disk accepts no writes.
+// outcomeWithin is how long NodeRuns waits for a start that is in progress to succeed or fail. That
+// usually takes only a moment, unless the disk accepts no writes.
 const outcomeWithin = 5 * time.Second
 
 // NodeRuns implements apiserver.Backend.

@@ -15,9 +15,9 @@ import (
 	"github.com/wiber/wiber/topics/gateway"
 )
 
-// clientStall is how long the client waits for a silent node before it tries another one. A node's
-// timeout for accepting a message is one second shorter, which still leaves enough time for an
-// election.
+// clientStall is how long the client waits for a silent node before it tries another one. The
+// client asks the node to answer a publish one second before that. The remaining three seconds are
+// still enough for the nodes to elect a new leader.
 const clientStall = 4 * time.Second
 
 // clients holds the topic clients that the gateway uses, one per cluster, created on first use.

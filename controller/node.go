@@ -37,8 +37,8 @@ type node struct {
 	diskFilling bool
 	// repairs counts the repaired files that were already reported as events.
 	repairs repairs
-	// clear tells the worker to end the node's back-off or halt. refusal says why a requested
-	// restart was refused.
+	// clear is set to ask the node's worker to end the back-off or halt. refusal holds the reason
+	// if a restart that a user requested was refused.
 	clear   bool
 	refusal plan.Action
 	// hold keeps the node down, nil if there is none. Controller.holdMu keeps it consistent with
@@ -46,9 +46,11 @@ type node struct {
 	hold *holding
 	// signal is the last terminating signal that a user requested.
 	signal userSignal
-	// starting is set from the decision to start the node until reported has the result.
+	// starting is set when the worker decides to start the node. It is cleared when the result of
+	// that pass is stored in the field reported.
 	starting bool
-	// reported is the result of the last pass. Requests wait for it.
+	// reported is the result of the last pass. API requests watch it to learn when the change that
+	// they asked for has happened.
 	reported reported
 }
 
@@ -80,7 +82,8 @@ type machine struct {
 	run    store.Run
 	// unsaved is set if run has changes that are not in the store yet.
 	unsaved bool
-	// refused is why a process that responds on the node's port was not adopted.
+	// refused is the reason why the controller did not accept the process that responds on the
+	// node's port as this node.
 	refused string
 	// decidedAt is the time of the last decision, on the monotonic clock. generation is the
 	// generation of the spec that the decision was based on.
@@ -294,7 +297,9 @@ func (c *Controller) probe(ctx context.Context, n *node, cl *v1alpha1.Cluster) {
 		m.notReady = briefly(ready)
 	}
 	if why := m.diskFull(); why != "" && !m.ready {
-		m.notReady = why // the earlier response to Ready may not mention the full disk
+		// Prefer the full disk as the reason. Ready was called before Status, so its response may
+		// not mention the full disk yet.
+		m.notReady = why
 	}
 }
 
@@ -341,8 +346,8 @@ func (m *machine) copyTo(observed *plan.Node, keyID string) {
 	observed.NotBefore, observed.Why = m.notBefore, m.why
 }
 
-// probeOthers probes the other ready nodes of a cluster, because their state may be seconds old and
-// one of them may hang.
+// probeOthers checks that the nodes other than id that count as ready are still ready. Their last
+// probe may be seconds old, and one of them may have hung since then.
 func (c *Controller) probeOthers(ctx context.Context, cl *v1alpha1.Cluster, id string) {
 	var wg sync.WaitGroup
 	for _, spec := range cl.Spec.Nodes {
@@ -534,7 +539,9 @@ func (c *Controller) nextPass(m *machine, a plan.Action) time.Duration {
 			again = min(max(age, probeFirst), probeStarting)
 		}
 	}
-	// Compare with the time of the decision, because a deadline may have passed since then.
+	// Run the next pass no later than any deadline that was still in the future at the last
+	// decision. Comparing with the current time instead would miss a deadline that has passed since
+	// that decision.
 	for _, at := range []time.Duration{a.At, m.notBefore} {
 		if at > m.decidedAt {
 			again = min(again, at-c.clock.Mono())

@@ -173,8 +173,8 @@ func problemText(cluster string, p nodestatus.Problem) string {
 	return fmt.Sprintf("%v: %s", group{cluster, p.Group}, p.Message)
 }
 
-// updateLeader processes a node's report about the leader of a group. Only a higher term counts,
-// because the node may lag behind.
+// updateLeader processes a node's report about the leader of a group. It ignores the report unless
+// its term is higher than the one already known, because the node may lag behind.
 func (o *reports) updateLeader(g group, told nodestatus.Group) (e v1alpha1.Event, news bool) {
 	was := o.leaders[g]
 	if told.Leader == "" || told.Term <= was.term {

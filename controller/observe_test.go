@@ -136,7 +136,9 @@ func TestReportsAboutOtherNodes(t *testing.T) {
 		w.pass(3 * probeEvery)
 		follows(t, w.eventLines(v1alpha1.KindNode, "n2"), "Warning Suspect×1 n1 sees it as suspect", "Warning Suspect×1 n3 sees it as suspect",
 			"Warning Dead×1", "Warning Dead×1", "Normal Alive×1", "Normal Alive×1")
-		if n := len(w.eventLines(v1alpha1.KindNode, "n2")); n != healthy+7 { // the six above and NotReady; Ready only increments an earlier event
+		// Seven events are new: the six above and NotReady. Becoming ready again adds none, because
+		// it only increments the count of the earlier Ready event.
+		if n := len(w.eventLines(v1alpha1.KindNode, "n2")); n != healthy+7 {
 			t.Errorf("%d events:\n%s", n-healthy, strings.Join(w.eventLines(v1alpha1.KindNode, "n2"), "\n"))
 		}
 		list, err := w.Events("demo", v1alpha1.ObjectReference{Kind: v1alpha1.KindNode, Name: "n2"})

@@ -24,8 +24,9 @@ const (
 type Options struct {
 	// Listen is the address of the HTTP API. Default: DefaultListen.
 	Listen string
-	// AllowedHosts and AllowedOrigins are Hosts and Origins of access.Options. The host in Listen
-	// and the hosts of nodes are always allowed.
+	// AllowedHosts are the names that a request may have in its Host header. The host in Listen and
+	// the hosts of nodes are always allowed. AllowedOrigins are the web sites whose pages may use
+	// the API. See Hosts and Origins in access.Options.
 	AllowedHosts, AllowedOrigins []string
 	// UIDir is a folder with the files of the web page, for use while developing the page. Default:
 	// the embedded files.

@@ -63,7 +63,8 @@ func (c *Controller) recoverClusters() error {
 	return nil
 }
 
-// written returns the metadata that users can write.
+// written returns the part of a cluster's metadata that users set: the name, the labels, and the
+// annotations except purgeAnnotation.
 func written(cl *v1alpha1.Cluster) v1alpha1.ObjectMeta {
 	m := v1alpha1.ObjectMeta{Name: cl.Name, Labels: cl.Labels, Annotations: maps.Clone(cl.Annotations)}
 	delete(m.Annotations, purgeAnnotation)

@@ -297,7 +297,8 @@ func TestHostNamesOfNodesAreAllowed(t *testing.T) {
 	l.end()
 }
 
-// killAll ends processes that a failed test has left, using their records.
+// killAll kills the node processes that a failed test has left running. It asks each node's HTTP
+// port for the pid.
 func killAll(cl *v1alpha1.Cluster) {
 	o := proc.NewOS()
 	defer o.Close()

@@ -20,9 +20,10 @@ import (
 
 // start starts the node's process.
 //
-// The record is written twice: before the process starts, and again with the process's identity
-// before the start is reported. If the controller exits in between, the next one finds the node on
-// its HTTP port. Until the node answers there, the lock on its log prevents a second process.
+// The node's record (store.Run) is written twice: first before the process starts, and then, with
+// the process's identity, before the start is reported. If the controller exits between the two
+// writes, the next controller finds the process by asking the node's HTTP port. Until the node
+// answers there, the lock on its log file prevents a second process from being started.
 func (c *Controller) start(ctx context.Context, n *node) error {
 	file, cl, err := c.writeCluster(n.key.cluster)
 	if err != nil && (cl == nil || !hasSettings(file, cl)) {

@@ -64,7 +64,8 @@ func TestInstalledProgramIsReused(t *testing.T) {
 	}
 }
 
-// Other users must not read the file, because a user who can read a file can lock it.
+// The lock file must not be readable by other users, because any user who can read a file can lock
+// it and so keep the controller from starting.
 func TestOthersCannotLockTheState(t *testing.T) {
 	f, err := lock(t.Context(), timesvc.NewSystem(timesvc.Skew{}), filepath.Join(t.TempDir(), "lock"), lockInfo{}, func(int) bool { return false })
 	if err != nil {

@@ -286,7 +286,9 @@ func (c *Controller) clusterStatus(cl *v1alpha1.Cluster, state plan.State, actio
 		states[n.ID] = n
 	}
 	wanted, wantedReady := 0, 0
-	var missing, stopped string // describe the first such node
+	// missing describes the first node that should run but is not ready, and stopped the first node
+	// that should not run.
+	var missing, stopped string
 	var outdated []string
 	for _, n := range cl.Spec.Nodes {
 		ready := states[n.ID].Ready

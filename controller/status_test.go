@@ -11,8 +11,8 @@ import (
 	"github.com/wiber/wiber/timesvc"
 )
 
-// Each letter is a node: R ready, n not ready, S stopped, s should be stopped but is still ready, O
-// ready with previous settings.
+// In the field nodes, each letter gives the state of one node: R = ready; n = not ready; S =
+// stopped; s = should be stopped but is still ready; O = ready but running with outdated settings.
 func TestClusterStatus(t *testing.T) {
 	for _, tc := range []struct {
 		nodes string

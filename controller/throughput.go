@@ -43,8 +43,9 @@ type ring struct {
 	nodes  map[string]store.Reported
 	counts []float32 // by Unix second modulo its length; NaN without a report
 	newest int64     // Unix second
-	// unsaved is the first second that changed since the last write, or 0. news is set if messages
-	// were stored or a leader changed since that write.
+	// unsaved is the earliest Unix second whose count has changed since the last write to the
+	// store, or 0 if none has. news is set if messages were stored or a leader changed since that
+	// write.
 	unsaved int64
 	news    bool
 }
@@ -235,7 +236,8 @@ func (t *throughput) since(cluster string, from, now time.Time) (out apiserver.T
 		if v != nil || len(out.Messages) > 0 {
 			out.Messages = append(out.Messages, v)
 		} else {
-			out.From++ // there is no earlier data
+			// Leave out the seconds before the first one that has a count.
+			out.From++
 		}
 	}
 	return out

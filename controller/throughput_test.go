@@ -111,7 +111,9 @@ func TestThroughputSurvivesRestart(t *testing.T) {
 	story(t, func(t *testing.T, w *world) {
 		w.running(nil)
 		begin := time.Now()
-		// Up to ten seconds that were not written yet may be missing.
+		// expect checks the number of busy, idle and unknown seconds, and that there are 10
+		// messages for each busy second. The check is approximate, because up to ten seconds that
+		// had not been written to the store yet may be missing.
 		expect := func(when string, busy, idle, unknown int) {
 			t.Helper()
 			w.pass(throughputLate)
@@ -154,7 +156,8 @@ func TestThroughputSurvivesRestart(t *testing.T) {
 	})
 }
 
-// The writes are small, and there are none without messages.
+// Each write to the store contains only the minutes that have changed. The periodic write is
+// skipped if no messages were stored and no leader changed.
 func TestThroughputIsWrittenOnlyWithMessages(t *testing.T) {
 	at := func(seconds int) time.Time { return time.Unix(6000+int64(seconds), 0) }
 	n1 := key{"demo", "n1"}

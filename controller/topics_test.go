@@ -10,8 +10,9 @@ import (
 	"github.com/wiber/wiber/manifests/v1alpha1"
 )
 
-// catalogueOf makes the fake nodes respond to requests for topics from one table, like a catalogue.
-// Some nodes may return errors.
+// catalogueOf makes the fake nodes answer requests for topics from one shared map, which stands in
+// for the catalogue. A node that has an entry in refuse returns that error instead. catalogueOf
+// returns the shared map, and a log of the method and node of each request.
 func catalogueOf(w *world, refuse map[string]*nodeError) (topics map[string]*v1alpha1.Topic, asked *[]string) {
 	topics, asked = map[string]*v1alpha1.Topic{}, new([]string)
 	w.nodes.topic = func(addr string, r topicRequest, into any) (http.Header, error) {

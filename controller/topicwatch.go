@@ -32,7 +32,7 @@ const (
 type topicList struct {
 	items    []v1alpha1.Topic   // sorted by name
 	versions map[topicID]string // resourceVersion of each item
-	version  string             // a hash of versions, so that it is the same after a restart
+	version  string             // hash of the versions map; a restarted controller computes the same
 	index    uint64             // items include all changes up to this catalogue index
 	took     time.Duration      // duration of the request
 }
@@ -169,10 +169,12 @@ type topicWatch struct {
 	o      apiserver.WatchOptions
 	cl     *v1alpha1.Cluster
 	lister *topicLister
-	sent   *topicList // what the client has; nil if the watch cannot continue from its version
+	sent   *topicList // the list that the client knows; nil if o.Version is too old or unknown
 	latest *topicList
 
-	changedc chan struct{} // lister.changedc, read before latest was listed
+	// changedc is a copy of lister.changedc. The watch takes the copy before it asks for a list, so
+	// that a change made during the request closes this channel and is not missed.
+	changedc chan struct{}
 }
 
 func (w *topicWatch) readChanged() {

@@ -20,7 +20,8 @@ import (
 	"github.com/wiber/wiber/manifests/v1alpha1"
 )
 
-// catalogueTwin is a catalogue whose nodes return lists, possibly outdated ones.
+// catalogueTwin is a fake catalogue. The fake nodes answer requests for the list of topics from it,
+// with an outdated list if old is set.
 type catalogueTwin struct {
 	w      *world
 	index  uint64
@@ -80,8 +81,9 @@ func (c *catalogueTwin) set(name string, uid, generation int) {
 	})
 }
 
-// watchingTopics returns a watch that is read continuously, as for an HTTP client, because a watch
-// of topics sends requests only while it is read.
+// watchingTopics starts a watch of topics and a goroutine that keeps calling its Next method, as
+// the API server does for an HTTP client. The goroutine is needed because such a watch polls the
+// nodes only during a call of Next.
 func (w *world) watchingTopics(o apiserver.WatchOptions) *watching {
 	w.t.Helper()
 	o.Kind = v1alpha1.KindTopic
@@ -106,7 +108,8 @@ func (w *world) watchingTopics(o apiserver.WatchOptions) *watching {
 	return &watching{w, r, cancel}
 }
 
-// reader is a watch with the events that were already read.
+// reader buffers the events that the goroutine of watchingTopics has read from the real watch. It
+// implements apiserver.Watch, so that the test can fetch them without blocking.
 type reader struct {
 	mu      sync.Mutex
 	events  []v1alpha1.WatchEvent
@@ -317,8 +320,8 @@ func TestTopicWatchEndsWithCluster(t *testing.T) {
 	})
 }
 
-// A catalogue changes at random while some nodes lag behind. The watch has the same topics as a
-// list.
+// Topics are created, changed and deleted at random, and at times the nodes return outdated lists.
+// A client that applies the events of its watch must end up with the same topics as the catalogue.
 func TestTopicWatchMatchesList(t *testing.T) {
 	seed := rand.Uint64()
 	t.Logf("seed %d", seed)

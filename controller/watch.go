@@ -132,8 +132,8 @@ func expired(err error) error {
 	return err
 }
 
-// involves reports whether a change is an event about the object. An empty reference matches every
-// change.
+// involves reports whether the changed object is an Event whose InvolvedObject is o. If o is empty,
+// it returns true for every change.
 func involves(o v1alpha1.ObjectReference, change store.Change) bool {
 	if o.Kind == "" {
 		return true

@@ -149,7 +149,8 @@ func TestWatchContinuesFromVersion(t *testing.T) {
 			}
 		}
 
-		// The next controller has only the changes since its start.
+		// A restarted controller knows only the changes since its own start. A watch can still
+		// resume from the last version before the restart, but not from an older or an invalid one.
 		w.stop()
 		w.begin()
 		again := w.watching(apiserver.WatchOptions{Kind: v1alpha1.KindNode, Version: first.Version()})

@@ -222,8 +222,8 @@ func (d *decoder) invalid(root *yaml.Node, errs v1alpha1.FieldErrors, prefix str
 	}
 }
 
-// withoutSpec removes "spec." from the paths, for input that has the fields of the spec at the
-// top level.
+// withoutSpec removes "spec." from the field paths in errs. It is used for input that has no "spec"
+// key because the fields of the spec are at the top level, such as the short form of a cluster.
 func withoutSpec(errs v1alpha1.FieldErrors) v1alpha1.FieldErrors {
 	for i := range errs {
 		errs[i].Field = strings.TrimPrefix(errs[i].Field, "spec.")

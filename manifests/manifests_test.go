@@ -92,7 +92,8 @@ spec:
 	}
 }
 
-// A cluster may have been stored by a version that did not have these settings yet.
+// A cluster that was stored by an older version of Wiber may lack the settings memory and
+// segmentSize. It gets their defaults when it is decoded.
 func TestClusterWithoutSizesGetsTheDefaults(t *testing.T) {
 	stored := decodeCluster(t, demo)
 	stored.Spec.Memory, stored.Spec.SegmentSize = 0, 0

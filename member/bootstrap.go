@@ -20,8 +20,8 @@ type PeerInfo struct {
 	Forming []string `json:"forming,omitempty"` // the nodes that form the cluster, according to the settings
 	// Member is nil if the node has not joined the cluster yet.
 	Member *Membership `json:"member,omitempty"`
-	// Replaces is set if the node asks to be replaced by a new replica. It is the node's old uid,
-	// and UID is the new one.
+	// Replaces is set if the node has lost its data and asks to rejoin as a new replica. It is the
+	// node's old uid, and UID is the new one.
 	Replaces UID `json:"replaces,omitempty"`
 	// Refused is set in a response if the replacement is not possible now. It gives the reason.
 	Refused string `json:"refused,omitempty"`

@@ -7,7 +7,8 @@ import (
 	"testing"
 )
 
-// folders are nodes with empty folders that contact each other.
+// folders simulates the bootstrap of several nodes, which start with empty folders and contact each
+// other.
 type folders struct {
 	t     *testing.T
 	nodes map[string]*folder
@@ -151,7 +152,8 @@ func TestRetiredNodeWaitsForAMajority(t *testing.T) {
 	}
 }
 
-// Two of three nodes can replace the third one, but one of two cannot replace the other.
+// Replacing a node needs a majority of the cluster without that node. A cluster of two has no such
+// majority, so a node whose folder was erased is refused.
 func TestErasedNodeOfASmallClusterIsRefused(t *testing.T) {
 	w := newFolders(t, "n1", "n2")
 	w.start("n1", w.order...)

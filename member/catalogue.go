@@ -27,9 +27,10 @@ type catalogue struct {
 	changes []topicChange
 	cut     uint64 // changes up to this index have been dropped from the list
 	noted   uint64 // changes up to this index have been recorded; cat may be newer
-	// refused records that a shard knows a newer version of a topic than this copy does. It maps
-	// the topic's uid to the outdated partition count that the shard refused, or to deletedTopic.
-	// The entry is removed when this copy catches up.
+	// refused lists the topics for which a shard has refused a request because this copy of the
+	// catalogue is outdated. The key is the topic's uid. The value is the outdated partition count,
+	// or deletedTopic if the shard has deleted the topic. An entry is removed when this copy
+	// catches up.
 	refused map[uint64]uint32
 	watches []*topicWatch
 	// unseen counts the changes since all watchers were last woken. When it reaches half of the
@@ -170,7 +171,8 @@ func (c *catalogue) noteAll(index uint64, deleted []uint64) {
 	}
 }
 
-// refuse records that a topic has more than n partitions, or is deleted.
+// refuse records that a shard has refused the partition count n as outdated, so the topic must have
+// more partitions by now. If n is deletedTopic, it records that the shard has deleted the topic.
 func (c *catalogue) refuse(uid uint64, n uint32) {
 	c.mu.Lock()
 	c.refused[uid] = max(c.refused[uid], n)

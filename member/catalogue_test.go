@@ -18,7 +18,8 @@ import (
 	"github.com/wiber/wiber/topics/wire"
 )
 
-// lonely is an engine without loops and peers. The test decides which entries are committed.
+// lonely wraps an Engine that runs without its loops and without peers. The test decides which
+// entries are committed.
 type lonely struct {
 	*Engine
 	t       *testing.T
@@ -26,7 +27,7 @@ type lonely struct {
 	numbers uint64 // sequence number of the last request
 }
 
-// outside receives the messages that an engine sends.
+// outside is a fake transport: a function that is called with each message that an engine sends.
 type outside func(to uint64, m transport.Message)
 
 func (f outside) Send(to uint64, m transport.Message) { f(to, m) }
@@ -263,8 +264,9 @@ func TestNodeThatHasJustStartedIsAskedAgain(t *testing.T) {
 	}
 }
 
-// If the original of a duplicate cannot be read, the receipt must not contain the timestamp of the
-// retry.
+// The receipt for a message that is sent again normally has the offset and timestamp of the
+// original message. If the original cannot be read, the receipt must have neither. In particular,
+// it must not contain the timestamp of the retry.
 func TestDuplicateWithoutAFirstReceipt(t *testing.T) {
 	e := newLonely(t, 1, quiet)
 	again := []topics.Result{{UID: 9, Ack: wire.Ack{Offset: 4, Stamp: topics.Stamp{TS: 77}, Index: 12, Duplicate: true}}}

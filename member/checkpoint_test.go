@@ -136,8 +136,9 @@ func (s *single) idle() {
 	}
 }
 
-// publishUntilSealed fills the log's last segment. The last messages are applied, but the log does not
-// record yet that they are committed.
+// publishUntilSealed publishes messages until the log's last segment is full and gets sealed. When
+// it returns, the last messages are applied, but the log does not record yet that they are
+// committed.
 func (s *single) publishUntilSealed() {
 	s.t.Helper()
 	topic, _ := s.Topic("a")
@@ -213,9 +214,9 @@ func TestD2CheckpointWaitsForTheDurableCommit(t *testing.T) {
 	}
 }
 
-// The power may fail at any point while a checkpoint is saved. Afterwards the state files must be
-// complete for the manifest on disk, whether old or new, and the log must show all of their entries
-// as committed.
+// The power may fail at any point while a checkpoint is saved. Afterwards the disk has either the
+// old manifest or the new one. All state files that this manifest lists must be complete, and the
+// log must show every entry in the checkpoint as committed.
 func TestD2CheckpointIsValidAfterAnyCrash(t *testing.T) {
 	s := newSingle(t, 2)
 	transactions := 0

@@ -88,8 +88,9 @@ func TestClockLineOfAPeer(t *testing.T) {
 	}
 }
 
-// The start number, which identifies a clock for the other nodes, is on disk before the clock is
-// used. Otherwise, the clocks before and after a crash would look like one that has jumped.
+// Other nodes use the start number to tell a node's clock from those of its earlier starts, so the
+// number must be on disk before the clock is used. Otherwise the node could reuse the number after
+// a crash, and its peers would take the old and the new clock for one clock that has jumped.
 func TestEachStartHasItsOwnClock(t *testing.T) {
 	disk := vfstest.NewMem(rand.New(rand.NewPCG(1, 1)))
 	member := &Membership{Nodes: []NodeIdentity{{Name: "n1", RaftID: 1}, {Name: "n2", RaftID: 2}}}

@@ -18,7 +18,7 @@ type closedTime struct {
 	announced uint64
 	received  topics.ClosedTimestamp // the latest closed timestamp from a leader
 	valid     topics.ClosedTimestamp // the latest one that is usable, which means After <= announced
-	highest   uint64                 // the highest of any term; as leader, this node stamps above it
+	highest   uint64                 // the highest closed timestamp of any term; see rememberLocked
 	requested time.Duration          // time of the last request, on the engine's clock
 	waits     []*closedWait
 }
@@ -51,15 +51,17 @@ func (g *group) receivedLocked(c topics.ClosedTimestamp) {
 	if c.Term < last.Term && last.Term <= g.state.Term || c.Term == last.Term && c.TS < last.TS {
 		return
 	}
-	g.closedLocked() // move received to valid if it is usable, because c may not be usable yet
+	// c may not be usable yet. Before it overwrites the previously received value, let closedLocked
+	// save that value in g.closed.valid if it is usable.
+	g.closedLocked()
 	g.closed.received = c
 	g.rememberLocked(c)
 }
 
 // rememberLocked records a closed timestamp, so that this node assigns only higher timestamps if it
-// becomes leader. It skips a closed timestamp that merely repeats the timestamp of the leader's
-// last entry (c.After). The log already has that value. It may come from a wrong clock, so if the
-// entry is lost, the value should be forgotten with it.
+// becomes leader. It skips c if c.TS is just the timestamp of the leader's last entry (c.After). If
+// that entry is committed, the next leader finds the timestamp in the log anyway. If the entry is
+// lost, its timestamp should be forgotten too, because it may come from a wrong clock.
 func (g *group) rememberLocked(c topics.ClosedTimestamp) {
 	if c.TS > c.After {
 		g.closed.highest = max(g.closed.highest, c.TS)

@@ -50,8 +50,9 @@ func (e *Engine) beginCompaction(all, candidates []*usage) {
 // Compacting less would be wasted work: with retention, the oldest segment is always partly dead,
 // and will soon be freed without copying.
 //
-// Shares are rounded down to tenths, so that neighbouring segments are compacted together. The live
-// batches of the returned segments fit into one segment.
+// The share of dead bytes is rounded down to a multiple of 10%, so that segments with similar
+// shares, which are often neighbours, are compacted together. The live batches of the returned
+// segments fit into one segment.
 func (e *Engine) mostlyDead(segments []*usage) (victims []*usage) {
 	var total, dead, best int64
 	room := e.space.roomForCopies()
@@ -83,9 +84,10 @@ func (e *Engine) mostlyDead(segments []*usage) (victims []*usage) {
 	return victims
 }
 
-// worthCopying reports whether enough of a segment is dead to compact it. Normally that is more
-// than a quarter. On a full disk, it is enough that the copy fits into room and saves 1/64 of the
-// segment. A fresh copy has fewer dead bytes than that, so it is not copied again.
+// worthCopying reports whether enough of a segment is dead to compact it. Normally more than a
+// quarter must be dead. On a full disk, it is enough that the copy needs at most room bytes and
+// saves more than 1/64 of the segment's size. Copying a fresh copy would save less than that, so
+// the same data is not copied over and over.
 func (e *Engine) worthCopying(u *usage, room int64) bool {
 	if u.dead() > u.Bytes/4 {
 		return true
@@ -187,8 +189,9 @@ func (e *Engine) compact() (busy bool, err error) {
 		}
 		for _, u := range c.victims {
 			if u.retry = e.c.Mono() + compactionRetry; u.damaged && len(e.member.Nodes) == 1 {
-				// There is no other copy. Damaged messages stop the repair until they expire. With
-				// a damaged index file it may never succeed, because the live batches are unknown.
+				// A single node has no other copy to repair from, so retry rarely. If messages are
+				// damaged, the repair fails until they expire. If the index file is damaged, the
+				// repair may never succeed, because the node cannot tell which batches are live.
 				u.retry += time.Hour
 			}
 		}

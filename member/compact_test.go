@@ -14,8 +14,9 @@ import (
 	"github.com/wiber/wiber/raftnode/wal"
 )
 
-// fullOfFiveTopics returns a node whose disk is full of five interleaved topics, t0 to t4. The disk
-// has capacity bytes, and the node logs to said.
+// fullOfFiveTopics returns a node whose disk is full, with the messages of five topics (t0 to t4)
+// interleaved in its log. *capacity is the size of the disk in bytes: the function lowers it to the
+// space in use, and the caller may change it later. The node writes its log messages to said.
 func fullOfFiveTopics(t *testing.T, capacity *int64, said *bytes.Buffer) *storeModel {
 	t.Helper()
 	disk := vfstest.NewMem(rand.New(rand.NewPCG(1, 2)))
@@ -53,7 +54,8 @@ func TestDeletingOneOfFiveTopicsFreesAFullDisk(t *testing.T) {
 	}
 	m.publish("t1", 10)
 
-	// Another program takes all space that becomes free. No message is copied twice.
+	// Simulate another program that takes all space as soon as it becomes free. Although the disk
+	// stays full, compaction must not copy any message twice.
 	for range 30 {
 		capacity = m.disk.Bytes()
 		m.run(1)

@@ -23,8 +23,9 @@ func (e *Engine) replicas(id raftnode.GroupID) []topics.Replica {
 	return all
 }
 
-// clockedLocked compares this replica's chain hash with the leader's, if the last applied entry
-// contains the leader's hash. It returns the report to send to the other replicas.
+// clockedLocked checks whether the last applied entry contains the leader's chain hash, which a
+// Clock command carries. If so, it compares that hash with this replica's hash at the same index,
+// and returns this replica's hash as a report to send to the other replicas.
 func (g *group) clockedLocked(self uint64) (own topics.ChainReport, ok bool) {
 	for _, theirs := range g.sm.Reports() {
 		chain, known := g.sm.ChainAt(theirs.Index)

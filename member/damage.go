@@ -176,8 +176,8 @@ func (e *Engine) archiveUnindexed() error {
 	return err
 }
 
-// countRebuiltIndexes counts as repaired the index files that are damaged or missing at startup, and
-// that Settle creates again from their segments.
+// countRebuiltIndexes finds the index files that are damaged or missing at startup. Settle will
+// create them again from their segments, so each one is counted as a repaired file.
 func (e *Engine) countRebuiltIndexes() error {
 	saved, err := e.c.Folder.indexed()
 	if err != nil || e.c.ReadOnly {

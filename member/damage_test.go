@@ -18,8 +18,9 @@ import (
 	"github.com/wiber/wiber/topics/store"
 )
 
-// A folder whose log was removed is like an erased folder: with an empty log, the node would vote
-// again in the same terms.
+// A node whose log was removed must be treated as if its whole folder had been erased. The log
+// holds its votes, so if it started with an empty log, it could vote a second time in the same
+// term.
 func TestNodeWithoutItsLogDoesNotVote(t *testing.T) {
 	c := testCluster(t, 1)
 	n := startNode(t, c, "n1")

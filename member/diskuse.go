@@ -63,7 +63,8 @@ type folderSize struct {
 const (
 	// folderSamples is the maximum number of samples between measurements.
 	folderSamples = 30
-	// filesPerSample spaces out the measurements of a folder with many files.
+	// filesPerSample limits how often a folder with many files is measured: one sample is skipped
+	// between measurements for every filesPerSample files.
 	filesPerSample = 250
 )
 

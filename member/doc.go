@@ -13,8 +13,9 @@
 //
 // Invariants (docs/architecture.md, section 11), each with tests named after it:
 //
-//	D2  A checkpoint is saved when the log's durable commit has reached it: first the state
-//	    files, then the manifest of all groups, and then old files are removed.
+//	D2  A checkpoint is saved only after the log on disk records that all entries in the
+//	    checkpoint are committed. The state files are written first, then the manifest of all
+//	    groups. Old files are removed last.
 //	D3  A failed write or sync stops the node.
 //	D6  A node syncs its cluster id, raft id and uid to its folder before its first vote. A node
 //	    that has lost its data never votes under its previous raft id.

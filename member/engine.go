@@ -229,7 +229,7 @@ func (p proposer) NextEntry(term uint64) []byte {
 type Work struct {
 	Append  []wal.Record     // call Engine.Append, then Appended
 	Apply   []raftnode.Apply // call Engine.Apply for each, in order within a group, then Applied
-	Held    bool             // commit messages are being held back; call Release within 1 ms
+	Held    bool             // messages with only a new commit index are delayed; call Release within 1 ms
 	Drained bool             // this node is draining, and has handed over all the groups it can
 	Err     error            // this node's data is damaged; the process must exit
 }
@@ -318,7 +318,7 @@ func (e *Engine) Appended() { e.host.Appended() }
 // Applied must be called when Apply has returned for the entries up to index.
 func (e *Engine) Applied(g raftnode.GroupID, index uint64) { e.host.Applied(g, index) }
 
-// Release sends the commit messages that were held back; see Work.Held.
+// Release sends the delayed messages that carry only a new commit index; see Work.Held.
 func (e *Engine) Release() { e.host.Release() }
 
 // PeerDown must be called when a peer has closed its connection, which probably means that it has
@@ -331,8 +331,8 @@ func (e *Engine) PeerDown(peer uint64) {
 // PeerUp must be called when a peer has connected.
 func (e *Engine) PeerUp(peer uint64) { e.resend(peer) }
 
-// resend sends unanswered requests to a leader again, because they may have been lost with
-// the connection.
+// resend makes each group that peer leads send its unanswered requests to peer again, because they
+// may have been lost when the connection broke.
 func (e *Engine) resend(peer uint64) {
 	for _, g := range e.groups {
 		g.mu.Lock()

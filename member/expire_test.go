@@ -14,8 +14,9 @@ import (
 	"github.com/wiber/wiber/topics/wire"
 )
 
-// A new retention applies to the messages that a topic already has. The id of an expired message is
-// still known, but its offset is not.
+// A changed retention also applies to the messages that a topic already has. If an expired message
+// is published again with the same id, it is still recognised as a duplicate, but the receipt has
+// no offset.
 func TestRetentionOfAnExistingTopic(t *testing.T) {
 	var said bytes.Buffer
 	s, err := startSingle(t, vfstest.NewMem(rand.New(rand.NewPCG(1, 2))), slog.New(slog.NewTextHandler(&said, nil)))

@@ -95,7 +95,9 @@ const lockName = "lock"
 // then writes to files that no longer have a name.
 func (f *Folder) Removed() bool {
 	lock, err := f.fs.Lock(f.path(lockName))
-	if err == nil { // the original file is still locked, so this must be a different one
+	// This process still holds the lock on the original file. If locking succeeded again, the path
+	// must now lead to a different file.
+	if err == nil {
 		lock.Close()
 	}
 	return err == nil || errors.Is(err, fs.ErrNotExist)
@@ -142,8 +144,8 @@ func (f *Folder) Join(m *Membership) error {
 // CountStart assigns this start its number, Identity.Start, and writes it to disk. The number is
 // higher than those of all starts in node.json and in the log.
 //
-// older reports that node.json is an older copy, because the log contains a later start. This is
-// harmless.
+// The result older is true if the log contains a later start than node.json does, which means that
+// node.json was replaced by an older copy. This is harmless.
 func (f *Folder) CountStart() (older bool, err error) {
 	last, err := wal.LastStart(f.fs, f.path("log"))
 	if err != nil {

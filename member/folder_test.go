@@ -34,7 +34,7 @@ func TestD6IdentityIsOnDiskFirst(t *testing.T) {
 	for _, step := range []struct {
 		name string
 		do   func() error
-		// known reports whether an identity includes the step.
+		// known reports whether an identity contains the value that this step writes.
 		known func(Identity) bool
 	}{
 		{"the uid is drawn", func() (err error) { f, err = OpenFolder(fault, ".", "n1", cryptorand.Reader); return err },

@@ -23,8 +23,8 @@ type stateMachine interface {
 	ChainAt(index uint64) (topics.Chain, bool)
 }
 
-// group is a raft group with its state machine, the queue of its leader, and this node's
-// requests to the leader.
+// group is this node's part of one raft group. It holds the state machine, the queue of requests to
+// propose while this node is the leader, and the requests that this node sends to the leader.
 //
 // Lock order: a shard's mu, then the catalogue's. While holding mu, do not call session callbacks,
 // read from disk, or do anything else that blocks.
@@ -34,8 +34,8 @@ type group struct {
 	// committed is the highest commit index that another node has reported.
 	committed atomic.Uint64
 	dropped   atomic.Uint64 // index of the last publish entry that was dropped on a full disk
-	// lost is the index of the group's damaged checkpoint, or 0. It is reset when the state has
-	// been fetched from another node.
+	// lost is 0 unless the group's checkpoint is damaged. In that case it is the raft index at
+	// which the checkpoint was taken, until the state has been fetched from another node.
 	lost    atomic.Uint64
 	fetched atomic.Int64 // time of the last progress in fetching a snapshot; 0 if none is needed
 	phase   atomic.Int32 // phaseRunning, unless a snapshot is being installed
@@ -69,8 +69,10 @@ type group struct {
 	atStart  uint64             // index of the last log entry when the node started
 	replayed uint64             // number of messages stored by replaying the log up to atStart
 
-	clocked []topics.Replica // each replica's synced index, from Clock commands; see readAhead
-	lagging followers        // maintained only on the leader
+	// clocked lists how far each replica had synced its log, according to Clock commands that were
+	// in this node's log, but not yet applied, when the node started; see readAhead.
+	clocked []topics.Replica
+	lagging followers // maintained only on the leader
 	stalled []raftnode.PeerStatus
 	closed  closedTime
 	reads   readRounds

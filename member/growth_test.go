@@ -36,7 +36,7 @@ func putPartitions(ctx context.Context, port, partitions int) error {
 }
 
 // Two publishers use the same keys through two nodes while their topic gets more partitions. All
-// messages are acknowledged, and each key moves at most once.
+// messages are acknowledged, and each key moves to another partition at most once.
 func TestPublishersContinueWhileATopicGetsMorePartitions(t *testing.T) {
 	c := testCluster(t, 3)
 	for _, s := range c.Spec.Nodes {
@@ -207,7 +207,9 @@ func TestIDsStayKnownWhenATopicGetsMorePartitions(t *testing.T) {
 	if got := v.ask("PUBN orders 1 id=1\ny"); got != "-ERR REUSED id 1 was already used for a different message (orders/0@1)" {
 		t.Error(got)
 	}
-	// A sequence number counts as used even if the message's id is stored in another partition.
+	// The first three messages below are not stored, because other partitions already have messages
+	// with their ids. They must still use up the producer's sequence numbers 1 to 3, so that 4 is
+	// accepted next.
 	for range 2 {
 		for seq, id := range []int{1, 2, 8} {
 			if got := v.ask("PUBN orders/2 1 partitions=7 id=%d p=x seq=%d epoch=0\nx", id, seq+1); place(got) != first[id] {

@@ -178,7 +178,8 @@ func TestStatusShowsLinksFollowersAndStoppedNodes(t *testing.T) {
 	endAll(t, nodes)
 }
 
-// Only files that do not make decisions may import gossip.
+// Gossip's results are only hints, so the engine's decisions must not depend on them. Apart from
+// tests, only the files listed here, which connect gossip to the node, may import it.
 func TestEngineDoesNotImportGossip(t *testing.T) {
 	shell := map[string]bool{"hints.go": true, "node.go": true, "peerport.go": true}
 	files, err := filepath.Glob("*.go")

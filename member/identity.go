@@ -111,7 +111,8 @@ func (e *LostError) Unwrap() error { return ErrNotRestartable }
 // ExitCode returns the exit code of the process for this error.
 func (e *LostError) ExitCode() int { return v1alpha1.ExitNoRestart }
 
-// refusal converts e into the error to report when the cluster cannot replace the node.
+// refusal returns the RefusedError that is reported instead of e if the cluster is too small to
+// replace the node.
 func (e *LostError) refusal() error {
 	return &RefusedError{e.Reason + ": the node must not vote without the data that it has acknowledged, and the other nodes are no majority that could replace it; nothing was changed; " + restoreAdvice}
 }

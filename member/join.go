@@ -14,7 +14,8 @@ import (
 
 const joinInterval = 200 * time.Millisecond
 
-// join returns when the folder belongs to a cluster and contains its membership.
+// join waits until the node has joined a cluster and the membership is stored in its folder. It
+// returns at once if that is already the case.
 func (n *node) join(ctx context.Context) error {
 	if id := n.identity(); id.Member != nil && !id.Retired() {
 		return nil

@@ -8,8 +8,8 @@ import (
 	"github.com/wiber/wiber/raftnode"
 )
 
-// Every transfer and election leaves a group without a leader briefly. Only longer gaps are logged,
-// once per group.
+// Every leadership transfer and every election leaves a group without a leader for a moment. The
+// node warns only if the group has no leader for longer, and then only once for that group.
 func TestOnlyLongGapsWithoutALeaderAreLogged(t *testing.T) {
 	e := newLonely(t, 1, quiet)
 	var said bytes.Buffer

@@ -14,14 +14,15 @@ import (
 )
 
 const (
-	idleAfter   = 100 * time.Millisecond // idle time after which the log records that it is durable
+	idleAfter   = 100 * time.Millisecond // time without appends after which WAL.Idle is called
 	holdCommits = time.Millisecond
 	settleEvery = time.Second
-	retrySpare  = 5 * time.Second // after a failure to create the next segment
+	retrySpare  = 5 * time.Second // pause after a failure to create the next segment
 )
 
 // runLoops runs an engine until ctx ends or a loop fails. It returns when all loops have ended. If
-// the node drains, drained is called once it has handed over all the groups it can.
+// the node drains, drained is called once the node has handed over the leadership of as many groups
+// as it can.
 func (n *node) runLoops(ctx context.Context, e *Engine, drained func()) error {
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
@@ -143,7 +144,8 @@ func (t *ticks) due() int {
 	return n
 }
 
-// arm sets the timer for the next tick or, if led is true, for the next heartbeat.
+// arm sets the timer to fire one tick after the last tick. If led is true, which means that all
+// groups have a leader and the node is not draining, it waits heartbeatTicks ticks instead.
 func (t *ticks) arm(led bool) {
 	next := t.last + t.every
 	if led {
@@ -186,7 +188,8 @@ func (n *node) appendLoop(ctx context.Context, e *Engine, appendc <-chan []wal.R
 	}
 }
 
-// whenSpace retries write for as long as its error matches full. If ctx ends first, it returns nil.
+// whenSpace calls write, and retries after a pause for as long as write fails because the disk is
+// full. The parameter full is the error that indicates this. If ctx ends first, it returns nil.
 func (n *node) whenSpace(ctx context.Context, full error, write func() error) error {
 	for ctx.Err() == nil {
 		if err := write(); !errors.Is(err, full) {

@@ -15,8 +15,9 @@ import (
 	"github.com/wiber/wiber/topics/nodefile"
 )
 
-// A restart does not repair a damaged or missing manifest. The node exits with code 78 and
-// instructions, and does not change the folder.
+// If the manifest (node.json) is damaged or missing, restarting the node cannot help. The node must
+// exit with code 78 (ExitNoRestart) and an error that says what to do, and must not change the
+// folder.
 func TestDamagedManifestIsReported(t *testing.T) {
 	c := testCluster(t, 1)
 	acknowledge := func(offset int) {

@@ -21,8 +21,8 @@ func (e *Engine) form() {
 	e.Change(topics.NewForm(f), 0, func(topics.Result, error) {})
 }
 
-// enter adds to the catalogue the uid of a node that was stopped when the cluster was formed;
-// see Bootstrap.
+// enter records a node's uid in the catalogue. This is needed for a node that was stopped when the
+// cluster was formed, because its uid was not known then; see Bootstrap.
 func (e *Engine) enter(name string, uid UID) {
 	e.Change(topics.NewEnter(topics.Enter{Name: name, UID: id16(string(uid))}), 0, func(topics.Result, error) {})
 }

@@ -317,7 +317,9 @@ func (n *node) run(ctx context.Context) (err error) {
 	if e.c.ReadOnly {
 		start(func() error { return n.awaitSpace(hard) })
 	} else {
-		n.links.tcp.Load().Greet(hard) // before raft starts, so that a node that its peers refuse never votes
+		// Try to connect to every peer before raft starts. If the peers refuse this node, it finds
+		// out before it can vote.
+		n.links.tcp.Load().Greet(hard)
 		wg.Go(func() { n.runGossip(gossiping, e) })
 	}
 
@@ -403,7 +405,8 @@ func (n *node) limits() memory {
 	return divideMemory(spec.Memory, spec.Shards+1, len(spec.Nodes))
 }
 
-// firstSegmentBytes limits the size of a segment that is created while a write waits for it.
+// firstSegmentBytes limits the size of a log segment that was not prepared in advance, such as the
+// first one. It is small because a write has to wait while such a segment is created.
 const firstSegmentBytes = 4 << 20
 
 // startEngine recovers the log and the state, and then opens the links to the other nodes, unless

@@ -16,8 +16,9 @@ type ports struct {
 	packets            *net.UDPConn
 }
 
-// listener is a net.Listener whose port is free when any call of Close returns. A second Close of a
-// plain one returns at once, even if another goroutine has not finished closing the socket.
+// listener wraps a net.Listener so that every call of Close waits until the port is free. Without
+// the wrapper, a second call of Close returns at once, even if the first call is still closing the
+// socket in another goroutine.
 type listener struct {
 	net.Listener
 	close func() error

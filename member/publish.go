@@ -34,7 +34,9 @@ func (e *Engine) Publish(p *backend.Publish) {
 		err = e.checkRestored(p.Restored, &t)
 	}
 	if err == nil && e.Status()[e.shard(t.Stream(p.Partition)).id].NoSpace {
-		err = resultError(topics.Result{Code: topics.NoSpace}) // refuse here, since the leader's refusal would need log space
+		// The shard has no space. Refuse the message here instead of sending it to the leader,
+		// because the leader's refusal would itself take up space in the log.
+		err = resultError(topics.Result{Code: topics.NoSpace})
 	}
 	if err != nil {
 		p.Done.Complete(wire.Receipt{}, err)

@@ -105,8 +105,9 @@ func (e *Engine) plan() {
 			mixed = append(mixed, u)
 		}
 	}
-	// A restart can leave a tiny dead segment. Freeing it is not worth taking a checkpoint and
-	// losing the beginning of the raft log.
+	// Free the dead segments only if their total size is worth it: freeing them costs a checkpoint
+	// and removes the beginning of the raft log. A restart, for example, can leave a dead segment
+	// that is tiny.
 	if deadBytes >= e.log.SegmentBytes()/64 {
 		dead.AsOf = e.appliedIndexes()
 		r.changes = append(r.changes, plannedChange{Change: dead, due: e.c.Mono() + checkpointWait})

@@ -207,8 +207,9 @@ func TestThrottleFollowsTheLog(t *testing.T) {
 	}
 }
 
-// A range is restarted, for example on a full disk, while a chunk from its middle is waiting. If
-// that chunk were stored, the batches before it would be missing.
+// A node that is catching up abandons the range of entries that it is fetching and starts it again,
+// for example because its disk is full. A chunk from the middle of the abandoned range has arrived
+// but is not stored yet. It must be dropped, because the batches before it would be missing.
 func TestChunkOfAnAbandonedRangeIsNotStored(t *testing.T) {
 	s := newSingle(t, 1)
 	c := &catchUp{fetcher: fetcher{g: s.groups[1], fetch: topics.Fetch{ID: 7}, chunk: &topics.Chunk{ID: 7}}}

@@ -41,10 +41,11 @@ func (e *Engine) copied() int {
 	return int(min(applied*100/max(committed, 1), 99))
 }
 
-// Reply answers the query q from a node with an empty or retired folder. It completes the partial
-// response a and returns it. If the sender was stopped when the cluster was formed or has to be
-// replaced, Reply also writes its uid into the catalogue. connected says whether a process of that
-// node already has a raft link to this one.
+// Reply answers the query q from a node whose folder is empty or retired (see Identity.Retired).
+// The caller passes a partly filled response in a; Reply completes and returns it. Reply also
+// requests that the sender's uid be written into the catalogue in two cases: the sender was not
+// running when the cluster was formed, or it asks to be replaced and mayReplace allows that.
+// connected says whether a process of the sending node already has a raft link to this node.
 func (e *Engine) Reply(a, q PeerInfo, connected bool) PeerInfo {
 	a.Member = e.Membership()
 	m, ok := a.Member.byName(q.Node)

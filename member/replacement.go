@@ -18,7 +18,7 @@ import (
 // A node that has lost votes or acknowledged entries must not use its data. It rejoins its cluster
 // as a new replica with another raft id:
 //
-//	Retire           node.json gets the reason and the next uid; the data is unchanged
+//	retireFolder     node.json gets the reason and the next uid; the data is unchanged
 //	                 the peers enter the uid in the catalogue
 //	Join             the old data is moved aside, and the identity becomes that of the new replica
 //	EndReplacement   the new replica votes in all groups, and the old data is removed
@@ -74,14 +74,17 @@ func (f *Folder) readIdentity() (found bool, err error) {
 	return f.meta.Get(identityKey, &f.id)
 }
 
-// retire is like Retire, but for an open folder. If the folder is already retired, the original
-// reason is kept.
+// retire is like retireFolder, but for an open folder. If the folder is already retired, the
+// original reason is kept.
 func (f *Folder) retire(reason string, now time.Time) error {
 	id := f.Identity()
 	if id.Retired() {
 		return nil
 	}
-	if id.UID != "" && id.Replacement == nil { // data that was moved aside is a leftover of a completed replacement
+	// If the folder has an identity and no replacement is in progress, any data that was moved
+	// aside is left over from a completed replacement. Remove it, so that moveAside keeps the
+	// current data instead.
+	if id.UID != "" && id.Replacement == nil {
 		if _, err := f.RemoveReplaced(); err != nil {
 			return fmt.Errorf("remove the data from before an earlier replacement: %w", err)
 		}

@@ -59,7 +59,9 @@ func raiseVersion(t *testing.T, disk *vfstest.Mem, file string) {
 	must(t, meta.Update(map[string]any{"checkpoints": checkpoints}))
 }
 
-// A new replica would discard data that the other version can still read.
+// A node that has freed segments cannot rebuild its state from the log. If another version wrote
+// its checkpoint, it must refuse to start. It must not rejoin as a new replica, because that would
+// discard data that the other version can still read.
 func TestCheckpointOfAnotherVersionIsRefused(t *testing.T) {
 	freed := newStoreModel(t, 1)
 	for range 5 {
@@ -84,7 +86,8 @@ func TestCheckpointOfAnotherVersionIsRefused(t *testing.T) {
 	}
 }
 
-// This is how a node is upgraded as long as it has not freed a segment.
+// A node that has not freed any segment still has its whole log. After an upgrade, it sets aside
+// the checkpoint that the other version wrote, and rebuilds its state from the log.
 func TestCheckpointOfAnotherVersionIsRebuiltFromAWholeLog(t *testing.T) {
 	disk := checkpointed(t, 5).disk.Kill()
 	for _, file := range stateFiles(t, disk) {

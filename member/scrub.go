@@ -18,8 +18,9 @@ import (
 // EngineConfig.ScrubInterval, the scrub reads all segments, including the active one, and all index
 // files and state files. Files are identified by their paths in the node's folder.
 //
-// A pass reads the files in descending order of their names. New files get higher numbers, so a
-// pass ends however fast they appear.
+// A pass reads the files in descending order of their names. A new file has a higher number than
+// the older ones of its kind, so the pass does not have to chase new files, and it ends no matter
+// how fast they are created.
 type scrubbing struct {
 	at    scrubPosition
 	last  scrubStep
@@ -29,7 +30,8 @@ type scrubbing struct {
 	damages damages
 }
 
-// scrubStep describes a step of the scrub, which determines when the next one is due.
+// scrubStep records when a step of the scrub ran and how much it read. The time of the next step is
+// computed from this (see due).
 type scrubStep struct {
 	at    time.Duration // by EngineConfig.Mono
 	read  int64         // bytes

@@ -281,7 +281,8 @@ func TestDuplicateOfADamagedMessageIsNotAcknowledged(t *testing.T) {
 	}
 }
 
-// Retention replaces segments much faster than the scrub reads them.
+// The scrub must reach an old, long-lived file within about one scrub interval, even though new
+// segments are written and expire much faster than the scrub reads them.
 func TestScrubReachesLongLivedFilesDuringTurnover(t *testing.T) {
 	m := newStoreModel(t, 1)
 	m.retain("events", 8)

@@ -16,8 +16,8 @@ import (
 // each sealed segment, so that a restart replays at most two segments.
 type settling struct {
 	state *store.State
-	// taken is a checkpoint that is not saved yet. It must wait until the log's durable commit has
-	// reached it (D2).
+	// taken is a checkpoint that is not saved yet. It may be saved only when, for each group, the
+	// commit index that is synced in the log has reached the checkpoint's index (D2).
 	taken []store.GroupState
 	// indexed is the last segment that had an index file when the checkpoint was taken.
 	indexed uint64
@@ -96,7 +96,8 @@ func (e *Engine) restoreGroup(g *group) error {
 //     fetched from another node.
 //   - A state file has another version, and the log is whole. The state is rebuilt from the log.
 //
-// Otherwise it returns err. It also does so if the log ends before a checkpoint.
+// In all other cases it returns err. Even in these two cases, it returns err if the log of any
+// group ends before that group's checkpoint.
 func (e *Engine) setAside(err error) error {
 	damaged, isDamaged := errors.AsType[*store.CorruptError](err)
 	other, isOther := errors.AsType[*store.VersionError](err)

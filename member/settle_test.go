@@ -8,9 +8,9 @@ import (
 	"github.com/wiber/wiber/timesvc"
 )
 
-// Under load, a new checkpoint usually has to wait for the durable commit. The settle loop must
-// retry it soon. If the loop waited for its next tick, it could index and free only one segment per
-// second.
+// Under load, a new checkpoint usually cannot be saved at once, because the commit index that is
+// synced in the log has not reached it yet. The settle loop must try again soon. If the loop waited
+// for its next tick, it could index and free only one segment per second.
 func TestCheckpointIsSavedSoonAfterItsCommit(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := newSingle(t, 1)

@@ -69,7 +69,10 @@ func (e *Engine) catchUp(g *group) (busy bool, err error) {
 	}
 	chunk, failed := e.poll(&c.fetcher)
 	if chunk == nil {
-		if failed && (c.store == nil || c.failures > len(e.member.Nodes)) { // a snapshot cannot be resumed from another source
+		// The fetcher has moved to another source. It can resume a partly stored range of batches
+		// there, but not a snapshot. So start over if no range is partly stored, or if all sources
+		// have failed to continue it.
+		if failed && (c.store == nil || c.failures > len(e.member.Nodes)) {
 			e.nextRange(c)
 		}
 		return failed, nil
@@ -111,7 +114,9 @@ func (e *Engine) receiveRange(c *catchUp, chunk *topics.Chunk) error {
 		return err
 	}
 	complete := c.store
-	c.store = nil // keep abort from removing it: the manifest may list it even if Commit fails
+	// Clear c.store so that c.abort does not remove the segment. Even if Commit returns an error,
+	// the manifest may already list the segment.
+	c.store = nil
 	if err := e.log.Commit(wal.Change{Add: []*wal.Store{complete}, AsOf: map[uint64]uint64{complete.Group: c.asOf}}); err != nil {
 		if errors.Is(err, syscall.ENOSPC) && e.log.Group(complete.Group).Stored().Through < complete.Last {
 			complete.Abort()
@@ -170,10 +175,11 @@ func (e *Engine) outdated(c *catchUp) bool {
 // installable reports whether a snapshot can be installed now, and whether the log contains the
 // snapshot's last entry.
 //
-// This node must have synced the source's term first. Otherwise it could acknowledge the snapshot's
-// index to an earlier leader that has different entries. If the log has the snapshot's last entry,
-// the log is kept, because later entries may have been acknowledged. In that case D2 applies, as
-// for any checkpoint.
+// Before installing, this node must have synced to disk a raft term at least as high as the
+// source's. Otherwise it could acknowledge the snapshot's index to an earlier leader that has
+// different entries. If the log has the snapshot's last entry, the log is kept, because later
+// entries may have been acknowledged. In that case the commit index on disk must also have reached
+// that entry, as for any checkpoint (D2).
 func (e *Engine) installable(c *catchUp) (ok, inLog bool) {
 	log := e.log.Group(uint64(c.g.id))
 	index, term := c.state.Applied()

@@ -208,8 +208,9 @@ func (e *Engine) takeSnapshot(g *group, o *offer) error {
 	conf, err := raftnode.EncodeConf(g.conf)
 	g.mu.Unlock()
 	if o.First <= min(o.Last, e.log.Group(o.Group).Stored().Through) {
-		// Entries of indexed segments were replayed in the meantime. Offer only their batches; the
-		// snapshot will come with a later range.
+		// Since offerFor decided to take a snapshot, the apply loop has replayed entries of
+		// segments that already have index files. Unindexed does not return their batches, so use
+		// list instead. This offer then has no snapshot; that comes with a later range.
 		return e.list(g, o, o.GroupRange)
 	}
 	o.batches, o.snapshot = unindexed(), state.Snapshot()

@@ -114,10 +114,11 @@ func (e *Engine) keepReserve() {
 	}
 }
 
-// reserveBytes returns the two parts of the reserve. freeing covers the work of freeing space: a
-// checkpoint, a compaction, and small segments for commands and votes. finishing covers the
-// publishes that leaders have already proposed, which must be written first. Both are smaller for a
-// small log, and zero for an almost empty one. copying is the compaction's share of freeing.
+// reserveBytes returns the sizes of the two parts of the reserve, freeing and finishing. freeing is
+// the room needed to free space: for a checkpoint, a compaction, and small segments for commands
+// and votes. finishing is the room for publishes that leaders have already proposed, which must be
+// written before space can be freed. Both are smaller for a small log, and zero for an almost empty
+// one. copying is not a third part: it says how much of freeing is for the compaction.
 func (e *Engine) reserveBytes() (freeing, copying, finishing int64) {
 	small, used := e.log.FirstSegmentBytes(), e.log.UsedBytes()
 	if used < small/4 {

@@ -113,8 +113,9 @@ func (e *Engine) Greetings(r transport.Receiver, stop func(error)) transport.Rec
 	return r
 }
 
-// committed returns each group's commit index. It leaves out the indexes that other nodes have
-// reported, because a wrong value would otherwise circulate in the cluster forever.
+// committed returns this node's own commit index of each group. It ignores the commit indexes that
+// other nodes have reported (see raiseCommitted). If nodes passed those on, a wrong value would
+// circulate in the cluster forever.
 func (e *Engine) committed() []uint64 {
 	indexes := make([]uint64, len(e.groups))
 	for i, s := range e.Status() {

@@ -15,8 +15,9 @@ import (
 	"github.com/wiber/wiber/topics/wire"
 )
 
-// traffic is a set of clients of two topics. "bulk" has large messages that expire soon. "kept" has
-// small, long-lived messages in between, so that segments must be compacted.
+// traffic is a set of clients that use two topics. "bulk" has large messages that expire soon, and
+// "kept" has small ones that stay. The two kinds alternate in the log, so a segment can be freed
+// only after compaction has copied the small ones.
 type traffic struct {
 	t       *testing.T
 	ctx     context.Context

@@ -185,8 +185,8 @@ func (e *Engine) changeSource(f *fetcher) {
 }
 
 // sources returns the nodes that a fetcher may ask, in order of preference. The leader comes before
-// the other peers. A source keeps the entries that follow the snapshot it serves, and it is the
-// leader that must send those entries afterwards.
+// the other peers, for this reason: after a snapshot, the replica needs the following entries from
+// the leader, and only the node that serves the snapshot makes sure not to free them.
 func (e *Engine) sources(f *fetcher) (ids []uint64) {
 	leader := e.Status()[f.g.id].Leader
 	if leader != 0 && leader != e.id {

@@ -395,7 +395,9 @@ func (c *cluster) checkApply(n *node, a Apply, e Entry) {
 		}
 		return
 	}
-	// A change and the entries after it may be committed together, by the previous voters.
+	// A configuration change and the entries after it may be committed together, by a majority of
+	// the voters from before the change. So a majority of either the current or the previous
+	// configuration is enough.
 	if conf := n.confs[a.Group]; !c.onMajority(a.Group, e, conf[0]) && !c.onMajority(a.Group, e, conf[1]) {
 		c.t.Fatalf("D1: group %s: entry %d is applied but not on the disks of a majority of %v", a.Group, e.Index, conf[0])
 	}

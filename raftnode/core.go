@@ -41,7 +41,7 @@ type core struct {
 	record   wal.Record        // what the append has to write
 	hard     *raftpb.HardState // the latest hard state from raft
 	behind   bool              // hard has a commit index that is not in the log yet
-	dirty    bool              // the next Ready may hold more than just committed entries
+	dirty    bool              // raft may have work besides entries to apply, so run must not skip the next Ready
 	idle     bool              // run has nothing to do until the next input
 	readying bool              // raft is creating a Ready
 
@@ -65,7 +65,7 @@ type core struct {
 	keptTerm uint64
 	stuck    bool // raft dropped the proposal; retry after the next input
 	ownTerm  uint64
-	ownIndex uint64 // index of the empty entry with which ownTerm began; 0 until it is known
+	ownIndex uint64 // index of the empty entry with which this node began to lead in ownTerm; 0 until known
 
 	members membership
 	peers   peers // the members of the configuration
@@ -295,8 +295,9 @@ func committedBelow(committed, appended []*raftpb.Entry) int {
 	return n
 }
 
-// committed marks entries as ready to apply. If deliver has no backlog, they are kept in memory for
-// it; otherwise it reads them from the log later.
+// committed marks entries as ready to apply. If all earlier entries have been delivered, it keeps
+// these in memory (c.recent) for the next call of deliver. Otherwise deliver reads them from the
+// log later.
 func (c *core) committed(ents []*raftpb.Entry) {
 	if len(ents) == 0 {
 		return
@@ -419,9 +420,10 @@ func (c *core) findOwn(ents []*raftpb.Entry) {
 	}
 }
 
-// propose takes at most one entry from the proposer, if this node may propose. The next one is
-// taken after the append, so that it contains everything that was queued in the meantime.
-// Taking entries earlier would only make them smaller.
+// propose takes at most one entry from the proposer, if this node may propose. It takes the next
+// entry only after this one has been appended to the log, so that the next entry combines all
+// requests that were queued in the meantime. Taking entries more often would only spread the same
+// requests over more, smaller entries.
 func (c *core) propose() {
 	b := c.rn.BasicStatus()
 	if c.kept != nil && (b.RaftState != raft.StateLeader || b.GetTerm() != c.keptTerm) {

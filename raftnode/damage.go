@@ -12,10 +12,10 @@ import (
 // damageable wraps a log whose older entries may be damaged on disk. Raft panics if it cannot read
 // an entry, so damageable hides the error:
 //
-//   - An entry for a follower is reported as compacted, and the leader transfers the group to
-//     another voter.
-//   - An entry that this node has to apply stops the Host. Raft gets an empty entry instead, which
-//     has no effect, because a stopped Host outputs nothing.
+//   - If raft reads the damaged entry to send it to a follower, raft is told that the entry was
+//     compacted. This node then hands the leadership of the group to another voter.
+//   - If raft reads the damaged entry for this node itself, to apply it, the Host stops. Raft gets an
+//     empty entry instead, which has no effect, because a stopped Host outputs nothing.
 type damageable struct {
 	storage
 	core *core

@@ -41,10 +41,11 @@ func TestFollowerCatchesUpDespiteADamagedLeader(t *testing.T) {
 	}
 }
 
-// rottingLog reports damage at one of its reads.
+// rottingLog is a log in which exactly one read (a call of Entries or Pos) fails with a damage
+// error. All other reads succeed.
 type rottingLog struct {
 	*memLog
-	intact int // the number of reads before that one; negative after it
+	intact int // how many more reads succeed before the failure; negative once it has happened
 }
 
 var errRotten = &wal.CorruptError{Err: errors.New("the checksum is wrong")}
@@ -63,8 +64,9 @@ func (l *rottingLog) Pos(index uint64) (wal.Pos, error) {
 	return l.memLog.Pos(index)
 }
 
-// A node applies its log after a start, and each of the reads fails in turn. A single node also
-// reads the log when it campaigns.
+// A node that starts reads its log to apply the entries. The test repeats the start, making the
+// first read fail, then the second, and so on. Each time, the Host must stop with that error. The
+// test also runs with a single voter, which campaigns at once and reads the log for that too.
 func TestDamagedEntryToApplyStopsTheHost(t *testing.T) {
 	for _, voters := range [][]uint64{{1}, {1, 2, 3}} {
 		for intact := 0; ; intact++ {
@@ -87,7 +89,9 @@ func replay(t *testing.T, voters []uint64, log storage) error {
 	if err != nil {
 		t.Fatal(err)
 	}
-	cfg.maxMessageBytes = 40 // three entries, of which the host reads some again
+	// Raft reads three entries for each Ready. Because MaxApplyBytes is 1, the Host cannot deliver all
+	// entries at once, and reads some of them from the log a second time.
+	cfg.maxMessageBytes = 40
 	h, err := newHost(cfg, func(GroupID) storage { return log })
 	if err != nil {
 		t.Fatal(err)

@@ -121,7 +121,7 @@ func TestFollowerCatchesUp(t *testing.T) {
 		}
 	}
 	write(0, 100)
-	if now := n.disk.(*walDisk).w.Preads(); now-reads > 100 { // the test itself reads each entry
+	if now := n.disk.(*walDisk).w.Preads(); now-reads > 100 { // allow for checkApply, which reads each applied entry once
 		t.Errorf("%d reads of files for 100 entries", now-reads)
 	}
 	away := c.node(3)

@@ -229,9 +229,10 @@ func (c *core) receiveHeartbeatResp(m *raftpb.Message) {
 }
 
 // connect transfers the group to a voter that is connected to more nodes than this node, and
-// reports whether such a voter exists. This helps a voter that has lost only its link to this
-// leader: it cannot start an election, because the others still hear from the leader. Each transfer
-// goes to a voter with more connections, so the group cannot move back and forth.
+// reports whether such a voter exists. The purpose is to help a third node that has lost only its
+// link to this leader. That node receives no entries, and it cannot win an election, because the
+// others still hear from the leader. A better connected leader may be able to reach it. Each
+// transfer goes to a voter with more connections, so the group cannot move back and forth.
 func (c *core) connect() bool {
 	l := &c.lead
 	to, most := uint64(0), *c.links.count
@@ -245,7 +246,8 @@ func (c *core) connect() bool {
 		l.worse = 0
 		return false
 	}
-	// Wait, because not all nodes notice a failed node at the same moment.
+	// Wait for an election timeout before the transfer. When a node fails, the others do not all
+	// notice it at the same moment, so one of them may briefly seem to be better connected.
 	if l.worse++; l.worse >= c.cfg.ElectionTicks {
 		l.worse = 0
 		c.transfer(to)

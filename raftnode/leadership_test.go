@@ -79,8 +79,9 @@ func TestClosedConnectionDeposesNoRunningLeader(t *testing.T) {
 	}
 }
 
-// If the preferred follower lacks entries, a follower that has them campaigns as soon as it
-// receives the request for a vote.
+// After the leader fails, the follower whose turn is first campaigns, but it lacks entries. Another
+// follower, which has them, starts its own campaign as soon as it receives that request for a vote,
+// without waiting for its turn.
 func TestFollowerWithLongerLogCampaigns(t *testing.T) {
 	c := newCluster(t, options{nodes: 3, seed: 5})
 	old := c.untilLeader(0) // node 1; next in turn is 2

@@ -90,7 +90,7 @@ func checkConf(c *ConfState) error {
 // membership is a group's configuration, and the change that this node has started as leader.
 type membership struct {
 	conf *ConfState
-	past []confAt // the configurations after committed entries that are not delivered yet
+	past []confAt // the resulting configuration of each committed change, kept for its delivery
 
 	change   *raftpb.ConfChangeV2 // to be proposed; nil if there is none
 	changing bool                 // a change was proposed in this term and is not committed
@@ -158,7 +158,7 @@ func (c *core) want(voters []uint64) {
 	if c.members.changing || b.LeadTransferee != 0 || !c.proposing(b) {
 		return
 	}
-	var changes []*raftpb.ConfChangeSingle // an empty list leaves a joint configuration
+	var changes []*raftpb.ConfChangeSingle // to raft, an empty list means "end the joint configuration"
 	if len(c.members.conf.VotersOutgoing) == 0 {
 		changes = nextChange(c.members.conf, voters, c.caughtUp)
 		if changes == nil {
@@ -177,8 +177,9 @@ func (c *core) want(voters []uint64) {
 }
 
 // quiet reports whether raft has applied all entries of its log. Raft normally leaves a joint
-// configuration by itself when it applies an entry, but skips this during a leadership transfer. A
-// quiet group has no further entry to trigger it, so the leader must propose the change itself.
+// configuration by itself when it applies an entry, but skips this during a leadership transfer. If
+// all entries are already applied, raft gets no further occasion to do so, and want must propose
+// the change that leaves the joint configuration.
 func (c *core) quiet(b raft.BasicStatus) bool {
 	last, err := c.log.LastIndex()
 	return err == nil && b.Applied == last && !c.taken && !c.rn.HasReady()

@@ -82,8 +82,9 @@ func (h *Host) check(m *raftpb.Message) error {
 // A leader sends a follower a commit index only up to what the follower has acknowledged. If that
 // index is beyond the end of the log, this node has lost entries (ErrLost).
 //
-// A follower acknowledges only what the leader has sent, or what was committed before. If it
-// acknowledges more, this node should not have been elected (ErrElected).
+// A follower acknowledges only entries that the leader has sent, or entries that were already
+// committed. So if this node leads and a follower acknowledges an index beyond the end of this
+// node's log, this node lacks committed entries and should not have been elected (ErrElected).
 func (c *core) checkLost(m *raftpb.Message) error {
 	index := uint64(0)
 	switch s := c.rn.BasicStatus(); m.GetType() {
@@ -172,7 +173,9 @@ func (c *core) send(out *Output, m *raftpb.Message) {
 			return
 		}
 	case raftpb.MsgHeartbeatResp:
-		m.Index, m.Commit = c.links.count, new(c.applied) // raft does not use these fields
+		// Raft does not use Index and Commit in this message, so they carry this node's number of
+		// connections and its applied index to the leader; see receiveHeartbeatResp.
+		m.Index, m.Commit = c.links.count, new(c.applied)
 	case raftpb.MsgReadIndexResp, raftpb.MsgTimeoutNow:
 		if p != nil {
 			c.releaseTo(out, p)

@@ -17,7 +17,7 @@ type peer struct {
 	peerReport
 
 	delayed *raftpb.Message // a MsgApp without entries that was not sent yet
-	aged    bool            // delayed has waited for one call of release; the next one sends it
+	aged    bool            // the delayed message was already waiting at the last call of release; the next call sends it
 	sent    uint64          // highest commit index sent in this term
 }
 

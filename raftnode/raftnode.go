@@ -138,8 +138,9 @@ type Config struct {
 	// this node receives the group's entries, but does not campaign.
 	ID uint64
 	// Conf returns a group's configuration at the index Applied, which is the one in its checkpoint
-	// or else the initial one. With n voters sorted by node number, the preferred leader of group g
-	// is voter g % n, followed by the next voter, and so on.
+	// or else the initial one. The configuration also determines which voter should lead: with n
+	// voters sorted by node number, group g prefers the voter at position g % n, counted from 0.
+	// Its second choice is the next voter in that order, and so on.
 	Conf func(GroupID) *ConfState
 	// Groups are the groups of this node, without duplicates.
 	Groups []GroupID
@@ -186,7 +187,7 @@ type Config struct {
 	// it. Default: 3 x ElectionTicks.
 	spreadTicks int
 
-	maxMessageBytes     uint64 // entries in one message or Ready, except for a single larger one; default: 1 MiB
+	maxMessageBytes     uint64 // limits the entries in one message or Ready; a single entry may exceed it; default: 1 MiB
 	maxInflightBytes    uint64 // unacknowledged entries of one group to one follower; default: 4 MiB
 	maxUncommittedBytes uint64 // a leader's uncommitted proposals; default: 64 MiB
 }
@@ -279,8 +280,9 @@ type GroupStatus struct {
 	Applied uint64 // last applied index
 	Last    uint64 // last index in this node's log
 	Synced  uint64 // on the leader: last index known to be on its own disk
-	// Released is the last index that this node has finished with. It needs the entries up to there
-	// only to send them to followers.
+	// Released is the last index that this node has applied and that raft also counts as applied.
+	// The node no longer needs the entries up to this index for itself, only to send them to
+	// followers.
 	Released uint64
 	// NeedsSnapshot is set if this replica needs a snapshot to continue. It is the lowest index that
 	// the snapshot may have.

@@ -9,8 +9,9 @@ import (
 	"github.com/wiber/wiber/member/sim/planted"
 )
 
-// maxReads limits a group's pending reads per member, including this node. Callers need only one at
-// a time, because concurrent reads can share a read index.
+// maxReads limits the pending read index requests of a group: a node keeps at most maxReads of its
+// own, and a leader also parks at most maxReads times the number of members for other nodes.
+// Callers need only one request at a time, because concurrent reads can share a read index.
 const maxReads = 64
 
 // readQueue has the pending read index requests.
@@ -103,8 +104,8 @@ func (c *core) unpark() {
 	c.reads.others = nil
 }
 
-// answered outputs raft's results. Results for an earlier incarnation or a request that has
-// timed out are ignored.
+// answered adds the read indexes that raft has returned to the output. It ignores answers to
+// requests that an earlier incarnation of this node made, or that have already timed out.
 func (c *core) answered(out *Output, states []raft.ReadState) {
 	for _, s := range states {
 		if len(s.RequestCtx) != 16 || binary.LittleEndian.Uint64(s.RequestCtx) != c.reads.salt {

@@ -10,9 +10,9 @@ import (
 	"go.etcd.io/raft/v3/raftpb"
 )
 
-// A replacement of a node is disturbed at each step: whenever a node appends, syncs or applies a
-// change of the configuration. The replacement always completes, under the same leader or the next
-// one.
+// The test replaces a node many times, and injects a fault at a different step each time. A step
+// is a moment at which any node appends, syncs or applies a change of the configuration. The
+// replacement must always complete, under the same leader or the next one.
 func TestReplacementIsCompleted(t *testing.T) {
 	restart := func(n *node, after time.Duration) {
 		if n.up {

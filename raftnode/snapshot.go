@@ -33,9 +33,10 @@ func (c *core) announceBase(out *Output) {
 }
 
 // receiveBase handles a MsgSnap, which names the last entry that the leader has compacted. If this
-// node lacks that entry, it records that it needs a snapshot. The message is returned as an empty
-// MsgApp for raft: once this node has the entry or a later snapshot, raft acknowledges it, and the
-// leader resumes replication from there.
+// node lacks that entry, it records that it needs a snapshot. receiveBase converts the message to
+// a MsgApp without entries, which the caller passes to raft instead. Once this node has the named
+// entry or a later snapshot, raft acknowledges such a MsgApp, and the leader resumes replication
+// from there.
 func (c *core) receiveBase(m *raftpb.Message) *raftpb.Message {
 	if term, err := c.log.Term(m.GetIndex()); m.GetTerm() >= c.rn.BasicStatus().GetTerm() && (err != nil || term != m.GetLogTerm()) {
 		c.needs = m.GetIndex()
@@ -43,8 +44,8 @@ func (c *core) receiveBase(m *raftpb.Message) *raftpb.Message {
 	return &raftpb.Message{Type: raftpb.MsgApp.Enum(), From: m.From, To: m.To, Term: m.Term, Index: m.Index, LogTerm: m.LogTerm}
 }
 
-// Stop stops a group. Output.Stopped reports when it has no outstanding append or apply. Until
-// Restart, it ignores messages and ticks, and does not access the log.
+// Stop stops a group. The group is listed in Output.Stopped once it has no outstanding append or
+// apply. Until Restart, the group ignores messages and ticks, and does not access the log.
 func (h *Host) Stop(g GroupID) { h.core(g).stopping = true }
 
 // reportStopped adds the groups that have just stopped to the output. No append may be outstanding.

@@ -93,8 +93,9 @@ func TestConfigErrors(t *testing.T) {
 	}
 }
 
-// A node starts with a log that lacks entries that it has acknowledged. The first message that
-// proves it stops the node with an error, because its votes are invalid and raft would panic.
+// A node starts with a log that lacks entries that it has acknowledged. As soon as a message from
+// the leader reveals the loss, the node must stop with an error: its votes can no longer be
+// trusted, and raft would panic on that message.
 func TestANodeThatLostEntriesIsStopped(t *testing.T) {
 	c := newCluster(t, options{nodes: 3, seed: 4})
 	leader := c.untilLeader(0)
@@ -150,8 +151,9 @@ func TestLeaderWithoutCommittedEntriesStops(t *testing.T) {
 	}
 }
 
-// The leader crashes, and one of the two followers is told that both lack a committed entry. That
-// follower neither campaigns nor votes for the other, so no leader is elected.
+// The leader crashes. One of the two followers is told, through Config.Committed, that entry 99 is
+// committed, which neither follower has. That follower must neither campaign nor vote for the
+// other, so no leader is elected.
 func TestNoLeaderWithoutCommittedEntries(t *testing.T) {
 	reported := map[uint64]uint64{} // Config.Committed by node
 	c := newCluster(t, options{nodes: 3, seed: 7, change: func(o *Config) {

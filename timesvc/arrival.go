@@ -60,8 +60,9 @@ func (a *Arrivals) stamped(oob []byte) (at time.Duration, ok bool) {
 	return a.system.at(after.raw - (after.wall - a.system.strobed(stamp, after))), true
 }
 
-// pair holds readings of two clocks at the same moment: the raw clock without skew, and the
-// wall clock since 1970. width is how long the reading took.
+// pair holds readings of two clocks at the same moment. raw is the raw clock, before the simulated
+// error of tests (see Skew) is applied. wall is the wall clock, as the time since 1970. width is
+// how long the reading took.
 type pair struct{ raw, wall, width time.Duration }
 
 func (p pair) ahead() time.Duration { return p.wall - p.raw }
@@ -82,7 +83,8 @@ func (s *System) pair() (p pair, narrow bool) {
 	return p, false
 }
 
-// strobed applies the test clock's strobe to a kernel timestamp.
+// strobed adds to a kernel timestamp the shift that the simulated wall clock had at that time. The
+// shift is zero unless a test makes the wall clock jump back and forth (see Skew.Strobe).
 func (s *System) strobed(stamp time.Duration, now pair) time.Duration {
 	if s.skew.Strobe == 0 {
 		return stamp

@@ -7,8 +7,9 @@ import (
 	"time"
 )
 
-// wander is a node's clock in a test. It starts at any time and drifts by at most ppm, at a
-// rate that changes now and then. Times are nanoseconds.
+// wander simulates a node's drifting clock. It starts at a given value and runs fast or slow by a
+// rate that changes at random times. The field most is the largest such rate, in parts per million.
+// Times are nanoseconds.
 type wander struct {
 	rng        *rand.Rand
 	most       float64

@@ -54,7 +54,7 @@ type ensemble struct {
 	ahead []bool // by voter: ignored, because more than MaxEps ahead
 
 	// The reference is this node's clock plus corr; at is the time of the last update. While
-	// synchronised, corr changes by at most RhoPPM.
+	// synchronised, corr changes by at most RhoPPM microseconds per second.
 	corr, at   int64
 	began      int64    // creation time
 	credit     int64    // unused part of the allowed change of corr, in millionths of a nanosecond
@@ -99,8 +99,9 @@ func (e *ensemble) offset(voter int, now int64) interval {
 	return e.peers[voter].offset(now)
 }
 
-// medianOffset returns the offset of the median clock at the time now. A clock that is more than
-// MaxEps ahead of the median still counts as being ahead, but by an unknown amount.
+// medianOffset returns the offset of the median clock at the time now. If a clock is more than
+// MaxEps ahead of the median, it is marked in e.ahead, and the median is computed again with no
+// upper limit on that clock's offset.
 func (e *ensemble) medianOffset(now int64) interval {
 	clear(e.ahead)
 	i := e.order(now)
@@ -182,7 +183,8 @@ func (e *ensemble) advance(now int64) (corr, eps int64) {
 }
 
 // resync tries to leave the unsynchronised state. No guarantee was given in that state, so the
-// reference may jump: forward by any amount, but backward only if it is too far ahead to be slewed.
+// reference may jump forward by any amount. After the first synchronisation it jumps backward only
+// if its error could otherwise exceed MaxEps; a smaller error is corrected gradually by slew.
 func (e *ensemble) resync(known bool, guess int64) (corr, eps int64) {
 	switch {
 	case !known:

@@ -38,7 +38,7 @@ func TestReferenceIsTheMedian(t *testing.T) {
 		name   string
 		clocks []int64 // difference to the true time
 		self   int
-		want   int64 // expected reference minus true time; the constant no means unsynchronised
+		want   int64 // expected reference minus true time, or math.MinInt64 if unsynchronised
 		eps    int64 // the largest acceptable eps
 		why    string
 	}{
@@ -139,8 +139,8 @@ func TestContradictionIsDistrusted(t *testing.T) {
 	}
 }
 
-// If all other clocks seem to jump, this node's own clock did. It is unsynchronised until it
-// has new readings.
+// If all other clocks seem to jump, it is this node's own clock that has jumped. The node is then
+// unsynchronised until it has enough new, consistent readings.
 func TestOwnClockJumps(t *testing.T) {
 	e := asSeenBy(0, 0, 0, 0)
 	e.advance(e.at)

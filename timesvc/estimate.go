@@ -92,13 +92,15 @@ const (
 // peerClock estimates how far a peer's clock is ahead of this node's. The zero value has no
 // readings. It is not safe for concurrent use.
 type peerClock struct {
-	// best is the reading with the smallest bound, delay/2 + rho·age. All bounds grow at the
-	// same rate, so older readings need not be kept.
+	// best is the reading with the smallest error bound, which is about half its network delay plus
+	// rho of its age. All bounds grow at the same rate, so a worse reading can never become the
+	// best one and need not be kept.
 	best reading
 	have bool
 
-	// meet is the range of offsets that is consistent with all readings, as of the time met. If it
-	// becomes empty, this clock or the peer's drifted by more than RhoPPM or jumped.
+	// meet is the range of offsets that is consistent with all readings, and met is the time for
+	// which that range was computed. If the range becomes empty, this clock or the peer's drifted
+	// by more than RhoPPM or jumped.
 	meet interval
 	met  int64
 

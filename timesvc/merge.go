@@ -126,8 +126,9 @@ func (m *Merge) Next(now time.Duration) (Released, bool) {
 	first := m.byStamp.items[0]
 	r := Released{Source: first, TS: first.ts, Late: first.ts < m.high}
 	if !r.Late && !m.closed(r.TS) {
-		// The message that has waited longest may be a newer one. When its delay expires, this older
-		// message must be released first.
+		// Until gives the deadline of the message that has waited longest, which may have a later
+		// timestamp than first. When that deadline passes, first is released ahead of it, to keep the
+		// order of timestamps.
 		if until, _ := m.Until(); now < until {
 			return Released{}, false
 		}

@@ -168,7 +168,8 @@ func TestMergeAgainstModel(t *testing.T) {
 		offered, got, last := 0, 0, mergeHead{}
 		var order []uint64
 		for now := time.Duration(1); now < 400 || got < offered; now++ {
-			for o := range origins { // the timestamps of a shard increase across its sources
+			// All sources of a shard take their timestamps from one increasing clock, clock[o].
+			for o := range origins {
 				if now < 400 && rng.IntN(3) == 0 {
 					q := all[rng.IntN(len(all))]
 					if q.s.origin.id == o {

@@ -9,6 +9,6 @@ var processStart = time.Now()
 // readRaw reads the monotonic clock. A time daemon may slew it, within RhoPPM.
 func readRaw() time.Duration { return time.Since(processStart) }
 
-// readBoot returns the same clock, so a suspension is not detected. It only shows as
-// contradictory readings of peers.
+// readBoot reads the same clock as readRaw, so this node cannot detect that the machine was
+// suspended. The only sign is that new readings of the peers' clocks contradict earlier ones.
 func readBoot() time.Duration { return time.Since(processStart) }

@@ -112,7 +112,8 @@ func NewReference(o ReferenceOptions) (*Reference, error) {
 	return r, nil
 }
 
-// anchor sets the start of the node's clock, using the quickest of up to five readings.
+// anchor records the wall clock and the raw clock at one moment, from which the node's clock
+// starts. It reads them up to five times and keeps the attempt that took the least time.
 func (r *Reference) anchor() {
 	narrowest := time.Duration(1<<63 - 1)
 	for range 5 {
@@ -252,9 +253,9 @@ func (r *Reference) Request(dst []byte) (to uint64, packet []byte, ok bool) {
 	return 0, dst, false
 }
 
-// nextTickLocked returns the next time at which the reference time is a multiple of the interval
-// every. Aligning requests like this saves wake-ups: a node probes all its peers together, and
-// synchronised nodes probe at the same moment.
+// nextTickLocked returns the next time, on this node's clock, at which the reference time is a
+// multiple of the given interval. Aligning requests like this saves wake-ups: a node probes all its
+// peers together, and synchronised nodes probe at the same moment.
 func (r *Reference) nextTickLocked(now, every int64) int64 {
 	return now + every - (now+r.ens.corr)%every
 }
@@ -287,7 +288,7 @@ func (r *Reference) newProbe(kind uint8, to uint64, now int64) probe {
 	return q
 }
 
-// News is the effect of a received packet.
+// News is what Receive learned from a packet and reports to its caller.
 type News struct {
 	// Contradicts is the voter whose reading contradicts its earlier ones, 0 if none.
 	Contradicts uint64
@@ -415,8 +416,8 @@ type PeerStatus struct {
 	Offset, Bound int64
 	Drift         float64 // against the reference, parts per million
 	DriftKnown    bool
-	// Reading is the maximum error that the best reading had when it was taken. Age is how long ago
-	// that was.
+	// Reading and Age describe the most accurate measurement of the peer's clock. Reading is its
+	// maximum error at the time when it was taken, and Age is how long ago that was.
 	Reading, Age time.Duration
 	// Heard reports whether the peer has sent a probe. The fields below are its last report.
 	Heard         bool

@@ -28,7 +28,7 @@ type Stamper struct {
 
 // Next returns a stamp greater than all earlier ones. Normally this is the reference time ref with
 // its eps. If ref is not later than the previous stamp, Next uses that stamp plus one microsecond
-// instead, and adds the distance from ref to eps.
+// instead. The new stamp is then ahead of ref, so its Eps is increased by the difference.
 func (s *Stamper) Next(ref, eps int64) Stamp {
 	ts := max(s.last+1, ref)
 	s.last = ts

@@ -2,9 +2,10 @@ package timesvc
 
 import "time"
 
-// SteerPPM is the maximum rate at which a node's clock is steered towards its wall clock. Two
-// nodes may be steered in opposite directions, so RhoPPM leaves RhoPPM - 2*SteerPPM for the
-// difference between their oscillators.
+// SteerPPM is the maximum rate at which a node's clock is steered towards its wall clock. Two nodes
+// may be steered in opposite directions, which adds up to 2*SteerPPM to the drift between their
+// clocks. The total drift must stay within RhoPPM, so their oscillators may differ by at most
+// RhoPPM - 2*SteerPPM.
 const SteerPPM = 100
 
 const (
@@ -13,7 +14,7 @@ const (
 	steerOver  = 8                      // the rate is chosen to remove the difference in this many seconds
 
 	lookEvery = int64(50 * time.Millisecond) // minimum time between two readings of the wall clock
-	stepped   = int64(time.Millisecond)      // a jump this much larger than drift can explain is a step
+	stepped   = int64(time.Millisecond)      // the wall clock was set (a step) if it moved by more than drift plus this
 	calm      = int64(10 * time.Second)      // minimum time after a step before the wall clock is followed
 )
 
@@ -25,7 +26,7 @@ const (
 // It is not safe for concurrent use. Times are nanoseconds of the raw clock.
 type steering struct {
 	now, before leg   // the current rate, and the previous one
-	looked      int64 // last reading of the wall clock
+	looked      int64 // when the wall clock was last read
 	ahead       int64 // wall clock minus raw clock at that reading
 	since       int64 // time of the last step
 }

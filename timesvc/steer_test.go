@@ -6,8 +6,8 @@ import (
 	"time"
 )
 
-// steered is a node's clock: a wander that is steered towards a wall clock, which at different
-// times is right, wrong, or set back and forth.
+// steered simulates a node's clock: a drifting raw clock (see wander) that is steered towards a
+// wall clock. At different times, the wall clock is right, wrong, or set back and forth.
 type steered struct {
 	*wander
 	steer         steering
@@ -39,8 +39,9 @@ func (c *steered) read(t float64) int64 {
 	return c.start + raw + c.steer.at(raw)
 }
 
-// Whatever the wall clock does, a node's clock deviates from its raw clock by at most
-// SteerPPM, also for times slightly in the past.
+// Whatever the wall clock does, the correction that steering adds to the raw clock changes at a
+// rate of at most SteerPPM. This also holds when the correction is computed for a time up to a
+// second in the past.
 func TestSteeredEvenly(t *testing.T) {
 	rng := rand.New(rand.NewPCG(1, 40))
 	c := newSteered(rng, year2026, SteerPPM)

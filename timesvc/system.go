@@ -54,8 +54,9 @@ func (s *System) checkSuspendLocked() {
 		return
 	}
 	s.wall = wall
-	// The boot clock is read first, so that an interruption makes the suspension look shorter,
-	// never longer.
+	// Read the boot clock before the monotonic clock (in awake). If the goroutine is delayed between
+	// the two reads, slept is then too small rather than too large, so the delay is not mistaken for
+	// a suspension.
 	boot := readBoot()
 	if slept := boot + s.awake() - s.bootAhead; slept > minSuspend {
 		most := s.awake()

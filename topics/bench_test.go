@@ -114,9 +114,10 @@ func BenchmarkNextEntry(b *testing.B) {
 	}
 }
 
-// BenchmarkUnderLock measures the work that the settle loop does under a shard's lock, which delays
-// publishes. It uses a segment of 120,000 batches and three sessions whose remembered results are
-// all new.
+// BenchmarkUnderLock measures Broker.Seal and Broker.Checkpoint. A node calls them after it has
+// sealed a segment, while it holds the shard's lock, so they delay publishes. Before each call,
+// three forwarding sessions publish 120,000 batches to a new segment. All results that the shard
+// remembers for these sessions have therefore changed since the previous call.
 func BenchmarkUnderLock(b *testing.B) {
 	fill := func(b *testing.B, g *group, s Stream, first uint64) {
 		const per = 100

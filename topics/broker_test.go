@@ -145,7 +145,9 @@ func oldNumbers(t *testing.T, epoch bool) {
 		p.Seq = seq
 		offset[seq] = g.publish(p).Offset
 		if seq%2 == 0 {
-			g.publish(other) // leaves gaps in the producer's offsets, so that it needs many runs
+			// Interleave messages without a producer. The producer's offsets are then not
+			// consecutive, so the broker needs many entries of type run to remember them.
+			g.publish(other)
 		}
 	}
 	if n := len(g.broker.producers.silent().runs); n > 2*rememberedSeqs+16 {
@@ -234,8 +236,8 @@ func TestIDsNeedLittleMemory(t *testing.T) {
 	}
 }
 
-// An id is remembered after its window until there is no room for a new one. Then the id whose
-// window ended first is forgotten.
+// A shard still remembers an id after its dedup window has ended. It forgets the id only when it
+// needs the room for a new one, starting with the id whose window ended first.
 func TestIDsAreRememberedWhileThereIsRoom(t *testing.T) {
 	g := newGroup(t)
 	g.leader.o.DedupIDs = 3

@@ -22,8 +22,9 @@ type Catalogue struct {
 	byUID   map[uint64]*topicRecord
 	sorted  *btree.BTreeG[*topicRecord] // the records of byName, sorted by name
 	largest uint32                      // see LargestMessage
-	// pending lists, in log order, the changes that shards still have to apply. Confirmed changes are
-	// removed lazily; settled counts the confirmations since they were last removed.
+	// pending lists, in log order, the changes that shards still have to apply. It may also contain
+	// confirmed changes, because confirm removes those only from time to time. settled is the
+	// number of confirmations since the last such cleanup.
 	pending []place
 	settled int
 	grown   []uint64       // uids of topics that have earlier partition counts

@@ -17,10 +17,11 @@ type Change struct {
 	Request Request
 }
 
-// earlier is a partition count that a topic had before it grew.
+// earlier records the number of partitions that a topic had before more were added. An id's
+// partition depends on that number, so it is needed to find ids that were stored back then.
 type earlier struct {
 	partitions uint32
-	until      uint64 // end of the dedup window of ids stored under this count, in elapsed time
+	until      uint64 // the elapsed time at which the dedup windows of those ids have all ended
 }
 
 // MaxEarlier limits how often partitions can be added to a topic within its dedupWindow.
@@ -29,8 +30,9 @@ const MaxEarlier = 16
 // place identifies a pending change.
 type place struct{ index, uid uint64 }
 
-// Pending returns the pending changes from entries above index, in order. most limits the number of
-// changes, but is exceeded if needed to include all changes of the last entry.
+// Pending returns, in log order, the pending changes made by catalogue entries after index. The
+// parameter most limits how many are returned. The changes of one entry are always returned
+// together, even if that exceeds the limit.
 func (c *Catalogue) Pending(index uint64, most int) (changes []Change) {
 	i, _ := slices.BinarySearchFunc(c.pending, index+1, func(p place, at uint64) int { return cmp.Compare(p.index, at) })
 	for ; i < len(c.pending); i++ {

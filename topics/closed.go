@@ -47,9 +47,9 @@ func (l *Leader) CloseTimestamp() (c ClosedTimestamp, ok bool) {
 	return c, true
 }
 
-// Above makes this node assign only timestamps above ts for the rest of its term as leader. This is
-// not required for correctness, but it honours the closed timestamps that this node has received
-// from earlier leaders.
+// Above makes this node assign only timestamps above ts for the rest of its term as leader. A new
+// leader uses it to stay above the closed timestamps that it has received from earlier leaders.
+// Correctness does not depend on this, because a closed timestamp binds only its own term.
 func (l *Leader) Above(ts uint64) {
 	if l.term != 0 {
 		l.stamper.Observe(timesvc.Stamp{TS: int64(ts)})

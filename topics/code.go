@@ -16,8 +16,9 @@ const (
 	OutOfRange Code = 2
 	// Gap: the producer's sequence number is not the next one. Result.Expected is the next one.
 	Gap Code = 3
-	// Busy: the shard already remembers the maximum number of ids, and all of them are inside their
-	// windows. In the catalogue: the topic has grown MaxEarlier times within its dedupWindow.
+	// Busy: the shard already remembers the maximum number of message ids, and cannot forget any
+	// because their dedupWindow has not ended. From the catalogue, it means that the topic's number
+	// of partitions was already increased MaxEarlier times within its dedupWindow.
 	Busy Code = 4
 	// BadTopic: the name is not valid.
 	BadTopic Code = 5

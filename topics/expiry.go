@@ -214,7 +214,9 @@ func (l *Leader) expired(age, oldest uint64) (ts uint64, left time.Duration) {
 	}
 	if planted.Bug != planted.AgeByTimestamps {
 		written := uint64(0)
-		// If even the last entry is old enough, use its timestamp: it may have no clock sample.
+		// Find the newest timestamp that was written at least age ago, measured in elapsed time. If the
+		// last entry is that old, use the shard's last timestamp directly, because not every entry gets
+		// a clock sample. Otherwise look it up in the clock samples.
 		if elapsed-l.broker.elapsed >= age {
 			written = l.broker.last.TS
 		} else if elapsed >= age {

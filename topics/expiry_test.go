@@ -60,7 +60,8 @@ func (e *expiring) expire() {
 	e.step()
 }
 
-// check compares a partition with the map. No message that the retention keeps may be missing.
+// check compares a partition with the messages in e.written. It fails if a message was removed
+// although it is still within the retention limits in keep.
 func (e *expiring) check(s Stream, keep Retention) {
 	e.t.Helper()
 	all, have := e.written[s], e.broker.Extent(s)

@@ -199,9 +199,9 @@ func (f *Forwarder) grow() {
 	}
 }
 
-// Results completes the requests that results belong to, which may be in any order. It ignores
-// duplicate results and results for another session. The returned slice is valid until the next
-// call.
+// Results marks the request of each result as answered, and returns a Completion for it. The
+// results may be in any order. Duplicate results and results for another session are ignored. The
+// returned slice is valid until the next call.
 func (f *Forwarder) Results(to ForwardingSession, results []Result) []Completion {
 	f.completions = f.completions[:0]
 	if to != f.session {

@@ -99,8 +99,9 @@ func TestUnansweredRequestsAreSentAgainInOrder(t *testing.T) {
 	}
 }
 
-// The leader sends a nack for each message after a gap, and they may expect different numbers.
-// The window must be sent again only once.
+// When a message is lost, the leader answers each later message with a nack, and these nacks may
+// ask for different sequence numbers. The Forwarder must resend the unanswered requests only once,
+// not once per nack.
 func TestOneResendPerGap(t *testing.T) {
 	f := newForwarder()
 	f.SetLeader(2, 1)

@@ -184,7 +184,8 @@ func (g *group) settle() {
 	}
 }
 
-// locate returns the position in memory of the batch with an offset.
+// locate looks in the hot index for the batch that contains offset, and returns its position in the
+// log.
 func (b *Broker) locate(s Stream, offset uint64) (Located, bool) {
 	found, _ := b.scanMemory(s, offset, 1)
 	if len(found) == 0 || found[0].Base > offset {

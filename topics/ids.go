@@ -14,8 +14,9 @@ import (
 // its window, an id is kept until room is needed for a new one. Ids are then forgotten in the order
 // in which their windows ended, one second's worth at a time.
 //
-// An id counts as forgotten as soon as border passes it, even if it still occupies a slot. The
-// result of a lookup therefore depends only on the log, not on when slots are freed.
+// Ids are forgotten by advancing the field border: an id whose window ended before that time counts
+// as forgotten, even if it still occupies a slot. The result of a lookup therefore depends only on
+// the log, not on when slots are freed.
 //
 // The table uses open addressing and needs 40 bytes per id. A Go map would need 200 bytes per id,
 // because ids are deleted so often.

@@ -158,10 +158,10 @@ func TestOnlyTheNextNumberCounts(t *testing.T) {
 	}
 }
 
-// An id is remembered until the end of the second in which its window ends, counted from the first
-// write. Duplicates do not extend the window, and a change of dedupWindow applies only to ids
-// written afterwards. The shard has room for one id, so a second id is Busy until the first one's
-// window has ended.
+// The dedup window of an id starts when the id is first written, and its end is rounded up to the
+// next full second. Duplicates do not extend the window, and a change of dedupWindow applies only
+// to ids written afterwards. In this test the shard has room for only one id, so a publish with
+// another id is refused with Busy until the first id's window has ended.
 func TestDedupWindowRunsFromTheFirstWrite(t *testing.T) {
 	b := NewBroker()
 	b.dedupIDs = 1

@@ -79,9 +79,10 @@ const requestOverhead = 96
 //   - To let the replicas compare their state. Every term starts with a Clock, which is written
 //     after clockSoonestUS if no other command arrives first. Later, a Clock follows within
 //     compareEvery of any other command.
-//   - To advance the elapsed time while anything can expire. An idle leader writes a Clock
-//     clockLatestUS after its last entry. It cannot wait much longer, because an entry can record
-//     only 71 minutes (a uint32 of microseconds). Unrecorded time is also lost when the term ends.
+//   - To advance the elapsed time while anything can expire. Each entry records the time since the
+//     previous one, so an idle leader writes a Clock when its last entry is clockLatestUS old. It
+//     cannot wait much longer, because an entry can record only 71 minutes (a uint32 of
+//     microseconds). Also, when the term ends, the time since its last entry is never counted.
 const (
 	clockSoonestUS = 1_000_000
 	clockLatestUS  = 3600 * 1_000_000
@@ -113,9 +114,9 @@ type Leader struct {
 
 	// Only for a shard:
 	catalogue  uint64            // version of the node's copy of the catalogue
-	configured map[uint64]uint64 // by uid: the generation that was proposed in this term
+	configured map[uint64]uint64 // by topic uid: generation of the settings proposed in this term
 	limits     bool              // DedupIDs was checked in this term
-	cuts       []Cut             // for the next entry
+	cuts       []Cut             // expired messages that the next entry trims from their partitions
 	ages       bool              // messages will expire by age, so elapsed time must keep advancing
 }
 

@@ -208,7 +208,8 @@ func (x *coder) version() {
 	}
 }
 
-// session codes the beginning of a message that belongs to a session.
+// session encodes or decodes the header of a message that belongs to a forwarding session: the
+// version, the raft id and the start number.
 func (x *coder) session(o *ForwardingSession) {
 	x.version()
 	x.u64(&o.RaftID, &o.Start)

@@ -107,7 +107,8 @@ func (m *model) publish(p Publish, count uint32, ts uint64) (r Result) {
 	return r
 }
 
-// number checks the producer's numbers.
+// number checks the epoch and sequence numbers of a publish against the producer's state. It
+// returns r, updated if the publish is refused or is a duplicate.
 func (m *model) number(r Result, key string, p Publish, ts uint64) Result {
 	q := m.producers[key]
 	if q != nil && ts-q.heard >= producerSilenceUS {

@@ -108,8 +108,10 @@ func TestNewSettingsWaitForTheShards(t *testing.T) {
 	}
 }
 
-// After a topic has grown, an id is looked up in its old partition, and the producer's sequence
-// number is consumed in the new one.
+// Tests the two commands that are needed after a topic gets more partitions, when a resent message
+// may go to a different partition than the original. Lookup finds the message's id in the old
+// partition. Skip uses up the producer's sequence number in the new partition without storing the
+// message again.
 func TestLookupAndSkip(t *testing.T) {
 	g := newGroup(t)
 	was := stream(g.topic("a", func(s *Spec) { s.Partitions = 2 }), 0)

@@ -19,8 +19,9 @@ const producerSilenceUS = 7 * 24 * 3600 * 1_000_000
 // 100,000 needs about 30 MB.
 func producersOf(dedupIDs uint64) int { return int(max(dedupIDs/10, 1)) }
 
-// runsOf returns the maximum total number of runs of all producers. It is always enough for one
-// producer to remember rememberedSeqs sequence numbers.
+// runsOf returns how many ranges of sequence numbers (see run) a shard keeps for all producers
+// together. The limit is always high enough to keep the offsets of rememberedSeqs sequence numbers
+// of one producer.
 func runsOf(dedupIDs uint64) int { return int(dedupIDs) + 4*rememberedSeqs }
 
 // producerTable tracks the sequence numbers of producers, separately for each partition. When it is
@@ -28,13 +29,15 @@ func runsOf(dedupIDs uint64) int { return int(dedupIDs) + 4*rememberedSeqs }
 type producerTable struct {
 	known map[producerKey]*producer
 	order *list.List // of *producer, in the order of their last commands
-	// heard is the latest time at which any producer was active; see producer.heard. Producers that
-	// were last active at or before forgotten are no longer remembered.
+	// Both fields are times, like producer.heard. The field heard is the latest time at which any
+	// producer was active. The field forgotten is a cutoff: producers that were last active at or
+	// before it have been removed from the table.
 	heard, forgotten uint64
 	epochs           uint64 // the newest epoch of any producer; epochs are not reused
 	runs             int    // total number of runs of all producers
-	// long is the element of order at which shorten resumes. The producers before it have at most one
-	// run each, so shorten can skip them. nil stands for the end of the list.
+	// long points into the list t.order, at the producer with which the next call of t.shorten
+	// starts. The producers before it have at most one run each, so there is nothing to drop from
+	// them. nil stands for the end of the list.
 	long    *list.Element
 	changed map[*producer]bool // since the last checkpoint
 }
@@ -206,8 +209,9 @@ func (p *producer) trim() {
 	}
 }
 
-// shorten limits the total number of runs to most. It drops all but the newest run of each
-// producer, starting with the least recently active producer.
+// shorten drops runs until their total number is within the limit given by the parameter most. It
+// visits the producers in turn, least recently active first, and keeps only the newest run of each
+// producer that it visits.
 func (t *producerTable) shorten(most int) {
 	for ; t.runs > most && t.long != nil; t.long = t.long.Next() {
 		p := t.long.Value.(*producer)

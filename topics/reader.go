@@ -204,8 +204,8 @@ func (r *Reader) locate(s Stream, from uint64, limit int) (found []Located, star
 	return found, start, next, err
 }
 
-// scanMemory returns positions from memory. covered is false if the caller must look up from in the
-// index files instead.
+// scanMemory returns up to limit batch positions from the hot index, starting at the offset given
+// by from. covered is false if the caller must search the index files for that offset instead.
 func (b *Broker) scanMemory(s Stream, from uint64, limit int) (found []Located, covered bool) {
 	p := b.partitions[s]
 	if p == nil {

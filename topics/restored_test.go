@@ -121,7 +121,8 @@ func TestRestoredIDsKeepTheirWindows(t *testing.T) {
 	}
 }
 
-// Messages that expired while they were backed up leave a gap. The restored partition begins after it.
+// Messages that expire while a backup is being made leave a gap in the offsets of the backup. The
+// restored partition begins after the gap.
 func TestRestoreContinuesAfterExpiredMessages(t *testing.T) {
 	g := newGroup(t)
 	g.now = 2 * day

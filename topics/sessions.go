@@ -58,9 +58,10 @@ func (s *session) remember(r Result) {
 	s.next = r.Sequence + 1
 }
 
-// retain drops the state of each replica that has left the group and whose node has a newer replica
-// among members. Its raft id is never used again. The state of other non-members is kept, because a
-// new replica may send requests before it becomes a member.
+// retain drops the session and the synced index of each replica that was replaced: it is not in
+// members, and members has a newer replica of the same node. The raft id of a replaced replica is
+// never used again. Other replicas that are not in members keep their state, because a new replica
+// may send requests before it becomes a member.
 func (m *machine) retain(members []uint64) {
 	replaced := func(id uint64) bool {
 		return !slices.Contains(members, id) &&

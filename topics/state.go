@@ -43,11 +43,12 @@ type Checkpoint struct {
 	// deferred holds the encoding work that Sort does later. To hold the group's lock only briefly, a
 	// checkpoint at first just copies the data.
 	deferred []func()
-	// For StateFilter:
+	// The remaining fields are copied from the Broker. They tell StateFilter which records are
+	// obsolete.
 	ids       uint64 // idTable.border
 	producers uint64 // producerTable.forgotten
-	unloaded  uint64
-	indexed   bool
+	unloaded  uint64 // hotIndex.unloaded
+	indexed   bool   // hotIndex.indexed
 }
 
 // stateRef is one encoded record of a Checkpoint: its key, then its value.
@@ -106,7 +107,8 @@ func (c *Checkpoint) grow(n, size int) {
 // state is the part of a state machine that Broker and Catalogue implement differently.
 type state interface {
 	execute(e *Entry, c *Command, r *Result)
-	// meta codes the first record, after the fields of machine.
+	// meta encodes or decodes this state machine's own fields in the metaRecord. They follow the
+	// fields that both state machines share (see machine).
 	meta(x *coder)
 	restoreRecord(r *restoring)
 }
@@ -153,7 +155,7 @@ func (m *machine) checkpoint(s state) *Checkpoint {
 	for id := range m.removed {
 		if m.sessions[id] == nil {
 			c.delete(stateSession, &session{ForwardingSession: ForwardingSession{RaftID: id}})
-			for place := range uint32(rememberedResults) { // the node's earlier sessions may have used any slot
+			for place := range uint32(rememberedResults) { // delete every index of the ring, since earlier sessions may have left results there
 				c.delete(stateResult, &resultRecord{raftID: id, place: place})
 			}
 		}

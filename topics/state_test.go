@@ -14,7 +14,8 @@ import (
 	"github.com/wiber/wiber/raftnode"
 )
 
-// files has the newest value of each key in all checkpoints.
+// files simulates a group's state files: it maps each key to its newest value in the checkpoints
+// saved so far.
 type files map[string]string
 
 // save adds a checkpoint. With merge it also applies the StateFilter.

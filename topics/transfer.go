@@ -14,7 +14,8 @@ type Fetch struct {
 	First, Last uint64
 	// MinIndex is an entry that the replica must have applied.
 	MinIndex uint64
-	// From is where to continue: only Stream and Base are used.
+	// From is the stream and the offset (Base) of the first batch to send, so that a range can be
+	// fetched in several chunks. Its other fields are not used.
 	From StreamRecord
 	// Snapshot requests the state after entry Last instead of batches, starting at byte Offset.
 	Snapshot bool
@@ -31,7 +32,8 @@ type Chunk struct {
 	// Snapshot describes the replica's state after Last, if the replica has kept a snapshot for the
 	// caller to fetch.
 	Snapshot SnapshotInfo
-	// Batches are sorted by stream and offset. Their Offset is not sent.
+	// Batches are sorted by stream, then by the offset of their first message (Base). The field
+	// Offset, which is a position in the source's segment file, is not sent.
 	Batches []StreamRecord
 	// Data has the commands of the batches, or a part of the snapshot.
 	Data []byte

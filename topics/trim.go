@@ -73,8 +73,8 @@ type clockSample struct{ elapsed, ts uint64 }
 func (s *clockSample) fields(x *coder) { x.u64(&s.elapsed, &s.ts) }
 
 // clockSamples maps the elapsed time of a shard to its timestamps, in ascending order. Recent
-// samples are a second apart. Older samples are thinned out, to gaps of up to 1/sampleSpacing of
-// their age.
+// samples are a second apart. Older samples are thinned out: the gap between two of them may grow
+// to their age divided by sampleSpacing.
 type clockSamples []clockSample
 
 // maxSamples is the maximum number of samples in a state file.

@@ -67,8 +67,8 @@ type Result struct {
 	Partition uint32
 	Count     uint32 // records in the batch
 	UID       uint64 // of the topic
-	// Expected is the producer's next sequence number for the code Gap and for KindProducer. For the
-	// code NotNext, it is the partition's next offset.
+	// Expected is the producer's next sequence number if Code is Gap or if the request was a
+	// KindProducer command. If Code is NotNext, it is the partition's next offset.
 	Expected uint64
 	// Content is set only for a duplicate. It is batch.ContentHash of the stored message, or 0 if
 	// that message cannot be read. Apply does not set Content, Synced or Replicas; the leader fills

@@ -6,7 +6,7 @@
 // The files of ui/web are served without a build step; only their comments are removed. The version
 // in the path is a hash of all files, so browsers can cache them permanently and never mix two
 // versions. A request with an outdated version gets the current file, but browsers must revalidate
-// it on each use. The same holds for the page itself.
+// it on each use. They must also revalidate the page at "/" on each use.
 //
 // Modules import each other by relative paths. They import vendored modules by name, through the
 // page's import map. That map is the only inline script, and its hash is in the

@@ -197,7 +197,8 @@ func TestVendoredFilesAreUnchanged(t *testing.T) {
 	}
 }
 
-// compareSums compares a folder with its SHA256SUMS, which lists all files except our own.
+// compareSums checks the files of a folder against the checksums in its SHA256SUMS. Every file must
+// be listed there, except README.md and SHA256SUMS itself.
 func compareSums(t *testing.T, dir string) {
 	sums, err := os.ReadFile(filepath.Join(dir, "SHA256SUMS"))
 	if err != nil {

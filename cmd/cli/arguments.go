@@ -184,9 +184,10 @@ func flagError(err error) error {
 	return fmt.Errorf("--%s %s: must be %s", invalid.GetFlag().Name, invalid.GetValue(), want)
 }
 
-// readTime converts a local time to RFC 3339, taking the zone and any missing date from now. It
-// returns any other text unchanged. If past is set, a time of day that is later than now is an
-// error, because the user may have meant yesterday.
+// readTime converts a local date or time to RFC 3339. The time zone, and the date if text has none,
+// come from the parameter now. Text in any other format is returned unchanged. If past is set, a
+// time without a date must not be in the future: that is an error, because the user may have meant
+// yesterday.
 func readTime(text string, now time.Time, past bool) (string, error) {
 	for _, layout := range []string{"2006-01-02T15:04:05", "2006-01-02 15:04:05", "2006-01-02T15:04", "2006-01-02 15:04", "2006-01-02"} {
 		if t, err := time.ParseInLocation(layout, text, now.Location()); err == nil {

@@ -65,8 +65,9 @@ newest acknowledged messages may be missing.`,
 	return cmd
 }
 
-// uninterrupted calls do and returns its error. If pipe is set, do may block on a pipe, where it
-// cannot notice an interrupt. In that case uninterrupted stops waiting for do when ctx ends.
+// uninterrupted calls do and returns its error. Set pipe if do reads or writes a pipe: while it is
+// blocked there, it cannot notice Ctrl-C. With pipe set, do runs in a goroutine, and uninterrupted
+// returns an error as soon as ctx ends, without waiting for do.
 func uninterrupted(ctx context.Context, pipe bool, do func() error) error {
 	if !pipe {
 		return do()

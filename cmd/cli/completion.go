@@ -111,7 +111,7 @@ func (a *app) names(cmd *cobra.Command, r resource) []string {
 	return slices.Compact(names) // clusters may have nodes with the same names
 }
 
-// completeNode completes the node in n2, node/n2 or node n2.
+// completeNode completes a node's name in any of the forms "n2", "node/n2" and "node n2".
 func (a *app) completeNode(cmd *cobra.Command, args []string, typed string) ([]string, cobra.ShellCompDirective) {
 	if len(args) == 0 && !strings.Contains(typed, "/") {
 		return a.names(cmd, v1alpha1.KindNode), noFiles

@@ -42,9 +42,10 @@ func (a *app) dial(ctx context.Context, node string, options client.Options) (*c
 	return c, &quiet{app: a, client: c, addresses: addresses}, err
 }
 
-// connect is the dial function for all connections of wiberctl. It protects the password that is
-// derived from the cluster's key: if that password is in use, a server on this machine must run as
-// the key's owner, as this user or as root.
+// connect is the dial function for all connections of wiberctl. If wiberctl would log in with a
+// password derived from the cluster's key, connect makes sure that another local user cannot
+// capture that password: it refuses a server on this machine unless the server runs as the owner of
+// the key file, as the current user or as root.
 func (a *app) connect(ctx context.Context, network, address string) (net.Conn, error) {
 	dialer := net.Dialer{Timeout: 30 * time.Second}
 	owner, ok := a.keyOwner()

@@ -50,7 +50,7 @@ func (a *app) down(ctx context.Context, purge bool) error {
 		query.Set("purge", "true")
 	}
 	if a.cluster != "" {
-		query.Set("cluster", a.cluster) // the controller refuses this and explains what to do instead
+		query.Set("cluster", a.cluster) // sent only so that the controller refuses --cluster and explains why
 	}
 	done, err := s.shutdown(ctx, query)
 	var none *unreachableError

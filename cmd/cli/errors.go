@@ -40,8 +40,8 @@ func (e *usageError) Error() string {
 	return fmt.Sprintf("%v\nSee '%s --help' for usage.", e.err, e.command)
 }
 
-// helpArgumentKey is the annotation with text that errors add to the name of a command when they
-// point to its help.
+// helpArgumentKey names a command annotation. Its value is appended to the command's name in the
+// hint "See '... --help' for usage". For example, " topic" gives "wiberctl create topic --help".
 const helpArgumentKey = "wiber.dev/help-argument"
 
 // usage returns err as a mistake in the use of a command. It returns nil if err is nil.

@@ -19,13 +19,14 @@ import (
 // followEvery is the interval at which the nodes are checked.
 const followEvery = 200 * time.Millisecond
 
-// follower produces the output of up: the events, and a hint when the clusters are ready.
+// follower produces the output of "wiberctl up". It prints events and, when the clusters are ready,
+// the address of the web page and commands to try (see hint).
 type follower struct {
 	*app
 	upOptions
 	server   *server
 	clusters map[string]bool // the applied clusters; empty: all
-	joins    bool            // whether up follows a controller that was already running
+	joins    bool            // whether "wiberctl up", without -d, uses a controller that was already running
 	existed  bool            // whether the controller already had a cluster
 	since    time.Time       // earlier events are not printed
 
@@ -42,8 +43,8 @@ type waitingStart struct {
 	reason string // the reason that was last printed
 }
 
-// quietStart is how long a node may stay in the Starting phase before up prints what it is waiting
-// for.
+// quietStart is how long a node may stay in the Starting phase before "wiberctl up" prints what the
+// node is waiting for.
 const quietStart = 3 * time.Second
 
 // follow prints events until ctx ends, which is not an error. Messages about a lost connection are
@@ -58,7 +59,7 @@ func (f *follower) follow(ctx context.Context, lost io.Writer) error {
 	ticker := f.clock.NewTicker(followEvery)
 	defer ticker.Stop()
 	for {
-		_ = f.look(ctx) // the watch reports a lost connection
+		_ = f.look(ctx) // the error can be ignored: watchEvents reports a lost connection
 		select {
 		case <-ctx.Done():
 			return nil
@@ -102,8 +103,9 @@ func (f *follower) line(at time.Time, object, what string) {
 	fmt.Fprintf(f.stdout, "%s  %-*s  %s\n", at.Local().Format(time.TimeOnly), len("cluster/default"), object, what)
 }
 
-// look checks the clusters once and prints why nodes are not running. When the clusters have
-// settled it prints the hint, and later calls do nothing.
+// look checks the clusters once and prints why nodes are not running. Once there is nothing left to
+// wait for (see isSettled), it prints the address of the web page and commands to try (see hint).
+// After that, further calls do nothing.
 func (f *follower) look(ctx context.Context) error {
 	if f.ready {
 		return nil

@@ -233,8 +233,8 @@ func (s *search) each(ctx context.Context, options client.HistoryOptions, take f
 }
 
 // newest returns options that select the last options.Last matching messages. The node cannot do
-// this, because it would also count messages that do not match. So for oldest-first output, newest
-// first reads backwards to find the position at which to start.
+// this, because it would also count messages that do not match. If the output is in oldest-first
+// order, this method reads backwards from the end to find the position at which the output starts.
 func (s *search) newest(ctx context.Context, options client.HistoryOptions) (client.HistoryOptions, error) {
 	last := options.Last
 	options.Last = 0

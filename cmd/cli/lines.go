@@ -130,9 +130,10 @@ type outcome struct {
 	id string
 }
 
-// copied detects lines of "pub --json" that were dropped because an earlier line had the same id. A
-// receipt that says "duplicate" does not prove this, because a previous run or a retry may have
-// stored the same line. But if two lines of this run get the same offset, one of them was dropped.
+// The type copied detects lines of "pub --json" that the topic dropped because an earlier line had
+// the same id. A receipt that says "duplicate" is not enough to detect this: a previous run or a
+// retry may have stored this very line. But if two lines of this run get the same offset, one of
+// them was dropped.
 //
 // It is a bit set of the offsets seen so far, allocated in blocks.
 type copied map[offsetBlock]*[blockOffsets / 64]uint64

@@ -197,7 +197,9 @@ func (a *app) followLog(ctx context.Context, k *keeper, o logOptions, from logSo
 type resumePoint struct {
 	last  time.Time // the timestamp of the last line that had one
 	since [][]byte  // the lines printed since that timestamp first appeared
-	again int       // how many of those lines were resent after a reconnect; -1 once a new line arrives
+	// After a reconnect the controller sends those lines a second time. again counts how many of
+	// them have arrived so far. It becomes -1 when the first new line arrives.
+	again int
 }
 
 // maxResumeLines limits the memory of a resumePoint.

@@ -17,7 +17,7 @@ func TestResumedLogRepeatsNoLines(t *testing.T) {
 		{old + "--- new ---|boot|", "10:00:01Z", old + "--- new ---|boot|" + fresh, fresh},
 		{old + "--- new ---|" + fresh, "10:00:02Z", "--- new ---|" + fresh + "more|", "more|"},
 		{old + "--- new ---|" + fresh, "10:00:02Z", fresh + "--- newer ---|more|", "--- newer ---|more|"},
-		{old, "10:00:01Z", fresh + old, fresh + old}, // the printed lines are no longer in the log
+		{old, "10:00:01Z", fresh + old, fresh + old}, // the resent log does not start with the printed lines, so nothing is skipped
 	} {
 		var p resumePoint
 		query := url.Values{"tail": {"3"}, "since": {"5m"}}

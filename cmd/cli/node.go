@@ -122,8 +122,9 @@ func limitMemory(limit v1alpha1.Size) {
 }
 
 // nodeKey reads the cluster's key. Without --key-file it uses the key in the controller's state
-// folder, and creates that file if it is missing. It returns an error instead if the other nodes
-// would not have the new key: if they are on other machines, or already use another key.
+// folder, and creates that file if it is missing. If the other nodes are on other machines or
+// already use a key, they would not share a newly created one, so a missing file is an error in
+// those cases.
 func (a *app) nodeKey(ctx context.Context, c *v1alpha1.Cluster, root, id string) (*key.Key, error) {
 	path, err := a.settings.KeyFile()
 	if err != nil {
@@ -286,9 +287,9 @@ func (c *console) rotateLocked() error {
 	return c.continueLocked(next)
 }
 
-// continueLocked switches the log to the file next. If c.out is itself the log, as under a
-// controller, its file descriptor is redirected to next. So are standard output and standard error,
-// if they point to the old log.
+// continueLocked switches the log to the file next. When a controller has started the node, c.out
+// is the log file itself. In that case continueLocked redirects the file descriptor of c.out to
+// next, and does the same for standard output and standard error if they point to the old log.
 func (c *console) continueLocked(next *os.File) error {
 	var err error
 	if c.log != c.out {

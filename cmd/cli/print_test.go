@@ -189,7 +189,7 @@ func TestNodeRow(t *testing.T) {
 		Status: v1alpha1.NodeStatus{
 			Phase: v1alpha1.NodeCrashLoopBackOff, Reason: "exit code 1", Restarts: 3, Term: 7, Commit: 1201, Lag: 2,
 			NextStart:       &v1alpha1.MicroTime{Time: now.Add(14 * time.Second)},
-			LastTermination: &v1alpha1.Termination{At: v1alpha1.MicroTime{Time: now.Add(-time.Second)}}, // a requested exit, which RESTARTS ignores
+			LastTermination: &v1alpha1.Termination{At: v1alpha1.MicroTime{Time: now.Add(-time.Second)}}, // not used for RESTARTS, which shows the age of RestartedAt
 			RestartedAt:     &v1alpha1.MicroTime{Time: now.Add(-12 * time.Second)},
 			DataDir:         "/data/n2",
 			Conditions:      []v1alpha1.Condition{{Type: v1alpha1.NodeReady, Status: v1alpha1.ConditionFalse, ObservedGeneration: 3}},
@@ -218,7 +218,8 @@ func TestNodeRow(t *testing.T) {
 	}
 }
 
-// LEADS is a number of shards; LEADER-OF lists groups.
+// The column LEADS shows how many shards a node leads, not counting the catalogue. The column
+// LEADER-OF lists all groups that it leads, including the catalogue.
 func TestNodeRowCountsLedShards(t *testing.T) {
 	for want, leaderOf := range map[string][]string{"0": nil, "0 ": {"catalogue"}, "2": {"catalogue", "0", "3"}, "1": {"2"}} {
 		node := &v1alpha1.Node{Status: v1alpha1.NodeStatus{Phase: v1alpha1.NodeRunning, Role: v1alpha1.RoleFollower, LeaderOf: leaderOf}}
@@ -276,7 +277,8 @@ func TestConditionOfAnOlderSpecIsUnknown(t *testing.T) {
 	}
 }
 
-// If a cluster is not ready although its nodes are, its state is the reason of the Ready condition.
+// If a cluster is not ready although its nodes are, the state that is printed for it is the Reason
+// field of its Ready condition.
 func TestClusterStateIsTheReasonOfACondition(t *testing.T) {
 	c := &v1alpha1.Cluster{Status: v1alpha1.ClusterStatus{Conditions: []v1alpha1.Condition{
 		{Type: v1alpha1.ClusterReady, Status: v1alpha1.ConditionFalse, Reason: v1alpha1.EventKeysDiffer},

@@ -303,10 +303,11 @@ func isDuplicateID(err error) bool {
 // sending is the state that pub's two goroutines share.
 type sending struct {
 	tokens  chan struct{} // holds a token for each sent message whose outcome is not yet handled
-	resultc chan outcome  // outcomes in order; has room for one per token; never closed
+	resultc chan outcome  // outcomes in order; as large as tokens, so a send never blocks; never closed
 	endc    chan struct{} // closed when the last outcome is in resultc
-	// err is the reason why sending ended early. at is the number of the message that the producer
-	// rejected, starting at 1, or 0 for other errors. Both are valid once endc is closed.
+	// err is the reason why sending ended early. If the producer rejected a message, the field at
+	// is the number of that message, starting at 1; for other errors it is 0. Both fields are valid
+	// once endc is closed.
 	err error
 	at  int
 }

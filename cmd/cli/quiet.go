@@ -33,13 +33,13 @@ type quiet struct {
 
 // stall is the current period without a response.
 type stall struct {
-	since    time.Duration // when look last found a new outcome, or nothing to wait for
-	outcomes int           // the number of outcomes at that time
+	since    time.Duration // when quiet.look last saw a publish finish, or saw that none was pending
+	outcomes int           // the number of finished publishes at that time
 	printed  string        // the reason that was last printed
 }
 
-// soon starts a timer that prints why there is no response after quietFor. Call answered to cancel
-// it.
+// soon starts a timer. When it fires, after the duration quietFor, it prints why there is no
+// response. Call the returned function to cancel the timer when a response arrives.
 func (q *quiet) soon(ctx context.Context) (answered func() bool) {
 	return q.clock.AfterFunc(quietFor, func() { q.say(ctx) }).Stop
 }
@@ -56,8 +56,9 @@ func (q *quiet) say(ctx context.Context) {
 	}
 }
 
-// look prints the reason if pub has made no progress for quietFor. pub calls it periodically with
-// the number of outcomes so far, and whether any message is pending.
+// look prints why there is no response if pub has made no progress for the duration quietFor. pub
+// calls it periodically. outcomes is the number of publishes that have finished so far, and waiting
+// is set if any message is still pending.
 func (q *quiet) look(ctx context.Context, outcomes int, waiting bool) {
 	now := q.clock.Mono()
 	if q.stall.since == 0 || !waiting || outcomes != q.stall.outcomes {

@@ -218,9 +218,10 @@ func (r *restoring) retentionWarnings(ctx context.Context) []string {
 		strings.Join(all.Limits(), ", "), topics)}
 }
 
-// marked returns a copy of t with the restoring annotation set to id. If id is empty, applying the
-// copy removes the annotation. Otherwise the copy also gets the highest possible message size
-// limit, because the backup may contain messages from a time when the topic's limit was higher.
+// marked returns a copy of t with the restoring annotation set to id. An empty id ends the restore:
+// applying that copy removes the annotation. With a non-empty id, the copy also allows the largest
+// possible messages, because the backup may contain messages from a time when the topic's size
+// limit was higher.
 func marked(t *v1alpha1.Topic, id string) *v1alpha1.Topic {
 	t = t.Clone()
 	if id != "" {

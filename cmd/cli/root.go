@@ -74,7 +74,7 @@ type app struct {
 	stderr io.Writer
 	clock  timesvc.Clock
 	http   *http.Client
-	// passwordNeeded is set when a server has requested a password, as always on macOS.
+	// passwordNeeded is set once a server has asked for a password. On macOS, servers always ask.
 	passwordNeeded atomic.Bool
 
 	settings *config.Config // valid when a command runs
@@ -83,7 +83,8 @@ type app struct {
 	failed   bool           // set by fail
 }
 
-// outputsKey is the annotation with the values of -o that a command supports, separated by spaces.
+// outputsKey is the key of a cobra annotation. Its value lists the -o formats that the command
+// supports, separated by spaces.
 const outputsKey = "wiber.dev/outputs"
 
 // root returns the command tree.

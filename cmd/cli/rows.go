@@ -160,7 +160,9 @@ func nodeCells(n *v1alpha1.Node, now time.Time) []string {
 	}
 	ready := v1alpha1.ConditionUnknown
 	if c := v1alpha1.FindCondition(s.Conditions, v1alpha1.NodeReady); c != nil {
-		ready = c.Status // even if it is for an older spec; STATUS then shows "update pending"
+		// Use the condition even if it was computed for an older spec of the node. In that case the
+		// STATUS column of a running node shows "update pending".
+		ready = c.Status
 	}
 	return []string{
 		string(ready),

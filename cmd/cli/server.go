@@ -47,7 +47,8 @@ func (e *unreachableError) Error() string {
 	return e.advise(`Start a controller with "wiberctl up" or "wiberctl controller", or specify another address with --server.`).Error()
 }
 
-// advise returns the same error with different advice, given in what.
+// advise returns the "cannot connect" error, with the text in the parameter what as its advice to
+// the user.
 func (e *unreachableError) advise(what string) error {
 	return fmt.Errorf("cannot connect to the controller at %s: %w\n%s", e.base, rootCause(e.err), what)
 }

@@ -22,7 +22,8 @@ import (
 // readerEvery is how often to check whether a process is still reading standard output.
 const readerEvery = 100 * time.Millisecond
 
-// errUnread is the cause with which readContext cancels its context.
+// errUnread means that standard output can no longer be written or has no reader. readContext then
+// cancels its context with this error as the cause.
 var errUnread = errors.New("standard output is closed")
 
 // output wraps standard output. Write never returns an error, so that a command completes its work
@@ -161,8 +162,9 @@ func (a *app) readContext(ctx context.Context) (_ context.Context, stop func()) 
 	}
 }
 
-// whileRead runs show, which must only print. If standard output loses its reader, as in "sub
-// orders | head -n 1", it cancels show and returns nil.
+// whileRead runs show for as long as standard output has a reader. If the reader exits, as in "sub
+// orders | head -n 1", whileRead cancels show and returns nil. Because it can be canceled at any
+// point, show must only print and must not change anything.
 func (a *app) whileRead(ctx context.Context, show func(context.Context) error) error {
 	ctx, stop := a.readContext(ctx)
 	defer stop()

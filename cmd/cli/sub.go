@@ -105,7 +105,8 @@ func (a *app) sub(ctx context.Context, topics string, options client.SubscribeOp
 
 // printGap prints which messages have expired before they were read.
 func (a *app) printGap(g client.Gap) {
-	a.stdout.flush() // print the messages before the gap first
+	// Write out the buffered messages, so that they appear before the notice about the gap.
+	a.stdout.flush()
 	fmt.Fprintln(a.stderr, g)
 }
 

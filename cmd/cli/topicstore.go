@@ -55,8 +55,9 @@ func (s *topicStore) list(ctx context.Context) ([]v1alpha1.Topic, error) {
 	return l.Items, err
 }
 
-// defaultRetention returns the cluster's default retention. A node does not report it, so with
-// --nodes the result has only the limits that existing topics have inherited.
+// defaultRetention returns the cluster's default retention. With --nodes there is no controller to
+// ask, and a node does not report the default. It is then inferred from the existing topics, so a
+// default limit that none of them has inherited is missing from the result.
 func (s *topicStore) defaultRetention(ctx context.Context) (defaults v1alpha1.Retention, err error) {
 	if s.path == nodeTopicsPath {
 		topics, err := s.list(ctx)

@@ -176,9 +176,10 @@ func (f *follower) begin(ctx context.Context, s *server, documents []manifests.D
 	return clusterNames(documents), f.send(ctx, s, documents)
 }
 
-// existing returns the names of the existing clusters that up continues with, or nil if up must
-// apply the documents. A file given with -f is always applied. Without -f, up applies the built-in
-// cluster, unless the controller has clusters and none of them is the built-in one.
+// existing decides whether up applies the documents or continues with the clusters that the
+// controller already has. It returns the names of those clusters if no file was given with -f and
+// the built-in cluster is not among them. Otherwise, or if there are no clusters, it returns nil,
+// and up must apply the documents.
 func (f *follower) existing(ctx context.Context, documents []manifests.Document) (names []string, err error) {
 	var there v1alpha1.ClusterList
 	warnings, err := f.server.read(ctx, http.MethodGet, apiPath+"clusters", nil, &there)
@@ -218,8 +219,8 @@ func (f *follower) warnOfOtherData(clusters []v1alpha1.Cluster, root string) {
 	}
 }
 
-// isBuiltIn reports whether a cluster is the built-in one. Its data root may differ, and nodes may be
-// stopped.
+// isBuiltIn reports whether c has the same name and spec as the built-in cluster. The comparison
+// ignores the data root and whether nodes are marked as stopped.
 func isBuiltIn(c, builtIn *v1alpha1.Cluster) bool {
 	spec := c.Clone().Spec
 	spec.DataRoot = builtIn.Spec.DataRoot

@@ -16,8 +16,8 @@ const number = "0.1.0"
 // pseudoVersion matches the version that Go gives a commit without a tag.
 var pseudoVersion = regexp.MustCompile(`[.-]\d{14}-([0-9a-f]{12})(\+dirty)?$`)
 
-// versionOf returns the semantic version of a build: 0.1.0 for the release, and 0.1.0-dev+COMMIT before
-// it.
+// versionOf returns the semantic version of a build: 0.1.0 for a build of the tagged release, and
+// 0.1.0-dev+COMMIT for a build of a commit without a tag.
 func versionOf(info *debug.BuildInfo) string {
 	if info == nil {
 		return number + "-dev"

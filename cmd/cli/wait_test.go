@@ -44,7 +44,8 @@ func TestConditions(t *testing.T) {
 			t.Errorf("%s of nothing: %v, %q; want %q", c.text, ok, why, c.whyNone)
 		}
 	}
-	// As in kubectl, a condition without an observedGeneration uses the status's, if there is one.
+	// If a condition has no observedGeneration of its own, status.observedGeneration is used
+	// instead, as in kubectl. If both are missing, the condition counts as up to date.
 	for status, ok := range map[string]bool{`"observedGeneration":3,`: true, `"observedGeneration":2,`: false, ``: true} {
 		object := json.RawMessage(`{"metadata":{"name":"orders","generation":3},"status":{` + status + `"conditions":[{"type":"Ready","status":"True"}]}}`)
 		if got, why := (conditions{{kind: "condition", name: "Ready", value: "True"}}).met(object); got != ok {

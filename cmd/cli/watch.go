@@ -39,8 +39,10 @@ type watcher struct {
 	wants    func(item json.RawMessage) bool // nil: all
 	report   func(changes []change) error    // called once for the existing objects, then for changes
 	known    map[string]json.RawMessage      // the reported objects; nil before the first list
-	listing  bool                            // whether the initial list is still arriving; a bookmark ends it
-	listed   []json.RawMessage               // the part of the initial list received so far
+	// listing is true while a newly opened watch is still receiving the list of existing objects. A
+	// bookmark event marks the end of that list.
+	listing bool
+	listed  []json.RawMessage // the part of that list received so far
 }
 
 // watch reports changes until ctx ends.
@@ -235,7 +237,9 @@ type changePrinter struct {
 // liveRows are the printed rows of one kind.
 type liveRows struct {
 	widths []int
-	last   map[string]string // each object's latest row, with ages relative to changePrinter.start
+	// last is the latest row of each object, kept to detect changes. Its ages are computed as of
+	// changePrinter.start, so that the passing of time alone does not make a row differ.
+	last map[string]string
 }
 
 func (p *changePrinter) print(r resource, rows *liveRows, changes []change) error {

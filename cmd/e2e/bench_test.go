@@ -96,7 +96,8 @@ func answersOK(url string) bool {
 	return resp.StatusCode == http.StatusOK
 }
 
-// lean is a connection that publishes messages of bench.size.
+// lean is a minimal client for benchmarks: a plain TCP connection that sends the same publish
+// request again and again. Each message has bench.size bytes.
 type lean struct {
 	conn    net.Conn
 	in      *bufio.Reader
@@ -153,11 +154,11 @@ func (m *bench) makeTopics() {
 	}
 }
 
-// pubLoad is a number of clients that publish.
+// pubLoad describes the load that a benchmark generates: a group of clients that publish.
 type pubLoad struct {
 	clients int
-	flight  int                              // unanswered requests of each client
-	place   func(i int) (node, topic string) // of client i
+	flight  int                              // how many requests each client keeps in flight
+	place   func(i int) (node, topic string) // returns where client i publishes
 }
 
 // spread distributes the clients over all nodes and topics.
@@ -203,8 +204,8 @@ func (m *bench) run(l pubLoad, warmUp, d time.Duration) window {
 	return w
 }
 
-// publish is client i of a load. It returns the latencies of the requests that were acknowledged
-// between begin and end.
+// publish runs client number i of the load l until the time end. It returns the latencies of the
+// requests that were acknowledged between begin and end.
 func (m *bench) publish(l pubLoad, i int, begin, end time.Duration) ([]time.Duration, error) {
 	c, err := m.dial(l.place(i))
 	if err != nil {

@@ -175,7 +175,7 @@ func (b *browser) must(steps ...chromedp.Action[chromedp.Void]) {
 	}
 }
 
-// size sets the size of the window; a narrow one is a phone.
+// size sets the size of the window. At a width below 600 pixels, the browser also emulates a phone.
 func (b *browser) size(width, height int64) {
 	b.t.Helper()
 	if width < 600 {
@@ -282,8 +282,8 @@ func (b *browser) choose(selector string, option int) {
 	ask[chromedp.Void](b, fmt.Sprintf("%s.selectedIndex = %d; %[1]s.dispatchEvent(new Event('change', {bubbles: true}))", list, option))
 }
 
-// fillTime sets a field for a local time, independently of the browser's language, and submits its
-// form.
+// fillTime enters a time, in the local time zone, into a date-and-time field and submits its form.
+// It sets the value directly, because the keys to type would depend on the browser's language.
 func (b *browser) fillTime(selector string, at time.Time) {
 	b.t.Helper()
 	field := fmt.Sprintf("document.querySelector(%q)", selector)
@@ -340,7 +340,9 @@ func (b *browser) axe(onlyContrast bool) []violation {
 		only = "['color-contrast']"
 	}
 	b.mu.Lock()
-	preload := !b.excusing // preloading fetches the style sheets, which may fail now
+	// With preload, axe fetches the style sheets. Turn that off while requests are expected to
+	// fail.
+	preload := !b.excusing
 	b.mu.Unlock()
 	return ask[[]violation](b, fmt.Sprintf(`axe.run(document, {resultTypes: ['violations'], preload: %t, runOnly: %s})`, preload, only)+`.then((r) => r.violations
 		.filter((v) => v.impact === 'serious' || v.impact === 'critical')

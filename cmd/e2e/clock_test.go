@@ -173,7 +173,8 @@ const ppm = 1_000_000
 // the maximum drift of 500 ppm.
 func TestClockOff(t *testing.T) {
 	h := newByHand(t, map[string]string{"n2": "+250ms,300ppm"})
-	// n2's clock started between the start of the process and its first output.
+	// n2's test clock has been drifting since it started, which was at some point between the start
+	// of the process and its first output.
 	began := h.started["n2"]
 	words, err := os.Stat(h.output("n2"))
 	if err != nil || words.Size() == 0 {
@@ -190,7 +191,8 @@ func TestClockOff(t *testing.T) {
 			if c.State != "synchronised" || c.DriftPPM == nil || c.TestClock != "+250ms,300ppm" {
 				return fmt.Errorf("%+v", c)
 			}
-			// The clock started at most a second after the process.
+			// The expected offset is 250 ms plus 300 ppm of the time since n2's clock started. That
+			// moment is not known exactly, so allow for up to a second after the process started.
 			least := 250_000 + 300*(before-began.UnixMicro()-1_000_000)/ppm
 			most := 250_000 + 300*(after-began.UnixMicro())/ppm
 			if c.OffsetMicros+c.Eps < least || c.OffsetMicros-c.Eps > most || c.Eps > 20_000 {
@@ -236,7 +238,9 @@ func TestClockOff(t *testing.T) {
 		h.kill("n2", syscall.SIGSTOP)
 		wait(2 * time.Second)
 		h.kill("n2", syscall.SIGCONT)
-		for range 20 { // immediately, and while the node resynchronises
+		// Read the clock repeatedly, to check it both right after the pause and while the node
+		// resynchronises.
+		for range 20 {
 			c, before, after, err := h.clockOf("n2")
 			if err != nil {
 				t.Fatal(err)
@@ -326,9 +330,9 @@ func TestStrobedClock(t *testing.T) {
 	}
 }
 
-// Two nodes whose clocks differ by three seconds serve requests while the third node is down, but
-// are not ready. The third node breaks the tie, and the clock that was ahead does not affect the
-// others.
+// While the third node is down, two nodes whose clocks differ by three seconds serve requests but
+// report that they are not ready. Once the third node starts, two of the three clocks agree, and
+// the clock that is ahead no longer affects the timestamps.
 func TestTwoClocksThatDiffer(t *testing.T) {
 	h := newByHand(t, map[string]string{"n2": "+3s"})
 	topic := h.ledBy("n2")

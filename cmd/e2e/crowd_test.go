@@ -69,7 +69,7 @@ func TestLittleMemoryUnderLoad(t *testing.T) {
 				return
 			}
 			defer conn.Close()
-			group.Go(func() { // all at once, without reading
+			group.Go(func() { // send all requests without waiting for replies
 				request := fmt.Appendf(nil, "PUBN orders%d %d\n%s\n", i%4, size, bytes.Repeat([]byte{'x'}, size))
 				for range messages {
 					if _, err := conn.Write(request); err != nil {
@@ -100,7 +100,8 @@ func TestLittleMemoryUnderLoad(t *testing.T) {
 // A node with the default memory of 1 GiB keeps 10,000 idle clients, each with a subscription.
 func TestTenThousandIdleClients(t *testing.T) {
 	t.Parallel()
-	// The clients have 5/32 of the memory, and as much again for garbage.
+	// A node allows 5/32 of its memory for client connections, which is 160 MiB of 1 GiB. limit is
+	// twice that, to leave room for garbage that has not been collected yet.
 	const clients, openFiles, limit = 10_000, 16_384, 320 << 20
 	var files syscall.Rlimit
 	if err := syscall.Getrlimit(syscall.RLIMIT_NOFILE, &files); err != nil || files.Cur < openFiles {

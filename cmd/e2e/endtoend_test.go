@@ -24,7 +24,7 @@ import (
 var (
 	runs    = setting("WIBER_E2E_RUNS", 1)     // runs of TestEndToEnd
 	seed    = setting("WIBER_E2E_SEED", 0)     // the seed of the first run; 0: a random one
-	gapRuns = setting("WIBER_E2E_GAP_RUNS", 3) // leaders killed to measure the gap
+	gapRuns = setting("WIBER_E2E_GAP_RUNS", 3) // leaders to kill when measuring the pause in acknowledgements
 )
 
 func setting(name string, otherwise int) int {
@@ -197,7 +197,8 @@ func startPublishers(c *cluster, h *history) *load {
 		names := append(append([]string{}, c.names[i%len(c.names):]...), c.names[:i%len(c.names)]...)
 		p := &publisher{index: i, topic: endToEndTopics[i%len(endToEndTopics)].name, history: h}
 		if i < len(endToEndTopics) {
-			// The first one has a short timeout, so that outcomes remain unknown.
+			// Publisher 0 gives up on a message after only one second, so that the test also has
+			// messages whose outcome is unknown.
 			cl := c.client(client.Options{Stall: 500 * time.Millisecond, Deadline: time.Duration(1+4*i) * time.Second}, names...)
 			l.wg.Go(func() { p.withIDs(ctx, cl) })
 			continue
@@ -326,8 +327,9 @@ func sendAgain(c *cluster, h *history, random *rand.Rand) {
 	}
 }
 
-// settleUnknown publishes every id with an unknown outcome again. Then it is stored exactly once,
-// at the offset in the receipt.
+// settleUnknown resends every message that has an id and whose outcome is unknown. Whether or not
+// the first attempt was stored, the message is then stored exactly once, at the offset in the new
+// receipt.
 func settleUnknown(c *cluster, h *history) {
 	c.t.Helper()
 	cl := c.client(client.Options{Stall: time.Second}, c.names...)

@@ -16,7 +16,8 @@ import (
 )
 
 // feed is the only publisher of a topic with one partition. It retries every message until it is
-// acknowledged, so the n-th message must have offset n, and the offset determines the value.
+// acknowledged, so the n-th message (counting from 0) must be stored at offset n. Each value is
+// computed from that offset, so a reader can verify a message without keeping a copy of it.
 type feed struct {
 	topic     string
 	retention v1alpha1.Retention

@@ -155,9 +155,9 @@ func TestGatewayStreamContinuesAfterNodeFailure(t *testing.T) {
 	t.Run("lines and events", c.linesAndEventsSurviveNodeFailures)
 }
 
-// The gateway tries several nodes while they are killed in turn, but stores no message twice, even
-// without an id. Acknowledged messages are at the offset in their receipt, and messages with an
-// unknown outcome are stored at most once.
+// While the nodes are killed in turn, the gateway may send a publish to several of them. It must
+// not store a message twice, even if the message has no id. An acknowledged message is stored at
+// the offset in its receipt, and a message with an unknown outcome is stored at most once.
 func TestGatewayStoresMessagesWithoutIDOnce(t *testing.T) {
 	if testing.Short() {
 		t.Skip("it starts a real cluster")
@@ -307,9 +307,9 @@ func TestGatewayRetriesOnOtherNodes(t *testing.T) {
 	c.signal("n2", syscall.SIGCONT)
 }
 
-// An event stream contains every line once and in order, while the nodes are killed in turn and the
-// stream is opened again each time. The lines of requests that failed are sent again with their
-// ids.
+// A stream of server-sent events delivers every published line once and in order, while the nodes
+// are killed in turn. Each request publishes many lines, and is repeated with the same id if it
+// fails. After each request, the test reopens the stream from the last event that it received.
 func (c *cluster) linesAndEventsSurviveNodeFailures(t *testing.T) {
 	c.awaitReady(c.names...)
 	const requests, lines = 9, 300

@@ -110,7 +110,8 @@ func (s *separated) rule(verb, a, b string) {
 	s.ip("-n", s.prefix+"router", "rule", verb, "from", address(b), "to", address(a), "blackhole")
 }
 
-// in runs f in a node's namespace, in which f can create sockets and processes.
+// in runs f in a node's network namespace. The sockets and processes that f creates belong to that
+// namespace.
 func (s *separated) in(node string, f func() error) error {
 	done := make(chan error, 1)
 	go func() {

@@ -18,10 +18,11 @@ import (
 	"github.com/wiber/wiber/topics/wire"
 )
 
-// There are three leaders. One leader's clock is first 200 ms ahead and then 200 ms behind, and
-// finally a leader is killed. A subscription ordered by time misses no message, and none is late.
-// Because the shards send closed timestamps, the added delay stays well below max-delay. The delay
-// is measured against an unordered subscription on the same node.
+// Each of the three nodes leads at least one shard. The clock of n2 is first 200 ms ahead and then
+// 200 ms behind, and finally n3 is killed. A subscription ordered by time must miss no message, and
+// none may be late. Ordering delays messages, but by much less than max-delay, because the leaders
+// send closed timestamps (promises that no older message will follow). The test measures this delay
+// by comparing with an unordered subscription on the same node.
 func TestOrderByTimeAcrossLeaders(t *testing.T) {
 	if testing.Short() {
 		t.Skip("it starts a real cluster")
@@ -114,7 +115,9 @@ func TestOrderByTimeAcrossLeaders(t *testing.T) {
 		if late > 0 {
 			t.Errorf("%s: %d of %d messages are late", phase.name, late, n)
 		}
-		// There are no other messages: only a closed timestamp can release this one.
+		// Publish a single message while all other shards are idle. The ordered subscription holds
+		// it back until it knows that they have no older one. They have no new messages that would
+		// show this, so it has to learn it from their closed timestamps.
 		publish(t, cl, topics[0], "alone")
 		total++
 		begin := clock.Mono()
@@ -138,8 +141,9 @@ func publish(t *testing.T, cl *client.Client, topic, value string) {
 	}
 }
 
-// publishAtRandom publishes a message to a random topic every few milliseconds, and returns the
-// number of messages. All of them must be acknowledged. It calls happens after a quarter of d.
+// publishAtRandom publishes a message to a random topic every few milliseconds for the duration d,
+// and returns the number of messages. All of them must be acknowledged. After a quarter of d, it
+// runs the callback happens once.
 func publishAtRandom(t *testing.T, cl *client.Client, topics []string, d time.Duration, happens func()) int {
 	t.Helper()
 	n := 0

@@ -143,8 +143,8 @@ func pageKill(t *testing.T, c *cluster, b *browser) (old string) {
 	b.excuse(true) // the page may send another request to a killed node
 	old, before := killLeader(t, c, b)
 	b.awaitText(".eventlist .event", "LeaderChanged")
-	// Wait for a new pid. The page alone proves nothing: it may lag, and its restart count may stem
-	// from an earlier kill.
+	// Wait for a new pid. Checking the page is not enough: it may still show the old process as
+	// running, and its restart count may already be above zero because of an earlier kill.
 	eventually(t, 30*time.Second, old+" has another process", func() error {
 		if c.pid(old) == before {
 			return fmt.Errorf("it still has pid %d", before)

@@ -22,8 +22,9 @@ func visible(node int, text, more string) string {
 	})`, console(node), more, text)
 }
 
-// newFakeElection has three nodes with a hundred lines each, a second apart, and then an election,
-// which every node logs within 5 ms.
+// newFakeElection returns a fake controller with three nodes, each of which has logged one line per
+// second for 100 seconds. Between seconds 40 and 41, each node has also logged the result of an
+// election; these three lines are within 5 ms of each other.
 func newFakeElection(t *testing.T) *fakeController {
 	f := newFakeController(t, 3)
 	for i := range 3 {
@@ -66,7 +67,7 @@ func TestPageConsolesShowAKilledLeader(t *testing.T) {
 		b.await("the line is red", fmt.Sprintf("getComputedStyle(document.querySelector('%s .ln.level-3')).backgroundColor !== getComputedStyle(document.querySelector('%[1]s .ln')).backgroundColor", console(1)))
 		b.await("the others show the election", visible(2, "leader changed to n2", "")+" && "+visible(3, "leader changed to n2", ""))
 
-		// The next process logs so much that the exit is no longer visible.
+		// The restarted node logs so many lines that the line about its exit scrolls out of view.
 		var start strings.Builder
 		start.WriteString("--- the node restarted ---\n")
 		for i := range 30 {
@@ -128,7 +129,8 @@ func TestPageConsolesShareATime(t *testing.T) {
 	b.await("nothing is marked", "!document.querySelector('.ln.flash, .ln.mine')")
 }
 
-// Matches are counted and visited in the order of time, for all nodes together.
+// One search covers the consoles of all nodes: it shows the total number of matches, and Enter
+// steps through them in order of time. Pausing also applies to all consoles.
 func TestPageConsolesHaveOneSearchAndOnePause(t *testing.T) {
 	f := newFakeElection(t)
 	b := newBrowser(t)

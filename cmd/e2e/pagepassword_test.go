@@ -42,7 +42,8 @@ func pageWithAPassword(t *testing.T, sends bool) {
 		refused.Add(1)
 		http.Error(w, err.Error(), http.StatusUnauthorized)
 	})
-	// Without Guard.ConnContext no client is local.
+	// This server does not use Guard.ConnContext, so the guard does not recognize the browser as a
+	// local client, and requires a password from it.
 	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if isStream(r) {
 			streams.Add(1)

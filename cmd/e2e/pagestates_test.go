@@ -284,7 +284,8 @@ func TestPageTopicRates(t *testing.T) {
 	b.await("it is quiet again", "document.querySelector('.topiclist tbody td:nth-child(3)').textContent === '0'")
 }
 
-// Events in the list, marks on the axis and messages have links to their time.
+// Clicking an event, in the list or on the time axis, opens the node's output at the time of that
+// event. Entering a time in the history of a topic shows the messages up to that time.
 func TestPageLinksToTimes(t *testing.T) {
 	f := newFakeController(t, 3)
 	var output strings.Builder
@@ -311,8 +312,8 @@ func TestPageLinksToTimes(t *testing.T) {
 	b.await("the messages up to then are shown", "/offsets (50 – 99|51 – 100) /.test(document.querySelector('.foot').textContent)")
 }
 
-// All other nodes report a killed node, and several groups elect a new leader, but the page counts
-// one failure.
+// One killed node causes many events: every other node reports it, and several groups elect a new
+// leader. The page merges the events that say the same thing into one row of its list.
 func TestPageCountsFailures(t *testing.T) {
 	f := newFakeController(t, 5)
 	f.events = nil
@@ -345,8 +346,8 @@ func TestPageCountsFailures(t *testing.T) {
 	}
 }
 
-// The address contains the selected time. Periods without data are drawn differently from periods
-// in which no node was running.
+// The URL of the timeline contains the selected time range. A period whose events are no longer
+// stored is labelled "no data", so that it does not look as if no node was running then.
 func TestPageTimelineHasAnAddress(t *testing.T) {
 	f := newFakeController(t, 3)
 	f.events = nil
@@ -376,8 +377,8 @@ func TestPageTimelineHasAnAddress(t *testing.T) {
 	b.awaitText(".unknown", "no data")
 }
 
-// The cluster was created in the same second as its first event, so the timeline shows no unknown
-// period before that event.
+// The timeline marks the time between the creation of the cluster and its oldest stored event as
+// unknown, but only if that is more than a second. Here it is 950 ms, so nothing is marked.
 func TestPageTimelineBeginsWithTheCluster(t *testing.T) {
 	f := newFakeController(t, 3)
 	f.events = nil

@@ -654,7 +654,8 @@ func TestPagePublishesAgainOnce(t *testing.T) {
 	b.fill("#p-value", "second")
 	b.await("the id is gone", "!document.querySelector('#p-id').value")
 
-	// Text that is entered during a request also gets a new id.
+	// If the user types a new message while the previous one is still being published, the new text
+	// stays in the form and does not inherit the id of the previous message.
 	for _, c := range []struct {
 		refusal *refusal
 		answer  string
@@ -719,8 +720,8 @@ func TestPageCreatesAndDeletesTopics(t *testing.T) {
 	)
 }
 
-// The page sends the complete object with its version, checks the input, and shows the server's
-// error.
+// The settings form of a topic validates its fields. Saving sends the whole Topic object, including
+// its resourceVersion. If the server refuses it, the form shows the server's error.
 func TestPageChangesTopicSettings(t *testing.T) {
 	f := newFakeController(t, 3)
 	b := newBrowser(t)

@@ -16,8 +16,9 @@ import (
 	"github.com/wiber/wiber/manifests/v1alpha1"
 )
 
-// fakeTopics are the topics of a fakeController. The messages of the topic orders are sorted by
-// timestamp, partition and offset. The controller's mu guards it.
+// fakeTopics holds the topics of a fakeController, and is guarded by the controller's mu. Only the
+// topic named "orders" has messages. They are in fakeController.messages, sorted by timestamp,
+// partition and offset.
 type fakeTopics struct {
 	partitions int                           // number of partitions of the topic orders
 	others     map[string]int                // partitions by name
@@ -299,7 +300,8 @@ func (f *fakeController) place(word, partition string, end int) (below func(obje
 	}, nil
 }
 
-// behind returns the position after a page that ends with a message.
+// behind returns the position from which the next page of history is read, given that m is the last
+// message of the current page.
 func (f *fakeController) behind(m object, reverse bool, partition string) any {
 	offset := m["offset"].(int)
 	if !reverse {

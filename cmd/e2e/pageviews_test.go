@@ -272,7 +272,9 @@ func TestPageLayoutIsStable(t *testing.T) {
 		b.size(width, map[int64]int64{1280: 800, 390: 844}[width])
 		for _, v := range views {
 			if v.name == "arriving" || v.name == "nowhere" {
-				continue // "arriving" is part of history, and "nowhere" is not a view
+				// Skip "arriving", which is another tab of the same topic view as "history", and
+				// "nowhere", which is only the notice for an unknown URL.
+				continue
 			}
 			b.open(f.server.URL + "/" + v.fragment)
 			b.await(v.name+" is complete", fmt.Sprintf("document.querySelector(%q)", v.complete))
@@ -385,7 +387,8 @@ func TestPageShowsALostConnection(t *testing.T) {
 	b.await("it counts down", `/in [1-8] s/.test(document.querySelector('.banner')?.textContent)`)
 	b.awaitText(".conn", "Offline")
 
-	// The last known state is grey, ages do not increase, and nodes have no actions.
+	// While it is offline, the page shows the last known state in grey, stops counting up the
+	// nodes' uptimes, and disables the buttons that act on nodes.
 	b.await("it shows the time of its data", `/as of \d\d:\d\d:\d\d/.test(document.querySelector('.nodepanel h2').textContent) && /as of \d\d:\d\d:\d\d/.test(document.querySelector('.banner').textContent)`)
 	b.await("no state is green", "(() => { const c = (s) => getComputedStyle(document.querySelector(s)).color; return c('.health [role=status]') === c('.nodes .sub') && c('.nodes .phase') === c('.nodes .sub'); })()")
 	b.await("no action is possible", "[...document.querySelectorAll('.nodepanel button:not(.pause)')].every((e) => e.disabled)")

@@ -31,8 +31,9 @@ import (
 // proxyHost is a name that browsers resolve to this machine.
 const proxyHost = "wiber.localhost"
 
-// proxy is nginx in front of a cluster's controller. The tls address uses the configuration in
-// docs/operations.md, and the plain address uses nginx's default settings.
+// proxy is an nginx server in front of a cluster's controller. It serves two addresses: the one in
+// the field tls uses the configuration in docs/operations.md, and the one in the field plain uses
+// nginx's default settings.
 type proxy struct {
 	tls, plain string // addresses of the page, without a trailing slash
 	client     *http.Client

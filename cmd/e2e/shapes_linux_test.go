@@ -38,8 +38,9 @@ func TestReadOnlyFolderIsNamed(t *testing.T) {
 }
 
 // A cluster with a full disk can be inspected, stopped and started. The controller keeps in memory
-// what it cannot write, and status shows the reason. The nodes have written too little to have set
-// aside a disk reserve, so they start read-only.
+// what it cannot write, and "wiberctl status" shows the reason. To start normally on a full disk, a
+// node needs its reserve of disk space, which it only creates once its log has reached 1 MiB. The
+// logs in this test are smaller, so restarted nodes are read-only.
 func TestCommandsWorkOnAFullDisk(t *testing.T) {
 	if testing.Short() {
 		t.Skip("it starts real nodes")

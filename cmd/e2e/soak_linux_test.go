@@ -25,9 +25,10 @@ type soak struct {
 	usage sample                         // by node and resource
 }
 
-// TestSoak is "make soak-real". Retention keeps about 16 MiB of log, which turns over several times
-// a minute, while nodes are killed and erased. After each fault, every node must have every
-// acknowledged and unexpired message once. The use of disk and memory must not grow.
+// TestSoak is run by "make soak-real". It kills and erases nodes while clients publish. Retention
+// limits the log to about 16 MiB, so its content is replaced several times a minute. After each
+// fault, every node must have every acknowledged and unexpired message once. The use of disk and
+// memory must not grow.
 //
 // n1 is not killed until the end, because restarting it would hide a leak.
 func TestSoak(t *testing.T) {
@@ -70,7 +71,8 @@ func startSoak(t *testing.T) *soak {
 		limited("by-messages", v1alpha1.Retention{Messages: 4096}),
 		limited("by-bytes", v1alpha1.Retention{Bytes: 4 << 20}),
 		limited("by-age", v1alpha1.Retention{Age: v1alpha1.Duration(12 * time.Second)}),
-		// These messages outlive their segments, and none expires in the first 80 minutes.
+		// This topic keeps its messages longer than the others, so compaction has to copy them
+		// before their segments can be freed. None of them expires in the first 80 minutes.
 		{topic: "kept", retention: v1alpha1.Retention{Messages: 10_000}, size: 32, burst: 1, every: 500 * time.Millisecond},
 	}
 	s.startFeeds(s.feeds...)

@@ -14,8 +14,8 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// The benchmarks in this file are "make measure-storage". They work like those of "make measure",
-// but with messages of 1 KiB.
+// "make measure-storage" runs the benchmarks in this file. They work like those that "make measure"
+// runs, but with messages of 1 KiB.
 
 var (
 	historyMB = setting("WIBER_MEASURE_MB", 10_000)

@@ -152,7 +152,8 @@ func (c *cluster) diskUse(node string) (size int64, files int) {
 }
 
 // checkNoEvents fails the test if there is an event with one of the reasons. Without this check, a
-// node could hide lost data by fetching it from its peers.
+// test would not notice that a node has lost data, because the node fetches the data again from its
+// peers.
 func (c *cluster) checkNoEvents(reasons ...string) {
 	c.t.Helper()
 	for line := range strings.Lines(c.run("events")) {

@@ -49,7 +49,9 @@ func isEqual(a, b string) bool { return subtle.ConstantTimeCompare([]byte(a), []
 // other users' programs.
 func (g *Guard) authenticate(w http.ResponseWriter, r *http.Request) error {
 	if g.passwords == nil || isOpen(r) && r.URL.Path != "/" {
-		return nil // "/" is excluded, so that the browser asks for the password before it loads the page
+		// Open paths need no password, except for "/": the browser must ask for the password before
+		// it loads the page.
+		return nil
 	}
 	if local, _ := r.Context().Value(localKey{}).(bool); local && !isForwarded(r) {
 		return nil

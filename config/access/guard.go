@@ -108,8 +108,9 @@ func (g *Guard) check(r *http.Request) error {
 
 // isOpen reports whether a request is allowed for everyone. Health checks and metrics are open
 // because load balancers send an arbitrary Host or none. The page's files are open because the page
-// must load before it can show an error. isOpen checks the escaped path, as http.ServeMux does, so
-// that an escaped slash cannot make the two disagree.
+// must load before it can show an error. isOpen checks the escaped path, which http.ServeMux also
+// uses for routing. Otherwise a path with an escaped slash (%2f) could look open here, but be
+// routed to a handler that is not open.
 func isOpen(r *http.Request) bool {
 	if r.Method != http.MethodGet && r.Method != http.MethodHead {
 		return false

@@ -31,7 +31,7 @@ var testGuard = New(Options{
 func TestHosts(t *testing.T) {
 	for host, status := range map[string]int{
 		"127.0.0.1:8080": 200, "localhost:8080": 200, "localhost": 200, "[::1]:8080": 200, "[::1]": 200, "127.0.0.2": 200,
-		"192.0.2.1:80":  200, // DNS rebinding needs a name
+		"192.0.2.1:80":  200, // any IP address is allowed, because DNS rebinding works only with names
 		"wiber.example": 200, "WIBER.example:8080": 200, "wiber.example.": 200, "other.example": 200, "vm": 200, "vm:1": 200, "NODE1:9301": 200,
 		"evil.example": 403, "evil.example:8080": 403, "127.0.0.1.evil.example": 403, "localhost.evil.example": 403, "": 403, ":8080": 403, "node2": 403,
 	} {

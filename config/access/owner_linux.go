@@ -10,9 +10,10 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// delayEnds lets us identify clients that send a command and close their socket before we accept
-// the connection, such as "echo" in a shell. Linux 6.17 and later report the user of a closed
-// socket only until its FIN is acknowledged; earlier versions always report 0.
+// delayEnds delays the closing of connections, so that we can still look up the user of a client
+// that sends a command and closes its socket before we accept the connection (as "echo" in a shell
+// does). Linux 6.17 and later report the user of a closed socket only until its FIN is
+// acknowledged; earlier versions always report uid 0.
 //
 // delayEnds therefore attaches a filter to the listener that drops FIN packets. The client resends
 // the FIN about 200 ms later. An accepted connection inherits the filter, and acceptEnd removes it
@@ -151,9 +152,10 @@ func scope(a netip.Addr) uint32 {
 	return uint32(in.Index)
 }
 
-// read decodes a response. ok is false if the user is unknown. That is usually the case if the
-// inode is 0, which means that no process holds the socket: it is closed, or not accepted yet. For
-// the exception, see delayEnds.
+// read decodes a response. ok is false if the user is unknown. An inode of 0 means that no process
+// holds the socket, because it is closed or not accepted yet. The user is then unknown, with one
+// exception: Linux 6.17 and later still report the user of a closed socket whose FIN has not been
+// acknowledged (see delayEnds).
 func read(answer []byte) (s socket, ok bool) {
 	native, network := binary.NativeEndian, binary.BigEndian
 	if len(answer) < answerBytes || native.Uint16(answer[4:]) != sockDiagByFamily {

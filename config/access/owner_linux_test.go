@@ -256,7 +256,8 @@ func TestOwnerIgnoresListeners(t *testing.T) {
 	}
 }
 
-// TestOtherUsersAreNotLocal runs this test program as another user, as the client.
+// TestOtherUsersAreNotLocal starts a second copy of this test program under another user. That copy
+// connects as the client, and must not count as local.
 func TestOtherUsersAreNotLocal(t *testing.T) {
 	if address := os.Getenv(asOther); address != "" {
 		c, err := net.Dial("tcp", address)

@@ -39,9 +39,10 @@ const maxFileBytes = 1 << 10
 // its value.
 type Key struct {
 	secret [Bytes]byte
-	// remote and local are the TLS configurations, each used for both client and server, with this
-	// process's certificate. With remote, a connection stays encrypted. local is for connections
-	// within one machine, and lets them switch to plain text after the greeting.
+	// remote and local are TLS configurations with this process's certificate. Each is used both to
+	// dial and to accept. With remote, a connection stays encrypted. local is for connections
+	// within one machine: it lets them switch to plain text after the greeting, the first message
+	// that a node sends after the TLS handshake (see Greeted).
 	remote, local *tls.Config
 }
 

@@ -110,8 +110,10 @@ type Conn struct {
 }
 
 // Client starts TLS on a dialled connection and checks that the other side has the key. If greeting
-// is set, encryption may end after the greeting, and both sides must then call Greeted. If ctx ends
-// before the handshake is complete, c is closed. After an error the caller must close c.
+// is true and both nodes are on one machine, only the first message (the greeting) and its answer
+// are encrypted. With greeting set, both sides must therefore call Greeted to get the connection to
+// use afterwards. If ctx ends before the handshake is complete, c is closed. After an error the
+// caller must close c.
 func (k *Key) Client(ctx context.Context, c net.Conn, greeting bool) (*Conn, error) {
 	config := k.remote
 	if greeting && sameMachine(c) {

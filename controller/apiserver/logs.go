@@ -113,8 +113,9 @@ func (s *Server) openLog(r *http.Request, id, path string, o proc.LogOptions) (*
 	return proc.ReadLog(path, o)
 }
 
-// awaitLog waits until a running node has a log file. The file is missing for up to a second after
-// another program has renamed it. A reader that did not wait would get the previous process's log.
+// awaitLog waits until a running node has a log file at path. If another program renames the file,
+// there is none at path for up to a second. A reader that did not wait would get the previous
+// process's log.
 func (s *Server) awaitLog(r *http.Request, id, path string) {
 	ctx, cancel := context.WithTimeout(r.Context(), renameTimeout)
 	defer cancel()

@@ -21,7 +21,8 @@ import (
 	"github.com/wiber/wiber/timesvc"
 )
 
-// logged creates a log of two incarnations.
+// logged creates the log files of a node that was started twice, and returns the path of the newer
+// one.
 func logged(t *testing.T) (path string) {
 	t.Helper()
 	path = filepath.Join(t.TempDir(), "console.log")
@@ -92,8 +93,8 @@ func TestLogsAnswerPlainText(t *testing.T) {
 	}
 }
 
-// The previous process is the last one that has exited. While the node is down, its log is the
-// newest one.
+// previous=true selects the log of the last process that has exited. While the node is down, that
+// is the newest log file. previous=1 always selects the file before the newest.
 func TestThePreviousLogOfANodeThatIsDown(t *testing.T) {
 	f := &fakeBackend{log: logged(t), nodes: []NodeState{{ID: "n1", Running: true}, {ID: "n2"}}}
 	for query, want := range map[string]string{"?previous=true&tail=1": "three\n", "?previous=1": "before\n"} {
@@ -216,7 +217,9 @@ func TestLogsAreFollowed(t *testing.T) {
 		if how == "lines" {
 			expect("fo\xffur")
 		} else {
-			expect("fo\uFFFDur") // a browser would close the connection otherwise
+			// The invalid byte is replaced, because a browser closes a WebSocket when it receives a
+			// text frame that is not valid UTF-8.
+			expect("fo\uFFFDur")
 		}
 		writeLog(t, s.back.log, "six\n")
 		expect("five", "--- the node restarted; its previous output is in console.2.log ---", "six")

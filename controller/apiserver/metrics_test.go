@@ -43,7 +43,8 @@ func (s *watchServer) ask(method, path string) (status int, body string) {
 	return resp.StatusCode, string(text)
 }
 
-// shows waits until /metrics has all of these lines. A request is counted after its response.
+// shows waits until /metrics has all of these lines. It has to wait because the server may count a
+// request only after the client has received the response.
 func (s *watchServer) shows(lines ...string) {
 	s.t.Helper()
 	var text string

@@ -6,7 +6,8 @@ import (
 	"testing"
 )
 
-// Only requests that change an object return a warning if changes cannot be saved.
+// While the controller cannot save its state, requests that change a cluster or its nodes return a
+// warning. Reads, dry runs and changes of topics do not.
 func TestUnsavedChangesReturnAWarning(t *testing.T) {
 	const warning = "the controller cannot save its state"
 	for line, warns := range map[string]bool{

@@ -252,7 +252,8 @@ func must[T any](v T, err error) T {
 	return v
 }
 
-// slowWriter is a client that reads only the first write.
+// slowWriter is a ResponseWriter that simulates a client that stops reading. The first Write
+// succeeds; every later one blocks until the write deadline and then fails.
 type slowWriter struct {
 	*httptest.ResponseRecorder
 	deadline time.Time

@@ -161,8 +161,8 @@ func Cluster(spec *v1alpha1.ClusterSpec, state State) []Action {
 	return actions
 }
 
-// RefuseRestart returns the Wait that would delay a restart that is requested now, or the zero
-// Action if it would be carried out.
+// RefuseRestart checks whether node id could be restarted right now. If so, it returns the zero
+// Action. Otherwise it returns a Wait that gives the reason.
 func RefuseRestart(spec *v1alpha1.ClusterSpec, state State, id string) Action {
 	v := newView(spec, state)
 	n := v.observed[id]
@@ -247,8 +247,8 @@ func (v *view) shouldRun(id string) bool {
 	return ok && !n.Stopped && v.state.Down == ""
 }
 
-// waitFor returns a Wait for n if another node is being stopped or started. nodes lists the nodes
-// that are.
+// waitFor returns a Wait for n if nodes contains any node other than n. The caller passes the nodes
+// that are being stopped, or those that are being started.
 func waitFor(nodes []string, n Node) (Action, bool) {
 	i := slices.IndexFunc(nodes, func(id string) bool { return id != n.ID })
 	if i < 0 {

@@ -41,7 +41,9 @@ func TestCluster(t *testing.T) {
 		name  string
 		spec  *v1alpha1.ClusterSpec
 		state State
-		want  []string // "kind node reason-part", "!" marks disruptive
+		// Each expected action is written as "<kind> <node> <part of the reason>". A "!" before the
+		// reason means that the action is disruptive.
+		want []string
 	}{
 		{"all is well", spec(3), State{Nodes: []Node{up("n1"), up("n2"), up("n3")}}, nil},
 		{"nothing runs yet", spec(3), State{}, []string{

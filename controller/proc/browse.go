@@ -21,7 +21,8 @@ func Browse(url string) error {
 	if err != nil {
 		return fmt.Errorf("find %s: %w", opener, err)
 	}
-	if err := keepFiles(); err != nil { // a browser may run for days
+	// Do not let the browser inherit open files, such as locks: it could hold them for days.
+	if err := keepFiles(); err != nil {
 		return fmt.Errorf("open a browser: %w", err)
 	}
 	cmd := exec.Command(path, url)

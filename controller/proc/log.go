@@ -85,9 +85,10 @@ func RotateLog(path string) (*os.File, error) {
 	return f, nil
 }
 
-// ReopenLog opens a new log after another program, such as logrotate, has renamed or removed the
-// open log old. If old is now named like console.1.log, readers would take it for the log of an
-// exited process. ReopenLog therefore renames it again, as RotateLog would have named it.
+// ReopenLog opens a new log at path after another program, such as logrotate, has renamed or
+// removed the current one. old is the current log, which is still open. If it now has a name like
+// console.1.log, readers would take it for the log of an exited process. ReopenLog therefore
+// renames it again, as RotateLog would have named it.
 func ReopenLog(old *os.File, path string) (*os.File, error) {
 	st, err := old.Stat()
 	if err != nil {
@@ -119,9 +120,10 @@ func Redirect(from, to *os.File) error {
 	return nil
 }
 
-// AppendLog appends a line, which includes its LF, to the log of a process that has exited, unless
-// it is already among the last lines. It does not create a log, and fails with ErrLogInUse while a
-// process writes to it. A partly written line is removed.
+// AppendLog appends a line to the log of a process that has exited. The line must end with a
+// newline. Nothing is appended if the line is already near the end of the log. AppendLog does not
+// create a log, and fails with ErrLogInUse while a process writes to it. If the write fails
+// partway, the bytes that it wrote are removed.
 func AppendLog(path, line string) error {
 	if _, err := os.Stat(path); errors.Is(err, os.ErrNotExist) {
 		old, err := oldLogs(path)
@@ -170,7 +172,9 @@ func openLocked(path string, flags int) (*os.File, error) {
 		return nil, err
 	}
 	err = syscall.Flock(int(f.Fd()), syscall.LOCK_EX|syscall.LOCK_NB)
-	if errors.Is(err, syscall.EWOULDBLOCK) || err == nil && !HasName(f, path) { // it was just rotated
+	// The log is in use if another process holds the lock. It is also in use if we got the lock but
+	// the file no longer has this name, because then its writer has just rotated it.
+	if errors.Is(err, syscall.EWOULDBLOCK) || err == nil && !HasName(f, path) {
 		err = ErrLogInUse
 	}
 	if err != nil {
@@ -238,7 +242,8 @@ func setAside(path string) error {
 	return os.Rename(path, oldLog{run: nextPart(old).run}.file(path))
 }
 
-// endRun makes the newest part the final one if its process died during a rotation. It fails with
+// endRun cleans up after a process that died during a rotation. It renames the newest part of that
+// process's log to the name of a final part (console.2.3.log becomes console.2.log). It fails with
 // ErrLogInUse if the process is still running.
 func endRun(path string) error {
 	old, err := oldLogs(path)

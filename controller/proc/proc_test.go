@@ -224,8 +224,8 @@ func TestLogIsLockedDuringRotation(t *testing.T) {
 	}
 }
 
-// A log is locked from before its process exists until the process has exited, even if the program
-// that started it has ended.
+// A log is locked before its process is started. It stays locked until that process has exited,
+// even if the program that started the process exits first.
 func TestLogIsLockedWhileProcessRuns(t *testing.T) {
 	path := filepath.Join(t.TempDir(), "console.log")
 	first := NewOS()

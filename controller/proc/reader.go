@@ -123,8 +123,8 @@ func (r *LogReader) choose(runs [][]string) ([]string, error) {
 	return runs[oldest], nil
 }
 
-// leftOf returns how many lines this process's log is short of n. Those lines must come from
-// earlier processes.
+// leftOf returns how many of n wanted lines are still missing after taking those of one process,
+// whose log files are names. The missing lines must come from earlier processes.
 func (o *LogOptions) leftOf(names []string, n int) (left int, err error) {
 	log, err := openFiles(names)
 	if err != nil {
@@ -176,8 +176,8 @@ func (r *LogReader) seek() error {
 	return nil
 }
 
-// bound sets r.end, the offset at which reading of the open log stops, and r.more, whether a later
-// log follows. It returns the offset at which the selected lines currently end.
+// bound sets r.end to the offset at which reading of the open log stops, and sets r.more if a later
+// log must be read after it. It returns the offset at which the selected lines currently end.
 func (r *LogReader) bound() (end int64, err error) {
 	r.end, r.more = -1, false
 	if !r.o.Follow && !r.o.Since.IsZero() && r.o.Previous == 0 {
@@ -521,8 +521,9 @@ func (r *LogReader) following(renamed os.FileInfo) (next *runLog, marker string,
 	return openNext(r.path, "--- the log file was renamed or removed; the log continues here ---\n")
 }
 
-// openNext opens a file if it exists and has output. Until then the process may still write to the
-// previous one, because it or another program is rotating the log.
+// openNext opens the next log file, or returns nil if that file is missing or still empty. In that
+// case a rotation of the log (by the process or by another program) may be under way, and the
+// process may still write to the previous file.
 func openNext(name, marker string) (*runLog, string, error) {
 	next, err := openFiles([]string{name})
 	if errors.Is(err, os.ErrNotExist) {

@@ -144,7 +144,9 @@ func TestLogRuns(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	for i, name := range slices.Delete(files, 1, 2) { // skip the older part: Until comes from the newest file of each process
+	// files[1] is the part that the latest process wrote before the rotation. Skip it, because
+	// LogRun.Until is the modification time of the newest file of each process.
+	for i, name := range slices.Delete(files, 1, 2) {
 		if err := os.Chtimes(name, time.Time{}, at(10-i)); err != nil {
 			t.Fatal(err)
 		}
@@ -372,8 +374,8 @@ func TestFollowContinuesAfterRestart(t *testing.T) {
 	})
 }
 
-// A client that was disconnected continues in the log of the process that was running then, even
-// after several restarts.
+// A client that resumes after a disconnection starts in the log of the process that was running
+// when it was disconnected, even if the node has restarted several times since.
 func TestResumeStartsInEarlierProcess(t *testing.T) {
 	const begins = "--- the node restarted; its previous output is in console.%d.log ---\n"
 	one, two, three := stamped(0, 10)+"panic: no time\n", "goroutine 1\n", stamped(20, 30)
@@ -385,7 +387,9 @@ func TestResumeStartsInEarlierProcess(t *testing.T) {
 		{5, stamped(5, 10) + "panic: no time\n" + mark1 + two + mark2 + three},
 		{9, stamped(9, 10) + "panic: no time\n" + mark1 + two + mark2 + three},
 		{15, mark1 + two + mark2 + three},
-		{20, mark1 + two + mark2 + three}, // the first line of a process may have the same time as the last line of the previous one
+		// Second 20 is the time of the first line of the latest process. Reading still starts in an
+		// earlier log, because its last line could have the same time.
+		{20, mark1 + two + mark2 + three},
 		{21, stamped(21, 30)},
 		{40, ""},
 	} {

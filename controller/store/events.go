@@ -20,8 +20,8 @@ const (
 	// EventsPerCluster is how many events are kept for a cluster and its nodes. The same number is
 	// kept separately for its topics.
 	EventsPerCluster = 1000
-	// deletedClusters is how many deleted clusters keep their events. The clusters with the most
-	// recent events are chosen.
+	// deletedClusters limits the number of deleted clusters whose events are kept. If there are
+	// more, only the clusters with the most recent events keep theirs.
 	deletedClusters = 16
 )
 
@@ -231,7 +231,8 @@ func (s *Store) Event(cluster, name string) (*v1alpha1.Event, error) {
 	return e, err
 }
 
-// eventName returns the name of a new event: its object and its first version.
+// eventName returns the name of a new event: the name of the object that the event is about, a dot,
+// and the resourceVersion with which the event is first stored, in hexadecimal.
 func eventName(object string, version uint64) string {
 	return object + "." + strconv.FormatUint(version, 16)
 }

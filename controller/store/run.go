@@ -56,8 +56,9 @@ type Run struct {
 	HaltedUnder string `json:"haltedUnder,omitempty"`
 	// LastTermination describes the exit of the last process.
 	LastTermination *v1alpha1.Termination `json:"lastTermination,omitempty"`
-	// EndLine is the log line about that exit. A controller that finds it here appends it to the
-	// log unless it is already there. It is empty after the next start.
+	// EndLine is the line that reports that exit in the node's log. A controller that reads this
+	// record appends the line to the log, unless the log already has it. The next start clears
+	// EndLine.
 	EndLine string `json:"endLine,omitempty"`
 }
 

@@ -259,7 +259,8 @@ func decode(k Key, v []byte, into v1alpha1.Object) error {
 	return nil
 }
 
-// stored is an object whose spec and status are compared as JSON.
+// stored is the form in which the store handles an object of any kind. Its spec and status remain
+// encoded as JSON, so that they can be compared byte by byte.
 type stored struct {
 	Metadata v1alpha1.ObjectMeta `json:"metadata"`
 	Spec     json.RawMessage     `json:"spec"`
@@ -289,9 +290,9 @@ var errDryRun = errors.New("dry run")
 // Put creates an object, or replaces the parts that users write: spec, labels and annotations. The
 // stored status is kept.
 //
-// If the object has a uid, it must be the stored one; if it has a resourceVersion, the spec must
-// not have changed since. Otherwise Put returns ErrConflict. On success o is the stored object;
-// with dryRun, the object that would be stored.
+// Put returns ErrConflict if o has a uid that differs from the stored one, or if o has a
+// resourceVersion and the stored spec has changed since that version. On success o is overwritten
+// with the stored object, or with dryRun, with the object that would have been stored.
 func (s *Store) Put(o v1alpha1.Object, dryRun bool) (Result, error) {
 	k := KeyOf(o)
 	result := Unchanged
@@ -411,7 +412,8 @@ func (s *Store) readUID(tx *bbolt.Tx, k Key, uid string) (stored, error) {
 	return old, nil
 }
 
-// write copies the new object to o. If it changed, it is stored with a new resourceVersion.
+// write decodes next, the new state of the object, into o. If changed is set, it first gives next a
+// new resourceVersion, and also stores it and returns the Change.
 func (s *Store) write(tx *bbolt.Tx, k Key, o v1alpha1.Object, old, next stored, changed bool) (*Change, error) {
 	var version uint64
 	if changed {

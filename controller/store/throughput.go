@@ -39,7 +39,8 @@ type Minute struct {
 type Reported struct {
 	At          time.Time `json:"at"`
 	Incarnation uint64    `json:"incarnation"`
-	// Stored counts the messages of all shards, Leads those of each shard that the node leads.
+	// Stored is the total number of messages in all shards. Leads has the number of messages of
+	// each shard that the node leads, by the id of its group.
 	Stored uint64            `json:"stored"`
 	Leads  map[string]uint64 `json:"leads,omitempty"`
 }

@@ -81,8 +81,8 @@ const (
 	EventLeft          = "Left"
 	EventAlive         = "Alive" // alive again after Suspect, Dead or Left
 
-	// EventReplicasDiffer: replicas of a group have different data. Like several of the reasons
-	// below, it can also be the reason why a cluster is not Ready.
+	// EventReplicasDiffer: replicas of a group have different data. This value and several of those
+	// below are also used as the Reason of a cluster's Ready condition when it is false.
 	EventReplicasDiffer = "ReplicasDiffer"
 	// EventReplicaStalled: a replica does not follow its leader.
 	EventReplicaStalled = "ReplicaStalled"

@@ -78,8 +78,9 @@ var reasons = map[StatusReason]struct {
 	ReasonTimeout:            {http.StatusGatewayTimeout, "TIMEOUT"},
 }
 
-// Word returns the error code for paths outside of /apis, which return {"error":{"code":…}}. It
-// matches the text protocol's code for the same error, if there is one.
+// Word returns the error code for r, such as NOT_FOUND. HTTP paths outside of /apis report errors
+// as {"error":{"code":…}} with this code, instead of as a Status. If the text protocol has a code
+// for the same error, the two codes are equal.
 func (r StatusReason) Word() string {
 	if known, ok := reasons[r]; ok {
 		return known.word

@@ -59,7 +59,7 @@ func (r Retention) Limits() (all []string) {
 	return all
 }
 
-// Or returns r, with the limits of defaults where r has none.
+// Or returns a copy of r in which each limit that is not set is taken from defaults.
 func (r Retention) Or(defaults Retention) Retention {
 	return Retention{Age: cmp.Or(r.Age, defaults.Age), Bytes: cmp.Or(r.Bytes, defaults.Bytes), Messages: cmp.Or(r.Messages, defaults.Messages)}
 }

@@ -46,8 +46,8 @@ func ParseDuration(s string) (Duration, error) {
 	return Duration(d), nil
 }
 
-// ageDays matches the years and days at the start of an age. time.ParseDuration does not support
-// these units.
+// ageDays matches the years and days at the start of a duration, such as the 1y2d of 1y2d3h.
+// time.ParseDuration does not support these units.
 var ageDays = regexp.MustCompile(`^(-?)(?:(\d{1,3})y)?(?:(\d{1,5})d)?`)
 
 // ExpandDays converts an age as printed in tables to the syntax of time.ParseDuration: 3d4h becomes

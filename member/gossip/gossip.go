@@ -124,8 +124,9 @@ func (g *Gossip) Members() []Member { return g.view.list() }
 // normally.
 var ErrLeave = errors.New("gossip: the node is leaving")
 
-// Connected records the incarnation of a node that has connected. Messages with that incarnation
-// are accepted even if an earlier message had a higher one.
+// Connected records the incarnation that a node reported when it connected to this one. Gossip
+// messages from that node with that incarnation are then accepted, even if an earlier message had a
+// higher incarnation, which would normally make them look outdated.
 func (g *Gossip) Connected(node string, incarnation uint64) { g.view.connected(node, incarnation) }
 
 // Dropped returns the number of packets that were dropped because the queue was full.

@@ -22,7 +22,7 @@ import (
 type world struct {
 	t   *testing.T
 	log *lines
-	// starts is the number of started nodes, and the incarnation of the last one.
+	// starts counts the node starts so far. Each start uses the new count as its incarnation.
 	starts uint64
 	// packets and bytes count all traffic sent.
 	packets, bytes int

@@ -97,9 +97,10 @@ func cutBytes(b []byte, most, size int) (items, rest []byte, ok bool) {
 	return b[1:end], b[end:], true
 }
 
-// These constants limit how far a node's message may be ahead of its previous one: a million starts
-// (the upper half of an incarnation), or a century of heartbeats. Without the limits, one message
-// with an extreme number would make all later ones look outdated.
+// These constants limit how much the counters in a node's message may exceed those in its previous
+// message. The count of starts (the upper half of Incarnation) may grow by about a million, and
+// Heartbeat by about a century's worth of heartbeats. Without the limits, one message with an
+// extreme number would make all later ones look outdated.
 const (
 	maxStartsMissed     = 1 << 20
 	maxHeartbeatsMissed = 1 << 32

@@ -88,9 +88,9 @@ func FuzzMeta(f *testing.F) {
 	})
 }
 
-// A node once started on a wrong folder, and reported a higher incarnation than it has now. Once it
-// has connected, its messages with the lower incarnation are accepted, even after an old message
-// arrives again.
+// A node was started with the wrong folder and reported a high incarnation. It now runs with its
+// own folder, whose incarnation is lower. After the node has connected, its messages with the lower
+// incarnation must be accepted, even if a message with the high one arrives again in between.
 func TestConnectedIncarnationIsAccepted(t *testing.T) {
 	v := newView([]string{"n1"}, time.Second, time.Time{}, 0)
 	wrong, own := Meta{Incarnation: 3 << 32, Heartbeat: 5}, Meta{Incarnation: 1 << 32, Heartbeat: 1}

@@ -39,7 +39,8 @@ type view struct {
 	lastTick time.Duration
 }
 
-// observed is a Member with the time of its last message, on the clock's Mono.
+// observed is a Member together with the time at which it was last heard from, measured on the
+// monotonic clock (Clock.Mono).
 type observed struct {
 	Member
 	heard     time.Duration

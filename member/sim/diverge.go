@@ -115,7 +115,9 @@ func (m nemesis) rewrite(n *node, change func(group, index uint64, data []byte) 
 	if err == nil {
 		old, err = m.openLog(n.disk, n.name)
 	}
-	for i := 0; err == nil && i < len(old.Starts())-1; i++ { // each start begins a segment
+	// Open the new log once for each earlier start of the node, so that it records the same start
+	// numbers as the old log.
+	for i := 0; err == nil && i < len(old.Starts())-1; i++ {
 		o := m.logOptions(reader{m.seeded()})
 		o.FS = disk
 		o.Dir = logDir

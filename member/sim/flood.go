@@ -21,8 +21,9 @@ type flood struct {
 
 const (
 	floodTopic = "flood"
-	// floodedIDs is the capacity of a shard's table per second of the run. The other clients use
-	// about 23 ids a second, and the flood raises that to about 100.
+	// floodedIDs sizes a shard's table of ids: the table has room for this many ids for each second
+	// that the run lasts. The other clients use about 23 ids a second, which fits. With the flood
+	// it is about 100, which does not.
 	floodedIDs = 40
 	// floodedAtOnce is extra capacity for the ids of a single second. Shards forget ids in whole
 	// seconds, and many requests arrive at once after an election.

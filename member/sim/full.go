@@ -10,8 +10,9 @@ import (
 	"github.com/wiber/wiber/raftnode/vfs/vfstest"
 )
 
-// fill makes a node's disk full for some time. Either no bytes are free, or no files can be
-// created. In the second case the reserve does not help.
+// fill makes a node's disk full for some time, in one of two ways: either no bytes are free, or no
+// files can be created. In the second case, the node gains nothing by releasing its reserve of disk
+// space.
 func (m nemesis) fill(n *node) {
 	if !n.up || n.limited() {
 		return

@@ -101,8 +101,9 @@ func (s *try) again() {
 	}
 }
 
-// route chooses the partition as a session does. If a shard has refused the number of partitions,
-// it waits for a different one.
+// route chooses the partition from the key, as a client's session does, and publishes the order. If
+// a shard has refused this attempt because the topic's number of partitions was outdated, route
+// first waits until the node knows a different number.
 func (s *try) route() {
 	t, ok := s.n.engine.Topic(grownTopic)
 	if !ok || t.Partitions == s.partitions {

@@ -147,8 +147,9 @@ func (m nemesis) restart(n *node) {
 	})
 }
 
-// drift delays a node's copy of the catalogue. This is most likely to matter when the node becomes
-// the leader of a shard.
+// drift stops a node from applying the catalogue's entries for a while, so that its copy of the
+// catalogue falls behind. That matters most if the node becomes the leader of a shard, so drift
+// sometimes also kills the node that leads most groups.
 func (m nemesis) drift(n *node) {
 	n.holds = m.now + m.between(200*time.Millisecond, 5*time.Second)
 	m.count("catalogues behind their shards")

@@ -41,8 +41,9 @@ type node struct {
 	space   func() int64  // returns the free bytes of the disk; nil: unlimited
 	backup  *backup
 	forge   func(transport.Message) // if set, processes the next raft message instead of the engine
-	// restoreBackup runs a second node value on this node's backup. While it does, replaced is true
-	// in the real node, and original is set in the second one and points to the real node.
+	// To run a node on its backup, restoreBackup creates a temporary second node struct. While that
+	// one runs, the real node has replaced set to true. In the temporary node, original points to
+	// the real node.
 	replaced bool
 	original *node
 	record
@@ -237,7 +238,8 @@ func (n *node) joined() {
 	}
 }
 
-// refused ends a process that reports that it must not run.
+// refused ends the node's process after it has found out that it must not take part in the cluster,
+// for example because its folder is outdated. err gives the reason.
 func (n *node) refused(err error) {
 	if n.original != nil && errors.Is(err, member.ErrNotRestartable) {
 		nemesis{n.w}.exposed(n)

@@ -9,8 +9,9 @@ import (
 	"github.com/wiber/wiber/member/sim/planted"
 )
 
-// firstSeed has the seed that last caught a bug, unless that was seed 1. The search begins there
-// only to save time: after a change of the code, it may have to continue with other seeds.
+// firstSeed maps a bug to the seed that last caught it. Bugs that seed 1 caught are not listed. The
+// search begins at that seed to save time. If the seed no longer catches the bug after a change of
+// the code, the search continues with the other seeds.
 var firstSeed = map[string]uint64{}
 
 // The simulation must find the planted bug within 40 seeds. This test exists only in the builds

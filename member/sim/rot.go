@@ -38,7 +38,10 @@ func (m nemesis) rot(n *node) {
 	state := m.chance(0.3) // pick the kind first, because state files outnumber the others
 	files = slices.DeleteFunc(files, func(f member.ScrubFile) bool {
 		if m.reclaims && strings.HasSuffix(f.Name, ".idx") {
-			return true // the file would be set aside permanently; wound covers this case
+			// Skip index files in runs that free segments. The node would stop using a damaged one
+			// for good, so flipping the bit back would not undo the fault. nemesis.wound covers
+			// this case.
+			return true
 		}
 		segment, ok := strings.CutSuffix(f.Name, ".wal")
 		return ok && !slices.Contains(names, segment+".idx") || state != strings.HasSuffix(f.Name, ".state")

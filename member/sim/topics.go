@@ -11,9 +11,9 @@ import (
 	"github.com/wiber/wiber/topics/wire"
 )
 
-// churn contains clients that delete topics, and publish to the same names, so that the topics are
-// created again. A message that is published after a deletion is confirmed must not be stored in
-// the deleted topic.
+// churn simulates clients that keep deleting topics and publishing to the same names, which creates
+// the topics again. Once a deletion is confirmed, a message that is published later must not be
+// stored in the deleted topic.
 type churn struct {
 	w       *world
 	names   []string

@@ -36,10 +36,12 @@ type world struct {
 	report Report
 	calm   bool  // there are no more faults
 	deck   []int // the faults that remain in the current round; see nemesis.act
-	// flooded is true if a flood fills the tables of ids.
+	// flooded is true if the run has an extra client (see flood) that publishes enough message ids
+	// to fill the shards' deduplication tables.
 	flooded bool
-	// reclaims is true if nodes free and compact segments. Otherwise their logs stay whole, which
-	// diverge needs.
+	// reclaims is true if nodes free and compact segments in this run. If it is false, their logs
+	// keep all entries. The fault nemesis.diverge is injected only then, because it needs a
+	// complete log.
 	reclaims bool
 	// wrong is the initial error of all machines' clocks.
 	wrong time.Duration

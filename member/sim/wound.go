@@ -74,8 +74,9 @@ func (n *node) needsSnapshot() bool {
 	return slices.ContainsFunc(n.engine.Status(), func(s raftnode.GroupStatus) bool { return s.NeedsSnapshot != 0 })
 }
 
-// settled counts what a step of the settle loop has done, and records the log after a snapshot. The
-// power may fail right after such a step.
+// settled is called after each step of the settle loop, and counts what the step has done. If it
+// installed a snapshot, settled also updates what the checks know about the node's log. After a
+// step that freed segments or installed a snapshot, it sometimes cuts the node's power.
 func (c *checks) settled(n *node, before nodestatus.Storage) {
 	now := n.engine.Storage()
 	for what, happened := range map[string]bool{

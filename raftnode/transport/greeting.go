@@ -13,7 +13,7 @@ const (
 	greetMagic      = "Rwib" // the peer port distinguishes protocols by the first byte
 	answerMagic     = "rwib"
 	version         = 5
-	headBytes       = 4 + 2 + 2 + 8 + 8 + 4 + 8 + 8 // magic, version, verdict or length of the cluster's id, incarnation, known incarnation, groups, from, to
+	headBytes       = 4 + 2 + 2 + 8 + 8 + 4 + 8 + 8 // see appendHead for the fields
 	maxClusterBytes = 64
 	maxGroups       = 1 << 13
 )
@@ -30,9 +30,10 @@ type Hello struct {
 
 // Known is what a node knows about another one.
 type Known struct {
-	// ID is the other node's raft id, as far as this node knows. The other node compares it with its
-	// own id. If ID is lower, the fields below describe its previous folder. If ID is higher, its
-	// folder has been replaced by a newer one. Default: the id with which it is connected.
+	// ID is the other node's raft id, as far as this node knows. The other node compares ID with its
+	// actual id. If ID is lower, the fields below describe a folder that the other node had earlier.
+	// If ID is higher, the other node is running on a folder that has been replaced by a newer one. If
+	// Receiver.Hello leaves ID at 0, TCP fills in the peer argument of that call.
 	ID uint64
 	// Start is the newest incarnation in which the other node took part in the cluster; 0 if unknown.
 	Start uint64
@@ -97,7 +98,9 @@ func (g *greeting) append(b []byte) []byte {
 	return g.appendRest(g.appendHead(b, greetMagic, g.version, uint16(len(g.cluster)), g.from), start, g.cluster)
 }
 
-// appendHead appends the fields at the start of greetings and answers.
+// appendHead appends the fields at the start of greetings and answers: magic, version, x, the
+// sender's incarnation, Known.Start, the number of groups, the sender's raft id and Known.ID. In a
+// greeting, x is the length of the cluster's id. In an answer, x is the verdict.
 func (h *Hello) appendHead(b []byte, magic string, version, x uint16, from uint64) []byte {
 	b = append(b, magic...)
 	b = binary.LittleEndian.AppendUint16(b, version)

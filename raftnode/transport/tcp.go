@@ -35,9 +35,10 @@ type TCPOptions struct {
 	// LocalHost is the source address of outgoing connections, so that tests can block the
 	// traffic between two nodes by address. Default: chosen by the system.
 	LocalHost string
-	// Key authenticates the nodes. Connections are encrypted, but on the same machine only the
-	// greeting is encrypted. Connections passed to Serve must have been accepted with the same key.
-	// If it is nil, connections use plain text, which is for tests only.
+	// Key authenticates the nodes. Connections between different machines are encrypted. Between two
+	// nodes on the same machine, only the greeting and its answer are encrypted. Connections passed to
+	// Serve must have been accepted with the same key. If Key is nil, connections use plain text,
+	// which is for tests only.
 	Key *key.Key
 	// Receiver is called from the goroutines of the connections: sequentially for one
 	// connection, concurrently for different ones. Calls of OnUp and OnDown for a peer
@@ -51,7 +52,7 @@ type TCPOptions struct {
 
 	// Only tests set the following fields.
 
-	writeTimeout           time.Duration // for about 1 MiB, or one larger message; default: 5 s
+	writeTimeout           time.Duration // time limit for one write (about 1 MiB, or one larger message); default: 5 s
 	minBackoff, maxBackoff time.Duration // delay after a failed dial; default: 50 ms to 500 ms
 }
 
@@ -322,8 +323,9 @@ func (t *TCP) receive(conn *peerConn) error {
 	}
 }
 
-// Greet waits until this node has tried to connect to each peer, or until ctx ends. Afterwards
-// this node has received what the available peers know about it.
+// Greet waits until this node has tried to connect to each peer, or until ctx ends. Unless ctx
+// ended first, each peer that was reachable has by then told this node what it knows about this
+// node (see Known).
 func (t *TCP) Greet(ctx context.Context) {
 	for _, l := range t.links {
 		select {

@@ -107,8 +107,9 @@ func pair(t *testing.T) (a, b *peerNode) {
 	return a, b
 }
 
-// flow sends until a message arrives, because messages are lost while the link is being
-// established. Then it empties the receiver's channel.
+// flow waits until messages get through from one node to the other. It sends a test message
+// repeatedly until one arrives, because messages are lost while the link is being established.
+// Then it empties the receiver's channel.
 func flow(t *testing.T, from, to *peerNode, id uint64) {
 	t.Helper()
 	ctx, cancel := context.WithTimeout(t.Context(), 10*time.Second)
@@ -294,7 +295,7 @@ func TestOutageLogsOneWarning(t *testing.T) {
 	if line := await(t, lines, "a warning"); !strings.Contains(line, `level=WARN msg="peer not connected" peer=n2 addr=`+addr+` err="connection refused"`) {
 		t.Fatal(line)
 	}
-	start(t, listenNow(), TCPOptions{ID: 2, Peers: peers}) // the failed dials until now must log nothing more
+	start(t, listenNow(), TCPOptions{ID: 2, Peers: peers}) // further failed dials before this start must not have logged a second warning
 	a.expect(t, "up 2")
 	if line := await(t, lines, "the connection"); !strings.Contains(line, `level=INFO msg="peer connected" peer=n2`) {
 		t.Fatal(line)

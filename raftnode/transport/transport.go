@@ -114,9 +114,10 @@ type Receiver struct {
 	// that the peer takes part in the cluster, because a peer may exit right after the greeting.
 	OnFirst func(peer, incarnation uint64)
 
-	// Hello returns this node's part of the greeting for a peer, for connections in both directions.
-	// The argument identifies the peer's node, but may be an outdated raft id: the dialler learns the
-	// current one only from the answer. The transport sets the incarnation.
+	// Hello returns the information that this node sends to a peer when a connection starts, whichever
+	// of the two has dialled. The argument always identifies the right node, but may not be its
+	// current raft id, because the dialler learns that id only from the peer's answer. The transport
+	// fills in Hello.Incarnation.
 	Hello func(peer uint64) Hello
 	// Accept checks the greeting of a peer. If it returns an error, the connection is refused.
 	// It is also called when the peer has refused the connection because this node's folder was

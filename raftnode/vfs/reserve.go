@@ -7,9 +7,9 @@ import (
 	"syscall"
 )
 
-// Reserve is a file system that holds disk space in a file, where other programs cannot take it. If
-// creating or writing a new file fails with ENOSPC, it releases a part of that space and retries.
-// The file has no content and is never synced.
+// Reserve is a file system that sets disk space aside in a placeholder file, so that other
+// programs cannot take it. If creating or writing a new file fails with ENOSPC, Reserve shrinks
+// the placeholder and retries. The placeholder contains no data and is never synced.
 type Reserve struct {
 	FS
 	name string

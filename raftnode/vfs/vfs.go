@@ -82,10 +82,10 @@ type File interface {
 	Size() (int64, error)
 	// Truncate changes the file's length; added bytes are zero.
 	Truncate(size int64) error
-	// Zero fills the file with size zero bytes, syncs them, and removes them from the page cache.
-	// Later writes in this range do not change metadata, so Sync costs one device write. The pages
-	// are evicted because the kernel caches large writes in large units (folios), and counts a small
-	// write to one of them as a megabyte of I/O.
+	// Zero fills the file with size bytes of zeros, syncs them, and removes them from the page cache.
+	// Later writes in this range do not change metadata, so Sync costs one device write. The zeros are
+	// removed from the cache because the kernel caches large writes in large units (folios). If they
+	// stayed, the kernel would count each later small write to such a unit as a megabyte of I/O.
 	Zero(size int64) error
 	// Allocate extends the file with zeros to size, and reserves the disk space. It does not sync,
 	// and writes zeros only if the file system cannot preallocate.
@@ -140,7 +140,9 @@ func WriteFile(fsys FS, name string, data []byte) error {
 		return err
 	}
 	if err = fsys.SyncDir(path.Dir(name)); errors.Is(err, syscall.ENOSPC) {
-		return errors.New(err.Error()) // hide ENOSPC, which would promise that the file is unchanged
+		// To callers, ENOSPC means that the file still has its old content (see FS.WriteFile). The
+		// file has already been replaced here, so return an error that does not wrap ENOSPC.
+		return errors.New(err.Error())
 	}
 	return err
 }

@@ -70,13 +70,14 @@ func (w *WAL) SegmentBytes() int64 { return w.o.SegmentBytes }
 
 // Stored describes which of a group's batches can be found through index files.
 type Stored struct {
-	// The index files cover the group's entries up to the index Through. They may omit batches that
-	// had already expired or been deleted at the applied index AsOf.
+	// Through is the index of the group's last entry that the index files cover. The files may omit
+	// batches that had already expired or been deleted when the group had applied its entries up to
+	// the index AsOf.
 	Through uint64 `json:"through"`
 	AsOf    uint64 `json:"asOf"`
 }
 
-// Stored returns which batches of the group are in WAL.Segments.
+// Stored reports how far the segments listed by WAL.Segments cover the group's batches.
 func (g *Group) Stored() Stored {
 	g.w.mu.RLock()
 	defer g.w.mu.RUnlock()
@@ -99,7 +100,8 @@ type Change struct {
 	Damaged []string
 	// Archive moves the segments up to this one to the archive, even if they have no index file.
 	Archive uint64
-	// AsOf maps each group to the applied index of the state that decided which batches are live.
+	// AsOf gives, for each group, the applied index of the state that the caller used to decide which
+	// of the group's batches are live.
 	AsOf map[uint64]uint64
 }
 
@@ -223,8 +225,10 @@ func (w *WAL) release(seg *segment, damaged []string) error {
 	return nil
 }
 
-// keepForReuse reports whether a freed file is kept as a future spare. Retention can free a
-// sixteenth of a topic at once, so the number of kept files grows with the log.
+// keepForReuse decides whether to keep a freed file, so that it can later become the spare (the
+// file prepared for the next segment). If so, it adds the file to w.reusable and returns true. The
+// limit on kept files grows with the size of the log, because retention can free a sixteenth of a
+// topic at once.
 func (w *WAL) keepForReuse(name string) bool {
 	size, err := w.fs.Size(w.path(name))
 	if _, ok := parseName(name, segmentSuffix); !ok || err != nil || size != w.o.SegmentBytes {
@@ -254,7 +258,7 @@ func (w *WAL) takeReusable() (name string) {
 func (w *WAL) reuse(name string) error {
 	f, err := w.fs.Open(w.path(name))
 	if err == nil {
-		err = errors.Join(f.Evict(), f.Close()) // see vfs.File.Zero
+		err = errors.Join(f.Evict(), f.Close()) // evict for the reason given at vfs.File.Zero
 	}
 	if err == nil {
 		err = w.fs.Rename(w.path(name), w.path(spareName))
@@ -280,8 +284,9 @@ func (w *WAL) Shrink() error {
 	return nil
 }
 
-// sweep removes files that the previous process freed or never added to the manifest. The folder is
-// synced first, because that process may have exited before its manifest was durable.
+// sweep removes the files that the manifest does not list: the previous process either freed them,
+// or created them and never added them to the manifest. The folder is synced first, because that
+// process may have exited before its manifest was durable.
 func (w *WAL) sweep(unlisted []string) error {
 	if len(unlisted) == 0 {
 		return nil

@@ -13,8 +13,8 @@ import (
 // damagedSuffix is added to the name of a damaged index file.
 const damagedSuffix = ".damaged"
 
-// File is a segment or an index file. Its first Bytes bytes do not change any more, but the active
-// segment grows.
+// File describes a segment or an index file. The part of the file before the offset Bytes does not
+// change any more. Only the active segment still grows beyond that offset.
 type File struct {
 	Name  string // in the log's folder
 	Bytes int64  // in use; a segment's file may be longer
@@ -46,7 +46,8 @@ func (w *WAL) Check(name string, from, n int64) (next int64, err error) {
 	w.mu.RLock()
 	seg := w.segmentLocked(number)
 	if seg != nil {
-		seg = &segment{number: number, life: seg.life, end: seg.end, index: seg.index} // Append may move the end
+		// Work on a copy, because Append may change seg.end once the lock is released.
+		seg = &segment{number: number, life: seg.life, end: seg.end, index: seg.index}
 	}
 	w.mu.RUnlock()
 	if seg == nil || isIndex && seg.index == nil {

@@ -38,7 +38,9 @@ func TestD4Damage(t *testing.T) {
 		name := "wal/" + segmentName(seg.number)
 		end := seg.end
 		if !seg.sealed {
-			end -= frameHead // no later frame records that the empty frame was synced
+			// Skip the last frame, the empty one that Idle wrote. No later frame records that it was
+			// synced, so Open would treat damage in it as a torn write.
+			end -= frameHead
 		}
 		for off := int64(0); off < end; off += 13 {
 			disk := m.Crash() // everything is synced, so this is a copy
@@ -63,7 +65,8 @@ func TestD4Damage(t *testing.T) {
 	t.Logf("%d flips, all found", flips)
 }
 
-// A version is believed only if the checksum is right. Otherwise the version field is damaged.
+// A file with an unknown version number causes a VersionError only if its checksum is valid. If the
+// checksum is wrong, the version field itself may be damaged, so the error is a CorruptError.
 func TestVersionIsCoveredByTheChecksum(t *testing.T) {
 	text := []byte(`{"first":1}`)
 	for name, c := range map[string]struct {

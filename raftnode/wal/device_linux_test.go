@@ -7,8 +7,9 @@ import (
 	"testing"
 )
 
-// An append of 200 bytes writes only a few kilobytes. It would be counted as a megabyte if the
-// segment had stayed in the page cache after it was zeroed with large writes.
+// An append of 200 bytes must cause only a few kilobytes of disk writes. A new segment is filled
+// with zeros in large writes. If those pages stayed in the page cache, the kernel would count each
+// small append as a megabyte of I/O (see vfs.File.Zero).
 func TestSmallAppendStaysSmall(t *testing.T) {
 	w := mustOpen(t, Options{Dir: t.TempDir()})
 	before := writeBytes(t)

@@ -19,7 +19,8 @@
 //	Durable:    after a crash, the log has all entries that Append has acknowledged,
 //	            in order, and no others.
 //	Contiguous: a group's entry indexes have no gap.
-//	D4Damage:   a changed byte below the synced-through stops Open.
+//	D4Damage:   Open fails if a byte was changed in a part of the log that a later
+//	            frame records as synced (its synced-through field).
 //	NoPread:    raft in steady state reads from memory.
 //
 // Not here: replication (raftnode), the meaning of entries (topics), the folder's lock

@@ -302,7 +302,7 @@ type frames struct {
 	off    int64  // of the next frame
 	number uint64 // of the next frame
 	synced int64  // the largest synced-through seen
-	traces bool   // the method behind found the remains of a frame of this life
+	traces bool   // set by frames.behind if it finds a frame head with this life, valid or not
 
 	buf    []byte // a window of the file
 	bufOff int64
@@ -373,10 +373,11 @@ func (f *frames) window(off int64, n int) ([]byte, error) {
 	return f.buf[off-f.bufOff:][:n], nil
 }
 
-// behind searches for valid frames after the first invalid one. Frame lengths cannot be followed
-// past that point, so it tries every position where the segment's life occurs. It returns the
-// number of valid frames, the largest synced-through among them, and the offset after the last
-// non-zero byte.
+// behind searches for valid frames after the first invalid one, which is at the offset from. The
+// length in an invalid frame cannot be trusted, so the next frame cannot be located from it.
+// Instead, behind searches for the 8 bytes of the segment's life, which every frame head contains,
+// and tries to read a frame at each match. It returns the number of valid frames, the largest
+// synced-through among them, and the offset after the last non-zero byte.
 func (f *frames) behind(from int64) (count int, synced, used int64, err error) {
 	var life [8]byte
 	le.PutUint64(life[:], f.life)
@@ -392,7 +393,7 @@ func (f *frames) behind(from int64) (count int, synced, used int64, err error) {
 		}
 		next := off + int64(len(b))
 		if next < f.size {
-			next -= int64(len(life)) - 1 // a life may span two chunks
+			next -= int64(len(life)) - 1 // overlap the chunks, in case the 8 bytes of life cross a boundary
 		}
 		for p := 0; ; p++ {
 			i := bytes.Index(b[p:], life[:])

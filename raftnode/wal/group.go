@@ -31,7 +31,7 @@ type Group struct {
 	// Invariant: spans follow each other without a gap, from base+1 to last.
 	spans []span
 
-	// Invariant: between calls the tail ends with last.
+	// Invariant: unless the tail is empty or being updated, its final entry has the index last.
 	tailFirst uint64 // index of tail[0]; last+1 if the tail is empty
 	tail      []*raftpb.Entry
 }
@@ -67,8 +67,9 @@ func (s span) part(lo, hi uint64) span {
 // apply updates the group with one record of a frame. Both Append and recovery use it.
 func (g *Group) apply(seg *segment, r record) error {
 	if r.kind == kindState {
-		// Keep the commit index at or above base. The hard states that begin a segment may have been
-		// encoded just before a Restore raised it.
+		// Keep the commit index at or above base. A new segment begins with a copy of all hard states.
+		// If Restore raised base just after that copy was encoded, the commit index in the copy is too
+		// low.
 		g.hs = committed(&raftpb.HardState{Term: &r.term, Vote: &r.vote, Commit: &r.commit}, g.base)
 		return nil
 	}
@@ -395,8 +396,9 @@ type tailBudget struct {
 	queue        []tailItem // in the order of appending
 }
 
-// tailItem records that entries up to last were appended to a group. If they have been replaced
-// since, the item is stale, and merely causes the new entries to be evicted a little early.
+// tailItem records one append to a group; last is the index of the last appended entry. If those
+// entries have been replaced since, the item is out of date. That is harmless: the entries that
+// replaced them are only evicted a little early.
 type tailItem struct {
 	g    *Group
 	last uint64

@@ -69,7 +69,7 @@ func (f footer) encode() []byte {
 	for s, n := range f.rows {
 		le.PutUint64(b[40+8*s:], n)
 	}
-	sealBlock(b, 0, 0) // the footer already contains the segment's number and life
+	sealBlock(b, 0, 0) // 0 for life and block: the footer itself contains the life
 	return b
 }
 
@@ -128,12 +128,12 @@ func (s Stream) hash() uint64 {
 	return h ^ h>>31
 }
 
-// filterLines returns how many lines of 512 bits a filter for n streams has. With
-// about 13 bits per stream, it has one false positive in a hundred.
+// filterLines returns the number of lines in the Bloom filter for n streams. A line has 512 bits.
+// This gives about 13 bits per stream, and about one false positive in a hundred lookups.
 func filterLines(n int) uint64 { return uint64(n)/40 + 1 }
 
-// filterBits calls fn with a stream's line and its five bits in this line, until
-// fn returns false.
+// filterBits computes the five bits that represent a stream in the Bloom filter. They are all in
+// the same line. It calls fn for each bit, and stops and returns false as soon as fn returns false.
 func filterBits(s Stream, lines uint64, fn func(line uint64, bit uint) bool) bool {
 	h := s.hash()
 	line := (h >> 45) % lines
@@ -216,7 +216,7 @@ func (w *WAL) Sealed() []Sealed {
 func (w *WAL) rangesLocked(seg *segment) (ranges []GroupRange) {
 	for _, id := range w.groupIDs() {
 		for _, sp := range w.groups[id].spans {
-			if sp.seg == seg { // at most one
+			if sp.seg == seg { // a group has at most one span in each segment
 				ranges = append(ranges, GroupRange{id, sp.first, sp.end() - 1})
 			}
 		}

@@ -131,7 +131,9 @@ func (g *Group) load(sp span, last uint64, terms []termRun) ([]termRun, error) {
 	return terms, nil
 }
 
-// reserve extends the log up to last with placeholders for entries that a later segment replaces.
+// reserve extends the group's log up to the index last with placeholders. They stand for entries
+// that were written to seg but replaced in a later segment, so the index file of seg does not list
+// them. Reading the later segment removes the placeholders (see span.gone).
 func (g *Group) reserve(last uint64, seg *segment) {
 	if last > g.last {
 		g.addTerm(termRun{first: g.last + 1})

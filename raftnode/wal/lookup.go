@@ -18,7 +18,8 @@ type part struct {
 	s streamRange
 }
 
-// searched returns the segments that have, or had, an index file, roughly the oldest first.
+// searched returns the segments that lookups search, roughly the oldest first: those with an index
+// file, and those whose index file is lost (see Segment.Lost).
 func (w *WAL) searched() []*segment {
 	w.mu.RLock()
 	defer w.mu.RUnlock()

@@ -31,7 +31,7 @@ type manifestGroup struct {
 	Group uint64 `json:"group"`
 	Index uint64 `json:"index"` // the last entry that is no longer in the raft log
 	Term  uint64 `json:"term"`
-	Last  uint64 `json:"last"` // like Index, but includes entries that a later segment replaces
+	Last  uint64 `json:"last"` // the last entry written before the first segment, even if replaced later
 	Stored
 }
 
@@ -92,7 +92,8 @@ func (w *WAL) readManifest() (manifest, error) {
 	return m, nil
 }
 
-// loadManifest opens the archive, and prepares the groups for the first segment.
+// loadManifest opens the archive, and gives each group the state that it had before the first
+// segment of the raft log, or the state of its snapshot if that is newer.
 func (w *WAL) loadManifest() error {
 	m, err := w.readManifest()
 	if err != nil {

@@ -105,7 +105,7 @@ type Recovery struct {
 	Segments   int    // segments on disk, before the new one
 	Indexed    int    // segments that were not scanned because they have an index file
 	Frames     uint64 // valid frames read
-	TornBytes  int64  // bytes after the end of the log that are not zero
+	TornBytes  int64  // bytes from the end of the log to the last non-zero byte after it
 	TornFrames int    // valid frames that were dropped because they follow an incomplete one
 	Synced     Pos    // the largest synced-through: everything before it was durable
 	End        Pos    // the end of the log

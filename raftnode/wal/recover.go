@@ -264,7 +264,10 @@ func (w *WAL) recover(dir listing) (header, error) {
 		prev.firstFrame = next
 	}
 	last := w.segments[len(w.segments)-1]
-	if (w.recovered.Indexed > 0 || w.first > 1) && !scanned && heads[len(heads)-1].firstFrame > 1 { // frames were written at some time
+	// Segments with an index file and those before w.first are not scanned, so the hard states must
+	// come from a frame of a later segment. If none was scanned, although the log has had frames
+	// (firstFrame > 1), the hard states are lost.
+	if (w.recovered.Indexed > 0 || w.first > 1) && !scanned && heads[len(heads)-1].firstFrame > 1 {
 		return prev, &CorruptError{w.path(segmentName(last.number)), headerBytes, errors.New("the hard states that a segment begins with are missing")}
 	}
 	w.recovered.End = Pos{last.number, last.end}
@@ -276,7 +279,9 @@ func (w *WAL) recover(dir listing) (header, error) {
 func (w *WAL) recoverHeader(dir listing, number uint64) (header, error) {
 	h, err := readHeader(w.fs, w.o.Dir, number)
 	damage, ok := errors.AsType[*CorruptError](err)
-	// The file of another segment is not accepted, because its batches have valid checksums.
+	// Rebuild the header only if it is damaged or missing. A valid header with the wrong number
+	// (h.number != 0) means that the file belongs to another segment. That must stay an error: its
+	// batches have valid checksums, so a reader would not notice that they are the wrong ones.
 	if !ok || h.number != 0 {
 		return h, err
 	}
@@ -431,7 +436,10 @@ func (w *WAL) endOfLog(seg *segment, name string, fr *frames, reason error) erro
 		return &CorruptError{name, fr.off, fmt.Errorf("%w; a later frame reports that everything up to %d was durable", reason, synced)}
 	}
 	if w.first > 1 && !fr.traces {
-		used = fr.off // a reused file contains old data instead of zeros
+		// The file may have been reused, and then it has old data instead of zeros after the end of
+		// the log. No remains of a frame of this segment were found there, so count no bytes as
+		// torn.
+		used = fr.off
 	}
 	w.recovered.TornFrames, w.recovered.TornBytes = count, used-fr.off
 	w.recovered.Synced = Pos{seg.number, max(fr.synced, headerBytes)}

@@ -31,7 +31,9 @@ func (g *Group) Restore(s Snapshot) {
 	defer g.w.mu.Unlock()
 	g.reset(s.Index, s.Term)
 	g.hs, g.durable = committed(g.hs, s.Index), committed(g.durable, s.Index)
-	for _, seg := range g.w.segments { // correct the segments that were sealed since NewSnapshot
+	// A segment that was sealed since NewSnapshot has recorded the last index of the discarded
+	// entries. Replace it with the index of the snapshot.
+	for _, seg := range g.w.segments {
 		for i := range seg.lasts {
 			if seg.number >= s.At.Segment && seg.lasts[i].group == g.id {
 				seg.lasts[i].last = s.Index

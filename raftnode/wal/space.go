@@ -19,9 +19,10 @@ func (w *WAL) fail(err error) error {
 	return err
 }
 
-// rollError converts ENOSPC from a roll to ErrNoSpace. The new segment may already exist under its
-// final name, with a header that records where the active segment ends. So no more frames may be
-// added to the active segment, and the next roll replaces the new segment.
+// rollError converts an ENOSPC error from starting a new segment (see roll) to ErrNoSpace. It also
+// marks the active segment as full, because the new segment may already exist under its final name,
+// with a header that records where the active segment ends. The next call of roll replaces that new
+// segment.
 func (w *WAL) rollError(err error) error {
 	if !errors.Is(err, syscall.ENOSPC) {
 		return err

@@ -234,7 +234,8 @@ func (w *WAL) syncFile(f vfs.File) error {
 	return err
 }
 
-// publish makes a written frame visible, through the same code as recovery.
+// publish makes a written frame visible to readers. It applies the records of the frame to their
+// groups with the same code that recovery uses.
 func (w *WAL) publish(recs []Record, at int64, synced, rolled bool) error {
 	w.mu.Lock()
 	defer w.mu.Unlock()

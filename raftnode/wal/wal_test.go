@@ -304,7 +304,8 @@ func TestTwoRecordsOfOneGroup(t *testing.T) {
 	checkEntries(t, mustOpen(t, small(m.Crash(), 2)), 1, want)
 }
 
-// TestNoPread: raft in steady state reads from memory, in bounded memory.
+// TestNoPread checks that recent entries, which raft reads in normal operation, come from memory
+// and not from the disk, and that this memory stays within TailBytes.
 func TestNoPread(t *testing.T) {
 	o := small(vfstest.NewMem(seeded(1)), 1)
 	o.TailBytes = 64 << 10

@@ -55,8 +55,9 @@ type Publisher interface {
 	// BeginEpoch begins a new epoch of a producer in a partition. It returns the epoch and the
 	// producer's next sequence number. From then on, messages of older epochs are refused.
 	//
-	// Errors and the timeout are the same as for Publish. An unsent request is withdrawn at the
-	// timeout, because if it took effect later, it would fence the caller's own messages.
+	// Errors and the timeout are the same as for Publish. A request that has not been sent by the
+	// timeout is withdrawn. Otherwise it could begin a new epoch later, and the messages that the
+	// caller sends in its current epoch would then be refused.
 	BeginEpoch(ctx context.Context, s topics.Stream, producer string, timeout time.Duration) (epoch, next uint64, err error)
 }
 
@@ -189,7 +190,9 @@ type Publish struct {
 	Seq      uint64 // number of the message, counted by the producer from 1
 	Epoch    uint64 // the producer's epoch; 0 if the producer's name is never reused
 	Lamport  uint64 // the client's Lamport time, or 0
-	// Restored is copied from wire.Request. If its TS is 0, there is no Batch.
+	// Restored is the original offset and stamp of a message from a backup, nil for a new message. If
+	// Restored.TS is 0, there is no Batch: the publish only advances the partition to that offset
+	// (see topics.NewSkip).
 	Restored *wire.Restored
 
 	Timeout time.Duration
@@ -254,9 +257,9 @@ type Counters struct {
 	// the peer was not connected.
 	MessagesDropped uint64
 
-	// These count the UDP packets on the peer port. A received packet that is dropped is counted in
-	// PacketsUntaken if it was not expected at that time, in PacketsStrange if no node would send it,
-	// and in PacketsNoRoom if the gossip queue was full.
+	// These count the UDP packets on the peer port. Three of them count dropped packets:
+	// PacketsUntaken if no handler was registered for the packet's kind at that time, PacketsStrange
+	// if its kind is unknown, and PacketsNoRoom if the gossip queue was full.
 	PacketsSent, PacketsReceived                  uint64
 	PacketsUntaken, PacketsStrange, PacketsNoRoom uint64
 

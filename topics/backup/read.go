@@ -288,8 +288,8 @@ func (r *Reader) read(name string, content io.Reader, most int) ([]byte, error) 
 	return text, r.sum(name, bytes.NewReader(text))
 }
 
-// fill reads content into the buffer. most is only a limit: memory is allocated as the content
-// arrives.
+// fill reads all of content into r.buffer and returns the bytes. It fails if their number exceeds
+// the limit given by most. The buffer grows as data arrives, so a high limit costs no memory.
 func (r *Reader) fill(content io.Reader, most int) ([]byte, error) {
 	r.buffer.Reset()
 	n, err := r.buffer.ReadFrom(io.LimitReader(content, int64(most)+1))

@@ -129,8 +129,8 @@ func (w *Writer) endFile() error {
 	return w.write(min(runtime.GOMAXPROCS(0), maxCompressing))
 }
 
-// write waits for the oldest files in w.compressing and writes them, until len(w.compressing) <=
-// most.
+// write takes files from w.compressing, oldest first, waits until each is compressed, and writes
+// it. The parameter most is the number of files that may remain in w.compressing.
 func (w *Writer) write(most int) error {
 	for len(w.compressing) > most {
 		f := w.compressing[0]

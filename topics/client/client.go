@@ -12,7 +12,7 @@
 // many messages, use one of these:
 //
 //	PublishAll   several messages, in order, and their results
-//	Producer     a series without an end, in order, without waiting for each message
+//	Producer     any number of messages, in order, without waiting for each acknowledgement
 //
 // To read, use History for the existing messages of a topic, and Subscribe to follow new ones too.
 //
@@ -70,8 +70,9 @@ type Options struct {
 	Deadline time.Duration
 	// Stall is how long a node with unanswered requests may stay silent before the client tries
 	// another node; default 5 s. A smaller value detects a hung node sooner, but causes more
-	// messages to be sent twice. Publish asks the node to stop waiting for a leader one second
-	// before Stall expires, so that the node can answer in time.
+	// messages to be sent twice. A healthy node is also silent while it waits for a leader. Publish
+	// therefore tells the node to wait at most Stall minus one second (or half of Stall, if that is
+	// longer), so that its answer arrives before the client gives up on it.
 	Stall time.Duration
 	// WindowMessages is the largest number of unanswered messages; default 4,096.
 	// When the window is full, Send waits.

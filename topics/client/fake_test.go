@@ -131,8 +131,8 @@ func (c *fakeCluster) publish(name string, partition int, text string) {
 	c.appendLocked(wire.TopicSelector{Name: name, Partition: partition}, &wire.Request{Payload: []byte(text)})
 }
 
-// duplicates, dials and questions return the number of duplicate messages, of connections to a
-// node, and of requests with a verb.
+// duplicates returns how many duplicate messages the cluster has received. Below, dials returns how
+// many connections were opened to a node, and questions how many requests had a given verb.
 func (c *fakeCluster) duplicates() int {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -302,7 +302,9 @@ func (n *fakeNode) serve(conn net.Conn) {
 			answer, cut := n.history(&q, do.lose)
 			out.put(answer)
 			if cut {
-				out.put([]byte{}) // once the writer dequeues this, it has written the answer
+				// Queue an empty item after the answer. Once the writer has taken it, the answer
+				// has been written, and the connection can be closed.
+				out.put([]byte{})
 				out.drained()
 				return
 			}

@@ -184,9 +184,9 @@ func (h *History) finish(e wire.End) {
 	h.end(nil)
 }
 
-// Place returns the position after the current message. To continue there, pass it as From, or as
-// Until when reading in reverse. A History in the opposite direction that starts there begins with
-// the current message.
+// Place returns the position just after the current message, in the direction of reading. To
+// continue there, pass it as From, or as Until when reading in reverse. If a History reads from
+// this position in the opposite direction, its first message is the current message.
 func (h *History) Place() (wire.Position, error) {
 	q, _, err := h.question()
 	if q.Reverse {

@@ -55,7 +55,9 @@ func (g *merged) findBegin(h *History) error {
 	b := h.c.History(h.ctx, h.q.Topic.Name, HistoryOptions{From: from, Until: until, MaxValue: 1, Read: h.q.Read})
 	defer b.Close()
 	for b.Next() {
-		// With the same timestamp, messages of lower partitions come first.
+		// Messages with equal timestamps are ordered by partition. So if m is in a lower partition
+		// than the first message that h delivered, it precedes that message, and h must resume
+		// after m. Any other partition that has no offset yet resumes at m.
 		m := b.Message()
 		next, known := g.next[m.Partition]
 		if m.Partition < g.partition {

@@ -23,7 +23,7 @@ type producerTopic struct {
 type numbers struct {
 	topic *producerTopic
 	begun bool   // if false, the Producer must request an epoch first
-	epoch uint64 // 0 if none; a Producer needs none to send one message at a time
+	epoch uint64 // 0 if none was requested, which is enough for single messages (entry.alone)
 	last  uint64 // the last assigned number
 	lost  bool   // a new epoch is needed once all sent messages have been answered
 }
@@ -97,10 +97,10 @@ func (p *Producer) addNumbers(t *producerTopic, partition int, n numbers) *numbe
 // number assigns a partition and a sequence number to a message. It returns errNoEpoch if the
 // Producer must request an epoch first. The caller holds p.mu.
 //
-// If the topic has gained partitions since an earlier attempt, the partition is chosen again from
-// the key or the id. A message with neither key nor id keeps its partition, so that later messages
-// cannot overtake it. The exception is a topic that had only one partition before: its messages are
-// spread round-robin.
+// A message can be numbered again because its topic has gained partitions. Unless the caller named
+// a partition, the partition is then chosen again from the key or the id. A message with neither
+// key nor id keeps its partition, so that later messages cannot overtake it. However, if the topic
+// had only one partition before, such messages are spread round-robin.
 func (p *Producer) number(e *entry, q *wire.Request) error {
 	if e.alone && p.c.opt.Direct {
 		return nil // the node deduplicates its own retries
@@ -153,8 +153,8 @@ func (p *Producer) outdated(e *entry, refused *wire.Error) bool {
 	switch {
 	case e.numbers == nil:
 	case refused.Code == wire.Partitions:
-		// If an earlier attempt had been written, the shard would have recognised the sequence
-		// number and acknowledged a duplicate.
+		// This refusal proves that no earlier attempt was written either. Otherwise the shard would
+		// have recognised the sequence number and acknowledged the message as a duplicate.
 		n, ok := refused.PartitionCount()
 		e.numbers.topic.partitions = max(int(n), 1)
 		return ok
@@ -173,9 +173,9 @@ func (p *Producer) outdated(e *entry, refused *wire.Error) bool {
 	return lost
 }
 
-// renumber assigns new sequence numbers to all remaining messages, in order. None of them may be
-// written or in flight. If it fails with errNoEpoch, it also returns the partition that needs an
-// epoch. The caller holds p.mu.
+// renumber assigns new sequence numbers to all remaining messages, in order. It must be called only
+// when none of them is in flight and it is certain that none was written. If it fails with
+// errNoEpoch, it also returns the partition that needs an epoch. The caller holds p.mu.
 func (p *Producer) renumber() (wire.TopicSelector, error) {
 	p.refused = append(p.refused, p.queue.Items()...)
 	p.queue = fifo.Queue[entry]{}

@@ -102,8 +102,8 @@ func (p *Producer) pop() entry {
 	return e
 }
 
-// doubtful returns the length of the shortest prefix of the queue that contains every message that
-// is in flight or may have been written.
+// doubtful finds the last message in the queue that is in flight or may have been written. It
+// returns the number of messages up to and including that one, or 0 if there is none.
 func (p *Producer) doubtful() int {
 	end := p.queue.Len()
 	for end > p.sent && !p.queue.Items()[end-1].doubt {
@@ -112,8 +112,9 @@ func (p *Producer) doubtful() int {
 	return end
 }
 
-// drained gives refused messages new numbers once the outcome of all others is known. If a new
-// epoch is needed first, it returns errNumbers, which closes the connection.
+// drained gives the refused messages new sequence numbers. It does nothing while any queued message
+// is in flight or may have been written. If a new epoch is needed first, it returns errNumbers,
+// which closes the connection.
 func (p *Producer) drained() error {
 	if p.doubtful() > 0 {
 		return nil
@@ -131,7 +132,9 @@ func (p *Producer) broken(err error) error {
 	p.mu.Lock()
 	now := p.c.opt.Clock.Mono()
 	if isLockedOut(err) && p.max == 0 {
-		p.max = int(p.c.max.Load()) // Send may be waiting for this limit from the greeting
+		// A Send may be waiting for the maximum message size (see greeted). Normally serve sets it,
+		// but this connection failed before serve was called.
+		p.max = int(p.c.max.Load())
 		p.changed.Broadcast()
 	}
 	p.markUnansweredLocked(err)

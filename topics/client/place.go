@@ -109,7 +109,9 @@ func (s *Subscription) Place() string {
 	}
 	t := s.asked[0]
 	p := place{partition: t.Partition, from: s.opt.From}
-	if p.from.Kind == wire.Latest { // partitions that existed at the start already have offsets
+	// With Latest, the partitions that existed when the subscription began already have offsets. So
+	// p.from applies only to partitions created later, which are read from their beginning.
+	if p.from.Kind == wire.Latest {
 		p.from.Kind = wire.Earliest
 	}
 	first, end := 0, s.partitions

@@ -172,8 +172,9 @@ func TestAFullNodeIsTriedAgain(t *testing.T) {
 	})
 }
 
-// Without a leader, a node waits until the request's timeout= and then answers that nothing was
-// written. The client tries until the message's own timeout.
+// While there is no leader, a node waits for as long as the request's timeout= option allows, and
+// then answers that nothing was written. The client keeps retrying until Message.Timeout has
+// passed.
 func TestPublishWaitsForALeaderUntilItsTimeout(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newFakeCluster("a", "b", "c")

@@ -90,7 +90,9 @@ type entry struct {
 	request  []byte
 	done     func(Result)
 	deadline time.Duration // monotonic time after which the message is not resent
-	alone    bool          // a single Publish; its refusal does not stop the Producer
+	// alone is set for the message of Client.Publish, or of PublishAll with only one message. If
+	// such a message is refused and certainly not written, the Producer does not stop.
+	alone bool
 	// named is set if the message has an id or a sequence number, so that a retry is deduplicated.
 	named bool
 	// doubt is set if the message was sent and its outcome is unknown.
@@ -98,7 +100,8 @@ type entry struct {
 	// numbers and seq identify the message, unless numbers is nil.
 	numbers *numbers
 	seq     uint64
-	// after holds later messages that were answered while this one waits to be renumbered.
+	// after holds the outcomes of later messages that were answered while this one was waiting for
+	// a new sequence number. They are delivered after this one's outcome, to keep the order.
 	after []outcome
 }
 
@@ -140,9 +143,10 @@ func (c *Client) newProducer(name string, pooled bool, first int) (*Producer, er
 // bytes of m after Send returns.
 //
 // A message is retried with the same sequence number until Options.Deadline. The first message that
-// is refused or times out ends the Producer. All later messages then fail too, each with its own
-// class, and so do further calls to Send. The exception is ErrReused, which affects only that
-// message.
+// is refused or times out ends the Producer. All later messages then fail too, and the Class of
+// each PublishError says whether that message may have been written. Further calls to Send also
+// fail. The exception is a refusal with ErrReused: only that message fails, and the Producer
+// continues.
 //
 // If a topic gains partitions, the Producer continues. A message that moves to another partition
 // may be stored there after later messages with other keys. If a topic is deleted, the Producer
@@ -198,7 +202,9 @@ func (p *Producer) take(ctx context.Context, q *wire.Request, e entry) error {
 	e.n = p.taken
 	p.queue.Push(e)
 	p.bytes += len(e.request)
-	if p.queue.Len()-p.sent == 1 { // otherwise an earlier message has woken writeLoop
+	// Wake writeLoop only if this is the only unsent message. If there are others, it has already
+	// been woken for them.
+	if p.queue.Len()-p.sent == 1 {
 		p.wake()
 	}
 	return nil

@@ -257,7 +257,8 @@ func TestAProducerLeavesASilentNode(t *testing.T) {
 	})
 }
 
-// Silence is measured from the request, not from the last answer.
+// The time that a node takes to answer is measured from when the request was sent, not from the
+// node's previous answer. So idle time between requests does not count towards Options.Stall.
 func TestAnIdleNodeIsNotSilent(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newFakeCluster("a")
@@ -304,8 +305,8 @@ func TestTheClassAtTheDeadline(t *testing.T) {
 	})
 }
 
-// A message without an identity is sent again only if the node answered that it was not
-// written. Otherwise the outcome stays unknown.
+// A message with neither an id nor a sequence number is sent again only if the node answered that
+// it was not written. Otherwise the outcome stays unknown.
 func TestNoResendWithoutIdentity(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newFakeCluster("a", "b")

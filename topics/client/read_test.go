@@ -562,7 +562,8 @@ func slowSubscriptionIsRepeated(t *testing.T, byTime bool) {
 	})
 }
 
-// A slow subscription also continues if its topic was created after the SUB: it does not start over.
+// A node ends a subscription that is too far behind, and its topic was created only after the SUB
+// was sent. The client subscribes again at the offset in the error's next= field, not at offset 0.
 func TestASlowSubscriptionToANewTopicContinuesFromNext(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newFakeCluster("a")

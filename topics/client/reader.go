@@ -10,7 +10,7 @@ import (
 	"github.com/wiber/wiber/topics/wire"
 )
 
-// forever is the limit of a reader that never gives up.
+// forever is the value of reader.limit for a reader that never stops retrying.
 const forever = math.MaxInt64
 
 // errLags means that this node has not caught up with data that the client got from another node.

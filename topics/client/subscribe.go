@@ -100,7 +100,8 @@ type cursor struct {
 	old   lag // nodes still report a previous topic with this name
 }
 
-// lag records whether nodes are behind a cursor, and since when.
+// lag records whether nodes answer with data that is older than a cursor's position, and since when
+// they have done so.
 type lag struct {
 	is    bool
 	since time.Duration // monotonic time
@@ -260,7 +261,9 @@ func (s *Subscription) deliver(m *wire.Message) bool {
 	}
 	*c = cursor{uid: m.UID, from: c.from, next: m.Offset + 1, known: true}
 	if s.opt.ByTime {
-		m.Late = m.Late || m.TS < s.high // this node does not know what a previous node delivered
+		// After a reconnect, the new node does not know which timestamps were already delivered, so
+		// the client must also check whether the message is late.
+		m.Late = m.Late || m.TS < s.high
 		s.high = max(s.high, m.TS)
 	}
 	return true
@@ -420,8 +423,9 @@ func (s *Subscription) refused(e *wire.Error) error {
 	return e
 }
 
-// given reports whether the cursors came from a node or were accepted by one. It decides what a
-// RANGE error means: if true, this node is behind; if false, the caller gave a wrong offset.
+// given reports whether the subscription's position is known to be valid: a cursor has a known next
+// offset, or a node has accepted the SUB. If so, a RANGE error means that the current node is
+// behind. If not, it means that the caller gave a wrong offset.
 func (s *Subscription) given() bool {
 	for _, c := range s.cursors {
 		if c.known {

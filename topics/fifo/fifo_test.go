@@ -11,7 +11,9 @@ func TestQueueKeepsTheOrder(t *testing.T) {
 	var q Queue[int]
 	var model []int
 	for i := range 100_000 {
-		if rng.IntN(1000) < 500+200*(i/20_000%2) || len(model) == 0 { // the queue grows in every second phase
+		// The chance of a Push alternates between 50% and 70% every 20,000 steps, so that the queue
+		// grows in some phases. If the queue is empty, the step is always a Push.
+		if rng.IntN(1000) < 500+200*(i/20_000%2) || len(model) == 0 {
 			q.Push(i)
 			model = append(model, i)
 		} else {

@@ -39,9 +39,10 @@ type Options struct {
 	// Streams and Uploads are shared with the rest of the HTTP server.
 	Streams *web.Streams
 	Uploads *web.Uploads
-	// MaxPublishes, MaxReads and MaxStreams limit concurrent requests; the defaults are 256, 256
-	// and 1,024. A publish counts only once its body has been received. At the limit, publishes and
-	// reads wait for up to two seconds and then fail with BUSY; streams fail immediately.
+	// MaxPublishes, MaxReads and MaxStreams limit concurrent requests; the defaults are 256, 256 and
+	// 1,024. A publish does not count towards its limit until its body has been received. At the
+	// limit, publishes and reads wait for up to two seconds and then fail with BUSY; streams fail
+	// immediately.
 	MaxPublishes, MaxReads, MaxStreams int
 	// Refused, if not nil, is called with the error code of each publish that fails without an
 	// answer from a node. Nodes count their own refusals.

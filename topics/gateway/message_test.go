@@ -17,7 +17,7 @@ import (
 	"github.com/wiber/wiber/topics/wire"
 )
 
-// node acknowledges publishes.
+// node is a fake Wiber node that acknowledges each publish when the test allows it.
 type node struct {
 	most  atomic.Int64 // the largest message
 	dials atomic.Int64
@@ -66,8 +66,9 @@ func newMux(o Options, memory *web.Budget) *web.Mux {
 	return mux
 }
 
-// A body of unknown length reserves memory for the largest message only while it is read. The node is
-// asked for the maximum again only if a body exceeds it.
+// While the gateway reads a body of unknown length, it may reserve enough memory for a message of
+// the maximum size. Afterwards it keeps only as much as the body needs. The gateway remembers the
+// maximum size, and asks the node for it again only if a body is larger.
 func TestABodyOfUnknownLengthReservesLittleMemory(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n := &node{takes: make(chan struct{})}

@@ -57,8 +57,8 @@ func (g *slowGateway) publish() {
 	}
 }
 
-// A client that never finishes its body loses its memory to another publisher, whether the body is
-// large or small.
+// If a client never finishes sending its body, its request fails as soon as another publisher needs
+// the memory that was reserved for that body. This holds for large and small bodies.
 func TestASlowBodyLosesItsMemory(t *testing.T) {
 	for _, length := range []int{1 << 20, 8 << 10} {
 		beside(t, Options{}, web.NewBudget(2*length), func(g *slowGateway) {

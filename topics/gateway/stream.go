@@ -74,7 +74,8 @@ func (g *Gateway) stream(w http.ResponseWriter, r *http.Request) error {
 		event = appendEvent(event[:0], kind, sub.Place(), data)
 		return st.Send(event)
 	}
-	if !frames && sub.Waiting() { // the name may be misspelled
+	// Tell the client if the topic does not exist yet, because it may have misspelled the name.
+	if !frames && sub.Waiting() {
 		err = st.Send(fmt.Appendf(nil, ": %s does not exist yet; waiting for it\n\n", t))
 	}
 	if !frames && err == nil {
@@ -87,7 +88,9 @@ func (g *Gateway) stream(w http.ResponseWriter, r *http.Request) error {
 		if len(gaps) > 0 {
 			data := append(appendExpired([]byte{'{'}, gaps), '}')
 			if !frames {
-				data = appendEvent(nil, "expired", "", data) // no id, because the next message is not sent yet
+				// This event has no id. sub.Place() is already past the next message, which has not been
+				// sent yet, so a client that reconnected with that id would miss the message.
+				data = appendEvent(nil, "expired", "", data)
 			}
 			if err = st.Send(data); err != nil {
 				break

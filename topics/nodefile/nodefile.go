@@ -52,8 +52,9 @@ type header struct {
 	CRC32C  string `json:"crc32c"`
 }
 
-// headerOf returns the header for a body. The checksum depends on the version, so that a damaged
-// version is not mistaken for another version.
+// headerOf returns the header for a body. The checksum also covers the version number, so that a
+// file with a corrupted version number is reported as damaged, not as written by another version of
+// Wiber.
 func headerOf(version int, body []byte) header {
 	sum := crc32.Update(uint32(version-1), crc32.MakeTable(crc32.Castagnoli), body)
 	return header{format, version, fmt.Sprintf("%08x", sum)}

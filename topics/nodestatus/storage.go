@@ -3,7 +3,7 @@ package nodestatus
 // Storage counts what a node has done to free disk space and to get data from its peers, since
 // its process started.
 type Storage struct {
-	FreedBytes     uint64 `json:"freedBytes"`     // of freed files
+	FreedBytes     uint64 `json:"freedBytes"`     // total size of the files that were freed
 	CompactedBytes uint64 `json:"compactedBytes"` // copied by compaction
 	FetchedBytes   uint64 `json:"fetchedBytes"`   // from peers
 	Snapshots      uint64 `json:"snapshots"`      // installed

@@ -69,8 +69,9 @@ func (p *paged) history(c *client.Client, o client.HistoryOptions, between func(
 	return found, h.End().Next
 }
 
-// For all options, the client reads the same messages as it would without disconnects, and can
-// continue from next=.
+// With any combination of options, the client reads the same messages as it would without
+// disconnects. It can then read the remaining messages from the position that the server returned
+// in the next= field.
 func TestAHistoryContinuesAfterBreaks(t *testing.T) {
 	withBreaks(t, func(t *testing.T, p *paged, c *client.Client) {
 		for range 10 {

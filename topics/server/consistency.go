@@ -75,7 +75,7 @@ func (s *session) awaitPosition(ctx context.Context, consistency wire.Consistenc
 		}
 		ahead, err = m.isAhead(b, stream)
 	}
-	if err == nil && ahead && m.cursor != nil { // for an offset, offsetOf returns a better error
+	if err == nil && ahead && m.cursor != nil { // only cursors: offsetOf reports a too-high offset
 		return wire.Errorf(wire.Range, "the cursor is past the end of the data on this node: read without read=local")
 	}
 	return err

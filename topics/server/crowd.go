@@ -86,7 +86,8 @@ func (s *session) idleSince() int64 {
 	return s.resting.Load()
 }
 
-// rest records that writeLoop has nothing to write. A session with subscriptions is not idle.
+// rest is called when writeLoop has nothing to write. It marks the session as idle from now on,
+// unless the session has subscriptions.
 func (s *session) rest() {
 	since := int64(0)
 	if len(s.subs) == 0 {
@@ -162,9 +163,9 @@ func (l *largeBatches) release() {
 	}
 }
 
-// patience closes the connection of a client that keeps the server waiting too long. It normally
-// waits for patience.most, but only for one second if other sessions need the memory that this one
-// holds.
+// patience is a timeout that closes the connection of a client that keeps the server waiting too
+// long. The time limit is normally the value of the field most. It is only one second if other
+// sessions need the memory that this session holds.
 type patience struct {
 	s      *session
 	wanted func() bool // reports whether others are waiting for this session's memory

@@ -131,8 +131,9 @@ func lastStamps(b backend.Reader, t *topics.Topic) map[uint64]uint64 {
 	return stamps
 }
 
-// begin initialises the progress. at is the start position, and next holds its offset in each
-// partition. The parameter unset is the default, for a request that gave no position.
+// begin initialises the progress for a read that starts at the given mark. next holds the offset at
+// which the read starts in each partition. If the request gave no position, the parameter unset
+// says which kind of position to assume.
 func (p *progress) begin(at mark, next []uint64, unset wire.PositionKind, now uint64) {
 	p.next = slices.Clone(next)
 	kind := at.Kind
@@ -161,9 +162,10 @@ func (p *progress) sent(m *wire.Message, reverse bool) {
 	p.next[m.Partition], p.stamp = m.Offset+1, max(p.stamp, m.TS)
 }
 
-// cursor returns the current position. The cursor has a timestamp for each group, plus an explicit
-// offset for each partition in which that timestamp would resolve to the wrong offset. It stays
-// valid when messages are added, because their timestamps are greater than those in last.
+// cursor returns the current position as a cursor. The cursor has a timestamp for each group, and a
+// partition normally continues at its first message after that timestamp. For partitions where that
+// would be the wrong message, the cursor has an explicit offset. The cursor stays valid when
+// messages are added: its timestamps are capped at p.last, and new messages get greater ones.
 func (p *progress) cursor(b backend.Reader, uid uint64) (wire.Position, error) {
 	c := wire.Cursor{UID: uid, Partitions: uint32(len(p.next))}
 	stamps := make(map[uint64]uint64)

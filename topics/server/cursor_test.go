@@ -17,8 +17,9 @@ import (
 	"github.com/wiber/wiber/topics/wire"
 )
 
-// paged is a topic whose shards have clocks of their own, so that many messages in different
-// partitions have the same timestamp, and some arrive with a timestamp in the past.
+// paged is a test fixture: a topic whose history is read page by page. Each shard has its own
+// clock, so many messages in different partitions have the same timestamp, and a new message may
+// have an earlier timestamp than messages already stored in other shards.
 type paged struct {
 	t    *testing.T
 	rng  *rand.Rand
@@ -70,7 +71,8 @@ func (p *paged) publish(n int) {
 	}
 }
 
-// page requests a page and returns its messages and next=.
+// page sends one HISTORY request. It returns the messages, and the position in the reply's next=
+// field, at which the next page starts.
 func (p *paged) page(options string) (found []at, next string) {
 	p.t.Helper()
 	in := wire.NewReplyReader(strings.NewReader(answer(p.t, p.s, "HISTORY a "+options)), 0)
@@ -96,7 +98,7 @@ func (p *paged) read(options, from string, between func()) (found []at) {
 		if position != "" {
 			position = from + position
 		}
-		most := []string{"limit", "maxbytes"}[p.rng.IntN(2)] // each message has one byte
+		most := []string{"limit", "maxbytes"}[p.rng.IntN(2)] // equivalent, as each message has one byte
 		page, then := p.page(fmt.Sprintf("%s %s=%d %s", options, most, 1+p.rng.IntN(9), position))
 		if len(page) == 0 {
 			return found
@@ -181,7 +183,8 @@ func TestPagesWhileTheTopicGrows(t *testing.T) {
 	}
 }
 
-// A cursor from another node may be ahead of this one, like an offset.
+// A cursor that a client got from another node may point past the data that this node has. As with
+// an offset, the node catches up before it answers, unless the read is local.
 func TestANodeThatLagsCatchesUpWithACursor(t *testing.T) {
 	p := newPaged(t, 1)
 	p.grow(8)
@@ -200,7 +203,8 @@ func TestANodeThatLagsCatchesUpWithACursor(t *testing.T) {
 	}
 }
 
-// In a list of positions, a cursor applies to the topic with the same index.
+// SUB accepts a list of topics with a list of start positions. A cursor in the nth position applies
+// to the nth topic.
 func TestAListOfPositionsMayHaveCursors(t *testing.T) {
 	fake := backendtest.New()
 	makeTopics(t, fake, 1, "old")

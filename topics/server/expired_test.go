@@ -12,8 +12,9 @@ import (
 	"github.com/wiber/wiber/topics/wire"
 )
 
-// Messages expire while a history is being read. That is an error, unless the history began at a
-// time or at the start of the topic and has not sent a message yet. In that case it skips them.
+// Messages expire while a history is being read. A forward read fails if it was asked to start at
+// an offset that has now expired, or if it has already sent a message and the next one has expired.
+// In all other cases, the history skips the expired messages.
 func TestHistoryReportsExpiredMessages(t *testing.T) {
 	for _, c := range []struct {
 		line       string
@@ -153,7 +154,8 @@ func TestStreamsSayWhatHasExpired(t *testing.T) {
 	}
 }
 
-// stateless is a node that is fetching the state of its shards.
+// stateless is a backend whose Bounds always fails, as on a node that is still fetching the state
+// of its shards.
 type stateless struct{ *backendtest.Fake }
 
 func (stateless) Bounds(topics.Stream) (first, next uint64, err error) {

@@ -50,7 +50,8 @@ func TestTextPortRefusesWebPages(t *testing.T) {
 	}
 }
 
-// A browser that uses TLS begins with bytes that a web site can choose.
+// A TLS handshake with the text port fails. A web site can make a browser start such a handshake,
+// and can choose some of the bytes in it.
 func TestTheTextPortDoesNotSpeakTLS(t *testing.T) {
 	st := newStory(t)
 	conn, err := net.DialTimeout("tcp", st.addr, 10*time.Second)

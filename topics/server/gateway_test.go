@@ -456,8 +456,9 @@ func TestStreamsOverWebSocket(t *testing.T) {
 	}
 }
 
-// JSON can be six times as large as the message. A client that rejects such large frames can ask
-// for truncated values, or resume at the next offset.
+// Because of JSON escapes, a WebSocket frame can be six times as large as the message in it. A
+// client that rejects such a large frame can ask for truncated values, or skip the message by
+// resuming at the next offset.
 func TestAStreamWithALargeMessage(t *testing.T) {
 	d := newDoor(t)
 	for _, v := range []string{"first", strings.Repeat("\x01", 10_000), "last"} {
@@ -710,8 +711,9 @@ func TestAnErrorForATooLargeBodyArrives(t *testing.T) {
 	}
 }
 
-// curl -F waits for the end of the error response before it finishes its body, while the node waits
-// for the body. The response needs a Content-Length, so that neither side has to time out.
+// If the node refuses a request before its body has arrived, curl -F stops sending and waits for
+// the end of the response, while the node waits for the rest of the body. The response needs a
+// Content-Length, so that curl can tell where it ends and neither side has to time out.
 func TestRefusalIsSentBeforeTheBodyEnds(t *testing.T) {
 	d := newDoor(t)
 	conn, err := net.Dial("tcp", strings.TrimPrefix(d.url, "http://"))

@@ -86,7 +86,9 @@ func (h *history) merged() bool {
 // plan creates the readers.
 func (h *history) plan(ctx context.Context) error {
 	t, last, reverse := h.topic, h.q.Last, h.q.Reverse
-	h.progress.last = lastStamps(h.s.srv.backend, t) // must be read before the ends of the partitions
+	// Get the shards' last timestamps before span gets the end offsets of the partitions. Any
+	// message beyond those offsets then has a greater timestamp, which progress.cursor relies on.
+	h.progress.last = lastStamps(h.s.srv.backend, t)
 	lo, hi := make([]uint64, t.Partitions), make([]uint64, t.Partitions)
 	for p := range t.Partitions {
 		if !h.q.Topic.Matches(t.Name, int(p)) {
@@ -227,7 +229,8 @@ func (h *history) emit(dst []byte) ([]byte, bool) {
 	return dst, true
 }
 
-// isFull counts a message and reports whether it exceeds maxbytes=. The first message never does.
+// isFull adds the size of m to the total size of the answer, and reports whether that total exceeds
+// maxbytes=. It returns false for the first message, which is sent whatever its size.
 func (h *history) isFull(m *wire.Message) bool {
 	h.bytes += uint64(m.Bytes())
 	return h.q.MaxBytes > 0 && h.bytes > h.q.MaxBytes && h.end.N > 0

@@ -10,8 +10,9 @@ import (
 	"github.com/wiber/wiber/topics/gateway"
 )
 
-// inside connects the node's HTTP server to its own sessions through in-memory connections. HTTP
-// requests thus get the same ordering, limits and deduplication as the text protocol.
+// inside lets the node's HTTP handlers act as a text-protocol client of the same node, over
+// in-memory connections. HTTP requests thus get the same ordering, limits and deduplication as the
+// text protocol.
 type inside struct {
 	conns   chan net.Conn // new connections, which ServeTCP serves
 	client  *client.Client

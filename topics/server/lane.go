@@ -17,9 +17,12 @@ import (
 // has found or created the topic. If the topic has changed, the lane switches to the new one only
 // after all submitted publishes have an outcome, because some may have to be retried first.
 type lane struct {
-	name    string
-	topic   *topics.Topic // where submitted publishes went; if nil, new ones wait until out is 0
-	out     int           // number of submitted publishes without an outcome
+	name string
+	// topic is the topic to which publishes were last submitted. It is set to nil when that topic
+	// turns out to have changed. Further publishes then wait until all submitted ones have an
+	// outcome.
+	topic   *topics.Topic
+	out     int // number of submitted publishes without an outcome
 	waiting []*publish
 	routing bool // routeLoop is running
 }

@@ -33,8 +33,9 @@ type ordered struct {
 const (
 	orderBytes = 1 << 20
 	orderLoads = 256 // sources read per turn, so that other work is not starved
-	// If the next message is newer than a shard's closed timestamp, the shard is asked again once
-	// its clock should have passed the message's timestamp. These constants bound that wait.
+	// A message that is newer than a shard's closed timestamp cannot be sent yet. The subscription
+	// then waits for the difference between the two timestamps before it asks the shard for its
+	// closed timestamp again. These constants are the shortest and the longest such wait.
 	askAgainMin = 5 * time.Millisecond
 	askAgainMax = 50 * time.Millisecond
 )
@@ -185,8 +186,9 @@ func (o *ordered) release(r timesvc.Released) bool {
 	return more && o.load(src)
 }
 
-// report logs that messages are being sent although a shard may still have older ones. It logs each
-// shard only once until that shard responds again.
+// report logs that messages are being sent although a shard may still have older ones. It logs a
+// shard once, and not again until await has seen that the shard no longer holds up the next
+// message.
 func (o *ordered) report(ts uint64) {
 	o.merge.Behind(ts, func(group, _ uint64) {
 		if !o.silent[group] {

@@ -102,9 +102,10 @@ func newTarget(q *wire.Request) target {
 	return t
 }
 
-// find returns a topic that meets the needs. It creates a missing topic, unless a new topic could
-// not satisfy the request because the client named a uid or a partition above 0. This node's
-// catalogue may be behind the client's, so find catches up before it refuses.
+// find returns the target's topic, or an error if that topic does not satisfy p.needs. It creates a
+// missing topic, unless the client named a uid, or named a partition above 0 without giving a
+// partition count. The client may know of a change to the topic that this node has not applied yet,
+// so find catches up with the leader before it refuses.
 func (p *target) find(ctx context.Context, b backend.Topics) (*topics.Topic, error) {
 	name := p.to.Name
 	badName := wire.CheckNewTopicName(name)

@@ -256,7 +256,8 @@ func TestUnansweredRequestsAreBounded(t *testing.T) {
 
 // Unanswered requests of one session block other sessions only while the node's memory is used up.
 func TestTheNodesBudgetIsShared(t *testing.T) {
-	// Three publishes leave room for a PING. A fourth fits, but leaves no room.
+	// The node's budget is just large enough for four unanswered publishes. With three, there is
+	// still memory to answer a PING; with four, there is not.
 	inBubble(t, Options{NodeBytes: 4 * 700}, func(t *testing.T, b *bubble) {
 		makeTopics(t, b.fake, 1, "a")
 		publisher, _ := b.tcp.Dial(t.Context(), "", "")

@@ -286,8 +286,9 @@ func (s *session) auth(ctx context.Context, q *wire.Request) error {
 	return s.answer(ctx, &reply{text: wire.AppendOK(nil)})
 }
 
-// admit takes the reply's cost from both budgets. It waits for the session's budget first, so that
-// a client that does not read its replies blocks there, and not in the queue of the shared budget.
+// admit reserves memory for a reply, first from the session's budget and then from the budget that
+// all sessions share. With this order, a session whose client does not read its replies waits for
+// its own budget, and does not hold up other sessions that wait for the shared one.
 func (s *session) admit(ctx context.Context, r *reply, bytes int) error {
 	cost, err := s.bytes.Acquire(ctx, int64(replyCost+bytes))
 	if err != nil {

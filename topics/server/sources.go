@@ -207,8 +207,9 @@ func (sub *subscription) join(w *selection, t *topics.Topic, p uint32) error {
 	sub.s.sources++
 	src.follow()
 	if sub.order != nil {
-		// Load the source in this round. Otherwise the closed timestamps that the round has read
-		// could release newer messages ahead of this partition's.
+		// Make the merge read this partition's first message in the current call of pump. That call
+		// has already updated the closed timestamps, so the merge could otherwise send newer
+		// messages of other partitions before it has seen the older ones of this partition.
 		sub.order.news(src)
 	}
 	return nil
@@ -233,7 +234,8 @@ func (sub *subscription) add(w *selection, t *topics.Topic, p uint32, from mark)
 	src.r.exact = from.Kind == wire.AtOffset || from.Kind == wire.Latest || from.Kind == wire.Unset
 	src.r.since, _ = from.Time(now) // if the time is in the future, skip the messages before it
 	if from.cursor != nil {
-		src.r.since = from.cursor.since(b, stream) // likewise, if this node is behind the cursor
+		// This node may not have all messages before the cursor yet. Skip them when they arrive.
+		src.r.since = from.cursor.since(b, stream)
 	}
 	if sub.withUID {
 		src.r.msg.UID = t.UID

@@ -12,7 +12,8 @@ import (
 	"github.com/wiber/wiber/manifests/v1alpha1"
 )
 
-// The test cases of package gateway, against a node.
+// TestTopicPaths runs the HTTP requests from package gateway's testdata against a node's own HTTP
+// handler, and expects the same responses.
 func TestTopicPaths(t *testing.T) {
 	d := newDoor(t)
 	d.fake.Max = 100

@@ -29,7 +29,9 @@ type subscription struct {
 	sources map[topics.Stream]*source
 	found   []*source // set by prepare, in the order of topics and partitions
 
-	// named and wild are immutable indexes into want, which may have thousands of entries.
+	// named and wild hold positions in want, so that finding the selections for a topic does not
+	// have to scan want, which may have thousands of entries. They never change after
+	// newSubscription.
 	named map[string][]int // topics and partitions, by topic
 	wild  []int            // patterns
 }

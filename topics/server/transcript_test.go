@@ -22,7 +22,8 @@ import (
 
 var update = flag.Bool("update", false, "write what the server answered into testdata")
 
-// TestTranscripts plays testdata/*.txt over real sockets, one story a file:
+// TestTranscripts plays testdata/*.txt over real sockets. Each file is a scripted conversation with
+// a new server, made of these kinds of lines:
 //
 //	# a comment
 //	! words            something that happens to the node; see story.event
@@ -198,7 +199,7 @@ func (st *story) step(line string) (string, error) {
 	return line, err
 }
 
-// event changes the node.
+// event runs a "!" line of a transcript: it changes the fake backend as the words say.
 func (st *story) event(words []string) error {
 	f := st.fake
 	switch words[0] {

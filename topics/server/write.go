@@ -81,10 +81,12 @@ func (s *session) writeLoop(ctx context.Context) error {
 	}
 }
 
-// takeReplies moves the replies that may be written now to dst: first the tagged ones, then the
-// completed ones at the head of the queue. It stops at a prepared job, which becomes s.current. If
-// the head of the queue is an unprepared job, it starts preparing it. idle is true if there will be
-// no more replies or messages.
+// takeReplies moves the replies that may be written now to dst: first those of tagged requests,
+// which may be written out of order, then the completed ones at the head of the queue. When it
+// reaches a job whose prepare method has succeeded, it makes that job s.current and stops. If the
+// queue then begins with a job that has not been started, and all earlier requests are answered,
+// it calls the job's prepare method in a new goroutine. idle is true if there will be no more
+// replies or messages.
 func (s *session) takeReplies(dst []*reply) (_ []*reply, idle bool) {
 	const most = 256
 	s.mu.Lock()

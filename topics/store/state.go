@@ -231,8 +231,10 @@ func (s *State) write(g GroupState) (*Manifest, error) {
 	return m, nil
 }
 
-// mergeBytes is the size of deltas below which only their number causes a merge. Under load, each
-// delta of a shard has about 1 MiB of results that replace those of the previous one.
+// mergeBytes is the total size that deltas must exceed before they are merged because of their
+// size. Smaller deltas are merged only when there are maxDeltas of them. The threshold avoids
+// constant merging under load, when each delta of a shard has about 1 MiB of remembered results,
+// which merely replace those in the previous delta.
 const mergeBytes = 4 << 20
 
 // many reports whether the deltas should be merged into a new base.

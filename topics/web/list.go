@@ -25,14 +25,14 @@ type List struct {
 	sep string
 }
 
-// NewList begins a response with the text head. wanted, if not nil, reports whether other requests
-// are waiting for this request's slot. If they are, a client that does not read is disconnected
-// after one second.
+// NewList begins a response with the text head. If the server limits how many such requests run at
+// once, wanted reports whether other requests are waiting for their turn; otherwise it is nil.
+// While others are waiting, a client that does not read is disconnected after one second.
 func (s *Streams) NewList(w http.ResponseWriter, head string, wanted func() bool) *List {
 	out := &listWriter{s: s, w: w, wanted: wanted}
 	out.stop = context.AfterFunc(s.ctx, out.extend) // on shutdown, shorten the deadline of a blocked write
 	l := &List{bufio.NewWriterSize(out, listPart), out, ""}
-	_, _ = l.WriteString(head) // Add returns the error
+	_, _ = l.WriteString(head) // bufio.Writer remembers an error, so the next Add returns it
 	return l
 }
 

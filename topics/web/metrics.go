@@ -24,7 +24,8 @@ func Metrics(collect func(Scrape), others ...prometheus.Collector) Handler {
 	}
 }
 
-// scraper is a collector without fixed metrics.
+// scraper turns a function into a prometheus.Collector. It declares no metrics in advance, so the
+// function may report different ones on each request.
 type scraper func(Scrape)
 
 // Describe implements prometheus.Collector.

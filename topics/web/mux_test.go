@@ -49,8 +49,8 @@ func TestMuxChecksMethodsParametersAndBodies(t *testing.T) {
 	}
 }
 
-// While a body is being read, its memory counts against both the limit for bodies and the server's
-// limit.
+// The memory of a request body counts against two budgets until the body is released: the one for
+// all bodies, and the server's overall memory budget.
 func TestAnUploadReleasesItsMemory(t *testing.T) {
 	memory := NewBudget(1 << 20)
 	u := NewUploads(timesvc.NewSystem(timesvc.Skew{}), memory)

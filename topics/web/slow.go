@@ -11,7 +11,8 @@ import (
 // writeWait is how long a client may read nothing before it is disconnected.
 const writeWait = 10 * time.Second
 
-// Patience is how long a client may stall while other requests wait for its memory or slot.
+// Patience is how long a client may stall while other requests are waiting for resources that its
+// request holds: memory, or one of a limited number of places for concurrent requests.
 const Patience = time.Second
 
 // hurry cuts off a slow client when other requests need its resources. It polls wanted at intervals

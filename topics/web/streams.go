@@ -14,13 +14,15 @@ import (
 )
 
 const (
-	// pingEvery is the interval of pings on a WebSocket, and of comments in an event stream.
+	// pingEvery is the interval of pings on a WebSocket. A stream of server-sent events has no pings,
+	// so it sends an empty comment line at this interval instead.
 	pingEvery = 20 * time.Second
 	// pongWait is how long a WebSocket may be silent before it is closed.
 	pongWait = 50 * time.Second
 	// closeWait is how long a client may take to confirm that a WebSocket is closed.
 	closeWait = time.Second
-	// maxClientFrame limits the size of messages from clients, which are refused anyway.
+	// maxClientFrame limits the size of a WebSocket message from a client. It can be small, because
+	// the server accepts no such messages (see runReader).
 	maxClientFrame = 4 << 10
 )
 
@@ -164,7 +166,7 @@ func (st *Stream) Begin(contentType string) error {
 	st.w.WriteHeader(http.StatusOK)
 	st.flush()
 	if contentType == EventStream {
-		st.wg.Go(func() { st.runPings(func() error { return st.Send([]byte(":\n\n")) }) }) // a comment
+		st.wg.Go(func() { st.runPings(func() error { return st.Send([]byte(":\n\n")) }) }) // an empty comment line, which serves as a ping in server-sent events
 	}
 	return nil
 }

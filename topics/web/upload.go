@@ -71,8 +71,11 @@ func (u *Upload) Bytes() []byte { return u.content.Bytes() }
 
 // Read reserves memory for the body and reads all of it. If the length is unknown (-1), it reserves
 // a small amount first. If the body outgrows that, it reserves the maximum length and releases the
-// excess at the end. Read calls longest with the least size that the body is known to have; longest
-// returns the maximum length, or an error if that size is already too large.
+// excess at the end.
+//
+// The callback longest supplies the maximum length. Its argument is the size that the body is known
+// to have so far: the announced length, or the number of bytes already read. It must return an
+// error if that size is already too large.
 func (u *Upload) Read(ctx context.Context, w http.ResponseWriter, body io.Reader, length int64, longest func(least int64) (int64, error)) error {
 	for least := max(length, 0); ; least = int64(u.content.Len()) {
 		room, err := longest(least)

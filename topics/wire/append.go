@@ -2,8 +2,8 @@ package wire
 
 import "strconv"
 
-// The functions in this file append the parts of a line. A name argument includes the separators
-// around the field's name, as in " ts=".
+// The functions in this file append the parts of a protocol line. Their parameter "name" is the
+// whole text that precedes the value, including separators, for example " ts=".
 
 func appendNumber[T int | int64 | uint32 | uint64](dst []byte, name string, n T) []byte {
 	dst = append(dst, name...)

@@ -18,8 +18,9 @@ type Cursor struct {
 	// Partitions is the number of partitions when the cursor was created. Partitions that were added
 	// later are read from their start.
 	Partitions uint32
-	// Stamps has one timestamp for each shard of the topic, ordered by the shard's lowest partition.
-	// The cursor points just after the shard's last message with a timestamp at or below it.
+	// Stamps has one timestamp for each shard that holds partitions of the topic. The shards are
+	// ordered by the lowest partition number that each of them holds. In shard i of this order, the
+	// cursor points just after the last message whose timestamp is at most Stamps[i].
 	Stamps []uint64
 	// Offsets overrides the position for individual partitions. It is sorted by partition.
 	Offsets []PartitionOffset

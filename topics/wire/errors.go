@@ -180,7 +180,8 @@ func BelowStartError(at TopicSelector, offset, first uint64) *Error {
 	return Errorf(Range, "offset %d of topic=%s is below the start: first=%d", offset, at, first)
 }
 
-// Start returns the partition and its first offset in a BelowStartError.
+// Start extracts the partition and the partition's oldest offset from an error that was made by
+// BelowStartError. ok is false for any other error.
 func (e *Error) Start() (at TopicSelector, first uint64, ok bool) {
 	first, ok = e.number(Range, "first", 64)
 	name, _ := e.Field("topic")

@@ -25,7 +25,7 @@ type lineReader struct {
 	br      *bufio.Reader // reads from r; its size is firstBuffer until grow is called
 	size    int           // the size of br after grow
 	scratch []byte        // a line or payload that is longer than the buffer of br
-	decoded []byte        // unescaped values of the current line; never nil, because a nil value means missing
+	decoded []byte        // unescaped values of the current line; never nil, or an empty value would be nil and look absent
 	names   map[string]string
 
 	hold func(bytes int) error // Reader.Hold; nil if memory is not counted
@@ -43,7 +43,8 @@ func (l *lineReader) grow(part []byte) {
 	received := slices.Concat(part, rest)
 	l.br = bufio.NewReaderSize(io.MultiReader(bytes.NewReader(received), l.r), l.size)
 	if len(received) > 0 {
-		_, _ = l.br.Peek(len(received)) // so that Buffered counts them
+		// Load the bytes that were already received into the new buffer, so that Buffered counts them.
+		_, _ = l.br.Peek(len(received))
 	}
 }
 
@@ -105,7 +106,8 @@ func (l *lineReader) line(most int) (line []byte, cut bool, err error) {
 	return nil, cut, err
 }
 
-// need reserves memory for the current request through hold. Call it before allocating.
+// need makes sure that at least this many bytes are reserved for the current request, by calling
+// l.hold for the amount that is still missing. Call it before allocating the memory.
 func (l *lineReader) need(bytes int) error {
 	if l.hold == nil || bytes <= l.held {
 		return nil

@@ -130,7 +130,8 @@ func (p *parser) from(name, value []byte) {
 	}
 }
 
-// uids reads the uid of the topic or, for SUB, one for all topics or one for each.
+// uids parses the option uid=. For PUBN and PRODUCER it is a single uid. For SUB it is either a
+// single uid that applies to all topics, or a comma-separated list with one uid per topic.
 func (p *parser) uids(name, value []byte) {
 	if p.q.Verb != Sub {
 		p.q.UIDs = append(p.q.UIDs, p.uint(name, value))

@@ -164,7 +164,8 @@ func (p *parser) request(verb []byte) error {
 // otherProtocol returns "HTTP" or "TLS" if a line with an unknown verb belongs to that protocol,
 // and "" otherwise. Such a connection must be closed, because a web page can make a browser send
 // HTTP or TLS to this port with Wiber requests in the body. If the HTTP method happens to be one of
-// our verbs, the header line that follows is detected instead.
+// our verbs, this function is not called for the request's first line. It then recognises HTTP by
+// the next line, a header such as "Host: ...".
 func otherProtocol(verb, rest []byte) string {
 	target, _ := word(rest)
 	version := rest[bytes.LastIndexByte(rest, ' ')+1:]

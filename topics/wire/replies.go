@@ -139,8 +139,8 @@ func (f *fields) word() []byte {
 	return w
 }
 
-// all returns the fields name=value in the rest of the line. The value of a word without an
-// equals sign is nil.
+// all iterates over the remaining words of the line, and yields each name=value pair. A word
+// without an equals sign is yielded as a name with a nil value.
 func (f *fields) all(yield func(name, value []byte) bool) {
 	for {
 		w, rest := word(f.rest)

@@ -8,8 +8,9 @@ import (
 	"unicode/utf8"
 )
 
-// NoOffset is the Offset of a receipt for a duplicate whose offset is no longer known, because
-// its producer has published over 1,000 messages since.
+// NoOffset in a receipt's Offset means that the message is a duplicate and that the offset of the
+// original is no longer known. This happens when the producer has published over 1,000 messages
+// since the original.
 const NoOffset = ^uint64(0)
 
 // Unsynchronised is the Eps of a timestamp with an unknown error.
@@ -91,7 +92,8 @@ func (m *Message) Cut(most int) {
 	m.Size, m.Value = len(m.Value), m.Value[:end]
 }
 
-// Bytes returns the size that counts for maxbytes=: payload, key, id and headers.
+// Bytes returns the total size of the payload, key, id and headers. This is the size that counts
+// towards the limit set by the maxbytes option.
 func (m *Message) Bytes() int {
 	return len(m.Value) + len(m.Key) + len(m.ID) + headerBytes(m.Headers)
 }

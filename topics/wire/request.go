@@ -90,7 +90,7 @@ type Request struct {
 	Key      []byte // PUBN; nil if not given
 	ID       []byte // PUBN; nil if not given
 	Headers  []Header
-	Producer string        // PUBN p=, PRODUCER; "" without seq=
+	Producer string        // PUBN p=, PRODUCER; empty in a PUBN that has no sequence number
 	Seq      uint64        // PUBN seq=, from 1
 	Epoch    uint64        // PUBN epoch=
 	Lamport  uint64        // PUBN lam=
@@ -107,8 +107,9 @@ type Request struct {
 	From Position // HISTORY, SUB
 	// Froms is used instead of From if each of Topics has its own position.
 	Froms []Position // SUB
-	// UIDs has one uid for each of Topics, or a single one for Topic. The request applies only to the
-	// topic with that uid; 0 matches any topic with the name. If UIDs is not empty, messages and
+	// UIDs holds the values of uid=: one per element of Topics for SUB, and a single one for PUBN and
+	// PRODUCER. If the named topic has a different uid, PUBN and PRODUCER fail, and SUB does not apply
+	// from= to it. The uid 0 matches any topic with that name. If UIDs is not empty, messages and
 	// receipts include the topic's uid.
 	UIDs     []uint64      // SUB, PUBN, PRODUCER
 	ByTime   bool          // SUB order=time

@@ -15,8 +15,8 @@ import (
 // signal.
 //
 // Like a real machine, a Fake remains when a controller exits: after Close, the next controller
-// finds the processes, but they are no longer its children. Their exit is still reported, as by new
-// Linux versions; see Forgetful.
+// finds the processes, but they are no longer its children. It still learns their exit codes, as it
+// would on Linux 6.15 and newer, unless the test has called Forgetful.
 //
 // All methods may be called concurrently.
 type Fake struct {
@@ -196,7 +196,8 @@ func (f *Fake) Started() []proc.Spec {
 	return slices.Clone(f.started)
 }
 
-// fakeProcess is a process of a Fake, whose mutex guards exit and child until donec is closed.
+// fakeProcess is a process of a Fake. The Fake's mutex guards the fields exit and child until donec
+// is closed.
 type fakeProcess struct {
 	fake  *Fake
 	spec  proc.Spec

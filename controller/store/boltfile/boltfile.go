@@ -1,8 +1,9 @@
 // Package boltfile checks whether bbolt can use a file.
 //
-// bbolt maps its file into memory and trusts it. Damage ends the process with SIGBUS, or with a
-// panic in a goroutine where it cannot be recovered. This package reads the file without mapping it
-// and checks every length before it uses it.
+// bbolt maps its file into memory and trusts the content. A damaged file therefore crashes the
+// process, either with SIGBUS or with a panic in one of bbolt's own goroutines, which the caller
+// cannot recover from. This package reads the file without mapping it and checks every length
+// before it uses it.
 //
 // Invariants, each with a test of the same name:
 //

@@ -60,8 +60,9 @@ const (
 	// PartialCheckpoint (topics): the checkpoint that replaces a damaged one contains only the
 	// latest changes.
 	PartialCheckpoint = "partial_checkpoint"
-	// RestoredForgotten (topics): checkpoints do not record that a partition has only restored
-	// messages, so after a restart the partition refuses the next restored message.
+	// RestoredForgotten (topics): checkpoints do not record that all messages of a partition so far
+	// were restored from a backup. After a restart, the partition therefore refuses the next
+	// message from the backup.
 	RestoredForgotten = "restored_forgotten"
 
 	// ReusedAccepted (member): a different message under a known id or number is

@@ -22,7 +22,7 @@ import (
 type Mem struct {
 	opts  MemOptions
 	nodes []*MemNode           // sorted by id, including stopped nodes
-	cuts  map[[2]uint64]uint64 // interrupted directions -> number of the interruption
+	cuts  map[[2]uint64]uint64 // for each interrupted direction {from, to}, the serial number that Cut gave it
 	lost  map[[2]uint64]bool   // pairs whose connections ended because of an interruption, lower id first
 	last  uint64               // number of the last interruption
 	stats MemStats
@@ -65,7 +65,7 @@ type MemNode struct {
 	up          bool
 	met         map[*MemNode]bool   // incarnations with which greetings were exchanged
 	heard       map[*MemNode]bool   // incarnations from which a message has arrived
-	latest      map[uint64]uint64   // sender -> number of its latest message, to count reordered ones
+	latest      map[uint64]uint64   // by sender: the highest message number delivered so far, to detect reordering
 	linked      map[uint64]*MemNode // peers for which the last call was OnUp
 }
 
@@ -295,7 +295,9 @@ func (e *MemNode) Close() {
 	}
 }
 
-// deliver delivers a message, unless the direction was interrupted after it was sent.
+// deliver is called when a message's delay has passed. It delivers the message, unless the network
+// between the two nodes is interrupted at that moment, the receiver is down, or one of the nodes
+// refuses the other's greeting.
 func (n *Mem) deliver(sender *MemNode, to, seq uint64, p memPayload) {
 	from := sender.id
 	if n.cuts[[2]uint64{from, to}] != 0 || n.lost[ends(from, to)] {

@@ -15,9 +15,9 @@ func (m *Mem) Bytes() (n int64) {
 	return n
 }
 
-// Limit simulates a nearly full disk; the function free returns the bytes that are left. A write
-// that would grow a file by more fails with ENOSPC, and Fault.Free reports that number. A nil
-// function removes the limit.
+// Limit simulates a nearly full disk. The argument free returns the number of bytes that are left.
+// Fault.Free reports this number, and a write fails with ENOSPC if it would grow a file by more
+// than this number. Limit(nil) removes the limit.
 func (f *Fault) Limit(free func() int64) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -41,7 +41,8 @@ func (f *Fault) Free(dir string) (uint64, error) {
 	return f.fs.Free(dir)
 }
 
-// hitWrite is Fault.hit for a write that ends at an offset.
+// hitWrite decides whether a write that ends at the offset end fails. It returns ENOSPC if the
+// write would grow the file by more than Limit allows, and otherwise the result of Fault.hit.
 func (f *faultFile) hitWrite(end int64) (err error, torn bool) {
 	if size, err := f.Size(); err == nil && end > size {
 		if free, limited := f.f.limit(); limited && end-size > free {

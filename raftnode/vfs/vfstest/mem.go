@@ -145,9 +145,10 @@ func (m *Mem) Kill() *Mem {
 	return c
 }
 
-// PowerOffAfter switches the power off in the middle of the k-th following change (write, sync,
-// truncation, or created, removed or synced name), counted from 1. 0 cancels it. That call and all
-// later ones return ErrPowerOff; then Crash returns the disk.
+// PowerOffAfter makes the power fail in the middle of the k-th change from now; k = 1 is the next
+// change. A change is a write, a truncation, a sync of a file or folder, or a call of Create,
+// Remove or Rename. The interrupted call and all later ones return ErrPowerOff. Use Crash to get
+// the disk as it is after the failure. k = 0 cancels a planned failure.
 func (m *Mem) PowerOffAfter(k int) {
 	m.mu.Lock()
 	defer m.mu.Unlock()

@@ -143,8 +143,8 @@ func (m *Mem) Rename(from, to string) error {
 	return err
 }
 
-// renameDirLocked renames a folder. The names in it become durable, which a real disk does not
-// guarantee.
+// renameDirLocked renames a folder. As a side effect, it makes all unsynced changes of names inside
+// the folder durable. A real disk does not guarantee that.
 func (m *Mem) renameDirLocked(from, to string) error {
 	if m.dirs[to] || m.live[to] != nil {
 		return &fs.PathError{Op: "rename", Path: to, Err: fs.ErrExist}

@@ -83,7 +83,9 @@ func (f *Fake) EnsureTopic(ctx context.Context, name string) (*topics.Topic, err
 	if t, ok := f.Topic(name); ok { // a test may have created it in the meantime, with more partitions
 		return t, nil
 	}
-	if _, refused := errors.AsType[*backend.RefusedError](err); err == nil || refused { // a test has deleted it again: retry
+	// The topic is missing although PutTopic created it, or refused because it already existed. So
+	// a test has deleted it in the meantime: try again.
+	if _, refused := errors.AsType[*backend.RefusedError](err); err == nil || refused {
 		return f.EnsureTopic(ctx, name)
 	}
 	return nil, err
