@@ -236,7 +236,9 @@ func (r *fileReader) take(n int) ([]byte, error) {
 		r.buf = make([]byte, n)
 	}
 	b := r.buf[:n]
-	if m, err := r.f.ReadAt(b, r.off); m < n {
+	if m, err := r.f.ReadAt(b, r.off); m < n && errors.Is(err, io.EOF) {
+		return nil, r.corrupt(r.off, "it is truncated") // callers take io.EOF for the end of an intact file
+	} else if m < n {
 		return nil, fmt.Errorf("read %s: %w", r.path, err)
 	}
 	r.off += int64(n)

@@ -311,3 +311,32 @@ func FuzzStateFile(f *testing.F) {
 		r.f.Close()
 	})
 }
+
+// The early end of the file must not be taken for the end of its records.
+func TestFileIsTruncatedWhileItIsRead(t *testing.T) {
+	rng := rand.New(rand.NewPCG(1, 6))
+	disk := vfstest.NewMem(rng)
+	s, st := newShard(t), open(t, disk)
+	s.publish(rng, 50)
+	if err := st.Save([]GroupState{{Group: 1, State: s.broker.Checkpoint()}}, nil); err != nil {
+		t.Fatal(err)
+	}
+	m, _ := st.Manifest(1)
+	records, err := openMerge(disk, "node/state", m.Files, 1)
+	if err != nil {
+		t.Fatal(err)
+	}
+	f, err := disk.Open("node/state/" + m.Files[0].Name)
+	if err != nil {
+		t.Fatal(err)
+	}
+	if err := f.Truncate(headerBytes); err != nil {
+		t.Fatal(err)
+	}
+	for err == nil {
+		_, _, err = records.next()
+	}
+	if _, ok := errors.AsType[*CorruptError](err); !ok {
+		t.Errorf("reading ends with %v", err)
+	}
+}
