@@ -12,7 +12,18 @@ import (
 // firstSeed maps a bug to the seed that last caught it. Bugs that seed 1 caught are not listed. The
 // search begins at that seed to save time. If the seed no longer catches the bug after a change of
 // the code, the search continues with the other seeds.
-var firstSeed = map[string]uint64{}
+var firstSeed = map[string]uint64{
+	planted.AgeByTimestamps:      3,
+	planted.ChainWithoutMessages: 3,
+	planted.ClosedUnsynchronised: 20,
+	planted.ErasedAccepted:       4,
+	planted.ForgedStart:          27,
+	planted.ForgottenKnown:       3,
+	planted.OlderCatalogue:       19,
+	planted.ReadWithoutQuorum:    4,
+	planted.StaleAccepted:        2,
+	planted.TimeByStamps:         2,
+}
 
 // The simulation must find the planted bug within 40 seeds. This test exists only in the builds
 // that TestPlantedBugsAreFound creates.
