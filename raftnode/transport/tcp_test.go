@@ -107,30 +107,27 @@ func pair(t *testing.T) (a, b *peerNode) {
 	return a, b
 }
 
-// flow waits until messages get through from one node to the other. It sends a test message
-// repeatedly until one arrives, because messages are lost while the link is being established.
-// Then it empties the receiver's channel.
+// flow waits until messages get through from one node to the other. It sends numbered test messages
+// repeatedly, because messages are lost while the link is being established. It returns when the
+// latest one has arrived, so none of them is still on its way.
 func flow(t *testing.T, from, to *peerNode, id uint64) {
 	t.Helper()
-	ctx, cancel := context.WithTimeout(t.Context(), 10*time.Second)
-	defer cancel()
-	for {
-		from.Send(id, Message{Kind: KindNack, Body: []byte("hello")})
-		again, stop := context.WithTimeout(ctx, 5*time.Millisecond)
-		select {
-		case <-to.gotc:
-			stop()
-			for len(to.gotc) > 0 {
-				<-to.gotc
+	for n, wait := 0, 5*time.Millisecond; wait < 10*time.Second; n, wait = n+1, wait*3/2 {
+		hello := fmt.Sprint("hello ", n)
+		from.Send(id, Message{Kind: KindNack, Body: []byte(hello)})
+		timeout := time.After(wait)
+		for waiting := true; waiting; {
+			select {
+			case m := <-to.gotc:
+				if string(m.Body) == hello {
+					return
+				}
+			case <-timeout:
+				waiting = false
 			}
-			return
-		case <-again.Done():
-			stop()
-		}
-		if ctx.Err() != nil {
-			t.Fatal("no message arrived")
 		}
 	}
+	t.Fatal("no message arrived")
 }
 
 func TestMessagesArriveInOrderBothWays(t *testing.T) {
@@ -140,9 +137,6 @@ func TestMessagesArriveInOrderBothWays(t *testing.T) {
 		f, id    uint64
 	}{{a, b, 1, 2}, {b, a, 2, 1}} {
 		flow(t, x.from, x.to, x.id)
-		x.from.Send(x.id, Message{Kind: KindNack, Body: []byte("begin")})
-		for string(await(t, x.to.gotc, "begin").Body) != "begin" {
-		}
 		for i := range 500 {
 			x.from.Send(x.id, raftMessage(x.f, x.id, fmt.Sprint(i)))
 		}

@@ -166,9 +166,11 @@ func code(err error) wire.Code {
 func TestARefusalEndsTheProducer(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newFakeCluster("a")
+		queued := make(chan struct{})
 		c.set("a", func(n *fakeNode) {
 			n.script = func(i int, q *wire.Request) fakeAction {
 				if q.Verb == wire.Pubn && q.Seq == 3 {
+					<-queued // after the refusal, Send would accept no more messages
 					return fakeAction{refuse: wire.Errorf(wire.TooLarge, "the topic takes less")}
 				}
 				return fakeAction{}
@@ -184,6 +186,7 @@ func TestARefusalEndsTheProducer(t *testing.T) {
 				t.Fatal(err)
 			}
 		}
+		close(queued)
 		if err := p.Flush(t.Context()); !errors.Is(err, ErrProducerEnded) || code(err) != wire.TooLarge {
 			t.Errorf("Flush: %v", err)
 		}
