@@ -70,6 +70,25 @@ func TestDeletingOneOfFiveTopicsFreesAFullDisk(t *testing.T) {
 	m.check()
 }
 
+// Copies are written into the reserve. If the freed files were kept for reuse and removed later,
+// another program could take their space before the reserve gets it back.
+func TestFullNodeKeepsNoFilesForReuse(t *testing.T) {
+	capacity := int64(1 << 30)
+	m := fullOfFiveTopics(t, &capacity, new(bytes.Buffer))
+	m.delete("t0")
+	for range 10 {
+		m.run(1)
+		capacity = m.disk.Bytes()
+		must(t, m.log.Shrink())
+		if kept := capacity - m.disk.Bytes(); kept > 0 && m.diskFull() {
+			t.Fatalf("%d bytes were kept for reuse", kept)
+		}
+	}
+	if m.Storage().FreedBytes == 0 {
+		t.Error("nothing was freed")
+	}
+}
+
 func TestCopyThatDoesNotFitIsNotStarted(t *testing.T) {
 	var said bytes.Buffer
 	capacity := int64(1 << 30)

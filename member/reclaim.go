@@ -283,6 +283,9 @@ func (e *Engine) commitChange(c wal.Change) error {
 		e.scrub.damages.remove(name)
 		e.c.Logger.Info("replaced a damaged file", "file", name)
 	}
+	if e.diskFull() {
+		return e.log.Shrink() // the reserve needs the space now, so no file is kept for reuse
+	}
 	return nil
 }
 
