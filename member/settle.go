@@ -16,8 +16,8 @@ import (
 // each sealed segment, so that a restart replays at most two segments.
 type settling struct {
 	state *store.State
-	// taken is a checkpoint that is not saved yet. It may be saved only when, for each group, the
-	// commit index that is synced in the log has reached the checkpoint's index (D2).
+	// taken is a checkpoint that is not saved yet. It may be saved only after every group's durable
+	// commit index has reached that group's index in the checkpoint (D2).
 	taken []store.GroupState
 	// indexed is the last segment that had an index file when the checkpoint was taken.
 	indexed uint64
@@ -128,8 +128,9 @@ func (e *Engine) setAside(err error) error {
 	return nil
 }
 
-// indexesMissing reports whether any index file that existed at the last checkpoint is missing. The
-// checkpoint does not contain the index data, so it has to be rebuilt from the whole log.
+// indexesMissing reports whether any index file that existed at the last checkpoint is missing.
+// Such a file can be rebuilt only by replaying the whole log, because the checkpoint does not
+// contain its data.
 func (e *Engine) indexesMissing(indexed uint64, any bool) (bool, error) {
 	saved, err := e.c.Folder.indexed()
 	return saved > 0 && (!any || indexed < saved), err

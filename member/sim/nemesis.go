@@ -207,8 +207,8 @@ func (m nemesis) leader() (best *node) {
 	return best
 }
 
-// damage starts a node with a log that lacks synced data. The node must notice that and not start
-// (D4). Then its log is restored.
+// damage turns a node off, calls how to corrupt or remove synced data in its log, and checks that
+// the node refuses to start (D4). It then restores the log and restarts the node.
 func (m nemesis) damage(n *node, how func(disk *vfstest.Mem, synced string, off int64) error) {
 	if !n.up || n.engine == nil || n.limited() {
 		return

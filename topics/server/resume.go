@@ -65,8 +65,8 @@ func (sub *subscription) reached(w *selection, partitions []*source) wire.Positi
 	return wire.Position{Kind: wire.AtCursor, Cursor: c.String()}
 }
 
-// next returns the from= position that a client should use, when it subscribes again, for topics of
-// this selection that do not exist yet. It is the position at which join would start them.
+// next returns the position at which this selection would start reading a topic that does not exist
+// yet (see join). A client passes it as from= when it subscribes again.
 func (w *selection) next() wire.Position {
 	if kind := w.from.Kind; kind == wire.AtTime || kind == wire.AtCursor || kind == wire.AtOffset && !w.used {
 		return w.from.Position
