@@ -344,7 +344,7 @@ func (w *world) within(d time.Duration, what string, cond func() bool) {
 // during checks that a condition remains true for some time.
 func (w *world) during(d time.Duration, what string, cond func() bool) {
 	w.t.Helper()
-	for end := time.Now().Add(d); time.Now().Before(end); time.Sleep(max(50*time.Millisecond, d/500)) {
+	for end := time.Now().Add(d); time.Now().Before(end); time.Sleep(50 * time.Millisecond) {
 		synctest.Wait()
 		if !cond() {
 			w.t.Fatalf("does not hold any more: %s\n%s", what, w.picture())
