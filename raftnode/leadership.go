@@ -9,7 +9,7 @@ import (
 // rankTicks is the delay between the campaigns of two voters.
 const rankTicks = 2
 
-// leadership decides who leads a group, in addition to raft's timers. Voters campaign in turn after
+// leadership chooses the leader of a group, in addition to raft's timers. Voters campaign in turn after
 // the leader has failed, and a leader transfers the group to the best voter: the one that is
 // connected to the most nodes. Ties go to the preferred voter.
 //

@@ -168,8 +168,8 @@ func eventually(ts *testscript.TestScript, neg bool, args []string) {
 	ts.Fatalf("timed out after %s waiting for %q; the last output is\n%s", limit, args[1], out)
 }
 
-// runAsOtherUser is like the script command exec, but runs the program as another user, who is
-// given access to the script's folder. It needs root.
+// runAsOtherUser is like the script command exec, but runs the program as another user. It gives
+// that user access to the script's folder, and needs root.
 func runAsOtherUser(ts *testscript.TestScript, neg bool, args []string) {
 	wiberctl, err := lookPath(ts, "wiberctl")
 	ts.Check(err)
