@@ -51,8 +51,9 @@ func restarting(failures int, in time.Duration) string {
 }
 
 // endLine returns the log line about the end of a process, in the format of the node's
-// own lines. run is the record after the exit, next describes when the node restarts or why it
-// does not, and hold is what keeps the node down, or nil.
+// own lines. The parameter run is the node's stored state, already updated for the exit. The text
+// in next says when the node restarts, or why it does not. The parameter hold is the user's request
+// to keep the node down, or nil.
 func endLine(run *store.Run, pid int, how, next string, asked bool, hold *holding) string {
 	at, nextStart := run.LastTermination.At.Time, run.NextStart
 	level := slog.LevelError

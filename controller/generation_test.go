@@ -52,7 +52,8 @@ func TestGenerationIsObservedWhenProcessHasIt(t *testing.T) {
 	}
 }
 
-// The generation of a stopped node is observed when its process has exited.
+// After an apply sets Stopped, the node's ObservedGeneration advances only once its process has
+// exited.
 func TestStopIsObservedAfterExit(t *testing.T) {
 	story(t, func(t *testing.T, w *world) {
 		w.running(nil)

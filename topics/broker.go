@@ -215,8 +215,8 @@ func (b *Broker) publish(e *Entry, c *Command, p *Publish, t topicState, r *Resu
 			}
 			return
 		}
-		// A restored message is stored even if its id is known. The original cluster stored both
-		// messages, so the id must have been reused after its dedup window.
+		// A restored message is stored even if an earlier message has the same id. The original
+		// cluster stored both, so the id must have been reused after its dedup window.
 		remember = remember && !known && b.ids.makeRoom(now, b.dedupIDs)
 	case known:
 		r.Duplicate = true

@@ -276,7 +276,7 @@ func TestClockSamplesAreFew(t *testing.T) {
 	}
 }
 
-// A Trim never moves the first offset back, nor above the next one.
+// A Trim never lowers a partition's first offset, and never raises it above its next offset.
 func TestTrimOnlyRemoves(t *testing.T) {
 	g := newGroup(t)
 	s := stream(g.topic("a", nil), 0)
@@ -344,8 +344,8 @@ func (l *expiringLock) Lock() {
 	}
 }
 
-// If messages expire while Read is looking up positions, Read stops before them, so that its caller
-// notices the gap.
+// If the next messages expire between two lookups of a Read, it returns only the batches that it
+// has already found. It does not skip ahead, which would hide the gap from its caller.
 func TestReadHasNoGaps(t *testing.T) {
 	g := newGroup(t)
 	s := stream(g.topic("a", nil), 0)
