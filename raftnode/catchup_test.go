@@ -25,6 +25,48 @@ func TestReadsForFollowersAreLimited(t *testing.T) {
 	}
 }
 
+// A leader that is busy with new entries sends a learner only slightly more than it proposes. The
+// learner still catches up.
+func TestABusyLeaderThrottlesALearner(t *testing.T) {
+	const size, old = 100_000, 200
+	c := newCatchUp(t, wal.Options{FS: vfstest.NewMem(rand.New(rand.NewPCG(1, 1))), Dir: "wal", Rand: cryptorand.Reader, TailBytes: 1 << 20}, 1, old, size)
+	leader, load := c.hosts[0], &steadyLoad{entry: make([]byte, size)}
+	leader.cores[0].proposer = load
+	ticks, total := 0, 0
+	for ; !c.settled(); ticks++ {
+		if ticks > 2*old {
+			t.Fatalf("the learner has not caught up after %d ticks", ticks)
+		}
+		leader.Want(0, []uint64{1, 2})
+		load.due = true
+		leader.Wake(0)
+		c.sent, c.tickInAppend = 0, true
+		for c.step(0); len(c.inbox[1]) > 0; c.step(0) {
+			c.step(1)
+		}
+		c.hosts[1].Tick()
+		total += c.sent
+		// The entries that are still in memory are not throttled.
+		if most := learnerBurstBytes + 1<<20 + (ticks+1)*(learnerTickBytes+size*8/7); total > most {
+			t.Fatalf("after %d ticks, the leader has sent %d bytes; the limit is %d", ticks, total, most)
+		}
+	}
+}
+
+// steadyLoad proposes one entry each time due is set.
+type steadyLoad struct {
+	entry []byte
+	due   bool
+}
+
+func (l *steadyLoad) NextEntry(uint64) []byte {
+	if !l.due {
+		return nil
+	}
+	l.due = false
+	return l.entry
+}
+
 // BenchmarkCatchUp adds a node to a leader with a long log on this machine's disk. It measures how
 // long the leader is busy with the follower before it can do anything else. Like a node's raft
 // loop, each step processes all messages that have arrived. Time spent in appends is not counted.
@@ -63,6 +105,8 @@ type catchUp struct {
 	sent     int           // bytes of entries that the leader sent in this step
 	mostSent int
 	clock    *timesvc.System
+	// tickInAppend makes the leader's next tick happen during its next append.
+	tickInAppend bool
 }
 
 func newCatchUp(t testing.TB, o wal.Options, groups, entries, size int) *catchUp {
@@ -153,6 +197,10 @@ func (c *catchUp) step(i int) {
 			h.Applied(a.Group, a.Entries[len(a.Entries)-1].Index)
 		}
 		if out.Append != nil {
+			if i == 0 && c.tickInAppend {
+				c.tickInAppend = false
+				h.Tick()
+			}
 			c.append(i, out.Append)
 			h.Appended()
 		}

@@ -75,6 +75,7 @@ type core struct {
 	reads readQueue
 	lead  leadership
 	links *links // shared by all groups of the Host
+	pace  *pace  // also shared
 }
 
 // entryOverhead estimates the memory that an entry uses in addition to its data.
@@ -85,7 +86,7 @@ type outstanding struct{ last, bytes uint64 }
 
 // newCore starts a group from its log. It returns an error for any state that would make raft
 // panic.
-func newCore(g GroupID, cfg *Config, log storage, left *int64) (*core, error) {
+func newCore(g GroupID, cfg *Config, log storage, pace *pace) (*core, error) {
 	hs, _, err := log.InitialState()
 	if err != nil {
 		return nil, fmt.Errorf("raftnode: group %s: read the hard state: %w", g, err)
@@ -109,7 +110,7 @@ func newCore(g GroupID, cfg *Config, log storage, left *int64) (*core, error) {
 	}
 	hard := &raftpb.HardState{Term: new(hs.GetTerm()), Vote: new(hs.GetVote()), Commit: new(max(hs.GetCommit(), applied))}
 	c := &core{
-		group: g, cfg: cfg, log: log, hard: hard, behind: hard.GetCommit() > hs.GetCommit(),
+		group: g, cfg: cfg, log: log, pace: pace, hard: hard, behind: hard.GetCommit() > hs.GetCommit(),
 		applied: applied, stable: applied, next: applied + 1,
 		proposer: cfg.Proposer(g), wake: true, stateless: cfg.Stateless(g),
 	}
@@ -119,7 +120,7 @@ func newCore(g GroupID, cfg *Config, log storage, left *int64) (*core, error) {
 		ID:                        cfg.ID,
 		ElectionTick:              cfg.ElectionTicks,
 		HeartbeatTick:             cfg.HeartbeatTicks,
-		Storage:                   withState{pacedLog{damageable{log, c}, left, c.sending}, hard, conf},
+		Storage:                   withState{pacedLog{damageable{log, c}, c}, hard, conf},
 		Applied:                   applied,
 		MaxSizePerMsg:             cfg.maxMessageBytes,
 		MaxCommittedSizePerReady:  cfg.maxMessageBytes,
@@ -149,12 +150,6 @@ type withState struct {
 
 func (r withState) InitialState() (*raftpb.HardState, *raftpb.ConfState, error) {
 	return r.hard, r.conf, nil
-}
-
-// sending reports whether raft is reading entries to send to a follower. Raft also reads entries to
-// build a Ready, and to look for configuration changes before a campaign.
-func (c *core) sending() bool {
-	return !c.readying && c.rn.BasicStatus().RaftState == raft.StateLeader
 }
 
 // step passes a message to raft. Errors are ignored: they mean that the message arrived at the
@@ -451,6 +446,7 @@ func (c *core) propose() {
 		c.kept, c.stuck = data, true
 		return
 	}
+	c.pace.proposed(len(data))
 	c.dirty = true
 }
 

@@ -2,6 +2,7 @@ package raftnode
 
 import (
 	"fmt"
+	"slices"
 
 	"github.com/wiber/wiber/member/sim/planted"
 	"github.com/wiber/wiber/raftnode/wal"
@@ -17,8 +18,7 @@ type Host struct {
 	inAppend []*core // groups whose records are in the outstanding append
 	early    Output  // produced by the input methods, and returned by the next call of Next
 	links    links   // connections to the other nodes
-
-	left *int64 // see pacedLog
+	pace     pace
 
 	appending bool // an append is outstanding
 	appended  bool // the append is durable, and Next has not been called since
@@ -42,7 +42,7 @@ func New(c Config) (*Host, error) {
 }
 
 func newHost(c Config, log func(GroupID) storage) (*Host, error) {
-	h := &Host{cfg: c, links: links{make(map[uint64]bool), new(uint64)}, left: new(int64(stepBytes))}
+	h := &Host{cfg: c, links: links{make(map[uint64]bool), new(uint64)}, pace: pace{step: stepBytes}}
 	for _, g := range c.Groups {
 		core, err := h.start(g, log(g))
 		if err != nil {
@@ -54,7 +54,7 @@ func newHost(c Config, log func(GroupID) storage) (*Host, error) {
 }
 
 func (h *Host) start(g GroupID, log storage) (*core, error) {
-	c, err := newCore(g, &h.cfg, log, h.left)
+	c, err := newCore(g, &h.cfg, log, &h.pace)
 	if err != nil {
 		return nil, err
 	}
@@ -103,7 +103,7 @@ func (h *Host) Next() (Output, bool) {
 	out.Drained = h.nowDrained()
 	more := len(out.Send)+len(out.Append)+len(out.Apply)+len(out.Reads)+len(out.States)+len(out.Stopped) > 0 || out.Held || out.Drained
 	if !more {
-		*h.left = stepBytes
+		h.pace.step = stepBytes
 	}
 	return out, more
 }
@@ -158,6 +158,7 @@ func (h *Host) Appended() {
 
 // Tick advances the time by one tick. It never waits for the disk.
 func (h *Host) Tick() {
+	h.pace.tick(slices.ContainsFunc(h.cores, (*core).uncommitted))
 	for _, c := range h.cores {
 		if c.stopping {
 			continue

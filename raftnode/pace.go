@@ -3,33 +3,87 @@ package raftnode
 import (
 	"go.etcd.io/raft/v3"
 	"go.etcd.io/raft/v3/raftpb"
+	"go.etcd.io/raft/v3/tracker"
 )
 
-// stepBytes limits what a leader reads from files for its followers in one step, for all groups
-// together. A step ends when Host.Next has nothing more to do. Without the limit, a follower that
-// is far behind would delay all publishes by the time to read several megabytes per group.
-const stepBytes = 512 << 10
+const (
+	// stepBytes limits what a leader reads from files for its followers in one step, for all groups
+	// together. A step ends when Host.Next has nothing more to do. Without the limit, a follower
+	// that is far behind would delay all publishes by the time to read several megabytes per group.
+	stepBytes = 512 << 10
+	// learnerTickBytes is what a busy node may read for learners in each tick, in addition to 9/8 of
+	// the size of its new entries. A learner therefore catches up under any load.
+	learnerTickBytes = 128 << 10
+	// learnerBurstBytes limits the unused allowance that a node saves for later.
+	learnerBurstBytes = 2 << 20
+)
 
-// pacedLog is the log from which raft reads entries for followers. When the limit of the step is
-// reached, raft sends nothing, and tries again at the follower's next response, at the latest
-// after a heartbeat.
+// pace limits how fast the groups of a Host read from files for followers that are behind. Voters
+// are limited only by stepBytes, because the next commit may depend on them. No commit depends on a
+// learner, so a busy node also limits the rate at which it reads for learners.
+type pace struct {
+	step    int64 // bytes that may still be read in this step
+	learner int64 // bytes that may still be read for learners while the node is busy
+	busy    bool  // at the last tick, some group had entries that were not committed
+}
+
+// tick records whether the node is busy. A node under light load is idle at most ticks, so its
+// learners catch up at nearly full speed.
+func (p *pace) tick(busy bool) {
+	p.busy = busy
+	p.allow(learnerTickBytes)
+}
+
+// proposed records the size of a new entry.
+func (p *pace) proposed(bytes int) { p.allow(int64(bytes+entryOverhead) * 9 / 8) }
+
+func (p *pace) allow(bytes int64) { p.learner = min(p.learner+bytes, learnerBurstBytes) }
+
+// pacedLog is the log from which raft reads entries. When a limit of the Host's pace is reached,
+// raft sends nothing, and tries again at the next proposal or at the follower's next response.
 type pacedLog struct {
 	storage
-	left *int64 // bytes that may still be read in this step, shared by all groups
-	// sending reports whether raft is reading entries for a follower rather than to apply them.
-	sending func() bool
+	c *core
 }
 
 func (l pacedLog) Entries(lo, hi, maxSize uint64) ([]*raftpb.Entry, error) {
-	if lo >= l.Cached() || !l.sending() {
+	if lo >= l.Cached() || !l.c.sending() {
 		return l.storage.Entries(lo, hi, maxSize)
 	}
-	if *l.left <= 0 {
+	p := l.c.pace
+	left, throttled := p.step, p.busy && !l.c.voterNeeds(lo)
+	if throttled {
+		left = min(left, p.learner)
+	}
+	if left <= 0 {
 		return nil, raft.ErrCompacted // raft tries a snapshot instead, gets none, and sends nothing
 	}
-	ents, err := l.storage.Entries(lo, hi, min(maxSize, uint64(*l.left)))
+	ents, err := l.storage.Entries(lo, hi, min(maxSize, uint64(left)))
 	for _, e := range ents {
-		*l.left -= int64(len(e.GetData())) + entryOverhead
+		bytes := int64(len(e.GetData())) + entryOverhead
+		if p.step -= bytes; throttled {
+			p.learner -= bytes
+		}
 	}
 	return ents, err
+}
+
+// sending reports whether raft is reading entries to send to a follower. Raft also reads entries to
+// build a Ready, and to look for configuration changes before a campaign.
+func (c *core) sending() bool {
+	return !c.readying && c.rn.BasicStatus().RaftState == raft.StateLeader
+}
+
+// voterNeeds reports whether index is the next entry to send to one of the voters.
+func (c *core) voterNeeds(index uint64) (needs bool) {
+	c.rn.WithProgress(func(_ uint64, kind raft.ProgressType, pr tracker.Progress) {
+		needs = needs || kind != raft.ProgressTypeLearner && pr.Next == index
+	})
+	return needs
+}
+
+// uncommitted reports whether the group has entries that are being written or replicated.
+func (c *core) uncommitted() bool {
+	last, _ := c.log.LastIndex()
+	return len(c.rd.Entries) > 0 || last > c.rn.BasicStatus().GetCommit()
 }
