@@ -27,6 +27,7 @@ type bench struct {
 	nodes map[string]*exec.Cmd
 	wrap  func(node string) []string // returns a wrapper command, such as strace; may be nil
 	size  int                        // of messages
+	pause time.Duration              // of a client with one request in flight, after each acknowledgement
 }
 
 func newBench(b *testing.B, wrap func(b *bench, node string) []string) *bench {
@@ -242,6 +243,10 @@ func (m *bench) publish(l pubLoad, i int, begin, end time.Duration) ([]time.Dura
 		}
 		if now >= end {
 			return took, nil
+		}
+		if m.pause > 0 {
+			wait(m.pause)
+			sent[0] = clock.Mono()
 		}
 		if err := c.send(n); err != nil {
 			return nil, err

@@ -30,20 +30,28 @@ func newStorageBench(b *testing.B) *bench {
 }
 
 // BenchmarkStorageFirstSeconds measures one publish at a time in the first seconds of a cluster,
-// during which the nodes prepare their next segments.
+// during which the nodes prepare their next segments. Without a pause between the publishes, client
+// and nodes keep two processors busy. A virtual machine with a processor quota is then suspended
+// several times a second, which hides what the nodes do.
 func BenchmarkStorageFirstSeconds(b *testing.B) {
 	machine(b, b.TempDir())
-	s := sample{}
-	for b.Loop() {
-		m := newStorageBench(b)
-		w := m.run(pubLoad{1, 1, m.spread}, 0, 2*time.Second)
-		s.add("p50-ms", w.percentile(50))
-		s.add("p99-ms", w.percentile(99))
-		s.add("max-ms", w.percentile(100))
-		s.add("foreign-%", w.foreign)
-		m.stop(syscall.SIGKILL, m.names...)
+	for _, pause := range []time.Duration{0, time.Millisecond} {
+		b.Run(fmt.Sprint("pause=", pause), func(b *testing.B) {
+			s := sample{}
+			for b.Loop() {
+				m := newStorageBench(b)
+				m.pause = pause
+				w := m.run(pubLoad{1, 1, m.spread}, 0, 2*time.Second)
+				s.add("acks/s", float64(w.acks)/w.seconds)
+				s.add("p50-ms", w.percentile(50))
+				s.add("p99-ms", w.percentile(99))
+				s.add("max-ms", w.percentile(100))
+				s.add("foreign-%", w.foreign)
+				m.stop(syscall.SIGKILL, m.names...)
+			}
+			s.report(b, "acks/s", "p50-ms", "p99-ms", "max-ms", "foreign-%")
+		})
 	}
-	s.report(b, "p50-ms", "p99-ms", "max-ms", "foreign-%")
 }
 
 // BenchmarkStorageTurnover measures publishing at full load in three modes: the log only grows,
