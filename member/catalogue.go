@@ -211,6 +211,15 @@ func (e *Engine) Topic(name string) (*topics.Topic, bool) {
 	return &t, true
 }
 
+// TopicByUID implements backend.Groups.
+func (e *Engine) TopicByUID(uid uint64) (*topics.Topic, bool) {
+	t, ok := e.cat.Topic(uid)
+	if !ok {
+		return nil, false
+	}
+	return &t, true
+}
+
 // Topics implements backend.Topics.
 func (e *Engine) Topics(after string, limit int) []*topics.Topic {
 	e.cat.g.mu.Lock()
@@ -303,20 +312,20 @@ func (e *Engine) Leader(group uint64) string {
 	return e.nodeName(e.Status()[group].Leader)
 }
 
+// Leadership returns what this node knows about the leader of a group.
+func (e *Engine) Leadership(group uint64) backend.Leadership {
+	g := e.groups[group]
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	return backend.Leadership{Node: int(raftnode.NodeOf(g.state.Leader)), Term: g.state.Term, Serving: g.state.Proposing}
+}
+
 // commit submits a change of the catalogue, and waits until this node has applied it.
 func (e *Engine) commit(ctx context.Context, change topics.Request) (topics.Result, error) {
 	if e.awaitCatalogue(ctx, e.cat.isFormed) != nil {
 		return topics.Result{}, wire.Errorf(wire.NoQuorum, "the cluster is not formed yet: nothing was written; start more nodes of the cluster, or try again")
 	}
-	r, err := await(ctx, func(done func(topics.Result, error)) {
-		e.Change(change, 0, func(r topics.Result, err error) {
-			if err != nil {
-				done(r, err)
-				return
-			}
-			e.WhenApplied(raftnode.Catalogue, r.Index, func() { done(r, resultError(r)) })
-		})
-	})
+	r, err := await(ctx, func(done func(topics.Result, error)) { e.submitAndApply(raftnode.Catalogue, change, done) })
 	if err != nil && err == ctx.Err() {
 		err = wire.Errorf(wire.Timeout, "timed out waiting for the catalogue: the outcome is unknown; check the topic, or try again")
 	}

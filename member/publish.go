@@ -52,7 +52,8 @@ func (e *Engine) Publish(p *backend.Publish) {
 func (e *Engine) submitPublish(p *backend.Publish) {
 	stream := topics.Stream{UID: p.UID, Partition: p.Partition}
 	shard := e.shard(stream).id
-	cmd := topics.Publish{UID: p.UID, Partition: p.Partition, Partitions: p.Partitions, Restored: p.Restored, Batch: p.Batch}
+	cmd := topics.Publish{UID: p.UID, Partition: p.Partition, Partitions: p.Partitions, Restored: p.Restored,
+		ClientTime: p.ClientTime, Follows: p.Follows, Batch: p.Batch}
 	if p.ID != "" {
 		cmd.HasID, cmd.ID = true, topics.HashID(stream, p.ID)
 	}
@@ -193,6 +194,39 @@ func (e *Engine) BeginEpoch(ctx context.Context, s topics.Stream, producer strin
 	return r.Offset, r.Expected, err
 }
 
+// DeleteMessages removes a partition's messages below an offset, which must not be above the
+// partition's next offset. It returns when this node has applied the removal.
+func (e *Engine) DeleteMessages(ctx context.Context, s topics.Stream, offset uint64) error {
+	g := e.shard(s)
+	for ctx.Err() == nil { // a cut fails if retention removes messages at the same time
+		first, next, err := e.Bounds(s)
+		if err != nil || first >= min(offset, next) {
+			return err
+		}
+		cut, err := g.reader.CutBefore(s, offset)
+		if err != nil {
+			return e.readError(err)
+		}
+		_, err = await(ctx, func(done func(topics.Result, error)) { e.submitAndApply(g.id, topics.NewTrim(cut), done) })
+		if err != nil {
+			return err
+		}
+	}
+	return ctx.Err()
+}
+
+// submitAndApply is like submit, but calls done only when this node has applied the command. If the
+// command was refused, done gets the corresponding error.
+func (e *Engine) submitAndApply(id raftnode.GroupID, r topics.Request, done func(topics.Result, error)) {
+	e.submit(id, r, 0, func(r topics.Result, err error) {
+		if err != nil {
+			done(r, err)
+			return
+		}
+		e.WhenApplied(id, r.Index, func() { done(r, resultError(r)) })
+	})
+}
+
 // await starts a request, and returns its result, or ctx.Err() if ctx ends earlier.
 func await(ctx context.Context, start func(done func(topics.Result, error))) (topics.Result, error) {
 	type answer struct {
@@ -233,6 +267,12 @@ func resultError(r topics.Result) error {
 		return backend.ErrTopicGone
 	case topics.Repartitioned:
 		return backend.ErrPartitions
+	case topics.NoGroup:
+		return backend.ErrNoGroup
+	case topics.GroupInUse:
+		return backend.ErrGroupInUse
+	case topics.NotCoordinator:
+		return backend.ErrNotCoordinator
 	}
 	return wire.Errorf(wire.Code(r.Code.Word()), "%s", r.Code.Text(r.Expected))
 }

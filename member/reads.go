@@ -182,6 +182,26 @@ func (e *Engine) Read(s topics.Stream, from uint64, maxBytes int) ([]topics.Stor
 	return batches, e.readError(err)
 }
 
+// ReadAtMost is like Read, but the batches exceed maxBytes only if the first one does so alone.
+func (e *Engine) ReadAtMost(s topics.Stream, from uint64, maxBytes int) ([]topics.StoredBatch, error) {
+	g, ok := e.streamGroup(s)
+	if !ok {
+		return nil, backend.ErrTopicGone
+	}
+	batches, err := g.reader.ReadAtMost(s, from, maxBytes)
+	return batches, e.readError(err)
+}
+
+// SeekClientTime returns an offset below which all records of a partition have their own timestamps
+// before ms, in milliseconds since 1970. It is as high as the index can tell.
+func (e *Engine) SeekClientTime(s topics.Stream, ms uint64) (uint64, error) {
+	g := e.shard(s)
+	g.mu.Lock()
+	ts := g.broker.EarliestStamp(s, ms)
+	g.mu.Unlock()
+	return e.Seek(s, ts)
+}
+
 // ReadBack implements backend.Reader.
 func (e *Engine) ReadBack(s topics.Stream, until uint64, maxBytes int) ([]topics.StoredBatch, error) {
 	g, ok := e.streamGroup(s)

@@ -6,6 +6,7 @@ import (
 	"github.com/wiber/wiber/raftnode"
 	"github.com/wiber/wiber/raftnode/transport"
 	"github.com/wiber/wiber/topics"
+	"github.com/wiber/wiber/topics/batch"
 )
 
 // Receive processes a non-raft message from another node. Malformed messages are logged and
@@ -148,7 +149,9 @@ func (e *Engine) firstReceipts(g *group, results []topics.Result) {
 		r.Stamp = first.Stamp
 		r.Term = first.Term
 		r.Index = first.Index
-		r.Content = contentHash(first.Batch)
+		if _, kafka := batch.Batch(first.Batch).Producer(); !kafka { // Kafka compares only sequence numbers
+			r.Content = contentHash(first.Batch)
+		}
 		r.Synced, r.Replicas = e.syncedAt(g.id, r.Index)
 	}
 }

@@ -1,8 +1,6 @@
 package topics
 
 import (
-	"container/list"
-
 	"github.com/wiber/wiber/member/sim/planted"
 	"github.com/wiber/wiber/topics/wire"
 )
@@ -25,7 +23,9 @@ type Broker struct {
 	partitions map[Stream]*partition
 	recent     *partition // caches the most recently used partition
 	ids        idTable
-	producers  producerTable
+	producers  producerTable // by name
+	batchers   producerTable // Kafka's idempotent producers, by id; see idempotence.go
+	groups     groupTable
 	samples    clockSamples
 	hot        hotIndex
 	// touched lists the partitions that were written to or trimmed in the current round. takeTouched
@@ -56,6 +56,8 @@ type partition struct {
 	// restored is the timestamp of the partition's last message, as long as all its messages came
 	// from a backup. Otherwise it is 0.
 	restored uint64
+	// aheadMS is the most by which a record's own timestamp was ahead of its batch's stamp.
+	aheadMS uint64
 }
 
 // defaultDedupIDs is the number of ids that a shard remembers by default.
@@ -72,7 +74,7 @@ const maxWindowUS = 1 << 60
 func NewBroker() *Broker {
 	return &Broker{
 		machine: newMachine(), dedupIDs: defaultDedupIDs, round: 1, topics: map[uint64]topicState{}, partitions: map[Stream]*partition{},
-		producers: producerTable{known: map[producerKey]*producer{}, order: list.New(), changed: map[*producer]bool{}},
+		producers: newProducerTable(), batchers: newProducerTable(), groups: newGroupTable(),
 	}
 }
 
@@ -99,6 +101,8 @@ func (b *Broker) Stored() uint64 { return b.stored }
 
 func (b *Broker) execute(e *Entry, c *Command, r *Result) {
 	b.producers.advance(b.elapsed)
+	b.batchers.advance(b.elapsed)
+	b.groups.advance(b.elapsed)
 	switch c.Kind {
 	case KindPublish, KindProducer, KindLookup, KindSkip:
 		b.message(e, c, r)
@@ -124,6 +128,11 @@ func (b *Broker) execute(e *Entry, c *Command, r *Result) {
 		}
 	case KindTrim:
 		b.trim(c, r)
+	case KindGroup:
+		var f GroupChange
+		if c.read(&f, r) {
+			r.Code = b.groups.change(&f, e.Term, b.elapsed)
+		}
 	default:
 		r.Code = Malformed
 	}
@@ -152,7 +161,11 @@ func (b *Broker) message(e *Entry, c *Command, r *Result) {
 	key := producerKey{p.Producer, stream(p.UID, p.Partition)}
 	switch c.Kind {
 	case KindPublish:
-		b.publish(e, c, &p, t, r)
+		if id, ok := p.Batch.Producer(); ok {
+			b.publishOnce(e, c, &p, id, r)
+		} else {
+			b.publish(e, c, &p, t, r)
+		}
 	case KindProducer:
 		r.Offset, r.Expected = b.producers.begin(key, b.elapsed, b.dedupIDs)
 	case KindLookup:
@@ -230,7 +243,18 @@ func (b *Broker) publish(e *Entry, c *Command, p *Publish, t topicState, r *Resu
 		r.Code = Busy
 		return
 	}
-	part := b.partition(key.stream)
+	b.store(e, c, p, r)
+	if remember {
+		b.ids.insert(idSlot{p.ID, r.Offset, now + window}, b.dedupIDs)
+	}
+	if p.HasProducer {
+		b.producers.add(key, p.Seq, r.Offset, r.Count, now, b.dedupIDs)
+	}
+}
+
+// store appends a batch to its partition, and sets r.Offset.
+func (b *Broker) store(e *Entry, c *Command, p *Publish, r *Result) {
+	part := b.partition(stream(p.UID, p.Partition))
 	if p.Restored == nil {
 		part.restored = 0
 	}
@@ -242,13 +266,10 @@ func (b *Broker) publish(e *Entry, c *Command, p *Publish, t topicState, r *Resu
 	part.Bytes += uint64(c.Len)
 	b.bytes += uint64(c.Len)
 	b.stored += uint64(r.Count)
+	if own, stamp := p.Batch.MaxTimestamp(), int64(r.TS/1000); own > stamp {
+		part.aheadMS = max(part.aheadMS, uint64(own-stamp))
+	}
 	b.touch(part)
-	if remember {
-		b.ids.insert(idSlot{p.ID, r.Offset, now + window}, b.dedupIDs)
-	}
-	if p.HasProducer {
-		b.producers.add(key, p.Seq, r.Offset, r.Count, now, b.dedupIDs)
-	}
 	b.hot.add(e, c, part, r)
 }
 
@@ -281,7 +302,7 @@ func (b *Broker) accept(s Stream, m *wire.Restored, now uint64, r *Result) bool 
 	case m.Offset >= start && m.Offset < next:
 		r.Duplicate, r.Offset = true, m.Offset
 		return false
-	case !empty && (restored == 0 || m.Offset != next), m.TS <= restored, m.TS >= now, m.Offset > maxRestoredOffset:
+	case !empty && (restored == 0 || m.Offset != next), m.TS < restored, m.TS == 0, m.TS >= now, m.Offset > maxRestoredOffset:
 		r.Code, r.Expected = NotNext, next
 		return false
 	}
@@ -397,5 +418,16 @@ func (b *Broker) Offsets(s Stream) (first, next uint64) {
 	return e.First, e.Next
 }
 
-// forgets reports whether the shard has ids or producers that expire as time passes.
-func (b *Broker) forgets() bool { return b.ids.inWindow(b.elapsed) || len(b.producers.known) > 0 }
+// EarliestStamp returns a lower bound for the stamps, in microseconds, of a partition's batches that
+// contain a record whose own timestamp is ms or later.
+func (b *Broker) EarliestStamp(s Stream, ms uint64) uint64 {
+	if p := b.partitions[s]; p != nil {
+		ms -= min(ms, p.aheadMS)
+	}
+	return min(ms, maxStampTS/1000) * 1000
+}
+
+// forgets reports whether the shard has ids, producers or consumer groups that expire as time passes.
+func (b *Broker) forgets() bool {
+	return b.ids.inWindow(b.elapsed) || len(b.producers.known)+len(b.batchers.known)+len(b.groups.known) > 0
+}

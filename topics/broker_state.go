@@ -12,7 +12,8 @@ import (
 // so the caller must make the records durable before it takes the next checkpoint, or else exit.
 func (b *Broker) Checkpoint() *Checkpoint {
 	c := b.checkpoint(b)
-	c.ids, c.producers = b.ids.border, b.producers.forgotten
+	c.ids = b.ids.border
+	c.producers, c.batchers = b.producers.forgotten, b.batchers.forgotten
 	c.unloaded, c.indexed = b.hot.unloaded, b.hot.indexed
 	topics, partitions := b.changed, make([]partition, len(b.dirty))
 	for i, p := range b.dirty {
@@ -33,9 +34,11 @@ func (b *Broker) Checkpoint() *Checkpoint {
 		}
 	})
 	if planted.Bug != planted.DedupInMemory {
-		b.producers.checkpoint(c)
+		b.producers.checkpoint(c, stateProducer)
+		b.batchers.checkpoint(c, stateBatcher)
 		b.ids.checkpoint(c)
 	}
+	b.groups.checkpoint(c)
 	b.hot.checkpoint(c)
 	return c
 }
@@ -43,6 +46,9 @@ func (b *Broker) Checkpoint() *Checkpoint {
 func (b *Broker) meta(x *coder) {
 	x.u64(&b.dedupIDs, &b.elapsed, &b.ids.border, &b.producers.heard, &b.producers.forgotten, &b.producers.epochs, &b.catalogueIndex)
 	repeated(x, (*[]clockSample)(&b.samples), maxSamples, (*clockSample).fields)
+	if x.optional(b.batchers.heard != 0) {
+		x.u64(&b.batchers.heard, &b.batchers.forgotten)
+	}
 }
 
 func (t *topicState) key(x *coder) { x.key64(&t.uid) }
@@ -61,8 +67,14 @@ func (p *partition) key(x *coder) { x.stream(&p.Stream) }
 
 func (p *partition) value(x *coder) {
 	x.u64(&p.First, &p.Next, &p.Bytes, &p.Oldest)
-	if p.restored != 0 && planted.Bug != planted.RestoredForgotten || x.decoding && len(x.b) > 0 {
+	if planted.Bug == planted.RestoredForgotten && !x.decoding {
+		return
+	}
+	if x.optional(p.restored != 0 || p.aheadMS != 0) {
 		x.u64(&p.restored)
+	}
+	if x.optional(p.aheadMS != 0) {
+		x.u64(&p.aheadMS)
 	}
 }
 
@@ -82,9 +94,9 @@ func (r *run) fields(x *coder) {
 	x.u32(&r.count)
 }
 
-func (t *producerTable) checkpoint(c *Checkpoint) {
+func (t *producerTable) checkpoint(c *Checkpoint, kind byte) {
 	for p := range t.changed {
-		c.add(stateProducer, p)
+		c.add(kind, p)
 	}
 	t.changed = map[*producer]bool{}
 }
@@ -153,11 +165,23 @@ func (h *hotIndex) checkpoint(c *Checkpoint) {
 // error the Broker must not be used.
 func (b *Broker) Restore(next func() (key, value []byte, err error)) error {
 	err := b.restore(next, b)
-	byTime := func(a, b *producer) int { return cmp.Compare(a.heard, b.heard) }
-	for _, p := range slices.SortedFunc(maps.Values(b.producers.known), byTime) {
-		b.producers.insert(p)
-	}
+	b.producers.restoreOrder()
+	b.batchers.restoreOrder()
 	return err
+}
+
+func (t *producerTable) restoreRecord(r *restoring) {
+	if p := new(producer); r.read(p) && p.heard > t.forgotten {
+		t.known[p.producerKey] = p
+	}
+}
+
+// restoreOrder orders the restored producers by the time of their last commands.
+func (t *producerTable) restoreOrder() {
+	byTime := func(a, b *producer) int { return cmp.Compare(a.heard, b.heard) }
+	for _, p := range slices.SortedFunc(maps.Values(t.known), byTime) {
+		t.insert(p)
+	}
 }
 
 func (b *Broker) restoreRecord(r *restoring) {
@@ -175,10 +199,13 @@ func (b *Broker) restoreRecord(r *restoring) {
 			b.touched = append(b.touched, p.Stream)
 		}
 	case stateProducer:
-		p := &producer{}
-		if r.read(p) && p.heard > b.producers.forgotten {
-			b.producers.known[p.producerKey] = p
-		}
+		b.producers.restoreRecord(r)
+	case stateBatcher:
+		b.batchers.restoreRecord(r)
+	case stateGroup:
+		b.groups.restoreGroup(r)
+	case stateCommitted:
+		b.groups.restoreOffset(r)
 	case stateID:
 		b.restoreID(r)
 	case stateItem:

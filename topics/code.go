@@ -49,6 +49,15 @@ const (
 	// to compare it with the new one. This code is only sent to the requesting node, and is not part
 	// of the replicated state.
 	Unreadable Code = 16
+	// NotCoordinator: the node that requested the change of a consumer group no longer leads the
+	// group's shard.
+	NotCoordinator Code = 17
+	// NoGroup: the consumer group does not exist.
+	NoGroup Code = 18
+	// GroupInUse: the consumer group has members.
+	GroupInUse Code = 19
+	// GroupsFull: the consumer groups of the shard have reached their size limit.
+	GroupsFull Code = 20
 )
 
 // Word returns the error word of the text protocol, "" for OK.
@@ -62,7 +71,7 @@ func (c Code) Word() string {
 		return "RANGE"
 	case Gap:
 		return "GAP"
-	case Busy, NotFormed, NoSpace:
+	case Busy, NotFormed, NoSpace, GroupsFull:
 		return "BUSY"
 	case BadTopic:
 		return "BAD_TOPIC"
@@ -113,6 +122,8 @@ func (c Code) Text(expected uint64) string {
 		return "a message with this id or number is stored, but the leader's copy is damaged and cannot be compared: try again when it is repaired"
 	case NoSpace:
 		return "disk full: fewer than a majority of the shard's replicas have space; delete a topic, lower its retention, or free disk space"
+	case GroupsFull:
+		return "the consumer groups of the shard have reached their limit of 32 MiB: delete unused groups"
 	case NotNext:
 		return "messages can only be restored in order, and into a partition without other messages: its next offset is " + strconv.FormatUint(expected, 10)
 	}

@@ -148,6 +148,30 @@ func (x *coder) str(s *string, limit int) {
 	*s = string(x.take(int(n)))
 }
 
+// blob codes bytes with a 32-bit length prefix. Decoding copies them, and fails if there are more
+// than limit.
+func (x *coder) blob(p *[]byte, limit int) {
+	n := uint32(len(*p))
+	x.u32(&n)
+	switch {
+	case !x.decoding:
+		x.b = append(x.b, *p...)
+	case int(n) > limit:
+		x.fail()
+	default:
+		*p = append([]byte(nil), x.take(int(n))...)
+	}
+}
+
+// optional reports whether an optional field at the end of a value has to be coded. It is encoded
+// if present is set, and decoded if there is input left.
+func (x *coder) optional(present bool) bool {
+	if x.decoding {
+		return len(x.b) > 0
+	}
+	return present
+}
+
 // repeated codes a 32-bit count followed by the items.
 func repeated[T any](x *coder, items *[]T, limit int, item func(*T, *coder)) {
 	n := uint32(len(*items))

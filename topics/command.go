@@ -26,6 +26,7 @@ const (
 	KindLookup    Kind = 8
 	KindSkip      Kind = 9
 	KindTrim      Kind = 10
+	KindGroup     Kind = 11
 
 	KindForm    Kind = 16
 	KindEnter   Kind = 17
@@ -45,8 +46,10 @@ func (k Kind) repeatsStamp() bool { return k > KindPublish && k < KindForm }
 // can still be read. It has the same layout, but fewer kinds of commands. Entries with other
 // versions are refused.
 const (
-	entryVersion       = 8
+	entryVersion       = 9
 	oldestEntryVersion = 7
+	// stretchVersion is the first version whose batches are indexed in stretches.
+	stretchVersion = 9
 )
 
 // Sizes and limits of the entry format. Decoders check the limits before they allocate memory.
@@ -122,7 +125,12 @@ type Publish struct {
 	Seq         uint64
 	// Restored is the offset and the stamp that a message from a backup had, nil for a new one.
 	Restored *wire.Restored
-	Batch    batch.Batch
+	// ClientTime is set if a client chose the timestamps inside the batch, rather than a node.
+	ClientTime bool
+	// Follows is set if the batch has a producer id, and an earlier batch of that producer has not
+	// been acknowledged yet. Such a batch cannot be the producer's first in the partition.
+	Follows bool
+	Batch   batch.Batch
 }
 
 // Hash is a 128-bit hash of an id or of a producer's name.
@@ -133,6 +141,8 @@ const (
 	flagProducer = 2
 	flagChosen   = 4
 	flagRestored = 8
+	flagTime     = 16
+	flagFollows  = 32
 
 	publishFlagsAt = 12 // position of the flags in the body of a publish
 )
@@ -196,6 +206,12 @@ func (p *Publish) flags() (flags byte) {
 	if p.Restored != nil {
 		flags |= flagRestored
 	}
+	if p.ClientTime {
+		flags |= flagTime
+	}
+	if p.Follows {
+		flags |= flagFollows
+	}
 	return flags
 }
 
@@ -204,9 +220,10 @@ func (p *Publish) fields(x *coder) {
 	x.u64(&p.UID)
 	x.u32(&p.Partition)
 	x.u8(&flags)
-	if flags > flagID|flagProducer|flagChosen|flagRestored {
+	if flags >= flagFollows<<1 {
 		x.fail()
 	}
+	p.ClientTime, p.Follows = flags&flagTime != 0, flags&flagFollows != 0
 	if p.HasID = flags&flagID != 0; p.HasID {
 		x.bytes(p.ID[:])
 	}
@@ -259,28 +276,37 @@ type Stored struct {
 	Publish
 }
 
-// DecodeStored decodes the command at the position of a StreamRecord, and checks its
+// DecodeStored decodes the command at the position of a StoredBatch, and checks its
 // checksums. Batch aliases b.
 func DecodeStored(b []byte) (Stored, error) {
+	stored, rest, err := nextStored(b)
+	if err == nil && len(rest) != 0 {
+		return Stored{}, malformed("not one publish command")
+	}
+	return stored, err
+}
+
+// nextStored decodes the publish command at the start of b, and returns the bytes after it.
+func nextStored(b []byte) (stored Stored, rest []byte, err error) {
 	c, rest, err := decodeCommand(b)
 	if err != nil {
-		return Stored{}, err
+		return Stored{}, nil, err
 	}
-	if c.Kind != KindPublish || len(rest) != 0 {
-		return Stored{}, malformed("not one publish command")
+	if c.Kind != KindPublish {
+		return Stored{}, nil, malformed("not a publish command")
 	}
 	p, err := decodePublish(c.Body)
 	if err != nil {
-		return Stored{}, err
+		return Stored{}, nil, err
 	}
 	if !p.Batch.Whole() || !p.Batch.Intact() {
-		return Stored{}, malformed("the checksum of the batch is wrong: the log's file is damaged")
+		return Stored{}, nil, malformed("the checksum of the batch is wrong: the log's file is damaged")
 	}
-	stored := Stored{Session: c.Session, Stamp: c.Stamp, Publish: p}
+	stored = Stored{Session: c.Session, Stamp: c.Stamp, Publish: p}
 	if p.Restored != nil {
 		stored.Stamp = p.Restored.Stamp
 	}
-	return stored, nil
+	return stored, rest, nil
 }
 
 var castagnoli = crc32.MakeTable(crc32.Castagnoli)

@@ -34,9 +34,12 @@ func (b *Broker) ForgetCheckpoints() {
 	for _, p := range b.dirty {
 		p.dirty = true
 	}
-	for _, p := range b.producers.known {
-		b.producers.changed[p] = true
+	for _, t := range []*producerTable{&b.producers, &b.batchers} {
+		for _, p := range t.known {
+			t.changed[p] = true
+		}
 	}
+	b.groups.forgetCheckpoints()
 	b.ids.fresh, b.ids.manyFresh = nil, true
 	for _, g := range b.hot.segments {
 		for _, s := range g.streams {

@@ -37,11 +37,6 @@ const (
 	// lookAgain is the delay before a partition with expired messages is checked again. The retry is
 	// needed because this node may not be the leader, or the Trim command may be lost.
 	lookAgain = time.Minute
-	// maxScanned limits the number of batches that are removed from a partition at once.
-	maxScanned = 1 << 20
-	// locatedAtOnce is the number of batch positions to fetch per lookup. It is large because a
-	// lookup is slow if the log has many files.
-	locatedAtOnce = 1024
 	// retentionSlack lets a partition exceed its size and message limits by 1/retentionSlack, so that
 	// messages are removed in larger steps.
 	retentionSlack = 16
@@ -155,30 +150,12 @@ func (x *Expiry) again(s Stream, at time.Duration) {
 // cut returns the Cut that removes all batches that exceed the limits in keep. Messages with a
 // timestamp at or below expired are too old.
 func (x *Expiry) cut(s Stream, e Extent, keep Retention, expired uint64) (Cut, error) {
-	c := Cut{Stream: s, From: e.First, First: e.First, keep: keep}
 	above := func(n, limit uint64) bool { return limit > 0 && n >= limit }
-	for scanned := 0; c.First < e.Next; {
-		found, _, _, err := x.reader.locate(s, c.First, locatedAtOnce)
-		if err != nil {
-			return Cut{}, err
-		}
-		if len(found) == 0 || found[0].Base != c.First {
-			return Cut{}, nil // trimmed or deleted in the meantime
-		}
-		for i := range found {
-			b := &found[i]
-			if b.Base >= e.Next {
-				break
-			}
-			next := b.Base + uint64(b.Count)
-			if scanned++; scanned > maxScanned || b.TS > expired && !above(e.Bytes-c.Bytes-uint64(b.Len), keep.Bytes) && !above(e.Next-next, keep.Messages) {
-				c.Oldest = b.TS
-				return c, nil
-			}
-			c.First, c.Bytes = next, c.Bytes+uint64(b.Len)
-		}
-	}
-	return c, nil
+	c, err := x.reader.cut(s, e, func(b *Located, bytesAfter uint64) bool {
+		return b.TS <= expired || above(bytesAfter, keep.Bytes) || above(e.Next-b.Next(), keep.Messages)
+	})
+	c.keep = keep
+	return c, err
 }
 
 // trim queues cuts for the next entry, and reports whether it queued any. ages says whether the

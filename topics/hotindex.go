@@ -30,25 +30,41 @@ type hotStream struct {
 // hotEntry is the raft entry that contains a batch.
 type hotEntry struct{ index, term uint64 }
 
-// hotItem is the position of one batch. It takes 32 bytes.
+// hotItem is the position of one stretch; see StreamRecord. It takes 32 bytes.
 type hotItem struct {
 	base   uint64
 	ts     uint64
-	offset uint32 // of the command in the segment
-	length uint32 // of the command
+	offset uint32 // of the first command in the segment
+	length uint32 // of all commands
 	count  uint32
 	entry  uint32 // index into hotSegment.entries
 }
 
 func (it *hotItem) end() uint64 { return it.base + uint64(it.count) }
 
-// add indexes one batch.
+// stretchBytes limits the size of a stretch of several batches. A reader has to read the whole
+// stretch to get one of its messages.
+const stretchBytes = 16 << 10
+
+// add indexes one batch. If its command directly follows the partition's previous one, it extends
+// that stretch. Stretches depend only on the log, so all replicas have the same ones, and a transfer
+// can continue with another source.
 func (h *hotIndex) add(e *Entry, c *Command, p *partition, r *Result) {
-	if !h.has(e.Pos.Segment) {
-		h.segment(e.Pos.Segment).add(p, hotEntry{e.Index, e.Term}, hotItem{
-			base: r.Offset, ts: r.TS, offset: position(e.Pos.Offset + int64(c.Delta)), length: uint32(c.Len), count: r.Count,
-		})
+	if h.has(e.Pos.Segment) {
+		return
 	}
+	g := h.segment(e.Pos.Segment)
+	it := hotItem{base: r.Offset, ts: r.TS, offset: position(e.Pos.Offset + int64(c.Delta)), length: uint32(c.Len), count: r.Count}
+	if items := g.items(p); len(items) > 0 && e.Data[0] >= stretchVersion {
+		last := &items[len(items)-1]
+		if last.offset+last.length == it.offset && last.end() == it.base && last.length+it.length <= stretchBytes {
+			last.ts = it.ts
+			last.length += it.length
+			last.count += it.count
+			return
+		}
+	}
+	g.add(p, hotEntry{e.Index, e.Term}, it)
 }
 
 // has reports whether the segment has an index file.

@@ -1,6 +1,7 @@
 package topics
 
 import (
+	"bytes"
 	"cmp"
 	"errors"
 	"maps"
@@ -386,18 +387,37 @@ func (l *Leader) clock(f *forming) {
 	l.clocked = l.formed
 }
 
-// join adds waiting requests to the entry, taking one from each session in turn.
+// join adds waiting requests to the entry, taking a stretch from each session in turn.
 func (l *Leader) join(f *forming) {
 	idle := 0
 	for idle < len(l.inbound) && !f.full() {
 		s := l.inbound[l.turn%len(l.inbound)]
-		if l.take(f, s) {
+		if l.takeStretch(f, s) {
 			idle = 0
 		} else {
 			idle++
 		}
 		l.turn++
 	}
+}
+
+// takeStretch adds the next request of a session to the entry, and reports whether it did. If it is
+// a publish, the session's following publishes to the same partition are added too, up to
+// stretchBytes, so that they share a row of the index.
+func (l *Leader) takeStretch(f *forming, s *inbound) bool {
+	first, start := s.queue.First(), len(f.data)
+	if !l.take(f, s) {
+		return false
+	}
+	for len(f.data)-start < stretchBytes && samePartition(first, s.queue.First()) && l.take(f, s) {
+	}
+	return true
+}
+
+// samePartition reports whether two requests are publishes to the same partition.
+func samePartition(a, b Request) bool {
+	return a.Kind == KindPublish && b.Kind == KindPublish && len(a.Body) > publishFlagsAt &&
+		bytes.HasPrefix(b.Body, a.Body[:publishFlagsAt])
 }
 
 // take adds the next request of a session to the entry, unless it has to wait or does not fit.
@@ -441,6 +461,9 @@ func (l *Leader) prepare(f *forming, from ForwardingSession, r *Request) {
 			f.command(KindDrop, from, r.Sequence, 0, r.Body)
 			return
 		}
+	case KindTrim, KindGroup: // Apply checks these
+		f.command(r.Kind, from, r.Sequence, 0, r.Body)
+		return
 	case KindConfigure:
 		var c configureRequest
 		err = decode(r.Body, &c)

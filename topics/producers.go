@@ -42,6 +42,10 @@ type producerTable struct {
 	changed map[*producer]bool // since the last checkpoint
 }
 
+func newProducerTable() producerTable {
+	return producerTable{known: map[producerKey]*producer{}, order: list.New(), changed: map[*producer]bool{}}
+}
+
 type producerKey struct {
 	producer Hash
 	stream   Stream

@@ -34,6 +34,8 @@ var ErrNoBatch = errors.New("topics: no batch contains this offset")
 type StoredBatch struct {
 	Located
 	Stamp
+	// ClientTime is set if a client chose the timestamps inside the batch, rather than a node.
+	ClientTime bool
 	// Batch has the records. It must not be changed.
 	Batch []byte
 }
@@ -70,13 +72,25 @@ const (
 // that contains offset from, or at the oldest batch if that offset has expired. It returns at least
 // one batch, unless from is at the end of the stream.
 func (r *Reader) Read(s Stream, from uint64, maxBytes int) ([]StoredBatch, error) {
+	return r.read(s, from, maxBytes, math.MaxInt)
+}
+
+// ReadAtMost is like Read, but the batches exceed maxBytes only if the first one does so alone.
+func (r *Reader) ReadAtMost(s Stream, from uint64, maxBytes int) ([]StoredBatch, error) {
+	return r.read(s, from, maxBytes, maxBytes)
+}
+
+// read returns batches until their size reaches enough. It adds none that would raise the size
+// above limit, except the first.
+func (r *Reader) read(s Stream, from uint64, enough, limit int) ([]StoredBatch, error) {
 	r.log.Pin()
 	defer r.log.Unpin()
-	found, err := r.scan(s, from, maxBytes, math.MaxInt)
+	found, from, err := r.scan(s, from, enough, limit)
 	if err != nil {
 		return nil, err
 	}
-	return r.fetch(found)
+	all, err := r.fetch(found, false)
+	return choose(all, from, math.MaxUint64, enough, limit), err
 }
 
 // ReadBack returns the batches of a stream whose base offset is less than before, newest first,
@@ -85,36 +99,86 @@ func (r *Reader) Read(s Stream, from uint64, maxBytes int) ([]StoredBatch, error
 func (r *Reader) ReadBack(s Stream, before uint64, maxBytes int) ([]StoredBatch, error) {
 	r.log.Pin()
 	defer r.log.Unpin()
-	found, err := r.scanBack(s, before, maxBytes)
+	found, start, err := r.scanBack(s, before, maxBytes)
 	if err != nil {
 		return nil, err
 	}
-	return r.fetch(found)
+	all, err := r.fetch(found, true)
+	return choose(all, start, before, maxBytes, math.MaxInt), err
+}
+
+// choose keeps the batches that have offsets in [lo, hi), within the size limits of read. The log
+// is read in whole stretches, so there may be surplus batches at both ends.
+func choose(all []StoredBatch, lo, hi uint64, enough, limit int) []StoredBatch {
+	chosen, bytes := all[:0], 0
+	for i := range all {
+		b := &all[i]
+		if b.Next() <= lo || b.Base >= hi {
+			continue
+		}
+		if len(chosen) > 0 && (bytes >= enough || bytes+int(b.Len) > limit) {
+			break
+		}
+		chosen, bytes = append(chosen, *b), bytes+int(b.Len)
+	}
+	if len(chosen) < len(all) && bytes < stretchBytes { // do not keep whole stretches in memory
+		chosen = slices.Clone(chosen)
+		for i := range chosen {
+			chosen[i].Batch = slices.Clone(chosen[i].Batch)
+		}
+	}
+	return chosen
 }
 
 // At returns the batch that contains an offset, or ErrNoBatch.
 func (r *Reader) At(s Stream, offset uint64) (StoredBatch, error) {
-	r.log.Pin()
-	defer r.log.Unpin()
-	found, err := r.scan(s, offset, 1, 1)
+	batches, err := r.Read(s, offset, 1)
 	if err != nil {
 		return StoredBatch{}, err
 	}
-	if len(found) == 0 || found[0].Base > offset {
+	if len(batches) == 0 || batches[0].Base > offset {
 		return StoredBatch{}, ErrNoBatch
-	}
-	batches, err := r.fetch(found)
-	if err != nil {
-		return StoredBatch{}, err
 	}
 	return batches[0], nil
 }
 
 // OffsetAt returns the base of the first batch of a stream with a timestamp of ts or later, or
-// the next offset if there is none.
+// the next offset if there is none. It never returns less than the stream's first offset.
 func (r *Reader) OffsetAt(s Stream, ts uint64) (uint64, error) {
 	r.log.Pin()
 	defer r.log.Unpin()
+	offset, err := r.stretchAt(s, ts)
+	if err != nil {
+		return 0, err
+	}
+	found, _, _, err := r.locate(s, offset, 1)
+	if err != nil || len(found) == 0 || found[0].TS < ts {
+		return offset, err
+	}
+	batches, err := r.split(found[0])
+	for _, b := range batches {
+		if b.TS < ts {
+			offset = max(offset, b.Next())
+		}
+	}
+	return offset, err
+}
+
+// split returns the positions of the batches of a stretch. The log must be pinned.
+func (r *Reader) split(stretch Located) ([]Located, error) {
+	if stretch.Count == 1 || stretch.Len > stretchBytes {
+		return []Located{stretch}, nil
+	}
+	batches, err := r.fetch([]Located{stretch}, false)
+	found := make([]Located, len(batches))
+	for i := range batches {
+		found[i] = batches[i].Located
+	}
+	return found, err
+}
+
+// stretchAt is like OffsetAt, but returns the base of the stretch that contains the batch.
+func (r *Reader) stretchAt(s Stream, ts uint64) (uint64, error) {
 	r.mu.Lock()
 	m := r.broker.findTime(s, ts)
 	r.mu.Unlock()
@@ -159,12 +223,13 @@ func (b *Broker) findTime(s Stream, ts uint64) timeLookup {
 	return m
 }
 
-// scan returns the positions of the batches for Read.
-func (r *Reader) scan(s Stream, from uint64, maxBytes, most int) (found []Located, err error) {
-	for bytes := 0; bytes < maxBytes && len(found) < most; {
-		part, start, next, err := r.locate(s, from, min(positions(maxBytes-bytes), most-len(found)))
+// scan returns the positions of the stretches for read. first is the offset at which the read
+// starts: from, or the stream's first offset if that is higher.
+func (r *Reader) scan(s Stream, from uint64, enough, limit int) (found []Located, first uint64, err error) {
+	for bytes := 0; bytes < enough; {
+		part, start, next, err := r.locate(s, from, positions(enough-bytes))
 		if err != nil {
-			return nil, err
+			return nil, 0, err
 		}
 		if len(found) > 0 && from < start {
 			break // the next batches have expired: the caller must see the gap
@@ -173,19 +238,34 @@ func (r *Reader) scan(s Stream, from uint64, maxBytes, most int) (found []Locate
 			break
 		}
 		n := len(found)
+		if n == 0 {
+			first = from
+		}
 		for i := range part {
-			if part[i].Base >= next || bytes >= maxBytes || len(found) > n && part[i].Base != from {
+			l := &part[i]
+			if l.Base >= next || bytes >= enough || len(found) > n && l.Base != from {
 				break
 			}
-			found = append(found, part[i])
-			bytes += int(part[i].Len)
-			from = part[i].Base + uint64(part[i].Count)
+			if len(found) > 0 && bytes+int(l.Len) > limit {
+				return found, first, nil
+			}
+			found = append(found, *l)
+			bytes += share(l, from, l.Next())
+			from = l.Next()
 		}
 		if len(found) == n {
-			return nil, fmt.Errorf("look up offset %d of %v: it is neither in memory nor in an index file, although the next offset is %d", from, s, next)
+			return nil, 0, fmt.Errorf("look up offset %d of %v: it is neither in memory nor in an index file, although the next offset is %d", from, s, next)
 		}
 	}
-	return found, nil
+	return found, first, nil
+}
+
+// share estimates how many bytes of a stretch belong to the offsets in [lo, hi).
+func share(l *Located, lo, hi uint64) int {
+	if l.Len > stretchBytes {
+		return int(l.Len) // a single batch
+	}
+	return max(1, int(uint64(l.Len)*(min(hi, l.Next())-max(lo, l.Base))/uint64(l.Count)))
 }
 
 // locate returns up to limit positions, starting at the batch that contains from, or at the oldest
@@ -218,8 +298,8 @@ func (b *Broker) scanMemory(s Stream, from uint64, limit int) (found []Located, 
 	return b.hot.scan(p, from, limit), true
 }
 
-// scanBack returns the positions of the batches for ReadBack.
-func (r *Reader) scanBack(s Stream, before uint64, maxBytes int) (found []Located, err error) {
+// scanBack returns the positions of the stretches for ReadBack, and the stream's first offset.
+func (r *Reader) scanBack(s Stream, before uint64, maxBytes int) (found []Located, first uint64, err error) {
 	for bytes := 0; bytes < maxBytes; {
 		want := positions(maxBytes - bytes)
 		r.mu.Lock()
@@ -230,12 +310,12 @@ func (r *Reader) scanBack(s Stream, before uint64, maxBytes int) (found []Locate
 			part = r.broker.hot.scanBack(p, before, want)
 		}
 		r.mu.Unlock()
-		if before <= start {
+		if first = start; before <= start {
 			break
 		}
 		if len(part) == 0 {
 			if part, err = r.log.ScanBack(s, before, want); err != nil {
-				return nil, fmt.Errorf("look up offset %d of %v backwards: %w", before, s, err)
+				return nil, 0, fmt.Errorf("look up offset %d of %v backwards: %w", before, s, err)
 			}
 		}
 		n := len(found)
@@ -244,29 +324,43 @@ func (r *Reader) scanBack(s Stream, before uint64, maxBytes int) (found []Locate
 				break
 			}
 			found = append(found, part[i])
-			bytes += int(part[i].Len)
+			bytes += share(&part[i], 0, before)
 			before = part[i].Base
 		}
 		if len(found) == n {
-			return nil, fmt.Errorf("look up the batch below offset %d of %v: it is neither in memory nor in an index file, although the first offset is %d", before, s, start)
+			return nil, 0, fmt.Errorf("look up the batch below offset %d of %v: it is neither in memory nor in an index file, although the first offset is %d", before, s, start)
 		}
 	}
-	return found, nil
+	return found, first, nil
 }
 
-// fetch reads batches.
-func (r *Reader) fetch(found []Located) ([]StoredBatch, error) {
-	batches := make([]StoredBatch, 0, len(found))
-	if err := r.each(found, func(b StoredBatch, _ []byte) { batches = append(batches, b) }); err != nil {
+// fetch reads the batches of stretches. If down is set, each stretch's batches are reversed.
+func (r *Reader) fetch(found []Located, down bool) ([]StoredBatch, error) {
+	most := 0
+	for i := range found {
+		if most++; found[i].Len <= stretchBytes {
+			most += min(int(found[i].Count), int(found[i].Len)/(HeaderBytes+batch.HeaderBytes)) - 1
+		}
+	}
+	batches := make([]StoredBatch, 0, max(most, 0))
+	err := r.each(found, func(l Located, commands []byte) error {
+		n := len(batches)
+		err := decodeStretch(commands, l, func(b StoredBatch) { batches = append(batches, b) })
+		if down {
+			slices.Reverse(batches[n:])
+		}
+		return err
+	})
+	if err != nil {
 		return nil, err
 	}
 	return batches, nil
 }
 
-// each reads and verifies batches, and calls fn for each one. Nearby batches are fetched with a
-// single read. If they fill less than half of the read buffer, they are copied out, so that the
-// buffer can be freed.
-func (r *Reader) each(found []Located, fn func(b StoredBatch, command []byte)) error {
+// each reads stretches and passes them to decode, whose error means that the stretch is damaged.
+// Nearby stretches are fetched with a single read. If they fill less than half of the read buffer,
+// they are copied out, so that the buffer can be freed.
+func (r *Reader) each(found []Located, decode func(l Located, commands []byte) error) error {
 	for i := 0; i < len(found); {
 		n, lo, hi := neighbours(found[i:])
 		span := make([]byte, hi-lo)
@@ -279,28 +373,44 @@ func (r *Reader) each(found []Located, fn func(b StoredBatch, command []byte)) e
 		}
 		for _, l := range found[i : i+n] {
 			at := l.Pos.Offset - lo
-			command := span[at : at+int64(l.Len) : at+int64(l.Len)]
+			commands := span[at : at+int64(l.Len) : at+int64(l.Len)]
 			if wanted < len(span)/2 {
-				command = slices.Clone(command)
+				commands = slices.Clone(commands)
 			}
-			stored, err := decodeIndexed(command, &l.StreamRecord)
-			if err != nil {
+			if err := decode(l, commands); err != nil {
 				return fmt.Errorf("offset %d of %v: %w", l.Base, l.Stream, &DamagedError{l.Pos, err})
 			}
-			fn(StoredBatch{Located: l, Stamp: stored.Stamp, Batch: stored.Batch}, command)
 			i++
 		}
 	}
 	return nil
 }
 
-// decodeIndexed decodes a command and checks that it matches the index record r.
-func decodeIndexed(command []byte, r *StreamRecord) (Stored, error) {
-	stored, err := DecodeStored(command)
-	if err == nil && (stored.UID != r.UID || stored.Partition != r.Partition || stored.Stamp.TS != r.TS || stored.Batch.Count() != int(r.Count)) {
-		err = malformed("the batch does not match the index")
+// decodeStretch calls fn for each batch in the commands of a stretch. It verifies their checksums,
+// and that they match the index record. After an error, the caller must discard the batches.
+func decodeStretch(commands []byte, stretch Located, fn func(StoredBatch)) error {
+	l := stretch // the position of the current batch
+	for len(commands) > 0 {
+		stored, rest, err := nextStored(commands)
+		if err != nil {
+			return err
+		}
+		if stored.UID != l.UID || stored.Partition != l.Partition {
+			return malformed("the batch does not match the index")
+		}
+		l.Count = uint32(stored.Batch.Count())
+		l.Len = uint32(len(commands) - len(rest))
+		l.TS = stored.Stamp.TS
+		fn(StoredBatch{Located: l, Stamp: stored.Stamp, ClientTime: stored.ClientTime, Batch: stored.Batch})
+		l.Base += uint64(l.Count)
+		l.Offset += int64(l.Len)
+		l.Pos.Offset += int64(l.Len)
+		commands = rest
 	}
-	return stored, err
+	if l.Base != stretch.Next() || l.TS != stretch.TS {
+		return malformed("the batch does not match the index")
+	}
+	return nil
 }
 
 // neighbours returns how many leading positions of found can be fetched with a single read, and the

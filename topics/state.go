@@ -20,6 +20,9 @@ const (
 	stateResult    = 7
 	stateItem      = 8
 	stateReplica   = 9
+	stateBatcher   = 10
+	stateGroup     = 11
+	stateCommitted = 12
 )
 
 // resultKeyBytes is the size of the key of a stateResult.
@@ -47,6 +50,7 @@ type Checkpoint struct {
 	// obsolete.
 	ids       uint64 // idTable.border
 	producers uint64 // producerTable.forgotten
+	batchers  uint64 // the same for Broker.batchers
 	unloaded  uint64 // hotIndex.unloaded
 	indexed   bool   // hotIndex.indexed
 }
@@ -319,9 +323,11 @@ func (f *StateFilter) Keep(key, value []byte) bool {
 	case statePartition:
 		k.key64(&n)
 		return f.exists(n)
-	case stateProducer:
+	case stateProducer, stateBatcher:
 		v.take(24) // skip epoch, before and last
-		v.u64(&n)
+		if v.u64(&n); kind == stateBatcher {
+			return n > f.c.batchers
+		}
 		return n > f.c.producers
 	case stateID:
 		v.u64(&n, &expiry)

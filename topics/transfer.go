@@ -107,7 +107,7 @@ func (c *Chunk) Check(f *Fetch) error {
 		if r.Compare(from) < 0 || r.Index < f.First || r.Index > c.Last || int(r.Len) > len(data) {
 			return malformed("a chunk with a batch that was not requested")
 		}
-		if _, err := decodeIndexed(data[:r.Len], &r); err != nil {
+		if err := decodeStretch(data[:r.Len], Located{StreamRecord: r}, func(StoredBatch) {}); err != nil {
 			return err
 		}
 		from, data = StreamRecord{Stream: r.Stream, Base: r.Next()}, data[r.Len:]
@@ -167,8 +167,12 @@ func (r *Reader) Fill(c *Chunk, batches []Located, maxBytes int) error {
 		bytes += int(batches[n].Len)
 	}
 	c.Batches, c.Data = make([]StreamRecord, 0, n), make([]byte, 0, bytes)
-	err := r.each(batches[:n], func(b StoredBatch, command []byte) {
-		c.Batches, c.Data = append(c.Batches, b.StreamRecord), append(c.Data, command...)
+	err := r.each(batches[:n], func(l Located, commands []byte) error {
+		err := decodeStretch(commands, l, func(StoredBatch) {})
+		if err == nil {
+			c.Batches, c.Data = append(c.Batches, l.StreamRecord), append(c.Data, commands...)
+		}
+		return err
 	})
 	if c.More = len(c.Batches) < len(batches); len(c.Batches) > 0 {
 		return nil

@@ -42,6 +42,9 @@ type trim struct{ Cuts []Cut }
 
 func (c *trim) fields(x *coder) { repeated(x, &c.Cuts, maxCuts, (*Cut).fields) }
 
+// NewTrim returns the request that applies a cut. Result.Offset is 0 if the cut was no longer valid.
+func NewTrim(c Cut) Request { return Request{Kind: KindTrim, Body: encode(&trim{[]Cut{c}})} }
+
 // trim advances the first offsets of partitions. A first offset never decreases and never exceeds
 // the next offset.
 func (b *Broker) trim(c *Command, r *Result) {
@@ -65,6 +68,71 @@ func (b *Broker) trim(c *Command, r *Result) {
 // wrong.
 func (c *Cut) fits(e *Extent) bool {
 	return c.From == e.First && c.First > e.First && c.First <= e.Next && c.Bytes <= e.Bytes && (c.First == e.Next) == (c.Oldest == 0)
+}
+
+const (
+	// maxScanned limits the number of stretches that one cut removes.
+	maxScanned = 1 << 20
+	// locatedAtOnce is the number of positions to fetch per lookup. It is large because a lookup is
+	// slow if the log has many files.
+	locatedAtOnce = 1024
+)
+
+// CutBefore returns the cut that removes a partition's messages below an offset, which may be inside
+// a batch. If there are very many, the cut removes only some of them. It is empty (First == From)
+// if there is nothing to remove, or if the partition was trimmed during the call.
+func (r *Reader) CutBefore(s Stream, offset uint64) (Cut, error) {
+	r.mu.Lock()
+	e := r.broker.Extent(s)
+	r.mu.Unlock()
+	inside := false // offset is in the first batch that is kept
+	c, err := r.cut(s, e, func(b *Located, _ uint64) bool {
+		inside = b.Base < offset && offset < b.Next()
+		return b.Next() <= offset
+	})
+	if inside && c.Oldest != 0 {
+		c.First = max(c.First, offset)
+	}
+	return c, err
+}
+
+// cut returns the Cut that removes the oldest batches of a partition with the extent e, for as long
+// as remove returns true. The function is called with a batch or a whole stretch, and with the size
+// of the partition's messages after it.
+func (r *Reader) cut(s Stream, e Extent, remove func(b *Located, bytesAfter uint64) bool) (Cut, error) {
+	r.log.Pin()
+	defer r.log.Unpin()
+	c := Cut{Stream: s, From: e.First, First: e.First}
+	after := func(b *Located) uint64 { return e.Bytes - min(e.Bytes, c.Bytes+uint64(b.Len)) }
+	for scanned := 0; c.First < e.Next; {
+		found, _, _, err := r.locate(s, c.First, locatedAtOnce)
+		if err != nil || len(found) == 0 || found[0].Base > c.First {
+			return Cut{}, err // without an error: trimmed or deleted in the meantime
+		}
+		for i := 0; i < len(found) && found[i].Base <= c.First && c.First < e.Next; i++ {
+			batches := found[i : i+1]
+			if scanned++; found[i].Base < c.First || scanned > maxScanned || !remove(&found[i], after(&found[i])) {
+				// A stretch that cannot be read is treated as one batch, so that damage does not stop
+				// retention.
+				if split, err := r.split(found[i]); err == nil {
+					batches = split
+				}
+			}
+			for j := range batches {
+				b := &batches[j]
+				if b.Next() <= c.First {
+					continue
+				}
+				if !remove(b, after(b)) || scanned > maxScanned {
+					c.Oldest = b.TS
+					return c, nil
+				}
+				c.First, c.Bytes = b.Next(), e.Bytes-after(b)
+			}
+		}
+	}
+	c.Bytes = e.Bytes
+	return c, nil
 }
 
 // clockSample records the last timestamp of a shard at some elapsed time.

@@ -100,8 +100,8 @@ type (
 	Pos = wal.Pos
 	// Stream names one partition of one topic.
 	Stream = wal.Stream
-	// StreamRecord is the position of a stored batch: Offset and Len are those of its
-	// command in the segment.
+	// StreamRecord is the position of a stretch: one or more batches of a partition whose commands
+	// are adjacent in one entry. Offset and Len cover these commands, and TS is that of the last.
 	StreamRecord = wal.StreamRecord
 	// Located is a StreamRecord with its segment.
 	Located = wal.Located

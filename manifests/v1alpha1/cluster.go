@@ -71,6 +71,11 @@ type NodeSpec struct {
 	PeerPort int `json:"peerPort,omitempty" written:"positive"`
 	// HTTPPort is the node's HTTP port. Default: Port+200.
 	HTTPPort int `json:"httpPort,omitempty" written:"positive"`
+	// KafkaPort is the port for Kafka clients. Default: Port+300.
+	KafkaPort int `json:"kafkaPort,omitempty" written:"positive"`
+	// KafkaAdvertise is the host:port at which Kafka clients reach the node, if that is not Host and
+	// KafkaPort, for example behind a forwarded port.
+	KafkaAdvertise string `json:"kafkaAdvertise,omitempty"`
 	// Stopped keeps the node's process stopped.
 	Stopped bool `json:"stopped"`
 	// Labels are for the user's own notes; Wiber does not act on them.

@@ -30,6 +30,12 @@ var (
 	// ErrPartitions means that the partition was chosen for a number of partitions that the
 	// topic no longer has. Nothing was written. The caller resolves the name again.
 	ErrPartitions = errors.New("backend: the topic has another number of partitions")
+	// ErrNoGroup means that the consumer group does not exist.
+	ErrNoGroup = errors.New("backend: the consumer group does not exist")
+	// ErrGroupInUse means that the change is not possible while the consumer group has members.
+	ErrGroupInUse = errors.New("backend: the consumer group has members")
+	// ErrNotCoordinator means that the term of a topics.GroupChange has ended. Nothing was changed.
+	ErrNotCoordinator = errors.New("backend: this node no longer coordinates the consumer group")
 )
 
 // RefusedError says why a topic cannot be changed as requested, and what to do.
@@ -48,8 +54,8 @@ type Publisher interface {
 	// exactly once, from any goroutine, possibly before Publish returns.
 	//
 	// When p.Timeout passes, the publish fails. The error is NO_QUORUM (not written) if it was never
-	// sent to a leader, and TIMEOUT (outcome unknown) if it was. p and p.Batch belong to the backend
-	// until Complete is called.
+	// sent to a leader, and TIMEOUT (outcome unknown) if it was. p belongs to the backend until
+	// Complete is called. So does p.Batch if there is an ID; otherwise Publish copies it.
 	Publish(p *Publish)
 
 	// BeginEpoch begins a new epoch of a producer in a partition. It returns the epoch and the
@@ -149,6 +155,31 @@ type Topics interface {
 	DeleteTopic(ctx context.Context, name string, allowDataLoss bool) error
 }
 
+// Groups reads and changes the replicated state of consumer groups. Every node has all of them.
+type Groups interface {
+	// ConsumerGroup returns the consumer group with this name.
+	ConsumerGroup(name string) (topics.ConsumerGroup, bool)
+	// ConsumerGroups returns the consumer groups of a shard, sorted by name; see topics.GroupShard.
+	ConsumerGroups(shard int) []topics.ConsumerGroup
+	// Committed returns the offsets of a consumer group. They may include offsets of deleted topics.
+	Committed(name string) []topics.Committed
+	// TopicByUID returns a topic from the node's copy of the catalogue.
+	TopicByUID(uid uint64) (*topics.Topic, bool)
+	// ChangeGroup submits a change and returns at once. The changes of a group are applied in the
+	// order of the calls. done is called exactly once, from any goroutine and possibly before
+	// ChangeGroup returns, when this node has applied the change or when it has failed. Besides the
+	// errors of Publish, there are ErrNoGroup, ErrGroupInUse and ErrNotCoordinator.
+	ChangeGroup(c topics.GroupChange, done func(error))
+}
+
+// Leadership is what a node knows about the leader of a raft group.
+type Leadership struct {
+	Node int // the leader's number, from 1 in the order of Node.Nodes; 0 if there is no leader
+	Term uint64
+	// Serving is set if this node is the leader and has applied all entries of earlier terms.
+	Serving bool
+}
+
 // Node is the node itself: its identity, its state, and what it knows about the others.
 type Node interface {
 	Info() Info
@@ -181,9 +212,12 @@ type Publish struct {
 	Hash       uint32 // of the message's key or id
 	Session    uint64 // only publishes of the same session must keep their order
 
-	// Batch is a version 2 record batch with one record. If there is an ID, the record carries it in
-	// the header wiber.id.
+	// Batch is a version 2 record batch. If there is an ID or a Producer, it has one record, which
+	// carries the ID in the header wiber.id. If its header has a producer id, it is deduplicated by
+	// Kafka's rules.
 	Batch []byte
+	// ClientTime and Follows are described in topics.Publish.
+	ClientTime, Follows bool
 
 	ID       string // "": none
 	Producer string // "": none

@@ -90,6 +90,43 @@ func (b Batch) Intact() bool { return b.sum() == b.crc() }
 // Count returns the number of records.
 func (b Batch) Count() int { return b.int32(atCount) }
 
+// Producer identifies a batch of an idempotent Kafka producer (KIP-98).
+type Producer struct {
+	ID       int64
+	Epoch    int16
+	Sequence int32 // of the first record; it starts at 0 and wraps at 2^31
+}
+
+// Producer returns the producer fields of the header, or false if the batch has no producer id.
+func (b Batch) Producer() (Producer, bool) {
+	p := Producer{
+		ID:       int64(binary.BigEndian.Uint64(b[atProducerID:])),
+		Epoch:    int16(binary.BigEndian.Uint16(b[atProducerEpoch:])),
+		Sequence: int32(b.int32(atBaseSequence)),
+	}
+	return p, p.ID >= 0
+}
+
+// SetProducer sets the producer fields of the header, and updates the checksum.
+func (b Batch) SetProducer(p Producer) {
+	binary.BigEndian.PutUint64(b[atProducerID:], uint64(p.ID))
+	binary.BigEndian.PutUint16(b[atProducerEpoch:], uint16(p.Epoch))
+	binary.BigEndian.PutUint32(b[atBaseSequence:], uint32(p.Sequence))
+	binary.BigEndian.PutUint32(b[atCRC:], b.sum())
+}
+
+// MaxTimestamp returns the highest timestamp of the records according to the header, in
+// milliseconds. Some clients leave that field at -1; the result is then the first timestamp.
+func (b Batch) MaxTimestamp() int64 {
+	return max(b.baseTimestamp(), int64(binary.BigEndian.Uint64(b[atMaxTimestamp:])))
+}
+
+// Place sets the offset of the first record and the leader epoch. The checksum does not cover them.
+func (b Batch) Place(offset uint64, leaderEpoch int32) {
+	binary.BigEndian.PutUint64(b, offset)
+	binary.BigEndian.PutUint32(b[atLeaderEpoch:], uint32(leaderEpoch))
+}
+
 // size returns the size of the whole batch, according to its header.
 func (b Batch) size() int { return prefixBytes + b.int32(atLength) }
 

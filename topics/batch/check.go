@@ -17,15 +17,29 @@ const (
 type limits struct {
 	bytes       int // of the whole batch
 	records     int // number of records
-	recordBytes int // Record.Bytes, in an uncompressed batch
+	recordBytes int // Record.Bytes
 }
 
-var defaultLimits = limits{bytes: 16 << 20, records: 1_000_000, recordBytes: 16 << 20}
+// MaxBytes is the size of the largest batch. It has room for a message of 16 MiB.
+const MaxBytes = 17 << 20
+
+var defaultLimits = limits{bytes: MaxBytes, records: 1_000_000, recordBytes: 16 << 20}
 
 // Check returns an error unless b is exactly one record batch that Wiber can store. It reads all
 // records of an uncompressed batch, and none of a compressed one. It does not allocate. The error
 // wraps ErrCorrupt, ErrUnsupported or ErrTooLarge.
 func Check(b []byte) error { return defaultLimits.check(b) }
+
+// CheckMessages is like Check, and also limits the size of each record as defined by Record.Bytes.
+// For a compressed batch, it limits only the average size of the compressed records.
+func CheckMessages(b []byte, recordBytes int) error {
+	l := defaultLimits
+	l.recordBytes = recordBytes
+	return l.check(b)
+}
+
+// recordOverhead is the allowance for the framing of a record in a compressed batch.
+const recordOverhead = 128
 
 func (l limits) check(b []byte) error {
 	if len(b) > l.bytes {
@@ -54,10 +68,16 @@ func (l limits) check(b []byte) error {
 	if count > l.records {
 		return fmt.Errorf("%w: %d records, the limit is %d", ErrTooLarge, count, l.records)
 	}
-	if h.codec() != uncompressed {
-		return nil
+	if p, ok := h.Producer(); ok && (p.Epoch < 0 || p.Sequence < 0) {
+		return fmt.Errorf("%w: producer epoch %d with sequence number %d", ErrUnsupported, p.Epoch, p.Sequence)
 	}
-	return walk(b[HeaderBytes:], count, l.recordBytes)
+	if h.codec() == uncompressed {
+		return walk(b[HeaderBytes:], count, l.recordBytes)
+	}
+	if each := (len(b) - HeaderBytes) / count; each > l.recordBytes+recordOverhead {
+		return fmt.Errorf("%w: %d compressed bytes per record, the limit is %d", ErrTooLarge, each, l.recordBytes)
+	}
+	return nil
 }
 
 func checkAttributes(a uint16) error {

@@ -20,11 +20,13 @@ import (
 // The parts of a state file; docs/format/state.md has the diagram.
 const (
 	fileMagic   = "WBSTATE" // followed by the version byte
-	fileVersion = 7
-	headerBytes = 24       // magic, version, group, sequence number
-	blockHead   = 8        // length, CRC32C
-	blockBytes  = 64 << 10 // a block ends when it reaches this size
-	endBytes    = 8 + 8    // the head of an empty block, the number of records
+	fileVersion = 8
+	// oldestVersion is the oldest version that can be read. It has fewer kinds of records.
+	oldestVersion = 7
+	headerBytes   = 24       // magic, version, group, sequence number
+	blockHead     = 8        // length, CRC32C
+	blockBytes    = 64 << 10 // a block ends when it reaches this size
+	endBytes      = 8 + 8    // the head of an empty block, the number of records
 	// maxBlockBytes is the maximum size of a block. Readers check it before they allocate
 	// memory.
 	maxBlockBytes = blockBytes + maxKeyBytes + topics.MaxStateValueBytes + 16
@@ -42,7 +44,7 @@ type VersionError struct {
 
 // Error implements error.
 func (e *VersionError) Error() string {
-	return fmt.Sprintf("store: %s has format version %d, but this version of Wiber supports only %d: use the version that wrote it", e.File, e.Version, fileVersion)
+	return fmt.Sprintf("store: %s has format version %d, but this version of Wiber supports only %d to %d: use the version that wrote it", e.File, e.Version, oldestVersion, fileVersion)
 }
 
 // CorruptError means that a state file is damaged or missing.
@@ -192,7 +194,7 @@ func (r *fileReader) open(group uint64) error {
 	if err != nil {
 		return err
 	}
-	if v := head[7]; v != fileVersion {
+	if v := head[7]; v < oldestVersion || v > fileVersion {
 		return r.otherVersion(v)
 	}
 	if string(head[:7]) != fileMagic || binary.LittleEndian.Uint64(head[8:]) != group {

@@ -1,0 +1,46 @@
+package member
+
+import (
+	"github.com/wiber/wiber/raftnode"
+	"github.com/wiber/wiber/topics"
+)
+
+// consumerShard returns the shard that stores a consumer group.
+func (e *Engine) consumerShard(name string) *group {
+	return e.groups[raftnode.Shard(topics.GroupShard(name, e.member.Shards))]
+}
+
+// ConsumerGroup implements backend.Groups.
+func (e *Engine) ConsumerGroup(name string) (topics.ConsumerGroup, bool) {
+	g := e.consumerShard(name)
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	return g.broker.ConsumerGroup(name)
+}
+
+// ConsumerGroups implements backend.Groups.
+func (e *Engine) ConsumerGroups(shard int) []topics.ConsumerGroup {
+	g := e.groups[raftnode.Shard(shard)]
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	return g.broker.ConsumerGroups()
+}
+
+// Committed implements backend.Groups.
+func (e *Engine) Committed(name string) []topics.Committed {
+	g := e.consumerShard(name)
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	return g.broker.Committed(name)
+}
+
+// ChangeGroup implements backend.Groups. On full disks it refuses commits, because a steady stream
+// of them would use up the space that the nodes need to free messages.
+func (e *Engine) ChangeGroup(c topics.GroupChange, done func(error)) {
+	id := e.consumerShard(c.Name).id
+	if c.Membership == nil && !c.Delete && e.Status()[id].NoSpace {
+		done(resultError(topics.Result{Code: topics.NoSpace}))
+		return
+	}
+	e.submitAndApply(id, topics.NewGroupChange(c), func(_ topics.Result, err error) { done(err) })
+}

@@ -1,0 +1,332 @@
+package topics
+
+import (
+	"cmp"
+	"maps"
+	"math"
+	"slices"
+	"strings"
+
+	"github.com/wiber/wiber/topics/batch"
+)
+
+// Limits of consumer groups.
+const (
+	// MaxGroupNameBytes limits the name of a consumer group.
+	MaxGroupNameBytes = 255
+	// MaxMembershipBytes limits Membership.Data.
+	MaxMembershipBytes = 3 << 20
+	// MaxCommitMetadataBytes limits Committed.Metadata.
+	MaxCommitMetadataBytes = 4096
+	// GroupSilenceUS is the elapsed time, in microseconds, after which a group without members and
+	// without commits is deleted with its offsets.
+	GroupSilenceUS = 7 * 24 * 3600 * 1_000_000
+
+	// maxGroupsBytes limits the memory of all consumer groups of a shard, as estimated by
+	// consumerGroup.size and Committed.size.
+	maxGroupsBytes = 32 << 20
+	// committedBytes is the encoded size of a Committed without metadata.
+	committedBytes = 26
+)
+
+// ConsumerGroup is the replicated state of a consumer group, without its offsets.
+type ConsumerGroup struct {
+	Name string
+	Membership
+}
+
+// Membership is the result of a consumer group's last completed rebalance.
+type Membership struct {
+	Generation uint32
+	Members    uint32 // the number of members
+	// Data describes the members and their assignments. Only package kafka reads it. It must not be
+	// changed.
+	Data []byte
+}
+
+// Committed is the position of a consumer group in a partition.
+type Committed struct {
+	Stream
+	// Offset is the offset of the next message to read. In a GroupChange, NoCommit removes the
+	// position.
+	Offset uint64
+	// LeaderEpoch and Metadata are stored for the client.
+	LeaderEpoch uint32
+	Metadata    string
+}
+
+// NoCommit is a special value of Committed.Offset.
+const NoCommit = math.MaxUint64
+
+// GroupChange is the body of a Group command. It creates the group if necessary.
+type GroupChange struct {
+	Name string
+	// Term is the raft term in which the group's coordinator decided on the change. The command is
+	// refused with NotCoordinator if it is written in another term. Term is 0 for a change by an
+	// operator, which is refused with GroupInUse if the group has members.
+	Term uint64
+	// Delete deletes the group and its offsets. It is refused with NoGroup or GroupInUse.
+	Delete bool
+	// Membership replaces the group's membership, unless it is nil.
+	Membership *Membership
+	Offsets    []Committed
+}
+
+// NewGroupChange returns the request that changes a consumer group.
+func NewGroupChange(c GroupChange) Request { return Request{Kind: KindGroup, Body: encode(&c)} }
+
+// GroupShard returns the shard that stores a consumer group.
+func GroupShard(name string, shards int) int { return batch.Partition([]byte(name), shards) }
+
+func (c *GroupChange) fields(x *coder) {
+	x.str(&c.Name, MaxGroupNameBytes)
+	x.u64(&c.Term)
+	x.bool(&c.Delete)
+	has := c.Membership != nil
+	if x.bool(&has); has {
+		if x.decoding {
+			c.Membership = new(Membership)
+		}
+		c.Membership.fields(x)
+	}
+	repeated(x, &c.Offsets, len(x.b)/committedBytes, func(o *Committed, x *coder) {
+		x.stream(&o.Stream)
+		o.value(x)
+	})
+	if c.Name == "" {
+		x.fail()
+	}
+}
+
+func (m *Membership) fields(x *coder) {
+	x.u32(&m.Generation, &m.Members)
+	x.blob(&m.Data, MaxMembershipBytes)
+}
+
+func (o *Committed) value(x *coder) {
+	x.u64(&o.Offset)
+	x.u32(&o.LeaderEpoch)
+	x.str(&o.Metadata, MaxCommitMetadataBytes)
+}
+
+func (o *Committed) size() int { return 128 + len(o.Metadata) }
+
+// groupTable has the consumer groups of a shard.
+type groupTable struct {
+	known map[string]*consumerGroup
+	bytes int    // estimated memory of all groups and their offsets
+	due   uint64 // no group expires before this elapsed time
+
+	// What was changed or removed since the last checkpoint.
+	changed        map[string]bool
+	changedOffsets map[offsetKey]bool
+}
+
+type consumerGroup struct {
+	ConsumerGroup
+	used    uint64 // elapsed time of the last change
+	offsets map[Stream]Committed
+}
+
+type offsetKey struct {
+	group string
+	Stream
+}
+
+func newGroupTable() groupTable {
+	return groupTable{known: map[string]*consumerGroup{}, changed: map[string]bool{}, changedOffsets: map[offsetKey]bool{}}
+}
+
+// size estimates the memory of a group without its offsets.
+func (g *consumerGroup) size() int { return 512 + len(g.Data) }
+
+// change applies a Group command in an entry of the given term. now is the elapsed time.
+func (t *groupTable) change(c *GroupChange, term, now uint64) Code {
+	g := t.known[c.Name]
+	switch {
+	case c.Term != 0 && c.Term != term:
+		return NotCoordinator
+	case g == nil && c.Delete:
+		return NoGroup
+	case g != nil && g.Members > 0 && (c.Delete || c.Term == 0):
+		return GroupInUse
+	case c.Delete:
+		t.remove(g)
+		return OK
+	case g == nil:
+		g = &consumerGroup{ConsumerGroup: ConsumerGroup{Name: c.Name}, offsets: map[Stream]Committed{}}
+	}
+	if n := t.growth(g, c); n > 0 && t.bytes+n > maxGroupsBytes {
+		return GroupsFull
+	}
+	if t.known[c.Name] != nil {
+		t.bytes -= g.size()
+	}
+	if c.Membership != nil {
+		g.Membership = *c.Membership
+	}
+	t.bytes += g.size()
+	t.known[c.Name], t.changed[c.Name] = g, true
+	g.used, t.due = now, min(t.due, now+GroupSilenceUS)
+	for _, o := range c.Offsets {
+		t.commit(g, o)
+	}
+	return OK
+}
+
+// growth returns by how much a change would increase t.bytes, at most.
+func (t *groupTable) growth(g *consumerGroup, c *GroupChange) (bytes int) {
+	if t.known[g.Name] == nil {
+		bytes = g.size()
+	}
+	if c.Membership != nil {
+		bytes += len(c.Membership.Data) - len(g.Data)
+	}
+	for _, o := range c.Offsets {
+		if old, ok := g.offsets[o.Stream]; ok {
+			bytes += max(o.size()-old.size(), 0)
+		} else if o.Offset != NoCommit {
+			bytes += o.size()
+		}
+	}
+	return bytes
+}
+
+func (t *groupTable) commit(g *consumerGroup, o Committed) {
+	if old, ok := g.offsets[o.Stream]; ok {
+		t.bytes -= old.size()
+	}
+	if o.Offset == NoCommit {
+		delete(g.offsets, o.Stream)
+	} else {
+		g.offsets[o.Stream] = o
+		t.bytes += o.size()
+	}
+	t.changedOffsets[offsetKey{g.Name, o.Stream}] = true
+}
+
+func (t *groupTable) remove(g *consumerGroup) {
+	for s := range g.offsets {
+		t.commit(g, Committed{Stream: s, Offset: NoCommit})
+	}
+	t.bytes -= g.size()
+	delete(t.known, g.Name)
+	t.changed[g.Name] = true
+}
+
+// advance removes the groups that have been unused for too long.
+func (t *groupTable) advance(now uint64) {
+	if now < t.due {
+		return
+	}
+	t.due = math.MaxUint64
+	for _, g := range t.known {
+		switch expiry := g.used + GroupSilenceUS; {
+		case g.Members > 0:
+		case now >= expiry:
+			t.remove(g)
+		default:
+			t.due = min(t.due, expiry)
+		}
+	}
+}
+
+// ConsumerGroup returns the consumer group with this name.
+func (b *Broker) ConsumerGroup(name string) (ConsumerGroup, bool) {
+	if g := b.groups.known[name]; g != nil {
+		return g.ConsumerGroup, true
+	}
+	return ConsumerGroup{}, false
+}
+
+// ConsumerGroups returns the shard's consumer groups, sorted by name.
+func (b *Broker) ConsumerGroups() []ConsumerGroup {
+	all := make([]ConsumerGroup, 0, len(b.groups.known))
+	for _, g := range b.groups.known {
+		all = append(all, g.ConsumerGroup)
+	}
+	slices.SortFunc(all, func(a, b ConsumerGroup) int { return strings.Compare(a.Name, b.Name) })
+	return all
+}
+
+// Committed returns the offsets of a consumer group, sorted by stream. They may include offsets of
+// deleted topics, because the group's shard is not told about deletions.
+func (b *Broker) Committed(name string) []Committed {
+	g := b.groups.known[name]
+	if g == nil {
+		return nil
+	}
+	return slices.SortedFunc(maps.Values(g.offsets), func(a, b Committed) int {
+		return cmp.Or(cmp.Compare(a.UID, b.UID), cmp.Compare(a.Partition, b.Partition))
+	})
+}
+
+func (g *consumerGroup) key(x *coder) { x.str(&g.Name, MaxGroupNameBytes) }
+
+func (g *consumerGroup) value(x *coder) {
+	x.u64(&g.used)
+	g.Membership.fields(x)
+}
+
+// offsetRecord is the state record of a committed offset.
+type offsetRecord struct {
+	group string
+	Committed
+}
+
+func (r *offsetRecord) key(x *coder) {
+	x.str(&r.group, MaxGroupNameBytes)
+	x.stream(&r.Stream)
+}
+
+func (t *groupTable) checkpoint(c *Checkpoint) {
+	for name := range t.changed {
+		if g := t.known[name]; g != nil {
+			c.add(stateGroup, g)
+		} else {
+			c.delete(stateGroup, &consumerGroup{ConsumerGroup: ConsumerGroup{Name: name}})
+		}
+	}
+	for k := range t.changedOffsets {
+		r, exists := offsetRecord{group: k.group}, false
+		if g := t.known[k.group]; g != nil {
+			r.Committed, exists = g.offsets[k.Stream]
+		}
+		if r.Stream = k.Stream; exists {
+			c.add(stateCommitted, &r)
+		} else {
+			c.delete(stateCommitted, &r)
+		}
+	}
+	t.changed, t.changedOffsets = map[string]bool{}, map[offsetKey]bool{}
+}
+
+func (t *groupTable) forgetCheckpoints() {
+	for name, g := range t.known {
+		t.changed[name] = true
+		for s := range g.offsets {
+			t.changedOffsets[offsetKey{name, s}] = true
+		}
+	}
+}
+
+func (t *groupTable) restoreGroup(r *restoring) {
+	if g := (&consumerGroup{offsets: map[Stream]Committed{}}); r.read(g) {
+		t.known[g.Name] = g
+		t.bytes += g.size()
+	}
+}
+
+func (t *groupTable) restoreOffset(r *restoring) {
+	var o offsetRecord
+	if !r.read(&o) {
+		return
+	}
+	g := t.known[o.group]
+	if g == nil {
+		r.key.fail()
+		return
+	}
+	g.offsets[o.Stream] = o.Committed
+	t.bytes += o.size()
+}

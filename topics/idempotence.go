@@ -1,0 +1,76 @@
+package topics
+
+import (
+	"encoding/binary"
+	"math"
+	"slices"
+
+	"github.com/wiber/wiber/topics/batch"
+)
+
+// This file deduplicates the batches of Kafka's idempotent producers (KIP-98). They are kept in a
+// producerTable of their own, Broker.batchers, because the rules differ from those for named
+// producers: sequence numbers start at 0 and wrap at 2^31, the client chooses its epoch, and only
+// the last five batches are remembered, each as one run.
+
+// rememberedBatches is the number of batches that a Kafka producer may have in flight.
+const rememberedBatches = 5
+
+// publishOnce stores a batch with a producer id, unless it is a duplicate or out of order.
+func (b *Broker) publishOnce(e *Entry, c *Command, p *Publish, id batch.Producer, r *Result) {
+	key := producerKey{stream: stream(p.UID, p.Partition)}
+	binary.BigEndian.PutUint64(key.producer[:], uint64(id.ID))
+	// An unknown producer may start at any sequence number, because the table may have forgotten it.
+	// That is impossible in a partition without messages, and if p.Follows is set.
+	_, next := b.Offsets(key.stream)
+	v := b.batchers.checkBatch(key, id, r.Count, next > 0 && !p.Follows)
+	switch {
+	case v.known:
+		r.Duplicate, r.Offset = true, v.offset
+		b.batchers.touch(b.batchers.known[key], b.elapsed)
+	case v.code != OK:
+		r.Code, r.Expected = v.code, v.expected
+	default:
+		b.store(e, c, p, r)
+		b.batchers.addBatch(b.batchers.hear(key, b.elapsed, b.dedupIDs), id, r.Offset, r.Count)
+	}
+}
+
+// checkBatch decides whether a batch is new, a duplicate, or refused. If anyStart is set, an unknown
+// producer may start at any sequence number instead of 0.
+func (t *producerTable) checkBatch(k producerKey, id batch.Producer, count uint32, anyStart bool) seqVerdict {
+	p, seq, epoch := t.known[k], uint64(id.Sequence), uint64(id.Epoch)
+	expected := uint64(0)
+	switch {
+	case p == nil && anyStart:
+		expected = seq
+	case p == nil || epoch > p.epoch:
+	case epoch < p.epoch:
+		return seqVerdict{code: Fenced}
+	default:
+		for _, r := range p.runs {
+			if r.seq == seq && r.count == count {
+				return seqVerdict{known: true, offset: r.offset}
+			}
+		}
+		expected = (p.last + 1) & math.MaxInt32
+	}
+	if seq != expected {
+		return seqVerdict{code: Gap, expected: expected}
+	}
+	return seqVerdict{}
+}
+
+// addBatch records that a producer's batch was stored at offset.
+func (t *producerTable) addBatch(p *producer, id batch.Producer, offset uint64, count uint32) {
+	t.runs -= len(p.runs)
+	if epoch := uint64(id.Epoch); epoch != p.epoch {
+		p.epoch, p.runs = epoch, nil
+	}
+	if len(p.runs) == rememberedBatches {
+		p.runs = slices.Delete(p.runs, 0, 1)
+	}
+	p.runs = append(p.runs, run{seq: uint64(id.Sequence), offset: offset, count: count})
+	p.last = (uint64(id.Sequence) + uint64(count) - 1) & math.MaxInt32
+	t.runs += len(p.runs)
+}
