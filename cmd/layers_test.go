@@ -28,7 +28,7 @@ var layers = [][]string{
 	{"timesvc/timesvctest", "raftnode/vfs/vfstest", "raftnode/wal", "topics/wire", "manifests/v1alpha1", "topics/backup", "topics/client", "topics/web", "topics/web/webtest", "topics/gateway", "member/gossip", "manifests", "controller/plan", "controller/proc", "controller/proc/proctest", "controller/store"},
 	{"raftnode", "raftnode/transport", "raftnode/transport/transporttest"},
 	{"topics", "topics/store"},
-	{"topics/backend", "topics/backend/backendtest", "topics/server"},
+	{"topics/backend", "topics/backend/backendtest", "topics/kafka", "topics/server"},
 	{"member", "|", "controller/apiserver", "controller"},
 	{"member/sim", "|", "cmd/cli", "cmd/wiberctl"},
 }
@@ -67,6 +67,7 @@ var doors = map[string][]string{
 	"go.etcd.io/raft":                       {"raftnode/…"},
 	"google.golang.org/protobuf":            {"raftnode/…"}, // raft's messages
 	"go.etcd.io/bbolt":                      {"controller/store/…"},
+	"github.com/twmb/franz-go/pkg/kmsg":     {"topics/kafka", "member/sim"},
 	"github.com/google/btree":               {"topics"},
 	"github.com/gorilla/websocket":          {"topics/web", "topics/gateway", "topics/server", "controller/apiserver", "cmd/e2e"},
 	"github.com/prometheus/client_golang":   {"topics/web", "controller/apiserver"},
@@ -79,7 +80,7 @@ var doors = map[string][]string{
 
 // testDoors maps each test-only dependency to the packages whose tests may import it.
 var testDoors = map[string][]string{
-	"github.com/twmb/franz-go/pkg/kmsg": {"topics/batch", "topics/client", "topics/server", "cmd/e2e"},
+	"github.com/twmb/franz-go/pkg/kmsg": {"topics/batch", "topics/client", "topics/server", "member", "cmd/e2e"},
 	"github.com/rogpeppe/go-internal":   {"cmd/…"},
 	"github.com/evanw/esbuild":          {"ui"},
 	"github.com/chromedp":               {"cmd/e2e"},

@@ -5,11 +5,13 @@ import (
 	"errors"
 	"fmt"
 	"os"
+	"slices"
 
 	"github.com/wiber/wiber/manifests/v1alpha1"
 	"github.com/wiber/wiber/raftnode"
 	"github.com/wiber/wiber/timesvc"
 	"github.com/wiber/wiber/topics/backend"
+	"github.com/wiber/wiber/topics/kafka"
 	"github.com/wiber/wiber/topics/nodestatus"
 	"github.com/wiber/wiber/topics/server"
 	"github.com/wiber/wiber/topics/wire"
@@ -62,6 +64,20 @@ func (b nodeBackend) Nodes() []backend.NodeInfo {
 		nodes = append(nodes, line)
 	}
 	return nodes
+}
+
+// Brokers implements kafka.Backend.
+func (b nodeBackend) Brokers() []kafka.Broker {
+	links := b.n.links.list()
+	brokers := make([]kafka.Broker, 0, len(b.member.Nodes))
+	for _, m := range b.member.Nodes {
+		spec, _ := b.n.o.Cluster.Spec.Node(m.Name)
+		broker := kafka.Broker{ID: int(m.number())}
+		broker.Host, broker.Port = spec.KafkaAddress()
+		broker.Up = m.Name == b.n.o.Node || slices.ContainsFunc(links, func(l nodestatus.Link) bool { return l.Node == m.Name && l.Up })
+		brokers = append(brokers, broker)
+	}
+	return brokers
 }
 
 // Clocks implements backend.Node.

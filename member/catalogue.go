@@ -220,6 +220,13 @@ func (e *Engine) TopicByUID(uid uint64) (*topics.Topic, bool) {
 	return &t, true
 }
 
+// Deleted reports whether this node's copy of the catalogue has the deletion of a topic.
+func (e *Engine) Deleted(uid uint64) bool {
+	e.cat.g.mu.Lock()
+	defer e.cat.g.mu.Unlock()
+	return e.cat.cat.Deleted(uid)
+}
+
 // Topics implements backend.Topics.
 func (e *Engine) Topics(after string, limit int) []*topics.Topic {
 	e.cat.g.mu.Lock()

@@ -24,10 +24,12 @@ import (
 	"github.com/wiber/wiber/config/key"
 	"github.com/wiber/wiber/manifests/v1alpha1"
 	"github.com/wiber/wiber/member/gossip"
+	"github.com/wiber/wiber/raftnode"
 	"github.com/wiber/wiber/raftnode/vfs"
 	"github.com/wiber/wiber/raftnode/wal"
 	"github.com/wiber/wiber/timesvc"
 	"github.com/wiber/wiber/timesvc/loglimit"
+	"github.com/wiber/wiber/topics/kafka"
 	"github.com/wiber/wiber/topics/nodestatus"
 	"github.com/wiber/wiber/topics/server"
 )
@@ -273,9 +275,9 @@ func (n *node) run(ctx context.Context) (err error) {
 	wg.Go(func() { n.packets.serve(hard) })
 	openFiles := config.OpenFiles()
 	most := n.limits().clients
-	clients, webs := places(openFiles, most)
+	clients, webs, kafkas := places(openFiles, most)
 	if clients < most {
-		n.log.Warn("the limit of open files also limits the number of connections; raise it with ulimit -n", "open_files", openFiles, "clients", clients, "http", webs)
+		n.log.Warn("the limit of open files also limits the number of connections; raise it with ulimit -n", "open_files", openFiles, "clients", clients, "http", webs, "kafka", kafkas)
 	}
 	web := server.NewWeb(nodeBackend{n: n}, n.guard, n.log, webs)
 	start(func() error { return web.Serve(hard, n.ports.http) })
@@ -337,13 +339,25 @@ func (n *node) run(ctx context.Context) (err error) {
 
 	serving, stop := context.WithCancel(hard)
 	defer stop()
-	served := make(chan struct{})
+	kafkaServer := kafka.New(kafka.Options{
+		Backend: nodeBackend{e, n}, Shared: srv, Clock: n.clock, Logger: n.log, Guard: n.guard, MaxConnections: kafkas,
+		ClusterID: e.member.ClusterID, Node: int(raftnode.NodeOf(e.id)), Shards: e.member.Shards, Retention: n.o.Cluster.Spec.Retention,
+	})
+	served, kafkaServed := make(chan struct{}), make(chan struct{})
+	start(func() error {
+		defer close(kafkaServed)
+		return kafkaServer.Serve(serving, n.ports.kafka)
+	})
 	start(func() error {
 		defer close(served)
-		return srv.ServeTCP(serving, n.ports.client)
+		err := srv.ServeTCP(serving, n.ports.client)
+		if err == nil {
+			<-kafkaServed
+		}
+		return err
 	})
 	addr := n.ports.client.Addr().String()
-	n.log.Info("node is running", "cluster", n.o.Cluster.Name, "addr", addr, "incarnation", n.identity().Start.Count())
+	n.log.Info("node is running", "cluster", n.o.Cluster.Name, "addr", addr, "kafka", n.ports.kafka.Addr().String(), "incarnation", n.identity().Start.Count())
 	if host, _, _ := net.SplitHostPort(addr); !access.IsLoopback(ctx, host) {
 		n.log.Warn(access.Unencrypted, "host", n.self.Host)
 	}

@@ -8,12 +8,15 @@ const (
 	// webPlaces is the maximum number of HTTP connections. It covers the limits on concurrent
 	// streams, publishes and reads, plus the controller.
 	webPlaces = 2048
+	// kafkaPlaces is the maximum number of connections of Kafka clients.
+	kafkaPlaces = 2048
 )
 
-// places divides the limit of open files between client connections and HTTP connections. It never
-// returns more client connections than the argument most.
-func places(openFiles, most int) (clients, web int) {
+// places divides the limit of open files among the connections of the text protocol, of HTTP and of
+// Kafka clients. It never returns more connections of the text protocol than the argument most.
+func places(openFiles, most int) (clients, web, kafka int) {
 	rest := openFiles - min(ownFiles, openFiles/2)
 	web = min(webPlaces, rest/3)
-	return min(most, rest-web), web
+	kafka = min(kafkaPlaces, rest/6)
+	return min(most, rest-web-kafka), web, kafka
 }

@@ -301,6 +301,12 @@ func (c *Catalogue) Topic(uid uint64) (Topic, bool) {
 	return Topic{}, false
 }
 
+// Deleted reports whether a topic with this uid was created and has been deleted.
+func (c *Catalogue) Deleted(uid uint64) bool {
+	_, exists := c.Topic(uid)
+	return !exists && uid < c.nextUID
+}
+
 // Lookup returns the topic with this name.
 func (c *Catalogue) Lookup(name string) (Topic, bool) {
 	if rec := c.byName[name]; rec != nil {

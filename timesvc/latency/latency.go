@@ -38,10 +38,13 @@ type Histogram struct {
 }
 
 // Observe counts one duration.
-func (h *Histogram) Observe(d time.Duration) {
+func (h *Histogram) Observe(d time.Duration) { h.ObserveMany(d, 1) }
+
+// ObserveMany is like n calls of Observe.
+func (h *Histogram) ObserveMany(d time.Duration, n int) {
 	i, _ := slices.BinarySearch(bounds[:], d) // the first bound that is not below d
-	h.counts[i].Add(1)
-	h.sum.Add(int64(d))
+	h.counts[i].Add(uint64(n))
+	h.sum.Add(int64(d) * int64(n))
 }
 
 // Snapshot returns the current counts.

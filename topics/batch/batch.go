@@ -121,6 +121,11 @@ func (b Batch) MaxTimestamp() int64 {
 	return max(b.baseTimestamp(), int64(binary.BigEndian.Uint64(b[atMaxTimestamp:])))
 }
 
+// Before reports whether the header shows that the timestamps of all records are below ms.
+func (b Batch) Before(ms int64) bool {
+	return int64(binary.BigEndian.Uint64(b[atMaxTimestamp:])) >= 0 && b.MaxTimestamp() < ms
+}
+
 // Place sets the offset of the first record and the leader epoch. The checksum does not cover them.
 func (b Batch) Place(offset uint64, leaderEpoch int32) {
 	binary.BigEndian.PutUint64(b, offset)

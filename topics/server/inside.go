@@ -27,7 +27,7 @@ func newInside(s *Server) (*inside, error) {
 		return nil, err
 	}
 	in.gateway = gateway.New(gateway.Options{
-		Streams: s.streams, Uploads: s.uploads, Refused: s.metrics.refused,
+		Streams: s.streams, Uploads: s.uploads, Refused: func(code wire.Code) { s.CountRefused(1, code) },
 		Client: func(*http.Request) (*client.Client, func(), error) { return in.client, func() {}, nil },
 	})
 	return in, nil

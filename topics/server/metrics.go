@@ -37,25 +37,31 @@ func newMetrics() *metrics {
 	return m
 }
 
-// acknowledged counts an acknowledged publish and records its latency.
-func (m *metrics) acknowledged(duplicate bool, bytes int, taken time.Duration) {
-	result := resultOK
+// CountAcknowledged counts messages that were acknowledged together, and records their latency.
+func (s *Server) CountAcknowledged(messages, bytes int, duplicate bool, took time.Duration) {
+	m, result := s.metrics, resultOK
 	if duplicate {
 		result = resultDuplicate
 	}
-	m.publishes[result].Add(1)
+	m.publishes[result].Add(uint64(messages))
 	m.bytes.Add(uint64(bytes))
-	m.latency.Observe(taken)
+	m.latency.ObserveMany(took, messages)
 }
 
-// refused counts a publish that was not acknowledged.
-func (m *metrics) refused(code wire.Code) {
-	c := m.publishes[string(code)]
+// CountRefused counts messages that were not acknowledged.
+func (s *Server) CountRefused(messages int, code wire.Code) {
+	c := s.metrics.publishes[string(code)]
 	if c == nil {
-		c = m.publishes[resultOther]
+		c = s.metrics.publishes[resultOther]
 	}
-	c.Add(1)
+	c.Add(uint64(messages))
 }
+
+// CountSent counts messages that another port has sent to its clients.
+func (s *Server) CountSent(messages int) { s.metrics.sent.Add(uint64(messages)) }
+
+// CountClients adds the connections of another port to the number of clients.
+func (s *Server) CountClients(delta int) { s.clients.Add(int64(delta)) }
 
 // Work holds a Server's totals since New, and its current numbers of clients and subscriptions.
 type Work struct {

@@ -204,7 +204,7 @@ func (p *publish) Complete(r wire.Receipt, err error) {
 	bytes, since := p.needs.bytes, p.since
 	wake := s.doneLocked(&p.reply)
 	s.mu.Unlock()
-	s.srv.metrics.acknowledged(r.Duplicate, bytes, s.srv.clock.Mono()-since)
+	s.srv.CountAcknowledged(1, bytes, r.Duplicate, s.srv.clock.Mono()-since)
 	if wake {
 		s.wake()
 	}
@@ -229,7 +229,7 @@ func (p *publish) fail(err error) {
 		return
 	}
 	e := s.srv.problem(err, wire.Timeout)
-	s.srv.metrics.refused(e.Code)
+	s.srv.CountRefused(1, e.Code)
 	s.finish(&p.reply, e)
 }
 

@@ -3,7 +3,6 @@ package server
 import (
 	"context"
 	"errors"
-	"fmt"
 	"log/slog"
 	"net"
 	"sync"
@@ -67,6 +66,12 @@ func New(opts Options) (*Server, error) {
 	return s, nil
 }
 
+// Budgets returns the memory budgets, which the Kafka port shares: for unanswered requests, for
+// requests that are still arriving, and for messages that are being sent.
+func (s *Server) Budgets() (requests, arriving, sending *web.Budget) {
+	return s.bytes, s.unfinished, s.large
+}
+
 // ServeTCP serves the text protocol until ctx ends. It then closes the listener and, for at most
 // DrainTimeout, answers the requests that it has already read. Finally it closes the connections,
 // waits for all goroutines and returns nil. It returns an error only if the listener fails.
@@ -94,7 +99,7 @@ func (s *Server) ServeTCP(ctx context.Context, ln net.Listener) error {
 	sessions.Go(func() {
 		s.inside.serve(inside, &sessions, func(conn net.Conn) { s.serveConn(ctx, hard, conn) })
 	})
-	err := s.acceptLoop(ctx, ln, func(conn net.Conn) {
+	err := web.AcceptLoop(ctx, ln, s.clock, s.log, func(conn net.Conn) {
 		sessions.Go(func() {
 			s.clients.Add(1)
 			defer s.clients.Add(-1)
@@ -114,34 +119,6 @@ func (s *Server) ServeTCP(ctx context.Context, ln net.Listener) error {
 		<-ended
 	}
 	return err
-}
-
-// acceptLoop accepts connections until ctx ends. It retries after temporary errors, such as too
-// many open files.
-func (s *Server) acceptLoop(ctx context.Context, ln net.Listener, serve func(net.Conn)) error {
-	const first, most = 5 * time.Millisecond, time.Second
-	wait := first
-	for {
-		conn, err := ln.Accept()
-		switch {
-		case err == nil:
-			wait = first
-			serve(conn)
-			continue
-		case ctx.Err() != nil:
-			return nil
-		case errors.Is(err, net.ErrClosed):
-			return fmt.Errorf("accept on %s: %w", ln.Addr(), err)
-		}
-		s.log.Warn("cannot accept a connection; retrying", "addr", ln.Addr().String(), "err", err)
-		pause := s.clock.NewTimer(wait)
-		select {
-		case <-pause.C():
-		case <-ctx.Done():
-			pause.Stop()
-		}
-		wait = min(2*wait, most)
-	}
 }
 
 // serveConn serves one connection and returns when it is closed.

@@ -1,0 +1,154 @@
+package kafka
+
+import (
+	"cmp"
+	"context"
+
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/wiber/wiber/manifests/v1alpha1"
+	"github.com/wiber/wiber/topics"
+	"github.com/wiber/wiber/topics/wire"
+)
+
+// useDefault is the number of partitions or replicas with which a client asks for the default.
+const useDefault = -1
+
+func (s *Server) createTopics(ctx context.Context, req *kmsg.CreateTopicsRequest) kmsg.Response {
+	resp := req.ResponseKind().(*kmsg.CreateTopicsResponse)
+	for _, want := range req.Topics {
+		out := kmsg.NewCreateTopicsResponseTopic()
+		out.Topic = want.Topic
+		t, err := s.createTopic(ctx, want, req.ValidateOnly)
+		if out.ErrorCode, out.ErrorMessage = s.problem(err); err == nil {
+			out.NumPartitions, out.ReplicationFactor = int32(t.Spec.Partitions), int16(len(s.backend.Brokers()))
+			if stored, ok := s.backend.Topic(t.Name); ok {
+				out.TopicID = topicID(stored)
+			}
+			for _, c := range s.topicConfigs(t) {
+				out.Configs = append(out.Configs, kmsg.CreateTopicsResponseTopicConfig{Name: c.Name, Value: c.Value, ReadOnly: c.ReadOnly, Source: int8(c.Source)})
+			}
+		}
+		resp.Topics = append(resp.Topics, out)
+	}
+	return resp
+}
+
+// createTopic creates a topic that Kafka clients may also delete.
+func (s *Server) createTopic(ctx context.Context, want kmsg.CreateTopicsRequestTopic, validateOnly bool) (*v1alpha1.Topic, error) {
+	t := v1alpha1.NewTopic()
+	t.Name, t.Spec.DeletionPolicy = want.Topic, v1alpha1.DeletionDelete
+	t.Status.Retention = s.o.Retention
+	if want.NumPartitions != useDefault {
+		t.Spec.Partitions = int(want.NumPartitions)
+	}
+	exists := errorf(topicAlreadyExists, "topic %s already exists", t.Name)
+	// Every topic is stored on all nodes, which satisfies any lower replication factor too.
+	switch replicas, nodes := int(want.ReplicationFactor), len(s.backend.Brokers()); {
+	case wire.CheckNewTopicName(t.Name) != nil:
+		return nil, errorf(invalidTopic, "%s", wire.CheckNewTopicName(t.Name).Text)
+	case t.Name == offsetsTopic.Name:
+		return nil, exists
+	case len(want.ReplicaAssignment) > 0:
+		return nil, errAssignment
+	case replicas != useDefault && (replicas < 1 || replicas > nodes):
+		return nil, errorf(invalidReplicationFactor, "the replication factor is %d, but must be from 1 to %d, the number of nodes", replicas, nodes)
+	}
+	if err := checkPartitions(t.Spec.Partitions); err != nil {
+		return nil, err
+	}
+	for _, c := range want.Configs {
+		if err := s.setConfig(t, c.Name, c.Value); err != nil {
+			return nil, err
+		}
+	}
+	if validateOnly {
+		if _, err := s.currentTopic(ctx, t.Name); s.code(err) != unknownTopicOrPartition {
+			return nil, cmp.Or(err, exists)
+		}
+		return t, nil
+	}
+	t, effect, err := s.backend.CreateTopic(ctx, t)
+	if err == nil && effect != topics.Created {
+		err = exists
+	}
+	return t, err
+}
+
+var errAssignment = errorf(invalidReplicaAssignment, "replicas cannot be assigned: every partition is stored on all nodes")
+
+func checkPartitions(n int) error {
+	if n < 1 || n > v1alpha1.MaxPartitions {
+		return errorf(invalidPartitions, "the number of partitions is %d, but must be from 1 to %d", n, v1alpha1.MaxPartitions)
+	}
+	return nil
+}
+
+// currentTopic returns a copy of a topic as the cluster has it now.
+func (s *Server) currentTopic(ctx context.Context, name string) (*v1alpha1.Topic, error) {
+	if _, err := s.backend.FindTopic(ctx, name); err != nil {
+		return nil, err
+	}
+	t, ok := s.backend.TopicObject(name)
+	if !ok {
+		return nil, errorf(unknownTopicOrPartition, "topic %s does not exist", name)
+	}
+	return t.Clone(), nil
+}
+
+// changeTopic calls change with a topic's current settings, and stores the result.
+func (s *Server) changeTopic(ctx context.Context, name string, validateOnly bool, change func(*v1alpha1.Topic) error) error {
+	t, err := s.currentTopic(ctx, name)
+	if err == nil {
+		err = change(t)
+	}
+	if err == nil && !validateOnly {
+		t.Annotations = nil // keep them
+		_, _, err = s.backend.PutTopic(ctx, t)
+	}
+	return err
+}
+
+func (s *Server) deleteTopics(ctx context.Context, req *kmsg.DeleteTopicsRequest) kmsg.Response {
+	resp := req.ResponseKind().(*kmsg.DeleteTopicsResponse)
+	for _, name := range req.TopicNames {
+		out := kmsg.DeleteTopicsResponseTopic{Topic: &name}
+		out.ErrorCode, out.ErrorMessage = s.problem(s.deleteTopic(ctx, name))
+		resp.Topics = append(resp.Topics, out)
+	}
+	return resp
+}
+
+// deleteTopic deletes a topic, unless its deletionPolicy is Retain. A topic that was created by its
+// first use has that policy only by default, so it is deleted anyway.
+func (s *Server) deleteTopic(ctx context.Context, name string) error {
+	t, err := s.currentTopic(ctx, name)
+	if err != nil {
+		return err
+	}
+	implicit := t.Annotations[v1alpha1.AnnotationCreatedBy] == v1alpha1.CreatedByPublish
+	if t.Spec.DeletionPolicy == v1alpha1.DeletionRetain && !implicit {
+		return errorf(policyViolation, "topic %s has deletionPolicy Retain: set deletionPolicy: Delete, or delete it with wiberctl", name)
+	}
+	return s.backend.DeleteTopic(ctx, name, implicit)
+}
+
+func (s *Server) createPartitions(ctx context.Context, req *kmsg.CreatePartitionsRequest) kmsg.Response {
+	resp := req.ResponseKind().(*kmsg.CreatePartitionsResponse)
+	for _, want := range req.Topics {
+		err := s.changeTopic(ctx, want.Topic, req.ValidateOnly, func(t *v1alpha1.Topic) error {
+			if len(want.Assignment) > 0 {
+				return errAssignment
+			}
+			if int(want.Count) <= t.Spec.Partitions {
+				return errorf(invalidPartitions, "topic %s already has %d partitions, and the number can only increase", t.Name, t.Spec.Partitions)
+			}
+			t.Spec.Partitions = int(want.Count)
+			return checkPartitions(t.Spec.Partitions)
+		})
+		out := kmsg.CreatePartitionsResponseTopic{Topic: want.Topic}
+		out.ErrorCode, out.ErrorMessage = s.problem(err)
+		resp.Topics = append(resp.Topics, out)
+	}
+	return resp
+}

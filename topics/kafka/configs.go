@@ -1,0 +1,197 @@
+package kafka
+
+import (
+	"cmp"
+	"context"
+	"math"
+	"slices"
+	"strconv"
+	"strings"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/wiber/wiber/manifests/v1alpha1"
+)
+
+// setting is a topic setting that has a name in Kafka.
+type setting struct {
+	name        string
+	kind        kmsg.ConfigType
+	least, most int64
+	// own returns the topic's own value, or 0 if it has the default. effective includes defaults, and
+	// returns 0 for no limit. set is the inverse of own.
+	own, effective func(*v1alpha1.Topic) int64
+	set            func(*v1alpha1.TopicSpec, int64)
+}
+
+var settings = []setting{{
+	name: "max.message.bytes", kind: kmsg.ConfigTypeInt, least: 1, most: v1alpha1.MaxMessageBytes,
+	own: func(t *v1alpha1.Topic) int64 {
+		if t.Spec.MaxMessageBytes == v1alpha1.DefaultMaxMessageBytes {
+			return 0
+		}
+		return int64(t.Spec.MaxMessageBytes)
+	},
+	effective: func(t *v1alpha1.Topic) int64 { return int64(t.Spec.MaxMessageBytes) },
+	set: func(s *v1alpha1.TopicSpec, n int64) {
+		s.MaxMessageBytes = cmp.Or(int(n), v1alpha1.DefaultMaxMessageBytes)
+	},
+}, {
+	name: "retention.bytes", kind: kmsg.ConfigTypeLong, least: 1, most: math.MaxInt64,
+	own:       func(t *v1alpha1.Topic) int64 { return t.Spec.Retention.Bytes },
+	effective: func(t *v1alpha1.Topic) int64 { return t.Spec.Retention.Or(t.Status.Retention).Bytes },
+	set:       func(s *v1alpha1.TopicSpec, n int64) { s.Retention.Bytes = n },
+}, {
+	name: "retention.ms", kind: kmsg.ConfigTypeLong, least: millis(v1alpha1.MinRetentionAge), most: millis(v1alpha1.MaxRetentionAge),
+	own:       func(t *v1alpha1.Topic) int64 { return millis(t.Spec.Retention.Age) },
+	effective: func(t *v1alpha1.Topic) int64 { return millis(t.Spec.Retention.Or(t.Status.Retention).Age) },
+	set: func(s *v1alpha1.TopicSpec, ms int64) {
+		s.Retention.Age = v1alpha1.Duration(time.Duration(ms) * time.Millisecond)
+	},
+}}
+
+func millis(d v1alpha1.Duration) int64 { return d.Duration().Milliseconds() }
+
+// noLimit is Kafka's value for retention without a limit.
+const noLimit = -1
+
+type config = kmsg.DescribeConfigsResponseResourceConfig
+
+// fixedConfigs returns the settings of Kafka that have only one possible value here.
+func (s *Server) fixedConfigs() []config {
+	fixed := func(name, value string, kind kmsg.ConfigType) config {
+		return config{Name: name, Value: &value, ConfigType: kind, ReadOnly: true, Source: kmsg.ConfigSourceDefaultConfig}
+	}
+	return []config{
+		fixed("cleanup.policy", "delete", kmsg.ConfigTypeList),
+		fixed("compression.type", "producer", kmsg.ConfigTypeString),
+		fixed("message.timestamp.type", "CreateTime", kmsg.ConfigTypeString),
+		fixed("min.insync.replicas", strconv.Itoa(len(s.backend.Brokers())/2+1), kmsg.ConfigTypeInt),
+	}
+}
+
+// topicConfigs returns all settings of a topic that have names in Kafka.
+func (s *Server) topicConfigs(t *v1alpha1.Topic) []config {
+	all := s.fixedConfigs()
+	for _, x := range settings {
+		c := config{Name: x.name, Value: new(strconv.FormatInt(cmp.Or(x.effective(t), noLimit), 10)), ConfigType: x.kind, Source: kmsg.ConfigSourceDefaultConfig}
+		if x.own(t) != 0 {
+			c.Source = kmsg.ConfigSourceDynamicTopicConfig
+		}
+		all = append(all, c)
+	}
+	return all
+}
+
+// setConfig changes a setting in the topic's spec. A nil value selects the default.
+func (s *Server) setConfig(t *v1alpha1.Topic, name string, value *string) error {
+	for _, c := range s.fixedConfigs() {
+		if c.Name == name && value != nil && *value != *c.Value {
+			return errorf(invalidConfig, "%s=%s is not supported: it is always %s", name, *value, *c.Value)
+		}
+		if c.Name == name {
+			return nil
+		}
+	}
+	i := slices.IndexFunc(settings, func(x setting) bool { return x.name == name })
+	if i < 0 {
+		var names []string
+		for _, c := range s.topicConfigs(t) {
+			names = append(names, c.Name)
+		}
+		return errorf(invalidConfig, "the setting %s is not supported; topics have only %s", name, strings.Join(names, ", "))
+	}
+	x := settings[i]
+	if x.set(&t.Spec, 0); value == nil {
+		return nil
+	}
+	n, err := strconv.ParseInt(strings.TrimSpace(*value), 10, 64)
+	switch defaults := (&v1alpha1.Topic{Spec: t.Spec, Status: v1alpha1.TopicStatus{Retention: s.o.Retention}}); {
+	case err == nil && n == noLimit && x.effective(defaults) == 0:
+	case err == nil && n == noLimit:
+		return errorf(invalidConfig, "%s=-1 is not possible, because the default limit of %d would apply: set a high value instead", name, x.effective(defaults))
+	case err != nil || n < x.least || n > x.most:
+		return errorf(invalidConfig, "%s=%s is not valid: it must be a number from %d to %d", name, *value, x.least, x.most)
+	default:
+		x.set(&t.Spec, n)
+	}
+	return nil
+}
+
+func (s *Server) describeConfigs(ctx context.Context, req *kmsg.DescribeConfigsRequest) kmsg.Response {
+	resp := req.ResponseKind().(*kmsg.DescribeConfigsResponse)
+	for _, want := range req.Resources {
+		out := kmsg.DescribeConfigsResponseResource{ResourceType: want.ResourceType, ResourceName: want.ResourceName}
+		var err error
+		switch t, _ := s.topic(want.ResourceName); {
+		case want.ResourceType != kmsg.ConfigResourceTypeTopic: // brokers have no settings with names in Kafka
+		case t == offsetsTopic:
+			out.Configs = s.fixedConfigs()
+		default:
+			var object *v1alpha1.Topic
+			if object, err = s.currentTopic(ctx, want.ResourceName); err == nil {
+				out.Configs = s.topicConfigs(object)
+			}
+		}
+		if len(want.ConfigNames) > 0 {
+			out.Configs = slices.DeleteFunc(out.Configs, func(c config) bool { return !slices.Contains(want.ConfigNames, c.Name) })
+		}
+		out.ErrorCode, out.ErrorMessage = s.problem(err)
+		resp.Resources = append(resp.Resources, out)
+	}
+	return resp
+}
+
+// configure changes the settings of the resource that a request names, which must be a topic.
+func (s *Server) configure(ctx context.Context, kind kmsg.ConfigResourceType, name string, validateOnly bool, change func(*v1alpha1.Topic) error) (code, *string) {
+	if kind != kmsg.ConfigResourceTypeTopic {
+		return invalidRequest, new("Kafka clients can change only the settings of topics; use wiberctl apply for the cluster")
+	}
+	return s.problem(s.changeTopic(ctx, name, validateOnly, change))
+}
+
+// alterConfigs replaces a topic's settings: those that the request omits get their defaults.
+func (s *Server) alterConfigs(ctx context.Context, req *kmsg.AlterConfigsRequest) kmsg.Response {
+	resp := req.ResponseKind().(*kmsg.AlterConfigsResponse)
+	for _, want := range req.Resources {
+		out := kmsg.AlterConfigsResponseResource{ResourceType: want.ResourceType, ResourceName: want.ResourceName}
+		out.ErrorCode, out.ErrorMessage = s.configure(ctx, want.ResourceType, want.ResourceName, req.ValidateOnly, func(t *v1alpha1.Topic) error {
+			for _, x := range settings {
+				x.set(&t.Spec, 0)
+			}
+			for _, c := range want.Configs {
+				if err := s.setConfig(t, c.Name, c.Value); err != nil {
+					return err
+				}
+			}
+			return nil
+		})
+		resp.Resources = append(resp.Resources, out)
+	}
+	return resp
+}
+
+func (s *Server) incrementalAlterConfigs(ctx context.Context, req *kmsg.IncrementalAlterConfigsRequest) kmsg.Response {
+	resp := req.ResponseKind().(*kmsg.IncrementalAlterConfigsResponse)
+	for _, want := range req.Resources {
+		out := kmsg.IncrementalAlterConfigsResponseResource{ResourceType: want.ResourceType, ResourceName: want.ResourceName}
+		out.ErrorCode, out.ErrorMessage = s.configure(ctx, want.ResourceType, want.ResourceName, req.ValidateOnly, func(t *v1alpha1.Topic) error {
+			for _, c := range want.Configs {
+				switch c.Op {
+				case kmsg.IncrementalAlterConfigOpSet:
+				case kmsg.IncrementalAlterConfigOpDelete:
+					c.Value = nil
+				default:
+					return errorf(invalidConfig, "%s can only be set or deleted", c.Name)
+				}
+				if err := s.setConfig(t, c.Name, c.Value); err != nil {
+					return err
+				}
+			}
+			return nil
+		})
+		resp.Resources = append(resp.Resources, out)
+	}
+	return resp
+}

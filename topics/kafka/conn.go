@@ -1,0 +1,314 @@
+package kafka
+
+import (
+	"bufio"
+	"context"
+	"encoding/binary"
+	"errors"
+	"fmt"
+	"io"
+	"net"
+	"os"
+	"sync"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/wiber/wiber/timesvc"
+	"github.com/wiber/wiber/topics/web"
+)
+
+const (
+	// idleTimeout closes a connection without requests, like Kafka's connections.max.idle.ms.
+	idleTimeout = 10 * time.Minute
+	// readTimeout is the time for the rest of a request to arrive, and writeTimeout the time for the
+	// client to read a response. While others wait for memory, both are only patienceWhenFull.
+	readTimeout      = 10 * time.Second
+	writeTimeout     = time.Minute
+	patienceWhenFull = time.Second
+	// linger is the time for the client to read the last responses when the node shuts down.
+	linger = 250 * time.Millisecond
+
+	// smallBytes is the size of a connection's read buffer. Requests that fit need no budget while
+	// they arrive.
+	smallBytes = 8 << 10
+	// maxInFlight limits the unanswered produce requests of a connection.
+	maxInFlight = 256
+)
+
+// conn is a client's connection.
+//
+// Its requests are answered in order. Produce requests are pipelined: readLoop submits their batches
+// and queues them for writeLoop, which responds when they are stored. For any other request,
+// readLoop waits until that queue is empty, and then writes the response itself.
+type conn struct {
+	*Server
+	nc     net.Conn
+	in     *bufio.Reader
+	client Client // ID is that of the current request
+
+	producec  chan *produceReply
+	producing sync.WaitGroup // counts the replies in producec and the one that is being written
+	firsts    firstBatches
+	fetchTurn int // see fetch.read
+}
+
+func newConn(s *Server, nc net.Conn) *conn {
+	host, _, _ := net.SplitHostPort(nc.RemoteAddr().String())
+	return &conn{Server: s, nc: nc, in: bufio.NewReaderSize(nc, smallBytes), client: Client{Host: host}}
+}
+
+// serve returns when the connection has ended. When drain ends, it reads no further requests. When
+// hard ends, it stops waiting for responses.
+func (c *conn) serve(drain, hard context.Context) {
+	defer context.AfterFunc(drain, func() { _ = c.nc.SetReadDeadline(timesvc.Deadline(0)) })()
+	defer context.AfterFunc(hard, func() { c.nc.Close() })()
+	c.producec = make(chan *produceReply, maxInFlight)
+	var writer sync.WaitGroup
+	writer.Go(func() { c.writeLoop(hard) })
+	err := c.readLoop(drain)
+	if refused, ok := errors.AsType[*clientError](err); ok {
+		c.log.Warn("closed the connection of a Kafka client", "addr", c.nc.RemoteAddr().String(), "client", c.client.ID, "reason", refused.reason)
+	}
+	close(c.producec)
+	writer.Wait()
+	if drain.Err() != nil {
+		// Closing a socket with unread requests resets it, and the client may lose the responses.
+		if tcp, ok := c.nc.(interface{ CloseWrite() error }); ok {
+			_ = tcp.CloseWrite()
+		}
+		_ = c.nc.SetReadDeadline(timesvc.Deadline(linger))
+		_, _ = io.Copy(io.Discard, c.nc)
+	}
+}
+
+// clientError is a reason to close a connection that is worth logging.
+type clientError struct{ reason string }
+
+func (e *clientError) Error() string { return e.reason }
+
+func clientErrorf(format string, args ...any) error {
+	return &clientError{fmt.Sprintf(format, args...)}
+}
+
+// readLoop handles requests until ctx ends or there is an error.
+func (c *conn) readLoop(ctx context.Context) error {
+	for ctx.Err() == nil {
+		if c.in.Buffered() == 0 {
+			if _ = c.nc.SetReadDeadline(timesvc.Deadline(idleTimeout)); ctx.Err() != nil {
+				break
+			}
+			if _, err := c.in.Peek(1); err != nil {
+				return err
+			}
+		}
+		h, body, err := c.readRequest(ctx)
+		if err != nil {
+			return err
+		}
+		err = c.handle(ctx, h, body.bytes)
+		if body.free(); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// header is the part of a request's header that has a fixed size.
+type header struct {
+	size         int // of the rest of the request
+	key, version int16
+	correlation  uint32
+}
+
+// readRequest reads a request. It checks the API and the size before it reads the body.
+func (c *conn) readRequest(ctx context.Context) (h header, body *buffer, err error) {
+	var head [12]byte
+	if err := c.readFull(ctx, head[:4], nil); err != nil {
+		return h, nil, err
+	}
+	if h.size = int(int32(binary.BigEndian.Uint32(head[:]))) - 8; h.size < 0 || h.size > maxProduceBytes {
+		return h, nil, clientErrorf("it sent %q instead of the size of a request; this port supports only the Kafka protocol, without TLS", head[:4])
+	}
+	if err := c.readFull(ctx, head[4:], nil); err != nil {
+		return h, nil, err
+	}
+	h.key, h.version = int16(binary.BigEndian.Uint16(head[4:])), int16(binary.BigEndian.Uint16(head[6:]))
+	h.correlation = binary.BigEndian.Uint32(head[8:])
+	if err := h.check(); err != nil {
+		return h, nil, err
+	}
+	var budget *web.Budget
+	if h.size > smallBytes {
+		// Reserve memory only when the body has begun to arrive, and never more than a quarter of the
+		// budget, so that a few incomplete requests cannot block the others.
+		err := c.patiently(ctx, c.nc.SetReadDeadline, readTimeout, nil, func() error {
+			_, err := c.in.Peek(smallBytes)
+			return err
+		})
+		if err != nil {
+			return h, nil, err
+		}
+		budget = c.arriving
+		reserved, err := budget.Acquire(ctx, min(int64(h.size), budget.Total()/4))
+		if err != nil {
+			return h, nil, err
+		}
+		defer budget.Release(reserved)
+	}
+	body = newBuffer(h.size)
+	body.bytes = body.bytes[:h.size]
+	return h, body, c.readFull(ctx, body.bytes, budget)
+}
+
+// readFull fills p. budget is the one from which the caller has reserved memory, or nil.
+func (c *conn) readFull(ctx context.Context, p []byte, budget *web.Budget) error {
+	read := func() error {
+		n, err := io.ReadFull(c.in, p)
+		p = p[n:]
+		return err
+	}
+	if len(p) <= c.in.Buffered() {
+		return read()
+	}
+	return c.patiently(ctx, c.nc.SetReadDeadline, readTimeout, budget, read)
+}
+
+// write sends p. budget is the one from which the caller has reserved memory, or nil.
+func (c *conn) write(p []byte, budget *web.Budget) error {
+	return c.patiently(context.Background(), c.nc.SetWriteDeadline, writeTimeout, budget, func() error {
+		n, err := c.nc.Write(p)
+		p = p[n:]
+		return err
+	})
+}
+
+// patiently repeats a read or a write for as long as it times out. It gives up after limit, or
+// earlier if others are waiting for the budget.
+func (c *conn) patiently(ctx context.Context, setDeadline func(time.Time) error, limit time.Duration, budget *web.Budget, transfer func() error) error {
+	for waited := patienceWhenFull; ; waited += patienceWhenFull {
+		_ = setDeadline(timesvc.Deadline(patienceWhenFull))
+		err := transfer()
+		switch {
+		case !errors.Is(err, os.ErrDeadlineExceeded) || ctx.Err() != nil:
+			return err
+		case waited >= limit || budget != nil && budget.Wanted():
+			return clientErrorf("it has not completed its request, or has not read the response, for %s", waited)
+		}
+	}
+}
+
+// handle decodes a request and answers it. It does not keep body.
+func (c *conn) handle(ctx context.Context, h header, body []byte) error {
+	if h.key == kmsg.ApiVersions.Int16() && !apis[kmsg.ApiVersions].offers(h.version) {
+		c.producing.Wait()
+		return c.write(appendResponse(nil, h.correlation, versions(0, unsupportedVersion)), nil)
+	}
+	req, clientID, err := decodeRequest(h, body)
+	if err != nil {
+		return err
+	}
+	if c.client.ID != string(clientID) {
+		c.client.ID = string(clientID)
+	}
+	if produce, ok := req.(*kmsg.ProduceRequest); ok {
+		return c.produce(ctx, h, produce)
+	}
+	c.producing.Wait()
+	if fetch, ok := req.(*kmsg.FetchRequest); ok {
+		return c.fetch(ctx, h, fetch)
+	}
+	resp := c.respond(ctx, req)
+	if resp == nil {
+		return ctx.Err()
+	}
+	return c.write(appendResponse(nil, h.correlation, resp), nil)
+}
+
+// respond returns the response to any request except Produce and Fetch, or nil if ctx has ended.
+func (c *conn) respond(ctx context.Context, req kmsg.Request) kmsg.Response {
+	limited, cancel := context.WithTimeout(ctx, requestTimeout)
+	defer cancel()
+	switch req := req.(type) {
+	case *kmsg.ApiVersionsRequest:
+		return versions(req.Version, none)
+	case *kmsg.MetadataRequest:
+		return c.metadata(limited, req)
+	case *kmsg.DescribeClusterRequest:
+		return c.describeCluster(req)
+	case *kmsg.FindCoordinatorRequest:
+		return c.findCoordinator(req)
+	case *kmsg.InitProducerIDRequest:
+		return initProducerID(req)
+	case *kmsg.ListOffsetsRequest:
+		return c.listOffsets(limited, req)
+	case *kmsg.DeleteRecordsRequest:
+		return c.deleteRecords(limited, req)
+	case *kmsg.CreateTopicsRequest:
+		return c.createTopics(limited, req)
+	case *kmsg.DeleteTopicsRequest:
+		return c.deleteTopics(limited, req)
+	case *kmsg.CreatePartitionsRequest:
+		return c.createPartitions(limited, req)
+	case *kmsg.DescribeConfigsRequest:
+		return c.describeConfigs(limited, req)
+	case *kmsg.AlterConfigsRequest:
+		return c.alterConfigs(limited, req)
+	case *kmsg.IncrementalAlterConfigsRequest:
+		return c.incrementalAlterConfigs(limited, req)
+	}
+	respc := make(chan kmsg.Response, 1)
+	c.coordinator.Handle(req, c.client, func(resp kmsg.Response) { respc <- resp })
+	signal(c.groupsc)
+	select {
+	case resp := <-respc:
+		return resp
+	case <-ctx.Done():
+		return nil
+	}
+}
+
+// appendResponse appends a response with its size and header.
+func appendResponse(b []byte, correlation uint32, resp kmsg.Response) []byte {
+	start := len(b)
+	b = binary.BigEndian.AppendUint64(b, uint64(correlation)) // the upper half is the size
+	// The header of ApiVersions has no tags, because the client does not know the version yet.
+	if resp.IsFlexible() && resp.Key() != kmsg.ApiVersions.Int16() {
+		b = append(b, 0)
+	}
+	b = resp.AppendTo(b)
+	binary.BigEndian.PutUint32(b[start:], uint32(len(b)-start-4))
+	return b
+}
+
+// buffer is memory for a request or a response. Reusing it saves clearing and collecting a megabyte
+// for each batch.
+type buffer struct{ bytes []byte }
+
+// bufferPools has the free buffers. Those in pool i have a capacity of 1 KiB << i.
+var bufferPools [15]sync.Pool
+
+// newBuffer returns an empty buffer with room for n bytes.
+func newBuffer(n int) *buffer {
+	for i := range bufferPools {
+		if size := 1 << 10 << i; n <= size {
+			if b, ok := bufferPools[i].Get().(*buffer); ok {
+				return b
+			}
+			n = size
+			break
+		}
+	}
+	return &buffer{make([]byte, 0, n)}
+}
+
+// free makes the buffer available for reuse.
+func (b *buffer) free() {
+	for i := range bufferPools {
+		if cap(b.bytes) == 1<<10<<i {
+			b.bytes = b.bytes[:0]
+			bufferPools[i].Put(b)
+			return
+		}
+	}
+}

@@ -1,0 +1,282 @@
+package kafka
+
+import (
+	"crypto/rand"
+	"encoding/hex"
+	"errors"
+	"fmt"
+	"log/slog"
+	"maps"
+	"slices"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/wiber/wiber/topics"
+	"github.com/wiber/wiber/topics/backend"
+)
+
+// GroupBackend is what a Coordinator needs of its node.
+type GroupBackend interface {
+	backend.Groups
+	// Topic returns the topic with this name from the node's copy of the catalogue.
+	Topic(name string) (*topics.Topic, bool)
+	// Deleted reports whether a topic was deleted. It is false for a topic that the copy does not
+	// have yet.
+	Deleted(uid uint64) bool
+	// Leadership returns what the node knows about the leader of a raft group.
+	Leadership(group uint64) backend.Leadership
+}
+
+// CoordinatorOptions configure a Coordinator. All fields are required.
+type CoordinatorOptions struct {
+	Backend GroupBackend
+	Shards  int
+	Mono    func() time.Duration // the clock for timeouts
+	Logger  *slog.Logger
+}
+
+// Client identifies the sender of a request.
+type Client struct{ ID, Host string }
+
+// Coordinator runs Kafka's classic group protocol for the consumer groups in the shards that this
+// node leads. It has no goroutine, so that the simulation can run it. Its methods may be called
+// concurrently.
+//
+// A group's members and timers are in memory. The result of each rebalance and all commits are
+// written to the shard's log, from which the next leader continues without a rebalance. These
+// changes are valid only in the term in which they were decided, so a node that has lost the
+// leadership without knowing it cannot change a group.
+type Coordinator struct {
+	o CoordinatorOptions
+
+	mu     sync.Mutex        // guards the fields below and the groups; the backend's locks are taken under it
+	groups map[string]*group // those with members, and those that had some a moment ago
+	terms  []uint64          // by shard: the term in which its groups were loaded, or 0
+	bytes  int               // estimated memory of the groups
+}
+
+const (
+	// TickEvery is the precision of timeouts while there are groups with members.
+	TickEvery = 200 * time.Millisecond
+	// idleTickEvery is how often a coordinator without groups checks whether it leads new shards.
+	idleTickEvery = 5 * time.Second
+	// maxCoordinatorBytes limits the memory of all groups of a coordinator.
+	maxCoordinatorBytes = 32 << 20
+)
+
+// NewCoordinator returns a Coordinator without groups.
+func NewCoordinator(o CoordinatorOptions) *Coordinator {
+	return &Coordinator{o: o, groups: map[string]*group{}, terms: make([]uint64, o.Shards)}
+}
+
+// Handle answers a JoinGroup, SyncGroup, Heartbeat, LeaveGroup, OffsetCommit, OffsetFetch,
+// ListGroups, DescribeGroups or DeleteGroups request. It does not keep req. It calls reply exactly
+// once, from any goroutine, and possibly before it returns. reply must not block or call the
+// Coordinator.
+func (c *Coordinator) Handle(req kmsg.Request, from Client, reply func(kmsg.Response)) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	switch req := req.(type) {
+	case *kmsg.JoinGroupRequest:
+		c.joinLocked(req, from, reply)
+	case *kmsg.SyncGroupRequest:
+		c.syncLocked(req, reply)
+	case *kmsg.HeartbeatRequest:
+		reply(c.heartbeatLocked(req))
+	case *kmsg.LeaveGroupRequest:
+		reply(c.leaveLocked(req))
+	case *kmsg.OffsetCommitRequest:
+		c.commitLocked(req, reply)
+	case *kmsg.OffsetFetchRequest:
+		reply(c.fetchOffsetsLocked(req))
+	case *kmsg.ListGroupsRequest:
+		reply(c.listLocked(req))
+	case *kmsg.DescribeGroupsRequest:
+		reply(c.describeLocked(req))
+	case *kmsg.DeleteGroupsRequest:
+		c.deleteLocked(req, reply)
+	default:
+		panic(fmt.Sprintf("kafka: %s is not a request for the coordinator", kmsg.NameForKey(req.Key())))
+	}
+}
+
+// Tick removes members whose time is up, and follows changes of leadership. It returns the time
+// until the next call. If that is above TickEvery, Tick must also be called after Handle.
+func (c *Coordinator) Tick() (next time.Duration) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	for shard := range c.terms {
+		c.followLocked(shard)
+	}
+	c.bytes = 0
+	for _, name := range slices.Sorted(maps.Keys(c.groups)) {
+		g := c.groups[name]
+		if g.tick(); g.unused() {
+			delete(c.groups, name)
+		} else {
+			c.bytes += g.size()
+		}
+	}
+	if len(c.groups) == 0 {
+		return idleTickEvery
+	}
+	return TickEvery
+}
+
+// followLocked returns the term in which this node leads a shard, or 0. If that has changed, it drops
+// the shard's groups and loads those with members from the log.
+func (c *Coordinator) followLocked(shard int) (term uint64) {
+	if l := c.o.Backend.Leadership(shardGroup(shard)); l.Serving {
+		term = l.Term
+	}
+	if term == c.terms[shard] {
+		return term
+	}
+	c.terms[shard] = term
+	for _, name := range slices.Sorted(maps.Keys(c.groups)) {
+		if topics.GroupShard(name, c.o.Shards) == shard {
+			c.groups[name].abandon()
+			delete(c.groups, name)
+		}
+	}
+	if term == 0 {
+		return 0
+	}
+	for _, stored := range c.o.Backend.ConsumerGroups(shard) {
+		if stored.Members > 0 {
+			c.groups[stored.Name] = loadGroup(c, stored, term)
+		}
+	}
+	return term
+}
+
+// groupLocked returns a group that this node coordinates. If the group has no members, the result
+// is not in c.groups unless a member is about to join.
+func (c *Coordinator) groupLocked(name string) (*group, code) {
+	if name == "" || len(name) > topics.MaxGroupNameBytes {
+		return nil, invalidGroupID
+	}
+	term := c.followLocked(topics.GroupShard(name, c.o.Shards))
+	if term == 0 {
+		return nil, notCoordinator
+	}
+	if g := c.groups[name]; g != nil {
+		return g, none
+	}
+	stored, exists := c.o.Backend.ConsumerGroup(name)
+	stored.Name = name
+	g := loadGroup(c, stored, term)
+	if !exists {
+		g.state = stateDead
+	}
+	if len(g.members) > 0 { // a write that had timed out was applied after all
+		c.groups[name] = g
+	}
+	return g, none
+}
+
+// changeCode returns the code that a client gets for the outcome of a change to a group.
+func (c *Coordinator) changeCode(name string, err error) code {
+	switch {
+	case err == nil:
+		return none
+	case errors.Is(err, backend.ErrNotCoordinator):
+		return notCoordinator
+	case errors.Is(err, backend.ErrNoGroup):
+		return groupIDNotFound
+	case errors.Is(err, backend.ErrGroupInUse):
+		return nonEmptyGroup
+	}
+	c.o.Logger.Warn("cannot store a change of a consumer group; its clients will retry", "consumer_group", name, "err", err)
+	return coordinatorNotAvailable
+}
+
+// newMemberID returns a unique id that starts with the client's name.
+func newMemberID(name string) string {
+	var random [12]byte
+	_, _ = rand.Read(random[:])
+	return strings.ToValidUTF8(name[:min(len(name), 100)], "") + "-" + hex.EncodeToString(random[:])
+}
+
+func (c *Coordinator) listLocked(req *kmsg.ListGroupsRequest) kmsg.Response {
+	resp := req.ResponseKind().(*kmsg.ListGroupsResponse)
+	all := map[string]*group{}
+	for shard := range c.terms {
+		if term := c.followLocked(shard); term != 0 {
+			for _, stored := range c.o.Backend.ConsumerGroups(shard) {
+				if c.groups[stored.Name] == nil {
+					all[stored.Name] = loadGroup(c, stored, term)
+				}
+			}
+		}
+	}
+	maps.Copy(all, c.groups)
+	wanted := map[string]bool{}
+	for _, state := range req.StatesFilter {
+		wanted[strings.ToLower(state)] = true
+	}
+	for _, name := range slices.Sorted(maps.Keys(all)) {
+		if g := all[name]; len(wanted) == 0 || wanted[strings.ToLower(g.state)] {
+			resp.Groups = append(resp.Groups, kmsg.ListGroupsResponseGroup{Group: name, ProtocolType: g.protocolType, GroupState: g.state})
+		}
+	}
+	return resp
+}
+
+func (c *Coordinator) describeLocked(req *kmsg.DescribeGroupsRequest) kmsg.Response {
+	resp := req.ResponseKind().(*kmsg.DescribeGroupsResponse)
+	for _, name := range distinct(req.Groups) {
+		out := kmsg.NewDescribeGroupsResponseGroup()
+		out.Group = name
+		g, code := c.groupLocked(name)
+		if out.ErrorCode = code; code == none {
+			g.describe(&out)
+		}
+		resp.Groups = append(resp.Groups, out)
+	}
+	return resp
+}
+
+// distinct returns items without repetitions, so that a small request cannot cause a huge response.
+func distinct[T comparable](items []T) []T {
+	seen := map[T]bool{}
+	return slices.DeleteFunc(slices.Clone(items), func(item T) bool {
+		repeated := seen[item]
+		seen[item] = true
+		return repeated
+	})
+}
+
+func (c *Coordinator) deleteLocked(req *kmsg.DeleteGroupsRequest, reply func(kmsg.Response)) {
+	resp := req.ResponseKind().(*kmsg.DeleteGroupsResponse)
+	names := distinct(req.Groups)
+	resp.Groups = make([]kmsg.DeleteGroupsResponseGroup, len(names))
+	var left atomic.Int32
+	left.Store(int32(len(names)) + 1)
+	finishOne := func() {
+		if left.Add(-1) == 0 {
+			reply(resp)
+		}
+	}
+	for i, name := range names {
+		out := &resp.Groups[i]
+		g, code := c.groupLocked(name)
+		if code == none && len(g.members) > 0 {
+			code = nonEmptyGroup
+		}
+		if out.Group, out.ErrorCode = name, code; code != none {
+			finishOne()
+			continue
+		}
+		delete(c.groups, name)
+		c.o.Backend.ChangeGroup(topics.GroupChange{Name: name, Term: g.term, Delete: true}, func(err error) {
+			out.ErrorCode = c.changeCode(name, err)
+			finishOne()
+		})
+	}
+	finishOne()
+}

@@ -1,0 +1,230 @@
+package kafka
+
+import (
+	"context"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/wiber/wiber/topics"
+	"github.com/wiber/wiber/topics/batch"
+)
+
+const (
+	// maxFetchBytes limits the batches of a response, unless the first one is larger.
+	maxFetchBytes = 4 << 20
+	// maxFetchWait limits how long a fetch waits for messages.
+	maxFetchWait = time.Minute
+)
+
+// fetch is a fetch request that is being answered.
+type fetch struct {
+	*conn
+	sources  []source
+	maxBytes int
+	failed   bool // some partition has an error, so the response must not wait
+	caughtUp map[uint64]bool
+	buffers  []*buffer // hold the batches of the response
+}
+
+// source is an existing partition in a fetch request.
+type source struct {
+	stream   topics.Stream
+	offset   int64
+	maxBytes int
+	ready    int // estimated bytes from offset to the end
+	out      *kmsg.FetchResponseTopicPartition
+}
+
+// fetch waits until there are enough messages or the request's time is up, and then responds.
+func (c *conn) fetch(ctx context.Context, h header, req *kmsg.FetchRequest) error {
+	resp := req.ResponseKind().(*kmsg.FetchResponse)
+	if req.SessionID != 0 { // the server never creates sessions
+		resp.ErrorCode = fetchSessionIDNotFound
+		return c.write(appendResponse(nil, h.correlation, resp), nil)
+	}
+	f := c.newFetch(req, resp)
+	ready := f.await(ctx, min(int(req.MinBytes), f.maxBytes), min(time.Duration(req.MaxWaitMillis)*time.Millisecond, maxFetchWait))
+	if ready == 0 || ctx.Err() != nil {
+		return c.write(appendResponse(nil, h.correlation, resp), nil)
+	}
+	// The batches are in memory twice: in the buffers, and in the encoded response.
+	reserved, err := c.sending.Acquire(ctx, 2*int64(min(ready, f.maxBytes)))
+	if err != nil {
+		return err
+	}
+	defer c.sending.Release(reserved)
+	encoded := newBuffer(f.read() + 2*h.size + 64)
+	defer encoded.free()
+	encoded.bytes = appendResponse(encoded.bytes, h.correlation, resp)
+	for _, b := range f.buffers {
+		b.free()
+	}
+	return c.write(encoded.bytes, c.sending)
+}
+
+// newFetch adds all partitions of a request to its response, without messages.
+func (c *conn) newFetch(req *kmsg.FetchRequest, resp *kmsg.FetchResponse) *fetch {
+	f := &fetch{conn: c, maxBytes: min(max(int(req.MaxBytes), 1), maxFetchBytes)}
+	resp.Topics = make([]kmsg.FetchResponseTopic, len(req.Topics))
+	for i, want := range req.Topics {
+		t, _ := c.topic(want.Topic)
+		outs := make([]kmsg.FetchResponseTopicPartition, len(want.Partitions))
+		resp.Topics[i] = kmsg.FetchResponseTopic{Topic: want.Topic, Partitions: outs}
+		for j, p := range want.Partitions {
+			out := &outs[j]
+			out.Default()
+			out.Partition, out.HighWatermark = p.Partition, -1
+			out.RecordBatches = []byte{} // some clients do not accept null
+			stream, err := partition(t, p.Partition)
+			if err != nil {
+				f.fail(out, err)
+				continue
+			}
+			f.sources = append(f.sources, source{stream: stream, offset: p.FetchOffset, maxBytes: max(int(p.PartitionMaxBytes), 1), out: out})
+		}
+	}
+	return f
+}
+
+func (f *fetch) fail(out *kmsg.FetchResponseTopicPartition, err error) {
+	out.ErrorCode, f.failed = f.code(err), true
+}
+
+// await waits until minBytes are ready, a partition has an error, or maxWait has passed. It returns
+// the estimated size of the messages that are ready.
+func (f *fetch) await(ctx context.Context, minBytes int, maxWait time.Duration) (ready int) {
+	if ready = f.poll(ctx); ready >= minBytes || f.failed || maxWait <= 0 {
+		return ready
+	}
+	wakec := make(chan struct{}, 1)
+	wake := func() { signal(wakec) }
+	for i := range f.sources {
+		defer f.backend.Watch(f.sources[i].stream, wake)()
+	}
+	timer := f.o.Clock.NewTimer(maxWait)
+	defer timer.Stop()
+	for {
+		if ready = f.poll(ctx); ready >= minBytes || f.failed {
+			return ready
+		}
+		select {
+		case <-wakec:
+		case <-timer.C():
+			return f.poll(ctx)
+		case <-ctx.Done():
+			return 0
+		}
+	}
+}
+
+// poll updates the offsets and errors of all partitions in the response, without reading from the
+// log. It returns the estimated size of the messages that are ready.
+func (f *fetch) poll(ctx context.Context) (ready int) {
+	for i := range f.sources {
+		s := &f.sources[i]
+		if s.ready = 0; s.out.ErrorCode != none {
+			continue
+		}
+		if err := f.pollSource(ctx, s); err != nil {
+			f.fail(s.out, err)
+		}
+		ready += s.ready
+	}
+	return ready
+}
+
+var errOutOfRange = errorf(offsetOutOfRange, "the offset is outside the partition")
+
+func (f *fetch) pollSource(ctx context.Context, s *source) error {
+	x, _, err := f.extent(s.stream)
+	if err == nil && s.offset > int64(x.Next) {
+		// Clients jump to another offset when theirs is out of range. This node may have been
+		// replaced as the leader without knowing it, so it must first confirm the partition's end.
+		if !f.confirm(ctx, f.raftGroup(s.stream)) {
+			return nil
+		}
+		x, _, err = f.extent(s.stream)
+	}
+	if err != nil {
+		return err
+	}
+	s.out.LogStartOffset = int64(x.First)
+	s.setEnd(x.Next)
+	if s.offset < int64(x.First) || s.offset > int64(x.Next) {
+		return errOutOfRange
+	}
+	if left := x.Next - uint64(s.offset); left > 0 {
+		share := float64(left) / float64(x.Next-x.First)
+		s.ready = min(max(int(share*float64(x.Bytes)), 1), s.maxBytes)
+	}
+	return nil
+}
+
+// confirm is like catchUp, but asks each raft group only once for this request.
+func (f *fetch) confirm(ctx context.Context, group uint64) bool {
+	if _, asked := f.caughtUp[group]; !asked {
+		if f.caughtUp == nil {
+			f.caughtUp = map[uint64]bool{}
+		}
+		f.caughtUp[group] = f.catchUp(ctx, group)
+	}
+	return f.caughtUp[group]
+}
+
+// setEnd raises the end of the partition in the response. Without transactions, everything below
+// the high watermark is stable.
+func (s *source) setEnd(next uint64) {
+	s.out.HighWatermark = max(s.out.HighWatermark, int64(next))
+	s.out.LastStableOffset = s.out.HighWatermark
+}
+
+// read adds batches to the response, and returns their size. If the response becomes full, the
+// connection's next fetch starts at the first partition that got nothing, so that none starves.
+func (f *fetch) read() (bytes int) {
+	for i := range f.sources {
+		turn := (f.fetchTurn + i) % len(f.sources)
+		s := &f.sources[turn]
+		if s.ready == 0 {
+			continue
+		}
+		room := f.maxBytes - bytes
+		var batches []topics.StoredBatch
+		var err error
+		if room > 0 {
+			batches, err = f.backend.ReadAtMost(s.stream, uint64(s.offset), min(room, s.maxBytes))
+		}
+		switch {
+		case err != nil:
+			f.fail(s.out, err)
+		case room <= 0 || bytes > 0 && len(batches) > 0 && len(batches[0].Batch) > room:
+			f.fetchTurn = turn
+			return bytes
+		case len(batches) == 0:
+		case batches[0].Base > uint64(s.offset): // the messages have just expired
+			f.fail(s.out, errOutOfRange)
+		default:
+			bytes += f.add(s, batches)
+		}
+	}
+	return bytes
+}
+
+// add copies batches into the response, and returns their size.
+func (f *fetch) add(s *source, batches []topics.StoredBatch) (bytes int) {
+	for i := range batches {
+		bytes += len(batches[i].Batch)
+	}
+	buf := newBuffer(bytes)
+	f.buffers = append(f.buffers, buf)
+	for i := range batches {
+		b, at := &batches[i], len(buf.bytes)
+		buf.bytes = append(buf.bytes, b.Batch...)
+		batch.Batch(buf.bytes[at:]).Place(b.Base, int32(b.Term))
+	}
+	next := batches[len(batches)-1].Next()
+	s.out.RecordBatches = buf.bytes
+	s.setEnd(next)
+	f.o.Shared.CountSent(int(next - uint64(s.offset)))
+	return bytes
+}

@@ -1,0 +1,275 @@
+package kafka
+
+import (
+	"bytes"
+	"maps"
+	"slices"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kmsg"
+)
+
+// The states of a group, as Kafka names them.
+const (
+	stateDead       = "Dead" // it does not exist
+	stateEmpty      = "Empty"
+	statePreparing  = "PreparingRebalance"  // waiting for all members to join again
+	stateCompleting = "CompletingRebalance" // waiting for the leader's assignment
+	stateStable     = "Stable"
+)
+
+// group is a consumer group on its coordinator. Coordinator.mu guards it.
+type group struct {
+	c    *Coordinator
+	name string
+	term uint64 // in which this node coordinates the group
+
+	state        string
+	generation   int32
+	protocolType string
+	protocol     string
+	leader       string    // member id
+	members      []*member // in the order in which they joined
+	// invited has the ids that were given to clients which have not joined with them yet, and when
+	// they expire (KIP-394).
+	invited  map[string]time.Duration
+	deadline time.Duration // of the current phase of a rebalance
+	saved    *outcome      // of the last write of the membership
+}
+
+// member is a member of a group.
+type member struct {
+	id         string
+	instanceID *string // set for a static member (KIP-345)
+	client     Client
+	protocols  []kmsg.JoinGroupRequestProtocol // in order of preference
+	assignment []byte
+
+	sessionTimeout, rebalanceTimeout time.Duration
+	expires                          time.Duration // does not apply while a request of the member waits
+
+	// joining and syncing answer a waiting request; they are nil if there is none.
+	joining, syncing func(code)
+}
+
+func (g *group) now() time.Duration { return g.c.o.Mono() }
+
+func (g *group) member(id string) *member {
+	return g.find(func(m *member) bool { return m.id == id })
+}
+
+func (g *group) staticMember(instanceID string) *member {
+	return g.find(func(m *member) bool { return m.instanceID != nil && *m.instanceID == instanceID })
+}
+
+func (g *group) find(match func(*member) bool) *member {
+	if i := slices.IndexFunc(g.members, match); i >= 0 {
+		return g.members[i]
+	}
+	return nil
+}
+
+// identify returns the member that has sent a request.
+func (g *group) identify(id string, instanceID *string) (*member, code) {
+	m := g.member(id)
+	if instanceID != nil {
+		if m = g.staticMember(*instanceID); m != nil && m.id != id {
+			return nil, fencedInstanceID
+		}
+	}
+	if m == nil {
+		return nil, unknownMemberID
+	}
+	return m, none
+}
+
+// current is like identify, but also checks the generation and extends the member's session.
+func (g *group) current(id string, instanceID *string, generation int32) (*member, code) {
+	m, c := g.identify(id, instanceID)
+	if c == none && generation != g.generation {
+		return nil, illegalGeneration
+	}
+	if c == none {
+		g.heard(m)
+	}
+	return m, c
+}
+
+func (g *group) heard(m *member) { m.expires = g.now() + m.sessionTimeout }
+
+// answer answers a member's waiting requests.
+func (g *group) answer(m *member, c code) {
+	for _, waiting := range []*func(code){&m.joining, &m.syncing} {
+		if reply := *waiting; reply != nil {
+			*waiting = nil
+			g.heard(m)
+			reply(c)
+		}
+	}
+}
+
+// abandon sends all waiting clients to the next coordinator.
+func (g *group) abandon() {
+	for _, m := range g.members {
+		g.answer(m, notCoordinator)
+	}
+}
+
+// remove removes the members that match, and starts a rebalance if there were any.
+func (g *group) remove(match func(*member) bool) {
+	n := len(g.members)
+	g.members = slices.DeleteFunc(g.members, func(m *member) bool {
+		if !match(m) {
+			return false
+		}
+		g.answer(m, unknownMemberID)
+		return true
+	})
+	if len(g.members) < n {
+		g.rebalance()
+	}
+}
+
+// rebalance starts a rebalance unless one is being prepared, and continues it if all have joined.
+func (g *group) rebalance() {
+	if g.state != statePreparing {
+		g.state, g.deadline = statePreparing, g.now()+g.rebalanceTimeout()
+		for _, m := range g.members {
+			if m.syncing != nil {
+				g.answer(m, rebalanceInProgress)
+			}
+		}
+	}
+	if g.find(func(m *member) bool { return m.joining == nil }) == nil {
+		g.nextGeneration()
+	}
+}
+
+func (g *group) rebalanceTimeout() (longest time.Duration) {
+	for _, m := range g.members {
+		longest = max(longest, m.rebalanceTimeout)
+	}
+	return longest
+}
+
+// nextGeneration ends the first phase of a rebalance, and answers the waiting joins. Unless the
+// group is empty, at least one member must have joined.
+func (g *group) nextGeneration() {
+	g.generation++
+	if len(g.members) == 0 {
+		g.state = stateEmpty
+		g.protocol, g.leader = "", ""
+		g.save()
+		return
+	}
+	if leader := g.member(g.leader); leader == nil || leader.joining == nil {
+		g.leader = g.find(func(m *member) bool { return m.joining != nil }).id
+	}
+	g.protocol = g.chooseProtocol()
+	g.state, g.deadline = stateCompleting, g.now()+g.rebalanceTimeout()
+	for _, m := range g.members {
+		m.assignment = nil
+		g.answer(m, none)
+	}
+}
+
+// chooseProtocol returns the protocol that most members prefer, among those that all support.
+func (g *group) chooseProtocol() (best string) {
+	common := map[string]bool{}
+	for _, p := range g.members[0].protocols {
+		common[p.Name] = g.allSupport(p.Name, nil)
+	}
+	votes := map[string]int{}
+	for _, m := range g.members {
+		if i := slices.IndexFunc(m.protocols, func(p kmsg.JoinGroupRequestProtocol) bool { return common[p.Name] }); i >= 0 {
+			name := m.protocols[i].Name
+			if votes[name]++; votes[name] > votes[best] {
+				best = name
+			}
+		}
+	}
+	return best
+}
+
+// allSupport reports whether all members support a protocol. It ignores the member except.
+func (g *group) allSupport(protocol string, except *member) bool {
+	return g.find(func(m *member) bool {
+		_, ok := m.metadata(protocol)
+		return !ok && m != except
+	}) == nil
+}
+
+// metadata returns what the member has sent for a protocol, or false if it does not support it.
+func (m *member) metadata(protocol string) ([]byte, bool) {
+	for _, p := range m.protocols {
+		if p.Name == protocol {
+			return p.Metadata, true
+		}
+	}
+	return nil, false
+}
+
+func sameProtocols(a, b []kmsg.JoinGroupRequestProtocol) bool {
+	return slices.EqualFunc(a, b, func(a, b kmsg.JoinGroupRequestProtocol) bool {
+		return a.Name == b.Name && bytes.Equal(a.Metadata, b.Metadata)
+	})
+}
+
+// tick removes the members whose session has expired, and those that hold up a rebalance for too
+// long. A static member that does not join in time stays until its session expires.
+func (g *group) tick() {
+	now := g.now()
+	maps.DeleteFunc(g.invited, func(_ string, expires time.Duration) bool { return now >= expires })
+	g.remove(func(m *member) bool { return m.joining == nil && m.syncing == nil && now >= m.expires })
+	if now < g.deadline {
+		return
+	}
+	switch g.state {
+	case stateCompleting:
+		g.remove(func(m *member) bool { return m.syncing == nil })
+	case statePreparing:
+		g.remove(func(m *member) bool { return m.joining == nil && m.instanceID == nil })
+		if g.state == statePreparing && g.find(func(m *member) bool { return m.joining != nil }) != nil {
+			g.nextGeneration()
+		}
+	}
+}
+
+// unused reports whether the log has everything that is known about the group.
+func (g *group) unused() bool { return len(g.members) == 0 && len(g.invited) == 0 && g.saved.known() }
+
+// memberBytes estimates the memory of a member or an invitation, without variable parts.
+const memberBytes = 512
+
+// size estimates the memory of the group.
+func (g *group) size() int {
+	n := (1 + len(g.invited)) * memberBytes
+	for _, m := range g.members {
+		n += m.size()
+	}
+	return n
+}
+
+func (m *member) size() int {
+	n := memberBytes + len(m.client.ID) + len(m.assignment)
+	if m.instanceID != nil {
+		n += len(*m.instanceID)
+	}
+	for _, p := range m.protocols {
+		n += len(p.Name) + len(p.Metadata)
+	}
+	return n
+}
+
+// describe fills in a DescribeGroups response. Like Kafka, it omits what a rebalance may change.
+func (g *group) describe(out *kmsg.DescribeGroupsResponseGroup) {
+	out.State, out.ProtocolType = g.state, g.protocolType
+	for _, m := range g.members {
+		described := kmsg.DescribeGroupsResponseGroupMember{MemberID: m.id, InstanceID: m.instanceID, ClientID: m.client.ID, ClientHost: "/" + m.client.Host}
+		if g.state == stateStable {
+			out.Protocol, described.MemberAssignment = g.protocol, m.assignment
+			described.ProtocolMetadata, _ = m.metadata(g.protocol)
+		}
+		out.Members = append(out.Members, described)
+	}
+}

@@ -1,0 +1,153 @@
+package kafka
+
+import (
+	"encoding/binary"
+	"math"
+)
+
+// kmsg trusts the counts in a request too much: it allocates a struct for each remaining byte, and
+// loops billions of times over tags that are not there. So each request is first walked by a scanner,
+// which allocates nothing.
+
+// maxElements limits the array elements and tags of one request, in total.
+const maxElements = 1 << 17
+
+// layout lists the fields of a request or of a struct in it.
+type layout []field
+
+// field is a field of a request, and the versions that have it.
+type field struct {
+	kind     fieldKind
+	size     int    // of a fixedField
+	items    layout // of an arrayField or a structsField
+	from, to int16
+}
+
+type fieldKind uint8
+
+const (
+	fixedField fieldKind = iota
+	stringField
+	bytesField
+	arrayField
+	structsField // an array whose elements end with tags in flexible versions
+)
+
+var (
+	i8   = fixed(1)
+	i16  = fixed(2)
+	i32  = fixed(4)
+	i64  = fixed(8)
+	uuid = fixed(16)
+	str  = field{kind: stringField, to: math.MaxInt16}
+	blob = field{kind: bytesField, to: math.MaxInt16}
+)
+
+func fixed(size int) field   { return field{kind: fixedField, size: size, to: math.MaxInt16} }
+func array(item field) field { return field{kind: arrayField, items: layout{item}, to: math.MaxInt16} }
+
+func structs(fields ...field) field {
+	return field{kind: structsField, items: fields, to: math.MaxInt16}
+}
+
+func (f field) since(version int16) field {
+	f.from = version
+	return f
+}
+
+func (f field) until(version int16) field {
+	f.to = version
+	return f
+}
+
+// scanner walks over encoded fields. After a failure, its methods do nothing.
+type scanner struct {
+	rest     []byte
+	version  int16
+	flexible bool // lengths are compact, and structs have tags (KIP-482)
+	elements int
+	failed   bool
+}
+
+func (s *scanner) fields(l layout) {
+	for i := range l {
+		switch f := &l[i]; {
+		case s.version < f.from || s.version > f.to:
+		case f.kind == fixedField:
+			s.take(f.size)
+		case f.kind == stringField:
+			s.string()
+		case f.kind == bytesField:
+			s.take(s.length(4))
+		default:
+			for n := s.count(s.length(4)); n > 0 && !s.failed; n-- {
+				if s.fields(f.items); f.kind == structsField {
+					s.tags()
+				}
+			}
+		}
+	}
+}
+
+func (s *scanner) tags() {
+	if !s.flexible {
+		return
+	}
+	for n := s.count(s.uvarint()); n > 0 && !s.failed; n-- {
+		s.uvarint()
+		s.take(s.uvarint())
+	}
+}
+
+// string returns the next string, which is empty if it is null.
+func (s *scanner) string() []byte {
+	n := s.length(2)
+	if n > math.MaxInt16 {
+		s.fail()
+	}
+	return s.take(n)
+}
+
+// length returns the next length, or 0 for null. size is its size in versions that are not flexible.
+func (s *scanner) length(size int) int {
+	if s.flexible {
+		return max(s.uvarint()-1, 0)
+	}
+	switch b := s.take(size); len(b) {
+	case 2:
+		return max(int(int16(binary.BigEndian.Uint16(b))), 0)
+	case 4:
+		return max(int(int32(binary.BigEndian.Uint32(b))), 0)
+	}
+	return 0
+}
+
+// count adds n to the number of elements, and returns it.
+func (s *scanner) count(n int) int {
+	if s.elements += n; s.elements > maxElements {
+		s.fail()
+	}
+	return n
+}
+
+func (s *scanner) uvarint() int {
+	v, n := binary.Uvarint(s.rest)
+	if n <= 0 || n > binary.MaxVarintLen32 || v > math.MaxInt32 {
+		s.fail()
+		return 0
+	}
+	s.rest = s.rest[n:]
+	return int(v)
+}
+
+func (s *scanner) take(n int) []byte {
+	if n > len(s.rest) {
+		s.fail()
+		return nil
+	}
+	b := s.rest[:n]
+	s.rest = s.rest[n:]
+	return b
+}
+
+func (s *scanner) fail() { s.rest, s.failed = nil, true }

@@ -1,0 +1,175 @@
+package kafka
+
+import (
+	"encoding/binary"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/wiber/wiber/topics"
+)
+
+// This file converts between a group and its topics.Membership in the log. The membership's data is
+// the value that Kafka writes to __consumer_offsets for a group, in this version.
+const membershipVersion = 3
+
+// loadGroup returns a group as the log has it. The sessions of its members begin now.
+func loadGroup(c *Coordinator, stored topics.ConsumerGroup, term uint64) *group {
+	v := decodeMembership(stored.Data)
+	g := &group{
+		c: c, name: stored.Name, term: term, state: stateEmpty, generation: int32(stored.Generation), protocolType: v.ProtocolType,
+		invited: map[string]time.Duration{}, saved: &outcome{done: true},
+	}
+	if len(v.Members) == 0 || v.Protocol == nil || v.Leader == nil {
+		return g
+	}
+	g.state = stateStable
+	g.protocol, g.leader = *v.Protocol, *v.Leader
+	for _, s := range v.Members {
+		m := &member{
+			id: s.MemberID, instanceID: s.InstanceID, client: Client{s.ClientID, s.ClientHost}, assignment: s.Assignment,
+			protocols:        []kmsg.JoinGroupRequestProtocol{{Name: g.protocol, Metadata: s.Subscription}},
+			sessionTimeout:   time.Duration(s.SessionTimeoutMillis) * time.Millisecond,
+			rebalanceTimeout: time.Duration(s.RebalanceTimeoutMillis) * time.Millisecond,
+		}
+		g.heard(m)
+		g.members = append(g.members, m)
+	}
+	return g
+}
+
+// decodeMembership decodes what save has written. A group that has only committed offsets has no data.
+func decodeMembership(data []byte) (v kmsg.GroupMetadataValue) {
+	if v.ReadFrom(data) != nil {
+		return kmsg.GroupMetadataValue{}
+	}
+	return v
+}
+
+// save writes the membership to the log, and replaces g.saved. It also removes the offsets of topics
+// that were deleted.
+func (g *group) save() {
+	v := kmsg.GroupMetadataValue{Version: membershipVersion, ProtocolType: g.protocolType, Generation: g.generation, Protocol: &g.protocol, Leader: &g.leader}
+	for _, m := range g.members {
+		metadata, _ := m.metadata(g.protocol)
+		v.Members = append(v.Members, kmsg.GroupMetadataValueMember{
+			MemberID: m.id, InstanceID: m.instanceID, ClientID: m.client.ID, ClientHost: m.client.Host,
+			SessionTimeoutMillis: int32(m.sessionTimeout.Milliseconds()), RebalanceTimeoutMillis: int32(m.rebalanceTimeout.Milliseconds()),
+			Subscription: metadata, Assignment: m.assignment,
+		})
+	}
+	membership := &topics.Membership{Generation: uint32(g.generation), Members: uint32(len(g.members)), Data: v.AppendTo(nil)}
+	c, name, saved := g.c, g.name, new(outcome)
+	g.saved = saved
+	if len(membership.Data) > topics.MaxMembershipBytes {
+		saved.set(groupMaxSizeReached)
+		return
+	}
+	change := topics.GroupChange{Name: name, Term: g.term, Membership: membership, Offsets: c.obsoleteOffsets(name)}
+	c.o.Backend.ChangeGroup(change, func(err error) { saved.set(c.changeCode(name, err)) })
+}
+
+// outcome is the result of a write to the log, which may not be known yet. It has its own lock,
+// because the backend may report the result while Coordinator.mu is held.
+type outcome struct {
+	mu      sync.Mutex
+	done    bool
+	code    code
+	waiting []func(code)
+}
+
+func (o *outcome) set(c code) {
+	o.mu.Lock()
+	o.done, o.code = true, c
+	waiting := o.waiting
+	o.waiting = nil
+	o.mu.Unlock()
+	for _, f := range waiting {
+		f(c)
+	}
+}
+
+// then calls f with the result as soon as it is known.
+func (o *outcome) then(f func(code)) {
+	o.mu.Lock()
+	if !o.done {
+		o.waiting = append(o.waiting, f)
+		o.mu.Unlock()
+		return
+	}
+	o.mu.Unlock()
+	f(o.code)
+}
+
+func (o *outcome) known() bool {
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	return o.done
+}
+
+// consumerProtocol is the protocol type of consumers. The metadata and assignments of other types
+// are not decoded.
+const consumerProtocol = "consumer"
+
+// subscribedTopics returns the sorted topics in a consumer's metadata.
+func subscribedTopics(metadata []byte) (names []string) {
+	s := scanner{rest: metadata}
+	s.take(2) // the version
+	for n := s.count(s.length(4)); n > 0 && !s.failed; n-- {
+		names = append(names, string(s.string()))
+	}
+	slices.Sort(names)
+	return names
+}
+
+// assignedPartitions returns the partitions in a consumer's assignment by topic, or nil if it is
+// malformed.
+func assignedPartitions(assignment []byte) map[string][]int {
+	s := scanner{rest: assignment}
+	s.take(2) // the version
+	assigned := map[string][]int{}
+	for n := s.count(s.length(4)); n > 0 && !s.failed; n-- {
+		topic := string(s.string())
+		for p := range slices.Chunk(s.take(4*s.count(s.length(4))), 4) {
+			assigned[topic] = append(assigned[topic], int(int32(binary.BigEndian.Uint32(p))))
+		}
+		slices.Sort(assigned[topic])
+	}
+	if s.failed {
+		return nil
+	}
+	return assigned
+}
+
+// Member is a member of a consumer group after a rebalance.
+type Member struct {
+	ID         string
+	InstanceID string // empty unless the member is static
+	Client     Client
+	// Partitions has the sorted partitions of each topic that are assigned to the member. It is nil
+	// if the member is not a consumer.
+	Partitions map[string][]int
+}
+
+// Members returns the members that a group had after its last completed rebalance, and the protocol
+// that they agreed on. For consumers, that is the name of the assignment strategy.
+func Members(m topics.Membership) (protocol string, members []Member) {
+	v := decodeMembership(m.Data)
+	for _, s := range v.Members {
+		member := Member{ID: s.MemberID, InstanceID: orEmpty(s.InstanceID), Client: Client{s.ClientID, s.ClientHost}}
+		if v.ProtocolType == consumerProtocol {
+			member.Partitions = assignedPartitions(s.Assignment)
+		}
+		members = append(members, member)
+	}
+	return orEmpty(v.Protocol), members
+}
+
+func orEmpty(s *string) string {
+	if s == nil {
+		return ""
+	}
+	return *s
+}

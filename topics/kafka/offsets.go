@@ -1,0 +1,144 @@
+package kafka
+
+import (
+	"context"
+
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/wiber/wiber/topics"
+	"github.com/wiber/wiber/topics/batch"
+)
+
+// Special timestamps in a ListOffsets request. DeleteRecords also uses latest.
+const (
+	latest   = -1
+	earliest = -2
+)
+
+func (s *Server) listOffsets(ctx context.Context, req *kmsg.ListOffsetsRequest) kmsg.Response {
+	resp := req.ResponseKind().(*kmsg.ListOffsetsResponse)
+	for _, want := range req.Topics {
+		t, _ := s.topic(want.Topic)
+		topic := kmsg.ListOffsetsResponseTopic{Topic: want.Topic}
+		for _, p := range want.Partitions {
+			out := kmsg.NewListOffsetsResponseTopicPartition()
+			out.Partition = p.Partition
+			out.ErrorCode = s.code(s.listOffset(ctx, t, p.Timestamp, &out))
+			topic.Partitions = append(topic.Partitions, out)
+		}
+		resp.Topics = append(resp.Topics, topic)
+	}
+	return resp
+}
+
+func (s *Server) listOffset(ctx context.Context, t *topics.Topic, ms int64, out *kmsg.ListOffsetsResponseTopicPartition) error {
+	stream, err := partition(t, out.Partition)
+	if err != nil {
+		return err
+	}
+	x, epoch, err := s.extent(stream)
+	switch {
+	case err != nil:
+		return err
+	case ms == latest:
+		out.Offset = int64(x.Next)
+	case ms == earliest:
+		out.Offset = int64(x.First)
+	case ms < 0:
+		return errorf(unsupportedVersion, "the timestamp %d is not supported", ms)
+	case x.First < x.Next:
+		out.Offset, out.Timestamp, err = s.findTime(ctx, stream, ms)
+	}
+	if out.Offset >= 0 {
+		out.LeaderEpoch = epoch
+	}
+	return err
+}
+
+const (
+	// searchBytes is how much a search by time reads at once.
+	searchBytes = 256 << 10
+	// maxUnpackedBytes limits the decompressed records of a batch in a search by time.
+	maxUnpackedBytes = 64 << 20
+)
+
+// findTime returns the offset and the timestamp of the first record whose own timestamp is ms or
+// later, or -1 for both. The index has only the leader's stamps, so it tells where to start, and
+// the log is read from there. That is short unless the records' timestamps are far from their stamps.
+func (s *Server) findTime(ctx context.Context, p topics.Stream, ms int64) (offset, timestamp int64, err error) {
+	from, err := s.backend.SeekClientTime(p, uint64(ms))
+	for err == nil {
+		var batches []topics.StoredBatch
+		if batches, err = s.backend.Read(p, from, searchBytes); len(batches) == 0 {
+			break
+		}
+		for i := range batches {
+			b := &batches[i]
+			if offset, timestamp, ok := firstAtTime(b, from, ms); ok {
+				return offset, timestamp, nil
+			}
+		}
+		from, err = batches[len(batches)-1].Next(), ctx.Err()
+	}
+	return -1, -1, err
+}
+
+// firstAtTime returns the batch's first record from an offset on whose timestamp is ms or later. If
+// the records cannot be read, the batch's header has to do.
+func firstAtTime(b *topics.StoredBatch, from uint64, ms int64) (offset, timestamp int64, ok bool) {
+	records := batch.Batch(b.Batch)
+	if records.Before(ms) {
+		return 0, 0, false
+	}
+	it := batch.Iterate(records, maxUnpackedBytes)
+	for it.Next() {
+		r := it.Record()
+		if at := b.Base + uint64(r.OffsetDelta); at >= from && r.Timestamp >= ms {
+			return int64(at), r.Timestamp, true
+		}
+	}
+	return int64(max(b.Base, from)), records.MaxTimestamp(), it.Err() != nil
+}
+
+func (s *Server) deleteRecords(ctx context.Context, req *kmsg.DeleteRecordsRequest) kmsg.Response {
+	resp := req.ResponseKind().(*kmsg.DeleteRecordsResponse)
+	for _, want := range req.Topics {
+		t, _ := s.topic(want.Topic)
+		topic := kmsg.DeleteRecordsResponseTopic{Topic: want.Topic}
+		for _, p := range want.Partitions {
+			first, err := s.deleteBelow(ctx, t, p.Partition, p.Offset)
+			topic.Partitions = append(topic.Partitions, kmsg.DeleteRecordsResponseTopicPartition{Partition: p.Partition, LowWatermark: first, ErrorCode: s.code(err)})
+		}
+		resp.Topics = append(resp.Topics, topic)
+	}
+	return resp
+}
+
+// deleteBelow removes the messages below an offset, and returns the partition's first offset, or -1
+// after an error. Any node can do that.
+func (s *Server) deleteBelow(ctx context.Context, t *topics.Topic, number int32, offset int64) (int64, error) {
+	p, err := partition(t, number)
+	switch {
+	case err != nil:
+		return -1, err
+	case t == offsetsTopic:
+		return -1, errorf(invalidTopic, "%s is an internal topic", t.Name)
+	case !s.catchUp(ctx, s.raftGroup(p)):
+		return -1, errNotLeader
+	}
+	_, next, err := s.backend.Bounds(p)
+	if offset == latest {
+		offset = int64(next)
+	}
+	if err == nil && (offset < 0 || offset > int64(next)) {
+		err = errOutOfRange
+	}
+	if err == nil {
+		err = s.backend.DeleteMessages(ctx, p, uint64(offset))
+	}
+	if err != nil {
+		return -1, err
+	}
+	first, _, err := s.backend.Bounds(p)
+	return int64(first), err
+}

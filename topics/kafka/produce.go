@@ -1,0 +1,293 @@
+package kafka
+
+import (
+	"context"
+	"crypto/rand"
+	"encoding/binary"
+	"errors"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/wiber/wiber/topics"
+	"github.com/wiber/wiber/topics/backend"
+	"github.com/wiber/wiber/topics/batch"
+	"github.com/wiber/wiber/topics/wire"
+)
+
+var errTransactions = errorf(invalidRequest, "transactions are not supported: remove transactional.id from the producer's settings")
+
+// initProducerID returns a new producer id. It has 63 random bits, so it needs no agreement between
+// the nodes: the chance that a new id equals one of 100,000 others is 1 in 10^14.
+func initProducerID(req *kmsg.InitProducerIDRequest) kmsg.Response {
+	resp := req.ResponseKind().(*kmsg.InitProducerIDResponse)
+	if req.TransactionalID != nil {
+		resp.ErrorCode, resp.ProducerEpoch = invalidRequest, -1
+		return resp
+	}
+	var id [8]byte
+	_, _ = rand.Read(id[:])
+	resp.ProducerID = int64(binary.BigEndian.Uint64(id[:]) >> 1)
+	return resp
+}
+
+// The timeout of a produce request is the client's, within these limits.
+const (
+	minProduceTimeout = time.Second
+	maxProduceTimeout = time.Minute
+)
+
+// produceOverhead estimates the memory that a batch needs besides its bytes while it is pending.
+const produceOverhead = 1 << 10
+
+// produceReply is the response to a produce request whose batches are being stored.
+type produceReply struct {
+	resp        *kmsg.ProduceResponse
+	correlation uint32
+	silent      bool          // acks=0: the client wants no response
+	since       time.Duration // when the request arrived
+	reserved    int64         // of the budget for requests
+	pending     atomic.Int32  // batches without an outcome, plus 1 while they are being submitted
+	donec       chan struct{} // closed when pending reaches 0
+}
+
+func (r *produceReply) finishOne() {
+	if r.pending.Add(-1) == 0 {
+		close(r.donec)
+	}
+}
+
+// produce submits the batches of a request, and queues its response for writeLoop.
+func (c *conn) produce(ctx context.Context, h header, req *kmsg.ProduceRequest) error {
+	r := &produceReply{
+		resp: req.ResponseKind().(*kmsg.ProduceResponse), correlation: h.correlation,
+		silent: req.Acks == 0, since: c.o.Clock.Mono(), donec: make(chan struct{}),
+	}
+	batches := 0
+	for i := range req.Topics {
+		batches += len(req.Topics[i].Partitions)
+	}
+	var err error
+	if r.reserved, err = c.requests.Acquire(ctx, int64(h.size+batches*produceOverhead)); err != nil {
+		return err
+	}
+	r.pending.Store(int32(batches) + 1)
+	r.resp.Topics = make([]kmsg.ProduceResponseTopic, len(req.Topics))
+	publishes := make([]publish, batches)
+	for i, want := range req.Topics {
+		out := &r.resp.Topics[i]
+		out.Topic, out.Partitions = want.Topic, make([]kmsg.ProduceResponseTopicPartition, len(want.Partitions))
+		t, _ := c.topic(want.Topic)
+		for j, part := range want.Partitions {
+			out.Partitions[j].Default()
+			out.Partitions[j].Partition = part.Partition
+			p := &publishes[0]
+			*p = publish{c: c, reply: r, out: &out.Partitions[j], key: partitionKey{want.Topic, part.Partition}}
+			if err := p.submit(req, t, part.Records); err != nil {
+				p.Complete(wire.Receipt{}, err)
+			}
+			publishes = publishes[1:]
+		}
+	}
+	r.finishOne()
+	c.producing.Add(1)
+	c.producec <- r
+	return nil
+}
+
+// publish is one batch of a produce request.
+type publish struct {
+	backend.Publish
+	c        *conn
+	reply    *produceReply
+	out      *kmsg.ProduceResponseTopicPartition
+	key      partitionKey
+	producer batch.Producer
+	tracked  bool // the batch has a producer id
+	messages int
+	bytes    int
+}
+
+// submit checks a batch and passes it to the backend. t is nil if the topic does not exist.
+func (p *publish) submit(req *kmsg.ProduceRequest, t *topics.Topic, records batch.Batch) error {
+	c := p.c
+	p.messages = 1
+	if records.Whole() {
+		p.messages, p.bytes = records.Count(), len(records)
+		if p.producer, p.tracked = records.Producer(); p.tracked {
+			p.Follows = c.firsts.add(p.key, p.producer)
+		}
+	}
+	stream, err := partition(t, p.key.partition)
+	switch {
+	case req.Version < 3:
+		return errorf(unsupportedVersion, "only record batches of version 2 are supported: use a client for Kafka 0.11 or later")
+	case req.Acks < -1 || req.Acks > 1:
+		return errorf(invalidRequiredAcks, "acks must be 0, 1 or all")
+	case req.TransactionID != nil:
+		return errTransactions
+	case err != nil:
+		return err
+	case t == offsetsTopic:
+		return errorf(invalidTopic, "%s is an internal topic", t.Name)
+	}
+	// A client with acks=0 would not notice a refusal, so its batch is forwarded to the leader.
+	if _, err := c.lead(stream); err != nil && req.Acks != 0 {
+		return err
+	}
+	if err := batch.CheckMessages(records, int(t.Spec.MaxMessageBytes)); err != nil {
+		return err
+	}
+	if first, _, err := c.backend.Bounds(stream); err == nil {
+		p.out.LogStartOffset = int64(first)
+	}
+	p.Publish = backend.Publish{
+		Topic: t.Name, UID: t.UID, Partition: stream.Partition, Batch: records, ClientTime: true, Follows: p.Follows, Done: p,
+		Timeout: min(max(time.Duration(req.TimeoutMillis)*time.Millisecond, minProduceTimeout), maxProduceTimeout),
+	}
+	c.backend.Publish(&p.Publish)
+	return nil
+}
+
+// Complete implements backend.Completer.
+func (p *publish) Complete(r wire.Receipt, err error) {
+	defer p.reply.finishOne()
+	c, out := p.c, p.out
+	p.Batch = nil
+	if err == nil {
+		out.BaseOffset = int64(r.Offset) // -1 for a duplicate of a batch that has expired
+		if p.tracked {
+			c.firsts.stored(p.key, p.producer)
+		}
+		c.o.Shared.CountAcknowledged(p.messages, p.bytes, r.Duplicate, c.o.Clock.Mono()-p.reply.since)
+		return
+	}
+	out.BaseOffset = -1
+	out.ErrorCode, out.ErrorMessage = c.problem(err)
+	switch out.ErrorCode {
+	case notLeaderOrFollower:
+		return // not a failure: the client sends the batch to the leader
+	case outOfOrderSequenceNumber:
+		out.ErrorMessage = new("the batch does not have the producer's next sequence number")
+	case invalidProducerEpoch:
+		out.ErrorMessage = new("the producer has already used a later epoch")
+	}
+	c.o.Shared.CountRefused(p.messages, refusalCode(err))
+}
+
+// refusalCode returns the error code under which a refused batch is counted in the metrics.
+func refusalCode(err error) wire.Code {
+	if e, ok := errors.AsType[*wire.Error](err); ok {
+		return e.Code
+	}
+	e, _ := errors.AsType[*codedError](err)
+	switch {
+	case errors.Is(err, batch.ErrTooLarge):
+		return wire.TooLarge
+	case errors.Is(err, backend.ErrTopicGone), e != nil && e.code == unknownTopicOrPartition:
+		return wire.NoTopic
+	}
+	return wire.Syntax
+}
+
+// writeLoop writes the responses to produce requests, in order, until producec is closed. Responses
+// that are ready together share a write. After an error it closes the connection.
+func (c *conn) writeLoop(ctx context.Context) {
+	var out []byte
+	var reserved int64
+	count := 0 // replies that out and reserved stand for
+	flush := func() {
+		if len(out) > 0 && c.write(out, c.requests) != nil {
+			c.nc.Close()
+		}
+		c.requests.Release(reserved)
+		c.producing.Add(-count)
+		reserved, count = 0, 0
+		if out = out[:0]; cap(out) > smallBytes {
+			out = nil
+		}
+	}
+	for r := range c.producec {
+		select {
+		case <-r.donec:
+		default:
+			flush()
+			select {
+			case <-r.donec:
+			case <-ctx.Done(): // the connection is closed, and r.resp may still be changing
+				r = &produceReply{silent: true, reserved: r.reserved, resp: new(kmsg.ProduceResponse)}
+			}
+		}
+		reserved += r.reserved
+		count++
+		if !r.silent {
+			out = appendResponse(out, r.correlation, r.resp)
+		} else if reason := firstError(r.resp); reason != nil {
+			// Like Kafka, close the connection, because the client cannot be told in another way.
+			c.log.Warn("closed the connection of a Kafka client: a batch with acks=0 was refused", "addr", c.nc.RemoteAddr().String(), "reason", *reason)
+			flush()
+			c.nc.Close()
+		}
+		if len(c.producec) == 0 || len(out) >= smallBytes {
+			flush()
+		}
+	}
+}
+
+// firstError returns the message of the first batch that has failed, or nil.
+func firstError(resp *kmsg.ProduceResponse) *string {
+	for _, t := range resp.Topics {
+		for _, p := range t.Partitions {
+			if p.ErrorCode != none {
+				return p.ErrorMessage
+			}
+		}
+	}
+	return nil
+}
+
+type partitionKey struct {
+	topic     string
+	partition int32
+}
+
+// firstBatches remembers, for each partition, the oldest batch of the connection's producer that has
+// not been acknowledged.
+//
+// A shard lets an unknown producer start at any sequence number, because it may have forgotten the
+// producer. But if a producer's first batch is refused, for example just before this node becomes
+// the leader, its second batch must not be stored in its place.
+type firstBatches struct {
+	mu     sync.Mutex
+	oldest map[partitionKey]batch.Producer
+}
+
+// maxFirstBatches limits firstBatches.oldest.
+const maxFirstBatches = 1 << 14
+
+// add records a batch, and reports whether an earlier batch of its producer is unacknowledged.
+func (f *firstBatches) add(k partitionKey, p batch.Producer) (follows bool) {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	if old, ok := f.oldest[k]; ok && old.ID == p.ID && old.Epoch == p.Epoch {
+		return old.Sequence != p.Sequence
+	}
+	if f.oldest == nil || len(f.oldest) >= maxFirstBatches {
+		f.oldest = map[partitionKey]batch.Producer{}
+	}
+	if wire.CheckTopicName(k.topic) == nil {
+		f.oldest[k] = p
+	}
+	return false
+}
+
+// stored records that a batch was acknowledged, so the shard knows its producer.
+func (f *firstBatches) stored(k partitionKey, p batch.Producer) {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	if old := f.oldest[k]; old.ID == p.ID && old.Epoch == p.Epoch {
+		delete(f.oldest, k)
+	}
+}

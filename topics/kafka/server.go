@@ -1,0 +1,164 @@
+package kafka
+
+import (
+	"context"
+	"log/slog"
+	"net"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/wiber/wiber/config/access"
+	"github.com/wiber/wiber/manifests/v1alpha1"
+	"github.com/wiber/wiber/timesvc"
+	"github.com/wiber/wiber/timesvc/loglimit"
+	"github.com/wiber/wiber/topics"
+	"github.com/wiber/wiber/topics/backend"
+	"github.com/wiber/wiber/topics/web"
+	"github.com/wiber/wiber/topics/wire"
+)
+
+// Backend is the node that a Server serves. The rules of package backend apply to all methods.
+type Backend interface {
+	backend.Publisher
+	backend.Reader
+	backend.Topics
+	GroupBackend
+
+	// ReadAtMost is like Read, but the batches exceed maxBytes only if the first one does so alone.
+	ReadAtMost(s topics.Stream, from uint64, maxBytes int) ([]topics.StoredBatch, error)
+	// SeekClientTime returns an offset below which all records have their own timestamps before ms.
+	SeekClientTime(s topics.Stream, ms uint64) (offset uint64, err error)
+	// DeleteMessages removes a partition's messages below an offset.
+	DeleteMessages(ctx context.Context, s topics.Stream, offset uint64) error
+	// Brokers returns all nodes of the cluster, in the order of their ids.
+	Brokers() []Broker
+}
+
+// Broker is a node as Kafka clients see it.
+type Broker struct {
+	ID   int // the node's number, from 1
+	Host string
+	Port int
+	Up   bool // it is this node, or this node is connected to it
+}
+
+// Shared is what the Kafka port shares with the node's other client ports: the memory budgets and
+// the counters. *server.Server implements it.
+type Shared interface {
+	// Budgets returns the budgets for unanswered requests, for requests that are still arriving, and
+	// for messages that are being sent.
+	Budgets() (requests, arriving, sending *web.Budget)
+	// CountAcknowledged counts the messages of an acknowledged batch.
+	CountAcknowledged(messages, bytes int, duplicate bool, took time.Duration)
+	// CountRefused counts the messages of a batch that was not acknowledged.
+	CountRefused(messages int, code wire.Code)
+	// CountSent counts messages that were sent to a client.
+	CountSent(messages int)
+	// CountClients adds to the number of open connections.
+	CountClients(delta int)
+}
+
+// Options configure a Server. All fields except Retention are required.
+type Options struct {
+	Backend Backend
+	Shared  Shared
+	Clock   timesvc.Clock
+	Logger  *slog.Logger
+	// Guard decides which clients may connect. Those that would need a password are refused.
+	Guard *access.Guard
+
+	ClusterID string
+	Node      int // this node's Broker.ID
+	Shards    int
+	// Retention is the default of the cluster for topics.
+	Retention v1alpha1.Retention
+	// MaxConnections limits the open connections. Further ones are closed at once.
+	MaxConnections int
+}
+
+// Server serves the Kafka protocol on one port.
+type Server struct {
+	o           Options
+	backend     Backend
+	log         *slog.Logger // rate-limited, because clients can trigger these messages
+	coordinator *Coordinator
+	groupsc     chan struct{} // signals that the coordinator may have loaded a group
+	open        atomic.Int64  // connections
+
+	requests, arriving, sending *web.Budget
+}
+
+// New returns a Server. Serve starts it.
+func New(o Options) *Server {
+	s := &Server{o: o, backend: o.Backend, log: loglimit.New(o.Logger), groupsc: make(chan struct{}, 1)}
+	s.requests, s.arriving, s.sending = o.Shared.Budgets()
+	s.coordinator = NewCoordinator(CoordinatorOptions{Backend: o.Backend, Shards: o.Shards, Mono: o.Clock.Mono, Logger: s.log})
+	return s
+}
+
+// drainTimeout is how long the server keeps answering produce requests during shutdown.
+const drainTimeout = 5 * time.Second
+
+// Serve accepts connections until ctx ends. It then closes the listener, answers the requests that
+// it has already read, and closes the connections. It returns when all its goroutines have ended,
+// with an error only if the listener has failed.
+func (s *Server) Serve(ctx context.Context, ln net.Listener) error {
+	hard, cut := context.WithCancel(context.WithoutCancel(ctx))
+	defer cut()
+	ctx, drain := context.WithCancel(ctx)
+	defer context.AfterFunc(ctx, func() { ln.Close() })()
+	var wg sync.WaitGroup
+	wg.Go(func() { s.groupLoop(ctx) })
+	err := web.AcceptLoop(ctx, ln, s.o.Clock, s.log, func(nc net.Conn) {
+		wg.Go(func() { s.serveClient(ctx, hard, nc) })
+	})
+	drain()
+	defer s.o.Clock.AfterFunc(drainTimeout, cut).Stop()
+	wg.Wait()
+	return err
+}
+
+// serveClient serves a connection if the client is allowed to connect and there is room for it.
+func (s *Server) serveClient(drain, hard context.Context, nc net.Conn) {
+	defer nc.Close()
+	defer s.open.Add(-1)
+	switch {
+	case s.open.Add(1) > int64(s.o.MaxConnections):
+		s.log.Warn("refused a Kafka client: too many connections", "addr", nc.RemoteAddr().String(), "limit", s.o.MaxConnections)
+	case !s.o.Guard.IsTrusted(nc):
+		s.log.Warn("refused a Kafka client: the Kafka port has no passwords yet, so the client must run on this machine as the node's user", "addr", nc.RemoteAddr().String())
+	default:
+		s.o.Shared.CountClients(1)
+		defer s.o.Shared.CountClients(-1)
+		newConn(s, nc).serve(drain, hard)
+	}
+}
+
+// groupLoop runs the coordinator's timeouts until ctx ends.
+func (s *Server) groupLoop(ctx context.Context) {
+	timer := s.o.Clock.NewTimer(0)
+	defer timer.Stop()
+	var groupsc chan struct{} // nil while the timer is short anyway
+	for {
+		select {
+		case <-ctx.Done():
+			return
+		case <-timer.C():
+		case <-groupsc:
+		}
+		next := s.coordinator.Tick()
+		if groupsc = nil; next > TickEvery {
+			groupsc = s.groupsc
+		}
+		timer.Reset(next)
+	}
+}
+
+// signal sends on a channel with capacity 1, unless a signal is already waiting.
+func signal(c chan<- struct{}) {
+	select {
+	case c <- struct{}{}:
+	default:
+	}
+}
