@@ -6,7 +6,7 @@
 # manifests/samples/cluster-3.yaml.
 #
 # port is the client port: run "nc 127.0.0.1 9101" and type HELP. The peer port is
-# port+100, and the HTTP port is port+200.
+# port+100, the HTTP port is port+200, and the port for Kafka clients is port+300.
 nodes:
   - {id: n1, host: 127.0.0.1, port: 9101}
   - {id: n2, host: 127.0.0.1, port: 9102}

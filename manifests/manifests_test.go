@@ -65,7 +65,7 @@ metadata:
   labels: {team: "7"}
   annotations: &a {note: "yes"}
 spec:
-  nodes: [{id: a, host: localhost, port: 1, peerPort: 2, httpPort: 3, stopped: true, labels: *a}]
+  nodes: [{id: a, host: localhost, port: 1, peerPort: 2, httpPort: 3, kafkaPort: 4, stopped: true, labels: *a}]
   shards: 7
   dataRoot: /srv/wiber
   restartPolicy: Never
@@ -81,7 +81,7 @@ spec:
 `)
 	want := v1alpha1.NewCluster()
 	want.Name, want.Labels, want.Annotations = "demo", map[string]string{"team": "7"}, map[string]string{"note": "yes"}
-	want.Spec.Nodes = []v1alpha1.NodeSpec{{ID: "a", Host: "localhost", Port: 1, PeerPort: 2, HTTPPort: 3, Stopped: true, Labels: map[string]string{"note": "yes"}}}
+	want.Spec.Nodes = []v1alpha1.NodeSpec{{ID: "a", Host: "localhost", Port: 1, PeerPort: 2, HTTPPort: 3, KafkaPort: 4, Stopped: true, Labels: map[string]string{"note": "yes"}}}
 	want.Spec.Shards, want.Spec.ReplicationFactor, want.Spec.DataRoot, want.Spec.RestartPolicy = 7, 1, "/srv/wiber", v1alpha1.RestartNever
 	want.Spec.Backoff = v1alpha1.Backoff{Initial: 2e9, Max: 3e9}
 	want.Spec.TerminationGracePeriod, want.Spec.AutoCreateTopics, want.Spec.ElectionTimeout, want.Spec.DedupIDs, want.Spec.ScrubInterval = 0, false, 250e6, 5, 0
@@ -261,7 +261,7 @@ func TestSamplesDoNotConflict(t *testing.T) {
 		clusters[c.Name] = c
 		uses := []any{c.Spec.DataRoot}
 		for _, n := range c.Spec.Nodes {
-			uses = append(uses, n.Port, n.PeerPort, n.HTTPPort)
+			uses = append(uses, n.Port, n.PeerPort, n.HTTPPort, n.KafkaPort)
 		}
 		for _, u := range uses {
 			if other := usedBy[u]; other != "" {

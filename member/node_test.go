@@ -29,7 +29,7 @@ func testCluster(t *testing.T, nodes int) *v1alpha1.Cluster {
 	c.Spec.DataRoot = filepath.Join(t.TempDir(), "w [1] 100%d") // catches code that treats a path as a glob or format string
 	c.Spec.ReplicationFactor = nodes
 	for i := range nodes {
-		var ports [3]int
+		var ports [4]int
 		for k := range ports {
 			for free := false; !free; { // find a port that is free for both TCP and UDP
 				ports[k] = 3000 + rand.IntN(5000)
@@ -45,7 +45,7 @@ func testCluster(t *testing.T, nodes int) *v1alpha1.Cluster {
 			}
 		}
 		c.Spec.Nodes = append(c.Spec.Nodes, v1alpha1.NodeSpec{ID: fmt.Sprintf("n%d", i+1), Host: "127.0.0.1",
-			Port: ports[0], PeerPort: ports[1], HTTPPort: ports[2]})
+			Port: ports[0], PeerPort: ports[1], HTTPPort: ports[2], KafkaPort: ports[3]})
 	}
 	c.Default()
 	return c

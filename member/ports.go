@@ -12,8 +12,8 @@ import (
 
 // ports are the listeners of a node. The peer port is open for TCP and UDP.
 type ports struct {
-	client, peer, http net.Listener
-	packets            *net.UDPConn
+	client, peer, http, kafka net.Listener
+	packets                   *net.UDPConn
 }
 
 // listener wraps a net.Listener so that every call of Close waits until the port is free. Without
@@ -48,6 +48,7 @@ func (n *node) listen(ctx context.Context) error {
 			return err
 		}},
 		{"httpPort", n.self.HTTPPort, func(addr string) (err error) { p.http, err = newListener(access.Listen(ctx, addr)); return err }},
+		{"kafkaPort", n.self.KafkaPort, func(addr string) (err error) { p.kafka, err = newListener(access.Listen(ctx, addr)); return err }},
 	} {
 		if err := l.open(net.JoinHostPort(n.self.Host, strconv.Itoa(l.port))); err != nil {
 			p.close()
@@ -59,7 +60,7 @@ func (n *node) listen(ctx context.Context) error {
 
 // close returns when all ports are free.
 func (p ports) close() {
-	for _, ln := range []net.Listener{p.client, p.peer, p.http} {
+	for _, ln := range []net.Listener{p.client, p.peer, p.http, p.kafka} {
 		if ln != nil {
 			_ = ln.Close()
 		}

@@ -2,7 +2,10 @@ package v1alpha1
 
 import (
 	"maps"
+	"net"
 	"slices"
+	"strconv"
+	"strings"
 )
 
 // Cluster is a set of nodes that hold the same topics.
@@ -62,8 +65,8 @@ type ClusterSpec struct {
 type NodeSpec struct {
 	// ID is the node's name in its cluster.
 	ID string `json:"id"`
-	// Host is the address or name that the node listens on, and at which others reach it. Host
-	// and ports are immutable.
+	// Host is the address or name that the node listens on, and at which others reach it. Host,
+	// Port, PeerPort and HTTPPort are immutable.
 	Host string `json:"host"`
 	// Port is the client port, for the text protocol.
 	Port int `json:"port" written:"positive"`
@@ -80,6 +83,36 @@ type NodeSpec struct {
 	Stopped bool `json:"stopped"`
 	// Labels are for the user's own notes; Wiber does not act on them.
 	Labels map[string]string `json:"labels,omitempty"`
+}
+
+// KafkaAddress returns the address that the node advertises to Kafka clients. The spec must be
+// valid.
+func (n NodeSpec) KafkaAddress() (host string, port int) {
+	if host, port, ok := splitAddress(n.KafkaAdvertise); ok {
+		return host, port
+	}
+	return n.Host, n.KafkaPort
+}
+
+// KafkaBootstrap returns the Kafka addresses of all nodes, separated by commas. It is the value for
+// a client's bootstrap.servers.
+func (s *ClusterSpec) KafkaBootstrap() string {
+	var addrs []string
+	for _, n := range s.Nodes {
+		host, port := n.KafkaAddress()
+		addrs = append(addrs, net.JoinHostPort(host, strconv.Itoa(port)))
+	}
+	return strings.Join(addrs, ",")
+}
+
+// splitAddress splits host:port. It checks the port, but not the host.
+func splitAddress(addr string) (host string, port int, ok bool) {
+	host, digits, err := net.SplitHostPort(addr)
+	if err != nil || host == "" {
+		return "", 0, false
+	}
+	number, err := strconv.ParseUint(digits, 10, 16)
+	return host, int(number), err == nil && number > 0
 }
 
 // Backoff is the delay before a process is restarted. It doubles from Initial to Max each time

@@ -28,8 +28,9 @@ const (
 
 // The offsets of a node's derived ports from its client port.
 const (
-	PeerPortOffset = 100
-	HTTPPortOffset = 200
+	PeerPortOffset  = 100
+	HTTPPortOffset  = 200
+	KafkaPortOffset = 300
 )
 
 // Limits of the values in a manifest.
@@ -87,5 +88,8 @@ func (n *NodeSpec) derivePorts() {
 	}
 	if n.HTTPPort == 0 {
 		n.HTTPPort = n.Port + HTTPPortOffset
+	}
+	if n.KafkaPort == 0 {
+		n.KafkaPort = n.Port + KafkaPortOffset
 	}
 }

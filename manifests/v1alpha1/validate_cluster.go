@@ -79,6 +79,30 @@ func (s *ClusterSpec) validateNodes(errs *FieldErrors) {
 		validateLabels(errs, field+".labels", n.Labels)
 	}
 	s.validateCollisions(errs, map[socket]string{})
+	s.validateAdvertised(errs)
+}
+
+// validateAdvertised checks kafkaAdvertise. Kafka clients must reach each node at its own address.
+func (s *ClusterSpec) validateAdvertised(errs *FieldErrors) {
+	for i, n := range s.Nodes {
+		if n.KafkaAdvertise == "" {
+			continue
+		}
+		field := fmt.Sprintf("spec.nodes[%d].kafkaAdvertise", i)
+		host, port, ok := splitAddress(n.KafkaAdvertise)
+		if !ok {
+			errs.add(field, "is %q; use host:port with a port from 1 to %d, such as localhost:9092", n.KafkaAdvertise, maxPort)
+			continue
+		}
+		validateHost(errs, field, host)
+		for j, other := range s.Nodes {
+			reportedLater := j >= i && other.KafkaAdvertise != ""
+			if !reportedLater && newSocket(other.KafkaAddress()) == newSocket(host, port) {
+				errs.add(field, "%s is already the Kafka address of spec.nodes[%d]; each node needs its own", n.KafkaAdvertise, j)
+				break
+			}
+		}
+	}
 }
 
 func validateHost(errs *FieldErrors, field, host string) {
@@ -118,12 +142,18 @@ type nodePort struct {
 	derived int // offset from the client port, 0 for the client port itself
 }
 
-func (n *NodeSpec) ports() []nodePort {
+// fixedPorts returns the immutable ports. The Kafka port can change, because Kafka clients ask the
+// cluster for it.
+func (n *NodeSpec) fixedPorts() []nodePort {
 	return []nodePort{
 		{"port", n.Port, 0},
 		{"peerPort", n.PeerPort, PeerPortOffset},
 		{"httpPort", n.HTTPPort, HTTPPortOffset},
 	}
+}
+
+func (n *NodeSpec) ports() []nodePort {
+	return append(n.fixedPorts(), nodePort{"kafkaPort", n.KafkaPort, KafkaPortOffset})
 }
 
 // isDerived reports whether a port has its default value. Error messages about such a port refer to
@@ -144,6 +174,7 @@ func (n *NodeSpec) validatePorts(errs *FieldErrors, field string) {
 		case p.number >= 1 && p.number <= maxPort:
 		case n.isDerived(p):
 			errs.add(field+".port", "is %d, so %s would be %d (port+%d), over %d; use a lower port, or set %s", n.Port, p.name, p.number, p.derived, maxPort, p.name)
+			return // a lower port also corrects the other derived ports
 		default:
 			errs.add(field+"."+p.name, "is %d; a port is 1 to %d", p.number, maxPort)
 		}
@@ -157,15 +188,17 @@ type socket struct {
 	port int
 }
 
-func (n *NodeSpec) socket(p nodePort) socket {
-	host := strings.ToLower(n.Host)
+func (n *NodeSpec) socket(p nodePort) socket { return newSocket(n.Host, p.number) }
+
+func newSocket(host string, port int) socket {
+	host = strings.ToLower(host)
 	if host == "localhost" {
 		host = DefaultHost
 	}
 	if addr, err := netip.ParseAddr(host); err == nil {
 		host = addr.Unmap().String()
 	}
-	return socket{host, p.number}
+	return socket{host, port}
 }
 
 // validateCollisions adds an error for each node that uses a port in taken or a port of an earlier
@@ -251,7 +284,7 @@ func (c *Cluster) fixedAddresses(errs *FieldErrors, old *Cluster) {
 		if !ok {
 			continue
 		}
-		ports, were := n.ports(), was.ports()
+		ports, were := n.fixedPorts(), was.fixedPorts()
 		if n.socket(ports[0]).host != was.socket(were[0]).host {
 			errs.add(fmt.Sprintf("spec.nodes[%d].host", i), fixedOnceApplied+wayOut, was.Host, n.Host)
 			return

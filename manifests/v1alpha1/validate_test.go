@@ -79,6 +79,14 @@ func TestValidateCluster(t *testing.T) {
 		{"an IPv6 address and a name", func(c *Cluster) { c.Spec.Nodes[0].Host = "::1"; c.Spec.Nodes[1].Host = "db-1.example.com" }, nil},
 		{"no port", func(c *Cluster) { c.Spec.Nodes[0].Port = 0 }, []string{"spec.nodes[0].port: is 0; a port is 1 to 65535"}},
 		{"a high port", func(c *Cluster) { c.Spec.Nodes[0].Port = 65400 }, []string{"spec.nodes[0].port: is 65400, so httpPort would be 65600 (port+200), over 65535; use a lower port, or set httpPort"}},
+		{"a port too high for the Kafka port", func(c *Cluster) { c.Spec.Nodes[0].Port = 65236 }, []string{"spec.nodes[0].port: is 65236, so kafkaPort would be 65536 (port+300), over 65535; use a lower port, or set kafkaPort"}},
+		{"a high port with Kafka's usual port", func(c *Cluster) { c.Spec.Nodes[0].Port = 65236; c.Spec.Nodes[0].KafkaPort = 9092 }, nil},
+		{"a Kafka port that another node derives", func(c *Cluster) { c.Spec.Nodes[1].KafkaPort = 9401 }, []string{"spec.nodes[1].kafkaPort: 9401 on 127.0.0.1 is already the kafkaPort of spec.nodes[0] (port+300)"}},
+		{"advertised addresses", advertise("localhost:9092", "[::1]:9092", "127.0.0.1:9403"), nil},
+		{"bad advertised addresses", advertise("kafka", "kafka:65536", "0.0.0.0:9092"), []string{
+			`spec.nodes[0].kafkaAdvertise: is "kafka"; use host:port`, `spec.nodes[1].kafkaAdvertise: is "kafka:65536"`, "spec.nodes[2].kafkaAdvertise: is 0.0.0.0; use an address"}},
+		{"the same advertised address twice", advertise("kafka:9092", "Kafka:9092"), []string{"spec.nodes[1].kafkaAdvertise: Kafka:9092 is already the Kafka address of spec.nodes[0]"}},
+		{"advertising another node's port", advertise("localhost:9402"), []string{"spec.nodes[0].kafkaAdvertise: localhost:9402 is already the Kafka address of spec.nodes[1]"}},
 		{"a high peer port", func(c *Cluster) { c.Spec.Nodes[0].PeerPort = 70000 }, []string{"spec.nodes[0].peerPort: is 70000; a port is 1 to 65535"}},
 		{"the same port twice", func(c *Cluster) { c.Spec.Nodes[1].Port = 9101 }, []string{"spec.nodes[1].port: 9101 on 127.0.0.1 is already the port of spec.nodes[0]"}},
 		{"a port that another node derives", func(c *Cluster) { c.Spec.Nodes[1].Port = 9201 }, []string{"spec.nodes[1].port: 9201 on 127.0.0.1 is already the peerPort of spec.nodes[0] (port+100)"}},
@@ -112,6 +120,24 @@ func TestValidateCluster(t *testing.T) {
 	}
 }
 
+func advertise(addrs ...string) func(*Cluster) {
+	return func(c *Cluster) {
+		for i, addr := range addrs {
+			c.Spec.Nodes[i].KafkaAdvertise = addr
+		}
+	}
+}
+
+func TestKafkaBootstrap(t *testing.T) {
+	c := demo(func(c *Cluster) {
+		c.Spec.Nodes[0].KafkaPort = 9092
+		c.Spec.Nodes[1].KafkaAdvertise = "[::1]:19092"
+	})
+	if got, want := c.Spec.KafkaBootstrap(), "127.0.0.1:9092,[::1]:19092,127.0.0.1:9403"; got != want {
+		t.Errorf("got %s, want %s", got, want)
+	}
+}
+
 func expect(t *testing.T, errs FieldErrors, want []string) {
 	t.Helper()
 	for i := range max(len(errs), len(want)) {
@@ -138,6 +164,8 @@ func TestValidateUpdateOfACluster(t *testing.T) {
 		{"no change", nil, nil},
 		{"other settings", func(c *Cluster) {
 			c.Spec.Nodes[0].Host = "localhost"
+			c.Spec.Nodes[0].KafkaPort = 9092
+			c.Spec.Nodes[1].KafkaAdvertise = "kafka:9092"
 			c.Spec.Nodes[2].Stopped = true
 			c.Spec.ElectionTimeout = Duration(2 * time.Second)
 			c.Spec.AutoCreateTopics = false
