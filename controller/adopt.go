@@ -151,7 +151,7 @@ func (c *Controller) findRunning(ctx context.Context, n *node, cl *v1alpha1.Clus
 	}
 	run.Executable, run.LogFile = "", logFile(cl.Spec.DataRoot, spec.ID)
 	run.DataDir = filepath.Join(cl.Spec.DataRoot, spec.ID)
-	run.Ports = []int{spec.Port, spec.PeerPort, spec.HTTPPort}
+	run.Ports = []int{spec.Port, spec.PeerPort, spec.HTTPPort, spec.KafkaPort}
 	// The settings of the process are unknown. Assume that they match the spec, so that the node is
 	// not restarted.
 	run.Settings, run.Generation = settingsHash(&cl.Spec), cl.Generation
@@ -274,20 +274,32 @@ func (c *Controller) portsFree(ctx context.Context, k key, cluster *v1alpha1.Clu
 	for _, p := range []struct {
 		network string
 		port    int
-	}{{"tcp", spec.Port}, {"tcp", spec.PeerPort}, {"udp", spec.PeerPort}, {"tcp", spec.HTTPPort}} {
-		err := c.procs.CheckPort(p.network, address(spec, p.port))
+	}{{"tcp", spec.Port}, {"tcp", spec.PeerPort}, {"udp", spec.PeerPort}, {"tcp", spec.HTTPPort}, {"tcp", spec.KafkaPort}} {
+		err := c.portFree(spec, p.network, p.port)
 		if err == nil {
 			continue
 		}
 		answer, ierr := c.o.nodes.Identity(ctx, address(spec, spec.HTTPPort))
 		if ierr != nil || answer.Node == "" {
-			if pe := (*proc.PortError)(nil); errors.As(err, &pe) && pe.InUse {
-				err = fmt.Errorf("%w; stop it or choose another port", err)
-			}
 			return err
 		}
 		_, err = c.claim(ctx, k, cluster, spec, answer)
 		return err
 	}
 	return nil
+}
+
+// errKafkaPort is the advice in the error for a Kafka port that is in use.
+var errKafkaPort = errors.New("stop it or choose another kafkaPort")
+
+// portFree returns an error if any process uses this port of the node.
+func (c *Controller) portFree(spec v1alpha1.NodeSpec, network string, port int) error {
+	err := c.procs.CheckPort(network, address(spec, port))
+	if pe := (*proc.PortError)(nil); !errors.As(err, &pe) || !pe.InUse {
+		return err
+	}
+	if port == spec.KafkaPort {
+		return fmt.Errorf("%w; %w", err, errKafkaPort)
+	}
+	return fmt.Errorf("%w; stop it or choose another port", err)
 }

@@ -326,6 +326,9 @@ func (c *Controller) restore() error {
 	if err := c.recoverClusters(); err != nil {
 		return err
 	}
+	if err := c.defaultClusters(); err != nil {
+		return err
+	}
 	clusters, err := c.pickClusters("")
 	if err != nil {
 		return err

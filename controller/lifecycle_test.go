@@ -402,6 +402,43 @@ func TestHungNodeIsUnknown(t *testing.T) {
 	})
 }
 
+func TestKafkaPortCanChangeToAFreePort(t *testing.T) {
+	story(t, func(t *testing.T, w *world) {
+		usual := func(c *v1alpha1.Cluster) { c.Spec.Nodes[0].KafkaPort = 9092 }
+		const says = "spec.nodes[0].kafkaPort: port 9092 is in use by pid 4711 (java); stop it or choose another kafkaPort"
+		w.fake.TakePort("tcp", "127.0.0.1:9092", 4711, "java")
+		_, err := w.PutCluster(w.demo(usual), false)
+		refused(t, err, v1alpha1.ReasonInvalid, says)
+		w.running(nil)
+		_, err = w.PutCluster(w.demo(usual), false)
+		refused(t, err, v1alpha1.ReasonInvalid, says)
+
+		w.fake.FreePort("tcp", "127.0.0.1:9092")
+		w.apply(usual)
+		w.within(time.Minute, "all nodes restart", func() bool { return w.starts("n1") == 2 && w.starts("n2") == 2 && w.starts("n3") == 2 })
+	})
+}
+
+func TestStoredClusterGetsKafkaPorts(t *testing.T) {
+	for port, want := range map[int]int{9101: 9401, 65300: 0} {
+		story(t, func(t *testing.T, w *world) {
+			cl := w.demo(nil)
+			cl.Spec.Nodes[0].Port = port
+			for i := range cl.Spec.Nodes {
+				cl.Spec.Nodes[i].KafkaPort = 0
+			}
+			_, err := w.store.Put(cl, false)
+			must(t, err)
+			must(t, w.defaultClusters())
+			cl, err = w.cluster(cl.Name)
+			must(t, err)
+			if got := cl.Spec.Nodes[0].KafkaPort; got != want {
+				t.Errorf("port %d: kafkaPort is %d, want %d", port, got, want)
+			}
+		})
+	}
+}
+
 func TestStartWithPortInUseIsRetried(t *testing.T) {
 	for _, c := range []struct {
 		network string
@@ -740,7 +777,7 @@ func (w *world) byHand(cl *v1alpha1.Cluster, id string) (pid int) {
 	must(w.t, err)
 	pid = p.Identity().PID
 	spec, _ := cl.Spec.Node(id)
-	for _, port := range []int{spec.Port, spec.PeerPort, spec.HTTPPort} {
+	for _, port := range []int{spec.Port, spec.PeerPort, spec.HTTPPort, spec.KafkaPort} {
 		w.fake.TakePort("tcp", address(spec, port), pid, "wiberctl")
 	}
 	return pid
@@ -748,7 +785,7 @@ func (w *world) byHand(cl *v1alpha1.Cluster, id string) (pid int) {
 
 func (w *world) freePorts(cl *v1alpha1.Cluster, id string) {
 	spec, _ := cl.Spec.Node(id)
-	for _, port := range []int{spec.Port, spec.PeerPort, spec.HTTPPort} {
+	for _, port := range []int{spec.Port, spec.PeerPort, spec.HTTPPort, spec.KafkaPort} {
 		w.fake.FreePort("tcp", address(spec, port))
 	}
 }

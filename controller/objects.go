@@ -143,6 +143,9 @@ func (c *Controller) admit(cl, old *v1alpha1.Cluster) error {
 		}
 		errs = c.foreignPorts(cl)
 	}
+	if len(errs) == 0 && old != nil {
+		errs = c.takenKafkaPorts(cl, old)
+	}
 	if len(errs) > 0 {
 		return v1alpha1.Invalid(v1alpha1.KindCluster, cl.Name, errs)
 	}
@@ -158,7 +161,26 @@ func (c *Controller) foreignPorts(cl *v1alpha1.Cluster) v1alpha1.FieldErrors {
 			continue
 		}
 		if err := c.portsFree(c.ctx, key{cl.Name, n.ID}, &cl.Spec, n); err != nil {
-			errs = append(errs, v1alpha1.FieldError{Field: fmt.Sprintf("spec.nodes[%d].port", i), Message: err.Error()})
+			field := "port"
+			if errors.Is(err, errKafkaPort) {
+				field = "kafkaPort"
+			}
+			errs = append(errs, v1alpha1.FieldError{Field: fmt.Sprintf("spec.nodes[%d].%s", i, field), Message: err.Error()})
+		}
+	}
+	return errs
+}
+
+// takenKafkaPorts returns an error for each changed Kafka port that is in use. This includes use by
+// another node of the cluster, because nodes restart one at a time and would wait for each other.
+func (c *Controller) takenKafkaPorts(cl, old *v1alpha1.Cluster) v1alpha1.FieldErrors {
+	var errs v1alpha1.FieldErrors
+	for i, n := range cl.Spec.Nodes {
+		if was, _ := old.Spec.Node(n.ID); n.Stopped || n.KafkaPort == was.KafkaPort {
+			continue
+		}
+		if err := c.portFree(n, "tcp", n.KafkaPort); err != nil {
+			errs = append(errs, v1alpha1.FieldError{Field: fmt.Sprintf("spec.nodes[%d].kafkaPort", i), Message: err.Error()})
 		}
 	}
 	return errs

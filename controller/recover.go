@@ -63,6 +63,32 @@ func (c *Controller) recoverClusters() error {
 	return nil
 }
 
+// defaultClusters stores the defaults of fields that did not exist when a cluster was stored. If a
+// default is invalid, such as a kafkaPort above 65535, the cluster is not changed, so that its nodes
+// keep running until the user sets the field.
+func (c *Controller) defaultClusters() error {
+	clusters, err := c.pickClusters("")
+	if err != nil {
+		return err
+	}
+	for i := range clusters {
+		cl := clusters[i].Clone()
+		cl.Default()
+		if hash(cl.Spec) == hash(clusters[i].Spec) {
+			continue
+		}
+		err := append(cl.Validate(), cl.ValidateAmong(clusters)...).Err()
+		if err == nil {
+			_, err = c.store.Put(cl, false)
+		}
+		if err != nil {
+			c.log.Error("cannot add new defaults to a cluster; correct its file and apply it again", "cluster", cl.Name, "err", err)
+			c.warning(key{cluster: cl.Name}, v1alpha1.EventRefused, "cannot add new defaults: %v; correct the file and apply it again", err)
+		}
+	}
+	return nil
+}
+
 // written returns the part of a cluster's metadata that users set: the name, the labels, and the
 // annotations except purgeAnnotation.
 func written(cl *v1alpha1.Cluster) v1alpha1.ObjectMeta {

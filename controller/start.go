@@ -54,7 +54,7 @@ func (c *Controller) start(ctx context.Context, n *node) error {
 	run.StartedAt = c.clock.Now()
 	run.Executable, run.DataDir = c.exe, filepath.Join(cl.Spec.DataRoot, spec.ID)
 	run.LogFile = logFile(cl.Spec.DataRoot, spec.ID)
-	run.Ports = []int{spec.Port, spec.PeerPort, spec.HTTPPort}
+	run.Ports = []int{spec.Port, spec.PeerPort, spec.HTTPPort, spec.KafkaPort}
 	run.Settings, run.Generation = settingsHash(&cl.Spec), cl.Generation
 	run.KeyID = c.o.key.ID()
 	run.NextStart = time.Time{}

@@ -200,6 +200,7 @@ func TestWatchOfNodeWithAmbiguousName(t *testing.T) {
 			for i := range c.Spec.Nodes {
 				n := &c.Spec.Nodes[i]
 				n.Port, n.PeerPort, n.HTTPPort = n.Port+1000, n.PeerPort+1000, n.HTTPPort+1000
+				n.KafkaPort += 1000
 			}
 		})
 		_, err := w.PutCluster(prod, false)
