@@ -8,6 +8,7 @@ import (
 	"net/http"
 	"net/url"
 	"path/filepath"
+	"slices"
 	"strings"
 	"syscall"
 	"time"
@@ -17,6 +18,7 @@ import (
 	"github.com/wiber/wiber/controller/apiserver"
 	"github.com/wiber/wiber/controller/proc"
 	"github.com/wiber/wiber/manifests"
+	"github.com/wiber/wiber/manifests/v1alpha1"
 )
 
 // startTimeout is how long to wait for a new background controller to respond.
@@ -184,7 +186,12 @@ func (f *follower) detached(ctx context.Context, s *server, who presence, listen
 	if err := f.waitReady(ctx, f.server, clusters, readyTimeout); err != nil {
 		return err
 	}
-	f.hint(len(clusters) > 0)
+	ready, err := list[v1alpha1.Cluster](ctx, f.server, "clusters", nil)
+	if err != nil {
+		return err
+	}
+	ready = slices.DeleteFunc(ready, func(c v1alpha1.Cluster) bool { return !slices.Contains(clusters, c.Name) })
+	f.hint(ready, len(clusters) > 0)
 	return nil
 }
 

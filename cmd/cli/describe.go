@@ -86,6 +86,7 @@ type description struct {
 	partitions []v1alpha1.PartitionStatus
 	retention  v1alpha1.Retention // a topic's effective limits
 	inherited  v1alpha1.Retention // those of them that come from the cluster's default
+	kafka      string             // a cluster's bootstrap servers
 	last       *v1alpha1.Termination
 	load       *nodestatus.Load // a node's load; nil if the node does not respond
 	events     []v1alpha1.Event
@@ -150,6 +151,11 @@ func newDescription(r resource, item json.RawMessage) (*description, error) {
 		err = json.Unmarshal(item, &t)
 		d.inherited = d.retention.StricterThan(t.Spec.Retention)
 	}
+	if err == nil && r == v1alpha1.KindCluster {
+		var c v1alpha1.Cluster
+		err = json.Unmarshal(item, &c)
+		d.kafka = c.Spec.KafkaBootstrap()
+	}
 	if err != nil {
 		return nil, fmt.Errorf("the controller's %s cannot be read: %w", r.singular(), err)
 	}
@@ -197,6 +203,9 @@ func (d *description) text(now time.Time) (string, error) {
 		line("Labels", pairs(d.meta.Labels))
 	}
 	line("Annotations", pairs(d.meta.Annotations))
+	if d.kafka != "" {
+		line("Kafka", d.kafka)
+	}
 	if d.meta.UID != "" {
 		line("UID", d.meta.UID)
 	}

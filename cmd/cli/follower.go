@@ -195,14 +195,14 @@ func (f *follower) announce(clusters []v1alpha1.Cluster) {
 		c := &clusters[i]
 		f.line(f.clock.Now(), "cluster/"+c.Name, fmt.Sprintf("%s, %d of %d nodes", clusterState(c), c.Status.ReadyNodes, c.Status.Nodes))
 	}
-	f.hint(slices.ContainsFunc(clusters, func(c v1alpha1.Cluster) bool {
+	f.hint(clusters, slices.ContainsFunc(clusters, func(c v1alpha1.Cluster) bool {
 		return v1alpha1.IsConditionTrue(c.Status.Conditions, v1alpha1.ClusterQuorumAvailable)
 	}))
 }
 
-// hint prints the address of the web page and commands to try. With --open it also opens the page.
-// serves is set if the cluster accepts messages.
-func (f *follower) hint(serves bool) {
+// hint prints the addresses of the web page and for Kafka clients, and commands to try. With --open
+// it also opens the page. serves is set if the cluster accepts messages.
+func (f *follower) hint(clusters []v1alpha1.Cluster, serves bool) {
 	program, flag := programName(os.Args[0]), ""
 	if f.server.base != baseOf(controller.DefaultListen) {
 		flag = " --server " + f.server.base
@@ -211,6 +211,9 @@ func (f *follower) hint(serves bool) {
 	fmt.Fprintf(&b, "\nThe page is at %s\n", f.server.base)
 	if f.passwordNeeded.Load() {
 		fmt.Fprintf(&b, "It asks for a name and a password: choose a name, and get its password with \"%s password NAME\"\n", program)
+	}
+	for _, c := range clusters {
+		fmt.Fprintf(&b, "Kafka bootstrap servers of cluster %s: %s\n", c.Name, c.Spec.KafkaBootstrap())
 	}
 	where := " in another terminal"
 	if f.detach {

@@ -175,7 +175,7 @@ func nodeCells(n *v1alpha1.Node, now time.Time) []string {
 		term,
 		commit,
 		pid,
-		fmt.Sprintf("%d,%d,%d", n.Spec.Port, n.Spec.PeerPort, n.Spec.HTTPPort),
+		fmt.Sprintf("%d,%d,%d,%d", n.Spec.Port, n.Spec.PeerPort, n.Spec.HTTPPort, n.Spec.KafkaPort),
 		uptime,
 		s.Version,
 		s.DataDir,

@@ -103,6 +103,7 @@ func setUpScript(env *testscript.Env) error {
 	for i := range 3 {
 		env.Setenv(fmt.Sprintf("PORT%d", i+1), strconv.Itoa(port+i))
 		env.Setenv(fmt.Sprintf("HTTP%d", i+1), strconv.Itoa(port+i+200))
+		env.Setenv(fmt.Sprintf("KAFKA%d", i+1), strconv.Itoa(port+i+300))
 		line := fmt.Sprintf("  - {id: n%d, host: 127.0.0.1, port: %d}\n", i+1, port+i)
 		three += line
 		if i == 0 {

@@ -161,8 +161,9 @@ func servesReads(n *v1alpha1.Node) bool {
 func (c *clusterScreen) print(w io.Writer, now time.Time) {
 	var b strings.Builder
 	cl := c.cluster
-	fmt.Fprintf(&b, "Cluster %s: %s, %d of %d nodes ready, %d shards, replication factor %d, age %s\n\n",
+	fmt.Fprintf(&b, "Cluster %s: %s, %d of %d nodes ready, %d shards, replication factor %d, age %s\n",
 		cl.Name, clusterState(cl), cl.Status.ReadyNodes, cl.Status.Nodes, cl.Spec.Shards, cl.Spec.ReplicationFactor, age(cl.CreationTimestamp.Time, now))
+	fmt.Fprintf(&b, "Kafka bootstrap servers: %s\n\n", cl.Spec.KafkaBootstrap())
 
 	conditions := newTable("CONDITION", "STATUS", "SINCE", "MESSAGE")
 	for _, k := range cl.Status.Conditions {

@@ -134,6 +134,7 @@ func (c *cluster) realPorts() *strings.Replacer {
 	ports := []string{"8080", fmt.Sprint(c.gateway)}
 	for i, node := range c.names {
 		ports = append(ports, fmt.Sprint(9101+i), fmt.Sprint(c.port[node]), fmt.Sprint(9301+i), fmt.Sprint(c.port[node]+200))
+		ports = append(ports, fmt.Sprint(9401+i), fmt.Sprint(c.port[node]+300))
 	}
 	return strings.NewReplacer(ports...)
 }

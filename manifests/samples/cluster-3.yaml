@@ -6,7 +6,7 @@ metadata: {name: default}
 spec:
   nodes:                        # or: replicas: 3  (n1..n3 on 127.0.0.1, client ports 9101..)
     - {id: n1, host: 127.0.0.1, port: 9101}
-    - {id: n2, host: 127.0.0.1, port: 9102}
+    - {id: n2, host: 127.0.0.1, port: 9102, kafkaPort: 9402}   # for Kafka clients; behind a forwarded port, add kafkaAdvertise: "HOST:PORT"
     - {id: n3, host: 127.0.0.1, port: 9103, stopped: false, labels: {}}
   shards: 4                     # data shards; cannot be changed later
   replicationFactor: 3          # must be the number of nodes for now

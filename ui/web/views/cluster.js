@@ -10,6 +10,8 @@ import { Groups } from './groups.js';
 import { Later, load } from './later.js';
 import { Picture } from './picture.js';
 
+const kafkaAddress = n => n.kafkaAdvertise || `${n.host?.includes(':') ? `[${n.host}]` : n.host}:${n.kafkaPort}`;
+
 // ClusterView shows only the consoles if fill is set.
 export function ClusterView({ fill }) {
   useEffect(pollStatuses, []);
@@ -28,6 +30,7 @@ export function ClusterView({ fill }) {
     ${!fill && html`<${Groups} nodes=${all} groups=${groups} detailed=${said.size > 0} /><div>
       <${Clocks} nodes=${all} statuses=${said} />
       <p class="below"><button class="small" onClick=${() => load('manifest').then(() => setManifest(true))}>Manifest of the cluster</button></p>
+      <p class="below">Kafka bootstrap servers: <code>${(cluster.value.spec?.nodes || []).map(kafkaAddress).join(',')}</code></p>
     </div>`}
     ${manifest && html`<${Later} view="manifest" kind="clusters" name=${name} close=${() => setManifest(false)} />`}
   </div>`;
