@@ -3,11 +3,11 @@ package member
 import "testing"
 
 func TestPlacesForEachPort(t *testing.T) {
-	for _, c := range []struct{ files, clients, web int }{
-		{1 << 20, 5000, 2048}, {7432, 5000, 2048}, {4096, 2475, 1237}, {1024, 427, 213}, {256, 86, 42}, {64, 22, 10},
+	for _, c := range []struct{ files, clients, web, kafka int }{
+		{1 << 20, 5000, 2048, 2048}, {8841, 5000, 2048, 1409}, {4096, 1857, 1237, 618}, {1024, 321, 213, 106}, {256, 65, 42, 21}, {64, 17, 10, 5},
 	} {
-		if clients, web := places(c.files, 5000); clients != c.clients || web != c.web {
-			t.Errorf("%d files: %d clients and %d of HTTP, want %d and %d", c.files, clients, web, c.clients, c.web)
+		if clients, web, kafka := places(c.files, 5000); clients != c.clients || web != c.web || kafka != c.kafka {
+			t.Errorf("%d files: %d clients, %d of HTTP and %d of Kafka, want %+v", c.files, clients, web, kafka, c)
 		}
 	}
 }

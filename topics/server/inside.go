@@ -8,6 +8,7 @@ import (
 
 	"github.com/wiber/wiber/topics/client"
 	"github.com/wiber/wiber/topics/gateway"
+	"github.com/wiber/wiber/topics/wire"
 )
 
 // inside lets the node's HTTP handlers act as a text-protocol client of the same node, over
