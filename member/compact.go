@@ -37,12 +37,12 @@ func (e *Engine) beginCompaction(all, candidates []*usage) {
 		c.change.Free = append(c.change.Free, u.Number)
 	}
 	for _, g := range e.groups[1:] {
-		for _, s := range e.stretches(uint64(g.id), all, c.victims) {
+		for _, s := range e.spans(uint64(g.id), all, c.victims) {
 			c.ranges, c.change.Free = append(c.ranges, s.GroupRange), append(c.change.Free, s.merged...)
 		}
 	}
 	e.reclaim.compaction = c
-	e.nextStretch(c)
+	e.nextSpan(c)
 }
 
 // mostlyDead returns the segments with the largest share of dead bytes. Unless the disk is full, it
@@ -112,23 +112,23 @@ func (u *usage) copyBytes() int64 {
 	return bytes
 }
 
-// stretch is a range of a shard's entries in neighbouring segments.
-type stretch struct {
+// span is a range of a shard's entries in neighbouring segments.
+type span struct {
 	wal.GroupRange
 	bytes  int64    // size of the live batches
-	copied bool     // the stretch includes a victim, so it is copied to a store segment
+	copied bool     // the span includes a victim, so it is copied to a store segment
 	merged []uint64 // neighbouring store segments that are merged into the copy
 }
 
-// stretches returns the ranges of a shard that must be copied so that victims, the segments chosen
+// spans returns the ranges of a shard that must be copied so that victims, the segments chosen
 // for compaction, can be freed. The ranges include neighbouring store segments, so that a small,
 // long-lived topic ends up in few files.
-func (e *Engine) stretches(group uint64, segments, victims []*usage) (list []stretch) {
+func (e *Engine) spans(group uint64, segments, victims []*usage) (list []span) {
 	of := func(u *usage) wal.GroupRange { r, _ := u.Range(group); return r }
 	segments = slices.DeleteFunc(slices.Clone(segments), func(u *usage) bool { return of(u).Last == 0 || u.live != nil && u.live[group] == 0 })
 	slices.SortStableFunc(segments, func(a, b *usage) int { return cmp.Compare(of(a).Last, of(b).Last) })
 	for _, u := range segments {
-		s := stretch{GroupRange: of(u), bytes: u.Bytes, copied: slices.Contains(victims, u)}
+		s := span{GroupRange: of(u), bytes: u.Bytes, copied: slices.Contains(victims, u)}
 		if u.live != nil {
 			s.bytes = u.live[group]
 		}
@@ -140,14 +140,14 @@ func (e *Engine) stretches(group uint64, segments, victims []*usage) (list []str
 		}
 		list = append(list, s)
 	}
-	return slices.DeleteFunc(list, func(s stretch) bool { return !s.copied })
+	return slices.DeleteFunc(list, func(s span) bool { return !s.copied })
 }
 
-// join tries to merge the previous stretch into s, and reports whether it did. A store segment is
-// merged only into a stretch of at least half its size, so each batch is copied a logarithmic
+// join tries to merge the previous span into s, and reports whether it did. A store segment is
+// merged only into a span of at least half its size, so each batch is copied a logarithmic
 // number of times.
-func (s *stretch) join(previous stretch, limit int64) bool {
-	takes := func(a, b stretch) bool { return a.copied && (b.copied || b.merged != nil && b.bytes <= 2*a.bytes) }
+func (s *span) join(previous span, limit int64) bool {
+	takes := func(a, b span) bool { return a.copied && (b.copied || b.merged != nil && b.bytes <= 2*a.bytes) }
 	if s.bytes+previous.bytes > limit || !takes(*s, previous) && !takes(previous, *s) {
 		return false
 	}
@@ -159,8 +159,8 @@ func (s *stretch) join(previous stretch, limit int64) bool {
 	return true
 }
 
-// nextStretch begins to copy the next range. After the last one, it plans to free the old segments.
-func (e *Engine) nextStretch(c *compaction) {
+// nextSpan begins to copy the next range. After the last one, it plans to free the old segments.
+func (e *Engine) nextSpan(c *compaction) {
 	if len(c.ranges) == 0 {
 		e.reclaim.compaction = nil
 		e.reclaim.changes = append(e.reclaim.changes, plannedChange{Change: c.change, compacted: true})
@@ -199,7 +199,7 @@ func (e *Engine) compact() (busy bool, err error) {
 	case chunk != nil && !chunk.More:
 		c.change.Add = append(c.change.Add, c.store)
 		c.change.AsOf[c.store.Group] = max(c.change.AsOf[c.store.Group], c.asOf)
-		e.nextStretch(c)
+		e.nextSpan(c)
 	}
 	return chunk != nil || failed, err
 }

@@ -27,7 +27,7 @@ func fullOfFiveTopics(t *testing.T, capacity *int64, said *bytes.Buffer) *storeM
 		t.Fatal(err)
 	}
 	s.fault.Limit(func() int64 { return *capacity - disk.Bytes() })
-	m := &storeModel{s.withClock(), map[string][]string{}, map[string]int{}}
+	m := &storeModel{s.withClock(), map[string][]string{}, map[string]int{}, map[string]uint64{}}
 	for i := 0; disk.Bytes() < 12<<20; i++ {
 		if err := m.log.PrepareSpare(); err != nil {
 			t.Fatal(err)

@@ -186,9 +186,9 @@ func (e *Engine) survey(segments []*usage) {
 			continue
 		}
 		live := make([]int64, len(e.groups))
-		err := e.log.Usage(u.Number, func(s wal.Usage) {
-			g := e.shard(s.Stream)
-			live[g.id] += liveBytes(s, g.firstLive(s.Stream))
+		first := func(s wal.Stream) uint64 { return e.shard(s).firstLive(s) }
+		err := e.log.Usage(u.Number, first, func(s wal.Usage) {
+			live[e.shard(s.Stream).id] += liveBytes(s)
 			rows++
 		})
 		if rows, r.surveyed = rows+fileRows, u.Number; err != nil {
@@ -199,15 +199,16 @@ func (e *Engine) survey(segments []*usage) {
 	}
 }
 
-// liveBytes estimates the size of a stream's batches in a segment, starting at offset first.
-func liveBytes(s wal.Usage, first uint64) int64 {
-	switch {
-	case first <= s.First:
+// liveBytes estimates the size of a stream's live stretches in a segment. A stretch that is partly
+// removed counts in full, because a compaction would copy all of it.
+func liveBytes(s wal.Usage) int64 {
+	switch s.Live {
+	case s.First:
 		return s.Bytes
-	case first >= s.Next:
+	case s.Next:
 		return 0
 	}
-	return max(1, int64(float64(s.Bytes)*float64(s.Next-first)/float64(s.Next-s.First)))
+	return max(1, int64(float64(s.Bytes)*float64(s.Next-s.Live)/float64(s.Next-s.First)))
 }
 
 // removals returns a number that changes when messages expire or are deleted.

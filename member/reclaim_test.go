@@ -19,11 +19,12 @@ import (
 type storeModel struct {
 	*single
 	sent map[string][]string
-	keep map[string]int // the lowest retention that a topic has had, in messages
+	keep map[string]int    // the lowest retention that a topic has had, in messages
+	cuts map[string]uint64 // the offset below which a topic's messages were deleted
 }
 
 func newStoreModel(t *testing.T, seed uint64) *storeModel {
-	return &storeModel{scrubbed(t, newSingle(t, seed).disk.Kill(), new(bytes.Buffer)), map[string][]string{}, map[string]int{}}
+	return &storeModel{scrubbed(t, newSingle(t, seed).disk.Kill(), new(bytes.Buffer)), map[string][]string{}, map[string]int{}, map[string]uint64{}}
 }
 
 func (m *storeModel) change(r topics.Request) {
@@ -31,18 +32,50 @@ func (m *storeModel) change(r topics.Request) {
 	m.tick()
 }
 
-func (m *storeModel) publish(name string, size int) {
+func (m *storeModel) publish(name string, size int) { m.publishBatches(name, size, 1, 1) }
+
+// publishBatches publishes several batches at once, so that they share an entry.
+func (m *storeModel) publishBatches(name string, size, batches, records int) {
 	if m.sent[name] == nil {
 		m.change(made(name))
 	}
 	topic, _ := m.Topic(name)
-	value := fmt.Sprint(name, len(m.sent[name]), strings.Repeat(".", size))
-	var got answered
-	m.Publish(&backend.Publish{Topic: name, UID: topic.UID, Batch: batch.AppendRecord(nil, &batch.Record{Value: []byte(value)}), Done: &got})
-	if m.pump(); got.err != nil {
-		m.t.Fatal(got.err)
+	answers := make([]answered, batches)
+	for i := range answers {
+		var list []batch.Record
+		for range records {
+			value := fmt.Sprint(name, len(m.sent[name]), strings.Repeat(".", size))
+			list = append(list, batch.Record{Value: []byte(value)})
+			m.sent[name] = append(m.sent[name], value)
+		}
+		b, err := batch.Build(nil, list)
+		if err != nil {
+			m.t.Fatal(err)
+		}
+		m.Publish(&backend.Publish{Topic: name, UID: topic.UID, Batch: b, Done: &answers[i]})
 	}
-	m.sent[name] = append(m.sent[name], value)
+	m.pump()
+	for _, got := range answers {
+		if got.err != nil {
+			m.t.Fatal(got.err)
+		}
+	}
+}
+
+// cut removes all but the newest messages of a topic, as DeleteMessages does.
+func (m *storeModel) cut(name string, messages int) {
+	topic, ok := m.Topic(name)
+	if !ok || len(m.sent[name]) <= messages {
+		return
+	}
+	s, offset := topic.Stream(0), uint64(len(m.sent[name])-messages)
+	c, err := m.shard(s).reader.CutBefore(s, offset)
+	m.submit(m.shard(s).id, topics.NewTrim(c), 0, func(topics.Result, error) {})
+	m.pump()
+	if first, _, _ := m.Bounds(s); err != nil || first != max(offset, c.From) {
+		m.t.Fatalf("%s starts at %d after a cut before %d: %v", name, first, offset, err)
+	}
+	m.cuts[name] = max(m.cuts[name], offset)
 }
 
 func (m *storeModel) retain(name string, messages int) {
@@ -59,6 +92,7 @@ func (m *storeModel) delete(name string) {
 	}
 	delete(m.sent, name)
 	delete(m.keep, name)
+	delete(m.cuts, name)
 }
 
 // run simulates the given number of seconds of the settle loop.
@@ -81,20 +115,29 @@ func (m *storeModel) check() {
 		topic, _ := m.Topic(name)
 		s := topic.Stream(0)
 		first, next, _ := m.Bounds(s)
-		if keep := m.keep[name]; int(next) != len(sent) || first > 0 && (keep == 0 || int(next-first) < keep) {
+		if keep := m.keep[name]; int(next) != len(sent) || first > m.cuts[name] && (keep == 0 || int(next-first) < keep) {
 			m.t.Fatalf("%s has offsets %d to %d of %d messages, and keeps %d", name, first, next, len(sent), keep)
 		}
 		forwards, err := m.Read(s, first, 1<<30)
 		backwards, berr := m.ReadBack(s, next, 1<<30)
-		if slices.Reverse(backwards); len(forwards) != int(next-first) || len(backwards) != len(forwards) {
-			m.t.Fatalf("%s: %d and %d of %d messages: %v, %v", name, len(forwards), len(backwards), next-first, err, berr)
+		if slices.Reverse(backwards); err != nil || len(backwards) != len(forwards) {
+			m.t.Fatalf("%s: %d and %d batches: %v, %v", name, len(forwards), len(backwards), err, berr)
 		}
+		offset := first
 		for i, b := range forwards {
-			it := batch.Iterate(b.Batch, 1<<20)
 			at, err := m.Seek(s, b.TS)
-			if !it.Next() || string(it.Record().Value) != sent[int(first)+i] || !bytes.Equal(b.Batch, backwards[i].Batch) || at != b.Base {
-				m.t.Fatalf("%s has %.20q at %d, whose time is found at %d, %v", name, it.Record().Value, b.Base, at, err)
+			if max(b.Base, first) != offset || b.Next() <= offset || at != offset || !bytes.Equal(b.Batch, backwards[i].Batch) {
+				m.t.Fatalf("%s has a batch at %d instead of %d, whose time is found at %d, %v", name, b.Base, offset, at, err)
 			}
+			it := batch.Iterate(b.Batch, 1<<20)
+			for offset = b.Base; offset < b.Next(); offset++ {
+				if !it.Next() || string(it.Record().Value) != sent[offset] {
+					m.t.Fatalf("%s has %.20q at %d", name, it.Record().Value, offset)
+				}
+			}
+		}
+		if offset != next {
+			m.t.Fatalf("%s: the read ends at %d instead of %d", name, offset, next)
 		}
 	}
 }
@@ -118,8 +161,12 @@ func TestStoreEqualsAMap(t *testing.T) {
 		for range 1500 {
 			name := fmt.Sprint("t", rnd.IntN(6))
 			switch n := rnd.IntN(100); {
-			case n < 90:
+			case n < 70:
 				m.publish(name, rnd.IntN(8000))
+			case n < 89:
+				m.publishBatches(name, rnd.IntN(1000), 1+rnd.IntN(4), 1+rnd.IntN(3))
+			case n < 90:
+				m.cut(name, rnd.IntN(30))
 			case n < 91:
 				m.retain(name, 1+rnd.IntN(30))
 			case n < 92:
@@ -141,6 +188,22 @@ func TestStoreEqualsAMap(t *testing.T) {
 			t.Errorf("segments without topics: %+v", m.log.Segments())
 		}
 	}
+}
+
+// A copy has whole rows of the index, so it frees nothing if the first offset is inside a row.
+func TestPartlyRemovedBatchesAreNotCopiedOverAndOver(t *testing.T) {
+	m := newStoreModel(t, 1)
+	for i := range 10 {
+		name := fmt.Sprint("t", i)
+		m.publishBatches(name, 500, 1, 100)
+		m.cut(name, 1)
+	}
+	m.run(20)
+	before := m.Storage().CompactedBytes
+	if m.run(10); m.Storage().CompactedBytes != before {
+		t.Errorf("%d bytes were copied, and later %d", before, m.Storage().CompactedBytes)
+	}
+	m.check()
 }
 
 func TestRetentionAloneCopiesNothing(t *testing.T) {

@@ -225,8 +225,8 @@ func TestIndexFilesOfVersion1AreRead(t *testing.T) {
 		t.Fatal(err)
 	}
 	var got []Usage
-	err = w.Usage(1, func(u Usage) { got = append(got, u) })
-	if want := []Usage{{Stream{4, 0}, 7, 8, 40}, {Stream{9, 1}, 0, 5, 440}}; err != nil || !slices.Equal(got, want) {
+	err = w.Usage(1, func(Stream) uint64 { return 6 }, func(u Usage) { got = append(got, u) })
+	if want := []Usage{{Stream{4, 0}, 7, 8, 40, 7}, {Stream{9, 1}, 0, 5, 440, 5}}; err != nil || !slices.Equal(got, want) {
 		t.Errorf("%v, %v", got, err)
 	}
 }

@@ -56,6 +56,19 @@ func (p part) seek(fn func(StreamRecord) bool) (uint64, error) {
 	return i, nil
 }
 
+// baseAt returns the base of the first batch that ends after an offset, or the end of the part.
+func (p part) baseAt(offset uint64) (uint64, error) {
+	if offset <= p.s.first || offset >= p.s.next {
+		return min(max(offset, p.s.first), p.s.next), nil
+	}
+	i, err := p.seek(func(r StreamRecord) bool { return r.Next() > offset })
+	if err != nil {
+		return 0, err
+	}
+	l, err := p.x.batch(p.s, i)
+	return l.Base, err
+}
+
 // Scan returns up to max consecutive batches of a stream in ascending order, starting with the
 // batch that contains the offset from.
 func (w *WAL) Scan(s Stream, from uint64, max int) ([]Located, error) {
@@ -171,10 +184,13 @@ type Usage struct {
 	Stream
 	First, Next uint64 // offsets
 	Bytes       int64
+	// Live is the base of the first batch that has live messages, or Next if there is none.
+	Live uint64
 }
 
-// Usage calls fn for each stream in one of WAL.Segments.
-func (w *WAL) Usage(number uint64, fn func(Usage)) error {
+// Usage calls fn for each stream in one of WAL.Segments. The callback first must return a stream's
+// first live offset.
+func (w *WAL) Usage(number uint64, first func(Stream) uint64, fn func(Usage)) error {
 	w.mu.RLock()
 	seg := w.segmentLocked(number)
 	w.mu.RUnlock()
@@ -182,7 +198,11 @@ func (w *WAL) Usage(number uint64, fn func(Usage)) error {
 		return fmt.Errorf("wal: there is no segment %d", number)
 	}
 	return seg.eachPart(func(p part) error {
-		u := Usage{p.s.Stream, p.s.first, p.s.next, int64(p.s.bytes)}
+		live, err := p.baseAt(first(p.s.Stream))
+		if err != nil {
+			return err
+		}
+		u := Usage{p.s.Stream, p.s.first, p.s.next, int64(p.s.bytes), live}
 		for i := uint64(0); p.s.bytes == 0 && i < p.s.n; i++ { // version 1 has no sizes
 			l, err := p.x.batch(p.s, p.s.at+i)
 			if err != nil {

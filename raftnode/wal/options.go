@@ -141,9 +141,10 @@ type Stream struct {
 	Partition uint32
 }
 
-// StreamRecord describes one batch in an index file. The batch has Count messages starting at
-// offset Base, has the timestamp TS, and comes from the entry (Term, Index). It occupies Len bytes
-// at Offset in its segment.
+// StreamRecord is a row of an index file. It describes one or more adjacent batches, which this
+// package treats as one batch. They have Count messages starting at offset Base, end with the
+// timestamp TS, and come from the entry (Term, Index). They occupy Len bytes at Offset in their
+// segment.
 type StreamRecord struct {
 	Stream
 	Base        uint64
