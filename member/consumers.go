@@ -3,6 +3,8 @@ package member
 import (
 	"github.com/wiber/wiber/raftnode"
 	"github.com/wiber/wiber/topics"
+	"github.com/wiber/wiber/topics/batch"
+	"github.com/wiber/wiber/topics/wire"
 )
 
 // consumerShard returns the shard that stores a consumer group.
@@ -42,5 +44,10 @@ func (e *Engine) ChangeGroup(c topics.GroupChange, done func(error)) {
 		done(resultError(topics.Result{Code: topics.NoSpace}))
 		return
 	}
-	e.submitAndApply(id, topics.NewGroupChange(c), func(_ topics.Result, err error) { done(err) })
+	request := topics.NewGroupChange(c)
+	if len(request.Body) > batch.MaxBytes { // it must fit into an entry
+		done(wire.Errorf(wire.TooLarge, "the change of the consumer group is too large: commit fewer offsets at once"))
+		return
+	}
+	e.submitAndApply(id, request, func(_ topics.Result, err error) { done(err) })
 }
