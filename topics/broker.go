@@ -222,7 +222,7 @@ func (b *Broker) publish(e *Entry, c *Command, p *Publish, t topicState, r *Resu
 		r.Code, r.Expected = v.code, v.expected
 		return
 	case p.Restored != nil:
-		if !b.accept(key.stream, p.Restored, c.Stamp.TS, r) {
+		if !b.accept(e, key.stream, p.Restored, c.Stamp.TS, r) {
 			if r.Duplicate && p.HasProducer {
 				b.producers.add(key, p.Seq, r.Offset, r.Count, now, b.dedupIDs)
 			}
@@ -266,7 +266,7 @@ func (b *Broker) store(e *Entry, c *Command, p *Publish, r *Result) {
 	part.Bytes += uint64(c.Len)
 	b.bytes += uint64(c.Len)
 	b.stored += uint64(r.Count)
-	if own, stamp := p.Batch.MaxTimestamp(), int64(r.TS/1000); own > stamp {
+	if own, stamp := p.Batch.MaxTimestamp(), int64(r.TS/1000); own > stamp && !beforeVersion9(e) {
 		part.aheadMS = max(part.aheadMS, uint64(own-stamp))
 	}
 	b.touch(part)
@@ -292,17 +292,21 @@ func (b *Broker) begin(s Stream, offset uint64) (code Code, next uint64) {
 // accept prepares a partition for a restored message. It returns false if the partition already has
 // a message at this offset, or if the message is out of order. now is the command's timestamp. The
 // message must be older than that, so that later messages get higher timestamps.
-func (b *Broker) accept(s Stream, m *wire.Restored, now uint64, r *Result) bool {
+func (b *Broker) accept(e *Entry, s Stream, m *wire.Restored, now uint64, r *Result) bool {
 	start, next := b.Offsets(s)
 	empty, restored := next == 0, uint64(0)
 	if !empty {
 		restored = b.partition(s).restored
 	}
+	earliest := max(restored, 1) // the messages of one batch have the same timestamp
+	if beforeVersion9(e) {
+		earliest = restored + 1
+	}
 	switch {
 	case m.Offset >= start && m.Offset < next:
 		r.Duplicate, r.Offset = true, m.Offset
 		return false
-	case !empty && (restored == 0 || m.Offset != next), m.TS < restored, m.TS == 0, m.TS >= now, m.Offset > maxRestoredOffset:
+	case !empty && (restored == 0 || m.Offset != next), m.TS < earliest, m.TS >= now, m.Offset > maxRestoredOffset:
 		r.Code, r.Expected = NotNext, next
 		return false
 	}

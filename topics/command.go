@@ -48,9 +48,12 @@ func (k Kind) repeatsStamp() bool { return k > KindPublish && k < KindForm }
 const (
 	entryVersion       = 9
 	oldestEntryVersion = 7
-	// stretchVersion is the first version whose batches are indexed in stretches.
-	stretchVersion = 9
 )
+
+// beforeVersion9 reports whether an entry with commands was written before stretches and Kafka's
+// batches existed. Such an entry keeps the effect that it had then, because other replicas may have
+// applied it with the older program.
+func beforeVersion9(e *Entry) bool { return e.Data[0] < 9 }
 
 // Sizes and limits of the entry format. Decoders check the limits before they allocate memory.
 const (
@@ -128,7 +131,8 @@ type Publish struct {
 	// ClientTime is set if a client chose the timestamps inside the batch, rather than a node.
 	ClientTime bool
 	// Follows is set if the batch has a producer id, and an earlier batch of that producer has not
-	// been acknowledged yet. Such a batch cannot be the producer's first in the partition.
+	// been acknowledged yet. If the partition does not know the producer, such a batch must have
+	// sequence number 0.
 	Follows bool
 	Batch   batch.Batch
 }
@@ -253,8 +257,11 @@ func (p *Publish) fields(x *coder) {
 // valid reports whether the command has the fields that its kind needs.
 func (p *Publish) valid(k Kind) bool {
 	switch {
+	case k == KindPublish && !p.Batch.Whole():
+		return false
 	case k == KindPublish:
-		return p.Batch.Whole()
+		_, kafka := p.Batch.Producer()
+		return !kafka || !p.HasID && !p.HasProducer && p.Restored == nil
 	case p.Restored != nil && k != KindSkip:
 		return false
 	case k == KindLookup:

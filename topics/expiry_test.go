@@ -44,7 +44,7 @@ func (e *expiring) write(s Stream, value string) {
 	if r := e.publish(e.message(s, value)); r.Code != OK || r.Offset != uint64(len(e.written[s])) {
 		e.t.Fatalf("publish to %v: %+v, want offset %d", s, r, len(e.written[s]))
 	}
-	found, err := e.reader.scan(s, uint64(len(e.written[s])), 1, 1)
+	found, _, err := e.reader.scan(s, uint64(len(e.written[s])), 1, 1)
 	if err != nil {
 		e.t.Fatal(err)
 	}

@@ -13,6 +13,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/wiber/wiber/topics/batch"
 	"github.com/wiber/wiber/topics/wire"
 )
 
@@ -47,6 +48,11 @@ func goldenEntry(t testing.TB) []byte {
 	add(KindLookup, NewLookup(Publish{UID: 5, Partition: 1, HasID: true, ID: HashID(stream(5, 1), "id")}, 0).Body)
 	add(KindSkip, NewSkip(Publish{UID: 5, Partition: 1, HasProducer: true, Producer: HashProducer("producer"), Epoch: 2, Seq: 18}, 0).Body)
 	add(KindTrim, encode(&trim{[]Cut{{Stream: stream(5, 1), From: 3, First: 17, Bytes: 1400, Oldest: 1795341600000000}, {Stream: stream(6, 0), First: 1, Bytes: 100}}}))
+	once := batch.Batch(makeBatch(t, 2, "value"))
+	once.SetProducer(batch.Producer{ID: 7, Epoch: 1})
+	add(KindPublish, NewPublish(Publish{UID: 5, Partition: 1, ClientTime: true, Follows: true, Batch: once}, 0, 0).Body)
+	add(KindGroup, NewGroupChange(GroupChange{Name: "billing", Term: 1, Membership: &Membership{3, 2, []byte("members")},
+		Offsets: []Committed{{stream(5, 1), 17, 4, "note"}}}).Body)
 	add(KindForm, NewForm(Form{ClusterInfo{[16]byte{9}, 4}, []Node{{"n1", 1, [16]byte{1}}, {"n2", 2, [16]byte{}}}}).Body)
 	add(KindEnter, NewEnter(Enter{"n2", [16]byte{2}}).Body)
 	add(KindCreate, NewCreate(TopicChange{Name: "orders", Spec: DefaultSpec, SetAnnotations: true, Annotations: []Annotation{PublishAnnotation}}).Body)
@@ -64,7 +70,7 @@ func TestGoldenEntry(t *testing.T) {
 	for it.Next() {
 		seen = append(seen, fmt.Sprint(it.Command.Kind))
 	}
-	if it.Err() != nil || strings.Join(seen, " ") != "1 1 1 2 3 4 5 6 7 8 9 10 16 17 18 19 20 22 23" {
+	if it.Err() != nil || strings.Join(seen, " ") != "1 1 1 2 3 4 5 6 7 8 9 10 1 11 16 17 18 19 20 22 23" {
 		t.Fatal(seen, it.Err())
 	}
 }
@@ -88,10 +94,33 @@ func TestGoldenMessages(t *testing.T) {
 	golden(t, "closed.hex", EncodeClosed(nil, ClosedTimestamp{Term: 3, After: 1795341600000000, TS: 1795341600123456}), "raise messageVersion")
 }
 
-// Logs in the previous entry version can be read. That version differs only in lacking the Replace
-// command.
+func TestGoldenEntryOfVersion8CanBeApplied(t *testing.T) {
+	dump, err := os.ReadFile("testdata/golden/entry-v8.hex")
+	if err != nil {
+		t.Fatal(err)
+	}
+	var data []byte
+	for line := range strings.Lines(string(dump)) {
+		b, err := hex.DecodeString(strings.ReplaceAll(line[10:59], " ", ""))
+		if err != nil {
+			t.Fatal(err)
+		}
+		data = append(data, b...)
+	}
+	b := NewBroker()
+	seed := AppendCommand(nil, Command{Kind: KindConfigure, Stamp: Stamp{TS: 1}, Body: encode(&configure{5, 0, 3, 1, 120e6})})
+	if _, err := b.Apply(Entry{Index: 1, Term: 1, Data: seed}); err != nil {
+		t.Fatal(err)
+	}
+	outs, err := b.Apply(Entry{Index: 2, Term: 1, Data: data})
+	if err != nil || data[0] != 8 || len(outs) != 3 || outs[0].Code != OK || outs[0].Count != 2 {
+		t.Fatalf("%+v, %v", outs, err)
+	}
+}
+
+// Logs in the previous entry versions can be read. They have the same layout.
 func TestPreviousEntryVersionCanBeRead(t *testing.T) {
-	for version, readable := range map[byte]bool{oldestEntryVersion - 1: false, oldestEntryVersion: true, entryVersion: true, entryVersion + 1: false} {
+	for version, readable := range map[byte]bool{oldestEntryVersion - 1: false, oldestEntryVersion: true, 8: true, entryVersion: true, entryVersion + 1: false} {
 		data := goldenEntry(t)
 		data[0] = version
 		it := Commands(data)
@@ -125,6 +154,15 @@ func golden(t *testing.T, name string, b []byte, otherwise string) {
 func FuzzApply(f *testing.F) {
 	f.Add(goldenEntry(f))
 	f.Add([]byte{})
+	g := newGroup(f)
+	for i := range 5 {
+		g.topic(fmt.Sprint("t", i), nil) // the last one has the uid 5
+	}
+	g.together(g.idempotent(stream(5, 0), batch.Producer{}, 3), g.message(stream(5, 0), "x"))
+	g.send1(NewGroupChange(GroupChange{Name: "g", Offsets: committed(0, 1)}))
+	for _, e := range g.log.entries {
+		f.Add(e.Data)
+	}
 	f.Add([]byte{2, 0})
 	f.Add(beginEntry(nil, 1<<32-1))
 	f.Add([]byte{entryVersion, 1, 0})

@@ -7,7 +7,7 @@ import (
 	"sort"
 )
 
-// hotIndex has the positions of the batches in log segments without an index file. It is
+// hotIndex has the positions of the stretches in log segments without an index file. It is
 // derived from the log and not part of the replicated state: positions differ between nodes.
 type hotIndex struct {
 	segments []*hotSegment // ascending
@@ -21,13 +21,14 @@ type hotSegment struct {
 	streams map[*partition]*hotStream
 }
 
-// hotStream has the batches of one stream in one segment, in the order of their offsets.
+// hotStream has the stretches of one stream in one segment, in the order of their offsets. An item
+// changes only while its entry is applied.
 type hotStream struct {
 	items []hotItem
 	saved int // number of leading items that are already in a checkpoint
 }
 
-// hotEntry is the raft entry that contains a batch.
+// hotEntry is the raft entry that contains a stretch.
 type hotEntry struct{ index, term uint64 }
 
 // hotItem is the position of one stretch; see StreamRecord. It takes 32 bytes.
@@ -55,7 +56,7 @@ func (h *hotIndex) add(e *Entry, c *Command, p *partition, r *Result) {
 	}
 	g := h.segment(e.Pos.Segment)
 	it := hotItem{base: r.Offset, ts: r.TS, offset: position(e.Pos.Offset + int64(c.Delta)), length: uint32(c.Len), count: r.Count}
-	if items := g.items(p); len(items) > 0 && e.Data[0] >= stretchVersion {
+	if items := g.items(p); len(items) > 0 && !beforeVersion9(e) {
 		last := &items[len(items)-1]
 		if last.offset+last.length == it.offset && last.end() == it.base && last.length+it.length <= stretchBytes {
 			last.ts = it.ts
@@ -123,7 +124,7 @@ func (g *hotSegment) located(s Stream, it *hotItem) Located {
 	}
 }
 
-// oldest returns the base of the partition's oldest batch in memory.
+// oldest returns the base of the partition's oldest stretch in memory.
 func (h *hotIndex) oldest(p *partition) (uint64, bool) {
 	for _, g := range h.segments {
 		if items := g.items(p); len(items) > 0 {
@@ -133,8 +134,8 @@ func (h *hotIndex) oldest(p *partition) (uint64, bool) {
 	return 0, false
 }
 
-// scan returns up to limit batches in ascending order. It starts at the batch that contains offset
-// from, or at the next batch if there is no such batch.
+// scan returns up to limit stretches in ascending order. It starts at the one that contains offset
+// from, or at the next one if there is none.
 func (h *hotIndex) scan(p *partition, from uint64, limit int) (found []Located) {
 	for _, g := range h.segments {
 		items := g.items(p)
@@ -148,7 +149,7 @@ func (h *hotIndex) scan(p *partition, from uint64, limit int) (found []Located) 
 	return found
 }
 
-// scanBack returns up to limit batches whose base offset is less than before, newest first.
+// scanBack returns up to limit stretches whose base offset is less than before, newest first.
 func (h *hotIndex) scanBack(p *partition, before uint64, limit int) (found []Located) {
 	for _, g := range slices.Backward(h.segments) {
 		items := g.items(p)
@@ -162,7 +163,7 @@ func (h *hotIndex) scanBack(p *partition, before uint64, limit int) (found []Loc
 	return found
 }
 
-// findTime returns the base of the first batch in memory with a timestamp of ts or later.
+// findTime returns the base of the first stretch in memory with a timestamp of ts or later.
 func (h *hotIndex) findTime(p *partition, ts uint64) (base uint64, ok bool) {
 	for _, g := range h.segments {
 		items := g.items(p)

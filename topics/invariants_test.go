@@ -7,8 +7,8 @@ import (
 	"testing"
 )
 
-// busy returns a shard after random publishes with ids, deletions of topics, and elections of
-// leaders with different clocks.
+// busy returns a shard after random publishes, changes of consumer groups, deletions of topics, and
+// elections of leaders with different clocks.
 func busy(t *testing.T, seed uint64) *group {
 	t.Helper()
 	rng := rand.New(rand.NewPCG(seed, 9))
@@ -32,7 +32,7 @@ func busy(t *testing.T, seed uint64) *group {
 		}
 		from := ForwardingSession{RaftID: 1 + rng.Uint64N(3), Start: 1}
 		next, _ := g.broker.NextSequence(from)
-		g.send(from, next, NewPublish(p, rng.Uint64N(uint64(i+1)), 0))
+		g.send(from, next, NewPublish(p, rng.Uint64N(uint64(i+1)), 0), g.kafkaRequest(rng, s))
 		g.step()
 	}
 	return g
@@ -55,6 +55,9 @@ func TestD5Deterministic(t *testing.T) {
 			} else if b.Chain() != chains[i] {
 				t.Fatalf("other chain at entry %d", e.Index)
 			}
+		}
+		if groupsOf(b) != groupsOf(g.broker) {
+			t.Fatalf("groups %s, want %s", groupsOf(b), groupsOf(g.broker))
 		}
 	}
 }

@@ -132,14 +132,20 @@ func choose(all []StoredBatch, lo, hi uint64, enough, limit int) []StoredBatch {
 
 // At returns the batch that contains an offset, or ErrNoBatch.
 func (r *Reader) At(s Stream, offset uint64) (StoredBatch, error) {
-	batches, err := r.Read(s, offset, 1)
+	r.log.Pin()
+	defer r.log.Unpin()
+	found, first, err := r.scan(s, offset, 1, 1)
 	if err != nil {
 		return StoredBatch{}, err
 	}
-	if len(batches) == 0 || batches[0].Base > offset {
+	if len(found) == 0 || first > offset {
 		return StoredBatch{}, ErrNoBatch
 	}
-	return batches[0], nil
+	all, err := r.fetch(found, false)
+	if err != nil {
+		return StoredBatch{}, err
+	}
+	return choose(all, offset, offset+1, 1, 1)[0], nil
 }
 
 // OffsetAt returns the base of the first batch of a stream with a timestamp of ts or later, or
@@ -166,7 +172,7 @@ func (r *Reader) OffsetAt(s Stream, ts uint64) (uint64, error) {
 
 // split returns the positions of the batches of a stretch. The log must be pinned.
 func (r *Reader) split(stretch Located) ([]Located, error) {
-	if stretch.Count == 1 || stretch.Len > stretchBytes {
+	if mostBatches(&stretch) == 1 {
 		return []Located{stretch}, nil
 	}
 	batches, err := r.fetch([]Located{stretch}, false)
@@ -268,8 +274,8 @@ func share(l *Located, lo, hi uint64) int {
 	return max(1, int(uint64(l.Len)*(min(hi, l.Next())-max(lo, l.Base))/uint64(l.Count)))
 }
 
-// locate returns up to limit positions, starting at the batch that contains from, or at the oldest
-// batch if from has expired. It also returns the partition's first and next offset.
+// locate returns up to limit positions, starting at the stretch that contains from, or at the
+// oldest one if from has expired. It also returns the partition's first and next offset.
 func (r *Reader) locate(s Stream, from uint64, limit int) (found []Located, start, next uint64, err error) {
 	r.mu.Lock()
 	start, next = r.broker.Offsets(s)
@@ -334,15 +340,21 @@ func (r *Reader) scanBack(s Stream, before uint64, maxBytes int) (found []Locate
 	return found, first, nil
 }
 
+// mostBatches returns an upper bound for the number of batches in a stretch.
+func mostBatches(l *Located) int {
+	if l.Len > stretchBytes {
+		return 1
+	}
+	return int(min(l.Count, l.Len/(HeaderBytes+batch.HeaderBytes)))
+}
+
 // fetch reads the batches of stretches. If down is set, each stretch's batches are reversed.
 func (r *Reader) fetch(found []Located, down bool) ([]StoredBatch, error) {
 	most := 0
 	for i := range found {
-		if most++; found[i].Len <= stretchBytes {
-			most += min(int(found[i].Count), int(found[i].Len)/(HeaderBytes+batch.HeaderBytes)) - 1
-		}
+		most += mostBatches(&found[i])
 	}
-	batches := make([]StoredBatch, 0, max(most, 0))
+	batches := make([]StoredBatch, 0, most)
 	err := r.each(found, func(l Located, commands []byte) error {
 		n := len(batches)
 		err := decodeStretch(commands, l, func(b StoredBatch) { batches = append(batches, b) })
@@ -407,7 +419,7 @@ func decodeStretch(commands []byte, stretch Located, fn func(StoredBatch)) error
 		l.Pos.Offset += int64(l.Len)
 		commands = rest
 	}
-	if l.Base != stretch.Next() || l.TS != stretch.TS {
+	if stretch.Count == 0 || l.Base != stretch.Next() || l.TS != stretch.TS {
 		return malformed("the batch does not match the index")
 	}
 	return nil

@@ -63,7 +63,7 @@ func TestRestoredMessagesMustFollowEachOther(t *testing.T) {
 	}{
 		{"a gap", s, 7, day + 1, 6},
 		{"an earlier offset", s, 4, day + 1, 6},
-		{"the same timestamp", s, 6, day, 6},
+		{"an earlier timestamp", s, 6, day - 1, 6},
 		{"a timestamp after that of the log", s, 6, 4 * day, 6},
 		{"a partition with other messages", used, 1, 3 * day / 2, 1},
 		{"an offset without room for more messages", stream(g.topic("c", nil), 0), 1 << 63, day, 0},
@@ -80,8 +80,8 @@ func TestRestoredMessagesMustFollowEachOther(t *testing.T) {
 		t.Fatal(err)
 	}
 	g.leader.o.Machine, g.leader.broker = g.broker, g.broker
-	if r := g.publish(g.restored(s, 6, day)); r.Code != NotNext {
-		t.Errorf("the same timestamp after a restart: %+v", r)
+	if r := g.publish(g.restored(s, 6, day-1)); r.Code != NotNext {
+		t.Errorf("an earlier timestamp after a restart: %+v", r)
 	}
 	if r := g.publish(g.restored(s, 6, day+1)); r.Code != OK {
 		t.Errorf("the next message: %+v", r)

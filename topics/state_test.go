@@ -12,6 +12,7 @@ import (
 
 	"github.com/wiber/wiber/member/sim/planted"
 	"github.com/wiber/wiber/raftnode"
+	"github.com/wiber/wiber/topics/batch"
 )
 
 // files simulates a group's state files: it maps each key to its newest value in the checkpoints
@@ -214,7 +215,11 @@ func restarts(t *testing.T, seed uint64) uint64 {
 		if !ok {
 			t.Fatal("the session was replaced")
 		}
-		if _, nack := g.send(session, next, NewPublish(p, 0, 0)); nack != nil {
+		requests := []Request{NewPublish(p, 0, 0)}
+		for range rng.IntN(3) {
+			requests = append(requests, g.kafkaRequest(rng, s))
+		}
+		if _, nack := g.send(session, next, requests...); nack != nil {
 			t.Fatalf("%+v", nack)
 		}
 		outs := slices.Clone(g.step())
@@ -226,6 +231,9 @@ func restarts(t *testing.T, seed uint64) uint64 {
 			if len(want) > 0 && !slices.Equal(want, outs) {
 				t.Fatalf("seed %d step %d: %+v\n%+v without a restart", seed, i, outs, want)
 			}
+		}
+		if groupsOf(g.broker) != groupsOf(twin) || g.broker.groups.bytes != twin.groups.bytes {
+			t.Fatalf("seed %d step %d: groups %s\n%s without a restart", seed, i, groupsOf(g.broker), groupsOf(twin))
 		}
 		if rng.IntN(50) == 0 && len(g.log.index)+1 < int(g.log.current) {
 			n := uint64(len(g.log.index) + 1)
@@ -272,11 +280,11 @@ func restarts(t *testing.T, seed uint64) uint64 {
 	}
 	mine, theirs := NewReader(&sync.Mutex{}, g.broker, g.log), NewReader(&sync.Mutex{}, twin, newMemoryLog())
 	for s := range twin.partitions {
-		a, err := mine.scan(s, 0, 1<<30, 1<<30)
+		a, _, err := mine.scan(s, 0, 1<<30, 1<<30)
 		if err != nil {
 			t.Fatal(err)
 		}
-		if b, err := theirs.scan(s, 0, 1<<30, 1<<30); err != nil || !slices.Equal(a, b) {
+		if b, _, err := theirs.scan(s, 0, 1<<30, 1<<30); err != nil || !slices.Equal(a, b) {
 			t.Fatalf("%v: %d batches, %d without a restart, %v", s, len(a), len(b), err)
 		}
 	}
@@ -367,6 +375,8 @@ func TestDamagedStateIsNamed(t *testing.T) {
 	p.HasID, p.ID = true, HashID(a, "i")
 	p.HasProducer, p.Producer, p.Seq = true, HashProducer("p"), 1
 	g.publish(p)
+	g.publish(g.idempotent(a, batch.Producer{ID: 1}, 2))
+	g.send1(NewGroupChange(GroupChange{Name: "g", Offsets: committed(0, 1)}))
 	disk := files{}
 	disk.save(t, g.broker.Checkpoint(), false)
 	if err := NewBroker().Restore(disk.reader()); err != nil {
@@ -384,7 +394,7 @@ func TestDamagedStateIsNamed(t *testing.T) {
 			t.Errorf("a key of kind %d with an extra byte is accepted", key[0])
 		}
 		delete(disk, key+"x")
-		if kind := key[0]; kind == stateMeta || kind == stateResult {
+		if kind := key[0]; kind == stateMeta || kind == stateResult || kind == stateGroup {
 			delete(disk, key)
 			if err := NewBroker().Restore(disk.reader()); err == nil {
 				t.Errorf("a missing record of kind %d is not reported", kind)
@@ -404,6 +414,8 @@ func FuzzRestore(f *testing.F) {
 	p.HasID, p.ID = true, HashID(a, "i")
 	p.HasProducer, p.Producer, p.Seq = true, HashProducer("p"), 1
 	g.publish(p)
+	g.publish(g.idempotent(a, batch.Producer{ID: 1}, 2))
+	g.send1(NewGroupChange(GroupChange{Name: "g", Offsets: committed(0, 1)}))
 	seeded := map[byte]bool{}
 	for _, c := range []*Checkpoint{g.broker.Checkpoint(), g.cat.Checkpoint()} {
 		c.Sort()
@@ -414,7 +426,7 @@ func FuzzRestore(f *testing.F) {
 			seeded[key[0]] = true
 		}
 	}
-	for _, kind := range []byte{stateMeta, stateTopic, statePartition, stateProducer, stateID, stateSession, stateResult, stateItem} {
+	for _, kind := range []byte{stateMeta, stateTopic, statePartition, stateProducer, stateID, stateSession, stateResult, stateItem, stateBatcher, stateGroup, stateCommitted} {
 		if !seeded[kind] {
 			f.Errorf("no seed has a record of kind %d", kind)
 		}

@@ -1,6 +1,9 @@
 package topics
 
-import "sort"
+import (
+	"errors"
+	"sort"
+)
 
 // Extent describes the messages that are currently stored in a partition.
 type Extent struct {
@@ -85,15 +88,21 @@ func (r *Reader) CutBefore(s Stream, offset uint64) (Cut, error) {
 	r.mu.Lock()
 	e := r.broker.Extent(s)
 	r.mu.Unlock()
-	inside := false // offset is in the first batch that is kept
-	c, err := r.cut(s, e, func(b *Located, _ uint64) bool {
-		inside = b.Base < offset && offset < b.Next()
-		return b.Next() <= offset
-	})
-	if inside && c.Oldest != 0 {
-		c.First = max(c.First, offset)
+	c, err := r.cut(s, e, func(b *Located, _ uint64) bool { return b.Next() <= offset })
+	if err != nil || c.Oldest == 0 || c.First >= offset {
+		return c, err
 	}
-	return c, err
+	// Reading the first batch that is kept also ensures that the cut did not stop at a damaged stretch.
+	kept, err := r.At(s, c.First)
+	switch {
+	case errors.Is(err, ErrNoBatch):
+		return Cut{}, nil
+	case err != nil:
+		return Cut{}, err
+	case offset < kept.Next():
+		c.First = offset
+	}
+	return c, nil
 }
 
 // cut returns the Cut that removes the oldest batches of a partition with the extent e, for as long

@@ -2,6 +2,7 @@ package store
 
 import (
 	"encoding/hex"
+	"errors"
 	"flag"
 	"fmt"
 	"math/rand/v2"
@@ -15,6 +16,40 @@ import (
 )
 
 var update = flag.Bool("update", false, "write the golden files")
+
+func TestCheckpointOfVersion7CanBeRestored(t *testing.T) {
+	golden, err := os.ReadFile("testdata/golden/checkpoint-v7.hex")
+	if err != nil {
+		t.Fatal(err)
+	}
+	disk := vfstest.NewMem(rand.New(rand.NewPCG(1, 1)))
+	open(t, disk)                                      // creates the folders
+	parts := strings.SplitN(string(golden), "\n\n", 5) // four state files and the manifest
+	files := map[string][]byte{"node/node.json": []byte(parts[4])}
+	for _, part := range parts[:4] {
+		name, dump, _ := strings.Cut(part, "\n")
+		for line := range strings.Lines(dump) {
+			b, err := hex.DecodeString(strings.ReplaceAll(line[10:59], " ", ""))
+			if err != nil {
+				t.Fatal(err)
+			}
+			files["node/state/"+name] = append(files["node/state/"+name], b...)
+		}
+	}
+	for name, b := range files {
+		if err := disk.WriteFile(name, b); err != nil {
+			t.Fatal(err)
+		}
+	}
+	st, catalogue, broker := open(t, disk), topics.NewCatalogue(), topics.NewBroker()
+	if err := errors.Join(st.Restore(0, catalogue), st.Restore(1, broker)); err != nil {
+		t.Fatal(err)
+	}
+	_, ids := broker.DedupIDs()
+	if _, ok := catalogue.Lookup("orders"); !ok || ids != 3 {
+		t.Errorf("topic found: %v; %d ids", ok, ids)
+	}
+}
 
 // Writes a base and a delta of the catalogue and of a shard.
 func TestGoldenCheckpoint(t *testing.T) {

@@ -184,7 +184,7 @@ func (f *Fake) Seek(s topics.Stream, ts uint64) (uint64, error) {
 	}
 	for _, b := range p.batches {
 		if b.TS >= ts {
-			return b.Base, nil
+			return max(b.Base, p.first), nil
 		}
 	}
 	return p.next, nil
