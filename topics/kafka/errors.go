@@ -74,6 +74,7 @@ var wireCodes = map[wire.Code]code{
 	wire.NoTopic:  unknownTopicOrPartition,
 	wire.Range:    unknownTopicOrPartition,
 	wire.BadTopic: invalidTopic,
+	wire.TooLarge: messageTooLarge,
 	wire.Gap:      outOfOrderSequenceNumber,
 	wire.Fenced:   invalidProducerEpoch,
 	wire.NoQuorum: notEnoughReplicas,
