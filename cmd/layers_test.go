@@ -67,6 +67,8 @@ var doors = map[string][]string{
 	"go.etcd.io/raft":                       {"raftnode/…"},
 	"google.golang.org/protobuf":            {"raftnode/…"}, // raft's messages
 	"go.etcd.io/bbolt":                      {"controller/store/…"},
+	"github.com/klauspost/compress":         {"topics/batch"},
+	"github.com/pierrec/lz4":                {"topics/batch"},
 	"github.com/google/btree":               {"topics"},
 	"github.com/gorilla/websocket":          {"topics/web", "topics/gateway", "topics/server", "controller/apiserver", "cmd/e2e"},
 	"github.com/prometheus/client_golang":   {"topics/web", "controller/apiserver"},

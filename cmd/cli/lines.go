@@ -50,6 +50,7 @@ func (f *pubFlags) lines(m client.Message, stdin io.Reader) func() (client.Messa
 		m.ID = read.ID
 		m.Headers = read.Headers
 		m.Value = read.Value
+		m.RecordFields = read.RecordFields
 		return m, nil
 	}
 }

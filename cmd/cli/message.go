@@ -32,6 +32,9 @@ func (p *printer) message(m *wire.Message) {
 	default:
 		b = appendPlace(b, m.Topic, m.Partition, m.Partitioned, m.Offset)
 		b = appendStamp(b, m.TS, m.Eps)
+		if m.HasCreated {
+			b = time.UnixMilli(m.Created).UTC().AppendFormat(append(b, " created="...), "2006-01-02T15:04:05.000Z07:00")
+		}
 		if m.Key != nil {
 			b = appendField(b, "key", m.Key)
 		}
@@ -39,7 +42,13 @@ func (p *printer) message(m *wire.Message) {
 			b = appendField(b, "id", m.ID)
 		}
 		for _, h := range m.Headers {
-			b = appendField(b, "hdr."+string(appendText(nil, h.Name)), h.Value)
+			b = appendText(append(b, " hdr."...), h.Name)
+			if h.Value != nil {
+				b = appendText(append(b, '='), h.Value)
+			}
+		}
+		if m.Null {
+			b = append(b, " null"...)
 		}
 		if m.Late {
 			b = append(b, " late"...)

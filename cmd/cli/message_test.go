@@ -139,3 +139,16 @@ orders@- 2026-11-22T10:00:00.123456Z eps=0 lamport=0 term=0 index=0 synced=1/1 d
 		t.Errorf("got\n%swant\n%s", b.String(), want)
 	}
 }
+
+func TestAKafkaRecordIsPrinted(t *testing.T) {
+	var text bytes.Buffer
+	p := &printer{out: newOutput(&text, timesvc.NewSystem(timesvc.Skew{}))}
+	p.message(&wire.Message{
+		Topic: "a", RecordFields: wire.RecordFields{Created: 1500, HasCreated: true, Null: true},
+		Headers: []wire.Header{{Name: []byte("a")}, {Name: []byte("a"), Value: []byte{}}},
+	})
+	p.out.flush()
+	if want := " created=1970-01-01T00:00:01.500Z hdr.a hdr.a= null | \n"; !strings.HasSuffix(text.String(), want) {
+		t.Errorf("got %q, want the suffix %q", text.String(), want)
+	}
+}

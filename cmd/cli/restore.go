@@ -257,7 +257,7 @@ func (r *restoring) publish(ctx context.Context, from *backup.Reader) (int, erro
 		}
 		return producer.Send(ctx, client.Message{
 			Topic: fmt.Sprintf("%s/%d", m.Topic, m.Partition), Key: m.Key, ID: m.ID, Headers: m.Headers, Value: m.Value,
-			Restored: &wire.Restored{Offset: m.Offset, Stamp: m.Stamp},
+			RecordFields: m.RecordFields, Restored: &wire.Restored{Offset: m.Offset, Stamp: m.Stamp},
 		}, done)
 	}
 	// skip advances a partition to an offset, past messages that had expired before the backup.

@@ -134,7 +134,7 @@ func (p progress) add(m *wire.Message) error {
 	if err != nil {
 		return err
 	}
-	if at.begun && m.Offset != at.next || m.Offset >= at.end || m.TS <= at.ts {
+	if at.begun && m.Offset != at.next || m.Offset >= at.end || m.TS < at.ts || m.TS == 0 {
 		return fmt.Errorf("%s/%d: the message with offset %d and timestamp %d cannot follow offset %d", m.Topic, m.Partition, m.Offset, m.TS, int64(at.next)-1)
 	}
 	if !at.begun {

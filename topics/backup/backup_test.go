@@ -77,6 +77,30 @@ func exampleStream(t testing.TB) []byte {
 	return stream.Bytes()
 }
 
+// The records of a Kafka batch share one stamp, and may have headers that other clients cannot send.
+func TestKafkaRecordsAreKept(t *testing.T) {
+	info, messages := example()
+	messages[2].Stamp = messages[1].Stamp
+	messages[0].RecordFields = wire.RecordFields{Created: 17, HasCreated: true}
+	messages[3].RecordFields = wire.RecordFields{Created: -1, HasCreated: true, Null: true}
+	messages[1].Headers = []wire.Header{{Name: []byte{}, Value: []byte{}}, {Name: []byte("wiber.id"), Value: []byte{}}}
+	for range 1000 {
+		messages[2].Headers = append(messages[2].Headers, wire.Header{Name: []byte("a")})
+	}
+	var stream bytes.Buffer
+	w, err := NewWriter(&stream, info)
+	if err := write(w, err, messages); err != nil {
+		t.Fatal(err)
+	}
+	r, err := NewReader(&stream)
+	if err != nil {
+		t.Fatal(err)
+	}
+	if got, err := read(r); err != nil || !reflect.DeepEqual(got, messages) {
+		t.Errorf("got\n%+v, %v\nwant\n%+v", got, err, messages)
+	}
+}
+
 func TestRoundTrip(t *testing.T) {
 	info, messages := example()
 	folder := filepath.Join(t.TempDir(), "new", "folder")

@@ -23,6 +23,9 @@ func parseMessage(line []byte) (*wire.Message, error) {
 		m.Eps = int64(s.number(`,"eps":`, 63))
 	}
 	m.Lamport = s.number(`,"lamport":`, 64)
+	if s.has(`,"created":`) {
+		m.Created, m.HasCreated = int64(s.number(`,"created":`, 63)), true
+	}
 	if s.has(`,"key":`) {
 		m.Key = s.text(`,"key":`)
 	}
@@ -117,7 +120,7 @@ func unescape(text []byte) (c byte, size int) {
 	return 0, 0
 }
 
-// storedMessage is the JSON form of a message. Headers are rare, so they are left unparsed.
+// storedMessage is the JSON form of a message.
 type storedMessage struct {
 	Topic       string          `json:"topic"`
 	Partition   int             `json:"partition"`
@@ -131,8 +134,10 @@ type storedMessage struct {
 	IDBase64    []byte          `json:"idBase64"`
 	Value       *string         `json:"value"`
 	ValueBase64 []byte          `json:"valueBase64"`
+	Created     *int64          `json:"created"`
+	Null        bool            `json:"null"`
 	Headers     json.RawMessage `json:"headers"`
-	Headers64   json.RawMessage `json:"headersBase64"`
+	Headers64   [][][]byte      `json:"headersBase64"`
 }
 
 // parseAny is the slow path of parseMessage. It accepts any valid JSON form of a message.
@@ -142,20 +147,49 @@ func parseAny(line []byte) (*wire.Message, error) {
 		return nil, err
 	}
 	m := &wire.Message{Key: field(s.Key, s.KeyBase64), ID: field(s.ID, s.IDBase64), Value: field(s.Value, s.ValueBase64)}
-	if s.Headers != nil || s.Headers64 != nil {
-		var err *wire.Error
-		if m, err = wire.ParseMessage(line); err != nil { // unlike json.Unmarshal, it preserves the order of headers
-			return nil, err
-		}
+	var err error
+	if m.Headers, err = s.headers(); err != nil {
+		return nil, err
 	}
 	if m.Value == nil {
 		return nil, errors.New("a message has no value")
 	}
+	if s.Created != nil {
+		m.Created, m.HasCreated = *s.Created, true
+	}
+	m.Null = s.Null
 	m.Topic = s.Topic
 	m.Partition = s.Partition
 	m.Offset = s.Offset
 	m.Stamp = wire.Stamp{TS: s.TS, Eps: s.Eps, Lamport: s.Lamport}
 	return m, nil
+}
+
+// headers returns the headers in their original order.
+func (s *storedMessage) headers() (all []wire.Header, err error) {
+	for _, pair := range s.Headers64 {
+		if len(pair) != 2 || pair[0] == nil {
+			return nil, errors.New("headersBase64 is not a list of [name, value]")
+		}
+		all = append(all, wire.Header{Name: pair[0], Value: pair[1]})
+	}
+	if s.Headers == nil {
+		return all, nil
+	}
+	d := json.NewDecoder(bytes.NewReader(s.Headers))
+	if first, _ := d.Token(); first != json.Delim('{') {
+		return nil, errors.New("headers is not an object")
+	}
+	for d.More() {
+		token, _ := d.Token() // json.Unmarshal has checked the syntax
+		name, _ := token.(string)
+		var value string
+		if err := d.Decode(&value); err != nil {
+			return nil, err
+		}
+		all = append(all, wire.Header{Name: []byte(name), Value: []byte(value)})
+	}
+	return all, nil
 }
 
 // field returns the value of a field that is stored as text or as base64, or nil if it is missing.

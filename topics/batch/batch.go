@@ -23,6 +23,12 @@ const (
 	HeaderBytes = 61
 	// IDHeader is the name of the record header with a message's id.
 	IDHeader = "wiber.id"
+	// MaxIDBytes is the length of the longest id.
+	MaxIDBytes = 1024
+	// MaxRecordBytes is the size of the largest record, as defined by Record.Bytes.
+	MaxRecordBytes = 16 << 20
+	// MaxHeaders is the largest number of headers of a record. It limits the memory of readers.
+	MaxHeaders = 10_000
 
 	magic       = 2  // the version of the format
 	prefixBytes = 12 // the header up to and including the length field
@@ -45,11 +51,13 @@ const (
 // codec is the compression of a batch's records.
 type codec uint8
 
-// The codecs of Kafka. Check accepts all of them; the Iterator reads uncompressed and gzip.
+// The codecs of Kafka.
 const (
 	uncompressed codec = 0
-	gzipped      codec = 1
-	zstd         codec = 4
+	codecGzip    codec = 1
+	codecSnappy  codec = 2
+	codecLZ4     codec = 3
+	codecZstd    codec = 4
 )
 
 // String returns the codec's name in Kafka's settings.
@@ -89,6 +97,9 @@ func (b Batch) Intact() bool { return b.sum() == b.crc() }
 
 // Count returns the number of records.
 func (b Batch) Count() int { return b.int32(atCount) }
+
+// Compressed reports whether the records are compressed.
+func (b Batch) Compressed() bool { return b.codec() != uncompressed }
 
 // Producer identifies a batch of an idempotent Kafka producer (KIP-98).
 type Producer struct {
@@ -148,9 +159,9 @@ type Header struct {
 // Record is one message of a batch.
 type Record struct {
 	Key     []byte   // nil if there is no key; an empty key is valid
-	ID      []byte   // the value of the header IDHeader; nil: none
+	ID      []byte   // the first value of the header IDHeader that has 1 to MaxIDBytes bytes; nil: none
 	Value   []byte   // the payload; nil is Kafka's null
-	Headers []Header // without IDHeader
+	Headers []Header // without the one that holds ID
 	// Timestamp is in milliseconds since 1970.
 	Timestamp int64
 	// OffsetDelta is the record's offset relative to the first record of the batch. The Iterator sets

@@ -13,7 +13,6 @@ import (
 	"os"
 	"path/filepath"
 	"runtime"
-	"strings"
 	"testing"
 )
 
@@ -38,6 +37,9 @@ func some(rng *rand.Rand, n int) []Record {
 	for i := range records {
 		r := &records[i]
 		r.Key, r.ID, r.Value = blob(200), blob(20), blob(3000)
+		if len(r.ID) == 0 { // an id is never empty
+			r.ID = nil
+		}
 		r.Timestamp = 1_795_341_600_000 + rng.Int64N(20_000) - 10_000
 		for range rng.IntN(4) {
 			r.Headers = append(r.Headers, Header{append([]byte("h"), blob(40)...), blob(100)})
@@ -164,7 +166,7 @@ func zipped(t testing.TB, b []byte) Batch {
 		t.Fatal(err)
 	}
 	p := out.Bytes()
-	p[atAttributes+1] = byte(gzipped)
+	p[atAttributes+1] = byte(codecGzip)
 	return sealed(p)
 }
 
@@ -186,20 +188,6 @@ func TestAGzipBatchIsReadWithinItsLimit(t *testing.T) {
 	}
 	if !errors.Is(it.Err(), ErrCorrupt) {
 		t.Fatalf("damaged gzip: %v", it.Err())
-	}
-}
-
-func TestUnsupportedCodecs(t *testing.T) {
-	for _, c := range []codec{2, 3, zstd} {
-		b := AppendRecord(nil, &Record{Value: []byte("v")})
-		b[atAttributes+1] = byte(c)
-		if err := Check(sealed(b)); err != nil {
-			t.Errorf("%v: Check: %v", c, err)
-		}
-		it := Iterate(b, 1<<20)
-		if it.Next() || !errors.Is(it.Err(), ErrUnsupported) || !strings.Contains(it.Err().Error(), c.String()) {
-			t.Errorf("%v: Iterate: %v", c, it.Err())
-		}
 	}
 }
 
@@ -239,7 +227,7 @@ func TestBounded(t *testing.T) {
 		{"number of headers", 1, 0, record(begin(0, 0, -1, -1, much)...), ErrCorrupt},
 		{"length of a header's name", 1, 0, record(begin(0, 0, -1, -1, 1, much, 0)...), ErrCorrupt},
 		{"length of a header's value", 1, 0, record(begin(0, 0, -1, -1, 1, 0, much)...), ErrCorrupt},
-		{"unpacked records", 1, byte(gzipped), bomb[HeaderBytes:], ErrTooLarge},
+		{"unpacked records", 1, byte(codecGzip), bomb[HeaderBytes:], ErrTooLarge},
 	} {
 		t.Run(tc.name, func(t *testing.T) {
 			b := append(appendHeader(nil), tc.body...)

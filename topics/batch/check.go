@@ -23,7 +23,7 @@ type limits struct {
 // MaxBytes is the size of the largest batch. It has room for a message of 16 MiB.
 const MaxBytes = 17 << 20
 
-var defaultLimits = limits{bytes: MaxBytes, records: 1_000_000, recordBytes: 16 << 20}
+var defaultLimits = limits{bytes: MaxBytes, records: 1_000_000, recordBytes: MaxRecordBytes}
 
 // Check returns an error unless b is exactly one record batch that Wiber can store. It reads all
 // records of an uncompressed batch, and none of a compressed one. It does not allocate. The error
@@ -90,7 +90,7 @@ func checkAttributes(a uint16) error {
 		return fmt.Errorf("%w: timestamps of the log's append time", ErrUnsupported)
 	case a&^attrCodec != 0:
 		return fmt.Errorf("%w: attributes %#04x", ErrUnsupported, a)
-	case codec(a&attrCodec) > zstd:
+	case codec(a&attrCodec) > codecZstd:
 		return fmt.Errorf("%w: %v", ErrUnsupported, codec(a&attrCodec))
 	}
 	return nil
@@ -166,6 +166,9 @@ func parseRecord(p []byte, r *Record, keep bool) (int, error) {
 	if n < 0 || n > int64(len(p))/2 { // a header takes two bytes at least
 		return 0, fmt.Errorf("%w: %d headers in %d bytes", ErrCorrupt, n, len(p))
 	}
+	if n > MaxHeaders {
+		return 0, fmt.Errorf("%w: %d headers, the limit is %d", ErrTooLarge, n, MaxHeaders)
+	}
 	r.ID, r.Headers = nil, r.Headers[:0]
 	size := len(r.Key) + len(r.Value)
 	for range n {
@@ -179,7 +182,7 @@ func parseRecord(p []byte, r *Record, keep bool) (int, error) {
 		if h.Value, p, err = nullable(p); err != nil {
 			return 0, fmt.Errorf("header: %w", err)
 		}
-		if r.ID == nil && h.Value != nil && string(h.Name) == IDHeader {
+		if r.ID == nil && string(h.Name) == IDHeader && len(h.Value) > 0 && len(h.Value) <= MaxIDBytes {
 			r.ID = h.Value
 			continue
 		}

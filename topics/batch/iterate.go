@@ -1,11 +1,6 @@
 package batch
 
-import (
-	"bytes"
-	"compress/gzip"
-	"fmt"
-	"io"
-)
+import "fmt"
 
 // Iterator returns the records of a batch one after the other:
 //
@@ -17,51 +12,72 @@ import (
 //
 // An Iterator does not verify the CRC; Check does. It is not safe for concurrent use.
 type Iterator struct {
-	rest  []byte
-	base  int64
-	left  int
-	count int
-	rec   Record
-	err   error
+	rest     []byte
+	starts   []uint32 // set by Reverse: the position of each record in rest
+	unpacked int      // size of the decompressed records
+	base     int64
+	left     int
+	count    int
+	rec      Record
+	err      error
 }
 
-// Iterate returns an Iterator over the records of b. The records of a gzip batch are
-// decompressed first, to at most maxBytes (otherwise ErrTooLarge). Other codecs are not
-// supported (ErrUnsupported).
+// Iterate returns an Iterator over the records of b. Compressed records are decompressed first, to
+// at most maxBytes (otherwise ErrTooLarge). Check does not look at them, so Iterate checks them all.
+// If one is invalid, Err returns the reason at once, and the Iterator returns no records.
 func Iterate(b Batch, maxBytes int) Iterator {
 	if len(b) < HeaderBytes {
 		return Iterator{err: fmt.Errorf("%w: %d bytes are less than a header of %d", ErrCorrupt, len(b), HeaderBytes)}
 	}
-	it := Iterator{base: b.baseTimestamp(), left: b.Count(), count: b.Count()}
-	switch c := b.codec(); c {
-	case uncompressed:
-		it.rest = b[HeaderBytes:]
-	case gzipped:
-		it.rest, it.err = unpack(b[HeaderBytes:], maxBytes)
-	default:
-		it.err = fmt.Errorf("%w: its records are compressed with %v, which is not supported here", ErrUnsupported, c)
+	it := Iterator{rest: b[HeaderBytes:], base: b.baseTimestamp(), left: b.Count(), count: b.Count()}
+	if b.Compressed() {
+		if it.rest, it.err = unpack(b.codec(), it.rest, maxBytes); it.err == nil {
+			it.err = walk(it.rest, it.count, MaxRecordBytes)
+		}
+		it.unpacked = cap(it.rest)
 	}
 	return it
 }
 
+// Reverse makes Next return the records from the last to the first. Call it before Next.
+func (it *Iterator) Reverse() {
+	for p := it.rest; it.err == nil && len(it.starts) < it.count; {
+		it.starts = append(it.starts, uint32(len(it.rest)-len(p)))
+		_, p, it.err = splitRecord(p)
+	}
+}
+
 // Next moves to the next record and reports whether there is one.
 func (it *Iterator) Next() bool {
-	if it.err != nil || it.left <= 0 {
+	if !it.More() {
 		return false
 	}
-	body, rest, err := splitRecord(it.rest)
+	i := it.count - it.left
+	var body []byte
+	var err error
+	if it.starts == nil {
+		body, it.rest, err = splitRecord(it.rest)
+	} else {
+		i = it.left - 1
+		body, _, err = splitRecord(it.rest[it.starts[i]:])
+	}
 	if err == nil {
 		_, err = parseRecord(body, &it.rec, true)
 	}
 	if err != nil {
-		it.err = fmt.Errorf("record %d: %w", it.count-it.left, err)
+		it.err = fmt.Errorf("record %d: %w", i, err)
 		return false
 	}
 	it.rec.Timestamp += it.base
-	it.rest = rest
 	it.left--
 	return true
 }
+
+// More reports whether there are records that Next has not returned yet.
+func (it *Iterator) More() bool { return it.err == nil && it.left > 0 }
+
+// Memory returns how many bytes the Iterator holds in addition to the batch.
+func (it *Iterator) Memory() int { return it.unpacked + 4*cap(it.starts) }
 
 // Record returns the current record. Next overwrites the Record and its Headers slice. The bytes of
 // the key, id, value and headers stay valid, because they point into the batch or its decompressed
@@ -70,18 +86,3 @@ func (it *Iterator) Record() *Record { return &it.rec }
 
 // Err returns why Next stopped early, or nil.
 func (it *Iterator) Err() error { return it.err }
-
-func unpack(p []byte, maxBytes int) ([]byte, error) {
-	z, err := gzip.NewReader(bytes.NewReader(p))
-	if err != nil {
-		return nil, fmt.Errorf("%w: gzip: %w", ErrCorrupt, err)
-	}
-	out, err := io.ReadAll(io.LimitReader(z, int64(maxBytes)+1))
-	if err != nil {
-		return nil, fmt.Errorf("%w: gzip: %w", ErrCorrupt, err)
-	}
-	if len(out) > maxBytes {
-		return nil, fmt.Errorf("%w: more than %d bytes when decompressed", ErrTooLarge, maxBytes)
-	}
-	return out, nil
-}

@@ -183,6 +183,8 @@ type Message struct {
 	ID      []byte
 	Headers []wire.Header
 	Value   []byte
+	// RecordFields gives the message its own timestamp or a null value, as Kafka clients do.
+	wire.RecordFields
 	// Restored holds the original offset and stamp of a message from a backup, and is nil for a new
 	// message. Topic must name the partition. The partition accepts restored messages only in
 	// order, and only if it contains no other messages. As a special case, a TS of 0 stores no

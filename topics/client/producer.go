@@ -160,7 +160,8 @@ func (p *Producer) send(ctx context.Context, m *Message, alone bool, done func(R
 	if err != nil {
 		return &PublishError{Class: wire.NotWritten, Err: err}
 	}
-	q := wire.Request{Verb: wire.Pubn, Topic: topic, Key: m.Key, ID: m.ID, Headers: m.Headers, Payload: m.Value, Timeout: m.Timeout, Restored: m.Restored}
+	q := wire.Request{Verb: wire.Pubn, Topic: topic, Key: m.Key, ID: m.ID, Headers: m.Headers, Payload: m.Value,
+		RecordFields: m.RecordFields, Timeout: m.Timeout, Restored: m.Restored}
 	for {
 		q.Topic = topic
 		err := p.take(ctx, &q, entry{alone: alone, done: done})

@@ -117,5 +117,6 @@ func decodeInto(m *client.Message, body []byte) error {
 		m.ID = decoded.ID
 	}
 	m.Headers, m.Value = decoded.Headers, decoded.Value
+	m.RecordFields = decoded.RecordFields
 	return nil
 }

@@ -39,7 +39,9 @@ func (g *Gateway) history(w http.ResponseWriter, r *http.Request) error {
 		h := c.History(ctx, t.String(), opt)
 		defer h.Close()
 		var message []byte
+		var lastTS uint64
 		for h.Next() {
+			lastTS = h.Message().TS
 			message = h.Message().AppendJSON(message[:0])
 			if err := out.Add(message); err != nil {
 				return "", err
@@ -48,7 +50,12 @@ func (g *Gateway) history(w http.ResponseWriter, r *http.Request) error {
 				message = nil
 			}
 		}
-		end := h.End()
+		end, err := h.End(), h.Err()
+		if err != nil && problem(err).Code == wire.Unreadable && lastTS != 0 {
+			// The response may have begun, so end the page here. The next page returns the error.
+			end.AsOf = lastTS
+			end.Next, err = h.Place()
+		}
 		next := end.Next.String()
 		if end.Next.Kind == wire.AtCursor {
 			next = `"` + next + `"` // a cursor needs no escaping
@@ -57,7 +64,7 @@ func (g *Gateway) history(w http.ResponseWriter, r *http.Request) error {
 		if len(gaps) > 0 {
 			tail += "," + string(appendExpired(nil, gaps))
 		}
-		return tail + "}\n", h.Err()
+		return tail + "}\n", err
 	})
 }
 

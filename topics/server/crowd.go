@@ -133,31 +133,54 @@ func (s *session) hold(ctx context.Context, bytes int) error {
 type largeBatches struct {
 	budget *web.Budget
 	bytes  atomic.Int64 // reserved
+	// inside is the reader that is in the middle of a large batch, if any. A flush keeps the
+	// reservation for that batch and sets kept. The next large batch then needs a new reservation,
+	// so that waiting sessions get their turn.
+	inside atomic.Pointer[reader]
+	kept   atomic.Bool
 }
 
 const largeBytes = 128 << 10
 
-// try reserves memory for a batch without waiting, and reports whether the batch may be kept.
+// try raises the reservation to the size of a batch without waiting, and reports whether the batch
+// may be kept.
 func (l *largeBatches) try(bytes int) bool {
-	n := min(int64(bytes), l.budget.Total())
-	if bytes <= largeBytes || l.bytes.Load() > 0 {
+	if bytes <= largeBytes {
 		return true
 	}
-	if !l.budget.Try(n) {
+	if l.kept.Load() {
+		l.release()
+	}
+	missing := min(int64(bytes), l.budget.Total()) - l.bytes.Load()
+	if missing <= 0 {
+		return true
+	}
+	if !l.budget.Try(missing) {
 		return false
 	}
-	l.bytes.Add(n)
+	l.bytes.Add(missing)
 	return true
 }
 
 // wait reserves memory for a batch as soon as other sessions have released enough.
 func (l *largeBatches) wait(ctx context.Context, bytes int) error {
+	l.release()
 	n, err := l.budget.Acquire(ctx, int64(bytes))
 	l.bytes.Add(n)
 	return err
 }
 
+// flushed releases the memory, unless a reader still needs its batch.
+func (l *largeBatches) flushed() {
+	if l.inside.Load() == nil {
+		l.release()
+	} else {
+		l.kept.Store(true)
+	}
+}
+
 func (l *largeBatches) release() {
+	l.kept.Store(false)
 	if n := l.bytes.Swap(0); n > 0 {
 		l.budget.Release(n)
 	}

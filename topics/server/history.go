@@ -145,6 +145,7 @@ func (h *history) merge(lo, hi []uint64, down bool) *merge {
 // newest raises lo so that the ranges together contain only the newest h.q.Last messages.
 func (h *history) newest(ctx context.Context, lo, hi []uint64) error {
 	m := h.merge(lo, hi, true)
+	defer m.rest()
 	copy(lo, hi)
 	for n := range h.q.Last {
 		msg, err := m.next()
@@ -208,7 +209,12 @@ func offsetOf(b backend.Reader, t *topics.Topic, partition uint32, pos mark, uns
 }
 
 // emit implements job.
-func (h *history) emit(dst []byte) ([]byte, bool) {
+func (h *history) emit(dst []byte) (_ []byte, more bool) {
+	defer func() {
+		if !more {
+			h.messages.rest()
+		}
+	}()
 	for len(dst) < flushBytes {
 		if h.left == 0 {
 			return h.finish(dst), false

@@ -128,7 +128,7 @@ func (o *ordered) load(src *source) bool {
 	}
 	src.head = m.Offset
 	o.merge.Offer(src.merged, m.TS, o.arrived(src, m.Offset))
-	if o.held > orderBytes {
+	if o.held > orderBytes && !src.r.sameBatch {
 		o.held -= src.r.held
 		src.r.park()
 		src.parked = true

@@ -63,6 +63,7 @@ func (s *session) publish(ctx context.Context, q *wire.Request) error {
 		reply: reply{tag: q.Tag}, s: s, target: newTarget(q), withUID: len(q.UIDs) > 0, noack: q.NoAck,
 		Publish: backend.Publish{
 			Topic: q.Topic.Name, Session: s.id, ID: string(q.ID), Producer: q.Producer, Seq: q.Seq, Epoch: q.Epoch, Lamport: q.Lamport, Restored: q.Restored,
+			ClientTime: q.HasCreated,
 		},
 	}
 	p.pub, p.Done = p, p
@@ -73,6 +74,15 @@ func (s *session) publish(ctx context.Context, q *wire.Request) error {
 		p.hashed, p.Hash = true, batch.KeyHash(q.ID)
 	}
 	record := batch.Record{Key: q.Key, ID: q.ID, Headers: q.Headers, Value: q.Payload, Timestamp: s.srv.clock.Now().UnixMilli()}
+	switch {
+	case q.HasCreated:
+		record.Timestamp = q.Created
+	case q.Restored != nil:
+		record.Timestamp = int64(q.Restored.TS / 1000)
+	}
+	if q.Null {
+		record.Value = nil
+	}
 	size := batch.HeaderBytes + 32 + 8*len(q.Headers) + p.needs.bytes + len(q.ID) + len(batch.IDHeader)
 	if err := s.admit(ctx, &p.reply, size); err != nil {
 		return err

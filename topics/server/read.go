@@ -13,6 +13,10 @@ import (
 // maxUnpacked is the maximum size of the decompressed records of one batch.
 const maxUnpacked = 64 << 20
 
+// maxUnpacking limits how many batches are decompressed at the same time. Their memory cannot be
+// reserved earlier, because its size is unknown.
+const maxUnpacking = 4
+
 // storedBytes is the memory overhead of a stored batch: a topics.StoredBatch plus the header of its
 // command in the log.
 const storedBytes = 208
@@ -37,6 +41,11 @@ type reader struct {
 	exact bool
 
 	parked bool // set by merge if the current message must be read again
+	// sameBatch is set if the current message is from the same batch as the previous one. It has the
+	// same timestamp, so a merge sends it next and must not park the reader.
+	sameBatch bool
+	// unreadableEnd is the offset after an unreadable batch that next has reported, or 0.
+	unreadableEnd uint64
 	readAhead
 
 	msg wire.Message // the current message; its bytes belong to the batch
@@ -44,12 +53,11 @@ type reader struct {
 
 // readAhead is what a reader has read and not returned yet.
 type readAhead struct {
-	held    int // approximate memory of the chunk
+	held    int // approximate memory of the chunk and of the decompressed records of cur
 	batches []topics.StoredBatch
 	open    bool // cur has records that were not returned
 	cur     topics.StoredBatch
 	it      batch.Iterator
-	left    []batch.Record // remaining records of cur, when reading in reverse
 }
 
 func newReader(s *session, t *topics.Topic, partition uint32, lo, hi uint64, down bool, chunk int) *reader {
@@ -69,16 +77,21 @@ func partitionOf(t *topics.Topic, partition uint32) wire.TopicSelector {
 
 // next returns the next message, or nil at the end of the range or of the log.
 func (r *reader) next() (*wire.Message, error) {
-	for {
+	r.unreadableEnd = 0
+	for r.sameBatch = true; ; r.sameBatch = false {
 		if r.open {
 			record, err := r.record()
 			if err != nil {
-				return nil, fmt.Errorf("batch at offset %d of topic %s/%d: %w", r.cur.Base, r.msg.Topic, r.msg.Partition, err)
+				return nil, r.unreadable(err)
+			}
+			if record == nil || !r.it.More() {
+				r.s.large.inside.CompareAndSwap(r, nil)
 			}
 			if record != nil {
 				return r.message(record), nil
 			}
-			r.open = false
+			r.held -= r.it.Memory()
+			r.it, r.open = batch.Iterator{}, false
 		}
 		if r.lo >= r.hi {
 			return nil, nil
@@ -99,13 +112,6 @@ func (r *reader) next() (*wire.Message, error) {
 				return nil, fmt.Errorf("topic %s/%d: the log has nothing of offsets %d to %d", r.msg.Topic, r.msg.Partition, r.lo, r.hi)
 			case len(r.batches) == 0:
 				return nil, nil
-			case !r.s.large.try(r.held):
-				bytes := r.held
-				r.readAhead = readAhead{} // read it again when there is memory
-				if err := r.s.large.wait(r.s.ctx, bytes); err != nil {
-					return nil, err
-				}
-				continue
 			}
 		}
 		r.cur, r.batches = r.batches[0], r.batches[1:]
@@ -123,13 +129,11 @@ func (r *reader) load() (err error) {
 	} else {
 		r.batches, err = b.Read(r.stream, r.lo, r.chunk)
 	}
-	if err != nil || r.down && len(r.batches) > 0 {
+	if err != nil {
 		return err
 	}
-	var first uint64
-	if len(r.batches) > 0 {
-		first = r.batches[0].Base
-	} else if first, _, err = b.Bounds(r.stream); err != nil {
+	first, _, err := b.Bounds(r.stream) // the first offset may be in the middle of a batch
+	if err != nil {
 		return err
 	}
 	if first <= r.lo {
@@ -138,17 +142,42 @@ func (r *reader) load() (err error) {
 	expired := r.lo
 	r.lo = first
 	if r.exact && !r.down {
-		at := wire.TopicSelector{Name: r.msg.Topic, Partition: wire.AnyPartition}
-		if r.msg.Partitioned {
-			at.Partition = r.msg.Partition
-		}
-		return wire.BelowStartError(at, expired, first)
+		return wire.BelowStartError(r.partition(), expired, first)
 	}
 	return nil
 }
 
+// partition names the reader's partition as replies do.
+func (r *reader) partition() wire.TopicSelector {
+	if !r.msg.Partitioned {
+		return wire.TopicSelector{Name: r.msg.Topic, Partition: wire.AnyPartition}
+	}
+	return wire.TopicSelector{Name: r.msg.Topic, Partition: r.msg.Partition}
+}
+
+// unreadable returns the error for a batch whose records cannot be read. If its checksum is
+// correct, the producer has sent it like that, and no other node can read it either.
+func (r *reader) unreadable(cause error) error {
+	if b := batch.Batch(r.cur.Batch); !b.Whole() || !b.Intact() {
+		return fmt.Errorf("batch at offset %d of topic %s/%d: %w", r.cur.Base, r.msg.Topic, r.msg.Partition, cause)
+	}
+	r.unreadableEnd, r.msg.Stamp = r.cur.Next(), r.cur.Stamp
+	option, offset, ts := "from", r.cur.Next(), r.cur.TS+1
+	if r.down {
+		option = "until"
+		offset, ts = r.cur.Base, r.cur.TS
+	}
+	e := wire.Errorf(wire.Unreadable, "offsets %d to %d of topic=%s cannot be read (%v): to skip them, continue with %s=%d",
+		r.cur.Base, r.cur.Next()-1, r.partition(), cause, option, offset)
+	if r.msg.Partitioned {
+		e.Text += fmt.Sprintf(" in this partition, or with %s=%s in all partitions", option, wire.Position{Kind: wire.AtTime, Micros: ts})
+	}
+	return e
+}
+
 // rest releases the read-ahead buffers. A later call to next reads the data again.
 func (r *reader) rest() {
+	r.s.large.inside.CompareAndSwap(r, nil)
 	r.readAhead = readAhead{}
 	r.msg.Key = nil
 	r.msg.ID = nil
@@ -167,42 +196,56 @@ func (r *reader) park() {
 	}
 }
 
-// enter starts to read the records of cur.
+// enter starts to read the records of cur. If there is no memory for them, it drops the chunk and
+// waits for memory; next then reads the chunk again.
 func (r *reader) enter() error {
-	end := r.cur.Base + uint64(r.cur.Count)
-	if r.cur.TS < r.since {
+	if end := r.cur.Next(); r.cur.TS < r.since || end <= r.lo {
 		r.lo = max(r.lo, end)
+		if r.down { // the remaining batches are even older
+			r.hi = r.lo
+		}
 		return nil
 	}
-	r.it = batch.Iterate(batch.Batch(r.cur.Batch), maxUnpacked)
+	r.it = r.iterate(r.cur.Batch)
+	if err := r.it.Err(); err != nil {
+		return r.unreadable(err)
+	}
+	r.held += r.it.Memory()
+	if bytes := r.held; !r.s.large.try(bytes) {
+		r.rest()
+		return r.s.large.wait(r.s.ctx, bytes)
+	}
+	if r.held > largeBytes {
+		r.s.large.inside.Store(r)
+	}
 	r.open = true
-	if !r.down {
-		return nil
+	return nil
+}
+
+func (r *reader) iterate(b batch.Batch) batch.Iterator {
+	if b.Whole() && b.Compressed() {
+		r.s.srv.unpacking <- struct{}{}
+		defer func() { <-r.s.srv.unpacking }()
 	}
-	r.left = r.left[:0]
-	for r.it.Next() {
-		record := *r.it.Record()
-		record.Headers = append([]batch.Header(nil), record.Headers...)
-		r.left = append(r.left, record)
+	it := batch.Iterate(b, maxUnpacked)
+	if r.down {
+		it.Reverse()
 	}
-	return r.it.Err()
+	return it
 }
 
 // record returns the next record of cur that is in the range, nil if there is none.
 func (r *reader) record() (*batch.Record, error) {
-	if r.down {
-		for len(r.left) > 0 {
-			record := &r.left[len(r.left)-1]
-			r.left = r.left[:len(r.left)-1]
-			if offset := r.offset(record); offset < r.hi {
-				r.hi = max(offset, r.lo)
-				if offset >= r.lo {
-					return record, nil
-				}
-				r.left = r.left[:0]
-			}
+	for r.down && r.it.Next() {
+		record := r.it.Record()
+		switch offset := r.offset(record); {
+		case offset < r.lo:
+			r.hi = r.lo
+			return nil, nil
+		case offset < r.hi:
+			r.hi = offset
+			return record, nil
 		}
-		return nil, nil
 	}
 	for r.it.Next() {
 		record := r.it.Record()
@@ -226,6 +269,10 @@ func (r *reader) message(record *batch.Record) *wire.Message {
 	r.exact = true
 	m := &r.msg
 	m.Offset, m.Stamp = r.offset(record), r.cur.Stamp
+	m.RecordFields = wire.RecordFields{Null: record.Value == nil}
+	if r.cur.ClientTime {
+		m.Created, m.HasCreated = record.Timestamp, true
+	}
 	m.Key = record.Key
 	m.ID = record.ID
 	m.Value = record.Value
@@ -267,18 +314,31 @@ func (m *merge) next() (*wire.Message, error) {
 	first.parked = false
 	msg, err := first.next()
 	m.held += first.held
+	if msg == nil && err == nil { // the message has expired
+		return m.next()
+	}
 	return msg, err
+}
+
+// rest releases the memory of the readers.
+func (m *merge) rest() {
+	for _, r := range slices.Concat(m.readers, m.fresh) {
+		r.rest()
+	}
 }
 
 // insert advances a reader and, if it has another message, inserts it into m.readers.
 func (m *merge) insert(r *reader) error {
 	m.held -= r.held
 	msg, err := r.next()
-	if err != nil || msg == nil {
+	switch {
+	case r.unreadableEnd != 0: // send the earlier messages of other partitions before the error
+		r.rest()
+		r.parked = true
+	case err != nil || msg == nil:
 		r.rest()
 		return err
-	}
-	if m.held > 0 && m.held+r.held > mergeBytes {
+	case m.held > 0 && m.held+r.held > mergeBytes && !r.sameBatch:
 		r.park()
 		r.parked = true
 	}

@@ -398,7 +398,9 @@ func answer(t *testing.T, s *session, line string) string {
 	}
 	var out []byte
 	for more := true; more; {
-		out, more = j.emit(out)
+		var chunk []byte
+		chunk, more = j.emit(nil)
+		out = append(out, chunk...)
 	}
 	return string(out)
 }

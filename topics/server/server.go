@@ -27,7 +27,8 @@ type Server struct {
 	// unfinished is the budget for partly read requests that exceed the connection's buffer. It is
 	// separate from bytes, so that complete requests never wait for incomplete ones.
 	unfinished *web.Budget
-	large      *web.Budget // for largeBatches
+	large      *web.Budget   // for largeBatches
+	unpacking  chan struct{} // has a value for each batch that is being decompressed
 	crowd      crowd
 	streams    *web.Streams
 	uploads    *web.Uploads
@@ -59,6 +60,7 @@ func New(opts Options) (*Server, error) {
 
 		unfinished: web.NewBudget(opts.NodeBytes / 2),
 		large:      web.NewBudget(opts.NodeBytes),
+		unpacking:  make(chan struct{}, maxUnpacking),
 	}
 	s.uploads = web.NewUploads(opts.Clock, s.bytes)
 	if s.inside, err = newInside(s); err != nil {

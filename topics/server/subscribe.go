@@ -204,8 +204,14 @@ func (s *session) pump() bool {
 			continue
 		}
 		worked = true
-		if s.read(src) {
-			src.active = true
+		src.active = s.read(src)
+		if src.active && src.r.it.More() {
+			// Finish the batch first, so that it is decompressed only once.
+			s.active = slices.Insert(s.active, 0, src)
+			continue
+		}
+		src.r.rest() // between its turns a source keeps only its position
+		if src.active {
 			s.active = append(s.active, src)
 		}
 	}
@@ -220,13 +226,11 @@ func (s *session) holding() bool {
 // turnBytes is how much one source writes before others get their turn.
 const turnBytes = 16 << 10
 
-// read appends a chunk of one source to out. It returns whether there may be more. Between
-// its turns a source keeps only its position.
+// read appends a chunk of one source to out. It returns whether there may be more.
 func (s *session) read(src *source) bool {
 	sub := src.sub
-	defer src.r.rest()
 	most := len(s.out) + turnBytes
-	for len(s.out) < most || len(src.r.batches) > 0 {
+	for len(s.out) < most || len(src.r.batches) > 0 && len(s.out) < flushBytes {
 		m, err := src.r.next()
 		if !src.handle(err) || m == nil || !sub.send(m) {
 			return false
@@ -239,6 +243,7 @@ func (s *session) read(src *source) bool {
 // ends; any other error ends the subscription. It reports whether the subscription continues.
 func (src *source) handle(err error) bool {
 	if err != nil && !errors.Is(err, backend.ErrTopicGone) {
+		src.r.lo = max(src.r.lo, src.r.unreadableEnd) // the error's next= skips an unreadable batch
 		src.sub.s.fail(src.sub, err)
 		return false
 	}
@@ -319,6 +324,7 @@ func (s *session) forget(src *source) {
 	if src.merged != nil {
 		src.sub.order.remove(src)
 	}
+	src.r.rest()
 }
 
 // drop ends a subscription.

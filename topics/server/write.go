@@ -162,7 +162,7 @@ func (s *session) flush() error {
 	if s.out = s.out[:0]; cap(s.out) > keep {
 		s.out = nil
 	}
-	s.large.release()
+	s.large.flushed()
 	if len(s.subs) > 0 && s.srv.clock.Mono()-start >= s.srv.opts.SlowAfter {
 		s.endSlow()
 	}

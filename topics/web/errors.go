@@ -32,6 +32,7 @@ var reasons = map[wire.Code]v1alpha1.StatusReason{
 	wire.NoTopic:     v1alpha1.ReasonNotFound,
 	wire.Gap:         v1alpha1.ReasonConflict,
 	wire.Reused:      v1alpha1.ReasonConflict,
+	wire.Unreadable:  v1alpha1.ReasonConflict,
 	wire.Fenced:      v1alpha1.ReasonConflict,
 	wire.NoProducer:  v1alpha1.ReasonConflict,
 	wire.Partitions:  v1alpha1.ReasonServiceUnavailable,

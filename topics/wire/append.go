@@ -51,10 +51,21 @@ func appendKeyAndID(dst, key, id []byte) []byte {
 	return dst
 }
 
-func appendHeaders(dst []byte, headers []Header) []byte {
+func (f *RecordFields) appendCreated(dst []byte, name string) []byte {
+	if !f.HasCreated {
+		return dst
+	}
+	return appendNumber(dst, name, f.Created)
+}
+
+// appendHeaders appends the headers. If nullable is set, a header with a nil value has no equals
+// sign. Otherwise its value is written as empty.
+func appendHeaders(dst []byte, headers []Header, nullable bool) []byte {
 	for i := range headers {
 		dst = appendEscapedName(append(dst, " hdr."...), headers[i].Name)
-		dst = appendText(dst, "=", headers[i].Value)
+		if headers[i].Value != nil || !nullable {
+			dst = appendText(dst, "=", headers[i].Value)
+		}
 	}
 	return dst
 }

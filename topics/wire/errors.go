@@ -27,6 +27,7 @@ const (
 	Busy        Code = "BUSY"         // a limit is reached: retry later
 	Timeout     Code = "TIMEOUT"      // the outcome is unknown: retry with the same id or seq
 	NoPassword  Code = "AUTH"         // the password is missing or wrong
+	Unreadable  Code = "UNREADABLE"   // a Kafka client has stored an invalid compressed batch
 	Denied      Code = "DENIED"       // reserved
 	Internal    Code = "INTERNAL"     // an unexpected error of the node; the outcome is unknown
 )
@@ -61,7 +62,7 @@ func (c Class) String() string {
 // class Unknown.
 func (c Code) Class() Class {
 	switch c {
-	case Syntax, UnknownVerb, BadTopic, NoTopic, TooLarge, Range, Gap, Partitions, Fenced, NoProducer, Reused, NoQuorum, Busy, NoPassword, Denied:
+	case Syntax, UnknownVerb, BadTopic, NoTopic, TooLarge, Range, Gap, Partitions, Fenced, NoProducer, Reused, NoQuorum, Busy, NoPassword, Unreadable, Denied:
 		return NotWritten
 	case Internal:
 		return Fault

@@ -58,14 +58,17 @@ func (r *Receipt) UnmarshalJSON(p []byte) error {
 }
 
 // AppendJSON appends the message as one JSON object without a line end. ParseMessage reads it
-// without loss. A value, key or id that is not UTF-8 becomes valueBase64, keyBase64 or idBase64.
-// If a header is not UTF-8 or a name is repeated, the headers become headersBase64: a list of
-// [name, value], both in base64.
+// without loss, or refuses headers that only Kafka clients can publish.
+//
+// A value, key or id that is not UTF-8 becomes valueBase64, keyBase64 or idBase64.
+// If a header is null or not UTF-8, a name is repeated, or there are more than MaxHeaders, the
+// headers become headersBase64: a list of [name, value], both in base64.
 func (m *Message) AppendJSON(dst []byte) []byte {
 	dst = appendString(append(dst, `{"topic":`...), m.Topic)
 	dst = appendNumber(dst, `,"partition":`, m.Partition)
 	dst = appendNumber(dst, `,"offset":`, m.Offset)
 	dst = appendStampJSON(dst, m.Stamp)
+	dst = m.appendCreated(dst, `,"created":`)
 	if m.Key != nil {
 		dst = appendBytesJSON(dst, "key", m.Key)
 	}
@@ -75,6 +78,7 @@ func (m *Message) AppendJSON(dst []byte) []byte {
 	if len(m.Headers) > 0 {
 		dst = m.appendHeadersJSON(dst)
 	}
+	dst = appendFlag(dst, `,"null":true`, m.Null)
 	dst = appendFlag(dst, `,"late":true`, m.Late)
 	dst = appendOption(dst, `,"size":`, m.Size)
 	return append(appendBytesJSON(dst, "value", m.Value), '}')
@@ -102,16 +106,23 @@ func (m *Message) appendHeadersBase64(dst []byte) []byte {
 			dst = append(dst, ',')
 		}
 		dst = appendBase64(append(dst, '['), h.Name)
-		dst = append(appendBase64(append(dst, ','), h.Value), ']')
+		if h.Value == nil {
+			dst = append(dst, ",null]"...)
+		} else {
+			dst = append(appendBase64(append(dst, ','), h.Value), ']')
+		}
 	}
 	return append(dst, ']')
 }
 
 // hasTextHeaders reports whether an object of strings can hold the headers.
 func (m *Message) hasTextHeaders() bool {
+	if len(m.Headers) > MaxHeaders { // the search for repeated names would be slow
+		return false
+	}
 	for i, h := range m.Headers {
 		same := func(other Header) bool { return bytes.Equal(other.Name, h.Name) }
-		if !utf8.Valid(h.Name) || !utf8.Valid(h.Value) || slices.ContainsFunc(m.Headers[:i], same) {
+		if h.Value == nil || !utf8.Valid(h.Name) || !utf8.Valid(h.Value) || slices.ContainsFunc(m.Headers[:i], same) {
 			return false
 		}
 	}

@@ -30,6 +30,7 @@ func TestMessageJSONIsLossless(t *testing.T) {
 		}
 		if random.IntN(2) == 0 {
 			m.ID = text(1)
+			m.RecordFields = RecordFields{Created: random.Int64N(9) - 1, HasCreated: true, Null: len(m.Value) == 0}
 		}
 		for range random.IntN(4) {
 			m.Headers = append(m.Headers, Header{Name: text(1), Value: text(0)})
@@ -48,7 +49,7 @@ func checkRoundTrip(t *testing.T, m *Message) {
 	if err != nil {
 		t.Fatalf("%s: %v", text, err)
 	}
-	want := &Message{Key: m.Key, ID: m.ID, Headers: m.Headers, Value: m.Value}
+	want := &Message{RecordFields: m.RecordFields, Key: m.Key, ID: m.ID, Headers: m.Headers, Value: m.Value}
 	if !reflect.DeepEqual(got, want) {
 		t.Fatalf("%s\nis read as %+v\nnot        %+v", text, got, want)
 	}

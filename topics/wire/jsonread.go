@@ -42,6 +42,16 @@ func ParseMessage(text []byte) (*Message, *Error) {
 			wasRead = true
 		case "topic", "partition", "ts", "eps", "lamport", "late":
 			filled = name
+		case "created":
+			ms, err := strconv.ParseInt(string(raw), 10, 64)
+			if err != nil {
+				return Errorf(Syntax, "created is not a time in milliseconds since 1970")
+			}
+			m.Created, m.HasCreated = ms, true
+		case "null":
+			if m.Null = string(raw) == "true"; !m.Null && string(raw) != "false" {
+				return Errorf(Syntax, "null is not true or false")
+			}
 		case "size":
 			return Errorf(Syntax, "the value is truncated, as the field size shows: read the message without maxvalue=")
 		default:
@@ -56,6 +66,8 @@ func ParseMessage(text []byte) (*Message, *Error) {
 		return nil, Errorf(Syntax, "%s is set by the cluster; give topic and partition outside the message, as in orders/2", filled)
 	case m.Value == nil:
 		return nil, Errorf(Syntax, "the message has neither value nor valueBase64")
+	case m.Null && len(m.Value) > 0:
+		return nil, Errorf(Syntax, "a message with null must have an empty value")
 	}
 	return m, nil
 }

@@ -3,17 +3,20 @@ package wire
 import (
 	"strconv"
 	"strings"
+
+	"github.com/wiber/wiber/topics/batch"
 )
 
 // Limits of names, in bytes after percent-decoding.
 const (
 	MaxTopicBytes    = 249
-	MaxIDBytes       = 1024
+	MaxIDBytes       = batch.MaxIDBytes
 	MaxProducerBytes = 256
 	MaxTagBytes      = 256
 	MaxSIDBytes      = 64
 
-	// MaxHeaders is the largest number of headers of a message.
+	// MaxHeaders is the largest number of headers of a new message. Records from Kafka clients may
+	// have up to batch.MaxHeaders.
 	MaxHeaders = 256
 	// MaxPartitions is the largest number of partitions of a topic.
 	MaxPartitions = 65536

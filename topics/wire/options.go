@@ -3,6 +3,7 @@ package wire
 import (
 	"bytes"
 	"math"
+	"strconv"
 	"time"
 
 	"github.com/wiber/wiber/topics/batch"
@@ -33,6 +34,8 @@ var options = [...]option{
 	{"uid", 1<<Pubn | 1<<Producer | 1<<Sub, (*parser).uids},
 	{"partitions", 1 << Pubn, (*parser).partitions},
 	{"restore", 1 << Pubn, (*parser).restored},
+	{"created", 1 << Pubn, (*parser).created},
+	{"null", 1 << Pubn, (*parser).null},
 	{"from", 1<<Sub | 1<<History, (*parser).from},
 	{"until", 1 << History, func(p *parser, name, v []byte) { p.q.Until = parsed(p, name, v, ParsePosition) }},
 	{"last", 1 << History, func(p *parser, name, v []byte) { p.q.Last = p.count(name, v) }},
@@ -77,6 +80,8 @@ func (p *parser) options() {
 			p.fail(Syntax, "option %s is given twice", quote(string(name)))
 		case isFlag(o.name) && hasValue:
 			p.fail(Syntax, "option %s takes no value", quote(string(name)))
+		case o.name == headerPrefix && !hasValue && p.q.Restored != nil:
+			p.header(name, nil)
 		case !isFlag(o.name) && !hasValue:
 			p.fail(Syntax, "option %s needs a value: %s=...", quote(string(name)), name)
 		default:
@@ -172,8 +177,31 @@ func (p *parser) restored(name, value []byte) {
 	}
 }
 
+func (p *parser) created(name, value []byte) {
+	ms, err := strconv.ParseInt(string(value), 10, 64)
+	if err != nil {
+		p.fail(Syntax, "%s=%s is not a time in milliseconds since 1970", name, quote(string(value)))
+	}
+	p.q.Created, p.q.HasCreated = ms, true
+}
+
+func (p *parser) null(name, value []byte) {
+	if p.q.Null = string(value) == "1"; !p.q.Null {
+		p.fail(Syntax, "%s=%s: the only value is 1", name, quote(string(value)))
+	}
+}
+
+// header adds a header. After restore=, it accepts all headers that a Kafka record may have.
 func (p *parser) header(name, value []byte) {
 	n, ok := p.r.in.decode(name[len(headerPrefix):])
+	if ok && p.q.Restored != nil {
+		if len(p.q.Headers) >= batch.MaxHeaders {
+			p.fail(TooLarge, "a restored message has at most %d headers", batch.MaxHeaders)
+			return
+		}
+		p.q.Headers = append(p.q.Headers, Header{Name: n, Value: value})
+		return
+	}
 	if !ok || len(n) == 0 {
 		p.fail(Syntax, "%s=: a header is hdr.<name>=<value>; write spaces, %%, =, control characters and non-ASCII bytes as %%XX", quote(string(name)))
 		return

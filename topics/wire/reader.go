@@ -7,6 +7,8 @@ import (
 	"strings"
 	"time"
 	"unicode/utf8"
+
+	"github.com/wiber/wiber/topics/batch"
 )
 
 // MaxTimeout is the maximum of timeout=.
@@ -199,6 +201,12 @@ func (p *parser) pubn() error {
 	}
 	if p.q.Restored != nil && p.q.Restored.TS == 0 && (n > 0 || p.q.Producer == "") {
 		p.fail(Syntax, "restore=<offset> without a stamp needs p= and an empty payload")
+	}
+	if p.q.Null && n > 0 {
+		p.fail(Syntax, "null=1 needs an empty payload")
+	}
+	if p.q.ID != nil && len(p.q.Headers) == batch.MaxHeaders {
+		p.fail(TooLarge, "a restored message has at most %d headers, including its id", batch.MaxHeaders)
 	}
 	if hasName, hasSeq := p.q.Producer != "", p.q.Seq != 0; hasName != hasSeq || hasName != p.hasEpoch {
 		p.fail(Syntax, "p=, seq= and epoch= must be used together: get the epoch with PRODUCER, or use 0 for a name that is used only once")

@@ -8,6 +8,8 @@ import (
 	"math"
 	"strconv"
 	"strings"
+
+	"github.com/wiber/wiber/topics/batch"
 )
 
 // ErrMalformed is wrapped by the errors of ReplyReader.Next for an invalid reply: the server
@@ -61,7 +63,8 @@ type ReplyReader struct {
 }
 
 // NewReplyReader returns a ReplyReader for messages of at most maxMessageBytes (default 1 GiB). A
-// lower max= in the greeting reduces the limit.
+// lower max= in the greeting reduces the limit, but not below batch.MaxRecordBytes, because
+// compressed records may exceed max=.
 func NewReplyReader(r io.Reader, maxMessageBytes int) *ReplyReader {
 	if maxMessageBytes <= 0 {
 		maxMessageBytes = 1 << 30
@@ -268,13 +271,21 @@ func (f *fields) message(p *Reply) {
 			m.Key = f.decode(v)
 		case "id":
 			m.ID = f.decode(v)
+		case "created":
+			m.Created, m.HasCreated = f.signed(v), true
+		case "null":
+			m.Null = string(v) == "1"
 		case "late":
 			m.Late = string(v) == "1"
 		case "size":
 			m.Size = f.small(v)
 		default:
 			if h, ok := bytes.CutPrefix(name, []byte("hdr.")); ok {
-				m.Headers = append(m.Headers, Header{Name: f.decode(h), Value: f.decode(v)})
+				header := Header{Name: f.decode(h)}
+				if v != nil {
+					header.Value = f.decode(v)
+				}
+				m.Headers = append(m.Headers, header)
 			} else if n, ok := number(name); ok && v == nil {
 				if n > uint64(4*f.r.max) {
 					f.err = fmt.Errorf("%w: offset %d of partition %d of %s has %d bytes, which exceeds the node's maximum of %d", ErrMalformed, m.Offset, m.Partition, m.Topic, n, f.r.max)
@@ -319,7 +330,7 @@ func (f *fields) hello(p *Reply) {
 	}
 	f.bad = f.bad || h.Max <= 0
 	if !f.bad {
-		f.r.max = min(f.r.max, h.Max)
+		f.r.max = min(f.r.max, max(h.Max, batch.MaxRecordBytes))
 	}
 }
 

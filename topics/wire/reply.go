@@ -62,6 +62,16 @@ type Receipt struct {
 	Ack
 }
 
+// RecordFields are the parts of a Kafka record that most other messages do not have.
+type RecordFields struct {
+	// Created is the time that the publisher gave the message, in milliseconds since 1970. It may be
+	// any number, and is valid only if HasCreated is set.
+	Created    int64
+	HasCreated bool
+	// Null is set if the value is null, which Kafka distinguishes from empty. The payload is empty.
+	Null bool
+}
+
 // Message is one message of a topic. The command line and the HTTP API use its JSON form.
 type Message struct {
 	Topic       string
@@ -71,10 +81,11 @@ type Message struct {
 	UID    uint64
 	Offset uint64
 	Stamp
-	Key     []byte // nil: none
-	ID      []byte // nil: none
-	Headers []Header
-	Late    bool // set if a SUB with order=time has already delivered a newer message
+	RecordFields
+	Key     []byte   // nil: none
+	ID      []byte   // nil: none
+	Headers []Header // a nil Value is null
+	Late    bool     // set if a SUB with order=time has already delivered a newer message
 	Value   []byte
 	// Size is the original size of the payload if maxvalue= has truncated Value, otherwise 0.
 	Size int
@@ -223,8 +234,10 @@ func AppendMessage(dst []byte, sid string, m *Message) []byte {
 	dst = appendOffset(dst, m.Offset)
 	dst = appendStamp(dst, m.Stamp)
 	dst = appendOption(dst, " uid=", m.UID)
+	dst = m.appendCreated(dst, " created=")
 	dst = appendKeyAndID(dst, m.Key, m.ID)
-	dst = appendHeaders(dst, m.Headers)
+	dst = appendHeaders(dst, m.Headers, true)
+	dst = appendFlag(dst, " null=1", m.Null)
 	dst = appendFlag(dst, " late=1", m.Late)
 	dst = appendOption(dst, " size=", m.Size)
 	dst = appendNumber(dst, " ", len(m.Value))

@@ -87,11 +87,11 @@ func TestProtocolDocumentIsComplete(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	want := []string{"`read=`", "`from=`", "`uid=`", "`until=`", "`last=n`", "`limit=n`", "`reverse`", "`key=`", "`id=`", "`p=` `seq=` `epoch=`", "`lam=`", "`hdr.<name>=`", "`timeout=`", "`noack`", "`tag=`"}
+	want := []string{"`read=`", "`from=`", "`uid=`", "`until=`", "`last=n`", "`limit=n`", "`reverse`", "`key=`", "`id=`", "`p=` `seq=` `epoch=`", "`lam=`", "`hdr.<name>=`", "`timeout=`", "`noack`", "`tag=`", "`created=`", "`null=1`"}
 	for v := Ping; int(v) < len(verbs); v++ {
 		want = append(want, "`"+v.String())
 	}
-	for _, c := range []Code{Syntax, UnknownVerb, BadTopic, NoTopic, TooLarge, Range, Gap, Reused, Fenced, NoProducer, NoQuorum, Busy, Timeout, NoPassword, Denied, Internal} {
+	for _, c := range []Code{Syntax, UnknownVerb, BadTopic, NoTopic, TooLarge, Range, Gap, Reused, Fenced, NoProducer, NoQuorum, Busy, Timeout, NoPassword, Unreadable, Denied, Internal} {
 		want = append(want, "`"+string(c)+"`")
 	}
 	for _, w := range want {

@@ -86,6 +86,8 @@ type Request struct {
 	User     string // AUTH
 	Password string // AUTH
 
+	RecordFields // PUBN created=, null=
+
 	Payload  []byte // PUB, PUBN
 	Key      []byte // PUBN; nil if not given
 	ID       []byte // PUBN; nil if not given
@@ -136,6 +138,9 @@ func headerBytes(headers []Header) (n int) {
 }
 
 func (q *Request) reset() {
+	if len(q.Headers) > MaxHeaders { // do not keep the memory
+		q.Headers = nil
+	}
 	*q = Request{Headers: q.Headers[:0], Topics: q.Topics[:0], Froms: q.Froms[:0], UIDs: q.UIDs[:0]}
 }
 
@@ -194,14 +199,6 @@ func appendPubn(dst []byte, q *Request) []byte {
 		dst = appendNumber(dst, " epoch=", q.Epoch)
 	}
 	dst = appendOption(dst, " lam=", q.Lamport)
-	dst = appendHeaders(dst, q.Headers)
-	dst = appendTimeout(dst, q.Timeout)
-	dst = appendFlag(dst, " noack", q.NoAck)
-	dst = appendTag(dst, q.Tag)
-	if len(q.UIDs) > 0 {
-		dst = appendNumber(dst, " uid=", q.UIDs[0])
-	}
-	dst = appendOption(dst, " partitions=", q.Partitions)
 	if r := q.Restored; r != nil {
 		dst = appendNumber(dst, " restore=", r.Offset)
 		if r.TS != 0 {
@@ -210,6 +207,16 @@ func appendPubn(dst []byte, q *Request) []byte {
 			dst = appendNumber(dst, ",", r.Lamport)
 		}
 	}
+	dst = q.appendCreated(dst, " created=")
+	dst = appendHeaders(dst, q.Headers, q.Restored != nil)
+	dst = appendFlag(dst, " null=1", q.Null)
+	dst = appendTimeout(dst, q.Timeout)
+	dst = appendFlag(dst, " noack", q.NoAck)
+	dst = appendTag(dst, q.Tag)
+	if len(q.UIDs) > 0 {
+		dst = appendNumber(dst, " uid=", q.UIDs[0])
+	}
+	dst = appendOption(dst, " partitions=", q.Partitions)
 	dst = append(dst, '\n')
 	dst = append(dst, q.Payload...)
 	return append(dst, '\n')

@@ -285,7 +285,7 @@ func (f *Fake) Trim(topic string, partition uint32, first uint64) {
 	defer f.mu.Unlock()
 	p := f.partitionLocked(topic, partition)
 	p.first = first
-	p.batches = slices.DeleteFunc(p.batches, func(b topics.StoredBatch) bool { return b.Base < first })
+	p.batches = slices.DeleteFunc(p.batches, func(b topics.StoredBatch) bool { return b.Next() <= first })
 }
 
 // Lose discards all messages of a partition and sets its next offset.

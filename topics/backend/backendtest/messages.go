@@ -73,6 +73,7 @@ func (f *Fake) publishLocked(p *backend.Publish) (r wire.Receipt, stored bool, e
 		return byID, false, nil
 	}
 	r = f.storeLocked(s, p.Batch, f.now+1)
+	part.batches[len(part.batches)-1].ClientTime = p.ClientTime
 	if p.ID != "" {
 		part.ids[p.ID] = r
 	}
@@ -184,7 +185,7 @@ func (f *Fake) Seek(s topics.Stream, ts uint64) (uint64, error) {
 	}
 	for _, b := range p.batches {
 		if b.TS >= ts {
-			return b.Base, nil
+			return max(b.Base, p.first), nil
 		}
 	}
 	return p.next, nil

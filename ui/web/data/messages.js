@@ -37,9 +37,10 @@ export function find(re, text) {
 }
 
 // headersOf returns the names and values of a message's headers; bytes that are not UTF-8 are replaced.
+// A value may be null.
 export const headersOf = (m) => m.headersBase64?.map((pair) => pair.map(decode)) ?? Object.entries(m.headers ?? {});
 
-const decode = (base64) => new TextDecoder().decode(Uint8Array.from(atob(base64), (c) => c.charCodeAt(0)));
+const decode = (base64) => base64 && new TextDecoder().decode(Uint8Array.from(atob(base64), (c) => c.charCodeAt(0)));
 
 // matches reports whether the value, the key, the id or a header of a message matches.
 export const matches = (re, m) =>
@@ -104,6 +105,7 @@ export class Arrivals {
       },
       hear: (data) => {
         const m = JSON.parse(data);
+        if (m.error?.code === 'UNREADABLE') this.#newest = 0; // reconnect at the end of the topic
         if (m.offset === undefined || !this.#add(m)) return;
         const age = Date.now() - m.ts / 1000;
         this.#soonest = Math.min(this.#soonest, age);

@@ -19,6 +19,8 @@ export const nameOf = (m) => m.partition + '@' + m.offset;
 
 const placeOf = (m, many) => (many ? m.partition + '@' : '') + count(m.offset);
 const timeOf = (m) => dayTime(m.ts / 1000, true);
+// createdOf returns the publisher's own timestamp: as a time if it is one, otherwise as it is.
+const createdOf = (m) => (m.created > 0 && m.created < 8e15 ? dayTime(m.created, true) : m.created);
 
 // linkTo returns the address of a message in History, where it is open.
 export const linkTo = (m) => to('topic', m.topic, { show: 'history', partition: m.partition, until: m.offset + 1, open: m.offset });
@@ -71,7 +73,7 @@ function Message({ m, many, re, keyed, open, toggle }) {
       <button class="off num" aria-expanded=${open}>${placeOf(m, many)}</button>
       <span class="when num" title=${m.eps < 0 ? 'the clock was unsynchronised' : '± ' + micros(m.eps)}>${timeOf(m)}</span>
       ${keyed && html`<span class="key"><${Marked} text=${m.key ?? ''} re=${re} /></span>`}
-      <span class="val">${binary ? html`<i>binary, ${bytes(m.size ?? Math.floor((m.valueBase64.length * 3) / 4))}</i>` : m.value === '' ? html`<i>empty</i>` : html`<${Marked} text=${m.value} re=${re} />`}</span>
+      <span class="val">${binary ? html`<i>binary, ${bytes(m.size ?? Math.floor((m.valueBase64.length * 3) / 4))}</i>` : m.value === '' ? html`<i>${m.null ? 'null' : 'empty'}</i>` : html`<${Marked} text=${m.value} re=${re} />`}</span>
     </div>
     ${open && html`<${Detail} m=${m} />`}
   </li>`;
@@ -96,9 +98,9 @@ function Detail({ m }) {
   const fact = (n, v) => v !== undefined && v !== '' && html`<div><dt>${n}</dt><dd>${v}</dd></div>`;
   return html`<div class="detail">
     <dl class="facts">${fact('partition', m.partition)}${fact('offset', count(m.offset))}${fact('stamp', dayTime(m.ts / 1000, true))}${fact('eps', m.eps < 0 ? 'unsynchronised' : '± ' + micros(m.eps))}
-      ${fact('lamport', count(m.lamport))}${fact('key', m.key)}${fact('key, in base64', m.keyBase64)}${fact('id', m.id)}${fact('id, in base64', m.idBase64)}${m.late && fact('order', 'late')}</dl>
+      ${fact('lamport', count(m.lamport))}${fact('created', createdOf(m))}${fact('key', m.key)}${fact('key, in base64', m.keyBase64)}${fact('id', m.id)}${fact('id, in base64', m.idBase64)}${m.late && fact('order', 'late')}</dl>
     ${headers.length > 0 && html`<h3>Headers</h3>
-      <dl class="facts headers">${headers.map(([n, v]) => html`<div><dt>${n}</dt><dd>${v || html`<i>empty</i>`}</dd></div>`)}</dl>`}
+      <dl class="facts headers">${headers.map(([n, v]) => html`<div><dt>${n}</dt><dd>${v || html`<i>${v === null ? 'null' : 'empty'}</i>`}</dd></div>`)}</dl>`}
     <pre tabindex="0" aria-label="Value">${pretty && !raw ? pretty.map(([text, name]) => (name ? html`<span class="name">${text}</span>` : text)) : cut ? source.slice(0, whole) : source}</pre>
     ${m.size && html`<p class="dim">Only the beginning of the value is shown.</p>`}
     <p class="buttons">
