@@ -8,6 +8,7 @@ import (
 
 	"github.com/wiber/wiber/topics/client"
 	"github.com/wiber/wiber/topics/gateway"
+	"github.com/wiber/wiber/topics/wire"
 )
 
 // inside lets the node's HTTP handlers act as a text-protocol client of the same node, over
@@ -27,7 +28,7 @@ func newInside(s *Server) (*inside, error) {
 		return nil, err
 	}
 	in.gateway = gateway.New(gateway.Options{
-		Streams: s.streams, Uploads: s.uploads, Refused: s.metrics.refused,
+		Streams: s.streams, Uploads: s.uploads, Refused: func(code wire.Code) { s.CountRefused(1, code) },
 		Client: func(*http.Request) (*client.Client, func(), error) { return in.client, func() {}, nil },
 	})
 	return in, nil
