@@ -164,9 +164,11 @@ func (c *Coordinator) groupLocked(name string) (*group, code) {
 	if term == 0 {
 		return nil, notCoordinator
 	}
-	if g := c.groups[name]; g != nil {
+	if g := c.groups[name]; g != nil && !g.unused() {
+		g.repair()
 		return g, none
 	}
+	delete(c.groups, name)
 	stored, exists := c.o.Backend.ConsumerGroup(name)
 	stored.Name = name
 	g := loadGroup(c, stored, term)
@@ -204,6 +206,7 @@ func newMemberID(name string) string {
 
 func (c *Coordinator) listLocked(req *kmsg.ListGroupsRequest) kmsg.Response {
 	resp := req.ResponseKind().(*kmsg.ListGroupsResponse)
+	maps.DeleteFunc(c.groups, func(_ string, g *group) bool { return g.unused() })
 	all := map[string]*group{}
 	for shard := range c.terms {
 		if term := c.followLocked(shard); term != 0 {
@@ -272,7 +275,7 @@ func (c *Coordinator) deleteLocked(req *kmsg.DeleteGroupsRequest, reply func(kms
 			finishOne()
 			continue
 		}
-		delete(c.groups, name)
+		clear(g.invited)
 		c.o.Backend.ChangeGroup(topics.GroupChange{Name: name, Term: g.term, Delete: true}, func(err error) {
 			out.ErrorCode = c.changeCode(name, err)
 			finishOne()

@@ -218,6 +218,7 @@ func sameProtocols(a, b []kmsg.JoinGroupRequestProtocol) bool {
 // tick removes the members whose session has expired, and those that hold up a rebalance for too
 // long. A static member that does not join in time stays until its session expires.
 func (g *group) tick() {
+	g.repair()
 	now := g.now()
 	maps.DeleteFunc(g.invited, func(_ string, expires time.Duration) bool { return now >= expires })
 	g.remove(func(m *member) bool { return m.joining == nil && m.syncing == nil && now >= m.expires })
@@ -236,7 +237,10 @@ func (g *group) tick() {
 }
 
 // unused reports whether the log has everything that is known about the group.
-func (g *group) unused() bool { return len(g.members) == 0 && len(g.invited) == 0 && g.saved.known() }
+func (g *group) unused() bool {
+	_, done := g.saved.result()
+	return done && len(g.members) == 0 && len(g.invited) == 0 && !g.hasStoredMembers()
+}
 
 // memberBytes estimates the memory of a member or an invitation, without variable parts.
 const memberBytes = 512

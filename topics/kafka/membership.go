@@ -71,6 +71,25 @@ func (g *group) save() {
 	c.o.Backend.ChangeGroup(change, func(err error) { saved.set(c.changeCode(name, err)) })
 }
 
+// repair continues after a failed write of the membership. An assignment that is not in the log is
+// withdrawn. For an empty group, the write is repeated until the log has no members either.
+func (g *group) repair() {
+	switch c, done := g.saved.result(); {
+	case c != none && g.state == stateStable:
+		for _, m := range g.members {
+			m.assignment = nil
+		}
+		g.rebalance()
+	case done && g.state == stateEmpty && g.hasStoredMembers():
+		g.save()
+	}
+}
+
+func (g *group) hasStoredMembers() bool {
+	stored, _ := g.c.o.Backend.ConsumerGroup(g.name)
+	return stored.Members > 0
+}
+
 // outcome is the result of a write to the log, which may not be known yet. It has its own lock,
 // because the backend may report the result while Coordinator.mu is held.
 type outcome struct {
@@ -103,10 +122,10 @@ func (o *outcome) then(f func(code)) {
 	f(o.code)
 }
 
-func (o *outcome) known() bool {
+func (o *outcome) result() (c code, done bool) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
-	return o.done
+	return o.code, o.done
 }
 
 // consumerProtocol is the protocol type of consumers. The metadata and assignments of other types
