@@ -46,6 +46,7 @@ type conn struct {
 	nc     net.Conn
 	in     *bufio.Reader
 	client Client // ID is that of the current request
+	held   int64  // of the budget for arriving requests, for the current request
 
 	producec  chan *produceReply
 	producing sync.WaitGroup // counts the replies in producec and the one that is being written
@@ -67,6 +68,7 @@ func (c *conn) serve(drain, hard context.Context) {
 	var writer sync.WaitGroup
 	writer.Go(func() { c.writeLoop(hard) })
 	err := c.readLoop(drain)
+	c.arrived()
 	if refused, ok := errors.AsType[*clientError](err); ok {
 		c.log.Warn("closed the connection of a Kafka client", "addr", c.nc.RemoteAddr().String(), "client", c.client.ID, "reason", refused.reason)
 	}
@@ -150,15 +152,22 @@ func (c *conn) readRequest(ctx context.Context) (h header, body *buffer, err err
 			return h, nil, err
 		}
 		budget = c.arriving
-		reserved, err := budget.Acquire(ctx, min(int64(h.size), budget.Total()/4))
-		if err != nil {
+		if c.held, err = budget.Acquire(ctx, min(int64(h.size), budget.Total()/4)); err != nil {
 			return h, nil, err
 		}
-		defer budget.Release(reserved)
 	}
 	body = newBuffer(h.size)
 	body.bytes = body.bytes[:h.size]
 	return h, body, c.readFull(ctx, body.bytes, budget)
+}
+
+// arrived releases what readRequest has reserved. A produce request keeps that until it is in the
+// budget for requests, so that the requests which wait for that budget are limited too.
+func (c *conn) arrived() {
+	if c.held > 0 {
+		c.arriving.Release(c.held)
+		c.held = 0
+	}
 }
 
 // readFull fills p. budget is the one from which the caller has reserved memory, or nil.
@@ -200,6 +209,9 @@ func (c *conn) patiently(ctx context.Context, setDeadline func(time.Time) error,
 
 // handle decodes a request and answers it. It does not keep body.
 func (c *conn) handle(ctx context.Context, h header, body []byte) error {
+	if h.key != kmsg.Produce.Int16() {
+		c.arrived()
+	}
 	if h.key == kmsg.ApiVersions.Int16() && !apis[kmsg.ApiVersions].offers(h.version) {
 		c.producing.Wait()
 		return c.write(appendResponse(nil, h.correlation, versions(0, unsupportedVersion)), nil)

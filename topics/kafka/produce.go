@@ -73,6 +73,7 @@ func (c *conn) produce(ctx context.Context, h header, req *kmsg.ProduceRequest) 
 	if r.reserved, err = c.requests.Acquire(ctx, int64(h.size+batches*produceOverhead)); err != nil {
 		return err
 	}
+	c.arrived()
 	r.pending.Store(int32(batches) + 1)
 	r.resp.Topics = make([]kmsg.ProduceResponseTopic, len(req.Topics))
 	publishes := make([]publish, batches)

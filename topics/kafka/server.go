@@ -100,9 +100,9 @@ func New(o Options) *Server {
 // drainTimeout is how long the server keeps answering produce requests during shutdown.
 const drainTimeout = 5 * time.Second
 
-// Serve accepts connections until ctx ends. It then closes the listener, answers the requests that
-// it has already read, and closes the connections. It returns when all its goroutines have ended,
-// with an error only if the listener has failed.
+// Serve accepts connections until ctx ends. It then closes the listener, answers the produce and
+// fetch requests that it has already read, and closes the connections. It returns when all its
+// goroutines have ended, with an error only if the listener has failed.
 func (s *Server) Serve(ctx context.Context, ln net.Listener) error {
 	hard, cut := context.WithCancel(context.WithoutCancel(ctx))
 	defer cut()
