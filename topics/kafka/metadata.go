@@ -169,12 +169,8 @@ func (s *Server) allTopics() (all []*topics.Topic) {
 // findTopic returns the topic that a Metadata request names, or an error code. current says whether
 // this node's copy of the catalogue is up to date. If it is not, a missing topic may still exist.
 func (s *Server) findTopic(ctx context.Context, want kmsg.MetadataRequestTopic, create, current bool) (*topics.Topic, code) {
-	if want.Topic == nil {
-		t, ok := s.backend.TopicByUID(binary.BigEndian.Uint64(want.TopicID[8:]))
-		if ok && topicID(t) == want.TopicID {
-			return t, none
-		}
-		return nil, unknownTopicID
+	if want.Topic == nil || want.TopicID != [16]byte{} { // the Java client sends an empty name with an id
+		return s.topicByID(want.TopicID)
 	}
 	name := *want.Topic
 	switch t, ok := s.topic(name); {
@@ -192,6 +188,16 @@ func (s *Server) findTopic(ctx context.Context, want kmsg.MetadataRequestTopic, 
 		return t, c
 	}
 	return nil, leaderNotAvailable
+}
+
+func (s *Server) topicByID(id [16]byte) (*topics.Topic, code) {
+	if id == topicID(offsetsTopic) {
+		return offsetsTopic, none
+	}
+	if t, ok := s.backend.TopicByUID(binary.BigEndian.Uint64(id[8:])); ok && topicID(t) == id {
+		return t, none
+	}
+	return nil, unknownTopicID
 }
 
 func (s *Server) describePartitions(t *topics.Topic, v *view) []kmsg.MetadataResponseTopicPartition {
