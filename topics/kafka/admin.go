@@ -86,6 +86,9 @@ func checkPartitions(n int) error {
 
 // currentTopic returns a copy of a topic as the cluster has it now.
 func (s *Server) currentTopic(ctx context.Context, name string) (*v1alpha1.Topic, error) {
+	if err := wire.CheckTopicName(name); err != nil {
+		return nil, errorf(unknownTopicOrPartition, "%s", err.Text)
+	}
 	if _, err := s.backend.FindTopic(ctx, name); err != nil {
 		return nil, err
 	}

@@ -88,7 +88,7 @@ func (s *Server) topicConfigs(t *v1alpha1.Topic) []config {
 func (s *Server) setConfig(t *v1alpha1.Topic, name string, value *string) error {
 	for _, c := range s.fixedConfigs() {
 		if c.Name == name && value != nil && *value != *c.Value {
-			return errorf(invalidConfig, "%s=%s is not supported: it is always %s", name, *value, *c.Value)
+			return errorf(invalidConfig, "%s=%.100s is not supported: it is always %s", name, *value, *c.Value)
 		}
 		if c.Name == name {
 			return nil
@@ -100,7 +100,7 @@ func (s *Server) setConfig(t *v1alpha1.Topic, name string, value *string) error 
 		for _, c := range s.topicConfigs(t) {
 			names = append(names, c.Name)
 		}
-		return errorf(invalidConfig, "the setting %s is not supported; topics have only %s", name, strings.Join(names, ", "))
+		return errorf(invalidConfig, "the setting %.100s is not supported; topics have only %s", name, strings.Join(names, ", "))
 	}
 	x := settings[i]
 	if x.set(&t.Spec, 0); value == nil {
@@ -112,7 +112,7 @@ func (s *Server) setConfig(t *v1alpha1.Topic, name string, value *string) error 
 	case err == nil && n == noLimit:
 		return errorf(invalidConfig, "%s=-1 is not possible, because the default limit of %d would apply: set a high value instead", name, x.effective(defaults))
 	case err != nil || n < x.least || n > x.most:
-		return errorf(invalidConfig, "%s=%s is not valid: it must be a number from %d to %d", name, *value, x.least, x.most)
+		return errorf(invalidConfig, "%s=%.100s is not valid: it must be a number from %d to %d", name, *value, x.least, x.most)
 	default:
 		x.set(&t.Spec, n)
 	}
@@ -121,7 +121,17 @@ func (s *Server) setConfig(t *v1alpha1.Topic, name string, value *string) error 
 
 func (s *Server) describeConfigs(ctx context.Context, req *kmsg.DescribeConfigsRequest) kmsg.Response {
 	resp := req.ResponseKind().(*kmsg.DescribeConfigsResponse)
+	type resource struct {
+		kind kmsg.ConfigResourceType
+		name string
+	}
+	seen := map[resource]bool{} // so that a small request cannot cause a huge response
 	for _, want := range req.Resources {
+		key := resource{want.ResourceType, want.ResourceName}
+		if seen[key] {
+			continue
+		}
+		seen[key] = true
 		out := kmsg.DescribeConfigsResponseResource{ResourceType: want.ResourceType, ResourceName: want.ResourceName}
 		var err error
 		switch t, _ := s.topic(want.ResourceName); {
@@ -183,7 +193,7 @@ func (s *Server) incrementalAlterConfigs(ctx context.Context, req *kmsg.Incremen
 				case kmsg.IncrementalAlterConfigOpDelete:
 					c.Value = nil
 				default:
-					return errorf(invalidConfig, "%s can only be set or deleted", c.Name)
+					return errorf(invalidConfig, "%.100s can only be set or deleted", c.Name)
 				}
 				if err := s.setConfig(t, c.Name, c.Value); err != nil {
 					return err

@@ -66,6 +66,9 @@ const (
 // later, or -1 for both. The index has only the leader's stamps, so it tells where to start, and
 // the log is read from there. That is short unless the records' timestamps are far from their stamps.
 func (s *Server) findTime(ctx context.Context, p topics.Stream, ms int64) (offset, timestamp int64, err error) {
+	if err := ctx.Err(); err != nil { // earlier searches of the request have used up its time
+		return -1, -1, err
+	}
 	from, err := s.backend.SeekClientTime(p, uint64(ms))
 	for err == nil {
 		var batches []topics.StoredBatch
