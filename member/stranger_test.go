@@ -88,7 +88,7 @@ func TestGarbageDoesNotFillTheLog(t *testing.T) {
 		if i%8 > 0 {
 			continue
 		}
-		for _, port := range []int{self.Port, self.PeerPort, self.HTTPPort} {
+		for _, port := range []int{self.Port, self.PeerPort, self.HTTPPort, self.KafkaPort} {
 			conn, err := net.Dial("tcp", fmt.Sprintf("127.0.0.1:%d", port))
 			if err != nil {
 				t.Fatal(err)
@@ -100,7 +100,7 @@ func TestGarbageDoesNotFillTheLog(t *testing.T) {
 			_ = conn.Close()
 		}
 	}
-	for _, message := range []string{"connection to the peer port refused", "dropped unknown packets on the peer port"} {
+	for _, message := range []string{"connection to the peer port refused", "dropped unknown packets on the peer port", "closed the connection of a Kafka client"} {
 		eventually(t, 10*time.Second, func() bool { return strings.Contains(said.String(), message) })
 	}
 	if err := n.end(t); err != nil {

@@ -26,7 +26,7 @@ func TestIdleConnectionsDoNotBlockOthers(t *testing.T) {
 	c.start()
 	pid := c.pid("n1")
 	port := c.port["n1"]
-	for _, p := range []int{port, port + 100, port + 200, c.gateway} {
+	for _, p := range []int{port, port + 100, port + 200, port + 300, c.gateway} {
 		for range 300 {
 			conn, err := net.DialTimeout("tcp", net.JoinHostPort(c.host, strconv.Itoa(p)), 10*time.Second)
 			if err != nil {

@@ -1,0 +1,275 @@
+package kafka
+
+import (
+	"bytes"
+	"encoding/binary"
+	"encoding/hex"
+	"flag"
+	"fmt"
+	"maps"
+	"os"
+	"path/filepath"
+	"reflect"
+	"runtime"
+	"slices"
+	"strings"
+	"testing"
+	"testing/cryptotest"
+
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/wiber/wiber/topics"
+)
+
+var update = flag.Bool("update", false, "write the golden files")
+
+var keys = slices.Sorted(maps.Keys(apis))
+
+func eachVersion(f func(key kmsg.Key, version int16)) {
+	for _, key := range keys {
+		for v := apis[key].oldest; v <= apis[key].newest; v++ {
+			f(key, v)
+		}
+	}
+}
+
+func TestApiVersionsListsTheSupportedVersions(t *testing.T) {
+	const want = "0:0-9 1:4-12 2:1-6 3:0-12 8:2-8 9:1-7 10:0-3 11:0-7 12:0-4 13:0-4 14:0-5 15:0-5 16:0-4 18:0-3 " +
+		"19:0-7 20:0-5 21:0-2 22:0-4 32:1-4 33:0-2 37:0-3 42:0-2 44:0-1 60:0-0"
+	serve(t, func(r *rig) {
+		c := r.dial()
+		for _, x := range []struct{ asked, answered, code int16 }{{3, 3, none}, {4, 0, unsupportedVersion}, {999, 0, unsupportedVersion}, {-1, 0, unsupportedVersion}} {
+			c.send(&kmsg.ApiVersionsRequest{Version: x.asked})
+			resp := receive[*kmsg.ApiVersionsResponse](c, x.answered)
+			var got []string
+			for _, k := range resp.ApiKeys {
+				got = append(got, fmt.Sprintf("%d:%d-%d", k.ApiKey, k.MinVersion, k.MaxVersion))
+			}
+			r.equal("versions", strings.Join(got, " "), want)
+			r.equal("code", resp.ErrorCode, x.code)
+		}
+	})
+}
+
+// fill sets every field of a request, with two elements in each array and a tag in each struct.
+func fill(v reflect.Value) {
+	if tags, ok := v.Addr().Interface().(*kmsg.Tags); ok {
+		tags.Set(77, []byte("tag"))
+		return
+	}
+	switch v.Kind() {
+	case reflect.Struct:
+		for _, f := range v.Fields() {
+			fill(f)
+		}
+	case reflect.Pointer:
+		v.Set(reflect.New(v.Type().Elem()))
+		fill(v.Elem())
+	case reflect.Slice:
+		v.Set(reflect.MakeSlice(v.Type(), 2, 2))
+		fallthrough
+	case reflect.Array:
+		for i := range v.Len() {
+			fill(v.Index(i))
+		}
+	case reflect.String:
+		v.SetString("abc")
+	case reflect.Bool:
+		v.SetBool(true)
+	case reflect.Uint8:
+		v.SetUint(0x55)
+	default:
+		v.SetInt(0x55)
+	}
+}
+
+// afterHeader returns what decodeRequest gets for a request.
+func afterHeader(req kmsg.Request) (header, []byte) {
+	return header{key: req.Key(), version: req.GetVersion()}, frame(req, 1)[12:]
+}
+
+func TestLayoutsAgreeWithKmsg(t *testing.T) {
+	eachVersion(func(key kmsg.Key, version int16) {
+		empty, filled := key.Request(), key.Request()
+		fill(reflect.ValueOf(filled).Elem())
+		for _, req := range []kmsg.Request{empty, filled} {
+			req.SetVersion(version)
+			body := req.AppendTo(nil)
+			s := scanner{rest: body, version: version, flexible: req.IsFlexible()}
+			s.fields(apis[key].layout)
+			want := bytes.Clone(body[:len(body)-len(s.rest)])
+			if s.flexible {
+				want = append(want, 0) // the request's own tags are dropped
+			}
+			if s.tags(); s.failed || len(s.rest) > 0 {
+				t.Fatalf("%s v%d: the scanner failed (%v) or left %d bytes of %x", key.Name(), version, s.failed, len(s.rest), body)
+			}
+			got, id, err := decodeRequest(afterHeader(req))
+			if err != nil || string(id) != "test" || !bytes.Equal(got.AppendTo(nil), want) {
+				t.Errorf("%s v%d: decoded %+v from client %q: %v", key.Name(), version, got, id, err)
+			}
+		}
+	})
+}
+
+func allocatedBy(f func()) uint64 {
+	var before, after runtime.MemStats
+	runtime.ReadMemStats(&before)
+	f()
+	runtime.ReadMemStats(&after)
+	return after.TotalAlloc - before.TotalAlloc
+}
+
+func TestRequestsAreBounded(t *testing.T) {
+	// Put a huge count at every position of every request. Without the scanner, kmsg would take
+	// minutes to count through the tags.
+	eachVersion(func(key kmsg.Key, version int16) {
+		h, body := afterHeader(sample(key, version))
+		used := allocatedBy(func() {
+			for i := range body {
+				for _, huge := range []string{"\x7f\xff\xff\xff", "\xff\xff\xff\xff\x07"} {
+					_, _, _ = decodeRequest(h, slices.Concat(body[:i], []byte(huge), body[i+1:]))
+				}
+			}
+		})
+		if used > uint64(len(body))*16<<10 {
+			t.Errorf("%s v%d: %d bytes were allocated for variants of %d bytes", key.Name(), version, used, len(body))
+		}
+	})
+	// These elements are really there, but each is much larger in memory than its two bytes.
+	const names = 1 << 20
+	body := append(binary.BigEndian.AppendUint32([]byte{0, 0}, names), make([]byte, 2*names)...)
+	var err error
+	if used := allocatedBy(func() { _, _, err = decodeRequest(header{key: kmsg.Metadata.Int16(), version: 1}, body) }); err == nil || used > 1<<20 {
+		t.Errorf("a million names: %d bytes were allocated, and the error is %v", used, err)
+	}
+	serve(t, func(r *rig) {
+		c := r.dial()
+		used := allocatedBy(func() {
+			c.outc <- append(binary.BigEndian.AppendUint32(nil, maxProduceBytes), 0, 0, 0, 9, 0, 0, 0, 1)
+			c.closed()
+		})
+		if used > 1<<20 {
+			t.Errorf("%d bytes were allocated for a request that never arrived", used)
+		}
+	})
+}
+
+// furnish adds what the samples refer to: messages, the group "g" with the member "m1" in generation
+// 1, and the group "idle" without members.
+func (r *rig) furnish() {
+	r.Append("orders", 0, records(3, 1000, 2000))
+	v := kmsg.GroupMetadataValue{Version: membershipVersion, ProtocolType: consumerProtocol, Generation: 1, Protocol: new("range"), Leader: new("m1"),
+		Members: []kmsg.GroupMetadataValueMember{{
+			MemberID: "m1", ClientID: "test", ClientHost: "127.0.0.1", SessionTimeoutMillis: 10_000, RebalanceTimeoutMillis: 10_000,
+			Subscription: []byte("subscription"), Assignment: []byte("assignment"),
+		}}}
+	offsets := []topics.Committed{{Stream: topics.Stream{UID: 1}, Offset: 1, LeaderEpoch: 1, Metadata: "note"}}
+	for _, c := range []topics.GroupChange{
+		{Name: "g", Offsets: offsets, Membership: &topics.Membership{Generation: 1, Members: 1, Data: v.AppendTo(nil)}},
+		{Name: "idle", Offsets: offsets},
+	} {
+		r.ChangeGroup(c, func(err error) { r.equal("error", err, nil) })
+	}
+	r.set(func(s *nodeState) { s.term++ }) // the coordinator loads the groups
+}
+
+// sample returns a typical request for a furnished rig.
+func sample(key kmsg.Key, version int16) kmsg.Request {
+	const topic = kmsg.ConfigResourceTypeTopic
+	for _, req := range []kmsg.Request{
+		&kmsg.ApiVersionsRequest{ClientSoftwareName: "test", ClientSoftwareVersion: "1"},
+		&kmsg.MetadataRequest{Topics: []kmsg.MetadataRequestTopic{{Topic: new("orders")}, {Topic: new("bad name")}}},
+		&kmsg.DescribeClusterRequest{},
+		&kmsg.InitProducerIDRequest{ProducerID: -1, ProducerEpoch: -1},
+		produceRequest("orders", 0, records(3, 3000)),
+		fetchRequest(0, 0, 1),
+		listOffsetsRequest("orders", 1500),
+		&kmsg.FindCoordinatorRequest{CoordinatorKey: "g"},
+		&kmsg.JoinGroupRequest{Group: "g", MemberID: "m1", SessionTimeoutMillis: 10_000, RebalanceTimeoutMillis: 10_000, ProtocolType: consumerProtocol,
+			Protocols: []kmsg.JoinGroupRequestProtocol{{Name: "range", Metadata: []byte("subscription")}}},
+		&kmsg.SyncGroupRequest{Group: "g", MemberID: "m1", Generation: 1, ProtocolType: new(consumerProtocol), Protocol: new("range"),
+			GroupAssignment: []kmsg.SyncGroupRequestGroupAssignment{{MemberID: "m1", MemberAssignment: []byte("assignment")}}},
+		&kmsg.HeartbeatRequest{Group: "g", MemberID: "m1", Generation: 1},
+		&kmsg.LeaveGroupRequest{Group: "g", MemberID: "m1", Members: []kmsg.LeaveGroupRequestMember{{MemberID: "m1"}}},
+		&kmsg.OffsetCommitRequest{Group: "g", MemberID: "m1", Generation: 1, RetentionTimeMillis: -1,
+			Topics: []kmsg.OffsetCommitRequestTopic{{Topic: "orders", Partitions: []kmsg.OffsetCommitRequestTopicPartition{{Offset: 2, LeaderEpoch: 1, Metadata: new("note")}}}}},
+		&kmsg.OffsetFetchRequest{Group: "g", Topics: []kmsg.OffsetFetchRequestTopic{{Topic: "orders", Partitions: []int32{0, 1}}}},
+		&kmsg.ListGroupsRequest{StatesFilter: []string{"Stable"}},
+		&kmsg.DescribeGroupsRequest{Groups: []string{"g", "missing"}},
+		&kmsg.DeleteGroupsRequest{Groups: []string{"idle", "g", "missing"}},
+		createRequest("new", 2, 3, "retention.ms", "3600000"),
+		&kmsg.DeleteTopicsRequest{TopicNames: []string{"orders", "missing"}},
+		&kmsg.CreatePartitionsRequest{Topics: []kmsg.CreatePartitionsRequestTopic{{Topic: "orders", Count: 3}}},
+		deleteRecordsRequest("orders", 1),
+		&kmsg.DescribeConfigsRequest{Resources: []kmsg.DescribeConfigsRequestResource{{ResourceType: topic, ResourceName: "orders", ConfigNames: []string{"retention.ms", "cleanup.policy"}}}},
+		&kmsg.AlterConfigsRequest{Resources: []kmsg.AlterConfigsRequestResource{{ResourceType: topic, ResourceName: "orders",
+			Configs: []kmsg.AlterConfigsRequestResourceConfig{{Name: "retention.bytes", Value: new("5000000")}}}}},
+		alterRequest(kmsg.IncrementalAlterConfigOpSet, "retention.bytes", "5000000"),
+	} {
+		if req.Key() == key.Int16() {
+			req.SetVersion(version)
+			return req
+		}
+	}
+	panic("no sample of " + key.Name())
+}
+
+// TestGolden compares the bytes of a request and its response in every version with testdata/golden.
+func TestGolden(t *testing.T) {
+	files := map[string]string{}
+	eachVersion(func(key kmsg.Key, version int16) {
+		cryptotest.SetGlobalRandom(t, 1) // for producer ids
+		serve(t, func(r *rig) {
+			r.furnish()
+			c, request := r.dial(), frame(sample(key, version), 1)
+			c.outc <- request
+			response, err := c.readFrame()
+			if err != nil {
+				r.t.Fatalf("%s v%d: %v", key.Name(), version, err)
+			}
+			files[key.Name()] += fmt.Sprintf("v%d request\n%sv%[1]d response %[3]s\n%s\n", version, hex.Dump(request),
+				show(decodeResponse(r.t, key.Int16(), version, response)), hex.Dump(response))
+		})
+	})
+	for name, got := range files {
+		path := filepath.Join("testdata", "golden", name+".txt")
+		if *update {
+			if err := os.WriteFile(path, []byte(got), 0o644); err != nil {
+				t.Fatal(err)
+			}
+		}
+		if want, err := os.ReadFile(path); err != nil || got != string(want) {
+			t.Errorf("%s differs (%v); run the test with -update and read the diff. Got:\n%s", path, err, got)
+		}
+	}
+}
+
+// FuzzRequests sends any body in any offered version of any API to a server. The server must close
+// the connection, or send a valid response and then answer the next request.
+func FuzzRequests(f *testing.F) {
+	eachVersion(func(key kmsg.Key, version int16) {
+		_, body := afterHeader(sample(key, version))
+		f.Add(uint8(slices.Index(keys, key)), uint8(version-apis[key].oldest), body)
+	})
+	f.Fuzz(func(t *testing.T, api, newer uint8, body []byte) {
+		key := keys[int(api)%len(keys)]
+		version := apis[key].oldest + int16(newer)%(apis[key].newest-apis[key].oldest+1)
+		serve(t, func(r *rig) {
+			r.furnish()
+			c := r.dial()
+			c.outc <- encode(int32(8+len(body)), key.Int16(), version, int32(1), raw(body))
+			c.outc <- frame(&kmsg.ApiVersionsRequest{}, 2)
+			b, err := c.readFrame()
+			if err == nil && b[7] == 1 { // a produce request with acks=0 has no response
+				decodeResponse(r.t, key.Int16(), version, b)
+				if b, err = c.readFrame(); err != nil {
+					r.t.Fatalf("after a response: %v", err)
+				}
+			}
+			if os.IsTimeout(err) || err == nil && b[7] != 2 {
+				r.t.Fatalf("the second response is %.20x, %v", b, err)
+			}
+		})
+	})
+}

@@ -1,0 +1,182 @@
+package kafka
+
+import (
+	"errors"
+	"testing"
+	"testing/synctest"
+
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/wiber/wiber/topics"
+	"github.com/wiber/wiber/topics/backend"
+	"github.com/wiber/wiber/topics/batch"
+	"github.com/wiber/wiber/topics/wire"
+)
+
+func produceRequest(topic string, partition int32, b []byte) *kmsg.ProduceRequest {
+	return &kmsg.ProduceRequest{Acks: -1, TimeoutMillis: 30_000, Topics: []kmsg.ProduceRequestTopic{
+		{Topic: topic, Partitions: []kmsg.ProduceRequestTopicPartition{{Partition: partition, Records: b}}},
+	}}
+}
+
+// produced returns the first partition of the next response.
+func (c *client) produced() kmsg.ProduceResponseTopicPartition {
+	c.t.Helper()
+	return receive[*kmsg.ProduceResponse](c, 9).Topics[0].Partitions[0]
+}
+
+// end returns the next offset of a partition of "orders".
+func (r *rig) end(partition uint32) uint64 {
+	_, next, _ := r.Bounds(topics.Stream{UID: 1, Partition: partition})
+	return next
+}
+
+func idempotent(id int64, sequence int32) batch.Batch {
+	b := records(1, 1000)
+	b.SetProducer(batch.Producer{ID: id, Sequence: sequence})
+	return b
+}
+
+func TestProduceErrors(t *testing.T) {
+	good := func() *kmsg.ProduceRequest { return produceRequest("orders", 0, records(1, 1000)) }
+	with := func(change func(*kmsg.ProduceRequest)) *kmsg.ProduceRequest {
+		req := good()
+		change(req)
+		return req
+	}
+	// flipped changes a byte of a batch, and corrects the checksum if valid is set.
+	flipped := func(at int, bits byte, valid bool) *kmsg.ProduceRequest {
+		b := records(1, 1000)
+		if b[at] ^= bits; valid {
+			b.SetProducer(batch.Producer{ID: -1})
+		}
+		return produceRequest("orders", 0, b)
+	}
+	for name, x := range map[string]struct {
+		req     *kmsg.ProduceRequest
+		refusal error
+		want    code
+	}{
+		"wrong checksum":    {flipped(66, 1, false), nil, 2},
+		"wrong count":       {flipped(60, 2, true), nil, 2},
+		"no batch":          {produceRequest("orders", 0, nil), nil, 2},
+		"two batches":       {produceRequest("orders", 0, append(records(1, 1), records(1, 1)...)), nil, 2},
+		"unknown topic":     {produceRequest("missing", 0, records(1, 1)), nil, 3},
+		"unknown partition": {produceRequest("orders", 2, records(1, 1)), nil, 3},
+		"partition -1":      {produceRequest("orders", -1, records(1, 1)), nil, 3},
+		"deleted topic":     {good(), backend.ErrTopicGone, 3},
+		"timeout":           {good(), wire.Errorf(wire.Timeout, "late"), 7},
+		"large message":     {produceRequest("orders", 0, records(1<<20+1, 1)), nil, 10},
+		"internal topic":    {produceRequest("__consumer_offsets", 0, records(1, 1)), nil, 17},
+		"no quorum":         {good(), wire.Errorf(wire.NoQuorum, "alone"), 19},
+		"acks=2":            {with(func(r *kmsg.ProduceRequest) { r.Acks = 2 }), nil, 21},
+		"version 2":         {with(func(r *kmsg.ProduceRequest) { r.Version = 2 }), nil, 35},
+		"transactional id":  {with(func(r *kmsg.ProduceRequest) { r.TransactionID = new("t") }), nil, 42},
+		"gap":               {good(), wire.GapError(3, 1), 45},
+		"old epoch":         {good(), wire.FencedError("p"), 47},
+		"disk":              {good(), errors.New("broken"), 56},
+		"magic 1":           {flipped(16, 3, true), nil, 87},
+		"control batch":     {flipped(22, 0x20, true), nil, 87},
+	} {
+		serve(t, func(r *rig) {
+			r.set(func(s *nodeState) { s.refusal = x.refusal })
+			got := ask[*kmsg.ProduceResponse](r.dial(), x.req).Topics[0].Partitions[0]
+			r.equal(name+": code, offset, end, refused", []any{got.ErrorCode, got.BaseOffset, r.end(0), r.refused.Load()}, []any{x.want, -1, 0, 1})
+		})
+	}
+}
+
+func TestPartitionsOfAProduceRequestFailIndependently(t *testing.T) {
+	serve(t, func(r *rig) {
+		req := produceRequest("orders", 7, records(1, 1))
+		req.Topics[0].Partitions = append(req.Topics[0].Partitions, kmsg.ProduceRequestTopicPartition{Partition: 1, Records: records(1, 1, 2)})
+		got := ask[*kmsg.ProduceResponse](r.dial(), req).Topics[0].Partitions
+		r.equal("codes", []code{got[0].ErrorCode, got[1].ErrorCode}, "[3 0]")
+		r.equal("acknowledged", r.acknowledged.Load(), 2)
+	})
+}
+
+func TestProduceWithoutAcks(t *testing.T) {
+	serve(t, func(r *rig) {
+		r.set(func(s *nodeState) { s.leader = 2 }) // the batch is forwarded
+		c, req := r.dial(), produceRequest("orders", 0, records(1, 1))
+		req.Acks = 0
+		c.send(req)
+		c.received++
+		c.alive()
+		r.equal("end", r.end(0), 1)
+		req.Topics[0].Topic = "missing"
+		c.send(req)
+		r.equal("closed after", c.closed(), "0s")
+	})
+}
+
+func TestPipelinedRequestsAreAnsweredInOrder(t *testing.T) {
+	serve(t, func(r *rig) {
+		c := r.dial()
+		r.Hold()
+		c.send(produceRequest("orders", 0, records(1, 1)))
+		c.send(produceRequest("orders", 1, records(1, 1)))
+		c.send(produceRequest("missing", 0, records(1, 1)))
+		c.send(listOffsetsRequest("orders", latest))
+		r.WaitHeld(2)
+		r.ReleaseOne(1)
+		c.silent()
+		r.Release()
+		r.equal("codes", []code{c.produced().ErrorCode, c.produced().ErrorCode, c.produced().ErrorCode}, "[0 0 3]")
+		r.equal("end", receive[*kmsg.ListOffsetsResponse](c, 6).Topics[0].Partitions[0].Offset, 1)
+	})
+}
+
+// A shard refuses a batch of an unknown producer if Follows is set.
+func TestSecondBatchCannotReplaceARefusedFirstOne(t *testing.T) {
+	serve(t, func(r *rig) {
+		c := r.dial()
+		r.set(func(s *nodeState) { s.leader = 2 })
+		c.send(produceRequest("orders", 0, idempotent(7, 0)))
+		r.equal("at a follower", c.produced().ErrorCode, notLeaderOrFollower)
+		r.set(func(s *nodeState) { s.leader, s.refusal = 1, wire.GapError(1, 0) })
+		c.send(produceRequest("orders", 0, idempotent(7, 1)))
+		c.produced()
+		r.set(func(s *nodeState) { s.refusal = nil })
+		for sequence := range int32(2) {
+			c.send(produceRequest("orders", 0, idempotent(7, sequence)))
+			c.produced()
+		}
+		r.equal("follows", r.state().follows, "[true false false]")
+	})
+}
+
+func TestProducersThatWaitForMemoryAreNotRead(t *testing.T) {
+	serve(t, func(r *rig) {
+		r.Hold()
+		var clients []*client
+		for range testConnections {
+			c := r.dial()
+			c.send(produceRequest("orders", 0, records(1_000_000, 1)))
+			clients = append(clients, c)
+		}
+		synctest.Wait()
+		read := int64(0)
+		for _, c := range clients {
+			read += c.written.Load()
+		}
+		r.equal("megabytes in memory, with two budgets of 4 MiB", read, 8)
+		r.Release()
+		for _, c := range clients {
+			r.equal("code", c.produced().ErrorCode, none)
+		}
+	})
+}
+
+func TestProducerIDs(t *testing.T) {
+	serve(t, func(r *rig) {
+		c := r.dial()
+		a, b := ask[*kmsg.InitProducerIDResponse](c, &kmsg.InitProducerIDRequest{}), ask[*kmsg.InitProducerIDResponse](c, &kmsg.InitProducerIDRequest{})
+		if a.ProducerID < 0 || b.ProducerID < 0 || a.ProducerID == b.ProducerID || a.ProducerEpoch != 0 {
+			t.Errorf("%s and %s", show(a), show(b))
+		}
+		r.equal("transactional id", ask[*kmsg.InitProducerIDResponse](c, &kmsg.InitProducerIDRequest{TransactionalID: new("t")}).ErrorCode, invalidRequest)
+		r.equal("transaction coordinator", ask[*kmsg.FindCoordinatorResponse](c, &kmsg.FindCoordinatorRequest{CoordinatorType: 1}).ErrorCode, invalidRequest)
+	})
+}
