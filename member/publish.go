@@ -197,22 +197,29 @@ func (e *Engine) BeginEpoch(ctx context.Context, s topics.Stream, producer strin
 // DeleteMessages removes a partition's messages below an offset, which must not be above the
 // partition's next offset. It returns when this node has applied the removal.
 func (e *Engine) DeleteMessages(ctx context.Context, s topics.Stream, offset uint64) error {
-	g := e.shard(s)
 	for ctx.Err() == nil { // a cut fails if retention removes messages at the same time
 		first, next, err := e.Bounds(s)
 		if err != nil || first >= min(offset, next) {
 			return err
 		}
-		cut, err := g.reader.CutBefore(s, offset)
-		if err != nil {
-			return e.readError(err)
-		}
-		_, err = await(ctx, func(done func(topics.Result, error)) { e.submitAndApply(g.id, topics.NewTrim(cut), done) })
+		_, err = await(ctx, func(done func(topics.Result, error)) { e.RequestCut(s, offset, done) })
 		if err != nil {
 			return err
 		}
 	}
 	return ctx.Err()
+}
+
+// RequestCut is one asynchronous attempt of DeleteMessages. done may be called by any goroutine. In
+// the result, Offset is 0 if nothing was removed.
+func (e *Engine) RequestCut(s topics.Stream, offset uint64, done func(topics.Result, error)) {
+	g := e.shard(s)
+	cut, err := g.reader.CutBefore(s, offset)
+	if err != nil {
+		done(topics.Result{}, e.readError(err))
+		return
+	}
+	e.submitAndApply(g.id, topics.NewTrim(cut), done)
 }
 
 // submitAndApply is like submit, but calls done only when this node has applied the command. If the
