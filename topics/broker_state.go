@@ -35,8 +35,10 @@ func (b *Broker) Checkpoint() *Checkpoint {
 	})
 	if planted.Bug != planted.DedupInMemory {
 		b.producers.checkpoint(c, stateProducer)
-		b.batchers.checkpoint(c, stateBatcher)
 		b.ids.checkpoint(c)
+	}
+	if planted.Bug != planted.BatchersInMemory {
+		b.batchers.checkpoint(c, stateBatcher)
 	}
 	b.groups.checkpoint(c)
 	b.hot.checkpoint(c)

@@ -7,6 +7,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/wiber/wiber/member/sim/planted"
 	"github.com/wiber/wiber/topics/batch"
 )
 
@@ -144,7 +145,7 @@ func (g *consumerGroup) size() int { return 512 + len(g.Data) }
 func (t *groupTable) change(c *GroupChange, term, now uint64) Code {
 	g := t.known[c.Name]
 	switch {
-	case c.Term != 0 && c.Term != term:
+	case c.Term != 0 && c.Term != term && planted.Bug != planted.GroupTermIgnored:
 		return NotCoordinator
 	case g == nil && c.Delete:
 		return NoGroup

@@ -5,6 +5,8 @@ import (
 	"math"
 	"slices"
 	"sort"
+
+	"github.com/wiber/wiber/member/sim/planted"
 )
 
 // hotIndex has the positions of the stretches in log segments without an index file. It is
@@ -58,7 +60,8 @@ func (h *hotIndex) add(e *Entry, c *Command, p *partition, r *Result) {
 	it := hotItem{base: r.Offset, ts: r.TS, offset: position(e.Pos.Offset + int64(c.Delta)), length: uint32(c.Len), count: r.Count}
 	if items := g.items(p); len(items) > 0 && !beforeVersion9(e) {
 		last := &items[len(items)-1]
-		if last.offset+last.length == it.offset && last.end() == it.base && last.length+it.length <= stretchBytes {
+		adjacent := last.offset+last.length == it.offset || planted.Bug == planted.StretchAcrossGap
+		if adjacent && last.end() == it.base && last.length+it.length <= stretchBytes {
 			last.ts = it.ts
 			last.length += it.length
 			last.count += it.count

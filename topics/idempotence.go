@@ -5,6 +5,7 @@ import (
 	"math"
 	"slices"
 
+	"github.com/wiber/wiber/member/sim/planted"
 	"github.com/wiber/wiber/topics/batch"
 )
 
@@ -67,7 +68,7 @@ func (t *producerTable) addBatch(p *producer, id batch.Producer, offset uint64, 
 	if epoch := uint64(id.Epoch); epoch != p.epoch {
 		p.epoch, p.runs = epoch, nil
 	}
-	if len(p.runs) == rememberedBatches {
+	if len(p.runs) == rememberedBatches || planted.Bug == planted.OnlyLastBatch && len(p.runs) > 0 {
 		p.runs = slices.Delete(p.runs, 0, 1)
 	}
 	p.runs = append(p.runs, run{seq: uint64(id.Sequence), offset: offset, count: count})

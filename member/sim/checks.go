@@ -255,6 +255,9 @@ func (c *checks) applied(n *node, group raftnode.GroupID) {
 	} else if e.chain != chain {
 		c.fail("group %s: the chain hash of %s at %d is %s, and that of another node is %s", group, n.name, index, chain, e.chain)
 	}
+	if group == c.w.consumers.shard {
+		c.w.consumers.applied(n)
+	}
 	if n.behind > manyEntries {
 		n.behind = 0
 		c.w.count("starts with many missing entries")
@@ -277,19 +280,7 @@ func (c *checks) closed(n *node, g raftnode.GroupID) {
 // receipts of a message must be equal.
 func (c *checks) acknowledged(a *attempt, r wire.Receipt) {
 	m := a.m
-	group := c.w.group(m.stream)
-	have := 0
-	for _, n := range c.w.nodes {
-		has := func(synced [][]uint64) bool {
-			return synced != nil && r.Index > 0 && uint64(len(synced[group])) >= r.Index && synced[group][r.Index-1] == r.Term
-		}
-		if has(n.durable) || has(n.lost) {
-			have++
-		}
-	}
-	if r.Offset != wire.NoOffset && have <= len(c.w.nodes)/2 {
-		c.fail("%.20s is acknowledged at index %d of group %d, but only %d nodes have it on disk", m.payload, r.Index, group, have)
-	}
+	c.onMajority(m.payload, c.w.group(m.stream), r)
 	if r.Duplicate {
 		c.w.count("duplicates")
 		if m.by.kind == plain {
@@ -317,6 +308,22 @@ func (c *checks) acknowledged(a *attempt, r wire.Receipt) {
 	c.w.count("acknowledgements")
 	end := c.acked[m.stream]
 	c.acked[m.stream] = position{max(end.next, r.Offset+1), max(end.index, r.Index)}
+}
+
+// onMajority checks that a majority has the entry of a receipt on disk (D1).
+func (c *checks) onMajority(what string, group raftnode.GroupID, r wire.Receipt) {
+	have := 0
+	for _, n := range c.w.nodes {
+		has := func(synced [][]uint64) bool {
+			return synced != nil && r.Index > 0 && uint64(len(synced[group])) >= r.Index && synced[group][r.Index-1] == r.Term
+		}
+		if has(n.durable) || has(n.lost) {
+			have++
+		}
+	}
+	if r.Offset != wire.NoOffset && have <= len(c.w.nodes)/2 {
+		c.fail("%.60s is acknowledged at index %d of group %d, but only %d nodes have it on disk", what, r.Index, group, have)
+	}
 }
 
 // read checks that a node returns all messages before offset end, and the same ones as other nodes.
@@ -482,6 +489,10 @@ func (c *checks) final() {
 		c.finalNode(n)
 		c.w.churn.final(n)
 		c.w.growth.final(n)
+		c.w.consumers.applied(n)
+		for _, t := range c.w.batchTopics {
+			t.final(n)
+		}
 	}
 }
 

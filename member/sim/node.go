@@ -17,6 +17,7 @@ import (
 	"github.com/wiber/wiber/topics"
 	"github.com/wiber/wiber/topics/backend"
 	"github.com/wiber/wiber/topics/batch"
+	"github.com/wiber/wiber/topics/kafka"
 )
 
 const (
@@ -70,6 +71,8 @@ type node struct {
 	holds    time.Duration   // the catalogue applies nothing until this time
 	appends  uint64
 	settleAt time.Duration // time of the settle loop's next step
+
+	coordinator *kafka.Coordinator // valid while engine is set
 }
 
 // record is what the checks know about a node. It survives the process.
@@ -274,6 +277,7 @@ func (n *node) recover() error {
 		return err
 	}
 	n.engine = e
+	n.startCoordinator()
 	n.w.fading.checkCheckpoint(n)
 	n.link = n.w.net.Attach(n.id, uint64(n.identity().Start), n.receiver())
 	if n.link.Greet(); n.engine == nil {
@@ -521,6 +525,9 @@ func (n *node) die() {
 		n.link = nil
 	}
 	n.w.work.lost(n)
+	for _, c := range n.w.consumers.consumers {
+		c.lost(n)
+	}
 	n.w.note(2, n.id)
 }
 

@@ -63,7 +63,7 @@ func Run(o Options) (Report, error) {
 	w.until(w.o.Duration, func() bool { return false })
 	w.work.stopped = true
 	nemesis{w}.heal()
-	atRest := func() bool { return w.work.done() && w.checks.atRest() && w.growth.done() }
+	atRest := func() bool { return w.work.done() && w.kafkaDone() && w.checks.atRest() && w.growth.done() }
 	w.until(w.o.Duration+restWithin, atRest)
 	if w.checks.violation == nil && !atRest() {
 		w.checks.fail("not at rest %v after the end of the faults: %s", restWithin, w.unrest())
@@ -111,15 +111,26 @@ func newWorld(o Options) *world {
 	w.churn = newChurn(w)
 	w.growth = newGrowth(w)
 	w.fading = newFading(w)
+	w.batchTopics = newBatchTopics(w)
+	w.consumers = newConsumerGroup(w)
 	return w
 }
 
 // seeded returns a random generator for a part of the world.
 func (w *world) seeded() *rand.Rand { return rand.New(rand.NewPCG(w.rnd.Uint64(), w.rnd.Uint64())) }
 
+// kafkaDone reports whether all batches are acknowledged and the consumer group is stable.
+func (w *world) kafkaDone() bool {
+	return w.consumers.stable() && !slices.ContainsFunc(w.batchTopics, func(t *batchTopic) bool { return t.unacknowledged() > 0 })
+}
+
 // unrest describes what is not at rest.
 func (w *world) unrest() string {
 	s := fmt.Sprintf("%d unanswered requests; all partitions in use: %v", len(w.work.outstanding), w.growth.done())
+	s += fmt.Sprintf("; the consumer group is stable: %v", w.consumers.stable())
+	for _, t := range w.batchTopics {
+		s += fmt.Sprintf("; %d unacknowledged batches for topic %s", t.unacknowledged(), t.name)
+	}
 	for _, p := range w.work.publishers {
 		if p.first < len(p.messages) {
 			s += fmt.Sprintf("; %s is waiting for message %d of %d", p.name, p.first+1, len(p.messages))

@@ -85,6 +85,8 @@ func TestSimSeeds(t *testing.T) {
 		"wrong clocks at a start",
 		"steps that free segments", "chunks copied by compaction", "chunks fetched from others", "snapshots", "snapshots during a replacement",
 		"repaired segments", "repaired checkpoints",
+		"acknowledged batches", "duplicate batches", "new epochs of batch producers", "wrapped sequence numbers", "cuts inside a batch",
+		"rebalances", "commits of offsets", "consumers that left", "consumers that died", "heartbeats after a failover without a rebalance",
 	} {
 		if sum.Counts[what] == 0 {
 			t.Errorf("no %s in %d seeds: the run proves nothing about them", what, seeds)
@@ -104,6 +106,8 @@ func TestPlantedBugsAreFound(t *testing.T) {
 		planted.DedupInMemory, planted.ClosedUnbound, planted.ClosedUnsynchronised, planted.TimeByStamps, planted.ChainWithoutMessages,
 		planted.UncheckedStamps, planted.ForgottenKnown, planted.OlderCatalogue, planted.EpochsIgnored, planted.PartitionsIgnored,
 		planted.AgeByTimestamps, planted.PartialCheckpoint, planted.RestoredForgotten,
+		planted.StretchAcrossGap, planted.BatchersInMemory, planted.OnlyLastBatch, planted.GroupTermIgnored,
+		planted.AssignedBeforeSaved, planted.MembersNotLoaded,
 		planted.ReusedAccepted, planted.StaleAccepted, planted.ErasedAccepted, planted.ForgedStart, planted.MovedIDs,
 		planted.NoReserve,
 		planted.FreedWhileLive, planted.FreedBeforeCheckpoint, planted.MergedWithoutCopy, planted.TransferFromApplied, planted.SnapshotNotSaved,

@@ -45,6 +45,10 @@ type world struct {
 	reclaims bool
 	// wrong is the initial error of all machines' clocks.
 	wrong time.Duration
+
+	// The Kafka clients.
+	batchTopics []*batchTopic
+	consumers   *consumerGroup
 }
 
 // logOptions returns options for a log with small segments, so that a run has many of them.

@@ -7,6 +7,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/wiber/wiber/member/sim/planted"
 	"github.com/wiber/wiber/topics"
 )
 
@@ -198,6 +199,10 @@ func (c *Coordinator) syncLocked(req *kmsg.SyncGroupRequest, reply func(kmsg.Res
 		}
 		resp.ProtocolType, resp.Protocol = new(g.protocolType), new(g.protocol)
 		resp.MemberAssignment = m.assignment
+		if planted.Bug == planted.AssignedBeforeSaved {
+			finish(none)
+			return
+		}
 		g.saved.then(finish)
 	}
 	switch {

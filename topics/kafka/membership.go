@@ -8,6 +8,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/wiber/wiber/member/sim/planted"
 	"github.com/wiber/wiber/topics"
 )
 
@@ -22,7 +23,7 @@ func loadGroup(c *Coordinator, stored topics.ConsumerGroup, term uint64) *group 
 		c: c, name: stored.Name, term: term, state: stateEmpty, generation: int32(stored.Generation), protocolType: v.ProtocolType,
 		invited: map[string]time.Duration{}, saved: &outcome{done: true},
 	}
-	if len(v.Members) == 0 || v.Protocol == nil || v.Leader == nil {
+	if len(v.Members) == 0 || v.Protocol == nil || v.Leader == nil || planted.Bug == planted.MembersNotLoaded {
 		return g
 	}
 	g.state = stateStable

@@ -64,6 +64,19 @@ const (
 	// were restored from a backup. After a restart, the partition therefore refuses the next
 	// message from the backup.
 	RestoredForgotten = "restored_forgotten"
+	// StretchAcrossGap (topics): a stretch is extended by a batch whose command is not adjacent.
+	StretchAcrossGap = "stretch_across_gap"
+	// BatchersInMemory (topics): checkpoints omit Kafka's producers, so a restart forgets them.
+	BatchersInMemory = "batchers_in_memory"
+	// OnlyLastBatch (topics): only the last batch of a Kafka producer is recognised as a duplicate.
+	OnlyLastBatch = "only_last_batch"
+	// GroupTermIgnored (topics): a previous coordinator can still change a consumer group.
+	GroupTermIgnored = "group_term_ignored"
+
+	// AssignedBeforeSaved (topics/kafka): members get their assignment before the log has it.
+	AssignedBeforeSaved = "assigned_before_saved"
+	// MembersNotLoaded (topics/kafka): a new coordinator does not take over a group's members.
+	MembersNotLoaded = "members_not_loaded"
 
 	// ReusedAccepted (member): a different message under a known id or number is
 	// acknowledged as if it were stored.
