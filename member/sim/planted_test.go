@@ -19,6 +19,7 @@ var firstSeed = map[string]uint64{
 	planted.ErasedAccepted:       4,
 	planted.ForgedStart:          27,
 	planted.ForgottenKnown:       3,
+	planted.GroupTermIgnored:     9,
 	planted.OlderCatalogue:       19,
 	planted.ReadWithoutQuorum:    4,
 	planted.StaleAccepted:        2,
