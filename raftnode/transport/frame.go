@@ -19,6 +19,7 @@ const (
 	frameMetaBytes = 9                  // kind and group
 	MaxFrameBytes  = 64 << 20           // maximum length that a reader accepts
 	maxStepBytes   = 1 << 20            // a reader grows its buffer in steps of this size; see fill
+	keptBytes      = 4 << 20            // a reader keeps a buffer up to this size, which fits any usual message
 	maxPayload     = MaxFrameBytes - 64 // maximum payload that a sender builds
 )
 
@@ -100,7 +101,7 @@ func (f *frameReader) next() (Message, error) {
 	default:
 		m.Body = append([]byte(nil), payload...)
 	}
-	if cap(f.buf) > maxStepBytes {
+	if cap(f.buf) > keptBytes {
 		f.buf = nil
 	}
 	return m, nil

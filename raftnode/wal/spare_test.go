@@ -6,6 +6,7 @@ import (
 	"syscall"
 	"testing"
 
+	"github.com/wiber/wiber/raftnode/vfs"
 	"github.com/wiber/wiber/raftnode/vfs/vfstest"
 	"go.etcd.io/raft/v3/raftpb"
 )
@@ -53,4 +54,54 @@ func TestSparesGrow(t *testing.T) {
 	if want := []int64{16, 32, 64, 64}; len(sizes) < 4 || !slices.Equal(sizes[:4], want) {
 		t.Errorf("spares of %v KiB, want %v", sizes, want)
 	}
+}
+
+// A spare is filled with zeros only while frames are small.
+func TestSparesForLargeFramesAreOnlyAllocated(t *testing.T) {
+	for _, c := range []struct {
+		entryBytes int
+		zeroed     bool
+	}{{100, true}, {largeFrameBytes * 4, false}} {
+		fs := &zeroCounter{FS: vfstest.NewMem(seeded(1))}
+		o := small(fs, 1)
+		o.SegmentBytes, o.FirstSegmentBytes = 4<<20, 1<<20
+		w := mustOpen(t, o)
+		all := run(1, 1, 1, 12, c.entryBytes)
+		mustAppend(t, w, Record{Group: 1, Entries: all[:2]})
+		before := fs.calls
+		if err := w.PrepareSpare(); err != nil {
+			t.Fatal(err)
+		}
+		if zeroed := fs.calls > before; zeroed != c.zeroed {
+			t.Errorf("entries of %d bytes: the spare was filled with zeros: %t", c.entryBytes, zeroed)
+		}
+		for i := 2; i < len(all); i++ {
+			mustAppend(t, w, Record{Group: 1, Entries: all[i : i+1]})
+		}
+		if err := w.Close(); err != nil {
+			t.Fatal(err)
+		}
+		checkEntries(t, mustOpen(t, o), 1, all)
+	}
+}
+
+// zeroCounter counts the calls of File.Zero on the files that it creates.
+type zeroCounter struct {
+	vfs.FS
+	calls int
+}
+
+func (z *zeroCounter) Create(name string) (vfs.File, error) {
+	f, err := z.FS.Create(name)
+	return countedFile{f, z}, err
+}
+
+type countedFile struct {
+	vfs.File
+	counter *zeroCounter
+}
+
+func (f countedFile) Zero(size int64) error {
+	f.counter.calls++
+	return f.File.Zero(size)
 }

@@ -41,12 +41,15 @@ type WAL struct {
 	reusable []string    // names of freed files
 	tail     tailBudget
 
-	spareMu  sync.Mutex   // held while a spare is created
-	prepared int64        // the size of the previous spare; guarded by spareMu
-	spare    atomic.Int64 // the size of the prepared file, 0 if there is none
-	syncs    latency.Histogram
-	written  atomic.Uint64
-	bytes    atomic.Uint64
+	spareMu  sync.Mutex // held while a spare is created
+	prepared int64      // the size of the previous spare; guarded by spareMu
+	// framesAtSpare and bytesAtSpare are written and bytes at the last call of hasLargeFrames;
+	// guarded by spareMu.
+	framesAtSpare, bytesAtSpare uint64
+	spare                       atomic.Int64 // the size of the prepared file, 0 if there is none
+	syncs                       latency.Histogram
+	written                     atomic.Uint64
+	bytes                       atomic.Uint64
 }
 
 // activeSegment is the segment that Append writes to, and the write position in it.
@@ -386,18 +389,18 @@ func (w *WAL) empty(need int64) (f vfs.File, name string, size int64, err error)
 	}
 	name = w.path(nextName)
 	size = max(w.o.FirstSegmentBytes, (need+blockBytes-1)/blockBytes*blockBytes)
-	f, err = w.zeroed(name, size)
+	f, err = w.create(name, size, vfs.File.Zero)
 	return f, name, size, err
 }
 
-// zeroed creates a zero-filled file under a temporary name.
-func (w *WAL) zeroed(name string, size int64) (vfs.File, error) {
+// create creates a file under a temporary name. fill must give it its size, and sync it.
+func (w *WAL) create(name string, size int64, fill func(vfs.File, int64) error) (vfs.File, error) {
 	_ = w.fs.Remove(name) // left over from a crash; if it cannot be removed, Create fails
 	f, err := w.fs.Create(name)
 	if err != nil {
 		return nil, err
 	}
-	if err := f.Zero(size); err != nil {
+	if err := fill(f, size); err != nil {
 		f.Close()
 		_ = w.fs.Remove(name) // free the space, in case the disk is full
 		return nil, err
@@ -418,7 +421,7 @@ func (w *WAL) NeedsSpare() bool {
 }
 
 // PrepareSpare prepares the file for the next segment, by reusing a freed file or creating a
-// zero-filled one. It returns immediately if a spare exists. Writing zeros slows down the syncs of
+// new one. It returns immediately if a spare exists. Writing zeros slows down the syncs of
 // Append, so spares start small and double in size up to SegmentBytes.
 func (w *WAL) PrepareSpare() error {
 	w.spareMu.Lock()
@@ -434,7 +437,11 @@ func (w *WAL) PrepareSpare() error {
 	if size == 0 {
 		return nil // Append creates small segments
 	}
-	f, err := w.zeroed(temp, size)
+	fill := vfs.File.Zero
+	if w.hasLargeFrames() {
+		fill = allocate
+	}
+	f, err := w.create(temp, size, fill)
 	if err == nil {
 		err = f.Close()
 	}
@@ -450,6 +457,28 @@ func (w *WAL) PrepareSpare() error {
 	w.prepared = size
 	w.spare.Store(size)
 	return nil
+}
+
+// largeFrameBytes is the average size of frames from which segments are no longer filled with zeros.
+// In a file that is only allocated, each sync also commits the file system's journal. That would
+// double the time of a small append, but for a large one it costs less than writing everything twice.
+const largeFrameBytes = 64 << 10
+
+// hasLargeFrames reports whether the frames since the last call have reached largeFrameBytes on
+// average.
+func (w *WAL) hasLargeFrames() bool {
+	frames, bytes := w.written.Load()-w.framesAtSpare, w.bytes.Load()-w.bytesAtSpare
+	w.framesAtSpare += frames
+	w.bytesAtSpare += bytes
+	return frames > 0 && bytes/frames >= largeFrameBytes
+}
+
+// allocate reserves the space of a segment without writing to it. It reads as zeros.
+func allocate(f vfs.File, size int64) error {
+	if err := f.Allocate(size); err != nil {
+		return err
+	}
+	return f.Sync()
 }
 
 // Group returns the group with this id, creating an empty one if needed.
