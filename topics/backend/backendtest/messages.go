@@ -73,6 +73,7 @@ func (f *Fake) publishLocked(p *backend.Publish) (r wire.Receipt, stored bool, e
 		return byID, false, nil
 	}
 	r = f.storeLocked(s, p.Batch, f.now+1)
+	part.batches[len(part.batches)-1].ClientTime = p.ClientTime
 	if p.ID != "" {
 		part.ids[p.ID] = r
 	}
