@@ -25,7 +25,7 @@ const module = "github.com/wiber/wiber"
 // row 0 do not import each other.
 var layers = [][]string{
 	{"timesvc", "timesvc/latency", "timesvc/loglimit", "raftnode/vfs", "topics/batch", "topics/fifo", "topics/nodefile", "topics/nodestatus", "controller/store/boltfile", "config", "config/access", "config/key", "config/dataroot", "member/sim/planted", "ui"},
-	{"timesvc/timesvctest", "raftnode/vfs/vfstest", "raftnode/wal", "topics/wire", "manifests/v1alpha1", "topics/backup", "topics/client", "topics/web", "topics/web/webtest", "topics/gateway", "member/gossip", "manifests", "controller/plan", "controller/proc", "controller/proc/proctest", "controller/store"},
+	{"timesvc/timesvctest", "raftnode/vfs/vfstest", "raftnode/wal", "topics/wire", "manifests/v1alpha1", "topics/backup", "topics/client", "topics/bench", "topics/web", "topics/web/webtest", "topics/gateway", "member/gossip", "manifests", "controller/plan", "controller/proc", "controller/proc/proctest", "controller/store"},
 	{"raftnode", "raftnode/transport", "raftnode/transport/transporttest"},
 	{"topics", "topics/store"},
 	{"topics/backend", "topics/backend/backendtest", "topics/kafka", "topics/server"},
@@ -60,24 +60,25 @@ var only = []struct{ from, of, names string }{
 // doors maps each external dependency to the packages that may import it. A name that ends in /…
 // includes its subpackages. Dependencies that only tests use are in testDoors.
 var doors = map[string][]string{
-	"github.com/spf13/cobra":                {"cmd/cli"},
-	"github.com/spf13/pflag":                {"cmd/cli"},
-	"github.com/spf13/viper":                {"config"},
-	"github.com/hashicorp/memberlist":       {"member/gossip"},
-	"go.etcd.io/raft":                       {"raftnode/…"},
-	"google.golang.org/protobuf":            {"raftnode/…"}, // raft's messages
-	"go.etcd.io/bbolt":                      {"controller/store/…"},
-	"github.com/twmb/franz-go/pkg/kmsg":     {"topics/kafka", "member/sim"},
-	"github.com/klauspost/compress":         {"topics/batch"},
-	"github.com/pierrec/lz4":                {"topics/batch"},
-	"github.com/google/btree":               {"topics"},
-	"github.com/gorilla/websocket":          {"topics/web", "topics/gateway", "topics/server", "controller/apiserver", "cmd/e2e"},
-	"github.com/prometheus/client_golang":   {"topics/web", "controller/apiserver"},
-	"go.yaml.in/yaml":                       {"manifests", "cmd/e2e"},
-	"k8s.io/client-go/util/workqueue":       {"controller"},
-	"k8s.io/client-go/util/jsonpath":        {"cmd/cli"},
-	"k8s.io/apimachinery/pkg/util/duration": {"cmd/cli"},
-	"golang.org/x/sys":                      {"raftnode/vfs", "raftnode/transport", "controller/proc", "controller/store", "timesvc", "config/access", "cmd/e2e"},
+	"github.com/spf13/cobra":                  {"cmd/cli"},
+	"github.com/spf13/pflag":                  {"cmd/cli"},
+	"github.com/spf13/viper":                  {"config"},
+	"github.com/hashicorp/memberlist":         {"member/gossip"},
+	"go.etcd.io/raft":                         {"raftnode/…"},
+	"google.golang.org/protobuf":              {"raftnode/…"}, // raft's messages
+	"go.etcd.io/bbolt":                        {"controller/store/…"},
+	"github.com/twmb/franz-go/pkg/kmsg":       {"topics/kafka", "topics/bench", "member/sim"},
+	"github.com/HdrHistogram/hdrhistogram-go": {"topics/bench"},
+	"github.com/klauspost/compress":           {"topics/batch"},
+	"github.com/pierrec/lz4":                  {"topics/batch"},
+	"github.com/google/btree":                 {"topics"},
+	"github.com/gorilla/websocket":            {"topics/web", "topics/gateway", "topics/server", "controller/apiserver", "cmd/e2e"},
+	"github.com/prometheus/client_golang":     {"topics/web", "controller/apiserver"},
+	"go.yaml.in/yaml":                         {"manifests", "cmd/e2e"},
+	"k8s.io/client-go/util/workqueue":         {"controller"},
+	"k8s.io/client-go/util/jsonpath":          {"cmd/cli"},
+	"k8s.io/apimachinery/pkg/util/duration":   {"cmd/cli"},
+	"golang.org/x/sys":                        {"raftnode/vfs", "raftnode/transport", "controller/proc", "controller/store", "timesvc", "config/access", "cmd/e2e"},
 }
 
 // testDoors maps each test-only dependency to the packages whose tests may import it.

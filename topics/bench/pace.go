@@ -1,0 +1,58 @@
+package bench
+
+import (
+	"math"
+	"time"
+)
+
+// catchUp is how long after the end of a run a publisher may still send overdue messages.
+const catchUp = time.Second
+
+// pace decides when one publisher sends. Its times count from the start of the run.
+type pace struct {
+	rate       int // of all publishers together; 0: no limit
+	publishers int
+	publisher  int // from 0
+	batch      int
+	duration   time.Duration
+	limit      int // the largest number of messages
+	sent       int
+}
+
+// span is the intended send times of the messages of a batch.
+type span struct {
+	count int
+	first time.Duration
+	step  float64 // nanoseconds from one message to the next
+}
+
+func (s span) at(i int) time.Duration { return s.first + time.Duration(float64(i)*s.step) }
+
+// next returns the messages to send now. If there are none, it returns how long to wait, or 0 if
+// the publisher has finished. The schedule does not depend on when next is called, so a delay
+// counts towards the latency of every message that was due during it.
+func (p *pace) next(now time.Duration) (s span, wait time.Duration) {
+	most := min(p.batch, p.limit-p.sent)
+	if p.rate == 0 {
+		if now < p.duration || p.sent == 0 {
+			s = span{count: most, first: now}
+		}
+		p.sent += s.count
+		return s, 0
+	}
+	interval := float64(time.Second) / float64(p.rate)
+	s.first = time.Duration(math.Round(float64(p.sent*p.publishers+p.publisher) * interval))
+	s.step = interval * float64(p.publishers)
+	switch {
+	case s.first >= p.duration, now >= p.duration+catchUp && p.sent > 0:
+		return span{}, 0
+	case s.first > now:
+		return span{}, s.first - now
+	}
+	// The margin keeps a message that is due exactly at the end out of the run despite rounding.
+	const margin = 2 * time.Nanosecond
+	last := max(min(now, p.duration-margin), s.first)
+	s.count = min(most, int(float64(last-s.first)/s.step)+1)
+	p.sent += s.count
+	return s, 0
+}
