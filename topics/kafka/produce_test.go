@@ -2,6 +2,7 @@ package kafka
 
 import (
 	"errors"
+	"sync"
 	"testing"
 	"testing/synctest"
 
@@ -163,9 +164,15 @@ func TestProducersThatWaitForMemoryAreNotRead(t *testing.T) {
 		}
 		r.equal("megabytes in memory, with two budgets of 4 MiB", read, 8)
 		r.Release()
+		var readers sync.WaitGroup // all read at once, because a client that does not read is closed
 		for _, c := range clients {
-			r.equal("code", c.produced().ErrorCode, none)
+			readers.Go(func() {
+				_, err := c.readFrame()
+				r.equal("error", err, nil)
+			})
 		}
+		readers.Wait()
+		r.equal("end", r.end(0), testConnections)
 	})
 }
 
