@@ -37,16 +37,25 @@ type nodeClient interface {
 	Identity(ctx context.Context, addr string) (nodestatus.Identity, error)
 	// Drain asks the node to exit. The reason is for its log.
 	Drain(ctx context.Context, addr, reason string) error
-	// Topic sends a request about topics and decodes the response into a value.
+	// Topic sends a request about topics or consumer groups, and decodes the response into a value.
 	Topic(ctx context.Context, addr string, r topicRequest, into any) (header http.Header, err error)
 }
 
-// topicRequest is a request to /v1/topics.
+// topicRequest is a request to /v1/topics or /v1/groups.
 type topicRequest struct {
 	method string
-	name   string // topic name; empty to list all topics
+	group  bool   // it is about consumer groups
+	name   string // empty to list all
+	action string // the rest of the path, such as /reset
 	query  url.Values
 	body   any
+}
+
+func (r topicRequest) kind() string {
+	if r.group {
+		return v1alpha1.KindGroup
+	}
+	return v1alpha1.KindTopic
 }
 
 // catalogue is the id of the catalogue's raft group.
@@ -111,9 +120,9 @@ func (h *httpNodes) probe(ctx context.Context, method, addr, path string, query 
 }
 
 func (h *httpNodes) Topic(ctx context.Context, addr string, r topicRequest, into any) (http.Header, error) {
-	target := "/v1/topics"
+	target := "/v1/" + v1alpha1.Resource(r.kind())
 	if r.name != "" {
-		target += "/" + r.name
+		target += "/" + r.name + r.action
 	}
 	return h.do(ctx, r.method, addr, target, r.query, r.body, into)
 }

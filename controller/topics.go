@@ -15,9 +15,10 @@ import (
 	"github.com/wiber/wiber/manifests/v1alpha1"
 )
 
-// The error codes of nodes for topics that do not exist or already exist.
+// The error codes of nodes for topics and groups that do not exist or already exist.
 const (
 	noTopic     = "NO_TOPIC"
+	noGroup     = "NO_GROUP"
 	topicExists = "ALREADY_EXISTS"
 )
 
@@ -223,7 +224,7 @@ func (c *Controller) tryNodes(ctx context.Context, cl *v1alpha1.Cluster, r topic
 			return nil, ctx.Err()
 		}
 		if ne, ok := errors.AsType[*nodeError](err); ok && ne.final() {
-			return nil, topicError(r.name, ne)
+			return nil, topicError(r, ne)
 		}
 		why = briefly(err)
 	}
@@ -231,34 +232,39 @@ func (c *Controller) tryNodes(ctx context.Context, cl *v1alpha1.Cluster, r topic
 }
 
 // final reports whether every node would return the same error, so that trying another is useless.
-// A 404 is final only if its code says that the topic does not exist, because a node whose cluster
-// is still forming also returns 404.
+// A 404 is final only if its code says that the topic or group does not exist, because a node whose
+// cluster is still forming also returns 404.
 func (e *nodeError) final() bool {
 	switch e.status {
 	case http.StatusServiceUnavailable:
 		return false
 	case http.StatusNotFound:
-		return e.code == noTopic
+		return e.code == noTopic || e.code == noGroup
 	}
 	return true
 }
 
 // topicError converts a node's error to an API error.
-func topicError(name string, ne *nodeError) error {
+func topicError(r topicRequest, ne *nodeError) error {
+	kind, name := r.kind(), r.name
+	about := fmt.Sprintf("%s %q: %s", strings.ToLower(kind), name, ne.message)
 	switch ne.status {
 	case http.StatusNotFound:
-		return v1alpha1.NotFound(v1alpha1.KindTopic, name)
+		if r.group && ne.code == noTopic {
+			return v1alpha1.NewStatus(v1alpha1.ReasonNotFound, "%s", about)
+		}
+		return v1alpha1.NotFound(kind, name)
 	case http.StatusConflict:
 		if ne.code == topicExists {
-			return v1alpha1.AlreadyExists(v1alpha1.KindTopic, name)
+			return v1alpha1.AlreadyExists(kind, name)
 		}
-		return v1alpha1.Conflict(v1alpha1.KindTopic, name, strings.TrimSpace(ne.message))
+		return v1alpha1.Conflict(kind, name, strings.TrimSpace(ne.message))
 	case http.StatusBadRequest:
-		return v1alpha1.NewStatus(v1alpha1.ReasonInvalid, "topic %q: %s", name, ne.message)
+		return v1alpha1.NewStatus(v1alpha1.ReasonInvalid, "%s", about)
 	case http.StatusRequestEntityTooLarge:
-		return v1alpha1.NewStatus(v1alpha1.ReasonTooLarge, "topic %q: %s", name, ne.message)
+		return v1alpha1.NewStatus(v1alpha1.ReasonTooLarge, "%s", about)
 	case http.StatusGatewayTimeout:
-		return v1alpha1.NewStatus(v1alpha1.ReasonTimeout, "topic %q: %s", name, ne.message)
+		return v1alpha1.NewStatus(v1alpha1.ReasonTimeout, "%s", about)
 	}
-	return v1alpha1.NewStatus(v1alpha1.ReasonInternalError, "topic %q: %s", name, ne.message)
+	return v1alpha1.NewStatus(v1alpha1.ReasonInternalError, "%s", about)
 }

@@ -7,13 +7,14 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/wiber/wiber/manifests/v1alpha1"
 	"github.com/wiber/wiber/topics/batch"
 )
 
 // Limits of consumer groups.
 const (
 	// MaxGroupNameBytes limits the name of a consumer group.
-	MaxGroupNameBytes = 255
+	MaxGroupNameBytes = v1alpha1.MaxGroupNameBytes
 	// MaxMembershipBytes limits Membership.Data.
 	MaxMembershipBytes = 3 << 20
 	// MaxCommitMetadataBytes limits Committed.Metadata.

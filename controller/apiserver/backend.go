@@ -92,6 +92,13 @@ type Backend interface {
 	// CreateTopic is PutTopic, but fails if the topic exists.
 	CreateTopic(ctx context.Context, cluster string, t *v1alpha1.Topic, dryRun bool) (Put, error)
 	DeleteTopic(ctx context.Context, cluster, name string, allowDataLoss, dryRun bool) error
+
+	Groups(ctx context.Context, cluster string) (v1alpha1.GroupList, error)
+	Group(ctx context.Context, cluster, name string) (*v1alpha1.ConsumerGroup, error)
+	// ResetGroup sets a consumer group's offsets to a position: in TOPIC[/PARTITION], or in all its
+	// topics if topic is empty.
+	ResetGroup(ctx context.Context, cluster, name, topic, to string, dryRun bool) (*v1alpha1.GroupReset, error)
+	DeleteGroup(ctx context.Context, cluster, name string, dryRun bool) error
 }
 
 // NodeState is a node in the response of /cluster/nodes.

@@ -37,6 +37,7 @@ func (s *Server) routeObjects(mux *web.Mux) {
 	topics[http.MethodPut] = web.Method{Do: s.putTopic, Params: []string{"dryRun", "create"}, Body: true}
 	topics[http.MethodDelete] = web.Method{Do: s.deleteTopic, Params: []string{"dryRun", "allow-data-loss"}}
 	mux.Route(apiPrefix+"topics/{name}", topics)
+	s.routeGroups(mux)
 }
 
 // reading returns a handler that responds with the result of f. An API object is sent as YAML if

@@ -10,6 +10,8 @@
 //	GET | PUT | DELETE /apis/wiber.dev/v1alpha1/{clusters|nodes|topics}[/{name}]
 //	GET  /apis/wiber.dev/v1alpha1/events[/{name}] events; also at /events
 //	GET  …/{clusters|nodes|topics|events}[/{name}]?watch=1
+//	GET | DELETE …/groups[/{name}]                consumer groups
+//	POST …/groups/{name}/reset
 //	GET  /nodes/{id}/logs[/incarnations]          the log of a node
 //	     /topics …                                messages: package topics/gateway
 //	GET  /nodes/{id}/…                            forwarded to the node's HTTP server

@@ -24,6 +24,8 @@ import (
 
 // fakeBackend records its calls, and returns what the test sets.
 type fakeBackend struct {
+	Backend // nil; the scripts of cmd/cli test the paths of consumer groups
+
 	unsaved  string
 	mu       sync.Mutex // guards asked
 	messages *messages.Client

@@ -18,6 +18,7 @@ const (
 	KindNode    = "Node"
 	KindTopic   = "Topic"
 	KindEvent   = "Event"
+	KindGroup   = "Group" // a consumer group
 )
 
 // AnnotationCreatedBy is set to CreatedByPublish on topics that were created by a publish.
@@ -84,7 +85,7 @@ func (m ObjectMeta) clone() ObjectMeta {
 	return m
 }
 
-// Object is any object of this API: *Cluster, *Node, *Topic or *Event.
+// Object is any object of this API: *Cluster, *Node, *Topic, *ConsumerGroup or *Event.
 type Object interface {
 	Type() *TypeMeta
 	Meta() *ObjectMeta

@@ -95,6 +95,8 @@ var (
 // the path of a URL.
 func CheckName(kind, name string) error {
 	switch {
+	case kind == KindGroup:
+		return checkGroupName(name)
 	case kind == KindTopic && wire.CheckNewTopicName(name) != nil:
 		return fmt.Errorf("%q is not a valid topic name: use 1 to %d characters of A-Z, a-z, 0-9, . _ and -, but not . or .. alone", name, wire.MaxTopicBytes)
 	case kind == KindEvent && (name == "" || name == "." || name == ".." || strings.Contains(name, "/")):

@@ -37,6 +37,7 @@ func (s *Server) Handler() http.Handler {
 		http.MethodPut:    {Do: s.putTopic, Params: []string{"create"}, Body: true},
 		http.MethodDelete: {Do: s.deleteTopic, Params: []string{"allow-data-loss"}},
 	})
+	s.routeGroups(mux)
 	mux.HandleFunc("/", mux.NotFound)
 	return mux.Guarded(s.opts.Guard, http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		defer func() {

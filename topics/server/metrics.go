@@ -113,6 +113,7 @@ func (s *Server) scrape(out web.Scrape) {
 	out.Bool("wiber_node_ready", "1 if the node is ready, else 0.", len(b.NotReady()) == 0)
 	scrapeDamage(out, status.Problems)
 	scrapeStorage(out, status.Storage)
+	s.scrapeGroups(out)
 	for _, g := range status.Groups {
 		out.Gauge("wiber_group_term", "Raft term of a group.", float64(g.Term), "group", g.ID)
 		out.Gauge("wiber_group_commit_index", "Raft index up to which a group's entries are committed, as this node knows.", float64(g.Commit), "group", g.ID)

@@ -26,6 +26,7 @@ func TestAllMetricsAreDocumented(t *testing.T) {
 	if status, body, _ := d.ask("GET", "/topics/t/messages", "", ""); status != 200 {
 		t.Fatal(body)
 	}
+	d.ask("POST", "/v1/groups/g/reset?topic=t&to=earliest", "", "")
 	status, body, _ := d.ask("GET", "/metrics", "", "")
 	for _, want := range []string{
 		`wiber_publishes_total{result="OK"} 1`, `wiber_publishes_total{result="RANGE"} 1`,

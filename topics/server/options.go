@@ -17,6 +17,7 @@ type Backend interface {
 	backend.Publisher
 	backend.Reader
 	backend.Topics
+	backend.Groups
 	backend.Node
 }
 

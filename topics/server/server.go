@@ -33,6 +33,7 @@ type Server struct {
 	uploads    *web.Uploads
 	inside     *inside
 	metrics    *metrics
+	stamps     stampCache
 
 	sessions      atomic.Int64  // open sessions
 	clients       atomic.Int64  // open sessions over the network

@@ -15,6 +15,7 @@ import (
 // Codes of errors that the text protocol does not have.
 const (
 	NotFound             wire.Code = "NOT_FOUND" // no such path
+	NoGroup              wire.Code = "NO_GROUP"  // no such consumer group
 	MethodNotAllowed     wire.Code = "METHOD_NOT_ALLOWED"
 	Conflict             wire.Code = "CONFLICT" // the change is refused, with the reason
 	AlreadyExists        wire.Code = "ALREADY_EXISTS"
@@ -30,6 +31,7 @@ var reasons = map[wire.Code]v1alpha1.StatusReason{
 	wire.BadTopic:    v1alpha1.ReasonBadRequest,
 	wire.Range:       v1alpha1.ReasonBadRequest,
 	wire.NoTopic:     v1alpha1.ReasonNotFound,
+	NoGroup:          v1alpha1.ReasonNotFound,
 	wire.Gap:         v1alpha1.ReasonConflict,
 	wire.Reused:      v1alpha1.ReasonConflict,
 	wire.Unreadable:  v1alpha1.ReasonConflict,

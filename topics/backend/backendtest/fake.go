@@ -34,6 +34,7 @@ type Fake struct {
 	version     uint64
 	epochs      uint64
 	topics      map[string]*topic
+	groups      map[string]consumerGroup
 	changes     []change
 	index       map[uint64]uint64
 	last        map[uint64]uint64 // by group: the last timestamp
@@ -92,7 +93,7 @@ func New() *Fake {
 	f := &Fake{
 		Shards: 4, Max: v1alpha1.DefaultMaxMessageBytes, now: Start,
 		topics: map[string]*topic{}, index: map[uint64]uint64{}, last: map[uint64]uint64{},
-		parts: map[topics.Stream]*partition{}, silent: map[uint64]uint64{},
+		parts: map[topics.Stream]*partition{}, silent: map[uint64]uint64{}, groups: map[string]consumerGroup{},
 	}
 	f.heldMore.L = &f.mu
 	return f

@@ -1,0 +1,126 @@
+package v1alpha1
+
+import (
+	"fmt"
+	"regexp"
+	"strconv"
+	"strings"
+	"unicode"
+	"unicode/utf8"
+)
+
+// MaxGroupNameBytes limits the name that clients give a consumer group.
+const MaxGroupNameBytes = 255
+
+// ConsumerGroup is an object of the kind Group. Clients create groups by using them, so it has no
+// spec. Its name is escaped; see EscapeGroupName.
+type ConsumerGroup struct {
+	TypeMeta   `json:",inline"`
+	ObjectMeta `json:"metadata"`
+	Status     GroupStatus `json:"status"`
+}
+
+// GroupList is a list of consumer groups.
+type GroupList = List[ConsumerGroup]
+
+// GroupStatus is the state of a consumer group after its last completed rebalance.
+type GroupStatus struct {
+	// Coordinator is the node that leads the group's shard, or empty if there is no leader.
+	Coordinator string `json:"coordinator"`
+	// Generation is incremented with every rebalance.
+	Generation uint32 `json:"generation"`
+	// Strategy is how the members divide the partitions, such as range.
+	Strategy string `json:"strategy,omitempty"`
+	// Lag is the sum over all partitions.
+	Lag uint64 `json:"lag"`
+	// LagSeconds is the maximum over all partitions. It is nil if it is unknown for one that has a lag.
+	LagSeconds *float64      `json:"lagSeconds,omitempty"`
+	Members    []GroupMember `json:"members"`
+	// Partitions are those that are assigned or have a committed offset, sorted by topic and number.
+	Partitions []GroupPartition `json:"partitions"`
+}
+
+// GroupMember is a client in a consumer group.
+type GroupMember struct {
+	ID string `json:"id"`
+	// InstanceID is set for a static member.
+	InstanceID string `json:"instanceId,omitempty"`
+	ClientID   string `json:"clientId"`
+	Host       string `json:"host"`
+}
+
+// GroupPartition is the progress of a consumer group in a partition.
+type GroupPartition struct {
+	Topic     string `json:"topic"`
+	Partition int    `json:"partition"`
+	// Member is the id of the member that reads the partition, if any.
+	Member string `json:"member,omitempty"`
+	// Committed is the offset of the next message to read. If the group has not committed one, it is
+	// nil, and so are Lag and LagSeconds.
+	Committed *uint64 `json:"committed,omitempty"`
+	First     uint64  `json:"first"`
+	Next      uint64  `json:"next"`
+	// Expired is the number of messages that were removed before the group read them.
+	Expired uint64 `json:"expired,omitempty"`
+	// Lag is the number of unread messages that the partition still has.
+	Lag *uint64 `json:"lag,omitempty"`
+	// LagSeconds is the age of the oldest of them, or nil if it is unknown.
+	LagSeconds *float64 `json:"lagSeconds,omitempty"`
+}
+
+// GroupReset is the result of resetting the offsets of a consumer group.
+type GroupReset struct {
+	// Created is set if the group did not exist before.
+	Created bool          `json:"created"`
+	Offsets []OffsetReset `json:"offsets"`
+}
+
+// OffsetReset is the change of one committed offset. Old is nil if there was none.
+type OffsetReset struct {
+	Topic     string  `json:"topic"`
+	Partition int     `json:"partition"`
+	Old       *uint64 `json:"old,omitempty"`
+	New       uint64  `json:"new"`
+	Lag       uint64  `json:"lag"` // after the reset
+}
+
+// EscapeGroupName returns the name of a group's object. Clients may use any bytes in a group's name.
+// Those that are not safe in JSON, paths and tables become %XX.
+func EscapeGroupName(raw string) string {
+	if raw == "." || raw == ".." {
+		return strings.Repeat("%2E", len(raw))
+	}
+	var b strings.Builder
+	for raw != "" {
+		r, size := utf8.DecodeRuneInString(raw)
+		if unicode.IsPrint(r) && !strings.ContainsRune("%/ \uFFFD", r) {
+			b.WriteRune(r)
+		} else {
+			for _, c := range []byte(raw[:size]) {
+				fmt.Fprintf(&b, "%%%02X", c)
+			}
+		}
+		raw = raw[size:]
+	}
+	return b.String()
+}
+
+var escapedByte = regexp.MustCompile(`%[[:xdigit:]]{2}`)
+
+// UnescapeGroupName reverses EscapeGroupName. It also accepts bytes that should have been escaped.
+func UnescapeGroupName(name string) string {
+	return escapedByte.ReplaceAllStringFunc(name, func(escaped string) string {
+		c, _ := strconv.ParseUint(escaped[1:], 16, 8) // the pattern allows only valid numbers
+		return string([]byte{byte(c)})
+	})
+}
+
+// GroupName returns the name of a group's object for a name that a user has typed.
+func GroupName(typed string) string { return EscapeGroupName(UnescapeGroupName(typed)) }
+
+func checkGroupName(name string) error {
+	if n := len(UnescapeGroupName(name)); n == 0 || n > MaxGroupNameBytes {
+		return fmt.Errorf("%q is not a valid group name: use 1 to %d bytes", name, MaxGroupNameBytes)
+	}
+	return nil
+}

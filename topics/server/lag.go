@@ -1,0 +1,198 @@
+package server
+
+import (
+	"cmp"
+	"maps"
+	"slices"
+	"strings"
+	"sync"
+
+	"github.com/wiber/wiber/manifests/v1alpha1"
+	"github.com/wiber/wiber/topics"
+	"github.com/wiber/wiber/topics/kafka"
+	"github.com/wiber/wiber/topics/web"
+)
+
+const (
+	// maxLagReadBytes limits how much of the log one request reads to find the timestamps of unread
+	// messages. Each read counts as at least readBytes.
+	maxLagReadBytes = 64 << 20
+	// maxCachedStamps limits the entries of a stampCache.
+	maxCachedStamps = 32 << 10
+	// A scrape reports at most maxScrapedGroups groups, and adds no more once they have
+	// maxScrapedPartitions partitions together.
+	maxScrapedGroups     = 1000
+	maxScrapedPartitions = 20_000
+)
+
+// namedStream is a partition with the name of its topic.
+type namedStream struct {
+	topic string
+	topics.Stream
+}
+
+func (a namedStream) compare(b namedStream) int {
+	return cmp.Or(strings.Compare(a.topic, b.topic), cmp.Compare(a.Partition, b.Partition))
+}
+
+// lagMeter computes the lag of consumer groups for one request.
+type lagMeter struct {
+	*Server
+	now      uint64
+	readLeft int // of maxLagReadBytes
+}
+
+func (s *Server) newLagMeter() *lagMeter {
+	now, _ := s.backend.Now()
+	return &lagMeter{Server: s, now: now, readLeft: maxLagReadBytes}
+}
+
+// object returns a group as an object of the API. It omits the offsets of deleted topics.
+func (m *lagMeter) object(g topics.ConsumerGroup) *v1alpha1.ConsumerGroup {
+	b := m.backend
+	info := b.Info()
+	strategy, members := kafka.Members(g.Membership)
+	status := v1alpha1.GroupStatus{
+		Coordinator: b.Leader(uint64(topics.GroupShard(g.Name, info.Shards)) + 1), Generation: g.Generation, Strategy: strategy,
+		Members: []v1alpha1.GroupMember{}, Partitions: []v1alpha1.GroupPartition{},
+	}
+	partitions := map[namedStream]v1alpha1.GroupPartition{}
+	for _, member := range members {
+		status.Members = append(status.Members, v1alpha1.GroupMember{ID: member.ID, InstanceID: member.InstanceID, ClientID: member.Client.ID, Host: member.Client.Host})
+		for topic, numbers := range member.Partitions {
+			t, ok := b.Topic(topic)
+			for _, n := range numbers {
+				if ok && n >= 0 && n < int(t.Partitions) {
+					partitions[namedStream{topic, t.Stream(uint32(n))}] = v1alpha1.GroupPartition{Member: member.ID}
+				}
+			}
+		}
+	}
+	for _, c := range b.Committed(g.Name) {
+		if t, ok := b.TopicByUID(c.UID); ok {
+			key := namedStream{t.Name, c.Stream}
+			partitions[key] = v1alpha1.GroupPartition{Member: partitions[key].Member, Committed: &c.Offset}
+		}
+	}
+	seconds, known := 0.0, true
+	for _, key := range slices.SortedFunc(maps.Keys(partitions), namedStream.compare) {
+		p := partitions[key]
+		if err := m.measure(key, &p); err != nil {
+			known = false
+			continue
+		}
+		status.Partitions = append(status.Partitions, p)
+		if p.Lag == nil {
+			continue
+		}
+		status.Lag += *p.Lag
+		if p.LagSeconds == nil {
+			known = false
+		} else {
+			seconds = max(seconds, *p.LagSeconds)
+		}
+	}
+	if known {
+		status.LagSeconds = &seconds
+	}
+	return &v1alpha1.ConsumerGroup{
+		TypeMeta:   v1alpha1.TypeMeta{APIVersion: v1alpha1.APIVersion, Kind: v1alpha1.KindGroup},
+		ObjectMeta: v1alpha1.ObjectMeta{Name: v1alpha1.EscapeGroupName(g.Name), Namespace: info.Cluster},
+		Status:     status,
+	}
+}
+
+// measure completes p, which has only its member and its committed offset.
+func (m *lagMeter) measure(s namedStream, p *v1alpha1.GroupPartition) error {
+	x, err := m.backend.Extent(s.Stream)
+	p.Topic, p.Partition = s.topic, int(s.Partition)
+	p.First, p.Next = x.First, x.Next
+	if err != nil || p.Committed == nil {
+		return err
+	}
+	unread := min(max(*p.Committed, x.First), x.Next)
+	p.Lag = new(x.Next - unread)
+	p.Expired = x.First - min(*p.Committed, x.First)
+	if unread == x.Next {
+		p.LagSeconds = new(0.0)
+	} else if ts, ok := m.stamp(messageKey{s.Stream, unread}); ok {
+		millis := (m.now - min(ts, m.now)) / 1000
+		p.LagSeconds = new(float64(millis) / 1000)
+	}
+	return nil
+}
+
+// stamp returns the timestamp of a message. ok is false if the message cannot be read, or if the
+// request has read too much.
+func (m *lagMeter) stamp(key messageKey) (ts uint64, ok bool) {
+	if ts, ok := m.stamps.get(key); ok || m.readLeft <= 0 {
+		return ts, ok
+	}
+	m.readLeft -= readBytes
+	batches, err := m.backend.Read(key.Stream, key.offset, 1)
+	if err != nil || len(batches) == 0 {
+		return 0, false
+	}
+	m.readLeft -= max(len(batches[0].Batch)-readBytes, 0)
+	m.stamps.put(key, batches[0].TS)
+	return batches[0].TS, true
+}
+
+type messageKey struct {
+	topics.Stream
+	offset uint64
+}
+
+// stampCache has the timestamps of messages, so that a group that makes no progress causes no
+// further reads. It is emptied when it is full.
+type stampCache struct {
+	mu     sync.Mutex
+	stamps map[messageKey]uint64
+}
+
+func (c *stampCache) get(key messageKey) (ts uint64, ok bool) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	ts, ok = c.stamps[key]
+	return ts, ok
+}
+
+func (c *stampCache) put(key messageKey, ts uint64) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if c.stamps == nil || len(c.stamps) >= maxCachedStamps {
+		c.stamps = map[messageKey]uint64{}
+	}
+	c.stamps[key] = ts
+}
+
+// scrapeGroups reports the consumer groups that this node coordinates. If there are too many, it
+// prefers those with members.
+func (s *Server) scrapeGroups(out web.Scrape) {
+	var active, idle []topics.ConsumerGroup
+	info := s.backend.Info()
+	for shard := range info.Shards {
+		if s.backend.Leader(uint64(shard)+1) != info.Node {
+			continue
+		}
+		for _, g := range s.backend.ConsumerGroups(shard) {
+			if g.Members > 0 {
+				active = append(active, g)
+			} else {
+				idle = append(idle, g)
+			}
+		}
+	}
+	groups, meter := append(active, idle...), s.newLagMeter()
+	reported, partitions := 0, 0
+	for ; reported < min(len(groups), maxScrapedGroups) && partitions < maxScrapedPartitions; reported++ {
+		g := meter.object(groups[reported])
+		partitions += len(g.Status.Partitions)
+		out.Gauge("wiber_consumer_group_members", "Members of a consumer group.", float64(len(g.Status.Members)), "consumer_group", g.Name)
+		out.Gauge("wiber_consumer_group_lag_messages", "Messages after a consumer group's committed offsets.", float64(g.Status.Lag), "consumer_group", g.Name)
+		if seconds := g.Status.LagSeconds; seconds != nil {
+			out.Gauge("wiber_consumer_group_lag_seconds", "Age of a consumer group's oldest unread message; absent if unknown.", *seconds, "consumer_group", g.Name)
+		}
+	}
+	out.Gauge("wiber_consumer_groups_omitted", "Consumer groups of this node that have no metrics because there are too many.", float64(len(groups)-reported))
+}
