@@ -293,6 +293,7 @@ func (f *fakeController) routes(page http.Handler) http.Handler {
 		answerJSON(w, object{"from": clock.Now().Unix() - int64(len(messages)), "messages": messages})
 	})
 	f.routeTopics(mux)
+	routeGroups(mux)
 	mux.HandleFunc("POST /cluster/node/{id}/{what}", func(w http.ResponseWriter, r *http.Request) {
 		f.mu.Lock()
 		f.asked = append(f.asked, r.URL.RequestURI())

@@ -3,6 +3,7 @@ package e2e
 import (
 	"fmt"
 	"net/http/httptest"
+	"slices"
 	"testing"
 
 	"github.com/wiber/wiber/ui"
@@ -29,7 +30,7 @@ func TestPageOfAReadOnlyController(t *testing.T) {
 		for _, c := range []struct {
 			url  string
 			acts bool
-		}{{f.server.URL, v.name != "timeline" && v.name != "nowhere"}, {server.URL, false}} {
+		}{{f.server.URL, !slices.Contains([]string{"groups", "group", "timeline", "nowhere"}, v.name)}, {server.URL, false}} {
 			b.open(c.url + "/" + v.fragment)
 			b.await(v.name+" is complete", fmt.Sprintf("document.querySelector(%q)", v.complete))
 			if got := ask[string](b, acting); (got != "") != c.acts {

@@ -191,6 +191,8 @@ var views = []struct{ name, fragment, complete string }{
 	{"topics", "#/topics", ".topiclist tbody tr"},
 	{"arriving", "#/topic/orders", ".messages .tone-ok"},
 	{"history", "#/topics/orders?show=history", ".msg"},
+	{"groups", "#/groups", ".consumers tbody tr"},
+	{"group", "#/group/billing", ".consumers small"},
 	{"timeline", "#/timeline", ".lanes .mark"},
 	{"nowhere", "#/nowhere", ".empty h1"},
 }

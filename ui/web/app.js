@@ -26,8 +26,10 @@ function View() {
       return html`<${ClusterView} fill=${view === 'consoles'} key=${cluster.value.metadata.name} />`;
     case 'node':
     case 'topic':
+    case 'group':
       return html`<${Later} view=${view} name=${name} key=${key} />`;
     case 'topics':
+    case 'groups':
     case 'timeline':
       return html`<${Later} view=${view} key=${view} />`;
     default:
@@ -61,6 +63,7 @@ addEventListener('keydown', (e) => {
   else if (key === 'g c') go(to('cluster'));
   else if (key === 'g o') go(to('consoles'));
   else if (key === 'g t') go(to('topics'));
+  else if (key === 'g g') go(to('groups'));
   else if (key === 'g l') go(to('timeline'));
   else if (key === '?') help();
   else if (key === 'd') turnTheme();

@@ -22,7 +22,7 @@ export function path(base, query = {}) {
   return tail ? base + '?' + tail : base;
 }
 
-// objectPath returns the path of an object. kind is clusters, nodes or topics.
+// objectPath returns the path of an object. kind is clusters, nodes, topics or groups.
 export const objectPath = (kind, name, query) => path(`/apis/wiber.dev/v1alpha1/${kind}/${encodeURIComponent(name)}`, query);
 
 async function request(method, url, { body, type = 'application/json', accept, signal, timeout = 20000 } = {}) {

@@ -2,7 +2,7 @@
 // the back button works, and the server has only one page.
 import { signal } from './html.js';
 
-const one = { topics: 'topic', nodes: 'node' }; // users also type #/topics/orders
+const one = { topics: 'topic', nodes: 'node', groups: 'group' }; // users also type #/topics/orders
 
 function parse(hash) {
   const [path, query] = hash.replace(/^#/, '').split('?', 2);

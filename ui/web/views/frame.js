@@ -33,13 +33,13 @@ export function turnTheme() {
 const themeSigns = { system: '◐', light: '☀', dark: '☾' };
 
 // tabs are [view, label].
-export const tabs = [['cluster', 'Cluster'], ['topics', 'Topics'], ['timeline', 'Timeline']];
+export const tabs = [['cluster', 'Cluster'], ['topics', 'Topics'], ['groups', 'Consumers'], ['timeline', 'Timeline']];
 
 // Outdated data is grey.
 effect(() => root.toggleAttribute('data-past', asOf.value !== null));
 
 export function Header() {
-  const view = { topic: 'topics', consoles: 'cluster' }[route.value.view] || route.value.view;
+  const view = { topic: 'topics', group: 'groups', consoles: 'cluster' }[route.value.view] || route.value.view;
   return html`<header class="bar">
     <a class="brand" href=${to('cluster')}><svg viewBox="0 0 20 18" aria-hidden="true"><path d="M10 3 3 15h14z" /><circle cx="10" cy="3" r="2.6" /><circle cx="3" cy="15" r="2.6" /><circle cx="17" cy="15" r="2.6" /></svg>Wiber</a>
     <${Health} />

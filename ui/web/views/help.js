@@ -7,6 +7,7 @@ const shortcuts = [
   ['g c', 'cluster'],
   ['g o', 'consoles'],
   ['g t', 'topics'],
+  ['g g', 'consumer groups'],
   ['g l', 'timeline'],
   ['1 … 9', 'the first node, the second, …'],
   ['/', 'search or filter in the view'],

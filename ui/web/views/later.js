@@ -6,6 +6,8 @@ const modules = {
   node: () => import('./node.js').then((m) => m.NodeView),
   topics: () => import('./topics.js').then((m) => m.TopicsView),
   topic: () => import('./topic.js').then((m) => m.TopicView),
+  groups: () => import('./consumers.js').then((m) => m.GroupsView),
+  group: () => import('./consumers.js').then((m) => m.GroupView),
   timeline: () => import('./timeline.js').then((m) => m.TimelineView),
   help: () => import('./help.js').then((m) => m.Help),
   manifest: () => import('./manifest.js').then((m) => m.Manifest),
