@@ -70,6 +70,7 @@ var doors = map[string][]string{
 	"github.com/twmb/franz-go/pkg/kmsg":     {"topics/kafka", "member/sim"},
 	"github.com/klauspost/compress":         {"topics/batch"},
 	"github.com/pierrec/lz4":                {"topics/batch"},
+	"github.com/twmb/franz-go/pkg/kgo":      {"cmd/cli"},
 	"github.com/google/btree":               {"topics"},
 	"github.com/gorilla/websocket":          {"topics/web", "topics/gateway", "topics/server", "controller/apiserver", "cmd/e2e"},
 	"github.com/prometheus/client_golang":   {"topics/web", "controller/apiserver"},

@@ -19,7 +19,7 @@ import (
 // a hint about what to use in wiberctl.
 var elsewhere = byName(map[string]string{
 	"annotate, label":           `"wiberctl edit" changes labels and annotations`,
-	"api-resources":             `"wiberctl get" shows clusters, nodes, topics and events`,
+	"api-resources":             `"wiberctl get" shows clusters, nodes, topics, groups and events`,
 	"attach":                    `"wiberctl logs -f NODE" follows the output of a node`,
 	"autoscale, scale":          `nodes cannot be added to a cluster; "wiberctl edit topic NAME" can add partitions`,
 	"cat, read, xrange":         `"wiberctl history TOPIC" prints the messages of a topic`,
@@ -31,7 +31,7 @@ var elsewhere = byName(map[string]string{
 	"exec":                      `a node is a process, not a container; "wiberctl logs NODE" shows its output`,
 	"explain":                   `"wiberctl get cluster -o yaml" and "wiberctl get topic -o yaml" show the fields of a manifest`,
 	"grep, search":              `"wiberctl history TOPIC --grep TEXT" finds messages`,
-	"groups":                    `consumer groups are not supported yet; "wiberctl sub TOPIC" reads messages`,
+	"groups":                    `"wiberctl get groups" lists the consumer groups`,
 	"list, ls":                  `"wiberctl get topics" and "wiberctl get nodes" list what exists`,
 	"monitor":                   `"wiberctl events -w" shows what happens in the cluster`,
 	"nodes, ps":                 `"wiberctl get nodes" lists the nodes`,

@@ -24,8 +24,8 @@ func (a *app) completionCommand() *cobra.Command {
 		Use:   "completion bash|zsh|fish",
 		Short: "Print a completion script for a shell",
 		Long: `Prints a script for bash, zsh or fish that completes commands, flags, and the names of
-clusters, nodes and topics. The names come from the controller; without a controller, only
-commands and flags are completed.`,
+clusters, nodes, topics and consumer groups. The names come from the controller; without a
+controller, only commands and flags are completed.`,
 		Example: `  source <(wiberctl completion bash)         # in ~/.bashrc
   source <(wiberctl completion zsh)          # in ~/.zshrc, after compinit
   wiberctl completion fish > ~/.config/fish/completions/wiberctl.fish`,

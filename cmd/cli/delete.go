@@ -23,12 +23,12 @@ type deleteOptions struct {
 	ignoreNotFound bool
 }
 
-// deleteCommand deletes clusters and topics.
+// deleteCommand deletes clusters, topics and consumer groups.
 func (a *app) deleteCommand() *cobra.Command {
 	var o deleteOptions
 	cmd := &cobra.Command{
 		Use:   "delete -f FILE|FOLDER|- | KIND NAME…",
-		Short: "Delete clusters and topics",
+		Short: "Delete clusters, topics and consumer groups",
 		Long: `Deletes clusters and topics, by name or as listed in files, and returns when they are
 deleted. Topics are deleted first.
 
@@ -37,11 +37,14 @@ if you apply the same cluster later. --purge-data also deletes the data, but kee
 lists files that do not belong to the cluster.
 
 Deleting a topic deletes its messages. It therefore needs the deletionPolicy Delete or
---allow-data-loss.`,
+--allow-data-loss.
+
+Deleting a consumer group deletes its committed offsets. Stop its consumers first.`,
 		Example: `  wiberctl delete topic orders --allow-data-loss
+  wiberctl delete group billing
   wiberctl delete cluster/demo
   wiberctl delete -f cluster.yaml --purge-data`,
-		ValidArgsFunction: a.completeObjects("cluster", "topic"),
+		ValidArgsFunction: a.completeObjects("cluster", "topic", "group"),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			var documents []manifests.Document
 			var err error
@@ -100,6 +103,7 @@ func (o *deleteOptions) check(documents []manifests.Document) error {
 			clusters++
 		case v1alpha1.KindTopic:
 			topics++
+		case v1alpha1.KindGroup:
 		case v1alpha1.KindNode:
 			return fmt.Errorf(`a node is part of its cluster and cannot be deleted separately; to keep it stopped, run "wiberctl stop %s"`, d.Object.Meta().Name)
 		default:

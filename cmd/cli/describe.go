@@ -29,13 +29,16 @@ func (a *app) describeCommand() *cobra.Command {
 	var targets []target
 	return &cobra.Command{
 		Use:   "describe KIND [NAME…]",
-		Short: "Show the details of a cluster, node or topic",
+		Short: "Show the details of a cluster, node, topic or consumer group",
 		Long: `Shows the details of an object: its spec, status and conditions, how a node's last
-process exited, and related events. Without a name it shows every object of that kind.`,
+process exited, and related events. Without a name it shows every object of that kind.
+
+For a consumer group it shows the members, and the offset and the lag in each partition.`,
 		Example: `  wiberctl describe node n2
   wiberctl describe cluster/demo
+  wiberctl describe group billing
   wiberctl describe topics`,
-		ValidArgsFunction: a.completeObjects("cluster", "node", "topic", "event"),
+		ValidArgsFunction: a.completeObjects("cluster", "node", "topic", "group", "event"),
 		Args:              parsed(&targets, parseTargets),
 		RunE:              func(cmd *cobra.Command, _ []string) error { return a.describe(cmd.Context(), targets) },
 	}
@@ -54,17 +57,7 @@ func (a *app) describe(ctx context.Context, targets []target) error {
 	separator := ""
 	for _, f := range all {
 		for _, item := range f.items {
-			d, err := newDescription(f.resource, item)
-			if err != nil {
-				return err
-			}
-			if d.events, err = s.eventsOf(ctx, d); err != nil {
-				return err
-			}
-			if f.resource == v1alpha1.KindNode {
-				d.load = s.load(ctx, d.meta.Namespace, d.meta.Name)
-			}
-			text, err := d.text(a.clock.Now())
+			text, err := s.describe(ctx, f.resource, item)
 			if err != nil {
 				return err
 			}
@@ -73,6 +66,24 @@ func (a *app) describe(ctx context.Context, targets []target) error {
 		}
 	}
 	return a.failure()
+}
+
+// describe returns the output of describe for one object.
+func (s *server) describe(ctx context.Context, r resource, item json.RawMessage) (string, error) {
+	if r == v1alpha1.KindGroup {
+		return describeGroup(item)
+	}
+	d, err := newDescription(r, item)
+	if err != nil {
+		return "", err
+	}
+	if d.events, err = s.eventsOf(ctx, d); err != nil {
+		return "", err
+	}
+	if r == v1alpha1.KindNode {
+		d.load = s.load(ctx, d.meta.Namespace, d.meta.Name)
+	}
+	return d.text(s.clock.Now())
 }
 
 // description is what describe shows for an object. Fields without a special format are kept in

@@ -62,6 +62,8 @@ func editable(args []string) (v1alpha1.Object, error) {
 		case targets[0].resource == v1alpha1.KindNode:
 			return nil, errors.New("a node is part of its cluster: edit cluster NAME")
 		case len(targets[0].names) == 0:
+		case targets[0].resource == v1alpha1.KindGroup:
+			return nil, errors.New(`a consumer group has no settings; "wiberctl reset group" changes its offsets`)
 		case targets[0].resource != v1alpha1.KindEvent:
 			return refer(targets[0].resource, targets[0].names[0]), nil
 		}

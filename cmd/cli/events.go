@@ -77,6 +77,9 @@ func (o *eventOptions) normalize() error {
 	if err == nil && targets[0].resource == v1alpha1.KindEvent {
 		err = errors.New("an event has no events")
 	}
+	if err == nil && targets[0].resource == v1alpha1.KindGroup {
+		err = errors.New("a consumer group has no events")
+	}
 	if err != nil {
 		return fmt.Errorf("--for: %w", err)
 	}

@@ -18,21 +18,25 @@ func (a *app) getCommand() *cobra.Command {
 	var watch bool
 	var targets []target
 	cmd := &cobra.Command{
-		Use:   "get clusters|nodes|topics|events|all [NAME…]",
-		Short: "Print clusters, nodes, topics or events",
-		Long: `Prints clusters, nodes, topics or events. "get node/n2", "get node n2" and "get nodes n2"
-are the same. "get all" prints clusters, nodes and topics. With -o wide, TERM and COMMIT of
-a node are those of the catalogue, which has the settings of topics, not messages.
+		Use:   "get clusters|nodes|topics|groups|events|all [NAME…]",
+		Short: "Print clusters, nodes, topics, consumer groups or events",
+		Long: `Prints clusters, nodes, topics, consumer groups or events. "get node/n2", "get node n2" and
+"get nodes n2" are the same. "get all" prints clusters, nodes and topics. With -o wide, TERM
+and COMMIT of a node are those of the catalogue, which has the settings of topics, not messages.
+
+The LAG of a group is the number of messages after its committed offsets, and LAG-TIME is the
+age of the oldest of them.
 
 With -w it prints a new row for every change until Ctrl-C, and reconnects if the
 controller restarts.`,
 		Example: `  wiberctl get nodes
   wiberctl get node n2 -o yaml
   wiberctl get nodes -w
+  wiberctl get groups
   wiberctl get nodes -o jsonpath='{.items[*].status.pid}'`,
 		Annotations:       map[string]string{outputsKey: objectOutputs},
 		Args:              parsed(&targets, parseTargets),
-		ValidArgsFunction: a.completeObjects("clusters", "nodes", "topics", "events", "all"),
+		ValidArgsFunction: a.completeObjects("clusters", "nodes", "topics", "groups", "events", "all"),
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			if watch {
 				return a.whileRead(cmd.Context(), func(ctx context.Context) error { return a.watchTargets(ctx, targets, nil) })

@@ -31,7 +31,9 @@ func (p *printer) message(m *wire.Message) {
 		b = m.AppendJSON(b)
 	default:
 		b = appendPlace(b, m.Topic, m.Partition, m.Partitioned, m.Offset)
-		b = appendStamp(b, m.TS, m.Eps)
+		if !m.Unstamped {
+			b = appendStamp(b, m.TS, m.Eps)
+		}
 		if m.HasCreated {
 			b = time.UnixMilli(m.Created).UTC().AppendFormat(append(b, " created="...), "2006-01-02T15:04:05.000Z07:00")
 		}

@@ -4,12 +4,13 @@ import (
 	"errors"
 	"fmt"
 	"net/url"
+	"slices"
 	"strings"
 
 	"github.com/wiber/wiber/manifests/v1alpha1"
 )
 
-// resource is a kind of object that the controller serves: Cluster, Node, Topic or Event.
+// resource is a kind of object that the controller serves: Cluster, Node, Topic, Group or Event.
 type resource string
 
 // plural returns the name in paths and messages: nodes.
@@ -28,6 +29,9 @@ func resourceOf(name string) (resource, error) {
 	if word == "event" || word == "events" {
 		kind, ok = v1alpha1.KindEvent, true // KindOf does not know events
 	}
+	if word == "group" || word == "groups" {
+		kind, ok = v1alpha1.KindGroup, true
+	}
 	if !ok {
 		return "", fmt.Errorf("unknown resource type %q: use one of %s (an object is KIND/NAME, as in node/n1)", name, strings.Join(resourceNames, ", "))
 	}
@@ -45,7 +49,7 @@ func refer(r resource, name string) v1alpha1.Object {
 }
 
 // resourceNames lists the resources for error messages.
-var resourceNames = []string{"clusters", "nodes", "topics", "events"}
+var resourceNames = []string{"clusters", "nodes", "topics", "groups", "events"}
 
 // target selects objects of one resource: all of them, or the named ones.
 type target struct {
@@ -64,8 +68,9 @@ func parseTargets(args []string) ([]target, error) {
 		if strings.EqualFold(args[0], "all") {
 			kinds = []string{v1alpha1.KindCluster, v1alpha1.KindNode, v1alpha1.KindTopic}
 		}
+		r, _ := resourceOf(args[0])
 		for _, name := range args[1:] {
-			if strings.Contains(name, "/") {
+			if strings.Contains(name, "/") && r != v1alpha1.KindGroup {
 				return nil, fmt.Errorf("use KIND NAME or KIND/NAME, not both: %q after %q", name, args[0])
 			}
 		}
@@ -98,7 +103,11 @@ func parseTargets(args []string) ([]target, error) {
 
 func newTarget(kind string, names ...string) (target, error) {
 	r, err := resourceOf(kind)
-	for _, name := range names {
+	names = slices.Clone(names)
+	for i, name := range names {
+		if r == v1alpha1.KindGroup {
+			names[i] = v1alpha1.GroupName(name)
+		}
 		if err == nil {
 			err = v1alpha1.CheckName(string(r), name)
 		}

@@ -32,6 +32,8 @@ func rowsOf(f found, now time.Time) (*rows, error) {
 		return makeRows(f, now, clusterColumns, clusterCells)
 	case v1alpha1.KindNode:
 		return makeRows(f, now, nodeColumns, nodeCells)
+	case v1alpha1.KindGroup:
+		return makeRows(f, now, groupColumns, groupCells)
 	case v1alpha1.KindEvent:
 		return makeRows(f, now, eventColumns, eventCells)
 	default:

@@ -12,13 +12,14 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/wiber/wiber/manifests/v1alpha1"
 	"github.com/wiber/wiber/topics/client"
 	"github.com/wiber/wiber/topics/wire"
 )
 
 // subCommand prints new messages.
 func (a *app) subCommand() *cobra.Command {
-	var from string
+	var from, group string
 	var limit uint64
 	var order string
 	var maxDelay time.Duration
@@ -32,10 +33,16 @@ keeps retrying while no node can be reached.
 
 With --order time, the messages of all topics and partitions are sorted by their
 timestamps. sub delays a message while an older one may still arrive, but not longer than
---max-delay. Older messages that arrive after that are marked late.`,
+--max-delay. Older messages that arrive after that are marked late.
+
+With --group, all subscribers with the same group name share the partitions, and take over
+when one of them exits. The group remembers which messages were printed and continues after
+them. A new group starts at the earliest message; "wiberctl reset group" changes that. This
+uses the Kafka port, so messages have the time of their creation instead of a timestamp.`,
 		Example: `  wiberctl sub orders --from earliest
   wiberctl sub 'sensors.*.temperature,alerts' -o json
-  wiberctl sub orders,payments --order time --max-delay 500ms`,
+  wiberctl sub orders,payments --order time --max-delay 500ms
+  wiberctl sub jobs --group workers`,
 		Args:              arguments(1, 1, "specify a topic: sub TOPIC", "separate several topics with commas, as in sub orders,payments"),
 		ValidArgsFunction: a.completeTopic,
 		Annotations:       map[string]string{outputsKey: messageOutputs},
@@ -58,6 +65,9 @@ timestamps. sub delays a message while an older one may still arrive, but not lo
 			if err != nil {
 				return usage(cmd, err)
 			}
+			if cmd.Flags().Changed("group") {
+				return a.subGroup(cmd, args[0], group, options)
+			}
 			return a.whileRead(cmd.Context(), func(ctx context.Context) error { return a.sub(ctx, args[0], options) })
 		},
 	}
@@ -66,6 +76,8 @@ timestamps. sub delays a message while an older one may still arrive, but not lo
 	flags.StringVar(&order, "order", "offset", "the `order` of messages: offset (each partition by itself) or time (all of them merged)")
 	flags.DurationVar(&maxDelay, "max-delay", wire.DefaultMaxDelay, "with --order time: delay a message for at most this `duration`")
 	flags.Uint64Var(&limit, "limit", 0, "exit after `N` messages")
+	flags.StringVar(&group, "group", "", "share the messages with the other members of the consumer group with this `name`")
+	complete(cmd, "group", a.completeName(v1alpha1.KindGroup))
 	complete(cmd, "order", oneOf("offset", "time"))
 	nodesFlag(cmd)
 	return cmd

@@ -21,7 +21,7 @@ import (
 	"github.com/wiber/wiber/manifests/v1alpha1"
 )
 
-// pollEvery is the interval at which topics are listed.
+// pollEvery is the interval at which topics and consumer groups are listed.
 const pollEvery = time.Second
 
 // change is an object that was created, changed or deleted.
@@ -69,7 +69,7 @@ func (a *app) watch(ctx context.Context, k *keeper, w *watcher) error {
 
 // poll reports changes of topics until ctx ends. It lists them repeatedly instead of watching them:
 // topics are stored on the nodes, so the controller refuses a watch while no node responds. poll
-// just skips a list that fails for this reason.
+// just skips a list that fails for this reason. It does the same for consumer groups.
 func (a *app) poll(ctx context.Context, k *keeper, w *watcher) error {
 	look := func() error {
 		items, err := list[json.RawMessage](ctx, k.server, w.resource.plural(), w.query)
@@ -207,7 +207,7 @@ func (a *app) watchTargets(ctx context.Context, targets []target, adjust func(*w
 		}
 		wg.Go(func() {
 			follow := a.watch
-			if t.resource == v1alpha1.KindTopic {
+			if t.resource == v1alpha1.KindTopic || t.resource == v1alpha1.KindGroup {
 				follow = a.poll
 			}
 			if errs[i] = follow(own, k, w); errs[i] != nil {

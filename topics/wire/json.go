@@ -67,7 +67,9 @@ func (m *Message) AppendJSON(dst []byte) []byte {
 	dst = appendString(append(dst, `{"topic":`...), m.Topic)
 	dst = appendNumber(dst, `,"partition":`, m.Partition)
 	dst = appendNumber(dst, `,"offset":`, m.Offset)
-	dst = appendStampJSON(dst, m.Stamp)
+	if !m.Unstamped {
+		dst = appendStampJSON(dst, m.Stamp)
+	}
 	dst = m.appendCreated(dst, `,"created":`)
 	if m.Key != nil {
 		dst = appendBytesJSON(dst, "key", m.Key)

@@ -81,6 +81,9 @@ type Message struct {
 	UID    uint64
 	Offset uint64
 	Stamp
+	// Unstamped is set if the message was read over Kafka's protocol, which does not deliver the Stamp.
+	// The JSON form then omits it.
+	Unstamped bool
 	RecordFields
 	Key     []byte   // nil: none
 	ID      []byte   // nil: none

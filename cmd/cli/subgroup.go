@@ -1,0 +1,288 @@
+package cli
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"maps"
+	"math"
+	"net"
+	"regexp"
+	"slices"
+	"strconv"
+	"strings"
+	"sync"
+	"time"
+
+	"github.com/spf13/cobra"
+	"github.com/twmb/franz-go/pkg/kgo"
+
+	"github.com/wiber/wiber/manifests/v1alpha1"
+	"github.com/wiber/wiber/topics/batch"
+	"github.com/wiber/wiber/topics/client"
+	"github.com/wiber/wiber/topics/wire"
+)
+
+const (
+	// sessionTimeout is how long the group waits before it reassigns the partitions of a killed member.
+	sessionTimeout = 5 * time.Second
+	// heartbeatEvery is how soon a member notices that another one has joined or left.
+	heartbeatEvery = 250 * time.Millisecond
+	// metadataEvery is how soon a member notices new topics and partitions.
+	metadataEvery = 2 * time.Second
+	// leaveTimeout limits the last commit after Ctrl-C, and then the request to leave the group.
+	leaveTimeout = 3 * time.Second
+	// maxUncommitted is how many messages are printed before they are committed.
+	maxUncommitted = 10_000
+)
+
+// subGroup runs sub --group.
+func (a *app) subGroup(cmd *cobra.Command, topics, group string, options client.SubscribeOptions) error {
+	if err := v1alpha1.CheckName(v1alpha1.KindGroup, group); err != nil {
+		return usage(cmd, fmt.Errorf("--group: %w", err))
+	}
+	group = v1alpha1.GroupName(group)
+	subscription, err := subscribeTo(topics)
+	switch {
+	case options.ByTime:
+		err = errors.New("--order time cannot be used with --group, because each member reads only some of the partitions")
+	case options.From.Kind != wire.Unset && options.From.Kind != wire.Earliest:
+		err = fmt.Errorf(`--from cannot be used with --group: a group continues at its committed offsets; to change them, run "wiberctl reset group %s --topic TOPIC --to %s"`, group, options.From)
+	}
+	if err != nil {
+		return usage(cmd, err)
+	}
+	return a.whileRead(cmd.Context(), func(ctx context.Context) error {
+		m := &groupMember{app: a, group: group, topics: topics, partitioned: map[string]bool{}, next: map[topicPartition]int64{}}
+		if err := m.run(ctx, subscription, options.Limit); ctx.Err() == nil {
+			return err
+		}
+		return nil
+	})
+}
+
+// subscribeTo returns the options that subscribe to a list of topics and patterns.
+func subscribeTo(topics string) ([]kgo.Opt, error) {
+	names := strings.Split(topics, ",")
+	patterns, err := topicPatterns(names)
+	if err != nil {
+		return nil, err
+	}
+	if !slices.ContainsFunc(patterns, wire.TopicSelector.IsPattern) {
+		return []kgo.Opt{kgo.ConsumeTopics(names...)}, nil
+	}
+	wildcards := strings.NewReplacer(`\*`, `[^.]+`, `>`, `.+`)
+	for i, name := range names {
+		names[i] = "^" + wildcards.Replace(regexp.QuoteMeta(name)) + "$"
+	}
+	return []kgo.Opt{kgo.ConsumeTopics(names...), kgo.ConsumeRegex()}, nil
+}
+
+// kafkaAddresses returns the addresses for Kafka clients. With --nodes, it assumes the default ports.
+func (a *app) kafkaAddresses(ctx context.Context) (addresses []string, err error) {
+	given, err := a.settings.Nodes()
+	if err != nil {
+		return nil, err
+	}
+	for _, address := range given {
+		host, port, _ := net.SplitHostPort(address) // after an error, port is not a number
+		n, err := strconv.Atoi(port)
+		if err != nil {
+			return nil, fmt.Errorf("--nodes %s: must be host:port", address)
+		}
+		addresses = append(addresses, net.JoinHostPort(host, strconv.Itoa(n+v1alpha1.KafkaPortOffset)))
+	}
+	if len(given) > 0 {
+		return addresses, nil
+	}
+	clusters, err := list[v1alpha1.Cluster](ctx, a.controller(), "clusters", nil)
+	for i := range clusters {
+		addresses = append(addresses, strings.Split(clusters[i].Spec.KafkaBootstrap(), ",")...)
+	}
+	return addresses, err
+}
+
+// groupMember prints the messages of its share of a consumer group's partitions.
+type groupMember struct {
+	*app
+	group, topics string
+	text          *client.Client
+	kafka         *kgo.Client
+	partitioned   map[string]bool // by topic: whether it has several partitions
+
+	mu   sync.Mutex               // guards the fields below, which the callbacks of kafka also use
+	next map[topicPartition]int64 // the expected offsets; negative if the group has none
+	said string                   // the last line on standard error
+}
+
+type topicPartition struct {
+	topic     string
+	partition int32
+}
+
+// run joins the group, prints messages until ctx ends or the limit is reached, and leaves the group.
+func (m *groupMember) run(ctx context.Context, subscription []kgo.Opt, limit uint64) (err error) {
+	if m.text, _, err = m.dial(ctx, "", client.Options{Timeout: math.MaxInt64}); err != nil {
+		return err
+	}
+	defer m.text.Close()
+	addresses, err := m.kafkaAddresses(ctx)
+	if err != nil {
+		return err
+	}
+	// The Kafka client outlives ctx, so that it can commit and leave after Ctrl-C.
+	open, abort := context.WithCancel(context.WithoutCancel(ctx))
+	defer abort()
+	earliest := kgo.NewOffset().AtStart()
+	m.kafka, err = kgo.NewClient(append(subscription,
+		kgo.WithContext(open), kgo.SeedBrokers(addresses...), kgo.Dialer(m.connect), kgo.ClientID("wiberctl"),
+		kgo.MetadataMinAge(heartbeatEvery), kgo.MetadataMaxAge(metadataEvery),
+		kgo.ConsumerGroup(v1alpha1.UnescapeGroupName(m.group)), kgo.Balancers(kgo.RoundRobinBalancer(), kgo.RangeBalancer()),
+		kgo.SessionTimeout(sessionTimeout), kgo.HeartbeatInterval(heartbeatEvery),
+		kgo.ConsumeStartOffset(earliest), kgo.ConsumeResetOffset(earliest), kgo.DisableAutoCommit(), kgo.BlockRebalanceOnPoll(),
+		kgo.OnPartitionsAssigned(m.assigned), kgo.AdjustFetchOffsetsFn(m.startAt),
+	)...)
+	if err != nil {
+		return err
+	}
+	defer func() {
+		defer m.clock.AfterFunc(leaveTimeout, abort).Stop()
+		m.kafka.CloseAllowingRebalance()
+	}()
+	running, stop := context.WithCancel(ctx)
+	var background sync.WaitGroup
+	defer background.Wait()
+	defer stop()
+	background.Go(func() { m.printMissing(running, m.text, m.topics) })
+	background.Go(func() {
+		if err := m.kafka.Ping(running); err != nil && running.Err() == nil {
+			m.say("cannot connect to the Kafka port at %s: %v; retrying", strings.Join(addresses, ","), rootCause(err))
+		}
+	})
+	return m.consume(ctx, limit)
+}
+
+// consume prints messages and then commits them. No rebalance can happen between a poll and its
+// commit, so the next owner of a partition does not repeat messages.
+func (m *groupMember) consume(ctx context.Context, limit uint64) error {
+	committing, abort := context.WithCancel(context.WithoutCancel(ctx))
+	defer abort()
+	defer context.AfterFunc(ctx, func() { m.clock.AfterFunc(leaveTimeout, abort) })()
+	p := &printer{out: m.stdout, format: m.output}
+	if limit == 0 {
+		limit = math.MaxUint64
+	}
+	for limit > 0 && ctx.Err() == nil {
+		fetches := m.kafka.PollRecords(ctx, int(min(limit, maxUncommitted)))
+		fetches.EachError(func(_ string, _ int32, err error) {
+			if ctx.Err() == nil {
+				m.say("%v; retrying", err)
+			}
+		})
+		fetches.EachRecord(func(r *kgo.Record) {
+			m.checkGap(r)
+			message := messageOf(r)
+			message.Partitioned = m.isPartitioned(ctx, r)
+			p.message(message)
+			limit--
+		})
+		if !m.stdout.written() {
+			return nil // Main reports the error
+		}
+		if fetches.NumRecords() > 0 {
+			if err := m.kafka.CommitUncommittedOffsets(committing); err != nil {
+				m.say("cannot commit, so the group may read the last messages again: %v", err)
+			}
+		}
+		m.kafka.AllowRebalance()
+	}
+	return nil
+}
+
+// messageOf converts a record. Kafka's protocol does not deliver the stamp.
+func messageOf(r *kgo.Record) *wire.Message {
+	m := &wire.Message{
+		Topic: r.Topic, Partition: int(r.Partition), Offset: uint64(r.Offset), Unstamped: true, Key: r.Key, Value: r.Value,
+		RecordFields: wire.RecordFields{Created: r.Timestamp.UnixMilli(), HasCreated: true, Null: r.Value == nil},
+	}
+	for _, h := range r.Headers {
+		if h.Key == batch.IDHeader && m.ID == nil && len(h.Value) > 0 {
+			m.ID = h.Value
+		} else {
+			m.Headers = append(m.Headers, wire.Header{Name: []byte(h.Key), Value: h.Value})
+		}
+	}
+	return m
+}
+
+// isPartitioned reports whether a record's topic has several partitions.
+func (m *groupMember) isPartitioned(ctx context.Context, r *kgo.Record) bool {
+	if _, known := m.partitioned[r.Topic]; r.Partition > 0 {
+		m.partitioned[r.Topic] = true
+	} else if !known {
+		limited, cancel := context.WithTimeout(ctx, helloTimeout)
+		defer cancel()
+		lines, _ := m.text.Topics(limited, r.Topic)
+		m.partitioned[r.Topic] = len(lines) != 1
+	}
+	return m.partitioned[r.Topic]
+}
+
+// assigned is called after each rebalance with all partitions of this member.
+func (m *groupMember) assigned(_ context.Context, _ *kgo.Client, partitions map[string][]int32) {
+	if list := partitionList(partitions); list != "" {
+		m.say("reading %s", list)
+	} else {
+		m.say("no partitions are assigned to this member; waiting to take over")
+	}
+}
+
+// startAt is called after each rebalance with the committed offsets.
+func (m *groupMember) startAt(_ context.Context, offsets map[string]map[int32]kgo.Offset) (map[string]map[int32]kgo.Offset, error) {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	for topic, partitions := range offsets {
+		for partition, offset := range partitions {
+			m.next[topicPartition{topic, partition}] = offset.EpochOffset().Offset
+		}
+	}
+	return offsets, nil
+}
+
+// checkGap reports if messages before r were removed before the group read them.
+func (m *groupMember) checkGap(r *kgo.Record) {
+	key := topicPartition{r.Topic, r.Partition}
+	m.mu.Lock()
+	expected, ok := m.next[key]
+	m.next[key] = r.Offset + 1
+	m.mu.Unlock()
+	if ok && 0 <= expected && expected < r.Offset {
+		m.stdout.flush()
+		m.say("%s/%d: offsets %d to %d were removed before the group read them", r.Topic, r.Partition, expected, r.Offset-1)
+	}
+}
+
+// say prints a line to standard error, unless it is the same as the previous one.
+func (m *groupMember) say(format string, args ...any) {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	if line := fmt.Sprintf(format, args...); line != m.said {
+		m.said = line
+		fmt.Fprintf(m.stderr, "group %s: %s\n", m.group, line)
+	}
+}
+
+// partitionList formats the partitions of topics, as in "jobs/0,2 orders/1".
+func partitionList[N int | int32](partitions map[string][]N) string {
+	var words []string
+	for _, topic := range slices.Sorted(maps.Keys(partitions)) {
+		var numbers []string
+		for _, n := range slices.Sorted(slices.Values(partitions[topic])) {
+			numbers = append(numbers, strconv.Itoa(int(n)))
+		}
+		if len(numbers) > 0 {
+			words = append(words, topic+"/"+strings.Join(numbers, ","))
+		}
+	}
+	return strings.Join(words, " ")
+}
