@@ -8,6 +8,7 @@ import (
 	"strings"
 
 	"github.com/wiber/wiber/manifests/v1alpha1"
+	"github.com/wiber/wiber/member/sim/planted"
 	"github.com/wiber/wiber/topics/batch"
 )
 
@@ -145,7 +146,7 @@ func (g *consumerGroup) size() int { return 512 + len(g.Data) }
 func (t *groupTable) change(c *GroupChange, term, now uint64) Code {
 	g := t.known[c.Name]
 	switch {
-	case c.Term != 0 && c.Term != term:
+	case c.Term != 0 && c.Term != term && planted.Bug != planted.GroupTermIgnored:
 		return NotCoordinator
 	case g == nil && c.Delete:
 		return NoGroup
