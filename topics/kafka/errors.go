@@ -46,6 +46,7 @@ const (
 	policyViolation           code = 44
 	outOfOrderSequenceNumber  code = 45
 	invalidProducerEpoch      code = 47
+	transactionalIDRefused    code = 53 // TRANSACTIONAL_ID_AUTHORIZATION_FAILED
 	kafkaStorageError         code = 56
 	nonEmptyGroup             code = 68
 	groupIDNotFound           code = 69

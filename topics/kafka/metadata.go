@@ -222,6 +222,8 @@ func (s *Server) findCoordinator(req *kmsg.FindCoordinatorRequest) kmsg.Response
 	resp := req.ResponseKind().(*kmsg.FindCoordinatorResponse)
 	resp.NodeID, resp.Port = -1, -1
 	if req.CoordinatorType != 0 {
+		// Many clients show only the code, so the reason is logged too.
+		s.log.Warn("refused a Kafka producer: transactions are not supported; remove transactional.id from its settings")
 		resp.ErrorCode, resp.ErrorMessage = s.problem(errTransactions)
 		return resp
 	}

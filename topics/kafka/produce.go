@@ -17,14 +17,15 @@ import (
 	"github.com/wiber/wiber/topics/wire"
 )
 
-var errTransactions = errorf(invalidRequest, "transactions are not supported: remove transactional.id from the producer's settings")
+// errTransactions has a code that librdkafka does not retry, and that names the transactional id.
+var errTransactions = errorf(transactionalIDRefused, "transactions are not supported: remove transactional.id from the producer's settings")
 
 // initProducerID returns a new producer id. It has 63 random bits, so it needs no agreement between
 // the nodes: the chance that a new id equals one of 100,000 others is 1 in 10^14.
 func initProducerID(req *kmsg.InitProducerIDRequest) kmsg.Response {
 	resp := req.ResponseKind().(*kmsg.InitProducerIDResponse)
 	if req.TransactionalID != nil {
-		resp.ErrorCode, resp.ProducerEpoch = invalidRequest, -1
+		resp.ErrorCode, resp.ProducerEpoch = transactionalIDRefused, -1
 		return resp
 	}
 	var id [8]byte
