@@ -80,9 +80,11 @@ var doors = map[string][]string{
 	"golang.org/x/sys":                      {"raftnode/vfs", "raftnode/transport", "controller/proc", "controller/store", "timesvc", "config/access", "cmd/e2e"},
 }
 
-// testDoors maps each test-only dependency to the packages whose tests may import it.
+// testDoors maps dependencies to further packages, in which only tests may import them.
 var testDoors = map[string][]string{
 	"github.com/twmb/franz-go/pkg/kmsg": {"topics/batch", "topics/client", "topics/server", "member", "cmd/e2e"},
+	"github.com/twmb/franz-go":          {"cmd/e2e"},
+	"github.com/IBM/sarama":             {"cmd/e2e"},
 	"github.com/rogpeppe/go-internal":   {"cmd/…"},
 	"github.com/evanw/esbuild":          {"ui"},
 	"github.com/chromedp":               {"cmd/e2e"},
@@ -309,6 +311,15 @@ func isDouble(pkg string) bool { return strings.HasSuffix(pkg, "test") }
 
 // allowedOutside checks a dependency.
 func (s *sourceFile) allowedOutside(imported string) string {
+	why := "new dependency: add it here and a line to docs/adr/001.md"
+	for dependency, pkgs := range testDoors {
+		if below(imported, dependency) {
+			if s.test && s.isOneOf(pkgs) {
+				return ""
+			}
+			why = "only tests of " + strings.Join(pkgs, ", ") + " may import it"
+		}
+	}
 	for dependency, pkgs := range doors {
 		if below(imported, dependency) {
 			if s.isOneOf(pkgs) {
@@ -317,15 +328,7 @@ func (s *sourceFile) allowedOutside(imported string) string {
 			return "only " + strings.Join(pkgs, ", ") + " may import it"
 		}
 	}
-	for dependency, pkgs := range testDoors {
-		if below(imported, dependency) {
-			if s.test && s.isOneOf(pkgs) {
-				return ""
-			}
-			return "only tests of " + strings.Join(pkgs, ", ") + " may import it"
-		}
-	}
-	return "new dependency: add it here and a line to docs/adr/001.md"
+	return why
 }
 
 func (s *sourceFile) isOneOf(pkgs []string) bool {
