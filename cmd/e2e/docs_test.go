@@ -18,7 +18,7 @@ import (
 // The commands in console blocks have the output that the pages show.
 func TestConsoleBlocks(t *testing.T) {
 	// The pages of a group share one cluster, because each builds on the previous one.
-	for _, pages := range [][]string{{"README.md", "docs/http.md"}, {"docs/operations.md"}, {"docs/guide.md"}} {
+	for _, pages := range [][]string{{"README.md", "docs/http.md"}, {"docs/operations.md"}, {"docs/guide.md"}, {"docs/kafka.md"}} {
 		t.Run(pages[0], func(t *testing.T) {
 			var steps []step
 			files := map[string]string{}
@@ -31,10 +31,13 @@ func TestConsoleBlocks(t *testing.T) {
 				steps = append(steps, found...)
 				maps.Copy(files, fileBlocks(text))
 			}
-			for _, program := range []string{"curl", "python3", "node"} {
+			for _, program := range []string{"curl", "kcat", "python3", "node"} {
 				if slices.ContainsFunc(steps, func(s step) bool { return strings.HasPrefix(s.command, program+" ") }) {
 					need(t, program)
 				}
+			}
+			if slices.ContainsFunc(steps, func(s step) bool { return strings.HasPrefix(s.command, debianPython+" ") }) {
+				needKafkaPython(t)
 			}
 			runConsole(t, steps, files)
 		})
