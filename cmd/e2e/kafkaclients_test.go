@@ -7,6 +7,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"net"
 	"os/exec"
 	"strings"
 	"sync"
@@ -19,7 +20,7 @@ import (
 )
 
 // This file gives four Kafka clients the same interface. They keep their default settings, except
-// that they commit often, and are patient enough for a busy machine.
+// that they commit and send heartbeats often, and are patient enough for a busy machine.
 
 // kafkaClient is a Kafka client library or program. brokers are addresses, separated by commas.
 type kafkaClient struct {
@@ -50,7 +51,9 @@ var codecs = []string{"none", "gzip", "snappy", "lz4", "zstd"}
 
 const (
 	commitInterval = 200 * time.Millisecond
-	sessionTimeout = 2 * time.Minute
+	// heartbeatInterval is shorter than a restart, so that heartbeats fail in each one.
+	heartbeatInterval = 500 * time.Millisecond
+	sessionTimeout    = 2 * time.Minute
 )
 
 // debianPython finds the modules of Debian's packages. The python3 in the PATH may not.
@@ -75,6 +78,7 @@ func kcatProduce(ctx context.Context, brokers, topic, codec string, lines io.Rea
 func kcatConsume(ctx context.Context, brokers, topic, group string, got func(kafkaRecord)) error {
 	return runConsumer(kcat(ctx, brokers, "-u", "-f", `%p %o %s\n`, "-X", "auto.offset.reset=earliest",
 		"-X", fmt.Sprint("session.timeout.ms=", sessionTimeout.Milliseconds()),
+		"-X", fmt.Sprint("heartbeat.interval.ms=", heartbeatInterval.Milliseconds()),
 		"-X", fmt.Sprint("auto.commit.interval.ms=", commitInterval.Milliseconds()), "-G", group, topic), got)
 }
 
@@ -151,7 +155,8 @@ func franzProduce(ctx context.Context, brokers, topic, codec string, lines io.Re
 }
 
 func franzConsume(ctx context.Context, brokers, topic, group string, got func(kafkaRecord)) error {
-	cl, err := newFranz(brokers, kgo.ConsumeTopics(topic), kgo.ConsumerGroup(group), kgo.AutoCommitInterval(commitInterval), kgo.SessionTimeout(sessionTimeout))
+	cl, err := newFranz(brokers, kgo.ConsumeTopics(topic), kgo.ConsumerGroup(group), kgo.AutoCommitInterval(commitInterval),
+		kgo.SessionTimeout(sessionTimeout), kgo.HeartbeatInterval(heartbeatInterval), kgo.Dialer(dialRetryably))
 	if err != nil {
 		return err
 	}
@@ -160,6 +165,16 @@ func franzConsume(ctx context.Context, brokers, topic, group string, got func(ka
 		cl.PollFetches(ctx).EachRecord(func(r *kgo.Record) { got(kafkaRecord{r.Partition, r.Offset, string(r.Value)}) })
 	}
 	return nil
+}
+
+// dialRetryably fails with an error that franz-go retries. If all nodes refused its connections,
+// franz-go would give up its partitions and start a rebalance.
+func dialRetryably(ctx context.Context, network, address string) (net.Conn, error) {
+	conn, err := new(net.Dialer).DialContext(ctx, network, address)
+	if err != nil {
+		return nil, &net.OpError{Op: "dial", Net: network, Err: io.ErrUnexpectedEOF}
+	}
+	return conn, nil
 }
 
 // saramaConfig has many retries, because Sarama's three are over before an election is.
@@ -173,6 +188,7 @@ func saramaConfig() *sarama.Config {
 	c.Consumer.Offsets.Initial = sarama.OffsetOldest
 	c.Consumer.Offsets.AutoCommit.Interval = commitInterval
 	c.Consumer.Group.Session.Timeout = sessionTimeout
+	c.Consumer.Group.Heartbeat.Interval = heartbeatInterval
 	c.Consumer.Retry.Backoff = 250 * time.Millisecond
 	return c
 }

@@ -24,7 +24,8 @@ def consume(brokers, topic, group):
     signals = []
     signal.signal(signal.SIGTERM, lambda number, _: signals.append(number))
     consumer = KafkaConsumer(bootstrap_servers=brokers, group_id=group, auto_offset_reset="earliest",
-                             auto_commit_interval_ms=200, session_timeout_ms=120000, api_version_auto_timeout_ms=60000)
+                             auto_commit_interval_ms=200, heartbeat_interval_ms=500, session_timeout_ms=120000,
+                             api_version_auto_timeout_ms=60000)
     consumer.partitions_for_topic(topic)  # otherwise it may join before it knows the topic, and then again
     consumer.subscribe([topic])
     while not signals:
