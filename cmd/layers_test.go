@@ -71,6 +71,7 @@ var doors = map[string][]string{
 	"github.com/HdrHistogram/hdrhistogram-go": {"topics/bench"},
 	"github.com/klauspost/compress":           {"topics/batch"},
 	"github.com/pierrec/lz4":                  {"topics/batch"},
+	"github.com/twmb/franz-go/pkg/kgo":        {"cmd/cli"},
 	"github.com/google/btree":                 {"topics"},
 	"github.com/gorilla/websocket":            {"topics/web", "topics/gateway", "topics/server", "controller/apiserver", "cmd/e2e"},
 	"github.com/prometheus/client_golang":     {"topics/web", "controller/apiserver"},
@@ -81,9 +82,11 @@ var doors = map[string][]string{
 	"golang.org/x/sys":                        {"raftnode/vfs", "raftnode/transport", "controller/proc", "controller/store", "timesvc", "config/access", "cmd/e2e"},
 }
 
-// testDoors maps each test-only dependency to the packages whose tests may import it.
+// testDoors maps dependencies to further packages, in which only tests may import them.
 var testDoors = map[string][]string{
 	"github.com/twmb/franz-go/pkg/kmsg": {"topics/batch", "topics/client", "topics/server", "member", "cmd/e2e"},
+	"github.com/twmb/franz-go":          {"cmd/e2e"},
+	"github.com/IBM/sarama":             {"cmd/e2e"},
 	"github.com/rogpeppe/go-internal":   {"cmd/…"},
 	"github.com/evanw/esbuild":          {"ui"},
 	"github.com/chromedp":               {"cmd/e2e"},
@@ -310,6 +313,15 @@ func isDouble(pkg string) bool { return strings.HasSuffix(pkg, "test") }
 
 // allowedOutside checks a dependency.
 func (s *sourceFile) allowedOutside(imported string) string {
+	why := "new dependency: add it here and a line to docs/adr/001.md"
+	for dependency, pkgs := range testDoors {
+		if below(imported, dependency) {
+			if s.test && s.isOneOf(pkgs) {
+				return ""
+			}
+			why = "only tests of " + strings.Join(pkgs, ", ") + " may import it"
+		}
+	}
 	for dependency, pkgs := range doors {
 		if below(imported, dependency) {
 			if s.isOneOf(pkgs) {
@@ -318,15 +330,7 @@ func (s *sourceFile) allowedOutside(imported string) string {
 			return "only " + strings.Join(pkgs, ", ") + " may import it"
 		}
 	}
-	for dependency, pkgs := range testDoors {
-		if below(imported, dependency) {
-			if s.test && s.isOneOf(pkgs) {
-				return ""
-			}
-			return "only tests of " + strings.Join(pkgs, ", ") + " may import it"
-		}
-	}
-	return "new dependency: add it here and a line to docs/adr/001.md"
+	return why
 }
 
 func (s *sourceFile) isOneOf(pkgs []string) bool {

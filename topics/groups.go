@@ -7,6 +7,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/wiber/wiber/manifests/v1alpha1"
 	"github.com/wiber/wiber/member/sim/planted"
 	"github.com/wiber/wiber/topics/batch"
 )
@@ -14,7 +15,7 @@ import (
 // Limits of consumer groups.
 const (
 	// MaxGroupNameBytes limits the name of a consumer group.
-	MaxGroupNameBytes = 255
+	MaxGroupNameBytes = v1alpha1.MaxGroupNameBytes
 	// MaxMembershipBytes limits Membership.Data.
 	MaxMembershipBytes = 3 << 20
 	// MaxCommitMetadataBytes limits Committed.Metadata.

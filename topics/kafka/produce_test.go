@@ -72,7 +72,7 @@ func TestProduceErrors(t *testing.T) {
 		"no quorum":         {good(), wire.Errorf(wire.NoQuorum, "alone"), 19},
 		"acks=2":            {with(func(r *kmsg.ProduceRequest) { r.Acks = 2 }), nil, 21},
 		"version 2":         {with(func(r *kmsg.ProduceRequest) { r.Version = 2 }), nil, 35},
-		"transactional id":  {with(func(r *kmsg.ProduceRequest) { r.TransactionID = new("t") }), nil, 42},
+		"transactional id":  {with(func(r *kmsg.ProduceRequest) { r.TransactionID = new("t") }), nil, 53},
 		"gap":               {good(), wire.GapError(3, 1), 45},
 		"old epoch":         {good(), wire.FencedError("p"), 47},
 		"disk":              {good(), errors.New("broken"), 56},
@@ -183,7 +183,7 @@ func TestProducerIDs(t *testing.T) {
 		if a.ProducerID < 0 || b.ProducerID < 0 || a.ProducerID == b.ProducerID || a.ProducerEpoch != 0 {
 			t.Errorf("%s and %s", show(a), show(b))
 		}
-		r.equal("transactional id", ask[*kmsg.InitProducerIDResponse](c, &kmsg.InitProducerIDRequest{TransactionalID: new("t")}).ErrorCode, invalidRequest)
-		r.equal("transaction coordinator", ask[*kmsg.FindCoordinatorResponse](c, &kmsg.FindCoordinatorRequest{CoordinatorType: 1}).ErrorCode, invalidRequest)
+		r.equal("transactional id", ask[*kmsg.InitProducerIDResponse](c, &kmsg.InitProducerIDRequest{TransactionalID: new("t")}).ErrorCode, transactionalIDRefused)
+		r.equal("transaction coordinator", ask[*kmsg.FindCoordinatorResponse](c, &kmsg.FindCoordinatorRequest{CoordinatorType: 1}).ErrorCode, transactionalIDRefused)
 	})
 }
