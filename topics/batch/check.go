@@ -199,6 +199,13 @@ func parseRecord(p []byte, r *Record, keep bool) (int, error) {
 
 // varint returns a zigzag-encoded number, and the bytes after it.
 func varint(p []byte) (int64, []byte, error) {
+	if len(p) > 1 && p[0]&p[1] < 0x80 { // one or two bytes, as most are
+		u, n := int64(p[0]), 1
+		if u >= 0x80 {
+			u, n = u&0x7f|int64(p[1])<<7, 2
+		}
+		return u>>1 ^ -(u & 1), p[n:], nil
+	}
 	v, n := binary.Varint(p)
 	if n <= 0 {
 		return 0, nil, fmt.Errorf("%w: bad varint", ErrCorrupt)
