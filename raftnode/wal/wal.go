@@ -462,7 +462,7 @@ func (w *WAL) PrepareSpare() error {
 // largeFrameBytes is the average size of frames from which segments are no longer filled with zeros.
 // In a file that is only allocated, each sync also commits the file system's journal. That would
 // double the time of a small append, but for a large one it costs less than writing everything twice.
-const largeFrameBytes = 64 << 10
+const largeFrameBytes = 32 << 10
 
 // hasLargeFrames reports whether the frames since the last call have reached largeFrameBytes on
 // average.
