@@ -40,6 +40,7 @@ func (e *Engine) Apply(a raftnode.Apply) error {
 		e.catalogueApplied(all)
 	}
 	if leading {
+		g.dirty.Store(true) // the Leader may have waited for these entries
 		e.answer(g, &a, all)
 	}
 	g.mu.Lock()

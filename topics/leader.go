@@ -107,6 +107,8 @@ type Leader struct {
 	stamper timesvc.Stamper
 	given   int64 // the newest timestamp in an entry; closed timestamps may be above it
 
+	joined int // requests in the last entry
+
 	clockDue bool
 	first    bool          // set until the first entry of this term is created
 	clocked  time.Duration // time of the last Clock of this term, by Raw
@@ -262,12 +264,25 @@ func (l *Leader) Pending() bool {
 	if l.clockDue || len(l.cuts) > 0 || l.broker != nil && !l.limits {
 		return true
 	}
+	if l.gathering() {
+		return false
+	}
 	for _, s := range l.inbound {
 		if s.queue.Len() > 0 && l.knows(s.queue.First()) {
 			return true
 		}
 	}
 	return false
+}
+
+// gatherBytes is the size of waiting requests that is worth an entry at any time.
+const gatherBytes = 64 << 10
+
+// gathering reports whether the waiting requests should wait for more. If the last entry carried
+// several requests, more clients are probably about to send. The next entry then waits until the
+// last one is applied, so that they share its messages and syncs.
+func (l *Leader) gathering() bool {
+	return l.joined > 1 && l.queued < gatherBytes && l.o.Machine.LastStamp().TS < uint64(l.given)
 }
 
 // knows reports whether the node's copy of the catalogue is new enough for a request. The copy must
@@ -291,7 +306,9 @@ func (l *Leader) NextEntry(term uint64) []byte {
 	if term != l.term || term == 0 {
 		return nil
 	}
-	l.look()
+	if !l.Pending() {
+		return nil
+	}
 	f := forming{l: l}
 	f.us, f.eps = l.o.Reference()
 	applied := l.o.Machine.LastStamp()
@@ -390,7 +407,7 @@ func (l *Leader) clock(f *forming) {
 // join adds waiting requests to the entry, taking a stretch from each session in turn.
 func (l *Leader) join(f *forming) {
 	idle := 0
-	for idle < len(l.inbound) && !f.full() {
+	for l.joined = 0; idle < len(l.inbound) && !f.full(); {
 		s := l.inbound[l.turn%len(l.inbound)]
 		if l.takeStretch(f, s) {
 			idle = 0
@@ -440,6 +457,7 @@ func (l *Leader) take(f *forming, s *inbound) bool {
 		f.command(r.Kind, s.from, r.Sequence, r.Lamport, r.Body)
 	}
 	l.pop(s)
+	l.joined++
 	return true
 }
 

@@ -322,3 +322,25 @@ func TestStoredPublishIsReadBack(t *testing.T) {
 		t.Fatalf("%+v", s)
 	}
 }
+
+// After an entry with several requests, small requests wait until that entry is applied, so that more
+// of them share the next one. Large amounts do not wait.
+func TestRequestsAreGathered(t *testing.T) {
+	g := newGroup(t)
+	a := stream(g.topic("a", nil), 0)
+	small := NewPublish(g.message(a, "x"), 0, 0)
+	g.send(n1, 1, small, small)
+	first := g.leader.NextEntry(1)
+	g.send(n1, 3, small, small)
+	if g.leader.Pending() || g.leader.NextEntry(1) != nil {
+		t.Fatal("small requests did not wait for the previous entry")
+	}
+	g.apply(first)
+	if ks := kinds(t, g.leader.NextEntry(1)); len(ks) != 2 {
+		t.Fatalf("after the previous entry was applied, the next one has %v", ks)
+	}
+	g.send(n1, 5, NewPublish(g.message(a, string(make([]byte, gatherBytes))), 0, 0))
+	if ks := kinds(t, g.leader.NextEntry(1)); len(ks) != 1 {
+		t.Fatalf("a large request waited: the entry has %v", ks)
+	}
+}
