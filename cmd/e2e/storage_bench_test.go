@@ -1,6 +1,7 @@
 package e2e
 
 import (
+	"encoding/json"
 	"errors"
 	"fmt"
 	"net/http"
@@ -98,6 +99,22 @@ func BenchmarkStorageHistory(b *testing.B) {
 		}
 		s.report(b, "rebuilt-s", "history-MB/s")
 	})
+	m.benchRebuilding(b)
+	m.stop(syscall.SIGKILL, m.names...)
+}
+
+// BenchmarkStorageTransfer measures publishing without and during a rebuild when segments have been
+// freed, so that the erased node has to fetch the messages by a transfer. About 1 GB is kept.
+func BenchmarkStorageTransfer(b *testing.B) {
+	m := newStorageBench(b)
+	machine(b, m.dir)
+	m.limitTopics(128 << 20)
+	m.fillMB(1300)
+	m.benchRebuilding(b)
+	m.stop(syscall.SIGKILL, m.names...)
+}
+
+func (m *bench) benchRebuilding(b *testing.B) {
 	for _, rebuilding := range []bool{false, true} {
 		b.Run(fmt.Sprintf("publish/rebuilding=%t", rebuilding), func(b *testing.B) {
 			s := sample{}
@@ -111,6 +128,32 @@ func BenchmarkStorageHistory(b *testing.B) {
 			s.report(b, fullLoadUnits...)
 		})
 	}
+}
+
+// BenchmarkStorageBatches measures the bytes written per payload byte when a Kafka producer sends
+// batches, and retention frees segments.
+func BenchmarkStorageBatches(b *testing.B) {
+	m := newStorageBench(b)
+	machine(b, m.dir)
+	m.limitTopics(128 << 20)
+	publish := func(d time.Duration) (result struct{ Messages, Seconds float64 }) {
+		out := m.cluster.run("bench", "pub", "--nodes", strings.Join(m.addresses(m.names...), ","), "--topic", measureTopic(0),
+			"--size", strconv.Itoa(m.size), "--duration", d.String(), "-o", "json")
+		if err := json.Unmarshal([]byte(out), &result); err != nil {
+			b.Fatalf("%v: %s", err, out)
+		}
+		return result
+	}
+	publish(3 * measureWindow) // until segments have their full size and are reused
+	s := sample{}
+	for b.Loop() {
+		written := m.written()
+		r := publish(measureWindow)
+		s.add("written/payload", float64(m.written()-written)/(r.Messages*float64(m.size)))
+		s.add("acks/s", r.Messages/r.Seconds)
+		s.add("all-rss-MB", m.totalMemory())
+	}
+	s.report(b, "written/payload", "acks/s", "all-rss-MB")
 	m.stop(syscall.SIGKILL, m.names...)
 }
 
