@@ -178,8 +178,7 @@ func (c *consumer) failed(resp kmsg.Response, retry func()) {
 	case codeIllegalGeneration, codeRebalanceInProgress:
 		c.join()
 	case codeFencedInstanceID: // a real client exits
-		c.w.count("fenced static members")
-		c.restart()
+		c.w.checks.fail("a static member was fenced, although no other process uses its instance id")
 	default:
 		c.at = nil
 		c.w.after(c.w.between(20*time.Millisecond, 200*time.Millisecond), retry)

@@ -2,7 +2,6 @@ package kafka
 
 import (
 	"crypto/rand"
-	"encoding/hex"
 	"errors"
 	"fmt"
 	"log/slog"
@@ -57,6 +56,7 @@ type Coordinator struct {
 	groups map[string]*group // those with members, and those that had some a moment ago
 	terms  []uint64          // by shard: the term in which its groups were loaded, or 0
 	bytes  int               // estimated memory of the groups
+	issued uint32            // number of member ids
 }
 
 const (
@@ -197,11 +197,21 @@ func (c *Coordinator) changeCode(name string, err error) code {
 	return coordinatorNotAvailable
 }
 
-// newMemberID returns a unique id that starts with the client's name.
-func newMemberID(name string) string {
-	var random [12]byte
+// idSuffixBytes is the length of the part of a member id that newMemberID generates.
+const idSuffixBytes = 24
+
+// newMemberID returns a unique id that starts with the client's name. It ends with the term, a
+// counter and random digits, so that isNewer can compare the ids of different coordinators.
+func (g *group) newMemberID(name string) string {
+	var random [4]byte
 	_, _ = rand.Read(random[:])
-	return strings.ToValidUTF8(name[:min(len(name), 100)], "") + "-" + hex.EncodeToString(random[:])
+	g.c.issued++
+	return fmt.Sprintf("%s-%08x%08x%x", strings.ToValidUTF8(name[:min(len(name), 100)], ""), uint32(g.term), g.c.issued, random)
+}
+
+// isNewer reports whether the member id was issued after the other one.
+func isNewer(id, other string) bool {
+	return len(id) > idSuffixBytes && len(other) > idSuffixBytes && id[len(id)-idSuffixBytes:] > other[len(other)-idSuffixBytes:]
 }
 
 func (c *Coordinator) listLocked(req *kmsg.ListGroupsRequest) kmsg.Response {

@@ -74,6 +74,9 @@ func (g *group) identify(id string, instanceID *string) (*member, code) {
 	m := g.member(id)
 	if instanceID != nil {
 		if m = g.staticMember(*instanceID); m != nil && m.id != id {
+			if isNewer(id, m.id) { // an earlier coordinator issued it, but could not write it to the log
+				return nil, unknownMemberID
+			}
 			return nil, fencedInstanceID
 		}
 	}

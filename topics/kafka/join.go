@@ -93,9 +93,9 @@ func (g *group) admit(req *kmsg.JoinGroupRequest, joiner *member) (old *member, 
 		}
 		joiner.instanceID = old.instanceID
 	case req.InstanceID != nil:
-		old, joiner.id = g.staticMember(*req.InstanceID), newMemberID(*req.InstanceID)
+		old, joiner.id = g.staticMember(*req.InstanceID), g.newMemberID(*req.InstanceID)
 	case !invited:
-		joiner.id = newMemberID(joiner.client.ID)
+		joiner.id = g.newMemberID(joiner.client.ID)
 	}
 	others := g.find(func(m *member) bool { return m != old }) != nil
 	if req.ProtocolType == "" || others && req.ProtocolType != g.protocolType || len(req.Protocols) > maxProtocols ||
