@@ -17,14 +17,18 @@ import (
 // rememberedBatches is the number of batches that a Kafka producer may have in flight.
 const rememberedBatches = 5
 
+// earlySequences is above the sequence numbers of all batches that can be in flight together with a
+// producer's first one.
+const earlySequences = rememberedBatches * batch.MaxRecords
+
 // publishOnce stores a batch with a producer id, unless it is a duplicate or out of order.
 func (b *Broker) publishOnce(e *Entry, c *Command, p *Publish, id batch.Producer, r *Result) {
 	key := producerKey{stream: stream(p.UID, p.Partition)}
 	binary.BigEndian.PutUint64(key.producer[:], uint64(id.ID))
-	// An unknown producer may start at any sequence number, because the table may have forgotten it.
-	// That is impossible in a partition without messages, and if p.Follows is set.
-	_, next := b.Offsets(key.stream)
-	v := b.batchers.checkBatch(key, id, r.Count, next > 0 && !p.Follows)
+	v := b.batchers.checkBatch(key, id, r.Count)
+	if b.batchers.known[key] == nil && id.Sequence != 0 {
+		v = b.checkLateStart(p, id)
+	}
 	switch {
 	case v.known:
 		r.Duplicate, r.Offset = true, v.offset
@@ -37,14 +41,25 @@ func (b *Broker) publishOnce(e *Entry, c *Command, p *Publish, id batch.Producer
 	}
 }
 
-// checkBatch decides whether a batch is new, a duplicate, or refused. If anyStart is set, an unknown
-// producer may start at any sequence number instead of 0.
-func (t *producerTable) checkBatch(k producerKey, id batch.Producer, count uint32, anyStart bool) seqVerdict {
+// checkLateStart decides on a batch of an unknown producer that does not start at 0. It is accepted
+// if the producer may have been forgotten, or has been running for a while, for example with an
+// earlier topic of the same name. Otherwise the batch has probably overtaken the producer's first.
+func (b *Broker) checkLateStart(p *Publish, id batch.Producer) seqVerdict {
+	_, next := b.Offsets(stream(p.UID, p.Partition))
+	switch mayBeForgotten := next > 0 && b.batchers.forgotten != 0; {
+	case p.Follows:
+		return seqVerdict{code: Gap}
+	case mayBeForgotten || id.Sequence >= earlySequences:
+		return seqVerdict{}
+	}
+	return seqVerdict{code: NoProducer}
+}
+
+// checkBatch decides whether a batch is new, a duplicate, or refused.
+func (t *producerTable) checkBatch(k producerKey, id batch.Producer, count uint32) seqVerdict {
 	p, seq, epoch := t.known[k], uint64(id.Sequence), uint64(id.Epoch)
 	expected := uint64(0)
 	switch {
-	case p == nil && anyStart:
-		expected = seq
 	case p == nil || epoch > p.epoch:
 	case epoch < p.epoch:
 		return seqVerdict{code: Fenced}

@@ -23,7 +23,10 @@ type limits struct {
 // MaxBytes is the size of the largest batch. It has room for a message of 16 MiB.
 const MaxBytes = 17 << 20
 
-var defaultLimits = limits{bytes: MaxBytes, records: 1_000_000, recordBytes: MaxRecordBytes}
+// MaxRecords is the largest number of records in a batch.
+const MaxRecords = 1_000_000
+
+var defaultLimits = limits{bytes: MaxBytes, records: MaxRecords, recordBytes: MaxRecordBytes}
 
 // Check returns an error unless b is exactly one record batch that Wiber can store. It reads all
 // records of an uncompressed batch, and none of a compressed one. It does not allocate. The error
