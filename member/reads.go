@@ -192,6 +192,11 @@ func (e *Engine) ReadAtMost(s topics.Stream, from uint64, maxBytes int) ([]topic
 	return batches, e.readError(err)
 }
 
+// BytesAt returns how much has to be read to get the message at an offset, or 0 if that is unknown.
+func (e *Engine) BytesAt(s topics.Stream, offset uint64) int {
+	return e.shard(s).reader.BytesAt(s, offset)
+}
+
 // SeekClientTime returns an offset below which all records of a partition have their own timestamps
 // before ms, in milliseconds since 1970. It is as high as the index can tell.
 func (e *Engine) SeekClientTime(s topics.Stream, ms uint64) (uint64, error) {

@@ -130,6 +130,16 @@ func choose(all []StoredBatch, lo, hi uint64, enough, limit int) []StoredBatch {
 	return chosen
 }
 
+// BytesAt returns how much has to be read to get the message at an offset, or 0 if that is unknown.
+func (r *Reader) BytesAt(s Stream, offset uint64) int {
+	r.log.Pin()
+	defer r.log.Unpin()
+	if found, _, _, _ := r.locate(s, offset, 1); len(found) > 0 {
+		return int(found[0].Len)
+	}
+	return 0
+}
+
 // At returns the batch that contains an offset, or ErrNoBatch.
 func (r *Reader) At(s Stream, offset uint64) (StoredBatch, error) {
 	r.log.Pin()

@@ -91,7 +91,7 @@ func TestMetadataFollowsTheLeader(t *testing.T) {
 	serve(t, func(r *rig) {
 		c := r.dial()
 		for leader, want := range []string{
-			"2 brokers, controller 1, coordinator -1 (15), {ErrorCode:5 Leader:-1 LeaderEpoch:1 Replicas:[1 2 3] ISR:[1 2] OfflineReplicas:[3]}",
+			"3 brokers, controller 1, coordinator -1 (15), {ErrorCode:5 Leader:-1 LeaderEpoch:1 Replicas:[1 2 3] ISR:[1 2] OfflineReplicas:[3]}",
 			"2 brokers, controller 1, coordinator 1 (0), {Leader:1 LeaderEpoch:1 Replicas:[1 2 3] ISR:[1 2] OfflineReplicas:[3]}",
 			"2 brokers, controller 2, coordinator 2 (0), {Leader:2 LeaderEpoch:1 Replicas:[1 2 3] ISR:[1 2] OfflineReplicas:[3]}",
 			"3 brokers, controller 3, coordinator 3 (0), {Leader:3 LeaderEpoch:1 Replicas:[1 2 3] ISR:[1 2 3]}",

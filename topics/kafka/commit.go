@@ -85,6 +85,24 @@ func newFetchedOffset(o topics.Committed) fetchedOffset {
 	return fetchedOffset{Partition: int32(o.Partition), Offset: int64(o.Offset), LeaderEpoch: int32(o.LeaderEpoch), Metadata: &o.Metadata}
 }
 
+// refuseOffsetFetch returns an error response. Version 1 has error codes only for partitions.
+func refuseOffsetFetch(req *kmsg.OffsetFetchRequest, c code) kmsg.Response {
+	resp := req.ResponseKind().(*kmsg.OffsetFetchResponse)
+	resp.ErrorCode = c
+	for _, want := range req.Topics {
+		out := kmsg.OffsetFetchResponseTopic{Topic: want.Topic}
+		for _, p := range want.Partitions {
+			out.Partitions = append(out.Partitions, noOffset(p, c))
+		}
+		resp.Topics = append(resp.Topics, out)
+	}
+	return resp
+}
+
+func noOffset(partition int32, c code) fetchedOffset {
+	return fetchedOffset{Partition: partition, Offset: -1, LeaderEpoch: -1, Metadata: new(""), ErrorCode: c}
+}
+
 // fetchOffsetsLocked returns a group's offsets. A partition without one has the offset -1.
 func (c *Coordinator) fetchOffsetsLocked(req *kmsg.OffsetFetchRequest) kmsg.Response {
 	resp := req.ResponseKind().(*kmsg.OffsetFetchResponse)
@@ -121,7 +139,7 @@ func (c *Coordinator) fetchOffsetsLocked(req *kmsg.OffsetFetchRequest) kmsg.Resp
 			case ok && resp.ErrorCode == none:
 				out.Partitions = append(out.Partitions, newFetchedOffset(o))
 			default:
-				out.Partitions = append(out.Partitions, fetchedOffset{Partition: p, Offset: -1, LeaderEpoch: -1, Metadata: new(""), ErrorCode: resp.ErrorCode})
+				out.Partitions = append(out.Partitions, noOffset(p, resp.ErrorCode))
 			}
 			answered[key] = true
 		}

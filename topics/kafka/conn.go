@@ -15,6 +15,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/wiber/wiber/timesvc"
+	"github.com/wiber/wiber/topics"
 	"github.com/wiber/wiber/topics/web"
 )
 
@@ -142,7 +143,7 @@ func (c *conn) readRequest(ctx context.Context) (h header, body *buffer, err err
 	}
 	var budget *web.Budget
 	if h.size > smallBytes {
-		// Reserve memory only when the body has begun to arrive, and never more than a quarter of the
+		// Reserve memory only when the body has begun to arrive, and at first at most a quarter of the
 		// budget, so that a few incomplete requests cannot block the others.
 		err := c.patiently(ctx, c.nc.SetReadDeadline, readTimeout, nil, func() error {
 			_, err := c.in.Peek(smallBytes)
@@ -158,7 +159,19 @@ func (c *conn) readRequest(ctx context.Context) (h header, body *buffer, err err
 	}
 	body = newBuffer(h.size)
 	body.bytes = body.bytes[:h.size]
-	return h, body, c.readFull(ctx, body.bytes, budget)
+	rest := body.bytes
+	if budget != nil && int64(h.size) > c.held {
+		// A larger request needs its full share once it has filled the reserved part.
+		if err := c.readFull(ctx, rest[:c.held], budget); err != nil {
+			return h, nil, err
+		}
+		rest = rest[c.held:]
+		c.arrived()
+		if c.held, err = budget.Acquire(ctx, int64(h.size)); err != nil {
+			return h, nil, err
+		}
+	}
+	return h, body, c.readFull(ctx, rest, budget)
 }
 
 // arrived releases what readRequest has reserved. A produce request keeps that until it is in the
@@ -232,12 +245,27 @@ func (c *conn) handle(ctx context.Context, h header, body []byte) error {
 	}
 	resp := c.respond(ctx, req)
 	if resp == nil {
-		return ctx.Err()
+		return io.EOF
 	}
-	return c.write(appendResponse(nil, h.correlation, resp), nil)
+	return c.send(ctx, h, resp)
 }
 
-// respond returns the response to any request except Produce and Fetch, or nil if ctx has ended.
+// send writes a response without messages. A large one counts against the budget until it is sent.
+func (c *conn) send(ctx context.Context, h header, resp kmsg.Response) error {
+	encoded := appendResponse(nil, h.correlation, resp)
+	if len(encoded) <= smallBytes {
+		return c.write(encoded, nil)
+	}
+	reserved, err := c.sending.Acquire(ctx, int64(len(encoded)))
+	if err != nil {
+		return err
+	}
+	defer c.sending.Release(reserved)
+	return c.write(encoded, c.sending)
+}
+
+// respond returns the response to any request except Produce and Fetch, or nil if the connection has
+// to be closed instead.
 func (c *conn) respond(ctx context.Context, req kmsg.Request) kmsg.Response {
 	limited, cancel := context.WithTimeout(ctx, requestTimeout)
 	defer cancel()
@@ -268,6 +296,16 @@ func (c *conn) respond(ctx context.Context, req kmsg.Request) kmsg.Response {
 		return c.alterConfigs(limited, req)
 	case *kmsg.IncrementalAlterConfigsRequest:
 		return c.incrementalAlterConfigs(limited, req)
+	case *kmsg.OffsetFetchRequest:
+		// A coordinator that was replaced without knowing it would return outdated offsets.
+		group := shardGroup(topics.GroupShard(req.Group, c.o.Shards))
+		if c.backend.Leadership(group).Serving && !c.catchUp(limited, group) {
+			return refuseOffsetFetch(req, notCoordinator)
+		}
+	case *kmsg.JoinGroupRequest, *kmsg.SyncGroupRequest: // these wait for other clients
+		var stop func()
+		ctx, stop = c.whileConnected(ctx)
+		defer stop()
 	}
 	respc := make(chan kmsg.Response, 1)
 	c.coordinator.Handle(req, c.client, func(resp kmsg.Response) { respc <- resp })
@@ -277,6 +315,24 @@ func (c *conn) respond(ctx context.Context, req kmsg.Request) kmsg.Response {
 		return resp
 	case <-ctx.Done():
 		return nil
+	}
+}
+
+// whileConnected returns a context that also ends when the client closes the connection. The caller
+// must call stop before it reads from the connection again.
+func (c *conn) whileConnected(ctx context.Context) (_ context.Context, stop func()) {
+	ctx, cancel := context.WithCancel(ctx)
+	_ = c.nc.SetReadDeadline(time.Time{})
+	var peeking sync.WaitGroup
+	peeking.Go(func() {
+		if _, err := c.in.Peek(1); err != nil {
+			cancel()
+		}
+	})
+	return ctx, func() {
+		_ = c.nc.SetReadDeadline(timesvc.Deadline(0))
+		peeking.Wait()
+		cancel()
 	}
 }
 

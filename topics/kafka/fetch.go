@@ -46,10 +46,10 @@ func (c *conn) fetch(ctx context.Context, h header, req *kmsg.FetchRequest) erro
 	f := c.newFetch(req, resp)
 	ready := f.await(ctx, min(int(req.MinBytes), f.maxBytes), min(time.Duration(req.MaxWaitMillis)*time.Millisecond, maxFetchWait))
 	if ready == 0 || ctx.Err() != nil {
-		return c.write(appendResponse(nil, h.correlation, resp), nil)
+		return c.send(ctx, h, resp)
 	}
 	// The batches are in memory twice: in the buffers, and in the encoded response.
-	reserved, err := c.sending.Acquire(ctx, 2*int64(min(ready, f.maxBytes)))
+	reserved, err := c.sending.Acquire(ctx, 2*int64(f.size()))
 	if err != nil {
 		return err
 	}
@@ -66,6 +66,7 @@ func (c *conn) fetch(ctx context.Context, h header, req *kmsg.FetchRequest) erro
 // newFetch adds all partitions of a request to its response, without messages.
 func (c *conn) newFetch(req *kmsg.FetchRequest, resp *kmsg.FetchResponse) *fetch {
 	f := &fetch{conn: c, maxBytes: min(max(int(req.MaxBytes), 1), maxFetchBytes)}
+	requested := map[topics.Stream]bool{}
 	resp.Topics = make([]kmsg.FetchResponseTopic, len(req.Topics))
 	for i, want := range req.Topics {
 		t, _ := c.topic(want.Topic)
@@ -77,10 +78,14 @@ func (c *conn) newFetch(req *kmsg.FetchRequest, resp *kmsg.FetchResponse) *fetch
 			out.Partition, out.HighWatermark = p.Partition, -1
 			out.RecordBatches = []byte{} // some clients do not accept null
 			stream, err := partition(t, p.Partition)
+			if err == nil && requested[stream] {
+				err = errRepeated
+			}
 			if err != nil {
 				f.fail(out, err)
 				continue
 			}
+			requested[stream] = true
 			f.sources = append(f.sources, source{stream: stream, offset: p.FetchOffset, maxBytes: max(int(p.PartitionMaxBytes), 1), out: out})
 		}
 	}
@@ -134,7 +139,10 @@ func (f *fetch) poll(ctx context.Context) (ready int) {
 	return ready
 }
 
-var errOutOfRange = errorf(offsetOutOfRange, "the offset is outside the partition")
+var (
+	errOutOfRange = errorf(offsetOutOfRange, "the offset is outside the partition")
+	errRepeated   = errorf(invalidRequest, "the request names the partition twice")
+)
 
 func (f *fetch) pollSource(ctx context.Context, s *source) error {
 	x, _, err := f.extent(s.stream)
@@ -177,6 +185,17 @@ func (f *fetch) confirm(ctx context.Context, group uint64) bool {
 func (s *source) setEnd(next uint64) {
 	s.out.HighWatermark = max(s.out.HighWatermark, int64(next))
 	s.out.LastStableOffset = s.out.HighWatermark
+}
+
+// size estimates how much read will add. A partition's first batch counts in full, even if it is
+// above the limits of the request.
+func (f *fetch) size() (bytes int) {
+	for i := 0; i < len(f.sources) && bytes < f.maxBytes; i++ {
+		if s := &f.sources[(f.fetchTurn+i)%len(f.sources)]; s.ready > 0 {
+			bytes += max(min(s.ready, f.maxBytes-bytes), f.backend.BytesAt(s.stream, uint64(s.offset)))
+		}
+	}
+	return bytes
 }
 
 // read adds batches to the response, and returns their size. If the response becomes full, the

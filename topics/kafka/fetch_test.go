@@ -128,8 +128,11 @@ func TestFetchLimits(t *testing.T) {
 		})
 	}
 	serve(t, func(r *rig) {
-		r.Append("orders", 0, records(1_000_000, 1))
-		r.equal("the server's own limit", r.dial().fetch(fetchRequest(0, 0, 0, 0, 0, 0, 0)), "[0] [0] [0] [0] [] [] after 0s")
+		r.create("orders", 6)
+		for i := range uint32(6) {
+			r.Append("orders", i, records(1_000_000, 1))
+		}
+		r.equal("the server's own limit", r.dial().fetch(fetchRequest(0, 0, 1, 2, 3, 4, 5)), "[0] [0] [0] [0] [] [] after 0s")
 	})
 }
 

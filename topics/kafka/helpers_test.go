@@ -50,6 +50,7 @@ type nodeState struct {
 	term        uint64 // as far as the node knows
 	missedTerms uint64 // later terms that the node does not know of
 	behind      bool   // missing topics may still exist
+	unconfirmed bool   // no majority confirms a read
 	holdChanges bool
 	refusal     error         // of all publishes
 	readTime    time.Duration // that each Read takes
@@ -89,6 +90,14 @@ func (n *node) Leadership(uint64) backend.Leadership {
 	return backend.Leadership{Node: s.leader, Term: s.term, Serving: s.leader == 1}
 }
 
+func (n *node) Barrier(ctx context.Context, c wire.Consistency, indexes []backend.MinIndex) (uint64, error) {
+	if n.state().unconfirmed {
+		<-ctx.Done()
+		return 0, ctx.Err()
+	}
+	return n.Fake.Barrier(ctx, c, indexes)
+}
+
 func (n *node) Brokers() []Broker {
 	return []Broker{{1, "n1", 9401, true}, {2, "n2", 9402, true}, {3, "n3", 9403, false}}
 }
@@ -110,6 +119,13 @@ func (n *node) Read(s topics.Stream, from uint64, maxBytes int) ([]topics.Stored
 
 func (n *node) ReadAtMost(s topics.Stream, from uint64, maxBytes int) ([]topics.StoredBatch, error) {
 	return n.Read(s, from, maxBytes)
+}
+
+func (n *node) BytesAt(s topics.Stream, offset uint64) int {
+	if batches, _ := n.Fake.Read(s, offset, 1); len(batches) > 0 {
+		return len(batches[0].Batch)
+	}
+	return 0
 }
 
 func (n *node) SeekClientTime(s topics.Stream, _ uint64) (uint64, error) { return n.Seek(s, 0) }

@@ -21,6 +21,9 @@ const (
 	maxProtocols        = 32
 )
 
+// maxLeaving limits the members in a LeaveGroup request, because each costs a search in the group.
+const maxLeaving = 1000
+
 func (c *Coordinator) joinLocked(req *kmsg.JoinGroupRequest, from Client, reply func(kmsg.Response)) {
 	resp := req.ResponseKind().(*kmsg.JoinGroupResponse)
 	resp.MemberID = req.MemberID
@@ -106,8 +109,12 @@ func (g *group) admit(req *kmsg.JoinGroupRequest, joiner *member) (old *member, 
 	if old != nil {
 		growth -= old.size()
 	}
-	if growth > 0 && (g.size()+growth > topics.MaxMembershipBytes || g.c.bytes+growth > maxCoordinatorBytes) {
+	switch {
+	case growth <= 0:
+	case g.size()+growth > topics.MaxMembershipBytes:
 		return nil, groupMaxSizeReached
+	case g.c.bytes+growth > maxCoordinatorBytes: // other groups are to blame, so the client should retry
+		return nil, coordinatorNotAvailable
 	}
 	g.c.bytes += growth
 	g.c.groups[g.name] = g
@@ -244,6 +251,8 @@ func (c *Coordinator) leaveLocked(req *kmsg.LeaveGroupRequest) kmsg.Response {
 	switch {
 	case code != none:
 		resp.ErrorCode = code
+	case len(req.Members) > maxLeaving:
+		resp.ErrorCode = invalidRequest
 	case req.Version < 3:
 		resp.ErrorCode = g.leave(req.MemberID, nil)
 	default:

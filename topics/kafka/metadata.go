@@ -85,7 +85,7 @@ func (s *Server) catchUp(ctx context.Context, group uint64) bool {
 type view struct {
 	leaders []backend.Leadership // by raft group
 	up      []Broker             // the nodes that clients should connect to
-	// The ids of all nodes, of those in up, and of the others.
+	// The ids of all nodes, of those that are reachable, and of the others.
 	replicas, online, offline []int32
 	controller                int32
 }
@@ -98,10 +98,17 @@ func (s *Server) view() view {
 	if node := v.leaders[backend.Catalogue].Node; node != 0 {
 		v.controller = int32(node)
 	}
+	// A node without a leader may be the one that is cut off, so it lists all nodes. Otherwise its
+	// clients would forget the others.
+	cutOff := v.leaders[backend.Catalogue].Node == 0
 	for _, b := range s.backend.Brokers() {
 		v.replicas = append(v.replicas, int32(b.ID))
-		if b.Up || slices.ContainsFunc(v.leaders, func(l backend.Leadership) bool { return l.Node == b.ID }) {
-			v.up, v.online = append(v.up, b), append(v.online, int32(b.ID))
+		online := b.Up || slices.ContainsFunc(v.leaders, func(l backend.Leadership) bool { return l.Node == b.ID })
+		if online || cutOff {
+			v.up = append(v.up, b)
+		}
+		if online {
+			v.online = append(v.online, int32(b.ID))
 		} else {
 			v.offline = append(v.offline, int32(b.ID))
 		}
@@ -109,9 +116,17 @@ func (s *Server) view() view {
 	return v
 }
 
+// metadata returns nil if the request is for all topics and this node cannot catch up with the leader
+// of the catalogue. There is no error code for that, so the connection has to be closed.
 func (s *Server) metadata(ctx context.Context, req *kmsg.MetadataRequest) kmsg.Response {
 	all := req.Topics == nil || req.Version == 0 && len(req.Topics) == 0
 	current := !all && len(req.Topics) == 0 || s.catchUp(ctx, backend.Catalogue)
+	for all && !current && s.backend.Leadership(backend.Catalogue).Node != 0 {
+		if ctx.Err() != nil {
+			return nil
+		}
+		current = s.catchUp(ctx, backend.Catalogue)
+	}
 	resp := req.ResponseKind().(*kmsg.MetadataResponse)
 	var found []*topics.Topic // by position in resp.Topics; nil after an error
 	add := func(t *topics.Topic, name *string, id [16]byte, c code) {

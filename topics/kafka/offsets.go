@@ -56,6 +56,8 @@ func (s *Server) listOffset(ctx context.Context, t *topics.Topic, ms int64, out 
 }
 
 const (
+	// maxSearches limits the concurrent searches by time.
+	maxSearches = 2
 	// searchBytes is how much a search by time reads at once.
 	searchBytes = 256 << 10
 	// maxUnpackedBytes limits the decompressed records of a batch in a search by time.
@@ -69,6 +71,10 @@ func (s *Server) findTime(ctx context.Context, p topics.Stream, ms int64) (offse
 	if err := ctx.Err(); err != nil { // earlier searches of the request have used up its time
 		return -1, -1, err
 	}
+	if _, err := s.searches.Acquire(ctx, 1); err != nil {
+		return -1, -1, err
+	}
+	defer s.searches.Release(1)
 	from, err := s.backend.SeekClientTime(p, uint64(ms))
 	for err == nil {
 		var batches []topics.StoredBatch

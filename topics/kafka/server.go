@@ -27,6 +27,8 @@ type Backend interface {
 
 	// ReadAtMost is like Read, but the batches exceed maxBytes only if the first one does so alone.
 	ReadAtMost(s topics.Stream, from uint64, maxBytes int) ([]topics.StoredBatch, error)
+	// BytesAt returns how much has to be read to get the message at an offset, or 0 if that is unknown.
+	BytesAt(s topics.Stream, offset uint64) int
 	// SeekClientTime returns an offset below which all records have their own timestamps before ms.
 	SeekClientTime(s topics.Stream, ms uint64) (offset uint64, err error)
 	// DeleteMessages removes a partition's messages below an offset.
@@ -87,11 +89,13 @@ type Server struct {
 	open        atomic.Int64  // connections
 
 	requests, arriving, sending *web.Budget
+	searches                    *web.Budget // limits the concurrent searches by time, because each may decompress a batch
 }
 
 // New returns a Server. Serve starts it.
 func New(o Options) *Server {
 	s := &Server{o: o, backend: o.Backend, log: loglimit.New(o.Logger), groupsc: make(chan struct{}, 1)}
+	s.searches = web.NewBudget(maxSearches)
 	s.requests, s.arriving, s.sending = o.Shared.Budgets()
 	s.coordinator = NewCoordinator(CoordinatorOptions{Backend: o.Backend, Shards: o.Shards, Mono: o.Clock.Mono, Logger: s.log})
 	return s

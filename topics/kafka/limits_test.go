@@ -1,0 +1,89 @@
+package kafka
+
+import (
+	"testing"
+	"testing/synctest"
+
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/wiber/wiber/topics/batch"
+)
+
+// Clients replace their list of brokers with the one in Metadata. A node that is cut off must not
+// leave them with only its own address.
+func TestANodeWithoutALeaderListsAllBrokers(t *testing.T) {
+	serve(t, func(r *rig) {
+		c := r.dial()
+		r.equal("with a leader", len(ask[*kmsg.MetadataResponse](c, &kmsg.MetadataRequest{}).Brokers), 2)
+		r.set(func(s *nodeState) { s.leader = 0 })
+		r.equal("without one", len(ask[*kmsg.MetadataResponse](c, &kmsg.MetadataRequest{}).Brokers), 3)
+	})
+}
+
+// Clients would take the topics that such a node lacks for deleted.
+func TestANodeThatIsBehindDoesNotListAllTopics(t *testing.T) {
+	serve(t, func(r *rig) {
+		r.set(func(s *nodeState) { s.leader, s.unconfirmed = 2, true })
+		c := r.dial()
+		c.send(&kmsg.MetadataRequest{})
+		r.equal("closed after", c.closed(), requestTimeout)
+	})
+}
+
+// Another coordinator may have stored newer offsets.
+func TestAnUnconfirmedCoordinatorReturnsNoOffsets(t *testing.T) {
+	serve(t, func(r *rig) {
+		r.set(func(s *nodeState) { s.unconfirmed = true })
+		req := &kmsg.OffsetFetchRequest{Group: "g", Topics: []kmsg.OffsetFetchRequestTopic{{Topic: "orders", Partitions: []int32{0}}}}
+		resp := ask[*kmsg.OffsetFetchResponse](r.dial(), req)
+		r.equal("codes", []code{resp.ErrorCode, resp.Topics[0].Partitions[0].ErrorCode}, []code{notCoordinator, notCoordinator})
+	})
+}
+
+func TestAFetchReadsAPartitionOnlyOnce(t *testing.T) {
+	serve(t, func(r *rig) {
+		r.equal("fetch", r.dial().fetch(fetchRequest(0, 0, 0)), "[] error 42 after 0s")
+	})
+}
+
+func TestLargeResponsesAreInTheBudget(t *testing.T) {
+	const size = 500_000
+	fetch := fetchRequest(0, 0)
+	fetch.Topics[0].Partitions[0].PartitionMaxBytes = 1
+	for name, req := range map[string]kmsg.Request{"a batch above the limit of a fetch": fetch, "Metadata": &kmsg.MetadataRequest{}} {
+		serve(t, func(r *rig) {
+			r.create("wide", 10_000)
+			c := r.dial()
+			c.send(produceRequest("orders", 0, batch.AppendRecord(nil, &batch.Record{Value: make([]byte, size)})))
+			c.produced()
+			c.send(req)
+			if synctest.Wait(); r.sending.InUse() < size/2 {
+				t.Errorf("%s: only %d bytes are reserved while the client does not read", name, r.sending.InUse())
+			}
+		})
+	}
+}
+
+func TestAHugeRequestReservesTheWholeBudget(t *testing.T) {
+	serve(t, func(r *rig) {
+		req := produceRequest("orders", 0, make([]byte, 2*testBudget))
+		req.SetVersion(9)
+		r.dial().outc <- frame(req, 1)[:testBudget]
+		synctest.Wait()
+		r.equal("reserved", r.arriving.InUse(), testBudget)
+	})
+}
+
+// A rebalance may take minutes, and the connections of a node are limited.
+func TestAClientThatLeavesDuringAJoinFreesItsConnection(t *testing.T) {
+	serve(t, func(r *rig) {
+		r.furnish()
+		c, join := r.dial(), sample(kmsg.JoinGroup, 3).(*kmsg.JoinGroupRequest)
+		join.MemberID = ""
+		c.send(join)
+		c.silent()
+		c.conn.Close()
+		synctest.Wait()
+		r.equal("clients", r.clients.Load(), 0)
+	})
+}
