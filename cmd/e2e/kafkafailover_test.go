@@ -19,9 +19,9 @@ import (
 // coordinates a group therefore also leads one of its partitions.
 const failoverPartitions = 4
 
-// All clients produce and consume while their coordinators and leaders are killed, and then all
-// nodes at once. No record is lost, and no group rebalances. The records of idempotent producers are
-// stored once and in order.
+// All clients produce and consume while their coordinators and leaders are killed, during a rolling
+// restart, and while all nodes are killed at once. No record is lost, and no group rebalances. The
+// records of idempotent producers are stored once and in order.
 func testKafkaFailover(t *testing.T, c *kafkaCluster) {
 	var loads []*kafkaLoad
 	for _, k := range c.clients {
@@ -43,6 +43,11 @@ func testKafkaFailover(t *testing.T, c *kafkaCluster) {
 		c.killAndAwait(victim)
 		awaitKafkaProgress(t, loads)
 	}
+	for _, name := range c.names { // a rolling restart
+		c.run("restart", name)
+		c.awaitReady(c.names...)
+	}
+	awaitKafkaProgress(t, loads)
 	c.killAndAwait(c.names...)
 	awaitKafkaProgress(t, loads)
 	c.awaitCommitted("idle", idle)
