@@ -241,6 +241,9 @@ const manyEntries = 30
 // applied checks that all replicas have the same state after the same entry (D5), and that the
 // entries that n reports as synced really are on disk.
 func (c *checks) applied(n *node, group raftnode.GroupID) {
+	if group == c.w.consumers.shard { // a node with altered messages may still be the coordinator
+		c.w.consumers.applied(n)
+	}
 	if n.altered != nil {
 		return
 	}
@@ -254,9 +257,6 @@ func (c *checks) applied(n *node, group raftnode.GroupID) {
 		e.chain = chain
 	} else if e.chain != chain {
 		c.fail("group %s: the chain hash of %s at %d is %s, and that of another node is %s", group, n.name, index, chain, e.chain)
-	}
-	if group == c.w.consumers.shard {
-		c.w.consumers.applied(n)
 	}
 	if n.behind > manyEntries {
 		n.behind = 0

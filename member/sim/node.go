@@ -115,6 +115,8 @@ func (n *node) do(f func()) func() {
 		case n.life != life || !n.up:
 		case n.paused:
 			n.kept = append(n.kept, f)
+		case n.disk.Off(): // the power failed during a call whose error the node may ignore
+			n.powerCut()
 		default:
 			f()
 		}
