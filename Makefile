@@ -25,6 +25,9 @@ REPORT := $(GO) run ./.ci/report.go
 # cmd/cli: only those of commands with several goroutines run under it. The simulation
 # has only one goroutine, so it cannot have a race.
 RACED  = $$($(GO) list ./... | grep -v -e /cmd/e2e$$ -e /member/sim$$)
+# These long tests also have only one goroutine. "make test" runs them.
+SERIAL := StoreEqualsAMap|ReplacementsDuringPowerFailures|ReplacementsUnderFaults|Chaos|Durable|BoundsHold|ReferenceWithinEps
+SERIAL := $(SERIAL)|TheClusterFollowsTimeDaemons|BestReadingAgainstAList|ProducerTableIsBounded|WholeCheckpoint|CheckFindsFlippedBits
 
 .DEFAULT_GOAL := help
 
@@ -46,9 +49,9 @@ test: ## all tests; says what was skipped and installs nothing
 
 .PHONY: race
 race: ## the tests under the race detector, and the concurrent packages with 1 and 4 processors
-	@$(GO) test -json -race -timeout 30m -skip '^TestScripts$$' $(RACED) | $(REPORT)
+	@$(GO) test -json -race -timeout 30m -skip '^Test(Scripts|$(SERIAL))$$' $(RACED) | $(REPORT)
 	@$(GO) test -json -race -timeout 30m -run '^TestScripts$$/^(follow|pipes|pub|search|sub)$$' ./cmd/cli | $(REPORT)
-	@$(GO) test -json -cpu 1,4 -timeout 30m ./raftnode/... ./topics/... ./controller/... | $(REPORT)
+	@$(GO) test -json -cpu 1,4 -timeout 30m -skip '^Test($(SERIAL))$$' ./raftnode/... ./topics/... ./controller/... | $(REPORT)
 
 .PHONY: check
 check: ## formatting, vet, staticcheck, layers, tidy modules, clean generated files, known vulnerabilities
