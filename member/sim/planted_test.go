@@ -14,16 +14,18 @@ import (
 // the code, the search continues with the other seeds.
 var firstSeed = map[string]uint64{
 	planted.AgeByTimestamps:      3,
-	planted.ChainWithoutMessages: 3,
-	planted.ClosedUnsynchronised: 20,
+	planted.ChainWithoutMessages: 6,
+	planted.ClosedUnsynchronised: 25,
 	planted.ErasedAccepted:       4,
-	planted.ForgedStart:          27,
+	planted.ForgedStart:          9,
+	planted.ForgedTerm:           5,
 	planted.ForgottenKnown:       3,
-	planted.GroupTermIgnored:     9,
-	planted.OlderCatalogue:       19,
-	planted.ReadWithoutQuorum:    4,
+	planted.GroupTermIgnored:     6,
+	planted.OlderCatalogue:       34,
+	planted.ReadWithoutQuorum:    6,
 	planted.StaleAccepted:        2,
 	planted.TimeByStamps:         2,
+	planted.UncheckedStamps:      2,
 }
 
 // The simulation must find the planted bug within 40 seeds. This test exists only in the builds
