@@ -112,7 +112,7 @@ func (c *Controller) putTopic(ctx context.Context, cluster string, t *v1alpha1.T
 		}
 		return apiserver.Put{Object: t, Result: string(result), Warnings: warnings}, nil
 	}
-	// Send an object with the annotations, but without the fields that the catalogue sets.
+	// Send only the name, the annotations and the spec. The catalogue sets the other fields.
 	body := &v1alpha1.Topic{TypeMeta: t.TypeMeta, ObjectMeta: v1alpha1.ObjectMeta{Name: t.Name, Annotations: t.Annotations}, Spec: t.Spec}
 	r := topicRequest{method: http.MethodPut, name: t.Name, body: body}
 	if create {

@@ -33,9 +33,10 @@ type catalogue struct {
 	// catches up.
 	refused map[uint64]uint32
 	watches []*topicWatch
-	// unseen counts the changes since all watchers were last woken. When it reaches half of the
-	// list's capacity, every watcher is woken, so that it can read the changes before they are
-	// dropped. Otherwise its next TopicChanges would have to return every topic.
+	// unseen counts the changes since all watchers were last woken. Normally a watcher is woken
+	// only for the topics that it wants. But when unseen reaches half of maxTopicChanges, every
+	// watcher is woken, so that it can read the changes before they are dropped from the list.
+	// Otherwise its next call of TopicChanges would have to return every topic.
 	unseen int
 }
 

@@ -86,8 +86,8 @@ func (e *Engine) mostlyDead(segments []*usage) (victims []*usage) {
 
 // worthCopying reports whether enough of a segment is dead to compact it. Normally more than a
 // quarter must be dead. On a full disk, it is enough that the copy needs at most room bytes and
-// saves more than 1/64 of the segment's size. Copying a fresh copy would save less than that, so
-// the same data is not copied over and over.
+// saves more than 1/64 of the segment's size. Compacting a segment that a compaction has just
+// written would save less than that, so the same data is not copied over and over.
 func (e *Engine) worthCopying(u *usage, room int64) bool {
 	if u.dead() > u.Bytes/4 {
 		return true

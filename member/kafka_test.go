@@ -15,7 +15,8 @@ import (
 	"github.com/wiber/wiber/topics/batch"
 )
 
-// askKafka sends a request to a node's Kafka port. Its version must not be a flexible one.
+// askKafka sends a request to a node's Kafka port and returns the response. The request must not
+// use one of Kafka's "flexible" versions, because askKafka cannot parse their response headers.
 func askKafka[R kmsg.Response](t *testing.T, node v1alpha1.NodeSpec, req kmsg.Request) R {
 	t.Helper()
 	var conn net.Conn
@@ -60,7 +61,9 @@ func TestKafkaStateSurvivesItsLeader(t *testing.T) {
 		}
 	}
 	leader := 0 // the position in nodes of the node that has answered last
-	// retry asks all nodes until one has a final answer, and returns its code and its number.
+	// retry calls ask for each node in turn, until it returns a Kafka error code that a client
+	// would not retry. It returns that code and ask's second result, such as an offset, as "CODE
+	// NUMBER".
 	retry := func(ask func(v1alpha1.NodeSpec) (int16, int64)) (answer string) {
 		eventually(t, 20*time.Second, func() bool {
 			leader = slices.IndexFunc(nodes, func(n v1alpha1.NodeSpec) bool {

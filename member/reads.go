@@ -197,8 +197,10 @@ func (e *Engine) BytesAt(s topics.Stream, offset uint64) int {
 	return e.shard(s).reader.BytesAt(s, offset)
 }
 
-// SeekClientTime returns an offset below which all records of a partition have their own timestamps
-// before ms, in milliseconds since 1970. It is as high as the index can tell.
+// SeekClientTime returns an offset at which to start searching a partition for the first record
+// whose own timestamp (not the leader's stamp) is ms or later, in milliseconds since 1970. All
+// records below the offset have earlier timestamps. The offset is computed from the index, so the
+// record may come later in the partition.
 func (e *Engine) SeekClientTime(s topics.Stream, ms uint64) (uint64, error) {
 	g := e.shard(s)
 	g.mu.Lock()

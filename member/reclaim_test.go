@@ -190,7 +190,9 @@ func TestStoreEqualsAMap(t *testing.T) {
 	}
 }
 
-// A copy has whole rows of the index, so it frees nothing if the first offset is inside a row.
+// Compaction copies whole stretches, including any removed messages at the start of a stretch. Here
+// each partition's first offset is inside a stretch, so compacting again would free nothing, and
+// the node must not keep trying.
 func TestPartlyRemovedBatchesAreNotCopiedOverAndOver(t *testing.T) {
 	m := newStoreModel(t, 1)
 	for i := range 10 {
@@ -237,7 +239,8 @@ func TestLongLivedTopicEndsUpInFewFiles(t *testing.T) {
 	m.check()
 }
 
-// One checkpoint is enough for many segments, so compaction keeps up with a busy log.
+// Many mostly dead segments are compacted in a single compaction. They then need only one
+// checkpoint, which lets compaction keep up with a busy log.
 func TestMostlyDeadSegmentsAreCompactedTogether(t *testing.T) {
 	m := newStoreModel(t, 1)
 	for range 50 {

@@ -25,8 +25,8 @@ func TestReadsForFollowersAreLimited(t *testing.T) {
 	}
 }
 
-// A leader that is busy with new entries sends a learner only slightly more than it proposes. The
-// learner still catches up.
+// A leader that is busy with new entries sends old entries to a learner only slightly faster than
+// it proposes new ones. The learner still catches up.
 func TestABusyLeaderThrottlesALearner(t *testing.T) {
 	const size, old = 100_000, 200
 	c := newCatchUp(t, wal.Options{FS: vfstest.NewMem(rand.New(rand.NewPCG(1, 1))), Dir: "wal", Rand: cryptorand.Reader, TailBytes: 1 << 20}, 1, old, size)
@@ -92,7 +92,8 @@ func BenchmarkCatchUp(b *testing.B) {
 	}
 }
 
-// catchUp consists of a leader and a new node whose appends complete instantly.
+// catchUp is a test cluster of two nodes: a leader with a real log, and a new node that keeps its
+// log in memory, so that its appends complete instantly.
 type catchUp struct {
 	t        testing.TB
 	log      *wal.WAL // of the leader

@@ -11,8 +11,9 @@ const (
 	// together. A step ends when Host.Next has nothing more to do. Without the limit, a follower
 	// that is far behind would delay all publishes by the time to read several megabytes per group.
 	stepBytes = 512 << 10
-	// learnerTickBytes is what a busy node may read for learners in each tick, in addition to 9/8 of
-	// the size of its new entries. A learner therefore catches up under any load.
+	// learnerTickBytes is how many bytes each tick adds to a busy node's allowance for reading
+	// entries for learners. Each new entry also adds 9/8 of its own size. The allowance thus grows
+	// faster than the log, so a learner catches up under any load.
 	learnerTickBytes = 128 << 10
 	// learnerBurstBytes limits the unused allowance that a node saves for later.
 	learnerBurstBytes = 2 << 20

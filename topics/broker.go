@@ -56,7 +56,8 @@ type partition struct {
 	// restored is the timestamp of the partition's last message, as long as all its messages came
 	// from a backup. Otherwise it is 0.
 	restored uint64
-	// aheadMS is the most by which a record's own timestamp was ahead of its batch's stamp.
+	// aheadMS is the largest difference so far, in milliseconds, by which the timestamp that a client
+	// put in a record exceeded the timestamp that the leader gave to the record's batch.
 	aheadMS uint64
 }
 
@@ -422,8 +423,9 @@ func (b *Broker) Offsets(s Stream) (first, next uint64) {
 	return e.First, e.Next
 }
 
-// EarliestStamp returns a lower bound for the stamps, in microseconds, of a partition's batches that
-// contain a record whose own timestamp is ms or later.
+// EarliestStamp converts a record timestamp ms, as set by clients in milliseconds, to a leader's
+// timestamp in microseconds. Every batch of the partition that contains a record with a timestamp
+// of ms or later was stamped by its leader at or after the returned time.
 func (b *Broker) EarliestStamp(s Stream, ms uint64) uint64 {
 	if p := b.partitions[s]; p != nil {
 		ms -= min(ms, p.aheadMS)

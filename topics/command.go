@@ -130,9 +130,9 @@ type Publish struct {
 	Restored *wire.Restored
 	// ClientTime is set if a client chose the timestamps inside the batch, rather than a node.
 	ClientTime bool
-	// Follows is set if the batch has a producer id, and an earlier batch of that producer has not
-	// been acknowledged yet. If the partition does not know the producer, such a batch must have
-	// sequence number 0.
+	// Follows is set if the batch has a Kafka producer id, and an earlier batch of that producer
+	// has not been acknowledged yet. If the partition does not know the producer, such a batch is
+	// refused unless its sequence number is 0 (see checkLateStart).
 	Follows bool
 	Batch   batch.Batch
 }

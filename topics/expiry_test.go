@@ -156,7 +156,8 @@ func TestTrimmedBrokerEqualsMap(t *testing.T) {
 	}
 }
 
-// A message expires by age only if both its timestamp and the elapsed time of its shard say so.
+// A message expires by age only if it is older than the retention by both measures: by its
+// timestamp, and by the elapsed time of its shard.
 func TestAgeNeedsTimestampAndElapsedTime(t *testing.T) {
 	const hour, year = 3600e6, 365 * 24 * 3600e6
 	for _, c := range []struct {

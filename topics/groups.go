@@ -20,8 +20,8 @@ const (
 	MaxMembershipBytes = 3 << 20
 	// MaxCommitMetadataBytes limits Committed.Metadata.
 	MaxCommitMetadataBytes = 4096
-	// GroupSilenceUS is the elapsed time, in microseconds, after which a group without members and
-	// without commits is deleted with its offsets.
+	// GroupSilenceUS is how long a group without members is kept after its last change or commit,
+	// in microseconds of the shard's elapsed time. Then the group and its offsets are deleted.
 	GroupSilenceUS = 7 * 24 * 3600 * 1_000_000
 
 	// maxGroupsBytes limits the memory of all consumer groups of a shard, as estimated by

@@ -40,7 +40,8 @@ func (g *group) kafkaRequest(rng *rand.Rand, s Stream) Request {
 	return NewGroupChange(c)
 }
 
-// After each change the shard restarts from its checkpoints, and sends a snapshot.
+// After each change, the groups must be the same in three brokers: the one that applied the change,
+// one that was restarted from the checkpoints, and one that was restored from a snapshot.
 func TestGroupChanges(t *testing.T) {
 	const now, past = 1, 2 // replaced by the current term and by the previous one
 	two, none := &Membership{Generation: 1, Members: 2, Data: []byte("data")}, &Membership{Generation: 2}

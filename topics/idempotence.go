@@ -17,8 +17,8 @@ import (
 // rememberedBatches is the number of batches that a Kafka producer may have in flight.
 const rememberedBatches = 5
 
-// earlySequences is above the sequence numbers of all batches that can be in flight together with a
-// producer's first one.
+// earlySequences is the most records that a producer can have in flight. A batch with this sequence
+// number or a higher one was therefore sent after the producer's first batch was answered.
 const earlySequences = rememberedBatches * batch.MaxRecords
 
 // publishOnce stores a batch with a producer id, unless it is a duplicate or out of order.
@@ -41,9 +41,12 @@ func (b *Broker) publishOnce(e *Entry, c *Command, p *Publish, id batch.Producer
 	}
 }
 
-// checkLateStart decides on a batch of an unknown producer that does not start at 0. It is accepted
-// if the producer may have been forgotten, or has been running for a while, for example with an
-// earlier topic of the same name. Otherwise the batch has probably overtaken the producer's first.
+// checkLateStart decides whether to accept a batch whose producer is unknown in the partition, and
+// whose sequence number is not 0. The batch is always refused if an earlier batch of the producer
+// is still unacknowledged (p.Follows). Otherwise it is accepted in two cases: the shard may have
+// forgotten the producer, or the sequence number is so high that the producer must have written
+// before, for example to a deleted topic of the same name. Any other batch is refused, because it
+// has probably overtaken the producer's first batch.
 func (b *Broker) checkLateStart(p *Publish, id batch.Producer) seqVerdict {
 	_, next := b.Offsets(stream(p.UID, p.Partition))
 	switch mayBeForgotten := next > 0 && b.batchers.forgotten != 0; {

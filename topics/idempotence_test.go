@@ -102,8 +102,9 @@ func verdict(r Result) string {
 	return fmt.Sprint("at ", r.Offset)
 }
 
-// The index would get the command's timestamp and readers the restored one, so that the batch would
-// look damaged.
+// A batch from a backup must not have a Kafka producer id. If such a batch were stored, the index
+// would record the timestamp of the command, but readers would decode the original timestamp from
+// the backup. The mismatch would make the batch look damaged.
 func TestRestoredBatchWithAProducerIDIsRefused(t *testing.T) {
 	g := newGroup(t)
 	s := stream(g.topic("a", nil), 0)

@@ -275,19 +275,21 @@ func (l *Leader) Pending() bool {
 	return false
 }
 
-// gatherBytes is the size of waiting requests that is worth an entry at any time.
+// Once the waiting requests total gatherBytes, the leader writes an entry without waiting for more.
 const gatherBytes = 64 << 10
 
-// gathering reports whether the waiting requests should wait for more. If the last entry carried
-// several requests, more clients are probably about to send. The next entry then waits until the
-// last one is applied, so that they share its messages and syncs.
+// gathering reports whether the leader should delay the next entry to collect more requests. If the
+// last entry carried several requests, more clients are probably about to send. The leader then
+// waits until that entry is applied, so that more requests fit in one entry and share the cost of
+// its raft messages and disk syncs.
 func (l *Leader) gathering() bool {
 	return l.joined > 1 && l.queued < gatherBytes && l.o.Machine.LastStamp().TS < uint64(l.given)
 }
 
 // knows reports whether the node's copy of the catalogue is new enough for a request. The copy must
-// have reached two catalogue indexes: the one at which the topic's name was resolved, and the
-// highest one in the shard's log. An older copy may still contain deleted topics.
+// have reached the catalogue index at which the request's topic name was resolved. It must also
+// have reached the highest catalogue index that is recorded in the shard's log. An older copy may
+// still contain deleted topics.
 func (l *Leader) knows(r Request) bool {
 	if l.broker == nil {
 		return true

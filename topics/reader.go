@@ -107,8 +107,9 @@ func (r *Reader) ReadBack(s Stream, before uint64, maxBytes int) ([]StoredBatch,
 	return choose(all, start, before, maxBytes, math.MaxInt), err
 }
 
-// choose keeps the batches that have offsets in [lo, hi), within the size limits of read. The log
-// is read in whole stretches, so there may be surplus batches at both ends.
+// choose keeps the batches that have offsets in [lo, hi). enough and limit restrict their total
+// size, as in Reader.read. The log is read in whole stretches, so there may be surplus batches at
+// both ends.
 func choose(all []StoredBatch, lo, hi uint64, enough, limit int) []StoredBatch {
 	chosen, bytes := all[:0], 0
 	for i := range all {
@@ -121,7 +122,9 @@ func choose(all []StoredBatch, lo, hi uint64, enough, limit int) []StoredBatch {
 		}
 		chosen, bytes = append(chosen, *b), bytes+int(b.Len)
 	}
-	if len(chosen) < len(all) && bytes < stretchBytes { // do not keep whole stretches in memory
+	// If the result is only a small part of what was read, copy it, so that it does not keep the
+	// whole read buffer in memory.
+	if len(chosen) < len(all) && bytes < stretchBytes {
 		chosen = slices.Clone(chosen)
 		for i := range chosen {
 			chosen[i].Batch = slices.Clone(chosen[i].Batch)
@@ -239,8 +242,9 @@ func (b *Broker) findTime(s Stream, ts uint64) timeLookup {
 	return m
 }
 
-// scan returns the positions of the stretches for read. first is the offset at which the read
-// starts: from, or the stream's first offset if that is higher.
+// scan returns the positions of the stretches that Reader.read has to fetch. The result named first
+// is the offset at which the read starts. It equals the argument from, unless that offset has
+// expired; then it is the stream's oldest offset.
 func (r *Reader) scan(s Stream, from uint64, enough, limit int) (found []Located, first uint64, err error) {
 	for bytes := 0; bytes < enough; {
 		part, start, next, err := r.locate(s, from, positions(enough-bytes))

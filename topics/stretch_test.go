@@ -10,7 +10,8 @@ import (
 	"testing"
 )
 
-// stretched is a shard whose entries have many batches, and a list of the batches of one partition.
+// stretched is a test fixture: a shard with many batches in each log entry. Its field all lists the
+// batches of the partition s, so that tests can compare reads with it.
 type stretched struct {
 	*group
 	r   *Reader
@@ -18,7 +19,8 @@ type stretched struct {
 	all []StoredBatch
 }
 
-// newStretched publishes batches of 1 to 3 records in 12 entries. Half of them get index files.
+// newStretched publishes batches of 1 to 3 records in 12 entries. It then moves the index of the
+// older half of the log's segments from memory to index files.
 func newStretched(t *testing.T, seed uint64) *stretched {
 	rng := rand.New(rand.NewPCG(seed, 5))
 	g := &stretched{group: newGroup(t)}
@@ -83,7 +85,8 @@ func (g *stretched) checkExtent(first uint64) {
 func (g *stretched) checkReads(t *testing.T) {
 	t.Helper()
 	first, next := g.broker.Offsets(g.s)
-	// A read may return less than its limit, because it estimates the size of a part of a stretch.
+	// prefix checks that got is a prefix of want. A read may stop before it reaches its byte limit,
+	// because it can only estimate the size of a stretch of which it needs just a part.
 	prefix := func(what string, got []StoredBatch, err error, want []StoredBatch, limit int) {
 		t.Helper()
 		sameBatches(t, what, got, err, want[:min(len(want), max(len(got), 1))], limit)
@@ -216,8 +219,9 @@ func TestOnlyNewEntriesHaveStretches(t *testing.T) {
 	}
 }
 
-// Version 8 refused a restored message with the timestamp of its predecessor, and did not track the
-// records' own timestamps. Its entries must keep their effect.
+// Entry version 8 refused a restored message that had the same timestamp as the message before it,
+// and did not track how far the records' own timestamps were ahead (aheadMS). Applying an entry of
+// that version must still give the same result as it did then.
 func TestOldEntriesKeepTheirEffect(t *testing.T) {
 	g := newGroup(t)
 	g.now = 2 * day
@@ -246,7 +250,8 @@ func (g *group) replayAs(version byte) *Broker {
 	return b
 }
 
-// The two sources have the same log at different positions, and take turns.
+// The two sources hold the same entries, but divided into segments differently. The transfer
+// alternates between them, one chunk at a time.
 func TestTransferOfStretchesContinuesWithAnotherSource(t *testing.T) {
 	g := newStretched(t, 1)
 	var sources []*Reader

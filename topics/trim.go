@@ -92,7 +92,8 @@ func (r *Reader) CutBefore(s Stream, offset uint64) (Cut, error) {
 	if err != nil || c.Oldest == 0 || c.First >= offset {
 		return c, err
 	}
-	// Reading the first batch that is kept also ensures that the cut did not stop at a damaged stretch.
+	// The cut so far ends at a batch boundary. Read the next batch to see whether offset is inside
+	// it. If the cut stopped early because a stretch is damaged, this read reports the damage.
 	kept, err := r.At(s, c.First)
 	switch {
 	case errors.Is(err, ErrNoBatch):
@@ -105,9 +106,10 @@ func (r *Reader) CutBefore(s Stream, offset uint64) (Cut, error) {
 	return c, nil
 }
 
-// cut returns the Cut that removes the oldest batches of a partition with the extent e, for as long
-// as remove returns true. The function is called with a batch or a whole stretch, and with the size
-// of the partition's messages after it.
+// cut returns a Cut for a partition whose extent is e. It goes through the batches from the oldest,
+// and includes them in the Cut until remove returns false. remove is called with either one batch
+// or a whole stretch; bytesAfter is the size that the partition would have left if that and
+// everything before it were removed.
 func (r *Reader) cut(s Stream, e Extent, remove func(b *Located, bytesAfter uint64) bool) (Cut, error) {
 	r.log.Pin()
 	defer r.log.Unpin()

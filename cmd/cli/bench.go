@@ -165,7 +165,9 @@ func (a *app) bench(ctx context.Context, f *benchFlags, topics []*v1alpha1.Topic
 	}()
 	for _, t := range topics {
 		err := store.put(ctx, t, true)
-		if !f.keep && refusalCode(err) == 0 { // after an interruption the topic may exist too
+		// Delete the topic at the end unless its creation was refused. After any other error, such
+		// as an interruption by Ctrl-C, the topic may have been created.
+		if !f.keep && refusalCode(err) == 0 {
 			temporary = append(temporary, t.Name)
 		}
 		if err != nil && (!f.keep || refusalCode(err) != http.StatusConflict) {

@@ -85,7 +85,8 @@ func (a *app) kafkaAddresses(ctx context.Context) (addresses []string, err error
 		return nil, err
 	}
 	for _, address := range given {
-		host, port, _ := net.SplitHostPort(address) // after an error, port is not a number
+		// If the address cannot be split, port is empty, and Atoi below reports the error.
+		host, port, _ := net.SplitHostPort(address)
 		n, err := strconv.Atoi(port)
 		if err != nil {
 			return nil, fmt.Errorf("--nodes %s: must be host:port", address)

@@ -118,8 +118,9 @@ type groupState struct {
 	members     []kadm.DescribedGroupMember
 }
 
-// stableGroup waits until a group is stable with a number of members. No response has the
-// generation, so it sends heartbeats in the name of a member until one is accepted.
+// stableGroup waits until a group is stable and has the given number of members. DescribeGroups
+// does not return the generation of the group. To find it, stableGroup sends heartbeats with the id
+// of a member and the generations 0, 1, 2 and so on, until one is accepted.
 func (c *kafkaCluster) stableGroup(name string, members int) (s groupState) {
 	c.t.Helper()
 	eventually(c.t, 30*time.Second, "group "+name+" is stable", func() error {
@@ -186,7 +187,7 @@ func testKafkaCodecs(t *testing.T, c *kafkaCluster) {
 	}
 }
 
-// Messages from kcat, wiberctl and HTTP are the same for all three of them.
+// A message looks the same to kcat, wiberctl and an HTTP client, whichever of them published it.
 func testSameMessagesInEveryProtocol(t *testing.T, c *kafkaCluster) {
 	need(t, "kcat")
 	type message struct {

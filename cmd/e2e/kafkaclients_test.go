@@ -51,7 +51,8 @@ var codecs = []string{"none", "gzip", "snappy", "lz4", "zstd"}
 
 const (
 	commitInterval = 200 * time.Millisecond
-	// heartbeatInterval is shorter than a restart, so that heartbeats fail in each one.
+	// heartbeatInterval is shorter than the time that a node needs to restart, so that some
+	// heartbeats fail whenever the coordinator of a group restarts.
 	heartbeatInterval = 500 * time.Millisecond
 	sessionTimeout    = 2 * time.Minute
 )
@@ -177,7 +178,8 @@ func dialRetryably(ctx context.Context, network, address string) (net.Conn, erro
 	return conn, nil
 }
 
-// saramaConfig has many retries, because Sarama's three are over before an election is.
+// saramaConfig returns a configuration with many retries, because Sarama would use up its default
+// of three retries before a new leader is elected.
 func saramaConfig() *sarama.Config {
 	c := sarama.NewConfig()
 	c.Metadata.Retry.Max = 200
@@ -228,7 +230,8 @@ func saramaProduce(ctx context.Context, brokers, topic, codec string, lines io.R
 
 func saramaConsume(ctx context.Context, brokers, topic, group string, got func(kafkaRecord)) error {
 	config := saramaConfig()
-	// Sarama repeats a failed heartbeat this often, without a pause, and then starts a rebalance.
+	// Sarama retries a failed heartbeat up to Metadata.Retry.Max times without a pause, and then
+	// starts a rebalance. Set the limit so high that it is never reached.
 	config.Metadata.Retry.Max = 1 << 30
 	g, err := sarama.NewConsumerGroup(strings.Split(brokers, ","), group, config)
 	if err != nil {

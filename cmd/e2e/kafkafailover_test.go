@@ -32,7 +32,8 @@ func testKafkaFailover(t *testing.T, c *kafkaCluster) {
 	for _, l := range loads {
 		generations[l.name] = c.stableGroup(l.name, 1).generation
 	}
-	// The running consumers would commit again if their offsets were lost, so this group has none.
+	// Commit an offset for a group without consumers, to check later that it survives the failures.
+	// The other groups cannot show this: their consumers would commit lost offsets again.
 	var idle kadm.Offsets
 	idle.AddOffset(loads[0].name, 0, 7, -1)
 	c.check(c.admin.CommitAllOffsets(c.ctx, "idle", idle))
@@ -102,8 +103,8 @@ func (c *kafkaCluster) awaitCommitted(group string, want kadm.Offsets) {
 	})
 }
 
-// kafkaLoad is a producer of the numbers from 0 on, and a consumer. Their topic and group have the
-// name of the client.
+// kafkaLoad is a producer that sends the numbers 0, 1, 2 and so on, and a consumer that reads them.
+// The topic and the consumer group are both named after the Kafka client.
 type kafkaLoad struct {
 	kafkaClient
 	member       *groupMember

@@ -24,7 +24,8 @@ type batchTopic struct {
 	batches   map[batch.Producer]*clientBatch
 	records   uint64 // in all batches
 	acked     bool   // at least one batch is acknowledged
-	// The highest offsets below which a deletion of records was requested and confirmed.
+	// Records are deleted below an offset. cutRequested is the highest offset for which that was
+	// requested, and cutConfirmed is the highest for which it is known to have succeeded.
 	cutRequested, cutConfirmed uint64
 }
 
@@ -79,7 +80,8 @@ func newBatchTopics(w *world) []*batchTopic {
 	whole := &batchTopic{w: w, name: "batches", batches: map[batch.Producer]*clientBatch{}}
 	cut := &batchTopic{w: w, name: "cut", keep: 40, batches: map[batch.Producer]*clientBatch{}}
 	whole.addProducer(0)
-	// This producer's sequence numbers wrap, but not within its first batches in flight.
+	// This producer starts just below the largest sequence number, so that its numbers wrap around
+	// to 0 during the run, but only after its first batchesInFlight batches.
 	whole.addProducer(math.MaxInt32 - batchesInFlight*maxBatchRecords - w.rnd.Int32N(20))
 	cut.addProducer(0)
 	w.after(2*time.Second, whole.visit)
@@ -112,7 +114,8 @@ func (w *world) clientDelay() time.Duration {
 // run periodically creates batches, and reconnects if necessary.
 func (p *batchProducer) run() {
 	p.w.after(p.w.between(50*time.Millisecond, 800*time.Millisecond), p.run)
-	// A partition without messages accepts only sequence number 0.
+	// A partition without messages accepts only sequence number 0. A producer that starts at
+	// another number therefore waits until a batch of the topic has been acknowledged.
 	mayStart := len(p.batches) > 0 || p.id.Sequence == 0 || p.to.acked
 	if mayStart && !p.w.work.stopped && len(p.batches)-p.first < 2*batchesInFlight {
 		p.produce()

@@ -29,7 +29,8 @@ type consumer struct {
 const (
 	sessionTimeout   = 3 * time.Second
 	rebalanceTimeout = 2 * time.Second
-	// answerTimeout is how long a consumer waits for a response that needs no other members.
+	// answerTimeout is how long a consumer waits for a response. Requests to join and to sync get
+	// rebalanceTimeout in addition, because the coordinator may have to wait for other members.
 	answerTimeout = time.Second
 )
 

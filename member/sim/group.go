@@ -25,13 +25,13 @@ type consumerGroup struct {
 	shard     raftnode.GroupID
 	consumers []*consumer
 
-	assignments, commits int64                   // numbers of those that consumers have sent
-	generations          map[int32]*generation   // those whose assignment a consumer has received
+	assignments, commits int64                   // counters that make each assignment and each commit unique
+	generations          map[int32]*generation   // the generations in which a consumer has received an assignment
 	terms                map[uint64]*coordinated // by raft term
 	lastTerm             uint64                  // the highest key of terms
 
 	told   progress // what consumers have been told
-	stored progress // what the log has at index
+	stored progress // the progress that is stored in the log, as of the entry g.index
 	index  uint64   // the highest index that a node has applied
 }
 
@@ -50,7 +50,7 @@ type generation struct {
 // coordinated describes the group during one raft term.
 type coordinated struct {
 	since      time.Duration // when the coordinator took over
-	generation int32         // in the log at that time
+	generation int32         // the group's generation in the log when the coordinator took over
 	disturbed  bool          // a consumer has asked to join or leave
 }
 
@@ -219,7 +219,8 @@ func (g *consumerGroup) fetched(n *node, resp *kmsg.OffsetFetchResponse, told pr
 	}
 }
 
-// applied checks that no offset has decreased on a node that has applied the latest entry.
+// applied checks that no committed offset has decreased, and records the offsets in g.stored. It
+// ignores a node that has applied fewer entries than g.index, because its offsets may be older.
 func (g *consumerGroup) applied(n *node) {
 	_, index := n.engine.Chain(g.shard)
 	if index < g.index {

@@ -56,7 +56,8 @@ func (p part) seek(fn func(StreamRecord) bool) (uint64, error) {
 	return i, nil
 }
 
-// baseAt returns the base of the first batch that ends after an offset, or the end of the part.
+// baseAt returns the first offset (Base) of the first batch that has messages at or above offset.
+// If the part has no such batch, it returns the offset that follows its last message.
 func (p part) baseAt(offset uint64) (uint64, error) {
 	if offset <= p.s.first || offset >= p.s.next {
 		return min(max(offset, p.s.first), p.s.next), nil
@@ -184,12 +185,13 @@ type Usage struct {
 	Stream
 	First, Next uint64 // offsets
 	Bytes       int64
-	// Live is the base of the first batch that has live messages, or Next if there is none.
+	// Live is the offset at which the first batch with live messages starts. It equals Next if no
+	// batch has live messages.
 	Live uint64
 }
 
-// Usage calls fn for each stream in one of WAL.Segments. The callback first must return a stream's
-// first live offset.
+// Usage calls fn for each stream in the segment with this number, which must be one of those that
+// WAL.Segments lists. first is a callback that returns a stream's first live offset.
 func (w *WAL) Usage(number uint64, first func(Stream) uint64, fn func(Usage)) error {
 	w.mu.RLock()
 	seg := w.segmentLocked(number)
@@ -216,8 +218,8 @@ func (w *WAL) Usage(number uint64, first func(Stream) uint64, fn func(Usage)) er
 }
 
 // Batches returns the live batches of a range of entries, in any order and possibly more than once.
-// The callback first must return a stream's first live offset, or math.MaxUint64 if the stream does
-// not belong to the group.
+// first is a callback that returns a stream's first live offset, or math.MaxUint64 if the stream
+// does not belong to the group r.Group.
 func (w *WAL) Batches(r GroupRange, first func(Stream) uint64) (found []Located, err error) {
 	overlaps := func(o GroupRange) bool { return o.Group == r.Group && o.First <= r.Last && o.Last >= r.First }
 	for _, seg := range w.searched() {

@@ -56,9 +56,9 @@ type Options struct {
 	// Newest is the highest segment number that was passed to Begun, 0 if it is unknown.
 	// If the log ends before that segment, its end is missing, and Open returns an error.
 	Newest uint64
-	// Begun is called with the number of each new segment, when its name is durable and
-	// before it has any frames. It must store the number durably. After an error other
-	// than ENOSPC the log cannot be written any more. Default: nothing.
+	// Begun is called with the number of each new segment, after the segment's file name has become
+	// durable and before any frame is written to it. Begun must store the number durably. If it
+	// returns an error other than ENOSPC, the log cannot be written any more. It may be nil.
 	Begun func(segment uint64) error
 	// Snapshots has the last snapshot that each group was restored from.
 	Snapshots []Snapshot
@@ -142,9 +142,9 @@ type Stream struct {
 }
 
 // StreamRecord is a row of an index file. It describes one or more adjacent batches, which this
-// package treats as one batch. They have Count messages starting at offset Base, end with the
-// timestamp TS, and come from the entry (Term, Index). They occupy Len bytes at Offset in their
-// segment.
+// package treats as one batch. Together they hold Count messages, of which the first has the offset
+// Base and the last has the timestamp TS. They come from the raft entry (Term, Index), and occupy
+// Len bytes at the byte position Offset of their segment.
 type StreamRecord struct {
 	Stream
 	Base        uint64

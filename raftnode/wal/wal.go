@@ -36,15 +36,15 @@ type WAL struct {
 	mu       sync.RWMutex // guards what follows; not held across a sync
 	groups   map[uint64]*Group
 	segments []*segment  // the raft log, by number; the last is the active one
-	before   []groupLast // segment.lasts of the segment before segments[0]
+	before   []groupLast // each group's last index at the point where segments[0] begins
 	archive  []*segment  // by number
 	reusable []string    // names of freed files
 	tail     tailBudget
 
 	spareMu  sync.Mutex // held while a spare is created
 	prepared int64      // the size of the previous spare; guarded by spareMu
-	// framesAtSpare and bytesAtSpare are written and bytes at the last call of hasLargeFrames;
-	// guarded by spareMu.
+	// framesAtSpare and bytesAtSpare are the values that the counters w.written and w.bytes had at
+	// the last call of hasLargeFrames. They are guarded by spareMu.
 	framesAtSpare, bytesAtSpare uint64
 	spare                       atomic.Int64 // the size of the prepared file, 0 if there is none
 	syncs                       latency.Histogram
@@ -459,9 +459,10 @@ func (w *WAL) PrepareSpare() error {
 	return nil
 }
 
-// largeFrameBytes is the average size of frames from which segments are no longer filled with zeros.
-// In a file that is only allocated, each sync also commits the file system's journal. That would
-// double the time of a small append, but for a large one it costs less than writing everything twice.
+// largeFrameBytes decides how a spare is prepared. If the average frame is smaller than this, the
+// file is filled with zeros; otherwise its space is only allocated. In a file that is only
+// allocated, each sync also commits the file system's journal. That would double the time of a
+// small append, but for a large one it costs less than writing zeros first and the data later.
 const largeFrameBytes = 32 << 10
 
 // hasLargeFrames reports whether the frames since the last call have reached largeFrameBytes on

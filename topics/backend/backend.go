@@ -34,7 +34,8 @@ var (
 	ErrNoGroup = errors.New("backend: the consumer group does not exist")
 	// ErrGroupInUse means that the change is not possible while the consumer group has members.
 	ErrGroupInUse = errors.New("backend: the consumer group has members")
-	// ErrNotCoordinator means that the term of a topics.GroupChange has ended. Nothing was changed.
+	// ErrNotCoordinator means that a topics.GroupChange was submitted by the coordinator of a raft
+	// term that has since ended. Nothing was changed.
 	ErrNotCoordinator = errors.New("backend: this node no longer coordinates the consumer group")
 )
 
@@ -55,7 +56,8 @@ type Publisher interface {
 	//
 	// When p.Timeout passes, the publish fails. The error is NO_QUORUM (not written) if it was never
 	// sent to a leader, and TIMEOUT (outcome unknown) if it was. p belongs to the backend until
-	// Complete is called. So does p.Batch if there is an ID; otherwise Publish copies it.
+	// Complete is called. If p.ID is set, the same holds for the bytes of p.Batch. If it is not set,
+	// Publish copies those bytes.
 	Publish(p *Publish)
 
 	// BeginEpoch begins a new epoch of a producer in a partition. It returns the epoch and the

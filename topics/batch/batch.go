@@ -164,7 +164,7 @@ type Header struct {
 // Record is one message of a batch.
 type Record struct {
 	Key     []byte   // nil if there is no key; an empty key is valid
-	ID      []byte   // the first value of the header IDHeader that has 1 to MaxIDBytes bytes; nil: none
+	ID      []byte   // from the first IDHeader header whose value has 1 to MaxIDBytes bytes, or nil
 	Value   []byte   // the payload; nil is Kafka's null
 	Headers []Header // without the one that holds ID
 	// Timestamp is in milliseconds since 1970.

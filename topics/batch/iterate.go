@@ -22,9 +22,10 @@ type Iterator struct {
 	err      error
 }
 
-// Iterate returns an Iterator over the records of b. Compressed records are decompressed first, to
-// at most maxBytes (otherwise ErrTooLarge). Check does not look at them, so Iterate checks them all.
-// If one is invalid, Err returns the reason at once, and the Iterator returns no records.
+// Iterate returns an Iterator over the records of b. Compressed records are decompressed first; the
+// error is ErrTooLarge if they need more than maxBytes. Because Check skips compressed records,
+// Iterate validates all of them in advance. If one is invalid, Err returns the reason at once, and
+// the Iterator returns no records.
 func Iterate(b Batch, maxBytes int) Iterator {
 	if len(b) < HeaderBytes {
 		return Iterator{err: fmt.Errorf("%w: %d bytes are less than a header of %d", ErrCorrupt, len(b), HeaderBytes)}

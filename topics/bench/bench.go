@@ -31,10 +31,12 @@ const (
 	stallTimeout  = time.Minute
 	progressEvery = 500 * time.Millisecond
 	retryEvery    = 20 * time.Millisecond
-	// Sub fills empty topics until it reaches one of these limits, or the run's duration.
+	// In mode Sub, a run that finds all topics empty first publishes messages to read. It stops
+	// publishing when it reaches one of these limits, or when Options.Duration has passed.
 	fillMessages = 1_000_000
 	fillBytes    = 256 << 20
-	// stampBytes is the start of a payload in EndToEnd: the run's id and the intended send time.
+	// In mode EndToEnd, the first stampBytes bytes of each payload hold the run's id and the
+	// message's intended send time.
 	stampBytes = 16
 )
 
@@ -46,12 +48,13 @@ type protocol interface {
 	publisher(i int, acked func(span)) (sendFunc, error)
 	// read starts to read all partitions from their first to their last message, again and again.
 	read(m *meter)
-	// follow starts to pass new messages to receivers. It returns when none can be missed.
+	// follow starts to read newly published messages and to count them in m. Every message that is
+	// published after follow has returned will be read.
 	follow(m *meter) error
 }
 
-// sendFunc sends a batch to the partition with an index in run.partitions. It does not wait for
-// the answer. payloads contains the payloads of all messages, and may be reused afterwards.
+// sendFunc sends a batch to run.partitions[partition]. It does not wait for the answer. payloads
+// contains the payloads of all messages, and may be reused afterwards.
 type sendFunc func(partition int, s span, payloads []byte) error
 
 // run is the state of a run.
@@ -187,8 +190,10 @@ func (r *run) fill() error {
 
 func hasMessages(p wire.TopicLine) bool { return p.Next > p.First }
 
-// publish runs the publishers, each for at most limit messages. It returns the result of the meter
-// measured, once that has counted all acknowledged messages.
+// publish runs the publishers, each of which sends at most limit messages. Acknowledged messages
+// are counted in acked. publish waits until measured has counted as many messages, and returns its
+// result. The two are the same meter, except in mode EndToEnd, where measured counts the received
+// messages.
 func (r *run) publish(activity string, limit int, acked, measured *meter) (Result, error) {
 	publishers := make([]*publisher, r.Publishers)
 	for i := range publishers {
@@ -212,7 +217,9 @@ func (r *run) publish(activity string, limit int, acked, measured *meter) (Resul
 		wg.Wait()
 		for measured.count() < acked.count() && r.sleep(time.Millisecond) {
 		}
-		if r.Rate > 0 { // the last message is due before the end
+		// With a rate, the last message is due slightly before the end of the run. Wait for the end, so
+		// that the throughput is computed over the full duration.
+		if r.Rate > 0 {
 			r.sleep(start + r.Duration - r.Clock.Mono())
 		}
 	})

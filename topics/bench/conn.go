@@ -16,8 +16,8 @@ const maxResponseBytes = 128 << 20
 
 var formatter = kmsg.NewRequestFormatter(kmsg.FormatterClientID("wiberctl-bench"))
 
-// conn is a connection to a Kafka port. One goroutine may write while another reads. It supports
-// only the versions of requests that are not flexible.
+// conn is a connection to a Kafka port. One goroutine may write while another reads. It does not
+// support the request versions that Kafka calls "flexible", which have tagged fields.
 type conn struct {
 	net.Conn
 	r       *bufio.Reader

@@ -49,7 +49,8 @@ func (p *pace) next(now time.Duration) (s span, wait time.Duration) {
 	case s.first > now:
 		return span{}, s.first - now
 	}
-	// The margin keeps a message that is due exactly at the end out of the run despite rounding.
+	// A message that is due exactly at the end of the run must not be sent. The margin ensures that a
+	// rounding error cannot make it appear to be due just before the end.
 	const margin = 2 * time.Nanosecond
 	last := max(min(now, p.duration-margin), s.first)
 	s.count = min(most, int(float64(last-s.first)/s.step)+1)

@@ -10,7 +10,8 @@ import (
 	"github.com/wiber/wiber/topics/wire"
 )
 
-// textClient uses the text protocol. Only the run's main path calls its methods.
+// textClient uses the text protocol. It has no lock: the clients are created while the run is set
+// up, before the goroutines that publish or read are started.
 type textClient struct {
 	*run
 	clients map[string]*client.Client // by node; "" is any node

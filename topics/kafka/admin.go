@@ -106,7 +106,7 @@ func (s *Server) changeTopic(ctx context.Context, name string, validateOnly bool
 		err = change(t)
 	}
 	if err == nil && !validateOnly {
-		t.Annotations = nil // keep them
+		t.Annotations = nil // nil tells PutTopic to keep the stored annotations
 		_, _, err = s.backend.PutTopic(ctx, t)
 	}
 	return err
@@ -122,8 +122,9 @@ func (s *Server) deleteTopics(ctx context.Context, req *kmsg.DeleteTopicsRequest
 	return resp
 }
 
-// deleteTopic deletes a topic, unless its deletionPolicy is Retain. A topic that was created by its
-// first use has that policy only by default, so it is deleted anyway.
+// deleteTopic deletes a topic, unless its deletionPolicy is Retain. The exception is a topic that
+// was created automatically on first use: it is deleted even with Retain, because it got that
+// policy as a default and not by a user's choice.
 func (s *Server) deleteTopic(ctx context.Context, name string) error {
 	t, err := s.currentTopic(ctx, name)
 	if err != nil {

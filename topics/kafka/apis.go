@@ -88,7 +88,8 @@ func decodeRequest(h header, b []byte) (req kmsg.Request, clientID []byte, err e
 	body := s.rest
 	s.fields(apis[kmsg.Key(h.key)].layout)
 	if end := len(body) - len(s.rest); s.flexible && !s.failed && end < len(body) {
-		// Remove the request's own tags. None is needed, and kmsg would decode some without limits.
+		// Replace the tagged fields at the end of the request with an empty list. The server needs
+		// none of them, and kmsg would decode some of them without any limit on their size.
 		body = append(body[:end], 0)
 	}
 	if s.failed || req.ReadFrom(body) != nil {

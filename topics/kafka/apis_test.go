@@ -136,7 +136,8 @@ func TestRequestsAreBounded(t *testing.T) {
 			t.Errorf("%s v%d: %d bytes were allocated for variants of %d bytes", key.Name(), version, used, len(body))
 		}
 	})
-	// These elements are really there, but each is much larger in memory than its two bytes.
+	// This request really contains the million topic names that it announces. It must be refused
+	// too, because each empty name takes two bytes in the request but far more once decoded.
 	const names = 1 << 20
 	body := append(binary.BigEndian.AppendUint32([]byte{0, 0}, names), make([]byte, 2*names)...)
 	var err error
@@ -155,8 +156,8 @@ func TestRequestsAreBounded(t *testing.T) {
 	})
 }
 
-// furnish adds what the samples refer to: messages, the group "g" with the member "m1" in generation
-// 1, and the group "idle" without members.
+// furnish adds the data that the requests from sample refer to: some messages, the group "g" with
+// the member "m1" in generation 1, and the group "idle" without members.
 func (r *rig) furnish() {
 	r.Append("orders", 0, records(3, 1000, 2000))
 	v := kmsg.GroupMetadataValue{Version: membershipVersion, ProtocolType: consumerProtocol, Generation: 1, Protocol: new("range"), Leader: new("m1"),

@@ -43,7 +43,9 @@ func (c *Coordinator) commitLocked(req *kmsg.OffsetCommitRequest, reply func(kms
 		return
 	}
 	change.Term = g.term
-	if len(g.members) == 0 { // such a group never rebalances, so save does not clean up for it
+	if len(g.members) == 0 {
+		// Offsets of deleted topics are normally removed by group.save after a rebalance. A group
+		// without members never rebalances, so remove them with this commit.
 		change.Offsets = append(change.Offsets, c.obsoleteOffsets(g.name)...)
 	}
 	c.o.Backend.ChangeGroup(change, func(err error) {

@@ -19,8 +19,9 @@ type setting struct {
 	name        string
 	kind        kmsg.ConfigType
 	least, most int64
-	// own returns the topic's own value, or 0 if it has the default. effective includes defaults, and
-	// returns 0 for no limit. set is the inverse of own.
+	// own returns the value that is set on the topic itself, or 0 if the topic uses the default.
+	// effective returns the value that applies, which may be the default, or 0 if there is no
+	// limit. set stores a value in the topic's spec; 0 selects the default.
 	own, effective func(*v1alpha1.Topic) int64
 	set            func(*v1alpha1.TopicSpec, int64)
 }

@@ -22,8 +22,9 @@ import (
 const (
 	// idleTimeout closes a connection without requests, like Kafka's connections.max.idle.ms.
 	idleTimeout = 10 * time.Minute
-	// readTimeout is the time for the rest of a request to arrive, and writeTimeout the time for the
-	// client to read a response. While others wait for memory, both are only patienceWhenFull.
+	// readTimeout is the time for the rest of a request to arrive, and writeTimeout the time for
+	// the client to read a response. If the connection holds memory from a budget that other
+	// connections are waiting for, both are shortened to patienceWhenFull.
 	readTimeout      = 10 * time.Second
 	writeTimeout     = time.Minute
 	patienceWhenFull = time.Second
@@ -47,7 +48,7 @@ type conn struct {
 	nc     net.Conn
 	in     *bufio.Reader
 	client Client // ID is that of the current request
-	held   int64  // of the budget for arriving requests, for the current request
+	held   int64  // bytes of Server.arriving reserved for the current request
 
 	producec  chan *produceReply
 	producing sync.WaitGroup // counts the replies in producec and the one that is being written
@@ -60,8 +61,9 @@ func newConn(s *Server, nc net.Conn) *conn {
 	return &conn{Server: s, nc: nc, in: bufio.NewReaderSize(nc, smallBytes), client: Client{Host: host}}
 }
 
-// serve returns when the connection has ended. When drain ends, it reads no further requests. When
-// hard ends, it stops waiting for responses.
+// serve handles the connection until it has ended. Once the context drain is cancelled, serve reads
+// no further requests. Once the context hard is cancelled, it closes the connection without waiting
+// for outstanding responses.
 func (c *conn) serve(drain, hard context.Context) {
 	defer context.AfterFunc(drain, func() { _ = c.nc.SetReadDeadline(timesvc.Deadline(0)) })()
 	defer context.AfterFunc(hard, func() { c.nc.Close() })()
@@ -161,7 +163,8 @@ func (c *conn) readRequest(ctx context.Context) (h header, body *buffer, err err
 	body.bytes = body.bytes[:h.size]
 	rest := body.bytes
 	if budget != nil && int64(h.size) > c.held {
-		// A larger request needs its full share once it has filled the reserved part.
+		// The request is larger than the reservation. Read as much as was reserved, then release
+		// the reservation and make a new one for the whole request.
 		if err := c.readFull(ctx, rest[:c.held], budget); err != nil {
 			return h, nil, err
 		}
@@ -174,8 +177,9 @@ func (c *conn) readRequest(ctx context.Context) (h header, body *buffer, err err
 	return h, body, c.readFull(ctx, rest, budget)
 }
 
-// arrived releases what readRequest has reserved. A produce request keeps that until it is in the
-// budget for requests, so that the requests which wait for that budget are limited too.
+// arrived releases the memory that readRequest has reserved from Server.arriving. For a produce
+// request, it is called only after memory has been reserved from Server.requests. That way a
+// request still counts against one budget while it waits for the other.
 func (c *conn) arrived() {
 	if c.held > 0 {
 		c.arriving.Release(c.held)
@@ -339,7 +343,7 @@ func (c *conn) whileConnected(ctx context.Context) (_ context.Context, stop func
 // appendResponse appends a response with its size and header.
 func appendResponse(b []byte, correlation uint32, resp kmsg.Response) []byte {
 	start := len(b)
-	b = binary.BigEndian.AppendUint64(b, uint64(correlation)) // the upper half is the size
+	b = binary.BigEndian.AppendUint64(b, uint64(correlation)) // the first 4 bytes are for the size, which is set below
 	// The header of ApiVersions has no tags, because the client does not know the version yet.
 	if resp.IsFlexible() && resp.Key() != kmsg.ApiVersions.Int16() {
 		b = append(b, 0)

@@ -104,8 +104,10 @@ func (c *Coordinator) Handle(req kmsg.Request, from Client, reply func(kmsg.Resp
 	}
 }
 
-// Tick removes members whose time is up, and follows changes of leadership. It returns the time
-// until the next call. If that is above TickEvery, Tick must also be called after Handle.
+// Tick removes members that have timed out, and loads or drops groups when this node gains or loses
+// the leadership of their shard. It returns how long the caller should wait before calling it
+// again. If that is longer than TickEvery, the caller must also call Tick after each Handle, which
+// may have added a group with timeouts to check.
 func (c *Coordinator) Tick() (next time.Duration) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -154,8 +156,10 @@ func (c *Coordinator) followLocked(shard int) (term uint64) {
 	return term
 }
 
-// groupLocked returns a group that this node coordinates. If the group has no members, the result
-// is not in c.groups unless a member is about to join.
+// groupLocked returns the named group, or an error code if the name is invalid or this node is not
+// the group's coordinator. A group that is not in use is built from its stored state, and is added
+// to c.groups only if that state has members. Otherwise it is up to the caller to add it when a
+// member joins.
 func (c *Coordinator) groupLocked(name string) (*group, code) {
 	if name == "" || len(name) > topics.MaxGroupNameBytes {
 		return nil, invalidGroupID

@@ -30,8 +30,8 @@ type group struct {
 	protocol     string
 	leader       string    // member id
 	members      []*member // in the order in which they joined
-	// invited has the ids that were given to clients which have not joined with them yet, and when
-	// they expire (KIP-394).
+	// invited has the member ids that were handed out to new clients, which must repeat their join
+	// request with that id (KIP-394). It maps each id that is still unused to its expiry time.
 	invited  map[string]time.Duration
 	deadline time.Duration // of the current phase of a rebalance
 	saved    *outcome      // of the last write of the membership
@@ -74,7 +74,9 @@ func (g *group) identify(id string, instanceID *string) (*member, code) {
 	m := g.member(id)
 	if instanceID != nil {
 		if m = g.staticMember(*instanceID); m != nil && m.id != id {
-			if isNewer(id, m.id) { // an earlier coordinator issued it, but could not write it to the log
+			if isNewer(id, m.id) {
+				// The sender's id is newer than the one known here, so the sender was not replaced.
+				// An earlier coordinator issued that id, but could not write it to the log.
 				return nil, unknownMemberID
 			}
 			return nil, fencedInstanceID
@@ -133,7 +135,8 @@ func (g *group) remove(match func(*member) bool) {
 	}
 }
 
-// rebalance starts a rebalance unless one is being prepared, and continues it if all have joined.
+// rebalance starts a rebalance, unless the group is already waiting for its members to join again.
+// If all members have joined, it proceeds to the next generation.
 func (g *group) rebalance() {
 	if g.state != statePreparing {
 		g.state, g.deadline = statePreparing, g.now()+g.rebalanceTimeout()
@@ -239,7 +242,8 @@ func (g *group) tick() {
 	}
 }
 
-// unused reports whether the log has everything that is known about the group.
+// unused reports whether the group can be dropped from memory: it has no members in memory or in
+// the log, no invited clients, and no write of its membership in progress.
 func (g *group) unused() bool {
 	_, done := g.saved.result()
 	return done && len(g.members) == 0 && len(g.invited) == 0 && !g.hasStoredMembers()

@@ -41,7 +41,7 @@ type node struct {
 	nodeState
 	groups  *topics.Broker
 	index   uint64
-	changes []func(error) // held changes of groups; each is applied unless it gets an error
+	changes []func(error) // group changes delayed by holdChanges; see releaseChanges
 }
 
 // nodeState is the part of a node that tests read and set.
@@ -49,7 +49,7 @@ type nodeState struct {
 	leader      int
 	term        uint64 // as far as the node knows
 	missedTerms uint64 // later terms that the node does not know of
-	behind      bool   // missing topics may still exist
+	behind      bool   // the catalogue copy lags, so Deleted always returns false
 	unconfirmed bool   // no majority confirms a read
 	holdChanges bool
 	refusal     error         // of all publishes
@@ -340,7 +340,7 @@ func frame(req kmsg.Request, correlation int32) []byte {
 	return kmsg.NewRequestFormatter(kmsg.FormatterClientID("test")).AppendRequest(nil, req, correlation)
 }
 
-// send sends a request in the newest version, unless it has another version than 0.
+// send sends a request. If the request's version is 0, send replaces it with the newest one.
 func (c *client) send(req kmsg.Request) {
 	if req.GetVersion() == 0 {
 		req.SetVersion(apis[kmsg.Key(req.Key())].newest)

@@ -57,8 +57,8 @@ func askJava[R kmsg.Response](c *client, key, version int16, fields ...any) R {
 	return receive[R](c, version)
 }
 
-// dialJava begins a connection with ApiVersions v4, and repeats it in the version that the refusal
-// offers.
+// dialJava opens a connection as a Java client does. It sends ApiVersions v4, which the server
+// refuses, and then v3, the highest version that the server lists in its refusal.
 func (r *rig) dialJava() *client {
 	c := r.dial()
 	c.sendJava(18, 4, "apache-kafka-java", "4.0.0")
@@ -133,7 +133,8 @@ func TestJavaConsumer(t *testing.T) {
 		r.equal("no commit", committed(), "[0 -1 -1]")
 		first := askJava[*kmsg.ListOffsetsResponse](leader, 2, 6, int32(-1), int8(0), items(1), "orders", items(1), int32(0), epoch, int64(-2), end, end)
 		r.equal("earliest", show(first.Topics[0].Partitions), "[{Timestamp:-1 LeaderEpoch:1}]")
-		// The client asks for a fetch session with the epoch 0, and closes it with -1.
+		// The field session is the fetch session epoch: the client sends 0 to ask for a fetch session,
+		// and -1 to close it.
 		for _, x := range []struct {
 			session int32
 			offset  int64
@@ -165,7 +166,7 @@ func TestJavaAdminClient(t *testing.T) {
 		r.equal("created", []any{created.ErrorCode, created.NumPartitions, created.ReplicationFactor}, "[0 3 3]")
 		r.equal("partitions", show(askJava[*kmsg.CreatePartitionsResponse](c, 37, 3, items(1), "events", int32(4), null, end, timeout, false)), "{Topics:[{Topic:events}]}")
 		r.equal("list", topicsOf(askJava[*kmsg.MetadataResponse](c, 3, 12, null, true, false)), "[events:4 orders:2 __consumer_offsets:1]")
-		// With an id, the name is empty instead of null.
+		// When the Java client asks for a topic by id, it sends an empty name instead of a null one.
 		r.equal("describe by id", topicsOf(askJava[*kmsg.MetadataResponse](c, 3, 12, items(1), created.TopicID, "", end, false, false)), "[events:4]")
 
 		altered := askJava[*kmsg.IncrementalAlterConfigsResponse](c, 44, 1, items(1), topic, "events", items(1), "retention.ms", int8(1), null, end, end, false)

@@ -20,7 +20,8 @@ func TestANodeWithoutALeaderListsAllBrokers(t *testing.T) {
 	})
 }
 
-// Clients would take the topics that such a node lacks for deleted.
+// A node that is behind may not know the newest topics. If it answered with its incomplete list,
+// clients would conclude that the missing topics were deleted.
 func TestANodeThatIsBehindDoesNotListAllTopics(t *testing.T) {
 	serve(t, func(r *rig) {
 		r.set(func(s *nodeState) { s.leader, s.unconfirmed = 2, true })

@@ -72,8 +72,9 @@ func (g *group) save() {
 	c.o.Backend.ChangeGroup(change, func(err error) { saved.set(c.changeCode(name, err)) })
 }
 
-// repair continues after a failed write of the membership. An assignment that is not in the log is
-// withdrawn. For an empty group, the write is repeated until the log has no members either.
+// repair recovers from a failed write of the membership to the log. If the group is stable, its
+// assignment was not stored, so repair discards it and starts a rebalance. If the group is empty
+// but the log still lists members, repair writes the membership again.
 func (g *group) repair() {
 	switch c, done := g.saved.result(); {
 	case c != none && g.state == stateStable:

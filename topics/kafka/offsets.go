@@ -65,8 +65,9 @@ const (
 )
 
 // findTime returns the offset and the timestamp of the first record whose own timestamp is ms or
-// later, or -1 for both. The index has only the leader's stamps, so it tells where to start, and
-// the log is read from there. That is short unless the records' timestamps are far from their stamps.
+// later, or -1 for both. The index holds only the stamps that the leader assigned, not the records'
+// own timestamps. So it can only give an offset to start at, and findTime reads the log from there.
+// Little has to be read unless the records' timestamps are far from their stamps.
 func (s *Server) findTime(ctx context.Context, p topics.Stream, ms int64) (offset, timestamp int64, err error) {
 	if err := ctx.Err(); err != nil { // earlier searches of the request have used up its time
 		return -1, -1, err
@@ -92,8 +93,9 @@ func (s *Server) findTime(ctx context.Context, p topics.Stream, ms int64) (offse
 	return -1, -1, err
 }
 
-// firstAtTime returns the batch's first record from an offset on whose timestamp is ms or later. If
-// the records cannot be read, the batch's header has to do.
+// firstAtTime finds the first record in the batch whose offset is at least from and whose timestamp
+// is at least ms. If the records cannot be read, it falls back on the batch's header: it returns
+// the batch's first offset (or from, if that is higher) and its highest timestamp.
 func firstAtTime(b *topics.StoredBatch, from uint64, ms int64) (offset, timestamp int64, ok bool) {
 	records := batch.Batch(b.Batch)
 	if records.Before(ms) {

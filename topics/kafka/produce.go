@@ -201,7 +201,7 @@ func refusalCode(err error) wire.Code {
 func (c *conn) writeLoop(ctx context.Context) {
 	var out []byte
 	var reserved int64
-	count := 0 // replies that out and reserved stand for
+	count := 0 // number of replies collected since the last flush
 	flush := func() {
 		if len(out) > 0 && c.write(out, c.requests) != nil {
 			c.nc.Close()

@@ -45,7 +45,8 @@ func TestProduceErrors(t *testing.T) {
 		change(req)
 		return req
 	}
-	// flipped changes a byte of a batch, and corrects the checksum if valid is set.
+	// flipped returns a request whose batch has some bits flipped in one byte. If valid is set, it
+	// also calls SetProducer, only because that recomputes the checksum.
 	flipped := func(at int, bits byte, valid bool) *kmsg.ProduceRequest {
 		b := records(1, 1000)
 		if b[at] ^= bits; valid {
@@ -129,7 +130,8 @@ func TestPipelinedRequestsAreAnsweredInOrder(t *testing.T) {
 	})
 }
 
-// A shard refuses a batch of an unknown producer if Follows is set.
+// While a producer's first batch is unacknowledged, the server must set Follows on its second one.
+// That flag makes a shard that does not know the producer refuse the second batch.
 func TestSecondBatchCannotReplaceARefusedFirstOne(t *testing.T) {
 	serve(t, func(r *rig) {
 		c := r.dial()

@@ -143,7 +143,7 @@ func (s *Server) serveClient(drain, hard context.Context, nc net.Conn) {
 func (s *Server) groupLoop(ctx context.Context) {
 	timer := s.o.Clock.NewTimer(0)
 	defer timer.Stop()
-	var groupsc chan struct{} // nil while the timer is short anyway
+	var groupsc chan struct{} // nil (no wake-up needed) while the next tick is due within TickEvery
 	for {
 		select {
 		case <-ctx.Done():

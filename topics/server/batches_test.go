@@ -179,7 +179,8 @@ type discarded struct{ net.Conn }
 func (discarded) Write(p []byte) (int, error) { return len(p), nil }
 func (discarded) Close() error                { return nil }
 
-// Everything that only Kafka's records have is restored and read back unchanged.
+// Features that only Kafka records have (a creation time, a null value, unusual headers) can be
+// restored over the text protocol, and are read back unchanged.
 func TestKafkaRecordsOverText(t *testing.T) {
 	st := newStory(t)
 	st.hear("", 1)

@@ -99,7 +99,8 @@ func (s *Server) idleGroup(ctx context.Context, r *http.Request) (name string, e
 	return name, exists, nil
 }
 
-// changeGroup makes a change as an operator, unless the request is a dry run.
+// changeGroup submits an operator's change to a consumer group and waits for the result. If the
+// request is a dry run, it does nothing.
 func (s *Server) changeGroup(ctx context.Context, r *http.Request, c topics.GroupChange) error {
 	dry, err := web.Flag(r, "dry-run")
 	if dry || err != nil {

@@ -19,8 +19,8 @@ const (
 	maxLagReadBytes = 64 << 20
 	// maxCachedStamps limits the entries of a stampCache.
 	maxCachedStamps = 32 << 10
-	// A scrape reports at most maxScrapedGroups groups, and adds no more once they have
-	// maxScrapedPartitions partitions together.
+	// A scrape of the metrics reports at most maxScrapedGroups consumer groups. It stops earlier if
+	// the groups reported so far have a total of maxScrapedPartitions partitions or more.
 	maxScrapedGroups     = 1000
 	maxScrapedPartitions = 20_000
 )

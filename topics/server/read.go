@@ -44,7 +44,8 @@ type reader struct {
 	// sameBatch is set if the current message is from the same batch as the previous one. It has the
 	// same timestamp, so a merge sends it next and must not park the reader.
 	sameBatch bool
-	// unreadableEnd is the offset after an unreadable batch that next has reported, or 0.
+	// unreadableEnd is set if the last call to next failed because a batch is unreadable. It is then
+	// the first offset after that batch, and otherwise 0.
 	unreadableEnd uint64
 	readAhead
 
@@ -332,7 +333,9 @@ func (m *merge) insert(r *reader) error {
 	m.held -= r.held
 	msg, err := r.next()
 	switch {
-	case r.unreadableEnd != 0: // send the earlier messages of other partitions before the error
+	// A batch is unreadable. Queue the reader at that batch's timestamp, so that the earlier messages
+	// of other partitions are sent first. The error occurs again when its turn comes.
+	case r.unreadableEnd != 0:
 		r.rest()
 		r.parked = true
 	case err != nil || msg == nil:

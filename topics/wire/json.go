@@ -57,8 +57,9 @@ func (r *Receipt) UnmarshalJSON(p []byte) error {
 	return nil
 }
 
-// AppendJSON appends the message as one JSON object without a line end. ParseMessage reads it
-// without loss, or refuses headers that only Kafka clients can publish.
+// AppendJSON appends the message as one JSON object without a line end. ParseMessage can read the
+// object back without loss. The exception is a message with headers that only Kafka clients can
+// publish: ParseMessage refuses it.
 //
 // A value, key or id that is not UTF-8 becomes valueBase64, keyBase64 or idBase64.
 // If a header is null or not UTF-8, a name is repeated, or there are more than MaxHeaders, the

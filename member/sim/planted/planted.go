@@ -60,9 +60,9 @@ const (
 	// PartialCheckpoint (topics): the checkpoint that replaces a damaged one contains only the
 	// latest changes.
 	PartialCheckpoint = "partial_checkpoint"
-	// RestoredForgotten (topics): checkpoints do not record that all messages of a partition so far
-	// were restored from a backup. After a restart, the partition therefore refuses the next
-	// message from the backup.
+	// RestoredForgotten (topics): a partition accepts a message from a backup only if all its earlier
+	// messages also came from a backup. Checkpoints do not record whether they did, so after a
+	// restart the partition refuses the rest of the backup.
 	RestoredForgotten = "restored_forgotten"
 	// StretchAcrossGap (topics): a stretch is extended by a batch whose command is not adjacent.
 	StretchAcrossGap = "stretch_across_gap"
