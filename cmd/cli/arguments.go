@@ -95,7 +95,6 @@ var flagsElsewhere = byName(map[string]string{
 	"pub -k":                                               "use --key KEY",
 	"sub --from-beginning":                                 "use --from earliest",
 	"sub --grep":                                           `use "wiberctl history TOPIC --grep TEXT" to search`,
-	"sub --group":                                          "consumer groups are not supported yet",
 	"sub --key":                                            `use "wiberctl history TOPIC --key KEY" to search`,
 	"sub --offset":                                         "use --from OFFSET",
 	"sub -f, sub --follow":                                 "sub always follows",
