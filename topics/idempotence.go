@@ -26,8 +26,8 @@ func (b *Broker) publishOnce(e *Entry, c *Command, p *Publish, id batch.Producer
 	key := producerKey{stream: stream(p.UID, p.Partition)}
 	binary.BigEndian.PutUint64(key.producer[:], uint64(id.ID))
 	v := b.batchers.checkBatch(key, id, r.Count)
-	if b.batchers.known[key] == nil && id.Sequence != 0 {
-		v = b.checkLateStart(p, id)
+	if b.batchers.known[key] == nil && b.mayStartLate(p, id) {
+		v = seqVerdict{}
 	}
 	switch {
 	case v.known:
@@ -41,21 +41,13 @@ func (b *Broker) publishOnce(e *Entry, c *Command, p *Publish, id batch.Producer
 	}
 }
 
-// checkLateStart decides whether to accept a batch whose producer is unknown in the partition, and
-// whose sequence number is not 0. The batch is always refused if an earlier batch of the producer
-// is still unacknowledged (p.Follows). Otherwise it is accepted in two cases: the shard may have
-// forgotten the producer, or the sequence number is so high that the producer must have written
-// before, for example to a deleted topic of the same name. Any other batch is refused, because it
-// has probably overtaken the producer's first batch.
-func (b *Broker) checkLateStart(p *Publish, id batch.Producer) seqVerdict {
+// mayStartLate reports whether an unknown producer may start above the sequence number 0. It may if
+// the shard could have forgotten it, or if it has been running for a while, for example with an
+// earlier topic of the same name. Otherwise the batch has probably overtaken the producer's first.
+func (b *Broker) mayStartLate(p *Publish, id batch.Producer) bool {
 	_, next := b.Offsets(stream(p.UID, p.Partition))
-	switch mayBeForgotten := next > 0 && b.batchers.forgotten != 0; {
-	case p.Follows:
-		return seqVerdict{code: Gap}
-	case mayBeForgotten || id.Sequence >= earlySequences:
-		return seqVerdict{}
-	}
-	return seqVerdict{code: NoProducer}
+	mayBeForgotten := next > 0 && b.batchers.forgotten != 0
+	return !p.Follows && (mayBeForgotten || id.Sequence >= earlySequences)
 }
 
 // checkBatch decides whether a batch is new, a duplicate, or refused.

@@ -58,10 +58,10 @@ func TestIdempotentProducers(t *testing.T) {
 			{2, 0, last - 1, 3, false, "duplicate of 1"}, {3, 0, last, 1, false, "at 5"}, {3, 0, 0, 1, false, "at 6"},
 		},
 		"an unknown producer": {
-			{1, 0, 7, 1, false, "unknown"}, {1, 0, 0, 1, false, "at 0"}, {2, 3, 7, 1, true, "expected 0"}, {2, 3, earlySequences, 1, false, "at 1"},
+			{1, 0, 7, 1, false, "expected 0"}, {1, 0, 0, 1, false, "at 0"}, {2, 3, 7, 1, true, "expected 0"}, {2, 3, earlySequences, 1, false, "at 1"},
 		},
 		"a second batch that overtakes the first on another connection": {
-			{1, 0, 0, 1, false, "at 0"}, {2, 0, 7, 1, false, "unknown"}, {2, 0, 0, 7, false, "at 1"}, {2, 0, 7, 1, false, "at 8"},
+			{1, 0, 0, 1, false, "at 0"}, {2, 0, 7, 1, false, "expected 0"}, {2, 0, 0, 7, false, "at 1"}, {2, 0, 7, 1, false, "at 8"},
 		},
 		"the longest idle producer is forgotten": {
 			{1, 0, 0, 1, false, "at 0"}, {2, 0, 0, 1, false, "at 1"}, {3, 0, 0, 1, false, "at 2"}, {1, 0, 0, 1, false, "duplicate of 0"},
@@ -90,8 +90,6 @@ func verdict(r Result) string {
 	switch {
 	case r.Code == Gap:
 		return fmt.Sprint("expected ", r.Expected)
-	case r.Code == NoProducer:
-		return "unknown"
 	case r.Code == Fenced:
 		return "fenced"
 	case r.Code != OK:

@@ -209,7 +209,7 @@ func (a *batchAttempt) Complete(r wire.Receipt, err error) {
 	p, b, w := a.by, a.b, a.by.w
 	w.note(6, uint64(b.id.Sequence), r.Offset, r.TS)
 	if err != nil {
-		if e, ok := errors.AsType[*wire.Error](err); ok && (e.Code == wire.Gap || e.Code == wire.Fenced || e.Code == wire.NoProducer) && a.inOrder && !b.acked {
+		if e, ok := errors.AsType[*wire.Error](err); ok && (e.Code == wire.Gap || e.Code == wire.Fenced) && a.inOrder && !b.acked {
 			w.checks.fail("%s refuses %v, which is its producer's next one: %v", a.conn.n.name, b, err)
 		}
 		if p.conn == a.conn {

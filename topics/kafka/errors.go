@@ -48,7 +48,6 @@ const (
 	invalidProducerEpoch      code = 47
 	transactionalIDRefused    code = 53 // TRANSACTIONAL_ID_AUTHORIZATION_FAILED
 	kafkaStorageError         code = 56
-	unknownProducerID         code = 59
 	nonEmptyGroup             code = 68
 	groupIDNotFound           code = 69
 	fetchSessionIDNotFound    code = 70
@@ -73,17 +72,16 @@ func errorf(c code, format string, args ...any) error {
 
 // wireCodes translates the errors of the backend.
 var wireCodes = map[wire.Code]code{
-	wire.NoTopic:    unknownTopicOrPartition,
-	wire.Range:      unknownTopicOrPartition,
-	wire.BadTopic:   invalidTopic,
-	wire.TooLarge:   messageTooLarge,
-	wire.Gap:        outOfOrderSequenceNumber,
-	wire.Fenced:     invalidProducerEpoch,
-	wire.NoProducer: unknownProducerID,
-	wire.NoQuorum:   notEnoughReplicas,
-	wire.Busy:       notEnoughReplicas,
-	wire.Timeout:    requestTimedOut,
-	wire.Internal:   kafkaStorageError,
+	wire.NoTopic:  unknownTopicOrPartition,
+	wire.Range:    unknownTopicOrPartition,
+	wire.BadTopic: invalidTopic,
+	wire.TooLarge: messageTooLarge,
+	wire.Gap:      outOfOrderSequenceNumber,
+	wire.Fenced:   invalidProducerEpoch,
+	wire.NoQuorum: notEnoughReplicas,
+	wire.Busy:     notEnoughReplicas,
+	wire.Timeout:  requestTimedOut,
+	wire.Internal: kafkaStorageError,
 }
 
 // problem returns the code and the message that a client gets for an error, which may be nil.

@@ -173,8 +173,6 @@ func (p *publish) Complete(r wire.Receipt, err error) {
 		return // not a failure: the client sends the batch to the leader
 	case outOfOrderSequenceNumber:
 		out.ErrorMessage = new("the batch does not have the producer's next sequence number")
-	case unknownProducerID:
-		out.ErrorMessage = new("the producer is unknown in this partition, and the batch does not have the sequence number 0")
 	case invalidProducerEpoch:
 		out.ErrorMessage = new("the producer has already used a later epoch")
 	}
