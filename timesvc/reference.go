@@ -34,8 +34,8 @@ type ReferenceOptions struct {
 	Nonce       func() uint64 // returns the nonce of a request; default: random
 }
 
-// Reference is the cluster's reference time as one node knows it: the time of the median of
-// the voters' clocks, which it compares by probes.
+// Reference is the cluster's reference time as one node knows it: the median of the voters' clocks.
+// The node measures the other voters' clocks by exchanging probes with them.
 //
 // The node's own clock starts with the wall clock and advances with Clock.Raw. It is steered
 // towards the wall clock by at most SteerPPM, so it follows a time daemon's gradual corrections but
@@ -223,9 +223,9 @@ func (r *Reference) NextRequest() time.Duration {
 	return time.Duration(next)
 }
 
-// Request appends the next request that is due to dst, and returns the peer to send it to. ok
-// is false if none is due. Send the packet at once, because the request's timestamp is taken
-// here.
+// Request checks whether a request is due. If so, it appends the request to dst and returns the
+// peer to send it to; otherwise ok is false. Send the packet at once, because the request's
+// timestamp is taken here.
 func (r *Reference) Request(dst []byte) (to uint64, packet []byte, ok bool) {
 	r.mu.Lock()
 	defer r.mu.Unlock()

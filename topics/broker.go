@@ -56,8 +56,8 @@ type partition struct {
 	// restored is the timestamp of the partition's last message, as long as all its messages came
 	// from a backup. Otherwise it is 0.
 	restored uint64
-	// aheadMS is the largest difference so far, in milliseconds, by which the timestamp that a client
-	// put in a record exceeded the timestamp that the leader gave to the record's batch.
+	// Clients set the timestamps of records, and the leader stamps each batch. aheadMS is the
+	// furthest that any record has been ahead of its batch's stamp, in milliseconds.
 	aheadMS uint64
 }
 
@@ -423,9 +423,9 @@ func (b *Broker) Offsets(s Stream) (first, next uint64) {
 	return e.First, e.Next
 }
 
-// EarliestStamp converts a record timestamp ms, as set by clients in milliseconds, to a leader's
-// timestamp in microseconds. Every batch of the partition that contains a record with a timestamp
-// of ms or later was stamped by its leader at or after the returned time.
+// EarliestStamp returns the stamp at which to start searching the partition for records with a
+// client timestamp of ms or later. Batches that the leader stamped earlier contain no such record.
+// ms is in milliseconds, and the result is in microseconds.
 func (b *Broker) EarliestStamp(s Stream, ms uint64) uint64 {
 	if p := b.partitions[s]; p != nil {
 		ms -= min(ms, p.aheadMS)

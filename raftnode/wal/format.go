@@ -373,7 +373,7 @@ func (f *frames) window(off int64, n int) ([]byte, error) {
 	return f.buf[off-f.bufOff:][:n], nil
 }
 
-// behind searches for valid frames after the first invalid one, which is at the offset from. The
+// behind searches for valid frames after the first invalid one; from is that frame's offset. The
 // length in an invalid frame cannot be trusted, so the next frame cannot be located from it.
 // Instead, behind searches for the 8 bytes of the segment's life, which every frame head contains,
 // and tries to read a frame at each match. It returns the number of valid frames, the largest
