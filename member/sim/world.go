@@ -170,3 +170,30 @@ func (r reader) Read(b []byte) (int, error) {
 }
 
 func (w *world) String() string { return fmt.Sprintf("seed %d at %v", w.o.Seed, w.now) }
+
+func (w *world) names() []string {
+	names := make([]string, len(w.nodes))
+	for i, n := range w.nodes {
+		names[i] = n.name
+	}
+	return names
+}
+
+func (w *world) byName(name string) *node {
+	for _, n := range w.nodes {
+		if n.name == name {
+			return n
+		}
+	}
+	panic("no node " + name)
+}
+
+func (w *world) newID() string { return fmt.Sprintf("%016x%016x", w.rnd.Uint64(), w.rnd.Uint64()) }
+
+// diskDelay returns a random duration for an append. A few appends are slow.
+func (w *world) diskDelay() time.Duration {
+	if !w.calm && w.chance(0.01) {
+		return w.between(10*time.Millisecond, 200*time.Millisecond)
+	}
+	return w.between(80*time.Microsecond, 2*time.Millisecond)
+}

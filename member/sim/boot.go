@@ -1,0 +1,204 @@
+package sim
+
+import (
+	"errors"
+	"log/slog"
+	"math/rand/v2"
+	"time"
+
+	"github.com/wiber/wiber/member"
+	"github.com/wiber/wiber/raftnode/vfs/vfstest"
+)
+
+// This file starts a node's process: it opens the folder, joins the cluster, and starts the engine.
+
+// start starts the node's process.
+func (n *node) start() {
+	if n.replaced {
+		return
+	}
+	n.life++
+	n.up = true
+	n.paused = false
+	n.kept = nil
+	n.woken = false
+	n.held = false
+	n.closed = make([]closed, n.w.o.Shards+1)
+	n.wall, n.synced = 0, n.w.now+n.w.between(0, 200*time.Millisecond)
+	n.born, n.drift = n.w.now, n.w.rnd.Int64N(1001)-500
+	if n.identity().Start > 0 && n.w.chance(0.5) {
+		n.w.correctClock(n)
+	}
+	if !n.w.calm && n.w.chance(0.2) { // start with a wrong clock that takes a while to synchronise
+		n.wall, n.synced = n.w.between(-20*time.Minute, 20*time.Minute), n.w.now+n.w.between(time.Second, 10*time.Second)
+		if n.w.chance(0.2) {
+			n.wall += 365 * 24 * time.Hour
+		}
+		n.w.count("wrong clocks at a start")
+	}
+	if err := n.open(); err != nil {
+		n.openFailed(err)
+	}
+}
+
+// open opens the node's folder, and then recovers the node, or joins the cluster if the folder is
+// empty.
+func (n *node) open() error {
+	n.faults = vfstest.NewFault(n.disk)
+	n.limit()
+	folder, err := member.OpenFolder(n.faults, nodeDir, n.name, n.random())
+	if err != nil {
+		return err
+	}
+	n.folder = folder
+	if n.identity().Member != nil {
+		return n.recover()
+	}
+	n.boot = member.NewBootstrap(member.BootstrapConfig{Self: n.identity(), Cluster: "sim", Shards: n.w.o.Shards,
+		Forming: n.w.names(), All: n.w.names(), NewID: n.w.newID})
+	n.ask()
+	return nil
+}
+
+// identity returns the identity in the node's folder at the last start.
+func (n *node) identity() (id member.Identity) {
+	if n.folder != nil {
+		id = n.folder.Identity()
+	}
+	return id
+}
+
+// random returns a source of random bytes for the node's process.
+func (n *node) random() reader { return reader{rand.New(rand.NewPCG(n.w.rnd.Uint64(), n.id))} }
+
+// ask contacts the peers until the node has joined the cluster.
+func (n *node) ask() {
+	if n.boot == nil {
+		return
+	}
+	for _, name := range n.boot.Peers() {
+		peer := n.w.byName(name)
+		n.after(n.w.between(time.Millisecond, 5*time.Millisecond), func() {
+			if n.boot == nil {
+				return
+			}
+			if !peer.up || peer.paused {
+				n.boot.Lost(name, errStopped)
+				return
+			}
+			n.boot.Handle(name, peer.reply(n.boot.Info()))
+			n.joined()
+		})
+	}
+	n.joined()
+	n.after(200*time.Millisecond, n.ask)
+}
+
+var errStopped = errors.New("the node is stopped")
+
+func (n *node) reply(q member.PeerInfo) member.PeerInfo {
+	a := member.PeerInfo{Cluster: "sim", Node: n.name, UID: n.identity().UID, Member: n.identity().Member}
+	if n.engine != nil {
+		a = n.engine.Reply(a, q, false)
+		n.wake()
+	}
+	if n.boot != nil {
+		a.Forming = n.boot.Info().Forming
+	}
+	return a
+}
+
+// joined carries out the decision of the bootstrap, if there is one.
+func (n *node) joined() {
+	if n.boot == nil {
+		return
+	}
+	if err := n.boot.Err(); err != nil {
+		n.refused(err)
+		return
+	}
+	if m := n.boot.Decided(); m != nil {
+		n.w.checks.joined(n, m)
+		n.boot = nil
+		err := n.folder.Join(m)
+		if err == nil {
+			err = n.recover()
+		}
+		if err != nil {
+			n.openFailed(err)
+		}
+	}
+}
+
+// refused ends the node's process after it has found out that it must not take part in the cluster,
+// for example because its folder is outdated. err gives the reason.
+func (n *node) refused(err error) {
+	if n.original != nil && errors.Is(err, member.ErrNotRestartable) {
+		nemesis{n.w}.exposed(n)
+		return
+	}
+	n.w.checks.refused(n, err)
+	n.die()
+}
+
+// recover starts the engine.
+func (n *node) recover() error {
+	if _, err := n.folder.CountStart(); err != nil {
+		return err
+	}
+	log, err := n.folder.OpenLog(n.w.logOptions(n.random()))
+	if err != nil {
+		return err
+	}
+	n.log = log
+	if log.Recovered().TornBytes > 0 {
+		n.w.count("torn tails of logs")
+	}
+	n.w.checks.recovered(n, log)
+	e, err := member.NewEngine(member.EngineConfig{
+		Folder: n.folder, Log: log, Transport: spy{n},
+		Reference: n.reference, Raw: n.raw,
+		Mono: func() time.Duration { return n.w.now },
+		Wake: n.wake, WakeSettle: func() { n.settleIn(n.w.diskDelay()) }, Logger: slog.New(slog.DiscardHandler),
+		DedupIDs: n.w.dedupIDs, AutoCreateTopics: true, ScrubInterval: scrubInterval,
+	})
+	if err != nil {
+		return err
+	}
+	n.engine = e
+	n.startCoordinator()
+	n.w.fading.checkCheckpoint(n)
+	n.link = n.w.net.Attach(n.id, uint64(n.identity().Start), n.receiver())
+	if n.link.Greet(); n.engine == nil {
+		return nil // the peers have refused this node
+	}
+	n.applyAt = make([]time.Duration, n.w.o.Shards+1)
+	n.w.note(1, n.id, n.life)
+	n.after(n.w.between(0, tickEvery), n.tick)
+	n.settleAt = 0
+	n.settleIn(n.w.between(0, tickEvery))
+	n.after(n.w.between(0, tickEvery), n.expire)
+	n.after(n.w.between(0, tickEvery), n.scrub)
+	n.wake()
+	return nil
+}
+
+// openFailed ends a process whose start has failed.
+func (n *node) openFailed(err error) {
+	if errors.Is(err, vfstest.ErrPowerOff) || errors.Is(err, errDisk) {
+		n.fatal("start", err)
+		return
+	}
+	if n.noSpace(err) {
+		if n.identity().Member != nil {
+			err = n.readOnly()
+		}
+		if err == nil || n.noSpace(err) {
+			n.kill()
+			nemesis{n.w}.restart(n)
+			return
+		}
+	}
+	n.w.checks.openFailed(n, err)
+	n.die()
+}
