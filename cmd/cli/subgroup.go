@@ -207,7 +207,7 @@ func messageOf(r *kgo.Record) *wire.Message {
 		RecordFields: wire.RecordFields{Created: r.Timestamp.UnixMilli(), HasCreated: true, Null: r.Value == nil},
 	}
 	for _, h := range r.Headers {
-		if h.Key == batch.IDHeader && m.ID == nil && len(h.Value) > 0 {
+		if h.Key == batch.IDHeader && m.ID == nil && len(h.Value) > 0 && len(h.Value) <= batch.MaxIDBytes {
 			m.ID = h.Value
 		} else {
 			m.Headers = append(m.Headers, wire.Header{Name: []byte(h.Key), Value: h.Value})
