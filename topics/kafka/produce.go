@@ -258,7 +258,7 @@ type partitionKey struct {
 // firstBatches remembers, for each partition, the oldest batch of the connection's producer that has
 // not been acknowledged.
 //
-// A shard lets an unknown producer start at any sequence number, because it may have forgotten the
+// A shard may let an unknown producer start above sequence number 0, in case it has forgotten the
 // producer. But if a producer's first batch is refused, for example just before this node becomes
 // the leader, its second batch must not be stored in its place.
 type firstBatches struct {
