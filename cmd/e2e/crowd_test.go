@@ -26,6 +26,8 @@ func TestIdleConnectionsDoNotBlockOthers(t *testing.T) {
 	c.start()
 	pid := c.pid("n1")
 	port := c.port["n1"]
+	// The node is stopped while the clients connect, so that it finds them all waiting at once.
+	c.signal("n1", syscall.SIGSTOP)
 	for _, p := range []int{port, port + 100, port + 200, port + 300, c.gateway} {
 		for range 300 {
 			conn, err := net.DialTimeout("tcp", net.JoinHostPort(c.host, strconv.Itoa(p)), 10*time.Second)
@@ -35,6 +37,7 @@ func TestIdleConnectionsDoNotBlockOthers(t *testing.T) {
 			defer conn.Close()
 		}
 	}
+	c.signal("n1", syscall.SIGCONT)
 	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 	defer cancel()
 	messages := c.client(client.Options{}, "n1")
@@ -47,8 +50,12 @@ func TestIdleConnectionsDoNotBlockOthers(t *testing.T) {
 	if again := c.pid("n1"); again != pid {
 		t.Errorf("the node was restarted: pid %d, then %d", pid, again)
 	}
-	if log := c.run("logs", "n1"); !strings.Contains(log, "open_files=256") {
+	log := c.run("logs", "n1")
+	if !strings.Contains(log, "open_files=256") {
 		t.Errorf("the log does not say how many connections are allowed:\n%s", log)
+	}
+	if strings.Contains(log, "too many open files") {
+		t.Errorf("the node ran out of file descriptors:\n%s", log)
 	}
 }
 

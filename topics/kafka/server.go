@@ -114,9 +114,10 @@ func (s *Server) Serve(ctx context.Context, ln net.Listener) error {
 	defer context.AfterFunc(ctx, func() { ln.Close() })()
 	var wg sync.WaitGroup
 	wg.Go(func() { s.groupLoop(ctx) })
-	err := web.AcceptLoop(ctx, ln, s.o.Clock, s.log, func(nc net.Conn) {
-		wg.Go(func() { s.serveClient(ctx, hard, nc) })
-	})
+	err := web.Acceptor{
+		Limit: s.o.MaxConnections, Group: &wg, Clock: s.o.Clock, Logger: s.log,
+		Serve: func(nc net.Conn) { s.serveClient(ctx, hard, nc) },
+	}.Run(ctx, ln)
 	drain()
 	defer s.o.Clock.AfterFunc(drainTimeout, cut).Stop()
 	wg.Wait()

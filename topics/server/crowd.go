@@ -15,8 +15,9 @@ import (
 // This file decides which connections to close when resources run out: idle ones if there are too
 // many connections, and slow ones if memory is short.
 
-// maxReserved limits the extra connection slots ("places") that are reserved for trusted clients.
-const maxReserved = 128
+// reservedPlaces returns the number of connections that trusted clients may open in addition to the
+// limit for all clients.
+func reservedPlaces(limit int) int { return min(128, limit/16) }
 
 // crowd tracks the network sessions and limits their number.
 type crowd struct {
@@ -34,7 +35,7 @@ func (c *crowd) enter(s *session, most int) (gone *session, why string, ok bool)
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if len(c.open)-len(c.own) >= most {
-		reserved := min(maxReserved, most/16)
+		reserved := reservedPlaces(most)
 		gone, why = c.idleLocked(), "was idle the longest"
 		switch {
 		case gone != nil:

@@ -102,13 +102,10 @@ func (s *Server) ServeTCP(ctx context.Context, ln net.Listener) error {
 	sessions.Go(func() {
 		s.inside.serve(inside, &sessions, func(conn net.Conn) { s.serveConn(ctx, hard, conn) })
 	})
-	err := web.AcceptLoop(ctx, ln, s.clock, s.log, func(conn net.Conn) {
-		sessions.Go(func() {
-			s.clients.Add(1)
-			defer s.clients.Add(-1)
-			s.serveClient(ctx, hard, conn)
-		})
-	})
+	err := web.Acceptor{
+		Limit: s.opts.MaxConnections + reservedPlaces(s.opts.MaxConnections), Group: &sessions, Clock: s.clock, Logger: s.log,
+		Serve: func(conn net.Conn) { s.serveClient(ctx, hard, conn) },
+	}.Run(ctx, ln)
 	stop()
 	ended := make(chan struct{})
 	go func() { sessions.Wait(); close(ended) }()
@@ -138,6 +135,8 @@ func (s *Server) serveSession(drain, hard context.Context, n *session) {
 // serveClient serves a connection over the network unless there are too many.
 func (s *Server) serveClient(drain, hard context.Context, conn net.Conn) {
 	const full = "too many connections (the maximum is %d)"
+	s.clients.Add(1)
+	defer s.clients.Add(-1)
 	n := newSession(s, conn)
 	gone, why, ok := s.crowd.enter(n, s.opts.MaxConnections)
 	if !ok {

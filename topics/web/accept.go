@@ -6,35 +6,68 @@ import (
 	"fmt"
 	"log/slog"
 	"net"
+	"sync"
 	"time"
 
 	"github.com/wiber/wiber/timesvc"
 )
 
-// AcceptLoop passes the connections of a listener to serve until ctx ends, which must also close
-// the listener. It retries after temporary errors, such as too many open files.
-func AcceptLoop(ctx context.Context, ln net.Listener, clock timesvc.Clock, log *slog.Logger, serve func(net.Conn)) error {
-	const first, most = 5 * time.Millisecond, time.Second
-	wait := first
+// closingConnections is the number of connections that an Acceptor allows above its limit. The
+// server needs them to refuse new clients, or to close old connections in their favour.
+const closingConnections = 8
+
+// Acceptor accepts connections and serves each in its own goroutine. All fields are required.
+type Acceptor struct {
+	// Limit is the number of connections that the server keeps open. If a few more are open, Run
+	// waits until one has ended, so that a burst of clients cannot use up the file descriptors.
+	Limit int
+	// Serve must close the connection before it returns.
+	Serve func(net.Conn)
+	// Group contains the goroutines that call Serve.
+	Group  *sync.WaitGroup
+	Clock  timesvc.Clock
+	Logger *slog.Logger
+}
+
+// Run accepts connections until ctx ends, which must also close the listener. It retries after
+// temporary errors.
+func (a Acceptor) Run(ctx context.Context, ln net.Listener) error {
+	openc := make(chan struct{}, a.Limit+closingConnections)
 	for {
+		select {
+		case openc <- struct{}{}:
+		case <-ctx.Done():
+			return nil
+		}
+		conn, err := a.accept(ctx, ln)
+		if conn == nil {
+			return err
+		}
+		a.Group.Go(func() {
+			defer func() { <-openc }()
+			a.Serve(conn)
+		})
+	}
+}
+
+// accept returns the next connection. It returns nil and no error if ctx has ended.
+func (a Acceptor) accept(ctx context.Context, ln net.Listener) (net.Conn, error) {
+	for wait := 5 * time.Millisecond; ; wait = min(2*wait, time.Second) {
 		conn, err := ln.Accept()
 		switch {
 		case err == nil:
-			wait = first
-			serve(conn)
-			continue
+			return conn, nil
 		case ctx.Err() != nil:
-			return nil
+			return nil, nil
 		case errors.Is(err, net.ErrClosed):
-			return fmt.Errorf("accept on %s: %w", ln.Addr(), err)
+			return nil, fmt.Errorf("accept on %s: %w", ln.Addr(), err)
 		}
-		log.Warn("cannot accept a connection; retrying", "addr", ln.Addr().String(), "err", err)
-		pause := clock.NewTimer(wait)
+		a.Logger.Warn("cannot accept a connection; retrying", "addr", ln.Addr().String(), "err", err)
+		pause := a.Clock.NewTimer(wait)
 		select {
 		case <-pause.C():
 		case <-ctx.Done():
 			pause.Stop()
 		}
-		wait = min(2*wait, most)
 	}
 }
