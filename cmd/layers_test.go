@@ -37,9 +37,9 @@ var layers = [][]string{
 // everything.
 var testsOnly = []string{"cmd", "cmd/e2e"}
 
-// never lists imports that are forbidden although the layers table allows them. A package in the
-// folder "from" must not import one in the folder "to", unless "except" lists it. Each folder
-// includes its subfolders.
+// The table "never" lists imports that are forbidden although the table "layers" allows them. A
+// package in the folder "from" must not import one in the folder "to", unless "except" lists it.
+// Each folder includes its subfolders.
 var never = []struct{ from, to, except, why string }{
 	{"raftnode", "topics", "", "raftnode never knows topics"},
 	{"controller", "topics", "topics/client topics/web topics/gateway topics/nodefile topics/nodestatus", "the controller speaks to nodes as any client does"},
@@ -51,7 +51,8 @@ var never = []struct{ from, to, except, why string }{
 // doubles may also import each other.
 var doubleUsers = []string{"member/sim"}
 
-// only narrows an import: the package "from" may use only the listed names of the package "of".
+// The table "only" restricts some allowed imports: the package "from" may use only the listed names
+// of the package "of".
 var only = []struct{ from, of, names string }{
 	{"topics", "raftnode", "Entry"},
 	{"topics", "raftnode/wal", "Pos Stream StreamRecord Located"}, // the position of an Entry, and the content of index files

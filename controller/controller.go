@@ -128,7 +128,9 @@ func Run(ctx context.Context, o Options) error {
 		return err
 	}
 	defer listener.Close()
-	hosts := append(slices.Clone(o.AllowedHosts), o.Listen) // may contain a host name
+	// Allow the host of the listen address too. It may be a name, so add it before o.Listen is
+	// replaced by the IP address.
+	hosts := append(slices.Clone(o.AllowedHosts), o.Listen)
 	o.Listen = listener.Addr().String()
 	st, err := openStore(o)
 	if err != nil {

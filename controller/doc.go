@@ -2,7 +2,8 @@
 //
 // It compares the desired state (the Cluster objects in its store) with the observed state
 // (processes, and the HTTP responses of nodes), and carries out the actions that controller/plan
-// returns. Each pass reads the current state, so events only start the next pass earlier.
+// returns. Each pass reads the current state. A notification of a change, such as the exit of a
+// process, therefore only makes the next pass start earlier.
 //
 // A work queue has these keys, each processed by one worker at a time:
 //

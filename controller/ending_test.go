@@ -89,8 +89,8 @@ func TestLogDescribesExit(t *testing.T) {
 	}
 }
 
-// The status, the events and the log use the same words for an exit. A node that a user kills
-// repeatedly has not exited unexpectedly.
+// The status, the events and the log use the same words for an exit. Even if a user kills a node
+// several times in a row, the events must not say that it "exited unexpectedly".
 func TestStatusEventsAndLogUseSameWords(t *testing.T) {
 	story(t, func(t *testing.T, w *world) {
 		w.running(nil)

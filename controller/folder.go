@@ -23,7 +23,8 @@ import (
 const (
 	lockFile     = "lock"
 	manifestFile = nodefile.Name
-	// A purge first renames the manifest to purgedFile. No node starts in such a folder, and an
+	// A purge first renames manifestFile, which holds the node's identity, to purgedFile. No node
+	// starts in a folder that contains purgedFile. The file still says who owns the folder, so an
 	// interrupted purge can be resumed.
 	purgedFile = nodefile.Purged
 )
@@ -203,8 +204,9 @@ func setPurge(cl *v1alpha1.Cluster, is bool) {
 // purge removes the data of a cluster's nodes. removed lists the folders whose data it removed.
 // kept lists the folders that it could not remove completely, each with the reason.
 //
-// The manifests of all folders are renamed before anything is removed. The caller must have set
-// purgeAnnotation, so that the next controller resumes the purge after a crash.
+// Before anything is removed, manifestFile is renamed to purgedFile in every folder that is to be
+// purged. The caller must have set purgeAnnotation, so that the next controller resumes the purge
+// after a crash.
 func (c *Controller) purge(cl *v1alpha1.Cluster) (removed, kept []string, err error) {
 	c.purgeMu.Lock()
 	defer c.purgeMu.Unlock()

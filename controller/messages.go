@@ -16,7 +16,7 @@ import (
 )
 
 // clientStall is how long the client waits for a silent node before it tries another one. The
-// client asks the node to answer a publish one second before that. The remaining three seconds are
+// client gives the node one second less than this to answer a publish. Those three seconds are
 // still enough for the nodes to elect a new leader.
 const clientStall = 4 * time.Second
 

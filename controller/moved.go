@@ -29,8 +29,10 @@ func (c *Controller) followCopy() error {
 	return c.store.SetFolder(c.o.State)
 }
 
-// moveData sets the data root of a cluster to the same path relative to the new state folder, if
-// the cluster's data is there. before is the previous state folder.
+// moveData updates the data root of a cluster after the state folder was copied or moved. The
+// parameter before is the previous state folder. moveData takes the relative path from that folder
+// to the data root, and follows it from the new state folder. If the cluster's data is there, that
+// place becomes the data root.
 func (c *Controller) moveData(cl *v1alpha1.Cluster, before string) error {
 	was := cl.Spec.DataRoot
 	way, err := filepath.Rel(before, was)

@@ -110,7 +110,7 @@ type processState struct {
 	stopping bool
 
 	everReady bool   // the process has been ready since it was started or adopted
-	unready   bool   // the process was seen not ready, so becoming ready is an event
+	unready   bool   // we started it or have seen it not ready; required for a Ready event
 	ready     bool   // result of the last probe
 	notReady  string // why it is not ready
 	misses    int    // failed probes in a row
@@ -263,7 +263,9 @@ func (c *Controller) probe(ctx context.Context, n *node, cl *v1alpha1.Cluster) {
 		err = fmt.Errorf("node %s of cluster %s responds on its port %d", st.Node, st.Cluster, spec.HTTPPort)
 	}
 	if err == nil && len(st.Groups) > 0 {
-		m.confirmed = m.confirmed && m.run.Incarnation == st.Incarnation // check again if the incarnation changed
+		// If the node reports another incarnation than the recorded one, its identity must be
+		// confirmed again.
+		m.confirmed = m.confirmed && m.run.Incarnation == st.Incarnation
 		err = c.confirm(ctx, n, cl, spec)
 	}
 	if err != nil && m.ready && c.exiting(m.process) {

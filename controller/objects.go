@@ -137,7 +137,8 @@ func (c *Controller) admit(cl, old *v1alpha1.Cluster) error {
 		errs = foreignFolder(cl, old)
 	}
 	if len(errs) == 0 && old == nil {
-		// An error about another controller is more helpful than one about ports.
+		// Check the lock of the data root before the ports. If another controller runs this
+		// cluster, an error that names that controller helps more than one about ports in use.
 		if err := c.admitRoot(cl, true); err != nil {
 			return err
 		}
@@ -171,8 +172,9 @@ func (c *Controller) foreignPorts(cl *v1alpha1.Cluster) v1alpha1.FieldErrors {
 	return errs
 }
 
-// takenKafkaPorts returns an error for each changed Kafka port that is in use. This includes use by
-// another node of the cluster, because nodes restart one at a time and would wait for each other.
+// takenKafkaPorts returns an error for each changed Kafka port that is in use. A port is refused
+// even if another node of the cluster uses it and is about to give it up. Nodes restart one at a
+// time, so the first node could wait for the port while the second waits for its turn to restart.
 func (c *Controller) takenKafkaPorts(cl, old *v1alpha1.Cluster) v1alpha1.FieldErrors {
 	var errs v1alpha1.FieldErrors
 	for i, n := range cl.Spec.Nodes {

@@ -8,7 +8,8 @@ import (
 )
 
 // repairs is the number of repaired files that a process of a node has reported. A repair can begin
-// and end between two probes, so the node's problems do not show all of them.
+// and end between two probes, so the problems that the node reports at each probe would not reveal
+// every repair.
 //
 // The count is not stored. A controller that adopts a node therefore repeats earlier events, which
 // is better than missing the repairs made while no controller was running.

@@ -286,8 +286,8 @@ func (c *Controller) clusterStatus(cl *v1alpha1.Cluster, state plan.State, actio
 		states[n.ID] = n
 	}
 	wanted, wantedReady := 0, 0
-	// missing describes the first node that should run but is not ready, and stopped the first node
-	// that should not run.
+	// The variable missing describes the first node that should run but is not ready. The variable
+	// stopped describes the first node that should not run.
 	var missing, stopped string
 	var outdated []string
 	for _, n := range cl.Spec.Nodes {

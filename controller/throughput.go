@@ -89,8 +89,9 @@ func (t *throughput) take(k key, st *nodestatus.Status, now time.Time) {
 	same := was.Incarnation == is.Incarnation
 	quiet := same && was.Stored == is.Stored && maps.Equal(was.Leads, is.Leads)
 	s.news = s.news || !quiet
-	// If a leader's counters are unchanged, no messages were stored in between, however long the
-	// gap is.
+	// After a gap of more than throughputGap between two reports, the seconds in between normally
+	// stay unknown. The exception is a leader whose counters have not changed: it has stored
+	// nothing, so those seconds are recorded with 0 messages.
 	took := now.Sub(was.At)
 	if counts && same && took > 0 && (took <= throughputGap || quiet && len(is.Leads) > 0) {
 		s.spread(was.At, now, float64(grown))

@@ -164,7 +164,8 @@ func TestThroughputIsWrittenOnlyWithMessages(t *testing.T) {
 	var rates throughput
 	rates.take(n1, says("leader", 1, 5000), at(-1))
 	rates.take(n1, says("leader", 1, 5000), at(0))
-	rates.changes(false) // discard the write caused by the new leader
+	// The first report counts as a change of leader. Mark that change as saved.
+	rates.changes(false)
 	for i := range 100 {
 		rates.take(n1, says("leader", 1, 5000), at(i+1))
 		if got := rates.changes(false); len(got) != 0 {

@@ -232,8 +232,8 @@ func (c *Controller) tryNodes(ctx context.Context, cl *v1alpha1.Cluster, r topic
 }
 
 // final reports whether every node would return the same error, so that trying another is useless.
-// A 404 is final only if its code says that the topic or group does not exist, because a node whose
-// cluster is still forming also returns 404.
+// A 404 is final only if its error code says that the topic or the consumer group does not exist.
+// Other 404s can come from a node that has not joined its cluster yet.
 func (e *nodeError) final() bool {
 	switch e.status {
 	case http.StatusServiceUnavailable:

@@ -261,7 +261,8 @@ func TestWatchesOfTopicsShareLists(t *testing.T) {
 			t.Errorf("%d lists in 60 s", lists)
 		}
 
-		w.pass(2 * topicsEvery) // the watches have the last change
+		// Give the watches time to receive the last change.
+		w.pass(2 * topicsEvery)
 
 		// While no node responds, the watches wait. Afterwards they continue.
 		w.nodes.set(func() { w.nodes.hung["n1"], w.nodes.hung["n2"], w.nodes.hung["n3"] = true, true, true })

@@ -80,8 +80,9 @@ func (c *Controller) writeFiles(cluster string) {
 	}
 }
 
-// diskError tries to write to a folder and returns the error, if any. It explains the exit of a
-// node that could not log the reason itself because its disk is full.
+// diskError tries to write to a folder and returns the error, if any. The controller calls it after
+// a node has exited, because a node whose disk is full cannot write the reason for its exit to its
+// own log.
 func diskError(dir string) error {
 	f, err := os.CreateTemp(dir, ".writable-*")
 	if err == nil {

@@ -137,7 +137,8 @@ func TestWatchContinuesFromVersion(t *testing.T) {
 		w.within(5*time.Second, "n2 runs again", func() bool { return w.status("n2").Phase == v1alpha1.NodeRunning })
 		rest := first.must()
 
-		// Resume from the bookmark, from the last object, and from a version in between.
+		// Resume from the version that the watch reported before the kill, from the version in its
+		// bookmark, and from the version of the first change after the kill.
 		for i, from := range []string{version, before[len(before)-1].version, rest[0].version} {
 			again := w.watching(apiserver.WatchOptions{Kind: v1alpha1.KindNode, Version: from})
 			want := rest

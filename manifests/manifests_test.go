@@ -183,7 +183,8 @@ func expect(t *testing.T, err error, want []string) {
 func TestBounded(t *testing.T) {
 	deep := strings.Repeat("[", 100) + strings.Repeat("]", 100)
 	const header = "apiVersion: wiber.dev/v1alpha1\nkind: Cluster\n"
-	// Each of 1,000 topics has the same 50,000 partitions.
+	// nested is a short file that uses YAML aliases to expand to 1,000 topics with 50,000
+	// partitions each.
 	partitions := "[&p {}" + strings.Repeat(",*p", 49_999) + "]"
 	topic := "{apiVersion: wiber.dev/v1alpha1, kind: Topic, metadata: {name: a}, status: {partitions: " + partitions + "}}"
 	nested := "apiVersion: wiber.dev/v1alpha1\nkind: TopicList\nitems: [&t " + topic + strings.Repeat(",*t", 999) + "]\n"

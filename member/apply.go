@@ -40,7 +40,9 @@ func (e *Engine) Apply(a raftnode.Apply) error {
 		e.catalogueApplied(all)
 	}
 	if leading {
-		g.dirty.Store(true) // the Leader may have waited for these entries
+		// g.leader may have held back requests until these entries were applied, so the raft loop
+		// has to check the group for something to propose.
+		g.dirty.Store(true)
 		e.answer(g, &a, all)
 	}
 	g.mu.Lock()

@@ -172,8 +172,9 @@ func (b *Bootstrap) join(peer string, a PeerInfo) {
 	case m.Shards != b.c.Shards:
 		b.refuse("cluster %q was formed with shards: %d, but the file has shards: %d; the number of shards cannot be changed", b.c.Cluster, m.Shards, b.c.Shards)
 	case me.UID == "":
-		// This node was stopped when the cluster was formed. The peer writes its uid into the
-		// catalogue, and a later response contains it.
+		// This node was stopped when the cluster was formed, so the cluster does not know its uid
+		// yet. Keep waiting: the peer writes this node's uid into the catalogue, and a later
+		// response will contain that uid.
 	case me.UID == b.c.Self.nextUID() || planted.Bug == planted.ErasedAccepted:
 		b.decided = m
 	case !replaceable(len(b.c.All)):

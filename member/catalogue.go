@@ -118,7 +118,9 @@ func (e *Engine) catalogueApplied(outcomes []topics.Outcome) {
 		if g.state.Proposing {
 			g.dirty.Store(true)
 		}
-		if len(deleted) > 0 { // the scan is expensive if there are many watches
+		// notifyDeletedLocked scans all watches of the shard, which can be expensive, so call it
+		// only if a topic was deleted.
+		if len(deleted) > 0 {
 			g.notifyDeletedLocked(deleted)
 		}
 		g.unlock()

@@ -172,8 +172,8 @@ func TestNodeThatMayBeBehindDoesNotReportAMissingTopic(t *testing.T) {
 	}
 }
 
-// A receipt counts replicas even if the entry was committed while this node was a follower, and is
-// applied after it became leader.
+// An entry is committed while this node is a follower, and applied after the node has become the
+// leader. The receipt must still say how many replicas have synced the entry.
 func TestReceiptOfANewLeaderCountsReplicas(t *testing.T) {
 	e := newLonely(t, 3, quiet)
 	e.session = topics.ForwardingSession{RaftID: 3, Start: 7}

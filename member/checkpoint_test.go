@@ -99,7 +99,7 @@ func newSingle(t *testing.T, seed uint64) *single {
 	return s
 }
 
-// pump does everything that needs no tick.
+// pump does the work of the raft, append and apply loops until none is left. It does not call Tick.
 func (s *single) pump() {
 	s.t.Helper()
 	for {

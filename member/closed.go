@@ -32,8 +32,9 @@ type closedWait struct {
 // closedRequestInterval is the minimum time between two requests to the leader of a group.
 const closedRequestInterval = 5 * time.Millisecond
 
-// closedLocked returns the group's closed timestamp. It ignores closed timestamps from other terms,
-// because the current leader may assign lower timestamps.
+// closedLocked returns the group's closed timestamp. A closed timestamp received from a leader
+// counts only during that leader's term, because the leader of a later term may assign timestamps
+// below it.
 func (g *group) closedLocked() uint64 {
 	c := &g.closed
 	if c.received.Term == g.state.Term && c.received.After <= c.announced {

@@ -59,7 +59,9 @@ func (e *Engine) mostlyDead(segments []*usage) (victims []*usage) {
 	for _, u := range segments {
 		total += u.Bytes
 		if u.IsStore() && u.dead() <= wal.StoreOverhead {
-			continue // a copy would be no smaller
+			// The dead bytes may be just the overhead that every store segment has, so a copy would
+			// be no smaller.
+			continue
 		}
 		dead += u.dead()
 		switch share := 10 * u.dead() / u.Bytes; {
@@ -143,9 +145,10 @@ func (e *Engine) spans(group uint64, segments, victims []*usage) (list []span) {
 	return slices.DeleteFunc(list, func(s span) bool { return !s.copied })
 }
 
-// join tries to merge the previous span into s, and reports whether it did. A store segment is
-// merged only into a span of at least half its size, so each batch is copied a logarithmic
-// number of times.
+// join tries to merge the previous span into s, and reports whether it did. A store segment that
+// would otherwise not be copied is merged only into a span of at least half its size. So whenever
+// merging copies a batch, the batch ends up in a file that is at least 1.5 times as large, which
+// keeps the number of such copies logarithmic.
 func (s *span) join(previous span, limit int64) bool {
 	takes := func(a, b span) bool { return a.copied && (b.copied || b.merged != nil && b.bytes <= 2*a.bytes) }
 	if s.bytes+previous.bytes > limit || !takes(*s, previous) && !takes(previous, *s) {

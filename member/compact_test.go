@@ -70,7 +70,8 @@ func TestDeletingOneOfFiveTopicsFreesAFullDisk(t *testing.T) {
 	m.check()
 }
 
-// Copies are written into the reserve. If the freed files were kept for reuse and removed later,
+// On a full disk, compaction uses the space of the reserve for its copies. The node must then
+// remove the files that it has freed at once. If it kept them for reuse and removed them later,
 // another program could take their space before the reserve gets it back.
 func TestFullNodeKeepsNoFilesForReuse(t *testing.T) {
 	capacity := int64(1 << 30)
@@ -104,7 +105,9 @@ func TestCopyThatDoesNotFitIsNotStarted(t *testing.T) {
 	}
 }
 
-// This is a limitation, which docs/operations.md describes.
+// A cluster of one node loses an index file that it cannot rebuild. Retention can then no longer
+// remove the messages in that file's segment, and the segment is never freed. This is a known
+// limitation, which docs/operations.md describes.
 func TestLostIndexOnASingleNodeStopsRetention(t *testing.T) {
 	m := newStoreModel(t, 1)
 	for _, name := range []string{"freed", "events"} {

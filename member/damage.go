@@ -31,8 +31,9 @@ type damages struct {
 type damage struct {
 	Offset int64  `json:"offset"`
 	Reason string `json:"reason"`
-	// confirmed is set once the scrub has verified the damage in this process. Unconfirmed damage
-	// may have been repaired since, or may have existed only in memory.
+	// confirmed is set once this process has checked the file and found the damage. Until then the
+	// file may be intact: it may have been repaired since the damage was recorded, or the bytes may
+	// have been wrong only in memory.
 	confirmed bool
 }
 

@@ -63,8 +63,8 @@ type folderSize struct {
 const (
 	// folderSamples is the maximum number of samples between measurements.
 	folderSamples = 30
-	// filesPerSample limits how often a folder with many files is measured: one sample is skipped
-	// between measurements for every filesPerSample files.
+	// filesPerSample limits how often a folder with many files is measured. For example, with
+	// 3*filesPerSample files, the three samples after a measurement reuse its result.
 	filesPerSample = 250
 )
 

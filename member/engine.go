@@ -259,7 +259,8 @@ func (e *Engine) Tick() {
 		g.unlock()
 	}
 	e.expireLookups(now)
-	if !e.c.ReadOnly { // without ticks, the host never campaigns
+	// A read-only node does not call host.Tick, so it never starts an election.
+	if !e.c.ReadOnly {
 		e.recordStart()
 		e.changes.retry()
 		e.bringChanges()
@@ -331,8 +332,8 @@ func (e *Engine) PeerDown(peer uint64) {
 // PeerUp must be called when a peer has connected.
 func (e *Engine) PeerUp(peer uint64) { e.resend(peer) }
 
-// resend makes each group that peer leads send its unanswered requests to peer again, because they
-// may have been lost when the connection broke.
+// resend makes this node send its unanswered requests again in each group that peer leads. The
+// requests may have been lost when the connection to peer broke.
 func (e *Engine) resend(peer uint64) {
 	for _, g := range e.groups {
 		g.mu.Lock()
@@ -432,7 +433,8 @@ func (e *Engine) forwardLocked(g *group) {
 		if nack != nil {
 			g.forward.Nack(e.session, *nack)
 			if nack.Busy {
-				return // until the next tick
+				// The leader has no room for more requests. They are sent again at the next tick.
+				return
 			}
 		}
 		e.answerLocked(g, e.session, answers)

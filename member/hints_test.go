@@ -49,7 +49,7 @@ func leaders(s nodestatus.Status) string {
 }
 
 // A leader's gossip is dropped, but its other traffic is not. The other nodes suspect it and then
-// declare it dead, but continue to publish through it.
+// declare it dead. It must remain the leader all the same, and publishes must still succeed.
 func TestFalseSuspicionMovesNoLeader(t *testing.T) {
 	c := testCluster(t, 3)
 	c.Spec.Shards = 3

@@ -38,7 +38,8 @@ func askKafka[R kmsg.Response](t *testing.T, node v1alpha1.NodeSpec, req kmsg.Re
 	return resp.(R)
 }
 
-// The state of idempotent producers, deletions and committed offsets survive a change of leader.
+// Three kinds of Kafka state must survive a change of leader: the sequence numbers and epochs of
+// idempotent producers, the deletion of records, and committed offsets.
 func TestKafkaStateSurvivesItsLeader(t *testing.T) {
 	c := testCluster(t, 3)
 	c.Spec.Shards = 1

@@ -106,7 +106,8 @@ func (l *lookups) done(k lookupKey) {
 func (l *lookups) expire(now time.Duration) (late []*backend.Publish, keys []lookupKey) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	for _, k := range slices.SortedFunc(maps.Keys(l.queues), lookupKey.compare) { // so that simulations repeat exactly
+	// Visit the queues in sorted order, so that simulations repeat exactly.
+	for _, k := range slices.SortedFunc(maps.Keys(l.queues), lookupKey.compare) {
 		queue := l.queues[k]
 		begun := len(late)
 		queue.waiting = slices.DeleteFunc(queue.waiting, func(q *lookup) bool {

@@ -130,9 +130,9 @@ func (n *node) newTicks() *ticks {
 	return &ticks{clock: n.clock, every: n.tick, last: now, timer: n.clock.NewTimer(n.tick), next: now + n.tick}
 }
 
-// due returns the number of ticks since the last call, up to heartbeatTicks. Without the cap, a
-// process that resumes after a pause would start an election before it has read the leaders'
-// waiting messages.
+// due returns the number of ticks since the last call, up to heartbeatTicks. Without this limit, a
+// process that resumes after a pause would run all missed ticks at once. It would then start an
+// election before reading the messages that the leaders sent during the pause.
 func (t *ticks) due() int {
 	now := t.clock.Mono()
 	n := int((now - t.last) / t.every)

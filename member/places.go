@@ -12,8 +12,9 @@ const (
 	kafkaPlaces = 2048
 )
 
-// places divides the limit of open files among the connections of the text protocol, of HTTP and of
-// Kafka clients. It never returns more connections of the text protocol than the argument most.
+// places divides the limit of open files among three kinds of connections, and returns how many of
+// each the node may accept: clients of the text protocol, HTTP clients and Kafka clients. The
+// argument most is an upper limit for the result clients.
 func places(openFiles, most int) (clients, web, kafka int) {
 	rest := openFiles - min(ownFiles, openFiles/2)
 	web = min(webPlaces, rest/3)

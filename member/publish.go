@@ -197,7 +197,9 @@ func (e *Engine) BeginEpoch(ctx context.Context, s topics.Stream, producer strin
 // DeleteMessages removes a partition's messages below an offset, which must not be above the
 // partition's next offset. It returns when this node has applied the removal.
 func (e *Engine) DeleteMessages(ctx context.Context, s topics.Stream, offset uint64) error {
-	for ctx.Err() == nil { // a cut fails if retention removes messages at the same time
+	// One call of RequestCut may not be enough: it removes nothing if retention removes messages at
+	// the same time, and only a part if there are very many messages.
+	for ctx.Err() == nil {
 		first, next, err := e.Bounds(s)
 		if err != nil || first >= min(offset, next) {
 			return err

@@ -52,7 +52,8 @@ func TestReusedIDsAndNumbersAreRefused(t *testing.T) {
 		{"p=till seq=1 epoch=0", "a", "+ACK pay 1 "},
 		{"p=till seq=1 epoch=0", "a", "+ACK pay 1 "},
 		{"p=till seq=1 epoch=0", "b", "-ERR REUSED number 1 of producer till was already used for a different message (pay@1)"},
-		// The id takes precedence, and the sequence number counts as used.
+		// These messages have both a known id and a new sequence number. The id decides the answer.
+		// Nothing is stored, but the sequence number still counts as used.
 		{"p=till seq=2 epoch=0 id=7", "pay 99", "-ERR REUSED id 7 was "},
 		{"p=till seq=2 epoch=0 id=7", "pay 99", "-ERR REUSED id 7 was "},
 		{"p=till seq=3 epoch=0 id=7", "pay 10", "+ACK pay 0 "},

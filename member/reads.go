@@ -182,7 +182,8 @@ func (e *Engine) Read(s topics.Stream, from uint64, maxBytes int) ([]topics.Stor
 	return batches, e.readError(err)
 }
 
-// ReadAtMost is like Read, but the batches exceed maxBytes only if the first one does so alone.
+// ReadAtMost is like Read, but returns at most maxBytes. The only exception is that it returns the
+// first batch even if that batch alone is larger.
 func (e *Engine) ReadAtMost(s topics.Stream, from uint64, maxBytes int) ([]topics.StoredBatch, error) {
 	g, ok := e.streamGroup(s)
 	if !ok {

@@ -149,7 +149,9 @@ func (e *Engine) firstReceipts(g *group, results []topics.Result) {
 		r.Stamp = first.Stamp
 		r.Term = first.Term
 		r.Index = first.Index
-		if _, kafka := batch.Batch(first.Batch).Producer(); !kafka { // Kafka compares only sequence numbers
+		// A retry from a Kafka producer is recognised by its sequence number alone, so its content
+		// is not compared.
+		if _, kafka := batch.Batch(first.Batch).Producer(); !kafka {
 			r.Content = contentHash(first.Batch)
 		}
 		r.Synced, r.Replicas = e.syncedAt(g.id, r.Index)

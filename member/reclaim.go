@@ -147,7 +147,8 @@ func (e *Engine) released() (list []*usage) {
 	return list
 }
 
-// unneeded filters out the segments with entries that other replicas still need from this node.
+// unneeded returns the given segments up to the first one that has entries which another replica
+// still needs from this node. On a full disk it returns all of them.
 func (e *Engine) unneeded(segments []*usage) []*usage {
 	if e.diskFull() {
 		return segments
@@ -273,7 +274,8 @@ func (e *Engine) commitChange(c wal.Change) error {
 	if err := e.log.Commit(c); err != nil {
 		return err
 	}
-	// Drop the offers that refer to freed segments.
+	// An offer lists the batches that this node has prepared for a transfer to another node. Drop
+	// the offers with batches in the freed segments.
 	e.transfers.offers = slices.DeleteFunc(e.transfers.offers, func(o *offer) bool {
 		return slices.ContainsFunc(o.batches, func(b wal.Located) bool { return slices.Contains(c.Free, b.Pos.Segment) })
 	})

@@ -133,7 +133,8 @@ func TestPublishWithoutAMajorityFails(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	// Once the last node has stepped down, it sends no requests, so they fail with NO_QUORUM.
+	// Once n1, the only running node, has given up its leadership, it has no leader to send
+	// requests to. A request that was never sent fails with NO_QUORUM instead of TIMEOUT.
 	eventually(t, 15*time.Second, func() bool {
 		v.say("PUBN orders 3 timeout=300ms\ntwo")
 		return strings.HasPrefix(v.line(), "-ERR NO_QUORUM ")

@@ -46,8 +46,9 @@ func (id Identity) nextUID() UID {
 	return id.UID
 }
 
-// retireFolder records in a node's folder that its data must not be used any more. The caller must have
-// locked the folder. A damaged node.json is renamed.
+// retireFolder records in a node's folder that its data must not be used any more. The caller must
+// have locked the folder. If node.json is damaged, retireFolder moves it aside and writes a new
+// one.
 func retireFolder(fsys vfs.FS, dir, node string, rand io.Reader, reason string, now time.Time) (*Folder, error) {
 	f := newFolder(fsys, dir, rand)
 	found, err := f.readIdentity()

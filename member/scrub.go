@@ -38,8 +38,9 @@ type scrubStep struct {
 	total int64         // size of all files at that time
 }
 
-// due returns the time of the next step. total is the current size of all files: if it has grown,
-// the step is due earlier.
+// due returns the time of the next step. The pause after a step is proportional to the share of all
+// data that the step read, so that a whole pass takes one interval. total is the current size of
+// all files. If it has grown since the step, the next step is due earlier.
 func (s scrubStep) due(total int64, interval time.Duration) time.Duration {
 	share := float64(s.read) / float64(max(s.total, total))
 	return s.at + time.Duration(share*float64(interval))

@@ -18,8 +18,8 @@ import (
 	"github.com/wiber/wiber/topics/wire"
 )
 
-// scrubbed restarts a node from a disk. The node has a scrub interval of an hour, and a fake clock
-// that wait advances.
+// scrubbed restarts a node from a disk. The node has a scrub interval of an hour, and a fake clock.
+// Call s.wait to advance that clock.
 func scrubbed(t *testing.T, disk *vfstest.Mem, said *bytes.Buffer) *single {
 	t.Helper()
 	s, err := startSingle(t, disk, slog.New(slog.NewTextHandler(said, nil)))
@@ -232,7 +232,8 @@ func TestReadOfDamagedMessages(t *testing.T) {
 	}
 }
 
-// Merging state files finds a damaged one. The node replaces it and continues.
+// While the node merges its state files, it finds that one of them is damaged. It replaces the file
+// and continues.
 func TestMergeOfDamagedStateFiles(t *testing.T) {
 	var said bytes.Buffer
 	s := scrubbed(t, checkpointed(t, 11).disk.Kill(), &said)

@@ -136,7 +136,8 @@ func (e *Engine) indexesMissing(indexed uint64, any bool) (bool, error) {
 	return saved > 0 && (!any || indexed < saved), err
 }
 
-// indexedUpTo returns the last segment such that it and all earlier segments have index files.
+// indexedUpTo returns the number of the last segment in the unbroken run of segments, from the
+// start of the log, that have index files. The result any is false if there is no such segment.
 func indexedUpTo(log *wal.WAL) (segment uint64, any bool) {
 	if sealed := log.Sealed(); len(sealed) > 0 {
 		return sealed[0].Number - 1, sealed[0].Number > 1

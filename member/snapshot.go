@@ -32,7 +32,9 @@ type catchUp struct {
 	conf     *raftnode.ConfState
 }
 
-// The phases of a group. The settle loop sets phaseStop and phaseRestart, and the raft loop the others.
+// The phases through which a group goes when it is stopped and restarted to install a snapshot. The
+// settle loop requests the stop and the restart by setting phaseStop and phaseRestart. The raft
+// loop carries them out, and sets the other phases.
 const (
 	phaseRunning = iota
 	phaseStop
@@ -63,7 +65,7 @@ func (e *Engine) catchUp(g *group) (busy bool, err error) {
 	case c.state != nil:
 		return e.beginInstall(c), nil
 	case c.chunk != nil && len(c.chunk.Batches) > 0 && !e.mayFetch():
-		e.nextRange(c) // no space; start over later, when the range may have fewer live batches
+		e.nextRange(c) // no disk space: fetch this range again later, when it may have fewer live batches
 		c.due = e.c.Mono() + fetchTimeout
 		return false, nil
 	}

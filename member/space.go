@@ -114,11 +114,15 @@ func (e *Engine) keepReserve() {
 	}
 }
 
-// reserveBytes returns the sizes of the two parts of the reserve, freeing and finishing. freeing is
-// the room needed to free space: for a checkpoint, a compaction, and small segments for commands
-// and votes. finishing is the room for publishes that leaders have already proposed, which must be
-// written before space can be freed. Both are smaller for a small log, and zero for an almost empty
-// one. copying is not a third part: it says how much of freeing is for the compaction.
+// reserveBytes returns the sizes of the two parts of the reserve:
+//
+//   - freeing is the room that the node needs in order to free space: for a checkpoint, for a
+//     compaction, and for small segments that hold commands and votes.
+//   - finishing is the room for publishes that leaders have already proposed. These must be written
+//     before space can be freed.
+//
+// Both are smaller for a small log, and zero for an almost empty one. The result copying is the
+// share of freeing that is meant for the compaction.
 func (e *Engine) reserveBytes() (freeing, copying, finishing int64) {
 	small, used := e.log.FirstSegmentBytes(), e.log.UsedBytes()
 	if used < small/4 {
@@ -181,10 +185,13 @@ func (e *Engine) mayFetch() bool {
 }
 
 // dropsAppend reports whether a raft message must be dropped because the disk is full. A full node
-// normally drops all messages that contain publishes. The exception is when so many nodes are full
-// that the shard has no majority with space. The leader then stops proposing publishes, and this
-// node accepts the ones already proposed. They must commit first, or the Drop or Trim that frees
-// space could never commit.
+// normally drops all raft messages that contain publishes.
+//
+// There is an exception when so many nodes are full that the shard has no majority with space. The
+// leader then stops proposing publishes, and this node accepts the ones that were already proposed,
+// as long as it still has the room that it needs to free space. Those publishes come earlier in the
+// log than any Drop or Trim command that would free space, so such a command cannot commit before
+// they do.
 func (e *Engine) dropsAppend(m transport.Message) bool {
 	if !e.diskFull() || m.Group >= uint64(len(e.groups)) || e.Status()[m.Group].NoSpace && e.space.leaves(100) {
 		return false

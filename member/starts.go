@@ -58,9 +58,10 @@ func (e *Engine) NewestStart(raftID uint64) Start {
 // forever.
 const maxStartsMissed = 1 << 20
 
-// checkSession returns an error if a peer's requests claim to be from another node, or from a later
-// start than the connected one. Accepting a later start would make the group refuse all requests
-// from earlier starts.
+// checkSession returns an error if a peer's requests claim to come from another node, or from a
+// later start of the peer than the one that is connected. If a group accepted requests with such a
+// start number, it would afterwards refuse the peer's real requests, because their start number is
+// lower.
 func (e *Engine) checkSession(peer uint64, from topics.ForwardingSession) error {
 	if start := Start(from.Start); from.RaftID != peer || start > e.met(peer) && planted.Bug != planted.ForgedStart {
 		return fmt.Errorf("requests of start %d of node %s, which is not connected", start.Count(), e.nodeName(from.RaftID))
@@ -68,7 +69,8 @@ func (e *Engine) checkSession(peer uint64, from topics.ForwardingSession) error 
 	return nil
 }
 
-// takesPart records the start of a peer that has sent a message.
+// takesPart is called for the first message on a peer's connection. It records the peer's start
+// number, which Engine.met then returns.
 func (e *Engine) takesPart(peer, incarnation uint64) {
 	e.starts.mu.Lock()
 	defer e.starts.mu.Unlock()

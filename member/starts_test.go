@@ -165,8 +165,9 @@ func TestNodeThatLostAcknowledgedEntriesRejoins(t *testing.T) {
 	endAll(t, nodes)
 }
 
-// A starting node uses the start numbers in its log before it knows that they are committed,
-// because a peer with an older folder may connect at any time.
+// A node that has just started must already know the start numbers that are recorded in its log,
+// even before it learns that those entries are committed. It needs them in its greeting, because a
+// peer that runs on an older copy of its folder may connect at any time.
 func TestNodeKnowsTheStartsInItsLogBeforeItGreets(t *testing.T) {
 	s := newSingle(t, 1)
 	before := s.NewestStart(1)

@@ -8,9 +8,10 @@ import (
 	"github.com/wiber/wiber/timesvc"
 )
 
-// The raft loop wakes up for each tick while a group has no leader, and otherwise for several
-// ticks at once. After a pause of the process, most ticks are dropped, so that no election begins
-// before the messages of the leaders are read.
+// While some group has no leader, the raft loop wakes up for every tick. Otherwise it wakes up less
+// often, and handles several ticks at once. After the process was paused, most of the missed ticks
+// are dropped, so that the node does not start an election before it has read the waiting messages
+// from the leaders.
 func TestTicks(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		const tick = 100 * time.Millisecond

@@ -54,7 +54,8 @@ func (e *Engine) topicObject(t topics.Topic) *v1alpha1.Topic {
 }
 
 // topicVersion returns a hash of everything in a topic that can change. It is the same on every
-// node. Versions have no order, because the catalogue does not record the index of a change.
+// node. Two versions can only be compared for equality. A number that increases with each change is
+// not available, because the catalogue does not record the log index at which a topic was changed.
 func topicVersion(t *topics.Topic) string {
 	h := fnv.New64a()
 	put := func(s string) {

@@ -176,8 +176,8 @@ func (c *core) run(out *Output) {
 	for !c.taken && c.err == nil {
 		c.observe(out)
 		c.propose()
-		// While too many entries are waiting to be applied, skip a Ready that would only bring more of
-		// them. They are read from the log later.
+		// While too many entries are waiting to be applied, do not take a Ready whose only content
+		// would be more committed entries. Those entries are read from the log later.
 		if c.full() && !c.dirty || !c.rn.HasReady() {
 			break
 		}

@@ -13,9 +13,9 @@ import (
 	"go.etcd.io/raft/v3/raftpb"
 )
 
-// OneAppend: at most one append is outstanding (checked by the cluster at every step), and
-// each group proposes one entry between two appends, which combines all waiting data. Commit
-// indexes alone cause no sync.
+// This tests the invariant OneAppend. At most one append is outstanding, which the cluster checks
+// at every step. Between two appends, each group proposes one entry, and that entry combines all
+// waiting data. A new commit index alone causes no sync.
 func TestOneAppend(t *testing.T) {
 	c := newCluster(t, options{nodes: 3, groups: 4, seed: 1, sync: 10 * time.Millisecond, change: func(c *Config) { c.spreadTicks = 1 << 30 }})
 	n := c.untilLeader(0)

@@ -270,7 +270,8 @@ func (h *Host) release(all bool) {
 // links is the set of nodes to which this node can send. All groups share it.
 type links struct {
 	up map[uint64]bool
-	// count is len(up). Outgoing messages share the pointer, so set allocates a new value each time.
+	// count points to len(up). Outgoing messages hold this pointer, so the value behind it must
+	// never change. The method links.set therefore allocates a new value each time.
 	count *uint64
 }
 

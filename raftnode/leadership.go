@@ -9,9 +9,10 @@ import (
 // rankTicks is the delay between the campaigns of two voters.
 const rankTicks = 2
 
-// leadership chooses the leader of a group, in addition to raft's timers. Voters campaign in turn after
-// the leader has failed, and a leader transfers the group to the best voter: the one that is
-// connected to the most nodes. Ties go to the preferred voter.
+// leadership holds the state of two mechanisms that, in addition to raft's timers, decide which
+// node leads a group. First, when the leader has failed, the voters campaign one after another.
+// Second, a leader transfers the group to the voter that is connected to the most nodes. If there
+// is a tie, the preferred voter wins (see Config.Conf).
 //
 // When a leader fails, all others see its connections close within a millisecond. If all campaigned
 // at once, the vote would often be split and cost an election timeout. So the voters campaign in
@@ -59,7 +60,8 @@ func (c *core) majorityWithoutSelf() bool {
 }
 
 // available reports whether the leader considers a member available. A new leader has not heard
-// from all members yet, so for activeTicks it assumes that they are.
+// from all members yet. During its first activeTicks ticks, it therefore counts every member as
+// available unless that member's connection has closed.
 func (c *core) available(p *peer) bool { return !p.gone && (c.lead.led <= activeTicks || p.active()) }
 
 // changed resets the counters after a change of leader or term. If there is a leader now, it
@@ -149,12 +151,14 @@ func (c *core) campaign() {
 	c.touch()
 }
 
-// receiveVote processes a request for a vote or a pre-vote.
+// receiveVote processes a request for a vote or a pre-vote. It drops the request if the candidate
+// lacks entries that are known to be committed.
 //
-// While there is a leader, raft ignores the request. The request is saved in case this node learns
-// in a moment that the leader has failed. Requests from candidates that lack committed entries are
-// ignored. If the candidate's log is behind this node's, it cannot get this node's vote, so this
-// node campaigns without waiting for its turn.
+// While this node follows a leader, raft ignores the request. receiveVote then saves it, so that
+// peerClosed can process it again if this node learns a moment later that the leader has failed.
+//
+// If there is no leader and the candidate's log is behind this node's, the candidate cannot get
+// this node's vote. This node then campaigns itself, without waiting for its turn.
 func (c *core) receiveVote(m *raftpb.Message) {
 	if m.GetIndex() < c.cfg.Committed(c.group) {
 		return

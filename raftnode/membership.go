@@ -197,12 +197,12 @@ func (c *core) proposeChange(b raft.BasicStatus) {
 	}
 }
 
-// nextChange returns the next change that moves a configuration towards the wanted voters, or
-// nil. A missing voter is added as a learner. When it has caught up, one change makes it a voter
-// and removes the node's previous id.
+// nextChange returns the next change that moves a configuration towards the wanted voters, or nil.
+// A missing voter is added as a learner. When it has caught up, one change makes it a voter and
+// removes the node's previous id.
 //
-// The generations of a node only increase: a leader whose list of wanted voters is outdated never
-// reverts a replacement.
+// A wanted id is ignored if the configuration already has a newer id of the same node. So a leader
+// whose list of wanted voters is outdated never reverts a replacement.
 func nextChange(c *ConfState, wanted []uint64, caughtUp func(uint64) bool) []*raftpb.ConfChangeSingle {
 	change := func(t raftpb.ConfChangeType, id uint64) *raftpb.ConfChangeSingle {
 		return &raftpb.ConfChangeSingle{Type: t.Enum(), NodeId: new(id)}

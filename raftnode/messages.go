@@ -25,7 +25,7 @@ const (
 func (c *core) checkPlausible(m *raftpb.Message) error {
 	if term := m.GetTerm(); term >= maxTerm {
 		return fmt.Errorf("its term %d is impossible", term)
-	} else if term > maxTermJump { // rare
+	} else if term > maxTermJump { // a lower term cannot be too far ahead, so skip the lookup
 		if own := c.rn.BasicStatus().GetTerm(); term > own+maxTermJump {
 			return fmt.Errorf("its term %d is too far above this node's, which is %d", term, own)
 		}

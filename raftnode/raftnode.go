@@ -148,10 +148,10 @@ type Config struct {
 	Log *wal.WAL
 	// Proposer returns the Proposer of a group, or nil if it has none.
 	Proposer func(GroupID) Proposer
-	// Applied returns the index up to which a group's state was restored from its checkpoint. Entries
-	// above it are delivered. Default: 0 for all groups. If the index is above the log's commit
-	// index, the commit index is raised. If it is beyond the end of the log, entries are missing and
-	// New fails.
+	// Applied returns the index up to which a group's state was restored from its checkpoint. The
+	// Host delivers only the entries after that index. Default: 0 for all groups. If the index is
+	// higher than the log's commit index, the Host raises the commit index to it. If the index is
+	// beyond the end of the log, entries are missing and New fails.
 	Applied func(GroupID) uint64
 	// Stateless reports whether this node has lost a group's applied state. If so, the node still
 	// votes and stores the group's entries, but it neither applies them nor campaigns. Default:
@@ -287,8 +287,9 @@ type GroupStatus struct {
 	// NeedsSnapshot is set if this replica needs a snapshot to continue. It is the lowest index that
 	// the snapshot may have.
 	NeedsSnapshot uint64
-	// NoSpace is set if the leader reports that fewer than a majority of the voters are available and
-	// have disk space. The group's Proposer should return only small entries.
+	// NoSpace is set if the leader reports that the group is short of disk space: at least one
+	// voter's disk is full, and the voters that are available and have space do not form a
+	// majority. The group's Proposer should then return only small entries.
 	NoSpace bool
 	// Voters and Learners are the configuration that this node knows. They must not be modified.
 	Voters, Learners []uint64

@@ -9,9 +9,10 @@ import (
 	"github.com/wiber/wiber/member/sim/planted"
 )
 
-// maxReads limits the pending read index requests of a group: a node keeps at most maxReads of its
-// own, and a leader also parks at most maxReads times the number of members for other nodes.
-// Callers need only one request at a time, because concurrent reads can share a read index.
+// maxReads limits the pending read index requests of a group. A node keeps at most maxReads
+// requests of its own. A leader also holds requests from other nodes until it can answer them (see
+// readIndex); the limit for those is maxReads times the number of members. Callers need only one
+// request at a time, because concurrent reads can share a read index.
 const maxReads = 64
 
 // readQueue has the pending read index requests.
@@ -29,13 +30,16 @@ type askedRead struct {
 	parked bool   // not passed to raft yet
 }
 
-// readIndex passes a request to raft, or parks it until raft can answer correctly.
+// readIndex passes a request to raft, or parks it (holds it back) until raft can answer correctly.
 //
-// Raft cannot be trusted with requests that reach a new leader too early. Its queue for them is
-// unbounded and survives a change of term. With a single voter it does not queue them at all, but
-// returns the log's commit index, which after a crash may be below acknowledged entries. So a
-// leader parks requests until the empty entry that starts its term is committed (with a single
-// voter: applied). That entry comes after every entry acknowledged in earlier terms.
+// Raft does not safely handle requests that reach a new leader too early. With several voters, it
+// puts them in a queue that is unbounded and survives a change of term. With a single voter, it
+// answers at once with the log's commit index, which after a crash may be lower than the index of
+// an acknowledged entry.
+//
+// So a leader parks requests until the empty entry that starts its term is committed. With a single
+// voter, it waits until that entry is also applied. That entry comes after every entry that was
+// acknowledged in earlier terms.
 func (c *core) readIndex(out *Output, ctx uint64) {
 	s := c.current()
 	switch {

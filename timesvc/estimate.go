@@ -92,9 +92,9 @@ const (
 // peerClock estimates how far a peer's clock is ahead of this node's. The zero value has no
 // readings. It is not safe for concurrent use.
 type peerClock struct {
-	// best is the reading with the smallest error bound, which is about half its network delay plus
-	// rho of its age. All bounds grow at the same rate, so a worse reading can never become the
-	// best one and need not be kept.
+	// best is the reading with the smallest error bound. A reading's bound is about half its network
+	// delay, plus how far the clocks may have drifted apart since it was taken (see rho). All bounds
+	// grow at the same rate, so a worse reading can never become the best one and need not be kept.
 	best reading
 	have bool
 

@@ -352,8 +352,8 @@ func (r *Reference) Receive(dst, packet []byte, at time.Duration) (response []by
 // Without the limit, one probe with an extreme number would make all later ones look outdated.
 const maxMissed = 1 << 20
 
-// current reports whether a probe is from the peer's latest known clock or a later one. The
-// upper half of an incarnation is the node's start number.
+// current reports whether a probe is from the peer's latest known clock or a later one. The upper
+// 32 bits of an incarnation count how often the node has been started.
 func (p *prober) current(q *probe) bool {
 	if q.incarnation == p.incarnation {
 		return q.epoch >= p.epoch && q.epoch-p.epoch <= maxMissed

@@ -3,8 +3,8 @@ package timesvc
 import "time"
 
 // SteerPPM is the maximum rate at which a node's clock is steered towards its wall clock. Two nodes
-// may be steered in opposite directions, which adds up to 2*SteerPPM to the drift between their
-// clocks. The total drift must stay within RhoPPM, so their oscillators may differ by at most
+// may be steered in opposite directions, which increases the drift between their clocks by at most
+// 2*SteerPPM. The total drift must stay within RhoPPM, so their oscillators may differ by at most
 // RhoPPM - 2*SteerPPM.
 const SteerPPM = 100
 
@@ -14,14 +14,14 @@ const (
 	steerOver  = 8                      // the rate is chosen to remove the difference in this many seconds
 
 	lookEvery = int64(50 * time.Millisecond) // minimum time between two readings of the wall clock
-	stepped   = int64(time.Millisecond)      // the wall clock was set (a step) if it moved by more than drift plus this
+	stepped   = int64(time.Millisecond)      // a jump of the wall clock is a step if it exceeds the possible drift by more than this
 	calm      = int64(10 * time.Second)      // minimum time after a step before the wall clock is followed
 )
 
 // steering corrects a node's clock towards its wall clock. The raw clock is stable but, depending
 // on the oscillator, wrong by up to about 2 s a day, and a time daemon corrects only the wall
-// clock. After the wall clock jumps (a step), steering pauses until there has been no further step
-// for the time calm.
+// clock. After the wall clock jumps (a step), steering pauses until 10 s (the constant calm) have
+// passed without a further step.
 //
 // It is not safe for concurrent use. Times are nanoseconds of the raw clock.
 type steering struct {

@@ -299,7 +299,9 @@ func (b *Broker) accept(e *Entry, s Stream, m *wire.Restored, now uint64, r *Res
 	if !empty {
 		restored = b.partition(s).restored
 	}
-	earliest := max(restored, 1) // the messages of one batch have the same timestamp
+	// The message may have the same timestamp as the previous restored one, because all messages of
+	// one batch share their timestamp.
+	earliest := max(restored, 1)
 	if beforeVersion9(e) {
 		earliest = restored + 1
 	}

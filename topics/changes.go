@@ -130,8 +130,9 @@ func (c *Catalogue) remembered(rec *topicRecord) (partitions []uint32) {
 	return partitions
 }
 
-// nextExpiry returns the elapsed time at which the next earlier partition count of any topic
-// expires, or false if there is none.
+// nextExpiry looks at the former partition counts (see the type earlier) that are still remembered
+// for any topic. It returns the elapsed time at which the first of them expires, or false if there
+// are none.
 func (c *Catalogue) nextExpiry() (us uint64, ok bool) {
 	c.grown = slices.DeleteFunc(c.grown, func(uid uint64) bool {
 		rec := c.byUID[uid]

@@ -20,8 +20,9 @@ func (c ClosedTimestamp) Check(now int64, last uint64) error {
 	return nil
 }
 
-// CloseTimestamp closes all timestamps before the reference time. This costs nothing, because later
-// entries would get higher timestamps anyway.
+// CloseTimestamp promises that this leader will assign no further timestamp that is before the
+// current reference time. The promise does not restrict the leader, because later entries would get
+// higher timestamps anyway.
 //
 // ok is false if this node is not the leader, or has not applied all entries of earlier terms. It
 // is also false if the clock is not synchronised: the clock could be far ahead, and the next leader

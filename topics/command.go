@@ -50,9 +50,10 @@ const (
 	oldestEntryVersion = 7
 )
 
-// beforeVersion9 reports whether an entry with commands was written before stretches and Kafka's
-// batches existed. Such an entry keeps the effect that it had then, because other replicas may have
-// applied it with the older program.
+// beforeVersion9 reports whether an entry, which must not be empty, has a format older than version
+// 9. That version introduced stretches and the batches of Kafka clients. An older entry must still
+// be applied by the old rules, because other replicas may have applied it with an older version of
+// Wiber.
 func beforeVersion9(e *Entry) bool { return e.Data[0] < 9 }
 
 // Sizes and limits of the entry format. Decoders check the limits before they allocate memory.
@@ -132,7 +133,7 @@ type Publish struct {
 	ClientTime bool
 	// Follows is set if the batch has a Kafka producer id, and an earlier batch of that producer
 	// has not been acknowledged yet. If the partition does not know the producer, such a batch is
-	// refused unless its sequence number is 0 (see checkLateStart).
+	// refused unless its sequence number is 0 (see Broker.mayStartLate).
 	Follows bool
 	Batch   batch.Batch
 }

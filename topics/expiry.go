@@ -158,8 +158,9 @@ func (x *Expiry) cut(s Stream, e Extent, keep Retention, expired uint64) (Cut, e
 	return c, err
 }
 
-// trim queues cuts for the next entry, and reports whether it queued any. ages says whether the
-// shard has messages that will expire later.
+// trim queues cuts for the next entry, and reports whether it queued any. The parameter ages is
+// true if the shard has messages that will expire later; the leader must then keep the elapsed time
+// advancing.
 func (l *Leader) trim(cuts []Cut, ages bool) bool {
 	if l.term == 0 {
 		return false
@@ -191,9 +192,10 @@ func (l *Leader) expired(age, oldest uint64) (ts uint64, left time.Duration) {
 	}
 	if planted.Bug != planted.AgeByTimestamps {
 		written := uint64(0)
-		// Find the newest timestamp that was written at least age ago, measured in elapsed time. If the
-		// last entry is that old, use the shard's last timestamp directly, because not every entry gets
-		// a clock sample. Otherwise look it up in the clock samples.
+		// Find the newest timestamp that the shard wrote at least the retention age ago, measured
+		// in elapsed time. If even the shard's last entry is that old, this is the shard's last
+		// timestamp, which may be missing from the clock samples because not every entry gets one.
+		// Otherwise look the timestamp up in the clock samples.
 		if elapsed-l.broker.elapsed >= age {
 			written = l.broker.last.TS
 		} else if elapsed >= age {

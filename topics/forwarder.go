@@ -226,10 +226,11 @@ func (f *Forwarder) Results(to ForwardingSession, results []Result) []Completion
 	return f.completions
 }
 
-// Nack resumes sending at the request that the leader expects. One gap causes many nacks, one for
-// each message after it, so nacks for requests that were just resent are ignored until the next
-// tick. Sending pauses until the next tick if the leader is busy, or if it is behind and expects a
-// request that was already answered.
+// Nack resumes sending at the request that the leader expects. After one message is lost, the
+// leader answers each later message with a nack. So that this causes only one resend, nacks for
+// requests that were just resent are ignored until the next tick. Sending pauses until the next
+// tick if the leader is busy, or if the leader is behind and expects a request that was already
+// answered.
 func (f *Forwarder) Nack(to ForwardingSession, n Nack) {
 	if to != f.session || n.Expect >= f.cursor {
 		return

@@ -63,9 +63,10 @@ const NoCommit = math.MaxUint64
 // GroupChange is the body of a Group command. It creates the group if necessary.
 type GroupChange struct {
 	Name string
-	// Term is the raft term in which the group's coordinator decided on the change. The command is
-	// refused with NotCoordinator if it is written in another term. Term is 0 for a change by an
-	// operator, which is refused with GroupInUse if the group has members.
+	// Term is the raft term in which the group's coordinator decided on the change. If the command
+	// is written to the log in another term, it is refused with NotCoordinator. Term is 0 if an
+	// operator makes the change. An operator's change is refused with GroupInUse if the group has
+	// members.
 	Term uint64
 	// Delete deletes the group and its offsets. It is refused with NoGroup or GroupInUse.
 	Delete bool

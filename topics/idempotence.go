@@ -41,9 +41,11 @@ func (b *Broker) publishOnce(e *Entry, c *Command, p *Publish, id batch.Producer
 	}
 }
 
-// mayStartLate reports whether an unknown producer may start above the sequence number 0. It may if
-// the shard could have forgotten it, or if it has been running for a while, for example with an
-// earlier topic of the same name. Otherwise the batch has probably overtaken the producer's first.
+// mayStartLate reports whether to accept a batch from an unknown producer although its sequence
+// number is not 0. There are two reasons to accept it: the shard may have forgotten the producer,
+// or the number is so high that the producer must have been running for a while, for example with
+// an earlier topic of the same name. Without either reason, or if p.Follows is set, the batch has
+// probably overtaken the producer's first batch, and is not accepted.
 func (b *Broker) mayStartLate(p *Publish, id batch.Producer) bool {
 	_, next := b.Offsets(stream(p.UID, p.Partition))
 	mayBeForgotten := next > 0 && b.batchers.forgotten != 0

@@ -70,7 +70,7 @@ func TestIdempotentProducers(t *testing.T) {
 	} {
 		for _, restarts := range []bool{false, true} {
 			g, disk := newGroup(t), files{}
-			g.leader.o.DedupIDs = 30 // three producers
+			g.leader.o.DedupIDs = 30 // the shard then remembers at most three producers
 			s := stream(g.topic("a", nil), 0)
 			for i, c := range steps {
 				if restarts {
@@ -114,7 +114,7 @@ func TestRestoredBatchWithAProducerIDIsRefused(t *testing.T) {
 }
 
 func TestEarliestStampAllowsForClientsThatAreAhead(t *testing.T) {
-	g := newGroup(t) // at 1,000 ms
+	g := newGroup(t) // the group's clock starts at 1,000 ms
 	s := stream(g.topic("a", nil), 0)
 	for _, ms := range []int64{500, 1300, 1100} {
 		g.publish(Publish{UID: s.UID, ClientTime: true, Batch: timedBatch(ms)})

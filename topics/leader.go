@@ -355,8 +355,8 @@ func (f *forming) lookup(uid uint64) (*Topic, bool) {
 }
 
 // command appends a command to the entry. In a shard, only publishes get a new timestamp; other
-// commands repeat the previous one. Each new timestamp is at least a microsecond above the last, so
-// assigning too many would push them ahead of the clock.
+// commands repeat the previous one. The reason is that each new timestamp is at least a microsecond
+// above the last, so giving one to every command could push the timestamps ahead of the clock.
 func (f *forming) command(k Kind, from ForwardingSession, sequence, lamport uint64, body []byte) {
 	if f.data == nil && f.l.first {
 		f.l.clock(f)
@@ -367,8 +367,9 @@ func (f *forming) command(k Kind, from ForwardingSession, sequence, lamport uint
 	stamper := &f.l.stamper
 	s := Stamp{TS: uint64(f.l.given), Eps: timesvc.Unsynchronised, Lamport: stamper.Lamport()}
 	if !k.repeatsStamp() {
-		// Cap the client's Lamport time. The node that accepted the message has already checked it
-		// against its own clock, so this cap is loose: it allows that clock to be a day ahead.
+		// Cap the client's Lamport time. The node that accepted the message has already checked the
+		// Lamport time against that node's clock. So the cap here is loose: it allows for that
+		// clock being up to a day ahead of the leader's.
 		stamper.Merge(min(lamport, timesvc.LamportLimit(f.us+clocksApartUS, stamper.Lamport())))
 		next := stamper.Next(f.us, f.eps)
 		s = Stamp{TS: uint64(next.TS), Eps: next.Eps, Lamport: next.Lamport}

@@ -323,8 +323,9 @@ func TestStoredPublishIsReadBack(t *testing.T) {
 	}
 }
 
-// After an entry with several requests, small requests wait until that entry is applied, so that more
-// of them share the next one. Large amounts do not wait.
+// After an entry with several requests, small requests wait until that entry is applied, so that
+// more of them share the next entry. Requests do not wait once their total size reaches
+// gatherBytes.
 func TestRequestsAreGathered(t *testing.T) {
 	g := newGroup(t)
 	a := stream(g.topic("a", nil), 0)

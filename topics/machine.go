@@ -35,10 +35,11 @@ type Machine interface {
 	// Synced returns the highest index that the log records as being on a replica's disk, or 0 if
 	// unknown. That entry was committed, so the replica must never lose it.
 	Synced(raftID uint64) uint64
-	// Compared tells how far the replicas have compared their state. A Clock command carries the
-	// leader's chain hash at some log index; index is that log index for the last applied Clock.
-	// changed is the index of the last entry with a command other than Clock. Neither is saved in
-	// checkpoints, so each is 0 in a new or restored machine until such a command is applied.
+	// Compared tells how far the replicas have compared their state. Each Clock command carries the
+	// leader's chain hash together with the log index at which the hash was taken. The result index
+	// is that log index from the last applied Clock. The result changed is the index of the last
+	// entry with a command other than Clock. Neither is saved in checkpoints, so each is 0 in a new
+	// or restored machine until such a command is applied.
 	Compared() (index, changed uint64)
 }
 

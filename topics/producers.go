@@ -29,9 +29,9 @@ func runsOf(dedupIDs uint64) int { return int(dedupIDs) + 4*rememberedSeqs }
 type producerTable struct {
 	known map[producerKey]*producer
 	order *list.List // of *producer, in the order of their last commands
-	// Both fields are times, like producer.heard. The field heard is the latest time at which any
-	// producer was active. The field forgotten is a cutoff: producers that were last active at or
-	// before it have been removed from the table.
+	// The fields heard and forgotten are elapsed times, like producer.heard. The field heard is the
+	// latest time at which any producer was active. The field forgotten is a cutoff: producers that
+	// were last active at or before it have been removed from the table.
 	heard, forgotten uint64
 	epochs           uint64 // the newest epoch of any producer; epochs are not reused
 	runs             int    // total number of runs of all producers

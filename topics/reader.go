@@ -17,7 +17,8 @@ type HotLog interface {
 	ReadAt(p []byte, pos Pos) error
 	// FindTime returns a stream's first batch with TS >= ts.
 	FindTime(s Stream, ts uint64) (StreamRecord, Pos, bool, error)
-	// Scan returns up to max consecutive batches in ascending order, from the one that contains from.
+	// Scan returns up to max consecutive batches in ascending order. It starts at the batch that
+	// contains the offset given by from.
 	Scan(s Stream, from uint64, max int) ([]Located, error)
 	// ScanBack is Scan in descending order, from the batch that contains until-1.
 	ScanBack(s Stream, until uint64, max int) ([]Located, error)
@@ -80,8 +81,9 @@ func (r *Reader) ReadAtMost(s Stream, from uint64, maxBytes int) ([]StoredBatch,
 	return r.read(s, from, maxBytes, maxBytes)
 }
 
-// read returns batches until their size reaches enough. It adds none that would raise the size
-// above limit, except the first.
+// read returns batches until their total size is at least the parameter enough. It stops earlier if
+// the next batch would raise the total above the parameter limit. The first batch is returned even
+// if it is larger than limit.
 func (r *Reader) read(s Stream, from uint64, enough, limit int) ([]StoredBatch, error) {
 	r.log.Pin()
 	defer r.log.Unpin()

@@ -324,7 +324,7 @@ func (f *StateFilter) Keep(key, value []byte) bool {
 		k.key64(&n)
 		return f.exists(n)
 	case stateProducer, stateBatcher:
-		v.take(24) // skip epoch, before and last
+		v.take(24) // skip the three 8-byte fields "epoch", "before" and "last"
 		if v.u64(&n); kind == stateBatcher {
 			return n > f.c.batchers
 		}

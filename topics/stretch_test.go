@@ -206,8 +206,9 @@ func TestDamagedStretchIsNotCutInside(t *testing.T) {
 	}
 }
 
-// A node that has indexed an entry of version 8 has a row for each batch. A node that applies the
-// entry after the upgrade must get the same rows.
+// Before stretches existed, in entry version 8, the index had one row for each batch. An upgraded
+// node that applies an entry of version 8 must still produce one row for each batch, so that it
+// agrees with the nodes that indexed the entry before the upgrade.
 func TestOnlyNewEntriesHaveStretches(t *testing.T) {
 	g := newGroup(t)
 	m := g.message(stream(g.topic("a", nil), 0), "x")

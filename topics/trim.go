@@ -118,7 +118,9 @@ func (r *Reader) cut(s Stream, e Extent, remove func(b *Located, bytesAfter uint
 	for scanned := 0; c.First < e.Next; {
 		found, _, _, err := r.locate(s, c.First, locatedAtOnce)
 		if err != nil || len(found) == 0 || found[0].Base > c.First {
-			return Cut{}, err // without an error: trimmed or deleted in the meantime
+			// If err is nil, the partition was trimmed or deleted during this call. The empty Cut
+			// removes nothing.
+			return Cut{}, err
 		}
 		for i := 0; i < len(found) && found[i].Base <= c.First && c.First < e.Next; i++ {
 			batches := found[i : i+1]

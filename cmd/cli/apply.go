@@ -257,7 +257,8 @@ func (a *answer) result() string {
 	return cmp.Or(a.header.Get(v1alpha1.ResultHeader), "configured")
 }
 
-// needsAction lists the reasons of the Ready condition that only a user can resolve.
+// needsAction lists the values of the Ready condition's Reason field with which a cluster stays not
+// ready until a user acts.
 var needsAction = []string{
 	v1alpha1.ClusterStopped, v1alpha1.ClusterNoQuorum, v1alpha1.ClusterUpdateBlocked, v1alpha1.EventKeysDiffer, v1alpha1.EventDiskFull,
 }

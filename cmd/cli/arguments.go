@@ -167,7 +167,8 @@ func flagError(err error) error {
 	if !errors.As(err, &invalid) {
 		return err
 	}
-	if invalid.GetFlag().Value.Type() == "func" { // its parser says what is expected
+	// A flag of type "func" has its own parse function, whose error already says what is expected.
+	if invalid.GetFlag().Value.Type() == "func" {
 		return fmt.Errorf("--%s: %w", invalid.GetFlag().Name, invalid.Unwrap())
 	}
 	want := map[string]string{

@@ -65,9 +65,9 @@ newest acknowledged messages may be missing.`,
 	return cmd
 }
 
-// uninterrupted calls do and returns its error. Set pipe if do reads or writes a pipe: while it is
-// blocked there, it cannot notice Ctrl-C. With pipe set, do runs in a goroutine, and uninterrupted
-// returns an error as soon as ctx ends, without waiting for do.
+// uninterrupted calls do and returns its error. Set pipe if do reads or writes a pipe, because do
+// cannot notice Ctrl-C while it is blocked on a pipe. In that case do runs in a goroutine, and as
+// soon as ctx ends, uninterrupted returns an error without waiting for do.
 func uninterrupted(ctx context.Context, pipe bool, do func() error) error {
 	if !pipe {
 		return do()

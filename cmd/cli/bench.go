@@ -24,8 +24,9 @@ import (
 const (
 	// benchBatchBytes limits the default of --batch.
 	benchBatchBytes = 1 << 20
-	// benchRetention is shared by all partitions that bench creates, but each gets at least
-	// benchPartitionRetention.
+	// benchRetention is the total number of bytes that the topics created by bench keep. It is
+	// divided evenly among their partitions, but each partition keeps at least
+	// benchPartitionRetention bytes.
 	benchRetention          = 1 << 30
 	benchPartitionRetention = 16 << 20
 	benchDeleteTimeout      = 15 * time.Second
@@ -255,7 +256,8 @@ func (a *app) benchEnv(ctx context.Context) (bench.Env, error) {
 
 // benchNodes returns the nodes to use, and whether they include all running nodes of the cluster.
 func (a *app) benchNodes(ctx context.Context) (nodes []v1alpha1.NodeSpec, complete bool, err error) {
-	c, _, err := a.dial(ctx, "", client.Options{}) // its errors explain a missing controller or cluster
+	// Connect first, because dial returns helpful errors if there is no controller or no cluster.
+	c, _, err := a.dial(ctx, "", client.Options{})
 	if err != nil {
 		return nil, false, err
 	}

@@ -50,7 +50,9 @@ func (a *app) down(ctx context.Context, purge bool) error {
 		query.Set("purge", "true")
 	}
 	if a.cluster != "" {
-		query.Set("cluster", a.cluster) // sent only so that the controller refuses --cluster and explains why
+		// down always stops all clusters, so --cluster is a mistake. Pass it on anyway: the
+		// controller then refuses the request with an explanation.
+		query.Set("cluster", a.cluster)
 	}
 	done, err := s.shutdown(ctx, query)
 	var none *unreachableError

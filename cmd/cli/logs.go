@@ -225,7 +225,9 @@ func (p *resumePoint) printed(line []byte) bool {
 			return true
 		}
 		if p.again < len(p.since) && bytes.HasPrefix(line, []byte("--- ")) {
-			return true // a restart marker that precedes an already printed line
+			// The controller is still resending lines that were printed before the reconnect. A
+			// restart marker among them is old too, so skip it.
+			return true
 		}
 		p.again = -1
 	}

@@ -117,7 +117,9 @@ func limitMemory(limit v1alpha1.Size) {
 		debug.SetMemoryLimit(int64(limit))
 	}
 	if os.Getenv("GOGC") == "" {
-		debug.SetGCPercent(75) // most of the heap is messages, which have no pointers and are cheap to collect
+		// Collect garbage more often than Go's default of 100, to save memory. This is cheap,
+		// because most of the heap is messages, which contain no pointers.
+		debug.SetGCPercent(75)
 	}
 }
 

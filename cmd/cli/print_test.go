@@ -189,7 +189,7 @@ func TestNodeRow(t *testing.T) {
 		Status: v1alpha1.NodeStatus{
 			Phase: v1alpha1.NodeCrashLoopBackOff, Reason: "exit code 1", Restarts: 3, Term: 7, Commit: 1201, Lag: 2,
 			NextStart:       &v1alpha1.MicroTime{Time: now.Add(14 * time.Second)},
-			LastTermination: &v1alpha1.Termination{At: v1alpha1.MicroTime{Time: now.Add(-time.Second)}}, // not used for RESTARTS, which shows the age of RestartedAt
+			LastTermination: &v1alpha1.Termination{At: v1alpha1.MicroTime{Time: now.Add(-time.Second)}}, // the RESTARTS column must show the age of RestartedAt, not of this time
 			RestartedAt:     &v1alpha1.MicroTime{Time: now.Add(-12 * time.Second)},
 			DataDir:         "/data/n2",
 			Conditions:      []v1alpha1.Condition{{Type: v1alpha1.NodeReady, Status: v1alpha1.ConditionFalse, ObservedGeneration: 3}},
@@ -321,7 +321,8 @@ func TestVersionOfABuild(t *testing.T) {
 
 func TestWarningForNodesOnTheNetwork(t *testing.T) {
 	c := v1alpha1.NewCluster()
-	for i, host := range []string{"127.0.0.1", "::1", "LOCALHOST", "::ffff:127.0.0.2"} { // LOCALHOST must be resolved
+	// All of these hosts are loopback. "LOCALHOST" checks that host names are resolved.
+	for i, host := range []string{"127.0.0.1", "::1", "LOCALHOST", "::ffff:127.0.0.2"} {
 		c.Spec.Nodes = append(c.Spec.Nodes, v1alpha1.NodeSpec{ID: fmt.Sprint("n", i), Host: host})
 	}
 	if got := exposed(t.Context(), c); got != nil {

@@ -226,7 +226,9 @@ func (a *app) pub(ctx context.Context, f pubFlags, topic string, next func() (cl
 	refused := 0
 	watched := several && isTerminal(a.stderr) && !isTerminal(a.stdin)
 	var bar *progress
-	if watched && (f.quiet || !isTerminal(a.stdout.w)) { // otherwise the receipts show the progress
+	// Show a progress line only if no receipts are printed to the terminal. If they are, they
+	// already show the progress.
+	if watched && (f.quiet || !isTerminal(a.stdout.w)) {
 		bar = &progress{w: a.stderr, clock: a.clock, start: start, what: noun + "s acknowledged"}
 		defer bar.clear()
 	}

@@ -47,8 +47,8 @@ func (e *unreachableError) Error() string {
 	return e.advise(`Start a controller with "wiberctl up" or "wiberctl controller", or specify another address with --server.`).Error()
 }
 
-// advise returns the "cannot connect" error, with the text in the parameter what as its advice to
-// the user.
+// advise returns a "cannot connect" error that ends with a line of advice for the user. The
+// argument is the text of that line.
 func (e *unreachableError) advise(what string) error {
 	return fmt.Errorf("cannot connect to the controller at %s: %w\n%s", e.base, rootCause(e.err), what)
 }

@@ -26,11 +26,13 @@ import (
 const (
 	// sessionTimeout is how long the group waits before it reassigns the partitions of a killed member.
 	sessionTimeout = 5 * time.Second
-	// heartbeatEvery is how soon a member notices that another one has joined or left.
+	// heartbeatEvery is the interval of heartbeats to the group's coordinator. It determines how
+	// soon a member notices that another member has joined or left.
 	heartbeatEvery = 250 * time.Millisecond
 	// metadataEvery is how soon a member notices new topics and partitions.
 	metadataEvery = 2 * time.Second
-	// leaveTimeout limits the last commit after Ctrl-C, and then the request to leave the group.
+	// leaveTimeout is the timeout for each of the two steps after Ctrl-C: committing the last
+	// offsets, and leaving the group.
 	leaveTimeout = 3 * time.Second
 	// maxUncommitted is how many messages are printed before they are committed.
 	maxUncommitted = 10_000
@@ -250,7 +252,8 @@ func (m *groupMember) startAt(_ context.Context, offsets map[string]map[int32]kg
 	return offsets, nil
 }
 
-// checkGap reports if messages before r were removed before the group read them.
+// checkGap prints a notice if r's offset is higher than expected. That means that the messages in
+// between were removed before the group read them.
 func (m *groupMember) checkGap(r *kgo.Record) {
 	key := topicPartition{r.Topic, r.Partition}
 	m.mu.Lock()

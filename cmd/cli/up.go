@@ -81,7 +81,9 @@ func (a *app) up(ctx context.Context, o upOptions) error {
 	if err != nil {
 		return err
 	}
-	every := *s // up follows the clusters that it applies, not the one in the settings
+	// Make a copy of the client that is not limited to the cluster named in the settings, because
+	// up prints the events of all clusters that it applies.
+	every := *s
 	every.cluster = ""
 	f := &follower{
 		app: a, server: &every, upOptions: o, joins: who == isController && !o.detach, since: a.clock.Now(),

@@ -24,7 +24,9 @@ func TestConditions(t *testing.T) {
 		{"create", "", "it does not exist"},
 		{"delete", "it exists", ""},
 		{"jsonpath={.status.phase}=Running", "", "it does not exist"},
-		{"jsonpath='{.status.phase}'=Running", "'{.status.phase}' is 'Running'", "it does not exist"}, // quotes that no shell has removed
+		// Normally the shell removes the single quotes. If they reach wiberctl, they are part of
+		// the template and appear in its result, so the value does not match.
+		{"jsonpath='{.status.phase}'=Running", "'{.status.phase}' is 'Running'", "it does not exist"},
 		{`jsonpath={.status.phase}="Running"`, "", "it does not exist"},
 		{"jsonpath=.status.phase=Stopped", ".status.phase is Running", "it does not exist"},
 		{"jsonpath={.status.restarts}=0", "", "it does not exist"},

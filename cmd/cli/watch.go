@@ -93,7 +93,9 @@ func (a *app) poll(ctx context.Context, k *keeper, w *watcher) error {
 		}
 	})
 	var stop *stopError
-	if errors.As(err, &stop) { // the first list failed
+	// keep unwraps a *stopError only if it comes from reading. One from the first list, which is
+	// made in open, has to be unwrapped here.
+	if errors.As(err, &stop) {
 		return stop.err
 	}
 	return err
@@ -108,7 +110,8 @@ func (w *watcher) take(e v1alpha1.WatchEvent) error {
 			return err
 		}
 		if status.Code == http.StatusGone || status.Code == http.StatusServiceUnavailable {
-			return &status // keep reopens the watch
+			// This error is not a *stopError, so keeper.keep opens the watch again.
+			return &status
 		}
 		return &stopError{&serverError{int(status.Code), string(status.Reason), status.Message}}
 	case v1alpha1.WatchBookmark:

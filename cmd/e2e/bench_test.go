@@ -27,7 +27,7 @@ type bench struct {
 	nodes map[string]*exec.Cmd
 	wrap  func(node string) []string // returns a wrapper command, such as strace; may be nil
 	size  int                        // of messages
-	pause time.Duration              // of a client with one request in flight, after each acknowledgement
+	pause time.Duration              // how long a client waits after each acknowledgement; only for one request in flight
 }
 
 func newBench(b *testing.B, wrap func(b *bench, node string) []string) *bench {

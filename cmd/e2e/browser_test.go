@@ -71,7 +71,9 @@ func startChromium(program string) {
 		release()
 		os.RemoveAll(dir)
 	}
-	chromium.err = chromedp.Do(ctx) // the browser lives as long as the context of its first step
+	// The first call of Do starts the browser, which then runs until that call's context ends. So
+	// start it here, with the context that outlives all tests.
+	chromium.err = chromedp.Do(ctx)
 }
 
 // endChromium stops the browser.
@@ -154,7 +156,8 @@ func (b *browser) fault(kind, text string) {
 	}
 }
 
-// excuse sets whether failed requests are expected from now on.
+// excuse sets whether failed HTTP and WebSocket requests are expected from now on. While they are,
+// the browser's errors about them do not fail the test.
 func (b *browser) excuse(yes bool) {
 	b.mu.Lock()
 	b.excusing = yes

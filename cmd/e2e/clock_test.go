@@ -352,7 +352,9 @@ func TestTwoClocksThatDiffer(t *testing.T) {
 	if err != nil || r.Eps != -1 {
 		t.Fatalf("%+v, %v", r, err)
 	}
-	for i := range 8 { // n2 leads some of them
+	// Publish to several topics, so that n2 leads some of them and stamps their messages with its
+	// clock, which is ahead.
+	for i := range 8 {
 		if _, err := two.Publish(t.Context(), client.Message{Topic: fmt.Sprintf("ahead-%d", i), Value: []byte("ahead")}); err != nil {
 			t.Fatal(err)
 		}

@@ -109,7 +109,8 @@ func endToEnd(t *testing.T, seed uint64) {
 			t.Fatalf("stop %s: %v", node, err)
 		}
 		wait(5 * time.Second)
-		syscall.Kill(pid, syscall.SIGCONT) // it may have been killed and replaced
+		// Ignore the error: the process may have been killed and replaced while it was paused.
+		syscall.Kill(pid, syscall.SIGCONT)
 		progress(300)
 		again()
 	}
@@ -341,7 +342,8 @@ func settleUnknown(c *cluster, h *history) {
 		}
 	}
 	h.mu.Unlock()
-	var inFlight sync.WaitGroup // there may be thousands after many failures
+	// Resend the messages concurrently, because there may be thousands after many failures.
+	var inFlight sync.WaitGroup
 	for _, a := range open {
 		inFlight.Go(func() {
 			receipt, err := cl.Publish(context.Background(), client.Message{Topic: a.topic, ID: []byte(a.id), Value: []byte(a.value())})

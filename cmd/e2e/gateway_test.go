@@ -259,8 +259,8 @@ func TestGatewayStoresMessagesWithoutIDOnce(t *testing.T) {
 	}
 }
 
-// A paused node delays the requests of the gateway only for a moment: it retries on the other
-// nodes, and every publish is acknowledged.
+// A paused node delays requests to the gateway only for a moment. The gateway retries them on the
+// other nodes, and every publish is acknowledged.
 func TestGatewayRetriesOnOtherNodes(t *testing.T) {
 	if testing.Short() {
 		t.Skip("it starts a real cluster")
@@ -271,7 +271,8 @@ func TestGatewayRetriesOnOtherNodes(t *testing.T) {
 	var done atomic.Bool
 	var publishing sync.WaitGroup
 	var acked atomic.Int64
-	for p := range 9 { // more than there are nodes, so that there are connections to each
+	// Use more publishers than there are nodes, so that the gateway has connections to every node.
+	for p := range 9 {
 		publishing.Go(func() {
 			for i := 0; !done.Load(); i++ {
 				begin := time.Now()
@@ -303,7 +304,9 @@ func TestGatewayRetriesOnOtherNodes(t *testing.T) {
 	c.signal("n2", syscall.SIGSTOP)
 	more(1000)
 	done.Store(true)
-	publishing.Wait() // any of the nine may have a request that went to n2
+	// Wait for all publishers while n2 is still paused. Any of them may have a request that went to
+	// n2, and the gateway must complete that request on another node.
+	publishing.Wait()
 	c.signal("n2", syscall.SIGCONT)
 }
 

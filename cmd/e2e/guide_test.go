@@ -139,8 +139,10 @@ func (c *cluster) readThrough(addr string) {
 	}
 }
 
-// unreliable forwards requests to a controller. It closes the first connections in the middle of an
-// event, and sends additional comments.
+// unreliable starts a proxy in front of a controller and returns the proxy's address. To test
+// readers of server-sent events, the proxy breaks a connection in the middle of an event, up to
+// three times in total. It also inserts a comment line (":") after each event, which readers must
+// ignore.
 func unreliable(t *testing.T, gateway int) (addr string) {
 	t.Helper()
 	var connections atomic.Int64

@@ -357,7 +357,8 @@ func testSaramaAdmin(t *testing.T, c *kafkaCluster) {
 	c.check(admin.DeleteRecords(name, map[int32]int64{0: 1}), admin.DeleteConsumerGroup(name), admin.DeleteTopic(name))
 }
 
-// A transactional producer gets an error that it does not retry. Only kcat shows its message.
+// A transactional producer gets an error that it does not retry. Of the clients, only kcat shows
+// the error's text, which says that transactions are not supported.
 func testTransactionsAreRefused(t *testing.T, c *kafkaCluster) {
 	const want = "transactions are not supported"
 	c.createTopic("transactions", 1)

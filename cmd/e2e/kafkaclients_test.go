@@ -57,7 +57,8 @@ const (
 	sessionTimeout    = 2 * time.Minute
 )
 
-// debianPython finds the modules of Debian's packages. The python3 in the PATH may not.
+// debianPython is the Python interpreter that can import the modules installed by Debian's
+// packages. The python3 in the PATH may be a different one that cannot.
 const debianPython = "/usr/bin/python3"
 
 func needKafkaPython(t *testing.T) {
@@ -168,8 +169,9 @@ func franzConsume(ctx context.Context, brokers, topic, group string, got func(ka
 	return nil
 }
 
-// dialRetryably fails with an error that franz-go retries. If all nodes refused its connections,
-// franz-go would give up its partitions and start a rebalance.
+// dialRetryably connects like net.Dialer, but replaces every error with one that franz-go retries.
+// Otherwise franz-go would give up its partitions and start a rebalance when all nodes refuse its
+// connections.
 func dialRetryably(ctx context.Context, network, address string) (net.Conn, error) {
 	conn, err := new(net.Dialer).DialContext(ctx, network, address)
 	if err != nil {
@@ -225,7 +227,9 @@ func saramaProduce(ctx context.Context, brokers, topic, codec string, lines io.R
 			return ctx.Err()
 		}
 	}
-	return p.Close() // not earlier, because it fails the records that are being retried
+	// Close the producer only after all records are acknowledged, because Close makes the records
+	// fail that are still being retried.
+	return p.Close()
 }
 
 func saramaConsume(ctx context.Context, brokers, topic, group string, got func(kafkaRecord)) error {

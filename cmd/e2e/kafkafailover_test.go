@@ -15,8 +15,9 @@ import (
 	"github.com/twmb/franz-go/pkg/kadm"
 )
 
-// failoverPartitions is the number of shards, so a topic has a partition in each. The node that
-// coordinates a group therefore also leads one of its partitions.
+// failoverPartitions equals the cluster's number of shards, so a topic has one partition in every
+// shard. The coordinator of a consumer group is the leader of a shard, so it also leads one of the
+// partitions that the group reads.
 const failoverPartitions = 4
 
 // All clients produce and consume while their coordinators and leaders are killed, during a rolling
@@ -175,8 +176,8 @@ func (l *kafkaLoad) checkRecords(t *testing.T, c *kafkaCluster) kadm.Offsets {
 	c.check(err, ends.Error())
 	stored := 0
 	ends.Each(func(o kadm.ListedOffset) { stored += int(o.Offset) })
-	var next [failoverPartitions]int64 // offset
-	var least [failoverPartitions]int  // number
+	var next [failoverPartitions]int64 // the offset expected next in each partition
+	var least [failoverPartitions]int  // the lowest number that may come next in each partition
 	numbers := map[int]bool{}
 	for _, r := range l.member.await(t, stored) {
 		n, err := strconv.Atoi(r.value)

@@ -225,7 +225,7 @@ func TestMonitoringUsesRealMetrics(t *testing.T) {
 			}
 			for _, m := range shownLabel.FindAllStringSubmatch(e.text, -1) {
 				if !strings.Contains(e.expr, "by (") {
-					continue // all labels of the metric remain
+					continue // without "by (...)", the result keeps all labels of the metric
 				}
 				if !regexp.MustCompile(`by \([^)]*\b` + m[1] + `\b`).MatchString(e.expr) {
 					err = errors.Join(err, fmt.Errorf("%s: %s: the result has no label %s", e.where, e.expr, m[1]))

@@ -55,7 +55,9 @@ func TestOrderByTimeAcrossLeaders(t *testing.T) {
 
 	cl := c.client(client.Options{}, c.names...)
 	var topics []string
-	for i := range 8 { // on four shards, which three nodes lead
+	// Create eight topics, so that they cover all four shards and thus have all three nodes as
+	// leaders.
+	for i := range 8 {
 		topics = append(topics, fmt.Sprint("order.", i))
 		publish(t, cl, topics[i], "first")
 	}
@@ -116,8 +118,9 @@ func TestOrderByTimeAcrossLeaders(t *testing.T) {
 			t.Errorf("%s: %d of %d messages are late", phase.name, late, n)
 		}
 		// Publish a single message while all other shards are idle. The ordered subscription holds
-		// it back until it knows that they have no older one. They have no new messages that would
-		// show this, so it has to learn it from their closed timestamps.
+		// the message back until it knows that those shards will deliver no older one. Idle shards
+		// have no new messages that would prove this, so the subscription must rely on their closed
+		// timestamps.
 		publish(t, cl, topics[0], "alone")
 		total++
 		begin := clock.Mono()
@@ -142,8 +145,8 @@ func publish(t *testing.T, cl *client.Client, topic, value string) {
 }
 
 // publishAtRandom publishes a message to a random topic every few milliseconds for the duration d,
-// and returns the number of messages. All of them must be acknowledged. After a quarter of d, it
-// runs the callback happens once.
+// and returns the number of messages. All of them must be acknowledged. It calls happens() once,
+// when a quarter of d has passed.
 func publishAtRandom(t *testing.T, cl *client.Client, topics []string, d time.Duration, happens func()) int {
 	t.Helper()
 	n := 0

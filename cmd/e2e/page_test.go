@@ -313,7 +313,8 @@ func pageShoot(t *testing.T, c *cluster, b *browser) {
 	defer b.excuse(false)
 	ctx, stop := context.WithCancel(context.Background())
 	var wg sync.WaitGroup
-	for _, name := range c.names { // the pictures show a healthy cluster
+	// Keep publishing through every node, so that the screenshots show throughput on all of them.
+	for _, name := range c.names {
 		cl := c.client(client.Options{}, name)
 		wg.Go(func() {
 			for i := 0; ctx.Err() == nil; i++ {

@@ -214,7 +214,8 @@ func TestPageComparesTheClusterTimeWithTheWallClock(t *testing.T) {
 	b.await("there is no warning", "!document.querySelector('[aria-labelledby=clocks-h]').textContent.includes('▲')")
 }
 
-// The page shows the outcome of the message and when to retry, and keeps the entered text.
+// When a publish fails, the page shows whether the message was stored and when to retry. The text
+// that the user entered stays in the form.
 func TestPagePublishFails(t *testing.T) {
 	f := newFakeController(t, 3)
 	b := newBrowser(t)
@@ -329,7 +330,8 @@ func TestPageCountsFailures(t *testing.T) {
 		f.events[len(f.events)-1]["metadata"].(object)["annotations"] = object{"wiber.dev/group": group, "wiber.dev/last-leader": "n1"}
 	}
 	f.event("Node", "n3", "Normal", "LeaderChanged", "leads shard 1 in term 4, after n1", 28*time.Second)
-	// Leadership that moves a moment later is a separate event.
+	// A change of leader that happens three seconds later gets its own row. It is not merged with
+	// the earlier changes.
 	f.event("Node", "n2", "Normal", "LeaderChanged", "leads shard 1 in term 5, after n3", 25*time.Second)
 	f.events[len(f.events)-1]["metadata"].(object)["annotations"] = object{"wiber.dev/group": "1", "wiber.dev/last-leader": "n3"}
 	b := newBrowser(t)

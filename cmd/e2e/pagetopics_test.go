@@ -224,7 +224,7 @@ func TestPageArrivingIsPausedWhileReading(t *testing.T) {
 	ask[chromedp.Void](b, "getSelection().removeAllRanges()")
 	b.awaitText(".msgrow", "while text is selected")
 
-	// With the keyboard.
+	// Moving the keyboard focus into the list also pauses it. Enter opens and closes a message.
 	ask[chromedp.Void](b, "document.querySelector('.pause').focus()")
 	b.keys(kb.Tab)
 	b.awaitText(".live [role=status]", "Paused while you read")
@@ -313,7 +313,8 @@ func TestPageHistoryOfAllPartitions(t *testing.T) {
 	turn("Newer messages", 0)
 	turn("Oldest page", len(want)-50)
 
-	// Offsets are shown for a single partition. Selecting it does not move the list.
+	// When a single partition is selected, the footer shows the range of offsets. Selecting a
+	// partition does not move the list on the screen.
 	const top = "document.querySelector('.msgs').getBoundingClientRect().top"
 	before := ask[float64](b, top)
 	ask[chromedp.Void](b, "{const e = document.querySelector('.messages select'); e.value = '2'; e.dispatchEvent(new Event('change', {bubbles: true}))}")

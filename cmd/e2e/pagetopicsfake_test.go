@@ -338,7 +338,9 @@ func (f *fakeController) publish(w http.ResponseWriter, r *http.Request) {
 	id, _ := message["id"].(string)
 	receipt, duplicate := f.written[id]
 	var frame string
-	if !duplicate && (no == nil || no.status == http.StatusGatewayTimeout) { // written, although the client got no acknowledgement
+	// Store a new message unless it is refused. A 504 response means that the outcome is unknown;
+	// in that case the fake stores the message too, but does not acknowledge it.
+	if !duplicate && (no == nil || no.status == http.StatusGatewayTimeout) {
 		m := f.add(0, clock.Now(), message["value"].(string))
 		delete(m, "key")
 		maps.Copy(m, message)

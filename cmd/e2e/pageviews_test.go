@@ -420,7 +420,8 @@ func TestPageShowsALostConnection(t *testing.T) {
 	b.awaitText(".health", "Ready 2/3") // the stopped node counts in the total, as in wiberctl
 }
 
-// The mark of a crash is above the other events of the same time, so that a click opens it.
+// On the timeline, the mark of a crash is drawn on top of the marks of other events at the same
+// time, so that a click there opens the crash.
 func TestPageTimelineShowsTheCrashOnTop(t *testing.T) {
 	f := newFakeController(t, 3)
 	f.events = nil

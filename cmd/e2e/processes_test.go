@@ -129,7 +129,8 @@ func (s *rawSub) read() {
 			s.mu.Unlock()
 			return
 		}
-		if f := strings.Fields(line); len(f) > 4 && f[0] == "MSG" { // payloads are numbers on their own lines
+		// A payload line cannot be mistaken for a MSG line, because each payload is just a number.
+		if f := strings.Fields(line); len(f) > 4 && f[0] == "MSG" {
 			offset, err := strconv.ParseUint(f[3], 10, 64)
 			s.mu.Lock()
 			if err != nil {
@@ -218,7 +219,8 @@ func TestControllerIsKilledAtAnyTime(t *testing.T) {
 		wait(time.Duration(rand.IntN(300)) * time.Millisecond)
 		s.kill()
 		s.begin()
-		wait(time.Duration(rand.IntN(100)) * time.Millisecond) // perhaps before it responds
+		// Wait so briefly that the next kill may hit the new controller before it serves requests.
+		wait(time.Duration(rand.IntN(100)) * time.Millisecond)
 		s.kill()
 		s.begin()
 		unchanged(fmt.Sprintf("round %d", round))
@@ -372,7 +374,7 @@ func TestProcessesAreKilledAtRandom(t *testing.T) {
 		case 4:
 			killNode(syscall.SIGTERM)
 		default:
-			// The controller, alone or with nodes that are killed while it is down.
+			// Kill the controller, kill up to two nodes while it is down, and then start it again.
 			s.kill()
 			controllersKilled++
 			for range random.IntN(3) {
@@ -382,7 +384,9 @@ func TestProcessesAreKilledAtRandom(t *testing.T) {
 			s.begin()
 		}
 		wait(time.Duration(random.IntN(2000)) * time.Millisecond)
-		if random.IntN(2) == 0 { // otherwise the next kill may hit a cluster that is still degraded
+		// Half of the time, wait until the cluster has recovered. The other half of the time, the
+		// next kill may hit a cluster that is still degraded.
+		if random.IntN(2) == 0 {
 			s.answers()
 			s.awaitReady(s.names...)
 		}

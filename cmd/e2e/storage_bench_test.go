@@ -31,9 +31,10 @@ func newStorageBench(b *testing.B) *bench {
 }
 
 // BenchmarkStorageFirstSeconds measures one publish at a time in the first seconds of a cluster,
-// during which the nodes prepare their next segments. Without a pause between the publishes, client
-// and nodes keep two processors busy. A virtual machine with a processor quota is then suspended
-// several times a second, which hides what the nodes do.
+// during which the nodes prepare their next segments. It runs both without and with a pause between
+// the publishes. Without the pause, client and nodes keep two processors busy. A virtual machine
+// with a processor quota is then suspended several times a second, and these suspensions hide the
+// delays that the nodes themselves cause.
 func BenchmarkStorageFirstSeconds(b *testing.B) {
 	machine(b, b.TempDir())
 	for _, pause := range []time.Duration{0, time.Millisecond} {

@@ -48,7 +48,9 @@ func TestOpenPaths(t *testing.T) {
 		"/": true, "/ui/1/app.js": true, "/healthz": true, "/readyz": true, "/metrics": true, "/metrics?x=1": true,
 		"/nodes/n1/metrics": true, "/nodes/n1/v1/metrics": false, "/nodes/n1/": false, "/nodes/n1/ui/x": false, "/nodes/metrics": false,
 		"/healthz/": false, "/ui": false, "/topics": false, "/cluster/nodes": false, "//": false,
-		"/ui%2f..%2fcluster/nodes": false, "/%75i/1/app.js": false, // http.ServeMux unescapes segments one by one
+		// Escaped paths are not open. http.ServeMux does not treat %2f as a slash, so a path that
+		// begins with /ui/ only after unescaping may be routed to another handler.
+		"/ui%2f..%2fcluster/nodes": false, "/%75i/1/app.js": false,
 	} {
 		for _, host := range []string{"", "load-balancer", "evil.example"} {
 			if w := ask(testGuard, "GET", target, host, "Origin", "https://wiber.elsewhere"); (w.Code == 200) != open {

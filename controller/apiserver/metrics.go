@@ -61,7 +61,9 @@ func newMetrics() *metrics {
 func (s *Server) count(mux *web.Mux, next http.Handler) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		_, path := mux.Handler(r)
-		if path == "" || path == "/" || r.Method == http.MethodConnect { // for CONNECT, ServeMux returns any path
+		// For a CONNECT request, ServeMux may return a path that the client chose instead of a
+		// registered pattern. Using it as a label would allow an unlimited number of series.
+		if path == "" || path == "/" || r.Method == http.MethodConnect {
 			path = "other"
 		}
 		method := r.Method

@@ -83,7 +83,8 @@ func TestRequestsAreCountedByThePatternOfTheirPath(t *testing.T) {
 	)
 }
 
-// For CONNECT requests, http.ServeMux may return any path as the pattern. It must not become a label.
+// For CONNECT requests, http.ServeMux may return a path that the client chose instead of a
+// registered pattern. That path must not become the value of a label.
 func TestConnectIsCountedAsOther(t *testing.T) {
 	s := newWatchServer(t)
 	for _, path := range []string{"/nodes/zz1", "/nodes/zz2", "/nodes/%ff", "/topics"} {

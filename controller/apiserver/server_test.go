@@ -24,7 +24,9 @@ import (
 
 // fakeBackend records its calls, and returns what the test sets.
 type fakeBackend struct {
-	Backend // nil; the scripts of cmd/cli test the paths of consumer groups
+	// The embedded Backend is nil. It stands in for the methods for consumer groups, which these
+	// tests never call. The test scripts of cmd/cli cover those requests.
+	Backend
 
 	unsaved  string
 	mu       sync.Mutex // guards asked

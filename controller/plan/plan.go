@@ -9,8 +9,8 @@
 //
 // Invariants, each with a test of the same name:
 //
-//	KeepsQuorum:   an action that was not forced never takes away a quorum that the
-//	               spec still has.
+//	KeepsQuorum:   if the spec says that at least a quorum of nodes should run, an
+//	               action that was not forced never makes the cluster lose its quorum.
 //	OneDisruption: at most one node is disrupted at a time, including one that is
 //	               starting again, except for forced stops.
 //	Converges:     repeated actions lead to the state of the spec, and then there are

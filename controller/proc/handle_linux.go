@@ -51,7 +51,9 @@ func (h *handle) signal(sig syscall.Signal) error {
 	if cerr := h.conn.Control(func(fd uintptr) {
 		err = unix.PidfdSendSignal(int(fd), sig, nil, 0)
 	}); cerr != nil || errors.Is(err, unix.ESRCH) {
-		return ErrGone // the handle is closed after the exit
+		// Control fails if the handle is closed, which happens when the process has exited. ESRCH
+		// also means that the process has exited.
+		return ErrGone
 	}
 	return err
 }

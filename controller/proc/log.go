@@ -28,7 +28,8 @@ var ErrLogInUse = errors.New("a previous process is still writing to it")
 
 // OpenLog opens a new, empty log for a new process and creates its folder. An existing log that is
 // not empty is renamed: console.log to console.1.log, the next process's log to console.2.log, and
-// so on. Parts that RotateLog has renamed come before it: console.2.1.log, console.2.2.log,
+// so on. If a process has rotated its log (see RotateLog), the earlier parts have a second number.
+// The second process's files, oldest first, are then console.2.1.log, console.2.2.log and
 // console.2.log.
 //
 // The file is locked (flock) while it is open here or in a process that has it as its output. While
@@ -63,8 +64,9 @@ func OpenLog(path string) (*os.File, error) {
 // locked as in OpenLog. An empty log is reused. The caller must keep the old file open until it
 // writes to the new one. On error the rename is undone.
 //
-// If the process dies in between, console.log is missing or empty, and the next OpenLog makes the
-// newest part the final one (console.2.3.log becomes console.2.log).
+// If the process dies after the rename but before it writes to the new log, console.log is missing
+// or empty. The next OpenLog makes the newest part the final one (console.2.3.log becomes
+// console.2.log).
 func RotateLog(path string) (*os.File, error) {
 	old, err := makeRoom(path)
 	if err != nil {
@@ -111,8 +113,8 @@ func ReopenLog(old *os.File, path string) (*os.File, error) {
 	return openLocked(path, os.O_CREATE|os.O_WRONLY)
 }
 
-// Redirect makes a file descriptor refer to another file. For standard error this includes the
-// runtime's output of a crash.
+// Redirect makes the file descriptor of "from" refer to the file "to". If "from" is standard error,
+// the crash reports of the Go runtime are redirected too.
 func Redirect(from, to *os.File) error {
 	if err := unix.Dup2(int(to.Fd()), int(from.Fd())); err != nil {
 		return fmt.Errorf("redirect %s to %s: %w", from.Name(), to.Name(), err)
@@ -284,8 +286,8 @@ func makeRoom(path string) (old []oldLog, err error) {
 	return old, nil
 }
 
-// oldLog is a renamed log. run numbers the process. part numbers the rotated parts from 1, and is 0
-// for the final part.
+// oldLog is a renamed log. The field run is the number of the process that wrote it. The field part
+// is the number of a rotated part, counted from 1, or 0 for the final part of that process's log.
 type oldLog struct{ run, part int }
 
 func (l oldLog) last() bool { return l.part == 0 }

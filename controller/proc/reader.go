@@ -164,7 +164,8 @@ func (r *LogReader) seek() error {
 	if err != nil {
 		return err
 	}
-	// Search only the tail for the time, because a log may have 80 MiB.
+	// Skip the lines before Since and Resume. Search only the lines that Tail has selected, because
+	// the whole log may be 80 MiB long.
 	for _, at := range []time.Time{r.o.Since, r.o.Resume} {
 		lines := io.NewSectionReader(r.log, tail, size-tail)
 		offset, err := sinceOffset(lines, lines.Size(), at)
@@ -291,7 +292,9 @@ func tailOffset(f io.ReaderAt, size int64, n int) (offset int64, left int, err e
 		}
 		end = begin
 	}
-	return 0, n - 1, nil // there is no LF before the first line
+	// The loop counts a line when it finds the LF before it. The first line has none, so count it
+	// here.
+	return 0, n - 1, nil
 }
 
 // sinceOffset returns the offset of the first line that was logged at or after since. It searches

@@ -45,7 +45,7 @@ func verify(tx *bbolt.Tx) error {
 			case v1alpha1.KindNode:
 				o = new(v1alpha1.Node)
 			default:
-				return k, nil // a kind of a later version
+				return k, nil // accept an unknown kind: a later version may have written it
 			}
 			err := json.Unmarshal(v, o)
 			return string(Key{kind, o.Meta().Namespace, o.Meta().Name}.bytes()), err

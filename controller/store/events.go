@@ -114,7 +114,8 @@ func (s *Store) putEvent(tx *bbolt.Tx, e *v1alpha1.Event, now v1alpha1.Time, rin
 	return c, bucket.Put(k, c.Object)
 }
 
-// dropEvents removes the oldest events beyond the limits, and returns the deletions for followers.
+// dropEvents removes the oldest events beyond the limits, and returns the deletions so that they
+// can be sent to clients that watch events.
 func dropEvents(tx *bbolt.Tx, rings rings) (dropped []Change, err error) {
 	c := tx.Bucket(eventsBucket).Cursor()
 	drop := func(ring string, keep int) error {

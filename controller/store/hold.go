@@ -19,8 +19,8 @@ type Hold struct {
 	// the user starts the node.
 	Since time.Time `json:"since"`
 	Until time.Time `json:"until,omitzero"`
-	// Process is the process that was to be terminated, nil if there was none, and Signal the name
-	// of the signal.
+	// Process is the node's process that the hold was meant to end, or nil if none was running.
+	// Signal is the name of the signal that is sent to that process.
 	Process *proc.Identity `json:"process,omitempty"`
 	Signal  string         `json:"signal,omitempty"`
 }

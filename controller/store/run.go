@@ -50,8 +50,9 @@ type Run struct {
 	NextStart time.Time `json:"nextStart,omitzero"`
 	// Again is set between an unexpected exit and the next start.
 	Again bool `json:"again,omitempty"`
-	// Halted is why the node is not started again until the user acts or changes the spec; empty if
-	// it may be started. HaltedUnder is a hash of the spec at that time.
+	// Halted is empty if the node may be started. Otherwise it is the reason why the node stays
+	// down until the user acts or changes the spec. HaltedUnder is a hash of the spec at the time
+	// when the node was halted.
 	Halted      string `json:"halted,omitempty"`
 	HaltedUnder string `json:"haltedUnder,omitempty"`
 	// LastTermination describes the exit of the last process.

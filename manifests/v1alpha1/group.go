@@ -33,7 +33,8 @@ type GroupStatus struct {
 	Strategy string `json:"strategy,omitempty"`
 	// Lag is the sum over all partitions.
 	Lag uint64 `json:"lag"`
-	// LagSeconds is the maximum over all partitions. It is nil if it is unknown for one that has a lag.
+	// LagSeconds is the highest LagSeconds of all partitions. It is nil if any partition has unread
+	// messages whose age is unknown.
 	LagSeconds *float64      `json:"lagSeconds,omitempty"`
 	Members    []GroupMember `json:"members"`
 	// Partitions are those that are assigned or have a committed offset, sorted by topic and number.
@@ -64,7 +65,7 @@ type GroupPartition struct {
 	Expired uint64 `json:"expired,omitempty"`
 	// Lag is the number of unread messages that the partition still has.
 	Lag *uint64 `json:"lag,omitempty"`
-	// LagSeconds is the age of the oldest of them, or nil if it is unknown.
+	// LagSeconds is the age of the oldest unread message, or nil if that age is unknown.
 	LagSeconds *float64 `json:"lagSeconds,omitempty"`
 }
 

@@ -174,7 +174,9 @@ func (n *NodeSpec) validatePorts(errs *FieldErrors, field string) {
 		case p.number >= 1 && p.number <= maxPort:
 		case n.isDerived(p):
 			errs.add(field+".port", "is %d, so %s would be %d (port+%d), over %d; use a lower port, or set %s", n.Port, p.name, p.number, p.derived, maxPort, p.name)
-			return // a lower port also corrects the other derived ports
+			// Report only this port, because lowering the client port lowers all ports that are
+			// derived from it.
+			return
 		default:
 			errs.add(field+"."+p.name, "is %d; a port is 1 to %d", p.number, maxPort)
 		}

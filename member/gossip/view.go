@@ -153,7 +153,8 @@ func (v *view) list() []Member {
 	return all
 }
 
-// missing returns the nodes that do not take part in the gossip: unknown, dead or left.
+// missing returns those of the given nodes that do not take part in the gossip, which means that
+// their state is unknown, dead or left.
 func (v *view) missing(of []string) (names []string) {
 	v.mu.Lock()
 	defer v.mu.Unlock()

@@ -19,13 +19,14 @@ import (
 type batchTopic struct {
 	w         *world
 	name      string
-	keep      uint64 // messages that retention keeps; if it is not 0, records are also deleted
+	keep      uint64 // retention limit in messages; if it is not 0, visit also asks to delete records
 	producers []*batchProducer
 	batches   map[batch.Producer]*clientBatch
 	records   uint64 // in all batches
 	acked     bool   // at least one batch is acknowledged
-	// Records are deleted below an offset. cutRequested is the highest offset for which that was
-	// requested, and cutConfirmed is the highest for which it is known to have succeeded.
+	// A client can ask to delete all records below an offset (a "cut"). cutRequested is the highest
+	// offset of any such request. cutConfirmed is the highest offset of a request that is known to
+	// have succeeded.
 	cutRequested, cutConfirmed uint64
 }
 
@@ -56,7 +57,7 @@ type producerConn struct {
 	life    uint64
 	next    int           // the next batch to send
 	arrives time.Duration // when the last sent batch reaches the node
-	oldest  *clientBatch  // decides Publish.Follows, like firstBatches in package kafka
+	oldest  *clientBatch  // oldest unacknowledged batch; others get Publish.Follows (see kafka.firstBatches)
 }
 
 // batchAttempt is an attempt to store a batch.

@@ -55,8 +55,8 @@ type (
 	}
 	vote     struct{ term, to uint64 }
 	position struct{ next, index uint64 }
-	// closed is a closed timestamp that a node reported, with the last timestamp that the node had
-	// applied at the time.
+	// closed records one observation of a group on a node: the raft term, the closed timestamp that
+	// the node reported (ts), and the timestamp of the last entry that it had applied (applied).
 	closed struct{ term, ts, applied uint64 }
 )
 
@@ -208,9 +208,9 @@ func (c *checks) recoveredEntries(n *node, id int, g *wal.Group, last uint64) bo
 }
 
 // applying checks committed entries before a node applies them. All nodes must apply the same
-// entries, and their timestamps must be above those that the node has reported as closed. A leader
-// with a correct clock must not assign timestamps in the future, even if it has received wrong
-// ones.
+// entries. The timestamp of each message must be higher than the closed timestamp that the node has
+// reported. A leader with a correct clock must not assign timestamps in the future, even if it has
+// received wrong timestamps from other nodes.
 func (c *checks) applying(n *node, a raftnode.Apply) {
 	closed, last := n.closed[a.Group], n.engine.LastStamp(a.Group).TS
 	latest := uint64(truth(c.w.now + max(c.w.middle(), c.w.wrong) + 2*time.Second))

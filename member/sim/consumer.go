@@ -122,7 +122,9 @@ func (c *consumer) leave() {
 	})
 }
 
-// restart replaces the consumer with a new process. Its session may or may not expire before that.
+// restart simulates a restart of the consumer's process, which joins the group again after a random
+// delay. The delay may be shorter or longer than the session timeout, so the old session sometimes
+// expires first.
 func (c *consumer) restart() {
 	c.id, c.partitions = "", nil
 	c.w.after(c.w.between(0, sessionTimeout+time.Second), c.join)

@@ -24,8 +24,9 @@ type alteredEntry struct {
 	data         []byte // the original data
 }
 
-// diverge changes a message in a node's log. The node must stop as soon as it can compare its state
-// with a majority (D5). The original message is then restored.
+// diverge changes a message in one node's log, so that its state differs from that of the other
+// nodes. The node must stop as soon as it can compare its state with a majority (D5). After it has
+// stopped, nemesis.stopped puts the original message back.
 func (m nemesis) diverge(n *node) {
 	altered := slices.ContainsFunc(m.nodes, func(o *node) bool { return o.altered != nil })
 	if len(m.nodes) < 3 || altered || !n.up || n.engine == nil {

@@ -21,9 +21,10 @@ type flood struct {
 
 const (
 	floodTopic = "flood"
-	// floodedIDs sizes a shard's table of ids: the table has room for this many ids for each second
-	// that the run lasts. The other clients use about 23 ids a second, which fits. With the flood
-	// it is about 100, which does not.
+	// floodedIDs determines the capacity of a shard's table of ids: the capacity is floodedIDs
+	// times the duration of the run in seconds. The other clients use about 23 ids per second, so
+	// all their ids fit. Together with the flood, clients use about 100 per second, so the table
+	// fills up.
 	floodedIDs = 40
 	// floodedAtOnce is extra capacity for the ids of a single second. Shards forget ids in whole
 	// seconds, and many requests arrive at once after an election.

@@ -32,7 +32,7 @@ func (m nemesis) forge(n *node) {
 	case 2:
 		request := topics.NewStart()
 		request.Sequence = 1
-		for group := range uint64(m.o.Shards + 1) { // only a leader would accept it
+		for group := range uint64(m.o.Shards + 1) { // try all groups, because only a group's leader handles requests
 			n.engine.Receive(o.id, transport.Message{Kind: transport.KindRequests, Group: group,
 				Body: topics.EncodeRequests(nil, topics.ForwardingSession{RaftID: o.id, Start: start}, []topics.Request{request})})
 		}

@@ -84,8 +84,10 @@ func (n *node) tickCoordinator() {
 	n.after(kafka.TickEvery, n.tickCoordinator)
 }
 
-// term returns the term in which a node coordinates the group, or 0. It must be called before each
-// call of the node's coordinator, to record when the coordinator takes over.
+// term returns the raft term in which node n is the consumer group's coordinator, or 0 if it is not
+// the coordinator. The first call in each term also records the time and the generation at which
+// the coordinator took over. For that reason, term must be called before every call to
+// n.coordinator.
 func (g *consumerGroup) term(n *node) uint64 {
 	l := n.engine.Leadership(uint64(g.shard))
 	if !l.Serving {

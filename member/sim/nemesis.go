@@ -15,8 +15,8 @@ import (
 // nemesis causes faults.
 type nemesis struct{ *world }
 
-// faults is the number of values that act's switch handles. Some faults have several values, so
-// that they occur more often.
+// faults is the number of case values in the switch statement of act. Some kinds of fault are
+// listed under several values, so that they are chosen more often.
 const faults = 32
 
 // act periodically injects a random fault. It goes through the faults in shuffled rounds, so that

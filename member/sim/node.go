@@ -39,9 +39,9 @@ type node struct {
 	space   func() int64  // returns the free bytes of the disk; nil: unlimited
 	backup  *backup
 	forge   func(transport.Message) // if set, processes the next raft message instead of the engine
-	// To run a node on its backup, restoreBackup creates a temporary second node struct. While that
-	// one runs, the real node has replaced set to true. In the temporary node, original points to
-	// the real node.
+	// To run a node on its backup, restoreBackup creates a second, temporary node struct. replaced
+	// is true in the real node while the temporary one runs. original is set only in the temporary
+	// node, and points to the real one.
 	replaced bool
 	original *node
 	record

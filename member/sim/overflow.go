@@ -18,7 +18,7 @@ func overflow(w *world) {
 	b := &ballast{w: w, topic: "ballast"}
 	b.await("the ballast is stored", func() bool { return b.stored >= ballastMessages })
 
-	size := w.diskBytes() // with this capacity, the disk is full
+	size := w.diskBytes() // the disk's capacity: exactly what is in use, so that it is full
 	if w.chance(0.5) {
 		size += int64(len(w.nodes)) * 256 << 10 // leave some room for the client to fill
 	}

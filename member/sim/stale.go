@@ -27,9 +27,10 @@ func (m nemesis) backUp(n *node) {
 	n.backup = b
 }
 
-// restoreBackup starts a node on its backup, if a peer knows that the node has made progress since
-// the backup. The process must exit before it sends anything, even if it is started several times.
-// The node then continues on its own disk.
+// restoreBackup turns a node off and starts it on its backup. It does so only if a peer knows that
+// the node has made progress since the backup. The process on the backup must exit before it sends
+// anything, even if it is started several times. Afterwards the node is started on its real,
+// current disk again.
 func (m nemesis) restoreBackup(n *node) {
 	if m.calm || n.backup == nil || !n.up || n.engine == nil || !m.known(n) {
 		return

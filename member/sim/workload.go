@@ -50,7 +50,7 @@ type message struct {
 	stream    topics.Stream
 	abandoned bool // the outcome is unknown, and a retry is unsafe without an id or sequence number
 	stored    bool // the response to PRODUCER showed that the message is stored
-	dropped   bool // it was not stored when its publisher restarted, so it must never be
+	dropped   bool // it was not yet stored when its publisher restarted, so it must never be stored
 	tries     int
 	flying    bool // an attempt is in flight
 }
@@ -286,7 +286,7 @@ func (a *attempt) Complete(r wire.Receipt, err error) {
 		if err == nil {
 			p.w.checks.fail("%.30s is acknowledged, although it is not part of the current epoch", a.m.payload)
 		}
-		p.send() // there is room in the window
+		p.send() // this attempt has ended, so another message may be sent
 	case err == nil:
 		p.w.checks.acknowledged(a, r)
 		if a.m.tries == 1 && p.kind != plain && p.w.chance(0.1) {

@@ -40,8 +40,8 @@ type world struct {
 	// to fill the shards' deduplication tables.
 	flooded bool
 	// reclaims is true if nodes free and compact segments in this run. If it is false, their logs
-	// keep all entries. The fault nemesis.diverge is injected only then, because it needs a
-	// complete log.
+	// keep all entries. The fault nemesis.diverge needs a complete log, so it is injected only if
+	// reclaims is false.
 	reclaims bool
 	// wrong is the initial error of all machines' clocks.
 	wrong time.Duration

@@ -19,8 +19,9 @@ type wound struct {
 	content []byte // the file's content after the flip
 }
 
-// wound damages a complete file of a node, if all other nodes have intact data. Half of the time the
-// process is killed before it can notice that.
+// wound flips a bit in a file that node n has finished writing. It does so only if all other nodes
+// have intact data. Half of the time it also kills n's process at once, so that the node restarts
+// before it has noticed the damage.
 func (m nemesis) wound(n *node) {
 	if len(m.nodes) < 3 || !n.up || n.paused || n.engine == nil || n.rotten != nil || n.disk.Off() ||
 		slices.ContainsFunc(m.nodes, func(o *node) bool { return o.erased || o.wounded != nil }) {

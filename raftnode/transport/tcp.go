@@ -361,9 +361,13 @@ func (t *TCP) connected(c *peerConn) bool {
 }
 
 // ended closes and removes a connection. Unless this node has closed it, the peer has probably
-// failed. When a process ends, all its connections close at the same time. OnDown is called when
-// the accepted connection ends, because by then the peer's last messages have been delivered. The
-// end of the dialled connection triggers OnDown only if there is no accepted one.
+// failed.
+//
+// There are normally two connections with a peer: one that this node dialled, on which it sends,
+// and one that it accepted, on which it receives. When the peer's process ends, both close at the
+// same time. OnDown is called when the accepted connection ends, because by then the peer's last
+// messages have been delivered. The end of the dialled connection triggers OnDown only if there is
+// no accepted one.
 func (t *TCP) ended(c *peerConn) {
 	_ = c.Close()
 	p := t.peers[nodeOf(c.peer)]

@@ -289,7 +289,7 @@ func TestOutageLogsOneWarning(t *testing.T) {
 	if line := await(t, lines, "a warning"); !strings.Contains(line, `level=WARN msg="peer not connected" peer=n2 addr=`+addr+` err="connection refused"`) {
 		t.Fatal(line)
 	}
-	start(t, listenNow(), TCPOptions{ID: 2, Peers: peers}) // further failed dials before this start must not have logged a second warning
+	start(t, listenNow(), TCPOptions{ID: 2, Peers: peers}) // the next log line must report the connection, and not another failed dial
 	a.expect(t, "up 2")
 	if line := await(t, lines, "the connection"); !strings.Contains(line, `level=INFO msg="peer connected" peer=n2`) {
 		t.Fatal(line)

@@ -114,10 +114,10 @@ type Receiver struct {
 	// that the peer takes part in the cluster, because a peer may exit right after the greeting.
 	OnFirst func(peer, incarnation uint64)
 
-	// Hello returns the information that this node sends to a peer when a connection starts, whichever
-	// of the two has dialled. The argument always identifies the right node, but may not be its
-	// current raft id, because the dialler learns that id only from the peer's answer. The transport
-	// fills in Hello.Incarnation.
+	// Hello returns the information that this node sends to a peer when a connection starts,
+	// whichever of the two has dialled. The argument peer always belongs to the right node, but it
+	// may be an older raft id of that node: when this node dials, it learns the current id only
+	// from the peer's answer. The transport fills in Hello.Incarnation.
 	Hello func(peer uint64) Hello
 	// Accept checks the greeting of a peer. If it returns an error, the connection is refused.
 	// It is also called when the peer has refused the connection because this node's folder was

@@ -82,10 +82,12 @@ type File interface {
 	Size() (int64, error)
 	// Truncate changes the file's length; added bytes are zero.
 	Truncate(size int64) error
-	// Zero fills the file with size bytes of zeros, syncs them, and removes them from the page cache.
-	// Later writes in this range do not change metadata, so Sync costs one device write. The zeros are
-	// removed from the cache because the kernel caches large writes in large units (folios). If they
-	// stayed, the kernel would count each later small write to such a unit as a megabyte of I/O.
+	// Zero fills the file with size bytes of zeros, syncs them, and removes them from the page
+	// cache. Later writes in this range do not change metadata, so Sync costs one device write.
+	//
+	// The kernel caches large writes in large units (folios). If the zeros stayed in the cache,
+	// each later small write would mark a whole unit as dirty, and the kernel would count it as a
+	// megabyte of I/O.
 	Zero(size int64) error
 	// Allocate extends the file with zeros to size, and reserves the disk space. It does not sync,
 	// and writes zeros only if the file system cannot preallocate.

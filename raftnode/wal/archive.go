@@ -70,9 +70,9 @@ func (w *WAL) SegmentBytes() int64 { return w.o.SegmentBytes }
 
 // Stored describes which of a group's batches can be found through index files.
 type Stored struct {
-	// Through is the index of the group's last entry that the index files cover. The files may omit
-	// batches that had already expired or been deleted when the group had applied its entries up to
-	// the index AsOf.
+	// Through is the index of the group's last entry that the index files cover. AsOf is also the
+	// index of an entry: a batch may be missing from the files if it had already expired or been
+	// deleted in the group's state at that entry.
 	Through uint64 `json:"through"`
 	AsOf    uint64 `json:"asOf"`
 }

@@ -44,7 +44,7 @@ type span struct {
 	first uint64
 	n     int
 	seg   *segment
-	refs  []ref // nil if the refs are in the segment's index file, starting at row at
+	refs  []ref // nil if the refs are in the segment's index file; the field at is then their first row
 	at    int
 	// gone is set if a later segment replaces these entries, so the index file does not list them.
 	// Such spans exist only during recovery, until the later segment has been read.

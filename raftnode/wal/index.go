@@ -446,7 +446,7 @@ func addStreams(iw *indexWriter, streams []StreamRecord) {
 // streamRange describes the batches of a stream in an index file.
 type streamRange struct {
 	Stream
-	n, at           uint64 // its batches: n rows, beginning with row at
+	n, at           uint64 // the number of its batches, and the row of the first one
 	first, next     uint64 // first offset, and the one after the last
 	firstTS, lastTS uint64
 	bytes           uint64

@@ -180,7 +180,8 @@ func (x *indexFile) block(n uint64) ([]byte, error) {
 	return b, nil
 }
 
-// refs returns the positions of n entries, beginning with row at.
+// refs returns the positions of n consecutive entries. The parameter at is the row of the first
+// one.
 func (x *indexFile) refs(at, n int) ([]ref, error) {
 	refs := make([]ref, 0, n)
 	for i := at; i < at+n; i++ {

@@ -26,8 +26,9 @@ func (w *WAL) searched() []*segment {
 	return slices.DeleteFunc(slices.Concat(w.archive, w.segments), func(s *segment) bool { return s.index == nil && s.lost == nil })
 }
 
-// parts calls fn for each part of a stream until fn returns done. If fn never does, parts returns
-// the first error, because the wanted batch may be in a damaged file.
+// parts calls fn for each part of a stream, and returns nil as soon as fn reports without an error
+// that it is done. An error does not stop the search. But if fn is not done after the last part,
+// parts returns the first error that occurred, because the wanted batch may be in the damaged file.
 func (w *WAL) parts(s Stream, fn func(part) (done bool, err error)) (first error) {
 	for _, seg := range slices.Backward(w.searched()) {
 		if seg.lost != nil {

@@ -40,8 +40,8 @@ type Options struct {
 	// after a start, which are smaller. Larger segments mean fewer checkpoints, but more entries to
 	// apply at startup. Default: 64 MiB.
 	SegmentBytes int64
-	// FirstSegmentBytes is the size of segments that Open or Append create because there
-	// is no spare. Default: 4 MiB.
+	// FirstSegmentBytes is the size of segments that Open or Append create when no spare is ready. (A
+	// spare is the file that PrepareSpare prepares in advance for the next segment.) Default: 4 MiB.
 	FirstSegmentBytes int64
 	// TailBytes limits the memory for the newest entries of all groups. Older ones are
 	// read from disk. Default: 32 MiB.

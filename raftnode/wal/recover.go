@@ -57,9 +57,10 @@ func (o Options) withDefaults() (Options, error) {
 //  3. The last segment is sealed at the end of the log. A new segment with a new life
 //     begins with the hard states of all groups.
 //
-// In all other cases Open returns a *CorruptError or a *VersionError, and changes no
-// files. Damaged index files are not an error, nor is damage in a segment that has an index
-// file: see Recovery.DamagedIndexes and Recovery.DamagedSegments.
+// If the log is damaged, Open returns a *CorruptError, and if a file has an unknown format version,
+// a *VersionError. In both cases it changes no files. Damaged index files are not an error, nor is
+// damage in a segment that has an index file: see Recovery.DamagedIndexes and
+// Recovery.DamagedSegments.
 func Open(o Options) (*WAL, error) {
 	o, err := o.withDefaults()
 	if err != nil {

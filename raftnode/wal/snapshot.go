@@ -16,7 +16,8 @@ type Snapshot struct {
 }
 
 // NewSnapshot returns a snapshot to pass to Restore. Nothing may be appended to the group between
-// the two calls, and Stored must have reached index.
+// the two calls. The index files must already cover the group's entries up to index, which means
+// that g.Stored().Through is at least index.
 func (g *Group) NewSnapshot(index, term uint64) Snapshot {
 	g.w.mu.RLock()
 	defer g.w.mu.RUnlock()

@@ -24,8 +24,9 @@ const StoreOverhead = 2 * headerBytes
 // NewStore begins a store segment.
 func (w *WAL) NewStore(r GroupRange) *Store { return &Store{GroupRange: r, w: w} }
 
-// Add writes batches as one frame. data contains them in the order of records, whose Offset is
-// ignored. Each frame is synced, because one large sync would delay those of Append.
+// Add writes batches as one frame. records describes the batches, and data holds their bytes in the
+// same order. The Offset field of the records is ignored. Add syncs each frame, because one large
+// sync at the end would delay the syncs of Append.
 func (s *Store) Add(records []StreamRecord, data []byte) error {
 	if len(records) == 0 {
 		return nil

@@ -224,7 +224,7 @@ type Publish struct {
 	ID       string // "": none
 	Producer string // "": none
 	Seq      uint64 // number of the message, counted by the producer from 1
-	Epoch    uint64 // the producer's epoch; 0 if the producer's name is never reused
+	Epoch    uint64 // the producer's epoch; 0 if it has begun none, which is safe only if its name is never reused
 	Lamport  uint64 // the client's Lamport time, or 0
 	// Restored is the original offset and stamp of a message from a backup, nil for a new message. If
 	// Restored.TS is 0, there is no Batch: the publish only advances the partition to that offset
@@ -281,7 +281,7 @@ type Counters struct {
 	LogFrames, LogBytes uint64           // written to the log
 	LogSyncs            latency.Snapshot // durations of the log's fdatasyncs
 
-	ScrubbedBytes uint64 // read to find damaged files
+	ScrubbedBytes uint64 // bytes that the scrub has read in its search for damaged files
 
 	LeaderChanges map[string]uint64 // by group, as seen by this node
 

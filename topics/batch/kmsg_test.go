@@ -77,7 +77,9 @@ func TestWeReadKmsgsBatches(t *testing.T) {
 			for _, h := range w.Headers {
 				r.Headers = append(r.Headers, kmsg.Header{Key: string(h.Name), Value: h.Value})
 			}
-			r.Length = int32(len(r.AppendTo(nil)) - 1) // minus the length field itself, which is one byte while it is 0
+			// Length does not count the length field itself. r.Length is still 0 here, so that field
+			// takes one byte in the encoding.
+			r.Length = int32(len(r.AppendTo(nil)) - 1)
 			body = r.AppendTo(body)
 		}
 		h := Batch(want)

@@ -191,9 +191,9 @@ func (r *run) fill() error {
 func hasMessages(p wire.TopicLine) bool { return p.Next > p.First }
 
 // publish runs the publishers, each of which sends at most limit messages. Acknowledged messages
-// are counted in acked. publish waits until measured has counted as many messages, and returns its
-// result. The two are the same meter, except in mode EndToEnd, where measured counts the received
-// messages.
+// are counted in acked. publish waits until measured has counted as many messages as acked, and
+// returns the result of measured. acked and measured are the same meter, except in mode EndToEnd,
+// where measured counts the received messages.
 func (r *run) publish(activity string, limit int, acked, measured *meter) (Result, error) {
 	publishers := make([]*publisher, r.Publishers)
 	for i := range publishers {

@@ -122,7 +122,8 @@ type kafkaPublisher struct {
 	batch      batch.Batch
 }
 
-// lane is the path of batches to one partition.
+// lane is what a publisher needs to send batches to one partition: the connection to the
+// partition's leader, and the next sequence number.
 type lane struct {
 	conn     *conn
 	pendingc chan span // the connection's unanswered batches; a send never blocks

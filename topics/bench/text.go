@@ -55,7 +55,8 @@ func (t *textClient) prepare() error {
 		t.leaders[p.Leader] = append(t.leaders[p.Leader], i)
 	}
 	for node := range t.leaders {
-		_, _ = t.client(node) // see leader
+		// Ignore a failed connection: the method leader then returns a client of any node.
+		_, _ = t.client(node)
 	}
 	return nil
 }
@@ -78,7 +79,8 @@ func (t *textClient) publisher(i int, acked func(span)) (sendFunc, error) {
 	return func(partition int, s span, payloads []byte) error {
 		done := check
 		for i := range s.count {
-			if i == s.count-1 { // outcomes arrive in order
+			// Outcomes arrive in order, so the outcome of the last message completes the batch.
+			if i == s.count-1 {
 				done = func(r client.Result) {
 					if check(r); r.Err == nil {
 						acked(s)
@@ -144,7 +146,9 @@ func (t *textClient) follow(m *meter) error {
 		c := receiver{run: t.run, meter: m}
 		for s.Next() {
 			c.add(s.Message().Value)
-			c.flush() // Next may block
+			// Count the message at once. The next call of s.Next may block, and that wait must not be
+			// added to this message's latency.
+			c.flush()
 		}
 		return fmt.Errorf("subscribe to %s: %w", t.pattern(), s.Err())
 	})

@@ -121,7 +121,9 @@ func (h *History) ask() error {
 	switch {
 	case errors.As(err, &refused):
 		return err
-	case err != nil: // every node has already been tried
+	case err != nil:
+		// The error comes from the second History that merged.findBegin runs, which has already tried
+		// every node. So end this History, instead of returning the error for a retry.
 		h.end(err)
 		return nil
 	case over:

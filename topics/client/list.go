@@ -23,8 +23,9 @@ func (c *Client) Topics(ctx context.Context, patterns ...string) ([]wire.TopicLi
 	return lines, err
 }
 
-// EachTopic calls each for every partition of every topic as the lines arrive, ordered by name and
-// partition. If the connection breaks, it continues with another node.
+// EachTopic lists all partitions of all topics, ordered by name and partition. It passes every line
+// to the callback as soon as the line arrives. If the connection breaks, it continues with another
+// node.
 func (c *Client) EachTopic(ctx context.Context, each func(*wire.TopicLine)) error {
 	var last wire.TopicLine
 	begun := false

@@ -23,7 +23,7 @@ type producerTopic struct {
 type numbers struct {
 	topic *producerTopic
 	begun bool   // if false, the Producer must request an epoch first
-	epoch uint64 // 0 if none was requested, which is enough for single messages (entry.alone)
+	epoch uint64 // 0 if none was requested; only messages with entry.alone may be sent without one
 	last  uint64 // the last assigned number
 	lost  bool   // a new epoch is needed once all sent messages have been answered
 }
@@ -162,9 +162,14 @@ func (p *Producer) outdated(e *entry, refused *wire.Error) bool {
 		// The gap is expected if an earlier message was refused. Renumbering then needs a new
 		// epoch, to fence off attempts with the old numbers that are still in flight.
 		lost = len(p.refused) > 0
-	case refused.Code == wire.NoProducer: // the shard has forgotten this idle producer
+	case refused.Code == wire.NoProducer:
+		// The shard has forgotten this idle producer. Renumber the message only if no earlier attempt
+		// has an unknown outcome, because that attempt may have been written.
 		lost = !e.doubt
-	case refused.Code == wire.Fenced: // one of this producer's earlier PRODUCER requests was applied late
+	case refused.Code == wire.Fenced:
+		// If the name is random, no other program uses it, so the newer epoch comes from one of this
+		// producer's own PRODUCER requests that was applied late. As above, renumber the message only
+		// if no earlier attempt has an unknown outcome.
 		lost = !e.doubt && p.random
 	}
 	if lost {

@@ -112,9 +112,10 @@ func (p *Producer) doubtful() int {
 	return end
 }
 
-// drained gives the refused messages new sequence numbers. It does nothing while any queued message
-// is in flight or may have been written. If a new epoch is needed first, it returns errNumbers,
-// which closes the connection.
+// drained gives the messages in p.refused new sequence numbers, so that they can be sent again. It
+// does nothing while any queued message is in flight or may have been written. If the Producer
+// needs a new epoch before it can assign the numbers, drained returns errNumbers, which makes the
+// caller close the connection.
 func (p *Producer) drained() error {
 	if p.doubtful() > 0 {
 		return nil
@@ -149,8 +150,9 @@ func (p *Producer) broken(err error) error {
 	return stopped
 }
 
-// markUnansweredLocked records that the sent messages may have been written. If err is errRetry, it
-// skips the oldest one, because the node has answered that message.
+// markUnansweredLocked records that the messages in flight may have been written. If err is
+// errRetry, the oldest of these messages is not marked here: the node has replied to it, and
+// Producer.answered has already recorded whether it may have been written.
 func (p *Producer) markUnansweredLocked(err error) {
 	unanswered := p.queue.Items()[:p.sent]
 	if len(unanswered) > 0 && errors.Is(err, errRetry) {

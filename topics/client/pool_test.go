@@ -58,8 +58,9 @@ func TestStoredOnce(t *testing.T) {
 	}
 }
 
-// A message with an id is stored once, even if its topic forgets ids immediately. It is reported as
-// a duplicate if the id was already known, and may be reported as one if an answer was lost.
+// A message with an id is stored once, even if its topic forgets ids immediately. The receipt marks
+// the message as a duplicate if the topic already knew the id. The receipt may also do so if an
+// answer was lost and the client sent the message again.
 func TestAMessageWithAnIDIsStoredOnce(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newFakeCluster("a", "b")

@@ -97,7 +97,8 @@ type entry struct {
 	named bool
 	// doubt is set if the message was sent and its outcome is unknown.
 	doubt bool
-	// numbers and seq identify the message, unless numbers is nil.
+	// seq is the message's sequence number, and numbers is the state of the partition from which
+	// seq was taken. numbers is nil if the message has no sequence number.
 	numbers *numbers
 	seq     uint64
 	// after holds the outcomes of later messages that were answered while this one was waiting for
@@ -282,8 +283,9 @@ func (p *Producer) wake() {
 	}
 }
 
-// reusable reports whether a pooled Producer can be used again. Its connection must accept the
-// current maximum message size, which can grow.
+// reusable reports whether a pooled Producer can be used again. It cannot if it has stopped, or has
+// published to too many partitions. It also cannot if the client has learned of a larger maximum
+// message size than the one that the Producer got when it connected.
 func (p *Producer) reusable() bool {
 	p.mu.Lock()
 	defer p.mu.Unlock()

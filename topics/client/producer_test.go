@@ -213,8 +213,8 @@ func TestPublishFollowsNewPartitions(t *testing.T) {
 }
 
 // The first node disconnects without an answer. The second node answers that the partition count
-// has changed. That proves that the first attempt was not written, so the message can go to its new
-// partition.
+// has changed. This refusal proves that the first attempt was not written: a stored message would
+// have been acknowledged as a duplicate. So the client can send the message to its new partition.
 func TestPublishFollowsNewPartitionsAfterADisconnect(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newFakeCluster("a", "b")

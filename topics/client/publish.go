@@ -62,7 +62,9 @@ func (c *Client) PublishAll(ctx context.Context, ms []Message) []Result {
 		hasID := m.ID != nil
 		err := p.send(ctx, &m, len(ms) == 1, func(r Result) {
 			r.N = results[i].N
-			r.Receipt.Duplicate = r.Receipt.Duplicate && hasID // do not report the client's own retries
+			// Report a duplicate only for a message with an id. Without an id, a duplicate only
+			// means that the client itself sent the message twice.
+			r.Receipt.Duplicate = r.Receipt.Duplicate && hasID
 			results[i] = r
 		})
 		if err != nil {

@@ -74,9 +74,10 @@ func (p *Producer) outcomes() uint64 {
 
 // serve uses one connection until it breaks, and returns the reason.
 //
-// The next connection starts slowly, like TCP: its limit of messages in flight starts at the number
-// of answers that this connection received, and grows with each answer. Otherwise a connection that
-// always breaks before the whole window is sent would never make progress.
+// serve also sets the limit of messages in flight for the next connection, which starts slowly,
+// like TCP. The limit starts at the number of answers that this connection received, and grows by
+// one with each answer. Without the limit, the Producer would never make progress if its
+// connections always broke before the whole window was sent.
 func (p *Producer) serve(cn *conn) error {
 	p.mu.Lock()
 	p.max, p.greet = cn.hello.Max, false

@@ -367,9 +367,10 @@ func (s *Subscription) subscribe() error {
 	return err
 }
 
-// toCome returns the start position for partitions that do not exist yet: their first message, or
-// the time that the caller asked for. An offset applies only to the first topic with the name, not
-// to a recreated one.
+// toCome returns the start position for the partitions selected by t that do not exist yet. They
+// normally start at their first message. If the caller asked for a time, they start at that time.
+// If the caller asked for an offset, they start there only if t is not a pattern and the
+// subscription has not seen the topic before, so the offset does not apply to a recreated topic.
 func (s *Subscription) toCome(t wire.TopicSelector) wire.Position {
 	switch from := s.opt.From; {
 	case from.Kind == wire.AtTime, from.Kind == wire.AtOffset && !t.IsPattern() && !s.knows(t):
@@ -388,8 +389,9 @@ func (s *Subscription) knows(t wire.TopicSelector) bool {
 	return false
 }
 
-// lagging records that a node is behind a cursor, and reports whether it may still catch up. Once
-// nodes have been behind for Options.Deadline, the cursor is assumed to be wrong.
+// lagging is called when a node's data is older than the subscription's position. It records in l
+// when that first happened, and returns true until Options.Deadline has passed since then, because
+// the nodes may still catch up. After that, the position is assumed to be wrong.
 func (s *Subscription) lagging(l *lag) bool {
 	now := s.c.opt.Clock.Mono()
 	if !l.is {

@@ -128,8 +128,8 @@ func readParams(r *http.Request) (*params, wire.TopicSelector) {
 	return p, t
 }
 
-// number parses a parameter as a number from 1 to most. It returns absent if the parameter is
-// missing.
+// number parses the named query parameter, which must be a number between 1 and the argument most.
+// If the query does not have the parameter, number returns the argument absent.
 func (p *params) number(name string, most, absent uint64) uint64 {
 	if !p.Has(name) {
 		return absent

@@ -25,8 +25,9 @@ type api struct {
 
 func (a api) offers(version int16) bool { return version >= a.oldest && version <= a.newest }
 
-// apis are all requests that the server accepts. Produce is listed from version 0, although only
-// version 3 and later can store anything: otherwise librdkafka would silently stop compressing.
+// apis are all requests that the server accepts. Produce requests older than version 3 are always
+// refused. Those versions are listed anyway, because librdkafka silently stops compressing if the
+// server does not offer Produce from version 0.
 var apis = map[kmsg.Key]api{
 	kmsg.ApiVersions:     {0, 3, layout{str.since(3), str.since(3)}},
 	kmsg.Metadata:        {0, 12, layout{structs(uuid.since(10), str), i8.since(4), i8.since(8).until(10), i8.since(8)}},

@@ -209,8 +209,9 @@ func (c *conn) write(p []byte, budget *web.Budget) error {
 	})
 }
 
-// patiently repeats a read or a write for as long as it times out. It gives up after limit, or
-// earlier if others are waiting for the budget.
+// patiently calls transfer, which is a read or a write, with a short deadline, and calls it again
+// each time the deadline passes. It gives up when the total wait reaches limit. It gives up earlier
+// if other connections are waiting for memory from budget.
 func (c *conn) patiently(ctx context.Context, setDeadline func(time.Time) error, limit time.Duration, budget *web.Budget, transfer func() error) error {
 	for waited := patienceWhenFull; ; waited += patienceWhenFull {
 		_ = setDeadline(timesvc.Deadline(patienceWhenFull))

@@ -147,8 +147,10 @@ var (
 func (f *fetch) pollSource(ctx context.Context, s *source) error {
 	x, _, err := f.extent(s.stream)
 	if err == nil && s.offset > int64(x.Next) {
-		// Clients jump to another offset when theirs is out of range. This node may have been
-		// replaced as the leader without knowing it, so it must first confirm the partition's end.
+		// A client that is told that its offset is out of range jumps to another offset, so that
+		// error must be certain. This node may have been replaced as the leader without knowing it,
+		// and may lack the newest messages. So it first catches up, and then checks the partition's
+		// end again.
 		if !f.confirm(ctx, f.raftGroup(s.stream)) {
 			return nil
 		}

@@ -59,8 +59,10 @@ func (c *Coordinator) joinLocked(req *kmsg.JoinGroupRequest, from Client, reply 
 		return
 	}
 	g.answer(old, rebalanceInProgress)
-	// A member that missed the response to its join gets it again. But when the leader of a stable
-	// group joins, it wants a new assignment, for example because a topic has more partitions.
+	// A known member has joined again. If its protocols are unchanged and no rebalance is being
+	// prepared, it has probably missed the response to its previous join, so send that response
+	// again. The exception is the leader of a stable group: it joins again to get a new assignment,
+	// for example because a topic has more partitions.
 	if g.state != statePreparing && sameProtocols(old.protocols, joiner.protocols) && (g.state == stateCompleting || joiner.id != g.leader) {
 		g.answer(joiner, none)
 	} else {

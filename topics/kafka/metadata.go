@@ -34,7 +34,8 @@ func (s *Server) raftGroup(p topics.Stream) uint64 {
 	return s.backend.Group(p)
 }
 
-// partition returns a partition of t, which is nil if the topic does not exist.
+// partition returns the partition of t that has the given number, or an error if there is none. The
+// caller passes a nil t if the topic does not exist.
 func partition(t *topics.Topic, number int32) (topics.Stream, error) {
 	if t == nil || number < 0 || uint32(number) >= t.Partitions {
 		return topics.Stream{}, errorf(unknownTopicOrPartition, "the topic or the partition does not exist")
@@ -98,8 +99,9 @@ func (s *Server) view() view {
 	if node := v.leaders[backend.Catalogue].Node; node != 0 {
 		v.controller = int32(node)
 	}
-	// A node without a leader may be the one that is cut off, so it lists all nodes. Otherwise its
-	// clients would forget the others.
+	// If this node knows no leader of the catalogue, it may itself be cut off while the other nodes
+	// are fine. It then lists all nodes as brokers, because clients forget the brokers that are not
+	// listed.
 	cutOff := v.leaders[backend.Catalogue].Node == 0
 	for _, b := range s.backend.Brokers() {
 		v.replicas = append(v.replicas, int32(b.ID))
@@ -116,8 +118,9 @@ func (s *Server) view() view {
 	return v
 }
 
-// metadata returns nil if the request is for all topics and this node cannot catch up with the leader
-// of the catalogue. There is no error code for that, so the connection has to be closed.
+// metadata answers a Metadata request. It returns nil if the request is for all topics and this
+// node cannot catch up with the leader of the catalogue. The protocol has no error code for that
+// case, so the caller has to close the connection.
 func (s *Server) metadata(ctx context.Context, req *kmsg.MetadataRequest) kmsg.Response {
 	all := req.Topics == nil || req.Version == 0 && len(req.Topics) == 0
 	current := !all && len(req.Topics) == 0 || s.catchUp(ctx, backend.Catalogue)

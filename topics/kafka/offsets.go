@@ -126,7 +126,7 @@ func (s *Server) deleteRecords(ctx context.Context, req *kmsg.DeleteRecordsReque
 }
 
 // deleteBelow removes the messages below an offset, and returns the partition's first offset, or -1
-// after an error. Any node can do that.
+// after an error. This node does not have to be the partition's leader.
 func (s *Server) deleteBelow(ctx context.Context, t *topics.Topic, number int32, offset int64) (int64, error) {
 	p, err := partition(t, number)
 	switch {

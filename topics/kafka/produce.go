@@ -17,7 +17,9 @@ import (
 	"github.com/wiber/wiber/topics/wire"
 )
 
-// errTransactions has a code that librdkafka does not retry, and that names the transactional id.
+// errTransactions refuses a producer that uses transactions. Its code was chosen for two reasons:
+// librdkafka does not retry it, and its name, TRANSACTIONAL_ID_AUTHORIZATION_FAILED, points the
+// user to the transactional id.
 var errTransactions = errorf(transactionalIDRefused, "transactions are not supported: remove transactional.id from the producer's settings")
 
 // initProducerID returns a new producer id. It has 63 random bits, so it needs no agreement between

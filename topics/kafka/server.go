@@ -29,7 +29,9 @@ type Backend interface {
 	ReadAtMost(s topics.Stream, from uint64, maxBytes int) ([]topics.StoredBatch, error)
 	// BytesAt returns how much has to be read to get the message at an offset, or 0 if that is unknown.
 	BytesAt(s topics.Stream, offset uint64) int
-	// SeekClientTime returns an offset below which all records have their own timestamps before ms.
+	// SeekClientTime returns an offset at which to start searching for the time ms. Every record
+	// below that offset has a timestamp before ms. This refers to the timestamp inside the record,
+	// not to the leader's stamp.
 	SeekClientTime(s topics.Stream, ms uint64) (offset uint64, err error)
 	// DeleteMessages removes a partition's messages below an offset.
 	DeleteMessages(ctx context.Context, s topics.Stream, offset uint64) error

@@ -75,7 +75,9 @@ func (s *session) awaitPosition(ctx context.Context, consistency wire.Consistenc
 		}
 		ahead, err = m.isAhead(b, stream)
 	}
-	if err == nil && ahead && m.cursor != nil { // only cursors: offsetOf reports a too-high offset
+	// Report the error here only for a cursor. For a plain offset that is past the end, offsetOf
+	// reports the error.
+	if err == nil && ahead && m.cursor != nil {
 		return wire.Errorf(wire.Range, "the cursor is past the end of the data on this node: read without read=local")
 	}
 	return err

@@ -133,10 +133,11 @@ func (s *session) hold(ctx context.Context, bytes int) error {
 type largeBatches struct {
 	budget *web.Budget
 	bytes  atomic.Int64 // reserved
-	// inside is the reader that is in the middle of a large batch, if any. A flush of the session's
-	// output normally releases the reserved memory. While inside is set, it keeps the memory and sets
-	// kept instead. If kept is set, try releases the memory before it reserves any for the next large
-	// batch, so that waiting sessions get their turn.
+	// The field inside points to the reader that is in the middle of a large batch, if any.
+	// Flushing the session's output normally releases the reserved memory. If a reader is in the
+	// middle of a batch, the flush leaves the memory reserved and sets the field kept instead. The
+	// method try then releases that memory before it reserves any for the next large batch, so that
+	// waiting sessions get their turn.
 	inside atomic.Pointer[reader]
 	kept   atomic.Bool
 }

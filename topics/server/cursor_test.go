@@ -98,7 +98,9 @@ func (p *paged) read(options, from string, between func()) (found []at) {
 		if position != "" {
 			position = from + position
 		}
-		most := []string{"limit", "maxbytes"}[p.rng.IntN(2)] // equivalent, as each message has one byte
+		// Limit the page by either option. They are equivalent here, because each message has one
+		// byte.
+		most := []string{"limit", "maxbytes"}[p.rng.IntN(2)]
 		page, then := p.page(fmt.Sprintf("%s %s=%d %s", options, most, 1+p.rng.IntN(9), position))
 		if len(page) == 0 {
 			return found
@@ -146,7 +148,10 @@ func TestPagesWhileTheTopicGrows(t *testing.T) {
 				return
 			}
 			p.publish(p.rng.IntN(4))
-			if n := len(p.ends); n > 1 && p.rng.IntN(4) == 0 { // a topic of one partition has offsets, not cursors
+			// Add partitions only if there are already several. A topic with one partition is paged
+			// by offset instead of by cursor, and an offset is refused once there are more
+			// partitions.
+			if n := len(p.ends); n > 1 && p.rng.IntN(4) == 0 {
 				p.grow(min(8, n+p.rng.IntN(3)))
 			}
 		}

@@ -39,7 +39,7 @@ func (a namedStream) compare(b namedStream) int {
 type lagMeter struct {
 	*Server
 	now      uint64
-	readLeft int // of maxLagReadBytes
+	readLeft int // how much of maxLagReadBytes this request has not used yet
 }
 
 func (s *Server) newLagMeter() *lagMeter {

@@ -139,7 +139,8 @@ func (s *session) routeLoop(l *lane) {
 	}
 }
 
-// submitWaiting submits waiting publishes until it reaches one whose needs t does not meet.
+// submitWaiting submits the waiting publishes to the topic t, in order. It stops at the first
+// publish whose requirements (see needs) the topic does not meet.
 func (s *session) submitWaiting(l *lane, t *topics.Topic) {
 	s.mu.Lock()
 	defer s.mu.Unlock()

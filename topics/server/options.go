@@ -54,9 +54,9 @@ type Options struct {
 	ReadTimeout    time.Duration
 
 	// If a client does not read for SlowAfter (default 10 s), the server ends each of its
-	// subscriptions that is at least SlowBehind (default 10,000) messages behind. The connection is
-	// closed after CutAfter (default 60 s), or after one second if other sessions are waiting for
-	// its memory.
+	// subscriptions that is at least SlowBehind (default 10,000) messages behind. If a client does
+	// not read for CutAfter (default 60 s), the server closes its connection. It does so after only
+	// one second if other sessions are waiting for memory that this client's session holds.
 	SlowAfter  time.Duration
 	SlowBehind uint64
 	CutAfter   time.Duration

@@ -13,8 +13,8 @@ import (
 // maxUnpacked is the maximum size of the decompressed records of one batch.
 const maxUnpacked = 64 << 20
 
-// maxUnpacking limits how many batches are decompressed at the same time. Their memory cannot be
-// reserved earlier, because its size is unknown.
+// maxUnpacking limits how many batches are decompressed at the same time. A memory budget cannot do
+// this, because the decompressed size of a batch is not known until it has been decompressed.
 const maxUnpacking = 4
 
 // storedBytes is the memory overhead of a stored batch: a topics.StoredBatch plus the header of its
@@ -41,8 +41,9 @@ type reader struct {
 	exact bool
 
 	parked bool // set by merge if the current message must be read again
-	// sameBatch is set if the current message is from the same batch as the previous one. It has the
-	// same timestamp, so a merge sends it next and must not park the reader.
+	// sameBatch is set if the current message is from the same batch as the previous one. The two
+	// messages then have the same timestamp, so a merge will send the current one next, and must
+	// not park the reader.
 	sameBatch bool
 	// unreadableEnd is set if the last call to next failed because a batch is unreadable. It is then
 	// the first offset after that batch, and otherwise 0.

@@ -61,7 +61,9 @@ func (sub *subscription) reached(w *selection, partitions []*source) wire.Positi
 		c.Partitions = src.r.stream.Partition + 1
 		c.Offsets = append(c.Offsets, wire.PartitionOffset{Partition: src.r.stream.Partition, Offset: src.position()})
 	}
-	c.Stamps = make([]uint64, len(groupsOf(b, c.UID, c.Partitions))) // not used: every partition has an offset
+	// A cursor must have one timestamp per shard. They can all be 0 here, because the cursor has an
+	// offset for every partition, and an offset overrides the timestamp.
+	c.Stamps = make([]uint64, len(groupsOf(b, c.UID, c.Partitions)))
 	return wire.Position{Kind: wire.AtCursor, Cursor: c.String()}
 }
 

@@ -243,7 +243,9 @@ func (s *session) read(src *source) bool {
 // ends; any other error ends the subscription. It reports whether the subscription continues.
 func (src *source) handle(err error) bool {
 	if err != nil && !errors.Is(err, backend.ErrTopicGone) {
-		src.r.lo = max(src.r.lo, src.r.unreadableEnd) // the error's next= skips an unreadable batch
+		// If the error is an unreadable batch, move the position past that batch. The next= field
+		// of the error line then tells the client to continue after it.
+		src.r.lo = max(src.r.lo, src.r.unreadableEnd)
 		src.sub.s.fail(src.sub, err)
 		return false
 	}

@@ -239,7 +239,8 @@ func (r *fileReader) take(n int) ([]byte, error) {
 	}
 	b := r.buf[:n]
 	if m, err := r.f.ReadAt(b, r.off); m < n && errors.Is(err, io.EOF) {
-		return nil, r.corrupt(r.off, "it is truncated") // callers take io.EOF for the end of an intact file
+		// Do not return io.EOF: callers would mistake it for the normal end of an intact file.
+		return nil, r.corrupt(r.off, "it is truncated")
 	} else if m < n {
 		return nil, fmt.Errorf("read %s: %w", r.path, err)
 	}

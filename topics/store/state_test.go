@@ -312,7 +312,8 @@ func FuzzStateFile(f *testing.F) {
 	})
 }
 
-// The early end of the file must not be taken for the end of its records.
+// If a file is truncated while it is being read, the reader must report it as damaged. It must not
+// mistake the end of the shortened file for the normal end of the records.
 func TestFileIsTruncatedWhileItIsRead(t *testing.T) {
 	rng := rand.New(rand.NewPCG(1, 6))
 	disk := vfstest.NewMem(rng)

@@ -62,7 +62,8 @@ type Receipt struct {
 	Ack
 }
 
-// RecordFields are the parts of a Kafka record that most other messages do not have.
+// RecordFields are two properties of a Kafka record: the publisher's own timestamp, and a null
+// value. Messages that were not published by a Kafka client usually have neither.
 type RecordFields struct {
 	// Created is the time that the publisher gave the message, in milliseconds since 1970. It may be
 	// any number, and is valid only if HasCreated is set.

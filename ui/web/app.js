@@ -8,11 +8,15 @@ import { Dialogs, help } from './views/dialog.js';
 import { Later, load } from './views/later.js';
 import { ClusterView } from './views/cluster.js';
 
-setTimeout(() => load('node').catch(() => {}), 3000); // so that the view opens even if the controller no longer responds
+// Load the code of the node view in advance, so that the user can still open that view if the
+// controller stops responding later.
+setTimeout(() => load('node').catch(() => {}), 3000);
 
 function View() {
   const { view, name } = route.value;
-  const key = `${cluster.value?.metadata.name}/${name}`; // do not keep the state of another node with the same name
+  // The key includes the cluster's name, so that a view does not keep its state when the user
+  // switches to a node, topic or group with the same name in another cluster.
+  const key = `${cluster.value?.metadata.name}/${name}`;
   if (!loaded.value) return html`<${LoadingView} />`;
   if (wanted.value && !cluster.value) {
     return html`<div class="view empty"><h1>Cluster ${wanted.value} not found</h1>
@@ -41,7 +45,8 @@ function App() {
   return html`<a class="skip" href="#main" onClick=${skip}>Skip to content</a><${Header} /><main id="main" tabindex="-1"><${View} /></main><${Banner} /><${Dialogs} />`;
 }
 
-// The fragment is the route, so the link moves the focus itself.
+// skip handles the "Skip to content" link. Following the link to #main would change the URL
+// fragment, which selects the view, so skip moves the focus instead.
 function skip(e) {
   e.preventDefault();
   document.getElementById('main').focus();

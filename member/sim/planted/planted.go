@@ -27,8 +27,8 @@ const (
 
 	// DedupInMemory (topics): ids and producers are only in memory, so a restart forgets them.
 	DedupInMemory = "dedup_in_memory"
-	// ClosedUnbound (topics): a closed timestamp is used too early, before the entries that
-	// preceded it have been applied.
+	// ClosedUnbound (topics): a node uses a closed timestamp too early, before it has applied all
+	// entries that the leader had stamped when it closed that timestamp.
 	ClosedUnbound = "closed_unbound"
 	// ClosedUnsynchronised (topics): a leader that does not know the time closes
 	// timestamps by its own clock.

@@ -195,8 +195,9 @@ func (m *Mem) Flip(name string, off int64, bit uint) error {
 	return nil
 }
 
-// chooser decides which changes of a list have reached the disk: none, all, the first ones, or a
-// random part.
+// chooser returns a function that reports whether change i of a list of n changes has reached the
+// disk. It picks one of four patterns at random: no change has, all have, only the first few have,
+// or a random subset has.
 func (m *Mem) chooser() func(i, n int) bool {
 	switch m.rnd.IntN(5) {
 	case 0:

@@ -83,8 +83,8 @@ func (f *Fake) EnsureTopic(ctx context.Context, name string) (*topics.Topic, err
 	if t, ok := f.Topic(name); ok { // a test may have created it in the meantime, with more partitions
 		return t, nil
 	}
-	// The topic is missing although PutTopic created it, or refused because it already existed. So
-	// a test has deleted it in the meantime: try again.
+	// If PutTopic succeeded or refused the change, the topic existed at that moment. It is missing
+	// now, so a test has deleted it in the meantime: try again.
 	if _, refused := errors.AsType[*backend.RefusedError](err); err == nil || refused {
 		return f.EnsureTopic(ctx, name)
 	}

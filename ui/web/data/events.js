@@ -31,7 +31,9 @@ export const events = computed(() => {
 });
 
 const within = 5000; // ms between events with the same cause
-const election = 2000; // the same for new leaders, because a restarted node gets its groups back after 3 s
+// election is used instead of within for LeaderChanged events. It is shorter because a restarted
+// node becomes the leader of its groups again after 3 s, which is a separate cause.
+const election = 2000;
 const seen = (e) => /^(Suspect|Dead|Alive|Left)$/.test(e.reason) && e.source.startsWith('node/');
 const group = 'wiber.dev/group';
 const lastLeader = 'wiber.dev/last-leader';

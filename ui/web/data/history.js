@@ -5,8 +5,10 @@ const most = 10000; // messages per response
 const firstLook = 1000; // initial number of messages per request of a search; increases while responses are fast
 const searched = 1 << 20; // searched bytes of a value
 
-// A place is a value of from= and until=: an offset, a time, or the cursor of a response; undefined
-// is the end where the walk starts. In the address, @ marks an offset that the user has not typed.
+// A place is a value of from= or until=: an offset, a time, or the cursor of a response. The place
+// undefined means the end of the topic at which reading starts: the oldest message when reading
+// forwards, the newest when reading backwards. In the page's URL, an offset that the user has not
+// typed gets the prefix @.
 export const write = (place) => (typeof place === 'number' ? '@' + place : place);
 export const isTyped = (word) => !/^[@c]/.test(word || '');
 
@@ -14,18 +16,25 @@ export const isTyped = (word) => !/^[@c]/.test(word || '');
 const ask = ({ topic, partition, up, signal }, place, limit, maxvalue) =>
   read(topic, partition, { [up ? 'from' : 'until']: String(place).replace('@', ''), limit, reverse: up ? undefined : true, ...(maxvalue && { maxvalue }) }, signal);
 
-// page finds up to size matching messages after a place. It returns {found, looked, seen, more,
-// first, last}: found is in the order of the walk, looked is the number of searched messages and
-// seen the last of them, more says whether there may be others, and first and last are the places
-// where the page starts and ends. progress is called during a search. If the signal is aborted, the
-// messages found so far are returned.
+// page reads from a place and finds up to size messages that match re. walk is {topic, partition,
+// up, signal}; up means towards newer messages. The result has these fields:
+// - found: the matching messages, in the order in which they were read
+// - looked, seen: the number of messages that were searched, and the last of them
+// - more: whether there may be further matches
+// - first, last: the places where the page starts and ends
+// progress is called during a search. If the signal is aborted, the messages found so far are
+// returned.
 export async function page(walk, place, size, re, progress) {
   const found = [];
-  const first = place ?? (walk.up ? 'earliest' : (await ask({ ...walk, up: true }, 'latest', 1)).next); // the newest page needs a place too, in case newer messages arrive
+  // If no place is given, fix one now. For the newest page this is the current end of the topic, so
+  // that the page can link to messages that arrive later.
+  const first = place ?? (walk.up ? 'earliest' : (await ask({ ...walk, up: true }, 'latest', 1)).next);
   let looked = 0;
   let seen;
   let last = first;
-  let end; // end of a full page: the number of messages after a place
+  // end is set once the page is full. The page ends with message end.m, which is number end.count
+  // of the messages after end.place.
+  let end;
   let chunk = re ? firstLook : size + 1;
   while (found.length <= size) {
     const begun = performance.now();

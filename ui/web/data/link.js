@@ -42,7 +42,7 @@ export class Link {
     if (this.closed) return;
     clearTimeout(this.timer);
     this.end?.();
-    let over = false; // ended, for this attempt
+    let over = false; // this attempt has ended
     this.down = () => {
       if (over) return;
       over = true;
@@ -80,12 +80,14 @@ export class Link {
 
 const openWithin = 5000;
 
-// listen opens a WebSocket for a link, calls opened, and calls hear with each message. If it does
-// not open within 5 s, usually because a proxy does not support WebSockets, listen calls ask each
-// second until one opens; ask gets a signal that aborts its request. broke is called before the
-// link is down, possibly with an error. With speaksFirst, the WebSocket counts as open only after a
-// message, because some proxies forward only the handshake. listen returns a function that ends
-// everything.
+// listen opens a WebSocket for a link, and returns a function that closes it and stops any polling.
+// It calls opened when the WebSocket is open, and hear with each message.
+// If the WebSocket does not open within 5 s, usually because a proxy does not support WebSockets,
+// listen polls instead: it calls ask each second, with a signal that aborts the request.
+// When the WebSocket breaks or a poll fails, listen calls broke (with the poll's error, if any) and
+// then link.down().
+// With speaksFirst, the WebSocket counts as open only after its first message, because some proxies
+// forward only the handshake.
 export function listen(link, url, { opened, hear, ask, broke, speaksFirst }) {
   const socket = new WebSocket(socketURL(url));
   const stop = new AbortController();

@@ -33,11 +33,14 @@ export class Output {
   #turn = 0;
   #no = 0; // number of the next line
   #at = NaN; // time of the last line with a time
-  #recent = []; // after a poll, the lines with the last time in it and the following ones
+  // #recent has the lines that the next poll will return again: all lines from the first one that
+  // has the newest timestamp. See unseen in poll.js.
+  #recent = [];
 
-  // The output of an earlier process, or up to a time in ms, is read once. Otherwise it is
-  // followed; with across, it includes that of earlier processes. keep is the maximum number of
-  // lines, and colours an optional parser from lib/colours.js.
+  // If previous (an earlier process) or until (a time in ms) is given, the output is read only
+  // once. Otherwise new lines are added as the node writes them, and across says whether to include
+  // the output of earlier processes. keep is the maximum number of lines. colours is an optional
+  // parser from lib/colours.js.
   constructor(node, { previous, until, across = false, keep = most, colours } = {}) {
     this.node = node;
     this.colours = colours;
@@ -108,7 +111,7 @@ export class Output {
     if (this.closed) return;
     if (this.#fresh) {
       this.#fresh = false;
-      this.total -= this.lines.length; // they are sent again
+      this.total -= this.lines.length; // the server resends these lines
       this.lines = [];
     }
     const parts = this.#pending.split('\n');

@@ -12,7 +12,8 @@ const base = (topic, partition) => `/topics/${encodeURIComponent(topic)}${partit
 export const publish = (topic, message, { partition, key }) =>
   post(path(base(topic) + '/messages', { partition, key, timeout: '10s', cluster: clusterName.peek() }), message, 'application/vnd.wiber.message+json');
 
-// By default only the first part of a value is read. A longer one has a size.
+// By default only the first part of a value is read. If a value was cut, its message has a size
+// field with the full length.
 const beginning = 64 * 1024; // bytes
 
 // read returns {messages, next, asOf}.
@@ -68,7 +69,7 @@ const calmAfter = 4; // requests in a row without a gap
 export class Arrivals {
   messages = signal([]); // latest matching messages, newest first
   earlier = signal([]); // the messages before those, newest first
-  blind = signal(false); // earlier cannot be read now
+  blind = signal(false); // reading the earlier messages has failed
   state = signal('loading'); // live, skims (only the newest), down
   count = 0; // including skipped messages
   skipped = 0;
@@ -140,7 +141,8 @@ export class Arrivals {
   // #skim reads the newest messages at intervals until none are skipped.
   #skim(link) {
     this.state.value = 'skims';
-    // Messages of partitions without a known offset are skipped too.
+    // For each partition from which no message has arrived yet, record its current end, so that
+    // #add can count the messages that are skipped in that partition too.
     for (const p of topics.peek()?.find((t) => t.name === this.#topic)?.partitions || []) {
       if (!this.#last.has(p.partition)) this.#last.set(p.partition, { offset: p.next - 1, ts: 0 });
     }
@@ -193,7 +195,7 @@ export class Arrivals {
 
   #isEarlier = (m) => !(m.offset >= this.#first.get(m.partition));
 
-  // only sets the filter, also for the latest messages.
+  // only(re) sets the filter, and also applies it to the messages that have already arrived.
   only(re) {
     this.#re = re;
     this.messages.value = this.#recent.filter((m) => matches(re, m));
@@ -202,7 +204,9 @@ export class Arrivals {
   // #add reports whether a message is new.
   #add(m) {
     const last = this.#last.get(m.partition);
-    if (last && m.offset <= last.offset && m.ts <= last.ts) return false; // with a newer timestamp, the topic was created again
+    // Ignore a message that has already been seen. An old offset with a newer timestamp is not such
+    // a duplicate: it means that the topic was deleted and created again.
+    if (last && m.offset <= last.offset && m.ts <= last.ts) return false;
     const gap = last ? Math.max(0, m.offset - last.offset - 1) : 0;
     this.#last.set(m.partition, m);
     this.#newest = Math.max(this.#newest, m.ts);

@@ -40,7 +40,8 @@ export const loadError = computed(() => nodeWatch.error.value || clusterWatch.er
 // wanted is the cluster in the address, if any.
 export const wanted = computed(() => route.value.query.get('cluster'));
 
-// cluster is the current cluster, or null. If the address names one, it is never another one.
+// cluster is the cluster that the URL names, or the first cluster if the URL names none. It is null
+// if that cluster does not exist.
 export const cluster = computed(() => {
   const all = clusters.value;
   return (wanted.value ? all.find((c) => c.metadata.name === wanted.value) : all[0]) || null;

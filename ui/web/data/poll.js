@@ -18,12 +18,15 @@ export async function poll(link, ask, signal) {
 // timeOf returns the time of a log line as text.
 export const timeOf = (line) => /^(?:time=)?(\d{4}-\d\d-\d\dT[\d:.]+(?:Z|[+-]\d\d:\d\d))/.exec(line)?.[1];
 
-// unseen returns the lines of text that are not in recent, and the next value of recent: the lines
-// with the last time in the text and the following ones. The text starts with the lines of the
-// requested time, which is that of the first line in recent.
+// unseen removes the overlap between two polls of a log. A poll asks for the lines since the newest
+// timestamp of the previous poll, so its text starts with lines that are already known; recent
+// holds these lines. unseen returns {added, recent}: the new lines, and the value of recent for the
+// next poll, which is all lines from the first one that has the newest timestamp.
 export function unseen(text, recent) {
   const lines = text.split('\n').slice(0, -1);
-  let known = Math.max(0, lines.indexOf(recent[0])); // the controller may have written a line before it
+  // Search for the first known line, because the controller may have put a line of its own in front
+  // of it.
+  let known = Math.max(0, lines.indexOf(recent[0]));
   for (const line of recent) if (lines[known] === line) known++;
   const last = timeOf(lines.findLast(timeOf));
   if (last) recent = lines.slice(lines.findIndex((line) => timeOf(line) === last));

@@ -38,7 +38,8 @@ async function turn() {
   if (wanted > 0) timer = setTimeout(turn, every);
 }
 
-// The result waits for the slowest node, so one that may hang has a short timeout.
+// one fetches the status of one node. The statuses are updated only when all requests have ended,
+// so a node that is not ready, and may be hanging, gets a short timeout.
 async function one(n) {
   const node = n.metadata.name;
   try {

@@ -59,9 +59,9 @@ export async function deleteTopic(name, allowDataLoss) {
 export const messagesIn = (t) => t.partitions.reduce((n, p) => n + p.next - p.first, 0);
 export const bytesIn = (t) => t.partitions.reduce((n, p) => n + (p.bytes || 0), 0); // nodes of earlier versions do not report it
 
-// lacks returns why messages of these partitions can neither be read nor published now, or ''.
-// error is the error of such a request, if any. Without partitions it returns why no topic can be
-// created.
+// lacks returns the reason why the given partitions can neither be read nor published to now, or ''
+// if they can. error is the error of a failed read or publish, if any. If no partitions are given,
+// lacks returns the reason why no topic can be created now.
 export function lacks(partitions, error) {
   const all = nodes.value;
   if (all.length > 0 && !all.some((n) => n.status?.pid)) return 'No node is running';
@@ -143,7 +143,9 @@ function poll(link) {
 let link;
 let asked;
 effect(() => {
-  const name = loaded.value ? cluster.value?.metadata.name : undefined; // before, it is unknown which nodes are running
+  // Wait until the lists of clusters and nodes are loaded, because poll needs to know which nodes
+  // are running.
+  const name = loaded.value ? cluster.value?.metadata.name : undefined;
   if (name === asked) return;
   asked = name;
   link?.close();

@@ -15,7 +15,8 @@ export function watch(url, { matters = false } = {}) {
 
   // apply combines events that arrive together into one change.
   let pending = [];
-  let fresh = null; // the initial list, until its bookmark
+  // fresh collects the initial list of objects, until a BOOKMARK event says that it is complete.
+  let fresh = null;
   let flushing = false;
   let whole = null; // called when the initial list is complete
   const apply = (event) => {

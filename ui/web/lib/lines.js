@@ -7,16 +7,18 @@ const moments = /\b\d{4}-\d\d-\d\dT\d\d:\d\d:\d\d(\.\d+)?Z/g;
 const levels = { DEBUG: 0, INFO: 1, WARN: 2, ERROR: 3 };
 const words = ['DEBUG ', 'INFO  ', 'WARN  ', 'ERROR '];
 
-// parse parses a line of a node: {text, spans, width, level, time} in a readable form, and {text,
-// spans, width} of the original in written. text has no colours; spans are [length, class, style].
-// A line without a level has -1, one without a time NaN.
+// parse parses a line of a node's output and returns {text, spans, width, level, time, written}.
+// text, spans and width describe the line reformatted for reading; written has the same three
+// fields for the line as the node wrote it. text has no colour codes, and each span is [length,
+// class, style]. level is -1 if the line has no level, and time is NaN if it has no time.
 //
-// colours returns {text, spans} of a line with colours; by default they are removed.
+// The parameter colours is a function that converts a line with colour codes to {text, spans}. The
+// default just removes the codes.
 export function parse(raw, node, colours = (raw) => ({ text: raw.replace(escape, ''), spans: null })) {
   if (raw.includes('\t')) raw = raw.replaceAll('\t', '    '); // so that columns can be counted
   const { text, spans } = raw.includes('\x1b') ? colours(raw) : { text: raw, spans: null };
   const m = slog.exec(text);
-  // Lines of the server between the output start with three dashes.
+  // The controller inserts lines of its own into a node's output. They start with three dashes.
   const written = (s) => ({ text, spans: spans || s, width: width(text) });
   if (!m) {
     const as = written([[text.length, text.startsWith('--- ') ? 'l-rule' : '', null]]);
@@ -29,7 +31,8 @@ export function parse(raw, node, colours = (raw) => ({ text: raw.replace(escape,
   if (spans || Number.isNaN(time)) return { ...as, written: as, level, time };
   const when = dayTime(time, true) + ' ';
   const message = m[6].startsWith('"') ? m[6].slice(1, -1).replace(/\\(["\\])/g, '$1') : m[6];
-  const own = ` node=${node}`; // in each line of its output
+  // Each log line of a node has this field, so the readable form leaves it out.
+  const own = ` node=${node}`;
   const more = (rest === own || rest.startsWith(own + ' ') ? rest.slice(own.length) : rest).replace(moments, (t) => dayTime(Date.parse(t), true));
   const shown = when + words[level] + message + more;
   return {

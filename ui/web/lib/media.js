@@ -1,5 +1,6 @@
-// The width of the page, where the order of its parts depends on it. The parts have the same order
-// in the document as on the screen, for the keyboard and for screen readers.
+// Tells views whether the window is narrow, for those that then show their parts in another order.
+// They reorder the parts in the document, not only on the screen, so that the keyboard and screen
+// readers follow the visible order.
 import { signal } from './html.js';
 
 const narrow = matchMedia('(max-width: 1000px)');

@@ -36,8 +36,9 @@ const ready = (node) => node.status?.conditions?.find((c) => c.type === 'Ready')
 // isReady: it serves requests.
 export const isReady = (node) => node.status?.phase === 'Running' && !isUnready(node);
 
-// servesReads: it can at least return what it has stored. This also applies to a node that is not
-// ready if it has reported its groups: it waits for a leader, or its disk is full.
+// servesReads reports whether a node can at least return the messages that it has stored. A node
+// that is still starting can do so once it has reported its role. Such a node is not ready only
+// because it is waiting for a leader or its disk is full.
 export const servesReads = (node) => node.status?.phase === 'Running' || (node.status?.phase === 'Starting' && !!node.status.role);
 
 // isKnown: the term and lag of the node are current. For other nodes the page shows a dash.

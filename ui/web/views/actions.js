@@ -79,8 +79,9 @@ export function Actions({ node, all = false }) {
   const busy = running.value.get(id);
   const { pid, phase } = node.status || {};
   const down = !pid;
-  // The button of the current action is not disabled, so that it keeps the focus; perform ignores
-  // it. Start replaces Kill for the same reason.
+  // While an action is running, its button is not disabled, because it would lose the focus;
+  // perform ignores further clicks instead. Also to keep the focus, Start and Kill are one button
+  // whose label changes.
   const button = (what, text, title, kind = '') =>
     html`<button class="small ${kind}" disabled=${!live.value} aria-disabled=${!!busy} title=${live.value ? title : notNow} onClick=${() => perform(id, what)} aria-label=${`${text} ${id}`}>${busy === what ? doing[what] : text}</button>`;
   return html`<span class="actions" role="group" aria-label=${`Actions on ${id}`}>

@@ -43,7 +43,9 @@ export function Arriving({ name, topic, sent }) {
     }
   }, [typed]);
   useEffect(() => arrivals.only(re), [re]);
-  const [filtered, setFiltered] = useState([]); // messages of sent to which the filter applies, because it was set later
+  // filtered has the messages that this page published before the filter was last changed. The
+  // filter applies to them, whereas messages published since then are always shown.
+  const [filtered, setFiltered] = useState([]);
 
   const now = { sent, messages: arrivals.messages.value, earlier: arrivals.earlier.value, count: arrivals.count, skipped: arrivals.skipped };
   const list = useRef();
@@ -61,8 +63,9 @@ export function Arriving({ name, topic, sent }) {
   const toggle = (name) => {
     const next = toggled(opened, name);
     setOpened(next);
-    // Resume although the focus does not change. Not all browsers report that selected text was
-    // removed with its message.
+    // When the last open message is closed, resume the list, even though the focus is still in it.
+    // Also reset selected, because not all browsers report that a selection has disappeared
+    // together with the closed message's text.
     if (next.size === 0) hold({ focused: false, selected: false });
   };
   const resume = () => {
@@ -86,7 +89,8 @@ export function Arriving({ name, topic, sent }) {
   const latest = messages.slice(0, shown);
   const lack = lacks(topic?.partitions);
   const blind = !!topic && !lack && arrivals.blind.value;
-  const note = why || (!wrong && messages.length > 0 && lack); // otherwise the list shows it
+  // The toolbar shows lack only if the list has messages; an empty list shows that reason itself.
+  const note = why || (!wrong && messages.length > 0 && lack);
   const waiting = frozen.current ? Math.max(0, now.count - seen - sent.filter((m) => !frozen.current.sent.includes(m)).length) : 0;
   return html`<div class="toolbar live">
       <${State} state=${lack ? 'waits' : state} />
@@ -109,9 +113,10 @@ function Arrived({ name, count: all, skipped }) {
   return all ? `${count(all)} received` : '';
 }
 
-// useHolds returns why the list must not move, apart from an open message: the user has paused it,
-// scrolled down, selected text or uses the keyboard. pressed keeps it still during a click or
-// touch, so that the intended message opens.
+// useHolds tracks the reasons to keep the list still: the user has paused it (asked), has scrolled
+// down, has selected text, or has moved the keyboard focus into it. The reason pressed lasts for a
+// click or touch, so that the intended message opens. An open message also pauses the list, but the
+// caller handles that.
 function useHolds(list) {
   const [holds, setHolds] = useState({});
   const hold = (part) => setHolds((h) => (Object.keys(part).every((reason) => !!h[reason] === part[reason]) ? h : { ...h, ...part }));

@@ -1,5 +1,5 @@
-// lazy: History: pages of the messages of a topic, newest first, with a search. The address
-// contains the page.
+// lazy: the History tab. It shows the messages of a topic page by page, newest first, and can
+// search them. The URL says which page is shown.
 import { html, useEffect, useMemo, useRef, useState } from '../lib/html.js';
 import { count, dayTime, plural } from '../lib/format.js';
 import { useKeys } from '../lib/keys.js';
@@ -19,8 +19,9 @@ export function Browser({ name, topic, sent }) {
   return html`<p class="blank" role="status"><${NoTopic} /></p>`;
 }
 
-// around converts a result of page() to a list, newest first, and the addresses of the next pages,
-// null where there is none.
+// around converts a result of page() to {list, newer, older}. list has the messages, newest first.
+// newer and older are the URL parameters of the two adjacent pages, or null if there is no such
+// page.
 function around(up, place, { found, more, first, last }) {
   if (up) return { list: found.toReversed(), newer: more ? { from: write(last) } : null, older: place === 'earliest' ? null : { until: write(first) } };
   return { list: found, newer: place === undefined ? null : { from: write(first) }, older: more ? { until: write(last) } : null };
@@ -37,7 +38,8 @@ function Pages({ name, topic, sent }) {
   const partition = many && asked.partition !== undefined ? Number(asked.partition) : undefined;
   const ends = topic.partitions.filter((p) => partition === undefined || p.partition === partition);
   const end = ends.reduce((n, p) => n + p.next, 0);
-  const [result, setResult] = useState(null); // result of page, and of around
+  // result combines the fields that page() and around() return.
+  const [result, setResult] = useState(null);
   const [error, setError] = useState(null);
   const [looking, setLooking] = useState(null); // {looked, last} while reading
   const [again, setAgain] = useState(0);
@@ -83,7 +85,8 @@ function Pages({ name, topic, sent }) {
       setResult({ ...answer, ...around(up, place, answer), end });
       setError(null);
     };
-    if (!error) setLooking({ looked: 0 }); // otherwise it is a retry
+    // A retry after an error keeps showing the error, and does not show that it is loading.
+    if (!error) setLooking({ looked: 0 });
     try {
       const answer = await page({ topic: name, partition, up, signal }, place, size, re, (now) => {
         if (isOver()) return;
@@ -91,7 +94,8 @@ function Pages({ name, topic, sent }) {
         put({ ...now, more: true });
       });
       if (isOver()) return;
-      // Show a full page at the newest end.
+      // If paging towards newer messages has reached the end with less than a full page, show the
+      // newest page instead, which is full if the topic has enough messages.
       if (up && !answer.more && !re && answer.found.length < size && place !== 'earliest') return show({});
       put(answer);
     } catch (err) {
@@ -120,7 +124,7 @@ function Pages({ name, topic, sent }) {
       stop.current = null;
       control.abort();
     };
-  }, [address, again, isNewest && sent[0]]); // the newest page includes published messages
+  }, [address, again, isNewest && sent[0]]); // reload the newest page after each publish
 
   const list = (!wrong && result?.list) || [];
   const busy = !!looking;

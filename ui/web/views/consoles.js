@@ -140,7 +140,8 @@ function Head({ node, leads }) {
   const id = node.metadata.name;
   const s = node.status || {};
   const doubts = s.pid ? doubtsAbout(id, statuses.value) : [];
-  // An action ends a pause by scrolling, to show its effect.
+  // If the consoles are paused because the user has scrolled, a click on an action resumes them, so
+  // that the user sees the action's effect.
   const follow = () => frozen.peek()?.by === 'scroll' && resume();
   return html`<div class="line" onClickCapture=${follow}>
       <a class="name" href=${to('node', id)} title=${id}>${id}</a>
@@ -162,7 +163,8 @@ function Lines({ id, lines, state }) {
   const line = lines[here];
   const height = (no) => place.current.querySelector(`[data-no="${no}"]`).getBoundingClientRect().top - place.current.getBoundingClientRect().top;
 
-  // Align the line at the selected time with the selected line.
+  // Scroll this console so that its line at the selected time is at the same height as the line
+  // that the user selected, which may be in another console.
   useLayoutEffect(() => {
     const el = place.current;
     if (line) el.scrollTop += height(line.no) - (m.y ?? el.clientHeight / 3);

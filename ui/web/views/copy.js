@@ -1,8 +1,8 @@
 // lazy: a button that copies a text.
 import { html, useState } from '../lib/html.js';
 
-// Copy shows whether it succeeded. Browsers do not allow it for pages from other machines without
-// encryption.
+// Copy is a button that copies text() to the clipboard and shows whether that worked. Browsers
+// block copying if the page was loaded from another machine without HTTPS.
 export function Copy({ word, text }) {
   const [done, setDone] = useState('');
   const copy = async () => {

@@ -15,8 +15,9 @@ export const eventSign = (e) => (e.reason === 'LeaderChanged' ? ['◆', 'accent'
 
 const freshFor = 10000; // ms for which an event is highlighted
 
-// EventRow links to the output at the time of the event. open can show it in another way; then it
-// returns true.
+// EventRow shows an event as a link to the node's output at the time of the event. A click first
+// calls the optional function open with that time. If open returns true, it has shown the output
+// itself, and the link is not followed.
 export function EventRow({ event, day, open }) {
   const [sign, tone] = eventSign(event);
   const link = eventLink(event);

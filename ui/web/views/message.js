@@ -60,8 +60,9 @@ export function Messages({ list, beside = [], many, re, opened, toggle }) {
   })}</ul>`;
 }
 
-// A click in the row opens the message, unless it ends a selection of text. The button is for the
-// keyboard and screen readers, because text in a button cannot be selected.
+// A click anywhere in the row opens the message, unless the user was selecting text. The row is not
+// itself a button, because text in a button cannot be selected. Instead, the offset is a button,
+// for the keyboard and for screen readers.
 function Message({ m, many, re, keyed, open, toggle }) {
   const binary = m.value === undefined;
   const onClick = (e) => {

@@ -38,7 +38,7 @@ function Facts({ node }) {
   const s = node.status || {};
   const leads = s.pid ? groupsOf(nodes.value, statuses.value, cluster.value.spec?.shards || 0).filter((g) => g.leader === id) : [];
   const clock = clockWords(statuses.value.get(id)?.data.clock);
-  // Do not repeat the same text.
+  // List the conditions that are not true, except one whose text is already shown as the reason.
   const doubts = s.pid ? (s.conditions || []).filter((c) => c.status !== 'True' && (c.message || c.reason) !== reason(node)) : [];
   const fact = (name, value, wide) => html`<div class=${wide ? 'wide' : ''}><dt>${name}</dt><dd>${value}</dd></div>`;
   return html`<dl class="facts">

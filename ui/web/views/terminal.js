@@ -14,7 +14,7 @@ const indent = 2; // indentation of the continuation of a wrapped line, in colum
 const sidePadding = 24;
 const heldRows = 3000; // maximum rows of a selection that remain in the document
 
-// Settings are kept for other nodes.
+// These settings are global, so that they stay the same when the user switches to another node.
 const wrap = signal(true);
 const raw = signal(false); // show lines unchanged
 const level = signal(-1);
@@ -45,7 +45,9 @@ export function Terminal({ id, at, incarnation, lives }) {
     return () => (over = true);
   }, [id, incarnation, lives, live.value]);
 
-  const [chosen, setChosen] = useState({}); // {run, until}: an earlier process; the lines before a time
+  // chosen is {run, until}. run selects an earlier process, and until selects only the lines before
+  // a time. With neither, the current output is shown.
+  const [chosen, setChosen] = useState({});
   const [moment, setMoment] = useState(undefined); // requested time in the chosen output
   const [note, setNote] = useState('');
   useEffect(() => {
@@ -154,8 +156,9 @@ function Screen({ id, output, lives, runs, run, until, choose, note, moment, onF
     setTop(el.scrollTop);
   };
   const total = tops[shown.length];
-  // Follow the end. While paused, keep the position when lines are hidden or change their height:
-  // that of a visible match or requested time, or otherwise of the first line.
+  // Scroll to the end, unless paused. While paused, keep one line in place when other lines are
+  // hidden or change their height. That line is the current match or the line at the requested time
+  // if one of them is visible, and otherwise the first visible line.
   useLayoutEffect(() => {
     const was = laid.current;
     laid.current = { shown, tops };
@@ -235,7 +238,8 @@ function Screen({ id, output, lives, runs, run, until, choose, note, moment, onF
     }
     setFlash(shown[best].no);
     show(best);
-    scroller.current.scrollIntoView({ block: 'nearest' }); // on a phone it is below the facts
+    // On a phone, the output is below the node's details and may be off the screen.
+    scroller.current.scrollIntoView({ block: 'nearest' });
     if (newest >= moment || output.state.value === 'whole') {
       onFound(missed);
       return;
@@ -267,7 +271,9 @@ function Screen({ id, output, lives, runs, run, until, choose, note, moment, onF
   if (until) state = `up to ${clockTime(until)}`;
   else if (run) state = 'ended';
   else if (frozen) state = waiting ? `❚❚ paused · ${count(waiting)} new` : '❚❚ paused';
-  const now = run && runs.find((r) => r.until === run.until); // its number has changed if a new process was started
+  // Look up the chosen run in the current list, because its number (previous) increases whenever
+  // the node starts a new process.
+  const now = run && runs.find((r) => r.until === run.until);
   const name = `${id}-${new Date((now || runs[0])?.from || Date.now()).toISOString().slice(0, 19).replace(/[-:]/g, '')}Z.log`;
   return html`<section class="terminal" aria-label="Output of ${id}">
     <div class="toolbar">

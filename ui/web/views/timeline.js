@@ -19,8 +19,9 @@ const spans = [[5, '5 min'], [15, '15 min'], [60, '1 h'], [360, '6 h']];
 
 const kinds = [['all', 'All'], ['warnings', 'Warnings'], ['elections', 'Elections']];
 
-// position is the part of the address for this view: the number of minutes, what is shown, and the
-// end in ms; null follows the current time.
+// position returns this view's parameters from the URL: minutes is the length of the visible
+// period, only is the kind of events to show, and until is the end of the period in ms. If until is
+// null, the period ends at the current time and moves with it.
 function position() {
   const q = route.value.query;
   const until = Date.parse(q.get('until') || '');
@@ -31,8 +32,8 @@ function position() {
   };
 }
 
-// move changes the position and replaces the address, so that the back button returns to the last
-// one.
+// move changes some of these parameters. It replaces the current entry in the browser's history, so
+// that the back button, used on a later page, returns to the timeline as the user left it.
 function move(part) {
   const p = { ...position(), ...part };
   go(address('timeline', '', {
@@ -65,9 +66,12 @@ export function TimelineView() {
   const to = until ?? now();
   const from = to - minutes * 60000;
   const chosen = (e) => only === 'all' || (only === 'warnings' ? e.warning : e.reason === 'LeaderChanged');
-  // The back button from a node's output returns to the same period.
+  // When the user follows a link, first write the visible period into the URL, so that the back
+  // button returns to that period and not to the current time.
   const hold = (e) => until === null && !e.ctrlKey && !e.metaKey && e.target.closest('a') && move({ until: to });
-  const shift = (by) => { // by half of the visible period; close to the present it follows the current time
+  // shift moves the visible period by half of its length, back (-1) or forward (1). If it then ends
+  // close to the present, the timeline follows the current time again.
+  const shift = (by) => {
     const end = to + by * minutes * 30000;
     move({ until: end > now() - minutes * 3000 ? null : end });
   };
@@ -175,7 +179,8 @@ function series(all, from, to) {
   return [[...highest.keys()].map((t) => t / 1000), [...highest.values()].map((n) => (n < 0 ? null : n))];
 }
 
-// isBursty: on a linear scale, the highest values would hide a tenth of the others or more.
+// isBursty reports whether the chart needs a logarithmic scale: at least a tenth of the values
+// above 0 are over 20 times smaller than the highest, and would be invisible on a linear scale.
 function isBursty(ys) {
   const busy = ys.filter((n) => n > 0).sort((a, b) => a - b);
   return busy.length > 0 && busy.at(-1) > 20 * busy[Math.floor(busy.length / 10)];
@@ -184,8 +189,8 @@ function isBursty(ys) {
 // weight orders overlapping marks: the exit of a process is on top, and a click opens it.
 const weight = (e) => (e.reason === 'Exited' ? 3 : e.warning ? 2 : e.reason === 'LeaderChanged' ? 1 : 0);
 
-// runs returns the periods in which a node's process was running, according to its events. Before
-// the first event, at begin, they are unknown.
+// runs returns the periods in which a node's process was running, according to its events. begin is
+// the time of the oldest stored event; nothing is known about earlier times.
 function runs(all, id, upNow, startedAt, begin, to) {
   const spans = [];
   let since = null;

@@ -90,7 +90,7 @@ export function Settings({ about, close }) {
   const keep = spec?.retention || {};
   const limit = (name) => ({
     id: 't-keep-' + name, value: keep[name] ?? '', 'aria-describedby': 't-keep-note',
-    placeholder: topic.spec.retention?.[name] ? '' : (topic.status?.retention?.[name] ?? 'no limit'), // that of the cluster
+    placeholder: topic.spec.retention?.[name] ? '' : (topic.status?.retention?.[name] ?? 'no limit'), // the cluster's default
     onInput: (e) => setSpec({ ...spec, retention: { ...keep, [name]: e.target.value } }),
   });
   const field = (name, event = 'onInput') => ({ id: 't-' + name, value: spec[name], 'aria-describedby': `t-${name}-note`, [event]: (e) => setSpec({ ...spec, [name]: e.target.value }) });
