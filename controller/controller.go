@@ -144,7 +144,7 @@ func Run(ctx context.Context, o Options) error {
 	if o.key, err = readKey(o); err != nil {
 		return err
 	}
-	o.login = access.LoginAs("controller", o.key.Password)
+	o.login = access.LoginAs(access.Admin, o.key.Password)
 	if o.nodes == nil {
 		o.nodes = newHTTPNodes(o.login)
 	}

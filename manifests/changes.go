@@ -13,7 +13,7 @@ import (
 
 // Change is a field that differs between two values.
 type Change struct {
-	// Field is the path of the field, for example backoff.max. List items with an id are
+	// Field is the path of the field, for example backoff.max. List items with an id or a name are
 	// identified by it, as in nodes.n2.port.
 	Field string
 	// Old and New are the values as written in a manifest, nil if the field is missing.
@@ -65,7 +65,7 @@ func collect(values map[string]string, path string, n *yaml.Node) {
 		}
 	case n.Kind == yaml.SequenceNode:
 		for i, item := range n.Content {
-			collect(values, join(path, cmp.Or(text(item, "id"), strconv.Itoa(i))), item)
+			collect(values, join(path, cmp.Or(text(item, "id"), text(item, "name"), strconv.Itoa(i))), item)
 		}
 	case n.Tag != "!!null":
 		values[path] = n.Value

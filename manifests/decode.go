@@ -293,6 +293,11 @@ func (d *decoder) value(n *yaml.Node, v reflect.Value, path string, depth int) {
 	case reflect.Struct:
 		d.structure(n, v, path, depth)
 	case reflect.Slice:
+		if v.Type() == reflect.TypeFor[v1alpha1.Patterns]() && n.Kind == yaml.ScalarNode {
+			v.Set(reflect.ValueOf(v1alpha1.Patterns{""}))
+			d.scalar(n, v.Index(0), path)
+			return
+		}
 		if n.Kind != yaml.SequenceNode {
 			d.errorf(n.Line, path, "is %s, not a list", describe(n))
 			return

@@ -17,9 +17,6 @@ import (
 	"github.com/wiber/wiber/topics/client"
 )
 
-// ownName is the client name that wiberctl logs in with when it can read the key.
-const ownName = "wiberctl"
-
 // passwordCommand prints the password of a client.
 func (a *app) passwordCommand() *cobra.Command {
 	cmd := &cobra.Command{
@@ -100,7 +97,7 @@ func (a *app) login() (name, password string, err error) {
 	case err != nil:
 		return "", "", err
 	}
-	return ownName, k.Password(ownName), nil
+	return access.Admin, k.Password(access.Admin), nil
 }
 
 // client returns a client for these nodes.

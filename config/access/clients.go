@@ -10,6 +10,15 @@ import (
 	"strings"
 )
 
+// The built-in names of clients.
+const (
+	// Admin has all permissions. It is the name of processes that have the key, and of local
+	// processes of the same user or of root.
+	Admin = "admin"
+	// Anyone is the name of clients without a password. All other clients have its permissions too.
+	Anyone = "anyone"
+)
+
 // maxNameBytes is the maximum length of a client's name.
 const maxNameBytes = 64
 

@@ -59,6 +59,8 @@ type ClusterSpec struct {
 	// SegmentSize is the size of the files of a node's log, a multiple of 4KiB. Disk space is
 	// freed one file at a time. A change applies to new files.
 	SegmentSize Size `json:"segmentSize,omitzero"`
+	// Access has the permissions of clients other than admin. A change takes effect without a restart.
+	Access []AccessRule `json:"access,omitempty"`
 }
 
 // NodeSpec is the desired state of a node. Cluster.Default derives missing ports from Port.
@@ -210,6 +212,7 @@ func (c *Cluster) Clone() *Cluster {
 	for i := range d.Spec.Nodes {
 		d.Spec.Nodes[i].Labels = maps.Clone(d.Spec.Nodes[i].Labels)
 	}
+	d.Spec.Access = cloneAccess(c.Spec.Access)
 	d.Status.Conditions = slices.Clone(c.Status.Conditions)
 	return &d
 }

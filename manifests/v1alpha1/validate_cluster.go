@@ -46,6 +46,7 @@ func (c *Cluster) Validate() FieldErrors {
 	if n := s.SegmentSize; n < MinSegmentSize || n > MaxSegmentSize || n%segmentSizeUnit != 0 {
 		errs.add("spec.segmentSize", "is %v; use a multiple of %v from %v to %v", n, segmentSizeUnit, MinSegmentSize, MaxSegmentSize)
 	}
+	s.validateAccess(&errs)
 	return errs
 }
 
