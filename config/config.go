@@ -51,12 +51,15 @@ const (
 	UIDir          = "ui-dir"
 	ReadOnly       = "read-only"
 	KeyFile        = "key-file"
+	CAFile         = "ca-file"
+	TLSCert        = "tls-cert"
+	TLSKey         = "tls-key"
 	DataRoot       = "data-root"
 	Nodes          = "nodes"
 	Login          = "login"
 )
 
-var names = []string{Server, Cluster, Output, NoHeaders, Listen, State, AllowedHosts, AllowedOrigins, UIDir, ReadOnly, KeyFile, DataRoot, Nodes, Login}
+var names = []string{Server, Cluster, Output, NoHeaders, Listen, State, AllowedHosts, AllowedOrigins, UIDir, ReadOnly, KeyFile, CAFile, TLSCert, TLSKey, DataRoot, Nodes, Login}
 
 // The defaults that do not depend on the environment.
 const (
@@ -131,6 +134,16 @@ func (c *Config) ReadOnly() (bool, error) { return c.truth(ReadOnly) }
 // KeyFile is the file with the nodes' shared key. If it is empty, the file "key" in the State
 // folder is used.
 func (c *Config) KeyFile() (string, error) { return c.path(KeyFile) }
+
+// CAFile is the file with the certificates that a command trusts when it connects with TLS.
+func (c *Config) CAFile() (string, error) { return c.path(CAFile) }
+
+// TLSCert is the file with the certificate that the controller or a node shows to clients. If it is
+// empty, the certificate is derived from the key.
+func (c *Config) TLSCert() (string, error) { return c.path(TLSCert) }
+
+// TLSKey is the file with the private key of TLSCert.
+func (c *Config) TLSKey() (string, error) { return c.path(TLSKey) }
 
 // DataRoot is the folder that contains the nodes' folders. The setting applies to a node that is
 // started manually. If it is empty, the cluster's data root is used.

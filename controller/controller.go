@@ -2,6 +2,7 @@ package controller
 
 import (
 	"context"
+	"crypto/tls"
 	"errors"
 	"fmt"
 	"log/slog"
@@ -123,7 +124,8 @@ func Run(ctx context.Context, o Options) error {
 		return err
 	}
 	defer lock.Close()
-	listener, err := listen(ctx, o.Listen)
+	secure := new(tls.Config) // completed below, before the first connection is accepted
+	listener, err := listen(ctx, o.Listen, secure)
 	if err != nil {
 		return err
 	}
@@ -146,7 +148,7 @@ func Run(ctx context.Context, o Options) error {
 	}
 	o.login = access.LoginAs(access.Admin, o.key.Password)
 	if o.nodes == nil {
-		o.nodes = newHTTPNodes(o.login)
+		o.nodes = newHTTPNodes(o.login, o.key.ClientTLS())
 	}
 	exe, err := install(o.Executable, o.State)
 	if err != nil {
@@ -167,11 +169,12 @@ func Run(ctx context.Context, o Options) error {
 		allowed.Passwords = o.key.Password
 	}
 	guard := access.New(allowed)
-	warning := ""
-	if host, _, _ := net.SplitHostPort(o.Listen); !access.IsLoopback(ctx, host) {
-		warning = "the controller listens on " + o.Listen + ", and " + access.Unencrypted
+	certificates, err := o.key.ServerTLS(clusterkey.ServerOptions{Hosts: hosts, HasHost: c.hasHost, Own: o.Certificate, Logger: o.Logger})
+	if err != nil {
+		return fmt.Errorf("controller: %w", err)
 	}
-	server := apiserver.New(apiserver.Options{Warning: warning, Backend: c, Guard: guard, Login: o.login, ReadOnly: o.ReadOnly, Page: page, Clock: o.Clock, Logger: o.Logger})
+	secure.GetConfigForClient = func(*tls.ClientHelloInfo) (*tls.Config, error) { return certificates, nil }
+	server := apiserver.New(apiserver.Options{Backend: c, Guard: guard, Login: o.login, TLS: o.key.ClientTLS(), ReadOnly: o.ReadOnly, Page: page, Clock: o.Clock, Logger: o.Logger})
 
 	var wg sync.WaitGroup
 	serveErr := make(chan error, 1)
@@ -183,9 +186,6 @@ func Run(ctx context.Context, o Options) error {
 		wg.Go(c.runWorker)
 	}
 	c.log.Info("controller started", "addr", listener.Addr().String(), "pid", os.Getpid(), "state", o.State, "version", o.Version)
-	if warning != "" {
-		c.log.Warn(warning)
-	}
 	if o.Listening != nil {
 		o.Listening(listener.Addr().String())
 	}
@@ -238,8 +238,8 @@ func readKey(o Options) (k *clusterkey.Key, err error) {
 }
 
 // listen opens the API's port. If the port is in use, the error names the process that uses it.
-func listen(ctx context.Context, addr string) (net.Listener, error) {
-	l, err := access.Listen(ctx, addr)
+func listen(ctx context.Context, addr string, config *tls.Config) (net.Listener, error) {
+	l, err := access.Listen(ctx, addr, config)
 	if err == nil {
 		return l, nil
 	}
@@ -262,7 +262,7 @@ func newController(ctx context.Context, o Options, st *store.Store, exe string) 
 		queue: workqueue.NewTypedRateLimitingQueue(
 			workqueue.NewTypedItemExponentialFailureRateLimiter[key](errorMin, errorMax)),
 		exe:      exe,
-		clients:  clients{clock: o.Clock, login: o.login},
+		clients:  clients{clock: o.Clock, login: o.login, key: o.key},
 		endc:     endc,
 		end:      sync.OnceFunc(func() { close(endc) }),
 		ctx:      ctx,

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/wiber/wiber/config/access"
+	clusterkey "github.com/wiber/wiber/config/key"
 	"github.com/wiber/wiber/manifests/v1alpha1"
 	"github.com/wiber/wiber/timesvc"
 	"github.com/wiber/wiber/topics/client"
@@ -26,6 +27,7 @@ const clientStall = 4 * time.Second
 type clients struct {
 	clock timesvc.Clock
 	login access.Login
+	key   *clusterkey.Key
 
 	mu sync.Mutex
 	of map[string]*sharedClient // by cluster
@@ -39,8 +41,8 @@ type sharedClient struct {
 	old    bool // not used for new requests
 }
 
-func dialNode(ctx context.Context, address string) (net.Conn, error) {
-	return access.Dial(net.Dialer{})(ctx, "tcp", address)
+func (m *clients) dial(ctx context.Context, address string) (net.Conn, error) {
+	return access.Dial(net.Dialer{}, m.key.ClientTLS())(ctx, "tcp", address)
 }
 
 // take returns the client of a cluster. The caller must call release.
@@ -53,7 +55,7 @@ func (m *clients) take(cl *v1alpha1.Cluster) (c *client.Client, release func(), 
 	defer m.mu.Unlock()
 	current := m.of[cl.Name]
 	if current == nil || !slices.Equal(current.nodes, nodes) {
-		c, err := client.New(client.Options{Nodes: nodes, Clock: m.clock, Login: m.login, Dial: dialNode, Stall: clientStall})
+		c, err := client.New(client.Options{Nodes: nodes, Clock: m.clock, Login: m.login, Dial: m.dial, Stall: clientStall})
 		if err != nil {
 			return nil, nil, err
 		}

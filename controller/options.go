@@ -40,6 +40,9 @@ type Options struct {
 	// KeyFile contains the key that all nodes share. Default: the file key in the folder State,
 	// which is created if it is missing.
 	KeyFile string
+	// Certificate is shown to clients by the controller and by the nodes that it starts. Default:
+	// certificates that are derived from the key.
+	Certificate clusterkey.Files
 	// Executable is the program that runs nodes. It is copied to the state folder, because go run
 	// deletes its binary. Default: this program.
 	Executable string

@@ -3,6 +3,7 @@ package controller
 import (
 	"bytes"
 	"context"
+	"crypto/tls"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -78,10 +79,10 @@ func (e *nodeError) Error() string { return e.message }
 // httpNodes is the nodeClient for production.
 type httpNodes struct{ client *http.Client }
 
-func newHTTPNodes(login access.Login) *httpNodes {
+func newHTTPNodes(login access.Login, config *tls.Config) *httpNodes {
 	return &httpNodes{&http.Client{
 		Transport: &access.Transport{Login: login, Base: &http.Transport{
-			DialContext:         access.Dial(net.Dialer{Timeout: probeTimeout}),
+			DialContext:         access.Dial(net.Dialer{Timeout: probeTimeout}, config),
 			MaxIdleConnsPerHost: 4,
 			IdleConnTimeout:     30 * time.Second,
 		}},

@@ -302,7 +302,7 @@ func TestHostNamesOfNodesAreAllowed(t *testing.T) {
 func killAll(cl *v1alpha1.Cluster) {
 	o := proc.NewOS()
 	defer o.Close()
-	nodes := newHTTPNodes(nil)
+	nodes := newHTTPNodes(nil, nil)
 	for _, n := range cl.Spec.Nodes {
 		id, err := nodes.Identity(context.Background(), address(n, n.HTTPPort))
 		if err != nil || id.Node != n.ID {

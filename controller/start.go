@@ -88,13 +88,16 @@ func (c *Controller) start(ctx context.Context, n *node) error {
 }
 
 // accessArgs returns the arguments that make a node's HTTP server accept the same hosts and origins
-// as the controller.
+// as the controller, and show the same certificate.
 func (c *Controller) accessArgs() (args []string) {
 	if list := c.o.AllowedHosts; len(list) > 0 {
 		args = append(args, "--allowed-hosts", strings.Join(list, ","))
 	}
 	if list := c.o.AllowedOrigins; len(list) > 0 {
 		args = append(args, "--allowed-origins", strings.Join(list, ","))
+	}
+	if own := c.o.Certificate; own.Cert != "" {
+		args = append(args, "--tls-cert", own.Cert, "--tls-key", own.Key)
 	}
 	return args
 }

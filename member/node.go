@@ -47,6 +47,8 @@ type Options struct {
 	// AllowedHosts and AllowedOrigins are passed to access.Options as Hosts and Origins. The
 	// cluster's own host names are always allowed.
 	AllowedHosts, AllowedOrigins []string
+	// Certificate is shown to clients. Default: a certificate that is derived from Key.
+	Certificate key.Files
 	// Key authenticates the nodes of the cluster.
 	Key     *key.Key
 	Clock   timesvc.Clock
@@ -55,6 +57,15 @@ type Options struct {
 
 	cutGossip   *atomic.Bool  // for tests: drops all of the node's gossip while true
 	sampleEvery time.Duration // for tests: overrides the constant sampleEvery if not 0
+}
+
+// hosts returns the names and addresses by which clients may reach the node.
+func (o Options) hosts() []string {
+	hosts := slices.Clone(o.AllowedHosts)
+	for _, n := range o.Cluster.Spec.Nodes {
+		hosts = append(hosts, n.Host)
+	}
+	return hosts
 }
 
 // peerAddr returns the address of a node's peer port.
@@ -141,11 +152,7 @@ func runOnce(ctx context.Context, o Options) (again bool, err error) {
 
 // newGuard returns the access guard for the node's HTTP server.
 func newGuard(o Options) *access.Guard {
-	hosts := slices.Clone(o.AllowedHosts)
-	for _, n := range o.Cluster.Spec.Nodes {
-		hosts = append(hosts, n.Host)
-	}
-	return access.New(access.Options{Hosts: hosts, Origins: o.AllowedOrigins, Passwords: o.Key.Password})
+	return access.New(access.Options{Hosts: o.hosts(), Origins: o.AllowedOrigins, Passwords: o.Key.Password})
 }
 
 // open locks and reads the node's folder.
@@ -358,9 +365,6 @@ func (n *node) run(ctx context.Context) (err error) {
 	})
 	addr := n.ports.client.Addr().String()
 	n.log.Info("node is running", "cluster", n.o.Cluster.Name, "addr", addr, "kafka", n.ports.kafka.Addr().String(), "incarnation", n.identity().Start.Count())
-	if host, _, _ := net.SplitHostPort(addr); !access.IsLoopback(ctx, host) {
-		n.log.Warn(access.Unencrypted, "host", n.self.Host)
-	}
 
 	select {
 	case <-hard.Done():

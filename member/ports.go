@@ -8,6 +8,7 @@ import (
 	"sync"
 
 	"github.com/wiber/wiber/config/access"
+	"github.com/wiber/wiber/config/key"
 )
 
 // ports are the listeners of a node. The peer port is open for TCP and UDP.
@@ -35,20 +36,30 @@ func newListener(ln net.Listener, err error) (net.Listener, error) {
 
 // listen opens all ports.
 func (n *node) listen(ctx context.Context) error {
+	config, err := n.o.Key.ServerTLS(key.ServerOptions{Hosts: n.o.hosts(), Own: n.o.Certificate, Logger: n.log})
+	if err != nil {
+		return &RefusedError{err.Error()}
+	}
 	p := &n.ports
 	for _, l := range []struct {
 		name string
 		port int
 		open func(addr string) error
 	}{
-		{"port", n.self.Port, func(addr string) (err error) { p.client, err = newListener(access.Listen(ctx, addr)); return err }},
+		{"port", n.self.Port, func(addr string) (err error) {
+			p.client, err = newListener(access.Listen(ctx, addr, config))
+			return err
+		}},
 		{"peerPort", n.self.PeerPort, func(addr string) (err error) { p.peer, err = newListener(net.Listen("tcp", addr)); return err }},
 		{"peerPort", n.self.PeerPort, func(string) (err error) {
 			p.packets, err = listenPackets(n.self.Host, n.self.PeerPort)
 			return err
 		}},
-		{"httpPort", n.self.HTTPPort, func(addr string) (err error) { p.http, err = newListener(access.Listen(ctx, addr)); return err }},
-		{"kafkaPort", n.self.KafkaPort, func(addr string) (err error) { p.kafka, err = newListener(access.Listen(ctx, addr)); return err }},
+		{"httpPort", n.self.HTTPPort, func(addr string) (err error) { p.http, err = newListener(access.Listen(ctx, addr, config)); return err }},
+		{"kafkaPort", n.self.KafkaPort, func(addr string) (err error) {
+			p.kafka, err = newListener(access.Listen(ctx, addr, config))
+			return err
+		}},
 	} {
 		if err := l.open(net.JoinHostPort(n.self.Host, strconv.Itoa(l.port))); err != nil {
 			p.close()

@@ -188,9 +188,6 @@ func (a *app) send(ctx context.Context, s *server, documents []manifests.Documen
 			continue
 		}
 		a.warn(answer.warnings())
-		if c, ok := d.Object.(*v1alpha1.Cluster); ok {
-			a.warn(exposed(ctx, c))
-		}
 		fmt.Fprintf(a.stdout, "%s %s\n", nameOf(d.Object), answer.result())
 	}
 	return a.failure()

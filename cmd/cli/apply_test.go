@@ -55,7 +55,7 @@ func TestAddressesAndCommandsInHints(t *testing.T) {
 		"0.0.0.0:80":     "http://127.0.0.1:80",
 		":8080":          "http://127.0.0.1:8080",
 		"[::1]:8080":     "http://[::1]:8080",
-		"wiber.local:99": "http://wiber.local:99",
+		"wiber.local:99": "https://wiber.local:99",
 	} {
 		if got := baseOf(listen); got != want {
 			t.Errorf("%s: got %s, want %s", listen, got, want)

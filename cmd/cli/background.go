@@ -56,6 +56,8 @@ func (s *server) look(ctx context.Context) (presence, error) {
 		return absent, nil
 	case errors.As(err, new(*access.OwnerError)):
 		return otherUser, nil
+	case errors.As(err, new(*certificateError)):
+		return absent, fmt.Errorf("%s: %w", s.base, rootCause(err))
 	case err != nil && isDialError(err):
 		return absent, &unreachableError{s.base, err}
 	case err != nil:
@@ -143,6 +145,8 @@ func (a *app) startInBackground(ctx context.Context, s *server, listen string) e
 	args := []string{"controller", "--listen", listen, "--state", o.State}
 	for _, setting := range []struct{ name, value string }{
 		{config.KeyFile, o.KeyFile},
+		{config.TLSCert, o.Certificate.Cert},
+		{config.TLSKey, o.Certificate.Key},
 		{config.UIDir, o.UIDir},
 		{config.AllowedHosts, strings.Join(o.AllowedHosts, ",")},
 		{config.AllowedOrigins, strings.Join(o.AllowedOrigins, ",")},

@@ -65,6 +65,8 @@ func accessFlags(cmd *cobra.Command) {
 	flags := cmd.Flags()
 	flags.String(config.AllowedHosts, "", "additional host `names`, separated by commas, that requests may use; IP addresses, localhost and the names in the cluster's file are always allowed")
 	flags.String(config.AllowedOrigins, "", "web `sites` whose pages may use the HTTP API, separated by commas, such as https://ops.example")
+	flags.String(config.TLSCert, "", "the PEM `file` with your own certificate for clients, reloaded when it changes (default: a certificate derived from the cluster's key)")
+	flags.String(config.TLSKey, "", "the PEM `file` with the private key of --tls-cert")
 	complete(cmd, config.AllowedHosts, cobra.NoFileCompletions)
 	complete(cmd, config.AllowedOrigins, cobra.NoFileCompletions)
 }
@@ -78,6 +80,7 @@ func (a *app) controllerOptions() (controller.Options, error) {
 		set(&o.KeyFile, a.settings.KeyFile),
 		set(&o.AllowedHosts, a.settings.AllowedHosts),
 		set(&o.AllowedOrigins, a.settings.AllowedOrigins),
+		set(&o.Certificate, a.ownCertificate),
 		set(&o.UIDir, a.settings.UIDir),
 		set(&o.ReadOnly, a.settings.ReadOnly),
 		set(&o.Executable, os.Executable),

@@ -42,17 +42,33 @@ func (a *app) dial(ctx context.Context, node string, options client.Options) (*c
 	return c, &quiet{app: a, client: c, addresses: addresses}, err
 }
 
-// connect is the dial function for all connections of wiberctl. If wiberctl would log in with a
-// password derived from the cluster's key, connect makes sure that another local user cannot
-// capture that password: it refuses a server on this machine unless the server runs as the owner of
-// the key file, as the current user or as root.
+// connect is the dial function for all connections of wiberctl, except those to https:// URLs. It
+// uses plain text on loopback, and TLS everywhere else.
 func (a *app) connect(ctx context.Context, network, address string) (net.Conn, error) {
+	conn, err := a.connectTCP(ctx, network, address)
+	if err != nil || access.OnLoopback(conn) {
+		return conn, err
+	}
+	trust, err := a.trust()
+	if err != nil {
+		conn.Close()
+		return nil, err
+	}
+	conn, err = access.StartTLS(ctx, conn, address, trust.config)
+	return conn, trust.explain(err)
+}
+
+// connectTCP opens a connection without TLS. If wiberctl would log in with a password derived from
+// the cluster's key, connectTCP makes sure that another local user cannot capture that password: it
+// refuses a server on loopback unless the server runs as the owner of the key file, as the current
+// user or as root.
+func (a *app) connectTCP(ctx context.Context, network, address string) (net.Conn, error) {
 	dialer := net.Dialer{Timeout: 30 * time.Second}
 	owner, ok := a.keyOwner()
 	if !ok {
 		return dialer.DialContext(ctx, network, address)
 	}
-	conn, err := access.Dial(dialer, owner)(ctx, network, address)
+	conn, err := access.DialOwner(dialer, owner)(ctx, network, address)
 	if errors.As(err, new(*access.OwnerError)) {
 		return nil, fmt.Errorf("%w, who does not own the cluster in this folder; to use that user's cluster, set WIBER_LOGIN=NAME:PASSWORD", err)
 	}

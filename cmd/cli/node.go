@@ -95,6 +95,7 @@ func (a *app) node(ctx context.Context, f nodeFlags, named bool) error {
 		set(&o.DataRoot, a.settings.DataRoot),
 		set(&o.AllowedHosts, a.settings.AllowedHosts),
 		set(&o.AllowedOrigins, a.settings.AllowedOrigins),
+		set(&o.Certificate, a.ownCertificate),
 	); err != nil {
 		return err
 	}

@@ -318,20 +318,3 @@ func TestVersionOfABuild(t *testing.T) {
 		t.Errorf("without build information: %q", got)
 	}
 }
-
-func TestWarningForNodesOnTheNetwork(t *testing.T) {
-	c := v1alpha1.NewCluster()
-	// All of these hosts are loopback. "LOCALHOST" checks that host names are resolved.
-	for i, host := range []string{"127.0.0.1", "::1", "LOCALHOST", "::ffff:127.0.0.2"} {
-		c.Spec.Nodes = append(c.Spec.Nodes, v1alpha1.NodeSpec{ID: fmt.Sprint("n", i), Host: host})
-	}
-	if got := exposed(t.Context(), c); got != nil {
-		t.Errorf("all are on loopback: %s", got)
-	}
-	for i, host := range []string{"0.0.0.0", "10.0.0.2", "node3.example"} {
-		c.Spec.Nodes[i].Host = host
-	}
-	if got := exposed(t.Context(), c); len(got) != 1 || !strings.HasPrefix(got[0], "n0, n1, n2 can be reached from the network, and the traffic of clients is not encrypted") {
-		t.Error(got)
-	}
-}

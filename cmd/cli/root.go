@@ -54,9 +54,7 @@ func Main(args []string, stdin io.Reader, stdout, stderr io.Writer) int {
 
 	clock := timesvc.NewSystem(timesvc.Skew{})
 	a := &app{stdin: stdin, stdout: newOutput(stdout, clock), stderr: stderr, clock: clock}
-	web := http.DefaultTransport.(*http.Transport).Clone()
-	web.DialContext = a.connect
-	a.http = &http.Client{Transport: &access.Transport{Login: a.login, Base: web}}
+	a.http = &http.Client{Transport: &access.Transport{Login: a.login, Base: a.newTransport()}}
 	root := a.root()
 	root.SetArgs(args)
 	cmd, err := root.ExecuteContextC(ctx)
@@ -114,6 +112,7 @@ nodes on this machine and prints the address of the web page.`,
 	// Package config reads these flags, along with the environment and the settings file.
 	flags := root.PersistentFlags()
 	flags.String(config.Server, "", "the controller's `URL` (default http://127.0.0.1:8080, or with GATEWAY_PORT that port)")
+	flags.String(config.CAFile, "", "the `file` with the certificates to trust, as \"wiberctl certificate\" prints them; not needed with the cluster's key")
 	flags.String(config.Cluster, "", "the `name` of the cluster; needed only if there are several")
 	flags.StringP(config.Output, "o", "", "output `format`: wide, json, yaml, name, value or jsonpath=…; supported formats depend on the command")
 	flags.Bool(config.NoHeaders, false, "print tables without the header line")
@@ -130,7 +129,7 @@ nodes on this machine and prints the address of the web page.`,
 		{"Messages:", []*cobra.Command{a.pubCommand(), a.subCommand(), a.historyCommand(), a.resetCommand(), a.backupCommand(), a.restoreCommand(), a.benchCommand()}},
 		{"Status and logs:", []*cobra.Command{a.statusCommand(), a.topCommand(), a.getCommand(), a.describeCommand(), a.eventsCommand(), a.logsCommand(), a.timeCommand(), a.waitCommand()}},
 		{"Single nodes:", []*cobra.Command{a.stopCommand(), a.startCommand(), a.restartCommand(), a.killCommand()}},
-		{"Other:", []*cobra.Command{a.controllerCommand(), a.nodeCommand(), a.passwordCommand(), a.completionCommand(), a.versionCommand(), help}},
+		{"Other:", []*cobra.Command{a.controllerCommand(), a.nodeCommand(), a.passwordCommand(), a.certificateCommand(), a.completionCommand(), a.versionCommand(), help}},
 	} {
 		root.AddGroup(&cobra.Group{ID: g.title, Title: g.title})
 		for _, cmd := range g.commands {

@@ -127,6 +127,9 @@ func (s *server) send(ctx context.Context, method, path string, query url.Values
 		if none := new(access.LoginError); errors.As(err, &none) {
 			return nil, fmt.Errorf("%s: %w", s.base, none)
 		}
+		if untrusted, ok := errors.AsType[*certificateError](err); ok {
+			return nil, fmt.Errorf("%s: %w", s.base, untrusted)
+		}
 		if errors.As(err, new(*access.OwnerError)) {
 			return nil, rootCause(err)
 		}

@@ -15,7 +15,6 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/wiber/wiber/config/access"
 	"github.com/wiber/wiber/manifests/v1alpha1"
 	"github.com/wiber/wiber/topics/client"
 	"github.com/wiber/wiber/topics/nodestatus"
@@ -101,26 +100,9 @@ func (a *app) status(ctx context.Context, w, warnings io.Writer) error {
 		if i > 0 {
 			fmt.Fprintln(w)
 		}
-		warn(warnings, exposed(ctx, c.cluster))
 		c.print(w, a.clock.Now())
 	}
 	return nil
-}
-
-// exposed returns a warning if nodes of a cluster listen on the network.
-func exposed(ctx context.Context, c *v1alpha1.Cluster) []string {
-	ctx, cancel := context.WithTimeout(ctx, statusTimeout)
-	defer cancel()
-	var names []string
-	for _, n := range c.Spec.Nodes {
-		if !access.IsLoopback(ctx, n.Host) {
-			names = append(names, n.ID)
-		}
-	}
-	if names == nil {
-		return nil
-	}
-	return []string{fmt.Sprintf("%s can be reached from the network, and %s", strings.Join(names, ", "), access.Unencrypted)}
 }
 
 // askNodes reads the clocks and topics from the nodes that serve reads.

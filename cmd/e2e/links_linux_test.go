@@ -145,7 +145,7 @@ func (s *separated) get(node, path string, v any) error {
 	dial := s.dialer(node)
 	c := http.Client{Timeout: 2 * time.Second, Transport: &http.Transport{DisableKeepAlives: true,
 		DialContext: func(ctx context.Context, _, addr string) (net.Conn, error) { return dial(ctx, addr) }}}
-	return getJSONBy(&c, fmt.Sprintf("http://%s:%d%s", address(node), s.port[node]+200, path), v)
+	return getJSONBy(&c, fmt.Sprintf("http://127.0.0.1:%d%s", s.port[node]+200, path), v)
 }
 
 func (s *separated) ready(node string) error { return s.get(node, "/readyz", new(any)) }
@@ -186,7 +186,7 @@ type served struct{ ready, publish, read longest }
 // serve publishes, reads and checks the readiness of one node, until ctx ends.
 func (s *separated) serve(ctx context.Context, wg *sync.WaitGroup, node string) *served {
 	got := new(served)
-	c, err := client.New(client.Options{Nodes: []string{fmt.Sprintf("%s:%d", address(node), s.port[node])}, Dial: s.dialer(node), Clock: clock, Deadline: 2 * time.Minute})
+	c, err := client.New(client.Options{Nodes: []string{fmt.Sprintf("127.0.0.1:%d", s.port[node])}, Dial: s.dialer(node), Clock: clock, Deadline: 2 * time.Minute})
 	if err != nil {
 		s.t.Fatal(err)
 	}

@@ -40,6 +40,7 @@ type localKey struct{}
 // ConnContext is the ConnContext function of the http.Server. It tells Handler which clients
 // need no password.
 func (g *Guard) ConnContext(ctx context.Context, conn net.Conn) context.Context {
+	ctx = context.WithValue(ctx, connKey{}, conn)
 	return context.WithValue(ctx, localKey{}, g.IsTrusted(conn))
 }
 

@@ -19,8 +19,11 @@
 // (TestOpenPaths, TestWhoNeedsAPassword). The page also works behind a proxy that
 // terminates TLS (TestPagesBehindAProxy).
 //
-// Encryption and the computation of passwords are in config/key. Start reading at
-// Guard.Handler and Guard.IsTrusted.
+// Every port accepts both TLS and plain text, and tells them apart by the first byte. Beyond
+// loopback, plain text is allowed only for health, readiness and metrics
+// (TestPlainHTTPBeyondLoopback). Certificates and passwords are computed in config/key.
+//
+// Start reading at Listen, Guard.Handler and Guard.IsTrusted.
 package access
 
 import (
@@ -92,8 +95,15 @@ func (g *Guard) Handler(next http.Handler, refuse func(http.ResponseWriter, *htt
 	})
 }
 
-// check returns an error if the host or the origin of a request is not allowed.
+// connKey is the context key for the connection of a request.
+type connKey struct{}
+
+// check returns an error if a request needs TLS, or if its host or origin is not allowed. A server
+// without passwords does not require TLS, because everyone may read what it sends.
 func (g *Guard) check(r *http.Request) error {
+	if conn, _ := r.Context().Value(connKey{}).(net.Conn); IsExposed(conn) && g.passwords != nil && (!isOpen(r) || isPage(r)) {
+		return fmt.Errorf(`%w: use https://%s; "wiberctl certificate" prints the certificate to trust`, ErrNeedsTLS, r.Host)
+	}
 	if isOpen(r) {
 		return nil
 	}
@@ -115,15 +125,21 @@ func isOpen(r *http.Request) bool {
 	if r.Method != http.MethodGet && r.Method != http.MethodHead {
 		return false
 	}
-	path := r.URL.EscapedPath()
-	if path == "/" || strings.HasPrefix(path, "/ui/") {
+	if isPage(r) {
 		return true
 	}
+	path := r.URL.EscapedPath()
 	if node, ok := strings.CutPrefix(path, "/nodes/"); ok { // a node's path, through the controller
 		_, path, _ = strings.Cut(node, "/")
 		path = "/" + path
 	}
 	return path == "/healthz" || path == "/readyz" || path == "/metrics"
+}
+
+// isPage reports whether a request is for one of the page's files.
+func isPage(r *http.Request) bool {
+	path := r.URL.EscapedPath()
+	return path == "/" || strings.HasPrefix(path, "/ui/")
 }
 
 func (g *Guard) allowsHost(name string) bool {

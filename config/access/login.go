@@ -1,32 +1,11 @@
 package access
 
 import (
-	"context"
 	"fmt"
 	"io"
 	"net"
 	"net/http"
-	"os"
-	"slices"
 )
-
-// Dial returns a DialContext function for processes that know the key. If the server is on this
-// machine, it must run as root, as this user or as one of owners; otherwise the function returns an
-// *OwnerError. Without this check, another user could listen on our port while our server is down,
-// receive messages and passwords, and send false responses.
-func Dial(d net.Dialer, owners ...int) func(ctx context.Context, network, address string) (net.Conn, error) {
-	return func(ctx context.Context, network, address string) (net.Conn, error) {
-		conn, err := d.DialContext(ctx, network, address)
-		if err != nil {
-			return nil, err
-		}
-		if uid, ok := serverOf(conn); ok && uid != 0 && uid != os.Geteuid() && !slices.Contains(owners, uid) {
-			conn.Close()
-			return nil, &OwnerError{address, uid}
-		}
-		return conn, nil
-	}
-}
 
 // serverOf returns the user at the other end of a new connection. If the server has not accepted
 // the connection yet, userOf fails, and serverOf uses the owner of the listening socket. If that

@@ -167,7 +167,7 @@ func dialerWithOnePort(t *testing.T) *net.Dialer {
 
 func listen(t *testing.T) net.Listener {
 	t.Helper()
-	ln, err := Listen(t.Context(), "127.0.0.1:0")
+	ln, err := Listen(t.Context(), "127.0.0.1:0", nil)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -300,7 +300,7 @@ func TestDialRejectsServersOfOtherUsers(t *testing.T) {
 		t.Fatal(err)
 	}
 	c := &http.Client{Transport: &Transport{
-		Base:  &http.Transport{DialContext: Dial(net.Dialer{})},
+		Base:  &http.Transport{DialContext: Dial(net.Dialer{}, nil)},
 		Login: LoginAs("wiberctl", func(string) string { return "secret" }),
 	}}
 	for range 20 { // repeat, because the lookup races with the server's Accept
@@ -320,7 +320,7 @@ func TestOwnServers(t *testing.T) {
 			t.Skipf("no %s here: %v", listen, err)
 		}
 		defer ln.Close()
-		conn, err := Dial(net.Dialer{})(t.Context(), "tcp", ln.Addr().String())
+		conn, err := Dial(net.Dialer{}, nil)(t.Context(), "tcp", ln.Addr().String())
 		if err != nil {
 			t.Fatal(err)
 		}

@@ -10,11 +10,13 @@
 package key
 
 import (
+	"crypto/ecdsa"
 	"crypto/hkdf"
 	"crypto/hmac"
 	"crypto/rand"
 	"crypto/sha256"
 	"crypto/tls"
+	"crypto/x509"
 	"encoding/hex"
 	"errors"
 	"fmt"
@@ -39,6 +41,9 @@ const maxFileBytes = 1 << 10
 // its value.
 type Key struct {
 	secret [Bytes]byte
+	second *Key // accepted but not used; nil if the file has only one key
+	signer *ecdsa.PrivateKey
+	ca     *x509.Certificate
 	// remote and local are TLS configurations with this process's certificate. Each is used both to
 	// dial and to accept. With remote, a connection stays encrypted. local is for connections
 	// within one machine: it lets them switch to plain text after the greeting, the first message
@@ -184,6 +189,14 @@ func write(path string, secret [Bytes]byte, publish func(old, new string) error)
 	}
 	defer d.Close()
 	return d.Sync()
+}
+
+// All returns the accepted keys: k itself, and then the second key of the file if there is one.
+func (k *Key) All() []*Key {
+	if k.second == nil {
+		return []*Key{k}
+	}
+	return []*Key{k, k.second}
 }
 
 // Derive returns a key that is unique for the cluster and the purpose.

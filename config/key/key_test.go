@@ -38,7 +38,7 @@ func TestAKeyGivesOneCertificate(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		if sum := sha256.Sum256(ca.Raw); hex.EncodeToString(sum[:8]) != "e17d8cecafdb06a1" {
+		if sum := sha256.Sum256(ca.Raw); hex.EncodeToString(sum[:8]) != "232f6f2cc5ea4072" {
 			t.Fatalf("the CA has changed: nodes of two builds do not accept each other: %x", sum[:8])
 		}
 	}

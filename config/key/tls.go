@@ -30,12 +30,12 @@ const (
 	protocolGreeting = "wiber/1 greeting"
 )
 
-// Certificates never expire, and TLS verifies them with a fixed time, so that a wrong clock
-// cannot disconnect a node.
+// Certificates are valid at any time that a clock may show. Processes with the key also verify them
+// with a fixed time, so that a wrong clock cannot disconnect a node.
 var (
-	validFrom  = time.Date(2020, 1, 1, 0, 0, 0, 0, time.UTC)
+	validFrom  = time.Date(1970, 1, 1, 0, 0, 0, 0, time.UTC)
 	validUntil = time.Date(9999, 12, 31, 23, 59, 59, 0, time.UTC)
-	checkedAt  = func() time.Time { return validFrom.AddDate(1, 0, 0) }
+	checkedAt  = func() time.Time { return time.Date(2021, 1, 1, 0, 0, 0, 0, time.UTC) }
 )
 
 // authority returns the CA of the key: the same private key and certificate in every process.
@@ -50,8 +50,9 @@ func (k *Key) authority() (*ecdsa.PrivateKey, *x509.Certificate, error) {
 		return nil, nil, err
 	}
 	id := sha256.Sum256(public)
+	serial := new(big.Int).SetBytes(id[20:]) // Firefox refuses two CAs with the same name and serial number
 	template := &x509.Certificate{
-		SerialNumber: big.NewInt(1), Subject: pkix.Name{CommonName: "Wiber"}, SubjectKeyId: id[:20],
+		SerialNumber: serial, Subject: pkix.Name{CommonName: "Wiber"}, SubjectKeyId: id[:20],
 		NotBefore: validFrom, NotAfter: validUntil,
 		IsCA: true, BasicConstraintsValid: true, KeyUsage: x509.KeyUsageCertSign,
 	}
@@ -63,34 +64,37 @@ func (k *Key) authority() (*ecdsa.PrivateKey, *x509.Certificate, error) {
 	return private, ca, err
 }
 
-// configure creates this process's certificate and the TLS configurations.
-func (k *Key) configure() error {
-	signer, ca, err := k.authority()
-	if err != nil {
-		return err
-	}
+// sign creates a private key and its certificate. template provides the names and the usage.
+func (k *Key) sign(template *x509.Certificate) (tls.Certificate, error) {
 	private, err := ecdsa.GenerateKey(elliptic.P256(), rand.Reader)
 	if err != nil {
+		return tls.Certificate{}, err
+	}
+	template.NotBefore, template.NotAfter = validFrom, validUntil
+	template.KeyUsage = x509.KeyUsageDigitalSignature
+	der, err := x509.CreateCertificate(rand.Reader, template, k.ca, &private.PublicKey, k.signer) // chooses a random serial number
+	return tls.Certificate{Certificate: [][]byte{der}, PrivateKey: private}, err
+}
+
+// configure creates this process's certificate and the TLS configurations.
+func (k *Key) configure() (err error) {
+	if k.signer, k.ca, err = k.authority(); err != nil {
 		return err
 	}
-	serial, err := rand.Int(rand.Reader, new(big.Int).Lsh(big.NewInt(1), 127))
-	if err != nil {
-		return err
-	}
-	template := &x509.Certificate{
-		SerialNumber: serial, Subject: pkix.Name{CommonName: peerName}, DNSNames: []string{peerName},
-		NotBefore: validFrom, NotAfter: validUntil,
-		KeyUsage: x509.KeyUsageDigitalSignature, ExtKeyUsage: []x509.ExtKeyUsage{x509.ExtKeyUsageClientAuth, x509.ExtKeyUsageServerAuth},
-	}
-	der, err := x509.CreateCertificate(rand.Reader, template, ca, &private.PublicKey, signer)
+	certificate, err := k.sign(&x509.Certificate{
+		Subject: pkix.Name{CommonName: peerName}, DNSNames: []string{peerName},
+		ExtKeyUsage: []x509.ExtKeyUsage{x509.ExtKeyUsageClientAuth, x509.ExtKeyUsageServerAuth},
+	})
 	if err != nil {
 		return err
 	}
 	pool := x509.NewCertPool()
-	pool.AddCert(ca)
+	for _, each := range k.All() {
+		pool.AddCert(each.ca)
+	}
 	k.remote = &tls.Config{
 		MinVersion: tls.VersionTLS13, Time: checkedAt, ServerName: peerName, RootCAs: pool, ClientCAs: pool,
-		ClientAuth: tls.RequireAndVerifyClientCert, Certificates: []tls.Certificate{{Certificate: [][]byte{der}, PrivateKey: private}},
+		ClientAuth: tls.RequireAndVerifyClientCert, Certificates: []tls.Certificate{certificate},
 		NextProtos: []string{protocol},
 		// A session ticket could arrive after the switch to plain text, and corrupt the stream.
 		SessionTicketsDisabled: true,

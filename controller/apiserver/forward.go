@@ -21,9 +21,9 @@ const (
 	headerTimeout = 10 * time.Second
 )
 
-func (s *Server) routeNodes(mux *web.Mux, login access.Login) {
-	transport := &access.Transport{Login: login, Base: &http.Transport{
-		DialContext:         access.Dial(net.Dialer{}),
+func (s *Server) routeNodes(mux *web.Mux, o Options) {
+	transport := &access.Transport{Login: o.Login, Base: &http.Transport{
+		DialContext:         access.Dial(net.Dialer{}, o.TLS),
 		MaxIdleConnsPerHost: 4, IdleConnTimeout: time.Minute, ResponseHeaderTimeout: headerTimeout, DisableCompression: true,
 	}}
 	mux.HandleFunc("/nodes/{id}/{path...}", func(w http.ResponseWriter, r *http.Request) {

@@ -26,6 +26,7 @@ package apiserver
 
 import (
 	"context"
+	"crypto/tls"
 	"errors"
 	"log/slog"
 	"net"
@@ -65,8 +66,8 @@ type Options struct {
 	Guard *access.Guard
 	// Login is for nodes that require a password.
 	Login access.Login
-	// Warning, if not empty, is sent in the Warning header of every response that lists clusters.
-	Warning string
+	// TLS is for connections to nodes beyond loopback.
+	TLS *tls.Config
 	// ReadOnly refuses every request that may change something.
 	ReadOnly bool
 	// Page answers "/" and the paths below ui.Prefix; nil for no page.
@@ -132,7 +133,7 @@ func (s *Server) handler(o Options) http.Handler {
 	s.routeObjects(mux)
 	s.routeEvents(mux)
 	s.routeLogs(mux)
-	s.routeNodes(mux, o.Login)
+	s.routeNodes(mux, o)
 	gateway.New(gateway.Options{
 		Streams: s.streams, Uploads: s.uploads,
 		Client: func(r *http.Request) (*client.Client, func(), error) { return s.back.Messages(cluster(r)) },
@@ -146,9 +147,6 @@ func (s *Server) handler(o Options) http.Handler {
 		if o.ReadOnly && web.MayChange(r) {
 			s.fail(w, r, v1alpha1.NewStatus(v1alpha1.ReasonForbidden, "the controller is read-only; to make changes, restart it without --read-only"))
 			return
-		}
-		if o.Warning != "" && r.URL.Path == apiPrefix+"clusters" {
-			warn(w, []string{o.Warning})
 		}
 		mux.ServeHTTP(w, r)
 	}))

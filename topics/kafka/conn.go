@@ -14,6 +14,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/wiber/wiber/config/access"
 	"github.com/wiber/wiber/timesvc"
 	"github.com/wiber/wiber/topics"
 	"github.com/wiber/wiber/topics/web"
@@ -106,6 +107,9 @@ func (c *conn) readLoop(ctx context.Context) error {
 			if _, err := c.in.Peek(1); err != nil {
 				return err
 			}
+			if access.IsExposed(c.nc) {
+				return clientErrorf("%v; set security.protocol=SASL_SSL in the client", access.ErrNeedsTLS)
+			}
 		}
 		h, body, err := c.readRequest(ctx)
 		if err != nil {
@@ -133,7 +137,7 @@ func (c *conn) readRequest(ctx context.Context) (h header, body *buffer, err err
 		return h, nil, err
 	}
 	if h.size = int(int32(binary.BigEndian.Uint32(head[:]))) - 8; h.size < 0 || h.size > maxProduceBytes {
-		return h, nil, clientErrorf("it sent %q instead of the size of a request; this port supports only the Kafka protocol, without TLS", head[:4])
+		return h, nil, clientErrorf("it sent %q instead of the size of a request; this port supports only the Kafka protocol", head[:4])
 	}
 	if err := c.readFull(ctx, head[4:], nil); err != nil {
 		return h, nil, err
@@ -202,11 +206,39 @@ func (c *conn) readFull(ctx context.Context, p []byte, budget *web.Budget) error
 
 // write sends p. budget is the one from which the caller has reserved memory, or nil.
 func (c *conn) write(p []byte, budget *web.Budget) error {
+	if access.IsTLS(c.nc) {
+		return c.writeTLS(p, budget)
+	}
 	return c.patiently(context.Background(), c.nc.SetWriteDeadline, writeTimeout, budget, func() error {
 		n, err := c.nc.Write(p)
 		p = p[n:]
 		return err
 	})
+}
+
+// writeTLS has the same time limits as write. A TLS connection cannot continue after a write has
+// timed out, so a timer decides when to give up, and only then sets the deadline.
+func (c *conn) writeTLS(p []byte, budget *web.Budget) error {
+	written := make(chan struct{})
+	defer close(written)
+	defer c.o.Clock.AfterFunc(patienceWhenFull, func() {
+		timer := c.o.Clock.NewTimer(patienceWhenFull)
+		defer timer.Stop()
+		for waited := patienceWhenFull; waited < writeTimeout && (budget == nil || !budget.Wanted()); waited += patienceWhenFull {
+			select {
+			case <-written:
+				return
+			case <-timer.C():
+				timer.Reset(patienceWhenFull)
+			}
+		}
+		_ = c.nc.SetWriteDeadline(timesvc.Deadline(0))
+	}).Stop()
+	_, err := c.nc.Write(p)
+	if errors.Is(err, os.ErrDeadlineExceeded) {
+		return clientErrorf("it has not read the response in time")
+	}
+	return err
 }
 
 // patiently calls transfer, which is a read or a write, with a short deadline, and calls it again

@@ -11,6 +11,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/wiber/wiber/config/access"
 	"github.com/wiber/wiber/topics/fifo"
 	"github.com/wiber/wiber/topics/web"
 	"github.com/wiber/wiber/topics/wire"
@@ -143,13 +144,10 @@ func (s *session) serve(drain, hard context.Context) {
 	defer context.AfterFunc(drain, s.stopReading)()
 
 	info := s.srv.backend.Info()
-	now, eps := s.srv.backend.Now()
 	s.in = wire.NewReader(s.conn, info.MaxMessageBytes)
 	s.in.HTTPPort = info.HTTPPort
 	s.in.Hold = func(bytes int) error { return s.hold(ctx, bytes) }
-	s.out = wire.AppendHello(s.out, &wire.Hello{
-		Node: info.Node, Cluster: info.Cluster, Now: now, Eps: eps, Max: info.MaxMessageBytes, Auth: !s.known,
-	})
+	s.greet()
 	s.work.Go(func() {
 		s.readLoop(ctx)
 		s.update(func() { s.lastRequest = true })
@@ -163,6 +161,36 @@ func (s *session) serve(drain, hard context.Context) {
 	s.conn.Close()
 	s.work.Wait()
 	s.large.release()
+}
+
+// greet sends or queues the greeting. On a port with TLS, it also waits for the client's first byte
+// and for the handshake. The session counts as idle during that time, so it can be closed to make
+// room for another client.
+func (s *session) greet() {
+	if !access.OffersTLS(s.conn) {
+		s.out = s.hello()
+		return
+	}
+	s.rest()
+	err := access.Greet(s.conn, s.hello)
+	s.resting.Store(0)
+	if errors.Is(err, access.ErrNeedsTLS) {
+		s.srv.log.Warn("refused a client: it does not use TLS", "addr", s.conn.RemoteAddr().String())
+		s.out = wire.AppendError(nil, errNeedsTLS)
+	}
+	if err != nil {
+		s.stopReading()
+	}
+}
+
+var errNeedsTLS = wire.Errorf(wire.Denied, `%v: connect with "openssl s_client -quiet -CAfile ca.pem HOST:PORT"; "wiberctl certificate" prints ca.pem`, access.ErrNeedsTLS)
+
+func (s *session) hello() []byte {
+	info := s.srv.backend.Info()
+	now, eps := s.srv.backend.Now()
+	return wire.AppendHello(nil, &wire.Hello{
+		Node: info.Node, Cluster: info.Cluster, Now: now, Eps: eps, Max: info.MaxMessageBytes, Auth: !s.known,
+	})
 }
 
 // end releases the memory of replies that will not be written.

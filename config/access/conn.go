@@ -1,0 +1,187 @@
+package access
+
+import (
+	"context"
+	"crypto/tls"
+	"errors"
+	"io"
+	"net"
+	"sync/atomic"
+	"syscall"
+	"time"
+)
+
+const (
+	// handshakeByte is the first byte that a TLS client sends. No request in the text protocol or
+	// in HTTP starts with it. As the start of a Kafka request, it would mean more than 350 MiB.
+	handshakeByte = 0x16
+	// handshakeTimeout limits a TLS handshake. Beyond loopback, it includes the wait for the first
+	// byte.
+	handshakeTimeout = 10 * time.Second
+	// silenceTimeout is how long Greet waits for the first byte beyond loopback. A client that stays
+	// silent is waiting for a greeting in plain text.
+	silenceTimeout = 2 * time.Second
+)
+
+// ErrNeedsTLS means that a client uses plain text beyond loopback.
+var ErrNeedsTLS = errors.New("TLS is required except on loopback")
+
+// client is an accepted connection, with or without TLS.
+//
+// It does not embed *net.TCPConn, because io.Copy and net.Buffers would then write to the socket
+// directly and bypass TLS.
+type client struct {
+	net.Conn
+	tcp      *net.TCPConn // the same as Conn
+	config   *tls.Config  // nil if the port has no TLS
+	loopback bool
+	uid      int // the user at the other end, if known
+	known    bool
+
+	detected bool                     // the first byte has arrived; owned by the reader
+	secure   atomic.Pointer[tls.Conn] // set if the first byte starts a handshake
+}
+
+// Read implements net.Conn.
+func (c *client) Read(p []byte) (int, error) {
+	if !c.detected {
+		if err := c.detect(); err != nil {
+			return 0, err
+		}
+	}
+	if secure := c.secure.Load(); secure != nil {
+		return secure.Read(p)
+	}
+	return c.tcp.Read(p)
+}
+
+// Write implements net.Conn. Until the client's first byte has been read, it writes plain text.
+func (c *client) Write(p []byte) (int, error) {
+	if secure := c.secure.Load(); secure != nil {
+		return secure.Write(p)
+	}
+	return c.tcp.Write(p)
+}
+
+// CloseWrite tells the client that nothing more will be sent.
+func (c *client) CloseWrite() error {
+	if secure := c.secure.Load(); secure != nil {
+		if err := secure.CloseWrite(); err != nil {
+			return err
+		}
+	}
+	return c.tcp.CloseWrite()
+}
+
+// detect waits for the client's first byte, and completes the handshake if that byte starts one.
+func (c *client) detect() error {
+	if !c.loopback {
+		defer after(handshakeTimeout, func() { c.Close() })()
+	}
+	first, err := c.peek()
+	if err != nil {
+		return err
+	}
+	c.detected = true
+	if first != handshakeByte || c.config == nil {
+		return nil
+	}
+	secure := tls.Server(c.tcp, c.config)
+	c.secure.Store(secure)
+	ctx, cancel := context.WithTimeout(context.Background(), handshakeTimeout)
+	defer cancel()
+	return secure.HandshakeContext(ctx)
+}
+
+// peek waits for the next byte and leaves it in the socket.
+func (c *client) peek() (byte, error) {
+	socket, err := c.tcp.SyscallConn()
+	if err != nil {
+		return 0, err
+	}
+	var b [1]byte
+	var n int
+	var readErr error
+	err = socket.Read(func(fd uintptr) bool {
+		for {
+			if n, _, readErr = syscall.Recvfrom(int(fd), b[:], syscall.MSG_PEEK); readErr != syscall.EINTR {
+				return readErr != syscall.EAGAIN
+			}
+		}
+	})
+	switch {
+	case err != nil:
+		return 0, err
+	case readErr != nil || n == 0:
+		return 0, io.EOF // closed or reset before the first byte
+	}
+	return b[0], nil
+}
+
+// after calls f after a delay. stop cancels the call, and returns false if it is too late.
+func after(delay time.Duration, f func()) (stop func() bool) {
+	ctx, cancel := context.WithTimeout(context.Background(), delay)
+	stopCall := context.AfterFunc(ctx, f)
+	return func() bool {
+		defer cancel()
+		return stopCall()
+	}
+}
+
+// Greet sends the greeting of a protocol in which the server speaks first. Call it before any Read
+// or Write, on a connection for which OffersTLS is true. It returns when the client's first byte has
+// arrived and any handshake is complete.
+//
+// On loopback, Greet sends the greeting at once in plain text. If the client then starts TLS, Greet
+// sends it again inside TLS. Beyond loopback, it sends the greeting only inside TLS, and returns
+// ErrNeedsTLS for a client that sends plain text or nothing.
+func Greet(conn net.Conn, greeting func() []byte) error {
+	c := conn.(*client)
+	if c.loopback {
+		if _, err := c.Write(greeting()); err != nil {
+			return err
+		}
+	} else {
+		stop := after(silenceTimeout, func() { _ = c.SetReadDeadline(time.Unix(1, 0)) })
+		if _, _ = c.peek(); !stop() { // detect reports other errors
+			return ErrNeedsTLS
+		}
+	}
+	switch err := c.detect(); {
+	case err != nil:
+		return err
+	case IsExposed(c):
+		return ErrNeedsTLS
+	case IsTLS(c):
+		_, err = c.Write(greeting())
+		return err
+	}
+	return nil
+}
+
+// OffersTLS reports whether a connection comes from a listener that Listen made with a TLS
+// configuration.
+func OffersTLS(conn net.Conn) bool {
+	c, ok := conn.(*client)
+	return ok && c.config != nil
+}
+
+// IsTLS reports whether the client of an accepted connection has started TLS.
+func IsTLS(conn net.Conn) bool {
+	c, ok := conn.(*client)
+	return ok && c.secure.Load() != nil
+}
+
+// IsExposed reports whether an accepted connection is in plain text beyond loopback. Call it after
+// the first Read.
+func IsExposed(conn net.Conn) bool {
+	c, ok := conn.(*client)
+	return ok && !c.loopback && !IsTLS(c)
+}
+
+// OnLoopback reports whether both ends of a connection have loopback addresses.
+func OnLoopback(conn net.Conn) bool {
+	local, ok1 := conn.LocalAddr().(*net.TCPAddr)
+	remote, ok2 := conn.RemoteAddr().(*net.TCPAddr)
+	return ok1 && ok2 && local.IP.IsLoopback() && remote.IP.IsLoopback()
+}

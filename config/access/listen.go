@@ -1,0 +1,122 @@
+package access
+
+import (
+	"context"
+	"crypto/tls"
+	"errors"
+	"net"
+	"sync"
+)
+
+// Listen listens for clients on a TCP address. If that address cannot be reached over loopback,
+// Listen also takes the same port of 127.0.0.1, unless it is in use.
+//
+// A connection uses TLS with the given configuration if the client's first byte starts a handshake.
+// The handshake runs in the first Read, so it never delays Accept, and it counts against the
+// server's limit of connections. The server must refuse connections for which IsExposed is true.
+//
+// The listener looks up each client's user as it accepts the connection, and Local uses the result.
+func Listen(ctx context.Context, address string, config *tls.Config) (net.Listener, error) {
+	ln, err := listenOn(ctx, address, config)
+	if err != nil {
+		return nil, err
+	}
+	at := ln.Addr().(*net.TCPAddr)
+	if at.IP.IsLoopback() || at.IP.IsUnspecified() {
+		return ln, nil
+	}
+	loopback := net.TCPAddr{IP: net.IPv4(127, 0, 0, 1), Port: at.Port}
+	second, err := listenOn(ctx, loopback.String(), config)
+	if err != nil {
+		return ln, nil // for example, another node of this machine has the same port
+	}
+	return join(ln, second), nil
+}
+
+func listenOn(ctx context.Context, address string, config *tls.Config) (net.Listener, error) {
+	socket := net.ListenConfig{Control: delayEnds}
+	socket.SetMultipathTCP(false) // Multipath TCP does not support the filter of delayEnds
+	ln, err := socket.Listen(ctx, "tcp", address)
+	if err != nil {
+		return nil, err
+	}
+	return clientListener{ln.(*net.TCPListener), config}, nil
+}
+
+type clientListener struct {
+	*net.TCPListener
+	config *tls.Config
+}
+
+// Accept implements net.Listener.
+func (l clientListener) Accept() (net.Conn, error) {
+	conn, err := l.AcceptTCP()
+	if err != nil {
+		return nil, err
+	}
+	c := &client{Conn: conn, tcp: conn, config: l.config, loopback: OnLoopback(conn)}
+	c.uid, c.known = userOf(conn)
+	acceptEnd(conn)
+	return c, nil
+}
+
+// joined accepts the connections of several listeners. Its address is that of the first one.
+type joined struct {
+	listeners []net.Listener
+	acceptedc chan arrival
+	closedc   chan struct{}
+	closeOnce sync.Once
+	loops     sync.WaitGroup
+}
+
+type arrival struct {
+	conn net.Conn
+	err  error
+}
+
+func join(listeners ...net.Listener) net.Listener {
+	j := &joined{listeners: listeners, acceptedc: make(chan arrival), closedc: make(chan struct{})}
+	for _, ln := range listeners {
+		j.loops.Go(func() { j.acceptLoop(ln) })
+	}
+	return j
+}
+
+func (j *joined) acceptLoop(ln net.Listener) {
+	for {
+		conn, err := ln.Accept()
+		select {
+		case j.acceptedc <- arrival{conn, err}:
+		case <-j.closedc:
+			if err == nil {
+				conn.Close()
+			}
+			return
+		}
+	}
+}
+
+// Accept implements net.Listener.
+func (j *joined) Accept() (net.Conn, error) {
+	select {
+	case a := <-j.acceptedc:
+		return a.conn, a.err
+	case <-j.closedc:
+		return nil, net.ErrClosed
+	}
+}
+
+// Addr implements net.Listener.
+func (j *joined) Addr() net.Addr { return j.listeners[0].Addr() }
+
+// Close implements net.Listener.
+func (j *joined) Close() (err error) {
+	j.closeOnce.Do(func() {
+		close(j.closedc)
+		for _, ln := range j.listeners {
+			err = errors.Join(err, ln.Close())
+		}
+		j.loops.Wait()
+	})
+	return err
+}
