@@ -24,6 +24,7 @@ import (
 	"os"
 	"path/filepath"
 	"strings"
+	"syscall"
 )
 
 // File is the name of the key file in a controller's state folder.
@@ -80,8 +81,8 @@ func read(path string) (secret [Bytes]byte, err error) {
 	if st.IsDir() {
 		return secret, fmt.Errorf("key file %s is a folder: specify the file in it that contains the key", path)
 	}
-	if mode := st.Mode().Perm(); mode&0o077 != 0 {
-		return secret, fmt.Errorf("key file %s is accessible to other users (mode %04o): run \"chmod 600 %s\"", path, mode, shellWord(path))
+	if err := checkMode(path, st.Mode().Perm(), int(st.Sys().(*syscall.Stat_t).Uid), os.Geteuid()); err != nil {
+		return secret, err
 	}
 	text, err := io.ReadAll(io.LimitReader(f, maxFileBytes))
 	if err != nil {

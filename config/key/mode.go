@@ -1,0 +1,21 @@
+package key
+
+import (
+	"fmt"
+	"io/fs"
+)
+
+// checkMode returns an error if other users can access a key file. Root may give a file to the
+// process of another user by making it readable for a group, which is how Kubernetes mounts a Secret.
+func checkMode(path string, mode fs.FileMode, owner, user int) error {
+	if owner == 0 && user != 0 {
+		if mode&0o037 != 0 {
+			return fmt.Errorf("key file %s is accessible to other users (mode %04o): give it mode 0440 and a group of this user; in Kubernetes, set defaultMode: 0440 and fsGroup", path, mode)
+		}
+		return nil
+	}
+	if mode&0o077 != 0 {
+		return fmt.Errorf("key file %s is accessible to other users (mode %04o): run \"chmod 600 %s\"", path, mode, shellWord(path))
+	}
+	return nil
+}
