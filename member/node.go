@@ -121,7 +121,9 @@ func runOnce(ctx context.Context, o Options) (again bool, err error) {
 		return false, err
 	}
 	defer release()
-	if err := n.listen(ctx); err != nil {
+	if err := n.awaitAddress(ctx, n.listen); errors.Is(err, errDrained) {
+		return false, nil
+	} else if err != nil {
 		return false, err
 	}
 	defer n.ports.close()
