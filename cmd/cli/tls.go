@@ -1,0 +1,170 @@
+package cli
+
+import (
+	"cmp"
+	"crypto/tls"
+	"crypto/x509"
+	"errors"
+	"fmt"
+	"io/fs"
+	"net/http"
+	"os"
+	"path/filepath"
+	"sync"
+
+	"github.com/spf13/cobra"
+
+	"github.com/wiber/wiber/config"
+	"github.com/wiber/wiber/config/key"
+)
+
+// certificateCommand prints the certificate that clients must trust.
+func (a *app) certificateCommand() *cobra.Command {
+	cmd := &cobra.Command{
+		Use:   "certificate",
+		Short: "Print the certificate that TLS clients must trust",
+		Long: `Prints the certificate of the cluster's certificate authority (CA) in PEM format. Clients
+on other machines connect with TLS, and need it to verify the controller and the nodes.
+It is not secret, and it never expires.
+
+The certificate is derived from the cluster's key, so run this command in the folder in
+which you started the cluster, or specify the key file. If the file has two keys, the
+command prints two certificates.`,
+		Example: `  wiberctl certificate > ca.pem
+  curl --cacert ca.pem -u billing:PASSWORD https://10.0.0.1:8080/topics
+  WIBER_LOGIN=billing:PASSWORD wiberctl sub orders --nodes 10.0.0.1:9101 --ca-file ca.pem`,
+		Args: noArguments,
+		RunE: func(*cobra.Command, []string) error {
+			k, err := a.key()
+			if err != nil {
+				return err
+			}
+			fmt.Fprintf(a.stdout, "%s", k.Authorities())
+			return nil
+		},
+	}
+	cmd.Flags().String(config.KeyFile, "", "the `file` with the cluster's key (default: key in the controller's state folder)")
+	return cmd
+}
+
+// ownCertificate returns the absolute paths in --tls-cert and --tls-key, or none if they are not set.
+func (a *app) ownCertificate() (f key.Files, err error) {
+	if err := cmp.Or(set(&f.Cert, a.settings.TLSCert), set(&f.Key, a.settings.TLSKey)); err != nil || f == (key.Files{}) {
+		return f, err
+	}
+	if f.Cert == "" || f.Key == "" {
+		return f, errors.New("specify both --tls-cert and --tls-key, or neither")
+	}
+	if f.Cert, err = filepath.Abs(f.Cert); err != nil {
+		return f, err
+	}
+	if f.Key, err = filepath.Abs(f.Key); err != nil {
+		return f, err
+	}
+	_, err = f.Load()
+	return f, err
+}
+
+// trust is how wiberctl verifies servers.
+type trust struct {
+	config *tls.Config
+	advice string // what to do if a server's certificate is not accepted
+}
+
+// trust uses --ca-file if it is set. Otherwise it uses the cluster's key if it can be read, and the
+// system's certificate authorities if not. With WIBER_LOGIN, the key in the state folder is ignored,
+// because the login may be for another cluster.
+func (a *app) trust() (trust, error) {
+	var caFile, keyFile, login string
+	if err := cmp.Or(set(&caFile, a.settings.CAFile), set(&keyFile, a.settings.KeyFile), set(&login, a.settings.Login)); err != nil {
+		return trust{}, err
+	}
+	if caFile != "" {
+		return trustFile(caFile)
+	}
+	system := trust{&tls.Config{}, `save the output of "wiberctl certificate" and specify it with --ca-file, or specify the cluster's key with --key-file`}
+	if keyFile == "" && login != "" {
+		return system, nil
+	}
+	k, err := a.key()
+	switch {
+	case keyFile == "" && (errors.As(err, new(*noKeyError)) || errors.Is(err, fs.ErrPermission)):
+		return system, nil
+	case err != nil:
+		return trust{}, err
+	}
+	path, err := a.keyFile()
+	return trust{k.ClientTLS(), fmt.Sprintf("the server does not have the key in %s; specify its key with --key-file, or its certificate with --ca-file", path)}, err
+}
+
+func trustFile(path string) (trust, error) {
+	text, err := os.ReadFile(path)
+	if err != nil {
+		return trust{}, fmt.Errorf("CA file: %w", err)
+	}
+	pool := x509.NewCertPool()
+	if !pool.AppendCertsFromPEM(text) {
+		return trust{}, fmt.Errorf(`CA file %s contains no certificate in PEM format; "wiberctl certificate" prints one`, path)
+	}
+	return trust{&tls.Config{RootCAs: pool}, fmt.Sprintf(`check that %s has the output of "wiberctl certificate"`, path)}, nil
+}
+
+// certificateError means that a server's certificate was not accepted. Retrying does not help.
+type certificateError struct {
+	err    *tls.CertificateVerificationError
+	advice string
+}
+
+func (e *certificateError) Unwrap() error { return e.err }
+
+func (e *certificateError) Error() string {
+	return fmt.Sprintf("cannot verify the server: %v\n%s", e.err.Err, e.advice)
+}
+
+// explain adds advice to an error about a server's certificate. It returns other errors unchanged.
+func (t trust) explain(err error) error {
+	failed, ok := errors.AsType[*tls.CertificateVerificationError](err)
+	if !ok {
+		return err
+	}
+	if name, ok := errors.AsType[x509.HostnameError](failed.Err); ok && name.Host != t.config.ServerName {
+		return &certificateError{failed, "use one of the certificate's names, or start the server with --allowed-hosts " + name.Host}
+	}
+	return &certificateError{failed, t.advice}
+}
+
+// transport sends the HTTP requests of wiberctl. Requests to http:// URLs also use TLS beyond
+// loopback, so that a password never crosses the network in plain text.
+type transport struct {
+	http  *http.Transport
+	https func() (*trustingTransport, error) // created on first use, when the settings are known
+}
+
+type trustingTransport struct {
+	*http.Transport
+	trust trust
+}
+
+func (a *app) newTransport() *transport {
+	direct := http.DefaultTransport.(*http.Transport).Clone()
+	direct.DialContext, direct.Proxy = a.connect, nil
+	return &transport{direct, sync.OnceValues(func() (*trustingTransport, error) {
+		trust, err := a.trust()
+		t := http.DefaultTransport.(*http.Transport).Clone()
+		t.TLSClientConfig = trust.config
+		return &trustingTransport{t, trust}, err
+	})}
+}
+
+// RoundTrip implements http.RoundTripper.
+func (t *transport) RoundTrip(r *http.Request) (*http.Response, error) {
+	if r.URL.Scheme != "https" {
+		return t.http.RoundTrip(r)
+	}
+	https, err := t.https()
+	if err != nil {
+		return nil, err
+	}
+	resp, err := https.RoundTrip(r)
+	return resp, https.trust.explain(err)
+}
