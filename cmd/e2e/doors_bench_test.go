@@ -20,7 +20,7 @@ const doorsMessages = 300 // through each port, in each repetition
 func BenchmarkMeasureDoors(b *testing.B) {
 	c := newCluster(b, manifest{})
 	c.start()
-	machine(b, b.TempDir())
+	describeMachine(b, b.TempDir())
 	text := c.client(client.Options{}, "n1")
 	defer text.Close()
 	body := strings.Repeat("x", measureBytes)
@@ -84,7 +84,7 @@ func BenchmarkMeasureDoors(b *testing.B) {
 func BenchmarkMeasureLines(b *testing.B) {
 	c := newCluster(b, manifest{})
 	c.start()
-	machine(b, b.TempDir())
+	describeMachine(b, b.TempDir())
 	url := fmt.Sprintf("http://127.0.0.1:%d/topics/lines/messages", c.gateway)
 	line := `"` + strings.Repeat("x", measureBytes-2) + "\"\n"
 	rate := func(requests, lines int) float64 {

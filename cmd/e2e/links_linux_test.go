@@ -9,7 +9,6 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
-	"runtime"
 	"strings"
 	"sync"
 	"testing"
@@ -18,7 +17,6 @@ import (
 	"github.com/wiber/wiber/topics/client"
 	"github.com/wiber/wiber/topics/nodestatus"
 	"github.com/wiber/wiber/topics/wire"
-	"golang.org/x/sys/unix"
 )
 
 // separated is a cluster with a network namespace for each node. A router between them can drop the
@@ -113,20 +111,7 @@ func (s *separated) rule(verb, a, b string) {
 // in runs f in a node's network namespace. The sockets and processes that f creates belong to that
 // namespace.
 func (s *separated) in(node string, f func() error) error {
-	done := make(chan error, 1)
-	go func() {
-		runtime.LockOSThread() // never unlocked, so the thread exits with this goroutine
-		ns, err := os.Open("/run/netns/" + s.prefix + node)
-		if err == nil {
-			defer ns.Close()
-			err = unix.Setns(int(ns.Fd()), unix.CLONE_NEWNET)
-		}
-		if err == nil {
-			err = f()
-		}
-		done <- err
-	}()
-	return <-done
+	return inNetwork("/run/netns/"+s.prefix+node, f)
 }
 
 // dialer connects from a node's namespace.

@@ -64,7 +64,7 @@ func number(v float64) string {
 var machineOnce sync.Once
 
 // machine prints a description of the machine once.
-func machine(b *testing.B, dir string) {
+func describeMachine(b *testing.B, dir string) {
 	machineOnce.Do(func() {
 		model := "unknown processor"
 		info, _ := os.ReadFile("/proc/cpuinfo")
@@ -102,7 +102,7 @@ func machine(b *testing.B, dir string) {
 // processor time of the three nodes.
 func BenchmarkMeasurePublish(b *testing.B) {
 	m := newBench(b, nil)
-	machine(b, m.dir)
+	describeMachine(b, m.dir)
 	m.makeTopics()
 	leader := m.leader(measureTopic(0))
 	at := func(node string) func(int) (string, string) {
@@ -229,7 +229,7 @@ func (m *bench) benchRestarts(b *testing.B) {
 // 200,000 messages.
 func BenchmarkMeasureMillion(b *testing.B) {
 	m := newBench(b, nil)
-	machine(b, m.dir)
+	describeMachine(b, m.dir)
 	m.makeTopics()
 	took := m.fill(restartCount)
 	fmt.Printf("\n%s: %d messages were acknowledged in %s\n", b.Name(), restartCount, took.Round(100*time.Millisecond))

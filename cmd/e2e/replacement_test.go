@@ -25,7 +25,7 @@ func BenchmarkReplacement(b *testing.B) {
 		b.Run(name, func(b *testing.B) {
 			s := newSupervisor(b, manifest{})
 			s.apply()
-			machine(b, s.dir)
+			describeMachine(b, s.dir)
 			numbers := sample{}
 			for i := 0; b.Loop(); i++ {
 				if adopted {

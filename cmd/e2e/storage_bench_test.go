@@ -36,7 +36,7 @@ func newStorageBench(b *testing.B) *bench {
 // with a processor quota is then suspended several times a second, and these suspensions hide the
 // delays that the nodes themselves cause.
 func BenchmarkStorageFirstSeconds(b *testing.B) {
-	machine(b, b.TempDir())
+	describeMachine(b, b.TempDir())
 	for _, pause := range []time.Duration{0, time.Millisecond} {
 		b.Run(fmt.Sprint("pause=", pause), func(b *testing.B) {
 			s := sample{}
@@ -60,7 +60,7 @@ func BenchmarkStorageFirstSeconds(b *testing.B) {
 // whole segments expire, or segments must be compacted because each holds some messages that are
 // kept.
 func BenchmarkStorageTurnover(b *testing.B) {
-	machine(b, b.TempDir())
+	describeMachine(b, b.TempDir())
 	for _, mode := range []string{"growing", "freeing", "compacting"} {
 		b.Run(mode, func(b *testing.B) {
 			m := newStorageBench(b)
@@ -84,7 +84,7 @@ func BenchmarkStorageTurnover(b *testing.B) {
 // measures publishing without and during a rebuild.
 func BenchmarkStorageHistory(b *testing.B) {
 	m := newStorageBench(b)
-	machine(b, m.dir)
+	describeMachine(b, m.dir)
 	took := m.fillMB(historyMB)
 	m.caughtUp(m.names...)
 	fmt.Printf("\n%s: %d MB were acknowledged in %s\n", b.Name(), historyMB, took.Round(100*time.Millisecond))
@@ -108,7 +108,7 @@ func BenchmarkStorageHistory(b *testing.B) {
 // freed, so that the erased node has to fetch the messages by a transfer. About 1 GB is kept.
 func BenchmarkStorageTransfer(b *testing.B) {
 	m := newStorageBench(b)
-	machine(b, m.dir)
+	describeMachine(b, m.dir)
 	m.limitTopics(128 << 20)
 	m.fillMB(1300)
 	m.benchRebuilding(b)
@@ -135,7 +135,7 @@ func (m *bench) benchRebuilding(b *testing.B) {
 // batches, and retention frees segments.
 func BenchmarkStorageBatches(b *testing.B) {
 	m := newStorageBench(b)
-	machine(b, m.dir)
+	describeMachine(b, m.dir)
 	m.limitTopics(128 << 20)
 	publish := func(d time.Duration) (result struct{ Messages, Seconds float64 }) {
 		out := m.cluster.run("bench", "pub", "--nodes", strings.Join(m.addresses(m.names...), ","), "--topic", measureTopic(0),

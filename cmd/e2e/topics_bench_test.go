@@ -20,7 +20,7 @@ func BenchmarkMeasureTopics(b *testing.B) {
 		n, _ = strconv.Atoi(s)
 	}
 	m := newBench(b, nil)
-	machine(b, m.dir)
+	describeMachine(b, m.dir)
 	m.makeTopics()
 	began, cpu := clock.Mono(), m.cpu()
 	m.createTopics("many", n)
