@@ -74,6 +74,7 @@ func (c *Controller) reconcileCluster(cl *v1alpha1.Cluster) (again time.Duration
 		n.Ready = n.Ready && reportedReady(objects, n.ID)
 	}
 	cl.Status = c.clusterStatus(cl, state, actions, problems)
+	c.setSynced(cl)
 	if unsaved := c.Unsaved(); unsaved != "" {
 		v1alpha1.FindCondition(cl.Status.Conditions, v1alpha1.ClusterReady).Message += "; " + unsaved
 	}
@@ -183,6 +184,9 @@ func (c *Controller) forgetCluster(cl *v1alpha1.Cluster) error {
 			return err
 		}
 	}
+	if err := c.leaveTombstone(cl); err != nil {
+		return err
+	}
 	file := c.clusterFile(cl.Name)
 	err = os.Remove(file)
 	if err == nil {
@@ -210,6 +214,7 @@ func (c *Controller) forgetCluster(cl *v1alpha1.Cluster) error {
 	}
 	c.reports.forget(cl.Name)
 	delete(c.topics, cl.UID)
+	delete(c.synced, cl.Name)
 	c.throughput.forget(cl.Name)
 	c.notifyLocked()
 	c.log.Info("cluster deleted", "cluster", cl.Name)

@@ -520,8 +520,9 @@ func (c *Controller) setStopped(cluster string, stopped bool, check func(*v1alph
 }
 
 // propagate applies a newly stored spec to the cluster file that nodes read, the Node objects (so
-// that clients see the new generations) and the holds. applyMu must be held.
+// that clients see the new generations), the holds and the peers. applyMu must be held.
 func (c *Controller) propagate(cl *v1alpha1.Cluster) error {
+	c.shareSoon()
 	c.writeFiles(cl.Name)
 	if err := c.makeNodes(cl); err != nil {
 		return err

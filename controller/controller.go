@@ -73,6 +73,7 @@ type Controller struct {
 	log    *slog.Logger
 	queue  workqueue.TypedRateLimitingInterface[key]
 	exe    string
+	sharec chan struct{} // wakes runShare
 	endc   chan struct{} // closed when the controller should exit
 	end    func()
 	wg     sync.WaitGroup // goroutines that wait for processes; they end with ctx
@@ -92,9 +93,10 @@ type Controller struct {
 	mu       sync.Mutex
 	nodes    map[key]*node
 	reports  reports
-	kept     map[string][]string // by cluster uid: what a purge did not remove, for the waiting DELETE
-	down     string              // why all nodes must stop; empty except during a shutdown
-	changedc chan struct{}       // closed and replaced when the reported state changes
+	kept     map[string][]string  // by cluster uid: what a purge did not remove, for the waiting DELETE
+	synced   map[string]syncState // by cluster name
+	down     string               // why all nodes must stop; empty except during a shutdown
+	changedc chan struct{}        // closed and replaced when the reported state changes
 }
 
 // key identifies a node, or a cluster if node is empty.
@@ -150,6 +152,7 @@ func Run(ctx context.Context, o Options) error {
 	if o.nodes == nil {
 		o.nodes = newHTTPNodes(o.login, o.key.ClientTLS())
 	}
+	o.peers = newHTTPPeers(o.login, o.key.ClientTLS())
 	exe, err := install(o.Executable, o.State)
 	if err != nil {
 		o.Logger.Warn("cannot copy the program into the state folder; nodes run the original file", "path", o.Executable, "err", err)
@@ -182,9 +185,7 @@ func Run(ctx context.Context, o Options) error {
 	wg.Go(func() { c.events.run(ctx) })
 	wg.Go(func() { c.runThroughput(ctx) })
 	wg.Go(func() { c.runSave(ctx) })
-	for range workers {
-		wg.Go(c.runWorker)
-	}
+	wg.Go(func() { c.reconcileAll(ctx) })
 	c.log.Info("controller started", "addr", listener.Addr().String(), "pid", os.Getpid(), "state", o.State, "version", o.Version)
 	if o.Listening != nil {
 		o.Listening(listener.Addr().String())
@@ -234,6 +235,9 @@ func readKey(o Options) (k *clusterkey.Key, err error) {
 	if err != nil {
 		return nil, fmt.Errorf("controller: %w", err)
 	}
+	if err := clusterkey.Remember(o.State, o.KeyFile); err != nil {
+		o.Logger.Warn("cannot record the key file in the state folder; commands need WIBER_KEY_FILE", "err", err)
+	}
 	return k, nil
 }
 
@@ -271,8 +275,23 @@ func newController(ctx context.Context, o Options, st *store.Store, exe string) 
 		topics:   map[string]*topicLister{},
 		kept:     map[string][]string{},
 		roots:    roots{locks: map[string]*os.File{}},
+		synced:   map[string]syncState{},
+		sharec:   make(chan struct{}, 1),
 		changedc: make(chan struct{}),
 	}
+}
+
+// reconcileAll runs the exchanges with other controllers and the workers, until ctx ends and the
+// queue is shut down. The workers wait for the first exchange, so that a machine that was down does
+// not start its nodes with outdated settings.
+func (c *Controller) reconcileAll(ctx context.Context) {
+	var wg sync.WaitGroup
+	defer wg.Wait()
+	c.shareAll(ctx)
+	for range workers {
+		wg.Go(c.runWorker)
+	}
+	c.runShare(ctx)
 }
 
 // runWorker reconciles keys until the queue is shut down.

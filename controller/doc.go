@@ -20,6 +20,8 @@
 // restart, using its stored records or the identity that each node reports (adopt.go). It leaves a
 // process alone if that process reports a different name or data folder.
 //
+// Controllers on several machines exchange their copies of each Cluster (peers.go, shared.go).
+//
 // Events are recorded with Controller.normal and Controller.warning.
 //
 // Lock order: Controller.applyMu, Controller.holdMu, Controller.mu. applyMu is held while the spec

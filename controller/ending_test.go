@@ -187,11 +187,11 @@ func TestReasonIsNotFromControllersLine(t *testing.T) {
 	must(t, os.WriteFile(path, []byte("error: no space left on device\n"), 0o644))
 	run := store.Run{Node: "n1", LogFile: path, LastTermination: &v1alpha1.Termination{}}
 	run.EndLine = endLine(&run, 7, "exit code 1", "restarting now", false, nil)
-	if got := lastError(path); got != "no space left on device" {
+	if got := proc.LastError(path); got != "no space left on device" {
 		t.Errorf("%q", got)
 	}
 	must(t, proc.AppendLog(path, run.EndLine))
-	if got := lastError(path); got != "" {
+	if got := proc.LastError(path); got != "" {
 		t.Errorf("after the controller's line: %q", got)
 	}
 	if err := proc.AppendLog(path+".gone", run.EndLine); !errors.Is(err, os.ErrNotExist) {

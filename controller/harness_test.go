@@ -247,9 +247,7 @@ func (w *world) try() error {
 	wg.Go(func() { c.events.run(ctx) })
 	wg.Go(func() { c.runThroughput(ctx) })
 	wg.Go(func() { c.runSave(ctx) })
-	for range workers {
-		wg.Go(c.runWorker)
-	}
+	wg.Go(func() { c.reconcileAll(ctx) })
 	w.Controller = c
 	w.stop = sync.OnceFunc(func() {
 		cancel()

@@ -1,13 +1,10 @@
 package controller
 
 import (
-	"bytes"
 	"context"
 	"errors"
 	"path/filepath"
 	"time"
-
-	"github.com/wiber/wiber/controller/proc"
 )
 
 // logFile returns the path of a node's log.
@@ -45,23 +42,4 @@ func (c *Controller) NodeRuns(ctx context.Context, cluster, id string) (runs boo
 		err = nil
 	}
 	return runs, err
-}
-
-// lastError returns the error in the last line of a process's log, or "".
-func lastError(file string) string {
-	r, err := proc.ReadLog(file, proc.LogOptions{Tail: 1})
-	if err != nil {
-		return "" // a missing log has no error
-	}
-	defer r.Close()
-	line, err := r.Next(context.Background()) // does not wait, because the log is not followed
-	said, ok := bytes.CutPrefix(bytes.TrimSpace(line), []byte("error: "))
-	if err != nil || !ok {
-		return ""
-	}
-	const most = 500
-	if len(said) > most {
-		said = append(bytes.ToValidUTF8(said[:most:most], nil), "…"...)
-	}
-	return string(said)
 }

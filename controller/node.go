@@ -216,7 +216,7 @@ func (c *Controller) detectExit(n *node, cl *v1alpha1.Cluster) error {
 	}
 	next := cmp.Or(outcome.Halted, restarting(unexpected, outcome.Delay))
 	run.EndLine = endLine(&run, pid, reason, next, how.Requested, hold)
-	if said := lastError(run.LogFile); exit.Known && exit.Code > 0 && said != "" {
+	if said := proc.LastError(run.LogFile); exit.Known && exit.Code > 0 && said != "" {
 		reason += ": " + said
 		if exit.Code == v1alpha1.ExitNoRestart {
 			run.Halted = reason // the node's own error is more specific

@@ -59,7 +59,19 @@ func (c *Controller) Node(cluster, name string) (*v1alpha1.Node, error) {
 }
 
 // PutCluster implements apiserver.Backend.
-func (c *Controller) PutCluster(cl *v1alpha1.Cluster, dryRun bool) (apiserver.Put, error) {
+func (c *Controller) PutCluster(cl *v1alpha1.Cluster, dryRun bool) (put apiserver.Put, err error) {
+	if dryRun {
+		return c.putCluster(cl, true)
+	}
+	warnings, err := c.changeShared(cl.Name, &cl.Spec, func() (err error) {
+		put, err = c.putCluster(cl, false)
+		return err
+	})
+	put.Warnings = append(put.Warnings, warnings...)
+	return put, err
+}
+
+func (c *Controller) putCluster(cl *v1alpha1.Cluster, dryRun bool) (apiserver.Put, error) {
 	c.applyMu.Lock()
 	defer c.applyMu.Unlock()
 	c.mu.Lock()
@@ -98,7 +110,7 @@ func (c *Controller) PutCluster(cl *v1alpha1.Cluster, dryRun bool) (apiserver.Pu
 	}
 	if !dryRun {
 		c.applied(old, cl, result, nil)
-		if err := c.propagate(cl); err != nil {
+		if err := errors.Join(c.countLabelChange(old, cl, result), c.propagate(cl)); err != nil {
 			return apiserver.Put{}, err
 		}
 	}
@@ -224,29 +236,18 @@ func changes(old, cl *v1alpha1.Cluster) []string {
 
 // DeleteCluster implements apiserver.Backend.
 func (c *Controller) DeleteCluster(ctx context.Context, name string, withData, dryRun bool) (warnings []string, err error) {
-	c.applyMu.Lock()
 	cl, err := c.cluster(name)
-	if err == nil && !dryRun {
-		setPurge(cl, withData)
-		c.mu.Lock()
-		c.kept[cl.UID] = nil
-		c.mu.Unlock()
-		if err = apiError(cl, c.store.MarkDeleted(cl)); err != nil {
-			c.keptOf(cl.UID)
-		}
-	}
-	c.applyMu.Unlock()
 	if err != nil || dryRun {
 		return nil, err
 	}
-	uid := cl.UID
-	c.log.Info("cluster is being deleted", "cluster", name, "purge", withData)
-	if withData {
-		c.normal(key{cluster: name}, v1alpha1.EventDeleting, "stopping its nodes and removing their data")
-	} else {
-		c.normal(key{cluster: name}, v1alpha1.EventDeleting, "stopping its nodes; their data is kept")
+	var uid string
+	warnings, err = c.changeShared(name, &cl.Spec, func() (err error) {
+		uid, err = c.beginDeletion(name, withData)
+		return err
+	})
+	if err != nil {
+		return nil, err
 	}
-	c.clients.retire(name)
 	err = c.wait(ctx, func() (bool, error) {
 		now, err := c.cluster(name)
 		if v1alpha1.ReasonOf(err) == v1alpha1.ReasonNotFound {
@@ -254,7 +255,41 @@ func (c *Controller) DeleteCluster(ctx context.Context, name string, withData, d
 		}
 		return err == nil && now.UID != uid, err
 	})
-	return c.keptOf(uid), err
+	return append(warnings, c.keptOf(uid)...), err
+}
+
+// beginDeletion marks a cluster as deleted for a request that then waits and calls keptOf.
+func (c *Controller) beginDeletion(name string, withData bool) (uid string, err error) {
+	c.applyMu.Lock()
+	defer c.applyMu.Unlock()
+	cl, err := c.cluster(name)
+	if err != nil {
+		return "", err
+	}
+	c.mu.Lock()
+	c.kept[cl.UID] = nil
+	c.mu.Unlock()
+	if err := c.markDeleted(cl, withData); err != nil {
+		c.keptOf(cl.UID)
+		return "", err
+	}
+	return cl.UID, nil
+}
+
+// markDeleted starts the deletion of a cluster. applyMu must be held.
+func (c *Controller) markDeleted(cl *v1alpha1.Cluster, withData bool) error {
+	setPurge(cl, withData)
+	if err := c.store.MarkDeleted(cl); err != nil {
+		return apiError(cl, err)
+	}
+	c.clients.retire(cl.Name)
+	c.log.Info("cluster is being deleted", "cluster", cl.Name, "purge", withData)
+	if withData {
+		c.normal(key{cluster: cl.Name}, v1alpha1.EventDeleting, "stopping its nodes and removing their data")
+	} else {
+		c.normal(key{cluster: cl.Name}, v1alpha1.EventDeleting, "stopping its nodes; their data is kept")
+	}
+	return nil
 }
 
 // keptOf returns the folders that the purge of a deleted cluster left behind, and then forgets

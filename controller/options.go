@@ -37,8 +37,8 @@ type Options struct {
 	// State is the folder of the controller's state, which only one controller may use at a time.
 	// Default: DefaultState.
 	State string
-	// KeyFile contains the key that all nodes share. Default: the file key in the folder State,
-	// which is created if it is missing.
+	// KeyFile contains the key that all nodes share. Default: the file that the last controller with
+	// this State used, or the file key in the folder State, which is created if it is missing.
 	KeyFile string
 	// Certificate is shown to clients by the controller and by the nodes that it starts. Default:
 	// certificates that are derived from the key.
@@ -64,6 +64,7 @@ type Options struct {
 	login access.Login    // for nodes that require a password
 	// nodes sends requests to nodes. Default: over HTTP.
 	nodes nodeClient
+	peers peerClient // sends requests to other controllers
 }
 
 // withDefaults returns the options with the defaults filled in.
@@ -80,7 +81,7 @@ func (o Options) withDefaults() (Options, error) {
 	}
 	o.State = state
 	if o.KeyFile == "" {
-		o.KeyFile = filepath.Join(o.State, clusterkey.File)
+		o.KeyFile = clusterkey.FileOf(o.State)
 	}
 	if o.KeyFile, err = filepath.Abs(o.KeyFile); err != nil {
 		return o, fmt.Errorf("controller: make the key file's path absolute: %w", err)

@@ -77,10 +77,13 @@ type nodeError struct {
 func (e *nodeError) Error() string { return e.message }
 
 // httpNodes is the nodeClient for production.
-type httpNodes struct{ client *http.Client }
+type httpNodes struct {
+	client *http.Client
+	host   string // the Host header; default: the address
+}
 
 func newHTTPNodes(login access.Login, config *tls.Config) *httpNodes {
-	return &httpNodes{&http.Client{
+	return &httpNodes{client: &http.Client{
 		Transport: &access.Transport{Login: login, Base: &http.Transport{
 			DialContext:         access.Dial(net.Dialer{Timeout: probeTimeout}, config),
 			MaxIdleConnsPerHost: 4,
@@ -144,6 +147,7 @@ func (h *httpNodes) do(ctx context.Context, method, addr, path string, query url
 	if err != nil {
 		return nil, err
 	}
+	req.Host = h.host
 	if body != nil {
 		req.Header.Set("Content-Type", "application/json")
 	}

@@ -15,6 +15,7 @@ import (
 
 	"github.com/wiber/wiber/config"
 	"github.com/wiber/wiber/config/access"
+	"github.com/wiber/wiber/controller"
 	"github.com/wiber/wiber/controller/apiserver"
 	"github.com/wiber/wiber/controller/proc"
 	"github.com/wiber/wiber/manifests"
@@ -131,9 +132,32 @@ func (a *app) ensureController(ctx context.Context, s *server) error {
 	return a.startInBackground(ctx, s, base.Host)
 }
 
-// startInBackground starts a controller on the address listen and waits until s can reach it. The
-// settings are passed as arguments, because the new process sees neither this environment nor the
-// settings file.
+// detachController implements "controller -d".
+func (a *app) detachController(ctx context.Context) error {
+	o, err := a.controllerOptions()
+	if err != nil {
+		return err
+	}
+	// Use the controller's loopback address, as later commands on this machine do.
+	host, port, _ := net.SplitHostPort(o.Listen)
+	if !access.IsLoopback(ctx, host) {
+		host = "127.0.0.1"
+	}
+	s := a.controllerAt("http://" + net.JoinHostPort(host, port))
+	who, err := s.look(ctx)
+	if err == nil {
+		err = s.checkPort(who)
+	}
+	switch {
+	case err != nil:
+		return err
+	case who == isController:
+		return fmt.Errorf(`a controller is already running at %s; to start it with other flags, run "wiberctl down" first`, s.base)
+	}
+	return a.launch(ctx, s, o)
+}
+
+// startInBackground starts a controller that can create clusters on the address listen.
 func (a *app) startInBackground(ctx context.Context, s *server, listen string) error {
 	if err := a.checkWritable(); err != nil {
 		return err
@@ -142,7 +166,17 @@ func (a *app) startInBackground(ctx context.Context, s *server, listen string) e
 	if err != nil {
 		return err
 	}
-	args := []string{"controller", "--listen", listen, "--state", o.State}
+	o.Listen = listen
+	return a.launch(ctx, s, o)
+}
+
+// launch starts a controller in the background and waits until s can reach it. The settings are
+// passed as arguments, because the new process sees neither this environment nor the settings file.
+func (a *app) launch(ctx context.Context, s *server, o controller.Options) error {
+	args := []string{"controller", "--listen", o.Listen, "--state", o.State}
+	if o.ReadOnly {
+		args = append(args, "--"+config.ReadOnly)
+	}
 	for _, setting := range []struct{ name, value string }{
 		{config.KeyFile, o.KeyFile},
 		{config.TLSCert, o.Certificate.Cert},
@@ -161,11 +195,13 @@ func (a *app) startInBackground(ctx context.Context, s *server, listen string) e
 	if err != nil && !running {
 		return fmt.Errorf("start a controller: %w; change to a folder that you can write to, or set WIBER_STATE to one", err)
 	}
-	switch up := s.comesUp(ctx); {
+	switch up := s.comesUp(ctx, pid); {
 	case up && running:
 		return nil
 	case running:
 		return fmt.Errorf("start a controller: the state folder %s is in use by a controller that is not listening on %s; specify its address with --server, or another folder with WIBER_STATE", o.State, s.base)
+	case !up && proc.LastError(logFile) != "":
+		return fmt.Errorf("start a controller: %s", strings.TrimPrefix(proc.LastError(logFile), "controller: "))
 	case !up:
 		return fmt.Errorf("the new controller (pid %d) does not respond at %s; its output is in %s", pid, s.base, logFile)
 	}
@@ -199,9 +235,18 @@ func (f *follower) detached(ctx context.Context, s *server, who presence, listen
 	return nil
 }
 
-// comesUp reports whether the controller responds within startTimeout.
-func (s *server) comesUp(ctx context.Context) bool {
+// comesUp reports whether the controller responds within startTimeout. It stops waiting when the
+// process with this pid exits. pid is 0 if it is unknown.
+func (s *server) comesUp(ctx context.Context, pid int) bool {
 	ctx, cancel := context.WithTimeout(ctx, startTimeout)
 	defer cancel()
-	return s.awaitController(ctx) == nil
+	processes := proc.NewOS()
+	defer processes.Close()
+	var who presence
+	_ = until(ctx, s.clock, func() bool {
+		_, err := processes.Identify(pid)
+		who, _ = s.look(ctx)
+		return who == isController || pid != 0 && errors.Is(err, proc.ErrGone)
+	})
+	return who == isController
 }

@@ -12,26 +12,36 @@ import (
 
 	"github.com/wiber/wiber/config"
 	"github.com/wiber/wiber/config/dataroot"
+	"github.com/wiber/wiber/config/key"
 	"github.com/wiber/wiber/controller"
 	"github.com/wiber/wiber/controller/proc"
 	"github.com/wiber/wiber/manifests"
 	"github.com/wiber/wiber/manifests/v1alpha1"
 )
 
-// controllerCommand runs a controller in the foreground.
+// controllerCommand runs a controller.
 func (a *app) controllerCommand() *cobra.Command {
+	var detach bool
 	cmd := &cobra.Command{
 		Use:   "controller",
 		Short: "Run only the controller",
 		Long: `Runs the controller in the foreground. Ctrl-C stops the controller but not the nodes.
-Only one controller can use a state folder.
+Only one controller can use a state folder. With -d it runs in the background, and
+"wiberctl down" stops it and the nodes of this machine.
+
+For a cluster on several machines, run a controller on each, all with the same port and
+the same key. Then apply the cluster on any of them; the controllers pass it on.
 
 With --read-only the page has no buttons and the HTTP API refuses all changes, so that
 you can share the address. Create the clusters first, with "wiberctl up" or "wiberctl
 apply". To make changes, restart the controller without the flag; the nodes keep running.`,
-		Example: `  wiberctl controller --read-only --listen 0.0.0.0:8080 --allowed-hosts demo.example`,
-		Args:    noArguments,
+		Example: `  wiberctl controller -d --listen 10.0.0.1:8080 --key-file wiber.key
+  wiberctl controller --read-only --listen 0.0.0.0:8080 --allowed-hosts demo.example`,
+		Args: noArguments,
 		RunE: func(cmd *cobra.Command, _ []string) error {
+			if detach {
+				return a.detachController(cmd.Context())
+			}
 			options, err := a.controllerOptions()
 			if err != nil {
 				return err
@@ -46,6 +56,7 @@ apply". To make changes, restart the controller without the flag; the nodes keep
 		},
 	}
 	controllerFlags(cmd)
+	cmd.Flags().BoolVarP(&detach, "detach", "d", false, "run in the background; return when the controller responds")
 	cmd.Flags().Bool(config.ReadOnly, false, "refuse all changes, and show the page without buttons")
 	return cmd
 }
@@ -55,7 +66,7 @@ func controllerFlags(cmd *cobra.Command) {
 	flags := cmd.Flags()
 	flags.String(config.Listen, "", "the `address` to listen on (default 127.0.0.1:8080, or with GATEWAY_PORT that port)")
 	flags.String(config.State, "", "the `folder` in which the controller keeps its state (default .data/controller)")
-	flags.String(config.KeyFile, "", "the `file` with the key that the nodes share; controllers on several machines need the same key (default: a new key in the state folder)")
+	flags.String(config.KeyFile, "", "the `file` with the key that the nodes share; controllers on several machines need the same key (default: the file that was last used with this state folder, or a new key in it)")
 	flags.String(config.UIDir, "", "serve the web page from this `folder`, such as ui/web, instead of the built-in page")
 	accessFlags(cmd)
 }
@@ -71,7 +82,8 @@ func accessFlags(cmd *cobra.Command) {
 	complete(cmd, config.AllowedOrigins, cobra.NoFileCompletions)
 }
 
-// controllerOptions returns the options of a controller, without a logger.
+// controllerOptions returns the options of a controller, without a logger. It also makes the key
+// file private.
 func (a *app) controllerOptions() (controller.Options, error) {
 	o := controller.Options{Clock: a.clock, Version: version()}
 	err := cmp.Or(
@@ -86,6 +98,9 @@ func (a *app) controllerOptions() (controller.Options, error) {
 		set(&o.Executable, os.Executable),
 		set(&o.DefaultCluster, builtInCluster),
 	)
+	if was, changed := key.MakePrivate(o.KeyFile); changed {
+		fmt.Fprintf(a.stderr, "changed the mode of %s from %04o to 0600, so that other users cannot read the key\n", o.KeyFile, was)
+	}
 	return o, err
 }
 

@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"io/fs"
 	"net"
-	"path/filepath"
 	"strings"
 
 	"github.com/spf13/cobra"
@@ -51,13 +50,14 @@ key changes.`,
 	return cmd
 }
 
-// keyFile returns the path of the key file: --key-file, or the key in the state folder.
+// keyFile returns the path of the key file: --key-file, or the one that the controller of the state
+// folder uses.
 func (a *app) keyFile() (string, error) {
 	if path, err := a.settings.KeyFile(); path != "" || err != nil {
 		return path, err
 	}
 	state, err := a.settings.State()
-	return filepath.Join(state, key.File), err
+	return key.FileOf(state), err
 }
 
 // key reads the cluster's key from keyFile.

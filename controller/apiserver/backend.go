@@ -52,6 +52,9 @@ type Backend interface {
 	// DeleteCluster stops the nodes, deletes the cluster and, with purge, its data. The warnings say
 	// which folders were not deleted, and why.
 	DeleteCluster(ctx context.Context, name string, purge, dryRun bool) (warnings []string, err error)
+	// Exchange merges another controller's copy of a cluster, and returns this controller's previous
+	// copy.
+	Exchange(name string, theirs v1alpha1.Shared) (Exchange, error)
 
 	// Unsaved returns a warning if changes cannot be saved because the disk is full, and will be lost
 	// when the controller exits. Otherwise it is empty.

@@ -6,6 +6,7 @@
 //	GET  /cluster/nodes /cluster/throughput       all nodes; messages per second
 //	POST /cluster/start /cluster/stop             all nodes
 //	POST /cluster/shutdown                        all nodes, then the controller
+//	POST /cluster/share                           between the controllers of several machines
 //	POST /cluster/node/{id}/{kill|restart|stop|start}
 //	GET | PUT | DELETE /apis/wiber.dev/v1alpha1/{clusters|nodes|topics}[/{name}]
 //	GET  /apis/wiber.dev/v1alpha1/events[/{name}] events; also at /events
@@ -130,6 +131,7 @@ func (s *Server) handler(o Options) http.Handler {
 	mux.Route("/readyz", web.Get(ok))
 	mux.Route("/metrics", web.Get(web.Metrics(s.scrape, s.metrics.requests, s.metrics.latency)))
 	s.routeControl(mux)
+	mux.Route(SharePath, web.Methods{http.MethodPost: {Do: s.share(o.ReadOnly), Body: true}})
 	s.routeObjects(mux)
 	s.routeEvents(mux)
 	s.routeLogs(mux)
@@ -144,7 +146,7 @@ func (s *Server) handler(o Options) http.Handler {
 	}
 	mux.HandleFunc("/", mux.NotFound)
 	guarded := mux.Guarded(o.Guard, http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		if o.ReadOnly && web.MayChange(r) {
+		if o.ReadOnly && web.MayChange(r) && r.URL.Path != SharePath {
 			s.fail(w, r, v1alpha1.NewStatus(v1alpha1.ReasonForbidden, "the controller is read-only; to make changes, restart it without --read-only"))
 			return
 		}

@@ -19,7 +19,8 @@
 //	Idempotent:    an action that was decided is not decided again before the state
 //	               has changed.
 //
-// The controller observes the state and carries out the actions. Start reading at Cluster.
+// The controller observes the state and carries out the actions. Start reading at Cluster. Merge
+// decides between the copies of a cluster that the controllers of several machines have.
 package plan
 
 import (

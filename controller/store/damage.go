@@ -60,6 +60,9 @@ func verify(tx *bbolt.Tx) error {
 			err := json.Unmarshal(v, &h)
 			return string(nodeKey(h.Cluster, h.Node)), err
 		}},
+		{tombstonesBucket, func(k string, v []byte) (string, error) {
+			return k, json.Unmarshal(v, new([]v1alpha1.Tombstone))
+		}},
 		{eventsBucket, func(k string, v []byte) (string, error) {
 			return k, json.Unmarshal(v, new(v1alpha1.Event))
 		}},

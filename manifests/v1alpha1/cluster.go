@@ -157,6 +157,17 @@ const (
 	ClusterDegraded = "Degraded"
 	// ClusterQuorumAvailable: a majority of the nodes can acknowledge writes.
 	ClusterQuorumAvailable = "QuorumAvailable"
+	// ClusterSynced: the controllers on the other machines have the same spec as this one. A cluster
+	// without other controllers does not have this condition.
+	ClusterSynced = "Synced"
+)
+
+// Reasons of ClusterSynced, besides EventKeysDiffer.
+const (
+	// ControllerUnreachable: no controller responds at the host of a node.
+	ControllerUnreachable = "ControllerUnreachable"
+	// CopyRefused: a controller cannot use another one's spec.
+	CopyRefused = "CopyRefused"
 )
 
 // Reasons of ClusterReady.

@@ -60,6 +60,11 @@ const (
 	EventRecovered  = "Recovered" // restored after the controller's state was lost
 	EventNotSaved   = "NotSaved"  // the controller cannot write to its disk
 
+	// About the controllers of a cluster on several machines.
+	EventConflict  = "Conflict"  // two changes were made independently, and one was overridden
+	EventNotSynced = "NotSynced" // another controller may have other settings
+	EventSynced    = "Synced"    // it has the same settings again
+
 	// About a node's process.
 	EventStarting    = "Starting"
 	EventStarted     = "Started"

@@ -1,0 +1,64 @@
+package key
+
+import (
+	"errors"
+	"io"
+	"io/fs"
+	"os"
+	"path/filepath"
+	"syscall"
+)
+
+// linkFile is the name of a symbolic link in a controller's state folder. It points to the
+// controller's key file, if that is not the default one.
+const linkFile = "key-file"
+
+// FileOf returns the key file of the controller with this state folder: the last one passed to
+// Remember, or File in that folder.
+func FileOf(state string) string {
+	if path, err := os.Readlink(filepath.Join(state, linkFile)); err == nil {
+		return path
+	}
+	return filepath.Join(state, File)
+}
+
+// Remember makes FileOf return path, so that later commands need no --key-file. Both paths must be
+// absolute.
+func Remember(state, path string) error {
+	if FileOf(state) == path {
+		return nil
+	}
+	link := filepath.Join(state, linkFile)
+	if err := os.Remove(link); err != nil && !errors.Is(err, fs.ErrNotExist) {
+		return err
+	}
+	if path == filepath.Join(state, File) {
+		return nil
+	}
+	return os.Symlink(path, link)
+}
+
+// MakePrivate sets the mode of a key file to 0600 if it belongs to this user and others can read it,
+// as they can after "openssl rand -hex 32 >FILE". It returns the previous mode if it changed it. In
+// all other cases it leaves the file as it is, and Read decides whether to accept it.
+func MakePrivate(path string) (was fs.FileMode, changed bool) {
+	f, err := os.Open(path)
+	if err != nil {
+		return 0, false
+	}
+	defer f.Close()
+	st, err := f.Stat()
+	if err != nil || !st.Mode().IsRegular() || int(st.Sys().(*syscall.Stat_t).Uid) != os.Geteuid() {
+		return 0, false
+	}
+	was = st.Mode().Perm()
+	if was&0o077 == 0 || was&0o002 != 0 { // any user may have replaced the key in a world-writable file
+		return 0, false
+	}
+	// A wrong --key-file must not change the mode of an unrelated file.
+	text, err := io.ReadAll(io.LimitReader(f, maxFileBytes))
+	if err == nil {
+		_, err = parse(text)
+	}
+	return was, err == nil && f.Chmod(0o600) == nil
+}

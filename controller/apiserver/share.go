@@ -1,0 +1,61 @@
+package apiserver
+
+import (
+	"bytes"
+	"encoding/json"
+	"fmt"
+	"net/http"
+
+	"github.com/wiber/wiber/manifests"
+	"github.com/wiber/wiber/manifests/v1alpha1"
+	"github.com/wiber/wiber/topics/web"
+)
+
+// SharePath is the path at which controllers exchange their copies of a cluster.
+const SharePath = "/cluster/share"
+
+// Exchange is the body of a request to SharePath, and of its response.
+type Exchange struct {
+	// Shared is the sender's copy. In a response, it is the copy from before the request.
+	v1alpha1.Shared
+	// Refused is set in a response. It says why the copy in the request is not used, although it
+	// is newer.
+	Refused string `json:"refused,omitempty"`
+}
+
+// DecodeExchange reads an Exchange. Unknown fields are errors, because a controller must not store
+// and pass on a spec from which it has dropped the settings of a newer version.
+func DecodeExchange(body []byte) (e Exchange, err error) {
+	d := json.NewDecoder(bytes.NewReader(body))
+	d.DisallowUnknownFields()
+	if err := d.Decode(&e); err != nil {
+		return e, fmt.Errorf("%w; run the same version of wiberctl on all machines", err)
+	}
+	return e, nil
+}
+
+// share returns the handler of SharePath. A read-only controller responds with its copy and ignores
+// the one in the request. It gets newer copies in the responses to its own requests.
+func (s *Server) share(readOnly bool) web.Handler {
+	return func(w http.ResponseWriter, r *http.Request) error {
+		if err := v1alpha1.CheckName(v1alpha1.KindCluster, cluster(r)); err != nil {
+			return badRequest("cluster: %v", err)
+		}
+		body, err := s.uploads.Read(w, r, manifests.MaxFileBytes)
+		if err != nil {
+			return err
+		}
+		theirs, err := DecodeExchange(body)
+		if err != nil {
+			return badRequest("%v", err)
+		}
+		if readOnly {
+			theirs = Exchange{}
+		}
+		mine, err := s.back.Exchange(cluster(r), theirs.Shared)
+		if err != nil {
+			return err
+		}
+		return web.WriteJSON(w, http.StatusOK, mine)
+	}
+}

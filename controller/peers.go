@@ -1,0 +1,266 @@
+package controller
+
+import (
+	"cmp"
+	"context"
+	"crypto/tls"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"net"
+	"net/http"
+	"net/url"
+	"slices"
+	"strings"
+	"sync"
+	"time"
+
+	"github.com/wiber/wiber/config/access"
+	"github.com/wiber/wiber/controller/apiserver"
+	"github.com/wiber/wiber/manifests/v1alpha1"
+)
+
+// The peers of a controller are the controllers on the other machines of a cluster. It finds them at
+// the hosts of the nodes, on its own port. One exchange carries a copy of the cluster in each
+// direction, so it is enough if one of two controllers can reach the other.
+
+const (
+	// shareEvery is the interval between exchanges while nothing changes.
+	shareEvery = 2 * time.Second
+	// shareTimeout is how long a peer has to respond.
+	shareTimeout = 2 * time.Second
+)
+
+// peerClient sends requests to other controllers.
+type peerClient interface {
+	// Exchange sends this controller's copy of a cluster and returns the peer's.
+	Exchange(ctx context.Context, addr, cluster string, mine v1alpha1.Shared) (apiserver.Exchange, error)
+}
+
+// peer is another controller, with the outcome of the last exchange.
+type peer struct {
+	addr string
+	// reason is empty if both controllers have the same copy. Otherwise it is the reason for the
+	// Synced condition, and problem says what is wrong and what to do.
+	reason, problem string
+}
+
+func (p peer) unreachable() bool { return p.reason == v1alpha1.ControllerUnreachable }
+
+// syncState is the outcome of the last exchanges about one generation of a cluster.
+type syncState struct {
+	generation int64
+	peers      []peer
+}
+
+// runShare exchanges all clusters with their peers, after each change and every shareEvery, until
+// ctx ends.
+func (c *Controller) runShare(ctx context.Context) {
+	ticker := c.clock.NewTicker(shareEvery)
+	defer ticker.Stop()
+	for {
+		select {
+		case <-ctx.Done():
+			return
+		case <-ticker.C():
+		case <-c.sharec:
+		}
+		c.shareAll(ctx)
+	}
+}
+
+// shareSoon starts the next round of exchanges early.
+func (c *Controller) shareSoon() {
+	select {
+	case c.sharec <- struct{}{}:
+	default:
+	}
+}
+
+func (c *Controller) shareAll(ctx context.Context) {
+	clusters, err := c.pickClusters("")
+	if err != nil {
+		c.log.Error("cannot list the clusters", "err", err)
+	}
+	var wg sync.WaitGroup
+	for _, cl := range clusters {
+		wg.Go(func() {
+			peers, isMember := c.peersOf(&cl.Spec)
+			c.exchangeAll(ctx, cl.Name, peers)
+			if ctx.Err() == nil {
+				c.reportPeers(&cl, expected(peers, isMember))
+			}
+		})
+	}
+	wg.Wait()
+}
+
+// changeShared runs change, which applies or deletes a cluster with this spec. It first gets the
+// peers' copies, so that the change is based on the newest one, and then sends them the result. It
+// returns a warning for each peer that does not have the result.
+func (c *Controller) changeShared(name string, spec *v1alpha1.ClusterSpec, change func() error) (warnings []string, err error) {
+	peers, isMember := c.peersOf(spec)
+	c.exchangeAll(c.ctx, name, peers)
+	if err := change(); err != nil {
+		return nil, err
+	}
+	c.exchangeAll(c.ctx, name, peers)
+	for _, p := range expected(peers, isMember) {
+		if p.reason != "" {
+			warnings = append(warnings, p.problem)
+		}
+	}
+	return warnings, nil
+}
+
+// peersOf returns the peers for a spec, and whether this machine has one of its nodes.
+func (c *Controller) peersOf(spec *v1alpha1.ClusterSpec) (peers []peer, isMember bool) {
+	_, port, _ := net.SplitHostPort(c.o.Listen)
+	for _, n := range spec.Nodes {
+		p := peer{addr: net.JoinHostPort(n.Host, port)}
+		if c.isHere(n.Host) {
+			isMember = true
+		} else if !slices.Contains(peers, p) {
+			peers = append(peers, p)
+		}
+	}
+	return peers, isMember
+}
+
+// expected returns the peers to report. There are none if this controller only observes nodes whose
+// machines have no controllers, as on Kubernetes.
+func expected(peers []peer, isMember bool) []peer {
+	if isMember || slices.ContainsFunc(peers, func(p peer) bool { return !p.unreachable() }) {
+		return peers
+	}
+	return nil
+}
+
+// exchangeAll exchanges a cluster with all peers at the same time, and stores the outcomes in peers.
+// It skips those that are already marked as unreachable.
+func (c *Controller) exchangeAll(ctx context.Context, name string, peers []peer) {
+	var wg sync.WaitGroup
+	for i, p := range peers {
+		if !p.unreachable() {
+			wg.Go(func() { peers[i] = c.exchange(ctx, name, p.addr) })
+		}
+	}
+	wg.Wait()
+}
+
+func (c *Controller) exchange(ctx context.Context, name, addr string) peer {
+	failed := func(reason, format string, args ...any) peer {
+		return peer{addr, reason, fmt.Sprintf("the controller at "+format, append([]any{addr}, args...)...)}
+	}
+	mine, err := c.shared(name)
+	if err != nil {
+		return failed(v1alpha1.CopyRefused, "%s was not contacted: %v", err)
+	}
+	ctx, cancel := context.WithTimeout(ctx, shareTimeout)
+	defer cancel()
+	theirs, err := c.o.peers.Exchange(ctx, addr, name, mine)
+	response, responded := errors.AsType[*nodeError](err)
+	switch {
+	case errors.As(err, new(*tls.CertificateVerificationError)), responded && response.status == http.StatusUnauthorized:
+		return failed(v1alpha1.EventKeysDiffer, `%s has another key; use the same key file on all machines: run "wiberctl down" where it is wrong, then "wiberctl controller -d --listen ADDRESS --key-file FILE"`)
+	case responded:
+		return failed(v1alpha1.CopyRefused, "%s cannot exchange settings with this one: %v", err)
+	case err != nil:
+		return failed(v1alpha1.ControllerUnreachable, `%s cannot be reached (%s) and gets all changes when it is back; to start it, run "wiberctl controller -d --listen %s --key-file FILE" on its machine`, whyUnreachable(err), addr)
+	}
+	if err := c.merge(name, theirs.Shared); err != nil {
+		return failed(v1alpha1.CopyRefused, "%s has settings that this one cannot use: %v", err)
+	}
+	if theirs.Refused != "" {
+		return failed(v1alpha1.CopyRefused, "%s cannot use the settings: %s", theirs.Refused)
+	}
+	return peer{addr: addr}
+}
+
+func whyUnreachable(err error) string {
+	switch {
+	case errors.As(err, new(*net.DNSError)):
+		return "its name cannot be resolved"
+	case errors.Is(err, context.DeadlineExceeded):
+		return "no response"
+	}
+	return briefly(err)
+}
+
+// reportPeers records the outcome of a round of exchanges that began with the cluster cl.
+func (c *Controller) reportPeers(cl *v1alpha1.Cluster, peers []peer) {
+	k := key{cluster: cl.Name}
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if now, err := c.cluster(cl.Name); err != nil || now.Generation != cl.Generation || now.DeletionTimestamp != nil {
+		return // the outcome is out of date
+	}
+	before := c.synced[cl.Name]
+	if before.generation == cl.Generation && slices.Equal(before.peers, peers) {
+		return
+	}
+	c.synced[cl.Name] = syncState{cl.Generation, peers}
+	c.queue.Add(k)
+	reasons := map[string]string{}
+	for _, p := range before.peers {
+		reasons[p.addr] = p.reason
+	}
+	for _, p := range peers {
+		switch p.reason {
+		case reasons[p.addr]:
+		case "":
+			c.normal(k, v1alpha1.EventSynced, "the controller at %s has the same settings again", p.addr)
+		default:
+			c.warning(k, v1alpha1.EventNotSynced, "%s", p.problem)
+		}
+	}
+}
+
+// setSynced updates the Synced condition in the status of a cluster.
+func (c *Controller) setSynced(cl *v1alpha1.Cluster) {
+	c.mu.Lock()
+	state := c.synced[cl.Name]
+	c.mu.Unlock()
+	conditions := &cl.Status.Conditions
+	if len(state.peers) == 0 {
+		*conditions = slices.DeleteFunc(*conditions, func(c v1alpha1.Condition) bool { return c.Type == v1alpha1.ClusterSynced })
+		return
+	}
+	var reason string
+	var problems []string
+	for _, p := range state.peers {
+		if p.reason != "" {
+			reason = cmp.Or(reason, p.reason)
+			problems = append(problems, p.problem)
+		}
+	}
+	if reason != "" {
+		c.setCondition(conditions, state.generation, v1alpha1.ClusterSynced, v1alpha1.ConditionFalse, reason, strings.Join(problems, "; "))
+		return
+	}
+	message := fmt.Sprintf("%d controllers have the same settings", len(state.peers)+1)
+	c.setCondition(conditions, state.generation, v1alpha1.ClusterSynced, v1alpha1.ConditionTrue, "Synced", message)
+}
+
+// httpPeers is the peerClient for production.
+type httpPeers struct{ *httpNodes }
+
+func (h httpPeers) Exchange(ctx context.Context, addr, cluster string, mine v1alpha1.Shared) (apiserver.Exchange, error) {
+	var body json.RawMessage
+	if _, err := h.do(ctx, http.MethodPost, addr, apiserver.SharePath, url.Values{"cluster": {cluster}}, mine, &body); err != nil {
+		return apiserver.Exchange{}, err
+	}
+	theirs, err := apiserver.DecodeExchange(body)
+	if err != nil {
+		return theirs, &nodeError{message: err.Error()}
+	}
+	return theirs, nil
+}
+
+// newHTTPPeers returns a peerClient. Its requests have the Host header localhost, because a
+// controller without clusters does not know the name by which others find its machine.
+func newHTTPPeers(login access.Login, config *tls.Config) httpPeers {
+	h := newHTTPNodes(login, config)
+	h.host = "localhost"
+	return httpPeers{h}
+}

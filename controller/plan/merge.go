@@ -1,0 +1,101 @@
+package plan
+
+import (
+	"bytes"
+	"cmp"
+	"encoding/json"
+	"fmt"
+	"slices"
+
+	"github.com/wiber/wiber/manifests/v1alpha1"
+)
+
+// maxTombstones is the number of deletions that are remembered for each cluster name.
+const maxTombstones = 64
+
+// Merged is what a controller must do after it has seen another controller's copy of a cluster.
+type Merged struct {
+	// Deleted replaces the controller's tombstones.
+	Deleted []v1alpha1.Tombstone
+	// Delete is set if the controller's cluster was deleted elsewhere, and Purge if its data was too.
+	Delete, Purge bool
+	// Take is set if the other copy replaces the controller's, or is new to it. If Delete is set too,
+	// the deletion must complete first.
+	Take bool
+	// Conflict is set if the copies differ because they were written independently. The changes in
+	// one of them are lost.
+	Conflict bool
+}
+
+// Merge compares two controllers' copies of a cluster. Controllers that merge each other's copies,
+// in any order, end with the same one. No clock is involved:
+//
+//  1. A cluster whose uid has a tombstone is deleted, whatever its generation.
+//  2. The higher generation wins.
+//  3. With equal generations, the greater content wins, compared as JSON, and then the greater uid.
+//
+// Two uids without tombstones mean that the cluster was applied on two machines that had not heard
+// of each other. They are the same cluster, because nodes know a cluster by its name.
+func Merge(mine, theirs v1alpha1.Shared) Merged {
+	all := slices.Concat(mine.Deleted, theirs.Deleted)
+	m := Merged{Deleted: newest(all)}
+	a, b := mine.Cluster, theirs.Cluster
+	for _, t := range all {
+		if mine.Cluster != nil && mine.Cluster.UID == t.UID {
+			a = nil
+			m.Delete = true
+			m.Purge = m.Purge || t.Purge
+		}
+		if theirs.Cluster != nil && theirs.Cluster.UID == t.UID {
+			b = nil
+		}
+	}
+	if a == nil || b == nil {
+		m.Take = b != nil
+		return m
+	}
+	byContent := bytes.Compare(content(b), content(a))
+	m.Take = cmp.Or(cmp.Compare(b.Generation, a.Generation), byContent, cmp.Compare(b.UID, a.UID)) > 0
+	m.Conflict = byContent != 0 && (a.Generation == b.Generation || a.UID != b.UID)
+	return m
+}
+
+// AddTombstone returns the tombstones with one for this uid. It does not change deleted.
+func AddTombstone(deleted []v1alpha1.Tombstone, uid string, purge bool) []v1alpha1.Tombstone {
+	added := v1alpha1.Tombstone{UID: uid, Number: 1, Purge: purge}
+	for _, t := range deleted {
+		if t.UID == uid {
+			added.Number = t.Number
+			break
+		}
+		added.Number = max(added.Number, t.Number+1)
+	}
+	return newest(append(slices.Clone(deleted), added))
+}
+
+// newest returns the last maxTombstones tombstones in order, with one for each uid.
+func newest(all []v1alpha1.Tombstone) []v1alpha1.Tombstone {
+	byUID := map[string]v1alpha1.Tombstone{}
+	for _, t := range all {
+		t.Number = max(t.Number, byUID[t.UID].Number)
+		t.Purge = t.Purge || byUID[t.UID].Purge
+		byUID[t.UID] = t
+	}
+	var list []v1alpha1.Tombstone
+	for _, t := range byUID {
+		list = append(list, t)
+	}
+	slices.SortFunc(list, func(a, b v1alpha1.Tombstone) int {
+		return cmp.Or(cmp.Compare(a.Number, b.Number), cmp.Compare(a.UID, b.UID))
+	})
+	return list[max(0, len(list)-maxTombstones):]
+}
+
+// content encodes the parts of a cluster that users write.
+func content(cl *v1alpha1.Cluster) []byte {
+	b, err := json.Marshal([]any{cl.Spec, v1alpha1.ObjectMeta{Labels: cl.Labels, Annotations: cl.Annotations}})
+	if err != nil {
+		panic(fmt.Sprintf("plan: encode a cluster: %v", err)) // clusters contain only values that can be encoded
+	}
+	return b
+}

@@ -1,0 +1,192 @@
+package controller
+
+import (
+	"errors"
+	"fmt"
+	"slices"
+
+	"github.com/wiber/wiber/controller/apiserver"
+	"github.com/wiber/wiber/controller/plan"
+	"github.com/wiber/wiber/controller/store"
+	"github.com/wiber/wiber/manifests/v1alpha1"
+)
+
+// Each controller stores its own copy of a cluster. This file merges the copy of another controller
+// into it, by the rules of plan.Merge. peers.go has the requests that carry the copies.
+
+// Exchange implements apiserver.Backend.
+func (c *Controller) Exchange(name string, theirs v1alpha1.Shared) (apiserver.Exchange, error) {
+	mine, err := c.shared(name)
+	if err != nil {
+		return apiserver.Exchange{}, err
+	}
+	response := apiserver.Exchange{Shared: mine}
+	if err := c.merge(name, theirs); err != nil {
+		response.Refused = err.Error()
+	}
+	return response, nil
+}
+
+// shared returns this controller's copy of a cluster. A cluster on loopback is left out, because
+// every machine would start all of its nodes.
+func (c *Controller) shared(name string) (s v1alpha1.Shared, err error) {
+	// Read the cluster first, because a deletion stores the tombstone before it removes the cluster.
+	cl, err := c.clusterOrNil(name)
+	if err != nil {
+		return s, err
+	}
+	s.Deleted, err = c.store.Tombstones(name)
+	switch {
+	case cl == nil || onLoopback(&cl.Spec):
+	case cl.DeletionTimestamp != nil:
+		s.Deleted = plan.AddTombstone(s.Deleted, cl.UID, cl.Annotations[purgeAnnotation] != "")
+	default:
+		s.Cluster = &v1alpha1.Cluster{TypeMeta: cl.TypeMeta, ObjectMeta: written(cl), Spec: cl.Spec}
+		s.Cluster.UID, s.Cluster.Generation = cl.UID, cl.Generation
+		s.Cluster.CreationTimestamp = cl.CreationTimestamp
+	}
+	return s, err
+}
+
+func (c *Controller) clusterOrNil(name string) (*v1alpha1.Cluster, error) {
+	cl, err := c.cluster(name)
+	if v1alpha1.ReasonOf(err) == v1alpha1.ReasonNotFound {
+		return nil, nil
+	}
+	return cl, err
+}
+
+// merge updates this controller's copy of a cluster. The error says why a newer copy is not used.
+func (c *Controller) merge(name string, theirs v1alpha1.Shared) error {
+	if theirs.Cluster != nil && (theirs.Cluster.Name != name || theirs.Cluster.UID == "") {
+		return errors.New("the copy has another name or no uid")
+	}
+	// Usually the copies are equal. Check that without applyMu, which a stop can hold for a second.
+	mine, err := c.shared(name)
+	m := plan.Merge(mine, theirs)
+	if err != nil || !m.Take && !m.Delete && !m.Conflict && slices.Equal(m.Deleted, mine.Deleted) {
+		return err
+	}
+	c.applyMu.Lock()
+	defer c.applyMu.Unlock()
+	if mine, err = c.shared(name); err != nil {
+		return err
+	}
+	m = plan.Merge(mine, theirs)
+	if !slices.Equal(m.Deleted, mine.Deleted) {
+		if err := c.store.PutTombstones(name, m.Deleted); err != nil {
+			return err
+		}
+	}
+	if m.Delete {
+		if err := c.followDeletion(name, m.Purge); err != nil {
+			return err
+		}
+	}
+	kept, lost := mine.Cluster, theirs.Cluster
+	if m.Take {
+		if err := c.take(theirs.Cluster.Clone()); err != nil {
+			return err
+		}
+		kept, lost = lost, kept
+	}
+	if m.Conflict && len(kept.ValidateUpdate(lost)) == 0 { // otherwise the other controller refuses, and loses nothing
+		c.warning(key{cluster: name}, v1alpha1.EventConflict, "changed on two machines independently; one change was overridden (%s); apply it again if you need it", clusterChanges(lost, kept))
+	}
+	return nil
+}
+
+// followDeletion starts to delete a cluster that was deleted on another machine. applyMu must be held.
+func (c *Controller) followDeletion(name string, withData bool) error {
+	cl, err := c.cluster(name)
+	if err != nil {
+		return err
+	}
+	return c.markDeleted(cl, withData)
+}
+
+// take stores another controller's copy of a cluster. applyMu must be held.
+func (c *Controller) take(cl *v1alpha1.Cluster) error {
+	old, err := c.clusterOrNil(cl.Name)
+	if err != nil {
+		return err
+	}
+	if err := c.admitCopy(cl, old); err != nil {
+		return err
+	}
+	cl.DeletionTimestamp = nil
+	setPurge(cl, old != nil && old.Annotations[purgeAnnotation] != "")
+	if err := c.store.Replace(cl); err != nil {
+		return errors.Join(err, c.leaveRoot(cl.Spec.DataRoot))
+	}
+	c.log.Info("cluster received from another controller", "cluster", cl.Name, "generation", cl.Generation)
+	switch {
+	case old == nil:
+		c.applied(nil, cl, store.Created, nil)
+	case hash([]any{old.Spec, written(old)}) != hash([]any{cl.Spec, written(cl)}):
+		c.applied(old, cl, store.Configured, nil)
+	}
+	if old != nil && old.UID != cl.UID {
+		c.mu.Lock()
+		delete(c.topics, old.UID)
+		c.mu.Unlock()
+	}
+	return c.propagate(cl)
+}
+
+// admitCopy returns why this controller cannot use another one's copy of a cluster. old is its own
+// copy, or nil. For a new cluster, admitCopy locks the data root.
+func (c *Controller) admitCopy(cl, old *v1alpha1.Cluster) error {
+	c.mu.Lock()
+	down := c.down
+	c.mu.Unlock()
+	errs := cl.Validate()
+	switch {
+	case down != "":
+		return errors.New(down)
+	case len(errs) > 0:
+		return errs
+	case onLoopback(&cl.Spec):
+		return errors.New("its nodes have loopback addresses")
+	case old == nil:
+		if err := c.admit(cl, nil); err != nil {
+			return err
+		}
+		return c.admitRoot(cl, false)
+	case old.DeletionTimestamp != nil:
+		return errors.New("the previous cluster with this name is still being deleted")
+	case onLoopback(&old.Spec):
+		return fmt.Errorf("the machine has its own cluster %s on loopback; delete that one, or choose another name", cl.Name)
+	}
+	// Unlike an apply, do not check ports. One that is in use must not keep a machine from getting
+	// the other settings, such as revoked permissions.
+	others, err := c.pickClusters("")
+	if err != nil {
+		return err
+	}
+	return slices.Concat(cl.ValidateUpdate(old), cl.ValidateAmong(others)).Err()
+}
+
+// countLabelChange increments the generation of a cluster if only its labels or annotations have
+// changed, because other controllers recognise a newer copy by its generation. applyMu must be held.
+func (c *Controller) countLabelChange(old, cl *v1alpha1.Cluster, result store.Result) error {
+	if result != store.Configured || cl.Generation != old.Generation || onLoopback(&cl.Spec) {
+		return nil
+	}
+	cl.Generation++
+	return c.store.Replace(cl)
+}
+
+// leaveTombstone stores the tombstone of a cluster that is being deleted.
+func (c *Controller) leaveTombstone(cl *v1alpha1.Cluster) error {
+	if onLoopback(&cl.Spec) {
+		return nil
+	}
+	c.applyMu.Lock()
+	defer c.applyMu.Unlock()
+	s, err := c.shared(cl.Name)
+	if err != nil {
+		return err
+	}
+	return c.store.PutTombstones(cl.Name, s.Deleted)
+}

@@ -1,0 +1,37 @@
+package store
+
+import (
+	"go.etcd.io/bbolt"
+
+	"github.com/wiber/wiber/manifests/v1alpha1"
+)
+
+var tombstonesBucket = []byte("tombstones")
+
+// Tombstones returns the tombstones of the deleted clusters with this name.
+func (s *Store) Tombstones(cluster string) (deleted []v1alpha1.Tombstone, err error) {
+	_, err = s.record(tombstonesBucket, cluster, "", &deleted)
+	return deleted, err
+}
+
+// PutTombstones replaces the tombstones of the clusters with this name.
+func (s *Store) PutTombstones(cluster string, deleted []v1alpha1.Tombstone) error {
+	return s.putRecord(tombstonesBucket, cluster, "", deleted)
+}
+
+// Replace is like Put, but stores the uid, generation and creation time of o, and does not check for
+// conflicts. It is for objects that another controller has written.
+func (s *Store) Replace(o v1alpha1.Object) error {
+	k := KeyOf(o)
+	next, err := split(o)
+	if err != nil {
+		return err
+	}
+	return s.update(k, false, func(tx *bbolt.Tx) (*Change, error) {
+		old, err := read(tx, k)
+		if err != nil {
+			return nil, err
+		}
+		return s.write(tx, k, o, old, stored{next.Metadata, next.Spec, old.Status}, true)
+	})
+}
