@@ -167,6 +167,10 @@ func (f *fakeNodes) Drain(_ context.Context, addr, reason string) error {
 	return err
 }
 
+func (f *fakeNodes) Restart(context.Context, string, string, string, bool) error {
+	return errors.New("a node on this machine gets a signal instead")
+}
+
 func (f *fakeNodes) Topic(ctx context.Context, addr string, r topicRequest, into any) (http.Header, error) {
 	switch _, _, err := f.node(addr); {
 	case errors.Is(err, context.DeadlineExceeded):

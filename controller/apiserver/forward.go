@@ -26,6 +26,7 @@ func (s *Server) routeNodes(mux *web.Mux, login access.Login) {
 		DialContext:         access.Dial(net.Dialer{}),
 		MaxIdleConnsPerHost: 4, IdleConnTimeout: time.Minute, ResponseHeaderTimeout: headerTimeout, DisableCompression: true,
 	}}
+	s.nodes = transport
 	mux.HandleFunc("/nodes/{id}/{path...}", func(w http.ResponseWriter, r *http.Request) {
 		if err := s.forward(w, r, transport); err != nil {
 			s.fail(w, r, err)
