@@ -167,6 +167,10 @@ func Run(ctx context.Context, o Options) error {
 		return err
 	}
 	st.Watch(c.storeChanged)
+	followed, err := c.openFile()
+	if err != nil {
+		return err
+	}
 	allowed := access.Options{Hosts: hosts, HasHost: c.hasHost, Origins: o.AllowedOrigins}
 	if !o.ReadOnly { // a read-only controller needs no password, so its page can be shared
 		allowed.Passwords = o.key.Password
@@ -186,6 +190,9 @@ func Run(ctx context.Context, o Options) error {
 	wg.Go(func() { c.runThroughput(ctx) })
 	wg.Go(func() { c.runSave(ctx) })
 	wg.Go(func() { c.reconcileAll(ctx) })
+	if followed != nil {
+		wg.Go(func() { followed.run(ctx) })
+	}
 	c.log.Info("controller started", "addr", listener.Addr().String(), "pid", os.Getpid(), "state", o.State, "version", o.Version)
 	if o.Listening != nil {
 		o.Listening(listener.Addr().String())
@@ -361,7 +368,7 @@ func (c *Controller) restore() error {
 	c.reports.remember(nodes)
 	for _, cl := range clusters {
 		var held *heldError
-		if err := c.takeRoot(cl.Spec.DataRoot); errors.As(err, &held) {
+		if err := c.takeOwnRoot(&cl); errors.As(err, &held) {
 			return fmt.Errorf("controller: cluster %s: %w; stop that one, delete the cluster there, or choose another state folder with --state", cl.Name, err)
 		} else if err != nil {
 			c.log.Warn("cannot lock a data root; retrying before a node is started", "cluster", cl.Name, "err", err)

@@ -167,6 +167,10 @@ func (f *fakeNodes) Drain(_ context.Context, addr, reason string) error {
 	return err
 }
 
+func (f *fakeNodes) Restart(context.Context, string, string, string, bool) error {
+	return errors.New("a node on this machine gets a signal instead")
+}
+
 func (f *fakeNodes) Topic(ctx context.Context, addr string, r topicRequest, into any) (http.Header, error) {
 	switch _, _, err := f.node(addr); {
 	case errors.Is(err, context.DeadlineExceeded):
@@ -222,7 +226,7 @@ func (w *world) begin() {
 // try is like begin, but returns the error if the controller fails to start.
 func (w *world) try() error {
 	w.t.Helper()
-	o, err := Options{State: w.dir, Executable: "/bin/sh", Clock: timesvc.NewSystem(timesvc.Skew{}), Processes: w.fake, nodes: w.nodes}.withDefaults()
+	o, err := Options{State: w.dir, Executable: "/bin/sh", Clock: timesvc.NewSystem(timesvc.Skew{}), Processes: w.fake, nodes: w.nodes, peers: fakePeers{}}.withDefaults()
 	if err != nil {
 		w.t.Fatal(err)
 	}

@@ -5,6 +5,8 @@ import (
 	"errors"
 	"path/filepath"
 	"time"
+
+	"github.com/wiber/wiber/controller/apiserver"
 )
 
 // logFile returns the path of a node's log.
@@ -17,6 +19,9 @@ func (c *Controller) NodeLog(cluster, id string) (string, error) {
 	cl, spec, err := c.pickNode(cluster, id)
 	if err != nil {
 		return "", err
+	}
+	if c.isElsewhere(cl, spec) {
+		return "", apiserver.ErrElsewhere
 	}
 	return logFile(cl.Spec.DataRoot, spec.ID), nil
 }

@@ -63,11 +63,14 @@ func (c *Controller) PutCluster(cl *v1alpha1.Cluster, dryRun bool) (put apiserve
 	if dryRun {
 		return c.putCluster(cl, true)
 	}
-	warnings, err := c.changeShared(cl.Name, &cl.Spec, func() (err error) {
+	peers, err := c.changeShared(cl.Name, &cl.Spec, func() (err error) {
+		if err := c.checkPurged(cl); err != nil {
+			return err
+		}
 		put, err = c.putCluster(cl, false)
 		return err
 	})
-	put.Warnings = append(put.Warnings, warnings...)
+	put.Warnings = append(put.Warnings, problems(peers)...)
 	return put, err
 }
 
@@ -92,8 +95,9 @@ func (c *Controller) putCluster(cl *v1alpha1.Cluster, dryRun bool) (apiserver.Pu
 	case old.DeletionTimestamp != nil:
 		return apiserver.Put{}, v1alpha1.Conflict(v1alpha1.KindCluster, cl.Name, "it is being deleted; try again when that is finished")
 	}
-	if old == nil || cl.Spec.DataRoot != old.Spec.DataRoot {
-		cl.Spec.DataRoot = dataroot.Resolve(cl.Spec.DataRoot) // store the target, because the link may change
+	if old == nil && !cl.Spec.IsSpread() || old != nil && cl.Spec.DataRoot != old.Spec.DataRoot {
+		// Store the target, because the link may change. Other machines may not have that target.
+		cl.Spec.DataRoot = dataroot.Resolve(cl.Spec.DataRoot)
 	}
 	if err := c.admit(cl, old); err != nil {
 		return apiserver.Put{}, c.refused(key{cluster: cl.Name}, dryRun || old == nil, err)
@@ -140,13 +144,16 @@ func (c *Controller) admit(cl, old *v1alpha1.Cluster) error {
 	if old != nil {
 		errs = append(errs, cl.ValidateUpdate(old)...)
 	}
+	if old != nil && old.Spec.IsSpread() && onLoopback(&cl.Spec) {
+		errs = append(errs, v1alpha1.FieldError{Field: "spec.nodes", Message: "moves from several machines to loopback, which the other controllers cannot follow; delete the cluster first, which keeps its data"})
+	}
 	others, err := c.pickClusters("")
 	if err != nil {
 		return err
 	}
 	errs = append(errs, cl.ValidateAmong(others)...)
 	if len(errs) == 0 {
-		errs = foreignFolder(cl, old)
+		errs = c.foreignFolder(cl, old)
 	}
 	if len(errs) == 0 && old == nil {
 		// Check the lock of the data root before the ports. If another controller runs this
@@ -170,7 +177,7 @@ func (c *Controller) admit(cl, old *v1alpha1.Cluster) error {
 func (c *Controller) foreignPorts(cl *v1alpha1.Cluster) v1alpha1.FieldErrors {
 	var errs v1alpha1.FieldErrors
 	for i, n := range cl.Spec.Nodes {
-		if n.Stopped {
+		if n.Stopped || !c.isHere(n) {
 			continue
 		}
 		if err := c.portsFree(c.ctx, key{cl.Name, n.ID}, &cl.Spec, n); err != nil {
@@ -190,7 +197,7 @@ func (c *Controller) foreignPorts(cl *v1alpha1.Cluster) v1alpha1.FieldErrors {
 func (c *Controller) takenKafkaPorts(cl, old *v1alpha1.Cluster) v1alpha1.FieldErrors {
 	var errs v1alpha1.FieldErrors
 	for i, n := range cl.Spec.Nodes {
-		if was, _ := old.Spec.Node(n.ID); n.Stopped || n.KafkaPort == was.KafkaPort {
+		if was, _ := old.Spec.Node(n.ID); n.Stopped || n.KafkaPort == was.KafkaPort || !c.isHere(n) {
 			continue
 		}
 		if err := c.portFree(n, "tcp", n.KafkaPort); err != nil {
@@ -213,6 +220,9 @@ func changes(old, cl *v1alpha1.Cluster) []string {
 			running = append(running, n.ID)
 		}
 		was, ok := old.Spec.Node(n.ID)
+		if ok && was.Host != n.Host {
+			warnings = append(warnings, fmt.Sprintf("moves %s from %s to %s at once; if its folder is not there, it copies the data from the other nodes", n.ID, was.Host, n.Host))
+		}
 		switch {
 		case !ok:
 		case was.Stopped && !n.Stopped:
@@ -223,7 +233,7 @@ func changes(old, cl *v1alpha1.Cluster) []string {
 	}
 	nodes := len(cl.Spec.Nodes)
 	switch {
-	case settingsHash(&old.Spec) == settingsHash(&cl.Spec) || len(running) == 0:
+	case old.Spec.SettingsHash() == cl.Spec.SettingsHash() || len(running) == 0:
 	case len(running) == plan.Quorum(nodes) && len(stopped) > 0:
 		warnings = append(warnings, fmt.Sprintf("the nodes keep their previous settings: with %s stopped, none can be restarted without losing the quorum", strings.Join(stopped, ", ")))
 	case len(running) == 1:
@@ -241,7 +251,8 @@ func (c *Controller) DeleteCluster(ctx context.Context, name string, withData, d
 		return nil, err
 	}
 	var uid string
-	warnings, err = c.changeShared(name, &cl.Spec, func() (err error) {
+	elsewhere := c.nodesElsewhere(cl)
+	peers, err := c.changeShared(name, &cl.Spec, func() (err error) {
 		uid, err = c.beginDeletion(name, withData)
 		return err
 	})
@@ -255,7 +266,13 @@ func (c *Controller) DeleteCluster(ctx context.Context, name string, withData, d
 		}
 		return err == nil && now.UID != uid, err
 	})
-	return append(warnings, c.keptOf(uid)...), err
+	warnings = c.keptOf(uid)
+	for _, n := range elsewhere {
+		if !slices.Contains(peers, peer{addr: c.peerAddr(n)}) || !c.awaitExit(ctx, cl, n) {
+			warnings = append(warnings, fmt.Sprintf("%s is on %s; it stops when the controller of that machine learns of the deletion, and keeps running if there is none", n.ID, n.Host))
+		}
+	}
+	return warnings, err
 }
 
 // beginDeletion marks a cluster as deleted for a request that then waits and calls keptOf.

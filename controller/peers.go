@@ -1,7 +1,6 @@
 package controller
 
 import (
-	"cmp"
 	"context"
 	"crypto/tls"
 	"encoding/json"
@@ -97,28 +96,41 @@ func (c *Controller) shareAll(ctx context.Context) {
 
 // changeShared runs change, which applies or deletes a cluster with this spec. It first gets the
 // peers' copies, so that the change is based on the newest one, and then sends them the result. It
-// returns a warning for each peer that does not have the result.
-func (c *Controller) changeShared(name string, spec *v1alpha1.ClusterSpec, change func() error) (warnings []string, err error) {
+// returns the expected peers with their outcomes.
+func (c *Controller) changeShared(name string, spec *v1alpha1.ClusterSpec, change func() error) ([]peer, error) {
 	peers, isMember := c.peersOf(spec)
 	c.exchangeAll(c.ctx, name, peers)
 	if err := change(); err != nil {
 		return nil, err
 	}
 	c.exchangeAll(c.ctx, name, peers)
-	for _, p := range expected(peers, isMember) {
+	return expected(peers, isMember), nil
+}
+
+// problems describes each peer that may have another copy.
+func problems(peers []peer) (texts []string) {
+	for _, p := range peers {
 		if p.reason != "" {
-			warnings = append(warnings, p.problem)
+			texts = append(texts, p.problem)
 		}
 	}
-	return warnings, nil
+	return texts
+}
+
+// peerAddr returns the address of the controller on a node's machine.
+func (c *Controller) peerAddr(n v1alpha1.NodeSpec) string {
+	_, port, _ := net.SplitHostPort(c.o.Listen)
+	return net.JoinHostPort(n.Host, port)
 }
 
 // peersOf returns the peers for a spec, and whether this machine has one of its nodes.
 func (c *Controller) peersOf(spec *v1alpha1.ClusterSpec) (peers []peer, isMember bool) {
-	_, port, _ := net.SplitHostPort(c.o.Listen)
+	if onLoopback(spec) {
+		return nil, true
+	}
 	for _, n := range spec.Nodes {
-		p := peer{addr: net.JoinHostPort(n.Host, port)}
-		if c.isHere(n.Host) {
+		p := peer{addr: c.peerAddr(n)}
+		if c.isHere(n) {
 			isMember = true
 		} else if !slices.Contains(peers, p) {
 			peers = append(peers, p)
@@ -226,16 +238,8 @@ func (c *Controller) setSynced(cl *v1alpha1.Cluster) {
 		*conditions = slices.DeleteFunc(*conditions, func(c v1alpha1.Condition) bool { return c.Type == v1alpha1.ClusterSynced })
 		return
 	}
-	var reason string
-	var problems []string
-	for _, p := range state.peers {
-		if p.reason != "" {
-			reason = cmp.Or(reason, p.reason)
-			problems = append(problems, p.problem)
-		}
-	}
-	if reason != "" {
-		c.setCondition(conditions, state.generation, v1alpha1.ClusterSynced, v1alpha1.ConditionFalse, reason, strings.Join(problems, "; "))
+	if i := slices.IndexFunc(state.peers, func(p peer) bool { return p.reason != "" }); i >= 0 {
+		c.setCondition(conditions, state.generation, v1alpha1.ClusterSynced, v1alpha1.ConditionFalse, state.peers[i].reason, strings.Join(problems(state.peers), "; "))
 		return
 	}
 	message := fmt.Sprintf("%d controllers have the same settings", len(state.peers)+1)

@@ -1,6 +1,7 @@
 package controller
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"slices"
@@ -46,6 +47,10 @@ func (c *Controller) shared(name string) (s v1alpha1.Shared, err error) {
 		s.Cluster.CreationTimestamp = cl.CreationTimestamp
 	}
 	return s, err
+}
+
+func onLoopback(spec *v1alpha1.ClusterSpec) bool {
+	return slices.ContainsFunc(spec.Nodes, v1alpha1.NodeSpec.IsLoopback)
 }
 
 func (c *Controller) clusterOrNil(name string) (*v1alpha1.Cluster, error) {
@@ -189,4 +194,35 @@ func (c *Controller) leaveTombstone(cl *v1alpha1.Cluster) error {
 		return err
 	}
 	return c.store.PutTombstones(cl.Name, s.Deleted)
+}
+
+// awaitExit waits while another machine stops its node of a deleted cluster. It returns false if the
+// node still runs after its grace period.
+func (c *Controller) awaitExit(ctx context.Context, cl *v1alpha1.Cluster, n v1alpha1.NodeSpec) bool {
+	ctx, cancel := context.WithTimeout(ctx, cl.Spec.TerminationGracePeriod.Duration()+shareTimeout)
+	defer cancel()
+	for c.isServing(ctx, cl, n) && pause(ctx, c.clock, probeStarting) {
+	}
+	return ctx.Err() == nil
+}
+
+// checkPurged refuses to create a cluster while a node of its purged predecessor runs on another
+// machine. The new nodes would join that node and copy the deleted data.
+func (c *Controller) checkPurged(cl *v1alpha1.Cluster) error {
+	s, err := c.shared(cl.Name)
+	if err != nil || s.Cluster != nil || len(s.Deleted) == 0 || !s.Deleted[len(s.Deleted)-1].Purge {
+		return err
+	}
+	for _, n := range cl.Spec.Nodes {
+		if !c.isHere(n) && c.isServing(c.ctx, cl, n) {
+			return v1alpha1.Conflict(v1alpha1.KindCluster, cl.Name, fmt.Sprintf("node %s of the deleted cluster still runs on %s; start the controller of that machine, which stops the node and removes its data, and try again", n.ID, n.Host))
+		}
+	}
+	return nil
+}
+
+// isServing reports whether a node responds as a member of a cluster that has been formed.
+func (c *Controller) isServing(ctx context.Context, cl *v1alpha1.Cluster, n v1alpha1.NodeSpec) bool {
+	st, err := c.o.nodes.Status(ctx, address(n, n.HTTPPort))
+	return err == nil && st.Cluster == cl.Name && len(st.Groups) > 0
 }

@@ -133,11 +133,7 @@ func (a *app) ensureController(ctx context.Context, s *server) error {
 }
 
 // detachController implements "controller -d".
-func (a *app) detachController(ctx context.Context) error {
-	o, err := a.controllerOptions()
-	if err != nil {
-		return err
-	}
+func (a *app) detachController(ctx context.Context, o controller.Options) error {
 	// Use the controller's loopback address, as later commands on this machine do.
 	host, port, _ := net.SplitHostPort(o.Listen)
 	if !access.IsLoopback(ctx, host) {
@@ -174,6 +170,9 @@ func (a *app) startInBackground(ctx context.Context, s *server, listen string) e
 // passed as arguments, because the new process sees neither this environment nor the settings file.
 func (a *app) launch(ctx context.Context, s *server, o controller.Options) error {
 	args := []string{"controller", "--listen", o.Listen, "--state", o.State}
+	if o.File != nil {
+		args = append(args, "--filename", o.File.Name)
+	}
 	if o.ReadOnly {
 		args = append(args, "--"+config.ReadOnly)
 	}

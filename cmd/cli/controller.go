@@ -3,6 +3,7 @@ package cli
 import (
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"log/slog"
 	"os"
@@ -22,6 +23,7 @@ import (
 // controllerCommand runs a controller.
 func (a *app) controllerCommand() *cobra.Command {
 	var detach bool
+	var file string
 	cmd := &cobra.Command{
 		Use:   "controller",
 		Short: "Run only the controller",
@@ -32,6 +34,10 @@ Only one controller can use a state folder. With -d it runs in the background, a
 For a cluster on several machines, run a controller on each, all with the same port and
 the same key. Then apply the cluster on any of them; the controllers pass it on.
 
+A controller runs the nodes whose host is an address of its machine, and observes the
+others. With -f it applies a file when it starts and whenever the file changes. Use this
+for the page and the HTTP API of nodes that Kubernetes or systemd runs.
+
 With --read-only the page has no buttons and the HTTP API refuses all changes, so that
 you can share the address. Create the clusters first, with "wiberctl up" or "wiberctl
 apply". To make changes, restart the controller without the flag; the nodes keep running.`,
@@ -39,12 +45,15 @@ apply". To make changes, restart the controller without the flag; the nodes keep
   wiberctl controller --read-only --listen 0.0.0.0:8080 --allowed-hosts demo.example`,
 		Args: noArguments,
 		RunE: func(cmd *cobra.Command, _ []string) error {
-			if detach {
-				return a.detachController(cmd.Context())
-			}
 			options, err := a.controllerOptions()
 			if err != nil {
 				return err
+			}
+			if options.File, err = followedFile(file); err != nil {
+				return usage(cmd, err)
+			}
+			if detach {
+				return a.detachController(cmd.Context(), options)
 			}
 			out := a.stderr
 			if console := a.controllerConsole(options.State); console != nil {
@@ -58,7 +67,29 @@ apply". To make changes, restart the controller without the flag; the nodes keep
 	controllerFlags(cmd)
 	cmd.Flags().BoolVarP(&detach, "detach", "d", false, "run in the background; return when the controller responds")
 	cmd.Flags().Bool(config.ReadOnly, false, "refuse all changes, and show the page without buttons")
+	cmd.Flags().StringVarP(&file, "filename", "f", "", "apply this `file` or folder, now and whenever it changes")
 	return cmd
+}
+
+// followedFile returns the manifest for the flag -f of a controller, or nil if path is empty.
+func followedFile(path string) (*controller.File, error) {
+	if path == "" {
+		return nil, nil
+	}
+	if path == "-" {
+		return nil, errors.New("-f needs a file or a folder, because the controller reads it repeatedly")
+	}
+	path, err := config.Path(path)
+	if err != nil {
+		return nil, err
+	}
+	return &controller.File{Name: path, Read: func() ([]manifests.Document, error) {
+		documents, err := manifests.Decode([]string{path}, nil)
+		if err != nil {
+			return nil, err
+		}
+		return prepare(documents)
+	}}, nil
 }
 
 // controllerFlags adds the flags of every command that runs a controller.
