@@ -194,7 +194,7 @@ func (s *spread) followGuide() {
 	s.m1.write("cluster.yaml", s.manifest)
 	outputs := prompt.Split(text, -1)[1:]
 	for i, line := range prompt.FindAllStringSubmatch(text, -1) {
-		want := normal(strings.ReplaceAll(outputs[i], "/home/ada", s.home()))
+		want := normal(outputs[i])
 		eventually(s.t, 30*time.Second, line[2]+" prints what the guide shows", func() error {
 			got := on[line[1]].run(scp + line[2])
 			// A busy machine may respond too late, which apply reports with a warning.
