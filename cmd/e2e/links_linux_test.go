@@ -9,7 +9,6 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
-	"runtime"
 	"strings"
 	"sync"
 	"testing"
@@ -18,7 +17,6 @@ import (
 	"github.com/wiber/wiber/topics/client"
 	"github.com/wiber/wiber/topics/nodestatus"
 	"github.com/wiber/wiber/topics/wire"
-	"golang.org/x/sys/unix"
 )
 
 // separated is a cluster with a network namespace for each node. A router between them can drop the
@@ -113,20 +111,7 @@ func (s *separated) rule(verb, a, b string) {
 // in runs f in a node's network namespace. The sockets and processes that f creates belong to that
 // namespace.
 func (s *separated) in(node string, f func() error) error {
-	done := make(chan error, 1)
-	go func() {
-		runtime.LockOSThread() // never unlocked, so the thread exits with this goroutine
-		ns, err := os.Open("/run/netns/" + s.prefix + node)
-		if err == nil {
-			defer ns.Close()
-			err = unix.Setns(int(ns.Fd()), unix.CLONE_NEWNET)
-		}
-		if err == nil {
-			err = f()
-		}
-		done <- err
-	}()
-	return <-done
+	return inNetwork("/run/netns/"+s.prefix+node, f)
 }
 
 // dialer connects from a node's namespace.
@@ -145,7 +130,7 @@ func (s *separated) get(node, path string, v any) error {
 	dial := s.dialer(node)
 	c := http.Client{Timeout: 2 * time.Second, Transport: &http.Transport{DisableKeepAlives: true,
 		DialContext: func(ctx context.Context, _, addr string) (net.Conn, error) { return dial(ctx, addr) }}}
-	return getJSONBy(&c, fmt.Sprintf("http://%s:%d%s", address(node), s.port[node]+200, path), v)
+	return getJSONBy(&c, fmt.Sprintf("http://127.0.0.1:%d%s", s.port[node]+200, path), v)
 }
 
 func (s *separated) ready(node string) error { return s.get(node, "/readyz", new(any)) }
@@ -186,7 +171,7 @@ type served struct{ ready, publish, read longest }
 // serve publishes, reads and checks the readiness of one node, until ctx ends.
 func (s *separated) serve(ctx context.Context, wg *sync.WaitGroup, node string) *served {
 	got := new(served)
-	c, err := client.New(client.Options{Nodes: []string{fmt.Sprintf("%s:%d", address(node), s.port[node])}, Dial: s.dialer(node), Clock: clock, Deadline: 2 * time.Minute})
+	c, err := client.New(client.Options{Nodes: []string{fmt.Sprintf("127.0.0.1:%d", s.port[node])}, Dial: s.dialer(node), Clock: clock, Deadline: 2 * time.Minute})
 	if err != nil {
 		s.t.Fatal(err)
 	}
