@@ -84,9 +84,7 @@ func (c *Controller) observe(ctx context.Context, n *node, cl *v1alpha1.Cluster)
 	}
 }
 
-// ask returns the status of a node, and the result of its readiness probe. It asks for the status
-// last, so that a process that has just started is never reported as ready in its predecessor's
-// place.
+// ask returns the status of a node, and the result of its readiness probe.
 func (c *Controller) ask(ctx context.Context, k key, spec v1alpha1.NodeSpec) (st nodestatus.Status, ready, err error) {
 	addr := address(spec, spec.HTTPPort)
 	ready = c.o.nodes.Ready(ctx, addr)
