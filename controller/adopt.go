@@ -70,7 +70,7 @@ func (c *Controller) adoptRecorded(n *node, cl *v1alpha1.Cluster, p proc.Process
 	if m.run.Generation == cl.Generation {
 		// The spec is unchanged, so the process has the current settings. Recompute their hash,
 		// because another version of this program may have hashed them differently.
-		m.run.Settings = settingsHash(&cl.Spec)
+		m.run.Settings = cl.Spec.SettingsHash()
 	}
 	pid := p.Identity().PID
 	c.log.Warn("node adopted", "cluster", n.key.cluster, "node", n.key.node, "pid", pid, "reason", "recorded by an earlier controller")
@@ -152,9 +152,10 @@ func (c *Controller) findRunning(ctx context.Context, n *node, cl *v1alpha1.Clus
 	run.Executable, run.LogFile = "", logFile(cl.Spec.DataRoot, spec.ID)
 	run.DataDir = filepath.Join(cl.Spec.DataRoot, spec.ID)
 	run.Ports = []int{spec.Port, spec.PeerPort, spec.HTTPPort, spec.KafkaPort}
-	// The settings of the process are unknown. Assume that they match the spec, so that the node is
-	// not restarted.
-	run.Settings, run.Generation = settingsHash(&cl.Spec), cl.Generation
+	run.Address = m.place.address
+	// Assume that the settings of the process match the spec, so that the node is not restarted. In
+	// a cluster on several machines, the first probe corrects this.
+	run.Settings, run.Generation = cl.Spec.SettingsHash(), cl.Generation
 	run.UID = answer.UID
 	run.Incarnation = answer.Incarnation
 	run.KeyID = answer.KeyID
@@ -188,6 +189,9 @@ func (c *Controller) claim(ctx context.Context, k key, cluster *v1alpha1.Cluster
 	}
 	if want := filepath.Join(cluster.DataRoot, spec.ID); !sameFolder(answer.DataDir, want) {
 		return nil, fmt.Errorf("port %d is in use by this node with another data folder, %s instead of %s (pid %d); stop it or choose another port", spec.HTTPPort, answer.DataDir, want, answer.PID)
+	}
+	if own := proc.PIDNamespace(); own != "" && answer.PIDNamespace != "" && answer.PIDNamespace != own {
+		return nil, fmt.Errorf("port %d is in use by this node in another container, where the controller cannot manage it; stop it, or give that container its own address", spec.HTTPPort)
 	}
 	who, err := c.procs.Identify(answer.PID)
 	if err != nil {

@@ -32,7 +32,7 @@ func (c *Controller) reconcileCluster(cl *v1alpha1.Cluster) (again time.Duration
 	problems := keysDiffer(&cl.Spec, state)
 	stale := map[string]bool{}
 	for _, n := range c.nodesLocked(cl.Name) {
-		if n.lives() {
+		if n.livesHere() {
 			alive++
 		}
 		if n.observed.Alive {
@@ -98,9 +98,12 @@ func reportedReady(objects []v1alpha1.Node, id string) bool {
 // lives reports whether the node has a process or is about to get one. Controller.mu must be held.
 func (n *node) lives() bool { return n.starting || n.observed.Alive || n.reported.pid != 0 }
 
+// livesHere is like lives, but false for a node on another machine.
+func (n *node) livesHere() bool { return n.lives() && !n.observed.Elsewhere }
+
 // makeNodes creates a Node object and the in-memory state for each node of the spec.
 func (c *Controller) makeNodes(cl *v1alpha1.Cluster) error {
-	settings := settingsHash(&cl.Spec)
+	settings := cl.Spec.SettingsHash()
 	for _, spec := range cl.Spec.Nodes {
 		obj := &v1alpha1.Node{
 			TypeMeta:   v1alpha1.TypeMeta{APIVersion: v1alpha1.APIVersion, Kind: v1alpha1.KindNode},
@@ -205,7 +208,9 @@ func (c *Controller) forgetCluster(cl *v1alpha1.Cluster) error {
 	}
 	c.mu.Lock()
 	defer c.mu.Unlock()
+	elsewhere := false
 	for _, n := range c.nodesLocked(cl.Name) {
+		elsewhere = elsewhere || n.observed.Elsewhere
 		delete(c.nodes, n.key)
 	}
 	c.reports.forget(cl.Name)
@@ -213,6 +218,6 @@ func (c *Controller) forgetCluster(cl *v1alpha1.Cluster) error {
 	c.throughput.forget(cl.Name)
 	c.notifyLocked()
 	c.log.Info("cluster deleted", "cluster", cl.Name)
-	c.deleted(cl)
+	c.deleted(cl, elsewhere)
 	return nil
 }

@@ -4,7 +4,7 @@ import (
 	"cmp"
 	"context"
 	"errors"
-	"os"
+	"fmt"
 	"slices"
 	"strings"
 	"syscall"
@@ -12,7 +12,6 @@ import (
 
 	"github.com/wiber/wiber/controller/apiserver"
 	"github.com/wiber/wiber/controller/plan"
-	"github.com/wiber/wiber/controller/proc"
 	"github.com/wiber/wiber/controller/store"
 	"github.com/wiber/wiber/manifests/v1alpha1"
 )
@@ -105,11 +104,14 @@ func (c *Controller) NodeStates(cluster string) ([]apiserver.NodeState, error) {
 
 // Kill implements apiserver.Backend.
 func (c *Controller) Kill(ctx context.Context, cluster, id string, sig syscall.Signal) error {
-	cl, _, err := c.pickNode(cluster, id)
+	cl, spec, err := c.pickNode(cluster, id)
 	if err != nil {
 		return err
 	}
 	k := key{cl.Name, id}
+	if c.isElsewhere(cl, spec) {
+		return c.refused(k, false, cannotKill(spec))
+	}
 	c.mu.Lock()
 	n := c.nodeLocked(k)
 	p := n.process
@@ -139,6 +141,8 @@ func (c *Controller) Restart(ctx context.Context, cluster, id string, force bool
 	var refusal plan.Action
 	others, cut := plan.OtherKey(&cl.Spec, c.stateLocked(cl))
 	switch {
+	case n.observed.Elsewhere && !n.observed.Alive:
+		refusal.Reason = fmt.Sprintf("it is not responding on %s, and can only be started on that machine", spec.Host)
 	case cut:
 		refusal.Reason = cutOff(others)
 	case n.observed.Request != plan.None || n.observed.Draining:
@@ -190,14 +194,15 @@ func (c *Controller) waitObserved(ctx context.Context, cluster string) error {
 	})
 }
 
-// waitStarted waits until the node has started with a pid other than before.pid. It returns an
-// error if the start fails or is refused.
+// waitStarted waits until the node has started with a process other than that in before. It returns
+// an error if the start fails or is refused.
 func (c *Controller) waitStarted(ctx context.Context, n *node, before reported) error {
 	var refusal plan.Action
+	patience := c.newPatience()
 	err := c.wait(ctx, func() (bool, error) {
 		now := n.reported
 		switch {
-		case now.pid != 0 && now.pid != before.pid && !now.draining && c.startedLocked(n):
+		case now.pid != 0 && (now.pid != before.pid || now.start != before.start) && !now.draining && c.startedLocked(n):
 			return true, nil
 		case n.refusal.Reason != "":
 			refusal = n.refusal
@@ -210,6 +215,9 @@ func (c *Controller) waitStarted(ctx context.Context, n *node, before reported) 
 		}
 		if now.attempts > before.attempts && now.exited != "" {
 			return false, v1alpha1.Conflict(v1alpha1.KindNode, n.key.node, "it was started and exited: "+now.exited)
+		}
+		if patience.ended(n.observed.Elsewhere && !n.observed.Alive) {
+			return false, c.ownerTimeout(n, "started")
 		}
 		return false, nil
 	})
@@ -320,6 +328,7 @@ func (c *Controller) Stop(ctx context.Context, cluster, id string, force bool) e
 
 // waitStopped waits until the nodes have no process. It returns an error if one was started again.
 func (c *Controller) waitStopped(ctx context.Context, cluster string, ids ...string) error {
+	patience := c.newPatience()
 	return c.wait(ctx, func() (bool, error) {
 		for _, id := range ids {
 			n := c.nodes[key{cluster, id}]
@@ -332,6 +341,9 @@ func (c *Controller) waitStopped(ctx context.Context, cluster string, ids ...str
 			}
 			if spec, _ := cl.Spec.Node(id); !spec.Stopped {
 				return false, v1alpha1.Conflict(v1alpha1.KindNode, id, "it has been started by another request")
+			}
+			if patience.ended(n.observed.Elsewhere && !n.observed.Draining) {
+				return false, c.ownerTimeout(n, "stopped")
 			}
 			return false, nil
 		}
@@ -433,63 +445,6 @@ func (c *Controller) StopAll(ctx context.Context, cluster string) error {
 	return nil
 }
 
-// Shutdown implements apiserver.Backend. It continues even if the request is canceled, because a
-// partial shutdown is useless. The next controller starts all nodes that should run, including
-// halted ones.
-func (c *Controller) Shutdown(ctx context.Context, withData bool) (apiserver.Shutdown, error) {
-	out := apiserver.Shutdown{Identity: proc.Identity{PID: os.Getpid()}, Stopped: []string{}}
-	if self, err := c.procs.Identify(out.PID); err == nil {
-		out.Identity = self
-	}
-	clusters, err := c.pickClusters("")
-	if err != nil {
-		return out, err
-	}
-	c.log.Info("shutdown", "purge", withData)
-	defer c.end()
-	c.mu.Lock()
-	c.down = "the controller and its nodes are shutting down"
-	for _, cl := range clusters {
-		for _, spec := range cl.Spec.Nodes {
-			n := c.nodeLocked(key{cl.Name, spec.ID})
-			if n.lives() {
-				out.Stopped = append(out.Stopped, cl.Name+"/"+spec.ID)
-			}
-			c.queue.Add(n.key)
-		}
-		c.queue.Add(key{cluster: cl.Name})
-	}
-	c.mu.Unlock()
-	err = c.wait(context.WithoutCancel(ctx), func() (bool, error) {
-		for _, n := range c.nodesLocked("") {
-			if n.lives() || n.reported.passes == 0 {
-				return false, nil
-			}
-		}
-		return true, nil
-	})
-	if err != nil {
-		return out, err
-	}
-	for _, cl := range clusters {
-		for _, id := range ids(&cl) {
-			if err := c.store.ForgetFailures(cl.Name, id); err != nil {
-				return out, err
-			}
-		}
-	}
-	if withData {
-		for _, cl := range clusters {
-			removed, kept, err := c.purgeApplied(&cl)
-			out.Purged, out.Kept = append(out.Purged, removed...), append(out.Kept, kept...)
-			if err != nil {
-				return out, err
-			}
-		}
-	}
-	return out, nil
-}
-
 // setStopped marks nodes as stopped or running in the spec of a cluster. If check is not nil and
 // returns an error, nothing changes. applyMu keeps the spec from changing between the check and the
 // write.
@@ -502,6 +457,9 @@ func (c *Controller) setStopped(cluster string, stopped bool, check func(*v1alph
 	}
 	if cl.DeletionTimestamp != nil {
 		return v1alpha1.Conflict(v1alpha1.KindCluster, cluster, "it is being deleted")
+	}
+	if stopped && c.o.File != nil && !c.ownsAny(cl) {
+		return v1alpha1.Conflict(v1alpha1.KindCluster, cluster, fmt.Sprintf("this controller only observes the nodes in %s; stop them where they were started, for example with kubectl or systemctl", c.o.File.Name))
 	}
 	if check != nil {
 		if err := check(cl); err != nil {

@@ -164,6 +164,10 @@ func Run(ctx context.Context, o Options) error {
 		return err
 	}
 	st.Watch(c.storeChanged)
+	followed, err := c.openFile()
+	if err != nil {
+		return err
+	}
 	allowed := access.Options{Hosts: hosts, HasHost: c.hasHost, Origins: o.AllowedOrigins}
 	if !o.ReadOnly { // a read-only controller needs no password, so its page can be shared
 		allowed.Passwords = o.key.Password
@@ -182,6 +186,9 @@ func Run(ctx context.Context, o Options) error {
 	wg.Go(func() { c.events.run(ctx) })
 	wg.Go(func() { c.runThroughput(ctx) })
 	wg.Go(func() { c.runSave(ctx) })
+	if followed != nil {
+		wg.Go(func() { followed.run(ctx) })
+	}
 	for range workers {
 		wg.Go(c.runWorker)
 	}
@@ -342,7 +349,7 @@ func (c *Controller) restore() error {
 	c.reports.remember(nodes)
 	for _, cl := range clusters {
 		var held *heldError
-		if err := c.takeRoot(cl.Spec.DataRoot); errors.As(err, &held) {
+		if err := c.takeOwnRoot(&cl); errors.As(err, &held) {
 			return fmt.Errorf("controller: cluster %s: %w; stop that one, delete the cluster there, or choose another state folder with --state", cl.Name, err)
 		} else if err != nil {
 			c.log.Warn("cannot lock a data root; retrying before a node is started", "cluster", cl.Name, "err", err)

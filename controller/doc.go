@@ -20,6 +20,9 @@
 // restart, using its stored records or the identity that each node reports (adopt.go). It leaves a
 // process alone if that process reports a different name or data folder.
 //
+// A controller runs only the nodes whose host is an address of its machine (place.go). It observes
+// the others over HTTP, and acts on them only when a user asks for a restart (elsewhere.go).
+//
 // Events are recorded with Controller.normal and Controller.warning.
 //
 // Lock order: Controller.applyMu, Controller.holdMu, Controller.mu. applyMu is held while the spec

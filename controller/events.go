@@ -232,8 +232,11 @@ func (c *Controller) applied(old, cl *v1alpha1.Cluster, result store.Result, err
 
 // deleted records the deletion of a cluster. It sets the uid itself, because the store can no
 // longer look it up.
-func (c *Controller) deleted(cl *v1alpha1.Cluster) {
+func (c *Controller) deleted(cl *v1alpha1.Cluster, elsewhere bool) {
 	e := about(key{cluster: cl.Name}, v1alpha1.EventNormal, v1alpha1.EventDeleted, "all of its nodes have stopped")
+	if elsewhere {
+		e.Message = "none of its nodes is running on this machine"
+	}
 	e.InvolvedObject.UID = cl.UID
 	c.events.record(e)
 }
@@ -261,7 +264,7 @@ func (c *Controller) readiness(n *node, notReady error) {
 	m := &n.machine
 	switch {
 	case notReady == nil && !m.ready && m.unready:
-		c.normal(n.key, v1alpha1.EventReady, "pid %d is serving requests", m.process.Identity().PID)
+		c.normal(n.key, v1alpha1.EventReady, "%s is serving requests", m.describeProcess())
 	case notReady != nil && m.ready && !m.stopping:
 		c.warning(n.key, v1alpha1.EventNotReady, "%s", briefly(notReady))
 	}

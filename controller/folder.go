@@ -85,6 +85,12 @@ func ownerOf(dir string) (*owner, error) {
 func (c *Controller) missingData(cl *v1alpha1.Cluster) error {
 	var missing []string
 	for _, n := range cl.Spec.Nodes {
+		if c.isElsewhere(cl, n) {
+			if c.isMember(key{cl.Name, n.ID}) {
+				return nil
+			}
+			continue
+		}
 		run, err := c.store.Run(cl.Name, n.ID)
 		if err != nil {
 			return err
@@ -110,15 +116,26 @@ func (c *Controller) missingData(cl *v1alpha1.Cluster) error {
 		strings.Join(missing, ", "), cl.Spec.DataRoot)
 }
 
+// isMember reports whether a node is running and has joined its cluster.
+func (c *Controller) isMember(k key) bool {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	n := c.nodeLocked(k)
+	return n.observed.Alive && len(n.groups) > 0
+}
+
 // foreignFolder returns an error if a data folder that is new to the cluster belongs to another
 // node or contains unrelated files. A folder whose owner cannot be read is accepted; the node
 // reports the problem when it starts.
-func foreignFolder(cl, old *v1alpha1.Cluster) v1alpha1.FieldErrors {
+func (c *Controller) foreignFolder(cl, old *v1alpha1.Cluster) v1alpha1.FieldErrors {
 	for _, n := range cl.Spec.Nodes {
 		if old != nil {
-			if _, had := old.Spec.Node(n.ID); had {
+			if was, had := old.Spec.Node(n.ID); had && was.Host == n.Host {
 				continue
 			}
+		}
+		if !c.isHere(n) {
+			continue
 		}
 		dir := filepath.Join(cl.Spec.DataRoot, n.ID)
 		found, err := ownerOf(dir)
@@ -223,8 +240,16 @@ func (c *Controller) purge(cl *v1alpha1.Cluster) (removed, kept []string, err er
 	}
 	defer root.Close()
 	var mine []*os.Root
-	for _, id := range ids(cl) {
+	for _, spec := range cl.Spec.Nodes {
+		id := spec.ID
 		dir := filepath.Join(cl.Spec.DataRoot, id)
+		run, err := c.store.Run(cl.Name, id)
+		if err != nil {
+			return nil, nil, err
+		}
+		if run.DataDir == "" && c.isElsewhere(cl, spec) {
+			continue // it has never run on this machine
+		}
 		node, err := root.OpenRoot(id)
 		if errors.Is(err, fs.ErrNotExist) {
 			continue

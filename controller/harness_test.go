@@ -26,11 +26,12 @@ import (
 // goroutines wait. Tests call the methods of Backend instead of the HTTP API.
 type world struct {
 	*Controller
-	t     *testing.T
-	fake  *proctest.Fake
-	nodes *fakeNodes
-	dir   string
-	stop  func() // stops the controller like kill -9; its nodes continue to run
+	t       *testing.T
+	fake    *proctest.Fake
+	nodes   *fakeNodes
+	dir     string
+	options func(*Options) // changes the options of the next controller; may be nil
+	stop    func()         // stops the controller like kill -9; its nodes continue to run
 }
 
 // fakeNodes responds for the nodes of a proctest.Fake. By default a node is ready while its process
@@ -167,6 +168,10 @@ func (f *fakeNodes) Drain(_ context.Context, addr, reason string) error {
 	return err
 }
 
+func (f *fakeNodes) Restart(context.Context, string, string, string, bool) error {
+	return errors.New("a node on this machine gets a signal instead")
+}
+
 func (f *fakeNodes) Topic(ctx context.Context, addr string, r topicRequest, into any) (http.Header, error) {
 	switch _, _, err := f.node(addr); {
 	case errors.Is(err, context.DeadlineExceeded):
@@ -201,14 +206,20 @@ const oddName = "w [1] 100%d"
 // story runs f in a synctest bubble, with a newly started controller that has no clusters yet.
 func story(t *testing.T, f func(t *testing.T, w *world)) {
 	synctest.Test(t, func(t *testing.T) {
-		fake := proctest.NewFake()
-		w := &world{t: t, fake: fake, dir: filepath.Join(t.TempDir(), oddName), nodes: &fakeNodes{fake: fake,
-			at: map[string]string{}, dataDir: map[string]string{}, unready: map[string]string{}, hung: map[string]bool{}, starting: map[string]bool{}, uid: map[string]string{}, dying: map[string]bool{}, observed: map[int]time.Time{}, identity: map[string]nodestatus.Identity{}, keys: map[int]string{}}}
-		w.nodes.keyFile = filepath.Join(w.dir, clusterkey.File)
+		w := newWorld(t)
 		w.begin()
 		defer func() { w.stop() }()
 		f(t, w)
 	})
+}
+
+// newWorld returns a machine whose controller has not been started.
+func newWorld(t *testing.T) *world {
+	fake := proctest.NewFake()
+	w := &world{t: t, fake: fake, dir: filepath.Join(t.TempDir(), oddName), nodes: &fakeNodes{fake: fake,
+		at: map[string]string{}, dataDir: map[string]string{}, unready: map[string]string{}, hung: map[string]bool{}, starting: map[string]bool{}, uid: map[string]string{}, dying: map[string]bool{}, observed: map[int]time.Time{}, identity: map[string]nodestatus.Identity{}, keys: map[int]string{}}}
+	w.nodes.keyFile = filepath.Join(w.dir, clusterkey.File)
+	return w
 }
 
 // begin starts a controller with the current machine and state folder.
@@ -225,6 +236,9 @@ func (w *world) try() error {
 	o, err := Options{State: w.dir, Executable: "/bin/sh", Clock: timesvc.NewSystem(timesvc.Skew{}), Processes: w.fake, nodes: w.nodes}.withDefaults()
 	if err != nil {
 		w.t.Fatal(err)
+	}
+	if w.options != nil {
+		w.options(&o)
 	}
 	o.key, err = readKey(o)
 	must(w.t, err)

@@ -44,6 +44,8 @@ func (c *Controller) Hold(ctx context.Context, cluster, id string, sig syscall.S
 	switch {
 	case !proc.Ends(sig):
 		return v1alpha1.NewStatus(v1alpha1.ReasonBadRequest, "%s does not stop a process, so it cannot be used with hold or for", proc.SignalName(sig))
+	case c.isElsewhere(cl, spec):
+		return c.refused(k, false, cannotKill(spec))
 	case spec.Stopped:
 		return c.refused(k, false, v1alpha1.Conflict(v1alpha1.KindNode, id, "it is already stopped; only a node that should run can be held down"))
 	}

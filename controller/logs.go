@@ -7,6 +7,7 @@ import (
 	"path/filepath"
 	"time"
 
+	"github.com/wiber/wiber/controller/apiserver"
 	"github.com/wiber/wiber/controller/proc"
 )
 
@@ -20,6 +21,9 @@ func (c *Controller) NodeLog(cluster, id string) (string, error) {
 	cl, spec, err := c.pickNode(cluster, id)
 	if err != nil {
 		return "", err
+	}
+	if c.isElsewhere(cl, spec) {
+		return "", apiserver.ErrElsewhere
 	}
 	return logFile(cl.Spec.DataRoot, spec.ID), nil
 }

@@ -4,8 +4,6 @@ import (
 	"cmp"
 	"context"
 	"errors"
-	"fmt"
-	"io"
 	"sync"
 	"syscall"
 	"time"
@@ -60,6 +58,8 @@ type reported struct {
 	// generation is the generation of the spec in this pass.
 	generation int64
 	pid        int
+	// start identifies the process of a node elsewhere, whose pid may be the same at every start.
+	start string
 	// attempts counts the attempts to start the node. failure is the error of the last attempt, or
 	// empty.
 	attempts int
@@ -77,6 +77,9 @@ type reported struct {
 // machine is the part of a node's state that only the node's worker uses.
 type machine struct {
 	processState
+
+	place   place
+	watched watched // for a node elsewhere
 
 	loaded bool
 	run    store.Run
@@ -134,17 +137,19 @@ func (c *Controller) reconcileNode(ctx context.Context, k key, cl *v1alpha1.Clus
 	if err := c.detectExit(n, cl); err != nil {
 		return 0, err
 	}
-	if err := c.findRunning(ctx, n, cl); err != nil {
+	if err := c.look(ctx, n, cl); err != nil {
 		return 0, err
 	}
-	c.probe(ctx, n, cl)
 
 	action, ok, err := c.decide(ctx, n, cl.Name)
 	if err != nil {
 		return 0, err
 	}
-	if ok {
+	switch {
+	case ok && !m.place.elsewhere:
 		c.act(ctx, n, action)
+	case ok && action.Kind == plan.Stop:
+		c.requestRestart(ctx, n, cl, action)
 	}
 	if err := c.saveIfChanged(n); err != nil {
 		return 0, err // do not report a process that is not recorded
@@ -156,6 +161,27 @@ func (c *Controller) reconcileNode(ctx context.Context, k key, cl *v1alpha1.Clus
 		return 0, err
 	}
 	return c.nextPass(m, action), nil
+}
+
+// look finds out on which machine the node belongs, and gets its state.
+func (c *Controller) look(ctx context.Context, n *node, cl *v1alpha1.Cluster) error {
+	m := &n.machine
+	if err := c.locate(ctx, n, cl); err != nil {
+		return err
+	}
+	if m.place.elsewhere {
+		c.observe(ctx, n, cl)
+		return nil
+	}
+	if err := c.findRunning(ctx, n, cl); err != nil {
+		return err
+	}
+	if m.moved() {
+		m.ready, m.notReady = false, "its address changed"
+	} else {
+		c.probe(ctx, n, cl)
+	}
+	return nil
 }
 
 // attach sets p as the node's process, and queues the node when p exits.
@@ -194,7 +220,11 @@ func (c *Controller) detectExit(n *node, cl *v1alpha1.Cluster) error {
 	signal, hold := n.signal, c.heldLocked(n)
 	c.mu.Unlock()
 	reason := howEnded(exit, pid, m.stopping, signal)
-	how := plan.Exit{Requested: m.stopping, Killed: signal.pid == pid, Known: exit.Known, Code: exit.Code, Reason: reason, Ran: c.clock.Mono() - m.startedAt}
+	restart := !m.stopping && exit.Known && exit.Code == v1alpha1.ExitRestart
+	if restart {
+		reason = "stopped on request, for a restart from another machine"
+	}
+	how := plan.Exit{Requested: m.stopping || restart, Killed: signal.pid == pid, Known: exit.Known, Code: exit.Code, Reason: reason, Ran: c.clock.Mono() - m.startedAt}
 	if m.adopted {
 		how.Ran = now.Sub(m.run.StartedAt)
 	}
@@ -249,100 +279,19 @@ func (c *Controller) detectExit(n *node, cl *v1alpha1.Cluster) error {
 	return nil
 }
 
-// probe gets the state of a running node.
-func (c *Controller) probe(ctx context.Context, n *node, cl *v1alpha1.Cluster) {
-	m := &n.machine
-	spec, ok := cl.Spec.Node(n.key.node)
-	if m.process == nil || !ok {
-		return
-	}
-	addr := address(spec, spec.HTTPPort)
-	ready := c.o.nodes.Ready(ctx, addr)
-	st, err := c.o.nodes.Status(ctx, addr)
-	if err == nil && (st.Node != n.key.node || st.Cluster != n.key.cluster) {
-		err = fmt.Errorf("node %s of cluster %s responds on its port %d", st.Node, st.Cluster, spec.HTTPPort)
-	}
-	if err == nil && len(st.Groups) > 0 {
-		// If the node reports another incarnation than the recorded one, its identity must be
-		// confirmed again.
-		m.confirmed = m.confirmed && m.run.Incarnation == st.Incarnation
-		err = c.confirm(ctx, n, cl, spec)
-	}
-	if err != nil && m.ready && c.exiting(m.process) {
-		m.ready = false
-		return // the exit has queued another pass, which will report it
-	}
-	if err != nil {
-		m.misses++
-		c.readiness(n, err)
-		m.ready = false
-		m.notReady = "it is not responding: " + briefly(err)
-		return
-	}
-	m.misses = 0
-	m.status = st
-	c.recordReports(n)
-	c.throughput.take(n.key, &st, c.clock.Now())
-	c.readiness(n, ready)
-	m.ready = ready == nil
-	m.notReady = ""
-	var nr *notReadyError
-	switch {
-	case ready == nil:
-		if !m.everReady {
-			c.log.Info("node ready", "cluster", n.key.cluster, "node", n.key.node, "pid", m.process.Identity().PID)
-		}
-		m.everReady = true
-	case errors.As(ready, &nr):
-		m.notReady = nr.why
-	default:
-		m.notReady = briefly(ready)
-	}
-	if why := m.diskFull(); why != "" && !m.ready {
-		// Prefer the full disk as the reason. Ready was called before Status, so its response may
-		// not mention the full disk yet.
-		m.notReady = why
-	}
-}
-
-// exiting reports whether a process that has stopped responding is exiting. The connections of a
-// process close shortly before its exit is visible.
-func (c *Controller) exiting(p proc.Process) bool {
-	timer := c.clock.NewTimer(exitTimeout)
-	defer timer.Stop()
-	select {
-	case <-p.Done():
-		return true
-	case <-timer.C():
-		return false
-	case <-c.ctx.Done():
-		return false
-	}
-}
-
-// briefly returns the part of a network error that is useful to users.
-func briefly(err error) string {
-	var errno syscall.Errno
-	switch {
-	case errors.Is(err, context.DeadlineExceeded):
-		return "no response within " + probeTimeout.String()
-	case errors.As(err, &errno):
-		return errno.Error() // connection refused, connection reset by peer
-	case errors.Is(err, io.EOF), errors.Is(err, io.ErrUnexpectedEOF):
-		return "it closed the connection"
-	}
-	return err.Error()
-}
-
 // copyTo copies the state that plan needs to observed. keyID identifies the controller's key.
 func (m *machine) copyTo(observed *plan.Node, keyID string) {
 	observed.Alive = m.process != nil
-	observed.OtherKey = observed.Alive && m.run.KeyID != keyID
+	observed.Elsewhere, observed.Moved = m.place.elsewhere, m.moved()
+	observed.OtherKey = observed.Alive && !observed.Elsewhere && m.run.KeyID != keyID
 	observed.Ready = observed.Alive && m.ready && !m.stopping
 	observed.Draining = observed.Alive && m.stopping
 	observed.AwaitedUntil = 0
 	if observed.Alive && !m.everReady {
 		observed.AwaitedUntil = m.startedAt + awaitReady
+	}
+	if observed.Elsewhere && !observed.Alive {
+		observed.AwaitedUntil = m.watched.lostAt + awaitReturn
 	}
 	observed.Halted = m.run.Halted
 	observed.NotBefore, observed.Why = m.notBefore, m.why
@@ -400,6 +349,10 @@ func (c *Controller) choose(n *node, cluster string, probed bool) (a plan.Action
 		return a, false, err
 	}
 	m := &n.machine
+	if spec, ok := cl.Spec.Node(n.key.node); ok && spec.Host != m.place.host {
+		c.queue.Add(n.key) // the host changed during this pass
+		return a, false, nil
+	}
 	if n.clear || m.run.Halted != "" && m.run.HaltedUnder != wantedHash(&cl.Spec, n.key.node) {
 		n.clear = false
 		c.forget(n)
@@ -411,7 +364,7 @@ func (c *Controller) choose(n *node, cluster string, probed bool) (a plan.Action
 	n.process = m.process
 	n.groups = m.status.Groups
 	m.copyTo(&n.observed, c.o.key.ID())
-	settings := settingsHash(&cl.Spec)
+	settings := cl.Spec.SettingsHash()
 	n.observed.Outdated = n.observed.Alive && m.run.Settings != settings
 	if n.observed.Alive && m.run.Settings == settings && m.run.Generation != cl.Generation {
 		m.run.Generation, m.unsaved = cl.Generation, true
@@ -484,7 +437,7 @@ func (c *Controller) act(ctx context.Context, n *node, a plan.Action) {
 		c.save(n)
 		log.Info("stopping node", "pid", m.process.Identity().PID)
 		c.normal(n.key, v1alpha1.EventDraining, "sent SIGTERM to pid %d: %s", m.process.Identity().PID, a.Reason)
-		if m.adopted {
+		if m.adopted && !m.moved() {
 			c.explainStop(ctx, n, a.Reason)
 		}
 		c.signal(n, syscall.SIGTERM)
@@ -535,7 +488,10 @@ func (c *Controller) startDelay(n *node) time.Duration {
 // nextPass returns the time until the next pass over the node.
 func (c *Controller) nextPass(m *machine, a plan.Action) time.Duration {
 	again := resync
-	if m.process != nil {
+	switch {
+	case m.place.elsewhere:
+		again = m.observeEvery(c.clock.Mono())
+	case m.process != nil:
 		again = probeEvery
 		if age := c.clock.Mono() - m.startedAt; !m.everReady && age < startingFor {
 			again = min(max(age, probeFirst), probeStarting)

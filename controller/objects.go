@@ -80,8 +80,9 @@ func (c *Controller) PutCluster(cl *v1alpha1.Cluster, dryRun bool) (apiserver.Pu
 	case old.DeletionTimestamp != nil:
 		return apiserver.Put{}, v1alpha1.Conflict(v1alpha1.KindCluster, cl.Name, "it is being deleted; try again when that is finished")
 	}
-	if old == nil || cl.Spec.DataRoot != old.Spec.DataRoot {
-		cl.Spec.DataRoot = dataroot.Resolve(cl.Spec.DataRoot) // store the target, because the link may change
+	if old == nil && !cl.Spec.IsSpread() || old != nil && cl.Spec.DataRoot != old.Spec.DataRoot {
+		// Store the target, because the link may change. Other machines may not have that target.
+		cl.Spec.DataRoot = dataroot.Resolve(cl.Spec.DataRoot)
 	}
 	if err := c.admit(cl, old); err != nil {
 		return apiserver.Put{}, c.refused(key{cluster: cl.Name}, dryRun || old == nil, err)
@@ -134,7 +135,7 @@ func (c *Controller) admit(cl, old *v1alpha1.Cluster) error {
 	}
 	errs = append(errs, cl.ValidateAmong(others)...)
 	if len(errs) == 0 {
-		errs = foreignFolder(cl, old)
+		errs = c.foreignFolder(cl, old)
 	}
 	if len(errs) == 0 && old == nil {
 		// Check the lock of the data root before the ports. If another controller runs this
@@ -158,7 +159,7 @@ func (c *Controller) admit(cl, old *v1alpha1.Cluster) error {
 func (c *Controller) foreignPorts(cl *v1alpha1.Cluster) v1alpha1.FieldErrors {
 	var errs v1alpha1.FieldErrors
 	for i, n := range cl.Spec.Nodes {
-		if n.Stopped {
+		if n.Stopped || !c.isHere(n) {
 			continue
 		}
 		if err := c.portsFree(c.ctx, key{cl.Name, n.ID}, &cl.Spec, n); err != nil {
@@ -178,7 +179,7 @@ func (c *Controller) foreignPorts(cl *v1alpha1.Cluster) v1alpha1.FieldErrors {
 func (c *Controller) takenKafkaPorts(cl, old *v1alpha1.Cluster) v1alpha1.FieldErrors {
 	var errs v1alpha1.FieldErrors
 	for i, n := range cl.Spec.Nodes {
-		if was, _ := old.Spec.Node(n.ID); n.Stopped || n.KafkaPort == was.KafkaPort {
+		if was, _ := old.Spec.Node(n.ID); n.Stopped || n.KafkaPort == was.KafkaPort || !c.isHere(n) {
 			continue
 		}
 		if err := c.portFree(n, "tcp", n.KafkaPort); err != nil {
@@ -201,6 +202,9 @@ func changes(old, cl *v1alpha1.Cluster) []string {
 			running = append(running, n.ID)
 		}
 		was, ok := old.Spec.Node(n.ID)
+		if ok && was.Host != n.Host {
+			warnings = append(warnings, fmt.Sprintf("moves %s from %s to %s at once; if its folder is not there, it copies the data from the other nodes", n.ID, was.Host, n.Host))
+		}
 		switch {
 		case !ok:
 		case was.Stopped && !n.Stopped:
@@ -211,7 +215,7 @@ func changes(old, cl *v1alpha1.Cluster) []string {
 	}
 	nodes := len(cl.Spec.Nodes)
 	switch {
-	case settingsHash(&old.Spec) == settingsHash(&cl.Spec) || len(running) == 0:
+	case old.Spec.SettingsHash() == cl.Spec.SettingsHash() || len(running) == 0:
 	case len(running) == plan.Quorum(nodes) && len(stopped) > 0:
 		warnings = append(warnings, fmt.Sprintf("the nodes keep their previous settings: with %s stopped, none can be restarted without losing the quorum", strings.Join(stopped, ", ")))
 	case len(running) == 1:
@@ -239,7 +243,7 @@ func (c *Controller) DeleteCluster(ctx context.Context, name string, withData, d
 	if err != nil || dryRun {
 		return nil, err
 	}
-	uid := cl.UID
+	uid, elsewhere := cl.UID, c.nodesElsewhere(cl)
 	c.log.Info("cluster is being deleted", "cluster", name, "purge", withData)
 	if withData {
 		c.normal(key{cluster: name}, v1alpha1.EventDeleting, "stopping its nodes and removing their data")
@@ -254,7 +258,11 @@ func (c *Controller) DeleteCluster(ctx context.Context, name string, withData, d
 		}
 		return err == nil && now.UID != uid, err
 	})
-	return c.keptOf(uid), err
+	warnings = c.keptOf(uid)
+	for _, n := range elsewhere {
+		warnings = append(warnings, fmt.Sprintf("%s is on %s; it stops when the controller of that machine learns of the deletion, and keeps running if there is none", n.ID, n.Host))
+	}
+	return warnings, err
 }
 
 // keptOf returns the folders that the purge of a deleted cluster left behind, and then forgets

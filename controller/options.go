@@ -1,6 +1,7 @@
 package controller
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"log/slog"
@@ -49,6 +50,9 @@ type Options struct {
 	// DefaultCluster is the cluster that /cluster/start creates if there is none. Without it, such
 	// a request is rejected. Its data root may be relative to the working folder.
 	DefaultCluster *v1alpha1.Cluster
+	// File is a manifest that the controller applies when it starts and whenever the manifest
+	// changes. Optional.
+	File *File
 	// Version is the version of the program, for logs.
 	Version string
 	// Clock is the clock. Default: the machine's.
@@ -64,6 +68,8 @@ type Options struct {
 	login access.Login    // for nodes that require a password
 	// nodes sends requests to nodes. Default: over HTTP.
 	nodes nodeClient
+	// ownAddress finds out whether a host is this machine. Default: the function of that name.
+	ownAddress func(ctx context.Context, host string) (string, error)
 }
 
 // withDefaults returns the options with the defaults filled in.
@@ -95,6 +101,9 @@ func (o Options) withDefaults() (Options, error) {
 	}
 	if o.Logger == nil {
 		o.Logger = slog.New(slog.DiscardHandler)
+	}
+	if o.ownAddress == nil {
+		o.ownAddress = ownAddress
 	}
 	if o.Processes == nil {
 		o.Processes = proc.NewOS()

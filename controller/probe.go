@@ -38,6 +38,9 @@ type nodeClient interface {
 	Identity(ctx context.Context, addr string) (nodestatus.Identity, error)
 	// Drain asks the node to exit. The reason is for its log.
 	Drain(ctx context.Context, addr, reason string) error
+	// Restart asks the process with the id start to drain and to exit with v1alpha1.ExitRestart. Any
+	// other process of the node refuses the request.
+	Restart(ctx context.Context, addr, start, reason string, force bool) error
 	// Topic sends a request about topics or consumer groups, and decodes the response into a value.
 	Topic(ctx context.Context, addr string, r topicRequest, into any) (header http.Header, err error)
 }
@@ -110,6 +113,11 @@ func (h *httpNodes) Identity(ctx context.Context, addr string) (id nodestatus.Id
 
 func (h *httpNodes) Drain(ctx context.Context, addr, reason string) error {
 	return h.probe(ctx, http.MethodPost, addr, "/v1/drain", url.Values{"reason": {reason}}, nil)
+}
+
+func (h *httpNodes) Restart(ctx context.Context, addr, start, reason string, force bool) error {
+	query := url.Values{"start": {start}, "reason": {reason}, "force": {strconv.FormatBool(force)}}
+	return h.probe(ctx, http.MethodPost, addr, "/v1/restart", query, nil)
 }
 
 // probe calls do with a timeout of probeTimeout.

@@ -58,6 +58,14 @@ func (c *Controller) takeRoot(root string, nodes ...string) error {
 	return nil
 }
 
+// takeOwnRoot calls takeRoot if the cluster has a node on this machine.
+func (c *Controller) takeOwnRoot(cl *v1alpha1.Cluster) error {
+	if !c.ownsAny(cl) {
+		return nil
+	}
+	return c.takeRoot(cl.Spec.DataRoot)
+}
+
 func rootError(root string, err error) error {
 	if held, ok := errors.AsType[*heldError](err); ok {
 		return fmt.Errorf("the data root %s is in use by %w, with the state folder %s", root, held, held.holder.State)
@@ -88,6 +96,9 @@ func (c *Controller) checkRoot(root string) error {
 
 // admitRoot locks the data root of a new cluster; in a dry run it only checks the lock.
 func (c *Controller) admitRoot(cl *v1alpha1.Cluster, dryRun bool) error {
+	if !c.ownsAny(cl) {
+		return nil
+	}
 	var err error
 	if dryRun {
 		err = c.checkRoot(cl.Spec.DataRoot)

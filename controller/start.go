@@ -33,6 +33,9 @@ func (c *Controller) start(ctx context.Context, n *node) error {
 	if !ok {
 		return errors.New("it has been removed from the spec")
 	}
+	if spec.Host != n.machine.place.host {
+		return errors.New("its host has just changed")
+	}
 	if err := c.missingData(cl); err != nil {
 		return err
 	}
@@ -55,7 +58,8 @@ func (c *Controller) start(ctx context.Context, n *node) error {
 	run.Executable, run.DataDir = c.exe, filepath.Join(cl.Spec.DataRoot, spec.ID)
 	run.LogFile = logFile(cl.Spec.DataRoot, spec.ID)
 	run.Ports = []int{spec.Port, spec.PeerPort, spec.HTTPPort, spec.KafkaPort}
-	run.Settings, run.Generation = settingsHash(&cl.Spec), cl.Generation
+	run.Address = n.machine.place.address
+	run.Settings, run.Generation = cl.Spec.SettingsHash(), cl.Generation
 	run.KeyID = c.o.key.ID()
 	run.NextStart = time.Time{}
 	run.Stopping = false
@@ -133,20 +137,7 @@ func (c *Controller) clusterFile(name string) string {
 // node can start even if the file cannot be rewritten.
 func hasSettings(file string, cl *v1alpha1.Cluster) bool {
 	old, err := readCluster(file)
-	return err == nil && settingsHash(&old.Spec) == settingsHash(&cl.Spec)
-}
-
-// settingsHash returns a hash of the settings that a node's process gets, without those that only
-// the controller uses.
-func settingsHash(spec *v1alpha1.ClusterSpec) string {
-	s := (&v1alpha1.Cluster{Spec: *spec}).Clone().Spec
-	s.RestartPolicy = ""
-	s.Backoff = v1alpha1.Backoff{}
-	s.TerminationGracePeriod = 0
-	for i := range s.Nodes {
-		s.Nodes[i].Stopped, s.Nodes[i].Labels = false, nil
-	}
-	return hash(s)
+	return err == nil && old.Spec.SettingsHash() == cl.Spec.SettingsHash()
 }
 
 // wantedHash returns a hash of the parts of the spec that affect a node. When it changes, a halted

@@ -43,11 +43,11 @@ func (c *Controller) writeStatus(n *node) error {
 	now := reported{passes: n.reported.passes + 1, generation: m.generation, held: m.process == nil && c.heldLocked(n) != nil,
 		attempts: m.attempts, failure: m.failure, draining: m.stopping, diskFull: m.diskFull() != ""}
 	if m.process != nil {
-		now.pid = m.process.Identity().PID
+		now.pid, now.start = m.process.Identity().PID, m.watched.start
 	} else if m.run.Again && m.run.LastTermination != nil {
 		now.exited = m.run.LastTermination.Reason
 	}
-	changed := n.reported.pid != now.pid || n.reported.generation != now.generation || n.observed.Alive != (m.process != nil)
+	changed := n.reported.pid != now.pid || n.reported.start != now.start || n.reported.generation != now.generation || n.observed.Alive != (m.process != nil)
 	m.copyTo(&n.observed, c.o.key.ID())
 	n.starting = false
 	n.reported = now
@@ -83,6 +83,7 @@ func (c *Controller) nodeStatus(n *node, obj *v1alpha1.Node, cl *v1alpha1.Cluste
 	spec, inSpec := cl.Spec.Node(n.key.node)
 	st := v1alpha1.NodeStatus{
 		ObservedGeneration: m.observedGeneration(obj),
+		Elsewhere:          m.place.elsewhere,
 		Incarnation:        cmp.Or(m.status.Incarnation, m.run.Incarnation),
 		Restarts:           m.run.Restarts,
 		RestartedAt:        microTime(m.run.RestartedAt),
@@ -126,6 +127,8 @@ func (c *Controller) phase(n *node, wanted bool) (v1alpha1.NodePhase, string) {
 	switch {
 	case !wanted:
 		return v1alpha1.NodeStopped, ""
+	case m.place.elsewhere:
+		return m.absentPhase()
 	case held:
 		return v1alpha1.NodeStopped, v1alpha1.NodeHeld
 	case m.run.Halted != "":
@@ -228,6 +231,13 @@ func (c *Controller) nodeConditions(n *node, st *v1alpha1.NodeStatus, knowsLeade
 	m := &n.machine
 	set := func(kind string, status v1alpha1.ConditionStatus, reason, message string) {
 		c.setCondition(&st.Conditions, st.ObservedGeneration, kind, status, reason, message)
+	}
+	if m.process == nil && st.Phase == v1alpha1.NodeUnknown {
+		set(v1alpha1.NodeReady, no, "NoAnswer", st.Reason)
+		for _, kind := range []string{v1alpha1.NodeProcessRunning, v1alpha1.NodeJoined, v1alpha1.NodeCaughtUp} {
+			set(kind, unknown, "NoAnswer", st.Reason)
+		}
+		return
 	}
 	if m.process == nil {
 		const reason, message = "NoProcess", "its process is not running"

@@ -7,6 +7,7 @@ import (
 	"os"
 	"slices"
 
+	"github.com/wiber/wiber/controller/proc"
 	"github.com/wiber/wiber/manifests/v1alpha1"
 	"github.com/wiber/wiber/raftnode"
 	"github.com/wiber/wiber/timesvc"
@@ -130,7 +131,7 @@ func (e *Engine) headless(id raftnode.GroupID) bool {
 // Status implements backend.Node.
 func (b nodeBackend) Status() nodestatus.Status {
 	s := nodestatus.Status{Node: b.n.o.Node, Cluster: b.n.o.Cluster.Name, Version: b.n.o.Version, Incarnation: b.n.identity().Start.Count(),
-		Replacement: b.n.replacement()}
+		Process: b.n.processStatus(), Replacement: b.n.replacement()}
 	if b.Engine == nil {
 		return s
 	}
@@ -214,7 +215,7 @@ func (n *node) whoami() nodestatus.Identity {
 	n.boot.mu.Lock()
 	defer n.boot.mu.Unlock()
 	return nodestatus.Identity{Cluster: n.o.Cluster.Name, Node: n.o.Node, UID: string(n.identity().UID), Incarnation: n.identity().Start.Count(),
-		PID: os.Getpid(), BootID: bootID(), DataDir: n.dir, KeyID: n.o.Key.ID()}
+		PID: os.Getpid(), BootID: bootID(), PIDNamespace: proc.PIDNamespace(), DataDir: n.dir, KeyID: n.o.Key.ID()}
 }
 
 // Drain implements backend.Node.

@@ -55,6 +55,8 @@ type Options struct {
 	Logger  *slog.Logger
 	Version string
 
+	process *process // set by Run
+
 	cutGossip   *atomic.Bool  // for tests: drops all of the node's gossip while true
 	sampleEvery time.Duration // for tests: overrides the constant sampleEvery if not 0
 }
@@ -110,13 +112,17 @@ type node struct {
 
 // Run runs a node until ctx ends or an error occurs. When ctx ends, the node drains: it answers
 // accepted requests and transfers leadership. If the returned error matches ErrNotRestartable, a
-// restart will not help.
+// restart will not help. After a restart was requested over HTTP, the error is ErrRestart.
 //
 // If the node's folder has lost data that the node acknowledged, and the other nodes form a
 // majority, the node continues as a new replica.
 func Run(ctx context.Context, o Options) error {
+	o.process = newProcess(o)
 	for {
 		again, err := runOnce(ctx, o)
+		if err == nil && o.process.restart.Load() && ctx.Err() == nil {
+			return ErrRestart
+		}
 		if !again {
 			return err
 		}
@@ -162,6 +168,9 @@ func open(o Options) (n *node, release func(), err error) {
 	self, ok := o.Cluster.Spec.Node(o.Node)
 	if !ok {
 		return nil, nil, &RefusedError{fmt.Sprintf("cluster %q has no node %q; its nodes are %s", o.Cluster.Name, o.Node, strings.Join(nodeIDs(o.Cluster, true), ", "))}
+	}
+	if o.process == nil {
+		o.process = newProcess(o)
 	}
 	if o.DataRoot == "" {
 		o.DataRoot = o.Cluster.Spec.DataRoot
@@ -289,6 +298,7 @@ func (n *node) run(ctx context.Context) (err error) {
 		n.log.Warn("the limit of open files also limits the number of connections; raise it with ulimit -n", "open_files", openFiles, "clients", clients, "http", webs, "kafka", kafkas)
 	}
 	web := server.NewWeb(nodeBackend{n: n}, n.guard, n.log, webs)
+	web.RouteProcess(nodeBackend{n: n}, n.clock)
 	start(func() error { return web.Serve(hard, n.ports.http) })
 
 	if err := n.join(hard); errors.Is(err, errDrained) {

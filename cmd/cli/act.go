@@ -167,7 +167,9 @@ pause.
 
 With --hold the node stays down until you start or restart it, and with --for for the
 given time, even if the controller restarts. Both also work while the node has no process.
-To shut a node down normally, use stop.`,
+To shut a node down normally, use stop.
+
+kill works only on the node's own machine.`,
 		Example: `  wiberctl kill n2
   wiberctl kill n2 --for 30s
   wiberctl kill n2 --hold && wiberctl restart n2`,

@@ -3,6 +3,7 @@ package cli
 import (
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"log/slog"
 	"os"
@@ -20,11 +21,16 @@ import (
 
 // controllerCommand runs a controller in the foreground.
 func (a *app) controllerCommand() *cobra.Command {
+	var file string
 	cmd := &cobra.Command{
 		Use:   "controller",
 		Short: "Run only the controller",
 		Long: `Runs the controller in the foreground. Ctrl-C stops the controller but not the nodes.
 Only one controller can use a state folder.
+
+A controller runs the nodes whose host is an address of its machine, and observes the
+others. With -f it applies a file when it starts and whenever the file changes. Use this
+for the page and the HTTP API of nodes that Kubernetes or systemd runs.
 
 With --read-only the page has no buttons and the HTTP API refuses all changes, so that
 you can share the address. Create the clusters first, with "wiberctl up" or "wiberctl
@@ -35,6 +41,9 @@ apply". To make changes, restart the controller without the flag; the nodes keep
 			options, err := a.controllerOptions()
 			if err != nil {
 				return err
+			}
+			if options.File, err = followedFile(file); err != nil {
+				return usage(cmd, err)
 			}
 			out := a.stderr
 			if console := a.controllerConsole(options.State); console != nil {
@@ -47,7 +56,29 @@ apply". To make changes, restart the controller without the flag; the nodes keep
 	}
 	controllerFlags(cmd)
 	cmd.Flags().Bool(config.ReadOnly, false, "refuse all changes, and show the page without buttons")
+	cmd.Flags().StringVarP(&file, "filename", "f", "", "apply this `file` or folder, now and whenever it changes")
 	return cmd
+}
+
+// followedFile returns the manifest for the flag -f of a controller, or nil if path is empty.
+func followedFile(path string) (*controller.File, error) {
+	if path == "" {
+		return nil, nil
+	}
+	if path == "-" {
+		return nil, errors.New("-f needs a file or a folder, because the controller reads it repeatedly")
+	}
+	path, err := config.Path(path)
+	if err != nil {
+		return nil, err
+	}
+	return &controller.File{Name: path, Read: func() ([]manifests.Document, error) {
+		documents, err := manifests.Decode([]string{path}, nil)
+		if err != nil {
+			return nil, err
+		}
+		return prepare(documents)
+	}}, nil
 }
 
 // controllerFlags adds the flags of every command that runs a controller.

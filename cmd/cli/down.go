@@ -13,6 +13,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/wiber/wiber/controller/proc"
+	"github.com/wiber/wiber/manifests/v1alpha1"
 )
 
 // downTimeout is how long the controller may take to exit after its response.
@@ -25,7 +26,9 @@ func (a *app) downCommand() *cobra.Command {
 		Use:   "down",
 		Short: "Stop all nodes and the controller",
 		Long: `Drains and stops all nodes, then the controller, and returns when they have exited. The
-data is kept, and the next "wiberctl up" continues with it.`,
+data is kept, and the next "wiberctl up" continues with it.
+
+Nodes on other machines keep running. To stop them too, run down on each machine.`,
 		Args: noArguments,
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			return a.down(cmd.Context(), purge)
@@ -37,9 +40,10 @@ data is kept, and the next "wiberctl up" continues with it.`,
 
 // shutdown is the controller's response after all nodes have exited.
 type shutdown struct {
-	proc.Identity          // the controller's process
-	Stopped       []string `json:"stopped"`
-	Kept          []string `json:"kept"` // data that could not be deleted, and why
+	proc.Identity                     // the controller's process
+	Stopped       []string            `json:"stopped"`
+	Kept          []string            `json:"kept"`      // data that could not be deleted, and why
+	Elsewhere     []v1alpha1.NodeSpec `json:"elsewhere"` // nodes that keep running
 	warnings      []string
 }
 
@@ -107,6 +111,9 @@ func (s *server) awaitEnd(ctx context.Context, controller proc.Identity) error {
 func (a *app) printStopped(done shutdown) {
 	for _, name := range done.Stopped {
 		fmt.Fprintf(a.stdout, "node/%s stopped\n", path.Base(name))
+	}
+	for _, n := range done.Elsewhere {
+		fmt.Fprintf(a.stdout, "node/%s keeps running on %s\n", n.ID, n.Host)
 	}
 	a.warn(append(done.Kept, done.warnings...))
 }

@@ -44,6 +44,9 @@ since; its last line shows how the process exited.
 --since includes the logs of earlier processes, and -f those of new ones; a line marks
 each restart. -f continues after a restart of the controller.
 
+A node on another machine sends its log itself. While it is down, read its log on that
+machine.
+
 Without a name it prints the logs of all nodes, merged by time, with the name of the
 node in front of each line. With -f, lines appear as they are written. On a terminal
 the names are coloured, unless NO_COLOR is set.`,
@@ -278,8 +281,8 @@ func (a *app) mergeLogs(ctx context.Context, o logOptions, sources []logSource) 
 	var open []*reading
 	for _, from := range sources {
 		body, err := a.controller().open(ctx, from.path(), o.query(from.cluster))
-		if refusalCode(err) == http.StatusNotFound && from.prefix != "" {
-			printError(a.stderr, err) // one of several nodes has no log
+		if code := refusalCode(err); from.prefix != "" && (code == http.StatusNotFound || code == http.StatusServiceUnavailable) {
+			printError(a.stderr, err) // one of several nodes has no log, or is down on another machine
 			continue
 		}
 		if err != nil {

@@ -45,7 +45,8 @@ func (a *app) nodeCommand() *cobra.Command {
 		Long: `Runs one node of a cluster in the foreground, without a controller. Its output goes to the
 terminal and to <data root>/<node>/logs/console.log. Ctrl-C drains and stops the node.
 Exit status 78 means that the node cannot run until you fix the problem that is described
-in its last lines of output.
+in its last lines of output. Exit status 75 means that "wiberctl restart" has asked for a
+restart from another machine.
 
 The nodes of a cluster authenticate each other with a shared key. Nodes on one machine use
 the key in .data/controller, as does the controller. For nodes on several machines, create
@@ -109,7 +110,10 @@ func (a *app) node(ctx context.Context, f nodeFlags, named bool) error {
 	defer console.close()
 	defer console.watch(a.clock)()
 	o.Logger = slog.New(slog.NewTextHandler(console, nil))
-	return member.Run(ctx, o)
+	if err = member.Run(ctx, o); errors.Is(err, member.ErrRestart) {
+		return silentError{v1alpha1.ExitRestart}
+	}
+	return err
 }
 
 // limitMemory configures the garbage collector, unless GOMEMLIMIT or GOGC do.

@@ -55,7 +55,7 @@ func (c columns) cell(cells []string, column string) string {
 
 var (
 	clusterColumns = columns{narrow: []string{"READY", "STATUS", "NODES", "SHARDS", "AGE"}, wide: []string{"REPLICATION", "DATA-ROOT"}}
-	nodeColumns    = columns{narrow: []string{"READY", "STATUS", "LEADS", "LAG", "RESTARTS", "AGE"}, wide: []string{"LEADER-OF", "TERM", "COMMIT", "PID", "PORTS", "UPTIME", "VERSION", "DATA-DIR"}}
+	nodeColumns    = columns{narrow: []string{"READY", "STATUS", "LEADS", "LAG", "RESTARTS", "AGE"}, wide: []string{"LEADER-OF", "TERM", "COMMIT", "PID", "PORTS", "UPTIME", "VERSION", "DATA-DIR", "HOST"}}
 	topicColumns   = columns{narrow: []string{"PARTITIONS", "MESSAGES", "SIZE", "LEADERS", "AGE"}, wide: []string{"RETENTION", "DEDUP-WINDOW", "DELETION", "MAX-BYTES", "CREATED-BY"}}
 	eventColumns   = columns{narrow: []string{"LAST SEEN", "TYPE", "REASON", "OBJECT", "MESSAGE"}, wide: []string{"SOURCE", "FIRST SEEN", "COUNT", "NAME"}, nameless: true}
 )
@@ -181,6 +181,7 @@ func nodeCells(n *v1alpha1.Node, now time.Time) []string {
 		uptime,
 		s.Version,
 		s.DataDir,
+		n.Spec.Host,
 	}
 }
 

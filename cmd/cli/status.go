@@ -153,7 +153,11 @@ func (c *clusterScreen) print(w io.Writer, now time.Time) {
 	}
 	conditions.print(&b, false)
 
-	nodes := newTable("NODE", "STATUS", "LEADS", "LAG", "CLOCK", "RESTARTS", "UPTIME", "DISK", "FREE")
+	header := []string{"NODE", "STATUS", "LEADS", "LAG", "CLOCK", "RESTARTS", "UPTIME", "DISK", "FREE"}
+	if slices.ContainsFunc(c.nodes, func(n v1alpha1.Node) bool { return n.Status.Elsewhere }) {
+		header = append(header, "HOST")
+	}
+	nodes := newTable(header...)
 	for i := range c.nodes {
 		n := &c.nodes[i]
 		cells := nodeCells(n, now)
@@ -163,7 +167,12 @@ func (c *clusterScreen) print(w io.Writer, now time.Time) {
 			clock, free = c.clock(n.Name), freeCell(c.loads[i])
 			disk = loadColumns.cell(loadCells(n, c.loads[i]), "DISK")
 		}
-		nodes.add(n.Name, cell("STATUS"), cell("LEADS"), cell("LAG"), clock, cell("RESTARTS"), cell("UPTIME"), disk, free)
+		host := n.Spec.Host
+		if !n.Status.Elsewhere {
+			host += " (here)"
+		}
+		row := []string{n.Name, cell("STATUS"), cell("LEADS"), cell("LAG"), clock, cell("RESTARTS"), cell("UPTIME"), disk, free, host}
+		nodes.add(row[:len(header)]...)
 	}
 	b.WriteByte('\n')
 	nodes.print(&b, false)

@@ -2,6 +2,7 @@ package apiserver
 
 import (
 	"context"
+	"errors"
 	"syscall"
 	"time"
 
@@ -9,6 +10,9 @@ import (
 	"github.com/wiber/wiber/manifests/v1alpha1"
 	"github.com/wiber/wiber/topics/client"
 )
+
+// ErrElsewhere means that a node's files are on another machine.
+var ErrElsewhere = errors.New("the node is on another machine")
 
 // Backend executes the requests. Package controller implements it.
 //
@@ -70,6 +74,7 @@ type Backend interface {
 	Throughput(cluster string, since time.Time) (Throughput, error)
 
 	// NodeLog returns the log file of the node's current or last process. It may not exist yet.
+	// For a node on another machine, the error is ErrElsewhere.
 	NodeLog(cluster, id string) (path string, err error)
 	// NodeRuns reports whether a node has a process. It waits for a start that is in progress.
 	NodeRuns(ctx context.Context, cluster, id string) (bool, error)
@@ -129,6 +134,8 @@ type Shutdown struct {
 	proc.Identity
 	// Stopped are the nodes that were stopped, as "cluster/node".
 	Stopped []string `json:"stopped"`
+	// Elsewhere are the nodes that keep running on other machines.
+	Elsewhere []v1alpha1.NodeSpec `json:"elsewhere,omitempty"`
 	// Purged are the deleted folders.
 	Purged []string `json:"purged,omitempty"`
 	// Kept are the folders and files that could not be deleted, with the reasons.

@@ -21,11 +21,19 @@ const (
 	headerTimeout = 10 * time.Second
 )
 
+// nodeDialer notices within seconds that the machine of a node is gone, so that a followed log
+// continues when the node returns.
+var nodeDialer = net.Dialer{
+	Timeout:         3 * time.Second,
+	KeepAliveConfig: net.KeepAliveConfig{Enable: true, Idle: 3 * time.Second, Interval: time.Second, Count: 3},
+}
+
 func (s *Server) routeNodes(mux *web.Mux, o Options) {
 	transport := &access.Transport{Login: o.Login, Base: &http.Transport{
-		DialContext:         access.Dial(net.Dialer{}, o.TLS),
+		DialContext:         access.Dial(nodeDialer, o.TLS),
 		MaxIdleConnsPerHost: 4, IdleConnTimeout: time.Minute, ResponseHeaderTimeout: headerTimeout, DisableCompression: true,
 	}}
+	s.nodes = transport
 	mux.HandleFunc("/nodes/{id}/{path...}", func(w http.ResponseWriter, r *http.Request) {
 		if err := s.forward(w, r, transport); err != nil {
 			s.fail(w, r, err)

@@ -8,7 +8,6 @@ import (
 	"io"
 	"net/http"
 	"os"
-	"strconv"
 	"time"
 
 	"github.com/gorilla/websocket"
@@ -28,37 +27,30 @@ const (
 // NodeDeletedLine is the last line of a followed log if its node is deleted.
 const NodeDeletedLine = "--- the node was deleted ---"
 
-func (s *Server) routeLogs(mux *web.Mux) {
-	mux.Route("/nodes/{id}/logs", web.Get(s.logs, "follow", "tail", "previous", "since", "until", "resume"))
-	mux.Route("/nodes/{id}/logs/incarnations", web.Get(reading(s.logRuns)))
+// lineSource is the log of a node: a *proc.LogReader, or a *remoteLog.
+type lineSource interface {
+	Next(context.Context) ([]byte, error)
+	Close() error
 }
 
-// logRun describes the log of one incarnation. Previous is the value of the "previous" parameter
-// that selects this log; it changes when the node starts again.
-type logRun struct {
-	Previous int        `json:"previous"`
-	From     *time.Time `json:"from,omitempty"`
-	Until    time.Time  `json:"until"`
-	Bytes    int64      `json:"bytes"`
+func (s *Server) routeLogs(mux *web.Mux) {
+	mux.Route("/nodes/{id}/logs", web.Get(s.logs, proc.LogParams...))
+	mux.Route("/nodes/{id}/logs/incarnations", web.Get(reading(s.logRuns)))
 }
 
 // logRuns returns the incarnations of a node that have a log, newest first.
 func (s *Server) logRuns(r *http.Request) (any, error) {
 	id := r.PathValue("id")
 	path, err := s.back.NodeLog(cluster(r), id)
-	if err != nil {
+	switch {
+	case errors.Is(err, ErrElsewhere):
+		return s.remoteLogRuns(r)
+	case err != nil:
 		return nil, err
 	}
-	runs, err := proc.LogRuns(path)
+	list, err := proc.Incarnations(path)
 	if err != nil {
 		return nil, fmt.Errorf("list the logs of node %s: %w", id, err)
-	}
-	list := make([]logRun, len(runs))
-	for i, run := range runs {
-		list[i] = logRun{Previous: i, Until: run.Until.UTC(), Bytes: run.Bytes}
-		if from := run.From.UTC(); !run.From.IsZero() {
-			list[i].From = &from
-		}
 	}
 	return list, nil
 }
@@ -66,26 +58,38 @@ func (s *Server) logRuns(r *http.Request) (any, error) {
 // logs sends the lines of a node's log as plain text, or as text frames with whole lines. The
 // controller's own lines, for example when a new incarnation begins, start with "--- ".
 func (s *Server) logs(w http.ResponseWriter, r *http.Request) error {
-	o, err := s.logOptions(r)
+	o, err := proc.ParseLogOptions(r, s.clock)
+	if err != nil {
+		return badRequest("%v", err)
+	}
+	log, err := s.findLog(r, o)
 	if err != nil {
 		return err
-	}
-	id := r.PathValue("id")
-	path, err := s.back.NodeLog(cluster(r), id)
-	if err != nil {
-		return err
-	}
-	log, err := s.openLog(r, id, path, o)
-	switch {
-	case errors.Is(err, proc.ErrNoLog), errors.Is(err, proc.ErrNoPreviousLog), errors.Is(err, proc.ErrNoOlderLog):
-		return v1alpha1.NewStatus(v1alpha1.ReasonNotFound, "nodes %q: %v", id, err)
-	case err != nil:
-		return fmt.Errorf("read the log of node %s: %w", id, err)
 	}
 	defer log.Close()
 	return s.stream(w, r, "text/plain; charset=utf-8", func(st *web.Stream) (code int, reason string) {
 		return s.sendLog(r, st, log)
 	})
+}
+
+// findLog opens the log file of a node, or asks the node for it if the node is elsewhere.
+func (s *Server) findLog(r *http.Request, o proc.LogOptions) (lineSource, error) {
+	id := r.PathValue("id")
+	path, err := s.back.NodeLog(cluster(r), id)
+	switch {
+	case errors.Is(err, ErrElsewhere):
+		return s.openRemoteLog(r, o)
+	case err != nil:
+		return nil, err
+	}
+	log, err := s.openLog(r, id, path, o)
+	switch {
+	case proc.IsNoLog(err):
+		return nil, v1alpha1.NewStatus(v1alpha1.ReasonNotFound, "nodes %q: %v", id, err)
+	case err != nil:
+		return nil, fmt.Errorf("read the log of node %s: %w", id, err)
+	}
+	return log, nil
 }
 
 // openLog opens the log that the request asks for. previous=true selects the last process that has
@@ -136,52 +140,9 @@ func (s *Server) awaitLog(r *http.Request, id, path string) {
 	}
 }
 
-// logOptions returns the options of a request. The default is the whole log.
-func (s *Server) logOptions(r *http.Request) (o proc.LogOptions, err error) {
-	o = proc.LogOptions{Tail: -1, Clock: s.clock}
-	if o.Follow, err = web.Flag(r, "follow"); err != nil {
-		return o, err
-	}
-	query := r.URL.Query()
-	switch v := query.Get("previous"); {
-	case v == "true":
-		o.Previous = 1
-	case v != "false" && query.Has("previous"):
-		if o.Previous, err = strconv.Atoi(v); err != nil || o.Previous < 0 {
-			return o, badRequest("previous=%q is not true or the number of restarts to go back", v)
-		}
-	}
-	if query.Has("tail") {
-		if o.Tail, err = strconv.Atoi(query.Get("tail")); err != nil || o.Tail < 0 {
-			return o, badRequest("tail=%q is not a number of lines", query.Get("tail"))
-		}
-	}
-	if o.Since, err = s.timeParam(r, "since"); err != nil {
-		return o, err
-	}
-	if o.Until, err = s.timeParam(r, "until"); err != nil {
-		return o, err
-	}
-	if o.Follow && query.Has("until") {
-		return o, badRequest("follow and until are mutually exclusive")
-	}
-	if query.Has("resume") {
-		if o.Resume, err = time.Parse(time.RFC3339Nano, web.Time(query, "resume")); err != nil {
-			return o, badRequest("resume=%q is not the time of the last received line, such as 2026-11-22T10:00:00Z", query.Get("resume"))
-		}
-		if !o.Follow || query.Has("tail") || query.Has("since") {
-			return o, badRequest("resume requires follow, and cannot be used with tail or since")
-		}
-	}
-	if o.Follow && o.Previous > 0 {
-		return o, badRequest("follow and previous are mutually exclusive: the log of a previous process does not grow")
-	}
-	return o, nil
-}
-
 // sendLog sends lines until the log ends, the connection closes or the node is deleted. It returns
 // the WebSocket close code and reason.
-func (s *Server) sendLog(r *http.Request, st *web.Stream, log *proc.LogReader) (code int, reason string) {
+func (s *Server) sendLog(r *http.Request, st *web.Stream, log lineSource) (code int, reason string) {
 	for {
 		ctx, cancel := context.WithTimeout(st.Context(), existsEvery)
 		lines, err := log.Next(ctx)

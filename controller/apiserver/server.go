@@ -87,6 +87,7 @@ type Server struct {
 	uploads *web.Uploads
 	metrics *metrics
 	http    *http.Server
+	nodes   http.RoundTripper // for requests to nodes
 }
 
 // New returns the server, to be started with Serve.

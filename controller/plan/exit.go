@@ -9,7 +9,7 @@ import (
 
 // Exit describes how a process exited.
 type Exit struct {
-	// Requested is set if the controller asked the process to exit.
+	// Requested is set if a controller asked the process to exit.
 	Requested bool
 	// Killed is set if a user sent the process a terminating signal. The node is restarted, and the
 	// exit does not count as a failure.

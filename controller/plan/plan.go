@@ -77,11 +77,17 @@ const (
 // Node is the observed state of a node.
 type Node struct {
 	ID string
+	// Elsewhere is set if the node runs on another machine. It is never started or killed, and is
+	// stopped only for a Request.
+	Elsewhere bool
+	// Moved is set if the process listens on an address that is no longer the node's host on this
+	// machine.
+	Moved bool
 	// Alive is set if the node has a process, and Ready if it serves requests.
 	Alive, Ready bool
 	// AwaitedUntil is the deadline for a newly started node to become ready. No other node is
 	// disrupted until this one is ready or the deadline passes. It is 0 once the process has been
-	// ready.
+	// ready. For a node elsewhere that is not alive, it is the deadline for its return.
 	AwaitedUntil time.Duration
 	// Draining is set if the process was asked to exit. KillAt is the end of its grace period.
 	Draining bool
@@ -140,15 +146,22 @@ func OtherKey(spec *v1alpha1.ClusterSpec, state State) (others []string, quorum 
 // fewer nodes than a quorum would remain ready, unless
 //
 //   - the whole cluster is to be stopped,
+//   - the node has moved to another address,
 //   - the spec itself has fewer running nodes than a quorum,
 //   - the node is not ready and there is no quorum anyway, or
 //   - its settings changed and the cluster has fewer than three nodes, so that no restart can
 //     preserve the quorum.
+//
+// The controllers of all machines call Cluster with the same spec. They therefore agree on whose
+// turn it is to restart with new settings, and each restarts only its own nodes.
 func Cluster(spec *v1alpha1.ClusterSpec, state State) []Action {
 	v := newView(spec, state)
 	var actions []Action
 	for _, n := range v.nodes {
 		if a, ok := v.node(n); ok {
+			if n.Elsewhere && n.Request == None && a.Kind == Stop {
+				a = v.leaveToOwner(n, a)
+			}
 			if a.Disruptive {
 				v.down = append(v.down, n.ID)
 			}
@@ -201,6 +214,8 @@ type view struct {
 	otherKey bool
 	// down are nodes that are being stopped, up those that are being started.
 	down, up []string
+	// turn is the node elsewhere that is the next to restart with new settings, if there is one.
+	turn []string
 }
 
 func newView(spec *v1alpha1.ClusterSpec, state State) *view {
@@ -234,11 +249,25 @@ func newView(spec *v1alpha1.ClusterSpec, state State) *view {
 		switch {
 		case n.Alive && (n.Draining || n.Request == Force):
 			v.down = append(v.down, n.ID)
-		case n.Alive && !n.Ready && state.Now < n.AwaitedUntil, !n.Alive && v.starts(n):
+		case v.awaited(n), !n.Alive && v.starts(n):
 			v.up = append(v.up, n.ID)
 		}
 	}
 	return v
+}
+
+// awaited reports whether a node is expected to become ready soon.
+func (v *view) awaited(n Node) bool {
+	return (n.Alive || n.Elsewhere && v.shouldRun(n.ID)) && !n.Ready && v.state.Now < n.AwaitedUntil
+}
+
+// leaveToOwner turns the stop of a node elsewhere into a Wait for whatever runs that node.
+func (v *view) leaveToOwner(n Node, stop Action) Action {
+	if n.Outdated && v.shouldRun(n.ID) {
+		v.turn = []string{n.ID}
+	}
+	spec, _ := v.spec.Node(n.ID)
+	return Action{Kind: Wait, Node: n.ID, Reason: fmt.Sprintf("%s; waiting for its machine %s to act", stop.Reason, spec.Host)}
 }
 
 // shouldRun reports whether a node should run.
@@ -260,7 +289,7 @@ func waitFor(nodes []string, n Node) (Action, bool) {
 // node returns the action for a node, if any.
 func (v *view) node(n Node) (Action, bool) {
 	switch {
-	case n.Alive && n.Draining && v.state.Now >= n.KillAt:
+	case n.Alive && n.Draining && !n.Elsewhere && v.state.Now >= n.KillAt:
 		return Action{Kind: Kill, Node: n.ID, Reason: "still running after its grace period"}, true
 	case n.Alive && n.Draining:
 		return Action{Kind: Wait, Node: n.ID, Reason: "it is draining", At: n.KillAt}, true
@@ -279,7 +308,7 @@ func (v *view) starts(n Node) bool {
 // stopped returns the action for a node without a process.
 func (v *view) stopped(n Node) (Action, bool) {
 	switch {
-	case !v.shouldRun(n.ID):
+	case !v.shouldRun(n.ID), n.Elsewhere:
 		return Action{}, false
 	case n.Held && (n.HeldUntil == 0 || v.state.Now < n.HeldUntil):
 		return Action{Kind: Wait, Node: n.ID, Reason: "it is held down", At: n.HeldUntil}, true
@@ -315,6 +344,9 @@ func (v *view) running(n Node) (Action, bool) {
 	case n.Request == Force:
 		stop.Reason = "forced by user request"
 		return stop, true
+	case n.Moved:
+		stop.Reason = "its address changed"
+		return stop, true
 	case !inSpec:
 		stop.Reason = "removed from the cluster's spec"
 	case !v.shouldRun(n.ID):
@@ -324,6 +356,10 @@ func (v *view) running(n Node) (Action, bool) {
 	case n.Outdated && v.otherKey:
 		return Action{Kind: Wait, Node: n.ID, Reason: "the settings changed, but with the controller's key it could not connect to the other nodes"}, true
 	case n.Outdated:
+		if wait, ok := waitFor(v.turn, n); ok {
+			wait.Reason = fmt.Sprintf("one node at a time: %s is the next to get the new settings", v.turn[0])
+			return wait, true
+		}
 		stop.Reason = "the settings changed"
 		if len(v.spec.Nodes) < 3 {
 			quorum = 0

@@ -24,6 +24,13 @@ type Identity struct {
 // String returns "pid 4711".
 func (id Identity) String() string { return "pid " + strconv.Itoa(id.PID) }
 
+// PIDNamespace identifies the pid namespace of this process. It returns "" if that is unknown.
+// Containers on one machine have the same boot id, but their own pids.
+func PIDNamespace() string {
+	name, _ := os.Readlink("/proc/self/ns/pid")
+	return name
+}
+
 // Inherited are the environment variables that a started process inherits: the time zone of its
 // log, and variables of the Go runtime. Settings are passed as arguments instead.
 var Inherited = []string{"TZ", "GOMEMLIMIT", "GOGC", "GOMAXPROCS", "GODEBUG", "GOTRACEBACK"}

@@ -30,6 +30,8 @@ type Run struct {
 	DataDir    string `json:"dataDir,omitempty"`
 	LogFile    string `json:"logFile,omitempty"`
 	Ports      []int  `json:"ports,omitempty"`
+	// Address is the address of this machine that the node's host stood for at the start.
+	Address string `json:"address,omitempty"`
 	// Settings is a hash of the settings that the process was started with. Generation is the
 	// latest generation of the cluster's spec that has the same settings.
 	Settings   string `json:"settings,omitempty"`

@@ -1,8 +1,12 @@
 package v1alpha1
 
 import (
+	"crypto/sha256"
+	"encoding/hex"
+	"encoding/json"
 	"maps"
 	"net"
+	"net/netip"
 	"slices"
 	"strconv"
 	"strings"
@@ -67,8 +71,9 @@ type ClusterSpec struct {
 type NodeSpec struct {
 	// ID is the node's name in its cluster.
 	ID string `json:"id"`
-	// Host is the address or name that the node listens on, and at which others reach it. Host,
-	// Port, PeerPort and HTTPPort are immutable.
+	// Host is the address or name that the node listens on, and at which others reach it. The
+	// controller of the machine with this address runs the node. Port, PeerPort and HTTPPort are
+	// immutable.
 	Host string `json:"host"`
 	// Port is the client port, for the text protocol.
 	Port int `json:"port" written:"positive"`
@@ -85,6 +90,36 @@ type NodeSpec struct {
 	Stopped bool `json:"stopped"`
 	// Labels are for the user's own notes; Wiber does not act on them.
 	Labels map[string]string `json:"labels,omitempty"`
+}
+
+// IsLoopback reports whether the node's host is a loopback address or localhost. Other names are
+// not resolved.
+func (n NodeSpec) IsLoopback() bool {
+	addr, err := netip.ParseAddr(newSocket(n.Host, 0).host)
+	return err == nil && addr.IsLoopback()
+}
+
+// IsSpread reports whether the nodes may be on several machines: their hosts differ, and are not
+// loopback addresses.
+func (s *ClusterSpec) IsSpread() bool {
+	return slices.ContainsFunc(s.Nodes, func(n NodeSpec) bool { return !n.IsLoopback() && n.Host != s.Nodes[0].Host })
+}
+
+// SettingsHash returns a hash of the settings that a node reads when it starts. It leaves out those
+// that only the controller uses, and the data root, which a flag of the node may override.
+func (s *ClusterSpec) SettingsHash() string {
+	d := (&Cluster{Spec: *s}).Clone().Spec
+	d.DataRoot = ""
+	d.RestartPolicy = ""
+	d.Backoff = Backoff{}
+	d.TerminationGracePeriod = 0
+	d.Access = nil // nodes reload it while they run
+	for i := range d.Nodes {
+		d.Nodes[i].Stopped, d.Nodes[i].Labels = false, nil
+	}
+	b, _ := json.Marshal(d) // a spec can always be encoded
+	sum := sha256.Sum256(b)
+	return hex.EncodeToString(sum[:16])
 }
 
 // KafkaAddress returns the address that the node advertises to Kafka clients. The spec must be

@@ -70,7 +70,8 @@ const (
 	EventDraining    = "Draining" // asked to exit
 	EventKilling     = "Killing"  // sending a signal
 	EventExited      = "Exited"
-	EventBackOff     = "BackOff" // the next start is delayed
+	EventUnreachable = "Unreachable" // a node elsewhere does not respond, but may be running
+	EventBackOff     = "BackOff"     // the next start is delayed
 	EventHeld        = "Held"
 	EventHalted      = "Halted" // not restarted until the user acts
 

@@ -33,13 +33,16 @@ type NodeStatus struct {
 	// Phase is the node's state in one word. Reason explains it to users.
 	Phase  NodePhase `json:"phase,omitempty"`
 	Reason string    `json:"reason,omitempty"`
-	// PID is the process id, or 0.
+	// Elsewhere is set if the node's host is not an address of the controller's machine. The
+	// controller then only observes the node.
+	Elsewhere bool `json:"elsewhere,omitempty"`
+	// PID is the process id on the node's machine, or 0.
 	PID int `json:"pid"`
 	// Incarnation identifies the node's latest start. It is the start number that is stored in the
 	// node's folder.
 	Incarnation uint64 `json:"incarnation"`
 	// Restarts is the number of restarts after unexpected exits, RestartedAt the time of the
-	// last one.
+	// last one. For a node elsewhere, it counts the restarts that this controller did not expect.
 	Restarts    int        `json:"restarts"`
 	RestartedAt *MicroTime `json:"restartedAt,omitempty"`
 	// Role is RoleLeader if the node leads any shard.
@@ -91,7 +94,7 @@ const (
 	NodeStopped          NodePhase = "Stopped"          // exited, and should not run
 	NodeRestarting       NodePhase = "Restarting"       // exited, waits for NextStart
 	NodeCrashLoopBackOff NodePhase = "CrashLoopBackOff" // like Restarting, after several unexpected exits in a row
-	NodeUnknown          NodePhase = "Unknown"          // the process is running but does not respond
+	NodeUnknown          NodePhase = "Unknown"          // does not respond, but may be running
 )
 
 // NodePhases lists all phases in lifecycle order.
@@ -139,3 +142,8 @@ func (n *Node) Clone() *Node {
 	d.Status.Conditions = slices.Clone(n.Status.Conditions)
 	return &d
 }
+
+// ExitRestart is the exit code of a node that has drained because a restart was requested over
+// HTTP. It is EX_TEMPFAIL of sysexits.h. It is not 0, so that systemd starts the node again with
+// Restart=on-failure too.
+const ExitRestart = 75

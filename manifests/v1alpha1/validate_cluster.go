@@ -19,6 +19,9 @@ func (c *Cluster) Validate() FieldErrors {
 	validateMeta(&errs, &c.ObjectMeta)
 	s := &c.Spec
 	s.validateNodes(&errs)
+	if len(errs) == 0 {
+		s.validateLoopback(&errs)
+	}
 	inRange(&errs, "spec.shards", s.Shards, 1, MaxShards)
 	s.validateReplication(&errs)
 	switch {
@@ -103,6 +106,17 @@ func (s *ClusterSpec) validateAdvertised(errs *FieldErrors) {
 				break
 			}
 		}
+	}
+}
+
+// validateLoopback refuses a mix of loopback and other hosts. Every machine has the loopback
+// addresses, so each controller would run such a node.
+func (s *ClusterSpec) validateLoopback(errs *FieldErrors) {
+	i := slices.IndexFunc(s.Nodes, NodeSpec.IsLoopback)
+	j := slices.IndexFunc(s.Nodes, func(n NodeSpec) bool { return !n.IsLoopback() })
+	if i >= 0 && j >= 0 {
+		errs.add(fmt.Sprintf("spec.nodes[%d].host", i), "is %s, which node %s on %s cannot reach; use loopback addresses for all nodes or for none",
+			s.Nodes[i].Host, s.Nodes[j].ID, s.Nodes[j].Host)
 	}
 }
 
@@ -256,7 +270,7 @@ func (c *Cluster) ValidateUpdate(old *Cluster) FieldErrors {
 	var errs FieldErrors
 	fixed(&errs, "spec.shards", c.Spec.Shards, old.Spec.Shards)
 	fixed(&errs, "spec.dataRoot", filepath.Clean(c.Spec.DataRoot), filepath.Clean(old.Spec.DataRoot))
-	c.fixedAddresses(&errs, old)
+	c.fixedPortNumbers(&errs, old)
 	if added := c.Spec.nodesNotIn(&old.Spec); added != "" {
 		errs.add("spec.nodes", "adds %s; adding nodes to a cluster is not supported yet", added)
 	}
@@ -277,21 +291,17 @@ func (s *ClusterSpec) nodesNotIn(other *ClusterSpec) string {
 	return strings.Join(ids, ", ")
 }
 
-// fixedAddresses adds an error if the host or ports of a node have changed, because the
+// fixedPortNumbers adds an error if the ports of a node have changed, because the
 // controller, other nodes and clients use the old address. It reports only the first change,
 // because the others usually have the same cause.
-func (c *Cluster) fixedAddresses(errs *FieldErrors, old *Cluster) {
-	wayOut := fmt.Sprintf(`; to move the nodes, run "wiberctl delete cluster %s", which keeps their data, and apply the file again`, c.Name)
+func (c *Cluster) fixedPortNumbers(errs *FieldErrors, old *Cluster) {
+	wayOut := fmt.Sprintf(`; to change the ports, run "wiberctl delete cluster %s", which keeps their data, and apply the file again`, c.Name)
 	for i, n := range c.Spec.Nodes {
 		was, ok := old.Spec.Node(n.ID)
 		if !ok {
 			continue
 		}
 		ports, were := n.fixedPorts(), was.fixedPorts()
-		if n.socket(ports[0]).host != was.socket(were[0]).host {
-			errs.add(fmt.Sprintf("spec.nodes[%d].host", i), fixedOnceApplied+wayOut, was.Host, n.Host)
-			return
-		}
 		for j, p := range ports {
 			if p.number != were[j].number {
 				errs.add(fmt.Sprintf("spec.nodes[%d].%s", i, p.name), fixedOnceApplied+wayOut, were[j].number, p.number)

@@ -76,7 +76,14 @@ func TestValidateCluster(t *testing.T) {
 		{"every address", func(c *Cluster) { c.Spec.Nodes[0].Host = "0.0.0.0" }, []string{"spec.nodes[0].host: is 0.0.0.0; use an address"}},
 		{"a host with a port", func(c *Cluster) { c.Spec.Nodes[0].Host = "a:1" }, []string{`spec.nodes[0].host: "a:1" is neither`}},
 		{"a broken address", func(c *Cluster) { c.Spec.Nodes[0].Host = "127.0.0.256" }, []string{"spec.nodes[0].host:"}},
-		{"an IPv6 address and a name", func(c *Cluster) { c.Spec.Nodes[0].Host = "::1"; c.Spec.Nodes[1].Host = "db-1.example.com" }, nil},
+		{"an IPv6 address and a name", func(c *Cluster) {
+			c.Spec.Nodes[0].Host = "2001:db8::1"
+			c.Spec.Nodes[1].Host = "db-1.example.com"
+			c.Spec.Nodes[2].Host = "10.0.0.3"
+		}, nil},
+		{"three kinds of loopback", func(c *Cluster) { c.Spec.Nodes[0].Host = "::1"; c.Spec.Nodes[1].Host = "localhost" }, nil},
+		{"loopback and another host", func(c *Cluster) { c.Spec.Nodes[0].Host = "10.0.0.1" },
+			[]string{"spec.nodes[1].host: is 127.0.0.1, which node n1 on 10.0.0.1 cannot reach; use loopback addresses for all nodes or for none"}},
 		{"no port", func(c *Cluster) { c.Spec.Nodes[0].Port = 0 }, []string{"spec.nodes[0].port: is 0; a port is 1 to 65535"}},
 		{"a high port", func(c *Cluster) { c.Spec.Nodes[0].Port = 65400 }, []string{"spec.nodes[0].port: is 65400, so httpPort would be 65600 (port+200), over 65535; use a lower port, or set httpPort"}},
 		{"a port too high for the Kafka port", func(c *Cluster) { c.Spec.Nodes[0].Port = 65236 }, []string{"spec.nodes[0].port: is 65236, so kafkaPort would be 65536 (port+300), over 65535; use a lower port, or set kafkaPort"}},
@@ -174,13 +181,12 @@ func TestValidateUpdateOfACluster(t *testing.T) {
 		{"other shards", func(c *Cluster) { c.Spec.Shards = 8 }, []string{"spec.shards: is immutable: cannot change from 4 to 8"}},
 		{"another data root", func(c *Cluster) { c.Spec.DataRoot = "/var/wiber" }, []string{"spec.dataRoot: is immutable: cannot change from .data to /var/wiber"}},
 		{"another port, and those that follow from it", func(c *Cluster) { c.Spec.Nodes[0].Port = 9111 },
-			[]string{"spec.nodes[0].port: is immutable: cannot change from 9101 to 9111; to move the nodes, run \"wiberctl delete cluster demo\", which keeps their data, and apply the file again"}},
+			[]string{"spec.nodes[0].port: is immutable: cannot change from 9101 to 9111; to change the ports, run \"wiberctl delete cluster demo\", which keeps their data, and apply the file again"}},
 		{"another HTTP port", func(c *Cluster) { c.Spec.Nodes[1].HTTPPort = 9999 },
-			[]string{"spec.nodes[1].httpPort: is immutable: cannot change from 9302 to 9999; to move"}},
-		{"another host", func(c *Cluster) { c.Spec.Nodes[1].Host = "127.0.0.2" },
-			[]string{"spec.nodes[1].host: is immutable: cannot change from 127.0.0.1 to 127.0.0.2; to move"}},
+			[]string{"spec.nodes[1].httpPort: is immutable: cannot change from 9302 to 9999; to change"}},
+		{"another host", func(c *Cluster) { c.Spec.Nodes[1].Host = "127.0.0.2" }, nil},
 		{"all ports: the first is named", func(c *Cluster) { c.Spec.Nodes[1].Port, c.Spec.Nodes[2].Port = 9112, 9113 },
-			[]string{"spec.nodes[1].port: is immutable: cannot change from 9102 to 9112; to move"}},
+			[]string{"spec.nodes[1].port: is immutable: cannot change from 9102 to 9112; to change"}},
 		{"a fourth node", func(c *Cluster) {
 			c.Spec.Nodes = append(c.Spec.Nodes, NodeSpec{ID: "n4", Host: "127.0.0.1", Port: 9104})
 		}, []string{"spec.nodes: adds n4; adding nodes to a cluster is not supported yet"}},

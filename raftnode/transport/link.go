@@ -10,6 +10,7 @@ import (
 	"net"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"syscall"
 	"time"
 
@@ -20,9 +21,12 @@ import (
 // queue and kick. Messages are lost when the connection breaks, cannot be established, or the
 // queue is full; their senders repeat them.
 type link struct {
-	t     *TCP
-	node  uint64 // the peer's node number
-	addr  string
+	t    *TCP
+	node uint64 // the peer's node number
+	addr string
+	// seen is the address from which the peer last connected, with the port of addr. It differs from
+	// addr if the peer has moved and this node still has the previous settings.
+	seen  atomic.Pointer[string]
 	queue queue
 	kickc chan struct{} // the peer has connected: dial now
 	tried chan struct{} // closed after the first dial
@@ -39,10 +43,16 @@ func (l *link) run(ctx context.Context) {
 	pause := l.t.opts.minBackoff
 	tried := sync.OnceFunc(func() { close(l.tried) })
 	defer tried()
+	addr := l.addr
 	for ctx.Err() == nil {
 		l.queue.open(true)
-		conn, err := l.dial(ctx)
+		conn, err := l.dial(ctx, addr)
 		tried()
+		if seen := l.seen.Load(); err != nil && seen != nil && addr == l.addr {
+			addr = *seen
+		} else {
+			addr = l.addr
+		}
 		if err == nil {
 			pause = l.t.opts.minBackoff
 			l.t.opts.Receiver.OnLink(conn.peer, true)
@@ -69,6 +79,18 @@ func (l *link) wait(ctx context.Context, d time.Duration) {
 	}
 }
 
+// cameFrom records the address of a connection that the peer has opened and authenticated.
+func (l *link) cameFrom(remote net.Addr) {
+	host, _, err := net.SplitHostPort(remote.String())
+	if err != nil {
+		return
+	}
+	if _, port, err := net.SplitHostPort(l.addr); err == nil {
+		seen := net.JoinHostPort(host, port)
+		l.seen.Store(&seen)
+	}
+}
+
 func (l *link) kick() {
 	select {
 	case l.kickc <- struct{}{}:
@@ -77,11 +99,11 @@ func (l *link) kick() {
 }
 
 // dial connects and exchanges greetings.
-func (l *link) dial(ctx context.Context) (*peerConn, error) {
+func (l *link) dial(ctx context.Context, addr string) (*peerConn, error) {
 	ctx, cancel := context.WithTimeout(ctx, dialTimeout)
 	defer cancel()
 	d := net.Dialer{LocalAddr: l.t.local}
-	raw, err := d.DialContext(ctx, "tcp", l.addr)
+	raw, err := d.DialContext(ctx, "tcp", addr)
 	if err != nil {
 		return nil, fmt.Errorf("transport: connect to node %s: %w", l.t.name(l.node), err)
 	}
@@ -128,7 +150,7 @@ func (l *link) dial(ctx context.Context) (*peerConn, error) {
 	}
 	ok = true
 	l.failing = false
-	l.t.log(slog.LevelInfo, "peer connected", "peer", l.t.name(l.node), "addr", l.addr)
+	l.t.log(slog.LevelInfo, "peer connected", "peer", l.t.name(l.node), "addr", addr)
 	return pc, nil
 }
 

@@ -249,7 +249,9 @@ func (t *TCP) greeted(conn net.Conn) (*peerConn, error) {
 		return nil, fmt.Errorf("transport: answer node %s: %w", t.name(g.from), err)
 	}
 	_ = conn.SetDeadline(time.Time{})
-	t.links[nodeOf(g.from)].kick()
+	l := t.links[nodeOf(g.from)]
+	l.cameFrom(conn.RemoteAddr())
+	l.kick()
 	return pc, nil
 }
 

@@ -10,6 +10,7 @@ type Status struct {
 	Cluster     string    `json:"cluster"`
 	Version     string    `json:"version"`
 	Incarnation uint64    `json:"incarnation"` // number of starts with this data folder
+	Process     Process   `json:"process"`
 	Groups      []Group   `json:"groups"`
 	Clock       Clock     `json:"clock"`
 	Gossip      []Gossip  `json:"gossip"`
@@ -19,6 +20,16 @@ type Status struct {
 	Load        *Load     `json:"load,omitempty"` // absent in the first second
 	// Replacement is set while the node is being replaced by a new replica.
 	Replacement *Replacement `json:"replacement,omitempty"`
+}
+
+// Process describes the process of a node, for controllers on other machines.
+type Process struct {
+	// Start is a random id of this process. A pid is not enough: in a container it is always 1.
+	Start        string `json:"start"`
+	PID          int    `json:"pid"`
+	UptimeMillis int64  `json:"uptimeMillis"`
+	Settings     string `json:"settings"` // hash of the settings that it was started with
+	Draining     bool   `json:"draining"` // it was asked to exit
 }
 
 // Replacement describes the progress of a node that has lost its data and is copying it from the
@@ -33,14 +44,15 @@ type Replacement struct {
 
 // Identity is the response of /v1/identity.
 type Identity struct {
-	Cluster     string `json:"cluster"`
-	Node        string `json:"node"`
-	UID         string `json:"uid"`         // of the data folder
-	Incarnation uint64 `json:"incarnation"` // as in Status
-	PID         int    `json:"pid"`
-	BootID      string `json:"bootId"`
-	DataDir     string `json:"dataDir"`
-	KeyID       string `json:"keyId"` // equal for nodes with the same key
+	Cluster      string `json:"cluster"`
+	Node         string `json:"node"`
+	UID          string `json:"uid"`         // of the data folder
+	Incarnation  uint64 `json:"incarnation"` // as in Status
+	PID          int    `json:"pid"`
+	BootID       string `json:"bootId"`
+	PIDNamespace string `json:"pidNamespace,omitempty"` // on Linux; PID is valid only in it
+	DataDir      string `json:"dataDir"`
+	KeyID        string `json:"keyId"` // equal for nodes with the same key
 }
 
 // Group is a raft group.

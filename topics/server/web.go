@@ -31,11 +31,13 @@ type Self interface {
 type Web struct {
 	http    *http.Server
 	handler atomic.Pointer[http.Handler]
+	guard   *access.Guard
+	process http.Handler // nil before RouteProcess
 }
 
 // NewWeb returns a node's HTTP server, limited to the given number of connections.
 func NewWeb(self Self, guard *access.Guard, log *slog.Logger, connections int) *Web {
-	w := new(Web)
+	w := &Web{guard: guard}
 	mux := web.NewMux(func(w http.ResponseWriter, _ *http.Request, err error) { web.WriteError(w, err) })
 	routeSelf(mux, self)
 	mux.HandleFunc("/", func(w http.ResponseWriter, _ *http.Request) {
@@ -53,6 +55,10 @@ func (w *Web) Join(s *Server) { w.setHandler(s.Handler()) }
 
 // ServeHTTP implements http.Handler.
 func (w *Web) ServeHTTP(rw http.ResponseWriter, r *http.Request) {
+	if w.process != nil && isProcessPath(r.URL.Path) {
+		w.process.ServeHTTP(rw, r)
+		return
+	}
 	(*w.handler.Load()).ServeHTTP(rw, r)
 }
 
@@ -94,11 +100,16 @@ func routeSelf(mux *web.Mux, self Self) {
 	mux.Route("/v1/drain", web.Post(func(w http.ResponseWriter, r *http.Request) error {
 		ctx, cancel := context.WithTimeout(r.Context(), changeWithin)
 		defer cancel()
-		const longest = 300 // bytes of the reason that are logged
-		reason := r.URL.Query().Get("reason")
-		if err := self.Drain(ctx, strings.ToValidUTF8(reason[:min(len(reason), longest)], "")); err != nil {
+		if err := self.Drain(ctx, reasonOf(r)); err != nil {
 			return err
 		}
 		return web.WriteJSON(w, http.StatusAccepted, map[string]string{"status": "draining"})
 	}, "reason"))
+}
+
+// reasonOf returns the reason that a request gives for a drain, shortened for the log.
+func reasonOf(r *http.Request) string {
+	const longest = 300
+	reason := r.URL.Query().Get("reason")
+	return strings.ToValidUTF8(reason[:min(len(reason), longest)], "")
 }

@@ -77,16 +77,18 @@ export function Actions({ node, all = false }) {
   if (readOnly) return null;
   const id = node.metadata.name;
   const busy = running.value.get(id);
-  const { pid, phase } = node.status || {};
+  const { pid, phase, elsewhere } = node.status || {};
   const down = !pid;
+  // A node on another machine cannot be killed from here, and is started only through its spec.
+  const first = !elsewhere || (down && node.spec?.stopped);
   // While an action is running, its button is not disabled, because it would lose the focus;
   // perform ignores further clicks instead. Also to keep the focus, Start and Kill are one button
   // whose label changes.
   const button = (what, text, title, kind = '') =>
     html`<button class="small ${kind}" disabled=${!live.value} aria-disabled=${!!busy} title=${live.value ? title : notNow} onClick=${() => perform(id, what)} aria-label=${`${text} ${id}`}>${busy === what ? doing[what] : text}</button>`;
   return html`<span class="actions" role="group" aria-label=${`Actions on ${id}`}>
-    ${down ? button('start', 'Start', phase === 'Restarting' || phase === 'CrashLoopBackOff' ? 'Start the node now, without waiting' : 'Start the node') : button('kill', 'Kill', 'Send SIGKILL to simulate a crash; the controller restarts the node', 'danger')}
-    ${!down && all && button('hold', 'Hold down', 'Kill the node and keep it down until you start it', 'danger')}
+    ${first && (down ? button('start', 'Start', phase === 'Restarting' || phase === 'CrashLoopBackOff' ? 'Start the node now, without waiting' : 'Start the node') : button('kill', 'Kill', 'Send SIGKILL to simulate a crash; the controller restarts the node', 'danger'))}
+    ${!down && !elsewhere && all && button('hold', 'Hold down', 'Kill the node and keep it down until you start it', 'danger')}
     ${!down && button('restart', 'Restart', 'Drain, stop and start the node, if the cluster keeps its quorum')}
     ${all && !(down && node.spec?.stopped) && button('stop', 'Stop', 'Drain and stop the node until you start it')}
   </span>`;

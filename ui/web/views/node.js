@@ -42,6 +42,7 @@ function Facts({ node }) {
   const doubts = s.pid ? (s.conditions || []).filter((c) => c.status !== 'True' && (c.message || c.reason) !== reason(node)) : [];
   const fact = (name, value, wide) => html`<div class=${wide ? 'wide' : ''}><dt>${name}</dt><dd>${value}</dd></div>`;
   return html`<dl class="facts">
+    ${!!s.elsewhere && fact('on another machine', node.spec.host, true)}
     ${fact('pid', s.pid || '–')}
     ${fact('up', s.pid ? since(s.startedAt) : '–')}
     ${fact('restarts', count(s.restarts || 0))}

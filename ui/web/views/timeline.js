@@ -204,7 +204,7 @@ function runs(all, id, upNow, startedAt, begin, to) {
     }
     if (/^(Started|Adopted|Ready)$/.test(e.reason)) since ??= e.reason === 'Adopted' ? begin : e.at;
     last = e.at;
-    if (e.reason === 'Exited') {
+    if (e.reason === 'Exited' || e.reason === 'Unreachable') {
       spans.push([since ?? begin, e.at]);
       since = null;
     }

@@ -1,0 +1,113 @@
+package controller
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"net"
+	"syscall"
+
+	"github.com/wiber/wiber/controller/proc"
+	"github.com/wiber/wiber/manifests/v1alpha1"
+	"github.com/wiber/wiber/topics/nodestatus"
+)
+
+// probe gets the state of a running node.
+func (c *Controller) probe(ctx context.Context, n *node, cl *v1alpha1.Cluster) {
+	m := &n.machine
+	spec, ok := cl.Spec.Node(n.key.node)
+	if m.process == nil || !ok {
+		return
+	}
+	addr := address(spec, spec.HTTPPort)
+	ready := c.o.nodes.Ready(ctx, addr)
+	st, err := c.o.nodes.Status(ctx, addr)
+	if err == nil && (st.Node != n.key.node || st.Cluster != n.key.cluster) {
+		err = fmt.Errorf("node %s of cluster %s responds on its port %d", st.Node, st.Cluster, spec.HTTPPort)
+	}
+	if err == nil && len(st.Groups) > 0 {
+		// If the node reports another incarnation than the recorded one, its identity must be
+		// confirmed again.
+		m.confirmed = m.confirmed && m.run.Incarnation == st.Incarnation
+		err = c.confirm(ctx, n, cl, spec)
+	}
+	if err != nil && m.ready && c.exiting(m.process) {
+		m.ready = false
+		return // the exit has queued another pass, which will report it
+	}
+	if err != nil {
+		m.misses++
+		c.readiness(n, err)
+		m.ready = false
+		m.notReady = "it is not responding: " + briefly(err)
+		return
+	}
+	if m.run.Executable == "" && cl.Spec.IsSpread() && st.Process.Settings != "" {
+		// The node was started by hand. If its settings are outdated, the controllers of the other
+		// machines wait for its restart.
+		m.run.Settings = st.Process.Settings
+	}
+	c.answered(n, st, ready)
+}
+
+// answered processes the response of a node. ready is the result of its readiness probe.
+func (c *Controller) answered(n *node, st nodestatus.Status, ready error) {
+	m := &n.machine
+	m.misses = 0
+	m.status = st
+	c.recordReports(n)
+	c.throughput.take(n.key, &st, c.clock.Now())
+	c.readiness(n, ready)
+	m.ready = ready == nil
+	m.notReady = ""
+	var nr *notReadyError
+	switch {
+	case ready == nil:
+		if !m.everReady {
+			c.log.Info("node ready", "cluster", n.key.cluster, "node", n.key.node, "pid", m.process.Identity().PID)
+		}
+		m.everReady = true
+	case errors.As(ready, &nr):
+		m.notReady = nr.why
+	default:
+		m.notReady = briefly(ready)
+	}
+	if why := m.diskFull(); why != "" && !m.ready {
+		// Prefer the full disk as the reason. Ready was called before Status, so its response may
+		// not mention the full disk yet.
+		m.notReady = why
+	}
+}
+
+// exiting reports whether a process that has stopped responding is exiting. The connections of a
+// process close shortly before its exit is visible.
+func (c *Controller) exiting(p proc.Process) bool {
+	timer := c.clock.NewTimer(exitTimeout)
+	defer timer.Stop()
+	select {
+	case <-p.Done():
+		return true
+	case <-timer.C():
+		return false
+	case <-c.ctx.Done():
+		return false
+	}
+}
+
+// briefly returns the part of a network error that is useful to users.
+func briefly(err error) string {
+	var errno syscall.Errno
+	var dns *net.DNSError
+	switch {
+	case errors.As(err, &dns):
+		return "cannot resolve the name: " + dns.Err
+	case errors.Is(err, context.DeadlineExceeded):
+		return "no response within " + probeTimeout.String()
+	case errors.As(err, &errno):
+		return errno.Error() // connection refused, connection reset by peer
+	case errors.Is(err, io.EOF), errors.Is(err, io.ErrUnexpectedEOF):
+		return "it closed the connection"
+	}
+	return err.Error()
+}

@@ -1,0 +1,211 @@
+package apiserver
+
+import (
+	"bufio"
+	"bytes"
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io"
+	"net"
+	"net/http"
+	"net/url"
+	"time"
+
+	"github.com/wiber/wiber/controller/proc"
+	"github.com/wiber/wiber/manifests/v1alpha1"
+)
+
+const (
+	// reconnectEvery is the pause between attempts to follow the log of a node that is down.
+	reconnectEvery = 250 * time.Millisecond
+	// remoteBlock is the size of the blocks in which the log of a node is passed on.
+	remoteBlock = 128 << 10
+)
+
+// markerPrefix begins the lines that a reader adds to a log, for example at a restart.
+var markerPrefix = []byte("--- ")
+
+// remoteLog reads the log of a node on another machine from the node's /v1/logs. If the log is
+// followed, it reconnects when the node restarts and continues after the last line. Its goroutine
+// owns all fields but the channel.
+type remoteLog struct {
+	s           *Server
+	cluster, id string
+	query       url.Values
+
+	blockc chan []byte // closed at the end, after err is set
+	err    error
+	cancel context.CancelFunc
+
+	// last is the newest time of a line. count is the number of lines since the first one with that
+	// time. The node sends these again after a reconnect, and skip says how many are still to come.
+	last        time.Time
+	count, skip int
+}
+
+// openRemoteLog starts to read the log that a request asks for.
+func (s *Server) openRemoteLog(r *http.Request, o proc.LogOptions) (lineSource, error) {
+	ctx, cancel := context.WithCancel(r.Context())
+	l := &remoteLog{s: s, cluster: cluster(r), id: r.PathValue("id"), query: r.URL.Query(), blockc: make(chan []byte), cancel: cancel}
+	l.query.Del("cluster")
+	if o.Follow {
+		go l.follow(ctx)
+		return l, nil
+	}
+	body, err := s.getLog(ctx, l.cluster, l.id, "/v1/logs", l.query)
+	if err != nil {
+		cancel()
+		return nil, err
+	}
+	go func() {
+		defer close(l.blockc)
+		l.err = l.copy(ctx, body)
+	}()
+	return l, nil
+}
+
+// follow passes on the log until ctx ends.
+func (l *remoteLog) follow(ctx context.Context) {
+	defer close(l.blockc)
+	ticker := l.s.clock.NewTicker(reconnectEvery)
+	defer ticker.Stop()
+	for reported := false; ctx.Err() == nil; {
+		body, err := l.s.getLog(ctx, l.cluster, l.id, "/v1/logs", l.query)
+		switch {
+		case err == nil:
+			reported = false
+			_ = l.copy(ctx, body) // however the stream ends, the next one continues it
+			l.resume()
+		case !reported && ctx.Err() == nil:
+			reported = true
+			l.send(ctx, fmt.Appendf(nil, "--- node %s is not responding; waiting for it ---\n", l.id))
+		}
+		select {
+		case <-ctx.Done():
+		case <-ticker.C():
+		}
+	}
+	l.err = ctx.Err()
+}
+
+// resume changes the query so that the next request continues at the time of the last line.
+func (l *remoteLog) resume() {
+	if l.last.IsZero() {
+		return
+	}
+	l.query = url.Values{"follow": {"true"}, "resume": {l.last.UTC().Format(time.RFC3339Nano)}}
+	l.skip = l.count
+}
+
+// copy passes on the new lines of a response, and closes it. It returns io.EOF if the response is
+// complete.
+func (l *remoteLog) copy(ctx context.Context, body io.ReadCloser) error {
+	defer body.Close()
+	lines := bufio.NewReaderSize(body, remoteBlock)
+	var block []byte
+	for {
+		line, err := lines.ReadSlice('\n')
+		if errors.Is(err, bufio.ErrBufferFull) {
+			err = nil
+		}
+		if err == nil && l.isNew(line) {
+			block = append(block, line...)
+		}
+		if len(block) > 0 && (err != nil || lines.Buffered() == 0 || len(block) >= remoteBlock) {
+			l.send(ctx, block)
+			block = nil
+		}
+		if err != nil {
+			return err
+		}
+	}
+}
+
+// isNew records a line, and reports whether it was not passed on before the last reconnect.
+func (l *remoteLog) isNew(line []byte) bool {
+	if bytes.HasPrefix(line, markerPrefix) {
+		return l.skip == 0
+	}
+	if at, ok := proc.LineTime(line); ok && at.After(l.last) {
+		l.last = at
+		l.count, l.skip = 0, 0
+	}
+	if l.skip > 0 {
+		l.skip--
+		return false
+	}
+	l.count++
+	return true
+}
+
+func (l *remoteLog) send(ctx context.Context, block []byte) {
+	select {
+	case l.blockc <- block:
+	case <-ctx.Done():
+	}
+}
+
+// Next is like that of proc.LogReader.
+func (l *remoteLog) Next(ctx context.Context) ([]byte, error) {
+	select {
+	case block, ok := <-l.blockc:
+		if !ok {
+			return nil, l.err
+		}
+		return block, nil
+	case <-ctx.Done():
+		return nil, ctx.Err()
+	}
+}
+
+// Close returns when the goroutine has ended.
+func (l *remoteLog) Close() error {
+	l.cancel()
+	for range l.blockc {
+	}
+	return nil
+}
+
+// remoteLogRuns is logRuns for a node on another machine.
+func (s *Server) remoteLogRuns(r *http.Request) (list []proc.Incarnation, err error) {
+	body, err := s.getLog(r.Context(), cluster(r), r.PathValue("id"), "/v1/logs/incarnations", nil)
+	if err != nil {
+		return nil, err
+	}
+	defer body.Close()
+	err = json.NewDecoder(body).Decode(&list)
+	return list, err
+}
+
+// getLog sends a request for its log to a node, and returns the body of the response.
+func (s *Server) getLog(ctx context.Context, cluster, id, path string, query url.Values) (io.ReadCloser, error) {
+	addr, err := s.back.NodeAddr(cluster, id)
+	if err != nil {
+		return nil, err
+	}
+	host, _, _ := net.SplitHostPort(addr)
+	u := url.URL{Scheme: "http", Host: addr, Path: path, RawQuery: query.Encode()}
+	req, err := http.NewRequestWithContext(ctx, http.MethodGet, u.String(), nil)
+	if err != nil {
+		return nil, err
+	}
+	resp, err := s.nodes.RoundTrip(req)
+	if err != nil {
+		return nil, v1alpha1.NewStatus(v1alpha1.ReasonServiceUnavailable, "node %s is not responding on %s (%v); while it is down, read its log on that machine", id, host, err)
+	}
+	if resp.StatusCode == http.StatusOK {
+		return resp.Body, nil
+	}
+	defer resp.Body.Close()
+	var refusal struct{ Error struct{ Message string } }
+	if json.NewDecoder(io.LimitReader(resp.Body, remoteBlock)).Decode(&refusal) != nil {
+		refusal.Error.Message = resp.Status
+	}
+	reason := v1alpha1.ReasonServiceUnavailable
+	if resp.StatusCode == http.StatusNotFound {
+		reason = v1alpha1.ReasonNotFound
+	}
+	return nil, v1alpha1.NewStatus(reason, "node %s on %s: %s", id, host, refusal.Error.Message)
+}

@@ -1,0 +1,266 @@
+package controller
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"net"
+	"os"
+	"syscall"
+	"time"
+
+	"github.com/wiber/wiber/controller/plan"
+	"github.com/wiber/wiber/controller/proc"
+	"github.com/wiber/wiber/manifests/v1alpha1"
+	"github.com/wiber/wiber/topics/nodestatus"
+)
+
+// A node elsewhere is run by the controller of another machine, by a kubelet or by systemd. This
+// controller knows only what the node reports over HTTP: the node has a process for as long as it
+// responds.
+
+const (
+	// awaitReturn is how long the restarts of other nodes wait for a node elsewhere that has
+	// disappeared, because it is probably restarting.
+	awaitReturn = 10 * time.Second
+	// awaitOwner is how long a request waits for another machine to start or stop its node.
+	awaitOwner = 30 * time.Second
+)
+
+// watched is what the controller remembers about a node elsewhere.
+type watched struct {
+	// start identifies the last process that responded. expected is set if its exit is no surprise.
+	start    string
+	expected bool
+	// exited is set if the exit of that process has been recorded.
+	exited bool
+	// err is the error of the last probe, and lostAt the time at which the node disappeared.
+	err    error
+	lostAt time.Duration
+	// settled is set if the node is in the state that the spec asks for. changedAt is when that or
+	// the process last changed. Both times are on the monotonic clock.
+	settled   bool
+	changedAt time.Duration
+}
+
+// distant is the process of a node elsewhere. Its pid has no meaning on this machine, so it cannot
+// get signals, and only observe detects its exit.
+type distant struct{ pid int }
+
+func (d distant) Identity() proc.Identity { return proc.Identity{PID: d.pid} }
+func (distant) Signal(os.Signal) error    { return errors.New("the process is on another machine") }
+func (distant) Done() <-chan struct{}     { return nil }
+func (distant) Exit() proc.Exit           { return proc.Exit{Code: -1} }
+
+// observe gets the state of a node elsewhere.
+func (c *Controller) observe(ctx context.Context, n *node, cl *v1alpha1.Cluster) {
+	m, w := &n.machine, &n.machine.watched
+	spec, ok := cl.Spec.Node(n.key.node)
+	if !ok {
+		return
+	}
+	st, ready, err := c.ask(ctx, n.key, spec)
+	if ctx.Err() != nil {
+		return
+	}
+	w.err = err
+	w.expected = w.expected || spec.Stopped || m.stopping || m.run.Settings != cl.Spec.SettingsHash()
+	if err != nil {
+		c.missed(n, err)
+	} else {
+		if m.process == nil || st.Process.Start != w.start {
+			c.found(n, st.Process)
+		}
+		m.stopping = m.stopping || st.Process.Draining
+		w.expected = m.stopping
+		c.answered(n, st, ready)
+	}
+	settled := m.ready && !m.stopping && m.run.Settings == cl.Spec.SettingsHash()
+	if spec.Stopped {
+		settled = m.process == nil
+	}
+	if settled != w.settled || m.generation != cl.Generation {
+		w.settled, w.changedAt = settled, c.clock.Mono()
+	}
+}
+
+// ask returns the status of a node, and the result of its readiness probe.
+func (c *Controller) ask(ctx context.Context, k key, spec v1alpha1.NodeSpec) (st nodestatus.Status, ready, err error) {
+	addr := address(spec, spec.HTTPPort)
+	ready = c.o.nodes.Ready(ctx, addr)
+	if errors.Is(ready, context.DeadlineExceeded) {
+		return st, nil, ready
+	}
+	st, err = c.o.nodes.Status(ctx, addr)
+	switch {
+	case err != nil:
+	case st.Node != k.node || st.Cluster != k.cluster:
+		err = fmt.Errorf("node %s of cluster %s responds on its port %d", st.Node, st.Cluster, spec.HTTPPort)
+	case st.Process.Start == "":
+		err = fmt.Errorf("its version %s is too old to be observed", st.Version)
+	case ready == nil && len(st.Groups) == 0:
+		ready = &notReadyError{"starting"} // the previous process has answered the first probe
+	}
+	return st, ready, err
+}
+
+// found records a process of a node elsewhere that did not respond in the previous pass.
+func (c *Controller) found(n *node, p nodestatus.Process) {
+	m, w := &n.machine, &n.machine.watched
+	first, same := w.start == "", p.Start == w.start
+	if !first && !same {
+		c.ended(n)
+	}
+	uptime := time.Duration(p.UptimeMillis) * time.Millisecond
+	m.processState = processState{process: distant{p.PID}, adopted: true, startedAt: c.clock.Mono() - uptime, unready: w.start != "" || uptime < startingFor}
+	m.run.Settings = p.Settings
+	if !same {
+		m.run.StartedAt = c.clock.Now().Add(-uptime)
+	}
+	switch {
+	case same:
+	case first && uptime >= startingFor:
+		c.normal(n.key, v1alpha1.EventAdopted, "%s; this controller only observes it", m.describeProcess())
+	default:
+		c.normal(n.key, v1alpha1.EventStarted, "%s", m.describeProcess())
+	}
+	if !first && !same && !w.expected {
+		m.run.Restarts++
+		m.run.RestartedAt = m.run.StartedAt
+		m.unsaved = true
+	}
+	*w = watched{start: p.Start, changedAt: c.clock.Mono()}
+}
+
+// missed handles a failed probe. A refused connection means that the process has exited. After
+// other errors it may still be running.
+func (c *Controller) missed(n *node, err error) {
+	m := &n.machine
+	if errors.Is(err, syscall.ECONNREFUSED) {
+		c.ended(n)
+		return
+	}
+	if m.process == nil {
+		return
+	}
+	m.misses++
+	c.readiness(n, err)
+	m.ready, m.notReady = false, "it is not responding: "+briefly(err)
+	if m.misses >= unknownAfter {
+		c.warning(n.key, v1alpha1.EventUnreachable, "%s: %s", m.describeProcess(), briefly(err))
+		c.lose(n)
+	}
+}
+
+// ended records that the last known process of a node elsewhere has exited.
+func (c *Controller) ended(n *node) {
+	m, w := &n.machine, &n.machine.watched
+	switch {
+	case w.start == "" || w.exited:
+	case w.expected:
+		c.normal(n.key, v1alpha1.EventExited, "its process on %s has stopped", m.place.host)
+	default:
+		c.warning(n.key, v1alpha1.EventExited, "its process on %s has exited; its log says why", m.place.host)
+	}
+	w.exited = true
+	if m.process != nil {
+		c.lose(n)
+	}
+}
+
+// lose forgets the process of a node elsewhere. It also drops the request to restart it, which
+// must not apply to the next process.
+func (c *Controller) lose(n *node) {
+	m := &n.machine
+	m.processState = processState{}
+	m.status = nodestatus.Status{Incarnation: m.status.Incarnation, Version: m.status.Version}
+	m.watched.lostAt, m.watched.changedAt = c.clock.Mono(), c.clock.Mono()
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	n.observed.Request = plan.None
+}
+
+// observeEvery returns the time until the next probe of a node elsewhere. No notification reports
+// its exit or its start, so it is probed more often while a change is expected.
+func (m *machine) observeEvery(now time.Duration) time.Duration {
+	if (!m.watched.settled || m.stopping) && now-m.watched.changedAt < startingFor {
+		return probeStarting
+	}
+	return probeEvery
+}
+
+// absentPhase returns the phase of a node elsewhere that should run but does not respond.
+func (m *machine) absentPhase() (v1alpha1.NodePhase, string) {
+	err, host := m.watched.err, m.place.host
+	var dns *net.DNSError
+	switch {
+	case err == nil:
+		return v1alpha1.NodePending, ""
+	case errors.Is(err, syscall.ECONNREFUSED):
+		return v1alpha1.NodePending, "not running on " + host
+	case errors.As(err, &dns) && m.watched.start == "":
+		return v1alpha1.NodePending, fmt.Sprintf("cannot resolve %s: %s", host, dns.Err)
+	}
+	return v1alpha1.NodeUnknown, fmt.Sprintf("cannot reach it on %s: %s", host, briefly(err))
+}
+
+// describeProcess returns "pid 7", or "pid 7 on 10.0.0.2" for a node elsewhere.
+func (m *machine) describeProcess() string {
+	if m.place.elsewhere {
+		return fmt.Sprintf("%s on %s", m.process.Identity(), m.place.host)
+	}
+	return m.process.Identity().String()
+}
+
+// requestRestart asks a node elsewhere to exit. Whatever runs the node then starts it again, unless
+// it is stopped in the spec. A request that fails is not repeated.
+func (c *Controller) requestRestart(ctx context.Context, n *node, cl *v1alpha1.Cluster, a plan.Action) {
+	m := &n.machine
+	spec, _ := cl.Spec.Node(n.key.node)
+	c.mu.Lock()
+	force := n.observed.Request == plan.Force
+	c.mu.Unlock()
+	err := c.o.nodes.Restart(ctx, address(spec, spec.HTTPPort), m.watched.start, a.Reason, force)
+	if err != nil {
+		c.mu.Lock()
+		defer c.mu.Unlock()
+		n.observed.Request = plan.None
+		n.refusal = plan.Action{Reason: fmt.Sprintf("the request to it on %s failed: %s", spec.Host, briefly(err))}
+		return
+	}
+	m.stopping = true
+	m.watched.changedAt = c.clock.Mono()
+	c.log.Info("stopping node", "cluster", n.key.cluster, "node", n.key.node, "host", spec.Host, "reason", a.Reason)
+	c.normal(n.key, v1alpha1.EventDraining, "asked %s to exit: %s", m.describeProcess(), a.Reason)
+}
+
+// cannotKill returns the error for a request to send a signal to a node elsewhere.
+func cannotKill(spec v1alpha1.NodeSpec) error {
+	return v1alpha1.Conflict(v1alpha1.KindNode, spec.ID, fmt.Sprintf("it runs on %s, and signals cannot be sent to another machine; kill it there, or use wiberctl restart %s", spec.Host, spec.ID))
+}
+
+// patience measures how long a request has been waiting for another machine to act.
+type patience struct {
+	now   func() time.Duration
+	since time.Duration
+}
+
+func (c *Controller) newPatience() *patience { return &patience{c.clock.Mono, c.clock.Mono()} }
+
+// ended reports whether waiting has been true in all calls for the last awaitOwner.
+func (p *patience) ended(waiting bool) bool {
+	if !waiting {
+		p.since = p.now()
+	}
+	return p.now()-p.since >= awaitOwner
+}
+
+// ownerTimeout returns the error for a node elsewhere that has not been started or stopped in time.
+func (c *Controller) ownerTimeout(n *node, what string) error {
+	cl, err := c.cluster(n.key.cluster)
+	if err != nil {
+		return err
+	}
+	spec, _ := cl.Spec.Node(n.key.node)
+	return v1alpha1.NewStatus(v1alpha1.ReasonTimeout, "node %s has not been %s on %s within %s; check that a controller runs on that machine, and run wiberctl status there", spec.ID, what, spec.Host, awaitOwner)
+}

@@ -1,0 +1,103 @@
+package controller
+
+import (
+	"context"
+	"fmt"
+	"time"
+
+	"github.com/wiber/wiber/manifests"
+	"github.com/wiber/wiber/manifests/v1alpha1"
+)
+
+const (
+	// readFileEvery is how often a File is read. Polling also works for the volume of a ConfigMap,
+	// in which Kubernetes replaces a symbolic link.
+	readFileEvery = time.Second
+	// applyTopicTimeout limits one attempt to apply a topic of a File.
+	applyTopicTimeout = 10 * time.Second
+)
+
+// File is a manifest that a controller follows. An object that is removed from it is not deleted.
+type File struct {
+	// Name is the path, for messages.
+	Name string
+	// Read returns the current objects, ready to be applied, with clusters before topics.
+	Read func() ([]manifests.Document, error)
+}
+
+// followedFile applies the objects of a File that have changed. An object that has not changed in
+// the file is left alone, so that a change through the API, such as a stopped node, remains.
+type followedFile struct {
+	*File
+	c       *Controller
+	applied map[string]string // hash of each object that has been applied, by kind and name
+	failure string            // the last error that was reported
+}
+
+// openFile applies the clusters of the controller's File. It returns nil if there is no File.
+func (c *Controller) openFile() (*followedFile, error) {
+	if c.o.File == nil {
+		return nil, nil
+	}
+	f := &followedFile{File: c.o.File, c: c, applied: map[string]string{}}
+	return f, f.apply(c.ctx, false)
+}
+
+// run applies changes until ctx ends. It reports an error once, and retries until it is fixed.
+func (f *followedFile) run(ctx context.Context) {
+	for pause(ctx, f.c.clock, readFileEvery) {
+		err := f.apply(ctx, true)
+		if err == nil {
+			f.failure = ""
+		} else if ctx.Err() == nil && err.Error() != f.failure {
+			f.failure = err.Error()
+			f.report(err)
+		}
+	}
+}
+
+// apply applies the clusters that have changed and, if withTopics is set, the topics.
+func (f *followedFile) apply(ctx context.Context, withTopics bool) error {
+	documents, err := f.Read()
+	if err != nil {
+		return err
+	}
+	for _, d := range documents {
+		meta := d.Object.Meta()
+		name, sum := d.Object.Type().Kind+"/"+meta.Namespace+"/"+meta.Name, hash(d.Object)
+		if f.applied[name] == sum {
+			continue
+		}
+		switch o := d.Object.(type) {
+		case *v1alpha1.Cluster:
+			_, err = f.c.PutCluster(o, false)
+		case *v1alpha1.Topic:
+			if !withTopics || !f.hasQuorum(o.Namespace) {
+				continue
+			}
+			limited, cancel := context.WithTimeout(ctx, applyTopicTimeout)
+			_, err = f.c.PutTopic(limited, o.Namespace, o, false)
+			cancel()
+		}
+		if err != nil {
+			return fmt.Errorf("%s:%d: %w", d.File, d.Line, err)
+		}
+		f.applied[name] = sum
+	}
+	return nil
+}
+
+// hasQuorum reports whether a cluster can store a topic. It returns true if there is no such
+// cluster, so that the attempt reports that.
+func (f *followedFile) hasQuorum(cluster string) bool {
+	cl, err := f.c.pick(cluster)
+	return err != nil || v1alpha1.IsConditionTrue(cl.Status.Conditions, v1alpha1.ClusterQuorumAvailable)
+}
+
+func (f *followedFile) report(err error) {
+	f.c.log.Warn("cannot apply the file; retrying", "file", f.Name, "err", err)
+	clusters, _ := f.c.pickClusters("") // the log has the error in any case
+	for _, cl := range clusters {
+		f.c.warning(key{cluster: cl.Name}, v1alpha1.EventRefused, "cannot apply the file: %v", err)
+	}
+}

@@ -1,0 +1,46 @@
+package member
+
+import (
+	"errors"
+	"os"
+	"path/filepath"
+	"sync/atomic"
+	"time"
+
+	"github.com/wiber/wiber/topics/nodestatus"
+)
+
+// ErrRestart means that the node has drained because a restart was requested over HTTP. The process
+// should exit with v1alpha1.ExitRestart.
+var ErrRestart = errors.New("a restart was requested")
+
+// process describes one call of Run. It stays the same when the node rejoins as a new replica.
+type process struct {
+	start    string        // random id
+	began    time.Duration // on the monotonic clock
+	settings string        // hash of the settings
+	restart  atomic.Bool   // a restart was requested
+}
+
+func newProcess(o Options) *process {
+	return &process{start: newID(), began: o.Clock.Mono(), settings: o.Cluster.Spec.SettingsHash()}
+}
+
+func (n *node) processStatus() nodestatus.Process {
+	p := n.o.process
+	return nodestatus.Process{Start: p.start, PID: os.Getpid(), UptimeMillis: (n.clock.Mono() - p.began).Milliseconds(),
+		Settings: p.settings, Draining: n.draining()}
+}
+
+// LogFile implements server.Process.
+func (b nodeBackend) LogFile() string { return filepath.Join(b.n.dir, "logs", "console.log") }
+
+// Restart implements server.Process.
+func (b nodeBackend) Restart(start, reason string, force bool) bool {
+	if start != b.n.o.process.start {
+		return false
+	}
+	b.n.o.process.restart.Store(true)
+	b.n.beginDrain(reason)
+	return true
+}
