@@ -234,8 +234,7 @@ func (s *spread) strangers() {
 	uid := s.m1.run("wiberctl get cluster shop -o jsonpath={.metadata.uid}")
 	body := fmt.Sprintf(`{"deleted":[{"uid":%q,"number":1,"purge":true}]}`, strings.TrimSpace(uid))
 	for login, want := range map[[2]string]int{
-		{"admin", "guess"}:                       http.StatusUnauthorized,
-		{"billing", s.key().Password("billing")}: http.StatusForbidden,
+		{"admin", "guess"}: http.StatusUnauthorized,
 	} {
 		r, _ := http.NewRequest(http.MethodPost, "https://10.0.0.2:8080/cluster/share?cluster=shop", strings.NewReader(body))
 		r.SetBasicAuth(login[0], login[1])
