@@ -2,8 +2,6 @@ package member
 
 import (
 	"context"
-	"net"
-	"net/netip"
 	"slices"
 	"sync"
 	"sync/atomic"
@@ -21,7 +19,6 @@ const (
 	clockPatience = time.Second
 	// checkClocksEvery is how often the clocks are checked for state changes to log.
 	checkClocksEvery = 100 * time.Millisecond
-	resolveEvery     = 10 * time.Second
 	// probePurpose is the label from which the key for probes is derived (docs/format/probe.md).
 	probePurpose = "clock probe"
 )
@@ -32,10 +29,9 @@ type clock struct {
 	ref             *timesvc.Reference
 	asked, answered atomic.Uint64 // numbers of probes sent and answered
 	member          *Membership
-	self            uint64                                     // this node's number
-	addr            map[uint64]*atomic.Pointer[netip.AddrPort] // peer addresses by node number; nil until resolved
-	synced          chan struct{}                              // closed at the first synchronisation
-	test            string                                     // the skew set by WIBER_TEST_CLOCK, if any
+	self            uint64        // this node's number
+	synced          chan struct{} // closed at the first synchronisation
+	test            string        // the skew set by WIBER_TEST_CLOCK, if any
 
 	// The following fields are owned by probeLoop. Times are readings of the monotonic clock.
 	began   time.Duration
@@ -64,14 +60,11 @@ func (n *node) newClock() (*clock, error) {
 	id := n.identity()
 	c := &clock{
 		n: n, member: id.Member, self: raftnode.NodeOf(id.raftID()), began: n.clock.Mono(),
-		addr: make(map[uint64]*atomic.Pointer[netip.AddrPort]), synced: make(chan struct{}), peers: make(map[uint64]string),
+		synced: make(chan struct{}), peers: make(map[uint64]string),
 	}
 	o := timesvc.ReferenceOptions{Clock: n.clock, Self: c.self, Incarnation: uint64(id.Start)}
 	for _, v := range c.member.Nodes {
 		o.Voters = append(o.Voters, v.number())
-		if v.number() != c.self {
-			c.addr[v.number()] = new(atomic.Pointer[netip.AddrPort])
-		}
 	}
 	if s, ok := n.clock.(interface{ Skew() timesvc.Skew }); ok && !s.Skew().IsZero() {
 		c.test, o.TestClock = s.Skew().String(), true
@@ -88,40 +81,17 @@ func (n *node) newClock() (*clock, error) {
 
 // run probes the other nodes until ctx ends.
 func (c *clock) run(ctx context.Context) {
-	if len(c.member.Nodes) > 1 {
-		var wg sync.WaitGroup
-		wg.Go(func() { c.resolve(ctx) })
-		defer wg.Wait()
-	}
+	var wg sync.WaitGroup
+	defer wg.Wait()
+	wg.Go(func() { c.n.resolver.run(ctx, c.silent) })
 	c.probeLoop(ctx)
 }
 
-// resolve looks up the addresses of the peers. Host names are looked up periodically.
-func (c *clock) resolve(ctx context.Context) {
-	again := c.n.clock.NewTicker(resolveEvery)
-	defer again.Stop()
-	for names := true; names; {
-		names = false
-		for _, v := range c.member.Nodes {
-			spec, ok := c.n.o.Cluster.Spec.Node(v.Name)
-			if v.number() == c.self || !ok {
-				continue
-			}
-			names = names || net.ParseIP(spec.Host) == nil
-			if addr, err := net.ResolveUDPAddr("udp", peerAddr(spec)); err == nil {
-				to := addr.AddrPort()
-				to = netip.AddrPortFrom(to.Addr().Unmap(), to.Port())
-				c.addr[v.number()].Store(&to)
-			}
-		}
-		if names {
-			select {
-			case <-ctx.Done():
-				return
-			case <-again.C():
-			}
-		}
-	}
+// silent reports whether a peer has not answered probes recently.
+func (c *clock) silent(node string) bool {
+	return slices.ContainsFunc(c.ref.Status().Peers, func(p timesvc.PeerStatus) bool {
+		return c.member.nodeName(p.ID) == node && (p.State == timesvc.PeerSilent || p.State == timesvc.PeerUnknown)
+	})
 }
 
 // probeLoop sends probes to the peers until ctx ends.
@@ -142,8 +112,8 @@ func (c *clock) probeLoop(ctx context.Context) {
 			if !ok {
 				break
 			}
-			if addr := c.addr[to].Load(); addr != nil {
-				_ = c.n.packets.send(packet, *addr) // lost probes are sent again
+			if addr, ok := c.n.resolver.addr(c.member.nodeName(to)); ok {
+				_ = c.n.packets.send(packet, addr) // lost probes are sent again
 				c.asked.Add(1)
 			}
 			buf = packet

@@ -3,7 +3,6 @@ package member
 import (
 	"context"
 	"net"
-	"net/netip"
 	"strconv"
 	"syscall"
 	"time"
@@ -19,11 +18,6 @@ import (
 // runGossip takes part in gossip until ctx ends. If gossip cannot be started, the node runs without
 // it.
 func (n *node) runGossip(ctx context.Context, e *Engine) {
-	self, err := gossip.Advertise(n.self.Host, n.self.PeerPort)
-	if err != nil {
-		n.log.Warn("gossip is unavailable on this node", "err", err)
-		return
-	}
 	peers := make(map[string]string)
 	for _, s := range n.o.Cluster.Spec.Nodes {
 		if s.ID != n.o.Node {
@@ -35,11 +29,12 @@ func (n *node) runGossip(ctx context.Context, e *Engine) {
 	cluster := n.identity().Member
 	g, err := gossip.New(gossip.Options{
 		Node: n.o.Node, Cluster: cluster.ClusterID, Key: n.o.Key.Derive(cluster.ClusterID, "gossip"),
-		Self: self, Peers: peers,
-		Meta: n.gossipMeta(e),
-		Send: func(payload []byte, to netip.AddrPort) error {
-			if n.gossipCut() {
-				return nil
+		Peers: peers,
+		Meta:  n.gossipMeta(e),
+		Send: func(payload []byte, node string) error {
+			to, ok := n.resolver.addr(node)
+			if !ok || n.gossipCut() {
+				return nil // like a lost packet
 			}
 			return n.packets.send(payload, to)
 		},

@@ -93,9 +93,11 @@ func (n *node) openLinks(e *Engine) error {
 			n.links.set(m.Name, false, n.wall())
 		}
 	}
+	// Use the address of the open port, because the node's host name may not resolve any more.
+	local, _, _ := net.SplitHostPort(n.ports.peer.Addr().String())
 	tcp, err := transport.NewTCP(transport.TCPOptions{
 		ID: e.id, Cluster: id.Member.ClusterID, Incarnation: uint64(id.Start), Peers: peers, Names: names,
-		LocalHost: n.self.Host, Key: n.o.Key, Receiver: n.receiver(e), Logger: n.log, QueueBytes: n.limits().link,
+		LocalHost: local, Key: n.o.Key, Receiver: n.receiver(e), Logger: n.log, QueueBytes: n.limits().link,
 	})
 	if err != nil {
 		return err
@@ -116,6 +118,7 @@ func (n *node) receiver(e *Engine) transport.Receiver {
 		},
 		OnUp: func(peer uint64) {
 			n.links.set(e.nodeName(peer), true, n.wall())
+			n.resolver.refresh(e.nodeName(peer)) // it may have returned with another address
 			n.inbox.do(func() { e.PeerUp(peer) })
 		},
 		OnDown: func(peer uint64) {

@@ -90,6 +90,8 @@ type node struct {
 	once   sync.Once     // closes drain
 	reason string        // why the node drains; set before drain is closed
 
+	resolver *resolver
+
 	boot struct {
 		mu   sync.Mutex // guards the fields below
 		b    *Bootstrap
@@ -190,6 +192,7 @@ func open(o Options) (n *node, release func(), err error) {
 		o: o, clock: o.Clock, log: o.Logger.With("node", o.Node), self: self, dir: filepath.Join(root.Name(), o.Node),
 		tick: time.Duration(o.Cluster.Spec.ElectionTimeout) / electionTicks, guard: newGuard(o),
 		inbox: newInbox(), settlec: make(chan struct{}, 1), links: &links{ready: make(chan struct{})}, drain: make(chan struct{}),
+		resolver: newResolver(o.Clock, o.Node, o.Cluster.Spec.Nodes),
 	}
 	n.start = n.wall()
 	if err := fsys.SyncDir(root.Name()); err != nil {

@@ -37,13 +37,12 @@ type Options struct {
 	Node    string            // this node's name
 	Cluster string            // the cluster's id
 	Key     [32]byte          // the cluster's gossip key, derived from the installation's key
-	Self    netip.AddrPort    // the address at which other nodes reach this node's peer port
 	Peers   map[string]string // peer ports of the other nodes: name -> host:port
 	// Meta returns the content of the next heartbeat. It is called from one goroutine.
 	Meta func() Meta
-	// Send sends a packet without blocking. Dial connects to a peer port. All packets and
+	// Send sends a packet to a node without blocking. Dial connects to a peer port. All packets and
 	// connections start with FirstByte.
-	Send   func(payload []byte, to netip.AddrPort) error
+	Send   func(payload []byte, node string) error
 	Dial   func(addr string, timeout time.Duration) (net.Conn, error)
 	Clock  timesvc.Clock
 	Logger *slog.Logger
@@ -87,9 +86,6 @@ func New(o Options) (*Gossip, error) {
 	c.Alive = callbacks
 	c.EnableCompression = false // compression would increase the size of a Meta
 	c.TCPTimeout = streamTimeout
-	// Let a dead node return with a new address after only a second. This is safe because addresses
-	// come from the cluster's configuration, and only nodes have the key.
-	c.DeadNodeReclaimTime = time.Second
 	c.ProbeInterval, c.ProbeTimeout = time.Second, 500*time.Millisecond
 	// A slow node extends its probe interval to at most 3 s, so that it still detects a dead
 	// node within 15 s.
@@ -183,9 +179,7 @@ func (g *Gossip) joinLoop(ctx context.Context) {
 
 func (g *Gossip) join() {
 	for _, name := range g.view.missing(g.peers) {
-		// The address is a placeholder that memberlist requires. The transport looks up the real
-		// one by name.
-		_, _ = g.list.Join([]string{name + "/127.0.0.1:1"})
+		_, _ = g.list.Join([]string{name + "/" + placeholder.String()})
 	}
 }
 

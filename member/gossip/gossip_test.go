@@ -107,13 +107,13 @@ func (w *world) add(name string, key byte) *host {
 	w.t.Helper()
 	w.starts++
 	incarnation := w.starts
-	self := netip.MustParseAddrPort(w.peers[name])
+	self := netip.AddrPortFrom(netip.AddrFrom4([4]byte{10, 0, 0, byte(incarnation)}), 9201) // each start has another IP
 	g, err := New(Options{
-		Node: name, Cluster: "0123456789abcdef0123456789abcdef", Key: [32]byte{key}, Self: self, Peers: w.others(name),
+		Node: name, Cluster: "0123456789abcdef0123456789abcdef", Key: [32]byte{key}, Peers: w.others(name),
 		Meta: func() Meta {
 			return Meta{Incarnation: incarnation, Leader: name == "n1", Leads: []uint32{0, 3}, Host: "127.0.0.1", ClientPort: 9101, CPUMillis: 12}
 		},
-		Send: func(b []byte, to netip.AddrPort) error {
+		Send: func(b []byte, to string) error {
 			w.mu.Lock()
 			defer w.mu.Unlock()
 			w.packets++
@@ -121,8 +121,8 @@ func (w *world) add(name string, key byte) *host {
 			if b[0] != FirstByte {
 				w.t.Errorf("a packet begins with %d", b[0])
 			}
-			if target := w.at(to.String()); !w.lost(name, target) {
-				w.nodes[target].g.Packet(b, self)
+			if !w.lost(name, to) {
+				w.nodes[to].g.Packet(b, self)
 			}
 			return nil
 		},
@@ -467,4 +467,21 @@ func TestFarewellDuringUpdates(t *testing.T) {
 			n1.farewell()
 		}
 	}
+}
+
+// The machine of a node vanishes, and the node returns on another one before it is missed.
+func TestNodeReturnsWithAnotherIP(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		w := startWorld(t, 3)
+		defer w.endAll()
+		w.end("n2", nil)
+		w.start("n2", 1)
+		time.Sleep(20 * time.Second)
+		w.allAlive()
+		for _, text := range []string{"Conflicting address", "state=suspect", "state=dead"} {
+			if w.log.has(text) {
+				t.Errorf("the log contains %q", text)
+			}
+		}
+	})
 }

@@ -4,7 +4,6 @@ import (
 	"fmt"
 	"net"
 	"net/netip"
-	"strconv"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -23,6 +22,11 @@ const (
 	maxStreams  = 32      // concurrent incoming connections; more are closed
 	maxStream   = 1 << 20 // maximum number of bytes per connection
 )
+
+// placeholder is the address that memberlist knows for every node. Nothing is sent there, because
+// the transport finds nodes by name. With real addresses, memberlist would reject a node that
+// returns with another one until it has declared the node dead.
+var placeholder = netip.MustParseAddrPort("127.0.0.1:1")
 
 // transport connects memberlist to the peer port. It looks up addresses by node name in the
 // configuration, and ignores those that peers report.
@@ -95,29 +99,21 @@ func (s *stream) Close() error {
 
 // FinalAdvertiseAddr implements memberlist.Transport.
 func (t *transport) FinalAdvertiseAddr(string, int) (net.IP, int, error) {
-	return t.o.Self.Addr().AsSlice(), int(t.o.Self.Port()), nil
-}
-
-// where returns a node's configured address, or the given one for an unknown name.
-func (t *transport) where(a memberlist.Address) string {
-	if addr, ok := t.o.Peers[a.Name]; ok {
-		return addr
-	}
-	return a.Addr
+	return placeholder.Addr().AsSlice(), int(placeholder.Port()), nil
 }
 
 // WriteToAddress implements memberlist.NodeAwareTransport.
 func (t *transport) WriteToAddress(b []byte, a memberlist.Address) (time.Time, error) {
-	addr, err := resolve(t.where(a))
-	if err != nil {
-		return time.Time{}, err
-	}
-	return t.clock.Now(), t.o.Send(b, addr)
+	return t.clock.Now(), t.o.Send(b, a.Name)
 }
 
 // DialAddressTimeout implements memberlist.NodeAwareTransport.
 func (t *transport) DialAddressTimeout(a memberlist.Address, timeout time.Duration) (net.Conn, error) {
-	return t.o.Dial(t.where(a), timeout)
+	addr, ok := t.o.Peers[a.Name]
+	if !ok {
+		return nil, errForeign
+	}
+	return t.o.Dial(addr, timeout)
 }
 
 // WriteTo implements memberlist.Transport.
@@ -150,22 +146,4 @@ func (t *transport) Shutdown() error {
 			return nil
 		}
 	}
-}
-
-// resolve parses host:port, and looks up the host if it is a name.
-func resolve(addr string) (netip.AddrPort, error) {
-	if ap, err := netip.ParseAddrPort(addr); err == nil {
-		return ap, nil
-	}
-	a, err := net.ResolveUDPAddr("udp", addr)
-	if err != nil {
-		return netip.AddrPort{}, err
-	}
-	ap := a.AddrPort()
-	return netip.AddrPortFrom(ap.Addr().Unmap(), ap.Port()), nil
-}
-
-// Advertise returns the address at which others reach a node that listens on host and port.
-func Advertise(host string, port int) (netip.AddrPort, error) {
-	return resolve(net.JoinHostPort(host, strconv.Itoa(port)))
 }
