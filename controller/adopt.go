@@ -7,7 +7,6 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
-	"syscall"
 	"time"
 
 	"github.com/wiber/wiber/controller/plan"
@@ -76,14 +75,11 @@ func (c *Controller) adoptRecorded(n *node, cl *v1alpha1.Cluster, p proc.Process
 	c.log.Warn("node adopted", "cluster", n.key.cluster, "node", n.key.node, "pid", pid, "reason", "recorded by an earlier controller")
 	c.normal(n.key, v1alpha1.EventAdopted, "pid %d, started by an earlier controller", pid)
 	if m.run.Stopping {
-		// The earlier controller may have exited before it sent the signal. Sending it twice is
-		// harmless.
-		m.stopping = true
+		m.stopping, m.maybeUnsignalled = true, true
 		c.mu.Lock()
 		n.observed.Draining = true
 		n.observed.KillAt = c.clock.Mono() + cl.Spec.TerminationGracePeriod.Duration()
 		c.mu.Unlock()
-		c.signal(n, syscall.SIGTERM)
 	}
 	return c.resumeHold(n)
 }

@@ -141,6 +141,7 @@ func (c *Controller) Restart(ctx context.Context, cluster, id string, force bool
 	switch {
 	case cut:
 		refusal.Reason = cutOff(others)
+	case force && before.waiting: // end its wait
 	case n.observed.Request != plan.None || n.observed.Draining:
 		refusal.Reason = "it is already being stopped or restarted"
 	case !force:

@@ -57,6 +57,8 @@ type fakeNodes struct {
 	gossip   map[string]map[string]string    // node -> its reports about the others
 	problems map[string][]nodestatus.Problem // by node
 	drained  []string                        // reasons that were sent to nodes
+	forced   int                             // how many of them were sent with force
+	leaving  map[string]*nodestatus.Leaving  // by node
 	replaced map[string]*nodestatus.Replacement
 	load     *nodestatus.Load
 	storage  nodestatus.Storage
@@ -133,7 +135,7 @@ func (f *fakeNodes) Status(_ context.Context, addr string) (nodestatus.Status, e
 	for node, state := range f.gossip[id] {
 		gossip = append(gossip, nodestatus.Gossip{Node: node, State: state})
 	}
-	return nodestatus.Status{Node: id, Cluster: "demo", Version: "test", Incarnation: 7, Gossip: gossip, Problems: f.problems[id], Replacement: f.replaced[id], Load: f.load, Storage: f.storage, Groups: []nodestatus.Group{
+	return nodestatus.Status{Node: id, Cluster: "demo", Version: "test", Incarnation: 7, Gossip: gossip, Problems: f.problems[id], Replacement: f.replaced[id], Leaving: f.leaving[id], Load: f.load, Storage: f.storage, Groups: []nodestatus.Group{
 		{ID: catalogue, Role: role, Leader: leader, Term: term, Commit: 100, Applied: cmp.Or(f.applied, 90)},
 		{ID: "0", Role: role, Leader: leader, Term: term + 1, Commit: 50, Applied: 50, Messages: &stored},
 	}}, err
@@ -161,9 +163,14 @@ func (f *fakeNodes) Identity(_ context.Context, addr string) (nodestatus.Identit
 	return nodestatus.Identity{Cluster: "demo", Node: id, UID: f.uid[id], Incarnation: 7, PID: pid, BootID: proctest.FakeBootID, DataDir: f.dataDir[id], KeyID: f.keys[pid]}, err
 }
 
-func (f *fakeNodes) Drain(_ context.Context, addr, reason string) error {
+func (f *fakeNodes) Drain(_ context.Context, addr, reason string, force bool) error {
 	_, _, err := f.node(addr)
-	f.set(func() { f.drained = append(f.drained, reason) })
+	f.set(func() {
+		f.drained = append(f.drained, reason)
+		if force {
+			f.forced++
+		}
+	})
 	return err
 }
 

@@ -68,6 +68,8 @@ type reported struct {
 	exited string
 	// draining is set if the process was asked to exit.
 	draining bool
+	// waiting is set if the process keeps running until the cluster can spare it.
+	waiting bool
 	// held is set if the node has no process because of a hold.
 	held bool
 	// diskFull is set if the node stores no messages because its disk is full.
@@ -108,6 +110,10 @@ type processState struct {
 	startedAt time.Duration
 	// stopping is set if the process was asked to exit.
 	stopping bool
+	// forced is set if it was also told not to wait for the other nodes.
+	forced bool
+	// maybeUnsignalled is set if an earlier controller began the stop, and may not have sent SIGTERM.
+	maybeUnsignalled bool
 
 	everReady bool   // the process has been ready since it was started or adopted
 	unready   bool   // we started it or have seen it not ready; required for a Ready event
@@ -484,35 +490,16 @@ func (c *Controller) act(ctx context.Context, n *node, a plan.Action) {
 		c.save(n)
 		log.Info("stopping node", "pid", m.process.Identity().PID)
 		c.normal(n.key, v1alpha1.EventDraining, "sent SIGTERM to pid %d: %s", m.process.Identity().PID, a.Reason)
-		if m.adopted {
-			c.explainStop(ctx, n, a.Reason)
+		if m.adopted || a.Force {
+			c.explainStop(ctx, n, a)
 		}
-		c.signal(n, syscall.SIGTERM)
+		c.terminate(n)
 	case plan.Kill:
 		log.Warn("killing node", "pid", m.process.Identity().PID)
 		c.warning(n.key, v1alpha1.EventKilling, "sent SIGKILL to pid %d: %s", m.process.Identity().PID, a.Reason)
 		c.signal(n, syscall.SIGKILL)
 	case plan.Wait:
-	}
-}
-
-// explainStop tells an adopted node why it is being stopped, so that the reason appears in the
-// node's log. A user who started the node by hand looks there, not at the controller's events.
-// Errors are only logged, because SIGTERM follows anyway.
-func (c *Controller) explainStop(ctx context.Context, n *node, why string) {
-	cl, err := c.cluster(n.key.cluster)
-	if err != nil {
-		return
-	}
-	spec, ok := cl.Spec.Node(n.key.node)
-	if !ok {
-		return
-	}
-	if spec.Stopped {
-		why += "; to run it, use wiberctl start " + spec.ID
-	}
-	if err := c.o.nodes.Drain(ctx, address(spec, spec.HTTPPort), "stopped by the controller: "+why); err != nil {
-		c.log.Warn("cannot send a node the reason for its stop", "cluster", n.key.cluster, "node", n.key.node, "err", err)
+		c.continueStop(ctx, n, a)
 	}
 }
 

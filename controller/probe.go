@@ -36,8 +36,9 @@ type nodeClient interface {
 	Status(ctx context.Context, addr string) (nodestatus.Status, error)
 	// Identity gets /v1/identity.
 	Identity(ctx context.Context, addr string) (nodestatus.Identity, error)
-	// Drain asks the node to exit. The reason is for its log.
-	Drain(ctx context.Context, addr, reason string) error
+	// Drain asks the node to exit. The reason is for its log. With force, the node does not wait
+	// until the cluster can spare it.
+	Drain(ctx context.Context, addr, reason string, force bool) error
 	// Topic sends a request about topics or consumer groups, and decodes the response into a value.
 	Topic(ctx context.Context, addr string, r topicRequest, into any) (header http.Header, err error)
 }
@@ -108,8 +109,12 @@ func (h *httpNodes) Identity(ctx context.Context, addr string) (id nodestatus.Id
 	return id, err
 }
 
-func (h *httpNodes) Drain(ctx context.Context, addr, reason string) error {
-	return h.probe(ctx, http.MethodPost, addr, "/v1/drain", url.Values{"reason": {reason}}, nil)
+func (h *httpNodes) Drain(ctx context.Context, addr, reason string, force bool) error {
+	query := url.Values{"reason": {reason}}
+	if force {
+		query.Set("force", "true")
+	}
+	return h.probe(ctx, http.MethodPost, addr, "/v1/drain", query, nil)
 }
 
 // probe calls do with a timeout of probeTimeout.

@@ -41,7 +41,7 @@ func (c *Controller) writeStatus(n *node) error {
 	defer c.mu.Unlock()
 	n.process = m.process
 	now := reported{passes: n.reported.passes + 1, generation: m.generation, held: m.process == nil && c.heldLocked(n) != nil,
-		attempts: m.attempts, failure: m.failure, draining: m.stopping, diskFull: m.diskFull() != ""}
+		attempts: m.attempts, failure: m.failure, draining: m.stopping, waiting: m.waitingToLeave() != "", diskFull: m.diskFull() != ""}
 	if m.process != nil {
 		now.pid = m.process.Identity().PID
 	} else if m.run.Again && m.run.LastTermination != nil {
@@ -163,8 +163,8 @@ func (c *Controller) nextStart(n *node) (at time.Time) {
 
 func livePhase(m *machine) (v1alpha1.NodePhase, string) {
 	switch {
-	case m.stopping:
-		return v1alpha1.NodeDraining, ""
+	case m.stopping || m.waitingToLeave() != "":
+		return v1alpha1.NodeDraining, m.waitingToLeave()
 	case m.misses >= unknownAfter && (m.everReady || m.adopted):
 		return v1alpha1.NodeUnknown, m.notReady
 	case m.ready || m.everReady && m.status.Replacement == nil:

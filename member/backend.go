@@ -95,7 +95,7 @@ func (b nodeBackend) NotReady() (reasons []string) {
 	if b.n.readOnly != "" {
 		return []string{b.n.readOnly}
 	}
-	if b.n.draining() {
+	if b.n.exit.draining.Load() {
 		reasons = append(reasons, "the node is draining")
 	}
 	if s := b.n.time.ref.Status(); s.State == timesvc.Unsyncd {
@@ -103,7 +103,7 @@ func (b nodeBackend) NotReady() (reasons []string) {
 	}
 	for _, g := range b.Engine.Status() {
 		switch {
-		case b.headless(g.Group):
+		case b.headlessTicks(g.Group) >= electionTicks: // shorter gaps are normal when the leader changes
 			reasons = append(reasons, fmt.Sprintf("%s has no leader", g.Group.Name()))
 		case g.Applied+maxReadyLag < g.Commit:
 			reasons = append(reasons, fmt.Sprintf("%s is %d entries behind", g.Group.Name(), g.Commit-g.Applied))
@@ -118,19 +118,19 @@ func (b nodeBackend) NotReady() (reasons []string) {
 	return reasons
 }
 
-// headless reports whether a group has had no leader for an election timeout, or since the node
-// started. Shorter gaps are normal when the leader changes.
-func (e *Engine) headless(id raftnode.GroupID) bool {
+// headlessTicks returns for how many ticks a group has had no leader. When the node starts, the
+// count begins at electionTicks.
+func (e *Engine) headlessTicks(id raftnode.GroupID) int {
 	g := e.groups[id]
 	g.mu.Lock()
 	defer g.mu.Unlock()
-	return g.headless >= electionTicks
+	return g.headless
 }
 
 // Status implements backend.Node.
 func (b nodeBackend) Status() nodestatus.Status {
 	s := nodestatus.Status{Node: b.n.o.Node, Cluster: b.n.o.Cluster.Name, Version: b.n.o.Version, Incarnation: b.n.identity().Start.Count(),
-		Replacement: b.n.replacement()}
+		Replacement: b.n.replacement(), Leaving: b.n.leaving()}
 	if b.Engine == nil {
 		return s
 	}
@@ -218,8 +218,8 @@ func (n *node) whoami() nodestatus.Identity {
 }
 
 // Drain implements backend.Node.
-func (b nodeBackend) Drain(_ context.Context, reason string) error {
-	b.n.beginDrain(reason)
+func (b nodeBackend) Drain(_ context.Context, reason string, force bool) error {
+	b.n.requestExit(reason, force)
 	return nil
 }
 

@@ -182,7 +182,7 @@ func (c *clock) await(ctx context.Context) {
 	defer timer.Stop()
 	select {
 	case <-ctx.Done():
-	case <-c.n.drain:
+	case <-c.n.exit.requested:
 	case <-timer.C():
 	case <-c.synced:
 	}

@@ -11,6 +11,8 @@
 //	settle loop   writes index files and checkpoints, frees segments, and runs transfers
 //	spare loop    creates the log's next segment in advance
 //
+// Before a node drains, it asks whether the cluster can spare it (leaving.go, package leave).
+//
 // Invariants (docs/architecture.md, section 11), each with tests named after it:
 //
 //	D2  A checkpoint is saved only after the log on disk records that all entries in the

@@ -1,9 +1,12 @@
 package member
 
 import (
+	"log/slog"
 	"strings"
 	"testing"
 	"time"
+
+	"github.com/wiber/wiber/manifests/v1alpha1"
 )
 
 // When the whole cluster is stopped, the last node does not wait for a leader. The outcome of its
@@ -39,5 +42,32 @@ func TestLastNodeStopsWithUnansweredRequests(t *testing.T) {
 	}
 	if took := time.Since(began); took >= 10*time.Second {
 		t.Errorf("it took %v to end: it waited for the publish's timeout", took)
+	}
+}
+
+// A node keeps serving while it waits, and the wait has an end.
+func TestNodeLeavesWithoutPermissionWhenItsGracePeriodEnds(t *testing.T) {
+	c := testCluster(t, 3)
+	c.Spec.TerminationGracePeriod = v1alpha1.Duration(time.Second)
+	out := new(output)
+	n1 := startNodeWith(t, c, "n1", func(o *Options) {
+		o.forceExit = false
+		o.Logger = slog.New(slog.NewTextHandler(out, nil))
+	})
+	n2, n3 := startNode(t, c, "n2"), startNode(t, c, "n3")
+	defer n2.end(t)
+	v := dialNode(t, c, "n1")
+	dialNode(t, c, "n2").c.Close() // both have joined the cluster
+	if err := n3.end(t); err != nil {
+		t.Fatal(err)
+	}
+	eventually(t, 30*time.Second, func() bool { return strings.HasPrefix(v.ask("PUB orders x"), "+ACK") })
+	v.c.Close()
+	began := time.Now()
+	if err := n1.end(t); err != nil {
+		t.Fatal(err)
+	}
+	if took := time.Since(began); took < 700*time.Millisecond || !out.has("leaving without permission") {
+		t.Errorf("it left after %v:\n%s", took, &out.text)
 	}
 }

@@ -49,7 +49,7 @@ func (n *node) join(ctx context.Context) error {
 		select {
 		case <-ctx.Done():
 			return context.Cause(ctx)
-		case <-n.drain:
+		case <-n.exit.requested:
 			return errDrained
 		case <-ticker.C():
 			n.askPeers(ctx)

@@ -17,7 +17,7 @@ import (
 const (
 	// linkPatience is how long an incoming connection waits for the engine to be created.
 	linkPatience = time.Second
-	// maxInboxMessages is the inbox length at which raft messages are dropped. Raft resends them.
+	// maxInboxMessages is the inbox length at which messages are dropped. Their senders repeat them.
 	maxInboxMessages = 8192
 )
 
@@ -110,9 +110,13 @@ func (n *node) openLinks(e *Engine) error {
 func (n *node) receiver(e *Engine) transport.Receiver {
 	r := e.Greetings(transport.Receiver{
 		OnMessage: func(from uint64, m transport.Message) {
-			if m.Kind != transport.KindRaft {
+			switch {
+			case m.Kind != transport.KindRaft && m.Kind != transport.KindLeave:
 				e.Receive(from, m)
-			} else if n.inbox.len() < maxInboxMessages {
+			case n.inbox.len() >= maxInboxMessages:
+			case m.Kind == transport.KindLeave:
+				n.inbox.do(func() { n.receiveLeave(e, from, m.Body) })
+			default:
 				n.inbox.put(func() error { return step(e, m) })
 			}
 		},

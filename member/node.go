@@ -1,7 +1,6 @@
 package member
 
 import (
-	"cmp"
 	"context"
 	"crypto/rand"
 	"encoding/hex"
@@ -57,6 +56,7 @@ type Options struct {
 
 	cutGossip   *atomic.Bool  // for tests: drops all of the node's gossip while true
 	sampleEvery time.Duration // for tests: overrides the constant sampleEvery if not 0
+	forceExit   bool          // for tests: the node does not ask before it leaves when its context ends
 }
 
 // hosts returns the names and addresses by which clients may reach the node.
@@ -86,10 +86,7 @@ type node struct {
 	inbox   inbox
 	settlec chan struct{} // wakes the settle loop
 
-	drain  chan struct{} // closed when the node has to drain
-	once   sync.Once     // closes drain
-	reason string        // why the node drains; set before drain is closed
-
+	exit     *exit
 	resolver *resolver
 
 	boot struct {
@@ -110,9 +107,9 @@ type node struct {
 	load   atomic.Pointer[nodestatus.Load] // nil in the first second
 }
 
-// Run runs a node until ctx ends or an error occurs. When ctx ends, the node drains: it answers
-// accepted requests and transfers leadership. If the returned error matches ErrNotRestartable, a
-// restart will not help.
+// Run runs a node until ctx ends or an error occurs. When ctx ends, the node waits until the
+// cluster can spare it, and then drains: it answers accepted requests and transfers leadership. If
+// the returned error matches ErrNotRestartable, a restart will not help.
 //
 // If the node's folder has lost data that the node acknowledged, and the other nodes form a
 // majority, the node continues as a new replica.
@@ -191,8 +188,8 @@ func open(o Options) (n *node, release func(), err error) {
 	n = &node{
 		o: o, clock: o.Clock, log: o.Logger.With("node", o.Node), self: self, dir: filepath.Join(root.Name(), o.Node),
 		tick: time.Duration(o.Cluster.Spec.ElectionTimeout) / electionTicks, guard: newGuard(o),
-		inbox: newInbox(), settlec: make(chan struct{}, 1), links: &links{ready: make(chan struct{})}, drain: make(chan struct{}),
-		resolver: newResolver(o.Clock, o.Node, o.Cluster.Spec.Nodes),
+		inbox: newInbox(), settlec: make(chan struct{}, 1), links: &links{ready: make(chan struct{})},
+		exit: newExit(o), resolver: newResolver(o.Clock, o.Node, o.Cluster.Spec.Nodes),
 	}
 	n.start = n.wall()
 	if err := fsys.SyncDir(root.Name()); err != nil {
@@ -267,7 +264,7 @@ func nodeIDs(c *v1alpha1.Cluster, withStopped bool) []string {
 func (n *node) run(ctx context.Context) (err error) {
 	hard, cut := context.WithCancelCause(context.WithoutCancel(ctx)) // canceling hard stops everything without draining
 	defer cut(nil)
-	defer context.AfterFunc(ctx, func() { n.beginDrain("the process was asked to exit") })()
+	defer context.AfterFunc(ctx, func() { n.requestExit("the process was asked to exit", n.o.forceExit) })()
 	var wg sync.WaitGroup
 	defer wg.Wait()
 	defer cut(nil)
@@ -295,7 +292,7 @@ func (n *node) run(ctx context.Context) (err error) {
 	start(func() error { return web.Serve(hard, n.ports.http) })
 
 	if err := n.join(hard); errors.Is(err, errDrained) {
-		n.log.Info("stopped before joining the cluster", "reason", n.reason)
+		n.log.Info("stopped before joining the cluster", "reason", n.exit.reason)
 		return nil
 	} else if err != nil {
 		return err
@@ -374,52 +371,15 @@ func (n *node) run(ctx context.Context) (err error) {
 	select {
 	case <-hard.Done():
 		return context.Cause(hard)
-	case <-n.drain:
+	case <-n.exit.requested:
+	}
+	if err := n.awaitPermission(hard, e); err != nil {
+		return err
 	}
 	leave(gossip.ErrLeave)
-	n.log.Info("draining", "reason", n.reason)
-	n.inbox.do(e.drain)
+	n.drain(e)
 	stop()
 	return n.awaitDrained(hard, served, drained)
-}
-
-// awaitDrained waits until accepted requests are answered and leadership is transferred, for at
-// most 80% of the grace period.
-func (n *node) awaitDrained(hard context.Context, served, drained <-chan struct{}) error {
-	grace := n.clock.NewTimer(time.Duration(n.o.Cluster.Spec.TerminationGracePeriod) * 8 / 10)
-	defer grace.Stop()
-	for served != nil || drained != nil {
-		select {
-		case <-hard.Done():
-			return context.Cause(hard)
-		case <-grace.C():
-			n.log.Warn("draining timed out", "leading", drained != nil, "sessions", served != nil)
-			return nil
-		case <-served:
-			served = nil
-		case <-drained:
-			drained = nil
-		}
-	}
-	n.log.Info("drained")
-	return nil
-}
-
-// beginDrain starts to drain the node. The reason may be empty if an HTTP request gave none.
-func (n *node) beginDrain(reason string) {
-	n.once.Do(func() {
-		n.reason = cmp.Or(reason, "requested over HTTP")
-		close(n.drain)
-	})
-}
-
-func (n *node) draining() bool {
-	select {
-	case <-n.drain:
-		return true
-	default:
-		return false
-	}
 }
 
 // limits returns the limits of the node's parts.

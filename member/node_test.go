@@ -67,7 +67,7 @@ func startNodeWith(t *testing.T, c *v1alpha1.Cluster, id string, change func(*Op
 	ctx, cancel := context.WithCancel(context.Background())
 	n := &testNode{stop: cancel, done: make(chan error, 1)}
 	log := slog.New(slog.NewTextHandler(testWriter{t}, nil))
-	o := Options{Node: id, Cluster: c, Clock: timesvc.NewSystem(timesvc.Skew{}), Logger: log, Version: "test", Key: testKey}
+	o := Options{Node: id, Cluster: c, Clock: timesvc.NewSystem(timesvc.Skew{}), Logger: log, Version: "test", Key: testKey, forceExit: true}
 	change(&o)
 	go func() {
 		err := Run(ctx, o)
@@ -211,7 +211,7 @@ func TestPortsAreFreeWhenANodeHasEnded(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer release()
-	n.beginDrain("") // so that run returns at once
+	n.requestExit("", false) // so that run returns at once
 	for i := range 3000 {
 		if err := n.listen(t.Context()); err != nil {
 			t.Fatalf("start %d: %v", i+1, err)

@@ -2,11 +2,13 @@ package cli
 
 import (
 	"cmp"
+	"context"
 	"errors"
 	"fmt"
 	"net/http"
 	"net/url"
 	"strings"
+	"sync"
 	"syscall"
 	"time"
 
@@ -40,7 +42,10 @@ func (a *app) actionCommand(cmd *cobra.Command, action *nodeAction) *cobra.Comma
 			}
 		}
 		var nodes []apiserver.NodeState
-		warnings, err := a.controller().read(cmd.Context(), http.MethodPost, "/cluster/node/"+url.PathEscape(name)+"/"+cmd.Name(), query, &nodes)
+		s := a.controller()
+		stop := a.explainWait(cmd.Context(), s, name)
+		warnings, err := s.read(cmd.Context(), http.MethodPost, "/cluster/node/"+url.PathEscape(name)+"/"+cmd.Name(), query, &nodes)
+		stop()
 		if err != nil {
 			return err
 		}
@@ -54,6 +59,31 @@ func (a *app) actionCommand(cmd *cobra.Command, action *nodeAction) *cobra.Comma
 		return nil
 	}
 	return cmd
+}
+
+// explainWaitEvery is how often explainWait checks the node.
+const explainWaitEvery = time.Second
+
+// explainWait prints which nodes a draining node is waiting for, whenever that changes. It runs in
+// the background until stop is called.
+func (a *app) explainWait(ctx context.Context, s *server, name string) (stop func()) {
+	ctx, cancel := context.WithCancel(ctx)
+	var wg sync.WaitGroup
+	wg.Go(func() {
+		printed := ""
+		for pause(ctx, a.clock, explainWaitEvery) == nil {
+			var n v1alpha1.Node
+			err := s.get(ctx, apiPath+"nodes/"+url.PathEscape(name), nil, &n)
+			if why := n.Status.Reason; err == nil && n.Status.Phase == v1alpha1.NodeDraining && why != "" && why != printed {
+				printed = why
+				fmt.Fprintf(a.stderr, "node/%s keeps running to preserve the majority: %s\n", name, why)
+			}
+		}
+	})
+	return func() {
+		cancel()
+		wg.Wait()
+	}
 }
 
 // stopCommand stops a node.
@@ -142,7 +172,8 @@ func (a *app) restartCommand() *cobra.Command {
 		Short: "Drain, stop and start a node",
 		Long: `Drains, stops and starts a node, and returns when it is ready, as start does. restart is
 refused while another node is being stopped or started. It is also refused if the cluster
-would lose its majority, unless you use --force.`,
+would lose its majority, unless you use --force. The node itself also waits until the other
+nodes can do without it; --force ends that wait.`,
 		Example: `  wiberctl restart n2
   wiberctl restart n1 --force        # even if it interrupts publishing`,
 	}, &nodeAction{done: "restarted", query: forced(&force), warn: warnOfUnready})

@@ -43,7 +43,9 @@ func (a *app) nodeCommand() *cobra.Command {
 		Use:   "node --id NODE",
 		Short: "Run one node without a controller",
 		Long: `Runs one node of a cluster in the foreground, without a controller. Its output goes to the
-terminal and to <data root>/<node>/logs/console.log. Ctrl-C drains and stops the node.
+terminal and to <data root>/<node>/logs/console.log. Ctrl-C or SIGTERM drains and stops the
+node. If the cluster would lose its majority, the node first keeps serving for up to 70% of
+the cluster's terminationGracePeriod; a second signal terminates it at once.
 Exit status 78 means that the node cannot run until you fix the problem that is described
 in its last lines of output.
 

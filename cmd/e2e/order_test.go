@@ -45,8 +45,9 @@ func TestOrderByTimeAcrossLeaders(t *testing.T) {
 		_ = cmd.Wait()
 	}
 	t.Cleanup(func() {
-		for node := range nodes {
-			stop(node)
+		for _, cmd := range nodes {
+			_ = cmd.Process.Kill()
+			_ = cmd.Wait()
 		}
 	})
 	start("n1", "+0ms")

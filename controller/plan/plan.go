@@ -60,6 +60,9 @@ type Action struct {
 	// Quorum is set if the Wait protects the quorum. Such a Wait ends when more nodes are ready, or
 	// when the user forces the stop.
 	Quorum bool
+	// Force is set if the user has given up the quorum, so that the node must exit without asking
+	// the other nodes. It occurs on a Stop, and on the Wait for a node that is draining.
+	Force bool
 }
 
 // Request is a one-time action that a user has requested. It is not part of the spec.
@@ -263,7 +266,7 @@ func (v *view) node(n Node) (Action, bool) {
 	case n.Alive && n.Draining && v.state.Now >= n.KillAt:
 		return Action{Kind: Kill, Node: n.ID, Reason: "still running after its grace period"}, true
 	case n.Alive && n.Draining:
-		return Action{Kind: Wait, Node: n.ID, Reason: "it is draining", At: n.KillAt}, true
+		return Action{Kind: Wait, Node: n.ID, Reason: "it is draining", At: n.KillAt, Force: v.forced(n)}, true
 	case n.Alive:
 		return v.running(n)
 	}
@@ -302,7 +305,7 @@ func (v *view) startReason(n Node) string {
 // running returns the action for a node that is running and was not asked to exit.
 func (v *view) running(n Node) (Action, bool) {
 	quorum := Quorum(len(v.spec.Nodes))
-	stop := Action{Kind: Stop, Node: n.ID, Disruptive: true}
+	stop := Action{Kind: Stop, Node: n.ID, Disruptive: true, Force: v.forced(n)}
 	// Stopping loses nothing if the node is not ready and there is no quorum anyway, or if the spec
 	// itself runs fewer nodes than a quorum.
 	lossless := !n.Ready && v.ready < quorum || v.wanted < quorum
@@ -344,6 +347,11 @@ func (v *view) running(n Node) (Action, bool) {
 		return wait, true
 	}
 	return stop, true
+}
+
+// forced reports whether the user wants a node to stop even if the quorum is lost.
+func (v *view) forced(n Node) bool {
+	return n.Request == Force || v.wanted < Quorum(len(v.spec.Nodes))
 }
 
 // keepQuorum returns the Wait for a node that cannot be stopped without losing the quorum. left is

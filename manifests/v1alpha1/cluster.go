@@ -36,7 +36,8 @@ type ClusterSpec struct {
 	RestartPolicy RestartPolicy `json:"restartPolicy"`
 	// Backoff is the delay before a restart.
 	Backoff Backoff `json:"backoff"`
-	// TerminationGracePeriod is the maximum time for draining a node before it is killed.
+	// TerminationGracePeriod is how long a node has to exit before it is killed. It includes the time
+	// for which the node waits until the cluster can spare it.
 	TerminationGracePeriod Duration `json:"terminationGracePeriod"`
 	// AutoCreateTopics creates a missing topic when a message is published to it.
 	AutoCreateTopics bool `json:"autoCreateTopics"`

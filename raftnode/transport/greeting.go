@@ -12,7 +12,7 @@ import (
 const (
 	greetMagic      = "Rwib" // the peer port distinguishes protocols by the first byte
 	answerMagic     = "rwib"
-	version         = 6
+	version         = 7
 	headBytes       = 4 + 2 + 2 + 8 + 8 + 4 + 8 + 8 // see appendHead for the fields
 	maxClusterBytes = 64
 	maxGroups       = 1 << 13

@@ -42,6 +42,8 @@ const (
 	KindFetch Kind = 8
 	// KindChunk is the response to a KindFetch.
 	KindChunk Kind = 9
+	// KindLeave is a message about nodes that want to exit.
+	KindLeave Kind = 10
 )
 
 var kinds = [...]string{
@@ -54,6 +56,7 @@ var kinds = [...]string{
 	KindChain:         "chain",
 	KindFetch:         "fetch",
 	KindChunk:         "chunk",
+	KindLeave:         "leave",
 }
 
 func (k Kind) valid() bool { return k >= KindRaft && int(k) < len(kinds) }

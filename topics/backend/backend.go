@@ -198,9 +198,10 @@ type Node interface {
 	Nodes() []NodeInfo
 	// Clocks returns the clocks of the nodes, in the same order as Nodes.
 	Clocks() []wire.ClockLine
-	// Drain starts to shut the node down: it hands over leadership, completes the requests
-	// that it has accepted, and exits. Drain returns before that.
-	Drain(ctx context.Context, reason string) error
+	// Drain starts to shut the node down: it waits until the cluster can spare it, unless force is
+	// set, then hands over leadership, completes the requests that it has accepted, and exits. Drain
+	// returns before that.
+	Drain(ctx context.Context, reason string, force bool) error
 }
 
 // Publish is one batch for one partition.

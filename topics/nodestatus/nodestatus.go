@@ -19,6 +19,16 @@ type Status struct {
 	Load        *Load     `json:"load,omitempty"` // absent in the first second
 	// Replacement is set while the node is being replaced by a new replica.
 	Replacement *Replacement `json:"replacement,omitempty"`
+	// Leaving is set once the node has been asked to exit.
+	Leaving *Leaving `json:"leaving,omitempty"`
+}
+
+// Leaving describes a node that has been asked to exit.
+type Leaving struct {
+	Reason string `json:"reason"` // why it was asked
+	// Waiting is set while the node keeps serving because the cluster would lose its majority without
+	// it, for example "waiting for n3 (not responding)".
+	Waiting string `json:"waiting,omitempty"`
 }
 
 // Replacement describes the progress of a node that has lost its data and is copying it from the

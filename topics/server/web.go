@@ -22,7 +22,7 @@ type Self interface {
 	Status() nodestatus.Status
 	// NotReady returns why the node is not ready.
 	NotReady() []string
-	Drain(ctx context.Context, reason string) error
+	Drain(ctx context.Context, reason string, force bool) error
 }
 
 // Web is the HTTP server of a node. Before Join, it serves only the node's identity, health and
@@ -90,15 +90,19 @@ func routeSelf(mux *web.Mux, self Self) {
 	mux.Route("/v1/identity", web.Get(func(w http.ResponseWriter, _ *http.Request) error {
 		return web.WriteJSON(w, http.StatusOK, self.Identity())
 	}))
-	// The response is sent when draining has begun; the process exits afterwards.
+	// The response is sent at once; the process exits afterwards.
 	mux.Route("/v1/drain", web.Post(func(w http.ResponseWriter, r *http.Request) error {
 		ctx, cancel := context.WithTimeout(r.Context(), changeWithin)
 		defer cancel()
+		force, err := web.Flag(r, "force")
+		if err != nil {
+			return err
+		}
 		const longest = 300 // bytes of the reason that are logged
 		reason := r.URL.Query().Get("reason")
-		if err := self.Drain(ctx, strings.ToValidUTF8(reason[:min(len(reason), longest)], "")); err != nil {
+		if err := self.Drain(ctx, strings.ToValidUTF8(reason[:min(len(reason), longest)], ""), force); err != nil {
 			return err
 		}
 		return web.WriteJSON(w, http.StatusAccepted, map[string]string{"status": "draining"})
-	}, "reason"))
+	}, "reason", "force"))
 }

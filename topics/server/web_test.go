@@ -13,12 +13,19 @@ import (
 )
 
 // starting is a node that has not joined its cluster.
-type starting struct{ drained string }
+type starting struct {
+	drained string
+	forced  bool
+}
 
-func (*starting) Identity() nodestatus.Identity                  { return nodestatus.Identity{Node: "n1"} }
-func (*starting) Status() nodestatus.Status                      { return nodestatus.Status{Node: "n1"} }
-func (*starting) NotReady() []string                             { return []string{"waiting for n2"} }
-func (s *starting) Drain(_ context.Context, reason string) error { s.drained = reason; return nil }
+func (*starting) Identity() nodestatus.Identity { return nodestatus.Identity{Node: "n1"} }
+func (*starting) Status() nodestatus.Status     { return nodestatus.Status{Node: "n1"} }
+func (*starting) NotReady() []string            { return []string{"waiting for n2"} }
+
+func (s *starting) Drain(_ context.Context, reason string, force bool) error {
+	s.drained, s.forced = reason, force
+	return nil
+}
 
 func TestANodeThatHasNotJoinedIsNotReady(t *testing.T) {
 	self := new(starting)
@@ -36,7 +43,7 @@ func TestANodeThatHasNotJoinedIsNotReady(t *testing.T) {
 		{"PUT", "/v1/topics/orders", "localhost", http.StatusServiceUnavailable, "not joined"},
 		{"GET", "/healthz", "evil.example", http.StatusOK, "ok"},
 		{"GET", "/v1/identity", "evil.example", http.StatusForbidden, "not allowed"},
-		{"POST", "/v1/drain?reason=new+disk", "localhost", http.StatusAccepted, "draining"},
+		{"POST", "/v1/drain?reason=new+disk&force=true", "localhost", http.StatusAccepted, "draining"},
 	} {
 		r := httptest.NewRequest(c.method, c.path, nil)
 		r.Host = c.host
@@ -49,7 +56,7 @@ func TestANodeThatHasNotJoinedIsNotReady(t *testing.T) {
 			t.Errorf("%s %s: no Retry-After", c.method, c.path)
 		}
 	}
-	if self.drained != "new disk" {
+	if self.drained != "new disk" || !self.forced {
 		t.Errorf("the reason is %q", self.drained)
 	}
 }

@@ -414,7 +414,7 @@ func (f *Fake) Identity() nodestatus.Identity {
 }
 
 // Drain implements backend.Node.
-func (f *Fake) Drain(context.Context, string) error {
+func (f *Fake) Drain(context.Context, string, bool) error {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	f.draining = true

@@ -1,0 +1,58 @@
+package controller
+
+import (
+	"context"
+	"syscall"
+
+	"github.com/wiber/wiber/controller/plan"
+)
+
+// continueStop completes the stop of a node that is already draining.
+func (c *Controller) continueStop(ctx context.Context, n *node, a plan.Action) {
+	m := &n.machine
+	if a.Force && !m.forced {
+		c.explainStop(ctx, n, a)
+	}
+	if m.maybeUnsignalled {
+		m.maybeUnsignalled = false
+		c.terminate(n)
+	}
+}
+
+// terminate sends SIGTERM, unless the node is already leaving. A second SIGTERM would end the
+// process without waiting or draining.
+func (c *Controller) terminate(n *node) {
+	if n.machine.status.Leaving == nil {
+		c.signal(n, syscall.SIGTERM)
+	}
+}
+
+// explainStop tells a node what SIGTERM cannot: why it is being stopped, and whether it must exit
+// without asking the other nodes. A user who started the node by hand looks for the reason in its
+// log, not in the controller's events. Errors are only logged, because the node exits without it too.
+func (c *Controller) explainStop(ctx context.Context, n *node, a plan.Action) {
+	n.machine.forced = a.Force
+	cl, err := c.cluster(n.key.cluster)
+	if err != nil {
+		return
+	}
+	spec, ok := cl.Spec.Node(n.key.node)
+	if !ok {
+		return
+	}
+	why := "stopped by the controller: " + a.Reason
+	if spec.Stopped {
+		why += "; to run it, use wiberctl start " + spec.ID
+	}
+	if err := c.o.nodes.Drain(ctx, address(spec, spec.HTTPPort), why, a.Force); err != nil {
+		c.log.Warn("cannot send a node the reason for its stop", "cluster", n.key.cluster, "node", n.key.node, "err", err)
+	}
+}
+
+// waitingToLeave returns the nodes that a node is waiting for before it exits, or "".
+func (m *machine) waitingToLeave() string {
+	if m.status.Leaving == nil || m.misses > 0 {
+		return ""
+	}
+	return m.status.Leaving.Waiting
+}

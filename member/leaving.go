@@ -1,0 +1,191 @@
+package member
+
+import (
+	"cmp"
+	"context"
+	"encoding/json"
+	"slices"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/wiber/wiber/member/leave"
+	"github.com/wiber/wiber/raftnode"
+	"github.com/wiber/wiber/raftnode/transport"
+	"github.com/wiber/wiber/topics/nodestatus"
+)
+
+// A node that is asked to exit first waits until the cluster can spare it (package leave), and then
+// drains. Both steps end within fixed shares of the grace period, counted from the request.
+const (
+	askUntilPercent   = 70
+	drainUntilPercent = 80
+	askEvery          = 50 * time.Millisecond
+)
+
+// exit is the state of a node on its way out.
+type exit struct {
+	requested chan struct{} // closed when the node is asked to exit
+	once      sync.Once     // closes requested
+	reason    string        // why; set before requested is closed
+	since     time.Duration // when, on the monotonic clock; set before requested is closed
+
+	permitted chan struct{}          // closed by permit
+	permit    func()                 // ends the wait; may be called repeatedly
+	wait      atomic.Pointer[string] // the nodes that this one is waiting for; nil until they are known
+	draining  atomic.Bool
+
+	protocol *leave.Node // owned by the raft loop
+}
+
+func newExit(o Options) *exit {
+	x := &exit{requested: make(chan struct{}), permitted: make(chan struct{})}
+	x.permit = sync.OnceFunc(func() { close(x.permitted) })
+	x.protocol = leave.New(leave.Options{Self: o.Node, Nodes: nodeIDs(o.Cluster, true),
+		RoundTimeout: o.Cluster.Spec.ElectionTimeout.Duration(), MaxLag: maxReadyLag})
+	return x
+}
+
+// requestExit asks the node to exit. With force, the node does not wait for a permission, or stops
+// waiting. The reason may be empty if an HTTP request gave none.
+func (n *node) requestExit(reason string, force bool) {
+	x := n.exit
+	if force {
+		x.permit()
+	}
+	x.once.Do(func() {
+		x.reason, x.since = cmp.Or(reason, "requested over HTTP"), n.clock.Mono()
+		close(x.requested)
+	})
+}
+
+// graceLeft returns the time until a share of the grace period has passed.
+func (n *node) graceLeft(percent time.Duration) time.Duration {
+	return n.exit.since + n.o.Cluster.Spec.TerminationGracePeriod.Duration()/100*percent - n.clock.Mono()
+}
+
+// awaitPermission asks until the node may leave or the time is up. The node serves as usual in the
+// meantime. It returns an error only if hard ends.
+func (n *node) awaitPermission(hard context.Context, e *Engine) error {
+	timeout := n.clock.NewTimer(n.graceLeft(askUntilPercent))
+	defer timeout.Stop()
+	again := n.clock.NewTicker(askEvery)
+	defer again.Stop()
+	for {
+		n.inbox.do(func() { n.afterLeaveStep(e, n.exit.protocol.Ask(n.leaveView(e))) })
+		select {
+		case <-hard.Done():
+			return context.Cause(hard)
+		case <-n.exit.permitted:
+			return nil
+		case <-timeout.C():
+			n.log.Warn("leaving without permission, because the grace period is ending; the cluster may lose its majority",
+				"reason", cmp.Or(n.leaving().Waiting, "the catalogue's leader has not answered"))
+			return nil
+		case <-again.C():
+		}
+	}
+}
+
+// drain hands over the node's groups. From now on, the node is not ready and reports to the
+// catalogue's leader that it is leaving, even if it has no permission.
+func (n *node) drain(e *Engine) {
+	n.log.Info("draining", "reason", n.exit.reason)
+	n.exit.draining.Store(true)
+	n.inbox.do(func() {
+		n.exit.protocol.Leave()
+		e.drain()
+	})
+}
+
+// awaitDrained waits until accepted requests are answered and leadership is transferred, or the
+// time is up.
+func (n *node) awaitDrained(hard context.Context, served, drained <-chan struct{}) error {
+	grace := n.clock.NewTimer(n.graceLeft(drainUntilPercent))
+	defer grace.Stop()
+	for served != nil || drained != nil {
+		select {
+		case <-hard.Done():
+			return context.Cause(hard)
+		case <-grace.C():
+			n.log.Warn("draining timed out", "leading", drained != nil, "sessions", served != nil)
+			return nil
+		case <-served:
+			served = nil
+		case <-drained:
+			drained = nil
+		}
+	}
+	n.log.Info("drained")
+	return nil
+}
+
+// receiveLeave processes a message of package leave, in the raft loop.
+func (n *node) receiveLeave(e *Engine, from uint64, body []byte) {
+	var m leave.Message
+	if err := json.Unmarshal(body, &m); err != nil {
+		e.refuse(from, raftnode.Catalogue, err)
+		return
+	}
+	n.afterLeaveStep(e, n.exit.protocol.Receive(n.leaveView(e), e.nodeName(from), m))
+}
+
+// afterLeaveStep sends the protocol's messages and publishes its state, in the raft loop.
+func (n *node) afterLeaveStep(e *Engine, out []leave.Message) {
+	nodes := e.Membership().Nodes
+	for _, m := range out {
+		body, _ := json.Marshal(m) // cannot fail for this type
+		if i := slices.IndexFunc(nodes, func(to NodeIdentity) bool { return to.Name == m.To }); i >= 0 {
+			n.links.Send(nodes[i].RaftID, transport.Message{Kind: transport.KindLeave, Body: body})
+		}
+	}
+	x := n.exit
+	switch state, wait := x.protocol.State(); {
+	case state == leave.Leaving:
+		x.permit()
+	case wait != "":
+		if before := x.wait.Swap(&wait); before == nil || *before != wait {
+			n.log.Info("not leaving yet, because the cluster would lose its majority", "reason", wait)
+		}
+	}
+}
+
+// leaveView returns what the node knows right now. Only the raft loop may call it.
+func (n *node) leaveView(e *Engine) leave.View {
+	status := e.host.Status()
+	cat := status[raftnode.Catalogue]
+	v := leave.View{Now: n.clock.Mono(), Term: cat.Term}
+	if cat.Leader != 0 {
+		v.Leader = e.nodeName(cat.Leader)
+	} else {
+		v.Leaderless = e.headlessTicks(raftnode.Catalogue) >= leaderlessTicks
+	}
+	for _, l := range n.links.list() {
+		if l.Up {
+			v.Connected = append(v.Connected, l.Node)
+		}
+	}
+	v.Joined = true
+	for _, g := range status {
+		// Peers report their commit index when they connect, so it includes what this node missed.
+		missed := e.groups[g.Group].committed.Load()
+		v.Joined = v.Joined && g.Leader != 0 && slices.Contains(g.Voters, e.id) && g.NeedsSnapshot == 0 && g.Applied >= missed
+		v.Groups = append(v.Groups, leave.Group{Commit: g.Commit, Applied: g.Applied})
+	}
+	return v
+}
+
+// leaving returns the status of a node that was asked to exit, and nil for any other.
+func (n *node) leaving() *nodestatus.Leaving {
+	x := n.exit
+	select {
+	case <-x.requested:
+	default:
+		return nil
+	}
+	status := &nodestatus.Leaving{Reason: x.reason}
+	if wait := x.wait.Load(); wait != nil && !x.draining.Load() {
+		status.Waiting = *wait
+	}
+	return status
+}
