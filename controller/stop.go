@@ -19,10 +19,18 @@ func (c *Controller) continueStop(ctx context.Context, n *node, a plan.Action) {
 	}
 }
 
+// mustForce reports whether a user has forced the stop of a node elsewhere, and the node has not
+// been told yet. It may already be waiting for its permission to leave.
+func (c *Controller) mustForce(n *node) bool {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	return n.observed.Request == plan.Force && !n.machine.forced
+}
+
 // terminate sends SIGTERM, unless the node is already leaving. A second SIGTERM would end the
 // process without waiting or draining.
 func (c *Controller) terminate(n *node) {
-	if n.machine.status.Leaving == nil {
+	if !n.machine.status.Process.Draining {
 		c.signal(n, syscall.SIGTERM)
 	}
 }
@@ -37,7 +45,7 @@ func (c *Controller) explainStop(ctx context.Context, n *node, a plan.Action) {
 		return
 	}
 	spec, ok := cl.Spec.Node(n.key.node)
-	if !ok {
+	if !ok || n.machine.moved() {
 		return
 	}
 	why := "stopped by the controller: " + a.Reason
@@ -51,8 +59,8 @@ func (c *Controller) explainStop(ctx context.Context, n *node, a plan.Action) {
 
 // waitingToLeave returns the nodes that a node is waiting for before it exits, or "".
 func (m *machine) waitingToLeave() string {
-	if m.status.Leaving == nil || m.misses > 0 {
+	if m.misses > 0 {
 		return ""
 	}
-	return m.status.Leaving.Waiting
+	return m.status.Process.Waiting
 }

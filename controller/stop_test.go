@@ -53,7 +53,7 @@ func (w *world) restartThatWaits(t *testing.T) {
 	w.fake.Stubborn("n1", true)
 	go func() { _ = w.Restart(t.Context(), "", "n1", false) }()
 	w.within(time.Second, "it is draining", func() bool { return w.status("n1").Phase == v1alpha1.NodeDraining })
-	w.nodes.set(func() { w.nodes.leaving = map[string]*nodestatus.Leaving{"n1": {Waiting: waiting}} })
+	w.nodes.set(func() { w.nodes.leaving = map[string]nodestatus.Process{"n1": {Draining: true, Waiting: waiting}} })
 	w.pass(2 * time.Second)
 	if st := w.status("n1"); st.Phase != v1alpha1.NodeDraining || st.Reason != waiting {
 		t.Fatalf("n1 is %s: %s", st.Phase, st.Reason)
@@ -85,5 +85,18 @@ func TestNextControllerDoesNotSignalAWaitingNodeAgain(t *testing.T) {
 		w.fake.Stubborn("n1", false) // the next SIGTERM would end it
 		w.begin()
 		w.during(5*time.Second, "n1 keeps its process", func() bool { return w.starts("n1") == 1 && len(w.fake.Running("n1")) == 1 })
+	})
+}
+
+func TestForceEndsTheWaitOfANodeElsewhere(t *testing.T) {
+	machineStory(t, 3, func(t *testing.T, s *site) {
+		s.apply(nil)
+		s.settle()
+		m1, m2 := s.machines[0], s.machines[1]
+		s.set(func() { s.waiting = "waiting for n3 (catching up)" })
+		go func() { _ = m1.Restart(t.Context(), "", "n2", false) }()
+		m1.during(3*time.Second, "n2 waits", func() bool { return m2.starts("n2") == 1 })
+		must(t, m1.Restart(t.Context(), "", "n2", true))
+		m1.during(time.Minute, "n2 has restarted once", func() bool { return m2.starts("n2") == 2 })
 	})
 }

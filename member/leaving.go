@@ -12,7 +12,6 @@ import (
 	"github.com/wiber/wiber/member/leave"
 	"github.com/wiber/wiber/raftnode"
 	"github.com/wiber/wiber/raftnode/transport"
-	"github.com/wiber/wiber/topics/nodestatus"
 )
 
 // A node that is asked to exit first waits until the cluster can spare it (package leave), and then
@@ -44,6 +43,23 @@ func newExit(o Options) *exit {
 	x.protocol = leave.New(leave.Options{Self: o.Node, Nodes: nodeIDs(o.Cluster, true),
 		RoundTimeout: o.Cluster.Spec.ElectionTimeout.Duration(), MaxLag: maxReadyLag})
 	return x
+}
+
+func (x *exit) isRequested() bool {
+	select {
+	case <-x.requested:
+		return true
+	default:
+		return false
+	}
+}
+
+// waiting names the nodes that this one is waiting for before it drains, or returns "".
+func (x *exit) waiting() string {
+	if wait := x.wait.Load(); wait != nil && !x.draining.Load() {
+		return *wait
+	}
+	return ""
 }
 
 // requestExit asks the node to exit. With force, the node does not wait for a permission, or stops
@@ -80,7 +96,7 @@ func (n *node) awaitPermission(hard context.Context, e *Engine) error {
 			return nil
 		case <-timeout.C():
 			n.log.Warn("leaving without permission, because the grace period is ending; the cluster may lose its majority",
-				"reason", cmp.Or(n.leaving().Waiting, "the catalogue's leader has not answered"))
+				"reason", cmp.Or(n.exit.waiting(), "the catalogue's leader has not answered"))
 			return nil
 		case <-again.C():
 		}
@@ -173,19 +189,4 @@ func (n *node) leaveView(e *Engine) leave.View {
 		v.Groups = append(v.Groups, leave.Group{Commit: g.Commit, Applied: g.Applied})
 	}
 	return v
-}
-
-// leaving returns the status of a node that was asked to exit, and nil for any other.
-func (n *node) leaving() *nodestatus.Leaving {
-	x := n.exit
-	select {
-	case <-x.requested:
-	default:
-		return nil
-	}
-	status := &nodestatus.Leaving{Reason: x.reason}
-	if wait := x.wait.Load(); wait != nil && !x.draining.Load() {
-		status.Waiting = *wait
-	}
-	return status
 }

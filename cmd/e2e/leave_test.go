@@ -100,8 +100,8 @@ func TestNodesAskBeforeTheyLeave(t *testing.T) {
 // waitsFor returns nil if a node reports that it is waiting for another one before it leaves.
 func (c *cluster) waitsFor(node, other string) error {
 	status, err := c.nodeStatus(node)
-	if err == nil && (status.Leaving == nil || status.Leaving.Waiting != "waiting for "+other) {
-		err = fmt.Errorf("%s reports %+v", node, status.Leaving)
+	if err == nil && status.Process.Waiting != "waiting for "+other {
+		err = fmt.Errorf("%s reports %+v", node, status.Process)
 	}
 	return err
 }
