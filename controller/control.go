@@ -145,6 +145,7 @@ func (c *Controller) Restart(ctx context.Context, cluster, id string, force bool
 		refusal.Reason = fmt.Sprintf("it is not responding on %s, and can only be started on that machine", spec.Host)
 	case cut:
 		refusal.Reason = cutOff(others)
+	case force && before.waiting: // end its wait
 	case n.observed.Request != plan.None || n.observed.Draining:
 		refusal.Reason = "it is already being stopped or restarted"
 	case !force:

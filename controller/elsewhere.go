@@ -228,7 +228,7 @@ func (c *Controller) requestRestart(ctx context.Context, n *node, cl *v1alpha1.C
 		n.refusal = plan.Action{Reason: fmt.Sprintf("the request to it on %s failed: %s", spec.Host, briefly(err))}
 		return
 	}
-	m.stopping = true
+	m.stopping, m.forced = true, force
 	m.watched.changedAt = c.clock.Mono()
 	c.log.Info("stopping node", "cluster", n.key.cluster, "node", n.key.node, "host", spec.Host, "reason", a.Reason)
 	c.normal(n.key, v1alpha1.EventDraining, "asked %s to exit: %s", m.describeProcess(), a.Reason)

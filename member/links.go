@@ -17,7 +17,7 @@ import (
 const (
 	// linkPatience is how long an incoming connection waits for the engine to be created.
 	linkPatience = time.Second
-	// maxInboxMessages is the inbox length at which raft messages are dropped. Raft resends them.
+	// maxInboxMessages is the inbox length at which messages are dropped. Their senders repeat them.
 	maxInboxMessages = 8192
 )
 
@@ -93,9 +93,11 @@ func (n *node) openLinks(e *Engine) error {
 			n.links.set(m.Name, false, n.wall())
 		}
 	}
+	// Use the address of the open port, because the node's host name may not resolve any more.
+	local, _, _ := net.SplitHostPort(n.ports.peer.Addr().String())
 	tcp, err := transport.NewTCP(transport.TCPOptions{
 		ID: e.id, Cluster: id.Member.ClusterID, Incarnation: uint64(id.Start), Peers: peers, Names: names,
-		LocalHost: n.self.Host, Key: n.o.Key, Receiver: n.receiver(e), Logger: n.log, QueueBytes: n.limits().link,
+		LocalHost: local, Key: n.o.Key, Receiver: n.receiver(e), Logger: n.log, QueueBytes: n.limits().link,
 	})
 	if err != nil {
 		return err
@@ -108,14 +110,19 @@ func (n *node) openLinks(e *Engine) error {
 func (n *node) receiver(e *Engine) transport.Receiver {
 	r := e.Greetings(transport.Receiver{
 		OnMessage: func(from uint64, m transport.Message) {
-			if m.Kind != transport.KindRaft {
+			switch {
+			case m.Kind != transport.KindRaft && m.Kind != transport.KindLeave:
 				e.Receive(from, m)
-			} else if n.inbox.len() < maxInboxMessages {
+			case n.inbox.len() >= maxInboxMessages:
+			case m.Kind == transport.KindLeave:
+				n.inbox.do(func() { n.receiveLeave(e, from, m.Body) })
+			default:
 				n.inbox.put(func() error { return step(e, m) })
 			}
 		},
 		OnUp: func(peer uint64) {
 			n.links.set(e.nodeName(peer), true, n.wall())
+			n.resolver.refresh(e.nodeName(peer)) // it may have returned with another address
 			n.inbox.do(func() { e.PeerUp(peer) })
 		},
 		OnDown: func(peer uint64) {

@@ -29,7 +29,7 @@ func newProcess(o Options) *process {
 func (n *node) processStatus() nodestatus.Process {
 	p := n.o.process
 	return nodestatus.Process{Start: p.start, PID: os.Getpid(), UptimeMillis: (n.clock.Mono() - p.began).Milliseconds(),
-		Settings: p.settings, Draining: n.draining()}
+		Settings: p.settings, Draining: n.exit.isRequested(), Waiting: n.exit.waiting()}
 }
 
 // LogFile implements server.Process.
@@ -41,6 +41,6 @@ func (b nodeBackend) Restart(start, reason string, force bool) bool {
 		return false
 	}
 	b.n.o.process.restart.Store(true)
-	b.n.beginDrain(reason)
+	b.n.requestExit(reason, force)
 	return true
 }

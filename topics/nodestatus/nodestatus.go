@@ -30,6 +30,9 @@ type Process struct {
 	UptimeMillis int64  `json:"uptimeMillis"`
 	Settings     string `json:"settings"` // hash of the settings that it was started with
 	Draining     bool   `json:"draining"` // it was asked to exit
+	// Waiting is set while a node that was asked to exit keeps serving, because the cluster would
+	// lose its majority without it. An example is "waiting for n3 (not responding)".
+	Waiting string `json:"waiting,omitempty"`
 }
 
 // Replacement describes the progress of a node that has lost its data and is copying it from the
