@@ -34,7 +34,8 @@ deleted. Topics are deleted first.
 
 Deleting a cluster drains and stops its nodes but keeps their data, which is used again
 if you apply the same cluster later. --purge-data also deletes the data, but keeps and
-lists files that do not belong to the cluster.
+lists files that do not belong to the cluster. A cluster on several machines is deleted on
+all of them; a machine that is down follows when it is back.
 
 Deleting a topic deletes its messages. It therefore needs the deletionPolicy Delete or
 --allow-data-loss.

@@ -55,6 +55,7 @@ func TestThreeMachines(t *testing.T) {
 		{"strangers", s.strangers},
 		{"settings roll out", s.rollOut},
 		{"two restarts at once", s.restartTwo},
+		{"stop and start from other machines", s.stopAndStart},
 		{"a machine returns with another host", s.returnWithAnotherHost},
 		{"a machine misses a deletion", s.missDeletion},
 	} {
@@ -101,7 +102,7 @@ func (s *spread) awaitSetting(field, value string) {
 	s.t.Helper()
 	for _, m := range s.machines {
 		m.run("wiberctl wait cluster/shop --for=create --timeout 2m")
-		m.run(fmt.Sprintf("wiberctl wait cluster/shop --for=jsonpath={.spec.%s}=%s --timeout 2m", field, value))
+		m.run(fmt.Sprintf("wiberctl wait cluster/shop '--for=jsonpath={.spec.%s}=%s' --timeout 2m", field, value))
 		m.run("wiberctl wait cluster/shop --for=condition=Ready --timeout 2m")
 	}
 }
@@ -234,7 +235,8 @@ func (s *spread) strangers() {
 	uid := s.m1.run("wiberctl get cluster shop -o jsonpath={.metadata.uid}")
 	body := fmt.Sprintf(`{"deleted":[{"uid":%q,"number":1,"purge":true}]}`, strings.TrimSpace(uid))
 	for login, want := range map[[2]string]int{
-		{"admin", "guess"}: http.StatusUnauthorized,
+		{"admin", "guess"}:                       http.StatusUnauthorized,
+		{"billing", s.key().Password("billing")}: http.StatusForbidden,
 	} {
 		r, _ := http.NewRequest(http.MethodPost, "https://10.0.0.2:8080/cluster/share?cluster=shop", strings.NewReader(body))
 		r.SetBasicAuth(login[0], login[1])
@@ -300,6 +302,13 @@ func (s *spread) restartTwo() {
 	})
 	s.awaitSetting("dedupIds", "5000")
 	stop()
+}
+
+func (s *spread) stopAndStart() {
+	s.m1.run("wiberctl stop n3")
+	s.m3.run("wiberctl wait node/n3 --for=jsonpath={.status.phase}=Stopped --timeout 2m")
+	s.m2.run("wiberctl start n3")
+	s.awaitSetting("nodes[2].stopped", "false")
 }
 
 // oneAtATime runs f, which restarts each node at most once. It fails the test if two nodes are down

@@ -1,0 +1,38 @@
+package apiserver
+
+import (
+	"net/http/httptest"
+	"slices"
+	"strings"
+	"testing"
+
+	"github.com/wiber/wiber/manifests/v1alpha1"
+)
+
+func (f *fakeBackend) Exchange(name string, theirs v1alpha1.Shared) (Exchange, error) {
+	return Exchange{}, f.ask("Exchange(%s,%d tombstones)", name, len(theirs.Deleted))
+}
+
+func TestShare(t *testing.T) {
+	const tombstone = `{"deleted":[{"uid":"a","number":1}]}`
+	for _, c := range []struct {
+		name, cluster, body string
+		readOnly            bool
+		status              int
+		asked               []string
+	}{
+		{"a copy", "demo", tombstone, false, 200, []string{"Exchange(demo,1 tombstones)"}},
+		{"a read-only controller ignores it", "demo", tombstone, true, 200, []string{"Exchange(demo,0 tombstones)"}},
+		{"a setting of a newer version", "demo", `{"cluster":{"spec":{"racks":2}}}`, false, 400, nil},
+		{"an invalid name", "../demo", tombstone, false, 400, nil},
+	} {
+		f := &fakeBackend{}
+		r := httptest.NewRequest("POST", SharePath+"?cluster="+c.cluster, strings.NewReader(c.body))
+		r.Host = host
+		w := httptest.NewRecorder()
+		handlerOf(Options{Backend: f, ReadOnly: c.readOnly}).ServeHTTP(w, r)
+		if w.Code != c.status || !slices.Equal(f.asked, c.asked) {
+			t.Errorf("%s: %d %s, calls %q", c.name, w.Code, w.Body, f.asked)
+		}
+	}
+}
