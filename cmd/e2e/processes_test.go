@@ -398,6 +398,16 @@ func TestProcessesAreKilledAtRandom(t *testing.T) {
 	}
 	ackedDuringKills := h.acked() - ackedBefore
 	s.answers()
+	// A node that got SIGTERM while another one was down exits only when that one is back.
+	for _, node := range s.names {
+		eventually(t, 60*time.Second, node+" runs and is not leaving", func() error {
+			status, err := s.nodeStatus(node)
+			if err == nil && status.Process.Draining {
+				err = fmt.Errorf("%+v", status.Process)
+			}
+			return err
+		})
+	}
 	s.awaitReady(s.names...)
 	eventually(t, 30*time.Second, "the cluster is Ready", func() error {
 		var cl v1alpha1.Cluster
