@@ -183,7 +183,7 @@ func TestPermissionOutlastsItsLeaderAndEndsWhenTheNodeIsBack(t *testing.T) {
 	w.expect(t, "n3 leaving")
 }
 
-func TestDelayedPermissionIsVoidAndBlocksNobody(t *testing.T) {
+func TestDelayedPermissionIsVoid(t *testing.T) {
 	w := newWorld(3)
 	w.ask("n3")
 	for w.sent[0].Kind != verdict {
