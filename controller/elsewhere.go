@@ -148,6 +148,9 @@ func (c *Controller) missed(n *node, err error) {
 	m.ready, m.notReady = false, "it is not responding: "+briefly(err)
 	if m.misses >= unknownAfter {
 		c.warning(n.key, v1alpha1.EventUnreachable, "%s: %s", m.describeProcess(), briefly(err))
+		if !m.stopping {
+			c.refuseRequest(n, "it is not responding on "+m.place.host)
+		}
 		c.lose(n)
 	}
 }
@@ -222,16 +225,22 @@ func (c *Controller) requestRestart(ctx context.Context, n *node, cl *v1alpha1.C
 	c.mu.Unlock()
 	err := c.o.nodes.Restart(ctx, address(spec, spec.HTTPPort), m.watched.start, a.Reason, force)
 	if err != nil {
-		c.mu.Lock()
-		defer c.mu.Unlock()
-		n.observed.Request = plan.None
-		n.refusal = plan.Action{Reason: fmt.Sprintf("the request to it on %s failed: %s", spec.Host, briefly(err))}
+		c.refuseRequest(n, fmt.Sprintf("the request to it on %s failed: %v", spec.Host, err))
 		return
 	}
 	m.stopping = true
 	m.watched.changedAt = c.clock.Mono()
 	c.log.Info("stopping node", "cluster", n.key.cluster, "node", n.key.node, "host", spec.Host, "reason", a.Reason)
 	c.normal(n.key, v1alpha1.EventDraining, "asked %s to exit: %s", m.describeProcess(), a.Reason)
+}
+
+// refuseRequest makes a user's request to restart the node fail, if there is one.
+func (c *Controller) refuseRequest(n *node, why string) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if n.observed.Request != plan.None {
+		n.observed.Request, n.refusal = plan.None, plan.Action{Reason: why}
+	}
 }
 
 // cannotKill returns the error for a request to send a signal to a node elsewhere.

@@ -23,6 +23,8 @@ import (
 const (
 	// probeTimeout is how long a node has to answer a probe.
 	probeTimeout = time.Second
+	// restartTimeout is how long it has to accept a restart. That request is not repeated.
+	restartTimeout = 5 * time.Second
 	// maxNodeAnswer is the maximum size of a response. A list of a million topics is larger, and
 	// results in an error.
 	maxNodeAnswer = 64 << 20
@@ -117,7 +119,10 @@ func (h *httpNodes) Drain(ctx context.Context, addr, reason string) error {
 
 func (h *httpNodes) Restart(ctx context.Context, addr, start, reason string, force bool) error {
 	query := url.Values{"start": {start}, "reason": {reason}, "force": {strconv.FormatBool(force)}}
-	return h.probe(ctx, http.MethodPost, addr, "/v1/restart", query, nil)
+	ctx, cancel := context.WithTimeout(ctx, restartTimeout)
+	defer cancel()
+	_, err := h.do(ctx, http.MethodPost, addr, "/v1/restart", query, nil, nil)
+	return err
 }
 
 // probe calls do with a timeout of probeTimeout.

@@ -186,6 +186,9 @@ func (s *Server) getLog(ctx context.Context, cluster, id, path string, query url
 		return nil, err
 	}
 	host, _, _ := net.SplitHostPort(addr)
+	if n, err := s.back.Node(cluster, id); err == nil && n.Status.Phase == v1alpha1.NodeUnknown {
+		return nil, notResponding(id, host) // the request would only time out
+	}
 	u := url.URL{Scheme: "http", Host: addr, Path: path, RawQuery: query.Encode()}
 	req, err := http.NewRequestWithContext(ctx, http.MethodGet, u.String(), nil)
 	if err != nil {
@@ -193,7 +196,7 @@ func (s *Server) getLog(ctx context.Context, cluster, id, path string, query url
 	}
 	resp, err := s.nodes.RoundTrip(req)
 	if err != nil {
-		return nil, v1alpha1.NewStatus(v1alpha1.ReasonServiceUnavailable, "node %s is not responding on %s (%v); while it is down, read its log on that machine", id, host, err)
+		return nil, notResponding(id, host)
 	}
 	if resp.StatusCode == http.StatusOK {
 		return resp.Body, nil
@@ -208,4 +211,8 @@ func (s *Server) getLog(ctx context.Context, cluster, id, path string, query url
 		reason = v1alpha1.ReasonNotFound
 	}
 	return nil, v1alpha1.NewStatus(reason, "node %s on %s: %s", id, host, refusal.Error.Message)
+}
+
+func notResponding(id, host string) error {
+	return v1alpha1.NewStatus(v1alpha1.ReasonServiceUnavailable, "node %s is not responding on %s; while it is down, read its log on that machine", id, host)
 }

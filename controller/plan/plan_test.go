@@ -37,6 +37,7 @@ func TestCluster(t *testing.T) {
 	coming := func(n *Node) { n.Ready, n.AwaitedUntil = false, 9 }
 	outdated := func(n *Node) { n.Outdated = true }
 	otherKey := func(n *Node) { n.OtherKey = true }
+	far := func(id string) Node { return Node{ID: id, Alive: true, Ready: true, Elsewhere: true} }
 	for _, c := range []struct {
 		name  string
 		spec  *v1alpha1.ClusterSpec
@@ -46,6 +47,21 @@ func TestCluster(t *testing.T) {
 		want []string
 	}{
 		{"all is well", spec(3), State{Nodes: []Node{up("n1"), up("n2"), up("n3")}}, nil},
+		{"nodes elsewhere are not started or killed", spec(3),
+			State{Now: 9, Nodes: []Node{up("n1"), {ID: "n2", Elsewhere: true}, with(far("n3"), func(n *Node) { n.Draining = true })}},
+			[]string{"wait n3 draining"}},
+		{"new settings wait for an earlier node elsewhere", spec(3),
+			State{Nodes: []Node{with(far("n1"), outdated), with(up("n2"), outdated), far("n3")}},
+			[]string{"wait n1 waiting for its machine", "wait n2 n1 is the next"}},
+		{"a requested restart does not wait for new settings elsewhere", spec(3),
+			State{Nodes: []Node{with(far("n1"), outdated), with(far("n2"), asked), far("n3")}},
+			[]string{"stop n2 ! restart by user", "wait n1 waiting for its machine"}},
+		{"new settings wait for a node elsewhere that has just disappeared", spec(5),
+			State{Now: 8, Nodes: []Node{{ID: "n1", Elsewhere: true, AwaitedUntil: 9}, with(up("n2"), outdated), far("n3"), far("n4"), far("n5")}},
+			[]string{"wait n2 one node at a time"}},
+		{"new settings do not wait for a lost machine", spec(5),
+			State{Now: 9, Nodes: []Node{{ID: "n1", Elsewhere: true, AwaitedUntil: 9}, with(up("n2"), outdated), far("n3"), far("n4"), far("n5")}},
+			[]string{"stop n2 ! settings"}},
 		{"nothing runs yet", spec(3), State{}, []string{
 			"start n1 0 of 3 nodes running", "start n2 0 of 3 nodes running", "start n3 0 of 3 nodes running"}},
 		{"one is missing", spec(3), State{Nodes: []Node{up("n1"), up("n2")}}, []string{"start n3 2 of 3 nodes running"}},

@@ -1,0 +1,15 @@
+package transport
+
+import (
+	"net"
+	"testing"
+)
+
+// Node 1 still has the previous host of node 2 in its settings.
+func TestLinkFollowsAPeerThatHasMoved(t *testing.T) {
+	la, lb := listen(t, "127.0.0.1"), listen(t, "127.0.0.1")
+	_, port, _ := net.SplitHostPort(lb.Addr().String())
+	a := start(t, la, TCPOptions{ID: 1, Peers: map[uint64]string{2: net.JoinHostPort("::1", port)}})
+	b := start(t, lb, TCPOptions{ID: 2, Peers: map[uint64]string{1: la.Addr().String()}})
+	flow(t, a, b, 2)
+}
