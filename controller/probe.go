@@ -38,8 +38,9 @@ type nodeClient interface {
 	Status(ctx context.Context, addr string) (nodestatus.Status, error)
 	// Identity gets /v1/identity.
 	Identity(ctx context.Context, addr string) (nodestatus.Identity, error)
-	// Drain asks the node to exit. The reason is for its log.
-	Drain(ctx context.Context, addr, reason string) error
+	// Drain asks the node to exit. The reason is for its log. With force, the node does not wait
+	// until the cluster can spare it.
+	Drain(ctx context.Context, addr, reason string, force bool) error
 	// Restart asks the process with the id start to drain and to exit with v1alpha1.ExitRestart. Any
 	// other process of the node refuses the request.
 	Restart(ctx context.Context, addr, start, reason string, force bool) error
@@ -113,8 +114,12 @@ func (h *httpNodes) Identity(ctx context.Context, addr string) (id nodestatus.Id
 	return id, err
 }
 
-func (h *httpNodes) Drain(ctx context.Context, addr, reason string) error {
-	return h.probe(ctx, http.MethodPost, addr, "/v1/drain", url.Values{"reason": {reason}}, nil)
+func (h *httpNodes) Drain(ctx context.Context, addr, reason string, force bool) error {
+	query := url.Values{"reason": {reason}}
+	if force {
+		query.Set("force", "true")
+	}
+	return h.probe(ctx, http.MethodPost, addr, "/v1/drain", query, nil)
 }
 
 func (h *httpNodes) Restart(ctx context.Context, addr, start, reason string, force bool) error {
