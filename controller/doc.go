@@ -22,6 +22,7 @@
 //
 // A controller runs only the nodes whose host is an address of its machine (place.go). It observes
 // the others over HTTP, and acts on them only when a user asks for a restart (elsewhere.go).
+// Controllers on several machines exchange their copies of each Cluster (peers.go, shared.go).
 //
 // Events are recorded with Controller.normal and Controller.warning.
 //

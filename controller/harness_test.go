@@ -240,7 +240,7 @@ func (w *world) begin() {
 // try is like begin, but returns the error if the controller fails to start.
 func (w *world) try() error {
 	w.t.Helper()
-	o, err := Options{State: w.dir, Executable: "/bin/sh", Clock: timesvc.NewSystem(timesvc.Skew{}), Processes: w.fake, nodes: w.nodes}.withDefaults()
+	o, err := Options{State: w.dir, Executable: "/bin/sh", Clock: timesvc.NewSystem(timesvc.Skew{}), Processes: w.fake, nodes: w.nodes, peers: fakePeers{}}.withDefaults()
 	if err != nil {
 		w.t.Fatal(err)
 	}
@@ -268,9 +268,7 @@ func (w *world) try() error {
 	wg.Go(func() { c.events.run(ctx) })
 	wg.Go(func() { c.runThroughput(ctx) })
 	wg.Go(func() { c.runSave(ctx) })
-	for range workers {
-		wg.Go(c.runWorker)
-	}
+	wg.Go(func() { c.reconcileAll(ctx) })
 	w.Controller = c
 	w.stop = sync.OnceFunc(func() {
 		cancel()
