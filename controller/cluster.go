@@ -21,6 +21,11 @@ const purgeAnnotation = v1alpha1.Group + "/purge-data"
 // nodes that need an action, and summarises their status.
 func (c *Controller) reconcileCluster(cl *v1alpha1.Cluster) (again time.Duration, err error) {
 	k := key{cluster: cl.Name}
+	if cl.DeletionTimestamp == nil {
+		// Running nodes read spec.access from this file, so retry a write that has failed. writeFiles has
+		// logged the error.
+		_, _, _ = c.writeCluster(cl.Name)
+	}
 	if err := c.makeNodes(cl); err != nil {
 		return 0, err
 	}

@@ -26,6 +26,7 @@ import (
 	"github.com/wiber/wiber/controller/store"
 	"github.com/wiber/wiber/manifests/v1alpha1"
 	"github.com/wiber/wiber/timesvc"
+	"github.com/wiber/wiber/timesvc/loglimit"
 	"github.com/wiber/wiber/ui"
 )
 
@@ -66,6 +67,8 @@ const (
 type Controller struct {
 	o     Options
 	store *store.Store
+	// permissions are safe for concurrent use.
+	permissions permissions
 	// All events must be recorded through this recorder.
 	events *recorder
 	procs  proc.Processes
@@ -115,7 +118,7 @@ func Run(ctx context.Context, o Options) error {
 		return err
 	}
 	defer o.Processes.Close()
-	page, err := ui.New(ui.Options{Dir: o.UIDir, ReadOnly: o.ReadOnly})
+	page, err := ui.New(ui.Options{Dir: o.UIDir, ReadOnly: o.ReadOnly, IsLimited: func(r *http.Request) bool { return !access.ClientOf(r).IsAdmin() }})
 	if err != nil {
 		return err
 	}
@@ -164,7 +167,8 @@ func Run(ctx context.Context, o Options) error {
 		return err
 	}
 	st.Watch(c.storeChanged)
-	allowed := access.Options{Hosts: hosts, HasHost: c.hasHost, Origins: o.AllowedOrigins}
+	c.permissions.list.Refresh = c.refreshAccess
+	allowed := access.Options{Hosts: hosts, HasHost: c.hasHost, Origins: o.AllowedOrigins, List: &c.permissions.list, Logger: loglimit.New(o.Logger)}
 	if !o.ReadOnly { // a read-only controller needs no password, so its page can be shared
 		allowed.Passwords = o.key.Password
 	}
@@ -303,6 +307,7 @@ func (c *Controller) runWorker() {
 // reconcile performs one pass over a key. again is the time until the next pass, or 0 if no pass is
 // needed until something changes.
 func (c *Controller) reconcile(ctx context.Context, k key) (again time.Duration, err error) {
+	c.refreshAccess()
 	cl, err := c.cluster(k.cluster)
 	if v1alpha1.ReasonOf(err) == v1alpha1.ReasonNotFound {
 		return 0, nil
@@ -384,6 +389,7 @@ func (c *Controller) restore() error {
 func (c *Controller) storeChanged(k store.Key) {
 	switch k.Kind {
 	case v1alpha1.KindCluster:
+		c.permissions.current.Store(false)
 		c.queue.Add(key{cluster: k.Name})
 	case v1alpha1.KindNode:
 		c.queue.Add(key{cluster: k.Namespace})

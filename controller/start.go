@@ -137,9 +137,10 @@ func hasSettings(file string, cl *v1alpha1.Cluster) bool {
 }
 
 // settingsHash returns a hash of the settings that a node's process gets, without those that only
-// the controller uses.
+// the controller uses, and without spec.access, which nodes reload.
 func settingsHash(spec *v1alpha1.ClusterSpec) string {
 	s := (&v1alpha1.Cluster{Spec: *spec}).Clone().Spec
+	s.Access = nil
 	s.RestartPolicy = ""
 	s.Backoff = v1alpha1.Backoff{}
 	s.TerminationGracePeriod = 0
@@ -153,6 +154,7 @@ func settingsHash(spec *v1alpha1.ClusterSpec) string {
 // node is started again.
 func wantedHash(spec *v1alpha1.ClusterSpec, id string) string {
 	s := (&v1alpha1.Cluster{Spec: *spec}).Clone().Spec
+	s.Access = nil
 	for i := range s.Nodes {
 		if s.Nodes[i].ID != id {
 			s.Nodes[i].Stopped, s.Nodes[i].Labels = false, nil

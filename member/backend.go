@@ -72,7 +72,7 @@ func (b nodeBackend) Brokers() []kafka.Broker {
 	brokers := make([]kafka.Broker, 0, len(b.member.Nodes))
 	for _, m := range b.member.Nodes {
 		spec, _ := b.n.o.Cluster.Spec.Node(m.Name)
-		broker := kafka.Broker{ID: int(m.number())}
+		broker := kafka.Broker{ID: int(m.number()), Advertised: spec.KafkaAdvertise != ""}
 		broker.Host, broker.Port = spec.KafkaAddress()
 		broker.Up = m.Name == b.n.o.Node || slices.ContainsFunc(links, func(l nodestatus.Link) bool { return l.Node == m.Name && l.Up })
 		brokers = append(brokers, broker)

@@ -49,6 +49,8 @@ type Options struct {
 	AllowedHosts, AllowedOrigins []string
 	// Certificate is shown to clients. Default: a certificate that is derived from Key.
 	Certificate key.Files
+	// Access has the current permissions of clients. Default: only admin has any.
+	Access *access.List
 	// Key authenticates the nodes of the cluster.
 	Key     *key.Key
 	Clock   timesvc.Clock
@@ -154,7 +156,7 @@ func runOnce(ctx context.Context, o Options) (again bool, err error) {
 
 // newGuard returns the access guard for the node's HTTP server.
 func newGuard(o Options) *access.Guard {
-	return access.New(access.Options{Hosts: o.hosts(), Origins: o.AllowedOrigins, Passwords: o.Key.Password})
+	return access.New(access.Options{Hosts: o.hosts(), Origins: o.AllowedOrigins, List: o.Access, Logger: loglimit.New(o.Logger.With("node", o.Node)), Passwords: o.Key.Password})
 }
 
 // open locks and reads the node's folder.

@@ -64,6 +64,9 @@ type Options struct {
 	// ReadOnly hides the controls that change something, because the controller rejects such
 	// requests.
 	ReadOnly bool
+	// IsLimited reports whether the client of a request is not admin. Its page has neither the nodes'
+	// output nor the controls that change clusters and topics. Default: no client is limited.
+	IsLimited func(*http.Request) bool
 }
 
 // New returns a handler for "/" and Prefix, which may be called concurrently. It returns an error
@@ -74,7 +77,7 @@ func New(o Options) (http.Handler, error) {
 		if err != nil {
 			return nil, fmt.Errorf("ui: %w", err)
 		}
-		s, err := read(sub, o.ReadOnly)
+		s, err := read(sub, o)
 		if err != nil {
 			return nil, fmt.Errorf("ui: read the files in the program: %w", err)
 		}
@@ -102,16 +105,18 @@ func readDir(o Options) (*site, error) {
 		return nil, err
 	}
 	defer root.Close()
-	return read(root.FS(), o.ReadOnly)
+	return read(root.FS(), o)
 }
 
 // site is one version of the page's files. They are compressed on first use.
 type site struct {
-	version  string
-	files    map[string]*file
-	index    *file
-	policy   string
-	volatile bool // the files may change, so browsers must not cache them
+	version   string
+	files     map[string]*file
+	index     *file
+	limited   *file // the index for clients for which isLimited returns true
+	isLimited func(*http.Request) bool
+	policy    string
+	volatile  bool // the files may change, so browsers must not cache them
 }
 
 // file is a file as it is sent.
@@ -124,8 +129,8 @@ type file struct {
 }
 
 // read reads all files of a tree.
-func read(tree fs.FS, readOnly bool) (*site, error) {
-	s := &site{files: map[string]*file{}}
+func read(tree fs.FS, o Options) (*site, error) {
+	s := &site{files: map[string]*file{}, isLimited: o.IsLimited}
 	all := sha256.New()
 	err := fs.WalkDir(tree, ".", func(name string, d fs.DirEntry, err error) error {
 		if err != nil || d.IsDir() {
@@ -149,7 +154,7 @@ func read(tree fs.FS, readOnly bool) (*site, error) {
 	}
 	s.version = hex.EncodeToString(all.Sum(nil))[:12]
 	delete(s.files, indexFile)
-	return s, s.makeIndex(index.data, readOnly)
+	return s, s.makeIndex(index.data, o.ReadOnly)
 }
 
 func newFile(name string, data []byte) *file {
@@ -225,7 +230,8 @@ func (s *site) makeIndex(source []byte, readOnly bool) error {
 		"{{importmap}}", string(importMap),
 		"{{preload}}\n", preload.String(),
 	).Replace(string(source))
-	s.index = newFile(indexFile, []byte(page))
+	s.index = newFile(indexFile, []byte(strings.ReplaceAll(page, "{{limited}}", "false")))
+	s.limited = newFile(indexFile, []byte(strings.ReplaceAll(page, "{{limited}}", "true")))
 	sum := sha256.Sum256(importMap)
 	s.policy = strings.Join([]string{
 		"default-src 'none'",
@@ -268,7 +274,11 @@ func (s *site) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	h.Set("Cross-Origin-Opener-Policy", "same-origin")
 	h.Set("Content-Security-Policy", s.policy)
 	if r.URL.Path == "/" {
-		s.send(w, r, s.index, "no-cache")
+		index := s.index
+		if s.isLimited != nil && s.isLimited(r) {
+			index = s.limited
+		}
+		s.send(w, r, index, "no-cache")
 		return
 	}
 	version, name, _ := strings.Cut(strings.TrimPrefix(r.URL.Path, Prefix), "/")

@@ -210,7 +210,7 @@ func (f *follower) hint(clusters []v1alpha1.Cluster, serves bool) {
 	var b strings.Builder // written at once, because events are printed at the same time
 	fmt.Fprintf(&b, "\nThe page is at %s\n", f.server.base)
 	if f.passwordNeeded.Load() {
-		fmt.Fprintf(&b, "It asks for a name and a password: choose a name, and get its password with \"%s password NAME\"\n", program)
+		fmt.Fprintf(&b, "It asks for a name and a password: the name is admin, and \"%s password admin\" prints the password\n", program)
 	}
 	for _, c := range clusters {
 		fmt.Fprintf(&b, "Kafka bootstrap servers of cluster %s: %s\n", c.Name, c.Spec.KafkaBootstrap())

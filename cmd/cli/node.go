@@ -45,7 +45,8 @@ func (a *app) nodeCommand() *cobra.Command {
 		Long: `Runs one node of a cluster in the foreground, without a controller. Its output goes to the
 terminal and to <data root>/<node>/logs/console.log. Ctrl-C drains and stops the node.
 Exit status 78 means that the node cannot run until you fix the problem that is described
-in its last lines of output.
+in its last lines of output. The node reloads spec.access when the file changes; other
+settings need a restart.
 
 The nodes of a cluster authenticate each other with a shared key. Nodes on one machine use
 the key in .data/controller, as does the controller. For nodes on several machines, create
@@ -109,6 +110,11 @@ func (a *app) node(ctx context.Context, f nodeFlags, named bool) error {
 	defer console.close()
 	defer console.watch(a.clock)()
 	o.Logger = slog.New(slog.NewTextHandler(console, nil))
+	path, _ := config.Path(f.config) // nodeCluster has checked it
+	read := func() (*v1alpha1.Cluster, error) { return a.nodeCluster(context.WithoutCancel(ctx), path, true) }
+	permissions := newAccessFile(cluster, path, read, o.Logger.With("node", f.id))
+	defer permissions.watch(a.clock)()
+	o.Access = &permissions.list
 	return member.Run(ctx, o)
 }
 
@@ -321,17 +327,7 @@ const renamedEvery = time.Second
 // watch periodically checks whether another program has renamed or removed the log, and if so
 // starts a new file. It runs in the background until stop is called.
 func (c *console) watch(clock timesvc.Clock) (stop func()) {
-	ctx, cancel := context.WithCancel(context.Background())
-	var watcher sync.WaitGroup
-	watcher.Go(func() {
-		for pause(ctx, clock, renamedEvery) == nil {
-			c.reopen()
-		}
-	})
-	return func() {
-		cancel()
-		watcher.Wait()
-	}
+	return repeatEvery(clock, renamedEvery, c.reopen)
 }
 
 // reopen starts a new file if the log was renamed or removed.

@@ -7,6 +7,7 @@ import (
 	"io/fs"
 	"net"
 	"path/filepath"
+	"slices"
 	"strings"
 
 	"github.com/spf13/cobra"
@@ -14,7 +15,9 @@ import (
 	"github.com/wiber/wiber/config"
 	"github.com/wiber/wiber/config/access"
 	"github.com/wiber/wiber/config/key"
+	"github.com/wiber/wiber/manifests/v1alpha1"
 	"github.com/wiber/wiber/topics/client"
+	"github.com/wiber/wiber/topics/wire"
 )
 
 // passwordCommand prints the password of a client.
@@ -23,7 +26,9 @@ func (a *app) passwordCommand() *cobra.Command {
 		Use:   "password NAME",
 		Short: "Print the password of a client",
 		Long: `Prints the password that a client with this name needs to use the controller and the
-nodes. You can choose any name. All clients have full access.
+nodes. The name admin may do everything. Every other name has the permissions of its line
+in spec.access of the cluster, such as {name: billing, write: 'orders.*'}. The command
+prints a warning if the name has no line.
 
 On Linux, the user who runs the cluster, and root, need no password on the same machine.
 All other users need one. On macOS, all users need one.
@@ -44,11 +49,63 @@ key changes.`,
 				return err
 			}
 			fmt.Fprintln(a.stdout, k.Password(args[0]))
+			if args[0] != access.Admin && a.hasNoLine(cmd.Context(), args[0], k.Password(args[0])) {
+				warn(a.stderr, []string{fmt.Sprintf(`%s has no line in spec.access of the cluster; add one, such as {name: %[1]s, write: 'orders.*'}, and apply the file`, args[0])})
+			}
 			return nil
 		},
 	}
 	cmd.Flags().String(config.KeyFile, "", "the `file` with the cluster's key (default: key in the controller's state folder)")
+	nodesFlag(cmd)
 	return cmd
+}
+
+// hasNoLine reports whether a name is known to be missing in spec.access. It asks the controller, or
+// the nodes in --nodes. It returns false if they do not respond.
+func (a *app) hasNoLine(ctx context.Context, name, password string) bool {
+	ctx, cancel := context.WithTimeout(ctx, helloTimeout)
+	defer cancel()
+	if nodes, _ := a.settings.Nodes(); len(nodes) > 0 {
+		return slices.ContainsFunc(nodes, func(address string) bool { return a.isDenied(ctx, address, name, password) })
+	}
+	clusters, _ := list[v1alpha1.Cluster](ctx, a.controller(), "clusters", nil)
+	return len(clusters) > 0 && !slices.ContainsFunc(clusters, func(c v1alpha1.Cluster) bool {
+		_, ok := c.Spec.Rules()[name]
+		return ok
+	})
+}
+
+// isDenied reports whether a node accepts a login, but gives it no permissions.
+func (a *app) isDenied(ctx context.Context, address, name, password string) bool {
+	conn, err := a.connect(ctx, "tcp", address)
+	if err != nil {
+		return false
+	}
+	defer conn.Close()
+	defer context.AfterFunc(ctx, func() { conn.Close() })()
+	requests := wire.AppendRequest(nil, &wire.Request{Verb: wire.Auth, User: name, Password: password})
+	if _, err := conn.Write(wire.AppendRequest(requests, &wire.Request{Verb: wire.Info})); err != nil {
+		return false
+	}
+	var reply wire.Reply
+	for in := wire.NewReplyReader(conn, 0); in.Next(&reply) == nil && reply.Kind != wire.KindEnd; {
+		if reply.Kind == wire.KindError {
+			return reply.Err.Code == wire.Denied
+		}
+	}
+	return false
+}
+
+// describeRule returns permissions in words: "read logs.* and write orders".
+func describeRule(rule access.Rule) string {
+	var parts []string
+	if len(rule.Read) > 0 {
+		parts = append(parts, "read "+strings.Join(rule.Read, ", "))
+	}
+	if len(rule.Write) > 0 {
+		parts = append(parts, "write "+strings.Join(rule.Write, ", "))
+	}
+	return strings.Join(parts, " and ")
 }
 
 // keyFile returns the path of the key file: --key-file, or the key in the state folder.

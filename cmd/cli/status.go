@@ -15,6 +15,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/wiber/wiber/config/access"
 	"github.com/wiber/wiber/manifests/v1alpha1"
 	"github.com/wiber/wiber/topics/client"
 	"github.com/wiber/wiber/topics/nodestatus"
@@ -145,7 +146,11 @@ func (c *clusterScreen) print(w io.Writer, now time.Time) {
 	cl := c.cluster
 	fmt.Fprintf(&b, "Cluster %s: %s, %d of %d nodes ready, %d shards, replication factor %d, age %s\n",
 		cl.Name, clusterState(cl), cl.Status.ReadyNodes, cl.Status.Nodes, cl.Spec.Shards, cl.Spec.ReplicationFactor, age(cl.CreationTimestamp.Time, now))
-	fmt.Fprintf(&b, "Kafka bootstrap servers: %s\n\n", cl.Spec.KafkaBootstrap())
+	fmt.Fprintf(&b, "Kafka bootstrap servers: %s\n", cl.Spec.KafkaBootstrap())
+	if rule, ok := cl.Spec.Rules()[access.Anyone]; ok {
+		fmt.Fprintf(&b, "Open: anyone may %s, without a password\n", describeRule(rule))
+	}
+	b.WriteByte('\n')
 
 	conditions := newTable("CONDITION", "STATUS", "SINCE", "MESSAGE")
 	for _, k := range cl.Status.Conditions {

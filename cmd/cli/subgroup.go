@@ -15,7 +15,9 @@ import (
 	"time"
 
 	"github.com/spf13/cobra"
+	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kgo"
+	"github.com/twmb/franz-go/pkg/sasl/plain"
 
 	"github.com/wiber/wiber/manifests/v1alpha1"
 	"github.com/wiber/wiber/topics/batch"
@@ -133,11 +135,15 @@ func (m *groupMember) run(ctx context.Context, subscription []kgo.Opt, limit uin
 	if err != nil {
 		return err
 	}
+	login, err := m.loginOptions(ctx)
+	if err != nil {
+		return err
+	}
 	// The Kafka client outlives ctx, so that it can commit and leave after Ctrl-C.
 	open, abort := context.WithCancel(context.WithoutCancel(ctx))
 	defer abort()
 	earliest := kgo.NewOffset().AtStart()
-	m.kafka, err = kgo.NewClient(append(subscription,
+	m.kafka, err = kgo.NewClient(append(slices.Concat(subscription, login),
 		kgo.WithContext(open), kgo.SeedBrokers(addresses...), kgo.Dialer(m.connect), kgo.ClientID("wiberctl"),
 		kgo.MetadataMinAge(heartbeatEvery), kgo.MetadataMaxAge(metadataEvery),
 		kgo.ConsumerGroup(v1alpha1.UnescapeGroupName(m.group)), kgo.Balancers(kgo.RoundRobinBalancer(), kgo.RangeBalancer()),
@@ -165,6 +171,40 @@ func (m *groupMember) run(ctx context.Context, subscription []kgo.Opt, limit uin
 	return m.consume(ctx, limit)
 }
 
+// loginOptions returns the options for SASL, unless the nodes need no password. It finds that out
+// with the text protocol, which also explains a missing permission better than Kafka's.
+func (m *groupMember) loginOptions(ctx context.Context) ([]kgo.Opt, error) {
+	ctx, cancel := context.WithTimeout(ctx, time.Second)
+	defer cancel()
+	_, err := m.text.Topics(ctx, strings.Split(m.topics, ",")...)
+	if e, ok := errors.AsType[*wire.Error](err); ok && (e.Code == wire.Denied || e.Code == wire.NoPassword) {
+		return nil, err
+	}
+	if err == nil && !m.passwordNeeded.Load() {
+		return nil, nil
+	}
+	name, password, err := m.login()
+	if err != nil {
+		return nil, nil // the cluster may be open to anyone
+	}
+	return []kgo.Opt{kgo.SASL(plain.Auth{User: name, Pass: password}.AsMechanism())}, nil
+}
+
+// denial returns the first error that means that a permission is missing, or nil.
+func (m *groupMember) denial(fetches kgo.Fetches) error {
+	for _, f := range fetches.Errors() {
+		switch {
+		case errors.Is(f.Err, kerr.GroupAuthorizationFailed):
+			return fmt.Errorf("no permission to read any topic of group %s: add one in spec.access of the cluster, or use another group", m.group)
+		case errors.Is(f.Err, kerr.TopicAuthorizationFailed):
+			return fmt.Errorf(`no read permission for topic %s: add "read: %[1]s" in spec.access of the cluster`, f.Topic)
+		case errors.Is(f.Err, kerr.SaslAuthenticationFailed):
+			return f.Err
+		}
+	}
+	return nil
+}
+
 // consume prints messages and then commits them. No rebalance can happen between a poll and its
 // commit, so the next owner of a partition does not repeat messages.
 func (m *groupMember) consume(ctx context.Context, limit uint64) error {
@@ -177,6 +217,9 @@ func (m *groupMember) consume(ctx context.Context, limit uint64) error {
 	}
 	for limit > 0 && ctx.Err() == nil {
 		fetches := m.kafka.PollRecords(ctx, int(min(limit, maxUncommitted)))
+		if err := m.denial(fetches); err != nil {
+			return err
+		}
 		fetches.EachError(func(_ string, _ int32, err error) {
 			if ctx.Err() == nil {
 				m.say("%v; retrying", err)

@@ -54,31 +54,116 @@ func (g *Guard) HasPassword(name, password string) bool {
 
 func isEqual(a, b string) bool { return subtle.ConstantTimeCompare([]byte(a), []byte(b)) == 1 }
 
-// authenticate returns ErrPassword if a request requires a password and does not have it. It
-// sets no cookie, because browsers send cookies to all ports of a host, including those of
-// other users' programs.
-func (g *Guard) authenticate(w http.ResponseWriter, r *http.Request) error {
-	if g.passwords == nil || isOpen(r) && r.URL.Path != "/" {
+// ClientOn returns the identity that the client of an accepted connection has until it logs in.
+func (g *Guard) ClientOn(conn net.Conn) Client {
+	if g.IsTrusted(conn) {
+		return g.admit(Admin)
+	}
+	return g.admit(Anyone)
+}
+
+// LogIn returns the client with this name, or false if the password is wrong. Wrong passwords are
+// counted, and logged with the client's address.
+func (g *Guard) LogIn(name, password, addr string) (c Client, ok bool) {
+	switch {
+	case g.passwords == nil:
+		return g.admit(Admin), true
+	case g.HasPassword(name, password):
+		return g.admit(name), true
+	}
+	g.wrongPasswords.Add(1)
+	g.log.Warn("refused a login: wrong name or password", "addr", addr, "name", name[:min(len(name), maxNameBytes)])
+	return Client{}, false
+}
+
+// WrongPasswords returns the number of failed logins.
+func (g *Guard) WrongPasswords() uint64 { return g.wrongPasswords.Load() }
+
+func (g *Guard) admit(name string) Client {
+	if name != Admin && g.list.Refresh != nil {
+		g.list.Refresh()
+	}
+	return Client{name: name, list: g.list}
+}
+
+// clientKey is the context key for the Client of a request.
+type clientKey struct{}
+
+// ClientOf returns the client of a request that has passed Guard.Handler.
+func ClientOf(r *http.Request) Client {
+	c, _ := r.Context().Value(clientKey{}).(Client)
+	return c
+}
+
+// serve passes a request to next. Its context ends with the cause ErrRevoked if the client loses a
+// permission, which ends streams and watches.
+func (c Client) serve(next http.Handler, w http.ResponseWriter, r *http.Request) {
+	ctx, cancel := context.WithCancelCause(context.WithValue(r.Context(), clientKey{}, c))
+	defer cancel(nil)
+	defer c.AfterLoss(func() { cancel(ErrRevoked) })()
+	next.ServeHTTP(w, r.WithContext(ctx))
+}
+
+// authenticate returns the client of a request, or ErrPassword if the request requires a password and
+// does not have it. It sets no cookie, because browsers send cookies to all ports of a host, including
+// those of other users' programs.
+func (g *Guard) authenticate(w http.ResponseWriter, r *http.Request) (Client, error) {
+	if g.passwords == nil {
+		return g.admit(Admin), nil
+	}
+	if isOpen(r) && r.URL.Path != "/" {
 		// Open paths need no password, except for "/": the browser must ask for the password before
 		// it loads the page.
-		return nil
+		return Client{}, nil
 	}
-	if local, _ := r.Context().Value(localKey{}).(bool); local && !isForwarded(r) {
-		return nil
+	c, err := g.identify(r)
+	if err == nil && r.URL.Path == "/" {
+		err = checkPage(c, r)
 	}
-	name, password, given := r.BasicAuth()
-	if given && g.HasPassword(name, password) {
-		return nil
-	}
-	if !isWebSocket(r) {
+	if (err != nil || c.IsAnonymous()) && !isWebSocket(r) {
+		// An anonymous client gets this header with every response, because it may see more with a
+		// password (RFC 9110, 11.6.1).
+		//
 		// Do not ask for a password in response to a WebSocket request. Some browsers omit the
 		// saved password from such requests, and would then prompt the user a second time.
 		w.Header().Set("WWW-Authenticate", `Basic realm="Wiber", charset="UTF-8"`)
 	}
-	if given {
-		return errWrongPassword
+	return c, err
+}
+
+// identify returns the client of a request, with its permissions in the cluster that the request names.
+func (g *Guard) identify(r *http.Request) (c Client, err error) {
+	local, _ := r.Context().Value(localKey{}).(bool)
+	switch name, password, given := r.BasicAuth(); {
+	case given:
+		var ok bool
+		if c, ok = g.LogIn(name, password, r.RemoteAddr); !ok {
+			return c, errWrongPassword
+		}
+	case local && !isForwarded(r):
+		return g.admit(Admin), nil
+	default:
+		c = g.admit(Anyone)
 	}
-	return errNoPassword
+	c = c.In(r.URL.Query().Get("cluster"))
+	if c.IsAnonymous() && !c.May(NeedAny, "") {
+		return c, errNoPassword
+	}
+	return c, nil
+}
+
+// checkPage returns ErrPassword if the browser should ask for another name: because the client has no
+// permissions, or because the user has followed the link to /?login.
+func checkPage(c Client, r *http.Request) error {
+	need := NeedAny
+	if r.URL.Query().Has("login") {
+		need = NeedAdmin
+	}
+	err := c.Check(need, "use the whole page")
+	if err != nil && !errors.Is(err, ErrPassword) {
+		return fmt.Errorf("%w: %w", ErrPassword, err)
+	}
+	return err
 }
 
 func isWebSocket(r *http.Request) bool {

@@ -14,6 +14,8 @@
 // The Guard then authenticates the client. Local processes of the same user or of root need no
 // password, because the kernel reports which user is at the other end of a connection. All other
 // clients must send a name and its password. The text protocol authenticates in the same way.
+// The result is a Client, which has the permissions that the rules of a List give its name. Each
+// protocol has a table with the Need of every request, and what is missing there is only for Admin.
 //
 // Invariants: health, readiness, metrics and the page's files are open to everyone
 // (TestOpenPaths, TestWhoNeedsAPassword). The page also works behind a proxy that
@@ -27,12 +29,15 @@
 package access
 
 import (
+	"cmp"
 	"fmt"
+	"log/slog"
 	"net"
 	"net/http"
 	"net/netip"
 	"net/url"
 	"strings"
+	"sync/atomic"
 )
 
 // Options configure a Guard.
@@ -48,6 +53,10 @@ type Options struct {
 	// Passwords provides the passwords of clients. Clients for which Local returns true need none.
 	// If Passwords is nil, no client needs one.
 	Passwords Passwords
+	// List has the permissions of clients other than Admin. Default: they have none.
+	List *List
+	// Logger gets wrong passwords. It should be rate-limited. Default: none.
+	Logger *slog.Logger
 	// IsLocal replaces Local in tests.
 	IsLocal func(net.Conn) bool
 }
@@ -58,12 +67,17 @@ type Guard struct {
 	hasHost        func(name string) bool
 	passwords      Passwords
 	isLocal        func(net.Conn) bool
+	list           *List
+	log            *slog.Logger
+	wrongPasswords atomic.Uint64
 }
 
 // New returns a Guard. With zero Options it allows only IP addresses, localhost and our own
 // pages.
 func New(o Options) *Guard {
 	g := &Guard{hosts: map[string]bool{"localhost": true}, origins: map[string]bool{}, hasHost: o.HasHost, passwords: o.Passwords, isLocal: o.IsLocal}
+	g.list = cmp.Or(o.List, new(List))
+	g.log = cmp.Or(o.Logger, slog.New(slog.DiscardHandler))
 	if g.isLocal == nil {
 		g.isLocal = Local
 	}
@@ -87,11 +101,12 @@ func (g *Guard) Handler(next http.Handler, refuse func(http.ResponseWriter, *htt
 		if !g.share(w, r) {
 			return
 		}
-		if err := g.authenticate(w, r); err != nil {
+		client, err := g.authenticate(w, r)
+		if err != nil {
 			refuse(w, r, err)
 			return
 		}
-		next.ServeHTTP(w, r)
+		client.serve(next, w, r)
 	})
 }
 

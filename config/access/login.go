@@ -52,7 +52,7 @@ func (e *LoginError) Error() string { return "a password is required: " + e.Err.
 func (e *LoginError) Unwrap() error { return e.Err }
 
 // Transport is an http.RoundTripper that repeats a request with a password if the server
-// requires one.
+// requires one, or if it has answered a GET with only what anonymous clients may see.
 type Transport struct {
 	Base  http.RoundTripper // default: http.DefaultTransport
 	Login Login
@@ -65,8 +65,11 @@ func (t *Transport) RoundTrip(r *http.Request) (*http.Response, error) {
 		base = http.DefaultTransport
 	}
 	resp, err := base.RoundTrip(r)
-	if err != nil || resp.StatusCode != http.StatusUnauthorized || r.Header.Get("Authorization") != "" || t.Login == nil {
+	if err != nil || r.Header.Get("Authorization") != "" || t.Login == nil {
 		return resp, err
+	}
+	if resp.StatusCode != http.StatusUnauthorized {
+		return t.repeatAnonymous(base, r, resp)
 	}
 	again := r.Clone(r.Context())
 	if r.Body != nil && r.Body != http.NoBody {
@@ -85,6 +88,22 @@ func (t *Transport) RoundTrip(r *http.Request) (*http.Response, error) {
 	if err != nil {
 		return nil, &LoginError{err}
 	}
+	again.SetBasicAuth(name, password)
+	return base.RoundTrip(again)
+}
+
+// repeatAnonymous repeats a GET with a password if the server has offered a login and there is a
+// password. Otherwise it returns resp.
+func (t *Transport) repeatAnonymous(base http.RoundTripper, r *http.Request, resp *http.Response) (*http.Response, error) {
+	if r.Method != http.MethodGet || resp.Header.Get("WWW-Authenticate") == "" {
+		return resp, nil
+	}
+	name, password, err := t.Login()
+	if err != nil {
+		return resp, nil
+	}
+	resp.Body.Close()
+	again := r.Clone(r.Context())
 	again.SetBasicAuth(name, password)
 	return base.RoundTrip(again)
 }

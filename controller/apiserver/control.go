@@ -5,6 +5,7 @@ import (
 	"net/http"
 	"time"
 
+	"github.com/wiber/wiber/config/access"
 	"github.com/wiber/wiber/controller/proc"
 	"github.com/wiber/wiber/topics/web"
 )
@@ -13,8 +14,8 @@ func (s *Server) routeControl(mux *web.Mux) {
 	post := func(path string, do func(*http.Request) error, params ...string) {
 		mux.Route(path, web.Post(s.acting(do), params...))
 	}
-	mux.Route("/cluster/nodes", web.Get(s.nodeStates))
-	mux.Route("/cluster/throughput", web.Get(reading(s.throughput), "since"))
+	mux.Route("/cluster/nodes", web.Get(s.nodeStates).For(access.NeedAny))
+	mux.Route("/cluster/throughput", web.Get(reading(s.throughput), "since").For(access.NeedAny))
 	post("/cluster/start", func(r *http.Request) error { return s.back.StartAll(r.Context(), cluster(r)) })
 	post("/cluster/stop", func(r *http.Request) error { return s.back.StopAll(r.Context(), cluster(r)) })
 	post("/cluster/node/{id}/kill", s.kill, "signal", "hold", "for")

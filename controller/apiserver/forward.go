@@ -26,7 +26,8 @@ func (s *Server) routeNodes(mux *web.Mux, o Options) {
 		DialContext:         access.Dial(net.Dialer{}, o.TLS),
 		MaxIdleConnsPerHost: 4, IdleConnTimeout: time.Minute, ResponseHeaderTimeout: headerTimeout, DisableCompression: true,
 	}}
-	mux.HandleFunc("/nodes/{id}/{path...}", func(w http.ResponseWriter, r *http.Request) {
+	// forward checks the permission, which depends on the path.
+	mux.Handle("/nodes/{id}/{path...}", access.NeedNothing, func(w http.ResponseWriter, r *http.Request) {
 		if err := s.forward(w, r, transport); err != nil {
 			s.fail(w, r, err)
 		}
@@ -36,6 +37,9 @@ func (s *Server) routeNodes(mux *web.Mux, o Options) {
 // forward passes a GET to the node's HTTP server. Changes must go through the controller, which
 // knows about other operations on the node.
 func (s *Server) forward(w http.ResponseWriter, r *http.Request, transport http.RoundTripper) error {
+	if err := web.Check(r, forwardNeeds[r.PathValue("path")], "use this path of a node through the controller"); err != nil {
+		return err
+	}
 	if web.MayChange(r) {
 		w.Header().Set("Allow", "GET, HEAD")
 		return v1alpha1.NewStatus(v1alpha1.ReasonMethodNotAllowed, "only GET requests can be forwarded to a node")

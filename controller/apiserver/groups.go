@@ -4,14 +4,15 @@ import (
 	"context"
 	"net/http"
 
+	"github.com/wiber/wiber/config/access"
 	"github.com/wiber/wiber/manifests/v1alpha1"
 	"github.com/wiber/wiber/topics/web"
 )
 
 func (s *Server) routeGroups(mux *web.Mux) {
-	mux.Route(apiPrefix+"groups", web.Get(reading(func(r *http.Request) (any, error) { return s.back.Groups(r.Context(), cluster(r)) })))
+	mux.Route(apiPrefix+"groups", web.Get(reading(func(r *http.Request) (any, error) { return s.back.Groups(r.Context(), cluster(r)) })).For(access.NeedAny))
 	mux.Route(apiPrefix+"groups/{name}", web.Methods{
-		http.MethodGet:    {Do: reading(func(r *http.Request) (any, error) { return s.back.Group(r.Context(), cluster(r), r.PathValue("name")) })},
+		http.MethodGet:    {Do: reading(func(r *http.Request) (any, error) { return s.back.Group(r.Context(), cluster(r), r.PathValue("name")) }), Need: access.NeedAny},
 		http.MethodDelete: {Do: s.deleteGroup, Params: []string{"dryRun"}},
 	})
 	mux.Route(apiPrefix+"groups/{name}/reset", web.Post(s.resetGroup, "to", "topic", "dryRun"))

@@ -60,7 +60,7 @@ func newMetrics() *metrics {
 // count wraps next so that requests are counted and timed, labeled with their pattern in mux.
 func (s *Server) count(mux *web.Mux, next http.Handler) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		_, path := mux.Handler(r)
+		path := mux.Pattern(r)
 		// For a CONNECT request, ServeMux may return a path that the client chose instead of a
 		// registered pattern. Using it as a label would allow an unlimited number of series.
 		if path == "" || path == "/" || r.Method == http.MethodConnect {
@@ -128,6 +128,7 @@ func (s *Server) scrape(out web.Scrape) {
 	m := s.back.Metrics()
 	out.Gauge("wiber_controller_info", "Always 1; the label has the controller's version.", 1, "version", m.Version)
 	out.Gauge("wiber_controller_streams", "Open watches, followed logs and subscriptions.", float64(s.streams.Len()))
+	out.Counter("wiber_controller_wrong_passwords_total", "Requests with a wrong name or password.", s.guard.WrongPasswords())
 	for _, p := range m.Passes {
 		out.Summary("wiber_controller_reconcile_seconds", "Reconciliations of objects: their number and total duration.", p.Passes, p.Time, "kind", p.Kind)
 		out.Counter("wiber_controller_reconcile_errors_total", "Reconciliations that failed and will be retried.", p.Failed, "kind", p.Kind)

@@ -8,6 +8,7 @@ import (
 	"strconv"
 	"strings"
 
+	"github.com/wiber/wiber/config/access"
 	"github.com/wiber/wiber/manifests"
 	"github.com/wiber/wiber/manifests/v1alpha1"
 	"github.com/wiber/wiber/topics/web"
@@ -33,8 +34,8 @@ func (s *Server) routeObjects(mux *web.Mux) {
 			return nil, err
 		}
 		return s.back.Topic(r.Context(), cluster(r), name)
-	})
-	topics[http.MethodPut] = web.Method{Do: s.putTopic, Params: []string{"dryRun", "create"}, Body: true}
+	}).For(access.NeedRead)
+	topics[http.MethodPut] = web.Method{Do: s.putTopic, Params: []string{"dryRun", "create"}, Body: true, Need: access.NeedWrite}
 	topics[http.MethodDelete] = web.Method{Do: s.deleteTopic, Params: []string{"dryRun", "allow-data-loss"}}
 	mux.Route(apiPrefix+"topics/{name}", topics)
 	s.routeGroups(mux)
@@ -47,6 +48,9 @@ func reading(f func(*http.Request) (any, error)) web.Handler {
 		ctx, cancel := context.WithTimeout(r.Context(), askTimeout)
 		defer cancel()
 		v, err := f(r.WithContext(ctx))
+		if err == nil {
+			v, err = restrict(access.ClientOf(r), v)
+		}
 		if err != nil {
 			return err
 		}
@@ -124,6 +128,9 @@ func (s *Server) putTopic(w http.ResponseWriter, r *http.Request) error {
 		write = s.back.CreateTopic
 	}
 	return s.put(w, r, v1alpha1.KindTopic, func(o v1alpha1.Object, dry bool) (Put, error) {
+		if err := web.CheckPut(r, o.(*v1alpha1.Topic), create); err != nil {
+			return Put{}, err
+		}
 		ctx, cancel := context.WithTimeout(r.Context(), askTimeout)
 		defer cancel()
 		return write(ctx, cluster(r), o.(*v1alpha1.Topic), dry)

@@ -21,7 +21,7 @@
 // GET changes nothing. With ReadOnly every other method fails with 403.
 //
 // Not here: what the requests do (Backend, implemented by package controller). Start reading at
-// Server.handler.
+// Server.routes.
 package apiserver
 
 import (
@@ -81,6 +81,7 @@ type Options struct {
 // Server serves the API.
 type Server struct {
 	back    Backend
+	guard   *access.Guard
 	clock   timesvc.Clock
 	log     *slog.Logger // rate-limited, because clients can trigger every message
 	streams *web.Streams
@@ -101,7 +102,7 @@ func New(o Options) *Server {
 		o.Logger = slog.New(slog.DiscardHandler)
 	}
 	s := &Server{
-		back: o.Backend, clock: o.Clock, log: loglimit.New(o.Logger),
+		back: o.Backend, guard: o.Guard, clock: o.Clock, log: loglimit.New(o.Logger),
 		streams: web.NewStreams(o.Clock), uploads: web.NewUploads(o.Clock, nil), metrics: newMetrics(),
 	}
 	// Clients may use at most half of the file descriptors. The rest is for the store, the logs and
@@ -121,14 +122,14 @@ func (s *Server) Shutdown(ctx context.Context) error {
 // Close closes all connections.
 func (s *Server) Close() error { return s.http.Close() }
 
-func (s *Server) handler(o Options) http.Handler {
+func (s *Server) routes(o Options) *web.Mux {
 	mux := web.NewMux(s.fail, "cluster")
 	ok := func(w http.ResponseWriter, _ *http.Request) error {
 		return web.WriteJSON(w, http.StatusOK, map[string]string{"status": "ok"})
 	}
-	mux.Route("/healthz", web.Get(ok))
-	mux.Route("/readyz", web.Get(ok))
-	mux.Route("/metrics", web.Get(web.Metrics(s.scrape, s.metrics.requests, s.metrics.latency)))
+	mux.Route("/healthz", web.Get(ok).For(access.NeedNothing))
+	mux.Route("/readyz", web.Get(ok).For(access.NeedNothing))
+	mux.Route("/metrics", web.Get(web.Metrics(s.scrape, s.metrics.requests, s.metrics.latency)).For(access.NeedNothing))
 	s.routeControl(mux)
 	s.routeObjects(mux)
 	s.routeEvents(mux)
@@ -139,10 +140,15 @@ func (s *Server) handler(o Options) http.Handler {
 		Client: func(r *http.Request) (*client.Client, func(), error) { return s.back.Messages(cluster(r)) },
 	}).Register(mux)
 	if o.Page != nil {
-		mux.Handle("/{$}", o.Page)
-		mux.Handle(ui.Prefix, o.Page)
+		mux.Handle("/{$}", access.NeedAny, o.Page.ServeHTTP)
+		mux.Handle(ui.Prefix, access.NeedNothing, o.Page.ServeHTTP)
 	}
-	mux.HandleFunc("/", mux.NotFound)
+	mux.Handle("/", access.NeedNothing, mux.NotFound)
+	return mux
+}
+
+func (s *Server) handler(o Options) http.Handler {
+	mux := s.routes(o)
 	guarded := mux.Guarded(o.Guard, http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if o.ReadOnly && web.MayChange(r) {
 			s.fail(w, r, v1alpha1.NewStatus(v1alpha1.ReasonForbidden, "the controller is read-only; to make changes, restart it without --read-only"))

@@ -10,6 +10,7 @@ import (
 
 	"github.com/gorilla/websocket"
 
+	"github.com/wiber/wiber/config/access"
 	"github.com/wiber/wiber/manifests/v1alpha1"
 	"github.com/wiber/wiber/topics/web"
 )
@@ -41,6 +42,7 @@ type Watch interface {
 }
 
 // watchable returns the methods of a path that lists objects of a kind, or watches them with watch=1.
+// Any permission is enough, because the response has only what the client may see.
 func (s *Server) watchable(kind string, list func(*http.Request) (any, error), params ...string) web.Methods {
 	return web.Get(func(w http.ResponseWriter, r *http.Request) error {
 		watch, err := web.Flag(r, "watch")
@@ -61,7 +63,7 @@ func (s *Server) watchable(kind string, list func(*http.Request) (any, error), p
 			return err
 		}
 		return s.watch(w, r, o)
-	}, append(params, "watch", "resourceVersion")...)
+	}, append(params, "watch", "resourceVersion")...).For(access.NeedAny)
 }
 
 // watch sends changes until the client disconnects, the controller shuts down, or the watch ends.
@@ -87,9 +89,12 @@ func (s *Server) watch(w http.ResponseWriter, r *http.Request, o WatchOptions) e
 				_ = sendEvents(st, v1alpha1.WatchEvent{Type: v1alpha1.WatchError, Object: mustJSON(status)})
 				return websocket.CloseTryAgainLater, status.Message
 			}
-			if sendEvents(st, events...) != nil {
+			if sendEvents(st, restrictWatch(access.ClientOf(r), o.Kind, events)...) != nil {
 				return websocket.ClosePolicyViolation, "too slow"
 			}
+		}
+		if errors.Is(context.Cause(r.Context()), access.ErrRevoked) {
+			return websocket.CloseGoingAway, access.ErrRevoked.Error()
 		}
 		return websocket.CloseGoingAway, "the controller is shutting down"
 	})

@@ -42,6 +42,38 @@ func (p *Patterns) UnmarshalJSON(data []byte) error {
 	return json.Unmarshal(data, (*[]string)(p))
 }
 
+// Rules returns spec.access by name.
+func (s *ClusterSpec) Rules() access.Rules {
+	rules := access.Rules{}
+	for _, rule := range s.Access {
+		rules[rule.Name] = access.Rule{Read: rule.Read, Write: rule.Write}
+	}
+	return rules
+}
+
+// Restrict removes the partitions of topics that a client may not read, and their lag. It returns
+// false if the client may not see the group at all, because it has only such partitions.
+func (g *ConsumerGroup) Restrict(client access.Client) bool {
+	s := &g.Status
+	all := len(s.Partitions)
+	s.Partitions = slices.DeleteFunc(slices.Clone(s.Partitions), func(p GroupPartition) bool { return !client.MayRead(p.Topic) })
+	if len(s.Partitions) == all {
+		return client.May(access.NeedAny, "")
+	}
+	s.Lag, s.LagSeconds = 0, nil
+	for _, p := range s.Partitions {
+		if p.Lag != nil {
+			s.Lag += *p.Lag
+		}
+	}
+	return len(s.Partitions) > 0
+}
+
+// GroupDenied returns the error for a client that may not use a consumer group.
+func GroupDenied(client access.Client, group string) error {
+	return fmt.Errorf("%s has no permission to read any topic of group %s: add one to its line in spec.access of the cluster, or use another group", client.Name(), group)
+}
+
 func cloneAccess(rules []AccessRule) []AccessRule {
 	rules = slices.Clone(rules)
 	for i := range rules {

@@ -74,7 +74,7 @@ func (cn *conn) next(reply *wire.Reply) error {
 	return nil
 }
 
-// greet reads the greeting, and sends the password if the node requires one.
+// greet reads the greeting, and sends the password if the node asks for one.
 func (c *Client) greet(cn *conn) error {
 	var reply wire.Reply
 	if err := cn.expect(&reply, wire.KindHello); err != nil {
@@ -82,13 +82,16 @@ func (c *Client) greet(cn *conn) error {
 	}
 	cn.hello = reply.Hello
 	c.max.Store(int64(cn.hello.Max))
-	if !cn.hello.Auth {
+	if !cn.hello.Auth || cn.hello.Open && c.opt.Login == nil {
 		return nil
 	}
 	if c.opt.Login == nil {
 		return wire.Errorf(wire.NoPassword, `a password is required, and Options.Login is not set; "wiberctl password NAME" prints the password`)
 	}
 	name, password, err := c.opt.Login()
+	if err != nil && cn.hello.Open {
+		return nil // continue with the permissions of anyone
+	}
 	if err != nil {
 		return wire.Errorf(wire.NoPassword, "a password is required: %v", err)
 	}

@@ -12,6 +12,8 @@
 //
 // The size, the duration and the number of requests are limited.
 //
+// The topics/client has all permissions, so the routes declare what the HTTP client needs.
+//
 // Access control is in config/access, and the code that the HTTP servers share is in topics/web.
 // docs/http.md describes the paths. Start reading at Gateway.Register.
 package gateway
@@ -26,6 +28,7 @@ import (
 	"strconv"
 	"time"
 
+	"github.com/wiber/wiber/config/access"
 	"github.com/wiber/wiber/topics/client"
 	"github.com/wiber/wiber/topics/web"
 	"github.com/wiber/wiber/topics/wire"
@@ -67,17 +70,17 @@ func New(o Options) *Gateway {
 
 // Register adds the paths to a mux.
 func (g *Gateway) Register(mux *web.Mux) {
-	mux.Route("/topics", web.Get(g.list))
+	mux.Route("/topics", web.Get(g.list).For(access.NeedAny))
 	messages := web.Methods{
-		http.MethodGet:  {Do: g.history, Params: []string{"from", "until", "last", "limit", "maxbytes", "maxvalue", "reverse", "read", "follow"}},
-		http.MethodPost: {Do: g.publish, Params: []string{"partition", "key", "id", "timeout"}, Body: true},
+		http.MethodGet:  {Do: g.history, Params: []string{"from", "until", "last", "limit", "maxbytes", "maxvalue", "reverse", "read", "follow"}, Need: access.NeedRead},
+		http.MethodPost: {Do: g.publish, Params: []string{"partition", "key", "id", "timeout"}, Body: true, Need: access.NeedWrite},
 	}
 	for _, topic := range []string{"/topics/{topic}", "/topics/{topic}/{partition}"} {
 		mux.Route(topic+"/messages", messages)
-		mux.Route(topic+"/stream", web.Get(g.stream, "from", "maxvalue"))
+		mux.Route(topic+"/stream", web.Get(g.stream, "from", "maxvalue").For(access.NeedRead))
 	}
-	mux.HandleFunc("/topics/{topic}", notFound)
-	mux.HandleFunc("/topics/{topic}/{rest...}", notFound)
+	mux.Handle("/topics/{topic}", access.NeedNothing, notFound)
+	mux.Handle("/topics/{topic}/{rest...}", access.NeedNothing, notFound)
 }
 
 // notFound answers an unknown path under a topic with an error that lists the valid paths.

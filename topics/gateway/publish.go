@@ -8,6 +8,7 @@ import (
 	"strconv"
 	"time"
 
+	"github.com/wiber/wiber/config/access"
 	"github.com/wiber/wiber/manifests/v1alpha1"
 	"github.com/wiber/wiber/topics/client"
 	"github.com/wiber/wiber/topics/web"
@@ -54,6 +55,10 @@ func (g *Gateway) publishBody(w http.ResponseWriter, r *http.Request) error {
 	defer body.Release()
 	ms, lines, err := readMessages(w, r, body, c, m)
 	if err != nil {
+		return g.refused(err)
+	}
+	// The client may have lost the permission while it was sending the body.
+	if err := web.Check(r, access.NeedWrite, r.PathValue("topic")); err != nil {
 		return g.refused(err)
 	}
 	// The slot is taken only after the body has been read, so that slow clients do not hold one.

@@ -9,6 +9,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/wiber/wiber/config/access"
 	"github.com/wiber/wiber/topics/client"
 	"github.com/wiber/wiber/topics/web"
 	"github.com/wiber/wiber/topics/wire"
@@ -128,6 +129,9 @@ func (g *Gateway) list(w http.ResponseWriter, r *http.Request) error {
 		var line []byte
 		topic := ""
 		err = c.EachTopic(ctx, func(l *wire.TopicLine) {
+			if !access.ClientOf(r).MayRead(l.Topic) {
+				return
+			}
 			line = appendTopic(line[:0], l, topic)
 			topic = l.Topic
 			if _, err := out.Write(line); err != nil {

@@ -1,6 +1,8 @@
 package gateway
 
 import (
+	"context"
+	"errors"
 	"fmt"
 	"math"
 	"net/http"
@@ -8,6 +10,7 @@ import (
 
 	"github.com/gorilla/websocket"
 
+	"github.com/wiber/wiber/config/access"
 	"github.com/wiber/wiber/topics/client"
 	"github.com/wiber/wiber/topics/web"
 	"github.com/wiber/wiber/topics/wire"
@@ -84,7 +87,7 @@ func (g *Gateway) stream(w http.ResponseWriter, r *http.Request) error {
 		err = send("", nil)
 	}
 	var message []byte
-	for err == nil && sub.Next() {
+	for err == nil && r.Context().Err() == nil && sub.Next() {
 		if len(gaps) > 0 {
 			data := append(appendExpired([]byte{'{'}, gaps), '}')
 			if !frames {
@@ -108,6 +111,13 @@ func (g *Gateway) stream(w http.ResponseWriter, r *http.Request) error {
 		code, reason = websocket.ClosePolicyViolation, "too slow"
 	case g.o.Streams.Ending():
 		code, reason = websocket.CloseGoingAway, "the server is shutting down; reconnect"
+	case errors.Is(context.Cause(r.Context()), access.ErrRevoked):
+		code, reason = websocket.CloseGoingAway, access.ErrRevoked.Error()+"; reconnect"
+		if denied := access.ClientOf(r).Check(access.NeedRead, t.Name); denied != nil {
+			e := web.Refusal(denied)
+			_ = send("error", web.ErrorJSON(e)) // the stream ends anyway
+			code, reason = websocket.ClosePolicyViolation, string(e.Code)
+		}
 	case st.Context().Err() != nil: // the client has disconnected
 	default:
 		e := problem(sub.Err())

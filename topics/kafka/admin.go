@@ -14,19 +14,19 @@ import (
 // useDefault is the number of partitions or replicas with which a client asks for the default.
 const useDefault = -1
 
-func (s *Server) createTopics(ctx context.Context, req *kmsg.CreateTopicsRequest) kmsg.Response {
+func (c *conn) createTopics(ctx context.Context, req *kmsg.CreateTopicsRequest) kmsg.Response {
 	resp := req.ResponseKind().(*kmsg.CreateTopicsResponse)
 	for _, want := range req.Topics {
 		out := kmsg.NewCreateTopicsResponseTopic()
 		out.Topic = want.Topic
-		t, err := s.createTopic(ctx, want, req.ValidateOnly)
-		if out.ErrorCode, out.ErrorMessage = s.problem(err); err == nil {
-			out.NumPartitions, out.ReplicationFactor = int32(t.Spec.Partitions), int16(len(s.backend.Brokers()))
-			if stored, ok := s.backend.Topic(t.Name); ok {
+		t, err := c.createTopic(ctx, want, req.ValidateOnly)
+		if out.ErrorCode, out.ErrorMessage = c.problem(err); err == nil {
+			out.NumPartitions, out.ReplicationFactor = int32(t.Spec.Partitions), int16(len(c.backend.Brokers()))
+			if stored, ok := c.backend.Topic(t.Name); ok {
 				out.TopicID = topicID(stored)
 			}
-			for _, c := range s.topicConfigs(t) {
-				out.Configs = append(out.Configs, kmsg.CreateTopicsResponseTopicConfig{Name: c.Name, Value: c.Value, ReadOnly: c.ReadOnly, Source: int8(c.Source)})
+			for _, setting := range c.topicConfigs(t) {
+				out.Configs = append(out.Configs, kmsg.CreateTopicsResponseTopicConfig{Name: setting.Name, Value: setting.Value, ReadOnly: setting.ReadOnly, Source: int8(setting.Source)})
 			}
 		}
 		resp.Topics = append(resp.Topics, out)
@@ -35,16 +35,19 @@ func (s *Server) createTopics(ctx context.Context, req *kmsg.CreateTopicsRequest
 }
 
 // createTopic creates a topic that Kafka clients may also delete.
-func (s *Server) createTopic(ctx context.Context, want kmsg.CreateTopicsRequestTopic, validateOnly bool) (*v1alpha1.Topic, error) {
+func (c *conn) createTopic(ctx context.Context, want kmsg.CreateTopicsRequestTopic, validateOnly bool) (*v1alpha1.Topic, error) {
+	if err := c.authorize(want.Topic); err != nil {
+		return nil, err
+	}
 	t := v1alpha1.NewTopic()
 	t.Name, t.Spec.DeletionPolicy = want.Topic, v1alpha1.DeletionDelete
-	t.Status.Retention = s.o.Retention
+	t.Status.Retention = c.o.Retention
 	if want.NumPartitions != useDefault {
 		t.Spec.Partitions = int(want.NumPartitions)
 	}
 	exists := errorf(topicAlreadyExists, "topic %s already exists", t.Name)
 	// Every topic is stored on all nodes, which satisfies any lower replication factor too.
-	switch replicas, nodes := int(want.ReplicationFactor), len(s.backend.Brokers()); {
+	switch replicas, nodes := int(want.ReplicationFactor), len(c.backend.Brokers()); {
 	case wire.CheckNewTopicName(t.Name) != nil:
 		return nil, errorf(invalidTopic, "%s", wire.CheckNewTopicName(t.Name).Text)
 	case t.Name == offsetsTopic.Name:
@@ -57,18 +60,18 @@ func (s *Server) createTopic(ctx context.Context, want kmsg.CreateTopicsRequestT
 	if err := checkPartitions(t.Spec.Partitions); err != nil {
 		return nil, err
 	}
-	for _, c := range want.Configs {
-		if err := s.setConfig(t, c.Name, c.Value); err != nil {
+	for _, setting := range want.Configs {
+		if err := c.setConfig(t, setting.Name, setting.Value); err != nil {
 			return nil, err
 		}
 	}
 	if validateOnly {
-		if _, err := s.currentTopic(ctx, t.Name); s.code(err) != unknownTopicOrPartition {
+		if _, err := c.currentTopic(ctx, t.Name); c.code(err) != unknownTopicOrPartition {
 			return nil, cmp.Or(err, exists)
 		}
 		return t, nil
 	}
-	t, effect, err := s.backend.CreateTopic(ctx, t)
+	t, effect, err := c.backend.CreateTopic(ctx, t)
 	if err == nil && effect != topics.Created {
 		err = exists
 	}
@@ -84,15 +87,18 @@ func checkPartitions(n int) error {
 	return nil
 }
 
-// currentTopic returns a copy of a topic as the cluster has it now.
-func (s *Server) currentTopic(ctx context.Context, name string) (*v1alpha1.Topic, error) {
+// currentTopic returns a copy of a topic as the cluster has it now, if the client has the permission.
+func (c *conn) currentTopic(ctx context.Context, name string) (*v1alpha1.Topic, error) {
+	if err := c.authorize(name); err != nil {
+		return nil, err
+	}
 	if err := wire.CheckTopicName(name); err != nil {
 		return nil, errorf(unknownTopicOrPartition, "%s", err.Text)
 	}
-	if _, err := s.backend.FindTopic(ctx, name); err != nil {
+	if _, err := c.backend.FindTopic(ctx, name); err != nil {
 		return nil, err
 	}
-	t, ok := s.backend.TopicObject(name)
+	t, ok := c.backend.TopicObject(name)
 	if !ok {
 		return nil, errorf(unknownTopicOrPartition, "topic %s does not exist", name)
 	}
@@ -100,23 +106,23 @@ func (s *Server) currentTopic(ctx context.Context, name string) (*v1alpha1.Topic
 }
 
 // changeTopic calls change with a topic's current settings, and stores the result.
-func (s *Server) changeTopic(ctx context.Context, name string, validateOnly bool, change func(*v1alpha1.Topic) error) error {
-	t, err := s.currentTopic(ctx, name)
+func (c *conn) changeTopic(ctx context.Context, name string, validateOnly bool, change func(*v1alpha1.Topic) error) error {
+	t, err := c.currentTopic(ctx, name)
 	if err == nil {
 		err = change(t)
 	}
 	if err == nil && !validateOnly {
 		t.Annotations = nil // nil tells PutTopic to keep the stored annotations
-		_, _, err = s.backend.PutTopic(ctx, t)
+		_, _, err = c.backend.PutTopic(ctx, t)
 	}
 	return err
 }
 
-func (s *Server) deleteTopics(ctx context.Context, req *kmsg.DeleteTopicsRequest) kmsg.Response {
+func (c *conn) deleteTopics(ctx context.Context, req *kmsg.DeleteTopicsRequest) kmsg.Response {
 	resp := req.ResponseKind().(*kmsg.DeleteTopicsResponse)
 	for _, name := range req.TopicNames {
 		out := kmsg.DeleteTopicsResponseTopic{Topic: &name}
-		out.ErrorCode, out.ErrorMessage = s.problem(s.deleteTopic(ctx, name))
+		out.ErrorCode, out.ErrorMessage = c.problem(c.deleteTopic(ctx, name))
 		resp.Topics = append(resp.Topics, out)
 	}
 	return resp
@@ -125,8 +131,8 @@ func (s *Server) deleteTopics(ctx context.Context, req *kmsg.DeleteTopicsRequest
 // deleteTopic deletes a topic, unless its deletionPolicy is Retain. The exception is a topic that
 // was created automatically on first use: it is deleted even with Retain, because it got that
 // policy as a default and not by a user's choice.
-func (s *Server) deleteTopic(ctx context.Context, name string) error {
-	t, err := s.currentTopic(ctx, name)
+func (c *conn) deleteTopic(ctx context.Context, name string) error {
+	t, err := c.currentTopic(ctx, name)
 	if err != nil {
 		return err
 	}
@@ -134,13 +140,13 @@ func (s *Server) deleteTopic(ctx context.Context, name string) error {
 	if t.Spec.DeletionPolicy == v1alpha1.DeletionRetain && !implicit {
 		return errorf(policyViolation, "topic %s has deletionPolicy Retain: set deletionPolicy: Delete, or delete it with wiberctl", name)
 	}
-	return s.backend.DeleteTopic(ctx, name, implicit)
+	return c.backend.DeleteTopic(ctx, name, implicit)
 }
 
-func (s *Server) createPartitions(ctx context.Context, req *kmsg.CreatePartitionsRequest) kmsg.Response {
+func (c *conn) createPartitions(ctx context.Context, req *kmsg.CreatePartitionsRequest) kmsg.Response {
 	resp := req.ResponseKind().(*kmsg.CreatePartitionsResponse)
 	for _, want := range req.Topics {
-		err := s.changeTopic(ctx, want.Topic, req.ValidateOnly, func(t *v1alpha1.Topic) error {
+		err := c.changeTopic(ctx, want.Topic, req.ValidateOnly, func(t *v1alpha1.Topic) error {
 			if len(want.Assignment) > 0 {
 				return errAssignment
 			}
@@ -151,7 +157,7 @@ func (s *Server) createPartitions(ctx context.Context, req *kmsg.CreatePartition
 			return checkPartitions(t.Spec.Partitions)
 		})
 		out := kmsg.CreatePartitionsResponseTopic{Topic: want.Topic}
-		out.ErrorCode, out.ErrorMessage = s.problem(err)
+		out.ErrorCode, out.ErrorMessage = c.problem(err)
 		resp.Topics = append(resp.Topics, out)
 	}
 	return resp

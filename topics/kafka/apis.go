@@ -6,6 +6,8 @@ import (
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/wiber/wiber/config/access"
 )
 
 const (
@@ -20,7 +22,10 @@ const (
 // api is a kind of request that the server offers.
 type api struct {
 	oldest, newest int16 // versions
-	layout         layout
+	// need is the permission for each topic in a request; see conn.authorize. Without any permission,
+	// a client may send only requests with NeedNothing.
+	need   access.Need
+	layout layout
 }
 
 func (a api) offers(version int16) bool { return version >= a.oldest && version <= a.newest }
@@ -29,35 +34,38 @@ func (a api) offers(version int16) bool { return version >= a.oldest && version 
 // refused. Those versions are listed anyway, because librdkafka silently stops compressing if the
 // server does not offer Produce from version 0.
 var apis = map[kmsg.Key]api{
-	kmsg.ApiVersions:     {0, 3, layout{str.since(3), str.since(3)}},
-	kmsg.Metadata:        {0, 12, layout{structs(uuid.since(10), str), i8.since(4), i8.since(8).until(10), i8.since(8)}},
-	kmsg.DescribeCluster: {0, 0, layout{i8}},
+	kmsg.ApiVersions:     {0, 3, access.NeedNothing, layout{str.since(3), str.since(3)}},
+	kmsg.Metadata:        {0, 12, access.NeedRead, layout{structs(uuid.since(10), str), i8.since(4), i8.since(8).until(10), i8.since(8)}},
+	kmsg.DescribeCluster: {0, 0, access.NeedAny, layout{i8}},
 
-	kmsg.InitProducerID: {0, 4, layout{str, i32, i64.since(3), i16.since(3)}},
-	kmsg.Produce:        {0, 9, layout{str.since(3), i16, i32, structs(str, structs(i32, blob))}},
-	kmsg.Fetch: {4, 12, layout{i32, i32, i32, i32, i8, i32.since(7), i32.since(7),
+	kmsg.SASLHandshake:    {0, 1, access.NeedNothing, layout{str}},
+	kmsg.SASLAuthenticate: {0, 2, access.NeedNothing, layout{blob}},
+
+	kmsg.InitProducerID: {0, 4, access.NeedAny, layout{str, i32, i64.since(3), i16.since(3)}},
+	kmsg.Produce:        {0, 9, access.NeedWrite, layout{str.since(3), i16, i32, structs(str, structs(i32, blob))}},
+	kmsg.Fetch: {4, 12, access.NeedRead, layout{i32, i32, i32, i32, i8, i32.since(7), i32.since(7),
 		structs(str, structs(i32, i32.since(9), i64, i32.since(12), i64.since(5), i32)),
 		structs(str, array(i32)).since(7), str.since(11)}},
-	kmsg.ListOffsets: {1, 6, layout{i32, i8.since(2), structs(str, structs(i32, i32.since(4), i64))}},
+	kmsg.ListOffsets: {1, 6, access.NeedRead, layout{i32, i8.since(2), structs(str, structs(i32, i32.since(4), i64))}},
 
-	kmsg.FindCoordinator: {0, 3, layout{str, i8.since(1)}},
-	kmsg.JoinGroup:       {0, 7, layout{str, i32, i32.since(1), str, str.since(5), str, structs(str, blob)}},
-	kmsg.SyncGroup:       {0, 5, layout{str, i32, str, str.since(3), str.since(5), str.since(5), structs(str, blob)}},
-	kmsg.Heartbeat:       {0, 4, layout{str, i32, str, str.since(3)}},
-	kmsg.LeaveGroup:      {0, 4, layout{str, str.until(2), structs(str, str).since(3)}},
-	kmsg.OffsetCommit:    {2, 8, layout{str, i32, str, str.since(7), i64.until(4), structs(str, structs(i32, i64, i32.since(6), str))}},
-	kmsg.OffsetFetch:     {1, 7, layout{str, structs(str, array(i32)), i8.since(7)}},
-	kmsg.ListGroups:      {0, 4, layout{array(str).since(4)}},
-	kmsg.DescribeGroups:  {0, 5, layout{array(str), i8.since(3)}},
-	kmsg.DeleteGroups:    {0, 2, layout{array(str)}},
+	kmsg.FindCoordinator: {0, 3, access.NeedAny, layout{str, i8.since(1)}},
+	kmsg.JoinGroup:       {0, 7, access.NeedAny, layout{str, i32, i32.since(1), str, str.since(5), str, structs(str, blob)}},
+	kmsg.SyncGroup:       {0, 5, access.NeedAny, layout{str, i32, str, str.since(3), str.since(5), str.since(5), structs(str, blob)}},
+	kmsg.Heartbeat:       {0, 4, access.NeedAny, layout{str, i32, str, str.since(3)}},
+	kmsg.LeaveGroup:      {0, 4, access.NeedAny, layout{str, str.until(2), structs(str, str).since(3)}},
+	kmsg.OffsetCommit:    {2, 8, access.NeedRead, layout{str, i32, str, str.since(7), i64.until(4), structs(str, structs(i32, i64, i32.since(6), str))}},
+	kmsg.OffsetFetch:     {1, 7, access.NeedRead, layout{str, structs(str, array(i32)), i8.since(7)}},
+	kmsg.ListGroups:      {0, 4, access.NeedAny, layout{array(str).since(4)}},
+	kmsg.DescribeGroups:  {0, 5, access.NeedAny, layout{array(str), i8.since(3)}},
+	kmsg.DeleteGroups:    {0, 2, access.NeedAdmin, layout{array(str)}},
 
-	kmsg.CreateTopics:            {0, 7, layout{structs(str, i32, i16, structs(i32, array(i32)), structs(str, str)), i32, i8.since(1)}},
-	kmsg.DeleteTopics:            {0, 5, layout{array(str), i32}},
-	kmsg.CreatePartitions:        {0, 3, layout{structs(str, i32, structs(array(i32))), i32, i8}},
-	kmsg.DeleteRecords:           {0, 2, layout{structs(str, structs(i32, i64)), i32}},
-	kmsg.DescribeConfigs:         {1, 4, layout{structs(i8, str, array(str)), i8, i8.since(3)}},
-	kmsg.AlterConfigs:            {0, 2, layout{structs(i8, str, structs(str, str)), i8}},
-	kmsg.IncrementalAlterConfigs: {0, 1, layout{structs(i8, str, structs(str, i8, str)), i8}},
+	kmsg.CreateTopics:            {0, 7, access.NeedWrite, layout{structs(str, i32, i16, structs(i32, array(i32)), structs(str, str)), i32, i8.since(1)}},
+	kmsg.DeleteTopics:            {0, 5, access.NeedAdmin, layout{array(str), i32}},
+	kmsg.CreatePartitions:        {0, 3, access.NeedAdmin, layout{structs(str, i32, structs(array(i32))), i32, i8}},
+	kmsg.DeleteRecords:           {0, 2, access.NeedAdmin, layout{structs(str, structs(i32, i64)), i32}},
+	kmsg.DescribeConfigs:         {1, 4, access.NeedRead, layout{structs(i8, str, array(str)), i8, i8.since(3)}},
+	kmsg.AlterConfigs:            {0, 2, access.NeedAdmin, layout{structs(i8, str, structs(str, str)), i8}},
+	kmsg.IncrementalAlterConfigs: {0, 1, access.NeedAdmin, layout{structs(i8, str, structs(str, i8, str)), i8}},
 }
 
 // check returns an error if the server does not accept a request with this header. Kafka has no

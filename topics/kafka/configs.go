@@ -120,7 +120,7 @@ func (s *Server) setConfig(t *v1alpha1.Topic, name string, value *string) error 
 	return nil
 }
 
-func (s *Server) describeConfigs(ctx context.Context, req *kmsg.DescribeConfigsRequest) kmsg.Response {
+func (c *conn) describeConfigs(ctx context.Context, req *kmsg.DescribeConfigsRequest) kmsg.Response {
 	resp := req.ResponseKind().(*kmsg.DescribeConfigsResponse)
 	type resource struct {
 		kind kmsg.ConfigResourceType
@@ -135,44 +135,44 @@ func (s *Server) describeConfigs(ctx context.Context, req *kmsg.DescribeConfigsR
 		seen[key] = true
 		out := kmsg.DescribeConfigsResponseResource{ResourceType: want.ResourceType, ResourceName: want.ResourceName}
 		var err error
-		switch t, _ := s.topic(want.ResourceName); {
+		switch t, _ := c.topic(want.ResourceName); {
 		case want.ResourceType != kmsg.ConfigResourceTypeTopic: // brokers have no settings with names in Kafka
 		case t == offsetsTopic:
-			out.Configs = s.fixedConfigs()
+			out.Configs = c.fixedConfigs()
 		default:
 			var object *v1alpha1.Topic
-			if object, err = s.currentTopic(ctx, want.ResourceName); err == nil {
-				out.Configs = s.topicConfigs(object)
+			if object, err = c.currentTopic(ctx, want.ResourceName); err == nil {
+				out.Configs = c.topicConfigs(object)
 			}
 		}
 		if len(want.ConfigNames) > 0 {
-			out.Configs = slices.DeleteFunc(out.Configs, func(c config) bool { return !slices.Contains(want.ConfigNames, c.Name) })
+			out.Configs = slices.DeleteFunc(out.Configs, func(setting config) bool { return !slices.Contains(want.ConfigNames, setting.Name) })
 		}
-		out.ErrorCode, out.ErrorMessage = s.problem(err)
+		out.ErrorCode, out.ErrorMessage = c.problem(err)
 		resp.Resources = append(resp.Resources, out)
 	}
 	return resp
 }
 
 // configure changes the settings of the resource that a request names, which must be a topic.
-func (s *Server) configure(ctx context.Context, kind kmsg.ConfigResourceType, name string, validateOnly bool, change func(*v1alpha1.Topic) error) (code, *string) {
+func (c *conn) configure(ctx context.Context, kind kmsg.ConfigResourceType, name string, validateOnly bool, change func(*v1alpha1.Topic) error) (code, *string) {
 	if kind != kmsg.ConfigResourceTypeTopic {
 		return invalidRequest, new("Kafka clients can change only the settings of topics; use wiberctl apply for the cluster")
 	}
-	return s.problem(s.changeTopic(ctx, name, validateOnly, change))
+	return c.problem(c.changeTopic(ctx, name, validateOnly, change))
 }
 
 // alterConfigs replaces a topic's settings: those that the request omits get their defaults.
-func (s *Server) alterConfigs(ctx context.Context, req *kmsg.AlterConfigsRequest) kmsg.Response {
+func (c *conn) alterConfigs(ctx context.Context, req *kmsg.AlterConfigsRequest) kmsg.Response {
 	resp := req.ResponseKind().(*kmsg.AlterConfigsResponse)
 	for _, want := range req.Resources {
 		out := kmsg.AlterConfigsResponseResource{ResourceType: want.ResourceType, ResourceName: want.ResourceName}
-		out.ErrorCode, out.ErrorMessage = s.configure(ctx, want.ResourceType, want.ResourceName, req.ValidateOnly, func(t *v1alpha1.Topic) error {
+		out.ErrorCode, out.ErrorMessage = c.configure(ctx, want.ResourceType, want.ResourceName, req.ValidateOnly, func(t *v1alpha1.Topic) error {
 			for _, x := range settings {
 				x.set(&t.Spec, 0)
 			}
-			for _, c := range want.Configs {
-				if err := s.setConfig(t, c.Name, c.Value); err != nil {
+			for _, setting := range want.Configs {
+				if err := c.setConfig(t, setting.Name, setting.Value); err != nil {
 					return err
 				}
 			}
@@ -183,20 +183,20 @@ func (s *Server) alterConfigs(ctx context.Context, req *kmsg.AlterConfigsRequest
 	return resp
 }
 
-func (s *Server) incrementalAlterConfigs(ctx context.Context, req *kmsg.IncrementalAlterConfigsRequest) kmsg.Response {
+func (c *conn) incrementalAlterConfigs(ctx context.Context, req *kmsg.IncrementalAlterConfigsRequest) kmsg.Response {
 	resp := req.ResponseKind().(*kmsg.IncrementalAlterConfigsResponse)
 	for _, want := range req.Resources {
 		out := kmsg.IncrementalAlterConfigsResponseResource{ResourceType: want.ResourceType, ResourceName: want.ResourceName}
-		out.ErrorCode, out.ErrorMessage = s.configure(ctx, want.ResourceType, want.ResourceName, req.ValidateOnly, func(t *v1alpha1.Topic) error {
-			for _, c := range want.Configs {
-				switch c.Op {
+		out.ErrorCode, out.ErrorMessage = c.configure(ctx, want.ResourceType, want.ResourceName, req.ValidateOnly, func(t *v1alpha1.Topic) error {
+			for _, setting := range want.Configs {
+				switch setting.Op {
 				case kmsg.IncrementalAlterConfigOpSet:
 				case kmsg.IncrementalAlterConfigOpDelete:
-					c.Value = nil
+					setting.Value = nil
 				default:
-					return errorf(invalidConfig, "%.100s can only be set or deleted", c.Name)
+					return errorf(invalidConfig, "%.100s can only be set or deleted", setting.Name)
 				}
-				if err := s.setConfig(t, c.Name, c.Value); err != nil {
+				if err := c.setConfig(t, setting.Name, setting.Value); err != nil {
 					return err
 				}
 			}

@@ -51,6 +51,14 @@ type conn struct {
 	client Client // ID is that of the current request
 	held   int64  // bytes of Server.arriving reserved for the current request
 
+	// Owned by readLoop.
+	api     kmsg.Key // of the current request
+	who     access.Client
+	sasl    saslState
+	unwatch func() // see become
+
+	abort func() // closes the connection and ends its waits; it does not block
+
 	producec  chan *produceReply
 	producing sync.WaitGroup // counts the replies in producec and the one that is being written
 	firsts    firstBatches
@@ -66,12 +74,23 @@ func newConn(s *Server, nc net.Conn) *conn {
 // no further requests. Once the context hard is cancelled, it closes the connection without waiting
 // for outstanding responses.
 func (c *conn) serve(drain, hard context.Context) {
+	hard, cut := context.WithCancel(hard)
+	defer cut()
+	reading, stop := context.WithCancel(drain)
+	defer stop()
+	c.abort = func() {
+		stop()
+		cut()
+	}
+	c.unwatch = func() {}
+	c.become(c.o.Guard.ClientOn(c.nc))
+	defer func() { c.unwatch() }()
 	defer context.AfterFunc(drain, func() { _ = c.nc.SetReadDeadline(timesvc.Deadline(0)) })()
 	defer context.AfterFunc(hard, func() { c.nc.Close() })()
 	c.producec = make(chan *produceReply, maxInFlight)
 	var writer sync.WaitGroup
 	writer.Go(func() { c.writeLoop(hard) })
-	err := c.readLoop(drain)
+	err := c.readLoop(reading)
 	c.arrived()
 	if refused, ok := errors.AsType[*clientError](err); ok {
 		c.log.Warn("closed the connection of a Kafka client", "addr", c.nc.RemoteAddr().String(), "client", c.client.ID, "reason", refused.reason)
@@ -147,6 +166,10 @@ func (c *conn) readRequest(ctx context.Context) (h header, body *buffer, err err
 	if err := h.check(); err != nil {
 		return h, nil, err
 	}
+	if err := c.checkLogin(h); err != nil {
+		return h, nil, err
+	}
+	c.api = kmsg.Key(h.key)
 	var budget *web.Budget
 	if h.size > smallBytes {
 		// Reserve memory only when the body has begun to arrive, and at first at most a quarter of the
@@ -277,8 +300,13 @@ func (c *conn) handle(ctx context.Context, h header, body []byte) error {
 		return c.produce(ctx, h, produce)
 	}
 	c.producing.Wait()
-	if fetch, ok := req.(*kmsg.FetchRequest); ok {
-		return c.fetch(ctx, h, fetch)
+	switch req := req.(type) {
+	case *kmsg.FetchRequest:
+		return c.fetch(ctx, h, req)
+	case *kmsg.SASLHandshakeRequest:
+		return c.handshake(ctx, h, req)
+	case *kmsg.SASLAuthenticateRequest:
+		return c.authenticate(ctx, h, req)
 	}
 	resp := c.respond(ctx, req)
 	if resp == nil {
@@ -301,8 +329,8 @@ func (c *conn) send(ctx context.Context, h header, resp kmsg.Response) error {
 	return c.write(encoded, c.sending)
 }
 
-// respond returns the response to any request except Produce and Fetch, or nil if the connection has
-// to be closed instead.
+// respond returns the response to any request except Produce, Fetch and those of SASL, or nil if the
+// connection has to be closed instead.
 func (c *conn) respond(ctx context.Context, req kmsg.Request) kmsg.Response {
 	limited, cancel := context.WithTimeout(ctx, requestTimeout)
 	defer cancel()
@@ -345,11 +373,10 @@ func (c *conn) respond(ctx context.Context, req kmsg.Request) kmsg.Response {
 		defer stop()
 	}
 	respc := make(chan kmsg.Response, 1)
-	c.coordinator.Handle(req, c.client, func(resp kmsg.Response) { respc <- resp })
-	signal(c.groupsc)
+	c.coordinate(req, func(resp kmsg.Response) { respc <- resp })
 	select {
 	case resp := <-respc:
-		return resp
+		return c.restrict(req, resp)
 	case <-ctx.Done():
 		return nil
 	}

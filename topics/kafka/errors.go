@@ -36,6 +36,10 @@ const (
 	unknownMemberID           code = 25
 	invalidSessionTimeout     code = 26
 	rebalanceInProgress       code = 27
+	topicAuthorizationFailed  code = 29
+	groupAuthorizationFailed  code = 30
+	unsupportedSASLMechanism  code = 33
+	illegalSASLState          code = 34
 	unsupportedVersion        code = 35
 	topicAlreadyExists        code = 36
 	invalidPartitions         code = 37
@@ -48,6 +52,7 @@ const (
 	invalidProducerEpoch      code = 47
 	transactionalIDRefused    code = 53 // TRANSACTIONAL_ID_AUTHORIZATION_FAILED
 	kafkaStorageError         code = 56
+	saslAuthenticationFailed  code = 58
 	nonEmptyGroup             code = 68
 	groupIDNotFound           code = 69
 	fetchSessionIDNotFound    code = 70

@@ -1,6 +1,7 @@
 package kafka
 
 import (
+	"cmp"
 	"context"
 	"time"
 
@@ -69,7 +70,7 @@ func (c *conn) newFetch(req *kmsg.FetchRequest, resp *kmsg.FetchResponse) *fetch
 	requested := map[topics.Stream]bool{}
 	resp.Topics = make([]kmsg.FetchResponseTopic, len(req.Topics))
 	for i, want := range req.Topics {
-		t, _ := c.topic(want.Topic)
+		t, denied := c.authorizedTopic(want.Topic)
 		outs := make([]kmsg.FetchResponseTopicPartition, len(want.Partitions))
 		resp.Topics[i] = kmsg.FetchResponseTopic{Topic: want.Topic, Partitions: outs}
 		for j, p := range want.Partitions {
@@ -82,7 +83,7 @@ func (c *conn) newFetch(req *kmsg.FetchRequest, resp *kmsg.FetchResponse) *fetch
 				err = errRepeated
 			}
 			if err != nil {
-				f.fail(out, err)
+				f.fail(out, cmp.Or(denied, err))
 				continue
 			}
 			requested[stream] = true

@@ -3,11 +3,13 @@ package kafka
 import (
 	"context"
 	"encoding/binary"
+	"net"
 	"slices"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/wiber/wiber/config/access"
 	"github.com/wiber/wiber/topics"
 	"github.com/wiber/wiber/topics/backend"
 	"github.com/wiber/wiber/topics/wire"
@@ -91,10 +93,10 @@ type view struct {
 	controller                int32
 }
 
-func (s *Server) view() view {
-	v := view{controller: int32(s.o.Node), offline: []int32{}}
-	for group := range uint64(s.o.Shards) + 1 {
-		v.leaders = append(v.leaders, s.backend.Leadership(group))
+func (c *conn) view() view {
+	v := view{controller: int32(c.o.Node), offline: []int32{}}
+	for group := range uint64(c.o.Shards) + 1 {
+		v.leaders = append(v.leaders, c.backend.Leadership(group))
 	}
 	if node := v.leaders[backend.Catalogue].Node; node != 0 {
 		v.controller = int32(node)
@@ -103,7 +105,7 @@ func (s *Server) view() view {
 	// are fine. It then lists all nodes as brokers, because clients forget the brokers that are not
 	// listed.
 	cutOff := v.leaders[backend.Catalogue].Node == 0
-	for _, b := range s.backend.Brokers() {
+	for _, b := range c.brokers() {
 		v.replicas = append(v.replicas, int32(b.ID))
 		online := b.Up || slices.ContainsFunc(v.leaders, func(l backend.Leadership) bool { return l.Node == b.ID })
 		if online || cutOff {
@@ -118,52 +120,74 @@ func (s *Server) view() view {
 	return v
 }
 
+// brokers returns all nodes with the addresses at which this client can reach them.
+//
+// A client on a loopback connection may be behind a forwarded port, where it cannot resolve the
+// nodes' names. If all nodes are on this machine, it gets the address to which it has connected.
+// Otherwise the client needs the addresses of the other machines anyway, and nothing is replaced.
+func (c *conn) brokers() []Broker {
+	all := c.backend.Brokers()
+	local, ok := c.nc.LocalAddr().(*net.TCPAddr)
+	if !ok || !local.IP.IsLoopback() || slices.ContainsFunc(all, func(b Broker) bool { return b.Advertised || b.Host != all[0].Host }) {
+		return all
+	}
+	all = slices.Clone(all)
+	for i := range all {
+		if all[i].Host != "localhost" {
+			all[i].Host = local.IP.String()
+		}
+	}
+	return all
+}
+
 // metadata answers a Metadata request. It returns nil if the request is for all topics and this
 // node cannot catch up with the leader of the catalogue. The protocol has no error code for that
 // case, so the caller has to close the connection.
-func (s *Server) metadata(ctx context.Context, req *kmsg.MetadataRequest) kmsg.Response {
+func (c *conn) metadata(ctx context.Context, req *kmsg.MetadataRequest) kmsg.Response {
 	all := req.Topics == nil || req.Version == 0 && len(req.Topics) == 0
-	current := !all && len(req.Topics) == 0 || s.catchUp(ctx, backend.Catalogue)
-	for all && !current && s.backend.Leadership(backend.Catalogue).Node != 0 {
+	current := !all && len(req.Topics) == 0 || c.catchUp(ctx, backend.Catalogue)
+	for all && !current && c.backend.Leadership(backend.Catalogue).Node != 0 {
 		if ctx.Err() != nil {
 			return nil
 		}
-		current = s.catchUp(ctx, backend.Catalogue)
+		current = c.catchUp(ctx, backend.Catalogue)
 	}
 	resp := req.ResponseKind().(*kmsg.MetadataResponse)
 	var found []*topics.Topic // by position in resp.Topics; nil after an error
-	add := func(t *topics.Topic, name *string, id [16]byte, c code) {
+	add := func(t *topics.Topic, name *string, id [16]byte, failure code) {
 		out := kmsg.NewMetadataResponseTopic()
 		out.Topic, out.TopicID = name, id
-		if out.ErrorCode = c; t != nil {
+		if out.ErrorCode = failure; t != nil {
 			out.Topic, out.TopicID = &t.Name, topicID(t)
 			out.IsInternal = t == offsetsTopic
 		}
 		resp.Topics, found = append(resp.Topics, out), append(found, t)
 	}
 	if all {
-		for _, t := range s.allTopics() {
-			add(t, nil, [16]byte{}, none)
+		for _, t := range c.allTopics() {
+			if t == offsetsTopic || c.who.MayRead(t.Name) {
+				add(t, nil, [16]byte{}, none)
+			}
 		}
 	}
 	listed := map[uint64]bool{}
 	for _, want := range req.Topics {
-		t, c := s.findTopic(ctx, want, req.Version < 4 || req.AllowAutoTopicCreation, current)
+		t, failure := c.findTopic(ctx, want, req.Version < 4 || req.AllowAutoTopicCreation, current)
 		if t == nil || !listed[t.UID] {
-			add(t, want.Topic, want.TopicID, c)
+			add(t, want.Topic, want.TopicID, failure)
 		}
 		if t != nil {
 			listed[t.UID] = true
 		}
 	}
-	v := s.view() // after the waits above, so that the leaders are current
-	resp.ClusterID, resp.ControllerID = &s.o.ClusterID, v.controller
+	v := c.view() // after the waits above, so that the leaders are current
+	resp.ClusterID, resp.ControllerID = &c.o.ClusterID, v.controller
 	for _, b := range v.up {
 		resp.Brokers = append(resp.Brokers, kmsg.MetadataResponseBroker{NodeID: int32(b.ID), Host: b.Host, Port: int32(b.Port)})
 	}
 	for i, t := range found {
 		if t != nil {
-			resp.Topics[i].Partitions = s.describePartitions(t, &v)
+			resp.Topics[i].Partitions = c.describePartitions(t, &v)
 		}
 	}
 	return resp
@@ -186,24 +210,30 @@ func (s *Server) allTopics() (all []*topics.Topic) {
 
 // findTopic returns the topic that a Metadata request names, or an error code. current says whether
 // this node's copy of the catalogue is up to date. If it is not, a missing topic may still exist.
-func (s *Server) findTopic(ctx context.Context, want kmsg.MetadataRequestTopic, create, current bool) (*topics.Topic, code) {
+func (c *conn) findTopic(ctx context.Context, want kmsg.MetadataRequestTopic, create, current bool) (*topics.Topic, code) {
 	if want.Topic == nil || want.TopicID != [16]byte{} { // the Java client sends an empty name with an id
-		return s.topicByID(want.TopicID)
+		t, failure := c.topicByID(want.TopicID)
+		if t != nil && c.authorize(t.Name) != nil {
+			return nil, topicAuthorizationFailed
+		}
+		return t, failure
 	}
 	name := *want.Topic
-	switch t, ok := s.topic(name); {
-	case ok:
+	switch t, err := c.authorizedTopic(name); {
+	case err != nil:
+		return nil, topicAuthorizationFailed
+	case t != nil:
 		return t, none
 	case wire.CheckNewTopicName(name) != nil:
 		return nil, invalidTopic
 	case !current:
 		return nil, leaderNotAvailable
-	case !create:
+	case !create || !c.who.May(access.NeedWrite, name):
 		return nil, unknownTopicOrPartition
 	}
-	t, err := s.backend.EnsureTopic(ctx, name)
-	if c := s.code(err); c == none || c == unknownTopicOrPartition {
-		return t, c
+	t, err := c.backend.EnsureTopic(ctx, name)
+	if failure := c.code(err); failure == none || failure == unknownTopicOrPartition {
+		return t, failure
 	}
 	return nil, leaderNotAvailable
 }
@@ -233,26 +263,26 @@ func (s *Server) describePartitions(t *topics.Topic, v *view) []kmsg.MetadataRes
 	return all
 }
 
-func (s *Server) describeCluster(req *kmsg.DescribeClusterRequest) kmsg.Response {
-	resp, v := req.ResponseKind().(*kmsg.DescribeClusterResponse), s.view()
-	resp.ClusterID, resp.ControllerID = s.o.ClusterID, v.controller
+func (c *conn) describeCluster(req *kmsg.DescribeClusterRequest) kmsg.Response {
+	resp, v := req.ResponseKind().(*kmsg.DescribeClusterResponse), c.view()
+	resp.ClusterID, resp.ControllerID = c.o.ClusterID, v.controller
 	for _, b := range v.up {
 		resp.Brokers = append(resp.Brokers, kmsg.DescribeClusterResponseBroker{NodeID: int32(b.ID), Host: b.Host, Port: int32(b.Port)})
 	}
 	return resp
 }
 
-func (s *Server) findCoordinator(req *kmsg.FindCoordinatorRequest) kmsg.Response {
+func (c *conn) findCoordinator(req *kmsg.FindCoordinatorRequest) kmsg.Response {
 	resp := req.ResponseKind().(*kmsg.FindCoordinatorResponse)
 	resp.NodeID, resp.Port = -1, -1
 	if req.CoordinatorType != 0 {
 		// Many clients show only the code, so the reason is logged too.
-		s.log.Warn("refused a Kafka producer: transactions are not supported; remove transactional.id from its settings")
-		resp.ErrorCode, resp.ErrorMessage = s.problem(errTransactions)
+		c.log.Warn("refused a Kafka producer: transactions are not supported; remove transactional.id from its settings")
+		resp.ErrorCode, resp.ErrorMessage = c.problem(errTransactions)
 		return resp
 	}
-	leader := s.backend.Leadership(shardGroup(topics.GroupShard(req.CoordinatorKey, s.o.Shards)))
-	for _, b := range s.backend.Brokers() {
+	leader := c.backend.Leadership(shardGroup(topics.GroupShard(req.CoordinatorKey, c.o.Shards)))
+	for _, b := range c.brokers() {
 		if b.ID == leader.Node {
 			resp.NodeID = int32(b.ID)
 			resp.Host, resp.Port = b.Host, int32(b.Port)

@@ -1,6 +1,7 @@
 package kafka
 
 import (
+	"cmp"
 	"context"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
@@ -15,15 +16,15 @@ const (
 	earliest = -2
 )
 
-func (s *Server) listOffsets(ctx context.Context, req *kmsg.ListOffsetsRequest) kmsg.Response {
+func (c *conn) listOffsets(ctx context.Context, req *kmsg.ListOffsetsRequest) kmsg.Response {
 	resp := req.ResponseKind().(*kmsg.ListOffsetsResponse)
 	for _, want := range req.Topics {
-		t, _ := s.topic(want.Topic)
+		t, denied := c.authorizedTopic(want.Topic)
 		topic := kmsg.ListOffsetsResponseTopic{Topic: want.Topic}
 		for _, p := range want.Partitions {
 			out := kmsg.NewListOffsetsResponseTopicPartition()
 			out.Partition = p.Partition
-			out.ErrorCode = s.code(s.listOffset(ctx, t, p.Timestamp, &out))
+			out.ErrorCode = c.code(cmp.Or(denied, c.listOffset(ctx, t, p.Timestamp, &out)))
 			topic.Partitions = append(topic.Partitions, out)
 		}
 		resp.Topics = append(resp.Topics, topic)
@@ -111,14 +112,14 @@ func firstAtTime(b *topics.StoredBatch, from uint64, ms int64) (offset, timestam
 	return int64(max(b.Base, from)), records.MaxTimestamp(), it.Err() != nil
 }
 
-func (s *Server) deleteRecords(ctx context.Context, req *kmsg.DeleteRecordsRequest) kmsg.Response {
+func (c *conn) deleteRecords(ctx context.Context, req *kmsg.DeleteRecordsRequest) kmsg.Response {
 	resp := req.ResponseKind().(*kmsg.DeleteRecordsResponse)
 	for _, want := range req.Topics {
-		t, _ := s.topic(want.Topic)
+		t, denied := c.authorizedTopic(want.Topic)
 		topic := kmsg.DeleteRecordsResponseTopic{Topic: want.Topic}
 		for _, p := range want.Partitions {
-			first, err := s.deleteBelow(ctx, t, p.Partition, p.Offset)
-			topic.Partitions = append(topic.Partitions, kmsg.DeleteRecordsResponseTopicPartition{Partition: p.Partition, LowWatermark: first, ErrorCode: s.code(err)})
+			first, err := c.deleteBelow(ctx, t, p.Partition, p.Offset)
+			topic.Partitions = append(topic.Partitions, kmsg.DeleteRecordsResponseTopicPartition{Partition: p.Partition, LowWatermark: first, ErrorCode: c.code(cmp.Or(denied, err))})
 		}
 		resp.Topics = append(resp.Topics, topic)
 	}

@@ -1,6 +1,7 @@
 package kafka
 
 import (
+	"cmp"
 	"context"
 	"crypto/rand"
 	"encoding/binary"
@@ -83,14 +84,14 @@ func (c *conn) produce(ctx context.Context, h header, req *kmsg.ProduceRequest) 
 	for i, want := range req.Topics {
 		out := &r.resp.Topics[i]
 		out.Topic, out.Partitions = want.Topic, make([]kmsg.ProduceResponseTopicPartition, len(want.Partitions))
-		t, _ := c.topic(want.Topic)
+		t, denied := c.authorizedTopic(want.Topic)
 		for j, part := range want.Partitions {
 			out.Partitions[j].Default()
 			out.Partitions[j].Partition = part.Partition
 			p := &publishes[0]
 			*p = publish{c: c, reply: r, out: &out.Partitions[j], key: partitionKey{want.Topic, part.Partition}}
 			if err := p.submit(req, t, part.Records); err != nil {
-				p.Complete(wire.Receipt{}, err)
+				p.Complete(wire.Receipt{}, cmp.Or(denied, err))
 			}
 			publishes = publishes[1:]
 		}
@@ -192,6 +193,8 @@ func refusalCode(err error) wire.Code {
 		return wire.TooLarge
 	case errors.Is(err, backend.ErrTopicGone), e != nil && e.code == unknownTopicOrPartition:
 		return wire.NoTopic
+	case e != nil && e.code == topicAuthorizationFailed:
+		return wire.Denied
 	}
 	return wire.Syntax
 }

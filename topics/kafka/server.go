@@ -44,7 +44,9 @@ type Broker struct {
 	ID   int // the node's number, from 1
 	Host string
 	Port int
-	Up   bool // it is this node, or this node is connected to it
+	// Advertised is set if the user has chosen Host and Port with kafkaAdvertise.
+	Advertised bool
+	Up         bool // it is this node, or this node is connected to it
 }
 
 // Shared is what the Kafka port shares with the node's other client ports: the memory budgets and
@@ -69,7 +71,7 @@ type Options struct {
 	Shared  Shared
 	Clock   timesvc.Clock
 	Logger  *slog.Logger
-	// Guard decides which clients may connect. Those that would need a password are refused.
+	// Guard checks passwords and has the permissions of clients.
 	Guard *access.Guard
 
 	ClusterID string
@@ -77,7 +79,8 @@ type Options struct {
 	Shards    int
 	// Retention is the default of the cluster for topics.
 	Retention v1alpha1.Retention
-	// MaxConnections limits the open connections. Further ones are closed at once.
+	// MaxConnections limits the open connections. A further one replaces a connection that has not
+	// logged in yet, or is closed at once.
 	MaxConnections int
 }
 
@@ -89,6 +92,7 @@ type Server struct {
 	coordinator *Coordinator
 	groupsc     chan struct{} // signals that the coordinator may have loaded a group
 	open        atomic.Int64  // connections
+	strangers   strangers
 
 	requests, arriving, sending *web.Budget
 	searches                    *web.Budget // limits the concurrent searches by time, because each may decompress a batch
@@ -131,10 +135,8 @@ func (s *Server) serveClient(drain, hard context.Context, nc net.Conn) {
 	defer nc.Close()
 	defer s.open.Add(-1)
 	switch {
-	case s.open.Add(1) > int64(s.o.MaxConnections):
+	case s.open.Add(1) > int64(s.o.MaxConnections) && !s.strangers.closeOldest():
 		s.log.Warn("refused a Kafka client: too many connections", "addr", nc.RemoteAddr().String(), "limit", s.o.MaxConnections)
-	case !s.o.Guard.IsTrusted(nc):
-		s.log.Warn("refused a Kafka client: the Kafka port has no passwords yet, so the client must run on this machine as the node's user", "addr", nc.RemoteAddr().String())
 	default:
 		s.o.Shared.CountClients(1)
 		defer s.o.Shared.CountClients(-1)

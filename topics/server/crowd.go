@@ -39,7 +39,7 @@ func (c *crowd) enter(s *session, most int) (gone *session, why string, ok bool)
 		gone, why = c.idleLocked(), "was idle the longest"
 		switch {
 		case gone != nil:
-		case !s.known || reserved == 0:
+		case !s.client.IsAdmin() || reserved == 0:
 			return nil, "", false
 		case len(c.own) == reserved:
 			gone, why = c.own[0], "had a reserved place the longest"

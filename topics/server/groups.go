@@ -10,6 +10,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/wiber/wiber/config/access"
 	"github.com/wiber/wiber/manifests/v1alpha1"
 	"github.com/wiber/wiber/topics"
 	"github.com/wiber/wiber/topics/backend"
@@ -18,9 +19,9 @@ import (
 )
 
 func (s *Server) routeGroups(mux *web.Mux) {
-	mux.Route("/v1/groups", web.Get(s.getGroups))
+	mux.Route("/v1/groups", web.Get(s.getGroups).For(access.NeedAny))
 	mux.Route("/v1/groups/{group}", web.Methods{
-		http.MethodGet:    {Do: s.getGroup},
+		http.MethodGet:    {Do: s.getGroup, Need: access.NeedAny},
 		http.MethodDelete: {Do: s.deleteGroup, Params: []string{"dry-run"}},
 	})
 	mux.Route("/v1/groups/{group}/reset", web.Post(s.resetGroup, "to", "topic", "dry-run"))
@@ -52,7 +53,11 @@ func (s *Server) getGroups(w http.ResponseWriter, r *http.Request) error {
 	defer out.Close()
 	meter := s.newLagMeter()
 	for _, g := range groups {
-		item, _ := json.Marshal(meter.object(g)) // groups can always be encoded
+		object := meter.object(g)
+		if !object.Restrict(access.ClientOf(r)) {
+			continue
+		}
+		item, _ := json.Marshal(object) // groups can always be encoded
 		if out.Add(item) != nil {
 			return nil // the client has disconnected
 		}
@@ -69,7 +74,11 @@ func (s *Server) getGroup(w http.ResponseWriter, r *http.Request) error {
 	g, ok := s.backend.ConsumerGroup(name)
 	switch {
 	case ok:
-		return web.WriteJSON(w, http.StatusOK, s.newLagMeter().object(g))
+		object := s.newLagMeter().object(g)
+		if client := access.ClientOf(r); !object.Restrict(client) {
+			return web.Refusal(v1alpha1.GroupDenied(client, object.Name))
+		}
+		return web.WriteJSON(w, http.StatusOK, object)
 	case err != nil:
 		return err
 	}

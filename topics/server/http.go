@@ -11,6 +11,7 @@ import (
 	"strconv"
 	"time"
 
+	"github.com/wiber/wiber/config/access"
 	"github.com/wiber/wiber/manifests"
 	"github.com/wiber/wiber/manifests/v1alpha1"
 	"github.com/wiber/wiber/topics"
@@ -27,18 +28,7 @@ const (
 
 // Handler returns the handler for all of a node's HTTP paths. It may be used concurrently.
 func (s *Server) Handler() http.Handler {
-	mux := web.NewMux(s.fail)
-	routeSelf(mux, s.backend)
-	mux.Route("/metrics", web.Get(web.Metrics(s.scrape)))
-	s.inside.gateway.Register(mux)
-	mux.Route("/v1/topics", web.Get(s.getTopicObjects))
-	mux.Route("/v1/topics/{topic}", web.Methods{
-		http.MethodGet:    {Do: s.getTopicObject},
-		http.MethodPut:    {Do: s.putTopic, Params: []string{"create"}, Body: true},
-		http.MethodDelete: {Do: s.deleteTopic, Params: []string{"allow-data-loss"}},
-	})
-	s.routeGroups(mux)
-	mux.HandleFunc("/", mux.NotFound)
+	mux := s.routes()
 	return mux.Guarded(s.opts.Guard, http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		defer func() {
 			switch v := recover(); v {
@@ -51,6 +41,22 @@ func (s *Server) Handler() http.Handler {
 		}()
 		mux.ServeHTTP(w, r)
 	}))
+}
+
+func (s *Server) routes() *web.Mux {
+	mux := web.NewMux(s.fail)
+	routeSelf(mux, s.backend)
+	mux.Route("/metrics", web.Get(web.Metrics(s.scrape)).For(access.NeedNothing))
+	s.inside.gateway.Register(mux)
+	mux.Route("/v1/topics", web.Get(s.getTopicObjects).For(access.NeedAny))
+	mux.Route("/v1/topics/{topic}", web.Methods{
+		http.MethodGet:    {Do: s.getTopicObject, Need: access.NeedRead},
+		http.MethodPut:    {Do: s.putTopic, Params: []string{"create"}, Body: true, Need: access.NeedWrite},
+		http.MethodDelete: {Do: s.deleteTopic, Params: []string{"allow-data-loss"}},
+	})
+	s.routeGroups(mux)
+	mux.Handle("/", access.NeedNothing, mux.NotFound)
+	return mux
 }
 
 // fail answers with the error of a request.
@@ -111,6 +117,9 @@ func (s *Server) getTopicObjects(w http.ResponseWriter, r *http.Request) error {
 	out := s.streams.NewList(w, string(bytes.TrimSuffix(head, []byte("]}"))), nil)
 	defer out.Close()
 	for t := range s.eachTopic {
+		if !access.ClientOf(r).MayRead(t.Name) {
+			continue
+		}
 		object, ok := s.topicObject(t.Name)
 		if !ok {
 			continue
@@ -184,6 +193,9 @@ func (s *Server) putTopic(w http.ResponseWriter, r *http.Request) error {
 		return err
 	}
 	object, err := decodeTopic(name, body)
+	if err == nil {
+		err = web.CheckPut(r, object, create)
+	}
 	if err != nil {
 		return err
 	}

@@ -7,6 +7,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/wiber/wiber/config/access"
 	"github.com/wiber/wiber/topics"
 	"github.com/wiber/wiber/topics/backend"
 	"github.com/wiber/wiber/topics/wire"
@@ -37,14 +38,15 @@ func (s *Server) currentMessages(ctx context.Context) {
 
 // topicList serves a TOPICS request, with one line per partition, topic by topic.
 type topicList struct {
-	s     *session
-	want  []wire.TopicSelector // empty selects all topics
-	after string               // the last topic in the answer
-	n     int
+	s      *session
+	client access.Client
+	want   []wire.TopicSelector // empty selects all topics
+	after  string               // the last topic in the answer
+	n      int
 }
 
 func newTopicList(s *session, q *wire.Request) *topicList {
-	return &topicList{s: s, want: slices.Clone(q.Topics)}
+	return &topicList{s: s, client: s.client, want: slices.Clone(q.Topics)}
 }
 
 // prepare implements job. The list must reflect the connection's own writes and include every named
@@ -75,7 +77,9 @@ func (l *topicList) emit(dst []byte) ([]byte, bool) {
 			return wire.AppendEndCount(dst, l.n), false
 		}
 		for _, t := range list {
-			dst = l.appendTopic(dst, t)
+			if l.client.MayRead(t.Name) {
+				dst = l.appendTopic(dst, t)
+			}
 		}
 		l.after = list[len(list)-1].Name
 	}

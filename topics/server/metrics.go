@@ -31,7 +31,7 @@ type metrics struct {
 func newMetrics() *metrics {
 	m := &metrics{publishes: make(map[string]*atomic.Uint64)}
 	for _, r := range []string{resultOK, resultDuplicate, string(wire.Syntax), string(wire.NoTopic), string(wire.TooLarge), string(wire.Range),
-		string(wire.Gap), string(wire.Reused), string(wire.Fenced), string(wire.NoProducer), string(wire.NoQuorum), string(wire.Busy), string(wire.Timeout), string(wire.Internal), resultOther} {
+		string(wire.Gap), string(wire.Reused), string(wire.Fenced), string(wire.NoProducer), string(wire.NoQuorum), string(wire.Busy), string(wire.Timeout), string(wire.Denied), string(wire.Internal), resultOther} {
 		m.publishes[r] = new(atomic.Uint64)
 	}
 	return m
@@ -93,6 +93,7 @@ func (s *Server) scrape(out web.Scrape) {
 	out.Counter("wiber_publish_bytes_total", "Bytes of acknowledged messages: payload, key and headers.", s.metrics.bytes.Load())
 	out.Counter("wiber_slow_subscriptions_total", "Subscriptions that ended because their client was too slow.", s.metrics.slow.Load())
 	out.Counter("wiber_messages_sent_total", "Messages sent to subscribers and readers.", s.metrics.sent.Load())
+	out.Counter("wiber_wrong_passwords_total", "Logins with a wrong name or password, on all ports.", s.opts.Guard.WrongPasswords())
 	out.Gauge("wiber_clients", "Client connections.", float64(s.clients.Load()))
 
 	b := s.backend

@@ -44,9 +44,13 @@ type session struct {
 	draining  atomic.Bool
 
 	// Owned by readLoop.
-	in    *wire.Reader
-	held  int64 // bytes taken from Server.unfinished
-	known bool  // the client is local, or gave a password
+	in   *wire.Reader
+	held int64 // bytes taken from Server.unfinished
+
+	// Owned by readLoop too. Jobs copy client when they are created.
+	client        access.Client
+	loggedIn      bool   // an AUTH request has succeeded
+	unwatchClient func() // see become
 
 	mu            sync.Mutex         // never held during I/O or a call of the backend
 	queue         fifo.Queue[*reply] // in the order of the requests
@@ -114,7 +118,7 @@ func newSession(srv *Server, conn net.Conn) *session {
 		bytes:   web.NewBudget(srv.opts.SessionBytes),
 		wakec:   make(chan struct{}, 1),
 		turn:    make(map[uint64]uint32),
-		known:   srv.opts.Guard.IsTrusted(conn),
+		client:  srv.opts.Guard.ClientOn(conn),
 		lanes:   make(map[string]*lane),
 		written: make(map[uint64]uint64),
 		subs:    make(map[string]*subscription),
@@ -148,6 +152,8 @@ func (s *session) serve(drain, hard context.Context) {
 	s.in.HTTPPort = info.HTTPPort
 	s.in.Hold = func(bytes int) error { return s.hold(ctx, bytes) }
 	s.greet()
+	s.become(s.client)
+	defer func() { s.unwatchClient() }()
 	s.work.Go(func() {
 		s.readLoop(ctx)
 		s.update(func() { s.lastRequest = true })
@@ -189,7 +195,8 @@ func (s *session) hello() []byte {
 	info := s.srv.backend.Info()
 	now, eps := s.srv.backend.Now()
 	return wire.AppendHello(nil, &wire.Hello{
-		Node: info.Node, Cluster: info.Cluster, Now: now, Eps: eps, Max: info.MaxMessageBytes, Auth: !s.known,
+		Node: info.Node, Cluster: info.Cluster, Now: now, Eps: eps, Max: info.MaxMessageBytes,
+		Auth: !s.client.IsAdmin(), Open: !s.client.IsAdmin() && s.client.May(access.NeedAny, ""),
 	})
 }
 
@@ -263,9 +270,8 @@ func (s *session) readLoop(ctx context.Context) {
 
 // handle processes one request. It returns false if no more requests should be read.
 func (s *session) handle(ctx context.Context, q *wire.Request) bool {
-	if !s.known && !slices.Contains(beforeAuth, q.Verb) {
-		s.srv.log.Warn("refused a request: the client gave no password", "addr", s.conn.RemoteAddr().String())
-		return s.answer(ctx, &reply{err: errAuth, tag: q.Tag}) == nil
+	if err := s.authorize(q); err != nil {
+		return s.answer(ctx, &reply{err: err, tag: q.Tag}) == nil
 	}
 	var err error
 	switch q.Verb {
@@ -299,19 +305,6 @@ func (s *session) handle(ctx context.Context, q *wire.Request) bool {
 		err = s.answer(ctx, &reply{err: wire.Errorf(wire.UnknownVerb, "%v: HELP lists the verbs", q.Verb)})
 	}
 	return err == nil
-}
-
-// beforeAuth are the requests that do not need a password.
-var beforeAuth = []wire.Verb{wire.Auth, wire.Ping, wire.Help, wire.Quit}
-
-var errAuth = wire.Errorf(wire.NoPassword, `a password is required: send "AUTH NAME PASSWORD" first; "wiberctl password NAME" prints the password`)
-
-func (s *session) auth(ctx context.Context, q *wire.Request) error {
-	if !s.known && !s.srv.opts.Guard.HasPassword(q.User, q.Password) {
-		return s.answer(ctx, &reply{err: wire.Errorf(wire.NoPassword, `wrong name or password: "wiberctl password NAME" prints the password`)})
-	}
-	s.known = true
-	return s.answer(ctx, &reply{text: wire.AppendOK(nil)})
 }
 
 // admit reserves memory for a reply, first from the session's budget and then from the budget that

@@ -47,7 +47,7 @@ func (w *selection) isMissing(t *topics.Topic) bool {
 
 // selects returns the selection that applies to a partition, or nil. It also returns nil if the
 // selection's position refers to a newer topic with the same name. In that case t has been deleted,
-// and this node's catalogue is behind.
+// and this node's catalogue is behind. No selection applies to a topic that the client may not read.
 func (sub *subscription) selects(t *topics.Topic, partition uint32) *selection {
 	first := len(sub.want)
 	for _, indexes := range [][]int{sub.named[t.Name], sub.wild} {
@@ -56,7 +56,7 @@ func (sub *subscription) selects(t *topics.Topic, partition uint32) *selection {
 			first = min(first, indexes[at])
 		}
 	}
-	if first == len(sub.want) || t.UID < sub.want[first].boundTo() {
+	if first == len(sub.want) || t.UID < sub.want[first].boundTo() || !sub.client.MayRead(t.Name) {
 		return nil
 	}
 	return &sub.want[first]

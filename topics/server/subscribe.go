@@ -7,6 +7,7 @@ import (
 	"slices"
 	"strconv"
 
+	"github.com/wiber/wiber/config/access"
 	"github.com/wiber/wiber/timesvc"
 	"github.com/wiber/wiber/topics"
 	"github.com/wiber/wiber/topics/backend"
@@ -17,6 +18,7 @@ import (
 // by writeLoop.
 type subscription struct {
 	s          *session
+	client     access.Client
 	sid        string
 	want       []selection
 	sharedFrom bool     // the client gave one position for all of want
@@ -65,7 +67,7 @@ func (src *source) position() uint64 {
 
 func newSubscription(s *session, q *wire.Request) *subscription {
 	sub := &subscription{
-		s: s, sid: q.SID, sharedFrom: len(q.Froms) == 0, withUID: len(q.UIDs) > 0, cut: q.MaxValue,
+		s: s, client: s.client, sid: q.SID, sharedFrom: len(q.Froms) == 0, withUID: len(q.UIDs) > 0, cut: q.MaxValue,
 		left: math.MaxUint64, sources: make(map[topics.Stream]*source), named: make(map[string][]int),
 	}
 	for i, t := range q.Topics {

@@ -38,7 +38,7 @@ func NewWeb(self Self, guard *access.Guard, log *slog.Logger, connections int) *
 	w := new(Web)
 	mux := web.NewMux(func(w http.ResponseWriter, _ *http.Request, err error) { web.WriteError(w, err) })
 	routeSelf(mux, self)
-	mux.HandleFunc("/", func(w http.ResponseWriter, _ *http.Request) {
+	mux.Handle("/", access.NeedNothing, func(w http.ResponseWriter, _ *http.Request) {
 		web.WriteError(w, wire.Errorf(web.NotReady, "this node has not joined its cluster yet: try again"))
 	})
 	w.setHandler(mux.Guarded(guard, mux))
@@ -79,14 +79,14 @@ func (w *Web) Serve(ctx context.Context, ln net.Listener) error {
 func routeSelf(mux *web.Mux, self Self) {
 	mux.Route("/healthz", web.Get(func(w http.ResponseWriter, _ *http.Request) error {
 		return web.WriteJSON(w, http.StatusOK, map[string]string{"status": "ok"})
-	}))
+	}).For(access.NeedNothing))
 	mux.Route("/readyz", web.Get(func(w http.ResponseWriter, _ *http.Request) error {
 		if why := self.NotReady(); len(why) > 0 {
 			return wire.Errorf(web.NotReady, "%s", strings.Join(why, "; "))
 		}
 		return web.WriteJSON(w, http.StatusOK, map[string]string{"status": "ready"})
-	}))
-	mux.Route("/v1/status", web.Get(func(w http.ResponseWriter, _ *http.Request) error { return writeStatus(w, self.Status()) }))
+	}).For(access.NeedNothing))
+	mux.Route("/v1/status", web.Get(func(w http.ResponseWriter, _ *http.Request) error { return writeStatus(w, self.Status()) }).For(access.NeedAny))
 	mux.Route("/v1/identity", web.Get(func(w http.ResponseWriter, _ *http.Request) error {
 		return web.WriteJSON(w, http.StatusOK, self.Identity())
 	}))

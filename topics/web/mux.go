@@ -11,7 +11,6 @@
 package web
 
 import (
-	"errors"
 	"maps"
 	"net/http"
 	"net/url"
@@ -24,10 +23,11 @@ import (
 	"github.com/wiber/wiber/topics/wire"
 )
 
-// Mux routes requests by path and method. It may be used concurrently when all
-// routes have been added.
+// Mux routes requests by path and method, and checks that the client has the permission that
+// the route requires. It may be used concurrently when all routes have been added.
 type Mux struct {
-	*http.ServeMux
+	mux    *http.ServeMux
+	needs  map[string]access.Need // see Needs
 	params []string
 	fail   func(http.ResponseWriter, *http.Request, error)
 }
@@ -35,7 +35,7 @@ type Mux struct {
 // NewMux returns a Mux without paths. fail writes the response when a request fails. params lists
 // the query parameters that every route accepts.
 func NewMux(fail func(http.ResponseWriter, *http.Request, error), params ...string) *Mux {
-	return &Mux{http.NewServeMux(), params, fail}
+	return &Mux{http.NewServeMux(), map[string]access.Need{}, params, fail}
 }
 
 // NotFound answers a path that does not exist.
@@ -51,6 +51,9 @@ type Method struct {
 	Do     Handler
 	Params []string // the query parameters that it accepts
 	Body   bool     // it accepts a body
+	// Need is the required permission; by default only admin has it. For NeedRead and NeedWrite, the
+	// topic is the path's {topic} or {name}.
+	Need access.Need
 }
 
 // Methods are the methods of a path. HEAD is GET without the body.
@@ -66,9 +69,43 @@ func Post(do Handler, params ...string) Methods {
 	return Methods{http.MethodPost: {Do: do, Params: params}}
 }
 
+// For sets the required permission of all methods, and returns them.
+func (methods Methods) For(need access.Need) Methods {
+	for name, method := range methods {
+		method.Need = need
+		methods[name] = method
+	}
+	return methods
+}
+
+// Needs returns the permission that each route requires, by method and path, as in "GET /topics".
+// Paths that were added with Handle have the method *.
+func (m *Mux) Needs() map[string]access.Need { return maps.Clone(m.needs) }
+
+// Pattern returns the path under which the handler of a request was added.
+func (m *Mux) Pattern(r *http.Request) string {
+	_, pattern := m.mux.Handler(r)
+	return pattern
+}
+
+// Handle adds a path whose handler gets all methods and parameters.
+func (m *Mux) Handle(path string, need access.Need, handler http.HandlerFunc) {
+	m.needs["* "+path] = need
+	m.mux.HandleFunc(path, func(w http.ResponseWriter, r *http.Request) {
+		if err := checkRoute(r, need); err != nil {
+			m.fail(w, r, err)
+			return
+		}
+		handler(w, r)
+	})
+}
+
 // Route adds a path, which is a pattern of http.ServeMux without a method.
 func (m *Mux) Route(path string, methods Methods) {
-	m.HandleFunc(path, func(w http.ResponseWriter, r *http.Request) {
+	for name, method := range methods {
+		m.needs[name+" "+path] = method.Need
+	}
+	m.mux.HandleFunc(path, func(w http.ResponseWriter, r *http.Request) {
 		if err := m.serve(w, r, methods); err != nil {
 			m.fail(w, r, err)
 		}
@@ -85,6 +122,9 @@ func (m *Mux) serve(w http.ResponseWriter, r *http.Request, methods Methods) err
 		allowed := strings.Join(slices.Sorted(maps.Keys(methods)), ", ")
 		w.Header().Set("Allow", allowed)
 		return wire.Errorf(MethodNotAllowed, "method %s is not allowed for %s; allowed: %s", r.Method, r.URL.Path, allowed)
+	}
+	if err := checkRoute(r, method.Need); err != nil {
+		return err
 	}
 	q, err := url.ParseQuery(r.URL.RawQuery)
 	if err != nil {
@@ -113,7 +153,7 @@ func (m *Mux) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		m.NotFound(w, r)
 		return
 	}
-	m.ServeMux.ServeHTTP(w, r)
+	m.mux.ServeHTTP(w, r)
 }
 
 // MayChange reports whether a request may change state, that is, whether its method is neither GET
@@ -125,13 +165,7 @@ func MayChange(r *http.Request) bool {
 // Guarded wraps next in a guard and reports the guard's refusals through m. next is m itself or a
 // handler that calls it.
 func (m *Mux) Guarded(g *access.Guard, next http.Handler) http.Handler {
-	return g.Handler(next, func(w http.ResponseWriter, r *http.Request, err error) {
-		code := wire.Denied
-		if errors.Is(err, access.ErrPassword) {
-			code = wire.NoPassword
-		}
-		m.fail(w, r, wire.Errorf(code, "%v", err))
-	})
+	return g.Handler(next, func(w http.ResponseWriter, r *http.Request, err error) { m.fail(w, r, Refusal(err)) })
 }
 
 // Flag returns the value of a boolean query parameter. An absent parameter is false.

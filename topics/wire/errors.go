@@ -28,7 +28,7 @@ const (
 	Timeout     Code = "TIMEOUT"      // the outcome is unknown: retry with the same id or seq
 	NoPassword  Code = "AUTH"         // the password is missing or wrong
 	Unreadable  Code = "UNREADABLE"   // a Kafka client has stored an invalid compressed batch
-	Denied      Code = "DENIED"       // reserved
+	Denied      Code = "DENIED"       // the client lacks a permission
 	Internal    Code = "INTERNAL"     // an unexpected error of the node; the outcome is unknown
 )
 

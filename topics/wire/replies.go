@@ -325,7 +325,7 @@ func (f *fields) hello(p *Reply) {
 		case "max":
 			h.Max = f.small(v)
 		case "auth":
-			h.Auth = true
+			h.Auth, h.Open = true, string(v) == "optional"
 		}
 	}
 	f.bad = f.bad || h.Max <= 0

@@ -23,7 +23,8 @@ type Hello struct {
 	Now     uint64 // the cluster's time, in microseconds since 1970
 	Eps     int64  // maximum error of Now in microseconds, or Unsynchronised
 	Max     int    // maximum size of a message in bytes
-	Auth    bool   // the client must first send AUTH
+	Auth    bool   // the client must first send AUTH, unless Open is set
+	Open    bool   // the client has some permissions without AUTH
 }
 
 // Stamp is the timestamp that a shard's leader assigns to a message.
@@ -192,7 +193,8 @@ func AppendHello(dst []byte, h *Hello) []byte {
 	dst = appendNumber(dst, " now=", h.Now)
 	dst = appendNumber(dst, " eps=", h.Eps)
 	dst = appendNumber(dst, " max=", h.Max)
-	dst = appendFlag(dst, " auth=required", h.Auth)
+	dst = appendFlag(dst, " auth=required", h.Auth && !h.Open)
+	dst = appendFlag(dst, " auth=optional", h.Auth && h.Open)
 	return append(dst, '\n')
 }
 

@@ -2,8 +2,14 @@
 // server's message.
 import { learnDate } from '../lib/format.js';
 
-// readOnly: the controller rejects all requests that change something.
-export const readOnly = document.querySelector('meta[name=wiber-read-only]').content === 'true';
+const isSet = (name) => document.querySelector(`meta[name=wiber-${name}]`).content === 'true';
+
+// limited: the user is not admin, and may only read and publish as spec.access allows.
+export const limited = isSet('limited');
+// mayPublish is false if the controller rejects all requests that change something.
+export const mayPublish = !isSet('read-only');
+// readOnly: the user cannot change clusters, nodes or topics.
+export const readOnly = limited || !mayPublish;
 
 export class ApiError extends Error {
   constructor(status, code, message, retryAfter) {

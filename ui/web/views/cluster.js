@@ -1,11 +1,13 @@
 // The first view: an overview of the cluster and the consoles of all nodes.
 import { html, useEffect, useState } from '../lib/html.js';
 import { oneColumn } from '../lib/media.js';
+import { limited } from '../data/api.js';
 import { cluster, nodes, second } from '../data/objects.js';
 import { groupsOf, pollStatuses, statuses } from '../data/status.js';
 import { EventsPanel } from './events.js';
 import { Clocks } from './clocks.js';
 import { Consoles, showMoment } from './consoles.js';
+import { AdminOnly } from './frame.js';
 import { Groups } from './groups.js';
 import { Later, load } from './later.js';
 import { Picture } from './picture.js';
@@ -21,7 +23,7 @@ export function ClusterView({ fill }) {
   const all = nodes.value;
   const said = statuses.value;
   const groups = groupsOf(all, said, cluster.value.spec?.shards || 0);
-  const consoles = html`<${Consoles} key="consoles" nodes=${all} groups=${groups} fill=${fill} />`;
+  const consoles = limited ? html`<${AdminOnly} key="consoles" />` : html`<${Consoles} key="consoles" nodes=${all} groups=${groups} fill=${fill} />`;
   const picture = html`<${Picture} key="picture" nodes=${all} groups=${groups} statuses=${said} />`;
   const events = html`<${EventsPanel} key="events" most=${12} open=${showMoment} />`;
   return html`<div class=${fill ? 'view cluster fill' : 'view cluster'}>

@@ -4,7 +4,7 @@ import { clockTime } from '../lib/format.js';
 import { isHeld, isReady, look } from '../lib/phase.js';
 import { route, to, go } from '../lib/router.js';
 import { asOf, cluster, clusters, condition, isTrue, live, loadError, loaded, nodes, second } from '../data/objects.js';
-import { readOnly } from '../data/api.js';
+import { limited, mayPublish } from '../data/api.js';
 import { outage, tryNow } from '../data/link.js';
 import { newer } from '../data/version.js';
 import { help } from './dialog.js';
@@ -47,6 +47,7 @@ export function Header() {
       <${NodeTabs} />
     </nav>
     <span class="tools">
+      ${limited && html`<a href="/?login" title="You see only the topics that spec.access allows">Log in as admin</a>`}
       <${Connection} />
       <button class="icon" onClick=${turnTheme} title="Theme (d): ${chosen.value}" aria-label="Theme: ${chosen.value}">${themeSigns[chosen.value]}</button>
       <button class="icon" onClick=${help} title="Keyboard shortcuts (?)" aria-label="Keyboard shortcuts">?</button>
@@ -89,7 +90,7 @@ function Health() {
 
 function Connection() {
   return live.value && !outage.value
-    ? html`<span class="conn tone-ok" title=${readOnly ? 'Live data; the controller refuses all changes' : 'Live data'}><span class="sign" aria-hidden="true">●</span> ${readOnly ? 'Read-only' : 'Live'}</span>`
+    ? html`<span class="conn tone-ok" title=${mayPublish ? 'Live data' : 'Live data; the controller refuses all changes'}><span class="sign" aria-hidden="true">●</span> ${mayPublish ? 'Live' : 'Read-only'}</span>`
     : html`<span class="conn tone-busy"><span class="sign" aria-hidden="true">◌</span> ${loaded.value ? 'Offline' : 'Connecting'}</span>`;
 }
 
@@ -108,6 +109,9 @@ export function Banner() {
     <button class="small" onClick=${tryNow}>Retry now</button>
   </div></div>`;
 }
+
+// AdminOnly is shown instead of the nodes' output.
+export const AdminOnly = () => html`<section class="panel admin-only"><p class="dim">Only admin can see the output of nodes.</p></section>`;
 
 // LoadingView is shown until the clusters are known.
 export function LoadingView() {

@@ -9,6 +9,8 @@ import { Actions, Refusal } from './actions.js';
 import { groupName } from './groups.js';
 import { ManifestButton } from './manifest.js';
 import { clockWords } from './picture.js';
+import { limited } from '../data/api.js';
+import { AdminOnly } from './frame.js';
 import { Terminal } from './terminal.js';
 
 export function NodeView({ name: id }) {
@@ -29,7 +31,7 @@ export function NodeView({ name: id }) {
     </header>
     <${Refusal} id=${id} />
     <${Facts} node=${node} />
-    <${Terminal} id=${id} at=${moment} incarnation=${node.status?.incarnation} lives=${!!node.status?.pid} />
+    <${limited ? AdminOnly : Terminal} id=${id} at=${moment} incarnation=${node.status?.incarnation} lives=${!!node.status?.pid} />
   </div>`;
 }
 

@@ -3,7 +3,7 @@ import { html, useEffect, useState } from '../lib/html.js';
 import { bytes, count, dayTime, plural, rate } from '../lib/format.js';
 import { oneColumn } from '../lib/media.js';
 import { go, route, to } from '../lib/router.js';
-import { readOnly } from '../data/api.js';
+import { mayPublish, readOnly } from '../data/api.js';
 import { read, readAgain } from '../data/messages.js';
 import { lacks, messagesIn, rateOf, readTopic, topics, topicsState } from '../data/topics.js';
 import { live } from '../data/objects.js';
@@ -65,7 +65,7 @@ function Topic({ name }) {
   useEffect(() => setSent([]), [shows]);
   const tab = (what, word) => html`<a aria-current=${shows === what ? 'page' : undefined} class=${shows === what ? 'here' : ''}
     href=${to('topic', name, what === 'live' ? undefined : { show: what })} onClick=${(e) => { e.preventDefault(); go(to('topic', name, what === 'live' ? undefined : { show: what }), true); }}>${word}</a>`;
-  const publishing = !readOnly && html`<${Publish} name=${name} topic=${topic} published=${(m) => setSent((all) => [m, ...all.slice(0, 99)])} key=${name} />`;
+  const publishing = mayPublish && html`<${Publish} name=${name} topic=${topic} published=${(m) => setSent((all) => [m, ...all.slice(0, 99)])} key=${name} />`;
   const partitions = topic && html`<${Partitions} topic=${topic} limits=${limits} />`;
   return html`<div class="view topic">
     <div class="viewhead">

@@ -1,0 +1,180 @@
+package kafka
+
+import (
+	"bytes"
+	"context"
+	"encoding/binary"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/wiber/wiber/config/access"
+)
+
+// A client that has no permissions yet may send only small requests, and must log in soon.
+const (
+	maxLoginBytes = 2 << 10
+	loginTimeout  = 10 * time.Second
+)
+
+const plainMechanism = "PLAIN"
+
+// saslState is the progress of a connection's login.
+type saslState uint8
+
+const (
+	saslUnused  saslState = iota
+	saslStarted           // after a handshake; the next request must be SaslAuthenticate
+	saslDone
+)
+
+// checkLogin returns an error if the connection has to log in before it may send a request with
+// this header. Like Kafka, the server then closes the connection.
+func (c *conn) checkLogin(h header) error {
+	key := kmsg.Key(h.key)
+	switch {
+	case c.sasl == saslStarted && key != kmsg.SASLAuthenticate:
+		return clientErrorf("it sent %s in the middle of its login", key.Name())
+	case apis[key].need != access.NeedNothing && !c.who.May(access.NeedAny, ""):
+		return clientErrorf(`it has not logged in; set sasl.mechanism=PLAIN, and the name and password from "wiberctl password NAME"`)
+	case apis[key].need == access.NeedNothing && h.size > maxLoginBytes:
+		return clientErrorf("a %s request has %d bytes, and the limit is %d", key.Name(), h.size, maxLoginBytes)
+	}
+	return nil
+}
+
+// handshake answers a SaslHandshake request. After version 0, the client sends its password without
+// a request header, and gets an empty response.
+func (c *conn) handshake(ctx context.Context, h header, req *kmsg.SASLHandshakeRequest) error {
+	resp := req.ResponseKind().(*kmsg.SASLHandshakeResponse)
+	resp.SupportedMechanisms = []string{plainMechanism}
+	var refused error
+	switch {
+	case c.sasl != saslUnused:
+		resp.ErrorCode, refused = illegalSASLState, clientErrorf("it has already logged in")
+	case req.Mechanism != plainMechanism:
+		resp.ErrorCode, refused = unsupportedSASLMechanism, clientErrorf("the SASL mechanism %.40q is not supported; set sasl.mechanism=PLAIN", req.Mechanism)
+	}
+	if err := c.send(ctx, h, resp); err != nil {
+		return err
+	}
+	if refused != nil {
+		return refused
+	}
+	c.sasl = saslStarted
+	if req.Version > 0 {
+		return nil
+	}
+	token, err := c.readToken(ctx)
+	if err == nil {
+		err = c.logIn(token)
+	}
+	if err != nil {
+		return err
+	}
+	return c.write(make([]byte, 4), nil)
+}
+
+func (c *conn) readToken(ctx context.Context) ([]byte, error) {
+	var size [4]byte
+	if err := c.readFull(ctx, size[:], nil); err != nil {
+		return nil, err
+	}
+	n := binary.BigEndian.Uint32(size[:])
+	if n > maxLoginBytes {
+		return nil, clientErrorf("its SASL token has %d bytes, and the limit is %d", n, maxLoginBytes)
+	}
+	token := make([]byte, n)
+	return token, c.readFull(ctx, token, nil)
+}
+
+// authenticate answers a SaslAuthenticate request. After a failure, the connection is closed.
+func (c *conn) authenticate(ctx context.Context, h header, req *kmsg.SASLAuthenticateRequest) error {
+	resp := req.ResponseKind().(*kmsg.SASLAuthenticateResponse)
+	resp.SASLAuthBytes = []byte{}
+	var refused error
+	if c.sasl != saslStarted {
+		resp.ErrorCode, refused = illegalSASLState, clientErrorf("SaslAuthenticate must follow SaslHandshake")
+	} else if refused = c.logIn(req.SASLAuthBytes); refused != nil {
+		resp.ErrorCode = saslAuthenticationFailed
+	}
+	if refused != nil {
+		resp.ErrorMessage = new(refused.Error())
+	}
+	if err := c.send(ctx, h, resp); err != nil {
+		return err
+	}
+	return refused
+}
+
+// logIn checks a token of the mechanism PLAIN (RFC 4616): an optional identity to act as, the name
+// and the password, separated by zero bytes. It refuses a name without any permission, because this
+// is the only refusal whose message all clients show.
+func (c *conn) logIn(token []byte) error {
+	parts := bytes.Split(token, []byte{0})
+	if len(parts) != 3 || len(parts[0]) > 0 && !bytes.Equal(parts[0], parts[1]) {
+		return clientErrorf("the SASL token is malformed, or asks to act as another name")
+	}
+	who, ok := c.o.Guard.LogIn(string(parts[1]), string(parts[2]), c.nc.RemoteAddr().String())
+	if !ok {
+		return clientErrorf(`wrong name or password: "wiberctl password NAME" prints the password`)
+	}
+	c.become(who)
+	if err := who.Check(access.NeedAny, ""); err != nil {
+		return clientErrorf("%v", err)
+	}
+	c.sasl = saslDone
+	return nil
+}
+
+// become sets the identity of the connection, which is closed when that identity loses a permission.
+// That also ends a fetch or a rebalance that is waiting. Without any permission, the connection is
+// closed after loginTimeout.
+func (c *conn) become(who access.Client) {
+	c.unwatch()
+	c.who = who
+	stop := who.AfterLoss(c.abort)
+	c.unwatch = stop
+	if !who.May(access.NeedAny, "") {
+		timer := c.o.Clock.AfterFunc(loginTimeout, c.abort)
+		c.strangers.add(c)
+		c.unwatch = func() {
+			stop()
+			timer.Stop()
+			c.strangers.remove(c)
+		}
+	}
+}
+
+// strangers are the connections that have no permissions yet, oldest first. They are closed to make
+// room for new ones, so that clients without a password cannot lock out the others.
+type strangers struct {
+	mu    sync.Mutex
+	conns []*conn
+}
+
+func (s *strangers) add(c *conn) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.conns = append(s.conns, c)
+}
+
+func (s *strangers) remove(c *conn) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.conns = slices.DeleteFunc(s.conns, func(other *conn) bool { return other == c })
+}
+
+// closeOldest reports whether there was a connection to close.
+func (s *strangers) closeOldest() bool {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if len(s.conns) == 0 {
+		return false
+	}
+	s.conns[0].abort()
+	s.conns = slices.Delete(s.conns, 0, 1)
+	return true
+}

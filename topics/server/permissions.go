@@ -1,0 +1,103 @@
+package server
+
+import (
+	"context"
+
+	"github.com/wiber/wiber/config/access"
+	"github.com/wiber/wiber/topics/web"
+	"github.com/wiber/wiber/topics/wire"
+)
+
+// needOf has the permission that each verb requires. A verb that is missing here is only for admin.
+var needOf = map[wire.Verb]access.Need{
+	wire.Auth:     access.NeedNothing,
+	wire.Ping:     access.NeedNothing,
+	wire.Help:     access.NeedNothing,
+	wire.Quit:     access.NeedNothing,
+	wire.Info:     access.NeedAny,
+	wire.Time:     access.NeedAny,
+	wire.Unsub:    access.NeedAny,
+	wire.Topics:   access.NeedRead,
+	wire.Sub:      access.NeedRead,
+	wire.History:  access.NeedRead,
+	wire.Pub:      access.NeedWrite,
+	wire.Pubn:     access.NeedWrite,
+	wire.Producer: access.NeedWrite,
+}
+
+var errAuth = wire.Errorf(wire.NoPassword, `a password is required: send "AUTH NAME PASSWORD" first; "wiberctl password NAME" prints the password`)
+
+// authorize returns an error unless the client may make the request. Patterns are always allowed,
+// because they select only the topics that the client may read.
+func (s *session) authorize(q *wire.Request) *wire.Error {
+	if s.client.IsAdmin() {
+		return nil
+	}
+	need := needOf[q.Verb]
+	var err error
+	switch {
+	case need == access.NeedNothing:
+	case s.client.IsAnonymous() && !s.client.May(access.NeedAny, ""):
+		s.srv.log.Warn("refused a request: the client gave no password", "addr", s.conn.RemoteAddr().String())
+		return errAuth
+	case q.Restored != nil: // it sets timestamps, which affect all topics of the shard
+		err = s.client.Check(access.NeedAdmin, "restore messages")
+	case need == access.NeedAdmin, need == access.NeedAny:
+		err = s.client.Check(need, "use "+q.Verb.String())
+	case q.Verb == wire.Sub, q.Verb == wire.Topics:
+		err = checkSelectors(s.client, q.Topics)
+	default:
+		err = s.client.Check(need, q.Topic.Name)
+	}
+	if err == nil {
+		return nil
+	}
+	s.srv.log.Warn("refused a request: permission denied", "addr", s.conn.RemoteAddr().String(), "reason", err)
+	e := web.Refusal(err)
+	if q.Verb == wire.Pub || q.Verb == wire.Pubn {
+		s.srv.CountRefused(1, wire.Denied)
+	}
+	return e
+}
+
+func checkSelectors(client access.Client, selectors []wire.TopicSelector) error {
+	for _, t := range selectors {
+		if !t.IsPattern() && !client.MayRead(t.Name) {
+			return client.Check(access.NeedRead, t.Name)
+		}
+	}
+	return client.Check(access.NeedAny, "")
+}
+
+// auth serves an AUTH request. A connection keeps its first name, so that its subscriptions end when
+// that name loses a permission.
+func (s *session) auth(ctx context.Context, q *wire.Request) error {
+	client, ok := s.srv.opts.Guard.LogIn(q.User, q.Password, s.conn.RemoteAddr().String())
+	switch {
+	case !ok:
+		return s.answer(ctx, &reply{err: wire.Errorf(wire.NoPassword, `wrong name or password: "wiberctl password NAME" prints the password`)})
+	case s.loggedIn && client.Name() != s.client.Name():
+		return s.answer(ctx, &reply{err: wire.Errorf(wire.Syntax, "already logged in as %s: open a new connection for another name", s.client.Name())})
+	case !s.loggedIn:
+		s.loggedIn = true
+		s.become(client)
+	}
+	return s.answer(ctx, &reply{text: wire.AppendOK(nil)})
+}
+
+// become sets the session's client. The connection is closed when the client loses a permission.
+// If it has others left, the error is one that clients retry, so that they continue on a new
+// connection.
+func (s *session) become(client access.Client) {
+	stop := client.AfterLoss(func() {
+		why := wire.Errorf(wire.Busy, "%v: reconnect", access.ErrRevoked)
+		if err := client.Check(access.NeedAny, ""); err != nil {
+			why = web.Refusal(err)
+		}
+		s.dismiss(why)
+	})
+	if s.unwatchClient != nil {
+		s.unwatchClient()
+	}
+	s.client, s.unwatchClient = client, stop
+}
