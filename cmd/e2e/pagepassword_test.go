@@ -60,7 +60,7 @@ func pageWithAPassword(t *testing.T, sends bool) {
 	}()
 	b := newBrowser(t)
 	b.excuse(!sends)
-	b.logIn("billing", "secret-of-billing")
+	b.logIn("admin", "secret-of-admin")
 	b.open(server.URL)
 	for _, v := range views {
 		b.show(v.fragment)

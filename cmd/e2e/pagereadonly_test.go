@@ -2,8 +2,10 @@ package e2e
 
 import (
 	"fmt"
+	"net/http"
 	"net/http/httptest"
 	"slices"
+	"strings"
 	"testing"
 
 	"github.com/wiber/wiber/ui"
@@ -36,6 +38,36 @@ func TestPageOfAReadOnlyController(t *testing.T) {
 			if got := ask[string](b, acting); (got != "") != c.acts {
 				t.Errorf("%s of %s has the buttons %q", v.name, c.url, got)
 			}
+		}
+	}
+}
+
+// The page of a name other than admin requests no logs, because they would be refused.
+func TestPageOfAnotherName(t *testing.T) {
+	f := newFakeController(t, 3)
+	page, err := ui.New(ui.Options{IsLimited: func(*http.Request) bool { return true }})
+	if err != nil {
+		t.Fatal(err)
+	}
+	routes := f.routes(page)
+	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		if strings.HasPrefix(r.URL.Path, "/nodes/") && !strings.HasSuffix(r.URL.Path, "/v1/status") {
+			t.Errorf("the page has requested %s", r.URL)
+		}
+		routes.ServeHTTP(w, r)
+	}))
+	defer func() {
+		f.cut()
+		server.CloseClientConnections()
+		server.Close()
+	}()
+	b := newBrowser(t)
+	b.open(server.URL)
+	b.awaitText(".tools", "Log in as admin")
+	for _, v := range views {
+		if v.name == "cluster" || v.name == "node" {
+			b.show(v.fragment)
+			b.awaitText("."+v.name+" .admin-only", "Only admin can see the output of nodes.")
 		}
 	}
 }

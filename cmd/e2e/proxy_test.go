@@ -37,7 +37,7 @@ const proxyHost = "wiber.localhost"
 type proxy struct {
 	tls, plain string // addresses of the page, without a trailing slash
 	client     *http.Client
-	password   string // password of the user anna
+	password   string // password of admin
 }
 
 // startProxy starts nginx, or skips the test.
@@ -85,7 +85,7 @@ server {
 		cancel()
 		_ = cmd.Wait() // the error is that it was interrupted
 	})
-	p := &proxy{password: strings.TrimSpace(c.run("password", "anna")), tls: fmt.Sprintf("https://%s:%d", proxyHost, tlsPort), plain: fmt.Sprintf("http://%s:%d", proxyHost, plainPort)}
+	p := &proxy{password: strings.TrimSpace(c.run("password", "admin")), tls: fmt.Sprintf("https://%s:%d", proxyHost, tlsPort), plain: fmt.Sprintf("http://%s:%d", proxyHost, plainPort)}
 	p.client = &http.Client{Timeout: 30 * time.Second, Transport: &http.Transport{DialContext: dialLoopback, TLSClientConfig: &tls.Config{InsecureSkipVerify: true}}}
 	eventually(t, 10*time.Second, "nginx answers", func() error {
 		_, _, err := p.ask("GET", p.plain+"/healthz")
@@ -139,7 +139,7 @@ func writeCertificate(t *testing.T, c *cluster) {
 }
 
 func (p *proxy) authorization() string {
-	return "Basic " + base64.StdEncoding.EncodeToString([]byte("anna:"+p.password))
+	return "Basic " + base64.StdEncoding.EncodeToString([]byte("admin:"+p.password))
 }
 
 // ask sends a request. The headers are given as name, value pairs.
@@ -277,7 +277,7 @@ func TestPageBehindAProxy(t *testing.T) {
 			if _, err := chromedp.Call(b.ctx, security.SetIgnoreCertificateErrors, security.SetIgnoreCertificateErrorsParams{Ignore: true}); err != nil {
 				t.Fatal(err)
 			}
-			b.logIn("anna", p.password)
+			b.logIn("admin", p.password)
 			b.open(base + "/")
 			b.awaitText(".health", "Ready 3/3")
 			b.awaitText(".nodes .ln", "node is running")

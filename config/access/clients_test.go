@@ -103,7 +103,7 @@ func TestPreflightNeedsNoPassword(t *testing.T) {
 // Responses set no cookies, because a browser would send them to every port of the host, including
 // those of other users' programs.
 func TestNoCookies(t *testing.T) {
-	w := request(false, "GET", "/", basic("billing", "secret-of-billing"))
+	w := request(false, "GET", "/", basic("admin", "secret-of-admin"))
 	if cookies := w.Result().Cookies(); w.Code != 200 || len(cookies) != 0 {
 		t.Error(w.Code, cookies)
 	}

@@ -11,6 +11,7 @@ import (
 	"testing"
 	"testing/synctest"
 
+	"github.com/wiber/wiber/config/access"
 	"github.com/wiber/wiber/timesvc"
 	"github.com/wiber/wiber/topics/client"
 	"github.com/wiber/wiber/topics/web"
@@ -58,12 +59,12 @@ func clientOf(t *testing.T, n *node) func(*http.Request) (*client.Client, func()
 }
 
 // newMux returns the paths of a Gateway. memory may be nil.
-func newMux(o Options, memory *web.Budget) *web.Mux {
+func newMux(o Options, memory *web.Budget) http.Handler {
 	clock := timesvc.NewSystem(timesvc.Skew{})
 	o.Streams, o.Uploads = web.NewStreams(clock), web.NewUploads(clock, memory)
 	g, mux := New(o), web.NewMux(func(w http.ResponseWriter, _ *http.Request, err error) { web.WriteError(w, err) })
 	g.Register(mux)
-	return mux
+	return mux.Guarded(access.New(access.Options{Hosts: []string{"example.com"}}), mux)
 }
 
 // While the gateway reads a body of unknown length, it may reserve enough memory for a message of

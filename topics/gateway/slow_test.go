@@ -17,7 +17,7 @@ import (
 // slowGateway is a Gateway with clients that do not complete their requests.
 type slowGateway struct {
 	*testing.T
-	*web.Mux
+	http.Handler
 }
 
 // beside runs a test with a Gateway whose node acknowledges all messages.

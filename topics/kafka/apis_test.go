@@ -18,6 +18,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/wiber/wiber/config/access"
 	"github.com/wiber/wiber/topics"
 )
 
@@ -34,8 +35,8 @@ func eachVersion(f func(key kmsg.Key, version int16)) {
 }
 
 func TestApiVersionsListsTheSupportedVersions(t *testing.T) {
-	const want = "0:0-9 1:4-12 2:1-6 3:0-12 8:2-8 9:1-7 10:0-3 11:0-7 12:0-4 13:0-4 14:0-5 15:0-5 16:0-4 18:0-3 " +
-		"19:0-7 20:0-5 21:0-2 22:0-4 32:1-4 33:0-2 37:0-3 42:0-2 44:0-1 60:0-0"
+	const want = "0:0-9 1:4-12 2:1-6 3:0-12 8:2-8 9:1-7 10:0-3 11:0-7 12:0-4 13:0-4 14:0-5 15:0-5 16:0-4 17:0-1 18:0-3 " +
+		"19:0-7 20:0-5 21:0-2 22:0-4 32:1-4 33:0-2 36:0-2 37:0-3 42:0-2 44:0-1 60:0-0"
 	serve(t, func(r *rig) {
 		c := r.dial()
 		for _, x := range []struct{ asked, answered, code int16 }{{3, 3, none}, {4, 0, unsupportedVersion}, {999, 0, unsupportedVersion}, {-1, 0, unsupportedVersion}} {
@@ -182,6 +183,8 @@ func sample(key kmsg.Key, version int16) kmsg.Request {
 		&kmsg.ApiVersionsRequest{ClientSoftwareName: "test", ClientSoftwareVersion: "1"},
 		&kmsg.MetadataRequest{Topics: []kmsg.MetadataRequestTopic{{Topic: new("orders")}, {Topic: new("bad name")}}},
 		&kmsg.DescribeClusterRequest{},
+		&kmsg.SASLHandshakeRequest{Mechanism: plainMechanism},
+		&kmsg.SASLAuthenticateRequest{SASLAuthBytes: plainToken(access.Admin, password)},
 		&kmsg.InitProducerIDRequest{ProducerID: -1, ProducerEpoch: -1},
 		produceRequest("orders", 0, records(3, 3000)),
 		fetchRequest(0, 0, 1),
@@ -224,6 +227,9 @@ func TestGolden(t *testing.T) {
 		serve(t, func(r *rig) {
 			r.furnish()
 			c, request := r.dial(), frame(sample(key, version), 1)
+			if key == kmsg.SASLAuthenticate {
+				ask[*kmsg.SASLHandshakeResponse](c, sample(kmsg.SASLHandshake, 1))
+			}
 			c.outc <- request
 			response, err := c.readFrame()
 			if err != nil {
@@ -247,7 +253,8 @@ func TestGolden(t *testing.T) {
 }
 
 // FuzzRequests sends any body in any offered version of any API to a server. The server must close
-// the connection, or send a valid response and then answer the next request.
+// the connection, or send a valid response and then answer the next request. After a request of SASL, it
+// may close the connection instead; FuzzLogin covers whole logins.
 func FuzzRequests(f *testing.F) {
 	eachVersion(func(key kmsg.Key, version int16) {
 		_, body := afterHeader(sample(key, version))
@@ -264,7 +271,7 @@ func FuzzRequests(f *testing.F) {
 			b, err := c.readFrame()
 			if err == nil && b[7] == 1 { // a produce request with acks=0 has no response
 				decodeResponse(r.t, key.Int16(), version, b)
-				if b, err = c.readFrame(); err != nil {
+				if b, err = c.readFrame(); err != nil && key != kmsg.SASLHandshake && key != kmsg.SASLAuthenticate {
 					r.t.Fatalf("after a response: %v", err)
 				}
 			}

@@ -87,15 +87,6 @@ func TestClientThatDoesNotReadGivesUpItsMemory(t *testing.T) {
 	})
 }
 
-func TestUntrustedClientsAreRefused(t *testing.T) {
-	serve(t, func(r *rig) {
-		r.untrusted.Store(true)
-		c := r.dial()
-		c.send(&kmsg.ApiVersionsRequest{})
-		r.equal("closed after", c.closed(), "0s")
-	})
-}
-
 func TestTooManyConnectionsAreRefused(t *testing.T) {
 	serve(t, func(r *rig) {
 		var last *client

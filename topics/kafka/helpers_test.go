@@ -99,7 +99,7 @@ func (n *node) Barrier(ctx context.Context, c wire.Consistency, indexes []backen
 }
 
 func (n *node) Brokers() []Broker {
-	return []Broker{{1, "n1", 9401, true}, {2, "n2", 9402, true}, {3, "n3", 9403, false}}
+	return []Broker{{ID: 1, Host: "n1", Port: 9401, Up: true}, {ID: 2, Host: "n2", Port: 9402, Up: true}, {ID: 3, Host: "n3", Port: 9403}}
 }
 
 func (n *node) Publish(p *backend.Publish) {
@@ -233,6 +233,7 @@ type rig struct {
 	requests, arriving, sending          *web.Budget
 	acknowledged, refused, sent, clients atomic.Int64
 	untrusted                            atomic.Bool
+	list                                 access.List
 	acceptc                              chan net.Conn
 	closedc                              chan struct{}
 }
@@ -251,7 +252,7 @@ func serve(t *testing.T, test func(r *rig)) {
 		}
 		s := New(Options{
 			Backend: r.node, Shared: r, Clock: timesvc.NewSystem(timesvc.Skew{}), Logger: slog.New(slog.DiscardHandler),
-			Guard:     access.New(access.Options{Passwords: func(string) string { return "" }, IsLocal: func(net.Conn) bool { return !r.untrusted.Load() }}),
+			Guard:     access.New(access.Options{List: &r.list, Passwords: func(string) string { return password }, IsLocal: func(net.Conn) bool { return !r.untrusted.Load() }}),
 			ClusterID: "demo", Node: 1, Shards: testShards, MaxConnections: testConnections,
 		})
 		ctx, cancel := context.WithCancel(context.Background())

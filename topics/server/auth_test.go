@@ -36,7 +36,7 @@ C: AUTH a%20b secret-of-a%20b
 S: -ERR AUTH wrong name or password: "wiberctl password NAME" prints the password
 C: INFO
 S: -ERR AUTH a password is required: send "AUTH NAME PASSWORD" first; "wiberctl password NAME" prints the password
-C: AUTH billing secret-of-billing
+C: AUTH admin secret-of-admin
 S: +OK
 C: TOPICS
 S: +END n=0

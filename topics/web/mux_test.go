@@ -6,6 +6,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/wiber/wiber/config/access"
 	"github.com/wiber/wiber/timesvc"
 	"github.com/wiber/wiber/topics/wire"
 )
@@ -15,7 +16,7 @@ func TestMuxChecksMethodsParametersAndBodies(t *testing.T) {
 	ok := func(w http.ResponseWriter, _ *http.Request) error { return WriteJSON(w, http.StatusOK, "<ok>") }
 	mux.Route("/a", Methods{http.MethodGet: {Do: ok, Params: []string{"from"}}, http.MethodPut: {Do: ok, Body: true}})
 	mux.Route("/busy", Get(func(http.ResponseWriter, *http.Request) error { return wire.Errorf(wire.Busy, "later") }))
-	mux.HandleFunc("/", mux.NotFound)
+	mux.Handle("/", access.NeedNothing, mux.NotFound)
 	for _, c := range []struct {
 		method, target, body string
 		status               int
@@ -36,7 +37,7 @@ func TestMuxChecksMethodsParametersAndBodies(t *testing.T) {
 		{"GET", "/busy", "", 503, "BUSY"},
 	} {
 		w := httptest.NewRecorder()
-		mux.ServeHTTP(w, httptest.NewRequest(c.method, c.target, strings.NewReader(c.body)))
+		mux.Guarded(access.New(access.Options{Hosts: []string{"example.com"}}), mux).ServeHTTP(w, httptest.NewRequest(c.method, c.target, strings.NewReader(c.body)))
 		if w.Code != c.status || !strings.Contains(w.Body.String(), c.want) {
 			t.Errorf("%s %s: %d %s, want %d %s", c.method, c.target, w.Code, w.Body, c.status, c.want)
 		}

@@ -1,0 +1,65 @@
+package cli
+
+import (
+	"bytes"
+	"fmt"
+	"log/slog"
+	"os"
+	"path/filepath"
+	"strings"
+	"testing"
+
+	"github.com/wiber/wiber/config/access"
+	"github.com/wiber/wiber/manifests"
+	"github.com/wiber/wiber/manifests/v1alpha1"
+)
+
+// The kubelet writes each version of a ConfigMap into a new folder, and replaces the link "..data".
+func TestAccessIsReloadedFromAConfigMap(t *testing.T) {
+	dir := t.TempDir()
+	must := func(err error) {
+		t.Helper()
+		if err != nil {
+			t.Fatal(err)
+		}
+	}
+	update := func(lines string) {
+		version, err := os.MkdirTemp(dir, "..version")
+		must(err)
+		text := fmt.Sprintf("{apiVersion: wiber.dev/v1alpha1, kind: Cluster, metadata: {name: demo}, spec: {replicas: 1, access: [%s]}}", lines)
+		must(os.WriteFile(filepath.Join(version, "cluster.yaml"), []byte(text), 0o644))
+		must(os.Symlink(version, filepath.Join(dir, "..new")))
+		must(os.Rename(filepath.Join(dir, "..new"), filepath.Join(dir, "..data")))
+	}
+	path := filepath.Join(dir, "cluster.yaml")
+	must(os.Symlink("..data/cluster.yaml", path))
+	read := func() (*v1alpha1.Cluster, error) {
+		docs, err := manifests.Decode([]string{path}, nil)
+		if err != nil {
+			return nil, err
+		}
+		return docs[0].Object.(*v1alpha1.Cluster), nil
+	}
+	var log bytes.Buffer
+	f := newAccessFile(v1alpha1.NewCluster(), path, read, slog.New(slog.NewTextHandler(&log, nil)))
+	guard := access.New(access.Options{List: &f.list, Passwords: func(string) string { return "pw" }})
+	for _, step := range []struct {
+		lines   string
+		mayRead bool
+	}{
+		{"{name: shop, read: a}", true},
+		{"{name: shop, read: b}", false},
+		{"{name: shop, read: a}", true},
+		{"{name: shop, raed: b}", true},
+		{"", false},
+	} {
+		update(step.lines)
+		f.reload()
+		if c, _ := guard.LogIn("shop", "pw", ""); c.MayRead("a") != step.mayRead {
+			t.Errorf("after [%s]: MayRead is %v", step.lines, !step.mayRead)
+		}
+	}
+	if n := strings.Count(log.String(), "keeping the previous permissions"); n != 1 {
+		t.Errorf("%d errors in the log:\n%s", n, &log)
+	}
+}
