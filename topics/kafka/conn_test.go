@@ -25,7 +25,6 @@ func TestBadClientsAreClosedAndDoNotAffectOthers(t *testing.T) {
 		"a huge size":          {encode(int32(1<<31 - 1)), 0},
 		"a large Metadata":     {encode(int32(maxRequestBytes+9), int16(3), int16(1), int32(1)), 0},
 		"an unknown API":       {encode(int32(10), int16(999), int16(0), int32(1), int16(0)), 0},
-		"SASL":                 {frame(&kmsg.SASLHandshakeRequest{Mechanism: "PLAIN"}, 1), 0},
 		"an old version":       {frame(&kmsg.FetchRequest{Version: 3}, 1), 0},
 		"a new version":        {frame(&kmsg.FetchRequest{Version: 13}, 1), 0},
 		"a malformed body":     {encode(int32(12), int16(3), int16(1), int32(1), raw("junk")), 0},

@@ -209,7 +209,7 @@ func TestALostPermissionEndsAFetch(t *testing.T) {
 		r.furnish()
 		r.allow(access.Rules{access.Anyone: {Read: []string{"orders"}}, "shop": {Read: []string{"*"}}})
 		anyone, shop := r.stranger(), r.logIn("shop")
-		anyone.send(fetchRequest(0, 2))
+		anyone.send(fetchRequest(2, 0))
 		synctest.Wait()
 		anyone.silent()
 		r.allow(access.Rules{"shop": {Read: []string{"*"}}})
