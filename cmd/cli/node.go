@@ -45,7 +45,8 @@ func (a *app) nodeCommand() *cobra.Command {
 		Long: `Runs one node of a cluster in the foreground, without a controller. Its output goes to the
 terminal and to <data root>/<node>/logs/console.log. Ctrl-C drains and stops the node.
 Exit status 78 means that the node cannot run until you fix the problem that is described
-in its last lines of output. The node reloads spec.access when the file changes; other
+in its last lines of output. Exit status 75 means that "wiberctl restart" has asked for a
+restart from another machine. The node reloads spec.access when the file changes; other
 settings need a restart.
 
 The nodes of a cluster authenticate each other with a shared key. Nodes on one machine use
@@ -115,7 +116,10 @@ func (a *app) node(ctx context.Context, f nodeFlags, named bool) error {
 	permissions := newAccessFile(cluster, path, read, o.Logger.With("node", f.id))
 	defer permissions.watch(a.clock)()
 	o.Access = &permissions.list
-	return member.Run(ctx, o)
+	if err = member.Run(ctx, o); errors.Is(err, member.ErrRestart) {
+		return silentError{v1alpha1.ExitRestart}
+	}
+	return err
 }
 
 // limitMemory configures the garbage collector, unless GOMEMLIMIT or GOGC do.
