@@ -232,13 +232,6 @@ func printBench(w io.Writer, r bench.Result, kept bool) {
 // benchEnv finds the nodes' ports. With --nodes it assumes the default Kafka and HTTP ports.
 func (a *app) benchEnv(ctx context.Context) (bench.Env, error) {
 	env := bench.Env{Clock: a.clock, Dial: a.connect}
-	env.Login = func() (name, password string, ok bool) {
-		if !a.passwordNeeded.Load() { // the text protocol is always used first
-			return "", "", false
-		}
-		name, password, err := a.login()
-		return name, password, err == nil
-	}
 	env.Connect = func(ctx context.Context, node string, o client.Options) (*client.Client, error) {
 		c, _, err := a.dial(ctx, node, o)
 		return c, err

@@ -33,26 +33,7 @@ func (r *run) dial(address string) (*conn, error) {
 		return nil, fmt.Errorf("connect to the Kafka port: %w", err)
 	}
 	context.AfterFunc(r.ctx, func() { nc.Close() })
-	c := &conn{Conn: nc, r: bufio.NewReader(nc)}
-	if r.Login != nil {
-		if name, password, ok := r.Login(); ok {
-			return c, c.logIn(name, password)
-		}
-	}
-	return c, nil
-}
-
-// logIn authenticates with SASL/PLAIN.
-func (c *conn) logIn(name, password string) error {
-	if err := c.ask(&kmsg.SASLHandshakeRequest{Version: 1, Mechanism: "PLAIN"}, new(kmsg.SASLHandshakeResponse)); err != nil {
-		return err
-	}
-	var resp kmsg.SASLAuthenticateResponse
-	err := c.ask(&kmsg.SASLAuthenticateRequest{SASLAuthBytes: []byte("\x00" + name + "\x00" + password)}, &resp)
-	if err == nil && resp.ErrorMessage != nil {
-		return fmt.Errorf("log in to the Kafka port %s: %s", c.RemoteAddr(), *resp.ErrorMessage)
-	}
-	return err
+	return &conn{Conn: nc, r: bufio.NewReader(nc)}, nil
 }
 
 func (c *conn) send(req kmsg.Request) error {

@@ -55,8 +55,6 @@ type Env struct {
 	// KafkaAddresses are the Kafka ports of some nodes, and Dial connects to a Kafka port.
 	KafkaAddresses []string
 	Dial           func(ctx context.Context, network, address string) (net.Conn, error)
-	// Login returns the name and password for the Kafka port, or false if none is needed. Optional.
-	Login func() (name, password string, ok bool)
 	// ServerCPU returns the processor time that all nodes have used, or false if it is unknown.
 	ServerCPU func(context.Context) (seconds float64, ok bool)
 	// Progress is called twice a second, from one goroutine. The activity is a word such as "reading".
