@@ -74,7 +74,6 @@ var doors = map[string][]string{
 	"github.com/pierrec/lz4":                  {"topics/batch"},
 	"github.com/twmb/franz-go/pkg/kgo":        {"cmd/cli"},
 	"github.com/twmb/franz-go/pkg/kerr":       {"cmd/cli"},
-	"github.com/twmb/franz-go/pkg/sasl":       {"cmd/cli"},
 	"github.com/google/btree":                 {"topics"},
 	"github.com/gorilla/websocket":            {"topics/web", "topics/gateway", "topics/server", "controller/apiserver", "cmd/e2e"},
 	"github.com/prometheus/client_golang":     {"topics/web", "controller/apiserver"},

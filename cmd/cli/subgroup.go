@@ -17,7 +17,6 @@ import (
 	"github.com/spf13/cobra"
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kgo"
-	"github.com/twmb/franz-go/pkg/sasl/plain"
 
 	"github.com/wiber/wiber/manifests/v1alpha1"
 	"github.com/wiber/wiber/topics/batch"
@@ -135,15 +134,11 @@ func (m *groupMember) run(ctx context.Context, subscription []kgo.Opt, limit uin
 	if err != nil {
 		return err
 	}
-	login, err := m.loginOptions(ctx)
-	if err != nil {
-		return err
-	}
 	// The Kafka client outlives ctx, so that it can commit and leave after Ctrl-C.
 	open, abort := context.WithCancel(context.WithoutCancel(ctx))
 	defer abort()
 	earliest := kgo.NewOffset().AtStart()
-	m.kafka, err = kgo.NewClient(append(slices.Concat(subscription, login),
+	m.kafka, err = kgo.NewClient(append(subscription,
 		kgo.WithContext(open), kgo.SeedBrokers(addresses...), kgo.Dialer(m.connect), kgo.ClientID("wiberctl"),
 		kgo.MetadataMinAge(heartbeatEvery), kgo.MetadataMaxAge(metadataEvery),
 		kgo.ConsumerGroup(v1alpha1.UnescapeGroupName(m.group)), kgo.Balancers(kgo.RoundRobinBalancer(), kgo.RangeBalancer()),
@@ -171,25 +166,6 @@ func (m *groupMember) run(ctx context.Context, subscription []kgo.Opt, limit uin
 	return m.consume(ctx, limit)
 }
 
-// loginOptions returns the options for SASL, unless the nodes need no password. It finds that out
-// with the text protocol, which also explains a missing permission better than Kafka's.
-func (m *groupMember) loginOptions(ctx context.Context) ([]kgo.Opt, error) {
-	ctx, cancel := context.WithTimeout(ctx, time.Second)
-	defer cancel()
-	_, err := m.text.Topics(ctx, strings.Split(m.topics, ",")...)
-	if e, ok := errors.AsType[*wire.Error](err); ok && (e.Code == wire.Denied || e.Code == wire.NoPassword) {
-		return nil, err
-	}
-	if err == nil && !m.passwordNeeded.Load() {
-		return nil, nil
-	}
-	name, password, err := m.login()
-	if err != nil {
-		return nil, nil // the cluster may be open to anyone
-	}
-	return []kgo.Opt{kgo.SASL(plain.Auth{User: name, Pass: password}.AsMechanism())}, nil
-}
-
 // denial returns the first error that means that a permission is missing, or nil.
 func (m *groupMember) denial(fetches kgo.Fetches) error {
 	for _, f := range fetches.Errors() {
@@ -198,8 +174,6 @@ func (m *groupMember) denial(fetches kgo.Fetches) error {
 			return fmt.Errorf("no permission to read any topic of group %s: add one in spec.access of the cluster, or use another group", m.group)
 		case errors.Is(f.Err, kerr.TopicAuthorizationFailed):
 			return fmt.Errorf(`no read permission for topic %s: add "read: %[1]s" in spec.access of the cluster`, f.Topic)
-		case errors.Is(f.Err, kerr.SaslAuthenticationFailed):
-			return f.Err
 		}
 	}
 	return nil

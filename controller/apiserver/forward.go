@@ -34,9 +34,12 @@ func (s *Server) routeNodes(mux *web.Mux, o Options) {
 		MaxIdleConnsPerHost: 4, IdleConnTimeout: time.Minute, ResponseHeaderTimeout: headerTimeout, DisableCompression: true,
 	}}
 	s.nodes = transport
-	// forward checks the permission, which depends on the path.
 	mux.Handle("/nodes/{id}/{path...}", access.NeedNothing, func(w http.ResponseWriter, r *http.Request) {
-		if err := s.forward(w, r, transport); err != nil {
+		err := web.Check(r, forwardNeeds[r.PathValue("path")], "use this path of a node through the controller")
+		if err == nil {
+			err = s.forward(w, r, transport)
+		}
+		if err != nil {
 			s.fail(w, r, err)
 		}
 	})
@@ -45,9 +48,6 @@ func (s *Server) routeNodes(mux *web.Mux, o Options) {
 // forward passes a GET to the node's HTTP server. Changes must go through the controller, which
 // knows about other operations on the node.
 func (s *Server) forward(w http.ResponseWriter, r *http.Request, transport http.RoundTripper) error {
-	if err := web.Check(r, forwardNeeds[r.PathValue("path")], "use this path of a node through the controller"); err != nil {
-		return err
-	}
 	if web.MayChange(r) {
 		w.Header().Set("Allow", "GET, HEAD")
 		return v1alpha1.NewStatus(v1alpha1.ReasonMethodNotAllowed, "only GET requests can be forwarded to a node")
