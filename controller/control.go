@@ -145,6 +145,7 @@ func (c *Controller) Restart(ctx context.Context, cluster, id string, force bool
 		refusal.Reason = fmt.Sprintf("it is not responding on %s, and can only be started on that machine", spec.Host)
 	case cut:
 		refusal.Reason = cutOff(others)
+	case force && before.waiting: // end its wait
 	case n.observed.Request != plan.None || n.observed.Draining:
 		refusal.Reason = "it is already being stopped or restarted"
 	case !force:
@@ -478,8 +479,9 @@ func (c *Controller) setStopped(cluster string, stopped bool, check func(*v1alph
 }
 
 // propagate applies a newly stored spec to the cluster file that nodes read, the Node objects (so
-// that clients see the new generations) and the holds. applyMu must be held.
+// that clients see the new generations), the holds and the peers. applyMu must be held.
 func (c *Controller) propagate(cl *v1alpha1.Cluster) error {
+	c.shareSoon()
 	c.writeFiles(cl.Name)
 	if err := c.makeNodes(cl); err != nil {
 		return err

@@ -32,6 +32,7 @@ type site struct {
 	hosts    map[string]string // by start: where the process listens
 	starts   []string          // nodes, in the order of their starts
 	pidOne   bool              // all nodes report the pid 1, as in containers
+	waiting  string            // if not empty, all nodes report it, and restart only with force
 }
 
 // machineStory runs f with the given number of machines, each with a running controller.
@@ -226,13 +227,13 @@ func (s *site) Status(ctx context.Context, addr string) (st nodestatus.Status, e
 	}
 	st, err = w.nodes.Status(ctx, addr)
 	st.Process = nodestatus.Process{Start: startID(w, pid), PID: s.reportedPID(pid)}
-	s.set(func() { st.Process.Settings = s.settings[st.Process.Start] })
+	s.set(func() { st.Process.Settings, st.Process.Waiting = s.settings[st.Process.Start], s.waiting })
 	return st, err
 }
 
-func (s *site) Drain(context.Context, string, string) error { return nil }
+func (s *site) Drain(context.Context, string, string, bool) error { return nil }
 
-func (s *site) Restart(_ context.Context, addr, start, _ string, _ bool) error {
+func (s *site) Restart(_ context.Context, addr, start, _ string, force bool) error {
 	w, err := s.listener(addr)
 	if err != nil {
 		return err
@@ -241,6 +242,10 @@ func (s *site) Restart(_ context.Context, addr, start, _ string, _ bool) error {
 	if err != nil || start != startID(w, pid) {
 		return errors.Join(err, errors.New("another start"))
 	}
-	w.fake.Exit(id, v1alpha1.ExitRestart)
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if force || s.waiting == "" {
+		w.fake.Exit(id, v1alpha1.ExitRestart)
+	}
 	return nil
 }

@@ -40,7 +40,8 @@ type ClusterSpec struct {
 	RestartPolicy RestartPolicy `json:"restartPolicy"`
 	// Backoff is the delay before a restart.
 	Backoff Backoff `json:"backoff"`
-	// TerminationGracePeriod is the maximum time for draining a node before it is killed.
+	// TerminationGracePeriod is how long a node has to exit before it is killed. It includes the time
+	// for which the node waits until the cluster can spare it.
 	TerminationGracePeriod Duration `json:"terminationGracePeriod"`
 	// AutoCreateTopics creates a missing topic when a message is published to it.
 	AutoCreateTopics bool `json:"autoCreateTopics"`
@@ -192,6 +193,17 @@ const (
 	ClusterDegraded = "Degraded"
 	// ClusterQuorumAvailable: a majority of the nodes can acknowledge writes.
 	ClusterQuorumAvailable = "QuorumAvailable"
+	// ClusterSynced: the controllers on the other machines have the same spec as this one. A cluster
+	// without other controllers does not have this condition.
+	ClusterSynced = "Synced"
+)
+
+// Reasons of ClusterSynced, besides EventKeysDiffer.
+const (
+	// ControllerUnreachable: no controller responds at the host of a node.
+	ControllerUnreachable = "ControllerUnreachable"
+	// CopyRefused: a controller cannot use another one's spec.
+	CopyRefused = "CopyRefused"
 )
 
 // Reasons of ClusterReady.
