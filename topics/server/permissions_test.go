@@ -123,7 +123,7 @@ func TestEveryVerbChecksItsPermission(t *testing.T) {
 			}
 		}
 		billing := b.logIn("billing")
-		billing.expect("PUBN orders.eu/0 0 restore=5\n", "-ERR DENIED only admin may restore messages")
+		billing.expect("PUBN orders.eu/0 0 restore=5,1795341600000000,0,1\n", "-ERR DENIED only admin may restore messages")
 		billing.expect("AUTH shop pw", "-ERR SYNTAX already logged in as billing")
 	})
 }
