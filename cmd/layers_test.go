@@ -68,7 +68,7 @@ var doors = map[string][]string{
 	"go.etcd.io/raft":                         {"raftnode/…"},
 	"google.golang.org/protobuf":              {"raftnode/…"}, // raft's messages
 	"go.etcd.io/bbolt":                        {"controller/store/…"},
-	"github.com/twmb/franz-go/pkg/kmsg":       {"topics/kafka", "topics/bench", "member/sim"},
+	"github.com/twmb/franz-go/pkg/kmsg":       {"topics/kafka", "topics/bench", "member/sim", "cmd/cli"},
 	"github.com/HdrHistogram/hdrhistogram-go": {"topics/bench"},
 	"github.com/klauspost/compress":           {"topics/batch"},
 	"github.com/pierrec/lz4":                  {"topics/batch"},

@@ -166,7 +166,7 @@ func Run(ctx context.Context, o Options) error {
 	st.Watch(c.storeChanged)
 	allowed := access.Options{Hosts: hosts, HasHost: c.hasHost, Origins: o.AllowedOrigins}
 	if !o.ReadOnly { // a read-only controller needs no password, so its page can be shared
-		allowed.Passwords = o.key.Password
+		allowed.Passwords, allowed.SecondPasswords = o.key.Password, o.key.SecondPassword
 	}
 	guard := access.New(allowed)
 	certificates, err := o.key.ServerTLS(clusterkey.ServerOptions{Hosts: hosts, HasHost: c.hasHost, Own: o.Certificate, Logger: o.Logger})

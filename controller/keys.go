@@ -12,7 +12,7 @@ import (
 
 // The controller reads the key at startup and passes it to every node that it starts. Nodes that
 // were already running may have a different key. They keep running, but the cluster is not Ready
-// until all nodes use the controller's key.
+// until the keys of all nodes work with the controller's (see key.Key.WorksWith).
 
 // keepKey restores a missing key file before a node is started. It returns an error if a quorum
 // runs with a different key, because the new process could not connect to them.

@@ -10,6 +10,7 @@ import (
 	"syscall"
 	"time"
 
+	clusterkey "github.com/wiber/wiber/config/key"
 	"github.com/wiber/wiber/controller/plan"
 	"github.com/wiber/wiber/controller/proc"
 	"github.com/wiber/wiber/controller/store"
@@ -334,10 +335,10 @@ func briefly(err error) string {
 	return err.Error()
 }
 
-// copyTo copies the state that plan needs to observed. keyID identifies the controller's key.
-func (m *machine) copyTo(observed *plan.Node, keyID string) {
+// copyTo copies the state that plan needs to observed. ours is the controller's key.
+func (m *machine) copyTo(observed *plan.Node, ours *clusterkey.Key) {
 	observed.Alive = m.process != nil
-	observed.OtherKey = observed.Alive && m.run.KeyID != keyID
+	observed.OtherKey = observed.Alive && !ours.WorksWith(m.run.KeyID)
 	observed.Ready = observed.Alive && m.ready && !m.stopping
 	observed.Draining = observed.Alive && m.stopping
 	observed.AwaitedUntil = 0
@@ -410,7 +411,7 @@ func (c *Controller) choose(n *node, cluster string, probed bool) (a plan.Action
 	}
 	n.process = m.process
 	n.groups = m.status.Groups
-	m.copyTo(&n.observed, c.o.key.ID())
+	m.copyTo(&n.observed, c.o.key)
 	settings := settingsHash(&cl.Spec)
 	n.observed.Outdated = n.observed.Alive && m.run.Settings != settings
 	if n.observed.Alive && m.run.Settings == settings && m.run.Generation != cl.Generation {

@@ -83,6 +83,9 @@ func (n *node) newClock() (*clock, error) {
 	}
 	key := n.o.Key.Derive(id.Member.ClusterID, probePurpose)
 	c.ref.SetKey(key[:])
+	if second := n.o.Key.DeriveSecond(id.Member.ClusterID, probePurpose); second != nil {
+		c.ref.AcceptKey(second)
+	}
 	return c, nil
 }
 

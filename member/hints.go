@@ -35,7 +35,8 @@ func (n *node) runGossip(ctx context.Context, e *Engine) {
 	cluster := n.identity().Member
 	g, err := gossip.New(gossip.Options{
 		Node: n.o.Node, Cluster: cluster.ClusterID, Key: n.o.Key.Derive(cluster.ClusterID, "gossip"),
-		Self: self, Peers: peers,
+		SecondKey: n.o.Key.DeriveSecond(cluster.ClusterID, "gossip"),
+		Self:      self, Peers: peers,
 		Meta: n.gossipMeta(e),
 		Send: func(payload []byte, to netip.AddrPort) error {
 			if n.gossipCut() {

@@ -154,7 +154,7 @@ func runOnce(ctx context.Context, o Options) (again bool, err error) {
 
 // newGuard returns the access guard for the node's HTTP server.
 func newGuard(o Options) *access.Guard {
-	return access.New(access.Options{Hosts: o.hosts(), Origins: o.AllowedOrigins, Passwords: o.Key.Password})
+	return access.New(access.Options{Hosts: o.hosts(), Origins: o.AllowedOrigins, Passwords: o.Key.Password, SecondPasswords: o.Key.SecondPassword})
 }
 
 // open locks and reads the node's folder.

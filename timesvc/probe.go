@@ -56,8 +56,9 @@ var (
 
 // probeCodec encodes and authenticates probes with one key. It is not safe for concurrent use.
 type probeCodec struct {
-	mac hash.Hash
-	sum []byte
+	mac    hash.Hash
+	sum    []byte
+	second *probeCodec // for another key that open accepts; may be nil
 }
 
 func newProbeCodec(key []byte) *probeCodec { return &probeCodec{mac: hmac.New(sha256.New, key)} }
@@ -88,6 +89,9 @@ func (c *probeCodec) open(b []byte) (p probe, err error) {
 	}
 	body := b[:ProbeBytes-probeMAC]
 	if !hmac.Equal(c.code(body), b[len(body):]) {
+		if c.second != nil {
+			return c.second.open(b)
+		}
 		return p, errProbeForeign
 	}
 	u := func(i int) uint64 { return binary.LittleEndian.Uint64(b[8+8*i:]) }

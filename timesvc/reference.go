@@ -149,6 +149,13 @@ func (r *Reference) SetKey(key []byte) {
 	r.codec = newProbeCodec(key)
 }
 
+// AcceptKey makes the Reference accept probes with a second key too. Call it after SetKey.
+func (r *Reference) AcceptKey(key []byte) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	r.codec.second = newProbeCodec(key)
+}
+
 func drawNonce() uint64 {
 	var b [8]byte
 	_, _ = rand.Read(b[:])

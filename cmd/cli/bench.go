@@ -231,7 +231,7 @@ func printBench(w io.Writer, r bench.Result, kept bool) {
 
 // benchEnv finds the nodes' ports. With --nodes it assumes the default Kafka and HTTP ports.
 func (a *app) benchEnv(ctx context.Context) (bench.Env, error) {
-	env := bench.Env{Clock: a.clock, Dial: a.connect}
+	env := bench.Env{Clock: a.clock, Dial: a.connectKafka}
 	env.Connect = func(ctx context.Context, node string, o client.Options) (*client.Client, error) {
 		c, _, err := a.dial(ctx, node, o)
 		return c, err

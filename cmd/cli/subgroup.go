@@ -138,7 +138,7 @@ func (m *groupMember) run(ctx context.Context, subscription []kgo.Opt, limit uin
 	defer abort()
 	earliest := kgo.NewOffset().AtStart()
 	m.kafka, err = kgo.NewClient(append(subscription,
-		kgo.WithContext(open), kgo.SeedBrokers(addresses...), kgo.Dialer(m.connect), kgo.ClientID("wiberctl"),
+		kgo.WithContext(open), kgo.SeedBrokers(addresses...), kgo.Dialer(m.connectKafka), kgo.ClientID("wiberctl"),
 		kgo.MetadataMinAge(heartbeatEvery), kgo.MetadataMaxAge(metadataEvery),
 		kgo.ConsumerGroup(v1alpha1.UnescapeGroupName(m.group)), kgo.Balancers(kgo.RoundRobinBalancer(), kgo.RangeBalancer()),
 		kgo.SessionTimeout(sessionTimeout), kgo.HeartbeatInterval(heartbeatEvery),
@@ -152,17 +152,22 @@ func (m *groupMember) run(ctx context.Context, subscription []kgo.Opt, limit uin
 		defer m.clock.AfterFunc(leaveTimeout, abort).Stop()
 		m.kafka.CloseAllowingRebalance()
 	}()
-	running, stop := context.WithCancel(ctx)
+	running, stop := context.WithCancelCause(ctx)
 	var background sync.WaitGroup
 	defer background.Wait()
-	defer stop()
+	defer stop(nil)
 	background.Go(func() { m.printMissing(running, m.text, m.topics) })
 	background.Go(func() {
-		if err := m.kafka.Ping(running); err != nil && running.Err() == nil {
+		if err := m.kafka.Ping(running); isLockedOut(err) {
+			stop(err)
+		} else if err != nil && running.Err() == nil {
 			m.say("cannot connect to the Kafka port at %s: %v; retrying", strings.Join(addresses, ","), rootCause(err))
 		}
 	})
-	return m.consume(ctx, limit)
+	if err = m.consume(running, limit); isLockedOut(context.Cause(running)) {
+		return rootCause(context.Cause(running))
+	}
+	return err
 }
 
 // consume prints messages and then commits them. No rebalance can happen between a poll and its

@@ -49,7 +49,10 @@ func (g *Guard) IsTrusted(conn net.Conn) bool { return g.passwords == nil || g.i
 
 // HasPassword reports whether password is correct for the client with this name.
 func (g *Guard) HasPassword(name, password string) bool {
-	return g.passwords != nil && CheckName(name) == nil && isEqual(g.passwords(name), password)
+	if g.passwords == nil || CheckName(name) != nil {
+		return false
+	}
+	return isEqual(g.passwords(name), password) || g.second != nil && isEqual(g.second(name), password)
 }
 
 func isEqual(a, b string) bool { return subtle.ConstantTimeCompare([]byte(a), []byte(b)) == 1 }

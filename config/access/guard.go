@@ -48,6 +48,8 @@ type Options struct {
 	// Passwords provides the passwords of clients. Clients for which Local returns true need none.
 	// If Passwords is nil, no client needs one.
 	Passwords Passwords
+	// SecondPasswords are accepted too, while the key is being changed. Optional.
+	SecondPasswords Passwords
 	// IsLocal replaces Local in tests.
 	IsLocal func(net.Conn) bool
 }
@@ -57,13 +59,14 @@ type Guard struct {
 	hosts, origins map[string]bool
 	hasHost        func(name string) bool
 	passwords      Passwords
+	second         Passwords
 	isLocal        func(net.Conn) bool
 }
 
 // New returns a Guard. With zero Options it allows only IP addresses, localhost and our own
 // pages.
 func New(o Options) *Guard {
-	g := &Guard{hosts: map[string]bool{"localhost": true}, origins: map[string]bool{}, hasHost: o.HasHost, passwords: o.Passwords, isLocal: o.IsLocal}
+	g := &Guard{hosts: map[string]bool{"localhost": true}, origins: map[string]bool{}, hasHost: o.HasHost, passwords: o.Passwords, second: o.SecondPasswords, isLocal: o.IsLocal}
 	if g.isLocal == nil {
 		g.isLocal = Local
 	}

@@ -1,6 +1,9 @@
-// Package key derives the nodes' shared secrets from one 32-byte key: certificates for TLS
-// between nodes, keys for their packets, and the passwords of clients. A process that has the
+// Package key derives the nodes' shared secrets from one 32-byte key: certificates for
+// TLS, keys for their packets, and the passwords of clients. A process that has the
 // key is a node; there are no certificates to issue, renew or revoke.
+//
+// A key file may have a second key, which is accepted but not used. With it, a running cluster can
+// change its key (TestEachStepOfARotationWorksWithTheNext).
 //
 // Invariants: the same key leads to the same CA certificate everywhere
 // (TestAKeyGivesOneCertificate). Certificates are verified without the clock, so nodes accept
@@ -10,6 +13,8 @@
 package key
 
 import (
+	"bytes"
+	"cmp"
 	"crypto/ecdsa"
 	"crypto/hkdf"
 	"crypto/hmac"
@@ -25,6 +30,7 @@ import (
 	"log/slog"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 	"syscall"
 )
@@ -53,50 +59,59 @@ type Key struct {
 }
 
 // New returns a Key from its bytes.
-func New(secret [Bytes]byte) (*Key, error) {
-	k := &Key{secret: secret}
+func New(secret [Bytes]byte) (*Key, error) { return newWithSecond([][Bytes]byte{secret}) }
+
+// newWithSecond returns a Key from one or two secrets.
+func newWithSecond(secrets [][Bytes]byte) (k *Key, err error) {
+	k = &Key{secret: secrets[0]}
+	if len(secrets) > 1 {
+		if k.second, err = New(secrets[1]); err != nil {
+			return nil, err
+		}
+	}
 	if err := k.configure(); err != nil {
 		return nil, fmt.Errorf("make a certificate from the key: %w", err)
 	}
 	return k, nil
 }
 
-// Read reads a key file: 64 hexadecimal digits, in a file that only its owner can access.
+// Read reads a key file: one or two lines of 64 hexadecimal digits, in a file that other users
+// cannot access.
 func Read(path string) (*Key, error) {
-	secret, err := read(path)
+	secrets, err := read(path)
 	if err != nil {
 		return nil, err
 	}
-	return New(secret)
+	return newWithSecond(secrets)
 }
 
-func read(path string) (secret [Bytes]byte, err error) {
+func read(path string) (secrets [][Bytes]byte, err error) {
 	f, err := os.Open(path)
 	if errors.Is(err, fs.ErrNotExist) {
-		return secret, fmt.Errorf("key file %s: %w; copy it from a machine that has it, or create it with %s", path, fs.ErrNotExist, CreateCommand(path))
+		return nil, fmt.Errorf("key file %s: %w; copy it from a machine that has it, or create it with %s", path, fs.ErrNotExist, CreateCommand(path))
 	}
 	if err != nil {
-		return secret, fmt.Errorf("key file: %w", err)
+		return nil, fmt.Errorf("key file: %w", err)
 	}
 	defer f.Close()
 	st, err := f.Stat()
 	if err != nil {
-		return secret, fmt.Errorf("key file: %w", err)
+		return nil, fmt.Errorf("key file: %w", err)
 	}
 	if st.IsDir() {
-		return secret, fmt.Errorf("key file %s is a folder: specify the file in it that contains the key", path)
+		return nil, fmt.Errorf("key file %s is a folder: specify the file in it that contains the key", path)
 	}
 	if err := checkMode(path, st.Mode().Perm(), int(st.Sys().(*syscall.Stat_t).Uid), os.Geteuid()); err != nil {
-		return secret, err
+		return nil, err
 	}
 	text, err := io.ReadAll(io.LimitReader(f, maxFileBytes))
 	if err != nil {
-		return secret, fmt.Errorf("key file: %w", err)
+		return nil, fmt.Errorf("key file: %w", err)
 	}
-	if secret, err = parse(text); err != nil {
-		return secret, fmt.Errorf("key file %s: %w", path, err)
+	if secrets, err = parseLines(text); err != nil {
+		return nil, fmt.Errorf("key file %s: %w", path, err)
 	}
-	return secret, nil
+	return secrets, nil
 }
 
 // CreateCommand returns the shell command that creates a key file, in quotes.
@@ -112,7 +127,28 @@ func shellWord(path string) string {
 	return "'" + strings.ReplaceAll(path, "'", `'\''`) + "'"
 }
 
-// parse reads the content of a key file. Its errors do not contain the content.
+// parseLines reads the content of a key file. Its errors do not contain the content.
+func parseLines(text []byte) ([][Bytes]byte, error) {
+	lines := bytes.Fields(text)
+	if len(lines) != 2 || len(lines[0]) != hex.EncodedLen(Bytes) {
+		if len(lines) > 2 && len(lines[0]) == hex.EncodedLen(Bytes) {
+			return nil, errors.New("it has more than two keys; keep the one to use in the first line, and at most one more")
+		}
+		secret, err := parse(text)
+		return [][Bytes]byte{secret}, err
+	}
+	first, err := parse(lines[0])
+	if err != nil {
+		return nil, err
+	}
+	second, err := parse(lines[1])
+	if err != nil {
+		return nil, fmt.Errorf("the second key: %w", err)
+	}
+	return [][Bytes]byte{first, second}, nil
+}
+
+// parse reads one key.
 func parse(text []byte) (secret [Bytes]byte, err error) {
 	digits := strings.TrimSpace(string(text))
 	if len(digits) != hex.EncodedLen(Bytes) {
@@ -134,7 +170,7 @@ func readOrCreate(path string, link func(old, new string) error) (k *Key, create
 	if _, err := os.Lstat(path); errors.Is(err, fs.ErrNotExist) {
 		var secret [Bytes]byte
 		_, _ = rand.Read(secret[:])
-		err := write(path, secret, link)
+		err := write(path, fmt.Appendf(nil, "%x\n", secret), link)
 		if err != nil && !errors.Is(err, fs.ErrExist) {
 			return nil, false, fmt.Errorf("create a key file: %w; create it with %s", err, CreateCommand(path))
 		}
@@ -144,19 +180,24 @@ func readOrCreate(path string, link func(old, new string) error) (k *Key, create
 	return k, created, err
 }
 
-// Restore writes the key to its file again if the file is missing, and reports whether it did. If
-// the file has a different key, Restore returns an error and leaves the file unchanged.
+// Restore writes the keys to their file again if the file is missing, and reports whether it did. If
+// a node that reads the file could not connect to nodes that have k, Restore returns an error and
+// leaves the file unchanged.
 func (k *Key) Restore(path string) (restored bool, err error) {
-	secret, err := read(path)
+	now, err := Read(path)
 	switch {
 	case errors.Is(err, fs.ErrNotExist):
-		if err := write(path, k.secret, os.Rename); err != nil {
+		var text []byte
+		for _, each := range k.All() {
+			text = fmt.Appendf(text, "%x\n", each.secret)
+		}
+		if err := write(path, text, os.Rename); err != nil {
 			return false, fmt.Errorf("write the key file again: %w", err)
 		}
 		return true, nil
 	case err != nil:
 		return false, err
-	case secret != k.secret:
+	case !k.WorksWith(now.ID()):
 		return false, fmt.Errorf("key file %s does not have the key of the running nodes: delete the file to restore it, or change the key of all nodes with wiberctl down, then wiberctl up", path)
 	}
 	return false, nil
@@ -164,7 +205,7 @@ func (k *Key) Restore(path string) (restored bool, err error) {
 
 // write writes a key file atomically. It writes a temporary file and then calls publish to put it
 // at path. publish is os.Rename, or os.Link if an existing file must not be replaced.
-func write(path string, secret [Bytes]byte, publish func(old, new string) error) error {
+func write(path string, text []byte, publish func(old, new string) error) error {
 	dir := filepath.Dir(path)
 	if err := os.MkdirAll(dir, 0o755); err != nil {
 		return err
@@ -175,7 +216,7 @@ func write(path string, secret [Bytes]byte, publish func(old, new string) error)
 	}
 	defer os.Remove(f.Name())
 	defer f.Close()
-	if _, err := fmt.Fprintf(f, "%x\n", secret); err != nil {
+	if _, err := f.Write(text); err != nil {
 		return err
 	}
 	if err := f.Sync(); err != nil {
@@ -200,6 +241,15 @@ func (k *Key) All() []*Key {
 	return []*Key{k, k.second}
 }
 
+// DeriveSecond is like Derive for the second key of the file. It returns nil if there is none.
+func (k *Key) DeriveSecond(clusterID, purpose string) []byte {
+	if k.second == nil {
+		return nil
+	}
+	key := k.second.Derive(clusterID, purpose)
+	return key[:]
+}
+
 // Derive returns a key that is unique for the cluster and the purpose.
 func (k *Key) Derive(clusterID, purpose string) (key [32]byte) {
 	copy(key[:], k.derive(clusterID, purpose, len(key)))
@@ -222,8 +272,25 @@ func (k *Key) Password(name string) string {
 	return hex.EncodeToString(mac.Sum(nil)[:16])
 }
 
-// ID identifies the key without revealing it.
-func (k *Key) ID() string { return hex.EncodeToString(k.derive("", "id", 8)) }
+// SecondPassword returns the other password that is accepted for a client: the one from the second
+// key. Without a second key, it is the same as Password.
+func (k *Key) SecondPassword(name string) string { return cmp.Or(k.second, k).Password(name) }
+
+// ID identifies the keys without revealing them. The ids of two keys are separated by a comma.
+func (k *Key) ID() string {
+	var ids []string
+	for _, each := range k.All() {
+		ids = append(ids, hex.EncodeToString(each.derive("", "id", 8)))
+	}
+	return strings.Join(ids, ",")
+}
+
+// WorksWith reports whether this process can connect to one whose Key has the given ID. Each must
+// accept the key that the other uses.
+func (k *Key) WorksWith(id string) bool {
+	ours, theirs := strings.Split(k.ID(), ","), strings.Split(id, ",")
+	return slices.Contains(ours, theirs[0]) && slices.Contains(theirs, ours[0])
+}
 
 // String implements fmt.Stringer without the value.
 func (*Key) String() string { return "(key)" }

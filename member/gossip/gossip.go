@@ -39,6 +39,8 @@ type Options struct {
 	Key     [32]byte          // the cluster's gossip key, derived from the installation's key
 	Self    netip.AddrPort    // the address at which other nodes reach this node's peer port
 	Peers   map[string]string // peer ports of the other nodes: name -> host:port
+	// SecondKey is accepted in addition to Key, but not used for sending. Optional.
+	SecondKey []byte
 	// Meta returns the content of the next heartbeat. It is called from one goroutine.
 	Meta func() Meta
 	// Send sends a packet without blocking. Dial connects to a peer port. All packets and
@@ -77,6 +79,12 @@ func New(o Options) (*Gossip, error) {
 	c.Name = o.Node
 	c.Label = o.Cluster
 	c.SecretKey = o.Key[:]
+	if o.SecondKey != nil {
+		var err error
+		if c.Keyring, err = memberlist.NewKeyring([][]byte{o.SecondKey}, c.SecretKey); err != nil {
+			return nil, fmt.Errorf("gossip: %w", err)
+		}
+	}
 	c.Transport = g.net
 	c.ProtocolVersion = memberlist.ProtocolVersionMax
 	c.LogOutput = logWriter{g}

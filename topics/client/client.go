@@ -38,6 +38,7 @@ package client
 
 import (
 	"context"
+	"crypto/tls"
 	"errors"
 	"fmt"
 	"net"
@@ -60,7 +61,11 @@ type Options struct {
 	// prints the password. It may be called concurrently. On Linux, a process needs no password if
 	// it runs on the same machine and as the same user as the node.
 	Login func() (name, password string, err error)
-	// Dial opens connections; default TCP.
+	// TLS makes the client use TLS, which nodes require except on loopback. Its RootCAs must contain
+	// the output of "wiberctl certificate", unless the nodes have a certificate that the system
+	// trusts. Default: plain text.
+	TLS *tls.Config
+	// Dial opens connections; default TCP. If TLS is set, the client starts it on these connections.
 	Dial func(ctx context.Context, addr string) (net.Conn, error)
 	// Timeout has two uses. It is how long a node may wait for a leader when a Producer publishes,
 	// and how long the client retries a read that gets no answer. The default is 10 s.

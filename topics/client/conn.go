@@ -3,11 +3,13 @@ package client
 import (
 	"cmp"
 	"context"
+	"crypto/tls"
 	"errors"
 	"fmt"
 	"net"
 	"time"
 
+	"github.com/wiber/wiber/config/access"
 	"github.com/wiber/wiber/timesvc"
 	"github.com/wiber/wiber/topics/wire"
 )
@@ -39,6 +41,9 @@ func (c *Client) dial(ctx context.Context, addr string) (*conn, error) {
 	late := c.opt.Clock.AfterFunc(dialTimeout, func() { end(fmt.Errorf("no response within %v", dialTimeout)) })
 	defer late.Stop()
 	nc, err := c.opt.Dial(ctx, addr)
+	if err == nil && c.opt.TLS != nil {
+		nc, err = access.StartTLS(ctx, nc, addr, c.opt.TLS)
+	}
 	if err == nil {
 		cn := &conn{Conn: nc, addr: addr, in: wire.NewReplyReader(nc, 0), ctx: ctx, end: end, clock: c.opt.Clock}
 		context.AfterFunc(ctx, func() { nc.Close() })
@@ -48,6 +53,9 @@ func (c *Client) dial(ctx context.Context, addr string) (*conn, error) {
 	}
 	err = cmp.Or(context.Cause(ctx), err)
 	end(err)
+	if tcp, plain := nc.(*net.TCPConn); plain && tcp != nil && !access.OnLoopback(tcp) {
+		err = fmt.Errorf("%w; %v: set Options.TLS", err, access.ErrNeedsTLS)
+	}
 	return nil, fmt.Errorf("connect to %s: %w", addr, err)
 }
 
@@ -112,9 +120,11 @@ func (cn *conn) expect(reply *wire.Reply, kind wire.Kind) error {
 	return nil
 }
 
-// isLockedOut reports whether a node refused a connection because of the password. A retry cannot
-// help then.
+// isLockedOut reports whether a connection failed because of the password or the node's certificate.
+// A retry cannot help then.
 func isLockedOut(err error) bool {
 	var refused *wire.Error
-	return errors.As(err, &refused) && refused.Code == wire.NoPassword
+	return errors.As(err, &refused) && refused.Code == wire.NoPassword || isUntrusted(err)
 }
+
+func isUntrusted(err error) bool { return errors.As(err, new(*tls.CertificateVerificationError)) }

@@ -69,6 +69,8 @@ func (r *reader) do(step func() error) error {
 			return context.Cause(r.ctx)
 		case errors.As(err, &refused) && !errors.Is(err, errLags) && (late || !refused.Code.Retryable()):
 			return refused
+		case isUntrusted(err):
+			return err
 		}
 		if refused != nil || !errors.As(last, &refused) {
 			last = err

@@ -40,7 +40,7 @@ type Identity struct {
 	PID         int    `json:"pid"`
 	BootID      string `json:"bootId"`
 	DataDir     string `json:"dataDir"`
-	KeyID       string `json:"keyId"` // equal for nodes with the same key
+	KeyID       string `json:"keyId"` // equal for nodes with the same key file; see key.Key.ID
 }
 
 // Group is a raft group.

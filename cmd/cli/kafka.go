@@ -1,0 +1,93 @@
+package cli
+
+import (
+	"context"
+	"encoding/binary"
+	"errors"
+	"fmt"
+	"io"
+	"net"
+	"runtime"
+
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/wiber/wiber/config/access"
+)
+
+// maxSASLBytes limits the size of a response during a login.
+const maxSASLBytes = 64 << 10
+
+// errKafkaLogin is wrapped by the error for a login that the Kafka port refuses.
+var errKafkaLogin = errors.New("the Kafka port refused the login")
+
+// isLockedOut reports whether a connection failed for a reason that a retry cannot fix.
+func isLockedOut(err error) bool {
+	return errors.Is(err, errKafkaLogin) || errors.As(err, new(*certificateError))
+}
+
+// connectKafka connects to a Kafka port and logs in with SASL/PLAIN. It decides for each connection
+// whether to log in, because a node on loopback may name other nodes that require a password.
+func (a *app) connectKafka(ctx context.Context, network, address string) (net.Conn, error) {
+	conn, err := a.connect(ctx, network, address)
+	if err != nil {
+		return nil, err
+	}
+	if given, _ := a.settings.Login(); given == "" && runtime.GOOS == "linux" && access.OnLoopback(conn) {
+		return conn, nil // the node knows our user
+	}
+	name, password, err := a.login()
+	if err != nil {
+		return conn, nil // the cluster may allow clients without a password
+	}
+	limited, cancel := context.WithTimeout(ctx, helloTimeout)
+	defer cancel()
+	stop := context.AfterFunc(limited, func() { conn.Close() })
+	if err = logInWithSASL(conn, name, password); !stop() {
+		err = fmt.Errorf("log in: %w", context.Cause(limited))
+	}
+	if err != nil {
+		conn.Close()
+		return nil, err
+	}
+	return conn, nil
+}
+
+func logInWithSASL(conn net.Conn, name, password string) error {
+	handshake := kmsg.SASLHandshakeResponse{Version: 1}
+	if err := askKafka(conn, &kmsg.SASLHandshakeRequest{Version: 1, Mechanism: "PLAIN"}, &handshake); err != nil {
+		return err
+	}
+	if handshake.ErrorCode != 0 {
+		return fmt.Errorf("%w: Kafka error %d", errKafkaLogin, handshake.ErrorCode)
+	}
+	result := kmsg.SASLAuthenticateResponse{Version: 1}
+	switch err := askKafka(conn, &kmsg.SASLAuthenticateRequest{Version: 1, SASLAuthBytes: []byte("\x00" + name + "\x00" + password)}, &result); {
+	case err != nil:
+		return err
+	case result.ErrorCode == 0:
+		return nil
+	case result.ErrorMessage != nil:
+		return fmt.Errorf("%w: %s", errKafkaLogin, *result.ErrorMessage)
+	}
+	return fmt.Errorf("%w: Kafka error %d", errKafkaLogin, result.ErrorCode)
+}
+
+// askKafka sends a request and reads its response. The request's version must have no tagged fields.
+func askKafka(conn net.Conn, req kmsg.Request, resp kmsg.Response) error {
+	if _, err := conn.Write(kmsg.NewRequestFormatter(kmsg.FormatterClientID("wiberctl")).AppendRequest(nil, req, 0)); err != nil {
+		return fmt.Errorf("log in: %w", err)
+	}
+	var size uint32
+	if err := binary.Read(conn, binary.BigEndian, &size); err != nil {
+		return fmt.Errorf("log in: %w", err)
+	}
+	const correlationBytes = 4
+	if size < correlationBytes || size > maxSASLBytes {
+		return fmt.Errorf("%s does not respond with Kafka's protocol", conn.RemoteAddr())
+	}
+	body := make([]byte, size)
+	if _, err := io.ReadFull(conn, body); err != nil {
+		return fmt.Errorf("log in: %w", err)
+	}
+	return resp.ReadFrom(body[correlationBytes:])
+}
