@@ -1,0 +1,85 @@
+package e2e
+
+import (
+	"context"
+	"fmt"
+	"net/http"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/wiber/wiber/topics/client"
+	"github.com/wiber/wiber/topics/nodestatus"
+)
+
+// The steps of "Changing the key" in docs/operations.md. After each restart, the node must exchange
+// messages, gossip and clock probes with nodes that are still at the previous step.
+func TestKeyChangesWhileTheClusterRuns(t *testing.T) {
+	need(t)
+	t.Parallel()
+	c := newCluster(t, manifest{})
+	c.start()
+	path := filepath.Join(c.dir, ".data", "controller", "key")
+	text, err := os.ReadFile(path)
+	if err != nil {
+		t.Fatal(err)
+	}
+	oldKey, newKey := string(text), strings.Repeat("5a", 32)+"\n"
+	oldPassword := strings.TrimSpace(c.run("password", "admin"))
+	ctx, cancel := context.WithTimeout(t.Context(), 3*time.Minute)
+	defer cancel()
+	for step, keys := range []string{oldKey + newKey, newKey + oldKey, newKey} {
+		if err := os.WriteFile(path, []byte(keys), 0o600); err != nil {
+			t.Fatal(err)
+		}
+		c.up.Process.Kill()
+		c.up.Wait()
+		c.start()
+		for _, node := range c.names {
+			c.run("restart", node)
+			if _, err := c.client(client.Options{}, node).Publish(ctx, client.Message{Topic: "orders", Value: []byte(node)}); err != nil {
+				t.Fatalf("step %d, %s: %v", step+1, node, err)
+			}
+			eventually(t, 30*time.Second, node+" hears the others", func() error { return c.hearsOthers(node) })
+		}
+		for _, url := range []string{c.nodeURL("n1", "/v1/status"), fmt.Sprintf("http://127.0.0.1:%d/topics", c.gateway)} {
+			if accepted := acceptsPassword(t, url, oldPassword); accepted != strings.Contains(keys, oldKey) {
+				t.Errorf("step %d: %s accepts the old password: %v", step+1, url, accepted)
+			}
+		}
+		if n := strings.Count(c.run("certificate"), "BEGIN CERTIFICATE"); n != strings.Count(keys, "\n") {
+			t.Errorf("step %d: %d certificates", step+1, n)
+		}
+	}
+}
+
+// hearsOthers returns nil if a node's clock is synchronised and gossip reports all nodes as alive.
+func (c *cluster) hearsOthers(node string) error {
+	status, err := c.nodeStatus(node)
+	if err != nil {
+		return err
+	}
+	if status.Clock.State != "synchronised" || len(status.Gossip) == 0 || slices.ContainsFunc(status.Gossip, func(g nodestatus.Gossip) bool { return g.State != "alive" }) {
+		return fmt.Errorf("clock: %s; gossip: %+v", status.Clock.State, status.Gossip)
+	}
+	return nil
+}
+
+func acceptsPassword(t *testing.T, url, password string) bool {
+	t.Helper()
+	req, err := http.NewRequestWithContext(t.Context(), http.MethodGet, url, nil)
+	if err != nil {
+		t.Fatal(err)
+	}
+	req.SetBasicAuth("admin", password)
+	req.Header.Set("X-Forwarded-For", "192.0.2.1") // so that the password is checked
+	resp, err := httpClient.Do(req)
+	if err != nil {
+		t.Fatal(err)
+	}
+	resp.Body.Close()
+	return resp.StatusCode != http.StatusUnauthorized
+}

@@ -1,0 +1,125 @@
+package e2e
+
+import (
+	"context"
+	"crypto/tls"
+	"crypto/x509"
+	"errors"
+	"io"
+	"net"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/wiber/wiber/topics/client"
+)
+
+// serveOn starts a controller and one node on the machine m1. It returns m1, and the machine m2,
+// which has the files ca.pem and password, the latter for the name admin.
+func serveOn(t *testing.T, prepare, flags string) (n *network, m1, m2 *machine) {
+	n = newNetwork(t)
+	m1, m2 = n.add("m1", "10.0.0.1"), n.add("m2", "10.0.0.2")
+	m1.write("cluster.yaml", "apiVersion: wiber.dev/v1alpha1\nkind: Cluster\nmetadata: {name: e2e}\nspec:\n  nodes: [{id: n1, host: m1, port: 9101}]\n")
+	if out := m1.run(prepare + "wiberctl up -d -f cluster.yaml --listen 10.0.0.1:8080 " + flags); !strings.Contains(out, "https://10.0.0.1:8080") || strings.Contains(out, "http://10.") {
+		t.Errorf("up must print an https address:\n%s", out)
+	}
+	m2.write("ca.pem", m1.run("wiberctl certificate"))
+	m2.write("password", m1.run("wiberctl password admin"))
+	return n, m1, m2
+}
+
+// expectOutput runs shell commands that may fail. Each line of the table has a command and a part of
+// its output.
+func (m *machine) expectOutput(table [][2]string) {
+	m.net.t.Helper()
+	for _, line := range table {
+		if out, _ := m.try("P=$(cat password 2>/dev/null); " + line[0]); !strings.Contains(out, line[1]) {
+			m.net.t.Errorf("%s$ %s\n%s\nwant %q", m.name, line[0], out, line[1])
+		}
+	}
+}
+
+func TestClientsOfAnotherMachineUseTLS(t *testing.T) {
+	need(t, "curl", "openssl", "python3", "kcat")
+	t.Parallel()
+	n, m1, m2 := serveOn(t, "", "")
+	m1.expectOutput([][2]string{ // loopback works too, without TLS and without a password
+		{"wiberctl pub orders first --nodes 127.0.0.1:9101 && curl -sS http://127.0.0.1:8080/topics/orders/messages", "first"},
+		{"curl -sS --cacert /dev/stdin https://localhost:9301/v1/identity <<E\n$(wiberctl certificate)\nE", `"n1"`},
+	})
+	m2.write("wiber.key", m1.run("cat .data/controller/key"))
+	const login = "WIBER_LOGIN=admin:$P WIBER_CA_FILE=ca.pem "
+	const kcat = "kcat -b m1:9401 -X security.protocol=SASL_SSL -X ssl.ca.location=ca.pem -X sasl.mechanism=PLAIN -X sasl.username=admin -X sasl.password=$P "
+	m2.expectOutput([][2]string{
+		{"curl -sS --cacert ca.pem -u admin:$P https://m1:8080/topics/orders/messages", "first"},
+		{"curl -sS --cacert ca.pem -u admin:$P https://10.0.0.1:9301/topics/orders/messages", "first"},
+		{"curl -sS --cacert ca.pem https://m1:9301/topics", "a password is required"},
+		{"curl -sS -u admin:$P http://m1:8080/topics", "use https://m1:8080"},
+		{"curl -sS -u admin:$P http://m1:9301/topics", "use https://m1:9301"},
+		{"curl -sS http://m1:9301/readyz", "ready"},
+		{`printf 'AUTH admin %s\nHISTORY orders\nQUIT\n' $P | openssl s_client -quiet -verify_return_error -x509_strict -CAfile ca.pem m1:9101`, "first"},
+		{`python3 -c 'import socket, ssl; print(ssl.create_default_context(cafile="ca.pem").wrap_socket(socket.create_connection(("m1", 9101)), server_hostname="m1").recv(200))'`, "+HELLO"},
+		{kcat + "-C -t orders -e", "first"},
+		{login + "wiberctl get nodes --server https://m1:8080", "n1"},
+		{login + "wiberctl sub orders --group g -n 1 --nodes m1:9101", "first"},
+		{login + "wiberctl bench --protocol kafka --messages 10 --nodes m1:9101", "Throughput"},
+		{"WIBER_LOGIN=admin:wrong timeout 60 wiberctl sub orders --group g --ca-file ca.pem --nodes m1:9101", "error: "},
+		{"WIBER_LOGIN=admin:$P wiberctl get nodes --server https://m1:8080", "specify it with --ca-file"},
+		{"WIBER_LOGIN=admin:$P wiberctl history orders --nodes m1:9101", "specify it with --ca-file"},
+		{"WIBER_LOGIN=admin:$P wiberctl pub orders lost --nodes m1:9101", "specify it with --ca-file"},
+		{"chmod 600 wiber.key; wiberctl history orders --key-file wiber.key --server https://10.0.0.1:8080", "first"},
+	})
+
+	// A correct password in plain text is not accepted.
+	password := strings.TrimSpace(m2.run("cat password"))
+	for port, want := range map[string]string{"9101": "-ERR DENIED TLS is required except on loopback", "9401": ""} {
+		conn, err := n.dial(t.Context(), "tcp", "m1:"+port)
+		if err != nil {
+			t.Fatal(err)
+		}
+		defer conn.Close()
+		io.WriteString(conn, "AUTH admin "+password+"\nPUB orders plain\n")
+		if got, _ := io.ReadAll(conn); !strings.HasPrefix(string(got), want) || strings.Contains(string(got), "+") {
+			t.Errorf("port %s: %q", port, got)
+		}
+	}
+
+	pool := x509.NewCertPool()
+	pool.AppendCertsFromPEM([]byte(m2.run("cat ca.pem")))
+	for _, roots := range []*x509.CertPool{pool, x509.NewCertPool()} {
+		c, err := client.New(client.Options{
+			Nodes: []string{"m1:9101"}, TLS: &tls.Config{RootCAs: roots},
+			Login: func() (string, string, error) { return "admin", password, nil },
+			Dial:  func(ctx context.Context, addr string) (net.Conn, error) { return n.dial(ctx, "tcp", addr) },
+		})
+		if err != nil {
+			t.Fatal(err)
+		}
+		defer c.Close()
+		ctx, cancel := context.WithTimeout(t.Context(), 30*time.Second)
+		defer cancel()
+		receipt, err := c.Publish(ctx, client.Message{Topic: "orders", Value: []byte("second")})
+		if roots == pool && (err != nil || receipt.Offset != 1) {
+			t.Errorf("the Go client: offset %d, %v", receipt.Offset, err)
+		}
+		if roots != pool && (!errors.As(err, new(*tls.CertificateVerificationError)) || ctx.Err() != nil) {
+			t.Errorf("the Go client must give up at once if it does not trust the node: %v", err)
+		}
+	}
+}
+
+// The controller passes its certificate on to its node, and still reaches the node by the key.
+func TestOwnCertificate(t *testing.T) {
+	need(t, "curl", "openssl")
+	t.Parallel()
+	const create = "openssl req -x509 -newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes -subj /CN=m1 -addext subjectAltName=DNS:m1 -keyout tls.key -out tls.crt 2>/dev/null; "
+	_, m1, m2 := serveOn(t, create, "--tls-cert tls.crt --tls-key tls.key")
+	for range 2 {
+		m2.write("own.pem", m1.run("cat tls.crt"))
+		m2.expectOutput([][2]string{
+			{"curl -sS --cacert own.pem -u admin:$P https://m1:8080/nodes/n1/v1/identity", `"n1"`},
+			{"curl -sS --cacert own.pem https://m1:9301/readyz", `"ready"`},
+		})
+		m1.run(create)
+	}
+}

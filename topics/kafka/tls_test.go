@@ -1,0 +1,45 @@
+package kafka
+
+import (
+	"crypto/tls"
+	"io"
+	"net"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/wiber/wiber/config/key"
+	"github.com/wiber/wiber/timesvc"
+)
+
+// A client may pause while it reads a response, until writeTimeout has passed.
+func TestSlowReadersWithTLS(t *testing.T) {
+	k, err := key.New([key.Bytes]byte{1})
+	if err != nil {
+		t.Fatal(err)
+	}
+	for pause, succeeds := range map[time.Duration]bool{writeTimeout - time.Second: true, writeTimeout + time.Second: false} {
+		synctest.Test(t, func(t *testing.T) {
+			config, err := k.ServerTLS(key.ServerOptions{})
+			if err != nil {
+				t.Fatal(err)
+			}
+			near, far := net.Pipe()
+			readc := make(chan int64)
+			go func() {
+				secure := tls.Client(near, k.ClientTLS())
+				_ = secure.Handshake()
+				pass(pause)
+				n, _ := io.Copy(io.Discard, secure)
+				readc <- n
+			}()
+			c := &conn{Server: &Server{o: Options{Clock: timesvc.NewSystem(timesvc.Skew{})}}, nc: tls.Server(far, config)}
+			const size = 100_000
+			err = c.writeTLS(make([]byte, size), nil)
+			far.Close()
+			if n := <-readc; (err == nil) != succeeds || (n == size) != succeeds {
+				t.Errorf("after a pause of %v: read %d bytes; error: %v", pause, n, err)
+			}
+		})
+	}
+}
