@@ -11,7 +11,6 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/wiber/wiber/config"
 	"github.com/wiber/wiber/config/access"
 	"github.com/wiber/wiber/config/key"
 	"github.com/wiber/wiber/topics/client"
@@ -19,7 +18,7 @@ import (
 
 // passwordCommand prints the password of a client.
 func (a *app) passwordCommand() *cobra.Command {
-	cmd := &cobra.Command{
+	return &cobra.Command{
 		Use:   "password NAME",
 		Short: "Print the password of a client",
 		Long: `Prints the password that a client with this name needs to use the controller and the
@@ -47,8 +46,6 @@ key changes.`,
 			return nil
 		},
 	}
-	cmd.Flags().String(config.KeyFile, "", "the `file` with the cluster's key (default: key in the controller's state folder)")
-	return cmd
 }
 
 // keyFile returns the path of the key file: --key-file, or the key in the state folder.

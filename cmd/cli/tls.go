@@ -14,13 +14,12 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/wiber/wiber/config"
 	"github.com/wiber/wiber/config/key"
 )
 
 // certificateCommand prints the certificate that clients must trust.
 func (a *app) certificateCommand() *cobra.Command {
-	cmd := &cobra.Command{
+	return &cobra.Command{
 		Use:   "certificate",
 		Short: "Print the certificate that TLS clients must trust",
 		Long: `Prints the certificate of the cluster's certificate authority (CA) in PEM format. Clients
@@ -43,8 +42,6 @@ command prints two certificates.`,
 			return nil
 		},
 	}
-	cmd.Flags().String(config.KeyFile, "", "the `file` with the cluster's key (default: key in the controller's state folder)")
-	return cmd
 }
 
 // ownCertificate returns the absolute paths in --tls-cert and --tls-key, or none if they are not set.
