@@ -10,7 +10,7 @@ import (
 	"net/http"
 	"os"
 	"path/filepath"
-	"sync"
+	"sync/atomic"
 
 	"github.com/spf13/cobra"
 
@@ -133,8 +133,11 @@ func (t trust) explain(err error) error {
 // transport sends the HTTP requests of wiberctl. Requests to http:// URLs also use TLS beyond
 // loopback, so that a password never crosses the network in plain text.
 type transport struct {
-	http  *http.Transport
-	https func() (*trustingTransport, error) // created on first use, when the settings are known
+	app  *app
+	http *http.Transport
+	// https is created on first use, when the settings are known. It is created again after an error,
+	// because a controller that is just starting may have written the key file since.
+	https atomic.Pointer[trustingTransport]
 }
 
 type trustingTransport struct {
@@ -145,12 +148,7 @@ type trustingTransport struct {
 func (a *app) newTransport() *transport {
 	direct := http.DefaultTransport.(*http.Transport).Clone()
 	direct.DialContext, direct.Proxy = a.connect, nil
-	return &transport{direct, sync.OnceValues(func() (*trustingTransport, error) {
-		trust, err := a.trust()
-		t := http.DefaultTransport.(*http.Transport).Clone()
-		t.TLSClientConfig = trust.config
-		return &trustingTransport{t, trust}, err
-	})}
+	return &transport{app: a, http: direct}
 }
 
 // RoundTrip implements http.RoundTripper.
@@ -158,10 +156,19 @@ func (t *transport) RoundTrip(r *http.Request) (*http.Response, error) {
 	if r.URL.Scheme != "https" {
 		return t.http.RoundTrip(r)
 	}
-	https, err := t.https()
-	if err != nil {
-		return nil, err
+	https := t.https.Load()
+	if https == nil {
+		trust, err := t.app.trust()
+		if err != nil {
+			return nil, err
+		}
+		https = &trustingTransport{http.DefaultTransport.(*http.Transport).Clone(), trust}
+		https.TLSClientConfig = trust.config
+		t.https.Store(https)
 	}
 	resp, err := https.RoundTrip(r)
+	if err != nil {
+		t.https.Store(nil)
+	}
 	return resp, https.trust.explain(err)
 }
