@@ -26,11 +26,12 @@ import (
 // goroutines wait. Tests call the methods of Backend instead of the HTTP API.
 type world struct {
 	*Controller
-	t     *testing.T
-	fake  *proctest.Fake
-	nodes *fakeNodes
-	dir   string
-	stop  func() // stops the controller like kill -9; its nodes continue to run
+	t       *testing.T
+	fake    *proctest.Fake
+	nodes   *fakeNodes
+	dir     string
+	options func(*Options) // changes the options of the next controller; may be nil
+	stop    func()         // stops the controller like kill -9; its nodes continue to run
 }
 
 // fakeNodes responds for the nodes of a proctest.Fake. By default a node is ready while its process
@@ -57,6 +58,8 @@ type fakeNodes struct {
 	gossip   map[string]map[string]string    // node -> its reports about the others
 	problems map[string][]nodestatus.Problem // by node
 	drained  []string                        // reasons that were sent to nodes
+	forced   int                             // how many of them were sent with force
+	leaving  map[string]nodestatus.Process   // by node
 	replaced map[string]*nodestatus.Replacement
 	load     *nodestatus.Load
 	storage  nodestatus.Storage
@@ -133,7 +136,7 @@ func (f *fakeNodes) Status(_ context.Context, addr string) (nodestatus.Status, e
 	for node, state := range f.gossip[id] {
 		gossip = append(gossip, nodestatus.Gossip{Node: node, State: state})
 	}
-	return nodestatus.Status{Node: id, Cluster: "demo", Version: "test", Incarnation: 7, Gossip: gossip, Problems: f.problems[id], Replacement: f.replaced[id], Load: f.load, Storage: f.storage, Groups: []nodestatus.Group{
+	return nodestatus.Status{Node: id, Cluster: "demo", Version: "test", Incarnation: 7, Gossip: gossip, Problems: f.problems[id], Replacement: f.replaced[id], Process: f.leaving[id], Load: f.load, Storage: f.storage, Groups: []nodestatus.Group{
 		{ID: catalogue, Role: role, Leader: leader, Term: term, Commit: 100, Applied: cmp.Or(f.applied, 90)},
 		{ID: "0", Role: role, Leader: leader, Term: term + 1, Commit: 50, Applied: 50, Messages: &stored},
 	}}, err
@@ -161,10 +164,19 @@ func (f *fakeNodes) Identity(_ context.Context, addr string) (nodestatus.Identit
 	return nodestatus.Identity{Cluster: "demo", Node: id, UID: f.uid[id], Incarnation: 7, PID: pid, BootID: proctest.FakeBootID, DataDir: f.dataDir[id], KeyID: f.keys[pid]}, err
 }
 
-func (f *fakeNodes) Drain(_ context.Context, addr, reason string) error {
+func (f *fakeNodes) Drain(_ context.Context, addr, reason string, force bool) error {
 	_, _, err := f.node(addr)
-	f.set(func() { f.drained = append(f.drained, reason) })
+	f.set(func() {
+		f.drained = append(f.drained, reason)
+		if force {
+			f.forced++
+		}
+	})
 	return err
+}
+
+func (f *fakeNodes) Restart(context.Context, string, string, string, bool) error {
+	return errors.New("a node on this machine gets a signal instead")
 }
 
 func (f *fakeNodes) Topic(ctx context.Context, addr string, r topicRequest, into any) (http.Header, error) {
@@ -201,14 +213,20 @@ const oddName = "w [1] 100%d"
 // story runs f in a synctest bubble, with a newly started controller that has no clusters yet.
 func story(t *testing.T, f func(t *testing.T, w *world)) {
 	synctest.Test(t, func(t *testing.T) {
-		fake := proctest.NewFake()
-		w := &world{t: t, fake: fake, dir: filepath.Join(t.TempDir(), oddName), nodes: &fakeNodes{fake: fake,
-			at: map[string]string{}, dataDir: map[string]string{}, unready: map[string]string{}, hung: map[string]bool{}, starting: map[string]bool{}, uid: map[string]string{}, dying: map[string]bool{}, observed: map[int]time.Time{}, identity: map[string]nodestatus.Identity{}, keys: map[int]string{}}}
-		w.nodes.keyFile = filepath.Join(w.dir, clusterkey.File)
+		w := newWorld(t)
 		w.begin()
 		defer func() { w.stop() }()
 		f(t, w)
 	})
+}
+
+// newWorld returns a machine whose controller has not been started.
+func newWorld(t *testing.T) *world {
+	fake := proctest.NewFake()
+	w := &world{t: t, fake: fake, dir: filepath.Join(t.TempDir(), oddName), nodes: &fakeNodes{fake: fake,
+		at: map[string]string{}, dataDir: map[string]string{}, unready: map[string]string{}, hung: map[string]bool{}, starting: map[string]bool{}, uid: map[string]string{}, dying: map[string]bool{}, observed: map[int]time.Time{}, identity: map[string]nodestatus.Identity{}, keys: map[int]string{}}}
+	w.nodes.keyFile = filepath.Join(w.dir, clusterkey.File)
+	return w
 }
 
 // begin starts a controller with the current machine and state folder.
@@ -222,9 +240,12 @@ func (w *world) begin() {
 // try is like begin, but returns the error if the controller fails to start.
 func (w *world) try() error {
 	w.t.Helper()
-	o, err := Options{State: w.dir, Executable: "/bin/sh", Clock: timesvc.NewSystem(timesvc.Skew{}), Processes: w.fake, nodes: w.nodes}.withDefaults()
+	o, err := Options{State: w.dir, Executable: "/bin/sh", Clock: timesvc.NewSystem(timesvc.Skew{}), Processes: w.fake, nodes: w.nodes, peers: fakePeers{}}.withDefaults()
 	if err != nil {
 		w.t.Fatal(err)
+	}
+	if w.options != nil {
+		w.options(&o)
 	}
 	o.key, err = readKey(o)
 	must(w.t, err)
@@ -247,9 +268,7 @@ func (w *world) try() error {
 	wg.Go(func() { c.events.run(ctx) })
 	wg.Go(func() { c.runThroughput(ctx) })
 	wg.Go(func() { c.runSave(ctx) })
-	for range workers {
-		wg.Go(c.runWorker)
-	}
+	wg.Go(func() { c.reconcileAll(ctx) })
 	w.Controller = c
 	w.stop = sync.OnceFunc(func() {
 		cancel()

@@ -1,6 +1,7 @@
 package controller
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"log/slog"
@@ -37,8 +38,8 @@ type Options struct {
 	// State is the folder of the controller's state, which only one controller may use at a time.
 	// Default: DefaultState.
 	State string
-	// KeyFile contains the key that all nodes share. Default: the file key in the folder State,
-	// which is created if it is missing.
+	// KeyFile contains the key that all nodes share. Default: the file that the last controller with
+	// this State used, or the file key in the folder State, which is created if it is missing.
 	KeyFile string
 	// Certificate is shown to clients by the controller and by the nodes that it starts. Default:
 	// certificates that are derived from the key.
@@ -49,6 +50,9 @@ type Options struct {
 	// DefaultCluster is the cluster that /cluster/start creates if there is none. Without it, such
 	// a request is rejected. Its data root may be relative to the working folder.
 	DefaultCluster *v1alpha1.Cluster
+	// File is a manifest that the controller applies when it starts and whenever the manifest
+	// changes. Optional.
+	File *File
 	// Version is the version of the program, for logs.
 	Version string
 	// Clock is the clock. Default: the machine's.
@@ -64,6 +68,9 @@ type Options struct {
 	login access.Login    // for nodes that require a password
 	// nodes sends requests to nodes. Default: over HTTP.
 	nodes nodeClient
+	peers peerClient // sends requests to other controllers
+	// ownAddress finds out whether a host is this machine. Default: the function of that name.
+	ownAddress func(ctx context.Context, host string) (string, error)
 }
 
 // withDefaults returns the options with the defaults filled in.
@@ -80,7 +87,7 @@ func (o Options) withDefaults() (Options, error) {
 	}
 	o.State = state
 	if o.KeyFile == "" {
-		o.KeyFile = filepath.Join(o.State, clusterkey.File)
+		o.KeyFile = clusterkey.FileOf(o.State)
 	}
 	if o.KeyFile, err = filepath.Abs(o.KeyFile); err != nil {
 		return o, fmt.Errorf("controller: make the key file's path absolute: %w", err)
@@ -95,6 +102,9 @@ func (o Options) withDefaults() (Options, error) {
 	}
 	if o.Logger == nil {
 		o.Logger = slog.New(slog.DiscardHandler)
+	}
+	if o.ownAddress == nil {
+		o.ownAddress = ownAddress
 	}
 	if o.Processes == nil {
 		o.Processes = proc.NewOS()

@@ -36,8 +36,12 @@ type nodeClient interface {
 	Status(ctx context.Context, addr string) (nodestatus.Status, error)
 	// Identity gets /v1/identity.
 	Identity(ctx context.Context, addr string) (nodestatus.Identity, error)
-	// Drain asks the node to exit. The reason is for its log.
-	Drain(ctx context.Context, addr, reason string) error
+	// Drain asks the node to exit. The reason is for its log. With force, the node does not wait
+	// until the cluster can spare it.
+	Drain(ctx context.Context, addr, reason string, force bool) error
+	// Restart asks the process with the id start to drain and to exit with v1alpha1.ExitRestart. Any
+	// other process of the node refuses the request.
+	Restart(ctx context.Context, addr, start, reason string, force bool) error
 	// Topic sends a request about topics or consumer groups, and decodes the response into a value.
 	Topic(ctx context.Context, addr string, r topicRequest, into any) (header http.Header, err error)
 }
@@ -77,10 +81,13 @@ type nodeError struct {
 func (e *nodeError) Error() string { return e.message }
 
 // httpNodes is the nodeClient for production.
-type httpNodes struct{ client *http.Client }
+type httpNodes struct {
+	client *http.Client
+	host   string // the Host header; default: the address
+}
 
 func newHTTPNodes(login access.Login, config *tls.Config) *httpNodes {
-	return &httpNodes{&http.Client{
+	return &httpNodes{client: &http.Client{
 		Transport: &access.Transport{Login: login, Base: &http.Transport{
 			DialContext:         access.Dial(net.Dialer{Timeout: probeTimeout}, config),
 			MaxIdleConnsPerHost: 4,
@@ -108,8 +115,17 @@ func (h *httpNodes) Identity(ctx context.Context, addr string) (id nodestatus.Id
 	return id, err
 }
 
-func (h *httpNodes) Drain(ctx context.Context, addr, reason string) error {
-	return h.probe(ctx, http.MethodPost, addr, "/v1/drain", url.Values{"reason": {reason}}, nil)
+func (h *httpNodes) Drain(ctx context.Context, addr, reason string, force bool) error {
+	query := url.Values{"reason": {reason}}
+	if force {
+		query.Set("force", "true")
+	}
+	return h.probe(ctx, http.MethodPost, addr, "/v1/drain", query, nil)
+}
+
+func (h *httpNodes) Restart(ctx context.Context, addr, start, reason string, force bool) error {
+	query := url.Values{"start": {start}, "reason": {reason}, "force": {strconv.FormatBool(force)}}
+	return h.probe(ctx, http.MethodPost, addr, "/v1/restart", query, nil)
 }
 
 // probe calls do with a timeout of probeTimeout.
@@ -144,6 +160,7 @@ func (h *httpNodes) do(ctx context.Context, method, addr, path string, query url
 	if err != nil {
 		return nil, err
 	}
+	req.Host = h.host
 	if body != nil {
 		req.Header.Set("Content-Type", "application/json")
 	}

@@ -3,6 +3,7 @@ package cli
 import (
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"log/slog"
 	"os"
@@ -12,29 +13,47 @@ import (
 
 	"github.com/wiber/wiber/config"
 	"github.com/wiber/wiber/config/dataroot"
+	"github.com/wiber/wiber/config/key"
 	"github.com/wiber/wiber/controller"
 	"github.com/wiber/wiber/controller/proc"
 	"github.com/wiber/wiber/manifests"
 	"github.com/wiber/wiber/manifests/v1alpha1"
 )
 
-// controllerCommand runs a controller in the foreground.
+// controllerCommand runs a controller.
 func (a *app) controllerCommand() *cobra.Command {
+	var detach bool
+	var file string
 	cmd := &cobra.Command{
 		Use:   "controller",
 		Short: "Run only the controller",
 		Long: `Runs the controller in the foreground. Ctrl-C stops the controller but not the nodes.
-Only one controller can use a state folder.
+Only one controller can use a state folder. With -d it runs in the background, and
+"wiberctl down" stops it and the nodes of this machine.
+
+For a cluster on several machines, run a controller on each, all with the same port and
+the same key. Then apply the cluster on any of them; the controllers pass it on.
+
+A controller runs the nodes whose host is an address of its machine, and observes the
+others. With -f it applies a file when it starts and whenever the file changes. Use this
+for the page and the HTTP API of nodes that Kubernetes or systemd runs.
 
 With --read-only the page has no buttons and the HTTP API refuses all changes, so that
 you can share the address. Create the clusters first, with "wiberctl up" or "wiberctl
 apply". To make changes, restart the controller without the flag; the nodes keep running.`,
-		Example: `  wiberctl controller --read-only --listen 0.0.0.0:8080 --allowed-hosts demo.example`,
-		Args:    noArguments,
+		Example: `  wiberctl controller -d --listen 10.0.0.1:8080 --key-file wiber.key
+  wiberctl controller --read-only --listen 0.0.0.0:8080 --allowed-hosts demo.example`,
+		Args: noArguments,
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			options, err := a.controllerOptions()
 			if err != nil {
 				return err
+			}
+			if options.File, err = followedFile(file); err != nil {
+				return usage(cmd, err)
+			}
+			if detach {
+				return a.detachController(cmd.Context(), options)
 			}
 			out := a.stderr
 			if console := a.controllerConsole(options.State); console != nil {
@@ -46,8 +65,31 @@ apply". To make changes, restart the controller without the flag; the nodes keep
 		},
 	}
 	controllerFlags(cmd)
+	cmd.Flags().BoolVarP(&detach, "detach", "d", false, "run in the background; return when the controller responds")
 	cmd.Flags().Bool(config.ReadOnly, false, "refuse all changes, and show the page without buttons")
+	cmd.Flags().StringVarP(&file, "filename", "f", "", "apply this `file` or folder, now and whenever it changes")
 	return cmd
+}
+
+// followedFile returns the manifest for the flag -f of a controller, or nil if path is empty.
+func followedFile(path string) (*controller.File, error) {
+	if path == "" {
+		return nil, nil
+	}
+	if path == "-" {
+		return nil, errors.New("-f needs a file or a folder, because the controller reads it repeatedly")
+	}
+	path, err := config.Path(path)
+	if err != nil {
+		return nil, err
+	}
+	return &controller.File{Name: path, Read: func() ([]manifests.Document, error) {
+		documents, err := manifests.Decode([]string{path}, nil)
+		if err != nil {
+			return nil, err
+		}
+		return prepare(documents)
+	}}, nil
 }
 
 // controllerFlags adds the flags of every command that runs a controller.
@@ -55,7 +97,7 @@ func controllerFlags(cmd *cobra.Command) {
 	flags := cmd.Flags()
 	flags.String(config.Listen, "", "the `address` to listen on (default 127.0.0.1:8080, or with GATEWAY_PORT that port)")
 	flags.String(config.State, "", "the `folder` in which the controller keeps its state (default .data/controller)")
-	flags.String(config.KeyFile, "", "the `file` with the key that the nodes share; controllers on several machines need the same key (default: a new key in the state folder)")
+	flags.String(config.KeyFile, "", "the `file` with the key that the nodes share; controllers on several machines need the same key (default: the file that was last used with this state folder, or a new key in it)")
 	flags.String(config.UIDir, "", "serve the web page from this `folder`, such as ui/web, instead of the built-in page")
 	accessFlags(cmd)
 }
@@ -71,7 +113,8 @@ func accessFlags(cmd *cobra.Command) {
 	complete(cmd, config.AllowedOrigins, cobra.NoFileCompletions)
 }
 
-// controllerOptions returns the options of a controller, without a logger.
+// controllerOptions returns the options of a controller, without a logger. It also makes the key
+// file private.
 func (a *app) controllerOptions() (controller.Options, error) {
 	o := controller.Options{Clock: a.clock, Version: version()}
 	err := cmp.Or(
@@ -86,6 +129,9 @@ func (a *app) controllerOptions() (controller.Options, error) {
 		set(&o.Executable, os.Executable),
 		set(&o.DefaultCluster, builtInCluster),
 	)
+	if was, changed := key.MakePrivate(o.KeyFile); changed {
+		fmt.Fprintf(a.stderr, "changed the mode of %s from %04o to 0600, so that other users cannot read the key\n", o.KeyFile, was)
+	}
 	return o, err
 }
 

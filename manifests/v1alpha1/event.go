@@ -60,6 +60,11 @@ const (
 	EventRecovered  = "Recovered" // restored after the controller's state was lost
 	EventNotSaved   = "NotSaved"  // the controller cannot write to its disk
 
+	// About the controllers of a cluster on several machines.
+	EventConflict  = "Conflict"  // two changes were made independently, and one was overridden
+	EventNotSynced = "NotSynced" // another controller may have other settings
+	EventSynced    = "Synced"    // it has the same settings again
+
 	// About a node's process.
 	EventStarting    = "Starting"
 	EventStarted     = "Started"
@@ -70,7 +75,8 @@ const (
 	EventDraining    = "Draining" // asked to exit
 	EventKilling     = "Killing"  // sending a signal
 	EventExited      = "Exited"
-	EventBackOff     = "BackOff" // the next start is delayed
+	EventUnreachable = "Unreachable" // a node elsewhere does not respond, but may be running
+	EventBackOff     = "BackOff"     // the next start is delayed
 	EventHeld        = "Held"
 	EventHalted      = "Halted" // not restarted until the user acts
 

@@ -22,7 +22,7 @@ type Self interface {
 	Status() nodestatus.Status
 	// NotReady returns why the node is not ready.
 	NotReady() []string
-	Drain(ctx context.Context, reason string) error
+	Drain(ctx context.Context, reason string, force bool) error
 }
 
 // Web is the HTTP server of a node. Before Join, it serves only the node's identity, health and
@@ -31,11 +31,13 @@ type Self interface {
 type Web struct {
 	http    *http.Server
 	handler atomic.Pointer[http.Handler]
+	guard   *access.Guard
+	process http.Handler // nil before RouteProcess
 }
 
 // NewWeb returns a node's HTTP server, limited to the given number of connections.
 func NewWeb(self Self, guard *access.Guard, log *slog.Logger, connections int) *Web {
-	w := new(Web)
+	w := &Web{guard: guard}
 	mux := web.NewMux(func(w http.ResponseWriter, _ *http.Request, err error) { web.WriteError(w, err) })
 	routeSelf(mux, self)
 	mux.HandleFunc("/", func(w http.ResponseWriter, _ *http.Request) {
@@ -53,6 +55,10 @@ func (w *Web) Join(s *Server) { w.setHandler(s.Handler()) }
 
 // ServeHTTP implements http.Handler.
 func (w *Web) ServeHTTP(rw http.ResponseWriter, r *http.Request) {
+	if w.process != nil && isProcessPath(r.URL.Path) {
+		w.process.ServeHTTP(rw, r)
+		return
+	}
 	(*w.handler.Load()).ServeHTTP(rw, r)
 }
 
@@ -90,15 +96,24 @@ func routeSelf(mux *web.Mux, self Self) {
 	mux.Route("/v1/identity", web.Get(func(w http.ResponseWriter, _ *http.Request) error {
 		return web.WriteJSON(w, http.StatusOK, self.Identity())
 	}))
-	// The response is sent when draining has begun; the process exits afterwards.
+	// The response is sent at once; the process exits afterwards.
 	mux.Route("/v1/drain", web.Post(func(w http.ResponseWriter, r *http.Request) error {
 		ctx, cancel := context.WithTimeout(r.Context(), changeWithin)
 		defer cancel()
-		const longest = 300 // bytes of the reason that are logged
-		reason := r.URL.Query().Get("reason")
-		if err := self.Drain(ctx, strings.ToValidUTF8(reason[:min(len(reason), longest)], "")); err != nil {
+		force, err := web.Flag(r, "force")
+		if err != nil {
+			return err
+		}
+		if err := self.Drain(ctx, reasonOf(r), force); err != nil {
 			return err
 		}
 		return web.WriteJSON(w, http.StatusAccepted, map[string]string{"status": "draining"})
-	}, "reason"))
+	}, "reason", "force"))
+}
+
+// reasonOf returns the reason that a request gives for a drain, shortened for the log.
+func reasonOf(r *http.Request) string {
+	const longest = 300
+	reason := r.URL.Query().Get("reason")
+	return strings.ToValidUTF8(reason[:min(len(reason), longest)], "")
 }
