@@ -49,7 +49,7 @@ func TestClientsOfAnotherMachineUseTLS(t *testing.T) {
 	})
 	m2.write("wiber.key", m1.run("cat .data/controller/key"))
 	const login = "WIBER_LOGIN=admin:$P WIBER_CA_FILE=ca.pem "
-	const kcat = "kcat -b m1:9401 -X security.protocol=SASL_SSL -X ssl.ca.location=ca.pem -X sasl.mechanism=PLAIN -X sasl.username=admin -X sasl.password=$P "
+	const kcat = "timeout 60 kcat -b m1:9401 -X security.protocol=SASL_SSL -X ssl.ca.location=ca.pem -X sasl.mechanism=PLAIN -X sasl.username=admin -X sasl.password=$P "
 	m2.expectOutput([][2]string{
 		{"curl -sS --cacert ca.pem -u admin:$P https://m1:8080/topics/orders/messages", "first"},
 		{"curl -sS --cacert ca.pem -u admin:$P https://10.0.0.1:9301/topics/orders/messages", "first"},
@@ -61,7 +61,7 @@ func TestClientsOfAnotherMachineUseTLS(t *testing.T) {
 		{`python3 -c 'import socket, ssl; print(ssl.create_default_context(cafile="ca.pem").wrap_socket(socket.create_connection(("m1", 9101)), server_hostname="m1").recv(200))'`, "+HELLO"},
 		{kcat + "-C -t orders -e", "first"},
 		{login + "wiberctl get nodes --server https://m1:8080", "n1"},
-		{login + "wiberctl sub orders --group g --limit 1 --nodes m1:9101", "first"},
+		{login + "timeout 60 wiberctl sub orders --group g --limit 1 --nodes m1:9101", "first"},
 		{login + "wiberctl bench --duration 100ms --rate 100 --nodes m1:9101", "Throughput"},
 		{"WIBER_LOGIN=admin:wrong timeout 60 wiberctl sub orders --group g --ca-file ca.pem --nodes m1:9101", "error: "},
 		{"WIBER_LOGIN=admin:$P wiberctl get nodes --server https://m1:8080", "specify it with --ca-file"},
