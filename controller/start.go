@@ -144,6 +144,7 @@ func hasSettings(file string, cl *v1alpha1.Cluster) bool {
 // node is started again.
 func wantedHash(spec *v1alpha1.ClusterSpec, id string) string {
 	s := (&v1alpha1.Cluster{Spec: *spec}).Clone().Spec
+	s.Access = nil
 	for i := range s.Nodes {
 		if s.Nodes[i].ID != id {
 			s.Nodes[i].Stopped, s.Nodes[i].Labels = false, nil

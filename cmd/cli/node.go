@@ -48,7 +48,8 @@ node. If the cluster would lose its majority, the node first keeps serving for u
 the cluster's terminationGracePeriod; a second signal terminates it at once.
 Exit status 78 means that the node cannot run until you fix the problem that is described
 in its last lines of output. Exit status 75 means that "wiberctl restart" has asked for a
-restart from another machine.
+restart from another machine. The node reloads spec.access when the file changes; other
+settings need a restart.
 
 The nodes of a cluster authenticate each other with a shared key. Nodes on one machine use
 the key in .data/controller, as does the controller. For nodes on several machines, create
@@ -112,6 +113,11 @@ func (a *app) node(ctx context.Context, f nodeFlags, named bool) error {
 	defer console.close()
 	defer console.watch(a.clock)()
 	o.Logger = slog.New(slog.NewTextHandler(console, nil))
+	path, _ := config.Path(f.config) // nodeCluster has checked it
+	read := func() (*v1alpha1.Cluster, error) { return a.nodeCluster(context.WithoutCancel(ctx), path, true) }
+	permissions := newAccessFile(cluster, path, read, o.Logger.With("node", f.id))
+	defer permissions.watch(a.clock)()
+	o.Access = &permissions.list
 	if err = member.Run(ctx, o); errors.Is(err, member.ErrRestart) {
 		return silentError{v1alpha1.ExitRestart}
 	}
@@ -327,17 +333,7 @@ const renamedEvery = time.Second
 // watch periodically checks whether another program has renamed or removed the log, and if so
 // starts a new file. It runs in the background until stop is called.
 func (c *console) watch(clock timesvc.Clock) (stop func()) {
-	ctx, cancel := context.WithCancel(context.Background())
-	var watcher sync.WaitGroup
-	watcher.Go(func() {
-		for pause(ctx, clock, renamedEvery) == nil {
-			c.reopen()
-		}
-	})
-	return func() {
-		cancel()
-		watcher.Wait()
-	}
+	return repeatEvery(clock, renamedEvery, c.reopen)
 }
 
 // reopen starts a new file if the log was renamed or removed.

@@ -15,6 +15,7 @@ import (
 	"time"
 
 	"github.com/spf13/cobra"
+	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"github.com/wiber/wiber/manifests/v1alpha1"
@@ -170,6 +171,19 @@ func (m *groupMember) run(ctx context.Context, subscription []kgo.Opt, limit uin
 	return err
 }
 
+// denial returns the first error that means that a permission is missing, or nil.
+func (m *groupMember) denial(fetches kgo.Fetches) error {
+	for _, f := range fetches.Errors() {
+		switch {
+		case errors.Is(f.Err, kerr.GroupAuthorizationFailed):
+			return fmt.Errorf("no permission to read any topic of group %s: add one in spec.access of the cluster, or use another group", m.group)
+		case errors.Is(f.Err, kerr.TopicAuthorizationFailed):
+			return fmt.Errorf(`no read permission for topic %s: add "read: %[1]s" in spec.access of the cluster`, f.Topic)
+		}
+	}
+	return nil
+}
+
 // consume prints messages and then commits them. No rebalance can happen between a poll and its
 // commit, so the next owner of a partition does not repeat messages.
 func (m *groupMember) consume(ctx context.Context, limit uint64) error {
@@ -182,6 +196,9 @@ func (m *groupMember) consume(ctx context.Context, limit uint64) error {
 	}
 	for limit > 0 && ctx.Err() == nil {
 		fetches := m.kafka.PollRecords(ctx, int(min(limit, maxUncommitted)))
+		if err := m.denial(fetches); err != nil {
+			return err
+		}
 		fetches.EachError(func(_ string, _ int32, err error) {
 			if ctx.Err() == nil {
 				m.say("%v; retrying", err)

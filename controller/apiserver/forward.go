@@ -34,8 +34,12 @@ func (s *Server) routeNodes(mux *web.Mux, o Options) {
 		MaxIdleConnsPerHost: 4, IdleConnTimeout: time.Minute, ResponseHeaderTimeout: headerTimeout, DisableCompression: true,
 	}}
 	s.nodes = transport
-	mux.HandleFunc("/nodes/{id}/{path...}", func(w http.ResponseWriter, r *http.Request) {
-		if err := s.forward(w, r, transport); err != nil {
+	mux.Handle("/nodes/{id}/{path...}", access.NeedNothing, func(w http.ResponseWriter, r *http.Request) {
+		err := web.Check(r, forwardNeeds[r.PathValue("path")], "use this path of a node through the controller")
+		if err == nil {
+			err = s.forward(w, r, transport)
+		}
+		if err != nil {
 			s.fail(w, r, err)
 		}
 	})

@@ -25,7 +25,6 @@ func TestBadClientsAreClosedAndDoNotAffectOthers(t *testing.T) {
 		"a huge size":          {encode(int32(1<<31 - 1)), 0},
 		"a large Metadata":     {encode(int32(maxRequestBytes+9), int16(3), int16(1), int32(1)), 0},
 		"an unknown API":       {encode(int32(10), int16(999), int16(0), int32(1), int16(0)), 0},
-		"SASL":                 {frame(&kmsg.SASLHandshakeRequest{Mechanism: "PLAIN"}, 1), 0},
 		"an old version":       {frame(&kmsg.FetchRequest{Version: 3}, 1), 0},
 		"a new version":        {frame(&kmsg.FetchRequest{Version: 13}, 1), 0},
 		"a malformed body":     {encode(int32(12), int16(3), int16(1), int32(1), raw("junk")), 0},
@@ -84,15 +83,6 @@ func TestClientThatDoesNotReadGivesUpItsMemory(t *testing.T) {
 			r.dial().send(fetchRequest(0, 0))
 		}
 		r.equal("fetch", r.dial().fetch(fetchRequest(0, 0)), "[0] after 1s")
-	})
-}
-
-func TestUntrustedClientsAreRefused(t *testing.T) {
-	serve(t, func(r *rig) {
-		r.untrusted.Store(true)
-		c := r.dial()
-		c.send(&kmsg.ApiVersionsRequest{})
-		r.equal("closed after", c.closed(), "0s")
 	})
 }
 
