@@ -27,6 +27,13 @@ func Local(conn net.Conn) bool {
 	return ok && OnLoopback(conn) && (uid == 0 || uid == os.Geteuid())
 }
 
+// IsOwnUser reports whether a connection from a listener made by Listen comes from this user or from
+// root on this machine. Unlike Local, it accepts any address, so it must not replace a password.
+func IsOwnUser(conn net.Conn) bool {
+	c, ok := conn.(*client)
+	return ok && c.known && (c.uid == 0 || c.uid == os.Geteuid())
+}
+
 // userOf returns the user at the other end of a TCP connection, if that end is on this machine and
 // in the same network namespace.
 func userOf(conn net.Conn) (uid int, ok bool) {

@@ -7,6 +7,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/wiber/wiber/config/access"
 	"github.com/wiber/wiber/timesvc"
 	"github.com/wiber/wiber/topics/web"
 	"github.com/wiber/wiber/topics/wire"
@@ -39,7 +40,7 @@ func (c *crowd) enter(s *session, most int) (gone *session, why string, ok bool)
 		gone, why = c.idleLocked(), "was idle the longest"
 		switch {
 		case gone != nil:
-		case !s.client.IsAdmin() || reserved == 0:
+		case !s.client.IsAdmin() && !access.IsOwnUser(s.conn) || reserved == 0:
 			return nil, "", false
 		case len(c.own) == reserved:
 			gone, why = c.own[0], "had a reserved place the longest"
