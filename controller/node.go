@@ -8,6 +8,7 @@ import (
 	"syscall"
 	"time"
 
+	clusterkey "github.com/wiber/wiber/config/key"
 	"github.com/wiber/wiber/controller/plan"
 	"github.com/wiber/wiber/controller/proc"
 	"github.com/wiber/wiber/controller/store"
@@ -285,11 +286,11 @@ func (c *Controller) detectExit(n *node, cl *v1alpha1.Cluster) error {
 	return nil
 }
 
-// copyTo copies the state that plan needs to observed. keyID identifies the controller's key.
-func (m *machine) copyTo(observed *plan.Node, keyID string) {
+// copyTo copies the state that plan needs to observed. ours is the controller's key.
+func (m *machine) copyTo(observed *plan.Node, ours *clusterkey.Key) {
 	observed.Alive = m.process != nil
 	observed.Elsewhere, observed.Moved = m.place.elsewhere, m.moved()
-	observed.OtherKey = observed.Alive && !observed.Elsewhere && m.run.KeyID != keyID
+	observed.OtherKey = observed.Alive && !observed.Elsewhere && !ours.WorksWith(m.run.KeyID)
 	observed.Ready = observed.Alive && m.ready && !m.stopping
 	observed.Draining = observed.Alive && m.stopping
 	observed.AwaitedUntil = 0
@@ -369,7 +370,7 @@ func (c *Controller) choose(n *node, cluster string, probed bool) (a plan.Action
 	}
 	n.process = m.process
 	n.groups = m.status.Groups
-	m.copyTo(&n.observed, c.o.key.ID())
+	m.copyTo(&n.observed, c.o.key)
 	settings := cl.Spec.SettingsHash()
 	n.observed.Outdated = n.observed.Alive && m.run.Settings != settings
 	if n.observed.Alive && m.run.Settings == settings && m.run.Generation != cl.Generation {

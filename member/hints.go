@@ -29,8 +29,9 @@ func (n *node) runGossip(ctx context.Context, e *Engine) {
 	cluster := n.identity().Member
 	g, err := gossip.New(gossip.Options{
 		Node: n.o.Node, Cluster: cluster.ClusterID, Key: n.o.Key.Derive(cluster.ClusterID, "gossip"),
-		Peers: peers,
-		Meta:  n.gossipMeta(e),
+		SecondKey: n.o.Key.DeriveSecond(cluster.ClusterID, "gossip"),
+		Peers:     peers,
+		Meta:      n.gossipMeta(e),
 		Send: func(payload []byte, node string) error {
 			to, ok := n.resolver.addr(node)
 			if !ok || n.gossipCut() {

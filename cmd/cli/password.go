@@ -11,7 +11,6 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/wiber/wiber/config"
 	"github.com/wiber/wiber/config/access"
 	"github.com/wiber/wiber/config/key"
 	"github.com/wiber/wiber/manifests/v1alpha1"
@@ -54,7 +53,6 @@ key changes.`,
 			return nil
 		},
 	}
-	cmd.Flags().String(config.KeyFile, "", "the `file` with the cluster's key (default: key in the controller's state folder)")
 	nodesFlag(cmd)
 	return cmd
 }

@@ -53,6 +53,8 @@ type Options struct {
 	// Passwords provides the passwords of clients. Clients for which Local returns true need none.
 	// If Passwords is nil, no client needs one.
 	Passwords Passwords
+	// SecondPasswords are accepted too, while the key is being changed. Optional.
+	SecondPasswords Passwords
 	// List has the permissions of clients other than Admin. Default: they have none.
 	List *List
 	// Logger gets wrong passwords. It should be rate-limited. Default: none.
@@ -66,6 +68,7 @@ type Guard struct {
 	hosts, origins map[string]bool
 	hasHost        func(name string) bool
 	passwords      Passwords
+	second         Passwords
 	isLocal        func(net.Conn) bool
 	list           *List
 	log            *slog.Logger
@@ -75,7 +78,7 @@ type Guard struct {
 // New returns a Guard. With zero Options it allows only IP addresses, localhost and our own
 // pages.
 func New(o Options) *Guard {
-	g := &Guard{hosts: map[string]bool{"localhost": true}, origins: map[string]bool{}, hasHost: o.HasHost, passwords: o.Passwords, isLocal: o.IsLocal}
+	g := &Guard{hosts: map[string]bool{"localhost": true}, origins: map[string]bool{}, hasHost: o.HasHost, passwords: o.Passwords, second: o.SecondPasswords, isLocal: o.IsLocal}
 	g.list = cmp.Or(o.List, new(List))
 	g.log = cmp.Or(o.Logger, slog.New(slog.DiscardHandler))
 	if g.isLocal == nil {

@@ -38,6 +38,8 @@ type Options struct {
 	Cluster string            // the cluster's id
 	Key     [32]byte          // the cluster's gossip key, derived from the installation's key
 	Peers   map[string]string // peer ports of the other nodes: name -> host:port
+	// SecondKey is accepted in addition to Key, but not used for sending. Optional.
+	SecondKey []byte
 	// Meta returns the content of the next heartbeat. It is called from one goroutine.
 	Meta func() Meta
 	// Send sends a packet to a node without blocking. Dial connects to a peer port. All packets and
@@ -76,6 +78,12 @@ func New(o Options) (*Gossip, error) {
 	c.Name = o.Node
 	c.Label = o.Cluster
 	c.SecretKey = o.Key[:]
+	if o.SecondKey != nil {
+		var err error
+		if c.Keyring, err = memberlist.NewKeyring([][]byte{o.SecondKey}, c.SecretKey); err != nil {
+			return nil, fmt.Errorf("gossip: %w", err)
+		}
+	}
 	c.Transport = g.net
 	c.ProtocolVersion = memberlist.ProtocolVersionMax
 	c.LogOutput = logWriter{g}
