@@ -68,11 +68,12 @@ var doors = map[string][]string{
 	"go.etcd.io/raft":                         {"raftnode/…"},
 	"google.golang.org/protobuf":              {"raftnode/…"}, // raft's messages
 	"go.etcd.io/bbolt":                        {"controller/store/…"},
-	"github.com/twmb/franz-go/pkg/kmsg":       {"topics/kafka", "topics/bench", "member/sim"},
+	"github.com/twmb/franz-go/pkg/kmsg":       {"topics/kafka", "topics/bench", "member/sim", "cmd/cli"},
 	"github.com/HdrHistogram/hdrhistogram-go": {"topics/bench"},
 	"github.com/klauspost/compress":           {"topics/batch"},
 	"github.com/pierrec/lz4":                  {"topics/batch"},
 	"github.com/twmb/franz-go/pkg/kgo":        {"cmd/cli"},
+	"github.com/twmb/franz-go/pkg/kerr":       {"cmd/cli"},
 	"github.com/google/btree":                 {"topics"},
 	"github.com/gorilla/websocket":            {"topics/web", "topics/gateway", "topics/server", "controller/apiserver", "cmd/e2e"},
 	"github.com/prometheus/client_golang":     {"topics/web", "controller/apiserver"},

@@ -15,6 +15,7 @@ import (
 	"time"
 
 	"github.com/spf13/cobra"
+	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"github.com/wiber/wiber/manifests/v1alpha1"
@@ -138,7 +139,7 @@ func (m *groupMember) run(ctx context.Context, subscription []kgo.Opt, limit uin
 	defer abort()
 	earliest := kgo.NewOffset().AtStart()
 	m.kafka, err = kgo.NewClient(append(subscription,
-		kgo.WithContext(open), kgo.SeedBrokers(addresses...), kgo.Dialer(m.connect), kgo.ClientID("wiberctl"),
+		kgo.WithContext(open), kgo.SeedBrokers(addresses...), kgo.Dialer(m.connectKafka), kgo.ClientID("wiberctl"),
 		kgo.MetadataMinAge(heartbeatEvery), kgo.MetadataMaxAge(metadataEvery),
 		kgo.ConsumerGroup(v1alpha1.UnescapeGroupName(m.group)), kgo.Balancers(kgo.RoundRobinBalancer(), kgo.RangeBalancer()),
 		kgo.SessionTimeout(sessionTimeout), kgo.HeartbeatInterval(heartbeatEvery),
@@ -152,17 +153,35 @@ func (m *groupMember) run(ctx context.Context, subscription []kgo.Opt, limit uin
 		defer m.clock.AfterFunc(leaveTimeout, abort).Stop()
 		m.kafka.CloseAllowingRebalance()
 	}()
-	running, stop := context.WithCancel(ctx)
+	running, stop := context.WithCancelCause(ctx)
 	var background sync.WaitGroup
 	defer background.Wait()
-	defer stop()
+	defer stop(nil)
 	background.Go(func() { m.printMissing(running, m.text, m.topics) })
 	background.Go(func() {
-		if err := m.kafka.Ping(running); err != nil && running.Err() == nil {
+		if err := m.kafka.Ping(running); isLockedOut(err) {
+			stop(err)
+		} else if err != nil && running.Err() == nil {
 			m.say("cannot connect to the Kafka port at %s: %v; retrying", strings.Join(addresses, ","), rootCause(err))
 		}
 	})
-	return m.consume(ctx, limit)
+	if err = m.consume(running, limit); isLockedOut(context.Cause(running)) {
+		return rootCause(context.Cause(running))
+	}
+	return err
+}
+
+// denial returns the first error that means that a permission is missing, or nil.
+func (m *groupMember) denial(fetches kgo.Fetches) error {
+	for _, f := range fetches.Errors() {
+		switch {
+		case errors.Is(f.Err, kerr.GroupAuthorizationFailed):
+			return fmt.Errorf("no permission to read any topic of group %s: add one in spec.access of the cluster, or use another group", m.group)
+		case errors.Is(f.Err, kerr.TopicAuthorizationFailed):
+			return fmt.Errorf(`no read permission for topic %s: add "read: %[1]s" in spec.access of the cluster`, f.Topic)
+		}
+	}
+	return nil
 }
 
 // consume prints messages and then commits them. No rebalance can happen between a poll and its
@@ -177,6 +196,9 @@ func (m *groupMember) consume(ctx context.Context, limit uint64) error {
 	}
 	for limit > 0 && ctx.Err() == nil {
 		fetches := m.kafka.PollRecords(ctx, int(min(limit, maxUncommitted)))
+		if err := m.denial(fetches); err != nil {
+			return err
+		}
 		fetches.EachError(func(_ string, _ int32, err error) {
 			if ctx.Err() == nil {
 				m.say("%v; retrying", err)

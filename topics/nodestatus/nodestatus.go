@@ -55,7 +55,7 @@ type Identity struct {
 	BootID       string `json:"bootId"`
 	PIDNamespace string `json:"pidNamespace,omitempty"` // on Linux; PID is valid only in it
 	DataDir      string `json:"dataDir"`
-	KeyID        string `json:"keyId"` // equal for nodes with the same key
+	KeyID        string `json:"keyId"` // equal for nodes with the same key file; see key.Key.ID
 }
 
 // Group is a raft group.
