@@ -58,7 +58,7 @@ func MakePrivate(path string) (was fs.FileMode, changed bool) {
 	// A wrong --key-file must not change the mode of an unrelated file.
 	text, err := io.ReadAll(io.LimitReader(f, maxFileBytes))
 	if err == nil {
-		_, err = parse(text)
+		_, err = parseLines(text)
 	}
 	return was, err == nil && f.Chmod(0o600) == nil
 }

@@ -15,6 +15,7 @@ func TestMakePrivate(t *testing.T) {
 		mode, want fs.FileMode
 	}{
 		{digits, 0o644, 0o600},
+		{digits + digits, 0o644, 0o600},
 		{digits, 0o664, 0o600},
 		{digits, 0o400, 0o400},
 		{digits, 0o666, 0o666},
