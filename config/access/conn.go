@@ -37,6 +37,7 @@ type client struct {
 	loopback bool
 	uid      int // the user at the other end, if known
 	known    bool
+	timeout  time.Duration // handshakeTimeout, except in tests
 
 	detected bool                     // the first byte has arrived; owned by the reader
 	secure   atomic.Pointer[tls.Conn] // set if the first byte starts a handshake
@@ -76,7 +77,7 @@ func (c *client) CloseWrite() error {
 // detect waits for the client's first byte, and completes the handshake if that byte starts one.
 func (c *client) detect() error {
 	if !c.loopback {
-		defer after(handshakeTimeout, func() { c.Close() })()
+		defer after(c.timeout, func() { c.Close() })()
 	}
 	first, err := c.peek()
 	if err != nil {
@@ -88,7 +89,7 @@ func (c *client) detect() error {
 	}
 	secure := tls.Server(c.tcp, c.config)
 	c.secure.Store(secure)
-	ctx, cancel := context.WithTimeout(context.Background(), handshakeTimeout)
+	ctx, cancel := context.WithTimeout(context.Background(), c.timeout)
 	defer cancel()
 	return secure.HandshakeContext(ctx)
 }

@@ -7,8 +7,10 @@ import (
 	"io"
 	"net"
 	"net/http"
+	"os"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/wiber/wiber/config/key"
 )
@@ -108,6 +110,37 @@ func TestNoGreetingInPlainTextBeyondLoopback(t *testing.T) {
 			}
 			defer far.Close()
 			if err := Greet(far, func() []byte { t.Error("the client was greeted"); return nil }); !errors.Is(err, ErrNeedsTLS) {
+				t.Fatal(err)
+			}
+		})
+	}
+}
+
+func TestAnUnfinishedHandshakeTimesOut(t *testing.T) {
+	for name, test := range map[string]struct {
+		loopback bool
+		sent     []byte
+	}{
+		"silence beyond loopback":  {false, nil},
+		"one byte beyond loopback": {false, []byte{handshakeByte}},
+		"one byte on loopback":     {true, []byte{handshakeByte}},
+	} {
+		t.Run(name, func(t *testing.T) {
+			p := newPort(t, test.loopback)
+			near, err := p.dial(t.Context(), false)
+			if err != nil {
+				t.Fatal(err)
+			}
+			defer near.Close()
+			_, _ = near.Write(test.sent)
+			far, err := p.Accept()
+			if err != nil {
+				t.Fatal(err)
+			}
+			defer far.Close()
+			far.(*client).timeout = 10 * time.Millisecond
+			_ = far.SetReadDeadline(time.Now().Add(time.Minute))
+			if _, err := far.Read(make([]byte, 1)); err == nil || errors.Is(err, os.ErrDeadlineExceeded) {
 				t.Fatal(err)
 			}
 		})

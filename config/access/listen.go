@@ -54,7 +54,7 @@ func (l clientListener) Accept() (net.Conn, error) {
 	if err != nil {
 		return nil, err
 	}
-	c := &client{Conn: conn, tcp: conn, config: l.config, loopback: OnLoopback(conn)}
+	c := &client{Conn: conn, tcp: conn, config: l.config, loopback: OnLoopback(conn), timeout: handshakeTimeout}
 	c.uid, c.known = userOf(conn)
 	acceptEnd(conn)
 	return c, nil
