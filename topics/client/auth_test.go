@@ -1,7 +1,9 @@
 package client
 
 import (
+	"context"
 	"errors"
+	"net"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -133,6 +135,36 @@ func TestTheFirstFailureHasItsOwnReason(t *testing.T) {
 		}
 		if _, err := p.Publish(t.Context(), Message{Topic: "t"}); !errors.Is(err, ErrProducerEnded) {
 			t.Errorf("second failure: %v", err)
+		}
+	})
+}
+
+// distantConn delays each read by a round trip.
+type distantConn struct{ net.Conn }
+
+const roundTrip = 400 * time.Millisecond
+
+func (c distantConn) Read(p []byte) (int, error) {
+	<-time.After(roundTrip)
+	return c.Conn.Read(p)
+}
+
+// TCP, TLS, the greeting and the login take one round trip each.
+func TestADistantClientCanLogIn(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := newFakeCluster("a")
+		c.password = "secret"
+		cl := c.client(t, func(o *Options) {
+			o.Login = func() (string, string, error) { return "billing", "secret", nil }
+			dial := o.Dial
+			o.Dial = func(ctx context.Context, addr string) (net.Conn, error) {
+				<-time.After(2 * roundTrip)
+				conn, err := dial(ctx, addr)
+				return distantConn{conn}, err
+			}
+		}, "a")
+		if _, err := cl.Topics(t.Context()); err != nil {
+			t.Fatal(err)
 		}
 	})
 }

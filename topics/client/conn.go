@@ -14,7 +14,8 @@ import (
 	"github.com/wiber/wiber/topics/wire"
 )
 
-// dialTimeout limits one attempt to connect, including the node's greeting.
+// dialTimeout limits each half of an attempt to connect: first TCP and TLS, then the greeting and the
+// login. Each half takes up to two round trips.
 const dialTimeout = time.Second
 
 // errStalled closes the connection to a node that does not answer.
@@ -45,6 +46,7 @@ func (c *Client) dial(ctx context.Context, addr string) (*conn, error) {
 		nc, err = access.StartTLS(ctx, nc, addr, c.opt.TLS)
 	}
 	if err == nil {
+		late.Reset(dialTimeout)
 		cn := &conn{Conn: nc, addr: addr, in: wire.NewReplyReader(nc, 0), ctx: ctx, end: end, clock: c.opt.Clock}
 		context.AfterFunc(ctx, func() { nc.Close() })
 		if err = c.greet(cn); err == nil && ctx.Err() == nil {
