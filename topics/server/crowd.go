@@ -77,8 +77,12 @@ func (c *crowd) leaveLocked(s *session) {
 }
 
 // idleSince returns the time at which the session became idle, or 0 if it is not idle. A session is
-// idle if its client is not waiting for anything, or has not read for SlowAfter.
+// idle if its client is not waiting for anything, or has not read for SlowAfter. A stranger always
+// counts as idle.
 func (s *session) idleSince() int64 {
+	if since := s.strangerSince.Load(); since != 0 {
+		return since
+	}
 	if since := s.taking.since.Load(); since != 0 && s.srv.clock.Mono()-time.Duration(since-1) >= s.srv.opts.SlowAfter {
 		return since
 	}
@@ -110,13 +114,18 @@ func (s *session) dismiss(why *wire.Error) {
 }
 
 // hold reserves more memory for the request that is being read. hold(ctx, 0) releases all the
-// memory reserved so far. Only readLoop calls it.
+// memory reserved so far. A stranger without a password gets none. Only readLoop calls it.
 func (s *session) hold(ctx context.Context, bytes int) error {
 	b := s.srv.unfinished
 	if bytes == 0 {
 		b.Release(s.held)
 		s.held = 0
 		return nil
+	}
+	if s.client.IsAnonymous() && s.isStranger() {
+		refusal := *errAuth
+		refusal.Close = true
+		return &refusal
 	}
 	n := min(int64(bytes), b.Total()-s.held) // never reserve more than the whole budget
 	if n == 0 {

@@ -33,8 +33,8 @@ type Options struct {
 
 	// MaxConnections limits client connections; default 10,000. At the limit, a new connection
 	// replaces the one that has been idle for longest, or gets BUSY if none is idle. Another
-	// MaxConnections/16 places, at most 128, are reserved for clients that need no password, so
-	// that they can connect even then. A session needs about 16 KiB plus the memory of its
+	// MaxConnections/16 places, at most 128, are reserved for local clients of the node's user,
+	// so that they can connect even then. A session needs about 16 KiB plus the memory of its
 	// unanswered requests.
 	MaxConnections int
 	// SessionBytes limits the memory of a session's unanswered requests; default 8 MiB. At the

@@ -37,7 +37,7 @@ func (s *session) authorize(q *wire.Request) *wire.Error {
 	var err error
 	switch {
 	case need == access.NeedNothing:
-	case s.client.IsAnonymous() && !s.client.May(access.NeedAny, ""):
+	case s.client.IsAnonymous() && s.isStranger():
 		s.srv.log.Warn("refused a request: the client gave no password", "addr", s.conn.RemoteAddr().String())
 		return errAuth
 	case q.Restored != nil: // it sets timestamps, which affect all topics of the shard
@@ -100,4 +100,13 @@ func (s *session) become(client access.Client) {
 		s.unwatchClient()
 	}
 	s.client, s.unwatchClient = client, stop
+	since := int64(0)
+	if s.isStranger() {
+		since = int64(s.srv.clock.Mono()) + 1
+	}
+	s.strangerSince.Store(since)
 }
+
+// isStranger reports whether the client has no permission at all. Such a client must not be able to
+// take memory or connections away from the others.
+func (s *session) isStranger() bool { return !s.client.May(access.NeedAny, "") }

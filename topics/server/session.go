@@ -43,6 +43,8 @@ type session struct {
 	dismissed atomic.Bool
 	draining  atomic.Bool
 
+	strangerSince atomic.Int64 // monotonic time plus 1; 0 unless the client is a stranger
+
 	// Owned by readLoop.
 	in   *wire.Reader
 	held int64 // bytes taken from Server.unfinished
@@ -311,6 +313,13 @@ func (s *session) handle(ctx context.Context, q *wire.Request) bool {
 // all sessions share. With this order, a session whose client does not read its replies waits for
 // its own budget, and does not hold up other sessions that wait for the shared one.
 func (s *session) admit(ctx context.Context, r *reply, bytes int) error {
+	if s.isStranger() { // it gets one reply at a time, so wait until the budget is unused
+		all, err := s.bytes.Acquire(ctx, s.bytes.Total())
+		if err != nil {
+			return err
+		}
+		s.bytes.Release(all)
+	}
 	cost, err := s.bytes.Acquire(ctx, int64(replyCost+bytes))
 	if err != nil {
 		return err
