@@ -25,9 +25,10 @@ type accessFile struct {
 	read func() (*v1alpha1.Cluster, error)
 	log  *slog.Logger
 
-	mu    sync.Mutex // guards the fields below
-	rules access.Rules
-	seen  os.FileInfo // the file when it was last read; nil if it has to be read
+	mu      sync.Mutex // guards the fields below
+	rules   access.Rules
+	seen    os.FileInfo // the file when it was last read; nil if it has to be read
+	failure string      // the error of the last read, if any
 }
 
 // newAccessFile starts with the permissions of the cluster, which was read from the file at path.
@@ -38,9 +39,17 @@ func newAccessFile(cluster *v1alpha1.Cluster, path string, read func() (*v1alpha
 	return f
 }
 
-// watch calls reload periodically until stop is called.
+// watch calls reload periodically until stop is called. After a failure, it also reads a file that has
+// not changed, because the cause may be temporary, such as too many open files.
 func (f *accessFile) watch(clock timesvc.Clock) (stop func()) {
-	return repeatEvery(clock, reloadEvery, f.reload)
+	return repeatEvery(clock, reloadEvery, func() {
+		f.mu.Lock()
+		if f.failure != "" {
+			f.seen = nil
+		}
+		f.mu.Unlock()
+		f.reload()
+	})
 }
 
 // repeatEvery calls f in the background, with a pause before each call, until stop is called.
@@ -74,9 +83,13 @@ func (f *accessFile) reload() {
 	f.seen = now
 	cluster, err := f.read()
 	if err != nil {
-		f.log.Error("cannot load the cluster file; keeping the previous permissions", "file", f.path, "err", err)
+		if err.Error() != f.failure {
+			f.log.Error("cannot load the cluster file; keeping the previous permissions", "file", f.path, "err", err)
+		}
+		f.failure = err.Error()
 		return
 	}
+	f.failure = ""
 	if rules := cluster.Spec.Rules(); !reflect.DeepEqual(rules, f.rules) {
 		f.rules = rules
 		f.list.Set(map[string]access.Rules{"": rules})

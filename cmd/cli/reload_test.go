@@ -7,11 +7,15 @@ import (
 	"os"
 	"path/filepath"
 	"strings"
+	"syscall"
 	"testing"
+	"testing/synctest"
+	"time"
 
 	"github.com/wiber/wiber/config/access"
 	"github.com/wiber/wiber/manifests"
 	"github.com/wiber/wiber/manifests/v1alpha1"
+	"github.com/wiber/wiber/timesvc"
 )
 
 // The kubelet writes each version of a ConfigMap into a new folder, and replaces the link "..data".
@@ -62,4 +66,35 @@ func TestAccessIsReloadedFromAConfigMap(t *testing.T) {
 	if n := strings.Count(log.String(), "keeping the previous permissions"); n != 1 {
 		t.Errorf("%d errors in the log:\n%s", n, &log)
 	}
+}
+
+// A revocation must not be lost because the node had no free file descriptor when it saw the change.
+func TestAFailedReloadIsRetried(t *testing.T) {
+	path := filepath.Join(t.TempDir(), "cluster.yaml")
+	if err := os.WriteFile(path, nil, 0o644); err != nil {
+		t.Fatal(err)
+	}
+	synctest.Test(t, func(t *testing.T) {
+		old := v1alpha1.NewCluster()
+		old.Spec.Access = []v1alpha1.AccessRule{{Name: "shop", Read: []string{"a"}}}
+		reads := 0
+		read := func() (*v1alpha1.Cluster, error) {
+			if reads++; reads <= 2 {
+				return nil, syscall.EMFILE
+			}
+			return v1alpha1.NewCluster(), nil
+		}
+		var log bytes.Buffer
+		f := newAccessFile(old, path, read, slog.New(slog.NewTextHandler(&log, nil)))
+		shop, _ := access.New(access.Options{List: &f.list, Passwords: func(string) string { return "pw" }}).LogIn("shop", "pw", "")
+		stop := f.watch(timesvc.NewSystem(timesvc.Skew{}))
+		<-time.After(5 * reloadEvery)
+		stop()
+		if shop.MayRead("a") || reads != 3 {
+			t.Errorf("after %d reads, MayRead is %v", reads, shop.MayRead("a"))
+		}
+		if n := strings.Count(log.String(), "keeping the previous permissions"); n != 1 {
+			t.Errorf("%d errors in the log:\n%s", n, &log)
+		}
+	})
 }
