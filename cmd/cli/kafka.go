@@ -7,7 +7,6 @@ import (
 	"fmt"
 	"io"
 	"net"
-	"runtime"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
@@ -27,12 +26,15 @@ func isLockedOut(err error) bool {
 
 // connectKafka connects to a Kafka port and logs in with SASL/PLAIN. It decides for each connection
 // whether to log in, because a node on loopback may name other nodes that require a password.
+//
+// The Kafka port does not say whether it requires a password, so the caller must first make a request
+// in the text protocol, which does.
 func (a *app) connectKafka(ctx context.Context, network, address string) (net.Conn, error) {
 	conn, err := a.connect(ctx, network, address)
 	if err != nil {
 		return nil, err
 	}
-	if given, _ := a.settings.Login(); given == "" && runtime.GOOS == "linux" && access.OnLoopback(conn) {
+	if access.OnLoopback(conn) && !a.passwordNeeded.Load() {
 		return conn, nil // the node knows our user
 	}
 	name, password, err := a.login()

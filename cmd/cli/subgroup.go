@@ -126,7 +126,8 @@ type topicPartition struct {
 
 // run joins the group, prints messages until ctx ends or the limit is reached, and leaves the group.
 func (m *groupMember) run(ctx context.Context, subscription []kgo.Opt, limit uint64) (err error) {
-	if m.text, _, err = m.dial(ctx, "", client.Options{Timeout: math.MaxInt64}); err != nil {
+	var q *quiet
+	if m.text, q, err = m.dial(ctx, "", client.Options{Timeout: math.MaxInt64}); err != nil {
 		return err
 	}
 	defer m.text.Close()
@@ -134,12 +135,27 @@ func (m *groupMember) run(ctx context.Context, subscription []kgo.Opt, limit uin
 	if err != nil {
 		return err
 	}
+	// Fail here if the password is missing, because the Kafka port would only close the connection.
+	answered := q.soon(ctx)
+	_, err = m.text.Info(ctx)
+	if answered(); err != nil {
+		return err
+	}
+	running, stop := context.WithCancelCause(ctx)
+	defer stop(nil)
+	dial := func(ctx context.Context, network, address string) (net.Conn, error) {
+		conn, err := m.connectKafka(ctx, network, address)
+		if isLockedOut(err) {
+			stop(err) // the Kafka client would retry forever
+		}
+		return conn, err
+	}
 	// The Kafka client outlives ctx, so that it can commit and leave after Ctrl-C.
 	open, abort := context.WithCancel(context.WithoutCancel(ctx))
 	defer abort()
 	earliest := kgo.NewOffset().AtStart()
 	m.kafka, err = kgo.NewClient(append(subscription,
-		kgo.WithContext(open), kgo.SeedBrokers(addresses...), kgo.Dialer(m.connectKafka), kgo.ClientID("wiberctl"),
+		kgo.WithContext(open), kgo.SeedBrokers(addresses...), kgo.Dialer(dial), kgo.ClientID("wiberctl"),
 		kgo.MetadataMinAge(heartbeatEvery), kgo.MetadataMaxAge(metadataEvery),
 		kgo.ConsumerGroup(v1alpha1.UnescapeGroupName(m.group)), kgo.Balancers(kgo.RoundRobinBalancer(), kgo.RangeBalancer()),
 		kgo.SessionTimeout(sessionTimeout), kgo.HeartbeatInterval(heartbeatEvery),
@@ -153,15 +169,12 @@ func (m *groupMember) run(ctx context.Context, subscription []kgo.Opt, limit uin
 		defer m.clock.AfterFunc(leaveTimeout, abort).Stop()
 		m.kafka.CloseAllowingRebalance()
 	}()
-	running, stop := context.WithCancelCause(ctx)
 	var background sync.WaitGroup
 	defer background.Wait()
 	defer stop(nil)
 	background.Go(func() { m.printMissing(running, m.text, m.topics) })
 	background.Go(func() {
-		if err := m.kafka.Ping(running); isLockedOut(err) {
-			stop(err)
-		} else if err != nil && running.Err() == nil {
+		if err := m.kafka.Ping(running); err != nil && running.Err() == nil {
 			m.say("cannot connect to the Kafka port at %s: %v; retrying", strings.Join(addresses, ","), rootCause(err))
 		}
 	})
