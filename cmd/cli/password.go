@@ -63,6 +63,9 @@ func (a *app) hasNoLine(ctx context.Context, name, password string) bool {
 	ctx, cancel := context.WithTimeout(ctx, helloTimeout)
 	defer cancel()
 	if nodes, _ := a.settings.Nodes(); len(nodes) > 0 {
+		if login, _ := a.settings.Login(); login != "" {
+			return false // connect does not check that the nodes have our key, so do not send the password
+		}
 		return slices.ContainsFunc(nodes, func(address string) bool { return a.isDenied(ctx, address, name, password) })
 	}
 	clusters, _ := list[v1alpha1.Cluster](ctx, a.controller(), "clusters", nil)
