@@ -27,7 +27,7 @@ type bench struct {
 	nodes map[string]*exec.Cmd
 	wrap  func(node string) []string // returns a wrapper command, such as strace; may be nil
 	size  int                        // of messages
-	pause time.Duration              // how long a client waits after each acknowledgement; only for one request in flight
+	pause time.Duration              // a client waits this long after each acknowledgement; must be 0 unless pubLoad.flight is 1
 }
 
 func newBench(b *testing.B, wrap func(b *bench, node string) []string) *bench {

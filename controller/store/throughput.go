@@ -39,10 +39,10 @@ type Minute struct {
 type Reported struct {
 	At          time.Time `json:"at"`
 	Incarnation uint64    `json:"incarnation"`
-	// Stored is the total number of messages in all shards. Leads has the number of messages of
-	// each shard that the node leads, by the id of its group.
-	Stored uint64            `json:"stored"`
-	Leads  map[string]uint64 `json:"leads,omitempty"`
+	// Stored is the number of these messages in all shards together.
+	Stored uint64 `json:"stored"`
+	// Leads has their number for each shard that the node leads. The key is the shard's group id.
+	Leads map[string]uint64 `json:"leads,omitempty"`
 }
 
 // PutThroughput writes minutes and the last reports of nodes in one transaction, and removes

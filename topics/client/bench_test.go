@@ -43,8 +43,8 @@ func echo(l net.Listener) {
 	}
 }
 
-// BenchmarkProducer measures the client's part of a publish: loopback TCP, and a node
-// that only acknowledges (without fsync).
+// BenchmarkProducer measures the client's part of a publish. The client talks over loopback TCP to
+// a fake node, which acknowledges each message without storing it.
 func BenchmarkProducer(b *testing.B) {
 	for _, size := range []int{128, 1024} {
 		b.Run(fmt.Sprintf("bytes=%d", size), func(b *testing.B) {

@@ -308,8 +308,9 @@ func AppendClockLine(dst []byte, c *ClockLine) []byte {
 	return append(dst, '\n')
 }
 
-// AppendError appends an -ERR line. It replaces control characters in the text by spaces, and
-// quotes a last word that looks like a tag.
+// AppendError appends an -ERR line. It replaces control characters in the text by spaces. If the
+// text's last word begins with "tag=", it is quoted, because the client would otherwise take it for
+// the tag=… option that may end the line.
 func AppendError(dst []byte, e *Error) []byte {
 	dst = append(append(dst, "-ERR "...), e.Code...)
 	text := strings.TrimSpace(strings.Map(func(r rune) rune {
