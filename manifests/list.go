@@ -11,11 +11,11 @@ import (
 // list reads a list as printed by "get -o yaml": a ClusterList, a TopicList, or a List of objects
 // of any kind. In a List it skips the Node objects that the controller has created.
 func (d *decoder) list(root *yaml.Node, kind string) {
-	for i := 0; i+1 < len(root.Content); i += 2 {
-		switch key := root.Content[i]; key.Value {
+	for i, key := range d.keys(root, "") {
+		switch key.Value {
 		case "apiVersion", "kind", "metadata":
 		case "items":
-			items := d.resolve(root.Content[i+1], "items")
+			items := d.resolve(root.Content[2*i+1], "items")
 			if items.Kind != yaml.SequenceNode {
 				d.errorf(items.Line, "items", "is %s, not a list", describe(items))
 				return

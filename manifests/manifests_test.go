@@ -149,6 +149,7 @@ func TestStrict(t *testing.T) {
 		{"the short form and more", "nodes: []\nshards: 4\n", []string{"cluster.yaml:2: shards: unknown field; known fields: nodes"}},
 		{"the short form without nodes", "nodes: []\n", []string{"cluster.yaml:1: nodes: is empty; add at least one node"}},
 		{"a list of another kind", "apiVersion: wiber.dev/v1alpha1\nkind: TopicList\nitems:\n- {apiVersion: wiber.dev/v1alpha1, kind: Cluster, metadata: {name: x}}\n", []string{`cluster.yaml:4: items[0].kind: is "Cluster" in a list of Topic objects`}},
+		{"a list with two items fields", "apiVersion: wiber.dev/v1alpha1\nkind: TopicList\nitems: []\nitems: []\n", []string{"cluster.yaml:4: items: is already set in line 3"}},
 		{"a wrong item of a list", "apiVersion: wiber.dev/v1alpha1\nkind: TopicList\nitems:\n- kind: Topic\n  metadata: {name: x}\n  spec:\n    partitions: 0\n", []string{"cluster.yaml:7: items[0].spec.partitions: is 0;"}},
 		{"JSON with a repeated field", "{\"apiVersion\": \"wiber.dev/v1alpha1\", \"kind\": \"Topic\",\n\t\"metadata\": {\"name\": \"x\",\n\t\"name\": \"y\"}}", []string{"cluster.yaml:3: metadata.name: is already set in line 2"}},
 	} {
@@ -195,7 +196,7 @@ func TestBounded(t *testing.T) {
 		{"deep YAML", header + "spec: {nodes: " + deep + "}\n", "cluster.yaml:3: spec.nodes[0]: is a list, not an object"},
 		{"deep JSON", `{"spec":` + deep + `}`, "cluster.yaml: values are nested more than 32 levels deep"},
 		{"very deep YAML", strings.Repeat("[", 500_000), "cluster.yaml: not YAML: exceeded max depth"},
-		{"aliases of aliases", nested, "cluster.yaml:3: items[1].status.partitions[49984]: the file has more than 200000 values"},
+		{"aliases of aliases", nested, "cluster.yaml:3: items[1].status.partitions[49983]: the file has more than 200000 values"},
 		{"an alias many times", many, "cluster.yaml:1: nodes[24999].id: the file has more than 200000 values"},
 		{"an alias of itself", header + "metadata: &a\n  labels: *a\n", "cluster.yaml:3: metadata.labels.labels: is an object, not a string"},
 	} {
