@@ -3,6 +3,7 @@ package web
 import (
 	"context"
 	"net/http"
+	"strings"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -264,7 +265,7 @@ func (st *Stream) End(code int, reason string) {
 		code, reason = websocket.CloseUnsupportedData, "this WebSocket does not accept messages: publish with POST /topics/{topic}/messages"
 	}
 	const longest = 123 // a close frame holds 125 bytes, 2 of them for the code
-	message := websocket.FormatCloseMessage(code, reason[:min(len(reason), longest)])
+	message := websocket.FormatCloseMessage(code, strings.ToValidUTF8(reason[:min(len(reason), longest)], ""))
 	if st.ws.WriteControl(websocket.CloseMessage, message, timesvc.Deadline(closeWait)) != nil {
 		return
 	}

@@ -162,6 +162,18 @@ func TestAWebSocketWithoutPongsIsClosed(t *testing.T) {
 	})
 }
 
+// Browsers and gorilla/websocket reject a close frame whose reason is not valid UTF-8.
+func TestLongCloseReasonIsCutBetweenCharacters(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		l, _ := streamsOf(t, func(_ *http.Request, st *Stream) { st.End(websocket.CloseGoingAway, strings.Repeat("é", 100)) })
+		next, conn := open(t, l, "frames", "/")
+		defer conn.Close()
+		if _, err := next(); !websocket.IsCloseError(err, websocket.CloseGoingAway) {
+			t.Errorf("the stream ended with %v", err)
+		}
+	})
+}
+
 func TestStreamsEndWithTheServer(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		l, s := streamsOf(t, func(_ *http.Request, st *Stream) { <-st.Context().Done() })
