@@ -27,7 +27,8 @@ type link struct {
 	kickc chan struct{} // the peer has connected: dial now
 	tried chan struct{} // closed after the first dial
 
-	failing bool // the last dial failed, and this was logged
+	failing bool   // the last dial failed, and this was logged
+	refusal string // the peer's last logged reason for refusing a connection; empty after a successful dial
 	buf     []byte
 }
 
@@ -127,7 +128,7 @@ func (l *link) dial(ctx context.Context) (*peerConn, error) {
 		return nil, fmt.Errorf("transport: connect to node %s: %w", l.t.name(l.node), net.ErrClosed)
 	}
 	ok = true
-	l.failing = false
+	l.failing, l.refusal = false, ""
 	l.t.log(slog.LevelInfo, "peer connected", "peer", l.t.name(l.node), "addr", l.addr)
 	return pc, nil
 }
@@ -211,15 +212,15 @@ func (l *link) write(ctx context.Context, conn net.Conn, b []byte) error {
 	return err
 }
 
-// logEnd logs that a connection ended, or the first of several failed dials.
+// logEnd logs that a connection ended, or that a dial failed. Repeated failures are logged once.
 func (l *link) logEnd(err error) {
 	var refused *RefusedError
 	switch {
 	case errors.As(err, &refused):
-		if !l.failing {
+		if l.refusal != refused.Reason {
 			l.t.log(slog.LevelWarn, "peer refused the connection", "peer", l.t.name(l.node), "addr", l.addr, "reason", refused.Reason)
 		}
-		l.failing = true
+		l.failing, l.refusal = true, refused.Reason
 	case errors.Is(err, io.EOF):
 		l.t.log(slog.LevelInfo, "peer closed the connection", "peer", l.t.name(l.node))
 	case !l.failing:

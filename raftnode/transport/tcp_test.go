@@ -296,6 +296,18 @@ func TestOutageLogsOneWarning(t *testing.T) {
 	}
 }
 
+func TestRefusalAfterAnOutageIsLogged(t *testing.T) {
+	la := listen(t, "127.0.0.1")
+	addr, listenNow := reservePort(t)
+	lines := make(lineWriter, 1000)
+	start(t, la, TCPOptions{ID: 1, Peers: map[uint64]string{2: addr}, Logger: slog.New(slog.NewTextHandler(lines, nil))})
+	await(t, lines, "the warning about the outage")
+	start(t, listenNow(), TCPOptions{ID: 3, Peers: map[uint64]string{1: "127.0.0.1:1"}})
+	if line := await(t, lines, "the refusal"); !strings.Contains(line, `level=WARN msg="peer refused the connection"`) {
+		t.Fatal(line)
+	}
+}
+
 func TestLaterIncarnationClosesEarlierConnections(t *testing.T) {
 	a := start(t, listen(t, "127.0.0.1"), TCPOptions{ID: 1, Peers: map[uint64]string{2: "127.0.0.1:1"}})
 	call := func(incarnation uint64) (net.Conn, verdict) {
