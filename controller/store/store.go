@@ -32,7 +32,6 @@ import (
 	"errors"
 	"fmt"
 	"maps"
-	"reflect"
 	"strconv"
 	"strings"
 	"sync"
@@ -129,6 +128,7 @@ type Store struct {
 	file    *bbolt.DB // the file itself while db is a copy; it stays open to keep its lock
 
 	history map[string]*history // by kind
+	decoded decodeCache
 
 	watch func(Key) // called after each change; nil if there is none. Guarded by writeMu
 }
@@ -223,7 +223,7 @@ func (s *Store) Get(k Key, into v1alpha1.Object) error {
 		if v == nil {
 			return ErrNotFound
 		}
-		return decode(k, v, into)
+		return s.decoded.decode(k, v, into)
 	})
 }
 
@@ -242,7 +242,7 @@ func List[T any, P interface {
 		c := tx.Bucket(objectsBucket).Cursor()
 		for k, v := c.Seek(prefix); bytes.HasPrefix(k, prefix); k, v = c.Next() {
 			var item T
-			if err := decode(Key{Kind: kind, Name: string(k)}, v, P(&item)); err != nil {
+			if err := s.decoded.decode(Key{Kind: kind, Name: string(k)}, v, P(&item)); err != nil {
 				return err
 			}
 			items = append(items, item)
@@ -250,13 +250,6 @@ func List[T any, P interface {
 		return nil
 	})
 	return items, version, err
-}
-
-func decode(k Key, v []byte, into v1alpha1.Object) error {
-	if err := json.Unmarshal(v, into); err != nil {
-		return fmt.Errorf("store: read the %s %q: %w", k.Kind, k.Name, err)
-	}
-	return nil
 }
 
 // stored is the form in which the store handles an object of any kind. Its spec and status remain
@@ -427,8 +420,7 @@ func (s *Store) write(tx *bbolt.Tx, k Key, o v1alpha1.Object, old, next stored, 
 	if err != nil {
 		return nil, err
 	}
-	reflect.ValueOf(o).Elem().SetZero() // Unmarshal would keep fields that are not stored
-	if err := decode(k, whole, o); err != nil {
+	if err := s.decoded.decode(k, whole, o); err != nil {
 		return nil, err
 	}
 	if !changed {
