@@ -7,6 +7,7 @@ import (
 	"io/fs"
 	"slices"
 	"strings"
+	"sync"
 	"syscall"
 )
 
@@ -23,11 +24,14 @@ type File struct {
 // File returns the name of the segment's file.
 func (p Pos) File() string { return segmentName(p.Segment) }
 
+// checkBuffers holds the read buffers of Check.
+var checkBuffers = sync.Pool{New: func() any { return new([windowBytes]byte) }}
+
 // Files returns the files that Check can read. The last one is the active segment.
 func (w *WAL) Files() []File {
 	w.mu.RLock()
 	defer w.mu.RUnlock()
-	var files []File
+	files := make([]File, 0, 2*(len(w.archive)+len(w.segments)))
 	for _, seg := range slices.Concat(w.archive, w.segments) {
 		if x := seg.index; x != nil && !x.aside.Load() {
 			files = append(files, File{indexName(seg.number), x.bytes()})
@@ -58,10 +62,12 @@ func (w *WAL) Check(name string, from, n int64) (next int64, err error) {
 		return from, unreadable(w.path(name), from, err)
 	}
 	defer f.Close()
+	buf := checkBuffers.Get().(*[windowBytes]byte)
+	defer checkBuffers.Put(buf)
 	if isIndex {
-		next, err = seg.index.check(f, from, n)
+		next, err = seg.index.check(f, from, n, buf[:indexChunk])
 	} else {
-		next, err = seg.check(f, from, n)
+		next, err = seg.check(f, from, n, buf[:])
 	}
 	if err != nil {
 		return next, unreadable(w.path(name), next, err)
@@ -87,7 +93,7 @@ func unreadable(path string, off int64, err error) error {
 }
 
 // check verifies the header and the frames of a segment, and the entries in them.
-func (s *segment) check(f io.ReaderAt, from, n int64) (int64, error) {
+func (s *segment) check(f io.ReaderAt, from, n int64, buf []byte) (int64, error) {
 	if from == 0 {
 		b := make([]byte, headerBytes)
 		if err := readFull(f, b, 0); err != nil {
@@ -104,7 +110,7 @@ func (s *segment) check(f io.ReaderAt, from, n int64) (int64, error) {
 	}
 	// The checksum of a frame covers the segment's life and the offset. A frame with a valid checksum
 	// is therefore in the right place, and its number need not be checked.
-	fr := &frames{r: f, life: s.life, size: s.end, ahead: int(min(max(n, blockBytes), windowBytes))}
+	fr := &frames{r: f, life: s.life, size: s.end, buf: buf[:0], ahead: int(min(max(n, blockBytes), windowBytes))}
 	for off, end := from, from+n; ; {
 		if off >= min(end, s.end) {
 			return off, nil
@@ -136,10 +142,10 @@ func (r record) check() error {
 }
 
 // check verifies the blocks of an index file.
-func (x *indexFile) check(f io.ReaderAt, from, n int64) (int64, error) {
+func (x *indexFile) check(f io.ReaderAt, from, n int64, buf []byte) (int64, error) {
 	size := x.bytes()
 	for end := min(from+n, size); from < end; {
-		b := make([]byte, min(indexChunk, size-from))
+		b := buf[:min(int64(len(buf)), size-from)]
 		if err := readFull(f, b, from); err != nil {
 			return from, err
 		}

@@ -2,7 +2,6 @@ package wal
 
 import (
 	"errors"
-	"fmt"
 	"io"
 	"strconv"
 	"strings"
@@ -27,10 +26,12 @@ const (
 const storeNumbers = 1 << 48
 
 func segmentName(number uint64) string {
+	suffix := segmentSuffix
 	if number > storeNumbers {
-		return fmt.Sprintf("%0*d", nameDigits, number-storeNumbers) + storeSuffix
+		number, suffix = number-storeNumbers, storeSuffix
 	}
-	return fmt.Sprintf("%0*d", nameDigits, number) + segmentSuffix
+	digits := strconv.FormatUint(number, 10)
+	return strings.Repeat("0", max(nameDigits-len(digits), 0)) + digits + suffix
 }
 
 func indexName(number uint64) string {

@@ -205,11 +205,13 @@ func (x *indexFile) stream(s Stream) (streamRange, bool, error) {
 	if n == 0 {
 		return none, false, nil
 	}
+	var b []byte // all bits are in this line
 	var ferr error
 	maybe := filterBits(s, x.foot.rows[secFilter], func(line uint64, bit uint) bool {
-		b, err := x.row(secFilter, line)
-		ferr = err
-		return err == nil && b[bit/8]&(1<<(bit%8)) != 0
+		if b == nil {
+			b, ferr = x.row(secFilter, line)
+		}
+		return ferr == nil && b[bit/8]&(1<<(bit%8)) != 0
 	})
 	if !maybe || ferr != nil {
 		return none, false, ferr
