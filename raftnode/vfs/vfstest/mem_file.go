@@ -85,6 +85,11 @@ func (f *memFile) Sync() error {
 	if _, err := f.m.stepLocked(); err != nil {
 		return err // Crash decides which part has reached the disk
 	}
+	if n := f.n; len(n.disk) == 0 && !n.stale {
+		// Most files never change after their first sync, so their content is not copied.
+		*n = memNode{data: n.data, disk: n.data, shared: true}
+		return nil
+	}
 	f.n.sync()
 	return nil
 }
