@@ -29,7 +29,9 @@ type Backend interface {
 	ReadAtMost(s topics.Stream, from uint64, maxBytes int) ([]topics.StoredBatch, error)
 	// BytesAt returns how much has to be read to get the message at an offset, or 0 if that is unknown.
 	BytesAt(s topics.Stream, offset uint64) int
-	// SeekClientTime returns an offset below which all records have their own timestamps before ms.
+	// SeekClientTime returns an offset at which to start searching for the time ms. Every record
+	// below that offset has a timestamp before ms. This refers to the timestamp inside the record,
+	// not to the leader's stamp.
 	SeekClientTime(s topics.Stream, ms uint64) (offset uint64, err error)
 	// DeleteMessages removes a partition's messages below an offset.
 	DeleteMessages(ctx context.Context, s topics.Stream, offset uint64) error
@@ -114,9 +116,10 @@ func (s *Server) Serve(ctx context.Context, ln net.Listener) error {
 	defer context.AfterFunc(ctx, func() { ln.Close() })()
 	var wg sync.WaitGroup
 	wg.Go(func() { s.groupLoop(ctx) })
-	err := web.AcceptLoop(ctx, ln, s.o.Clock, s.log, func(nc net.Conn) {
-		wg.Go(func() { s.serveClient(ctx, hard, nc) })
-	})
+	err := web.Acceptor{
+		Limit: s.o.MaxConnections, Group: &wg, Clock: s.o.Clock, Logger: s.log,
+		Serve: func(nc net.Conn) { s.serveClient(ctx, hard, nc) },
+	}.Run(ctx, ln)
 	drain()
 	defer s.o.Clock.AfterFunc(drainTimeout, cut).Stop()
 	wg.Wait()

@@ -15,8 +15,9 @@ import (
 // This file decides which connections to close when resources run out: idle ones if there are too
 // many connections, and slow ones if memory is short.
 
-// maxReserved limits the extra connection slots ("places") that are reserved for trusted clients.
-const maxReserved = 128
+// reservedPlaces returns the number of connections that trusted clients may open in addition to the
+// limit for all clients.
+func reservedPlaces(limit int) int { return min(128, limit/16) }
 
 // crowd tracks the network sessions and limits their number.
 type crowd struct {
@@ -34,7 +35,7 @@ func (c *crowd) enter(s *session, most int) (gone *session, why string, ok bool)
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if len(c.open)-len(c.own) >= most {
-		reserved := min(maxReserved, most/16)
+		reserved := reservedPlaces(most)
 		gone, why = c.idleLocked(), "was idle the longest"
 		switch {
 		case gone != nil:
@@ -133,10 +134,11 @@ func (s *session) hold(ctx context.Context, bytes int) error {
 type largeBatches struct {
 	budget *web.Budget
 	bytes  atomic.Int64 // reserved
-	// inside is the reader that is in the middle of a large batch, if any. A flush of the session's
-	// output normally releases the reserved memory. While inside is set, it keeps the memory and sets
-	// kept instead. If kept is set, try releases the memory before it reserves any for the next large
-	// batch, so that waiting sessions get their turn.
+	// The field inside points to the reader that is in the middle of a large batch, if any.
+	// Flushing the session's output normally releases the reserved memory. If a reader is in the
+	// middle of a batch, the flush leaves the memory reserved and sets the field kept instead. The
+	// method try then releases that memory before it reserves any for the next large batch, so that
+	// waiting sessions get their turn.
 	inside atomic.Pointer[reader]
 	kept   atomic.Bool
 }
