@@ -22,9 +22,11 @@ PLATFORMS ?= linux/amd64 linux/arm64 darwin/amd64 darwin/arm64
 REPORT := $(GO) run ./.ci/report.go
 # End-to-end tests start real processes and are slow under the race detector,
 # which cannot look into those processes anyway. The same holds for most scripts of
-# cmd/cli: only those of commands with several goroutines run under it. The simulation
-# has only one goroutine, so it cannot have a race.
-RACED  = $$($(GO) list ./... | grep -v -e /cmd/e2e$$ -e /member/sim$$)
+# cmd/cli: only those of commands with several goroutines run under it.
+# These packages and their tests have only one goroutine, so they cannot have a race.
+SINGLE := cmd|controller/plan|controller/store/boltfile|manifests|manifests/v1alpha1|member/sim|topics|topics/store
+# $(call concurrent,PATTERNS) lists the other packages in the order given. The slowest should be first.
+concurrent = $$($(GO) list $(1) | grep -v -E '/wiber/(cmd/e2e|$(SINGLE))$$')
 # These long tests also have only one goroutine. "make test" runs them.
 SERIAL := StoreEqualsAMap|ReplacementsDuringPowerFailures|ReplacementsUnderFaults|Chaos|Durable|BoundsHold|ReferenceWithinEps
 SERIAL := $(SERIAL)|TheClusterFollowsTimeDaemons|BestReadingAgainstAList|ProducerTableIsBounded|WholeCheckpoint|CheckFindsFlippedBits
@@ -45,13 +47,15 @@ run: build ## build, then run a cluster of three nodes in the foreground (Ctrl-C
 
 .PHONY: test
 test: ## all tests; says what was skipped and installs nothing
-	@$(GO) test -json -timeout 30m $(PKG) | $(REPORT) $(REPORTFLAGS)
+	@$(GO) test -json -timeout 30m $(TESTFLAGS) $(PKG) | $(REPORT) $(REPORTFLAGS)
 
 .PHONY: race
+# By default, each process sleeps for a second before it exits, and the scripts start hundreds.
+race: export GORACE := atexit_sleep_ms=0 $(GORACE)
 race: ## the tests under the race detector, and the concurrent packages with 1 and 4 processors
-	@$(GO) test -json -race -timeout 30m -skip '^Test(Scripts|$(SERIAL))$$' $(RACED) | $(REPORT)
-	@$(GO) test -json -race -timeout 30m -run '^TestScripts$$/^(follow|pipes|pub|search|sub)$$' ./cmd/cli | $(REPORT)
-	@$(GO) test -json -cpu 1,4 -timeout 30m -skip '^Test($(SERIAL))$$' ./raftnode/... ./topics/... ./controller/... | $(REPORT)
+	@$(GO) test -json -vet=off -race -timeout 30m -skip '^Test(Scripts|$(SERIAL))$$' $(call concurrent,./member ./controller ./topics/server ./topics/client ./...) | $(REPORT)
+	@$(GO) test -json -vet=off -race -timeout 30m -run '^TestScripts$$/^(follow|pipes|pub|search|sub)$$' ./cmd/cli | $(REPORT)
+	@$(GO) test -json -vet=off -cpu 1,4 -timeout 30m -skip '^Test($(SERIAL))$$' $(call concurrent,./topics/server ./controller/... ./topics/... ./raftnode/...) | $(REPORT)
 
 .PHONY: check
 check: ## formatting, vet, staticcheck, layers, tidy modules, clean generated files, known vulnerabilities
