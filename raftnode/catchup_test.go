@@ -96,7 +96,7 @@ func BenchmarkCatchUp(b *testing.B) {
 // log in memory, so that its appends complete instantly.
 type catchUp struct {
 	t        testing.TB
-	log      *wal.WAL // of the leader
+	log      *wal.WAL // the leader's log
 	logs     map[GroupID]*memLog
 	groups   []GroupID
 	hosts    [2]*Host

@@ -29,12 +29,12 @@ type cluster struct {
 	now   time.Duration
 	seq   uint64
 	queue events
-	nodes []*node                    // by node number; only the newest id of each node
+	nodes []*node                    // the current nodes, without replaced ones; node number 1 is at index 0
 	every []*node                    // all nodes, including replaced ones
-	conf  func(n *node, step string) // called when a node appends or applies a change of the configuration, if set
+	conf  func(n *node, step string) // if set, called when a node appends, syncs or applies a configuration change
 
 	leaders map[[2]uint64]uint64 // group, term -> leader
-	chosen  map[GroupID][]chosen // by index-1
+	chosen  map[GroupID][]chosen // the entries that any node has applied; entry 1 is at position 0
 	changed map[GroupID]uint64   // the last entry that changed the configuration
 	done    map[string]bool      // proposals that at least one node has applied
 	elected int
@@ -81,7 +81,7 @@ type node struct {
 	applied map[GroupID]uint64
 	confs   map[GroupID][2]*ConfState // the configuration after the last applied entry, and the previous one
 	saved   map[GroupID]checkpoint
-	lazy    bool // it does not report applied entries
+	lazy    bool // the node does not call Host.Applied, as if applying were stuck
 	reads   map[uint64]Read
 	states  map[GroupID]State
 	drained bool
@@ -137,7 +137,8 @@ func (c *cluster) voters() []uint64 {
 	return v
 }
 
-// node returns the current node for a raft id. If its folder was replaced, it has a newer id.
+// node returns the current node with the same node number as id. If the node's folder was replaced,
+// the result has a newer raft id than the one passed in.
 func (c *cluster) node(id uint64) *node { return c.nodes[NodeOf(id)-1] }
 
 // start starts a new incarnation from the disk.

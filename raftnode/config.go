@@ -8,7 +8,7 @@ import (
 )
 
 const (
-	maxInflightMessages = 256      // unacknowledged messages of one group to one follower
+	maxInflightMessages = 256      // limits the unacknowledged messages that one group has sent to one follower
 	maxAppendBytes      = 16 << 20 // limits an append that combines several groups; a single record may be larger
 )
 

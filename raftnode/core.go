@@ -54,7 +54,7 @@ type core struct {
 	outBytes uint64
 
 	// Snapshots.
-	needs             uint64 // the leader's last compacted index, if this node lacks that entry
+	needs             uint64 // the last index that the leader has removed from its log; set if this node lacks that entry
 	stateless         bool   // see Config.Stateless
 	stopping, stopped bool   // see Host.Stop
 
@@ -75,7 +75,7 @@ type core struct {
 	reads readQueue
 	lead  leadership
 	links *links // shared by all groups of the Host
-	pace  *pace  // also shared
+	pace  *pace  // shared by all groups of the Host
 }
 
 // entryOverhead estimates the memory that an entry uses in addition to its data.
@@ -416,9 +416,9 @@ func (c *core) findOwn(ents []*raftpb.Entry) {
 }
 
 // propose takes at most one entry from the proposer, if this node may propose. It takes the next
-// entry only after this one has been appended to the log, so that the next entry combines all
-// requests that were queued in the meantime. Taking entries more often would only spread the same
-// requests over more, smaller entries.
+// entry only after the previous one has been appended to the log, so that the next entry combines
+// all requests that were queued in the meantime. Taking entries more often would only spread the
+// same requests over more, smaller entries.
 func (c *core) propose() {
 	b := c.rn.BasicStatus()
 	if c.kept != nil && (b.RaftState != raft.StateLeader || b.GetTerm() != c.keptTerm) {

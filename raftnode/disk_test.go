@@ -17,7 +17,7 @@ type disk interface {
 	append([]wal.Record) error
 	// read returns the data at an entry's position.
 	read(Entry) string
-	// crash simulates a power failure. under is the outstanding append, if any.
+	// crash simulates a power failure. Its argument is the outstanding append, or nil.
 	crash(under []wal.Record)
 }
 

@@ -67,8 +67,8 @@ func TestOneAppend(t *testing.T) {
 	}
 }
 
-// Bounded: delivered but unapplied entries are limited. The others stay in the log, and
-// heartbeats and acknowledgements continue.
+// This tests the invariant Bounded: the size of delivered but unapplied entries is limited. Further
+// entries wait in the log, and heartbeats and acknowledgements continue.
 func TestBounded(t *testing.T) {
 	const limit = 64 << 10
 	c := newCluster(t, options{nodes: 3, seed: 2, wal: true, change: func(c *Config) { c.MaxApplyBytes, c.maxMessageBytes = limit, 16<<10 }})

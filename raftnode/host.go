@@ -25,7 +25,7 @@ type Host struct {
 	idleTicks int  // ticks without an outstanding or waiting append
 	held      bool // Output.Held was set since the last Release
 	draining  bool
-	drained   bool // Output.Drained was set
+	drained   bool // Output.Drained has already been reported
 }
 
 // New starts the groups from the log. It fails if the log does not match the configuration or
@@ -322,7 +322,7 @@ func (h *Host) Leads() int {
 	return n
 }
 
-// nowDrained reports whether the last group has just been transferred.
+// nowDrained reports whether TransferAll has become complete since the previous call.
 func (h *Host) nowDrained() bool {
 	if !h.draining {
 		return false
@@ -366,8 +366,9 @@ func (h *Host) core(g GroupID) *core {
 	return nil
 }
 
-// CanCheckpoint reports whether a state at the index applied may be saved as a checkpoint: the
-// log's durable commit index must have reached it (D2).
+// CanCheckpoint reports whether a group's state may be saved as a checkpoint. applied is the index
+// of the last entry in that state. The log's durable commit index must have reached that index
+// (D2).
 func CanCheckpoint(log *wal.WAL, g GroupID, applied uint64) bool {
 	hs := log.Group(uint64(g)).Durable()
 	return hs != nil && hs.GetCommit() >= applied

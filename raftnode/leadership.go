@@ -23,12 +23,12 @@ type leadership struct {
 	turn  int             // ticks until this node campaigns; 0: not scheduled
 	until int             // ticks until this node stops scheduling campaigns
 	early *raftpb.Message // a vote request that arrived while there was a leader
-	age   int             // ticks since early arrived
+	age   int             // ticks since the request in the field early arrived
 
 	commit   uint64 // commit index at the last tick
 	led      int    // ticks since the leader or the term changed
 	steady   int    // ticks for which the preferred voter has been ready to lead
-	worse    int    // ticks for which another voter has had more connections
+	worse    int    // ticks for which another voter has had more connections than this node
 	draining bool
 	damaged  bool // a follower needs an entry that is damaged on this node
 }
@@ -122,7 +122,8 @@ func (c *core) receiveStale(m *raftpb.Message) {
 	}
 }
 
-// nextTurn returns the delay until all other voters have had their turn.
+// nextTurn returns the number of ticks until this node may campaign again, which leaves each other
+// voter time for a campaign of its own.
 func (c *core) nextTurn() int {
 	n := 0
 	for _, v := range c.peers.voters() {
@@ -277,8 +278,8 @@ func (c *core) spread() {
 }
 
 // caughtUp reports whether a member has everything that was committed a tick ago, and has applied
-// most of it. Requiring the newest entries would never succeed in a busy group, where they are
-// always in flight.
+// most of it. It does not require the newest entries, because in a busy group those are always
+// still in flight.
 func (c *core) caughtUp(id uint64) bool {
 	p := c.peers.find(id)
 	if p == nil || p.applied+maxLag < c.lead.commit {

@@ -84,7 +84,7 @@ func TestClosedConnectionDeposesNoRunningLeader(t *testing.T) {
 // without waiting for its turn.
 func TestFollowerWithLongerLogCampaigns(t *testing.T) {
 	c := newCluster(t, options{nodes: 3, seed: 5})
-	old := c.untilLeader(0) // node 1; next in turn is 2
+	old := c.untilLeader(0) // node 1 leads; if it fails, node 2 campaigns first
 	c.run(time.Second)
 	c.net.Cut(1, 2)
 	old.propose(0, "x")

@@ -90,7 +90,7 @@ func checkConf(c *ConfState) error {
 // membership is a group's configuration, and the change that this node has started as leader.
 type membership struct {
 	conf *ConfState
-	past []confAt // the resulting configuration of each committed change, kept for its delivery
+	past []confAt // the configuration after each committed change, kept to fill in Entry.Conf
 
 	change   *raftpb.ConfChangeV2 // to be proposed; nil if there is none
 	changing bool                 // a change was proposed in this term and is not committed

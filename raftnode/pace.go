@@ -28,7 +28,7 @@ type pace struct {
 	busy    bool  // at the last tick, some group had entries that were not committed
 }
 
-// tick records whether the node is busy. A node under light load is idle at most ticks, so its
+// tick records whether the node is busy. Under light load, most ticks find the node idle, so its
 // learners catch up at nearly full speed.
 func (p *pace) tick(busy bool) {
 	p.busy = busy

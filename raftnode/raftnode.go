@@ -1,16 +1,17 @@
 // Package raftnode runs the raft groups of one node: it orders entries, makes them
 // durable on a majority, and delivers them to be applied.
 //
-// Host contains all groups of a node, each in a core. Both are state machines that use no
-// goroutines, locks, clocks, disk or network. The caller (a node's raft loop, or a simulation)
-// passes inputs one at a time (Tick, Receive, Appended, Applied, Wake, ReadIndex, …), and then
-// calls Next until there is no more output. The output consists of messages to send, one append to
-// the log, entries to apply, and results of reads. The same inputs give the same outputs, except
-// for raft's election jitter, which comes from crypto/rand.
+// A Host contains all groups of a node, and has one value of type core for each. Host and core are
+// state machines that use no goroutines, locks, clocks, disk or network. The caller (a node's raft
+// loop, or a simulation) passes inputs one at a time (Tick, Receive, Appended, Applied, Wake,
+// ReadIndex, …), and then calls Next until there is no more output. The output consists of messages
+// to send, one append to the log, entries to apply, and results of reads. The same inputs give the
+// same outputs, except for raft's election jitter, which comes from crypto/rand.
 //
 // A node has at most one outstanding append, which contains the records of all groups (group
-// commit). A group with a record in it takes no further Ready until the append is durable, but
-// still processes messages and ticks. So appends automatically grow when the disk is slow.
+// commit). A group that has a record in the append takes no further Ready (raft's batch of pending
+// work) until the append is durable, but still processes messages and ticks. So appends
+// automatically grow when the disk is slow.
 //
 // Invariants, each with a test of the same name:
 //
@@ -137,10 +138,11 @@ type Config struct {
 	// ID is this node's raft id. If it is not in a group's configuration, or is a learner there,
 	// this node receives the group's entries, but does not campaign.
 	ID uint64
-	// Conf returns a group's configuration at the index Applied, which is the one in its checkpoint
-	// or else the initial one. The configuration also determines which voter should lead: with n
-	// voters sorted by node number, group g prefers the voter at position g % n, counted from 0.
-	// Its second choice is the next voter in that order, and so on.
+	// Conf returns a group's configuration as of the index that Applied returns: the configuration
+	// in the group's checkpoint, or the initial one if there is no checkpoint. The configuration
+	// also determines which voter should lead: with n voters sorted by node number, group g prefers
+	// the voter at position g % n, counted from 0. Its second choice is the next voter in that
+	// order, and so on.
 	Conf func(GroupID) *ConfState
 	// Groups are the groups of this node, without duplicates.
 	Groups []GroupID
@@ -164,8 +166,8 @@ type Config struct {
 	// 0 if unknown. It may increase at any time. Every valid leader has this entry. This node does
 	// not campaign while it lacks the entry, and does not vote for candidates that lack it.
 	Committed func(GroupID) uint64
-	// Damaged is called when a follower needs an entry that is damaged in this node's log. Default:
-	// nothing.
+	// Damaged is called when a follower needs an entry that is damaged in this node's log. It may
+	// be nil.
 	Damaged func(error)
 	// Full reports whether this node's disk is full. A full node hands each group it leads to an
 	// up-to-date voter with space, if there is one. Default: false.
@@ -173,8 +175,9 @@ type Config struct {
 	// Logger receives raft's own log messages. Default: none. The Host does not log.
 	Logger *slog.Logger
 
-	// ElectionTicks is how many ticks a follower waits for its leader, and a leader for a
-	// majority. Default: 10. HeartbeatTicks is the interval of heartbeats. Default: 1.
+	// ElectionTicks is how many ticks a follower waits to hear from its leader before it campaigns,
+	// and a leader waits to hear from a majority before it steps down. Default: 10. HeartbeatTicks
+	// is the interval of heartbeats. Default: 1.
 	ElectionTicks, HeartbeatTicks int
 	// MaxApplyBytes limits the delivered but unapplied entries of one group. Default: 8 MiB.
 	// Further entries are later read from the log: smaller values save memory, larger ones
@@ -188,8 +191,8 @@ type Config struct {
 	spreadTicks int
 
 	maxMessageBytes     uint64 // limits the entries in one message or Ready; a single entry may exceed it; default: 1 MiB
-	maxInflightBytes    uint64 // unacknowledged entries of one group to one follower; default: 4 MiB
-	maxUncommittedBytes uint64 // a leader's uncommitted proposals; default: 64 MiB
+	maxInflightBytes    uint64 // limits the entries of one group that were sent to one follower and are not acknowledged yet; default: 4 MiB
+	maxUncommittedBytes uint64 // limits a leader's uncommitted proposals; default: 64 MiB
 }
 
 // RaftMessage is raft's message type, for packages that only forward messages.
@@ -256,7 +259,7 @@ type Output struct {
 	Apply []Apply
 	// Reads are the results of ReadIndex.
 	Reads []Read
-	// States are the new states of groups whose role, leader, term or readiness changed.
+	// States are the new states of groups whose Role, Leader, Term or Proposing field changed.
 	States []State
 	// Stopped are the groups for which Host.Stop is complete.
 	Stopped []GroupID
@@ -284,8 +287,8 @@ type GroupStatus struct {
 	// The node no longer needs the entries up to this index for itself, only to send them to
 	// followers.
 	Released uint64
-	// NeedsSnapshot is set if this replica needs a snapshot to continue. It is the lowest index that
-	// the snapshot may have.
+	// NeedsSnapshot is 0 unless this replica needs a snapshot to continue. In that case it is the
+	// lowest index that the snapshot may have.
 	NeedsSnapshot uint64
 	// NoSpace is set if the leader reports that the group is short of disk space: at least one
 	// voter's disk is full, and the voters that are available and have space do not form a
@@ -293,7 +296,7 @@ type GroupStatus struct {
 	NoSpace bool
 	// Voters and Learners are the configuration that this node knows. They must not be modified.
 	Voters, Learners []uint64
-	// Peers are the other members, by id; only on the leader.
+	// Peers are the other members, sorted by id. It is empty unless this node is the leader.
 	Peers []PeerStatus
 }
 

@@ -26,7 +26,7 @@ type readQueue struct {
 type askedRead struct {
 	ctx    uint64 // the caller's context
 	number uint64 // unique number of the request
-	ticks  int    // since it was asked
+	ticks  int    // ticks since the request was made
 	parked bool   // not passed to raft yet
 }
 

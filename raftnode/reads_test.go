@@ -136,7 +136,7 @@ func TestFreshReads(t *testing.T) {
 	}
 }
 
-// The number of waiting reads is limited on both sides.
+// The number of waiting reads is limited: a read beyond maxReads fails with ErrBusy.
 func TestReadsAreBounded(t *testing.T) {
 	c := newCluster(t, options{nodes: 3, seed: 5})
 	c.untilLeader(0)

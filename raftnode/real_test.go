@@ -29,7 +29,7 @@ type realNode struct {
 	// Owned by the raft loop.
 	role    Role
 	waiting [][]byte
-	tell    map[uint64]chan struct{} // closed when the proposal with this number is applied
+	tell    map[uint64]chan struct{} // by proposal number; each channel is closed when its proposal is applied
 	applied []uint64                 // numbers of the proposals, in order
 }
 

@@ -31,7 +31,7 @@ func TestReplacementIsCompleted(t *testing.T) {
 		},
 		"the leader transfers the group": func(c *cluster, _ *node) {
 			if l := c.leader(0); l != nil {
-				l.host.transfer(0, c.node(3-NodeOf(l.id)).id) // nodes 1 and 2
+				l.host.transfer(0, c.node(3-NodeOf(l.id)).id) // from node 1 to node 2, or from node 2 to node 1
 				l.pump()
 			}
 		},

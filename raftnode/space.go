@@ -22,7 +22,8 @@ func (c *core) reportSpace(m *raftpb.Message) {
 	}
 }
 
-// receiveSpace reads what reportSpace has added.
+// receiveSpace records whether an incoming heartbeat or heartbeat response reports a lack of disk
+// space.
 func (c *core) receiveSpace(m *raftpb.Message) {
 	switch m.GetType() {
 	case raftpb.MsgHeartbeat:

@@ -155,7 +155,7 @@ func TestLeaderWithoutCommittedEntriesStops(t *testing.T) {
 // committed, which neither follower has. That follower must neither campaign nor vote for the
 // other, so no leader is elected.
 func TestNoLeaderWithoutCommittedEntries(t *testing.T) {
-	reported := map[uint64]uint64{} // Config.Committed by node
+	reported := map[uint64]uint64{} // for each node, the index that its Config.Committed returns
 	c := newCluster(t, options{nodes: 3, seed: 7, change: func(o *Config) {
 		id := o.ID
 		o.Committed = func(GroupID) uint64 { return reported[id] }

@@ -32,8 +32,8 @@ type story struct {
 	hosts  []*Host
 	logs   []map[GroupID]*memLog
 	work   []map[GroupID]*backlog
-	append [][]wal.Record // outstanding, per node
-	wire   []Message      // in flight, in order
+	append [][]wal.Record // for each node, the records of its append that has not completed
+	wire   []Message      // the messages in flight, in the order in which they were sent
 	apply  []map[GroupID]uint64
 	quiet  bool // do not print messages and appends
 	out    strings.Builder
@@ -199,8 +199,8 @@ func (s *story) alone(i, ticks int) {
 	}
 }
 
-// deliver delivers the messages in flight, but not those sent in response. "to=N" and "type=T"
-// select some of them.
+// deliver delivers the messages in flight, but not those sent in response. The arguments "to=N" and
+// "type=T" restrict it to the messages for node N and of type T.
 func (s *story) deliver(t *testing.T, d *datadriven.TestData) {
 	var to uint64
 	var kind string

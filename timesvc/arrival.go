@@ -11,7 +11,7 @@ import (
 // that reads the socket may use it.
 type Arrivals struct {
 	clock  Clock
-	system *System // nil: no kernel timestamps
+	system *System // nil if kernel timestamps are not available
 	before pair
 	last   time.Duration // arrival of the previous packet; packets are read in order of arrival
 }
@@ -47,8 +47,9 @@ func (a *Arrivals) At(oob []byte) time.Duration {
 	return now
 }
 
-// stamped converts the kernel's timestamp in oob. ok is false if there is none, or if the wall
-// clock was set since the previous packet, which makes the timestamp meaningless.
+// stamped converts the kernel's timestamp in oob to a time on Clock.Raw. ok is false if there is
+// none, or if the wall clock was set since the previous packet, which makes the timestamp
+// meaningless.
 func (a *Arrivals) stamped(oob []byte) (at time.Duration, ok bool) {
 	stamp, stamped := arrivalStamp(oob)
 	after, narrow := a.system.pair()

@@ -19,8 +19,8 @@ func stampArrivals(socket syscall.RawConn) error {
 	return set
 }
 
-// arrivalStamp returns the kernel's timestamp from a packet's control messages: the wall clock
-// since 1970.
+// arrivalStamp returns the kernel's timestamp from a packet's control messages. The timestamp is a
+// reading of the wall clock, as the time since 1970.
 func arrivalStamp(oob []byte) (time.Duration, bool) {
 	for len(oob) >= unix.SizeofCmsghdr {
 		h, data, rest, err := unix.ParseOneSocketControlMessage(oob)

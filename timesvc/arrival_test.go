@@ -52,7 +52,7 @@ func TestArrivals(t *testing.T) {
 	}
 }
 
-// Without kernel timestamps, a packet arrives when it is read.
+// Without kernel timestamps, the time at which a packet is read counts as its arrival time.
 func TestArrivalsWithoutStamps(t *testing.T) {
 	a, _ := openArrivals(t, stoppedClock{})
 	if a.system != nil || a.At(nil) != time.Second {

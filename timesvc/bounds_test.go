@@ -14,7 +14,7 @@ type wander struct {
 	rng        *rand.Rand
 	most       float64
 	at, value  float64 // a true time, and what the clock read then
-	rate, next float64 // it runs at rate until next
+	rate, next float64 // the clock's current rate, and the true time at which the rate changes
 }
 
 func newWander(rng *rand.Rand, start, most float64) *wander {
@@ -26,7 +26,7 @@ func (w *wander) read(t float64) int64 {
 	for t >= w.next {
 		w.value, w.at = w.value+(w.next-w.at)*w.rate, w.next
 		w.rate = 1 + (2*w.rng.Float64()-1)*w.most/1e6
-		if w.rng.IntN(3) == 0 { // often the maximum
+		if w.rng.IntN(3) == 0 { // in a third of the cases, use the maximum drift
 			w.rate = 1 + w.most/1e6*float64(1-2*w.rng.IntN(2))
 		}
 		w.next = w.at + w.rng.Float64()*30e9
@@ -48,16 +48,16 @@ func randomLink(rng *rand.Rand) link {
 func (l link) delay() (ns float64, lost bool) {
 	d := l.least + l.rng.ExpFloat64()*l.tail*l.rng.Float64()
 	if l.rng.IntN(200) == 0 {
-		d += l.rng.Float64() * 3e9 // a pause
+		d += l.rng.Float64() * 3e9 // a rare extra delay of up to 3 s
 	}
 	return d, l.rng.Float64() < l.loss
 }
 
 const year2026 = 1.7953416e18
 
-// TestBoundsHold checks that the true offset lies within the bound, with any offset, drift up
-// to RhoPPM and changes of the wall clocks, over asymmetric links that lose up to half of the
-// packets and delay some by seconds.
+// TestBoundsHold checks that the true offset lies within the bound. The clocks have random offsets
+// and drift by up to RhoPPM, and the wall clocks are changed. The links are asymmetric, lose up to
+// half of the packets and delay some by seconds.
 func TestBoundsHold(t *testing.T) {
 	checks, seeds := 0, 0
 	var widest int64

@@ -5,7 +5,7 @@
 //
 //   - Clock, and System, which reads the machine's clocks. Arrivals reads the
 //     kernel's timestamps of received packets.
-//   - Reference, the cluster's time as one node knows it: microseconds and eps, the
+//   - Reference, the cluster's time as one node knows it, in microseconds, and eps, its
 //     maximum error. It compares clocks by probes with four timestamps (probe.go),
 //     keeps the most accurate reading of each peer (estimate.go), and uses the
 //     median clock (ensemble.go). The node's own clock follows its wall clock slowly

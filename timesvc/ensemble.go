@@ -12,7 +12,8 @@ type State string
 const (
 	// Synchronised means that the clocks of a majority of voters were read recently.
 	Synchronised State = "synchronised"
-	// Holdover means that no majority was read recently; eps grows by RhoPPM.
+	// Holdover means that the clocks of a majority were not read recently. In this state eps grows by
+	// RhoPPM microseconds per second.
 	Holdover State = "holdover"
 	// Unsyncd means that too few clocks can be trusted, or eps would exceed MaxEps.
 	Unsyncd State = "unsynchronised"
@@ -32,8 +33,8 @@ const (
 	maxEpsNS = MaxEps * 1000
 
 	// The first synchronisation waits up to settleFor for clocks that were not read yet, unless those
-	// already read agree to within agreeWithin. A wrong first reference could only be corrected
-	// slowly, by slewing.
+	// already read agree to within agreeWithin. It waits because a wrong first reference could only
+	// be corrected slowly (see slew).
 	agreeWithin = int64(2 * time.Millisecond)
 	settleFor   = int64(time.Second)
 	nsPerUS     = int64(time.Microsecond)
@@ -49,9 +50,9 @@ const (
 //
 // It is not safe for concurrent use.
 type ensemble struct {
-	peers []peerClock // by voter; the node's own entry is unused
+	peers []peerClock // indexed by voter; the node's own entry is unused
 	self  int
-	ahead []bool // by voter: ignored, because more than MaxEps ahead
+	ahead []bool // for each voter, whether its clock is ignored for being more than MaxEps ahead
 
 	// The reference is this node's clock plus corr; at is the time of the last update. While
 	// synchronised, corr changes by at most RhoPPM microseconds per second.
@@ -62,9 +63,9 @@ type ensemble struct {
 	observed   interval // offset of the median clock at observedAt, when a majority was last read
 	observedAt int64
 	state      State
-	why        string // reason, if unsynchronised
+	why        string // the reason why the node is unsynchronised, if it is
 	steps      int    // jumps of the reference after the first synchronisation
-	ever       bool   // was synchronised at least once
+	ever       bool   // whether the node has ever been synchronised
 	fit        fit    // drift of the median clock against this node's
 
 	los, his []int64 // scratch
@@ -137,8 +138,8 @@ func (e *ensemble) order(now int64) interval {
 	return unknown
 }
 
-// median returns the middle value, or the mean of the middle two. It is infinite if one of
-// them is.
+// median returns the middle value, or the mean of the middle two. math.MinInt64 and math.MaxInt64
+// stand for infinity: if a middle value is one of these, so is the result.
 func median(v []int64) int64 {
 	slices.Sort(v)
 	a, b := v[(len(v)-1)/2], v[len(v)/2]

@@ -36,7 +36,7 @@ func TestReferenceIsTheMedian(t *testing.T) {
 	const no = math.MinInt64
 	for _, c := range []struct {
 		name   string
-		clocks []int64 // difference to the true time
+		clocks []int64 // how far each voter's clock is ahead of the true time
 		self   int
 		want   int64 // expected reference minus true time, or math.MinInt64 if unsynchronised
 		eps    int64 // the largest acceptable eps
@@ -168,7 +168,7 @@ func TestReferenceIsSlewed(t *testing.T) {
 	e := asSeenBy(0, 0, 100*millisecond, 200*millisecond)
 	corr, _ := e.advance(e.at) // voter 1 has the median clock
 	from := e.at
-	e.forget(1) // it was restarted with another clock
+	e.forget(1) // voter 1 restarts with a different clock
 	last := from + corr
 	for s := int64(1); s <= 300; s++ {
 		now := from + s*second

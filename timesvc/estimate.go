@@ -82,8 +82,8 @@ func (i interval) grown(by int64) interval {
 func (i interval) and(j interval) interval { return interval{max(i.lo, j.lo), min(i.hi, j.hi)} }
 func (i interval) empty() bool             { return i.lo > i.hi }
 
-// A distrusted peer is trusted again after this time and this number of readings without a
-// contradiction.
+// A distrusted peer is trusted again once trustAfter has passed since its last contradiction, and
+// it has had trustReadings consistent readings since then.
 const (
 	trustAfter    = int64(10 * time.Second)
 	trustReadings = 16
@@ -162,8 +162,8 @@ func (p *peerClock) offset(now int64) interval {
 	return interval{p.best.offset - b, p.best.offset + b}
 }
 
-// estimate returns the most likely offset at the time now: that of the best reading plus the
-// estimated drift since.
+// estimate returns the most likely offset at the time now: the offset of the best reading, plus the
+// estimated drift since that reading.
 func (p *peerClock) estimate(now int64) int64 {
 	return p.best.offset + p.fit.moved(now-p.best.at)
 }

@@ -1,7 +1,7 @@
 package timesvc
 
-// Exported for package timesvc_test. Its tests cannot be in this package, because they use
-// timesvctest, which imports it.
+// These names are exported for the tests in package timesvc_test. Those tests cannot be in package
+// timesvc, because they use timesvctest, which imports timesvc.
 const (
 	MaxUnanswered = maxUnanswered
 	NoKeyPause    = noKeyPause
@@ -9,7 +9,7 @@ const (
 
 var TestKey = testKey
 
-// RequestOf returns a probe of a node of the cluster demo.
+// RequestOf returns a probe request as a node of the cluster named "demo" would send it.
 func RequestOf(from, to, incarnation uint64, epoch uint32) []byte {
 	return testCodec("demo").seal(nil, &probe{kind: probeRequest, from: from, to: to, incarnation: incarnation, epoch: epoch, eps: Unsynchronised})
 }

@@ -35,7 +35,7 @@ type MergeSource struct {
 	origin  *mergeOrigin
 	ts      uint64
 	arrived time.Duration
-	place   [2]int // index in byStamp and byAge; -1 without a head
+	place   [2]int // the source's indexes in byStamp and in byAge; -1 if it has no head
 }
 
 // mergeOrigin is a shard. Its closed timestamp applies to all its sources.
@@ -79,7 +79,8 @@ func (m *Merge) Add(origin uint64, name string, part int) *MergeSource {
 	return &MergeSource{Name: name, Part: part, origin: o, place: [2]int{-1, -1}}
 }
 
-// Remove removes a source with its head. An origin is removed with its last source.
+// Remove removes a source and discards its head. If it was the last source of its origin, the
+// origin is removed too.
 func (m *Merge) Remove(s *MergeSource) {
 	if s.Waiting() {
 		m.take(s)

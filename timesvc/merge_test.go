@@ -70,7 +70,7 @@ func TestMergeStory(t *testing.T) {
 	m.SetClosed(3, 170)
 	takes(6*ms, "a 160", "b 160")
 
-	// Shard 3 closes no timestamps: messages wait for 200 ms since their arrival.
+	// Shard 3 closes no timestamps: messages wait until 200 ms after their arrival.
 	m.Offer(a, 300, 1000*ms)
 	m.SetClosed(1, 300)
 	m.Offer(b, 290, 1100*ms)
@@ -184,7 +184,7 @@ func TestMergeAgainstModel(t *testing.T) {
 					w.closed[o] = max(w.closed[o], clock[o])
 				}
 			}
-			for _, q := range all { // messages of a silent shard arrive in bursts
+			for _, q := range all { // if silence is set, the messages of shard 0 arrive in bursts
 				if !silence || q.s.origin.id > 0 || now%97 == 0 {
 					for _, h := range q.held {
 						q.queue = append(q.queue, mergeHead{h.ts, now})

@@ -18,7 +18,7 @@ const ProbeBytes = 96
 
 const (
 	probeVersion = 1
-	probeMAC     = 16 // the first bytes of HMAC-SHA256
+	probeMAC     = 16 // size of the authentication code, a truncated HMAC-SHA256, in bytes
 )
 
 // Kinds of probes.
@@ -39,13 +39,13 @@ const (
 type probe struct {
 	kind, flags uint8
 	from, to    uint64 // raft ids
-	incarnation uint64 // of the sender; together with epoch it identifies the clock
-	epoch       uint32
+	incarnation uint64 // the sender's incarnation; together with epoch it identifies its clock
+	epoch       uint32 // increases when the sender detects that its machine was suspended
 	nonce       uint64 // of the request, repeated in the response
-	received    int64  // in a response: T2
-	sent        int64  // in a response: T3
-	eps         int64  // of the sender's reference time, microseconds; -1: unsynchronised
-	lamport     uint64 // of the sender
+	received    int64  // in a response: when the request arrived, on the responder's clock (T2)
+	sent        int64  // in a response: when the response was sent, on the same clock (T3)
+	eps         int64  // maximum error of the sender's reference time, in µs; -1 if unsynchronised
+	lamport     uint64 // the sender's Lamport value
 }
 
 // Errors of rejected probes.

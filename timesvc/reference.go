@@ -20,7 +20,7 @@ const (
 
 	fastResponses  = 10                    // see probeFast
 	maxUnanswered  = 50                    // unanswered requests in a row before probeUnreachable applies
-	noKeyPause     = 50 * time.Millisecond // before checking again whether there is a key
+	noKeyPause     = 50 * time.Millisecond // how long to wait before checking again for a key
 	maxOutstanding = 16                    // maximum number of unanswered requests to one peer; older ones are dropped
 )
 
@@ -53,7 +53,7 @@ type Reference struct {
 	mu      sync.Mutex  // guards everything below; a leaf lock
 	codec   *probeCodec // nil without a key
 	ens     *ensemble
-	peers   []prober // by voter
+	peers   []prober // one for each voter, in the order of o.Voters
 	epoch   uint32
 	steer   steering
 	lamport uint64
@@ -133,7 +133,7 @@ func (r *Reference) anchor() {
 // narrow is the longest that reading both clocks may take. A slower reading was interrupted.
 const narrow = 20 * time.Microsecond
 
-// pair reads the wall clock and the raw clock.
+// pair reads the wall clock and the raw clock. width is how long that took.
 func (r *Reference) pair() (raw time.Duration, epoch uint32, wall int64, width time.Duration) {
 	before, _ := r.o.Clock.Raw()
 	wall = r.o.Clock.Now().UnixNano()

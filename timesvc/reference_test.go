@@ -171,7 +171,7 @@ func TestRestartedPeerHasANewClock(t *testing.T) {
 	b := newBench(t, timesvc.Skew{}, timesvc.Skew{}, timesvc.Skew{})
 	b.run(time.Second)
 	_, old, _ := b.nodes[2].Request(nil)
-	for !strings.HasPrefix(string(old[8+8:]), "\x01") { // to node 1
+	for !strings.HasPrefix(string(old[8+8:]), "\x01") { // until the request is addressed to node 1
 		b.v.Advance(100 * time.Millisecond)
 		_, old, _ = b.nodes[2].Request(nil)
 	}
@@ -339,7 +339,7 @@ func TestStepsAreFollowedSlowly(t *testing.T) {
 		us, _ := r.Now()
 		return us - epoch.Add(v.Elapsed()).UnixMicro()
 	}
-	for i := range 36_000 { // an hour of +-3 s at 10 Hz
+	for i := range 36_000 { // for an hour, set the clock 3 s ahead or back every 100 ms
 		c.Step([]time.Duration{3 * time.Second, -3 * time.Second}[i%2])
 		v.Advance(100 * time.Millisecond)
 		if d := off(); d != 0 {

@@ -149,7 +149,7 @@ func (s Skew) Real(d time.Duration) time.Duration {
 	if s.DriftPPM == 0 {
 		return d
 	}
-	d = min(d, math.MaxInt64/2) // room for the correction
+	d = min(d, math.MaxInt64/2) // so that correcting d for the drift cannot overflow
 	r := d - scalePPM(d, s.DriftPPM, 1_000_000+s.DriftPPM)
 	for s.Local(r) < d {
 		r++

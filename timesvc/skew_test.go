@@ -12,7 +12,7 @@ func TestParseSkew(t *testing.T) {
 	for _, c := range []struct {
 		name, in string
 		want     Skew
-		wrong    string // part of the error
+		wrong    string // text that the error must contain; empty if no error is expected
 	}{
 		{"empty changes nothing", "", Skew{}, ""},
 		{"shift and drift", "+250ms,300ppm", Skew{Shift: 250 * time.Millisecond, DriftPPM: 300}, ""},

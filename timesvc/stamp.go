@@ -74,7 +74,7 @@ func (l *Lamport) Merge(n uint64) { l.n = min(max(l.n, n), MaxLamport) }
 // Now returns the current value.
 func (l *Lamport) Now() uint64 { return l.n }
 
-// lamportAhead is how far the clocks of clients may be ahead, in microseconds: an hour.
+// lamportAhead is one hour in microseconds. The clocks of clients may be ahead by that much.
 const lamportAhead = 3600 * 1_000_000
 
 // LamportLimit returns the largest Lamport value to accept from a client at the reference time ref.

@@ -14,15 +14,15 @@ type System struct {
 	mu        sync.Mutex    // guards the fields below; a leaf lock
 	asleep    time.Duration // total time of suspensions
 	epoch     uint32
-	wall      time.Duration // wall clock minus monotonic clock at the last check
-	bootAhead time.Duration // upper bound of boot clock minus monotonic clock at the last check
+	wall      time.Duration // wall clock minus monotonic clock when it last changed noticeably
+	bootAhead time.Duration // at least boot clock minus monotonic clock; updated after a suspension
 }
 
 // NewSystem returns a clock that starts now.
 func NewSystem(skew Skew) *System {
 	s := &System{start: time.Now(), raw: readRaw(), skew: skew}
 	s.bootAhead = s.awake()
-	s.bootAhead += readBoot() // read last, for an upper bound
+	s.bootAhead += readBoot() // read last, so that a delay can only make bootAhead too large
 	s.wall = time.Duration(s.start.UnixNano())
 	return s
 }

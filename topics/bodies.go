@@ -52,7 +52,7 @@ func (r *Replica) fields(x *coder) { x.u64(&r.RaftID, &r.Synced) }
 // which the replicas compare with their own. It also records how much of the log each replica has
 // on disk.
 type clock struct {
-	Leader   uint64 // raft id
+	Leader   uint64 // the leader's raft id
 	Index    uint64
 	Chain    Chain
 	Replicas []Replica

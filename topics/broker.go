@@ -18,12 +18,12 @@ type Broker struct {
 
 	stored     uint64 // messages stored since the state was created or restored
 	bytes      uint64 // sum of Extent.Bytes over all partitions
-	removals   uint64 // see Removed
+	removals   uint64 // how often messages were removed; see Removed
 	topics     map[uint64]topicState
 	partitions map[Stream]*partition
 	recent     *partition // caches the most recently used partition
 	ids        idTable
-	producers  producerTable // by name
+	producers  producerTable // producers that identify themselves by a name
 	batchers   producerTable // Kafka's idempotent producers, by id; see idempotence.go
 	groups     groupTable
 	samples    clockSamples
@@ -56,8 +56,8 @@ type partition struct {
 	// restored is the timestamp of the partition's last message, as long as all its messages came
 	// from a backup. Otherwise it is 0.
 	restored uint64
-	// Clients set the timestamps of records, and the leader stamps each batch. aheadMS is the
-	// furthest that any record has been ahead of its batch's stamp, in milliseconds.
+	// Clients set the timestamps of records, and the leader stamps each batch. aheadMS is the largest
+	// amount by which a record's timestamp has exceeded its batch's stamp, in milliseconds.
 	aheadMS uint64
 }
 
@@ -192,7 +192,7 @@ func (b *Broker) message(e *Entry, c *Command, r *Result) {
 func (b *Broker) publish(e *Entry, c *Command, p *Publish, t topicState, r *Result) {
 	now := b.elapsed
 	key := producerKey{p.Producer, stream(p.UID, p.Partition)}
-	var v seqVerdict // the zero value means new
+	var v seqVerdict // the zero value means that the message is new
 	if p.HasProducer {
 		v = b.producers.check(key, p.Epoch, p.Seq, r.Count)
 	}

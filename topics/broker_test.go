@@ -50,7 +50,7 @@ func twin(t *testing.T, seed uint64) {
 		if rng.IntN(2) == 0 {
 			p.HasID, p.ID = true, HashID(s, fmt.Sprint(rng.IntN(40)))
 		}
-		var key string // of the producer in seqs and epochs
+		var key string // the producer's key in the maps seqs and epochs
 		if rng.IntN(2) == 0 {
 			name := fmt.Sprint(rng.IntN(2))
 			p.HasProducer, p.Producer = true, HashProducer(name)
@@ -171,8 +171,9 @@ func oldNumbers(t *testing.T, epoch bool) {
 	}
 }
 
-// When a shard remembers dedupIds ids and all are inside their windows, it refuses new ids until a
-// window ends. It still accepts messages without an id, and still recognises the known ids.
+// The setting dedupIds limits how many ids a shard remembers. If the limit is reached and all ids
+// are inside their dedup windows, the shard refuses new ids until a window ends. It still accepts
+// messages without an id, and still recognises the known ids.
 func TestTooManyIDsAreRefused(t *testing.T) {
 	g := newGroup(t)
 	g.leader.o.DedupIDs = 1000

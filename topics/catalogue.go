@@ -27,8 +27,8 @@ type Catalogue struct {
 	// number of confirmations since the last such cleanup.
 	pending []place
 	settled int
-	grown   []uint64       // uids of topics that have earlier partition counts
-	changed []*topicRecord // since the last checkpoint
+	grown   []uint64       // uids of topics that got more partitions; see the type earlier
+	changed []*topicRecord // the records created or changed since the last checkpoint
 }
 
 // topicRecord is a topic. To change a topic, its record is replaced by a copy, because a
@@ -42,7 +42,7 @@ type topicRecord struct {
 	// there is none.
 	pending    uint64
 	deleted    bool   // the record is kept until the shards confirm the deletion
-	partitions uint32 // number in use; see Topic.Partitions
+	partitions uint32 // number of partitions in use; see Topic.Partitions
 	earlier    []earlier
 	window     uint64 // the longest dedupWindow that the topic has had
 }
@@ -89,7 +89,7 @@ func (c *Catalogue) execute(e *Entry, cmd *Command, r *Result) {
 		c.delete(e, cmd, r)
 	case KindClock:
 		c.clock(e, cmd, r)
-	case KindStart: // nothing to do: apply has already recorded the new session
+	case KindStart: // nothing to do: apply has already recorded the new forwarding session
 		if len(cmd.Body) > 0 {
 			r.Code = Malformed
 		}

@@ -8,8 +8,8 @@ import (
 	"time"
 )
 
-// cluster has a few nodes with one shard, a shared log instead of raft, and a network that
-// loses, repeats and reorders messages. All steps depend on one seed.
+// cluster simulates a few nodes with one shard. A shared log takes the place of raft, and the
+// network loses, repeats and reorders messages. One seed determines all steps.
 type cluster struct {
 	t     *testing.T
 	rng   *rand.Rand
@@ -21,11 +21,11 @@ type cluster struct {
 	log       []Entry // the shard's log; entries up to commit never change
 	formed    []int64 // when each entry of log was created
 	commit    int
-	leader    int // index in nodes of the newest term's leader
+	leader    int // the leader of the newest term, as an index into nodes
 	term      uint64
 	flying    []flight
 
-	submitted map[uint64]Publish // by token
+	submitted map[uint64]Publish // by token, a number that the test gives to each request
 	completed map[uint64]Result
 	withdrawn map[uint64]bool
 	owner     map[uint64]ForwardingSession

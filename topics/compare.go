@@ -20,7 +20,7 @@ type DivergedError struct {
 	Group string // name of the group
 	Index uint64 // index at which the copies were compared; they may have diverged earlier
 	Node  string
-	Peers []string // the nodes of the majority, as far as they are known
+	Peers []string // those nodes of the majority that this node knows of
 }
 
 // Error implements error.
@@ -37,7 +37,7 @@ const keptReports = 8
 type Comparison struct {
 	self   uint64
 	voters []uint64
-	kept   map[uint64][]ChainReport // by raft id, the newest last
+	kept   map[uint64][]ChainReport // the recent reports of each replica by raft id, oldest first
 }
 
 // NewComparison returns a Comparison that compares replica self with the voters. self may be a

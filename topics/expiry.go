@@ -37,7 +37,7 @@ const (
 	// lookAgain is the delay before a partition with expired messages is checked again. The retry is
 	// needed because this node may not be the leader, or the Trim command may be lost.
 	lookAgain = time.Minute
-	// retentionSlack lets a partition exceed its size and message limits by 1/retentionSlack, so that
+	// A partition may exceed its size limit and its message limit by limit/retentionSlack, so that
 	// messages are removed in larger steps.
 	retentionSlack = 16
 )
@@ -109,8 +109,8 @@ func (x *Expiry) current(cuts []Cut) []Cut {
 	})
 }
 
-// look returns the cut that removes a partition's expired messages, if this node leads the
-// shard. Otherwise the cut is empty.
+// look schedules the next check of a partition, and returns the cut that removes its expired
+// messages. The cut is empty if this node does not lead the shard.
 func (x *Expiry) look(s Stream, keep Retention, now time.Duration) (Cut, error) {
 	if keep == (Retention{}) {
 		delete(x.due, s)

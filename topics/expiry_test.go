@@ -21,7 +21,7 @@ type expiring struct {
 	x        *Expiry
 	reader   *Reader
 	defaults Retention
-	written  map[Stream][]stored // by offset
+	written  map[Stream][]stored // the messages of each stream, indexed by offset
 	first    map[Stream]uint64
 }
 

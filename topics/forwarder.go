@@ -11,10 +11,10 @@ import (
 var errQueueFull = errors.New("topics: too many requests are waiting for the shard's leader: try again")
 
 type forwarderLimits struct {
-	window       int // number of unanswered requests; at most rememberedResults
-	windowBytes  int // total size of unanswered requests, which are kept for resending
-	queueBytes   int // total size of requests that were not sent yet
-	messageBytes int // total size that Outgoing returns at once; a larger request is returned alone
+	window       int // maximum number of unanswered requests; must not exceed rememberedResults
+	windowBytes  int // maximum total size of unanswered requests, which are kept for resending
+	queueBytes   int // maximum total size of requests that were not sent yet
+	messageBytes int // maximum size that Outgoing returns at once; a larger request is returned alone
 	resendTicks  int // ticks without an answer before all unanswered requests are resent
 }
 
@@ -34,7 +34,7 @@ type Forwarder struct {
 	limits  forwarderLimits
 
 	leader, term uint64
-	window       []unanswered // sequence number n is at n % len(window)
+	window       []unanswered // the request with sequence number n is at index n % len(window)
 	base         uint64       // the lowest unanswered sequence number
 	next         uint64       // the sequence number of the next request that is sent for the first time
 	windowBytes  int
@@ -45,7 +45,7 @@ type Forwarder struct {
 	waitingLive  int // number of waiting requests that were not withdrawn
 
 	sending
-	completions []Completion // reused by every Results
+	completions []Completion // the slice that Results returns; each call reuses it
 }
 
 // sending is the progress of sending the window to the current leader.
@@ -53,7 +53,7 @@ type sending struct {
 	cursor  uint64 // the next sequence number to send; base <= cursor <= next
 	paused  bool   // send nothing until the next tick
 	quiet   int    // ticks since the last answer
-	backoff int    // how often resendTicks was doubled
+	backoff int    // how many times the interval between resends has been doubled
 	resent  uint64 // requests below this sequence number were sent again since the last tick
 }
 

@@ -68,7 +68,8 @@ type GroupChange struct {
 	// operator makes the change. An operator's change is refused with GroupInUse if the group has
 	// members.
 	Term uint64
-	// Delete deletes the group and its offsets. It is refused with NoGroup or GroupInUse.
+	// Delete deletes the group and its offsets. It is refused with NoGroup if the group does not
+	// exist, and with GroupInUse if it has members.
 	Delete bool
 	// Membership replaces the group's membership, unless it is nil.
 	Membership *Membership

@@ -43,7 +43,7 @@ func (g *group) kafkaRequest(rng *rand.Rand, s Stream) Request {
 // After each change, the groups must be the same in three brokers: the one that applied the change,
 // one that was restarted from the checkpoints, and one that was restored from a snapshot.
 func TestGroupChanges(t *testing.T) {
-	const now, past = 1, 2 // replaced by the current term and by the previous one
+	const now, past = 1, 2 // placeholders for the current raft term and the previous one
 	two, none := &Membership{Generation: 1, Members: 2, Data: []byte("data")}, &Membership{Generation: 2}
 	g, disk := newGroup(t), files{}
 	g.lead(2)

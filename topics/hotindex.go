@@ -12,7 +12,7 @@ import (
 // hotIndex has the positions of the stretches in log segments without an index file. It is
 // derived from the log and not part of the replicated state: positions differ between nodes.
 type hotIndex struct {
-	segments []*hotSegment // ascending
+	segments []*hotSegment // in ascending order of their numbers
 	unloaded uint64        // segments up to this one have index files
 	indexed  bool          // set if any segment has an index file; otherwise unloaded is not valid
 }
@@ -37,8 +37,8 @@ type hotEntry struct{ index, term uint64 }
 type hotItem struct {
 	base   uint64
 	ts     uint64
-	offset uint32 // of the first command in the segment
-	length uint32 // of all commands
+	offset uint32 // position of the stretch's first command in the segment
+	length uint32 // total size of the stretch's commands
 	count  uint32
 	entry  uint32 // index into hotSegment.entries
 }
@@ -127,7 +127,7 @@ func (g *hotSegment) located(s Stream, it *hotItem) Located {
 	}
 }
 
-// oldest returns the base of the partition's oldest stretch in memory.
+// oldest returns the first offset of the partition's oldest stretch in memory.
 func (h *hotIndex) oldest(p *partition) (uint64, bool) {
 	for _, g := range h.segments {
 		if items := g.items(p); len(items) > 0 {
@@ -166,7 +166,7 @@ func (h *hotIndex) scanBack(p *partition, before uint64, limit int) (found []Loc
 	return found
 }
 
-// findTime returns the base of the first stretch in memory with a timestamp of ts or later.
+// findTime returns the base offset of the first stretch in memory with a timestamp of ts or later.
 func (h *hotIndex) findTime(p *partition, ts uint64) (base uint64, ok bool) {
 	for _, g := range h.segments {
 		items := g.items(p)

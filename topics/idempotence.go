@@ -12,7 +12,7 @@ import (
 // This file deduplicates the batches of Kafka's idempotent producers (KIP-98). They are kept in a
 // producerTable of their own, Broker.batchers, because the rules differ from those for named
 // producers: sequence numbers start at 0 and wrap at 2^31, the client chooses its epoch, and only
-// the last five batches are remembered, each as one run.
+// the last five batches are remembered, each as one element of producer.runs.
 
 // rememberedBatches is the number of batches that a Kafka producer may have in flight.
 const rememberedBatches = 5

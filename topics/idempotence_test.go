@@ -28,7 +28,7 @@ func (g *group) reload(t *testing.T, disk files, merge bool) {
 	g.restart(disk, catDisk)
 }
 
-// Each story runs twice: without restarts, and with one before each batch.
+// Each case runs twice: once without restarts, and once with a restart before each batch.
 func TestIdempotentProducers(t *testing.T) {
 	type step struct {
 		id      int64

@@ -39,7 +39,7 @@ const maxFresh = 1 << 19
 // idSlot is a slot of an idTable. It holds one id or is free.
 type idSlot struct {
 	Hash
-	offset uint64 // of the first message with this id
+	offset uint64 // offset of the first message with this id
 	expiry uint64 // end of the id's window, in microseconds of elapsed time; 0 if the slot is free
 }
 

@@ -42,8 +42,8 @@ type LeaderOptions struct {
 	// Raw is this node's timesvc.Clock.Raw. That clock is never adjusted, so the Leader uses it to
 	// measure elapsed time.
 	Raw func() (elapsed time.Duration, epoch uint32)
-	// DedupIDs is the cluster's dedupIds (default 1,000,000). The leader writes it into the log
-	// if the log has another value.
+	// DedupIDs is the cluster's setting dedupIds, the number of message ids that a shard remembers
+	// (default 1,000,000). The leader writes it into the log if the log has another value.
 	DedupIDs uint64
 	// EntryBytes is the maximum size of an entry with more than one command (default 1 MiB). A
 	// higher value increases throughput and latency.
@@ -73,7 +73,7 @@ func (o LeaderOptions) withDefaults() (LeaderOptions, error) {
 	return o, nil
 }
 
-// requestOverhead is added to the size of a request's body in all limits.
+// In all size limits, a request counts as the size of its body plus requestOverhead.
 const requestOverhead = 96
 
 // A leader writes a Clock command for two reasons:
@@ -107,18 +107,18 @@ type Leader struct {
 	stamper timesvc.Stamper
 	given   int64 // the newest timestamp in an entry; closed timestamps may be above it
 
-	joined int // requests in the last entry
+	joined int // number of requests in the last entry that NextEntry created
 
 	clockDue bool
 	first    bool          // set until the first entry of this term is created
 	clocked  time.Duration // time of the last Clock of this term, by Raw
-	formed   time.Duration // time of the last entry of this term; at first, the term's start
+	formed   time.Duration // time of the last entry of this term, or of its start if it has none
 	epoch    uint32        // the epoch of Raw in which clocked and formed were read
 
 	// Only for a shard:
 	catalogue  uint64            // version of the node's copy of the catalogue
 	configured map[uint64]uint64 // by topic uid: generation of the settings proposed in this term
-	limits     bool              // DedupIDs was checked in this term
+	limits     bool              // o.DedupIDs was compared with the log's value in this term
 	cuts       []Cut             // expired messages that the next entry trims from their partitions
 	ages       bool              // messages will expire by age, so elapsed time must keep advancing
 }
@@ -340,8 +340,8 @@ func (l *Leader) NextEntry(term uint64) []byte {
 type forming struct {
 	l       *Leader
 	data    []byte
-	us, eps int64 // the reference time
-	closed  bool  // the next request does not fit
+	us, eps int64 // the reference time and its maximum error
+	closed  bool  // set when the next request does not fit into the entry
 	topic   Topic // the last result of lookup
 }
 
@@ -482,7 +482,7 @@ func (l *Leader) prepare(f *forming, from ForwardingSession, r *Request) {
 			f.command(KindDrop, from, r.Sequence, 0, r.Body)
 			return
 		}
-	case KindTrim, KindGroup: // Apply checks these
+	case KindTrim, KindGroup: // not checked here, because Apply checks their bodies
 		f.command(r.Kind, from, r.Sequence, 0, r.Body)
 		return
 	case KindConfigure:

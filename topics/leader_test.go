@@ -171,7 +171,8 @@ func TestFullQueueIsBusy(t *testing.T) {
 	}
 }
 
-// Commands are combined up to the limit. A larger one gets an entry of its own.
+// Commands are combined into entries of at most EntryBytes. A command that exceeds this limit gets
+// an entry of its own.
 func TestEntryBytes(t *testing.T) {
 	g := newGroup(t)
 	g.leader.o.EntryBytes = 5000

@@ -60,9 +60,9 @@ type machine struct {
 	removed  map[uint64]bool     // replicas whose state was dropped since the last checkpoint
 
 	// Not replicated:
-	recent   [recentChains]chainAt // by index modulo its length
-	compared uint64                // the index of the last Clock's chain hash
-	changed  uint64                // the last entry with a command other than Clock
+	recent   [recentChains]chainAt // the chain hash of log index i is at i % recentChains
+	compared uint64                // log index at which the last Clock's chain hash was taken
+	changed  uint64                // index of the last entry with a command other than Clock
 
 	// Reused by every apply:
 	reports  []ChainReport
@@ -162,7 +162,7 @@ func (m *machine) command(e *Entry, c *Command, s state) {
 	var from *session
 	if c.Session.RaftID != 0 {
 		if from = m.expecting(c.Session, c.Sequence); from == nil {
-			return // applied before, out of order, or of an earlier session
+			return // the command was applied before, is out of order, or is from an earlier session
 		}
 	}
 	r := &m.result

@@ -26,7 +26,7 @@ func (g *group) fill(n int) {
 			g.t.Fatal(*nack)
 		}
 		g.step()
-		g.log.segments[1], g.log.entries = nil, nil // only the state is measured
+		g.log.segments[1], g.log.entries = nil, nil // drop the log, so that its memory is not measured
 	}
 }
 

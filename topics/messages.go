@@ -7,7 +7,7 @@ import "slices"
 const messageVersion = 2
 
 const (
-	sessionBytes       = 17 // with the version
+	sessionBytes       = 17 // size of the header that coder.session writes, including the version
 	requestHeaderBytes = 29
 	resultBytes        = 95
 )
@@ -184,7 +184,7 @@ func EncodeChain(b []byte, r ChainReport) []byte {
 	return x.b
 }
 
-// DecodeChain decodes the message of EncodeChain, as the report of a replica.
+// DecodeChain decodes the message of EncodeChain. from is the raft id of the replica that sent it.
 func DecodeChain(b []byte, from uint64) (ChainReport, error) {
 	x := coder{b: b, decoding: true}
 	r := ChainReport{RaftID: from}

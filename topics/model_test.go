@@ -8,13 +8,13 @@ import (
 	"github.com/wiber/wiber/topics/wire"
 )
 
-// model is a simple model of Broker. It keeps all stored messages, and all numbers of all
+// model is a simple model of Broker. It keeps all stored messages, and all sequence numbers of all
 // producers.
 type model struct {
 	topics    map[uint64]configure
 	written   []modelBatch
 	producers map[string]*modelProducer // by name and stream
-	heard     []string                  // keys of producers, least recently active first
+	heard     []string                  // keys of the map above, least recently active first
 	epochs    uint64
 	dedupIDs  int
 }

@@ -39,7 +39,7 @@ type producerTable struct {
 	// starts. The producers before it have at most one run each, so there is nothing to drop from
 	// them. nil stands for the end of the list.
 	long    *list.Element
-	changed map[*producer]bool // since the last checkpoint
+	changed map[*producer]bool // the producers that have changed since the last checkpoint
 }
 
 func newProducerTable() producerTable {
@@ -58,11 +58,14 @@ type producer struct {
 	before uint64 // the last sequence number before the epoch began
 	last   uint64 // the last sequence number
 	heard  uint64 // elapsed time of its last command, increased if needed to make it unique
-	runs   []run  // ascending; they cover the newest rememberedSeqs numbers, unless shorten dropped some
-	place  *list.Element
+	// runs has the offsets of the newest rememberedSeqs sequence numbers, in ascending order. It has
+	// fewer if producerTable.shorten has dropped some runs.
+	runs  []run
+	place *list.Element
 }
 
-// run maps count sequence numbers, starting at seq, to consecutive offsets, starting at offset.
+// run maps consecutive sequence numbers to consecutive offsets. seq is the first sequence number,
+// offset is its offset, and count is the length of the run.
 type run struct {
 	seq, offset uint64
 	count       uint32

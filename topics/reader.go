@@ -76,7 +76,8 @@ func (r *Reader) Read(s Stream, from uint64, maxBytes int) ([]StoredBatch, error
 	return r.read(s, from, maxBytes, math.MaxInt)
 }
 
-// ReadAtMost is like Read, but the batches exceed maxBytes only if the first one does so alone.
+// ReadAtMost is like Read, but stops before the total size would exceed maxBytes. The first batch
+// is returned even if it is larger than maxBytes.
 func (r *Reader) ReadAtMost(s Stream, from uint64, maxBytes int) ([]StoredBatch, error) {
 	return r.read(s, from, maxBytes, maxBytes)
 }
@@ -285,7 +286,7 @@ func (r *Reader) scan(s Stream, from uint64, enough, limit int) (found []Located
 // share estimates how many bytes of a stretch belong to the offsets in [lo, hi).
 func share(l *Located, lo, hi uint64) int {
 	if l.Len > stretchBytes {
-		return int(l.Len) // a single batch
+		return int(l.Len) // a stretch of this size is a single batch, which is returned whole
 	}
 	return max(1, int(uint64(l.Len)*(min(hi, l.Next())-max(lo, l.Base))/uint64(l.Count)))
 }
@@ -385,9 +386,9 @@ func (r *Reader) fetch(found []Located, down bool) ([]StoredBatch, error) {
 	return batches, nil
 }
 
-// each reads stretches and passes them to decode, whose error means that the stretch is damaged.
-// Nearby stretches are fetched with a single read. If they fill less than half of the read buffer,
-// they are copied out, so that the buffer can be freed.
+// each reads stretches and passes each one to decode. If decode returns an error, the stretch is
+// reported as damaged. Nearby stretches are fetched with a single read. If they fill less than half
+// of the read buffer, they are copied out, so that the buffer can be freed.
 func (r *Reader) each(found []Located, decode func(l Located, commands []byte) error) error {
 	for i := 0; i < len(found); {
 		n, lo, hi := neighbours(found[i:])

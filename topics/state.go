@@ -49,13 +49,14 @@ type Checkpoint struct {
 	// The remaining fields are copied from the Broker. They tell StateFilter which records are
 	// obsolete.
 	ids       uint64 // idTable.border
-	producers uint64 // producerTable.forgotten
-	batchers  uint64 // the same for Broker.batchers
+	producers uint64 // Broker.producers.forgotten
+	batchers  uint64 // Broker.batchers.forgotten
 	unloaded  uint64 // hotIndex.unloaded
 	indexed   bool   // hotIndex.indexed
 }
 
-// stateRef is one encoded record of a Checkpoint: its key, then its value.
+// stateRef locates one encoded record in the buffer of a Checkpoint. The record's key starts at
+// position at, and its value follows the key. The fields key and value are their lengths.
 type stateRef struct {
 	at, key, value int
 	deleted        bool
@@ -159,7 +160,9 @@ func (m *machine) checkpoint(s state) *Checkpoint {
 	for id := range m.removed {
 		if m.sessions[id] == nil {
 			c.delete(stateSession, &session{ForwardingSession: ForwardingSession{RaftID: id}})
-			for place := range uint32(rememberedResults) { // delete every index of the ring, since earlier sessions may have left results there
+			// Delete the record for every index of session.ring, even those that the last session did
+			// not use, because earlier sessions may have left results there.
+			for place := range uint32(rememberedResults) {
 				c.delete(stateResult, &resultRecord{raftID: id, place: place})
 			}
 		}

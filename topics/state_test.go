@@ -166,7 +166,7 @@ func restarts(t *testing.T, seed uint64) uint64 {
 	g.log.limit = 5000
 	twin := NewBroker() // never restarts
 	disk, catDisk := files{}, files{}
-	var taken *Checkpoint // not on disk yet
+	var taken *Checkpoint // the last checkpoint, which is not saved to disk yet
 	var at int            // number of entries that the twin has applied
 	names := []string{"a", "b", "c"}
 	for i := range 900 {

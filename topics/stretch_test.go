@@ -146,7 +146,7 @@ func TestReadsOfStretchesEqualAList(t *testing.T) {
 			t.Fatalf("%d rows for %d batches, %v", len(rows), len(g.all), err)
 		}
 		g.checkReads(t)
-		for _, i := range []int{3, len(g.all) * 3 / 4} { // in an index file, and in memory
+		for _, i := range []int{3, len(g.all) * 3 / 4} { // one batch from an index file, one from the hot index
 			g.cutBefore(g.all[i].Next() - 1)
 			g.checkReads(t)
 		}

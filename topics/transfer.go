@@ -10,7 +10,8 @@ import (
 // docs/format/transfer.md.
 type Fetch struct {
 	ID uint64 // repeated in the Chunk
-	// First and Last are the range. If Last is 0, the replica chooses the end of the range.
+	// First and Last are the indexes of the first and the last entry of the range. If Last is 0, the
+	// replica chooses the end of the range.
 	First, Last uint64
 	// MinIndex is an entry that the replica must have applied.
 	MinIndex uint64
@@ -28,7 +29,7 @@ type Chunk struct {
 	Refused bool   // the replica does not have the data, or its copy is damaged
 	Last    uint64 // last entry of the range
 	AsOf    uint64 // batches that had expired or were deleted at this applied index are omitted
-	More    bool   // the range, or the snapshot, has further chunks
+	More    bool   // further chunks of the range or of the snapshot follow
 	// Snapshot describes the replica's state after Last, if the replica has kept a snapshot for the
 	// caller to fetch.
 	Snapshot SnapshotInfo

@@ -66,7 +66,7 @@ type Result struct {
 	ByID      bool
 	Partition uint32
 	Count     uint32 // records in the batch
-	UID       uint64 // of the topic
+	UID       uint64 // the topic's uid
 	// Expected is the producer's next sequence number if Code is Gap or if the request was a
 	// KindProducer command. If Code is NotNext, it is the partition's next offset.
 	Expected uint64
@@ -101,7 +101,8 @@ type (
 	// Stream names one partition of one topic.
 	Stream = wal.Stream
 	// StreamRecord is the position of a stretch: one or more batches of a partition whose commands
-	// are adjacent in one entry. Offset and Len cover these commands, and TS is that of the last.
+	// are adjacent in one entry. Offset and Len cover these commands, and TS is the timestamp of the
+	// last batch.
 	StreamRecord = wal.StreamRecord
 	// Located is a StreamRecord with its segment.
 	Located = wal.Located
@@ -114,8 +115,8 @@ type Spec struct {
 	Partitions uint32
 	Retention
 	DedupWindowUS   uint64
-	MaxMessageBytes uint32 // payload + key + headers
-	DeleteData      bool   // deletionPolicy Delete
+	MaxMessageBytes uint32 // limit for the total size of a message's payload, key and headers
+	DeleteData      bool   // set if the topic's deletionPolicy is Delete rather than Retain
 }
 
 // Retention limits how long the messages of a partition are kept. Messages are removed in whole
@@ -143,7 +144,7 @@ type Annotation struct{ Key, Value string }
 type Topic struct {
 	UID         uint64
 	Name        string
-	Generation  uint64 // from 1, incremented with every change of Spec
+	Generation  uint64 // starts at 1, and is incremented with every change of Spec
 	CreatedTS   uint64 // in microseconds
 	Spec        Spec
 	Annotations []Annotation // sorted by key

@@ -40,8 +40,8 @@ func (h *handle) signal(sig syscall.Signal) error {
 	return err
 }
 
-// wait returns nil when the process has exited, even if it is still a zombie, or the context's
-// error.
+// wait returns nil when the process has exited, even if it is still a zombie. If ctx ends first,
+// wait returns its error.
 func (h *handle) wait(ctx context.Context) error {
 	ticker := timesvc.NewSystem(timesvc.Skew{}).NewTicker(pollEvery)
 	defer ticker.Stop()
@@ -60,7 +60,8 @@ func (h *handle) wait(ctx context.Context) error {
 // exit returns an unknown exit, because this system reports it only to the parent.
 func (h *handle) exit(Identity) Exit { return Exit{Code: -1} }
 
-// StartedAt returns the start time of a running process. ok is false if it is from another boot.
+// StartedAt returns the start time of a running process. The second result is false if the process
+// was started before the machine's last boot.
 func (id Identity) StartedAt(now time.Time) (time.Time, bool) {
 	boot, err := bootID()
 	if err != nil || id.BootID != boot {

@@ -58,8 +58,8 @@ func (h *handle) signal(sig syscall.Signal) error {
 	return err
 }
 
-// wait returns nil when the process has exited, even if it is still a zombie, or the context's
-// error.
+// wait returns nil when the process has exited, even if it is still a zombie. If ctx ends first,
+// wait returns its error.
 func (h *handle) wait(ctx context.Context) error {
 	stop := context.AfterFunc(ctx, func() { _ = h.file.SetReadDeadline(time.Unix(1, 0)) })
 	defer stop()
@@ -148,7 +148,7 @@ func identify(pid int, zombieToo bool) (Identity, error) {
 type statLine struct {
 	state   byte               // field 3
 	started uint64             // field 22, clock ticks since boot
-	exit    syscall.WaitStatus // field 52, of a zombie
+	exit    syscall.WaitStatus // field 52, the exit status; only valid for a zombie
 }
 
 // parseStat parses /proc/PID/stat. Field 2 is the program's name in parentheses, which may itself
@@ -176,7 +176,7 @@ func parseStat(line []byte) (st statLine, err error) {
 const ticksPerSecond = 100
 
 // StartedAt returns the start time of a running process, accurate to a few hundredths of a second.
-// ok is false if it is from another boot.
+// The second result is false if the process was started before the machine's last boot.
 func (id Identity) StartedAt(now time.Time) (time.Time, bool) {
 	boot, err := bootID()
 	if err != nil || id.BootID != boot {

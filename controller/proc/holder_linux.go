@@ -14,9 +14,9 @@ import (
 	"strings"
 )
 
-// holder returns the process that listens on a TCP or UDP address, or on the same port of all
-// addresses. It returns 0 if the process is not visible, for example because it belongs to another
-// user.
+// holder returns the process that listens on a TCP or UDP address, or on the wildcard address (such
+// as 0.0.0.0) with the same port. It returns 0 if the process is not visible, for example because
+// it belongs to another user.
 func holder(network, addr string) (pid int, command string) {
 	host, port, err := net.SplitHostPort(addr)
 	if err != nil {

@@ -195,8 +195,8 @@ func HasName(f *os.File, path string) bool {
 	return err == nil && os.SameFile(open, named)
 }
 
-// LogFiles returns the files of a node's log, newest first. path is the one that was passed to
-// OpenLog; its file comes first.
+// LogFiles returns the files of a node's log, newest first. path is the path that was passed to
+// OpenLog. The file with that name, if it exists, is the newest.
 func LogFiles(path string) ([]string, error) {
 	runs, err := listRuns(path)
 	var files []string

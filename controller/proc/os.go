@@ -166,8 +166,8 @@ func DescribePort(network, addr string, err error) *PortError {
 	return pe
 }
 
-// watch returns a Process and starts the goroutine that waits for its exit. cmd is nil if it is not
-// a child.
+// watch returns a Process and starts the goroutine that waits for its exit. cmd is nil if the
+// process is not a child of this one.
 func (o *OS) watch(id Identity, h *handle, cmd *exec.Cmd) *osProcess {
 	p := &osProcess{id: id, handle: h, donec: make(chan struct{})}
 	o.wg.Go(func() {

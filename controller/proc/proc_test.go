@@ -70,7 +70,7 @@ func TestParseSignal(t *testing.T) {
 	}
 }
 
-// taken listens on TCP and UDP, on a port that the system chooses.
+// taken has one function for TCP and one for UDP. Each listens on a port that the system chooses.
 var taken = map[string]func(*testing.T) (addr string, _ io.Closer){
 	"tcp": func(t *testing.T) (string, io.Closer) {
 		l, err := net.Listen("tcp", "127.0.0.1:0")

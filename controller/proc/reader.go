@@ -63,13 +63,13 @@ type LogOptions struct {
 type LogReader struct {
 	path   string
 	o      LogOptions
-	log    *runLog // nil until a followed log exists
+	log    *runLog // nil while Follow waits for the first log to be created
 	offset int64   // position of the next read
 	end    int64   // where to stop; negative for no limit
 	more   bool    // continue with the log of a later process
-	tail   int     // lines to return from the first log
+	tail   int     // how many lines to return from the end of the first log; negative for all
 	rest   []byte  // an incomplete line
-	marker string  // returned before the next lines
+	marker string  // a notice, for example of a restart, that Next returns before any more lines
 }
 
 // ReadLog starts to read the log with the path that was passed to OpenLog.
@@ -236,7 +236,7 @@ func LogRuns(path string) ([]LogRun, error) {
 	return runs, nil
 }
 
-// firstTime returns the first time in the log, zero if the first lines have none.
+// firstTime returns the first timestamp in the log, or zero if its first block has none.
 func (l *runLog) firstTime() time.Time {
 	block := make([]byte, logBlock)
 	n, _ := l.ReadAt(block, 0) // a read error results in the zero time
@@ -338,7 +338,7 @@ func sinceOffset(f io.ReaderAt, size int64, since time.Time) (int64, error) {
 	}
 }
 
-// firstTime returns the first time in lines.
+// firstTime returns the timestamp of the first line that has one.
 func firstTime(lines []byte) (time.Time, bool) {
 	for line := range bytes.SplitSeq(lines, []byte("\n")) {
 		if at, ok := LineTime(line); ok {

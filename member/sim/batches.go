@@ -22,7 +22,7 @@ type batchTopic struct {
 	keep      uint64 // retention limit in messages; if it is not 0, visit also asks to delete records
 	producers []*batchProducer
 	batches   map[batch.Producer]*clientBatch
-	records   uint64 // in all batches
+	records   uint64 // the number of records in all batches that were created
 	acked     bool   // at least one batch is acknowledged
 	// A client can ask to delete all records below an offset (a "cut"). cutRequested is the highest
 	// offset of any such request. cutConfirmed is the highest offset of a request that is known to
@@ -45,7 +45,7 @@ func (b *clientBatch) String() string { return fmt.Sprintf("batch %+v", b.id) }
 type batchProducer struct {
 	w       *world
 	to      *batchTopic
-	id      batch.Producer // of the next new batch
+	id      batch.Producer // the producer id, epoch and sequence number for the next new batch
 	batches []*clientBatch
 	first   int           // all batches before this one are acknowledged
 	conn    *producerConn // nil after an error
@@ -57,7 +57,7 @@ type producerConn struct {
 	life    uint64
 	next    int           // the next batch to send
 	arrives time.Duration // when the last sent batch reaches the node
-	oldest  *clientBatch  // oldest unacknowledged batch; others get Publish.Follows (see kafka.firstBatches)
+	oldest  *clientBatch  // oldest unacknowledged batch; all others are published with Follows set (see kafka.firstBatches)
 }
 
 // batchAttempt is an attempt to store a batch.
@@ -96,7 +96,8 @@ func (t *batchTopic) addProducer(sequence int32) {
 	t.w.after(t.w.between(0, time.Second), p.run)
 }
 
-// serving returns a random node that says that it leads a group, or nil. The node may be wrong.
+// serving returns a random node that believes it leads the given group, or nil if there is none.
+// The node may be wrong.
 func (w *world) serving(group raftnode.GroupID) *node {
 	first := w.rnd.IntN(len(w.nodes))
 	for i := range w.nodes {

@@ -27,7 +27,7 @@ type checks struct {
 	leaders map[termKey]leader
 	entries map[indexKey]*entry        // entries that some node has applied
 	content map[topics.Stream][]string // the payloads that nodes have returned, by offset
-	acked   map[topics.Stream]position // the end of the acknowledged messages
+	acked   map[topics.Stream]position // the offset after the last acknowledged message, and that message's raft index
 	sent    map[requestsKey]uint64     // the highest sequence number sent
 }
 
@@ -51,7 +51,7 @@ type (
 	entry struct {
 		term  uint64
 		since time.Duration // when the first node applied it
-		chain topics.Chain  // zero if no node has reported it
+		chain topics.Chain  // the chain hash after this entry; zero until a node reports one
 	}
 	vote     struct{ term, to uint64 }
 	position struct{ next, index uint64 }

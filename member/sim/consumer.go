@@ -17,7 +17,7 @@ type consumer struct {
 	instanceID *string // set for a static member
 
 	at      *node  // the coordinator; nil if it must be looked up
-	pending func() // fails the request in flight; nil if there is none
+	pending func() // makes the request in flight fail; nil if no request is in flight
 	calls   uint64 // number of requests so far
 
 	id         string

@@ -17,11 +17,12 @@
 // are wrong by hours and are corrected one by one. No message id may be forgotten when the time
 // jumps.
 //
-// Kafka clients take part without the listener. Idempotent producers send batches to the leaders;
-// each batch must be stored once and in order (batches.go). The members of a consumer group talk to
-// the nodes' real coordinators (consumer.go). Their checks are in group.go: a generation has one
-// assignment and never goes back; a committed offset is never lost or replaced by an older one; a
-// failover causes no rebalance; and the group becomes stable when the faults end.
+// Simulated Kafka clients take part too, but bypass the nodes' Kafka listeners. Idempotent
+// producers send batches to the leaders; each batch must be stored once and in order (batches.go).
+// The members of a consumer group talk to the nodes' real coordinators (consumer.go). Their checks
+// are in group.go: each generation has exactly one assignment; the generation number never
+// decreases; a committed offset is never lost or replaced by an older one; a failover causes no
+// rebalance; and the group becomes stable when the faults end.
 //
 // Tests with planted bugs (member/sim/planted) show that the checks work: each bug must be found
 // within 40 seeds.

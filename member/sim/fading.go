@@ -24,7 +24,7 @@ type fadingTopic struct {
 	keep   topics.Retention
 	sent   int
 	stored []*faded
-	first  uint64 // the highest first offset that a node has had
+	first  uint64 // the highest offset at which the topic has been seen to start, on any node
 }
 
 // faded is an acknowledged message.

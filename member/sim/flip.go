@@ -22,7 +22,7 @@ func (m nemesis) flipServed(n *node) {
 	if err != nil || next <= msg.receipt.Offset || file == "" {
 		return
 	}
-	const before = 53 + 57 + 61 + 8 // from the start of a command to the value of its record
+	const before = 53 + 57 + 61 + 8 // the number of bytes from the start of a command to its record's value
 	for range 20 {
 		off, bit := at-before+m.rnd.Int64N(before+int64(len(msg.payload))), uint(m.rnd.IntN(8))
 		if err := n.disk.Flip(file, off, bit); err != nil {

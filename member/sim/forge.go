@@ -45,7 +45,7 @@ func (m nemesis) forge(n *node) {
 	n.wake()
 }
 
-// unknown checks that no node has recorded a start that never happened.
+// unknown checks that no node has recorded start, which is a forged start number of node o.
 func (m nemesis) unknown(o *node, start member.Start) {
 	for _, n := range m.nodes {
 		if n.engine != nil && n.engine.NewestStart(o.id) >= start {

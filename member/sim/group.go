@@ -27,12 +27,12 @@ type consumerGroup struct {
 
 	assignments, commits int64                   // counters that make each assignment and each commit unique
 	generations          map[int32]*generation   // the generations in which a consumer has received an assignment
-	terms                map[uint64]*coordinated // by raft term
+	terms                map[uint64]*coordinated // the consumer group's state in each raft term of its shard
 	lastTerm             uint64                  // the highest key of terms
 
 	told   progress // what consumers have been told
 	stored progress // the progress that is stored in the log, as of the entry g.index
-	index  uint64   // the highest index that a node has applied
+	index  uint64   // the highest index of the shard that any node has applied
 }
 
 // progress is the generation and the offsets of the group. They never decrease.

@@ -17,7 +17,7 @@ type growth struct {
 	w      *world
 	want   uint32 // the desired number of partitions
 	made   int
-	writes map[uint32]map[uint32]*period // by key and number of partitions
+	writes map[uint32]map[uint32]*period // when each key was written; indexed by key, then by the number of partitions
 	acked  []*order
 }
 
@@ -94,7 +94,7 @@ func (o *order) send() {
 	o.g.w.after(patience, s.again)
 }
 
-// again sends the order again, unless there is a later attempt.
+// again sends the order again, unless it is acknowledged or a later attempt has been made.
 func (s *try) again() {
 	if s.o.tries == s.number && !s.o.acked {
 		s.o.send()

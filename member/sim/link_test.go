@@ -14,7 +14,7 @@ import (
 // link works again, every group returns to its preferred leader.
 func TestClusterWorksWithABrokenLink(t *testing.T) {
 	const (
-		settled = 5 * time.Second // after the cut
+		settled = 5 * time.Second // the time that the cluster may take to recover after the link is cut
 		lasts   = 30 * time.Second
 	)
 	for seed := range uint64(3) {

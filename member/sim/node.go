@@ -54,7 +54,7 @@ type node struct {
 	wall     time.Duration  // error of the reference time until the clock is synchronised
 	synced   time.Duration  // when the clock becomes synchronised
 	faults   *vfstest.Fault // wraps disk to inject faults
-	folder   *member.Folder // available until the next start
+	folder   *member.Folder // stays set after the process exits, until the next start
 	up       bool
 	paused   bool     // stopped with SIGSTOP
 	kept     []func() // events deferred during a pause
@@ -64,7 +64,7 @@ type node struct {
 	link     *transporttest.MemNode
 	woken    bool
 	held     bool
-	applyAt  []time.Duration // when each group's apply loop is idle
+	applyAt  []time.Duration // for each group, the time at which its apply loop finishes its queued work
 	holds    time.Duration   // the catalogue applies nothing until this time
 	appends  uint64
 	settleAt time.Duration // time of the settle loop's next step
@@ -84,7 +84,7 @@ type record struct {
 	altered *alteredEntry // an entry that differs from the other nodes' copy; the node must notice it
 	rotten  *rot          // a damaged file; the node must find it
 	wounded *wound        // a damaged file; the node must repair it
-	cured   []string      // files that were damaged and restored during this process
+	cured   []string      // files that were damaged and then restored since the node's last start
 }
 
 func newNode(w *world, name string, id uint64, disk *vfstest.Mem) *node {
@@ -211,7 +211,8 @@ func (n *node) wake() {
 	}
 }
 
-// pump is one round of the raft loop. The work of the other loops is done later.
+// pump is one round of the raft loop. It schedules the resulting appends and applies as later
+// events.
 func (n *node) pump() {
 	if n.engine == nil {
 		return

@@ -17,7 +17,7 @@ const scrubInterval = 2 * time.Second
 
 // rot is a flipped bit in an immutable file of a running node. The node must find it.
 type rot struct {
-	file string // in the node's folder
+	file string // the path, relative to the node's folder
 	off  int64
 	bit  uint
 }
@@ -82,7 +82,8 @@ func (m nemesis) foundRot(n *node, seconds int) {
 	n.after(time.Second, func() { m.foundRot(n, seconds-1) })
 }
 
-// cure flips the bit back. A damaged index file may have another name now.
+// cure flips the bit back. If the file is an index file, the node may have added ".damaged" to its
+// name by now.
 func (n *node) cure() {
 	if r := n.rotten; r != nil {
 		path := vfs.Join(nodeDir, r.file)

@@ -17,8 +17,8 @@ import (
 type churn struct {
 	w       *world
 	names   []string
-	deleted map[uint64]time.Duration // by uid: when the deletion was confirmed
-	stored  map[uint64][]*letter     // by uid
+	deleted map[uint64]time.Duration // when each topic's deletion was confirmed, by topic uid
+	stored  map[uint64][]*letter     // the acknowledged messages, by topic uid
 	sent    int
 }
 
@@ -30,7 +30,7 @@ type letter struct {
 	topic   string
 	payload string
 	began   time.Duration
-	uid     uint64 // of the topic at the last attempt
+	uid     uint64 // the uid of the topic to which the last attempt was sent
 	gone    bool   // that topic is deleted
 	tries   int
 	receipt wire.Receipt
@@ -59,7 +59,8 @@ func (c *churn) send(n *node, topic string) {
 	n.do(l.route)()
 }
 
-// route publishes the message as a session does. It creates the topic if it does not exist.
+// route publishes the message as a client's session does, and first creates the topic if it does
+// not exist.
 func (l *letter) route() {
 	const maxTries = 4
 	if l.tries++; l.tries > maxTries {

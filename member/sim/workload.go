@@ -49,7 +49,7 @@ type message struct {
 	receipt   wire.Receipt
 	stream    topics.Stream
 	abandoned bool // the outcome is unknown, and a retry is unsafe without an id or sequence number
-	stored    bool // the response to PRODUCER showed that the message is stored
+	stored    bool // the response to a request for a new epoch showed that the message is stored
 	dropped   bool // it was not yet stored when its publisher restarted, so it must never be stored
 	tries     int
 	flying    bool // an attempt is in flight
@@ -71,7 +71,7 @@ type publisher struct {
 	to       streamName
 	at       *node
 	messages []*message
-	first    int // all messages before this one have ended
+	first    int // all messages before this one are acknowledged, abandoned or known to be stored
 	flying   int // number of attempts without a result
 	next     int // the next message to send
 	pausing  bool
@@ -317,7 +317,8 @@ func (l *workload) lost(n *node) {
 	}
 }
 
-// done reports whether all messages have ended.
+// done reports whether no attempt is in flight and every message is acknowledged, abandoned or
+// known to be stored.
 func (l *workload) done() bool {
 	for _, p := range l.publishers {
 		for ; p.first < len(p.messages); p.first++ {

@@ -101,8 +101,8 @@ func (w *world) until(end time.Duration, stop func() bool) {
 // count counts an event for the Report.
 func (w *world) count(what string) { w.report.Counts[what]++ }
 
-// countReplacing counts n events. If a node is being replaced, it also counts them under a separate
-// name.
+// countReplacing counts n events. If an erased node is rejoining as a new replica, it also counts
+// them under what+" during a replacement".
 func (w *world) countReplacing(what string, n int) {
 	w.report.Counts[what] += n
 	if slices.ContainsFunc(w.nodes, func(n *node) bool { return n.erased }) {

@@ -15,7 +15,7 @@ import (
 // wound is a flipped bit that is never flipped back, unlike those in rot.go. The node must replace
 // the file without getting a new raft id.
 type wound struct {
-	file    string // in the node's folder
+	file    string // the path, relative to the node's folder
 	content []byte // the file's content after the flip
 }
 

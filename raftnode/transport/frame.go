@@ -65,7 +65,7 @@ func frameSum(length, rest []byte) uint32 {
 // frameReader reads consecutive frames.
 type frameReader struct {
 	r   *bufio.Reader
-	buf []byte // reused for raft messages, because decoding copies them
+	buf []byte // the current frame; it can be reused because next returns copies of its data
 }
 
 func newFrameReader(r io.Reader) *frameReader {

@@ -32,8 +32,8 @@ type Hello struct {
 type Known struct {
 	// ID is the other node's raft id, as far as this node knows. The other node compares ID with its
 	// actual id. If ID is lower, the fields below describe a folder that the other node had earlier.
-	// If ID is higher, the other node is running on a folder that has been replaced by a newer one. If
-	// Receiver.Hello leaves ID at 0, TCP fills in the peer argument of that call.
+	// If ID is higher, the other node is running on a folder that has been replaced by a newer one.
+	// If Receiver.Hello leaves ID at 0, TCP sets ID to the raft id that it passed to Receiver.Hello.
 	ID uint64
 	// Start is the newest incarnation in which the other node took part in the cluster; 0 if unknown.
 	Start uint64
@@ -77,7 +77,7 @@ func (v verdict) String() string {
 
 // RefusedError means that the peer or this node refused a connection.
 type RefusedError struct {
-	Peer   string // its name
+	Peer   string // the peer's name
 	Reason string
 }
 
@@ -146,8 +146,8 @@ func readHead(r io.Reader, head []byte, magic string) error {
 	return nil
 }
 
-// readRest reads the part after the head of a greeting or an answer, which ends with a text of
-// n bytes.
+// readRest reads the part of a greeting or an answer that follows the head. n is the length in
+// bytes of the text at the end of that part.
 func readRest(r io.Reader, head []byte, n int) (h Hello, from uint64, text string, err error) {
 	h.Incarnation, h.Start = binary.LittleEndian.Uint64(head[8:]), binary.LittleEndian.Uint64(head[16:])
 	groups := binary.LittleEndian.Uint32(head[24:])

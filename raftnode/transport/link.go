@@ -16,15 +16,15 @@ import (
 	"github.com/wiber/wiber/config/key"
 )
 
-// link sends messages to one peer. Its goroutine owns the connection; others use only the
-// queue and kick. Messages are lost when the connection breaks, cannot be established, or the
-// queue is full; their senders repeat them.
+// link sends messages to one peer. Its goroutine owns the connection. Other goroutines only add to
+// the queue and call kick. Messages are lost when the connection breaks, cannot be established, or
+// the queue is full; their senders repeat them.
 type link struct {
 	t     *TCP
 	node  uint64 // the peer's node number
 	addr  string
 	queue queue
-	kickc chan struct{} // the peer has connected: dial now
+	kickc chan struct{} // signals that the peer has connected to this node, so the link dials at once
 	tried chan struct{} // closed after the first dial
 
 	failing bool   // the last dial failed, and this was logged

@@ -26,8 +26,8 @@ type TCPOptions struct {
 	// incarnation, its earlier connections are closed.
 	Incarnation uint64
 	// Peers are the other nodes' peer addresses (host:port), by the number of the node
-	// (raftnode.NodeOf): a peer's raft id changes when its folder is replaced. This node's own
-	// number is ignored.
+	// (raftnode.NodeOf). The raft id is not used here, because it changes when the peer's folder is
+	// replaced. An entry for this node itself is ignored.
 	Peers map[uint64]string
 	// Names are the peers' names for logs and errors, by the number of the node. Default: the
 	// raft id.
@@ -58,7 +58,7 @@ type TCPOptions struct {
 
 const (
 	queueMessages = 4096        // maximum number of messages in each queue
-	dialTimeout   = time.Second // for connecting and greeting
+	dialTimeout   = time.Second // time limit for connecting and greeting
 )
 
 func (o TCPOptions) withDefaults() (TCPOptions, error) {
@@ -85,12 +85,12 @@ func (o TCPOptions) withDefaults() (TCPOptions, error) {
 // TCP is a Transport over TCP connections. This node dials each peer and sends on that
 // connection. It receives on the connections that its peers have dialled, through Serve.
 //
-// Each peer has a goroutine that owns the dialled connection (link). Serve runs in the
-// caller's goroutine. All end with Close.
+// For each peer, a goroutine owns the dialled connection (see link). Serve runs in the caller's
+// goroutine. Close ends these goroutines and all calls of Serve.
 type TCP struct {
 	opts  TCPOptions
-	local net.Addr         // source address; nil: chosen by the system
-	links map[uint64]*link // by the number of the node; read-only after NewTCP, like peers
+	local net.Addr         // the source address for dialling, or nil to let the system choose
+	links map[uint64]*link // by node number; links and peers do not change after NewTCP
 	peers map[uint64]*peer
 	self  queue
 	// refused is a rate-limited logger for refused connections, because peers retry them.
@@ -360,8 +360,8 @@ func (t *TCP) connected(c *peerConn) bool {
 	return true
 }
 
-// ended closes and removes a connection. Unless this node has closed it, the peer has probably
-// failed.
+// ended closes and removes a connection. If this node did not cause the end of the connection, the
+// peer has probably failed.
 //
 // There are normally two connections with a peer: one that this node dialled, on which it sends,
 // and one that it accepted, on which it receives. When the peer's process ends, both close at the

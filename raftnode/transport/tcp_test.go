@@ -25,10 +25,10 @@ type peerNode struct {
 	ln      net.Listener
 	serving sync.WaitGroup
 	gotc    chan Message
-	statec  chan string // "up 2", "down 2"
+	statec  chan string // the calls of OnUp and OnDown, such as "up 2" and "down 2"
 }
 
-// listen opens a port for a node that is started later.
+// listen opens a port for a node that will be started later.
 func listen(t *testing.T, host string) net.Listener {
 	t.Helper()
 	ln, err := net.Listen("tcp", net.JoinHostPort(host, "0"))
@@ -39,7 +39,7 @@ func listen(t *testing.T, host string) net.Listener {
 	return ln
 }
 
-// start starts a node, which stops with the test or with stop.
+// start starts a node, which runs until the test ends or its stop method is called.
 func start(t *testing.T, ln net.Listener, o TCPOptions) *peerNode {
 	t.Helper()
 	n := &peerNode{ln: ln, gotc: make(chan Message, 1000), statec: make(chan string, 1000)}
@@ -470,7 +470,7 @@ func TestBlockedPeer(t *testing.T) {
 			}
 			if _, err := readGreeting(c); err == nil {
 				_, _ = c.Write((&answer{Hello: Hello{Incarnation: 1}, from: 2}).append(nil))
-				greeted <- c // and stops reading
+				greeted <- c // the peer never reads from c again
 			}
 		}
 	}()

@@ -69,8 +69,8 @@ func (k Kind) String() string {
 // Message is a message to another node about one group.
 //
 // The caller must not modify a message, its entries or its body after passing it to Send. A
-// received message belongs to the callback, except one that the node sent to itself: it shares
-// the sender's memory and must not be modified.
+// received message belongs to the callback, unless the node sent it to itself. Such a message
+// shares the sender's memory and must not be modified.
 type Message struct {
 	Kind  Kind
 	Group uint64
@@ -80,8 +80,8 @@ type Message struct {
 	Body []byte
 }
 
-// nodeOf returns the number of the node with a raft id. It duplicates raftnode.NodeOf, which this
-// package cannot import because raftnode's tests use it.
+// nodeOf returns the number of the node that a raft id belongs to. It duplicates raftnode.NodeOf,
+// which this package cannot import because raftnode's tests use it.
 func nodeOf(id uint64) uint64 { return id & 0xffff }
 
 // Transport sends messages to nodes by their raft ids.
@@ -96,8 +96,8 @@ type Transport interface {
 	Close()
 }
 
-// Receiver has the callbacks of a node. All but OnMessage may be nil. A peer is the raft id of a
-// connected node.
+// Receiver has the callbacks of a node. All but OnMessage may be nil. In each callback, the
+// argument peer is the raft id of a connected node.
 type Receiver struct {
 	// OnMessage is called for every message, with the raft id of its sender.
 	OnMessage func(from uint64, m Message)

@@ -10,8 +10,8 @@ import (
 )
 
 // BenchmarkSyncBesideZero creates a file of 64 MiB of zeros, as a node does for its next
-// segment, and measures the syncs of another file in the meantime, after writes of 128 KiB
-// each.
+// segment, and at the same time measures how long it takes to write 128 KiB to another file and
+// sync it.
 func BenchmarkSyncBesideZero(b *testing.B) {
 	clock, dir := timesvc.NewSystem(timesvc.Skew{}), b.TempDir()
 	log, err := OS{}.Create(filepath.Join(dir, "log"))

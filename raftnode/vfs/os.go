@@ -17,7 +17,7 @@ import (
 // OS is the operating system's file system. On systems other than Linux, Sync is a full fsync
 // and Evict does nothing.
 type OS struct {
-	root *os.Root // nil: no restriction
+	root *os.Root // the folder that access is restricted to (see Under), or nil for no restriction
 }
 
 // Under returns a file system that is restricted to a folder, which must stay open. Names are
@@ -204,8 +204,8 @@ func (o OS) Lock(name string) (io.Closer, error) {
 		return nil, fmt.Errorf("lock %s: %w", name, err)
 	}
 	pid := strconv.Itoa(os.Getpid()) + "\n"
-	// The pid is only used in messages, so a full disk is not an error. Truncating after the write
-	// keeps the file's disk block, if it already has one.
+	// The pid is only used in error messages, so a failure to write it (on a full disk) is ignored.
+	// Truncating after the write keeps the file's disk block, if it already has one.
 	n, _ := f.WriteAt([]byte(pid), 0)
 	if err := f.Truncate(int64(n)); err != nil {
 		f.Close()

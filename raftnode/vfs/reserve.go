@@ -16,10 +16,11 @@ type Reserve struct {
 	mu   sync.Mutex // held while the file's size changes
 }
 
-// releaseSlack is released in addition to the bytes of a write, for metadata and partial blocks.
+// releaseSlack is the number of bytes that Reserve releases in addition to the size of a write, to
+// leave room for metadata and partial blocks.
 const releaseSlack = 16 << 10
 
-// NewReserve returns fsys with a reserve in the named file, which need not exist.
+// NewReserve wraps fsys in a Reserve whose placeholder is the named file. The file need not exist.
 func NewReserve(fsys FS, name string) *Reserve { return &Reserve{FS: fsys, name: name} }
 
 // Held returns the size of the reserve, 0 if it is unknown.

@@ -124,7 +124,7 @@ func tooLarge(name string, size, limit int64) error {
 // WriteFile implements FS.WriteFile with the other methods of fsys.
 func WriteFile(fsys FS, name string, data []byte) error {
 	temp := name + TempSuffix
-	_ = fsys.Remove(temp) // left over from a crash; if it cannot be removed, Create fails
+	_ = fsys.Remove(temp) // a crash may have left it behind; if it cannot be removed, Create fails
 	f, err := fsys.Create(temp)
 	if err != nil {
 		return err

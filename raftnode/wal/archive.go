@@ -16,10 +16,11 @@ import (
 // Segment describes a segment that has an index file or is in the archive.
 type Segment struct {
 	Number   uint64
-	Bytes    int64        // in use
+	Bytes    int64        // size of the used part; the file may be longer
 	Groups   []GroupRange // the entries whose batches it contains; must not be modified
 	Archived bool
-	// Lost is set if Open found the index file damaged or missing, and it cannot be rebuilt.
+	// Lost is set if Open found that the index file is damaged or missing, and the file cannot be
+	// rebuilt.
 	Lost       *CorruptError
 	IndexBytes int64 // size of the index file; 0 if it is lost
 }
@@ -95,10 +96,11 @@ func (g *Group) Stored() Stored {
 // in a saved checkpoint.
 type Change struct {
 	Add  []*Store // store segments on which Finish was called
-	Free []uint64 // numbers of segments; unknown ones are ignored
+	Free []uint64 // numbers of the segments to free; unknown numbers are ignored
 	// Damaged has the names of freed files that are kept for inspection, with the suffix ".damaged".
 	Damaged []string
-	// Archive moves the segments up to this one to the archive, even if they have no index file.
+	// Archive is the number of a segment. That segment and all earlier ones move to the archive, even
+	// if they have no index file.
 	Archive uint64
 	// AsOf gives, for each group, the applied index of the state that the caller used to decide which
 	// of the group's batches are live.
@@ -137,7 +139,8 @@ func (w *WAL) Commit(c Change) error {
 	return nil
 }
 
-// planLocked returns how many segments leave the raft log, the new archive, and the freed segments.
+// planLocked works out the effect of a change: n is the number of segments that leave the raft log,
+// archive is the new archive, and freed lists the segments to free.
 func (w *WAL) planLocked(c Change) (n int, archive, freed []*segment) {
 	for i, seg := range w.segments[:len(w.segments)-1] {
 		if seg.number <= c.Archive || slices.Contains(c.Free, seg.number) {

@@ -127,7 +127,8 @@ func TestCommitIsAtomic(t *testing.T) {
 	}
 }
 
-// Store segments are unordered, may overlap, and may lack batches that had expired on their source.
+// Store segments are unordered, may overlap, and may lack batches that had already expired on the
+// node from which they were copied.
 func TestLookupsInOverlappingSegments(t *testing.T) {
 	w := mustOpen(t, small(vfstest.NewMem(seeded(1)), 1))
 	r, s := GroupRange{1, 1, 1}, Stream{UID: 1}

@@ -17,8 +17,8 @@ const damagedSuffix = ".damaged"
 // File describes a segment or an index file. The part of the file before the offset Bytes does not
 // change any more. Only the active segment still grows beyond that offset.
 type File struct {
-	Name  string // in the log's folder
-	Bytes int64  // in use; a segment's file may be longer
+	Name  string // the file's name within the log's folder
+	Bytes int64  // size of the used part; a segment's file may be longer
 }
 
 // File returns the name of the segment's file.
@@ -41,10 +41,10 @@ func (w *WAL) Files() []File {
 	return files
 }
 
-// Check reads one of Files from the device and verifies its checksums. It starts at from, which
-// must be 0 or the result of an earlier Check, and reads at least n bytes or to the end of the
-// file. It returns the offset at which to continue, or File.Bytes at the end. If the file is
-// damaged or missing, the error is a *CorruptError.
+// Check reads one of the files that WAL.Files lists from the device, and verifies its checksums. It
+// starts at the offset from, which must be 0 or the result of an earlier Check, and reads at least
+// n bytes or to the end of the file. It returns the offset at which to continue, or File.Bytes at
+// the end. If the file is damaged or missing, the error is a *CorruptError.
 func (w *WAL) Check(name string, from, n int64) (next int64, err error) {
 	number, isIndex := numberOf(name), strings.HasSuffix(name, indexSuffix)
 	w.mu.RLock()

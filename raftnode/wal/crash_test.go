@@ -280,8 +280,8 @@ func (m *model) next(rnd *rand.Rand, seen map[string]int) []Record {
 	return recs
 }
 
-// commits appends a series of commit indexes without a sync between them, so that a crash can keep
-// a later frame without an earlier one.
+// commits appends a series of commit indexes without a sync between them, so that a later frame can
+// survive a crash while an earlier one is lost.
 func (m *model) commits(w *WAL, rnd *rand.Rand) error {
 	for range 8 + rnd.IntN(16) {
 		now := m.after(len(m.ops))

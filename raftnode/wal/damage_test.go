@@ -140,7 +140,7 @@ func TestIndexFilesReplaceAHeader(t *testing.T) {
 }
 
 // TestNewestSegmentsAreMissed removes the newest segments of a log. Open must detect this if
-// Options.Newest is the last number that was passed to Begun.
+// Options.Newest is set to the last segment number that the log passed to Options.Begun.
 func TestNewestSegmentsAreMissed(t *testing.T) {
 	m := vfstest.NewMem(seeded(2))
 	o := small(m, 2)

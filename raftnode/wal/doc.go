@@ -11,8 +11,8 @@
 // readers of messages, from the log and from the index files of sealed segments.
 // Check finds damage in files that do not change any more.
 //
-// Commit frees segments, and adds store segments with copies of their live batches
-// (archive.go). The caller decides which batches are live.
+// Commit frees segments. It also adds store segments, which hold copies of the live batches of the
+// freed ones (archive.go). The caller decides which batches are live.
 //
 // Invariants, each with a test of the same name:
 //

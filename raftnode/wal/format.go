@@ -49,9 +49,11 @@ type header struct {
 	prevEnd      int64  // end of the valid frames in the previous segment
 	firstFrame   uint64 // the number of the first frame in this segment
 	start        uint64 // Options.Start of the process that created the segment
-	size         int64  // size of the file; it may be truncated once the segment is sealed
+	size         int64  // size of the file at creation; a sealed segment's file may be shorter
 	version      uint32 // set by decodeHeader
-	rebuilt      bool   // set by recoverHeader; firstFrame, start and size are then unknown
+	// rebuilt is set if recoverHeader has rebuilt the header from index files. The fields firstFrame,
+	// start and size are then unknown.
+	rebuilt bool
 }
 
 func (h header) encode() []byte {
@@ -184,11 +186,11 @@ func entryCRC(b []byte, group, index uint64) uint32 {
 type record struct {
 	kind               byte
 	group              uint64
-	term, vote, commit uint64 // of a hard state
+	term, vote, commit uint64 // set if the record is a hard state
 	first              uint64 // index of the first entry
 	count              int
 	body               []byte // the entries
-	off                int64  // of body in the segment
+	off                int64  // offset of body in the segment
 }
 
 var errRecord = errors.New("a record extends past its frame")
@@ -273,7 +275,7 @@ func (r record) each(fn func(index uint64, ref ref, term uint64)) {
 // ref is the location of an entry in its segment. For segments without an index file, the log keeps
 // these 8 bytes per entry in memory.
 type ref struct {
-	off      uint32 // of the entry's head
+	off      uint32 // offset of the entry's head
 	sizeType uint32
 }
 
@@ -298,9 +300,9 @@ func decodeEntry(b []byte, r ref, group, index uint64) (*raftpb.Entry, error) {
 type frames struct {
 	r      io.ReaderAt
 	life   uint64
-	size   int64  // of the segment's file
-	off    int64  // of the next frame
-	number uint64 // of the next frame
+	size   int64  // size of the segment's file
+	off    int64  // offset of the next frame
+	number uint64 // number of the next frame
 	synced int64  // the largest synced-through seen
 	traces bool   // set by frames.behind if it finds a frame head with this life, valid or not
 

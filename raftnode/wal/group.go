@@ -15,7 +15,8 @@ import (
 //
 // The newest entries (the tail) are kept in memory, as they were passed to Append. For older
 // entries the group keeps only their location: a ref per entry if the segment has no index file,
-// otherwise just the segment. Terms are stored as runs, so Term never reads from disk.
+// otherwise just the segment. The terms of all entries stay in memory (see termRun), so Term never
+// reads from disk.
 type Group struct {
 	w  *WAL
 	id uint64
@@ -25,7 +26,7 @@ type Group struct {
 	durable *raftpb.HardState // the latest synced hard state
 	base    uint64            // index of the last entry that is no longer in the log
 	begins  Pos               // Open skips entries before this position; see Snapshot
-	stored  Stored            // as in the manifest
+	stored  Stored            // the value that the manifest records for this group
 	last    uint64            // index of the last entry
 	terms   []termRun         // sorted by first; includes the term of base
 	// Invariant: spans follow each other without a gap, from base+1 to last.
@@ -44,8 +45,10 @@ type span struct {
 	first uint64
 	n     int
 	seg   *segment
-	refs  []ref // nil if the refs are in the segment's index file; the field at is then their first row
-	at    int
+	// refs has the locations of the entries. It is nil if they are in the segment's index file
+	// instead. The field at then gives the row of the first one in that file.
+	refs []ref
+	at   int
 	// gone is set if a later segment replaces these entries, so the index file does not list them.
 	// Such spans exist only during recovery, until the later segment has been read.
 	gone bool

@@ -16,7 +16,7 @@ import (
 // footer, which has the positions of the sections. See docs/format/index.md.
 const (
 	indexMagic   = "WIBERIDX"
-	indexVersion = 2 // version 1, which lacks the sizes of streams, can still be read
+	indexVersion = 2 // version 1, which lacks each stream's size in bytes, can still be read
 	blockData    = blockBytes - 4
 
 	groupRow  = 40 // group, first, n, at, last
@@ -44,7 +44,7 @@ const (
 // footer is an index file's last block.
 type footer struct {
 	life, number uint64
-	end          int64 // of the segment
+	end          int64 // offset at which the segment's frames end
 	rows         [sections]uint64
 }
 
@@ -69,7 +69,7 @@ func (f footer) encode() []byte {
 	for s, n := range f.rows {
 		le.PutUint64(b[40+8*s:], n)
 	}
-	sealBlock(b, 0, 0) // 0 for life and block: the footer itself contains the life
+	sealBlock(b, 0, 0) // pass 0 as life and block number, because the footer itself contains the life
 	return b
 }
 
@@ -150,10 +150,10 @@ func filterBits(s Stream, lines uint64, fn func(line uint64, bit uint) bool) boo
 type indexWriter struct {
 	f     vfs.File
 	foot  footer
-	off   int64 // of buf in the file
+	off   int64 // offset of buf in the file
 	buf   []byte
 	row   [streamRow]byte
-	used  int // bytes of the current block
+	used  int // bytes used in the current block
 	block uint64
 	err   error
 }
@@ -195,8 +195,10 @@ func (iw *indexWriter) flush() {
 // indexed describes a group's entries in a segment, for writing the index file.
 type indexed struct {
 	group uint64
-	span  span   // has its own copy of refs; empty if the segment has no live entries
-	last  uint64 // the group's last entry at the segment's end, even if it was replaced later
+	// span has its own copy of the refs. It is empty if the group's log has no entries in this
+	// segment.
+	span span
+	last uint64 // the group's last entry at the segment's end, even if it was replaced later
 }
 
 // Sealed returns the sealed segments without an index file, in order.

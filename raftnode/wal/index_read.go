@@ -13,7 +13,7 @@ import (
 type indexFile struct {
 	w      *WAL
 	foot   footer
-	starts [sections]uint64 // foot.start of each section
+	starts [sections]uint64 // the first block of each section
 	aside  atomic.Bool      // the file is damaged and was renamed: see SetIndexAside
 }
 
@@ -142,7 +142,7 @@ func (g *Group) reserve(last uint64, seg *segment) {
 	}
 }
 
-// row returns row i of a section. It is shared and must not be changed.
+// row returns row i of a section. The result points into the block cache and must not be modified.
 func (x *indexFile) row(section int, i uint64) ([]byte, error) {
 	if i >= x.foot.rows[section] {
 		return nil, x.corrupt(section, i, errors.New("a row is missing"))
@@ -206,7 +206,7 @@ func (x *indexFile) stream(s Stream) (streamRange, bool, error) {
 	if n == 0 {
 		return none, false, nil
 	}
-	var b []byte // all bits are in this line
+	var b []byte // the line of the filter that holds all of the stream's bits
 	var ferr error
 	maybe := filterBits(s, x.foot.rows[secFilter], func(line uint64, bit uint) bool {
 		if b == nil {

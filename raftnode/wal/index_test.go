@@ -74,7 +74,7 @@ func TestLookups(t *testing.T) {
 				checkLookups(t, w, rnd, Stream{UID: rnd.Uint64(), Partition: rnd.Uint32N(3)}, nil)
 			}
 			m = m.Kill()
-			w = mustOpen(t, small(m, 2)) // again, from the files
+			w = mustOpen(t, small(m, 2)) // the second round uses a reopened log
 		}
 	}
 }

@@ -26,9 +26,9 @@ func (w *WAL) searched() []*segment {
 	return slices.DeleteFunc(slices.Concat(w.archive, w.segments), func(s *segment) bool { return s.index == nil && s.lost == nil })
 }
 
-// parts calls fn for each part of a stream, and returns nil as soon as fn reports without an error
-// that it is done. An error does not stop the search. But if fn is not done after the last part,
-// parts returns the first error that occurred, because the wanted batch may be in the damaged file.
+// parts calls fn for each part of a stream, and returns nil as soon as fn returns done = true and
+// no error. An error does not stop the search. But if fn is not done after the last part, parts
+// returns the first error that occurred, because the wanted batch may be in the damaged file.
 func (w *WAL) parts(s Stream, fn func(part) (done bool, err error)) (first error) {
 	for _, seg := range slices.Backward(w.searched()) {
 		if seg.lost != nil {
@@ -84,8 +84,8 @@ func (w *WAL) ScanBack(s Stream, until uint64, max int) ([]Located, error) {
 }
 
 // walk implements Scan and ScanBack. It visits each index file at most once. If an error occurs
-// after some batches were found, it returns them without the error, which the caller's next lookup
-// will run into.
+// after some batches were found, it returns those batches and no error. The caller gets the error
+// from its next lookup.
 func (w *WAL) walk(s Stream, offset uint64, max int, back bool) ([]Located, error) {
 	k := walker{offset: offset, max: max, back: back}
 	var waiting []part // parts that do not contain the current offset, but may be needed later
@@ -184,7 +184,7 @@ func (s *segment) eachPart(fn func(part) error) error {
 // Usage describes the batches of a stream in one segment.
 type Usage struct {
 	Stream
-	First, Next uint64 // offsets
+	First, Next uint64 // the offset of the first message, and the offset after the last one
 	Bytes       int64
 	// Live is the offset at which the first batch with live messages starts. It equals Next if no
 	// batch has live messages.
@@ -206,7 +206,7 @@ func (w *WAL) Usage(number uint64, first func(Stream) uint64, fn func(Usage)) er
 			return err
 		}
 		u := Usage{p.s.Stream, p.s.first, p.s.next, int64(p.s.bytes), live}
-		for i := uint64(0); p.s.bytes == 0 && i < p.s.n; i++ { // version 1 has no sizes
+		for i := uint64(0); p.s.bytes == 0 && i < p.s.n; i++ { // version 1 of the index file lacks the total size
 			l, err := p.x.batch(p.s, p.s.at+i)
 			if err != nil {
 				return err

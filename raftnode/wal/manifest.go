@@ -23,7 +23,7 @@ type manifest struct {
 	First   uint64          `json:"first"`  // the first segment of the raft log
 	Starts  []uint64        `json:"starts"` // see WAL.Starts
 	Groups  []manifestGroup `json:"groups"`
-	Archive []manifestFile  `json:"archive"` // by number
+	Archive []manifestFile  `json:"archive"` // sorted by segment number
 }
 
 // manifestGroup is the state of a group before the first segment.

@@ -71,7 +71,7 @@ type Options struct {
 // it, no file was changed, and the node must not vote.
 type CorruptError struct {
 	Segment string // the file's path
-	Offset  int64  // of the first invalid frame, entry or block
+	Offset  int64  // offset of the first invalid frame, entry or block
 	Err     error
 }
 
@@ -102,7 +102,7 @@ var ErrTooLarge = errors.New("wal: append exceeds the maximum frame size")
 
 // Recovery describes the log that Open has read.
 type Recovery struct {
-	Segments   int    // segments on disk, before the new one
+	Segments   int    // segments on disk, not counting the one that Open creates
 	Indexed    int    // segments that were not scanned because they have an index file
 	Frames     uint64 // valid frames read
 	TornBytes  int64  // bytes from the end of the log to the last non-zero byte after it
@@ -126,10 +126,10 @@ type GroupRange struct {
 }
 
 // Sealed is a sealed segment without an index file. The index file can be created when each group
-// has applied its entries up to Last.
+// has applied its entries up to the Last of its range in Groups.
 type Sealed struct {
 	Number uint64
-	Groups []GroupRange // by group
+	Groups []GroupRange // the segment's entries, sorted by group
 }
 
 // IndexName returns the name that the segment's index file will have.

@@ -85,7 +85,7 @@ func Open(o Options) (*WAL, error) {
 		if index == nil {
 			return nil, err
 		}
-		damaged = append(damaged, index) // the next attempt reads its segment instead
+		damaged = append(damaged, index) // the next attempt scans the segment instead of this index file
 	}
 }
 
@@ -155,9 +155,9 @@ func (w *WAL) open() error {
 
 // listing has the files in the log's folder.
 type listing struct {
-	segments []uint64 // includes those of which only the index file is left
+	segments []uint64 // segment numbers, including segments of which only the index file is left
 	indexed  map[uint64]bool
-	unlisted []string // neither in the raft log nor in the archive
+	unlisted []string // files of segments that are neither in the raft log nor in the archive
 }
 
 // list reads the names in the folder, and removes files that were not complete when
@@ -266,7 +266,7 @@ func (w *WAL) recover(dir listing) (header, error) {
 	}
 	last := w.segments[len(w.segments)-1]
 	// Segments with an index file and those before w.first are not scanned, so the hard states must
-	// come from a frame of a later segment. If none was scanned, although the log has had frames
+	// come from a frame of a later segment. If no frame was scanned, although the log has had frames
 	// (firstFrame > 1), the hard states are lost.
 	if (w.recovered.Indexed > 0 || w.first > 1) && !scanned && heads[len(heads)-1].firstFrame > 1 {
 		return prev, &CorruptError{w.path(segmentName(last.number)), headerBytes, errors.New("the hard states that a segment begins with are missing")}
@@ -471,7 +471,7 @@ func (w *WAL) recoveredGroups() error {
 
 // trim truncates the trailing zeros of the segment that recovery has sealed, so that restarts do
 // not fill the disk. A file with torn data after the end of the log is left as it is. Errors are
-// ignored, because they only waste space.
+// ignored, because a failed truncation only wastes space.
 func (w *WAL) trim() {
 	if len(w.segments) < 2 || w.recovered.TornBytes > 0 {
 		return

@@ -60,7 +60,8 @@ func (g *Group) reset(index, term uint64) {
 	g.terms, g.spans = []termRun{{index, term}}, nil
 }
 
-// compact forgets the entries up to index, which is the end of a span.
+// compact forgets the entries up to and including index. It never splits a span, so index must not
+// be in the middle of one.
 func (g *Group) compact(index uint64) {
 	g.base = index
 	g.spans = slices.DeleteFunc(g.spans, func(s span) bool { return s.first <= index })

@@ -7,8 +7,9 @@ import (
 )
 
 // Store writes a store segment, which contains the live batches of a range of one group's entries.
-// Readers find them after Commit. A range without batches needs no file. After an error, call
-// Abort. Only the goroutine that calls Commit may use a Store.
+// Readers can find these batches only after WAL.Commit has added the segment. A range without
+// batches needs no file. After an error, call Abort. Only the goroutine that calls Commit may use a
+// Store.
 type Store struct {
 	GroupRange
 	w       *WAL

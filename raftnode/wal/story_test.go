@@ -49,7 +49,7 @@ func (s *story) step(d *datadriven.TestData) (string, error) {
 		before := s.w.Syncs()
 		err := s.w.Idle()
 		return fmt.Sprintf("%d syncs\n", s.w.Syncs()-before), err
-	case "power-off": // after=k: fail during the k-th change from now
+	case "power-off": // after=k: the power fails during the k-th change from now
 		k := 0
 		d.ScanArgs(s.t, "after", &k)
 		s.disk.PowerOffAfter(k)
@@ -79,7 +79,7 @@ func (s *story) step(d *datadriven.TestData) (string, error) {
 			out += fmt.Sprintf("segment %d: %v\n", sealed.Number, sealed.Groups)
 		}
 		return out, nil
-	case "zero", "flip", "put": // file=000000000001.wal at=4096 [len=512] [value=7]: damage
+	case "zero", "flip", "put": // file=000000000001.wal at=4096 [len=512] [value=7]: damage the file
 		return s.damage(d)
 	case "copy": // from=... to=... at=4096 len=400
 		return s.copy(d)
@@ -187,8 +187,8 @@ func (s *story) log(d *datadriven.TestData) (string, error) {
 	return s.group(id), nil
 }
 
-// group describes a group: its hard state and its entries by terms. Every entry is read and
-// compared with the entry that run generates.
+// group describes a group: its hard state, and the range of its entries in each term. Every entry
+// is read and compared with the entry that run generates.
 func (s *story) group(id uint64) string {
 	g := s.w.Group(id)
 	hs, _, _ := g.InitialState()

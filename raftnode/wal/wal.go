@@ -29,16 +29,16 @@ type WAL struct {
 	activeSegment
 	buf   []byte
 	lasts map[uint64]uint64 // scratch space for check
-	quiet bool              // the last frame records that all earlier frames are synced; see Idle
+	quiet bool              // set if the last frame records that all earlier ones are synced; see Idle
 	err   error             // the first error; all further writes fail
 
 	pins     sync.RWMutex // see Pin; taken before mu
 	mu       sync.RWMutex // guards what follows; not held across a sync
 	groups   map[uint64]*Group
-	segments []*segment  // the raft log, by number; the last is the active one
+	segments []*segment  // the raft log, sorted by number; the last segment is the active one
 	before   []groupLast // each group's last index at the point where segments[0] begins
-	archive  []*segment  // by number
-	reusable []string    // names of freed files
+	archive  []*segment  // sorted by number
+	reusable []string    // names of freed files that are kept to become spares
 	tail     tailBudget
 
 	spareMu  sync.Mutex // held while a spare is created
@@ -59,15 +59,15 @@ type activeSegment struct {
 	room   int64  // size of the file
 	off    int64  // where the next frame goes
 	synced int64  // the file is synced up to this offset
-	number uint64 // of the next frame
+	number uint64 // number of the next frame
 }
 
 // segment is one file of the log.
 type segment struct {
 	number, life uint64
-	end          int64      // of the valid frames
-	sealed       bool       // the next segment's header records where this one ends
-	index        *indexFile // nil while the positions of its entries are in memory
+	end          int64      // offset at which the valid frames end
+	sealed       bool       // set once the next segment's header records where this one ends
+	index        *indexFile // nil while the positions of the segment's entries are kept in memory
 	// lasts holds each group's last index at the time the segment was sealed, for the index file. It
 	// counts entries even if a later segment has replaced them.
 	lasts  []groupLast
@@ -156,7 +156,7 @@ func (w *WAL) check(recs []Record) (sync bool, err error) {
 
 // encode appends a frame's empty head and the records to b.
 func (w *WAL) encode(b []byte, recs []Record) []byte {
-	size := frameHead + blockBytes // with space for pad
+	size := frameHead + blockBytes // blockBytes leaves room for the zeros that pad adds
 	for _, r := range recs {
 		size += 2*recordHead + 8 + stateBytes
 		for _, e := range r.Entries {
@@ -393,9 +393,10 @@ func (w *WAL) empty(need int64) (f vfs.File, name string, size int64, err error)
 	return f, name, size, err
 }
 
-// create creates a file under a temporary name. fill must give it its size, and sync it.
+// create creates a file under a temporary name. The function fill must extend the file to size
+// bytes and sync it.
 func (w *WAL) create(name string, size int64, fill func(vfs.File, int64) error) (vfs.File, error) {
-	_ = w.fs.Remove(name) // left over from a crash; if it cannot be removed, Create fails
+	_ = w.fs.Remove(name) // a crash may have left it behind; if it cannot be removed, Create fails
 	f, err := w.fs.Create(name)
 	if err != nil {
 		return nil, err
@@ -435,7 +436,7 @@ func (w *WAL) PrepareSpare() error {
 	temp := w.path(spareName + vfs.TempSuffix)
 	size := w.spareBytes()
 	if size == 0 {
-		return nil // Append creates small segments
+		return nil // the disk is too full for a spare; Append will create small segments itself
 	}
 	fill := vfs.File.Zero
 	if w.hasLargeFrames() {
@@ -465,8 +466,8 @@ func (w *WAL) PrepareSpare() error {
 // small append, but for a large one it costs less than writing zeros first and the data later.
 const largeFrameBytes = 32 << 10
 
-// hasLargeFrames reports whether the frames since the last call have reached largeFrameBytes on
-// average.
+// hasLargeFrames reports whether the average size of the frames written since the last call is at
+// least largeFrameBytes.
 func (w *WAL) hasLargeFrames() bool {
 	frames, bytes := w.written.Load()-w.framesAtSpare, w.bytes.Load()-w.bytesAtSpare
 	w.framesAtSpare += frames
@@ -474,7 +475,7 @@ func (w *WAL) hasLargeFrames() bool {
 	return frames > 0 && bytes/frames >= largeFrameBytes
 }
 
-// allocate reserves the space of a segment without writing to it. It reads as zeros.
+// allocate reserves the space of a segment without writing to it. Reading that space returns zeros.
 func allocate(f vfs.File, size int64) error {
 	if err := f.Allocate(size); err != nil {
 		return err

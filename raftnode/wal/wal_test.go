@@ -403,8 +403,8 @@ func TestSpare(t *testing.T) {
 	}
 }
 
-// D3: after a failed write or sync every call returns the error, and nothing of the append is
-// visible.
+// Invariant D3: after a failed write or sync, every call returns the error, and nothing of the
+// append is visible.
 func TestD3FailedWriteEndsTheLog(t *testing.T) {
 	for _, rule := range []vfstest.Rule{
 		{Op: vfstest.OpSync, Name: segmentSuffix, Err: errors.New("input/output error")},

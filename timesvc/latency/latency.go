@@ -56,7 +56,8 @@ func (h *Histogram) Snapshot() Snapshot {
 	return s
 }
 
-// Snapshot has the counts of a Histogram at one moment, or the difference of two.
+// Snapshot has the counts of a Histogram at one moment, or the difference between two such
+// snapshots.
 type Snapshot struct {
 	Sum    time.Duration
 	counts [numBounds + 1]uint64
@@ -79,8 +80,8 @@ func (s Snapshot) Count() (n uint64) {
 	return n
 }
 
-// Quantile returns the duration that a share q of all durations does not exceed, or 0 if there
-// are none. Like Prometheus' histogram_quantile it interpolates within a bucket, and returns
+// Quantile returns the q-quantile of the durations (for example, the median if q is 0.5), or 0 if
+// there are none. Like Prometheus' histogram_quantile it interpolates within a bucket, and returns
 // the largest bound for durations above it.
 func (s Snapshot) Quantile(q float64) time.Duration {
 	count := s.Count()
@@ -100,8 +101,8 @@ func (s Snapshot) Quantile(q float64) time.Duration {
 	return lower
 }
 
-// Buckets returns the cumulative count for each bound in seconds: the buckets of a Prometheus
-// histogram without +Inf.
+// Buckets maps each upper bound, in seconds, to the number of durations up to that bound. These are
+// the buckets of a Prometheus histogram, except the one for +Inf.
 func (s Snapshot) Buckets() map[float64]uint64 {
 	buckets := make(map[float64]uint64, numBounds)
 	var n uint64

@@ -48,8 +48,8 @@ type count struct {
 	next time.Time // earliest time of the next line
 }
 
-// due counts a message. If a line may be written now, it returns the number of messages since
-// the last one.
+// due counts one occurrence of a message. If a line may be written now, it returns true and the
+// number of occurrences since the message's previous line.
 func (c *counts) due(message string, now time.Time) (n int, ok bool) {
 	c.mu.Lock()
 	defer c.mu.Unlock()

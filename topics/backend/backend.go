@@ -34,7 +34,7 @@ var (
 	ErrNoGroup = errors.New("backend: the consumer group does not exist")
 	// ErrGroupInUse means that the change is not possible while the consumer group has members.
 	ErrGroupInUse = errors.New("backend: the consumer group has members")
-	// ErrNotCoordinator means that a topics.GroupChange was submitted by the coordinator of a raft
+	// ErrNotCoordinator means that a topics.GroupChange was submitted by the coordinator in a raft
 	// term that has since ended. Nothing was changed.
 	ErrNotCoordinator = errors.New("backend: this node no longer coordinates the consumer group")
 )
@@ -167,8 +167,8 @@ type Groups interface {
 	Committed(name string) []topics.Committed
 	// TopicByUID returns a topic from the node's copy of the catalogue.
 	TopicByUID(uid uint64) (*topics.Topic, bool)
-	// ChangeGroup submits a change and returns at once. The changes of a group are applied in the
-	// order of the calls. done is called exactly once, from any goroutine and possibly before
+	// ChangeGroup submits a change and returns at once. The changes of a consumer group are applied
+	// in the order of the calls. done is called exactly once, from any goroutine and possibly before
 	// ChangeGroup returns, when this node has applied the change or when it has failed. Besides the
 	// errors of Publish, there are ErrNoGroup, ErrGroupInUse and ErrNotCoordinator.
 	ChangeGroup(c topics.GroupChange, done func(error))
@@ -206,7 +206,7 @@ type Node interface {
 // Publish is one batch for one partition.
 type Publish struct {
 	Topic     string
-	UID       uint64 // of the topic when its name was resolved; see ErrTopicGone
+	UID       uint64 // the uid that the topic had when its name was resolved; see ErrTopicGone
 	Partition uint32
 	// Partitions, if not 0, is the partition count that was used to compute Partition as Hash %
 	// Partitions; see ErrPartitions.
@@ -224,7 +224,7 @@ type Publish struct {
 	ID       string // "": none
 	Producer string // "": none
 	Seq      uint64 // number of the message, counted by the producer from 1
-	Epoch    uint64 // the producer's epoch; 0 if it has begun none, which is safe only if its name is never reused
+	Epoch    uint64 // the producer's epoch, or 0 for none; 0 is unsafe if the producer name is reused
 	Lamport  uint64 // the client's Lamport time, or 0
 	// Restored is the original offset and stamp of a message from a backup, nil for a new message. If
 	// Restored.TS is 0, there is no Batch: the publish only advances the partition to that offset
@@ -271,8 +271,8 @@ type Info struct {
 type NodeInfo struct {
 	ID       string
 	Role     string   // leader if it leads any group, else follower
-	Term     uint64   // of the catalogue, as this node knows it
-	LeaderOf []string // groups: "catalogue", "0", "1", …
+	Term     uint64   // the catalogue's raft term, as this node knows it
+	LeaderOf []string // the groups that the node leads: "catalogue", or shards "0", "1", …
 	Gossip   string   // alive, suspect, dead, left or unknown, as this node sees it
 }
 

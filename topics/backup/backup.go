@@ -103,7 +103,7 @@ type partition struct {
 	end   uint64 // Topic.Next of this partition
 	first uint64 // the first offset: earlier messages have expired
 	next  uint64 // offset after the last message
-	ts    uint64 // of the last message
+	ts    uint64 // timestamp of the last message
 }
 
 func newProgress(info *Info) progress {

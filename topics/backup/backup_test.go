@@ -164,7 +164,7 @@ func TestExpiredMessages(t *testing.T) {
 	}
 }
 
-// Large partitions have several files.
+// The messages of a large partition are split into several files.
 func TestFilesHaveALimitedSize(t *testing.T) {
 	topic := v1alpha1.NewTopic()
 	topic.Name = "a"

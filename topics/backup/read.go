@@ -24,8 +24,8 @@ type Reader struct {
 	info     *Info
 	progress progress
 	sums     bytes.Buffer        // checksums of the files read so far, in the format of SHA256SUMS
-	first    map[string][]uint64 // from first.json
-	name     string              // of the current file
+	first    map[string][]uint64 // content of first.json: by topic, each partition's first offset
+	name     string              // name of the current message file
 	lines    []byte              // the rest of the current file
 	buffer   bytes.Buffer
 }

@@ -22,7 +22,7 @@ import (
 // Writer writes a backup, which is complete only after Close. It is not safe for concurrent use.
 type Writer struct {
 	to       target
-	sums     bytes.Buffer // SHA256SUMS
+	sums     bytes.Buffer // checksums of the files written so far; Close writes them to SHA256SUMS
 	progress progress
 	bytes    int64 // total size of the files written so far
 

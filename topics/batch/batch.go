@@ -105,7 +105,7 @@ func (b Batch) Compressed() bool { return b.codec() != uncompressed }
 type Producer struct {
 	ID       int64
 	Epoch    int16
-	Sequence int32 // of the first record; it starts at 0 and wraps at 2^31
+	Sequence int32 // the first record's sequence number; the numbers start at 0 and wrap at 2^31
 }
 
 // Producer returns the producer fields of the header, or false if the batch has no producer id.

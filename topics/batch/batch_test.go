@@ -210,7 +210,7 @@ func TestBounded(t *testing.T) {
 		return p
 	}
 	record := func(body ...byte) []byte { return append(varints(int64(len(body))), body...) }
-	begin := func(fields ...int64) []byte { return append([]byte{0}, varints(fields...)...) } // attributes, time, offset delta, …
+	begin := func(fields ...int64) []byte { return append([]byte{0}, varints(fields...)...) } // a record's attributes byte, then the given varints
 	wide, _ := Build(nil, []Record{{Value: make([]byte, 64<<20)}})
 	bomb := zipped(t, wide)
 	for _, tc := range []struct {

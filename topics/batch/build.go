@@ -40,7 +40,7 @@ func appendHeader(dst []byte) []byte {
 	h[atMagic] = magic
 	for _, f := range [...]struct{ at, n int }{{atLeaderEpoch, 4}, {atProducerID, 8}, {atProducerEpoch, 2}, {atBaseSequence, 4}} {
 		for i := range f.n {
-			h[f.at+i] = 0xff // -1: none
+			h[f.at+i] = 0xff // sets the field to -1, which means that it has no value
 		}
 	}
 	return append(dst, h[:]...)
@@ -93,7 +93,7 @@ func appendRecord(dst []byte, r *Record, timestampDelta int64, offsetDelta int) 
 
 func appendNullable(dst, p []byte) []byte {
 	if p == nil {
-		return append(dst, 1) // -1, zigzag
+		return append(dst, 1) // the length -1 (null) in zigzag encoding
 	}
 	dst = binary.AppendVarint(dst, int64(len(p)))
 	return append(dst, p...)

@@ -15,9 +15,9 @@ const (
 
 // limits are the limits of Check.
 type limits struct {
-	bytes       int // of the whole batch
+	bytes       int // size of the whole batch
 	records     int // number of records
-	recordBytes int // Record.Bytes
+	recordBytes int // size of one record, as defined by Record.Bytes
 }
 
 // MaxBytes is the size of the largest batch. It has room for a message of 16 MiB.
@@ -202,7 +202,7 @@ func parseRecord(p []byte, r *Record, keep bool) (int, error) {
 
 // varint returns a zigzag-encoded number, and the bytes after it.
 func varint(p []byte) (int64, []byte, error) {
-	if len(p) > 1 && p[0]&p[1] < 0x80 { // one or two bytes, as most are
+	if len(p) > 1 && p[0]&p[1] < 0x80 { // fast path: most varints have one or two bytes
 		u, n := int64(p[0]), 1
 		if u >= 0x80 {
 			u, n = u&0x7f|int64(p[1])<<7, 2

@@ -109,7 +109,7 @@ func unpackZstd(p []byte, maxBytes int) ([]byte, error) {
 		d = &zstdDecoder{z, limit}
 	}
 	defer zstdDecoders.Put(d)
-	out, err := d.DecodeAll(p, nil) // uses the output as the window
+	out, err := d.DecodeAll(p, nil) // needs no buffer for the window: it uses the output for that
 	if errors.Is(err, zstd.ErrDecoderSizeExceeded) || errors.Is(err, zstd.ErrWindowSizeExceeded) {
 		return nil, errLimit
 	}

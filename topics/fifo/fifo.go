@@ -5,7 +5,7 @@ package fifo
 // concurrent use.
 type Queue[T any] struct {
 	items []T
-	head  int // items before it were popped
+	head  int // index of the oldest item; items[:head] have been popped
 }
 
 // Of returns a queue that contains items. The queue takes ownership of the slice.
@@ -41,7 +41,7 @@ func (q *Queue[T]) Pop() (item T) {
 		return item
 	}
 	item = q.items[q.head]
-	clear(q.items[q.head : q.head+1]) // for the garbage collector
+	clear(q.items[q.head : q.head+1]) // so that the garbage collector can free the item
 	q.head++
 	if q.head == len(q.items) {
 		q.items, q.head = q.items[:0], 0

@@ -56,7 +56,7 @@ func (s *State) Check(file File, from, n int64) (next int64, err error) {
 // errDamaged means that a state file has a block with a wrong checksum.
 var errDamaged = errors.New("the checksum of a block is wrong")
 
-// checker verifies the blocks of a state file from off.
+// checker verifies the blocks of a state file, starting at position off.
 type checker struct {
 	file File
 	off  int64

@@ -34,7 +34,7 @@ func TestCheckFindsFlippedBits(t *testing.T) {
 	s := newShard(t)
 	st := open(t, disk)
 	for range 2 {
-		s.publish(rng, 2000) // several blocks
+		s.publish(rng, 2000) // enough for a state file with several blocks
 		if err := st.Save([]GroupState{{Group: 12, State: s.broker.Checkpoint()}}, nil); err != nil {
 			t.Fatal(err)
 		}

@@ -23,10 +23,10 @@ const (
 	fileVersion = 8
 	// oldestVersion is the oldest version that can be read. It has fewer kinds of records.
 	oldestVersion = 7
-	headerBytes   = 24       // magic, version, group, sequence number
-	blockHead     = 8        // length, CRC32C
+	headerBytes   = 24       // size of a file's header: magic, version, group, sequence number
+	blockHead     = 8        // size of a block's header: length and CRC32C
 	blockBytes    = 64 << 10 // a block ends when it reaches this size
-	endBytes      = 8 + 8    // the head of an empty block, the number of records
+	endBytes      = 8 + 8    // a file ends with an empty block's header and the record count
 	// maxBlockBytes is the maximum size of a block. Readers check it before they allocate
 	// memory.
 	maxBlockBytes = blockBytes + maxKeyBytes + topics.MaxStateValueBytes + 16
@@ -322,7 +322,7 @@ func (r *fileReader) end(at int64) error {
 // records are left out.
 type merge struct {
 	files      []*fileReader // oldest first
-	open       []*fileReader // those that have not ended
+	open       []*fileReader // the files that have not been read to their end
 	key, value []byte
 }
 

@@ -57,7 +57,7 @@ type State struct {
 	meta      *Meta
 	maxDeltas int // number of deltas that triggers a merge into a new base
 	manifests map[uint64]*Manifest
-	sequence  uint64 // of the next file
+	sequence  uint64 // sequence number of the next state file
 }
 
 const (
@@ -280,7 +280,7 @@ func (s *State) writeBase(group uint64, files []File, filter *topics.StateFilter
 	if err != nil {
 		return File{}, err
 	}
-	defer records.close() // the files are only read
+	defer records.close() // the error does not matter, because the files are only read
 	w, name, err := s.create(group)
 	if err != nil {
 		return File{}, err

@@ -74,7 +74,7 @@ func (s *shard) publish(rng *rand.Rand, n int) {
 		s.t.Fatal(len(outs), err)
 	}
 	for _, out := range outs {
-		if code := out.Result.Code; code != topics.OK && code != topics.Busy { // Busy: maxIDs is reached
+		if code := out.Result.Code; code != topics.OK && code != topics.Busy { // Busy is expected once the shard has maxIDs ids
 			s.t.Fatalf("a publish was refused: %+v", out)
 		}
 	}
@@ -113,7 +113,8 @@ func open(t *testing.T, fsys vfs.FS) *State {
 	return st
 }
 
-// Writes checkpoints of two groups with random power failures, and restarts both from the files.
+// Writes checkpoints of two groups while the power fails at random moments, and restarts both
+// groups from the files.
 func TestWholeCheckpoint(t *testing.T) {
 	var crashes, merged, restored int
 	for seed := range uint64(25) {

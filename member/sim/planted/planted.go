@@ -64,7 +64,8 @@ const (
 	// messages also came from a backup. Checkpoints do not record whether they did, so after a
 	// restart the partition refuses the rest of the backup.
 	RestoredForgotten = "restored_forgotten"
-	// StretchAcrossGap (topics): a stretch is extended by a batch whose command is not adjacent.
+	// StretchAcrossGap (topics): a batch is added to a stretch although its command does not
+	// directly follow the stretch in the entry.
 	StretchAcrossGap = "stretch_across_gap"
 	// BatchersInMemory (topics): checkpoints omit Kafka's producers, so a restart forgets them.
 	BatchersInMemory = "batchers_in_memory"
@@ -100,9 +101,9 @@ const (
 	FreedBeforeCheckpoint = "freed_before_checkpoint"
 	// MergedWithoutCopy (member): compaction frees small store segments without copying their batches.
 	MergedWithoutCopy = "merged_without_copy"
-	// TransferFromApplied (member): a replica starts to fetch after its applied index instead of
-	// after its last indexed entry. It loses the batches in between, because installing the
-	// snapshot discards their positions.
+	// TransferFromApplied (member): a replica that needs a snapshot fetches only the batches after
+	// its applied index, instead of all those after the last entry that it has indexed. It loses
+	// the batches in between, because installing the snapshot discards their positions.
 	TransferFromApplied = "transfer_from_applied"
 	// SnapshotNotSaved (member): node.json does not record that a snapshot has replaced a group's log.
 	SnapshotNotSaved = "snapshot_not_saved"

@@ -39,7 +39,8 @@ type MemOptions struct {
 	Faults MemFaults
 }
 
-// MemFaults are the faults of a network. The zero value has none, and a delay of 100 us.
+// MemFaults are the faults of a network. With the zero value, there are no faults and each message
+// takes 100 us.
 type MemFaults struct {
 	// MinDelay and MaxDelay limit the delay of a message. If they differ, messages can overtake
 	// each other. Both zero means 100 us.
@@ -66,7 +67,7 @@ type MemNode struct {
 	met         map[*MemNode]bool   // incarnations with which greetings were exchanged
 	heard       map[*MemNode]bool   // incarnations from which a message has arrived
 	latest      map[uint64]uint64   // by sender: the highest message number delivered so far, to detect reordering
-	linked      map[uint64]*MemNode // peers for which the last call was OnUp
+	linked      map[uint64]*MemNode // peers for which OnUp was called, and OnDown not yet
 }
 
 // NewMem returns a network without nodes.
@@ -218,7 +219,7 @@ func (e *MemNode) connected(peer *MemNode) {
 	e.recv.OnLink(peer.id, true)
 }
 
-// down calls OnDown if the last call was OnUp.
+// down calls OnDown for a peer, if this node is running and considers the peer connected.
 func (e *MemNode) down(peer uint64) {
 	if e.up && e.linked[peer] != nil {
 		delete(e.linked, peer)

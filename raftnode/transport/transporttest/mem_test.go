@@ -130,7 +130,8 @@ func TestMemCutsOneDirection(t *testing.T) {
 	}
 }
 
-// A long interruption ends the connections in both directions. They are restored when it ends.
+// A long interruption ends the connections in both directions. They are restored after the
+// interruption.
 func TestMemEndsSilentConnections(t *testing.T) {
 	n := newNetwork(1, MemFaults{})
 	n.trace = nil
@@ -178,7 +179,7 @@ func TestMemCrashIsReportedToConnectedNodes(t *testing.T) {
 	n.Crash(1)
 	n.nodes[0].Send(2, transport.Message{Kind: transport.KindNack, Body: []byte("from the dead")})
 	n.attach(1)
-	n.nodes[0].Close() // the old incarnation is closed
+	n.nodes[0].Close() // closing the old incarnation must not crash the new one
 	n.v.run()
 	want := []string{"200µs: 2->1 for the next one", "200µs: 2 sees 1 down", "200µs: 1 sees 2 up", "200µs: 2 sees 1 up", "2.0001s: 3 sees 1 down"}
 	if !slices.Equal(n.trace, want) {

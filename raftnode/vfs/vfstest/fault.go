@@ -28,9 +28,9 @@ const (
 
 // Rule makes calls fail. Zero values of Op and Name match all calls.
 type Rule struct {
-	// Op is the call.
+	// Op restricts the rule to one kind of call.
 	Op Op
-	// Name is part of the file's name.
+	// Name restricts the rule to files whose path contains this string.
 	Name string
 	// After is the number of matching calls that succeed first.
 	After int
@@ -40,7 +40,7 @@ type Rule struct {
 	Err error
 	// Torn makes a failing write change the first half of its range.
 	Torn bool
-	// Do is called before the call, without a lock, so it may block.
+	// Do, if set, runs before each call that the rule affects. No lock is held, so Do may block.
 	Do func()
 }
 

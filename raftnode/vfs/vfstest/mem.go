@@ -34,14 +34,14 @@ type Mem struct {
 	memTree
 	locks map[string]bool
 	off   bool
-	fuse  int // remaining changes until the power fails; 0: never
+	fuse  int // number of changes left until the power fails, or 0 if no failure is planned
 	free  uint64
 	files int // number of open files
 }
 
 // memTree holds the files and folders of a Mem.
 type memTree struct {
-	live    map[string]*memNode // by cleaned path
+	live    map[string]*memNode // the files that programs see, by cleaned path
 	durable map[string]*memNode
 	dirs    map[string]bool // folders are durable at once, as MkdirAll guarantees
 	pending map[string][]nameChange
@@ -60,8 +60,8 @@ type memNode struct {
 	shared bool
 }
 
-// unshare must be called before data or disk are modified. Crash shares them instead of copying
-// them, because most files never change afterwards.
+// unshare must be called before data or disk are modified. Crash lets the old and the new Mem share
+// these slices instead of copying them, because most files never change afterwards.
 func (n *memNode) unshare() {
 	if n.shared {
 		n.data, n.disk = slices.Clone(n.data), slices.Clone(n.disk)

@@ -16,7 +16,7 @@ import (
 // nameChange records that a name was created (from is empty), removed (to is empty) or renamed.
 type nameChange struct {
 	from, to string
-	node     *memNode // nil: a renamed folder
+	node     *memNode // the file, or nil if the change renames a folder
 }
 
 func (nc nameChange) apply(names map[string]*memNode) {

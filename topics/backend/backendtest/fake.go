@@ -44,7 +44,7 @@ type Fake struct {
 	heldMore    sync.Cond
 	hold        bool
 	unannounced int               // batches whose watchers have not been notified yet
-	announced   uint64            // the clock's time before the first of them was stored
+	announced   uint64            // the value of now before the first unannounced batch was stored
 	silent      map[uint64]uint64 // by group: the closed timestamp at which Silence froze it
 	ensure      func(ctx context.Context, name string) error
 	barrier     func(ctx context.Context, consistency wire.Consistency, indexes []backend.MinIndex) error
@@ -250,7 +250,7 @@ func (f *Fake) wakeClosed() {
 		if w.ts == 0 || w.ts > f.closedLocked(w.group) {
 			return false
 		}
-		w.ts = 0 // only once
+		w.ts = 0 // so that the caller is woken only once
 		return true
 	})
 }
