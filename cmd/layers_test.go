@@ -84,7 +84,8 @@ var doors = map[string][]string{
 	"golang.org/x/sys":                        {"raftnode/vfs", "raftnode/transport", "controller/proc", "controller/store", "timesvc", "config/access", "cmd/e2e"},
 }
 
-// testDoors maps dependencies to further packages, in which only tests may import them.
+// testDoors maps a dependency to packages whose tests may import it, in addition to those listed in
+// doors.
 var testDoors = map[string][]string{
 	"github.com/twmb/franz-go/pkg/kmsg": {"topics/batch", "topics/client", "topics/server", "member", "cmd/e2e"},
 	"github.com/twmb/franz-go":          {"cmd/e2e"},
@@ -289,7 +290,7 @@ func (s *sourceFile) allowedInside(imported string) string {
 	from := s.places[s.pkg]
 	switch {
 	case s.test && isDouble(imported) && below(imported, s.pkg):
-		return "" // the package's own doubles
+		return "" // a package's tests may import its own test doubles
 	case to.row > from.row:
 		return fmt.Sprintf("it is in layer %d, above layer %d", to.row, from.row)
 	case s.test:

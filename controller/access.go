@@ -17,8 +17,8 @@ type permissions struct {
 // refreshAccess updates the permissions if a cluster has changed.
 //
 // A request need not name a cluster if there is only one. If there are several, such a request gets
-// no permissions for topics, but every name that has a line in any cluster may see the clusters and
-// their nodes.
+// no permissions for topics, but every name that is listed in spec.access of any cluster may see the
+// clusters and their nodes.
 func (c *Controller) refreshAccess() {
 	p := &c.permissions
 	p.mu.Lock()

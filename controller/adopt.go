@@ -149,8 +149,9 @@ func (c *Controller) findRunning(ctx context.Context, n *node, cl *v1alpha1.Clus
 	run.DataDir = filepath.Join(cl.Spec.DataRoot, spec.ID)
 	run.Ports = []int{spec.Port, spec.PeerPort, spec.HTTPPort, spec.KafkaPort}
 	run.Address = m.place.address
-	// Assume that the settings of the process match the spec, so that the node is not restarted. In
-	// a cluster on several machines, the first probe corrects this.
+	// Assume that the settings of the process match the spec, so that the node is not restarted. If
+	// the cluster is on several machines and the assumption is wrong, the first probe corrects the
+	// record.
 	run.Settings, run.Generation = cl.Spec.SettingsHash(), cl.Generation
 	run.UID = answer.UID
 	run.Incarnation = answer.Incarnation

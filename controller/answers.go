@@ -44,8 +44,9 @@ func (c *Controller) probe(ctx context.Context, n *node, cl *v1alpha1.Cluster) {
 		return
 	}
 	if m.run.Executable == "" && cl.Spec.IsSpread() && st.Process.Settings != "" {
-		// The node was started by hand. If its settings are outdated, the controllers of the other
-		// machines wait for its restart.
+		// The node was started by hand, so record the settings that it really has. If they are
+		// outdated, the controllers of the other machines wait for its restart, so this controller
+		// must know that the restart is due.
 		m.run.Settings = st.Process.Settings
 	}
 	c.answered(n, st, ready)
@@ -105,7 +106,7 @@ func briefly(err error) string {
 	case errors.Is(err, context.DeadlineExceeded):
 		return "no response within " + probeTimeout.String()
 	case errors.As(err, &errno):
-		return errno.Error() // connection refused, connection reset by peer
+		return errno.Error() // such as "connection refused" or "connection reset by peer"
 	case errors.Is(err, io.EOF), errors.Is(err, io.ErrUnexpectedEOF):
 		return "it closed the connection"
 	}

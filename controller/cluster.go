@@ -22,8 +22,8 @@ const purgeAnnotation = v1alpha1.Group + "/purge-data"
 func (c *Controller) reconcileCluster(cl *v1alpha1.Cluster) (again time.Duration, err error) {
 	k := key{cluster: cl.Name}
 	if cl.DeletionTimestamp == nil {
-		// Running nodes read spec.access from this file, so retry a write that has failed. writeFiles has
-		// logged the error.
+		// Running nodes read spec.access from the cluster file, so write that file again in case an
+		// earlier write failed. The error is ignored here because writeFiles has already logged it.
 		_, _, _ = c.writeCluster(cl.Name)
 	}
 	if err := c.makeNodes(cl); err != nil {

@@ -145,7 +145,7 @@ func (c *Controller) Restart(ctx context.Context, cluster, id string, force bool
 		refusal.Reason = fmt.Sprintf("it is not responding on %s, and can only be started on that machine", spec.Host)
 	case cut:
 		refusal.Reason = cutOff(others)
-	case force && before.waiting: // end its wait
+	case force && before.waiting: // the node is waiting for permission to leave; force ends that wait
 	case n.observed.Request != plan.None || n.observed.Draining:
 		refusal.Reason = "it is already being stopped or restarted"
 	case !force:
@@ -195,8 +195,8 @@ func (c *Controller) waitObserved(ctx context.Context, cluster string) error {
 	})
 }
 
-// waitStarted waits until the node has started with a process other than that in before. It returns
-// an error if the start fails or is refused.
+// waitStarted waits until the node has started with a new process. before is the state that the node
+// had reported when the request began. It returns an error if the start fails or is refused.
 func (c *Controller) waitStarted(ctx context.Context, n *node, before reported) error {
 	var refusal plan.Action
 	patience := c.newPatience()
@@ -478,8 +478,9 @@ func (c *Controller) setStopped(cluster string, stopped bool, check func(*v1alph
 	return c.propagate(cl)
 }
 
-// propagate applies a newly stored spec to the cluster file that nodes read, the Node objects (so
-// that clients see the new generations), the holds and the peers. applyMu must be held.
+// propagate does the work that follows after a spec is stored. It schedules an exchange with the
+// other controllers, writes the cluster file that nodes read, updates the Node objects so that
+// clients see their new generations, and releases the holds of stopped nodes. applyMu must be held.
 func (c *Controller) propagate(cl *v1alpha1.Cluster) error {
 	c.shareSoon()
 	c.writeFiles(cl.Name)

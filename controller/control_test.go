@@ -208,7 +208,7 @@ func TestOppositeRequestEndsWait(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			story(t, func(t *testing.T, w *world) {
 				w.running(nil)
-				w.fake.Stubborn("n2", true) // it needs its whole grace period
+				w.fake.Stubborn("n2", true) // n2 does not exit until its grace period has ended
 				first := make(chan error, 1)
 				go func() { first <- c.first(w) }()
 				w.within(time.Second, "it is draining", func() bool { return w.status("n2").Phase == v1alpha1.NodeDraining })

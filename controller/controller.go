@@ -96,7 +96,7 @@ type Controller struct {
 	mu       sync.Mutex
 	nodes    map[key]*node
 	reports  reports
-	kept     map[string][]string  // by cluster uid: what a purge did not remove, for the waiting DELETE
+	kept     map[string][]string  // by cluster uid: the paths that a purge left behind; the DELETE request reports them
 	synced   map[string]syncState // by cluster name
 	down     string               // why all nodes must stop; empty except during a shutdown
 	changedc chan struct{}        // closed and replaced when the reported state changes

@@ -16,12 +16,12 @@ import (
 )
 
 // A node elsewhere is run by the controller of another machine, by a kubelet or by systemd. This
-// controller knows only what the node reports over HTTP: the node has a process for as long as it
-// responds.
+// controller knows only what the node reports over HTTP. It assumes that the node has a process for
+// as long as the node responds.
 
 const (
-	// awaitReturn is how long the restarts of other nodes wait for a node elsewhere that has
-	// disappeared, because it is probably restarting.
+	// awaitReturn is how long the restarts of other nodes are delayed after a node elsewhere has
+	// stopped responding. That node is probably restarting itself.
 	awaitReturn = 10 * time.Second
 	// awaitOwner is how long a request waits for another machine to start or stop its node.
 	awaitOwner = 30 * time.Second
@@ -29,7 +29,8 @@ const (
 
 // watched is what the controller remembers about a node elsewhere.
 type watched struct {
-	// start identifies the last process that responded. expected is set if its exit is no surprise.
+	// start identifies the last process that responded. expected is set if that process is expected
+	// to exit, for example because the node is being stopped or has outdated settings.
 	start    string
 	expected bool
 	// exited is set if the exit of that process has been recorded.
@@ -37,8 +38,9 @@ type watched struct {
 	// err is the error of the last probe, and lostAt the time at which the node disappeared.
 	err    error
 	lostAt time.Duration
-	// settled is set if the node is in the state that the spec asks for. changedAt is when that or
-	// the process last changed. Both times are on the monotonic clock.
+	// settled is set if the node is in the state that the spec asks for. changedAt is the last time
+	// at which settled, the spec or the node's process changed. lostAt and changedAt are on the
+	// monotonic clock.
 	settled   bool
 	changedAt time.Duration
 }
@@ -99,12 +101,13 @@ func (c *Controller) ask(ctx context.Context, k key, spec v1alpha1.NodeSpec) (st
 	case st.Process.Start == "":
 		err = fmt.Errorf("its version %s is too old to be observed", st.Version)
 	case ready == nil && len(st.Groups) == 0:
-		ready = &notReadyError{"starting"} // the previous process has answered the first probe
+		ready = &notReadyError{"starting"} // the node restarted between the two requests: its old process answered Ready
 	}
 	return st, ready, err
 }
 
-// found records a process of a node elsewhere that did not respond in the previous pass.
+// found records the process of a node elsewhere. It is called when a new process responds, and when
+// the known process responds again after it was unreachable.
 func (c *Controller) found(n *node, p nodestatus.Process) {
 	m, w := &n.machine, &n.machine.watched
 	first, same := w.start == "", p.Start == w.start
@@ -256,7 +259,8 @@ type patience struct {
 
 func (c *Controller) newPatience() *patience { return &patience{c.clock.Mono, c.clock.Mono()} }
 
-// ended reports whether waiting has been true in all calls for the last awaitOwner.
+// ended reports whether the request has waited for awaitOwner without a break. The argument says
+// whether it is waiting for the other machine now; false restarts the measurement.
 func (p *patience) ended(waiting bool) bool {
 	if !waiting {
 		p.since = p.now()

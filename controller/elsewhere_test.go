@@ -44,7 +44,9 @@ func (w *world) untilPhase(id string, phase v1alpha1.NodePhase, reason string) {
 	})
 }
 
-// The kubelet restarts the node faster than the controller probes it, and the pid stays the same.
+// In containers, every node and the controller have pid 1. The controller must not mistake its own
+// process for a node. It must also notice a restart, although the pid stays the same and the kubelet
+// restarts the node between two probes.
 func TestControllerDoesNotAdoptItselfAsContainers(t *testing.T) {
 	machineStory(t, 4, func(t *testing.T, s *site) {
 		observer, cl := s.containers()
@@ -70,7 +72,8 @@ func TestControllerDoesNotAdoptItselfAsContainers(t *testing.T) {
 	})
 }
 
-// Containers with the network of their host have its address, but their own pids.
+// A container that uses the network of its host has the host's address, so its node seems to be
+// local. But the pid that the node reports is valid only inside the container.
 func TestNodeInAnotherPIDNamespaceIsNotAdopted(t *testing.T) {
 	if proc.PIDNamespace() == "" {
 		t.Skip("this system has no pid namespaces")
@@ -213,7 +216,8 @@ func TestHostNameThatResolvesLaterAndMoves(t *testing.T) {
 	})
 }
 
-// The only folder on a machine is missing, but the nodes of the other machines have the data.
+// The only node of a machine has lost its folder. It may still start, because the nodes on the other
+// machines have the data.
 func TestNodeWithoutItsFolderStartsBesideOtherMachines(t *testing.T) {
 	machineStory(t, 3, func(t *testing.T, s *site) {
 		m2 := s.machines[1]

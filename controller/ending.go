@@ -23,7 +23,8 @@ type userSignal struct {
 	signal syscall.Signal
 }
 
-// howEnded describes how a process ended, and whether a user requested it.
+// howEnded describes how a process ended, and whether a user requested that. asked is set if the
+// node was stopped on request. by is the last signal that a user had sent to the node.
 func howEnded(exit proc.Exit, pid int, asked bool, by userSignal) string {
 	name := proc.SignalName(by.signal)
 	switch {

@@ -132,7 +132,8 @@ func (r *recorder) run(ctx context.Context) {
 	}
 }
 
-// flush writes pending events. If that fails, they remain pending until the next event.
+// flush writes pending events. If that fails, they remain pending, and the write is retried when the
+// next event is recorded.
 func (r *recorder) flush() {
 	r.flushMu.Lock()
 	defer r.flushMu.Unlock()

@@ -17,7 +17,8 @@ const (
 	applyTopicTimeout = 10 * time.Second
 )
 
-// File is a manifest that a controller follows. An object that is removed from it is not deleted.
+// File is a manifest that a controller reads regularly, to apply the objects that have changed. An
+// object that is removed from it is not deleted.
 type File struct {
 	// Name is the path, for messages.
 	Name string
@@ -88,7 +89,7 @@ func (f *followedFile) apply(ctx context.Context, withTopics bool) error {
 }
 
 // hasQuorum reports whether a cluster can store a topic. It returns true if there is no such
-// cluster, so that the attempt reports that.
+// cluster, so that the caller tries to apply the topic and gets an error that says so.
 func (f *followedFile) hasQuorum(cluster string) bool {
 	cl, err := f.c.pick(cluster)
 	return err != nil || v1alpha1.IsConditionTrue(cl.Status.Conditions, v1alpha1.ClusterQuorumAvailable)
@@ -96,7 +97,7 @@ func (f *followedFile) hasQuorum(cluster string) bool {
 
 func (f *followedFile) report(err error) {
 	f.c.log.Warn("cannot apply the file; retrying", "file", f.Name, "err", err)
-	clusters, _ := f.c.pickClusters("") // the log has the error in any case
+	clusters, _ := f.c.pickClusters("") // if this fails there are no events, but the error was logged above
 	for _, cl := range clusters {
 		f.c.warning(key{cluster: cl.Name}, v1alpha1.EventRefused, "cannot apply the file: %v", err)
 	}

@@ -78,10 +78,10 @@ func ownerOf(dir string) (*owner, error) {
 	return o, nil
 }
 
-// missingData returns an error if all nodes that have run before and should run now have lost their
-// data, for example because a disk is not mounted. Starting them would form a new, empty cluster.
-// If one node still has its data, starting is safe: that node tells the others that the cluster
-// already exists.
+// missingData returns an error if the data of all nodes is missing, for example because a disk is
+// not mounted. Only nodes that have run before and should run now are considered. Starting them
+// would form a new, empty cluster. If one node still has its data, starting is safe: that node tells
+// the others that the cluster already exists.
 func (c *Controller) missingData(cl *v1alpha1.Cluster) error {
 	var missing []string
 	for _, n := range cl.Spec.Nodes {
@@ -124,9 +124,9 @@ func (c *Controller) isMember(k key) bool {
 	return n.observed.Alive && len(n.groups) > 0
 }
 
-// foreignFolder returns an error if a data folder that is new to the cluster belongs to another
-// node or contains unrelated files. A folder whose owner cannot be read is accepted; the node
-// reports the problem when it starts.
+// foreignFolder returns an error if the data folder of a node belongs to another node or contains
+// unrelated files. It checks only the nodes that are new in cl, or whose host has changed. A folder
+// whose owner cannot be read is accepted; the node reports the problem when it starts.
 func (c *Controller) foreignFolder(cl, old *v1alpha1.Cluster) v1alpha1.FieldErrors {
 	for _, n := range cl.Spec.Nodes {
 		if old != nil {

@@ -34,8 +34,8 @@ type world struct {
 	stop    func()         // stops the controller like kill -9; its nodes continue to run
 }
 
-// fakeNodes responds for the nodes of a proctest.Fake. By default a node is ready while its process
-// is running.
+// fakeNodes simulates the HTTP responses of the nodes whose processes a proctest.Fake runs. By
+// default a node is ready while its process is running.
 type fakeNodes struct {
 	fake *proctest.Fake
 
@@ -44,21 +44,21 @@ type fakeNodes struct {
 	dataDir  map[string]string
 	unready  map[string]string // node -> reason
 	hung     map[string]bool
-	starting map[string]bool                 // has not joined its cluster: it has an identity but no status
-	dying    map[string]bool                 // closes its connections and exits 20 ms later
+	starting map[string]bool                 // nodes that have not joined yet: they report an identity but no status
+	dying    map[string]bool                 // nodes that reset the next connection and exit 20 ms later
 	slow     time.Duration                   // how long a process takes to become ready
 	observed map[int]time.Time               // pid -> time of its first probe
 	uid      map[string]string               // node -> uid of its folder
-	identity map[string]nodestatus.Identity  // address -> response of another program
+	identity map[string]nodestatus.Identity  // address -> identity that is reported there instead of the node's own
 	keyFile  string                          // the key file that nodes read
 	keys     map[int]string                  // pid -> id of its key
 	applied  uint64                          // applied index of the catalogue; default 90
-	stored   uint64                          // messages of shard 0
+	stored   uint64                          // number of messages in shard 0
 	leads    groupLeader                     // leader of all groups; default n1 in term 3
 	gossip   map[string]map[string]string    // node -> its reports about the others
 	problems map[string][]nodestatus.Problem // by node
-	drained  []string                        // reasons that were sent to nodes
-	forced   int                             // how many of them were sent with force
+	drained  []string                        // the reason in each Drain request
+	forced   int                             // number of Drain requests with force
 	leaving  map[string]nodestatus.Process   // by node
 	replaced map[string]*nodestatus.Replacement
 	load     *nodestatus.Load

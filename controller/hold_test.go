@@ -36,7 +36,7 @@ func TestHeldNodeStaysDownUntilStarted(t *testing.T) {
 			}
 			w.apply(nil) // an apply does not end the hold either
 			w.stop()
-			w.begin() // nor does another controller
+			w.begin() // a restart of the controller does not end the hold
 			w.during(10*time.Minute, "it stays down", func() bool { return w.starts("n2") == 1 && w.status("n2").Reason == "Held" })
 			refused(t, w.Restart(t.Context(), "", "n1", false), v1alpha1.ReasonConflict, "quorum would be lost")
 
@@ -90,7 +90,7 @@ func TestHoldExpires(t *testing.T) {
 		w.begin()
 		w.within(time.Second, "it is started", func() bool { return w.starts("n3") == 2 })
 
-		// A new hold replaces the previous one, and requires no process.
+		// A node that is already down can be held again. The new hold replaces the previous one.
 		w.within(5*time.Second, "it is ready", func() bool { return w.status("n3").Phase == v1alpha1.NodeRunning })
 		w.hold("n1", time.Hour)
 		w.hold("n1", 5*time.Second)

@@ -139,7 +139,7 @@ func TestCrashLoopBackOff(t *testing.T) {
 	})
 }
 
-// The reason includes the error in the last line of the node's log.
+// The reported reason for an exit includes the error in the last line of the node's log.
 func TestReasonOfExit(t *testing.T) {
 	story(t, func(t *testing.T, w *world) {
 		w.running(nil)
@@ -603,11 +603,12 @@ func TestHaltedNodeStartsAfterShutdown(t *testing.T) {
 	}
 }
 
-// Nodes of a controller that was killed are fully managed by the next one.
+// After a controller is killed, the next controller takes over its running nodes and manages them
+// like its own.
 func TestRunningNodesAreAdopted(t *testing.T) {
 	story(t, func(t *testing.T, w *world) {
 		w.running(nil)
-		w.fake.Exit("n2", 1) // the restart is counted
+		w.fake.Exit("n2", 1) // gives n2 a restart count, which the next controller must keep
 		w.within(5*time.Second, "n2 is back", func() bool { return w.status("n2").Phase == v1alpha1.NodeRunning })
 		before := w.pids()
 		w.stop()
@@ -650,7 +651,8 @@ func TestRunningNodesAreAdopted(t *testing.T) {
 	})
 }
 
-// Adopted nodes are restarted one after the other for new settings, but not for the same ones.
+// An apply that changes the settings restarts adopted nodes one after the other. An apply with
+// unchanged settings restarts none.
 func TestAdoptedNodesGetNewSettings(t *testing.T) {
 	story(t, func(t *testing.T, w *world) {
 		w.running(nil)
@@ -671,7 +673,8 @@ func TestAdoptedNodesGetNewSettings(t *testing.T) {
 	})
 }
 
-// On older kernels only the parent can read how a process ended.
+// On older kernels only the parent of a process can read its exit code, so the exit code of an
+// adopted node is unknown. The controller then restarts the node.
 func TestAdoptedNodeRestartsAfterUnknownExit(t *testing.T) {
 	story(t, func(t *testing.T, w *world) {
 		w.running(nil)
@@ -770,7 +773,8 @@ func (w *world) eventsOf(id, reason string) (lines []string) {
 	return lines
 }
 
-// byHand starts a node like a user, and marks its ports as in use.
+// byHand starts a node's process without the controller, as a user would, and marks its ports as in
+// use.
 func (w *world) byHand(cl *v1alpha1.Cluster, id string) (pid int) {
 	w.t.Helper()
 	p, err := w.fake.Start(proc.Spec{Node: id})
@@ -872,7 +876,8 @@ func TestOtherProgramOnPortIsNotAdopted(t *testing.T) {
 }
 
 // The controller was killed between starting a process and recording it, and the process does not
-// respond yet. Until it does, the lock of its log prevents a second process.
+// respond yet. Until it responds, the lock on its log file keeps the controller from starting a
+// second process.
 func TestUnrecordedStartIsAdopted(t *testing.T) {
 	story(t, func(t *testing.T, w *world) {
 		p, err := w.fake.Start(proc.Spec{Node: "n1"})

@@ -18,21 +18,22 @@ import (
 	"github.com/wiber/wiber/topics/nodestatus"
 )
 
-// site is a network of machines. Machine i has the address 10.0.0.i+1, which is also the host of
-// node i. The controllers do not pass objects on, so tests apply them on each machine.
+// site is a network of machines. The first machine has the address 10.0.0.1 and runs node n1, the
+// second has 10.0.0.2 and runs n2, and so on. The controllers do not exchange their copies of a
+// cluster, so tests apply it on each machine.
 type site struct {
-	nodeClient // the methods that these tests do not use
+	nodeClient // nil; stands in for the methods that these tests do not use
 	t          *testing.T
 	machines   []*world
 
 	mu       sync.Mutex
 	at       map[string]*world // by address or name
 	lost     map[*world]bool   // machines that do not answer
-	settings map[string]string // by start
-	hosts    map[string]string // by start: where the process listens
+	settings map[string]string // startID of a process -> hash of its settings
+	hosts    map[string]string // startID of a process -> host on which it listens
 	starts   []string          // nodes, in the order of their starts
 	pidOne   bool              // all nodes report the pid 1, as in containers
-	waiting  string            // if not empty, all nodes report it, and restart only with force
+	waiting  string            // reported by all nodes as Process.Waiting; if set, only forced restarts work
 }
 
 // machineStory runs f with the given number of machines, each with a running controller.

@@ -17,8 +17,8 @@ import (
 )
 
 // clientStall is how long the client waits for a silent node before it tries another one. The
-// client gives the node one second less than this to answer a publish. Those three seconds are
-// still enough for the nodes to elect a new leader.
+// timeout that the client sends with a publish is one second shorter, so it is three seconds. That
+// is still enough for the nodes to elect a new leader.
 const clientStall = 4 * time.Second
 
 // clients holds the topic clients that the gateway uses, one per cluster, created on first use.

@@ -22,7 +22,7 @@ type node struct {
 	key     key
 	machine machine
 
-	// observed is the input of plan. Each decision updates it immediately.
+	// observed is the node's state as package plan sees it. Each decision updates it immediately.
 	observed plan.Node
 	// process is the running process, for signals, or nil.
 	process proc.Process
@@ -69,7 +69,8 @@ type reported struct {
 	exited string
 	// draining is set if the process was asked to exit.
 	draining bool
-	// waiting is set if the process keeps running until the cluster can spare it.
+	// waiting is set if the process was asked to exit, but keeps running until it gets permission to
+	// leave.
 	waiting bool
 	// held is set if the node has no process because of a hold.
 	held bool
@@ -114,13 +115,13 @@ type processState struct {
 	startedAt time.Duration
 	// stopping is set if the process was asked to exit.
 	stopping bool
-	// forced is set if it was also told not to wait for the other nodes.
+	// forced is set if the process was asked to exit without waiting for the other nodes.
 	forced bool
 	// maybeUnsignalled is set if an earlier controller began the stop, and may not have sent SIGTERM.
 	maybeUnsignalled bool
 
 	everReady bool   // the process has been ready since it was started or adopted
-	unready   bool   // we started it or have seen it not ready; required for a Ready event
+	unready   bool   // we started it or saw it not ready, so becoming ready causes an event
 	ready     bool   // result of the last probe
 	notReady  string // why it is not ready
 	misses    int    // failed probes in a row
@@ -286,7 +287,7 @@ func (c *Controller) detectExit(n *node, cl *v1alpha1.Cluster) error {
 	return nil
 }
 
-// copyTo copies the state that plan needs to observed. ours is the controller's key.
+// copyTo fills in observed with the state that package plan needs. ours is the controller's key.
 func (m *machine) copyTo(observed *plan.Node, ours *clusterkey.Key) {
 	observed.Alive = m.process != nil
 	observed.Elsewhere, observed.Moved = m.place.elsewhere, m.moved()

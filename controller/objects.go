@@ -96,7 +96,9 @@ func (c *Controller) putCluster(cl *v1alpha1.Cluster, dryRun bool) (apiserver.Pu
 		return apiserver.Put{}, v1alpha1.Conflict(v1alpha1.KindCluster, cl.Name, "it is being deleted; try again when that is finished")
 	}
 	if old == nil && !cl.Spec.IsSpread() || old != nil && cl.Spec.DataRoot != old.Spec.DataRoot {
-		// Store the target, because the link may change. Other machines may not have that target.
+		// Resolve symbolic links in the data root, because a link may change later. This is skipped
+		// for a new cluster on several machines, because the resolved path may not exist on the
+		// others.
 		cl.Spec.DataRoot = dataroot.Resolve(cl.Spec.DataRoot)
 	}
 	if err := c.admit(cl, old); err != nil {
@@ -275,7 +277,8 @@ func (c *Controller) DeleteCluster(ctx context.Context, name string, withData, d
 	return warnings, err
 }
 
-// beginDeletion marks a cluster as deleted for a request that then waits and calls keptOf.
+// beginDeletion marks a cluster as deleted, and returns its uid. The caller must wait for the
+// deletion and then call keptOf, which removes the entry that is added to c.kept here.
 func (c *Controller) beginDeletion(name string, withData bool) (uid string, err error) {
 	c.applyMu.Lock()
 	defer c.applyMu.Unlock()

@@ -79,7 +79,8 @@ func (o *reports) remember(nodes []v1alpha1.Node) {
 	}
 }
 
-// forget removes a cluster, because a new one with the same name starts again with term 1.
+// forget removes all reports about a cluster. That is necessary because a new cluster with the same
+// name starts again with term 1.
 func (o *reports) forget(cluster string) {
 	for g := range o.leaders {
 		if g.cluster == cluster {

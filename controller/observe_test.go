@@ -48,7 +48,7 @@ func TestLeaderChangesAreEvents(t *testing.T) {
 		follows(t, w.eventLines(v1alpha1.KindNode, "n1"), "Normal LeaderChanged×1 leads the catalogue in term 3", "Normal LeaderChanged×1 leads shard 0 in term 4")
 		w.leads("n2", 7)
 		follows(t, w.eventLines(v1alpha1.KindNode, "n2"), "Normal LeaderChanged×1 leads the catalogue in term 7, after n1", "Normal LeaderChanged×1 leads shard 0 in term 8, after n1")
-		w.leads("n1", 5) // a node that lags behind
+		w.leads("n1", 5) // a report with an older term, as from a node that lags behind
 		w.leads("n2", 9)
 		follows(t, w.eventLines(v1alpha1.KindNode, "n2"), "Normal LeaderChanged×1 leads shard 0 in term 10, again")
 

@@ -65,7 +65,7 @@ type Options struct {
 	Listening func(addr string)
 
 	key   *clusterkey.Key // the content of KeyFile at the start
-	login access.Login    // for nodes that require a password
+	login access.Login    // the name and password that are sent to nodes that require them
 	// nodes sends requests to nodes. Default: over HTTP.
 	nodes nodeClient
 	peers peerClient // sends requests to other controllers

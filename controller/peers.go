@@ -96,7 +96,7 @@ func (c *Controller) shareAll(ctx context.Context) {
 
 // changeShared runs change, which applies or deletes a cluster with this spec. It first gets the
 // peers' copies, so that the change is based on the newest one, and then sends them the result. It
-// returns the expected peers with their outcomes.
+// returns the peers to report (see expected), each with the outcome of its exchange.
 func (c *Controller) changeShared(name string, spec *v1alpha1.ClusterSpec, change func() error) ([]peer, error) {
 	peers, isMember := c.peersOf(spec)
 	c.exchangeAll(c.ctx, name, peers)
@@ -107,7 +107,7 @@ func (c *Controller) changeShared(name string, spec *v1alpha1.ClusterSpec, chang
 	return expected(peers, isMember), nil
 }
 
-// problems describes each peer that may have another copy.
+// problems returns a message for each peer whose copy may differ from this controller's.
 func problems(peers []peer) (texts []string) {
 	for _, p := range peers {
 		if p.reason != "" {
@@ -139,8 +139,9 @@ func (c *Controller) peersOf(spec *v1alpha1.ClusterSpec) (peers []peer, isMember
 	return peers, isMember
 }
 
-// expected returns the peers to report. There are none if this controller only observes nodes whose
-// machines have no controllers, as on Kubernetes.
+// expected returns the peers whose state should be reported to the user. Normally that is all of
+// them. It returns none if this machine has no node of the cluster (isMember is false) and no peer
+// can be reached. The nodes then probably run without controllers, as on Kubernetes.
 func expected(peers []peer, isMember bool) []peer {
 	if isMember || slices.ContainsFunc(peers, func(p peer) bool { return !p.unreachable() }) {
 		return peers

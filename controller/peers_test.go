@@ -18,7 +18,8 @@ import (
 	"github.com/wiber/wiber/manifests/v1alpha1"
 )
 
-// fakePeers is the peerClient of the controller at from. With the zero value, no peer can be reached.
+// fakePeers is the peerClient of one controller, whose address is in the field from. With the zero
+// value, no peer can be reached.
 type fakePeers struct {
 	group *peerGroup
 	from  string
@@ -28,7 +29,8 @@ type fakePeers struct {
 type peerGroup struct {
 	a, b, c *world
 	at      map[string]*world
-	// cut has the error of all requests from and to an address.
+	// cut simulates network failures. It maps an address to the error with which all requests from
+	// or to that address fail.
 	cut sync.Map
 }
 
@@ -68,7 +70,8 @@ func peerStory(t *testing.T, f func(t *testing.T, g *peerGroup)) {
 	})
 }
 
-// demo returns the cluster with a node at each controller. dedupIDs tells its versions apart.
+// demo returns the cluster with a node at each controller. Tests pass different values of dedupIDs
+// to tell the versions of the cluster apart.
 func (g *peerGroup) demo(w *world, dedupIDs int) *v1alpha1.Cluster {
 	return w.demo(func(c *v1alpha1.Cluster) {
 		c.Spec.DataRoot, c.Spec.DedupIDs = g.a.dir+"/data", dedupIDs
@@ -146,7 +149,7 @@ func TestApplyIsBasedOnTheNewestCopy(t *testing.T) {
 		}
 		g.b.awaitNotSynced(v1alpha1.ControllerUnreachable, "--listen "+peerC)
 		g.cut.Clear()
-		g.apply(g.c, 3000) // before it has heard of the cluster
+		g.apply(g.c, 3000) // controller c does not know the cluster yet
 		if cl := g.awaitEqual(); cl.Spec.DedupIDs != 3000 || cl.Generation != 3 {
 			t.Errorf("dedupIds %d in generation %d", cl.Spec.DedupIDs, cl.Generation)
 		}

@@ -17,7 +17,7 @@ const lookupTimeout = 2 * time.Second
 
 // place says on which machine a node belongs.
 type place struct {
-	host string // of the spec
+	host string // the node's host in the spec
 	// address is the address of this machine that host stands for, or "" if there is none.
 	address string
 	// known is set once host has been resolved. A later lookup that fails changes nothing.

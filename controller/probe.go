@@ -23,7 +23,8 @@ import (
 const (
 	// probeTimeout is how long a node has to answer a probe.
 	probeTimeout = time.Second
-	// restartTimeout is how long it has to accept a restart. That request is not repeated.
+	// restartTimeout is how long a node has to accept a request to restart. That request is not
+	// repeated.
 	restartTimeout = 5 * time.Second
 	// maxNodeAnswer is the maximum size of a response. A list of a million topics is larger, and
 	// results in an error.
@@ -41,10 +42,12 @@ type nodeClient interface {
 	// Drain asks the node to exit. The reason is for its log. With force, the node does not wait
 	// until the cluster can spare it.
 	Drain(ctx context.Context, addr, reason string, force bool) error
-	// Restart asks the process with the id start to drain and to exit with v1alpha1.ExitRestart. Any
-	// other process of the node refuses the request.
+	// Restart asks a node to drain and to exit with v1alpha1.ExitRestart. The parameter start
+	// identifies the process that is meant (see nodestatus.Process). Any other process of the node
+	// refuses the request.
 	Restart(ctx context.Context, addr, start, reason string, force bool) error
-	// Topic sends a request about topics or consumer groups, and decodes the response into a value.
+	// Topic sends a request about topics or consumer groups, and stores the decoded response in the
+	// parameter into.
 	Topic(ctx context.Context, addr string, r topicRequest, into any) (header http.Header, err error)
 }
 

@@ -31,7 +31,8 @@ func openStore(o Options) (*store.Store, error) {
 }
 
 // recoverClusters restores clusters that have a file but are missing in the store. A cluster's file
-// is removed when the cluster is deleted, so such a file means that the store was damaged.
+// is removed when the cluster is deleted, so a file without a stored cluster means that the store
+// was damaged.
 func (c *Controller) recoverClusters() error {
 	entries, err := os.ReadDir(filepath.Dir(c.clusterFile("")))
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {

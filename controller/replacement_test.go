@@ -9,8 +9,8 @@ import (
 )
 
 // A node that gets a new copy of its data is not ready, although its process was ready before. Its
-// status has the reason, and there are events at the beginning and the end, also if the controller
-// restarts in between.
+// status has the reason, and there is one event when the copying begins and one when it ends, even
+// if the controller restarts in between.
 func TestReplacementIsReported(t *testing.T) {
 	story(t, func(t *testing.T, w *world) {
 		w.running(nil)

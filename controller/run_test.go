@@ -235,7 +235,7 @@ func TestRun(t *testing.T) {
 	if err == nil || !strings.Contains(err.Error(), "pid "+strconv.Itoa(os.Getpid())) {
 		t.Errorf("a second controller: %v", err)
 	}
-	// A controller on the same port reports the process that uses it.
+	// A second controller on the same port fails with an error that says that the port is in use.
 	err = Run(t.Context(), Options{State: t.TempDir(), Listen: strings.TrimPrefix(first.base, "http://")})
 	if err == nil || !strings.Contains(err.Error(), "--listen") || !strings.Contains(err.Error(), "in use") {
 		t.Errorf("on the same port: %v", err)

@@ -12,8 +12,8 @@ import (
 	"github.com/wiber/wiber/manifests/v1alpha1"
 )
 
-// Each controller stores its own copy of a cluster. This file merges the copy of another controller
-// into it, by the rules of plan.Merge. peers.go has the requests that carry the copies.
+// Each controller stores its own copy of a cluster. This file merges another controller's copy into
+// the local one, by the rules of plan.Merge. peers.go has the requests that carry the copies.
 
 // Exchange implements apiserver.Backend.
 func (c *Controller) Exchange(name string, theirs v1alpha1.Shared) (apiserver.Exchange, error) {
@@ -29,7 +29,7 @@ func (c *Controller) Exchange(name string, theirs v1alpha1.Shared) (apiserver.Ex
 }
 
 // shared returns this controller's copy of a cluster. A cluster on loopback is left out, because
-// every machine would start all of its nodes.
+// every machine that received it would take all the nodes for its own and start them.
 func (c *Controller) shared(name string) (s v1alpha1.Shared, err error) {
 	// Read the cluster first, because a deletion stores the tombstone before it removes the cluster.
 	cl, err := c.clusterOrNil(name)
@@ -95,7 +95,7 @@ func (c *Controller) merge(name string, theirs v1alpha1.Shared) error {
 		}
 		kept, lost = lost, kept
 	}
-	if m.Conflict && len(kept.ValidateUpdate(lost)) == 0 { // otherwise the other controller refuses, and loses nothing
+	if m.Conflict && len(kept.ValidateUpdate(lost)) == 0 { // no warning for an invalid update: it is refused, so no change is lost
 		c.warning(key{cluster: name}, v1alpha1.EventConflict, "changed on two machines independently; one change was overridden (%s); apply it again if you need it", clusterChanges(lost, kept))
 	}
 	return nil
@@ -163,8 +163,8 @@ func (c *Controller) admitCopy(cl, old *v1alpha1.Cluster) error {
 	case onLoopback(&old.Spec):
 		return fmt.Errorf("the machine has its own cluster %s on loopback; delete that one, or choose another name", cl.Name)
 	}
-	// Unlike an apply, do not check ports. One that is in use must not keep a machine from getting
-	// the other settings, such as revoked permissions.
+	// Ports are not checked here, as they are for an apply. A port that is in use must not keep this
+	// machine from getting the other settings, such as revoked permissions.
 	others, err := c.pickClusters("")
 	if err != nil {
 		return err
@@ -206,8 +206,9 @@ func (c *Controller) awaitExit(ctx context.Context, cl *v1alpha1.Cluster, n v1al
 	return ctx.Err() == nil
 }
 
-// checkPurged refuses to create a cluster while a node of its purged predecessor runs on another
-// machine. The new nodes would join that node and copy the deleted data.
+// checkPurged refuses to create a cluster if an earlier cluster with the same name was deleted with
+// its data, and one of its nodes still runs on another machine. The new nodes would join that node
+// and copy the deleted data.
 func (c *Controller) checkPurged(cl *v1alpha1.Cluster) error {
 	s, err := c.shared(cl.Name)
 	if err != nil || s.Cluster != nil || len(s.Deleted) == 0 || !s.Deleted[len(s.Deleted)-1].Purge {

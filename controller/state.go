@@ -21,7 +21,7 @@ import (
 type lockInfo struct {
 	PID    int    `json:"pid"`
 	Listen string `json:"listen"`
-	State  string `json:"state,omitempty"` // the state folder, in the lock of a data root
+	State  string `json:"state,omitempty"` // the controller's state folder; set only in the lock file of a data root
 }
 
 // heldError is the error for a lock that another controller holds.

@@ -20,7 +20,8 @@ func (c *Controller) continueStop(ctx context.Context, n *node, a plan.Action) {
 }
 
 // mustForce reports whether a user has forced the stop of a node elsewhere, and the node has not
-// been told yet. It may already be waiting for its permission to leave.
+// been told yet. The node must be told even if it was already asked to exit, because it may be
+// waiting for its permission to leave.
 func (c *Controller) mustForce(n *node) bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -37,7 +38,8 @@ func (c *Controller) terminate(n *node) {
 
 // explainStop tells a node what SIGTERM cannot: why it is being stopped, and whether it must exit
 // without asking the other nodes. A user who started the node by hand looks for the reason in its
-// log, not in the controller's events. Errors are only logged, because the node exits without it too.
+// log, not in the controller's events. Errors are only logged, because the node exits even if this
+// request fails.
 func (c *Controller) explainStop(ctx context.Context, n *node, a plan.Action) {
 	n.machine.forced = a.Force
 	cl, err := c.cluster(n.key.cluster)
@@ -57,7 +59,9 @@ func (c *Controller) explainStop(ctx context.Context, n *node, a plan.Action) {
 	}
 }
 
-// waitingToLeave returns the nodes that a node is waiting for before it exits, or "".
+// waitingToLeave returns the text in which a node says what it is waiting for before it exits, such
+// as "waiting for n3 (catching up)". It returns "" if the node is not waiting or its last probe
+// failed.
 func (m *machine) waitingToLeave() string {
 	if m.misses > 0 {
 		return ""

@@ -13,8 +13,8 @@ import (
 )
 
 const (
-	// throughputFor is how long the messages per second of a cluster are kept. The counts need 86
-	// kB in memory and about as much in the store.
+	// throughputFor is how long the per-second message counts of a cluster are kept. They need
+	// 86 kB in memory and about as much in the store.
 	throughputFor = 6 * time.Hour
 	// throughputLate is how long it takes until all responding nodes have reported a given second.
 	throughputLate = 2 * time.Second
@@ -41,8 +41,8 @@ type throughput struct {
 // ring is a ring buffer with the message counts of one cluster, one per second.
 type ring struct {
 	nodes  map[string]store.Reported
-	counts []float32 // by Unix second modulo its length; NaN without a report
-	newest int64     // Unix second
+	counts []float32 // indexed by Unix second modulo len(counts); NaN if no report covers the second
+	newest int64     // the latest Unix second that counts covers
 	// unsaved is the earliest Unix second whose count has changed since the last write to the
 	// store, or 0 if none has. news is set if messages were stored or a leader changed since that
 	// write.

@@ -79,7 +79,7 @@ func TestThroughput(t *testing.T) {
 	}
 }
 
-// publish advances the time while the cluster stores messages each second.
+// publish lets some seconds pass, and makes the cluster store perSecond messages in each of them.
 func (w *world) publish(seconds int, perSecond uint64) {
 	for range seconds {
 		w.pass(time.Second)

@@ -15,14 +15,15 @@ import (
 	"github.com/wiber/wiber/manifests/v1alpha1"
 )
 
-// The error codes of nodes for topics and groups that do not exist or already exist.
+// The error codes that a node returns if a topic or a consumer group does not exist, or if a topic
+// already exists.
 const (
 	noTopic     = "NO_TOPIC"
 	noGroup     = "NO_GROUP"
 	topicExists = "ALREADY_EXISTS"
 )
 
-// Topics implements apiserver.Backend: the topics of one cluster, or of all.
+// Topics implements apiserver.Backend. It returns the topics of one cluster, or of all clusters.
 func (c *Controller) Topics(ctx context.Context, cluster string) (v1alpha1.TopicList, error) {
 	clusters, err := c.pickClusters(cluster)
 	if err != nil {

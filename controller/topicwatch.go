@@ -34,7 +34,7 @@ type topicList struct {
 	versions map[topicID]string // resourceVersion of each item
 	version  string             // hash of the versions map; a restarted controller computes the same
 	index    uint64             // items include all changes up to this catalogue index
-	took     time.Duration      // duration of the request
+	took     time.Duration      // how long it took to fetch this list
 }
 
 type topicID struct{ name, uid string }
@@ -48,7 +48,9 @@ type topicLister struct {
 	// by turn.
 	requestedAt time.Duration
 
-	changedc chan struct{} // closed and replaced after a change through this controller; guarded by Controller.mu
+	// changedc is closed and replaced whenever a topic is changed through this controller. It is
+	// guarded by Controller.mu.
+	changedc chan struct{}
 }
 
 func (c *Controller) topicLister(cl *v1alpha1.Cluster) *topicLister {

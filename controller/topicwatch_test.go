@@ -26,7 +26,7 @@ type catalogueTwin struct {
 	w      *world
 	index  uint64
 	topics map[string]v1alpha1.Topic
-	old    []byte // an earlier list, returned by a node that lags behind, or nil
+	old    []byte // if not nil, an earlier list that the nodes return, as if they lagged behind
 	lists  atomic.Int64
 	slow   time.Duration // response time of a list
 }
@@ -113,7 +113,7 @@ func (w *world) watchingTopics(o apiserver.WatchOptions) *watching {
 type reader struct {
 	mu      sync.Mutex
 	events  []v1alpha1.WatchEvent
-	version string // after the last event
+	version string // the version of the real watch after the last event that was read
 	err     error
 }
 

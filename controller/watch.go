@@ -82,10 +82,10 @@ type watch struct {
 	o        apiserver.WatchOptions
 	first    []v1alpha1.WatchEvent // initial objects and a bookmark
 	follower *store.Follower
-	expired  error // error of Follow
+	expired  error // set if Store.Follow returned ErrExpired; Next reports it
 }
 
-// begin sets the initial objects and a bookmark.
+// begin prepares the first events of the watch: one for each existing object, and then a bookmark.
 func (w *watch) begin(objects []v1alpha1.Object, version string) error {
 	for _, object := range objects {
 		b, err := json.Marshal(object)

@@ -34,7 +34,7 @@ func TestWatchEndsWithController(t *testing.T) {
 	}
 	l.ask("PUT", "/apis/wiber.dev/v1alpha1/clusters/demo", cl, 201)
 	next(v1alpha1.WatchAdded)
-	next(v1alpha1.WatchModified) // its status
+	next(v1alpha1.WatchModified) // the controller has written the cluster's status
 
 	begin := time.Now()
 	l.ask("POST", "/cluster/shutdown", nil, 200)

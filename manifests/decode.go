@@ -120,7 +120,8 @@ func yamlError(err error) (line int, message string) {
 	return line, "not YAML: " + message
 }
 
-// document reads a document: an object, a list of objects, or the short form.
+// document reads a document, which is an object, a list of objects, or a cluster in the short form
+// (only a list of nodes).
 func (d *decoder) document(root *yaml.Node) {
 	defer d.stopped()
 	d.lines = map[string]int{}
@@ -146,7 +147,7 @@ func (d *decoder) document(root *yaml.Node) {
 	d.object(root, kind, "")
 }
 
-// header returns a top-level string, and whether the field exists.
+// header returns the string value of a top-level field, and whether the field exists.
 func (d *decoder) header(root *yaml.Node, key string) (string, bool) {
 	n := child(root, key)
 	if n == nil {

@@ -22,7 +22,7 @@ type jsonParser struct {
 	dec  *json.Decoder
 	data []byte
 	line int
-	at   int64 // position up to which lines were counted
+	at   int64 // the offset in data up to which lines have been counted
 }
 
 func (p *jsonParser) value(depth int) (*yaml.Node, error) {

@@ -39,7 +39,7 @@ import (
 const (
 	// MaxFileBytes is the maximum size of a file, of standard input, and of a request.
 	MaxFileBytes = 1 << 20
-	// MaxTotalBytes is the maximum size of all files of one call.
+	// MaxTotalBytes is the maximum total size of the files that one call of Decode reads.
 	MaxTotalBytes = 16 << 20
 	// maxDepth is the maximum nesting depth of values.
 	maxDepth = 32
@@ -72,7 +72,7 @@ type Document struct {
 // Error is an error in the input.
 type Error struct {
 	File    string // empty for a request
-	Line    int    // from 1; 0 if unknown
+	Line    int    // the first line is 1; 0 if the line is unknown
 	Field   string // for example spec.nodes[1].port; empty if the error is not in a field
 	Message string
 }
@@ -215,7 +215,8 @@ func DecodeTopicSpec(data []byte) (v1alpha1.TopicSpec, error) {
 	return spec, nil
 }
 
-// repeated returns an error for each document with the kind and name of an earlier one.
+// repeated returns an error for each document that has the same kind, namespace and name as an
+// earlier one.
 func repeated(docs []Document) Errors {
 	var errs Errors
 	seen := map[string]Document{}

@@ -245,7 +245,7 @@ func TestSamplesDoNotConflict(t *testing.T) {
 		docs = append(docs, more...)
 	}
 	clusters := map[string]*v1alpha1.Cluster{}
-	usedBy := map[any]string{} // ports and data folders
+	usedBy := map[any]string{} // the cluster that uses each port and each data folder
 	for _, d := range docs {
 		c, ok := d.Object.(*v1alpha1.Cluster)
 		if !ok {

@@ -31,7 +31,7 @@ func (n *node) awaitAddress(ctx context.Context, listen func(context.Context) er
 			return err
 		}
 		if cause, ok := errors.AsType[*net.OpError](err); ok {
-			err = cause // without the advice about ports
+			err = cause // drop the advice about ports that listen has added to the error
 		}
 		if n.clock.Mono() >= deadline {
 			return fmt.Errorf("host %s of node %s does not resolve to an address of this machine: %w; correct the host in the file, or its DNS record", n.self.Host, n.self.ID, err)

@@ -18,7 +18,7 @@ func TestNodeWaitsUntilItsNameResolvesToThisMachine(t *testing.T) {
 	unknown := &net.OpError{Op: "listen", Err: &net.DNSError{IsNotFound: true}}
 	for _, test := range []struct {
 		name, host string
-		errs       []error // of the attempts; the last one repeats
+		errs       []error // the result of each attempt to listen; the last one repeats
 		stopAfter  time.Duration
 		want       error
 		took       time.Duration

@@ -27,9 +27,10 @@ type PeerInfo struct {
 	Refused string `json:"refused,omitempty"`
 }
 
-// Bootstrap decides how a node with an empty or retired folder becomes part of a cluster (invariant
-// D6). The caller sends Info to the peers, passes their responses to Handle, and writes the decision
-// to disk.
+// Bootstrap decides how a node becomes part of a cluster if its folder is empty or retired
+// (invariant D6). A folder is retired when its data is lost and the node waits to rejoin as a new
+// replica. The caller sends Info to the peers, passes their responses to Handle, and writes the
+// decision to disk.
 //
 //   - If a peer belongs to the cluster, the node joins with the raft id that is reserved for its
 //     name, unless the cluster knows that name with another uid. In that case, the node has lost its
@@ -41,7 +42,7 @@ type PeerInfo struct {
 type Bootstrap struct {
 	c       BootstrapConfig
 	answers map[string]PeerInfo // responses of the nodes with empty folders
-	lost    map[string]error    // errors of the peers that do not respond
+	lost    map[string]error    // for each peer that does not respond, the last error
 	decided *Membership
 	refused error
 
@@ -52,7 +53,7 @@ type Bootstrap struct {
 
 // BootstrapConfig configures a Bootstrap.
 type BootstrapConfig struct {
-	Self    Identity // the identity on disk; it has no Member yet, or is retired
+	Self    Identity // the identity on disk; either it has no Member yet, or the folder is retired
 	Cluster string
 	Shards  int
 	Forming []string // the nodes that form the cluster

@@ -18,7 +18,7 @@ type folders struct {
 
 type folder struct {
 	id   Identity
-	boot *Bootstrap // nil: not running
+	boot *Bootstrap // nil if the node is not running
 }
 
 func newFolders(t *testing.T, names ...string) *folders {

@@ -25,8 +25,8 @@ type catalogue struct {
 
 	mu      sync.Mutex // guards the fields below
 	changes []topicChange
-	cut     uint64 // changes up to this index have been dropped from the list
-	noted   uint64 // changes up to this index have been recorded; cat may be newer
+	cut     uint64 // changes up to this log index have been dropped from the list above
+	noted   uint64 // changes up to this log index have been recorded; cat may have applied later ones
 	// refused lists the topics for which a shard has refused a request because this copy of the
 	// catalogue is outdated. The key is the topic's uid. The value is the outdated partition count,
 	// or deletedTopic if the shard has deleted the topic. An entry is removed when this copy
@@ -223,7 +223,7 @@ func (e *Engine) TopicByUID(uid uint64) (*topics.Topic, bool) {
 	return &t, true
 }
 
-// Deleted reports whether this node's copy of the catalogue has the deletion of a topic.
+// Deleted reports whether a topic has been deleted, according to this node's copy of the catalogue.
 func (e *Engine) Deleted(uid uint64) bool {
 	e.cat.g.mu.Lock()
 	defer e.cat.g.mu.Unlock()

@@ -59,7 +59,7 @@ func newLonely(t *testing.T, id uint64, send outside) *lonely {
 
 func quiet(uint64, transport.Message) {}
 
-// entry returns the next entry of the catalogue, with a request of node 3.
+// entry returns the next entry of the catalogue. It contains r, as if node 3 had submitted it.
 func (e *lonely) entry(r topics.Request) topics.Entry {
 	e.index++
 	e.numbers++

@@ -15,7 +15,7 @@ import (
 // effect.
 type changes struct {
 	mu  sync.Mutex
-	due bool // set by retry: resend the failed changes if no new ones are waiting
+	due bool // set by retry; tells next to resend the failed changes if no new ones are waiting
 	changeProgress
 }
 

@@ -36,7 +36,8 @@ type single struct {
 // onlyN1 is the cluster of a single node.
 var onlyN1 = &Membership{ClusterID: "c", Cluster: "demo", Shards: 2, Nodes: []NodeIdentity{{Name: "n1", RaftID: 1, UID: "uid-n1"}}}
 
-// startFolder opens a folder, joins the cluster if it is empty, and counts the start, as a node does.
+// startFolder does what a node does when it starts. It opens a folder, joins the cluster if the
+// folder is empty, and counts the start.
 func startFolder(t *testing.T, disk vfs.FS, node string, m *Membership) *Folder {
 	t.Helper()
 	f, err := OpenFolder(disk, ".", node, cryptorand.Reader)
@@ -63,7 +64,7 @@ func startSingle(t *testing.T, disk *vfstest.Mem, logger *slog.Logger) (*single,
 	return startSingleWith(t, disk, logger, openSmallLog)
 }
 
-// startSingleWith is startSingle with another function that opens the log.
+// startSingleWith is like startSingle, but opens the log with openLog.
 func startSingleWith(t *testing.T, disk *vfstest.Mem, logger *slog.Logger, openLog func(*Folder) (*wal.WAL, error)) (*single, error) {
 	t.Helper()
 	s := &single{t: t, disk: disk, fault: vfstest.NewFault(disk), inbox: newInbox()}

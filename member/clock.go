@@ -39,10 +39,10 @@ type clock struct {
 	logged  timesvc.State     // the last logged state of this node's clock
 	peers   map[uint64]string // the last logged state of each peer's clock
 
-	response []byte // buffer; owned by the goroutine that reads packets
+	response []byte // reused buffer for responses; owned by the goroutine that reads packets
 }
 
-// startClock assigns this start its number and creates the clock. Peers use the start number to
+// startClock gives the node a new start number and creates the clock. Peers use the start number to
 // tell this clock from those of earlier starts.
 func (n *node) startClock() (*clock, error) {
 	older, err := n.folder.CountStart()
@@ -199,7 +199,7 @@ func (c *clock) status() timesvc.Status {
 	return c.ref.Status()
 }
 
-// lines returns the clocks of all nodes, in the order of the cluster.
+// lines returns the clocks of all nodes, in the order in which the membership lists the nodes.
 func (c *clock) lines() []wire.ClockLine {
 	s := c.status()
 	lines := make([]wire.ClockLine, 0, len(c.member.Nodes))

@@ -35,7 +35,7 @@ func TestTimestampsAhead(t *testing.T) {
 		Logger: slog.New(slog.NewTextHandler(&said, nil)),
 	}}
 	for _, step := range []struct {
-		passed, ahead int64 // µs since the last step; µs by which the stamp is ahead
+		passed, ahead int64 // in µs: the time since the last step, and how far the stamp is ahead
 		reported      int64
 		says          string
 	}{

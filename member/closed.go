@@ -17,13 +17,13 @@ type closedTime struct {
 	// messages up to that timestamp.
 	announced uint64
 	received  topics.ClosedTimestamp // the latest closed timestamp from a leader
-	valid     topics.ClosedTimestamp // the latest one that is usable, which means After <= announced
+	valid     topics.ClosedTimestamp // the latest received value that is usable (After <= announced)
 	highest   uint64                 // the highest closed timestamp of any term; see rememberLocked
-	requested time.Duration          // time of the last request, on the engine's clock
+	requested time.Duration          // when this node last asked the leader, on the engine's clock
 	waits     []*closedWait
 }
 
-// closedWait is a waiter that is notified when ts is closed.
+// closedWait is a waiter that is notified when the group's closed timestamp reaches ts.
 type closedWait struct {
 	ts uint64
 	w  watch

@@ -15,7 +15,7 @@ import (
 type compaction struct {
 	fetcher // copies the current range
 	victims []*usage
-	ranges  []wal.GroupRange // still to be copied
+	ranges  []wal.GroupRange // the ranges of entries that are still to be copied
 	change  wal.Change
 }
 
@@ -118,7 +118,7 @@ func (u *usage) copyBytes() int64 {
 type span struct {
 	wal.GroupRange
 	bytes  int64    // size of the live batches
-	copied bool     // the span includes a victim, so it is copied to a store segment
+	copied bool     // the span includes a segment chosen for compaction, so it is copied
 	merged []uint64 // neighbouring store segments that are merged into the copy
 }
 

@@ -16,7 +16,8 @@ import (
 
 // fullOfFiveTopics returns a node whose disk is full, with the messages of five topics (t0 to t4)
 // interleaved in its log. *capacity is the size of the disk in bytes: the function lowers it to the
-// space in use, and the caller may change it later. The node writes its log messages to said.
+// space in use, and the caller may change it later. The node writes its log messages to the buffer
+// named said.
 func fullOfFiveTopics(t *testing.T, capacity *int64, said *bytes.Buffer) *storeModel {
 	t.Helper()
 	disk := vfstest.NewMem(rand.New(rand.NewPCG(1, 2)))

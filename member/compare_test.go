@@ -24,7 +24,7 @@ func TestReplicaThatDiffersFromAMajorityStops(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	sent := map[uint64]int{} // reports, by receiver
+	sent := map[uint64]int{} // the number of reports sent to each node
 	e, err := NewEngine(EngineConfig{
 		Folder: folder, Log: log,
 		Transport: outside(func(to uint64, m transport.Message) {

@@ -36,8 +36,8 @@ func (e *Engine) Committed(name string) []topics.Committed {
 	return g.broker.Committed(name)
 }
 
-// ChangeGroup implements backend.Groups. On full disks it refuses commits, because a steady stream
-// of them would use up the space that the nodes need to free messages.
+// ChangeGroup implements backend.Groups. While the disks are full, it refuses to commit offsets,
+// because a steady stream of commits would use up the space that the nodes need to free messages.
 func (e *Engine) ChangeGroup(c topics.GroupChange, done func(error)) {
 	id := e.consumerShard(c.Name).id
 	if c.Membership == nil && !c.Delete && e.Status()[id].NoSpace {

@@ -57,7 +57,7 @@ type folderSize struct {
 	bytes uint64
 	files int
 	free  uint64
-	age   int // samples since then
+	age   int // the number of calls of sample since the last measurement
 }
 
 const (
@@ -79,7 +79,8 @@ func (f *folderSize) sample(free uint64) uint64 {
 	return f.bytes
 }
 
-// folderBytes returns the size and the number of all files in a folder, 0 if it cannot be read.
+// folderBytes returns the total size and the number of the files in a folder. Both are 0 if the
+// folder cannot be read.
 func folderBytes(dir string) (all uint64, files int) {
 	err := filepath.WalkDir(dir, func(_ string, entry fs.DirEntry, err error) error {
 		if err == nil && entry.Type().IsRegular() {

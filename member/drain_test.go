@@ -45,7 +45,8 @@ func TestLastNodeStopsWithUnansweredRequests(t *testing.T) {
 	}
 }
 
-// A node keeps serving while it waits, and the wait has an end.
+// A node that is asked to stop keeps serving while it waits for permission to leave. If it gets no
+// permission, it leaves when its grace period ends.
 func TestNodeLeavesWithoutPermissionWhenItsGracePeriodEnds(t *testing.T) {
 	c := testCluster(t, 3)
 	c.Spec.TerminationGracePeriod = v1alpha1.Duration(time.Second)

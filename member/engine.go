@@ -19,7 +19,8 @@ import (
 )
 
 // Engine contains everything in a node that makes decisions, without goroutines, clock or
-// sockets. Run calls it from several goroutines, member/sim calls many engines from one.
+// sockets. Run calls it from several goroutines. The simulation (member/sim) calls many engines
+// from a single goroutine.
 //
 // Each method is called by one of these:
 //
@@ -42,19 +43,21 @@ type Engine struct {
 	status  atomic.Pointer[[]raftnode.GroupStatus]
 	// diverged is set if this node's data differs from that of a majority.
 	diverged atomic.Pointer[topics.DivergedError]
-	recorded atomic.Bool // set while the request to record this start is in flight or has succeeded
+	// recorded is set when the request to record this node's start number in the catalogue is sent,
+	// and cleared if that request fails.
+	recorded atomic.Bool
 	starts   struct {
 		mu  sync.Mutex       // guards met
 		met map[uint64]Start // the newest start of each peer that has connected
 	}
 	changes   changes
 	lookups   lookups
-	limited   *slog.Logger // rate-limited, for messages that peers and clients can trigger
+	limited   *slog.Logger // a rate-limited logger, for log lines that peers and clients can trigger
 	settling  settling     // owned by the settle loop
 	expired   uint64       // version of the catalogue at the last Expire; owned by the settle loop
-	scrub     scrubbing    // owned by the settle loop, except for damages
+	scrub     scrubbing    // owned by the settle loop, except for scrub.damages
 	reclaim   reclaiming   // owned by the settle loop
-	transfers transfers    // owned by the settle loop, except for the inbox
+	transfers transfers    // owned by the settle loop, except for transfers.inbox
 	storage   storageCounters
 	space     space
 	draining  bool // owned by the raft loop
@@ -62,11 +65,11 @@ type Engine struct {
 
 // EngineConfig configures an Engine.
 type EngineConfig struct {
-	Folder    *Folder  // must have joined a cluster, and CountStart must have been called
+	Folder    *Folder  // its node must have joined a cluster, and CountStart must have been called
 	Log       *wal.WAL // not closed by the engine
 	Transport transport.Transport
-	// Reference returns the cluster's reference time in microseconds and its maximum error,
-	// -1 if unsynchronised.
+	// Reference returns the cluster's reference time in microseconds and its maximum error. The
+	// error is -1 if the clock is unsynchronised.
 	Reference func() (us, eps int64)
 	// Raw is timesvc.Clock.Raw, with which leaders measure elapsed time.
 	Raw func() (elapsed time.Duration, epoch uint32)
@@ -229,7 +232,7 @@ func (p proposer) NextEntry(term uint64) []byte {
 type Work struct {
 	Append  []wal.Record     // call Engine.Append, then Appended
 	Apply   []raftnode.Apply // call Engine.Apply for each, in order within a group, then Applied
-	Held    bool             // messages with only a new commit index are delayed; call Release within 1 ms
+	Held    bool             // call Release within 1 ms: messages that carry only a new commit index were held back
 	Drained bool             // this node is draining, and has handed over all the groups it can
 	Err     error            // this node's data is damaged; the process must exit
 }

@@ -47,7 +47,8 @@ const restoreAdvice = "restore the folder from a backup made after the node last
 
 // OpenFolder reads a node's folder, which must exist. It creates and syncs a uid if the folder is
 // empty. rand is the source of uids and start numbers. If the folder must not be used, OpenFolder
-// changes nothing and returns a *RefusedError, or a *LostError if the cluster can replace the node.
+// changes nothing and returns an error. The error is a *LostError if the cluster can replace the
+// node, and a *RefusedError otherwise.
 func OpenFolder(fsys vfs.FS, dir, node string, rand io.Reader) (*Folder, error) {
 	f := newFolder(fsys, dir, rand)
 	path := f.path(nodefile.Name)

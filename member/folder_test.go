@@ -62,7 +62,7 @@ func TestD6IdentityIsOnDiskFirst(t *testing.T) {
 	}
 }
 
-// Restoring an older node.json, or an older folder, sets the count of starts back. Start numbers must
+// Restoring an older node.json, or an older folder, lowers the count of starts. Start numbers must
 // still be new, because leaders ignore requests that look like those of earlier starts.
 func TestNoStartNumberIsUsedTwice(t *testing.T) {
 	start := func(disk *vfstest.Mem) (*vfstest.Mem, Start) {

@@ -37,13 +37,13 @@ type group struct {
 	// lost is 0 unless the group's checkpoint is damaged. In that case it is the raft index at
 	// which the checkpoint was taken, until the state has been fetched from another node.
 	lost    atomic.Uint64
-	fetched atomic.Int64 // time of the last progress in fetching a snapshot; 0 if none is needed
+	fetched atomic.Int64 // when fetching a snapshot last made progress; 0 if no snapshot is needed
 	phase   atomic.Int32 // phaseRunning, unless a snapshot is being installed
 
 	mu      sync.Mutex // guards the fields below; released with unlock
 	calls   []func()   // see laterLocked
 	sm      stateMachine
-	broker  *topics.Broker // sm of a data shard; nil for the catalogue
+	broker  *topics.Broker // the same value as sm if the group is a data shard; nil for the catalogue
 	reader  *topics.Reader // nil for the catalogue
 	expiry  *topics.Expiry // nil for the catalogue; owned by the settle loop
 	leader  *topics.Leader
@@ -53,15 +53,15 @@ type group struct {
 	conf            *raftnode.ConfState
 	state           raftnode.State
 	lastLeader      uint64          // the last known leader
-	headless        int             // ticks since a leader was known
+	headless        int             // ticks for which this node has known no leader
 	leaderlessDrain int             // ticks for which this node has been draining without a leader
 	changes         uint64          // number of leader changes
 	early           []earlyRequests // received after this node was elected but before it could propose
 	earlyRequests   int             // number of requests in early
 
-	pending  map[uint64]*pending // by token
+	pending  map[uint64]*pending // the unanswered requests, by the token passed to forward.Submit
 	token    uint64
-	earliest time.Duration // lower bound of the deadlines in pending, or 0
+	earliest time.Duration // no deadline in pending is earlier than this; 0 if there is none
 	ahead    int64         // µs by which the last timestamp is ahead of the reference time; 0 if 500 ms or less
 
 	compare  *topics.Comparison // compares the chain hashes of the replicas
@@ -69,8 +69,8 @@ type group struct {
 	atStart  uint64             // index of the last log entry when the node started
 	replayed uint64             // number of messages stored by replaying the log up to atStart
 
-	// clocked lists how far each replica had synced its log, according to Clock commands that were
-	// in this node's log, but not yet applied, when the node started; see readAhead.
+	// clocked lists how far each replica had synced its log. The values come from the Clock commands
+	// in this node's log that were not yet applied when the node started; see readAhead.
 	clocked []topics.Replica
 	lagging followers // maintained only on the leader
 	stalled []raftnode.PeerStatus

@@ -161,7 +161,7 @@ func TestIDsStayKnownWhenATopicGetsMorePartitions(t *testing.T) {
 	}
 	n1, _ := c.Spec.Node("n1")
 	const messages = 100
-	place := func(ack string) string { // topic, offset, stamp
+	place := func(ack string) string { // returns the partition, offset and timestamp of an ack
 		fields := strings.Fields(strings.Replace(ack, "orders ", "orders/0 ", 1))
 		if len(fields) < 4 || fields[0] != "+ACK" {
 			t.Fatal(ack)

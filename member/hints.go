@@ -12,8 +12,8 @@ import (
 	"github.com/wiber/wiber/topics/nodestatus"
 )
 
-// This file connects a node to gossip, whose results are shown to users. The Engine does not use
-// them.
+// This file connects a node to gossip. The results of gossip are only shown to users; the Engine
+// does not use them.
 
 // runGossip takes part in gossip until ctx ends. If gossip cannot be started, the node runs without
 // it.

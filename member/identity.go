@@ -21,8 +21,8 @@ type NodeIdentity struct {
 	UID    UID    `json:"uid,omitempty"` // empty if the node was stopped when the cluster was formed
 }
 
-// Membership describes the cluster of a folder. It is synced before the node's first vote
-// (invariant D6).
+// Membership describes the cluster that a folder belongs to. It is synced to disk before the node's
+// first vote (invariant D6).
 type Membership struct {
 	ClusterID string         `json:"clusterId"`
 	Cluster   string         `json:"cluster"`
@@ -43,7 +43,8 @@ func (m *Membership) byName(name string) (NodeIdentity, bool) {
 // number returns the node's number, which does not change when its folder is replaced.
 func (n NodeIdentity) number() uint64 { return raftnode.NodeOf(n.RaftID) }
 
-// nodeName returns the name of the node with a number or a raft id, or "".
+// nodeName returns the name of a node, or "" if the node is unknown. id is either the node's number
+// or a raft id.
 func (m *Membership) nodeName(id uint64) string {
 	for _, n := range m.Nodes {
 		if n.number() == raftnode.NodeOf(id) {

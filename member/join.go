@@ -133,7 +133,8 @@ func localAddr(host string) net.Addr {
 	return nil
 }
 
-// reply responds to a node with an empty or retired folder.
+// reply answers a node that asks to join the cluster, because its folder is empty or its data must
+// no longer be used.
 func (n *node) reply(q PeerInfo) PeerInfo {
 	id := n.identity()
 	a := PeerInfo{Cluster: n.o.Cluster.Name, Node: n.o.Node, UID: id.UID}

@@ -30,7 +30,7 @@ func endAll(t *testing.T, nodes map[string]*testNode) {
 	}
 }
 
-// Log, state and identity have mode 0600.
+// The log files, the state files and node.json have mode 0600.
 func TestOnlyTheUserOfANodeCanReadItsFiles(t *testing.T) {
 	c := testCluster(t, 1)
 	c.Spec.SegmentSize = v1alpha1.MinSegmentSize

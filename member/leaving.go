@@ -22,15 +22,15 @@ const (
 	askEvery          = 50 * time.Millisecond
 )
 
-// exit is the state of a node on its way out.
+// exit tracks the steps that a node takes from the request to exit until it has drained.
 type exit struct {
 	requested chan struct{} // closed when the node is asked to exit
 	once      sync.Once     // closes requested
-	reason    string        // why; set before requested is closed
-	since     time.Duration // when, on the monotonic clock; set before requested is closed
+	reason    string        // why the exit was requested; set before requested is closed
+	since     time.Duration // when it was requested, on the monotonic clock; set together with reason
 
 	permitted chan struct{}          // closed by permit
-	permit    func()                 // ends the wait; may be called repeatedly
+	permit    func()                 // ends the wait for permission to leave; may be called repeatedly
 	wait      atomic.Pointer[string] // the nodes that this one is waiting for; nil until they are known
 	draining  atomic.Bool
 
@@ -62,8 +62,9 @@ func (x *exit) waiting() string {
 	return ""
 }
 
-// requestExit asks the node to exit. With force, the node does not wait for a permission, or stops
-// waiting. The reason may be empty if an HTTP request gave none.
+// requestExit asks the node to exit. If force is set, the node does not wait for permission to
+// leave, even if an earlier request has already started that wait. The reason may be empty if an
+// HTTP request gave none.
 func (n *node) requestExit(reason string, force bool) {
 	x := n.exit
 	if force {
@@ -75,13 +76,13 @@ func (n *node) requestExit(reason string, force bool) {
 	})
 }
 
-// graceLeft returns the time until a share of the grace period has passed.
+// graceLeft returns the time that is left until the given percentage of the grace period has passed.
 func (n *node) graceLeft(percent time.Duration) time.Duration {
 	return n.exit.since + n.o.Cluster.Spec.TerminationGracePeriod.Duration()/100*percent - n.clock.Mono()
 }
 
-// awaitPermission asks until the node may leave or the time is up. The node serves as usual in the
-// meantime. It returns an error only if hard ends.
+// awaitPermission asks for permission to leave until the node gets it or the time is up. The node
+// serves as usual in the meantime. awaitPermission returns an error only if the context hard ends.
 func (n *node) awaitPermission(hard context.Context, e *Engine) error {
 	timeout := n.clock.NewTimer(n.graceLeft(askUntilPercent))
 	defer timeout.Stop()
@@ -136,7 +137,7 @@ func (n *node) awaitDrained(hard context.Context, served, drained <-chan struct{
 	return nil
 }
 
-// receiveLeave processes a message of package leave, in the raft loop.
+// receiveLeave processes a message of package leave. Only the raft loop may call it.
 func (n *node) receiveLeave(e *Engine, from uint64, body []byte) {
 	var m leave.Message
 	if err := json.Unmarshal(body, &m); err != nil {
@@ -146,7 +147,8 @@ func (n *node) receiveLeave(e *Engine, from uint64, body []byte) {
 	n.afterLeaveStep(e, n.exit.protocol.Receive(n.leaveView(e), e.nodeName(from), m))
 }
 
-// afterLeaveStep sends the protocol's messages and publishes its state, in the raft loop.
+// afterLeaveStep sends the protocol's messages, and makes the protocol's state visible to other
+// goroutines. Only the raft loop may call it.
 func (n *node) afterLeaveStep(e *Engine, out []leave.Message) {
 	nodes := e.Membership().Nodes
 	for _, m := range out {
@@ -183,7 +185,8 @@ func (n *node) leaveView(e *Engine) leave.View {
 	}
 	v.Joined = true
 	for _, g := range status {
-		// Peers report their commit index when they connect, so it includes what this node missed.
+		// Peers report their commit index when they connect. The highest reported index covers the
+		// entries that this node missed while it was down.
 		missed := e.groups[g.Group].committed.Load()
 		v.Joined = v.Joined && g.Leader != 0 && slices.Contains(g.Voters, e.id) && g.NeedsSnapshot == 0 && g.Applied >= missed
 		v.Groups = append(v.Groups, leave.Group{Commit: g.Commit, Applied: g.Applied})

@@ -16,7 +16,8 @@ import (
 // lookups holds the publishes that are waiting for an id lookup. If a topic gained partitions
 // within its dedupWindow, a retried message may already be stored in the partition that its key
 // mapped to before. That partition must be checked for the id before the message is sent. Later
-// publishes from the same session to the same partition queue up behind it to preserve their order.
+// publishes from the same session to the same partition wait behind that message, so that they keep
+// their order.
 type lookups struct {
 	mu     sync.Mutex
 	queues map[lookupKey]*lookupQueue // empty queues are deleted
@@ -195,8 +196,8 @@ func (e *Engine) sendReady(k lookupKey) {
 	}
 }
 
-// notLookedUp returns the error of a publish whose id could not be looked up. In any case, the
-// message was not written.
+// notLookedUp returns the error of a publish whose id could not be looked up. Whatever the lookup's
+// error was, the message has not been written.
 func notLookedUp(err error) error {
 	if e, ok := err.(*wire.Error); err != nil && (!ok || e.Code.Class() == wire.NotWritten) {
 		return err

@@ -57,9 +57,9 @@ func (n *node) runLoops(ctx context.Context, e *Engine, drained func()) error {
 
 // raftLoop owns the raft groups. It leaves writes and syncs to the other loops.
 //
-// In rare cases it reads the log from disk. Raft may need entries older than the in-memory tail:
-// after a start, for a follower that was down, or when applying is far behind. Answering a resent
-// duplicate also requires reading its original receipt.
+// In rare cases it reads the log from disk. Raft may need entries that are no longer in memory.
+// This happens after a start, for a follower that was down, or when applying is far behind. To
+// answer a message that was sent twice, the loop also has to read the original receipt.
 func (n *node) raftLoop(ctx context.Context, e *Engine, appendc chan<- []wal.Record,
 	queues []*queue[raftnode.Apply], drained func()) error {
 	ticks := n.newTicks()

@@ -81,7 +81,8 @@ func TestFolderOfAnotherNodeIsRefused(t *testing.T) {
 }
 
 // node.json is replaced by an older copy, as the node's error message advises. Leaders must not
-// mistake the node's requests for those of an earlier start and repeat the old answers.
+// mistake the node's requests for those of an earlier start. If they did, they would repeat the old
+// answers instead of storing the new messages.
 func TestOlderNodeFileLosesNoMessages(t *testing.T) {
 	c := testCluster(t, 3)
 	nodes := startAll(t, c)

@@ -20,10 +20,10 @@ type memory struct {
 	session  int   // unanswered requests of one client
 	leader   int   // per group: requests waiting to be written to the log
 	window   int   // per group: this node's requests that the leader has not answered
-	link     int   // per node, including this one: queued messages
+	link     int   // per node, including this one: messages that wait to be sent to that node
 	apply    int   // per group: committed entries that are not applied yet
 	tail     int64 // the newest entries of the log
-	index    int64 // blocks of index files
+	index    int64 // cached blocks of index files
 }
 
 // sessionBytes is the memory of an idle connection with a subscription.

@@ -46,7 +46,8 @@ type Options struct {
 	// AllowedHosts and AllowedOrigins are passed to access.Options as Hosts and Origins. The
 	// cluster's own host names are always allowed.
 	AllowedHosts, AllowedOrigins []string
-	// Certificate is shown to clients. Default: a certificate that is derived from Key.
+	// Certificate is the TLS certificate that is presented to clients. Default: a certificate that
+	// is derived from Key.
 	Certificate key.Files
 	// Access has the current permissions of clients. Default: only admin has any.
 	Access *access.List
@@ -60,7 +61,7 @@ type Options struct {
 
 	cutGossip   *atomic.Bool  // for tests: drops all of the node's gossip while true
 	sampleEvery time.Duration // for tests: overrides the constant sampleEvery if not 0
-	forceExit   bool          // for tests: the node does not ask before it leaves when its context ends
+	forceExit   bool          // for tests: when its context ends, the node leaves without asking for permission
 }
 
 // hosts returns the names and addresses by which clients may reach the node.
@@ -108,7 +109,7 @@ type node struct {
 
 	engine atomic.Pointer[Engine]
 	gossip atomic.Pointer[gossip.Gossip]   // nil until gossip has started
-	load   atomic.Pointer[nodestatus.Load] // nil in the first second
+	load   atomic.Pointer[nodestatus.Load] // nil during the first second after the start
 }
 
 // Run runs a node until ctx ends or an error occurs. When ctx ends, the node waits until the
@@ -291,7 +292,7 @@ func (n *node) run(ctx context.Context) (err error) {
 		})
 	}
 
-	limited := loglimit.New(n.log) // for messages that any client can cause
+	limited := loglimit.New(n.log) // rate-limited, for log lines that any client can cause
 	peers := &peerPort{ln: n.ports.peer, key: n.o.Key, clock: n.clock, reply: n.reply, warn: limited.Warn,
 		gossip: n.gossipStream, links: func(c net.Conn) { n.links.serve(hard, c) }}
 	start(func() error { return peers.serve(hard) })

@@ -19,16 +19,19 @@ const (
 
 // packet is a received UDP packet.
 type packet struct {
-	payload []byte // including the first byte; valid until the handler returns
+	payload []byte // includes the first byte, which gives the kind; valid until the handler returns
 	from    netip.AddrPort
-	came    time.Duration // arrival time on the clock's Raw, from the kernel if possible
+	// came is the arrival time, on the same scale as timesvc.Clock.Raw. It is based on the kernel's
+	// timestamp of the packet if there is one.
+	came time.Duration
 }
 
 // packetPort is the UDP side of the peer port. It passes each packet to the handler for its first
 // byte, and drops packets without a handler.
 //
 // Gossip and probes have handlers only after the node has joined the cluster and before it drains.
-// Peers may send such packets at other times too, so only packets of an unknown kind are logged.
+// Peers may send such packets at other times too, and these are dropped silently. Only packets of
+// an unknown kind are logged.
 //
 // Handlers are called by one goroutine with one buffer, so they must not block or keep the payload.
 // They can be set at any time, and send may be called by any goroutine.

@@ -122,7 +122,7 @@ func (p *peerPort) hand(ctx context.Context, raw net.Conn) {
 		return
 	}
 	defer c.Close()
-	_, _ = c.Read(make([]byte, 1)) // First does not consume it
+	_, _ = c.Read(make([]byte, 1)) // skip joinByte, which c.First has left unread
 	var peer PeerInfo
 	if err := json.NewDecoder(io.LimitReader(c, maxPeerInfoBytes)).Decode(&peer); err != nil {
 		return

@@ -14,7 +14,7 @@ const (
 
 // places divides the limit of open files among three kinds of connections, and returns how many of
 // each the node may accept: clients of the text protocol, HTTP clients and Kafka clients. The
-// argument most is an upper limit for the result clients.
+// number for the text protocol is never higher than the argument most.
 func places(openFiles, most int) (clients, web, kafka int) {
 	rest := openFiles - min(ownFiles, openFiles/2)
 	web = min(webPlaces, rest/3)

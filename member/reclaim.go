@@ -13,8 +13,8 @@ import (
 )
 
 // reclaiming holds the state for freeing disk space. A batch is live if its topic exists and the
-// batch has not expired. Segments without live batches are freed, and other segments are compacted
-// first (compact.go). Each node decides independently.
+// batch has not expired. A segment without live batches can be freed as it is. A segment that still
+// has some must be compacted (compact.go) before it is freed. Each node decides independently.
 //
 // Invariant: a segment is kept for as long as the saved checkpoint refers to any of its messages.
 // After a restart, the node can therefore read every message in the restored state.
@@ -24,7 +24,7 @@ type reclaiming struct {
 	compaction *compaction       // nil if none is running
 	changes    []plannedChange   // waiting for a checkpoint
 	appended   uint64            // bytes written to the log as of the last Reclaim
-	written    time.Duration     // when appended last changed
+	written    time.Duration     // when Reclaim last saw that the log had grown
 }
 
 // usage is what is known about a segment.
@@ -33,7 +33,7 @@ type usage struct {
 	// live holds the estimated live bytes of each group, or nil if they are unknown. An estimate is
 	// 0 only if the group has no live batch.
 	live     []int64
-	removals uint64        // Engine.removals when live was computed
+	removals uint64        // what Engine.removals returned when the field live was computed
 	damaged  bool          // the segment or its index file is damaged
 	retry    time.Duration // after a failure, the segment is not compacted before this time
 }

@@ -15,8 +15,8 @@ import (
 	"github.com/wiber/wiber/topics/store"
 )
 
-// A node that has lost votes or acknowledged entries must not use its data. It rejoins its cluster
-// as a new replica with another raft id:
+// A node must not use its data if that data is missing a vote that the node has cast, or an entry
+// that it has acknowledged. It rejoins its cluster as a new replica with another raft id:
 //
 //	retireFolder     node.json gets the reason and the next uid; the data is unchanged
 //	                 the peers enter the uid in the catalogue

@@ -28,7 +28,7 @@ type engines struct {
 	t      *testing.T
 	rnd    *rand.Rand
 	now    time.Duration
-	events []event // by time
+	events []event // sorted by time
 	net    *transporttest.Mem
 	nodes  []*networked
 }

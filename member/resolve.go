@@ -27,11 +27,11 @@ type resolver struct {
 	peers  map[string]*resolved // by node name; never changes
 }
 
-// resolved is the peer port of one node.
+// resolved holds the host and peer port of one node, and the address that they resolve to.
 type resolved struct {
 	host   string
 	port   uint16
-	addr   atomic.Pointer[netip.AddrPort] // the last result; nil before the first one
+	addr   atomic.Pointer[netip.AddrPort] // the last known address; nil until the host is resolved
 	againc chan struct{}                  // requests a lookup
 }
 
@@ -62,7 +62,7 @@ func (r *resolver) addr(node string) (netip.AddrPort, bool) {
 	return netip.AddrPort{}, false
 }
 
-// refresh has a peer's name looked up now. It does not block.
+// refresh requests an immediate lookup of a peer's host name. It does not block.
 func (r *resolver) refresh(node string) {
 	if p := r.peers[node]; p != nil {
 		select {

@@ -33,8 +33,8 @@ type scrubbing struct {
 // scrubStep records when a step of the scrub ran and how much it read. The time of the next step is
 // computed from this (see due).
 type scrubStep struct {
-	at    time.Duration // by EngineConfig.Mono
-	read  int64         // bytes
+	at    time.Duration // when the step ran, on the clock EngineConfig.Mono
+	read  int64         // how many bytes the step read
 	total int64         // size of all files at that time
 }
 
@@ -55,7 +55,7 @@ type scrubPosition struct {
 // savedScrub is the value of scrubKey in node.json.
 type savedScrub struct {
 	Next    scrubPosition     `json:"next"`
-	Damaged map[string]damage `json:"damaged,omitempty"` // only segments are saved
+	Damaged map[string]damage `json:"damaged,omitempty"` // the damaged segments, without index files
 }
 
 const (
@@ -133,7 +133,7 @@ func (e *Engine) ScrubFiles() []ScrubFile {
 	state := e.settling.state
 	for _, f := range state.Files() {
 		if len(e.settling.damaged) > 0 {
-			break // some state files were set aside
+			break // skip the state files until those found damaged at startup have been replaced
 		}
 		files = append(files, ScrubFile{vfs.Join("state", f.Name), f.Size, func(from, n int64) (int64, error) { return state.Check(f, from, n) }})
 	}

@@ -94,7 +94,8 @@ func (e *Engine) restoreGroup(g *group) error {
 //
 //   - A state file is damaged. The state is then rebuilt from the log or, if segments were freed,
 //     fetched from another node.
-//   - A state file has another version, and the log is whole. The state is rebuilt from the log.
+//   - A state file has another version, and no entries have been freed from the log. The state is
+//     then rebuilt from the log.
 //
 // In all other cases it returns err. Even in these two cases, it returns err if the log of any
 // group ends before that group's checkpoint.
@@ -137,7 +138,7 @@ func (e *Engine) indexesMissing(indexed uint64, any bool) (bool, error) {
 }
 
 // indexedUpTo returns the number of the last segment in the unbroken run of segments, from the
-// start of the log, that have index files. The result any is false if there is no such segment.
+// start of the log, that have index files. The second result is false if there is no such segment.
 func indexedUpTo(log *wal.WAL) (segment uint64, any bool) {
 	if sealed := log.Sealed(); len(sealed) > 0 {
 		return sealed[0].Number - 1, sealed[0].Number > 1

@@ -49,7 +49,7 @@ const maxSnapshotBytes = 4 << 30
 // catchUp does the next step for a group that needs a snapshot.
 func (e *Engine) catchUp(g *group) (busy bool, err error) {
 	if g.phase.Load() != phaseRunning {
-		return false, nil // the group's status is outdated
+		return false, nil // until the group runs again, what e.Status says about it is outdated
 	}
 	c, needs := e.transfers.catchUps[g.id], e.Status()[g.id].NeedsSnapshot
 	switch {

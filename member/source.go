@@ -221,7 +221,7 @@ func (e *Engine) takeSnapshot(g *group, o *offer) error {
 // throttle limits how fast a node reads for transfers while its log is being written. The limit is
 // the append rate plus throttleRate, so that a replica catches up under any load.
 type throttle struct {
-	credit   int64         // bytes
+	credit   int64         // how many bytes may still be read; reading pauses while it is negative
 	at       time.Duration // time of the last call to allows
 	appended uint64        // bytes written to the log as of that call
 	busy     time.Duration // the throttle applies until this time

@@ -33,7 +33,7 @@ type space struct {
 	available int64         // free space plus the reserve that is held
 	reserve   int64         // the target size of the reserve
 	freeing   int64         // working space for freeing segments; part of the reserve
-	copying   int64         // the part of freeing that is for the copies of a compaction
+	copying   int64         // space for the copies of a compaction; included in the field freeing
 	failing   time.Duration // after a failed write, the disk counts as full until this time
 }
 
@@ -121,8 +121,8 @@ func (e *Engine) keepReserve() {
 //   - finishing is the room for publishes that leaders have already proposed. These must be written
 //     before space can be freed.
 //
-// Both are smaller for a small log, and zero for an almost empty one. The result copying is the
-// share of freeing that is meant for the compaction.
+// Both are smaller for a small log, and zero for an almost empty one. The middle result, copying,
+// is not a third part: it says how much of the first part is meant for the compaction.
 func (e *Engine) reserveBytes() (freeing, copying, finishing int64) {
 	small, used := e.log.FirstSegmentBytes(), e.log.UsedBytes()
 	if used < small/4 {

@@ -140,7 +140,7 @@ func TestNodeThatLostAcknowledgedEntriesRejoins(t *testing.T) {
 	v := dialNode(t, c, "n2")
 	publish := func(offset int) {
 		t.Helper()
-		for i := range 12 { // some are in shards that n2 or n3 leads
+		for i := range 12 { // enough topics that some of them are in shards led by n2 or n3
 			if got := v.ask("PUB topic-%d message", i); !strings.HasPrefix(got, fmt.Sprintf("+ACK topic-%d %d ", i, offset)) {
 				t.Fatal(got)
 			}

@@ -89,7 +89,8 @@ func (x *traffic) read(node string) *atomic.Uint64 {
 	return length
 }
 
-// subscribe checks that each message is delivered or reported as expired. It returns the next offset.
+// subscribe starts a subscription, and checks that each message is delivered or reported as
+// expired. It returns a counter that holds the offset that the subscription expects next.
 func (x *traffic) subscribe(node, topic string) *atomic.Uint64 {
 	next := new(atomic.Uint64)
 	x.run(node, func(c *client.Client) error {

@@ -19,7 +19,7 @@ func TestTicks(t *testing.T) {
 		ticks := n.newTicks()
 		for i, x := range []struct {
 			led   bool
-			wait  time.Duration // before the timer is read
+			wait  time.Duration // how long the test waits before it reads the timer
 			after time.Duration // expected time since the last wake-up
 			due   int
 		}{

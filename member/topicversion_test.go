@@ -23,7 +23,8 @@ func TestTopicVersionChangesWithTheTopic(t *testing.T) {
 		}
 		versions[v] = i
 	}
-	// The version is fixed, so it is the same on every node and after a restart.
+	// Compare with a constant, because the version must be the same on every node and after a
+	// restart.
 	if got := topicVersion(&topics.Topic{UID: 1, Generation: 1, Name: "orders"}); got != "17633223511170641925" {
 		t.Errorf("version %s", got)
 	}

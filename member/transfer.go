@@ -53,7 +53,7 @@ type fetcher struct {
 	g        *group
 	fetch    topics.Fetch  // the next request; its ID is 0 until it is sent
 	local    bool          // ask this node first
-	source   uint64        // raft id; 0 before the first request
+	source   uint64        // raft id of the node to fetch from; 0 before the first request
 	failures int           // consecutive failures
 	timeouts int           // consecutive timeouts
 	due      time.Duration // when to send the next request or, once it is sent, when it times out

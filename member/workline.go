@@ -28,7 +28,7 @@ func (s sample) describe(before sample) string {
 	switch len(parts) {
 	case 0:
 		return ""
-	case 1: // the word "messages" is added only to a lone count
+	case 1: // add the word "messages" only if the line has a single count
 		word := " messages "
 		if strings.HasPrefix(parts[0], "1 ") {
 			word = " message "

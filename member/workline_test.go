@@ -70,7 +70,7 @@ func (o *output) has(what string) bool {
 	return strings.Contains(o.text.String(), what)
 }
 
-// stored returns the sum of stored messages in the log.
+// stored adds up the numbers in all lines of the output that say "N messages stored".
 func (o *output) stored(t *testing.T) (all int) {
 	o.mu.Lock()
 	defer o.mu.Unlock()

@@ -64,8 +64,9 @@ type Options struct {
 	// ReadOnly hides the controls that change something, because the controller rejects such
 	// requests.
 	ReadOnly bool
-	// IsLimited reports whether the client of a request is not admin. Its page has neither the nodes'
-	// output nor the controls that change clusters and topics. Default: no client is limited.
+	// IsLimited reports whether the client of a request is not admin. The page for such a client
+	// has neither the nodes' output nor the controls that change clusters and topics. Default: no
+	// client is limited.
 	IsLimited func(*http.Request) bool
 }
 
@@ -125,7 +126,7 @@ type file struct {
 	etag string // without quotes
 	lazy bool   // a module that the first view does not need
 	data []byte
-	gzip func() []byte // nil if it would not be smaller
+	gzip func() []byte // returns the compressed data, or nil if that is not smaller than data
 }
 
 // read reads all files of a tree.

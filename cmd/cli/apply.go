@@ -254,8 +254,8 @@ func (a *answer) result() string {
 	return cmp.Or(a.header.Get(v1alpha1.ResultHeader), "configured")
 }
 
-// needsAction lists the values of the Ready condition's Reason field with which a cluster stays not
-// ready until a user acts.
+// needsAction lists values of the Reason field of a cluster's Ready condition. Each of them means
+// that the cluster cannot become ready until a user acts.
 var needsAction = []string{
 	v1alpha1.ClusterStopped, v1alpha1.ClusterNoQuorum, v1alpha1.ClusterUpdateBlocked, v1alpha1.EventKeysDiffer, v1alpha1.EventDiskFull,
 }

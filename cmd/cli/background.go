@@ -153,7 +153,8 @@ func (a *app) detachController(ctx context.Context, o controller.Options) error 
 	return a.launch(ctx, s, o)
 }
 
-// startInBackground starts a controller that can create clusters on the address listen.
+// startInBackground starts a controller that listens on the given address. It returns an error if
+// the settings would make that controller read-only, because it could not create clusters.
 func (a *app) startInBackground(ctx context.Context, s *server, listen string) error {
 	if err := a.checkWritable(); err != nil {
 		return err

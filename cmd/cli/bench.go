@@ -289,7 +289,7 @@ func (a *app) cpuSeconds(ctx context.Context, n v1alpha1.NodeSpec) (seconds floa
 	ctx, cancel := context.WithTimeout(ctx, helloTimeout)
 	defer cancel()
 	node := a.controllerAt("http://" + net.JoinHostPort(n.Host, strconv.Itoa(n.HTTPPort)))
-	node.cluster = "" // a node belongs to only one cluster
+	node.cluster = "" // a request to a node does not need to name the cluster
 	resp, err := node.send(ctx, http.MethodGet, "/metrics", nil, nil)
 	if err != nil {
 		return 0, false

@@ -96,7 +96,7 @@ type description struct {
 	conditions []v1alpha1.Condition
 	partitions []v1alpha1.PartitionStatus
 	retention  v1alpha1.Retention // a topic's effective limits
-	inherited  v1alpha1.Retention // those of them that come from the cluster's default
+	inherited  v1alpha1.Retention // the limits that a topic inherits from the cluster's default
 	kafka      string             // a cluster's bootstrap servers
 	last       *v1alpha1.Termination
 	load       *nodestatus.Load // a node's load; nil if the node does not respond
@@ -222,7 +222,7 @@ func (d *description) text(now time.Time) (string, error) {
 	}
 	if d.meta.Generation > 0 {
 		generation := strconv.FormatInt(d.meta.Generation, 10)
-		if d.observed > 0 { // 0 for topics
+		if d.observed > 0 { // topics have no observed generation
 			generation += fmt.Sprintf(", observed %d", d.observed)
 		}
 		line("Generation", generation)

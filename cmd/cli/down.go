@@ -16,7 +16,8 @@ import (
 	"github.com/wiber/wiber/manifests/v1alpha1"
 )
 
-// downTimeout is how long the controller may take to exit after its response.
+// downTimeout is how long the controller may take to exit after it has answered the shutdown
+// request.
 const downTimeout = 30 * time.Second
 
 // downCommand stops all nodes and the controller.
@@ -43,7 +44,7 @@ type shutdown struct {
 	proc.Identity                     // the controller's process
 	Stopped       []string            `json:"stopped"`
 	Kept          []string            `json:"kept"`      // data that could not be deleted, and why
-	Elsewhere     []v1alpha1.NodeSpec `json:"elsewhere"` // nodes that keep running
+	Elsewhere     []v1alpha1.NodeSpec `json:"elsewhere"` // nodes on other machines, which keep running
 	warnings      []string
 }
 

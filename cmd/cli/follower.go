@@ -28,13 +28,13 @@ type follower struct {
 	clusters map[string]bool // the applied clusters; empty: all
 	joins    bool            // whether "wiberctl up", without -d, uses a controller that was already running
 	existed  bool            // whether the controller already had a cluster
-	since    time.Time       // earlier events are not printed
+	since    time.Time       // events before this time are not printed
 
 	// The fields below belong to the goroutine of follow.
 	ready   bool                     // whether the hint was printed
 	almost  bool                     // whether the clusters were ready at the last check
 	waiting map[string]*waitingStart // the starting nodes
-	down    map[string]string        // for each node, the last printed reason why it is not started
+	down    map[string]string        // why each node is not started, as last printed
 }
 
 // waitingStart is a starting node.

@@ -64,7 +64,7 @@ func describeGroup(item json.RawMessage) (string, error) {
 	s := &g.Status
 	members := newTable("Member", "Client", "Host", "Instance", "Partitions")
 	partitions := newTable("Topic", "Partition", "Committed", "Next", "Lag", "Lag Time", "Member")
-	assigned := map[string]map[string][]int{} // by member and topic
+	assigned := map[string]map[string][]int{} // partition numbers, by member id and then by topic
 	var warnings strings.Builder
 	for _, p := range s.Partitions {
 		lagTime := ""

@@ -185,8 +185,8 @@ func (a *app) history(ctx context.Context, topic, node string, options client.Hi
 type search struct {
 	client *client.Client
 	topic  string
-	match  func(*wire.Message) bool // nil: all
-	heard  func() bool              // called when there is a response
+	match  func(*wire.Message) bool // selects the messages; if nil, all messages match
+	heard  func() bool              // called for each message that arrives
 }
 
 // matching returns the filter for --key and --grep, or nil if all messages match. In the

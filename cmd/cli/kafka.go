@@ -33,7 +33,7 @@ func (a *app) connectKafka(ctx context.Context, network, address string) (net.Co
 		return nil, err
 	}
 	if given, _ := a.settings.Login(); given == "" && runtime.GOOS == "linux" && access.OnLoopback(conn) {
-		return conn, nil // the node knows our user
+		return conn, nil // no login is needed: the kernel tells the node which user has connected
 	}
 	name, password, err := a.login()
 	if err != nil {

@@ -125,7 +125,7 @@ func (a *app) printTable(t *table) error {
 	return err
 }
 
-// indented writes the table below a heading, with a line under each header.
+// indented writes the table indented by two spaces, with a row of dashes under the column headers.
 func (t *table) indented(b *strings.Builder) {
 	rule := make([]string, len(t.header))
 	for i, name := range t.header {

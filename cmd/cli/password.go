@@ -135,7 +135,7 @@ func (e *noKeyError) Error() string {
 	return fmt.Sprintf("key file %s does not exist: run this command in the folder in which the cluster was started, or specify the file with --key-file or WIBER_KEY_FILE", e.path)
 }
 
-// login is the access.Login of all commands.
+// login returns the name and password with which all commands log in. It is an access.Login.
 func (a *app) login() (name, password string, err error) {
 	a.passwordNeeded.Store(true)
 	login, err := a.settings.Login()

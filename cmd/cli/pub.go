@@ -304,12 +304,14 @@ func isDuplicateID(err error) bool {
 
 // sending is the state that pub's two goroutines share.
 type sending struct {
-	tokens  chan struct{} // holds a token for each sent message whose outcome is not yet handled
-	resultc chan outcome  // outcomes in order; as large as tokens, so a send never blocks; never closed
+	tokens chan struct{} // holds a token for each sent message whose outcome is not yet handled
+	// resultc delivers the outcomes in order. It has the same capacity as tokens, so sending to it
+	// never blocks. It is never closed.
+	resultc chan outcome
 	endc    chan struct{} // closed when the last outcome is in resultc
-	// err is the reason why sending ended early. If the producer rejected a message, the field at
-	// is the number of that message, starting at 1; for other errors it is 0. Both fields are valid
-	// once endc is closed.
+	// err is the reason why sending ended early. If the producer rejected a message, the field "at"
+	// holds the number of that message, starting at 1; for other errors it is 0. Both fields are
+	// valid once endc is closed.
 	err error
 	at  int
 }

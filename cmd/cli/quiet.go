@@ -97,7 +97,7 @@ func busyReason(err error) *wire.Error {
 func (q *quiet) why(ctx context.Context) string {
 	ctx, cancel := context.WithTimeout(ctx, quietLook)
 	defer cancel()
-	var mu sync.Mutex // guards there
+	var mu sync.Mutex // guards the map "there"
 	there := map[string]bool{}
 	total := len(q.addresses)
 	var wg sync.WaitGroup

@@ -27,7 +27,7 @@ type accessFile struct {
 
 	mu    sync.Mutex // guards the fields below
 	rules access.Rules
-	seen  os.FileInfo // the file when it was last read; nil if it has to be read
+	seen  os.FileInfo // the file's metadata at the last read; nil forces a read
 }
 
 // newAccessFile starts with the permissions of the cluster, which was read from the file at path.
@@ -58,8 +58,9 @@ func repeatEvery(clock timesvc.Clock, every time.Duration, f func()) (stop func(
 	}
 }
 
-// reload reads the file if it has changed. If it is missing or invalid, the permissions stay as they
-// are. So does a cluster that came from a pipe, or the built-in one.
+// reload reads the file if it has changed. If it is missing or invalid, the permissions stay as
+// they are. They also never change if the cluster was read from a pipe, or if it is the built-in
+// cluster.
 func (f *accessFile) reload() {
 	f.mu.Lock()
 	defer f.mu.Unlock()

@@ -13,10 +13,11 @@ import (
 // resource is a kind of object that the controller serves: Cluster, Node, Topic, Group or Event.
 type resource string
 
-// plural returns the name in paths and messages: nodes.
+// plural returns the resource's name as it appears in paths and messages, such as "nodes".
 func (r resource) plural() string { return v1alpha1.Resource(string(r)) }
 
-// singular returns the name in arguments and output: node, as in node/n2.
+// singular returns the resource's name as it appears in arguments and output, such as "node" in
+// node/n2.
 func (r resource) singular() string { return strings.ToLower(string(r)) }
 
 // path returns the path of an object.

@@ -4,8 +4,9 @@
 //
 // Arguments, output, errors and exit statuses follow kubectl where possible. Errors are printed to
 // standard error as "error: …" or "Error from server (Reason): …". The exit status is 0 on success
-// and 1 after an error, with two exceptions: a node that must not be restarted exits with 78, and
-// diff exits with 1 if there are differences and 2 after an error.
+// and 1 after an error, with these exceptions: a node exits with 78 if it must not be restarted and
+// with 75 if it was asked to restart, and diff exits with 1 if there are differences and 2 after an
+// error.
 //
 // If standard output is closed, read-only commands exit early. Commands that change something still
 // complete the change.
@@ -75,7 +76,7 @@ type app struct {
 	// passwordNeeded is set once a server has asked for a password. On macOS, servers always ask.
 	passwordNeeded atomic.Bool
 
-	settings *config.Config // valid when a command runs
+	settings *config.Config // set by readSettings before a command runs
 	output   string         // the output format if the command supports it, otherwise empty
 	cluster  string         // the --cluster flag only, not the environment or the settings file
 	failed   bool           // set by fail

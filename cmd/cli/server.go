@@ -78,7 +78,7 @@ type answer struct {
 	body   []byte
 }
 
-// warnings returns the texts of the Warning headers: 299 - "text".
+// warnings returns the texts of the Warning headers. Each header has the form 299 - "text".
 func (a *answer) warnings() []string {
 	var texts []string
 	for _, w := range a.header.Values("Warning") {
@@ -178,7 +178,7 @@ func decodeError(base string, header http.Header, status int, body []byte) error
 		case refusal.Error.Message != "":
 			reason := refusal.Error.Code
 			if r, ok := v1alpha1.ReasonOfWord(reason); ok {
-				reason = string(r) // for example NotFound for NOT_FOUND, as /apis would return
+				reason = string(r) // use the spelling of the /apis paths: NOT_FOUND becomes NotFound
 			}
 			return &serverError{status, reason, refusal.Error.Message}
 		case refusal.Message != "":

@@ -218,7 +218,7 @@ const progressAfter = time.Second
 type progress struct {
 	w     io.Writer
 	clock timesvc.Clock
-	start time.Duration // a reading of clock.Mono
+	start time.Duration // when the work began, according to clock.Mono
 	what  string        // what is counted, such as "lines acknowledged"
 	shown bool
 	last  time.Duration // when showSome last printed

@@ -115,7 +115,7 @@ type groupMember struct {
 	partitioned   map[string]bool // by topic: whether it has several partitions
 
 	mu   sync.Mutex               // guards the fields below, which the callbacks of kafka also use
-	next map[topicPartition]int64 // the expected offsets; negative if the group has none
+	next map[topicPartition]int64 // the offset expected next; negative if none was committed
 	said string                   // the last line on standard error
 }
 

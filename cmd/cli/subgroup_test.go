@@ -8,7 +8,8 @@ import (
 	"github.com/wiber/wiber/topics/batch"
 )
 
-// sub --group must show the same id as the readers that decode a batch on a node.
+// sub --group takes a message's id from a header of the Kafka record. It must find the same id as a
+// node does when it decodes the record.
 func TestAGroupMemberFindsTheSameIDs(t *testing.T) {
 	for _, size := range []int{0, 1, batch.MaxIDBytes, batch.MaxIDBytes + 1} {
 		value := make([]byte, size)

@@ -17,7 +17,7 @@ func TestTopCells(t *testing.T) {
 		want []string
 	}{
 		{running, &nodestatus.Load{CPU: &cpu, MemoryBytes: 48<<20 + 5, DiskBytes: 3 << 29, MessageBytes: 5 << 20, MessagesPerSecond: 1204.7}, []string{"3%", "48Mi", "5Mi", "1.5Gi", "1205"}},
-		{running, &nodestatus.Load{CPU: &cpu, DiskBytes: 1, MessagesPerSecond: 0.4}, []string{"3%", "<unknown>", "0Ki", "1Ki", "0.4"}}, // macOS
+		{running, &nodestatus.Load{CPU: &cpu, DiskBytes: 1, MessagesPerSecond: 0.4}, []string{"3%", "<unknown>", "0Ki", "1Ki", "0.4"}}, // as on macOS, where the memory use is unknown
 		{running, nil, []string{"<unknown>", "<unknown>", "<unknown>", "<unknown>", "<unknown>"}},
 		{&v1alpha1.Node{}, nil, []string{"", "", "", "", ""}},
 	} {

@@ -42,7 +42,7 @@ func (a *app) topicStore(ctx context.Context) (*topicStore, error) {
 			return nil, fmt.Errorf("--nodes %s: %w", address, err)
 		}
 		s := a.controllerAt("http://" + net.JoinHostPort(host, strconv.Itoa(n+v1alpha1.HTTPPortOffset)))
-		s.cluster = "" // a node belongs to only one cluster
+		s.cluster = "" // a request to a node does not need to name the cluster
 		return &topicStore{s, nodeTopicsPath}, nil
 	}
 	return nil, fmt.Errorf("no node can be reached: %w", errors.Join(errs...))

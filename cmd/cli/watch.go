@@ -36,7 +36,7 @@ type watcher struct {
 	resource resource
 	names    []string                        // the objects to watch; empty means all
 	query    url.Values                      // query parameters of the request
-	wants    func(item json.RawMessage) bool // nil: all
+	wants    func(item json.RawMessage) bool // selects the objects; if nil, all are wanted
 	report   func(changes []change) error    // called once for the existing objects, then for changes
 	known    map[string]json.RawMessage      // the reported objects; nil before the first list
 	// listing is true while a newly opened watch is still receiving the list of existing objects. A
@@ -67,9 +67,9 @@ func (a *app) watch(ctx context.Context, k *keeper, w *watcher) error {
 	})
 }
 
-// poll reports changes of topics until ctx ends. It lists them repeatedly instead of watching them:
-// topics are stored on the nodes, so the controller refuses a watch while no node responds. poll
-// just skips a list that fails for this reason. It does the same for consumer groups.
+// poll reports changes of topics or consumer groups until ctx ends. It lists them repeatedly
+// instead of watching them: they are stored on the nodes, so the controller refuses a watch while
+// no node responds. poll just skips a list that fails for this reason.
 func (a *app) poll(ctx context.Context, k *keeper, w *watcher) error {
 	look := func() error {
 		items, err := list[json.RawMessage](ctx, k.server, w.resource.plural(), w.query)
@@ -137,7 +137,7 @@ func stopped(err error) error {
 	return &stopError{err}
 }
 
-// key returns the key of an object in known, or an empty string if it is not watched.
+// key returns an object's key in the map w.known, or an empty string if the object is not watched.
 func (w *watcher) key(item json.RawMessage) (string, error) {
 	meta, err := metaOf(item)
 	if err != nil {

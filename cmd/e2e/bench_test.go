@@ -26,7 +26,7 @@ type bench struct {
 	b     *testing.B
 	nodes map[string]*exec.Cmd
 	wrap  func(node string) []string // returns a wrapper command, such as strace; may be nil
-	size  int                        // of messages
+	size  int                        // size of each message, in bytes
 	pause time.Duration              // a client waits this long after each acknowledgement; must be 0 unless pubLoad.flight is 1
 }
 
@@ -172,8 +172,10 @@ type window struct {
 	acks      int
 	seconds   float64
 	latencies []time.Duration
-	cpu       time.Duration // of all nodes
-	foreign   float64       // percent of the machine that other processes used, including the kernel's own work
+	cpu       time.Duration // processor time that all nodes used together
+	// foreign is the percentage of the machine's processor time that was used by the kernel and by
+	// processes other than the nodes and the benchmark.
+	foreign float64
 }
 
 // run publishes for d, and counts what is acknowledged after the warm-up.

@@ -319,7 +319,8 @@ func (b *browser) shoot(path string) {
 	}
 }
 
-// violation is a finding of axe.
+// violation is a problem found by axe, a JavaScript library that checks the accessibility of a
+// page.
 type violation struct {
 	ID     string   `json:"id"`
 	Impact string   `json:"impact"`

@@ -395,7 +395,7 @@ func TestClocksAgreeOnTheWrongTime(t *testing.T) {
 	if out, warning, err := h.try("time", "--nodes", addresses); err != nil || !strings.Contains(out, "synchronised") || !strings.HasPrefix(warning, behind) {
 		t.Errorf("time: %v\n%s%s", err, out, warning)
 	}
-	h.start() // a controller, which adopts the nodes
+	h.start() // starts a controller, which adopts the running nodes
 	if out := h.run("status"); !strings.Contains(out, "\n"+behind) {
 		t.Errorf("status:\n%s", out)
 	}

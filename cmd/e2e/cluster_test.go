@@ -46,7 +46,7 @@ func runTests(m *testing.M) int {
 	defer os.RemoveAll(dir)
 	wiberctl = filepath.Join(dir, "wiberctl")
 	build := exec.Command("go", "build", "-o", wiberctl, "github.com/wiber/wiber/cmd/wiberctl")
-	if other := os.Getenv("WIBER_E2E_PROGRAM"); other != "" { // to compare versions
+	if other := os.Getenv("WIBER_E2E_PROGRAM"); other != "" { // test another build, to compare versions
 		build = exec.Command("cp", other, wiberctl)
 	}
 	if out, err := build.CombinedOutput(); err != nil {
@@ -75,7 +75,7 @@ type cluster struct {
 type manifest struct {
 	nodes int    // default: 3
 	host  string // default: 127.0.0.1
-	spec  string // additional lines of the spec, indented by two
+	spec  string // additional lines of the spec, each indented by two spaces
 }
 
 // newCluster chooses free ports and writes cluster.yaml. It starts nothing.

@@ -17,7 +17,7 @@ import (
 
 // The commands in console blocks have the output that the pages show.
 func TestConsoleBlocks(t *testing.T) {
-	// The pages of a group share one cluster, because each builds on the previous one.
+	// The pages in each inner list share one cluster, because each page builds on the previous one.
 	for _, pages := range [][]string{{"README.md", "docs/http.md"}, {"docs/operations.md"}, {"docs/guide.md"}, {"docs/kafka.md"}} {
 		t.Run(pages[0], func(t *testing.T) {
 			var steps []step
@@ -106,7 +106,7 @@ func consoleSteps(page, text string) []step {
 	return steps
 }
 
-// shell runs a command line, with the programs in bin, and returns its output.
+// shell runs a command line with the folder bin at the front of the PATH, and returns its output.
 func (c *cluster) shell(command, bin string) (string, error) {
 	cmd := exec.Command("sh", "-c", command)
 	cmd.Dir = c.dir

@@ -12,7 +12,7 @@ import (
 	"github.com/wiber/wiber/topics/client"
 )
 
-const doorsMessages = 300 // through each port, in each repetition
+const doorsMessages = 300 // messages published through each port in each repetition
 
 // BenchmarkMeasureDoors compares the latency of publishing 128 bytes through a node's text
 // protocol, the same node's HTTP, and the controller's HTTP, with three nodes and fsync. It rotates

@@ -39,7 +39,7 @@ func setting(name string, otherwise int) int {
 	return n
 }
 
-// publishEvery is the interval of a publisher.
+// publishEvery is the time between two messages of a publisher.
 const publishEvery = 2 * time.Millisecond
 
 // endToEndTopics have two publishers each: one with ids and one with sequence numbers.
@@ -280,7 +280,7 @@ func (p *publisher) withNumbers(ctx context.Context, t testing.TB, cl *client.Cl
 		for ctx.Err() == nil {
 			a, m := p.attempt(false)
 			if err := producer.Send(context.Background(), m, func(r client.Result) { p.finish(a, r) }); err != nil {
-				a.outcome = refused // it was not accepted
+				a.outcome = refused // Send returned an error, so the message was never sent
 				p.history.record(a, clock.Mono())
 				break
 			}

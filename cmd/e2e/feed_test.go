@@ -23,13 +23,13 @@ type feed struct {
 	retention v1alpha1.Retention
 	size      int           // bytes per message
 	burst     int           // messages that are sent together
-	every     time.Duration // between bursts
+	every     time.Duration // time between two bursts
 
 	load
 	acked atomic.Uint64
 
 	mu     sync.Mutex
-	sentAt []time.Duration // by offset
+	sentAt []time.Duration // when each message was sent, indexed by offset
 }
 
 // maxOverhead is an upper bound on the bytes that the log adds to a message.
@@ -154,7 +154,7 @@ func (c *cluster) finishFeeds(feeds ...*feed) {
 	c.checkFeeds(feeds...)
 }
 
-// awaitBytes waits until messages with n more bytes have been acknowledged.
+// awaitBytes waits until another n bytes of the feed's messages have been acknowledged.
 func (c *cluster) awaitBytes(f *feed, n int) {
 	c.t.Helper()
 	want := f.acked.Load() + uint64(n/f.size)

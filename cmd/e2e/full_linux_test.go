@@ -83,8 +83,8 @@ func TestFullDisk(t *testing.T) {
 	}
 }
 
-// Three nodes fill one disk, and another program takes the rest. They stay up, and recover when the
-// topic's retention is lowered or the topic is deleted.
+// Three nodes fill one disk, and another program takes the remaining space. The nodes stay up, and
+// recover when the topic's retention is lowered or the topic is deleted.
 func TestNodesRecoverFromASharedFullDisk(t *testing.T) {
 	if testing.Short() {
 		t.Skip("it starts real nodes")

@@ -140,7 +140,7 @@ func TestGatewayStreamContinuesAfterNodeFailure(t *testing.T) {
 	}
 
 	// The controller lists the same topics as the nodes, and forwards the responses of a node.
-	eventually(t, 30*time.Second, "the controller lists the topics as n2 does", func() error { // either may lag
+	eventually(t, 30*time.Second, "the controller lists the topics as n2 does", func() error { // either list may be out of date
 		var lists [2]json.RawMessage
 		for i, path := range []string{"/topics", "/nodes/n2/topics"} {
 			if err := getJSON(fmt.Sprintf("http://127.0.0.1:%d%s", c.gateway, path), &lists[i]); err != nil {

@@ -54,7 +54,7 @@ func TestGuideReaders(t *testing.T) {
 			}()
 			lines := bufio.NewScanner(out)
 			for i := 1; i <= 510; i++ {
-				if i == 501 { // the reader waits for new messages
+				if i == 501 { // the reader has printed all 500 messages and is waiting for more
 					if _, err := c.shell("seq 501 510 | wiberctl pub numbers - -q", bin); err != nil {
 						t.Fatal(err)
 					}

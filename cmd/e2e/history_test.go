@@ -28,7 +28,7 @@ type attempt struct {
 	topic     string
 	id        string // empty: the publisher uses sequence numbers
 	outcome   outcome
-	receipt   wire.Receipt // of an acknowledged message
+	receipt   wire.Receipt // set only if the message was acknowledged
 }
 
 // value returns the value of the message.
@@ -46,9 +46,9 @@ type history struct {
 	ackedIDs   []*attempt // acknowledged attempts with an id, in the order of their receipts
 	ackedCount int
 	unknown    int
-	duplicates int // receipts of messages that were stored before
+	duplicates int // number of receipts that reported a duplicate
 	lastAck    map[int]time.Duration
-	longestGap time.Duration // between two receipts of one publisher
+	longestGap time.Duration // longest time between two receipts of the same publisher
 }
 
 func newHistory() *history {
@@ -169,8 +169,8 @@ func (h *history) check(node string, streams map[stream][]stored) []error {
 	return errs
 }
 
-// sameReceipt returns an error if the receipt of a repeated message differs from the first one in
-// more than the expected fields.
+// sameReceipt returns an error unless the receipt of a repeated message is marked as a duplicate
+// and otherwise equals the first receipt. The fields Synced and Replicas may differ.
 func sameReceipt(first, again wire.Receipt) error {
 	if !again.Duplicate {
 		return fmt.Errorf("the second receipt is no duplicate: %+v after %+v", again, first)

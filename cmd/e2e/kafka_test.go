@@ -59,7 +59,7 @@ type kafkaCluster struct {
 	cluster
 	ctx     context.Context
 	brokers string
-	clients []kafkaClient // those that are installed
+	clients []kafkaClient // the Kafka clients that are installed on this machine
 	franz   *kgo.Client
 	admin   *kadm.Client
 }
@@ -236,7 +236,7 @@ func testSameMessagesInEveryProtocol(t *testing.T, c *kafkaCluster) {
 		if rest != fmt.Sprintf("%d %s wiber.id=%s,by=%s %s", m.Offset, m.Key, m.ID, m.Headers.By, m.Value) || m.Headers.By == "http" && timestamp != "1234" {
 			t.Errorf("kcat prints %.80q", lines[i])
 		}
-		if m.Headers.By != "wiberctl" { // that message has no timestamp of its own
+		if m.Headers.By != "wiberctl" { // wiberctl sets no creation time in its message
 			_, err := fmt.Sscan(timestamp, &want[i].Created)
 			c.check(err)
 		}
@@ -257,7 +257,7 @@ func testSameMessagesInEveryProtocol(t *testing.T, c *kafkaCluster) {
 }
 
 func testKadm(t *testing.T, c *kafkaCluster) {
-	const name = "kadm" // of a topic and a group
+	const name = "kadm" // the name of both the topic and the consumer group
 	ctx, admin := c.ctx, c.admin
 	_, err := admin.CreateTopic(ctx, 1, 3, map[string]*string{"retention.bytes": new("1000000")}, name)
 	c.check(err)
@@ -323,7 +323,7 @@ func testKadm(t *testing.T, c *kafkaCluster) {
 }
 
 func testSaramaAdmin(t *testing.T, c *kafkaCluster) {
-	const name = "sarama-admin" // of a topic and a group
+	const name = "sarama-admin" // the name of both the topic and the consumer group
 	admin, err := sarama.NewClusterAdmin(strings.Split(c.brokers, ","), saramaConfig())
 	c.check(err)
 	defer admin.Close()
@@ -385,13 +385,15 @@ func testTransactionsAreRefused(t *testing.T, c *kafkaCluster) {
 	}
 }
 
-// owner is a member of a group that counts its partitions.
+// owner is a member of a consumer group. It counts the partitions that are assigned to it and
+// revoked from it.
 type owner struct {
 	*kgo.Client
 	assigned, revoked atomic.Int32
 }
 
-// newOwner joins the group with the topic's name.
+// newOwner starts a consumer of a topic. It joins the consumer group that has the same name as the
+// topic.
 func (c *kafkaCluster) newOwner(topic string, options ...kgo.Opt) *owner {
 	o := new(owner)
 	count := func(n *atomic.Int32) func(context.Context, *kgo.Client, map[string][]int32) {

@@ -68,7 +68,8 @@ func needKafkaPython(t *testing.T) {
 	}
 }
 
-// kcat returns the command. Without -E, it would exit when it has lost all its connections.
+// kcat returns a command that runs the program kcat. The flag -E keeps kcat from exiting when it
+// has lost all its connections.
 func kcat(ctx context.Context, brokers string, args ...string) *exec.Cmd {
 	return exec.CommandContext(ctx, "kcat", append([]string{"-b", brokers, "-E", "-m", "60", "-X", "reconnect.backoff.max.ms=500"}, args...)...)
 }
@@ -227,8 +228,8 @@ func saramaProduce(ctx context.Context, brokers, topic, codec string, lines io.R
 			return ctx.Err()
 		}
 	}
-	// Close the producer only after all records are acknowledged, because Close makes the records
-	// fail that are still being retried.
+	// Close the producer only after all records are acknowledged, because Close would fail any
+	// record that is still being retried.
 	return p.Close()
 }
 

@@ -155,7 +155,7 @@ func awaitKafkaProgress(t *testing.T, loads []*kafkaLoad) {
 	for i, l := range loads {
 		eventually(t, 30*time.Second, l.name+" continues", func() error {
 			if t.Failed() {
-				t.FailNow() // a client has ended
+				t.FailNow() // a producer or consumer has failed, so there is no point in waiting
 			}
 			partitions := map[int32]bool{}
 			for _, r := range l.member.received()[before[i]:] {

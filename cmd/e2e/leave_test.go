@@ -15,7 +15,9 @@ import (
 	"github.com/wiber/wiber/topics/client"
 )
 
-// The grace period is so long that a node that waits for its end fails the test.
+// A node that is asked to exit keeps running for as long as the majority depends on it. The grace
+// period is longer than the test's timeouts, so the test fails if a node exits only when that
+// period is over.
 func TestNodesAskBeforeTheyLeave(t *testing.T) {
 	if testing.Short() {
 		t.Skip("it starts a real cluster")

@@ -23,7 +23,7 @@ import (
 // packets between any two.
 type separated struct {
 	*cluster
-	prefix string // of the names of the namespaces
+	prefix string // the names of all its namespaces begin with this
 	cmds   map[string]*exec.Cmd
 }
 
@@ -73,7 +73,7 @@ func newSeparated(t *testing.T) *separated {
 	return s
 }
 
-// begin starts a node that logs to its folder; kill terminates it with SIGKILL.
+// begin starts a node in its network namespace. The node writes its log to its own folder.
 func (s *separated) begin(node string) {
 	s.t.Helper()
 	cmd := s.command("node", "--id", node, "--config", "cluster.yaml", "--data-root", ".data", "--key-file", "wiber.key")
@@ -88,7 +88,7 @@ func (s *separated) kill(node string) {
 	s.cmds[node].Wait()
 }
 
-// address returns the address of n1, n2, …, which are in different networks.
+// address returns the IP address of a node such as n1. Each node is in a different subnet.
 func address(node string) string { return "10.231." + node[1:] + ".1" }
 
 func (s *separated) ip(args ...string) {

@@ -27,7 +27,7 @@ import (
 type spread struct {
 	*network
 	m1, m2, m3 *machine
-	manifest   string // the last one that was applied
+	manifest   string // the cluster's manifest, as last applied
 }
 
 func newSpread(t *testing.T) *spread {
@@ -43,7 +43,7 @@ func guideOnMachines(t *testing.T) string {
 	return text
 }
 
-// The stories share one cluster, and each continues where the previous one ended.
+// The scenarios in this test share one cluster, and each continues where the previous one ended.
 func TestThreeMachines(t *testing.T) {
 	need(t, "openssl")
 	s := newSpread(t)
@@ -97,7 +97,8 @@ func (s *spread) apply(m *machine, flags string) string {
 	return m.run("wiberctl apply -f cluster.yaml --timeout 4m " + flags)
 }
 
-// awaitSetting waits until every machine has a value in its spec, and reports the cluster as ready.
+// awaitSetting waits until, on every machine, the given field of the cluster's spec has the given
+// value and the cluster is ready.
 func (s *spread) awaitSetting(field, value string) {
 	s.t.Helper()
 	for _, m := range s.machines {
@@ -183,13 +184,16 @@ func (s *spread) publish(topic string) (stop func()) {
 
 var prompt = regexp.MustCompile(`(?m)^(m\d)?\$ (.*)\n`)
 
-// followGuide runs the first transcript of the guide. Commands without a machine run on a fourth one.
+// followGuide runs the first transcript of the guide. A command whose prompt names no machine runs
+// on a fourth machine, the laptop.
 func (s *spread) followGuide() {
 	_, text, _ := strings.Cut(guideOnMachines(s.t), "```shell-session\n")
 	text, _, _ = strings.Cut(text, "```")
 	laptop := s.add("laptop", "10.0.0.100")
 	laptop.run("mkdir bin; ln -s " + wiberctl + " bin")
-	scp := `scp() { cp -P "$1" "$2" "../${3%:}"; }; ` // the parent of the home folder has the machines' disks
+	// Replace scp with a local copy. This works because the folder above the home folder contains
+	// the home folders of all machines.
+	scp := `scp() { cp -P "$1" "$2" "../${3%:}"; }; `
 	on := map[string]*machine{"": laptop, "m1": s.m1, "m2": s.m2, "m3": s.m3}
 	s.machines = s.machines[:3]
 	s.m1.write("cluster.yaml", s.manifest)
@@ -203,7 +207,7 @@ func (s *spread) followGuide() {
 				s.t.Logf("%s%s", line[0], got)
 				return nil
 			}
-			if !strings.Contains(line[2], "status") { // only status may be a moment behind
+			if !strings.Contains(line[2], "status") { // only status is retried: its output can lag
 				s.t.Fatalf("%s prints\n%s", line[2], got)
 			}
 			wait(500 * time.Millisecond)
@@ -292,7 +296,8 @@ func (s *spread) restartTwo() {
 		var wg sync.WaitGroup
 		for m, node := range map[*machine]string{s.m1: "n1", s.m2: "n2"} {
 			wg.Go(func() {
-				// A controller that sees the other restart in time refuses.
+				// A controller may refuse its restart, if it has already noticed that the other
+				// node is restarting.
 				if out, err := m.try("wiberctl restart " + node); err != nil && !strings.Contains(out, "the quorum would be lost") {
 					s.t.Error(err)
 				}
@@ -339,8 +344,8 @@ func (s *spread) oneAtATime(f func()) {
 	f()
 }
 
-// returnWithAnotherHost loses m3, and replaces it by an empty machine at another address, which first
-// has the wrong key.
+// returnWithAnotherHost turns m3 off, and starts it again at another address and without its data.
+// At first its controller has the wrong key.
 func (s *spread) returnWithAnotherHost() {
 	stop := s.publish("moves")
 	s.m3.lose()

@@ -63,7 +63,7 @@ func number(v float64) string {
 
 var machineOnce sync.Once
 
-// machine prints a description of the machine once.
+// describeMachine prints a description of the machine once.
 func describeMachine(b *testing.B, dir string) {
 	machineOnce.Do(func() {
 		model := "unknown processor"

@@ -16,7 +16,8 @@ import (
 	"go.yaml.in/yaml/v3"
 )
 
-// series holds the contents of /metrics, as label values by metric name and label name.
+// series holds the contents of /metrics. series[metric][label] lists the values that the label has
+// in that metric.
 type series map[string]map[string][]string
 
 var (
@@ -36,7 +37,7 @@ func (s series) scrape(url string) error {
 	}
 	for _, m := range sampleLine.FindAllStringSubmatch(string(text), -1) {
 		if s[m[1]] == nil {
-			s[m[1]] = map[string][]string{"job": nil, "instance": nil} // Prometheus adds them
+			s[m[1]] = map[string][]string{"job": nil, "instance": nil} // Prometheus adds these labels
 		}
 		for _, l := range sampleLabel.FindAllStringSubmatch(m[2], -1) {
 			s[m[1]][l[1]] = append(s[m[1]][l[1]], l[2])
@@ -77,7 +78,7 @@ func (s series) check(expr string) (wrong []string) {
 				}
 			}
 		case !regexp.MustCompile(`^[a-zA-Z_]`).MatchString(word), slices.Contains(promNames, word), at(i+1) == "(", slices.Contains(promLists, at(i+1)):
-			// a number, an operator, a function, an aggregation
+			// Not a metric, but a number, an operator, a function or an aggregation.
 		case s[word] == nil:
 			wrong = append(wrong, "there is no metric "+word)
 		default:

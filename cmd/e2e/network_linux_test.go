@@ -38,7 +38,7 @@ type network struct {
 type machine struct {
 	net      *network
 	name, ip string
-	disk     string      // the content of the home folder, at a path that the test can use
+	disk     string      // the path at which the test can access the machine's home folder
 	system   *namespaces // nil while the machine is off
 }
 

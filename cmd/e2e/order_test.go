@@ -181,7 +181,7 @@ type collected struct {
 	mu   sync.Mutex
 	got  []arrival
 	err  error
-	seen int // the number of messages that against has compared
+	seen int // how many messages the method "against" has compared so far
 }
 
 type arrival struct {

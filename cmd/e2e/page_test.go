@@ -25,7 +25,8 @@ import (
 // screenshots is the folder for pictures of the page; empty for none.
 var screenshots = os.Getenv("WIBER_SCREENSHOTS")
 
-// launchController starts "wiberctl controller" in the background instead of up.
+// launchController starts "wiberctl controller" in the background. Unlike launch, it does not use
+// "wiberctl up", so it applies no cluster.
 func (c *cluster) launchController() {
 	c.t.Helper()
 	log, err := os.OpenFile(filepath.Join(c.dir, "up.log"), os.O_CREATE|os.O_WRONLY|os.O_APPEND, 0o644)
@@ -84,7 +85,7 @@ func TestPage(t *testing.T) {
 	pageRestart(t, c, b)
 }
 
-// pageTopics publishes and reads.
+// pageTopics publishes and reads messages on the page.
 func pageTopics(t *testing.T, c *cluster, b *browser) {
 	b.show("#/topic/orders")
 	b.awaitText(".messages [role=status]", "Listening")

@@ -14,7 +14,8 @@ import (
 func console(node int) string { return fmt.Sprintf(".nodes li:nth-child(%d)", node) }
 
 // visible returns a JavaScript expression that is true while a line with the text is fully visible,
-// both in the node's console and in the window.
+// both in the node's console and in the window. more is an additional CSS selector that the line
+// must match, such as ".flash".
 func visible(node int, text, more string) string {
 	return fmt.Sprintf(`[...document.querySelectorAll('%s .ln%s')].some((e) => {
 		const [a, b] = [e.getBoundingClientRect(), e.closest('.lines').getBoundingClientRect()];

@@ -174,7 +174,7 @@ func TestPageTopicsWithoutController(t *testing.T) {
 	b.keys(kb.Escape)
 }
 
-// The page does not keep the rate from before the nodes stopped.
+// When the nodes stop, the page shows the rate of messages as unknown, instead of its last value.
 func TestPageTopicsOfStoppedNodes(t *testing.T) {
 	f := newFakeController(t, 1)
 	b := newBrowser(t)

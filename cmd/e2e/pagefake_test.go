@@ -34,7 +34,7 @@ type fakeController struct {
 
 	mu       sync.Mutex
 	clusters []string
-	ready    [2]string // the status and reason of the clusters' condition
+	ready    [2]string // the status and reason of every cluster's Ready condition
 	nodes    []object
 	statuses map[string]object // /v1/status; this and the maps below are keyed by "cluster/node"
 	events   []object
@@ -42,16 +42,17 @@ type fakeController struct {
 	before   map[string][]string // outputs of the previous processes, the latest first
 	hanging  string              // cluster/node that does not respond
 	refusal  *refusal            // the response to publishes; nil acknowledges them
-	messages []object            // of the topic orders
+	messages []object            // the messages of the topic orders
 	sockets  map[*socket]string
-	asked    []string // POST requests
+	asked    []string // the actions and the changes of topics that the page has requested
 	down     bool     // refuses all connections
-	most     int      // messages in the one-second burst; 0 for no burst
+	most     int      // height of the spike in the reported throughput (see burst); 0 for none
 }
 
 type object = map[string]any
 
-// newFakeController has n nodes, which lead the groups in turn. The link from n2 to n3 is down.
+// newFakeController starts a fake controller with n nodes, which lead the groups in turn. The link
+// from n2 to n3 is down.
 func newFakeController(t testing.TB, n int) *fakeController {
 	t.Helper()
 	page, err := ui.New(ui.Options{})

@@ -21,7 +21,7 @@ func inSight(text, more string) string {
 	})`, more, text)
 }
 
-// at returns the address of n1's output at a time in seconds after the start.
+// at returns the URL fragment that opens n1's output at a given time, in seconds after f.start.
 func (f *fakeController) at(seconds float64) string {
 	return "#/node/n1?at=" + f.start.Add(time.Duration(seconds*float64(time.Second))).UTC().Format("2006-01-02T15:04:05.000Z")
 }
@@ -32,7 +32,7 @@ func TestPageFindsTheProcess(t *testing.T) {
 	f := newFakeController(t, 3)
 	f.outputs["demo/n1"] = f.line(0, "INFO", "the sixth run begins") + f.line(1, "INFO", "it serves")
 	f.before["demo/n1"] = nil
-	for run := 5; run >= 3; run-- { // each starts at second -100, -200, … and runs for 60 s
+	for run := 5; run >= 3; run-- { // they start at seconds -100, -200 and -300, and each lasts 60 s
 		var output strings.Builder
 		for i := range 7 {
 			output.WriteString(f.line(float64(-100*(6-run)+10*i), "INFO", fmt.Sprintf("run %d, second %d", run, 10*i)))
@@ -50,7 +50,7 @@ func TestPageFindsTheProcess(t *testing.T) {
 	b.show(f.at(-101.5)) // long after run 4's last line, shortly before run 5
 	b.await("a silent run is found too", inSight("run 4, second 60", ".flash"))
 	b.awaitText(".note", "No output at")
-	b.show(f.at(-100.3)) // a process starts just before its first line
+	b.show(f.at(-100.3)) // just before run 5's first line, which counts as part of run 5
 	b.await("a start is found at the start", inSight("run 5, second 0", ".flash"))
 	b.show(f.at(-120))
 	b.awaitText(".note", "No output at")

@@ -76,7 +76,7 @@ func (b *browser) logIn(name, password string) {
 	b.t.Helper()
 	required := chromedp.Events(b.ctx, fetch.AuthRequired)
 	paused := chromedp.Events(b.ctx, fetch.RequestPaused)
-	go func() { // both goroutines end with the tab
+	go func() { // this goroutine and the next one end when the tab is closed
 		for e, err := range required {
 			if err != nil {
 				return

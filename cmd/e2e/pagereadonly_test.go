@@ -42,7 +42,8 @@ func TestPageOfAReadOnlyController(t *testing.T) {
 	}
 }
 
-// The page of a name other than admin requests no logs, because they would be refused.
+// If the user has logged in with a name other than admin, the page requests no logs, because those
+// requests would be refused.
 func TestPageOfAnotherName(t *testing.T) {
 	f := newFakeController(t, 3)
 	page, err := ui.New(ui.Options{IsLimited: func(*http.Request) bool { return true }})

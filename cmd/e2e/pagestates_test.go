@@ -126,7 +126,8 @@ func TestPageHangingNode(t *testing.T) {
 	}
 }
 
-// Two clusters have nodes with the same names. The address contains the cluster in all views.
+// Two clusters have nodes with the same names. In every view, the page's URL says which cluster is
+// shown.
 func TestPageSeveralClusters(t *testing.T) {
 	f := newFakeController(t, 3)
 	f.addCluster("other", 1)
@@ -244,7 +245,7 @@ func TestPagePublishFails(t *testing.T) {
 	}
 	f.refuse(nil)
 	b.press("Publish")
-	b.awaitText(".receipt", "Already stored") // the previous request was stored
+	b.awaitText(".receipt", "Already stored") // the request that timed out had stored the message
 	b.await("the refusal is gone", "!document.querySelector('.answer .refusal')")
 }
 
@@ -309,7 +310,8 @@ func TestPageLinksToTimes(t *testing.T) {
 
 	b.show("#/topic/orders?show=history")
 	b.awaitText(".foot", "offsets 130 – 179")
-	b.fillTime(".messages input[type=datetime-local]", f.start.Add(100*time.Second)) // offset 99 or 100: the field has whole seconds
+	// The field takes only whole seconds, so the last message shown has offset 99 or 100.
+	b.fillTime(".messages input[type=datetime-local]", f.start.Add(100*time.Second))
 	b.await("the messages up to then are shown", "/offsets (50 – 99|51 – 100) /.test(document.querySelector('.foot').textContent)")
 }
 

@@ -39,7 +39,8 @@ func (b *browser) drag(text string, pixels float64) {
 	b.must(chromedp.MouseEvent(chromedp.MouseReleased, at[0]+pixels, at[1], chromedp.ButtonLeft, chromedp.ClickCount(1)))
 }
 
-// JSON is split into lines, but digits, escapes and repeated names are unchanged.
+// A JSON value is shown on several lines, but is otherwise unchanged: numbers keep their digits,
+// strings keep their escapes, and a field name that occurs twice is shown twice.
 func TestPageShowsJSONAsItWasWritten(t *testing.T) {
 	f := newFakeController(t, 3)
 	f.add(0, clock.Now(), `{"id":12345678901234567890,"price":1.10,"a":1,"a":2, "s":"\u00e9, {\"x\":[1]}","none":{},"list":[true,null,1e400,[]]}`)
@@ -703,7 +704,7 @@ func TestPageCreatesAndDeletesTopics(t *testing.T) {
 	b.await("without it", "document.querySelectorAll('.topiclist tbody tr').length === 1")
 	b.await("nothing is left out", "document.querySelector('.find input').value === ''")
 
-	// With the policy Delete, the name is sufficient.
+	// If the deletion policy is Delete, entering the topic's name is the only confirmation needed.
 	f.mu.Lock()
 	f.others["refunds"] = 1
 	f.settings["refunds"] = v1alpha1.TopicSpec{DeletionPolicy: v1alpha1.DeletionDelete}
@@ -784,7 +785,8 @@ func TestPageShowsManifests(t *testing.T) {
 	b.press("Close")
 	b.await("the dialog closes", "!document.querySelector('dialog')")
 
-	// All kinds of objects have the button, in every view.
+	// The Manifest button also works for other kinds of objects. Check this by rendering one for a
+	// node.
 	ask[chromedp.Void](b, `(async () => {
 		const load = (name) => import(document.querySelector('script[type=module]').src.replace('app.js', name));
 		const {html, render} = await load('lib/html.js');

@@ -21,13 +21,13 @@ import (
 // partition and offset.
 type fakeTopics struct {
 	partitions int                           // number of partitions of the topic orders
-	others     map[string]int                // partitions by name
+	others     map[string]int                // number of partitions of each other topic
 	leaderless bool                          // no partition has a leader: reads wait for one
 	settings   map[string]v1alpha1.TopicSpec // specs of changed topics; others have the defaults
 	version    int                           // resource version, shared by all topics
 	published  []object                      // messages that the page has published
-	written    map[string]object             // receipts by id
-	readable   int                           // the n-th response to a search hangs; 0: none hangs
+	written    map[string]object             // receipts of stored messages, by message id
+	readable   int                           // if n > 0, the n-th search request from now hangs
 	unreadable *refusal                      // the response to reads; nil serves them
 }
 

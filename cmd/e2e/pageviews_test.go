@@ -11,7 +11,7 @@ import (
 	"github.com/chromedp/chromedp/kb"
 )
 
-// All nodes of the picture are visible and do not overlap.
+// In the page's picture of the cluster, all nodes are visible and do not overlap.
 func TestPageDrawsClustersOfAnySize(t *testing.T) {
 	b := newBrowser(t)
 	for _, n := range []int{1, 3, 5, 9} {
@@ -57,7 +57,7 @@ func TestPageShowsTheStatusOfNodes(t *testing.T) {
 		".eventlist li:nth-child(2)":                    "LeaderChanged",
 		".health":                                       "Ready 5/5",
 		".figures div:nth-child(1)":                     "messages/s299",
-		".figures div:nth-child(2)":                     "publish p992.10 ms", // of the slowest node
+		".figures div:nth-child(2)":                     "publish p992.10 ms", // the p99 of the slowest node
 		".figures div:nth-child(3)":                     "disk5.0 GiB 60 GiB free",
 		".figures .legend":                              "0 leads 0 followsC catalogue, 0–3 shards",
 	} {
@@ -73,8 +73,8 @@ func TestPageShowsTheStatusOfNodes(t *testing.T) {
 	f.change(1, object{"phase": "CrashLoopBackOff", "pid": 0, "restarts": 3, "term": 0, "lag": 0, "reason": "it ended with exit code 1", "nextStart": clock.Now().Add(30e9)})
 	b.awaitText(".nodes li:nth-child(2)", "Down, next start in")
 	b.awaitText(".nodes li:nth-child(2)", "exit code 1")
-	b.awaitText(".picture .card:nth-of-type(2)", "lag –")                // unknown
-	b.awaitText(".groups tbody tr:nth-child(2) td:nth-child(2)", "none") // although the other nodes' last reports still name n2
+	b.awaitText(".picture .card:nth-of-type(2)", "lag –")                // the node's lag is unknown
+	b.awaitText(".groups tbody tr:nth-child(2) td:nth-child(2)", "none") // no leader, although the other nodes last reported n2
 	b.awaitText(".health", "4/5")
 
 	// When the server refuses an action, the page shows the server's error text.

@@ -142,8 +142,8 @@ func (s *rawSub) read() {
 	}
 }
 
-// gapless returns an error unless offsets 0 to n-1 have arrived once and in order on the first
-// connection.
+// gapless returns an error unless offsets 0 to n-1 have arrived once and in order, and the
+// connection has not broken.
 func (s *rawSub) gapless(n int) error {
 	s.mu.Lock()
 	defer s.mu.Unlock()

@@ -83,7 +83,7 @@ server {
 	}
 	t.Cleanup(func() {
 		cancel()
-		_ = cmd.Wait() // the error is that it was interrupted
+		_ = cmd.Wait() // the error only says that nginx was interrupted
 	})
 	p := &proxy{password: strings.TrimSpace(c.run("password", "admin")), tls: fmt.Sprintf("https://%s:%d", proxyHost, tlsPort), plain: fmt.Sprintf("http://%s:%d", proxyHost, plainPort)}
 	p.client = &http.Client{Timeout: 30 * time.Second, Transport: &http.Transport{DialContext: dialLoopback, TLSClientConfig: &tls.Config{InsecureSkipVerify: true}}}
@@ -273,7 +273,7 @@ func TestPageBehindAProxy(t *testing.T) {
 	for name, base := range map[string]string{"TLS": p.tls, "default settings": p.plain} {
 		t.Run(name, func(t *testing.T) {
 			b := newBrowser(t)
-			b.excuse(base == p.plain) // WebSockets fail
+			b.excuse(base == p.plain) // with its default settings, nginx does not pass WebSockets on
 			if _, err := chromedp.Call(b.ctx, security.SetIgnoreCertificateErrors, security.SetIgnoreCertificateErrorsParams{Ignore: true}); err != nil {
 				t.Fatal(err)
 			}

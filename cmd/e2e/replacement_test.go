@@ -12,10 +12,10 @@ import (
 )
 
 // BenchmarkReplacement is run by "make replace". It measures the time from the kill of a node to
-// the start of its next process, excluding the back-off. Each iteration is one kill; "adopted"
-// kills a node that a previous controller started. To detect the start, the benchmark checks every
-// millisecond whether the node's console.log is a new file: the controller replaces that file just
-// before it executes the new process.
+// the start of its next process, excluding the back-off. Each iteration is one kill. The
+// sub-benchmark "adopted" kills a node that a previous controller started. To detect the start, the
+// benchmark checks every millisecond whether the node's console.log is a new file: the controller
+// replaces that file just before it executes the new process.
 func BenchmarkReplacement(b *testing.B) {
 	for _, adopted := range []bool{false, true} {
 		name := "started"

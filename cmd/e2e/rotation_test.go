@@ -15,8 +15,9 @@ import (
 	"github.com/wiber/wiber/topics/nodestatus"
 )
 
-// The steps of "Changing the key" in docs/operations.md. After each restart, the node must exchange
-// messages, gossip and clock probes with nodes that are still at the previous step.
+// This test follows the steps of "Changing the key" in docs/operations.md. After each restart, the
+// node must exchange messages, gossip and clock probes with nodes that are still at the previous
+// step.
 func TestKeyChangesWhileTheClusterRuns(t *testing.T) {
 	need(t)
 	t.Parallel()
@@ -75,7 +76,7 @@ func acceptsPassword(t *testing.T, url, password string) bool {
 		t.Fatal(err)
 	}
 	req.SetBasicAuth("admin", password)
-	req.Header.Set("X-Forwarded-For", "192.0.2.1") // so that the password is checked
+	req.Header.Set("X-Forwarded-For", "192.0.2.1") // look like a proxy, so that a password is required
 	resp, err := httpClient.Do(req)
 	if err != nil {
 		t.Fatal(err)

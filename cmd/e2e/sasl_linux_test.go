@@ -93,7 +93,8 @@ func TestKafkaClientsLogInOverTLS(t *testing.T) {
 		if out, _ := laptop.try("echo x | " + as("dashboards") + "-P -t orders.us"); !strings.Contains(out, "Topic authorization failed") {
 			t.Errorf("dashboards produces: %s", out)
 		}
-		// On the node's machine, plain text works, because Metadata has the loopback address.
+		// On the node's machine, plain text works, because Kafka's Metadata response gives a client
+		// on loopback the node's loopback address.
 		if out := server.run("kcat -b 127.0.0.1:9401 -m 60 -L"); !strings.Contains(out, "broker 1 at 127.0.0.1:9401") {
 			t.Errorf("metadata on loopback: %s", out)
 		}

@@ -27,7 +27,7 @@ func TestOneAndFiveNodes(t *testing.T) {
 			receipt := c.run("pub", "shape", "one")
 			want := fmt.Sprintf(" eps=[1-9]\\d* .*synced=[%d-%d]/%d", nodes/2+1, nodes, nodes)
 			if nodes == 1 {
-				want = " eps=0 .*synced=1/1" // there is no other clock
+				want = " eps=0 .*synced=1/1" // a single node has no other clock to differ from
 			}
 			if !regexp.MustCompile(want).MatchString(receipt) {
 				t.Errorf("the receipt is %q, not like %q", receipt, want)
@@ -63,7 +63,7 @@ func TestFewerReplicasThanNodesAreRefused(t *testing.T) {
 	}
 }
 
-// Nodes can listen on another address.
+// Nodes can listen on an address other than 127.0.0.1.
 func TestOtherHostAndPorts(t *testing.T) {
 	if testing.Short() {
 		t.Skip("it starts a real cluster")

@@ -21,8 +21,8 @@ type soak struct {
 	*cluster
 	feeds []*feed
 	began time.Duration
-	known map[string]nodestatus.Identity // by node; only the test's faults may change them
-	usage sample                         // by node and resource
+	known map[string]nodestatus.Identity // by node; may change only when the test kills or erases it
+	usage sample                         // measured use of each resource on each node
 }
 
 // TestSoak is run by "make soak-real". It kills and erases nodes while clients publish. Retention

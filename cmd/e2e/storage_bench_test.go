@@ -20,7 +20,7 @@ import (
 
 var (
 	historyMB = setting("WIBER_MEASURE_MB", 10_000)
-	rebuilds  = setting("WIBER_MEASURE_REBUILDS", 6) // each may take minutes
+	rebuilds  = setting("WIBER_MEASURE_REBUILDS", 6) // each rebuild may take minutes
 )
 
 func newStorageBench(b *testing.B) *bench {
@@ -70,7 +70,7 @@ func BenchmarkStorageTurnover(b *testing.B) {
 			if mode == "compacting" {
 				defer m.trickle("kept").stop()
 			}
-			m.fillMB(min(historyMB, 800)) // until segments have their full size and are reused
+			m.fillMB(min(historyMB, 800)) // warm up until segments have their full size and are reused
 			s := sample{}
 			for b.Loop() {
 				m.fullLoad(s)
@@ -145,7 +145,7 @@ func BenchmarkStorageBatches(b *testing.B) {
 		}
 		return result
 	}
-	publish(3 * measureWindow) // until segments have their full size and are reused
+	publish(3 * measureWindow) // warm up until segments have their full size and are reused
 	s := sample{}
 	for b.Loop() {
 		written := m.written()
@@ -199,7 +199,7 @@ func (m *bench) fillMB(n int) time.Duration {
 	return m.fillFrom(n*1e6/m.size, 128, m.names...)
 }
 
-// limitTopics sets the retention of the topics of makeTopics.
+// limitTopics sets the retention, in bytes, of the topics that makeTopics has created.
 func (m *bench) limitTopics(bytes int) {
 	for i := range measureTopics {
 		spec := strings.NewReader(fmt.Sprintf(`{"retention": {"bytes": %d}}`, bytes))

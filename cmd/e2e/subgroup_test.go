@@ -37,7 +37,8 @@ func (s *subscriber) end(sig syscall.Signal) error {
 	return s.Wait()
 }
 
-// output returns the messages, and the last line about the partitions.
+// output returns the messages that the subscriber has printed, and the partitions that it last
+// reported to be reading.
 func (s *subscriber) output() (messages []string, reading string) {
 	text, _ := os.ReadFile(s.path)
 	for line := range strings.Lines(string(text)) {

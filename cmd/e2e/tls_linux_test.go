@@ -14,8 +14,9 @@ import (
 	"github.com/wiber/wiber/topics/client"
 )
 
-// serveOn starts a controller and one node on the machine m1. It returns m1, and the machine m2,
-// which has the files ca.pem and password, the latter for the name admin.
+// serveOn starts a controller and one node on the machine m1. It also returns a second machine, m2,
+// for clients. m2 has the cluster's certificate in the file "ca.pem", and the password of admin in
+// the file "password".
 func serveOn(t *testing.T, prepare, flags string) (n *network, m1, m2 *machine) {
 	n = newNetwork(t)
 	m1, m2 = n.add("m1", "10.0.0.1"), n.add("m2", "10.0.0.2")
@@ -108,7 +109,8 @@ func TestClientsOfAnotherMachineUseTLS(t *testing.T) {
 	}
 }
 
-// The controller passes its certificate on to its node, and still reaches the node by the key.
+// A controller that is started with --tls-cert passes that certificate on to its node. The
+// controller's own connections to the node still rely on the cluster's key.
 func TestOwnCertificate(t *testing.T) {
 	need(t, "curl", "openssl")
 	t.Parallel()

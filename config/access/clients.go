@@ -98,8 +98,8 @@ func ClientOf(r *http.Request) Client {
 	return c
 }
 
-// serve passes a request to next. Its context ends with the cause ErrRevoked if the client loses a
-// permission, which ends streams and watches.
+// serve passes a request to next. If the client loses a permission, the request's context is
+// canceled with the cause ErrRevoked, so that streams and watches end.
 func (c Client) serve(next http.Handler, w http.ResponseWriter, r *http.Request) {
 	ctx, cancel := context.WithCancelCause(context.WithValue(r.Context(), clientKey{}, c))
 	defer cancel(nil)

@@ -17,7 +17,8 @@ var closed = New(Options{
 	Origins:   []string{"https://ops.example"},
 })
 
-// request sends a request to closed. local selects whether the connection counts as local.
+// request sends a request to the Guard named closed. local selects whether the connection counts as
+// local.
 func request(local bool, method, target string, change func(*http.Request)) *httptest.ResponseRecorder {
 	var conn net.Conn
 	if local {
@@ -71,7 +72,7 @@ func TestWhoNeedsAPassword(t *testing.T) {
 		{"static files", false, "GET /ui/1/app.js", nil, 200},
 		{"the page", false, "GET /", nil, 401},
 		{"a page of another site with the password", false, "POST /topics", func(r *http.Request) {
-			r.SetBasicAuth("billing", "secret-of-billing") // as browsers add it to every request
+			r.SetBasicAuth("billing", "secret-of-billing") // browsers add a saved password to every request
 			r.Header.Set("Origin", "https://evil.example")
 		}, 403},
 	} {

@@ -13,7 +13,8 @@ import (
 
 const (
 	// handshakeByte is the first byte that a TLS client sends. No request in the text protocol or
-	// in HTTP starts with it. As the start of a Kafka request, it would mean more than 350 MiB.
+	// in HTTP starts with it. As the start of a Kafka request, it would announce a request of more
+	// than 350 MiB.
 	handshakeByte = 0x16
 	// handshakeTimeout limits a TLS handshake. Beyond loopback, it includes the wait for the first
 	// byte.
@@ -38,7 +39,7 @@ type client struct {
 	uid      int // the user at the other end, if known
 	known    bool
 
-	detected bool                     // the first byte has arrived; owned by the reader
+	detected bool                     // whether the first byte has arrived; used only by the goroutine that reads
 	secure   atomic.Pointer[tls.Conn] // set if the first byte starts a handshake
 }
 
@@ -143,7 +144,7 @@ func Greet(conn net.Conn, greeting func() []byte) error {
 		}
 	} else {
 		stop := after(silenceTimeout, func() { _ = c.SetReadDeadline(time.Unix(1, 0)) })
-		if _, _ = c.peek(); !stop() { // detect reports other errors
+		if _, _ = c.peek(); !stop() { // ignore peek's error; detect reports it below
 			return ErrNeedsTLS
 		}
 	}

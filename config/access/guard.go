@@ -13,9 +13,10 @@
 //
 // The Guard then authenticates the client. Local processes of the same user or of root need no
 // password, because the kernel reports which user is at the other end of a connection. All other
-// clients must send a name and its password. The text protocol authenticates in the same way.
-// The result is a Client, which has the permissions that the rules of a List give its name. Each
-// protocol has a table with the Need of every request, and what is missing there is only for Admin.
+// clients must send a name and its password. The text protocol authenticates in the same way. The
+// result is a Client, which has the permissions that the rules of a List give its name. Each
+// protocol has a table that gives the permission (the Need) that each kind of request requires.
+// Only Admin may make a request that is not in that table.
 //
 // Invariants: health, readiness, metrics and the page's files are open to everyone
 // (TestOpenPaths, TestWhoNeedsAPassword). The page also works behind a proxy that
@@ -57,7 +58,8 @@ type Options struct {
 	SecondPasswords Passwords
 	// List has the permissions of clients other than Admin. Default: they have none.
 	List *List
-	// Logger gets wrong passwords. It should be rate-limited. Default: none.
+	// Logger gets a warning for each login with a wrong password. It should be rate-limited.
+	// Default: none.
 	Logger *slog.Logger
 	// IsLocal replaces Local in tests.
 	IsLocal func(net.Conn) bool
@@ -147,7 +149,7 @@ func isOpen(r *http.Request) bool {
 		return true
 	}
 	path := r.URL.EscapedPath()
-	if node, ok := strings.CutPrefix(path, "/nodes/"); ok { // a node's path, through the controller
+	if node, ok := strings.CutPrefix(path, "/nodes/"); ok { // the controller forwards such a request to a node
 		_, path, _ = strings.Cut(node, "/")
 		path = "/" + path
 	}

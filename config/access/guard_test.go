@@ -68,7 +68,7 @@ func TestOrigins(t *testing.T) {
 		host, origin, site string
 		get, post          int
 	}{
-		{"localhost:8080", "", "", 200, 200}, // no browser
+		{"localhost:8080", "", "", 200, 200}, // a client that is not a browser
 		{"localhost:8080", "", "none", 200, 200},
 		{"localhost:8080", "", "same-origin", 200, 200},
 		{"localhost:8080", "", "cross-site", 200, 403}, // a link from another site is allowed, a form is not

@@ -35,7 +35,7 @@ func Listen(ctx context.Context, address string, config *tls.Config) (net.Listen
 
 func listenOn(ctx context.Context, address string, config *tls.Config) (net.Listener, error) {
 	socket := net.ListenConfig{Control: delayEnds}
-	socket.SetMultipathTCP(false) // Multipath TCP does not support the filter of delayEnds
+	socket.SetMultipathTCP(false) // Multipath TCP does not support the packet filter that delayEnds attaches
 	ln, err := socket.Listen(ctx, "tcp", address)
 	if err != nil {
 		return nil, err

@@ -27,8 +27,9 @@ func Local(conn net.Conn) bool {
 	return ok && OnLoopback(conn) && (uid == 0 || uid == os.Geteuid())
 }
 
-// IsOwnUser reports whether a connection from a listener made by Listen comes from this user or from
-// root on this machine. Unlike Local, it accepts any address, so it must not replace a password.
+// IsOwnUser reports whether a connection from a listener made by Listen comes from this user or
+// from root on this machine. Unlike Local, it does not require a loopback address, so it must not
+// be used to admit a client without a password.
 func IsOwnUser(conn net.Conn) bool {
 	c, ok := conn.(*client)
 	return ok && c.known && (c.uid == 0 || c.uid == os.Geteuid())

@@ -12,14 +12,14 @@ import (
 // Need is the permission that a request requires.
 type Need uint8
 
-// The permissions. NeedAdmin is the zero value, so a request that declares nothing is denied to
-// all other names.
+// The permissions. NeedAdmin is the zero value, so a request that declares nothing is allowed only
+// for the name Admin.
 const (
 	NeedAdmin   Need = iota
 	NeedWrite        // to publish to a topic, or to create it
 	NeedRead         // to read a topic, or its settings
-	NeedAny          // a permission for any topic; it allows seeing the state of the cluster
-	NeedNothing      // not even a password
+	NeedAny          // to see the state of the cluster; a permission for any one topic is enough
+	NeedNothing      // for requests that every client may make, even without a password
 )
 
 // String implements fmt.Stringer.
@@ -49,8 +49,8 @@ type watch struct {
 	lost   func()
 }
 
-// Set replaces the rules, by the name of their cluster. The key "" is for requests that do not name
-// a cluster. The caller must not modify clusters afterwards.
+// Set replaces all rules. clusters maps the name of each cluster to its rules. The key "" is for
+// requests that do not name a cluster. The caller must not modify clusters afterwards.
 func (l *List) Set(clusters map[string]Rules) {
 	var lost []func()
 	l.mu.Lock()
@@ -90,7 +90,8 @@ func (r Rules) allow(name string, need Need, topic string) bool {
 }
 
 // cover reports whether r gives a name all the permissions that old gave it. It treats each old
-// pattern as the name of a topic. That is enough, because only a * can match a *.
+// pattern as the name of a topic. That is enough: a * in the old pattern can only be matched by a *
+// in the new one, so the new pattern then matches every topic that the old one matched.
 func (r Rules) cover(old Rules, name string) bool {
 	lacks := func(need Need) func(string) bool {
 		return func(pattern string) bool { return !r.allow(name, need, pattern) }
@@ -132,7 +133,8 @@ func (c Client) IsAdmin() bool { return c.name == Admin }
 // IsAnonymous reports whether the client has not logged in.
 func (c Client) IsAnonymous() bool { return c.Name() == Anyone }
 
-// In returns the same client with the permissions that it has in a cluster of a controller.
+// In returns the same client with the permissions that it has in the given cluster. It is for
+// controllers, which can have several clusters.
 func (c Client) In(cluster string) Client {
 	c.cluster = cluster
 	return c

@@ -14,7 +14,7 @@ import (
 	"sync"
 )
 
-// maxIssued limits the certificates for clients that a process keeps.
+// maxIssued is the maximum number of server certificates that an issuer caches.
 const maxIssued = 256
 
 // ServerOptions configure TLS on the ports for clients.
@@ -26,8 +26,8 @@ type ServerOptions struct {
 	// HasHost reports whether a name that is not in Hosts belongs to the installation. The name is in
 	// lower case. Optional; must be safe for concurrent use.
 	HasHost func(name string) bool
-	// Own replaces the certificates that the key's CA signs, except for clients that have the key.
-	// Optional.
+	// Own is the user's own certificate. The server shows it instead of a certificate signed by the
+	// key's CA, except to clients that have the key. Optional.
 	Own Files
 	// Logger reports changes of the files in Own. Required if Own is set.
 	Logger *slog.Logger
@@ -83,14 +83,14 @@ func (k *Key) Authorities() []byte {
 	return text
 }
 
-// issuer signs certificates for clients when they are first needed, because the addresses of a
-// machine and the hosts of a controller's clusters can change.
+// issuer signs the certificates that the server shows to clients. It signs each one when it is first
+// needed, because the addresses of a machine and the hosts of a controller's clusters can change.
 type issuer struct {
 	key *Key
 	o   ServerOptions
 
 	mu     sync.Mutex
-	issued map[string]*tls.Certificate // by their hosts
+	issued map[string]*tls.Certificate // the map key is the certificate's hosts, joined with spaces
 }
 
 func (i *issuer) certificate(hello *tls.ClientHelloInfo) (*tls.Certificate, error) {

@@ -121,7 +121,8 @@ func TestOwnCertificateIsReloaded(t *testing.T) {
 	}
 }
 
-// keyFile writes a file with one line for each digit, and reads it.
+// keyFile writes a key file and reads it back. The file has one key for each hex digit in digits,
+// made by repeating that digit.
 func keyFile(t *testing.T, path, digits string) (*Key, error) {
 	t.Helper()
 	var text []byte
@@ -134,7 +135,8 @@ func keyFile(t *testing.T, path, digits string) (*Key, error) {
 	return Read(path)
 }
 
-// Processes can connect to each other if their key files are at most one step apart.
+// A rotation from key a to key b changes the key file in steps: a, then a and b, then b and a, then
+// b. Two processes can connect to each other if their files are at most one step apart.
 func TestEachStepOfARotationWorksWithTheNext(t *testing.T) {
 	var steps []*Key
 	var paths []string

@@ -2,8 +2,8 @@
 // TLS, keys for their packets, and the passwords of clients. A process that has the
 // key is a node; there are no certificates to issue, renew or revoke.
 //
-// A key file may have a second key, which is accepted but not used. With it, a running cluster can
-// change its key (TestEachStepOfARotationWorksWithTheNext).
+// A key file may have a second key, which a process accepts from others but does not use itself.
+// With it, a running cluster can change its key (TestEachStepOfARotationWorksWithTheNext).
 //
 // Invariants: the same key leads to the same CA certificate everywhere
 // (TestAKeyGivesOneCertificate). Certificates are verified without the clock, so nodes accept
@@ -48,7 +48,7 @@ const maxFileBytes = 1 << 10
 // its value.
 type Key struct {
 	secret [Bytes]byte
-	second *Key // accepted but not used; nil if the file has only one key
+	second *Key // accepted from others, but not used by this process; nil if the file has only one key
 	signer *ecdsa.PrivateKey
 	ca     *x509.Certificate
 	// remote and local are TLS configurations with this process's certificate. Each is used both to
@@ -276,7 +276,8 @@ func (k *Key) Password(name string) string {
 // key. Without a second key, it is the same as Password.
 func (k *Key) SecondPassword(name string) string { return cmp.Or(k.second, k).Password(name) }
 
-// ID identifies the keys without revealing them. The ids of two keys are separated by a comma.
+// ID returns a string that identifies the key without revealing it. If the file has a second key,
+// the string continues with a comma and the id of that key.
 func (k *Key) ID() string {
 	var ids []string
 	for _, each := range k.All() {

@@ -190,7 +190,8 @@ func TestCommandsQuoteThePath(t *testing.T) {
 	}
 }
 
-// runAdvice runs the quoted command that follows word in an error.
+// runAdvice finds word in the text of err, and runs the shell command that follows it in double
+// quotes.
 func runAdvice(t *testing.T, err error, word string) {
 	t.Helper()
 	_, advice, _ := strings.Cut(fmt.Sprint(err), word+`"`)

@@ -38,8 +38,8 @@ type Backend interface {
 	// Hold sends a terminating signal like Kill, and keeps the node down for d. If d is 0, the node
 	// stays down until Start or Restart. The node may already be down.
 	Hold(ctx context.Context, cluster, id string, sig syscall.Signal, d time.Duration) error
-	// Restart drains and stops the node, and returns when it has started again, like Start. Restart
-	// and Stop fail if the cluster would lose its quorum, unless forced.
+	// Restart drains and stops the node, starts it again, and then waits as Start does. Restart and
+	// Stop fail if the cluster would lose its quorum, unless forced.
 	Restart(ctx context.Context, cluster, id string, force bool) error
 	// Stop returns when the process has exited. The node stays stopped until Start.
 	Stop(ctx context.Context, cluster, id string, force bool) error
@@ -60,8 +60,8 @@ type Backend interface {
 	// copy.
 	Exchange(name string, theirs v1alpha1.Shared) (Exchange, error)
 
-	// Unsaved returns a warning if changes cannot be saved because the disk is full, and will be lost
-	// when the controller exits. Otherwise it is empty.
+	// Unsaved returns a warning if there are changes that cannot be saved because the disk is full.
+	// Such changes are lost when the controller exits. If there are none, it returns "".
 	Unsaved() string
 
 	// Messages returns the client for the messages of a cluster. The caller must call release when
@@ -103,8 +103,8 @@ type Backend interface {
 
 	Groups(ctx context.Context, cluster string) (v1alpha1.GroupList, error)
 	Group(ctx context.Context, cluster, name string) (*v1alpha1.ConsumerGroup, error)
-	// ResetGroup sets a consumer group's offsets to a position: in TOPIC[/PARTITION], or in all its
-	// topics if topic is empty.
+	// ResetGroup moves a consumer group's offsets to the position given by the argument to. topic
+	// has the form TOPIC or TOPIC/PARTITION; if it is empty, all of the group's topics are reset.
 	ResetGroup(ctx context.Context, cluster, name, topic, to string, dryRun bool) (*v1alpha1.GroupReset, error)
 	DeleteGroup(ctx context.Context, cluster, name string, dryRun bool) error
 }
@@ -113,7 +113,7 @@ type Backend interface {
 type NodeState struct {
 	ID      string `json:"id"`
 	Cluster string `json:"cluster"`
-	// Running reports whether the node has a process. Otherwise PID is 0.
+	// Running reports whether the node has a process. If it has none, PID is 0.
 	Running bool               `json:"running"`
 	PID     int                `json:"pid"`
 	Phase   v1alpha1.NodePhase `json:"phase"`
@@ -127,7 +127,8 @@ type NodeState struct {
 type Throughput struct {
 	// From is the first second, in Unix time.
 	From int64 `json:"from"`
-	// Messages has the number of stored messages for each second; nil if no node answered.
+	// Messages has the number of messages that were stored in each second. An element is nil if no
+	// node answered for that second.
 	Messages []*float64 `json:"messages"`
 }
 

@@ -21,8 +21,9 @@ const (
 	headerTimeout = 10 * time.Second
 )
 
-// nodeDialer notices within seconds that the machine of a node is gone, so that a followed log
-// continues when the node returns.
+// nodeDialer has short timeouts, so that a connection fails within seconds when the machine of a
+// node is gone. The controller can then reconnect, and a client that follows the node's log gets new
+// lines when the node returns.
 var nodeDialer = net.Dialer{
 	Timeout:         3 * time.Second,
 	KeepAliveConfig: net.KeepAliveConfig{Enable: true, Idle: 3 * time.Second, Interval: time.Second, Count: 3},

@@ -20,11 +20,13 @@ import (
 const (
 	// existsEvery is how often a stream without new lines checks that the node still exists.
 	existsEvery = 2 * time.Second
-	// renameTimeout is how long the log file of a running node may be missing.
+	// renameTimeout is how long a request waits for the log file of a running node to reappear,
+	// after another program has renamed it (see awaitLog).
 	renameTimeout = 2 * time.Second
 )
 
-// NodeDeletedLine is the last line of a followed log if its node is deleted.
+// NodeDeletedLine is the last line that a client gets if a node is deleted while the client follows
+// its log.
 const NodeDeletedLine = "--- the node was deleted ---"
 
 // lineSource is the log of a node: a *proc.LogReader, or a *remoteLog.

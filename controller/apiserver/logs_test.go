@@ -175,7 +175,8 @@ func TestMissingLogsAreNotFound(t *testing.T) {
 	}
 }
 
-// A followed log continues with the next incarnation, and ends when the controller shuts down.
+// When the node restarts, a followed log continues with the output of the new process. It ends when
+// the controller shuts down.
 func TestLogsAreFollowed(t *testing.T) {
 	both(t, func(t *testing.T, s *watchServer, how string) {
 		s.back.log = logged(t)

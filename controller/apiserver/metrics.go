@@ -106,7 +106,7 @@ func (c *counted) Write(b []byte) (int, error) {
 // Unwrap is for http.ResponseController.
 func (c *counted) Unwrap() http.ResponseWriter { return c.ResponseWriter }
 
-// FlushError is for http.ResponseController. A handler that flushes sends a stream.
+// FlushError is for http.ResponseController. If a handler flushes, its response counts as a stream.
 func (c *counted) FlushError() error {
 	c.stream = true
 	return http.NewResponseController(c.ResponseWriter).Flush()
@@ -153,7 +153,7 @@ func (s *Server) scrape(out web.Scrape) {
 	}
 }
 
-// scrapeNodes reports the nodes of a cluster, with a value for each phase.
+// scrapeNodes reports the metrics of each node of a cluster, and the number of nodes in each phase.
 func (s *Server) scrapeNodes(out web.Scrape, cluster string) error {
 	nodes, err := s.back.Nodes(cluster)
 	if v1alpha1.ReasonOf(err) == v1alpha1.ReasonNotFound {

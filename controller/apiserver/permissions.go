@@ -8,7 +8,8 @@ import (
 	"github.com/wiber/wiber/manifests/v1alpha1"
 )
 
-// The controller logs in to nodes as admin, so it must remove what its own client may not see.
+// The controller logs in to nodes as admin, so their responses are not filtered. The controller must
+// therefore remove everything that its own client may not see.
 
 // restrict returns a response without the topics that the client may not read, and without their
 // events and offsets. It returns an error if v is a single object that the client may not see.
@@ -79,8 +80,8 @@ func restrictWatch(client access.Client, kind string, events []v1alpha1.WatchEve
 	})
 }
 
-// forwardNeeds has the permissions for the paths of a node. All other paths are only for admin,
-// because the controller does not filter the node's responses.
+// forwardNeeds has the permission that a client needs for each path that is forwarded to a node. All
+// other paths are only for admin, because the controller does not filter the node's responses.
 var forwardNeeds = map[string]access.Need{
 	"healthz":   access.NeedNothing,
 	"readyz":    access.NeedNothing,

@@ -70,7 +70,8 @@ func (w *oneBatch) Next(context.Context) (events []v1alpha1.WatchEvent, err erro
 	return events, err
 }
 
-// Every path that is not listed here must be only for admin.
+// Each route requires the permission under which it is listed below. A route that is not listed must
+// be allowed only for admin.
 func TestEveryPathChecksItsPermission(t *testing.T) {
 	want := map[string]access.Need{}
 	for need, routes := range map[access.Need][]string{

@@ -24,12 +24,14 @@ const (
 	remoteBlock = 128 << 10
 )
 
-// markerPrefix begins the lines that a reader adds to a log, for example at a restart.
+// markerPrefix begins the lines that the node did not log itself. They are inserted when the log is
+// read, for example to mark a restart.
 var markerPrefix = []byte("--- ")
 
 // remoteLog reads the log of a node on another machine from the node's /v1/logs. If the log is
-// followed, it reconnects when the node restarts and continues after the last line. Its goroutine
-// owns all fields but the channel.
+// followed, it reconnects when the node restarts and continues after the last line. It reads in a
+// goroutine of its own. Other goroutines may only receive from blockc, call cancel, and read err
+// after blockc is closed.
 type remoteLog struct {
 	s           *Server
 	cluster, id string
@@ -39,8 +41,9 @@ type remoteLog struct {
 	err    error
 	cancel context.CancelFunc
 
-	// last is the newest time of a line. count is the number of lines since the first one with that
-	// time. The node sends these again after a reconnect, and skip says how many are still to come.
+	// last is the latest timestamp seen in the log so far. count is the number of lines passed on,
+	// starting with the first line that has this timestamp. After a reconnect the node sends those
+	// lines again, and skip is the number of them that still have to be dropped.
 	last        time.Time
 	count, skip int
 }
@@ -76,7 +79,7 @@ func (l *remoteLog) follow(ctx context.Context) {
 		switch {
 		case err == nil:
 			reported = false
-			_ = l.copy(ctx, body) // however the stream ends, the next one continues it
+			_ = l.copy(ctx, body) // after any error, the next request continues where this one ended
 			l.resume()
 		case !reported && ctx.Err() == nil:
 			reported = true
@@ -123,7 +126,8 @@ func (l *remoteLog) copy(ctx context.Context, body io.ReadCloser) error {
 	}
 }
 
-// isNew records a line, and reports whether it was not passed on before the last reconnect.
+// isNew reports whether a line must be passed on. It returns false for a line that the node repeats
+// after a reconnect. It updates last, count and skip.
 func (l *remoteLog) isNew(line []byte) bool {
 	if bytes.HasPrefix(line, markerPrefix) {
 		return l.skip == 0
@@ -179,7 +183,7 @@ func (s *Server) remoteLogRuns(r *http.Request) (list []proc.Incarnation, err er
 	return list, err
 }
 
-// getLog sends a request for its log to a node, and returns the body of the response.
+// getLog asks a node for its log, and returns the body of the response.
 func (s *Server) getLog(ctx context.Context, cluster, id, path string, query url.Values) (io.ReadCloser, error) {
 	addr, err := s.back.NodeAddr(cluster, id)
 	if err != nil {

@@ -65,9 +65,9 @@ type Options struct {
 	Backend Backend
 	// Guard decides which requests are allowed. Default: access.New(access.Options{}).
 	Guard *access.Guard
-	// Login is for nodes that require a password.
+	// Login provides the name and password that the server sends to nodes that require them.
 	Login access.Login
-	// TLS is for connections to nodes beyond loopback.
+	// TLS is used for connections to nodes that do not have a loopback address.
 	TLS *tls.Config
 	// ReadOnly refuses every request that may change something.
 	ReadOnly bool

@@ -434,7 +434,7 @@ func TestRefusalsHaveTheFormatOfTheirPath(t *testing.T) {
 		for _, path := range family.wrong {
 			refused("GET", path, nil, 404, v1alpha1.ReasonNotFound)
 		}
-		if family.path != "/" && family.path != "/nodes/n1/v1/status" { // they accept any query
+		if family.path != "/" && family.path != "/nodes/n1/v1/status" { // these two paths accept any query
 			refused(method, family.path+"?nonsense=1", nil, 400, v1alpha1.ReasonBadRequest)
 			refused(method, family.path+"?a=%zz", nil, 400, v1alpha1.ReasonBadRequest)
 		}

@@ -16,15 +16,17 @@ const SharePath = "/cluster/share"
 
 // Exchange is the body of a request to SharePath, and of its response.
 type Exchange struct {
-	// Shared is the sender's copy. In a response, it is the copy from before the request.
+	// Shared is the sender's copy. In a response, it is the copy that the responding controller had
+	// before it merged the one in the request.
 	v1alpha1.Shared
 	// Refused is set in a response. It says why the copy in the request is not used, although it
 	// is newer.
 	Refused string `json:"refused,omitempty"`
 }
 
-// DecodeExchange reads an Exchange. Unknown fields are errors, because a controller must not store
-// and pass on a spec from which it has dropped the settings of a newer version.
+// DecodeExchange reads an Exchange. Unknown fields are errors, because they may be settings of a
+// newer version of Wiber. A controller must not drop such settings and then store and pass on the
+// incomplete spec.
 func DecodeExchange(body []byte) (e Exchange, err error) {
 	d := json.NewDecoder(bytes.NewReader(body))
 	d.DisallowUnknownFields()

@@ -21,8 +21,8 @@ import (
 	topicserver "github.com/wiber/wiber/topics/server"
 )
 
-// gatewayOf serves the API for one node in this process. Its messages have at most 100 bytes, and its
-// topic "many" has three partitions.
+// gatewayOf starts the API and one fake node behind it, both in this process. The node accepts
+// messages of at most 100 bytes, and its topic "many" has three partitions.
 func gatewayOf(t *testing.T) (url string, node *backendtest.Fake) {
 	node = backendtest.New()
 	node.Max = 100
@@ -152,7 +152,8 @@ func TestAStreamEndsWithAnError(t *testing.T) {
 		"/topics/orders/stream?from=99": "RANGE offset 99 is past the end: end=1",
 		"/topics/many/stream?from=0":    "RANGE topic many has 3 partitions: an offset needs many/<partition>",
 	} {
-		// A web page can read a frame, but not the response to a failed handshake.
+		// The handshake must succeed and the error must arrive in a frame, because a web page cannot
+		// read the response to a failed handshake.
 		ws, resp, err := websocket.DefaultDialer.DialContext(t.Context(), "ws"+strings.TrimPrefix(url, "http")+path, nil)
 		if err != nil {
 			b, _ := io.ReadAll(resp.Body)

@@ -41,8 +41,9 @@ type Watch interface {
 	Version() string
 }
 
-// watchable returns the methods of a path that lists objects of a kind, or watches them with watch=1.
-// Any permission is enough, because the response has only what the client may see.
+// watchable returns the methods of a path that lists objects of a kind, or watches them with
+// watch=1. A client with a permission for any one topic may use the path, because the response
+// contains only what the client may see.
 func (s *Server) watchable(kind string, list func(*http.Request) (any, error), params ...string) web.Methods {
 	return web.Get(func(w http.ResponseWriter, r *http.Request) error {
 		watch, err := web.Flag(r, "watch")

@@ -17,10 +17,11 @@ const maxTombstones = 64
 type Merged struct {
 	// Deleted replaces the controller's tombstones.
 	Deleted []v1alpha1.Tombstone
-	// Delete is set if the controller's cluster was deleted elsewhere, and Purge if its data was too.
+	// Delete is set if the controller's cluster was deleted on another machine. Purge is set if that
+	// deletion also removed the data.
 	Delete, Purge bool
-	// Take is set if the other copy replaces the controller's, or is new to it. If Delete is set too,
-	// the deletion must complete first.
+	// Take is set if the controller must store the other copy, because that copy wins over its own
+	// or because it has none. If Delete is set too, the deletion must complete first.
 	Take bool
 	// Conflict is set if the copies differ because they were written independently. The changes in
 	// one of them are lost.
@@ -34,8 +35,9 @@ type Merged struct {
 //  2. The higher generation wins.
 //  3. With equal generations, the greater content wins, compared as JSON, and then the greater uid.
 //
-// Two uids without tombstones mean that the cluster was applied on two machines that had not heard
-// of each other. They are the same cluster, because nodes know a cluster by its name.
+// If the copies have different uids and neither has a tombstone, the cluster was applied on two
+// machines that had not heard of each other. The copies still describe the same cluster, because
+// nodes know a cluster by its name.
 func Merge(mine, theirs v1alpha1.Shared) Merged {
 	all := slices.Concat(mine.Deleted, theirs.Deleted)
 	m := Merged{Deleted: newest(all)}
@@ -60,7 +62,7 @@ func Merge(mine, theirs v1alpha1.Shared) Merged {
 	return m
 }
 
-// AddTombstone returns the tombstones with one for this uid. It does not change deleted.
+// AddTombstone returns a copy of deleted to which a tombstone for this uid has been added.
 func AddTombstone(deleted []v1alpha1.Tombstone, uid string, purge bool) []v1alpha1.Tombstone {
 	added := v1alpha1.Tombstone{UID: uid, Number: 1, Purge: purge}
 	for _, t := range deleted {

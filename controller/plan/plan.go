@@ -84,8 +84,8 @@ type Node struct {
 	// Elsewhere is set if the node runs on another machine. It is never started or killed, and is
 	// stopped only for a Request.
 	Elsewhere bool
-	// Moved is set if the process listens on an address that is no longer the node's host on this
-	// machine.
+	// Moved is set if the node has a process on this machine, but the node's host no longer resolves
+	// to the address on which that process listens.
 	Moved bool
 	// Alive is set if the node has a process, and Ready if it serves requests.
 	Alive, Ready bool
@@ -218,7 +218,8 @@ type view struct {
 	otherKey bool
 	// down are nodes that are being stopped, up those that are being started.
 	down, up []string
-	// turn is the node elsewhere that is the next to restart with new settings, if there is one.
+	// turn has at most one element. It is set if the next node to restart with new settings runs on
+	// another machine, and holds the id of that node.
 	turn []string
 }
 

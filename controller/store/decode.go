@@ -20,7 +20,8 @@ type decodeCache struct {
 	objects map[string]reflect.Value // never modified, and never passed to callers
 }
 
-// decode overwrites into with the object whose JSON is v.
+// decode decodes the JSON in v, and stores the result in the parameter into. The previous content of
+// into is replaced.
 func (c *decodeCache) decode(k Key, v []byte, into v1alpha1.Object) error {
 	target := reflect.ValueOf(into).Elem()
 	c.mu.Lock()

@@ -48,8 +48,9 @@ type ring struct {
 }
 
 // PutEvents writes events in one transaction. An event whose name is already stored replaces the
-// stored one. Any other event gets a name, a uid and a creation time. If the involved object has no
-// uid, it is filled in. On success the elements of events are updated to what was stored.
+// stored one. Any other event gets a name, a uid and a creation time. If an event does not give the
+// uid of the object that it is about, the uid of the stored object is filled in. On success the
+// elements of events are updated to what was stored.
 func (s *Store) PutEvents(events []*v1alpha1.Event) error {
 	s.writeMu.Lock()
 	defer s.writeMu.Unlock()

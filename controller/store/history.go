@@ -37,7 +37,7 @@ type Change struct {
 // Followers read it at their own pace; one that is too far behind gets ErrExpired.
 type history struct {
 	mu      sync.Mutex
-	start   uint64 // changes has all changes after this version
+	start   uint64 // every change after this version is still in the history
 	changes []Change
 	bytes   int
 	newsc   chan struct{} // closed and replaced when changes are appended

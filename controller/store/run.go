@@ -25,12 +25,13 @@ type Run struct {
 	Process *proc.Identity `json:"process,omitempty"`
 	// StartedAt is the start time of that process.
 	StartedAt time.Time `json:"startedAt,omitzero"`
-	// Executable, DataDir, LogFile and Ports are the parameters of the start.
+	// Executable, DataDir, LogFile and Ports are the values that the process was started with.
 	Executable string `json:"executable,omitempty"`
 	DataDir    string `json:"dataDir,omitempty"`
 	LogFile    string `json:"logFile,omitempty"`
 	Ports      []int  `json:"ports,omitempty"`
-	// Address is the address of this machine that the node's host stood for at the start.
+	// Address is the address that the node's host resolved to when the process was started. It is
+	// one of this machine's addresses.
 	Address string `json:"address,omitempty"`
 	// Settings is a hash of the settings that the process was started with. Generation is the
 	// latest generation of the cluster's spec that has the same settings.
@@ -43,7 +44,7 @@ type Run struct {
 	KeyID string `json:"keyId,omitempty"`
 	// Stopping is set if the process was asked to exit and is still running.
 	Stopping bool `json:"stopping,omitempty"`
-	// Restarts counts the starts after unexpected exits, RestartedAt is the time of the last one.
+	// Restarts counts the starts after unexpected exits. RestartedAt is the time of the last restart.
 	Restarts    int       `json:"restarts,omitempty"`
 	RestartedAt time.Time `json:"restartedAt,omitzero"`
 	// Failures counts the unexpected exits in a row; the back-off doubles with each.

@@ -130,7 +130,7 @@ type Store struct {
 	history map[string]*history // by kind
 	decoded decodeCache
 
-	watch func(Key) // called after each change; nil if there is none. Guarded by writeMu
+	watch func(Key) // called after each change; nil until Watch sets it. Guarded by writeMu
 }
 
 // Open opens or creates the file, which only one process may use at a time. If the file is damaged,
@@ -285,7 +285,8 @@ var errDryRun = errors.New("dry run")
 //
 // Put returns ErrConflict if o has a uid that differs from the stored one, or if o has a
 // resourceVersion and the stored spec has changed since that version. On success o is overwritten
-// with the stored object, or with dryRun, with the object that would have been stored.
+// with the stored object. If dryRun is set, nothing is stored, and o is overwritten with the object
+// that would have been stored.
 func (s *Store) Put(o v1alpha1.Object, dryRun bool) (Result, error) {
 	k := KeyOf(o)
 	result := Unchanged
@@ -440,8 +441,8 @@ func encode(t v1alpha1.TypeMeta, v stored) ([]byte, error) {
 	}{t, v})
 }
 
-// update runs f in a transaction and notifies followers and the watcher of the change, if any. f
-// may run twice.
+// update runs f in a transaction. If f returns a change, update reports it to the followers and the
+// watcher. f runs a second time if the disk does not accept the write.
 func (s *Store) update(k Key, dryRun bool, f func(*bbolt.Tx) (*Change, error)) error {
 	if strings.Contains(k.Namespace+k.Name, sep) || k.Name == "" || k.Kind == "" {
 		return fmt.Errorf("store: %q is not a valid object name", k.Name)
@@ -471,10 +472,10 @@ func (s *Store) update(k Key, dryRun bool, f func(*bbolt.Tx) (*Change, error)) e
 	return nil
 }
 
-// Follow returns a Follower of the changes of a kind after the resourceVersion of a list. It
-// returns ErrExpired if the version cannot be from this store. If the version is merely too old,
-// Follower.Next returns ErrExpired instead. The history is kept in memory, so it begins when the
-// controller starts.
+// Follow returns a Follower that reads the changes to objects of one kind. It starts after version,
+// which is the resourceVersion of a list. Follow returns ErrExpired if the version cannot be from
+// this store. If the version is merely too old, Follower.Next returns ErrExpired instead. The
+// history is kept in memory, so it begins when the controller starts.
 func (s *Store) Follow(kind, version string) (*Follower, error) {
 	after, err := strconv.ParseUint(version, 10, 64)
 	if err != nil {
@@ -497,8 +498,9 @@ func revision(tx *bbolt.Tx) uint64 {
 	return 0
 }
 
-// lastChange returns the version of the last change of a kind. Older versions of this program do
-// not store a version per kind; if one of them wrote last, lastChange returns the overall revision.
+// lastChange returns the version of the last change of a kind. Older releases of this program do
+// not store a version per kind. If such a release made the last write to the file, lastChange
+// returns the overall revision.
 func lastChange(tx *bbolt.Tx, kind string) uint64 {
 	var last, newest uint64
 	for _, k := range kinds {

@@ -41,7 +41,8 @@ type Reported struct {
 	Incarnation uint64    `json:"incarnation"`
 	// Stored is the number of these messages in all shards together.
 	Stored uint64 `json:"stored"`
-	// Leads has their number for each shard that the node leads. The key is the shard's group id.
+	// Leads has the number of these messages for each shard that the node leads. The key is the
+	// shard's group id.
 	Leads map[string]uint64 `json:"leads,omitempty"`
 }
 

@@ -51,8 +51,9 @@ func (s *ClusterSpec) Rules() access.Rules {
 	return rules
 }
 
-// Restrict removes the partitions of topics that a client may not read, and their lag. It returns
-// false if the client may not see the group at all, because it has only such partitions.
+// Restrict removes the partitions of topics that a client may not read from the group's status, and
+// computes the group's lag without them. It returns false if the client may not see the group at
+// all, either because all partitions were removed or because the client has no permission at all.
 func (g *ConsumerGroup) Restrict(client access.Client) bool {
 	s := &g.Status
 	all := len(s.Partitions)

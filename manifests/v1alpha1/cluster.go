@@ -51,8 +51,8 @@ type ClusterSpec struct {
 	// DedupIDs is the number of message ids that a shard remembers, at about 40 bytes each. A shard
 	// also remembers DedupIDs/10 producers, at up to 600 bytes each.
 	DedupIDs int `json:"dedupIds"`
-	// Retention has the default limits. Each applies to the topics that do not set it.
-	// Default: no limits.
+	// Retention has the default retention limits. Each limit applies to the topics that do not set
+	// that limit themselves. Default: no limits.
 	Retention Retention `json:"retention,omitzero"`
 	// ScrubInterval is the period over which each node reads all of its data once, to find damage
 	// on the disk. 0 turns scrubbing off.
@@ -106,8 +106,9 @@ func (s *ClusterSpec) IsSpread() bool {
 	return slices.ContainsFunc(s.Nodes, func(n NodeSpec) bool { return !n.IsLoopback() && n.Host != s.Nodes[0].Host })
 }
 
-// SettingsHash returns a hash of the settings that a node reads when it starts. It leaves out those
-// that only the controller uses, and the data root, which a flag of the node may override.
+// SettingsHash returns a hash of the settings that a node reads when it starts. It leaves out the
+// settings that only the controller uses. It also leaves out the data root, because a flag of the
+// node may override it.
 func (s *ClusterSpec) SettingsHash() string {
 	d := (&Cluster{Spec: *s}).Clone().Spec
 	d.DataRoot = ""

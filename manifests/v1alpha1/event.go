@@ -54,16 +54,16 @@ const (
 	// About any object.
 	EventCreated    = "Created"
 	EventConfigured = "Configured"
-	EventDeleting   = "Deleting" // its nodes are being stopped
+	EventDeleting   = "Deleting" // the nodes of a cluster are being stopped to delete it
 	EventDeleted    = "Deleted"
 	EventRefused    = "Refused"   // a request was rejected as unsafe
-	EventRecovered  = "Recovered" // restored after the controller's state was lost
+	EventRecovered  = "Recovered" // the object was restored after the controller lost its state
 	EventNotSaved   = "NotSaved"  // the controller cannot write to its disk
 
 	// About the controllers of a cluster on several machines.
 	EventConflict  = "Conflict"  // two changes were made independently, and one was overridden
 	EventNotSynced = "NotSynced" // another controller may have other settings
-	EventSynced    = "Synced"    // it has the same settings again
+	EventSynced    = "Synced"    // the other controller has the same settings again
 
 	// About a node's process.
 	EventStarting    = "Starting"
@@ -72,10 +72,10 @@ const (
 	EventAdopted     = "Adopted"
 	EventReady       = "Ready"
 	EventNotReady    = "NotReady" // no longer ready
-	EventDraining    = "Draining" // asked to exit
-	EventKilling     = "Killing"  // sending a signal
+	EventDraining    = "Draining" // the process was asked to exit
+	EventKilling     = "Killing"  // the controller sends a signal to the process
 	EventExited      = "Exited"
-	EventUnreachable = "Unreachable" // a node elsewhere does not respond, but may be running
+	EventUnreachable = "Unreachable" // a node on another machine does not respond, but may be running
 	EventBackOff     = "BackOff"     // the next start is delayed
 	EventHeld        = "Held"
 	EventHalted      = "Halted" // not restarted until the user acts

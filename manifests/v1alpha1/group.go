@@ -31,13 +31,14 @@ type GroupStatus struct {
 	Generation uint32 `json:"generation"`
 	// Strategy is how the members divide the partitions, such as range.
 	Strategy string `json:"strategy,omitempty"`
-	// Lag is the sum over all partitions.
+	// Lag is the number of unread messages in all partitions together.
 	Lag uint64 `json:"lag"`
 	// LagSeconds is the highest LagSeconds of all partitions. It is nil if any partition has unread
 	// messages whose age is unknown.
 	LagSeconds *float64      `json:"lagSeconds,omitempty"`
 	Members    []GroupMember `json:"members"`
-	// Partitions are those that are assigned or have a committed offset, sorted by topic and number.
+	// Partitions lists the partitions that are assigned to a member or have a committed offset,
+	// sorted by topic and partition number.
 	Partitions []GroupPartition `json:"partitions"`
 }
 
@@ -82,7 +83,7 @@ type OffsetReset struct {
 	Partition int     `json:"partition"`
 	Old       *uint64 `json:"old,omitempty"`
 	New       uint64  `json:"new"`
-	Lag       uint64  `json:"lag"` // after the reset
+	Lag       uint64  `json:"lag"` // the number of unread messages after the reset
 }
 
 // EscapeGroupName returns the name of a group's object. Clients may use any bytes in a group's name.
@@ -116,7 +117,8 @@ func UnescapeGroupName(name string) string {
 	})
 }
 
-// GroupName returns the name of a group's object for a name that a user has typed.
+// GroupName converts a group name that a user has typed, with or without escapes, to the name of
+// the group's object.
 func GroupName(typed string) string { return EscapeGroupName(UnescapeGroupName(typed)) }
 
 func checkGroupName(name string) error {

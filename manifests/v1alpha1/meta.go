@@ -124,8 +124,8 @@ func NewList[T any](kind string, items []T) List[T] {
 // Resource returns the lower-case plural of a kind for URLs and messages: "nodes" for "Node".
 func Resource(kind string) string { return strings.ToLower(kind) + "s" }
 
-// KindOf returns the kind for a word in singular or plural, ignoring case. ok is false unless the
-// kind is Cluster, Node or Topic.
+// KindOf returns the kind that a word names, such as KindNode for "node" or "nodes". It ignores
+// case. ok is false unless the kind is Cluster, Node or Topic.
 func KindOf(word string) (kind string, ok bool) {
 	word = strings.ToLower(word)
 	for _, kind := range []string{KindCluster, KindNode, KindTopic} {

@@ -42,7 +42,8 @@ type NodeStatus struct {
 	// node's folder.
 	Incarnation uint64 `json:"incarnation"`
 	// Restarts is the number of restarts after unexpected exits, RestartedAt the time of the
-	// last one. For a node elsewhere, it counts the restarts that this controller did not expect.
+	// last one. If the node is on another machine, Restarts counts the restarts that this
+	// controller did not expect.
 	Restarts    int        `json:"restarts"`
 	RestartedAt *MicroTime `json:"restartedAt,omitempty"`
 	// Role is RoleLeader if the node leads any shard.
@@ -144,6 +145,6 @@ func (n *Node) Clone() *Node {
 }
 
 // ExitRestart is the exit code of a node that has drained because a restart was requested over
-// HTTP. It is EX_TEMPFAIL of sysexits.h. It is not 0, so that systemd starts the node again with
-// Restart=on-failure too.
+// HTTP. It is EX_TEMPFAIL of sysexits.h. It is not 0, so that systemd starts the node again even if
+// the service is configured with Restart=on-failure.
 const ExitRestart = 75

@@ -88,7 +88,7 @@ func (r StatusReason) Word() string {
 	return reasons[ReasonInternalError].word
 }
 
-// ReasonOfWord returns the reason with this code.
+// ReasonOfWord is the reverse of Word. It returns the reason for an error code such as NOT_FOUND.
 func ReasonOfWord(word string) (StatusReason, bool) {
 	for reason, known := range reasons {
 		if known.word == word {

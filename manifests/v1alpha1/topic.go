@@ -105,8 +105,8 @@ type PartitionStatus struct {
 	// First is the first available offset, Next the offset of the next message.
 	First uint64 `json:"first"`
 	Next  uint64 `json:"next"`
-	// Bytes is the size of the messages in the log of each node, Oldest the timestamp of the
-	// first message.
+	// Bytes is how much space the partition's messages take in the log of each node. Oldest is the
+	// timestamp of the first message.
 	Bytes  uint64    `json:"bytes"`
 	Oldest MicroTime `json:"oldest,omitzero"`
 }

@@ -133,8 +133,8 @@ func validateLabels(errs *FieldErrors, field string, labels map[string]string) {
 	}
 }
 
-// validLabelKey reports whether s is a word, optionally after a DNS name and a slash, as in
-// Kubernetes.
+// validLabelKey reports whether s has the form "name" or "prefix/name", where the prefix is a DNS
+// name, as in Kubernetes.
 func validLabelKey(s string) bool {
 	prefix, word, ok := strings.Cut(s, "/")
 	if !ok {

@@ -110,7 +110,7 @@ func (s *ClusterSpec) validateAdvertised(errs *FieldErrors) {
 }
 
 // validateLoopback refuses a mix of loopback and other hosts. Every machine has the loopback
-// addresses, so each controller would run such a node.
+// addresses, so the controller on every machine would run a node that has a loopback host.
 func (s *ClusterSpec) validateLoopback(errs *FieldErrors) {
 	i := slices.IndexFunc(s.Nodes, NodeSpec.IsLoopback)
 	j := slices.IndexFunc(s.Nodes, func(n NodeSpec) bool { return !n.IsLoopback() })
@@ -154,7 +154,7 @@ func (s *ClusterSpec) validateReplication(errs *FieldErrors) {
 type nodePort struct {
 	name    string // name of the field
 	number  int
-	derived int // offset from the client port, 0 for the client port itself
+	derived int // added to the client port to get this port's default; 0 for the client port
 }
 
 // fixedPorts returns the immutable ports. The Kafka port can change, because Kafka clients ask the
@@ -198,8 +198,8 @@ func (n *NodeSpec) validatePorts(errs *FieldErrors, field string) {
 	}
 }
 
-// socket is a host and a port. Different names of the same host are not recognised, except for
-// localhost.
+// socket is a host and a port. Two names of the same host count as different hosts, except that
+// localhost is the same as 127.0.0.1.
 type socket struct {
 	host string
 	port int

@@ -50,8 +50,8 @@ func ParseDuration(s string) (Duration, error) {
 // time.ParseDuration does not support these units.
 var ageDays = regexp.MustCompile(`^(-?)(?:(\d{1,3})y)?(?:(\d{1,5})d)?`)
 
-// ExpandDays converts an age as printed in tables to the syntax of time.ParseDuration: 3d4h becomes
-// 72h4h.
+// ExpandDays converts the years and days at the start of a duration to hours, so that
+// time.ParseDuration can read an age as it is printed in tables. For example, 3d4h becomes 72h4h.
 func ExpandDays(text string) string {
 	m := ageDays.FindStringSubmatch(text)
 	if m[2] == "" && m[3] == "" {

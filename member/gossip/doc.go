@@ -8,7 +8,8 @@
 //
 // Each node sends a heartbeat once a second. The heartbeat is the node's Meta, with an increasing
 // number. A node that receives it, directly or through others, knows that the sender was alive a
-// moment ago, and memberlist drops earlier suspicions. The states are:
+// moment ago, and memberlist stops suspecting the sender. A node sees each peer in one of these
+// states:
 //
 //	unknown  no message since this node started
 //	alive    a heartbeat, or a response to a probe, within suspectAfter

@@ -136,8 +136,8 @@ func (g *Gossip) Connected(node string, incarnation uint64) { g.view.connected(n
 // Dropped returns the number of packets that were dropped because the queue was full.
 func (g *Gossip) Dropped() uint64 { return g.net.dropped.Load() }
 
-// Run runs until ctx ends. If the cause is ErrLeave, it notifies the other nodes, which takes
-// up to a second if one does not respond.
+// Run takes part in the gossip until ctx ends. If ctx was canceled with the cause ErrLeave, Run tells
+// the other nodes that this one is leaving, which takes up to a second if one does not respond.
 func (g *Gossip) Run(ctx context.Context) {
 	var wg sync.WaitGroup
 	wg.Go(func() { g.every(ctx, heartbeatInterval, g.sendHeartbeat) })

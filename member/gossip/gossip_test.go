@@ -253,7 +253,7 @@ func TestLeave(t *testing.T) {
 		w.end("n2", ErrLeave)
 		w.within(100*time.Millisecond, "n2", Left, "n1", "n3")
 		time.Sleep(30 * time.Second)
-		w.within(0, "n2", Left, "n1", "n3") // still left after 30 s
+		w.within(0, "n2", Left, "n1", "n3") // its state is still Left after 30 s
 		w.start("n2", 1)
 		w.within(5*time.Second, "n2", Alive, "n1", "n2", "n3")
 		w.within(5*time.Second, "n1", Alive, "n2")
@@ -469,7 +469,8 @@ func TestFarewellDuringUpdates(t *testing.T) {
 	}
 }
 
-// The machine of a node vanishes, and the node returns on another one before it is missed.
+// The machine of a node vanishes, and the node starts on another machine before its peers suspect
+// it.
 func TestNodeReturnsWithAnotherIP(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := startWorld(t, 3)

@@ -88,7 +88,8 @@ func decodeMeta(b []byte) (Meta, error) {
 }
 
 // cutBytes splits a list off the start of b. The first byte is the number of items, and each item
-// is size bytes long. It fails if b is too short, or if the count is above the limit most.
+// is size bytes long. It fails if b is too short, or if the number of items exceeds the parameter
+// most.
 func cutBytes(b []byte, most, size int) (items, rest []byte, ok bool) {
 	if len(b) == 0 || int(b[0]) > most || len(b) <= int(b[0])*size {
 		return nil, nil, false

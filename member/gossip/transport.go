@@ -13,19 +13,19 @@ import (
 	"github.com/wiber/wiber/timesvc"
 )
 
-// FirstByte is the first byte of all gossip packets and connections on the peer port:
-// memberlist's marker for a label.
+// FirstByte is the first byte of all gossip packets and connections on the peer port. memberlist
+// writes it before the label, which is the cluster's id.
 const FirstByte = 244
 
 const (
-	packetQueue = 256     // queued packets; more are dropped
-	maxStreams  = 32      // concurrent incoming connections; more are closed
+	packetQueue = 256     // maximum number of queued packets; more are dropped
+	maxStreams  = 32      // maximum number of concurrent incoming connections; more are closed
 	maxStream   = 1 << 20 // maximum number of bytes per connection
 )
 
 // placeholder is the address that memberlist knows for every node. Nothing is sent there, because
 // the transport finds nodes by name. With real addresses, memberlist would reject a node that
-// returns with another one until it has declared the node dead.
+// returns with a new address, until it has declared that node dead.
 var placeholder = netip.MustParseAddrPort("127.0.0.1:1")
 
 // transport connects memberlist to the peer port. It looks up addresses by node name in the

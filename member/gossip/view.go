@@ -23,7 +23,7 @@ const (
 type Member struct {
 	Node  string
 	State State
-	Since time.Time // wall clock
+	Since time.Time // when the node entered this state, on the wall clock
 	Meta  Meta      // last report of the node; zero if there was none
 }
 
@@ -34,7 +34,7 @@ type Member struct {
 type view struct {
 	suspectAfter time.Duration
 
-	mu       sync.Mutex // guards the fields below; a leaf lock
+	mu       sync.Mutex // guards the fields below; no other lock is taken while it is held
 	members  map[string]*observed
 	lastTick time.Duration
 }

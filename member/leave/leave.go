@@ -1,11 +1,13 @@
 // Package leave decides when a node that was asked to exit may do so without costing any group its
 // majority. It has no clock, goroutine or network: the caller passes in what the node knows, and
-// sends the messages that it gets back.
+// sends the messages that it gets back. There are four kinds of messages:
 //
-//	ask      a node to the catalogue's leader, repeatedly, until it may leave
-//	poll     the leader to all connected nodes; it starts a round
-//	report   each node to the leader: whether it wants to leave, and how far its groups are
-//	verdict  the leader to a node that wants to leave: a permission, or the nodes to wait for
+//	ask      from a node to the catalogue's leader, repeated until the node may leave
+//	poll     from the leader to all connected nodes; it starts a round
+//	report   from each node to the leader; it says whether the node wants to leave, and how far
+//	         its groups have caught up
+//	verdict  from the leader to a node that wants to leave; it is either a permission or a list
+//	         of the nodes to wait for
 //
 // Permissions are not stored. A node that has one reports that it is leaving, and then stops
 // responding, so no leader counts it as available until it has restarted and caught up. A
@@ -39,7 +41,7 @@ type View struct {
 	Progress
 }
 
-// Progress is how far a node's replicas are.
+// Progress describes how far a node's replicas have caught up.
 type Progress struct {
 	// Joined is set if the node votes in all groups, knows their leaders, and has applied what it
 	// missed while it was down.
@@ -107,7 +109,7 @@ type Options struct {
 type Node struct {
 	o        Options
 	state    State
-	wait     string  // from the last verdict
+	wait     string  // which nodes this node is waiting for, according to the last verdict
 	answered RoundID // the last poll that this node has answered
 	round    round   // the last round that this node has started as the leader
 }
@@ -120,7 +122,8 @@ func New(o Options) *Node { return &Node{o: o} }
 func (n *Node) State() (s State, wait string) { return n.state, n.wait }
 
 // Ask asks for permission to leave. Call it repeatedly until the state is Leaving. A node needs no
-// permission if there is no majority that it could protect by waiting.
+// permission if waiting could not keep a majority running. That is the case if the other nodes are
+// too few to form a majority, or if the cluster has already lost its majority.
 func (n *Node) Ask(v View) []Message {
 	switch majority := n.majority(); {
 	case n.state == Leaving:

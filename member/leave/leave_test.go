@@ -29,7 +29,7 @@ type letter struct {
 	Message
 }
 
-// newWorld returns a healthy cluster whose catalogue n1 leads.
+// newWorld returns a healthy cluster in which n1 leads the catalogue.
 func newWorld(size int) *world {
 	w := &world{nodes: map[string]*testNode{}}
 	for i := range size {
@@ -42,7 +42,7 @@ func newWorld(size int) *world {
 	return w
 }
 
-// start gives a node a new process that has caught up.
+// start simulates a start or restart of a node. The node has caught up at once.
 func (w *world) start(name string) {
 	n := &testNode{Node: New(Options{Self: name, Nodes: w.names, RoundTimeout: time.Second, MaxLag: 1000})}
 	if old := w.nodes[name]; old != nil {
@@ -101,7 +101,7 @@ func (w *world) run(d time.Duration, askers ...string) {
 	}
 }
 
-// expect checks the running nodes that want to leave.
+// expect checks which of the running nodes want to leave, and what state each of them is in.
 func (w *world) expect(t *testing.T, want string) {
 	t.Helper()
 	var got []string
@@ -129,7 +129,7 @@ func TestWhoMayLeave(t *testing.T) {
 		faulty string // the nodes to which fault is applied
 		fault  func(*testNode)
 		askers string
-		after  time.Duration // 0: the first request decides
+		after  time.Duration // for how long the askers keep asking; 0 means that each asks once
 		want   string
 	}{
 		{"one of three", 3, "", healthy, "n2", 0, "n2 leaving"},
@@ -216,8 +216,9 @@ func TestRoundEndsWhenTheSilentNodeDisconnects(t *testing.T) {
 	w.expect(t, "n1 leaving; n2 leaving")
 }
 
-// All nodes but the last keep asking. Messages are lost, duplicated and reordered, and nodes learn
-// of new terms at different times, so that several of them act as the leader at once.
+// All nodes but the last keep asking for permission to leave. Messages are lost, duplicated and
+// reordered, and nodes learn of new terms at different times, so that several of them act as the
+// leader at once.
 func TestMajorityRemains(t *testing.T) {
 	permissions := 0
 	for seed := range uint64(2000) {

@@ -46,8 +46,9 @@ func (n *Node) receiveReport(v View, from string, m Message) []Message {
 	return n.decide(v)
 }
 
-// decide gives a permission to each node that can be spared, or to all if no node wants to stay. It
-// does not wait for the remaining reports, because they can only add available nodes.
+// decide gives a permission to each asking node that can be spared, or to all asking nodes if no
+// node wants to stay. A node that can be spared gets its permission even if some reports are still
+// missing, because further reports can only increase the number of available nodes.
 func (n *Node) decide(v View) (out []Message) {
 	reports := n.round.reports
 	complete := len(n.silent(v)) == 0

@@ -27,7 +27,7 @@ import (
 )
 
 const (
-	// stallTimeout ends a run that makes no progress.
+	// stallTimeout is how long a run may make no progress before it fails.
 	stallTimeout  = time.Minute
 	progressEvery = 500 * time.Millisecond
 	retryEvery    = 20 * time.Millisecond
@@ -40,7 +40,8 @@ const (
 	stampBytes = 16
 )
 
-// protocol is a client. Its goroutines belong to the run, and report errors with run.fail.
+// protocol is a client for either Kafka's protocol or the text protocol. Its goroutines belong to
+// the run, and report errors with run.fail.
 type protocol interface {
 	// prepare finds the leaders of the run's partitions.
 	prepare() error
@@ -62,10 +63,10 @@ type run struct {
 	Options
 	Env
 	ctx        context.Context
-	fail       context.CancelCauseFunc // ends the run; the first error counts
+	fail       context.CancelCauseFunc // ends the run; only the first error is kept
 	wg         sync.WaitGroup          // all goroutines
 	stall      timesvc.Timer
-	id         uint64 // tells the run's messages from others
+	id         uint64 // distinguishes this run's messages from all others
 	random     []byte // the source of payloads
 	partitions []wire.TopicLine
 	text       *textClient
@@ -89,7 +90,7 @@ func Run(ctx context.Context, o Options, env Env) (Result, error) {
 
 	result, err := r.benchmark()
 	if r.ctx.Err() != nil {
-		err = context.Cause(r.ctx) // other errors are its consequences
+		err = context.Cause(r.ctx) // report why the run ended; any other error follows from that
 	}
 	r.fail(nil)
 	r.wg.Wait()
@@ -121,7 +122,8 @@ func (r *run) benchmark() (Result, error) {
 	})
 }
 
-// locate waits until all partitions have leaders, and have received at least this many messages.
+// locate waits until all partitions have leaders, and together have received at least the given
+// number of messages.
 func (r *run) locate(messages int64) error {
 	start := r.Clock.Mono()
 	for {
@@ -190,10 +192,10 @@ func (r *run) fill() error {
 
 func hasMessages(p wire.TopicLine) bool { return p.Next > p.First }
 
-// publish runs the publishers, each of which sends at most limit messages. Acknowledged messages
-// are counted in acked. publish waits until measured has counted as many messages as acked, and
-// returns the result of measured. acked and measured are the same meter, except in mode EndToEnd,
-// where measured counts the received messages.
+// publish runs the publishers, each of which sends at most limit messages. It takes two meters. The
+// first one, acked, counts the acknowledged messages. The second one, measured, provides the
+// result. In mode EndToEnd the second meter counts the received messages, and publish waits until
+// it has caught up with the first. In the other modes, both arguments are the same meter.
 func (r *run) publish(activity string, limit int, acked, measured *meter) (Result, error) {
 	publishers := make([]*publisher, r.Publishers)
 	for i := range publishers {

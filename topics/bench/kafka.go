@@ -126,7 +126,7 @@ type kafkaPublisher struct {
 // partition's leader, and the next sequence number.
 type lane struct {
 	conn     *conn
-	pendingc chan span // the connection's unanswered batches; a send never blocks
+	pendingc chan span // the connection's unanswered batches; large enough that it never blocks
 	sequence int32
 }
 
@@ -208,8 +208,8 @@ func (k *kafkaClient) follow(m *meter) error {
 
 // cursor is the next offset to fetch from a partition.
 type cursor struct {
-	offset      *int64 // in the fetch request
-	first, next int64  // the partition's offsets before the run
+	offset      *int64 // points to the partition's FetchOffset in the fetch request
+	first, next int64  // the partition's first and next offset when the measurement began
 }
 
 // fetchLoop reads the partitions of one leader, with one request at a time.

@@ -16,7 +16,7 @@ type Result struct {
 	LatencyMs         Latency `json:"latencyMs"`
 	// ServerCPUMicrosPerMessage is the sum over all nodes, or nil if it is unknown.
 	ServerCPUMicrosPerMessage *float64 `json:"serverCpuMicrosPerMessage"`
-	Topic                     string   `json:"topic"` // a pattern if there are several
+	Topic                     string   `json:"topic"` // the topic, or a pattern for several topics
 }
 
 // Latency contains percentiles in milliseconds.
@@ -58,7 +58,7 @@ func (m *meter) add(now time.Duration, bytes int, spans ...span) {
 
 func (m *meter) recordLocked(d time.Duration, count int) {
 	if count > 0 {
-		_ = m.micros.RecordValues(min(max(d, 0), maxLatency).Microseconds(), int64(count)) // the value is in range
+		_ = m.micros.RecordValues(min(max(d, 0), maxLatency).Microseconds(), int64(count)) // cannot fail: d is clamped to the histogram's range
 	}
 }
 

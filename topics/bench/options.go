@@ -32,8 +32,8 @@ const (
 	maxRate       = 1_000_000_000
 )
 
-// Options describe a run. There are no defaults. They are the flags of "wiberctl bench", whose help
-// defines them for each protocol.
+// Options describe a run. The fields have no defaults. They correspond to the flags of "wiberctl
+// bench", whose help says what they mean for each protocol.
 type Options struct {
 	Mode       string
 	Protocol   string
@@ -41,7 +41,7 @@ type Options struct {
 	Batch      int    // the largest number of messages in a batch
 	Inflight   int    // unanswered batches per publisher
 	Publishers int    // number of concurrent publishers
-	Topic      string // the name of the topic, or the prefix of several
+	Topic      string // the name of the topic; with several topics, the prefix of their names
 	Topics     int    // number of topics; they must exist
 	Rate       int    // messages per second of all publishers together; 0: no limit
 	Duration   time.Duration

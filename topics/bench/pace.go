@@ -10,12 +10,12 @@ const catchUp = time.Second
 
 // pace decides when one publisher sends. Its times count from the start of the run.
 type pace struct {
-	rate       int // of all publishers together; 0: no limit
+	rate       int // messages per second of all publishers together; 0 means no limit
 	publishers int
-	publisher  int // from 0
+	publisher  int // the number of this publisher, counted from 0
 	batch      int
 	duration   time.Duration
-	limit      int // the largest number of messages
+	limit      int // the most messages that this publisher sends in total
 	sent       int
 }
 

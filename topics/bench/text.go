@@ -14,8 +14,8 @@ import (
 // up, before the goroutines that publish or read are started.
 type textClient struct {
 	*run
-	clients map[string]*client.Client // by node; "" is any node
-	names   []string                  // of the partitions
+	clients map[string]*client.Client // by node name; the client under "" connects to any node
+	names   []string                  // the name of each partition, as "topic/partition"
 	leaders map[string][]int          // the indexes of each node's partitions
 }
 

@@ -65,7 +65,7 @@ type Options struct {
 	// the output of "wiberctl certificate", unless the nodes have a certificate that the system
 	// trusts. Default: plain text.
 	TLS *tls.Config
-	// Dial opens connections; default TCP. If TLS is set, the client starts it on these connections.
+	// Dial opens connections; default TCP. If TLS is set, the client runs TLS over them.
 	Dial func(ctx context.Context, addr string) (net.Conn, error)
 	// Timeout has two uses. It is how long a node may wait for a leader when a Producer publishes,
 	// and how long the client retries a read that gets no answer. The default is 10 s.
@@ -134,8 +134,8 @@ func (o Options) withDefaults() (Options, error) {
 type Client struct {
 	opt  Options
 	pool pool
-	node atomic.Int64 // see route.at
-	max  atomic.Int64 // maximum message size from the latest greeting; 0 before the first
+	node atomic.Int64 // which of opt.Nodes to connect to; see route.at
+	max  atomic.Int64 // the message size limit in the latest greeting of a node; 0 until one arrives
 
 	ctx     context.Context // cancelled by Close
 	cancel  context.CancelCauseFunc

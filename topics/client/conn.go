@@ -17,7 +17,7 @@ import (
 // dialTimeout limits one attempt to connect, including the node's greeting.
 const dialTimeout = time.Second
 
-// errStalled closes the connection to a node that does not answer.
+// errStalled is the reason given for closing the connection to a node that does not answer.
 var errStalled = errors.New("the node stopped responding")
 
 // conn is a connection to a node that has sent its greeting. Only one goroutine may read from it,
@@ -30,9 +30,9 @@ type conn struct {
 	ctx   context.Context // ends when the connection is closed from this side
 	end   context.CancelCauseFunc
 	clock timesvc.Clock
-	// patience is how long next waits for the node, or 0 for no limit.
+	// patience is how long the method next waits for a reply, or 0 for no limit.
 	patience time.Duration
-	quiet    timesvc.Timer // limits how long next waits
+	quiet    timesvc.Timer // closes the connection when that time has passed
 }
 
 // dial connects to a node and waits for its greeting. The connection is closed when ctx ends.
@@ -98,7 +98,7 @@ func (c *Client) greet(cn *conn) error {
 	}
 	name, password, err := c.opt.Login()
 	if err != nil && cn.hello.Open {
-		return nil // continue with the permissions of anyone
+		return nil // continue with the permissions of clients that have no password
 	}
 	if err != nil {
 		return wire.Errorf(wire.NoPassword, "a password is required: %v", err)

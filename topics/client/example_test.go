@@ -44,7 +44,7 @@ func ExampleProducer() {
 	ctx := context.Background()
 	for i := range 1000 {
 		if err := p.Send(ctx, client.Message{Topic: "numbers", Value: fmt.Append(nil, i)}, nil); err != nil {
-			log.Fatal(err) // an earlier one failed
+			log.Fatal(err) // an earlier message has failed
 		}
 	}
 	if err := p.Flush(ctx); err != nil {

@@ -10,7 +10,7 @@ import (
 // fakeProducer is a producer in one partition.
 type fakeProducer struct {
 	epoch, before uint64
-	receipts      []wire.Receipt // by number
+	receipts      []wire.Receipt // by sequence number, starting with number 1
 }
 
 func (c *fakeCluster) appendLocked(t wire.TopicSelector, q *wire.Request) wire.Receipt {

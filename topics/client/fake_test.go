@@ -33,13 +33,13 @@ type fakeCluster struct {
 	age       int // added to timestamps
 	older     int // subtracted from age when a topic is deleted
 	uids      map[string]uint64
-	uid       uint64 // of the newest topic
+	uid       uint64 // the uid of the newest topic
 	password  string // needed by clients, if not empty
 }
 
 type fakePartition struct {
 	messages []wire.Message
-	of       int // the number of partitions, as its shard knows it
+	of       int // the topic's number of partitions, as far as this partition's shard knows
 	first    int // messages before this one have expired
 }
 
@@ -48,7 +48,7 @@ type fakeNode struct {
 	c    *fakeCluster
 	addr string
 	down bool // connections are refused
-	// paused is like a stopped process: connections are accepted, but nothing is answered.
+	// paused makes the node act like a suspended process: it accepts connections, but answers nothing.
 	paused bool
 	full   bool // connections are greeted with BUSY
 	mute   bool // PRODUCER requests are never answered
@@ -131,20 +131,21 @@ func (c *fakeCluster) publish(name string, partition int, text string) {
 	c.appendLocked(wire.TopicSelector{Name: name, Partition: partition}, &wire.Request{Payload: []byte(text)})
 }
 
-// duplicates returns how many duplicate messages the cluster has received. Below, dials returns how
-// many connections were opened to a node, and questions how many requests had a given verb.
+// duplicates returns how many duplicate messages the cluster has received.
 func (c *fakeCluster) duplicates() int {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	return c.dups
 }
 
+// dials returns how many connections were opened to a node.
 func (c *fakeCluster) dials(node string) int {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	return c.nodes[node].dialed
 }
 
+// questions returns how many requests with the given verb the cluster has received.
 func (c *fakeCluster) questions(verb string) int {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -192,8 +193,8 @@ func (c *fakeCluster) cut(addr string) {
 	}
 }
 
-// serve is a session. Replies go through an unbounded queue, so that reading
-// never waits for the client.
+// serve handles one connection. Replies go through an unbounded queue, so that the node can keep
+// reading requests even if the client does not read the replies.
 func (n *fakeNode) serve(conn net.Conn) {
 	out := newFakeQueue()
 	var writer sync.WaitGroup
@@ -430,7 +431,7 @@ type fakeSub struct {
 	topics []wire.TopicSelector
 	uids   []uint64                  // see wire.Request
 	at     map[string]uint64         // the next offset, by topic/partition
-	of     map[string]*fakePartition // the partition that each offset in at belongs to
+	of     map[string]*fakePartition // the partition that each of these offsets belongs to
 }
 
 func (n *fakeNode) subscribe(q *wire.Request) (*fakeSub, *wire.Error) {

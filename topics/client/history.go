@@ -77,7 +77,8 @@ func (h *History) Next() bool {
 	return !h.over
 }
 
-// question returns the request for the remaining messages; over means that there are none.
+// question returns the request for the remaining messages. The result over is true if no messages
+// remain.
 func (h *History) question() (q wire.Request, over bool, err error) {
 	q = h.q
 	if h.got == 0 {

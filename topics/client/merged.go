@@ -12,11 +12,12 @@ import (
 // History resumes from a cursor built from this position.
 type merged struct {
 	next map[int]uint64 // the offset to resume at, by partition
-	// ts and partition belong to the first message that the History delivered.
+	// ts and partition are the timestamp and the partition of the first message that the History
+	// delivered.
 	ts        uint64
 	partition int
-	// begin is the cursor for the position where the History began. It covers the partitions that
-	// are not in next, and is nil until it is first needed.
+	// begin is the cursor for the position where the History began. Partitions that have no
+	// offset in the map above resume from there. It is nil until it is first needed.
 	begin *wire.Cursor
 }
 

@@ -23,7 +23,7 @@ type producerTopic struct {
 type numbers struct {
 	topic *producerTopic
 	begun bool   // if false, the Producer must request an epoch first
-	epoch uint64 // 0 if none was requested; only messages with entry.alone may be sent without one
+	epoch uint64 // 0 if no epoch was requested; then only messages with entry.alone may be sent
 	last  uint64 // the last assigned number
 	lost  bool   // a new epoch is needed once all sent messages have been answered
 }
@@ -31,7 +31,8 @@ type numbers struct {
 var (
 	// errNoEpoch is returned for a message to a partition without an epoch.
 	errNoEpoch = errors.New("the producer has no epoch in the partition")
-	// errNumbers closes a connection because a new epoch is needed before messages are resent.
+	// errNumbers is the reason given for closing a connection when the Producer needs a new epoch
+	// before it can resend its messages.
 	errNumbers = errors.New("the messages need new numbers")
 )
 
@@ -192,7 +193,7 @@ func (p *Producer) renumber() (wire.TopicSelector, error) {
 	var missing wire.TopicSelector
 	err := p.change(p.refused, func(e *entry, q *wire.Request) error {
 		err := p.number(e, q)
-		missing = q.Topic // includes the partition that number chose
+		missing = q.Topic // includes the partition that p.number has chosen
 		return err
 	})
 	if err != nil {

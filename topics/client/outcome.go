@@ -55,7 +55,7 @@ func (p *Producer) answered(reply *wire.Reply) error {
 	}
 	switch {
 	case p.stopped != nil:
-	case reply.Err.Code == wire.Reused: // it used up its sequence number, so later messages can follow
+	case reply.Err.Code == wire.Reused: // this refusal uses up the sequence number, so the Producer can continue
 	case failed.alone && class == wire.NotWritten:
 		if failed.numbers != nil {
 			failed.numbers.last = failed.seq - 1
@@ -184,7 +184,7 @@ func (p *Producer) splitBacklogLocked(err error, now time.Duration) (kept []entr
 	return kept, failed
 }
 
-// requeueLocked replaces the backlog by kept, which must be a prefix of it.
+// requeueLocked shortens the backlog to the messages in kept, which must be its first messages.
 func (p *Producer) requeueLocked(kept []entry, now time.Duration) {
 	// Requests near their deadline are encoded again, with a shorter timeout.
 	late := 0

@@ -18,7 +18,7 @@ import (
 // defaults to earliest.
 type place struct {
 	uid       uint64 // the topic that the offsets belong to; 0 if it did not exist
-	partition int    // wire.AnyPartition: the offsets are of partitions 0, 1, …
+	partition int    // the only partition, or wire.AnyPartition if the offsets are for all partitions
 	next      []uint64
 	from      wire.Position
 }

@@ -39,8 +39,8 @@ type ProducerOptions struct {
 // so each is stored once and each partition keeps the order of the Send calls, even if connections
 // break and messages are resent. Methods may be called concurrently.
 //
-// The run goroutine owns the connection, reads replies and calls the done functions. Each
-// connection also has a writeLoop and a watch goroutine. All three share the queue.
+// The goroutine of Producer.run owns the connection, reads replies and calls the done functions.
+// Each connection has two more goroutines, writeLoop and watch. All three share the queue.
 type Producer struct {
 	c      *Client
 	name   string
@@ -49,7 +49,7 @@ type Producer struct {
 	// working if a topic is deleted and recreated.
 	pooled bool
 	used   time.Duration // monotonic time at which it was last returned to the pool
-	node   atomic.Int64  // see route.at
+	node   atomic.Int64  // which of Options.Nodes to connect to; see route.at
 	wait   time.Duration // how long a node may wait for a leader
 	cancel context.CancelFunc
 	done   chan struct{} // closed when run has returned
@@ -65,7 +65,7 @@ type Producer struct {
 	finished uint64 // outcomes delivered
 	replies  uint64
 	since    time.Duration // monotonic time since which an answer has been outstanding
-	max      int           // maximum message size from the latest greeting; 0 before the first
+	max      int           // the message size limit in the latest greeting of a node; 0 until one arrives
 	greet    bool          // a Send is waiting for the first greeting
 	limit    int           // maximum number of messages in flight
 	block    []byte        // the next request is encoded into its spare capacity
@@ -97,8 +97,8 @@ type entry struct {
 	named bool
 	// doubt is set if the message was sent and its outcome is unknown.
 	doubt bool
-	// seq is the message's sequence number, and numbers is the state of the partition from which
-	// seq was taken. numbers is nil if the message has no sequence number.
+	// seq is the message's sequence number. The field numbers points to the partition's state that
+	// assigned it, and is nil if the message has no sequence number.
 	numbers *numbers
 	seq     uint64
 	// after holds the outcomes of later messages that were answered while this one was waiting for

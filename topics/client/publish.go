@@ -86,7 +86,7 @@ type pool struct {
 	tokens chan struct{} // one for each Producer in use
 
 	mu   sync.Mutex  // guards the fields below; not held across I/O
-	idle []*Producer // the most recently used is last
+	idle []*Producer // the most recently used Producer comes last
 	made int
 }
 

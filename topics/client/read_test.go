@@ -421,7 +421,8 @@ func followRecreatedTopic(t *testing.T, byTime bool, older int, breaks string) {
 	}
 }
 
-// If a topic does not exist yet, an offset applies to the first topic of that name.
+// If a topic does not exist yet, the subscription's start offset applies once the topic is created.
+// If the topic is later deleted and created again, the new one is read from offset 0.
 func TestAnOffsetInAFutureTopic(t *testing.T) {
 	for _, topic := range []string{"t", "t/0"} {
 		for _, byTime := range []bool{false, true} {
@@ -545,7 +546,7 @@ func slowSubscriptionIsRepeated(t *testing.T, byTime bool) {
 					return fakeAction{}
 				}
 				subs++
-				if subs == 1 { // ended by the node
+				if subs == 1 { // the node ends the first subscription
 					return fakeAction{refuse: wire.Errorf(wire.Busy, "sub=%s next=0 behind=5", q.SID)}
 				}
 				return fakeAction{}

@@ -16,18 +16,17 @@ const forever = math.MaxInt64
 // errLags means that this node has not caught up with data that the client got from another node.
 var errLags = errors.New("the node is behind")
 
-// reader sends a request and reads its replies, on another node if one fails.
-// History, Subscription and the lists of topics and
-// nodes are built on it.
+// reader sends a request and reads its replies. If a node fails, it tries another one. History,
+// Subscription and the lists of topics and nodes are built on it.
 type reader struct {
 	route
 	ctx      context.Context // stored because Next takes no context
 	cancel   context.CancelCauseFunc
 	verb     wire.Verb
 	patience time.Duration // how long a node may be silent while it owes a reply
-	limit    time.Duration // how long do keeps retrying
+	limit    time.Duration // how long reader.do keeps retrying
 
-	cn    *conn // or nil
+	cn    *conn // nil while the reader is not connected
 	reply wire.Reply
 	over  bool  // the iteration has ended
 	err   error // why it ended

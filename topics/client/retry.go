@@ -11,8 +11,8 @@ import (
 // and readers differ only in the errors after which they give up.
 type route struct {
 	c     *Client
-	at    *atomic.Int64 // the current node, modulo the number of nodes; all readers share one
-	node  int64         // the value of at when connect was called
+	at    *atomic.Int64 // index into Options.Nodes, modulo its length; all readers share this counter
+	node  int64         // the value of that counter when connect was last called
 	began time.Duration // when connect was called, on the monotonic clock
 	fails int           // consecutive failures; an attempt that makes progress may reset it
 }

@@ -15,8 +15,8 @@ const writeBytes = 256 << 10
 
 var errRetry = errors.New("the node asked to try again")
 
-// run sends the Producer's messages, on another node if one fails. It returns when the Producer
-// has ended.
+// run sends the Producer's messages. If a node fails, it continues with another one. It returns
+// when the Producer has ended.
 func (p *Producer) run(ctx context.Context) {
 	defer close(p.done)
 	r := route{c: p.c, at: &p.node}

@@ -67,12 +67,12 @@ type Subscription struct {
 	partitions int
 	begun      bool   // the topics have been listed and From has been applied
 	held       bool   // a node has accepted the cursors
-	past       lag    // nodes report that a cursor is past the end
+	past       lag    // set while nodes report that a cursor is past the end of its partition
 	high       uint64 // the newest timestamp delivered
 	got        uint64 // messages delivered
 
 	subState
-	sids int // number of SUBs sent; the last one is the current sid
+	sids int // how many SUBs were sent; the latest SUB has this number as its id
 
 	using sync.Mutex // held by Next, and by Close after it has interrupted Next
 }
@@ -93,11 +93,11 @@ type stream struct {
 // cursor is the position in a partition; next is the offset of the next message. If the topic has
 // been recreated and has a different uid, the node starts at its first message instead.
 type cursor struct {
-	uid   uint64        // the topic that next belongs to; 0 matches any topic with the name
-	from  wire.Position // used until next is known
+	uid   uint64        // the topic that the position is in; 0 matches any topic with the name
+	from  wire.Position // where to start, as long as the offset of the next message is unknown
 	next  uint64
 	known bool
-	old   lag // nodes still report a previous topic with this name
+	old   lag // set while nodes still report a previous topic with this name
 }
 
 // lag records whether nodes answer with data that is older than a cursor's position, and since when
@@ -269,7 +269,8 @@ func (s *Subscription) deliver(m *wire.Message) bool {
 	return true
 }
 
-// cursorOf returns the cursor of a partition. A new one is at the beginning.
+// cursorOf returns the cursor of a partition. If there is none, it creates one that points to the
+// beginning of the partition.
 func (s *Subscription) cursorOf(key stream) *cursor {
 	c := s.cursors[key]
 	if c == nil {

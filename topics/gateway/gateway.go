@@ -12,7 +12,8 @@
 //
 // The size, the duration and the number of requests are limited.
 //
-// The topics/client has all permissions, so the routes declare what the HTTP client needs.
+// The gateway's own connection to the nodes has all permissions. So each route declares the
+// permission that the sender of the HTTP request must have.
 //
 // Access control is in config/access, and the code that the HTTP servers share is in topics/web.
 // docs/http.md describes the paths. Start reading at Gateway.Register.
@@ -55,7 +56,7 @@ type Options struct {
 // Gateway answers the topic paths. It may be used concurrently.
 type Gateway struct {
 	o                         Options
-	publishes, reads, follows *web.Budget // one unit for each request
+	publishes, reads, follows *web.Budget // each request in progress holds one unit of its budget
 }
 
 // New returns a Gateway.
@@ -106,7 +107,7 @@ func acquireSlot(r *http.Request, slots *web.Budget, what string, timeout time.D
 	return nil
 }
 
-// params reads the path and the query of a request. err is the first error.
+// params parses the path and the query of a request. It keeps the first error in the field err.
 type params struct {
 	url.Values
 	err error

@@ -35,7 +35,7 @@ type media struct {
 }
 
 // mediaOf determines the format from the headers alone, without looking at the body. docs/http.md
-// lists the accepted formats and the messages that result.
+// lists the accepted formats, and how each is turned into messages.
 func mediaOf(h http.Header) (m media, err error) {
 	switch coding := strings.ToLower(strings.Join(h.Values("Content-Encoding"), ", ")); coding {
 	case "", "identity":

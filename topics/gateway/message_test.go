@@ -20,7 +20,7 @@ import (
 
 // node is a fake Wiber node that acknowledges each publish when the test allows it.
 type node struct {
-	most  atomic.Int64 // the largest message
+	most  atomic.Int64 // the message size limit that the node announces
 	dials atomic.Int64
 	asked chan struct{} // if not nil, gets a value for each message
 	takes chan struct{} // each value lets the node acknowledge one message
@@ -48,7 +48,7 @@ func (n *node) dial(context.Context, string) (net.Conn, error) {
 	return ours, nil
 }
 
-// clientOf returns an Options.Client with the node as the whole cluster.
+// clientOf returns a function for Options.Client. Its client uses n as the cluster's only node.
 func clientOf(t *testing.T, n *node) func(*http.Request) (*client.Client, func(), error) {
 	c, err := client.New(client.Options{Nodes: []string{"n1"}, Clock: timesvc.NewSystem(timesvc.Skew{}), Dial: n.dial})
 	if err != nil {
@@ -58,7 +58,7 @@ func clientOf(t *testing.T, n *node) func(*http.Request) (*client.Client, func()
 	return func(*http.Request) (*client.Client, func(), error) { return c, func() {}, nil }
 }
 
-// newMux returns the paths of a Gateway. memory may be nil.
+// newMux returns a handler that serves the paths of a new Gateway. memory may be nil.
 func newMux(o Options, memory *web.Budget) http.Handler {
 	clock := timesvc.NewSystem(timesvc.Skew{})
 	o.Streams, o.Uploads = web.NewStreams(clock), web.NewUploads(clock, memory)

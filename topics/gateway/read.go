@@ -69,7 +69,8 @@ func (g *Gateway) history(w http.ResponseWriter, r *http.Request) error {
 	})
 }
 
-// read answers with a JSON list. do writes the items and returns the text that follows them.
+// read answers with a JSON list. The callback do writes the items, and returns the text that
+// follows them.
 func (g *Gateway) read(w http.ResponseWriter, r *http.Request, timeout time.Duration, head string, do func(context.Context, *client.Client, *web.List) (tail string, err error)) error {
 	if err := acquireSlot(r, g.reads, "reads", timeout); err != nil {
 		return err

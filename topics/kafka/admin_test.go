@@ -14,7 +14,7 @@ import (
 	"github.com/wiber/wiber/topics/wire"
 )
 
-// createRequest creates a topic. configs are pairs of a name and a value.
+// createRequest returns a request to create a topic. configs are pairs of a name and a value.
 func createRequest(name string, partitions int32, replicas int16, configs ...string) *kmsg.CreateTopicsRequest {
 	t := kmsg.CreateTopicsRequestTopic{Topic: name, NumPartitions: partitions, ReplicationFactor: replicas}
 	for pair := range slices.Chunk(configs, 2) {

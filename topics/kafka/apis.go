@@ -21,9 +21,9 @@ const (
 
 // api is a kind of request that the server offers.
 type api struct {
-	oldest, newest int16 // versions
-	// need is the permission for each topic in a request; see conn.authorize. Without any permission,
-	// a client may send only requests with NeedNothing.
+	oldest, newest int16 // the range of versions that the server accepts
+	// need is the permission that the client must have for each topic in the request; see
+	// conn.authorize. A client without any permission may send only requests with NeedNothing.
 	need   access.Need
 	layout layout
 }
@@ -91,7 +91,7 @@ func decodeRequest(h header, b []byte) (req kmsg.Request, clientID []byte, err e
 	req = kmsg.RequestForKey(h.key)
 	req.SetVersion(h.version)
 	s := scanner{rest: b, version: h.version}
-	clientID = s.string() // never in the compact form
+	clientID = s.string() // the client id never uses Kafka's compact string encoding
 	s.flexible = req.IsFlexible()
 	s.tags()
 	body := s.rest

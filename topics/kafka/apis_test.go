@@ -173,10 +173,10 @@ func (r *rig) furnish() {
 	} {
 		r.ChangeGroup(c, func(err error) { r.equal("error", err, nil) })
 	}
-	r.set(func(s *nodeState) { s.term++ }) // the coordinator loads the groups
+	r.set(func(s *nodeState) { s.term++ }) // a new term makes the coordinator load the groups
 }
 
-// sample returns a typical request for a furnished rig.
+// sample returns a typical request, which refers to the data that rig.furnish adds.
 func sample(key kmsg.Key, version int16) kmsg.Request {
 	const topic = kmsg.ConfigResourceTypeTopic
 	for _, req := range []kmsg.Request{
@@ -223,7 +223,7 @@ func sample(key kmsg.Key, version int16) kmsg.Request {
 func TestGolden(t *testing.T) {
 	files := map[string]string{}
 	eachVersion(func(key kmsg.Key, version int16) {
-		cryptotest.SetGlobalRandom(t, 1) // for producer ids
+		cryptotest.SetGlobalRandom(t, 1) // so that producer ids are the same in every run
 		serve(t, func(r *rig) {
 			r.furnish()
 			c, request := r.dial(), frame(sample(key, version), 1)

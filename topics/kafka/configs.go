@@ -19,9 +19,10 @@ type setting struct {
 	name        string
 	kind        kmsg.ConfigType
 	least, most int64
-	// own returns the value that is set on the topic itself, or 0 if the topic uses the default.
-	// effective returns the value that applies, which may be the default, or 0 if there is no
-	// limit. set stores a value in the topic's spec; 0 selects the default.
+	// The functions that read and write the setting:
+	//   - own returns the value that is set on the topic itself, or 0 if the topic uses the default.
+	//   - effective returns the value that applies, which may be the default. 0 means no limit.
+	//   - set stores a value in the topic's spec; 0 selects the default.
 	own, effective func(*v1alpha1.Topic) int64
 	set            func(*v1alpha1.TopicSpec, int64)
 }

@@ -21,7 +21,8 @@ import (
 )
 
 const (
-	// idleTimeout closes a connection without requests, like Kafka's connections.max.idle.ms.
+	// idleTimeout is how long a connection may be without requests before it is closed, like Kafka's
+	// connections.max.idle.ms.
 	idleTimeout = 10 * time.Minute
 	// readTimeout is the time for the rest of a request to arrive, and writeTimeout the time for
 	// the client to read a response. If the connection holds memory from a budget that other
@@ -48,14 +49,14 @@ type conn struct {
 	*Server
 	nc     net.Conn
 	in     *bufio.Reader
-	client Client // ID is that of the current request
+	client Client // client.ID is the client id that came with the current request
 	held   int64  // bytes of Server.arriving reserved for the current request
 
 	// Owned by readLoop.
-	api     kmsg.Key // of the current request
+	api     kmsg.Key // the kind of the current request
 	who     access.Client
 	sasl    saslState
-	unwatch func() // see become
+	unwatch func() // stops watching for changes of the client's permissions; see conn.become
 
 	abort func() // closes the connection and ends its waits; it does not block
 
@@ -107,7 +108,7 @@ func (c *conn) serve(drain, hard context.Context) {
 	}
 }
 
-// clientError is a reason to close a connection that is worth logging.
+// clientError is a mistake of the client. The server closes the connection and logs the reason.
 type clientError struct{ reason string }
 
 func (e *clientError) Error() string { return e.reason }
@@ -144,7 +145,7 @@ func (c *conn) readLoop(ctx context.Context) error {
 
 // header is the part of a request's header that has a fixed size.
 type header struct {
-	size         int // of the rest of the request
+	size         int // the number of bytes in the request after this part
 	key, version int16
 	correlation  uint32
 }
@@ -315,7 +316,8 @@ func (c *conn) handle(ctx context.Context, h header, body []byte) error {
 	return c.send(ctx, h, resp)
 }
 
-// send writes a response without messages. A large one counts against the budget until it is sent.
+// send writes a response that contains no messages. A large response counts against the budget
+// Server.sending until it is sent.
 func (c *conn) send(ctx context.Context, h header, resp kmsg.Response) error {
 	encoded := appendResponse(nil, h.correlation, resp)
 	if len(encoded) <= smallBytes {

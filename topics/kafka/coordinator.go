@@ -53,14 +53,14 @@ type Coordinator struct {
 	o CoordinatorOptions
 
 	mu     sync.Mutex        // guards the fields below and the groups; the backend's locks are taken under it
-	groups map[string]*group // those with members, and those that had some a moment ago
+	groups map[string]*group // the groups that have members, or had members a moment ago
 	terms  []uint64          // by shard: the term in which its groups were loaded, or 0
 	bytes  int               // estimated memory of the groups
-	issued uint32            // number of member ids
+	issued uint32            // how many member ids this coordinator has issued
 }
 
 const (
-	// TickEvery is the precision of timeouts while there are groups with members.
+	// TickEvery is how often Tick checks for timeouts while there are groups with members.
 	TickEvery = 200 * time.Millisecond
 	// idleTickEvery is how often a coordinator without groups checks whether it leads new shards.
 	idleTickEvery = 5 * time.Second

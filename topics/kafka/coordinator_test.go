@@ -28,8 +28,9 @@ import (
 //	offsets, describe, list [states=], delete
 //	stored                        what the log has
 //	wait 5s
-//	hold, release, fail           delay writes to the log; apply them; let them time out
-//	leader 2                      a new term, in which this node leads; the coordinator is on node 1
+//	hold, release, fail           hold delays writes to the log, release applies them, and fail lets
+//	                              them time out
+//	leader 2                      a new term, led by the given node; the coordinator is on node 1
 //	usurp                         a new term that the coordinator does not know of
 //	restart                       a new coordinator in a new term
 //	drop orders [behind]          delete a topic, or pretend that the node does not know it yet
@@ -53,7 +54,7 @@ type story struct {
 	ids         []string // the random parts of member ids, in the order of their appearance
 	unanswered  int
 
-	args map[string]string // of the current command
+	args map[string]string // the arguments of the current command
 	out  strings.Builder
 }
 
@@ -131,7 +132,8 @@ var codeNames = map[code]string{
 	81: "GROUP_MAX_SIZE_REACHED", 82: "FENCED_INSTANCE_ID",
 }
 
-// handle sends a request, and prints the code and the details that describe returns for its response.
+// handle sends a request. It passes the response to the callback describe, and prints the code and
+// the details that the callback returns.
 func handle[R kmsg.Response](s *story, who string, req kmsg.Request, describe func(R) (code, string)) {
 	answered := false
 	s.unanswered++

@@ -89,7 +89,7 @@ var wireCodes = map[wire.Code]code{
 	wire.Internal: kafkaStorageError,
 }
 
-// problem returns the code and the message that a client gets for an error, which may be nil.
+// problem returns the code and the message that a client gets for an error. err may be nil.
 func (s *Server) problem(err error) (code, *string) {
 	if err == nil {
 		return none, nil

@@ -12,7 +12,8 @@ import (
 )
 
 const (
-	// maxFetchBytes limits the batches of a response, unless the first one is larger.
+	// maxFetchBytes limits the total size of the batches in a response. The first batch is sent even
+	// if it alone is larger.
 	maxFetchBytes = 4 << 20
 	// maxFetchWait limits how long a fetch waits for messages.
 	maxFetchWait = time.Minute
@@ -40,7 +41,7 @@ type source struct {
 // fetch waits until there are enough messages or the request's time is up, and then responds.
 func (c *conn) fetch(ctx context.Context, h header, req *kmsg.FetchRequest) error {
 	resp := req.ResponseKind().(*kmsg.FetchResponse)
-	if req.SessionID != 0 { // the server never creates sessions
+	if req.SessionID != 0 { // the server never creates Kafka's fetch sessions
 		resp.ErrorCode = fetchSessionIDNotFound
 		return c.write(appendResponse(nil, h.correlation, resp), nil)
 	}
@@ -190,7 +191,7 @@ func (s *source) setEnd(next uint64) {
 	s.out.LastStableOffset = s.out.HighWatermark
 }
 
-// size estimates how much read will add. A partition's first batch counts in full, even if it is
+// size estimates how many bytes f.read will add. A partition's first batch counts in full, even if it is
 // above the limits of the request.
 func (f *fetch) size() (bytes int) {
 	for i := 0; i < len(f.sources) && bytes < f.maxBytes; i++ {

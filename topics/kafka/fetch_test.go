@@ -105,7 +105,7 @@ func TestFetchLimits(t *testing.T) {
 	size := int32(len(records(100, 1)))
 	for _, x := range []struct {
 		total, each int32
-		want        []string // of successive fetches
+		want        []string // the result of each fetch, in order
 	}{
 		{1 << 20, 2 * size, []string{"[0 1] [0 1]"}},
 		{4 * size, 1 << 20, []string{"[0 1 2] [0]"}},

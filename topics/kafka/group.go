@@ -22,19 +22,19 @@ const (
 type group struct {
 	c    *Coordinator
 	name string
-	term uint64 // in which this node coordinates the group
+	term uint64 // the raft term in which this node coordinates the group
 
 	state        string
 	generation   int32
 	protocolType string
 	protocol     string
-	leader       string    // member id
+	leader       string    // the id of the member that computes the assignment
 	members      []*member // in the order in which they joined
 	// invited has the member ids that were handed out to new clients, which must repeat their join
 	// request with that id (KIP-394). It maps each id that is still unused to its expiry time.
 	invited  map[string]time.Duration
-	deadline time.Duration // of the current phase of a rebalance
-	saved    *outcome      // of the last write of the membership
+	deadline time.Duration // when the current phase of a rebalance times out
+	saved    *outcome      // the result of the last write of the membership to the log
 }
 
 // member is a member of a group.
@@ -46,7 +46,7 @@ type member struct {
 	assignment []byte
 
 	sessionTimeout, rebalanceTimeout time.Duration
-	expires                          time.Duration // does not apply while a request of the member waits
+	expires                          time.Duration // when the session ends; ignored while a request is waiting
 
 	// joining and syncing answer a waiting request; they are nil if there is none.
 	joining, syncing func(code)
@@ -113,7 +113,8 @@ func (g *group) answer(m *member, c code) {
 	}
 }
 
-// abandon sends all waiting clients to the next coordinator.
+// abandon answers all waiting requests with NOT_COORDINATOR, so that their clients look for the new
+// coordinator.
 func (g *group) abandon() {
 	for _, m := range g.members {
 		g.answer(m, notCoordinator)
@@ -197,7 +198,8 @@ func (g *group) chooseProtocol() (best string) {
 	return best
 }
 
-// allSupport reports whether all members support a protocol. It ignores the member except.
+// allSupport reports whether all members support a protocol. The member passed as the argument
+// except is not checked.
 func (g *group) allSupport(protocol string, except *member) bool {
 	return g.find(func(m *member) bool {
 		_, ok := m.metadata(protocol)

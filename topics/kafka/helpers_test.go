@@ -52,9 +52,9 @@ type nodeState struct {
 	behind      bool   // the catalogue copy lags, so Deleted always returns false
 	unconfirmed bool   // no majority confirms a read
 	holdChanges bool
-	refusal     error         // of all publishes
-	readTime    time.Duration // that each Read takes
-	follows     []bool        // Publish.Follows of all publishes
+	refusal     error         // if not nil, every publish fails with this error
+	readTime    time.Duration // how long each Read takes
+	follows     []bool        // the value of Publish.Follows in each publish so far
 }
 
 func newNode() *node {
@@ -224,7 +224,8 @@ func pass(d time.Duration) {
 	}
 }
 
-// rig is a Server in a synctest bubble. It is also the server's listener and its Shared.
+// rig is a Server in a synctest bubble. It also acts as the server's net.Listener and as its
+// Options.Shared.
 type rig struct {
 	*node
 	t        *testing.T

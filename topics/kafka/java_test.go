@@ -83,7 +83,7 @@ func TestJavaProducer(t *testing.T) {
 		topic := askJava[*kmsg.MetadataResponse](c, 3, 12, items(1), noID, "events", end, true, false).Topics[0]
 		r.equal("leader, and whether there is an id", []any{topic.Partitions[0].Leader, topic.TopicID != noID}, "[1 true]")
 
-		c = r.dialJava() // to the leader
+		c = r.dialJava() // the client opens a new connection to the partition's leader
 		r.Hold()
 		for sequence := range int32(5) {
 			c.sendJava(0, 9, null, int16(-1), int32(30_000), items(1), "events", items(1), int32(0), []byte(idempotent(id.ProducerID, sequence)), end, end)

@@ -76,7 +76,7 @@ func newMember(req *kmsg.JoinGroupRequest, from Client) *member {
 		sessionTimeout:   time.Duration(req.SessionTimeoutMillis) * time.Millisecond,
 		rebalanceTimeout: min(time.Duration(req.RebalanceTimeoutMillis)*time.Millisecond, maxRebalanceTimeout),
 	}
-	if m.rebalanceTimeout <= 0 { // version 0 has none
+	if m.rebalanceTimeout <= 0 { // version 0 of the request has no rebalance timeout
 		m.rebalanceTimeout = m.sessionTimeout
 	}
 	for _, p := range req.Protocols {
@@ -86,7 +86,7 @@ func newMember(req *kmsg.JoinGroupRequest, from Client) *member {
 }
 
 // admit decides whether a client may join, and gives it a member id if it has none. It returns the
-// member that the client replaces, which is nil for a new one.
+// member that the client replaces, or nil if the client is new to the group.
 func (g *group) admit(req *kmsg.JoinGroupRequest, joiner *member) (old *member, c code) {
 	_, invited := g.invited[req.MemberID]
 	switch {

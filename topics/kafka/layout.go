@@ -18,8 +18,8 @@ type layout []field
 // field is a field of a request, and the versions that have it.
 type field struct {
 	kind     fieldKind
-	size     int    // of a fixedField
-	items    layout // of an arrayField or a structsField
+	size     int    // the size in bytes, if the kind is fixedField
+	items    layout // the layout of each element, if the kind is arrayField or structsField
 	from, to int16
 }
 
@@ -108,7 +108,8 @@ func (s *scanner) string() []byte {
 	return s.take(n)
 }
 
-// length returns the next length, or 0 for null. size is its size in versions that are not flexible.
+// length reads the length of a string, byte field or array, and returns 0 for null. The argument
+// size is how many bytes the length takes up in versions that are not flexible.
 func (s *scanner) length(size int) int {
 	if s.flexible {
 		return max(s.uvarint()-1, 0)
@@ -122,7 +123,7 @@ func (s *scanner) length(size int) int {
 	return 0
 }
 
-// count adds n to the number of elements, and returns it.
+// count adds n to the number of elements seen so far, and returns n.
 func (s *scanner) count(n int) int {
 	if s.elements += n; s.elements > maxElements {
 		s.fail()

@@ -13,7 +13,8 @@ import (
 )
 
 // This file converts between a group and its topics.Membership in the log. The membership's data is
-// the value that Kafka writes to __consumer_offsets for a group, in this version.
+// the value that Kafka writes to __consumer_offsets for a group. membershipVersion is the version of
+// that value's format.
 const membershipVersion = 3
 
 // loadGroup returns a group as the log has it. The sessions of its members begin now.
@@ -41,7 +42,8 @@ func loadGroup(c *Coordinator, stored topics.ConsumerGroup, term uint64) *group 
 	return g
 }
 
-// decodeMembership decodes what save has written. A group that has only committed offsets has no data.
+// decodeMembership decodes what group.save has written. The data is empty for a group that was only
+// used to commit offsets.
 func decodeMembership(data []byte) (v kmsg.GroupMetadataValue) {
 	if v.ReadFrom(data) != nil {
 		return kmsg.GroupMetadataValue{}

@@ -153,7 +153,7 @@ func (c *conn) metadata(ctx context.Context, req *kmsg.MetadataRequest) kmsg.Res
 		current = c.catchUp(ctx, backend.Catalogue)
 	}
 	resp := req.ResponseKind().(*kmsg.MetadataResponse)
-	var found []*topics.Topic // by position in resp.Topics; nil after an error
+	var found []*topics.Topic // the topic of each entry in resp.Topics; nil if the entry is an error
 	add := func(t *topics.Topic, name *string, id [16]byte, failure code) {
 		out := kmsg.NewMetadataResponseTopic()
 		out.Topic, out.TopicID = name, id
@@ -208,8 +208,9 @@ func (s *Server) allTopics() (all []*topics.Topic) {
 	return all
 }
 
-// findTopic returns the topic that a Metadata request names, or an error code. current says whether
-// this node's copy of the catalogue is up to date. If it is not, a missing topic may still exist.
+// findTopic returns the topic that a Metadata request names, or an error code. The argument current
+// says whether this node's copy of the catalogue is up to date. If it is not, a topic that is
+// missing from the copy may still exist.
 func (c *conn) findTopic(ctx context.Context, want kmsg.MetadataRequestTopic, create, current bool) (*topics.Topic, code) {
 	if want.Topic == nil || want.TopicID != [16]byte{} { // the Java client sends an empty name with an id
 		t, failure := c.topicByID(want.TopicID)

@@ -66,7 +66,8 @@ func (c *conn) authorizeGroup(name string) bool {
 }
 
 // coordinate passes a request to the coordinator, unless the client lacks the permission. The
-// Coordinator itself knows nothing about permissions. reply is called as by Coordinator.Handle.
+// Coordinator itself knows nothing about permissions. The rules for reply are those of
+// Coordinator.Handle.
 func (c *conn) coordinate(req kmsg.Request, reply func(kmsg.Response)) {
 	if resp := c.refuseGroup(req); resp != nil {
 		reply(resp)

@@ -58,8 +58,8 @@ func (c *client) answer(req kmsg.Request) string {
 
 var authorizationFailed = regexp.MustCompile(`ErrorCode:(29|30)\b`)
 
-// Every API that is not listed here must be only for admin. The samples are about the topic orders,
-// and about groups that read it.
+// An API that is not listed in the map below must be refused to everyone except admin. The sample
+// requests refer to the topic "orders", and to consumer groups that read it.
 func TestEveryAPIChecksItsPermission(t *testing.T) {
 	allowed := map[string][]kmsg.Key{
 		"shop": {kmsg.ApiVersions, kmsg.DescribeCluster, kmsg.InitProducerID, kmsg.FindCoordinator, kmsg.ListGroups},

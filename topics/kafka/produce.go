@@ -37,7 +37,7 @@ func initProducerID(req *kmsg.InitProducerIDRequest) kmsg.Response {
 	return resp
 }
 
-// The timeout of a produce request is the client's, within these limits.
+// The client chooses the timeout of a produce request, and the server clamps it to this range.
 const (
 	minProduceTimeout = time.Second
 	maxProduceTimeout = time.Minute
@@ -52,7 +52,7 @@ type produceReply struct {
 	correlation uint32
 	silent      bool          // acks=0: the client wants no response
 	since       time.Duration // when the request arrived
-	reserved    int64         // of the budget for requests
+	reserved    int64         // bytes that this request has reserved from Server.requests
 	pending     atomic.Int32  // batches without an outcome, plus 1 while they are being submitted
 	donec       chan struct{} // closed when pending reaches 0
 }

@@ -45,8 +45,8 @@ func (c *conn) checkLogin(h header) error {
 	return nil
 }
 
-// handshake answers a SaslHandshake request. After version 0, the client sends its password without
-// a request header, and gets an empty response.
+// handshake answers a SaslHandshake request. If the request has version 0, the client then sends
+// its password without a request header, and gets an empty response.
 func (c *conn) handshake(ctx context.Context, h header, req *kmsg.SASLHandshakeRequest) error {
 	resp := req.ResponseKind().(*kmsg.SASLHandshakeResponse)
 	resp.SupportedMechanisms = []string{plainMechanism}
@@ -110,8 +110,8 @@ func (c *conn) authenticate(ctx context.Context, h header, req *kmsg.SASLAuthent
 }
 
 // logIn checks a token of the mechanism PLAIN (RFC 4616): an optional identity to act as, the name
-// and the password, separated by zero bytes. It refuses a name without any permission, because this
-// is the only refusal whose message all clients show.
+// and the password, separated by zero bytes. It also refuses a name that has no permissions at all.
+// That is done at login, because a failed login is the only error whose message all clients show.
 func (c *conn) logIn(token []byte) error {
 	parts := bytes.Split(token, []byte{0})
 	if len(parts) != 3 || len(parts[0]) > 0 && !bytes.Equal(parts[0], parts[1]) {
@@ -129,9 +129,9 @@ func (c *conn) logIn(token []byte) error {
 	return nil
 }
 
-// become sets the identity of the connection, which is closed when that identity loses a permission.
-// That also ends a fetch or a rebalance that is waiting. Without any permission, the connection is
-// closed after loginTimeout.
+// become sets the identity of the connection's client. If that identity later loses a permission,
+// the connection is closed, which also ends a request that is waiting for messages or for a
+// rebalance. If the identity has no permissions at all, the connection is closed after loginTimeout.
 func (c *conn) become(who access.Client) {
 	c.unwatch()
 	c.who = who

@@ -77,10 +77,10 @@ type Options struct {
 	ClusterID string
 	Node      int // this node's Broker.ID
 	Shards    int
-	// Retention is the default of the cluster for topics.
+	// Retention is the cluster's default retention for topics.
 	Retention v1alpha1.Retention
-	// MaxConnections limits the open connections. A further one replaces a connection that has not
-	// logged in yet, or is closed at once.
+	// MaxConnections limits the open connections. At the limit, a new connection replaces one that
+	// has not logged in yet. If there is none, the new connection is closed at once.
 	MaxConnections int
 }
 
@@ -91,7 +91,7 @@ type Server struct {
 	log         *slog.Logger // rate-limited, because clients can trigger these messages
 	coordinator *Coordinator
 	groupsc     chan struct{} // signals that the coordinator may have loaded a group
-	open        atomic.Int64  // connections
+	open        atomic.Int64  // the number of open connections
 	strangers   strangers
 
 	requests, arriving, sending *web.Budget

@@ -17,7 +17,7 @@ type Status struct {
 	Links       []Link    `json:"links"`
 	Problems    []Problem `json:"problems"`
 	Storage     Storage   `json:"storage"`
-	Load        *Load     `json:"load,omitempty"` // absent in the first second
+	Load        *Load     `json:"load,omitempty"` // absent in the first second after the node starts
 	// Replacement is set while the node is being replaced by a new replica.
 	Replacement *Replacement `json:"replacement,omitempty"`
 }
@@ -49,11 +49,11 @@ type Replacement struct {
 type Identity struct {
 	Cluster      string `json:"cluster"`
 	Node         string `json:"node"`
-	UID          string `json:"uid"`         // of the data folder
+	UID          string `json:"uid"`         // the uid of the data folder
 	Incarnation  uint64 `json:"incarnation"` // as in Status
 	PID          int    `json:"pid"`
 	BootID       string `json:"bootId"`
-	PIDNamespace string `json:"pidNamespace,omitempty"` // on Linux; PID is valid only in it
+	PIDNamespace string `json:"pidNamespace,omitempty"` // the Linux namespace in which PID is valid
 	DataDir      string `json:"dataDir"`
 	KeyID        string `json:"keyId"` // equal for nodes with the same key file; see key.Key.ID
 }
@@ -153,12 +153,12 @@ type PeerClock struct {
 type Load struct {
 	Seconds       int      `json:"seconds"`                 // CPU, MessagesPerSecond and percentiles cover this period
 	CPU           *float64 `json:"cpu,omitempty"`           // average number of busy CPUs
-	MemoryBytes   uint64   `json:"memoryBytes,omitempty"`   // resident
-	DiskBytes     uint64   `json:"diskBytes,omitempty"`     // of the files in the data folder
-	DiskFreeBytes *uint64  `json:"diskFreeBytes,omitempty"` // free space that this user may use on its file system
+	MemoryBytes   uint64   `json:"memoryBytes,omitempty"`   // resident memory of the process
+	DiskBytes     uint64   `json:"diskBytes,omitempty"`     // total size of the files in the data folder
+	DiskFreeBytes *uint64  `json:"diskFreeBytes,omitempty"` // free space on the folder's file system that this user may use
 	// DiskFullSeconds is the time until the file system is full if its use continues to grow.
 	DiskFullSeconds int64  `json:"diskFullSeconds,omitempty"`
-	MessageBytes    uint64 `json:"messageBytes,omitempty"` // of the messages that have not expired
+	MessageBytes    uint64 `json:"messageBytes,omitempty"` // total size of the messages that have not expired
 	Clients         int    `json:"clients"`                // connections, without those of the node's own HTTP server
 	Subscriptions   int    `json:"subscriptions"`
 	// MessagesPerSecond counts acknowledged messages of this node's clients.

@@ -4,9 +4,9 @@ package nodestatus
 // its process started.
 type Storage struct {
 	FreedBytes     uint64 `json:"freedBytes"`     // total size of the files that were freed
-	CompactedBytes uint64 `json:"compactedBytes"` // copied by compaction
-	FetchedBytes   uint64 `json:"fetchedBytes"`   // from peers
-	Snapshots      uint64 `json:"snapshots"`      // installed
+	CompactedBytes uint64 `json:"compactedBytes"` // bytes copied by compaction
+	FetchedBytes   uint64 `json:"fetchedBytes"`   // bytes fetched from peers
+	Snapshots      uint64 `json:"snapshots"`      // snapshots that were installed
 	Repairs        uint64 `json:"repairs"`        // damaged files that were replaced
 	// Repaired lists the last 16 repaired files, oldest first. The paths are relative to the node's
 	// folder.

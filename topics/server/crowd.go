@@ -29,9 +29,10 @@ type crowd struct {
 
 // enter adds a session. At the limit, it evicts the session that has been idle for longest. If none
 // is idle, a trusted client such as the controller still gets a reserved place. If all reserved
-// places are taken too, the session that has held one for longest is evicted. gone is the evicted
-// session, if any, which the caller must close; why is the reason, such as "was idle the longest".
-// ok is false if s was not added.
+// places are taken too, the session that has held one for longest is evicted.
+//
+// It returns the evicted session, if any, which the caller must close, and the reason for the
+// eviction, such as "was idle the longest". ok is false if s was not added.
 func (c *crowd) enter(s *session, most int) (gone *session, why string, ok bool) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -134,7 +135,7 @@ func (s *session) hold(ctx context.Context, bytes int) error {
 // yet sent. A session waits for memory only while it holds none, so sessions cannot deadlock.
 type largeBatches struct {
 	budget *web.Budget
-	bytes  atomic.Int64 // reserved
+	bytes  atomic.Int64 // how many bytes are reserved from the budget
 	// The field inside points to the reader that is in the middle of a large batch, if any.
 	// Flushing the session's output normally releases the reserved memory. If a reader is in the
 	// middle of a batch, the flush leaves the memory reserved and sets the field kept instead. The

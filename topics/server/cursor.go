@@ -11,7 +11,7 @@ import (
 // mark is a position from a request, with its cursor decoded.
 type mark struct {
 	wire.Position
-	cursor *cursor // for AtCursor
+	cursor *cursor // nil unless Kind is wire.AtCursor
 }
 
 // cursor is a wire.Cursor resolved against the groups of this cluster.
@@ -113,7 +113,7 @@ func (c *cursor) offset(b backend.Reader, s topics.Stream, first uint64) (uint64
 
 // progress tracks how far a history of several partitions has been read.
 type progress struct {
-	next []uint64 // by partition: the next offset; in reverse, the last one that was sent
+	next []uint64 // by partition: the next offset to send or, in a reverse read, the last offset sent
 	// last holds each group's last timestamp at the start of the read. Later messages have greater
 	// timestamps.
 	last map[uint64]uint64

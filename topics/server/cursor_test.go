@@ -26,7 +26,7 @@ type paged struct {
 	fake *backendtest.Fake
 	s    *session
 	all  []at
-	ends []uint64 // by partition
+	ends []uint64 // the next offset of each partition
 	last map[uint64]uint64
 }
 
@@ -115,8 +115,8 @@ func (p *paged) time() string {
 	return wire.Position{Kind: wire.AtTime, Micros: backendtest.Start + 8}.String()
 }
 
-// The pages of a topic have the same messages as the whole history, in both directions,
-// although many messages have the same timestamp.
+// Reading a topic page by page returns exactly its whole history. This holds in both directions,
+// even though many messages have the same timestamp.
 func TestPagesAreTheWholeHistory(t *testing.T) {
 	for seed := range uint64(150) {
 		p := newPaged(t, seed)

@@ -147,8 +147,8 @@ func (s *Server) deleteGroup(w http.ResponseWriter, r *http.Request) error {
 	return web.WriteJSON(w, http.StatusOK, struct{}{})
 }
 
-// resetGroup sets a group's offsets to a position. If the request names a topic, it creates a missing
-// group.
+// resetGroup sets a group's offsets to a position. If the group does not exist and the request
+// names a topic, resetGroup creates the group.
 func (s *Server) resetGroup(w http.ResponseWriter, r *http.Request) error {
 	query := r.URL.Query()
 	to, refused := wire.ParsePosition(web.Time(query, "to"))

@@ -160,7 +160,8 @@ func (h *history) newest(ctx context.Context, lo, hi []uint64) error {
 	return nil
 }
 
-// span converts from and until to offsets of one partition, lo <= hi.
+// span converts the request's from= and until= to the range of offsets [lo, hi) in partition p. The
+// range may be empty, but lo is never greater than hi.
 func (h *history) span(p uint32) (lo, hi uint64, err error) {
 	b := h.s.srv.backend
 	stream := h.topic.Stream(p)

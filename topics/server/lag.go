@@ -102,7 +102,8 @@ func (m *lagMeter) object(g topics.ConsumerGroup) *v1alpha1.ConsumerGroup {
 	}
 }
 
-// measure completes p, which has only its member and its committed offset.
+// measure fills in the name, the offsets and the lag of partition s in p. The caller has already
+// set p.Member and p.Committed.
 func (m *lagMeter) measure(s namedStream, p *v1alpha1.GroupPartition) error {
 	x, err := m.backend.Extent(s.Stream)
 	p.Topic, p.Partition = s.topic, int(s.Partition)

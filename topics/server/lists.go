@@ -41,7 +41,7 @@ type topicList struct {
 	s      *session
 	client access.Client
 	want   []wire.TopicSelector // empty selects all topics
-	after  string               // the last topic in the answer
+	after  string               // emit continues with the topic that follows this name
 	n      int
 }
 

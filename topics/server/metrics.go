@@ -57,10 +57,11 @@ func (s *Server) CountRefused(messages int, code wire.Code) {
 	c.Add(uint64(messages))
 }
 
-// CountSent counts messages that another port has sent to its clients.
+// CountSent counts messages that the Kafka port has sent to its clients.
 func (s *Server) CountSent(messages int) { s.metrics.sent.Add(uint64(messages)) }
 
-// CountClients adds the connections of another port to the number of clients.
+// CountClients changes the number of clients by delta. The Kafka port calls it when one of its
+// connections opens or closes.
 func (s *Server) CountClients(delta int) { s.clients.Add(int64(delta)) }
 
 // Work holds a Server's totals since New, and its current numbers of clients and subscriptions.

@@ -32,7 +32,7 @@ type ordered struct {
 
 const (
 	orderBytes = 1 << 20
-	orderLoads = 256 // sources read per turn, so that other work is not starved
+	orderLoads = 256 // most sources that one call of turn reads, so that other work is not starved
 	// A message that is newer than a shard's closed timestamp cannot be sent yet. The subscription
 	// then waits for the difference between the two timestamps before it asks the shard for its
 	// closed timestamp again. These constants are the shortest and the longest such wait.
@@ -89,8 +89,8 @@ func (o *ordered) updateClosed() {
 	o.merge.Origins(func(group uint64) { o.merge.SetClosed(group, o.sub.s.srv.backend.Closed(group)) })
 }
 
-// turn sends the messages that the merge releases, up to a chunk. It returns whether it did
-// anything.
+// turn sends the messages that the merge releases, and stops after about turnBytes. It returns
+// whether it did anything.
 func (o *ordered) turn() (worked bool) {
 	s := o.sub.s
 	for n := 0; len(o.fresh) > 0; n++ {

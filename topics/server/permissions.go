@@ -40,7 +40,7 @@ func (s *session) authorize(q *wire.Request) *wire.Error {
 	case s.client.IsAnonymous() && !s.client.May(access.NeedAny, ""):
 		s.srv.log.Warn("refused a request: the client gave no password", "addr", s.conn.RemoteAddr().String())
 		return errAuth
-	case q.Restored != nil: // it sets timestamps, which affect all topics of the shard
+	case q.Restored != nil: // a restore sets timestamps, which affect all topics of the shard
 		err = s.client.Check(access.NeedAdmin, "restore messages")
 	case need == access.NeedAdmin, need == access.NeedAny:
 		err = s.client.Check(need, "use "+q.Verb.String())
@@ -69,8 +69,8 @@ func checkSelectors(client access.Client, selectors []wire.TopicSelector) error 
 	return client.Check(access.NeedAny, "")
 }
 
-// auth serves an AUTH request. A connection keeps its first name, so that its subscriptions end when
-// that name loses a permission.
+// auth serves an AUTH request. A connection that has logged in cannot change to another name. This
+// ensures that its subscriptions end when the name that started them loses a permission.
 func (s *session) auth(ctx context.Context, q *wire.Request) error {
 	client, ok := s.srv.opts.Guard.LogIn(q.User, q.Password, s.conn.RemoteAddr().String())
 	switch {
@@ -85,9 +85,9 @@ func (s *session) auth(ctx context.Context, q *wire.Request) error {
 	return s.answer(ctx, &reply{text: wire.AppendOK(nil)})
 }
 
-// become sets the session's client. The connection is closed when the client loses a permission.
-// If it has others left, the error is one that clients retry, so that they continue on a new
-// connection.
+// become sets the session's client. If that client later loses a permission, the connection is
+// closed with an error. If the client still has other permissions, the error is BUSY, so that the
+// client retries on a new connection.
 func (s *session) become(client access.Client) {
 	stop := client.AfterLoss(func() {
 		why := wire.Errorf(wire.Busy, "%v: reconnect", access.ErrRevoked)

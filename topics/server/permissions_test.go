@@ -22,7 +22,8 @@ var testRules = access.Rules{
 	"shop":    {Write: []string{"shop"}},
 }
 
-// dialing is set while a test opens a connection. All others are the node's own, for its HTTP.
+// dialing is set while a test opens a connection. A connection that is opened at any other time is
+// one that the node's HTTP handlers make to the node itself, and counts as local.
 var dialing atomic.Bool
 
 // withPermissions runs a test with testRules, the topics orders.eu and secret, and a consumer group
@@ -53,7 +54,7 @@ type login struct {
 	hello string
 }
 
-// logIn opens a connection of the text protocol, and logs in unless the name is anyone.
+// logIn opens a connection of the text protocol, and logs in unless name is access.Anyone.
 func (b *bubble) logIn(name string) *login {
 	synctest.Wait()
 	dialing.Store(true)
@@ -88,7 +89,7 @@ func (l *login) expect(request, prefix string) {
 	}
 }
 
-// names has a client for each level of permissions on the topic orders.eu.
+// names maps each level of permission on the topic orders.eu to a client name that has that level.
 var names = map[access.Need]string{
 	access.NeedAdmin: access.Admin, access.NeedWrite: "billing", access.NeedRead: "reader", access.NeedAny: "shop", access.NeedNothing: "stranger",
 }
@@ -182,7 +183,7 @@ func TestAnyoneNeedsNoPassword(t *testing.T) {
 	})
 }
 
-// as sends a request such as "GET /topics" with a name.
+// as sends a request such as "GET /topics", logged in under the given name.
 func (b *bubble) as(name, request string) *http.Response {
 	b.t.Helper()
 	method, path, _ := strings.Cut(request, " ")

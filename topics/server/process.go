@@ -17,8 +17,9 @@ import (
 type Process interface {
 	// LogFile returns the path of the file with the node's output.
 	LogFile() string
-	// Restart starts to drain the node if start is the id of this process, and reports whether it is.
-	// With force the node does not wait until the others can do without it.
+	// Restart starts to drain the node and returns true if start is the id of this process.
+	// Otherwise it does nothing and returns false. With force, the node does not wait until the
+	// other nodes can do without it.
 	Restart(start, reason string, force bool) bool
 }
 
@@ -48,7 +49,8 @@ func (w *Web) RouteProcess(p Process, clock timesvc.Clock) {
 	w.process = mux.Guarded(w.guard, mux)
 }
 
-// logServer serves the log in a node's folder. A node writes that file however it was started.
+// logServer serves the log file in a node's folder. A node always writes that file, no matter how
+// the node was started.
 type logServer struct {
 	path    string
 	clock   timesvc.Clock

@@ -43,7 +43,7 @@ type target struct {
 // needs is what a publish requires of its topic.
 type needs struct {
 	uid        uint64 // 0 matches any topic with the name
-	partitions uint32 // minimum
+	partitions uint32 // the topic must have at least this many partitions
 	bytes      int    // size of the message, as maxMessageBytes counts it
 }
 

@@ -291,7 +291,7 @@ func (r *reader) message(record *batch.Record) *wire.Message {
 // their position, and read the message again when its turn comes.
 type merge struct {
 	down    bool
-	readers []*reader // sorted by their current messages, except those in fresh
+	readers []*reader // the readers that are not in fresh, sorted by their current messages
 	fresh   []*reader // readers that must advance to their next message
 	held    int       // bytes held by all readers
 }

@@ -26,7 +26,7 @@ type Server struct {
 	// unfinished is the budget for partly read requests that exceed the connection's buffer. It is
 	// separate from bytes, so that complete requests never wait for incomplete ones.
 	unfinished *web.Budget
-	large      *web.Budget   // for largeBatches
+	large      *web.Budget   // for large batches that sessions have read but not yet sent
 	unpacking  chan struct{} // has a value for each batch that is being decompressed
 	crowd      crowd
 	streams    *web.Streams
@@ -39,7 +39,7 @@ type Server struct {
 	clients       atomic.Int64  // open sessions over the network
 	subscriptions atomic.Int64  // of all sessions
 	names         atomic.Uint64 // id of the last session
-	turn          atomic.Uint32 // see nextPartition
+	turn          atomic.Uint32 // counter that makes sessions start at different partitions; see nextPartition
 }
 
 // New returns a Server. ServeTCP starts it, and Handler serves its HTTP.

@@ -79,7 +79,7 @@ func TestPublishesWaitInOrderWhileTheirTopicIsCreated(t *testing.T) {
 		return nil
 	})
 	st.say("", "PUB slow 0", "PUB slow 1", "PUBN quick 1 tag=q", "x", "PUB slow 2")
-	st.expect("", "+ACK quick 0") // does not wait for slow
+	st.expect("", "+ACK quick 0") // does not wait until the topic "slow" is created
 	close(gate)
 	st.expect("", "+ACK slow 0", "+ACK slow 1", "+ACK slow 2")
 	st.say("", "HISTORY slow")

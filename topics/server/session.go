@@ -32,7 +32,7 @@ type session struct {
 	id    uint64 // unique in the server
 	conn  net.Conn
 	ctx   context.Context // ends with the session
-	bytes *web.Budget     // of this session's unanswered requests
+	bytes *web.Budget     // memory budget for this session's unanswered requests
 	wakec chan struct{}   // wakes writeLoop
 	work  sync.WaitGroup  // all goroutines except writeLoop
 
@@ -50,7 +50,7 @@ type session struct {
 	// Owned by readLoop too. Jobs copy client when they are created.
 	client        access.Client
 	loggedIn      bool   // an AUTH request has succeeded
-	unwatchClient func() // see become
+	unwatchClient func() // stops watching client for lost permissions; see become
 
 	mu            sync.Mutex         // never held during I/O or a call of the backend
 	queue         fifo.Queue[*reply] // in the order of the requests
@@ -62,12 +62,12 @@ type session struct {
 	lanes         map[string]*lane   // by topic
 	routing       int                // number of lanes with a running routeLoop
 	routed        sync.Cond          // signalled when routing decreases
-	turn          map[uint64]uint32  // by the uid of a topic, for nextPartition
+	turn          map[uint64]uint32  // by topic uid: the counter from which nextPartition chooses
 	news          []*source          // sources with something new to read
-	following     []*subscription    // the values of subs, for other goroutines
+	following     []*subscription    // the subscriptions in subs, for goroutines other than writeLoop
 	topicsChanged bool               // a subscribed topic may have changed
 	lastRequest   bool               // readLoop has exited
-	ended         bool               // no goroutine may be started
+	ended         bool               // the session has ended, so no goroutine may be started
 
 	// Owned by writeLoop.
 	out     []byte
@@ -84,7 +84,7 @@ type session struct {
 
 // reply is the answer to one request. Its content is one of err, text, pub and job.
 type reply struct {
-	cost   int64 // taken from both budgets until the reply is written
+	cost   int64 // bytes held in the budgets of the session and the server until the reply is written
 	number uint64
 	tag    string
 

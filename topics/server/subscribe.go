@@ -51,7 +51,7 @@ type source struct {
 	merged *timesvc.MergeSource
 	came   []arrival // when the unsent messages arrived, oldest first
 	head   uint64    // offset of the message that was offered to the merge
-	parked bool      // the bytes of head were dropped; read it again
+	parked bool      // the message at head was dropped from memory, and must be read again
 	fresh  bool      // in ordered.fresh
 
 	queued bool // in session.news; guarded by session.mu

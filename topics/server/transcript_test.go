@@ -30,7 +30,7 @@ var update = flag.Bool("update", false, "write what the server answered into tes
 //	C: a line          the client sends it, with LF
 //	C> "raw\x00"       the client sends these bytes
 //	C* 1000 x          the client sends x 1000 times
-//	C| one client      the client closes its sending side
+//	C|                 the client closes its sending side
 //	S: a line          the server answers it
 //	S> "raw\r"         the server's next bytes
 //	S: <EOF>           the server closes
@@ -231,7 +231,7 @@ func (st *story) event(words []string) error {
 		n, err := strconv.Atoi(words[1])
 		f.WaitHeld(n)
 		return err
-	case "release": // release [place]
+	case "release": // release [index of one held publish]
 		if len(words) == 1 {
 			f.Release()
 			return nil

@@ -18,8 +18,9 @@ const closingConnections = 8
 
 // Acceptor accepts connections and serves each in its own goroutine. All fields are required.
 type Acceptor struct {
-	// Limit is the number of connections that the server keeps open. If a few more are open, Run
-	// waits until one has ended, so that a burst of clients cannot use up the file descriptors.
+	// Limit is the number of connections that the server keeps open. Run accepts up to
+	// closingConnections more, and then waits until one has ended, so that a burst of clients
+	// cannot use up the file descriptors.
 	Limit int
 	// Serve must close the connection before it returns.
 	Serve func(net.Conn)
@@ -29,8 +30,8 @@ type Acceptor struct {
 	Logger *slog.Logger
 }
 
-// Run accepts connections until ctx ends, which must also close the listener. It retries after
-// temporary errors.
+// Run accepts connections until ctx ends. The caller must close the listener at that time. Run
+// retries after temporary errors.
 func (a Acceptor) Run(ctx context.Context, ln net.Listener) error {
 	openc := make(chan struct{}, a.Limit+closingConnections)
 	for {

@@ -17,7 +17,7 @@ const (
 	NotFound             wire.Code = "NOT_FOUND" // no such path
 	NoGroup              wire.Code = "NO_GROUP"  // no such consumer group
 	MethodNotAllowed     wire.Code = "METHOD_NOT_ALLOWED"
-	Conflict             wire.Code = "CONFLICT" // the change is refused, with the reason
+	Conflict             wire.Code = "CONFLICT" // the change is refused; the error text says why
 	AlreadyExists        wire.Code = "ALREADY_EXISTS"
 	NotReady             wire.Code = "NOT_READY"
 	UnsupportedMediaType wire.Code = "UNSUPPORTED_MEDIA_TYPE"

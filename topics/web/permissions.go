@@ -35,8 +35,9 @@ func checkRoute(r *http.Request, need access.Need) error {
 	return Check(r, need, subject)
 }
 
-// CheckPut returns an error unless the client of a request may store a topic, given that it may
-// write to it. create is true if the request fails for an existing topic.
+// CheckPut returns an error unless the client of a request may store the topic t. The caller must
+// already have checked that the client has write permission on t. create is true if the request
+// only creates a topic, and never changes an existing one.
 func CheckPut(r *http.Request, t *v1alpha1.Topic, create bool) error {
 	switch {
 	case !create:

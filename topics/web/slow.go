@@ -46,8 +46,8 @@ func hurry(clock timesvc.Clock, wanted func() bool, cut func()) (stop func()) {
 	}
 }
 
-// AllowTime extends the deadlines of a request that may take d. Otherwise the server's read
-// deadline would cancel the request's context.
+// AllowTime extends the deadlines of a request whose handler may run for as long as d. Otherwise
+// the server's read deadline would cancel the request's context.
 func AllowTime(w http.ResponseWriter, d time.Duration) {
 	control := http.NewResponseController(w)
 	_ = control.SetReadDeadline(time.Time{}) // not every writer supports deadlines

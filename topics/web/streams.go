@@ -137,7 +137,7 @@ type Stream struct {
 	ctx    context.Context
 	cancel context.CancelFunc
 	stop   func() bool     // unregisters the shutdown callback
-	ws     *websocket.Conn // nil if there is none
+	ws     *websocket.Conn // nil unless the stream is a WebSocket
 
 	mu    sync.Mutex // held while a part of a body is written
 	wg    sync.WaitGroup

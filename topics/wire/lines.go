@@ -25,7 +25,7 @@ type lineReader struct {
 	br      *bufio.Reader // reads from r; its size is firstBuffer until grow is called
 	size    int           // the size of br after grow
 	scratch []byte        // a line or payload that is longer than the buffer of br
-	decoded []byte        // unescaped values of the current line; never nil, or an empty value would be nil and look absent
+	decoded []byte        // unescaped values of the current line; kept non-nil because a nil value means "absent"
 	names   map[string]string
 
 	hold func(bytes int) error // Reader.Hold; nil if memory is not counted

@@ -191,7 +191,8 @@ func (p *parser) null(name, value []byte) {
 	}
 }
 
-// header adds a header. After restore=, it accepts all headers that a Kafka record may have.
+// header adds a header. If the option restore= came earlier in the line, it accepts all headers
+// that a Kafka record may have.
 func (p *parser) header(name, value []byte) {
 	n, ok := p.r.in.decode(name[len(headerPrefix):])
 	if ok && p.q.Restored != nil {

@@ -37,8 +37,9 @@ const (
 	KindError
 )
 
-// Reply is one reply. Only the fields of its Kind are valid. The bytes in Message and Text are
-// valid until the next call of ReplyReader.Next.
+// Reply is one reply. Only the fields of its Kind are valid; where a field's name does not show its
+// kinds, its comment lists them. The bytes in Message and Text are valid until the next call of
+// ReplyReader.Next.
 type Reply struct {
 	Kind    Kind
 	Hello   Hello

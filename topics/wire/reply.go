@@ -47,7 +47,7 @@ type Ack struct {
 	Term      uint64
 	Index     uint64
 	Synced    int // replicas that the leader knows to have the message on disk
-	Replicas  int // of the shard
+	Replicas  int // number of replicas that the shard has
 	Duplicate bool
 }
 
@@ -89,7 +89,7 @@ type Message struct {
 	RecordFields
 	Key     []byte   // nil: none
 	ID      []byte   // nil: none
-	Headers []Header // a nil Value is null
+	Headers []Header // a header whose Value is nil has the value null, as in Kafka
 	Late    bool     // set if a SUB with order=time has already delivered a newer message
 	Value   []byte
 	// Size is the original size of the payload if maxvalue= has truncated Value, otherwise 0.
@@ -114,8 +114,8 @@ func (m *Message) Bytes() int {
 	return len(m.Value) + len(m.Key) + len(m.ID) + headerBytes(m.Headers)
 }
 
-// End is the last line of the reply to HISTORY, TOPICS, INFO and TIME. The latter three have
-// only N.
+// End is the last line of the reply to HISTORY, TOPICS, INFO and TIME. For TOPICS, INFO and TIME,
+// only the field N is set.
 type End struct {
 	Topic       string
 	Partition   int

@@ -72,8 +72,9 @@ func ParseConsistency(s string) (Consistency, *Error) {
 // Header is a header of a message.
 type Header = batch.Header
 
-// Request is one request. Fields that do not apply to its verb are zero. Slices set by Reader.Next
-// are valid until the next call of Next.
+// Request is one request. The comment beside a field names the verbs that use it and, in some
+// cases, the option that sets it. Fields that do not apply to the request's verb are zero. Slices
+// set by Reader.Next are valid until the next call of Next.
 type Request struct {
 	Verb Verb
 
@@ -138,7 +139,7 @@ func headerBytes(headers []Header) (n int) {
 }
 
 func (q *Request) reset() {
-	if len(q.Headers) > MaxHeaders { // do not keep the memory
+	if len(q.Headers) > MaxHeaders { // do not keep an unusually large slice for reuse
 		q.Headers = nil
 	}
 	*q = Request{Headers: q.Headers[:0], Topics: q.Topics[:0], Froms: q.Froms[:0], UIDs: q.UIDs[:0]}

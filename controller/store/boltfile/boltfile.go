@@ -10,8 +10,8 @@
 //	AcceptedFilesOpen: bbolt opens, reads and writes every file that Check has accepted,
 //	                   whichever bytes of it were changed.
 //
-// It cannot detect a changed byte in a key or value, because bbolt has checksums only for its first
-// two pages. Start reading at Check.
+// Check cannot detect a changed byte in a key or value, because bbolt has checksums only for its
+// first two pages. Start reading at Check.
 package boltfile
 
 import (
@@ -162,7 +162,7 @@ func (f *file) take(id uint64) (page, error) {
 // element is a key of a page with its value or child.
 type element struct {
 	key, value []byte
-	child      uint64 // in a branch: the page with the keys from this one on
+	child      uint64 // in a branch: id of the child page, whose first key is this key
 	bucket     bool   // in a leaf: value is a bucket
 }
 
@@ -275,7 +275,7 @@ func (f *file) walkBucket(in page, b element) error {
 // first.
 func (f *file) checkFreelist() error {
 	if f.freelist == noFreelist {
-		return nil // bbolt creates it when it opens the file
+		return nil // no list is stored; bbolt builds one when it opens the file
 	}
 	p, err := f.take(f.freelist)
 	if err != nil {

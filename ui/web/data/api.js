@@ -71,15 +71,15 @@ export async function get(url, options) {
   return response.json();
 }
 
-// getText returns the text of a response, in the media type accept.
+// getText returns the text of a response. options.accept is the media type to ask for.
 export async function getText(url, options) {
   const response = await request('GET', url, options);
   if (!response.ok) await refuse(response);
   return response.text();
 }
 
-// post requests an action, put stores an object, and remove deletes one. The server waits for
-// processes, so this may take long. type is the media type of body.
+// post requests an action, put stores an object, and remove deletes one. These calls may take long,
+// because the server may wait for nodes to start or stop. type is the media type of body.
 export const post = (url, body, type) => change('POST', url, body, type);
 export const put = (url, body) => change('PUT', url, body);
 export const remove = (url) => change('DELETE', url);

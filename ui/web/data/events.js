@@ -9,7 +9,8 @@ const w = watch('/events');
 export const eventsState = w.state;
 export const eventsError = w.error;
 
-// events has the events of the current cluster, oldest first. at and first are in milliseconds.
+// events has the events of the current cluster, oldest first. An event may occur several times: its
+// fields first and at are the times of the first and the latest occurrence, in milliseconds.
 export const events = computed(() => {
   const name = cluster.value?.metadata.name;
   return [...w.items.value.values()]
@@ -30,7 +31,8 @@ export const events = computed(() => {
     .sort((a, b) => a.at - b.at);
 });
 
-const within = 5000; // ms between events with the same cause
+// within is the maximum time in ms between two events that are taken to have the same cause.
+const within = 5000;
 // election is used instead of within for LeaderChanged events. It is shorter because a restarted
 // node becomes the leader of its groups again after 3 s, which is a separate cause.
 const election = 2000;

@@ -1,9 +1,13 @@
 // lazy: pages of stored messages of one partition or all, in both directions.
 import { matches, read } from './messages.js';
 
-const most = 10000; // messages per response
-const firstLook = 1000; // initial number of messages per request of a search; increases while responses are fast
-const searched = 1 << 20; // searched bytes of a value
+// most is the maximum number of messages in one response.
+const most = 10000;
+// firstLook is how many messages the first request of a search reads. Later requests read more, as
+// long as the responses are fast.
+const firstLook = 1000;
+// A search looks only at this many bytes at the start of each value.
+const searched = 1 << 20;
 
 // A place is a value of from= or until=: an offset, a time, or the cursor of a response. The place
 // undefined means the end of the topic at which reading starts: the oldest message when reading

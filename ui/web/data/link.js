@@ -1,5 +1,6 @@
-// Connections to the server with automatic retries: after 0.5 s, then increasing up to 8 s. When
-// one succeeds, or the user requests it, all waiting ones retry at once.
+// Connections to the server, called links, with automatic retries. The pause before a retry is 0.5
+// s at first, and increases up to 8 s. All waiting links retry at once when the user asks for it,
+// or when an important link (one with the option matters) has reconnected.
 import { computed, signal } from '../lib/html.js';
 import { socketURL } from './api.js';
 
@@ -27,8 +28,9 @@ export function tryNow() {
   for (const link of [...waiting.value.keys()]) link.try();
 }
 
-// Link calls open repeatedly until close. open gets the link, calls link.up() when it receives data
-// and link.down() after an error, and returns a function that ends the attempt.
+// Link calls the function open for each attempt to connect, until the link is closed. open gets the
+// link as its argument. It must call link.up() when it receives data and link.down() after an
+// error, and must return a function that ends the attempt.
 export class Link {
   constructor(open, { matters = false } = {}) {
     this.open = open;

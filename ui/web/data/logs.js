@@ -1,5 +1,5 @@
-// The output of a node: its last lines and new ones, or that of an earlier process. Without
-// WebSockets it is polled each second.
+// The output of a node: either its last lines followed by new ones as they are written, or the
+// output of one of its earlier processes. Without WebSockets, new lines are polled each second.
 import { signal } from '../lib/html.js';
 import { parse } from '../lib/lines.js';
 import { get, getText, path } from './api.js';
@@ -10,8 +10,9 @@ export const most = 10000; // default maximum number of lines
 
 const address = (node, query, more = '') => path(`/nodes/${encodeURIComponent(node)}/logs${more}`, { ...query, cluster: clusterName.peek() });
 
-// runsOf returns the processes of a node whose output is available, newest first: previous is the
-// number of later processes, from and until are the times of the first and last line in ms.
+// runsOf returns the processes of a node whose output is available, newest first. Each is
+// {previous, from, until}. previous is how many processes were started after it. from and until are
+// the times of its first and last line in ms.
 export async function runsOf(node) {
   const list = await get(address(node, {}, '/incarnations'));
   return list.map((r) => ({ previous: r.previous, from: Date.parse(r.from || r.until), until: Date.parse(r.until) }));
@@ -20,13 +21,14 @@ export async function runsOf(node) {
 // wholeOutput returns the address of the complete, unformatted output of a process.
 export const wholeOutput = (node, previous) => address(node, { previous: previous || undefined });
 
-// Output has the lines. version increases when they change. total is the number of lines received,
-// so total - lines.length were dropped.
+// Output holds the lines of a node's output. The signal version increases when they change. total
+// is the number of lines received, so total - lines.length lines were dropped.
 export class Output {
   lines = [];
   total = 0;
   version = signal(0);
-  state = signal('loading'); // live, down, whole (complete), failed
+  // state is loading, live, down, failed or whole (the output was read once and is complete).
+  state = signal('loading');
   error = null;
   #pending = '';
   #fresh = true; // the next lines replace the current ones

@@ -52,11 +52,15 @@ export const readAgain = 2000; // ms until a failed read is retried
 const kept = 500; // maximum number of messages in a list
 const drawEvery = 250; // ms
 const fewNew = 8; // messages per update that are highlighted as new
-const latest = 1000; // maximum delay in ms before the page skips messages
+// latest is a delay in ms. If messages arrive later than that, the page starts to skim: it reads
+// only the newest messages, at intervals.
+const latest = 1000;
 const skimEvery = 500; // ms
-const skimmed = 200; // messages per request
-const skimmedBytes = 4096; // of each value
-const calmAfter = 4; // requests in a row without a gap
+const skimmed = 200; // messages per request while skimming
+// skimmedBytes is how much of each value is read while skimming.
+const skimmedBytes = 4096;
+// Skimming ends after calmAfter requests in a row that have skipped no message.
+const calmAfter = 4;
 
 // Arrivals has the new messages of a topic. After an interruption it continues from the last
 // timestamp and ignores duplicates.
@@ -68,21 +72,29 @@ const calmAfter = 4; // requests in a row without a gap
 // of them again.
 export class Arrivals {
   messages = signal([]); // latest matching messages, newest first
-  earlier = signal([]); // the messages before those, newest first
+  // earlier has the messages that precede the first one that arrived, newest first.
+  earlier = signal([]);
   blind = signal(false); // reading the earlier messages has failed
-  state = signal('loading'); // live, skims (only the newest), down
-  count = 0; // including skipped messages
+  // state is loading, live, down or skims (only the newest messages are read).
+  state = signal('loading');
+  // count is the number of new messages, including skipped ones.
+  count = 0;
   skipped = 0;
   #topic;
   #re = null;
-  #recent = []; // newest first, including those that do not match
+  // #recent has the latest messages, newest first, including those that do not match the filter.
+  #recent = [];
   #last = new Map(); // partition -> the last {offset, ts}
   #first = new Map(); // partition -> the first offset
-  #waiting = []; // for the next update
+  // #waiting has the messages that have arrived but are not shown yet.
+  #waiting = [];
   #turn = 0;
   #drawn = -Infinity;
-  #newest = 0; // timestamp from which it continues after an interruption
-  #soonest = Infinity; // minimum delay of a message in ms, by this machine's clock
+  // #newest is the timestamp from which reading continues after an interruption.
+  #newest = 0;
+  // #soonest is the shortest delay in ms with which a message has arrived so far, measured with
+  // this machine's clock.
+  #soonest = Infinity;
 
   constructor(topic) {
     this.#topic = topic;
@@ -119,8 +131,8 @@ export class Arrivals {
     });
   }
 
-  // #ask adds the new messages among the newest. Messages that exist at the start do not count as
-  // new.
+  // #ask reads the newest messages and adds those that it has not seen before. Messages that
+  // already exist at the first call do not count as new.
   async #ask(signal) {
     const messages = await this.#readNewest(signal);
     if (!this.#newest) {
@@ -201,7 +213,7 @@ export class Arrivals {
     this.messages.value = this.#recent.filter((m) => matches(re, m));
   }
 
-  // #add reports whether a message is new.
+  // #add adds a message unless it is a duplicate, and reports whether it did.
   #add(m) {
     const last = this.#last.get(m.partition);
     // Ignore a message that has already been seen. An old offset with a newer timestamp is not such

@@ -47,7 +47,8 @@ export const cluster = computed(() => {
   return (wanted.value ? all.find((c) => c.metadata.name === wanted.value) : all[0]) || null;
 });
 
-// clusterName is the cluster parameter of requests, undefined if there is only one.
+// clusterName is the value for the query parameter cluster in requests. It is undefined if there is
+// only one cluster.
 export const clusterName = computed(() => (clusters.value.length > 1 ? cluster.value?.metadata.name : undefined));
 
 export const nodes = computed(() => {
@@ -55,7 +56,8 @@ export const nodes = computed(() => {
   return [...nodeWatch.items.value.values()].filter((n) => n.metadata.namespace === name).sort(byName);
 });
 
-// second changes each second while the page is visible, for ages and countdowns.
+// second changes each second while the page is visible. Views read it so that their ages and
+// countdowns are drawn again.
 export const second = signal(0);
 setInterval(() => {
   if (!document.hidden) second.value++;

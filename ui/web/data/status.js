@@ -8,11 +8,13 @@ import { clusterName, live, nodes } from './objects.js';
 
 const every = 1000;
 
-// statuses is a Map from a node to {at, data}, its last response. Nodes that do not respond are
-// removed, except while the controller does not respond.
+// statuses is a Map from a node's name to {at, data}: the time and the content of its last
+// response. A node that does not respond is removed. While the controller itself does not respond,
+// all entries are kept.
 export const statuses = signal(new Map());
 
-let wanted = 0; // number of views that need it
+// wanted is the number of views that need the statuses.
+let wanted = 0;
 
 // pollStatuses starts polling and returns a function that stops it. Call it in an effect.
 export function pollStatuses() {
@@ -50,7 +52,8 @@ async function one(n) {
   }
 }
 
-// Poll at once when a node becomes ready or hangs. Drop the responses of another cluster.
+// Poll at once when the phase or the readiness of a node changes. When the user selects another
+// cluster, drop the responses of the previous one.
 let shown;
 let phases = '';
 effect(() => {

@@ -5,14 +5,15 @@ import { get, path } from './api.js';
 import { Link, visible } from './link.js';
 
 const every = 1000;
-const again = 10000; // ms that are read again, because some nodes report late
+// Each request reads the last 10 s again, because some nodes report late.
+const again = 10000;
 const most = 6 * 3600;
 
 // samples has [ms, messages or null] for each second, oldest first.
 export const samples = signal([]);
 
-// follow updates samples for a cluster until the returned function is called. back is the start,
-// for example 2m; by default all recorded seconds are read.
+// follow updates samples for a cluster until the returned function is called. back says how far
+// into the past to start, for example 2m; by default all recorded seconds are read.
 export function follow(cluster, back) {
   samples.value = [];
   const link = new Link((link) => {

@@ -23,7 +23,9 @@ export const filter = signal('');
 // response. data/throughput.js has earlier values.
 export const total = signal(undefined);
 
-let history = []; // latest [ms, Map topic -> sum of ends]
+// history has an entry for each recent response: [time in ms, Map from a topic's name to the sum of
+// the end offsets of its partitions].
+let history = [];
 let last = null;
 
 const sum = (t) => t.partitions.reduce((n, p) => n + p.next, 0);
@@ -99,7 +101,8 @@ export function rateOf(name) {
   return Math.max(0, (((now.get(name) ?? 0) - (first.get(name) ?? 0)) * 1000) / (t1 - t0));
 }
 
-// unknown records that the topics cannot be read. Rates start again.
+// unknown records that the topics cannot be read. It also drops the measurements from which the
+// rates are computed.
 function unknown(err) {
   total.value = undefined;
   topicsState.value = 'down';

@@ -21,5 +21,5 @@ effect(() => {
       const version = /name="wiber-version" content="([^"]*)"/.exec(text);
       newer.value = !!version && version[1] !== mine;
     })
-    .catch(() => {}); // reported by the link
+    .catch(() => {}); // a lost connection is already reported through outage
 });

@@ -56,7 +56,8 @@ export function watch(url, { matters = false } = {}) {
       speaksFirst: true,
       hear: (data) => {
         const event = JSON.parse(data);
-        if (event.type === 'ERROR') error.value = new Error(event.object.message); // the last event
+        // The server sends no more events after an ERROR.
+        if (event.type === 'ERROR') error.value = new Error(event.object.message);
         else apply(event);
       },
       ask: async (signal) => {

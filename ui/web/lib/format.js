@@ -34,8 +34,8 @@ export const now = () => frozen ?? serverTime(Date.now());
 // freezeAt freezes now() at a time; null releases it.
 export const freezeAt = (ms) => (frozen = ms);
 
-// learnDate updates the difference of the clocks from the Date header of a response. It has whole
-// seconds, so differences below two are ignored.
+// learnDate updates the difference between the two clocks from the Date header of a response. The
+// header has only whole seconds, so a difference below two seconds is taken to be 0.
 export function learnDate(date) {
   const d = Date.parse(date) + 500 - Date.now();
   if (Number.isFinite(d)) offset = Math.abs(d) < 2000 ? 0 : d;
@@ -58,8 +58,8 @@ export function age(ms) {
 
 export const since = (rfc3339) => (rfc3339 ? age(now() - Date.parse(rfc3339)) : '–');
 
-// until formats the time until a moment, at least 0: in seconds if there are few, otherwise as an
-// age.
+// until formats the time that is left until at: in seconds if it is less than two minutes,
+// otherwise as age does. A time in the past gives 0 s.
 export function until(at) {
   const s = Math.max(0, Math.ceil((at - now()) / 1000));
   return s < 120 ? s + ' s' : age(1000 * s);

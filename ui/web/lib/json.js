@@ -4,8 +4,9 @@ const token = /"(?:[^"\\]|\\.)*"|[^\s"{}[\],:]+|[{}[\],:]/g;
 const deepest = 40; // maximum indentation, so that a value with many brackets does not become huge
 
 // indent puts each member on its own line and copies all literals unchanged: numbers keep their
-// digits, strings their escapes, and repeated names their places. It returns pieces, [text, whether
-// it is a name], or null for invalid JSON.
+// digits, strings keep their escapes, and a name that is repeated in an object stays repeated. It
+// returns the result as a list of pieces, or null for invalid JSON. Each piece is [text, isName],
+// where isName is true for the name of a member.
 export function indent(source) {
   try {
     JSON.parse(source);

@@ -56,15 +56,17 @@ export function width(text) {
   return n;
 }
 
-// pattern converts user input to a regular expression: text in any case, or /regexp/. It returns
-// null for no input, and throws a SyntaxError for an invalid regular expression.
+// pattern converts user input to a case-insensitive regular expression. The input is either plain
+// text or /regexp/. It returns null for no input, and throws a SyntaxError for an invalid regular
+// expression.
 export function pattern(typed) {
   if (!typed) return null;
   const m = /^\/(.+)\/$/.exec(typed);
   return new RegExp(m ? m[1] : typed.replace(/[.*+?^${}()|[\]\\]/g, '\\$&'), 'gi');
 }
 
-// pieces splits a line at changes of colour and at matches: [text, class, style, matched].
+// pieces splits a line where its colour changes and where a match of re begins or ends. Each piece
+// is [text, class, style, matched].
 export function pieces(line, re) {
   const marks = [];
   if (re) {

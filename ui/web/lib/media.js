@@ -5,6 +5,7 @@ import { signal } from './html.js';
 
 const narrow = matchMedia('(max-width: 1000px)');
 
-// oneColumn: all parts are below each other. app.css has the same width.
+// oneColumn is true if the window is so narrow that the parts of a view are shown below each other.
+// app.css switches to one column at the same width.
 export const oneColumn = signal(narrow.matches);
 narrow.addEventListener('change', () => (oneColumn.value = narrow.matches));

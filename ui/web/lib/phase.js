@@ -14,8 +14,8 @@ const looks = {
   Unknown: ['?', 'bad'],
 };
 
-// look returns [sign, tone] of a node. A node that is held down looks like one that crashes,
-// because its spec wants it to run.
+// look returns [sign, tone] of a node. A node that a user holds down has the same tone as one that
+// has crashed, because its spec says that it should run.
 export function look(node) {
   if (isHeld(node)) return ['■', 'bad'];
   if (isHalted(node)) return looks.CrashLoopBackOff;

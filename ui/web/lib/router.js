@@ -2,7 +2,9 @@
 // the back button works, and the server has only one page.
 import { signal } from './html.js';
 
-const one = { topics: 'topic', nodes: 'node', groups: 'group' }; // users also type #/topics/orders
+// one maps the name of a list to the view of one item, because users also type addresses such as
+// #/topics/orders instead of #/topic/orders.
+const one = { topics: 'topic', nodes: 'node', groups: 'group' };
 
 function parse(hash) {
   const [path, query] = hash.replace(/^#/, '').split('?', 2);

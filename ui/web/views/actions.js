@@ -11,7 +11,9 @@ export const notNow = 'Unavailable while the controller does not respond'; // wh
 const running = signal(new Map()); // node -> current action
 const refused = signal(new Map()); // node -> {what, message, force}
 effect(() => {
-  clusterName.value; // drop messages about another cluster
+  // Reading clusterName runs this effect when the user selects another cluster, which drops the
+  // refusals of the previous one.
+  clusterName.value;
   refused.value = new Map();
 });
 
@@ -94,7 +96,8 @@ export function Actions({ node, all = false }) {
   </span>`;
 }
 
-// AllActions shows the buttons for all nodes. Nodes that crashed restart automatically.
+// AllActions shows the buttons that start or stop all nodes. A node that has crashed does not make
+// "Start all" appear, because it restarts automatically.
 export function AllActions({ nodes }) {
   if (readOnly) return null;
   const button = (what, text) => html`<button class="small" disabled=${!live.value} onClick=${() => performAll(what)}>${text}</button>`;

@@ -9,11 +9,14 @@ import { lacks } from '../data/topics.js';
 import { Messages, NoTopic, toggled, Unreadable } from './message.js';
 
 const shown = 100;
-const afterPress = 300; // ms; a touch becomes a click only after it has ended
+// afterPress is how long in ms the list stays paused after a press has ended, because a touch
+// becomes a click only after it has ended.
+const afterPress = 300;
 
 const isSame = (a, b) => a.partition === b.partition && a.offset === b.offset && a.ts === b.ts;
 
-// withSent adds missing messages to a list at their places. Both lists start with the newest.
+// withSent inserts the messages of sent that list lacks, in order of their timestamps. Both lists
+// start with the newest message.
 function withSent(list, sent) {
   for (const m of sent) {
     if (list.some((x) => isSame(x, m))) continue;
@@ -89,7 +92,8 @@ export function Arriving({ name, topic, sent }) {
   const latest = messages.slice(0, shown);
   const lack = lacks(topic?.partitions);
   const blind = !!topic && !lack && arrivals.blind.value;
-  // The toolbar shows lack only if the list has messages; an empty list shows that reason itself.
+  // lack is the reason why the topic cannot be read. The toolbar shows it only if the list has
+  // messages; an empty list shows the reason itself.
   const note = why || (!wrong && messages.length > 0 && lack);
   const waiting = frozen.current ? Math.max(0, now.count - seen - sent.filter((m) => !frozen.current.sent.includes(m)).length) : 0;
   return html`<div class="toolbar live">

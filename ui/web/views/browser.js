@@ -12,8 +12,8 @@ import { Messages, NoTopic, toggled, Unreadable } from './message.js';
 
 const size = 50;
 
-// Browser shows a page. topic is undefined if it does not exist. sent has the messages that this
-// page has published, newest first.
+// Browser shows one page of a topic's messages. topic is undefined if the topic does not exist.
+// sent has the messages that the user has published here, newest first.
 export function Browser({ name, topic, sent }) {
   if (topic) return html`<${Pages} name=${name} topic=${topic} sent=${sent} />`;
   return html`<p class="blank" role="status"><${NoTopic} /></p>`;
@@ -27,8 +27,8 @@ function around(up, place, { found, more, first, last }) {
   return { list: found, newer: place === undefined ? null : { from: write(first) }, older: more ? { until: write(last) } : null };
 }
 
-// firstKept returns the first offset that is left if an error says that the requested messages have
-// expired, otherwise undefined.
+// If an error says that the requested messages have expired, firstKept returns the offset of the
+// oldest message that has not. Otherwise it returns undefined.
 const firstKept = (error) => (error?.code === 'RANGE' ? /below the start: first=(\d+)/.exec(error.message)?.[1] : undefined);
 
 function Pages({ name, topic, sent }) {

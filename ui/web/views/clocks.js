@@ -2,7 +2,8 @@
 import { html } from '../lib/html.js';
 import { age, micros, serverTime } from '../lib/format.js';
 
-// tolerance in ms covers the response time, and the error of serverTime, up to two seconds.
+// tolerance is the difference in ms below which wallWarning does not warn. It allows for the time
+// that a response takes, and for the error of serverTime, which is up to two seconds.
 const tolerance = 3000;
 
 // wallWarning compares the cluster's time with the clock of the controller's machine.

@@ -12,12 +12,18 @@ import { doubtsAbout, statuses } from '../data/status.js';
 import { Actions, AllActions, Refusal } from './actions.js';
 
 const kept = 300; // lines per node
-const together = 10; // ms within which lines are highlighted together
+// Lines that are at most this many ms away from the selected time are highlighted.
+const together = 10;
 
 const outputs = new Map(); // node -> Output, while the consoles are visible
 const typed = signal(''); // search text
-const frozen = signal(null); // while paused: {by, logs: node -> lines}; by is hand or scroll
-const moment = signal(null); // selected time: {at, id, no, y}; for a selected line also its node, number and distance from the top of its console
+// frozen is null unless the consoles are paused. Then it is {by, logs}: by is 'hand' if the user
+// paused them explicitly and 'scroll' if scrolling did, and logs maps each node to its lines at the
+// start of the pause.
+const frozen = signal(null);
+// moment is null, or {at} with the selected time. If the user selected a line, it also has the
+// line's node (id), its number (no), and its distance from the top of its console (y).
+const moment = signal(null);
 
 // search is [pattern or null, whether the input is invalid].
 const search = computed(() => {

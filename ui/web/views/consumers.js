@@ -39,7 +39,8 @@ const lagTime = (seconds) => (seconds === undefined ? '–' : age(1000 * seconds
 const topicsOf = (partitions) => [...new Set(partitions.map((p) => p.topic))];
 const link = (view, name) => html`<a href=${to(view, name)}>${name}</a>`;
 
-// Table shows the first rows. A column is its label, which begins with # if it has numbers.
+// Table shows a table, and leaves out the rows beyond the limit most. columns has the labels of the
+// columns. A label that begins with # marks a column of numbers; the # is not shown.
 function Table({ label, columns, rows, row, empty }) {
   return html`<div class="scroll" tabindex="0" role="region" aria-label=${label}>
     <table>

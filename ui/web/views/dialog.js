@@ -19,7 +19,8 @@ export const help = () => load('help').then(() => (helping.value = true));
 // Dialog is open while it is rendered.
 export function Dialog({ label, onClose, children }) {
   const ref = useRef();
-  useLayoutEffect(() => { // before the user can type
+  // A layout effect opens the dialog at once, before the user can type anything.
+  useLayoutEffect(() => {
     ref.current.showModal();
   }, []);
   return html`<dialog ref=${ref} aria-label=${label} onClose=${onClose}

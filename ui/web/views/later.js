@@ -1,4 +1,5 @@
-// Loads views with their styles when they are opened, except for the first one.
+// Loads the code and the styles of a view when it is opened. Only the cluster view, which is shown
+// first, is loaded with the page.
 import { html, signal, useEffect } from '../lib/html.js';
 
 const modules = {

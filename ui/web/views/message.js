@@ -11,18 +11,21 @@ import { lacks, topicsError, topicsState } from '../data/topics.js';
 import { Copy } from './copy.js';
 
 const preview = 240; // characters in the list
-const before = 24; // characters before the first match
-const whole = 64 * 1024; // initial characters of an open message
+// before is how many characters the list shows in front of the first match of a search.
+const before = 24;
+// whole is how many characters of an open message are shown until the user asks for all of them.
+const whole = 64 * 1024;
 
 // nameOf returns the identifier of a message in its topic.
 export const nameOf = (m) => m.partition + '@' + m.offset;
 
 const placeOf = (m, many) => (many ? m.partition + '@' : '') + count(m.offset);
 const timeOf = (m) => dayTime(m.ts / 1000, true);
-// createdOf returns the publisher's own timestamp: as a time if it is one, otherwise as it is.
+// createdOf returns the publisher's own timestamp: formatted as a time if it is in the range of
+// valid times, otherwise as a plain number.
 const createdOf = (m) => (m.created > 0 && m.created < 8e15 ? dayTime(m.created, true) : m.created);
 
-// linkTo returns the address of a message in History, where it is open.
+// linkTo returns the address of the History tab with this message opened.
 export const linkTo = (m) => to('topic', m.topic, { show: 'history', partition: m.partition, until: m.offset + 1, open: m.offset });
 
 // toggled returns a set with a name added or, if it was there, removed.
@@ -48,7 +51,8 @@ export function NoTopic() {
 }
 
 // Messages shows a list. re marks matches, opened has the identifiers of open messages, and toggle
-// opens or closes one. The columns fit the messages of this list and the one beside it.
+// opens or closes one. beside has the messages of a neighbouring list; the columns are wide enough
+// for them too, so that the two lists line up.
 export function Messages({ list, beside = [], many, re, opened, toggle }) {
   const all = [...list, ...beside];
   const keyed = all.some((m) => m.key);

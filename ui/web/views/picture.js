@@ -31,8 +31,9 @@ function ring(n, width, height) {
   return points.map((p) => ({ x: (p.x / right) * (Math.min(width, 640) / 2), y: ((p.y + 1) / (low + 1) - 0.5) * height }));
 }
 
-// linkState returns the broken directions between two nodes. The connection to a process that hangs
-// remains open, so the reports of gossip count as well.
+// linkState returns the directions in which the link between two nodes is broken, such as "n1→n2".
+// A direction also counts as broken if gossip reports the other node as suspect or dead, because
+// the connection to a process that hangs remains open.
 function linkState(a, b, statuses) {
   const broken = [];
   for (const [from, dest] of [[a, b], [b, a]]) {
@@ -120,13 +121,14 @@ function Card({ node, x, y, w, h, groups, status }) {
   const small = h < 90;
   const tiny = w < 120;
   const big = h > 100;
-  const low = big ? 8 : 0; // offset of the lines below the cells
+  // low moves the lines of text down on a big card, whose row of groups (Cells) is taller.
+  const low = big ? 8 : 0;
   const clock = status?.clock;
   const says = words(node);
   const lag = isKnown(node) ? count(s.lag || 0) : '–';
   const label = `${id}: ${says}${leads.length ? `, leads ${leads.map(groupName).join(', ')}` : ''}${isKnown(node) ? `, lag ${lag}` : ''}`;
   const room = Math.floor((w - (tiny ? 36 : 96)) / 9); // maximum characters of the name
-  const cut = Math.floor((w - 40 - 9 * Math.min(room, id.length)) / 6.6); // and of the state
+  const cut = Math.floor((w - 40 - 9 * Math.min(room, id.length)) / 6.6); // maximum characters of the state
   return html`<g class="card tone-${tone}">
     <a href=${to('node', id)} aria-label=${label}><title>${label}</title><rect class="body" x=${x} y=${y} width=${w} height=${h} rx="8" /></a>
     <g class="face" aria-hidden="true">

@@ -139,8 +139,8 @@ function Receipt({ r, onShow }) {
   </div>`;
 }
 
-// isOpen: after a timeout, an internal error or no response it is unknown whether the message was
-// stored.
+// isOpen reports whether an error leaves it unknown if the message was stored. This is so after a
+// timeout, after an internal error, and if there was no response.
 const isOpen = (error) => error.code === 'TIMEOUT' || error.status === 0 || error.status === 500;
 
 // Failure shows whether the message was stored, what to do next, and the server's error. again is

@@ -22,7 +22,10 @@ const typed = signal(''); // search text
 const levelNames = [[-1, 'All'], [1, 'Info'], [2, 'Warn'], [3, 'Error']];
 
 const near = 5000; // maximum difference in ms between a requested time and the marked line
-const soon = 1000; // maximum time in ms until the first line of a process; a restart after a crash takes longer
+// soon is the maximum time in ms from the start of a process to its first line. A restart after a
+// crash takes longer than this, so runAt does not mistake the time of a crash for the start of the
+// next process.
+const soon = 1000;
 
 // runAt returns the process that was running at a time, or one that started just after it. It
 // returns null if the time is before the oldest available output.
@@ -34,8 +37,9 @@ function runAt(runs, at) {
   return wait < soon && wait < at - runs[i].until ? next : runs[i];
 }
 
-// Terminal shows the output of a node, optionally at a time in ms. lives: its process is running,
-// so there may be more output. incarnation changes with each process.
+// Terminal shows the output of a node. If at is given, it scrolls to that time (in ms). lives is
+// true if the node's process is running, so that there may be more output. incarnation changes with
+// each new process.
 export function Terminal({ id, at, incarnation, lives }) {
   const [runs, setRuns] = useState(null); // null until known
   useEffect(() => {
@@ -89,12 +93,16 @@ function Screen({ id, output, lives, runs, run, until, choose, note, moment, onF
   const field = useRef();
   const [size, setSize] = useState({ rows: 30, columns: 100 });
   const [top, setTop] = useState(0);
-  const [frozen, setFrozen] = useState(null); // {lines, total, by} while paused; by is hand, scroll or selection
-  const [here, setHere] = useState(-1); // number of the current match
+  // frozen is null unless the output is paused. Then it is {lines, total, by}: the output at the
+  // start of the pause, and what caused the pause: 'hand' (the button or its key), 'scroll' or
+  // 'selection'.
+  const [frozen, setFrozen] = useState(null);
+  const [here, setHere] = useState(-1); // number of the line with the current match
   const [flash, setFlash] = useState(-1); // number of the line at the requested time
   const [held, setHeld] = useState(null); // numbers of the first and last selected line
   const lastSet = useRef(-1);
-  const laid = useRef(null); // {shown, tops} in the document
+  // laid has the values of shown and tops with which the lines in the document were laid out.
+  const laid = useRef(null);
 
   let re = null;
   let wrong = '';
@@ -312,7 +320,8 @@ function Screen({ id, output, lives, runs, run, until, choose, note, moment, onF
 // Runs selects one of the processes whose output is available.
 function Runs({ runs, run, choose, lives }) {
   const old = runs.filter((r) => r.previous > 0);
-  if (run && !old.some((r) => r.until === run.until)) old.push(run); // removed on the server, but still in the page
+  // Keep offering the chosen run even if the server has removed its output.
+  if (run && !old.some((r) => r.until === run.until)) old.push(run);
   return html`<select class="runs" aria-label="Which run" value=${run ? String(run.until) : ''}
     onChange=${(e) => choose(e.target.value ? { run: old.find((r) => String(r.until) === e.target.value) } : {})}>
     <option value="">${lives ? 'This run' : 'Last run'}${runs[0] ? `, from ${dayTime(runs[0].from)}` : ''}</option>
@@ -356,8 +365,8 @@ function rowAt(tops, y) {
   return lo;
 }
 
-// rowFrom returns the first line with this or a higher number, rowOf the line itself or -1. Numbers
-// are ascending.
+// rowFrom returns the index of the first line whose number is at least no. rowOf returns the index
+// of the line with exactly that number, or -1. The lines must be sorted by number.
 function rowFrom(lines, no) {
   let lo = 0;
   let hi = lines.length;

@@ -165,9 +165,9 @@ function Chart({ width, from, to, holds }) {
   </div>`;
 }
 
-// series reduces samples to the visible resolution: the maximum of each interval. Intervals start
-// at round times, so that the line keeps its shape while it moves. It is interrupted where values
-// are unknown.
+// series reduces the samples to the resolution of the chart, by keeping the maximum of each
+// interval. Intervals start at round times, so that the line keeps its shape while it moves. An
+// interval without a known value becomes null, which leaves a gap in the line.
 function series(all, from, to) {
   const step = 1000 * Math.ceil((to - from) / 900000);
   const highest = new Map();
@@ -186,7 +186,8 @@ function isBursty(ys) {
   return busy.length > 0 && busy.at(-1) > 20 * busy[Math.floor(busy.length / 10)];
 }
 
-// weight orders overlapping marks: the exit of a process is on top, and a click opens it.
+// weight decides which of several overlapping marks is on top and so gets the click. The exit of a
+// process has the highest weight.
 const weight = (e) => (e.reason === 'Exited' ? 3 : e.warning ? 2 : e.reason === 'LeaderChanged' ? 1 : 0);
 
 // runs returns the periods in which a node's process was running, according to its events. begin is
@@ -245,8 +246,9 @@ function Lanes({ width, from, to, shown }) {
   </svg>`;
 }
 
-// moments returns the known times of an event: the first and the last occurrence. The time between
-// them is not marked, because the event did not last.
+// moments returns the times of an event's first and last occurrence, as far as they are between
+// from and to. The time between the two is not marked, because the event happened repeatedly, not
+// continuously.
 function moments(e, from, to) {
   return [...new Set([e.first, e.at])].filter((at) => at >= from && at <= to);
 }

@@ -36,7 +36,8 @@ function useLast(name, topic) {
   return end ? last : undefined;
 }
 
-// useRetention returns the limits that apply to a topic. They are read again when form changes.
+// useRetention returns the retention limits that apply to a topic. form is the open dialog, if any.
+// The limits are read again when it closes, because it may have changed them.
 function useRetention(name, exists, form) {
   const [limits, setLimits] = useState(null);
   useEffect(() => {

@@ -13,13 +13,15 @@ export const validName = /^(?!\.\.?$)[A-Za-z0-9._-]{1,249}$/;
 // duration matches durations, such as 1h30m.
 const duration = '([0-9]+y)?([0-9]+d)?([0-9]+([.][0-9]+)?(ns|us|µs|ms|s|m|h))*';
 
-// retentionOf returns the limits of the form that are set, or undefined.
+// retentionOf returns the retention limits that the user has filled in, or undefined if there are
+// none.
 function retentionOf({ age, bytes, messages } = {}) {
   if (!age && !bytes && !messages) return undefined;
   return { age: age || undefined, bytes: Number(bytes) || undefined, messages: Number(messages) || undefined };
 }
 
-// useTask runs an asynchronous function, once at a time, and keeps its error.
+// useTask runs an asynchronous function and keeps its error. It does not start the function again
+// while it is still running.
 function useTask(task) {
   const [busy, setBusy] = useState(false);
   const [refusal, setRefusal] = useState('');

@@ -10,10 +10,12 @@ import { notNow } from './actions.js';
 import { Unreadable } from './message.js';
 import { Create } from './topicforms.js';
 
-const most = 200; // rows; others can be found with the filter
+// most is the maximum number of rows. The user can find the other topics with the filter.
+const most = 200;
 const order = signal({ column: 0, down: false });
 
-// columns are [label, value to sort by]. Without a value the order is that of the list, by name.
+// Each column is [label, function that returns the value to sort by]. A column without such a
+// function is sorted by the topic's name.
 const columns = [
   ['Topic'],
   ['Messages', messagesIn],
