@@ -36,8 +36,8 @@ help: ## this list
 	@awk -F ':.*## ' '/^[a-z0-9-]+:.*## / { printf "  make %-16s %s\n", $$1, $$2 }' Makefile
 
 .PHONY: build
-build: ## build bin/wiberctl
-	$(GO) build -trimpath -o bin/wiberctl ./cmd/wiberctl
+build: ## build bin/wiberctl, without cgo, so that it needs no libraries
+	CGO_ENABLED=0 $(GO) build -trimpath -o bin/wiberctl ./cmd/wiberctl
 
 .PHONY: run
 run: build ## build, then run a cluster of three nodes in the foreground (Ctrl-C stops it)
