@@ -80,6 +80,10 @@ soak-real: ## real processes with retention for MINUTES=30: a kill every KILL=60
 power-cut: ## power cuts of an ext4 image with all nodes on it, as root on Linux: CUTS=10
 	WIBER_E2E_CUTS=$(CUTS) $(GO) test -tags long -count=1 -v -timeout 180m -run '^TestPowerCut' ./cmd/e2e
 
+.PHONY: kube
+kube: ## the guide's commands with a real Kubernetes control plane from the PATH, as root on Linux
+	$(GO) test -tags long -count=1 -v -timeout 30m -run '^TestGuideOnKubernetes$$' ./cmd/e2e
+
 .PHONY: e2e
 e2e: ## real processes, killed and stopped, a line per run: RUNS=20, SEED=4711 for the first one
 	WIBER_E2E_RUNS=$(RUNS) WIBER_E2E_SEED=$(SEED) $(GO) test -count=1 -v -timeout 180m -run '^TestEndToEnd$$' ./cmd/e2e

@@ -89,6 +89,7 @@ var testDoors = map[string][]string{
 	"github.com/twmb/franz-go/pkg/kmsg": {"topics/batch", "topics/client", "topics/server", "member", "cmd/e2e"},
 	"github.com/twmb/franz-go":          {"cmd/e2e"},
 	"github.com/IBM/sarama":             {"cmd/e2e"},
+	"github.com/moby/spdystream":        {"cmd/e2e"},
 	"github.com/rogpeppe/go-internal":   {"cmd/…"},
 	"github.com/evanw/esbuild":          {"ui"},
 	"github.com/chromedp":               {"cmd/e2e"},

@@ -1,0 +1,100 @@
+//go:build long
+
+package e2e
+
+import (
+	"bufio"
+	"bytes"
+	"fmt"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"regexp"
+	"strings"
+	"syscall"
+	"testing"
+	"time"
+)
+
+// pauseGoal is the longest that a publisher should wait during a rolling update.
+const pauseGoal = 500 * time.Millisecond
+
+var anyPassword = regexp.MustCompile(`^[0-9a-f]{32}$`)
+
+// The commands of "On Kubernetes" in the guide work with a real control plane. The test prints their
+// transcript. Clients publish from "kubectl rollout restart" to the end of the next command.
+func TestGuideOnKubernetes(t *testing.T) {
+	needKubernetes(t)
+	c := newControlPlane(newKubelet(t))
+	if err := os.CopyFS(filepath.Join(c.dir, "manifests", "kubernetes"), os.DirFS("../../manifests/kubernetes")); err != nil {
+		t.Fatal(err)
+	}
+	text, _ := guide(t)
+	_, section, _ := strings.Cut(text, "\n## On Kubernetes\n")
+	section, _, _ = strings.Cut(section, "\n## ")
+	steps := consoleSteps("On Kubernetes", strings.ReplaceAll(section, "```shell-session", "```console"))
+	if len(steps) == 0 {
+		t.Fatal("the guide has no commands")
+	}
+	var finish func() time.Duration
+	for _, s := range steps {
+		restarts := strings.HasPrefix(s.command, "kubectl rollout restart")
+		if restarts {
+			finish = c.startLoad()
+		}
+		got := c.terminal(s.command)
+		want := strings.Join(s.output, "\n")
+		if !matches(normal(anyPassword.ReplaceAllString(want, "…")), normal(got)) {
+			t.Errorf("the guide shows this instead:\n%s", want)
+		}
+		if finish != nil && !restarts {
+			fmt.Printf("longest pause of a publisher: %v; the goal is below %v\n", finish().Round(time.Millisecond), pauseGoal)
+			finish = nil
+		}
+	}
+	machines := map[string]bool{}
+	for _, name := range podNodes {
+		machines[c.pod(name).Spec.NodeName] = true
+	}
+	if len(machines) != len(podNodes) {
+		t.Errorf("the nodes share machines: %v", machines)
+	}
+}
+
+// terminal runs a command line, prints it with its output, and returns the output. If the line ends
+// with &, the command keeps running until the test ends, and only its first line is returned.
+func (c *controlPlane) terminal(line string) string {
+	c.t.Helper()
+	fmt.Println("$", line)
+	command, background := strings.CutSuffix(line, "&")
+	ctx := limited(c.t)
+	if background {
+		ctx = c.t.Context()
+	}
+	cmd := exec.CommandContext(ctx, "sh", "-c", command)
+	cmd.Dir = c.dir
+	cmd.Env = []string{"PATH=" + os.Getenv("PATH"), "HOME=" + c.dir, "KUBECONFIG=" + c.kubeconfig}
+	cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true}
+	cmd.Cancel = func() error { return syscall.Kill(-cmd.Process.Pid, syscall.SIGKILL) }
+	pipe, err := cmd.StdoutPipe()
+	if err == nil {
+		cmd.Stderr = cmd.Stdout
+		err = c.net.bridge.inside(cmd.Start)
+	}
+	if err != nil {
+		c.t.Fatal(err)
+	}
+	var out bytes.Buffer
+	for lines := bufio.NewScanner(pipe); lines.Scan(); {
+		fmt.Println(lines.Text())
+		fmt.Fprintln(&out, lines.Text())
+		if background {
+			c.t.Cleanup(func() { cmd.Wait() })
+			return out.String()
+		}
+	}
+	if err := cmd.Wait(); err != nil {
+		c.t.Fatalf("%s: %v", line, err)
+	}
+	return out.String()
+}
