@@ -185,7 +185,7 @@ func TestNodeRow(t *testing.T) {
 	now := time.Date(2026, 11, 22, 10, 0, 0, 0, time.UTC)
 	node := v1alpha1.Node{
 		ObjectMeta: v1alpha1.ObjectMeta{Name: "n2", Namespace: "demo", Generation: 3, CreationTimestamp: v1alpha1.Time{Time: now.Add(-5 * time.Minute)}},
-		Spec:       v1alpha1.NodeObjectSpec{NodeSpec: v1alpha1.NodeSpec{ID: "n2", Port: 9102, PeerPort: 9202, HTTPPort: 9302, KafkaPort: 9402}},
+		Spec:       v1alpha1.NodeObjectSpec{NodeSpec: v1alpha1.NodeSpec{ID: "n2", Host: "10.0.0.2", Port: 9102, PeerPort: 9202, HTTPPort: 9302, KafkaPort: 9402}},
 		Status: v1alpha1.NodeStatus{
 			Phase: v1alpha1.NodeCrashLoopBackOff, Reason: "exit code 1", Restarts: 3, Term: 7, Commit: 1201, Lag: 2,
 			NextStart:       &v1alpha1.MicroTime{Time: now.Add(14 * time.Second)},
@@ -213,7 +213,7 @@ func TestNodeRow(t *testing.T) {
 	}
 	b.Reset()
 	r.table(v1alpha1.KindNode, false, true).print(&b, true)
-	if got := strings.Fields(b.String()); !reflect.DeepEqual(got[len(got)-5:], []string{"<none>", "9102,9202,9302,9402", "<none>", "<none>", "/data/n2"}) {
+	if got := strings.Fields(b.String()); !reflect.DeepEqual(got[len(got)-6:], []string{"<none>", "9102,9202,9302,9402", "<none>", "<none>", "/data/n2", "10.0.0.2"}) {
 		t.Errorf("wide: %q", got)
 	}
 }

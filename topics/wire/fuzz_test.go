@@ -64,7 +64,7 @@ func FuzzRequests(f *testing.F) {
 
 // FuzzReplies is FuzzRequests for a ReplyReader.
 func FuzzReplies(f *testing.F) {
-	f.Add(AppendHello(nil, &Hello{"n1", "demo", 1, -1, 100, true}))
+	f.Add(AppendHello(nil, &Hello{"n1", "demo", 1, -1, 100, true, true}))
 	f.Add(AppendMessage(nil, "s1", &Message{Topic: "a", Partition: 1, Partitioned: true, Key: []byte("k"), ID: []byte("%"), Headers: []Header{{Name: []byte("a"), Value: []byte("b")}}, Value: []byte("v")}))
 	f.Add(AppendAck(nil, &Receipt{Topic: "a", Ack: Ack{Synced: 2, Replicas: 3}}, "t"))
 	f.Add([]byte("CLOCK n2 offset=-5 eps=40 drift=-0.5 state=ok lam=9 test=1\nCLOCK n3 offset=- eps=-1 drift=- state=x lam=0\n"))

@@ -24,7 +24,7 @@ type Hello struct {
 	Eps     int64  // maximum error of Now in microseconds, or Unsynchronised
 	Max     int    // maximum size of a message in bytes
 	Auth    bool   // the client must first send AUTH, unless Open is set
-	Open    bool   // the client has some permissions without AUTH
+	Open    bool   // the client has some permissions without AUTH; set only together with Auth
 }
 
 // Stamp is the timestamp that a shard's leader assigns to a message.

@@ -25,7 +25,7 @@ func TestGoldenReplies(t *testing.T) {
 		Headers: []Header{{Name: []byte("a=b c"), Value: []byte("d=e f")}}, Late: true, Value: []byte{}}
 	node := NodeLine{Node: "n1", Fields: []Field{{"role", "leader"}, {"term", "7"}, {"addr", "127.0.0.1:9101"}, {"why", "a b"}}}
 	tests := []struct{ got, want string }{
-		{string(AppendHello(nil, &Hello{"n1", "demo", 1795341600123456, 180, 1048576, false})), "+HELLO wiber/1 node=n1 cluster=demo now=1795341600123456 eps=180 max=1048576\n"},
+		{string(AppendHello(nil, &Hello{"n1", "demo", 1795341600123456, 180, 1048576, false, false})), "+HELLO wiber/1 node=n1 cluster=demo now=1795341600123456 eps=180 max=1048576\n"},
 		{string(AppendPong(nil, nil)), "PONG\n"},
 		{string(AppendPong(nil, []byte("a  b"))), "PONG a  b\n"},
 		{string(AppendAck(nil, &receipt, "")), "+ACK orders 42 ts=1795341600123456 eps=180 lam=991 term=7 idx=1201 sync=2/3 dup=0\n"},
@@ -261,7 +261,8 @@ func TestRoundTrip(t *testing.T) {
 			c := Receipt{Topic: "orders", Partition: partition, Partitioned: partitioned, Ack: Ack{
 				Offset: rng.Uint64(), Stamp: Stamp{TS: rng.Uint64(), Eps: rng.Int64N(1000) - 1, Lamport: rng.Uint64()}, Term: rng.Uint64(), Index: rng.Uint64(), Synced: rng.IntN(4), Replicas: 3, Duplicate: rng.IntN(2) == 0,
 			}}
-			h := Hello{"n 1", "demo", rng.Uint64(), -1, 1 << 20, rng.IntN(2) == 0}
+			h := Hello{"n 1", "demo", rng.Uint64(), -1, 1 << 20, rng.IntN(2) == 0, false}
+			h.Open = h.Auth && rng.IntN(2) == 0
 			e := End{"orders", partition, partitioned, rng.Uint64(), []Position{OffsetPosition(rng.Uint64()), {Kind: AtCursor, Cursor: randomCursor(rng).String()}}[rng.IntN(2)], rng.Uint64()}
 			l := TopicLine{"orders", partition, partition + 1, 3, "", 1, rng.Uint64(), rng.Uint64(), rng.Uint64()}
 			n := NodeLine{"n1", []Field{{"a", "b c"}, {"d", "="}}}
