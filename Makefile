@@ -38,8 +38,8 @@ help: ## this list
 	@awk -F ':.*## ' '/^[a-z0-9-]+:.*## / { printf "  make %-16s %s\n", $$1, $$2 }' Makefile
 
 .PHONY: build
-build: ## build bin/wiberctl
-	$(GO) build -trimpath -o bin/wiberctl ./cmd/wiberctl
+build: ## build bin/wiberctl, without cgo, so that it needs no libraries
+	CGO_ENABLED=0 $(GO) build -trimpath -o bin/wiberctl ./cmd/wiberctl
 
 .PHONY: run
 run: build ## build, then run a cluster of three nodes in the foreground (Ctrl-C stops it)
@@ -83,6 +83,10 @@ soak-real: ## real processes with retention for MINUTES=30: a kill every KILL=60
 .PHONY: power-cut
 power-cut: ## power cuts of an ext4 image with all nodes on it, as root on Linux: CUTS=10
 	WIBER_E2E_CUTS=$(CUTS) $(GO) test -tags long -count=1 -v -timeout 180m -run '^TestPowerCut' ./cmd/e2e
+
+.PHONY: kube
+kube: ## the guide's commands with a real Kubernetes control plane from the PATH, as root on Linux
+	$(GO) test -tags long -count=1 -v -timeout 30m -run '^TestGuideOnKubernetes$$' ./cmd/e2e
 
 .PHONY: e2e
 e2e: ## real processes, killed and stopped, a line per run: RUNS=20, SEED=4711 for the first one
