@@ -107,9 +107,9 @@ func (r *Reader) CutBefore(s Stream, offset uint64) (Cut, error) {
 }
 
 // cut returns a Cut for a partition whose extent is e. It goes through the batches from the oldest,
-// and includes them in the Cut until remove returns false. remove is called with either one batch
-// or a whole stretch; bytesAfter is the size that the partition would have left if that and
-// everything before it were removed.
+// and includes them in the Cut until remove returns false. The first argument of remove, b, is
+// either one batch or a whole stretch. The second is the size that the partition would have without
+// b and all older batches.
 func (r *Reader) cut(s Stream, e Extent, remove func(b *Located, bytesAfter uint64) bool) (Cut, error) {
 	r.log.Pin()
 	defer r.log.Unpin()

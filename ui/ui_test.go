@@ -271,8 +271,8 @@ func TestModulesAndImportsAreValid(t *testing.T) {
 	}
 }
 
-// Removing the comments does not change the code: a module compiles to the same output as its
-// source.
+// JavaScript modules are served without their comments. That must not change the code: the served
+// file and the original file compile to the same output.
 func TestModulesAreSentWithoutComments(t *testing.T) {
 	h := page(t, Options{})
 	err := fs.WalkDir(os.DirFS("web"), ".", func(name string, _ fs.DirEntry, err error) error {

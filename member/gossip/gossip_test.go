@@ -422,7 +422,8 @@ func TestIdleGossipIsCheap(t *testing.T) {
 	})
 }
 
-// FuzzFarewell checks that no message causes a panic or changes the state of other nodes.
+// FuzzFarewell checks that no farewell message causes a panic. The only change that one may make
+// is to mark a peer as Left.
 func FuzzFarewell(f *testing.F) {
 	m := fullMeta
 	f.Add(append([]byte{2, 'n', '2'}, m.encode()...))
