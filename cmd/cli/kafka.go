@@ -35,7 +35,7 @@ func (a *app) connectKafka(ctx context.Context, network, address string) (net.Co
 		return nil, err
 	}
 	if access.OnLoopback(conn) && !a.passwordNeeded.Load() {
-		return conn, nil // the node knows our user
+		return conn, nil // no login is needed: the kernel tells the node which user has connected
 	}
 	name, password, err := a.login()
 	if err != nil {

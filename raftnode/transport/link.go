@@ -17,9 +17,9 @@ import (
 	"github.com/wiber/wiber/config/key"
 )
 
-// link sends messages to one peer. Its goroutine owns the connection; others use only the
-// queue and kick. Messages are lost when the connection breaks, cannot be established, or the
-// queue is full; their senders repeat them.
+// link sends messages to one peer. Its goroutine owns the connection. Other goroutines only add to
+// the queue and call kick. Messages are lost when the connection breaks, cannot be established, or
+// the queue is full; their senders repeat them.
 type link struct {
 	t    *TCP
 	node uint64 // the peer's node number
@@ -28,10 +28,11 @@ type link struct {
 	// addr if the peer has moved and this node still has the previous settings.
 	seen  atomic.Pointer[string]
 	queue queue
-	kickc chan struct{} // the peer has connected: dial now
+	kickc chan struct{} // signals that the peer has connected to this node, so the link dials at once
 	tried chan struct{} // closed after the first dial
 
-	failing bool // the last dial failed, and this was logged
+	failing bool   // the last dial failed, and this was logged
+	refusal string // the peer's last logged reason for refusing a connection; empty after a successful dial
 	buf     []byte
 }
 
@@ -149,7 +150,7 @@ func (l *link) dial(ctx context.Context, addr string) (*peerConn, error) {
 		return nil, fmt.Errorf("transport: connect to node %s: %w", l.t.name(l.node), net.ErrClosed)
 	}
 	ok = true
-	l.failing = false
+	l.failing, l.refusal = false, ""
 	l.t.log(slog.LevelInfo, "peer connected", "peer", l.t.name(l.node), "addr", addr)
 	return pc, nil
 }
@@ -233,15 +234,15 @@ func (l *link) write(ctx context.Context, conn net.Conn, b []byte) error {
 	return err
 }
 
-// logEnd logs that a connection ended, or the first of several failed dials.
+// logEnd logs that a connection ended, or that a dial failed. Repeated failures are logged once.
 func (l *link) logEnd(err error) {
 	var refused *RefusedError
 	switch {
 	case errors.As(err, &refused):
-		if !l.failing {
+		if l.refusal != refused.Reason {
 			l.t.log(slog.LevelWarn, "peer refused the connection", "peer", l.t.name(l.node), "addr", l.addr, "reason", refused.Reason)
 		}
-		l.failing = true
+		l.failing, l.refusal = true, refused.Reason
 	case errors.Is(err, io.EOF):
 		l.t.log(slog.LevelInfo, "peer closed the connection", "peer", l.t.name(l.node))
 	case !l.failing:

@@ -25,10 +25,10 @@ type peerNode struct {
 	ln      net.Listener
 	serving sync.WaitGroup
 	gotc    chan Message
-	statec  chan string // "up 2", "down 2"
+	statec  chan string // the calls of OnUp and OnDown, such as "up 2" and "down 2"
 }
 
-// listen opens a port for a node that is started later.
+// listen opens a port for a node that will be started later.
 func listen(t *testing.T, host string) net.Listener {
 	t.Helper()
 	ln, err := net.Listen("tcp", net.JoinHostPort(host, "0"))
@@ -39,7 +39,7 @@ func listen(t *testing.T, host string) net.Listener {
 	return ln
 }
 
-// start starts a node, which stops with the test or with stop.
+// start starts a node, which runs until the test ends or its stop method is called.
 func start(t *testing.T, ln net.Listener, o TCPOptions) *peerNode {
 	t.Helper()
 	n := &peerNode{ln: ln, gotc: make(chan Message, 1000), statec: make(chan string, 1000)}
@@ -296,6 +296,18 @@ func TestOutageLogsOneWarning(t *testing.T) {
 	}
 }
 
+func TestRefusalAfterAnOutageIsLogged(t *testing.T) {
+	la := listen(t, "127.0.0.1")
+	addr, listenNow := reservePort(t)
+	lines := make(lineWriter, 1000)
+	start(t, la, TCPOptions{ID: 1, Peers: map[uint64]string{2: addr}, Logger: slog.New(slog.NewTextHandler(lines, nil))})
+	await(t, lines, "the warning about the outage")
+	start(t, listenNow(), TCPOptions{ID: 3, Peers: map[uint64]string{1: "127.0.0.1:1"}})
+	if line := await(t, lines, "the refusal"); !strings.Contains(line, `level=WARN msg="peer refused the connection"`) {
+		t.Fatal(line)
+	}
+}
+
 func TestLaterIncarnationClosesEarlierConnections(t *testing.T) {
 	a := start(t, listen(t, "127.0.0.1"), TCPOptions{ID: 1, Peers: map[uint64]string{2: "127.0.0.1:1"}})
 	call := func(incarnation uint64) (net.Conn, verdict) {
@@ -458,7 +470,7 @@ func TestBlockedPeer(t *testing.T) {
 			}
 			if _, err := readGreeting(c); err == nil {
 				_, _ = c.Write((&answer{Hello: Hello{Incarnation: 1}, from: 2}).append(nil))
-				greeted <- c // and stops reading
+				greeted <- c // the peer never reads from c again
 			}
 		}
 	}()
