@@ -51,7 +51,7 @@ func TestHTTP(t *testing.T) {
 	}{
 		{"alive", "GET /healthz", "", "", 200, `{"status":"ok"}`},
 		{"ready", "GET /readyz", "", "", 200, `{"status":"ready"}`},
-		{"status", "GET /v1/status", "", "", 200, `{"node":"n1","cluster":"demo","version":"v0-fake","incarnation":1,"groups":[{"id":"catalogue","role":"leader","leader":"n1","term":1,"commit":3,"applied":3,"chain":"00",` +
+		{"status", "GET /v1/status", "", "", 200, `{"node":"n1","cluster":"demo","version":"v0-fake","incarnation":1,"process":{"start":"","pid":0,"uptimeMillis":0,"settings":"","draining":false},"groups":[{"id":"catalogue","role":"leader","leader":"n1","term":1,"commit":3,"applied":3,"chain":"00",` +
 			`"followers":[{"node":"n2","match":1,"lag":2,"active":true}]}],` +
 			`"clock":{"state":"synchronised","offsetMicros":12,"eps":40,"driftPpm":-0.5,"lamport":7,"reference":1795341600000000,"testClock":"","ahead":[],` +
 			`"peers":[{"node":"n2","state":"unknown","offsetMicros":null,"eps":-1,"driftPpm":null,"boundMicros":0,"ageMillis":0}]},"gossip":[{"node":"n1","state":"alive","since":"0001-01-01T00:00:00Z"},` +
