@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"net"
+	"strings"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -135,6 +136,30 @@ func TestTheFirstFailureHasItsOwnReason(t *testing.T) {
 		}
 		if _, err := p.Publish(t.Context(), Message{Topic: "t"}); !errors.Is(err, ErrProducerEnded) {
 			t.Errorf("second failure: %v", err)
+		}
+	})
+}
+
+// remoteConn pretends to lead to another machine.
+type remoteConn struct{ net.Conn }
+
+func (remoteConn) RemoteAddr() net.Addr { return &net.TCPAddr{IP: net.IPv4(192, 0, 2, 1), Port: 9101} }
+
+// Only an impostor asks for a password in plain text over the network.
+func TestPasswordIsNotSentInPlainText(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := newFakeCluster("a")
+		c.password = "secret"
+		cl := c.client(t, func(o *Options) {
+			o.Login = func() (string, string, error) { return "billing", "secret", nil }
+			dial := o.Dial
+			o.Dial = func(ctx context.Context, addr string) (net.Conn, error) {
+				conn, err := dial(ctx, addr)
+				return remoteConn{conn}, err
+			}
+		}, "a")
+		if _, err := cl.Topics(t.Context()); code(err) != wire.NoPassword || !strings.Contains(err.Error(), "Options.TLS") {
+			t.Fatalf("got %v", err)
 		}
 	})
 }

@@ -55,10 +55,17 @@ func (c *Client) dial(ctx context.Context, addr string) (*conn, error) {
 	}
 	err = cmp.Or(context.Cause(ctx), err)
 	end(err)
-	if tcp, plain := nc.(*net.TCPConn); plain && tcp != nil && !access.OnLoopback(tcp) {
+	if nc != nil && isExposed(nc) && !isLockedOut(err) {
 		err = fmt.Errorf("%w; %v: set Options.TLS", err, access.ErrNeedsTLS)
 	}
 	return nil, fmt.Errorf("connect to %s: %w", addr, err)
+}
+
+// isExposed reports whether a connection crosses the network without TLS.
+func isExposed(nc net.Conn) bool {
+	_, encrypted := nc.(interface{ ConnectionState() tls.ConnectionState })
+	remote, isTCP := nc.RemoteAddr().(*net.TCPAddr)
+	return !encrypted && isTCP && !remote.IP.IsLoopback()
 }
 
 // close closes the connection, and makes next return the reason.
@@ -97,6 +104,9 @@ func (c *Client) greet(cn *conn) error {
 	}
 	if c.opt.Login == nil {
 		return wire.Errorf(wire.NoPassword, `a password is required, and Options.Login is not set; "wiberctl password NAME" prints the password`)
+	}
+	if isExposed(cn.Conn) {
+		return wire.Errorf(wire.NoPassword, "the server asks for a password in plain text, but %v: set Options.TLS", access.ErrNeedsTLS)
 	}
 	name, password, err := c.opt.Login()
 	if err != nil && cn.hello.Open {
