@@ -55,7 +55,7 @@ func Main(args []string, stdin io.Reader, stdout, stderr io.Writer) int {
 
 	clock := timesvc.NewSystem(timesvc.Skew{})
 	a := &app{stdin: stdin, stdout: newOutput(stdout, clock), stderr: stderr, clock: clock}
-	a.http = &http.Client{Transport: &access.Transport{Login: a.login, Base: a.newTransport()}}
+	a.http = &http.Client{Transport: &access.Transport{Login: a.login, Base: a.newTransport()}, CheckRedirect: refuseRedirect}
 	root := a.root()
 	root.SetArgs(args)
 	cmd, err := root.ExecuteContextC(ctx)

@@ -151,6 +151,12 @@ func (a *app) newTransport() *transport {
 	return &transport{app: a, http: direct}
 }
 
+// refuseRedirect stops every redirect, because the password must go only to the server that the user
+// has named. Controllers and nodes do not redirect.
+func refuseRedirect(r *http.Request, _ []*http.Request) error {
+	return fmt.Errorf("the server redirects to %s://%s; if you trust that address, use it as --server", r.URL.Scheme, r.URL.Host)
+}
+
 // RoundTrip implements http.RoundTripper.
 func (t *transport) RoundTrip(r *http.Request) (*http.Response, error) {
 	if r.URL.Scheme != "https" {
