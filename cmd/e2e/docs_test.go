@@ -142,6 +142,9 @@ func (c *cluster) realPorts() *strings.Replacer {
 	return strings.NewReplacer(ports...)
 }
 
+// otherMachine matches a host that is not 127.0.0.1 in a manifest.
+var otherMachine = regexp.MustCompile(`host: ([^1]|1[^2]|12[^7])`)
+
 // runConsole runs the steps in a new folder with the files of the page, on free ports.
 func runConsole(t *testing.T, steps []step, files map[string]string) {
 	need(t)
@@ -154,7 +157,11 @@ func runConsole(t *testing.T, steps []step, files map[string]string) {
 	bin := c.bin()
 	real := c.realPorts()
 	for name, text := range files {
-		c.write(name, real.Replace(text))
+		// Manifests for other machines have their own tests. Here they would make the controller
+		// connect to the real network.
+		if !otherMachine.MatchString(text) {
+			c.write(name, real.Replace(text))
+		}
 	}
 	for _, s := range steps {
 		if s.command == "wiberctl up -d" {

@@ -208,7 +208,7 @@ func TestGuideGo(t *testing.T) {
 func TestGuideMachines(t *testing.T) {
 	need(t, "curl", "openssl")
 	text, files := guide(t)
-	_, section, _ := strings.Cut(text, "\n## Run nodes on several machines\n")
+	_, section, _ := strings.Cut(text, "\n## Run nodes without a controller\n")
 	section, _, _ = strings.Cut(section, "\n## ")
 	blocks := regexp.MustCompile("(?ms)^```sh\n(.*?)^```$").FindAllStringSubmatch(section, -1)
 	if len(blocks) != 3 {
