@@ -49,12 +49,16 @@ func (s *Server) share(readOnly bool) web.Handler {
 		if err != nil {
 			return badRequest("%v", err)
 		}
+		offered := theirs.Cluster != nil
 		if readOnly {
 			theirs = Exchange{}
 		}
 		mine, err := s.back.Exchange(cluster(r), theirs.Shared)
 		if err != nil {
 			return err
+		}
+		if readOnly && offered && mine.Cluster == nil {
+			mine.Refused = "it is read-only and accepts no new cluster; start it once without --read-only"
 		}
 		return web.WriteJSON(w, http.StatusOK, mine)
 	}
