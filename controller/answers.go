@@ -43,9 +43,9 @@ func (c *Controller) probe(ctx context.Context, n *node, cl *v1alpha1.Cluster) {
 		m.notReady = "it is not responding: " + briefly(err)
 		return
 	}
-	if m.run.Executable == "" && cl.Spec.IsSpread() && st.Process.Settings != "" {
-		// The node was started by hand. If its settings are outdated, the controllers of the other
-		// machines wait for its restart.
+	if cl.Spec.IsSpread() && st.Process.Settings != "" {
+		// The controllers of the other machines know only what the node reports. If that is outdated,
+		// they wait for its restart, whatever the record says.
 		m.run.Settings = st.Process.Settings
 	}
 	c.answered(n, st, ready)

@@ -213,6 +213,64 @@ func TestHostNameThatResolvesLaterAndMoves(t *testing.T) {
 	})
 }
 
+// A network manager removes the addresses of an interface while its link is down.
+func TestAddressThatVanishesBrieflyStopsNothing(t *testing.T) {
+	machineStory(t, 3, func(t *testing.T, s *site) {
+		s.apply(nil)
+		s.settle()
+		s.started()
+		m2 := s.machines[1]
+		for range 3 {
+			s.set(func() { delete(s.at, "10.0.0.2") })
+			m2.during(5*time.Second, "n2 keeps running", func() bool { return s.serving() == 3 })
+			s.set(func() { s.at["10.0.0.2"] = m2 })
+			m2.pass(2 * probeEvery)
+		}
+		s.settle()
+		if got := s.started(); len(got) > 0 {
+			t.Errorf("restarted %v", got)
+		}
+		s.set(func() { delete(s.at, "10.0.0.2") })
+		m2.within(15*time.Second, "n2 is stopped", func() bool { return len(m2.fake.Running("n2")) == 0 })
+	})
+}
+
+func TestMajorityCannotMoveWhileItServes(t *testing.T) {
+	move := func(c *v1alpha1.Cluster) { c.Spec.Nodes[1].Host, c.Spec.Nodes[2].Host = "10.0.0.8", "10.0.0.9" }
+	machineStory(t, 3, func(t *testing.T, s *site) {
+		s.apply(nil)
+		s.settle()
+		m1 := s.machines[0]
+		_, err := m1.PutCluster(m1.demo(spread(move)), false)
+		refused(t, err, v1alpha1.ReasonInvalid, "moves n2, n3")
+		s.set(func() { s.lost[s.machines[1]], s.lost[s.machines[2]] = true, true })
+		m1.pass(2 * probeEvery)
+		m1.apply(spread(move))
+	})
+	story(t, func(t *testing.T, w *world) {
+		w.running(nil)
+		w.apply(func(c *v1alpha1.Cluster) { c.Spec.Nodes[1].Host, c.Spec.Nodes[2].Host = "127.0.0.2", "127.0.0.3" })
+	})
+}
+
+// The record of a start is wrong if the spec changed before the node read its file. The other
+// machines know only what the node reports, and would wait for its restart forever.
+func TestOwnerRestartsANodeThatReportsOtherSettings(t *testing.T) {
+	machineStory(t, 3, func(t *testing.T, s *site) {
+		s.apply(nil)
+		s.settle()
+		s.started()
+		m2 := s.machines[1]
+		start := startID(m2, m2.status("n2").PID)
+		s.set(func() { s.settings[start] = "other" })
+		m2.pass(10 * time.Second)
+		if got := s.started(); !slices.Equal(got, []string{"n2"}) {
+			t.Errorf("restarted %v", got)
+		}
+		s.settle()
+	})
+}
+
 // The only folder on a machine is missing, but the nodes of the other machines have the data.
 func TestNodeWithoutItsFolderStartsBesideOtherMachines(t *testing.T) {
 	machineStory(t, 3, func(t *testing.T, s *site) {

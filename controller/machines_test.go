@@ -155,6 +155,9 @@ func (s *site) ownAddress(w *world, host string) (string, error) {
 	if there != w {
 		return "", nil
 	}
+	if net.ParseIP(host) == nil {
+		return machineAddress(slices.Index(s.machines, w)), nil
+	}
 	return host, nil
 }
 

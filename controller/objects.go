@@ -164,7 +164,7 @@ func (c *Controller) admit(cl, old *v1alpha1.Cluster) error {
 		errs = c.foreignPorts(cl)
 	}
 	if len(errs) == 0 && old != nil {
-		errs = c.takenKafkaPorts(cl, old)
+		errs = append(c.takenKafkaPorts(cl, old), c.unsafeMove(cl, old)...)
 	}
 	if len(errs) > 0 {
 		return v1alpha1.Invalid(v1alpha1.KindCluster, cl.Name, errs)

@@ -1,19 +1,25 @@
 package controller
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"net"
 	"net/netip"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/wiber/wiber/controller/plan"
 	"github.com/wiber/wiber/manifests/v1alpha1"
 )
 
-// lookupTimeout limits the lookup of a host name.
-const lookupTimeout = 2 * time.Second
+const (
+	// lookupTimeout limits the lookup of a host name.
+	lookupTimeout = 2 * time.Second
+	// awaitAddress is how long a node stays on a machine that has lost the node's address.
+	awaitAddress = 10 * time.Second
+)
 
 // place says on which machine a node belongs.
 type place struct {
@@ -22,6 +28,9 @@ type place struct {
 	address string
 	// known is set once host has been resolved. A later lookup that fails changes nothing.
 	known bool
+	// keepUntil is set while the machine has lost address. It is when the controller stops waiting for
+	// its return, on the monotonic clock.
+	keepUntil time.Duration
 	// elsewhere is set if the controller only observes the node. A node that has moved away is not
 	// elsewhere until its process on this machine has exited.
 	elsewhere bool
@@ -80,8 +89,9 @@ func (c *Controller) locate(ctx context.Context, n *node, cl *v1alpha1.Cluster) 
 	if spec.Host != was.host {
 		m.place = place{host: spec.Host, elsewhere: was.elsewhere}
 	}
-	if address, err := c.o.ownAddress(ctx, spec.Host); err == nil {
+	if address, err := c.o.ownAddress(ctx, spec.Host); err == nil && !c.awaitsAddress(ctx, &m.place, address) {
 		m.place.address, m.place.known = address, true
+		m.place.keepUntil = 0
 	}
 	if m.process != nil && !was.elsewhere {
 		if m.run.Address == "" && m.place.address != "" { // the record is from an older version
@@ -94,6 +104,19 @@ func (c *Controller) locate(ctx context.Context, n *node, cl *v1alpha1.Cluster) 
 		return nil
 	}
 	return c.changeMachine(n)
+}
+
+// awaitsAddress reports whether the machine has only just lost the address of a node. That also
+// happens while a link is down, so the address may return. current is the result of ownAddress.
+func (c *Controller) awaitsAddress(ctx context.Context, p *place, current string) bool {
+	if current != "" || p.address == "" {
+		return false
+	}
+	if still, _ := c.o.ownAddress(ctx, p.address); still != "" {
+		return false // the name resolves to another machine, which now starts the node
+	}
+	p.keepUntil = cmp.Or(p.keepUntil, c.clock.Mono()+awaitAddress)
+	return c.clock.Mono() < p.keepUntil
 }
 
 // changeMachine forgets the processes that a node had on its previous machine.
@@ -116,6 +139,36 @@ func (c *Controller) changeMachine(n *node) error {
 func (m *machine) moved() bool {
 	p := m.place
 	return m.process != nil && !p.elsewhere && p.known && (p.address == "" || p.address != m.run.Address)
+}
+
+// unsafeMove returns an error if the new hosts in cl would cost a running cluster its quorum. Nodes
+// that move are stopped at once, and their folders stay behind. mu must not be held.
+func (c *Controller) unsafeMove(cl, old *v1alpha1.Cluster) v1alpha1.FieldErrors {
+	var moving []string
+	staying := 0
+	for _, n := range cl.Spec.Nodes {
+		was, _ := old.Spec.Node(n.ID)
+		switch {
+		case !c.isReadyNode(key{cl.Name, n.ID}):
+		case was.Host == n.Host || c.isHere(was) && c.isHere(n):
+			staying++
+		default:
+			moving = append(moving, n.ID)
+		}
+	}
+	quorum := plan.Quorum(len(cl.Spec.Nodes))
+	if staying >= quorum || staying+len(moving) < quorum {
+		return nil
+	}
+	return v1alpha1.FieldErrors{{Field: "spec.nodes", Message: fmt.Sprintf(
+		"moves %s, so the quorum would be lost; move one node at a time while the others are ready, or stop the nodes first and move their folders too", strings.Join(moving, ", "))}}
+}
+
+func (c *Controller) isReadyNode(k key) bool {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	n := c.nodes[k]
+	return n != nil && n.observed.Ready
 }
 
 // isHere reports whether a node's host is an address of this machine. It may look up a name, so mu
