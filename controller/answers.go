@@ -20,6 +20,9 @@ func (c *Controller) probe(ctx context.Context, n *node, cl *v1alpha1.Cluster) {
 	if m.process == nil || !ok {
 		return
 	}
+	if m.place.unresolved && m.run.Address != "" {
+		spec.Host = m.run.Address // a node that counts as not ready is not protected from restarts
+	}
 	addr := address(spec, spec.HTTPPort)
 	ready := c.o.nodes.Ready(ctx, addr)
 	st, err := c.o.nodes.Status(ctx, addr)

@@ -3,6 +3,8 @@ package controller
 import (
 	"context"
 	"errors"
+	"fmt"
+	"maps"
 	"os"
 	"path/filepath"
 	"slices"
@@ -210,6 +212,31 @@ func TestHostNameThatResolvesLaterAndMoves(t *testing.T) {
 		m3.during(3*time.Second, "a failed lookup stops nothing", func() bool { return s.serving() == 3 })
 		s.set(func() { s.at["m3.example"] = m1 })
 		m1.within(5*time.Second, "n3 has moved", func() bool { return len(m1.fake.Running("n3")) == 1 && len(m3.fake.Running("n3")) == 0 })
+	})
+}
+
+// Nodes keep their connections while names cannot be resolved, but they could not start again.
+func TestRolloutWaitsWhileNamesCannotBeResolved(t *testing.T) {
+	machineStory(t, 3, func(t *testing.T, s *site) {
+		named := func(c *v1alpha1.Cluster) {
+			for i := range c.Spec.Nodes {
+				c.Spec.Nodes[i].Host = c.Spec.Nodes[i].ID + ".example"
+			}
+		}
+		for i, w := range s.machines {
+			s.set(func() { s.at[fmt.Sprintf("n%d.example", i+1)] = w })
+		}
+		for _, w := range s.machines {
+			w.demo(spread(nil)) // the fake nodes also respond at their addresses
+		}
+		s.apply(named)
+		s.settle()
+		s.set(func() {
+			maps.DeleteFunc(s.at, func(host string, _ *world) bool { return strings.HasSuffix(host, ".example") })
+		})
+		s.started()
+		s.apply(func(c *v1alpha1.Cluster) { named(c); otherSettings(c) })
+		s.machines[0].during(5*time.Second, "no node is restarted", func() bool { return len(s.started()) == 0 })
 	})
 }
 

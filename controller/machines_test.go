@@ -186,7 +186,8 @@ func (s *site) listener(addr string) (*world, error) {
 	_, pid, _ := w.nodes.node(addr)
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if s.hosts[startID(w, pid)] != host {
+	listens := s.hosts[startID(w, pid)]
+	if byName := listens != "" && net.ParseIP(listens) == nil; listens != host && !byName {
 		return nil, syscall.ECONNREFUSED
 	}
 	return w, nil

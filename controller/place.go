@@ -28,6 +28,8 @@ type place struct {
 	address string
 	// known is set once host has been resolved. A later lookup that fails changes nothing.
 	known bool
+	// unresolved is set if the last lookup has failed.
+	unresolved bool
 	// keepUntil is set while the machine has lost address. It is when the controller stops waiting for
 	// its return, on the monotonic clock.
 	keepUntil time.Duration
@@ -89,7 +91,9 @@ func (c *Controller) locate(ctx context.Context, n *node, cl *v1alpha1.Cluster) 
 	if spec.Host != was.host {
 		m.place = place{host: spec.Host, elsewhere: was.elsewhere}
 	}
-	if address, err := c.o.ownAddress(ctx, spec.Host); err == nil && !c.awaitsAddress(ctx, &m.place, address) {
+	address, err := c.o.ownAddress(ctx, spec.Host)
+	m.place.unresolved = err != nil
+	if err == nil && !c.awaitsAddress(ctx, &m.place, address) {
 		m.place.address, m.place.known = address, true
 		m.place.keepUntil = 0
 	}
