@@ -58,6 +58,7 @@ func TestThreeMachines(t *testing.T) {
 		{"stop and start from other machines", s.stopAndStart},
 		{"a machine returns with another host", s.returnWithAnotherHost},
 		{"a machine misses a deletion", s.missDeletion},
+		{"down on each machine in turn", s.downInTurn},
 	} {
 		t.Log(story.name)
 		if story.run(); t.Failed() {
@@ -371,5 +372,19 @@ func (s *spread) missDeletion() {
 	s.awaitSetting("dedupIds", "7000")
 	if out := s.m2.run("wiberctl get topics"); strings.Contains(out, "secrets") {
 		s.t.Errorf("the new cluster has topics of the deleted one:\n%s", out)
+	}
+}
+
+// downInTurn shuts the machines down one after the other. No node may wait for a permission, although
+// the second one takes the majority with it.
+func (s *spread) downInTurn() {
+	for i, m := range s.machines {
+		out := m.run("wiberctl down")
+		if !strings.Contains(out, fmt.Sprintf("node/n%d stopped\n", i+1)) {
+			s.t.Errorf("down on %s prints\n%s", m.name, out)
+		}
+		if log := m.run(fmt.Sprintf("cat .data/n%d/logs/console.log", i+1)); strings.Contains(log, "not leaving yet") {
+			s.t.Errorf("the node on %s has waited:\n%s", m.name, log)
+		}
 	}
 }

@@ -71,3 +71,19 @@ func TestPageOfAnotherName(t *testing.T) {
 		}
 	}
 }
+
+// The page offers only the actions that work for a node on another machine.
+func TestPageOfNodesElsewhere(t *testing.T) {
+	f := newFakeController(t, 3)
+	f.change(1, object{"phase": "Running", "pid": 1, "elsewhere": true})
+	f.change(2, object{"phase": "Unknown", "reason": "cannot reach it on 10.0.0.3: no route to host", "elsewhere": true})
+	b := newBrowser(t)
+	for node, want := range map[string]string{"n2": "Restart,Stop", "n3": "Stop"} {
+		b.open(f.server.URL + "/#/node/" + node)
+		b.await("the buttons of "+node, fmt.Sprintf(`document.querySelector('.actions[aria-label$=%s]')`, node))
+		b.awaitText(".facts", "on another machine")
+		if got := ask[string](b, `[...document.querySelectorAll('.actions[role=group] button')].map((e) => e.textContent).join()`); got != want {
+			t.Errorf("%s has the buttons %q, want %q", node, got, want)
+		}
+	}
+}
