@@ -108,7 +108,7 @@ func briefly(err error) string {
 	case errors.Is(err, context.DeadlineExceeded):
 		return "no response within " + probeTimeout.String()
 	case errors.As(err, &errno):
-		return errno.Error() // connection refused, connection reset by peer
+		return errno.Error() // such as "connection refused" or "connection reset by peer"
 	case errors.Is(err, io.EOF), errors.Is(err, io.ErrUnexpectedEOF):
 		return "it closed the connection"
 	}
