@@ -20,6 +20,9 @@ func (c *Controller) probe(ctx context.Context, n *node, cl *v1alpha1.Cluster) {
 	if m.process == nil || !ok {
 		return
 	}
+	if m.place.unresolved && m.run.Address != "" {
+		spec.Host = m.run.Address // a node that counts as not ready is not protected from restarts
+	}
 	addr := address(spec, spec.HTTPPort)
 	ready := c.o.nodes.Ready(ctx, addr)
 	st, err := c.o.nodes.Status(ctx, addr)
@@ -43,10 +46,9 @@ func (c *Controller) probe(ctx context.Context, n *node, cl *v1alpha1.Cluster) {
 		m.notReady = "it is not responding: " + briefly(err)
 		return
 	}
-	if m.run.Executable == "" && cl.Spec.IsSpread() && st.Process.Settings != "" {
-		// The node was started by hand, so record the settings that it really has. If they are
-		// outdated, the controllers of the other machines wait for its restart, so this controller
-		// must know that the restart is due.
+	if cl.Spec.IsSpread() && st.Process.Settings != "" {
+		// The controllers of the other machines know only what the node reports. If that is outdated,
+		// they wait for its restart, whatever the record says.
 		m.run.Settings = st.Process.Settings
 	}
 	c.answered(n, st, ready)

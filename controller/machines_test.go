@@ -156,6 +156,9 @@ func (s *site) ownAddress(w *world, host string) (string, error) {
 	if there != w {
 		return "", nil
 	}
+	if net.ParseIP(host) == nil {
+		return machineAddress(slices.Index(s.machines, w)), nil
+	}
 	return host, nil
 }
 
@@ -184,7 +187,8 @@ func (s *site) listener(addr string) (*world, error) {
 	_, pid, _ := w.nodes.node(addr)
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if s.hosts[startID(w, pid)] != host {
+	listens := s.hosts[startID(w, pid)]
+	if byName := listens != "" && net.ParseIP(listens) == nil; listens != host && !byName {
 		return nil, syscall.ECONNREFUSED
 	}
 	return w, nil
