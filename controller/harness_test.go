@@ -39,31 +39,32 @@ type world struct {
 type fakeNodes struct {
 	fake *proctest.Fake
 
-	mu       sync.Mutex
-	at       map[string]string // address of the HTTP port -> node
-	dataDir  map[string]string
-	unready  map[string]string // node -> reason
-	hung     map[string]bool
-	starting map[string]bool                 // nodes that have not joined yet: they report an identity but no status
-	dying    map[string]bool                 // nodes that reset the next connection and exit 20 ms later
-	slow     time.Duration                   // how long a process takes to become ready
-	observed map[int]time.Time               // pid -> time of its first probe
-	uid      map[string]string               // node -> uid of its folder
-	identity map[string]nodestatus.Identity  // address -> identity that is reported there instead of the node's own
-	keyFile  string                          // the key file that nodes read
-	keys     map[int]string                  // pid -> id of its key
-	applied  uint64                          // applied index of the catalogue; default 90
-	stored   uint64                          // number of messages in shard 0
-	leads    groupLeader                     // leader of all groups; default n1 in term 3
-	gossip   map[string]map[string]string    // node -> its reports about the others
-	problems map[string][]nodestatus.Problem // by node
-	drained  []string                        // the reason in each Drain request
-	forced   int                             // number of Drain requests with force
-	leaving  map[string]nodestatus.Process   // by node
-	replaced map[string]*nodestatus.Replacement
-	load     *nodestatus.Load
-	storage  nodestatus.Storage
-	topic    func(addr string, r topicRequest, into any) (http.Header, error)
+	mu        sync.Mutex
+	at        map[string]string // address of the HTTP port -> node
+	dataDir   map[string]string
+	unready   map[string]string // node -> reason
+	hung      map[string]bool
+	starting  map[string]bool                 // nodes that have not joined yet: they report an identity but no status
+	dying     map[string]bool                 // nodes that reset the next connection and exit 20 ms later
+	slow      time.Duration                   // how long a process takes to become ready
+	observed  map[int]time.Time               // pid -> time of its first probe
+	uid       map[string]string               // node -> uid of its folder
+	identity  map[string]nodestatus.Identity  // address -> identity that is reported there instead of the node's own
+	keyFile   string                          // the key file that nodes read
+	keys      map[int]string                  // pid -> id of its key
+	applied   uint64                          // applied index of the catalogue; default 90
+	stored    uint64                          // number of messages in shard 0
+	leads     groupLeader                     // leader of all groups; default n1 in term 3
+	gossip    map[string]map[string]string    // node -> its reports about the others
+	problems  map[string][]nodestatus.Problem // by node
+	drained   []string                        // the reason in each Drain request
+	forced    int                             // number of Drain requests with force
+	loseDrain bool                            // the next Drain request times out and has no effect
+	leaving   map[string]nodestatus.Process   // by node
+	replaced  map[string]*nodestatus.Replacement
+	load      *nodestatus.Load
+	storage   nodestatus.Storage
+	topic     func(addr string, r topicRequest, into any) (http.Header, error)
 }
 
 func (f *fakeNodes) node(addr string) (id string, pid int, err error) {
@@ -167,6 +168,10 @@ func (f *fakeNodes) Identity(_ context.Context, addr string) (nodestatus.Identit
 func (f *fakeNodes) Drain(_ context.Context, addr, reason string, force bool) error {
 	_, _, err := f.node(addr)
 	f.set(func() {
+		if f.loseDrain {
+			f.loseDrain, err = false, context.DeadlineExceeded
+			return
+		}
 		f.drained = append(f.drained, reason)
 		if force {
 			f.forced++

@@ -55,6 +55,7 @@ func (c *Controller) explainStop(ctx context.Context, n *node, a plan.Action) {
 		why += "; to run it, use wiberctl start " + spec.ID
 	}
 	if err := c.o.nodes.Drain(ctx, address(spec, spec.HTTPPort), why, a.Force); err != nil {
+		n.machine.forced = false // so that the next pass sends the request again
 		c.log.Warn("cannot send a node the reason for its stop", "cluster", n.key.cluster, "node", n.key.node, "err", err)
 	}
 }

@@ -100,3 +100,16 @@ func TestForceEndsTheWaitOfANodeElsewhere(t *testing.T) {
 		m1.during(time.Minute, "n2 has restarted once", func() bool { return m2.starts("n2") == 2 })
 	})
 }
+
+func TestForceIsSentAgainAfterATimeout(t *testing.T) {
+	story(t, func(t *testing.T, w *world) {
+		w.running(nil)
+		w.fake.Stubborn("n1", true)
+		w.nodes.set(func() { w.nodes.loseDrain = true })
+		go func() { _ = w.Restart(t.Context(), "", "n1", true) }()
+		w.pass(3 * time.Second)
+		if got := w.forcedStops(); got != 1 {
+			t.Errorf("n1 was forced %d times", got)
+		}
+	})
+}
