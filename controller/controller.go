@@ -155,7 +155,9 @@ func Run(ctx context.Context, o Options) error {
 	if o.nodes == nil {
 		o.nodes = newHTTPNodes(o.login, o.key.ClientTLS())
 	}
-	o.peers = newHTTPPeers(o.login, o.key.ClientTLS())
+	if o.peers == nil {
+		o.peers = newHTTPPeers(o.login, o.key.ClientTLS())
+	}
 	exe, err := install(o.Executable, o.State)
 	if err != nil {
 		o.Logger.Warn("cannot copy the program into the state folder; nodes run the original file", "path", o.Executable, "err", err)

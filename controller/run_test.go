@@ -268,7 +268,12 @@ func TestRun(t *testing.T) {
 }
 
 func TestHostNamesOfNodesAreAllowed(t *testing.T) {
-	l := run(t, Options{State: filepath.Join(t.TempDir(), "state")})
+	// The fakes keep the controller from looking the name up and connecting to it.
+	unreachable := &http.Transport{DialContext: func(context.Context, string, string) (net.Conn, error) { return nil, syscall.EHOSTUNREACH }}
+	l := run(t, Options{
+		State: filepath.Join(t.TempDir(), "state"), peers: fakePeers{}, nodes: &httpNodes{client: &http.Client{Transport: unreachable}},
+		ownAddress: func(context.Context, string) (string, error) { return "", nil },
+	})
 	status := func(host string) int {
 		r, err := http.NewRequest("GET", l.base+"/cluster/nodes", nil)
 		if err != nil {
