@@ -48,7 +48,11 @@ func TestGuideOnKubernetes(t *testing.T) {
 			t.Errorf("the guide shows this instead:\n%s", want)
 		}
 		if finish != nil && !restarts {
-			fmt.Printf("longest pause of a publisher: %v; the goal is below %v\n", finish().Round(time.Millisecond), pauseGoal)
+			pause := finish().Round(time.Millisecond)
+			fmt.Printf("longest pause of a publisher: %v; the goal is below %v\n", pause, pauseGoal)
+			if pause >= pauseGoal {
+				t.Error("the rolling update has paused publishing for too long")
+			}
 			finish = nil
 		}
 	}

@@ -68,8 +68,6 @@ func newKubelet(t *testing.T) *kubelet {
 	t.Helper()
 	need(t, "setpriv", "unshare")
 	k := &kubelet{t: t, dir: t.TempDir(), net: newNetwork(t), files: map[string]map[string][]byte{}, names: map[string]string{}}
-	// Otherwise the bridge's hardware address would change when Pods come and go.
-	k.net.bridge.configure(t, "ip link set br0 address 02:00:00:00:00:01")
 	k.http = &http.Client{Timeout: 5 * time.Second, Transport: &http.Transport{DisableKeepAlives: true, DialContext: k.dial}}
 	t.Cleanup(k.close)
 	k.buildImage()

@@ -68,7 +68,7 @@ func TestNodesAskBeforeTheyLeave(t *testing.T) {
 		}
 		return nil
 	})
-	kill := c.commandContext(t.Context(), "kill", "n1", "--signal", "TERM")
+	kill := c.commandContext(limited(t), "kill", "n1", "--signal", "TERM")
 	stderr, err := kill.StderrPipe()
 	if err := cmp.Or(err, kill.Start()); err != nil {
 		t.Fatal(err)

@@ -350,6 +350,7 @@ func (s *spread) oneAtATime(f func()) {
 func (s *spread) returnWithAnotherHost() {
 	stop := s.publish("moves")
 	s.m3.lose()
+	s.m1.run("wiberctl wait node/n3 --for=jsonpath={.status.phase}=Unknown --timeout 2m")
 	s.awaitOutput(s.m1, "wiberctl status", "the controller at 10.0.0.3:8080 cannot be reached")
 	s.manifest = strings.NewReplacer("10.0.0.3", "10.0.0.13", "5000", "6000").Replace(s.manifest)
 	if out := s.apply(s.m1, ""); !strings.Contains(out, "Warning: the controller at 10.0.0.13:8080 cannot be reached") {

@@ -54,7 +54,8 @@ func newNetwork(t *testing.T) *network {
 		t.Fatal(err)
 	}
 	var err error
-	n.bridge, err = newNamespaces("ip link add br0 type bridge; ip addr add 10.0.0.254/24 dev br0; ip link set br0 up")
+	// Without a fixed hardware address, the bridge would change it when machines come and go.
+	n.bridge, err = newNamespaces("ip link add br0 address 02:00:00:00:00:01 type bridge; ip addr add 10.0.0.254/24 dev br0; ip link set br0 up")
 	if err != nil {
 		t.Skipf("NOT TESTED: machines need root, for namespaces and a bridge: %v", err)
 	}

@@ -63,7 +63,12 @@ func TestObserverOfANodeWithoutController(t *testing.T) {
 	m2.write("next.yaml", manifest+"  dedupIds: 5000\n"+topic)
 	m2.run("mv next.yaml cluster.yaml")
 	expect("wait topic/orders --for=create --timeout 2m", "condition met")
-	expect("get nodes", "update pending")
+	eventually(t, 30*time.Second, "the observer shows that an update is pending", func() error {
+		if out, _ := m2.try("WIBER_KEY_FILE=wiber.key wiberctl get nodes"); !strings.Contains(out, "update pending") {
+			return errors.New(out)
+		}
+		return nil
+	})
 
 	m1.lose()
 	expect("wait node/n1 --for=jsonpath={.status.phase}=Unknown --timeout 2m", "condition met")

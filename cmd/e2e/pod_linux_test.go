@@ -147,6 +147,7 @@ func (p *pod) runContainer() (deleted bool) {
 		return true
 	}
 	p.pid.Store(int64(cmd.Process.Pid))
+	defer p.killWithTest(cmd.Process.Pid)()
 	running, exited := context.WithCancel(context.Background())
 	go func() {
 		cmd.Wait()
@@ -169,6 +170,21 @@ func (p *pod) runContainer() (deleted bool) {
 			<-running.Done()
 			return true
 		}
+	}
+}
+
+// killWithTest kills a process if the test's process dies before cancel is called. Pdeathsig cannot
+// do that, because the container changes its user.
+func (p *pod) killWithTest(pid int) (cancel func()) {
+	watchdog := exec.Command("sh", "-c", fmt.Sprintf("read line; kill -9 %d", pid))
+	_, err := watchdog.StdinPipe() // "read" returns when the test's end of the pipe is closed
+	if err := cmp.Or(err, watchdog.Start()); err != nil {
+		p.k.t.Errorf("start the watchdog of %s: %v", p.Metadata.Name, err)
+		return func() {}
+	}
+	return func() {
+		watchdog.Process.Kill()
+		watchdog.Wait()
 	}
 }
 

@@ -1,7 +1,6 @@
 package e2e
 
 import (
-	"context"
 	"fmt"
 	"net/http"
 	"os"
@@ -30,8 +29,6 @@ func TestKeyChangesWhileTheClusterRuns(t *testing.T) {
 	}
 	oldKey, newKey := string(text), strings.Repeat("5a", 32)+"\n"
 	oldPassword := strings.TrimSpace(c.run("password", "admin"))
-	ctx, cancel := context.WithTimeout(t.Context(), 3*time.Minute)
-	defer cancel()
 	for step, keys := range []string{oldKey + newKey, newKey + oldKey, newKey} {
 		if err := os.WriteFile(path, []byte(keys), 0o600); err != nil {
 			t.Fatal(err)
@@ -41,7 +38,7 @@ func TestKeyChangesWhileTheClusterRuns(t *testing.T) {
 		c.start()
 		for _, node := range c.names {
 			c.run("restart", node)
-			if _, err := c.client(client.Options{}, node).Publish(ctx, client.Message{Topic: "orders", Value: []byte(node)}); err != nil {
+			if _, err := c.client(client.Options{}, node).Publish(limited(t), client.Message{Topic: "orders", Value: []byte(node)}); err != nil {
 				t.Fatalf("step %d, %s: %v", step+1, node, err)
 			}
 			eventually(t, 30*time.Second, node+" hears the others", func() error { return c.hearsOthers(node) })

@@ -11,6 +11,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/wiber/wiber/timesvc"
 	"github.com/wiber/wiber/topics/client"
 )
 
@@ -50,7 +51,7 @@ func TestClientsOfAnotherMachineUseTLS(t *testing.T) {
 	})
 	m2.write("wiber.key", m1.run("cat .data/controller/key"))
 	const login = "WIBER_LOGIN=admin:$P WIBER_CA_FILE=ca.pem "
-	const kcat = "timeout 60 kcat -b m1:9401 -X security.protocol=SASL_SSL -X ssl.ca.location=ca.pem -X sasl.mechanism=PLAIN -X sasl.username=admin -X sasl.password=$P "
+	const kcat = "timeout 120 kcat -m 60 -b m1:9401 -X security.protocol=SASL_SSL -X ssl.ca.location=ca.pem -X sasl.mechanism=PLAIN -X sasl.username=admin -X sasl.password=$P "
 	m2.expectOutput([][2]string{
 		{"curl -sS --cacert ca.pem -u admin:$P https://m1:8080/topics/orders/messages", "first"},
 		{"curl -sS --cacert ca.pem -u admin:$P https://10.0.0.1:9301/topics/orders/messages", "first"},
@@ -79,6 +80,7 @@ func TestClientsOfAnotherMachineUseTLS(t *testing.T) {
 			t.Fatal(err)
 		}
 		defer conn.Close()
+		conn.SetDeadline(timesvc.Deadline(busy * 30 * time.Second))
 		io.WriteString(conn, "AUTH admin "+password+"\nPUB orders plain\n")
 		if got, _ := io.ReadAll(conn); !strings.HasPrefix(string(got), want) || strings.Contains(string(got), "+") {
 			t.Errorf("port %s: %q", port, got)
@@ -97,8 +99,7 @@ func TestClientsOfAnotherMachineUseTLS(t *testing.T) {
 			t.Fatal(err)
 		}
 		defer c.Close()
-		ctx, cancel := context.WithTimeout(t.Context(), 30*time.Second)
-		defer cancel()
+		ctx := limited(t)
 		receipt, err := c.Publish(ctx, client.Message{Topic: "orders", Value: []byte("second")})
 		if roots == pool && (err != nil || receipt.Offset != 1) {
 			t.Errorf("the Go client: offset %d, %v", receipt.Offset, err)
