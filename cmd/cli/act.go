@@ -170,8 +170,8 @@ func (a *app) restartCommand() *cobra.Command {
 	cmd := a.actionCommand(&cobra.Command{
 		Use:   "restart NODE",
 		Short: "Drain, stop and start a node",
-		Long: `Drains, stops and starts a node, and returns when it is ready, as start does. restart is
-refused while another node is being stopped or started. It is also refused if the cluster
+		Long: `Drains, stops and starts a node, and returns when it is ready, as start does. restart
+waits while another node is being stopped or started. It is refused if the cluster
 would lose its majority, unless you use --force. The node itself also waits until the other
 nodes can do without it; --force ends that wait.`,
 		Example: `  wiberctl restart n2

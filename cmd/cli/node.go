@@ -69,7 +69,7 @@ a key file with "openssl rand -hex 32", copy it to each machine, and specify it 
 	flags.StringVar(&f.id, "id", "", "the id of the `node` to run")
 	flags.StringVar(&f.config, "config", config.ClusterFile, "the `file` that declares the cluster; if the default one does not exist, the built-in cluster is used")
 	flags.String(config.DataRoot, "", "the `folder` that contains the nodes' folders (default: the dataRoot of the cluster)")
-	flags.String(config.KeyFile, "", "the `file` with the key of the cluster's nodes (default: key in the controller's state folder)")
+	flags.String(config.KeyFile, "", "the `file` with the key of the cluster's nodes (default: the one that the controller uses)")
 	accessFlags(cmd)
 	flags.StringSliceVar(&f.bootstrap, "bootstrap", nil, "form the cluster as soon as these `nodes` respond, without waiting for the others")
 	return cmd

@@ -113,7 +113,7 @@ nodes on this machine and prints the address of the web page.`,
 	// Package config reads these flags, along with the environment and the settings file.
 	flags := root.PersistentFlags()
 	flags.String(config.Server, "", "the controller's `URL` (default http://127.0.0.1:8080, or with GATEWAY_PORT that port)")
-	flags.String(config.KeyFile, "", "the `file` with the cluster's key (default: key in the controller's state folder)")
+	flags.String(config.KeyFile, "", "the `file` with the cluster's key (default: the one that the controller uses)")
 	flags.String(config.CAFile, "", "the `file` with the certificates to trust, as \"wiberctl certificate\" prints them; not needed with the cluster's key")
 	flags.String(config.Cluster, "", "the `name` of the cluster; needed only if there are several")
 	flags.StringP(config.Output, "o", "", "output `format`: wide, json, yaml, name, value or jsonpath=…; supported formats depend on the command")
