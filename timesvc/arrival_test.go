@@ -20,8 +20,13 @@ func TestArrivals(t *testing.T) {
 			clock := NewSystem(skew)
 			a, conn := openArrivals(t, clock)
 			buf, oob := make([]byte, 64), make([]byte, ArrivalBytes)
-			early := 0
-			for range 200 {
+			// At ignores a kernel timestamp if reading the clocks takes too long, which is common on a
+			// busy machine and under the race detector. So send until enough packets have one.
+			early, deadline := 0, time.Now().Add(time.Minute)
+			for n := 0; n < 200 || a.system != nil && early < 100; n++ {
+				if time.Now().After(deadline) {
+					t.Fatalf("only %d of %d packets have a kernel timestamp", early, n)
+				}
 				sent, _ := clock.Raw()
 				if _, err := conn.WriteToUDPAddrPort([]byte("P"), conn.LocalAddr().(*net.UDPAddr).AddrPort()); err != nil {
 					t.Fatal(err)
@@ -41,9 +46,6 @@ func TestArrivals(t *testing.T) {
 				if at < waited {
 					early++
 				}
-			}
-			if a.system != nil && early < 100 {
-				t.Fatalf("only %d of 200 packets have a kernel timestamp", early)
 			}
 			if runtime.GOOS == "linux" && a.system == nil {
 				t.Fatal("no kernel timestamps on Linux")
