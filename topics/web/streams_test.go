@@ -21,6 +21,11 @@ import (
 
 // streamsOf serves streams until the test ends. feed produces the content of each stream.
 func streamsOf(t *testing.T, feed func(*http.Request, *Stream)) (l *webtest.Listener, s *Streams) {
+	return streamsEndingWith(t, "the end", feed)
+}
+
+// streamsEndingWith is like streamsOf, with the given reason in the close frame.
+func streamsEndingWith(t *testing.T, reason string, feed func(*http.Request, *Stream)) (l *webtest.Listener, s *Streams) {
 	l = webtest.NewListener()
 	s = NewStreams(timesvc.NewSystem(timesvc.Skew{}))
 	web := &http.Server{Handler: http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
@@ -33,7 +38,7 @@ func streamsOf(t *testing.T, feed func(*http.Request, *Stream)) (l *webtest.List
 			t.Error(err)
 		}
 		feed(r, st)
-		st.End(websocket.CloseNormalClosure, "the end")
+		st.End(websocket.CloseNormalClosure, reason)
 	})}
 	served := make(chan error)
 	go func() { served <- web.Serve(l) }()
@@ -165,10 +170,10 @@ func TestAWebSocketWithoutPongsIsClosed(t *testing.T) {
 // Browsers and gorilla/websocket reject a close frame whose reason is not valid UTF-8.
 func TestLongCloseReasonIsCutBetweenCharacters(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		l, _ := streamsOf(t, func(_ *http.Request, st *Stream) { st.End(websocket.CloseGoingAway, strings.Repeat("é", 100)) })
+		l, _ := streamsEndingWith(t, strings.Repeat("é", 100), func(*http.Request, *Stream) {})
 		next, conn := open(t, l, "frames", "/")
 		defer conn.Close()
-		if _, err := next(); !websocket.IsCloseError(err, websocket.CloseGoingAway) {
+		if _, err := next(); !websocket.IsCloseError(err, websocket.CloseNormalClosure) {
 			t.Errorf("the stream ended with %v", err)
 		}
 	})
