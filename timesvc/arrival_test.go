@@ -21,11 +21,18 @@ func TestArrivals(t *testing.T) {
 			a, conn := openArrivals(t, clock)
 			buf, oob := make([]byte, 64), make([]byte, ArrivalBytes)
 			// At ignores a kernel timestamp if reading the clocks takes too long, which is common on a
-			// busy machine and under the race detector. So send until enough packets have one.
+			// busy machine and under the race detector. So repeat rounds of 200 packets until half
+			// of a round have one.
 			early, deadline := 0, time.Now().Add(time.Minute)
-			for n := 0; n < 200 || a.system != nil && early < 100; n++ {
-				if time.Now().After(deadline) {
-					t.Fatalf("only %d of %d packets have a kernel timestamp", early, n)
+			for n := 0; ; n++ {
+				if n == 200 {
+					if a.system == nil || early >= 100 {
+						break
+					}
+					if time.Now().After(deadline) {
+						t.Fatalf("only %d of 200 packets have a kernel timestamp", early)
+					}
+					n, early = 0, 0
 				}
 				sent, _ := clock.Raw()
 				if _, err := conn.WriteToUDPAddrPort([]byte("P"), conn.LocalAddr().(*net.UDPAddr).AddrPort()); err != nil {
