@@ -149,7 +149,7 @@ var (
 func (f *fetch) pollSource(ctx context.Context, s *source) error {
 	x, _, err := f.extent(s.stream)
 	if err == nil && s.offset > int64(x.Next) {
-		// A client that is told that its offset is out of range jumps to another offset, so that
+		// After an "offset out of range" error, a client jumps to another offset, so that
 		// error must be certain. This node may have been replaced as the leader without knowing it,
 		// and may lack the newest messages. So it first catches up, and then checks the partition's
 		// end again.
