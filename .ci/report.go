@@ -4,7 +4,8 @@
 // each package, the whole output of failed tests, and the skipped tests with the
 // reasons.
 //
-// It fails if a test failed, and with -no-skips also if one was skipped.
+// Report exits with status 1 if a test failed. With -no-skips, it also does so if a test was
+// skipped.
 package main
 
 import (
@@ -37,7 +38,7 @@ func main() {
 	for in.Scan() {
 		var e event
 		if json.Unmarshal(in.Bytes(), &e) != nil {
-			fmt.Println(in.Text()) // from the go command itself
+			fmt.Println(in.Text()) // a line that is not JSON comes from the go command itself
 			continue
 		}
 		key := [2]string{e.Package, e.Test}

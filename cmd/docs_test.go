@@ -14,9 +14,10 @@ import (
 	"unicode"
 )
 
-// docs collects the errors in the Markdown files of a tree: broken links, and names of tests that
-// do not exist. It does not follow links with a scheme. It also checks package comments: every test
-// that they name must exist, and every listed invariant must have a test of the same name.
+// docs collects the errors in the documentation of a source tree. In Markdown files, it finds
+// broken links and names of tests that do not exist. Links with a scheme, such as https:, are not
+// checked. In package comments, every test that is named must exist, and every listed invariant
+// must have a test of the same name.
 type docs struct {
 	tree  fs.FS
 	wrong []string
@@ -39,7 +40,8 @@ var (
 // invariant in such a list must have a test.
 const promise = "each with a test of the same name"
 
-// checkDocs returns the errors, one per line, and the number of pages.
+// checkDocs returns a line of text for each error in tree, and the number of pages (Markdown files)
+// that it read.
 func checkDocs(tree fs.FS) (wrong []string, pages int, err error) {
 	d := &docs{tree: tree, tests: map[string]bool{}, of: map[string]map[string]bool{}}
 	var files, sources []string
@@ -160,7 +162,8 @@ func lines(text string) func(yield func(string, bool) bool) {
 	}
 }
 
-// link returns why a link is broken, or an empty string.
+// link checks a link on the page "from". It returns why the link is broken, or an empty string if
+// it is not.
 func (d *docs) link(from, target string) (string, error) {
 	target, anchor, _ := strings.Cut(target, "#")
 	if scheme.MatchString(target) {
@@ -273,7 +276,8 @@ func TestBrokenLinksAreFound(t *testing.T) {
 	}
 }
 
-// checkDocs reports invariants that have no test.
+// checkDocs reports a package comment that lists an invariant without a test, names a test that the
+// package does not have, or announces invariants and lists none.
 func TestMissingTestsAreFound(t *testing.T) {
 	const head = "// Package a is one.\n//\n// Invariants, each with a test of the same name:\n//\n"
 	for _, tc := range []struct{ name, comment, want string }{
@@ -299,7 +303,8 @@ func TestMissingTestsAreFound(t *testing.T) {
 	}
 }
 
-// The layers table in this package matches the tables in the documents.
+// The variable "layers" in layers_test.go matches the tables of layers in docs/architecture.md and
+// docs/adr/002.md.
 func TestTablesOfLayersAreEqual(t *testing.T) {
 	names := []string{"base", "tools", "consensus", "topics", "server", "processes", "programs"}
 	for _, page := range []string{"../docs/architecture.md", "../docs/adr/002.md"} {

@@ -12,7 +12,7 @@ func TestViolationsAreFound(t *testing.T) {
 	w := module + "/"
 	for _, tc := range []struct {
 		name, file, source string
-		want               string // part of the single expected violation; empty if there is none
+		want               string // text that the only violation must contain; empty if none is expected
 	}{
 		{"up", "topics/a.go", imports(w + "member"), "topics/a.go:3:8: topics imports " + w + "member: it is in layer 5, above layer 3"},
 		{"down", "topics/a.go", imports(w + "manifests/v1alpha1"), ""},

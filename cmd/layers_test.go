@@ -20,9 +20,9 @@ import (
 
 const module = "github.com/wiber/wiber"
 
-// layers is the table in section 3 of docs/architecture.md. A package may import packages of lower
-// rows. In its own row it may import the packages to its left, but not across a "|". Packages in
-// row 0 do not import each other.
+// layers is the table in section 3 of docs/architecture.md. A package may import packages of rows
+// with a lower index. In its own row it may import the packages to its left, but not across a "|".
+// Packages in row 0 do not import each other.
 var layers = [][]string{
 	{"timesvc", "timesvc/latency", "timesvc/loglimit", "raftnode/vfs", "topics/batch", "topics/fifo", "topics/nodefile", "topics/nodestatus", "controller/store/boltfile", "config", "config/access", "config/key", "config/dataroot", "member/sim/planted", "ui"},
 	{"timesvc/timesvctest", "raftnode/vfs/vfstest", "raftnode/wal", "topics/wire", "manifests/v1alpha1", "topics/backup", "topics/client", "topics/bench", "topics/web", "topics/web/webtest", "topics/gateway", "member/gossip", "member/leave", "manifests", "controller/plan", "controller/proc", "controller/proc/proctest", "controller/store"},
@@ -33,13 +33,13 @@ var layers = [][]string{
 	{"member/sim", "|", "cmd/cli", "cmd/wiberctl"},
 }
 
-// testsOnly are the packages that are not in the table. They contain only tests, which may import
-// everything.
+// testsOnly lists the packages that are not in the table "layers". They contain only tests, which
+// may import every package of this module.
 var testsOnly = []string{"cmd", "cmd/e2e"}
 
 // The table "never" lists imports that are forbidden although the table "layers" allows them. A
-// package in the folder "from" must not import one in the folder "to", unless "except" lists it.
-// Each folder includes its subfolders.
+// package in the folder "from" must not import a package in the folder "to". The field "except"
+// lists the folders that it may import nevertheless. Each folder includes its subfolders.
 var never = []struct{ from, to, except, why string }{
 	{"raftnode", "topics", "", "raftnode never knows topics"},
 	{"controller", "topics", "topics/client topics/web topics/gateway topics/nodefile topics/nodestatus", "the controller speaks to nodes as any client does"},
@@ -47,26 +47,26 @@ var never = []struct{ from, to, except, why string }{
 	{"controller", "member", "", "the controller speaks to nodes as any client does"},
 }
 
-// doubleUsers may import test doubles (packages whose names end in "test") from non-test code. Test
-// doubles may also import each other.
+// doubleUsers lists the packages whose non-test code may import test doubles. A test double is a
+// package whose name ends in "test". Test doubles may also import each other.
 var doubleUsers = []string{"member/sim"}
 
-// The table "only" restricts some allowed imports: the package "from" may use only the listed names
-// of the package "of".
+// The table "only" restricts some allowed imports. When the package "from" imports the package
+// "of", it may use only the identifiers in "names".
 var only = []struct{ from, of, names string }{
 	{"topics", "raftnode", "Entry"},
-	{"topics", "raftnode/wal", "Pos Stream StreamRecord Located"}, // the position of an Entry, and the content of index files
+	{"topics", "raftnode/wal", "Pos Stream StreamRecord Located"}, // types for the position of an Entry and for the content of index files
 }
 
-// doors maps each external dependency to the packages that may import it. A name that ends in /…
-// includes its subpackages. Dependencies that only tests use are in testDoors.
+// doors maps each external dependency to the packages that may import it. A package name that ends
+// in /… also stands for the subpackages. Dependencies that only tests use are in testDoors.
 var doors = map[string][]string{
 	"github.com/spf13/cobra":                  {"cmd/cli"},
 	"github.com/spf13/pflag":                  {"cmd/cli"},
 	"github.com/spf13/viper":                  {"config"},
 	"github.com/hashicorp/memberlist":         {"member/gossip"},
 	"go.etcd.io/raft":                         {"raftnode/…"},
-	"google.golang.org/protobuf":              {"raftnode/…"}, // raft's messages
+	"google.golang.org/protobuf":              {"raftnode/…"}, // raft's messages are protocol buffers
 	"go.etcd.io/bbolt":                        {"controller/store/…"},
 	"github.com/twmb/franz-go/pkg/kmsg":       {"topics/kafka", "topics/bench", "member/sim", "cmd/cli"},
 	"github.com/HdrHistogram/hdrhistogram-go": {"topics/bench"},
@@ -84,8 +84,8 @@ var doors = map[string][]string{
 	"golang.org/x/sys":                        {"raftnode/vfs", "raftnode/transport", "controller/proc", "controller/store", "timesvc", "config/access", "cmd/e2e"},
 }
 
-// testDoors maps a dependency to packages whose tests may import it, in addition to those listed in
-// doors.
+// testDoors maps a dependency to the packages that may import it in their tests only. The packages
+// that doors lists for the dependency may import it too.
 var testDoors = map[string][]string{
 	"github.com/twmb/franz-go/pkg/kmsg": {"topics/batch", "topics/client", "topics/server", "member", "cmd/e2e"},
 	"github.com/twmb/franz-go":          {"cmd/e2e"},
@@ -100,7 +100,7 @@ var testDoors = map[string][]string{
 // guards restricts imports of standard packages in code other than tests.
 var guards = []struct {
 	imports string
-	from    []string // all packages, if empty
+	from    []string // the packages that must not import it; nil means all packages
 	except  []string
 	why     string
 }{
@@ -111,12 +111,12 @@ var guards = []struct {
 	{"log", nil, []string{}, "log/slog is passed in Options"},
 }
 
-// clock lists the functions of package time that use the machine's clock. Only timesvc may call
-// them.
+// clock lists the functions of package time that use the machine's clock. Outside of tests, only
+// timesvc may call them.
 //
-// Tests may measure time and wait with a deadline, but never sleep: a sleep is either too short for
-// a busy machine, or too long. In files that import testing/synctest, everything is allowed,
-// because time is simulated.
+// clockOfTests lists the functions that tests must not call. Tests may measure time and wait with a
+// deadline, but never sleep: a sleep is either too short for a busy machine, or too long. Test
+// files that import testing/synctest may call all these functions, because their time is simulated.
 var (
 	clock        = []string{"Now", "Since", "Until", "After", "Tick", "NewTimer", "NewTicker", "AfterFunc", "Sleep"}
 	clockOfTests = []string{"Tick", "Sleep"}
@@ -132,8 +132,8 @@ var starters = map[string][]string{
 // pure lists the packages that must not start goroutines.
 var pure = []string{"raftnode", "topics", "topics/batch", "topics/wire", "controller/plan", "manifests/v1alpha1"}
 
-// topLevel are the folders of the repository, except for those in .gitignore and those that begin
-// with a dot.
+// topLevel lists the folders that are allowed at the root of the repository. Folders that are in
+// .gitignore or whose names begin with a dot are not listed.
 var topLevel = []string{"cmd", "config", "controller", "docs", "manifests", "member", "raftnode", "timesvc", "topics", "ui"}
 
 var ignored = []string{"bin"}
@@ -146,10 +146,11 @@ type checker struct {
 	places map[string]place
 }
 
-// place is the position of a package in the table.
+// place is the position of a package in the table "layers". side is the number of "|" to the left
+// of the package in its row.
 type place struct{ row, side, column int }
 
-// check returns the violations in the tree, one per line, and the number of Go files.
+// check returns a line of text for each violation in tree, and the number of Go files that it read.
 func check(tree fs.FS) (wrong []string, files int, err error) {
 	c := &checker{tree: tree, places: map[string]place{}}
 	for row, cells := range layers {
@@ -187,7 +188,7 @@ func (c *checker) walk(dir string) error {
 			c.errorf("%s: not one of the top-level folders (%s)", name, strings.Join(topLevel, " "))
 		case e.IsDir():
 			if _, err := fs.Stat(c.tree, path.Join(name, "go.mod")); err == nil {
-				continue // another module
+				continue // the folder is a separate module, so the rules do not apply
 			}
 			if err := c.walk(name); err != nil {
 				return err
@@ -234,12 +235,12 @@ type sourceFile struct {
 	files *token.FileSet
 	pkg   string
 	test  bool
-	names map[string]string // name in the file -> import path
+	names map[string]string // the path of each import, by the name that the file uses for it
 }
 
 func (s *sourceFile) at(pos token.Pos) token.Position { return s.files.Position(pos) }
 
-// imported checks an import declaration and records the name.
+// imported checks an import declaration, and adds the import to s.names.
 func (s *sourceFile) imported(spec *ast.ImportSpec) {
 	imported, err := strconv.Unquote(spec.Path.Value)
 	if err != nil {
@@ -248,7 +249,7 @@ func (s *sourceFile) imported(spec *ast.ImportSpec) {
 	}
 	name := path.Base(imported)
 	if strings.HasPrefix(name, "v") && strings.Trim(name[1:], "0123456789") == "" {
-		name = path.Base(path.Dir(imported)) // for example math/rand/v2
+		name = path.Base(path.Dir(imported)) // skip the version: math/rand/v2 is named rand
 	}
 	if spec.Name != nil {
 		name = spec.Name.Name
@@ -279,7 +280,7 @@ func (s *sourceFile) allowed(imported string) string {
 	return ""
 }
 
-// allowedInside checks a package of this module.
+// allowedInside is the part of allowed that checks imports of this module's packages.
 func (s *sourceFile) allowedInside(imported string) string {
 	if slices.Contains(testsOnly, s.pkg) || imported == s.pkg {
 		return ""
@@ -315,7 +316,7 @@ func (s *sourceFile) allowedInside(imported string) string {
 
 func isDouble(pkg string) bool { return strings.HasSuffix(pkg, "test") }
 
-// allowedOutside checks a dependency.
+// allowedOutside is the part of allowed that checks imports of external dependencies.
 func (s *sourceFile) allowedOutside(imported string) string {
 	why := "new dependency: add it here and a line to docs/adr/001.md"
 	for dependency, pkgs := range testDoors {
@@ -344,7 +345,7 @@ func (s *sourceFile) isOneOf(pkgs []string) bool {
 	})
 }
 
-// below reports whether pkg is root or below it.
+// below reports whether pkg is the package root or one of its subpackages.
 func below(pkg, root string) bool { return pkg == root || strings.HasPrefix(pkg, root+"/") }
 
 // node checks a node of the syntax tree.

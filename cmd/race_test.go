@@ -8,7 +8,8 @@ import (
 	"testing"
 )
 
-// "make race" leaves out the packages that the Makefile lists as SINGLE.
+// "make race" does not test the packages that the Makefile lists in the variable SINGLE. These
+// packages must therefore start no goroutines, or their data races would not be found.
 func TestPackagesWithoutRaceDetectorStartNoGoroutines(t *testing.T) {
 	makefile, err := os.ReadFile("../Makefile")
 	if err != nil {

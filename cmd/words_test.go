@@ -13,8 +13,9 @@ import (
 	"testing"
 )
 
-// unusual are phrases that other projects do not use. They make readers stop, and searches do not
-// find them. Write what the program does: "the node restarts", "is in use", "retries".
+// unusual matches phrases that other projects do not use. Such phrases make readers stop, and a
+// user who searches for the usual words does not find them. Instead, write what the program does:
+// "the node restarts", "is in use", "retries".
 var unusual = regexp.MustCompile(`(?i)\b(nobody|somebody|anybody|everybody|whoever|meanwhile|anew|(goes?|went) on|(is|are|was|were|be) told|who asks|stands? (there|behind)|takes? nothing|knows? (no|nothing)|in vain|all the same)\b`)
 
 // Messages, help texts, the web page and the documents contain none of the unusual phrases.
@@ -48,7 +49,8 @@ func TestTextsUseCommonWords(t *testing.T) {
 // pageComment matches a comment in the web page's JavaScript.
 var pageComment = regexp.MustCompile(`^\s*//.*|\s// .*`)
 
-// textsOf returns the lines of a file that users may read, with their numbers.
+// textsOf returns the text in a file that users may see, line by line and with line numbers. For a
+// Go file, this is the string literals. For JavaScript, it is everything but the comments.
 func textsOf(name string, text []byte) func(yield func(int, string) bool) {
 	return func(yield func(int, string) bool) {
 		switch path.Ext(name) {

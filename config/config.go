@@ -1,14 +1,15 @@
-// Package config provides the settings of a process. They come from flags, environment
-// variables (WIBER_SERVER for --server), the settings file ($WIBER_CONFIG, or
-// wiber/config.yaml in the user's configuration folder), and defaults, in this order of
-// precedence.
+// Package config provides the settings of a process. Each setting is taken from the first of these
+// sources that has it: a flag, an environment variable (such as WIBER_SERVER for the flag
+// --server), the settings file, or the default. The settings file is the file that $WIBER_CONFIG
+// names, or else wiber/config.yaml in the user's configuration folder.
 //
 // Errors name the source of an invalid setting: the flag, the variable, or the file and its
 // key. Unknown keys in the settings file are errors; unknown variables are ignored. A setting
 // is checked only when it is used.
 //
-// This package contains the text of the built-in cluster, but package manifests parses it. No other
-// package imports viper. Start reading at Config.
+// This package also embeds the manifest of the built-in demo cluster, but only as text; package
+// manifests parses it. This is the only package that imports the configuration library viper. Start
+// reading at Config.
 package config
 
 import (
@@ -31,10 +32,11 @@ import (
 //go:embed cluster.yaml
 var clusterYAML []byte
 
-// ClusterFile is the name of the built-in cluster file, for messages.
+// ClusterFile is the file name that messages to the user give for the built-in cluster's manifest.
 const ClusterFile = "config/cluster.yaml"
 
-// ClusterYAML returns the text of the built-in demo cluster. The caller owns the result.
+// ClusterYAML returns the manifest of the built-in demo cluster. The result is a copy, which the
+// caller may change.
 func ClusterYAML() []byte { return slices.Clone(clusterYAML) }
 
 // The names of the settings. The setting key-file, for example, has the flag --key-file, the
@@ -68,8 +70,8 @@ const (
 	defaultState = ".data/controller"
 )
 
-// Config has the settings of a process. Each method reads and checks one setting, so an
-// invalid one affects only the commands that use it. The methods may be called concurrently.
+// Config has the settings of a process. Each method reads and checks one setting, so an invalid
+// setting affects only the commands that use it. The methods may be called concurrently.
 type Config struct {
 	flags map[string]string
 	file  func() (settingsFile, error)
@@ -81,32 +83,34 @@ func New(flags map[string]string) *Config {
 	return &Config{flags: flags, file: sync.OnceValues(readFile)}
 }
 
-// Server is the controller's URL for clients, without a trailing slash. Default:
-// http://127.0.0.1:8080, with the port of GATEWAY_PORT if set.
+// Server is the URL at which clients reach the controller, without a trailing slash. The default is
+// http://127.0.0.1:8080. If the environment variable GATEWAY_PORT is set, it replaces the port in
+// that default.
 func (c *Config) Server() (string, error) {
 	s, err := c.text(Server, validURL)
 	return strings.TrimRight(s, "/"), err
 }
 
-// ServerIsDefault reports whether the controller's address is the default one, so that a command
-// may start a controller there. An address whose port comes from GATEWAY_PORT still counts as the
-// default.
+// ServerIsDefault reports whether the controller's address is the default one. Only in that case
+// may a command start a controller automatically. An address whose port comes from GATEWAY_PORT
+// still counts as the default.
 func (c *Config) ServerIsDefault() bool {
 	_, from, err := c.lookup(Server)
 	return err == nil && (from == fromDefault || from == gatewayPort)
 }
 
-// Cluster is the cluster that commands apply to. It may be empty if there is only one.
+// Cluster is the name of the cluster that commands apply to. It may be empty if the controller has
+// only one cluster.
 func (c *Config) Cluster() (string, error) { return c.text(Cluster, nil) }
 
 // Output is the output format of commands.
 func (c *Config) Output() (string, error) { return c.text(Output, nil) }
 
-// NoHeaders omits the header of tables.
+// NoHeaders reports whether commands print tables without the header row.
 func (c *Config) NoHeaders() (bool, error) { return c.truth(NoHeaders) }
 
-// Listen is the address that the controller listens on. Default: 127.0.0.1:8080, with the port
-// of GATEWAY_PORT if set.
+// Listen is the address that the controller listens on. The default is 127.0.0.1:8080. If the
+// environment variable GATEWAY_PORT is set, it replaces the port in that default.
 func (c *Config) Listen() (string, error) { return c.text(Listen, validAddress) }
 
 // State is the controller's folder. Default: .data/controller.
@@ -118,8 +122,8 @@ func (c *Config) State() (string, error) {
 	return state, err
 }
 
-// AllowedHosts are additional host names of the controller and the nodes: see Hosts in
-// access.Options.
+// AllowedHosts are additional host names that clients may use in HTTP requests to the controller
+// and the nodes. See Hosts in access.Options.
 func (c *Config) AllowedHosts() ([]string, error) { return c.list(AllowedHosts, validHost) }
 
 // AllowedOrigins are the web sites whose pages may use the API: see Origins in access.Options.
@@ -138,24 +142,25 @@ func (c *Config) KeyFile() (string, error) { return c.path(KeyFile) }
 // CAFile is the file with the certificates that a command trusts when it connects with TLS.
 func (c *Config) CAFile() (string, error) { return c.path(CAFile) }
 
-// TLSCert is the file with the certificate that the controller or a node shows to clients. If it is
-// empty, the certificate is derived from the key.
+// TLSCert is the file with the certificate that the controller or a node shows to clients. If the
+// setting is empty, the certificate is derived from the nodes' shared key (see KeyFile).
 func (c *Config) TLSCert() (string, error) { return c.path(TLSCert) }
 
 // TLSKey is the file with the private key of TLSCert.
 func (c *Config) TLSKey() (string, error) { return c.path(TLSKey) }
 
 // DataRoot is the folder that contains the nodes' folders. The setting applies to a node that is
-// started manually. If it is empty, the cluster's data root is used.
+// started manually. If the setting is empty, the data root from the cluster's manifest is used.
 func (c *Config) DataRoot() (string, error) { return c.path(DataRoot) }
 
-// Nodes are the client addresses, host:port, that commands connect to. If there are none, commands
-// ask the controller.
+// Nodes are the addresses (host:port) of the nodes' client ports, to which commands connect. If the
+// list is empty, commands ask the controller for the addresses.
 func (c *Config) Nodes() ([]string, error) { return c.list(Nodes, validAddress) }
 
-// Login is the name and password, NAME:PASSWORD, of a user who cannot read the cluster's key. It
-// has no flag, because other users of the machine can see the command line of a process. A settings
-// file that contains it must not be readable by others.
+// Login is a name and password in the form NAME:PASSWORD. It is for users who cannot read the
+// cluster's key. The setting has no flag, because other users of the machine can see the command
+// line of a process. If the setting comes from the settings file, other users must not be able to
+// read that file.
 func (c *Config) Login() (string, error) {
 	login, err := c.text(Login, validLogin)
 	if from := c.From(Login); err == nil && login != "" && from != variableOf(Login) {
@@ -172,8 +177,9 @@ func (c *Config) TestClock() string { return os.Getenv("WIBER_TEST_CLOCK") }
 // TERM and NO_COLOR (https://no-color.org).
 func (c *Config) Colours() bool { return os.Getenv("NO_COLOR") == "" && os.Getenv("TERM") != "dumb" }
 
-// From returns the source of a setting for messages: "--server", "WIBER_SERVER", the path of
-// the settings file, "GATEWAY_PORT" or "default".
+// From returns where the value of a setting comes from, for use in messages to the user. For the
+// setting Server, for example, the result is "--server", "WIBER_SERVER", the path of the settings
+// file, "GATEWAY_PORT" or "default".
 func (c *Config) From(name string) string {
 	_, from, _ := c.lookup(name)
 	return from
@@ -185,7 +191,8 @@ const (
 	fileVariable = "WIBER_CONFIG"
 )
 
-// Editor returns the shell command for editing a file: VISUAL, EDITOR, or vi.
+// Editor returns the shell command for editing a file. It is the value of the environment variable
+// VISUAL, or else that of EDITOR, or else "vi".
 func (c *Config) Editor() string {
 	for _, variable := range []string{"VISUAL", "EDITOR"} {
 		if value := os.Getenv(variable); strings.TrimSpace(value) != "" {
@@ -200,8 +207,8 @@ func variableOf(name string) string {
 	return "WIBER_" + strings.ToUpper(strings.ReplaceAll(name, "-", "_"))
 }
 
-// lookup returns the value of a setting and its source. Sources of lower precedence are not
-// read, so errors in them do not matter.
+// lookup returns the value of a setting and its source. It stops at the first source that has a
+// value, so an error in a source of lower precedence does not matter.
 func (c *Config) lookup(name string) (value any, from string, err error) {
 	if value, ok := c.flags[name]; ok {
 		return value, "--" + name, nil
@@ -235,9 +242,9 @@ func (c *Config) fallback(name string) (value any, from string, err error) {
 	return nil, fromDefault, nil
 }
 
-// port returns the controller's default port. It ignores a GATEWAY_PORT that is a URL, such as
-// tcp://10.96.0.12:80, because Kubernetes sets that in every container if a Service is named
-// gateway.
+// port returns the controller's default port: the value of GATEWAY_PORT, or else 8080. It ignores a
+// GATEWAY_PORT that is a URL, such as tcp://10.96.0.12:80. Kubernetes sets the variable to such a
+// URL in every container if there is a Service named gateway.
 func (c *Config) port() (port, from string, err error) {
 	value := os.Getenv(gatewayPort)
 	if value == "" || strings.Contains(value, "://") {
@@ -333,8 +340,8 @@ func (c *Config) path(name string) (string, error) {
 }
 
 // Path expands a leading ~ in a path to the user's home folder. This is needed because shells do
-// not expand it in --state=~/wiber, and nothing expands it in files. Path returns an error for
-// $VARIABLE and ~user, which it does not expand.
+// not expand the ~ in --state=~/wiber, and a path in a file never passes through a shell. Path does
+// not expand $VARIABLE or ~user, and returns an error for them.
 func Path(path string) (string, error) {
 	first, rest, _ := strings.Cut(path, "/")
 	switch {
@@ -368,7 +375,7 @@ func (c *Config) truth(name string) (bool, error) {
 	})
 }
 
-// list reads names separated by commas, or a YAML list.
+// list reads a setting whose value is either a string of comma-separated items or a YAML list.
 func (c *Config) list(name string, valid func(string) error) ([]string, error) {
 	return read(c, name, func(value any) (items []string, err error) {
 		switch v := value.(type) {

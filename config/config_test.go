@@ -9,8 +9,8 @@ import (
 	"testing"
 )
 
-// settings are the settings of a test case. file is the content of the settings file in the
-// user's folder.
+// settings describes the flags, environment variables and settings file of a test case. file is the
+// content of the settings file in the user's configuration folder.
 type settings struct {
 	flags map[string]string
 	env   map[string]string
@@ -129,7 +129,8 @@ func TestValidHostsAndOrigins(t *testing.T) {
 	}
 }
 
-// In a Kubernetes cluster with a Service named gateway, every container has this variable.
+// In a Kubernetes cluster with a Service named gateway, Kubernetes sets GATEWAY_PORT to a URL in
+// every container. Such a value must not change the default addresses or cause an error.
 func TestTheGatewayPortOfKubernetesIsIgnored(t *testing.T) {
 	v, _, err := settings{env: map[string]string{"GATEWAY_PORT": "tcp://10.96.0.12:80"}}.values(t)
 	if err != nil || v.Server != "http://127.0.0.1:8080" || v.Listen != "127.0.0.1:8080" {
@@ -137,8 +138,8 @@ func TestTheGatewayPortOfKubernetesIsIgnored(t *testing.T) {
 	}
 }
 
-// An invalid setting does not affect the others, and flags and variables do not depend on the
-// settings file.
+// An invalid setting does not affect the other settings. A setting that comes from a flag or a
+// variable can be read even if the settings file is invalid.
 func TestOnlyUsedSettingsAreChecked(t *testing.T) {
 	wrong := settings{env: map[string]string{
 		"GATEWAY_PORT": "80a", "WIBER_NODES": "a", "WIBER_NO_HEADERS": "perhaps", "WIBER_READ_ONLY": "perhaps", "WIBER_ALLOWED_HOSTS": ",",
@@ -158,7 +159,8 @@ func TestOnlyUsedSettingsAreChecked(t *testing.T) {
 	}
 }
 
-// The home folder may be unreadable, for example if HOME is /dev/null or belongs to another user.
+// The defaults apply, without an error, if the home folder cannot be read. That happens, for
+// example, if HOME is /dev/null or a folder of another user.
 func TestUnreadableHomeFolder(t *testing.T) {
 	file := filepath.Join(t.TempDir(), "file")
 	if err := os.WriteFile(file, nil, 0o644); err != nil {
@@ -183,7 +185,7 @@ func TestErrorsNameTheSource(t *testing.T) {
 	for _, tc := range []struct {
 		name     string
 		settings settings
-		want     string // FILE stands for the path of the settings file
+		want     string // start of the expected error; FILE stands for the settings file's path
 	}{
 		{"a flag", settings{flags: map[string]string{"server": "localhost:8080"}}, `--server: "localhost:8080" is not an address such as http://127.0.0.1:8080`},
 		{"a variable", settings{env: map[string]string{"WIBER_SERVER": "ftp://x"}}, `WIBER_SERVER: "ftp://x" is not`},

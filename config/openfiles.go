@@ -2,8 +2,8 @@ package config
 
 import "syscall"
 
-// OpenFiles returns the maximum number of open files and connections of this process (ulimit
-// -n).
+// OpenFiles returns how many files and connections this process may have open at the same time, as
+// shown by "ulimit -n".
 func OpenFiles() int {
 	const unknown, enough = 1024, 1 << 20
 	var limit syscall.Rlimit

@@ -7,7 +7,8 @@ import (
 	"github.com/wiber/wiber/config/access"
 )
 
-// permissions are the rules in spec.access of all clusters, as the API enforces them.
+// permissions holds the rules from spec.access of all clusters, in the form that the API uses to
+// check requests.
 type permissions struct {
 	list    access.List
 	current atomic.Bool // false if a cluster has changed since list was set
@@ -16,9 +17,10 @@ type permissions struct {
 
 // refreshAccess updates the permissions if a cluster has changed.
 //
-// A request need not name a cluster if there is only one. If there are several, such a request gets
-// no permissions for topics, but every name that is listed in spec.access of any cluster may see the
-// clusters and their nodes.
+// A request that does not name a cluster uses the rules stored under "". If there is only one
+// cluster, these are the rules of that cluster. If there are several, these rules give no
+// permissions for topics. They only let a client see the clusters and their nodes, provided that
+// its name is listed in spec.access of any cluster.
 func (c *Controller) refreshAccess() {
 	p := &c.permissions
 	p.mu.Lock()

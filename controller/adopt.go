@@ -15,11 +15,13 @@ import (
 	"github.com/wiber/wiber/topics/nodestatus"
 )
 
-// The controller adopts a running node in two ways: from the record that an earlier controller
-// wrote (load), or by asking the node's HTTP port for its identity (findRunning). An adopted node
-// is managed like any other, except that its exit code may be unavailable.
+// The controller adopts a running node in two ways: from the record (a store.Run) that an earlier
+// controller wrote about the node's process (see load), or by asking the node for its identity over
+// HTTP (see findRunning). An adopted node is managed like any other, except that its exit code may
+// be unavailable.
 
-// load reads the record of a node once, and adopts the recorded process if it is still running.
+// load reads the stored record of a node, and adopts the recorded process if it is still running.
+// After load has succeeded for a node, further calls do nothing.
 func (c *Controller) load(n *node) error {
 	m := &n.machine
 	if m.loaded {
@@ -44,8 +46,9 @@ func (c *Controller) load(n *node) error {
 		return err
 	}
 	if run.Process == nil {
-		// The previous controller may have recorded the exit of the process, and then exited itself
-		// before it wrote the line about that exit to the node's log.
+		// The previous controller may have stopped after it recorded the exit of the process, but
+		// before it wrote the line about that exit to the node's log. Write the line if it is
+		// missing.
 		c.logEnd(&run)
 		m.loaded = true
 		return nil
@@ -61,8 +64,9 @@ func (c *Controller) load(n *node) error {
 	return err
 }
 
-// adoptRecorded adopts the recorded process, whose pid, start time and boot id are unchanged. The
-// first probe then checks the identity that the node reports (see confirm).
+// adoptRecorded adopts the process p. The caller has checked that the pid, start time and boot id
+// of p match the node's record. The first probe later checks the identity that the node reports
+// (see confirm).
 func (c *Controller) adoptRecorded(n *node, cl *v1alpha1.Cluster, p proc.Process) error {
 	m := &n.machine
 	c.attach(n, p, true)
@@ -84,8 +88,8 @@ func (c *Controller) adoptRecorded(n *node, cl *v1alpha1.Cluster, p proc.Process
 	return c.resumeHold(n)
 }
 
-// recordMissedExit records that the process exited while no controller was running. The reason is
-// unknown, so there is no back-off.
+// recordMissedExit records that the process exited while no controller was running. The reason for
+// the exit is unknown, so it does not count as a failure and causes no back-off.
 func (c *Controller) recordMissedExit(n *node, cl *v1alpha1.Cluster) error {
 	m := &n.machine
 	pid := m.run.Process.PID
@@ -111,9 +115,10 @@ func (c *Controller) recordMissedExit(n *node, cl *v1alpha1.Cluster) error {
 	return nil
 }
 
-// findRunning adopts a process of the node that has no record. This happens if a user started the
-// process, if a controller exited before recording it, or if the records were lost. The identity
-// that the node reports is checked against the operating system (see claim).
+// findRunning adopts a running process of the node for which the controller has no record. Such a
+// process exists if a user started it, if a controller exited before recording it, or if the
+// records were lost. The identity that the node reports is compared with what the operating system
+// says about the process (see claim).
 func (c *Controller) findRunning(ctx context.Context, n *node, cl *v1alpha1.Cluster) error {
 	m := &n.machine
 	spec, ok := cl.Spec.Node(n.key.node)
@@ -123,7 +128,7 @@ func (c *Controller) findRunning(ctx context.Context, n *node, cl *v1alpha1.Clus
 	answer, err := c.o.nodes.Identity(ctx, address(spec, spec.HTTPPort))
 	if err != nil || answer.Node == "" {
 		m.refused = ""
-		return nil // no node answers; if another program uses the port, start reports it
+		return nil // no node answers; if another program has the port, starting the node reports that
 	}
 	p, err := c.claim(ctx, n.key, &cl.Spec, spec, answer)
 	if errors.Is(err, proc.ErrGone) {
@@ -149,9 +154,9 @@ func (c *Controller) findRunning(ctx context.Context, n *node, cl *v1alpha1.Clus
 	run.DataDir = filepath.Join(cl.Spec.DataRoot, spec.ID)
 	run.Ports = []int{spec.Port, spec.PeerPort, spec.HTTPPort, spec.KafkaPort}
 	run.Address = m.place.address
-	// Assume that the settings of the process match the spec, so that the node is not restarted. If
-	// the cluster is on several machines and the assumption is wrong, the first probe corrects the
-	// record.
+	// Assume that the settings of the process match the spec, so that the node is not restarted. In
+	// a cluster that spans several machines, the first probe replaces this assumption with the
+	// settings that the node reports.
 	run.Settings, run.Generation = cl.Spec.SettingsHash(), cl.Generation
 	run.UID = answer.UID
 	run.Incarnation = answer.Incarnation
@@ -176,10 +181,11 @@ func (c *Controller) findRunning(ctx context.Context, n *node, cl *v1alpha1.Clus
 	return c.resumeHold(n)
 }
 
-// claim returns the process that sent answer, if that process is this node. The cluster, node name
-// and data folder must match, and the pid must exist. After it has got a handle on the process,
-// claim asks the node for its identity a second time. Otherwise the node could have exited after
-// its first answer, and the handle could refer to another process that has reused the pid.
+// claim checks that answer came from the node k, and returns the node's process. The cluster, node
+// name and data folder in answer must be the expected ones, and the pid must exist. After claim has
+// obtained a handle on the process, it asks the node for its identity a second time. Otherwise the
+// node could have exited after its first answer, and the handle could refer to another process that
+// has reused the pid.
 func (c *Controller) claim(ctx context.Context, k key, cluster *v1alpha1.ClusterSpec, spec v1alpha1.NodeSpec, answer nodestatus.Identity) (proc.Process, error) {
 	if answer.Node != k.node || answer.Cluster != k.cluster {
 		return nil, fmt.Errorf("port %d is in use by node %s of cluster %s (pid %d); stop it or choose another port", spec.HTTPPort, answer.Node, answer.Cluster, answer.PID)
@@ -208,8 +214,8 @@ func (c *Controller) claim(ctx context.Context, k key, cluster *v1alpha1.Cluster
 	return p, nil
 }
 
-// confirm checks that the process that answers on the node's port is the recorded one, and records
-// its incarnation. It does nothing if the process is already confirmed.
+// confirm checks that the recorded process is the one that answers on the node's port, and stores
+// the incarnation that the node reports. It does nothing if the process is already confirmed.
 func (c *Controller) confirm(ctx context.Context, n *node, cl *v1alpha1.Cluster, spec v1alpha1.NodeSpec) error {
 	m := &n.machine
 	if m.confirmed {

@@ -13,7 +13,7 @@ import (
 	"github.com/wiber/wiber/topics/nodestatus"
 )
 
-// probe gets the state of a running node.
+// probe asks a node that runs on this machine for its readiness and status, and records the result.
 func (c *Controller) probe(ctx context.Context, n *node, cl *v1alpha1.Cluster) {
 	m := &n.machine
 	spec, ok := cl.Spec.Node(n.key.node)
@@ -21,7 +21,10 @@ func (c *Controller) probe(ctx context.Context, n *node, cl *v1alpha1.Cluster) {
 		return
 	}
 	if m.place.unresolved && m.run.Address != "" {
-		spec.Host = m.run.Address // a node that counts as not ready is not protected from restarts
+		// The host name cannot be resolved at the moment, so use the address that the node was
+		// started with. Otherwise the probe would fail and a healthy node would count as not ready.
+		// The controller could then restart the node even though the quorum depends on it.
+		spec.Host = m.run.Address
 	}
 	addr := address(spec, spec.HTTPPort)
 	ready := c.o.nodes.Ready(ctx, addr)
@@ -47,8 +50,9 @@ func (c *Controller) probe(ctx context.Context, n *node, cl *v1alpha1.Cluster) {
 		return
 	}
 	if cl.Spec.IsSpread() && st.Process.Settings != "" {
-		// The controllers of the other machines know only what the node reports. If that is outdated,
-		// they wait for its restart, whatever the record says.
+		// Trust the settings that the node reports more than our record. The controllers of the
+		// other machines see only the reported settings. If those are outdated, these controllers
+		// wait for the node to restart, so this controller must restart it.
 		m.run.Settings = st.Process.Settings
 	}
 	c.answered(n, st, ready)
@@ -77,14 +81,14 @@ func (c *Controller) answered(n *node, st nodestatus.Status, ready error) {
 		m.notReady = briefly(ready)
 	}
 	if why := m.diskFull(); why != "" && !m.ready {
-		// Prefer the full disk as the reason. Ready was called before Status, so its response may
-		// not mention the full disk yet.
+		// Prefer the full disk as the reason. The readiness probe was answered before the status
+		// request, so the probe's answer may not mention the full disk yet.
 		m.notReady = why
 	}
 }
 
-// exiting reports whether a process that has stopped responding is exiting. The connections of a
-// process close shortly before its exit is visible.
+// exiting reports whether a process that has stopped responding exits within exitTimeout. It has to
+// wait, because the connections of a process close shortly before its exit is visible.
 func (c *Controller) exiting(p proc.Process) bool {
 	timer := c.clock.NewTimer(exitTimeout)
 	defer timer.Stop()

@@ -11,8 +11,8 @@ import (
 // maxChanges is the maximum number of changes listed in one event.
 const maxChanges = 5
 
-// clusterChanges describes the changes of a cluster: "stopping n1, n2" or "dedupIds changed from
-// 1000 to 2000".
+// clusterChanges describes the changes of a cluster for an event, for example "stopping n1, n2" or
+// "dedupIds changed from 1000 to 2000".
 func clusterChanges(old, cl *v1alpha1.Cluster) string {
 	old = old.Clone()
 	var stop, start []string
@@ -38,8 +38,9 @@ func clusterChanges(old, cl *v1alpha1.Cluster) string {
 	return describeChanges(append(parts, specChanges(old.Spec, cl.Spec)...))
 }
 
-// topicChanges describes the changes of a topic. old is nil if a concurrent request created the
-// topic.
+// topicChanges describes the changes of a topic for an event. old is nil if the previous version is
+// unknown because a concurrent request created the topic. The result then gives only the number of
+// partitions.
 func topicChanges(old, t *v1alpha1.Topic) string {
 	if old == nil {
 		return plural(t.Spec.Partitions, "partition")
@@ -57,7 +58,8 @@ func describeChanges(parts []string) string {
 	return strings.Join(parts, "; ")
 }
 
-// specChanges describes each changed field with its values.
+// specChanges returns one description for each changed field, such as "partitions changed from 3 to
+// 6".
 func specChanges(old, spec any) (changes []string) {
 	for _, c := range manifests.Changes(old, spec) {
 		switch {

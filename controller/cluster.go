@@ -13,12 +13,13 @@ import (
 	"github.com/wiber/wiber/manifests/v1alpha1"
 )
 
-// purgeAnnotation marks a cluster whose data must be removed. The data is removed when the deletion
-// of the cluster completes or, if the cluster is not being deleted, before its nodes start again.
+// purgeAnnotation marks a cluster whose data must be removed. If the cluster is being deleted, the
+// data is removed when the deletion completes. Otherwise the data is removed before the cluster's
+// nodes start again.
 const purgeAnnotation = v1alpha1.Group + "/purge-data"
 
-// reconcileCluster performs one pass over a cluster: it creates and removes Node objects, wakes
-// nodes that need an action, and summarises their status.
+// reconcileCluster performs one pass over a cluster: it creates and removes Node objects, queues
+// the nodes that need an action, and summarises the status of all nodes in the cluster's status.
 func (c *Controller) reconcileCluster(cl *v1alpha1.Cluster) (again time.Duration, err error) {
 	k := key{cluster: cl.Name}
 	if cl.DeletionTimestamp == nil {
@@ -92,9 +93,9 @@ func (c *Controller) reconcileCluster(cl *v1alpha1.Cluster) (again time.Duration
 	return resync, nil
 }
 
-// reportedReady reports whether the stored status of a node says that it is ready. The cluster
-// becomes Ready only after these statuses are written, so a client that waits for the cluster and
-// then reads its nodes finds them ready too.
+// reportedReady reports whether the stored Node object with this id says that the node is ready. A
+// node counts toward the cluster's Ready condition only when that is the case. So if a client waits
+// until the cluster is Ready and then reads the Node objects, they are ready too.
 func reportedReady(objects []v1alpha1.Node, id string) bool {
 	return slices.ContainsFunc(objects, func(n v1alpha1.Node) bool {
 		return n.Name == id && v1alpha1.IsConditionTrue(n.Status.Conditions, v1alpha1.NodeReady)
@@ -124,7 +125,7 @@ func (c *Controller) makeNodes(cl *v1alpha1.Cluster) error {
 		case store.Created:
 			c.normal(key{cl.Name, spec.ID}, v1alpha1.EventCreated, "on %s", address(spec, spec.Port))
 		case store.Configured:
-			c.queue.Add(key{cl.Name, spec.ID}) // its status may have to report the new generation
+			c.queue.Add(key{cl.Name, spec.ID}) // the node's status may have to report the new generation
 		}
 		c.node(key{cl.Name, spec.ID})
 	}

@@ -150,14 +150,14 @@ func (c *Controller) Restart(ctx context.Context, cluster, id string, force bool
 		refusal.Reason = "it is already being stopped or restarted"
 	case !force:
 		// Refuse only if the quorum would be lost. If another node is merely being stopped or
-		// started, the restart waits for it.
+		// started, the restart is accepted and waits until that has finished.
 		if a := plan.RefuseRestart(&cl.Spec, c.stateLocked(cl), id); a.Quorum {
 			refusal = a
 		}
 	}
 	if refusal.Reason == "" {
 		n.refusal = plan.Action{}
-		n.clear = true // end its back-off or halt; a hold is released below
+		n.clear = true // end the node's back-off or halt; if the node is held down, release below ends that
 		if n.lives() {
 			n.observed.Request = plan.Restart
 			if force {
@@ -178,7 +178,8 @@ func (c *Controller) Restart(ctx context.Context, cluster, id string, force bool
 }
 
 // refusedAction records an event and returns an error that says why a node cannot be stopped or
-// restarted. If --force would help, the error says so.
+// restarted. If --force would help, the error says so, using the verb in forced: "stops" or
+// "restarts".
 func (c *Controller) refusedAction(k key, refusal plan.Action, forced string) error {
 	why := refusal.Reason
 	if refusal.Quorum {
@@ -187,16 +188,17 @@ func (c *Controller) refusedAction(k key, refusal plan.Action, forced string) er
 	return c.refused(k, false, v1alpha1.Conflict(v1alpha1.KindNode, k.node, why))
 }
 
-// waitObserved waits until this controller has observed all nodes of a cluster. Until then, it
-// cannot tell whether stopping a node would lose the quorum.
+// waitObserved waits until this controller has observed all nodes of a cluster. Before that, the
+// controller cannot tell whether stopping a node would lose the quorum.
 func (c *Controller) waitObserved(ctx context.Context, cluster string) error {
 	return c.wait(ctx, func() (bool, error) {
 		return !slices.ContainsFunc(c.nodesLocked(cluster), func(n *node) bool { return n.reported.generation == 0 }), nil
 	})
 }
 
-// waitStarted waits until the node has started with a new process. before is the state that the node
-// had reported when the request began. It returns an error if the start fails or is refused.
+// waitStarted waits until the node has started with a new process, and returns an error if the
+// start fails or is refused. The parameter before is the value of n.reported when the request
+// began.
 func (c *Controller) waitStarted(ctx context.Context, n *node, before reported) error {
 	var refusal plan.Action
 	patience := c.newPatience()
@@ -228,9 +230,10 @@ func (c *Controller) waitStarted(ctx context.Context, n *node, before reported) 
 	return err
 }
 
-// startedLocked reports whether a request can stop waiting for a node that was started. It can if
-// the node is ready, is still not ready after awaitReady, or is read-only because its disk is full.
-// It also can if the node has recovered its log but too few nodes are running to form a quorum.
+// startedLocked reports whether a request can stop waiting for a node that was started. That is so
+// in four cases: the node is ready; it is still not ready after the time awaitReady; it is
+// read-only because its disk is full; or it has recovered its log, but too few nodes are running to
+// form a quorum.
 func (c *Controller) startedLocked(n *node) bool {
 	switch {
 	case !n.observed.Alive:
@@ -327,7 +330,8 @@ func (c *Controller) Stop(ctx context.Context, cluster, id string, force bool) e
 	return c.waitStopped(ctx, cl.Name, id)
 }
 
-// waitStopped waits until the nodes have no process. It returns an error if one was started again.
+// waitStopped waits until none of the nodes has a process. It returns an error if another request
+// starts one of them before it has exited.
 func (c *Controller) waitStopped(ctx context.Context, cluster string, ids ...string) error {
 	patience := c.newPatience()
 	return c.wait(ctx, func() (bool, error) {
@@ -390,7 +394,7 @@ func (c *Controller) startNodes(ctx context.Context, cl *v1alpha1.Cluster, ids .
 	}
 	for _, w := range nodes {
 		if err := c.waitStarted(ctx, w.n, w.before); err != nil {
-			return err // the others continue to start
+			return err // the other nodes continue to start
 		}
 	}
 	return nil
@@ -478,9 +482,10 @@ func (c *Controller) setStopped(cluster string, stopped bool, check func(*v1alph
 	return c.propagate(cl)
 }
 
-// propagate does the work that follows after a spec is stored. It schedules an exchange with the
-// other controllers, writes the cluster file that nodes read, updates the Node objects so that
-// clients see their new generations, and releases the holds of stopped nodes. applyMu must be held.
+// propagate must be called with applyMu held after a spec is stored. It schedules an exchange with
+// the other controllers, and writes the cluster file that nodes read. It then updates the Node
+// objects, so that clients see the new generations of these objects. Finally it releases the holds
+// of nodes that the spec marks as stopped.
 func (c *Controller) propagate(cl *v1alpha1.Cluster) error {
 	c.shareSoon()
 	c.writeFiles(cl.Name)

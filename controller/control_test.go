@@ -35,7 +35,8 @@ func (w *world) stoppedInSpec() (ids []string) {
 	return ids
 }
 
-// ready returns the cluster's Ready condition if it refers to the latest spec.
+// ready returns the cluster's Ready condition. If the condition is missing or refers to an older
+// spec, ready returns one with the status Unknown.
 func (w *world) ready() *v1alpha1.Condition {
 	w.t.Helper()
 	cl, err := w.cluster("demo")
@@ -53,8 +54,8 @@ func (w *world) becomesReady() {
 }
 
 // A user may give up the quorum on purpose by stopping two of three nodes. But if one node is down
-// because of a fault, stopping a second is rejected: the user may not know that it would lose the
-// quorum.
+// because of a fault, a request to stop a second node is rejected unless it uses force. The user
+// may not know about the fault, and so not expect to lose the quorum.
 func TestStopKeepsMajority(t *testing.T) {
 	story(t, func(t *testing.T, w *world) {
 		w.running(nil)
@@ -179,7 +180,8 @@ func TestSettingsThatCannotBeAppliedAreReported(t *testing.T) {
 	})
 }
 
-// A request that waits for a node to start or exit returns when another request wants the opposite.
+// A request that is waiting for a node to start or exit fails with a conflict when another request
+// asks for the opposite.
 func TestOppositeRequestEndsWait(t *testing.T) {
 	background := context.Background()
 	for name, c := range map[string]struct {
@@ -245,12 +247,13 @@ func TestOneOfFiveNodesRestartsAtATime(t *testing.T) {
 
 		// A node that never becomes ready does not delay the restart of others forever.
 		w.nodes.set(func() { w.nodes.unready["n1"] = "its clock is wrong" })
-		must(t, w.Restart(t.Context(), "", "n1", false)) // returns after awaitReady
+		must(t, w.Restart(t.Context(), "", "n1", false)) // gives up waiting for n1 after the time awaitReady
 		must(t, w.Restart(t.Context(), "", "n2", false))
 	})
 }
 
-// A node may have started to hang since its last probe, so a stop probes the other nodes first.
+// A node may have started to hang since its last probe. So before the controller stops or restarts
+// a node, it probes the other nodes again, and refuses if the quorum would be lost.
 func TestStopProbesOtherNodesFirst(t *testing.T) {
 	for name, stop := range map[string]func(w *world) error{
 		"restart": func(w *world) error { return w.Restart(w.t.Context(), "", "n2", false) },
@@ -303,8 +306,10 @@ func TestStopEndsHold(t *testing.T) {
 	}
 }
 
-// Another version of this program may compute a different hash for the same settings. That must not
-// restart any node, even if other parts of the spec have changed.
+// Another version of this program may compute a different hash for the same settings. A controller
+// that adopts nodes from such a version must not restart them, even if the spec has changed since
+// their start in ways that do not affect their settings. A real change of the settings must still
+// restart them.
 func TestAdoptedNodesKeepSettingsOfAnotherVersion(t *testing.T) {
 	story(t, func(t *testing.T, w *world) {
 		w.running(nil)

@@ -31,11 +31,12 @@ import (
 )
 
 const (
-	// resync is the interval between passes over a cluster without changes.
+	// resync is the interval between passes over a cluster while nothing changes.
 	resync = 10 * time.Second
-	// probeEvery is the interval between probes of a running node. A node that has just started is
-	// probed more often: the interval begins at probeFirst and doubles up to probeStarting. This
-	// faster probing ends when the node is ready or has run for startingFor.
+	// probeEvery is the interval between probes of a running node. Here a probe is an HTTP request
+	// for the node's state. A node that has just started is probed more often: the interval begins
+	// at probeFirst and doubles up to probeStarting. This faster probing ends when the node is
+	// ready or has run for the duration startingFor.
 	probeEvery    = time.Second
 	probeFirst    = 10 * time.Millisecond
 	probeStarting = 200 * time.Millisecond
@@ -49,21 +50,22 @@ const (
 	// connections.
 	exitTimeout = 50 * time.Millisecond
 	// logInUseDelay is how long to wait before retrying a start that failed because the node's log
-	// file is locked. The lock means that the node already has a process, of which the controller
-	// has no record.
+	// file is locked. The lock means that a process of the node is already running, although the
+	// controller has no record of it.
 	logInUseDelay = time.Second
-	// workers is the number of keys that are reconciled at the same time. A node that hangs blocks
-	// a worker for up to twice probeTimeout.
+	// workers is the number of keys of the work queue that are reconciled at the same time. A node
+	// that hangs blocks a worker for up to twice probeTimeout.
 	workers = 8
 	// errorMin and errorMax limit the delay before a key is retried after an error.
 	errorMin = 5 * time.Millisecond
 	errorMax = 30 * time.Second
-	// shutdownGrace is how long open requests may take when the controller exits.
+	// shutdownGrace is how long an exiting controller waits for running API requests to finish.
 	shutdownGrace = 5 * time.Second
 )
 
-// Controller reconciles clusters. A worker has exclusive access to node.machine while it processes
-// that node's key. The other fields of a node are shared between workers and guarded by mu.
+// Controller reconciles clusters. While a worker processes the key of a node, it has exclusive
+// access to the field node.machine. The other fields of the node struct are shared between workers
+// and guarded by mu.
 type Controller struct {
 	o     Options
 	store *store.Store
@@ -76,33 +78,36 @@ type Controller struct {
 	log    *slog.Logger
 	queue  workqueue.TypedRateLimitingInterface[key]
 	exe    string
-	sharec chan struct{} // wakes runShare
+	sharec chan struct{} // wakes runShare, which exchanges clusters with other controllers
 	endc   chan struct{} // closed when the controller should exit
 	end    func()
-	wg     sync.WaitGroup // goroutines that wait for processes; they end with ctx
+	wg     sync.WaitGroup // goroutines that wait for processes to exit; they return when ctx ends
 	ctx    context.Context
 
 	passes     passes
-	clients    clients // used by the gateway
+	clients    clients // connections to the clusters, for API requests that publish or read messages
 	roots      roots
 	throughput throughput
 	topics     map[string]*topicLister // by uid of the cluster; guarded by mu
 
-	applyMu sync.Mutex // one PUT or DELETE of a cluster at a time
-	fileMu  sync.Mutex // one writer of cluster files at a time
-	holdMu  sync.Mutex // one writer of holds at a time
-	purgeMu sync.Mutex // one purge at a time
+	applyMu sync.Mutex // held while a cluster is created, changed or deleted
+	fileMu  sync.Mutex // held while a cluster file, which nodes read, is written
+	holdMu  sync.Mutex // locked while a user's request to keep a node down is stored or removed
+	purgeMu sync.Mutex // held during a purge, which removes the data of a cluster
 
-	mu       sync.Mutex
-	nodes    map[key]*node
-	reports  reports
-	kept     map[string][]string  // by cluster uid: the paths that a purge left behind; the DELETE request reports them
+	mu      sync.Mutex
+	nodes   map[key]*node
+	reports reports
+	// kept lists the paths that a purge did not remove, so that the DELETE request can report them.
+	// The map key is the uid of the cluster.
+	kept     map[string][]string
 	synced   map[string]syncState // by cluster name
 	down     string               // why all nodes must stop; empty except during a shutdown
-	changedc chan struct{}        // closed and replaced when the reported state changes
+	changedc chan struct{}        // closed and replaced to wake requests when a node's status changes
 }
 
-// key identifies a node, or a cluster if node is empty.
+// key is an item of the work queue. It identifies a node, or a whole cluster if the field node is
+// empty.
 type key struct{ cluster, node string }
 
 func (k key) String() string {
@@ -113,7 +118,8 @@ func (k key) String() string {
 }
 
 // Run runs a controller until ctx ends or a request shuts it down, and returns when all of its
-// goroutines have ended. Nodes continue to run unless they were shut down.
+// goroutines have ended. The nodes continue to run afterwards, unless the shutdown request has
+// stopped them.
 func Run(ctx context.Context, o Options) error {
 	o, err := o.withDefaults()
 	if err != nil {
@@ -135,8 +141,8 @@ func Run(ctx context.Context, o Options) error {
 		return err
 	}
 	defer listener.Close()
-	// Allow the host of the listen address too. It may be a name, so add it before o.Listen is
-	// replaced by the IP address.
+	// Clients may also use the host in o.Listen. That host may be a name, so add it to the list
+	// before the next line replaces o.Listen with the IP address.
 	hosts := append(slices.Clone(o.AllowedHosts), o.Listen)
 	o.Listen = listener.Addr().String()
 	st, err := openStore(o)
@@ -178,7 +184,7 @@ func Run(ctx context.Context, o Options) error {
 	}
 	c.permissions.list.Refresh = c.refreshAccess
 	allowed := access.Options{Hosts: hosts, HasHost: c.hasHost, Origins: o.AllowedOrigins, List: &c.permissions.list, Logger: loglimit.New(o.Logger)}
-	if !o.ReadOnly { // a read-only controller needs no password, so its page can be shared
+	if !o.ReadOnly { // a read-only controller requires no password, so that its web page can be shared
 		allowed.Passwords, allowed.SecondPasswords = o.key.Password, o.key.SecondPassword
 	}
 	guard := access.New(allowed)
@@ -237,8 +243,8 @@ func (c *Controller) hasHost(name string) bool {
 	})
 }
 
-// readKey reads the key that the nodes share. A missing key file is created only if it is the
-// default one in the state folder.
+// readKey reads the key that the nodes share. If the key file is missing, readKey creates it, but
+// only at the default path in the state folder.
 func readKey(o Options) (k *clusterkey.Key, err error) {
 	if o.KeyFile == filepath.Join(o.State, clusterkey.File) {
 		k, _, err = clusterkey.ReadOrCreate(o.KeyFile)
@@ -294,9 +300,9 @@ func newController(ctx context.Context, o Options, st *store.Store, exe string) 
 	}
 }
 
-// reconcileAll runs the exchanges with other controllers and the workers, until ctx ends and the
-// queue is shut down. The workers wait for the first exchange, so that a machine that was down does
-// not start its nodes with outdated settings.
+// reconcileAll runs the workers, and exchanges copies of the clusters with other controllers. It
+// returns when ctx has ended and the queue is shut down. The workers start only after the first
+// exchange, so that a machine that was down does not start its nodes with outdated settings.
 func (c *Controller) reconcileAll(ctx context.Context) {
 	var wg sync.WaitGroup
 	defer wg.Wait()
@@ -412,8 +418,8 @@ func (c *Controller) restore() error {
 	return nil
 }
 
-// storeChanged queues the cluster of a changed object. It is also called for the controller's own
-// status updates.
+// storeChanged is called when an object in the store has changed, even if the controller has only
+// updated its status. It queues a pass over the cluster that the object belongs to.
 func (c *Controller) storeChanged(k store.Key) {
 	switch k.Kind {
 	case v1alpha1.KindCluster:
@@ -424,7 +430,8 @@ func (c *Controller) storeChanged(k store.Key) {
 	}
 }
 
-// cluster returns a cluster, or a *v1alpha1.Status if it does not exist.
+// cluster returns the named cluster. If there is no such cluster, the error is a *v1alpha1.Status
+// with the reason NotFound.
 func (c *Controller) cluster(name string) (*v1alpha1.Cluster, error) {
 	cl := new(v1alpha1.Cluster)
 	err := c.store.Get(store.Key{Kind: v1alpha1.KindCluster, Name: name}, cl)
@@ -440,8 +447,8 @@ func (c *Controller) notifyLocked() {
 	c.changedc = make(chan struct{})
 }
 
-// wait waits until done returns true or an error, ctx ends, or the controller exits. done is called
-// with mu held.
+// wait blocks until one of three things happens: done returns true or an error, ctx ends, or the
+// controller exits. done is called with mu held.
 func (c *Controller) wait(ctx context.Context, done func() (bool, error)) error {
 	for {
 		c.mu.Lock()

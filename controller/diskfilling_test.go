@@ -8,8 +8,8 @@ import (
 	"github.com/wiber/wiber/topics/nodestatus"
 )
 
-// A disk that is filling up causes one warning. The warning repeats only if the disk had enough
-// space in between.
+// A disk that is filling up causes one warning. A second warning comes only after the disk has had
+// enough space again and then runs low once more.
 func TestWarningBeforeADiskIsFull(t *testing.T) {
 	story(t, func(t *testing.T, w *world) {
 		w.running(nil)

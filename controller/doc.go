@@ -1,24 +1,27 @@
 // Package controller starts, stops and restarts the nodes of clusters.
 //
-// It compares the desired state (the Cluster objects in its store) with the observed state
-// (processes, and the HTTP responses of nodes), and carries out the actions that controller/plan
-// returns. Each pass reads the current state. A notification of a change, such as the exit of a
-// process, therefore only makes the next pass start earlier.
+// The controller compares the desired state (the Cluster objects in its store) with the observed
+// state (processes, and the HTTP responses of nodes), and carries out the actions that
+// controller/plan returns. One such comparison is called a pass. Each pass reads the current state
+// itself, so it does not depend on notifications. A notification, for example that a process has
+// exited, only makes the next pass start earlier.
 //
-// A work queue has these keys, each processed by one worker at a time:
+// A work queue holds the keys that need a pass. A key is processed by only one worker at a time.
+// There are two kinds of key, and a pass over them does the following:
 //
 //	cluster/demo   creates the Node objects, summarises their status, and wakes nodes
 //	               that need an action
 //	node/demo/n1   observes the process, decides, acts on this node, and writes its
 //	               status
 //
-// All decisions are made under one lock. Each is based on the last observed state of all nodes and
-// updates that state immediately, so two workers cannot each stop a node while counting on the
-// other node to stay up.
+// All decisions are made under one lock. Each decision is based on the last observed state of all
+// nodes, and is recorded in that state immediately. So two workers cannot each stop a node while
+// counting on the other node to stay up.
 //
-// Nodes continue to run when the controller exits. The next controller adopts them without a
-// restart, using its stored records or the identity that each node reports (adopt.go). It leaves a
-// process alone if that process reports a different name or data folder.
+// Nodes continue to run when the controller exits. The next controller adopts them without
+// restarting them. It finds their processes in the records that its predecessor stored, or by
+// asking each node for its identity (adopt.go). It leaves a process alone if that process reports
+// an unexpected name or data folder.
 //
 // A controller runs only the nodes whose host is an address of its machine (place.go). It observes
 // the others over HTTP, and acts on them only when a user asks for a restart (elsewhere.go).
@@ -26,12 +29,13 @@
 //
 // Events are recorded with Controller.normal and Controller.warning.
 //
-// Lock order: Controller.applyMu, Controller.holdMu, Controller.mu. applyMu is held while the spec
-// of a cluster changes, which includes validating it, updating the Node objects and releasing
-// holds. holdMu is held while a hold changes in memory and in the store. mu guards the state that
-// workers share; the only I/O done under it is reading the store. fileMu is held while a cluster
-// file for nodes is written; no other lock is taken under it.
+// Lock order: Controller.applyMu, Controller.holdMu, Controller.mu. applyMu is held for the whole
+// change of a cluster's spec, which includes validating the spec, updating the Node objects and
+// releasing holds. (A hold is a user's request to keep a node down.) holdMu is locked while a hold
+// changes in memory and in the store. mu guards the state that workers share; the only I/O done
+// under mu is reading the store. fileMu is held while the controller writes a cluster file, from
+// which nodes read their settings; no other lock is taken under fileMu.
 //
-// Package controller/apiserver has the HTTP API, controller/proc the processes. Start reading at
-// Run and Controller.reconcileNode.
+// Package controller/apiserver has the HTTP API, and package controller/proc starts and watches
+// processes. Start reading at Run and Controller.reconcileNode.
 package controller

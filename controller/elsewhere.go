@@ -15,13 +15,14 @@ import (
 	"github.com/wiber/wiber/topics/nodestatus"
 )
 
-// A node elsewhere is run by the controller of another machine, by a kubelet or by systemd. This
-// controller knows only what the node reports over HTTP. It assumes that the node has a process for
-// as long as the node responds.
+// A "node elsewhere" is a node on another machine. It is run by the controller of that machine, by
+// a kubelet or by systemd. This controller knows only what the node reports over HTTP, and assumes
+// that the node has a process for as long as the node responds.
 
 const (
-	// awaitReturn is how long the restarts of other nodes are delayed after a node elsewhere has
-	// stopped responding. That node is probably restarting itself.
+	// awaitReturn is how long the controller waits for a node elsewhere to come back after it has
+	// stopped responding. The node is probably restarting, so the restarts of other nodes are
+	// delayed during this time.
 	awaitReturn = 10 * time.Second
 	// awaitOwner is how long a request waits for another machine to start or stop its node.
 	awaitOwner = 30 * time.Second
@@ -35,18 +36,19 @@ type watched struct {
 	expected bool
 	// exited is set if the exit of that process has been recorded.
 	exited bool
-	// err is the error of the last probe, and lostAt the time at which the node disappeared.
+	// err is the error of the last probe. lostAt is when the controller concluded that the node's
+	// process had exited or was unreachable.
 	err    error
 	lostAt time.Duration
-	// settled is set if the node is in the state that the spec asks for. changedAt is the last time
-	// at which settled, the spec or the node's process changed. lostAt and changedAt are on the
-	// monotonic clock.
+	// settled is set if the node is in the state that the spec asks for. changedAt is the time of
+	// the last change to the field settled, to the spec or to the node's process. lostAt and
+	// changedAt are on the monotonic clock.
 	settled   bool
 	changedAt time.Duration
 }
 
-// distant is the process of a node elsewhere. Its pid has no meaning on this machine, so it cannot
-// get signals, and only observe detects its exit.
+// distant is the process of a node elsewhere. Its pid has no meaning on this machine, so the
+// controller cannot send signals to it or wait for it. Only Controller.observe detects its exit.
 type distant struct{ pid int }
 
 func (d distant) Identity() proc.Identity { return proc.Identity{PID: d.pid} }
@@ -54,7 +56,7 @@ func (distant) Signal(os.Signal) error    { return errors.New("the process is on
 func (distant) Done() <-chan struct{}     { return nil }
 func (distant) Exit() proc.Exit           { return proc.Exit{Code: -1} }
 
-// observe gets the state of a node elsewhere.
+// observe probes a node elsewhere over HTTP, and records the result.
 func (c *Controller) observe(ctx context.Context, n *node, cl *v1alpha1.Cluster) {
 	m, w := &n.machine, &n.machine.watched
 	spec, ok := cl.Spec.Node(n.key.node)
@@ -101,7 +103,9 @@ func (c *Controller) ask(ctx context.Context, k key, spec v1alpha1.NodeSpec) (st
 	case st.Process.Start == "":
 		err = fmt.Errorf("its version %s is too old to be observed", st.Version)
 	case ready == nil && len(st.Groups) == 0:
-		ready = &notReadyError{"starting"} // the node restarted between the two requests: its old process answered Ready
+		// A status without groups means that the node is still starting. So it has restarted
+		// between the two requests, and the answer to Ready came from its old process.
+		ready = &notReadyError{"starting"}
 	}
 	return st, ready, err
 }
@@ -174,8 +178,8 @@ func (c *Controller) ended(n *node) {
 	}
 }
 
-// lose forgets the process of a node elsewhere. It also drops the request to restart it, which
-// must not apply to the next process.
+// lose forgets the process of a node elsewhere. It also drops any pending request to restart the
+// node, because that request must not apply to the next process.
 func (c *Controller) lose(n *node) {
 	m := &n.machine
 	m.processState = processState{}
@@ -186,8 +190,8 @@ func (c *Controller) lose(n *node) {
 	n.observed.Request = plan.None
 }
 
-// observeEvery returns the time until the next probe of a node elsewhere. No notification reports
-// its exit or its start, so it is probed more often while a change is expected.
+// observeEvery returns the time until the next probe of a node elsewhere. The controller is not
+// notified when such a node exits or starts, so it probes more often while it expects a change.
 func (m *machine) observeEvery(now time.Duration) time.Duration {
 	if (!m.watched.settled || m.stopping) && now-m.watched.changedAt < startingFor {
 		return probeStarting
@@ -218,8 +222,9 @@ func (m *machine) describeProcess() string {
 	return m.process.Identity().String()
 }
 
-// requestRestart asks a node elsewhere to exit. Whatever runs the node then starts it again, unless
-// it is stopped in the spec. A request that fails is not repeated.
+// requestRestart asks a node elsewhere to exit. The program that runs the node (a controller, a
+// kubelet or systemd) then starts it again, unless the node is marked as stopped in the spec. A
+// request that fails is not repeated.
 func (c *Controller) requestRestart(ctx context.Context, n *node, cl *v1alpha1.Cluster, a plan.Action) {
 	m := &n.machine
 	spec, _ := cl.Spec.Node(n.key.node)
@@ -237,7 +242,8 @@ func (c *Controller) requestRestart(ctx context.Context, n *node, cl *v1alpha1.C
 	c.normal(n.key, v1alpha1.EventDraining, "asked %s to exit: %s", m.describeProcess(), a.Reason)
 }
 
-// refuseRequest makes a user's request to restart the node fail, if there is one.
+// refuseRequest fails a user's pending request to restart the node, with why as the reason. It does
+// nothing if there is no such request.
 func (c *Controller) refuseRequest(n *node, why string) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -259,8 +265,9 @@ type patience struct {
 
 func (c *Controller) newPatience() *patience { return &patience{c.clock.Mono, c.clock.Mono()} }
 
-// ended reports whether the request has waited for awaitOwner without a break. The argument says
-// whether it is waiting for the other machine now; false restarts the measurement.
+// ended reports whether the request has been waiting for the other machine for the time awaitOwner
+// without interruption. The argument says whether the request is waiting for that machine now.
+// Passing false restarts the measurement.
 func (p *patience) ended(waiting bool) bool {
 	if !waiting {
 		p.since = p.now()

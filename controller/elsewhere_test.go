@@ -22,15 +22,16 @@ import (
 
 func otherSettings(c *v1alpha1.Cluster) { c.Spec.DedupIDs = 1234 }
 
-// containers runs the nodes on the first three machines without controllers, each as pid 1. It
-// returns the fourth machine, whose controller is pid 1 too, and the cluster.
+// containers simulates a cluster in containers. Each of the first three machines runs one node as
+// pid 1, which no controller has started. The fourth machine runs a controller that observes the
+// nodes and also has pid 1. containers returns the fourth machine and the cluster.
 func (s *site) containers() (*world, *v1alpha1.Cluster) {
 	observer := s.machines[3]
 	observer.fake.Recycle(1, "controller")
 	s.set(func() { s.pidOne = true })
 	cl := observer.demo(spread(nil))
 	for i, w := range s.machines[:3] {
-		w.demo(func(c *v1alpha1.Cluster) { *c = *cl }) // the same data root, as in containers
+		w.demo(func(c *v1alpha1.Cluster) { *c = *cl }) // all machines use the same path for the data root, as containers do
 		s.runByHand(w, cl, cl.Spec.Nodes[i].ID)
 	}
 	observer.running(spread(nil))
@@ -47,8 +48,8 @@ func (w *world) untilPhase(id string, phase v1alpha1.NodePhase, reason string) {
 }
 
 // In containers, every node and the controller have pid 1. The controller must not mistake its own
-// process for a node. It must also notice a restart, although the pid stays the same and the kubelet
-// restarts the node between two probes.
+// process for a node. It must also notice the restart of a node, even though the pid stays the same
+// and the whole restart happens between two probes.
 func TestControllerDoesNotAdoptItselfAsContainers(t *testing.T) {
 	machineStory(t, 4, func(t *testing.T, s *site) {
 		observer, cl := s.containers()
@@ -74,8 +75,9 @@ func TestControllerDoesNotAdoptItselfAsContainers(t *testing.T) {
 	})
 }
 
-// A container that uses the network of its host has the host's address, so its node seems to be
-// local. But the pid that the node reports is valid only inside the container.
+// A container that uses the network of its host has the host's address, so a node in that container
+// seems to be local. But the pid that the node reports is valid only inside the container, so the
+// controller must refuse to adopt the node.
 func TestNodeInAnotherPIDNamespaceIsNotAdopted(t *testing.T) {
 	if proc.PIDNamespace() == "" {
 		t.Skip("this system has no pid namespaces")
@@ -218,7 +220,8 @@ func TestHostNameThatResolvesLaterAndMoves(t *testing.T) {
 	})
 }
 
-// Nodes keep their connections while names cannot be resolved, but they could not start again.
+// While host names cannot be resolved, running nodes keep their connections, but a stopped node
+// could not start again. So a change of settings must not restart any node during that time.
 func TestRolloutWaitsWhileNamesCannotBeResolved(t *testing.T) {
 	machineStory(t, 3, func(t *testing.T, s *site) {
 		named := func(c *v1alpha1.Cluster) {
@@ -230,7 +233,7 @@ func TestRolloutWaitsWhileNamesCannotBeResolved(t *testing.T) {
 			s.set(func() { s.at[fmt.Sprintf("n%d.example", i+1)] = w })
 		}
 		for _, w := range s.machines {
-			w.demo(spread(nil)) // the fake nodes also respond at their addresses
+			w.demo(spread(nil)) // make the fake nodes respond at their IP addresses as well as at their names
 		}
 		s.apply(named)
 		s.settle()
@@ -243,7 +246,9 @@ func TestRolloutWaitsWhileNamesCannotBeResolved(t *testing.T) {
 	})
 }
 
-// A network manager removes the addresses of an interface while its link is down.
+// A network manager removes the addresses of an interface while its link is down. So the controller
+// must keep a node running if its address disappears for a few seconds, and stop the node only if
+// the address stays away.
 func TestAddressThatVanishesBrieflyStopsNothing(t *testing.T) {
 	machineStory(t, 3, func(t *testing.T, s *site) {
 		s.apply(nil)
@@ -283,8 +288,10 @@ func TestMajorityCannotMoveWhileItServes(t *testing.T) {
 	})
 }
 
-// The record of a start is wrong if the spec changed before the node read its file. The other
-// machines know only what the node reports, and would wait for its restart forever.
+// The controller records the settings with which it starts a node. That record is wrong if the spec
+// changes before the node reads its cluster file. The controller must therefore restart a node that
+// reports other settings than the spec has. Otherwise the controllers of the other machines, which
+// see only the reported settings, would wait for that restart forever.
 func TestOwnerRestartsANodeThatReportsOtherSettings(t *testing.T) {
 	machineStory(t, 3, func(t *testing.T, s *site) {
 		s.apply(nil)
@@ -301,8 +308,8 @@ func TestOwnerRestartsANodeThatReportsOtherSettings(t *testing.T) {
 	})
 }
 
-// The only node of a machine has lost its folder. It may still start, because the nodes on the other
-// machines have the data.
+// The only node of a machine has lost its folder. The controller is allowed to start the node
+// anyway, because the nodes on the other machines still have the data.
 func TestNodeWithoutItsFolderStartsBesideOtherMachines(t *testing.T) {
 	machineStory(t, 3, func(t *testing.T, s *site) {
 		m2 := s.machines[1]

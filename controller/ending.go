@@ -23,8 +23,9 @@ type userSignal struct {
 	signal syscall.Signal
 }
 
-// howEnded describes how a process ended, and whether a user requested that. asked is set if the
-// node was stopped on request. by is the last signal that a user had sent to the node.
+// howEnded describes how a process ended, and whether a user requested that. The parameter asked is
+// true if the node was stopped on request. The parameter by is the last signal that was sent to the
+// node at a user's request; it is ignored if it went to another pid.
 func howEnded(exit proc.Exit, pid int, asked bool, by userSignal) string {
 	name := proc.SignalName(by.signal)
 	switch {
@@ -38,8 +39,8 @@ func howEnded(exit proc.Exit, pid int, asked bool, by userSignal) string {
 	return fmt.Sprintf("%s after %s by user request", exit, name)
 }
 
-// restarting describes when a node restarts. failures counts its unexpected exits in a
-// row; after an exit that a user requested the caller passes 0.
+// restarting describes when a node restarts. failures is the number of the node's unexpected exits
+// in a row. If a user requested the exit, the caller passes 0.
 func restarting(failures int, in time.Duration) string {
 	again := "restarting now"
 	if whole := in.Round(time.Second); whole > 0 {
@@ -51,10 +52,11 @@ func restarting(failures int, in time.Duration) string {
 	return again
 }
 
-// endLine returns the log line about the end of a process, in the format of the node's
-// own lines. The parameter run is the node's stored state, already updated for the exit. The text
-// in next says when the node restarts, or why it does not. The parameter hold is the user's request
-// to keep the node down, or nil.
+// endLine returns the log line about the end of a process, in the format of the node's own lines.
+// The parameter run is the node's stored state, already updated for the exit. The text in how says
+// how the process ended. The text in next says when the node restarts, or why it does not. The
+// parameter asked is true if the node was stopped on request. The parameter hold is the user's
+// request to keep the node down, or nil.
 func endLine(run *store.Run, pid int, how, next string, asked bool, hold *holding) string {
 	at, nextStart := run.LastTermination.At.Time, run.NextStart
 	level := slog.LevelError
@@ -88,9 +90,9 @@ func logLine(at time.Time, level slog.Level, msg string, attrs ...any) string {
 	return line.String()
 }
 
-// logEnd appends run.EndLine to the node's log, unless the log already has it. The line is stored
-// in the record before it is appended, so it appears exactly once even if the controller dies
-// between the two steps.
+// logEnd appends run.EndLine to the node's log, unless the log already has that line. Callers store
+// run before they call logEnd. If the controller dies between these two steps, the next controller
+// calls logEnd again, so the line appears exactly once.
 func (c *Controller) logEnd(run *store.Run) {
 	if run.EndLine != "" {
 		c.appendLog(run, run.EndLine)

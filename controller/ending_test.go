@@ -135,7 +135,8 @@ func TestLogCountsExits(t *testing.T) {
 	})
 }
 
-// A failed start is logged once for each reason.
+// The node's log says why a start failed. Further attempts that fail for the same reason add no
+// more lines, even after a restart of the controller.
 func TestLogHasReasonForFailedStart(t *testing.T) {
 	story(t, func(t *testing.T, w *world) {
 		w.running(nil)
@@ -181,7 +182,8 @@ func TestExitIsLoggedOnce(t *testing.T) {
 	}
 }
 
-// A line that the controller appended is not mistaken for the node's own error.
+// proc.LastError looks for a node's own error message at the end of the node's log. It must not
+// mistake a line that the controller appended for such a message.
 func TestReasonIsNotFromControllersLine(t *testing.T) {
 	path := filepath.Join(t.TempDir(), "console.log")
 	must(t, os.WriteFile(path, []byte("error: no space left on device\n"), 0o644))

@@ -21,24 +21,26 @@ const (
 	// eventDelay is how long events are collected before they are written, so that a burst needs
 	// only one fsync.
 	eventDelay = 50 * time.Millisecond
-	// maxPending limits the events in memory while the disk accepts no writes.
+	// maxPending limits how many events wait in memory to be written. The limit matters while the
+	// disk accepts no writes.
 	maxPending = store.EventsPerCluster
 )
 
-// recorder writes events to the store. record never waits for the disk: run writes pending events
-// in batches, and readers call flush first. A controller that is killed loses the events of the
-// last eventDelay.
+// recorder writes events to the store. Its method record only queues an event, so it never waits
+// for the disk. The method run writes the queued events in batches. Code that reads events from the
+// store must call flush first. If a controller is killed, it loses the events that it recorded
+// during the last eventDelay.
 type recorder struct {
 	store *store.Store
 	clock timesvc.Clock
 	log   *slog.Logger
-	wakec chan struct{} // signals that an event is pending
+	wakec chan struct{} // tells run that there is an event to write
 
 	flushMu sync.Mutex // held during a flush; taken before mu
 
 	mu      sync.Mutex // never held across I/O
 	recent  map[eventKey]*recentEvent
-	pending []eventKey // events to write, in order and without duplicates
+	pending []eventKey // keys of the events that wait to be written, in order, each at most once
 	lost    int        // number of events dropped because of maxPending
 	counts  map[eventKind]uint64
 }
@@ -55,7 +57,7 @@ type eventKind struct {
 	reason    string
 }
 
-// eventKey identifies equal events.
+// eventKey holds the fields that decide whether an event is a repeat of an earlier one.
 type eventKey struct {
 	cluster, kind, name, reason, message, source string
 }
@@ -68,7 +70,8 @@ func newRecorder(st *store.Store, clock timesvc.Clock, log *slog.Logger) *record
 	return &recorder{store: st, clock: clock, log: log, wakec: make(chan struct{}, 1), recent: map[eventKey]*recentEvent{}, counts: map[eventKind]uint64{}}
 }
 
-// load reads the events of an earlier controller, so that repeats add to their counts.
+// load reads the recent events that an earlier controller stored. If one of them occurs again, its
+// count is then increased, and no new event is created.
 func (r *recorder) load() error {
 	events, _, err := r.store.Events("")
 	if err != nil {
@@ -84,7 +87,8 @@ func (r *recorder) load() error {
 	return nil
 }
 
-// record records an event. It sets the times and the count.
+// record queues e to be written, and sets its timestamps and its count. If e repeats a recent
+// event, that event is updated and queued instead.
 func (r *recorder) record(e v1alpha1.Event) {
 	now := v1alpha1.MicroTime{Time: r.clock.Now()}
 	r.mu.Lock()
@@ -166,7 +170,7 @@ func (r *recorder) flush() {
 	}
 }
 
-// take returns copies of the pending events, and marks them as written.
+// take returns copies of the pending events, and marks the originals as no longer pending.
 func (r *recorder) take() []*v1alpha1.Event {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -212,7 +216,8 @@ func (c *Controller) topicEvent(t *v1alpha1.Topic, reason, message string) {
 	c.events.record(e)
 }
 
-// refused records and returns the error of a rejected request. A dry run is not recorded.
+// refused records a warning event for a request that was rejected with err, and returns err. It
+// records nothing if err is nil or the request is a dry run.
 func (c *Controller) refused(k key, dryRun bool, err error) error {
 	if err != nil && !dryRun {
 		c.warning(k, v1alpha1.EventRefused, "%v", err)
@@ -220,7 +225,8 @@ func (c *Controller) refused(k key, dryRun bool, err error) error {
 	return err
 }
 
-// applied records the result of a Put of a cluster. old is the previous version, or nil.
+// applied records a Created or Configured event after the cluster cl was written to the store. old
+// is the previous version of the cluster, or nil.
 func (c *Controller) applied(old, cl *v1alpha1.Cluster, result store.Result, err error) {
 	switch {
 	case err != nil || result == store.Unchanged:
@@ -231,8 +237,9 @@ func (c *Controller) applied(old, cl *v1alpha1.Cluster, result store.Result, err
 	}
 }
 
-// deleted records the deletion of a cluster. It sets the uid itself, because the store can no
-// longer look it up.
+// deleted records the event for the deletion of a cluster. The store normally fills in the uid of
+// the object that an event is about. The cluster is no longer in the store, so deleted sets the
+// uid.
 func (c *Controller) deleted(cl *v1alpha1.Cluster, elsewhere bool) {
 	e := about(key{cluster: cl.Name}, v1alpha1.EventNormal, v1alpha1.EventDeleted, "all of its nodes have stopped")
 	if elsewhere {
@@ -258,9 +265,10 @@ func (c *Controller) exited(k key, pid int, asked bool, run store.Run, next stri
 	}
 }
 
-// readiness records that a node has become ready or not ready. notReady is the result of a probe,
-// nil if the node is ready. It must be called before m.ready is updated. An adopted node that is
-// already ready causes no event.
+// readiness records an event if a node has become ready or is no longer ready. notReady is the
+// result of the latest probe; it is nil if the node is ready. The caller must call readiness before
+// it stores that result in n.machine.ready. There is no event for a node that was already ready
+// when it was adopted.
 func (c *Controller) readiness(n *node, notReady error) {
 	m := &n.machine
 	switch {

@@ -11,7 +11,8 @@ import (
 	"github.com/wiber/wiber/manifests/v1alpha1"
 )
 
-// eventLines returns the events of an object as "Reason×count message", oldest first.
+// eventLines returns the events about an object, oldest first. Each line has the form "Type
+// Reason×count message".
 func (w *world) eventLines(kind, name string) (lines []string) {
 	w.t.Helper()
 	list, err := w.Events("demo", v1alpha1.ObjectReference{Kind: kind, Name: name})
@@ -22,8 +23,8 @@ func (w *world) eventLines(kind, name string) (lines []string) {
 	return lines
 }
 
-// follows checks that lines with these prefixes occur in this order, possibly with others in
-// between.
+// follows checks that each string in wants is the prefix of a line, and that these lines occur in
+// the order of wants. Other lines may come between them.
 func follows(t *testing.T, lines []string, wants ...string) {
 	t.Helper()
 	rest := lines
@@ -54,8 +55,8 @@ func TestEventsOfANode(t *testing.T) {
 			"Warning BackOff×1 restarting in ",
 			"Normal Starting×1", "Normal Started×1", "Normal Ready×1")
 
-		// The restart's Starting event is not checked: if its message equals that of n3's first
-		// start, it only increases the count of that earlier event.
+		// The Starting event of this restart is not checked. Its message may be the same as at the
+		// first start of n3, and then the restart only increases the count of the earlier event.
 		must(t, w.Restart(t.Context(), "", "n3", false))
 		follows(t, w.eventLines(v1alpha1.KindNode, "n3"), "Normal Ready×1", "Normal Draining×1 sent SIGTERM to pid ", "Normal Exited×1 pid ", "Normal Started×1 pid ")
 
@@ -81,8 +82,8 @@ func TestEventsOfANode(t *testing.T) {
 	})
 }
 
-// The connections of a process close before its exit is visible. That must cause only an Exited
-// event, not a NotReady event.
+// When a process exits, its connections close before the controller can see the exit, so a probe
+// may fail first. The controller must record an Exited event, but no NotReady event for that probe.
 func TestExitingNodeHasNoNotReadyEvent(t *testing.T) {
 	story(t, func(t *testing.T, w *world) {
 		w.running(nil)
@@ -95,7 +96,8 @@ func TestExitingNodeHasNoNotReadyEvent(t *testing.T) {
 	})
 }
 
-// A node that a user has started also gets an event when it is ready.
+// A user starts a node by hand, and the controller adopts it before it is ready. When the node
+// becomes ready, it gets a Ready event, like a node that the controller has started.
 func TestReadyEventOfNodeStartedByUser(t *testing.T) {
 	story(t, func(t *testing.T, w *world) {
 		w.nodes.set(func() { w.nodes.unready["n1"] = "it waits for n2" })
@@ -139,7 +141,7 @@ func TestEqualEventsAreCountedFor10Minutes(t *testing.T) {
 		if !e.FirstTimestamp.Equal(first.Truncate(time.Microsecond)) || e.LastTimestamp.Sub(e.FirstTimestamp.Time) != 36*time.Minute {
 			t.Errorf("from %v to %v", e.FirstTimestamp, e.LastTimestamp)
 		}
-		// The next controller continues to count.
+		// After a restart of the controller, a repeat still increases the count of the same event.
 		w.stop()
 		w.begin()
 		happen()

@@ -10,24 +10,25 @@ import (
 )
 
 const (
-	// readFileEvery is how often a File is read. Polling also works for the volume of a ConfigMap,
-	// in which Kubernetes replaces a symbolic link.
+	// readFileEvery is how often a File is read. The controller polls instead of watching the file,
+	// because polling also notices a change of a Kubernetes ConfigMap, which is made by replacing a
+	// symbolic link.
 	readFileEvery = time.Second
 	// applyTopicTimeout limits one attempt to apply a topic of a File.
 	applyTopicTimeout = 10 * time.Second
 )
 
-// File is a manifest that a controller reads regularly, to apply the objects that have changed. An
-// object that is removed from it is not deleted.
+// File is a manifest that a controller reads regularly, to apply the objects that have changed.
+// Removing an object from the manifest does not delete the object.
 type File struct {
-	// Name is the path, for messages.
+	// Name is the path of the manifest. It is used only in log messages.
 	Name string
 	// Read returns the current objects, ready to be applied, with clusters before topics.
 	Read func() ([]manifests.Document, error)
 }
 
-// followedFile applies the objects of a File that have changed. An object that has not changed in
-// the file is left alone, so that a change through the API, such as a stopped node, remains.
+// followedFile applies the objects of a File that have changed. It does not apply the other objects
+// again, because that would undo changes that were made through the API, such as stopping a node.
 type followedFile struct {
 	*File
 	c       *Controller
@@ -44,7 +45,8 @@ func (c *Controller) openFile() (*followedFile, error) {
 	return f, f.apply(c.ctx, false)
 }
 
-// run applies changes until ctx ends. It reports an error once, and retries until it is fixed.
+// run applies the changes in the file until ctx ends. After an error it keeps trying, but does not
+// report the same error twice in a row.
 func (f *followedFile) run(ctx context.Context) {
 	for pause(ctx, f.c.clock, readFileEvery) {
 		err := f.apply(ctx, true)
@@ -88,8 +90,9 @@ func (f *followedFile) apply(ctx context.Context, withTopics bool) error {
 	return nil
 }
 
-// hasQuorum reports whether a cluster can store a topic. It returns true if there is no such
-// cluster, so that the caller tries to apply the topic and gets an error that says so.
+// hasQuorum reports whether a cluster has a quorum, which it needs to store a topic. If the cluster
+// does not exist, hasQuorum returns true. The caller then tries to apply the topic, and gets an
+// error about the missing cluster.
 func (f *followedFile) hasQuorum(cluster string) bool {
 	cl, err := f.c.pick(cluster)
 	return err != nil || v1alpha1.IsConditionTrue(cl.Status.Conditions, v1alpha1.ClusterQuorumAvailable)
@@ -97,7 +100,7 @@ func (f *followedFile) hasQuorum(cluster string) bool {
 
 func (f *followedFile) report(err error) {
 	f.c.log.Warn("cannot apply the file; retrying", "file", f.Name, "err", err)
-	clusters, _ := f.c.pickClusters("") // if this fails there are no events, but the error was logged above
+	clusters, _ := f.c.pickClusters("") // on failure, the log line above is the only report
 	for _, cl := range clusters {
 		f.c.warning(key{cluster: cl.Name}, v1alpha1.EventRefused, "cannot apply the file: %v", err)
 	}

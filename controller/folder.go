@@ -16,23 +16,23 @@ import (
 	"github.com/wiber/wiber/topics/nodefile"
 )
 
-// The data folder of a node contains its identity (docs/format/identity.md). The controller checks
-// that identity before it lets a cluster use a folder, and before it removes a folder.
+// The data folder of a node contains the node's identity (docs/format/identity.md). The controller
+// checks that identity before it lets a cluster use a folder, and before it removes a folder.
 
 // Files that a node creates in its folder, in addition to its logs.
 const (
 	lockFile     = "lock"
 	manifestFile = nodefile.Name
-	// A purge first renames manifestFile, which holds the node's identity, to purgedFile. No node
-	// starts in a folder that contains purgedFile. The file still says who owns the folder, so an
-	// interrupted purge can be resumed.
+	// A purge is the removal of a cluster's data. It begins by renaming manifestFile, which holds
+	// the node's identity, to purgedFile. No node starts in a folder that contains purgedFile. The
+	// renamed file still says who owns the folder, so an interrupted purge can be resumed.
 	purgedFile = nodefile.Purged
 )
 
 // owner is the node to which a folder belongs.
 type owner struct {
 	node, uid string
-	cluster   string // empty if the node has not joined one yet
+	cluster   string // empty if the node has not joined a cluster yet
 	purged    bool   // a purge of the folder has started
 }
 
@@ -43,8 +43,8 @@ func (o *owner) String() string {
 	return "node " + o.node + " of cluster " + o.cluster
 }
 
-// ownerOf returns the owner of a folder, or nil if no node has used it or it does not exist. It
-// also works while the node is running.
+// ownerOf returns the owner of a folder. It returns nil if the folder does not exist or no node has
+// used it. It may be called while a node is running in the folder.
 func ownerOf(dir string) (*owner, error) {
 	o := new(owner)
 	b, err := os.ReadFile(filepath.Join(dir, manifestFile))
@@ -125,8 +125,9 @@ func (c *Controller) isMember(k key) bool {
 }
 
 // foreignFolder returns an error if the data folder of a node belongs to another node or contains
-// unrelated files. It checks only the nodes that are new in cl, or whose host has changed. A folder
-// whose owner cannot be read is accepted; the node reports the problem when it starts.
+// unrelated files. old is the previous version of the cluster cl, or nil. Only nodes that are new
+// or have a new host are checked. If the owner of a folder cannot be read, the folder is accepted,
+// and the node reports the problem when it starts.
 func (c *Controller) foreignFolder(cl, old *v1alpha1.Cluster) v1alpha1.FieldErrors {
 	for _, n := range cl.Spec.Nodes {
 		if old != nil {
@@ -160,7 +161,8 @@ func (c *Controller) foreignFolder(cl, old *v1alpha1.Cluster) v1alpha1.FieldErro
 	return nil
 }
 
-// foreignFiles returns names of files in a folder that neither a node nor the system has created.
+// foreignFiles returns the names of the files in dir that were created neither by a node nor by the
+// operating system. It skips hidden files, and shortens the list to three names.
 func foreignFiles(dir string) []string {
 	entries, err := os.ReadDir(dir)
 	if errors.Is(err, syscall.ENOTDIR) {
@@ -179,8 +181,8 @@ func foreignFiles(dir string) []string {
 	return others
 }
 
-// purgeApplied removes the data of a cluster that is not being deleted. The cluster carries
-// purgeAnnotation until the purge is complete.
+// purgeApplied removes the data of a cluster but keeps the Cluster object. The object has
+// purgeAnnotation until the purge is complete, so that the purge is resumed after a crash.
 func (c *Controller) purgeApplied(cl *v1alpha1.Cluster) (removed, kept []string, err error) {
 	if err := c.markPurge(cl.Name, true); err != nil {
 		return nil, nil, err
@@ -248,7 +250,7 @@ func (c *Controller) purge(cl *v1alpha1.Cluster) (removed, kept []string, err er
 			return nil, nil, err
 		}
 		if run.DataDir == "" && c.isElsewhere(cl, spec) {
-			continue // it has never run on this machine
+			continue // the node has never run on this machine
 		}
 		node, err := root.OpenRoot(id)
 		if errors.Is(err, fs.ErrNotExist) {
@@ -285,7 +287,7 @@ func (c *Controller) purge(cl *v1alpha1.Cluster) (removed, kept []string, err er
 			keep(dir, fmt.Errorf("cannot remove all of its data: %w", err))
 			continue // purgedFile keeps nodes from starting in this folder
 		}
-		_ = root.Remove(filepath.Base(dir)) // fails if it contains something else, or a disk is mounted there
+		_ = root.Remove(filepath.Base(dir)) // fails if the folder has other files or is a mount point
 		removed = append(removed, dir)
 		if err := c.forgetFolder(cl.Name, filepath.Base(dir)); err != nil {
 			return removed, kept, err
@@ -297,7 +299,8 @@ func (c *Controller) purge(cl *v1alpha1.Cluster) (removed, kept []string, err er
 	return removed, kept, nil
 }
 
-// lockFolder locks a node's folder if it belongs to that node. Otherwise the error names the owner.
+// lockFolder locks the folder of the node id. It returns an error if the folder is in use, or if it
+// is not certain that the folder belongs to that node.
 func (c *Controller) lockFolder(cluster, id string, node *os.Root) (lock *os.File, err error) {
 	dir := node.Name()
 	run, err := c.store.Run(cluster, id)

@@ -37,7 +37,7 @@ func nodeFolder(t *testing.T, dir, cluster, node string) {
 func TestPurgeKeepsOtherFiles(t *testing.T) {
 	for name, c := range map[string]struct {
 		make func(t *testing.T, dir string)
-		says string // why the folder is kept; empty if it is removed
+		says string // part of the reason given for keeping the folder; empty if it is removed
 		left []string
 	}{
 		"its own data":                    {func(t *testing.T, dir string) { nodeFolder(t, dir, "demo", "n1") }, "", nil},
@@ -118,7 +118,8 @@ func holds(dir string) (names []string) {
 	return names
 }
 
-// The next controller completes an interrupted purge before any node starts.
+// A controller is killed during a purge. The next controller completes the purge before it starts
+// any node. Later controllers do not repeat the purge.
 func TestInterruptedPurgeIsCompleted(t *testing.T) {
 	story(t, func(t *testing.T, w *world) {
 		w.running(nil)
@@ -184,13 +185,14 @@ func TestNodesWithoutTheirDataAreNotStarted(t *testing.T) {
 		must(t, os.Rename(away, cl.Spec.DataRoot))
 		w.within(70*time.Second, "they are started", func() bool { return len(w.pids()) == 3 })
 
-		// If only one node has lost its data, it is started, because the others tell it that it is
-		// already a member.
+		// If only one node has lost its data, the controller starts it. That is safe, because the
+		// other nodes tell it that the cluster already exists.
 		must(t, os.RemoveAll(filepath.Join(cl.Spec.DataRoot, "n2")))
 		w.fake.Exit("n2", 1)
 		w.within(70*time.Second, "n2 is started", func() bool { return len(w.pids()) == 3 })
 
-		// After the deletion of the cluster a new one can be created.
+		// Once the cluster is deleted, missing data no longer prevents a start, so a new cluster
+		// can be created.
 		must(t, w.delete("demo", false, false))
 		must(t, os.RemoveAll(cl.Spec.DataRoot))
 		w.running(nil)

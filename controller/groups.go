@@ -9,7 +9,8 @@ import (
 	"github.com/wiber/wiber/manifests/v1alpha1"
 )
 
-// Groups implements apiserver.Backend: the consumer groups of one cluster, or of all.
+// Groups implements apiserver.Backend. It returns the consumer groups of the named cluster, or of
+// all clusters if the name is empty.
 func (c *Controller) Groups(ctx context.Context, cluster string) (v1alpha1.GroupList, error) {
 	clusters, err := c.pickClusters(cluster)
 	if err != nil {
@@ -55,7 +56,7 @@ func (c *Controller) askAboutGroup(ctx context.Context, cluster string, r topicR
 		return err
 	}
 	r.group = true
-	r.name = v1alpha1.GroupName(r.name) // so that it is a single segment of the path
+	r.name = v1alpha1.GroupName(r.name) // escape the name, so that it is one segment of the URL path
 	_, err = c.tryNodes(ctx, cl, r, into)
 	return err
 }

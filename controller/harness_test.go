@@ -22,8 +22,9 @@ import (
 	"github.com/wiber/wiber/topics/nodestatus"
 )
 
-// world is a machine with a controller in a synctest bubble, where time only passes while all
-// goroutines wait. Tests call the methods of Backend instead of the HTTP API.
+// world is a simulated machine with a controller. It runs in a synctest bubble, where time passes
+// only while all goroutines wait. Tests do not use the HTTP API; they call the controller's
+// apiserver.Backend methods directly.
 type world struct {
 	*Controller
 	t       *testing.T
@@ -34,7 +35,7 @@ type world struct {
 	stop    func()         // stops the controller like kill -9; its nodes continue to run
 }
 
-// fakeNodes simulates the HTTP responses of the nodes whose processes a proctest.Fake runs. By
+// fakeNodes simulates the HTTP responses of nodes. A proctest.Fake simulates their processes. By
 // default a node is ready while its process is running.
 type fakeNodes struct {
 	fake *proctest.Fake
@@ -42,25 +43,25 @@ type fakeNodes struct {
 	mu        sync.Mutex
 	at        map[string]string // address of the HTTP port -> node
 	dataDir   map[string]string
-	unready   map[string]string // node -> reason
+	unready   map[string]string // node -> why it is not ready
 	hung      map[string]bool
-	starting  map[string]bool                 // nodes that have not joined yet: they report an identity but no status
+	starting  map[string]bool                 // nodes that report no status because they have not joined yet
 	dying     map[string]bool                 // nodes that reset the next connection and exit 20 ms later
 	slow      time.Duration                   // how long a process takes to become ready
 	observed  map[int]time.Time               // pid -> time of its first probe
 	uid       map[string]string               // node -> uid of its folder
-	identity  map[string]nodestatus.Identity  // address -> identity that is reported there instead of the node's own
+	identity  map[string]nodestatus.Identity  // address -> identity to report there in place of the real one
 	keyFile   string                          // the key file that nodes read
-	keys      map[int]string                  // pid -> id of its key
+	keys      map[int]string                  // pid -> id of the key that the process uses
 	applied   uint64                          // applied index of the catalogue; default 90
 	stored    uint64                          // number of messages in shard 0
 	leads     groupLeader                     // leader of all groups; default n1 in term 3
-	gossip    map[string]map[string]string    // node -> its reports about the others
+	gossip    map[string]map[string]string    // reporting node -> other node -> gossip state
 	problems  map[string][]nodestatus.Problem // by node
 	drained   []string                        // the reason in each Drain request
 	forced    int                             // number of Drain requests with force
 	loseDrain bool                            // the next Drain request times out and has no effect
-	leaving   map[string]nodestatus.Process   // by node
+	leaving   map[string]nodestatus.Process   // node -> what its status says about its process
 	replaced  map[string]*nodestatus.Replacement
 	load      *nodestatus.Load
 	storage   nodestatus.Storage
@@ -107,7 +108,8 @@ func (f *fakeNodes) Ready(_ context.Context, addr string) error {
 	return nil
 }
 
-// serving returns the number of ready nodes, independent of the controller.
+// serving returns the number of nodes that really are ready, which may differ from what the
+// controller believes.
 func (f *fakeNodes) serving() (count int) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -195,7 +197,7 @@ func (f *fakeNodes) Topic(ctx context.Context, addr string, r topicRequest, into
 	return f.topic(addr, r, into)
 }
 
-// set changes the responses of nodes.
+// set calls change with f.mu held. Tests use it to change how the nodes respond.
 func (f *fakeNodes) set(change func()) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -211,8 +213,8 @@ func (s slowStarts) Start(spec proc.Spec) (proc.Process, error) {
 	return p, err
 }
 
-// oddName is part of the path of every test folder. It checks that paths with spaces, glob
-// characters and format verbs work.
+// oddName is part of the path of every test folder, so that all tests check that paths with spaces,
+// glob characters and format verbs work.
 const oddName = "w [1] 100%d"
 
 // story runs f in a synctest bubble, with a newly started controller that has no clusters yet.
@@ -234,7 +236,8 @@ func newWorld(t *testing.T) *world {
 	return w
 }
 
-// begin starts a controller with the current machine and state folder.
+// begin starts a controller. It finds the processes and the state folder that any earlier
+// controller of w has left behind.
 func (w *world) begin() {
 	w.t.Helper()
 	if err := w.try(); err != nil {
@@ -290,8 +293,8 @@ func (w *world) try() error {
 	return nil
 }
 
-// rehash changes the hashes in the records of nodes, as if another version had written them. No
-// controller may be running.
+// rehash changes the hash of the settings in the stored record of each node, as if another version
+// of the controller had computed it. It must not be called while a controller is running.
 func (w *world) rehash() {
 	w.t.Helper()
 	st, err := store.Open(filepath.Join(w.dir, "controller.db"), store.Options{Clock: w.clock})
@@ -324,7 +327,8 @@ func (w *world) demo(change func(*v1alpha1.Cluster)) *v1alpha1.Cluster {
 	return c
 }
 
-// apply applies the cluster and returns the response.
+// apply applies the demo cluster, modified by change unless that is nil. It returns the result and
+// the warnings from the response.
 func (w *world) apply(change func(*v1alpha1.Cluster)) (result string, warnings []string) {
 	w.t.Helper()
 	put, err := w.PutCluster(w.demo(change), false)
@@ -351,7 +355,7 @@ func (w *world) running(change func(*v1alpha1.Cluster)) {
 	})
 }
 
-// within waits until a condition is true, in the bubble's time.
+// within waits until cond is true. It fails the test if that takes longer than d of simulated time.
 func (w *world) within(d time.Duration, what string, cond func() bool) {
 	w.t.Helper()
 	for end := time.Now().Add(d); ; time.Sleep(10 * time.Millisecond) {
@@ -365,7 +369,7 @@ func (w *world) within(d time.Duration, what string, cond func() bool) {
 	}
 }
 
-// during checks that a condition remains true for some time.
+// during checks that cond remains true for d of simulated time.
 func (w *world) during(d time.Duration, what string, cond func() bool) {
 	w.t.Helper()
 	for end := time.Now().Add(d); time.Now().Before(end); time.Sleep(50 * time.Millisecond) {
@@ -394,7 +398,7 @@ func (w *world) picture() string {
 	return s
 }
 
-// pids returns the running processes of the nodes, in order.
+// pids returns the pids of the running processes of n1, n2 and n3, in that order.
 func (w *world) pids() (pids []int) {
 	for _, id := range []string{"n1", "n2", "n3"} {
 		pids = append(pids, w.fake.Running(id)...)
@@ -419,7 +423,8 @@ func must(t *testing.T, err error) {
 	}
 }
 
-// refused checks that an error is a Status with this reason and a message.
+// refused checks that err is a v1alpha1.Status with the given reason, and that its message contains
+// the text in the parameter says.
 func refused(t *testing.T, err error, reason v1alpha1.StatusReason, says string) {
 	t.Helper()
 	if v1alpha1.ReasonOf(err) != reason || !strings.Contains(err.Error(), says) {
@@ -427,7 +432,7 @@ func refused(t *testing.T, err error, reason v1alpha1.StatusReason, says string)
 	}
 }
 
-// pass waits for d in the bubble's time.
+// pass lets d of simulated time pass, and then waits until all other goroutines are blocked.
 func (w *world) pass(d time.Duration) {
 	time.Sleep(d)
 	synctest.Wait()

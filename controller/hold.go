@@ -12,12 +12,14 @@ import (
 	"github.com/wiber/wiber/manifests/v1alpha1"
 )
 
-// A hold keeps a node down although the spec says that it should run, to simulate a fault. The hold
-// is stored before the signal is sent, so that it survives a controller restart. It ends when it
-// expires, when the user starts or restarts the node (even by hand), or when the node is stopped in
-// the spec.
+// A hold simulates a fault: the controller ends the node's process with a signal, and keeps the
+// node down although the spec says that it should run. The hold is stored before the signal is
+// sent, so that it survives a restart of the controller. A hold ends when it expires, when the user
+// starts or restarts the node (with or without the controller), or when the node is stopped in the
+// spec.
 
-// holding is a hold in memory, guarded by Controller.mu.
+// holding is the form in which the controller keeps a hold in memory. It is guarded by
+// Controller.mu.
 type holding struct {
 	store.Hold
 	until time.Duration // end of the hold on the monotonic clock; 0 if it has no time limit
@@ -56,11 +58,12 @@ func (c *Controller) Hold(ctx context.Context, cluster, id string, sig syscall.S
 	c.mu.Lock()
 	n := c.nodeLocked(k)
 	before := n.hold
-	n.hold = h // prevents further starts
+	n.hold = h // from now on, the controller does not decide to start the node
 	c.mu.Unlock()
 	c.queue.Add(k)
 
-	// Wait for a start that is already in progress.
+	// If the node is being started, wait until that is done, so that the new process gets the
+	// signal.
 	var p proc.Process
 	err = c.wait(ctx, func() (bool, error) {
 		p = n.process
@@ -97,7 +100,8 @@ func (h *holding) String() string {
 	return fmt.Sprintf("held down for %s by user request", h.Until.Sub(h.Since))
 }
 
-// keepHold stores a hold, unless it was ended in the meantime.
+// keepHold writes the hold h to the store, together with the identity of the process p, if there is
+// one. It returns an error if another request has already ended or replaced h.
 func (c *Controller) keepHold(n *node, h *holding, p proc.Process) error {
 	c.holdMu.Lock()
 	defer c.holdMu.Unlock()
@@ -136,7 +140,8 @@ func (c *Controller) releaseStopped(cl *v1alpha1.Cluster) error {
 	return nil
 }
 
-// releaseIf ends a hold if cond returns true. cond is called with mu held.
+// releaseIf ends the hold of a node if cond returns true for that hold. cond is called with c.mu
+// locked.
 func (c *Controller) releaseIf(n *node, cond func(*holding) bool) error {
 	c.holdMu.Lock()
 	defer c.holdMu.Unlock()
@@ -152,8 +157,9 @@ func (c *Controller) releaseIf(n *node, cond func(*holding) bool) error {
 	return c.store.DeleteHold(n.key.cluster, n.key.node)
 }
 
-// loadHold reads the hold of an earlier controller. The remaining time is computed with the wall
-// clock, and is capped at the hold's original duration.
+// loadHold reads the hold that an earlier controller stored for the node, if any. The remaining
+// time is computed with the wall clock. That clock may have been set back, so the result is capped
+// at the hold's original duration.
 func (c *Controller) loadHold(n *node) error {
 	written, err := c.store.Hold(n.key.cluster, n.key.node)
 	if err != nil || written == nil {
@@ -170,9 +176,10 @@ func (c *Controller) loadHold(n *node) error {
 	return nil
 }
 
-// resumeHold is called after a process was adopted. If the hold names this process, the previous
-// controller exited before sending the signal, so resumeHold sends it. Any other process must have
-// been started by the user, which ends the hold.
+// resumeHold is called after the node's process was adopted, and does nothing unless the node is
+// held. If the hold was stored for this process, the previous controller may have exited before
+// sending the signal, so resumeHold sends it. Any other process must have been started by the user,
+// so resumeHold ends the hold.
 func (c *Controller) resumeHold(n *node) error {
 	c.mu.Lock()
 	h := c.heldLocked(n)
@@ -195,7 +202,8 @@ func (c *Controller) resumeHold(n *node) error {
 	return nil
 }
 
-// recordSignal remembers a terminating signal that a user requested.
+// recordSignal remembers that a user asked for sig to be sent to the process pid, so that the exit
+// of the process can be explained. It ignores signals that do not end a process.
 func (c *Controller) recordSignal(n *node, pid int, sig syscall.Signal) {
 	c.mu.Lock()
 	defer c.mu.Unlock()

@@ -34,7 +34,7 @@ func TestHeldNodeStaysDownUntilStarted(t *testing.T) {
 			if cl.Spec.Nodes[1].Stopped {
 				t.Error("a hold changed the spec")
 			}
-			w.apply(nil) // an apply does not end the hold either
+			w.apply(nil) // an apply does not end the hold
 			w.stop()
 			w.begin() // a restart of the controller does not end the hold
 			w.during(10*time.Minute, "it stays down", func() bool { return w.starts("n2") == 1 && w.status("n2").Reason == "Held" })
@@ -69,7 +69,8 @@ func TestHoldExpires(t *testing.T) {
 		if got := w.status("n2").NextStart.Sub(began); got != 30*time.Second {
 			t.Errorf("it ends after %v", got)
 		}
-		// The controller is killed and restarts later.
+		// The controller is killed and started again during the hold. The hold must still end at
+		// the original time.
 		w.pass(10 * time.Second)
 		w.stop()
 		w.pass(10 * time.Second)
@@ -138,7 +139,7 @@ func TestStoredHoldIsCarriedOut(t *testing.T) {
 		w.begin()
 		w.within(time.Second, "it is down", func() bool { return len(w.fake.Running("n2")) == 0 && w.status("n2").Reason == "Held" })
 
-		// A start by a user ends the hold.
+		// A user starts the node without the controller, which ends the hold.
 		pid := w.byHand(w.demo(nil), "n2")
 		w.within(15*time.Second, "it is adopted", func() bool { return w.status("n2").PID == pid })
 		w.during(time.Minute, "it keeps running", func() bool { return w.status("n2").PID == pid })

@@ -14,8 +14,9 @@ import (
 // were already running may have a different key. They keep running, but the cluster is not Ready
 // until the keys of all nodes work with the controller's (see key.Key.WorksWith).
 
-// keepKey restores a missing key file before a node is started. It returns an error if a quorum of
-// the nodes runs with a different key, because the new process could not connect to them.
+// keepKey is called before a node is started, and writes the key file again if it is missing. It
+// returns an error if a quorum of the nodes runs with a key other than the controller's, because
+// the new process could not connect to those nodes.
 func (c *Controller) keepKey(k key, cl *v1alpha1.Cluster) error {
 	c.mu.Lock()
 	state := c.stateLocked(cl)

@@ -28,7 +28,8 @@ func TestDeletedKeyFileIsRestored(t *testing.T) {
 			t.Error("there is no event")
 		}
 
-		// A changed key file is neither used nor overwritten.
+		// If the key file contains another key, the controller neither starts a node with it nor
+		// overwrites the file.
 		other := []byte(strings.Repeat("0f", 32))
 		must(t, os.WriteFile(w.nodes.keyFile, other, 0o600))
 		must(t, w.Kill(t.Context(), "", "n1", syscall.SIGKILL))
@@ -43,7 +44,9 @@ func TestDeletedKeyFileIsRestored(t *testing.T) {
 	})
 }
 
-// The controller's key differs from that of the running nodes.
+// The key file is lost while no controller is running, so the next controller creates a new key. It
+// leaves the running nodes alone and reports that the keys differ. After a shutdown, all nodes
+// start with the new key.
 func TestNodesWithAnotherKeyKeepRunning(t *testing.T) {
 	story(t, func(t *testing.T, w *world) {
 		w.running(nil)

@@ -94,7 +94,7 @@ func TestKilledNodeRestartsAfterBackOff(t *testing.T) {
 		}
 		restarted := st.RestartedAt
 		w.pass(time.Minute)
-		must(t, w.Restart(t.Context(), "", "n2", false)) // a requested restart does not count
+		must(t, w.Restart(t.Context(), "", "n2", false)) // a requested restart is not counted in Restarts
 		if st := w.status("n2"); st.Restarts != 1 || !st.RestartedAt.Equal(restarted.Time) || !st.StartedAt.After(restarted.Time) {
 			t.Errorf("after a restart by user request: %+v", st)
 		}
@@ -131,7 +131,7 @@ func TestCrashLoopBackOff(t *testing.T) {
 		if st := w.status("n3"); st.Restarts != 9 {
 			t.Errorf("%d restarts, want 9", st.Restarts)
 		}
-		// A long run resets the back-off.
+		// After the node has run for a long time, its back-off starts again at one second.
 		w.within(70*time.Second, "it is started again", func() bool { return len(w.fake.Running("n3")) == 1 })
 		time.Sleep(121 * time.Second)
 		w.fake.Exit("n3", 1)
@@ -312,7 +312,7 @@ func TestStopAndStart(t *testing.T) {
 		if st := w.status("n2"); st.PID == 0 || st.Restarts != 0 {
 			t.Errorf("%+v", st)
 		}
-		must(t, w.Start(t.Context(), "", "n2")) // it is already running
+		must(t, w.Start(t.Context(), "", "n2")) // starting a node that is already running succeeds
 		w.within(time.Second, "n2 is ready", func() bool { return w.status("n2").Phase == v1alpha1.NodeRunning })
 
 		// While another node is down, a stop is rejected and has no effect.
@@ -322,7 +322,8 @@ func TestStopAndStart(t *testing.T) {
 		if cl, _ := w.cluster("demo"); cl.Spec.Nodes[0].Stopped {
 			t.Error("a refused stop changed the spec")
 		}
-		// The same stop through apply is accepted, and is carried out once n3 is ready again.
+		// If the stop is requested by applying a spec, it is accepted, and is carried out once n3
+		// is ready again.
 		w.apply(func(c *v1alpha1.Cluster) { c.Spec.Nodes[0].Stopped = true })
 		w.during(time.Minute, "n1 keeps running", func() bool { return len(w.fake.Running("n1")) == 1 })
 		w.nodes.set(func() { delete(w.nodes.unready, "n3") })
@@ -376,7 +377,7 @@ func TestNodesRestartOneByOneForNewSettings(t *testing.T) {
 		if least < 2 {
 			t.Errorf("only %d of 3 ran at one moment", least)
 		}
-		// Settings that only the controller uses restart no node.
+		// If only the controller uses a setting, changing it restarts no node.
 		w.apply(func(c *v1alpha1.Cluster) {
 			c.Spec.ElectionTimeout = v1alpha1.Duration(2 * time.Second)
 			c.Spec.TerminationGracePeriod = v1alpha1.Duration(time.Second)
@@ -542,8 +543,9 @@ func TestShutdownKeepsSpec(t *testing.T) {
 	}
 }
 
-// A start succeeds only when the node is ready, because the process may still exit, for example if
-// its log is damaged.
+// A request to start or restart a node waits until the node is ready, because until then the
+// process may still exit, for example if its log is damaged. If it does exit, the request fails
+// with the reason.
 func TestStartReportsExit(t *testing.T) {
 	for name, act := range map[string]func(w *world) error{
 		"start":   func(w *world) error { return w.Start(w.t.Context(), "", "n2") },
@@ -568,8 +570,8 @@ func TestStartReportsExit(t *testing.T) {
 	}
 }
 
-// Start returns even if the node does not become ready: immediately if too few nodes are running
-// for a quorum, and otherwise after awaitReady.
+// Start returns even if the node does not become ready. It returns immediately if too few nodes are
+// running for a quorum, and otherwise after the time awaitReady.
 func TestStartDoesNotWaitForOtherNodes(t *testing.T) {
 	story(t, func(t *testing.T, w *world) {
 		w.running(nil)
@@ -707,7 +709,8 @@ func TestReusedPidIsNotAdopted(t *testing.T) {
 	})
 }
 
-// The next controller completes a restart that was interrupted.
+// The controller is killed while a node drains for a restart. The next controller completes the
+// restart, whether the old process has already exited or is still running.
 func TestInterruptedDrainIsCompleted(t *testing.T) {
 	for _, sent := range []bool{true, false} {
 		story(t, func(t *testing.T, w *world) {
@@ -763,7 +766,7 @@ func TestBackOffSurvivesRestart(t *testing.T) {
 	})
 }
 
-// eventsOf returns the events about a node with one reason.
+// eventsOf returns those events about a node that have the given reason.
 func (w *world) eventsOf(id, reason string) (lines []string) {
 	for _, line := range w.eventLines(v1alpha1.KindNode, id) {
 		if strings.Contains(line, " "+reason+"×") {
@@ -794,9 +797,10 @@ func (w *world) freePorts(cl *v1alpha1.Cluster, id string) {
 	}
 }
 
-// A node without a record is adopted based on the identity that it reports. The record is missing
-// if a user started it, the controller was killed before it could write the record, or the state
-// folder was removed.
+// The controller normally stores a record of each process that it starts. A node without a record
+// is adopted based on the identity that it reports. The record is missing if a user started the
+// node, if the controller was killed before it could write the record, or if the state folder was
+// removed.
 func TestNodeWithoutRecordIsAdopted(t *testing.T) {
 	story(t, func(t *testing.T, w *world) {
 		cl := w.demo(nil)
@@ -809,7 +813,7 @@ func TestNodeWithoutRecordIsAdopted(t *testing.T) {
 			t.Errorf("events %q", got)
 		}
 		w.during(time.Minute, "it keeps running", func() bool { return w.status("n1").PID == pid })
-		// Now it has a record.
+		// The adoption has stored a record, so the next controller knows the process at once.
 		w.stop()
 		w.begin()
 		if st := w.status("n1"); st.PID != pid {
@@ -817,14 +821,15 @@ func TestNodeWithoutRecordIsAdopted(t *testing.T) {
 		}
 		w.during(time.Minute, "it keeps running", func() bool { return w.status("n1").PID == pid })
 
-		// It can be stopped and started.
+		// The adopted node can be restarted like any other.
 		w.freePorts(cl, "n1")
 		must(t, w.Restart(t.Context(), "", "n1", false))
 		if st := w.status("n1"); st.PID == pid || st.PID == 0 {
 			t.Errorf("%+v", st)
 		}
 
-		// A node that should not run is stopped.
+		// If a user starts a node by hand although it is stopped in the spec, the controller stops
+		// it again.
 		w.within(time.Second, "n1 is ready", func() bool { return w.status("n1").Phase == v1alpha1.NodeRunning })
 		must(t, w.Stop(t.Context(), "", "n1", false))
 		w.byHand(cl, "n1")
@@ -837,7 +842,8 @@ func TestNodeWithoutRecordIsAdopted(t *testing.T) {
 	})
 }
 
-// Another program that responds like the node is reported, but neither adopted nor signaled.
+// A process responds on a node's port, but the identity that it reports does not match the node.
+// The controller reports the mismatch, and neither adopts the process nor sends it a signal.
 func TestOtherProgramOnPortIsNotAdopted(t *testing.T) {
 	for name, c := range map[string]struct {
 		change func(id *nodestatus.Identity)
@@ -922,7 +928,8 @@ func TestLogFilesOfANode(t *testing.T) {
 	})
 }
 
-// A back-off that expires during a pass is detected at once, not after the next resync.
+// If a back-off expires during a reconcile pass, the next pass follows at once, not after the usual
+// interval (resync).
 func TestBackOffExpiresDuringPass(t *testing.T) {
 	story(t, func(t *testing.T, w *world) {
 		w.pass(time.Second)

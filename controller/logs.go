@@ -26,8 +26,8 @@ func (c *Controller) NodeLog(cluster, id string) (string, error) {
 	return logFile(cl.Spec.DataRoot, spec.ID), nil
 }
 
-// outcomeWithin is how long NodeRuns waits for a start that is in progress to succeed or fail. That
-// usually takes only a moment, unless the disk accepts no writes.
+// outcomeWithin is the longest time that NodeRuns waits for the outcome of a start that is in
+// progress. A start takes only a moment, unless the disk accepts no writes.
 const outcomeWithin = 5 * time.Second
 
 // NodeRuns implements apiserver.Backend.

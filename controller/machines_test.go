@@ -22,18 +22,20 @@ import (
 // second has 10.0.0.2 and runs n2, and so on. The controllers do not exchange their copies of a
 // cluster, so tests apply it on each machine.
 type site struct {
-	nodeClient // nil; stands in for the methods that these tests do not use
+	nodeClient // always nil; embedded so that site need not implement unused methods
 	t          *testing.T
 	machines   []*world
 
 	mu       sync.Mutex
-	at       map[string]*world // by address or name
+	at       map[string]*world // machines, by IP address or host name
 	lost     map[*world]bool   // machines that do not answer
 	settings map[string]string // startID of a process -> hash of its settings
 	hosts    map[string]string // startID of a process -> host on which it listens
 	starts   []string          // nodes, in the order of their starts
 	pidOne   bool              // all nodes report the pid 1, as in containers
-	waiting  string            // reported by all nodes as Process.Waiting; if set, only forced restarts work
+	// waiting is the text that all nodes report in Process.Waiting. While it is not empty, a node
+	// restarts only if the request is forced.
+	waiting string
 }
 
 // machineStory runs f with the given number of machines, each with a running controller.
@@ -59,7 +61,8 @@ func machineStory(t *testing.T, machines int, f func(t *testing.T, s *site)) {
 
 func machineAddress(i int) string { return fmt.Sprintf("10.0.0.%d", i+1) }
 
-// spread returns a change that puts each node on its own machine, and then calls change.
+// spread returns a function that puts each node of a cluster on its own machine, and then calls
+// change unless that is nil.
 func spread(change func(*v1alpha1.Cluster)) func(*v1alpha1.Cluster) {
 	return func(c *v1alpha1.Cluster) {
 		for i := range c.Spec.Nodes {
@@ -90,7 +93,7 @@ func (s *site) apply(change func(*v1alpha1.Cluster)) {
 	}
 }
 
-// settle waits until every controller reports the current spec as ready.
+// settle waits until every controller reports that the cluster is ready with its current spec.
 func (s *site) settle() {
 	s.t.Helper()
 	for _, w := range s.machines {
@@ -162,7 +165,8 @@ func (s *site) ownAddress(w *world, host string) (string, error) {
 	return host, nil
 }
 
-// machine returns the machine at an address, and an error if it cannot be reached.
+// machine returns the machine at an address. It returns an error if there is no such machine or the
+// machine cannot be reached.
 func (s *site) machine(addr string) (*world, error) {
 	host, _, _ := net.SplitHostPort(addr)
 	s.mu.Lock()

@@ -16,9 +16,9 @@ import (
 	"github.com/wiber/wiber/topics/gateway"
 )
 
-// clientStall is how long the client waits for a silent node before it tries another one. The
-// timeout that the client sends with a publish is one second shorter, so it is three seconds. That
-// is still enough for the nodes to elect a new leader.
+// clientStall is how long a topic client waits for a silent node before it tries another one. The
+// client gives the node one second less than this to complete a publish. Those three seconds are
+// still enough for the nodes to elect a new leader.
 const clientStall = 4 * time.Second
 
 // clients holds the topic clients that the gateway uses, one per cluster, created on first use.
@@ -33,19 +33,21 @@ type clients struct {
 	of map[string]*sharedClient // by cluster
 }
 
-// sharedClient is guarded by clients.mu, except for client.
+// sharedClient is a topic client that several requests use at the same time. All fields except
+// client are guarded by clients.mu.
 type sharedClient struct {
 	client *client.Client
 	nodes  []string
 	uses   int
-	old    bool // not used for new requests
+	old    bool // set once it is retired: new requests get another client
 }
 
 func (m *clients) dial(ctx context.Context, address string) (net.Conn, error) {
 	return access.Dial(net.Dialer{}, m.key.ClientTLS())(ctx, "tcp", address)
 }
 
-// take returns the client of a cluster. The caller must call release.
+// take returns the client of a cluster. The caller must call release when it no longer uses the
+// client.
 func (m *clients) take(cl *v1alpha1.Cluster) (c *client.Client, release func(), err error) {
 	var nodes []string
 	for _, n := range cl.Spec.Nodes {
@@ -78,7 +80,8 @@ func (m *clients) release(u *sharedClient) {
 	}
 }
 
-// retire removes the client of a cluster.
+// retire makes sure that the current client of a cluster is not given to new requests. The client
+// is closed after its last use.
 func (m *clients) retire(cluster string) {
 	m.mu.Lock()
 	defer m.mu.Unlock()

@@ -33,7 +33,8 @@ func TestMessagesOfStoppedClusterAreRejectedAtOnce(t *testing.T) {
 	})
 }
 
-// Requests wait for nodes that will restart, but not for nodes that are held down or halted.
+// All nodes are down. If they will be restarted, Messages returns a client, so that requests can
+// wait for them. If they are held down or halted, Messages fails at once.
 func TestMessagesWaitForRestartingNodes(t *testing.T) {
 	all := []string{"n1", "n2", "n3"}
 	for _, c := range []struct {

@@ -9,7 +9,7 @@ import (
 	"github.com/wiber/wiber/controller/apiserver"
 )
 
-// passes counts the passes over clusters and over nodes.
+// passes counts the reconcile passes, separately for clusters and for nodes.
 type passes struct{ clusters, nodes passCount }
 
 type passCount struct {
@@ -17,7 +17,8 @@ type passCount struct {
 	nanos          atomic.Int64
 }
 
-// count counts a pass over a key with its duration and error.
+// count adds one pass over the cluster or node k. took is the duration of the pass, and err is not
+// nil if the pass failed.
 func (p *passes) count(k key, took time.Duration, err error) {
 	of := &p.nodes
 	if k.node == "" {

@@ -16,56 +16,61 @@ import (
 	"github.com/wiber/wiber/topics/nodestatus"
 )
 
-// node is the controller's state of a node. machine belongs to the worker that processes the node's
-// key; the other fields are shared and guarded by Controller.mu.
+// node is what the controller knows about a node. The field machine is used only by the node's
+// worker, which is the goroutine that currently reconciles the node. The other fields are shared
+// and guarded by Controller.mu.
 type node struct {
 	key     key
 	machine machine
 
-	// observed is the node's state as package plan sees it. Each decision updates it immediately.
+	// observed is the node's state in the form that package plan needs. It is updated as soon as a
+	// decision is made, so that the next decision takes the earlier one into account.
 	observed plan.Node
-	// process is the running process, for signals, or nil.
+	// process is the node's running process, or nil. API requests use it to send signals.
 	process proc.Process
 	// groups are the raft groups in the node's last response.
 	groups []nodestatus.Group
 	// problems are the problems in the node's last response. They are valid only while its process
 	// is running.
 	problems []nodestatus.Problem
-	// diskFilling is set from a DiskFilling event until the disk has enough space again. Only the
-	// node's worker uses it.
+	// diskFilling is set when a DiskFilling event is recorded, and cleared when the disk has enough
+	// space again. Only the node's worker uses it.
 	diskFilling bool
 	// repairs counts the repaired files that were already reported as events.
 	repairs repairs
-	// clear is set to ask the node's worker to end the back-off or halt. refusal holds the reason
-	// if a restart that a user requested was refused.
+	// clear is set to ask the node's worker to end the node's back-off or halt. refusal is set if a
+	// user requested a restart and it was refused; it holds the reason.
 	clear   bool
 	refusal plan.Action
-	// hold keeps the node down, nil if there is none. Controller.holdMu keeps it consistent with
-	// the stored hold.
+	// hold is the user's request to keep the node down, or nil. Controller.holdMu keeps this field
+	// consistent with the hold in the store.
 	hold *holding
-	// signal is the last terminating signal that a user requested.
+	// signal is the last signal that a user asked to send to end the node's process.
 	signal userSignal
-	// starting is set when the worker decides to start the node. It is cleared when the result of
-	// that pass is stored in the field reported.
+	// starting is set when the worker decides to start the node. It is cleared at the end of the
+	// same pass, when the worker updates the field reported.
 	starting bool
 	// reported is the result of the last pass. API requests watch it to learn when the change that
 	// they asked for has happened.
 	reported reported
 }
 
-// reported is the result of a pass over a node, after its status was written.
+// reported is the result of one reconcile pass over a node. The worker publishes it after it has
+// written the node's status.
 type reported struct {
 	passes int
-	// generation is the generation of the spec in this pass.
+	// generation is the generation of the cluster's spec that the pass was based on.
 	generation int64
 	pid        int
-	// start identifies the process of a node elsewhere, whose pid may be the same at every start.
+	// start identifies the process of a node on another machine. The pid is not enough for that,
+	// because in a container it may be the same at every start.
 	start string
 	// attempts counts the attempts to start the node. failure is the error of the last attempt, or
 	// empty.
 	attempts int
 	failure  string
-	// exited describes the last exit if it was unexpected and no process was started since.
+	// exited describes the last exit of the node. It is empty if that exit was expected, or if a
+	// process has been started since.
 	exited string
 	// draining is set if the process was asked to exit.
 	draining bool
@@ -83,25 +88,25 @@ type machine struct {
 	processState
 
 	place   place
-	watched watched // for a node elsewhere
+	watched watched // used only while the node is on another machine
 
 	loaded bool
 	run    store.Run
 	// unsaved is set if run has changes that are not in the store yet.
 	unsaved bool
-	// refused is the reason why the controller did not accept the process that responds on the
-	// node's port as this node.
+	// refused is set if a process responds on the node's port, but the controller does not accept
+	// it as this node. It holds the reason.
 	refused string
 	// decidedAt is the time of the last decision, on the monotonic clock. generation is the
 	// generation of the spec that the decision was based on.
 	decidedAt  time.Duration
 	generation int64
 	notBefore  time.Duration // end of the back-off, on the monotonic clock
-	why        string        // reason of the back-off
+	why        string        // the exit or the failed start that caused the back-off
 
 	status   nodestatus.Status // the node's last response
 	attempts int
-	failure  string // error of the last start
+	failure  string // error of the last attempt to start the node; empty if there was none
 }
 
 // processState describes the running process of a node. It is zero while there is none.
@@ -109,7 +114,8 @@ type processState struct {
 	process proc.Process
 	// adopted is set if the process was started by another controller or a user.
 	adopted bool
-	// confirmed is set once the identity that the node reports is known to match the record.
+	// confirmed is set once the controller has checked that the identity reported by the process
+	// matches what the controller has stored about the node.
 	confirmed bool
 	// startedAt is when the process was started or adopted, on the monotonic clock.
 	startedAt time.Duration
@@ -120,11 +126,13 @@ type processState struct {
 	// maybeUnsignalled is set if an earlier controller began the stop, and may not have sent SIGTERM.
 	maybeUnsignalled bool
 
-	everReady bool   // the process has been ready since it was started or adopted
-	unready   bool   // we started it or saw it not ready, so becoming ready causes an event
-	ready     bool   // result of the last probe
-	notReady  string // why it is not ready
-	misses    int    // failed probes in a row
+	everReady bool // the process has been ready at least once since it was started or adopted
+	// unready is set if this controller started the process or has seen it not ready. A Ready event
+	// is recorded only if it is set.
+	unready  bool
+	ready    bool   // the last probe found the node ready
+	notReady string // why the node is not ready
+	misses   int    // failed probes in a row
 }
 
 // reconcileNode performs one pass over a node: observe, decide, act, and write its status.
@@ -133,7 +141,7 @@ func (c *Controller) reconcileNode(ctx context.Context, k key, cl *v1alpha1.Clus
 	n, known := c.nodes[k]
 	c.mu.Unlock()
 	if !known {
-		return 0, nil // it was removed from the spec
+		return 0, nil // the node was removed from the spec
 	}
 	m := &n.machine
 	if err := c.load(n); err != nil {
@@ -160,7 +168,7 @@ func (c *Controller) reconcileNode(ctx context.Context, k key, cl *v1alpha1.Clus
 		c.requestRestart(ctx, n, cl, action)
 	}
 	if err := c.saveIfChanged(n); err != nil {
-		return 0, err // do not report a process that is not recorded
+		return 0, err // the status must not show a process that is not in the store yet
 	}
 	if action.Kind == plan.Start && m.process != nil {
 		c.normal(n.key, v1alpha1.EventStarted, "pid %d", m.process.Identity().PID)
@@ -171,7 +179,7 @@ func (c *Controller) reconcileNode(ctx context.Context, k key, cl *v1alpha1.Clus
 	return c.nextPass(m, action), nil
 }
 
-// look finds out on which machine the node belongs, and gets its state.
+// look finds out on which machine the node belongs, and then asks the node for its current state.
 func (c *Controller) look(ctx context.Context, n *node, cl *v1alpha1.Cluster) error {
 	m := &n.machine
 	if err := c.locate(ctx, n, cl); err != nil {
@@ -192,7 +200,8 @@ func (c *Controller) look(ctx context.Context, n *node, cl *v1alpha1.Cluster) er
 	return nil
 }
 
-// attach sets p as the node's process, and queues the node when p exits.
+// attach sets p as the node's process. When p exits, the node is added to the work queue, so that
+// the exit is handled at once.
 func (c *Controller) attach(n *node, p proc.Process, adopted bool) {
 	m := &n.machine
 	m.processState = processState{
@@ -287,7 +296,8 @@ func (c *Controller) detectExit(n *node, cl *v1alpha1.Cluster) error {
 	return nil
 }
 
-// copyTo fills in observed with the state that package plan needs. ours is the controller's key.
+// copyTo copies the state that package plan needs into the parameter observed. ours is the
+// controller's secret key, which is compared with the key of the node's process.
 func (m *machine) copyTo(observed *plan.Node, ours *clusterkey.Key) {
 	observed.Alive = m.process != nil
 	observed.Elsewhere, observed.Moved = m.place.elsewhere, m.moved()
@@ -305,8 +315,9 @@ func (m *machine) copyTo(observed *plan.Node, ours *clusterkey.Key) {
 	observed.NotBefore, observed.Why = m.notBefore, m.why
 }
 
-// probeOthers checks that the nodes other than id that count as ready are still ready. Their last
-// probe may be seconds old, and one of them may have hung since then.
+// probeOthers probes every node that counts as ready, except the node id. A node that fails the
+// probe no longer counts as ready. This is necessary because the last probe may be seconds old, and
+// a node may have hung since then.
 func (c *Controller) probeOthers(ctx context.Context, cl *v1alpha1.Cluster, id string) {
 	var wg sync.WaitGroup
 	for _, spec := range cl.Spec.Nodes {
@@ -330,8 +341,8 @@ func (c *Controller) probeOthers(ctx context.Context, cl *v1alpha1.Cluster, id s
 	wg.Wait()
 }
 
-// decide returns the action for a node. If the action is disruptive, it probes the other nodes and
-// decides again.
+// decide returns the action for a node. If the action is disruptive, that is, it would make the
+// node unavailable, decide first probes the other nodes and then decides again.
 func (c *Controller) decide(ctx context.Context, n *node, cluster string) (a plan.Action, ok bool, err error) {
 	a, ok, err = c.choose(n, cluster, false)
 	if err != nil || !a.Disruptive {
@@ -345,9 +356,9 @@ func (c *Controller) decide(ctx context.Context, n *node, cluster string) (a pla
 	return c.choose(n, cluster, true)
 }
 
-// choose asks plan for the node's action and records it in the observed state, so that later
-// decisions take it into account. probed says whether the other nodes have just been probed. If
-// they have not, a disruptive action is returned without being recorded, so that the caller can
+// choose asks package plan for the node's action. It records the action in n.observed, so that
+// later decisions take it into account. probed says whether the other nodes have just been probed.
+// If they have not, a disruptive action is returned without being recorded, so that the caller can
 // probe them and choose again.
 func (c *Controller) choose(n *node, cluster string, probed bool) (a plan.Action, ok bool, err error) {
 	c.mu.Lock()
@@ -412,7 +423,8 @@ func (c *Controller) forget(n *node) {
 	m.notBefore, m.why = 0, ""
 }
 
-// act carries out an action. Errors become part of the observed state, and the action is retried.
+// act carries out an action. It returns no error: a failure is logged or recorded in the node's
+// state, and a later pass tries again.
 func (c *Controller) act(ctx context.Context, n *node, a plan.Action) {
 	m := &n.machine
 	log := c.log.With("cluster", n.key.cluster, "node", n.key.node, "action", string(a.Kind), "reason", a.Reason)
@@ -486,9 +498,9 @@ func (c *Controller) nextPass(m *machine, a plan.Action) time.Duration {
 			again = min(max(age, probeFirst), probeStarting)
 		}
 	}
-	// Run the next pass no later than any deadline that was still in the future at the last
-	// decision. Comparing with the current time instead would miss a deadline that has passed since
-	// that decision.
+	// The next pass must run no later than each deadline that was still in the future when the last
+	// decision was made. The deadlines are compared with the time of that decision, not with the
+	// current time. Otherwise a deadline that has passed since the decision would be missed.
 	for _, at := range []time.Duration{a.At, m.notBefore} {
 		if at > m.decidedAt {
 			again = min(again, at-c.clock.Mono())

@@ -130,9 +130,9 @@ func (c *Controller) putCluster(cl *v1alpha1.Cluster, dryRun bool) (apiserver.Pu
 	return put, nil
 }
 
-// creatable returns an error if an object that does not exist is submitted with a uid or
-// resourceVersion. The client must have read the object before it was deleted, and may not know
-// about the deletion.
+// creatable checks an object that a client has submitted and that does not exist in the store. It
+// returns an error if the object has a uid or a resourceVersion. These fields show that the client
+// read the object before it was deleted, so the client may not know about the deletion.
 func creatable(o v1alpha1.Object) error {
 	if m := o.Meta(); m.UID != "" || m.ResourceVersion != "" {
 		return v1alpha1.Conflict(o.Type().Kind, m.Name, "it has been deleted; to create it again, remove metadata.uid and metadata.resourceVersion")
@@ -140,7 +140,8 @@ func creatable(o v1alpha1.Object) error {
 	return nil
 }
 
-// admit returns why a cluster cannot be stored. old is the previous version, or nil.
+// admit checks whether the cluster cl may be stored, and returns an error if not. old is the
+// previous version of the cluster, or nil.
 func (c *Controller) admit(cl, old *v1alpha1.Cluster) error {
 	errs := cl.ValidateStored()
 	if old != nil {
@@ -159,7 +160,7 @@ func (c *Controller) admit(cl, old *v1alpha1.Cluster) error {
 	}
 	if len(errs) == 0 && old == nil {
 		// Check the lock of the data root before the ports. If another controller runs this
-		// cluster, an error that names that controller helps more than one about ports in use.
+		// cluster, both checks fail, but only the error about the lock names that controller.
 		if err := c.admitRoot(cl, true); err != nil {
 			return err
 		}
@@ -193,9 +194,9 @@ func (c *Controller) foreignPorts(cl *v1alpha1.Cluster) v1alpha1.FieldErrors {
 	return errs
 }
 
-// takenKafkaPorts returns an error for each changed Kafka port that is in use. A port is refused
-// even if another node of the cluster uses it and is about to give it up. Nodes restart one at a
-// time, so the first node could wait for the port while the second waits for its turn to restart.
+// takenKafkaPorts returns an error for each node whose new Kafka port is in use. This includes a
+// port that another node of the cluster is about to give up. Nodes restart one at a time, so the
+// two could block each other: one would wait for the port, and the other for its turn to restart.
 func (c *Controller) takenKafkaPorts(cl, old *v1alpha1.Cluster) v1alpha1.FieldErrors {
 	var errs v1alpha1.FieldErrors
 	for i, n := range cl.Spec.Nodes {
@@ -277,8 +278,9 @@ func (c *Controller) DeleteCluster(ctx context.Context, name string, withData, d
 	return warnings, err
 }
 
-// beginDeletion marks a cluster as deleted, and returns its uid. The caller must wait for the
-// deletion and then call keptOf, which removes the entry that is added to c.kept here.
+// beginDeletion marks a cluster as deleted, and returns its uid. It adds an entry to c.kept, in
+// which a purge lists the folders that it could not remove. The caller must wait for the deletion
+// to finish and then call keptOf, which removes that entry.
 func (c *Controller) beginDeletion(name string, withData bool) (uid string, err error) {
 	c.applyMu.Lock()
 	defer c.applyMu.Unlock()
@@ -312,8 +314,8 @@ func (c *Controller) markDeleted(cl *v1alpha1.Cluster, withData bool) error {
 	return nil
 }
 
-// keptOf returns the folders that the purge of a deleted cluster left behind, and then forgets
-// them.
+// keptOf returns a message for each folder that could not be removed when the cluster with this uid
+// was deleted with its data. It then removes the cluster's entry from c.kept.
 func (c *Controller) keptOf(uid string) (kept []string) {
 	c.mu.Lock()
 	defer c.mu.Unlock()

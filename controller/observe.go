@@ -16,7 +16,7 @@ import (
 // because a node that hangs no longer updates them.
 const gossipFresh = 5 * time.Second
 
-// The states of other nodes in a node's reports.
+// The gossip states that a node can report for another node.
 const (
 	gossipAlive   = "alive"
 	gossipSuspect = "suspect"
@@ -52,8 +52,8 @@ func (g group) String() string {
 	return "shard " + g.id
 }
 
-// leadership is the latest known leader of a group. Its term is 0 if it was recorded by an earlier
-// controller.
+// leadership is the latest known leader of a group, with its raft term. The term is 0 if the leader
+// is known only from the status that an earlier controller stored.
 type leadership struct {
 	leader string
 	term   uint64
@@ -61,7 +61,7 @@ type leadership struct {
 
 // view is what one node last reported about the other nodes.
 type view struct {
-	at     time.Duration // on the monotonic clock
+	at     time.Duration // when the report was received, on the monotonic clock
 	states map[string]string
 }
 
@@ -69,8 +69,8 @@ func newReports() reports {
 	return reports{leaders: map[group]leadership{}, views: map[key]view{}}
 }
 
-// remember restores the leaders that an earlier controller recorded, so that an unchanged leader
-// causes no event.
+// remember reads the leaders from the status of the Node objects, which an earlier controller
+// stored. This prevents a LeaderChanged event for a leader that has not changed.
 func (o *reports) remember(nodes []v1alpha1.Node) {
 	for _, n := range nodes {
 		for _, id := range n.Status.LeaderOf {
@@ -79,8 +79,8 @@ func (o *reports) remember(nodes []v1alpha1.Node) {
 	}
 }
 
-// forget removes all reports about a cluster. That is necessary because a new cluster with the same
-// name starts again with term 1.
+// forget removes all reports about a cluster. A new cluster with the same name starts again with
+// term 1, so its leaders would otherwise be ignored as outdated.
 func (o *reports) forget(cluster string) {
 	for g := range o.leaders {
 		if g.cluster == cluster {
@@ -94,8 +94,8 @@ func (o *reports) forget(cluster string) {
 	}
 }
 
-// recordReports compares a node's response with earlier ones and records events for changes. It is
-// called by the worker of the node's key.
+// recordReports compares a node's latest response with earlier ones and records events for the
+// changes. Only the worker that currently reconciles the node may call it.
 func (c *Controller) recordReports(n *node) {
 	st := &n.machine.status
 	var news []v1alpha1.Event
@@ -131,8 +131,9 @@ const (
 	littleSpace = 1 << 30
 )
 
-// diskFilling returns a warning if a node's disk will soon be full, or "". If warned is set, the
-// thresholds are doubled, so that small fluctuations do not repeat the warning.
+// diskFilling returns a warning if a node's disk will soon be full, and "" otherwise. warned says
+// that the warning is already in effect. The thresholds are then doubled, so that small
+// fluctuations do not end the warning and cause it again.
 func diskFilling(l *nodestatus.Load, warned bool) string {
 	factor := 1
 	if warned {
@@ -166,7 +167,8 @@ func newProblems(k key, was, now []nodestatus.Problem) (news []v1alpha1.Event) {
 	return news
 }
 
-// problemText returns the message, with the group if there is one.
+// problemText returns the message of a problem. If the problem concerns a raft group, the name of
+// the group comes first.
 func problemText(cluster string, p nodestatus.Problem) string {
 	if p.Group == "" {
 		return p.Message
@@ -174,8 +176,9 @@ func problemText(cluster string, p nodestatus.Problem) string {
 	return fmt.Sprintf("%v: %s", group{cluster, p.Group}, p.Message)
 }
 
-// updateLeader processes a node's report about the leader of a group. It ignores the report unless
-// its term is higher than the one already known, because the node may lag behind.
+// updateLeader records the leader that a node reports for a group, and returns an event if there
+// was an election. It ignores a report whose term is not higher than the known term, because the
+// reporting node may lag behind.
 func (o *reports) updateLeader(g group, told nodestatus.Group) (e v1alpha1.Event, news bool) {
 	was := o.leaders[g]
 	if told.Leader == "" || told.Term <= was.term {
@@ -204,11 +207,12 @@ func (o *reports) updateLeader(g group, told nodestatus.Group) (e v1alpha1.Event
 	return e, true
 }
 
-// updateView processes a node's reports about the others.
+// updateView records the gossip states that one node reports for the other nodes, and returns an
+// event for each state that has changed.
 func (o *reports) updateView(from key, told []nodestatus.Gossip, now time.Duration) (news []v1alpha1.Event) {
 	was := o.views[from].states
 	states := map[string]string{}
-	maps.Copy(states, was) // states that are missing in the report are unchanged
+	maps.Copy(states, was) // a node that the report does not mention keeps its previous state
 	for _, t := range told {
 		event, ok := gossipEvents[t.State]
 		if t.Node == from.node || t.State == was[t.Node] || !ok {
@@ -228,9 +232,9 @@ func (o *reports) updateView(from key, told []nodestatus.Gossip, now time.Durati
 	return news
 }
 
-// missedBy returns a reason and a message if a majority of the nodes that reported recently see
-// node k as suspect, dead or left. Otherwise it returns empty strings: if only a minority cannot
-// reach k, they may be the ones that are disconnected.
+// missedBy looks at the nodes that have recently reported on node k. If a majority of them see k as
+// suspect, dead or left, it returns a reason and a message. Otherwise it returns empty strings. A
+// minority is not enough, because those nodes may themselves be the ones that are disconnected.
 func (o *reports) missedBy(k key, now time.Duration) (reason, message string) {
 	var by []string
 	of, states := 0, map[string]bool{}

@@ -14,7 +14,8 @@ func (w *world) leads(node string, term uint64) {
 	w.pass(3 * probeEvery)
 }
 
-// sees sets a node's reports about the others, as in "n2=suspect n3=alive".
+// sees sets the gossip states that a node reports for the other nodes. The parameter others has the
+// form "n2=suspect n3=alive".
 func (w *world) sees(node, others string) {
 	states := map[string]string{}
 	for _, pair := range strings.Fields(others) {
@@ -63,7 +64,8 @@ func TestLeaderChangesAreEvents(t *testing.T) {
 			t.Errorf("no event for programs in %+v", list.Items)
 		}
 
-		// The next controller reports only later changes.
+		// After a restart, the controller records no event for a leader that has not changed. It
+		// does record one for a leader that was elected while it was down.
 		one, two := elections(w.eventLines(v1alpha1.KindNode, "n1")), elections(w.eventLines(v1alpha1.KindNode, "n2"))
 		w.stop()
 		w.begin()
@@ -77,7 +79,8 @@ func TestLeaderChangesAreEvents(t *testing.T) {
 		w.pass(3 * probeEvery)
 		follows(t, w.eventLines(v1alpha1.KindNode, "n3"), "Normal LeaderChanged×1 leads the catalogue in term 11, after n2")
 
-		// A new cluster with the same name starts from the beginning.
+		// A new cluster with the same name starts again with term 1, which must not be ignored as
+		// outdated.
 		must(t, w.delete("demo", true, false))
 		w.nodes.set(func() { w.nodes.leads = groupLeader{"n1", 1} })
 		w.running(nil)
@@ -108,7 +111,8 @@ func TestReportsAboutOtherNodes(t *testing.T) {
 		}
 		healthy := len(w.eventLines(v1alpha1.KindNode, "n2"))
 
-		// The report of a single node is an event, but does not change the condition.
+		// If only one node suspects n2, there is an event, but the Joined condition of n2 stays
+		// true.
 		w.sees("n1", "n2=suspect n3=alive")
 		w.during(10*time.Second, "n2 counts as joined", func() bool { return w.joined("n2").Status == v1alpha1.ConditionTrue })
 		follows(t, w.eventLines(v1alpha1.KindNode, "n2"), "Warning Suspect×1 n1 sees it as suspect")
@@ -123,14 +127,15 @@ func TestReportsAboutOtherNodes(t *testing.T) {
 		w.sees("n3", "n2=dead n1=alive")
 		w.within(5*time.Second, "n2 is seen as dead", func() bool { return w.joined("n2").Reason == "Dead" })
 
-		// n2 hangs, so its reports are outdated and no longer count.
+		// n2 hangs, so the controller gets no new reports from it, and its last report expires.
+		// What n2 thinks of n1 therefore has no effect.
 		w.sees("n2", "n1=dead n3=dead")
 		w.during(10*time.Second, "n1 counts as joined", func() bool { return w.joined("n1").Status == v1alpha1.ConditionTrue })
 
 		w.nodes.set(func() { w.nodes.hung["n2"] = false })
 		w.sees("n2", "n1=alive n3=alive")
 		w.sees("n1", "n2=alive n3=alive")
-		w.sees("n3", "n1=alive") // n2 is not mentioned, so its state is unchanged
+		w.sees("n3", "n1=alive") // n3 does not mention n2, so its earlier report about n2 stands
 		w.within(5*time.Second, "n2 is back for n1", func() bool { return w.joined("n2").Status == v1alpha1.ConditionTrue })
 		w.sees("n3", "n1=alive n2=alive")
 		w.pass(3 * probeEvery)
@@ -166,7 +171,8 @@ func TestUnknownNodesCauseNoEvents(t *testing.T) {
 	})
 }
 
-// All nodes serve requests, but one reports that replicas differ.
+// All nodes serve requests, but one reports a problem, such as replicas that differ. The cluster is
+// not Ready until no problem is left, and each problem causes one event.
 func TestClusterWithProblemIsNotReady(t *testing.T) {
 	story(t, func(t *testing.T, w *world) {
 		w.running(nil)

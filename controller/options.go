@@ -38,38 +38,43 @@ type Options struct {
 	// State is the folder of the controller's state, which only one controller may use at a time.
 	// Default: DefaultState.
 	State string
-	// KeyFile contains the key that all nodes share. Default: the file that the last controller with
-	// this State used, or the file key in the folder State, which is created if it is missing.
+	// KeyFile is the file with the key that all nodes share. Default: the file that the last
+	// controller with this State used. If there was none, the default is the file named "key" in
+	// the folder State, which is created if it is missing.
 	KeyFile string
-	// Certificate is shown to clients by the controller and by the nodes that it starts. Default:
-	// certificates that are derived from the key.
+	// Certificate is the TLS certificate that the controller presents to clients. The nodes that it
+	// starts present it too. Default: certificates that are derived from the key.
 	Certificate clusterkey.Files
-	// Executable is the program that runs nodes. It is copied to the state folder, because go run
-	// deletes its binary. Default: this program.
+	// Executable is the program that runs nodes. The controller copies it to the state folder,
+	// because the original may disappear: "go run" deletes the binary that it has built. Default:
+	// this program.
 	Executable string
-	// DefaultCluster is the cluster that /cluster/start creates if there is none. Without it, such
-	// a request is rejected. Its data root may be relative to the working folder.
+	// DefaultCluster is the cluster that a request to /cluster/start creates if no cluster exists.
+	// If DefaultCluster is nil, such a request is rejected. The data root of this cluster may be
+	// relative to the working folder.
 	DefaultCluster *v1alpha1.Cluster
 	// File is a manifest that the controller applies when it starts and whenever the manifest
 	// changes. Optional.
 	File *File
 	// Version is the version of the program, for logs.
 	Version string
-	// Clock is the clock. Default: the machine's.
+	// Clock provides the time and the timers. Default: the machine's clock.
 	Clock timesvc.Clock
-	// Logger receives changes of state. Default: none.
+	// Logger receives the controller's log messages. Default: they are discarded.
 	Logger *slog.Logger
 	// Processes starts and finds the processes of nodes. Run closes it. Default: proc.NewOS().
 	Processes proc.Processes
-	// Listening is called once with the address of the API when it accepts requests.
+	// Listening, if not nil, is called once, as soon as the API accepts requests. addr is the
+	// address of the API.
 	Listening func(addr string)
 
-	key   *clusterkey.Key // the content of KeyFile at the start
+	key   *clusterkey.Key // the key that was read from KeyFile when the controller started
 	login access.Login    // the name and password that are sent to nodes that require them
 	// nodes sends requests to nodes. Default: over HTTP.
 	nodes nodeClient
 	peers peerClient // sends requests to other controllers
-	// ownAddress finds out whether a host is this machine. Default: the function of that name.
+	// ownAddress returns the address of this machine that host stands for, or "" if there is none.
+	// Default: the function ownAddress in place.go.
 	ownAddress func(ctx context.Context, host string) (string, error)
 }
 

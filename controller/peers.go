@@ -19,9 +19,10 @@ import (
 	"github.com/wiber/wiber/manifests/v1alpha1"
 )
 
-// The peers of a controller are the controllers on the other machines of a cluster. It finds them at
-// the hosts of the nodes, on its own port. One exchange carries a copy of the cluster in each
-// direction, so it is enough if one of two controllers can reach the other.
+// The peers of a controller are the controllers on the other machines of a cluster. A controller
+// expects a peer at the host of each node, on the same port on which it listens itself. In an
+// exchange, the request and the response each carry a copy of the Cluster object. So two
+// controllers stay in agreement even if only one of them can reach the other.
 
 const (
 	// shareEvery is the interval between exchanges while nothing changes.
@@ -39,8 +40,8 @@ type peerClient interface {
 // peer is another controller, with the outcome of the last exchange.
 type peer struct {
 	addr string
-	// reason is empty if both controllers have the same copy. Otherwise it is the reason for the
-	// Synced condition, and problem says what is wrong and what to do.
+	// reason is empty if both controllers have the same copy. Otherwise it becomes the Reason of
+	// the cluster's Synced condition, and problem tells the user what is wrong and what to do.
 	reason, problem string
 }
 
@@ -52,8 +53,8 @@ type syncState struct {
 	peers      []peer
 }
 
-// runShare exchanges all clusters with their peers, after each change and every shareEvery, until
-// ctx ends.
+// runShare exchanges the copies of all clusters with the peers until ctx ends. It does so after
+// each change, and also at intervals of shareEvery.
 func (c *Controller) runShare(ctx context.Context) {
 	ticker := c.clock.NewTicker(shareEvery)
 	defer ticker.Stop()
@@ -94,9 +95,10 @@ func (c *Controller) shareAll(ctx context.Context) {
 	wg.Wait()
 }
 
-// changeShared runs change, which applies or deletes a cluster with this spec. It first gets the
-// peers' copies, so that the change is based on the newest one, and then sends them the result. It
-// returns the peers to report (see expected), each with the outcome of its exchange.
+// changeShared calls change, a function that applies or deletes the cluster with the given name and
+// spec. Before the call, it gets the peers' copies, so that the change is based on the newest copy.
+// After the call, it sends the changed copy to the peers. It returns the peers that should be
+// reported to the user (see the function expected), each with the outcome of its exchange.
 func (c *Controller) changeShared(name string, spec *v1alpha1.ClusterSpec, change func() error) ([]peer, error) {
 	peers, isMember := c.peersOf(spec)
 	c.exchangeAll(c.ctx, name, peers)
@@ -123,7 +125,8 @@ func (c *Controller) peerAddr(n v1alpha1.NodeSpec) string {
 	return net.JoinHostPort(n.Host, port)
 }
 
-// peersOf returns the peers for a spec, and whether this machine has one of its nodes.
+// peersOf returns the peers for the cluster with this spec. isMember reports whether a node of that
+// cluster belongs on this machine.
 func (c *Controller) peersOf(spec *v1alpha1.ClusterSpec) (peers []peer, isMember bool) {
 	if onLoopback(spec) {
 		return nil, true
@@ -149,8 +152,8 @@ func expected(peers []peer, isMember bool) []peer {
 	return nil
 }
 
-// exchangeAll exchanges a cluster with all peers at the same time, and stores the outcomes in peers.
-// It skips those that are already marked as unreachable.
+// exchangeAll exchanges copies of a cluster with all peers at the same time, and stores each
+// outcome in the slice peers. It skips a peer that is already marked as unreachable.
 func (c *Controller) exchangeAll(ctx context.Context, name string, peers []peer) {
 	var wg sync.WaitGroup
 	for i, p := range peers {
@@ -200,7 +203,8 @@ func whyUnreachable(err error) string {
 	return briefly(err)
 }
 
-// reportPeers records the outcome of a round of exchanges that began with the cluster cl.
+// reportPeers stores the outcome of a round of exchanges, and records an event for each peer whose
+// state has changed. cl is the cluster as it was when the round began.
 func (c *Controller) reportPeers(cl *v1alpha1.Cluster, peers []peer) {
 	k := key{cluster: cl.Name}
 	c.mu.Lock()
@@ -262,8 +266,9 @@ func (h httpPeers) Exchange(ctx context.Context, addr, cluster string, mine v1al
 	return theirs, nil
 }
 
-// newHTTPPeers returns a peerClient. Its requests have the Host header localhost, because a
-// controller without clusters does not know the name by which others find its machine.
+// newHTTPPeers returns a peerClient whose requests have "localhost" in the Host header. A
+// controller rejects host names that it does not know, and one that has no cluster yet does not
+// know the name under which the others reach its machine.
 func newHTTPPeers(login access.Login, config *tls.Config) httpPeers {
 	h := newHTTPNodes(login, config)
 	h.host = "localhost"

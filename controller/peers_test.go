@@ -18,14 +18,15 @@ import (
 	"github.com/wiber/wiber/manifests/v1alpha1"
 )
 
-// fakePeers is the peerClient of one controller, whose address is in the field from. With the zero
-// value, no peer can be reached.
+// fakePeers is the peerClient of one controller in a peerGroup. The field from is the address of
+// that controller. The zero value of fakePeers reaches no peer.
 type fakePeers struct {
 	group *peerGroup
 	from  string
 }
 
-// peerGroup has three controllers. They only observe nodes, so that they can share one data root.
+// peerGroup has three controllers. None of them takes any node to be on its own machine, so they
+// start no nodes and can all use the same data root.
 type peerGroup struct {
 	a, b, c *world
 	at      map[string]*world
@@ -70,8 +71,8 @@ func peerStory(t *testing.T, f func(t *testing.T, g *peerGroup)) {
 	})
 }
 
-// demo returns the cluster with a node at each controller. Tests pass different values of dedupIDs
-// to tell the versions of the cluster apart.
+// demo returns a cluster that has one node on the host of each controller. Tests pass different
+// values of dedupIDs to tell the versions of the cluster apart.
 func (g *peerGroup) demo(w *world, dedupIDs int) *v1alpha1.Cluster {
 	return w.demo(func(c *v1alpha1.Cluster) {
 		c.Spec.DataRoot, c.Spec.DedupIDs = g.a.dir+"/data", dedupIDs
@@ -88,7 +89,8 @@ func (g *peerGroup) apply(w *world, dedupIDs int) (warnings string) {
 	return strings.Join(put.Warnings, "\n")
 }
 
-// awaitEqual waits until all controllers have the same copy and say so. It returns that copy.
+// awaitEqual waits until all controllers have the same copy of the cluster and report the condition
+// Synced. It returns that copy.
 func (g *peerGroup) awaitEqual() (first *v1alpha1.Cluster) {
 	g.a.t.Helper()
 	g.a.within(3*shareEvery, "all controllers have the same copy", func() bool {

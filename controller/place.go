@@ -17,7 +17,8 @@ import (
 const (
 	// lookupTimeout limits the lookup of a host name.
 	lookupTimeout = 2 * time.Second
-	// awaitAddress is how long a node stays on a machine that has lost the node's address.
+	// awaitAddress is how long the controller keeps a node on this machine after the node's IP
+	// address has disappeared from the machine. The address may come back in that time.
 	awaitAddress = 10 * time.Second
 )
 
@@ -26,21 +27,25 @@ type place struct {
 	host string // the node's host in the spec
 	// address is the address of this machine that host stands for, or "" if there is none.
 	address string
-	// known is set once host has been resolved. A later lookup that fails changes nothing.
+	// known is set once host has been resolved. If a later lookup fails, known and address keep
+	// their values.
 	known bool
 	// unresolved is set if the last lookup has failed.
 	unresolved bool
-	// keepUntil is set while the machine has lost address. It is when the controller stops waiting for
-	// its return, on the monotonic clock.
+	// keepUntil is 0 unless the node's IP address has disappeared from this machine. It is then the
+	// time, on the monotonic clock, at which the controller stops waiting for the address to
+	// return.
 	keepUntil time.Duration
-	// elsewhere is set if the controller only observes the node. A node that has moved away is not
-	// elsewhere until its process on this machine has exited.
+	// elsewhere is set if the node belongs on another machine, so that the controller only observes
+	// it. When a node moves away, elsewhere is set only after its process on this machine has
+	// exited.
 	elsewhere bool
 }
 
-// ownAddress returns the address of this machine that a host stands for, or "" if there is none.
-// It compares with the addresses of the interfaces. Trying to listen would not work, because that
-// always succeeds with net.ipv4.ip_nonlocal_bind.
+// ownAddress returns the address of this machine that a host stands for, or "" if there is none. It
+// compares the addresses of the host with those of the machine's network interfaces. Trying to
+// listen on an address would not be a reliable test, because with the Linux setting
+// net.ipv4.ip_nonlocal_bind that succeeds for any address.
 func ownAddress(ctx context.Context, host string) (string, error) {
 	addrs, err := resolve(ctx, host)
 	if err != nil {
@@ -79,8 +84,8 @@ func resolve(ctx context.Context, host string) ([]netip.Addr, error) {
 	return addrs, err
 }
 
-// locate updates the place of a node. It is called in every pass, because a name may resolve to
-// another address, and the machine may gain or lose one.
+// locate updates the place of a node. It is called in every pass, because a host name may resolve
+// to a new address at any time, and the machine may gain or lose an address.
 func (c *Controller) locate(ctx context.Context, n *node, cl *v1alpha1.Cluster) error {
 	m := &n.machine
 	spec, ok := cl.Spec.Node(n.key.node)
@@ -98,7 +103,7 @@ func (c *Controller) locate(ctx context.Context, n *node, cl *v1alpha1.Cluster) 
 		m.place.keepUntil = 0
 	}
 	if m.process != nil && !was.elsewhere {
-		if m.run.Address == "" && m.place.address != "" { // the record is from an older version
+		if m.run.Address == "" && m.place.address != "" { // older controllers did not store the address
 			m.run.Address, m.unsaved = m.place.address, true
 		}
 		return nil
@@ -110,8 +115,9 @@ func (c *Controller) locate(ctx context.Context, n *node, cl *v1alpha1.Cluster) 
 	return c.changeMachine(n)
 }
 
-// awaitsAddress reports whether the machine has only just lost the address of a node. That also
-// happens while a link is down, so the address may return. current is the result of ownAddress.
+// awaitsAddress reports whether the controller should wait for the node's IP address to return to
+// this machine. An address also disappears while a network link is down, so the controller waits
+// for up to awaitAddress. current is what ownAddress has just returned for the node's host.
 func (c *Controller) awaitsAddress(ctx context.Context, p *place, current string) bool {
 	if current != "" || p.address == "" {
 		return false
@@ -123,7 +129,8 @@ func (c *Controller) awaitsAddress(ctx context.Context, p *place, current string
 	return c.clock.Mono() < p.keepUntil
 }
 
-// changeMachine forgets the processes that a node had on its previous machine.
+// changeMachine is called when a node moves to another machine. It forgets everything about the
+// node's processes on the previous machine, and ends any back-off, halt or hold.
 func (c *Controller) changeMachine(n *node) error {
 	m := &n.machine
 	m.processState = processState{}
@@ -139,14 +146,16 @@ func (c *Controller) changeMachine(n *node) error {
 	return c.release(n)
 }
 
-// moved reports whether the node has a process on this machine that listens on the wrong address.
+// moved reports whether the node's process runs on this machine, but listens on an address that the
+// node's host no longer stands for.
 func (m *machine) moved() bool {
 	p := m.place
 	return m.process != nil && !p.elsewhere && p.known && (p.address == "" || p.address != m.run.Address)
 }
 
-// unsafeMove returns an error if the new hosts in cl would cost a running cluster its quorum. Nodes
-// that move are stopped at once, and their folders stay behind. mu must not be held.
+// unsafeMove returns an error if moving nodes to their new hosts in cl would make a running cluster
+// lose its quorum. That can happen because a node that moves is stopped at once, and its data
+// folder stays on the old machine. c.mu must not be held.
 func (c *Controller) unsafeMove(cl, old *v1alpha1.Cluster) v1alpha1.FieldErrors {
 	var moving []string
 	staying := 0
@@ -187,7 +196,8 @@ func (c *Controller) ownsAny(cl *v1alpha1.Cluster) bool {
 	return slices.ContainsFunc(cl.Spec.Nodes, c.isHere)
 }
 
-// isElsewhere reports whether the controller only observes a node. mu must not be held.
+// isElsewhere reports whether a node belongs on another machine, so that the controller only
+// observes it. c.mu must not be held.
 func (c *Controller) isElsewhere(cl *v1alpha1.Cluster, spec v1alpha1.NodeSpec) bool {
 	c.mu.Lock()
 	n := c.nodes[key{cl.Name, spec.ID}]

@@ -23,15 +23,15 @@ import (
 const (
 	// probeTimeout is how long a node has to answer a probe.
 	probeTimeout = time.Second
-	// restartTimeout is how long a node has to accept a request to restart. That request is not
-	// repeated.
+	// restartTimeout is how long a node has to accept a request to restart. It is longer than
+	// probeTimeout, because that request is sent only once.
 	restartTimeout = 5 * time.Second
-	// maxNodeAnswer is the maximum size of a response. A list of a million topics is larger, and
-	// results in an error.
+	// maxNodeAnswer is the maximum size of a node's response, in bytes. A larger response, such as
+	// a list of a million topics, results in an error.
 	maxNodeAnswer = 64 << 20
 )
 
-// nodeClient sends HTTP requests to nodes. Addresses are host and port.
+// nodeClient sends HTTP requests to nodes. Each addr has the form host:port.
 type nodeClient interface {
 	// Ready gets /readyz. It returns a *notReadyError if the node responds that it is not ready.
 	Ready(ctx context.Context, addr string) error
@@ -39,8 +39,8 @@ type nodeClient interface {
 	Status(ctx context.Context, addr string) (nodestatus.Status, error)
 	// Identity gets /v1/identity.
 	Identity(ctx context.Context, addr string) (nodestatus.Identity, error)
-	// Drain asks the node to exit. The reason is for its log. With force, the node does not wait
-	// until the cluster can spare it.
+	// Drain asks the node to exit. The node writes the reason to its log. If force is set, the node
+	// does not wait until the cluster can spare it.
 	Drain(ctx context.Context, addr, reason string, force bool) error
 	// Restart asks a node to drain and to exit with v1alpha1.ExitRestart. The parameter start
 	// identifies the process that is meant (see nodestatus.Process). Any other process of the node
@@ -54,9 +54,9 @@ type nodeClient interface {
 // topicRequest is a request to /v1/topics or /v1/groups.
 type topicRequest struct {
 	method string
-	group  bool   // it is about consumer groups
-	name   string // empty to list all
-	action string // the rest of the path, such as /reset
+	group  bool   // the request is about consumer groups, not topics
+	name   string // name of the topic or consumer group; empty to list all of them
+	action string // the part of the URL path after the name, such as /reset
 	query  url.Values
 	body   any
 }
@@ -88,7 +88,7 @@ func (e *nodeError) Error() string { return e.message }
 // httpNodes is the nodeClient for production.
 type httpNodes struct {
 	client *http.Client
-	host   string // the Host header; default: the address
+	host   string // the Host header of requests; if empty, the address is used
 }
 
 func newHTTPNodes(login access.Login, config *tls.Config) *httpNodes {
@@ -194,7 +194,8 @@ func (h *httpNodes) do(ctx context.Context, method, addr, path string, query url
 	return resp.Header, nil
 }
 
-// refusal decodes {"error":{"code":…,"message":…}}, or uses the first line of the response.
+// refusal converts an error response to a nodeError. It expects a body of the form
+// {"error":{"code":…,"message":…}}. For any other body, the first line becomes the message.
 func refusal(status int, answer []byte) *nodeError {
 	var body struct {
 		Error struct{ Code, Message string }

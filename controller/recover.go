@@ -30,9 +30,9 @@ func openStore(o Options) (*store.Store, error) {
 	return store.Open(path, store.Options{Clock: o.Clock})
 }
 
-// recoverClusters restores clusters that have a file but are missing in the store. A cluster's file
-// is removed when the cluster is deleted, so a file without a stored cluster means that the store
-// was damaged.
+// recoverClusters restores the clusters that are missing from the store. It uses the cluster files,
+// which the controller writes into its state folder for the nodes to read. Such a file is removed
+// when its cluster is deleted, so a file without a stored cluster means that the store was damaged.
 func (c *Controller) recoverClusters() error {
 	entries, err := os.ReadDir(filepath.Dir(c.clusterFile("")))
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
@@ -64,9 +64,10 @@ func (c *Controller) recoverClusters() error {
 	return nil
 }
 
-// defaultClusters stores the defaults of fields that did not exist when a cluster was stored. If a
-// default is invalid, such as a kafkaPort above 65535, the cluster is not changed, so that its nodes
-// keep running until the user sets the field.
+// defaultClusters updates clusters that an older version has stored: it sets the fields that have
+// been added since then to their defaults. A default can be invalid, such as a computed kafkaPort
+// above 65535. The cluster is then left unchanged, so that its nodes keep running until the user
+// sets the field.
 func (c *Controller) defaultClusters() error {
 	clusters, err := c.pickClusters("")
 	if err != nil {

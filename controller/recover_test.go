@@ -12,7 +12,8 @@ import (
 	"github.com/wiber/wiber/manifests/v1alpha1"
 )
 
-// A controller with a damaged file moves it aside and restores the clusters.
+// If the controller's database file is damaged, the controller moves it aside, restores the
+// clusters, and adopts the running nodes. A cluster that was deleted is not restored.
 func TestDamagedStateIsRestored(t *testing.T) {
 	for name, damage := range map[string]func(whole []byte) []byte{
 		"overwritten": func(b []byte) []byte { clear(b[2*os.Getpagesize():]); return b },

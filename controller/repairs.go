@@ -7,12 +7,13 @@ import (
 	"github.com/wiber/wiber/topics/nodestatus"
 )
 
-// repairs is the number of repaired files that a process of a node has reported. A repair can begin
-// and end between two probes, so the problems that the node reports at each probe would not reveal
-// every repair.
+// repairs counts the repaired files that the current process of a node has reported. The controller
+// detects repairs by this count, not by the node's list of current problems, because a repair can
+// begin and end between two probes.
 //
-// The count is not stored. A controller that adopts a node therefore repeats earlier events, which
-// is better than missing the repairs made while no controller was running.
+// The count is kept only in memory. A controller that adopts a node therefore records events for
+// all earlier repairs of that process again. That is better than missing the repairs that were made
+// while no controller was running.
 type repairs struct {
 	incarnation uint64
 	count       uint64

@@ -8,9 +8,9 @@ import (
 	"github.com/wiber/wiber/topics/nodestatus"
 )
 
-// A node that gets a new copy of its data is not ready, although its process was ready before. Its
-// status has the reason, and there is one event when the copying begins and one when it ends, even
-// if the controller restarts in between.
+// While a node copies its data anew from the other nodes, it is not ready, although the same
+// process was ready before. The node's status gives the reason. There is one event when the copying
+// begins and one when it ends, even if the controller restarts in between.
 func TestReplacementIsReported(t *testing.T) {
 	story(t, func(t *testing.T, w *world) {
 		w.running(nil)

@@ -19,15 +19,17 @@ import (
 // holds the lock.
 const rootLock = "controller.lock"
 
-// roots holds the locks on the data roots of this controller's clusters. They prevent two
-// controllers from managing the same nodes.
+// roots holds the locks on the data roots of this controller's clusters. A data root is the folder
+// that contains the data folders of a cluster's nodes. The locks prevent two controllers from
+// managing the same nodes.
 type roots struct {
 	mu    sync.Mutex
 	locks map[string]*os.File // by the folder's path without symbolic links
 }
 
-// takeRoot creates a data root with a folder for each node, and locks it unless this controller
-// already holds the lock. If another controller holds it, the error wraps a *heldError.
+// takeRoot creates a data root and a folder in it for each of the given nodes, if they do not
+// exist. It then locks the data root, unless this controller already holds the lock. If another
+// controller holds the lock, the error wraps a *heldError.
 func (c *Controller) takeRoot(root string, nodes ...string) error {
 	opened, err := dataroot.Open(root)
 	if err != nil {
@@ -47,7 +49,7 @@ func (c *Controller) takeRoot(root string, nodes ...string) error {
 		if proc.HasName(f, file) {
 			return nil
 		}
-		f.Close() // the file was removed
+		f.Close() // the lock file was removed or replaced, so this lock protects nothing
 		delete(c.roots.locks, path)
 	}
 	f, err := lock(c.ctx, c.clock, file, lockInfo{os.Getpid(), c.o.Listen, c.o.State}, exitedIn(c.procs))
@@ -73,8 +75,8 @@ func rootError(root string, err error) error {
 	return fmt.Errorf("lock the data root: %w; choose another data root", err)
 }
 
-// checkRoot returns the same error as takeRoot if another controller holds the lock. It creates
-// nothing.
+// checkRoot returns an error if another controller holds the lock on a data root. The error is the
+// same as that of takeRoot, but checkRoot creates no files or folders.
 func (c *Controller) checkRoot(root string) error {
 	f, err := os.Open(filepath.Join(root, rootLock))
 	if err != nil {
@@ -139,7 +141,7 @@ func (r *roots) leave(path string) {
 		_ = os.Remove(f.Name())
 		f.Close()
 		delete(r.locks, path)
-		_ = os.Remove(path) // fails if it is not empty
+		_ = os.Remove(path) // removes the data root only if it is empty
 	}
 }
 

@@ -12,8 +12,8 @@ import (
 	"github.com/wiber/wiber/manifests/v1alpha1"
 )
 
-// Two controllers of the same nodes would undo each other's actions. The second controller fails
-// with an error that names the first.
+// Two controllers of the same nodes would undo each other's actions. So a controller rejects a
+// cluster whose data root another controller has locked, with an error that names that controller.
 func TestDataRootHasOneController(t *testing.T) {
 	story(t, func(t *testing.T, first *world) {
 		first.running(nil)
@@ -34,7 +34,8 @@ func TestDataRootHasOneController(t *testing.T) {
 			t.Errorf("stored although it was refused: %v, %v", list.Items, err)
 		}
 
-		// After the first one has exited, the second one takes over at once.
+		// After the first controller has exited, the second one can apply the cluster, and adopts
+		// the nodes at once.
 		first.stop()
 		if _, err := second.PutCluster(same.Clone(), false); err != nil {
 			t.Fatal(err)
@@ -57,8 +58,8 @@ func TestDataRootHasOneController(t *testing.T) {
 	})
 }
 
-// A data root that is missing when the controller starts, such as a disk that is mounted later,
-// does not affect other clusters.
+// A controller starts even if it cannot lock a data root, for example because the disk is mounted
+// later. It keeps trying, and starts the nodes once it has the lock.
 func TestLockOfDataRootIsRetried(t *testing.T) {
 	story(t, func(t *testing.T, w *world) {
 		w.apply(nil)
@@ -80,7 +81,7 @@ func TestLockOfDataRootIsRetried(t *testing.T) {
 	})
 }
 
-// Links in a data root are not followed, because other users may have created them.
+// Symbolic links in a data root are not followed, because other users may have created them.
 func TestLinksInDataRootAreNotFollowed(t *testing.T) {
 	story(t, func(t *testing.T, w *world) {
 		root, others := filepath.Join(w.dir, "data"), filepath.Join(w.dir, "others")
@@ -108,7 +109,8 @@ func TestLinksInDataRootAreNotFollowed(t *testing.T) {
 	})
 }
 
-// A link to the data root is only followed when the cluster is created.
+// A symbolic link in the path of the data root is resolved when the cluster is created, and the
+// resolved path is stored. Applying the same path again does not count as a change.
 func TestDataRootIsResolvedOnce(t *testing.T) {
 	story(t, func(t *testing.T, w *world) {
 		link := filepath.Join(w.dir, "link")

@@ -29,8 +29,8 @@ import (
 	"github.com/wiber/wiber/topics/nodestatus"
 )
 
-// TestMain lets the test program act as a node: the controller starts it with "node" as first
-// argument.
+// TestMain lets the test program act as a node. It does so if its first argument is "node", which
+// is how the controller starts nodes.
 func TestMain(m *testing.M) {
 	if len(os.Args) > 1 && os.Args[1] == "node" {
 		standIn(os.Args[2:])
@@ -38,7 +38,7 @@ func TestMain(m *testing.M) {
 	os.Exit(m.Run())
 }
 
-// standIn responds like a node until SIGTERM.
+// standIn answers the controller's HTTP requests as a node would, until the process gets SIGTERM.
 func standIn(args []string) {
 	flags := map[string]string{}
 	for i := 0; i+1 < len(args); i += 2 {
@@ -77,7 +77,7 @@ func standIn(args []string) {
 	os.Exit(0)
 }
 
-// live is a controller with real processes.
+// live is a running controller whose nodes are real processes.
 type live struct {
 	t    *testing.T
 	base string
@@ -230,7 +230,8 @@ func TestRun(t *testing.T) {
 		t.Errorf("bin holds %v, %v", bins, err)
 	}
 
-	// A second controller with the same state reports the address of the first one.
+	// A second controller with the same state folder fails with an error that has the pid of the
+	// first one.
 	err = Run(t.Context(), Options{State: state, Listen: "127.0.0.1:0"})
 	if err == nil || !strings.Contains(err.Error(), "pid "+strconv.Itoa(os.Getpid())) {
 		t.Errorf("a second controller: %v", err)
@@ -268,7 +269,8 @@ func TestRun(t *testing.T) {
 }
 
 func TestHostNamesOfNodesAreAllowed(t *testing.T) {
-	// The fakes keep the controller from looking the name up and connecting to it.
+	// The fakes keep the controller from looking up the nodes' host name, vm.example, and from
+	// connecting to that host.
 	unreachable := &http.Transport{DialContext: func(context.Context, string, string) (net.Conn, error) { return nil, syscall.EHOSTUNREACH }}
 	l := run(t, Options{
 		State: filepath.Join(t.TempDir(), "state"), peers: fakePeers{}, nodes: &httpNodes{client: &http.Client{Transport: unreachable}},

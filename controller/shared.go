@@ -12,8 +12,9 @@ import (
 	"github.com/wiber/wiber/manifests/v1alpha1"
 )
 
-// Each controller stores its own copy of a cluster. This file merges another controller's copy into
-// the local one, by the rules of plan.Merge. peers.go has the requests that carry the copies.
+// When a cluster spans several machines, the controller of each machine stores its own copy of the
+// Cluster object. This file merges another controller's copy into the local one, by the rules of
+// plan.Merge. The requests that carry the copies between controllers are in peers.go.
 
 // Exchange implements apiserver.Backend.
 func (c *Controller) Exchange(name string, theirs v1alpha1.Shared) (apiserver.Exchange, error) {
@@ -28,10 +29,13 @@ func (c *Controller) Exchange(name string, theirs v1alpha1.Shared) (apiserver.Ex
 	return response, nil
 }
 
-// shared returns this controller's copy of a cluster. A cluster on loopback is left out, because
-// every machine that received it would take all the nodes for its own and start them.
+// shared returns what this controller tells other controllers about a cluster name: its copy of the
+// cluster, and the tombstones of deleted clusters with that name. The copy is left out if a node
+// has a loopback address. Every machine has that address, so each controller that received the copy
+// would start the node on its own machine.
 func (c *Controller) shared(name string) (s v1alpha1.Shared, err error) {
-	// Read the cluster first, because a deletion stores the tombstone before it removes the cluster.
+	// Read the cluster before the tombstones. A deletion first stores the tombstone and then
+	// removes the cluster, so in the opposite order this function could miss both.
 	cl, err := c.clusterOrNil(name)
 	if err != nil {
 		return s, err
@@ -61,12 +65,14 @@ func (c *Controller) clusterOrNil(name string) (*v1alpha1.Cluster, error) {
 	return cl, err
 }
 
-// merge updates this controller's copy of a cluster. The error says why a newer copy is not used.
+// merge updates this controller's copy of a cluster from theirs, the copy of another controller. If
+// theirs is newer but cannot be used, the error says why.
 func (c *Controller) merge(name string, theirs v1alpha1.Shared) error {
 	if theirs.Cluster != nil && (theirs.Cluster.Name != name || theirs.Cluster.UID == "") {
 		return errors.New("the copy has another name or no uid")
 	}
-	// Usually the copies are equal. Check that without applyMu, which a stop can hold for a second.
+	// Usually the copies are equal and there is nothing to do. Check for that case before taking
+	// applyMu, because a request to stop a node can hold applyMu for a second.
 	mine, err := c.shared(name)
 	m := plan.Merge(mine, theirs)
 	if err != nil || !m.Take && !m.Delete && !m.Conflict && slices.Equal(m.Deleted, mine.Deleted) {
@@ -95,7 +101,9 @@ func (c *Controller) merge(name string, theirs v1alpha1.Shared) error {
 		}
 		kept, lost = lost, kept
 	}
-	if m.Conflict && len(kept.ValidateUpdate(lost)) == 0 { // no warning for an invalid update: it is refused, so no change is lost
+	// Warn about a conflict only if kept is a valid update of lost. Otherwise the controller that
+	// has lost refuses to replace it, so no change is overridden.
+	if m.Conflict && len(kept.ValidateUpdate(lost)) == 0 {
 		c.warning(key{cluster: name}, v1alpha1.EventConflict, "changed on two machines independently; one change was overridden (%s); apply it again if you need it", clusterChanges(lost, kept))
 	}
 	return nil
@@ -139,8 +147,9 @@ func (c *Controller) take(cl *v1alpha1.Cluster) error {
 	return c.propagate(cl)
 }
 
-// admitCopy returns why this controller cannot use another one's copy of a cluster. old is its own
-// copy, or nil. For a new cluster, admitCopy locks the data root.
+// admitCopy returns an error if this controller cannot use cl, another controller's copy of a
+// cluster. old is this controller's own copy, or nil if it has none. If old is nil, admitCopy also
+// locks the cluster's data root, the folder that contains the folders of its nodes.
 func (c *Controller) admitCopy(cl, old *v1alpha1.Cluster) error {
 	c.mu.Lock()
 	down := c.down
@@ -163,8 +172,9 @@ func (c *Controller) admitCopy(cl, old *v1alpha1.Cluster) error {
 	case onLoopback(&old.Spec):
 		return fmt.Errorf("the machine has its own cluster %s on loopback; delete that one, or choose another name", cl.Name)
 	}
-	// Ports are not checked here, as they are for an apply. A port that is in use must not keep this
-	// machine from getting the other settings, such as revoked permissions.
+	// When a user applies a cluster, the controller checks that its ports are free. That check is
+	// skipped here, because a port that is in use must not keep this machine from getting the other
+	// changes, such as revoked permissions.
 	others, err := c.pickClusters("")
 	if err != nil {
 		return err
@@ -173,7 +183,8 @@ func (c *Controller) admitCopy(cl, old *v1alpha1.Cluster) error {
 }
 
 // countLabelChange increments the generation of a cluster if only its labels or annotations have
-// changed, because other controllers recognise a newer copy by its generation. applyMu must be held.
+// changed. The store does not increment it for such a change, but other controllers recognise a
+// newer copy only by its higher generation. applyMu must be held.
 func (c *Controller) countLabelChange(old, cl *v1alpha1.Cluster, result store.Result) error {
 	if result != store.Configured || cl.Generation != old.Generation || onLoopback(&cl.Spec) {
 		return nil
@@ -196,8 +207,8 @@ func (c *Controller) leaveTombstone(cl *v1alpha1.Cluster) error {
 	return c.store.PutTombstones(cl.Name, s.Deleted)
 }
 
-// awaitExit waits while another machine stops its node of a deleted cluster. It returns false if the
-// node still runs after its grace period.
+// awaitExit waits until n, a node of a deleted cluster, has been stopped by the controller of
+// another machine. It returns false if the node still runs after its grace period.
 func (c *Controller) awaitExit(ctx context.Context, cl *v1alpha1.Cluster, n v1alpha1.NodeSpec) bool {
 	ctx, cancel := context.WithTimeout(ctx, cl.Spec.TerminationGracePeriod.Duration()+shareTimeout)
 	defer cancel()
@@ -206,9 +217,9 @@ func (c *Controller) awaitExit(ctx context.Context, cl *v1alpha1.Cluster, n v1al
 	return ctx.Err() == nil
 }
 
-// checkPurged refuses to create a cluster if an earlier cluster with the same name was deleted with
-// its data, and one of its nodes still runs on another machine. The new nodes would join that node
-// and copy the deleted data.
+// checkPurged returns an error if cl must not be created yet. That is the case when an earlier
+// cluster with the same name was deleted with its data, but a node of that earlier cluster still
+// runs on another machine. The new nodes would join the old node and copy the deleted data from it.
 func (c *Controller) checkPurged(cl *v1alpha1.Cluster) error {
 	s, err := c.shared(cl.Name)
 	if err != nil || s.Cluster != nil || len(s.Deleted) == 0 || !s.Deleted[len(s.Deleted)-1].Purge {

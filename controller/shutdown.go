@@ -10,8 +10,9 @@ import (
 )
 
 // Shutdown implements apiserver.Backend. It continues even if the request is canceled, because a
-// partial shutdown is useless. Nodes on other machines keep running. The next controller starts
-// all nodes that should run, including halted ones.
+// partial shutdown is useless. Nodes on other machines keep running. Shutdown also clears the
+// recorded failures of the nodes, so that the next controller starts every node that should run,
+// even one that was halted.
 func (c *Controller) Shutdown(ctx context.Context, withData bool) (apiserver.Shutdown, error) {
 	out := apiserver.Shutdown{Identity: proc.Identity{PID: os.Getpid()}, Stopped: []string{}}
 	if self, err := c.procs.Identify(out.PID); err == nil {

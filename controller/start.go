@@ -20,10 +20,11 @@ import (
 
 // start starts the node's process.
 //
-// The node's record (store.Run) is written twice: first before the process starts, and then, with
-// the process's identity, before the start is reported. If the controller exits between the two
-// writes, the next controller finds the process by asking the node's HTTP port. Until the node
-// answers there, the lock on its log file prevents a second process from being started.
+// The node's record (store.Run) is written twice. The first write happens before the process
+// starts. The second adds the identity of the process, and happens before the start is reported. If
+// the controller exits between the two writes, the next controller finds the process by asking the
+// node's HTTP port. Until the node answers there, the lock that the process holds on its log file
+// prevents a second process from being started.
 func (c *Controller) start(ctx context.Context, n *node) error {
 	file, cl, err := c.writeCluster(n.key.cluster)
 	if err != nil && (cl == nil || !hasSettings(file, cl)) {
@@ -91,8 +92,8 @@ func (c *Controller) start(ctx context.Context, n *node) error {
 	return nil
 }
 
-// accessArgs returns the arguments that make a node's HTTP server accept the same hosts and origins
-// as the controller, and show the same certificate.
+// accessArgs returns the command-line arguments that give a node's HTTP server the same allowed
+// hosts, allowed origins and TLS certificate as the controller has.
 func (c *Controller) accessArgs() (args []string) {
 	if list := c.o.AllowedHosts; len(list) > 0 {
 		args = append(args, "--allowed-hosts", strings.Join(list, ","))
@@ -106,8 +107,8 @@ func (c *Controller) accessArgs() (args []string) {
 	return args
 }
 
-// writeCluster writes the latest spec of a cluster to the file that its nodes read. It returns the
-// path and the cluster even if the file cannot be written.
+// writeCluster writes the latest spec of a cluster to the file that the cluster's nodes read. It
+// returns the file's path and the cluster even if the file cannot be written.
 func (c *Controller) writeCluster(name string) (file string, cl *v1alpha1.Cluster, err error) {
 	c.fileMu.Lock()
 	defer c.fileMu.Unlock()
@@ -133,15 +134,15 @@ func (c *Controller) clusterFile(name string) string {
 	return filepath.Join(c.o.State, "clusters", name+".yaml")
 }
 
-// hasSettings reports whether the cluster file already has the current settings, in which case a
-// node can start even if the file cannot be rewritten.
+// hasSettings reports whether the cluster file already has the current settings of cl. If so, a
+// node can start even when the file cannot be rewritten.
 func hasSettings(file string, cl *v1alpha1.Cluster) bool {
 	old, err := readCluster(file)
 	return err == nil && old.Spec.SettingsHash() == cl.Spec.SettingsHash()
 }
 
-// wantedHash returns a hash of the parts of the spec that affect a node. When it changes, a halted
-// node is started again.
+// wantedHash returns a hash of the parts of the spec that affect the node with this id. A halted
+// node is started again when this hash changes, because the new spec may have fixed the cause.
 func wantedHash(spec *v1alpha1.ClusterSpec, id string) string {
 	s := (&v1alpha1.Cluster{Spec: *spec}).Clone().Spec
 	s.Access = nil

@@ -17,7 +17,9 @@ import (
 	"github.com/wiber/wiber/timesvc"
 )
 
-// lockInfo is the content of the lock files of a controller.
+// lockInfo is the content of a lock file. It identifies the controller that holds the lock. A
+// controller locks its state folder, and the data root of each cluster (the folder that contains
+// the folders of the nodes).
 type lockInfo struct {
 	PID    int    `json:"pid"`
 	Listen string `json:"listen"`
@@ -35,8 +37,9 @@ func (e *heldError) Error() string {
 }
 
 const (
-	// lockTimeout is how long to wait for a lock whose holder has exited. A child process that the
-	// holder was just starting may still have the file open.
+	// lockTimeout is how long to wait for a lock whose holder has exited. Such a lock can stay held
+	// for a moment: if the holder was just starting a child process, the child may still have the
+	// lock file open.
 	lockTimeout = 5 * time.Second
 	lockRetry   = 20 * time.Millisecond
 )
@@ -71,10 +74,11 @@ func lock(ctx context.Context, clock timesvc.Clock, path string, info lockInfo, 
 		}
 		switch err := syscall.Flock(int(f.Fd()), syscall.LOCK_EX|syscall.LOCK_NB); {
 		case err == nil && !proc.HasName(f, path):
-			f.Close() // the previous holder removed the file
+			f.Close() // the previous holder removed the file after we opened it, so open a new one
 			continue
 		case err == nil:
-			// The lock is valid even if the file is empty, for example on a full disk.
+			// Writing info may fail, for example on a full disk. The file is then left empty, and
+			// the lock is still valid.
 			if _, err := f.WriteAt(b, 0); err != nil {
 				b = nil
 			}
@@ -121,9 +125,9 @@ func pause(ctx context.Context, clock timesvc.Clock, d time.Duration) bool {
 	}
 }
 
-// install copies the executable to bin/<hash> in the state folder, unless it exists, and returns
-// the path of the copy. It removes copies of other versions, which does not affect running
-// processes.
+// install copies the executable to bin/<hash> in the state folder, unless an intact copy is already
+// there, and returns the path of the copy. It also removes the copies of other versions. Processes
+// that were started from those copies keep running.
 func install(executable, state string) (string, error) {
 	bin := filepath.Join(state, "bin")
 	if err := os.MkdirAll(bin, 0o755); err != nil {
@@ -153,7 +157,7 @@ func install(executable, state string) (string, error) {
 	return path, nil
 }
 
-// hashFile returns the hash of a program, which is used as the name of its copy.
+// hashFile returns the hash of a program file. install uses the hash as the file name of the copy.
 func hashFile(path string) (string, error) {
 	f, err := os.Open(path)
 	if err != nil {

@@ -10,8 +10,9 @@ import (
 	"github.com/wiber/wiber/timesvc"
 )
 
-// A controller is killed while it starts a node. The forked child shares the controller's lock
-// until it calls exec, so the next controller must wait for the lock instead of failing.
+// If a controller is killed while it starts a node, the forked child keeps holding the controller's
+// lock until the child calls exec. So the next controller must wait for a lock whose holder has
+// exited. If the holder is still running, it must fail instead.
 func TestLockWaitsForExitedController(t *testing.T) {
 	dir, clock := t.TempDir(), timesvc.NewSystem(timesvc.Skew{})
 	alive := func(int) bool { return false }
@@ -34,7 +35,8 @@ func TestLockWaitsForExitedController(t *testing.T) {
 	must(t, errors.Join(second.Close(), os.RemoveAll(dir)))
 }
 
-// An installed program is not written again, because the disk may be full.
+// If the state folder already has an intact copy of the program, install must not write the copy
+// again, because the disk may be full.
 func TestInstalledProgramIsReused(t *testing.T) {
 	state, program := t.TempDir(), filepath.Join(t.TempDir(), "program")
 	must(t, os.WriteFile(program, []byte("one"), 0o755))
@@ -64,8 +66,8 @@ func TestInstalledProgramIsReused(t *testing.T) {
 	}
 }
 
-// The lock file must not be readable by other users, because any user who can read a file can lock
-// it and so keep the controller from starting.
+// Other users must not be able to read the lock file. Read access is enough to lock a file, so they
+// could keep the controller from starting.
 func TestOthersCannotLockTheState(t *testing.T) {
 	f, err := lock(t.Context(), timesvc.NewSystem(timesvc.Skew{}), filepath.Join(t.TempDir(), "lock"), lockInfo{}, func(int) bool { return false })
 	if err != nil {

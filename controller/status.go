@@ -18,7 +18,8 @@ import (
 // caughtUp is how many entries a node may lag behind and still count as caught up.
 const caughtUp = 1000
 
-// writeStatus writes the node's status and wakes requests that wait for it.
+// writeStatus writes the node's status to the store, and wakes the API requests that are waiting
+// for a change of the node.
 func (c *Controller) writeStatus(n *node) error {
 	m := &n.machine
 	obj := new(v1alpha1.Node)
@@ -58,7 +59,8 @@ func (c *Controller) writeStatus(n *node) error {
 	return nil
 }
 
-// recordReplacement records when the replacement of a node's data begins and ends.
+// recordReplacement records an event when a node begins to replace its data with a copy from the
+// other nodes, and another event when the node has finished.
 func (c *Controller) recordReplacement(k key, before, now *nodestatus.Replacement) {
 	switch {
 	case now != nil && (before == nil || !before.Since.Equal(now.Since)):
@@ -68,8 +70,9 @@ func (c *Controller) recordReplacement(k key, before, now *nodestatus.Replacemen
 	}
 }
 
-// observedGeneration returns the latest generation of the Node object that is in effect. It does
-// not advance while the process still has to be stopped or restarted.
+// observedGeneration returns the latest generation of the Node object that has taken effect. A new
+// generation has not taken effect as long as it still requires the node's process to be stopped or
+// restarted.
 func (m *machine) observedGeneration(obj *v1alpha1.Node) int64 {
 	if m.process == nil || m.run.Settings == obj.Spec.SettingsHash && !obj.Spec.Stopped {
 		return obj.Generation
@@ -115,7 +118,8 @@ func microTime(t time.Time) *v1alpha1.MicroTime {
 	return &v1alpha1.MicroTime{Time: t}
 }
 
-// phase returns the node's phase and its reason.
+// phase returns the node's phase and the reason for that phase. wanted is true if the spec says
+// that the node should run.
 func (c *Controller) phase(n *node, wanted bool) (v1alpha1.NodePhase, string) {
 	m := &n.machine
 	if m.process != nil {
@@ -143,8 +147,8 @@ func (c *Controller) phase(n *node, wanted bool) (v1alpha1.NodePhase, string) {
 	return v1alpha1.NodePending, ""
 }
 
-// nextStart returns when a node that is down will be started: once both its hold and its back-off
-// have ended. It returns the zero time if that is unknown.
+// nextStart returns the time at which a node that is down will be started. That is when both its
+// hold and its back-off have ended. nextStart returns the zero time if the time is unknown.
 func (c *Controller) nextStart(n *node) (at time.Time) {
 	m := &n.machine
 	if m.notBefore > c.clock.Mono() {
@@ -177,12 +181,12 @@ func livePhase(m *machine) (v1alpha1.NodePhase, string) {
 }
 
 // raftStatus adds the state of the node's raft groups to st, and reports whether the node knows the
-// leader of every group. The lag is relative to the highest commit index that any node of the
-// cluster knows.
+// leader of every group. The node's lag in a group is measured from the highest commit index that
+// any node has reported for that group. st.Lag is the largest of these lags.
 func (c *Controller) raftStatus(n *node, st *v1alpha1.NodeStatus) (joined bool) {
 	m := &n.machine
 	if m.process == nil || len(m.status.Groups) == 0 || m.misses >= unknownAfter {
-		return false // its last response may be outdated
+		return false // the node has reported no groups, or its last report may be outdated
 	}
 	committed := map[string]uint64{}
 	c.mu.Lock()
@@ -224,8 +228,9 @@ func (m *machine) diskFull() string {
 	return ""
 }
 
-// nodeConditions sets the conditions of a node. For the Joined condition, the reports of the other
-// nodes take precedence, because a node that hangs reports nothing.
+// nodeConditions sets the conditions of a node. For the Joined condition, what the other nodes
+// report about this node takes precedence over what it reports itself, because a node that hangs
+// reports nothing.
 func (c *Controller) nodeConditions(n *node, st *v1alpha1.NodeStatus, knowsLeaders bool) {
 	const yes, no, unknown = v1alpha1.ConditionTrue, v1alpha1.ConditionFalse, v1alpha1.ConditionUnknown
 	m := &n.machine
@@ -364,8 +369,8 @@ func (c *Controller) clusterStatus(cl *v1alpha1.Cluster, state plan.State, actio
 	return st
 }
 
-// stuck returns advice for the user if an outdated node cannot be restarted without losing the
-// quorum. Otherwise it returns "".
+// stuck returns advice for the user if a node with outdated settings cannot be restarted because
+// the cluster would lose its quorum. Otherwise it returns "".
 func stuck(outdated []string, actions []plan.Action) string {
 	for _, a := range actions {
 		if a.Quorum && slices.Contains(outdated, a.Node) {

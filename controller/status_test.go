@@ -11,8 +11,9 @@ import (
 	"github.com/wiber/wiber/timesvc"
 )
 
-// In the field nodes, each letter gives the state of one node: R = ready; n = not ready; S =
-// stopped; s = should be stopped but is still ready; O = ready but running with outdated settings.
+// Each case checks the cluster status that is computed from the states of the nodes. The string
+// tc.nodes has one letter for each node: R = ready; n = not ready; S = stopped; s = should be
+// stopped but is still ready; O = ready but running with outdated settings.
 func TestClusterStatus(t *testing.T) {
 	for _, tc := range []struct {
 		nodes string
@@ -58,7 +59,7 @@ func TestClusterStatus(t *testing.T) {
 	}
 }
 
-// The cluster must not be ready before the status of its nodes says so.
+// The status of a cluster must not say Ready until the stored statuses of all its nodes say Ready.
 func TestClusterIsReadyAfterItsNodes(t *testing.T) {
 	story(t, func(t *testing.T, w *world) {
 		w.running(nil)

@@ -7,7 +7,9 @@ import (
 	"github.com/wiber/wiber/controller/plan"
 )
 
-// continueStop completes the stop of a node that is already draining.
+// continueStop sends a node that is already being stopped whatever it may still be missing: the
+// request to exit without waiting if the stop is now forced, and SIGTERM if an earlier controller
+// began the stop and may not have sent the signal.
 func (c *Controller) continueStop(ctx context.Context, n *node, a plan.Action) {
 	m := &n.machine
 	if a.Force && !m.forced {
@@ -19,27 +21,28 @@ func (c *Controller) continueStop(ctx context.Context, n *node, a plan.Action) {
 	}
 }
 
-// mustForce reports whether a user has forced the stop of a node elsewhere, and the node has not
-// been told yet. The node must be told even if it was already asked to exit, because it may be
-// waiting for its permission to leave.
+// mustForce reports whether a user has forced the stop of a node on another machine, and the node
+// has not yet been told that the stop is forced. A node that was already asked to exit must be told
+// too, because it may be waiting for its permission to leave.
 func (c *Controller) mustForce(n *node) bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	return n.observed.Request == plan.Force && !n.machine.forced
 }
 
-// terminate sends SIGTERM, unless the node is already leaving. A second SIGTERM would end the
-// process without waiting or draining.
+// terminate sends SIGTERM, unless the node reports that it is already draining. A second SIGTERM
+// would make the node exit at once, without waiting for its permission to leave and without
+// finishing the drain.
 func (c *Controller) terminate(n *node) {
 	if !n.machine.status.Process.Draining {
 		c.signal(n, syscall.SIGTERM)
 	}
 }
 
-// explainStop tells a node what SIGTERM cannot: why it is being stopped, and whether it must exit
-// without asking the other nodes. A user who started the node by hand looks for the reason in its
-// log, not in the controller's events. Errors are only logged, because the node exits even if this
-// request fails.
+// explainStop sends a node two things that SIGTERM cannot carry: why the node is being stopped, and
+// whether it must exit without asking the other nodes. The node gets the reason because a user who
+// started it by hand looks in its log, not in the controller's events. Errors are only logged,
+// because the node exits even if this request fails.
 func (c *Controller) explainStop(ctx context.Context, n *node, a plan.Action) {
 	n.machine.forced = a.Force
 	cl, err := c.cluster(n.key.cluster)
@@ -60,9 +63,9 @@ func (c *Controller) explainStop(ctx context.Context, n *node, a plan.Action) {
 	}
 }
 
-// waitingToLeave returns the text in which a node says what it is waiting for before it exits, such
-// as "waiting for n3 (catching up)". It returns "" if the node is not waiting or its last probe
-// failed.
+// waitingToLeave returns the node's own description of what it is waiting for before it exits, such
+// as "waiting for n3 (catching up)". It returns "" if the node is not waiting, or if the node did
+// not answer the controller's last request for its state.
 func (m *machine) waitingToLeave() string {
 	if m.misses > 0 {
 		return ""

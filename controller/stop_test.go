@@ -46,7 +46,8 @@ func TestOnlyStopsThatGiveUpTheQuorumAreForced(t *testing.T) {
 	}
 }
 
-// restartThatWaits restarts n1, which then waits for its permission to leave.
+// restartThatWaits starts a cluster and begins a restart of n1. When it returns, n1 has not exited,
+// because n1 is still waiting for its permission to leave.
 func (w *world) restartThatWaits(t *testing.T) {
 	const waiting = "waiting for n3 (catching up)"
 	w.running(nil)
@@ -82,7 +83,7 @@ func TestNextControllerDoesNotSignalAWaitingNodeAgain(t *testing.T) {
 	story(t, func(t *testing.T, w *world) {
 		w.restartThatWaits(t)
 		w.stop()
-		w.fake.Stubborn("n1", false) // the next SIGTERM would end it
+		w.fake.Stubborn("n1", false) // from now on, another SIGTERM would end the process of n1
 		w.begin()
 		w.during(5*time.Second, "n1 keeps its process", func() bool { return w.starts("n1") == 1 && len(w.fake.Running("n1")) == 1 })
 	})

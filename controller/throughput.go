@@ -13,26 +13,29 @@ import (
 )
 
 const (
-	// throughputFor is how long the per-second message counts of a cluster are kept. They need
-	// 86 kB in memory and about as much in the store.
+	// throughputFor is how long the per-second message counts are kept. The counts of one cluster
+	// need 86 kB in memory and about as much in the store.
 	throughputFor = 6 * time.Hour
-	// throughputLate is how long it takes until all responding nodes have reported a given second.
+	// throughputLate is how long after a given second the reports that cover it can still arrive.
+	// Until then, the count of that second may be incomplete.
 	throughputLate = 2 * time.Second
-	// throughputGap limits the time over which new messages are spread. If two reports of a node
-	// are further apart, the messages stored between them are not counted.
+	// throughputGap is the longest time between two reports of a node for which the messages stored
+	// in between are still counted.
 	throughputGap = time.Minute
 	// throughputSave is the interval between writes to the store.
 	throughputSave = 10 * time.Second
 )
 
-// throughput tracks how many messages each cluster stored per second. The leader of a shard reports
-// a message counter in each status, and the increase is spread evenly over the time since the
-// previous status. A new leader's first report only sets the baseline, so up to a second is missing
-// after an election.
+// throughput tracks how many messages each cluster stored per second. Each status that a node
+// reports has a message counter for each shard. Only the counter of the shard's leader is used: its
+// increase is spread evenly over the time since the node's previous report. The first report of a
+// new leader has no earlier value to compare with, so the messages of up to a second are not
+// counted after an election.
 //
-// The next controller continues from the data in the store. Each write includes the last reports
-// that the counts were computed from. If a controller is killed, no message is counted twice, and
-// none is lost as long as the next controller starts within throughputGap.
+// The counts are written to the store, so that the next controller can continue from them. Each
+// write also includes the last report of each node, which the next controller compares its first
+// reports with. So even if a controller is killed, no message is counted twice, and none is missed
+// as long as the next controller starts within throughputGap.
 type throughput struct {
 	mu       sync.Mutex
 	clusters map[string]*ring
@@ -44,8 +47,8 @@ type ring struct {
 	counts []float32 // indexed by Unix second modulo len(counts); NaN if no report covers the second
 	newest int64     // the latest Unix second that counts covers
 	// unsaved is the earliest Unix second whose count has changed since the last write to the
-	// store, or 0 if none has. news is set if messages were stored or a leader changed since that
-	// write.
+	// store, or 0 if no count has changed. The flag news is set if messages were stored or a leader
+	// changed since that write.
 	unsaved int64
 	news    bool
 }
@@ -63,7 +66,8 @@ func (t *throughput) ofLocked(cluster string) *ring {
 	return s
 }
 
-// take counts the messages that a node has stored as a leader since its previous status.
+// take processes a status that a node has reported. It counts the messages that the node has stored
+// since its previous status, in the shards that it leads.
 func (t *throughput) take(k key, st *nodestatus.Status, now time.Time) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -73,7 +77,7 @@ func (t *throughput) take(k key, st *nodestatus.Status, now time.Time) {
 	counts := false
 	for _, g := range st.Groups {
 		if g.Messages == nil {
-			continue // the catalogue, or a node of an earlier version
+			continue // no counter: the group is the catalogue, or the node runs an older version
 		}
 		counts = true
 		is.Stored += *g.Messages
@@ -133,7 +137,7 @@ func (s *ring) add(sec int64, messages float32) {
 	}
 }
 
-// restore adds the data of an earlier controller.
+// restore loads the counts and the last reports that an earlier controller wrote to the store.
 func (t *throughput) restore(h store.Throughput, now time.Time) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -149,8 +153,9 @@ func (t *throughput) restore(h store.Throughput, now time.Time) {
 	s.unsaved = 0
 }
 
-// changes returns the unsaved data and marks it as saved. Unless all is set, it skips clusters that
-// had no new messages and no leader change since their last write.
+// changes returns the data that has not been written to the store yet, and marks it as saved. If
+// the argument all is false, changes skips clusters that had no new messages and no leader change
+// since their last write.
 func (t *throughput) changes(all bool) (changes []store.Throughput) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -196,8 +201,9 @@ func (c *Controller) runThroughput(ctx context.Context) {
 	}
 }
 
-// saveThroughput writes the changes. A failed write is not retried, because only the next
-// controller needs the data.
+// saveThroughput writes the unsaved counts to the store; see changes for the argument all. A failed
+// write is not retried: this controller still has the counts in memory, so only the next controller
+// will miss them.
 func (c *Controller) saveThroughput(all bool) {
 	changes := c.throughput.changes(all)
 	if len(changes) == 0 {
@@ -209,15 +215,15 @@ func (c *Controller) saveThroughput(all bool) {
 	}
 }
 
-// forget removes a cluster.
+// forget drops the counts of a cluster.
 func (t *throughput) forget(cluster string) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	delete(t.clusters, cluster)
 }
 
-// since returns the per-second counts starting at from. It leaves out the latest seconds, which
-// some nodes may not have reported yet.
+// since returns the per-second counts of a cluster, beginning at the time given by from. It leaves
+// out the latest seconds, which some nodes may not have reported yet.
 func (t *throughput) since(cluster string, from, now time.Time) (out apiserver.Throughput) {
 	t.mu.Lock()
 	defer t.mu.Unlock()

@@ -10,7 +10,8 @@ import (
 	"github.com/wiber/wiber/topics/nodestatus"
 )
 
-// says returns a status with one shard that has stored this many messages.
+// says returns the status of a node with one shard. The node has the given role in that shard, and
+// has stored the given number of messages there.
 func says(role string, incarnation, messages uint64) *nodestatus.Status {
 	return &nodestatus.Status{Incarnation: incarnation, Groups: []nodestatus.Group{{ID: catalogue, Role: role}, {ID: "0", Role: role, Messages: &messages}}}
 }
@@ -32,8 +33,8 @@ func text(out apiserver.Throughput) string {
 	return b.String()
 }
 
-// Each message is counted once, as close to the second in which it was stored as the probe interval
-// allows.
+// Each message is counted once, although several nodes report it. The controller knows only between
+// which two reports a message was stored, so it spreads the messages evenly over that time.
 func TestThroughput(t *testing.T) {
 	at := func(seconds float64) time.Time {
 		return time.Unix(1000, 0).Add(time.Duration(seconds * float64(time.Second)))
@@ -43,10 +44,10 @@ func TestThroughput(t *testing.T) {
 	if got := rates.text(at(0), at(9)); got != "1009:" {
 		t.Errorf("of a cluster without requests: %s", got)
 	}
-	rates.take(n1, says("leader", 1, 5000), at(0)) // earlier messages do not count
+	rates.take(n1, says("leader", 1, 5000), at(0)) // messages before the first report do not count
 	rates.take(n2, says("follower", 1, 70), at(0))
 	rates.take(n1, says("leader", 1, 5010), at(1))
-	rates.take(n2, says("follower", 1, 80), at(1)) // the same messages as on n1
+	rates.take(n2, says("follower", 1, 80), at(1)) // not counted: these are the 10 that n1 reported
 	rates.take(n1, says("leader", 1, 5040), at(2.5))
 	if got := rates.text(at(-9), at(9)); got != "1000: 10 20 10" {
 		t.Errorf("with one leader: %s", got)
@@ -66,7 +67,8 @@ func TestThroughput(t *testing.T) {
 		t.Errorf("after an election: %s", got)
 	}
 
-	// Only the last six hours are kept, and the time without reports is unknown.
+	// Only the last six hours are kept, so the earlier counts are gone. The long time without
+	// reports has no counts either.
 	late := at(10 * 3600)
 	rates.take(n1, says("leader", 2, 9000), late)
 	rates.take(n1, says("leader", 2, 9007), late.Add(time.Second))
@@ -79,7 +81,8 @@ func TestThroughput(t *testing.T) {
 	}
 }
 
-// publish lets some seconds pass, and makes the cluster store perSecond messages in each of them.
+// publish lets the given number of seconds pass, and makes the cluster store perSecond messages in
+// each second.
 func (w *world) publish(seconds int, perSecond uint64) {
 	for range seconds {
 		w.pass(time.Second)
@@ -87,8 +90,8 @@ func (w *world) publish(seconds int, perSecond uint64) {
 	}
 }
 
-// history returns the number of messages since a time, and the number of seconds with messages
-// (busy), without messages (idle) and without data (unknown).
+// history returns how many messages were stored since the given time. It also returns how many of
+// the seconds since then had messages (busy), had no messages (idle), or have no count (unknown).
 func (w *world) history(since time.Time) (messages float64, busy, idle, unknown int) {
 	w.t.Helper()
 	out, err := w.Throughput("demo", since)
@@ -164,7 +167,8 @@ func TestThroughputIsWrittenOnlyWithMessages(t *testing.T) {
 	var rates throughput
 	rates.take(n1, says("leader", 1, 5000), at(-1))
 	rates.take(n1, says("leader", 1, 5000), at(0))
-	// The first report counts as a change of leader. Mark that change as saved.
+	// The first report of a leader counts as a change of leader, which would cause a write. Mark
+	// that change as saved, so that the loop below starts with nothing to write.
 	rates.changes(false)
 	for i := range 100 {
 		rates.take(n1, says("leader", 1, 5000), at(i+1))

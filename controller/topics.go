@@ -15,8 +15,8 @@ import (
 	"github.com/wiber/wiber/manifests/v1alpha1"
 )
 
-// The error codes that a node returns if a topic or a consumer group does not exist, or if a topic
-// already exists.
+// Error codes in the responses of a node: the topic does not exist, the consumer group does not
+// exist, and the topic already exists.
 const (
 	noTopic     = "NO_TOPIC"
 	noGroup     = "NO_GROUP"
@@ -39,7 +39,9 @@ func (c *Controller) Topics(ctx context.Context, cluster string) (v1alpha1.Topic
 		items, version = append(items, of.items...), of.version
 	}
 	list := v1alpha1.NewList(v1alpha1.KindTopic, items)
-	if len(clusters) == 1 { // a watch covers only one cluster
+	// The version is for starting a watch, and a watch of topics covers only one cluster. So a list
+	// of several clusters has no version.
+	if len(clusters) == 1 {
 		list.Metadata.ResourceVersion = version
 	}
 	return list, nil
@@ -69,8 +71,9 @@ func (c *Controller) PutTopic(ctx context.Context, cluster string, t *v1alpha1.T
 	return c.putTopic(ctx, cluster, t, false, dryRun)
 }
 
-// CreateTopic implements apiserver.Backend. If a node creates the topic but dies before it answers,
-// the retry on the next node may fail because the topic already exists.
+// CreateTopic implements apiserver.Backend. It can report that the topic already exists even though
+// this call created it. That happens if a node creates the topic but dies before it answers, and
+// the request is then retried on the next node.
 func (c *Controller) CreateTopic(ctx context.Context, cluster string, t *v1alpha1.Topic, dryRun bool) (apiserver.Put, error) {
 	return c.putTopic(ctx, cluster, t, true, dryRun)
 }
@@ -151,7 +154,9 @@ func topicWarnings(old, t *v1alpha1.Topic, defaults v1alpha1.Retention) (warning
 	return warnings
 }
 
-// checkBase returns a conflict if t has a uid or resourceVersion that differs from old's.
+// checkBase returns a Conflict error if the update t was based on something other than old, the
+// current topic. That is the case if t has a uid or a resourceVersion, and the value in old is
+// different.
 func checkBase(t, old *v1alpha1.Topic) error {
 	if t.UID != "" && t.UID != old.UID || t.ResourceVersion != "" && t.ResourceVersion != old.ResourceVersion {
 		return apiError(t, store.ErrConflict)
@@ -194,9 +199,10 @@ func (c *Controller) DeleteTopic(ctx context.Context, cluster, name string, allo
 	return err
 }
 
-// tryNodes sends a request to one node after the other until one responds, starting with ready
-// ones. Retrying is safe because the requests are idempotent. Each node is probed first, so that a
-// node that hangs cannot block the request until ctx ends.
+// tryNodes sends a request to one node after the other until a node responds. It tries the ready
+// nodes first. Retrying is safe because the requests are idempotent. Before it sends the request,
+// tryNodes checks with a short timeout that the node responds at all. Otherwise a node that hangs
+// would block the request until ctx ends.
 func (c *Controller) tryNodes(ctx context.Context, cl *v1alpha1.Cluster, r topicRequest, into any) (http.Header, error) {
 	var ready, others []string
 	c.mu.Lock()

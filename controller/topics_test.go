@@ -162,7 +162,8 @@ func TestHungNodeIsSkipped(t *testing.T) {
 	story(t, func(t *testing.T, w *world) {
 		topics, _ := catalogueOf(w, nil)
 		w.running(nil)
-		ask := func(f func(ctx context.Context) error) error { // sets a timeout, as the API does
+		// ask calls f with the same timeout as the API server uses.
+		ask := func(f func(ctx context.Context) error) error {
 			ctx, cancel := context.WithTimeout(t.Context(), 15*time.Second)
 			defer cancel()
 			return f(ctx)

@@ -20,32 +20,37 @@ import (
 const (
 	// topicsEvery is how often a watch of topics looks for changes.
 	topicsEvery = time.Second
-	// topicsTimeout is how long a watch waits for a list before it tries again.
+	// topicsTimeout is how long a watch waits for a node to send the list of topics, before the
+	// watch tries again.
 	topicsTimeout = 5 * time.Second
-	// topicsShare limits the load that large lists cause. If a list took d to fetch, watches
-	// request the next one no sooner than topicsShare*d after the previous request.
+	// topicsShare limits the load that long lists of topics cause: watches spend at most
+	// 1/topicsShare of the time fetching lists. If a list took d to fetch, the next request begins
+	// no sooner than topicsShare*d after the previous one began.
 	topicsShare = 10
 )
 
-// topicList is the topics of a cluster as one of its nodes listed them. Requests share it, so
-// it is never modified.
+// topicList holds the topics of a cluster, as listed by one of the cluster's nodes. A topicList is
+// never modified, because several API requests may be using it.
+//
+// The version of a list depends only on its topics, so a restarted controller computes the same
+// version for the same topics.
 type topicList struct {
 	items    []v1alpha1.Topic   // sorted by name
 	versions map[topicID]string // resourceVersion of each item
-	version  string             // hash of the versions map; a restarted controller computes the same
+	version  string             // hash of the items' names and versions
 	index    uint64             // items include all changes up to this catalogue index
 	took     time.Duration      // how long it took to fetch this list
 }
 
 type topicID struct{ name, uid string }
 
-// topicLister lists the topics of one cluster, with one request at a time. It keeps the latest
-// list, which all watches share and from which a watch can resume.
+// topicLister fetches the list of a cluster's topics from the nodes, with one request at a time. It
+// caches the latest list. All watches share that list, and a new watch can resume from its version.
 type topicLister struct {
-	latest atomic.Pointer[topicList] // nil before the first list
-	turn   chan struct{}             // semaphore held during a request
+	latest atomic.Pointer[topicList] // nil until the first list has been fetched
+	turn   chan struct{}             // a semaphore, held during a request to a node
 	// requestedAt is when the last successful request began, on the monotonic clock. It is guarded
-	// by turn.
+	// by the semaphore turn.
 	requestedAt time.Duration
 
 	// changedc is closed and replaced whenever a topic is changed through this controller. It is
@@ -73,8 +78,8 @@ func (c *Controller) topicsChanged(cl *v1alpha1.Cluster) {
 	l.changedc = make(chan struct{})
 }
 
-// awaitTopics returns when it is time to look for changes. changed is true if changedc was closed,
-// that is, if a topic was changed through this controller.
+// awaitTopics waits until a watch should look for changes again: for topicsEvery, or until changedc
+// is closed. In the second case, changed is true: a topic was changed through this controller.
 func (c *Controller) awaitTopics(ctx context.Context, changedc chan struct{}) (changed bool, err error) {
 	timer := c.clock.NewTimer(topicsEvery)
 	defer timer.Stop()
@@ -92,14 +97,15 @@ func (c *Controller) awaitTopics(ctx context.Context, changedc chan struct{}) (c
 type freshness int
 
 const (
-	// requireFresh accepts only a list that was requested from a node after the call began.
+	// requireFresh accepts only a list that was requested from a node after the call of listTopics
+	// began.
 	requireFresh freshness = iota
 	// allowCached also accepts the cached list, unless it is due for a refresh.
 	allowCached
 )
 
-// listTopics returns the topics of a cluster, from the cache if want allows it and otherwise from a
-// node. It never returns a list that is older than the cached one.
+// listTopics returns the topics of a cluster. It uses the cached list if the argument want allows
+// that, and otherwise asks a node. It never returns a list that is older than the cached one.
 func (c *Controller) listTopics(ctx context.Context, cl *v1alpha1.Cluster, l *topicLister, want freshness) (*topicList, error) {
 	calledAt := c.clock.Mono()
 	select {
@@ -112,7 +118,7 @@ func (c *Controller) listTopics(ctx context.Context, cl *v1alpha1.Cluster, l *to
 	if latest != nil {
 		age := calledAt - l.requestedAt
 		if age < 0 {
-			return latest, nil // another caller requested it while this one was waiting
+			return latest, nil // another caller requested this list after this call began
 		}
 		if want == allowCached && !c.refreshDue(cl, latest, age) {
 			return latest, nil
@@ -126,7 +132,7 @@ func (c *Controller) listTopics(ctx context.Context, cl *v1alpha1.Cluster, l *to
 	l.requestedAt = began
 	index, _ := strconv.ParseUint(answer.Metadata.ResourceVersion, 10, 64)
 	if latest != nil && index < latest.index {
-		return latest, nil // the node that answered lags behind
+		return latest, nil // the node lags behind: its list is older than the cached one
 	}
 	slices.SortFunc(answer.Items, func(a, b v1alpha1.Topic) int { return strings.Compare(a.Name, b.Name) })
 	list := &topicList{items: answer.Items, versions: make(map[topicID]string, len(answer.Items)), index: index, took: c.clock.Mono() - began}
@@ -142,8 +148,9 @@ func (c *Controller) listTopics(ctx context.Context, cl *v1alpha1.Cluster, l *to
 	return list, nil
 }
 
-// refreshDue reports whether a cached list of the given age should be replaced. It should be if the
-// polling interval has passed and the catalogue has advanced since the list was made.
+// refreshDue reports whether a cached list of the given age should be replaced. That is the case if
+// the polling interval has passed and the catalogue has applied new entries since the list was
+// made.
 func (c *Controller) refreshDue(cl *v1alpha1.Cluster, cached *topicList, age time.Duration) bool {
 	interval := max(topicsEvery, topicsShare*cached.took)
 	return age >= interval && c.catalogueIndex(cl.Name) > cached.index
@@ -164,8 +171,8 @@ func (c *Controller) catalogueIndex(cluster string) (index uint64) {
 }
 
 // topicWatch is a watch of the topics of one cluster. Topics are stored in the cluster, not in the
-// controller, so the watch compares successive lists. It does not see changes between two lists
-// that undo each other.
+// controller, so the watch finds changes by comparing each list with the previous one. If two
+// changes happen between two lists and undo each other, the watch sees neither.
 type topicWatch struct {
 	c      *Controller
 	o      apiserver.WatchOptions
@@ -174,8 +181,9 @@ type topicWatch struct {
 	sent   *topicList // the list that the client knows; nil if o.Version is too old or unknown
 	latest *topicList
 
-	// changedc is a copy of lister.changedc. The watch takes the copy before it asks for a list, so
-	// that a change made during the request closes this channel and is not missed.
+	// changedc is the channel that lister.changedc held just before the watch last asked for a
+	// list. It is read before the request so that no change is missed: a change made during the
+	// request closes this channel.
 	changedc chan struct{}
 }
 
@@ -231,20 +239,23 @@ func (w *topicWatch) Next(ctx context.Context) ([]v1alpha1.WatchEvent, error) {
 		w.readChanged()
 		took := w.latest.took
 		asking, cancel := context.WithTimeout(ctx, topicsTimeout+topicsShare*took)
-		// Report a change made through this controller immediately, unless listing is slow.
+		// After a change made through this controller, bypass the cache so that the change is
+		// reported immediately. Do not bypass it if lists are slow to fetch (see topicsShare).
 		want := allowCached
 		if slow := topicsShare*took > topicsEvery; changed && !slow {
 			want = requireFresh
 		}
-		if latest, err := w.c.listTopics(asking, cl, w.lister, want); err == nil { // otherwise retry
+		// After an error, keep the old list. The next iteration asks again.
+		if latest, err := w.c.listTopics(asking, cl, w.lister, want); err == nil {
 			w.latest = latest
 		}
 		cancel()
 	}
 }
 
-// events returns the changes since its last call, deletions first. For a new watch, it returns the
-// existing topics followed by a bookmark.
+// events returns the changes since the previous call of events, deletions first. For a watch that
+// was started without a version, the first call returns the existing topics, followed by a bookmark
+// (an event that carries only the current version).
 func (w *topicWatch) events() (events []v1alpha1.WatchEvent, err error) {
 	old, now := w.sent, w.latest
 	w.sent = now

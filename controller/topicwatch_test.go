@@ -20,15 +20,15 @@ import (
 	"github.com/wiber/wiber/manifests/v1alpha1"
 )
 
-// catalogueTwin is a fake catalogue. The fake nodes answer requests for the list of topics from it,
-// with an outdated list if old is set.
+// catalogueTwin is a fake catalogue. The fake nodes use it to answer requests for the list of
+// topics.
 type catalogueTwin struct {
 	w      *world
 	index  uint64
 	topics map[string]v1alpha1.Topic
-	old    []byte // if not nil, an earlier list that the nodes return, as if they lagged behind
+	old    []byte // if set, the nodes return this earlier list, as if they lagged behind
 	lists  atomic.Int64
-	slow   time.Duration // response time of a list
+	slow   time.Duration // how long a node takes to return a list
 }
 
 func (w *world) catalogue() *catalogueTwin {
@@ -66,7 +66,7 @@ func (c *catalogueTwin) list() (b []byte) {
 	return b
 }
 
-// set creates or changes a topic. Generation 0 deletes it.
+// set creates or changes a topic. If generation is 0, set deletes the topic instead.
 func (c *catalogueTwin) set(name string, uid, generation int) {
 	c.w.nodes.set(func() {
 		c.index++
@@ -81,9 +81,9 @@ func (c *catalogueTwin) set(name string, uid, generation int) {
 	})
 }
 
-// watchingTopics starts a watch of topics and a goroutine that keeps calling its Next method, as
-// the API server does for an HTTP client. The goroutine is needed because such a watch polls the
-// nodes only during a call of Next.
+// watchingTopics starts a watch of topics, and a goroutine that keeps calling the watch's Next
+// method, as the API server does for an HTTP client. The goroutine is needed because a watch of
+// topics polls the nodes only during a call of Next.
 func (w *world) watchingTopics(o apiserver.WatchOptions) *watching {
 	w.t.Helper()
 	o.Kind = v1alpha1.KindTopic
@@ -108,8 +108,9 @@ func (w *world) watchingTopics(o apiserver.WatchOptions) *watching {
 	return &watching{w, r, cancel}
 }
 
-// reader buffers the events that the goroutine of watchingTopics has read from the real watch. It
-// implements apiserver.Watch, so that the test can fetch them without blocking.
+// reader buffers the events that the goroutine of watchingTopics has read from the real watch.
+// reader itself implements apiserver.Watch, with a Next method that returns the buffered events and
+// never blocks.
 type reader struct {
 	mu      sync.Mutex
 	events  []v1alpha1.WatchEvent
@@ -181,7 +182,8 @@ func TestTopicsAreWatched(t *testing.T) {
 		}
 		w.pass(3 * time.Second)
 
-		// A list is not requested while the catalogue is unchanged or there is no watch.
+		// The controller requests no list while the catalogue is unchanged. It also requests none
+		// while there is no watch, even if the catalogue changes.
 		before := cat.lists.Load()
 		w.pass(time.Minute)
 		if cat.lists.Load() != before {
@@ -201,7 +203,8 @@ func TestTopicsAreWatched(t *testing.T) {
 			t.Errorf("%q", got)
 		}
 
-		// A new controller has no earlier list, but computes the same version for the same topics.
+		// A restarted controller has no cached list, but it computes the same version for the same
+		// topics. So a watch can resume after a restart, unless the topics have changed.
 		version = back.Version()
 		back.cancel()
 		w.stop()
@@ -248,7 +251,9 @@ func TestWatchesOfTopicsShareLists(t *testing.T) {
 			wg.Go(func() { all[i] = w.watchingTopics(apiserver.WatchOptions{}) })
 		}
 		wg.Wait()
-		if cat.lists.Load() > 2 { // one list for the first watch, and one shared by all that waited
+		// The first watch fetches one list. All other watches wait for that request to end, and
+		// then share a second list.
+		if cat.lists.Load() > 2 {
 			t.Errorf("%d lists for %d new watches", cat.lists.Load(), len(all))
 		}
 		cat.slow = 0
@@ -264,7 +269,8 @@ func TestWatchesOfTopicsShareLists(t *testing.T) {
 		// Give the watches time to receive the last change.
 		w.pass(2 * topicsEvery)
 
-		// While no node responds, the watches wait. Afterwards they continue.
+		// While no node responds, the watches wait and do not fail. When the nodes respond again,
+		// the watches report the change that they have missed.
 		w.nodes.set(func() { w.nodes.hung["n1"], w.nodes.hung["n2"], w.nodes.hung["n3"] = true, true, true })
 		w.pass(time.Minute)
 		for _, watch := range all {
@@ -353,7 +359,7 @@ func TestTopicWatchMatchesList(t *testing.T) {
 		for i := range 200 {
 			if r.IntN(8) == 0 {
 				old := cat.list()
-				w.nodes.set(func() { cat.old = old }) // all nodes lag behind from here on
+				w.nodes.set(func() { cat.old = old }) // the nodes return this list until cat.old is reset
 			}
 			for range r.IntN(4) {
 				uid++
@@ -362,7 +368,7 @@ func TestTopicWatchMatchesList(t *testing.T) {
 			w.pass(time.Duration(r.IntN(1500)) * time.Millisecond)
 			w.nodes.set(func() { cat.old = nil })
 			switch r.IntN(10) {
-			case 0: // list, and watch from there
+			case 0: // a new client lists the topics, and watches from the list's version
 				list, err := w.Topics(t.Context(), "demo")
 				must(t, err)
 				m := model{w.watchingTopics(apiserver.WatchOptions{Version: list.Metadata.ResourceVersion}), map[string]string{}}
@@ -370,7 +376,7 @@ func TestTopicWatchMatchesList(t *testing.T) {
 					m.topics[topic.Name] = topic.ResourceVersion
 				}
 				models = append(models, m)
-			case 1: // disconnect and reconnect
+			case 1: // a client disconnects, and resumes its watch from its last version
 				j := r.IntN(len(models))
 				follow(models[j])
 				version := models[j].Version()

@@ -12,8 +12,8 @@ import (
 	"github.com/wiber/wiber/manifests/v1alpha1"
 )
 
-// The controller keeps working when its disk is full: the store continues in memory, and the files
-// that nodes read are written later.
+// The controller keeps working when its disk is full. The store then keeps its changes in memory,
+// and the cluster files, from which nodes read their settings, are written later.
 
 // saveEvery is the interval between attempts to write changes that are only in memory.
 const saveEvery = 5 * time.Second
@@ -37,8 +37,9 @@ func (c *Controller) runSave(ctx context.Context) {
 	}
 }
 
-// reportUnsaved logs that saving the state has started to fail or works again, and queues each
-// cluster for a status update. A failure is also recorded as an event.
+// reportUnsaved is called when saving the state has started to fail, and when it works again. It
+// logs which of the two happened, and queues each cluster for a status update. A failure is also
+// recorded as an event of each cluster.
 func (c *Controller) reportUnsaved() {
 	unsaved := c.Unsaved()
 	if unsaved == "" {
@@ -72,17 +73,17 @@ func (c *Controller) Unsaved() string {
 	return fmt.Sprintf("the controller cannot save its state in %s: %v; %s, or the latest changes are lost when the controller exits", c.o.State, err, remedy)
 }
 
-// writeFiles writes the file that nodes of a cluster read. If that fails, it is retried before a
-// node starts.
+// writeFiles writes the cluster file, from which the nodes of a cluster read their settings. A
+// failure is only logged, because the write is tried again before a node starts.
 func (c *Controller) writeFiles(cluster string) {
 	if _, _, err := c.writeCluster(cluster); err != nil {
 		c.log.Warn("cannot write the cluster file of the nodes; retrying before a node starts", "cluster", cluster, "err", err)
 	}
 }
 
-// diskError tries to write to a folder and returns the error, if any. The controller calls it after
-// a node has exited, because a node whose disk is full cannot write the reason for its exit to its
-// own log.
+// diskError tries to write a file in a folder and returns the error, if any. The controller uses it
+// to find out whether a node has exited because its disk is full. The node's log would not say so,
+// because the node could no longer write to the log.
 func diskError(dir string) error {
 	f, err := os.CreateTemp(dir, ".writable-*")
 	if err == nil {

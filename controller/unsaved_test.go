@@ -8,8 +8,9 @@ import (
 	"github.com/wiber/wiber/topics/nodestatus"
 )
 
-// A node with a full disk stays read-only until space is freed. That may take any amount of time,
-// so Start and Restart do not wait for it.
+// A node with a full disk stays read-only, and does not become ready, until space is freed. That
+// may take any amount of time, so Start and Restart return without waiting for the node to become
+// ready. The node's state must name the full disk as the reason.
 func TestStartDoesNotWaitForDiskSpace(t *testing.T) {
 	for name, act := range map[string]func(w *world) error{
 		"start":   func(w *world) error { return w.Start(w.t.Context(), "", "n2") },
@@ -22,7 +23,9 @@ func TestStartDoesNotWaitForDiskSpace(t *testing.T) {
 			}
 			const why = "read-only until 16 MiB of disk space are free"
 			w.nodes.set(func() {
-				w.nodes.unready["n2"] = "starting" // /readyz answered before the node noticed the full disk
+				// The node's /readyz says only "starting", as if it had answered before the node
+				// noticed the full disk.
+				w.nodes.unready["n2"] = "starting"
 				w.nodes.problems = map[string][]nodestatus.Problem{"n2": {{Reason: v1alpha1.EventDiskFull, Message: why}}}
 			})
 			began := time.Now()

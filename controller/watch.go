@@ -17,7 +17,8 @@ func (c *Controller) Watch(ctx context.Context, o apiserver.WatchOptions) (apise
 		return c.watchTopics(ctx, o)
 	}
 	if o.Kind == v1alpha1.KindNode && o.Cluster == "" && o.Name != "" {
-		// The node need not exist yet, but its id must not be ambiguous.
+		// The node need not exist yet. But the request names no cluster, so refuse it if several
+		// clusters have a node with this id.
 		if _, _, err := c.pickNode("", o.Name); err != nil && v1alpha1.ReasonOf(err) != v1alpha1.ReasonNotFound {
 			return nil, err
 		}
@@ -41,7 +42,8 @@ func (c *Controller) Watch(ctx context.Context, o apiserver.WatchOptions) (apise
 	return w, err
 }
 
-// listForWatch returns the initial objects of a watch and their version.
+// listForWatch returns the existing objects with which a watch begins, and the resourceVersion of
+// their list.
 func (c *Controller) listForWatch(o apiserver.WatchOptions) (objects []v1alpha1.Object, version string, err error) {
 	switch o.Kind {
 	case v1alpha1.KindCluster:
@@ -77,15 +79,17 @@ func wanted(o apiserver.WatchOptions, k store.Key) bool {
 	return (o.Cluster == "" || o.Cluster == cluster) && (o.Name == "" || o.Name == k.Name)
 }
 
-// watch is a watch that follows the store.
+// watch implements apiserver.Watch for the objects in the controller's store: clusters, nodes and
+// events.
 type watch struct {
 	o        apiserver.WatchOptions
-	first    []v1alpha1.WatchEvent // initial objects and a bookmark
+	first    []v1alpha1.WatchEvent // the events prepared by begin, until Next returns them
 	follower *store.Follower
 	expired  error // set if Store.Follow returned ErrExpired; Next reports it
 }
 
-// begin prepares the first events of the watch: one for each existing object, and then a bookmark.
+// begin prepares the first events of the watch: one for each existing object, and then a bookmark
+// (an event that carries only the current version).
 func (w *watch) begin(objects []v1alpha1.Object, version string) error {
 	for _, object := range objects {
 		b, err := json.Marshal(object)
@@ -132,8 +136,8 @@ func expired(err error) error {
 	return err
 }
 
-// involves reports whether the changed object is an Event whose InvolvedObject is o. If o is empty,
-// it returns true for every change.
+// involves reports whether the changed object is an Event about the object o. If o is empty,
+// involves returns true for every change.
 func involves(o v1alpha1.ObjectReference, change store.Change) bool {
 	if o.Kind == "" {
 		return true

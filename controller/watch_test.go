@@ -16,7 +16,7 @@ import (
 	"github.com/wiber/wiber/manifests/v1alpha1"
 )
 
-// event is a watch event in a test.
+// event is a watch event, decoded so that a test can compare it.
 type event struct {
 	kind    v1alpha1.WatchType
 	name    string
@@ -26,11 +26,11 @@ type event struct {
 
 func (s event) String() string { return string(s.kind) + " " + s.name }
 
-// watching is a watch that a test reads.
+// watching wraps a watch with helpers that let a test read its events.
 type watching struct {
 	w *world
 	apiserver.Watch
-	cancel func() // stops the goroutine that reads the watch
+	cancel func() // stops the goroutine that reads a watch of topics; other watches have none
 }
 
 func (w *world) watching(o apiserver.WatchOptions) *watching {
@@ -40,7 +40,7 @@ func (w *world) watching(o apiserver.WatchOptions) *watching {
 	return &watching{w, watch, func() {}}
 }
 
-// have returns the events that are available.
+// have returns the events that the watch has ready, without waiting for more.
 func (w *watching) have() (all []event, err error) {
 	w.w.t.Helper()
 	synctest.Wait()
@@ -137,8 +137,9 @@ func TestWatchContinuesFromVersion(t *testing.T) {
 		w.within(5*time.Second, "n2 runs again", func() bool { return w.status("n2").Phase == v1alpha1.NodeRunning })
 		rest := first.must()
 
-		// Resume from the version that the watch reported before the kill, from the version in its
-		// bookmark, and from the version of the first change after the kill.
+		// Resume from three versions in turn: the one that the watch reported before the kill, the
+		// one in the watch's bookmark, and the one of the first change after the kill. Each resumed
+		// watch must return exactly the changes after its version.
 		for i, from := range []string{version, before[len(before)-1].version, rest[0].version} {
 			again := w.watching(apiserver.WatchOptions{Kind: v1alpha1.KindNode, Version: from})
 			want := rest

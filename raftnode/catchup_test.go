@@ -15,7 +15,7 @@ import (
 )
 
 // When followers are far behind in all groups, the leader reads only a limited amount from files in
-// each step, and the followers still catch up.
+// each step (see stepBytes). The followers still catch up.
 func TestReadsForFollowersAreLimited(t *testing.T) {
 	const size, tail = 20_000, 64 << 10
 	c := newCatchUp(t, wal.Options{FS: vfstest.NewMem(rand.New(rand.NewPCG(1, 1))), Dir: "wal", Rand: cryptorand.Reader, TailBytes: tail}, 4, 200, size)
@@ -46,7 +46,8 @@ func TestABusyLeaderThrottlesALearner(t *testing.T) {
 		}
 		c.hosts[1].Tick()
 		total += c.sent
-		// The entries that are still in memory are not throttled.
+		// The limit includes an extra 1 MiB for the newest entries, which the log keeps in memory
+		// (TailBytes). Only reads from files are throttled.
 		if most := learnerBurstBytes + 1<<20 + (ticks+1)*(learnerTickBytes+size*8/7); total > most {
 			t.Fatalf("after %d ticks, the leader has sent %d bytes; the limit is %d", ticks, total, most)
 		}
@@ -67,9 +68,10 @@ func (l *steadyLoad) NextEntry(uint64) []byte {
 	return l.entry
 }
 
-// BenchmarkCatchUp adds a node to a leader with a long log on this machine's disk. It measures how
-// long the leader is busy with the follower before it can do anything else. Like a node's raft
-// loop, each step processes all messages that have arrived. Time spent in appends is not counted.
+// BenchmarkCatchUp adds a new node to a cluster whose leader has a long log on this machine's disk.
+// It measures how long each step of the leader takes, because during a step the leader can do
+// nothing else. In a step, the leader processes all messages that have arrived, as a node's raft
+// loop does. Time spent in appends is not counted.
 func BenchmarkCatchUp(b *testing.B) {
 	for _, size := range []int{1 << 10, 64 << 10, 1 << 20} {
 		b.Run(fmt.Sprintf("entry=%d", size), func(b *testing.B) {
@@ -92,8 +94,8 @@ func BenchmarkCatchUp(b *testing.B) {
 	}
 }
 
-// catchUp is a test cluster of two nodes: a leader with a real log, and a new node that keeps its
-// log in memory, so that its appends complete instantly.
+// catchUp is a test cluster of two nodes. The leader has a real log. The new node keeps its log in
+// memory, so that its appends complete instantly.
 type catchUp struct {
 	t        testing.TB
 	log      *wal.WAL // the leader's log

@@ -9,9 +9,10 @@ import (
 	"go.etcd.io/raft/v3/raftpb"
 )
 
-// D1: nothing that depends on a write is sent before the write is durable. The cluster checks each
-// message against the sender's disk, and each applied entry against all disks. Here the disks are
-// slow, so that messages could overtake writes, and nodes crash during appends.
+// This tests the invariant D1: nothing that depends on a write is sent before the write is durable.
+// The cluster checks each message against the sender's disk, and each applied entry against all
+// disks. Here the disks are slow, so that messages could overtake writes, and nodes crash during
+// appends.
 func TestD1(t *testing.T) {
 	for seed := range uint64(6) {
 		c := newCluster(t, options{nodes: 3, groups: 2, seed: seed, sync: 80 * time.Millisecond, wal: seed%2 == 1})
@@ -34,9 +35,9 @@ func TestD1(t *testing.T) {
 	}
 }
 
-// With crashes, network partitions, loss, duplication and delays, all checks of the cluster
-// hold, reads are linearizable, and the cluster recovers after the faults. The test also
-// checks that each kind of fault occurred.
+// The test injects crashes and network partitions, and loses, duplicates and delays messages. All
+// checks that the type cluster makes must pass, reads must be linearizable, and the cluster must
+// recover when the faults end. The test also checks that each kind of fault occurred.
 func TestChaos(t *testing.T) {
 	seeds := 24
 	if testing.Short() {
@@ -75,8 +76,8 @@ func TestChaos(t *testing.T) {
 	}
 }
 
-// chaos causes faults and load, and checks reads: the read index is at least the highest index
-// that any node had applied when the read started.
+// chaos injects faults into a cluster and puts load on it. It also checks each read: the read index
+// must be at least the highest index that any node had applied when the read started.
 type chaos struct {
 	*cluster
 	crashes, answered, dropped int
@@ -99,7 +100,8 @@ func (x *chaos) play(d time.Duration) {
 	}
 }
 
-// work proposes an entry on one random node and starts a read on another.
+// work proposes an entry on a random node and starts a read on a random node. Then it checks the
+// results of all reads that have finished.
 func (x *chaos) work() {
 	g := GroupID(x.rnd.IntN(x.o.groups))
 	if n := x.nodes[x.rnd.IntN(len(x.nodes))]; n.up {

@@ -17,10 +17,11 @@ import (
 	"go.etcd.io/raft/v3/raftpb"
 )
 
-// cluster runs Hosts in one goroutine, with virtual time, a virtual network, and disks that
-// lose unsynced data. After every step it checks election safety (one leader per group and
-// term), log matching (the same entry at the same index everywhere, applied in order), and D1
-// (messages depend only on durable data, and applied entries are on the disks of a majority).
+// cluster runs Hosts in one goroutine, with virtual time, a virtual network, and disks that lose
+// unsynced data. After every step it checks three properties. Election safety: a group has at most
+// one leader per term. Log matching: all nodes apply the same entry at each index, in order.
+// Invariant D1: a message depends only on data that is durable at its sender, and an applied entry
+// is on the disks of a majority.
 type cluster struct {
 	t     testing.TB
 	o     options
@@ -33,9 +34,9 @@ type cluster struct {
 	every []*node                    // all nodes, including replaced ones
 	conf  func(n *node, step string) // if set, called when a node appends, syncs or applies a configuration change
 
-	leaders map[[2]uint64]uint64 // group, term -> leader
-	chosen  map[GroupID][]chosen // the entries that any node has applied; entry 1 is at position 0
-	changed map[GroupID]uint64   // the last entry that changed the configuration
+	leaders map[[2]uint64]uint64 // the raft id of the leader, by group and term
+	chosen  map[GroupID][]chosen // the entries that at least one node has applied; entry 1 is at position 0
+	changed map[GroupID]uint64   // index of the last entry that changed the group's configuration
 	done    map[string]bool      // proposals that at least one node has applied
 	elected int
 	sends   map[raftpb.MessageType]int
@@ -58,14 +59,15 @@ type options struct {
 	groups int
 	seed   uint64
 	faults transporttest.MemFaults
-	// sync is the maximum time of a sync; default: 1 ms
+	// sync is the longest time that an append takes to become durable. Default: 1 ms.
 	sync time.Duration
-	// wal uses real logs on simulated disks. Otherwise a node's log is a slice per group.
+	// If wal is set, the nodes use package wal on simulated disks. Otherwise a node keeps the log of
+	// each group in a slice.
 	wal    bool
 	change func(*Config)
 }
 
-// node is one process of the cluster, with its disk, which survives restarts.
+// node is one process of the cluster together with its disk. The disk survives restarts.
 type node struct {
 	c       *cluster
 	id      uint64
@@ -74,12 +76,12 @@ type node struct {
 	ep      *transporttest.MemNode
 	gen     uint64
 	up      bool
-	lost    error // it stopped because it has lost entries
-	frozen  bool  // its disk hangs: an append does not finish
+	lost    error // the ErrLost with which the node stopped, or nil
+	frozen  bool  // the node's disk hangs, so its appends do not finish
 	pending []wal.Record
 	work    map[GroupID]*backlog
 	applied map[GroupID]uint64
-	confs   map[GroupID][2]*ConfState // the configuration after the last applied entry, and the previous one
+	confs   map[GroupID][2]*ConfState // [0] is the configuration after the last applied entry; [1] is the configuration before [0]
 	saved   map[GroupID]checkpoint
 	lazy    bool // the node does not call Host.Applied, as if applying were stuck
 	reads   map[uint64]Read
@@ -141,7 +143,7 @@ func (c *cluster) voters() []uint64 {
 // the result has a newer raft id than the one passed in.
 func (c *cluster) node(id uint64) *node { return c.nodes[NodeOf(id)-1] }
 
-// start starts a new incarnation from the disk.
+// start starts or restarts the node with the data on its disk.
 func (n *node) start() {
 	n.gen++
 	n.up, n.frozen, n.drained, n.pending = true, false, false, nil
@@ -196,7 +198,7 @@ func (n *node) tick() {
 	})
 }
 
-// schedule adds an event, which is skipped if the node restarts first.
+// schedule adds an event, which is skipped if the node crashes or restarts before the event is due.
 func (n *node) schedule(after time.Duration, event func()) {
 	gen := n.gen
 	n.c.after(after, func() {
@@ -354,7 +356,8 @@ func (c *cluster) checkLeader(n *node, s State) {
 	}
 }
 
-// checkSend checks D1 for a message.
+// checkSend checks invariant D1 for a message: everything that the message depends on must already
+// be on the sender's disk.
 func (c *cluster) checkSend(n *node, m Message) {
 	c.sends[m.Raft.GetType()]++
 	if c.spy != nil {
@@ -380,7 +383,8 @@ func (c *cluster) checkSend(n *node, m Message) {
 	}
 }
 
-// checkApply checks D1 and log matching for an applied entry.
+// checkApply checks that an entry is applied in order, that all nodes apply the same entry at its
+// index, and that it is on the disks of a majority (invariant D1).
 func (c *cluster) checkApply(n *node, a Apply, e Entry) {
 	if e.Index != n.applied[a.Group]+1 {
 		c.t.Fatalf("node %d group %s: entry %d is applied after %d", n.id, a.Group, e.Index, n.applied[a.Group])
@@ -411,7 +415,8 @@ func (c *cluster) checkApply(n *node, a Apply, e Entry) {
 	}
 }
 
-// leader returns the node that leads a group in the highest term, nil if none.
+// leader returns the running node that leads a group, or nil if there is none. If several nodes
+// believe that they lead, it returns the one with the highest term.
 func (c *cluster) leader(g GroupID) *node {
 	var best *node
 	for _, n := range c.nodes {
@@ -437,7 +442,8 @@ func (c *cluster) step() {
 	e.do()
 }
 
-// until advances the time until ok returns true, at most by d.
+// until advances the time until ok returns true, and returns how long that took. It fails the test
+// if that takes longer than d.
 func (c *cluster) until(d time.Duration, what string, ok func() bool) time.Duration {
 	c.t.Helper()
 	begin := c.now

@@ -9,7 +9,7 @@ import (
 
 const (
 	maxInflightMessages = 256      // limits the unacknowledged messages that one group has sent to one follower
-	maxAppendBytes      = 16 << 20 // limits an append that combines several groups; a single record may be larger
+	maxAppendBytes      = 16 << 20 // limits the size of an append, unless the append has only one group's entries
 )
 
 // withDefaults returns a copy with defaults for all zero fields, or an error if the

@@ -22,10 +22,11 @@ type storage interface {
 
 // core runs one raft group on this node.
 //
-// It handles one Ready at a time. The Ready's record is written by the next append. Once that
-// append is durable, the Ready is advanced and the next one is taken. Messages and ticks are
-// processed at any time. A Ready without entries, term or vote is advanced immediately; its commit
-// index is written with the next append and needs no sync of its own.
+// It handles one Ready (raft's batch of pending work) at a time. What the Ready has to store forms
+// a record, which the Host writes in its next append. Once that append is durable, the core
+// advances the Ready, which tells raft that the work is done, and takes the next Ready. Messages
+// and ticks are processed at any time. A Ready that has no new entries, term or vote to store is
+// advanced immediately. If it has a new commit index, that index is written with a later append.
 type core struct {
 	group GroupID
 	cfg   *Config
@@ -35,17 +36,18 @@ type core struct {
 	err   error // see Host.Err
 
 	// The current Ready.
-	taken    bool // there is a Ready that is not advanced yet
+	taken    bool // rd holds a Ready that is not advanced yet
 	rd       raft.Ready
 	held     []Message         // messages to send when the append is durable
 	record   wal.Record        // what the append has to write
 	hard     *raftpb.HardState // the latest hard state from raft
-	behind   bool              // hard has a commit index that is not in the log yet
-	dirty    bool              // raft may have work besides entries to apply, so run must not skip the next Ready
-	idle     bool              // run has nothing to do until the next input
-	readying bool              // raft is creating a Ready
+	behind   bool              // the commit index in the field hard is not in the log yet
+	dirty    bool              // raft may have work other than entries to apply, so run must take a Ready even if full() is true
+	idle     bool              // the method run has nothing to do until the next input
+	readying bool              // a call of rn.Ready is in progress
 
-	// Applying. Entries up to stable are committed and on this node's disk.
+	// The state of applying. The entries up to the index stable are committed and on this node's
+	// disk.
 	stable   uint64
 	next     uint64 // next index to deliver in Output.Apply
 	applied  uint64 // as reported by Host.Applied
@@ -54,16 +56,16 @@ type core struct {
 	outBytes uint64
 
 	// Snapshots.
-	needs             uint64 // the last index that the leader has removed from its log; set if this node lacks that entry
+	needs             uint64 // index of the last entry that the leader has removed from its log; recorded only if this node lacks that entry
 	stateless         bool   // see Config.Stateless
 	stopping, stopped bool   // see Host.Stop
 
 	// Proposing.
 	proposer Proposer
 	wake     bool   // the proposer may have work
-	kept     []byte // taken from the proposer but dropped by raft; proposed again later
+	kept     []byte // an entry from the proposer that raft dropped; it is proposed again within keptTerm
 	keptTerm uint64
-	stuck    bool // raft dropped the proposal; retry after the next input
+	stuck    bool // raft has just dropped the entry in kept; do not retry before the next input
 	ownTerm  uint64
 	ownIndex uint64 // index of the empty entry with which this node began to lead in ownTerm; 0 until known
 
@@ -95,8 +97,9 @@ func newCore(g GroupID, cfg *Config, log storage, pace *pace) (*core, error) {
 	if err != nil {
 		return nil, fmt.Errorf("raftnode: group %s: read the last index: %w", g, err)
 	}
-	// Commit indexes are written without a sync, so the applied state may be ahead of the hard
-	// state in the log. Applied entries were committed.
+	// A new commit index is not synced at once, so the applied index may be higher than the commit
+	// index in the log. Only committed entries are applied, so in that case the commit index is
+	// raised to the applied index.
 	applied := cfg.Applied(g)
 	if applied > last {
 		return nil, fmt.Errorf("raftnode: group %s: the state has applied index %d, but the log ends at %d: %w", g, applied, last, ErrLost)
@@ -177,7 +180,7 @@ func (c *core) run(out *Output) {
 		c.observe(out)
 		c.propose()
 		// While too many entries are waiting to be applied, do not take a Ready whose only content
-		// would be more committed entries. Those entries are read from the log later.
+		// would be more committed entries. They are read from the log later.
 		if c.full() && !c.dirty || !c.rn.HasReady() {
 			break
 		}
@@ -235,15 +238,16 @@ func (c *core) take(out *Output) {
 // leavesAtOnce reports whether a message may be sent before the append of its Ready is
 // durable.
 //
-// MsgApp and MsgHeartbeat are safe: a leader's term and vote are durable before it leads, it counts
-// its own entries only after the append, and its commit index is durable on a majority. MsgPreVote
-// is safe because it commits the sender to nothing.
+// MsgApp and MsgHeartbeat are safe for three reasons. A leader's term and vote are durable before
+// it leads. It counts itself towards the majority for an entry only after its own append is
+// durable. And the entries up to its commit index are already durable on a majority. MsgPreVote is
+// safe because the sender promises nothing with it.
 //
 // MsgVote waits for the append, although raft does not require it. The request contains the
-// candidate's term and the end of its log. If the candidate crashed before both are durable,
-// it could restart with a shorter log, campaign again in the same term, and count votes that
-// were given to the longer log. Committed entries could be lost. One fdatasync per election
-// prevents this.
+// candidate's term and the end of its log. If the candidate crashed before both are durable, it
+// could restart with a shorter log, campaign again in the same term, and count votes that were
+// given to the longer log. Committed entries could then be lost. Waiting prevents this, and costs
+// only one fdatasync per election.
 //
 // All other messages wait as well. That costs nothing when there is nothing to write.
 func leavesAtOnce(t raftpb.MessageType) bool {
@@ -268,7 +272,8 @@ func (c *core) advance(out *Output) {
 	c.held = c.held[:0]
 	c.committed(c.rd.CommittedEntries)
 	c.rn.Advance(c.rd)
-	// If the Ready had only committed entries, advancing it creates no other kind of work.
+	// Advancing a Ready may give raft new work. The exception is a Ready that had only committed
+	// entries: it can be followed only by more committed entries, for which dirty is not set.
 	if c.rd.MustSync || c.rd.SoftState != nil || len(c.rd.Messages) > 0 || !raft.IsEmptyHardState(c.rd.HardState) {
 		c.dirty = true
 	}
@@ -278,7 +283,8 @@ func (c *core) advance(out *Output) {
 	c.idle, c.stuck = false, false
 }
 
-// committedBelow counts the committed entries before the first appended one.
+// committedBelow counts the entries in committed whose index is below that of the first entry in
+// appended. If appended is empty, it counts all of them.
 func committedBelow(committed, appended []*raftpb.Entry) int {
 	if len(appended) == 0 {
 		return len(committed)
@@ -290,9 +296,9 @@ func committedBelow(committed, appended []*raftpb.Entry) int {
 	return n
 }
 
-// committed marks entries as ready to apply. If all earlier entries have been delivered, it keeps
-// these in memory (c.recent) for the next call of deliver. Otherwise deliver reads them from the
-// log later.
+// committed marks ents as ready to apply. If all earlier entries have been delivered, it keeps ents
+// in memory (c.recent) for the next call of deliver. Otherwise deliver reads them from the log
+// later.
 func (c *core) committed(ents []*raftpb.Entry) {
 	if len(ents) == 0 {
 		return
@@ -318,7 +324,8 @@ func (c *core) committed(ents []*raftpb.Entry) {
 // full reports whether no more entries can be delivered now.
 func (c *core) full() bool { return c.stateless || c.outBytes >= c.cfg.MaxApplyBytes }
 
-// deliver outputs committed entries to apply, until MaxApplyBytes are outstanding.
+// deliver outputs committed entries to apply, until the delivered but unapplied entries reach
+// MaxApplyBytes.
 func (c *core) deliver(out *Output) {
 	for c.next <= c.stable && !c.full() && c.err == nil {
 		ents := c.recent
@@ -365,7 +372,8 @@ func (c *core) entry(e *raftpb.Entry) Entry {
 	return x
 }
 
-// synced returns how many voters are known to have an index on disk, and the number of voters.
+// synced returns two numbers: how many voters are known to have the entry at index on disk, and how
+// many voters there are. Both are 0 if this node is not the leader.
 func (c *core) synced(index uint64) (n, of int) {
 	if c.rn.BasicStatus().RaftState != raft.StateLeader {
 		return 0, 0
@@ -415,10 +423,10 @@ func (c *core) findOwn(ents []*raftpb.Entry) {
 	}
 }
 
-// propose takes at most one entry from the proposer, if this node may propose. It takes the next
-// entry only after the previous one has been appended to the log, so that the next entry combines
-// all requests that were queued in the meantime. Taking entries more often would only spread the
-// same requests over more, smaller entries.
+// propose takes at most one entry from the proposer, if this node may propose. It takes an entry
+// only after the previous one has been appended to the log. The new entry can then combine all
+// requests that arrived during that append. Taking entries more often would only spread the same
+// requests over more, smaller entries.
 func (c *core) propose() {
 	b := c.rn.BasicStatus()
 	if c.kept != nil && (b.RaftState != raft.StateLeader || b.GetTerm() != c.keptTerm) {
@@ -468,8 +476,8 @@ func (c *core) current() State {
 	return s
 }
 
-// observe reports a changed state and resets everything that depended on the previous leader or
-// term.
+// observe adds the group's state to the output if the state has changed. If the leader or the term
+// has changed, it also resets everything that depended on the previous leader or term.
 func (c *core) observe(out *Output) {
 	now, was := c.current(), c.state
 	if now.Role == was.Role && now.Leader == was.Leader && now.Term == was.Term && now.Proposing == was.Proposing {

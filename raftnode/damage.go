@@ -41,7 +41,8 @@ func isDamage(err error) bool {
 	return ok
 }
 
-// fail records that a committed entry cannot be applied, because it is damaged.
+// fail records that a committed entry is damaged and cannot be applied. This stops the Host; see
+// Host.Err.
 func (c *core) fail(err error) {
 	if c.err == nil {
 		c.err = fmt.Errorf("raftnode: group %s: read committed entries: %w", c.group, err)

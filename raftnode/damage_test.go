@@ -17,7 +17,7 @@ func TestFollowerCatchesUpDespiteADamagedLeader(t *testing.T) {
 	reported := 0
 	c := newCluster(t, options{nodes: 3, seed: 5, wal: true, change: func(c *Config) { c.Damaged = func(error) { reported++ } }})
 	c.untilLeader(0)
-	c.run(20 * time.Second) // until the preferred node leads
+	c.run(20 * time.Second) // long enough for the group's preferred voter to become the leader
 	leader := c.leader(0)
 	down := c.node(leader.id%3 + 1)
 	down.crash()
@@ -45,7 +45,7 @@ func TestFollowerCatchesUpDespiteADamagedLeader(t *testing.T) {
 // error. All other reads succeed.
 type rottingLog struct {
 	*memLog
-	intact int // how many more reads succeed before the failure; negative once it has happened
+	intact int // how many more reads succeed before one fails; negative after the failure
 }
 
 var errRotten = &wal.CorruptError{Err: errors.New("the checksum is wrong")}
@@ -64,9 +64,10 @@ func (l *rottingLog) Pos(index uint64) (wal.Pos, error) {
 	return l.memLog.Pos(index)
 }
 
-// A node that starts reads its log to apply the entries. The test repeats the start, making the
-// first read fail, then the second, and so on. Each time, the Host must stop with that error. The
-// test also runs with a single voter, which campaigns at once and reads the log for that too.
+// At startup, a node reads its log in order to apply the entries. The test repeats the start,
+// making the first read fail, then the second, and so on. Each time, the Host must stop with the
+// error of that read. The test also runs with a single voter, because such a voter campaigns at
+// once, and the campaign causes further reads of the log.
 func TestDamagedEntryToApplyStopsTheHost(t *testing.T) {
 	for _, voters := range [][]uint64{{1}, {1, 2, 3}} {
 		for intact := 0; ; intact++ {
@@ -83,14 +84,14 @@ func TestDamagedEntryToApplyStopsTheHost(t *testing.T) {
 	}
 }
 
-// replay starts a host, checks the entries that it delivers, and returns its error.
+// replay starts a host, checks the entries that it delivers, and returns the result of Host.Err.
 func replay(t *testing.T, voters []uint64, log storage) error {
 	cfg, err := Config{ID: 1, Conf: founding(voters...), Groups: []GroupID{0}, Incarnation: 1, MaxApplyBytes: 1}.withDefaults()
 	if err != nil {
 		t.Fatal(err)
 	}
-	// Raft reads three entries for each Ready. Because MaxApplyBytes is 1, the Host cannot deliver all
-	// entries at once, and reads some of them from the log a second time.
+	// With the following limit, raft reads three entries for each Ready. Because MaxApplyBytes is 1,
+	// the Host cannot deliver all entries at once, and reads some of them from the log a second time.
 	cfg.maxMessageBytes = 40
 	h, err := newHost(cfg, func(GroupID) storage { return log })
 	if err != nil {

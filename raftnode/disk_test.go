@@ -130,7 +130,7 @@ func (l *memLog) write(r wal.Record) {
 		panic(fmt.Sprintf("entry %d follows %d", first, l.last()))
 	}
 	if first <= l.last() {
-		l.ents = l.ents[: first-1 : first-1] // do not overwrite entries that readers may have
+		l.ents = l.ents[: first-1 : first-1] // limit the capacity so that append copies: readers may still use the old entries
 	}
 	l.ents = append(l.ents, r.Entries...)
 }

@@ -53,7 +53,8 @@ func TestOneAppend(t *testing.T) {
 	if appends > 40 || entries > 4*appends {
 		t.Errorf("%d proposals: %d entries in %d appends", 4*each, entries, appends)
 	}
-	// An idle cluster needs one more append, for the last commit index.
+	// After the last proposal, the node needs one more append to write the final commit index. From
+	// then on it must append nothing.
 	c.run(time.Second)
 	appends = n.appends
 	c.run(5 * time.Second)
@@ -106,8 +107,9 @@ func TestBounded(t *testing.T) {
 	}
 }
 
-// A follower that was down receives missing entries in messages of limited size, with a
-// limited amount in flight. While all followers are up, raft reads no files.
+// A follower that was down receives the missing entries in messages of limited size, with a limited
+// amount of unacknowledged data in flight. The leader reads these entries from its files. As long
+// as all followers are up, it sends entries from memory and reads no files.
 func TestFollowerCatchesUp(t *testing.T) {
 	const message, inflight = 8 << 10, 32 << 10
 	c := newCluster(t, options{nodes: 3, seed: 3, wal: true, change: func(c *Config) { c.maxMessageBytes, c.maxInflightBytes = message, inflight }})
@@ -148,8 +150,8 @@ func TestFollowerCatchesUp(t *testing.T) {
 	t.Logf("caught up in %v", took)
 }
 
-// A message with only a new commit index is delayed for a moment, and dropped if one with
-// entries follows.
+// A message with only a new commit index is delayed for a moment. It is dropped if a message with
+// entries follows in that time.
 func TestCommitOnlyMessagesAreDelayed(t *testing.T) {
 	count := func(gap time.Duration) (empty int) {
 		c := newCluster(t, options{nodes: 3, seed: 4, sync: 200 * time.Microsecond})
@@ -180,8 +182,8 @@ func TestCommitOnlyMessagesAreDelayed(t *testing.T) {
 	}
 }
 
-// A proposal that raft drops is proposed again in the same term, and discarded when the term ends,
-// because its senders then retry with the next leader.
+// If raft drops a proposal, the Host proposes it again in the same term. When the term ends, the
+// Host discards the proposal, because the senders of its requests then retry with the next leader.
 func TestDroppedProposalIsRetriedInItsTerm(t *testing.T) {
 	c := newCluster(t, options{nodes: 3, seed: 5, change: func(c *Config) { c.maxUncommittedBytes = 1000 }})
 	n := c.untilLeader(0)

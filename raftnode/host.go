@@ -10,7 +10,7 @@ import (
 )
 
 // Host runs all raft groups of a node. It is not safe for concurrent use: one goroutine calls an
-// input method, and then calls Next until it returns false.
+// input method (Tick, Receive, Appended, …), and then calls Next until it returns false.
 type Host struct {
 	cfg      Config
 	cores    []*core // in the order of Config.Groups
@@ -22,7 +22,7 @@ type Host struct {
 
 	appending bool // an append is outstanding
 	appended  bool // the append is durable, and Next has not been called since
-	idleTicks int  // ticks without an outstanding or waiting append
+	idleTicks int  // consecutive ticks at which no append was outstanding and queue was empty
 	held      bool // Output.Held was set since the last Release
 	draining  bool
 	drained   bool // Output.Drained has already been reported
@@ -65,11 +65,12 @@ func (h *Host) start(g GroupID, log storage) (*core, error) {
 	return c, nil
 }
 
-// Next returns what the caller has to do now, or false if there is nothing. After false, the caller
-// must check Err.
+// Next returns what the caller has to do now, or false if there is nothing. When Next returns
+// false, the caller must check Err.
 //
-// First it advances the groups whose append has become durable. Then every group without a current
-// Ready takes the next one. If no append is outstanding, the waiting records are combined into a
+// If the outstanding append has become durable, Next first completes the Readys (raft's batches of
+// pending work) whose records were in that append. Then every group that has no unfinished Ready
+// takes its next one. Finally, if no append is outstanding, the waiting records are combined into a
 // new append.
 func (h *Host) Next() (Output, bool) {
 	out := h.early
@@ -108,9 +109,10 @@ func (h *Host) Next() (Output, bool) {
 	return out, more
 }
 
-// join returns the next append: the waiting records in order, up to maxAppendBytes, and the
-// unwritten commit indexes of other groups. Checkpoints need the commit indexes on disk, but
-// writing them is not worth a separate append.
+// join returns the records of the next append. It takes the waiting records in order, up to
+// maxAppendBytes, and adds the commit indexes that other groups have not written yet. A checkpoint
+// needs the commit index on disk, but that is not urgent enough for a separate append while the log
+// is busy.
 func (h *Host) join() []wal.Record {
 	var recs []wal.Record
 	var bytes uint64
@@ -170,7 +172,8 @@ func (h *Host) Tick() {
 		c.announceBase(&h.early)
 	}
 	h.release(true)
-	// Write the last commit indexes when the log has been idle for two ticks.
+	// Commit indexes are normally written together with other records. If the log has been idle for
+	// two ticks, write the remaining ones in an append of their own.
 	if h.appending || h.appended || len(h.queue) > 0 {
 		h.idleTicks = 0
 	} else if h.idleTicks++; h.idleTicks >= 2 && len(h.early.Append) == 0 {
@@ -245,8 +248,8 @@ func (h *Host) Wake(g GroupID) {
 }
 
 // ReadIndex requests the index that this node must have applied to serve a linearizable read that
-// starts now. The result is a Read with the same ctx, at the latest after an election timeout.
-// Callers may reuse a ctx, because the Host gives raft a unique context for each request.
+// starts now. The result appears in Output.Reads with the same ctx, at the latest after an election
+// timeout. Callers may reuse a ctx, because the Host gives raft a unique context for each request.
 func (h *Host) ReadIndex(g GroupID, ctx uint64) {
 	c := h.running(g)
 	if c == nil {
@@ -284,12 +287,13 @@ func (l *links) set(peer uint64, up bool) {
 	l.count = new(uint64(len(l.up)))
 }
 
-// Linked tells the Host whether this node can send messages to a peer. A leader transfers its
-// groups to a voter that is connected to more nodes than the leader is.
+// Linked tells the Host whether this node can send messages to a peer. The Host counts these links,
+// because a leader hands its groups over to a voter that is connected to more nodes than the leader
+// itself.
 func (h *Host) Linked(peer uint64, up bool) { h.links.set(peer, up) }
 
 // PeerClosed tells the Host that a peer's connection closed, which means that the peer has probably
-// failed. The groups that it led elect a new leader at once.
+// failed. The groups that the peer led elect a new leader at once.
 func (h *Host) PeerClosed(peer uint64) {
 	for _, c := range h.cores {
 		if !c.stopping {
@@ -298,9 +302,9 @@ func (h *Host) PeerClosed(peer uint64) {
 	}
 }
 
-// TransferAll hands each group that this node leads, now or later, to an up-to-date voter.
-// Output.Drained is set when all are handed over, except those whose other voters are too few to
-// elect a leader.
+// TransferAll transfers the leadership of each group that this node leads, now or later, to an
+// up-to-date voter. Output.Drained is set when all groups are handed over. The Host does not wait
+// for a group in which too few other voters are available to elect a leader.
 func (h *Host) TransferAll() {
 	h.draining, h.drained = true, false
 	for _, c := range h.cores {
@@ -339,9 +343,9 @@ func (h *Host) nowDrained() bool {
 // Want starts the next change that moves a group's configuration towards the wanted voters, if
 // this node leads the group and no change is in progress. Call it at each tick.
 //
-// A missing voter is added as a learner. When it has caught up, it becomes a voter, and the
-// previous id of the same node is removed in the same step. A voter whose node is not listed in
-// voters is kept.
+// A wanted voter that is not a member yet is first added as a learner. When it has caught up, a
+// single change makes it a voter and removes the previous raft id of the same node. An existing
+// voter is not removed just because its node is missing from voters.
 func (h *Host) Want(g GroupID, voters []uint64) {
 	if c := h.running(g); c != nil {
 		c.want(voters)
@@ -368,7 +372,7 @@ func (h *Host) core(g GroupID) *core {
 
 // CanCheckpoint reports whether a group's state may be saved as a checkpoint. applied is the index
 // of the last entry in that state. The log's durable commit index must have reached that index
-// (D2).
+// (invariant D2 in docs/architecture.md).
 func CanCheckpoint(log *wal.WAL, g GroupID, applied uint64) bool {
 	hs := log.Group(uint64(g)).Durable()
 	return hs != nil && hs.GetCommit() >= applied

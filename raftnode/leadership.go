@@ -6,13 +6,14 @@ import (
 	"go.etcd.io/raft/v3/tracker"
 )
 
-// rankTicks is the delay between the campaigns of two voters.
+// rankTicks is the number of ticks between one voter's turn to campaign and the next voter's turn;
+// see the type leadership.
 const rankTicks = 2
 
-// leadership holds the state of two mechanisms that, in addition to raft's timers, decide which
-// node leads a group. First, when the leader has failed, the voters campaign one after another.
-// Second, a leader transfers the group to the voter that is connected to the most nodes. If there
-// is a tie, the preferred voter wins (see Config.Conf).
+// leadership holds the state of two mechanisms that decide, together with raft's timers, which node
+// leads a group. First, when the leader has failed, the voters campaign one after another. Second,
+// a leader transfers the leadership to the voter that is connected to the most nodes. If several
+// voters are equally well connected, the preferred voter wins (see Config.Conf).
 //
 // When a leader fails, all others see its connections close within a millisecond. If all campaigned
 // at once, the vote would often be split and cost an election timeout. So the voters campaign in
@@ -22,23 +23,24 @@ const rankTicks = 2
 type leadership struct {
 	turn  int             // ticks until this node campaigns; 0: not scheduled
 	until int             // ticks until this node stops scheduling campaigns
-	early *raftpb.Message // a vote request that arrived while there was a leader
+	early *raftpb.Message // a vote request that came while this node followed a leader; see receiveVote
 	age   int             // ticks since the request in the field early arrived
 
 	commit   uint64 // commit index at the last tick
 	led      int    // ticks since the leader or the term changed
-	steady   int    // ticks for which the preferred voter has been ready to lead
+	steady   int    // ticks for which the preferred voter has been ready to lead; negative to delay a retry
 	worse    int    // ticks for which another voter has had more connections than this node
 	draining bool
 	damaged  bool // a follower needs an entry that is damaged on this node
 }
 
-// activeTicks is the number of ticks without a message after which a voter counts as
-// unavailable. Nodes send heartbeats every three ticks, and one may be lost.
+// activeTicks is the number of ticks without a message after which a voter counts as unavailable.
+// In a real node, the leader sends a heartbeat every three ticks, so this value tolerates the loss
+// of one heartbeat or response.
 const activeTicks = 7
 
-// maxLag is how many committed entries a node may be behind in applying. A node that is further
-// behind does not campaign, and does not count as caught up.
+// maxLag is how many entries a node's applied index may be behind the commit index. A node that is
+// further behind does not campaign, and does not count as caught up.
 const maxLag = 1000
 
 // begin schedules this node's first campaign, because a group starts without a known leader.
@@ -107,9 +109,9 @@ func (c *core) peerClosed(peer uint64) {
 	}
 }
 
-// receiveStale processes a message from a leader that has probably failed since sending it. The
-// entries are accepted, but the sender does not become this node's leader again, and a campaign in
-// progress continues.
+// receiveStale processes a message from a leader whose connection has just closed. That leader has
+// probably failed since it sent the message. This node accepts the entries, but does not treat the
+// sender as its leader again. If this node was campaigning, it campaigns again.
 func (c *core) receiveStale(m *raftpb.Message) {
 	was := c.current()
 	c.step(m)
@@ -122,8 +124,8 @@ func (c *core) receiveStale(m *raftpb.Message) {
 	}
 }
 
-// nextTurn returns the number of ticks until this node may campaign again, which leaves each other
-// voter time for a campaign of its own.
+// nextTurn returns the number of ticks until this node may campaign again. The delay is long enough
+// for every other voter to campaign once.
 func (c *core) nextTurn() int {
 	n := 0
 	for _, v := range c.peers.voters() {
@@ -135,8 +137,9 @@ func (c *core) nextTurn() int {
 }
 
 // campaign starts a pre-vote if the group has no leader and this node is able to lead: it is a
-// voter, has its applied state, and has all entries known to be committed. It must also be at most
-// maxLag entries behind, because raft scans all unapplied entries for configuration changes.
+// voter, has its applied state, and has all entries known to be committed. The node must also be at
+// most maxLag entries behind the commit index, because before a campaign raft scans all unapplied
+// entries for configuration changes.
 func (c *core) campaign() {
 	b := c.rn.BasicStatus()
 	if self := c.peers.find(c.cfg.ID); self == nil || !self.voter || c.stateless {
@@ -155,8 +158,9 @@ func (c *core) campaign() {
 // receiveVote processes a request for a vote or a pre-vote. It drops the request if the candidate
 // lacks entries that are known to be committed.
 //
-// While this node follows a leader, raft ignores the request. receiveVote then saves it, so that
-// peerClosed can process it again if this node learns a moment later that the leader has failed.
+// While this node follows a leader, raft ignores the request. But this node may learn a moment
+// later that the leader has failed. So receiveVote saves the request, and peerClosed then processes
+// it again.
 //
 // If there is no leader and the candidate's log is behind this node's, the candidate cannot get
 // this node's vote. This node then campaigns itself, without waiting for its turn.
@@ -188,8 +192,8 @@ func (c *core) longerThan(m *raftpb.Message) bool {
 	return term > m.GetLogTerm() || term == m.GetLogTerm() && last > m.GetIndex()
 }
 
-// tickLeadership starts scheduled campaigns and transfers the group if another voter should
-// lead it.
+// tickLeadership starts scheduled campaigns and transfers the leadership if another voter should
+// lead the group.
 func (c *core) tickLeadership() {
 	l := &c.lead
 	for i := range c.peers {
@@ -225,7 +229,9 @@ func (c *core) tickLeadership() {
 	l.commit = b.GetCommit()
 }
 
-// receiveHeartbeatResp reads a follower's number of connections and its applied index.
+// receiveHeartbeatResp records a follower's number of connections and its applied index, and passes
+// the message to raft. The follower has put these two numbers into the fields Index and Commit; see
+// core.send.
 func (c *core) receiveHeartbeatResp(m *raftpb.Message) {
 	if p := c.peers.find(m.GetFrom()); p != nil {
 		p.linked, p.applied = m.GetIndex(), m.GetCommit()
@@ -233,11 +239,12 @@ func (c *core) receiveHeartbeatResp(m *raftpb.Message) {
 	c.step(m)
 }
 
-// connect transfers the group to a voter that is connected to more nodes than this node, and
-// reports whether such a voter exists. The purpose is to help a third node that has lost only its
-// link to this leader. That node receives no entries, and it cannot win an election, because the
-// others still hear from the leader. A better connected leader may be able to reach it. Each
-// transfer goes to a voter with more connections, so the group cannot move back and forth.
+// connect transfers the leadership to a voter that is connected to more nodes than this leader, and
+// reports whether such a voter exists. This helps a follower that has lost its link to this leader
+// but still reaches other nodes. Such a follower receives no entries, and it cannot win an
+// election, because the others still hear from the leader. A better connected leader may be able to
+// reach that follower. Each transfer goes to a voter with more connections, so the leadership
+// cannot move back and forth.
 func (c *core) connect() bool {
 	l := &c.lead
 	to, most := uint64(0), *c.links.count
@@ -260,7 +267,8 @@ func (c *core) connect() bool {
 	return true
 }
 
-// spread transfers the group to its preferred voter once that voter has been ready for spreadTicks.
+// spread transfers the leadership to the group's preferred voter once that voter has been ready for
+// spreadTicks. The groups prefer different voters, so this spreads the leaders over the nodes.
 // Ready means available, up to date, with disk space, and at least as well connected as this node.
 // If the transfer fails, spread waits ten times as long before the next attempt.
 func (c *core) spread() {
@@ -277,9 +285,9 @@ func (c *core) spread() {
 	c.transfer(to.id)
 }
 
-// caughtUp reports whether a member has everything that was committed a tick ago, and has applied
-// most of it. It does not require the newest entries, because in a busy group those are always
-// still in flight.
+// caughtUp reports whether a member has stored all entries that were committed at the last tick,
+// and has applied all but at most maxLag of them. caughtUp does not require the newest entries,
+// because in a busy group those are always still in flight.
 func (c *core) caughtUp(id uint64) bool {
 	p := c.peers.find(id)
 	if p == nil || p.applied+maxLag < c.lead.commit {
@@ -294,7 +302,7 @@ func (c *core) caughtUp(id uint64) bool {
 	return ok
 }
 
-// drain transfers the group to the voter with the longest log.
+// drain transfers the leadership to the active voter with the longest log, other than this node.
 func (c *core) drain() {
 	var to, match uint64
 	c.rn.WithProgress(func(id uint64, _ raft.ProgressType, pr tracker.Progress) {

@@ -9,10 +9,10 @@ import (
 	"go.etcd.io/raft/v3/raftpb"
 )
 
-// After a leader fails, the most preferred remaining voter takes over within a few round trips,
-// because the voters do not campaign at the same time. Two voters can compete only if the failed
-// leader's last entries arrive during the election. The next scheduled campaign then resolves this,
-// long before an election timeout.
+// After a leader fails, the remaining voter that is first in the group's order of preference takes
+// over within a few round trips. It is that fast because the voters do not campaign at the same
+// time. Two voters can compete only if the failed leader's last entries arrive during the election.
+// In that case the next scheduled campaign elects a leader, still long before an election timeout.
 func TestFailoverAfterClosedConnection(t *testing.T) {
 	var worst, worstHalf time.Duration
 	for seed := range uint64(200) {
@@ -44,8 +44,8 @@ func TestFailoverAfterClosedConnection(t *testing.T) {
 	}
 }
 
-// If no connection is closed, election timeouts decide: an isolated leader steps down, and the
-// others elect a new one.
+// A leader is isolated, but none of its connections closes, so only the election timeouts reveal
+// the failure. The leader steps down, and the others elect a new one.
 func TestFailoverByTimerAndCheckQuorum(t *testing.T) {
 	c := newCluster(t, options{nodes: 3, seed: 3})
 	old := c.untilLeader(0)
@@ -65,7 +65,8 @@ func TestFailoverByTimerAndCheckQuorum(t *testing.T) {
 	}
 }
 
-// A closed connection does not depose a leader that is still running.
+// One follower sees its connection to the leader close, although the leader is still running. The
+// leader must keep its role and its term.
 func TestClosedConnectionDeposesNoRunningLeader(t *testing.T) {
 	c := newCluster(t, options{nodes: 3, seed: 4})
 	old := c.untilLeader(0)
@@ -79,8 +80,8 @@ func TestClosedConnectionDeposesNoRunningLeader(t *testing.T) {
 	}
 }
 
-// After the leader fails, the follower whose turn is first campaigns, but it lacks entries. Another
-// follower, which has them, starts its own campaign as soon as it receives that request for a vote,
+// After the leader fails, node 2 is the first to campaign, but it lacks an entry. Node 3 has that
+// entry. As soon as node 3 receives node 2's request for a vote, it starts its own campaign,
 // without waiting for its turn.
 func TestFollowerWithLongerLogCampaigns(t *testing.T) {
 	c := newCluster(t, options{nodes: 3, seed: 5})
@@ -100,8 +101,8 @@ func TestFollowerWithLongerLogCampaigns(t *testing.T) {
 	}
 }
 
-// A group returns to its preferred voter once that voter is available and up to date. No proposal
-// is lost.
+// The leadership of a group returns to the preferred voter once that voter is available and up to
+// date. No proposal is lost.
 func TestLeadershipReturnsToThePreferredVoter(t *testing.T) {
 	c := newCluster(t, options{nodes: 3, groups: 3, seed: 6, wal: true})
 	for g := range GroupID(3) {
@@ -151,8 +152,8 @@ func TestTransferAll(t *testing.T) {
 		l.propose(g, fmt.Sprint("after", g))
 		c.untilDone(fmt.Sprint("after", g))
 	}
-	// The draining node is still the preferred voter of some groups. If the others hand those back,
-	// it must pass them on again.
+	// The draining node is still the preferred voter of some groups. If the other nodes hand these
+	// groups back, the draining node must hand them over again.
 	n.drained = false
 	c.run(5 * time.Second)
 	if n.host.Leads() != 0 {
@@ -203,8 +204,8 @@ func TestAllNodesDrainTogether(t *testing.T) {
 	}
 }
 
-// While the others are a majority, a draining node transfers its groups before it reports
-// Drained, even if it has received no message from them recently.
+// As long as the other nodes form a majority, a draining node hands over all its groups before it
+// reports Drained. This holds even if it has received no recent message from those nodes.
 func TestDrainedNodeLeadsNoGroup(t *testing.T) {
 	for seed := range uint64(40) {
 		c := newCluster(t, options{nodes: 3, groups: 5, seed: seed})
@@ -222,8 +223,8 @@ func TestDrainedNodeLeadsNoGroup(t *testing.T) {
 	}
 }
 
-// A leader whose disk hangs loses its groups, although it still ticks. A follower whose disk
-// hangs delays nothing.
+// If a leader's disk hangs, another node takes over, although the old leader still processes ticks.
+// If a follower's disk hangs, no proposal is delayed.
 func TestHangingDisk(t *testing.T) {
 	c := newCluster(t, options{nodes: 3, seed: 9})
 	old := c.untilLeader(0)
@@ -293,7 +294,7 @@ func TestFailedVoterCausesNoElection(t *testing.T) {
 	c.untilLeader(0)
 	c.run(5 * time.Second)
 	elections := c.elected
-	c.net.Isolate(2) // its machine loses power: no connection is closed
+	c.net.Isolate(2) // as if node 2's machine lost power: the others see no connection close
 	c.run(time.Minute)
 	if c.elected != elections {
 		t.Errorf("%d leaders were elected", c.elected-elections)

@@ -20,12 +20,12 @@ func NodeOf(id uint64) uint64 { return id & (1<<nodeBits - 1) }
 // Replacement returns the raft id that a node gets when its folder is replaced.
 func Replacement(id uint64) uint64 { return id + 1<<nodeBits }
 
-// ConfState is the configuration of a group: its voters and learners. While a change of the
-// voters is in progress, VotersOutgoing has the previous voters, and decisions need a majority
-// of both.
+// ConfState is the configuration of a group: its voters and learners. While a change of the voters
+// is in progress, VotersOutgoing has the previous voters. This is called a joint configuration: a
+// decision needs both a majority of Voters and a majority of VotersOutgoing.
 type ConfState = raftpb.ConfState
 
-// maxConfBytes limits an encoded configuration.
+// maxConfBytes limits the size of an encoded configuration.
 const maxConfBytes = 64 << 10
 
 // EncodeConf encodes a configuration for checkpoints and Entry.Conf. The encoding is the same on
@@ -50,7 +50,7 @@ func DecodeConf(b []byte) (*ConfState, error) {
 	return normalized(c), nil
 }
 
-// Members returns the raft ids in Conf: the voters, including outgoing ones, and the learners.
+// Members returns the raft ids of all voters, outgoing voters and learners in e.Conf.
 func (e *Entry) Members() ([]uint64, error) {
 	c, err := DecodeConf(e.Conf)
 	if err != nil {
@@ -59,7 +59,8 @@ func (e *Entry) Members() ([]uint64, error) {
 	return slices.Concat(c.Voters, c.VotersOutgoing, c.Learners), nil
 }
 
-// normalized returns a copy with sorted ids and without default values.
+// normalized returns a copy of c in which the ids are sorted, and AutoLeave is nil unless it is
+// true. Equal configurations then have the same encoding.
 func normalized(c *ConfState) *ConfState {
 	sorted := func(ids []uint64) []uint64 { return slices.Sorted(slices.Values(ids)) }
 	n := &ConfState{Voters: sorted(c.GetVoters()), Learners: sorted(c.GetLearners()), VotersOutgoing: sorted(c.GetVotersOutgoing()), LearnersNext: sorted(c.GetLearnersNext())}
@@ -92,7 +93,7 @@ type membership struct {
 	conf *ConfState
 	past []confAt // the configuration after each committed change, kept to fill in Entry.Conf
 
-	change   *raftpb.ConfChangeV2 // to be proposed; nil if there is none
+	change   *raftpb.ConfChangeV2 // the change that waits to be proposed; nil if there is none
 	changing bool                 // a change was proposed in this term and is not committed
 }
 
@@ -102,8 +103,8 @@ type confAt struct {
 	conf  []byte
 }
 
-// at returns the configuration that results from the change at index. Entries are delivered in
-// order, so it discards the earlier configurations.
+// at returns the configuration that results from the change at index. It discards the
+// configurations of earlier entries: entries are delivered in order, so those are no longer needed.
 func (m *membership) at(index uint64) []byte {
 	for m.past[0].index < index {
 		m.past = m.past[1:]
@@ -122,8 +123,8 @@ func (c *core) alone() bool {
 }
 
 // changeConf applies a configuration change once its entry is committed and on this node's disk. It
-// runs before the entry's Ready is advanced, so that raft automatically proposes to leave a joint
-// configuration.
+// must run before the Ready that contains the entry is advanced. Only then does raft, if the new
+// configuration is joint, automatically propose the change that ends the joint configuration.
 func (c *core) changeConf(e *raftpb.Entry) {
 	change, err := decodeChange(e)
 	if err != nil {
@@ -168,7 +169,7 @@ func (c *core) want(voters []uint64) {
 		return
 	}
 	for _, s := range changes {
-		if s.GetNodeId() == c.cfg.ID { // let another leader remove this node
+		if s.GetNodeId() == c.cfg.ID { // the change removes this node, so hand over and let the next leader make it
 			c.drain()
 			return
 		}
@@ -176,17 +177,17 @@ func (c *core) want(voters []uint64) {
 	c.members.change, c.idle = &raftpb.ConfChangeV2{Changes: changes}, false
 }
 
-// quiet reports whether raft has applied all entries of its log. Raft normally leaves a joint
-// configuration by itself when it applies an entry, but skips this during a leadership transfer. If
-// all entries are already applied, raft gets no further occasion to do so, and want must propose
-// the change that leaves the joint configuration.
+// quiet reports whether raft has applied all entries of its log and has no other work. Raft
+// normally ends a joint configuration by itself when it applies an entry, but not during a
+// leadership transfer. If the transfer fails and no entry is left to apply, the joint configuration
+// would remain. So in a quiet group, the method want proposes the change that ends it.
 func (c *core) quiet(b raft.BasicStatus) bool {
 	last, err := c.log.LastIndex()
 	return err == nil && b.Applied == last && !c.taken && !c.rn.HasReady()
 }
 
-// proposeChange proposes the prepared change. If raft drops it, the next call of want prepares
-// it again.
+// proposeChange proposes the prepared change. If raft drops the proposal, the next call of the
+// method want prepares the change again.
 func (c *core) proposeChange(b raft.BasicStatus) {
 	change := c.members.change
 	if c.members.change = nil; change == nil || b.LeadTransferee != 0 || !c.proposing(b) {
@@ -198,8 +199,8 @@ func (c *core) proposeChange(b raft.BasicStatus) {
 }
 
 // nextChange returns the next change that moves a configuration towards the wanted voters, or nil.
-// A missing voter is added as a learner. When it has caught up, one change makes it a voter and
-// removes the node's previous id.
+// A wanted voter that is not a member yet is first added as a learner. When it has caught up, a
+// single change makes it a voter and removes the previous raft id of the same node.
 //
 // A wanted id is ignored if the configuration already has a newer id of the same node. So a leader
 // whose list of wanted voters is outdated never reverts a replacement.
@@ -213,7 +214,7 @@ func nextChange(c *ConfState, wanted []uint64, caughtUp func(uint64) bool) []*ra
 		if slices.Contains(c.Voters, id) || slices.ContainsFunc(c.Voters, newer) || slices.ContainsFunc(c.Learners, newer) {
 			continue
 		}
-		if i := slices.IndexFunc(c.Learners, older); i >= 0 { // the learner's folder was replaced again
+		if i := slices.IndexFunc(c.Learners, older); i >= 0 { // the node's folder was replaced again, so its earlier learner is obsolete
 			return []*raftpb.ConfChangeSingle{change(raftpb.ConfChangeRemoveNode, c.Learners[i])}
 		}
 		if !slices.Contains(c.Learners, id) {

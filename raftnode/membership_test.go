@@ -11,12 +11,13 @@ import (
 	"go.etcd.io/raft/v3/raftpb"
 )
 
-// founding returns Config.Conf of a cluster whose configuration has never changed.
+// founding returns the function to use as Config.Conf for a cluster whose configuration has never
+// changed.
 func founding(voters ...uint64) func(GroupID) *ConfState {
 	return func(GroupID) *ConfState { return &ConfState{Voters: voters} }
 }
 
-// id returns the raft id of a node whose folder was replaced a number of times.
+// id returns the raft id that a node has after its folder was replaced the given number of times.
 func id(node, replaced uint64) uint64 {
 	for range replaced {
 		node = Replacement(node)
@@ -59,7 +60,8 @@ func TestNextChange(t *testing.T) {
 	}
 }
 
-// The preferred leaders are the same before and after a replacement.
+// Replacing a node's folder changes the node's raft id, but not the order in which a group prefers
+// the nodes as its leader.
 func TestOrderOfPreference(t *testing.T) {
 	for g, want := range map[GroupID]string{0: "1 2 3", 1: "2 3 1", 2: "3 1 2", 3: "1 2 3"} {
 		for _, conf := range []*ConfState{
@@ -108,7 +110,7 @@ func TestEncodedConfigurations(t *testing.T) {
 	}
 }
 
-// Whatever DecodeConf accepts, raft accepts as well.
+// Raft must accept every configuration that DecodeConf accepts.
 func FuzzDecodeConf(f *testing.F) {
 	for _, conf := range []*ConfState{
 		{Voters: []uint64{1, 2, 3}},
@@ -135,7 +137,7 @@ func FuzzDecodeConf(f *testing.F) {
 	})
 }
 
-// replace erases a node, and starts it with its next id.
+// replace erases a node's disk, and starts the node with its next raft id.
 func (c *cluster) replace(id uint64) *node {
 	if n := c.node(id); n.up {
 		n.crash()
@@ -152,7 +154,8 @@ func (c *cluster) wanted() []uint64 {
 	return ids
 }
 
-// reportConf calls cluster.conf for the changes of the configuration in an append.
+// reportConf calls the hook cluster.conf once for each configuration change in the records of an
+// append.
 func (n *node) reportConf(step string, recs []wal.Record) {
 	for _, r := range recs {
 		for _, e := range r.Entries {
@@ -163,7 +166,8 @@ func (n *node) reportConf(step string, recs []wal.Record) {
 	}
 }
 
-// checkpoint saves the state of all groups for which that is allowed.
+// checkpoint saves the state of each group whose commit index on disk has reached its applied
+// index. The other groups must not be saved yet; see CanCheckpoint.
 func (n *node) checkpoint() {
 	for g := range GroupID(n.c.o.groups) {
 		if hard, _, _ := n.disk.group(g).InitialState(); hard.GetCommit() >= n.applied[g] {
@@ -172,9 +176,9 @@ func (n *node) checkpoint() {
 	}
 }
 
-// onMajority reports whether an entry is on the disks of a majority of the voters. In a joint
-// configuration it must also be on a majority of the outgoing voters. A replaced node counts with
-// the entries that it had when it was erased.
+// onMajority reports whether an entry is on the disks of a majority of the voters. While the voters
+// are being changed, the entry must also be on the disks of a majority of the outgoing voters. For
+// a replaced node, the disk counts as it was just before it was erased.
 func (c *cluster) onMajority(g GroupID, e Entry, conf *ConfState) bool {
 	on, onOutgoing := 0, 0
 	for _, n := range c.every {
@@ -193,8 +197,8 @@ func (c *cluster) onMajority(g GroupID, e Entry, conf *ConfState) bool {
 
 // settled reports whether all replacements are complete: every group consists of the newest ids of
 // all nodes, and every disk records the last change as committed. Only then may the next folder be
-// erased, because a node that still sees a joint configuration needs a majority of the previous
-// voters.
+// erased. Before that, some node may still be in the joint configuration (the old and the new
+// voters together), where it needs a majority of the old voters too.
 func (c *cluster) settled() bool {
 	wanted := normalized(&ConfState{Voters: c.wanted()})
 	for g := range GroupID(c.o.groups) {
@@ -215,8 +219,8 @@ func (c *cluster) untilSettled() {
 	c.until(30*time.Second, "all groups have the wanted voters", c.settled)
 }
 
-// An erased node gets the whole log as a learner, and then takes the place of its previous id.
-// Proposals continue.
+// A node whose disk was erased receives the whole log as a learner. Then its new raft id replaces
+// its previous one as a voter. The group keeps accepting proposals during the replacement.
 func TestErasedNodeIsReplaced(t *testing.T) {
 	for _, real := range []bool{false, true} {
 		c := newCluster(t, options{nodes: 3, groups: 3, seed: 1, wal: real})
@@ -228,13 +232,13 @@ func TestErasedNodeIsReplaced(t *testing.T) {
 			c.leader(1).propose(1, fmt.Sprint("before", i))
 			c.run(time.Millisecond)
 		}
-		n := c.replace(2) // it leads group 1
+		n := c.replace(2) // node 2 is the leader of group 1
 		for i := 0; !c.settled(); i++ {
 			l := c.untilLeader(1)
 			l.propose(1, fmt.Sprint("during", i))
 			c.run(time.Millisecond)
 			for _, a := range l.applies[len(l.applies)-1:] {
-				if a.Replicas != 0 && a.Replicas != 3 { // 0 on a follower
+				if a.Replicas != 0 && a.Replicas != 3 { // Replicas is 0 if l applied the entries as a follower
 					t.Fatalf("an entry is on %d of %d replicas", a.Synced, a.Replicas)
 				}
 			}

@@ -8,8 +8,8 @@ import (
 	"go.etcd.io/raft/v3/raftpb"
 )
 
-// Limits that no correct node reaches. Terms and indexes of messages are written to the log,
-// so an extreme value would block the group permanently.
+// No correct node reaches these limits. They are checked because the terms and indexes in messages
+// are written to the log, where an extreme value would block the group permanently.
 const (
 	// maxTermJump is how far a message's term may be ahead of this node's. To get that far ahead, the
 	// others would need one election per millisecond for 49 days.
@@ -25,7 +25,7 @@ const (
 func (c *core) checkPlausible(m *raftpb.Message) error {
 	if term := m.GetTerm(); term >= maxTerm {
 		return fmt.Errorf("its term %d is impossible", term)
-	} else if term > maxTermJump { // a lower term cannot be too far ahead, so skip the lookup
+	} else if term > maxTermJump { // a term up to maxTermJump cannot be too far ahead of this node's term
 		if own := c.rn.BasicStatus().GetTerm(); term > own+maxTermJump {
 			return fmt.Errorf("its term %d is too far above this node's, which is %d", term, own)
 		}
@@ -40,7 +40,7 @@ func (c *core) checkPlausible(m *raftpb.Message) error {
 }
 
 // check returns an error for messages that would make raft panic, and for types that no Host sends.
-// This includes proposals, because raft's proposal forwarding is disabled.
+// Proposals (MsgProp) are one such type, because raft's proposal forwarding is disabled.
 func (h *Host) check(m *raftpb.Message) error {
 	if m.GetTo() != h.cfg.ID {
 		return fmt.Errorf("it is for node %d", m.GetTo())
@@ -79,12 +79,13 @@ func (h *Host) check(m *raftpb.Message) error {
 // checkLost returns an error if a message proves that committed entries are missing. There are two
 // cases, and raft would panic in both:
 //
-// A leader sends a follower a commit index only up to what the follower has acknowledged. If that
-// index is beyond the end of the log, this node has lost entries (ErrLost).
+// First, the commit index in a heartbeat is never higher than the last index that the receiver has
+// acknowledged. So if that commit index is beyond the end of this node's log, this node has lost
+// entries (ErrLost).
 //
-// A follower acknowledges only entries that the leader has sent, or entries that were already
-// committed. So if this node leads and a follower acknowledges an index beyond the end of this
-// node's log, this node lacks committed entries and should not have been elected (ErrElected).
+// Second, a follower acknowledges only entries that the leader has sent, or entries that were
+// already committed. So if this node leads and a follower acknowledges an index beyond the end of
+// this node's log, this node lacks committed entries and should not have been elected (ErrElected).
 func (c *core) checkLost(m *raftpb.Message) error {
 	index := uint64(0)
 	switch s := c.rn.BasicStatus(); m.GetType() {
@@ -118,7 +119,8 @@ func (c *core) checkLost(m *raftpb.Message) error {
 }
 
 // checkCommitted returns ErrOthersLost if the leader has a different entry where this node has a
-// committed one. raft would ignore the message, and this replica would stay behind forever.
+// committed one. Without this check, raft would ignore the message, and this replica would stay
+// behind forever.
 func (c *core) checkCommitted(m *raftpb.Message) error {
 	index, term := m.GetIndex(), m.GetLogTerm()
 	for i := 0; index <= c.stable; i++ {
@@ -138,8 +140,8 @@ func (c *core) checkCommitted(m *raftpb.Message) error {
 	return nil
 }
 
-// checkEntries checks that the indexes of the entries are consecutive, and that their terms do
-// not decrease or exceed the message's.
+// checkEntries checks that the indexes of the entries are consecutive, that their terms never
+// decrease, and that no entry has a higher term than the message.
 func checkEntries(m *raftpb.Message) error {
 	index, term := m.GetIndex(), m.GetLogTerm()
 	for _, e := range m.GetEntries() {
@@ -160,7 +162,7 @@ func checkEntries(m *raftpb.Message) error {
 // because a MsgApp with entries often follows and makes it unnecessary. The delayed message is sent
 // before any message that relies on the follower knowing the commit index.
 func (c *core) send(out *Output, m *raftpb.Message) {
-	p := c.peers.find(m.GetTo()) // nil when responding to a leader that is not a known member yet
+	p := c.peers.find(m.GetTo()) // nil if m answers a leader that is not in this node's configuration yet
 	c.reportSpace(m)
 	switch m.GetType() {
 	case raftpb.MsgVote, raftpb.MsgPreVote:

@@ -10,30 +10,31 @@ import (
 // peer is the core's view of one member of the group, which may be this node.
 type peer struct {
 	id    uint64
-	voter bool // a voter in the newest configuration; false for learners and outgoing voters
+	voter bool // false for learners, and for voters that a change in progress is removing
 
-	heard int  // ticks since its last message, or since its connection closed
-	gone  bool // its connection closed, and no message has arrived since
+	heard int  // ticks since the member's last message arrived, or since its connection closed
+	gone  bool // the member's connection closed, and no message has arrived since
 	peerReport
 
-	delayed *raftpb.Message // a MsgApp without entries that was not sent yet
-	aged    bool            // the delayed message was already waiting at the last call of release; the next call sends it
-	sent    uint64          // highest commit index sent in this term
+	delayed *raftpb.Message // a MsgApp that carries only a new commit index and is being held back
+	aged    bool            // the delayed message has waited through one call of core.release, so the next call sends it
+	sent    uint64          // highest commit index that was sent to the member in this term
 }
 
 // peerReport is what a member reports in its heartbeat responses. It is reset when the leader or
 // the term changes.
 type peerReport struct {
 	linked  uint64 // number of nodes to which the member is connected
-	applied uint64 // its last applied index
+	applied uint64 // the member's last applied index
 	disk    diskState
 }
 
-// peers are the members of a group's configuration: the voters in order of preference for this
-// group, then the others.
+// peers are the members of a group's configuration. The voters come first, in the order in which
+// the group prefers them as its leader (see Config.Conf). The other members follow.
 type peers []peer
 
-// newPeers returns the members of a configuration. Those that are also in old keep their state.
+// newPeers returns the members of a configuration. Members that are also in the list old keep their
+// state.
 func newPeers(g GroupID, c *ConfState, old peers) peers {
 	voters := slices.SortedFunc(slices.Values(c.Voters), func(a, b uint64) int {
 		return cmp.Or(cmp.Compare(NodeOf(a), NodeOf(b)), cmp.Compare(a, b))
@@ -72,7 +73,8 @@ func (p peers) voters() peers {
 	return p[:n]
 }
 
-// rank counts the available voters that are preferred to id.
+// rank counts the voters that come before id in the order of preference. Voters whose connection
+// has closed are not counted.
 func (p peers) rank(id uint64) int {
 	n := 0
 	for _, v := range p.voters() {

@@ -9,9 +9,9 @@
 // same outputs, except for raft's election jitter, which comes from crypto/rand.
 //
 // A node has at most one outstanding append, which contains the records of all groups (group
-// commit). A group that has a record in the append takes no further Ready (raft's batch of pending
-// work) until the append is durable, but still processes messages and ticks. So appends
-// automatically grow when the disk is slow.
+// commit). While a group has a record in the append, it takes no further Ready (raft's batch of
+// pending work), but it still processes messages and ticks. The longer an append takes, the more
+// work collects for the next one, so appends grow automatically when the disk is slow.
 //
 // Invariants, each with a test of the same name:
 //
@@ -24,11 +24,12 @@
 //	FreshReads: every read index is requested with a unique context, also across
 //	    restarts of the node.
 //
-// The configuration of a group is part of its log. It takes effect on a node when the entry is
-// committed there, which may be before the entry is applied; see core.changeConf.
+// The configuration of a group is part of its log. A change of the configuration takes effect on a
+// node when its entry is committed there, which may be before the entry is applied; see
+// core.changeConf.
 //
-// The content of entries belongs to package topics, files to raftnode/wal, connections
-// to raftnode/transport, and the loops to member. Start reading at Host.Next.
+// Package topics defines the content of entries, raftnode/wal handles the files, raftnode/transport
+// handles the connections, and member has the loops that call the Host. Start reading at Host.Next.
 package raftnode
 
 import (
@@ -44,7 +45,7 @@ import (
 // GroupID identifies a raft group: 0 is the catalogue, shard s has s+1.
 type GroupID uint64
 
-// Catalogue is the group with the topics and their placement.
+// Catalogue is the group that stores the list of topics and the placement of their partitions.
 const Catalogue GroupID = 0
 
 // Shard returns the group of data shard s, counted from 0.
@@ -58,7 +59,7 @@ func (g GroupID) String() string {
 	return strconv.FormatUint(uint64(g)-1, 10)
 }
 
-// Name returns the group's name for messages: "catalogue" or "shard 0".
+// Name returns the group's name for use in error messages and other text: "catalogue" or "shard 0".
 func (g GroupID) Name() string {
 	if g == Catalogue {
 		return "catalogue"
@@ -77,7 +78,7 @@ func (g GroupID) Attr() slog.Attr {
 // Role is a node's role in a group.
 type Role uint8
 
-// The roles. A pre-candidate is a Candidate.
+// The roles. A node that is in raft's pre-vote phase counts as a Candidate.
 const (
 	Follower Role = iota
 	Candidate
@@ -102,7 +103,7 @@ var ErrNoLeader = errors.New("raftnode: the group has no leader")
 // term changed, or there was no response within an election timeout.
 var ErrReadDropped = errors.New("raftnode: the read index was not confirmed; try again")
 
-// ErrBusy is the result of a read if too many are waiting in the group.
+// ErrBusy is the result of a read if too many reads are already waiting in the group.
 var ErrBusy = errors.New("raftnode: too many reads are waiting in the group")
 
 // ErrLost means that the log lacks entries that this node has acknowledged. The replica must
@@ -113,8 +114,9 @@ var ErrLost = errors.New("entries are lost")
 // committed on this node. This node may hold the last copy of those entries.
 var ErrOthersLost = fmt.Errorf("%w on a majority of the nodes", ErrLost)
 
-// ErrElected means that this node was elected although it lacks committed entries. That happens if
-// it got the vote of a node that had lost acknowledged entries. This node must restart.
+// ErrElected means that this node was elected although it lacks committed entries. That can happen
+// if one of the nodes that voted for it had lost acknowledged entries. The elected node must
+// restart.
 var ErrElected = errors.New("this node was elected, but lacks committed entries")
 
 // MaxEntryBytes is the maximum size of an entry's data. It leaves room for the headers of a
@@ -123,10 +125,10 @@ const MaxEntryBytes = 32 << 20
 
 // Proposer provides the entries that a group's leader proposes.
 type Proposer interface {
-	// NextEntry returns the data of the next entry, or nil if there is none. It is called only
-	// if this node leads the group in this term, has applied all entries of earlier terms, and
-	// has no outstanding append for the group. So it should combine everything that is
-	// waiting, up to MaxEntryBytes.
+	// NextEntry returns the data of the next entry, or nil if there is none. It is called only if
+	// this node leads the group in this term, has applied all entries of earlier terms, and has no
+	// outstanding append for the group. At most one entry is proposed per append, so the entry should
+	// combine all waiting requests, up to MaxEntryBytes.
 	//
 	// The Host owns the result, and proposes it at most once in this term. If the term ends first,
 	// the entry is dropped, and the senders of its requests have to retry with the next leader.
@@ -135,14 +137,14 @@ type Proposer interface {
 
 // Config configures a Host. Fields without a default are required.
 type Config struct {
-	// ID is this node's raft id. If it is not in a group's configuration, or is a learner there,
-	// this node receives the group's entries, but does not campaign.
+	// ID is this node's raft id. If the id is not in a group's configuration, or is only a learner in
+	// it, this node receives the group's entries, but does not campaign.
 	ID uint64
-	// Conf returns a group's configuration as of the index that Applied returns: the configuration
-	// in the group's checkpoint, or the initial one if there is no checkpoint. The configuration
-	// also determines which voter should lead: with n voters sorted by node number, group g prefers
-	// the voter at position g % n, counted from 0. Its second choice is the next voter in that
-	// order, and so on.
+	// Conf returns the configuration in a group's checkpoint, or the initial configuration if there
+	// is no checkpoint. It must be the configuration that was in effect at the index that Applied
+	// returns. The configuration also determines which voter should lead. If the n voters are sorted
+	// by node number, group g prefers the voter at position g % n, counted from 0. The group's second
+	// choice is the next voter in that order, and so on.
 	Conf func(GroupID) *ConfState
 	// Groups are the groups of this node, without duplicates.
 	Groups []GroupID
@@ -159,40 +161,47 @@ type Config struct {
 	// votes and stores the group's entries, but it neither applies them nor campaigns. Default:
 	// false.
 	Stateless func(GroupID) bool
-	// Incarnation must be unique for each start of the node, and not 0. It makes the contexts
-	// of reads unique across restarts.
+	// Incarnation must be unique for each start of the node, and not 0. It is part of the context
+	// that identifies a read index request, so that a late answer to a request from before a restart
+	// is not used for a new request.
 	Incarnation uint64
-	// Committed returns an index up to which a group's log is committed, as reported by other nodes;
-	// 0 if unknown. It may increase at any time. Every valid leader has this entry. This node does
-	// not campaign while it lacks the entry, and does not vote for candidates that lack it.
+	// Committed returns an index up to which other nodes have reported a group's log as committed, or
+	// 0 if none is known. The result may increase at any time. Every valid leader has the entry at
+	// that index. So this node does not campaign while it lacks that entry, and does not vote for
+	// candidates that lack it.
 	Committed func(GroupID) uint64
 	// Damaged is called when a follower needs an entry that is damaged in this node's log. It may
 	// be nil.
 	Damaged func(error)
-	// Full reports whether this node's disk is full. A full node hands each group it leads to an
-	// up-to-date voter with space, if there is one. Default: false.
+	// Full reports whether this node's disk is full. If so, the node transfers the leadership of each
+	// of its groups to an up-to-date voter that has disk space, if there is one. Default: false.
 	Full func() bool
 	// Logger receives raft's own log messages. Default: none. The Host does not log.
 	Logger *slog.Logger
 
-	// ElectionTicks is how many ticks a follower waits to hear from its leader before it campaigns,
-	// and a leader waits to hear from a majority before it steps down. Default: 10. HeartbeatTicks
-	// is the interval of heartbeats. Default: 1.
+	// ElectionTicks is the election timeout. A follower campaigns if it has not heard from its leader
+	// for that many ticks, and a leader steps down if it has not heard from a majority. Default: 10.
+	// HeartbeatTicks is the number of ticks between heartbeats. Default: 1.
 	ElectionTicks, HeartbeatTicks int
-	// MaxApplyBytes limits the delivered but unapplied entries of one group. Default: 8 MiB.
-	// Further entries are later read from the log: smaller values save memory, larger ones
-	// save reads.
+	// MaxApplyBytes limits the total size of a group's entries that were delivered in Output.Apply
+	// but are not applied yet. Default: 8 MiB. Entries beyond the limit are read from the log again
+	// later, so a smaller value saves memory, and a larger one saves reads.
 	MaxApplyBytes uint64
 
 	// Only tests set the following fields.
 
-	// spreadTicks is how long the preferred voter must have been ready before leadership moves to
-	// it. Default: 3 x ElectionTicks.
+	// spreadTicks is how long the preferred voter (see Conf) must have been ready to lead before the
+	// current leader transfers the leadership to it. Default: 3 x ElectionTicks.
 	spreadTicks int
 
-	maxMessageBytes     uint64 // limits the entries in one message or Ready; a single entry may exceed it; default: 1 MiB
-	maxInflightBytes    uint64 // limits the entries of one group that were sent to one follower and are not acknowledged yet; default: 4 MiB
-	maxUncommittedBytes uint64 // limits a leader's uncommitted proposals; default: 64 MiB
+	// maxMessageBytes limits the total size of the entries in one message, and of the committed
+	// entries in one Ready. A single entry may be larger. Default: 1 MiB.
+	maxMessageBytes uint64
+	// maxInflightBytes limits the total size of the unacknowledged entries that one group has sent to
+	// one follower. Default: 4 MiB.
+	maxInflightBytes uint64
+	// maxUncommittedBytes limits the total size of a leader's uncommitted entries. Default: 64 MiB.
+	maxUncommittedBytes uint64
 }
 
 // RaftMessage is raft's message type, for packages that only forward messages.
@@ -208,8 +217,9 @@ type Message struct {
 // Entry is a committed entry. Data must not be modified; it is nil for the empty entry at the
 // start of a term. Pos is the position of the data in the log.
 //
-// If the entry has changed the configuration, Conf is the resulting one, encoded by EncodeConf, and
-// Data is nil. Otherwise Conf is nil. A checkpoint contains the latest configuration.
+// If the entry changes the configuration, Conf is the new configuration, encoded by EncodeConf, and
+// Data is nil. Otherwise Conf is nil. The caller must store the latest Conf in its checkpoints; see
+// Config.Conf.
 type Entry struct {
 	Index, Term uint64
 	Data        []byte
@@ -222,8 +232,8 @@ type Entry struct {
 type Apply struct {
 	Group   GroupID
 	Entries []Entry
-	// Replicas is the number of voters, and Synced is how many of them are known to have the last
-	// entry on disk. Both are 0 if this node is not the leader.
+	// Replicas is the number of voters. Synced is the number of voters that are known to have the
+	// last of Entries on disk. Both are 0 if this node is not the leader.
 	Synced, Replicas int
 }
 
@@ -253,7 +263,7 @@ type Output struct {
 	// Send lists the messages to send now. Raft tolerates loss and reordering.
 	Send []Message
 	// Append lists the records to write in a single append. Call Appended when they are durable. At
-	// most one append is outstanding. If it fails, the process must exit.
+	// most one append is outstanding. If an append fails, the process must exit.
 	Append []wal.Record
 	// Apply lists the entries to apply, in order within each group.
 	Apply []Apply
@@ -263,13 +273,14 @@ type Output struct {
 	States []State
 	// Stopped are the groups for which Host.Stop is complete.
 	Stopped []GroupID
-	// Held is set if the Host is delaying messages that carry only a new commit index; a message with
-	// entries often follows and makes them unnecessary. Call Release 1 ms later. A delayed message is
-	// sent by the second Release at the latest, so it waits at most 2 ms. The next Tick sends all of
-	// them in any case.
+	// Held is set if the Host is delaying messages that carry only a new commit index. It delays them
+	// because a message with entries often follows and makes them unnecessary. If Held is set, call
+	// Release 1 ms later. A delayed message is sent by the second call of Release at the latest, so
+	// it waits at most 2 ms. Tick sends all delayed messages.
 	Held bool
-	// Drained is set when TransferAll is complete: this node has handed over all its groups, except
-	// those whose other voters are too few to elect a leader.
+	// Drained is set when TransferAll is complete: this node has handed over the leadership of all
+	// its groups. It does not wait for a group in which too few other voters are available to elect a
+	// leader.
 	Drained bool
 }
 
@@ -282,7 +293,7 @@ type GroupStatus struct {
 	Commit  uint64
 	Applied uint64 // last applied index
 	Last    uint64 // last index in this node's log
-	Synced  uint64 // on the leader: last index known to be on its own disk
+	Synced  uint64 // last index known to be on this node's disk; 0 unless this node is the leader
 	// Released is the last index that this node has applied and that raft also counts as applied.
 	// The node no longer needs the entries up to this index for itself, only to send them to
 	// followers.
@@ -290,9 +301,9 @@ type GroupStatus struct {
 	// NeedsSnapshot is 0 unless this replica needs a snapshot to continue. In that case it is the
 	// lowest index that the snapshot may have.
 	NeedsSnapshot uint64
-	// NoSpace is set if the leader reports that the group is short of disk space: at least one
-	// voter's disk is full, and the voters that are available and have space do not form a
-	// majority. The group's Proposer should then return only small entries.
+	// NoSpace is set if the leader reports that the group is short of disk space. That is the case if
+	// at least one voter's disk is full, and the available voters with space do not form a majority.
+	// The group's Proposer should then return only small entries.
 	NoSpace bool
 	// Voters and Learners are the configuration that this node knows. They must not be modified.
 	Voters, Learners []uint64
@@ -303,8 +314,8 @@ type GroupStatus struct {
 // PeerStatus is the leader's view of another member of the group.
 type PeerStatus struct {
 	ID      uint64
-	Match   uint64 // last index known to be on its disk
-	Active  bool   // it has sent a message recently
-	Full    bool   // its disk is full
-	Learner bool   // it receives the entries, but does not vote
+	Match   uint64 // last index known to be on the member's disk
+	Active  bool   // the member has sent a message recently
+	Full    bool   // the member's disk is full
+	Learner bool   // the member receives the entries, but does not vote
 }

@@ -10,16 +10,16 @@ import (
 )
 
 // maxReads limits the pending read index requests of a group. A node keeps at most maxReads
-// requests of its own. A leader also holds requests from other nodes until it can answer them (see
-// readIndex); the limit for those is maxReads times the number of members. Callers need only one
-// request at a time, because concurrent reads can share a read index.
+// requests of its own. A new leader also holds back requests from other nodes until it can answer
+// them (see readIndex). It holds at most maxReads of those for each member of the group, counted in
+// total. Callers need only one request at a time, because concurrent reads can share a read index.
 const maxReads = 64
 
 // readQueue has the pending read index requests.
 type readQueue struct {
 	asked  []askedRead
-	others []*raftpb.Message // requests from other nodes, parked until this leader can answer
-	salt   uint64            // the node's incarnation
+	others []*raftpb.Message // requests from other nodes, held back until this leader can answer them
+	salt   uint64            // Config.Incarnation; part of the context of each request passed to raft
 	last   uint64            // number of the last request
 }
 
@@ -27,19 +27,19 @@ type askedRead struct {
 	ctx    uint64 // the caller's context
 	number uint64 // unique number of the request
 	ticks  int    // ticks since the request was made
-	parked bool   // not passed to raft yet
+	parked bool   // the request is held back and was not passed to raft yet; see readIndex
 }
 
 // readIndex passes a request to raft, or parks it (holds it back) until raft can answer correctly.
 //
-// Raft does not safely handle requests that reach a new leader too early. With several voters, it
-// puts them in a queue that is unbounded and survives a change of term. With a single voter, it
-// answers at once with the log's commit index, which after a crash may be lower than the index of
-// an acknowledged entry.
+// Raft does not safely handle requests that reach a new leader too early. With several voters, raft
+// puts them in a queue that is unbounded and survives a change of term. With a single voter, raft
+// answers at once with the log's commit index. After a crash, that index may be lower than the
+// index of an acknowledged entry.
 //
 // So a leader parks requests until the empty entry that starts its term is committed. With a single
-// voter, it waits until that entry is also applied. That entry comes after every entry that was
-// acknowledged in earlier terms.
+// voter, the leader waits until that entry is also applied. This is sufficient because the empty
+// entry comes after every entry that was acknowledged in earlier terms.
 func (c *core) readIndex(out *Output, ctx uint64) {
 	s := c.current()
 	switch {
@@ -76,7 +76,7 @@ func (c *core) ask(number uint64) {
 }
 
 // receiveRead processes a request from another node. If this node is not the leader, it ignores the
-// request, and the sender retries.
+// request. The read then fails on the sending node, whose caller retries it.
 func (c *core) receiveRead(m *raftpb.Message) {
 	s := c.current()
 	switch {
@@ -108,8 +108,8 @@ func (c *core) unpark() {
 	c.reads.others = nil
 }
 
-// answered adds the read indexes that raft has returned to the output. It ignores answers to
-// requests that an earlier incarnation of this node made, or that have already timed out.
+// answered takes the read indexes that raft has returned and adds them to the output. It ignores an
+// answer if its request has already timed out, or was made before this node last restarted.
 func (c *core) answered(out *Output, states []raft.ReadState) {
 	for _, s := range states {
 		if len(s.RequestCtx) != 16 || binary.LittleEndian.Uint64(s.RequestCtx) != c.reads.salt {

@@ -8,14 +8,15 @@ import (
 	"go.etcd.io/raft/v3/raftpb"
 )
 
-// An isolated leader does not step down at once. It must not serve reads in that time.
+// An isolated leader takes some time to step down. Until it does, it must not serve reads, because
+// the others may already have elected a new leader.
 func TestIsolatedLeaderServesNoReads(t *testing.T) {
 	for seed := range uint64(20) {
 		c := newCluster(t, options{nodes: 3, seed: seed})
 		old := c.untilLeader(0)
 		c.run(time.Second)
 		c.net.Isolate(old.id)
-		c.run(50 * time.Millisecond) // messages in flight are lost
+		c.run(50 * time.Millisecond) // wait until no message from before the isolation is in flight
 		stale := 0
 		c.until(5*time.Second, "a new leader", func() bool {
 			if old.states[0].Role == Leader {
@@ -47,9 +48,9 @@ func TestIsolatedLeaderServesNoReads(t *testing.T) {
 	}
 }
 
-// With a single voter, raft answers reads with the commit index of the log, which after a
-// crash may be lower than what was acknowledged. So the Host waits until all entries are
-// applied again.
+// With a single voter, raft answers reads with the commit index in the log. After a crash, that
+// index may be lower than the index of an acknowledged entry. So the Host delays reads until all
+// entries are applied again.
 func TestSingleVoterReadsAfterRestart(t *testing.T) {
 	c := newCluster(t, options{nodes: 1, seed: 2})
 	n := c.untilLeader(0)
@@ -100,8 +101,8 @@ func TestReadsOfFollowers(t *testing.T) {
 	}
 }
 
-// FreshReads: a late response to a request from before a restart, or to one that has timed
-// out, must not be used for another request.
+// This tests the invariant FreshReads. A response may arrive late, after its request has timed out
+// or after the node has restarted. Such a response must not be used for another request.
 func TestFreshReads(t *testing.T) {
 	c := newCluster(t, options{nodes: 3, seed: 4})
 	c.untilLeader(0)
@@ -117,7 +118,7 @@ func TestFreshReads(t *testing.T) {
 	n.start() // incarnation 2
 	c.until(time.Second, "a leader", func() bool { return n.states[0].Leader != 0 })
 	c.net.Cut(2, 1)
-	ctx := n.read(0) // number 1 of incarnation 2
+	ctx := n.read(0) // this is request number 1 of incarnation 2
 	for _, stale := range []*raftpb.Message{answer(1, 1), answer(2, 2), answer(3, 1)} {
 		if err := n.host.Receive(0, stale); err != nil {
 			t.Fatal(err)

@@ -22,15 +22,15 @@ type realNode struct {
 	log    *wal.WAL
 	net    *transport.TCP
 	ln     net.Listener
-	inputc chan func() // functions for the raft loop to run; bounded
+	inputc chan func() // functions for the raft loop to run; senders block while the channel is full
 	cancel context.CancelFunc
 	wg     sync.WaitGroup
 
-	// Owned by the raft loop.
+	// Only the raft loop may access the following fields.
 	role    Role
 	waiting [][]byte
-	tell    map[uint64]chan struct{} // by proposal number; each channel is closed when its proposal is applied
-	applied []uint64                 // numbers of the proposals, in order
+	tell    map[uint64]chan struct{} // a channel for each proposal number, closed when that proposal is applied
+	applied []uint64                 // numbers of the applied proposals, in order
 }
 
 func (n *realNode) NextEntry(uint64) []byte {
@@ -294,8 +294,8 @@ func TestRealClusterSurvivesItsLeaders(t *testing.T) {
 	}
 }
 
-// BenchmarkReal runs three nodes in one process on this machine's disk. Each syncs before it
-// acknowledges.
+// BenchmarkReal runs three nodes in one process on this machine's disk. Each node syncs an entry
+// before acknowledging it.
 func BenchmarkReal(b *testing.B) {
 	for _, flight := range []int{1, 64, 1024} {
 		b.Run(fmt.Sprintf("inflight=%d", flight), func(b *testing.B) {
@@ -325,8 +325,9 @@ func BenchmarkReal(b *testing.B) {
 	}
 }
 
-// BenchmarkPublishDuringCatchUp measures single proposals, first while a node is down, and then
-// while it catches up on the 512 MiB that it missed.
+// BenchmarkPublishDuringCatchUp measures the latency of proposals that are made one at a time. It
+// measures first while a follower is down, and then while that follower catches up on the 512 MiB
+// that it missed.
 func BenchmarkPublishDuringCatchUp(b *testing.B) {
 	c := newReal(b, 3)
 	id, n := c.leader()

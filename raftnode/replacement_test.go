@@ -86,8 +86,8 @@ func disturbReplacement(t *testing.T, step int, disturb func(*cluster, *node)) b
 }
 
 // All nodes are replaced one after the other, until no member of the initial configuration is left.
-// Every new node still starts from that configuration, so the later ones must follow a leader that
-// they do not know as a member yet.
+// Every new node still starts from that initial configuration. So the nodes that are replaced later
+// must follow a leader that is not in their configuration yet.
 func TestAllNodesAreReplaced(t *testing.T) {
 	c := newCluster(t, options{nodes: 3, groups: 2, seed: 3})
 	for round := range uint64(2) {
@@ -135,7 +135,7 @@ func TestRemovedReplicaDoesNotDisturb(t *testing.T) {
 	}
 }
 
-// A learner never campaigns, although all voters are down.
+// A learner never campaigns, even if all voters are down.
 func TestLearnerDoesNotCampaign(t *testing.T) {
 	c := newCluster(t, options{nodes: 3, seed: 5})
 	c.untilLeader(0)
@@ -155,8 +155,9 @@ func TestLearnerDoesNotCampaign(t *testing.T) {
 	c.untilSettled()
 }
 
-// Raft stays in a joint configuration during a leadership transfer. If the transfer fails, the
-// leader must still leave that configuration, even if no further entries are proposed.
+// During a leadership transfer, raft does not end a joint configuration (one with both the old and
+// the new voters). If the transfer fails, the leader must still end the joint configuration, even
+// if no further entries are proposed.
 func TestJointConfigurationIsLeftAfterAFailedTransfer(t *testing.T) {
 	c := newCluster(t, options{nodes: 5, seed: 6})
 	l := c.untilLeader(0)
@@ -180,8 +181,8 @@ func TestJointConfigurationIsLeftAfterAFailedTransfer(t *testing.T) {
 }
 
 // Folders are erased one at a time while messages are lost, duplicated and reordered, and nodes
-// crash. The cluster checks that no applied entry is lost or changed, and that reads return
-// everything that was applied before.
+// crash. The cluster checks that no applied entry is lost or changed, and that each read index
+// covers all entries that were applied before the read started.
 func TestReplacementsUnderFaults(t *testing.T) {
 	replaced := 0
 	for seed := range uint64(12) {
@@ -200,7 +201,7 @@ func TestReplacementsUnderFaults(t *testing.T) {
 				}
 				replaced++
 				if c.rnd.IntN(3) == 0 {
-					c.add(Replacement(n.id)) // the process of the previous folder may still run
+					c.add(Replacement(n.id)) // unlike replace, this does not stop the node's previous process
 				} else {
 					c.replace(n.id)
 				}

@@ -8,10 +8,11 @@ import (
 
 // Raft itself never sends or restores a snapshot. A leader only tells a follower where its log
 // begins (MsgSnap). The follower reports GroupStatus.NeedsSnapshot, and its node fetches a snapshot
-// from any other node. To install it, the node stops and restarts the group, which looks like a
-// crash to raft.
+// from any other node. To install the snapshot, the node stops and restarts the group. To raft,
+// this looks like a restart after a crash.
 
-// announceBase tells followers that need compacted entries where this leader's log begins.
+// announceBase sends a MsgSnap to each follower that needs entries that this leader has already
+// removed from its log. The message names the base of the log, which is the last removed entry.
 func (c *core) announceBase(out *Output) {
 	b := c.rn.BasicStatus()
 	first, err := c.log.FirstIndex()
@@ -32,11 +33,11 @@ func (c *core) announceBase(out *Output) {
 	})
 }
 
-// receiveBase handles a MsgSnap, which names the last entry that the leader has compacted. If this
-// node lacks that entry, it records that it needs a snapshot. receiveBase converts the message to
-// a MsgApp without entries, which the caller passes to raft instead. Once this node has the named
-// entry or a later snapshot, raft acknowledges such a MsgApp, and the leader resumes replication
-// from there.
+// receiveBase handles a MsgSnap, which names the last entry that the leader has removed from its
+// log. If this node lacks that entry, receiveBase records that a snapshot is needed. It returns a
+// MsgApp without entries, which the caller passes to raft in place of the MsgSnap. Raft
+// acknowledges such a MsgApp once this node has the named entry or a later snapshot. The leader
+// then resumes replication from the acknowledged index.
 func (c *core) receiveBase(m *raftpb.Message) *raftpb.Message {
 	if term, err := c.log.Term(m.GetIndex()); m.GetTerm() >= c.rn.BasicStatus().GetTerm() && (err != nil || term != m.GetLogTerm()) {
 		c.needs = m.GetIndex()
@@ -44,11 +45,13 @@ func (c *core) receiveBase(m *raftpb.Message) *raftpb.Message {
 	return &raftpb.Message{Type: raftpb.MsgApp.Enum(), From: m.From, To: m.To, Term: m.Term, Index: m.Index, LogTerm: m.LogTerm}
 }
 
-// Stop stops a group. The group is listed in Output.Stopped once it has no outstanding append or
-// apply. Until Restart, the group ignores messages and ticks, and does not access the log.
+// Stop stops a group. The group is listed in Output.Stopped once its outstanding append is durable
+// and all its delivered entries are applied. Until Restart, the group ignores messages and ticks,
+// and does not access the log.
 func (h *Host) Stop(g GroupID) { h.core(g).stopping = true }
 
-// reportStopped adds the groups that have just stopped to the output. No append may be outstanding.
+// reportStopped adds the groups that have just stopped to the output. It must be called only while
+// no append is outstanding.
 func (h *Host) reportStopped(out *Output) {
 	for _, c := range h.cores {
 		if c.stopping && !c.stopped && !c.taken && len(c.out) == 0 {

@@ -2,20 +2,22 @@ package raftnode
 
 import "go.etcd.io/raft/v3/raftpb"
 
-// Followers report a full disk in their heartbeat responses. The leader decides whether a majority
-// has space, and reports that in its heartbeats. Both messages use the Reject field, which raft
-// ignores in them. A leader with a full disk transfers the group to a voter with space.
+// Followers report a full disk in their heartbeat responses. From these reports the leader decides
+// whether the group is short of space (see lacksSpace), and tells the followers in its heartbeats.
+// Both kinds of message carry the information in the Reject field, which raft does not use for
+// them. A leader with a full disk transfers the leadership to a voter with space.
 
 // diskState is what a leader knows about the disk of a member.
 type diskState uint8
 
 const (
-	diskUnknown diskState = iota // no heartbeat response in this term
+	diskUnknown diskState = iota // the member has sent no heartbeat response in this term
 	diskFree
 	diskFull
 )
 
-// reportSpace marks an outgoing heartbeat or heartbeat response if disk space is lacking.
+// reportSpace sets Reject in an outgoing heartbeat if the group is short of space, and in an
+// outgoing heartbeat response if this node's disk is full.
 func (c *core) reportSpace(m *raftpb.Message) {
 	if t := m.GetType(); t == raftpb.MsgHeartbeat && c.noSpace || t == raftpb.MsgHeartbeatResp && c.cfg.Full() {
 		m.Reject = new(true)
@@ -39,8 +41,8 @@ func (c *core) receiveSpace(m *raftpb.Message) {
 	}
 }
 
-// lacksSpace reports whether a voter's disk is full and the available voters with space do not form
-// a majority.
+// lacksSpace reports whether the group is short of space. That is the case if at least one
+// available voter has a full disk, and the available voters with space do not form a majority.
 func (c *core) lacksSpace() bool {
 	full, free, voters := 0, 0, c.peers.voters()
 	for i := range voters {
@@ -59,7 +61,7 @@ func (c *core) lacksSpace() bool {
 // own disk is full, but a majority of the voters has space.
 func (c *core) yielding() bool { return !c.noSpace && c.cfg.Full() }
 
-// yield transfers the group to a voter that has space and is up to date, if there is one.
+// yield transfers the leadership to a voter that has space and is up to date, if there is one.
 func (c *core) yield() {
 	for _, v := range c.peers.voters() {
 		if v.disk == diskFree && v.active() && c.caughtUp(v.id) {

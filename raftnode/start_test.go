@@ -17,8 +17,9 @@ func entries(n int) (ents []*raftpb.Entry) {
 	return ents
 }
 
-// The applied state may be ahead of the commit index in the log, because commit indexes are not
-// synced. The commit index is then raised. The applied state must not be beyond the end of the log.
+// The applied index of a checkpoint may be higher than the commit index in the log, because a new
+// commit index is not synced at once. The Host then raises the commit index to the applied index.
+// If either index is beyond the end of the log, the Host must refuse to start.
 func TestTheCheckpointMayBeAheadOfTheCommit(t *testing.T) {
 	for _, x := range []struct {
 		name                  string
@@ -94,7 +95,7 @@ func TestConfigErrors(t *testing.T) {
 }
 
 // A node starts with a log that lacks entries that it has acknowledged. As soon as a message from
-// the leader reveals the loss, the node must stop with an error: its votes can no longer be
+// the leader reveals the loss, the node must stop with an error. Its votes can no longer be
 // trusted, and raft would panic on that message.
 func TestANodeThatLostEntriesIsStopped(t *testing.T) {
 	c := newCluster(t, options{nodes: 3, seed: 4})
@@ -113,9 +114,9 @@ func TestANodeThatLostEntriesIsStopped(t *testing.T) {
 	c.until(10*time.Second, "the node is stopped", func() bool { return stale.lost != nil })
 }
 
-// A leader has a different entry where a follower has a committed one: one of them has lost
-// acknowledged messages. The follower reports an error. raft would ignore the leader, and the
-// follower would stay behind forever.
+// A follower has a committed entry, and the leader has a different entry at the same index. This
+// proves that acknowledged entries were lost, so the follower must report an error. Without that
+// check, raft would ignore the leader's message, and the follower would stay behind forever.
 func TestFollowerDetectsThatItsLeaderLostEntries(t *testing.T) {
 	c := newCluster(t, options{nodes: 3, seed: 6})
 	leader := c.untilLeader(0)
@@ -151,9 +152,9 @@ func TestLeaderWithoutCommittedEntriesStops(t *testing.T) {
 	}
 }
 
-// The leader crashes. One of the two followers is told, through Config.Committed, that entry 99 is
-// committed, which neither follower has. That follower must neither campaign nor vote for the
-// other, so no leader is elected.
+// The leader crashes. Config.Committed tells one of the two followers that entry 99 is committed,
+// although neither follower has that entry. The informed follower must neither campaign nor vote
+// for the other follower, so no leader is elected.
 func TestNoLeaderWithoutCommittedEntries(t *testing.T) {
 	reported := map[uint64]uint64{} // for each node, the index that its Config.Committed returns
 	c := newCluster(t, options{nodes: 3, seed: 7, change: func(o *Config) {

@@ -12,8 +12,10 @@ import (
 	"go.etcd.io/raft/v3/raftpb"
 )
 
-// The test cases control Hosts step by step: messages, appends and applies happen only on
-// command, and each step prints the output of the Hosts.
+// TestStories runs the scripts in testdata, which control Hosts step by step. A message is
+// delivered, an append is completed, or entries are reported as applied only when a command of the
+// script says so. Each command prints the output of the Hosts, which must match the text in the
+// script.
 func TestStories(t *testing.T) {
 	datadriven.Walk(t, "testdata", func(t *testing.T, path string) {
 		cryptotest.SetGlobalRandom(t, 1)
@@ -32,7 +34,7 @@ type story struct {
 	hosts  []*Host
 	logs   []map[GroupID]*memLog
 	work   []map[GroupID]*backlog
-	append [][]wal.Record // for each node, the records of its append that has not completed
+	append [][]wal.Record // the records of each node's outstanding append
 	wire   []Message      // the messages in flight, in the order in which they were sent
 	apply  []map[GroupID]uint64
 	quiet  bool // do not print messages and appends
@@ -184,7 +186,8 @@ func (s *story) settle(t *testing.T, d *datadriven.TestData) {
 	}
 }
 
-// alone advances the clock of an isolated node, and prints only its states and reads.
+// alone advances the clock of node i by the given number of ticks and drops all messages, as if the
+// node were isolated. The node's messages and appends are not printed.
 func (s *story) alone(i, ticks int) {
 	for range ticks {
 		s.hosts[i].Tick()
@@ -199,8 +202,9 @@ func (s *story) alone(i, ticks int) {
 	}
 }
 
-// deliver delivers the messages in flight, but not those sent in response. The arguments "to=N" and
-// "type=T" restrict it to the messages for node N and of type T.
+// deliver delivers the messages that are in flight now, or drops them if the command is "lose".
+// Responses to these messages stay in flight. The argument "to=N" selects only the messages for
+// node N, and "type=T" only those of type T.
 func (s *story) deliver(t *testing.T, d *datadriven.TestData) {
 	var to uint64
 	var kind string
@@ -219,7 +223,7 @@ func (s *story) deliver(t *testing.T, d *datadriven.TestData) {
 		}
 		i := int(NodeOf(m.To)) - 1
 		if s.hosts[i].cfg.ID != m.To {
-			continue // this folder was replaced
+			continue // the receiver's folder was replaced, so its raft id no longer exists
 		}
 		if err := s.hosts[i].Receive(m.Group, m.Raft); err != nil {
 			fmt.Fprintf(&s.out, "%d refuses: %v\n", m.To, err)

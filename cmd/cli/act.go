@@ -22,15 +22,16 @@ import (
 
 // nodeAction is a command that changes the state of one node: kill, restart, start or stop.
 type nodeAction struct {
-	done  string // the result to print, such as "stopped"; query may change it
+	done  string // what to print after success, such as "stopped"; the function query may change it
 	query func() (url.Values, error)
-	// warn, if not nil, returns a warning to print, or "". It gets the node's name and the nodes in
-	// the controller's response.
+	// warn, if not nil, is called after the action has succeeded. Its arguments are the node's name
+	// and the list of nodes from the controller's response. It returns a warning to print, or "".
 	warn func(name string, nodes []apiserver.NodeState) string
 }
 
-// actionCommand makes cmd perform the action. The command's name is also the action's name in the
-// controller's API. The controller responds when the change is complete.
+// actionCommand sets up cmd to ask the controller for the action, and returns cmd. The command's
+// name is also the action's name in the controller's API. The controller responds when the change
+// is complete.
 func (a *app) actionCommand(cmd *cobra.Command, action *nodeAction) *cobra.Command {
 	var name string
 	cmd.Args, cmd.ValidArgsFunction = parsed(&name, parseNode), a.completeNode
@@ -64,8 +65,10 @@ func (a *app) actionCommand(cmd *cobra.Command, action *nodeAction) *cobra.Comma
 // explainWaitEvery is how often explainWait checks the node.
 const explainWaitEvery = time.Second
 
-// explainWait prints which nodes a draining node is waiting for, whenever that changes. It runs in
-// the background until stop is called.
+// explainWait tells the user why the named node has not stopped yet. A draining node keeps running
+// while the cluster needs it for a majority. explainWait prints which other nodes it is waiting
+// for, and prints again whenever that changes. explainWait runs in the background until stop is
+// called.
 func (a *app) explainWait(ctx context.Context, s *server, name string) (stop func()) {
 	ctx, cancel := context.WithCancel(ctx)
 	var wg sync.WaitGroup
@@ -113,8 +116,8 @@ lose its majority, unless you use --force.`,
 	return cmd
 }
 
-// warnOfQuorum returns a warning if a cluster has lost its majority, unless all of its nodes are
-// stopped.
+// warnOfQuorum returns a warning if too few nodes of a cluster are running to form a majority.
+// There is no warning for a cluster in which no node is running.
 func warnOfQuorum(_ string, nodes []apiserver.NodeState) string {
 	all, running := map[string]int{}, map[string]int{}
 	for _, n := range nodes {
@@ -154,7 +157,8 @@ func warnOfUnready(name string, nodes []apiserver.NodeState) string {
 	return ""
 }
 
-// forced returns a nodeAction.query that passes --force on to the controller.
+// forced returns a function for the field nodeAction.query. The function passes the flag --force to
+// the controller.
 func forced(force *bool) func() (url.Values, error) {
 	return func() (url.Values, error) {
 		if *force {
@@ -181,7 +185,7 @@ nodes can do without it; --force ends that wait.`,
 	return cmd
 }
 
-// killCommand kills a node's process to simulate a crash. The controller restarts it.
+// killCommand kills a node's process to simulate a crash. The controller then restarts the node.
 func (a *app) killCommand() *cobra.Command {
 	var (
 		signal string

@@ -76,7 +76,7 @@ func filesFlag(cmd *cobra.Command, files *[]string, purpose string) {
 	cmd.Flags().StringArrayVarP(files, "filename", "f", nil, "a `file`, a folder, or - for standard input"+purpose+"; may be repeated")
 }
 
-// dryRunFlag adds --dry-run: see checkDryRun.
+// dryRunFlag adds the flag --dry-run. The command must validate the value with checkDryRun.
 func dryRunFlag(cmd *cobra.Command, value *string, help string) {
 	cmd.Flags().StringVar(value, "dry-run", "none", "`none|client|server`: "+help)
 	complete(cmd, "dry-run", oneOf("none", "client", "server"))
@@ -120,7 +120,8 @@ func (a *app) apply(ctx context.Context, o applyOptions) error {
 }
 
 // documents reads the objects in files and prepares them for the controller. If the files contain
-// only empty lists, it prints that there is nothing to do and returns nil.
+// only lists without items, it prints "nothing to" followed by verb, such as "apply", and returns
+// nil.
 func (a *app) documents(ctx context.Context, verb string, files []string) ([]manifests.Document, error) {
 	documents, err := a.decode(ctx, files)
 	if errors.Is(err, manifests.ErrEmptyList) {
@@ -136,8 +137,10 @@ func (a *app) documents(ctx context.Context, verb string, files []string) ([]man
 	return documents, a.checkCluster(documents)
 }
 
-// prepare moves clusters to the front, removes the fields that the controller sets, and makes data
-// roots absolute. If there is exactly one cluster, topics without a namespace are assigned to it.
+// prepare makes documents ready to be sent to the controller. It moves clusters to the front,
+// removes the metadata that the controller sets, and makes each spec.dataRoot an absolute path. A
+// topic's namespace is the name of its cluster. If the documents contain exactly one cluster,
+// topics without a namespace are assigned to that cluster.
 func prepare(documents []manifests.Document) ([]manifests.Document, error) {
 	var clusters, others []manifests.Document
 	for _, d := range documents {
@@ -164,8 +167,8 @@ func prepare(documents []manifests.Document) ([]manifests.Document, error) {
 	return append(clusters, others...), nil
 }
 
-// checkCluster returns an error if a topic's namespace differs from --cluster, because the flag
-// would be silently ignored.
+// checkCluster returns an error if a topic's metadata.namespace names a different cluster than the
+// flag --cluster. Without this check, the flag would be silently ignored.
 func (a *app) checkCluster(documents []manifests.Document) error {
 	for _, d := range documents {
 		if ns := d.Object.Meta().Namespace; a.cluster != "" && ns != "" && ns != a.cluster {
@@ -176,7 +179,8 @@ func (a *app) checkCluster(documents []manifests.Document) error {
 }
 
 // send applies the documents and prints the results. If the controller refuses a document, send
-// continues with the next one, unless the reason is that the cluster is unavailable.
+// continues with the next one. It stops if the cluster is unavailable or the controller does not
+// respond.
 func (a *app) send(ctx context.Context, s *server, documents []manifests.Document) error {
 	for _, d := range documents {
 		answer, err := s.object(ctx, http.MethodPut, d.Object, nil)
@@ -201,13 +205,14 @@ func warn(w io.Writer, warnings []string) {
 	}
 }
 
-// nameOf returns the name of an object in the output of apply: cluster.wiber.dev/demo.
+// nameOf returns the name of an object as apply prints it, such as "cluster.wiber.dev/demo".
 func nameOf(o v1alpha1.Object) string {
 	return strings.ToLower(o.Type().Kind) + "." + v1alpha1.Group + "/" + o.Meta().Name
 }
 
-// object gets or puts an object, depending on method. A request for a topic is retried for up to
-// s.timeout while the cluster is unavailable, because the cluster may still be starting.
+// object sends a GET or PUT request for o, depending on method. If o is a topic and its cluster is
+// unavailable, the request is retried for up to s.timeout, because the cluster may still be
+// starting.
 func (s *server) object(parent context.Context, method string, o v1alpha1.Object, query url.Values) (answer, error) {
 	ctx := parent
 	if s.timeout > 0 {
@@ -227,7 +232,7 @@ func (s *server) object(parent context.Context, method string, o v1alpha1.Object
 		}
 		query.Set("cluster", ns)
 	}
-	var unavailable error // the last refusal, for the error message
+	var unavailable error // the last "unavailable" response; it is returned if the time runs out
 	for {
 		a, err := s.do(ctx, method, path, query, body)
 		if err == nil {
@@ -254,8 +259,8 @@ func (a *answer) result() string {
 	return cmp.Or(a.header.Get(v1alpha1.ResultHeader), "configured")
 }
 
-// needsAction lists values of the Reason field of a cluster's Ready condition. Each of them means
-// that the cluster cannot become ready until a user acts.
+// needsAction lists the reasons for which a cluster cannot become ready until a user acts. They are
+// values of the Reason field in the cluster's Ready condition.
 var needsAction = []string{
 	v1alpha1.ClusterStopped, v1alpha1.ClusterNoQuorum, v1alpha1.ClusterUpdateBlocked, v1alpha1.EventKeysDiffer, v1alpha1.EventDiskFull,
 }

@@ -15,8 +15,8 @@ import (
 	"github.com/wiber/wiber/topics/wire"
 )
 
-// elsewhere maps commands of other tools (kubectl, docker compose, kcat, redis-cli and Kafka's) to
-// a hint about what to use in wiberctl.
+// elsewhere maps commands that users know from other tools to a hint about what to use in wiberctl.
+// The tools are kubectl, docker compose, kcat, redis-cli and Kafka's command-line tools.
 var elsewhere = byName(map[string]string{
 	"annotate, label":           `"wiberctl edit" changes labels and annotations`,
 	"api-resources":             `"wiberctl get" shows clusters, nodes, topics, groups and events`,
@@ -51,7 +51,8 @@ var elsewhere = byName(map[string]string{
 	"xlen":                      `"wiberctl get topic TOPIC" shows how many messages a topic has`,
 })
 
-// byName expands keys such as "list, ls" into one entry per name.
+// byName returns a copy of advice in which each key that lists several names, such as "list, ls",
+// is split into one entry per name.
 func byName(advice map[string]string) map[string]string {
 	all := map[string]string{}
 	for names, text := range advice {
@@ -62,8 +63,8 @@ func byName(advice map[string]string) map[string]string {
 	return all
 }
 
-// suggestCommand adds a hint to cobra's error about an unknown command, if the elsewhere map has
-// one.
+// suggestCommand adds a hint to cobra's error about an unknown command, if the map "elsewhere" has
+// a hint for that command.
 func suggestCommand(err error) error {
 	if err == nil {
 		return nil
@@ -75,8 +76,9 @@ func suggestCommand(err error) error {
 	return err
 }
 
-// flagsElsewhere maps flags that users know from other tools or commands to a hint about what to
-// use instead. Each key has the form "command flag".
+// flagsElsewhere has hints for flags that a command does not have, but that users may try because
+// they know them from other tools or commands. Each key has the form "command flag", and the value
+// says what to use instead.
 var flagsElsewhere = byName(map[string]string{
 	"create --replicas, create --replication-factor":       "every node holds every topic",
 	"create --retention":                                   "use --retention-age, --retention-bytes or --retention-messages",
@@ -101,8 +103,8 @@ var flagsElsewhere = byName(map[string]string{
 	"sub -n":                                               "use --from, as in --from 10m, or --limit N",
 })
 
-// suggestFlag adds a hint to the error about an unknown flag. It uses advice if flagsElsewhere has
-// no hint for the flag.
+// suggestFlag adds a hint to the error about an unknown flag. The hint comes from flagsElsewhere.
+// If that map has none for the flag, the parameter advice is the hint.
 func suggestFlag(cmd *cobra.Command, err error, advice string) error {
 	var unknown *pflag.NotExistError
 	if !errors.As(err, &unknown) {
@@ -118,8 +120,8 @@ func suggestFlag(cmd *cobra.Command, err error, advice string) error {
 	return fmt.Errorf("%w; %s", err, advice)
 }
 
-// arguments returns a validator that accepts between least and most arguments. tooFew and tooMany
-// are its error messages.
+// arguments returns a validator for the number of arguments, which must be in the range from
+// "least" to "most". tooFew and tooMany are the error messages for a number outside that range.
 func arguments(least, most int, tooFew, tooMany string) cobra.PositionalArgs {
 	return func(_ *cobra.Command, args []string) error {
 		switch {
@@ -132,7 +134,7 @@ func arguments(least, most int, tooFew, tooMany string) cobra.PositionalArgs {
 	}
 }
 
-// parsed returns an argument check that calls parse and stores the result in *to.
+// parsed returns a validator that parses the arguments with parse and stores the result in *to.
 func parsed[T any](to *T, parse func(args []string) (T, error)) cobra.PositionalArgs {
 	return func(_ *cobra.Command, args []string) (err error) {
 		*to, err = parse(args)
@@ -156,7 +158,8 @@ func noArguments(cmd *cobra.Command, args []string) error {
 	return fmt.Errorf("%s takes no arguments, not %q", cmd.Name(), strings.Join(args, " "))
 }
 
-// flagError rewrites pflag's errors about missing and invalid values to say what is expected.
+// flagError rewrites pflag's error about a missing or invalid flag value, so that the message says
+// which kind of value is expected.
 func flagError(err error) error {
 	var missing *pflag.ValueRequiredError
 	if errors.As(err, &missing) {
@@ -184,10 +187,12 @@ func flagError(err error) error {
 	return fmt.Errorf("--%s %s: must be %s", invalid.GetFlag().Name, invalid.GetValue(), want)
 }
 
-// readTime converts a local date or time to RFC 3339. The time zone, and the date if text has none,
-// come from the parameter now. Text in any other format is returned unchanged. If past is set, a
-// time without a date must not be in the future: that is an error, because the user may have meant
-// yesterday.
+// readTime converts a local date or time to RFC 3339. It takes the time zone from the parameter
+// "now", and also the date if text has only a time of day. Text in any other format is returned
+// unchanged.
+//
+// If past is set, it is an error if text has only a time of day and that time is later than now.
+// The user may have meant yesterday.
 func readTime(text string, now time.Time, past bool) (string, error) {
 	for _, layout := range []string{"2006-01-02T15:04:05", "2006-01-02 15:04:05", "2006-01-02T15:04", "2006-01-02 15:04", "2006-01-02"} {
 		if t, err := time.ParseInLocation(layout, text, now.Location()); err == nil {
@@ -208,8 +213,9 @@ func readTime(text string, now time.Time, past bool) (string, error) {
 	return text, nil
 }
 
-// position reads a position in a topic from a flag. A relative time needs no minus sign, because there
-// are no messages in the future.
+// position parses the value of a flag, such as --from, as a position in a topic. A relative time
+// always refers to the past, because there are no messages in the future. So "10m" means the same
+// as "-10m".
 func position(flag, value string, now time.Time) (wire.Position, error) {
 	if value == "" {
 		return wire.Position{}, nil

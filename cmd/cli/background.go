@@ -32,7 +32,7 @@ const controllerLog = "controller.log"
 type presence int
 
 const (
-	absent       presence = iota // none
+	absent       presence = iota // no process
 	isController                 // a controller
 	stranger                     // another program
 	otherUser                    // a process of another user
@@ -93,7 +93,8 @@ To start a controller on that port: GATEWAY_PORT=8090 wiberctl up`, base, progra
 // otherPort is the hint to print when another user's process is listening on the controller's port.
 const otherPort = "To start your own cluster, use another port: GATEWAY_PORT=8090 wiberctl up"
 
-// checkPort returns an error if the controller's port belongs to another program or user.
+// checkPort returns an error if the controller's port belongs to another program or user. The
+// parameter who is the result of look.
 func (s *server) checkPort(who presence) error {
 	switch who {
 	case stranger:
@@ -104,8 +105,9 @@ func (s *server) checkPort(who presence) error {
 	return nil
 }
 
-// orOtherPort adds the otherPort hint if err says that a password is missing. A controller that
-// asks for a password we do not have probably belongs to another user.
+// orOtherPort appends the hint otherPort to err if err says that a password is missing. If the
+// controller asks for a password and wiberctl has none, the controller probably belongs to another
+// user.
 func orOtherPort(err error) error {
 	if errors.As(err, new(*access.LoginError)) {
 		return fmt.Errorf("%w\n%s", err, otherPort)
@@ -113,7 +115,8 @@ func orOtherPort(err error) error {
 	return err
 }
 
-// ensureController starts a controller in the background if none responds at the default address.
+// ensureController starts a controller in the background if none responds. It does so only if the
+// controller's address is the default one.
 func (a *app) ensureController(ctx context.Context, s *server) error {
 	who, err := s.look(ctx)
 	if err == nil {
@@ -123,7 +126,7 @@ func (a *app) ensureController(ctx context.Context, s *server) error {
 	case err != nil:
 		return err
 	case who == isController || !a.settings.ServerIsDefault():
-		return nil // the next request reports the error if no controller responds
+		return nil // if no controller is running, the caller's next request reports that
 	}
 	base, err := url.Parse(s.base)
 	if err != nil {
@@ -154,7 +157,8 @@ func (a *app) detachController(ctx context.Context, o controller.Options) error 
 }
 
 // startInBackground starts a controller that listens on the given address. It returns an error if
-// the settings would make that controller read-only, because it could not create clusters.
+// the settings would make that controller read-only, because a read-only controller cannot create
+// clusters.
 func (a *app) startInBackground(ctx context.Context, s *server, listen string) error {
 	if err := a.checkWritable(); err != nil {
 		return err
@@ -167,8 +171,9 @@ func (a *app) startInBackground(ctx context.Context, s *server, listen string) e
 	return a.launch(ctx, s, o)
 }
 
-// launch starts a controller in the background and waits until s can reach it. The settings are
-// passed as arguments, because the new process sees neither this environment nor the settings file.
+// launch starts a controller in the background and waits until it responds at the address of s. The
+// settings are passed as command-line arguments, because the new process gets them neither from
+// environment variables nor from the settings file.
 func (a *app) launch(ctx context.Context, s *server, o controller.Options) error {
 	args := []string{"controller", "--listen", o.Listen, "--state", o.State}
 	if o.File != nil {
@@ -235,8 +240,8 @@ func (f *follower) detached(ctx context.Context, s *server, who presence, listen
 	return nil
 }
 
-// comesUp reports whether the controller responds within startTimeout. It stops waiting when the
-// process with this pid exits. pid is 0 if it is unknown.
+// comesUp reports whether the controller responds within startTimeout. pid is the id of the
+// controller's process, or 0 if the id is unknown. If that process exits, comesUp stops waiting.
 func (s *server) comesUp(ctx context.Context, pid int) bool {
 	ctx, cancel := context.WithTimeout(ctx, startTimeout)
 	defer cancel()

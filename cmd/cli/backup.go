@@ -65,9 +65,10 @@ newest acknowledged messages may be missing.`,
 	return cmd
 }
 
-// uninterrupted calls do and returns its error. Set pipe if do reads or writes a pipe, because do
-// cannot notice Ctrl-C while it is blocked on a pipe. In that case do runs in a goroutine, and as
-// soon as ctx ends, uninterrupted returns an error without waiting for do.
+// uninterrupted calls the function "do" and returns its error. Set the parameter "pipe" if the
+// function reads or writes a pipe, because it cannot notice Ctrl-C while it is blocked there. The
+// function then runs in a goroutine. As soon as ctx ends, uninterrupted returns an error without
+// waiting for that goroutine.
 func uninterrupted(ctx context.Context, pipe bool, do func() error) error {
 	if !pipe {
 		return do()
@@ -82,7 +83,8 @@ func uninterrupted(ctx context.Context, pipe bool, do func() error) error {
 	}
 }
 
-// completeBackup completes the folder, and the names of topics.
+// completeBackup is the shell completion for backup. It offers file names for the first argument,
+// and names of topics for the other arguments.
 func (a *app) completeBackup(cmd *cobra.Command, args []string, _ string) ([]string, cobra.ShellCompDirective) {
 	if len(args) == 0 {
 		return nil, cobra.ShellCompDirectiveDefault
@@ -154,8 +156,9 @@ func incomplete(ctx context.Context, folder string, err error) error {
 	return err
 }
 
-// ends returns the topics with the end offset of each partition. With wire.ReadLinearizable, all
-// messages acknowledged before the call are below these offsets.
+// ends returns a backup.Topic for each topic, with the offset at which each partition currently
+// ends. If consistency is wire.ReadLinearizable, every message that was acknowledged before the
+// call has a lower offset than the end of its partition.
 func ends(ctx context.Context, c *client.Client, q *quiet, consistency wire.Consistency, topics []v1alpha1.Topic) (all []backup.Topic, err error) {
 	q.limit = historyTimeout
 	answered := q.soon(ctx)
@@ -185,7 +188,7 @@ func ends(ctx context.Context, c *client.Client, q *quiet, consistency wire.Cons
 	return all, nil
 }
 
-// readTopics copies the messages of all topics to w and returns their number.
+// readTopics copies the messages of all topics to w and returns the number of messages.
 func (a *app) readTopics(ctx context.Context, c *client.Client, w *backup.Writer, consistency wire.Consistency, info *backup.Info) (count int, err error) {
 	total := uint64(0)
 	for i := range info.Topics {
@@ -212,8 +215,9 @@ func (a *app) readTopics(ctx context.Context, c *client.Client, w *backup.Writer
 	return count, nil
 }
 
-// readPartition copies the messages that o selects from a partition to w. If messages expire during
-// the copy, it records the gap and continues after it.
+// readPartition copies messages from partition p to w. The options o select the messages. If some
+// of them expire during the copy, readPartition records the gap in the backup and continues after
+// the gap. It calls written after each message.
 func readPartition(ctx context.Context, c *client.Client, w *backup.Writer, topic string, p int, o client.HistoryOptions, written func()) (err error) {
 	o.Expired = func(g client.Gap) { err = errors.Join(err, w.Expired(topic, p, g.Until)) }
 	h := c.History(ctx, fmt.Sprintf("%s/%d", topic, p), o)

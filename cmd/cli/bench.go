@@ -22,10 +22,11 @@ import (
 )
 
 const (
-	// benchBatchBytes limits the default of --batch.
+	// benchBatchBytes is the maximum payload of a batch if --batch is not set. For large messages,
+	// the default of --batch is reduced to fit.
 	benchBatchBytes = 1 << 20
-	// benchRetention is the total number of bytes that the topics created by bench keep. It is
-	// divided evenly among their partitions, but each partition keeps at least
+	// benchRetention limits the total size, in bytes, of the topics that bench creates. The limit
+	// is divided evenly among their partitions, but each partition gets at least
 	// benchPartitionRetention bytes.
 	benchRetention          = 1 << 30
 	benchPartitionRetention = 16 << 20
@@ -166,8 +167,8 @@ func (a *app) bench(ctx context.Context, f *benchFlags, topics []*v1alpha1.Topic
 	}()
 	for _, t := range topics {
 		err := store.put(ctx, t, true)
-		// Delete the topic at the end unless its creation was refused. After any other error, such
-		// as an interruption by Ctrl-C, the topic may have been created.
+		// Without --keep, delete the topic at the end. Skip this only if the request to create it
+		// was refused. After any other error, such as Ctrl-C, the topic may exist.
 		if !f.keep && refusalCode(err) == 0 {
 			temporary = append(temporary, t.Name)
 		}
@@ -229,7 +230,9 @@ func printBench(w io.Writer, r bench.Result, kept bool) {
 	fmt.Fprintf(w, "Topic:       %s (%s)\n", r.Topic, fate)
 }
 
-// benchEnv finds the nodes' ports. With --nodes it assumes the default Kafka and HTTP ports.
+// benchEnv returns what the benchmark needs to connect to the nodes and to read their processor
+// time. The flag --nodes gives only the client port of each node, so in that case the Kafka and
+// HTTP ports are assumed to be at their default distance from the client port.
 func (a *app) benchEnv(ctx context.Context) (bench.Env, error) {
 	env := bench.Env{Clock: a.clock, Dial: a.connectKafka}
 	env.Connect = func(ctx context.Context, node string, o client.Options) (*client.Client, error) {
@@ -262,7 +265,7 @@ func (a *app) benchNodes(ctx context.Context) (nodes []v1alpha1.NodeSpec, comple
 		return nil, false, err
 	}
 	defer c.Close()
-	given, _ := a.settings.Nodes() // dial has checked them
+	given, _ := a.settings.Nodes() // dial would have failed if --nodes were invalid
 	if len(given) == 0 {
 		listed, err := list[v1alpha1.Node](ctx, a.controller(), "nodes", nil)
 		for i := range listed {

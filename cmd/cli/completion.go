@@ -49,7 +49,7 @@ controller, only commands and flags are completed.`,
 // noFiles prevents the shell from adding file names.
 const noFiles = cobra.ShellCompDirectiveNoFileComp
 
-// oneOf completes with fixed words.
+// oneOf returns a completion function that offers the given words.
 func oneOf(words ...string) cobra.CompletionFunc { return cobra.FixedCompletions(words, noFiles) }
 
 // complete sets the completion of a flag's value.
@@ -65,7 +65,7 @@ func (a *app) nodeFlag(cmd *cobra.Command, node *string, help string) {
 	complete(cmd, "node", a.completeName(v1alpha1.KindNode))
 }
 
-// completeName completes with the names of all objects of a kind.
+// completeName returns a completion function that offers the names of all objects of kind r.
 func (a *app) completeName(r resource) cobra.CompletionFunc {
 	return func(cmd *cobra.Command, _ []string, _ string) ([]string, cobra.ShellCompDirective) {
 		return a.names(cmd, r), noFiles
@@ -85,8 +85,8 @@ func (a *app) completions(root *cobra.Command) {
 	})
 }
 
-// names returns the names of all objects of a kind, or none if the controller does not respond in
-// time.
+// names returns the names of all objects of kind r. It returns nil if the controller does not
+// respond in time.
 func (a *app) names(cmd *cobra.Command, r resource) []string {
 	if a.readSettings(cmd) != nil {
 		return nil
@@ -108,7 +108,7 @@ func (a *app) names(cmd *cobra.Command, r resource) []string {
 		}
 	}
 	slices.Sort(names)
-	return slices.Compact(names) // clusters may have nodes with the same names
+	return slices.Compact(names) // nodes in different clusters may have the same name
 }
 
 // completeNode completes a node's name in any of the forms "n2", "node/n2" and "node n2".
@@ -131,7 +131,8 @@ func (a *app) completeTopic(cmd *cobra.Command, args []string, _ string) ([]stri
 	return a.names(cmd, v1alpha1.KindTopic), noFiles
 }
 
-// completeObjects completes KIND NAME… and KIND/NAME… for these kinds.
+// completeObjects returns a completion function for arguments of the form "KIND NAME…" or
+// "KIND/NAME…". The parameter kinds has the words to offer for KIND.
 func (a *app) completeObjects(kinds ...string) cobra.CompletionFunc {
 	return func(cmd *cobra.Command, args []string, typed string) ([]string, cobra.ShellCompDirective) {
 		kind, _, slash := strings.Cut(typed, "/")
@@ -156,7 +157,8 @@ func (a *app) completeObjects(kinds ...string) cobra.CompletionFunc {
 	}
 }
 
-// completeObject completes a single KIND/NAME: first the kind, then the name after the slash.
+// completeObject returns a completion function for a single KIND/NAME. It first offers the given
+// kinds, and after the slash it offers the names of the objects.
 func (a *app) completeObject(kinds ...string) cobra.CompletionFunc {
 	return func(cmd *cobra.Command, _ []string, typed string) ([]string, cobra.ShellCompDirective) {
 		if strings.Contains(typed, "/") {

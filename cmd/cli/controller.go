@@ -71,7 +71,8 @@ apply". To make changes, restart the controller without the flag; the nodes keep
 	return cmd
 }
 
-// followedFile returns the manifest for the flag -f of a controller, or nil if path is empty.
+// followedFile handles the flag -f of "wiberctl controller". It returns the file or folder that the
+// controller applies at its start and after each change. It returns nil if path is empty.
 func followedFile(path string) (*controller.File, error) {
 	if path == "" {
 		return nil, nil
@@ -113,8 +114,8 @@ func accessFlags(cmd *cobra.Command) {
 	complete(cmd, config.AllowedOrigins, cobra.NoFileCompletions)
 }
 
-// controllerOptions returns the options of a controller, without a logger. It also makes the key
-// file private.
+// controllerOptions returns the options of a controller, without a logger. As a side effect, it
+// sets the mode of the key file to 0600 if other users can read the file.
 func (a *app) controllerOptions() (controller.Options, error) {
 	o := controller.Options{Clock: a.clock, Version: version()}
 	err := cmp.Or(
@@ -156,8 +157,9 @@ func (a *app) stateFolder() (string, error) {
 	return state, nil
 }
 
-// controllerConsole returns a console that rotates controller.log. It returns nil unless standard
-// error is redirected to that file, as it is for a background controller.
+// controllerConsole returns a writer that writes to controller.log and rotates that file when it
+// grows too large. This applies only if standard error is redirected to controller.log, as it is
+// for a background controller. Otherwise the result is nil.
 func (a *app) controllerConsole(state string) *console {
 	path := filepath.Join(state, controllerLog)
 	if out, ok := a.stderr.(*os.File); ok && proc.HasName(out, path) {
@@ -166,7 +168,8 @@ func (a *app) controllerConsole(state string) *console {
 	return nil
 }
 
-// checkWritable returns an error if a controller that this command starts would be read-only.
+// checkWritable is for commands that start a controller. It returns an error if the settings would
+// make the controller read-only.
 func (a *app) checkWritable() error {
 	readOnly, err := a.settings.ReadOnly()
 	if !readOnly || err != nil {
@@ -175,7 +178,8 @@ func (a *app) checkWritable() error {
 	return fmt.Errorf("%s: a read-only controller cannot create or stop clusters; set WIBER_READ_ONLY=false for this command, or run \"wiberctl controller\" for clusters that exist", a.settings.From(config.ReadOnly))
 }
 
-// builtInCluster returns the built-in cluster, ready to be applied.
+// builtInCluster returns the default cluster, whose manifest is compiled into wiberctl. The result
+// is ready to be applied.
 func builtInCluster() (*v1alpha1.Cluster, error) {
 	documents, err := builtInDocuments()
 	if err != nil {
@@ -205,7 +209,8 @@ func startController(options controller.Options) *ownController {
 	return &ownController{cancel, exited}
 }
 
-// exitedError means that the controller of this process has exited. err is nil after a shutdown.
+// exitedError means that the controller running in this process has exited. err is the reason, or
+// nil after a normal shutdown.
 type exitedError struct{ err error }
 
 func (e *exitedError) Error() string { return "the controller exited" }

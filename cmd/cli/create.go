@@ -24,7 +24,8 @@ type createOptions struct {
 	timeout time.Duration
 }
 
-// topicFlags replaces field names in error messages with flag names.
+// topicFlags rewrites the validation errors of a topic, so that they name the command's flags
+// instead of the fields of a manifest.
 var topicFlags = strings.NewReplacer(
 	"spec.partitions", "--partitions", "spec.dedupWindow", "--dedup-window",
 	"spec.maxMessageBytes", "--max-message-bytes", "spec.deletionPolicy", "--deletion-policy",
@@ -36,7 +37,7 @@ var topicFlags = strings.NewReplacer(
 // applies.
 var retentionFlags = []string{"retention-age", "retention-bytes", "retention-messages"}
 
-// createCommand creates a topic from its flags.
+// createCommand creates a topic with the settings that are given as flags.
 func (a *app) createCommand() *cobra.Command {
 	o := createOptions{spec: v1alpha1.DefaultTopicSpec()}
 	cmd := &cobra.Command{

@@ -118,7 +118,7 @@ func (o *deleteOptions) check(documents []manifests.Document) error {
 		return errors.New("--allow-data-loss can only be used to delete topics")
 	}
 	slices.SortStableFunc(documents, func(x, y manifests.Document) int {
-		return strings.Compare(y.Object.Type().Kind, x.Object.Type().Kind) // Topic before Cluster
+		return strings.Compare(y.Object.Type().Kind, x.Object.Type().Kind) // in reverse alphabetical order, Topic comes before Cluster
 	})
 	return nil
 }

@@ -44,7 +44,8 @@ For a consumer group it shows the members, and the offset and the lag in each pa
 	}
 }
 
-// describe shows the targets that exist. It fails if some do not exist.
+// describe prints the details of the objects that targets select. If some of them do not exist, it
+// prints the others and then returns an error.
 func (a *app) describe(ctx context.Context, targets []target) error {
 	s := a.controller()
 	all, err := a.findAll(ctx, s, targets)
@@ -68,7 +69,7 @@ func (a *app) describe(ctx context.Context, targets []target) error {
 	return a.failure()
 }
 
-// describe returns the output of describe for one object.
+// describe returns the text that "wiberctl describe" prints for one object.
 func (s *server) describe(ctx context.Context, r resource, item json.RawMessage) (string, error) {
 	if r == v1alpha1.KindGroup {
 		return describeGroup(item)
@@ -86,8 +87,9 @@ func (s *server) describe(ctx context.Context, r resource, item json.RawMessage)
 	return d.text(s.clock.Now())
 }
 
-// description is what describe shows for an object. Fields without a special format are kept in
-// parts, as the controller sent them.
+// description is what "wiberctl describe" shows for an object. JSON fields that need special
+// formatting are decoded into their own struct fields. All other JSON fields are kept unchanged in
+// the struct field "parts".
 type description struct {
 	resource   resource
 	meta       v1alpha1.ObjectMeta
@@ -95,9 +97,9 @@ type description struct {
 	observed   int64
 	conditions []v1alpha1.Condition
 	partitions []v1alpha1.PartitionStatus
-	retention  v1alpha1.Retention // a topic's effective limits
-	inherited  v1alpha1.Retention // the limits that a topic inherits from the cluster's default
-	kafka      string             // a cluster's bootstrap servers
+	retention  v1alpha1.Retention // the retention limits that apply to a topic
+	inherited  v1alpha1.Retention // those of the limits that come from the cluster's default
+	kafka      string             // a cluster's bootstrap servers for Kafka clients
 	last       *v1alpha1.Termination
 	load       *nodestatus.Load // a node's load; nil if the node does not respond
 	events     []v1alpha1.Event
@@ -109,7 +111,7 @@ type field struct {
 	value json.RawMessage
 }
 
-// fieldsOf reads the fields of a JSON object in their order.
+// fieldsOf returns the fields of a JSON object, in the order in which they appear.
 func fieldsOf(object json.RawMessage) ([]field, error) {
 	decoder := json.NewDecoder(bytes.NewReader(object))
 	if open, err := decoder.Token(); err != nil || open != json.Delim('{') {
@@ -125,7 +127,7 @@ func fieldsOf(object json.RawMessage) ([]field, error) {
 		if err := decoder.Decode(&value); err != nil {
 			return nil, err
 		}
-		fields = append(fields, field{name.(string), value}) // a key is a string
+		fields = append(fields, field{name.(string), value}) // the name of a JSON field is always a string
 	}
 	return fields, nil
 }
@@ -137,7 +139,7 @@ func objectOf(fields []field) json.RawMessage {
 		if i > 0 {
 			b = append(b, ',')
 		}
-		name, _ := json.Marshal(f.name) // a string always encodes
+		name, _ := json.Marshal(f.name) // encoding a string cannot fail
 		b = append(append(append(b, name...), ':'), f.value...)
 	}
 	return append(b, '}')
@@ -174,8 +176,9 @@ func newDescription(r resource, item json.RawMessage) (*description, error) {
 	return d, nil
 }
 
-// extract decodes the fields of a JSON object into the pointers in values, by name, and returns the
-// fields that values does not list. A nil entry in values discards the field.
+// extract decodes selected fields of a JSON object and returns the other fields. The map "values"
+// selects the fields: it maps a field's name to the pointer that receives the value. If the map has
+// nil instead of a pointer, the field is discarded.
 func extract(object json.RawMessage, values map[string]any) (others []field, err error) {
 	fields, err := fieldsOf(object)
 	for _, f := range fields {
@@ -202,7 +205,7 @@ func (s *server) eventsOf(ctx context.Context, d *description) ([]v1alpha1.Event
 	return list[v1alpha1.Event](ctx, s, "events", query)
 }
 
-// text returns the output of describe for the object.
+// text returns the text that "wiberctl describe" prints for the object.
 func (d *description) text(now time.Time) (string, error) {
 	var b strings.Builder
 	line := func(label, value string) { fmt.Fprintf(&b, "%-14s%s\n", label+":", orNone(value)) }
@@ -279,7 +282,8 @@ func (d *description) text(now time.Time) (string, error) {
 	return b.String(), nil
 }
 
-// kept describes which messages of a topic are kept.
+// kept describes in words which messages a topic keeps. r has the topic's retention limits, and
+// inherited has those of them that come from the cluster's default.
 func kept(r, inherited v1alpha1.Retention) string {
 	all := r.Limits()
 	if len(all) == 0 {
@@ -342,7 +346,7 @@ func printPart(b *strings.Builder, part field) error {
 	return nil
 }
 
-// moment formats a time together with its age.
+// moment formats a time, followed by how long ago it was.
 func moment(at, now time.Time) string {
 	if at.IsZero() {
 		return "<unknown>"

@@ -22,7 +22,8 @@ import (
 	"github.com/wiber/wiber/topics/wire"
 )
 
-// helloTimeout is the timeout for a node's greeting.
+// helloTimeout is how long to wait for the greeting that a node sends on a new connection. It also
+// limits other short exchanges, such as a login.
 const helloTimeout = 3 * time.Second
 
 // nodesFlag adds --nodes.
@@ -31,8 +32,8 @@ func nodesFlag(cmd *cobra.Command) {
 }
 
 // dial returns a client for the addresses in --nodes or, by default, for the nodes that the
-// controller lists. If node is set, the client uses only that node. dial also returns a *quiet,
-// which can tell the user why a response is slow.
+// controller lists. If node is set, the client uses only that node. The second result is a helper
+// that can tell the user why a response is slow.
 func (a *app) dial(ctx context.Context, node string, options client.Options) (*client.Client, *quiet, error) {
 	addresses, err := a.addresses(ctx, node)
 	if err != nil {
@@ -58,10 +59,11 @@ func (a *app) connect(ctx context.Context, network, address string) (net.Conn, e
 	return conn, trust.explain(err)
 }
 
-// connectTCP opens a connection without TLS. If wiberctl would log in with a password derived from
-// the cluster's key, connectTCP makes sure that another local user cannot capture that password: it
-// refuses a server on loopback unless the server runs as the owner of the key file, as the current
-// user or as root.
+// connectTCP opens a connection without TLS.
+//
+// wiberctl may later log in with a password that it derives from the cluster's key. In that case,
+// another local user must not be able to capture the password. So connectTCP accepts a server on
+// loopback only if the server runs as the owner of the key file, as the current user or as root.
 func (a *app) connectTCP(ctx context.Context, network, address string) (net.Conn, error) {
 	dialer := net.Dialer{Timeout: 30 * time.Second}
 	owner, ok := a.keyOwner()
@@ -75,9 +77,10 @@ func (a *app) connectTCP(ctx context.Context, network, address string) (net.Conn
 	return conn, err
 }
 
-// keyOwner returns the user who owns the key file. ok is false if the key is not used, because a
-// password is configured or the file cannot be opened. That is typical for a client of another
-// user's cluster. Invalid settings are ignored here; login reports them if a password is needed.
+// keyOwner returns the user who owns the key file. ok is false if wiberctl will not use the key,
+// either because a password is configured or because the file cannot be opened. Both are typical
+// when the cluster belongs to another user. keyOwner does not report invalid settings; the method
+// login does that if a password is needed.
 func (a *app) keyOwner() (uid int, ok bool) {
 	if login, err := a.settings.Login(); err == nil && login != "" {
 		return 0, false

@@ -81,7 +81,7 @@ func (a *app) diff(ctx context.Context, files []string) error {
 func (a *app) dryRun(ctx context.Context, s *server, documents []manifests.Document) error {
 	return a.preview(ctx, s, documents, func(o v1alpha1.Object, p *preview) {
 		fmt.Fprintf(a.stdout, "%s %s (server dry run)\n", nameOf(o), p.result)
-		if p.result != "created" { // for a new object, every field would be listed
+		if p.result != "created" { // the changes of a new object would list every field
 			printChanges(a.stdout, p.changes)
 		}
 	})
@@ -94,10 +94,10 @@ type preview struct {
 	warnings []string
 }
 
-// preview asks the controller what apply would change, and calls show for each document. Like send,
-// it continues with the next document if the controller refuses one.
+// preview asks the controller what apply would change, and calls show for each document. If the
+// controller refuses a document, preview continues with the next one, as app.send does.
 func (a *app) preview(ctx context.Context, s *server, documents []manifests.Document, show func(v1alpha1.Object, *preview)) error {
-	created := map[string]bool{} // clusters that do not exist yet
+	created := map[string]bool{} // true for each cluster that apply would create
 	for _, d := range documents {
 		p, err := s.preview(ctx, d.Object, created[d.Object.Meta().Namespace])
 		switch code := refusalCode(err); {

@@ -43,7 +43,7 @@ Nodes on other machines keep running. To stop them too, run down on each machine
 type shutdown struct {
 	proc.Identity                     // the controller's process
 	Stopped       []string            `json:"stopped"`
-	Kept          []string            `json:"kept"`      // data that could not be deleted, and why
+	Kept          []string            `json:"kept"`      // says which data could not be deleted, and why
 	Elsewhere     []v1alpha1.NodeSpec `json:"elsewhere"` // nodes on other machines, which keep running
 	warnings      []string
 }
@@ -78,8 +78,8 @@ func (a *app) down(ctx context.Context, purge bool) error {
 	return nil
 }
 
-// awaitEnd returns when the controller has exited. If its process is not on this machine, it returns
-// when the controller no longer responds.
+// awaitEnd waits until the controller has exited. If the controller's process is on another
+// machine, awaitEnd waits only until the controller no longer responds.
 func (s *server) awaitEnd(ctx context.Context, controller proc.Identity) error {
 	ctx, cancel := context.WithTimeout(ctx, downTimeout)
 	defer cancel()
@@ -107,8 +107,9 @@ func (s *server) awaitEnd(ctx context.Context, controller proc.Identity) error {
 	}
 }
 
-// printStopped prints the stopped nodes, which the controller returns as cluster/node, and the
-// warnings.
+// printStopped prints the result of a shutdown: the nodes that were stopped, the nodes that keep
+// running on other machines, and the warnings. The names in done.Stopped have the form
+// CLUSTER/NODE, and only NODE is printed.
 func (a *app) printStopped(done shutdown) {
 	for _, name := range done.Stopped {
 		fmt.Fprintf(a.stdout, "node/%s stopped\n", path.Base(name))
@@ -119,8 +120,8 @@ func (a *app) printStopped(done shutdown) {
 	a.warn(append(done.Kept, done.warnings...))
 }
 
-// shutdown stops the controller and the nodes of all clusters. It ignores the cluster in the
-// settings.
+// shutdown stops the nodes of all clusters and then the controller. If the settings select a
+// cluster, that selection is not added to the request.
 func (s *server) shutdown(ctx context.Context, query url.Values) (done shutdown, err error) {
 	all := *s
 	all.cluster = ""

@@ -71,7 +71,8 @@ func editable(args []string) (v1alpha1.Object, error) {
 	return nil, errors.New("specify what to edit: cluster NAME or topic NAME")
 }
 
-// edit opens the object in an editor until the controller accepts it, or the user gives up.
+// edit opens the object in an editor and sends the result to the controller. If the result is
+// invalid, edit opens the editor again, until the change is accepted or the user gives up.
 func (a *app) edit(ctx context.Context, o v1alpha1.Object) error {
 	if a.settings.Editor() == "vi" && !isTerminal(a.stdin) && !isTerminal(a.stdout.w) {
 		return errors.New("vi needs a terminal; use wiberctl apply -f FILE, or choose another editor with VISUAL or EDITOR")
@@ -91,7 +92,7 @@ func (a *app) edit(ctx context.Context, o v1alpha1.Object) error {
 	if err := manifests.EncodeYAML(&b, o); err != nil {
 		return err
 	}
-	file, err := os.CreateTemp("", "wiberctl-edit-*.yaml") // with mode 0600
+	file, err := os.CreateTemp("", "wiberctl-edit-*.yaml") // only this user can read the file (mode 0600)
 	if err != nil {
 		return fmt.Errorf("create a file to edit: %w", err)
 	}
@@ -188,8 +189,10 @@ func (a *app) openEditor(path, header string, text []byte) ([]byte, error) {
 	return edited, failure
 }
 
-// putEdited sends an edited object. The controller refuses it if the object has changed since it was
-// read. The error is manifests.Errors if the text is invalid.
+// putEdited sends the edited text of an object to the controller. The parameter "read" is the
+// metadata that the object had before the edit. If the object has changed on the controller since
+// then, the controller refuses the request. If the text is invalid, the error has the type
+// manifests.Errors.
 func (s *server) putEdited(ctx context.Context, read *v1alpha1.ObjectMeta, kind string, text []byte) (answer, error) {
 	o, err := manifests.DecodeObject(kind, text)
 	if err != nil {

@@ -10,8 +10,8 @@ import (
 	"github.com/spf13/cobra"
 )
 
-// serverError is a refusal by the controller, with the reason and message of the response. It
-// is printed as kubectl prints it.
+// serverError means that the controller has refused a request. It has the reason and the message
+// from the response, and is printed in the same format as in kubectl.
 type serverError struct {
 	Code    int    // HTTP status
 	Reason  string // NotFound, Conflict, Invalid, …
@@ -40,11 +40,13 @@ func (e *usageError) Error() string {
 	return fmt.Sprintf("%v\nSee '%s --help' for usage.", e.err, e.command)
 }
 
-// helpArgumentKey names a command annotation. Its value is appended to the command's name in the
-// hint "See '... --help' for usage". For example, " topic" gives "wiberctl create topic --help".
+// helpArgumentKey is a key in the Annotations of a cobra command. The annotation's value is
+// appended to the command's name in the hint "See '... --help' for usage". For example, the value "
+// topic" gives "wiberctl create topic --help".
 const helpArgumentKey = "wiber.dev/help-argument"
 
-// usage returns err as a mistake in the use of a command. It returns nil if err is nil.
+// usage wraps err in a usageError, whose message points to the help of cmd. It returns nil if err
+// is nil.
 func usage(cmd *cobra.Command, err error) error {
 	if err == nil {
 		return nil
@@ -57,19 +59,20 @@ func (e *usageError) Unwrap() error { return e.err }
 // errInterrupted means that a signal stopped a command before it was complete.
 var errInterrupted = errors.New("interrupted")
 
-// silentError makes a command fail after the reason has already been printed. If status is 0, the
-// command's usual error status is used.
+// silentError makes a command fail without printing anything, because the reason has already been
+// printed. status is the exit status; 0 selects the status that the command uses for other errors.
 type silentError struct{ status int }
 
 func (silentError) Error() string { return "already reported" }
 
 func (e silentError) ExitCode() int { return e.status }
 
-// errorStatusKey is the annotation that sets a command's exit status for errors. diff needs it,
-// because its status 1 means that there are differences.
+// errorStatusKey is a key in the Annotations of a cobra command. The annotation's value is the
+// status with which the command exits after an error, instead of 1. "wiberctl diff" needs this,
+// because there status 1 means that differences were found.
 const errorStatusKey = "wiber.dev/error-status"
 
-// errorStatus returns the exit status of a command's errors.
+// errorStatus returns the status with which cmd exits after an error.
 func errorStatus(cmd *cobra.Command) int {
 	if status, err := strconv.Atoi(cmd.Annotations[errorStatusKey]); err == nil {
 		return status
@@ -77,8 +80,8 @@ func errorStatus(cmd *cobra.Command) int {
 	return 1
 }
 
-// exitCoder is implemented by errors with an exit status of their own, such as that of a node
-// that must not be restarted.
+// exitCoder is implemented by errors that determine the exit status. For example, a node exits with
+// a special status if it must not be restarted.
 type exitCoder interface{ ExitCode() int }
 
 // report prints err, if any, and returns the exit status. status is the default for errors without
@@ -108,8 +111,9 @@ func printError(w io.Writer, err error) {
 	fmt.Fprintln(w, text)
 }
 
-// fail prints an error about one of several objects and records it. The command continues with the
-// other objects and returns a.failure() at the end.
+// fail is for commands that work on several objects. It prints the error for one object and records
+// that there was a failure. The command then continues with the other objects and returns
+// a.failure() at the end.
 func (a *app) fail(err error) {
 	a.failed = true
 	printError(a.stderr, err)

@@ -17,8 +17,8 @@ import (
 // eventOptions are the flags of events.
 type eventOptions struct {
 	watch bool
-	of    string   // --for, in the form node/n2
-	types []string // --types; empty: all
+	of    string   // the value of --for: the object whose events are printed, such as node/n2
+	types []string // the value of --types; if it is empty, events of all types are printed
 }
 
 // eventsCommand prints events.
@@ -87,7 +87,8 @@ func (o *eventOptions) normalize() error {
 	return nil
 }
 
-// query returns the query for the events of one object, or of all.
+// query returns the URL query that selects the events of the object in --for. Without --for it
+// returns nil, which selects all events.
 func (o *eventOptions) query() url.Values {
 	if o.of == "" {
 		return nil

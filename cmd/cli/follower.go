@@ -16,39 +16,40 @@ import (
 	"github.com/wiber/wiber/manifests/v1alpha1"
 )
 
-// followEvery is the interval at which the nodes are checked.
+// followEvery is how often a follower checks the state of the nodes and clusters.
 const followEvery = 200 * time.Millisecond
 
-// follower produces the output of "wiberctl up". It prints events and, when the clusters are ready,
-// the address of the web page and commands to try (see hint).
+// follower produces the output of "wiberctl up". It prints events as they occur. When the clusters
+// are ready, it prints the hint: a text with the address of the web page and commands to try.
 type follower struct {
 	*app
 	upOptions
 	server   *server
-	clusters map[string]bool // the applied clusters; empty: all
-	joins    bool            // whether "wiberctl up", without -d, uses a controller that was already running
-	existed  bool            // whether the controller already had a cluster
+	clusters map[string]bool // the names of the clusters to report on; if empty, all clusters
+	joins    bool            // true if a controller was already running and -d is not set
+	existed  bool            // whether the controller had a cluster before "wiberctl up" started
 	since    time.Time       // events before this time are not printed
 
-	// The fields below belong to the goroutine of follow.
+	// The fields below are used only by the goroutine that runs the method follow.
 	ready   bool                     // whether the hint was printed
-	almost  bool                     // whether the clusters were ready at the last check
-	waiting map[string]*waitingStart // the starting nodes
-	down    map[string]string        // why each node is not started, as last printed
+	almost  bool                     // whether isSettled was true for all clusters at the last check
+	waiting map[string]*waitingStart // the nodes in the Starting phase, by CLUSTER/NODE
+	down    map[string]string        // the last result of notStarted for each node, to avoid printing it twice
 }
 
-// waitingStart is a starting node.
+// waitingStart records when a node was first seen in the Starting phase, and what was printed about
+// it.
 type waitingStart struct {
 	since  time.Duration
-	reason string // the reason that was last printed
+	reason string // what the node is waiting for, as last printed
 }
 
 // quietStart is how long a node may stay in the Starting phase before "wiberctl up" prints what the
 // node is waiting for.
 const quietStart = 3 * time.Second
 
-// follow prints events until ctx ends, which is not an error. Messages about a lost connection are
-// written to lost.
+// follow prints events until ctx ends, and then returns nil. If the connection to the controller is
+// lost, messages about that go to the writer "lost".
 func (f *follower) follow(ctx context.Context, lost io.Writer) error {
 	ctx, cancel := context.WithCancel(ctx)
 	watched := make(chan error, 1)
@@ -70,8 +71,8 @@ func (f *follower) follow(ctx context.Context, lost io.Writer) error {
 	}
 }
 
-// watchEvents prints events until ctx ends. It also goes through the events that already exist when
-// the watch opens, because some of them may have occurred after up started.
+// watchEvents prints events until ctx ends. It does not skip the events that already exist when it
+// connects, because some of them may have occurred after "wiberctl up" started.
 func (f *follower) watchEvents(ctx context.Context, lost io.Writer) error {
 	w := &watcher{resource: v1alpha1.KindEvent, report: func(changes []change) error {
 		for _, c := range changes {
@@ -103,9 +104,8 @@ func (f *follower) line(at time.Time, object, what string) {
 	fmt.Fprintf(f.stdout, "%s  %-*s  %s\n", at.Local().Format(time.TimeOnly), len("cluster/default"), object, what)
 }
 
-// look checks the clusters once and prints why nodes are not running. Once there is nothing left to
-// wait for (see isSettled), it prints the address of the web page and commands to try (see hint).
-// After that, further calls do nothing.
+// look checks the clusters once and prints why nodes are not running. When there is nothing left to
+// wait for (see isSettled), it prints the hint. After that, further calls do nothing.
 func (f *follower) look(ctx context.Context) error {
 	if f.ready {
 		return nil
@@ -200,14 +200,17 @@ func (f *follower) announce(clusters []v1alpha1.Cluster) {
 	}))
 }
 
-// hint prints the addresses of the web page and for Kafka clients, and commands to try. With --open
-// it also opens the page. serves is set if the cluster accepts messages.
+// hint prints the address of the web page, the addresses for Kafka clients, and commands to try.
+// With --open it also opens the page in a browser. The parameter serves says whether a cluster
+// accepts messages; if not, the commands that publish and read are left out.
 func (f *follower) hint(clusters []v1alpha1.Cluster, serves bool) {
 	program, flag := programName(os.Args[0]), ""
 	if f.server.base != baseOf(controller.DefaultListen) {
 		flag = " --server " + f.server.base
 	}
-	var b strings.Builder // written at once, because events are printed at the same time
+	// Collect the text and write it in one call, so that events from another goroutine do not
+	// appear in the middle of it.
+	var b strings.Builder
 	fmt.Fprintf(&b, "\nThe page is at %s\n", f.server.base)
 	if f.passwordNeeded.Load() {
 		fmt.Fprintf(&b, "It asks for a name and a password: the name is admin, and \"%s password admin\" prints the password\n", program)

@@ -48,14 +48,15 @@ controller restarts.`,
 	return cmd
 }
 
-// found holds objects of one kind, as the controller's JSON.
+// found holds objects of one kind, each as the JSON that the controller sent.
 type found struct {
 	resource resource
 	items    []json.RawMessage
 	one      bool // a single object was requested by name
 }
 
-// get prints the targets that exist. It fails if some do not exist.
+// get prints the objects that targets select. If some of them do not exist, it prints the others
+// and then returns an error.
 func (a *app) get(ctx context.Context, targets []target) error {
 	all, err := a.findAll(ctx, a.controller(), targets)
 	if err != nil {
@@ -69,7 +70,8 @@ func (a *app) get(ctx context.Context, targets []target) error {
 	return a.failure()
 }
 
-// findAll reads the targets. If the controller refuses a request, it calls a.fail and continues.
+// findAll reads the objects that targets select. If the controller refuses a request, findAll
+// reports that with a.fail and continues.
 func (a *app) findAll(ctx context.Context, s *server, targets []target) ([]found, error) {
 	var all []found
 	for _, t := range targets {
@@ -99,7 +101,8 @@ func metaOf(object json.RawMessage) (v1alpha1.ObjectMeta, error) {
 	return o.Metadata, err
 }
 
-// find reads the objects of a target. There may be an error for each name.
+// find reads the objects that t selects. It returns an error for each request that failed; there is
+// one request for each name in t.
 func (s *server) find(ctx context.Context, t target) (found, []error) {
 	f := found{resource: t.resource}
 	var errs []error
@@ -145,8 +148,8 @@ func (a *app) printFound(all []found) error {
 	return printJSON(a.stdout, value)
 }
 
-// combine returns one JSON value: the object if a single one was requested by name, otherwise a
-// list.
+// combine merges the objects into one JSON value. If a single object was requested by name, the
+// value is that object. Otherwise it is a list.
 func combine(all []found) (json.RawMessage, error) {
 	if len(all) == 1 && all[0].one && len(all[0].items) == 1 {
 		return all[0].items[0], nil
@@ -161,7 +164,8 @@ func combine(all []found) (json.RawMessage, error) {
 	return json.Marshal(v1alpha1.NewList(kind, items))
 }
 
-// printTables prints a table for each kind, or only the names.
+// printTables prints a table for each kind of object. If format is "name", it prints only the names
+// instead.
 func (a *app) printTables(all []found, format string) error {
 	all = slices.DeleteFunc(all, func(f found) bool { return len(f.items) == 0 })
 	for i, f := range all {

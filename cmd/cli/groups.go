@@ -55,7 +55,7 @@ func optionalCell(n *uint64) string {
 	return strconv.FormatUint(*n, 10)
 }
 
-// describeGroup returns the output of describe for a consumer group.
+// describeGroup returns the text that "wiberctl describe" prints for a consumer group.
 func describeGroup(item json.RawMessage) (string, error) {
 	var g v1alpha1.ConsumerGroup
 	if err := json.Unmarshal(item, &g); err != nil {

@@ -101,7 +101,8 @@ func historyArguments(cmd *cobra.Command, args []string) error {
 	return arguments(1, 1, "specify a topic: history TOPIC", "one topic at a time")(cmd, args)
 }
 
-// place parses TOPIC or TOPIC@OFFSET. For an offset, it sets the flags to select that one message.
+// place parses an argument of the form TOPIC or TOPIC@OFFSET and returns the topic. If there is an
+// offset, place also changes f to select only the message at that offset.
 func (f *historyFlags) place(text string) (topic string, err error) {
 	topic, offset, one := strings.Cut(text, "@")
 	if !one {
@@ -138,7 +139,8 @@ func (f *historyFlags) options(now time.Time) (client.HistoryOptions, error) {
 	return options, nil
 }
 
-// history prints the messages as they arrive, so that memory does not grow with their number.
+// history prints each message as soon as it arrives, so that memory use does not grow with the
+// number of messages.
 func (a *app) history(ctx context.Context, topic, node string, options client.HistoryOptions, match func(*wire.Message) bool) error {
 	c, q, err := a.dial(ctx, node, client.Options{Timeout: historyTimeout})
 	if err != nil {
@@ -158,7 +160,7 @@ func (a *app) history(ctx context.Context, topic, node string, options client.Hi
 	}
 	p := &printer{out: a.stdout, format: a.output}
 	printed, next, err := s.each(ctx, options, p.message)
-	a.stdout.flush() // before the messages on standard error
+	a.stdout.flush() // so that the output appears before the notes on standard error
 	switch {
 	case err != nil:
 		return inFlags(err)
@@ -177,8 +179,8 @@ func (a *app) history(ctx context.Context, topic, node string, options client.Hi
 	return nil
 }
 
-// search finds messages in the history of a topic. It filters on the client: most of the time goes
-// into reading the messages, so filtering on the node would not be faster.
+// search finds messages in the history of a topic. The messages are filtered in wiberctl. Filtering
+// on the node would not be faster, because most of the time is spent reading them.
 //
 // Even a search for one key reads all partitions. Messages with the same key can be in several
 // partitions if partitions were added or a publisher chose the partition.
@@ -209,12 +211,13 @@ func matching(key string, hasKey bool, expression string) (func(*wire.Message) b
 	}, nil
 }
 
-// each calls take for the matching messages. It returns their number, and the position after the last
-// one.
+// each calls the function take for every matching message. It returns the number of these messages,
+// and the position at which a later read can continue.
 func (s *search) each(ctx context.Context, options client.HistoryOptions, take func(*wire.Message)) (n uint64, next wire.Position, err error) {
 	limit := options.Limit
 	if s.match != nil {
-		options.Limit = 0 // the node would also count messages that do not match
+		// Apply the limit in the loop below. The node would also count messages that do not match.
+		options.Limit = 0
 	}
 	h := s.client.History(ctx, s.topic, options)
 	defer h.Close()
@@ -232,9 +235,10 @@ func (s *search) each(ctx context.Context, options client.HistoryOptions, take f
 	return n, h.End().Next, h.Err()
 }
 
-// newest returns options that select the last options.Last matching messages. The node cannot do
-// this, because it would also count messages that do not match. If the output is in oldest-first
-// order, this method reads backwards from the end to find the position at which the output starts.
+// newest returns options that select the newest N matching messages, where N is options.Last. The
+// node cannot select them, because it would also count messages that do not match. If the messages
+// are to be printed oldest first, newest reads backwards from the end of the range to find the
+// first one to print.
 func (s *search) newest(ctx context.Context, options client.HistoryOptions) (client.HistoryOptions, error) {
 	last := options.Last
 	options.Last = 0

@@ -16,7 +16,8 @@ import (
 // maxSASLBytes limits the size of a response during a login.
 const maxSASLBytes = 64 << 10
 
-// errKafkaLogin is wrapped by the error for a login that the Kafka port refuses.
+// errKafkaLogin means that the Kafka port has refused a login. It is returned wrapped, with the
+// reason.
 var errKafkaLogin = errors.New("the Kafka port refused the login")
 
 // isLockedOut reports whether a connection failed for a reason that a retry cannot fix.
@@ -24,11 +25,13 @@ func isLockedOut(err error) bool {
 	return errors.Is(err, errKafkaLogin) || errors.As(err, new(*certificateError))
 }
 
-// connectKafka connects to a Kafka port and logs in with SASL/PLAIN. It decides for each connection
-// whether to log in, because a node on loopback may name other nodes that require a password.
+// connectKafka connects to a Kafka port and logs in with SASL/PLAIN if necessary. It decides this
+// for each connection: a node on loopback may need no password, but may refer the client to other
+// nodes that do.
 //
-// The Kafka port does not say whether it requires a password, so the caller must first make a request
-// in the text protocol, which does.
+// The Kafka port does not tell a client whether a password is required, but the text protocol does.
+// So the caller must first make a request in the text protocol, which sets a.passwordNeeded if the
+// node asks for a password.
 func (a *app) connectKafka(ctx context.Context, network, address string) (net.Conn, error) {
 	conn, err := a.connect(ctx, network, address)
 	if err != nil {
@@ -74,7 +77,8 @@ func logInWithSASL(conn net.Conn, name, password string) error {
 	return fmt.Errorf("%w: Kafka error %d", errKafkaLogin, result.ErrorCode)
 }
 
-// askKafka sends a request and reads its response. The request's version must have no tagged fields.
+// askKafka sends a request and reads its response. req must use a version of the Kafka protocol
+// without tagged fields, because askKafka cannot parse them in the header of the response.
 func askKafka(conn net.Conn, req kmsg.Request, resp kmsg.Response) error {
 	if _, err := conn.Write(kmsg.NewRequestFormatter(kmsg.FormatterClientID("wiberctl")).AppendRequest(nil, req, 0)); err != nil {
 		return fmt.Errorf("log in: %w", err)

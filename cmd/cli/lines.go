@@ -14,8 +14,9 @@ import (
 	"github.com/wiber/wiber/topics/wire"
 )
 
-// lines returns a function that returns the next message from stdin, or io.EOF at the end. m is the
-// template for all messages.
+// lines returns a function that reads one line from stdin per call and returns it as a message. At
+// the end of the input, the function returns io.EOF. Fields that a line does not provide are copied
+// from m.
 func (f *pubFlags) lines(m client.Message, stdin io.Reader) func() (client.Message, error) {
 	if !f.json {
 		separator := []byte(strings.ReplaceAll(f.separator, `\t`, "\t"))
@@ -131,12 +132,13 @@ type outcome struct {
 	id string
 }
 
-// The type copied detects lines of "pub --json" that the topic dropped because an earlier line had
-// the same id. A receipt that says "duplicate" is not enough to detect this: a previous run or a
-// retry may have stored this very line. But if two lines of this run get the same offset, one of
+// The type copied detects a line of "pub --json" that the topic dropped because an earlier line had
+// the same id. A receipt that says "duplicate" does not prove this, because a previous run or a
+// retry may have stored that same line. But if two lines of this run get the same offset, one of
 // them was dropped.
 //
-// It is a bit set of the offsets seen so far, allocated in blocks.
+// The map is a bit set of the offsets that this run has received so far. Each entry covers
+// blockOffsets consecutive offsets of one partition.
 type copied map[offsetBlock]*[blockOffsets / 64]uint64
 
 type offsetBlock struct {

@@ -101,7 +101,8 @@ func (o *logOptions) check(args []string, now time.Time) error {
 	if err != nil {
 		return fmt.Errorf("--since: %w", err)
 	}
-	// Convert to an absolute time, so that it means the same if the request is sent again.
+	// Convert --since to an absolute time. A relative time would mean a later moment if the request
+	// is sent again.
 	o.since = at.UTC().Format(time.RFC3339Nano)
 	return nil
 }
@@ -178,7 +179,7 @@ func (a *app) followLog(ctx context.Context, k *keeper, o logOptions, from logSo
 		return k.server.open(ctx, from.path(), query)
 	}
 	return k.keep(ctx, open, func(body io.Reader) error {
-		defer a.stdout.flush() // before the message about the lost connection
+		defer a.stdout.flush() // so that the lines appear before the message about a lost connection
 		lines := newLogLines(body)
 		for {
 			line, err := lines.next()
@@ -199,13 +200,14 @@ func (a *app) followLog(ctx context.Context, k *keeper, o logOptions, from logSo
 // resumePoint is the position in a log after the last printed line.
 type resumePoint struct {
 	last  time.Time // the timestamp of the last line that had one
-	since [][]byte  // the lines printed since that timestamp first appeared
-	// After a reconnect the controller sends those lines a second time. again counts how many of
-	// them have arrived so far. It becomes -1 when the first new line arrives.
+	since [][]byte  // the lines printed from the first line with that timestamp onwards
+	// After a reconnect, the controller sends the lines in the field "since" a second time. The
+	// field "again" counts how many of them have arrived so far. It becomes -1 when the first new
+	// line arrives.
 	again int
 }
 
-// maxResumeLines limits the memory of a resumePoint.
+// maxResumeLines is the maximum number of lines in resumePoint.since. It limits memory use.
 const maxResumeLines = 1000
 
 // resume changes query so that the log continues at p.
@@ -220,7 +222,8 @@ func (p *resumePoint) resume(query url.Values) {
 	query.Set("resume", p.last.UTC().Format(time.RFC3339Nano))
 }
 
-// printed records a line, and reports whether it was printed before.
+// printed reports whether a line was already printed before a reconnect. If not, it records the
+// line as printed.
 func (p *resumePoint) printed(line []byte) bool {
 	if p.again >= 0 {
 		if p.again < len(p.since) && bytes.Equal(p.since[p.again], line) {
@@ -228,8 +231,9 @@ func (p *resumePoint) printed(line []byte) bool {
 			return true
 		}
 		if p.again < len(p.since) && bytes.HasPrefix(line, []byte("--- ")) {
-			// The controller is still resending lines that were printed before the reconnect. A
-			// restart marker among them is old too, so skip it.
+			// A line that starts with "--- " marks a restart of the node. The controller is still
+			// resending lines that were printed before the reconnect, so this marker is old too.
+			// Skip it.
 			return true
 		}
 		p.again = -1
@@ -243,8 +247,8 @@ func (p *resumePoint) printed(line []byte) bool {
 	return false
 }
 
-// logSources returns a source for each node. The prefix is the node's name, and includes the
-// cluster if there are several clusters.
+// logSources returns a logSource for each node. Its prefix has the node's name and, if there are
+// several clusters, also the cluster's name.
 func logSources(nodes []v1alpha1.Node, colours bool) (sources []logSource) {
 	several := slices.ContainsFunc(nodes, func(n v1alpha1.Node) bool { return n.Namespace != nodes[0].Namespace })
 	for i := range nodes {
@@ -261,11 +265,12 @@ func logSources(nodes []v1alpha1.Node, colours bool) (sources []logSource) {
 	return sources
 }
 
-// nameColours are the terminal colours of the names: cyan, yellow, green, magenta, blue.
+// nameColours are the ANSI colour codes for the node names in front of log lines: cyan, yellow,
+// green, magenta, blue.
 var nameColours = []int{36, 33, 32, 35, 34}
 
-// mergeLogs prints the existing lines of the logs, merged by time. A line without a timestamp stays
-// after the line before it.
+// mergeLogs prints the existing lines of the logs, merged by time. A line without a timestamp is
+// printed directly after the previous line of the same log.
 func (a *app) mergeLogs(ctx context.Context, o logOptions, sources []logSource) error {
 	type reading struct {
 		logSource
@@ -282,7 +287,9 @@ func (a *app) mergeLogs(ctx context.Context, o logOptions, sources []logSource) 
 	for _, from := range sources {
 		body, err := a.controller().open(ctx, from.path(), o.query(from.cluster))
 		if code := refusalCode(err); from.prefix != "" && (code == http.StatusNotFound || code == http.StatusServiceUnavailable) {
-			printError(a.stderr, err) // one of several nodes has no log, or is down on another machine
+			// The logs of all nodes were requested, and this node has no log, or it is on another
+			// machine and is down. Report that, and continue with the other nodes.
+			printError(a.stderr, err)
 			continue
 		}
 		if err != nil {
@@ -316,7 +323,8 @@ type logLines struct {
 
 func newLogLines(r io.Reader) *logLines { return &logLines{r: bufio.NewReaderSize(r, 128<<10)} }
 
-// next returns a line without its line break, valid until the next call, or io.EOF.
+// next returns the next line without its line break, or io.EOF at the end. The line is valid only
+// until the next call.
 func (l *logLines) next() ([]byte, error) {
 	line, err := l.r.ReadSlice('\n')
 	if err != nil && !errors.Is(err, bufio.ErrBufferFull) && (len(line) == 0 || !errors.Is(err, io.EOF)) {
@@ -328,8 +336,8 @@ func (l *logLines) next() ([]byte, error) {
 	return bytes.TrimSuffix(line, []byte("\n")), nil
 }
 
-// printLog prints a line of a log. at is the line's timestamp or, if it has none, the most recent
-// one.
+// printLog prints a line of a log. The parameter "at" is the line's timestamp. For a line without a
+// timestamp, it is the last timestamp before that line.
 func (a *app) printLog(o logOptions, from logSource, line []byte, at time.Time) {
 	b := []byte(from.prefix)
 	if o.timestamps {

@@ -7,8 +7,9 @@ import (
 	"testing"
 )
 
-// After a reconnect, the controller resends the log from the last timestamp that was printed,
-// including restart markers. The lines that were already printed must be skipped.
+// After a reconnect, the controller resends the log, starting at the last timestamp that was
+// printed. It also resends the lines that mark restarts of the node, such as "--- new ---". The
+// lines that were already printed must be skipped. In the test cases, "|" ends a line.
 func TestResumedLogRepeatsNoLines(t *testing.T) {
 	const old, fresh = "time=2026-11-22T10:00:01.000Z msg=1|trace|", "time=2026-11-22T10:00:02.000Z msg=2|"
 	for _, c := range []struct{ first, resume, again, want string }{

@@ -18,10 +18,11 @@ const messageOutputs = "json value"
 type printer struct {
 	out    *output
 	format string // "", json or value
-	line   []byte // reused for each line
+	line   []byte // a buffer that is reused for each line
 }
 
-// message prints a message: only its value, a JSON object, or readable text.
+// message prints m. Depending on p.format, it prints only the value, a JSON object, or readable
+// text.
 func (p *printer) message(m *wire.Message) {
 	b := p.line[:0]
 	switch p.format {
@@ -65,7 +66,7 @@ func (p *printer) print(line []byte) {
 	p.out.print(p.line)
 }
 
-// receipt prints a receipt: a JSON object, or readable text.
+// receipt prints r as a JSON object or as readable text, depending on p.format.
 func (p *printer) receipt(r *wire.Receipt) {
 	if p.format == "json" {
 		p.print(r.AppendJSON(p.line[:0]))
@@ -105,8 +106,8 @@ func appendField(b []byte, name string, value []byte) []byte {
 	return appendText(b, value)
 }
 
-// appendText appends text. It uses a quoted Go string if a terminal cannot show the text on one
-// line.
+// appendText appends text to b. If a terminal could not show the text on one line, it is appended
+// as a quoted Go string.
 func appendText(b, text []byte) []byte {
 	hidden := func(r rune) bool { return !unicode.IsPrint(r) && r != '\t' }
 	if !utf8.Valid(text) || bytes.ContainsFunc(text, hidden) {

@@ -75,7 +75,8 @@ a key file with "openssl rand -hex 32", copy it to each machine, and specify it 
 	return cmd
 }
 
-// node runs one node of the cluster in the file. named is set if the user gave --config.
+// node runs the node f.id of the cluster that the file f.config declares. The parameter named is
+// true if the user gave --config.
 func (a *app) node(ctx context.Context, f nodeFlags, named bool) error {
 	cluster, err := a.nodeCluster(ctx, f.config, named)
 	if err != nil {
@@ -113,7 +114,7 @@ func (a *app) node(ctx context.Context, f nodeFlags, named bool) error {
 	defer console.close()
 	defer console.watch(a.clock)()
 	o.Logger = slog.New(slog.NewTextHandler(console, nil))
-	path, _ := config.Path(f.config) // nodeCluster has checked it
+	path, _ := config.Path(f.config) // nodeCluster would have failed if the path were invalid
 	read := func() (*v1alpha1.Cluster, error) { return a.nodeCluster(context.WithoutCancel(ctx), path, true) }
 	permissions := newAccessFile(cluster, path, read, o.Logger.With("node", f.id))
 	defer permissions.watch(a.clock)()
@@ -124,22 +125,24 @@ func (a *app) node(ctx context.Context, f nodeFlags, named bool) error {
 	return err
 }
 
-// limitMemory configures the garbage collector, unless GOMEMLIMIT or GOGC do.
+// limitMemory sets the memory limit and the frequency of the garbage collector. A setting that the
+// user has made with the environment variable GOMEMLIMIT or GOGC is left unchanged.
 func limitMemory(limit v1alpha1.Size) {
 	if os.Getenv("GOMEMLIMIT") == "" {
 		debug.SetMemoryLimit(int64(limit))
 	}
 	if os.Getenv("GOGC") == "" {
-		// Collect garbage more often than Go's default of 100, to save memory. This is cheap,
-		// because most of the heap is messages, which contain no pointers.
+		// Collect garbage more often than with Go's default of GOGC=100, to save memory. This is
+		// cheap, because most of the heap is messages, which contain no pointers.
 		debug.SetGCPercent(75)
 	}
 }
 
-// nodeKey reads the cluster's key. Without --key-file it uses the key in the controller's state
-// folder, and creates that file if it is missing. If the other nodes are on other machines or
-// already use a key, they would not share a newly created one, so a missing file is an error in
-// those cases.
+// nodeKey reads the cluster's key. Without --key-file it uses the key file in the controller's
+// state folder, and creates that file if it is missing.
+//
+// In two cases a missing file is an error instead, because the other nodes would not have the new
+// key: if they are on other machines, or if they already use a key.
 func (a *app) nodeKey(ctx context.Context, c *v1alpha1.Cluster, root, id string) (*key.Key, error) {
 	path, err := a.settings.KeyFile()
 	if err != nil {
@@ -175,7 +178,7 @@ func (a *app) nodeKey(ctx context.Context, c *v1alpha1.Cluster, root, id string)
 	return k, nil
 }
 
-// formed reports whether any node in the data root has already joined the cluster, which means that
+// formed reports whether any node with a folder under root has already joined the cluster. If so,
 // the nodes already have a key.
 func formed(c *v1alpha1.Cluster, root string) (bool, error) {
 	for _, n := range c.Spec.Nodes {
@@ -202,8 +205,9 @@ func formed(c *v1alpha1.Cluster, root string) (bool, error) {
 	return false, nil
 }
 
-// nodeCluster reads the cluster in a file. If the user named no file and the default one does not
-// exist, it returns the built-in cluster.
+// nodeCluster reads the cluster from the file at path. The parameter named is false if path is only
+// the default of --config. In that case, if the file does not exist, nodeCluster returns the
+// built-in cluster.
 func (a *app) nodeCluster(ctx context.Context, path string, named bool) (*v1alpha1.Cluster, error) {
 	var documents []manifests.Document
 	var err error
@@ -251,11 +255,12 @@ func nodeIDs(c *v1alpha1.Cluster) []string {
 //
 // The first write renames any existing log and opens a new one. A node writes nothing until it has
 // locked its folder, so it never renames the log of a running process. The console also starts a
-// new file when the log reaches the limit, or when another program renames it (see watch).
+// new file when the log reaches the size limit, or when another program renames the log (see
+// watch).
 type console struct {
 	out   io.Writer
 	path  string
-	limit int64 // in bytes
+	limit int64 // the maximum size of the log, in bytes
 
 	mu     sync.Mutex // guards the fields below
 	opened bool
@@ -288,7 +293,7 @@ func (c *console) useLocked(file *os.File) error {
 	return nil
 }
 
-// rotateLocked starts a new log if this one has reached the limit.
+// rotateLocked starts a new log file if the current one has reached the size c.due.
 func (c *console) rotateLocked() error {
 	st, err := c.log.Stat()
 	if err != nil || st.Size() < c.due {
@@ -302,9 +307,9 @@ func (c *console) rotateLocked() error {
 	return c.continueLocked(next)
 }
 
-// continueLocked switches the log to the file next. When a controller has started the node, c.out
-// is the log file itself. In that case continueLocked redirects the file descriptor of c.out to
-// next, and does the same for standard output and standard error if they point to the old log.
+// continueLocked switches the log to the file "next". When a controller has started the node, c.out
+// is the log file itself. In that case continueLocked redirects the file descriptor of c.out to the
+// new file. It also redirects standard output and standard error if they point to the old file.
 func (c *console) continueLocked(next *os.File) error {
 	var err error
 	if c.log != c.out {

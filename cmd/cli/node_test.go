@@ -16,8 +16,9 @@ import (
 	"github.com/wiber/wiber/controller/proc"
 )
 
-// A node's log is rotated while the node writes to it, whether it runs in a terminal or under a
-// controller.
+// The console rotates a node's log while several goroutines write to it, and every line ends up in
+// the log files exactly once. This holds both for a node in a terminal and for a node that a
+// controller has started.
 func TestConsoleRotatesWithoutLosingLines(t *testing.T) {
 	for _, terminal := range []bool{true, false} {
 		path := filepath.Join(t.TempDir(), "logs", "console.log")
@@ -83,7 +84,8 @@ func TestConsoleRotatesWithoutLosingLines(t *testing.T) {
 	}
 }
 
-// A log that cannot be rotated keeps growing, and is rotated later.
+// If the log cannot be rotated, the console warns once and keeps writing to the same file. It tries
+// again when the file has grown further, and succeeds if the cause of the failure is gone.
 func TestConsoleWhenRotationFails(t *testing.T) {
 	path := filepath.Join(t.TempDir(), "console.log")
 	out, err := proc.OpenLog(path)

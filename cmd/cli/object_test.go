@@ -45,7 +45,7 @@ func TestTimeoutOfApplyIsForEachObject(t *testing.T) {
 		name       string
 		controller delayedController
 		err        string
-		took       time.Duration // expected duration of send, and of preview
+		took       time.Duration // how long app.send is expected to take, and likewise app.dryRun
 	}{
 		{"slow", delayedController{time.Second, http.StatusOK, `{}`}, "", 100 * time.Second},
 		{"hanging", delayedController{time.Hour, http.StatusOK, `{}`}, "http://controller did not answer within 5s", 5 * time.Second},

@@ -47,8 +47,8 @@ func printJSONPath(w io.Writer, template string, value []byte) error {
 	return err
 }
 
-// numbers converts each json.Number in value, so that jsonpath filters can compare it. Integers
-// become int64, which prints them exactly; other numbers become float64.
+// numbers converts each json.Number in value to a Go number, so that jsonpath filters can compare
+// it. Integers become int64, so that they are printed exactly. Other numbers become float64.
 func numbers(value any) any {
 	switch v := value.(type) {
 	case json.Number:
@@ -69,7 +69,8 @@ func numbers(value any) any {
 	return value
 }
 
-// relaxed adds the braces and the first dot that a template may omit.
+// relaxed completes a template that was written without braces or without its first dot. For
+// example, "status.phase" becomes "{.status.phase}".
 func relaxed(template string) string {
 	if strings.Contains(template, "{") {
 		return template

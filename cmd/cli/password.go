@@ -57,14 +57,17 @@ key changes.`,
 	return cmd
 }
 
-// hasNoLine reports whether a name is known to be missing in spec.access. It asks the controller, or
-// the nodes in --nodes. It returns false if they do not respond.
+// hasNoLine reports whether the cluster's spec.access has no entry for the client with this name.
+// It asks the controller, or the nodes in --nodes. If they do not respond, it returns false.
 func (a *app) hasNoLine(ctx context.Context, name, password string) bool {
 	ctx, cancel := context.WithTimeout(ctx, helloTimeout)
 	defer cancel()
 	if nodes, _ := a.settings.Nodes(); len(nodes) > 0 {
 		if login, _ := a.settings.Login(); login != "" {
-			return false // connect does not check that the nodes have our key, so do not send the password
+			// When a login is configured, a.connect does not always check that the nodes use the
+			// key from which the password was derived. Do not send the password to nodes that may
+			// belong to another user.
+			return false
 		}
 		return slices.ContainsFunc(nodes, func(address string) bool { return a.isDenied(ctx, address, name, password) })
 	}
@@ -75,7 +78,8 @@ func (a *app) hasNoLine(ctx context.Context, name, password string) bool {
 	})
 }
 
-// isDenied reports whether a node accepts a login, but gives it no permissions.
+// isDenied reports whether the node at address accepts the name and password, but gives that client
+// no permissions.
 func (a *app) isDenied(ctx context.Context, address, name, password string) bool {
 	conn, err := a.connect(ctx, "tcp", address)
 	if err != nil {
@@ -96,7 +100,7 @@ func (a *app) isDenied(ctx context.Context, address, name, password string) bool
 	return false
 }
 
-// describeRule returns permissions in words: "read logs.* and write orders".
+// describeRule returns the permissions of a rule in words, such as "read logs.* and write orders".
 func describeRule(rule access.Rule) string {
 	var parts []string
 	if len(rule.Read) > 0 {
@@ -108,8 +112,8 @@ func describeRule(rule access.Rule) string {
 	return strings.Join(parts, " and ")
 }
 
-// keyFile returns the path of the key file: --key-file, or the one that the controller of the state
-// folder uses.
+// keyFile returns the path of the key file. This is the value of --key-file if it is set. Otherwise
+// it is the key file that belongs to the controller's state folder.
 func (a *app) keyFile() (string, error) {
 	if path, err := a.settings.KeyFile(); path != "" || err != nil {
 		return path, err
@@ -138,7 +142,8 @@ func (e *noKeyError) Error() string {
 	return fmt.Sprintf("key file %s does not exist: run this command in the folder in which the cluster was started, or specify the file with --key-file or WIBER_KEY_FILE", e.path)
 }
 
-// login returns the name and password with which all commands log in. It is an access.Login.
+// login returns the name and password with which all commands log in. The method is used as an
+// access.Login function.
 func (a *app) login() (name, password string, err error) {
 	a.passwordNeeded.Store(true)
 	login, err := a.settings.Login()

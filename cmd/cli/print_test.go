@@ -124,7 +124,8 @@ func TestJSONPath(t *testing.T) {
 	}
 }
 
-// Protocol options in a node's error are rewritten as flags.
+// A node's error may mention options of the text protocol, such as read=local. wiberctl shows the
+// corresponding flags instead, such as --read local.
 func TestErrorsOfNodesContainFlags(t *testing.T) {
 	for text, want := range map[string]string{
 		"try again, or ask with read=local":    "NO_QUORUM try again, or ask with --read local",
@@ -188,8 +189,10 @@ func TestNodeRow(t *testing.T) {
 		Spec:       v1alpha1.NodeObjectSpec{NodeSpec: v1alpha1.NodeSpec{ID: "n2", Host: "10.0.0.2", Port: 9102, PeerPort: 9202, HTTPPort: 9302, KafkaPort: 9402}},
 		Status: v1alpha1.NodeStatus{
 			Phase: v1alpha1.NodeCrashLoopBackOff, Reason: "exit code 1", Restarts: 3, Term: 7, Commit: 1201, Lag: 2,
-			NextStart:       &v1alpha1.MicroTime{Time: now.Add(14 * time.Second)},
-			LastTermination: &v1alpha1.Termination{At: v1alpha1.MicroTime{Time: now.Add(-time.Second)}}, // the RESTARTS column must show the age of RestartedAt, not of this time
+			NextStart: &v1alpha1.MicroTime{Time: now.Add(14 * time.Second)},
+			// This time differs from RestartedAt on purpose: the RESTARTS column must show the age
+			// of RestartedAt.
+			LastTermination: &v1alpha1.Termination{At: v1alpha1.MicroTime{Time: now.Add(-time.Second)}},
 			RestartedAt:     &v1alpha1.MicroTime{Time: now.Add(-12 * time.Second)},
 			DataDir:         "/data/n2",
 			Conditions:      []v1alpha1.Condition{{Type: v1alpha1.NodeReady, Status: v1alpha1.ConditionFalse, ObservedGeneration: 3}},
@@ -277,8 +280,8 @@ func TestConditionOfAnOlderSpecIsUnknown(t *testing.T) {
 	}
 }
 
-// If a cluster is not ready although its nodes are, the state that is printed for it is the Reason
-// field of its Ready condition.
+// A cluster can be not ready although all of its nodes are ready. The printed state of such a
+// cluster is the Reason field of its Ready condition.
 func TestClusterStateIsTheReasonOfACondition(t *testing.T) {
 	c := &v1alpha1.Cluster{Status: v1alpha1.ClusterStatus{Conditions: []v1alpha1.Condition{
 		{Type: v1alpha1.ClusterReady, Status: v1alpha1.ConditionFalse, Reason: v1alpha1.EventKeysDiffer},

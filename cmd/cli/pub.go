@@ -18,15 +18,16 @@ import (
 )
 
 const (
-	// pubInFlight is the maximum number of sent messages without a printed receipt.
+	// pubInFlight limits how many messages pub may have sent without having handled their outcomes
+	// yet, for example by printing their receipts.
 	pubInFlight = 8192
-	// unanswered is the maximum number of sent messages without a response. The cluster remembers
-	// only this many receipts per producer. Staying within that limit ensures that a retried
-	// message still gets a receipt with its offset.
+	// unanswered is the maximum number of sent messages that are waiting for a response. The
+	// cluster remembers only this many receipts per producer. Staying within that limit ensures
+	// that a retried message still gets a receipt with its offset.
 	unanswered = 1000
-	// leaderTimeout is how long a node waits for a leader before it returns an error. It is shorter
-	// than the default of client.Options.Stall, so the client does not mistake a waiting node for a
-	// dead one.
+	// leaderTimeout is how long a node waits for a leader before it returns an error. The client
+	// gives up on a silent node after client.Options.Stall. leaderTimeout is shorter than the
+	// default of that option, so that the client does not mistake a waiting node for a dead one.
 	leaderTimeout = 4 * time.Second
 	// pubDeadline is how long a publish is retried.
 	pubDeadline = time.Minute
@@ -139,14 +140,15 @@ func (f *pubFlags) arguments(_ *cobra.Command, args []string) error {
 	return nil
 }
 
-// fromStdin reports whether the messages come from standard input. A "-" after "--" is literal
-// text.
+// fromStdin reports whether the messages come from standard input. The argument "-" normally
+// selects standard input, but after "--" it is the text to publish.
 func (f *pubFlags) fromStdin(cmd *cobra.Command, args []string) bool {
 	dash := cmd.ArgsLenAtDash()
 	return len(args) == 1 || args[1] == "-" && (dash < 0 || dash > 1)
 }
 
-// message checks the flags and returns the template for all messages.
+// message checks the flags and returns a message with the topic, key, id and headers that the
+// command line specifies. All published messages start as copies of it.
 func (f *pubFlags) message(topic string, fromStdin bool) (client.Message, error) {
 	m := client.Message{Topic: topic}
 	switch {
@@ -226,7 +228,7 @@ func (a *app) pub(ctx context.Context, f pubFlags, topic string, next func() (cl
 	refused := 0
 	watched := several && isTerminal(a.stderr) && !isTerminal(a.stdin)
 	var bar *progress
-	// Show a progress line only if no receipts are printed to the terminal. If they are, they
+	// Show a progress line only if no receipts are printed to the terminal, because receipts
 	// already show the progress.
 	if watched && (f.quiet || !isTerminal(a.stdout.w)) {
 		bar = &progress{w: a.stderr, clock: a.clock, start: start, what: noun + "s acknowledged"}
@@ -265,7 +267,8 @@ func (a *app) pub(ctx context.Context, f pubFlags, topic string, next func() (cl
 	if err := out.drain(ctx, a.clock, take, look); err != nil {
 		return err
 	}
-	a.stdout.flush() // before the messages on standard error
+	// Write out the buffered receipts, so that they appear before any text on standard error.
+	a.stdout.flush()
 	if ctx.Err() != nil {
 		return fmt.Errorf("interrupted: %ss acknowledged: %d, sent with unknown outcome: %d", noun, sum.Messages, len(out.tokens))
 	}
@@ -293,7 +296,8 @@ func (a *app) pub(ctx context.Context, f pubFlags, topic string, next func() (cl
 	return nil
 }
 
-// refusedShown is the maximum number of refused messages that are printed.
+// refusedShown is the maximum number of errors that pub prints for messages with duplicate ids.
+// Further such errors are only counted.
 const refusedShown = 10
 
 // isDuplicateID reports whether a message was refused because of its id. pub continues after such
@@ -302,21 +306,23 @@ func isDuplicateID(err error) bool {
 	return errors.Is(err, client.ErrReused) || errors.Is(err, errRepeated)
 }
 
-// sending is the state that pub's two goroutines share.
+// sending is the state that the two goroutines of pub share. One sends the messages, and the other
+// handles their outcomes.
 type sending struct {
 	tokens chan struct{} // holds a token for each sent message whose outcome is not yet handled
 	// resultc delivers the outcomes in order. It has the same capacity as tokens, so sending to it
 	// never blocks. It is never closed.
 	resultc chan outcome
 	endc    chan struct{} // closed when the last outcome is in resultc
-	// err is the reason why sending ended early. If the producer rejected a message, the field "at"
-	// holds the number of that message, starting at 1; for other errors it is 0. Both fields are
-	// valid once endc is closed.
+	// err is the reason why sending ended early. If producer.Send returned the error, the field
+	// "at" holds the number of the message that failed, counted from 1. For other errors, "at" is
+	// 0. Both fields may be read only after endc is closed.
 	err error
 	at  int
 }
 
-// send starts a goroutine that sends the messages from next until io.EOF or until ctx ends.
+// send starts a goroutine that calls next repeatedly and sends each message that it returns. The
+// goroutine stops at io.EOF, after an error, or when ctx ends.
 func send(ctx context.Context, producer *client.Producer, next func() (client.Message, error)) *sending {
 	out := &sending{
 		tokens:  make(chan struct{}, pubInFlight),
@@ -334,7 +340,7 @@ func send(ctx context.Context, producer *client.Producer, next func() (client.Me
 	return out
 }
 
-// run sends the messages from next. It returns nil at io.EOF.
+// run sends the messages that next returns. When next returns io.EOF, run returns nil.
 func (out *sending) run(ctx context.Context, producer *client.Producer, next func() (client.Message, error)) error {
 	for n := 1; ; n++ {
 		m, err := next()
@@ -357,8 +363,8 @@ func (out *sending) run(ctx context.Context, producer *client.Producer, next fun
 	}
 }
 
-// drain calls take for each outcome until all are handled, take fails or ctx ends. It also calls
-// look periodically.
+// drain calls take for each outcome. It returns when all outcomes are handled, when take returns an
+// error, or when ctx ends. While it runs, it also calls look periodically.
 func (out *sending) drain(ctx context.Context, clock timesvc.Clock, take func(outcome) error, look func()) error {
 	ticker := clock.NewTicker(quietFor / 4)
 	defer ticker.Stop()
@@ -370,7 +376,7 @@ func (out *sending) drain(ctx context.Context, clock timesvc.Clock, take func(ou
 			}
 		case <-ticker.C():
 			look()
-		case <-ctx.Done(): // do not wait for the other goroutine
+		case <-ctx.Done(): // do not wait for the sender, which may be blocked reading input
 			ended = true
 		case <-out.endc:
 			ended = true
@@ -393,9 +399,10 @@ func (out *sending) behind(ctx context.Context, producer *client.Producer) (stor
 	return stored
 }
 
-// outcomeError adds the message's number to its error. All earlier messages are acknowledged,
-// because outcomes arrive in order. behind is the number of later messages that may have been
-// stored.
+// outcomeError returns the error of a failed message. If pub was publishing several messages, the
+// error also tells the user which message failed and what happened to the others. All earlier
+// messages are acknowledged, because outcomes arrive in order. The argument behind is the number of
+// later messages that may have been stored.
 func outcomeError(r client.Result, noun string, several bool, behind int) error {
 	if !several {
 		return r.Err

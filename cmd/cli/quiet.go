@@ -16,7 +16,7 @@ import (
 const (
 	// quietFor is how long a command waits for a response before it prints why there is none.
 	quietFor = 2 * time.Second
-	// quietLook is the timeout for checking the nodes to find out why there is no response.
+	// quietLook is how long quiet.why waits for the nodes when it checks which of them respond.
 	quietLook = time.Second
 )
 
@@ -26,25 +26,27 @@ type quiet struct {
 	*app
 	client    *client.Client
 	addresses []string
-	limit     time.Duration    // how long the client retries; 0: forever
-	producer  *client.Producer // set only by pub
+	limit     time.Duration    // how long the client retries; 0 means forever
+	producer  *client.Producer // nil in every command except pub
 	stall     stall
 }
 
 // stall is the current period without a response.
 type stall struct {
-	since    time.Duration // when quiet.look last saw a publish finish, or saw that none was pending
-	outcomes int           // the number of finished publishes at that time
-	printed  string        // the reason that was last printed
+	// since is when the period began. That is the last time at which quiet.look found that another
+	// publish had finished or that no publish was pending.
+	since    time.Duration
+	outcomes int    // how many publishes had finished when the period began
+	printed  string // the reason that was last printed
 }
 
-// soon starts a timer. When it fires, after the duration quietFor, it prints why there is no
-// response. Call the returned function to cancel the timer when a response arrives.
+// soon starts a timer that prints why there is no response after the duration quietFor. When a
+// response arrives, call the returned function to cancel the timer.
 func (q *quiet) soon(ctx context.Context) (answered func() bool) {
 	return q.clock.AfterFunc(quietFor, func() { q.say(ctx) }).Stop
 }
 
-// say prints why there is no response, unless it has printed the same reason before.
+// say prints why there is no response, unless the reason is the same as the last one printed.
 func (q *quiet) say(ctx context.Context) {
 	if why := q.why(ctx); why != q.stall.printed && ctx.Err() == nil {
 		q.stall.printed = why
@@ -56,9 +58,9 @@ func (q *quiet) say(ctx context.Context) {
 	}
 }
 
-// look prints why there is no response if pub has made no progress for the duration quietFor. pub
-// calls it periodically. outcomes is the number of publishes that have finished so far, and waiting
-// is set if any message is still pending.
+// look is called periodically by the command pub. It prints why there is no response if no publish
+// has finished for the duration quietFor. The argument outcomes is the number of publishes that
+// have finished so far, and waiting tells whether any message is still pending.
 func (q *quiet) look(ctx context.Context, outcomes int, waiting bool) {
 	now := q.clock.Mono()
 	if q.stall.since == 0 || !waiting || outcomes != q.stall.outcomes {
@@ -71,8 +73,8 @@ func (q *quiet) look(ctx context.Context, outcomes int, waiting bool) {
 }
 
 // explain adds a reason to the error of a publish that timed out. If a node had responded with
-// BUSY, explain uses that response. Otherwise it checks all nodes, because the client's error
-// describes only its last connection.
+// BUSY, that response is the reason. Otherwise explain checks which nodes can be reached, because
+// the client's error describes only the last connection that the client tried.
 func (q *quiet) explain(ctx context.Context, err error) error {
 	var failed *client.PublishError
 	if !errors.As(err, &failed) || !errors.Is(err, client.ErrDeadline) {
@@ -112,7 +114,8 @@ func (q *quiet) why(ctx context.Context) string {
 	}
 	wg.Go(func() {
 		if nodes, err := q.client.Info(ctx); err == nil {
-			total = len(nodes) // --nodes may list only some of the nodes
+			// Ask for the size of the cluster, because --nodes may list only some of the nodes.
+			total = len(nodes)
 		}
 	})
 	wg.Wait()

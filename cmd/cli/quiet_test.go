@@ -78,7 +78,8 @@ func TestPubPrintsTheReasonOfABusyNode(t *testing.T) {
 	}
 }
 
-// beBusy responds like a node whose table of ids is full.
+// beBusy acts as a node that has no room for more message ids: it refuses every publish with BUSY.
+// It sends a value to tries for each publish that it receives.
 func beBusy(conn net.Conn, tries chan<- struct{}) {
 	defer conn.Close()
 	_, err := conn.Write(wire.AppendHello(nil, &wire.Hello{Node: "n1", Max: 1 << 20}))

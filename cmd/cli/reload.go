@@ -13,12 +13,14 @@ import (
 	"github.com/wiber/wiber/timesvc"
 )
 
-// reloadEvery is how often a node checks its cluster file for changes of spec.access. It also checks
-// before it admits a client other than admin.
+// reloadEvery is how often a node checks its cluster file for changes of spec.access. In addition,
+// the node checks the file each time before it admits a client other than admin.
 const reloadEvery = time.Second
 
-// accessFile keeps a node's permissions equal to spec.access in its cluster file. It polls instead of
-// watching the file, because Kubernetes updates a ConfigMap by replacing a symbolic link to its folder.
+// accessFile keeps a node's permissions equal to spec.access in the node's cluster file. It polls
+// the file, because change notifications would miss updates under Kubernetes: when a ConfigMap
+// changes, Kubernetes does not write to the file, but replaces a symbolic link to the file's
+// folder.
 type accessFile struct {
 	list access.List
 	path string
@@ -31,7 +33,8 @@ type accessFile struct {
 	failure string      // the error of the last read, if any
 }
 
-// newAccessFile starts with the permissions of the cluster, which was read from the file at path.
+// newAccessFile returns an accessFile whose initial permissions are those of cluster. path is the
+// file from which cluster was read, and read is a function that reads that file again.
 func newAccessFile(cluster *v1alpha1.Cluster, path string, read func() (*v1alpha1.Cluster, error), log *slog.Logger) *accessFile {
 	f := &accessFile{path: path, read: read, log: log, rules: cluster.Spec.Rules()}
 	f.list.Set(map[string]access.Rules{"": f.rules})
@@ -39,8 +42,9 @@ func newAccessFile(cluster *v1alpha1.Cluster, path string, read func() (*v1alpha
 	return f
 }
 
-// watch calls reload periodically until stop is called. After a failure, it also reads a file that has
-// not changed, because the cause may be temporary, such as too many open files.
+// watch calls reload periodically until stop is called. After a failed read, the file is read again
+// even if it has not changed, because the failure may have had a temporary cause, such as too many
+// open files.
 func (f *accessFile) watch(clock timesvc.Clock) (stop func()) {
 	return repeatEvery(clock, reloadEvery, func() {
 		f.mu.Lock()
@@ -67,9 +71,9 @@ func repeatEvery(clock timesvc.Clock, every time.Duration, f func()) (stop func(
 	}
 }
 
-// reload reads the file if it has changed. If it is missing or invalid, the permissions stay as
-// they are. They also never change if the cluster was read from a pipe, or if it is the built-in
-// cluster.
+// reload reads the file and updates the permissions if the file has changed. If the file is missing
+// or invalid, the permissions stay as they are. reload reads only regular files, so it does nothing
+// for the built-in cluster or for a cluster that was read from a pipe.
 func (f *accessFile) reload() {
 	f.mu.Lock()
 	defer f.mu.Unlock()

@@ -18,7 +18,9 @@ import (
 	"github.com/wiber/wiber/timesvc"
 )
 
-// The kubelet writes each version of a ConfigMap into a new folder, and replaces the link "..data".
+// In Kubernetes, the kubelet updates a ConfigMap by writing the new version into a new folder and
+// pointing the symbolic link "..data" to that folder. A node must notice such an update. If the new
+// version is invalid, the node keeps its previous permissions.
 func TestAccessIsReloadedFromAConfigMap(t *testing.T) {
 	dir := t.TempDir()
 	must := func(err error) {
@@ -68,7 +70,8 @@ func TestAccessIsReloadedFromAConfigMap(t *testing.T) {
 	}
 }
 
-// A revocation must not be lost because the node had no free file descriptor when it saw the change.
+// A permission is removed from the cluster file, but the node cannot read the file at first because
+// it has no free file descriptor. The node must try again, so that the permission is still revoked.
 func TestAFailedReloadIsRetried(t *testing.T) {
 	path := filepath.Join(t.TempDir(), "cluster.yaml")
 	if err := os.WriteFile(path, nil, 0o644); err != nil {

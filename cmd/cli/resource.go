@@ -23,7 +23,8 @@ func (r resource) singular() string { return strings.ToLower(string(r)) }
 // path returns the path of an object.
 func (r resource) path(name string) string { return apiPath + r.plural() + "/" + url.PathEscape(name) }
 
-// resourceOf returns the resource with a name such as node, nodes, Node or node.wiber.dev.
+// resourceOf returns the resource that name refers to. It accepts several spellings, such as node,
+// nodes, Node and node.wiber.dev.
 func resourceOf(name string) (resource, error) {
 	word := strings.TrimSuffix(strings.ToLower(name), "."+v1alpha1.Group)
 	kind, ok := v1alpha1.KindOf(word)
@@ -55,7 +56,7 @@ var resourceNames = []string{"clusters", "nodes", "topics", "groups", "events"}
 // target selects objects of one resource: all of them, or the named ones.
 type target struct {
 	resource resource
-	names    []string // empty: all
+	names    []string // empty means all objects of the resource
 }
 
 // parseTargets parses arguments of the form KIND[,KIND…] [NAME…] or KIND/NAME….
@@ -116,7 +117,8 @@ func newTarget(kind string, names ...string) (target, error) {
 	return target{r, names}, err
 }
 
-// parseNode reads the arguments of a command for one node: n2, node/n2, node n2 or nodes n2.
+// parseNode returns the name of the single node that a command's arguments refer to. It accepts the
+// forms "n2", "node/n2", "node n2" and "nodes n2".
 func parseNode(args []string) (string, error) {
 	switch len(args) {
 	case 0:

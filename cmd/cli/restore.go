@@ -64,7 +64,8 @@ the topics.`,
 	return cmd
 }
 
-// restore restores a backup from a folder or a file, or from standard input if from is "-".
+// restore restores a backup. The argument from is the path of a folder or a file, or "-" for
+// standard input.
 func (a *app) restore(ctx context.Context, from string, patterns []wire.TopicSelector, dryRun string) error {
 	start := a.clock.Mono()
 	r, err := a.openBackup(from)
@@ -104,7 +105,7 @@ func (a *app) restore(ctx context.Context, from string, patterns []wire.TopicSel
 	return sum.print(a.stdout, done, a.output)
 }
 
-// openedBackup is a backup with its file or folder.
+// openedBackup combines the reader of a backup with the Closer for the backup's file or folder.
 type openedBackup struct {
 	*backup.Reader
 	io.Closer
@@ -124,8 +125,8 @@ type restoring struct {
 	*app
 	id     string // the backup's id
 	topics []backup.Topic
-	// next holds the next offset of each partition, by topic. Messages below it are already
-	// restored.
+	// next maps a topic's name to the next offset of each of its partitions. Messages with lower
+	// offsets are already restored.
 	next   map[string][]uint64
 	exists map[string]bool // topics that an interrupted restore has created
 
@@ -134,9 +135,9 @@ type restoring struct {
 	store  *topicStore
 }
 
-// connect connects to the cluster and checks that the topics to restore do not exist yet. Topics
-// that an interrupted restore of the same backup has created are allowed, and are continued where
-// it stopped.
+// connect connects to the cluster and checks that the topics to restore do not exist yet. As an
+// exception, a topic may exist if an interrupted restore of the same backup has created it. The
+// restore of such a topic continues after the messages that the topic already has.
 func (r *restoring) connect(ctx context.Context) (err error) {
 	r.client, r.quiet, err = r.dial(ctx, "", client.Options{Timeout: leaderTimeout, Deadline: pubDeadline})
 	if err != nil {
@@ -169,7 +170,8 @@ func (r *restoring) connect(ctx context.Context) (err error) {
 	return nil
 }
 
-// run creates the topics, publishes the messages, and makes the topics available.
+// run creates the topics and publishes the messages. Then it removes the annotation
+// wiber.dev/restoring from the topics, so that they accept messages from other clients.
 func (r *restoring) run(ctx context.Context, from *backup.Reader) (count int, err error) {
 	for i := range r.topics {
 		if t := &r.topics[i].Object; !r.exists[t.Name] {
@@ -191,7 +193,8 @@ func (r *restoring) run(ctx context.Context, from *backup.Reader) (count int, er
 	return count, err
 }
 
-// retentionWarnings returns a warning if topics with messages inherit limits from the cluster.
+// retentionWarnings returns a warning if a restored topic has messages and inherits a retention
+// limit from the cluster's default. Such a limit may remove the restored messages.
 func (r *restoring) retentionWarnings(ctx context.Context) []string {
 	defaults, err := r.store.defaultRetention(ctx)
 	if err != nil {
@@ -218,10 +221,13 @@ func (r *restoring) retentionWarnings(ctx context.Context) []string {
 		strings.Join(all.Limits(), ", "), topics)}
 }
 
-// marked returns a copy of t with the restoring annotation set to id. An empty id ends the restore:
-// applying that copy removes the annotation. With a non-empty id, the copy also allows the largest
-// possible messages, because the backup may contain messages from a time when the topic's size
+// marked returns a copy of t whose annotation wiber.dev/restoring is set to id.
+//
+// A non-empty id marks the topic as being restored. The copy then also allows messages of the
+// largest possible size, because the backup may contain messages from a time when the topic's size
 // limit was higher.
+//
+// An empty id ends the restore: applying such a copy removes the annotation.
 func marked(t *v1alpha1.Topic, id string) *v1alpha1.Topic {
 	t = t.Clone()
 	if id != "" {
@@ -260,7 +266,8 @@ func (r *restoring) publish(ctx context.Context, from *backup.Reader) (int, erro
 			RecordFields: m.RecordFields, Restored: &wire.Restored{Offset: m.Offset, Stamp: m.Stamp},
 		}, done)
 	}
-	// skip advances a partition to an offset, past messages that had expired before the backup.
+	// skip advances a partition to the given offset without storing a message. It is used for
+	// offsets that are missing from the backup because their messages had expired.
 	skip := func(topic string, partition int, offset uint64) error {
 		return send(&wire.Message{Topic: topic, Partition: partition, Offset: offset})
 	}
@@ -289,8 +296,8 @@ func (r *restoring) publish(ctx context.Context, from *backup.Reader) (int, erro
 	return count, r.quiet.explain(context.WithoutCancel(ctx), err)
 }
 
-// each calls do for each message that is not yet restored, and returns their number. It reads the
-// backup to its end.
+// each calls the function do for every message that is not yet restored, and returns the number of
+// these messages. It reads the backup to its end.
 func (r *restoring) each(ctx context.Context, from *backup.Reader, do func(*wire.Message) error) (count int, err error) {
 	bar := r.newProgress("messages read")
 	defer bar.clear()

@@ -11,8 +11,9 @@
 // If standard output is closed, read-only commands exit early. Commands that change something still
 // complete the change.
 //
-// Package manifests checks manifests, config provides the settings, and controller handles the
-// requests. Start reading at Main, then at app.root.
+// Three other packages do much of the work: package manifests validates manifests, package config
+// provides the settings, and package controller handles the API requests. Start reading at Main,
+// then at app.root.
 package cli
 
 import (
@@ -36,9 +37,9 @@ import (
 	"github.com/wiber/wiber/timesvc"
 )
 
-// Main runs a command line, without the program's name, and returns the exit status. The first
-// SIGINT, SIGTERM or SIGHUP cancels the command. A further SIGINT or SIGTERM terminates the
-// process.
+// Main runs a command line and returns the exit status. args does not include the program's name.
+// The first SIGINT, SIGTERM or SIGHUP cancels the command. A further SIGINT or SIGTERM terminates
+// the process.
 func Main(args []string, stdin io.Reader, stdout, stderr io.Writer) int {
 	ctx := context.Background()
 	if !signal.Ignored(syscall.SIGHUP) { // nohup ignores SIGHUP; keep it that way
@@ -46,9 +47,11 @@ func Main(args []string, stdin io.Reader, stdout, stderr io.Writer) int {
 		ctx, _ = signal.NotifyContext(ctx, syscall.SIGHUP)
 	}
 	ctx, stop := signal.NotifyContext(ctx, os.Interrupt, syscall.SIGTERM)
-	// After the first signal, restore the default handling so that a second one terminates the
-	// process. stop is deliberately not deferred: a first signal that arrived just after the
-	// command returned would then kill the process and change its exit status.
+	// After the first signal, restore the default handling so that a second signal terminates the
+	// process.
+	//
+	// Do not defer stop. That would restore the default handling as soon as the command returns,
+	// and a signal at that moment would kill the process and change its exit status.
 	context.AfterFunc(ctx, stop)
 	// Catch SIGPIPE, so that a write to a closed standard output does not terminate the process.
 	signal.Notify(make(chan os.Signal, 1), syscall.SIGPIPE)
@@ -77,13 +80,17 @@ type app struct {
 	passwordNeeded atomic.Bool
 
 	settings *config.Config // set by readSettings before a command runs
-	output   string         // the output format if the command supports it, otherwise empty
-	cluster  string         // the --cluster flag only, not the environment or the settings file
-	failed   bool           // set by fail
+	// output is the output format from -o or the settings. It is empty if none is set, or if the
+	// command does not support the format.
+	output string
+	// cluster is the value of the --cluster flag. Unlike settings.Cluster, it ignores the
+	// environment and the settings file.
+	cluster string
+	failed  bool // whether app.fail has reported an error for any object
 }
 
-// outputsKey is the key of a cobra annotation. Its value lists the -o formats that the command
-// supports, separated by spaces.
+// outputsKey is the key of an annotation on cobra commands. The annotation's value lists the -o
+// formats that the command supports, separated by spaces.
 const outputsKey = "wiber.dev/outputs"
 
 // root returns the command tree.
@@ -102,7 +109,9 @@ nodes on this machine and prints the address of the web page.`,
 	}
 	root.SetVersionTemplate("{{.Version}}")
 	root.CompletionOptions.DisableDefaultCmd = true
-	cobra.EnableCommandSorting = false // the most common commands come first
+	// Keep the commands in the order given below, so that the help lists the most common ones
+	// first.
+	cobra.EnableCommandSorting = false
 	root.SetIn(a.stdin)
 	root.SetOut(a.stdout)
 	root.SetErr(a.stderr)
@@ -119,7 +128,8 @@ nodes on this machine and prints the address of the web page.`,
 	flags.StringP(config.Output, "o", "", "output `format`: wide, json, yaml, name, value or jsonpath=…; supported formats depend on the command")
 	flags.Bool(config.NoHeaders, false, "print tables without the header line")
 
-	root.Flags().Bool("version", false, "print the version of this program") // cobra's default flag would also add -v
+	// Define --version here, because cobra's own definition would also add the shorthand -v.
+	root.Flags().Bool("version", false, "print the version of this program")
 
 	help := helpCommand()
 	root.SetHelpCommand(help)
@@ -179,7 +189,9 @@ func (a *app) readSettings(cmd *cobra.Command) error {
 	cmd.Flags().Visit(func(f *pflag.Flag) { given[f.Name] = f.Value.String() })
 	a.settings, a.cluster = config.New(given), given[config.Cluster]
 	output, err := a.settings.Output()
-	if output == "" || err != nil { // only the settings file can cause an error; ignore it here
+	// An error can only come from the settings file. It is ignored here, and the command uses its
+	// default format.
+	if output == "" || err != nil {
 		return nil
 	}
 	known := strings.Fields(cmd.Annotations[outputsKey])
@@ -188,7 +200,7 @@ func (a *app) readSettings(cmd *cobra.Command) error {
 	case slices.Contains(known, kind):
 		a.output = output
 		return nil
-	case given[config.Output] == "": // an unsupported format is an error only if it came from -o
+	case given[config.Output] == "": // the format is not from -o, so ignore it if unsupported
 		return nil
 	case len(known) == 0:
 		err = fmt.Errorf("%s does not support -o", cmd.CommandPath())
@@ -199,7 +211,7 @@ func (a *app) readSettings(cmd *cobra.Command) error {
 }
 
 // controller returns a client for the configured controller. If the settings are invalid, every
-// request returns that error.
+// request of that client fails with an error that says so.
 func (a *app) controller() *server {
 	base, err := a.settings.Server()
 	s := a.controllerAt(base)

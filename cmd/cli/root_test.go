@@ -7,7 +7,8 @@ import (
 	"testing"
 )
 
-// The other server could ask for the password.
+// wiberctl must not follow a redirect, because the server that it leads to could ask for the
+// password and would then receive it.
 func TestRedirectToAnotherServerIsNotFollowed(t *testing.T) {
 	other := httptest.NewServer(http.HandlerFunc(func(_ http.ResponseWriter, r *http.Request) {
 		t.Errorf("the other server got %s", r.URL)

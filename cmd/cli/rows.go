@@ -41,14 +41,14 @@ func rowsOf(f found, now time.Time) (*rows, error) {
 	}
 }
 
-// columns are the column headers for one kind of object, without NAME. The wide columns are shown
-// only with -o wide.
+// columns holds the column headers for one kind of object, except for NAME. The narrow columns are
+// always shown, and the wide columns only with -o wide.
 type columns struct {
 	narrow, wide []string
-	nameless     bool // omit the NAME column, which is of no use for events
+	nameless     bool // omits the NAME column; set for events, whose names are of little use
 }
 
-// cell returns the cell of a column.
+// cell returns the cell of a row that is in the column with the given header.
 func (c columns) cell(cells []string, column string) string {
 	return cells[slices.Index(slices.Concat(c.narrow, c.wide), column)]
 }
@@ -75,8 +75,8 @@ func makeRows[T any](f found, now time.Time, c columns, cells func(*T, time.Time
 	return r, nil
 }
 
-// table builds the table. Names include the kind if withKind is set. A CLUSTER column is added if
-// the objects belong to several clusters.
+// table builds the table. If withKind is set, each name is prefixed with its kind, as in node/n1. A
+// CLUSTER column is added if the objects belong to several clusters.
 func (r *rows) table(res resource, withKind, wide bool) *table {
 	header := r.narrow
 	if wide {
@@ -150,7 +150,7 @@ func nodeCells(n *v1alpha1.Node, now time.Time) []string {
 		restarts += " (" + age(s.RestartedAt.Time, now) + " ago)"
 	}
 	var leads, term, commit, lag, pid, uptime string
-	if s.Role != "" { // otherwise the node has not reported these values
+	if s.Role != "" { // a node without a role has not reported these values
 		leads = strconv.Itoa(shardsLed(n))
 		term, commit, lag = strconv.FormatUint(s.Term, 10), strconv.FormatUint(s.Commit, 10), strconv.FormatUint(s.Lag, 10)
 	}
@@ -195,13 +195,14 @@ func shardsLed(n *v1alpha1.Node) (count int) {
 	return count
 }
 
-// reasonWidth is the maximum number of characters of a node's reason in a table.
+// reasonWidth is the maximum number of characters that a table shows of a node's Status.Reason.
 const reasonWidth = 48
 
 // folders matches the directory part of an absolute path, such as /srv/n1/ in /srv/n1/node.json.
 var folders = regexp.MustCompile(`\B/([^/\s:;,]+/)+`)
 
-// shorten shortens a text for a table. It first removes the folders from paths.
+// shorten makes a text fit into reasonWidth characters. If the text is too long, shorten removes
+// the folders from any paths in it. If it is still too long, shorten cuts it off and adds "…".
 func shorten(s string) string {
 	if utf8.RuneCountInString(s) > reasonWidth {
 		s = folders.ReplaceAllString(s, "")
@@ -212,8 +213,9 @@ func shorten(s string) string {
 	return s
 }
 
-// nodeState returns a node's phase, the beginning of its reason, and the time until the next
-// start, such as "Restarting in 1s" or "CrashLoopBackOff, next try in 14s".
+// nodeState returns the text for a node's STATUS column, such as "Restarting in 1s" or
+// "CrashLoopBackOff, next try in 14s". The text starts with the node's phase. It may also contain
+// the shortened reason for that phase and the time until the next start.
 func nodeState(n *v1alpha1.Node, now time.Time) string {
 	s := &n.Status
 	phase := cmp.Or(s.Phase, v1alpha1.NodePending)
@@ -240,8 +242,8 @@ func nodeState(n *v1alpha1.Node, now time.Time) string {
 	return fmt.Sprintf("%s%s in %s", state, next, duration.HumanDuration(wait))
 }
 
-// notRunning returns the state and the full reason if a node should be running but is not.
-// Otherwise it returns "".
+// notRunning describes a node that should be running but is not: it returns the node's phase and
+// the unshortened reason for it. For any other node it returns "".
 func notRunning(n *v1alpha1.Node, now time.Time) string {
 	if n.Spec.Stopped || n.Status.Phase == v1alpha1.NodeRunning {
 		return ""
@@ -252,8 +254,9 @@ func notRunning(n *v1alpha1.Node, now time.Time) string {
 	return nodeState(n, now)
 }
 
-// notStarted returns why the controller does not start a node that should be running, and how to
-// start it. For any other node it returns "".
+// notStarted describes a node that the controller does not start although the spec says that it
+// should run. The text gives the reason and the command that starts the node. For any other node,
+// notStarted returns "".
 func notStarted(n *v1alpha1.Node) string {
 	s := &n.Status
 	if s.Phase != v1alpha1.NodeStopped || n.Spec.Stopped || s.Reason == "" || s.NextStart != nil {
@@ -307,7 +310,7 @@ func eventCells(e *v1alpha1.Event, now time.Time) []string {
 	}
 }
 
-// involved returns the object of an event, such as node/n2.
+// involved returns the object that an event is about, such as node/n2.
 func involved(e *v1alpha1.Event) string {
 	return strings.ToLower(e.InvolvedObject.Kind) + "/" + e.InvolvedObject.Name
 }

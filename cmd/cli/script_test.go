@@ -28,8 +28,8 @@ import (
 	"github.com/wiber/wiber/timesvc"
 )
 
-// TestMain makes the test binary behave like wiberctl, because the controller starts its nodes from a
-// copy of its own executable.
+// TestMain lets the test binary act as wiberctl. That includes running as a node, because the
+// controller starts its nodes from a copy of its own executable, which here is the test binary.
 func TestMain(m *testing.M) {
 	program := func() { os.Exit(Main(os.Args[1:], os.Stdin, os.Stdout, os.Stderr)) }
 	if len(os.Args) > 1 && (os.Args[1] == "controller" || os.Args[1] == "node") {
@@ -38,8 +38,8 @@ func TestMain(m *testing.M) {
 	testscript.Main(m, map[string]func(){"wiberctl": program, "slowcontroller": slowController})
 }
 
-// slowController acts like a controller at GATEWAY_PORT that is slow to shut down. After closing
-// its port it waits a moment, writes the file "ended" and exits.
+// slowController imitates a controller that is slow to shut down. It listens on GATEWAY_PORT. When
+// it is asked to shut down, it closes the port, waits a moment, writes the file "ended" and exits.
 func slowController() {
 	self, err := proc.NewOS().Identify(os.Getpid())
 	if err != nil {
@@ -65,8 +65,9 @@ func slowController() {
 // free ports for them (PORT1..PORT3, HTTP1..HTTP3), and another free port in GATEWAY_PORT.
 func TestScripts(t *testing.T) {
 	if signal.Ignored(syscall.SIGHUP) {
-		// Under nohup, SIGHUP is ignored. Child processes would inherit that and miss the SIGHUP
-		// that scripts send. Installing a handler here gives them the default behavior again.
+		// Under nohup, this process ignores SIGHUP. Child processes would inherit that setting and
+		// miss the SIGHUP that scripts send. If this process installs a handler, its children start
+		// with the default handling of SIGHUP instead.
 		signal.Notify(make(chan os.Signal, 1), syscall.SIGHUP)
 	}
 	testscript.Run(t, testscript.Params{
@@ -138,11 +139,12 @@ func endProcessesIn(folder string) {
 	}
 }
 
-// eventually repeats a program until its standard output matches:
+// eventually is a script command that runs a program repeatedly until the program succeeds and its
+// output matches a regular expression:
 //
 //	eventually 20s 'n1 +True' wiberctl get nodes
 //
-// With ! it waits until the output does not match.
+// With a leading "!", it waits until the output does not match.
 func eventually(ts *testscript.TestScript, neg bool, args []string) {
 	if len(args) < 3 {
 		ts.Fatalf("usage: eventually DURATION REGEXP PROGRAM [ARGUMENT…]")
@@ -170,7 +172,7 @@ func eventually(ts *testscript.TestScript, neg bool, args []string) {
 }
 
 // runAsOtherUser is like the script command exec, but runs the program as another user. It gives
-// that user access to the script's folder, and needs root.
+// that user access to the script's folder. It works only if the test runs as root.
 func runAsOtherUser(ts *testscript.TestScript, neg bool, args []string) {
 	wiberctl, err := lookPath(ts, "wiberctl")
 	ts.Check(err)
@@ -214,8 +216,9 @@ type occupied struct{}
 
 type listenerBox struct{ io.Closer }
 
-// occupy listens on the TCP port PORT. With the argument peer-udp, it listens on UDP port PORT+100
-// instead, which is the peer port of the node whose client port is PORT.
+// occupy is the script command "occupy PORT [peer-udp]". It listens on TCP port PORT, so that the
+// program under test finds that port in use. With peer-udp, it listens on UDP port PORT+100
+// instead. That is a node's peer port if PORT is the node's client port.
 func occupy(ts *testscript.TestScript, _ bool, args []string) {
 	if len(args) == 0 || len(args) > 2 || len(args) == 2 && args[1] != "peer-udp" {
 		ts.Fatalf("usage: occupy PORT [peer-udp]")
@@ -239,9 +242,10 @@ func release(ts *testscript.TestScript, _ bool, _ []string) {
 	ts.Check(ts.Value(occupied{}).(*listenerBox).Close())
 }
 
-// damage changes one byte of a file that a node may be using. The byte is given by its offset, or
-// by a text that the file contains. If FILE is a pattern, the first matching file that has such a
-// byte is changed.
+// damage is the script command "damage FILE OFFSET|TEXT". It changes one byte of a file, even while
+// a node is using the file. It changes the byte at OFFSET, or the first byte of the first
+// occurrence of TEXT. FILE may be a pattern: damage then changes the first matching file that
+// contains the offset or the text.
 func damage(ts *testscript.TestScript, _ bool, args []string) {
 	if len(args) != 2 {
 		ts.Fatalf("usage: damage FILE OFFSET|TEXT")

@@ -29,12 +29,12 @@ const apiPath = "/apis/" + v1alpha1.APIVersion + "/"
 
 // server is a client of the controller's HTTP API. Its methods may be called concurrently.
 type server struct {
-	base    string // without a trailing slash
+	base    string // the controller's URL, without a trailing slash
 	cluster string
 	http    *http.Client
 	clock   timesvc.Clock
 	timeout time.Duration // limits each call of server.object; 0 means no limit
-	wrong   error         // returned by every request if the settings are invalid
+	wrong   error         // why the settings are invalid, or nil; if set, every request fails with it
 }
 
 // unreachableError means that no controller responds at its address.
@@ -47,8 +47,7 @@ func (e *unreachableError) Error() string {
 	return e.advise(`Start a controller with "wiberctl up" or "wiberctl controller", or specify another address with --server.`).Error()
 }
 
-// advise returns a "cannot connect" error that ends with a line of advice for the user. The
-// argument is the text of that line.
+// advise returns a "cannot connect" error whose last line is the given advice for the user.
 func (e *unreachableError) advise(what string) error {
 	return fmt.Errorf("cannot connect to the controller at %s: %w\n%s", e.base, rootCause(e.err), what)
 }
@@ -71,7 +70,7 @@ func rootCause(err error) error {
 	return err
 }
 
-// answer is a complete response.
+// answer is an HTTP response whose body has been read completely.
 type answer struct {
 	status int
 	header http.Header
@@ -163,8 +162,9 @@ func (s *server) readAnswer(resp *http.Response) (answer, error) {
 	return answer{status: resp.StatusCode, header: resp.Header, body: read}, err
 }
 
-// decodeError reads a refusal: a metav1.Status, the gateway's {"error":{code,message}}, or the
-// response of another program.
+// decodeError converts an HTTP error response into an error. It recognizes two formats of the body:
+// a Kubernetes metav1.Status, and {"error":{code,message}}, which Wiber uses outside the /apis
+// paths. Any other body is taken to mean that a program other than Wiber has responded.
 func decodeError(base string, header http.Header, status int, body []byte) error {
 	var refusal struct {
 		v1alpha1.Status
@@ -178,7 +178,8 @@ func decodeError(base string, header http.Header, status int, body []byte) error
 		case refusal.Error.Message != "":
 			reason := refusal.Error.Code
 			if r, ok := v1alpha1.ReasonOfWord(reason); ok {
-				reason = string(r) // use the spelling of the /apis paths: NOT_FOUND becomes NotFound
+				// Spell the reason as a metav1.Status would: NOT_FOUND becomes NotFound.
+				reason = string(r)
 			}
 			return &serverError{status, reason, refusal.Error.Message}
 		case refusal.Message != "":
@@ -214,7 +215,7 @@ func (s *server) read(ctx context.Context, method, path string, query url.Values
 	return a.warnings(), nil
 }
 
-// pause waits for d. If ctx ends first, it returns the cause.
+// pause waits for the duration d. If ctx ends first, pause returns context.Cause(ctx).
 func pause(ctx context.Context, clock timesvc.Clock, d time.Duration) error {
 	timer := clock.NewTimer(d)
 	defer timer.Stop()
@@ -226,7 +227,8 @@ func pause(ctx context.Context, clock timesvc.Clock, d time.Duration) error {
 	}
 }
 
-// until calls done until it returns true. If ctx ends first, it returns the cause.
+// until calls done repeatedly and returns when the result is true. If ctx ends first, the error is
+// context.Cause(ctx).
 func until(ctx context.Context, clock timesvc.Clock, done func() bool) error {
 	for !done() {
 		if err := pause(ctx, clock, retryEvery); err != nil {
@@ -239,7 +241,7 @@ func until(ctx context.Context, clock timesvc.Clock, done func() bool) error {
 // reconnectEvery is the interval at which a lost connection to the controller is retried.
 const reconnectEvery = 250 * time.Millisecond
 
-// open opens a response that is a stream. The caller closes it.
+// open sends a GET request and returns the body of the response as a stream. The caller closes it.
 func (s *server) open(ctx context.Context, path string, query url.Values) (io.ReadCloser, error) {
 	resp, err := s.send(ctx, http.MethodGet, path, query, nil)
 	if err != nil {
@@ -252,7 +254,8 @@ func (s *server) open(ctx context.Context, path string, query url.Values) (io.Re
 	return resp.Body, nil
 }
 
-// stopError tells keep not to reopen the stream. keep returns err, which may be nil.
+// stopError tells keeper.keep to return instead of reopening the stream. keep then returns the
+// wrapped err, which may be nil.
 type stopError struct{ err error }
 
 func (e *stopError) Error() string { return fmt.Sprint(e.err) }
@@ -267,9 +270,9 @@ type keeper struct {
 	broken int        // the number of broken streams
 }
 
-// keep opens a stream, passes it to read, and reopens it whenever it breaks. It returns nil when
-// ctx ends. It also returns if read returns a *stopError, the controller refuses the request, or
-// the first connection fails.
+// keep opens a stream, passes it to the function read, and reopens the stream whenever it breaks.
+// When ctx ends, keep returns nil. It also stops in three other cases: read returns a *stopError,
+// the controller refuses the request, or the first attempt to connect fails.
 func (k *keeper) keep(ctx context.Context, open func() (io.ReadCloser, error), read func(io.Reader) error) error {
 	broken := false
 	defer func() {
@@ -309,8 +312,8 @@ func (k *keeper) keep(ctx context.Context, open func() (io.ReadCloser, error), r
 	}
 }
 
-// count adds change to the number of broken streams. It prints text when the first stream breaks or
-// the last one recovers.
+// count adds the argument change, +1 or -1, to the number of broken streams. It prints text only
+// when the first stream breaks or the last broken one recovers.
 func (k *keeper) count(change int, text string) {
 	k.mu.Lock()
 	defer k.mu.Unlock()

@@ -23,7 +23,8 @@ import (
 )
 
 const (
-	// statusTopics and statusEvents limit the output to one screen.
+	// statusTopics and statusEvents are the maximum numbers of topics and events that status
+	// prints, so that its output fits on one screen.
 	statusTopics = 8
 	statusEvents = 6
 	// statusTimeout is the timeout of requests to nodes.
@@ -54,7 +55,7 @@ latest events. For details, use "get", "time", "events" and "describe".`,
 type clusterScreen struct {
 	cluster   *v1alpha1.Cluster
 	nodes     []v1alpha1.Node
-	loads     []*nodestatus.Load // one per node; nil if unknown
+	loads     []*nodestatus.Load // the resource use of each node; an entry is nil if unknown
 	events    []v1alpha1.Event
 	topics    []wire.TopicLine
 	topicsErr error // the error from listing the topics
@@ -135,8 +136,9 @@ func (a *app) askNodes(ctx context.Context, c *clusterScreen) {
 	wg.Wait()
 }
 
-// servesReads reports whether a node serves at least local reads. That includes a node that is not
-// ready but has reported its role: such a node is waiting for a leader or has a full disk.
+// servesReads reports whether a node can serve reads, at least with the consistency "local". A node
+// that is not ready can do so too, if it has reported its role. Such a node is only waiting for a
+// leader or has a full disk.
 func servesReads(n *v1alpha1.Node) bool {
 	return n.Status.Phase == v1alpha1.NodeRunning || n.Status.Phase == v1alpha1.NodeStarting && n.Status.Role != ""
 }
@@ -193,8 +195,9 @@ func (c *clusterScreen) print(w io.Writer, now time.Time) {
 	io.WriteString(w, b.String())
 }
 
-// printReasons prints the reasons that the table had to shorten, and how to start nodes that do
-// not restart by themselves.
+// printReasons prints notes below the table of nodes. If a node will not restart by itself, the
+// note says why and how to start it. If a node's Status.Reason is too long for the table, the note
+// gives it in full.
 func (c *clusterScreen) printReasons(b *strings.Builder) {
 	first := "\n"
 	for i := range c.nodes {

@@ -22,8 +22,8 @@ import (
 // readerEvery is how often to check whether a process is still reading standard output.
 const readerEvery = 100 * time.Millisecond
 
-// errUnread means that standard output can no longer be written or has no reader. readContext then
-// cancels its context with this error as the cause.
+// errUnread means that standard output can no longer be written or has no reader. When that
+// happens, the context from readContext is canceled with this error as the cause.
 var errUnread = errors.New("standard output is closed")
 
 // output wraps standard output. Write never returns an error, so that a command completes its work
@@ -34,11 +34,11 @@ var errUnread = errors.New("standard output is closed")
 type output struct {
 	w     io.Writer
 	clock timesvc.Clock
-	lostc chan struct{} // closed after an error
+	lostc chan struct{} // closed when a write fails
 
 	mu     sync.Mutex // guards the fields below
 	err    error
-	buffer []byte // lines from print that are not written yet
+	buffer []byte // lines that were passed to output.print and are not written yet
 }
 
 const (
@@ -61,7 +61,8 @@ func (o *output) Write(p []byte) (int, error) {
 	return len(p), nil
 }
 
-// print buffers a line for up to flushAfter, so that many lines need few writes.
+// print adds a line to the buffer, where it stays for at most the duration flushAfter. This way,
+// many lines are written with a single system call.
 func (o *output) print(line []byte) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
@@ -139,7 +140,7 @@ func isRegularFile(stream any) bool {
 // colours reports whether standard output may have colours.
 func (a *app) colours() bool { return isTerminal(a.stdout.w) && a.settings.Colours() }
 
-// awaitLost returns when the output cannot be written or has no reader, or when ctx ends.
+// awaitLost blocks until a write has failed, the output has lost its reader, or ctx ends.
 func (o *output) awaitLost(ctx context.Context) {
 	ticker := o.clock.NewTicker(readerEvery)
 	defer ticker.Stop()
@@ -155,8 +156,8 @@ func (o *output) awaitLost(ctx context.Context) {
 	}
 }
 
-// readContext returns a context that is also canceled when standard output has no reader. The
-// caller must call stop.
+// readContext returns a child of ctx that is canceled when standard output can no longer be written
+// or has no reader. The caller must call stop.
 func (a *app) readContext(ctx context.Context) (_ context.Context, stop func()) {
 	ctx, cancel := context.WithCancelCause(ctx)
 	var watcher sync.WaitGroup
@@ -170,9 +171,9 @@ func (a *app) readContext(ctx context.Context) (_ context.Context, stop func()) 
 	}
 }
 
-// whileRead runs show for as long as standard output has a reader. If the reader exits, as in "sub
-// orders | head -n 1", whileRead cancels show and returns nil. Because it can be canceled at any
-// point, show must only print and must not change anything.
+// whileRead runs the function show for as long as standard output has a reader. If the reader
+// exits, as in "sub orders | head -n 1", whileRead cancels the context of show and returns nil.
+// This can happen at any point, so show must only print and must not change anything.
 func (a *app) whileRead(ctx context.Context, show func(context.Context) error) error {
 	ctx, stop := a.readContext(ctx)
 	defer stop()
@@ -183,8 +184,8 @@ func (a *app) whileRead(ctx context.Context, show func(context.Context) error) e
 	return err
 }
 
-// decode reads manifests from files and folders, and from standard input for "-". When ctx ends, it
-// returns without waiting for standard input.
+// decode reads manifests from the given files and folders. The name "-" means standard input. If
+// ctx ends, decode returns at once, even if a read from standard input is still blocked.
 func (a *app) decode(ctx context.Context, files []string) ([]manifests.Document, error) {
 	paths := make([]string, len(files))
 	for i, file := range files {
@@ -245,7 +246,7 @@ func (p *progress) show(count int) {
 	fmt.Fprintf(p.w, "%d %s", count, p.what)
 }
 
-// clear removes the line, so that other output can follow.
+// clear erases the progress line from the terminal, so that other output can follow.
 func (p *progress) clear() {
 	if p != nil && p.shown {
 		p.shown = false
@@ -253,17 +254,18 @@ func (p *progress) clear() {
 	}
 }
 
-// redrawEvery is the interval at which a screen is updated.
+// redrawEvery is the interval at which redraw updates the output.
 const redrawEvery = 2 * time.Second
 
-// redrawFlag adds -w to a command that prints a screen.
+// redrawFlag adds the flag -w to a command that can update its output with redraw, such as top.
 func redrawFlag(cmd *cobra.Command, watch *bool) {
 	cmd.Flags().BoolVarP(watch, "watch", "w", false, "update the output every 2 seconds, until Ctrl-C")
 }
 
-// redraw calls show periodically and prints its output until ctx ends. On a terminal each output
-// replaces the previous one; otherwise they are separated by an empty line. An error ends the
-// command only on the first call; later errors are displayed.
+// redraw calls the function show periodically until ctx ends, and prints what show writes. On a
+// terminal, each output replaces the previous one. Elsewhere, the outputs are separated by an empty
+// line. If the first call of show fails, redraw returns the error. If a later call fails, redraw
+// prints the error and continues.
 func (a *app) redraw(ctx context.Context, show func(ctx context.Context, w io.Writer) error) error {
 	return a.whileRead(ctx, func(ctx context.Context) error {
 		for first := true; ; first = false {
@@ -297,7 +299,7 @@ func (a *app) redraw(ctx context.Context, show func(ctx context.Context, w io.Wr
 func frame(text string, columns, rows int) string {
 	const (
 		home      = "\x1b[H"
-		clearLine = "\x1b[K" // from the cursor to the end
+		clearLine = "\x1b[K" // erases from the cursor to the end of the line
 		clearRest = "\x1b[J"
 	)
 	lines := strings.Split(strings.TrimSuffix(text, "\n"), "\n")

@@ -83,7 +83,7 @@ uses the Kafka port, so messages have the time of their creation instead of a ti
 	return cmd
 }
 
-// sub prints messages until ctx ends, which is not an error.
+// sub prints messages until ctx ends. That is the normal way to stop, so sub then returns nil.
 func (a *app) sub(ctx context.Context, topics string, options client.SubscribeOptions) error {
 	c, q, err := a.dial(ctx, "", client.Options{Timeout: math.MaxInt64}) // retry until ctx ends, even if no node is running yet
 	if ctx.Err() != nil {
@@ -122,7 +122,8 @@ func (a *app) printGap(g client.Gap) {
 	fmt.Fprintln(a.stderr, g)
 }
 
-// printMissing prints which topics do not exist, because their names may be misspelled.
+// printMissing tells the user which of the requested topics do not exist yet. A subscription waits
+// for such topics, so a misspelled name would otherwise go unnoticed.
 func (a *app) printMissing(ctx context.Context, c *client.Client, topics string) {
 	names := strings.Split(topics, ",")
 	found, err := c.Topics(ctx, names...)

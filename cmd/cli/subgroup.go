@@ -25,17 +25,19 @@ import (
 )
 
 const (
-	// sessionTimeout is how long the group waits before it reassigns the partitions of a killed member.
+	// sessionTimeout is how long the consumer group waits for a silent member, such as a killed
+	// one, before it gives that member's partitions to the others.
 	sessionTimeout = 5 * time.Second
 	// heartbeatEvery is the interval of heartbeats to the group's coordinator. It determines how
 	// soon a member notices that another member has joined or left.
 	heartbeatEvery = 250 * time.Millisecond
-	// metadataEvery is how soon a member notices new topics and partitions.
+	// metadataEvery is how often a member checks for new topics and partitions.
 	metadataEvery = 2 * time.Second
 	// leaveTimeout is the timeout for each of the two steps after Ctrl-C: committing the last
 	// offsets, and leaving the group.
 	leaveTimeout = 3 * time.Second
-	// maxUncommitted is how many messages are printed before they are committed.
+	// maxUncommitted is the maximum number of messages that are printed before their offsets are
+	// committed.
 	maxUncommitted = 10_000
 )
 
@@ -64,7 +66,8 @@ func (a *app) subGroup(cmd *cobra.Command, topics, group string, options client.
 	})
 }
 
-// subscribeTo returns the options that subscribe to a list of topics and patterns.
+// subscribeTo returns the Kafka client's options for subscribing to a comma-separated list of
+// topics and patterns.
 func subscribeTo(topics string) ([]kgo.Opt, error) {
 	names := strings.Split(topics, ",")
 	patterns, err := topicPatterns(names)
@@ -81,7 +84,9 @@ func subscribeTo(topics string) ([]kgo.Opt, error) {
 	return []kgo.Opt{kgo.ConsumeTopics(names...), kgo.ConsumeRegex()}, nil
 }
 
-// kafkaAddresses returns the addresses for Kafka clients. With --nodes, it assumes the default ports.
+// kafkaAddresses returns the addresses of the nodes' Kafka ports. Normally it asks the controller.
+// With --nodes, it assumes that each Kafka port is at the default distance from the given client
+// port.
 func (a *app) kafkaAddresses(ctx context.Context) (addresses []string, err error) {
 	given, err := a.settings.Nodes()
 	if err != nil {
@@ -112,11 +117,14 @@ type groupMember struct {
 	group, topics string
 	text          *client.Client
 	kafka         *kgo.Client
-	partitioned   map[string]bool // by topic: whether it has several partitions
+	partitioned   map[string]bool // tells for each topic whether it has several partitions
 
-	mu   sync.Mutex               // guards the fields below, which the callbacks of kafka also use
-	next map[topicPartition]int64 // the offset expected next; negative if none was committed
-	said string                   // the last line on standard error
+	// mu guards the fields below, because the Kafka client's callbacks also use them.
+	mu sync.Mutex
+	// next holds the offset that is expected next in each partition. It is negative if the group
+	// has no committed offset there and this member has not read a message there yet.
+	next map[topicPartition]int64
+	said string // the line that groupMember.say printed last
 }
 
 type topicPartition struct {
@@ -135,7 +143,8 @@ func (m *groupMember) run(ctx context.Context, subscription []kgo.Opt, limit uin
 	if err != nil {
 		return err
 	}
-	// Fail here if the password is missing, because the Kafka port would only close the connection.
+	// Make a request in the text protocol first, so that a missing password causes a clear error.
+	// The Kafka port would just close the connection.
 	answered := q.soon(ctx)
 	_, err = m.text.Info(ctx)
 	if answered(); err != nil {
@@ -146,11 +155,12 @@ func (m *groupMember) run(ctx context.Context, subscription []kgo.Opt, limit uin
 	dial := func(ctx context.Context, network, address string) (net.Conn, error) {
 		conn, err := m.connectKafka(ctx, network, address)
 		if isLockedOut(err) {
-			stop(err) // the Kafka client would retry forever
+			stop(err) // give up, or the Kafka client would retry forever
 		}
 		return conn, err
 	}
-	// The Kafka client outlives ctx, so that it can commit and leave after Ctrl-C.
+	// The Kafka client gets a context that outlives ctx, so that it can still commit offsets and
+	// leave the group after Ctrl-C.
 	open, abort := context.WithCancel(context.WithoutCancel(ctx))
 	defer abort()
 	earliest := kgo.NewOffset().AtStart()
@@ -184,7 +194,8 @@ func (m *groupMember) run(ctx context.Context, subscription []kgo.Opt, limit uin
 	return err
 }
 
-// denial returns the first error that means that a permission is missing, or nil.
+// denial returns an error with advice for the user if a fetch failed because a permission is
+// missing. Otherwise it returns nil.
 func (m *groupMember) denial(fetches kgo.Fetches) error {
 	for _, f := range fetches.Errors() {
 		switch {
@@ -197,8 +208,9 @@ func (m *groupMember) denial(fetches kgo.Fetches) error {
 	return nil
 }
 
-// consume prints messages and then commits them. No rebalance can happen between a poll and its
-// commit, so the next owner of a partition does not repeat messages.
+// consume polls for messages, prints them, and then commits their offsets. The group cannot
+// rebalance (reassign its partitions) between a poll and the commit. So the next member that gets a
+// partition does not print the same messages again.
 func (m *groupMember) consume(ctx context.Context, limit uint64) error {
 	committing, abort := context.WithCancel(context.WithoutCancel(ctx))
 	defer abort()
@@ -237,7 +249,8 @@ func (m *groupMember) consume(ctx context.Context, limit uint64) error {
 	return nil
 }
 
-// messageOf converts a record. Kafka's protocol does not deliver the stamp.
+// messageOf converts a Kafka record to a message. The message has no stamp, because Kafka's
+// protocol does not deliver it.
 func messageOf(r *kgo.Record) *wire.Message {
 	m := &wire.Message{
 		Topic: r.Topic, Partition: int(r.Partition), Offset: uint64(r.Offset), Unstamped: true, Key: r.Key, Value: r.Value,
@@ -266,7 +279,8 @@ func (m *groupMember) isPartitioned(ctx context.Context, r *kgo.Record) bool {
 	return m.partitioned[r.Topic]
 }
 
-// assigned is called after each rebalance with all partitions of this member.
+// assigned prints which partitions this member reads. The Kafka client calls it after each
+// rebalance and passes all of the member's partitions.
 func (m *groupMember) assigned(_ context.Context, _ *kgo.Client, partitions map[string][]int32) {
 	if list := partitionList(partitions); list != "" {
 		m.say("reading %s", list)
@@ -275,7 +289,8 @@ func (m *groupMember) assigned(_ context.Context, _ *kgo.Client, partitions map[
 	}
 }
 
-// startAt is called after each rebalance with the committed offsets.
+// startAt records the offset at which each partition continues, so that checkGap can detect missing
+// messages. The Kafka client calls it after each rebalance and passes the committed offsets.
 func (m *groupMember) startAt(_ context.Context, offsets map[string]map[int32]kgo.Offset) (map[string]map[int32]kgo.Offset, error) {
 	m.mu.Lock()
 	defer m.mu.Unlock()

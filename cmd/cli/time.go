@@ -48,12 +48,13 @@ With --nodes it works without a controller.`,
 	return cmd
 }
 
-// clockJSON is a clock in -o json. The fields have the same names in a node's /v1/status.
+// clockJSON is the format of one clock in the output of -o json. The fields have the same names as
+// in a node's /v1/status.
 type clockJSON struct {
 	Node         string   `json:"node"`
 	State        string   `json:"state"`
-	OffsetMicros *int64   `json:"offsetMicros"` // null: unknown
-	Eps          int64    `json:"eps"`          // -1: unknown
+	OffsetMicros *int64   `json:"offsetMicros"` // null if unknown
+	Eps          int64    `json:"eps"`          // -1 if unknown
 	DriftPPM     *float64 `json:"driftPpm"`
 	Lamport      uint64   `json:"lamport"`
 	TestClock    bool     `json:"testClock"`
@@ -101,8 +102,9 @@ type clockReport struct {
 	ahead time.Duration
 }
 
-// clocks reads the clocks from all addresses. A node's report about itself takes precedence over
-// what other nodes report about it. clocks returns an error only if no node responds.
+// clocks asks the node at each address for its view of all nodes' clocks, and merges the responses.
+// A node's report about itself takes precedence over what other nodes report about it. An error is
+// returned only if no node responds.
 func (a *app) clocks(ctx context.Context, addresses []string) (clockReport, error) {
 	type view struct {
 		node  string // the node that responded
@@ -182,7 +184,8 @@ func driftCell(l *wire.ClockLine) string {
 	return fmt.Sprintf("%+.1fppm", l.Drift)
 }
 
-// clockState returns the state of a clock, and whether it is a test clock.
+// clockState returns the state of a clock. It appends ", test clock" if the node's clock is
+// deliberately skewed with WIBER_TEST_CLOCK.
 func clockState(l *wire.ClockLine) string {
 	if l.Test {
 		return l.State + ", test clock"
@@ -198,10 +201,12 @@ func millis(micros int64) float64 {
 // is printed.
 const wallTolerance = time.Second
 
-// wallDifference returns how far the cluster's time is ahead of this machine's clock, or a negative
-// value if it is behind. before and after are the local times before and after the greeting h was
-// received. The round trip and h.Eps make the measurement a range; the result is the value in that
-// range that is closest to zero.
+// wallDifference returns how far the cluster's time is ahead of this machine's clock. The result is
+// negative if the cluster's time is behind. h is a node's greeting, which contains the cluster's
+// time. The arguments before and after are the local times before connecting and after receiving h.
+//
+// Because of the network delay and the clock error h.Eps, the difference is only known to lie
+// within a range. The result is the value in that range that is closest to zero.
 func wallDifference(h *wire.Hello, before, after time.Time) time.Duration {
 	reported, eps := time.UnixMicro(int64(h.Now)), time.Duration(max(h.Eps, 0))*time.Microsecond
 	if ahead := reported.Sub(after) - eps; ahead > 0 {

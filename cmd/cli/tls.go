@@ -44,7 +44,8 @@ command prints two certificates.`,
 	}
 }
 
-// ownCertificate returns the absolute paths in --tls-cert and --tls-key, or none if they are not set.
+// ownCertificate returns the files given with --tls-cert and --tls-key, as absolute paths. The
+// result is empty if neither flag is set.
 func (a *app) ownCertificate() (f key.Files, err error) {
 	if err := cmp.Or(set(&f.Cert, a.settings.TLSCert), set(&f.Key, a.settings.TLSKey)); err != nil || f == (key.Files{}) {
 		return f, err
@@ -68,9 +69,10 @@ type trust struct {
 	advice string // what to do if a server's certificate is not accepted
 }
 
-// trust uses --ca-file if it is set. Otherwise it uses the cluster's key if it can be read, and the
-// system's certificate authorities if not. With WIBER_LOGIN, the key in the state folder is ignored,
-// because the login may be for another cluster.
+// trust decides which certificates to trust. It uses the first of these that is available: the file
+// given with --ca-file, the cluster's key, or the system's certificate authorities. If WIBER_LOGIN
+// is set, the cluster's key is used only if a key file is specified explicitly. The key that
+// wiberctl finds by default may belong to a different cluster than the login.
 func (a *app) trust() (trust, error) {
 	var caFile, keyFile, login string
 	if err := cmp.Or(set(&caFile, a.settings.CAFile), set(&keyFile, a.settings.KeyFile), set(&login, a.settings.Login)); err != nil {
@@ -130,13 +132,14 @@ func (t trust) explain(err error) error {
 	return &certificateError{failed, t.advice}
 }
 
-// transport sends the HTTP requests of wiberctl. Requests to http:// URLs also use TLS beyond
-// loopback, so that a password never crosses the network in plain text.
+// transport sends the HTTP requests of wiberctl. If the server is not on a loopback address, it
+// uses TLS even for http:// URLs, so that a password never crosses the network in plain text.
 type transport struct {
 	app  *app
 	http *http.Transport
-	// https is created on first use, when the settings are known. It is created again after an error,
-	// because a controller that is just starting may have written the key file since.
+	// https is the transport for https:// URLs. It is created on first use, because the settings
+	// are not known earlier. After a failed request it is created again, because a controller that
+	// is just starting may have written the key file only after the previous transport was created.
 	https atomic.Pointer[trustingTransport]
 }
 

@@ -52,13 +52,13 @@ Fields of a node that does not respond are <unknown>. "top nodes" is the same.`,
 	return cmd
 }
 
-// parseTop returns the node in the arguments, or an empty string for all nodes.
+// parseTop returns the name of the node that the arguments select, or "" if they select all nodes.
 func parseTop(args []string) (string, error) {
 	if len(args) == 0 {
 		return "", nil
 	}
 	if r, err := resourceOf(args[0]); err == nil && len(args) == 1 && r == v1alpha1.KindNode {
-		return "", nil // "top nodes", as in kubectl
+		return "", nil // as in kubectl, "top nodes" selects all nodes
 	}
 	return parseNode(args)
 }
@@ -90,8 +90,8 @@ func (a *app) top(ctx context.Context, w io.Writer, name string) error {
 	return nil
 }
 
-// loads reads the load of each node. An entry is nil if the node has no process or does not respond
-// in time.
+// loads reads the load of each node, that is, its use of processor, memory and disk, and its
+// message rate. An entry is nil if the node has no process or does not respond in time.
 func (s *server) loads(ctx context.Context, nodes []v1alpha1.Node) []*nodestatus.Load {
 	loads := make([]*nodestatus.Load, len(nodes))
 	var wg sync.WaitGroup
@@ -115,7 +115,8 @@ func (s *server) load(ctx context.Context, cluster, node string) *nodestatus.Loa
 	return status.Load
 }
 
-// loadCells returns the cells of a node after its name. They are empty if it has no process.
+// loadCells returns the cells that follow the name in a node's row. They are empty if the node has
+// no process.
 func loadCells(n *v1alpha1.Node, l *nodestatus.Load) []string {
 	if n.Status.PID == 0 {
 		return make([]string, 5)

@@ -13,8 +13,8 @@ import (
 	"github.com/wiber/wiber/topics/wire"
 )
 
-// topicStore reads and changes the settings of topics: through the controller or, with --nodes, a
-// node's HTTP port.
+// topicStore reads and changes the settings of topics. It sends its requests to the controller, or
+// to a node's HTTP port if --nodes is given.
 type topicStore struct {
 	*server
 	path string
@@ -36,7 +36,7 @@ func (a *app) topicStore(ctx context.Context) (*topicStore, error) {
 			errs = append(errs, err)
 			continue
 		}
-		host, port, _ := net.SplitHostPort(address) // valid, because greet has connected to it
+		host, port, _ := net.SplitHostPort(address) // cannot fail: greet has connected to this address
 		n, err := strconv.Atoi(port)
 		if err != nil {
 			return nil, fmt.Errorf("--nodes %s: %w", address, err)
@@ -56,8 +56,9 @@ func (s *topicStore) list(ctx context.Context) ([]v1alpha1.Topic, error) {
 }
 
 // defaultRetention returns the cluster's default retention. With --nodes there is no controller to
-// ask, and a node does not report the default. It is then inferred from the existing topics, so a
-// default limit that none of them has inherited is missing from the result.
+// ask, and a node does not report the default. In that case the result consists of the limits that
+// existing topics have inherited. If no topic has inherited a certain limit, that limit is missing
+// from the result.
 func (s *topicStore) defaultRetention(ctx context.Context) (defaults v1alpha1.Retention, err error) {
 	if s.path == nodeTopicsPath {
 		topics, err := s.list(ctx)
@@ -75,7 +76,7 @@ func (s *topicStore) defaultRetention(ctx context.Context) (defaults v1alpha1.Re
 	return defaults, err
 }
 
-// put creates or changes a topic. With create it is an error if the topic exists.
+// put creates or changes a topic. If the argument create is true, put fails if the topic exists.
 func (s *topicStore) put(ctx context.Context, t *v1alpha1.Topic, create bool) error {
 	var query url.Values
 	if create {
@@ -85,7 +86,8 @@ func (s *topicStore) put(ctx context.Context, t *v1alpha1.Topic, create bool) er
 	return err
 }
 
-// unchanged returns an error if one of the topics was deleted.
+// unchanged returns an error if one of the given topics has been deleted since it was listed, even
+// if a new topic now has the same name.
 func (s *topicStore) unchanged(ctx context.Context, topics []v1alpha1.Topic) error {
 	now, err := s.list(ctx)
 	if err != nil {
@@ -118,8 +120,8 @@ func topicPatterns(args []string) (patterns []wire.TopicSelector, err error) {
 	return patterns, nil
 }
 
-// selectTopics returns the topics that match any of the patterns, or all if there are none. Each
-// pattern must match a topic.
+// selectTopics returns the topics that match any of the patterns. Without patterns, it returns all
+// topics. It fails if a pattern matches no topic.
 func selectTopics[T any](topics []T, name func(*T) string, patterns []wire.TopicSelector) (selected []T, err error) {
 	if len(patterns) == 0 {
 		return topics, nil

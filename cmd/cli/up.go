@@ -63,8 +63,8 @@ nothing. Without -f, up continues with the existing cluster.`,
 	return cmd
 }
 
-// up finds or starts the controller, applies the documents and prints the events. If it runs the
-// controller in this process, it stops the controller and the nodes at the end.
+// up finds or starts the controller, applies the manifests and prints the events. If the controller
+// runs in this process, up stops the controller and the nodes before it returns.
 func (a *app) up(ctx context.Context, o upOptions) error {
 	documents, err := a.upDocuments(ctx, o.file)
 	if err != nil {
@@ -82,8 +82,8 @@ func (a *app) up(ctx context.Context, o upOptions) error {
 	if err != nil {
 		return err
 	}
-	// Make a copy of the client that is not limited to the cluster named in the settings, because
-	// up prints the events of all clusters that it applies.
+	// The client s is limited to the cluster named in the settings. Make a copy without that limit,
+	// because up prints the events of all clusters that it applies.
 	every := *s
 	every.cluster = ""
 	f := &follower{
@@ -112,8 +112,8 @@ func (a *app) up(ctx context.Context, o upOptions) error {
 	own := startController(options)
 	defer own.cancel()
 	stop := sync.OnceValues(func() (shutdown, error) { return s.stopOwn(own) })
-	// After a signal, stop the cluster from another goroutine, because this one may be blocked
-	// writing output, as in "wiberctl up | less".
+	// After a signal, stop the cluster from another goroutine, because the current goroutine may be
+	// blocked writing output, as in "wiberctl up | less".
 	defer context.AfterFunc(ctx, func() { _, _ = stop() })()
 	running, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
@@ -141,7 +141,8 @@ func (a *app) up(ctx context.Context, o upOptions) error {
 	return errors.Join(err, failed)
 }
 
-// run applies the documents to the controller of this process, and prints the events until ctx ends.
+// run applies the documents to the controller that runs in this process, and prints the events
+// until ctx ends.
 func (f *follower) run(ctx context.Context, s *server, documents []manifests.Document) error {
 	if err := s.awaitController(ctx); err != nil {
 		return err
@@ -155,7 +156,9 @@ func (f *follower) run(ctx context.Context, s *server, documents []manifests.Doc
 	if err != nil {
 		return err
 	}
-	return f.follow(ctx, io.Discard) // the connection is lost only when the controller exits
+	// Discard the notices about a lost connection. The controller runs in this process, so the
+	// connection is lost only when the controller exits.
+	return f.follow(ctx, io.Discard)
 }
 
 // begin applies the documents, or continues with the existing clusters. It returns the names of the
@@ -179,10 +182,10 @@ func (f *follower) begin(ctx context.Context, s *server, documents []manifests.D
 	return clusterNames(documents), f.send(ctx, s, documents)
 }
 
-// existing decides whether up applies the documents or continues with the clusters that the
-// controller already has. It returns the names of those clusters if no file was given with -f and
-// the built-in cluster is not among them. Otherwise, or if there are no clusters, it returns nil,
-// and up must apply the documents.
+// existing decides whether up continues with the clusters that the controller already has. That is
+// the case if no file was given with -f, the controller has clusters, and the built-in cluster is
+// not among them. The result is then the names of those clusters. Otherwise the result is nil, and
+// up must apply the documents.
 func (f *follower) existing(ctx context.Context, documents []manifests.Document) (names []string, err error) {
 	var there v1alpha1.ClusterList
 	warnings, err := f.server.read(ctx, http.MethodGet, apiPath+"clusters", nil, &there)
@@ -207,8 +210,9 @@ func (f *follower) existing(ctx context.Context, documents []manifests.Document)
 	return names, nil
 }
 
-// warnOfOtherData prints a warning if the data of a running cluster is not in root, for example after
-// "up" in another folder or in a copy of a project folder.
+// warnOfOtherData prints a warning if a running cluster keeps its data in a folder other than root.
+// That happens, for example, if the cluster was started from another folder, or if the current
+// folder is a copy of the one from which it was started.
 func (f *follower) warnOfOtherData(clusters []v1alpha1.Cluster, root string) {
 	own, missing := os.Stat(root)
 	for _, c := range clusters {
@@ -233,8 +237,8 @@ func isBuiltIn(c, builtIn *v1alpha1.Cluster) bool {
 	return c.Name == builtIn.Name && reflect.DeepEqual(spec, builtIn.Spec)
 }
 
-// clustersOf returns the names of the clusters that the documents declare or that their topics
-// belong to.
+// clustersOf returns the names of all clusters that the documents mention, either as a Cluster
+// object or as the cluster of a topic.
 func clustersOf(documents []manifests.Document) map[string]bool {
 	all := map[string]bool{}
 	for _, d := range documents {
@@ -261,7 +265,8 @@ func (a *app) upDocuments(ctx context.Context, file string) ([]manifests.Documen
 	return prepare(documents)
 }
 
-// baseOf returns the URL at which this machine reaches a controller that listens on an address.
+// baseOf converts the address on which a controller listens into the URL at which this machine can
+// reach that controller.
 func baseOf(listen string) string {
 	host, port, err := net.SplitHostPort(listen)
 	if err != nil {
@@ -284,7 +289,7 @@ func (s *server) awaitController(ctx context.Context) error {
 	})
 }
 
-// stopOwn stops the nodes and the controller of this process.
+// stopOwn stops the controller that runs in this process, and its nodes.
 func (s *server) stopOwn(own *ownController) (done shutdown, err error) {
 	if s.awaitController(own.exited) == nil {
 		done, err = s.shutdown(context.Background(), nil)
@@ -297,8 +302,8 @@ func (s *server) stopOwn(own *ownController) (done shutdown, err error) {
 	return done, err
 }
 
-// programName returns the command with which the user can run this program again. Under "go run"
-// that is not arg0, because the executable is temporary.
+// programName returns the command with which the user can run this program again. That is normally
+// arg0. Under "go run", arg0 is a temporary file, so the result is a "go run" command.
 func programName(arg0 string) string {
 	if strings.Contains(arg0, string(filepath.Separator)+"go-build") {
 		return "go run ./cmd/wiberctl"

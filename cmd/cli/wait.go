@@ -20,7 +20,7 @@ import (
 const (
 	// waitEvery is the interval at which an object is checked.
 	waitEvery = 100 * time.Millisecond
-	// waitForever replaces a negative --timeout.
+	// waitForever is the timeout that is used if --timeout is negative.
 	waitForever = 100 * 365 * 24 * time.Hour
 )
 
@@ -103,15 +103,15 @@ func completeCondition(_ *cobra.Command, _ []string, typed string) ([]string, co
 	return all, noFiles
 }
 
-// conditions are the values of --for, which an object must meet at the same time.
+// conditions holds the values of all --for flags. An object must meet all of them at the same time.
 type conditions []condition
 
-// condition is one --for.
+// condition is the parsed value of one --for flag.
 type condition struct {
 	kind  string // condition, create, delete or jsonpath
 	name  string // the condition's name, or the jsonpath template
 	value string
-	any   bool // whether any non-empty value matches
+	any   bool // set if --for gives no value, so that every non-empty value matches
 }
 
 func parseConditions(texts []string) (conditions, error) {
@@ -161,8 +161,9 @@ func parseCondition(text string) (condition, error) {
 	return w, errors.New("use condition=NAME, create, delete or jsonpath=EXPRESSION")
 }
 
-// cutTemplate splits {.status.phase}=Running at the = after the last brace, or at the first = if
-// there are no braces. It removes quotes around the value.
+// cutTemplate splits a text such as {.status.phase}=Running into a template and a value. It splits
+// at the first "=" after the last closing brace, or at the first "=" if there are no braces. It
+// removes quotes around the value.
 func cutTemplate(text string) (template, value string, given bool) {
 	brace := strings.LastIndex(text, "}") + 1
 	before, value, given := strings.Cut(text[brace:], "=")
@@ -174,8 +175,8 @@ func cutTemplate(text string) (template, value string, given bool) {
 	return text[:brace] + before, value, given
 }
 
-// met reports whether an object meets the conditions, and if not, why. object is nil if it
-// does not exist.
+// met reports whether an object meets all conditions. If it does not, the result why gives the
+// reason. For an object that does not exist, pass nil.
 func (all conditions) met(object json.RawMessage) (ok bool, why string) {
 	for _, w := range all {
 		if ok, why := w.met(object); !ok {
@@ -325,8 +326,8 @@ func (w *waiter) reach(ctx context.Context) error {
 	}
 }
 
-// await waits until an object meets the conditions. After a timeout, why describes the unmet
-// condition.
+// await waits until an object meets the conditions. If the deadline passes first, the result why
+// describes the unmet condition. Otherwise that result is empty.
 func (w *waiter) await(ctx context.Context, r resource, name string, wanted conditions) (why string, err error) {
 	uid := ""
 	for {

@@ -68,8 +68,8 @@ func TestConditions(t *testing.T) {
 	}
 }
 
-// Following a log resumes after the last line, even if several lines have the same time or the log
-// was replaced.
+// When wiberctl follows a log and has to reconnect, it continues after the last line that it has
+// printed. This must work even if several lines have the same time, or if the log was replaced.
 func TestFollowedLogContinuesAfterTheLastLine(t *testing.T) {
 	var p resumePoint
 	print := func(lines ...string) string {

@@ -21,7 +21,7 @@ import (
 	"github.com/wiber/wiber/manifests/v1alpha1"
 )
 
-// pollEvery is the interval at which topics and consumer groups are listed.
+// pollEvery is the interval at which app.poll lists topics or consumer groups to detect changes.
 const pollEvery = time.Second
 
 // change is an object that was created, changed or deleted.
@@ -36,9 +36,12 @@ type watcher struct {
 	resource resource
 	names    []string                        // the objects to watch; empty means all
 	query    url.Values                      // query parameters of the request
-	wants    func(item json.RawMessage) bool // selects the objects; if nil, all are wanted
-	report   func(changes []change) error    // called once for the existing objects, then for changes
-	known    map[string]json.RawMessage      // the reported objects; nil before the first list
+	wants    func(item json.RawMessage) bool // filters the objects; nil accepts all
+	// report is called first with all existing objects, and after that whenever objects change.
+	report func(changes []change) error
+	// known holds the last reported version of each object. It is nil until the first complete list
+	// of objects has arrived.
+	known map[string]json.RawMessage
 	// listing is true while a newly opened watch is still receiving the list of existing objects. A
 	// bookmark event marks the end of that list.
 	listing bool
@@ -67,9 +70,9 @@ func (a *app) watch(ctx context.Context, k *keeper, w *watcher) error {
 	})
 }
 
-// poll reports changes of topics or consumer groups until ctx ends. It lists them repeatedly
-// instead of watching them: they are stored on the nodes, so the controller refuses a watch while
-// no node responds. poll just skips a list that fails for this reason.
+// poll reports changes of topics or consumer groups until ctx ends. These objects are stored on the
+// nodes, so the controller refuses to watch them while no node responds. Therefore poll lists them
+// repeatedly instead, and ignores a list request that fails because no node responds.
 func (a *app) poll(ctx context.Context, k *keeper, w *watcher) error {
 	look := func() error {
 		items, err := list[json.RawMessage](ctx, k.server, w.resource.plural(), w.query)
@@ -93,8 +96,8 @@ func (a *app) poll(ctx context.Context, k *keeper, w *watcher) error {
 		}
 	})
 	var stop *stopError
-	// keep unwraps a *stopError only if it comes from reading. One from the first list, which is
-	// made in open, has to be unwrapped here.
+	// keep unwraps a *stopError from its read function, but not one from its open function. Here,
+	// open also lists the objects and can return a *stopError, so unwrap that error now.
 	if errors.As(err, &stop) {
 		return stop.err
 	}
@@ -129,7 +132,8 @@ func (w *watcher) take(e v1alpha1.WatchEvent) error {
 	return nil // ignore unknown types from a newer controller
 }
 
-// stopped wraps err in a *stopError, so that keep does not reopen the stream.
+// stopped wraps err in a *stopError, so that keeper.keep does not reopen the stream. It returns nil
+// if err is nil.
 func stopped(err error) error {
 	if err == nil {
 		return nil
@@ -162,7 +166,8 @@ func (w *watcher) update(item json.RawMessage, deleted bool) error {
 	return w.report([]change{{item, deleted}})
 }
 
-// replace reports the differences between the known objects and a complete list.
+// replace takes a complete list of the current objects. It reports how they differ from w.known,
+// and then stores them in w.known.
 func (w *watcher) replace(items []json.RawMessage) error {
 	var changes []change
 	current := map[string]json.RawMessage{}
@@ -179,7 +184,7 @@ func (w *watcher) replace(items []json.RawMessage) error {
 		}
 	}
 	for _, key := range slices.Sorted(maps.Keys(w.known)) {
-		if current[key] == nil && w.resource != v1alpha1.KindEvent { // do not report the removal of old events
+		if current[key] == nil && w.resource != v1alpha1.KindEvent { // do not report that an old Event object was removed
 			changes = append(changes, change{w.known[key], true})
 		}
 	}
@@ -193,7 +198,7 @@ func (w *watcher) replace(items []json.RawMessage) error {
 	return w.report(changes)
 }
 
-// watchTargets prints the targets, and then each change.
+// watchTargets prints the objects that the targets select, and then prints each change to them.
 func (a *app) watchTargets(ctx context.Context, targets []target, adjust func(*watcher)) error {
 	k := &keeper{server: a.controller(), stderr: a.stderr}
 	p := &changePrinter{app: a, withKind: len(targets) > 1, start: a.clock.Now()}
@@ -226,7 +231,7 @@ func (a *app) watchTargets(ctx context.Context, targets []target, adjust func(*w
 // but later rows are padded only to this width.
 const widestLive = 36
 
-// changePrinter prints changes in the format of -o. It may be used concurrently.
+// changePrinter prints changes in the format selected with -o. It may be used concurrently.
 type changePrinter struct {
 	app      *app
 	withKind bool
@@ -234,14 +239,15 @@ type changePrinter struct {
 
 	mu      sync.Mutex // guards the fields below
 	kind    resource   // the kind whose header was printed last
-	printed bool       // whether a document was already printed
+	printed bool       // whether an object was printed, so that YAML needs "---" before the next
 }
 
-// liveRows are the printed rows of one kind.
+// liveRows is what a watch remembers about the rows that it has printed for one kind of object.
 type liveRows struct {
 	widths []int
-	// last is the latest row of each object, kept to detect changes. Its ages are computed as of
-	// changePrinter.start, so that the passing of time alone does not make a row differ.
+	// last holds the latest row of each object, and is used to detect changes. The ages in these
+	// rows, such as the AGE column, are all computed for the fixed time changePrinter.start.
+	// Otherwise a row would differ merely because time has passed.
 	last map[string]string
 }
 
@@ -282,8 +288,8 @@ func (p *changePrinter) print(r resource, rows *liveRows, changes []change) erro
 	return nil
 }
 
-// printRows prints a row for each change. It skips rows that differ from the object's previous row
-// only in their ages.
+// printRows prints a row for each change. It skips a row if it equals the previous row of the same
+// object, apart from ages that have grown with time.
 func (p *changePrinter) printRows(r resource, rows *liveRows, changes []change, wide bool) error {
 	var t *table
 	for _, c := range changes {

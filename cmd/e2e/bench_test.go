@@ -20,14 +20,17 @@ import (
 	"time"
 )
 
-// bench is a cluster of nodes that were started without a controller.
+// bench is a cluster for benchmarks. Its nodes are started without a controller.
 type bench struct {
 	*cluster
 	b     *testing.B
 	nodes map[string]*exec.Cmd
-	wrap  func(node string) []string // returns a wrapper command, such as strace; may be nil
-	size  int                        // size of each message, in bytes
-	pause time.Duration              // a client waits this long after each acknowledgement; must be 0 unless pubLoad.flight is 1
+	// wrap returns a command under which the node is run, such as strace. wrap may be nil.
+	wrap func(node string) []string
+	size int // size of each message, in bytes
+	// pause is how long a client waits after each acknowledgement. It must be 0 unless
+	// pubLoad.flight is 1.
+	pause time.Duration
 }
 
 func newBench(b *testing.B, wrap func(b *bench, node string) []string) *bench {
@@ -167,18 +170,20 @@ func (m *bench) spread(i int) (node, topic string) {
 	return m.names[i%len(m.names)], measureTopic(i / len(m.names))
 }
 
-// window is the result of one repetition.
+// window holds the measurements from one call of bench.run.
 type window struct {
 	acks      int
 	seconds   float64
 	latencies []time.Duration
 	cpu       time.Duration // processor time that all nodes used together
-	// foreign is the percentage of the machine's processor time that was used by the kernel and by
-	// processes other than the nodes and the benchmark.
+	// foreign is the processor time that was used by anything other than the nodes and the
+	// benchmark, such as the kernel and other processes. It is a percentage of the machine's
+	// capacity.
 	foreign float64
 }
 
-// run publishes for d, and counts what is acknowledged after the warm-up.
+// run lets the clients of l publish, first for the duration warmUp and then for the duration d. It
+// returns the measurements of the second period only.
 func (m *bench) run(l pubLoad, warmUp, d time.Duration) window {
 	m.b.Helper()
 	begin := clock.Mono() + warmUp
@@ -207,8 +212,9 @@ func (m *bench) run(l pubLoad, warmUp, d time.Duration) window {
 	return w
 }
 
-// publish runs client number i of the load l until the time end. It returns the latencies of the
-// requests that were acknowledged between begin and end.
+// publish runs client number i of the load l. The arguments begin and end are times on clock.Mono,
+// and the client stops at end. The result has the latencies of the requests that were acknowledged
+// between these two times.
 func (m *bench) publish(l pubLoad, i int, begin, end time.Duration) ([]time.Duration, error) {
 	c, err := m.dial(l.place(i))
 	if err != nil {
@@ -274,7 +280,7 @@ func (m *bench) cpuOf(nodes ...string) (sum time.Duration) {
 	return sum
 }
 
-// ownCPU returns the processor time that the clients have used.
+// ownCPU returns the processor time used by the test process, in which the benchmark's clients run.
 func ownCPU() time.Duration {
 	var u syscall.Rusage
 	if err := syscall.Getrusage(syscall.RUSAGE_SELF, &u); err != nil {
@@ -297,7 +303,7 @@ func machineCPU() (sum time.Duration) {
 	return sum
 }
 
-// memory returns a node's resident memory in MB, and its maximum so far.
+// memory returns a node's current resident memory and its peak resident memory, both in MB.
 func (m *bench) memory(node string) (rss, peak float64) {
 	return memoryOf(m.b, m.nodes[node].Process.Pid)
 }

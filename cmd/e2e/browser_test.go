@@ -21,14 +21,15 @@ import (
 	"github.com/chromedp/chromedp/kb"
 )
 
-// browser is a tab of a headless Chromium. Errors in the page fail the test when it ends.
+// browser is a tab of a headless Chromium. It collects the errors that occur in the page, and fails
+// the test at the end if there were any.
 type browser struct {
 	t   testing.TB
 	ctx context.Context
 
 	mu       sync.Mutex
 	faults   []string
-	excusing bool // failed requests are expected
+	excusing bool // true while failed requests are expected; see excuse
 }
 
 // findChromium returns the path of the browser, or skips the test.
@@ -46,7 +47,7 @@ func findChromium(t testing.TB) string {
 	return ""
 }
 
-// chromium is the browser process of all tests. Each test has its own tab and storage.
+// chromium is the browser process that all tests share. Each test has its own tab and storage.
 var chromium struct {
 	once sync.Once
 	ctx  context.Context
@@ -71,8 +72,8 @@ func startChromium(program string) {
 		release()
 		os.RemoveAll(dir)
 	}
-	// The first call of Do starts the browser, which then runs until that call's context ends. So
-	// start it here, with the context that outlives all tests.
+	// The first call of chromedp.Do starts the browser, and the browser exits when the context of
+	// that call ends. So make the first call here, with a context that outlives all tests.
 	chromium.err = chromedp.Do(ctx)
 }
 
@@ -156,8 +157,8 @@ func (b *browser) fault(kind, text string) {
 	}
 }
 
-// excuse sets whether failed HTTP and WebSocket requests are expected from now on. While they are,
-// the browser's errors about them do not fail the test.
+// excuse(true) declares that HTTP and WebSocket requests are expected to fail from now on, so the
+// browser's errors about them do not fail the test. excuse(false) ends that period.
 func (b *browser) excuse(yes bool) {
 	b.mu.Lock()
 	b.excusing = yes
@@ -188,7 +189,7 @@ func (b *browser) size(width, height int64) {
 	b.must(chromedp.EmulateViewport(width, height))
 }
 
-// theme sets the colour scheme of the system: light or dark.
+// theme makes the page believe that the system prefers the given colour scheme, "light" or "dark".
 func (b *browser) theme(theme string) {
 	b.t.Helper()
 	features := []*emulation.MediaFeature{{Name: "prefers-color-scheme", Value: theme}, {Name: "prefers-reduced-motion", Value: "reduce"}}
@@ -213,13 +214,14 @@ func (b *browser) onLoad(script string) {
 	}
 }
 
-// open loads the page, even if only the fragment of the URL changes.
+// open loads the page at url from scratch. It visits about:blank first, because a browser does not
+// reload a page if only the URL's fragment (the part after "#") changes.
 func (b *browser) open(url string) {
 	b.t.Helper()
 	b.must(chromedp.Navigate("about:blank"), chromedp.Navigate(url))
 }
 
-// show opens another view of the loaded page.
+// show switches to another view of the loaded page by changing the URL's fragment.
 func (b *browser) show(fragment string) {
 	b.t.Helper()
 	ask[chromedp.Void](b, fmt.Sprintf("location.hash = %q", fragment))
@@ -254,13 +256,14 @@ func (b *browser) await(what, expression string) {
 	})
 }
 
-// awaitText waits until the page, or the part that a selector matches, contains a text.
+// awaitText waits until an element that matches the CSS selector contains the text.
 func (b *browser) awaitText(selector, text string) {
 	b.t.Helper()
 	b.await(fmt.Sprintf("%s says %q", selector, text), fmt.Sprintf("[...document.querySelectorAll(%q)].some((e) => e.textContent.includes(%q))", selector, text))
 }
 
-// press clicks the button with an accessible name.
+// press clicks the first enabled button or link whose label starts with name. The label is the
+// element's aria-label, or its text if it has no aria-label.
 func (b *browser) press(name string) {
 	b.t.Helper()
 	button := fmt.Sprintf("[...document.querySelectorAll('button, a')].find((e) => !e.disabled && e.ariaDisabled !== 'true' && (e.getAttribute('aria-label') || e.textContent).trim().startsWith(%q))", name)
@@ -277,7 +280,7 @@ func (b *browser) fill(selector, text string) {
 	b.keys(kb.Backspace + text)
 }
 
-// choose selects an option of a list.
+// choose selects the option with the given index in a <select> element.
 func (b *browser) choose(selector string, option int) {
 	b.t.Helper()
 	list := fmt.Sprintf("document.querySelector(%q)", selector)
@@ -344,8 +347,8 @@ func (b *browser) axe(onlyContrast bool) []violation {
 		only = "['color-contrast']"
 	}
 	b.mu.Lock()
-	// With preload, axe fetches the style sheets. Turn that off while requests are expected to
-	// fail.
+	// With the option preload, axe fetches the page's style sheets over the network. Turn the
+	// option off while requests are expected to fail.
 	preload := !b.excusing
 	b.mu.Unlock()
 	return ask[[]violation](b, fmt.Sprintf(`axe.run(document, {resultTypes: ['violations'], preload: %t, runOnly: %s})`, preload, only)+`.then((r) => r.violations

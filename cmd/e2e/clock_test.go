@@ -19,12 +19,13 @@ import (
 	"github.com/wiber/wiber/topics/wire"
 )
 
-// byHand is a cluster whose nodes are started without a controller, with different clocks.
+// byHand is a cluster whose nodes are started without a controller, so that each node can be given
+// its own skewed clock.
 type byHand struct {
 	*cluster
-	clocks  map[string]string // WIBER_TEST_CLOCK by node
+	clocks  map[string]string // each node's value of WIBER_TEST_CLOCK, which skews its clock
 	cmds    map[string]*exec.Cmd
-	started map[string]time.Time // when the process was started
+	started map[string]time.Time // when each node's process was started
 	began   time.Time            // when the first of the running nodes was started
 }
 
@@ -107,13 +108,14 @@ func (h *byHand) awaitNodes(nodes ...string) {
 	})
 }
 
-// now returns the time in microseconds: the wall time at which the nodes started, plus the
-// monotonic time since. The wall clock itself may be stepped, for example after a virtual machine
-// is paused, and nodes do not follow such a step immediately.
+// now returns the test's own time in microseconds. That is the wall time at which the nodes
+// started, plus the monotonic time that has passed since. It does not use the current wall clock,
+// which may jump, for example after a virtual machine was paused. Nodes do not follow such a jump
+// immediately.
 func (h *byHand) now() int64 { return h.began.Add(time.Since(h.began)).UnixMicro() }
 
-// clockOf reads the clock of a node. before and after are the times of the test's clock around the
-// request, in microseconds.
+// clockOf reads the clock of a node. It also returns the values of h.now just before and just after
+// the request.
 func (h *byHand) clockOf(node string) (c nodestatus.Clock, before, after int64, err error) {
 	var status nodestatus.Status
 	before = h.now()
@@ -121,8 +123,8 @@ func (h *byHand) clockOf(node string) (c nodestatus.Clock, before, after int64, 
 	return status.Clock, before, h.now(), err
 }
 
-// publish publishes a message and checks that its timestamp lies within the duration of the call,
-// give or take eps.
+// publish publishes a message. It checks that the message's timestamp lies between the start and
+// the end of the call, with a tolerance of the timestamp's eps.
 func (h *byHand) publish(cl *client.Client, m client.Message) wire.Receipt {
 	h.t.Helper()
 	before := h.now()
@@ -142,7 +144,8 @@ func (h *byHand) publish(cl *client.Client, m client.Message) wire.Receipt {
 	return r
 }
 
-// ledBy creates topics until the node leads one, and returns that topic.
+// ledBy returns a topic whose leader is the given node. If necessary, it creates topics until there
+// is such a topic.
 func (h *byHand) ledBy(node string) string {
 	h.t.Helper()
 	topic := ""
@@ -168,13 +171,13 @@ func (h *byHand) ledBy(node string) string {
 
 const ppm = 1_000_000
 
-// One of three clocks is 250 ms ahead and 300 ppm too fast. The node reports this, and all
-// timestamps are correct within eps. When the node loses contact with the others, its eps grows at
-// the maximum drift of 500 ppm.
+// The clock of n2, one of three nodes, is 250 ms ahead and runs 300 ppm too fast. n2 must report
+// this offset and drift, and all timestamps must still be correct within their eps. When n2 loses
+// contact with the other nodes, its eps must grow at the maximum drift of 500 ppm.
 func TestClockOff(t *testing.T) {
 	h := newByHand(t, map[string]string{"n2": "+250ms,300ppm"})
-	// n2's test clock has been drifting since it started, which was at some point between the start
-	// of the process and its first output.
+	// n2's test clock starts to drift at some moment between the start of the process and the
+	// process's first output. The checks below use the start of the process as an estimate.
 	began := h.started["n2"]
 	words, err := os.Stat(h.output("n2"))
 	if err != nil || words.Size() == 0 {
@@ -282,7 +285,9 @@ func TestClockOff(t *testing.T) {
 	})
 }
 
-// The wall clock of a leader is stepped by three seconds, ten times a second. This has no effect.
+// The wall clock of a leader jumps ten times a second, alternately to three seconds ahead and three
+// seconds behind. That must not affect the timestamps or the detection of duplicates, and must not
+// cause an election.
 func TestStrobedClock(t *testing.T) {
 	h := newByHand(t, map[string]string{"n2": "+0s,0ppm,strobe=3s@10Hz"})
 	if err := h.said("n2", "strobe=3s@10Hz"); err != nil {
@@ -330,9 +335,9 @@ func TestStrobedClock(t *testing.T) {
 	}
 }
 
-// While the third node is down, two nodes whose clocks differ by three seconds serve requests but
-// report that they are not ready. Once the third node starts, two of the three clocks agree, and
-// the clock that is ahead no longer affects the timestamps.
+// The clocks of n1 and n2 differ by three seconds. While n3 is down, these two nodes serve requests
+// but report that they are not ready. Once n3 starts, two of the three clocks agree, and n2's
+// clock, which is ahead, no longer affects the timestamps.
 func TestTwoClocksThatDiffer(t *testing.T) {
 	h := newByHand(t, map[string]string{"n2": "+3s"})
 	topic := h.ledBy("n2")
@@ -352,8 +357,8 @@ func TestTwoClocksThatDiffer(t *testing.T) {
 	if err != nil || r.Eps != -1 {
 		t.Fatalf("%+v, %v", r, err)
 	}
-	// Publish to several topics, so that n2 leads some of them and stamps their messages with its
-	// clock, which is ahead.
+	// Publish to several topics, so that n2 is the leader of some of them. n2 then gives their
+	// messages timestamps that are ahead, like its clock.
 	for i := range 8 {
 		if _, err := two.Publish(t.Context(), client.Message{Topic: fmt.Sprintf("ahead-%d", i), Value: []byte("ahead")}); err != nil {
 			t.Fatal(err)
@@ -386,8 +391,9 @@ func TestTwoClocksThatDiffer(t *testing.T) {
 	}
 }
 
-// The nodes' clocks agree with each other, but are 3 h behind those of their machines, as after a
-// step of the machines' clocks.
+// The nodes' clocks agree with each other, but are 3 h behind the machine's clock. That happens if
+// the machine's clock is set forward while the nodes are running. "wiberctl time" and "wiberctl
+// status" must print a warning, and restarting the nodes must correct the time.
 func TestClocksAgreeOnTheWrongTime(t *testing.T) {
 	h := newByHand(t, map[string]string{"n1": "-3h", "n2": "-3h", "n3": "-3h"})
 	const behind = "Warning: the cluster's time is 3h0m0s behind this machine's clock. "

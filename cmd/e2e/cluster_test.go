@@ -46,7 +46,9 @@ func runTests(m *testing.M) int {
 	defer os.RemoveAll(dir)
 	wiberctl = filepath.Join(dir, "wiberctl")
 	build := exec.Command("go", "build", "-o", wiberctl, "github.com/wiber/wiber/cmd/wiberctl")
-	if other := os.Getenv("WIBER_E2E_PROGRAM"); other != "" { // test another build, to compare versions
+	// WIBER_E2E_PROGRAM names an existing wiberctl to test instead, for example to compare
+	// versions.
+	if other := os.Getenv("WIBER_E2E_PROGRAM"); other != "" {
 		build = exec.Command("cp", other, wiberctl)
 	}
 	if out, err := build.CombinedOutput(); err != nil {
@@ -63,12 +65,12 @@ type cluster struct {
 	dir     string
 	host    string
 	gateway int
-	port    map[string]int // client port by node
+	port    map[string]int // each node's client port
 	names   []string
 
 	up *exec.Cmd // the running "wiberctl up", or nil
 
-	openFiles int // ulimit -n of each process; 0 inherits the test's limit
+	openFiles int // limit on open files per process (ulimit -n); 0 keeps the test's limit
 }
 
 // manifest has the settings of a new cluster.
@@ -131,7 +133,8 @@ func (c *cluster) write(name, text string) string {
 	return path
 }
 
-// command returns wiberctl with arguments, in the cluster's folder and environment.
+// command returns a command that runs wiberctl with the given arguments, in the cluster's folder
+// and with the cluster's environment.
 func (c *cluster) command(args ...string) *exec.Cmd {
 	return c.commandContext(context.Background(), args...)
 }
@@ -153,7 +156,7 @@ func (c *cluster) run(args ...string) string {
 	return out
 }
 
-// try runs wiberctl.
+// try runs wiberctl and returns its output and error. Unlike run, it does not fail the test.
 func (c *cluster) try(args ...string) (stdout, stderr string, err error) {
 	cmd := c.command(args...)
 	var out, errOut bytes.Buffer
@@ -209,7 +212,8 @@ func (c *cluster) endAll() {
 	})
 }
 
-// processes returns the controllers and nodes that have the cluster's folder in their arguments.
+// processes returns the process ids of the cluster's controllers and nodes. It recognizes them by
+// the cluster's folder in their command lines.
 func (c *cluster) processes() []int {
 	entries, err := os.ReadDir("/proc")
 	if err != nil {
@@ -229,7 +233,7 @@ func (c *cluster) processes() []int {
 	return pids
 }
 
-// showLogs prints the ends of all logs if the test has failed.
+// showLogs prints the last part of each log. It is called after a test has failed.
 func (c *cluster) showLogs() {
 	logs, _ := fs.Glob(os.DirFS(c.dir), ".data/*/logs/*.log")
 	for _, path := range append(logs, "up.log") {
@@ -257,7 +261,7 @@ func (c *cluster) nodes() (map[string]v1alpha1.Node, error) {
 	return nodes, nil
 }
 
-// pid returns the process of a running node.
+// pid waits until a node has a process, and returns the process id.
 func (c *cluster) pid(node string) int {
 	c.t.Helper()
 	var pid int
@@ -400,12 +404,13 @@ func getJSONBy(client *http.Client, url string, v any) error {
 	return json.Unmarshal(body, v)
 }
 
-// busy multiplies timeouts to allow for a loaded machine. On a busy disk a sync takes seconds, and
-// starting a node needs many syncs.
+// busy is the factor by which timeouts are multiplied to allow for a loaded machine. On a loaded
+// disk a sync takes seconds, and starting a node needs many syncs.
 const busy = 4
 
-// eventually waits until cond returns nil, and fails the test with the last error after the limit.
-// The limit is extended on a busy machine. Use it for every wait for a process.
+// eventually waits until cond returns nil. If that takes longer than limit multiplied by the
+// constant busy, it fails the test with cond's last error. Use this function whenever a test waits
+// for another process to do something.
 func eventually(t testing.TB, limit time.Duration, what string, cond func() error) {
 	t.Helper()
 	limit *= busy
@@ -422,8 +427,8 @@ func eventually(t testing.TB, limit time.Duration, what string, cond func() erro
 	}
 }
 
-// wait sleeps. Use it only where time itself matters, such as for an injected pause or a
-// publisher's interval.
+// wait sleeps. Use it only if the test needs a certain time to pass, such as the length of a
+// simulated pause or the interval between two publishes.
 func wait(d time.Duration) {
 	timer := clock.NewTimer(d)
 	<-timer.C()

@@ -23,12 +23,14 @@ import (
 )
 
 const (
-	apiServer = "https://127.0.0.1:6443" // in the kubelet's network namespace
+	// apiServer is reachable only inside the network namespace of the tests' kubelet.
+	apiServer = "https://127.0.0.1:6443"
 	apiToken  = "test"
 	inDefault = "/api/v1/namespaces/default/"
 )
 
-// controlPlane is a real Kubernetes control plane, whose Pods the process kubelet runs.
+// controlPlane is a real Kubernetes control plane. Its Pods are run by the tests' own kubelet,
+// which starts them as ordinary processes instead of containers.
 type controlPlane struct {
 	*kubelet
 	api        *http.Client
@@ -62,7 +64,9 @@ func newControlPlane(k *kubelet) *controlPlane {
 	c.daemon("kube-apiserver", "--etcd-servers=http://127.0.0.1:2379", "--cert-dir=certificates", "--advertise-address="+bridgeAddress,
 		"--token-auth-file="+c.write("tokens", apiToken+",admin,1,system:masters\n"), "--service-cluster-ip-range=10.96.0.0/24",
 		"--service-account-issuer="+apiServer, "--service-account-key-file="+accounts, "--service-account-signing-key-file="+accounts,
-		"--disable-admission-plugins=TaintNodesByCondition") // our machines send no heartbeats
+		// This plugin would keep Pods off the test's machines, which never report that they are
+		// ready.
+		"--disable-admission-plugins=TaintNodesByCondition")
 	eventually(k.t, time.Minute, "the API server is ready", func() error { return c.call("GET", inDefault, "", nil) })
 	client := []string{"--kubeconfig=" + c.kubeconfig, "--leader-elect=false", "--secure-port=0"}
 	c.daemon("kube-scheduler", client...)
@@ -144,7 +148,8 @@ func apiList[T any](c *controlPlane, kind string) []T {
 	return list.Items
 }
 
-// apiFiles is a ConfigMap, whose content is a string, or a Secret, whose content is in base64.
+// apiFiles is a ConfigMap or a Secret. T is string for a ConfigMap. It is []byte for a Secret,
+// because the API server sends the content of a Secret in base64.
 type apiFiles[T string | []byte] struct {
 	Metadata kubeMeta
 	Data     map[string]T
@@ -160,10 +165,12 @@ func (f apiFiles[T]) content() map[string][]byte {
 
 // syncLoop starts and deletes the Pods that the API server lists, and reports their status.
 func (c *controlPlane) syncLoop() {
-	started := map[string]*pod{}    // by uid
-	reported := map[string]string{} // the status, by uid
+	started := map[string]*pod{}    // the Pods that were started, by Pod uid
+	reported := map[string]string{} // the last status sent to the API server, by Pod uid
 	for ; c.t.Context().Err() == nil; wait(250 * time.Millisecond) {
-		objects := apiList[kubeObject](c, "pods") // first, so that what they need is listed too
+		// List the Pods first, so that the lists below are at least as new and include the
+		// Services, ConfigMaps and Secrets that these Pods need.
+		objects := apiList[kubeObject](c, "pods")
 		c.setServices(apiList[kubeObject](c, "services"))
 		for _, f := range apiList[apiFiles[string]](c, "configmaps") {
 			c.setFiles("ConfigMap/"+f.Metadata.Name, f.content())
@@ -191,7 +198,8 @@ func (c *controlPlane) syncLoop() {
 	}
 }
 
-// status returns a patch for the Pod's status, with NOW for the current time.
+// status returns a patch for the Pod's status. The patch contains the placeholder NOW instead of
+// the current time, so that two patches are equal if the status has not changed.
 func (p *pod) status() string {
 	ready, condition := p.ready.Load(), "False"
 	if ready {

@@ -17,8 +17,9 @@ import (
 	"github.com/wiber/wiber/topics/client"
 )
 
-// The test opens more idle connections to each port of a node and of the controller than their file
-// limit allows. Both still serve other clients, and the node still writes its log.
+// The test opens many idle connections to every port of a node and to the controller. Each of these
+// ports gets more connections than its process may have open files. The node and the controller
+// still serve other clients, and the node still writes its log.
 func TestIdleConnectionsDoNotBlockOthers(t *testing.T) {
 	t.Parallel()
 	c := newCluster(t, manifest{nodes: 1})
@@ -26,7 +27,8 @@ func TestIdleConnectionsDoNotBlockOthers(t *testing.T) {
 	c.start()
 	pid := c.pid("n1")
 	port := c.port["n1"]
-	// The node is stopped while the clients connect, so that it finds them all waiting at once.
+	// Pause the node while the clients connect, so that all connections are waiting at once when it
+	// resumes.
 	c.signal("n1", syscall.SIGSTOP)
 	for _, p := range []int{port, port + 100, port + 200, port + 300, c.gateway} {
 		for range 300 {
@@ -104,11 +106,12 @@ func TestLittleMemoryUnderLoad(t *testing.T) {
 	}
 }
 
-// A node with the default memory of 1 GiB keeps 10,000 idle clients, each with a subscription.
+// A node with the default memory of 1 GiB can serve 10,000 idle clients, each with a subscription.
+// All subscribers receive a message, and the node's memory use stays within a limit.
 func TestTenThousandIdleClients(t *testing.T) {
 	t.Parallel()
-	// A node allows 5/32 of its memory for client connections, which is 160 MiB of 1 GiB. limit is
-	// twice that, to leave room for garbage that has not been collected yet.
+	// A node allows 5/32 of its memory for client connections, which is 160 MiB of 1 GiB. The
+	// test's limit is twice that, to leave room for garbage that has not been collected yet.
 	const clients, openFiles, limit = 10_000, 16_384, 320 << 20
 	var files syscall.Rlimit
 	if err := syscall.Getrlimit(syscall.RLIMIT_NOFILE, &files); err != nil || files.Cur < openFiles {
@@ -126,7 +129,8 @@ func TestTenThousandIdleClients(t *testing.T) {
 			t.Fatalf("client %d gets %q, %v; want %s", client, replies.Text(), replies.Err(), prefix)
 		}
 	}
-	subscribers := make([]*bufio.Scanner, clients-1) // the publisher is the last client
+	// Leave room for one more client, which publishes a message below.
+	subscribers := make([]*bufio.Scanner, clients-1)
 	for i := range subscribers {
 		conn, err := net.Dial("tcp", address)
 		if err != nil {

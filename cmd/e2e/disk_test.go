@@ -38,8 +38,8 @@ func needStrace(t *testing.T) {
 	}
 }
 
-// inject injects a fault into a system call of a running node, until the returned function is
-// called or the node exits.
+// inject uses strace to inject a fault, such as "error=EIO", into the fdatasync calls of a running
+// node. The fault lasts until the returned function is called or the node exits.
 func (c *cluster) inject(node, fault string) (heal func()) {
 	c.t.Helper()
 	var problem bytes.Buffer
@@ -66,7 +66,7 @@ func (c *cluster) inject(node, fault string) (heal func()) {
 	return heal
 }
 
-// traced returns nil if tracer traces all threads of a process.
+// traced returns nil if every thread of the process pid is being traced by the process tracer.
 func traced(pid, tracer int) error {
 	threads, err := filepath.Glob(fmt.Sprintf("/proc/%d/task/*/status", pid))
 	if err != nil || len(threads) == 0 {
@@ -138,8 +138,8 @@ func TestSlowDiskDelaysOnlyItsShards(t *testing.T) {
 			continue
 		}
 		measured++
-		// A message that waits for the slow disk takes at least slowDisk. The test uses the median,
-		// because a few others may take as long if the machine's real disk is busy.
+		// A message that waits for the slow disk takes at least slowDisk. Check the median latency
+		// instead of the maximum, because a busy real disk can delay a few messages just as long.
 		if median, _ := medianAndMax(c.publishTimes(topic, 20, leader)); median >= slowDisk {
 			t.Errorf("%s, led by %s: half of the messages were acknowledged after %s or more although only %s has a slow disk", topic, leader, median, slow)
 		}
@@ -150,7 +150,8 @@ func TestSlowDiskDelaysOnlyItsShards(t *testing.T) {
 	}
 }
 
-// A failed fdatasync terminates the process, and no acknowledged message is lost.
+// Invariant D3: a node exits if one of its fdatasync calls fails, and no acknowledged message is
+// lost.
 func TestD3FailedSyncEndsTheNode(t *testing.T) {
 	needStrace(t)
 	c := newCluster(t, manifest{})
@@ -220,8 +221,8 @@ func TestD3FailedSyncEndsTheNode(t *testing.T) {
 	}
 }
 
-// Publishers share syncs: with 64 of them, each node needs fewer than one fdatasync for four
-// messages.
+// One fdatasync covers the messages of several publishers. With 64 concurrent publishers, each node
+// stores more than four messages per fdatasync on average.
 func TestPublishersShareSyncs(t *testing.T) {
 	needStrace(t)
 	c := newCluster(t, manifest{})

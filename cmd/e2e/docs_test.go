@@ -15,7 +15,8 @@ import (
 	"time"
 )
 
-// The commands in console blocks have the output that the pages show.
+// The test runs the commands in the documentation's console blocks (code blocks marked "console").
+// Each command must print the output that its page shows.
 func TestConsoleBlocks(t *testing.T) {
 	// The pages in each inner list share one cluster, because each page builds on the previous one.
 	for _, pages := range [][]string{{"README.md", "docs/http.md"}, {"docs/operations.md"}, {"docs/guide.md"}, {"docs/kafka.md"}} {
@@ -44,7 +45,8 @@ func TestConsoleBlocks(t *testing.T) {
 	}
 }
 
-// readPage returns the text of a page. Its name is relative to the repository.
+// readPage returns the text of a documentation page. name is the page's path, relative to the root
+// of the repository.
 func readPage(t *testing.T, name string) string {
 	t.Helper()
 	text, err := os.ReadFile(filepath.Join("..", "..", name))
@@ -69,15 +71,15 @@ func need(t *testing.T, programs ...string) {
 
 // step is a command in a console block, with its output.
 type step struct {
-	line    string // page:line
+	line    string // where the command is, such as "README.md:12"
 	command string
 	output  []string
 }
 
 var fileBlock = regexp.MustCompile("(?ms)^```[a-z]+\n(?:#|//) (\\S+\\.\\w+)\n(.*?)^```$")
 
-// fileBlocks returns the code blocks of a page whose first line is a comment with a file name. The
-// map's keys are the base names of those files.
+// fileBlocks returns the example files on a page, by base name. An example file is a code block
+// that starts with a comment containing only the file's name.
 func fileBlocks(text string) map[string]string {
 	files := map[string]string{}
 	for _, m := range fileBlock.FindAllStringSubmatch(text, -1) {
@@ -86,7 +88,7 @@ func fileBlocks(text string) map[string]string {
 	return files
 }
 
-// consoleSteps returns the console blocks of a page.
+// consoleSteps returns a step for each command in the console blocks of a page.
 func consoleSteps(page, text string) []step {
 	var steps []step
 	inside := false
@@ -119,7 +121,8 @@ func (c *cluster) shell(command, bin string) (string, error) {
 	return out.String(), nil
 }
 
-// bin creates a folder with wiberctl for the PATH, and returns it.
+// bin creates a folder that contains a link to wiberctl, and returns the folder's path, so that the
+// caller can add it to the PATH.
 func (c *cluster) bin() string {
 	c.t.Helper()
 	bin := filepath.Join(c.dir, "bin")
@@ -132,7 +135,8 @@ func (c *cluster) bin() string {
 	return bin
 }
 
-// realPorts replaces the ports in the pages by those of the cluster.
+// realPorts returns a replacer that changes the port numbers used in the documentation to the ports
+// of this cluster.
 func (c *cluster) realPorts() *strings.Replacer {
 	ports := []string{"8080", fmt.Sprint(c.gateway)}
 	for i, node := range c.names {
@@ -142,10 +146,12 @@ func (c *cluster) realPorts() *strings.Replacer {
 	return strings.NewReplacer(ports...)
 }
 
-// otherMachine matches a host that is not 127.0.0.1 in a manifest.
+// otherMachine matches a manifest's host field if its value does not start with 127, which means
+// that the node is on another machine.
 var otherMachine = regexp.MustCompile(`host: ([^1]|1[^2]|12[^7])`)
 
-// runConsole runs the steps in a new folder with the files of the page, on free ports.
+// runConsole runs the steps and checks their output. It runs them in a new folder that contains the
+// given example files, and replaces the documentation's ports with free ones.
 func runConsole(t *testing.T, steps []step, files map[string]string) {
 	need(t)
 	c := newCluster(t, manifest{})
@@ -220,8 +226,9 @@ var (
 	places  = regexp.MustCompile(`(?m)^[a-z]+(/\d+)?@\d+ `)
 )
 
-// normal masks what differs between runs: numbers, times, roles and column widths. Positions such
-// as orders/1@0 must match exactly, so it protects their digits by converting them to letters.
+// normal masks what differs between runs: numbers, times, roles and column widths. Message
+// positions such as orders/1@0 must match exactly, so their digits are first converted to letters,
+// which are not masked.
 func normal(text string) string {
 	text = strings.TrimSpace(text)
 	text = places.ReplaceAllStringFunc(text, func(place string) string {

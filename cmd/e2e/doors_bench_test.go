@@ -14,9 +14,10 @@ import (
 
 const doorsMessages = 300 // messages published through each port in each repetition
 
-// BenchmarkMeasureDoors compares the latency of publishing 128 bytes through a node's text
-// protocol, the same node's HTTP, and the controller's HTTP, with three nodes and fsync. It rotates
-// through the ports message by message, so that all three see the same machine load.
+// BenchmarkMeasureDoors compares the latency of publishing 128 bytes through three ports ("doors"):
+// a node's text protocol port, the same node's HTTP port, and the controller's HTTP port. The
+// cluster has three nodes and uses fsync. The benchmark switches to the next port after every
+// message, so that all three are measured under the same machine load.
 func BenchmarkMeasureDoors(b *testing.B) {
 	c := newCluster(b, manifest{})
 	c.start()
@@ -79,8 +80,9 @@ func BenchmarkMeasureDoors(b *testing.B) {
 	result.report(b, "text_ms", "node_http_ms", "gateway_ms")
 }
 
-// BenchmarkMeasureLines compares one request per 128-byte message with many messages per request.
-// It publishes through the controller, with three nodes and fsync.
+// BenchmarkMeasureLines compares the throughput of two ways to publish 128-byte messages through
+// the controller: one message per HTTP request, and many per request, one on each line. The cluster
+// has three nodes and uses fsync.
 func BenchmarkMeasureLines(b *testing.B) {
 	c := newCluster(b, manifest{})
 	c.start()

@@ -22,9 +22,9 @@ import (
 
 // Settings of the long tests. The Makefile sets the environment variables.
 var (
-	runs    = setting("WIBER_E2E_RUNS", 1)     // runs of TestEndToEnd
-	seed    = setting("WIBER_E2E_SEED", 0)     // the seed of the first run; 0: a random one
-	gapRuns = setting("WIBER_E2E_GAP_RUNS", 3) // leaders to kill when measuring the pause in acknowledgements
+	runs    = setting("WIBER_E2E_RUNS", 1)     // how many runs TestEndToEnd makes
+	seed    = setting("WIBER_E2E_SEED", 0)     // the seed of the first run; 0 picks a random seed
+	gapRuns = setting("WIBER_E2E_GAP_RUNS", 3) // how many leaders TestLeaderKillStopsAPublisherForLessThan3s kills
 )
 
 func setting(name string, otherwise int) int {
@@ -42,7 +42,8 @@ func setting(name string, otherwise int) int {
 // publishEvery is the time between two messages of a publisher.
 const publishEvery = 2 * time.Millisecond
 
-// endToEndTopics have two publishers each: one with ids and one with sequence numbers.
+// endToEndTopics are the topics of TestEndToEnd. Each has two publishers: one gives its messages
+// ids, and the other gives them sequence numbers.
 var endToEndTopics = []struct {
 	name       string
 	partitions int
@@ -64,7 +65,8 @@ func TestEndToEnd(t *testing.T) {
 	}
 }
 
-// endToEnd is one run. The seed determines the order of events, but not their exact times.
+// endToEnd is one run of TestEndToEnd. The seed determines the order of the failures, but not their
+// exact times.
 func endToEnd(t *testing.T, seed uint64) {
 	random := rand.New(rand.NewPCG(seed, 1))
 	c := newCluster(t, manifest{})
@@ -188,8 +190,8 @@ func (l *load) stop() {
 	l.wg.Wait()
 }
 
-// startPublishers starts six publishers: for each topic, one with ids and one with sequence
-// numbers. They start on different nodes.
+// startPublishers starts six publishers. For each topic, one publisher uses message ids and one
+// uses sequence numbers. Their first connections are spread evenly over the nodes.
 func startPublishers(c *cluster, h *history) *load {
 	ctx, cancel := context.WithCancel(context.Background())
 	l := &load{cancel: cancel}
@@ -218,7 +220,7 @@ type publisher struct {
 	next    int
 }
 
-// attempt returns the next message.
+// attempt creates the publisher's next message, and the attempt that will record its outcome.
 func (p *publisher) attempt(withID bool) (*attempt, client.Message) {
 	a := &attempt{publisher: p.index, number: p.next, topic: p.topic}
 	p.next++
@@ -238,7 +240,7 @@ func (p *publisher) finish(a *attempt, r client.Result) {
 	p.history.record(a, clock.Mono())
 }
 
-// outcomeOf returns the outcome for an error.
+// outcomeOf returns the outcome of a publish that returned err, which may be nil.
 func outcomeOf(err error) outcome {
 	var failed *client.PublishError
 	switch {
@@ -250,7 +252,8 @@ func outcomeOf(err error) outcome {
 	return unknown
 }
 
-// withIDs publishes messages with ids. Some outcomes remain unknown after a timeout.
+// withIDs publishes messages with ids until ctx ends. If a publish times out, its outcome is
+// recorded as unknown.
 func (p *publisher) withIDs(ctx context.Context, cl *client.Client) {
 	ticker := clock.NewTicker(publishEvery)
 	defer ticker.Stop()
@@ -266,8 +269,8 @@ func (p *publisher) withIDs(ctx context.Context, cl *client.Client) {
 	}
 }
 
-// withNumbers publishes with a producer. After a failure, which closes the producer, it uses a new
-// one.
+// withNumbers publishes until ctx ends, using a producer, which gives the messages sequence
+// numbers. A failure closes the producer, so withNumbers then creates a new one.
 func (p *publisher) withNumbers(ctx context.Context, t testing.TB, cl *client.Client) {
 	ticker := clock.NewTicker(publishEvery)
 	defer ticker.Stop()
@@ -286,19 +289,20 @@ func (p *publisher) withNumbers(ctx context.Context, t testing.TB, cl *client.Cl
 			}
 			<-ticker.C()
 		}
-		producer.Flush(context.Background()) // errors are reported for each message
+		producer.Flush(context.Background()) // ignore the error: p.finish records each message's outcome
 		producer.Close()
 	}
 }
 
-// sendAgain publishes some acknowledged ids again, through every node, and compares the receipts
-// with the first ones.
+// sendAgain picks some acknowledged messages that have ids and publishes them again, using the
+// nodes in turn. Each new receipt must be marked as a duplicate and match the original receipt.
 func sendAgain(c *cluster, h *history, random *rand.Rand) {
 	c.t.Helper()
 	h.mu.Lock()
 	var chosen []*attempt
 	for range min(30, len(h.ackedIDs)) {
-		// Pick half of them from the latest 500, which the failure is most likely to have affected.
+		// Pick about half of the messages from the latest 500, because those are the most likely to
+		// have been affected by the last failure.
 		from := 0
 		if random.IntN(2) == 0 {
 			from = max(0, len(h.ackedIDs)-500)

@@ -15,14 +15,15 @@ import (
 	"github.com/wiber/wiber/topics/wire"
 )
 
-// feed is the only publisher of a topic with one partition. It retries every message until it is
-// acknowledged, so the n-th message (counting from 0) must be stored at offset n. Each value is
-// computed from that offset, so a reader can verify a message without keeping a copy of it.
+// A feed publishes to a topic that has one partition and no other publisher. It retries every
+// message until it is acknowledged, so the n-th message (counting from 0) must be stored at offset
+// n. Each value is computed from that offset, so a reader can verify a message without keeping a
+// copy of it.
 type feed struct {
 	topic     string
 	retention v1alpha1.Retention
 	size      int           // bytes per message
-	burst     int           // messages that are sent together
+	burst     int           // number of messages that are sent together
 	every     time.Duration // time between two bursts
 
 	load
@@ -35,7 +36,8 @@ type feed struct {
 // maxOverhead is an upper bound on the bytes that the log adds to a message.
 const maxOverhead = 200
 
-// startFeeds creates the topics, and publishes until the feeds are stopped or the test ends.
+// startFeeds creates the topic of each feed and starts the feeds. They publish in the background
+// until they are stopped or the test ends.
 func (c *cluster) startFeeds(feeds ...*feed) {
 	c.t.Helper()
 	for i, f := range feeds {
@@ -105,8 +107,8 @@ func (f *feed) mayHaveExpired(offset uint64) bool {
 		r.Age > 0 && newer >= 0 && clock.Mono()-f.sentAt[offset] >= r.Age.Duration()
 }
 
-// check returns an error unless a node has every acknowledged and unexpired message once. The feed
-// may be running.
+// check returns an error unless a node has exactly one copy of each message that was acknowledged
+// and has not expired. It can be called while the feed is still publishing.
 func (f *feed) check(c *cluster, node string) error {
 	cl := c.client(client.Options{Timeout: busy * 15 * time.Second}, node)
 	defer cl.Close()
@@ -132,7 +134,8 @@ func (f *feed) check(c *cluster, node string) error {
 	return h.Err()
 }
 
-// checkFeeds checks the messages of all nodes.
+// checkFeeds fails the test unless every node has the acknowledged, unexpired messages of the
+// feeds.
 func (c *cluster) checkFeeds(feeds ...*feed) {
 	c.t.Helper()
 	for _, node := range c.names {

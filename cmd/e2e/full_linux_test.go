@@ -123,7 +123,8 @@ func TestNodesRecoverFromASharedFullDisk(t *testing.T) {
 	c.awaitLocalRead(c.names...)
 }
 
-// newClusterOn is newCluster on a small file system.
+// newClusterOn is like newCluster, but puts the cluster's folder on a small file system, which it
+// mounts with the given options.
 func newClusterOn(t *testing.T, options string, m manifest) *cluster {
 	t.Helper()
 	small := mountSmall(t, options)
@@ -134,7 +135,7 @@ func newClusterOn(t *testing.T, options string, m manifest) *cluster {
 	}
 	c.dir = small
 	c.write("cluster.yaml", string(text))
-	t.Cleanup(c.endAll) // before the disk is unmounted
+	t.Cleanup(c.endAll) // the processes must end before the file system is unmounted
 	return c
 }
 
@@ -158,7 +159,7 @@ func (c *cluster) flood(topic string) (stop func()) {
 	}
 }
 
-// awaitReply repeats a request of the text protocol until a node's reply begins with a text.
+// awaitReply sends a text protocol request to a node repeatedly, until the reply begins with want.
 func (c *cluster) awaitReply(node, request, want string) {
 	c.t.Helper()
 	eventually(c.t, 15*time.Second, fmt.Sprintf("%s gets %q", request, want), func() error {
@@ -178,7 +179,7 @@ func (c *cluster) awaitReply(node, request, want string) {
 	})
 }
 
-// awaitOutput repeats a command until its output or its error contains a text.
+// awaitOutput runs wiberctl repeatedly, until its standard output or standard error contains want.
 func (c *cluster) awaitOutput(want string, args ...string) {
 	c.t.Helper()
 	eventually(c.t, 15*time.Second, fmt.Sprintf("%v prints %q", args, want), func() error {

@@ -30,8 +30,8 @@ type httpReceipt struct {
 	Duplicate bool
 }
 
-// post publishes through the gateway. It retries with the same id while the outcome is unknown or
-// there is no leader.
+// post publishes through the gateway (the controller's HTTP API), and retries until the message is
+// acknowledged. path should contain a message id, so that a retry cannot store the message twice.
 func (c *cluster) post(path, value string) (r httpReceipt, tries int) {
 	c.t.Helper()
 	eventually(c.t, 60*time.Second, "a publish is acknowledged", func() error {
@@ -53,9 +53,9 @@ func (c *cluster) post(path, value string) (r httpReceipt, tries int) {
 	return r, tries
 }
 
-// A stream through the gateway stays open while the nodes are killed in turn, including the one
-// that serves it. Both the stream and the pages of the history contain each published message once
-// and in order.
+// A WebSocket stream through the gateway stays open while the nodes are killed in turn, including
+// the node that serves the stream. The stream delivers each published message once and in order.
+// Reading the topic's history page by page gives the same result.
 func TestGatewayStreamContinuesAfterNodeFailure(t *testing.T) {
 	if testing.Short() {
 		t.Skip("it starts a real cluster")
@@ -140,7 +140,7 @@ func TestGatewayStreamContinuesAfterNodeFailure(t *testing.T) {
 	}
 
 	// The controller lists the same topics as the nodes, and forwards the responses of a node.
-	eventually(t, 30*time.Second, "the controller lists the topics as n2 does", func() error { // either list may be out of date
+	eventually(t, 30*time.Second, "the controller lists the topics as n2 does", func() error { // retry, because either list may be out of date
 		var lists [2]json.RawMessage
 		for i, path := range []string{"/topics", "/nodes/n2/topics"} {
 			if err := getJSON(fmt.Sprintf("http://127.0.0.1:%d%s", c.gateway, path), &lists[i]); err != nil {
@@ -155,9 +155,10 @@ func TestGatewayStreamContinuesAfterNodeFailure(t *testing.T) {
 	t.Run("lines and events", c.linesAndEventsSurviveNodeFailures)
 }
 
-// While the nodes are killed in turn, the gateway may send a publish to several of them. It must
-// not store a message twice, even if the message has no id. An acknowledged message is stored at
-// the offset in its receipt, and a message with an unknown outcome is stored at most once.
+// While the nodes are killed in turn, the gateway may send the same publish request to several
+// nodes. The message must not be stored twice, even if it has no id. An acknowledged message is
+// stored at the offset in its receipt, a refused message is not stored, and a message with an
+// unknown outcome is stored at most once.
 func TestGatewayStoresMessagesWithoutIDOnce(t *testing.T) {
 	if testing.Short() {
 		t.Skip("it starts a real cluster")
@@ -169,7 +170,7 @@ func TestGatewayStoresMessagesWithoutIDOnce(t *testing.T) {
 		value   string
 		acked   bool
 		offset  uint64
-		refused bool // not written
+		refused bool // the gateway reported that the message was certainly not written
 		failed  error
 	}
 	url := fmt.Sprintf("http://127.0.0.1:%d/topics/plain/messages", c.gateway)
@@ -177,7 +178,7 @@ func TestGatewayStoresMessagesWithoutIDOnce(t *testing.T) {
 		o.value = value
 		resp, err := http.Post(url, "text/plain", strings.NewReader(value))
 		if err != nil {
-			o.failed = err // the controller is running, so this is an error of the test
+			o.failed = err // the controller is never killed, so this error fails the test
 			return o
 		}
 		defer resp.Body.Close()
@@ -259,8 +260,8 @@ func TestGatewayStoresMessagesWithoutIDOnce(t *testing.T) {
 	}
 }
 
-// A paused node delays requests to the gateway only for a moment. The gateway retries them on the
-// other nodes, and every publish is acknowledged.
+// A paused node delays requests to the gateway only for a moment. The gateway retries those
+// requests on the other nodes, and every publish is acknowledged.
 func TestGatewayRetriesOnOtherNodes(t *testing.T) {
 	if testing.Short() {
 		t.Skip("it starts a real cluster")

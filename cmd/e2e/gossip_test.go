@@ -14,7 +14,8 @@ import (
 	"github.com/wiber/wiber/topics/nodestatus"
 )
 
-// gossip returns the states of the other nodes in a node's /v1/status.
+// gossip reads a node's /v1/status, and returns the gossip state (such as "alive" or "suspect")
+// that this node reports for each of the other nodes.
 func (c *cluster) gossip(node string) (map[string]string, error) {
 	var status nodestatus.Status
 	err := getJSON(fmt.Sprintf("http://%s/v1/status", net.JoinHostPort(c.host, strconv.Itoa(c.port[node]+200))), &status)
@@ -25,8 +26,8 @@ func (c *cluster) gossip(node string) (map[string]string, error) {
 	return states, err
 }
 
-// awaitGossip waits until other nodes report one of the states for a node, and returns how long it
-// took.
+// awaitGossip waits until all other nodes report that the given node is in one of the states in
+// want. It returns how long it waited.
 func (c *cluster) awaitGossip(limit time.Duration, node string, want ...string) time.Duration {
 	c.t.Helper()
 	begin := clock.Mono()
@@ -45,9 +46,10 @@ func (c *cluster) awaitGossip(limit time.Duration, node string, want ...string) 
 	return clock.Mono() - begin
 }
 
-// When a process is paused with SIGSTOP, every other node reports it as suspect within 5 s and as
-// dead within 15 s. The events name the reporting node, and the paused node's Joined condition is
-// False until it resumes.
+// When a node is paused with SIGSTOP, every other node reports it as suspect within 5 s and as dead
+// within 15 s. The controller records an event for each of these two states, and the event names
+// the node that reported the state. The paused node's Joined condition is False until the node
+// resumes.
 func TestPausedProcessIsSuspect(t *testing.T) {
 	if testing.Short() {
 		t.Skip("it starts a real cluster")

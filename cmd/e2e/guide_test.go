@@ -18,15 +18,15 @@ import (
 	"time"
 )
 
-// guide returns docs/guide.md, and the files in it.
+// guide returns the text of docs/guide.md, and the example files in its code blocks, by file name.
 func guide(t *testing.T) (text string, files map[string]string) {
 	t.Helper()
 	text = readPage(t, "docs/guide.md")
 	return text, fileBlocks(text)
 }
 
-// The guide's programs that read a topic continue after lost connections without missing or
-// repeating messages.
+// The guide has a Python and a JavaScript program that read a topic. After a lost connection, both
+// continue without missing or repeating a message.
 func TestGuideReaders(t *testing.T) {
 	for program, file := range map[string]string{"python3": "read.py", "node": "read.mjs"} {
 		t.Run(program, func(t *testing.T) {
@@ -67,7 +67,8 @@ func TestGuideReaders(t *testing.T) {
 	}
 }
 
-// The guide's workers store each job's result exactly once, even if they are killed and restarted.
+// The guide's worker program stores the result of each job exactly once, even if the workers are
+// killed and restarted.
 func TestGuideWorkers(t *testing.T) {
 	need(t, "python3")
 	c := newCluster(t, manifest{nodes: 1})
@@ -129,8 +130,8 @@ func limited(t *testing.T) context.Context {
 	return ctx
 }
 
-// readThrough writes out the guide's programs, changed to connect to addr instead of the
-// controller.
+// readThrough writes the guide's reader and worker programs to the cluster's folder. It changes
+// them to connect to addr instead of the controller.
 func (c *cluster) readThrough(addr string) {
 	c.t.Helper()
 	_, files := guide(c.t.(*testing.T))
@@ -216,7 +217,7 @@ func TestGuideMachines(t *testing.T) {
 	}
 	c := newCluster(t, manifest{})
 	bin := c.bin()
-	var places []string // maps the guide's three machines to ports on this one
+	var places []string // pairs of an address in the guide and the local address that replaces it
 	for i, node := range c.names {
 		host := fmt.Sprintf("10.0.0.%d", i+1)
 		places = append(places,
@@ -247,7 +248,7 @@ func TestGuideMachines(t *testing.T) {
 	}
 }
 
-// systemd accepts the unit in the guide.
+// The guide's systemd unit file passes "systemd-analyze verify".
 func TestGuideService(t *testing.T) {
 	need(t, "systemd-analyze")
 	_, files := guide(t)

@@ -16,17 +16,17 @@ type outcome int
 
 const (
 	acked   outcome = iota
-	unknown         // stored at most once
-	refused         // not stored
+	unknown         // the message may or may not be stored, but never twice
+	refused         // the message is certainly not stored
 )
 
-// attempt is a message that a publisher tried to publish. Its value contains the publisher and a
-// number, and is unique.
+// attempt is a message that a publisher tried to publish. The message's value is unique, because it
+// contains the publisher's index and the message's number.
 type attempt struct {
 	publisher int
 	number    int
 	topic     string
-	id        string // empty: the publisher uses sequence numbers
+	id        string // the message id; empty if the publisher uses sequence numbers instead
 	outcome   outcome
 	receipt   wire.Receipt // set only if the message was acknowledged
 }
@@ -55,7 +55,7 @@ func newHistory() *history {
 	return &history{attempts: map[string]*attempt{}, lastAck: map[int]time.Duration{}}
 }
 
-// record stores the outcome of an attempt at the current time.
+// record stores an attempt and its outcome. now is the time at which the outcome became known.
 func (h *history) record(a *attempt, now time.Duration) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
@@ -84,7 +84,7 @@ func (h *history) acked() int {
 	return h.ackedCount
 }
 
-// stored is a message in a node's response.
+// stored is a message that was read back from a node.
 type stored struct {
 	Topic     string `json:"topic"`
 	Partition int    `json:"partition"`
@@ -102,8 +102,8 @@ type stream struct {
 	partition int
 }
 
-// check compares the content of a node with the attempts. It returns the violations, up to a
-// screenful.
+// check compares the messages that a node has stored with the recorded attempts. It returns an
+// error for each violation, such as a lost or duplicated message, but at most 20 errors.
 func (h *history) check(node string, streams map[stream][]stored) []error {
 	h.mu.Lock()
 	defer h.mu.Unlock()
@@ -158,8 +158,9 @@ func (h *history) check(node string, streams map[stream][]stored) []error {
 		case !ok:
 			fail("%s was acknowledged at %s/%d@%d and is lost", key, r.Topic, r.Partition, r.Offset)
 		case r.Offset == wire.NoOffset && r.Duplicate && a.id == "":
-			// The message was resent after a thousand later messages of its producer. The cluster
-			// knows that it is stored, but no longer knows its offset.
+			// This is not a violation. When the message was resent, its producer had already stored
+			// about a thousand later messages. The cluster then still recognizes the duplicate, but
+			// no longer knows its offset.
 		case r.Topic != m.Topic || r.Partition != m.Partition || r.Offset != m.Offset:
 			fail("%s was acknowledged at %s/%d@%d and is at %s/%d@%d", key, r.Topic, r.Partition, r.Offset, m.Topic, m.Partition, m.Offset)
 		case r.TS != m.TS || r.Eps != m.Eps || r.Lamport != m.Lamport:

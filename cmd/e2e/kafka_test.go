@@ -23,7 +23,8 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 )
 
-// Real Kafka clients work with three nodes. The subtests share the cluster to save time.
+// Real Kafka clients work with a cluster of three nodes. The subtests share that cluster to save
+// time.
 func TestKafkaClients(t *testing.T) {
 	need(t)
 	var clients []kafkaClient
@@ -54,7 +55,8 @@ func TestKafkaClients(t *testing.T) {
 	t.Run("failover", func(t *testing.T) { testKafkaFailover(t, c.forKafka(t, clients)) })
 }
 
-// kafkaCluster is a running cluster as one subtest uses it.
+// kafkaCluster is one subtest's handle on the shared cluster. It has its own context and its own
+// Kafka connections.
 type kafkaCluster struct {
 	cluster
 	ctx     context.Context
@@ -111,16 +113,17 @@ func (c *kafkaCluster) read(topic string, n int) (records []*kgo.Record) {
 	return records
 }
 
-// groupState describes a stable group.
+// groupState describes a consumer group that is stable, which means that it is not rebalancing.
 type groupState struct {
 	generation  int32
 	coordinator string
 	members     []kadm.DescribedGroupMember
 }
 
-// stableGroup waits until a group is stable and has the given number of members. DescribeGroups
-// does not return the generation of the group. To find it, stableGroup sends heartbeats with the id
-// of a member and the generations 0, 1, 2 and so on, until one is accepted.
+// stableGroup waits until a consumer group is stable and has the given number of members. Kafka's
+// DescribeGroups request does not return the group's generation. To find the generation,
+// stableGroup sends heartbeats in the name of a member, trying the generations 0, 1, 2 and so on
+// until one is accepted.
 func (c *kafkaCluster) stableGroup(name string, members int) (s groupState) {
 	c.t.Helper()
 	eventually(c.t, 30*time.Second, "group "+name+" is stable", func() error {
@@ -147,7 +150,8 @@ func (c *kafkaCluster) stableGroup(name string, members int) (s groupState) {
 // compressible is a value that every client compresses.
 var compressible = strings.Repeat("z", 1000)
 
-// Each client reads what each client has written with each codec.
+// Every Kafka client writes records with every compression codec, and every client can read all of
+// these records.
 func testKafkaCodecs(t *testing.T, c *kafkaCluster) {
 	c.createTopic("codecs", 1)
 	var want []string
@@ -357,8 +361,9 @@ func testSaramaAdmin(t *testing.T, c *kafkaCluster) {
 	c.check(admin.DeleteRecords(name, map[int32]int64{0: 1}), admin.DeleteConsumerGroup(name), admin.DeleteTopic(name))
 }
 
-// A transactional producer gets an error that it does not retry. Of the clients, only kcat shows
-// the error's text, which says that transactions are not supported.
+// A transactional producer gets an error that it does not retry. The error's text says that
+// transactions are not supported. The node logs this text, but kcat is the only client that shows
+// it.
 func testTransactionsAreRefused(t *testing.T, c *kafkaCluster) {
 	const want = "transactions are not supported"
 	c.createTopic("transactions", 1)
@@ -385,15 +390,15 @@ func testTransactionsAreRefused(t *testing.T, c *kafkaCluster) {
 	}
 }
 
-// owner is a member of a consumer group. It counts the partitions that are assigned to it and
-// revoked from it.
+// owner is a member of a consumer group. It counts how many partitions have been assigned to it,
+// and how many have been revoked.
 type owner struct {
 	*kgo.Client
 	assigned, revoked atomic.Int32
 }
 
-// newOwner starts a consumer of a topic. It joins the consumer group that has the same name as the
-// topic.
+// newOwner starts a consumer of a topic. The consumer joins a consumer group that is named after
+// the topic.
 func (c *kafkaCluster) newOwner(topic string, options ...kgo.Opt) *owner {
 	o := new(owner)
 	count := func(n *atomic.Int32) func(context.Context, *kgo.Client, map[string][]int32) {
@@ -416,7 +421,8 @@ func (o *owner) await(t *testing.T, partitions int32) {
 	})
 }
 
-// A member gives up only the partitions that move to a new member.
+// When a second member joins a consumer group that uses cooperative rebalancing, the first member
+// gives up only the partitions that move to the second.
 func testCooperativeRebalance(t *testing.T, c *kafkaCluster) {
 	c.createTopic("cooperative", 4)
 	first := c.newOwner("cooperative", kgo.Balancers(kgo.CooperativeStickyBalancer()))
@@ -430,7 +436,8 @@ func testCooperativeRebalance(t *testing.T, c *kafkaCluster) {
 	}
 }
 
-// A static member that restarts gets its partitions back without a rebalance.
+// A static member of a consumer group is one with a fixed instance id. When it restarts, it gets
+// its partitions back without a rebalance.
 func testStaticMember(t *testing.T, c *kafkaCluster) {
 	c.createTopic("static", 4)
 	start := func(id string) *owner {
@@ -447,7 +454,8 @@ func testStaticMember(t *testing.T, c *kafkaCluster) {
 	}
 }
 
-// A node listens on kafkaPort, and sends its clients to kafkaAdvertise.
+// A node accepts Kafka clients on the kafkaPort from its manifest, and tells them to use the
+// address in kafkaAdvertise for further connections.
 func TestKafkaPortAndAdvertisedAddress(t *testing.T) {
 	need(t, "kcat")
 	c := newCluster(t, manifest{nodes: 1})

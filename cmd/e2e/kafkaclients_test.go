@@ -19,17 +19,21 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 )
 
-// This file gives four Kafka clients the same interface. They keep their default settings, except
-// that they commit and send heartbeats often, and are patient enough for a busy machine.
+// This file gives four Kafka clients the same interface. The clients mostly keep their default
+// settings. However, they commit offsets and send heartbeats more often, and they have longer
+// timeouts and more retries to allow for a busy machine.
 
-// kafkaClient is a Kafka client library or program. brokers are addresses, separated by commas.
+// kafkaClient is a Kafka client library or program. The brokers argument of its functions is a list
+// of addresses, separated by commas.
 type kafkaClient struct {
 	name       string
 	idempotent bool
 	need       func(*testing.T) // skips the test if the client is not installed
-	// produce sends a record for each line KEY:VALUE. It returns nil if all were acknowledged.
+	// produce sends a record for each line of input, which has the form KEY:VALUE. It returns nil
+	// if all records were acknowledged.
 	produce func(ctx context.Context, brokers, topic, codec string, lines io.Reader) error
-	// consume reads as a member of a group, and commits. When ctx ends, it leaves the group.
+	// consume joins a consumer group, calls got for each record that it reads, and commits its
+	// offsets. When ctx ends, it leaves the group.
 	consume func(ctx context.Context, brokers, topic, group string, got func(kafkaRecord)) error
 }
 
@@ -46,7 +50,8 @@ var kafkaClients = []kafkaClient{
 	{"sarama", true, func(*testing.T) {}, saramaProduce, saramaConsume},
 }
 
-// codecs are in the order of their numbers in a record batch.
+// codecs are the names of the compression codecs, indexed by the number that identifies a codec in
+// a record batch.
 var codecs = []string{"none", "gzip", "snappy", "lz4", "zstd"}
 
 const (
@@ -58,7 +63,7 @@ const (
 )
 
 // debianPython is the Python interpreter that can import the modules installed by Debian's
-// packages. The python3 in the PATH may be a different one that cannot.
+// packages. The python3 in the PATH may be another interpreter, which does not find those modules.
 const debianPython = "/usr/bin/python3"
 
 func needKafkaPython(t *testing.T) {
@@ -101,7 +106,8 @@ func runProducer(cmd *exec.Cmd, lines io.Reader) error {
 	return nil
 }
 
-// runConsumer runs a program that prints PARTITION OFFSET VALUE for each record until SIGTERM.
+// runConsumer runs a consumer program, and calls got for each line that the program prints. A line
+// has the form PARTITION OFFSET VALUE. When the context of cmd ends, the program gets SIGTERM.
 func runConsumer(cmd *exec.Cmd, got func(kafkaRecord)) error {
 	var stderr bytes.Buffer
 	cmd.Stderr, cmd.WaitDelay = &stderr, 10*time.Second*busy
@@ -131,7 +137,7 @@ func runConsumer(cmd *exec.Cmd, got func(kafkaRecord)) error {
 func newFranz(brokers string, options ...kgo.Opt) (*kgo.Client, error) {
 	return kgo.NewClient(append([]kgo.Opt{
 		kgo.SeedBrokers(strings.Split(brokers, ",")...),
-		kgo.MetadataMinAge(250 * time.Millisecond), // by default, it looks for a new leader only every 5 s
+		kgo.MetadataMinAge(250 * time.Millisecond), // by default, franz-go looks for a new leader only every 5 s
 		kgo.FetchMaxWait(500 * time.Millisecond),
 	}, options...)...)
 }
@@ -272,7 +278,8 @@ type groupMember struct {
 	records []kafkaRecord
 }
 
-// join starts a consumer. It stops when the test ends, at the latest.
+// join starts a consumer in the background. The consumer runs until its stop function is called or
+// the test ends.
 func (k kafkaClient) join(t *testing.T, brokers, topic, group string) *groupMember {
 	ctx, cancel := context.WithCancel(t.Context())
 	var running sync.WaitGroup
@@ -298,7 +305,7 @@ func (m *groupMember) received() []kafkaRecord {
 	return m.records
 }
 
-// await returns the records when at least n have arrived.
+// await waits until at least n records have arrived, and returns all records received so far.
 func (m *groupMember) await(t *testing.T, n int) []kafkaRecord {
 	t.Helper()
 	eventually(t, 30*time.Second, "the consumer has all records", func() error {

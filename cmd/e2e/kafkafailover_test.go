@@ -20,9 +20,10 @@ import (
 // partitions that the group reads.
 const failoverPartitions = 4
 
-// All clients produce and consume while their coordinators and leaders are killed, during a rolling
-// restart, and while all nodes are killed at once. No record is lost, and no group rebalances. The
-// records of idempotent producers are stored once and in order.
+// All Kafka clients produce and consume during three kinds of failure. First their coordinators and
+// partition leaders are killed, then the nodes are restarted one by one, and then all nodes are
+// killed at once. No record is lost, and no consumer group rebalances. The records of idempotent
+// producers are stored once and in order.
 func testKafkaFailover(t *testing.T, c *kafkaCluster) {
 	var loads []*kafkaLoad
 	for _, k := range c.clients {
@@ -33,8 +34,9 @@ func testKafkaFailover(t *testing.T, c *kafkaCluster) {
 	for _, l := range loads {
 		generations[l.name] = c.stableGroup(l.name, 1).generation
 	}
-	// Commit an offset for a group without consumers, to check later that it survives the failures.
-	// The other groups cannot show this: their consumers would commit lost offsets again.
+	// Commit an offset for a consumer group that has no consumers, to check later that the offset
+	// survives the failures. The other groups cannot show this: if their offsets were lost, their
+	// consumers would simply commit them again.
 	var idle kadm.Offsets
 	idle.AddOffset(loads[0].name, 0, 7, -1)
 	c.check(c.admin.CommitAllOffsets(c.ctx, "idle", idle))
@@ -90,7 +92,7 @@ func (c *kafkaCluster) killAndAwait(names ...string) {
 	c.awaitReady(c.names...)
 }
 
-// awaitCommitted waits until a group has these offsets.
+// awaitCommitted waits until a consumer group's committed offsets equal those in want.
 func (c *kafkaCluster) awaitCommitted(group string, want kadm.Offsets) {
 	c.t.Helper()
 	eventually(c.t, 30*time.Second, "group "+group+" has its offsets", func() error {
@@ -109,8 +111,8 @@ func (c *kafkaCluster) awaitCommitted(group string, want kadm.Offsets) {
 type kafkaLoad struct {
 	kafkaClient
 	member       *groupMember
-	stopProducer func() // returns when all records have their outcome
-	sent         int    // valid after stopProducer
+	stopProducer func() // returns when every record has been acknowledged or has failed
+	sent         int    // number of records sent; read it only after stopProducer has returned
 }
 
 func startKafkaLoad(t *testing.T, c *kafkaCluster, k kafkaClient) *kafkaLoad {
@@ -169,8 +171,8 @@ func awaitKafkaProgress(t *testing.T, loads []*kafkaLoad) {
 	}
 }
 
-// checkRecords checks that the consumer gets each offset once, and each number that was sent. It
-// returns the ends of the partitions.
+// checkRecords checks that the consumer receives each offset exactly once, and that no number that
+// was sent is missing. It returns the end offset of each partition.
 func (l *kafkaLoad) checkRecords(t *testing.T, c *kafkaCluster) kadm.Offsets {
 	ends, err := c.admin.ListEndOffsets(c.ctx, l.name)
 	c.check(err, ends.Error())

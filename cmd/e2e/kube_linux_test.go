@@ -25,8 +25,9 @@ import (
 	"github.com/wiber/wiber/topics/wire"
 )
 
-// The Pods of manifests/kubernetes form a cluster, and survive restarts and a rolling update. This
-// test creates the Pods itself; "make kube" leaves that to Kubernetes.
+// The Pods defined in manifests/kubernetes form a cluster that survives restarts and a rolling
+// update. This test creates the Pods itself. In the test that "make kube" runs, a real Kubernetes
+// control plane creates them.
 func TestKubernetesManifests(t *testing.T) {
 	k := newKubelet(t)
 	k.setFiles("Secret/wiber", map[string][]byte{"key": []byte(strings.Repeat("01", 32))})
@@ -89,8 +90,8 @@ func TestKubernetesManifests(t *testing.T) {
 	}
 }
 
-// kustomize returns the objects of manifests/kubernetes by "Kind/name", and gives the kubelet the
-// ConfigMaps and Services.
+// kustomize reads the objects in manifests/kubernetes and returns them, keyed by "Kind/name". It
+// also registers the ConfigMaps and Services with the kubelet.
 func (k *kubelet) kustomize() map[string]kubeObject {
 	type kustomization struct {
 		Resources          []string
@@ -117,8 +118,9 @@ func (k *kubelet) kustomize() map[string]kubeObject {
 	return objects
 }
 
-// decodeManifests returns the documents of a file in manifests/kubernetes. It converts them to JSON
-// first, whose decoder ignores the case of field names.
+// decodeManifests decodes the YAML documents of a file in manifests/kubernetes. It converts each
+// document to JSON first, because the JSON decoder ignores the case of field names, so T needs no
+// struct tags.
 func decodeManifests[T any](t *testing.T, name string) (documents []T) {
 	t.Helper()
 	for decoder := yaml.NewDecoder(strings.NewReader(readPage(t, "manifests/kubernetes/"+name))); ; {
@@ -179,8 +181,10 @@ func (p *pod) run(args ...string) string {
 
 var podNodes = []string{"wiber-0", "wiber-1", "wiber-2"}
 
-// awaitObserved waits until the page's controller shows that all nodes are ready, and whether they
-// have the current settings. It asks through a forwarded port, without a password.
+// awaitObserved waits until the controller in the Pod that serves the web page reports all nodes as
+// ready. If current is true, the cluster's Ready condition must also be true, which means that the
+// nodes run with the current settings. If current is false, that condition must not be true. The
+// requests go through a forwarded port and need no password.
 func (k *kubelet) awaitObserved(page *pod, current bool) {
 	k.t.Helper()
 	page.awaitReady()
@@ -200,14 +204,16 @@ func (k *kubelet) awaitObserved(page *pod, current bool) {
 	})
 }
 
-// clientTLS trusts what "wiberctl certificate" prints.
+// clientTLS returns a TLS configuration that trusts the certificate printed by "wiberctl
+// certificate".
 func (k *kubelet) clientTLS() *tls.Config {
 	roots := x509.NewCertPool()
 	roots.AppendCertsFromPEM([]byte(k.pod("wiber-0").run("certificate")))
 	return &tls.Config{RootCAs: roots}
 }
 
-// client returns a client outside the Pods, which connects to the node with this index first.
+// client returns a client that runs outside the Pods and logs in with the given name. It tries the
+// node podNodes[first] before the others.
 func (k *kubelet) client(name string, first int) *client.Client {
 	k.t.Helper()
 	password := strings.TrimSpace(k.pod("wiber-0").run("password", name))
@@ -237,9 +243,9 @@ func postHello(c *http.Client, url string) error {
 	return nil
 }
 
-// startLoad starts a publisher at each node. Each sends a message 20 ms after the previous receipt,
-// to four topics in turn. finish stops them, checks that every message is stored once and in order, and
-// returns the longest wait for a receipt.
+// startLoad starts one publisher for each node. Each publisher sends to its own four topics in
+// turn, and waits 20 ms after each receipt. The returned function stops the publishers, checks that
+// every message is stored once and in order, and returns the longest wait for a receipt.
 func (k *kubelet) startLoad() (finish func() time.Duration) {
 	const topics = 4
 	t := k.t

@@ -21,8 +21,10 @@ const pauseGoal = 500 * time.Millisecond
 
 var anyPassword = regexp.MustCompile(`^[0-9a-f]{32}$`)
 
-// The commands of "On Kubernetes" in the guide work with a real control plane. The test prints their
-// transcript. Clients publish from "kubectl rollout restart" to the end of the next command.
+// The commands in the guide's section "On Kubernetes" work with a real control plane. The test
+// prints each command with its output. Clients publish throughout the rolling update, which starts
+// with "kubectl rollout restart" and is over when the next command returns. No publisher may have
+// to wait as long as pauseGoal.
 func TestGuideOnKubernetes(t *testing.T) {
 	needKubernetes(t)
 	c := newControlPlane(newKubelet(t))
@@ -65,8 +67,9 @@ func TestGuideOnKubernetes(t *testing.T) {
 	}
 }
 
-// terminal runs a command line, prints it with its output, and returns the output. If the line ends
-// with &, the command keeps running until the test ends, and only its first line is returned.
+// terminal runs a shell command, prints it with its output, and returns the output. If the command
+// ends with &, it keeps running until the test ends, and terminal returns only the first line of
+// its output.
 func (c *controlPlane) terminal(line string) string {
 	c.t.Helper()
 	fmt.Println("$", line)

@@ -26,17 +26,17 @@ type kubelet struct {
 	dir        string
 	net        *network
 	binary     string   // the path of wiberctl in the image
-	entrypoint []string // of the image
+	entrypoint []string // the image's ENTRYPOINT, from the Dockerfile
 	http       *http.Client
 
 	mu       sync.Mutex // guards the fields below, and the files in the Pods' root folders
-	pods     []*pod     // including the deleted ones
+	pods     []*pod     // all Pods that were started, including deleted ones
 	services []kubeObject
-	files    map[string]map[string][]byte // the content of "ConfigMap/NAME" and "Secret/NAME"
-	names    map[string]string            // DNS: address by name
+	files    map[string]map[string][]byte // file contents, by "ConfigMap/NAME" or "Secret/NAME" and file name
+	names    map[string]string            // maps DNS names to IP addresses
 }
 
-// kubeObject has the fields that the tests need of all kinds of objects.
+// kubeObject is a Kubernetes object of any kind. It has only the fields that the tests need.
 type kubeObject struct {
 	Kind     string
 	Metadata kubeMeta
@@ -63,7 +63,8 @@ type kubeMeta struct {
 // bridgeAddress is the address from which the kubelet and the tests connect to Pods.
 const bridgeAddress = "10.0.0.254"
 
-// newKubelet creates the network and the image, or skips the test if that is not allowed.
+// newKubelet creates the Pods' network and builds the program that they run. It skips the test if
+// this process is not allowed to create network namespaces.
 func newKubelet(t *testing.T) *kubelet {
 	t.Helper()
 	need(t, "setpriv", "unshare")
@@ -74,7 +75,8 @@ func newKubelet(t *testing.T) *kubelet {
 	return k
 }
 
-// buildImage builds wiberctl like "make build", and reads from the Dockerfile how to run it.
+// buildImage takes the place of building a container image. It builds wiberctl as "make build"
+// does, and reads the program's path and the entry point from the Dockerfile.
 func (k *kubelet) buildImage() {
 	k.t.Helper()
 	const build = `CGO_ENABLED=0 go build -trimpath -o "$0" github.com/wiber/wiber/cmd/wiberctl && chmod 755 "$0"`
@@ -106,10 +108,11 @@ func (k *kubelet) check(err error) {
 	}
 }
 
-// inside runs f in the network of the namespaces.
+// inside runs f in the network namespace of s.
 func (s *namespaces) inside(f func() error) error { return inNetwork("/proc/"+s.pid()+"/ns/net", f) }
 
-// dial connects like a client in another Pod.
+// dial connects to a Pod as a client in another Pod would. The host in address is an IP address or
+// a DNS name that a Service provides.
 func (k *kubelet) dial(ctx context.Context, network, address string) (net.Conn, error) {
 	host, port, _ := net.SplitHostPort(address)
 	if net.ParseIP(host) == nil {
@@ -123,15 +126,16 @@ func (k *kubelet) dial(ctx context.Context, network, address string) (net.Conn, 
 	return k.net.dial(ctx, network, net.JoinHostPort(host, port))
 }
 
-// setServices replaces the Services, which decide about the names of Pods.
+// setServices replaces the list of Services. The Services determine which DNS names the Pods get.
 func (k *kubelet) setServices(services []kubeObject) {
 	k.mu.Lock()
 	defer k.mu.Unlock()
 	k.services = services
 }
 
-// publishNames points the names that Services give a Pod to its address. The name of a deleted Pod
-// keeps its address until the next Pod takes it, as it does in the caches of DNS servers.
+// publishNames finds the DNS names that the Services give to a Pod, and makes them resolve to the
+// Pod's address. After a Pod is deleted, its names still resolve to the old address until another
+// Pod takes them over. This imitates the stale caches of real DNS servers.
 func (k *kubelet) publishNames(p *pod, ready bool) {
 	k.mu.Lock()
 	defer k.mu.Unlock()
@@ -171,7 +175,8 @@ func (k *kubelet) writeHostsLocked(p *pod) {
 	k.check(os.Rename(path+".new", path))
 }
 
-// setFiles creates or changes "ConfigMap/NAME" or "Secret/NAME", also in the Pods that mount it.
+// setFiles creates or changes a ConfigMap or a Secret, and updates its files in the Pods that mount
+// it. source is "ConfigMap/NAME" or "Secret/NAME".
 func (k *kubelet) setFiles(source string, files map[string][]byte) {
 	k.mu.Lock()
 	defer k.mu.Unlock()
@@ -184,8 +189,9 @@ func (k *kubelet) setFiles(source string, files map[string][]byte) {
 	}
 }
 
-// projectLocked writes a ConfigMap or a Secret to a Pod as Kubernetes does: the files belong to root
-// and to the fsGroup, and are reached through the link ..data, which is replaced at each change.
+// projectLocked writes the files of a ConfigMap or a Secret into a Pod, as Kubernetes does. The
+// files' owner is root, and their group is the Pod's fsGroup. Each version of the files gets a new
+// folder, and the symbolic link "..data" is then switched to that folder.
 func (k *kubelet) projectLocked(p *pod, source string) {
 	for at, v := range p.mounts() {
 		from, mode := v.files()
@@ -199,7 +205,8 @@ func (k *kubelet) projectLocked(p *pod, source string) {
 		for name, content := range k.files[source] {
 			k.check(os.WriteFile(filepath.Join(version, name), content, mode))
 			k.check(os.Chown(filepath.Join(version, name), 0, p.Spec.SecurityContext.FSGroup))
-			os.Symlink(filepath.Join("..data", name), filepath.Join(at, name)) // exists after the first version
+			// Ignore the error: the link already exists if an earlier version had this file.
+			os.Symlink(filepath.Join("..data", name), filepath.Join(at, name))
 		}
 		k.check(os.Symlink(filepath.Base(version), filepath.Join(at, "..data.new")))
 		k.check(os.Rename(filepath.Join(at, "..data.new"), filepath.Join(at, "..data")))

@@ -15,9 +15,9 @@ import (
 	"github.com/wiber/wiber/topics/client"
 )
 
-// A node that is asked to exit keeps running for as long as the majority depends on it. The grace
-// period is longer than the test's timeouts, so the test fails if a node exits only when that
-// period is over.
+// A node that is asked to exit keeps running for as long as the cluster needs it for a majority. A
+// node would exit anyway at the end of its termination grace period. The test makes that period
+// longer than its own timeouts, so that such an exit cannot make it pass.
 func TestNodesAskBeforeTheyLeave(t *testing.T) {
 	if testing.Short() {
 		t.Skip("it starts a real cluster")
@@ -27,7 +27,7 @@ func TestNodesAskBeforeTheyLeave(t *testing.T) {
 	cl := c.client(client.Options{}, c.names...)
 	publishes := func() {
 		t.Helper()
-		for i := range 8 { // enough topics for all shards
+		for i := range 8 { // eight topics are enough to cover all shards
 			eventually(t, 30*time.Second, "publishing continues", func() error {
 				_, err := cl.Publish(context.Background(), client.Message{Topic: fmt.Sprint("orders.", i), Value: []byte("x")})
 				return err
@@ -36,7 +36,8 @@ func TestNodesAskBeforeTheyLeave(t *testing.T) {
 	}
 	publishes()
 
-	// Two nodes get SIGTERM at the same moment, and no controller restarts them. One has to stay.
+	// Two nodes get SIGTERM at the same moment. The controller is paused, so it cannot restart
+	// them. One of the two must keep running to preserve the majority.
 	pids := map[string]int{"n1": c.pid("n1"), "n2": c.pid("n2"), "n3": c.pid("n3")}
 	syscall.Kill(-c.up.Process.Pid, syscall.SIGSTOP)
 	syscall.Kill(pids["n1"], syscall.SIGTERM)
@@ -59,7 +60,8 @@ func TestNodesAskBeforeTheyLeave(t *testing.T) {
 	c.awaitRestart("n1", pids["n1"])
 	c.awaitRestart("n2", pids["n2"])
 
-	// A node gets SIGTERM right after another one has begun to hang.
+	// n1 gets SIGTERM right after n3 has begun to hang. n1 must keep running until n3 responds
+	// again.
 	pid := c.pid("n1")
 	syscall.Kill(pids["n3"], syscall.SIGSTOP)
 	eventually(t, 10*time.Second, "n3 hangs", func() error {
@@ -90,7 +92,8 @@ func TestNodesAskBeforeTheyLeave(t *testing.T) {
 	syscall.Kill(pids["n3"], syscall.SIGCONT)
 	c.awaitRestart("n1", pid)
 
-	// A stop that gives up the majority does not wait.
+	// "wiberctl stop" does not wait, even if stopping the node leaves the cluster without a
+	// majority.
 	c.run("stop", "n1")
 	ctx, cancel := context.WithTimeout(t.Context(), busy*30*time.Second)
 	defer cancel()
@@ -99,7 +102,8 @@ func TestNodesAskBeforeTheyLeave(t *testing.T) {
 	}
 }
 
-// waitsFor returns nil if a node reports that it is waiting for another one before it leaves.
+// waitsFor returns nil if node reports that it is delaying its exit because it is waiting for
+// other.
 func (c *cluster) waitsFor(node, other string) error {
 	status, err := c.nodeStatus(node)
 	if err == nil && status.Process.Waiting != "waiting for "+other {

@@ -18,8 +18,8 @@ import (
 	"time"
 )
 
-// The example in the README: every node has all lines unchanged, although the leader of the topic
-// is killed three times.
+// The test publishes numbered lines, like the "seq" example in the README, and kills the leader of
+// the topic three times. Afterwards every node has all lines, unchanged.
 func TestSeqSurvivesThreeKills(t *testing.T) {
 	if testing.Short() {
 		t.Skip("it starts real clusters")
@@ -34,8 +34,9 @@ func TestSeqSurvivesThreeKills(t *testing.T) {
 	linesSurvive(t, "numbers", path)
 }
 
-// 50 MB of unusual lines are also unchanged: empty ones, invalid UTF-8, control characters, CR,
-// and lines of 100 KB.
+// The test publishes 50 MB of unusual lines, and kills the leader of the topic three times.
+// Afterwards every node has all lines, unchanged. Some lines are empty, some are 100 KB long, and
+// some contain invalid UTF-8, carriage returns or other control characters.
 func TestOddLinesSurviveThreeKills(t *testing.T) {
 	if testing.Short() {
 		t.Skip("it starts real clusters")
@@ -53,7 +54,7 @@ func TestOddLinesSurviveThreeKills(t *testing.T) {
 	linesSurvive(t, "odd", path)
 }
 
-// oddLine returns a line without LF.
+// oddLine returns a random unusual line, which contains no line feed.
 func oddLine(random *rand.Rand) []byte {
 	switch random.IntN(8) {
 	case 0, 1, 2:
@@ -160,8 +161,8 @@ func linesSurvive(t *testing.T, topic, path string) {
 	c.run("down")
 }
 
-// gate lets through a quarter of its input each time it is opened, so that a node can be killed
-// between the parts.
+// gate is a reader that lets a quarter of its input through for each value sent on openc. This
+// allows a test to kill a node before all of the input has been published.
 type gate struct {
 	r     io.Reader
 	size  int64

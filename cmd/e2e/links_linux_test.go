@@ -19,16 +19,16 @@ import (
 	"github.com/wiber/wiber/topics/wire"
 )
 
-// separated is a cluster with a network namespace for each node. A router between them can drop the
-// packets between any two.
+// separated is a cluster in which each node has its own network namespace. A router connects the
+// namespaces, and can drop the packets between any two nodes.
 type separated struct {
 	*cluster
-	prefix string // the names of all its namespaces begin with this
+	prefix string // the common prefix of the names of the cluster's network namespaces
 	cmds   map[string]*exec.Cmd
 }
 
-// newSeparated creates the namespaces and starts the nodes, or skips the test if that is not
-// allowed.
+// newSeparated creates the namespaces and starts the nodes. It skips the test if this process is
+// not allowed to create network namespaces.
 func newSeparated(t *testing.T) *separated {
 	t.Helper()
 	if testing.Short() {
@@ -98,7 +98,7 @@ func (s *separated) ip(args ...string) {
 	}
 }
 
-// cut makes the router drop all packets between two nodes; heal ends that.
+// cut makes the router drop all packets between two nodes, and heal restores the link.
 func (s *separated) cut(a, b string)  { s.rule("add", a, b) }
 func (s *separated) heal(a, b string) { s.rule("del", a, b) }
 
@@ -114,7 +114,7 @@ func (s *separated) in(node string, f func() error) error {
 	return inNetwork("/run/netns/"+s.prefix+node, f)
 }
 
-// dialer connects from a node's namespace.
+// dialer returns a dial function that connects from inside a node's network namespace.
 func (s *separated) dialer(node string) func(ctx context.Context, addr string) (net.Conn, error) {
 	return func(ctx context.Context, addr string) (conn net.Conn, err error) {
 		err = s.in(node, func() error {
@@ -125,7 +125,8 @@ func (s *separated) dialer(node string) func(ctx context.Context, addr string) (
 	}
 }
 
-// get sends a request to a node's HTTP port from its own namespace.
+// get sends a GET request to a node's HTTP port, from inside that node's network namespace, and
+// decodes the JSON response into v.
 func (s *separated) get(node, path string, v any) error {
 	dial := s.dialer(node)
 	c := http.Client{Timeout: 2 * time.Second, Transport: &http.Transport{DisableKeepAlives: true,
@@ -165,10 +166,13 @@ func (l *longest) get() time.Duration {
 	return l.d
 }
 
-// served records how long a node took, at worst, to report ready, to publish and to read.
+// served records the longest time that a node took for each of three operations: reporting that it
+// is ready, publishing and reading.
 type served struct{ ready, publish, read longest }
 
-// serve publishes, reads and checks the readiness of one node, until ctx ends.
+// serve starts three loops that use one node until ctx ends: one publishes, one reads, and one
+// checks that the node is ready. The result records the longest time that each operation took to
+// succeed, including retries.
 func (s *separated) serve(ctx context.Context, wg *sync.WaitGroup, node string) *served {
 	got := new(served)
 	c, err := client.New(client.Options{Nodes: []string{fmt.Sprintf("127.0.0.1:%d", s.port[node])}, Dial: s.dialer(node), Clock: clock, Deadline: 2 * time.Minute})
@@ -208,8 +212,9 @@ func (s *separated) serve(ctx context.Context, wg *sync.WaitGroup, node string) 
 var cutFor = time.Duration(setting("WIBER_E2E_CUT_SECONDS", 15)) * time.Second
 
 // While two of three nodes cannot reach each other, the third becomes the leader. After a few
-// seconds all three are ready and serve clients, even after a restart. When the link is restored,
-// the two nodes reconnect immediately.
+// seconds all three nodes are ready and serve clients. One of the two separated nodes is then
+// restarted, and becomes ready although the link is still down. When the link is restored, the two
+// nodes reconnect within 5 s.
 func TestOneBrokenLinkOfThree(t *testing.T) {
 	s := newSeparated(t)
 	users, stop := context.WithCancel(t.Context())

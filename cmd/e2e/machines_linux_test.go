@@ -109,7 +109,7 @@ func (s *spread) awaitSetting(field, value string) {
 	}
 }
 
-// awaitOutput repeats a command until its output contains a text.
+// awaitOutput runs a command on a machine repeatedly, until the output contains the given text.
 func (s *spread) awaitOutput(m *machine, command, text string) {
 	s.t.Helper()
 	eventually(s.t, 30*time.Second, fmt.Sprintf("%s prints %q", command, text), func() error {
@@ -185,15 +185,16 @@ func (s *spread) publish(topic string) (stop func()) {
 
 var prompt = regexp.MustCompile(`(?m)^(m\d)?\$ (.*)\n`)
 
-// followGuide runs the first transcript of the guide. A command whose prompt names no machine runs
-// on a fourth machine, the laptop.
+// followGuide runs the first shell session in the guide's section "Three machines", and checks the
+// output. A prompt such as "m1$" names the machine on which a command runs. Commands with a plain
+// "$" prompt run on a fourth machine, the laptop.
 func (s *spread) followGuide() {
 	_, text, _ := strings.Cut(guideOnMachines(s.t), "```shell-session\n")
 	text, _, _ = strings.Cut(text, "```")
 	laptop := s.add("laptop", "10.0.0.100")
 	laptop.run("mkdir bin; ln -s " + wiberctl + " bin")
-	// Replace scp with a local copy. This works because the folder above the home folder contains
-	// the home folders of all machines.
+	// Replace scp with a local copy. This works because every machine's home folder can also be
+	// reached as ../NAME, where NAME is the name of the machine.
 	scp := `scp() { cp -P "$1" "$2" "../${3%:}"; }; `
 	on := map[string]*machine{"": laptop, "m1": s.m1, "m2": s.m2, "m3": s.m3}
 	s.machines = s.machines[:3]
@@ -203,12 +204,12 @@ func (s *spread) followGuide() {
 		want := normal(outputs[i])
 		eventually(s.t, 30*time.Second, line[2]+" prints what the guide shows", func() error {
 			got := on[line[1]].run(scp + line[2])
-			// A busy machine may respond too late, which apply reports with a warning.
+			// Ignore the warning that "wiberctl apply" prints if a busy machine responds too late.
 			if matches(want, normal(warningLine.ReplaceAllString(got, ""))) {
 				s.t.Logf("%s%s", line[0], got)
 				return nil
 			}
-			if !strings.Contains(line[2], "status") { // only status is retried: its output can lag
+			if !strings.Contains(line[2], "status") { // only "wiberctl status" is retried, because its output can be out of date
 				s.t.Fatalf("%s prints\n%s", line[2], got)
 			}
 			wait(500 * time.Millisecond)
@@ -219,8 +220,9 @@ func (s *spread) followGuide() {
 
 var warningLine = regexp.MustCompile(`(?m)^Warning: .*\(no response\).*\n`)
 
-// strangers shows that no port serves a client without a password, and that only admin can send a
-// controller a copy of the cluster.
+// strangers checks that no port reveals a topic or its messages to a client that has no password.
+// It also checks that only admin may use /cluster/share, through which controllers send each other
+// their copies of the Cluster object.
 func (s *spread) strangers() {
 	s.manifest += "  access: [{name: billing, write: '*', read: '*'}]\n"
 	s.apply(s.m2, "")
@@ -229,7 +231,7 @@ func (s *spread) strangers() {
 	const get = "GET /topics/secrets/messages HTTP/1.0\r\n\r\n"
 	for port, request := range map[string]string{
 		"8080": get, "9101": "HISTORY secrets\nQUIT\n", "9201": get, "9301": get,
-		"9401": "\x00\x00\x00\x0e\x00\x03\x00\x01\x00\x00\x00\x01\xff\xff\xff\xff\xff\xff", // Kafka's Metadata, for all topics
+		"9401": "\x00\x00\x00\x0e\x00\x03\x00\x01\x00\x00\x00\x01\xff\xff\xff\xff\xff\xff", // a Kafka Metadata request for all topics
 	} {
 		for _, secure := range []bool{false, true} {
 			if got := s.knock("m2:"+port, secure, request); strings.Contains(got, "secret") {
@@ -297,8 +299,8 @@ func (s *spread) restartTwo() {
 		var wg sync.WaitGroup
 		for m, node := range map[*machine]string{s.m1: "n1", s.m2: "n2"} {
 			wg.Go(func() {
-				// A controller may refuse its restart, if it has already noticed that the other
-				// node is restarting.
+				// A controller may refuse to restart its node if it has already noticed that the
+				// other node is restarting.
 				if out, err := m.try("wiberctl restart " + node); err != nil && !strings.Contains(out, "the quorum would be lost") {
 					s.t.Error(err)
 				}
@@ -334,7 +336,8 @@ func (s *spread) oneAtATime(f func()) {
 	wg.Go(func() {
 		for ; ctx.Err() == nil; wait(20 * time.Millisecond) {
 			for i, a := range s.machines {
-				// If a is down before and after b was checked, both were down.
+				// The checks are not simultaneous, so check a both before and after b. If all three
+				// checks find the node down, a and b were down at the same time.
 				if b := s.machines[(i+1)%3]; isDown(a) && isDown(b) && isDown(a) {
 					s.t.Errorf("the nodes on %s and %s are down at the same time", a.name, b.name)
 					return
@@ -346,7 +349,8 @@ func (s *spread) oneAtATime(f func()) {
 }
 
 // returnWithAnotherHost turns m3 off, and starts it again at another address and without its data.
-// At first its controller has the wrong key.
+// The controller on m3 first runs with the wrong key, which "wiberctl status" must report. Once it
+// has the right key, m3 rejoins the cluster.
 func (s *spread) returnWithAnotherHost() {
 	stop := s.publish("moves")
 	s.m3.lose()
@@ -365,7 +369,8 @@ func (s *spread) returnWithAnotherHost() {
 	stop()
 }
 
-// missDeletion deletes the cluster with its data and creates it again while m2 is down.
+// While m2 is off, missDeletion deletes the cluster with its data and creates a new cluster with
+// the same name. When m2 returns, it must join the new cluster and keep no topics of the old one.
 func (s *spread) missDeletion() {
 	s.m2.lose()
 	s.m3.run("wiberctl delete cluster shop --purge-data")
@@ -381,8 +386,8 @@ func (s *spread) missDeletion() {
 	}
 }
 
-// downInTurn shuts the machines down one after the other. No node may wait for a permission, although
-// the second one takes the majority with it.
+// downInTurn runs "wiberctl down" on one machine after the other. No node may wait for permission
+// to leave, even though stopping the second node leaves the cluster without a majority.
 func (s *spread) downInTurn() {
 	for i, m := range s.machines {
 		out := m.run("wiberctl down")

@@ -19,18 +19,21 @@ import (
 	"github.com/wiber/wiber/raftnode/vfs"
 )
 
-// The benchmarks in this file are run by "make measure". They use three node processes with fsync,
-// and no controller, because it would use processor time. Each client has one connection and one
-// unanswered request, with messages of 128 bytes. Each benchmark iteration is one repetition.
-// docs/measurements.md explains the reported medians and ranges.
+// The benchmarks in this file are run by "make measure". They use three node processes with fsync.
+// There is no controller, because it would use processor time. Each client has one connection and
+// sends messages of 128 bytes. Unless a benchmark says otherwise, a client waits for each
+// acknowledgement before it sends the next message. Each benchmark iteration repeats the
+// measurement once. docs/measurements.md explains the reported medians and ranges.
 
 const (
-	measureTopics = 8 // with one partition each, so two in each of the four shards
+	measureTopics = 8 // each topic has one partition, so each of the four shards has two topics
 	measureBytes  = 128
 	measureWindow = 3 * time.Second
 	measureWarmUp = time.Second
 	restartCount  = 1_000_000
-	smallEntries  = 4 // requests in flight per client; few enough to produce many small entries
+	// smallEntries is the number of requests that each client has in flight. It is low so that few
+	// requests are combined into one log entry, and the log gets many small entries.
+	smallEntries = 4
 )
 
 // sample maps each metric to its values, one per repetition.
@@ -38,7 +41,8 @@ type sample map[string][]float64
 
 func (s sample) add(what string, v float64) { s[what] = append(s[what], v) }
 
-// report prints medians and ranges, and reports the medians to the benchmark.
+// report prints the median and the range of each metric named in units, and reports the medians as
+// the benchmark's results.
 func (s sample) report(b *testing.B, units ...string) {
 	b.ReportMetric(0, "ns/op")
 	var line strings.Builder
@@ -135,8 +139,8 @@ func BenchmarkMeasurePublish(b *testing.B) {
 	m.stop(syscall.SIGTERM, m.names...)
 }
 
-// quiet repeats a load, up to five times, until it gets a run in which other processes use at most
-// 15% of the machine. It returns the least disturbed run.
+// quiet runs a load up to five times, and stops after a run in which other processes used at most
+// 15% of the machine's processor time. It returns the run in which they used the least.
 func (m *bench) quiet(l pubLoad) window {
 	best := m.run(l, measureWarmUp, measureWindow)
 	for tries := 1; best.foreign > 15 && tries < 5; tries++ {
@@ -151,8 +155,9 @@ func (w window) percentile(p int) float64 {
 	return w.latencies[min(len(w.latencies)*p/100, len(w.latencies)-1)].Seconds() * 1000
 }
 
-// BenchmarkMeasureSyncs measures the syncs of a node per message, with 64 clients that wait for
-// each acknowledgement. A tracer counts them, which makes them slightly slower.
+// BenchmarkMeasureSyncs measures how many fdatasync calls a node makes per message. The load is 64
+// clients, each of which waits for every acknowledgement. The calls are counted with strace, which
+// slows them down slightly.
 func BenchmarkMeasureSyncs(b *testing.B) {
 	if _, err := exec.LookPath("strace"); err != nil {
 		b.Skip("NOT MEASURED: strace is not installed")
@@ -178,7 +183,7 @@ func BenchmarkMeasureSyncs(b *testing.B) {
 	m.stop(syscall.SIGTERM, m.names...)
 }
 
-// syncs returns the number of syncs that the tracer has counted for a node.
+// syncs returns the number of fdatasync calls that strace has recorded for a node so far.
 func (m *bench) syncs(node string) int {
 	trace, err := os.ReadFile(filepath.Join(m.dir, node+".syncs"))
 	if err != nil {
@@ -187,7 +192,8 @@ func (m *bench) syncs(node string) int {
 	return bytes.Count(trace, []byte("fdatasync("))
 }
 
-// BenchmarkMeasureIdle measures what three nodes use without clients.
+// BenchmarkMeasureIdle measures the processor time and memory that three nodes use when they have
+// no clients.
 func BenchmarkMeasureIdle(b *testing.B) {
 	m := newBench(b, nil)
 	m.makeTopics()
@@ -258,8 +264,9 @@ func BenchmarkMeasureMillion(b *testing.B) {
 	m.stop(syscall.SIGTERM, m.names...)
 }
 
-// restart kills and starts nodes. It measures the time until they are ready, the processor time that
-// each has used until then, and their memory after applying everything.
+// restart kills nodes and starts them again. It adds three measurements to s: the time until all of
+// them are ready, the average processor time that they have used by then, and each node's memory
+// once it has applied all entries.
 func (m *bench) restart(s sample, nodes ...string) {
 	m.b.Helper()
 	m.stop(syscall.SIGKILL, nodes...)
@@ -279,7 +286,8 @@ func (m *bench) restart(s sample, nodes ...string) {
 	}
 }
 
-// fill publishes n messages without waiting for each, and returns when all nodes have applied them.
+// fill publishes n messages, with several requests in flight per client, and waits until all nodes
+// have applied them. It returns the time that it took until all messages were acknowledged.
 func (m *bench) fill(n int) time.Duration {
 	m.b.Helper()
 	took := m.fillFrom(n, smallEntries, m.names...)
@@ -313,7 +321,8 @@ func (m *bench) fillFrom(n, flight int, nodes ...string) time.Duration {
 	return clock.Mono() - began
 }
 
-// each calls do for several clients at the same time.
+// each calls do concurrently, once for each i from 0 to clients-1, and waits for all calls. It
+// fails the benchmark if a call returns an error.
 func (m *bench) each(clients int, do func(i int) error) {
 	m.b.Helper()
 	var wg sync.WaitGroup
@@ -327,7 +336,8 @@ func (m *bench) each(clients int, do func(i int) error) {
 	}
 }
 
-// caughtUp waits until nodes have applied the same number of entries in all groups.
+// caughtUp waits until, in every group, the given nodes have applied all committed entries and have
+// reached the same index.
 func (m *bench) caughtUp(nodes ...string) {
 	m.b.Helper()
 	eventually(m.b, time.Minute, "all have applied all", func() error {

@@ -46,16 +46,18 @@ func (s series) scrape(url string) error {
 	return nil
 }
 
-// A token of PromQL is a string, a number, a name, a matcher's operator, or a single character.
+// promToken matches one token of PromQL, the query language of Prometheus: a string, a number, a
+// name, a two-character operator such as =~, or any other single character.
 var promToken = regexp.MustCompile(`"(?:[^"\\]|\\.)*"|\d[\w.]*|[a-zA-Z_$][\w:]*|[=!]~|!=|==|\S`)
 
-// promNames are keywords of PromQL that can appear in the place of a metric.
+// promNames are PromQL keywords that could be mistaken for the name of a metric.
 var promNames = []string{"and", "or", "unless", "bool", "offset"}
 
-// promLists are the keywords before a list of labels.
+// promLists are the PromQL keywords that are followed by a list of labels.
 var promLists = []string{"by", "without", "on", "ignoring", "group_left", "group_right"}
 
-// check returns the metrics, labels and label values in an expression that do not exist.
+// check returns a description of each metric, label or label value that a PromQL expression uses
+// but that does not exist in s.
 func (s series) check(expr string) (wrong []string) {
 	tokens := promToken.FindAllString(expr, -1)
 	at := func(i int) string {
@@ -78,7 +80,7 @@ func (s series) check(expr string) (wrong []string) {
 				}
 			}
 		case !regexp.MustCompile(`^[a-zA-Z_]`).MatchString(word), slices.Contains(promNames, word), at(i+1) == "(", slices.Contains(promLists, at(i+1)):
-			// Not a metric, but a number, an operator, a function or an aggregation.
+			// The token is not a metric. It is a number, an operator, a function or an aggregation.
 		case s[word] == nil:
 			wrong = append(wrong, "there is no metric "+word)
 		default:
@@ -133,8 +135,8 @@ func TestExpressionsAreComparedWithTheMetrics(t *testing.T) {
 	}
 }
 
-// expression is a PromQL query from docs/monitoring. text is the legend or alert text, which may
-// refer to the query's labels.
+// expression is a PromQL query from docs/monitoring. The field text is the dashboard legend or the
+// alert text for the query, and may refer to labels of the query's result.
 type expression struct{ where, expr, text string }
 
 func alertRules(t *testing.T) (all []expression) {

@@ -22,19 +22,21 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// network is a bridge with machines, in 10.0.0.0/24. Its namespaces have no names, so they end with
-// the test's process, and several networks can exist at the same time.
+// network is a set of simulated machines in 10.0.0.0/24, connected by a Linux bridge. Its Linux
+// namespaces have no names, so they disappear when the test process exits, and several networks can
+// exist at the same time.
 type network struct {
 	t      *testing.T
 	dir    string
-	bridge *namespaces // has the address 10.0.0.254
+	bridge *namespaces // the namespaces that contain the bridge, whose address is 10.0.0.254
 
 	mu       sync.Mutex // guards machines and their addresses
 	machines []*machine
 }
 
-// machine has its own addresses, pids and home folder. The home folder has the same path on all
-// machines. Each machine's name resolves to its current address on all machines.
+// machine is a simulated computer with its own IP addresses, process ids and home folder. The home
+// folder has the same path on all machines. Every machine can resolve the name of any machine to
+// its current address.
 type machine struct {
 	net      *network
 	name, ip string
@@ -42,10 +44,12 @@ type machine struct {
 	system   *namespaces // nil while the machine is off
 }
 
-// namespaces are a network, a pid and a mount namespace. They last as long as their first process.
+// namespaces is a set of three Linux namespaces: network, pid and mount. They exist until their
+// first process, init, exits.
 type namespaces struct{ init *exec.Cmd }
 
-// newNetwork creates a network without machines, or skips the test if that is not allowed.
+// newNetwork creates a network without machines. It skips the test if this process is not allowed
+// to create the namespaces or the bridge.
 func newNetwork(t *testing.T) *network {
 	t.Helper()
 	need(t, "ip", "nsenter", "mount")
@@ -54,7 +58,8 @@ func newNetwork(t *testing.T) *network {
 		t.Fatal(err)
 	}
 	var err error
-	// Without a fixed hardware address, the bridge would change it when machines come and go.
+	// Give the bridge a fixed hardware address. Otherwise that address would change when machines
+	// are added or removed.
 	n.bridge, err = newNamespaces("ip link add br0 address 02:00:00:00:00:01 type bridge; ip addr add 10.0.0.254/24 dev br0; ip link set br0 up")
 	if err != nil {
 		t.Skipf("NOT TESTED: machines need root, for namespaces and a bridge: %v", err)
@@ -65,8 +70,9 @@ func newNetwork(t *testing.T) *network {
 
 // newNamespaces creates namespaces and runs a shell script in them.
 func newNamespaces(script string, args ...string) (*namespaces, error) {
-	// While the shell waits for cat, it also collects orphaned processes, as init does. cat exits
-	// when the test's process does.
+	// The final cat keeps the shell, and so the namespaces, alive. It reads a pipe from the test
+	// process, so it exits when that process exits. While the shell waits for cat, it also reaps
+	// orphaned processes, as init does.
 	script = "set -e; mount --make-rprivate /; mount -t proc proc /proc; ip link set lo up; " + script + "; echo ready; cat; exit"
 	cmd := exec.Command("sh", append([]string{"-c", script, "init"}, args...)...)
 	cmd.SysProcAttr = &syscall.SysProcAttr{Cloneflags: syscall.CLONE_NEWNET | syscall.CLONE_NEWPID | syscall.CLONE_NEWNS}
@@ -97,7 +103,8 @@ func (s *namespaces) end() {
 	s.init.Wait()
 }
 
-// configure runs a shell script in the network namespace only, so the script sees the test's pids.
+// configure runs a shell script in the network namespace of s. The script does not enter the pid
+// namespace, so it can refer to processes by the pids that the test knows.
 func (s *namespaces) configure(t *testing.T, script string) {
 	t.Helper()
 	if out, err := exec.Command("nsenter", "--target", s.pid(), "--net", "sh", "-ec", script).CombinedOutput(); err != nil {
@@ -110,7 +117,9 @@ func (s *namespaces) configure(t *testing.T, script string) {
 func inNetwork(path string, f func() error) error {
 	done := make(chan error, 1)
 	go func() {
-		runtime.LockOSThread() // never unlocked, so the thread exits with this goroutine
+		// Never unlock the thread. It then exits with this goroutine, so no other goroutine runs in
+		// the changed network namespace.
+		runtime.LockOSThread()
 		ns, err := os.Open(path)
 		if err == nil {
 			defer ns.Close()
@@ -127,8 +136,8 @@ func inNetwork(path string, f func() error) error {
 func (n *network) home() string  { return filepath.Join(n.dir, "home") }
 func (n *network) hosts() string { return filepath.Join(n.dir, "hosts") }
 
-// dial connects to a machine from an address that is not that of any machine. The host in addr is
-// an IP address or the name of a machine.
+// dial connects to a machine as an outside client would: it connects from the bridge's address,
+// which belongs to no machine. The host in addr is an IP address or the name of a machine.
 func (n *network) dial(ctx context.Context, kind, addr string) (conn net.Conn, err error) {
 	host, port, err := net.SplitHostPort(addr)
 	if err != nil {
@@ -180,7 +189,8 @@ func (m *machine) setAddress(ip string) error {
 	for _, other := range n.machines {
 		hosts += fmt.Sprintf("%-15s %s\n", other.ip, other.name)
 	}
-	// The file never gets shorter. It is not truncated, because machines may be reading it.
+	// Overwrite the file without truncating it, because machines may be reading it. No old text
+	// remains at the end, because the new content is never shorter.
 	f, err := os.OpenFile(n.hosts(), os.O_CREATE|os.O_WRONLY, 0o644)
 	if err != nil {
 		return err
@@ -190,7 +200,8 @@ func (m *machine) setAddress(ip string) error {
 	return err
 }
 
-// boot starts a machine that is off. It keeps its files, and runs no programs.
+// boot turns a machine on, with the given IP address. The machine still has its files, but runs no
+// programs yet.
 func (m *machine) boot(ip string) {
 	n := m.net
 	n.t.Helper()
@@ -201,7 +212,8 @@ func (m *machine) boot(ip string) {
 	if err != nil {
 		n.t.Fatal(err)
 	}
-	// The hardware address stays the same, so that the other machines' ARP caches remain valid.
+	// Derive the hardware address from the IP address. If a machine returns with the same IP
+	// address, the other machines' ARP caches are then still valid.
 	hardware := net.HardwareAddr(append([]byte{2, 0}, net.ParseIP(ip).To4()...))
 	n.bridge.configure(n.t, fmt.Sprintf("ip link add %[1]s type veth peer name eth0 address %[2]s netns %[3]s; ip link set %[1]s master br0 up", m.name, hardware, m.system.pid()))
 	m.system.configure(n.t, "ip addr add "+ip+"/24 dev eth0; ip link set eth0 up")

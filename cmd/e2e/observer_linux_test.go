@@ -10,7 +10,9 @@ import (
 	"time"
 )
 
-// A shell loop runs the node on m1, as systemd would. The controller on m2 only observes it.
+// The node on m1 has no controller: a shell loop restarts it, as systemd would. The controller on
+// m2 only observes that node. It can show the node's status and logs and request a restart, but it
+// refuses to kill or stop the node.
 func TestObserverOfANodeWithoutController(t *testing.T) {
 	n := newNetwork(t)
 	m1, m2 := n.add("m1", "10.0.0.1"), n.add("m2", "10.0.0.2")

@@ -18,11 +18,12 @@ import (
 	"github.com/wiber/wiber/topics/wire"
 )
 
-// Each of the three nodes leads at least one shard. The clock of n2 is first 200 ms ahead and then
-// 200 ms behind, and finally n3 is killed. A subscription ordered by time must miss no message, and
-// none may be late. Ordering delays messages, but by much less than max-delay, because the leaders
-// send closed timestamps (promises that no older message will follow). The test measures this delay
-// by comparing with an unordered subscription on the same node.
+// A subscription ordered by time must miss no message, and no message may be late, even if the
+// clocks of the leaders differ. Each of the three nodes leads at least one shard. The clock of n2
+// is first 200 ms ahead and then 200 ms behind, and finally n3 is killed. Ordering delays messages,
+// but by much less than max-delay, because the leaders send closed timestamps (promises that no
+// older message will follow). The test measures this delay by comparing the arrival times with
+// those of an unordered subscription on the same node.
 func TestOrderByTimeAcrossLeaders(t *testing.T) {
 	if testing.Short() {
 		t.Skip("it starts a real cluster")
@@ -56,8 +57,8 @@ func TestOrderByTimeAcrossLeaders(t *testing.T) {
 
 	cl := c.client(client.Options{}, c.names...)
 	var topics []string
-	// Create eight topics, so that they cover all four shards and thus have all three nodes as
-	// leaders.
+	// Create eight topics, so that all four shards are used and every node leads at least one
+	// topic.
 	for i := range 8 {
 		topics = append(topics, fmt.Sprint("order.", i))
 		publish(t, cl, topics[i], "first")
@@ -173,7 +174,7 @@ func publishAtRandom(t *testing.T, cl *client.Client, topics []string, d time.Du
 	return n
 }
 
-// collected contains the messages of a subscription through n1.
+// collected contains the messages that a subscription has received from node n1.
 type collected struct {
 	cancel context.CancelFunc
 	done   chan struct{}
@@ -229,8 +230,8 @@ func (s *collected) has(n int) error {
 	return nil
 }
 
-// check fails the test if a partition has a gap or is out of order, or if a message is wrongly
-// marked. A message must be marked as late exactly if a newer one arrived before it.
+// check fails the test if the messages of a partition have a gap or are out of order. It also
+// checks that a message is marked as late if and only if a newer one arrived before it.
 func (s *collected) check(t *testing.T) {
 	t.Helper()
 	s.mu.Lock()
@@ -246,8 +247,9 @@ func (s *collected) check(t *testing.T) {
 	}
 }
 
-// against compares the messages received since the last call with those of another subscription. It
-// returns the additional delays, sorted, and the number of late messages.
+// against compares s with the subscription o, using the messages that s has received since the last
+// call. It returns how much later each message arrived in s than in o, in ascending order, and how
+// many of the messages were marked as late.
 func (s *collected) against(o *collected) (added []time.Duration, late int) {
 	at := map[string]time.Duration{}
 	o.mu.Lock()

@@ -22,11 +22,12 @@ import (
 	"github.com/wiber/wiber/topics/client"
 )
 
-// screenshots is the folder for pictures of the page; empty for none.
+// screenshots is the folder in which to save screenshots of the web page. If it is empty, no
+// screenshots are taken.
 var screenshots = os.Getenv("WIBER_SCREENSHOTS")
 
-// launchController starts "wiberctl controller" in the background. Unlike launch, it does not use
-// "wiberctl up", so it applies no cluster.
+// launchController starts "wiberctl controller" in the background. The method launch runs "wiberctl
+// up", which also applies cluster.yaml; launchController applies nothing.
 func (c *cluster) launchController() {
 	c.t.Helper()
 	log, err := os.OpenFile(filepath.Join(c.dir, "up.log"), os.O_CREATE|os.O_WRONLY|os.O_APPEND, 0o644)
@@ -49,8 +50,9 @@ func (c *cluster) launchController() {
 
 func (c *cluster) page() string { return fmt.Sprintf("http://127.0.0.1:%d/", c.gateway) }
 
-// TestPage uses only the page: it starts the cluster, publishes, reads, kills a leader, finds out
-// what happened, and continues after a restart of the controller.
+// TestPage operates a real cluster through the controller's web page. It starts the cluster,
+// publishes and reads messages, kills a leader, and finds that failure on the timeline. Finally it
+// checks that the page still works after the controller is restarted.
 func TestPage(t *testing.T) {
 	findChromium(t)
 	c := newCluster(t, manifest{})
@@ -65,7 +67,7 @@ func TestPage(t *testing.T) {
 	b := newBrowser(t)
 	b.open(c.page())
 	b.awaitText("h1", "All nodes of e2e are stopped")
-	b.excuse(true) // starting nodes refuse requests
+	b.excuse(true) // expect failed requests: nodes refuse them while they are starting
 	b.press("Start the cluster")
 	b.awaitText(".health", "Ready 3/3")
 	b.await("the picture has three nodes", "document.querySelectorAll('.picture .card').length === 3")
@@ -138,14 +140,16 @@ func publishOne(t testing.TB, cl *client.Client, topic, value string) {
 	}
 }
 
-// pageKill kills the leader of the catalogue, which restarts.
+// pageKill uses the page to kill the leader of the catalogue, and waits until that node has
+// restarted. It returns the name of the node.
 func pageKill(t *testing.T, c *cluster, b *browser) (old string) {
 	b.show("#/")
-	b.excuse(true) // the page may send another request to a killed node
+	b.excuse(true) // expect failed requests: the page may still send one to the killed node
 	old, before := killLeader(t, c, b)
 	b.awaitText(".eventlist .event", "LeaderChanged")
-	// Wait for a new pid. Checking the page is not enough: it may still show the old process as
-	// running, and its restart count may already be above zero because of an earlier kill.
+	// Wait for a new pid. Checking the page is not enough: the page may still show the old process
+	// as running, and the node's restart count may already be above zero because of an earlier
+	// kill.
 	eventually(t, 30*time.Second, old+" has another process", func() error {
 		if c.pid(old) == before {
 			return fmt.Errorf("it still has pid %d", before)
@@ -161,8 +165,9 @@ func pageKill(t *testing.T, c *cluster, b *browser) (old string) {
 
 const everyNodeLeads = "[...document.querySelectorAll('.picture .card')].every((e) => e.querySelector('.cell.on'))"
 
-// killLeader kills the leader of the catalogue. It returns once the consoles show both how it
-// exited and which node is the new leader.
+// killLeader uses the page to kill the leader of the catalogue. It waits until the consoles (the
+// page's panels with each node's log) show both how that node exited and which node is the new
+// leader. It returns the name and the pid of the killed node.
 func killLeader(t *testing.T, c *cluster, b *browser) (old string, pid int) {
 	b.await("every node leads", everyNodeLeads)
 	old = ask[string](b, "document.querySelector('.groups tbody tr:first-child td a').textContent")
@@ -171,7 +176,8 @@ func killLeader(t *testing.T, c *cluster, b *browser) (old string, pid int) {
 		t.Fatalf("the catalogue's leader is %q", old)
 	}
 	pid = c.pid(old)
-	// Only lines after the kill count.
+	// Mark the log lines that are already there, so that only lines logged after the kill can
+	// match.
 	const fresh = ":not([data-seen])"
 	ask[chromedp.Void](b, "document.querySelectorAll('.nodes .ln').forEach((e) => e.setAttribute('data-seen', ''))")
 	seen := []string{visible(dead, "killed by user request (SIGKILL)", fresh)}
@@ -190,8 +196,9 @@ func killLeader(t *testing.T, c *cluster, b *browser) (old string, pid int) {
 	return old, pid
 }
 
-// pageHold stops and restarts a node. Then it holds one node down with the page's button and
-// another for a limited time from the command line, and starts both again.
+// pageHold uses the page's buttons to restart n2, to stop it, and to hold it down. Then it holds n3
+// down for a limited time from the command line. After each stop or hold, it starts the node again
+// from the page.
 func pageHold(t *testing.T, c *cluster, b *browser) {
 	b.show("#/node/n2")
 	b.awaitText(".nodehead .phase", "Running")
@@ -218,7 +225,8 @@ func pageHold(t *testing.T, c *cluster, b *browser) {
 	b.excuse(false)
 }
 
-// pageHang pauses a process. Its connections stay open, but its links are shown as down.
+// pageHang pauses a node's process. The node's connections stay open, but the page must show the
+// links to that node as down until the process resumes.
 func pageHang(t *testing.T, c *cluster, b *browser) {
 	b.show("#/")
 	b.await("no link is down", "document.querySelectorAll('.picture .link').length === 3 && !document.querySelector('.picture .link.broken')")
@@ -239,7 +247,8 @@ func pageHang(t *testing.T, c *cluster, b *browser) {
 	b.excuse(false)
 }
 
-// pageTimeline finds the exit of the node, and its output at that time.
+// pageTimeline checks that the timeline has a mark for the node's exit, and that clicking the mark
+// shows what the node logged at that time.
 func pageTimeline(b *browser, node string) {
 	b.show("#/timeline")
 	b.await("the throughput is drawn", "document.querySelector('.plot canvas')")
@@ -296,7 +305,7 @@ func pageRestart(t *testing.T, c *cluster, b *browser) {
 	b.awaitText(".conn", "Live")
 	publishOne(t, cl, "orders", "after it came back")
 	b.awaitText(".msg", "after it came back")
-	b.awaitText(".msg", "while it was away") // nothing is missing
+	b.awaitText(".msg", "while it was away") // the page also shows what was published while it was disconnected
 	if now := []int{c.pid("n1"), c.pid("n2"), c.pid("n3")}; !slices.Equal(now, pids) {
 		t.Errorf("the nodes' processes were %v and are %v", pids, now)
 	}
@@ -305,7 +314,8 @@ func pageRestart(t *testing.T, c *cluster, b *browser) {
 	}
 }
 
-// pageShoot takes the four pictures of the documentation, if screenshots is set.
+// pageShoot takes the four screenshots that the documentation shows. It does nothing unless
+// WIBER_SCREENSHOTS is set.
 func pageShoot(t *testing.T, c *cluster, b *browser) {
 	if screenshots == "" {
 		return
@@ -341,8 +351,8 @@ func pageShoot(t *testing.T, c *cluster, b *browser) {
 	b.awaitText(".health", "Ready 3/3")
 }
 
-// BenchmarkMeasurePage opens the page of a running cluster with an empty cache. It measures the
-// time until the nodes are shown, and the transferred bytes.
+// BenchmarkMeasurePage opens the page of a running cluster in a browser whose cache is empty. It
+// measures the time until the nodes are shown, and the number of bytes transferred.
 func BenchmarkMeasurePage(tb *testing.B) {
 	if _, err := exec.LookPath("chromium"); err != nil {
 		tb.Skip("there is no chromium on the PATH")

@@ -10,12 +10,13 @@ import (
 	"github.com/chromedp/chromedp/kb"
 )
 
-// console returns the selector of a node's console on the page.
+// console returns the CSS selector of a node's console, which is the panel of the web page that
+// shows the node's log. Nodes are numbered from 1.
 func console(node int) string { return fmt.Sprintf(".nodes li:nth-child(%d)", node) }
 
-// visible returns a JavaScript expression that is true while a line with the text is fully visible,
-// both in the node's console and in the window. more is an additional CSS selector that the line
-// must match, such as ".flash".
+// visible returns a JavaScript expression that is true while a log line containing text is fully
+// visible, both in the node's console and in the window. The argument more is an additional CSS
+// selector that the line must match, such as ".flash".
 func visible(node int, text, more string) string {
 	return fmt.Sprintf(`[...document.querySelectorAll('%s .ln%s')].some((e) => {
 		const [a, b] = [e.getBoundingClientRect(), e.closest('.lines').getBoundingClientRect()];
@@ -42,7 +43,7 @@ func newFakeElection(t *testing.T) *fakeController {
 }
 
 // On a laptop and on a phone, all consoles are visible and up to date. The console of a killed node
-// shows how it exited, followed by the output of the next process.
+// shows how its process exited, followed by the output of the node's next process.
 func TestPageConsolesShowAKilledLeader(t *testing.T) {
 	for _, size := range [][2]int64{{1280, 800}, {390, 844}} {
 		f := newFakeElection(t)
@@ -55,7 +56,7 @@ func TestPageConsolesShowAKilledLeader(t *testing.T) {
 		scrolled := fmt.Sprintf("document.querySelector('%s .lines').scrollTop = -500", console(2))
 		ask[chromedp.Void](b, scrolled)
 		b.awaitText(".pause", "Resume")
-		b.press("Kill n1") // an action resumes consoles that were paused by scrolling
+		b.press("Kill n1") // an action such as a kill resumes consoles that were paused by scrolling
 		b.awaitText(".pause", "Pause")
 		const how = "killed by user request (SIGKILL)"
 		died := object{"reason": how, "signal": "SIGKILL", "exitCode": -1, "at": f.start.Add(239 * time.Second)}
@@ -83,7 +84,8 @@ func TestPageConsolesShowAKilledLeader(t *testing.T) {
 	}
 }
 
-// A page that is opened after the exit of a process also shows how it ended.
+// The console shows how a node's previous process ended, even if the page was opened only after
+// that process exited.
 func TestPageConsolesShowWhyTheLastRunEnded(t *testing.T) {
 	f := newFakeController(t, 3)
 	f.before["demo/n1"] = []string{f.line(-60, "ERROR", "killed by SIGKILL; restarting in 1s")}
@@ -93,7 +95,7 @@ func TestPageConsolesShowWhyTheLastRunEnded(t *testing.T) {
 	b.await("and this run below it", fmt.Sprintf("document.querySelector('%s .lines').innerText.match(/killed by SIGKILL[^]*the node restarted[^]*node runs in demo/)", console(1)))
 }
 
-// Selecting a line scrolls all consoles to its time.
+// Selecting a line in one console scrolls all consoles to the time at which that line was logged.
 func TestPageConsolesShareATime(t *testing.T) {
 	f := newFakeElection(t)
 	b := newBrowser(t)
@@ -112,13 +114,15 @@ func TestPageConsolesShareATime(t *testing.T) {
 	b.await("the lines are side by side", "(() => { const t = [...document.querySelectorAll('.ln.flash')].map((e) => e.getBoundingClientRect().top); return t.length === 3 && Math.max(...t) - Math.min(...t) < 2; })()")
 	b.awaitText(".found", f.start.Add(40500*time.Millisecond).Local().Format("15:04:05.000"))
 
-	// The arrow keys move through time, and the other consoles follow.
+	// The arrow keys move the selection from line to line, and the other consoles scroll to the
+	// time of the selected line.
 	ask[chromedp.Void](b, "document.querySelector('.nodes li:first-child .lines').focus()")
 	b.keys(kb.ArrowDown)
 	b.await("the next line is chosen", visible(1, "second 41.", ".mine"))
 	b.await("the others show its moment", visible(2, "second 41.", ".flash")+" && "+visible(3, "second 41.", ".flash"))
 
-	// A console without a line at that time shows how far away the nearest one is.
+	// If a console has no line at the selected time, it shows how much earlier or later its nearest
+	// line was logged.
 	f.send("logs n3", f.line(130, "INFO", "thirty seconds later"))
 	b.press("Resume")
 	b.await("the newest line is in sight", visible(3, "thirty seconds later", ""))
@@ -140,7 +144,7 @@ func TestPageConsolesHaveOneSearchAndOnePause(t *testing.T) {
 	b.keys("/")
 	b.await("/ goes to the field", "document.activeElement === document.querySelector('.nodepanel input')")
 	b.fill(".nodepanel input", "/says that n2|second 4./")
-	b.awaitText(".found", "36 lines") // 12 per node: 11 "second" lines and the election
+	b.awaitText(".found", "36 lines") // 12 per node: the lines for seconds 4 and 40 to 49, and the line about the election
 	b.fill(".nodepanel input", "says that")
 	b.awaitText(".found", "3 lines")
 	for n := 1; n <= 3; n++ {
@@ -165,7 +169,8 @@ func TestPageConsolesHaveOneSearchAndOnePause(t *testing.T) {
 	b.keys("p")
 	b.await("they are shown now", visible(1, "one", "")+" && "+visible(3, "three", ""))
 
-	// Scrolling up in one console pauses all, until each is at its end again.
+	// Scrolling up in one console pauses all consoles. They resume only when every console has been
+	// scrolled back to its end.
 	scroll := func(node, to int) {
 		ask[chromedp.Void](b, fmt.Sprintf("document.querySelector('%s .lines').scrollTop = %d", console(node), to))
 	}
@@ -179,7 +184,8 @@ func TestPageConsolesHaveOneSearchAndOnePause(t *testing.T) {
 	b.awaitText(".pause", "Pause")
 }
 
-// Each node has a column, and resizing the window keeps the same lines visible.
+// "Expand" makes the consoles fill the window, with one column for each node. Paused consoles stay
+// paused when the view is expanded and when it is restored.
 func TestPageConsolesFillTheWindow(t *testing.T) {
 	f := newFakeController(t, 5)
 	b := newBrowser(t)

@@ -8,8 +8,8 @@ import (
 	"github.com/chromedp/chromedp/kb"
 )
 
-// After an unknown outcome, the page keeps the message and its id for a retry, even if the user
-// opens another view.
+// If the outcome of a publish is unknown, the page keeps the message and its id for a retry, even
+// if the user opens another view.
 func TestPageKeepsUnpublishedMessages(t *testing.T) {
 	f := newFakeController(t, 3)
 	f.others = map[string]int{"payments": 1}
@@ -36,7 +36,8 @@ func TestPageKeepsUnpublishedMessages(t *testing.T) {
 	}
 }
 
-// An incomplete header is reported, not omitted.
+// If a message header has no name, or two headers have the same name, the page shows an error
+// instead of publishing the message without that header.
 func TestPagePublishesWholeHeaders(t *testing.T) {
 	f := newFakeController(t, 3)
 	b := newBrowser(t)
@@ -61,7 +62,7 @@ func TestPagePublishesWholeHeaders(t *testing.T) {
 	}
 }
 
-// Failed reads are retried until they succeed.
+// If reading messages fails, the page shows why, and retries until the read succeeds.
 func TestPageRetriesReads(t *testing.T) {
 	f := newFakeController(t, 3)
 	noQuorum := &refusal{http.StatusServiceUnavailable, "NO_QUORUM", "the shard has no leader: read with read=local", "1"}
@@ -87,8 +88,8 @@ func TestPageRetriesReads(t *testing.T) {
 	b.await("the refusal is gone", "!document.querySelector('.messages [role=alert]')")
 }
 
-// If no node or only a minority is running, the page shows at once why messages cannot be read and
-// why a publish takes long. The topic does not look empty.
+// If fewer than a majority of the nodes are running, the page explains at once why messages cannot
+// be read and why a publish is waiting. It does not show the topic as if it were empty.
 func TestPageShowsWhyReadsFail(t *testing.T) {
 	f := newFakeController(t, 3)
 	stopped := object{"phase": "Stopped", "pid": 0}
@@ -105,7 +106,8 @@ func TestPageShowsWhyReadsFail(t *testing.T) {
 	b.show("#/topics")
 	b.awaitText(".topics .blank", "No node is running, so topics cannot be read.")
 
-	// One node starts. Its reads wait for a leader.
+	// One of the three nodes starts. That is not a majority, so there is no leader and reads must
+	// wait.
 	f.mu.Lock()
 	f.leaderless = true
 	f.mu.Unlock()
@@ -117,7 +119,7 @@ func TestPageShowsWhyReadsFail(t *testing.T) {
 	b.press("Arriving")
 	b.awaitText(".messages .blank", noMajority+", so messages cannot be read.")
 	b.fill("#p-value", "two coffees")
-	f.mu.Lock() // delays the responses of the controller
+	f.mu.Lock() // the fake controller cannot respond while the test holds this lock
 	b.press("Publish")
 	b.awaitText(".answer", noMajority+". Waiting up to 10 s.")
 	f.leaderless = false
@@ -136,7 +138,7 @@ func TestPageShowsWhyReadsFail(t *testing.T) {
 	b.awaitText(".msgrow", "two coffees")
 }
 
-// Nodes with a full disk serve the list of topics.
+// The page lists the topics even if all nodes are read-only because their disks are full.
 func TestPageTopicsOfReadOnlyNodes(t *testing.T) {
 	f := newFakeController(t, 3)
 	f.mu.Lock()
@@ -150,7 +152,8 @@ func TestPageTopicsOfReadOnlyNodes(t *testing.T) {
 	b.awaitText(".topiclist tbody tr", "orders")
 }
 
-// Actions that need a controller are disabled.
+// While the page cannot reach the controller, it disables publishing and the creation and deletion
+// of topics.
 func TestPageTopicsWithoutController(t *testing.T) {
 	f := newFakeController(t, 3)
 	b := newBrowser(t)
@@ -174,7 +177,8 @@ func TestPageTopicsWithoutController(t *testing.T) {
 	b.keys(kb.Escape)
 }
 
-// When the nodes stop, the page shows the rate of messages as unknown, instead of its last value.
+// When the nodes stop, the page shows the message rate as unknown. It does not keep showing the
+// last known rate.
 func TestPageTopicsOfStoppedNodes(t *testing.T) {
 	f := newFakeController(t, 1)
 	b := newBrowser(t)

@@ -24,28 +24,29 @@ import (
 	"github.com/wiber/wiber/ui"
 )
 
-// fakeController responds to the page like a controller, with whatever state a test sets. This
-// allows states that real processes would take long to reach.
+// fakeController serves the web page and answers its requests like a real controller, but reports
+// whatever state a test sets. Tests can thus use states that real processes would take a long time
+// to reach.
 type fakeController struct {
 	server *httptest.Server
 	start  time.Time
-	made   any // when the clusters were created, if known
+	made   any // the creation time reported for every cluster; nil unless a test sets it
 	fakeTopics
 
 	mu       sync.Mutex
 	clusters []string
 	ready    [2]string // the status and reason of every cluster's Ready condition
 	nodes    []object
-	statuses map[string]object // /v1/status; this and the maps below are keyed by "cluster/node"
+	statuses map[string]object // each node's /v1/status, by "cluster/node"
 	events   []object
-	outputs  map[string]string
-	before   map[string][]string // outputs of the previous processes, the latest first
-	hanging  string              // cluster/node that does not respond
-	refusal  *refusal            // the response to publishes; nil acknowledges them
-	messages []object            // the messages of the topic orders
+	outputs  map[string]string   // the log of each node's current process, by "cluster/node"
+	before   map[string][]string // the logs of each node's earlier processes, newest first, by "cluster/node"
+	hanging  string              // the "cluster/node" whose status requests get no response; empty for none
+	refusal  *refusal            // the error response to every publish; if nil, publishes are acknowledged
+	messages []object            // the messages of the topic "orders"
 	sockets  map[*socket]string
-	asked    []string // the actions and the changes of topics that the page has requested
-	down     bool     // refuses all connections
+	asked    []string // the page's requests for node actions (such as a kill) and for topic changes
+	down     bool     // if true, every request is answered by closing its connection
 	most     int      // height of the spike in the reported throughput (see burst); 0 for none
 }
 
@@ -131,7 +132,8 @@ func (f *fakeController) addNode(cluster, id string, i, n int) {
 	f.before[at] = []string{f.line(-60, "INFO", "the run before")}
 }
 
-// change changes the status of a node, and sends it to the watches.
+// change sets the status of the node with index i, and sends the change to the pages that are
+// watching the nodes.
 func (f *fakeController) change(i int, status object) {
 	f.mu.Lock()
 	f.nodes[i]["status"] = status
@@ -140,7 +142,8 @@ func (f *fakeController) change(i int, status object) {
 	f.send("nodes", frame)
 }
 
-// setReady changes the clusters' condition.
+// setReady sets the Ready condition of every cluster, and sends the change to the pages that are
+// watching the clusters.
 func (f *fakeController) setReady(status, reason string) {
 	f.mu.Lock()
 	f.ready = [2]string{status, reason}
@@ -166,14 +169,15 @@ func (f *fakeController) burst(messages int) {
 	f.mu.Unlock()
 }
 
-// hang makes a node stop responding.
+// hang makes a node, given as "cluster/node", stop responding to requests for its status.
 func (f *fakeController) hang(node string) {
 	f.mu.Lock()
 	f.hanging = node
 	f.mu.Unlock()
 }
 
-// hears sets the gossip state that one node of the cluster demo reports for another.
+// hears sets the gossip state that one node reports for another node, which the argument "of"
+// names. Both nodes are in the cluster "demo".
 func (f *fakeController) hears(node, of, state string) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -201,12 +205,13 @@ func (f *fakeController) awaitRequests(t *testing.T, want ...string) {
 	})
 }
 
-// of returns the "cluster/node" that a request addresses. The cluster defaults to demo.
+// of returns the node that a request is for, as "cluster/node". If the request names no cluster,
+// the cluster is "demo".
 func of(r *http.Request) string {
 	return cmp.Or(r.FormValue("cluster"), "demo") + "/" + r.PathValue("id")
 }
 
-// line returns a line of output, at a time in seconds after the start.
+// line returns a log line whose timestamp is the given number of seconds after f.start.
 func (f *fakeController) line(seconds float64, level, text string) string {
 	at := f.start.Add(time.Duration(seconds * float64(time.Second))).UTC().Format("2006-01-02T15:04:05.000Z")
 	return fmt.Sprintf("time=%s level=%s msg=%q node=n1\n", at, level, text)
@@ -322,8 +327,10 @@ func answerJSON(w http.ResponseWriter, v any) {
 	_ = json.NewEncoder(w).Encode(v)
 }
 
-// watch sends all objects of a kind, followed by a bookmark. Later changes are sent by send. A
-// plain GET returns a list; the page uses it to find out why a watch fails.
+// watch answers a WebSocket request for the objects of a kind. It sends all current objects, and
+// then a BOOKMARK frame that marks the end of the list. The method send delivers later changes. If
+// the request is a plain GET, watch returns the objects as a JSON list; the page makes such a
+// request to find out why a WebSocket has failed.
 func (f *fakeController) watch(w http.ResponseWriter, r *http.Request, kind string) {
 	f.mu.Lock()
 	items := map[string][]object{"nodes": f.nodes, "events": f.events}[kind]
@@ -354,7 +361,8 @@ func encode(v any) string {
 	return string(b)
 }
 
-// send sends a frame to all sockets of a kind.
+// send sends a frame to every WebSocket that was opened for the given kind of data, such as "nodes"
+// or "logs n1".
 func (f *fakeController) send(kind, frame string) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -383,7 +391,8 @@ func (f *fakeController) setDown(down bool) {
 	}
 }
 
-// serve upgrades a request, sends frames, and keeps the socket open until the client closes it.
+// serve upgrades a request to a WebSocket, sends the frames, and keeps the socket open until the
+// client closes it.
 func (f *fakeController) serve(w http.ResponseWriter, r *http.Request, kind string, frames ...string) {
 	s, reader, err := upgrade(w, r)
 	if err != nil {
@@ -398,7 +407,7 @@ func (f *fakeController) serve(w http.ResponseWriter, r *http.Request, kind stri
 	f.sockets[s] = kind
 	f.mu.Unlock()
 	for {
-		if _, err := reader.Discard(1); err != nil { // the page only sends a close frame
+		if _, err := reader.Discard(1); err != nil { // discard the input: the page sends nothing but a close frame
 			break
 		}
 	}
@@ -407,7 +416,7 @@ func (f *fakeController) serve(w http.ResponseWriter, r *http.Request, kind stri
 	f.mu.Unlock()
 }
 
-// socket is the server's side of a WebSocket that only sends text.
+// socket is the server's side of a WebSocket. It can only send text frames.
 type socket struct{ conn net.Conn }
 
 func upgrade(w http.ResponseWriter, r *http.Request) (*socket, *bufio.Reader, error) {
@@ -435,5 +444,5 @@ func (s *socket) write(text string) {
 	} else if len(text) < 1<<16 {
 		head = binary.BigEndian.AppendUint16([]byte{0x81, 126}, uint16(len(text)))
 	}
-	_, _ = s.conn.Write(append(head, text...)) // the client may have disconnected
+	_, _ = s.conn.Write(append(head, text...)) // ignore the error: the client may have disconnected
 }

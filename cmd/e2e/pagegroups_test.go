@@ -7,7 +7,7 @@ import (
 	"github.com/wiber/wiber/manifests/v1alpha1"
 )
 
-// routeGroups serves two consumer groups that never change.
+// routeGroups adds the API routes for consumer groups to mux. They serve two fixed consumer groups.
 func routeGroups(mux *http.ServeMux) {
 	const member = "wiberctl-5f1c0a77d2e94b3c8a6e01bd"
 	groups := []object{

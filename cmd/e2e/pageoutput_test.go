@@ -12,8 +12,9 @@ import (
 	"github.com/chromedp/chromedp/kb"
 )
 
-// inSight returns a JavaScript expression that is true while a line with the text is fully visible
-// in the output. more is an additional CSS selector that the line must match, such as ".flash".
+// inSight returns a JavaScript expression that is true while the page's view of a node's output
+// shows a line that contains text, and that line is fully visible. more is an additional CSS
+// selector that the line must match, such as ".flash".
 func inSight(text, more string) string {
 	return fmt.Sprintf(`[...document.querySelectorAll('.ln%s')].some((e) => {
 		const [a, b] = [e.getBoundingClientRect(), document.querySelector('.lines').getBoundingClientRect()];
@@ -21,18 +22,21 @@ func inSight(text, more string) string {
 	})`, more, text)
 }
 
-// at returns the URL fragment that opens n1's output at a given time, in seconds after f.start.
+// at returns the URL fragment that opens the output of node n1 at a given time. The time is given
+// in seconds after f.start.
 func (f *fakeController) at(seconds float64) string {
 	return "#/node/n1?at=" + f.start.Add(time.Duration(seconds*float64(time.Second))).UTC().Format("2006-01-02T15:04:05.000Z")
 }
 
-// Given a time, the page shows the output of the process that was running then, and marks the
-// nearest line.
+// A node's URL can contain a time. The page then shows the output of the node's process that was
+// running at that time, and marks the line that is nearest to that time. In this test, a "run" is
+// one of the successive processes of n1.
 func TestPageFindsTheProcess(t *testing.T) {
 	f := newFakeController(t, 3)
 	f.outputs["demo/n1"] = f.line(0, "INFO", "the sixth run begins") + f.line(1, "INFO", "it serves")
 	f.before["demo/n1"] = nil
-	for run := 5; run >= 3; run-- { // they start at seconds -100, -200 and -300, and each lasts 60 s
+	// Runs 5, 4 and 3 start 100, 200 and 300 seconds before f.start. Each of them lasts 60 s.
+	for run := 5; run >= 3; run-- {
 		var output strings.Builder
 		for i := range 7 {
 			output.WriteString(f.line(float64(-100*(6-run)+10*i), "INFO", fmt.Sprintf("run %d, second %d", run, 10*i)))
@@ -50,7 +54,8 @@ func TestPageFindsTheProcess(t *testing.T) {
 	b.show(f.at(-101.5)) // long after run 4's last line, shortly before run 5
 	b.await("a silent run is found too", inSight("run 4, second 60", ".flash"))
 	b.awaitText(".note", "No output at")
-	b.show(f.at(-100.3)) // just before run 5's first line, which counts as part of run 5
+	// This time is just before run 5's first line, so the page treats it as a time in run 5.
+	b.show(f.at(-100.3))
 	b.await("a start is found at the start", inSight("run 5, second 0", ".flash"))
 	b.show(f.at(-120))
 	b.awaitText(".note", "No output at")
@@ -63,11 +68,12 @@ func TestPageFindsTheProcess(t *testing.T) {
 	b.await("nothing is explained", "!document.querySelector('.note')")
 }
 
-// The page finds a time that is more than ten thousand lines before the end of the log.
+// The page finds the line for a requested time even if that line is more than ten thousand lines
+// before the end of the node's output.
 func TestPageFindsATimeInALongLog(t *testing.T) {
 	f := newFakeController(t, 3)
 	var output strings.Builder
-	for i := range 24000 { // a hundred per second
+	for i := range 24000 { // a hundred lines per second
 		output.WriteString(f.line(float64(i)/100, "INFO", fmt.Sprintf("line %d.", i)))
 	}
 	f.outputs["demo/n1"] = output.String()
@@ -80,8 +86,8 @@ func TestPageFindsATimeInALongLog(t *testing.T) {
 	b.awaitText(".foot", "live")
 }
 
-// Filtering and wrapping lines moves the visible text as little as possible, and does not end a
-// pause.
+// When the user changes the level filter or toggles Wrap or Raw, the visible part of a node's
+// output moves as little as possible. If the output is paused, it stays paused.
 func TestPageOutputKeepsItsPlace(t *testing.T) {
 	f := newFakeController(t, 3)
 	var output strings.Builder
@@ -97,7 +103,7 @@ func TestPageOutputKeepsItsPlace(t *testing.T) {
 	b.open(f.server.URL + "/#/node/n1")
 	b.awaitText(".ln", "line 2999.")
 
-	// A match stays at its place on the screen.
+	// The line that the search has found stays at its place on the screen.
 	b.fill(".search input", "line 1500.")
 	b.awaitText(".found", "1 line")
 	b.keys(kb.Enter)
@@ -112,7 +118,7 @@ func TestPageOutputKeepsItsPlace(t *testing.T) {
 		}
 	}
 
-	// Without a match, the first visible line stays the first.
+	// When no search is active, the line at the top of the visible output stays at the top.
 	b.fill(".search input", "")
 	b.must(chromedp.SendKeys(chromedp.CSS(".search input"), kb.Escape))
 	b.keys(kb.End)
@@ -127,14 +133,15 @@ func TestPageOutputKeepsItsPlace(t *testing.T) {
 		b.press(button)
 		b.await("the first line stays after "+button, fmt.Sprintf("%s === %q", first, was))
 	}
-	b.press("Error") // no line remains, and the output stays paused
+	b.press("Error") // hides all lines, because none is an error; the output must stay paused
 	b.awaitText(".nothing", "No lines at this level")
 	b.awaitText(".pause", "Resume")
 	b.press("All")
 }
 
-// A line shows its local time (in the format of events), its level and its message. Searching and
-// copying use the displayed text.
+// The page shows each line of output as its time, its level and its message. The time is in the
+// browser's time zone, and has the same format as the times of events. Searching and copying use
+// the displayed text, not the text that the node wrote.
 func TestPageOutputFormat(t *testing.T) {
 	f := newFakeController(t, 3)
 	written := `time=2026-01-05T23:30:01.250Z level=WARN msg="the \"disk\" is slow" node=n1 took=2s next=2026-01-05T23:30:02.5Z` + "\n" + "\tmain.go:7\n"
@@ -152,7 +159,8 @@ func TestPageOutputFormat(t *testing.T) {
 	b.awaitText(".found", "0 lines")
 	b.keys("r")
 
-	// A selection remains when new lines arrive, and is copied as displayed.
+	// Selected text stays selected when new lines arrive. Copying it gives the text as it is
+	// displayed.
 	ask[chromedp.Void](b, "getSelection().setBaseAndExtent(document.querySelectorAll('.ln')[0], 0, document.querySelectorAll('.ln')[1], 1)")
 	b.awaitText(".pause", "Resume")
 	f.send("logs n1", strings.Repeat(f.line(201, "INFO", "more"), 500))

@@ -14,8 +14,9 @@ import (
 	"github.com/wiber/wiber/ui"
 )
 
-// The browser asks for the password once. The page also works if the browser sends no password with
-// WebSockets: it then polls every second.
+// The browser asks the user for the password only once. The page also works in a browser that omits
+// the password from WebSocket requests. In that case the WebSockets are refused, and the page polls
+// every second instead.
 func TestPageWithAPassword(t *testing.T) {
 	for name, sends := range map[string]bool{"sent with WebSockets": true, "not sent with WebSockets": false} {
 		t.Run(name, func(t *testing.T) { pageWithAPassword(t, sends) })
@@ -34,8 +35,9 @@ func pageWithAPassword(t *testing.T, sends bool) {
 	guarded := guard.Handler(f.routes(page), func(w http.ResponseWriter, r *http.Request, err error) {
 		if isStream(r) {
 			refusedStreams.Add(1)
-			// This test removed the password, but Chromium did send it. Answer 403, because after a
-			// 401 Chromium would forget the password.
+			// Chromium did send the password, but the test server below has removed it from the
+			// request. Answer 403 instead of 401, because after a 401 Chromium would forget the
+			// password.
 			http.Error(w, err.Error(), http.StatusForbidden)
 			return
 		}
@@ -71,7 +73,7 @@ func pageWithAPassword(t *testing.T, sends bool) {
 	}
 }
 
-// logIn responds when the browser asks for a name and password.
+// logIn makes the browser answer every later password prompt with this name and password.
 func (b *browser) logIn(name, password string) {
 	b.t.Helper()
 	required := chromedp.Events(b.ctx, fetch.AuthRequired)

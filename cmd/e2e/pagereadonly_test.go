@@ -11,7 +11,8 @@ import (
 	"github.com/wiber/wiber/ui"
 )
 
-// The page shows everything, but no controls that change something.
+// The page of a read-only controller has all the usual views, but no controls that change anything.
+// For comparison, the test also checks that the page of a normal controller has such controls.
 func TestPageOfAReadOnlyController(t *testing.T) {
 	f := newFakeController(t, 3)
 	f.change(2, object{"phase": "Stopped", "reason": "Held", "pid": 0})
@@ -42,8 +43,8 @@ func TestPageOfAReadOnlyController(t *testing.T) {
 	}
 }
 
-// If the user has logged in with a name other than admin, the page requests no logs, because those
-// requests would be refused.
+// If the user has logged in with a name other than admin, the page does not request the output of
+// nodes, because the controller would refuse those requests.
 func TestPageOfAnotherName(t *testing.T) {
 	f := newFakeController(t, 3)
 	page, err := ui.New(ui.Options{IsLimited: func(*http.Request) bool { return true }})

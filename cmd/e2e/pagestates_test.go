@@ -12,7 +12,8 @@ import (
 	"github.com/chromedp/chromedp"
 )
 
-// The page shows a node that is held down, either for a limited time or until a user starts it.
+// A user can hold a node down, either for a limited time or until the user starts it again. The
+// page shows both states, with a countdown for the limited time.
 func TestPageHeldNode(t *testing.T) {
 	f := newFakeController(t, 3)
 	b := newBrowser(t)
@@ -38,7 +39,8 @@ func TestPageHeldNode(t *testing.T) {
 		t.Errorf("the buttons are %s", got)
 	}
 
-	// A node without a process shows no term and no lag, and no other value is shown as zero.
+	// For a node without a process, the page shows a dash for values such as pid and lag. It does
+	// not show any value as 0.
 	facts := ask[string](b, "[...document.querySelector('.facts').childNodes].map((e) => e.nodeType === 1 ? [...e.children].map((c) => c.textContent).join('=') : e.data.trim()).join(' ')")
 	for _, want := range []string{"pid=–", "up=–", "lag=–", "leads=–", "restarts=4"} {
 		if !strings.Contains(facts, want) {
@@ -49,7 +51,8 @@ func TestPageHeldNode(t *testing.T) {
 		t.Errorf("the facts have a zero: %s", facts)
 	}
 
-	// The overview shows the same state, styled as a failure like a crash.
+	// The overview also shows that the node is held down, and uses the same failure style as for a
+	// crashed node.
 	b.show("#/")
 	b.awaitText(".nodes li:nth-child(2)", "Held down")
 	b.awaitText(".picture .card.tone-bad", "lag –")
@@ -83,7 +86,8 @@ func TestPageHaltedNode(t *testing.T) {
 	b.awaitText(".nodes li:nth-child(3) .phase.tone-off", "Stopped")
 }
 
-// A node that has lost its data shows why, and how much of the new copy it has.
+// For a node that has lost its data, the page shows why the data was lost, and what percentage the
+// node has copied back from the other nodes.
 func TestPageNewReplica(t *testing.T) {
 	f := newFakeController(t, 3)
 	b := newBrowser(t)
@@ -95,8 +99,9 @@ func TestPageNewReplica(t *testing.T) {
 	b.awaitText(".facts", "its data folder was empty")
 }
 
-// The node's process is paused (SIGSTOP), but its connections stay open. The page's requests to it
-// hang. The page shows it first as not ready and then as unknown, with broken links.
+// The test imitates a node whose process is paused (SIGSTOP): its connections stay open, but the
+// page's requests to it hang. The page shows the node first as not ready and then as unknown, and
+// draws its links to the other nodes as broken.
 func TestPageHangingNode(t *testing.T) {
 	f := newFakeController(t, 3)
 	b := newBrowser(t)
@@ -170,8 +175,8 @@ func TestPageSeveralClusters(t *testing.T) {
 	b.await("the cluster is drawn", "document.querySelectorAll('.picture .card').length === 3")
 }
 
-// For repeated events, only the first and last times are known. Each has a mark, with nothing
-// between them.
+// If an event has occurred several times, only the times of its first and last occurrence are
+// known. The timeline draws a mark at each of these two times, and no line between the marks.
 func TestPageTimelineOfRepeatedEvents(t *testing.T) {
 	f := newFakeController(t, 3)
 	f.event("Node", "n3", "Warning", "NotReady", "it waits", time.Minute)
@@ -186,7 +191,8 @@ func TestPageTimelineOfRepeatedEvents(t *testing.T) {
 	b.awaitText(".timeline .eventlist", "it waits (×7)")
 }
 
-// referenceTime is a duration that is encoded in JSON as the current wall time plus that duration.
+// referenceTime imitates a cluster's reference time that is ahead of the wall clock by this
+// duration. It is encoded in JSON as the current wall time plus the duration.
 type referenceTime time.Duration
 
 func (ahead referenceTime) MarshalJSON() ([]byte, error) {
@@ -249,8 +255,8 @@ func TestPagePublishFails(t *testing.T) {
 	b.await("the refusal is gone", "!document.querySelector('.answer .refusal')")
 }
 
-// For a topic that does not exist, the page shows a hint instead of an error, and requests no
-// messages.
+// For a topic that does not exist, the page shows the hint that the first message creates the
+// topic. It does not request the topic's messages, so it shows no error.
 func TestPageMissingTopic(t *testing.T) {
 	f := newFakeController(t, 3)
 	b := newBrowser(t)
@@ -261,8 +267,8 @@ func TestPageMissingTopic(t *testing.T) {
 	}
 }
 
-// The page rejects an invalid topic name in its URL, because a name such as ".." would change the
-// path of its API requests.
+// The page rejects an invalid topic name in the URL. The name becomes part of the path of API
+// requests, so a name such as ".." would send those requests to a different path.
 func TestPageTopicWithAnInvalidName(t *testing.T) {
 	f := newFakeController(t, 3)
 	b := newBrowser(t)
@@ -274,7 +280,7 @@ func TestPageTopicWithAnInvalidName(t *testing.T) {
 	b.awaitText(".viewhead", "partition")
 }
 
-// The list of topics shows how fast each grows.
+// The list of topics shows how many messages each topic receives per second.
 func TestPageTopicRates(t *testing.T) {
 	f := newFakeController(t, 3)
 	b := newBrowser(t)
@@ -291,7 +297,9 @@ func TestPageTopicRates(t *testing.T) {
 func TestPageLinksToTimes(t *testing.T) {
 	f := newFakeController(t, 3)
 	var output strings.Builder
-	for i := range 240 { // a line per second until now; n2 exited 140 s after the start
+	// Write one line for each second from f.start until now. newFakeController has added an event
+	// that says that n2 exited 140 s after f.start.
+	for i := range 240 {
 		output.WriteString(f.line(float64(i), "INFO", fmt.Sprintf("second %d", i)))
 	}
 	f.outputs["demo/n2"] = output.String()
@@ -315,8 +323,9 @@ func TestPageLinksToTimes(t *testing.T) {
 	b.await("the messages up to then are shown", "/offsets (50 – 99|51 – 100) /.test(document.querySelector('.foot').textContent)")
 }
 
-// One killed node causes many events: every other node reports it, and several groups elect a new
-// leader. The page merges the events that say the same thing into one row of its list.
+// Killing one node causes many events: every other node reports the failure, and several groups
+// elect a new leader. In its list of events, the page merges those that say the same thing into one
+// row.
 func TestPageCountsFailures(t *testing.T) {
 	f := newFakeController(t, 5)
 	f.events = nil
@@ -359,7 +368,7 @@ func TestPageTimelineHasAnAddress(t *testing.T) {
 	f.event("Node", "n2", "Normal", "Started", "pid 4002", 19*time.Minute)
 	b := newBrowser(t)
 	b.open(f.server.URL + "/#/timeline")
-	b.awaitText(".charthead", "299 messages/s") // the latest value in the controller's first response
+	b.awaitText(".charthead", "299 messages/s") // the latest throughput in the controller's first response
 	b.press("1 h")
 	b.press("Warnings")
 	b.press("Earlier")
@@ -381,8 +390,9 @@ func TestPageTimelineHasAnAddress(t *testing.T) {
 	b.awaitText(".unknown", "no data")
 }
 
-// The timeline marks the time between the creation of the cluster and its oldest stored event as
-// unknown, but only if that is more than a second. Here it is 950 ms, so nothing is marked.
+// If the oldest stored event is more than a second later than the creation of the cluster, the
+// timeline marks the period between them as unknown. In this test the period is only 950 ms, so
+// nothing is marked.
 func TestPageTimelineBeginsWithTheCluster(t *testing.T) {
 	f := newFakeController(t, 3)
 	f.events = nil
@@ -394,7 +404,8 @@ func TestPageTimelineBeginsWithTheCluster(t *testing.T) {
 	b.await("nothing is unknown", "!document.querySelector('.lanes .unknown')")
 }
 
-// A window that was resized has as many time labels as one that was opened with this size.
+// When the window is resized, the timeline adapts the labels of its time axis, so that it has as
+// many labels as in a window that was opened with the new size.
 func TestPageTimelineFollowsItsWidth(t *testing.T) {
 	f := newFakeController(t, 3)
 	b := newBrowser(t)

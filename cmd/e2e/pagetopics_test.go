@@ -15,17 +15,18 @@ import (
 	"github.com/wiber/wiber/manifests/v1alpha1"
 )
 
-// rows is a JavaScript expression that lists the displayed messages from top to bottom, each as
-// partition@offset or offset.
+// rows is a JavaScript expression that lists the displayed messages from top to bottom. Each
+// message is given as the page labels it: either "partition@offset" or just the offset.
 const rows = "[...document.querySelectorAll('.msgrow .off')].map((e) => e.textContent)"
 
-// clickRow clicks a message with the mouse.
+// clickRow finds a message whose value contains text, and clicks it with the mouse.
 func (b *browser) clickRow(text string) {
 	b.t.Helper()
 	b.drag(text, 0)
 }
 
-// drag selects text in a message's value with the mouse.
+// drag finds a message whose value contains text. It presses the mouse button on that value, moves
+// the mouse to the right by pixels, and releases the button. This selects a part of the value.
 func (b *browser) drag(text string, pixels float64) {
 	b.t.Helper()
 	value := fmt.Sprintf("[...document.querySelectorAll('.msgrow .val, .detail pre')].findLast((e) => e.textContent.includes(%q))", text)
@@ -84,7 +85,8 @@ func TestPageKeepsHeadersApart(t *testing.T) {
 	}
 }
 
-// Binary headers, which are in base64, are shown with the others.
+// The API sends binary headers in base64. The page decodes them, and shows them in the same list as
+// text headers.
 func TestPageShowsBinaryHeaders(t *testing.T) {
 	f := newFakeController(t, 3)
 	f.messages[179]["headersBase64"] = [][2]string{{"Ynk=", "YW5uYQ=="}, {"cmF3", "/w=="}}
@@ -93,7 +95,8 @@ func TestPageShowsBinaryHeaders(t *testing.T) {
 	b.awaitText(".detail .headers", "byannaraw\ufffd")
 }
 
-// The time of the last message is updated when messages arrive.
+// The heading of a topic shows the time of the topic's last message. The page updates that time
+// when a new message arrives.
 func TestPageShowsTimeOfLastMessage(t *testing.T) {
 	f := newFakeController(t, 3)
 	f.others = map[string]int{"payments": 1}
@@ -108,7 +111,8 @@ func TestPageShowsTimeOfLastMessage(t *testing.T) {
 	b.awaitText(".viewhead", "0 messages · 0/s · 1 partition · last message –")
 }
 
-// A late response to an earlier request does not move the time of the last message backwards.
+// The page requests a topic's last message in order to show its time. If a newer message arrives
+// before the response to that request, the page keeps showing the time of the newer message.
 func TestPageTimeOfLastMessageDoesNotGoBack(t *testing.T) {
 	f := newFakeController(t, 3)
 	b := newBrowser(t)
@@ -130,7 +134,8 @@ func TestPageTimeOfLastMessageDoesNotGoBack(t *testing.T) {
 	b.awaitText(".viewhead", at)
 }
 
-// The Arriving list starts with the latest existing messages, under the divider "Earlier".
+// The tab Arriving lists the messages of a topic as they arrive. At first it shows the latest
+// existing messages, under the divider "Earlier".
 func TestPageArrivingBeginsWithExistingMessages(t *testing.T) {
 	f := newFakeController(t, 3)
 	b := newBrowser(t)
@@ -141,7 +146,8 @@ func TestPageArrivingBeginsWithExistingMessages(t *testing.T) {
 	b.await("what comes is above", "document.querySelector('.msgs').textContent.includes('brand new') && "+rows+".length === 21")
 }
 
-// Offsets and times of any length are aligned, including those of earlier messages.
+// The columns of the message list stay aligned when offsets and times have different lengths. This
+// also holds for the messages under the divider "Earlier".
 func TestPageMessagesAreAligned(t *testing.T) {
 	f := newFakeController(t, 3)
 	f.partitions = 2
@@ -170,7 +176,7 @@ func TestPageMessagesAreAligned(t *testing.T) {
 	check("History")
 }
 
-// joinDown returns the numbers from a down to b.
+// joinDown returns the numbers from a down to b, separated by commas.
 func joinDown(a, b int) string {
 	var s []string
 	for ; a >= b; a-- {
@@ -179,8 +185,9 @@ func joinDown(a, b int) string {
 	return strings.Join(s, ",")
 }
 
-// While a message is open, the list is paused and counts new messages. It resumes when the message
-// is closed. It is also paused while the user scrolls down or selects text.
+// While a message is open, the list of arriving messages is paused and only counts the new ones.
+// The list resumes when the message is closed. The list is also paused while it is scrolled down or
+// while text in it is selected.
 func TestPageArrivingIsPausedWhileReading(t *testing.T) {
 	f := newFakeController(t, 3)
 	b := newBrowser(t)
@@ -244,7 +251,8 @@ func TestPageArrivingIsPausedWhileReading(t *testing.T) {
 	ask[chromedp.Void](b, "document.getElementById('main').scrollTop = 0")
 	b.awaitText(".msgrow", "while one reads")
 
-	// The list uses the same filter as History, and applies it to existing messages too.
+	// The filter of this list matches text in the same way as the search in the tab History. It
+	// applies to the messages that are already listed as well as to new ones.
 	b.fill(".live input", "RESUME 2")
 	b.await("only what contains it is left", rows+".length === 11")
 	f.arrive(0, "other")
@@ -252,14 +260,16 @@ func TestPageArrivingIsPausedWhileReading(t *testing.T) {
 	b.await("and what comes", rows+".length === 12")
 }
 
-// If messages arrive faster than the page can show them, it continues with the latest, and shows
-// how many it has skipped.
+// If messages arrive faster than the page can show them, the page skips ahead to the latest ones,
+// and shows how many messages it has skipped.
 func TestPageArrivingSkipsAhead(t *testing.T) {
 	f := newFakeController(t, 3)
 	b := newBrowser(t)
 	b.open(f.server.URL + "/#/topic/orders")
 	b.awaitText(".messages [role=status]", "Listening")
-	f.arrive(3*time.Second, "on time") // the cluster's clock is 3 s behind the browser's
+	// The timestamps of these two messages imitate a cluster whose clock is 3 s behind the
+	// browser's. The page must not conclude from them that it has fallen behind.
+	f.arrive(3*time.Second, "on time")
 	f.arrive(3*time.Second, "on time too")
 	b.awaitText(".msgrow", "on time too")
 	f.mu.Lock()
@@ -271,13 +281,15 @@ func TestPageArrivingSkipsAhead(t *testing.T) {
 	f.send("stream", encode(object{"topic": "orders", "partition": 0, "offset": 182, "ts": clock.Now().Add(-5 * time.Second).UnixMicro(), "value": "old"}))
 	b.awaitText(".msgrow", "the newest")
 	b.awaitText(".live", "800 of 1,003 skipped; see History")
-	b.awaitText(".messages [role=status]", "Listening") // no more messages arrive
+	// No more messages arrive, so the page stops skipping and receives every message again.
+	b.awaitText(".messages [role=status]", "Listening")
 	f.arrive(0, "after all")
 	b.awaitText(".msgrow", "after all")
 }
 
-// Paging through three partitions shows each message once, in both directions, even if the messages
-// with one timestamp fill more than a page.
+// Paging through the history of three partitions shows each message exactly once, in both
+// directions. This holds even if there are more messages with the same timestamp than fit on a
+// page.
 func TestPageHistoryOfAllPartitions(t *testing.T) {
 	f := newFakeController(t, 3)
 	f.partitions = 3
@@ -354,7 +366,8 @@ func TestPageHistoryOfAllPartitions(t *testing.T) {
 	}
 }
 
-// Only the beginning of a long value is loaded until the user opens the whole message.
+// The page loads only the beginning of a long value. An opened message has a link with which the
+// user can download the whole message.
 func TestPageShowsTheBeginningOfLongValues(t *testing.T) {
 	f := newFakeController(t, 3)
 	f.messages = nil
@@ -425,7 +438,8 @@ func TestPageSearchesMessages(t *testing.T) {
 	b.awaitText(".messages", "No message")
 }
 
-// The filter for arriving messages does not search the whole topic, and points to History instead.
+// The filter in the tab Arriving does not search the whole topic. If nothing matches, the page
+// suggests using the tab History, which does.
 func TestPageFilterPointsToHistory(t *testing.T) {
 	f := newFakeController(t, 3)
 	b := newBrowser(t)
@@ -466,8 +480,9 @@ func TestPageShowsAllColumnsOfPartitions(t *testing.T) {
 	}
 }
 
-// Each page of the history and each message has a URL that can be reloaded and shared. The
-// browser's back button leaves the history in one step, instead of going through every page.
+// Each page of a topic's history, and each message, has a URL that can be reloaded and shared. The
+// browser's back button returns to the previous view in one step, instead of going back through
+// every page of messages that the user has seen.
 func TestPageHistoryHasAddresses(t *testing.T) {
 	f := newFakeController(t, 3)
 	b := newBrowser(t)
@@ -495,7 +510,8 @@ func TestPageHistoryHasAddresses(t *testing.T) {
 	b.await("one step back leaves", "location.hash === '#/topics'")
 }
 
-// Enter in a field does not publish, and an empty message must be confirmed.
+// Pressing Enter in a field of the publish form does not publish. Before an empty message is
+// published, the user must confirm it.
 func TestPageDoesNotPublishByAccident(t *testing.T) {
 	f := newFakeController(t, 3)
 	b := newBrowser(t)
@@ -526,8 +542,8 @@ func TestPageDoesNotPublishByAccident(t *testing.T) {
 	})
 }
 
-// A published message is shown at once, even if the list is paused or filtered, and the receipt
-// links to it.
+// A message that the user publishes from the page is shown at once, even if the list is paused or
+// filtered. The receipt has a link to the message.
 func TestPageShowsWhatItPublished(t *testing.T) {
 	f := newFakeController(t, 3)
 	b := newBrowser(t)
@@ -578,8 +594,8 @@ func TestPageShowsWhatItPublished(t *testing.T) {
 	first("while an older page is shown")
 }
 
-// On a phone, the publish form is below the messages and one tap away. The published message
-// becomes visible.
+// On a phone, the messages come first, and a button below them opens the publish form. After the
+// user has published a message, that message is visible above the form.
 func TestPageShowsMessagesFirstOnPhone(t *testing.T) {
 	f := newFakeController(t, 3)
 	b := newBrowser(t)
@@ -628,8 +644,9 @@ func TestPageShowsMessagesFirstOnPhone(t *testing.T) {
 	b.await("the button is above the banner", fmt.Sprintf(inSight, ".publishing button")+" && document.querySelector('.publishing').getBoundingClientRect().bottom <= document.querySelector('.banner').getBoundingClientRect().top")
 }
 
-// After an unknown outcome the page retries with the same id, and shows that the message was stored
-// before.
+// If the outcome of a publish is unknown, the button "Publish again" sends the message with the
+// same id. In this test the first attempt has stored the message, so the page shows "Already
+// stored".
 func TestPagePublishesAgainOnce(t *testing.T) {
 	f := newFakeController(t, 3)
 	b := newBrowser(t)
@@ -648,7 +665,8 @@ func TestPagePublishesAgainOnce(t *testing.T) {
 		t.Errorf("the field had the id %q, and the page published %v", id, sent)
 	}
 
-	// A different message has a different id.
+	// If the user edits the message after a failed publish, the form drops the id, because it is
+	// now a different message.
 	f.refuse(&refusal{504, "TIMEOUT", "no acknowledgement within 10s", ""})
 	b.fill("#p-value", "first")
 	b.press("Publish")
@@ -664,7 +682,7 @@ func TestPagePublishesAgainOnce(t *testing.T) {
 	}{{&refusal{504, "TIMEOUT", "no acknowledgement within 10s", ""}, "It is unknown"}, {nil, "Acknowledged"}} {
 		f.refuse(c.refusal)
 		b.fill("#p-value", "on its way")
-		f.mu.Lock() // delays the responses of the controller
+		f.mu.Lock() // the fake controller cannot respond while the test holds this lock
 		b.press("Publish")
 		b.awaitText(".publish", "Publishing…")
 		b.fill("#p-value", "the next")
@@ -674,8 +692,9 @@ func TestPagePublishesAgainOnce(t *testing.T) {
 	}
 }
 
-// A topic is created with its settings. To delete its messages, the user has to enter its name, and
-// to confirm again if the deletion policy is Retain.
+// The user can create a topic with the settings entered in a form. To delete a topic and its
+// messages, the user has to enter the topic's name. If the topic's deletion policy is Retain, the
+// user also has to tick a checkbox.
 func TestPageCreatesAndDeletesTopics(t *testing.T) {
 	f := newFakeController(t, 3)
 	b := newBrowser(t)
@@ -723,7 +742,8 @@ func TestPageCreatesAndDeletesTopics(t *testing.T) {
 }
 
 // The settings form of a topic validates its fields. Saving sends the whole Topic object, including
-// its resourceVersion. If the server refuses it, the form shows the server's error.
+// the object's resourceVersion. If the server refuses the change, the form shows the server's
+// error.
 func TestPageChangesTopicSettings(t *testing.T) {
 	f := newFakeController(t, 3)
 	b := newBrowser(t)
@@ -785,8 +805,8 @@ func TestPageShowsManifests(t *testing.T) {
 	b.press("Close")
 	b.await("the dialog closes", "!document.querySelector('dialog')")
 
-	// The Manifest button also works for other kinds of objects. Check this by rendering one for a
-	// node.
+	// The Manifest button also works for objects other than topics. Check this by rendering such a
+	// button for a node.
 	ask[chromedp.Void](b, `(async () => {
 		const load = (name) => import(document.querySelector('script[type=module]').src.replace('app.js', name));
 		const {html, render} = await load('lib/html.js');
@@ -797,7 +817,7 @@ func TestPageShowsManifests(t *testing.T) {
 	b.awaitText("dialog pre", "  id: n2\n")
 }
 
-// The search ignores case, and the list can be sorted by any column.
+// The search in the list of topics ignores case, and the list can be sorted by any column.
 func TestPageFindsAndSortsTopics(t *testing.T) {
 	f := newFakeController(t, 3)
 	f.others = map[string]int{"Orders-eu": 12, "payments": 3}

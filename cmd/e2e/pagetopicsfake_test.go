@@ -16,19 +16,21 @@ import (
 	"github.com/wiber/wiber/manifests/v1alpha1"
 )
 
-// fakeTopics holds the topics of a fakeController, and is guarded by the controller's mu. Only the
-// topic named "orders" has messages. They are in fakeController.messages, sorted by timestamp,
-// partition and offset.
+// fakeTopics holds the topics of a fakeController, and is guarded by fakeController.mu. Only the
+// topic named "orders" has messages. Those messages are in fakeController.messages, sorted by
+// timestamp, partition and offset.
 type fakeTopics struct {
 	partitions int                           // number of partitions of the topic orders
 	others     map[string]int                // number of partitions of each other topic
-	leaderless bool                          // no partition has a leader: reads wait for one
-	settings   map[string]v1alpha1.TopicSpec // specs of changed topics; others have the defaults
+	leaderless bool                          // if true, no partition has a leader, and reads hang
+	settings   map[string]v1alpha1.TopicSpec // specs by topic name; unlisted topics have the defaults
 	version    int                           // resource version, shared by all topics
 	published  []object                      // messages that the page has published
 	written    map[string]object             // receipts of stored messages, by message id
-	readable   int                           // if n > 0, the n-th search request from now hangs
-	unreadable *refusal                      // the response to reads; nil serves them
+	// If readable is above 0, each search request counts it down. The request that brings it to 0
+	// hangs.
+	readable   int
+	unreadable *refusal // if not nil, reads of messages fail with this error
 }
 
 // refusal is an error response of a node.
@@ -47,7 +49,8 @@ func (r refusal) answer(w http.ResponseWriter) {
 	_ = json.NewEncoder(w).Encode(object{"error": object{"code": r.code, "message": r.message}}) // the client may have disconnected
 }
 
-// add adds a message to orders. It must not be older than those in its partition.
+// add adds a message with the timestamp at to the topic orders. at must not be earlier than the
+// timestamp of any message in the same partition.
 func (f *fakeController) add(partition int, at time.Time, value string) object {
 	offset := 0
 	for _, m := range slices.Backward(f.messages) {
@@ -64,7 +67,7 @@ func (f *fakeController) add(partition int, at time.Time, value string) object {
 	return m
 }
 
-// grow adds messages.
+// grow adds n messages to the topic orders, without sending them to the subscriptions.
 func (f *fakeController) grow(n int) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -73,7 +76,8 @@ func (f *fakeController) grow(n int) {
 	}
 }
 
-// arrive adds a message with a timestamp in the past, and sends it to the subscriptions.
+// arrive adds a message to the topic orders, and sends it to the subscriptions. The message's
+// timestamp is the current time minus ago.
 func (f *fakeController) arrive(ago time.Duration, value string) {
 	f.mu.Lock()
 	frame := encode(f.add(0, clock.Now().Add(-ago), value))
@@ -81,14 +85,14 @@ func (f *fakeController) arrive(ago time.Duration, value string) {
 	f.send("stream", frame)
 }
 
-// refuse sets the response to publishes; nil acknowledges them.
+// refuse makes later publishes fail with the error r. If r is nil, they are acknowledged again.
 func (f *fakeController) refuse(r *refusal) {
 	f.mu.Lock()
 	f.refusal = r
 	f.mu.Unlock()
 }
 
-// refuseReads sets the response to reads of messages; nil serves them.
+// refuseReads makes later reads of messages fail with the error r. If r is nil, they succeed again.
 func (f *fakeController) refuseReads(r *refusal) {
 	f.mu.Lock()
 	f.unreadable = r
@@ -144,7 +148,7 @@ func (f *fakeController) listTopics(next []int) []object {
 	return list
 }
 
-// topic returns the object of a topic.
+// topic returns the Topic object that the API serves for the topic with this name.
 func (f *fakeController) topic(name string) *v1alpha1.Topic {
 	t := v1alpha1.NewTopic()
 	t.Name, t.ResourceVersion = name, strconv.Itoa(f.version)
@@ -158,7 +162,8 @@ func (f *fakeController) topic(name string) *v1alpha1.Topic {
 	return t
 }
 
-// answerObject responds like a controller, in YAML if the page accepts it.
+// answerObject writes o as the response. Like a real controller, it uses YAML if the request's
+// Accept header asks for YAML, and JSON otherwise.
 func answerObject(w http.ResponseWriter, r *http.Request, o any) {
 	if r.Header.Get("Accept") != "application/yaml" {
 		answerJSON(w, o)
@@ -168,7 +173,8 @@ func answerObject(w http.ResponseWriter, r *http.Request, o any) {
 	_ = manifests.EncodeYAML(w, o) // the client may have disconnected
 }
 
-// putTopic creates or changes a topic, with the checks of a controller.
+// putTopic creates or changes a topic. Like a real controller, it refuses an invalid topic or an
+// outdated resource version.
 func (f *fakeController) putTopic(w http.ResponseWriter, r *http.Request) {
 	body, _ := io.ReadAll(r.Body)
 	name := r.PathValue("t")
@@ -210,8 +216,8 @@ func (f *fakeController) deleteTopic(w http.ResponseWriter, r *http.Request) {
 	answerJSON(w, object{})
 }
 
-// history reads messages like a node: of one partition by offset or time, or of all partitions by
-// time.
+// history serves a request to read messages, as a node would. A request for one partition can give
+// its range as offsets or as times. A request for several partitions cannot use offsets.
 func (f *fakeController) history(w http.ResponseWriter, r *http.Request) {
 	f.mu.Lock()
 	hangs := f.leaderless
@@ -261,7 +267,9 @@ func (f *fakeController) history(w http.ResponseWriter, r *http.Request) {
 		return
 	}
 	list = list[:min(limit, len(list))]
-	next := any(r.FormValue("from") + r.FormValue("until")) // an empty page ends where it started
+	// next is the position at which the client continues reading. After an empty page, that is the
+	// position that the client asked for.
+	next := any(r.FormValue("from") + r.FormValue("until"))
 	if len(list) > 0 {
 		next = f.behind(list[len(list)-1], reverse, r.PathValue("p"))
 	} else if next == "latest" && len(all) > 0 {
@@ -271,8 +279,9 @@ func (f *fakeController) history(w http.ResponseWriter, r *http.Request) {
 	answerJSON(w, object{"messages": cutValues(list, most), "next": next})
 }
 
-// place returns a function that reports whether a message is before a position. The function is nil
-// for an empty position and for "earliest".
+// place parses word, which is the value of the parameter "from" or "until", as a position in the
+// topic. It returns a function that reports whether a message is before that position. The function
+// is nil if word is empty or "earliest".
 func (f *fakeController) place(word, partition string, end int) (below func(object) bool, refused *refusal) {
 	var ts int64
 	var p, o int
@@ -313,7 +322,8 @@ func (f *fakeController) behind(m object, reverse bool, partition string) any {
 	return fmt.Sprintf("c1_%d_%d_%d", m["ts"], m["partition"], offset)
 }
 
-// cutValues shortens long values.
+// cutValues returns a copy of list in which each value is cut to its first most bytes. If most is
+// 0, no value is cut.
 func cutValues(list []object, most int) []object {
 	out := []object{}
 	for _, m := range list {

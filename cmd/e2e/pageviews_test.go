@@ -41,7 +41,8 @@ func TestPageDrawsClustersOfAnySize(t *testing.T) {
 	}
 }
 
-// The page shows leaders, lag, silent nodes, broken links and clocks.
+// The overview shows the leader of each group, the lag of replicas, nodes that do not respond,
+// broken links between nodes, and the offsets of the nodes' clocks.
 func TestPageShowsTheStatusOfNodes(t *testing.T) {
 	f := newFakeController(t, 5)
 	b := newBrowser(t)
@@ -67,14 +68,16 @@ func TestPageShowsTheStatusOfNodes(t *testing.T) {
 		t.Errorf("%d links are drawn broken", got)
 	}
 
-	// A node that exits is shown with its countdown, and nothing else moves.
+	// After a node has exited, the page shows a countdown to the node's next start.
 	f.change(1, object{"phase": "Restarting", "pid": 0, "nextStart": clock.Now().Add(30e9)})
 	b.awaitText(".nodes li:nth-child(2) .tone-bad", "Restarting in")
 	f.change(1, object{"phase": "CrashLoopBackOff", "pid": 0, "restarts": 3, "term": 0, "lag": 0, "reason": "it ended with exit code 1", "nextStart": clock.Now().Add(30e9)})
 	b.awaitText(".nodes li:nth-child(2)", "Down, next start in")
 	b.awaitText(".nodes li:nth-child(2)", "exit code 1")
-	b.awaitText(".picture .card:nth-of-type(2)", "lag –")                // the node's lag is unknown
-	b.awaitText(".groups tbody tr:nth-child(2) td:nth-child(2)", "none") // no leader, although the other nodes last reported n2
+	b.awaitText(".picture .card:nth-of-type(2)", "lag –") // the node's lag is unknown
+	// The group that n2 led is shown without a leader, although the other nodes last reported n2 as
+	// its leader.
+	b.awaitText(".groups tbody tr:nth-child(2) td:nth-child(2)", "none")
 	b.awaitText(".health", "4/5")
 
 	// When the server refuses an action, the page shows the server's error text.
@@ -99,7 +102,8 @@ func TestPageShowsTheLoadOfANode(t *testing.T) {
 	}
 }
 
-// The page renders ten thousand lines with about a hundred elements.
+// The view of a node's output holds ten thousand lines, but creates DOM elements for only about a
+// hundred of them. The test also covers pausing, searching, wrapping and links to a time.
 func TestPageTerminal(t *testing.T) {
 	f := newFakeController(t, 3)
 	var output strings.Builder
@@ -127,7 +131,7 @@ func TestPageTerminal(t *testing.T) {
 		t.Error("the red word is not red")
 	}
 
-	// New lines are followed until the user pauses.
+	// The view shows new lines as they arrive, until the user pauses it.
 	f.send("logs n1", f.line(130, "INFO", "one more"))
 	b.awaitText(".ln", "one more")
 	b.keys("p")
@@ -139,10 +143,12 @@ func TestPageTerminal(t *testing.T) {
 	b.keys("p")
 	b.awaitText(".ln", "and another")
 
-	// The search finds lines that are not visible. Filtering by level does not hide stack traces.
+	// The search also finds lines that are scrolled out of view. Filtering by level does not hide
+	// stack traces.
 	b.keys("/")
 	b.await("/ goes to the field", "document.activeElement === document.querySelector('.search input')")
-	b.fill(".search input", "needle") // fill also removes the "/" that the simulated key press typed
+	// The simulated key press has also typed a "/" into the field. fill replaces that text.
+	b.fill(".search input", "needle")
 	b.awaitText(".found", "1 line")
 	b.keys(kb.Enter)
 	b.awaitText(".ln.mine mark", "needle")
@@ -157,10 +163,10 @@ func TestPageTerminal(t *testing.T) {
 	b.fill(".search input", "")
 	b.must(chromedp.SendKeys(chromedp.CSS(".search input"), kb.Escape))
 
-	// A long line wraps to several rows and gets the right height. Without wrapping it has one row
-	// that scrolls horizontally.
+	// With wrapping on, a long line takes several rows, and its element is high enough for all of
+	// them. With wrapping off, the line takes one row, and the view can be scrolled horizontally.
 	long := "[...document.querySelectorAll('.ln')].find((e) => e.textContent.startsWith('red plain'))"
-	b.keys(kb.End) // no effect if all remaining lines are already visible
+	b.keys(kb.End) // scroll to the end, where the long line is, unless it is already visible
 	b.await("the long line is wrapped", long+"?.offsetHeight >= 3 * 18")
 	b.await("no line is wider than its place", "(({scrollWidth, clientWidth}) => scrollWidth <= clientWidth)(document.querySelector('.lines'))")
 	b.await("the last line ends where the list ends", "Math.abs(document.querySelector('.part').getBoundingClientRect().bottom - document.querySelector('.whole').getBoundingClientRect().bottom) < 1")
@@ -170,7 +176,8 @@ func TestPageTerminal(t *testing.T) {
 	b.press("Wrap")
 	b.await("and back", long+"?.offsetHeight >= 3 * 18")
 
-	// A link to a time scrolls to that time, even if it is in the previous process's output.
+	// A link that contains a time scrolls the output to the line of that time, even if that line
+	// was written by the node's previous process.
 	at := f.start.Add(-60e9).UTC().Format("2006-01-02T15:04:05.000Z")
 	b.show("#/node/n1?at=" + at)
 	b.awaitText(".ln.flash", "the run before")
@@ -265,7 +272,8 @@ func TestPageIsAccessible(t *testing.T) {
 	}
 }
 
-// Views do not jump while they load. The test sums the layout shifts that the browser reports.
+// The content of a view does not jump around while the view loads. To check this, the test sums the
+// layout shifts that the browser reports.
 func TestPageLayoutIsStable(t *testing.T) {
 	f := newFakeController(t, 3)
 	b := newBrowser(t)
@@ -290,8 +298,8 @@ func TestPageLayoutIsStable(t *testing.T) {
 	}
 }
 
-// No view is wider than the window, no event is cut, and the latest event is visible, also on a
-// phone.
+// No view is wider than the window, the text of an event is never cut off, and the latest event is
+// visible without scrolling. The test checks this for a desktop window and for a phone.
 func TestPageFits(t *testing.T) {
 	f := newFakeController(t, 5)
 	f.event("Node", "n3", "Warning", "BackOff", "exited unexpectedly (4 times in a row); restarting in 8s", -time.Hour) // dated in the future, so it stays the latest event
@@ -312,7 +320,8 @@ func TestPageFits(t *testing.T) {
 		b.await("what just happened is in sight, and marked", fmt.Sprintf("document.querySelector('.event.fresh')?.getBoundingClientRect().bottom < %d", height))
 	}
 
-	// The tabs do not move when the cluster's state has a longer name.
+	// The tabs do not move when the cluster's state changes to a longer word, such as from "Ready"
+	// to "Degraded".
 	b.size(1280, 800)
 	b.awaitText(".health", "Ready 5/5")
 	before := ask[float64](b, "document.querySelector('.bar nav').getBoundingClientRect().left")
@@ -328,8 +337,8 @@ func TestPageFits(t *testing.T) {
 	b.awaitText(".health", "No quorum 4/5")
 }
 
-// On a phone, the parts of a view have the same order in the document as on the screen, for the
-// keyboard and for screen readers.
+// On a phone, the sections of a view have the same order in the document as on the screen. This
+// matters because the Tab key and screen readers follow the order of the document.
 func TestPageOrderForScreenReaders(t *testing.T) {
 	f := newFakeController(t, 3)
 	b := newBrowser(t)
@@ -376,7 +385,8 @@ func TestPageWorksByKeyboard(t *testing.T) {
 	b.await("Escape closes them", "!document.querySelector('dialog[open]')")
 }
 
-// After a lost connection the page shows what has happened since.
+// The page shows a banner while it has no connection to the controller. Once it has reconnected, it
+// shows the changes that happened while it was offline.
 func TestPageShowsALostConnection(t *testing.T) {
 	f := newFakeController(t, 3)
 	b := newBrowser(t)
@@ -389,7 +399,7 @@ func TestPageShowsALostConnection(t *testing.T) {
 	b.await("it counts down", `/in [1-8] s/.test(document.querySelector('.banner')?.textContent)`)
 	b.awaitText(".conn", "Offline")
 
-	// While it is offline, the page shows the last known state in grey, stops counting up the
+	// While the page is offline, it shows the last known state in grey, stops counting up the
 	// nodes' uptimes, and disables the buttons that act on nodes.
 	b.await("it shows the time of its data", `/as of \d\d:\d\d:\d\d/.test(document.querySelector('.nodepanel h2').textContent) && /as of \d\d:\d\d:\d\d/.test(document.querySelector('.banner').textContent)`)
 	b.await("no state is green", "(() => { const c = (s) => getComputedStyle(document.querySelector(s)).color; return c('.health [role=status]') === c('.nodes .sub') && c('.nodes .phase') === c('.nodes .sub'); })()")
@@ -444,7 +454,8 @@ func TestPageTimelineKeepsItsShapeAfterABurst(t *testing.T) {
 	f := newFakeController(t, 3)
 	b := newBrowser(t)
 	b.open(f.server.URL + "/#/timeline")
-	// The height of the line at the latest second, as a fraction of the chart.
+	// height is a JavaScript expression for the height of the throughput line near the right edge
+	// of the chart, as a fraction of the chart's height.
 	const height = `(() => { const c = document.querySelector('.plot canvas'); if (!c) return 0;
 		const x = Math.round(c.width * 0.9), d = c.getContext('2d').getImageData(x, 0, 1, c.height).data;
 		for (let y = 0; y < c.height; y++) if (d[4 * y + 2] > d[4 * y] + 60) return 1 - y / c.height;

@@ -18,7 +18,8 @@ import (
 	"time"
 )
 
-// podSpec is the part of a Pod's spec that the kubelet understands. Only the first container runs.
+// podSpec is the part of a Pod's spec that the tests' fake kubelet (type kubelet) understands. Only
+// the first container runs.
 type podSpec struct {
 	NodeName, Hostname, Subdomain string
 	TerminationGracePeriodSeconds int
@@ -44,7 +45,7 @@ type container struct {
 
 type podProbe struct{ HTTPGet struct{ Path, Port string } }
 
-// podVolume is an emptyDir if no other field than Name is set.
+// podVolume is a volume of a Pod. If only Name is set, the volume is an emptyDir.
 type podVolume struct {
 	Name      string
 	ConfigMap struct{ Name string }
@@ -55,33 +56,36 @@ type podVolume struct {
 	PersistentVolumeClaim struct{ ClaimName string }
 }
 
-// files returns the ConfigMap or Secret of a volume and the mode of its files, or an empty source.
+// files returns the source of a volume's files, as "ConfigMap/NAME" or "Secret/NAME", and the mode
+// of those files. For other kinds of volumes, source is empty.
 func (v podVolume) files() (source string, mode os.FileMode) {
 	switch {
 	case v.ConfigMap.Name != "":
 		return "ConfigMap/" + v.ConfigMap.Name, 0o644
 	case v.Secret.SecretName != "":
-		return "Secret/" + v.Secret.SecretName, cmp.Or(v.Secret.DefaultMode, 0o644) | 0o440 // fsGroup adds 0440
+		// In a Pod with an fsGroup, Kubernetes makes the files readable for owner and group (0440).
+		return "Secret/" + v.Secret.SecretName, cmp.Or(v.Secret.DefaultMode, 0o644) | 0o440
 	}
 	return "", 0
 }
 
-// pod is a Pod that the kubelet runs. The goroutine in supervise owns its process.
+// pod is a Pod that the kubelet runs. Only the goroutine that runs supervise starts and stops the
+// Pod's process.
 type pod struct {
 	kubeObject
 	k             *kubelet
 	address, root string
-	sandbox       *namespaces // holds the network of the Pod
+	sandbox       *namespaces // keeps the Pod's network namespace alive while the container restarts
 
-	pid, restarts, exitCode atomic.Int64 // the pid is that outside the Pod
+	pid, restarts, exitCode atomic.Int64 // pid is the container's pid as seen from outside the Pod
 	ready                   atomic.Bool
 
-	deletec chan time.Duration // the grace period
-	once    sync.Once          // sends to deletec
+	deletec chan time.Duration // asks supervise to delete the Pod; the value is the grace period
+	once    sync.Once          // ensures that only one value is sent to deletec
 	gonec   chan struct{}
 }
 
-// start runs a Pod at a new address.
+// start gives a Pod a new IP address and starts running it.
 func (k *kubelet) start(object kubeObject) *pod {
 	k.mu.Lock()
 	defer k.mu.Unlock()
@@ -110,7 +114,8 @@ func (k *kubelet) start(object kubeObject) *pod {
 	return p
 }
 
-// terminate sends SIGTERM, and SIGKILL after the grace period. It does not wait.
+// terminate asks supervise to send SIGTERM to the container, followed by SIGKILL after the grace
+// period. terminate does not wait for the container to exit.
 func (p *pod) terminate(grace time.Duration) { p.once.Do(func() { p.deletec <- grace }) }
 
 // delete terminates the Pod and returns when it is gone.
@@ -123,8 +128,8 @@ func (p *pod) grace() time.Duration {
 	return time.Duration(cmp.Or(p.Spec.TerminationGracePeriodSeconds, 30)) * time.Second
 }
 
-// supervise runs the container until the Pod is deleted. Like Kubernetes, it restarts the container
-// without a delay the first time.
+// supervise runs the container until the Pod is deleted, and restarts the container whenever it
+// exits. As in Kubernetes, the first restart happens at once. Later restarts wait for a second.
 func (p *pod) supervise() {
 	defer close(p.gonec)
 	defer p.sandbox.end()
@@ -133,7 +138,8 @@ func (p *pod) supervise() {
 	}
 }
 
-// runContainer returns when the container has exited.
+// runContainer starts the container and returns when it has exited. The result is true if the
+// container must not be restarted, because the Pod was deleted or the start has failed.
 func (p *pod) runContainer() (deleted bool) {
 	cmd := p.command()
 	log, err := os.OpenFile(p.root+".log", os.O_CREATE|os.O_WRONLY|os.O_APPEND, 0o644)
@@ -163,7 +169,9 @@ func (p *pod) runContainer() (deleted bool) {
 			return false
 		case <-probes.C():
 			p.ready.Store(p.probe(running))
-			p.k.publishNames(p, p.ready.Load()) // after the process has started, as in Kubernetes
+			// As in Kubernetes, the Pod's DNS names are published only after its process has
+			// started.
+			p.k.publishNames(p, p.ready.Load())
 		case grace := <-p.deletec:
 			cmd.Process.Signal(syscall.SIGTERM)
 			defer clock.AfterFunc(grace, func() { cmd.Process.Kill() }).Stop()
@@ -173,8 +181,9 @@ func (p *pod) runContainer() (deleted bool) {
 	}
 }
 
-// killWithTest kills a process if the test's process dies before cancel is called. Pdeathsig cannot
-// do that, because the container changes its user.
+// killWithTest starts a watchdog that kills the process pid if the test's own process dies before
+// cancel is called. SysProcAttr.Pdeathsig cannot be used for this, because Linux clears that
+// setting when the container's process changes its user.
 func (p *pod) killWithTest(pid int) (cancel func()) {
 	watchdog := exec.Command("sh", "-c", fmt.Sprintf("read line; kill -9 %d", pid))
 	_, err := watchdog.StdinPipe() // "read" returns when the test's end of the pipe is closed
@@ -188,14 +197,16 @@ func (p *pod) killWithTest(pid int) (cancel func()) {
 	}
 }
 
-// command returns the container's process. It is pid 1, and can write only to its volumes.
+// command returns the command that starts the container's process. That process has pid 1 inside
+// the Pod, and can write only to the container's volumes.
 func (p *pod) command() *exec.Cmd {
 	script := fmt.Sprintf("mount --bind -o ro '%[1]s' '%[1]s'; mount -t proc proc '%[1]s/proc'\n", p.root)
 	for at, v := range p.mounts() {
 		if source, _ := v.files(); source != "" {
 			continue
 		}
-		// Every user can write to an emptyDir, and to the volumes of kind, k3s and minikube.
+		// The folder gets mode 777, because in real clusters every user can write to an emptyDir,
+		// and to the persistent volumes that kind, k3s and minikube provide.
 		folder := filepath.Join(p.k.dir, cmp.Or(v.PersistentVolumeClaim.ClaimName, p.address+"-"+v.Name))
 		script += fmt.Sprintf("mkdir -p -m 777 '%[1]s'; mount --bind '%[1]s' '%s'\n", folder, filepath.Join(p.root, at))
 	}
@@ -225,7 +236,7 @@ func (p *pod) environment() []string {
 	return env
 }
 
-// mounts returns the container's volumes by their paths.
+// mounts returns the container's volumes, keyed by the paths at which they are mounted.
 func (p *pod) mounts() map[string]podVolume {
 	mounts := map[string]podVolume{}
 	for _, m := range p.Spec.Containers[0].VolumeMounts {
@@ -234,8 +245,8 @@ func (p *pod) mounts() map[string]podVolume {
 	return mounts
 }
 
-// probe reports whether all probes of the container succeed. Unlike Kubernetes, the kubelet does not
-// restart a container whose probes fail.
+// probe reports whether all probes of the container succeed. Unlike a real kubelet, this fake one
+// does not restart a container whose probes fail.
 func (p *pod) probe(ctx context.Context) bool {
 	c := p.Spec.Containers[0]
 	ports := map[string]int{}
@@ -268,7 +279,8 @@ func (p *pod) exec(ctx context.Context, command ...string) *exec.Cmd {
 	return cmd
 }
 
-// forward connects to a port like "kubectl port-forward": as root, to loopback inside the Pod.
+// forward connects to a port of the Pod in the same way as "kubectl port-forward": the connection
+// is made by root, from inside the Pod, to the loopback address.
 func (p *pod) forward(port string) (conn net.Conn, err error) {
 	err = p.sandbox.inside(func() error {
 		conn, err = net.Dial("tcp", "127.0.0.1:"+port)

@@ -13,8 +13,8 @@ import (
 	"github.com/moby/spdystream"
 )
 
-// serveStreams serves the part of the kubelet's API to which the API server passes "kubectl exec"
-// and "kubectl port-forward". It returns the port.
+// serveStreams starts a server for a part of the kubelet's API, and returns the server's port. The
+// Kubernetes API server forwards the requests of "kubectl exec" and "kubectl port-forward" to it.
 func (k *kubelet) serveStreams() int {
 	mux := http.NewServeMux()
 	mux.HandleFunc("/exec/default/{pod}/{container}", k.serveExec)
@@ -32,7 +32,8 @@ func (k *kubelet) serveStreams() int {
 	return server.Listener.Addr().(*net.TCPAddr).Port
 }
 
-// serveExec runs a command without input and without a terminal.
+// serveExec serves "kubectl exec". It runs the command in the Pod, without standard input and
+// without a terminal.
 func (k *kubelet) serveExec(w http.ResponseWriter, r *http.Request) {
 	streams := map[string]*spdystream.Stream{}
 	k.acceptStreams(w, "v4.channel.k8s.io", func(s *spdystream.Stream) {
@@ -52,11 +53,12 @@ func (k *kubelet) serveExec(w http.ResponseWriter, r *http.Request) {
 	})
 }
 
-// servePortForward connects each data stream to a port of the Pod.
+// servePortForward serves "kubectl port-forward". It connects each data stream to the port of the
+// Pod that the stream's header names.
 func (k *kubelet) servePortForward(w http.ResponseWriter, r *http.Request) {
 	k.acceptStreams(w, "portforward.k8s.io", func(s *spdystream.Stream) {
 		if s.Headers().Get("streamType") != "data" {
-			s.Close() // the stream for errors
+			s.Close() // this stream is for reporting errors, which this server never does
 			return
 		}
 		conn, err := k.pod(r.PathValue("pod")).forward(s.Headers().Get("port"))
@@ -75,8 +77,8 @@ func (k *kubelet) servePortForward(w http.ResponseWriter, r *http.Request) {
 	})
 }
 
-// acceptStreams switches a connection to SPDY, and calls handle for one stream after the other until
-// the connection is closed.
+// acceptStreams switches an HTTP connection to the SPDY protocol. It calls handle for each stream
+// that the client opens, one call at a time, and returns when the connection is closed.
 func (k *kubelet) acceptStreams(w http.ResponseWriter, protocol string, handle func(*spdystream.Stream)) {
 	conn, _, err := http.NewResponseController(w).Hijack()
 	if err != nil {

@@ -17,8 +17,9 @@ import (
 )
 
 // TestPowerCutLosesNoAcknowledgedMessage is run by "make power-cut". All nodes and the controller
-// share an ext4 file system. The test makes it lose its unsynced data while segments are being
-// freed, reused and compacted. Each node must recover from its own files.
+// share an ext4 file system. While segments are being freed, reused and compacted, the test
+// simulates a power cut, in which the file system loses all data that was not synced. Each node
+// must then recover from its own files, without a repair from other nodes.
 func TestPowerCutLosesNoAcknowledgedMessage(t *testing.T) {
 	c := newCluster(t, smallSegments)
 	disk := c.mountImage()
@@ -57,7 +58,8 @@ type diskImage struct {
 	file, dir string
 }
 
-// mountImage mounts a new image as the data root.
+// mountImage creates a disk image and mounts it at .data, the folder that holds the data of the
+// nodes and the controller.
 func (c *cluster) mountImage() *diskImage {
 	t, dir := c.t, filepath.Join(c.dir, ".data")
 	d := &diskImage{t: t, file: filepath.Join(t.TempDir(), "ext4.img"), dir: dir}
@@ -74,7 +76,8 @@ func (c *cluster) mountImage() *diskImage {
 	return d
 }
 
-// cutPower shuts the file system down without writing its data or its journal, as xfstests does.
+// cutPower shuts the file system down without flushing its data or its journal. The Linux file
+// system test suite, xfstests, simulates a power cut in the same way.
 func (d *diskImage) cutPower() {
 	const shutdown, noLogFlush = 0x8004587d, 2 // EXT4_IOC_SHUTDOWN, EXT4_GOING_FLAGS_NOLOGFLUSH
 	root, err := os.Open(d.dir)

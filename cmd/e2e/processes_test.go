@@ -21,14 +21,14 @@ import (
 	"github.com/wiber/wiber/topics/wire"
 )
 
-// killSeconds is the duration of TestProcessesAreKilledAtRandom.
+// killSeconds is the number of seconds for which TestProcessesAreKilledAtRandom kills processes.
 var killSeconds = setting("WIBER_E2E_KILL_SECONDS", 20)
 
-// supervisor is a controller process that a test kills and starts again. Its nodes are not children
-// of the test.
+// supervisor is a controller process that a test kills and starts again. The nodes are started by
+// the controller, so they are not child processes of the test.
 type supervisor struct {
 	*cluster
-	cmd *exec.Cmd // nil while it is not running
+	cmd *exec.Cmd // the controller's process; nil while the controller is not running
 }
 
 // newSupervisor creates a cluster without starting its controller.
@@ -73,7 +73,7 @@ func (s *supervisor) kill() {
 	}
 }
 
-// apply applies the cluster and waits until it is ready.
+// apply starts the controller, applies cluster.yaml, and waits until all nodes are ready.
 func (s *supervisor) apply() {
 	s.t.Helper()
 	s.begin()
@@ -82,7 +82,8 @@ func (s *supervisor) apply() {
 	s.awaitReady(s.names...)
 }
 
-// running returns the processes of a node, except for forks that have not executed the node yet.
+// running returns the pids of the processes that run as this node. It omits a process that the
+// controller has forked for the node but that has not called exec yet.
 func (s *supervisor) running(node string) (pids []int) {
 	for _, pid := range s.processes() {
 		arguments, err := os.ReadFile(filepath.Join("/proc", strconv.Itoa(pid), "cmdline"))
@@ -93,7 +94,8 @@ func (s *supervisor) running(node string) (pids []int) {
 	return pids
 }
 
-// rawSub is a subscription on a single connection, which does not reconnect.
+// rawSub is a subscription that uses the text protocol directly on one connection. It does not
+// reconnect, so a test notices if that connection breaks.
 type rawSub struct {
 	conn net.Conn
 	endc chan struct{}
@@ -142,8 +144,8 @@ func (s *rawSub) read() {
 	}
 }
 
-// gapless returns an error unless offsets 0 to n-1 have arrived once and in order, and the
-// connection has not broken.
+// gapless returns nil if the offsets 0 to n-1 have each arrived once and in order, and the
+// connection has not broken. Otherwise it returns an error.
 func (s *rawSub) gapless(n int) error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -219,7 +221,8 @@ func TestControllerIsKilledAtAnyTime(t *testing.T) {
 		wait(time.Duration(rand.IntN(300)) * time.Millisecond)
 		s.kill()
 		s.begin()
-		// Wait so briefly that the next kill may hit the new controller before it serves requests.
+		// This wait is short, so that the next kill may hit the new controller before it serves
+		// requests.
 		wait(time.Duration(rand.IntN(100)) * time.Millisecond)
 		s.kill()
 		s.begin()
@@ -271,7 +274,8 @@ func TestControllerIsKilledAtAnyTime(t *testing.T) {
 	eventually(t, 30*time.Second, "the subscription has everything", func() error { return sub.gapless(sent) })
 }
 
-// The controller manages nodes that were started by hand like any other.
+// If nodes were started by hand, the controller adopts them and manages them like nodes that it has
+// started itself.
 func TestNodesStartedByHandAreAdopted(t *testing.T) {
 	if testing.Short() {
 		t.Skip("it starts a real cluster")
@@ -310,7 +314,7 @@ func TestNodesStartedByHandAreAdopted(t *testing.T) {
 	if n2.Restarts != 1 || n2.LastTermination == nil || n2.LastTermination.Signal != "SIGKILL" && n2.LastTermination.Reason != "killed by user request (SIGKILL)" {
 		t.Errorf("n2: %+v %+v", n2, n2.LastTermination)
 	}
-	// A restart drains the node.
+	// A restart drains the node, so its process must exit without an error.
 	s.run("restart", "n1")
 	if err := <-ended["n1"]; err != nil {
 		t.Errorf("n1 ended with %v", err)
@@ -398,7 +402,8 @@ func TestProcessesAreKilledAtRandom(t *testing.T) {
 	}
 	ackedDuringKills := h.acked() - ackedBefore
 	s.answers()
-	// A node that got SIGTERM while another one was down exits only when that one is back.
+	// A node that got SIGTERM while a second node was down delays its exit until the second node is
+	// back. Wait until no node is still about to exit.
 	for _, node := range s.names {
 		eventually(t, 60*time.Second, node+" runs and is not leaving", func() error {
 			status, err := s.nodeStatus(node)

@@ -31,16 +31,16 @@ import (
 // proxyHost is a name that browsers resolve to this machine.
 const proxyHost = "wiber.localhost"
 
-// proxy is an nginx server in front of a cluster's controller. It serves two addresses: the one in
-// the field tls uses the configuration in docs/operations.md, and the one in the field plain uses
-// nginx's default settings.
+// proxy is an nginx server in front of a cluster's controller. It serves the page at two URLs. The
+// URL in the field tls uses the nginx configuration from docs/operations.md. The URL in the field
+// plain uses nginx's default settings.
 type proxy struct {
-	tls, plain string // addresses of the page, without a trailing slash
+	tls, plain string // URLs of the page, without a trailing slash
 	client     *http.Client
 	password   string // password of admin
 }
 
-// startProxy starts nginx, or skips the test.
+// startProxy starts nginx. It skips the test if nginx is not installed.
 func startProxy(t *testing.T, c *cluster) *proxy {
 	t.Helper()
 	program := findNginx(t)
@@ -75,7 +75,7 @@ server {
 `, server, c.gateway, plainPort))
 	ctx, cancel := context.WithCancel(t.Context())
 	cmd := exec.CommandContext(ctx, program, "-p", c.dir, "-c", config, "-e", "stderr")
-	cmd.Cancel = func() error { return cmd.Process.Signal(os.Interrupt) } // SIGINT also stops the workers
+	cmd.Cancel = func() error { return cmd.Process.Signal(os.Interrupt) } // on SIGINT, nginx also stops its worker processes
 	cmd.WaitDelay = 10 * time.Second
 	cmd.Stderr = t.Output()
 	if err := cmd.Start(); err != nil {
@@ -108,7 +108,7 @@ func findNginx(t *testing.T) string {
 	return ""
 }
 
-// dialLoopback connects to this machine for every name.
+// dialLoopback ignores the host in addr, and connects to addr's port on 127.0.0.1.
 func dialLoopback(ctx context.Context, network, addr string) (net.Conn, error) {
 	_, port, err := net.SplitHostPort(addr)
 	if err != nil {
@@ -117,7 +117,8 @@ func dialLoopback(ctx context.Context, network, addr string) (net.Conn, error) {
 	return new(net.Dialer).DialContext(ctx, network, net.JoinHostPort("127.0.0.1", port))
 }
 
-// writeCertificate writes wiber.crt and wiber.key, which only this test trusts.
+// writeCertificate writes a self-signed certificate for nginx to wiber.crt, and its private key to
+// wiber.key.
 func writeCertificate(t *testing.T, c *cluster) {
 	t.Helper()
 	key, err := ecdsa.GenerateKey(elliptic.P256(), rand.Reader)
@@ -142,7 +143,8 @@ func (p *proxy) authorization() string {
 	return "Basic " + base64.StdEncoding.EncodeToString([]byte("admin:"+p.password))
 }
 
-// ask sends a request. The headers are given as name, value pairs.
+// ask sends a request with the password of admin. header has additional headers, as alternating
+// names and values.
 func (p *proxy) ask(method, url string, header ...string) (status int, body string, err error) {
 	r, err := http.NewRequest(method, url, nil)
 	if err != nil {
@@ -208,7 +210,8 @@ func TestBehindAProxy(t *testing.T) {
 		}
 	}
 
-	// Streams are not buffered.
+	// Even with its default settings, nginx does not buffer streamed responses: the first line
+	// arrives while the stream is still open.
 	for path, want := range map[string]string{"/nodes/n1/logs?follow=1&tail=1": "time=", "/topics/orders/stream?from=earliest": "id: "} {
 		r, err := http.NewRequest("GET", p.plain+path, nil)
 		if err != nil {
@@ -273,7 +276,7 @@ func TestPageBehindAProxy(t *testing.T) {
 	for name, base := range map[string]string{"TLS": p.tls, "default settings": p.plain} {
 		t.Run(name, func(t *testing.T) {
 			b := newBrowser(t)
-			b.excuse(base == p.plain) // with its default settings, nginx does not pass WebSockets on
+			b.excuse(base == p.plain) // with its default settings, nginx does not forward WebSockets
 			if _, err := chromedp.Call(b.ctx, security.SetIgnoreCertificateErrors, security.SetIgnoreCertificateErrorsParams{Ignore: true}); err != nil {
 				t.Fatal(err)
 			}
@@ -286,7 +289,7 @@ func TestPageBehindAProxy(t *testing.T) {
 			}
 			restarts := "document.body.textContent.split('the node restarted').length"
 			before := ask[int](b, restarts)
-			b.excuse(true) // the page requests the status of a restarting node
+			b.excuse(true) // the page's requests for the status of n2 may fail while n2 restarts
 			c.run("restart", "n2")
 			b.await("the output continues", fmt.Sprintf("%s > %d", restarts, before))
 			seen := map[string]bool{}
@@ -297,7 +300,7 @@ func TestPageBehindAProxy(t *testing.T) {
 				seen[line] = true
 			}
 
-			topic := strings.Fields(name)[0] // the first message creates it
+			topic := strings.Fields(name)[0] // the first publish below creates this topic
 			b.show("#/topic/" + topic)
 			b.awaitText(".messages [role=status]", "Listening")
 			for i := range 3 {

@@ -9,7 +9,8 @@ import (
 	"testing"
 )
 
-// "make release" creates archives with a static binary and its completions, and their checksums.
+// "make release" creates archives and a file with their checksums. Each archive contains a static
+// binary and its shell completion scripts.
 func TestRelease(t *testing.T) {
 	dist := t.TempDir()
 	sh := func(dir, script string) string {

@@ -12,10 +12,12 @@ import (
 )
 
 // BenchmarkReplacement is run by "make replace". It measures the time from the kill of a node to
-// the start of its next process, excluding the back-off. Each iteration is one kill. The
-// sub-benchmark "adopted" kills a node that a previous controller started. To detect the start, the
-// benchmark checks every millisecond whether the node's console.log is a new file: the controller
-// replaces that file just before it executes the new process.
+// the start of the node's next process, excluding the back-off. Each iteration is one kill. In the
+// sub-benchmark "adopted", the killed node was started by a previous controller, not by the running
+// one.
+//
+// The controller replaces a node's console.log just before it starts the new process. So the
+// benchmark detects the start by checking every millisecond whether console.log is a new file.
 func BenchmarkReplacement(b *testing.B) {
 	for _, adopted := range []bool{false, true} {
 		name := "started"
@@ -40,7 +42,8 @@ func BenchmarkReplacement(b *testing.B) {
 	}
 }
 
-// replacement kills a node and adds the results to numbers.
+// replacement kills a node, waits until the node is ready again, and adds the measured times to
+// numbers.
 func (s *supervisor) replacement(node string, numbers sample) {
 	s.t.Helper()
 	log := filepath.Join(s.dir, ".data", node, "logs", "console.log")

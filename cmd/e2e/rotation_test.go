@@ -14,9 +14,9 @@ import (
 	"github.com/wiber/wiber/topics/nodestatus"
 )
 
-// This test follows the steps of "Changing the key" in docs/operations.md. After each restart, the
-// node must exchange messages, gossip and clock probes with nodes that are still at the previous
-// step.
+// This test follows the steps of "Changing the key" in docs/operations.md. In each step, the nodes
+// are restarted one at a time. A restarted node must still be able to exchange messages, gossip and
+// clock probes with the nodes that use the keys of the previous step.
 func TestKeyChangesWhileTheClusterRuns(t *testing.T) {
 	need(t)
 	t.Parallel()
@@ -73,7 +73,9 @@ func acceptsPassword(t *testing.T, url, password string) bool {
 		t.Fatal(err)
 	}
 	req.SetBasicAuth("admin", password)
-	req.Header.Set("X-Forwarded-For", "192.0.2.1") // look like a proxy, so that a password is required
+	// This header makes the request look as if it came through a proxy. Without it, the server
+	// would treat the test as a local client, which needs no password.
+	req.Header.Set("X-Forwarded-For", "192.0.2.1")
 	resp, err := httpClient.Do(req)
 	if err != nil {
 		t.Fatal(err)

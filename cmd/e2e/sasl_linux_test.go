@@ -25,8 +25,8 @@ spec:
   access: [{name: billing, write: 'orders.*'}, {name: dashboards, read: 'orders.*'}]
 `
 
-// Kafka clients on another machine log in with SASL/PLAIN over TLS, and have the permissions of
-// their names.
+// Kafka clients on another machine log in with SASL/PLAIN over TLS. Each client gets the
+// permissions that spec.access grants to its login name.
 func TestKafkaClientsLogInOverTLS(t *testing.T) {
 	n := newNetwork(t)
 	server, laptop := n.add("m1", "10.0.0.1"), n.add("m2", "10.0.0.2")
@@ -93,8 +93,9 @@ func TestKafkaClientsLogInOverTLS(t *testing.T) {
 		if out, _ := laptop.try("echo x | " + as("dashboards") + "-P -t orders.us"); !strings.Contains(out, "Topic authorization failed") {
 			t.Errorf("dashboards produces: %s", out)
 		}
-		// On the node's machine, plain text works, because Kafka's Metadata response gives a client
-		// on loopback the node's loopback address.
+		// On the node's own machine, a client can connect over loopback without TLS. Kafka clients
+		// make further connections to the addresses in the Metadata response, so the node must give
+		// such a client its loopback address there.
 		if out := server.run("kcat -b 127.0.0.1:9401 -m 60 -L"); !strings.Contains(out, "broker 1 at 127.0.0.1:9401") {
 			t.Errorf("metadata on loopback: %s", out)
 		}

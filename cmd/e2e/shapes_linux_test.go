@@ -13,7 +13,8 @@ import (
 	"time"
 )
 
-// mountSmall mounts a file system in memory at a new folder, or skips the test.
+// mountSmall mounts an in-memory file system (tmpfs) at a new folder, and returns that folder. It
+// skips the test if mounting fails.
 func mountSmall(t *testing.T, options string) string {
 	t.Helper()
 	dir := t.TempDir()
@@ -24,7 +25,7 @@ func mountSmall(t *testing.T, options string) string {
 	return dir
 }
 
-// The error for a read-only folder contains the folder's path.
+// If a node cannot start because its folder is read-only, the error contains the folder's path.
 func TestReadOnlyFolderIsNamed(t *testing.T) {
 	if testing.Short() {
 		t.Skip("it starts a process")
@@ -37,10 +38,12 @@ func TestReadOnlyFolderIsNamed(t *testing.T) {
 	}
 }
 
-// A cluster with a full disk can be inspected, stopped and started. The controller keeps in memory
-// what it cannot write, and "wiberctl status" shows the reason. To start normally on a full disk, a
-// node needs its reserve of disk space, which it only creates once its log has reached 1 MiB. The
-// logs in this test are smaller, so restarted nodes are read-only.
+// A cluster with a full disk can be inspected, stopped and started. If the controller cannot write
+// its state, it keeps the state in memory, and "wiberctl status" shows why the write failed.
+//
+// To start normally on a full disk, a node needs its reserve of disk space. A node creates that
+// reserve only once its log has reached 1 MiB. The logs in this test are smaller, so the nodes have
+// no reserve, and are read-only after a restart.
 func TestCommandsWorkOnAFullDisk(t *testing.T) {
 	if testing.Short() {
 		t.Skip("it starts real nodes")
@@ -116,7 +119,8 @@ func TestCommandsWorkOnAFullDisk(t *testing.T) {
 	c.run("down")
 }
 
-// awaitLocalRead waits until each of the nodes serves its messages, although it cannot write.
+// awaitLocalRead waits until each of the nodes returns the message "hello" from its own replica.
+// Such a local read must work even if the node cannot write to its disk.
 func (c *cluster) awaitLocalRead(nodes ...string) {
 	c.t.Helper()
 	for _, node := range nodes {

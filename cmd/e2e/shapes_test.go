@@ -15,7 +15,8 @@ import (
 	"github.com/wiber/wiber/controller/proc/proctest"
 )
 
-// Clusters of one and of five nodes work, even while a minority of their nodes is down.
+// A cluster of one node and a cluster of five nodes both work. The cluster of five also works while
+// two of its nodes are down.
 func TestOneAndFiveNodes(t *testing.T) {
 	if testing.Short() {
 		t.Skip("it starts real clusters")
@@ -27,7 +28,7 @@ func TestOneAndFiveNodes(t *testing.T) {
 			receipt := c.run("pub", "shape", "one")
 			want := fmt.Sprintf(" eps=[1-9]\\d* .*synced=[%d-%d]/%d", nodes/2+1, nodes, nodes)
 			if nodes == 1 {
-				want = " eps=0 .*synced=1/1" // a single node has no other clock to differ from
+				want = " eps=0 .*synced=1/1" // eps is 0, because the only node's clock is the reference time
 			}
 			if !regexp.MustCompile(want).MatchString(receipt) {
 				t.Errorf("the receipt is %q, not like %q", receipt, want)
@@ -42,7 +43,7 @@ func TestOneAndFiveNodes(t *testing.T) {
 			c.run("down")
 			c.up.Wait()
 			c.up = nil
-			c.start() // applying the file starts stopped nodes
+			c.start() // this applies cluster.yaml, which also starts the nodes that were stopped
 			if got := c.run("history", "shape", "-o", "value"); got != "one\ntwo\n" {
 				t.Errorf("after down and up the history is %q", got)
 			}
@@ -50,8 +51,8 @@ func TestOneAndFiveNodes(t *testing.T) {
 	}
 }
 
-// A replication factor below the number of nodes is refused, because replica placement is not
-// implemented.
+// A replication factor below the number of nodes is refused, because placing a group's replicas on
+// only some of the nodes is not implemented.
 func TestFewerReplicasThanNodesAreRefused(t *testing.T) {
 	if testing.Short() {
 		t.Skip("it starts a process")
@@ -135,7 +136,8 @@ func TestUpOverACrashedRun(t *testing.T) {
 	}
 }
 
-// runNode runs one node until it exits or the limit has passed.
+// runNode runs one node without a controller, and returns its output and exit code. The test fails
+// if the node does not exit within the time limit.
 func (c *cluster) runNode(limit time.Duration, node, dataRoot string) (output string, code int) {
 	c.t.Helper()
 	ctx, cancel := context.WithTimeout(context.Background(), busy*limit)
@@ -153,8 +155,8 @@ func (c *cluster) runNode(limit time.Duration, node, dataRoot string) (output st
 	return out.String(), cmd.ProcessState.ExitCode()
 }
 
-// If another process is using a folder, the error names that process, and the process is not
-// affected.
+// A node refuses to start if another process is using its folder. The error names the folder, and
+// the other process is not affected.
 func TestLockedFolderIsNamed(t *testing.T) {
 	if testing.Short() {
 		t.Skip("it starts a real cluster")

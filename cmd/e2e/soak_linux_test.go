@@ -21,14 +21,16 @@ type soak struct {
 	*cluster
 	feeds []*feed
 	began time.Duration
-	known map[string]nodestatus.Identity // by node; may change only when the test kills or erases it
-	usage sample                         // measured use of each resource on each node
+	// known has each node's identity, by node name. An identity may change only when the test kills
+	// or erases that node.
+	known map[string]nodestatus.Identity
+	usage sample // measured use of each resource on each node
 }
 
 // TestSoak is run by "make soak-real". It kills and erases nodes while clients publish. Retention
-// limits the log to about 16 MiB, so its content is replaced several times a minute. After each
-// fault, every node must have every acknowledged and unexpired message once. The use of disk and
-// memory must not grow.
+// limits the log to about 16 MiB, so the log's content is replaced several times a minute. After
+// each fault, every node must have exactly one copy of each message that was acknowledged and has
+// not expired. The use of disk and memory must not grow.
 //
 // n1 is not killed until the end, because restarting it would hide a leak.
 func TestSoak(t *testing.T) {
@@ -71,8 +73,9 @@ func startSoak(t *testing.T) *soak {
 		limited("by-messages", v1alpha1.Retention{Messages: 4096}),
 		limited("by-bytes", v1alpha1.Retention{Bytes: 4 << 20}),
 		limited("by-age", v1alpha1.Retention{Age: v1alpha1.Duration(12 * time.Second)}),
-		// This topic keeps its messages longer than the others, so compaction has to copy them
-		// before their segments can be freed. None of them expires in the first 80 minutes.
+		// This topic keeps its messages longer than the other topics do, so compaction has to copy
+		// these messages before their segments can be freed. None of its messages expires in the
+		// first 80 minutes.
 		{topic: "kept", retention: v1alpha1.Retention{Messages: 10_000}, size: 32, burst: 1, every: 500 * time.Millisecond},
 	}
 	s.startFeeds(s.feeds...)
@@ -83,7 +86,8 @@ func startSoak(t *testing.T) *soak {
 	return s
 }
 
-// fault breaks a node, and checks all nodes when it is ready again.
+// fault calls do to kill or erase a node. do returns when the node is ready again, and fault then
+// checks that all nodes have all messages.
 func (s *soak) fault(what, node string, do func(node string)) {
 	began := s.elapsed()
 	do(node)
@@ -111,7 +115,8 @@ func (s *soak) kill(node string) {
 	}
 }
 
-// measure records and prints what the nodes use.
+// measure records and prints how much disk space and memory each node uses, and how many files it
+// has.
 func (s *soak) measure() {
 	line := fmt.Sprintf("%7s  acked %7d", s.elapsed().Round(time.Second), s.acked())
 	for _, node := range s.names {
@@ -134,8 +139,9 @@ func (s *soak) measure() {
 	fmt.Println(line)
 }
 
-// checkFlat compares the second quarter of the run with the last one. It ignores the first quarter,
-// in which the log and the caches fill up.
+// checkFlat fails the test if the use of a resource has grown significantly from the second quarter
+// of the run to the last quarter. It ignores the first quarter, in which the log and the caches
+// fill up.
 func (s *soak) checkFlat() {
 	median := func(v []float64) float64 { return slices.Sorted(slices.Values(v))[len(v)/2] }
 	for _, what := range slices.Sorted(maps.Keys(s.usage)) {

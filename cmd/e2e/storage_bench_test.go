@@ -15,8 +15,8 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// "make measure-storage" runs the benchmarks in this file. They work like those that "make measure"
-// runs, but with messages of 1 KiB.
+// "make measure-storage" runs the benchmarks in this file. They work like the benchmarks of "make
+// measure", but use messages of 1 KiB.
 
 var (
 	historyMB = setting("WIBER_MEASURE_MB", 10_000)
@@ -30,11 +30,14 @@ func newStorageBench(b *testing.B) *bench {
 	return m
 }
 
-// BenchmarkStorageFirstSeconds measures one publish at a time in the first seconds of a cluster,
-// during which the nodes prepare their next segments. It runs both without and with a pause between
-// the publishes. Without the pause, client and nodes keep two processors busy. A virtual machine
-// with a processor quota is then suspended several times a second, and these suspensions hide the
-// delays that the nodes themselves cause.
+// BenchmarkStorageFirstSeconds measures the latency of publishes in the first seconds after a
+// cluster has started, while the nodes prepare their next segments. The client sends one publish at
+// a time.
+//
+// The benchmark runs both without and with a pause between the publishes. Without the pause, the
+// client and the nodes keep two processors busy. A virtual machine with a processor quota is then
+// suspended several times a second, and these suspensions hide the delays that the nodes themselves
+// cause.
 func BenchmarkStorageFirstSeconds(b *testing.B) {
 	describeMachine(b, b.TempDir())
 	for _, pause := range []time.Duration{0, time.Millisecond} {
@@ -56,9 +59,9 @@ func BenchmarkStorageFirstSeconds(b *testing.B) {
 	}
 }
 
-// BenchmarkStorageTurnover measures publishing at full load in three modes: the log only grows,
-// whole segments expire, or segments must be compacted because each holds some messages that are
-// kept.
+// BenchmarkStorageTurnover measures publishing at full load in three modes. In "growing", no
+// message expires. In "freeing", whole segments expire and are freed. In "compacting", each segment
+// also holds a few messages that do not expire, so it must be compacted before it can be freed.
 func BenchmarkStorageTurnover(b *testing.B) {
 	describeMachine(b, b.TempDir())
 	for _, mode := range []string{"growing", "freeing", "compacting"} {
@@ -80,8 +83,9 @@ func BenchmarkStorageTurnover(b *testing.B) {
 	}
 }
 
-// BenchmarkStorageHistory stores 10 GB once. Then it restarts nodes, rebuilds an erased one, and
-// measures publishing without and during a rebuild.
+// BenchmarkStorageHistory first stores 10 GB of messages. With this data, it measures how long
+// nodes take to restart, and how long it takes to rebuild a node whose folder was erased. Then it
+// measures publishing, both while no rebuild is running and during a rebuild.
 func BenchmarkStorageHistory(b *testing.B) {
 	m := newStorageBench(b)
 	describeMachine(b, m.dir)
@@ -104,8 +108,9 @@ func BenchmarkStorageHistory(b *testing.B) {
 	m.stop(syscall.SIGKILL, m.names...)
 }
 
-// BenchmarkStorageTransfer measures publishing without and during a rebuild when segments have been
-// freed, so that the erased node has to fetch the messages by a transfer. About 1 GB is kept.
+// BenchmarkStorageTransfer measures publishing, both while no rebuild is running and during the
+// rebuild of an erased node. Retention keeps about 1 GB, and older segments have been freed. So the
+// erased node cannot catch up from the raft log, and has to fetch the messages by a transfer.
 func BenchmarkStorageTransfer(b *testing.B) {
 	m := newStorageBench(b)
 	describeMachine(b, m.dir)
@@ -131,8 +136,8 @@ func (m *bench) benchRebuilding(b *testing.B) {
 	}
 }
 
-// BenchmarkStorageBatches measures the bytes written per payload byte when a Kafka producer sends
-// batches, and retention frees segments.
+// BenchmarkStorageBatches measures how many bytes are written to disk for each byte of payload.
+// During the measurement, a Kafka producer sends batches and retention frees segments.
 func BenchmarkStorageBatches(b *testing.B) {
 	m := newStorageBench(b)
 	describeMachine(b, m.dir)
@@ -160,8 +165,9 @@ func BenchmarkStorageBatches(b *testing.B) {
 
 var fullLoadUnits = []string{"acks/s", "p99-ms", "written/payload", "all-rss-MB", "freed-MB", "compacted-MB", "fetched-MB", "foreign-%"}
 
-// fullLoad publishes to all topics through n1 and n2 for one window. The storage counters are those
-// of n3; they confirm that freeing, compaction or fetching really happened during the window.
+// fullLoad publishes to all topics through n1 and n2 for the duration measureWindow, and adds the
+// results to s. It also records how many bytes n3 has freed, compacted and fetched. These numbers
+// show whether the work that a benchmark is meant to measure really happened during that time.
 func (m *bench) fullLoad(s sample) {
 	written, before := m.written(), m.storage("n3")
 	w := m.run(pubLoad{measureTopics, 128, func(i int) (string, string) { return m.names[i%2], measureTopic(i) }}, 0, measureWindow)
@@ -179,9 +185,9 @@ func (m *bench) fullLoad(s sample) {
 	s.add("fetched-MB", float64(after.FetchedBytes-before.FetchedBytes)/1e6)
 }
 
-// written returns the bytes written to the nodes' disk by all programs, or 0 if that is unknown.
-// Per-process counters would overstate it, because they count a whole page cache folio for each
-// small write.
+// written returns the number of bytes that all programs together have written to the nodes' disk,
+// or 0 if that is unknown. It uses the disk's counter, because the kernel's counters per process
+// are too high: for each small write they count a whole unit of the page cache (a folio).
 func (m *bench) written() int64 {
 	var dir unix.Stat_t
 	if err := unix.Stat(m.dir, &dir); err != nil {
@@ -219,7 +225,8 @@ func (m *bench) limitTopics(bytes int) {
 	}
 }
 
-// trickle publishes 16 messages at a time, about a hundredth of the full load.
+// trickle starts a background load that publishes 16 messages to topic, waits for their
+// acknowledgements, and repeats. That is about a hundredth of the full load.
 func (m *bench) trickle(topic string) *load {
 	c, err := m.dial("n1", topic)
 	if err != nil {

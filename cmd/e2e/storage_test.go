@@ -76,19 +76,20 @@ func TestErasedNodeIsRebuiltAfterSegmentsWereFreed(t *testing.T) {
 	c.run("pub", kept.topic, "after")
 }
 
-// longLived returns a feed that leaves a few messages in every segment, so that only compaction can
-// free the segment.
+// longLived returns a feed (a background publisher) whose messages never expire. It leaves a few
+// messages in every segment, so that a segment can be freed only by compaction.
 func longLived() *feed {
 	return &feed{topic: "kept", size: 32, burst: 1, every: 50 * time.Millisecond}
 }
 
-// shortLived returns a feed of 4 MiB a second, of which 1 MiB is kept.
+// shortLived returns a feed that publishes 4 MiB a second. Its topic's retention keeps only the
+// latest 1 MiB.
 func shortLived() *feed {
 	return &feed{topic: "expiring", retention: v1alpha1.Retention{Messages: 128}, size: 8 << 10, burst: 5, every: 10 * time.Millisecond}
 }
 
-// awaitTurnover waits until each node has freed a segment that was created after the call. The raft
-// log then no longer has any entry from before the call, although older segments may remain.
+// awaitTurnover waits until each node has created a new segment and freed it again. After that, the
+// raft log has no entry from before the call, although older segments may remain in the archive.
 func (c *cluster) awaitTurnover(nodes ...string) {
 	c.t.Helper()
 	data := os.DirFS(filepath.Join(c.dir, ".data"))
@@ -128,7 +129,7 @@ func (c *cluster) erase(node string) {
 	}
 }
 
-// storage returns the counters of a running node.
+// storage returns the storage counters from the status of a running node.
 func (c *cluster) storage(node string) nodestatus.Storage {
 	c.t.Helper()
 	var status nodestatus.Status
@@ -151,9 +152,9 @@ func (c *cluster) diskUse(node string) (size int64, files int) {
 	return size, files
 }
 
-// checkNoEvents fails the test if there is an event with one of the reasons. Without this check, a
-// test would not notice that a node has lost data, because the node fetches the data again from its
-// peers.
+// checkNoEvents fails the test if the cluster has an event with one of the given reasons. Tests use
+// it to detect that a node has lost data. They would not notice the loss otherwise, because the
+// node fetches the data again from its peers.
 func (c *cluster) checkNoEvents(reasons ...string) {
 	c.t.Helper()
 	for line := range strings.Lines(c.run("events")) {

@@ -11,7 +11,7 @@ import (
 	"time"
 )
 
-// subscriber is a "wiberctl sub --group" that writes to a file.
+// subscriber is a running "wiberctl sub --group" command whose output goes to the file at path.
 type subscriber struct {
 	*exec.Cmd
 	path string
@@ -56,7 +56,8 @@ func TestTwoTerminalsShareATopic(t *testing.T) {
 	c.start()
 	c.run("create", "topic", "jobs", "--partitions", "2")
 	published := 0
-	// publish sends a message to each partition, and waits until the group has committed both.
+	// publish sends a message to each of the two partitions, and waits until the consumer group has
+	// committed the offsets of both messages.
 	publish := func() {
 		for p := range 2 {
 			published++

@@ -30,8 +30,8 @@ func serveOn(t *testing.T, prepare, flags string) (n *network, m1, m2 *machine) 
 	return n, m1, m2
 }
 
-// expectOutput runs shell commands that may fail. Each line of the table has a command and a part of
-// its output.
+// expectOutput runs shell commands on the machine and checks their output. Each row of the table
+// has a command and a text that the command's output must contain. Exit codes are ignored.
 func (m *machine) expectOutput(table [][2]string) {
 	m.net.t.Helper()
 	for _, line := range table {
@@ -72,7 +72,7 @@ func TestClientsOfAnotherMachineUseTLS(t *testing.T) {
 		{"chmod 600 wiber.key; wiberctl history orders --key-file wiber.key --server https://10.0.0.1:8080", "first"},
 	})
 
-	// A correct password in plain text is not accepted.
+	// Without TLS, a client on another machine is refused even if it sends the correct password.
 	password := strings.TrimSpace(m2.run("cat password"))
 	for port, want := range map[string]string{"9101": "-ERR DENIED TLS is required except on loopback", "9401": ""} {
 		conn, err := n.dial(t.Context(), "tcp", "m1:"+port)
@@ -110,8 +110,9 @@ func TestClientsOfAnotherMachineUseTLS(t *testing.T) {
 	}
 }
 
-// A controller that is started with --tls-cert passes that certificate on to its node. The
-// controller's own connections to the node still rely on the cluster's key.
+// A controller that is started with --tls-cert shows that certificate to clients, and so does the
+// node that it starts. The controller's own connections to the node still rely on the cluster's
+// key. The second pass of the loop checks that both use a renewed certificate without a restart.
 func TestOwnCertificate(t *testing.T) {
 	need(t, "curl", "openssl")
 	t.Parallel()

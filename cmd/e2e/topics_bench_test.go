@@ -11,9 +11,10 @@ import (
 	"time"
 )
 
-// BenchmarkMeasureTopics creates 100,000 topics, or WIBER_MEASURE_TOPICS, with a message in each.
-// Then it measures the latency of publishes while topics are created and listed, and restarts
-// nodes.
+// BenchmarkMeasureTopics creates 100,000 topics with one message in each. The environment variable
+// WIBER_MEASURE_TOPICS can set a different number. The benchmark then measures the latency of
+// publishes, both with and without other clients that create and list topics. Finally, it measures
+// how long elections and restarts of nodes take.
 func BenchmarkMeasureTopics(b *testing.B) {
 	n := 100_000
 	if s := os.Getenv("WIBER_MEASURE_TOPICS"); s != "" {

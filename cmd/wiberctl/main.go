@@ -1,5 +1,5 @@
-// Command wiberctl is Wiber's only binary. It contains the command line, the controller (wiberctl
-// controller) and the node (wiberctl node). The implementation is in package cli.
+// Command wiberctl is Wiber's only binary. It contains the command-line client, the controller
+// ("wiberctl controller") and the node ("wiberctl node"). The implementation is in package cli.
 package main
 
 import (

@@ -12,10 +12,11 @@ import (
 
 // The built-in names of clients.
 const (
-	// Admin has all permissions. It is the name of processes that have the key, and of local
-	// processes of the same user or of root.
+	// Admin has all permissions. It is the name of processes that have the installation's key, and
+	// of local processes that run as the server's user or as root.
 	Admin = "admin"
-	// Anyone is the name of clients without a password. All other clients have its permissions too.
+	// Anyone is the name of clients without a password. Permissions that are granted to Anyone also
+	// apply to all other clients.
 	Anyone = "anyone"
 )
 
@@ -37,8 +38,8 @@ var (
 // localKey is the context key for the result of IsTrusted.
 type localKey struct{}
 
-// ConnContext is the ConnContext function of the http.Server. It tells Handler which clients
-// need no password.
+// ConnContext must be set as the ConnContext function of the http.Server. It records in the context
+// whether the connection's client needs a password, so that Handler can look this up.
 func (g *Guard) ConnContext(ctx context.Context, conn net.Conn) context.Context {
 	ctx = context.WithValue(ctx, connKey{}, conn)
 	return context.WithValue(ctx, localKey{}, g.IsTrusted(conn))
@@ -107,16 +108,16 @@ func (c Client) serve(next http.Handler, w http.ResponseWriter, r *http.Request)
 	next.ServeHTTP(w, r.WithContext(ctx))
 }
 
-// authenticate returns the client of a request, or ErrPassword if the request requires a password and
-// does not have it. It sets no cookie, because browsers send cookies to all ports of a host, including
-// those of other users' programs.
+// authenticate returns the client of a request. It returns ErrPassword if the request requires a
+// password and does not have the correct one. It does not remember a login in a cookie, because
+// browsers send cookies to all ports of a host, including the ports of other users' programs.
 func (g *Guard) authenticate(w http.ResponseWriter, r *http.Request) (Client, error) {
 	if g.passwords == nil {
 		return g.admit(Admin), nil
 	}
 	if isOpen(r) && r.URL.Path != "/" {
-		// Open paths need no password, except for "/": the browser must ask for the password before
-		// it loads the page.
+		// Open paths need no password. "/" is the exception, so that the browser asks the user for
+		// the password before it loads the page.
 		return Client{}, nil
 	}
 	c, err := g.identify(r)
@@ -124,8 +125,8 @@ func (g *Guard) authenticate(w http.ResponseWriter, r *http.Request) (Client, er
 		err = checkPage(c, r)
 	}
 	if (err != nil || c.IsAnonymous()) && !isWebSocket(r) {
-		// An anonymous client gets this header with every response, because it may see more with a
-		// password (RFC 9110, 11.6.1).
+		// An anonymous client gets the WWW-Authenticate header even with a successful response. The
+		// header tells the client that it might see more with a password (RFC 9110, 11.6.1).
 		//
 		// Do not ask for a password in response to a WebSocket request. Some browsers omit the
 		// saved password from such requests, and would then prompt the user a second time.
@@ -134,7 +135,8 @@ func (g *Guard) authenticate(w http.ResponseWriter, r *http.Request) (Client, er
 	return c, err
 }
 
-// identify returns the client of a request, with its permissions in the cluster that the request names.
+// identify returns the client of a request. The client has the permissions that apply in the
+// cluster named by the request's query parameter "cluster".
 func (g *Guard) identify(r *http.Request) (c Client, err error) {
 	local, _ := r.Context().Value(localKey{}).(bool)
 	switch name, password, given := r.BasicAuth(); {
@@ -155,8 +157,9 @@ func (g *Guard) identify(r *http.Request) (c Client, err error) {
 	return c, nil
 }
 
-// checkPage returns ErrPassword if the browser should ask for another name: because the client has no
-// permissions, or because the user has followed the link to /?login.
+// checkPage checks a request for the page at "/". It returns ErrPassword if the browser should ask
+// the user to log in with another name. That is the case if the client has no permissions, or if a
+// client other than Admin has followed the page's link "Log in as admin" (/?login).
 func checkPage(c Client, r *http.Request) error {
 	need := NeedAny
 	if r.URL.Query().Has("login") {
@@ -173,8 +176,9 @@ func isWebSocket(r *http.Request) bool {
 	return strings.EqualFold(r.Header.Get("Upgrade"), "websocket")
 }
 
-// isForwarded reports whether a request came through a proxy. If so, the user who owns the
-// connection is the one who runs the proxy, which says nothing about the client.
+// isForwarded reports whether a request came through a proxy. Such a request must not be trusted as
+// local: the local user at the other end of the connection is the one who runs the proxy, and the
+// real client could be anyone.
 func isForwarded(r *http.Request) bool {
 	for name := range r.Header {
 		if name == "Forwarded" || name == "Via" || name == "X-Real-Ip" || strings.HasPrefix(name, "X-Forwarded-") {

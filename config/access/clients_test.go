@@ -10,7 +10,8 @@ import (
 	"testing"
 )
 
-// closed is a Guard that requires passwords, except for connections of a net.Pipe.
+// closed is a Guard that requires passwords. Only connections made by net.Pipe count as local, and
+// need no password.
 var closed = New(Options{
 	Passwords: func(name string) string { return "secret-of-" + name },
 	IsLocal:   func(c net.Conn) bool { return c != nil },

@@ -12,19 +12,20 @@ import (
 )
 
 const (
-	// handshakeByte is the first byte that a TLS client sends. No request in the text protocol or
-	// in HTTP starts with it. As the start of a Kafka request, it would announce a request of more
-	// than 350 MiB.
+	// handshakeByte is the first byte that a TLS client sends. It cannot be confused with plain
+	// text. No request in the text protocol or in HTTP starts with this byte. A Kafka request
+	// starts with its length, and with this first byte the length would be more than 350 MiB.
 	handshakeByte = 0x16
-	// handshakeTimeout limits a TLS handshake. Beyond loopback, it includes the wait for the first
-	// byte.
+	// handshakeTimeout limits the duration of a TLS handshake. On a connection that does not use
+	// loopback, it also limits the wait for the client's first byte.
 	handshakeTimeout = 10 * time.Second
-	// silenceTimeout is how long Greet waits for the first byte beyond loopback. A client that stays
-	// silent is waiting for a greeting in plain text.
+	// silenceTimeout is how long Greet waits for the first byte of a client that does not use
+	// loopback. A TLS client speaks first, so Greet assumes that a client that stays silent for
+	// this long is waiting for a greeting in plain text.
 	silenceTimeout = 2 * time.Second
 )
 
-// ErrNeedsTLS means that a client uses plain text beyond loopback.
+// ErrNeedsTLS means that a client uses plain text on a connection that does not use loopback.
 var ErrNeedsTLS = errors.New("TLS is required except on loopback")
 
 // client is an accepted connection, with or without TLS.
@@ -33,15 +34,15 @@ var ErrNeedsTLS = errors.New("TLS is required except on loopback")
 // directly and bypass TLS.
 type client struct {
 	net.Conn
-	tcp      *net.TCPConn // the same as Conn
+	tcp      *net.TCPConn // the same connection as Conn, with its concrete type
 	config   *tls.Config  // nil if the port has no TLS
 	loopback bool
-	uid      int // the user at the other end, if known
+	uid      int // id of the local user at the other end; valid only if known is true
 	known    bool
 	timeout  time.Duration // handshakeTimeout, except in tests
 
 	detected bool                     // whether the first byte has arrived; used only by the goroutine that reads
-	secure   atomic.Pointer[tls.Conn] // set if the first byte starts a handshake
+	secure   atomic.Pointer[tls.Conn] // nil unless the client has started a TLS handshake
 }
 
 // Read implements net.Conn.
@@ -75,7 +76,8 @@ func (c *client) CloseWrite() error {
 	return c.tcp.CloseWrite()
 }
 
-// detect waits for the client's first byte, and completes the handshake if that byte starts one.
+// detect waits for the client's first byte. If that byte starts a TLS handshake, detect completes
+// the handshake.
 func (c *client) detect() error {
 	if !c.loopback {
 		defer after(c.timeout, func() { c.Close() })()
@@ -120,7 +122,8 @@ func (c *client) peek() (byte, error) {
 	return b[0], nil
 }
 
-// after calls f after a delay. stop cancels the call, and returns false if it is too late.
+// after calls f after a delay. The returned function stop cancels that call. stop returns false if
+// f has already been started.
 func after(delay time.Duration, f func()) (stop func() bool) {
 	ctx, cancel := context.WithTimeout(context.Background(), delay)
 	stopCall := context.AfterFunc(ctx, f)
@@ -131,12 +134,12 @@ func after(delay time.Duration, f func()) (stop func() bool) {
 }
 
 // Greet sends the greeting of a protocol in which the server speaks first. Call it before any Read
-// or Write, on a connection for which OffersTLS is true. It returns when the client's first byte has
-// arrived and any handshake is complete.
+// or Write, and only on a connection for which OffersTLS is true. Greet returns when the client's
+// first byte has arrived. If that byte starts a TLS handshake, Greet first completes the handshake.
 //
 // On loopback, Greet sends the greeting at once in plain text. If the client then starts TLS, Greet
-// sends it again inside TLS. Beyond loopback, it sends the greeting only inside TLS, and returns
-// ErrNeedsTLS for a client that sends plain text or nothing.
+// sends the greeting again inside TLS. On other connections, Greet sends the greeting only inside
+// TLS, and returns ErrNeedsTLS for a client that sends plain text or nothing.
 func Greet(conn net.Conn, greeting func() []byte) error {
 	c := conn.(*client)
 	if c.loopback {
@@ -174,8 +177,8 @@ func IsTLS(conn net.Conn) bool {
 	return ok && c.secure.Load() != nil
 }
 
-// IsExposed reports whether an accepted connection is in plain text beyond loopback. Call it after
-// the first Read.
+// IsExposed reports whether an accepted connection uses neither TLS nor loopback. Call it only
+// after the first Read, which detects whether the client uses TLS.
 func IsExposed(conn net.Conn) bool {
 	c, ok := conn.(*client)
 	return ok && !c.loopback && !IsTLS(c)

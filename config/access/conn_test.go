@@ -15,7 +15,8 @@ import (
 	"github.com/wiber/wiber/config/key"
 )
 
-// port is a listener with TLS. It treats its clients as remote ones unless loopback is set.
+// port is a listener that offers TLS. Its clients really connect over loopback, but unless the
+// field loopback is true, it marks their connections as coming from another machine.
 type port struct {
 	net.Listener
 	key      *key.Key
@@ -56,7 +57,8 @@ func (p *port) dial(ctx context.Context, secure bool) (net.Conn, error) {
 	return StartTLS(ctx, conn, "", p.key.ClientTLS())
 }
 
-// The server greets, and then echoes a line. net.Buffers must not bypass TLS.
+// The server sends its greeting, and then echoes a line from the client. It writes the echo with
+// net.Buffers, to check that such a write does not bypass TLS.
 func TestGreeting(t *testing.T) {
 	for name, test := range map[string]struct{ loopback, secure bool }{
 		"plain text on loopback": {true, false},
@@ -161,8 +163,9 @@ func TestARefusalBeforeTheHandshakeIsReported(t *testing.T) {
 	}
 }
 
-// Only health, readiness and metrics are served in plain text, even with a correct password. A
-// client that never completes its handshake does not delay the others.
+// A client on another machine that uses plain text gets only health, readiness and metrics, even if
+// it sends a correct password. A client that never completes its TLS handshake does not delay other
+// clients.
 func TestPlainHTTPBeyondLoopback(t *testing.T) {
 	p := newPort(t, false)
 	g := New(Options{Passwords: p.key.Password, IsLocal: func(net.Conn) bool { return false }})

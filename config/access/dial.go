@@ -14,10 +14,12 @@ import (
 // DialFunc opens a connection, like net.Dialer.DialContext.
 type DialFunc = func(ctx context.Context, network, address string) (net.Conn, error)
 
-// Dial returns the function with which processes that know the key connect to any client port of a
-// node or controller. It uses plain text on loopback, and TLS with config everywhere else. Get config
-// from key.Key.ClientTLS. With an http.Transport, use it as DialContext, and use URLs that start with
-// http:// for all servers.
+// Dial returns a function that connects to any client port of a node or controller. It is for
+// processes that know the installation's key. The function uses plain text on loopback, and TLS
+// with config everywhere else. Get config from key.Key.ClientTLS. For owners, see DialOwner.
+//
+// To use the function with an http.Transport, set it as DialContext. All URLs must then start with
+// http://, because the function already adds TLS where it is needed.
 func Dial(d net.Dialer, config *tls.Config, owners ...int) DialFunc {
 	dial := DialOwner(d, owners...)
 	return func(ctx context.Context, network, address string) (net.Conn, error) {
@@ -30,9 +32,9 @@ func Dial(d net.Dialer, config *tls.Config, owners ...int) DialFunc {
 }
 
 // DialOwner returns a function that opens connections without TLS. A server on loopback must run as
-// root, as this user or as one of owners; otherwise the function returns an *OwnerError. Without this
-// check, another user could listen on our port while our server is down, receive messages and
-// passwords, and send false responses.
+// root, as this process's user, or as a user whose id is in owners. Otherwise the function returns
+// an *OwnerError. Without this check, another user could listen on our port while our server is
+// down, receive messages and passwords, and send false responses.
 func DialOwner(d net.Dialer, owners ...int) DialFunc {
 	return func(ctx context.Context, network, address string) (net.Conn, error) {
 		conn, err := d.DialContext(ctx, network, address)
@@ -47,9 +49,9 @@ func DialOwner(d net.Dialer, owners ...int) DialFunc {
 	}
 }
 
-// StartTLS completes the TLS handshake on a new connection to a client port, or closes the
-// connection. If config has no ServerName, the certificate must be valid for the host of address. If
-// config is nil, the system's certificate authorities are used.
+// StartTLS performs the TLS handshake on a new connection to a client port. If the handshake fails,
+// it closes the connection. If config has no ServerName, the server's certificate must be valid for
+// the host in address. If config is nil, the system's certificate authorities are used.
 func StartTLS(ctx context.Context, conn net.Conn, address string, config *tls.Config) (net.Conn, error) {
 	if config == nil {
 		config = &tls.Config{}
@@ -71,15 +73,17 @@ func StartTLS(ctx context.Context, conn net.Conn, address string, config *tls.Co
 // dialled is the client's end of a TLS connection.
 type dialled struct{ *tls.Conn }
 
-// Close closes the connection without a TLS alert. tls.Conn would wait up to 5 s to send it if the
-// server does not read.
+// Close closes the connection without sending TLS's closing alert. tls.Conn.Close would send that
+// alert, and would block for up to 5 s if the server is not reading.
 func (c dialled) Close() error { return c.NetConn().Close() }
 
-// maxGreetingBytes limits the line that a server may send before the handshake.
+// maxGreetingBytes is the maximum length of the line that a server may send before the TLS
+// handshake.
 const maxGreetingBytes = 1 << 10
 
-// skipGreeting drops the line of plain text that the text protocol's server may send before the
-// handshake (see Greet). If that line is an error, such as "too many connections", Read returns it.
+// skipGreeting is a connection that drops the server's greeting. A server of the text protocol may
+// send that line in plain text before the TLS handshake (see Greet). If the line is an error, such
+// as "too many connections", Read returns that error.
 type skipGreeting struct {
 	net.Conn
 	started bool

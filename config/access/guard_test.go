@@ -7,8 +7,8 @@ import (
 	"testing"
 )
 
-// ask sends a request and returns the response, which is 200 if the request is allowed. header
-// alternates names and values.
+// ask sends a request through g and returns the response, whose status is 200 if g allows the
+// request. header lists the request's headers as name, value, name, value, and so on.
 func ask(g *Guard, method, target, host string, header ...string) *httptest.ResponseRecorder {
 	r := httptest.NewRequest(method, target, nil)
 	r.Host = host

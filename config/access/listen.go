@@ -9,13 +9,15 @@ import (
 )
 
 // Listen listens for clients on a TCP address. If that address cannot be reached over loopback,
-// Listen also takes the same port of 127.0.0.1, unless it is in use.
+// Listen also listens on 127.0.0.1 with the same port, provided that the port is free there.
 //
 // A connection uses TLS with the given configuration if the client's first byte starts a handshake.
-// The handshake runs in the first Read, so it never delays Accept, and it counts against the
-// server's limit of connections. The server must refuse connections for which IsExposed is true.
+// The handshake runs in the connection's first Read. It therefore never delays Accept, and a client
+// that is still in the handshake counts against the server's limit of connections. The server must
+// refuse plain text that does not come over loopback; IsExposed detects such connections.
 //
-// The listener looks up each client's user as it accepts the connection, and Local uses the result.
+// When the listener accepts a connection, it looks up which user of this machine runs the client.
+// Local uses the result.
 func Listen(ctx context.Context, address string, config *tls.Config) (net.Listener, error) {
 	ln, err := listenOn(ctx, address, config)
 	if err != nil {
@@ -28,7 +30,7 @@ func Listen(ctx context.Context, address string, config *tls.Config) (net.Listen
 	loopback := net.TCPAddr{IP: net.IPv4(127, 0, 0, 1), Port: at.Port}
 	second, err := listenOn(ctx, loopback.String(), config)
 	if err != nil {
-		return ln, nil // for example, another node of this machine has the same port
+		return ln, nil // the port may be in use, for example by another node on this machine
 	}
 	return join(ln, second), nil
 }
@@ -60,7 +62,8 @@ func (l clientListener) Accept() (net.Conn, error) {
 	return c, nil
 }
 
-// joined accepts the connections of several listeners. Its address is that of the first one.
+// joined is a listener that accepts the connections of several listeners. Its Addr method returns
+// the address of the first of them.
 type joined struct {
 	listeners []net.Listener
 	acceptedc chan arrival

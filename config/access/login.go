@@ -7,9 +7,10 @@ import (
 	"net/http"
 )
 
-// serverOf returns the user at the other end of a new connection. If the server has not accepted
-// the connection yet, userOf fails, and serverOf uses the owner of the listening socket. If that
-// fails too, it tries userOf again, because the server may have accepted in the meantime.
+// serverOf returns the user who runs the server of a connection that we have just dialled. If the
+// server has not accepted the connection yet, userOf fails, and serverOf returns the owner of the
+// listening socket instead. If that lookup fails too, serverOf tries userOf again, because the
+// server may have accepted the connection by then.
 func serverOf(conn net.Conn) (uid int, ok bool) {
 	if uid, ok = userOf(conn); ok {
 		return uid, true
@@ -37,12 +38,13 @@ func (e *OwnerError) Error() string {
 // concurrent use.
 type Login func() (name, password string, err error)
 
-// LoginAs returns a Login for processes that know the key. Use it only on connections made by Dial.
+// LoginAs returns a Login that computes the password of name, for processes that know the key. Use
+// it only on connections made by Dial, which checks the server before the password is sent.
 func LoginAs(name string, passwords Passwords) Login {
 	return func() (string, string, error) { return name, passwords(name), nil }
 }
 
-// LoginError means that there is no password for a server that requires one.
+// LoginError means that a server requires a password, and the client could not obtain one.
 type LoginError struct{ Err error }
 
 // Error implements error.
@@ -51,8 +53,9 @@ func (e *LoginError) Error() string { return "a password is required: " + e.Err.
 // Unwrap returns the underlying error.
 func (e *LoginError) Unwrap() error { return e.Err }
 
-// Transport is an http.RoundTripper that repeats a request with a password if the server
-// requires one, or if it has answered a GET with only what anonymous clients may see.
+// Transport is an http.RoundTripper that first sends a request without a password. It repeats the
+// request with a password in two cases: the server requires one, or the server has answered a GET
+// with only the data that anonymous clients may see.
 type Transport struct {
 	Base  http.RoundTripper // default: http.DefaultTransport
 	Login Login
@@ -92,8 +95,9 @@ func (t *Transport) RoundTrip(r *http.Request) (*http.Response, error) {
 	return base.RoundTrip(again)
 }
 
-// repeatAnonymous repeats a GET with a password if the server has offered a login and there is a
-// password. Otherwise it returns resp.
+// repeatAnonymous repeats an anonymous GET with a password, to get the full answer. It does so if
+// resp offers a login with a WWW-Authenticate header and t.Login provides a password. Otherwise it
+// returns resp.
 func (t *Transport) repeatAnonymous(base http.RoundTripper, r *http.Request, resp *http.Response) (*http.Response, error) {
 	if r.Method != http.MethodGet || resp.Header.Get("WWW-Authenticate") == "" {
 		return resp, nil

@@ -15,10 +15,11 @@ func IsLoopback(ctx context.Context, host string) bool {
 	return err == nil && !slices.ContainsFunc(ips, func(ip netip.Addr) bool { return !ip.Unmap().IsLoopback() })
 }
 
-// Local reports whether an accepted connection comes over loopback from a process that runs as
-// this user or as root, or from a net.Pipe. It returns false on systems that do not provide the
-// user, such as macOS. The connection should come from a listener made by Listen. Otherwise the
-// user may be unknown once the client has closed its socket.
+// Local reports whether an accepted connection comes over loopback from a process that runs as our
+// own user or as root. A net.Pipe also counts as local. On systems that cannot look up the user of
+// a socket, such as macOS, no TCP connection is local. The connection should come from a listener
+// made by Listen. With other listeners, the user may be unknown once the client has closed its
+// socket.
 func Local(conn net.Conn) bool {
 	if conn.RemoteAddr().Network() == "pipe" {
 		return true

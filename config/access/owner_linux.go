@@ -10,17 +10,18 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// delayEnds delays the closing of connections, so that we can still look up the user of a client
-// that sends a command and closes its socket before we accept the connection (as "echo" in a shell
-// does). Linux 6.17 and later report the user of a closed socket only until its FIN is
-// acknowledged; earlier versions always report uid 0.
+// delayEnds delays the closing of a listener's connections. A client may send a command and close
+// its socket before we accept the connection, as "echo" in a shell does, and we still need to look
+// up the user of that client. Linux 6.17 and later report the user of a closed socket, but only
+// until the socket's FIN is acknowledged. Earlier versions always report uid 0 for a closed socket.
 //
 // delayEnds therefore attaches a filter to the listener that drops FIN packets. The client resends
 // the FIN about 200 ms later. An accepted connection inherits the filter, and acceptEnd removes it
 // once the user has been looked up.
 //
-// Newer kernels require CAP_NET_ADMIN for the filter. Without the filter, the kernel acknowledges
-// the FIN after about 40 ms. If we accept the connection later than that, its user is unknown.
+// Newer kernels allow the filter only for processes with CAP_NET_ADMIN. Without the filter, the
+// kernel acknowledges the FIN after about 40 ms. If we accept the connection later than that, the
+// client's user is unknown.
 func delayEnds(_, _ string, socket syscall.RawConn) error {
 	filter := []unix.SockFilter{
 		{Code: unix.BPF_LD | unix.BPF_B | unix.BPF_ABS, K: 13}, // the flags in the TCP header
@@ -94,8 +95,8 @@ type socket struct {
 	uid    int
 }
 
-// lookUp asks the kernel for the socket with these addresses. If there is none, the kernel may
-// return a socket that listens on the same port.
+// lookUp asks the kernel for the socket with the local address "of" and the remote address "to". If
+// there is none, the kernel may instead return a socket that listens on the local port.
 func lookUp(of, to netip.AddrPort) (s socket, ok bool) {
 	fd, err := syscall.Socket(syscall.AF_NETLINK, syscall.SOCK_DGRAM|syscall.SOCK_CLOEXEC, netlinkSockDiag)
 	if err != nil {
@@ -106,7 +107,7 @@ func lookUp(of, to netip.AddrPort) (s socket, ok bool) {
 		return s, false
 	}
 	var answer [512]byte
-	n, _, err := syscall.Recvfrom(fd, answer[:], 0) // the kernel has responded before Sendto returns
+	n, _, err := syscall.Recvfrom(fd, answer[:], 0) // does not block: the kernel responds during Sendto
 	if err != nil {
 		return s, false
 	}
@@ -121,7 +122,7 @@ func question(of, to netip.AddrPort) []byte {
 	native.PutUint16(q[6:], syscall.NLM_F_REQUEST)
 	body := q[syscall.NLMSG_HDRLEN:]
 	body[1] = syscall.IPPROTO_TCP
-	native.PutUint32(body[4:], ^uint32(0)) // any state
+	native.PutUint32(body[4:], ^uint32(0)) // match sockets in any TCP state
 	id := body[8:]
 	network.PutUint16(id, of.Port())
 	network.PutUint16(id[2:], to.Port())
@@ -152,10 +153,10 @@ func scope(a netip.Addr) uint32 {
 	return uint32(in.Index)
 }
 
-// read decodes a response. ok is false if the user is unknown. An inode of 0 means that no process
-// holds the socket, because it is closed or not accepted yet. The user is then unknown, with one
-// exception: Linux 6.17 and later still report the user of a closed socket whose FIN has not been
-// acknowledged (see delayEnds).
+// read decodes the kernel's answer to a lookup. ok is false if the socket's user is unknown. An
+// inode of 0 in the answer means that no process holds the socket, because the socket is closed or
+// not accepted yet. The user is then unknown, with one exception: Linux 6.17 and later still report
+// the user of a closed socket whose FIN has not been acknowledged (see delayEnds).
 func read(answer []byte) (s socket, ok bool) {
 	native, network := binary.NativeEndian, binary.BigEndian
 	if len(answer) < answerBytes || native.Uint16(answer[4:]) != sockDiagByFamily {

@@ -64,13 +64,15 @@ func TestOwnConnectionsAreLocal(t *testing.T) {
 	}
 }
 
-// Clients may send a command and close at once, like "echo PUB orders hello
-// >/dev/tcp/127.0.0.1/9101" in a shell.
+// A client may send a command and close its socket at once, like this shell command: "echo PUB
+// orders hello >/dev/tcp/127.0.0.1/9101". The server must still receive the command. The client
+// must count as local if the kernel reports the users of closed sockets and allows the packet
+// filter of delayEnds.
 func TestClientsThatCloseAtOnce(t *testing.T) {
 	known := keepsUsers && delaysEnds(t)
 	ln := listen(t)
 	begin, n := time.Now(), 0
-	for ; time.Since(begin) < 100*time.Millisecond; n++ { // outlast the kernel's delayed ACK of about 40 ms
+	for ; time.Since(begin) < 100*time.Millisecond; n++ { // longer than the 40 ms for which the kernel delays an ACK
 		sendAndClose(t, ln.Addr().String())
 	}
 	for range n {
@@ -109,8 +111,9 @@ func TestOtherUsersThatCloseAtOnceAreNotLocal(t *testing.T) {
 	}
 }
 
-// A connection that was reset has no known user. Otherwise another user could send a command, reset
-// the connection, and be mistaken for the next process of ours that gets the same client port.
+// A connection that was reset must have no known user. Otherwise another user could send a command
+// and reset the connection. If one of our processes then connected from the same client port, the
+// server would take the command for one of ours.
 func TestOwnerOfAResetConnection(t *testing.T) {
 	ln, dialer := listen(t), dialerWithOnePort(t)
 	first, err := dialer.Dial("tcp", ln.Addr().String())
@@ -138,9 +141,9 @@ func TestOwnerOfAResetConnection(t *testing.T) {
 	}
 }
 
-// dialerWithOnePort returns a dialer whose connections all come from the same port. A socket
-// reserves the port until the test ends. Otherwise the kernel could give it to a connection of
-// another program, and binding it again would fail.
+// dialerWithOnePort returns a dialer whose connections all come from the same port. An extra socket
+// reserves the port until the test ends. Otherwise the kernel could give the port to another
+// program between two dials, and the second dial would fail.
 func dialerWithOnePort(t *testing.T) *net.Dialer {
 	t.Helper()
 	check := func(err error) {
@@ -203,7 +206,8 @@ func sendAndClose(t *testing.T, address string) {
 	conn.Close()
 }
 
-// acceptOther runs this test as another user, and returns that user's connection.
+// acceptOther runs the current test in a second process as another user, and returns the connection
+// that it accepts from that process.
 func acceptOther(t *testing.T) net.Conn {
 	ln, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
@@ -219,8 +223,8 @@ func acceptOther(t *testing.T) net.Conn {
 	return conn
 }
 
-// The kernel returns uid 0 for a closed socket once its FIN is acknowledged. userOf must report
-// that user as unknown, not as root.
+// The kernel returns uid 0 for a closed socket once the socket's FIN is acknowledged. userOf must
+// then report the user as unknown, not as root.
 func TestOwnerOfAClosedSocket(t *testing.T) {
 	if address := os.Getenv(asOther); address != "" {
 		sendAndClose(t, address)
@@ -311,8 +315,8 @@ func TestDialRejectsServersOfOtherUsers(t *testing.T) {
 	}
 }
 
-// Dial accepts a server of this user, and finds its user even before it has accepted the
-// connection.
+// Dial allows a server that runs as our own user. The server's user can be looked up even before
+// the server has accepted the connection.
 func TestOwnServers(t *testing.T) {
 	for _, listen := range []string{"127.0.0.1:0", ":0", "[::1]:0"} {
 		ln, err := net.Listen("tcp", listen)
@@ -336,8 +340,9 @@ const (
 	asOther   = "ACCESS_TEST_AS_OTHER"
 )
 
-// runAsOther runs the current test as another user until the test ends, and returns the
-// output.
+// runAsOther runs the current test in a second process as another user, and returns the output of
+// that process. The process gets value in the environment variable asOther, and is killed when the
+// test ends.
 func runAsOther(t *testing.T, value string) *bufio.Reader {
 	t.Helper()
 	if os.Geteuid() != 0 {

@@ -12,8 +12,8 @@ import (
 // Need is the permission that a request requires.
 type Need uint8
 
-// The permissions. NeedAdmin is the zero value, so a request that declares nothing is allowed only
-// for the name Admin.
+// The permissions. NeedAdmin is the zero value, so a request whose Need was not set is allowed only
+// for clients with the name Admin.
 const (
 	NeedAdmin   Need = iota
 	NeedWrite        // to publish to a topic, or to create it
@@ -25,10 +25,11 @@ const (
 // String implements fmt.Stringer.
 func (n Need) String() string { return [...]string{"admin", "write", "read", "any", "nothing"}[n] }
 
-// Rule has the permissions of a name. In its patterns, * matches any characters. Write includes Read.
+// Rule lists the topics that clients with a certain name may read and write. The entries are
+// patterns, in which * matches any characters. A topic that may be written may also be read.
 type Rule struct{ Read, Write []string }
 
-// Rules are the permissions in one cluster, by name.
+// Rules are the permissions in one cluster. The map key is the name with which a client logs in.
 type Rules map[string]Rule
 
 // List has the current rules of a node's cluster, or of a controller's clusters. The zero List has
@@ -49,8 +50,9 @@ type watch struct {
 	lost   func()
 }
 
-// Set replaces all rules. clusters maps the name of each cluster to its rules. The key "" is for
-// requests that do not name a cluster. The caller must not modify clusters afterwards.
+// Set replaces all rules. clusters maps the name of each cluster to its rules. The rules under the
+// empty name apply to requests that do not name a cluster. The caller must not modify clusters
+// afterwards.
 func (l *List) Set(clusters map[string]Rules) {
 	var lost []func()
 	l.mu.Lock()
@@ -75,7 +77,8 @@ func (l *List) load() map[string]Rules {
 	return *l.clusters.Load()
 }
 
-// allow reports whether the rules give a permission to a name other than Admin.
+// allow reports whether the rules give a permission to a name. It does not handle Admin, who may do
+// everything regardless of the rules.
 func (r Rules) allow(name string, need Need, topic string) bool {
 	for _, name := range [...]string{name, Anyone} {
 		switch rule, ok := r[name]; {
@@ -89,9 +92,10 @@ func (r Rules) allow(name string, need Need, topic string) bool {
 	return need == NeedNothing
 }
 
-// cover reports whether r gives a name all the permissions that old gave it. It treats each old
-// pattern as the name of a topic. That is enough: a * in the old pattern can only be matched by a *
-// in the new one, so the new pattern then matches every topic that the old one matched.
+// cover reports whether r gives a name all the permissions that old gave it. For each pattern in
+// old, it checks that r allows a topic whose name is literally that pattern. That is enough,
+// because only a * in a new pattern can match a * in the old one. So a new pattern that matches the
+// text of an old pattern also matches every topic that the old pattern matched.
 func (r Rules) cover(old Rules, name string) bool {
 	lacks := func(need Need) func(string) bool {
 		return func(pattern string) bool { return !r.allow(name, need, pattern) }
@@ -111,8 +115,8 @@ func matches(patterns []string, topic string) bool {
 	})
 }
 
-// Client is the identity of a connection or a request. Its methods use the current rules, and may
-// be called concurrently. The zero Client has no permissions.
+// Client identifies who is behind a connection or a request. Its methods use the rules that apply
+// at the time of the call, and may be called concurrently. The zero Client has no permissions.
 type Client struct {
 	name    string
 	cluster string
@@ -145,12 +149,13 @@ func (c Client) May(need Need, topic string) bool {
 	return c.IsAdmin() || c.list.load()[c.cluster].allow(c.name, need, topic)
 }
 
-// MayRead reports whether the client may read a topic, and so see it in lists.
+// MayRead reports whether the client may read a topic. This also decides whether the client sees
+// the topic in lists.
 func (c Client) MayRead(topic string) bool { return c.May(NeedRead, topic) }
 
-// Check is like May, but returns an error that explains how to add the permission. The subject is
-// the topic or, for NeedAdmin, the action, such as "delete topics". If the client is anonymous, the
-// error wraps ErrPassword.
+// Check is like May, but returns an error that explains how to add the missing permission. subject
+// is normally the topic. For NeedAdmin, it describes the action, such as "delete topics". If the
+// client is anonymous, the error wraps ErrPassword.
 func (c Client) Check(need Need, subject string) error {
 	if c.May(need, subject) {
 		return nil
@@ -160,7 +165,7 @@ func (c Client) Check(need Need, subject string) error {
 	what := fmt.Sprintf("%s has no permissions", c.Name())
 	fields := "read: TOPIC"
 	if need == NeedRead || need == NeedWrite {
-		topic := fmt.Sprintf("%.250s", subject) // the name may be invalid, and of any length
+		topic := fmt.Sprintf("%.250s", subject) // shortened, because an invalid topic name can have any length
 		what = fmt.Sprintf("%s has no %v permission for topic %s", c.Name(), need, topic)
 		fields = fmt.Sprintf("%v: %s", need, topic)
 	}
@@ -187,7 +192,8 @@ func (c Client) Check(need Need, subject string) error {
 var ErrRevoked = errors.New("the permissions in spec.access have changed")
 
 // AfterLoss calls f once when the client loses any of its permissions. The caller should then end
-// whatever it has allowed before, such as subscriptions. f must not block. stop ends the watch.
+// everything that it allowed under the old permissions, such as subscriptions. f must not block.
+// Call stop when f is no longer needed.
 func (c Client) AfterLoss(f func()) (stop func()) {
 	l := c.list
 	if c.IsAdmin() || l == nil {

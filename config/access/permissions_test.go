@@ -84,8 +84,9 @@ func TestOnlyALossEndsConnections(t *testing.T) {
 	}
 }
 
-// In an open cluster, a request without a password succeeds but sees less. Transport must log in
-// nevertheless.
+// A cluster is open if it gives permissions to clients without a password. Their requests succeed,
+// but the responses may show less than with a password. So Transport must log in even though its
+// first request was not refused.
 func TestClientsOfAnOpenCluster(t *testing.T) {
 	var log bytes.Buffer
 	g := New(Options{

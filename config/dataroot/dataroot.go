@@ -1,11 +1,12 @@
-// Package dataroot opens the folder that contains the nodes' folders. It prevents other users
-// of the machine from redirecting the files of a node or controller.
+// Package dataroot opens the data root, which is the folder that contains the nodes' folders. It
+// prevents other users of the machine from making a node or controller use files in another place,
+// for example with a symbolic link.
 //
-// The folder must belong to the user of this process or to root. Root is allowed because it owns
-// mount points and can change every file anyway. The folder must not be world-writable. It may be
-// group-writable, because only its owner or root can have allowed that. Files are opened through an
-// os.Root, which rejects symbolic links that lead out of the folder but allows disks that are
-// mounted inside it.
+// The data root must belong to the user of this process or to the root user. The root user is
+// allowed because it owns mount points and can change every file anyway. The folder must not be
+// world-writable. It may be group-writable, because only its owner or the root user can have set
+// that permission. Files are opened through an os.Root, which rejects symbolic links that lead out
+// of the folder but allows disks that are mounted inside the folder.
 //
 // The content of the nodes' folders is defined in package topics/nodefile. Start reading at Open.
 package dataroot
@@ -20,8 +21,8 @@ import (
 
 const perm = 0o755
 
-// Open opens a data root, and creates it if it is missing. Symbolic links in path are resolved
-// only here: the Root's Name is the resolved path.
+// Open opens a data root, and creates the folder if it is missing. Symbolic links in path are
+// resolved once, during this call. The Name method of the result returns the resolved path.
 func Open(path string) (*os.Root, error) {
 	if err := os.MkdirAll(path, perm); err != nil {
 		return nil, fmt.Errorf("create the data root: %w; make it writable, or choose another data root", err)
@@ -105,7 +106,8 @@ func check(path string, mode os.FileMode, owner, user int) error {
 	return nil
 }
 
-// cause strips the path from an os.Root error, because that path is relative to the root.
+// cause strips the path from an error returned by an os.Root. That path is relative to the data
+// root, and callers report the full path instead.
 func cause(err error) error {
 	var p *os.PathError
 	if errors.As(err, &p) {

@@ -26,8 +26,9 @@ type ServerOptions struct {
 	// HasHost reports whether a name that is not in Hosts belongs to the installation. The name is in
 	// lower case. Optional; must be safe for concurrent use.
 	HasHost func(name string) bool
-	// Own is the user's own certificate. The server shows it instead of a certificate signed by the
-	// key's CA, except to clients that have the key. Optional.
+	// Own is an optional certificate that the user provides. By default, the server shows a
+	// certificate signed by the CA that is derived from the key. If Own is set, the server shows
+	// Own instead. Clients that have the key always get a certificate signed by the derived CA.
 	Own Files
 	// Logger reports changes of the files in Own. Required if Own is set.
 	Logger *slog.Logger
@@ -67,14 +68,15 @@ func (k *Key) ServerTLS(o ServerOptions) (*tls.Config, error) {
 	}, nil
 }
 
-// ClientTLS returns the TLS configuration with which a process that has the key connects to ports
-// for clients. It checks that the server has the key, and ignores names, addresses and the clock.
+// ClientTLS returns the TLS configuration for a process that has the key and connects to a client
+// port. The configuration checks only that the server has the key too. It ignores the server's host
+// name and address, and the current time.
 func (k *Key) ClientTLS() *tls.Config {
 	return &tls.Config{MinVersion: tls.VersionTLS13, Time: checkedAt, ServerName: peerName, RootCAs: k.remote.RootCAs}
 }
 
-// Authorities returns the certificates that clients must trust, in PEM format: one for each key in
-// the file.
+// Authorities returns the CA certificates that clients must trust, in PEM format: one for each key
+// in the key file.
 func (k *Key) Authorities() []byte {
 	var text []byte
 	for _, each := range k.All() {
@@ -125,7 +127,7 @@ func serverTemplate(hosts []string) *x509.Certificate {
 		if h, _, err := net.SplitHostPort(host); err == nil {
 			host = h
 		}
-		host, _, _ = strings.Cut(strings.Trim(host, "[]"), "%") // without the zone of an IPv6 address
+		host, _, _ = strings.Cut(strings.Trim(host, "[]"), "%") // drop the zone of an IPv6 address
 		host = strings.TrimSuffix(strings.ToLower(host), ".")
 		switch ip := net.ParseIP(host); {
 		case host == "" || ip.IsUnspecified():
@@ -145,7 +147,7 @@ type reloader struct {
 	log   *slog.Logger
 
 	mu      sync.Mutex
-	seen    [2]os.FileInfo // the files at the last attempt to load them
+	seen    [2]os.FileInfo // the result of files.stat at the last attempt to load the files
 	current *tls.Certificate
 }
 

@@ -22,7 +22,8 @@ func visit(t *testing.T, server, client *tls.Config) error {
 	return tls.Client(near, client).Handshake()
 }
 
-// trusting returns the configuration of a client that has the output of "wiberctl certificate".
+// trusting returns the TLS configuration of a client that connects to host and trusts the CA
+// certificates of k. Users get these certificates from "wiberctl certificate".
 func trusting(k *Key, host string) *tls.Config {
 	pool := x509.NewCertPool()
 	pool.AppendCertsFromPEM(k.Authorities())
@@ -135,8 +136,8 @@ func keyFile(t *testing.T, path, digits string) (*Key, error) {
 	return Read(path)
 }
 
-// A rotation from key a to key b changes the key file in steps: a, then a and b, then b and a, then
-// b. Two processes can connect to each other if their files are at most one step apart.
+// A rotation from key a to key b takes the key file through four steps: [a], [a, b], [b, a] and
+// [b]. Two processes can connect to each other if their files are at most one step apart.
 func TestEachStepOfARotationWorksWithTheNext(t *testing.T) {
 	var steps []*Key
 	var paths []string

@@ -9,12 +9,12 @@ import (
 	"syscall"
 )
 
-// linkFile is the name of a symbolic link in a controller's state folder. It points to the
-// controller's key file, if that is not the default one.
+// linkFile is the name of a symbolic link in a controller's state folder. The link points to the
+// controller's key file. It exists only if the key file is not at the default path.
 const linkFile = "key-file"
 
-// FileOf returns the key file of the controller with this state folder: the last one passed to
-// Remember, or File in that folder.
+// FileOf returns the path of the key file for the controller with the given state folder. That is
+// the path last passed to Remember. The default is the file named File in the state folder.
 func FileOf(state string) string {
 	if path, err := os.Readlink(filepath.Join(state, linkFile)); err == nil {
 		return path
@@ -22,8 +22,8 @@ func FileOf(state string) string {
 	return filepath.Join(state, File)
 }
 
-// Remember makes FileOf return path, so that later commands need no --key-file. Both paths must be
-// absolute.
+// Remember makes FileOf(state) return path, so that later commands need no --key-file. Both state
+// and path must be absolute.
 func Remember(state, path string) error {
 	if FileOf(state) == path {
 		return nil
@@ -38,9 +38,10 @@ func Remember(state, path string) error {
 	return os.Symlink(path, link)
 }
 
-// MakePrivate sets the mode of a key file to 0600 if it belongs to this user and others can read it,
-// as they can after "openssl rand -hex 32 >FILE". It returns the previous mode if it changed it. In
-// all other cases it leaves the file as it is, and Read decides whether to accept it.
+// MakePrivate sets the mode of a key file to 0600 if the file belongs to this user and other users
+// can read it. For example, "openssl rand -hex 32 >FILE" creates such a file. If MakePrivate
+// changes the mode, it returns the previous mode and true. Otherwise the file stays as it is, and
+// Read decides whether to accept it.
 func MakePrivate(path string) (was fs.FileMode, changed bool) {
 	f, err := os.Open(path)
 	if err != nil {
@@ -55,7 +56,8 @@ func MakePrivate(path string) (was fs.FileMode, changed bool) {
 	if was&0o077 == 0 || was&0o002 != 0 { // any user may have replaced the key in a world-writable file
 		return 0, false
 	}
-	// A wrong --key-file must not change the mode of an unrelated file.
+	// Check that the file contains a key, so that a mistake in --key-file does not change the mode
+	// of an unrelated file.
 	text, err := io.ReadAll(io.LimitReader(f, maxFileBytes))
 	if err == nil {
 		_, err = parseLines(text)

@@ -1,9 +1,10 @@
-// Package key derives the nodes' shared secrets from one 32-byte key: certificates for
-// TLS, keys for their packets, and the passwords of clients. A process that has the
-// key is a node; there are no certificates to issue, renew or revoke.
+// Package key derives the nodes' shared secrets from one 32-byte key. These secrets are the TLS
+// certificates, the keys that protect packets between nodes, and the passwords of clients. Any
+// process that has the key is trusted as a node, so an operator has no certificates to issue, renew
+// or revoke.
 //
 // A key file may have a second key, which a process accepts from others but does not use itself.
-// With it, a running cluster can change its key (TestEachStepOfARotationWorksWithTheNext).
+// This lets a running cluster change to a new key (TestEachStepOfARotationWorksWithTheNext).
 //
 // Invariants: the same key leads to the same CA certificate everywhere
 // (TestAKeyGivesOneCertificate). Certificates are verified without the clock, so nodes accept
@@ -52,9 +53,9 @@ type Key struct {
 	signer *ecdsa.PrivateKey
 	ca     *x509.Certificate
 	// remote and local are TLS configurations with this process's certificate. Each is used both to
-	// dial and to accept. With remote, a connection stays encrypted. local is for connections
-	// within one machine: it lets them switch to plain text after the greeting, the first message
-	// that a node sends after the TLS handshake (see Greeted).
+	// dial and to accept. A connection that uses remote stays encrypted. A connection within one
+	// machine can use local, which allows a switch to plain text after the greeting. The greeting
+	// is the first message that a node sends after the TLS handshake (see Greeted).
 	remote, local *tls.Config
 }
 
@@ -114,7 +115,8 @@ func read(path string) (secrets [][Bytes]byte, err error) {
 	return secrets, nil
 }
 
-// CreateCommand returns the shell command that creates a key file, in quotes.
+// CreateCommand returns the shell command that creates a key file. The command is enclosed in
+// double quotes, for use in messages.
 func CreateCommand(path string) string {
 	return fmt.Sprintf("\"(umask 077; openssl rand -hex 32 >%s)\"", shellWord(path))
 }
@@ -180,9 +182,9 @@ func readOrCreate(path string, link func(old, new string) error) (k *Key, create
 	return k, created, err
 }
 
-// Restore writes the keys to their file again if the file is missing, and reports whether it did. If
-// a node that reads the file could not connect to nodes that have k, Restore returns an error and
-// leaves the file unchanged.
+// Restore writes the keys of k to the key file at path if that file is missing, and reports whether
+// it did. An existing file is never changed. Restore returns an error if a node started with the
+// existing file could not connect to the nodes that use k.
 func (k *Key) Restore(path string) (restored bool, err error) {
 	now, err := Read(path)
 	switch {
@@ -210,7 +212,7 @@ func write(path string, text []byte, publish func(old, new string) error) error 
 	if err := os.MkdirAll(dir, 0o755); err != nil {
 		return err
 	}
-	f, err := os.CreateTemp(dir, filepath.Base(path)+".*.tmp") // mode 0600
+	f, err := os.CreateTemp(dir, filepath.Base(path)+".*.tmp") // CreateTemp gives the file mode 0600
 	if err != nil {
 		return err
 	}
@@ -241,7 +243,8 @@ func (k *Key) All() []*Key {
 	return []*Key{k, k.second}
 }
 
-// DeriveSecond is like Derive for the second key of the file. It returns nil if there is none.
+// DeriveSecond is like Derive, but uses the second key of the key file. It returns nil if there is
+// no second key.
 func (k *Key) DeriveSecond(clusterID, purpose string) []byte {
 	if k.second == nil {
 		return nil
@@ -264,8 +267,8 @@ func (k *Key) derive(salt, purpose string, n int) []byte {
 	return b
 }
 
-// Password returns the password of a client for the controller and the nodes: 32 hexadecimal
-// digits.
+// Password returns the password with which the named client logs in to the controller and the
+// nodes. It has 32 hexadecimal digits.
 func (k *Key) Password(name string) string {
 	mac := hmac.New(sha256.New, k.derive("", "passwords", sha256.Size))
 	mac.Write([]byte(name))
@@ -286,18 +289,18 @@ func (k *Key) ID() string {
 	return strings.Join(ids, ",")
 }
 
-// WorksWith reports whether this process can connect to one whose Key has the given ID. Each must
-// accept the key that the other uses.
+// WorksWith reports whether this process can connect to another process whose Key has the given ID.
+// That requires each of the two processes to accept the key that the other uses.
 func (k *Key) WorksWith(id string) bool {
 	ours, theirs := strings.Split(k.ID(), ","), strings.Split(id, ",")
 	return slices.Contains(ours, theirs[0]) && slices.Contains(theirs, ours[0])
 }
 
-// String implements fmt.Stringer without the value.
+// String implements fmt.Stringer. It does not reveal the key.
 func (*Key) String() string { return "(key)" }
 
-// GoString implements fmt.GoStringer without the value.
+// GoString implements fmt.GoStringer. It does not reveal the key.
 func (*Key) GoString() string { return "(key)" }
 
-// LogValue implements slog.LogValuer without the value.
+// LogValue implements slog.LogValuer. It does not reveal the key.
 func (*Key) LogValue() slog.Value { return slog.StringValue("(key)") }

@@ -30,7 +30,8 @@ func newKey(t testing.TB, first byte) *Key {
 	return k
 }
 
-// Every machine computes the same CA, also when built with another version of Go.
+// Every machine computes the same CA certificate from a key, even if its program was built with
+// another version of Go.
 func TestAKeyGivesOneCertificate(t *testing.T) {
 	k := newKey(t, 7)
 	for range 2 {
@@ -166,7 +167,8 @@ func TestKeyFileWithoutHardLinks(t *testing.T) {
 	}
 }
 
-// Users paste the commands into a shell, so unusual characters in the path must be quoted.
+// Errors about a key file suggest commands that users paste into a shell. A path with unusual
+// characters must therefore be quoted in these commands.
 func TestCommandsQuoteThePath(t *testing.T) {
 	for _, name := range []string{"key", "w [1] 100%d", "it's", "$HOME `x`"} {
 		dir := filepath.Join(t.TempDir(), name)
@@ -190,8 +192,8 @@ func TestCommandsQuoteThePath(t *testing.T) {
 	}
 }
 
-// runAdvice finds word in the text of err, and runs the shell command that follows it in double
-// quotes.
+// runAdvice runs the shell command that err suggests. In the text of err, the command comes right
+// after word and is enclosed in double quotes.
 func runAdvice(t *testing.T, err error, word string) {
 	t.Helper()
 	_, advice, _ := strings.Cut(fmt.Sprint(err), word+`"`)
@@ -277,12 +279,13 @@ type elsewhere struct{ net.Conn }
 
 func (elsewhere) RemoteAddr() net.Addr { return &net.TCPAddr{IP: net.IPv4(192, 0, 2, 1), Port: 1} }
 
-// Encryption ends after the greeting only if both sides see loopback addresses. One side is not
-// enough, because its peer may be a local proxy for a remote node.
+// The greeting is the first message after the TLS handshake. Encryption ends after the greeting
+// only if both sides see loopback addresses. It is not enough that one side sees them, because that
+// side may be connected to a local proxy for a remote node.
 func TestEncryptionEndsWithTheGreetingOnLoopback(t *testing.T) {
 	for _, test := range []struct {
 		name      string
-		near, far bool // whether that side sees the peer as remote
+		near, far bool // whether the dialler (near) and the acceptor (far) see a remote peer
 		plain     bool
 	}{
 		{"one machine", false, false, true},
@@ -351,8 +354,9 @@ func TestUnknownClients(t *testing.T) {
 	}
 }
 
-// One certificate is created in the year 2000, the other today. Both are valid today and in
-// 2110.
+// Two nodes accept each other's certificates although one was created in the year 2000 and the
+// other today. The test connects them twice: with the clock of synctest, which starts in 2000 and
+// is advanced to about 2110, and with the real clock.
 func TestClocksYearsApart(t *testing.T) {
 	today := newKey(t, 1)
 	var old *Key

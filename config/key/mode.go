@@ -5,8 +5,9 @@ import (
 	"io/fs"
 )
 
-// checkMode returns an error if other users can access a key file. Root may give a file to the
-// process of another user by making it readable for a group, which is how Kubernetes mounts a Secret.
+// checkMode returns an error if other users can access a key file. There is one exception: if the
+// file belongs to root and this process does not run as root, the file's group may read it. That is
+// how Kubernetes gives a process access to a mounted Secret.
 func checkMode(path string, mode fs.FileMode, owner, user int) error {
 	if owner == 0 && user != 0 {
 		if mode&0o037 != 0 {

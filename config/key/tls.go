@@ -19,19 +19,21 @@ import (
 )
 
 // peerName is the name in the certificate of every node. Certificates need no individual names,
-// because nodes identify themselves after the handshake. They contain no addresses, because those
-// may change.
+// because nodes identify themselves after the handshake. The certificates contain no addresses
+// either, because a node's address may change.
 const peerName = "node.wiber"
 
 // The protocols for ALPN.
 const (
 	protocol = "wiber/1"
-	// protocolGreeting is for connections within one machine: only the greeting is encrypted.
+	// protocolGreeting is for connections within one machine. Only the first message (the greeting)
+	// and its answer are encrypted.
 	protocolGreeting = "wiber/1 greeting"
 )
 
-// Certificates are valid at any time that a clock may show. Processes with the key also verify them
-// with a fixed time, so that a wrong clock cannot disconnect a node.
+// Certificates are valid at any time that a clock may show. In addition, processes that have the
+// key verify certificates as of the fixed time checkedAt, so that a wrong clock cannot disconnect a
+// node.
 var (
 	validFrom  = time.Date(1970, 1, 1, 0, 0, 0, 0, time.UTC)
 	validUntil = time.Date(9999, 12, 31, 23, 59, 59, 0, time.UTC)
@@ -50,7 +52,9 @@ func (k *Key) authority() (*ecdsa.PrivateKey, *x509.Certificate, error) {
 		return nil, nil, err
 	}
 	id := sha256.Sum256(public)
-	serial := new(big.Int).SetBytes(id[20:]) // Firefox refuses two CAs with the same name and serial number
+	// The serial number depends on the key, because all our CAs have the same name, and Firefox
+	// refuses two CAs with the same name and serial number.
+	serial := new(big.Int).SetBytes(id[20:])
 	template := &x509.Certificate{
 		SerialNumber: serial, Subject: pkix.Name{CommonName: "Wiber"}, SubjectKeyId: id[:20],
 		NotBefore: validFrom, NotAfter: validUntil,
@@ -72,7 +76,7 @@ func (k *Key) sign(template *x509.Certificate) (tls.Certificate, error) {
 	}
 	template.NotBefore, template.NotAfter = validFrom, validUntil
 	template.KeyUsage = x509.KeyUsageDigitalSignature
-	der, err := x509.CreateCertificate(rand.Reader, template, k.ca, &private.PublicKey, k.signer) // chooses a random serial number
+	der, err := x509.CreateCertificate(rand.Reader, template, k.ca, &private.PublicKey, k.signer) // CreateCertificate chooses a random serial number
 	return tls.Certificate{Certificate: [][]byte{der}, PrivateKey: private}, err
 }
 
@@ -110,7 +114,7 @@ var ErrOtherKey = errors.New("it has a different key: start all nodes with the s
 // Conn is an authenticated connection between two nodes.
 type Conn struct {
 	*tls.Conn
-	first []byte // read by First, but not yet by Read
+	first []byte // the byte that First has read, until Read returns it
 }
 
 // Client starts TLS on a dialled connection and checks that the other side has the key. If greeting
@@ -176,7 +180,8 @@ func Greeted(c net.Conn) net.Conn {
 	return c
 }
 
-// First returns the first byte that the other side sends. Read returns this byte as well.
+// First returns the first byte that the other side sends. It does not consume the byte: the next
+// Read returns it again.
 func (c *Conn) First() (byte, error) {
 	var b [1]byte
 	if _, err := c.Conn.Read(b[:]); err != nil {
@@ -196,6 +201,6 @@ func (c *Conn) Read(b []byte) (int, error) {
 	return c.Conn.Read(b)
 }
 
-// Close closes the connection without a TLS alert. tls.Conn would wait up to 5 s to send it if
-// the other side does not read.
+// Close closes the connection without sending a TLS alert. If the other side does not read,
+// tls.Conn.Close would wait up to 5 s to send the alert.
 func (c *Conn) Close() error { return c.NetConn().Close() }

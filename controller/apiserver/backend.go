@@ -16,10 +16,10 @@ var ErrElsewhere = errors.New("the node is on another machine")
 
 // Backend executes the requests. Package controller implements it.
 //
-// All methods may be called concurrently. An error meant for the client is or wraps a
-// *v1alpha1.Status; any other error is internal. The cluster name may be empty if there is only one
-// cluster. An action returns when it is complete. If ctx ends first, the method returns and the
-// action continues in the background.
+// All methods may be called concurrently. An error meant for the client is a *v1alpha1.Status or
+// wraps one; any other error is internal. The cluster name may be empty if there is only one
+// cluster. A method that performs an action, such as Start or Stop, returns when the action is
+// complete. If ctx ends first, the method returns early and the action continues in the background.
 type Backend interface {
 	// NodeStates returns the nodes of one cluster, or of all, sorted by id.
 	NodeStates(cluster string) ([]NodeState, error)
@@ -29,43 +29,48 @@ type Backend interface {
 	// StopAll stops all nodes, and returns when their processes have exited.
 	StopAll(ctx context.Context, cluster string) error
 	// Shutdown stops all nodes and makes the controller exit soon afterwards. The next controller
-	// starts the nodes again. With purge, Shutdown also removes their data folders.
+	// starts the nodes again. If purge is set, Shutdown also removes the data folders of the nodes.
 	Shutdown(ctx context.Context, purge bool) (Shutdown, error)
 
-	// Kill sends a signal. If the signal ends a process, Kill returns when it has exited; the
-	// controller then restarts it.
+	// Kill sends a signal to a node's process. If it is a terminating signal, Kill returns when the
+	// process has exited, and the controller then restarts the node.
 	Kill(ctx context.Context, cluster, id string, sig syscall.Signal) error
-	// Hold sends a terminating signal like Kill, and keeps the node down for d. If d is 0, the node
-	// stays down until Start or Restart. The node may already be down.
+	// Hold sends a terminating signal like Kill, and then keeps the node down for the duration d.
+	// If d is 0, the node stays down until Start or Restart. Hold also works for a node that is
+	// already down.
 	Hold(ctx context.Context, cluster, id string, sig syscall.Signal, d time.Duration) error
-	// Restart drains and stops the node, starts it again, and then waits as Start does. Restart and
-	// Stop fail if the cluster would lose its quorum, unless forced.
+	// Restart drains and stops the node, starts it again, and then waits as Start does. Unless
+	// force is set, Restart and Stop fail if the cluster would lose its quorum.
 	Restart(ctx context.Context, cluster, id string, force bool) error
-	// Stop returns when the process has exited. The node stays stopped until Start.
+	// Stop stops the node, and returns when its process has exited. The node stays stopped until
+	// Start.
 	Stop(ctx context.Context, cluster, id string, force bool) error
-	// Start returns when the node is ready. If the process exits first, it returns a Conflict with
-	// the reason. It stops waiting and returns nil after a minute, or if the node cannot become
-	// ready because too few nodes are running or its disk is full.
+	// Start starts the node, and returns when it is ready. If the process exits first, Start
+	// returns a Conflict error with the reason for the exit. Start also returns nil, although the
+	// node is not ready, in three cases: a minute has passed, too few nodes are running for the
+	// node to become ready, or the node's disk is full.
 	Start(ctx context.Context, cluster, id string) error
 
 	// Clusters returns all clusters, or only the named one.
 	Clusters(name string) (v1alpha1.ClusterList, error)
 	Cluster(name string) (*v1alpha1.Cluster, error)
-	// PutCluster creates a cluster or replaces its spec. The object is complete and valid.
+	// PutCluster creates a cluster or replaces its spec. The caller has already filled in the
+	// defaults of c and validated it.
 	PutCluster(c *v1alpha1.Cluster, dryRun bool) (Put, error)
-	// DeleteCluster stops the nodes, deletes the cluster and, with purge, its data. The warnings say
-	// which folders were not deleted, and why.
+	// DeleteCluster stops the nodes and deletes the cluster. If purge is set, it also deletes the
+	// cluster's data. The warnings say which folders were not deleted, and why.
 	DeleteCluster(ctx context.Context, name string, purge, dryRun bool) (warnings []string, err error)
-	// Exchange merges another controller's copy of a cluster, and returns this controller's previous
-	// copy.
+	// Exchange merges another controller's copy of a cluster into this controller's copy. It
+	// returns this controller's copy as it was before the merge.
 	Exchange(name string, theirs v1alpha1.Shared) (Exchange, error)
 
-	// Unsaved returns a warning if there are changes that cannot be saved because the disk is full.
-	// Such changes are lost when the controller exits. If there are none, it returns "".
+	// Unsaved returns a warning if the controller has changes that it cannot save, for example
+	// because the disk is full. Such changes are lost when the controller exits. If everything is
+	// saved, Unsaved returns "".
 	Unsaved() string
 
-	// Messages returns the client for the messages of a cluster. The caller must call release when
-	// it no longer needs the client.
+	// Messages returns a client with which to publish and read the messages of a cluster. The
+	// caller must call release when it no longer needs the client.
 	Messages(cluster string) (c *client.Client, release func(), err error)
 	// NodeAddr returns the address of a node's HTTP server.
 	NodeAddr(cluster, id string) (string, error)
@@ -73,24 +78,25 @@ type Backend interface {
 	Nodes(cluster string) (v1alpha1.NodeList, error)
 	Node(cluster, name string) (*v1alpha1.Node, error)
 
-	// Throughput returns the messages per second of a cluster since a time.
+	// Throughput returns how many messages a cluster stored in each second since the given time.
 	Throughput(cluster string, since time.Time) (Throughput, error)
 
-	// NodeLog returns the log file of the node's current or last process. It may not exist yet.
-	// For a node on another machine, the error is ErrElsewhere.
+	// NodeLog returns the path of the log file of the node's current or last process. The file may
+	// not exist yet. For a node on another machine, the error is ErrElsewhere.
 	NodeLog(cluster, id string) (path string, err error)
-	// NodeRuns reports whether a node has a process. It waits for a start that is in progress.
+	// NodeRuns reports whether a node has a process. If the node is just being started, NodeRuns
+	// first waits for the start to succeed or fail.
 	NodeRuns(ctx context.Context, cluster, id string) (bool, error)
 
 	// Watch watches objects of one kind: clusters, nodes, topics or events.
 	Watch(ctx context.Context, o WatchOptions) (Watch, error)
 
 	// Events returns the events of one cluster, or of all, sorted by the time when they last
-	// happened. If object has a kind, only its events are returned.
+	// happened. If object.Kind is set, only the events about that object are returned.
 	Events(cluster string, object v1alpha1.ObjectReference) (v1alpha1.EventList, error)
 	Event(cluster, name string) (*v1alpha1.Event, error)
 
-	// Metrics returns the counters since the controller started.
+	// Metrics returns the controller's counters, which start at zero when the controller starts.
 	Metrics() Metrics
 
 	Topics(ctx context.Context, cluster string) (v1alpha1.TopicList, error)
@@ -134,7 +140,7 @@ type Throughput struct {
 
 // Shutdown is the response of /cluster/shutdown.
 type Shutdown struct {
-	// Identity is the controller's process, which exits now.
+	// Identity identifies the controller's process, which is about to exit.
 	proc.Identity
 	// Stopped are the nodes that were stopped, as "cluster/node".
 	Stopped []string `json:"stopped"`
@@ -151,6 +157,6 @@ type Put struct {
 	Object v1alpha1.Object
 	// Result is "created", "configured" or "unchanged".
 	Result string
-	// Warnings are for the user.
+	// Warnings are shown to the user. They are sent in the Warning headers of the response.
 	Warnings []string
 }

@@ -35,8 +35,9 @@ func (s *Server) throughput(r *http.Request) (any, error) {
 	return s.back.Throughput(cluster(r), since)
 }
 
-// timeParam parses a parameter that is either a time or a duration before now. It returns the zero
-// time if the parameter is absent.
+// timeParam parses a query parameter that gives a time. The value is either a timestamp, or a
+// duration such as 5m, which means that long ago. timeParam returns the zero time if the parameter
+// is absent.
 func (s *Server) timeParam(r *http.Request, name string) (t time.Time, err error) {
 	q := r.URL.Query()
 	if !q.Has(name) {
@@ -48,8 +49,8 @@ func (s *Server) timeParam(r *http.Request, name string) (t time.Time, err error
 	return t, nil
 }
 
-// acting returns the handler of an action. When the action is complete, the handler responds with
-// the state of the nodes.
+// acting returns a handler that performs an action, such as stopping a node, by calling do. When
+// the action is complete, the handler responds with the state of the nodes.
 func (s *Server) acting(do func(*http.Request) error) web.Handler {
 	return func(w http.ResponseWriter, r *http.Request) error {
 		web.AllowTime(w, actTimeout)
@@ -63,8 +64,8 @@ func (s *Server) acting(do func(*http.Request) error) web.Handler {
 	}
 }
 
-// warnUnsaved adds a warning to the response of a request that has changed an object, if the
-// change cannot be saved.
+// warnUnsaved adds a warning to the response if the controller cannot save its state. Handlers call
+// it after they have changed an object, because the change may be lost.
 func (s *Server) warnUnsaved(w http.ResponseWriter) {
 	if warning := s.back.Unsaved(); warning != "" {
 		warn(w, []string{warning})
@@ -124,7 +125,8 @@ func holdTime(r *http.Request) (time.Duration, error) {
 	return d, nil
 }
 
-// forced adapts an action on a node so that it gets its arguments, including force, from a request.
+// forced turns an action on a node into a function that takes an HTTP request. That function reads
+// the cluster, the node's id and the force flag from the request, and passes them to do.
 func forced(do func(ctx context.Context, cluster, id string, force bool) error) func(*http.Request) error {
 	return func(r *http.Request) error {
 		force, err := web.Flag(r, "force")

@@ -21,9 +21,10 @@ const (
 	headerTimeout = 10 * time.Second
 )
 
-// nodeDialer has short timeouts, so that a connection fails within seconds when the machine of a
-// node is gone. The controller can then reconnect, and a client that follows the node's log gets new
-// lines when the node returns.
+// nodeDialer has a short connect timeout and frequent keep-alives, so that a connection fails
+// within seconds when the machine of a node is gone. This matters when a client follows the node's
+// log: the controller must notice the failure and reconnect, or the client would get no new lines
+// after the node returns.
 var nodeDialer = net.Dialer{
 	Timeout:         3 * time.Second,
 	KeepAliveConfig: net.KeepAliveConfig{Enable: true, Idle: 3 * time.Second, Interval: time.Second, Count: 3},
@@ -46,8 +47,9 @@ func (s *Server) routeNodes(mux *web.Mux, o Options) {
 	})
 }
 
-// forward passes a GET to the node's HTTP server. Changes must go through the controller, which
-// knows about other operations on the node.
+// forward passes a GET or HEAD request to the node's HTTP server. It refuses other methods: changes
+// must be made through the controller's own API, because the controller knows which other
+// operations on the node are in progress.
 func (s *Server) forward(w http.ResponseWriter, r *http.Request, transport http.RoundTripper) error {
 	if web.MayChange(r) {
 		w.Header().Set("Allow", "GET, HEAD")
@@ -75,12 +77,14 @@ func (s *Server) forward(w http.ResponseWriter, r *http.Request, transport http.
 			q := p.In.URL.Query()
 			q.Del("cluster")
 			p.Out.URL.RawQuery = q.Encode()
-			for _, name := range []string{"Origin", "Authorization", "Cookie"} { // meant for the controller, not the node
+			// These headers of the client are meant for the controller, not for the node.
+			for _, name := range []string{"Origin", "Authorization", "Cookie"} {
 				p.Out.Header.Del(name)
 			}
 		},
 		ModifyResponse: func(resp *http.Response) error {
-			for _, name := range []string{"Server", "Cache-Control", "X-Content-Type-Options"} { // the controller has already set these
+			// The controller has already set these headers, so the node's would be duplicates.
+			for _, name := range []string{"Server", "Cache-Control", "X-Content-Type-Options"} {
 				resp.Header.Del(name)
 			}
 			return nil

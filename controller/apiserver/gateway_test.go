@@ -11,7 +11,9 @@ import (
 	"testing"
 )
 
-// GET requests are forwarded to nodes, after the same checks as all requests. Others are refused.
+// A GET request below /nodes/{id}/ is forwarded to the node, if it passes the access checks that
+// apply to every request. Requests that could change something, and requests for streams, are
+// refused.
 func TestGetRequestsAreForwardedToNodes(t *testing.T) {
 	node := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if r.Header.Get("Origin") != "" || !strings.HasPrefix(r.Host, "127.0.0.1:") {
@@ -83,7 +85,8 @@ func TestGetRequestsAreForwardedToNodes(t *testing.T) {
 	}
 }
 
-// silentNode fails like an http.Transport whose ResponseHeaderTimeout has passed.
+// silentNode stands for a node that never answers. It returns the same kind of error as an
+// http.Transport whose ResponseHeaderTimeout has passed.
 type silentNode struct{}
 
 func (silentNode) RoundTrip(*http.Request) (*http.Response, error) {

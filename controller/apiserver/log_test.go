@@ -10,7 +10,8 @@ import (
 	"testing"
 )
 
-// Repeated internal errors are logged once.
+// If many requests fail with the same internal error, the error is logged only once, so that
+// clients cannot flood the log.
 func TestRepeatedErrorsAreLoggedOnce(t *testing.T) {
 	var logged bytes.Buffer
 	h := handlerOf(Options{Backend: &fakeBackend{err: errors.New("disk of cheese")}, Logger: slog.New(slog.NewTextHandler(&logged, nil))})

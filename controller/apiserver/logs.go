@@ -18,18 +18,20 @@ import (
 )
 
 const (
-	// existsEvery is how often a stream without new lines checks that the node still exists.
+	// existsEvery is how often the server checks that a node still exists, while a client follows
+	// the node's log and no new lines arrive.
 	existsEvery = 2 * time.Second
-	// renameTimeout is how long a request waits for the log file of a running node to reappear,
-	// after another program has renamed it (see awaitLog).
+	// renameTimeout is how long a request waits for a running node to create its log file again,
+	// after another program has renamed the file (see awaitLog).
 	renameTimeout = 2 * time.Second
 )
 
-// NodeDeletedLine is the last line that a client gets if a node is deleted while the client follows
-// its log.
+// NodeDeletedLine is the last line that a client gets if it is following the log of a node and the
+// node is deleted.
 const NodeDeletedLine = "--- the node was deleted ---"
 
-// lineSource is the log of a node: a *proc.LogReader, or a *remoteLog.
+// lineSource reads the log of a node. It is a *proc.LogReader for a node on this machine, and a
+// *remoteLog for a node on another machine.
 type lineSource interface {
 	Next(context.Context) ([]byte, error)
 	Close() error
@@ -40,7 +42,7 @@ func (s *Server) routeLogs(mux *web.Mux) {
 	mux.Route("/nodes/{id}/logs/incarnations", web.Get(reading(s.logRuns)))
 }
 
-// logRuns returns the incarnations of a node that have a log, newest first.
+// logRuns lists the incarnations (starts) of a node for which a log exists, newest first.
 func (s *Server) logRuns(r *http.Request) (any, error) {
 	id := r.PathValue("id")
 	path, err := s.back.NodeLog(cluster(r), id)
@@ -57,8 +59,9 @@ func (s *Server) logRuns(r *http.Request) (any, error) {
 	return list, nil
 }
 
-// logs sends the lines of a node's log as plain text, or as text frames with whole lines. The
-// controller's own lines, for example when a new incarnation begins, start with "--- ".
+// logs sends the lines of a node's log. Over HTTP it sends plain text. Over a WebSocket it sends
+// text frames, each with whole lines. Lines that the controller inserts, for example to mark a
+// restart of the node, start with "--- ".
 func (s *Server) logs(w http.ResponseWriter, r *http.Request) error {
 	o, err := proc.ParseLogOptions(r, s.clock)
 	if err != nil {
@@ -74,7 +77,8 @@ func (s *Server) logs(w http.ResponseWriter, r *http.Request) error {
 	})
 }
 
-// findLog opens the log file of a node, or asks the node for it if the node is elsewhere.
+// findLog opens the log file of a node. If the node is on another machine, findLog requests the log
+// from the node instead.
 func (s *Server) findLog(r *http.Request, o proc.LogOptions) (lineSource, error) {
 	id := r.PathValue("id")
 	path, err := s.back.NodeLog(cluster(r), id)
@@ -94,10 +98,13 @@ func (s *Server) findLog(r *http.Request, o proc.LogOptions) (lineSource, error)
 	return log, nil
 }
 
-// openLog opens the log that the request asks for. previous=true selects the last process that has
-// exited: the newest log if the node is down, and the one before it if the node is running. openLog
-// opens the newest log first and only then asks whether the node is running. In the opposite order,
-// a start between the two steps would make it return the log of the new process.
+// openLog opens the log that the request asks for.
+//
+// The parameter previous=true selects the log of the last process that has exited. That is the
+// newest log if the node is down, and the log before the newest if the node is running. openLog
+// opens the newest log first, and only then asks whether the node is running. In the opposite
+// order, the node could start between the two steps, and openLog would return the log of the new
+// process.
 func (s *Server) openLog(r *http.Request, id, path string, o proc.LogOptions) (*proc.LogReader, error) {
 	s.awaitLog(r, id, path)
 	if r.URL.Query().Get("previous") != "true" {
@@ -119,9 +126,9 @@ func (s *Server) openLog(r *http.Request, id, path string, o proc.LogOptions) (*
 	return proc.ReadLog(path, o)
 }
 
-// awaitLog waits until a running node has a log file at path. If another program renames the file,
-// there is none at path for up to a second. A reader that did not wait would get the previous
-// process's log.
+// awaitLog waits until the log file at path exists, if the node is running. When another program
+// renames the file, the node needs up to a second to create a new one. A reader that did not wait
+// for the new file would get the log of the previous process.
 func (s *Server) awaitLog(r *http.Request, id, path string) {
 	ctx, cancel := context.WithTimeout(r.Context(), renameTimeout)
 	defer cancel()
@@ -166,7 +173,8 @@ func (s *Server) sendLog(r *http.Request, st *web.Stream, log lineSource) (code 
 			return websocket.CloseInternalServerErr, "cannot read the log"
 		}
 		if st.Frames() {
-			lines = bytes.ToValidUTF8(lines, []byte("\uFFFD")) // otherwise a browser closes the connection
+			// A browser closes the connection if a text frame is not valid UTF-8.
+			lines = bytes.ToValidUTF8(lines, []byte("\uFFFD"))
 		}
 		if st.Send(lines) != nil {
 			return websocket.ClosePolicyViolation, "too slow"

@@ -22,7 +22,7 @@ import (
 )
 
 // logged creates the log files of a node that was started twice, and returns the path of the newer
-// one.
+// file.
 func logged(t *testing.T) (path string) {
 	t.Helper()
 	path = filepath.Join(t.TempDir(), "console.log")
@@ -31,7 +31,8 @@ func logged(t *testing.T) (path string) {
 	return path
 }
 
-// writeLog writes the log of a new incarnation.
+// writeLog does what a new start of a node does to the log: it begins a new file at path, keeping
+// the old one under another name, and writes text to the new file.
 func writeLog(t *testing.T, path, text string) {
 	t.Helper()
 	f, err := proc.OpenLog(path)
@@ -123,7 +124,10 @@ func TestTheLogOfARunningNodeIsNotThatOfThePreviousProcess(t *testing.T) {
 }
 
 func TestThePreviousLogIsThatOfAnEndedProcessDuringAStart(t *testing.T) {
-	for _, runs := range []bool{false, true} { // whether NodeRuns already sees the new process
+	// A new process opens its log while the request is calling NodeRuns. The variable runs says
+	// whether NodeRuns already sees that process. In both cases, the response must be the log of
+	// the process that has exited.
+	for _, runs := range []bool{false, true} {
 		f := &fakeBackend{log: logged(t), nodes: []NodeState{{ID: "n2", Running: runs}}}
 		f.looked = func() {
 			log, err := proc.OpenLog(f.log)
@@ -175,8 +179,8 @@ func TestMissingLogsAreNotFound(t *testing.T) {
 	}
 }
 
-// When the node restarts, a followed log continues with the output of the new process. It ends when
-// the controller shuts down.
+// When the node restarts, a client that follows its log gets the output of the new process. The
+// stream ends when the controller shuts down.
 func TestLogsAreFollowed(t *testing.T) {
 	both(t, func(t *testing.T, s *watchServer, how string) {
 		s.back.log = logged(t)
@@ -233,7 +237,8 @@ func TestLogsAreFollowed(t *testing.T) {
 	})
 }
 
-// A client that does not read a followed log is disconnected. Other clients are not delayed.
+// If a client follows a log but stops reading, it is disconnected. Until then, it does not delay
+// other clients that follow the same log.
 func TestALogClientThatDoesNotReadIsDisconnected(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		back := &fakeBackend{log: logged(t)}
@@ -260,7 +265,9 @@ func TestALogClientThatDoesNotReadIsDisconnected(t *testing.T) {
 		}
 		defer f.Close()
 		want := "three\n"
-		for i := range 9 { // 9 s, just before the client that does not read is disconnected
+		// Write one line per second for 9 s. That ends shortly before the client that does not read
+		// is disconnected.
+		for i := range 9 {
 			line := fmt.Sprintf("line %d\n", i)
 			want += line
 			if _, err := io.WriteString(f, line); err != nil {

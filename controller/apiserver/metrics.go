@@ -15,29 +15,31 @@ import (
 	"github.com/wiber/wiber/topics/web"
 )
 
-// Metrics are the controller's counters since its start.
+// Metrics are the controller's counters. They start at zero when the controller starts.
 type Metrics struct {
 	Version string
 	Passes  []PassMetrics
 	Events  []EventMetrics
 }
 
-// PassMetrics counts the reconciliations of one kind, "cluster" or "node".
+// PassMetrics counts the reconcile passes over one kind of object. Kind is "cluster" or "node".
 type PassMetrics struct {
 	Kind           string
 	Passes, Failed uint64
-	Time           time.Duration // total duration
+	Time           time.Duration // the total duration of these passes
 }
 
-// EventMetrics counts the events with one reason, including repeated ones.
+// EventMetrics counts the events that have the same type and reason. An event that repeats is
+// counted each time.
 type EventMetrics struct {
 	Type   v1alpha1.EventType
 	Reason string
 	Events uint64
 }
 
-// metrics holds the request metrics. All unknown paths and methods share one label value, which
-// bounds the number of series. docs/metrics.md lists all metrics.
+// metrics holds the metrics of HTTP requests. All unknown paths get the same label value, and so do
+// all unknown methods, so that clients cannot create an unlimited number of series. docs/metrics.md
+// lists all metrics.
 type metrics struct {
 	requests *prometheus.CounterVec
 	latency  *prometheus.HistogramVec
@@ -57,12 +59,13 @@ func newMetrics() *metrics {
 	}
 }
 
-// count wraps next so that requests are counted and timed, labeled with their pattern in mux.
+// count wraps next so that requests are counted and timed. The path label of a request is the
+// pattern in mux that matches the request.
 func (s *Server) count(mux *web.Mux, next http.Handler) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		path := mux.Pattern(r)
-		// For a CONNECT request, ServeMux may return a path that the client chose instead of a
-		// registered pattern. Using it as a label would allow an unlimited number of series.
+		// For a CONNECT request, ServeMux may return the client's own path instead of a registered
+		// pattern. If that path became a label, clients could create an unlimited number of series.
 		if path == "" || path == "/" || r.Method == http.MethodConnect {
 			path = "other"
 		}
@@ -80,8 +83,8 @@ func (s *Server) count(mux *web.Mux, next http.Handler) http.Handler {
 	})
 }
 
-// counted is a ResponseWriter that remembers the status. It passes Flush and Hijack on to the
-// wrapped writer.
+// counted is a ResponseWriter that remembers the status code of the response. It passes Flush and
+// Hijack on to the wrapped writer.
 type counted struct {
 	http.ResponseWriter
 	status int
@@ -103,10 +106,11 @@ func (c *counted) Write(b []byte) (int, error) {
 	return c.ResponseWriter.Write(b)
 }
 
-// Unwrap is for http.ResponseController.
+// Unwrap lets an http.ResponseController reach the wrapped writer.
 func (c *counted) Unwrap() http.ResponseWriter { return c.ResponseWriter }
 
-// FlushError is for http.ResponseController. If a handler flushes, its response counts as a stream.
+// FlushError is called by http.ResponseController to flush the response. A response that is flushed
+// is treated as a stream, whose duration is not measured.
 func (c *counted) FlushError() error {
 	c.stream = true
 	return http.NewResponseController(c.ResponseWriter).Flush()
@@ -123,7 +127,7 @@ func (c *counted) Hijack() (net.Conn, *bufio.ReadWriter, error) {
 	return conn, rw, err
 }
 
-// scrape reports the state of the controller.
+// scrape adds the metrics of the controller, its clusters and their nodes to out.
 func (s *Server) scrape(out web.Scrape) {
 	m := s.back.Metrics()
 	out.Gauge("wiber_controller_info", "Always 1; the label has the controller's version.", 1, "version", m.Version)

@@ -15,7 +15,7 @@ import (
 	"github.com/wiber/wiber/manifests/v1alpha1"
 )
 
-// scrape returns /metrics.
+// scrape returns the body of the response to GET /metrics.
 func (s *watchServer) scrape() string {
 	s.t.Helper()
 	status, text := s.ask("GET", "/metrics")
@@ -43,8 +43,8 @@ func (s *watchServer) ask(method, path string) (status int, body string) {
 	return resp.StatusCode, string(text)
 }
 
-// shows waits until /metrics has all of these lines. It has to wait because the server may count a
-// request only after the client has received the response.
+// shows waits until /metrics has all of these lines. Waiting is necessary because a client can
+// receive a response before the server has counted the request.
 func (s *watchServer) shows(lines ...string) {
 	s.t.Helper()
 	var text string
@@ -60,7 +60,8 @@ func (s *watchServer) shows(lines ...string) {
 	}
 }
 
-// ours returns the metrics without those of the Go runtime and the process.
+// ours returns only Wiber's own metrics in text, without the standard metrics of the Go runtime and
+// the process.
 func ours(text string) string {
 	return strings.Join(regexp.MustCompile(`(?m)^wiber_.*$`).FindAllString(text, -1), "\n")
 }
@@ -83,8 +84,9 @@ func TestRequestsAreCountedByThePatternOfTheirPath(t *testing.T) {
 	)
 }
 
-// For CONNECT requests, http.ServeMux may return a path that the client chose instead of a
-// registered pattern. That path must not become the value of a label.
+// For a CONNECT request, http.ServeMux may return the client's own path instead of a registered
+// pattern. That path must not become the value of a label, or clients could create an unlimited
+// number of series.
 func TestConnectIsCountedAsOther(t *testing.T) {
 	s := newWatchServer(t)
 	for _, path := range []string{"/nodes/zz1", "/nodes/zz2", "/nodes/%ff", "/topics"} {
@@ -120,7 +122,8 @@ func TestRefusedRequestsAreCounted(t *testing.T) {
 	s.shows(`wiber_controller_requests_total{method="GET",path="/cluster/nodes",status="403"} 1`)
 }
 
-// Streams are counted while they are open, but their duration is not measured.
+// An open stream is included in wiber_controller_streams, and a stream that has ended is counted as
+// a request. Its duration is not measured.
 func TestStreamsAreCountedAndNotTimed(t *testing.T) {
 	both(t, func(t *testing.T, s *watchServer, how string) {
 		c := s.dial(how, watchPath)
@@ -139,7 +142,8 @@ func TestStreamsAreCountedAndNotTimed(t *testing.T) {
 	})
 }
 
-// docs/metrics.md lists exactly the controller's metrics.
+// The controller's section of docs/metrics.md must list every metric that the controller has, and
+// no other.
 func TestAllMetricsAreDocumented(t *testing.T) {
 	s := newWatchServer(t)
 	cl := v1alpha1.NewCluster()
@@ -152,7 +156,7 @@ func TestAllMetricsAreDocumented(t *testing.T) {
 	s.back.objects = []v1alpha1.Node{
 		node("n1", v1alpha1.NodeStatus{Phase: v1alpha1.NodeRunning, Restarts: 2, Conditions: []v1alpha1.Condition{{Type: v1alpha1.NodeReady, Status: v1alpha1.ConditionTrue}}}),
 		node("n2", v1alpha1.NodeStatus{Phase: v1alpha1.NodeStopped, Reason: v1alpha1.NodeHeld}),
-		node("n3", v1alpha1.NodeStatus{}), // not observed yet
+		node("n3", v1alpha1.NodeStatus{}), // has no status yet, so it counts as Pending
 	}
 	s.back.metrics = Metrics{
 		Version: "v1",

@@ -76,7 +76,7 @@ func acceptsYAML(r *http.Request) bool {
 	return false
 }
 
-// answerYAML writes an object as wiberctl get -o yaml prints it.
+// answerYAML writes an object in the same format as "wiberctl get -o yaml" prints.
 func answerYAML(w http.ResponseWriter, o v1alpha1.Object) error {
 	var b bytes.Buffer
 	if err := manifests.EncodeYAML(&b, o); err != nil {
@@ -87,7 +87,8 @@ func answerYAML(w http.ResponseWriter, o v1alpha1.Object) error {
 	return nil
 }
 
-// object returns the object in the body of a PUT, whose name must match the one in the path.
+// object decodes the object in the body of a PUT request. The object's name must match the name in
+// the path.
 func (s *Server) object(w http.ResponseWriter, r *http.Request, kind string) (v1alpha1.Object, error) {
 	b, err := s.uploads.Read(w, r, manifests.MaxFileBytes)
 	if err != nil {
@@ -137,7 +138,8 @@ func (s *Server) putTopic(w http.ResponseWriter, r *http.Request) error {
 	})
 }
 
-// put passes the object of a PUT to write. The status is 201 for a new object.
+// put handles a PUT request: it decodes the object in the body and passes it to the function write.
+// The response has status 201 if the object was created, and 200 otherwise.
 func (s *Server) put(w http.ResponseWriter, r *http.Request, kind string, write func(o v1alpha1.Object, dry bool) (Put, error)) error {
 	dry, err := dryRun(r)
 	if err != nil {
@@ -160,7 +162,8 @@ func (s *Server) put(w http.ResponseWriter, r *http.Request, kind string, write 
 	return web.WriteJSON(w, status, put.Object)
 }
 
-// warn adds warnings for the user to the header.
+// warn adds a Warning header to the response for each of the warnings, which are meant for the
+// user.
 func warn(w http.ResponseWriter, warnings []string) {
 	for _, warning := range warnings {
 		w.Header().Add("Warning", "299 - "+strconv.Quote(strings.Map(printable, warning)))
@@ -219,8 +222,9 @@ func (s *Server) deleteTopic(w http.ResponseWriter, r *http.Request) error {
 	return web.WriteJSON(w, http.StatusOK, v1alpha1.NewSuccess(v1alpha1.KindTopic, name))
 }
 
-// topicName returns the topic name in the path, if it is valid. The name becomes part of a URL sent
-// to a node, where a name like a/../b would select a different topic.
+// topicName returns the topic name in the path, or a NotFound error if the name is invalid. The
+// check is needed because the name becomes part of a URL that is sent to a node. In that URL, a
+// name like a/../b would select a different topic.
 func topicName(r *http.Request) (string, error) {
 	name := r.PathValue("name")
 	if v1alpha1.CheckName(v1alpha1.KindTopic, name) != nil {

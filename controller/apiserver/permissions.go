@@ -8,11 +8,13 @@ import (
 	"github.com/wiber/wiber/manifests/v1alpha1"
 )
 
-// The controller logs in to nodes as admin, so their responses are not filtered. The controller must
-// therefore remove everything that its own client may not see.
+// The controller logs in to nodes as admin, so the nodes hide nothing in their responses. Before
+// the controller passes a response on to a client, it must therefore remove everything that this
+// client may not see.
 
-// restrict returns a response without the topics that the client may not read, and without their
-// events and offsets. It returns an error if v is a single object that the client may not see.
+// restrict returns the response v without what the client may not see: the topics that the client
+// may not read, the events about those topics, and the offsets of consumer groups in them. If v is
+// a single event or consumer group that the client may not see, restrict returns an error.
 func restrict(client access.Client, v any) (any, error) {
 	if client.IsAdmin() {
 		return v, nil
@@ -39,7 +41,8 @@ func restrict(client access.Client, v any) (any, error) {
 	return v, nil
 }
 
-// keep returns copies of the items for which ok returns true. ok may modify the copy.
+// keep calls ok with a copy of each item, and returns the copies for which ok returned true. ok may
+// modify the copy.
 func keep[T any](items []T, ok func(*T) bool) []T {
 	kept := []T{}
 	for _, item := range items {
@@ -57,7 +60,8 @@ func maySee(client access.Client, cluster string, o v1alpha1.ObjectReference) bo
 	return client.In(cluster).May(access.NeedAny, "")
 }
 
-// restrictWatch is restrict for the changes of objects of one kind.
+// restrictWatch does for the events of a watch what restrict does for a response: it removes those
+// that the client may not see. kind is the kind of the watched objects.
 func restrictWatch(client access.Client, kind string, events []v1alpha1.WatchEvent) []v1alpha1.WatchEvent {
 	if client.IsAdmin() || kind != v1alpha1.KindTopic && kind != v1alpha1.KindEvent {
 		return events

@@ -12,7 +12,9 @@ import (
 	"github.com/wiber/wiber/manifests/v1alpha1"
 )
 
-// secretive has the topics orders and secret, each with an event and a consumer group.
+// secretive is a fake backend with two topics, "orders" and "secret". Each topic has an event and a
+// consumer group. Only admin may read "secret", so that word must never appear in a response to
+// another client.
 type secretive struct{ *fakeBackend }
 
 func twoOf[T any](kind string, item func(meta v1alpha1.ObjectMeta) T) v1alpha1.List[T] {
@@ -70,8 +72,9 @@ func (w *oneBatch) Next(context.Context) (events []v1alpha1.WatchEvent, err erro
 	return events, err
 }
 
-// Each route requires the permission under which it is listed below. A route that is not listed must
-// be allowed only for admin.
+// Each route must require the permission under which it is listed below, and a route that is not
+// listed must be allowed only for admin. No response may reveal a topic that the client may not
+// read.
 func TestEveryPathChecksItsPermission(t *testing.T) {
 	want := map[string]access.Need{}
 	for need, routes := range map[access.Need][]string{

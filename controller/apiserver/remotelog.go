@@ -20,30 +20,33 @@ import (
 const (
 	// reconnectEvery is the pause between attempts to follow the log of a node that is down.
 	reconnectEvery = 250 * time.Millisecond
-	// remoteBlock is the size of the blocks in which the log of a node is passed on.
+	// remoteBlock is the size of the blocks in which a node's log is passed on to the client.
 	remoteBlock = 128 << 10
 )
 
-// markerPrefix begins the lines that the node did not log itself. They are inserted when the log is
-// read, for example to mark a restart.
+// markerPrefix is the prefix of marker lines. They are not in the log file: they are inserted when
+// the log is read, for example to mark a restart of the node.
 var markerPrefix = []byte("--- ")
 
-// remoteLog reads the log of a node on another machine from the node's /v1/logs. If the log is
-// followed, it reconnects when the node restarts and continues after the last line. It reads in a
-// goroutine of its own. Other goroutines may only receive from blockc, call cancel, and read err
-// after blockc is closed.
+// remoteLog reads the log of a node on another machine from the node's /v1/logs. If the client
+// follows the log, remoteLog reconnects after a restart of the node and continues after the last
+// line that it has passed on.
+//
+// remoteLog reads in a goroutine of its own. Other goroutines may do only three things: receive
+// from blockc, call cancel, and read err once blockc is closed.
 type remoteLog struct {
 	s           *Server
 	cluster, id string
 	query       url.Values
 
-	blockc chan []byte // closed at the end, after err is set
+	blockc chan []byte // blocks of lines; closed when reading has ended, after err is set
 	err    error
 	cancel context.CancelFunc
 
-	// last is the latest timestamp seen in the log so far. count is the number of lines passed on,
-	// starting with the first line that has this timestamp. After a reconnect the node sends those
-	// lines again, and skip is the number of them that still have to be dropped.
+	// These fields keep lines from being passed on twice. last is the latest timestamp seen in the
+	// log so far. count is the number of lines passed on, starting with the first line that has
+	// this timestamp. After a reconnect the node sends those lines again, and skip is the number of
+	// them that still have to be dropped.
 	last        time.Time
 	count, skip int
 }
@@ -69,7 +72,8 @@ func (s *Server) openRemoteLog(r *http.Request, o proc.LogOptions) (lineSource, 
 	return l, nil
 }
 
-// follow passes on the log until ctx ends.
+// follow sends the lines of the log to blockc until ctx ends. Whenever a request to the node ends
+// or fails, it makes a new one.
 func (l *remoteLog) follow(ctx context.Context) {
 	defer close(l.blockc)
 	ticker := l.s.clock.NewTicker(reconnectEvery)
@@ -79,7 +83,8 @@ func (l *remoteLog) follow(ctx context.Context) {
 		switch {
 		case err == nil:
 			reported = false
-			_ = l.copy(ctx, body) // after any error, the next request continues where this one ended
+			// The error does not matter: the next request continues where this one ended.
+			_ = l.copy(ctx, body)
 			l.resume()
 		case !reported && ctx.Err() == nil:
 			reported = true
@@ -93,7 +98,8 @@ func (l *remoteLog) follow(ctx context.Context) {
 	l.err = ctx.Err()
 }
 
-// resume changes the query so that the next request continues at the time of the last line.
+// resume changes the query so that the next request continues at the timestamp l.last. The node
+// will repeat the lines that have this timestamp, so resume also sets l.skip to drop them.
 func (l *remoteLog) resume() {
 	if l.last.IsZero() {
 		return
@@ -102,8 +108,8 @@ func (l *remoteLog) resume() {
 	l.skip = l.count
 }
 
-// copy passes on the new lines of a response, and closes it. It returns io.EOF if the response is
-// complete.
+// copy sends the new lines in the body of a response to blockc, and closes the body. It returns
+// io.EOF if it has read the whole body.
 func (l *remoteLog) copy(ctx context.Context, body io.ReadCloser) error {
 	defer body.Close()
 	lines := bufio.NewReaderSize(body, remoteBlock)
@@ -151,7 +157,8 @@ func (l *remoteLog) send(ctx context.Context, block []byte) {
 	}
 }
 
-// Next is like that of proc.LogReader.
+// Next returns the next block of lines, and waits for it if necessary. At the end of the log it
+// returns io.EOF, like proc.LogReader.Next.
 func (l *remoteLog) Next(ctx context.Context) ([]byte, error) {
 	select {
 	case block, ok := <-l.blockc:
@@ -164,7 +171,7 @@ func (l *remoteLog) Next(ctx context.Context) ([]byte, error) {
 	}
 }
 
-// Close returns when the goroutine has ended.
+// Close stops the goroutine that reads the log, and waits until it has ended.
 func (l *remoteLog) Close() error {
 	l.cancel()
 	for range l.blockc {
@@ -172,7 +179,7 @@ func (l *remoteLog) Close() error {
 	return nil
 }
 
-// remoteLogRuns is logRuns for a node on another machine.
+// remoteLogRuns asks a node on another machine for which of its incarnations (starts) a log exists.
 func (s *Server) remoteLogRuns(r *http.Request) (list []proc.Incarnation, err error) {
 	body, err := s.getLog(r.Context(), cluster(r), r.PathValue("id"), "/v1/logs/incarnations", nil)
 	if err != nil {
@@ -191,7 +198,8 @@ func (s *Server) getLog(ctx context.Context, cluster, id, path string, query url
 	}
 	host, _, _ := net.SplitHostPort(addr)
 	if n, err := s.back.Node(cluster, id); err == nil && n.Status.Phase == v1alpha1.NodeUnknown {
-		return nil, notResponding(id, host) // the request would only time out
+		// The node is known not to respond, so a request would only time out.
+		return nil, notResponding(id, host)
 	}
 	u := url.URL{Scheme: "http", Host: addr, Path: path, RawQuery: query.Encode()}
 	req, err := http.NewRequestWithContext(ctx, http.MethodGet, u.String(), nil)

@@ -1,12 +1,12 @@
-// Package apiserver is the controller's HTTP API: control of nodes, and objects in the style of
-// Kubernetes.
+// Package apiserver is the controller's HTTP API. It has paths that control the nodes, and paths
+// that read and write objects in the style of Kubernetes.
 //
 //	GET  / and /ui/…                              the web page
-//	GET  /healthz /readyz /metrics                the controller itself
-//	GET  /cluster/nodes /cluster/throughput       all nodes; messages per second
-//	POST /cluster/start /cluster/stop             all nodes
-//	POST /cluster/shutdown                        all nodes, then the controller
-//	POST /cluster/share                           between the controllers of several machines
+//	GET  /healthz /readyz /metrics                health and metrics of the controller itself
+//	GET  /cluster/nodes /cluster/throughput       the state of all nodes; the messages per second
+//	POST /cluster/start /cluster/stop             start or stop all nodes
+//	POST /cluster/shutdown                        stop all nodes, then the controller
+//	POST /cluster/share                           exchange copies of a cluster between controllers
 //	POST /cluster/node/{id}/{kill|restart|stop|start}
 //	GET | PUT | DELETE /apis/wiber.dev/v1alpha1/{clusters|nodes|topics}[/{name}]
 //	GET  /apis/wiber.dev/v1alpha1/events[/{name}] events; also at /events
@@ -14,15 +14,17 @@
 //	GET | DELETE …/groups[/{name}]                consumer groups
 //	POST …/groups/{name}/reset
 //	GET  /nodes/{id}/logs[/incarnations]          the log of a node
-//	     /topics …                                messages: package topics/gateway
+//	     /topics …                                publish and read messages (package topics/gateway)
 //	GET  /nodes/{id}/…                            forwarded to the node's HTTP server
 //
-// docs/http.md describes them with their parameters. Errors under /apis are a metav1.Status; elsewhere
-// they have the form of web.WriteError. Every request passes the Guard (config/access) first, and a
-// GET changes nothing. With ReadOnly every other method fails with 403.
+// docs/http.md describes these paths and their parameters. Under /apis, an error is sent as a
+// Kubernetes Status object (metav1.Status). On all other paths it is sent in the format of
+// web.WriteError. Every request is first checked by the Guard (package config/access). A GET or
+// HEAD request changes nothing. If Options.ReadOnly is set, all other methods fail with 403, except
+// on /cluster/share.
 //
-// Not here: what the requests do (Backend, implemented by package controller). Start reading at
-// Server.routes.
+// The work that a request asks for is not done in this package but by a Backend, which package
+// controller implements. Start reading at Server.routes.
 package apiserver
 
 import (
@@ -47,14 +49,16 @@ import (
 )
 
 const (
-	// ServerName is the Server header of every response, by which clients recognise the controller.
+	// ServerName is the value of the Server header in every response. Clients use it to recognise
+	// that they are talking to a controller.
 	ServerName = "wiber-controller"
 
 	apiPrefix = "/apis/" + v1alpha1.APIVersion + "/"
 
 	maxConnections = 4096
-	// actTimeout limits requests that wait for processes. It is longer than the longest grace
-	// period, after which a process is killed.
+	// actTimeout limits requests that wait for the processes of nodes to start or exit. A process
+	// that does not exit is killed after its grace period, so actTimeout is longer than the longest
+	// grace period that a spec may set.
 	actTimeout = time.Duration(v1alpha1.MaxTerminationGrace) + time.Minute
 	// askTimeout limits requests that wait for the response of a node.
 	askTimeout = 15 * time.Second
@@ -71,7 +75,8 @@ type Options struct {
 	TLS *tls.Config
 	// ReadOnly refuses every request that may change something.
 	ReadOnly bool
-	// Page answers "/" and the paths below ui.Prefix; nil for no page.
+	// Page serves the web page: "/" and the paths below ui.Prefix. If it is nil, there is no web
+	// page.
 	Page http.Handler
 	// Clock defaults to the system clock.
 	Clock timesvc.Clock
@@ -84,7 +89,7 @@ type Server struct {
 	back    Backend
 	guard   *access.Guard
 	clock   timesvc.Clock
-	log     *slog.Logger // rate-limited, because clients can trigger every message
+	log     *slog.Logger // rate-limited, so that clients cannot flood the log by causing errors
 	streams *web.Streams
 	uploads *web.Uploads
 	metrics *metrics
@@ -187,8 +192,8 @@ func badRequest(format string, args ...any) error {
 	return v1alpha1.NewStatus(v1alpha1.ReasonBadRequest, format, args...)
 }
 
-// stream responds with a stream and calls run to write to it. run returns the WebSocket close code
-// and reason.
+// stream opens a streaming response, over HTTP or a WebSocket, and calls run to write to it. The
+// code and the reason that run returns are used to close a WebSocket.
 func (s *Server) stream(w http.ResponseWriter, r *http.Request, contentType string, run func(*web.Stream) (code int, reason string)) error {
 	if r.Method == http.MethodHead {
 		return nil
@@ -206,7 +211,8 @@ func (s *Server) stream(w http.ResponseWriter, r *http.Request, contentType stri
 	return nil
 }
 
-// fail responds with an error: a Status under /apis, and the format of web.WriteError elsewhere.
+// fail responds with an error. Under /apis the error is sent as a v1alpha1.Status, and on all other
+// paths in the format of web.WriteError.
 func (s *Server) fail(w http.ResponseWriter, r *http.Request, err error) {
 	st := s.statusOf(r, err)
 	if !strings.HasPrefix(r.URL.Path, "/apis/") && r.URL.Path != "/apis" {
@@ -219,7 +225,7 @@ func (s *Server) fail(w http.ResponseWriter, r *http.Request, err error) {
 	if st.Reason == v1alpha1.ReasonServiceUnavailable {
 		w.Header().Set("Retry-After", "1")
 	}
-	_ = web.WriteJSON(w, int(st.Code), st) // plain values can always be encoded
+	_ = web.WriteJSON(w, int(st.Code), st) // encoding a Status cannot fail
 }
 
 // statusOf returns an error as a Status, and logs it if it is unexpected.

@@ -24,8 +24,9 @@ import (
 
 // fakeBackend records its calls, and returns what the test sets.
 type fakeBackend struct {
-	// The embedded Backend is nil. It stands in for the methods for consumer groups, which these
-	// tests never call. The test scripts of cmd/cli cover those requests.
+	// The embedded Backend is nil. It is there so that fakeBackend need not implement the methods
+	// for consumer groups, which these tests never call. The test scripts of cmd/cli cover the
+	// requests for consumer groups.
 	Backend
 
 	unsaved  string
@@ -41,7 +42,7 @@ type fakeBackend struct {
 	addr     string // HTTP address of every node
 	metrics  Metrics
 	clusters []v1alpha1.Cluster
-	objects  []v1alpha1.Node // returned for every cluster
+	objects  []v1alpha1.Node // what Nodes returns, for any cluster
 }
 
 func (f *fakeBackend) ask(format string, args ...any) error {
@@ -159,7 +160,7 @@ func (f *fakeBackend) DeleteTopic(_ context.Context, cluster, name string, allow
 
 const host = "127.0.0.1:8080"
 
-// handlerOf returns the API without a network.
+// handlerOf returns the HTTP handler of a new Server, so that a test can call it without a network.
 func handlerOf(o Options) http.Handler { return New(o).http.Handler }
 
 // request returns the response to one request.
@@ -251,7 +252,7 @@ func TestRoutes(t *testing.T) {
 		{"DELETE", api + "topics/orders?allow-data-loss=true", "", "DeleteTopic(,orders,true,false)", 200},
 		{"GET", api + "topics/a%2f..%2f..%2fstatus", "", "", 404},
 		{"DELETE", api + "topics/%2e%2e", "", "", 404},
-		{"POST", "/cluster/node/../stop", "", "", 404}, // no redirect to /cluster/stop
+		{"POST", "/cluster/node/../stop", "", "", 404}, // must not be redirected to /cluster/stop
 		{"GET", api + "events", "", "Events(,,)", 200},
 		{"GET", api + "events?cluster=demo&for=node/n2", "", "Events(demo,Node,n2)", 200},
 		{"GET", api + "events?for=n2", "", "", 400},
@@ -281,7 +282,7 @@ func TestErrorsHaveTheFormatOfTheirPath(t *testing.T) {
 		reason  string
 		word    string
 		message string
-		reading string // the message for a GET, if it differs
+		reading string // the expected message for a GET, if it differs from the field message
 	}{
 		{v1alpha1.NotFound(v1alpha1.KindNode, "n9"), 404, "NotFound", "NOT_FOUND", `nodes "n9" not found`, ""},
 		{fmt.Errorf("wrapped: %w", v1alpha1.Conflict(v1alpha1.KindNode, "n1", "no")), 409, "Conflict", "CONFLICT", `nodes "n1": no`, ""},
@@ -337,7 +338,8 @@ func TestAcceptSelectsYAML(t *testing.T) {
 	}
 }
 
-// Every method except GET and HEAD is refused, also for unknown paths.
+// A read-only controller refuses every method except GET and HEAD, even for paths that it does not
+// know.
 func TestReadOnlyRefusesEveryChange(t *testing.T) {
 	f := &fakeBackend{}
 	h := handlerOf(Options{Backend: f, ReadOnly: true})
@@ -370,8 +372,9 @@ func TestReadOnlyRefusesEveryChange(t *testing.T) {
 	}
 }
 
-// Errors from the guard, the routes, the gateway and the page all use the format that their path
-// requires: a Status under /apis, and an error object elsewhere.
+// The format of an error depends only on the path: a Status under /apis, and {"error": {...}} on
+// all other paths. This holds whether the error comes from the access guard, the routes, the
+// gateway for messages or the web page.
 func TestRefusalsHaveTheFormatOfTheirPath(t *testing.T) {
 	page, err := ui.New(ui.Options{})
 	if err != nil {
@@ -381,7 +384,7 @@ func TestRefusalsHaveTheFormatOfTheirPath(t *testing.T) {
 	const api = "/apis/wiber.dev/v1alpha1/"
 	for _, family := range []struct {
 		path  string   // a path that exists
-		allow string   // its methods
+		allow string   // the methods that this path allows
 		wrong []string // paths that do not exist
 		word  func(v1alpha1.StatusReason) string
 	}{
@@ -477,8 +480,8 @@ func TestNoNodesAreAnEmptyList(t *testing.T) {
 	}
 }
 
-// Refused requests must not reach the backend. Package config/access tests which requests are
-// refused.
+// A request that comes from another web site is refused before it reaches the backend. The exact
+// rules for which requests are refused are tested in package config/access.
 func TestRequestsOfOtherSitesDoNotReachTheBackend(t *testing.T) {
 	for header, value := range map[string]string{"Host": "evil.example", "Origin": "http://evil.example", "Sec-Fetch-Site": "cross-site"} {
 		f := &fakeBackend{}

@@ -19,14 +19,14 @@ type Exchange struct {
 	// Shared is the sender's copy. In a response, it is the copy that the responding controller had
 	// before it merged the one in the request.
 	v1alpha1.Shared
-	// Refused is set in a response. It says why the copy in the request is not used, although it
-	// is newer.
+	// Refused is set only in a response, if the copy in the request is newer but the responding
+	// controller does not use it. Refused then gives the reason.
 	Refused string `json:"refused,omitempty"`
 }
 
-// DecodeExchange reads an Exchange. Unknown fields are errors, because they may be settings of a
-// newer version of Wiber. A controller must not drop such settings and then store and pass on the
-// incomplete spec.
+// DecodeExchange decodes an Exchange. Unknown fields are errors, because they may be settings of a
+// newer version of Wiber. If the controller ignored them, it would store a spec without these
+// settings and pass that spec on to other controllers.
 func DecodeExchange(body []byte) (e Exchange, err error) {
 	d := json.NewDecoder(bytes.NewReader(body))
 	d.DisallowUnknownFields()
@@ -36,8 +36,9 @@ func DecodeExchange(body []byte) (e Exchange, err error) {
 	return e, nil
 }
 
-// share returns the handler of SharePath. A read-only controller responds with its copy and ignores
-// the one in the request. It gets newer copies in the responses to its own requests.
+// share returns the handler of SharePath. A read-only controller responds with its own copy and
+// ignores the copy in the request. Such a controller still learns of newer copies, from the
+// responses to the requests that it sends to other controllers.
 func (s *Server) share(readOnly bool) web.Handler {
 	return func(w http.ResponseWriter, r *http.Request) error {
 		if err := v1alpha1.CheckName(v1alpha1.KindCluster, cluster(r)); err != nil {

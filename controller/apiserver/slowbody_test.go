@@ -12,7 +12,9 @@ import (
 	"github.com/wiber/wiber/topics/web/webtest"
 )
 
-// Clients that never finish sending their bodies are cut off when other requests need the memory.
+// The server has a fixed amount of memory for request bodies. If clients fill it with bodies that
+// they never finish sending, the server refuses some of those clients with 503, so that another
+// client's request still succeeds.
 func TestSlowBodiesAreBounded(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		h := handlerOf(Options{Backend: &fakeBackend{}})
@@ -23,7 +25,7 @@ func TestSlowBodiesAreBounded(t *testing.T) {
 		}
 		var slow []webtest.SlowClient
 		ended := make(chan struct{})
-		for range 32 { // enough to use all memory reserved for bodies
+		for range 32 { // enough clients to fill the memory for request bodies
 			w, body := webtest.NewSlowClient()
 			slow = append(slow, w)
 			go func() { put(w, body, manifests.MaxFileBytes); ended <- struct{}{} }()

@@ -21,8 +21,9 @@ import (
 	topicserver "github.com/wiber/wiber/topics/server"
 )
 
-// gatewayOf starts the API and one fake node behind it, both in this process. The node accepts
-// messages of at most 100 bytes, and its topic "many" has three partitions.
+// gatewayOf starts the controller's API server, and one fake node to which the server passes
+// messages. Both run in this process. The node accepts messages of at most 100 bytes, and has a
+// topic named "many" with three partitions.
 func gatewayOf(t *testing.T) (url string, node *backendtest.Fake) {
 	node = backendtest.New()
 	node.Max = 100
@@ -93,7 +94,7 @@ func TestTopicPaths(t *testing.T) {
 	})
 }
 
-// follow opens a stream through the gateway.
+// follow opens a WebSocket to a path of the API server, for reading a stream of messages.
 func follow(t *testing.T, url, path string) *websocket.Conn {
 	t.Helper()
 	ws, _, err := websocket.DefaultDialer.DialContext(t.Context(), "ws"+strings.TrimPrefix(url, "http")+path, nil)
@@ -125,7 +126,9 @@ func TestAStreamHasAllMessagesSinceItBegan(t *testing.T) {
 	publish(t, url, "orders", "before")
 	live := follow(t, url, "/topics/orders/stream")
 	all := follow(t, url, "/topics/orders%2F0/stream?from=earliest")
-	for i := range 50 { // no need to wait: an open stream already has its start position
+	// Publish at once. The start position of a stream is already fixed when follow returns, so
+	// neither stream can miss these messages.
+	for i := range 50 {
 		publish(t, url, "orders", fmt.Sprint(i))
 	}
 	for i := -1; i < 50; i++ {

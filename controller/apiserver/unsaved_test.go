@@ -7,7 +7,8 @@ import (
 )
 
 // While the controller cannot save its state, requests that change a cluster or its nodes return a
-// warning. Reads, dry runs and changes of topics do not.
+// warning. Reads and dry runs return none, because they change nothing. Changes of topics return
+// none either, because topics are stored by the nodes.
 func TestUnsavedChangesReturnAWarning(t *testing.T) {
 	const warning = "the controller cannot save its state"
 	for line, warns := range map[string]bool{

@@ -15,8 +15,8 @@ import (
 	"github.com/wiber/wiber/topics/web"
 )
 
-// bookmarkEvery is the interval of bookmarks on a watch without changes. Sending them also detects
-// dead connections.
+// bookmarkEvery is how often a watch without changes sends a bookmark (see Bookmark). These writes
+// also let the server detect dead connections.
 const bookmarkEvery = 20 * time.Second
 
 // WatchOptions say what is watched.
@@ -24,26 +24,29 @@ type WatchOptions struct {
 	Kind string
 	// Cluster and Name, if not empty, restrict the watch to that cluster and object name.
 	Cluster, Name string
-	// Object, if it has a kind, selects the events of one object.
+	// Object is for a watch of Event objects. If Object.Kind is set, only the events about that
+	// object are watched.
 	Object v1alpha1.ObjectReference
 	// Version is the resourceVersion to continue from. If it is empty, the watch begins with all
-	// existing objects and a bookmark.
+	// existing objects, followed by a bookmark (see Bookmark).
 	Version string
 }
 
-// Watch returns the changes after a version. It is not safe for concurrent use and need not be
-// closed.
+// A Watch delivers the changes of objects that happen after some resourceVersion. It is not safe
+// for concurrent use and need not be closed.
 type Watch interface {
-	// Next waits for at least one event, or until ctx ends. An error other than ctx.Err() ends the
-	// watch; it may be a *v1alpha1.Status.
+	// Next waits until there is at least one event, or until ctx ends. Any error other than
+	// ctx.Err() ends the watch. Such an error may be a *v1alpha1.Status, which is meant for the
+	// client.
 	Next(ctx context.Context) ([]v1alpha1.WatchEvent, error)
 	// Version is the version up to which Next has returned all changes.
 	Version() string
 }
 
-// watchable returns the methods of a path that lists objects of a kind, or watches them with
-// watch=1. A client with a permission for any one topic may use the path, because the response
-// contains only what the client may see.
+// watchable returns the handler for a path that serves objects of one kind. A plain GET responds
+// with the result of list. With watch=1, the handler watches the objects instead. Any client that
+// has a permission for at least one topic may use the path, because the response contains only what
+// the client may see.
 func (s *Server) watchable(kind string, list func(*http.Request) (any, error), params ...string) web.Methods {
 	return web.Get(func(w http.ResponseWriter, r *http.Request) error {
 		watch, err := web.Flag(r, "watch")
@@ -58,7 +61,7 @@ func (s *Server) watchable(kind string, list func(*http.Request) (any, error), p
 		}
 		o := WatchOptions{Kind: kind, Cluster: cluster(r), Name: r.PathValue("name"), Version: r.URL.Query().Get("resourceVersion")}
 		if o.Version == "0" {
-			o.Version = "" // as in Kubernetes: any version
+			o.Version = "" // as in Kubernetes, 0 means that the watch may start at any version
 		}
 		if o.Object, err = involved(r); err != nil {
 			return err
@@ -101,7 +104,7 @@ func (s *Server) watch(w http.ResponseWriter, r *http.Request, o WatchOptions) e
 	})
 }
 
-// sendEvents sends each event as a line or as a frame.
+// sendEvents sends each event as a line of an HTTP response, or as a frame if st is a WebSocket.
 func sendEvents(st *web.Stream, events ...v1alpha1.WatchEvent) error {
 	var lines bytes.Buffer
 	for _, e := range events {
@@ -120,7 +123,8 @@ func sendEvents(st *web.Stream, events ...v1alpha1.WatchEvent) error {
 	return st.Send(lines.Bytes())
 }
 
-// Bookmark returns the event that marks the version up to which all changes were sent.
+// Bookmark returns a watch event that reports no change. It only tells the client that all changes
+// up to this version have been sent.
 func Bookmark(kind, version string) v1alpha1.WatchEvent {
 	type object struct {
 		v1alpha1.TypeMeta

@@ -20,7 +20,7 @@ import (
 	"github.com/wiber/wiber/timesvc"
 )
 
-// fakeWatch returns the events and errors that a test sends.
+// fakeWatch is a Watch that returns the events and errors that a test sends on its channels.
 type fakeWatch struct {
 	events chan []v1alpha1.WatchEvent
 	err    chan error
@@ -79,7 +79,8 @@ func (c *frameClient) next() (e v1alpha1.WatchEvent, err error) {
 }
 func (c *frameClient) close() { c.ws.Close() }
 
-// watchServer is a server with a fakeWatch.
+// watchServer is a running Server whose backend answers every request for a watch with the same
+// fakeWatch.
 type watchServer struct {
 	*Server
 	t     *testing.T
@@ -135,7 +136,8 @@ func added(name string) v1alpha1.WatchEvent {
 	return v1alpha1.WatchEvent{Type: v1alpha1.WatchAdded, Object: json.RawMessage(`{"metadata":{"name":"` + name + `"}}`)}
 }
 
-// both runs a test over HTTP and over a WebSocket.
+// both runs f twice, each time with a new server: with how set to "lines" for plain HTTP, and with
+// how set to "frames" for a WebSocket.
 func both(t *testing.T, f func(t *testing.T, s *watchServer, how string)) {
 	for _, how := range []string{"lines", "frames"} {
 		t.Run(how, func(t *testing.T) { f(t, newWatchServer(t), how) })
@@ -219,7 +221,7 @@ func TestAWatchIsRefusedLikeAGet(t *testing.T) {
 		{watchPath, "", 404},
 		{watchPath + "&limit=3", "", 400},
 		{watchPath, "http://evil.example", 403},
-		{"/apis/wiber.dev/v1alpha1/nodes", "", 400}, // without watch=1
+		{"/apis/wiber.dev/v1alpha1/nodes", "", 400}, // a WebSocket requires watch=1
 		{"/events?watch=1&for=x", "", 400},
 	} {
 		header := http.Header{}
@@ -278,7 +280,8 @@ func TestIdleWatchesHaveBookmarks(t *testing.T) {
 		w := &slowWriter{ResponseRecorder: httptest.NewRecorder()}
 		begin := time.Now()
 		handlerOf(Options{Backend: back, Clock: timesvc.NewSystem(timesvc.Skew{})}).ServeHTTP(w, r)
-		// The client reads the first bookmark, and the write of the second one times out.
+		// The client reads the first bookmark and then stops reading. So the write of the second
+		// bookmark times out after 10 s, which ends the watch.
 		if d := time.Since(begin); d != 2*bookmarkEvery+10*time.Second {
 			t.Errorf("disconnected after %v", d)
 		}

@@ -11,8 +11,8 @@ import (
 type Exit struct {
 	// Requested is set if a controller asked the process to exit.
 	Requested bool
-	// Killed is set if a user sent the process a terminating signal. The node is restarted, and the
-	// exit does not count as a failure.
+	// Killed is set if a user sent the process a terminating signal. The node is then restarted as
+	// after a crash, but the exit does not count as a failure.
 	Killed bool
 	// Known is false if the exit code is unknown.
 	Known bool
@@ -24,21 +24,23 @@ type Exit struct {
 	Ran time.Duration
 }
 
-// Outcome is what happens after an Exit.
+// Outcome says whether and when a node is restarted after its process has exited.
 type Outcome struct {
 	// Failures is the number of unexpected exits in a row.
 	Failures int
 	// Delay is the time until the next start.
 	Delay time.Duration
-	// Halted is why the node is not restarted, or empty.
+	// Halted is the reason why the node is not restarted. It is empty if the node is not halted.
 	Halted string
 }
 
-// After returns what happens after an exit. failures is the number of unexpected exits in a row
-// before it. jitter, between -1 and 1, changes the delay by up to a tenth.
+// After decides what happens after the exit e. failures is the number of unexpected exits in a row
+// before e. jitter is a number between -1 and 1, which shortens or lengthens the delay by up to a
+// tenth.
 //
-// The delay doubles from backoff.initial to backoff.max, and the number of restarts is not limited.
-// A process that ran for at least twice backoff.max resets the failure count.
+// The delay starts at backoff.initial and doubles with each further failure, up to backoff.max. The
+// number of restarts is not limited. If the process ran for at least twice backoff.max, the earlier
+// failures are forgotten.
 func After(spec *v1alpha1.ClusterSpec, failures int, e Exit, jitter float64) Outcome {
 	if e.Requested {
 		return Outcome{}
@@ -68,8 +70,8 @@ func halted(policy v1alpha1.RestartPolicy, e Exit) string {
 	return ""
 }
 
-// Delay returns the restart delay after the given number of consecutive failures. Zero failures
-// count as one.
+// Delay returns the restart delay after the given number of consecutive failures. If failures is 0,
+// the delay is the same as after one failure.
 func Delay(b v1alpha1.Backoff, failures int, jitter float64) time.Duration {
 	d, most := b.Initial.Duration(), b.Max.Duration()
 	for i := 1; i < failures && d < most; i++ {

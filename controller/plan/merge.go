@@ -15,29 +15,33 @@ const maxTombstones = 64
 
 // Merged is what a controller must do after it has seen another controller's copy of a cluster.
 type Merged struct {
-	// Deleted replaces the controller's tombstones.
+	// Deleted is the merged list of tombstones. The controller must store it in place of its own
+	// list.
 	Deleted []v1alpha1.Tombstone
 	// Delete is set if the controller's cluster was deleted on another machine. Purge is set if that
 	// deletion also removed the data.
 	Delete, Purge bool
-	// Take is set if the controller must store the other copy, because that copy wins over its own
-	// or because it has none. If Delete is set too, the deletion must complete first.
+	// Take is set if the controller must store the other controller's copy, either because that
+	// copy wins by the rules of Merge or because the controller has no copy of its own. If Delete
+	// is set too, the controller must finish deleting its own cluster first.
 	Take bool
 	// Conflict is set if the copies differ because they were written independently. The changes in
 	// one of them are lost.
 	Conflict bool
 }
 
-// Merge compares two controllers' copies of a cluster. Controllers that merge each other's copies,
-// in any order, end with the same one. No clock is involved:
+// Merge compares two controllers' copies of a cluster and decides which copy wins. If controllers
+// keep merging each other's copies, in any order, they all end up with the same copy. The rules do
+// not use any clock:
 //
 //  1. A cluster whose uid has a tombstone is deleted, whatever its generation.
 //  2. The higher generation wins.
-//  3. With equal generations, the greater content wins, compared as JSON, and then the greater uid.
+//  3. With equal generations, the contents (spec, labels and annotations) are encoded as JSON and
+//     compared byte by byte, and the greater one wins. If they are equal too, the greater uid wins.
 //
 // If the copies have different uids and neither has a tombstone, the cluster was applied on two
-// machines that had not heard of each other. The copies still describe the same cluster, because
-// nodes know a cluster by its name.
+// machines that had not heard of each other. Merge still treats them as copies of one cluster,
+// because nodes identify their cluster by its name, not by its uid.
 func Merge(mine, theirs v1alpha1.Shared) Merged {
 	all := slices.Concat(mine.Deleted, theirs.Deleted)
 	m := Merged{Deleted: newest(all)}
@@ -62,7 +66,7 @@ func Merge(mine, theirs v1alpha1.Shared) Merged {
 	return m
 }
 
-// AddTombstone returns a copy of deleted to which a tombstone for this uid has been added.
+// AddTombstone returns a copy of the list deleted, with a tombstone for this uid added.
 func AddTombstone(deleted []v1alpha1.Tombstone, uid string, purge bool) []v1alpha1.Tombstone {
 	added := v1alpha1.Tombstone{UID: uid, Number: 1, Purge: purge}
 	for _, t := range deleted {
@@ -75,7 +79,8 @@ func AddTombstone(deleted []v1alpha1.Tombstone, uid string, purge bool) []v1alph
 	return newest(append(slices.Clone(deleted), added))
 }
 
-// newest returns the last maxTombstones tombstones in order, with one for each uid.
+// newest combines tombstones that have the same uid, and returns the newest maxTombstones of the
+// result, oldest first.
 func newest(all []v1alpha1.Tombstone) []v1alpha1.Tombstone {
 	byUID := map[string]v1alpha1.Tombstone{}
 	for _, t := range all {
