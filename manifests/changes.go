@@ -13,15 +13,16 @@ import (
 
 // Change is a field that differs between two values.
 type Change struct {
-	// Field is the path of the field, for example backoff.max. List items with an id or a name are
-	// identified by it, as in nodes.n2.port.
+	// Field is the path of the field, for example backoff.max. A list item appears in the path with
+	// its id or name, as in nodes.n2.port. An item that has neither appears with its index.
 	Field string
-	// Old and New are the values as written in a manifest, nil if the field is missing.
+	// Old and New are the two values of the field, as they are written in a manifest. Old is nil if
+	// the field was added, and New is nil if it was removed.
 	Old, New *string
 }
 
-// Changes returns the fields that differ between two values that encode as JSON objects,
-// sorted by path.
+// Changes returns the fields that differ between old and new, sorted by path. Both arguments must
+// encode as JSON objects.
 func Changes(old, new any) []Change {
 	was, is := leaves(old), leaves(new)
 	names := maps.Clone(was)
@@ -42,11 +43,11 @@ func Changes(old, new any) []Change {
 	return changes
 }
 
-// leaves returns all scalar values in v by path.
+// leaves returns a map from the path of each scalar field in v to the value of that field.
 func leaves(v any) map[string]string {
 	b, err := json.Marshal(v)
 	if err != nil {
-		panic(fmt.Sprintf("manifests: encode a value to compare it: %v", err)) // objects contain only values that can be encoded
+		panic(fmt.Sprintf("manifests: encode a value to compare it: %v", err)) // cannot happen: every API object can be encoded
 	}
 	root, err := jsonTree(b)
 	if err != nil {

@@ -18,8 +18,8 @@ import (
 	"github.com/wiber/wiber/manifests/v1alpha1"
 )
 
-// decodeFile decodes the documents of a file of at most MaxFileBytes. listed reports whether
-// one of them is a list.
+// decodeFile decodes the documents of a file. data must not be longer than MaxFileBytes. listed
+// reports whether one of the documents is a list of objects.
 func decodeFile(name string, data []byte) (docs []Document, listed bool, errs Errors) {
 	d := &decoder{file: name}
 	for _, root := range d.parse(data) {
@@ -34,13 +34,13 @@ type decoder struct {
 	file   string
 	docs   []Document
 	errs   Errors
-	listed bool           // the file contains a list, possibly empty
+	listed bool           // whether the file contains a list of objects, even an empty one
 	values int            // number of values read so far, including expanded aliases
-	lines  map[string]int // line of each field in the current document, by path
+	lines  map[string]int // maps the path of each field in the current document to its line
 }
 
-// The decoder panics with stop{} to abort the current document, after adding an error to errs. The
-// stopped method recovers from it.
+// To abort the current document, the decoder adds an error to errs and then panics with stop{}. The
+// method stopped recovers from this panic.
 type stop struct{}
 
 func (d *decoder) stopped() {
@@ -90,8 +90,8 @@ func (d *decoder) parse(data []byte) []*yaml.Node {
 // byteOrderMark is added by some editors at the start of a file.
 var byteOrderMark = []byte("\ufeff")
 
-// withoutMarks removes byte order marks from the start of every line, not just the first. If files
-// were concatenated, each of their documents may begin with one.
+// withoutMarks removes byte order marks from the start of every line, not just the first. The input
+// may consist of several concatenated files, and each of them may begin with such a mark.
 func withoutMarks(data []byte) []byte {
 	data = bytes.TrimPrefix(data, byteOrderMark)
 	return bytes.ReplaceAll(data, append([]byte("\n"), byteOrderMark...), []byte("\n"))
@@ -110,7 +110,8 @@ func contentOf(root *yaml.Node) *yaml.Node {
 
 var yamlLine = regexp.MustCompile(`^yaml: (?:line (\d+): )?`)
 
-// yamlError extracts the line from an error of the parser.
+// yamlError splits an error of the YAML parser into the line number and a message for the user.
+// line is 0 if the error does not name a line.
 func yamlError(err error) (line int, message string) {
 	message = err.Error()
 	if m := yamlLine.FindStringSubmatch(message); m != nil {
@@ -120,8 +121,8 @@ func yamlError(err error) (line int, message string) {
 	return line, "not YAML: " + message
 }
 
-// document reads a document, which is an object, a list of objects, or a cluster in the short form
-// (only a list of nodes).
+// document reads one document. It can be an object, a list of objects, or a cluster in the short
+// form, which has only the field nodes.
 func (d *decoder) document(root *yaml.Node) {
 	defer d.stopped()
 	d.lines = map[string]int{}
@@ -167,7 +168,8 @@ type declared interface {
 	Validate() v1alpha1.FieldErrors
 }
 
-// object reads an object. prefix is the path of the object in error messages.
+// object reads an object of the given kind. In error messages, prefix is put before the path of
+// each field, for example "items[2]." for an item of a list.
 func (d *decoder) object(root *yaml.Node, kind, prefix string) {
 	var object declared
 	switch kind {
@@ -195,7 +197,8 @@ func (d *decoder) object(root *yaml.Node, kind, prefix string) {
 	d.finish(root, object, object.Validate(), prefix)
 }
 
-// sameType checks that an object has the expected kind and version, which matters for list items.
+// sameType checks that an object has the expected kind and API version. The check is needed for the
+// items of a list, because the document method checks only the list's own kind and version.
 func (d *decoder) sameType(root *yaml.Node, got *v1alpha1.TypeMeta, kind, prefix string) bool {
 	if got.Kind != kind {
 		d.errorf(lineOf(root, "kind"), prefix+"kind", "is %q in a list of %s objects", got.Kind, kind)
@@ -216,15 +219,16 @@ func (d *decoder) finish(root *yaml.Node, object v1alpha1.Object, errs v1alpha1.
 	}
 }
 
-// invalid adds validation errors, with prefix before their paths.
+// invalid adds the given validation errors to d.errs. It puts prefix before the field path of each.
 func (d *decoder) invalid(root *yaml.Node, errs v1alpha1.FieldErrors, prefix string) {
 	for _, e := range errs {
 		d.errorf(d.line(prefix+e.Field, root.Line), prefix+e.Field, "%s", e.Message)
 	}
 }
 
-// withoutSpec removes "spec." from the field paths in errs. It is used for input that has no "spec"
-// key because the fields of the spec are at the top level, such as the short form of a cluster.
+// withoutSpec removes "spec." from the field paths in errs. It is used for input that has the
+// fields of the spec at the top level, without a "spec" key. The short form of a cluster is such
+// input.
 func withoutSpec(errs v1alpha1.FieldErrors) v1alpha1.FieldErrors {
 	for i := range errs {
 		errs[i].Field = strings.TrimPrefix(errs[i].Field, "spec.")
@@ -233,8 +237,9 @@ func withoutSpec(errs v1alpha1.FieldErrors) v1alpha1.FieldErrors {
 	return errs
 }
 
-// line returns the line of a field. If the field is not in the document, it returns the line of the
-// nearest parent that is.
+// line returns the line number of the field at path. For a field that is not in the document, it
+// returns the line of the nearest enclosing field that is present. If there is none, it returns the
+// argument otherwise.
 func (d *decoder) line(path string, otherwise int) int {
 	for path != "" {
 		if line, ok := d.lines[path]; ok {
@@ -272,7 +277,7 @@ func (d *decoder) topicSpec(root *yaml.Node, spec *v1alpha1.TopicSpec) {
 	}
 }
 
-// value reads n, the value at path, into v.
+// value decodes the YAML node n into v. path is the field path of n in the document.
 func (d *decoder) value(n *yaml.Node, v reflect.Value, path string, depth int) {
 	if depth > maxDepth {
 		d.errorf(n.Line, path, "values are nested more than %d levels deep", maxDepth)
@@ -315,7 +320,8 @@ func (d *decoder) value(n *yaml.Node, v reflect.Value, path string, depth int) {
 	}
 }
 
-// structure reads a mapping into a struct by the JSON names of the fields.
+// structure reads a YAML mapping into a struct. It matches the keys of the mapping with the JSON
+// names of the struct's fields.
 func (d *decoder) structure(n *yaml.Node, v reflect.Value, path string, depth int) {
 	if n.Kind != yaml.MappingNode {
 		d.errorf(n.Line, path, "is %s, not an object", describe(n))
@@ -491,7 +497,8 @@ func join(path, name string) string {
 	return path + "." + name
 }
 
-// describe describes a value for messages of the form "is …, not …".
+// describe returns a phrase for n, such as "a list" or "the number 17". It is used in error
+// messages such as "is a list, not a string".
 func describe(n *yaml.Node) string {
 	switch n.Kind {
 	case yaml.MappingNode:

@@ -10,8 +10,8 @@ import (
 	"go.yaml.in/yaml/v3"
 )
 
-// EncodeYAML writes each value, an object or a list, as a YAML document. The fields keep the
-// order of their struct.
+// EncodeYAML writes one YAML document for each value. A value is an object or a list of objects.
+// Fields are written in the order in which their Go struct declares them.
 func EncodeYAML(w io.Writer, values ...any) error {
 	for i, v := range values {
 		data, err := json.Marshal(v)

@@ -10,8 +10,8 @@ import (
 
 var fieldCache sync.Map // reflect.Type -> map[string]reflect.StructField
 
-// fieldsOf returns the fields of a struct by JSON name. It includes the fields of embedded structs
-// that have no JSON name.
+// fieldsOf returns the fields of a struct by JSON name. If an embedded struct has no JSON name, its
+// fields count as fields of the outer struct, as in encoding/json.
 func fieldsOf(t reflect.Type) map[string]reflect.StructField {
 	if cached, ok := fieldCache.Load(t); ok {
 		return cached.(map[string]reflect.StructField)

@@ -43,7 +43,7 @@ func (p *jsonParser) value(depth int) (*yaml.Node, error) {
 			n.Kind = yaml.SequenceNode
 		}
 		for p.dec.More() {
-			item, err := p.value(depth + 1) // in a mapping, a key or a value
+			item, err := p.value(depth + 1) // in a mapping, the items are keys and values in turn
 			if err != nil {
 				return nil, err
 			}

@@ -9,7 +9,8 @@ import (
 )
 
 // list reads a list as printed by "get -o yaml": a ClusterList, a TopicList, or a List of objects
-// of any kind. In a List it skips the Node objects that the controller has created.
+// of any kind. In a List it skips Node objects that have a uid: the controller created those, and
+// users cannot declare nodes.
 func (d *decoder) list(root *yaml.Node, kind string) {
 	for i, key := range d.keys(root, "") {
 		switch key.Value {

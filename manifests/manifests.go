@@ -6,16 +6,17 @@
 //
 //	cluster.yaml:7: spec.nodes[1].port: is the string "91o2"; use a whole decimal number
 //
-// All documents of all files are read, completed with defaults and validated before
-// anything is returned. If one of them is invalid, only errors are returned, so callers
-// never apply a part of the input.
+// All documents of all files are read, completed with defaults and validated before anything is
+// returned. If any document is invalid, only errors are returned. A caller therefore cannot apply
+// the valid part of an invalid input.
 //
 // Invariants, each with a test of the same name:
 //
-//	Strict:    no input is ignored, except for what the controller adds to the
-//	           output of get: the status, and the nodes in a List.
-//	Bounded:   size, depth and expansion of aliases are limited before memory is
-//	           allocated for them.
+//	Strict:    no part of the input is ignored, with two exceptions: the status of an
+//	           object, and the Node objects in a List. The controller adds both to the
+//	           output of the get command.
+//	Bounded:   the size of the input, its nesting depth and the expansion of YAML aliases
+//	           are limited. The limits are checked before the memory is allocated.
 //	RoundTrip: Decode reads the output of EncodeYAML as the same object.
 //
 // The meaning and validation of fields are in manifests/v1alpha1. This is the only
@@ -37,7 +38,7 @@ import (
 
 // Limits of the input.
 const (
-	// MaxFileBytes is the maximum size of a file, of standard input, and of a request.
+	// MaxFileBytes is the maximum size of a file, of standard input, and of an HTTP request's body.
 	MaxFileBytes = 1 << 20
 	// MaxTotalBytes is the maximum total size of the files that one call of Decode reads.
 	MaxTotalBytes = 16 << 20
@@ -56,8 +57,8 @@ const Stdin = "-"
 // a list of nodes.
 const DefaultCluster = "default"
 
-// ErrEmptyList is wrapped by the error for files that contain a list but no object, such as
-// the output of "get topics -o yaml" for a cluster without topics.
+// ErrEmptyList means that the input contains a list but no object at all. An example is the output
+// of "get topics -o yaml" for a cluster without topics. It is returned wrapped in another error.
 var ErrEmptyList = errors.New("empty list")
 
 // Document is a declared object, validated and with its defaults set.
@@ -71,7 +72,7 @@ type Document struct {
 
 // Error is an error in the input.
 type Error struct {
-	File    string // empty for a request
+	File    string // empty if the input is the body of an HTTP request
 	Line    int    // the first line is 1; 0 if the line is unknown
 	Field   string // for example spec.nodes[1].port; empty if the error is not in a field
 	Message string
@@ -116,9 +117,9 @@ func (errs Errors) Fields() v1alpha1.FieldErrors {
 	return fields
 }
 
-// Decode reads files, folders and "-" (stdin). In a folder it reads the *.yaml, *.yml and
-// *.json files in alphabetical order, except for hidden files and subfolders. It returns
-// either all documents or an error, which is an Errors if the content is invalid.
+// Decode reads files, folders and "-" (stdin). In a folder it reads the *.yaml, *.yml and *.json
+// files in alphabetical order, except for hidden files and subfolders. It returns either all
+// documents or an error. If the content is invalid, the error has the type Errors.
 func Decode(paths []string, stdin io.Reader) ([]Document, error) {
 	if len(paths) == 0 {
 		return nil, errors.New("no file given: specify a file, a folder or - with -f")
@@ -153,7 +154,8 @@ func Decode(paths []string, stdin io.Reader) ([]Document, error) {
 	return checked(docs, listed, errs, strings.Join(names, ", "))
 }
 
-// checked returns the documents, or an error if there are errors, repeated objects or no object.
+// checked returns docs if the input as a whole is valid. It returns an error if errs is not empty,
+// if an object is declared twice, or if there is no object at all.
 func checked(docs []Document, listed bool, errs Errors, where string) ([]Document, error) {
 	errs = append(errs, repeated(docs)...)
 	switch {
@@ -176,9 +178,9 @@ func DecodeBytes(name string, data []byte) ([]Document, error) {
 	return checked(docs, listed, errs, name)
 }
 
-// DecodeObject reads the object in a request, which must contain one object of the given kind
-// as JSON or YAML. It sets defaults and validates. The error is an Errors if the content is
-// invalid.
+// DecodeObject reads the body of an HTTP request. The body must contain exactly one object of the
+// given kind, as JSON or YAML. DecodeObject sets the object's defaults and validates it. If the
+// content is invalid, the error has the type Errors.
 func DecodeObject(kind string, data []byte) (v1alpha1.Object, error) {
 	docs, err := DecodeBytes("", data)
 	if err != nil {
@@ -194,8 +196,9 @@ func DecodeObject(kind string, data []byte) (v1alpha1.Object, error) {
 	return object, nil
 }
 
-// DecodeTopicSpec reads the body of a node's PUT /v1/topics/{t}: the fields of a topic's spec,
-// as JSON or YAML. It sets defaults and validates. The error is an Errors.
+// DecodeTopicSpec reads the body of the request PUT /v1/topics/{t} of a node's HTTP API. The body
+// contains the fields of a topic's spec, as JSON or YAML. DecodeTopicSpec sets the defaults and
+// validates the spec. Any error that it returns has the type Errors.
 func DecodeTopicSpec(data []byte) (v1alpha1.TopicSpec, error) {
 	if len(data) > MaxFileBytes {
 		return v1alpha1.TopicSpec{}, tooLarge("")
@@ -234,7 +237,7 @@ func repeated(docs []Document) Errors {
 	return errs
 }
 
-// filesAt returns the files at a path.
+// filesAt returns the manifest files in path if path is a folder. Otherwise it returns path itself.
 func filesAt(path string) ([]string, error) {
 	if path == Stdin {
 		return []string{path}, nil
@@ -266,7 +269,7 @@ func filesAt(path string) ([]string, error) {
 	return files, nil
 }
 
-// readFile returns the content of a file, and its name for messages.
+// readFile returns the content of a file, and the name that error messages use for the file.
 func readFile(path string, stdin io.Reader) (name string, data []byte, err error) {
 	r := stdin
 	name = "stdin"

@@ -192,7 +192,8 @@ func TestBounded(t *testing.T) {
 	many := "nodes: [&n {id: n1, host: 127.0.0.1, port: 9101}" + strings.Repeat(",*n", 100_000) + "]\n"
 	for _, tc := range []struct{ name, text, want string }{
 		{"a huge file", strings.Repeat("#", MaxFileBytes+1), "cluster.yaml: is larger than the maximum of 1048576 bytes"},
-		// The decoder reads YAML only as deep as the Go types go, which is less than maxDepth.
+		// The decoder follows nested YAML only as deep as the Go types are nested, and that is less
+		// than maxDepth. So this case fails because of a wrong type, and not because of its depth.
 		{"deep YAML", header + "spec: {nodes: " + deep + "}\n", "cluster.yaml:3: spec.nodes[0]: is a list, not an object"},
 		{"deep JSON", `{"spec":` + deep + `}`, "cluster.yaml: values are nested more than 32 levels deep"},
 		{"very deep YAML", strings.Repeat("[", 500_000), "cluster.yaml: not YAML: exceeded max depth"},
@@ -283,7 +284,8 @@ func TestStatusIsCheckedAndDropped(t *testing.T) {
 	expect(t, err, []string{"cluster.yaml:9: status.observedGeneration: is the string"})
 }
 
-// The output of "get all -o yaml" contains the nodes of each cluster.
+// The output of "get all -o yaml" is a List that also contains the Node objects of each cluster.
+// The decoder skips these, and recognizes them by their uid. A Node without a uid is an error.
 func TestListOfAllKinds(t *testing.T) {
 	const list = `apiVersion: wiber.dev/v1alpha1
 kind: List

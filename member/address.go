@@ -16,8 +16,8 @@ const (
 )
 
 // awaitAddress calls listen, and retries while the node's host name is unknown or resolves to
-// another machine. That is normal in a new Kubernetes Pod, because DNS servers cache their previous
-// answer. It returns errDrained if ctx ends first.
+// another machine. Both are normal in a new Kubernetes Pod, because DNS servers still have their
+// previous answer in their cache. awaitAddress returns errDrained if ctx ends while it waits.
 func (n *node) awaitAddress(ctx context.Context, listen func(context.Context) error) error {
 	if _, err := netip.ParseAddr(n.self.Host); err == nil {
 		return listen(ctx)

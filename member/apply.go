@@ -9,8 +9,8 @@ import (
 	"github.com/wiber/wiber/topics"
 )
 
-// Apply applies committed entries, and answers their requests if this node leads the group.
-// After an error, which means that this replica is damaged, the process must exit.
+// Apply applies committed entries, and answers their requests if this node leads the group. An
+// error means that this replica is damaged, and the process must then exit.
 func (e *Engine) Apply(a raftnode.Apply) error {
 	g := e.groups[a.Group]
 	var all []topics.Outcome
@@ -40,8 +40,8 @@ func (e *Engine) Apply(a raftnode.Apply) error {
 		e.catalogueApplied(all)
 	}
 	if leading {
-		// g.leader may have held back requests until these entries were applied, so the raft loop
-		// has to check the group for something to propose.
+		// g.leader may have held back requests until these entries were applied. Tell the raft loop to
+		// check whether the group now has something to propose.
 		g.dirty.Store(true)
 		e.answer(g, &a, all)
 	}
@@ -82,7 +82,7 @@ func (e *Engine) answer(g *group, a *raftnode.Apply, all []topics.Outcome) {
 		results := bySession[session]
 		for i := range results {
 			results[i].Synced, results[i].Replicas = a.Synced, a.Replicas
-			if a.Replicas == 0 { // committed before this node was elected
+			if a.Replicas == 0 { // the entry was committed before this node became leader
 				results[i].Synced, results[i].Replicas = e.syncedAt(g.id, results[i].Index)
 			}
 		}

@@ -84,8 +84,8 @@ func (b nodeBackend) Brokers() []kafka.Broker {
 // Clocks implements backend.Node.
 func (b nodeBackend) Clocks() []wire.ClockLine { return b.n.time.lines() }
 
-// maxReadyLag is how many committed entries of a group may be unapplied while the node still counts
-// as ready.
+// maxReadyLag is the number of committed entries that may wait to be applied in a group. If more
+// are waiting, the node reports that it is not ready.
 const maxReadyLag = 1000
 
 // NotReady implements backend.Node.
@@ -104,7 +104,7 @@ func (b nodeBackend) NotReady() (reasons []string) {
 	}
 	for _, g := range b.Engine.Status() {
 		switch {
-		case b.headlessTicks(g.Group) >= electionTicks: // shorter gaps are normal when the leader changes
+		case b.headlessTicks(g.Group) >= electionTicks: // a shorter time without a leader is normal during an election
 			reasons = append(reasons, fmt.Sprintf("%s has no leader", g.Group.Name()))
 		case g.Applied+maxReadyLag < g.Commit:
 			reasons = append(reasons, fmt.Sprintf("%s is %d entries behind", g.Group.Name(), g.Commit-g.Applied))
@@ -120,7 +120,7 @@ func (b nodeBackend) NotReady() (reasons []string) {
 }
 
 // headlessTicks returns for how many ticks a group has had no leader. When the node starts, the
-// count begins at electionTicks.
+// count begins at electionTicks, so that the node is not ready until it knows a leader.
 func (e *Engine) headlessTicks(id raftnode.GroupID) int {
 	g := e.groups[id]
 	g.mu.Lock()
@@ -141,7 +141,7 @@ func (b nodeBackend) Status() nodestatus.Status {
 			Term: g.Term, Commit: max(g.Commit, applied), Applied: applied, Chain: chain.String(), Messages: b.stored(g.Group)}
 		for _, p := range g.Peers {
 			if p.ID != b.newestID(p.ID) {
-				continue // the previous replica of a node that is being replaced
+				continue // p is the old replica of a node that is being replaced
 			}
 			status.Followers = append(status.Followers, nodestatus.Follower{Node: b.nodeName(p.ID), Match: p.Match,
 				Lag: g.Last - min(p.Match, g.Last), Active: p.Active})

@@ -17,13 +17,14 @@ type PeerInfo struct {
 	Cluster string   `json:"cluster"`
 	Node    string   `json:"node"`
 	UID     UID      `json:"uid"`
-	Forming []string `json:"forming,omitempty"` // the nodes that form the cluster, according to the settings
+	Forming []string `json:"forming,omitempty"` // the sender's BootstrapConfig.Forming
 	// Member is nil if the node has not joined the cluster yet.
 	Member *Membership `json:"member,omitempty"`
-	// Replaces is set if the node has lost its data and asks to rejoin as a new replica. It is the
-	// node's old uid, and UID is the new one.
+	// Replaces is set if the node has lost its data and asks to rejoin as a new replica. Replaces
+	// then holds the node's old uid, and UID holds its new one.
 	Replaces UID `json:"replaces,omitempty"`
-	// Refused is set in a response if the replacement is not possible now. It gives the reason.
+	// Refused is set only in the response to a node that asks to rejoin as a new replica. It gives
+	// the reason why that node cannot rejoin now.
 	Refused string `json:"refused,omitempty"`
 }
 
@@ -32,11 +33,12 @@ type PeerInfo struct {
 // replica. The caller sends Info to the peers, passes their responses to Handle, and writes the
 // decision to disk.
 //
-//   - If a peer belongs to the cluster, the node joins with the raft id that is reserved for its
-//     name, unless the cluster knows that name with another uid. In that case, the node has lost its
-//     data, and asks to be replaced by a new replica with another raft id.
-//   - A cluster is formed when all nodes of the forming list have responded that they are empty. The
-//     first node of the list decides, and the others learn it from its response.
+//   - If a peer already belongs to the cluster, this node joins with the raft id that is reserved
+//     for this node's name. But if the cluster knows that name with another uid, this node has lost
+//     its data. It then asks to rejoin as a new replica with another raft id.
+//   - A new cluster is formed when all nodes in BootstrapConfig.Forming have responded that their
+//     folders are empty. The first node of that list makes the decision, and the other nodes learn
+//     the decision from that node's responses.
 //
 // Not for concurrent use.
 type Bootstrap struct {
@@ -53,16 +55,17 @@ type Bootstrap struct {
 
 // BootstrapConfig configures a Bootstrap.
 type BootstrapConfig struct {
-	Self    Identity // the identity on disk; either it has no Member yet, or the folder is retired
+	Self    Identity // this node's identity on disk; it must have no Member yet, or be retired
 	Cluster string
 	Shards  int
-	Forming []string // the nodes that form the cluster
+	Forming []string // the nodes that must all respond before a new cluster is formed
 	All     []string // all configured nodes; they get the raft ids 1, 2, … in this order
 	// NewID returns a random cluster id.
 	NewID func() string
 }
 
-// NewBootstrap returns a new Bootstrap. A cluster of one node is formed immediately.
+// NewBootstrap returns a new Bootstrap. If this node is the only one in c.Forming, the cluster is
+// formed immediately.
 func NewBootstrap(c BootstrapConfig) *Bootstrap {
 	b := &Bootstrap{c: c, answers: make(map[string]PeerInfo), lost: make(map[string]error), refusals: make(map[string]string)}
 	b.form()
@@ -102,7 +105,7 @@ func (b *Bootstrap) Handle(peer string, a PeerInfo) {
 	case b.Replaced():
 		b.refusals[peer] = peer + " has not joined the cluster, either"
 	case len(a.Forming) == 0:
-		delete(b.answers, peer) // the peer has just started
+		delete(b.answers, peer) // the peer has just started, and does not know its Forming list yet
 	default:
 		b.answers[peer] = a
 		b.form()
@@ -117,7 +120,7 @@ func (b *Bootstrap) Lost(peer string, err error) {
 	delete(b.refusals, peer)
 }
 
-// Decided returns the membership to write to disk, or nil.
+// Decided returns the membership to write to disk, or nil if there is no decision yet.
 func (b *Bootstrap) Decided() *Membership { return b.decided }
 
 // Err returns the reason why this node must not run, or nil.
@@ -152,7 +155,8 @@ func (b *Bootstrap) waitingForReplacement() string {
 	return "the cluster has not accepted it yet"
 }
 
-// withKeys returns a comma-separated list of peer names, noting which peers have a different key.
+// withKeys returns a comma-separated list of peer names. It adds a note to the name of each peer
+// whose key differs from this node's key.
 func (b *Bootstrap) withKeys(names []string) string {
 	names = slices.Clone(names)
 	for i, name := range names {
@@ -185,8 +189,8 @@ func (b *Bootstrap) join(peer string, a PeerInfo) {
 	}
 }
 
-// form decides to form a cluster if this node is the first of the list, and all others have
-// responded that they are empty.
+// form decides to form a cluster if this node is the first in the Forming list, and all other nodes
+// of the list have responded that their folders are empty.
 func (b *Bootstrap) form() {
 	if b.decided != nil || b.refused != nil || b.Replaced() || len(b.c.Forming) == 0 {
 		return

@@ -35,7 +35,8 @@ func (w *folders) start(name string, forming ...string) {
 		NewID: func() string { w.draws++; return fmt.Sprintf("cluster-%d", w.draws) }})
 }
 
-// ask has each running node contact its peers once, and carry out its decision.
+// ask runs one round of the bootstrap. Each running node that has not joined yet contacts its peers
+// once, and then stores the membership if it has decided on one.
 func (w *folders) ask() {
 	for _, name := range w.order {
 		f := w.nodes[name]
@@ -123,7 +124,8 @@ func TestD6ErasedFolderJoinsAsANewReplica(t *testing.T) {
 	}
 }
 
-// A node whose data was lost never forms a cluster, and reports what it is waiting for.
+// A node whose data was lost never forms a new cluster. It waits to rejoin the old one, and reports
+// what it is waiting for.
 func TestRetiredNodeWaitsForAMajority(t *testing.T) {
 	all := []string{"n1", "n2", "n3"}
 	member := &Membership{Shards: 4, Nodes: []NodeIdentity{{"n1", 1, "old"}, {"n2", 2, "u2"}, {"n3", 3, "u3"}}}
@@ -152,8 +154,8 @@ func TestRetiredNodeWaitsForAMajority(t *testing.T) {
 	}
 }
 
-// Replacing a node needs a majority of the cluster without that node. A cluster of two has no such
-// majority, so a node whose folder was erased is refused.
+// A node can be replaced only if the other nodes are a majority of the cluster. In a cluster of two
+// they are not, so a node whose folder was erased refuses to run.
 func TestErasedNodeOfASmallClusterIsRefused(t *testing.T) {
 	w := newFolders(t, "n1", "n2")
 	w.start("n1", w.order...)
@@ -167,8 +169,8 @@ func TestErasedNodeOfASmallClusterIsRefused(t *testing.T) {
 	}
 }
 
-// The first node loses its folder after it has formed the cluster. No other node has joined yet, so
-// they can form another one.
+// The first node loses its folder after it has formed the cluster. No other node has joined that
+// cluster yet, so all three nodes can form a new cluster.
 func TestClusterIsFormedAgainIfTheFirstNodeWasErased(t *testing.T) {
 	w := newFolders(t, "n1", "n2", "n3")
 	for _, n := range w.order {

@@ -17,20 +17,22 @@ import (
 	"github.com/wiber/wiber/topics/wire"
 )
 
-// catalogue is this node's copy of the catalogue. Its methods may be called by any goroutine,
-// also while the lock of a shard is held.
+// catalogue is this node's copy of the catalogue. Any goroutine may call its methods, even while
+// holding the lock of a shard.
 type catalogue struct {
 	g   *group
 	cat *topics.Catalogue
 
 	mu      sync.Mutex // guards the fields below
 	changes []topicChange
-	cut     uint64 // changes up to this log index have been dropped from the list above
-	noted   uint64 // changes up to this log index have been recorded; cat may have applied later ones
-	// refused lists the topics for which a shard has refused a request because this copy of the
-	// catalogue is outdated. The key is the topic's uid. The value is the outdated partition count,
-	// or deletedTopic if the shard has deleted the topic. An entry is removed when this copy
-	// catches up.
+	cut     uint64 // the changes up to this log index have been dropped from the field changes
+	// noted is the log index up to which the changes have been added to the field changes. cat may
+	// already have applied later entries.
+	noted uint64
+	// refused has an element for each topic that a shard has shown to be outdated in this copy of the
+	// catalogue, by refusing a request. The key is the topic's uid. The value is the outdated
+	// partition count, or deletedTopic if the shard has deleted the topic. The element is removed
+	// when this copy catches up.
 	refused map[uint64]uint32
 	watches []*topicWatch
 	// unseen counts the changes since all watchers were last woken. Normally a watcher is woken
@@ -43,7 +45,7 @@ type catalogue struct {
 // topicWatch is a watcher registered with WatchTopics.
 type topicWatch struct {
 	watch
-	wants func(name string) bool // filters by topic name; nil matches every change
+	wants func(name string) bool // selects the topics to watch; if nil, every change wakes the watcher
 }
 
 const deletedTopic = math.MaxUint32
@@ -61,7 +63,7 @@ func newCatalogue(g *group, cat *topics.Catalogue) *catalogue {
 	return &catalogue{g: g, cat: cat, refused: make(map[uint64]uint32)}
 }
 
-// Version and Topic implement topics.CatalogueView.
+// Version implements topics.CatalogueView, together with the method Topic.
 func (c *catalogue) Version() uint64 {
 	c.g.mu.Lock()
 	defer c.g.mu.Unlock()
@@ -104,7 +106,7 @@ func (e *Engine) catalogueApplied(outcomes []topics.Outcome) {
 			switch o.Effect {
 			case topics.Confirmed:
 				if _, ok := e.cat.Topic(o.UID); !ok {
-					continue // the deletion has already been recorded
+					continue // the shards have confirmed a deletion, which was recorded earlier
 				}
 			case topics.Deleted:
 				deleted = append(deleted, o.UID)
@@ -140,7 +142,8 @@ func (e *Engine) catalogueApplied(outcomes []topics.Outcome) {
 	e.c.Wake()
 }
 
-// note records a change for TopicChanges. It returns the topic's name, "" if it is unknown.
+// note records a change of a topic, so that TopicChanges can return it. It returns the topic's
+// name, or "" if the name is unknown.
 func (c *catalogue) note(index, uid uint64) string {
 	t, ok := c.Topic(uid)
 	c.mu.Lock()
@@ -194,7 +197,8 @@ func (c *catalogue) isDeleted(uid uint64) bool {
 	return c.refused[uid] == deletedTopic
 }
 
-// isRefused reports whether a shard has refused the topic's number of partitions.
+// isRefused reports whether a shard has refused t's partition count as outdated. If t has more
+// partitions than the refused count, isRefused forgets the refusal.
 func (c *catalogue) isRefused(t *topics.Topic) bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -236,7 +240,7 @@ func (e *Engine) Topics(after string, limit int) []*topics.Topic {
 	list := e.cat.cat.Topics(after, limit)
 	e.cat.g.mu.Unlock()
 	out := make([]*topics.Topic, 0, len(list))
-	for _, t := range list { // copy each topic, so that retaining one does not retain the whole list
+	for _, t := range list { // t is a copy, so a pointer to it does not keep list in memory
 		out = append(out, &t)
 	}
 	return out
@@ -258,8 +262,9 @@ func (e *Engine) TopicChanges(since uint64) (changes []backend.TopicChange, vers
 	return changes, version
 }
 
-// since returns the changes after a version, and the current version. known is false if some of
-// those changes have been dropped.
+// since returns the changes that were made after the given version of the catalogue, and the
+// current version. known is false if the given version is 0, or if some of those changes have been
+// dropped.
 func (c *catalogue) since(since uint64) (news []topicChange, version uint64, known bool) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -270,8 +275,8 @@ func (c *catalogue) since(since uint64) (news []topicChange, version uint64, kno
 	return slices.Clone(c.changes[at:]), c.noted, true
 }
 
-// allTopics returns all topics as changes. It locks the catalogue for one page at a time, because
-// every publish needs that lock.
+// allTopics returns all topics as changes. It holds the catalogue's lock for only one page of
+// topics at a time, because every publish needs that lock.
 func (e *Engine) allTopics() (changes []backend.TopicChange) {
 	const page = 256
 	for after := ""; ; after = changes[len(changes)-1].Name {
@@ -380,8 +385,8 @@ func (e *Engine) FindTopic(ctx context.Context, name string) (*topics.Topic, err
 	return e.grown(ctx, t)
 }
 
-// grown returns the current version of t. If a shard has refused t's partition count as outdated,
-// grown waits until this node's catalogue has a higher count.
+// grown normally returns t itself. But if a shard has refused t's partition count as outdated,
+// grown waits until this node's catalogue has a higher count, and returns the updated topic.
 func (e *Engine) grown(ctx context.Context, t *topics.Topic) (*topics.Topic, error) {
 	if !e.cat.isRefused(t) {
 		return t, nil

@@ -59,7 +59,8 @@ func newLonely(t *testing.T, id uint64, send outside) *lonely {
 
 func quiet(uint64, transport.Message) {}
 
-// entry returns the next entry of the catalogue. It contains r, as if node 3 had submitted it.
+// entry returns the next entry of the catalogue. The entry contains the request r, as if node 3 had
+// submitted r.
 func (e *lonely) entry(r topics.Request) topics.Entry {
 	e.index++
 	e.numbers++
@@ -89,8 +90,8 @@ func made(name string) topics.Request {
 	return topics.NewCreate(topics.TopicChange{Name: name, Spec: topics.DefaultSpec})
 }
 
-// A subscriber calls TopicChanges while an entry that creates a topic is half applied. It must get
-// that topic from this call or the next one.
+// A subscriber calls TopicChanges while an entry that creates a topic is half applied. The
+// subscriber must get that topic, either from this call or from the next one.
 func TestTopicChangesDuringApplyAreReportedLater(t *testing.T) {
 	e := newLonely(t, 1, quiet)
 	e.commit(formed(), made("a"))
@@ -120,7 +121,8 @@ type answered struct {
 func (a *answered) Complete(r wire.Receipt, err error) { a.receipt, a.err = r, err }
 
 // A shard has refused a message because its topic is deleted. This node's catalogue still has the
-// topic, but the node must create a new topic instead of returning the old one.
+// topic. Even so, EnsureTopic must not return the old topic. It may succeed only when a new topic
+// of that name exists.
 func TestTopicDeletedByAShardIsCreatedAgain(t *testing.T) {
 	e := newLonely(t, 1, quiet)
 	e.commit(formed(), made("a"))
@@ -247,8 +249,8 @@ func TestLeaderIsReadyBeforeItSendsMessages(t *testing.T) {
 	}
 }
 
-// A peer may respond before it knows which nodes form the cluster. It must be asked again, not
-// refused.
+// A peer that has just started may respond before it knows which nodes form the cluster. The node
+// that asked must not take this for a conflict of settings. It must ask the peer again.
 func TestNodeThatHasJustStartedIsAskedAgain(t *testing.T) {
 	w := newFolders(t, "n1", "n2")
 	w.start("n1", "n1", "n2")
@@ -276,8 +278,8 @@ func TestDuplicateWithoutAFirstReceipt(t *testing.T) {
 	}
 }
 
-// A shard has refused a number of partitions because the topic has more. The next publish waits
-// until the catalogue of this node has the new number.
+// A shard has refused a publish because the topic has more partitions than this node knew of. The
+// next call of EnsureTopic must wait until this node's catalogue has the new number of partitions.
 func TestRefusedNumberOfPartitionsIsNotReturnedAgain(t *testing.T) {
 	e := newLonely(t, 1, quiet)
 	e.commit(formed(), made("a"))
@@ -312,7 +314,8 @@ func TestRefusedNumberOfPartitionsIsNotReturnedAgain(t *testing.T) {
 	}
 }
 
-// A node that starts alone may need the shard of a stream before it knows the topic.
+// A node that starts without its peers may have to find the shard of a stream before its catalogue
+// has the topic. So Group must work with an empty catalogue.
 func TestShardsAreKnownBeforeTheCatalogue(t *testing.T) {
 	e := newLonely(t, 1, quiet)
 	if a, b := e.Group(topics.Stream{UID: 1}), e.Group(topics.Stream{UID: 1, Partition: 1}); a == b || a > 2 || b > 2 {

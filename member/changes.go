@@ -10,9 +10,9 @@ import (
 )
 
 // changes tracks the topic changes that are being sent from the catalogue to the shards. Only the
-// catalogue's leader sends changes, and it confirms each one once the shards have applied it. A new
-// leader resends all unconfirmed changes, which is safe because applying a change twice has no
-// effect.
+// catalogue's leader sends changes, and it confirms each change in the catalogue when the shards
+// have applied the change. A new leader resends all unconfirmed changes. That is safe, because
+// applying a change a second time has no effect.
 type changes struct {
 	mu  sync.Mutex
 	due bool // set by retry; tells next to resend the failed changes if no new ones are waiting
@@ -21,7 +21,7 @@ type changes struct {
 
 // changeProgress is the part of changes that is reset in each term.
 type changeProgress struct {
-	term  uint64             // the term in which this node leads the catalogue, or 0
+	term  uint64             // the current term if this node leads the catalogue, otherwise 0
 	begun uint64             // changes up to this index have been sent
 	again uint64             // the lowest index of a failed change, or 0
 	out   map[changeKey]bool // the changes in flight
@@ -75,8 +75,8 @@ func (c *changes) end(p *topics.Change, err error) {
 	}
 }
 
-// retry allows failed changes to be sent again. New changes are sent first, so that a backlog of
-// failures for a leaderless shard does not delay changes for other shards.
+// retry allows failed changes to be sent again. New changes are still sent first. Otherwise, the
+// many changes that fail while one shard has no leader would delay the changes for other shards.
 func (c *changes) retry() {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -90,7 +90,8 @@ func (e *Engine) bringChanges() {
 	}
 }
 
-// bring sends a change to all of its shards, and confirms it when they have applied it.
+// bring sends a change to all shards that it affects. When all of them have applied it, bring
+// confirms the change in the catalogue.
 func (e *Engine) bring(p *topics.Change) {
 	var mu sync.Mutex
 	left, failed := len(p.Shards), error(nil)
@@ -114,7 +115,7 @@ func (e *Engine) bring(p *topics.Change) {
 				func(_ topics.Result, err error) {
 					e.changes.end(p, err)
 					if err == nil {
-						e.bringChanges() // more can be sent now
+						e.bringChanges() // there is room for another change in flight now
 					}
 				})
 		}
@@ -132,7 +133,8 @@ func (e *Engine) Confirmed(uid uint64) bool {
 	return e.cat.cat.Confirmed(uid)
 }
 
-// awaitSettings waits until all shards use a topic's dedupWindow, number of partitions and retention.
+// awaitSettings waits until all shards of a topic use its current dedupWindow, number of partitions
+// and retention.
 func (e *Engine) awaitSettings(ctx context.Context, name string, uid uint64) error {
 	if e.awaitCatalogue(ctx, func() bool { return e.Confirmed(uid) }) != nil {
 		return wire.Errorf(wire.Timeout, "topic %s was changed, but not every shard has confirmed its new settings yet: the previous ones may still be in use; apply it again to wait for the shards", name)

@@ -8,8 +8,8 @@ import (
 	"github.com/wiber/wiber/topics"
 )
 
-// A whole window of deletions (maxChanges) fails because a shard has no leader. The next deletion
-// must be sent before the failed ones are retried.
+// As many deletions as may be in flight (maxChanges) fail because a shard has no leader. One more
+// deletion is waiting. It must be sent before the failed ones are retried.
 func TestFailedChangesAreSentLast(t *testing.T) {
 	e := newLonely(t, 1, quiet)
 	requests := []topics.Request{formed()}

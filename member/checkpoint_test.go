@@ -22,7 +22,8 @@ import (
 // standing is a clock that does not advance.
 func standing() (time.Duration, uint32) { return 0, 0 }
 
-// single is a cluster of one node, without loops, on a disk that can lose power.
+// single is a cluster of one node, on a simulated disk that can lose power. The node's loops do not
+// run; the test calls the engine's methods itself.
 type single struct {
 	*Engine
 	t     *testing.T
@@ -30,10 +31,10 @@ type single struct {
 	disk  *vfstest.Mem
 	fault *vfstest.Fault // wraps disk to inject faults
 	inbox inbox
-	wait  func(time.Duration) // advances the clock; set by scrubbed
+	wait  func(time.Duration) // advances the clock; set by the helper function scrubbed
 }
 
-// onlyN1 is the cluster of a single node.
+// onlyN1 is the membership of a cluster whose only node is n1.
 var onlyN1 = &Membership{ClusterID: "c", Cluster: "demo", Shards: 2, Nodes: []NodeIdentity{{Name: "n1", RaftID: 1, UID: "uid-n1"}}}
 
 // startFolder does what a node does when it starts. It opens a folder, joins the cluster if the
@@ -129,7 +130,7 @@ func (s *single) tick() {
 	s.pump()
 }
 
-// idle does what the append loop does after a time without appends.
+// idle does what the append loop does when nothing has been appended for a while: it syncs the log.
 func (s *single) idle() {
 	s.t.Helper()
 	if err := s.log.Idle(); err != nil {
@@ -138,8 +139,8 @@ func (s *single) idle() {
 }
 
 // publishUntilSealed publishes messages until the log's last segment is full and gets sealed. When
-// it returns, the last messages are applied, but the log does not record yet that they are
-// committed.
+// the function returns, the last messages are applied, but the log does not record yet that they
+// are committed.
 func (s *single) publishUntilSealed() {
 	s.t.Helper()
 	topic, _ := s.Topic("a")
@@ -170,8 +171,8 @@ func (s *single) checkpointed(g *group) uint64 {
 }
 
 // A message is applied once a majority has it on disk, but the log records that commit only with
-// the next append. The checkpoint must wait for that append, so that it never gets ahead of the
-// log's durable commit.
+// the next append. The checkpoint must wait for that append, so that it never contains an entry
+// that the log on disk does not show as committed.
 func TestD2CheckpointWaitsForTheDurableCommit(t *testing.T) {
 	s := newSingle(t, 1)
 	s.publishUntilSealed()
@@ -249,7 +250,7 @@ func TestD2CheckpointIsValidAfterAnyCrash(t *testing.T) {
 		}
 		removed = removed || len(after) < len(before)+len(s.groups)
 	}
-	if transactions != 2*12 || !removed { // one per new segment and one per checkpoint
+	if transactions != 2*12 || !removed { // each of the 12 rounds has one transaction for the new segment and one for the checkpoint
 		t.Errorf("%d transactions; files were merged and removed: %v", transactions, removed)
 	}
 }

@@ -17,7 +17,8 @@ const (
 	// clockPatience is how long a node waits for clock synchronisation before it takes part in
 	// raft. The wait lets a leader find out that its clock is wrong before it assigns timestamps.
 	clockPatience = time.Second
-	// checkClocksEvery is how often the clocks are checked for state changes to log.
+	// checkClocksEvery is how often probeLoop checks whether a clock has changed its state, in order
+	// to log the change.
 	checkClocksEvery = 100 * time.Millisecond
 	// probePurpose is the label from which the key for probes is derived (docs/format/probe.md).
 	probePurpose = "clock probe"
@@ -27,7 +28,7 @@ const (
 type clock struct {
 	n               *node
 	ref             *timesvc.Reference
-	asked, answered atomic.Uint64 // numbers of probes sent and answered
+	asked, answered atomic.Uint64 // how many probes this node has sent, and how many it has answered
 	member          *Membership
 	self            uint64        // this node's number
 	synced          chan struct{} // closed at the first synchronisation
@@ -55,7 +56,7 @@ func (n *node) startClock() (*clock, error) {
 	return n.newClock()
 }
 
-// newClock returns the node's clock, which is not synchronised until run is called.
+// newClock returns the node's clock. The clock starts to synchronise when its run method is called.
 func (n *node) newClock() (*clock, error) {
 	id := n.identity()
 	c := &clock{
@@ -143,7 +144,7 @@ func (c *clock) receive(p packet) {
 	}
 }
 
-// logChanges logs the clocks whose state has changed.
+// logChanges logs a line for each clock whose state has changed since the last call.
 func (c *clock) logChanges(s timesvc.Status) {
 	log := c.n.log
 	if s.State != c.logged {
@@ -179,7 +180,7 @@ func (c *clock) logChanges(s timesvc.Status) {
 	}
 }
 
-// await waits for the first synchronisation, at most for clockPatience.
+// await waits until the clock is synchronised for the first time, but no longer than clockPatience.
 func (c *clock) await(ctx context.Context) {
 	timer := c.n.clock.NewTimer(clockPatience)
 	defer timer.Stop()
@@ -215,8 +216,9 @@ func (c *clock) lines() []wire.ClockLine {
 	return lines
 }
 
-// clockLine describes a peer's clock. If this node trusts the peer, the state is the one that the
-// peer reports. Eps is the larger of the peer's own eps and the error of the measured offset.
+// clockLine describes a peer's clock. If the peer answers probes and its readings are consistent,
+// the line has the state that the peer reports about itself. Eps is the larger of the peer's own
+// eps and the error of the measured offset.
 func clockLine(name string, p *timesvc.PeerStatus) wire.ClockLine {
 	l := wire.ClockLine{Node: name, Known: p.Known, Offset: p.Offset, Eps: timesvc.Unsynchronised,
 		DriftKnown: p.DriftKnown, Drift: p.Drift, State: p.State, Lamport: p.Lamport, Test: p.TestClock}
@@ -229,7 +231,7 @@ func clockLine(name string, p *timesvc.PeerStatus) wire.ClockLine {
 	return l
 }
 
-// report returns the clocks for /v1/status.
+// report returns the part of the /v1/status response that describes the clocks.
 func (c *clock) report(ahead []nodestatus.Ahead) nodestatus.Clock {
 	s := c.status()
 	out := nodestatus.Clock{
@@ -256,8 +258,8 @@ func known(ok bool, v float64) *float64 {
 }
 
 // watchStampsLocked logs when a group's last timestamp gets too far ahead of the reference time,
-// and again when the time has caught up. It runs on every tick, because the reference time can jump
-// back when a node with a wrong clock synchronises.
+// and again when the reference time has caught up. It runs on every tick, because the reference
+// time can jump back when a node with a wrong clock synchronises.
 func (e *Engine) watchStampsLocked(g *group, now int64) {
 	was := g.ahead
 	if g.ahead = int64(g.sm.LastStamp().TS) - now; g.ahead <= timesvc.MaxEps {

@@ -25,7 +25,7 @@ type stamped struct {
 func (s *stamped) LastStamp() topics.Stamp { return s.last }
 
 // One warning is logged when a group's timestamps get more than 500 ms ahead of the reference time,
-// and one message when the time has caught up.
+// and one info line is logged when the reference time has caught up.
 func TestTimestampsAhead(t *testing.T) {
 	var said bytes.Buffer
 	now := int64(1_795_341_600_000_000)
@@ -70,8 +70,9 @@ func TestTimestampsAhead(t *testing.T) {
 	}
 }
 
-// A trusted peer is shown with the state that it reports, and its eps includes the error of the
-// reading.
+// If a peer answers probes and its readings are consistent, its line shows the state that the peer
+// reports about itself. The eps in the line is the larger of the peer's own eps and the error of
+// the measured offset.
 func TestClockLineOfAPeer(t *testing.T) {
 	for want, p := range map[string]timesvc.PeerStatus{
 		"synchronised 12":   {State: timesvc.PeerOK, Known: true, Bound: 12, Heard: true, Eps: 9, ReportedState: timesvc.Synchronised},

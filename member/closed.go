@@ -12,14 +12,16 @@ import (
 // timestamp is always closed, because timestamps increase within a log. To get a higher closed
 // timestamp while the group is idle, the node asks the leader.
 type closedTime struct {
-	// announced is the last timestamp for which watchers have been notified. It is updated only
-	// after they are notified, so a subscriber that reads it already has the notifications for all
-	// messages up to that timestamp.
+	// announced is the timestamp up to which the watchers have been notified of new messages. It is
+	// updated only after the notifications. So a subscriber that reads announced has already been
+	// notified of all messages up to that timestamp.
 	announced uint64
 	received  topics.ClosedTimestamp // the latest closed timestamp from a leader
-	valid     topics.ClosedTimestamp // the latest received value that is usable (After <= announced)
-	highest   uint64                 // the highest closed timestamp of any term; see rememberLocked
-	requested time.Duration          // when this node last asked the leader, on the engine's clock
+	// valid is the latest value of received that was usable. A value is usable once announced has
+	// reached its After, which is the last timestamp that the leader had assigned to an entry.
+	valid     topics.ClosedTimestamp
+	highest   uint64        // the highest closed timestamp of any term; see rememberLocked
+	requested time.Duration // when this node last asked the leader, measured with EngineConfig.Mono
 	waits     []*closedWait
 }
 
@@ -29,7 +31,8 @@ type closedWait struct {
 	w  watch
 }
 
-// closedRequestInterval is the minimum time between two requests to the leader of a group.
+// closedRequestInterval is the minimum time between two requests for a closed timestamp that this
+// node sends to the leader of a group.
 const closedRequestInterval = 5 * time.Millisecond
 
 // closedLocked returns the group's closed timestamp. A closed timestamp received from a leader
@@ -52,8 +55,8 @@ func (g *group) receivedLocked(c topics.ClosedTimestamp) {
 	if c.Term < last.Term && last.Term <= g.state.Term || c.Term == last.Term && c.TS < last.TS {
 		return
 	}
-	// c may not be usable yet. Before it overwrites the previously received value, let closedLocked
-	// save that value in g.closed.valid if it is usable.
+	// c may not be usable yet, so the previously received value may still be needed. If that value is
+	// usable, closedLocked saves it in g.closed.valid before c overwrites it.
 	g.closedLocked()
 	g.closed.received = c
 	g.rememberLocked(c)
@@ -96,8 +99,9 @@ func (e *Engine) Closed(id uint64) uint64 {
 	return g.closedLocked()
 }
 
-// AwaitClosed implements backend.Reader. The leader answers with the timestamp that it can
-// close now. If that is too low, the caller has to call AwaitClosed again.
+// AwaitClosed implements backend.Reader. It asks the leader, which answers with the highest
+// timestamp that it can close now. If that timestamp is below ts, the caller has to call
+// AwaitClosed again.
 func (e *Engine) AwaitClosed(id, ts uint64, wake func()) (stop func()) {
 	g := e.groups[id]
 	w := &closedWait{ts: ts, w: watch{wake: wake}}
@@ -128,7 +132,8 @@ func (e *Engine) AwaitClosed(id, ts uint64, wake func()) (stop func()) {
 	}
 }
 
-// receiveClosedRequest sends a closed timestamp, if this node leads the group.
+// receiveClosedRequest answers another node's request for a closed timestamp. It sends nothing
+// unless this node leads the group.
 func (e *Engine) receiveClosedRequest(g *group, from uint64, body []byte) error {
 	if err := topics.DecodeClosedRequest(body); err != nil || g.broker == nil {
 		return err

@@ -10,8 +10,9 @@ import (
 	"github.com/wiber/wiber/topics"
 )
 
-// compaction replaces segments with store segments that contain only their live batches, one shard
-// at a time. It also repairs damaged segments, by fetching unreadable batches from other nodes.
+// compaction copies the live batches of some segments into new store segments, so that the old
+// segments can be freed. It copies one shard at a time. It also repairs damaged segments, by
+// fetching unreadable batches from other nodes.
 type compaction struct {
 	fetcher // copies the current range
 	victims []*usage
@@ -22,9 +23,9 @@ type compaction struct {
 // compactionRetry is the time after which a failed compaction is tried again.
 const compactionRetry = 5 * time.Second
 
-// beginCompaction starts a compaction. If one of the segments in the list all is damaged, the
-// compaction repairs it. Otherwise it compacts some of the candidates, if enough of their data is
-// dead.
+// beginCompaction starts a compaction. The parameter all lists all segments, and candidates lists
+// those that may be compacted. If any segment is damaged, the compaction repairs that segment.
+// Otherwise it compacts some of the candidates, provided that enough of their data is dead.
 func (e *Engine) beginCompaction(all, candidates []*usage) {
 	c := &compaction{}
 	if i := slices.IndexFunc(all, func(u *usage) bool { return u.damaged && e.c.Mono() >= u.retry }); i >= 0 {
@@ -45,10 +46,10 @@ func (e *Engine) beginCompaction(all, candidates []*usage) {
 	e.nextSpan(c)
 }
 
-// mostlyDead returns the segments with the largest share of dead bytes. Unless the disk is full, it
-// returns nil until the dead bytes exceed both a quarter of the total and the size of one segment.
-// Compacting less would be wasted work: with retention, the oldest segment is always partly dead,
-// and will soon be freed without copying.
+// mostlyDead returns the segments with the largest share of dead bytes. It returns nil unless the
+// disk is full, or the dead bytes of all the given segments exceed both a quarter of their total
+// size and the size of one segment. Compacting for fewer dead bytes would be wasted work: with
+// retention, the oldest segment is always partly dead, and will soon be freed without copying.
 //
 // The share of dead bytes is rounded down to a multiple of 10%, so that segments with similar
 // shares, which are often neighbours, are compacted together. The live batches of the returned
@@ -88,8 +89,8 @@ func (e *Engine) mostlyDead(segments []*usage) (victims []*usage) {
 
 // worthCopying reports whether enough of a segment is dead to compact it. Normally more than a
 // quarter must be dead. On a full disk, it is enough that the copy needs at most room bytes and
-// saves more than 1/64 of the segment's size. Compacting a segment that a compaction has just
-// written would save less than that, so the same data is not copied over and over.
+// saves more than 1/64 of the segment's size. The minimum saving keeps the same data from being
+// copied over and over: compacting a freshly written store segment again would save less than 1/64.
 func (e *Engine) worthCopying(u *usage, room int64) bool {
 	if u.dead() > u.Bytes/4 {
 		return true
@@ -101,8 +102,8 @@ func (e *Engine) worthCopying(u *usage, room int64) bool {
 	return saved > u.Bytes/64 && u.copyBytes() <= room
 }
 
-// copyBytes estimates the disk space for a copy of the segment's live batches. The estimate is
-// generous: it assumes that the index does not shrink.
+// copyBytes estimates the disk space for a copy of the segment's live batches. The estimate is on
+// the high side, because it assumes that the copy's index file is as large as the original's.
 func (u *usage) copyBytes() int64 {
 	const perStore = 32 << 10 // the header of a store segment, and the padding of its index file
 	bytes := u.IndexBytes
@@ -118,13 +119,13 @@ func (u *usage) copyBytes() int64 {
 type span struct {
 	wal.GroupRange
 	bytes  int64    // size of the live batches
-	copied bool     // the span includes a segment chosen for compaction, so it is copied
-	merged []uint64 // neighbouring store segments that are merged into the copy
+	copied bool     // set if the span must be copied, because it includes a segment chosen for compaction
+	merged []uint64 // the numbers of the neighbouring store segments that are merged into the copy
 }
 
-// spans returns the ranges of a shard that must be copied so that victims, the segments chosen
-// for compaction, can be freed. The ranges include neighbouring store segments, so that a small,
-// long-lived topic ends up in few files.
+// spans returns the ranges of a shard's entries that must be copied before the victims can be
+// freed. The victims are the segments chosen for compaction. The ranges include neighbouring store
+// segments, so that a small, long-lived topic ends up in few files.
 func (e *Engine) spans(group uint64, segments, victims []*usage) (list []span) {
 	of := func(u *usage) wal.GroupRange { r, _ := u.Range(group); return r }
 	segments = slices.DeleteFunc(slices.Clone(segments), func(u *usage) bool { return of(u).Last == 0 || u.live != nil && u.live[group] == 0 })
@@ -146,9 +147,10 @@ func (e *Engine) spans(group uint64, segments, victims []*usage) (list []span) {
 }
 
 // join tries to merge the previous span into s, and reports whether it did. A store segment that
-// would otherwise not be copied is merged only into a span of at least half its size. So whenever
-// merging copies a batch, the batch ends up in a file that is at least 1.5 times as large, which
-// keeps the number of such copies logarithmic.
+// was not chosen for compaction is merged only if the other span is at least half as large as that
+// segment. So each time a batch is copied just for a merge, it ends up in a file that is at least
+// 1.5 times as large as before. The number of such copies of a batch therefore grows only
+// logarithmically with the file size.
 func (s *span) join(previous span, limit int64) bool {
 	takes := func(a, b span) bool { return a.copied && (b.copied || b.merged != nil && b.bytes <= 2*a.bytes) }
 	if s.bytes+previous.bytes > limit || !takes(*s, previous) && !takes(previous, *s) {
@@ -162,7 +164,8 @@ func (s *span) join(previous span, limit int64) bool {
 	return true
 }
 
-// nextSpan begins to copy the next range. After the last one, it plans to free the old segments.
+// nextSpan begins to copy the next range. If no range is left, it ends the compaction, and queues
+// the change of the log that replaces the old segments with the copies.
 func (e *Engine) nextSpan(c *compaction) {
 	if len(c.ranges) == 0 {
 		e.reclaim.compaction = nil

@@ -15,9 +15,8 @@ import (
 )
 
 // fullOfFiveTopics returns a node whose disk is full, with the messages of five topics (t0 to t4)
-// interleaved in its log. *capacity is the size of the disk in bytes: the function lowers it to the
-// space in use, and the caller may change it later. The node writes its log messages to the buffer
-// named said.
+// interleaved in its log. *capacity is the size of the disk in bytes. fullOfFiveTopics lowers it to
+// the space in use, and the caller may change it later. The node's logger writes to said.
 func fullOfFiveTopics(t *testing.T, capacity *int64, said *bytes.Buffer) *storeModel {
 	t.Helper()
 	disk := vfstest.NewMem(rand.New(rand.NewPCG(1, 2)))
@@ -96,7 +95,7 @@ func TestCopyThatDoesNotFitIsNotStarted(t *testing.T) {
 	capacity := int64(1 << 30)
 	m := fullOfFiveTopics(t, &capacity, &said)
 	m.delete("t0")
-	if err := m.c.Folder.fs.Hold(300 << 10); err != nil { // most of the reserve was used
+	if err := m.c.Folder.fs.Hold(300 << 10); err != nil { // shrink the reserve, as if most of it had been used up
 		t.Fatal(err)
 	}
 	capacity = m.disk.Bytes()
@@ -106,9 +105,9 @@ func TestCopyThatDoesNotFitIsNotStarted(t *testing.T) {
 	}
 }
 
-// A cluster of one node loses an index file that it cannot rebuild. Retention can then no longer
-// remove the messages in that file's segment, and the segment is never freed. This is a known
-// limitation, which docs/operations.md describes.
+// The only node of a cluster loses an index file, and cannot rebuild the file. Retention can then
+// no longer remove the messages in that file's segment, and the segment is never freed. This is a
+// known limitation, which docs/operations.md describes.
 func TestLostIndexOnASingleNodeStopsRetention(t *testing.T) {
 	m := newStoreModel(t, 1)
 	for _, name := range []string{"freed", "events"} {

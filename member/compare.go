@@ -13,7 +13,8 @@ import (
 // Replicas compare their states at each Clock command in the log, by sending each other their chain
 // hash at that index. A replica that differs from a majority stops (see Work.Err).
 
-// replicas returns the last synced entry of each replica of a group that this node leads.
+// replicas returns, for each replica of a group, the index of the last committed entry that the
+// replica has synced. This node must be the group's leader.
 func (e *Engine) replicas(id raftnode.GroupID) []topics.Replica {
 	s := e.Status()[id]
 	all := []topics.Replica{{RaftID: e.id, Synced: min(s.Synced, s.Commit)}}
@@ -23,14 +24,14 @@ func (e *Engine) replicas(id raftnode.GroupID) []topics.Replica {
 	return all
 }
 
-// clockedLocked checks whether the last applied entry contains the leader's chain hash, which a
-// Clock command carries. If so, it compares that hash with this replica's hash at the same index,
-// and returns this replica's hash as a report to send to the other replicas.
+// clockedLocked checks whether the last applied entry has a Clock command with the leader's chain
+// hash. If so, it compares the leader's hash with this replica's hash at the same index. It returns
+// this replica's hash in a report, which the caller sends to the other replicas.
 func (g *group) clockedLocked(self uint64) (own topics.ChainReport, ok bool) {
 	for _, theirs := range g.sm.Reports() {
 		chain, known := g.sm.ChainAt(theirs.Index)
 		if !known {
-			continue // the index precedes this replica's checkpoint
+			continue // this replica has no hash for an index before its checkpoint
 		}
 		own, ok = topics.ChainReport{RaftID: self, Index: theirs.Index, Chain: chain}, true
 		g.compare.Add(own)
@@ -53,8 +54,8 @@ func (e *Engine) sendChain(g *group, to uint64, r topics.ChainReport) {
 	e.send(to, g, transport.KindChain, topics.EncodeChain(nil, r))
 }
 
-// receiveChain processes another replica's chain hash. If the hashes differ, this replica resends
-// its own, in case the other replica missed it.
+// receiveChain processes another replica's chain hash. If it differs from this replica's hash, this
+// replica sends its own hash again, in case the other replica did not get it the first time.
 func (e *Engine) receiveChain(g *group, from uint64, body []byte) error {
 	r, err := topics.DecodeChain(body, from)
 	if err != nil {
@@ -71,8 +72,8 @@ func (e *Engine) receiveChain(g *group, from uint64, body []byte) error {
 	return nil
 }
 
-// judgeLocked records which replicas differ. If this one differs from a majority, Pump returns an
-// error from now on.
+// judgeLocked records which replicas have a different chain hash than this replica. If a majority
+// differs from this replica, Pump returns an error from now on.
 func (e *Engine) judgeLocked(g *group) {
 	v, before := g.compare.Verdict(), g.verdict
 	g.verdict = v
@@ -90,7 +91,7 @@ func (e *Engine) judgeLocked(g *group) {
 	}
 }
 
-// difference describes a verdict for operators.
+// difference returns a message for operators that says which replicas differ, and where in the log.
 func (e *Engine) difference(v topics.Verdict) string {
 	peers := strings.Join(e.nodeNames(v.Differ), " and ")
 	if v.Confirmed {

@@ -15,8 +15,9 @@ import (
 	"github.com/wiber/wiber/topics"
 )
 
-// n1 differs from n2, and it is unknown which of them is correct. Once n3 agrees with n2, n1 is
-// outvoted and stops with an error that says so.
+// The chain hash of n1 differs from that of n2. At first, n1 cannot tell which of the two is
+// correct, and only reports a problem. When n3 reports the same hash as n2, n1 is outvoted. It must
+// then stop with an error that names the nodes that differ from it.
 func TestReplicaThatDiffersFromAMajorityStops(t *testing.T) {
 	m := &Membership{ClusterID: "c", Cluster: "demo", Shards: 1, Nodes: []NodeIdentity{{Name: "n1", RaftID: 1, UID: "a"}, {Name: "n2", RaftID: 2}, {Name: "n3", RaftID: 3}}}
 	folder := startFolder(t, vfstest.NewMem(rand.New(rand.NewPCG(1, 1))), "n1", m)
@@ -24,7 +25,7 @@ func TestReplicaThatDiffersFromAMajorityStops(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	sent := map[uint64]int{} // the number of reports sent to each node
+	sent := map[uint64]int{} // the number of chain hash reports sent to each node
 	e, err := NewEngine(EngineConfig{
 		Folder: folder, Log: log,
 		Transport: outside(func(to uint64, m transport.Message) {
@@ -39,7 +40,7 @@ func TestReplicaThatDiffersFromAMajorityStops(t *testing.T) {
 		t.Fatal(err)
 	}
 	theirs := topics.Chain{1}
-	clock := binary.LittleEndian.AppendUint64(nil, 2) // n2 leads
+	clock := binary.LittleEndian.AppendUint64(nil, 2) // the body of a Clock command starts with the leader's raft id
 	clock = binary.LittleEndian.AppendUint64(clock, 1)
 	clock = append(append(clock, theirs[:]...), 0, 0, 0, 0)
 	err = e.Apply(raftnode.Apply{Group: 1, Entries: []raftnode.Entry{

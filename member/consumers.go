@@ -36,8 +36,9 @@ func (e *Engine) Committed(name string) []topics.Committed {
 	return g.broker.Committed(name)
 }
 
-// ChangeGroup implements backend.Groups. While the disks are full, it refuses to commit offsets,
-// because a steady stream of commits would use up the space that the nodes need to free messages.
+// ChangeGroup implements backend.Groups. It refuses to commit offsets while the consumer group's
+// shard has no majority of nodes with free disk space. Otherwise a steady stream of commits would
+// use up the space that the nodes need in order to remove old messages.
 func (e *Engine) ChangeGroup(c topics.GroupChange, done func(error)) {
 	id := e.consumerShard(c.Name).id
 	if c.Membership == nil && !c.Delete && e.Status()[id].NoSpace {
@@ -45,7 +46,7 @@ func (e *Engine) ChangeGroup(c topics.GroupChange, done func(error)) {
 		return
 	}
 	request := topics.NewGroupChange(c)
-	if len(request.Body) > batch.MaxBytes { // it must fit into an entry
+	if len(request.Body) > batch.MaxBytes { // the request must fit into one entry
 		done(wire.Errorf(wire.TooLarge, "the change of the consumer group is too large: commit fewer offsets at once"))
 		return
 	}

@@ -28,7 +28,8 @@ func TestCommittedOffsetsSurviveACrash(t *testing.T) {
 	if err := change(topics.GroupChange{Name: "g", Term: 99}); !errors.Is(err, backend.ErrNotCoordinator) {
 		t.Errorf("a change in another term: %v", err)
 	}
-	// An entry of more than 32 MiB would stop the leader.
+	// This change has more than 32 MiB. It must be refused, because an entry of that size would make
+	// the leader stop.
 	if err := change(topics.GroupChange{Name: "g", Offsets: slices.Repeat(offsets, 9000)}); err == nil || !strings.Contains(err.Error(), "too large") {
 		t.Errorf("a change that does not fit into an entry: %v", err)
 	}

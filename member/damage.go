@@ -20,11 +20,11 @@ import (
 	"github.com/wiber/wiber/topics/wire"
 )
 
-// damages is the set of damaged segments and index files that are still in use. State files are not
-// included, because they are replaced immediately.
+// damages is the set of damaged segments and index files that are still in use. Damaged state files
+// (the files of checkpoints) are not included, because they are replaced immediately.
 type damages struct {
 	mu    sync.Mutex        // guards files
-	files map[string]damage // by path in the node's folder
+	files map[string]damage // the key is the file's path in the node's folder
 }
 
 // damage describes a damaged file.
@@ -73,7 +73,8 @@ func damageOf(err error) (d damage, ok bool) {
 	return d, false
 }
 
-// noteDamage records a damaged file, and logs it the first time.
+// noteDamage records that a file is damaged. It logs an error unless the file was already known to
+// be damaged.
 func (e *Engine) noteDamage(name string, d damage) {
 	if e.scrub.damages.add(name, d) {
 		e.c.Logger.Error("a file is damaged; see docs/operations.md", "file", name, "offset", d.Offset, "reason", d.Reason)
@@ -156,14 +157,15 @@ func (e *Engine) damageAdvice(file string) string {
 	return "there is no other copy in the cluster: restore its topics from a backup into a new cluster"
 }
 
-// logIsWhole reports whether the log has all entries since the first.
+// logIsWhole reports whether the log still has all entries of every group, which means that the
+// beginning of the log has not been freed.
 func (e *Engine) logIsWhole() bool {
 	return !slices.ContainsFunc(e.groups, func(g *group) bool { return e.log.Group(uint64(g.id)).Base() > 0 })
 }
 
-// archiveUnindexed handles index files that are missing at startup and cannot be rebuilt, because
-// the beginning of the log has been freed. It marks their segments as damaged, so that Reclaim
-// replaces them.
+// archiveUnindexed handles index files that are missing at startup. If the beginning of the log has
+// been freed, such files cannot be rebuilt. archiveUnindexed then moves their segments to the
+// archive and records the damage, so that Reclaim replaces the segments.
 func (e *Engine) archiveUnindexed() error {
 	saved, err := e.c.Folder.indexed()
 	if sealed := e.log.Sealed(); err == nil && len(sealed) > 0 && sealed[0].Number <= saved && !e.logIsWhole() {
@@ -194,7 +196,9 @@ func (e *Engine) countRebuiltIndexes() error {
 	return nil
 }
 
-// loseState sets a damaged checkpoint aside, so that its group starts without a state and fetches one.
+// loseState moves the files of a damaged checkpoint aside. The checkpoint's group then starts with
+// an empty state, and fetches the state from another node. In a cluster of one node that is
+// impossible, so loseState returns the damage as an error.
 func (e *Engine) loseState(damaged *store.CorruptError) error {
 	if len(e.member.Nodes) == 1 {
 		return damaged

@@ -19,8 +19,8 @@ import (
 )
 
 // A node whose log was removed must be treated as if its whole folder had been erased. The log
-// holds its votes, so if it started with an empty log, it could vote a second time in the same
-// term.
+// holds the node's votes, so a node that started with an empty log could vote a second time in the
+// same term.
 func TestNodeWithoutItsLogDoesNotVote(t *testing.T) {
 	c := testCluster(t, 1)
 	n := startNode(t, c, "n1")
@@ -55,12 +55,13 @@ func TestNodeWithoutItsLogDoesNotVote(t *testing.T) {
 	}
 }
 
-// A log without its last segments looks complete, but lacks acknowledged entries and votes. The node
-// notices it, because node.json contains the number of the last segment.
+// A log without its last segments looks complete, but lacks acknowledged entries and votes. The
+// node must refuse such a log. It can tell that segments are missing, because node.json contains
+// the number of the last segment.
 func TestLogWithoutItsLastSegmentsIsRefused(t *testing.T) {
 	s := newSingle(t, 4)
 	for range 3 {
-		s.publishUntilSealed() // without settling, so that no index file reveals the missing segments
+		s.publishUntilSealed() // no call of Settle: an index file would reveal the missing segment
 	}
 	disk := s.disk.Kill()
 	names, err := disk.ReadDir("log")
@@ -116,8 +117,8 @@ func forget(t *testing.T, disk vfs.FS, key string) {
 	}
 }
 
-// A damaged checkpoint only slows down the start, because the log contains everything. The damaged
-// files are kept.
+// A damaged checkpoint only slows down the start, because the node can rebuild the state from its
+// complete log. The damaged files are kept, with the suffix ".damaged".
 func TestDamagedCheckpointIsRebuiltFromTheLog(t *testing.T) {
 	s := checkpointed(t, 5)
 	topic, _ := s.Topic("a")
@@ -134,7 +135,7 @@ func TestDamagedCheckpointIsRebuiltFromTheLog(t *testing.T) {
 			"the version": func(d *vfstest.Mem) error { return d.Flip(path.Join("state", name), 7, 0) },
 			"the file":    func(d *vfstest.Mem) error { return d.Remove(path.Join("state", name)) },
 		} {
-			disk := whole.Crash() // everything is synced, so this is a copy
+			disk := whole.Crash() // everything is synced, so Crash returns a complete copy
 			if err := harm(disk); err != nil {
 				t.Fatal(err)
 			}
@@ -189,8 +190,9 @@ func TestDamagedCheckpointIsRebuiltFromTheLog(t *testing.T) {
 	}
 }
 
-// If the log ends before the checkpoint, it cannot rebuild a damaged checkpoint or missing index
-// files. The node must refuse to start, and leave the state files in place.
+// If the log ends before the index of the checkpoint, the node cannot use the log to rebuild a
+// damaged checkpoint or missing index files. The node must refuse to start, and leave the state
+// files in place.
 func TestCheckpointBeyondTheLogIsNotRebuilt(t *testing.T) {
 	for _, damaged := range []bool{true, false} {
 		t.Run(fmt.Sprintf("damaged=%v", damaged), func(t *testing.T) { checkpointBeyondLog(t, damaged) })

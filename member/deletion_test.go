@@ -8,7 +8,8 @@ import (
 )
 
 // A topic is deleted through one node, and the next message is published through another node,
-// which may not know of the deletion yet. All acknowledged messages must be readable.
+// which may not know of the deletion yet. The publish must create the topic again, and the
+// acknowledged message must be readable from the new topic.
 func TestPublishAfterADeletionCreatesTheTopicAgain(t *testing.T) {
 	c := testCluster(t, 3)
 	for _, s := range c.Spec.Nodes {

@@ -22,15 +22,16 @@ type freeSpace struct {
 const (
 	diskInterval = 5 * time.Minute
 	diskSamples  = 24 * 60 / 5
-	// diskWindow is the minimum history needed for a forecast.
+	// diskWindow is the shortest period of samples that a forecast may be based on.
 	diskWindow = time.Hour
-	// diskAhead limits how far a forecast looks ahead, as a multiple of the history it is based on.
+	// diskAhead limits how far a forecast looks ahead: at most diskAhead times as long as the period
+	// of samples that the forecast is based on.
 	diskAhead = 8
 )
 
 // add records the free space, and returns the time until the disk is full at the current rate of
-// growth. It returns 0 if usage is not growing, or if the history is too short to look that far
-// ahead.
+// growth. It returns 0 if the free space is not shrinking, or if the samples cover too short a
+// period for such a forecast (see diskWindow and diskAhead).
 func (d *diskUse) add(now freeSpace) time.Duration {
 	if n := len(d.samples); n == 0 || now.at-d.samples[n-1].at >= diskInterval {
 		d.samples = append(d.samples[max(0, n-diskSamples):], now)
@@ -49,11 +50,13 @@ func (d *diskUse) add(now freeSpace) time.Duration {
 	return 0
 }
 
-// folderSize tracks the size of a folder. Measuring it takes a system call for each file, so it is
-// done when the free space of the disk has changed, and otherwise only rarely.
+// folderSize tracks the size of a folder. Measuring the size takes a system call for each file. So
+// the folder is measured when the free space of the disk has changed, and only rarely while the
+// free space stays the same.
 type folderSize struct {
 	dir string
-	// The results of the last measurement, and the free space just before it.
+	// bytes and files are the results of the last measurement. free is the free space of the disk
+	// just before that measurement.
 	bytes uint64
 	files int
 	free  uint64
@@ -61,10 +64,11 @@ type folderSize struct {
 }
 
 const (
-	// folderSamples is the maximum number of samples between measurements.
+	// folderSamples is the maximum number of calls of sample from one measurement to the next.
 	folderSamples = 30
-	// filesPerSample limits how often a folder with many files is measured. For example, with
-	// 3*filesPerSample files, the three samples after a measurement reuse its result.
+	// filesPerSample limits how often a folder with many files is measured. For example, if the
+	// folder has 3*filesPerSample files, the three calls of sample after a measurement return the
+	// result of that measurement.
 	filesPerSample = 250
 )
 

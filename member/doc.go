@@ -1,9 +1,9 @@
 // Package member is one node of a cluster. It combines the replicated log (raftnode), the topics in
 // it (topics), the cluster's time (timesvc) and the server for clients (topics/server).
 //
-// Run runs a node from startup to shutdown. Bootstrap decides how a node with an empty folder
-// joins a cluster. Engine contains everything that makes decisions, and is called by these
-// goroutines (loops.go):
+// Run runs a node from startup to shutdown. Bootstrap decides how a node with an empty folder joins
+// a cluster. Engine contains all the code that makes decisions. It is called by these goroutines
+// (loops.go):
 //
 //	raft loop     owns the raft groups, and does not wait for writes
 //	append loop   writes the log, with one fdatasync for all waiting records
@@ -11,9 +11,11 @@
 //	settle loop   writes index files and checkpoints, frees segments, and runs transfers
 //	spare loop    creates the log's next segment in advance
 //
-// Before a node drains, it asks whether the cluster can spare it (leaving.go, package leave).
+// Before a node drains, it asks the catalogue's leader whether the cluster can keep working without
+// this node (leaving.go, package leave).
 //
-// Invariants (docs/architecture.md, section 11), each with tests named after it:
+// The package keeps these invariants (docs/architecture.md, section 11). Each has tests that are
+// named after it:
 //
 //	D2  A checkpoint is saved only after the log on disk records that all entries in the
 //	    checkpoint are committed. The state files are written first, then the manifest of all

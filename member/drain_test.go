@@ -9,8 +9,9 @@ import (
 	"github.com/wiber/wiber/manifests/v1alpha1"
 )
 
-// When the whole cluster is stopped, the last node does not wait for a leader. The outcome of its
-// requests is unknown.
+// When all nodes are stopped one after another, the last node still has a publish that waits for a
+// leader. The node must answer that publish with an error and exit, without waiting for the
+// publish's timeout.
 func TestLastNodeStopsWithUnansweredRequests(t *testing.T) {
 	c := testCluster(t, 3)
 	nodes := map[string]*testNode{}
@@ -27,7 +28,7 @@ func TestLastNodeStopsWithUnansweredRequests(t *testing.T) {
 		}
 	}
 	v.say("PUBN orders 6 tag=a\nsecond")
-	if got := v.ask("PING"); got != "PONG" { // the publish has been accepted and is waiting
+	if got := v.ask("PING"); got != "PONG" { // PONG shows that the node has read the publish before it
 		t.Fatal(got)
 	}
 	began := time.Now()
@@ -58,7 +59,7 @@ func TestNodeLeavesWithoutPermissionWhenItsGracePeriodEnds(t *testing.T) {
 	n2, n3 := startNode(t, c, "n2"), startNode(t, c, "n3")
 	defer n2.end(t)
 	v := dialNode(t, c, "n1")
-	dialNode(t, c, "n2").c.Close() // both have joined the cluster
+	dialNode(t, c, "n2").c.Close() // wait until n2 has joined the cluster too
 	if err := n3.end(t); err != nil {
 		t.Fatal(err)
 	}

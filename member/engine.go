@@ -18,11 +18,11 @@ import (
 	"github.com/wiber/wiber/topics"
 )
 
-// Engine contains everything in a node that makes decisions, without goroutines, clock or
-// sockets. Run calls it from several goroutines. The simulation (member/sim) calls many engines
-// from a single goroutine.
+// Engine contains all the code of a node that makes decisions. It has no goroutines, clock or
+// sockets of its own. Run calls it from several goroutines. The simulation (member/sim) calls many
+// engines from a single goroutine.
 //
-// Each method is called by one of these:
+// This table shows which goroutine calls which methods:
 //
 //	raft loop      Tick, Step, PeerUp, PeerDown, Linked, Appended, Applied, Release, Pump
 //	append loop    Append
@@ -38,17 +38,17 @@ type Engine struct {
 	session topics.ForwardingSession // identifies this start of the node
 	log     *wal.WAL
 	host    *raftnode.Host
-	groups  []*group // by raftnode.GroupID
+	groups  []*group // indexed by raftnode.GroupID
 	cat     *catalogue
 	status  atomic.Pointer[[]raftnode.GroupStatus]
 	// diverged is set if this node's data differs from that of a majority.
 	diverged atomic.Pointer[topics.DivergedError]
-	// recorded is set when the request to record this node's start number in the catalogue is sent,
-	// and cleared if that request fails.
+	// recorded is set when this node asks the catalogue to record the node's start number. It is
+	// cleared if that request fails, so that the request is sent again.
 	recorded atomic.Bool
 	starts   struct {
 		mu  sync.Mutex       // guards met
-		met map[uint64]Start // the newest start of each peer that has connected
+		met map[uint64]Start // the newest start number of each peer that has connected
 	}
 	changes   changes
 	lookups   lookups
@@ -65,13 +65,15 @@ type Engine struct {
 
 // EngineConfig configures an Engine.
 type EngineConfig struct {
-	Folder    *Folder  // its node must have joined a cluster, and CountStart must have been called
+	// Folder is the node's folder. The node must have joined a cluster, and Folder.CountStart must
+	// have been called.
+	Folder    *Folder
 	Log       *wal.WAL // not closed by the engine
 	Transport transport.Transport
-	// Reference returns the cluster's reference time in microseconds and its maximum error. The
-	// error is -1 if the clock is unsynchronised.
+	// Reference returns the cluster's reference time in microseconds and its maximum error. eps is -1
+	// if the clock is unsynchronised.
 	Reference func() (us, eps int64)
-	// Raw is timesvc.Clock.Raw, with which leaders measure elapsed time.
+	// Raw reads the clock that leaders use to measure elapsed time. See timesvc.Clock.Raw.
 	Raw func() (elapsed time.Duration, epoch uint32)
 	// Mono is the clock for timeouts.
 	Mono func() time.Duration
@@ -165,8 +167,8 @@ func NewEngine(c EngineConfig) (*Engine, error) {
 	return e, nil
 }
 
-// founding returns the configuration that every group had when the cluster was formed. A node's
-// first raft id equals its node number.
+// founding returns the configuration that every group had when the cluster was formed. The voters
+// are the node numbers, because the first raft id of each node equals its number.
 func (e *Engine) founding() *raftnode.ConfState {
 	c := &raftnode.ConfState{}
 	for _, n := range e.member.Nodes {
@@ -219,7 +221,8 @@ func (e *Engine) makeGroups(shards int) error {
 	return nil
 }
 
-// proposer takes a group's next entry from its Leader, under the group's lock.
+// proposer implements raftnode.Proposer. It locks the group, and asks the group's topics.Leader for
+// the next entry to propose.
 type proposer struct{ g *group }
 
 func (p proposer) NextEntry(term uint64) []byte {
@@ -230,11 +233,20 @@ func (p proposer) NextEntry(term uint64) []byte {
 
 // Work is what the caller of Pump has to do.
 type Work struct {
-	Append  []wal.Record     // call Engine.Append, then Appended
-	Apply   []raftnode.Apply // call Engine.Apply for each, in order within a group, then Applied
-	Held    bool             // call Release within 1 ms: messages that carry only a new commit index were held back
-	Drained bool             // this node is draining, and has handed over all the groups it can
-	Err     error            // this node's data is damaged; the process must exit
+	// Append lists records to write to the log. Pass them to Engine.Append, and then call
+	// Engine.Appended.
+	Append []wal.Record
+	// Apply lists committed entries. For each element, call Engine.Apply and then Engine.Applied. The
+	// elements of one group must be applied in order.
+	Apply []raftnode.Apply
+	// Held is set if the engine has held back raft messages that carry only a new commit index. Call
+	// Engine.Release within 1 ms to send them.
+	Held bool
+	// Drained is set if this node is draining, and has handed over the leadership of every group for
+	// which that is possible.
+	Drained bool
+	// Err is set if this node's data is damaged. The process must then exit.
+	Err error
 }
 
 // Tick must be called ten times per election timeout. While all groups have a leader, the caller
@@ -282,10 +294,10 @@ func (e *Engine) led() bool {
 	return !e.draining && !slices.ContainsFunc(e.Status(), func(g raftnode.GroupStatus) bool { return g.Leader == 0 })
 }
 
-// deadlineLocked returns the cutoff for expiring requests, which is normally now. A draining node
-// waits half an election timeout for another node to lead the group. If none does, the cutoff
-// becomes the maximum time, which expires all requests. Without this, nodes that are stopped
-// together would wait for each other.
+// deadlineLocked returns the time that the deadlines of the group's requests are compared with.
+// Normally that is now. But a draining node waits only half an election timeout for another node to
+// lead the group. After that, deadlineLocked returns the maximum time, so that all requests expire.
+// Otherwise, nodes that are stopped together would wait for each other.
 func (e *Engine) deadlineLocked(g *group, now time.Duration) time.Duration {
 	if !e.draining || g.state.Leader != 0 && g.state.Leader != e.id {
 		g.leaderlessDrain = 0
@@ -297,8 +309,9 @@ func (e *Engine) deadlineLocked(g *group, now time.Duration) time.Duration {
 	return math.MaxInt64
 }
 
-// Step processes a raft message from another node. It ignores invalid messages and returns an error
-// for them. If the error is raftnode.ErrLost or raftnode.ErrElected, this node must exit.
+// Step processes a raft message from another node. An invalid message has no effect, and Step
+// returns an error for it. If the error is raftnode.ErrLost or raftnode.ErrElected, this node must
+// exit.
 func (e *Engine) Step(m transport.Message) error {
 	if e.dropsAppend(m) {
 		return nil
@@ -348,10 +361,12 @@ func (e *Engine) resend(peer uint64) {
 	}
 }
 
-// Linked must be called when messages can, or can no longer, be sent to a peer.
+// Linked must be called when it becomes possible (up is true) or impossible (up is false) to send
+// messages to a peer.
 func (e *Engine) Linked(peer uint64, up bool) { e.host.Linked(peer, up) }
 
-// drain transfers the leadership of all groups. Work.Drained reports when that is done.
+// drain starts to hand over the groups that this node leads to other nodes. Work.Drained reports
+// when that is done.
 func (e *Engine) drain() {
 	e.draining = true
 	e.host.TransferAll()
@@ -377,8 +392,8 @@ func (e *Engine) Pump() Work {
 		for _, r := range out.Reads {
 			e.onRead(r)
 		}
-		// Update the states before sending messages, because peers send requests to a new leader as
-		// soon as they hear from it.
+		// Process the changes of leadership before sending messages. Peers send requests to a new
+		// leader as soon as they hear from it, so the leader must be ready by then.
 		for _, s := range out.States {
 			e.onState(s)
 		}
@@ -401,8 +416,8 @@ func (e *Engine) Pump() Work {
 	}
 }
 
-// flush sends requests to the leaders, and notifies the Host of groups with entries to
-// propose or reads to confirm.
+// flush sends this node's queued requests to the leaders. It also tells the raftnode.Host which
+// groups have entries to propose, and which have reads that wait for a read index.
 func (e *Engine) flush() {
 	for _, g := range e.groups {
 		if !g.dirty.Swap(false) {
@@ -486,8 +501,9 @@ func (e *Engine) onState(s raftnode.State) {
 	}
 }
 
-// leaderlessTicks is how long a group may be without a leader before a warning is logged.
-// Leadership transfers and elections take less time, even with one split vote.
+// leaderlessTicks is the number of ticks for which a group may have no leader before a warning is
+// logged. A leadership transfer or an election takes less time, even if the election has to be
+// repeated once because of a split vote.
 const leaderlessTicks = 3 * electionTicks
 
 // newLeaderLocked logs the group's new leader.

@@ -1,7 +1,7 @@
 package member
 
-// Expire removes the messages that are past their topic's retention, in the shards that this node
-// leads. The settle loop calls it periodically.
+// Expire removes expired messages from the shards that this node leads. The settle loop calls it
+// periodically.
 func (e *Engine) Expire() {
 	if since := e.expired; e.CatalogueVersion() != since {
 		changes, version := e.TopicChanges(since)

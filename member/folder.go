@@ -16,27 +16,28 @@ import (
 	"github.com/wiber/wiber/topics/store"
 )
 
-// Folder is the folder of a node, with its identity and checkpoint manifest (node.json), log and
-// state files. The caller must have locked it. Methods may be called concurrently.
+// Folder is the folder of a node. It contains the log, the state files, and node.json, which holds
+// the node's identity and the manifest of the checkpoints. The caller must have locked the folder.
+// Methods may be called concurrently.
 type Folder struct {
 	fs   *vfs.Reserve
 	dir  string
 	rand io.Reader
 	meta *store.Meta
 
-	mu sync.Mutex // guards id; held while id is written
+	mu sync.Mutex // guards id; held while id is written to disk
 	id Identity
 }
 
-// The keys in node.json, besides those of the checkpoints.
+// These are the keys in node.json. The file also has keys for the checkpoints.
 const (
 	identityKey = "identity"
 	// segmentKey stores the number of the log's last segment.
 	segmentKey = "segment"
-	// indexedKey stores the number of the last segment that had an index file at the last
-	// checkpoint.
+	// indexedKey stores the number of the newest segment that had an index file when the last
+	// checkpoint was saved.
 	indexedKey = "indexed"
-	// snapshotsKey stores, for each group, the last snapshot that replaced its log.
+	// snapshotsKey stores, for each group, which snapshot last replaced the group's log.
 	snapshotsKey = "snapshots"
 	// scrubKey stores the position of the scrub and the list of damaged segments.
 	scrubKey = "scrub"
@@ -45,10 +46,10 @@ const (
 // restoreAdvice ends every error message that recommends restoring a backup.
 const restoreAdvice = "restore the folder from a backup made after the node last ran, never from an older one while other nodes run"
 
-// OpenFolder reads a node's folder, which must exist. It creates and syncs a uid if the folder is
-// empty. rand is the source of uids and start numbers. If the folder must not be used, OpenFolder
-// changes nothing and returns an error. The error is a *LostError if the cluster can replace the
-// node, and a *RefusedError otherwise.
+// OpenFolder reads a node's folder, which must exist. If the folder is empty, OpenFolder creates a
+// uid for it and syncs the uid to disk. rand is the source of uids and start numbers. If the folder
+// must not be used, OpenFolder changes nothing and returns an error. The error is a *LostError if
+// the cluster can replace the node, and a *RefusedError otherwise.
 func OpenFolder(fsys vfs.FS, dir, node string, rand io.Reader) (*Folder, error) {
 	f := newFolder(fsys, dir, rand)
 	path := f.path(nodefile.Name)
@@ -92,8 +93,8 @@ func (f *Folder) path(name string) string { return vfs.Join(f.dir, name) }
 // lockName is the name of the file that the process locks while it uses the folder.
 const lockName = "lock"
 
-// Removed reports whether the folder was removed or replaced after the process locked it. The process
-// then writes to files that no longer have a name.
+// Removed reports whether the folder was removed or replaced after the process locked it. If so,
+// the files that the process has open are deleted, and their data is lost when the process exits.
 func (f *Folder) Removed() bool {
 	lock, err := f.fs.Lock(f.path(lockName))
 	// This process still holds the lock on the original file. If locking succeeded again, the path
@@ -133,8 +134,8 @@ func (f *Folder) update(change func(*Identity)) error {
 	return nil
 }
 
-// Join writes the node's membership to disk. If the folder is retired, Join first moves its data
-// aside.
+// Join writes the node's membership to disk. If the folder is retired (its data is lost, and the
+// node rejoins as a new replica), Join first moves the folder's old files aside.
 func (f *Folder) Join(m *Membership) error {
 	if f.Identity().Retired() {
 		return f.replace(m)
@@ -142,11 +143,12 @@ func (f *Folder) Join(m *Membership) error {
 	return f.update(func(id *Identity) { id.Member = m })
 }
 
-// CountStart assigns this start its number, Identity.Start, and writes it to disk. The number is
-// higher than those of all starts in node.json and in the log.
+// CountStart chooses the start number (Identity.Start) for this run of the node, and writes the
+// number to disk. It is higher than every start number in node.json and in the log.
 //
 // The result older is true if the log contains a later start than node.json does, which means that
-// node.json was replaced by an older copy. This is harmless.
+// node.json was replaced by an older copy. That is harmless, because the new number is also higher
+// than the one in the log.
 func (f *Folder) CountStart() (older bool, err error) {
 	last, err := wal.LastStart(f.fs, f.path("log"))
 	if err != nil {
@@ -163,13 +165,13 @@ func (f *Folder) CountStart() (older bool, err error) {
 	return older, err
 }
 
-// OpenLog recovers the node's log, or creates it. It sets FS, Dir, Start, Newest, Snapshots and Begun in o.
-// CountStart must have been called, unless o is ReadOnly.
+// OpenLog recovers the node's log, or creates it. It sets the fields FS, Dir, Start, Newest,
+// Snapshots and Begun of o itself. CountStart must have been called, unless o.ReadOnly is set.
 //
 // The number of each new segment is written to node.json before the segment is used. Otherwise, a
 // log that has lost its last segments would look complete, and the node would vote although it has
-// lost acknowledged entries. For such a log, OpenLog returns a *wal.CorruptError, or a *LostError
-// if all segments are missing.
+// lost acknowledged entries. If the last segments are missing, OpenLog returns a *wal.CorruptError.
+// If all segments are missing, it returns a *LostError.
 func (f *Folder) OpenLog(o wal.Options) (*wal.WAL, error) {
 	if _, err := f.meta.Get(segmentKey, &o.Newest); err != nil {
 		return nil, err
@@ -192,7 +194,8 @@ func (f *Folder) openState() (*store.State, error) {
 	return store.OpenState(f.fs, f.path("state"), f.meta)
 }
 
-// indexed returns the last segment that had an index file at the last checkpoint, or 0.
+// indexed returns the number of the newest segment that had an index file when the last checkpoint
+// was saved. It returns 0 if there was none.
 func (f *Folder) indexed() (segment uint64, err error) {
 	_, err = f.meta.Get(indexedKey, &segment)
 	return segment, err

@@ -12,7 +12,7 @@ import (
 	"github.com/wiber/wiber/topics/store"
 )
 
-// savedIdentity returns the identity on disk after a power failure.
+// savedIdentity returns the identity that would be on the disk if the power failed now.
 func savedIdentity(t *testing.T, disk *vfstest.Mem) (id Identity) {
 	t.Helper()
 	meta, err := store.OpenMeta(disk.Crash(), nodefile.Name)
@@ -25,8 +25,8 @@ func savedIdentity(t *testing.T, disk *vfstest.Mem) (id Identity) {
 	return id
 }
 
-// The uid, the membership and each start number are on disk before they are used. If a write fails,
-// the node exits.
+// The uid, the membership and each start number are on disk before they are used. If one of them
+// cannot be written, the call must return the error, so that the node exits.
 func TestD6IdentityIsOnDiskFirst(t *testing.T) {
 	disk := vfstest.NewMem(rand.New(rand.NewPCG(1, 1)))
 	fault := vfstest.NewFault(disk)
@@ -62,8 +62,9 @@ func TestD6IdentityIsOnDiskFirst(t *testing.T) {
 	}
 }
 
-// Restoring an older node.json, or an older folder, lowers the count of starts. Start numbers must
-// still be new, because leaders ignore requests that look like those of earlier starts.
+// Restoring an older node.json, or an older folder, lowers the count of starts. Even so, the node
+// must not use a start number again, because leaders ignore requests that seem to come from an
+// earlier start.
 func TestNoStartNumberIsUsedTwice(t *testing.T) {
 	start := func(disk *vfstest.Mem) (*vfstest.Mem, Start) {
 		t.Helper()

@@ -10,19 +10,19 @@ import (
 	"github.com/wiber/wiber/topics/nodestatus"
 )
 
-// stalledAfter is how long a reachable replica that is behind may store nothing before it is
-// reported as stalled. It is longer than ordinary disk stalls.
+// stalledAfter is the time after which a replica is reported as stalled, if it responds and lacks
+// committed entries, but stores none of them. It is longer than the ordinary pauses of a disk.
 const stalledAfter = 10 * time.Second
 
 // followers tracks the replicas that lack committed entries, by raft id. For each one, it records
-// the last entry that the replica has stored, and when that index last changed.
+// the index of the last entry that the replica has stored, and when that index last changed.
 type followers map[uint64]struct {
 	match uint64
 	since time.Duration
 }
 
-// update processes the group's current status, and returns the replicas that respond, but have
-// stored nothing for stalledAfter.
+// update processes the group's current status. It returns the stalled replicas: those that respond
+// and are behind, but have stored nothing for stalledAfter.
 func (f followers) update(s *raftnode.GroupStatus, now time.Duration) (stalled []raftnode.PeerStatus) {
 	if s.Role != raftnode.Leader {
 		clear(f)
@@ -43,8 +43,9 @@ func (f followers) update(s *raftnode.GroupStatus, now time.Duration) (stalled [
 	return stalled
 }
 
-// withoutFetching filters out the replicas that need a snapshot. They store no entries while they
-// fetch it, and they report a stalled fetch themselves.
+// withoutFetching removes the replicas that need a snapshot from the list stalled. Such a replica
+// stores no entries while it fetches the snapshot. If the fetch stalls, the replica reports that
+// itself.
 func (e *Engine) withoutFetching(g *group, stalled []raftnode.PeerStatus) []raftnode.PeerStatus {
 	return slices.DeleteFunc(stalled, func(p raftnode.PeerStatus) bool { return p.Match < e.log.Group(uint64(g.id)).Base() })
 }

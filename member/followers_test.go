@@ -8,7 +8,8 @@ import (
 )
 
 // A replica is reported as stalled if it responds and is behind, but stores nothing for
-// stalledAfter. A slow replica is not reported, and a replica that is down is reported elsewhere.
+// stalledAfter. A slow replica is not reported as stalled. Neither is a replica that is down,
+// because other checks report that.
 func TestStalledReplicaIsReported(t *testing.T) {
 	f := followers{}
 	at := time.Duration(0)

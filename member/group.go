@@ -23,25 +23,31 @@ type stateMachine interface {
 	ChainAt(index uint64) (topics.Chain, bool)
 }
 
-// group is this node's part of one raft group. It holds the state machine, the queue of requests to
-// propose while this node is the leader, and the requests that this node sends to the leader.
+// group is this node's part of one raft group. It holds the state machine and two queues. One queue
+// has the requests that this node has to propose while it is the leader. The other has the requests
+// that this node sends to the leader.
 //
-// Lock order: a shard's mu, then the catalogue's. While holding mu, do not call session callbacks,
-// read from disk, or do anything else that blocks.
+// To hold both the mu of a shard and the mu of the catalogue, lock the shard's first. While holding
+// mu, do not call the callbacks of client sessions, read from disk, or do anything else that
+// blocks.
 type group struct {
 	id    raftnode.GroupID
-	dirty atomic.Bool // there may be something to send or propose
+	dirty atomic.Bool // set if the raft loop should check for something to send or propose
 	// committed is the highest commit index that another node has reported.
 	committed atomic.Uint64
-	dropped   atomic.Uint64 // index of the last publish entry that was dropped on a full disk
-	// lost is 0 unless the group's checkpoint is damaged. In that case it is the raft index at
-	// which the checkpoint was taken, until the state has been fetched from another node.
-	lost    atomic.Uint64
-	fetched atomic.Int64 // when fetching a snapshot last made progress; 0 if no snapshot is needed
+	// dropped is the index of the last entry with a publish that this node did not store, because its
+	// disk was full.
+	dropped atomic.Uint64
+	// lost is normally 0. If the group's checkpoint is damaged, lost is the raft index at which that
+	// checkpoint was taken. It returns to 0 when the state has been fetched from another node.
+	lost atomic.Uint64
+	// fetched is the time (EngineConfig.Mono) at which this node last made progress in fetching a
+	// snapshot. It is 0 if no snapshot is needed.
+	fetched atomic.Int64
 	phase   atomic.Int32 // phaseRunning, unless a snapshot is being installed
 
-	mu      sync.Mutex // guards the fields below; released with unlock
-	calls   []func()   // see laterLocked
+	mu      sync.Mutex // guards the fields below; release it with group.unlock, which runs calls
+	calls   []func()   // the functions to call after mu is released; see laterLocked
 	sm      stateMachine
 	broker  *topics.Broker // the same value as sm if the group is a data shard; nil for the catalogue
 	reader  *topics.Reader // nil for the catalogue
@@ -54,25 +60,28 @@ type group struct {
 	state           raftnode.State
 	lastLeader      uint64          // the last known leader
 	headless        int             // ticks for which this node has known no leader
-	leaderlessDrain int             // ticks for which this node has been draining without a leader
+	leaderlessDrain int             // ticks for which this node has been draining while no other node leads
 	changes         uint64          // number of leader changes
-	early           []earlyRequests // received after this node was elected but before it could propose
+	early           []earlyRequests // requests that arrived after this node was elected but before it could propose
 	earlyRequests   int             // number of requests in early
 
 	pending  map[uint64]*pending // the unanswered requests, by the token passed to forward.Submit
 	token    uint64
-	earliest time.Duration // no deadline in pending is earlier than this; 0 if there is none
-	ahead    int64         // µs by which the last timestamp is ahead of the reference time; 0 if 500 ms or less
+	earliest time.Duration // a lower bound of the deadlines in pending; 0 if there are none
+	// ahead is the number of microseconds by which the group's last timestamp is ahead of the
+	// reference time. It is 0 if the difference is 500 ms or less.
+	ahead int64
 
 	compare  *topics.Comparison // compares the chain hashes of the replicas
 	verdict  topics.Verdict     // the last result of compare
 	atStart  uint64             // index of the last log entry when the node started
 	replayed uint64             // number of messages stored by replaying the log up to atStart
 
-	// clocked lists how far each replica had synced its log. The values come from the Clock commands
-	// in this node's log that were not yet applied when the node started; see readAhead.
+	// clocked lists how far each replica had synced its log, as reported by Clock commands. It is
+	// filled at startup, from the commands that are in this node's log but not yet applied; see
+	// readAhead.
 	clocked []topics.Replica
-	lagging followers // maintained only on the leader
+	lagging followers // tracks the followers that are behind; used only while this node leads
 	stalled []raftnode.PeerStatus
 	closed  closedTime
 	reads   readRounds
@@ -83,7 +92,7 @@ type group struct {
 // pending is an unanswered request.
 type pending struct {
 	ticket   uint64
-	deadline time.Duration // on the engine's clock
+	deadline time.Duration // measured with EngineConfig.Mono
 	done     func(topics.Result, error)
 }
 
@@ -124,7 +133,7 @@ func (g *group) setConfLocked(c *raftnode.ConfState) {
 // stateless reports whether the state is empty because the checkpoint was damaged.
 func (g *group) stateless() bool { return g.lost.Load() != 0 }
 
-// appliedIndex is like applied, but acquires the lock.
+// appliedIndex returns the index of the last applied entry. Unlike applied, it acquires the lock.
 func (g *group) appliedIndex() uint64 {
 	g.mu.Lock()
 	defer g.mu.Unlock()
@@ -136,7 +145,8 @@ func (g *group) applied() uint64 {
 	return index
 }
 
-// submitLocked queues a request; done is called without the lock, exactly once.
+// submitLocked queues a request for the group's leader. Unless submitLocked returns an error, done
+// is called exactly once, at a time when the lock is not held.
 func (g *group) submitLocked(r topics.Request, deadline time.Duration, done func(topics.Result, error)) error {
 	g.token++
 	ticket, err := g.forward.Submit(r, g.token)
@@ -202,8 +212,8 @@ func (g *group) endWaitsLocked() {
 	})
 }
 
-// whenApplied calls done when the group has applied index. If it already has, it calls done
-// before it returns.
+// whenApplied calls done when the group has applied index. If index is already applied, done is
+// called before whenApplied returns. The caller can set over to give up waiting.
 func (g *group) whenApplied(index uint64, over *atomic.Bool, done func()) {
 	g.mu.Lock()
 	if g.applied() < index {

@@ -17,7 +17,7 @@ import (
 	"github.com/wiber/wiber/topics/wire"
 )
 
-// putPartitions adds partitions to a topic through a node's HTTP API.
+// putPartitions sets the number of partitions of the topic orders through a node's HTTP API.
 func putPartitions(ctx context.Context, port, partitions int) error {
 	req, err := http.NewRequestWithContext(ctx, http.MethodPut, fmt.Sprintf("http://127.0.0.1:%d/v1/topics/orders", port),
 		strings.NewReader(fmt.Sprintf(`{"partitions":%d}`, partitions)))
@@ -35,8 +35,9 @@ func putPartitions(ctx context.Context, port, partitions int) error {
 	return nil
 }
 
-// Two publishers use the same keys through two nodes while their topic gets more partitions. All
-// messages are acknowledged, and each key moves to another partition at most once.
+// Two publishers, each connected to a different node, publish messages with the same keys while
+// their topic gets more partitions. All messages are acknowledged, and each key moves to another
+// partition at most once.
 func TestPublishersContinueWhileATopicGetsMorePartitions(t *testing.T) {
 	c := testCluster(t, 3)
 	for _, s := range c.Spec.Nodes {
@@ -90,8 +91,9 @@ func TestPublishersContinueWhileATopicGetsMorePartitions(t *testing.T) {
 	}
 }
 
-// A topic gets more partitions while a shard has no leader. The client gets a timeout, and the next
-// leader of the catalogue completes the change when the shard has a leader.
+// A topic gets more partitions while a shard has no leader. The client that asked for the change
+// gets a timeout. Then the catalogue gets a new leader, which must complete the change as soon as
+// the shard has a leader again.
 func TestNextLeaderFinishesAddingPartitions(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		e := newLonely(t, 1, quiet)
@@ -151,8 +153,9 @@ func TestNextLeaderFinishesAddingPartitions(t *testing.T) {
 	})
 }
 
-// The same 100 messages with ids are republished through another node each time their topic gets
-// more partitions. Each message is stored once, and gets its original receipt.
+// A topic grows from 1 to 3 and then to 7 partitions. After each step, the earlier messages are
+// published again with the same ids, through a different node. Each message must be stored only
+// once, and each repeated publish must get the original receipt.
 func TestIDsStayKnownWhenATopicGetsMorePartitions(t *testing.T) {
 	c := testCluster(t, 3)
 	for _, s := range c.Spec.Nodes {

@@ -25,7 +25,7 @@ func (n *node) runGossip(ctx context.Context, e *Engine) {
 		}
 	}
 	local := localAddr(n.self.Host)
-	dialling := context.WithoutCancel(ctx) // gossip still dials peers to say farewell after ctx ends
+	dialling := context.WithoutCancel(ctx) // after ctx ends, gossip dials peers to say that it leaves
 	cluster := n.identity().Member
 	g, err := gossip.New(gossip.Options{
 		Node: n.o.Node, Cluster: cluster.ClusterID, Key: n.o.Key.Derive(cluster.ClusterID, "gossip"),
@@ -35,7 +35,7 @@ func (n *node) runGossip(ctx context.Context, e *Engine) {
 		Send: func(payload []byte, node string) error {
 			to, ok := n.resolver.addr(node)
 			if !ok || n.gossipCut() {
-				return nil // like a lost packet
+				return nil // gossip treats this like a lost packet
 			}
 			return n.packets.send(payload, to)
 		},
@@ -66,7 +66,8 @@ func (n *node) runGossip(ctx context.Context, e *Engine) {
 	n.packets.handle(gossip.FirstByte, nil)
 }
 
-// gossipStream takes over a connection from the gossip of a peer.
+// gossipStream passes a connection that a peer has opened for gossip to this node's gossip. It
+// closes the connection if gossip is not running.
 func (n *node) gossipStream(c net.Conn) {
 	if g := n.gossip.Load(); g != nil && !n.gossipCut() {
 		g.Stream(c)
@@ -106,7 +107,7 @@ func cpuTime() time.Duration {
 	return time.Duration(u.Utime.Nano() + u.Stime.Nano())
 }
 
-// gossipStates returns the states of all nodes as seen by this one.
+// gossipStates returns the state of each node, according to this node's gossip.
 func (n *node) gossipStates() []nodestatus.Gossip {
 	var members []gossip.Member
 	if g := n.gossip.Load(); g != nil {

@@ -28,7 +28,7 @@ func statusOf(t *testing.T, c *v1alpha1.Cluster, id string) (s nodestatus.Status
 	return s
 }
 
-// sees returns the state of a node as seen by another one.
+// sees returns the gossip state that one node (by) reports for another node (of).
 func sees(t *testing.T, c *v1alpha1.Cluster, by, of string) nodestatus.Gossip {
 	t.Helper()
 	for _, g := range statusOf(t, c, by).Gossip {
@@ -39,7 +39,7 @@ func sees(t *testing.T, c *v1alpha1.Cluster, by, of string) nodestatus.Gossip {
 	return nodestatus.Gossip{}
 }
 
-// leaders describes the leaders and terms of all groups as seen by a node.
+// leaders returns a text that lists the leader and the term of each group in a node's status.
 func leaders(s nodestatus.Status) string {
 	var all []string
 	for _, g := range s.Groups {
@@ -48,8 +48,8 @@ func leaders(s nodestatus.Status) string {
 	return strings.Join(all, ", ")
 }
 
-// A leader's gossip is dropped, but its other traffic is not. The other nodes suspect it and then
-// declare it dead. It must remain the leader all the same, and publishes must still succeed.
+// A leader's gossip is dropped, but its other traffic is not. The other nodes suspect the leader,
+// and then declare it dead. It must still remain the leader, and publishes must still succeed.
 func TestFalseSuspicionMovesNoLeader(t *testing.T) {
 	c := testCluster(t, 3)
 	c.Spec.Shards = 3
@@ -76,7 +76,9 @@ func TestFalseSuspicionMovesNoLeader(t *testing.T) {
 	}
 	eventually(t, 30*time.Second, all("alive", "n1", "n2", "n3"))
 	victim := "n1"
-	eventually(t, 60*time.Second, func() bool { // wait until leadership has settled on each group's preferred voter
+	// Wait until all nodes agree that each group is led by its preferred node. After that, no
+	// leadership moves without a cause.
+	eventually(t, 60*time.Second, func() bool {
 		s := statusOf(t, c, "n1")
 		for i, g := range s.Groups {
 			if g.Leader != others[i%3] {
@@ -178,8 +180,9 @@ func TestStatusShowsLinksFollowersAndStoppedNodes(t *testing.T) {
 	endAll(t, nodes)
 }
 
-// Gossip's results are only hints, so the engine's decisions must not depend on them. Apart from
-// tests, only the files listed here, which connect gossip to the node, may import it.
+// Gossip's results are only hints, so the engine's decisions must not depend on them. The files
+// listed below connect gossip to the node. No other file of this package may import the gossip
+// package, except for tests.
 func TestEngineDoesNotImportGossip(t *testing.T) {
 	shell := map[string]bool{"hints.go": true, "node.go": true, "peerport.go": true}
 	files, err := filepath.Glob("*.go")

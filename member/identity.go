@@ -14,7 +14,7 @@ import (
 // UID identifies a folder: 16 random bytes in hex. A folder that is erased gets a new one.
 type UID string
 
-// NodeIdentity is a node of a cluster.
+// NodeIdentity identifies one node of a cluster.
 type NodeIdentity struct {
 	Name   string `json:"name"`
 	RaftID uint64 `json:"raftId"`        // changes when the node's folder is replaced
@@ -54,7 +54,7 @@ func (m *Membership) nodeName(id uint64) string {
 	return ""
 }
 
-// Identity is the identity of a node in its folder (docs/format/identity.md).
+// Identity is what a node stores about itself in its folder (docs/format/identity.md).
 type Identity struct {
 	Node   string      `json:"node"`
 	UID    UID         `json:"uid"`
@@ -100,8 +100,8 @@ func (e *RefusedError) Unwrap() error { return ErrNotRestartable }
 func (e *RefusedError) ExitCode() int { return v1alpha1.ExitNoRestart }
 
 // LostError means that data the node has acknowledged is missing or damaged, so the node must not
-// vote. If the other nodes form a majority, they can replace it with a new replica. Otherwise the
-// error is permanent, and a restart does not help.
+// vote. If the other nodes form a majority, they can replace this node with a new replica.
+// Otherwise the error is permanent, and a restart does not help.
 type LostError struct{ Reason string }
 
 func (e *LostError) Error() string { return e.Reason }
@@ -123,7 +123,8 @@ func (e *LostError) refusal() error {
 func replaceable(nodes int) bool { return nodes-1 > nodes/2 }
 
 // refusal classifies err. It returns a LostError if this node's data is damaged, and a RefusedError
-// for a permanent problem that a new replica would not solve. Other errors are returned unchanged.
+// for a permanent problem that replacing the node with a new replica would not solve. Other errors
+// are returned unchanged.
 func refusal(err error) error {
 	var log *wal.CorruptError
 	var version *wal.VersionError

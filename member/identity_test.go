@@ -14,8 +14,8 @@ import (
 	"github.com/wiber/wiber/topics/store"
 )
 
-// Only a damaged or incomplete folder causes a LostError, because that is what a new copy from the
-// other nodes can fix.
+// Only a damaged or incomplete folder causes a LostError, because only such damage can be repaired
+// by copying the data from the other nodes.
 func TestLostErrorMeansThatTheOthersHaveTheData(t *testing.T) {
 	for name, c := range map[string]struct {
 		err  error

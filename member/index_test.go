@@ -71,7 +71,7 @@ func TestMissingIndexFilesAreRebuilt(t *testing.T) {
 	}
 }
 
-// group returns the index of a stream's group.
+// group returns the position in s.groups of the group that stores the stream.
 func (s *single) group(stream topics.Stream) int {
 	return int(s.Group(stream))
 }

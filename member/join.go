@@ -57,8 +57,9 @@ func (n *node) join(ctx context.Context) error {
 	}
 }
 
-// joined writes the bootstrap's decision to disk. If there is no decision yet, it returns what the
-// node is waiting for.
+// joined checks whether the bootstrap has decided on the cluster's membership. If so, it writes the
+// membership to disk and returns true. Otherwise it returns a description of what the node is
+// waiting for.
 func (n *node) joined() (done bool, waiting string, err error) {
 	n.boot.mu.Lock()
 	defer n.boot.mu.Unlock()
@@ -84,7 +85,8 @@ func (n *node) joined() (done bool, waiting string, err error) {
 	return true, "", nil
 }
 
-// askPeers contacts each peer once, one after the other.
+// askPeers exchanges PeerInfo with each peer once, one after the other, and passes the answers to
+// the bootstrap. It contacts no peer while the disk lacks the space for a new replica.
 func (n *node) askPeers(ctx context.Context) {
 	full := n.spaceForReplica()
 	n.boot.mu.Lock()
@@ -133,8 +135,8 @@ func localAddr(host string) net.Addr {
 	return nil
 }
 
-// reply answers a node that asks to join the cluster, because its folder is empty or its data must
-// no longer be used.
+// reply answers a peer that asks to join the cluster. A peer asks if its folder is empty, or if the
+// data in its folder must no longer be used.
 func (n *node) reply(q PeerInfo) PeerInfo {
 	id := n.identity()
 	a := PeerInfo{Cluster: n.o.Cluster.Name, Node: n.o.Node, UID: id.UID}

@@ -61,10 +61,10 @@ func TestKafkaStateSurvivesItsLeader(t *testing.T) {
 			t.Errorf("%s: got %v, want %s", what, got, want)
 		}
 	}
-	leader := 0 // the position in nodes of the node that has answered last
-	// retry calls ask for each node in turn, until it returns a Kafka error code that a client
-	// would not retry. It returns that code and ask's second result, such as an offset, as "CODE
-	// NUMBER".
+	leader := 0 // nodes[leader] is the node that gave the latest answer
+	// retry calls ask for each node in turn, and starts over while all nodes return Kafka error
+	// codes that a client would retry. It returns the first other answer as "CODE NUMBER", where
+	// NUMBER is the second result of ask, such as an offset.
 	retry := func(ask func(v1alpha1.NodeSpec) (int16, int64)) (answer string) {
 		eventually(t, 20*time.Second, func() bool {
 			leader = slices.IndexFunc(nodes, func(n v1alpha1.NodeSpec) bool {

@@ -9,7 +9,8 @@ import (
 )
 
 // Every leadership transfer and every election leaves a group without a leader for a moment. The
-// node warns only if the group has no leader for longer, and then only once for that group.
+// node warns only if the group stays without a leader for longer than that, and it warns only once
+// for each such gap.
 func TestOnlyLongGapsWithoutALeaderAreLogged(t *testing.T) {
 	e := newLonely(t, 1, quiet)
 	var said bytes.Buffer

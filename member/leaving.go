@@ -14,8 +14,9 @@ import (
 	"github.com/wiber/wiber/raftnode/transport"
 )
 
-// A node that is asked to exit first waits until the cluster can spare it (package leave), and then
-// drains. Both steps end within fixed shares of the grace period, counted from the request.
+// When a node is asked to exit, it takes two steps: it waits until the cluster can spare it
+// (package leave), and then it drains. The deadline of each step is a percentage of the grace
+// period, which begins with the request to exit.
 const (
 	askUntilPercent   = 70
 	drainUntilPercent = 80
@@ -31,7 +32,7 @@ type exit struct {
 
 	permitted chan struct{}          // closed by permit
 	permit    func()                 // ends the wait for permission to leave; may be called repeatedly
-	wait      atomic.Pointer[string] // the nodes that this one is waiting for; nil until they are known
+	wait      atomic.Pointer[string] // names the nodes that this node waits for; nil until they are known
 	draining  atomic.Bool
 
 	protocol *leave.Node // owned by the raft loop
@@ -54,7 +55,8 @@ func (x *exit) isRequested() bool {
 	}
 }
 
-// waiting names the nodes that this one is waiting for before it drains, or returns "".
+// waiting returns a text that names the nodes that this node must wait for before it drains. It
+// returns "" if no such nodes are known, or if the node is already draining.
 func (x *exit) waiting() string {
 	if wait := x.wait.Load(); wait != nil && !x.draining.Load() {
 		return *wait
@@ -82,7 +84,8 @@ func (n *node) graceLeft(percent time.Duration) time.Duration {
 }
 
 // awaitPermission asks for permission to leave until the node gets it or the time is up. The node
-// serves as usual in the meantime. awaitPermission returns an error only if the context hard ends.
+// serves as usual in the meantime. awaitPermission returns an error only if hard, the context for
+// an immediate stop, has ended.
 func (n *node) awaitPermission(hard context.Context, e *Engine) error {
 	timeout := n.clock.NewTimer(n.graceLeft(askUntilPercent))
 	defer timeout.Stop()
@@ -104,8 +107,9 @@ func (n *node) awaitPermission(hard context.Context, e *Engine) error {
 	}
 }
 
-// drain hands over the node's groups. From now on, the node is not ready and reports to the
-// catalogue's leader that it is leaving, even if it has no permission.
+// drain starts to hand over the leadership of this node's groups to other nodes. From now on, the
+// node is not ready and reports to the catalogue's leader that it is leaving, even if it has not
+// received permission to leave.
 func (n *node) drain(e *Engine) {
 	n.log.Info("draining", "reason", n.exit.reason)
 	n.exit.draining.Store(true)
@@ -168,7 +172,8 @@ func (n *node) afterLeaveStep(e *Engine, out []leave.Message) {
 	}
 }
 
-// leaveView returns what the node knows right now. Only the raft loop may call it.
+// leaveView returns the node's current view of the cluster, as input for package leave. Only the
+// raft loop may call it.
 func (n *node) leaveView(e *Engine) leave.View {
 	status := e.host.Status()
 	cat := status[raftnode.Catalogue]
@@ -185,8 +190,8 @@ func (n *node) leaveView(e *Engine) leave.View {
 	}
 	v.Joined = true
 	for _, g := range status {
-		// Peers report their commit index when they connect. The highest reported index covers the
-		// entries that this node missed while it was down.
+		// Peers report their commit index when they connect. Once this node has applied the highest
+		// reported index, it has caught up on the entries that it missed while it was down.
 		missed := e.groups[g.Group].committed.Load()
 		v.Joined = v.Joined && g.Leader != 0 && slices.Contains(g.Voters, e.id) && g.NeedsSnapshot == 0 && g.Applied >= missed
 		v.Groups = append(v.Groups, leave.Group{Commit: g.Commit, Applied: g.Applied})

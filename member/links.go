@@ -17,7 +17,8 @@ import (
 const (
 	// linkPatience is how long an incoming connection waits for the engine to be created.
 	linkPatience = time.Second
-	// maxInboxMessages is the inbox length at which messages are dropped. Their senders repeat them.
+	// maxInboxMessages is the inbox length at which further messages from peers are dropped. That
+	// is safe, because the peers send them again.
 	maxInboxMessages = 8192
 )
 
@@ -122,7 +123,7 @@ func (n *node) receiver(e *Engine) transport.Receiver {
 		},
 		OnUp: func(peer uint64) {
 			n.links.set(e.nodeName(peer), true, n.wall())
-			n.resolver.refresh(e.nodeName(peer)) // it may have returned with another address
+			n.resolver.refresh(e.nodeName(peer)) // the peer may have come back with another address
 			n.inbox.do(func() { e.PeerUp(peer) })
 		},
 		OnDown: func(peer uint64) {

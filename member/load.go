@@ -15,8 +15,9 @@ import (
 	"github.com/wiber/wiber/topics/server"
 )
 
-// loadLoop samples the node's counters once a second. The difference over the last ten seconds is
-// reported as the load in /v1/status, and is logged every ten seconds.
+// loadLoop samples the node's counters once a second. The node's load is computed from how much the
+// counters have changed in the last ten seconds. It is reported in /v1/status, and logged every ten
+// seconds.
 
 const (
 	sampleEvery   = time.Second
@@ -101,13 +102,14 @@ func percentiles(s latency.Snapshot) *nodestatus.Percentiles {
 	return &nodestatus.Percentiles{P50: s.Quantile(0.5).Microseconds(), P99: s.Quantile(0.99).Microseconds(), P999: s.Quantile(0.999).Microseconds()}
 }
 
-// residentBytes returns the memory of this process, or 0 if it is unknown, as on macOS.
+// residentBytes returns the size of this process's resident memory, or 0 if it is unknown, as on
+// macOS.
 func residentBytes() uint64 {
 	b, err := os.ReadFile("/proc/self/statm")
 	if err != nil {
 		return 0
 	}
-	fields := strings.Fields(string(b)) // in pages: total, resident, …
+	fields := strings.Fields(string(b)) // the first two fields are the total and the resident size, in pages
 	if len(fields) < 2 {
 		return 0
 	}

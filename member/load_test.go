@@ -107,7 +107,8 @@ func TestDiskUseFollowsTheFolder(t *testing.T) {
 	eventually(t, 5*time.Second, func() bool { return loadOf(t, c, "n1").DiskBytes > 0 })
 	const size = 1 << 30 // more than the node's own files
 	name := filepath.Join(c.Spec.DataRoot, "n1", "large")
-	// The large file is sparse. The second one changes the free space.
+	// The large file is sparse, so it uses no disk space. The node measures its folder early only
+	// if the free space has changed, so also write a small file that does use space.
 	if err := errors.Join(os.WriteFile(name, nil, 0o600), os.Truncate(name, size), os.WriteFile(name+"2", make([]byte, 64<<10), 0o600)); err != nil {
 		t.Fatal(err)
 	}

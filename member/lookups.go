@@ -13,11 +13,12 @@ import (
 	"github.com/wiber/wiber/topics/wire"
 )
 
-// lookups holds the publishes that are waiting for an id lookup. If a topic gained partitions
-// within its dedupWindow, a retried message may already be stored in the partition that its key
-// mapped to before. That partition must be checked for the id before the message is sent. Later
-// publishes from the same session to the same partition wait behind that message, so that they keep
-// their order.
+// lookups holds the publishes that are waiting for an id lookup. A lookup is needed if partitions
+// were added to a topic within its dedupWindow (the time for which ids are remembered). The key of
+// a retried message may then map to a new partition, while the first attempt is stored in the old
+// one. So the old partition must be checked for the id before the message is sent. Later publishes
+// from the same session to the same partition wait behind that message, so that they keep their
+// order.
 type lookups struct {
 	mu     sync.Mutex
 	queues map[lookupKey]*lookupQueue // empty queues are deleted
@@ -34,14 +35,14 @@ func (k lookupKey) compare(o lookupKey) int {
 
 type lookupQueue struct {
 	waiting []*lookup
-	busy    bool // the first publish is being sent
+	busy    bool // waiting[0] is being sent
 }
 
 // lookup is a publish in a queue.
 type lookup struct {
 	p        *backend.Publish
 	deadline time.Duration
-	left     int           // number of outstanding lookups
+	left     int           // how many of the earlier partitions have not answered yet
 	known    *wire.Receipt // receipt of the stored message with this id, if one was found
 	err      error
 }
@@ -60,7 +61,8 @@ func earlierPartitions(t *topics.Topic, p *backend.Publish) (partitions []uint32
 	return partitions
 }
 
-// queue adds a publish to its queue. It returns false if the publish can be sent at once.
+// queue adds a publish to its queue. If the publish needs no lookup and no other publish is ahead
+// of it, queue does not add it and returns false: it can be sent at once.
 func (l *lookups) queue(k lookupKey, q *lookup) bool {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -79,8 +81,8 @@ func (l *lookups) queue(k lookupKey, q *lookup) bool {
 	return true
 }
 
-// ready returns the first publish of a queue if it can be sent now, or nil. After returning a
-// publish, it returns nil for that queue until done is called.
+// ready returns the first publish of a queue if it can be sent now, and otherwise nil. Once ready
+// has returned a publish, it returns nil for that queue until done is called.
 func (l *lookups) ready(k lookupKey) *lookup {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -207,7 +209,8 @@ func notLookedUp(err error) error {
 
 // skip marks the producer's sequence number as used without storing the message, because another
 // partition already has a message with the same id. It then completes the publish with known, the
-// receipt of that message. If reused is not nil, the publish fails with that error instead.
+// receipt of that message. If the two messages differ in content, the caller passes an error in
+// reused, and the publish fails with that error instead.
 func (e *Engine) skip(p *backend.Publish, known wire.Receipt, reused error) {
 	s := topics.Stream{UID: p.UID, Partition: p.Partition}
 	cmd := topics.Publish{UID: p.UID, Partition: p.Partition, HasProducer: true, Producer: topics.HashProducer(p.Producer), Epoch: p.Epoch, Seq: p.Seq}

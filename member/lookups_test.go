@@ -18,7 +18,7 @@ func TestPublishesKeepTheirOrderDuringALookup(t *testing.T) {
 	for _, c := range []struct {
 		what   string
 		answer topics.Result
-		want   []string // sent to the new partition after the answer
+		want   []string // the messages that are sent to the new partition once the lookup is answered
 		err    wire.Code
 	}{
 		{"unknown", topics.Result{}, []string{"1", "2"}, ""},
@@ -68,7 +68,8 @@ func TestPublishesKeepTheirOrderDuringALookup(t *testing.T) {
 	}
 }
 
-// A publish that is queued behind another one's id lookup still fails when its own timeout expires.
+// A publish is queued behind an earlier publish whose id is being looked up. It must fail when its
+// own timeout expires, even though the earlier publish is still waiting.
 func TestPublishThatWaitsForALookupKeepsItsTimeout(t *testing.T) {
 	e := newLonely(t, 1, quiet)
 	now := time.Duration(0)

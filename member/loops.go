@@ -21,8 +21,8 @@ const (
 )
 
 // runLoops runs an engine until ctx ends or a loop fails. It returns when all loops have ended. If
-// the node drains, drained is called once the node has handed over the leadership of as many groups
-// as it can.
+// the node drains, runLoops calls drained as soon as the node has handed over the leadership of as
+// many groups as it can.
 func (n *node) runLoops(ctx context.Context, e *Engine, drained func()) error {
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
@@ -57,9 +57,10 @@ func (n *node) runLoops(ctx context.Context, e *Engine, drained func()) error {
 
 // raftLoop owns the raft groups. It leaves writes and syncs to the other loops.
 //
-// In rare cases it reads the log from disk. Raft may need entries that are no longer in memory.
-// This happens after a start, for a follower that was down, or when applying is far behind. To
-// answer a message that was sent twice, the loop also has to read the original receipt.
+// In rare cases the loop reads the log from disk. First, raft may need entries that are no longer
+// in memory. This happens after a start, when a follower that was down catches up, or when applying
+// is far behind. Second, to answer a message that was sent twice, the loop has to read the original
+// receipt.
 func (n *node) raftLoop(ctx context.Context, e *Engine, appendc chan<- []wal.Record,
 	queues []*queue[raftnode.Apply], drained func()) error {
 	ticks := n.newTicks()
@@ -145,7 +146,8 @@ func (t *ticks) due() int {
 }
 
 // arm sets the timer to fire one tick after the last tick. If led is true, which means that all
-// groups have a leader and the node is not draining, it waits heartbeatTicks ticks instead.
+// groups have a leader and the node is not draining, the timer fires heartbeatTicks ticks after the
+// last tick instead.
 func (t *ticks) arm(led bool) {
 	next := t.last + t.every
 	if led {
@@ -157,7 +159,7 @@ func (t *ticks) arm(led bool) {
 	}
 }
 
-// appendLoop writes and syncs the log. A failure ends the process (D3).
+// appendLoop writes and syncs the log. A failure ends the process (invariant D3).
 func (n *node) appendLoop(ctx context.Context, e *Engine, appendc <-chan []wal.Record, sparec chan<- struct{}) error {
 	idle := n.clock.NewTimer(idleAfter)
 	defer idle.Stop()
@@ -189,7 +191,8 @@ func (n *node) appendLoop(ctx context.Context, e *Engine, appendc <-chan []wal.R
 }
 
 // whenSpace calls write, and retries after a pause for as long as write fails because the disk is
-// full. The parameter full is the error that indicates this. If ctx ends first, it returns nil.
+// full. The parameter full is the error that write returns in that case. If ctx ends first,
+// whenSpace returns nil.
 func (n *node) whenSpace(ctx context.Context, full error, write func() error) error {
 	for ctx.Err() == nil {
 		if err := write(); !errors.Is(err, full) {
@@ -267,8 +270,9 @@ func (n *node) settleLoop(ctx context.Context, e *Engine) error {
 		case more:
 			n.wakeSettle()
 		case e.throttled(), e.settling.taken != nil:
-			// Try again soon: transfers are waiting for the throttle, or a checkpoint is waiting
-			// for the log's durable commit index to reach it.
+			// Try again soon. Either transfers are waiting for their rate limit, or a checkpoint
+			// cannot be saved yet because the commit index on disk is still below the checkpoint's
+			// index.
 			soon.Reset(throttlePause)
 		}
 	}

@@ -25,8 +25,9 @@ func (a *acknowledged) Complete(_ wire.Receipt, err error) {
 	}
 }
 
-// A write or a sync fails once, although a retry would succeed. The node must exit, because the
-// disk's contents are unknown, and must not acknowledge anything that depends on the write.
+// A write or a sync fails once, although a retry would succeed. The node must still exit, because
+// it cannot know what is on the disk. It must not acknowledge anything that depends on the failed
+// write.
 func TestD3FailedWriteEndsTheNode(t *testing.T) {
 	for name, c := range map[string]struct {
 		rule    vfstest.Rule

@@ -68,7 +68,7 @@ func TestDamagedManifestIsReported(t *testing.T) {
 }
 
 // n1 finds n2's data in its folder, and refuses to start. The error also warns against starting n2
-// on that data, because it may be an outdated copy.
+// on that data, because the data may be an outdated copy.
 func TestFolderOfAnotherNodeIsRefused(t *testing.T) {
 	disk := vfstest.NewMem(rand.New(rand.NewPCG(1, 1)))
 	if _, err := OpenFolder(disk, ".", "n2", cryptorand.Reader); err != nil {
@@ -80,9 +80,10 @@ func TestFolderOfAnotherNodeIsRefused(t *testing.T) {
 	}
 }
 
-// node.json is replaced by an older copy, as the node's error message advises. Leaders must not
-// mistake the node's requests for those of an earlier start. If they did, they would repeat the old
-// answers instead of storing the new messages.
+// A node's node.json is replaced by an older copy, as the error for a damaged node.json advises.
+// The node then counts the same start a second time. Leaders must not mistake its requests for
+// those of the earlier start. If they did, they would repeat the old answers instead of storing the
+// new messages.
 func TestOlderNodeFileLosesNoMessages(t *testing.T) {
 	c := testCluster(t, 3)
 	nodes := startAll(t, c)

@@ -7,8 +7,8 @@ import (
 	"github.com/wiber/wiber/topics"
 )
 
-// form writes the list of nodes into the catalogue (D6). Only the first Form command in the
-// catalogue's log has an effect.
+// form writes the list of nodes into the catalogue (invariant D6). Only the first Form command in
+// the catalogue's log has an effect.
 func (e *Engine) form() {
 	if e.cat.isFormed() {
 		return

@@ -8,21 +8,21 @@ import (
 )
 
 // memory holds the memory limits, in bytes, of the parts of a node. This file is the only place
-// that divides the cluster's spec.memory. The limits add up to at most half of it. The rest is left
-// for garbage and for the state (topics, message ids, producers), which is limited by count
-// instead.
+// that divides the cluster's spec.memory. The limits add up to at most half of spec.memory. The
+// other half is left for garbage that is not collected yet, and for the state (topics, message ids,
+// producers). The state is limited by the number of its items, not in bytes.
 //
-// Each part also accepts a single request or entry that exceeds its limit, so any message that a
-// topic allows can be published and read, however low spec.memory is.
+// Each part accepts a single request or entry even if it is larger than the part's limit. So,
+// however low spec.memory is, any message that a topic allows can be published and read.
 type memory struct {
-	clients  int   // number of connections, each of which needs sessionBytes plus its requests
+	clients  int   // not in bytes: the number of connections, each of which counts as sessionBytes
 	requests int   // unanswered requests of all clients; see server.Options.NodeBytes
 	session  int   // unanswered requests of one client
 	leader   int   // per group: requests waiting to be written to the log
 	window   int   // per group: this node's requests that the leader has not answered
-	link     int   // per node, including this one: messages that wait to be sent to that node
+	link     int   // per node of the cluster: messages that wait to be sent to that node
 	apply    int   // per group: committed entries that are not applied yet
-	tail     int64 // the newest entries of the log
+	tail     int64 // the cache of the log's newest entries
 	index    int64 // cached blocks of index files
 }
 

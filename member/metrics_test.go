@@ -64,7 +64,7 @@ func TestMetricsOfARunningCluster(t *testing.T) {
 	}
 	var now map[string]float64
 	rose := func(name string, by float64) bool { return now[name] >= before[name]+by }
-	led := func() bool { // every group has a leader, as far as this node has heard
+	led := func() bool { // reports whether n1 has seen a leader in every group
 		for _, group := range []string{"catalogue", "0", "1", "2", "3"} {
 			if now[fmt.Sprintf(`wiber_group_leader_changes_total{group="%s"}`, group)] < 1 {
 				return false

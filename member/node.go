@@ -37,7 +37,7 @@ import (
 type Options struct {
 	// Node is the node's id in Cluster.
 	Node string
-	// Cluster is the validated cluster, with defaults.
+	// Cluster is the cluster's configuration. It must be validated and have its defaults filled in.
 	Cluster *v1alpha1.Cluster
 	// DataRoot contains a folder for each node. Default: Cluster.Spec.DataRoot.
 	DataRoot string
@@ -49,7 +49,7 @@ type Options struct {
 	// Certificate is the TLS certificate that is presented to clients. Default: a certificate that
 	// is derived from Key.
 	Certificate key.Files
-	// Access has the current permissions of clients. Default: only admin has any.
+	// Access has the current permissions of clients. Default: only admin has permissions.
 	Access *access.List
 	// Key authenticates the nodes of the cluster.
 	Key     *key.Key
@@ -61,7 +61,7 @@ type Options struct {
 
 	cutGossip   *atomic.Bool  // for tests: drops all of the node's gossip while true
 	sampleEvery time.Duration // for tests: overrides the constant sampleEvery if not 0
-	forceExit   bool          // for tests: when its context ends, the node leaves without asking for permission
+	forceExit   bool          // for tests: when the context of Run ends, the node drains without permission to leave
 }
 
 // hosts returns the names and addresses by which clients may reach the node.
@@ -98,10 +98,10 @@ type node struct {
 		mu   sync.Mutex // guards the fields below
 		b    *Bootstrap
 		wait string // what the node is waiting for
-		full string // why the disk cannot hold the data of a new replica
+		full string // why the disk cannot hold the data of a new replica; empty if it can
 	}
 
-	// Set by run before the node serves clients.
+	// These fields are set while the node starts, before it serves clients.
 	ports    ports
 	packets  *packetPort
 	time     *clock // the cluster's time
@@ -114,8 +114,8 @@ type node struct {
 
 // Run runs a node until ctx ends or an error occurs. When ctx ends, the node waits until the
 // cluster can spare it, and then drains: it answers accepted requests and transfers leadership. If
-// the returned error matches ErrNotRestartable, a restart will not help. After a restart was
-// requested over HTTP, the error is ErrRestart.
+// the returned error matches ErrNotRestartable, a restart will not help. If the node stopped
+// because a restart was requested over HTTP, the error is ErrRestart.
 //
 // If the node's folder has lost data that the node acknowledged, and the other nodes form a
 // majority, the node continues as a new replica.
@@ -345,8 +345,8 @@ func (n *node) run(ctx context.Context) (err error) {
 	if e.c.ReadOnly {
 		start(func() error { return n.awaitSpace(hard) })
 	} else {
-		// Try to connect to every peer before raft starts. If the peers refuse this node, it finds
-		// out before it can vote.
+		// Try to connect to every peer before raft starts. That way, if the peers refuse this node,
+		// the node learns of it before it can vote.
 		n.links.tcp.Load().Greet(hard)
 		wg.Go(func() { n.runGossip(gossiping, e) })
 	}
@@ -399,7 +399,7 @@ func (n *node) run(ctx context.Context) (err error) {
 	return n.awaitDrained(hard, served, drained)
 }
 
-// limits returns the limits of the node's parts.
+// limits returns the memory limits of the node's parts.
 func (n *node) limits() memory {
 	spec := n.o.Cluster.Spec
 	return divideMemory(spec.Memory, spec.Shards+1, len(spec.Nodes))
@@ -409,8 +409,8 @@ func (n *node) limits() memory {
 // first one. It is small because a write has to wait while such a segment is created.
 const firstSegmentBytes = 4 << 20
 
-// startEngine recovers the log and the state, and then opens the links to the other nodes, unless
-// the node is read-only.
+// startEngine recovers the log and the state, and creates the engine. Unless the node is read-only,
+// it then opens the links to the other nodes.
 func (n *node) startEngine() (err error) {
 	began := n.clock.Mono()
 	readOnly, limits := n.readOnly != "", n.limits()

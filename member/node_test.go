@@ -19,9 +19,9 @@ import (
 	"github.com/wiber/wiber/timesvc"
 )
 
-// testCluster returns a cluster in a temporary folder, on free ports. The ports are below the
-// ephemeral range, so that an outgoing connection cannot take the port of a node that is down. They
-// also differ from the ports of cmd/e2e.
+// testCluster returns the configuration of a cluster that uses a temporary folder and free ports.
+// The ports are below the ephemeral range, so that an outgoing connection cannot take the port of a
+// node that is down. They also differ from the ports that the tests in cmd/e2e use.
 func testCluster(t *testing.T, nodes int) *v1alpha1.Cluster {
 	t.Helper()
 	c := v1alpha1.NewCluster()
@@ -143,7 +143,8 @@ func (v *conversation) ask(format string, args ...any) string {
 	return v.line()
 }
 
-// busy scales timeouts, because a sync can take seconds on a busy disk.
+// busy is the factor by which the tests extend their timeouts, because a sync can take seconds on a
+// busy disk.
 const busy = 4
 
 func eventually(t *testing.T, within time.Duration, cond func() bool) {

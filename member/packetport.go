@@ -19,7 +19,9 @@ const (
 
 // packet is a received UDP packet.
 type packet struct {
-	payload []byte // includes the first byte, which gives the kind; valid until the handler returns
+	// payload is the whole packet, including the first byte, which identifies the packet's kind. It
+	// is valid only until the handler returns.
+	payload []byte
 	from    netip.AddrPort
 	// came is the arrival time, on the same scale as timesvc.Clock.Raw. It is based on the kernel's
 	// timestamp of the packet if there is one.
@@ -29,12 +31,12 @@ type packet struct {
 // packetPort is the UDP side of the peer port. It passes each packet to the handler for its first
 // byte, and drops packets without a handler.
 //
-// Gossip and probes have handlers only after the node has joined the cluster and before it drains.
-// Peers may send such packets at other times too, and these are dropped silently. Only packets of
-// an unknown kind are logged.
+// The handlers for gossip and for probes are set only between the time when the node joins the
+// cluster and the time when it drains. Peers may send such packets at other times too, and the port
+// then drops them silently. Only packets of an unknown kind are logged.
 //
-// Handlers are called by one goroutine with one buffer, so they must not block or keep the payload.
-// They can be set at any time, and send may be called by any goroutine.
+// One goroutine calls all handlers and reuses one buffer, so a handler must not block or keep the
+// payload. Handlers can be set at any time. Any goroutine may call send.
 type packetPort struct {
 	conn  *net.UDPConn
 	clock timesvc.Clock
@@ -66,7 +68,8 @@ func newPacketPort(conn *net.UDPConn, clock timesvc.Clock, warn func(what string
 	return p
 }
 
-// handle sets the handler of packets that start with first (docs/format/peer.md). nil removes it.
+// handle sets the handler of packets that start with first (docs/format/peer.md). If h is nil, the
+// handler is removed.
 func (p *packetPort) handle(first byte, h func(packet)) {
 	if h == nil {
 		p.handlers[first].Store(nil)
@@ -84,7 +87,8 @@ func (p *packetPort) send(payload []byte, to netip.AddrPort) error {
 	return err
 }
 
-// arrivals enables the kernel's timestamps of packets, if they are supported.
+// arrivals enables the kernel's timestamps of packets, if they are supported. The result gives the
+// arrival time of each packet.
 func (p *packetPort) arrivals() *timesvc.Arrivals {
 	socket, err := p.conn.SyscallConn()
 	if err != nil {
@@ -93,8 +97,8 @@ func (p *packetPort) arrivals() *timesvc.Arrivals {
 	return timesvc.NewArrivals(p.clock, socket)
 }
 
-// serve reads packets until ctx ends. It retries after all errors, because a node can run without
-// packets. The caller closes the connection.
+// serve reads packets until ctx ends. A failed read is retried and does not stop the node, because
+// a node can run without packets. The caller closes the connection.
 func (p *packetPort) serve(ctx context.Context) {
 	defer context.AfterFunc(ctx, func() { _ = p.conn.SetReadDeadline(time.Unix(1, 0)) })() // interrupts a read
 	buf, oob := make([]byte, maxPacketBytes), make([]byte, timesvc.ArrivalBytes)

@@ -29,28 +29,29 @@ const (
 	// byte.
 	handTimeout = 5 * time.Second
 	// maxPending limits the connections that have not yet authenticated and sent their first byte.
-	// At the limit, the oldest one is closed. It is unlikely to be from a node, because nodes need
-	// only milliseconds.
+	// At the limit, the oldest one is closed. That connection is unlikely to be from a node,
+	// because a node completes both steps within milliseconds.
 	maxPending  = 64
 	retryAccept = 100 * time.Millisecond
 )
 
-// peerPort accepts connections of peers, which must have the key. The first byte of a connection
-// determines whether it is for joining the cluster, which peerPort handles itself, for gossip, or
-// for the raft links.
+// peerPort accepts connections from peers. A peer must prove that it has the key. The first byte of
+// a connection then says what the connection is for: joining the cluster, gossip, or a raft link.
+// peerPort answers requests to join itself, and passes the other connections to their handlers.
 type peerPort struct {
 	ln    net.Listener
 	key   *key.Key
 	clock timesvc.Clock
 	reply func(PeerInfo) PeerInfo
 	warn  func(what string, args ...any) // rate-limited
-	// gossip and links take ownership of a connection whose first byte is still unread.
+	// gossip and links are the handlers for gossip and for raft links. A handler takes ownership of
+	// the connection, and can still read its first byte.
 	gossip func(net.Conn)
 	links  func(net.Conn)
 
 	mu      sync.Mutex // guards the fields below
 	conns   map[net.Conn]bool
-	pending []net.Conn // connections that have not been handed over yet, oldest first
+	pending []net.Conn // connections that have not been passed to a handler yet, oldest first
 	done    bool
 
 	wg sync.WaitGroup
@@ -185,7 +186,8 @@ func dialPeer(ctx context.Context, k *key.Key, d *net.Dialer, addr string) (net.
 	return c, nil
 }
 
-// askPeer sends self to a peer, and returns its response.
+// askPeer sends self, the description of this node, to the peer at addr, and returns the peer's
+// response.
 func askPeer(ctx context.Context, k *key.Key, d *net.Dialer, addr string, self PeerInfo) (peer PeerInfo, err error) {
 	ctx, cancel := context.WithTimeout(ctx, askTimeout)
 	defer cancel()

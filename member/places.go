@@ -5,8 +5,9 @@ const (
 	// connections from the user that runs the node. Without this reserve, the node could fail to
 	// open its log and exit.
 	ownFiles = 384
-	// webPlaces is the maximum number of HTTP connections. It covers the limits on concurrent
-	// streams, publishes and reads, plus the controller.
+	// webPlaces is the maximum number of HTTP connections. It is enough for as many concurrent
+	// streams, publishes and reads as the HTTP server allows, and for the controller's connections
+	// as well.
 	webPlaces = 2048
 	// kafkaPlaces is the maximum number of connections of Kafka clients.
 	kafkaPlaces = 2048

@@ -69,7 +69,7 @@ func (n *node) listen(ctx context.Context) error {
 	return nil
 }
 
-// close returns when all ports are free.
+// close closes all ports, and returns when they are free.
 func (p ports) close() {
 	for _, ln := range []net.Listener{p.client, p.peer, p.http, p.kafka} {
 		if ln != nil {

@@ -16,7 +16,7 @@ var ErrRestart = errors.New("a restart was requested")
 
 // process describes one call of Run. It stays the same when the node rejoins as a new replica.
 type process struct {
-	start    string        // random id
+	start    string        // a random id of this call of Run
 	began    time.Duration // on the monotonic clock
 	settings string        // hash of the settings
 	restart  atomic.Bool   // a restart was requested

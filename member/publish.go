@@ -15,7 +15,8 @@ import (
 	"github.com/wiber/wiber/topics/wire"
 )
 
-// restoredAheadUS is how far restored timestamps may be ahead of the cluster's time.
+// restoredAheadUS is how far the timestamp of a message from a backup may be ahead of the cluster's
+// time, in microseconds.
 const restoredAheadUS = 3600 * 1_000_000
 
 // Publish implements backend.Publisher.
@@ -67,8 +68,8 @@ func (e *Engine) submitPublish(p *backend.Publish) {
 	if len(p.Batch) == 0 {
 		request = topics.NewSkip(cmd, e.cat.Version())
 	} else {
-		// The body ends with a copy of the batch. Share that copy, so that the message is not in
-		// memory twice while the request is pending.
+		// The request's body ends with a copy of the batch. Let p.Batch point to that copy, so that
+		// the message is not in memory twice while the request is pending.
 		p.Batch = request.Body[len(request.Body)-len(p.Batch):]
 	}
 	e.submit(shard, request, p.Timeout, func(r topics.Result, err error) {
@@ -120,7 +121,7 @@ func (e *Engine) checkLamport(n uint64) error {
 
 // checkRestored ensures that a topic that is being restored accepts only restored messages, and
 // that other topics accept only new ones. It also refuses timestamps far in the future, because
-// they would push up the timestamps of all later messages in the shard.
+// such a timestamp would push up the timestamps of all later messages in the shard.
 func (e *Engine) checkRestored(m *wire.Restored, t *topics.Topic) error {
 	restoring := slices.ContainsFunc(t.Annotations, func(a topics.Annotation) bool { return a.Key == v1alpha1.AnnotationRestoring })
 	switch {
@@ -138,7 +139,7 @@ func (e *Engine) checkRestored(m *wire.Restored, t *topics.Topic) error {
 	return nil
 }
 
-// Change submits a command to the catalogue. done may be called by any goroutine, and before
+// Change submits a command to the catalogue. done may be called by any goroutine, possibly before
 // this node has applied the change.
 func (e *Engine) Change(r topics.Request, timeout time.Duration, done func(topics.Result, error)) {
 	e.submit(raftnode.Catalogue, r, timeout, done)
@@ -197,8 +198,8 @@ func (e *Engine) BeginEpoch(ctx context.Context, s topics.Stream, producer strin
 // DeleteMessages removes a partition's messages below an offset, which must not be above the
 // partition's next offset. It returns when this node has applied the removal.
 func (e *Engine) DeleteMessages(ctx context.Context, s topics.Stream, offset uint64) error {
-	// One call of RequestCut may not be enough: it removes nothing if retention removes messages at
-	// the same time, and only a part if there are very many messages.
+	// One call of RequestCut may not be enough: it removes nothing if retention is removing
+	// messages at the same time, and it removes only some of the messages if there are very many.
 	for ctx.Err() == nil {
 		first, next, err := e.Bounds(s)
 		if err != nil || first >= min(offset, next) {
@@ -212,8 +213,9 @@ func (e *Engine) DeleteMessages(ctx context.Context, s topics.Stream, offset uin
 	return ctx.Err()
 }
 
-// RequestCut is one asynchronous attempt of DeleteMessages. done may be called by any goroutine. In
-// the result, Offset is 0 if nothing was removed.
+// RequestCut makes one attempt to remove the messages below offset (see DeleteMessages), and does
+// not wait for the result. done may be called by any goroutine. In the result, Offset is 0 if
+// nothing was removed.
 func (e *Engine) RequestCut(s topics.Stream, offset uint64, done func(topics.Result, error)) {
 	g := e.shard(s)
 	cut, err := g.reader.CutBefore(s, offset)

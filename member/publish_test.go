@@ -12,8 +12,9 @@ import (
 	"github.com/wiber/wiber/topics/batch"
 )
 
-// A Lamport value that is too high is refused, and does not affect the next message. A value that
-// is a time in microseconds is accepted, and the receipt has a higher one.
+// A client must not be able to push a Lamport clock to its maximum. So a Lamport value that is too
+// high is refused, and does not affect the next message. A value as high as the current time in
+// microseconds is accepted, and the receipt then has a higher value.
 func TestClientCannotStopALamportClock(t *testing.T) {
 	c := testCluster(t, 1)
 	n := startNode(t, c, "n1")
@@ -37,7 +38,7 @@ func TestClientCannotStopALamportClock(t *testing.T) {
 	}
 }
 
-// A message with a known id or number is a duplicate only if its content is the same. With
+// A message with a known id or sequence number is a duplicate only if its content is the same. With
 // different content, it is refused.
 func TestReusedIDsAndNumbersAreRefused(t *testing.T) {
 	c := testCluster(t, 1)
@@ -70,8 +71,8 @@ func TestReusedIDsAndNumbersAreRefused(t *testing.T) {
 	}
 }
 
-// After a restart, a producer learns which of its messages are stored, and the previous process can
-// no longer publish.
+// After a restart, a producer learns which of its messages are stored, and the producer's previous
+// process can no longer publish.
 func TestRestartedProducerContinues(t *testing.T) {
 	c := testCluster(t, 1)
 	n := startNode(t, c, "n1")

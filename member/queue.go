@@ -42,8 +42,8 @@ func (q *queue[T]) take() []T {
 	return items
 }
 
-// inbox queues engine calls that other goroutines want the raft loop to make. If a call returns an
-// error, the node stops.
+// inbox is the queue through which other goroutines ask the raft loop to call the engine. If a call
+// returns an error, the node stops.
 type inbox struct{ *queue[func() error] }
 
 func newInbox() inbox { return inbox{newQueue[func() error]()} }

@@ -10,9 +10,10 @@ import (
 	"github.com/wiber/wiber/raftnode/vfs"
 )
 
-// A node that cannot start because its disk is full serves local reads. It cannot take part in the
-// cluster, because votes and acknowledgements have to be written to disk first. When there is free
-// space, it exits, and the next start is a normal one.
+// If a node cannot start normally because its disk is full, it runs read-only and serves only local
+// reads. It cannot take part in the cluster, because votes and acknowledgements have to be written
+// to disk first. As soon as the disk has free space again, the node exits, and its next start is a
+// normal one.
 
 const (
 	startBytes    = 16 << 20 // free space that is enough for a start
@@ -32,8 +33,8 @@ func (n *node) hasSpace() bool {
 	return err == nil && free >= startBytes
 }
 
-// startReadOnly starts the engine of a read-only node, and applies the committed entries of its log.
-// cause is the error of the normal start.
+// startReadOnly starts the engine of a read-only node, and applies the committed entries of its
+// log. cause is the error with which the normal start failed.
 func (n *node) startReadOnly(cause error) (err error) {
 	n.readOnly = fmt.Sprintf("read-only until %d MiB of disk space are free: cannot write to %s: %v", startBytes>>20, n.dir, syscall.ENOSPC)
 	if n.time == nil {

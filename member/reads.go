@@ -12,9 +12,10 @@ import (
 	"github.com/wiber/wiber/topics/wire"
 )
 
-// readRounds confirms linearizable reads of a group. Only one read index is requested at a
-// time. Reads that arrive in the meantime wait for the next one, because an answer is valid
-// only for reads that had started before its request.
+// readRounds confirms linearizable reads of a group. For that, it asks the leader for a read index:
+// the index that this node must have applied before it answers a read. Only one such request is in
+// flight at a time. Reads that arrive in the meantime wait for the next request, because a read
+// index is valid only for reads that started before it was requested.
 type readRounds struct {
 	asking  []appliedWait // reads covered by the request in flight; nil if there is none
 	waiting []appliedWait // reads waiting for the next request; their index is not known yet
@@ -22,7 +23,8 @@ type readRounds struct {
 	age     int           // ticks since the request was sent
 }
 
-// nextLocked starts a request if reads are waiting and the group has a leader.
+// nextLocked starts the next request if none is in flight, reads are waiting, and the group has a
+// leader. If ask is true, the caller must send the request, with ctx as its id.
 func (r *readRounds) nextLocked(leader bool) (ctx uint64, ask bool) {
 	if r.asking != nil || len(r.waiting) == 0 || !leader {
 		return 0, false
@@ -54,7 +56,7 @@ func (r *readRounds) tickLocked() {
 	}
 }
 
-// onRead processes the Host's answer to a request for a read index.
+// onRead processes the answer of raftnode.Host to a request for a read index.
 func (e *Engine) onRead(r raftnode.Read) {
 	g := e.groups[r.Group]
 	g.mu.Lock()
@@ -73,8 +75,8 @@ func (e *Engine) onRead(r raftnode.Read) {
 	}
 }
 
-// Linearizable calls done when this node has applied everything in the group that was
-// acknowledged before the call.
+// Linearizable calls done once this node has applied all of the group's writes that were
+// acknowledged before Linearizable was called.
 func (e *Engine) Linearizable(id raftnode.GroupID, done func()) {
 	e.linearizable(id, new(atomic.Bool), done)
 }
@@ -101,7 +103,9 @@ func (e *Engine) Barrier(ctx context.Context, consistency wire.Consistency, inde
 		return e.lastStamp(indexes, now), nil
 	}
 	done := make(chan struct{}, len(indexes))
-	over := new(atomic.Bool) // cancels the reads, so that they do not pile up while there is no leader
+	// Setting over cancels the reads when Barrier returns. Otherwise they would pile up while there
+	// is no leader.
+	over := new(atomic.Bool)
 	defer over.Store(true)
 	for _, i := range indexes {
 		if err := e.checkDropped(raftnode.GroupID(i.Group), consistency, i.Index); err != nil {
@@ -127,7 +131,8 @@ func (e *Engine) Barrier(ctx context.Context, consistency wire.Consistency, inde
 	return e.lastStamp(indexes, now), nil
 }
 
-// lastStamp returns the oldest of the groups' last applied timestamps, capped at now.
+// lastStamp looks at the timestamp of the last command that each of the given groups has applied.
+// It returns the oldest of these timestamps, or now if that is older still.
 func (e *Engine) lastStamp(indexes []backend.MinIndex, now uint64) uint64 {
 	asOf := now
 	for _, i := range indexes {
@@ -193,15 +198,16 @@ func (e *Engine) ReadAtMost(s topics.Stream, from uint64, maxBytes int) ([]topic
 	return batches, e.readError(err)
 }
 
-// BytesAt returns how much has to be read to get the message at an offset, or 0 if that is unknown.
+// BytesAt returns how many bytes have to be read to get the message at an offset, or 0 if that is
+// unknown.
 func (e *Engine) BytesAt(s topics.Stream, offset uint64) int {
 	return e.shard(s).reader.BytesAt(s, offset)
 }
 
-// SeekClientTime returns an offset at which to start searching a partition for the first record
-// whose own timestamp (not the leader's stamp) is ms or later, in milliseconds since 1970. All
-// records below the offset have earlier timestamps. The offset is computed from the index, so the
-// record may come later in the partition.
+// SeekClientTime helps to find a partition's first record with a client timestamp of ms or later.
+// The client timestamp is the record's own, not the leader's stamp, and ms is in milliseconds since
+// 1970. The result is the offset at which to start searching: all records below it have earlier
+// timestamps. The offset is only a lower bound, because it is computed without reading the records.
 func (e *Engine) SeekClientTime(s topics.Stream, ms uint64) (uint64, error) {
 	g := e.shard(s)
 	g.mu.Lock()

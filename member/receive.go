@@ -91,7 +91,7 @@ func (e *Engine) receiveLocked(g *group, from topics.ForwardingSession, requests
 	e.answerLocked(g, from, answers)
 }
 
-// answerLocked answers requests that were applied earlier.
+// answerLocked answers repeated requests, whose commands were already applied.
 func (e *Engine) answerLocked(g *group, to topics.ForwardingSession, answers []topics.Result) {
 	if len(answers) == 0 {
 		return
@@ -119,7 +119,7 @@ func (e *Engine) complete(g *group, to topics.ForwardingSession, results []topic
 	g.mu.Lock()
 	g.completeLocked(g.forward.Results(to, results))
 	g.unlock()
-	e.wake(g) // the window may have room for more requests
+	e.wake(g) // with fewer requests unanswered, the node may be able to send more
 }
 
 // refuse logs that an invalid message was ignored.
@@ -127,9 +127,10 @@ func (e *Engine) refuse(from uint64, g raftnode.GroupID, err error) {
 	e.limited.Warn("a message was refused", "peer", e.nodeName(from), g.Attr(), "err", err)
 }
 
-// firstReceipts fills in the results of duplicates with the receipt and content hash of the
-// original message, which it reads from the log. It runs on the goroutine that delivers the
-// results: an apply loop, the reader of a link, or the raft loop.
+// firstReceipts completes the results that report a duplicate. For each of them, it reads the
+// original message from the log, and copies that message's receipt and content hash into the
+// result. firstReceipts runs on the goroutine that delivers the results: an apply loop, the
+// goroutine that reads from a peer's connection, or the raft loop.
 func (e *Engine) firstReceipts(g *group, results []topics.Result) {
 	for i := range results {
 		r := &results[i]

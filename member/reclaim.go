@@ -14,16 +14,17 @@ import (
 
 // reclaiming holds the state for freeing disk space. A batch is live if its topic exists and the
 // batch has not expired. A segment without live batches can be freed as it is. A segment that still
-// has some must be compacted (compact.go) before it is freed. Each node decides independently.
+// has some must be compacted (compact.go) before it is freed. Each node decides for itself which of
+// its segments to free or compact.
 //
 // Invariant: a segment is kept for as long as the saved checkpoint refers to any of its messages.
 // After a restart, the node can therefore read every message in the restored state.
 type reclaiming struct {
 	usage      map[uint64]*usage // by segment number
-	surveyed   uint64            // the segment after which the survey continues
+	surveyed   uint64            // the last segment that Engine.survey examined; it continues after this one
 	compaction *compaction       // nil if none is running
-	changes    []plannedChange   // waiting for a checkpoint
-	appended   uint64            // bytes written to the log as of the last Reclaim
+	changes    []plannedChange   // changes that are waiting for a checkpoint
+	appended   uint64            // how many bytes had been written to the log when Reclaim last ran
 	written    time.Duration     // when Reclaim last saw that the log had grown
 }
 
@@ -33,7 +34,7 @@ type usage struct {
 	// live holds the estimated live bytes of each group, or nil if they are unknown. An estimate is
 	// 0 only if the group has no live batch.
 	live     []int64
-	removals uint64        // what Engine.removals returned when the field live was computed
+	removals uint64        // the result of Engine.removals at the time when live was computed
 	damaged  bool          // the segment or its index file is damaged
 	retry    time.Duration // after a failure, the segment is not compacted before this time
 }
@@ -49,8 +50,8 @@ func (u *usage) dead() int64 {
 	return dead
 }
 
-// plannedChange is a change to the log's files. It is committed once the saved checkpoint has
-// reached the indexes in AsOf.
+// plannedChange is a change to the log's files. It may be committed only when the saved checkpoint
+// has reached each group's index in Change.AsOf.
 type plannedChange struct {
 	wal.Change
 	compacted bool
@@ -58,21 +59,22 @@ type plannedChange struct {
 }
 
 const (
-	// surveyRows limits how many index rows one survey reads. Each file counts as fileRows
-	// additional rows.
+	// surveyRows limits how many rows of index files one call of Engine.survey reads. Opening a
+	// file takes time too, so each file counts as fileRows additional rows.
 	surveyRows = 1 << 17
 	fileRows   = 64
 	// followerSegments is the maximum number of segments kept for a replica that is catching up.
 	followerSegments = 32
-	// checkpointWait is how long dead segments wait for a regular checkpoint before an extra one is
-	// taken to free them.
+	// checkpointWait is how long dead segments wait for the next regular checkpoint. After that
+	// time, the node takes an extra checkpoint so that it can free them.
 	checkpointWait = 1500 * time.Millisecond
-	// reuseWait is how long freed files are kept for reuse after the last append.
+	// reuseWait is how long the log must go without an append before the files of freed segments
+	// are deleted. Until then, they are kept for reuse.
 	reuseWait = 3 * time.Second
 )
 
-// Reclaim decides which segments to free, compact or repair; Settle then does it. The settle loop calls
-// it about once a second. After an error the process must exit.
+// Reclaim decides which segments to free, compact or repair; Settle then does the work. The settle
+// loop calls Reclaim about once a second. After an error the process must exit.
 func (e *Engine) Reclaim() error {
 	r, now := &e.reclaim, e.c.Mono()
 	if len(e.DamagedFiles()) > 0 {
@@ -117,7 +119,8 @@ func (e *Engine) plan() {
 	}
 }
 
-// released returns the segments whose entries this node has applied, and that are not about to be freed.
+// released returns the segments whose entries this node has applied. It leaves out the segments
+// that are already scheduled to be freed.
 func (e *Engine) released() (list []*usage) {
 	r, status, damaged := &e.reclaim, e.Status(), e.scrub.damages.all()
 	known, planned := r.usage, make(map[uint64]bool)
@@ -147,8 +150,9 @@ func (e *Engine) released() (list []*usage) {
 	return list
 }
 
-// unneeded returns the given segments up to the first one that has entries which another replica
-// still needs from this node. On a full disk it returns all of them.
+// unneeded returns the segments from the start of the list that other replicas no longer need. It
+// stops before the first segment with entries that this node still has to send to another replica.
+// If the disk is full, it returns the whole list.
 func (e *Engine) unneeded(segments []*usage) []*usage {
 	if e.diskFull() {
 		return segments
@@ -176,8 +180,9 @@ func (e *Engine) unneeded(segments []*usage) []*usage {
 	return segments
 }
 
-// survey computes the live bytes of segments that are new or may have lost messages since the last
-// survey. With many topics, it takes several calls to cover all segments.
+// survey computes the live bytes of each segment that is new, or whose messages may have expired or
+// been deleted since it was last examined. One call does a limited amount of work (surveyRows), so
+// with many topics it takes several calls to cover all segments.
 func (e *Engine) survey(segments []*usage) {
 	r, removals := &e.reclaim, e.removals()
 	next := 1 + slices.IndexFunc(segments, func(u *usage) bool { return u.Number == r.surveyed })
@@ -230,8 +235,8 @@ func (e *Engine) appliedIndexes() map[uint64]uint64 {
 	return indexes
 }
 
-// free commits a planned change if the saved checkpoint covers it. If a change has waited too long
-// for a regular checkpoint, free takes an extra one.
+// free commits a planned change if the saved checkpoint has reached the indexes that the change
+// requires. If a change has waited too long for a regular checkpoint, free takes an extra one.
 func (e *Engine) free() (busy bool, err error) {
 	r := &e.reclaim
 	for i, c := range r.changes {
@@ -287,7 +292,7 @@ func (e *Engine) commitChange(c wal.Change) error {
 		e.c.Logger.Info("replaced a damaged file", "file", name)
 	}
 	if e.diskFull() {
-		return e.log.Shrink() // the reserve needs the space now, so no file is kept for reuse
+		return e.log.Shrink() // keep no file for reuse, because the space is needed to refill the reserve
 	}
 	return nil
 }

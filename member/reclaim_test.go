@@ -19,7 +19,7 @@ import (
 type storeModel struct {
 	*single
 	sent map[string][]string
-	keep map[string]int    // the lowest retention that a topic has had, in messages
+	keep map[string]int    // by topic: the lowest limit on the number of messages that it has had
 	cuts map[string]uint64 // the offset below which a topic's messages were deleted
 }
 
@@ -62,7 +62,8 @@ func (m *storeModel) publishBatches(name string, size, batches, records int) {
 	}
 }
 
-// cut removes all but the newest messages of a topic, as DeleteMessages does.
+// cut removes the oldest messages of a topic, as DeleteMessages does, so that only the given number
+// of messages remains.
 func (m *storeModel) cut(name string, messages int) {
 	topic, ok := m.Topic(name)
 	if !ok || len(m.sent[name]) <= messages {
@@ -142,8 +143,8 @@ func (m *storeModel) check() {
 	}
 }
 
-// checkSpace checks that the dead bytes are at most a quarter of the sealed segments, or at most
-// one segment.
+// checkSpace checks that dead bytes take up little of the sealed segments: at most a third of the
+// size of the live messages, plus one segment.
 func (m *storeModel) checkSpace() {
 	m.t.Helper()
 	var total int64
@@ -239,7 +240,7 @@ func TestLongLivedTopicEndsUpInFewFiles(t *testing.T) {
 	m.check()
 }
 
-// Many mostly dead segments are compacted in a single compaction. They then need only one
+// If many segments are mostly dead, one compaction handles all of them. They then need only one
 // checkpoint, which lets compaction keep up with a busy log.
 func TestMostlyDeadSegmentsAreCompactedTogether(t *testing.T) {
 	m := newStoreModel(t, 1)
@@ -273,9 +274,10 @@ func TestThrottleFollowsTheLog(t *testing.T) {
 	}
 }
 
-// A node that is catching up abandons the range of entries that it is fetching and starts it again,
-// for example because its disk is full. A chunk from the middle of the abandoned range has arrived
-// but is not stored yet. It must be dropped, because the batches before it would be missing.
+// A node that is catching up fetches a range of entries in chunks. It abandons the range, for
+// example because its disk is full, and starts again from the beginning. A chunk from the middle of
+// the abandoned range has arrived but is not stored yet. That chunk must be dropped, because the
+// batches before it would be missing.
 func TestChunkOfAnAbandonedRangeIsNotStored(t *testing.T) {
 	s := newSingle(t, 1)
 	c := &catchUp{fetcher: fetcher{g: s.groups[1], fetch: topics.Fetch{ID: 7}, chunk: &topics.Chunk{ID: 7}}}

@@ -120,7 +120,9 @@ func TestPublishWithoutAMajorityFails(t *testing.T) {
 	if got := v.ask("PUB orders one"); !strings.HasPrefix(got, "+ACK orders 0 ") {
 		t.Fatal(got)
 	}
-	v.say("HISTORY orders") // session consistency: n1 has applied what it acknowledged
+	// By default a read has session consistency, so it waits until n1 has applied the message that
+	// n1 has just acknowledged.
+	v.say("HISTORY orders")
 	for _, want := range []string{"MSG orders - 0 ", "one", "+END orders n=1 "} {
 		if got := v.line(); !strings.HasPrefix(got, want) {
 			t.Fatalf("%q, wanted %q", got, want)

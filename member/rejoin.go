@@ -42,10 +42,11 @@ func (e *Engine) copied() int {
 }
 
 // Reply answers the query q from a node whose folder is empty or retired (see Identity.Retired).
-// The caller passes a partly filled response in a; Reply completes and returns it. Reply also
-// requests that the sender's uid be written into the catalogue in two cases: the sender was not
-// running when the cluster was formed, or it asks to be replaced and mayReplace allows that.
-// connected says whether a process of the sending node already has a raft link to this node.
+// The caller passes a partly filled response in a; Reply completes and returns it. connected says
+// whether a process of the asking node already has a raft link to this node. In two cases, Reply
+// also submits a command that writes the asking node's uid into the catalogue. The first is that
+// the asking node was not running when the cluster was formed. The second is that it asks to be
+// replaced, and mayReplace allows that.
 func (e *Engine) Reply(a, q PeerInfo, connected bool) PeerInfo {
 	a.Member = e.Membership()
 	m, ok := a.Member.byName(q.Node)
@@ -61,7 +62,8 @@ func (e *Engine) Reply(a, q PeerInfo, connected bool) PeerInfo {
 	return a
 }
 
-// mayReplace returns why a node cannot be replaced by a new replica now, or "".
+// mayReplace returns "" if the node m may be replaced by a new replica now. Otherwise it returns
+// the reason why not.
 func (e *Engine) mayReplace(m NodeIdentity, connected bool) string {
 	nodes := len(e.member.Nodes)
 	incomplete := e.incomplete(m.Name)
@@ -82,7 +84,8 @@ func (e *Engine) mayReplace(m NodeIdentity, connected bool) string {
 	return ""
 }
 
-// incomplete returns the names of the other nodes that are being replaced.
+// incomplete returns the names of the nodes that are being replaced, which means that they do not
+// yet vote in all groups. It leaves out the node named except.
 func (e *Engine) incomplete(except string) (names []string) {
 	for _, n := range e.Membership().Nodes {
 		if n.Name != except && slices.ContainsFunc(e.Status(), func(g raftnode.GroupStatus) bool { return !slices.Contains(g.Voters, n.RaftID) }) {
@@ -97,7 +100,8 @@ func (e *Engine) votes() bool {
 	return !slices.ContainsFunc(e.Status(), func(s raftnode.GroupStatus) bool { return !slices.Contains(s.Voters, e.id) })
 }
 
-// endReplacement waits until a new replica votes in all groups, and then removes the node's old data.
+// endReplacement completes this node's replacement, if there is one: it waits until the new replica
+// votes in all groups, and then removes the node's old data.
 func (n *node) endReplacement(ctx context.Context, e *Engine) error {
 	ticker := n.clock.NewTicker(joinInterval)
 	defer ticker.Stop()

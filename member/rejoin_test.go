@@ -11,8 +11,8 @@ import (
 	"github.com/wiber/wiber/raftnode/vfs"
 )
 
-// A node that has lost its data gets a new copy from the others, while messages are published, and
-// then acknowledges messages again.
+// A node that has lost its data gets a new copy from the other nodes while a client keeps
+// publishing. Afterwards it counts towards the majority again.
 func TestNodeRejoinsAsANewReplica(t *testing.T) {
 	for name, lose := range map[string]func(folder string) error{
 		"erased folder": os.RemoveAll,
@@ -68,8 +68,8 @@ func TestNodeRejoinsAsANewReplica(t *testing.T) {
 	}
 }
 
-// A node is replaced only if none of its processes is connected, and a majority of the nodes is
-// running with complete data.
+// The peers agree to replace a node only under two conditions: no process of that node is connected
+// to them, and a majority of the nodes is running with complete data.
 func TestPeersRefuseAReplacement(t *testing.T) {
 	c := newEngines(t, 1)
 	c.form()

@@ -16,7 +16,8 @@ import (
 )
 
 // A node must not use its data if that data is missing a vote that the node has cast, or an entry
-// that it has acknowledged. It rejoins its cluster as a new replica with another raft id:
+// that it has acknowledged. The node then rejoins its cluster as a new replica with another raft
+// id, in these steps:
 //
 //	retireFolder     node.json gets the reason and the next uid; the data is unchanged
 //	                 the peers enter the uid in the catalogue
@@ -33,8 +34,8 @@ type Replacement struct {
 	Since  time.Time `json:"since"`
 }
 
-// Retired reports whether the folder's data must not be used, and the cluster has not accepted the
-// new replica yet.
+// Retired reports whether the node is in the first stage of a replacement: the folder's data must
+// no longer be used, but the cluster has not accepted the new replica yet.
 func (id Identity) Retired() bool { return id.Replacement != nil && id.Replacement.UID != id.UID }
 
 // nextUID returns the uid of the new replica if the node is being replaced, and otherwise that of the
@@ -83,8 +84,8 @@ func (f *Folder) retire(reason string, now time.Time) error {
 		return nil
 	}
 	// If the folder has an identity and no replacement is in progress, any data that was moved
-	// aside is left over from a completed replacement. Remove it, so that moveAside keeps the
-	// current data instead.
+	// aside is left over from a completed replacement. Remove that leftover. Otherwise moveAside
+	// would keep it and delete the current data.
 	if id.UID != "" && id.Replacement == nil {
 		if _, err := f.RemoveReplaced(); err != nil {
 			return fmt.Errorf("remove the data from before an earlier replacement: %w", err)
@@ -146,9 +147,10 @@ func (f *Folder) replace(m *Membership) error {
 	return nil
 }
 
-// moveAside adds the suffix nodefile.Replaced to the name of a file or folder, if it exists. If the
-// new name is taken, it holds the data from before an earlier, unfinished replacement. That data is
-// kept, and the newer, incomplete data is removed instead.
+// moveAside renames a file or folder by adding the suffix nodefile.Replaced. It does nothing if the
+// file or folder does not exist. If the new name is already taken, an earlier replacement was not
+// finished. moveAside then keeps the data that the earlier replacement moved aside, and removes the
+// newer data, which is incomplete.
 func (f *Folder) moveAside(name string) error {
 	names, err := f.fs.ReadDir(f.dir)
 	switch {
@@ -178,7 +180,8 @@ func (f *Folder) remove(name string) error {
 	return f.fs.Remove(f.path(name))
 }
 
-// oldData returns the path of the data of a node that is being replaced, or "".
+// oldData returns the path of the old log that is kept while the node is being replaced, or "" if
+// there is none.
 func (f *Folder) oldData() string {
 	const log = "log"
 	names, _ := f.fs.ReadDir(f.dir)

@@ -23,7 +23,8 @@ import (
 	"github.com/wiber/wiber/topics/wire"
 )
 
-// engines are several engines, without loops, on a virtual network.
+// engines is a set of engines on a virtual network. They have no goroutines of their own: the test
+// drives them by calling until.
 type engines struct {
 	t      *testing.T
 	rnd    *rand.Rand
@@ -43,7 +44,7 @@ type networked struct {
 	*Engine
 	disk *vfstest.Mem
 	link *transporttest.MemNode
-	err  error // the reason why it must exit
+	err  error // why the node must exit; nil if it may keep running
 }
 
 func newEngines(t *testing.T, seed uint64) *engines {
@@ -68,7 +69,7 @@ func (c *engines) emptyDisk() *vfstest.Mem {
 	return vfstest.NewMem(rand.New(rand.NewPCG(c.rnd.Uint64(), 1)))
 }
 
-// start starts a node. If the disk is empty, it joins the cluster.
+// start starts a node. If the disk is empty, the node first joins the cluster m.
 func (c *engines) start(name string, m *Membership, disk *vfstest.Mem) *networked {
 	c.t.Helper()
 	n := &networked{disk: disk}
@@ -108,7 +109,8 @@ func (c *engines) stop(n *networked) *vfstest.Mem {
 	return n.disk.Kill()
 }
 
-// until runs the nodes until done returns true. The function each is called on every tick.
+// until runs the nodes until done returns true. It calls the argument each once per tick. If done
+// is still false after five simulated minutes, the test fails with the text what.
 func (c *engines) until(what string, each func(), done func() bool) {
 	c.t.Helper()
 	const tick = 100 * time.Millisecond

@@ -15,12 +15,12 @@ import (
 
 const (
 	resolveEvery       = 10 * time.Second
-	resolveSilentEvery = 2 * time.Second // while the peer does not answer probes
+	resolveSilentEvery = 2 * time.Second // replaces resolveEvery while the peer does not answer probes
 )
 
-// resolver keeps the addresses to which clocks and gossip send their packets. It looks host names
-// up in the background, so that a slow or failing DNS server delays no packet. Its methods may be
-// called concurrently.
+// resolver keeps the IP addresses of the peers, to which this node sends clock probes and gossip.
+// It looks host names up in the background, so that a slow or failing DNS server delays no packet.
+// Its methods may be called concurrently.
 type resolver struct {
 	clock  timesvc.Clock
 	lookup func(ctx context.Context, network, host string) ([]netip.Addr, error)
@@ -72,7 +72,8 @@ func (r *resolver) refresh(node string) {
 	}
 }
 
-// run looks up the host names until ctx ends. silent reports whether a peer has stopped responding.
+// run looks up the host names until ctx ends. The function silent reports whether a peer has
+// stopped responding; the name of such a peer is looked up more often.
 func (r *resolver) run(ctx context.Context, silent func(node string) bool) {
 	var wg sync.WaitGroup
 	for node, p := range r.peers {

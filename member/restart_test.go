@@ -41,7 +41,8 @@ func stateFiles(t *testing.T, disk *vfstest.Mem) (files []string) {
 	return files
 }
 
-// raiseVersion changes a state file and its checksum in node.json, as if a later version had written it.
+// raiseVersion makes a state file look as if a later version of Wiber had written it. It raises the
+// version number in the file, and updates the file's checksum in node.json.
 func raiseVersion(t *testing.T, disk *vfstest.Mem, file string) {
 	t.Helper()
 	content, err := disk.ReadFile(file, 1<<20)
@@ -59,9 +60,9 @@ func raiseVersion(t *testing.T, disk *vfstest.Mem, file string) {
 	must(t, meta.Update(map[string]any{"checkpoints": checkpoints}))
 }
 
-// A node that has freed segments cannot rebuild its state from the log. If another version wrote
-// its checkpoint, it must refuse to start. It must not rejoin as a new replica, because that would
-// discard data that the other version can still read.
+// A node that has freed segments cannot rebuild its state from the log. If its checkpoint was
+// written by another version of Wiber, the node must refuse to start. It must not rejoin as a new
+// replica, because that would discard data that the other version can still read.
 func TestCheckpointOfAnotherVersionIsRefused(t *testing.T) {
 	freed := newStoreModel(t, 1)
 	for range 5 {
@@ -87,7 +88,7 @@ func TestCheckpointOfAnotherVersionIsRefused(t *testing.T) {
 }
 
 // A node that has not freed any segment still has its whole log. After an upgrade, it sets aside
-// the checkpoint that the other version wrote, and rebuilds its state from the log.
+// the checkpoint that the previous version of Wiber wrote, and rebuilds its state from the log.
 func TestCheckpointOfAnotherVersionIsRebuiltFromAWholeLog(t *testing.T) {
 	disk := checkpointed(t, 5).disk.Kill()
 	for _, file := range stateFiles(t, disk) {
@@ -99,7 +100,8 @@ func TestCheckpointOfAnotherVersionIsRebuiltFromAWholeLog(t *testing.T) {
 	}
 }
 
-// Without its checkpoint the node has to apply the whole log again, and one of the entries is damaged.
+// Without its checkpoint the node has to apply the whole log again, and one of the entries is
+// damaged. The node must report a LostError that names the damaged file.
 func TestDamagedEntryInAReplayIsALostError(t *testing.T) {
 	s := checkpointed(t, 5)
 	topic, _ := s.Topic("a")
@@ -158,8 +160,9 @@ func TestOldSegmentWithADamagedHeaderIsRepaired(t *testing.T) {
 	}
 }
 
-// Two of three nodes lose an old segment while they are down. If both had to be replaced, the
-// cluster would have no majority.
+// Two of three nodes lose an old segment while they are down. They must repair their logs by
+// fetching the missing data. Replacing both with new replicas is not possible, because the cluster
+// would have no majority.
 func TestMissingOldSegmentsAreFetched(t *testing.T) {
 	c := testCluster(t, 3)
 	c.Spec.SegmentSize, c.Spec.Shards = 1<<20, 1

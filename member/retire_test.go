@@ -39,8 +39,8 @@ func usedFolder(t *testing.T, seed uint64) *vfstest.Mem {
 	return disk
 }
 
-// rejoin carries out a replacement, which may have been interrupted, up to the creation of the new
-// log.
+// rejoin carries out the steps of a replacement until the new log is created. If an earlier call
+// was interrupted, rejoin continues where that call stopped.
 func rejoin(disk vfs.FS) (*Folder, error) {
 	f, err := OpenFolder(disk, ".", "n1", cryptorand.Reader)
 	if err != nil {
@@ -62,8 +62,8 @@ func rejoin(disk vfs.FS) (*Folder, error) {
 	return f, disk.WriteFile("log/1.wal", []byte("new"))
 }
 
-// The power fails at each step of a replacement, and the next start completes it. The old data must
-// be kept throughout, and must never be used under the new identity.
+// The power fails at each step of a replacement, and the next start completes the replacement. The
+// old data must be kept throughout, and must never be used under the new identity.
 func TestReplacementSurvivesAnyCrash(t *testing.T) {
 	for step := 1; ; step++ {
 		completed := false
@@ -139,8 +139,9 @@ func TestOldDataIsRemovedAfterAReplacement(t *testing.T) {
 	}
 }
 
-// A new replica that is damaged before it votes is replaced, too. The older data is kept, because
-// it is more complete.
+// If a new replica is damaged before it becomes a voter, it is replaced in turn. The data from
+// before the first replacement is kept, because it is more complete than the data of the damaged
+// replica.
 func TestSecondReplacementKeepsTheOldestData(t *testing.T) {
 	disk := usedFolder(t, 1)
 	f, err := rejoin(disk)

@@ -18,9 +18,10 @@ import (
 // EngineConfig.ScrubInterval, the scrub reads all segments, including the active one, and all index
 // files and state files. Files are identified by their paths in the node's folder.
 //
-// A pass reads the files in descending order of their names. A new file has a higher number than
-// the older ones of its kind, so the pass does not have to chase new files, and it ends no matter
-// how fast they are created.
+// A pass is one reading of all files, done in many small steps. It takes the files in descending
+// order of their names. A new file has a higher number in its name than the older files of its
+// kind, so it is left for the next pass. A pass therefore ends, no matter how fast files are
+// created.
 type scrubbing struct {
 	at    scrubPosition
 	last  scrubStep
@@ -54,15 +55,18 @@ type scrubPosition struct {
 
 // savedScrub is the value of scrubKey in node.json.
 type savedScrub struct {
-	Next    scrubPosition     `json:"next"`
-	Damaged map[string]damage `json:"damaged,omitempty"` // the damaged segments, without index files
+	Next scrubPosition `json:"next"`
+	// Damaged lists the damaged segments by path. Damaged index files are not saved.
+	Damaged map[string]damage `json:"damaged,omitempty"`
 }
 
 const (
-	scrubBytes = 1 << 20          // maximum bytes per step
-	scrubParts = 20               // approximate number of steps per pass if there is little data
-	scrubLook  = time.Minute      // maximum pause, so that damage found by readers is checked soon
-	scrubSave  = 10 * time.Minute // how often the position is saved
+	scrubBytes = 1 << 20 // maximum bytes per step
+	scrubParts = 20      // a pass has about this many steps, or more if scrubBytes limits them
+	// scrubLook is the longest pause between two calls of Scrub. Each call rechecks the files that
+	// readers have reported as damaged, and such a report should not wait long.
+	scrubLook = time.Minute
+	scrubSave = 10 * time.Minute // how often the position is saved
 )
 
 // ScrubFile is a file that the scrub checks.
@@ -95,8 +99,8 @@ func (e *Engine) startScrub() error {
 	return nil
 }
 
-// Scrub does one step of the scrub, if it is due, and returns the time until the next one. After an
-// error the process must exit.
+// Scrub does one step of the scrub, if it is due, and returns how long to wait before calling Scrub
+// again. After an error the process must exit.
 func (e *Engine) Scrub() (pause time.Duration, err error) {
 	files := e.ScrubFiles()
 	if err := e.confirmDamage(files); err != nil {
@@ -177,9 +181,9 @@ func (e *Engine) scrubNext(files []ScrubFile, n int64) (read int64, err error) {
 		read = next - at.Offset
 	case damaged:
 		read = f.Bytes - at.Offset
-		next = f.Bytes // the rest is skipped
+		next = f.Bytes // skip the rest of the damaged file
 	default:
-		read = scrubBytes // this part is tried again
+		read = scrubBytes // count a full step, so that there is a pause before this part is retried
 	}
 	at.Offset = next
 	if err != nil {
@@ -188,9 +192,10 @@ func (e *Engine) scrubNext(files []ScrubFile, n int64) (read int64, err error) {
 	return read, err
 }
 
-// foundDamage handles a file that the scrub could not read. A state file is replaced by a checkpoint of
-// the whole state. Segments and index files are replaced by Reclaim; until then, only their damaged parts
-// cannot be read.
+// foundDamage handles an error from reading a file. If the error does not indicate damage, it is
+// only logged. A damaged state file is replaced by a checkpoint of the whole state. A damaged
+// segment or index file is replaced later, by Reclaim. Until then, the intact parts of the file can
+// still be read.
 func (e *Engine) foundDamage(name string, err error) error {
 	d, ok := damageOf(err)
 	if !ok {
@@ -219,7 +224,7 @@ func (e *Engine) saveScrub() error {
 	maps.DeleteFunc(saved.Damaged, func(name string, _ damage) bool { return strings.HasSuffix(name, ".idx") })
 	e.scrub.saved = max(e.c.Mono(), 1)
 	err := e.c.Folder.meta.Update(map[string]any{scrubKey: saved})
-	if errors.Is(err, syscall.ENOSPC) { // node.json has not changed, and will be written later
+	if errors.Is(err, syscall.ENOSPC) { // node.json is unchanged; a later call will write it
 		e.limited.Warn("cannot save the result of the check for damaged files", "err", err)
 		return nil
 	}

@@ -18,8 +18,8 @@ import (
 	"github.com/wiber/wiber/topics/wire"
 )
 
-// scrubbed restarts a node from a disk. The node has a scrub interval of an hour, and a fake clock.
-// Call s.wait to advance that clock.
+// scrubbed starts a node on the given disk, with a scrub interval of an hour and a fake clock. The
+// node's log output goes to said. To advance the clock, call the returned node's wait function.
 func scrubbed(t *testing.T, disk *vfstest.Mem, said *bytes.Buffer) *single {
 	t.Helper()
 	s, err := startSingle(t, disk, slog.New(slog.NewTextHandler(said, nil)))
@@ -53,7 +53,8 @@ func (s *single) scrubFor(d time.Duration) {
 	}
 }
 
-// settleAll settles everything, including the checkpoint.
+// settleAll runs the settle loop until all sealed segments have index files and the checkpoint is
+// saved.
 func (s *single) settleAll() {
 	s.t.Helper()
 	for range 2 {
@@ -68,7 +69,7 @@ func (s *single) settleAll() {
 	}
 }
 
-// readAll reads all messages of the topic, and returns their number.
+// readAll reads all messages of topic "a", and returns their number.
 func (s *single) readAll() (n uint64, err error) {
 	topic, _ := s.Topic("a")
 	stream := topics.Stream{UID: topic.UID}
@@ -223,7 +224,8 @@ func TestReadOfDamagedMessages(t *testing.T) {
 		t.Error(got.err)
 	}
 
-	// Undo the flip, as if the damage had been only in memory. The scrub must clear the problem.
+	// Flip the bit back, as if the read errors had been caused by faulty memory and not by the
+	// disk. The scrub must then find the file intact, and stop reporting it as a problem.
 	if err := s.disk.Flip(file, at, 1); err != nil {
 		t.Fatal(err)
 	}
@@ -256,8 +258,9 @@ func TestMergeOfDamagedStateFiles(t *testing.T) {
 	}
 }
 
-// If the original message is damaged, the node cannot tell a duplicate from a different message
-// with the same id.
+// A message is published with the id of a stored message that is damaged. The node cannot compare
+// the two, so it cannot tell whether the new one is a duplicate or a different message. It must
+// return an error instead of acknowledging the message.
 func TestDuplicateOfADamagedMessageIsNotAcknowledged(t *testing.T) {
 	s := newSingle(t, 11)
 	topic, _ := s.Topic("a")
@@ -312,7 +315,8 @@ func TestScrubReachesLongLivedFilesDuringTurnover(t *testing.T) {
 	}
 }
 
-// On a quiet node, all messages can stay in the active segment for months.
+// The scrub must also find damage in the segment that is still being written, because on a quiet
+// node all messages can stay in that segment for months.
 func TestScrubReadsTheActiveSegment(t *testing.T) {
 	m := newStoreModel(t, 1)
 	m.scrubFor(time.Minute) // the log is almost empty at the first step

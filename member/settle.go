@@ -16,14 +16,15 @@ import (
 // each sealed segment, so that a restart replays at most two segments.
 type settling struct {
 	state *store.State
-	// taken is a checkpoint that is not saved yet. It may be saved only after every group's durable
-	// commit index has reached that group's index in the checkpoint (D2).
+	// taken is a checkpoint that exists only in memory so far. It has each group's state as of some
+	// entry. It may be saved only when, for every group, the commit index that is synced in the log
+	// has reached that entry (invariant D2 in docs/architecture.md).
 	taken []store.GroupState
 	// indexed is the last segment that had an index file when the checkpoint was taken.
 	indexed uint64
 	renew   bool // set if a state file is damaged, so that the next checkpoint is a full one
-	// damaged holds, by group, the state files that were found damaged at startup and cannot be
-	// rebuilt from the log.
+	// damaged has an entry for each group whose checkpoint was found damaged at startup and whose
+	// state cannot be rebuilt from the log. The value is the path of the damaged state file.
 	damaged map[raftnode.GroupID]string
 }
 
@@ -60,7 +61,7 @@ func (e *Engine) restore() error {
 		if g.broker != nil && any {
 			g.broker.Unload(indexed)
 		}
-		g.closed.announced = g.sm.LastStamp().TS // there are no watchers yet
+		g.closed.announced = g.sm.LastStamp().TS // no need to notify watchers: there are none yet
 	}
 	e.cat.noted = e.cat.Version()
 	e.expired = e.cat.noted
@@ -90,7 +91,8 @@ func (e *Engine) restoreGroup(g *group) error {
 	return nil
 }
 
-// setAside handles an error from restore. It sets a group's checkpoint aside in two cases:
+// setAside handles an error from restore. In two cases, it sets a group's checkpoint aside, so that
+// the node can start without that checkpoint:
 //
 //   - A state file is damaged. The state is then rebuilt from the log or, if segments were freed,
 //     fetched from another node.
@@ -137,8 +139,8 @@ func (e *Engine) indexesMissing(indexed uint64, any bool) (bool, error) {
 	return saved > 0 && (!any || indexed < saved), err
 }
 
-// indexedUpTo returns the number of the last segment in the unbroken run of segments, from the
-// start of the log, that have index files. The second result is false if there is no such segment.
+// indexedUpTo returns the highest segment number up to which all segments of the log have index
+// files. The second result is false if not even the first segment has one.
 func indexedUpTo(log *wal.WAL) (segment uint64, any bool) {
 	if sealed := log.Sealed(); len(sealed) > 0 {
 		return sealed[0].Number - 1, sealed[0].Number > 1
@@ -151,7 +153,7 @@ func indexedUpTo(log *wal.WAL) (segment uint64, any bool) {
 // freeing segments, and running transfers. It returns false if there was nothing to do. After an
 // error other than ENOSPC the process must exit.
 func (e *Engine) settle() (bool, error) {
-	if e.transfers.installing != nil { // no other checkpoint may be taken in the meantime
+	if e.transfers.installing != nil { // take no checkpoint while a snapshot is being installed
 		return e.install()
 	}
 	var busy bool
@@ -166,8 +168,9 @@ func (e *Engine) settle() (bool, error) {
 	return busy, errors.Join(errs...)
 }
 
-// checkpointSegments is the maximum number of segments that share a checkpoint when the settle loop
-// is behind. A checkpoint needs many syncs, so with one per segment the loop might never catch up.
+// checkpointSegments is the maximum number of segments that the settle loop indexes before it takes
+// a checkpoint. Normally it takes one after each segment. But a checkpoint needs many syncs, so a
+// loop that has fallen behind must skip some checkpoints, or it might never catch up.
 const checkpointSegments = 16
 
 // checkpoint writes the next index file or checkpoint.
@@ -247,7 +250,8 @@ func (e *Engine) allApplied(s wal.Sealed) bool {
 	return true
 }
 
-// save writes the taken checkpoint if the log's durable commit has reached it.
+// save writes the checkpoint in e.settling.taken to disk. It does nothing as long as the checkpoint
+// of some group is ahead of the commit index that is synced in the log.
 func (e *Engine) save() (bool, error) {
 	for _, t := range e.settling.taken {
 		if !raftnode.CanCheckpoint(e.log, raftnode.GroupID(t.Group), t.State.Applied) {

@@ -15,13 +15,16 @@ import (
 	"github.com/wiber/wiber/topics/store"
 )
 
-// catchUp brings a replica up to date when the leader no longer has the entries it needs, or when
-// its checkpoint is damaged. It has three steps:
+// catchUp brings a replica up to date with data from another node, the source. This is necessary if
+// the leader has freed entries that the replica still needs, or if the replica's checkpoint is
+// damaged. A catch-up has three steps:
 //
-//  1. It fetches the batches that are not in its index files, range by range. After a restart, it
-//     resumes after the last complete range. Readers still see the old state.
-//  2. The last range ends at the source's applied index. It fetches the state at that index.
-//  3. It stops the group, saves the state as its checkpoint, and restarts the group.
+//  1. The node fetches the batches that are not in its index files, one range of entries at a time.
+//     After a restart, it resumes after the last complete range. Readers still see the old state.
+//  2. The last range ends at the source's applied index. The node fetches a snapshot of the state
+//     at that index.
+//  3. The node stops the group, saves the snapshot as the group's checkpoint, and restarts the
+//     group.
 //
 // The replica keeps voting, except during step 3.
 type catchUp struct {
@@ -32,9 +35,9 @@ type catchUp struct {
 	conf     *raftnode.ConfState
 }
 
-// The phases through which a group goes when it is stopped and restarted to install a snapshot. The
-// settle loop requests the stop and the restart by setting phaseStop and phaseRestart. The raft
-// loop carries them out, and sets the other phases.
+// To install a snapshot, a group is stopped and restarted. These are the phases that it passes
+// through. The settle loop requests the stop by setting phaseStop, and the restart by setting
+// phaseRestart. The raft loop carries out these requests, and sets the other phases.
 const (
 	phaseRunning = iota
 	phaseStop
@@ -65,15 +68,18 @@ func (e *Engine) catchUp(g *group) (busy bool, err error) {
 	case c.state != nil:
 		return e.beginInstall(c), nil
 	case c.chunk != nil && len(c.chunk.Batches) > 0 && !e.mayFetch():
-		e.nextRange(c) // no disk space: fetch this range again later, when it may have fewer live batches
+		// There is no disk space for the chunk. Fetch the whole range again later, when some of its
+		// batches may have expired.
+		e.nextRange(c)
 		c.due = e.c.Mono() + fetchTimeout
 		return false, nil
 	}
 	chunk, failed := e.poll(&c.fetcher)
 	if chunk == nil {
-		// The fetcher has moved to another source. It can resume a partly stored range of batches
-		// there, but not a snapshot. So start over if no range is partly stored, or if all sources
-		// have failed to continue it.
+		// If failed is set, the fetcher has moved to another source. The new source can continue a
+		// partly stored range of batches, but not a partly received snapshot. So start over after
+		// the last complete range if there is no partly stored range, or if all sources have failed
+		// to continue it.
 		if failed && (c.store == nil || c.failures > len(e.member.Nodes)) {
 			e.nextRange(c)
 		}
@@ -98,7 +104,8 @@ func (e *Engine) endCatchUp(g *group) {
 	}
 }
 
-// nextRange starts to fetch the entries that follow the last durable range.
+// nextRange discards any incomplete range or snapshot, and prepares the request for the next range.
+// That range begins after the last entry that this node's index files cover.
 func (e *Engine) nextRange(c *catchUp) {
 	c.abort()
 	stored := e.log.Group(uint64(c.g.id)).Stored()
@@ -178,10 +185,11 @@ func (e *Engine) outdated(c *catchUp) bool {
 // snapshot's last entry.
 //
 // Before installing, this node must have synced to disk a raft term at least as high as the
-// source's. Otherwise it could acknowledge the snapshot's index to an earlier leader that has
-// different entries. If the log has the snapshot's last entry, the log is kept, because later
-// entries may have been acknowledged. In that case the commit index on disk must also have reached
-// that entry, as for any checkpoint (D2).
+// source's term. Otherwise it could acknowledge the snapshot's index to the leader of an earlier
+// term, whose entries differ from those in the snapshot. If the log has the snapshot's last entry,
+// the log is kept, because this node may have acknowledged later entries. In that case the commit
+// index on disk must also have reached the snapshot's last entry, as for any checkpoint (invariant
+// D2 in docs/architecture.md).
 func (e *Engine) installable(c *catchUp) (ok, inLog bool) {
 	log := e.log.Group(uint64(c.g.id))
 	index, term := c.state.Applied()
@@ -204,7 +212,8 @@ func (e *Engine) beginInstall(c *catchUp) (busy bool) {
 	return false
 }
 
-// switchGroups stops and restarts groups for the settle loop.
+// switchGroups runs in the raft loop. It stops and restarts the groups for which the settle loop
+// has requested this.
 func (e *Engine) switchGroups() error {
 	for _, g := range e.groups {
 		switch g.phase.Load() {
@@ -229,7 +238,8 @@ func (e *Engine) install() (busy bool, err error) {
 	if g.phase.Load() != phaseStopped {
 		return false, nil
 	}
-	if ok, inLog := e.installable(c); ok && !e.outdated(c) { // the group may have advanced before it stopped
+	// Repeat the checks of beginInstall, because the group may have advanced before it stopped.
+	if ok, inLog := e.installable(c); ok && !e.outdated(c) {
 		if err = e.saveSnapshot(c, inLog); err == nil {
 			e.replaceState(c)
 		} else if !errors.Is(err, syscall.ENOSPC) {
@@ -299,7 +309,8 @@ func (e *Engine) replaceState(c *catchUp) {
 	}
 }
 
-// forgetChanges discards the list of changes, so that every watcher reloads all topics.
+// forgetChanges discards the list of recent changes to topics, so that every watcher reloads all
+// topics.
 func (c *catalogue) forgetChanges() {
 	version := c.Version()
 	c.mu.Lock()
@@ -309,7 +320,8 @@ func (c *catalogue) forgetChanges() {
 	c.unseen = maxTopicChanges
 }
 
-// notifyAll ends the waits for applied entries, and notifies the watchers of all streams.
+// notifyAll wakes the callers that were waiting for entries that are now applied, and notifies the
+// watchers of all streams.
 func (g *group) notifyAll() {
 	g.mu.Lock()
 	defer g.unlock()

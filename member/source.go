@@ -19,7 +19,9 @@ type request struct {
 	topics.Fetch
 }
 
-// offer is the data that a source has prepared to answer one node's requests for one group.
+// offer is the data that this node, as the source of a transfer, has prepared for another node or
+// for itself. It covers one range of a group's entries, and all requests for that range are
+// answered from it.
 type offer struct {
 	to uint64
 	wal.GroupRange
@@ -27,8 +29,9 @@ type offer struct {
 	asOf    uint64
 	used    time.Duration // time of the last request
 
-	// snapshot is the state after the range. It is set only if the range ends at the applied index.
-	// While such an offer exists, Reclaim keeps the entries of the range and all later ones.
+	// snapshot is the group's state after the last entry of the range. It is set only if that entry
+	// was the last applied one when the offer was made. While an offer with a snapshot exists,
+	// Reclaim does not free the entries of the range, nor any later ones.
 	snapshot []byte
 	info     topics.SnapshotInfo
 }
@@ -45,7 +48,7 @@ var castagnoli = crc32.MakeTable(crc32.Castagnoli)
 // storeBytes is the target size of a store segment. Ranges are merged until they reach it.
 func (e *Engine) storeBytes() int64 { return min(e.log.SegmentBytes(), 64<<20) / 2 }
 
-// chunkBytes is the size of a chunk, unless a single batch is larger.
+// chunkBytes is the maximum size of a chunk. A chunk exceeds it only if a single batch is larger.
 func (e *Engine) chunkBytes() int { return min(int(e.log.SegmentBytes()/4), 512<<10) }
 
 // enqueue adds a request, replacing any unanswered request from the same node for the same group.
@@ -142,7 +145,7 @@ func (e *Engine) offerFor(r request) (*offer, error) {
 	return o, nil
 }
 
-// list adds the live batches of applied entries to an offer.
+// list adds the live batches of the entries in r to an offer. These entries must be applied.
 func (e *Engine) list(g *group, o *offer, r wal.GroupRange) error {
 	if g.broker != nil {
 		indexed, err := e.log.Batches(r, g.firstLive)
@@ -164,8 +167,9 @@ func (g *group) firstLive(s topics.Stream) uint64 {
 	return g.broker.FirstLive(s)
 }
 
-// listSegments chooses where an offer's range ends. It adds one segment at a time until the batches
-// fill a store segment or the range reaches last.
+// listSegments fills in an offer and chooses where its range ends. It adds the live batches of one
+// segment at a time, until they are enough to fill a store segment or their number reaches
+// rangeBatches. The range ends at entry last at the latest.
 func (e *Engine) listSegments(g *group, o *offer, last uint64) error {
 	ends := []uint64{last}
 	for _, s := range e.log.Segments() {
@@ -191,9 +195,9 @@ func (e *Engine) listSegments(g *group, o *offer, last uint64) error {
 	return nil
 }
 
-// takeSnapshot fills in the last offer of a catch-up, which covers the entries that no index file
-// has yet. The offer ends at the applied index. It contains a snapshot at that index, and the
-// batches of the range that are live in that snapshot.
+// takeSnapshot fills in the last offer that a replica needs in order to catch up. The offer's range
+// consists of the applied entries that are not yet covered by an index file. The offer contains a
+// snapshot at the applied index, and those batches of the range that are live in the snapshot.
 func (e *Engine) takeSnapshot(g *group, o *offer) error {
 	unindexed := func() []topics.Located { return nil }
 	g.mu.Lock()
@@ -208,9 +212,10 @@ func (e *Engine) takeSnapshot(g *group, o *offer) error {
 	conf, err := raftnode.EncodeConf(g.conf)
 	g.mu.Unlock()
 	if o.First <= min(o.Last, e.log.Group(o.Group).Stored().Through) {
-		// Since offerFor decided to take a snapshot, the apply loop has replayed entries of
-		// segments that already have index files. Unindexed does not return their batches, so use
-		// list instead. This offer then has no snapshot; that comes with a later range.
+		// After offerFor decided to take a snapshot, the apply loop replayed entries of segments
+		// that already have index files. Unindexed does not return the batches of those entries, so
+		// use list instead. This offer then has no snapshot. The replica will get one with a later
+		// range.
 		return e.list(g, o, o.GroupRange)
 	}
 	o.batches, o.snapshot = unindexed(), state.Snapshot()
@@ -219,7 +224,7 @@ func (e *Engine) takeSnapshot(g *group, o *offer) error {
 }
 
 // throttle limits how fast a node reads for transfers while its log is being written. The limit is
-// the append rate plus throttleRate, so that a replica catches up under any load.
+// the rate at which the log grows, plus throttleRate, so that a replica catches up under any load.
 type throttle struct {
 	credit   int64         // how many bytes may still be read; reading pauses while it is negative
 	at       time.Duration // time of the last call to allows

@@ -6,9 +6,10 @@ import (
 	"github.com/wiber/wiber/raftnode/wal"
 )
 
-// A source that has just restarted decides to take a snapshot. Before it does, the apply loop
-// replays entries of segments that already have index files. Their batches are not in the hot
-// index, but the offer must still include them.
+// A node that has just restarted is the source of a transfer, and decides to take a snapshot.
+// Before it takes the snapshot, its apply loop replays entries of segments that already have index
+// files. The batches of those entries are not in the hot index, but the offer (the data that the
+// source prepares for the transfer) must still include them.
 func TestOfferIncludesBatchesOfReplayedEntries(t *testing.T) {
 	s := checkpointed(t, 1)
 	topic, _ := s.Topic("a")

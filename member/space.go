@@ -22,24 +22,27 @@ import (
 // writes may use. The disk counts as full when little space is free beyond the reserve. The node
 // then stores no new messages, so that the reserve stays available for the work of freeing space.
 type space struct {
-	full     atomic.Bool
-	appended uint64 // bytes written to the log as of the append loop's last measurement; owned by that loop
-	// due is the time of the next check of the reserve, and checked is the number of bytes written
-	// to the log as of the last check. Both are owned by the settle loop.
+	full atomic.Bool
+	// appended is how many bytes had been written to the log when the append loop last measured the
+	// free space. Only the append loop uses it.
+	appended uint64
+	// due is the time of the next check of the reserve. checked is how many bytes had been written
+	// to the log at the last check. Only the settle loop uses these two fields.
 	due     time.Duration
 	checked uint64
 
 	mu        sync.Mutex    // guards the fields below
-	available int64         // free space plus the reserve that is held
+	available int64         // free space plus the current size of the reserve
 	reserve   int64         // the target size of the reserve
-	freeing   int64         // working space for freeing segments; part of the reserve
-	copying   int64         // space for the copies of a compaction; included in the field freeing
+	freeing   int64         // the part of the reserve that is for the work of freeing segments
+	copying   int64         // how much of s.freeing is for the copies that a compaction writes
 	failing   time.Duration // after a failed write, the disk counts as full until this time
 }
 
 const (
-	// A disk becomes full when it has room for fewer than fullBelow minimum-size segments beyond
-	// the reserve. It stops being full when it has room for freeFrom of them.
+	// These two limits apply to the free space beyond the reserve, measured in small segments
+	// (WAL.FirstSegmentBytes). A disk becomes full when that space falls below fullBelow segments.
+	// It stops being full when the space reaches freeFrom segments.
 	fullBelow = 4
 	freeFrom  = 6
 	// reserveEvery is the minimum time between two checks of the reserve, unless the log grows fast
@@ -62,7 +65,7 @@ func (e *Engine) Append(recs []wal.Record) error {
 	} else if n := e.log.Bytes(); int64(n-e.space.appended) >= e.log.FirstSegmentBytes()/4 {
 		e.space.appended = n
 		e.measureSpace()
-		e.c.WakeSettle() // the reserve grows with the log
+		e.c.WakeSettle() // the log has grown, so the settle loop may have to enlarge the reserve
 	}
 	return err
 }
@@ -121,8 +124,8 @@ func (e *Engine) keepReserve() {
 //   - finishing is the room for publishes that leaders have already proposed. These must be written
 //     before space can be freed.
 //
-// Both are smaller for a small log, and zero for an almost empty one. The middle result, copying,
-// is not a third part: it says how much of the first part is meant for the compaction.
+// Both parts are smaller for a small log, and zero for an almost empty one. The result copying is
+// not a third part: it says how much of the first part is meant for the compaction.
 func (e *Engine) reserveBytes() (freeing, copying, finishing int64) {
 	small, used := e.log.FirstSegmentBytes(), e.log.UsedBytes()
 	if used < small/4 {
@@ -177,8 +180,9 @@ func (s *space) roomForCopies() int64 {
 	return s.available - (s.freeing - s.copying)
 }
 
-// mayFetch reports whether there is space for the next chunk of a catch-up. Even a full node
-// fetches, because only the snapshot tells it which of its messages were removed.
+// mayFetch reports whether there is space to store the next chunk for a replica that is catching
+// up. A node fetches chunks even if its disk counts as full. It needs the snapshot at the end of
+// the transfer to learn which of its messages were removed, and thus which space it can free.
 func (e *Engine) mayFetch() bool {
 	e.measureSpace()
 	return e.space.leaves(50)
@@ -187,11 +191,11 @@ func (e *Engine) mayFetch() bool {
 // dropsAppend reports whether a raft message must be dropped because the disk is full. A full node
 // normally drops all raft messages that contain publishes.
 //
-// There is an exception when so many nodes are full that the shard has no majority with space. The
-// leader then stops proposing publishes, and this node accepts the ones that were already proposed,
-// as long as it still has the room that it needs to free space. Those publishes come earlier in the
-// log than any Drop or Trim command that would free space, so such a command cannot commit before
-// they do.
+// There is an exception when so many nodes are full that the nodes with space are not a majority of
+// the shard. The leader then stops proposing publishes. This node accepts the publishes that were
+// already proposed, as long as it keeps enough room for the work of freeing space. It must accept
+// them because space is freed by Drop and Trim commands, and these cannot commit before the
+// publishes that precede them in the log.
 func (e *Engine) dropsAppend(m transport.Message) bool {
 	if !e.diskFull() || m.Group >= uint64(len(e.groups)) || e.Status()[m.Group].NoSpace && e.space.leaves(100) {
 		return false

@@ -12,14 +12,14 @@ import (
 )
 
 // A node that runs on an older copy of its folder, or on a folder that was replaced, lacks votes
-// and entries that the other nodes rely on. To detect this, two nodes that connect tell each other
-// what they know about the other side: its latest start, which is recorded in the catalogue, and
-// the entries that it has acknowledged. A node whose folder lacks that start or those entries stops
+// and entries that the other nodes rely on. To detect this, each node tells a peer two things when
+// they connect: the peer's latest start, as recorded in the catalogue, and the entries that the
+// peer has acknowledged. If the peer's folder lacks that start or those entries, the peer stops
 // before it sends anything else. The check is per raft id, so it does not affect a new replica,
 // which has a new id.
 
-// recordStart records this start in the catalogue. It is called at each tick, and sends the request
-// again if it failed.
+// recordStart asks the catalogue to record this start of the node. It is called at each tick, but
+// sends another request only if the previous one has failed.
 func (e *Engine) recordStart() {
 	if e.recorded.Swap(true) {
 		return
@@ -58,10 +58,9 @@ func (e *Engine) NewestStart(raftID uint64) Start {
 // forever.
 const maxStartsMissed = 1 << 20
 
-// checkSession returns an error if a peer's requests claim to come from another node, or from a
-// later start of the peer than the one that is connected. If a group accepted requests with such a
-// start number, it would afterwards refuse the peer's real requests, because their start number is
-// lower.
+// checkSession returns an error if a peer's requests claim to come from another node, or carry a
+// higher start number than the peer's connection does. If a group accepted requests with too high a
+// start number, it would afterwards refuse the peer's real requests as outdated.
 func (e *Engine) checkSession(peer uint64, from topics.ForwardingSession) error {
 	if start := Start(from.Start); from.RaftID != peer || start > e.met(peer) && planted.Bug != planted.ForgedStart {
 		return fmt.Errorf("requests of start %d of node %s, which is not connected", start.Count(), e.nodeName(from.RaftID))
@@ -79,15 +78,17 @@ func (e *Engine) takesPart(peer, incarnation uint64) {
 	}
 }
 
-// met returns the latest start of a peer that has sent a message to this node, or 0.
+// met returns the latest start of the given peer from which this node has received a message, or 0
+// if there is none.
 func (e *Engine) met(peer uint64) Start {
 	e.starts.mu.Lock()
 	defer e.starts.mu.Unlock()
 	return e.starts.met[peer]
 }
 
-// Greetings returns r with the handshake callbacks set, which compare this node with the peer of
-// each new connection. stop is called if this node must exit.
+// Greetings returns r with the handshake callbacks set. On each new connection, these callbacks
+// check each side's folder against what the other side knows about it. stop is called if the check
+// shows that this node must exit.
 func (e *Engine) Greetings(r transport.Receiver, stop func(error)) transport.Receiver {
 	r.OnFirst = e.takesPart
 	r.Hello = func(peer uint64) transport.Hello {
@@ -132,8 +133,9 @@ func (g *group) raiseCommitted(index uint64) {
 	}
 }
 
-// readAhead scans the unapplied entries for the starts of nodes and for each group's last Clock
-// command. This information is valid even if the entries are not committed.
+// readAhead scans the entries that are in the log but not yet applied. It collects the start
+// numbers of nodes, and each group's last Clock command, in which the leader lists how far each
+// replica has synced the log. This information is valid even if the entries are not committed.
 func (e *Engine) readAhead() error {
 	for _, g := range e.groups {
 		log := e.log.Group(uint64(g.id))
@@ -162,8 +164,9 @@ func (e *Engine) readAhead() error {
 	return nil
 }
 
-// synced returns, for each group, the last entry that a peer has acknowledged. It uses the last
-// Clock command and, if this node leads the group, the peer's replication progress.
+// synced returns, for each group, the index of the last entry that a peer has acknowledged. It
+// takes the index from the group's last Clock command (see readAhead) and, if this node leads the
+// group, also from the peer's replication progress.
 func (e *Engine) synced(peer uint64) []uint64 {
 	indexes := make([]uint64, len(e.groups))
 	for i, g := range e.groups {
@@ -196,7 +199,7 @@ func (e *Engine) compare(peer uint64, known transport.Known) error {
 	case known.ID < e.id: // the peer only knows an earlier folder of this node
 		return nil
 	case known.ID-e.id > maxStartsMissed*raftnode.Replacement(0):
-		return nil // impossible
+		return nil // the folder cannot have been replaced that often, so ignore the peer's claim
 	case known.ID > e.id:
 		return &LostError{fmt.Sprintf("the data folder of this node was replaced by a newer one, as node %s reports", e.nodeName(peer))}
 	}

@@ -32,7 +32,8 @@ func replaceFolder(t *testing.T, c *v1alpha1.Cluster, node, with string) {
 	copyFolder(t, &v1alpha1.Cluster{Spec: v1alpha1.ClusterSpec{DataRoot: filepath.Dir(with)}}, filepath.Base(with), filepath.Join(c.Spec.DataRoot, node))
 }
 
-// readAt reads a whole topic from a node that has all messages.
+// readAt reads a whole topic from a node. The read is linearizable, so when readAt returns, the
+// node has all acknowledged messages of the topic.
 func readAt(t *testing.T, c *v1alpha1.Cluster, node, topic string) {
 	t.Helper()
 	v := dialNode(t, c, node)
@@ -59,9 +60,9 @@ func becomesReady(t *testing.T, c *v1alpha1.Cluster, node string) {
 }
 
 // n1 is started on an older copy of its folder while n3 is down. If n1 voted, it would form a
-// majority with n2 although it has lost messages. Instead, it learns from n2 that its folder is
-// outdated, and waits without voting. Once it has its current folder back, it rejoins and nothing
-// is lost.
+// majority with n2, although n1 has lost messages. Instead, n1 must learn from n2 that its folder
+// is outdated, and wait without voting. When n1 gets its current folder back, it rejoins and
+// nothing is lost.
 func TestNodeOnAnOlderFolderDoesNotVote(t *testing.T) {
 	for _, starts := range []int{1, 2} {
 		t.Run(fmt.Sprintf("starts since the copy=%d", starts), func(t *testing.T) {
@@ -90,7 +91,8 @@ func TestNodeOnAnOlderFolderDoesNotVote(t *testing.T) {
 			restart := func() {
 				t.Helper()
 				nodes["n1"] = startNode(t, c, "n1")
-				eventually(t, 20*time.Second, func() bool { // until the start is recorded
+				// Wait until n1 is connected to n2, so that n2 learns of this start.
+				eventually(t, 20*time.Second, func() bool {
 					return slices.ContainsFunc(statusOf(t, c, "n1").Links, func(l nodestatus.Link) bool { return l.Node == "n2" && l.Up })
 				})
 			}
@@ -131,9 +133,10 @@ func TestNodeOnAnOlderFolderDoesNotVote(t *testing.T) {
 	}
 }
 
-// A copy made while the node was running contains the node's latest start, so the start number does
-// not reveal that it is old. But the peers know which entries the node has acknowledged since. The
-// node lacks those entries, so it rejoins as a new replica.
+// A node is restarted on a copy of its folder that was made while it was running. The copy contains
+// the node's latest start, so the start number does not reveal that the copy is old. But the peers
+// know that the node acknowledged more entries after the copy was made. The node lacks those
+// entries, so it must rejoin as a new replica.
 func TestNodeThatLostAcknowledgedEntriesRejoins(t *testing.T) {
 	c := testCluster(t, 3)
 	nodes := startAll(t, c)
@@ -166,8 +169,9 @@ func TestNodeThatLostAcknowledgedEntriesRejoins(t *testing.T) {
 }
 
 // A node that has just started must already know the start numbers that are recorded in its log,
-// even before it learns that those entries are committed. It needs them in its greeting, because a
-// peer that runs on an older copy of its folder may connect at any time.
+// even before it learns that those entries are committed. A peer that runs on an older copy of its
+// folder may connect at any time, and the node must then tell that peer its latest start in the
+// handshake (the greeting).
 func TestNodeKnowsTheStartsInItsLogBeforeItGreets(t *testing.T) {
 	s := newSingle(t, 1)
 	before := s.NewestStart(1)

@@ -36,8 +36,8 @@ func (e *Engine) Chain(id raftnode.GroupID) (chain topics.Chain, applied uint64)
 	return g.sm.Chain(), g.applied()
 }
 
-// Synced returns the index of the last entry that a node has synced, according to the group's log,
-// or 0.
+// Synced returns the index of the last entry of a group that the node with the given raft id has
+// synced. The leader records these indexes in the group's log. The result is 0 if none is recorded.
 func (e *Engine) Synced(id raftnode.GroupID, raftID uint64) uint64 {
 	g := e.groups[id]
 	g.mu.Lock()
@@ -45,8 +45,8 @@ func (e *Engine) Synced(id raftnode.GroupID, raftID uint64) uint64 {
 	return g.sm.Synced(raftID)
 }
 
-// stored returns how many messages a shard has stored since the start of this node, or nil for the
-// catalogue.
+// stored returns how many messages this node has stored in a shard since it started, including
+// those replayed from the log. It returns nil for the catalogue.
 func (e *Engine) stored(id raftnode.GroupID) *uint64 {
 	g := e.groups[id]
 	if g.broker == nil {

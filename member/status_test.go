@@ -6,8 +6,9 @@ import (
 	"github.com/wiber/wiber/raftnode"
 )
 
-// While a new replica takes the place of an old one, the leader still knows both. A receipt counts only
-// the voters.
+// While a new replica takes the place of an old one, the leader tracks the progress of both. A
+// receipt says how many replicas have synced the message. That number must include only voters, and
+// so neither the old replica nor a learner.
 func TestReceiptsCountOnlyVoters(t *testing.T) {
 	next := raftnode.Replacement(3)
 	e := new(Engine)

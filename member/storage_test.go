@@ -24,7 +24,7 @@ type traffic struct {
 	cluster *v1alpha1.Cluster
 	wg      sync.WaitGroup
 	writer  *client.Client
-	acked   uint64 // messages in each topic
+	acked   uint64 // number of acknowledged messages; the same for both topics
 }
 
 // valueAt returns the message that belongs at an offset.
@@ -44,7 +44,8 @@ func (x *traffic) connect(node string) *client.Client {
 	return c
 }
 
-// run repeats f with a client of one node, until the traffic ends.
+// run starts a goroutine that calls f repeatedly with a client of the given node, until x.ctx ends.
+// An error before that fails the test.
 func (x *traffic) run(node string, f func(*client.Client) error) {
 	c := x.connect(node)
 	x.wg.Go(func() {
@@ -70,8 +71,8 @@ func (x *traffic) publish() {
 	x.acked++
 }
 
-// read repeatedly reads "kept" from its beginning. It returns a counter with the length of the
-// latest read.
+// read starts a client that repeatedly reads "kept" from its beginning. It returns a counter that
+// holds the number of messages in the latest read.
 func (x *traffic) read(node string) *atomic.Uint64 {
 	length := new(atomic.Uint64)
 	x.run(node, func(c *client.Client) error {
@@ -118,7 +119,8 @@ func (x *traffic) await(cond func() bool) {
 	}
 }
 
-// reach waits until the readers have all messages that are acknowledged now, and one more.
+// reach keeps publishing until each reader has received all messages that were acknowledged before
+// the call, and at least one more.
 func (x *traffic) reach(readers ...*atomic.Uint64) {
 	x.t.Helper()
 	acked := x.acked
@@ -127,8 +129,9 @@ func (x *traffic) reach(readers ...*atomic.Uint64) {
 	}
 }
 
-// The simulation is single-threaded, so this test runs freeing, compaction and snapshots in the
-// real loops, where the race detector can check them.
+// Clients must be able to publish and read while the nodes free segments, compact them and install
+// snapshots. The simulation covers this too, but in a single goroutine. This test uses the node's
+// real goroutines, so that the race detector can check them.
 func TestClientsContinueDuringCompactionAndSnapshots(t *testing.T) {
 	c := testCluster(t, 3)
 	c.Spec.SegmentSize, c.Spec.Retention.Bytes, c.Spec.Shards = 1<<20, 1<<20, 2
@@ -150,7 +153,8 @@ func TestClientsContinueDuringCompactionAndSnapshots(t *testing.T) {
 		t.Fatal(err)
 	}
 
-	// n3 misses entries of all groups, and the others free them.
+	// While n3 is down, make all groups write entries (creating a topic does so for the catalogue).
+	// Then wait until the other nodes have freed those entries, so that n3 will need snapshots.
 	if got := dialNode(t, c, "n1").ask("PUB created x"); !strings.HasPrefix(got, "+ACK") {
 		t.Fatal(got)
 	}

@@ -34,7 +34,8 @@ func (l *lines) String() string {
 	return l.text.String()
 }
 
-// Connections without the key get no response, and only one line is logged.
+// The peer port does not answer connections that do not have the installation's key. The node logs
+// only one line for all of them.
 func TestPeerPortRequiresTheKey(t *testing.T) {
 	c := testCluster(t, 1)
 	var said lines
@@ -111,7 +112,9 @@ func TestGarbageDoesNotFillTheLog(t *testing.T) {
 	}
 }
 
-// Connections that send nothing are closed when others need their place.
+// The peer port limits the number of connections that have not finished their handshake. At the
+// limit, it closes the oldest one, so that connections that send nothing cannot keep a real peer
+// out.
 func TestIdleConnectionsDoNotBlockPeers(t *testing.T) {
 	ln, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {

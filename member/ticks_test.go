@@ -10,8 +10,8 @@ import (
 
 // While some group has no leader, the raft loop wakes up for every tick. Otherwise it wakes up less
 // often, and handles several ticks at once. After the process was paused, most of the missed ticks
-// are dropped, so that the node does not start an election before it has read the waiting messages
-// from the leaders.
+// are dropped, so that the node does not start an election before it has read the messages that the
+// leaders sent during the pause.
 func TestTicks(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		const tick = 100 * time.Millisecond

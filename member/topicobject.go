@@ -53,9 +53,10 @@ func (e *Engine) topicObject(t topics.Topic) *v1alpha1.Topic {
 	return o
 }
 
-// topicVersion returns a hash of everything in a topic that can change. It is the same on every
-// node. Two versions can only be compared for equality. A number that increases with each change is
-// not available, because the catalogue does not record the log index at which a topic was changed.
+// topicVersion returns a hash of everything in a topic that can change. The hash is the same on
+// every node. It shows whether two versions differ, but not which one is newer. An increasing
+// number cannot be used instead, because the catalogue does not record the log index at which a
+// topic was changed.
 func topicVersion(t *topics.Topic) string {
 	h := fnv.New64a()
 	put := func(s string) {

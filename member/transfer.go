@@ -12,13 +12,14 @@ import (
 	"github.com/wiber/wiber/topics"
 )
 
-// A transfer copies the live batches of a range of one group's entries into a store segment, chunk
-// by chunk. If a source refuses a chunk or does not respond, the transfer continues at the same
-// batch with the next source. A node can be its own source, so the same mechanism serves compaction
-// and repair (compact.go) as well as replicas that need a snapshot (snapshot.go). This file has the
-// receiving side, and source.go has the sending side.
+// A transfer takes a range of one group's entries, and copies their live batches into a store
+// segment, chunk by chunk. If a source refuses a request or does not respond, the transfer
+// continues at the same batch with the next source. Transfers are used by replicas that need a
+// snapshot (snapshot.go). A node can be its own source, so they are also used for compaction and
+// repair (compact.go). This file has the receiving side, and source.go has the sending side.
 
-// transfers is the state of all transfers. It belongs to the settle loop, except for the inbox.
+// transfers is the state of all transfers. Only the settle loop uses it, except for the inbox, to
+// which other goroutines add messages.
 type transfers struct {
 	mu    sync.Mutex // guards inbox
 	inbox []received
@@ -27,7 +28,7 @@ type transfers struct {
 	catchUps   []*catchUp // by group; nil for a group that needs no snapshot
 	installing *catchUp   // the catch-up whose group is being stopped to install the snapshot
 
-	requests []request // not answered yet, in order
+	requests []request // requests that this node has yet to answer as a source, oldest first
 	offers   []*offer
 	throttle throttle
 }
@@ -39,7 +40,8 @@ type received struct {
 }
 
 const (
-	// maxReceived limits the inbox. A node has at most two unanswered requests for each group.
+	// maxReceived is the maximum number of messages in the inbox; further ones are dropped. Few are
+	// needed, because a node has at most two unanswered requests for each group.
 	maxReceived = 1024
 	// fetchTimeout is how long to wait for a response before asking the next source. It doubles
 	// with each consecutive timeout, up to a factor of eight.
@@ -52,7 +54,7 @@ const (
 type fetcher struct {
 	g        *group
 	fetch    topics.Fetch  // the next request; its ID is 0 until it is sent
-	local    bool          // ask this node first
+	local    bool          // if set, this node itself is the first source to try
 	source   uint64        // raft id of the node to fetch from; 0 before the first request
 	failures int           // consecutive failures
 	timeouts int           // consecutive timeouts
@@ -60,7 +62,7 @@ type fetcher struct {
 	chunk    *topics.Chunk // the response, if one has arrived
 
 	store *wal.Store // nil before the first chunk
-	asOf  uint64     // the highest AsOf of all chunks
+	asOf  uint64     // the highest Chunk.AsOf of the chunks received so far
 }
 
 // receiveTransfer passes a message to the settle loop.
@@ -124,7 +126,8 @@ func (e *Engine) dispatch(m received) error {
 	return nil
 }
 
-// fetcherOf returns the fetcher that is waiting for a response, or nil.
+// fetcherOf returns the fetcher that is waiting for source to answer the request with the given id,
+// or nil if there is none.
 func (e *Engine) fetcherOf(g *group, source, id uint64) *fetcher {
 	waits := func(f *fetcher) bool { return f.g == g && f.source == source && f.fetch.ID == id && id != 0 }
 	if c := e.transfers.catchUps[g.id]; c != nil && waits(&c.fetcher) {
@@ -185,8 +188,9 @@ func (e *Engine) changeSource(f *fetcher) {
 }
 
 // sources returns the nodes that a fetcher may ask, in order of preference. The leader comes before
-// the other peers, for this reason: after a snapshot, the replica needs the following entries from
-// the leader, and only the node that serves the snapshot makes sure not to free them.
+// the other peers. After installing a snapshot, the replica must get the later entries from the
+// leader. But only the node that served the snapshot makes sure not to free those entries, so it is
+// best if that node is the leader.
 func (e *Engine) sources(f *fetcher) (ids []uint64) {
 	leader := e.Status()[f.g.id].Leader
 	if leader != 0 && leader != e.id {
@@ -214,7 +218,7 @@ func (e *Engine) write(f *fetcher, c *topics.Chunk) error {
 	if c.More {
 		last := c.Batches[len(c.Batches)-1]
 		f.fetch.From = topics.StreamRecord{Stream: last.Stream, Base: last.Next()}
-		e.request(f) // the source reads while this node writes
+		e.request(f) // ask now, so that the source reads the next chunk while this one is written
 	}
 	if err := f.store.Add(c.Batches, c.Data); err != nil || c.More {
 		return err

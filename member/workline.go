@@ -7,8 +7,8 @@ import (
 )
 
 // describe returns the line that a busy node logs every ten seconds, for example "3,120 messages
-// in, 4 clients, p99 2.1 ms, fsync 0.2 ms". It returns "" if there was no message since the earlier
-// sample.
+// in, 4 clients, p99 2.1 ms, fsync 0.2 ms". The line covers the time since the sample before. It is
+// "" if the node has handled no message in that time.
 func (s sample) describe(before sample) string {
 	published := s.work.Published.Since(before.work.Published)
 	in, stored := published.Count(), s.stored-before.stored
@@ -20,7 +20,9 @@ func (s sample) describe(before sample) string {
 		}
 	}
 	count(in, "in")
-	if 2*stored > 3*in { // show "stored" only if it is clearly larger than "in"
+	// "in" counts the messages that this node's own clients have published. "stored" also includes
+	// those published through other nodes, and is shown only if it is clearly larger.
+	if 2*stored > 3*in {
 		count(stored, "stored")
 	}
 	count(out, "out")

@@ -84,8 +84,9 @@ func (o *output) stored(t *testing.T) (all int) {
 	return all
 }
 
-// n1 has a publisher, n2 has a subscriber, and n3 has no clients. After n3 restarts, the messages
-// that it replays from its log must not be counted as stored.
+// Each node must log the work that it has done: n1 has a publisher, n2 has a subscriber, and n3 has
+// no clients, so it only stores messages. After n3 restarts, the messages that it replays from its
+// log must not be counted as stored.
 func TestNodesLogTheirWork(t *testing.T) {
 	c := testCluster(t, 3)
 	outputs, nodes := map[string]*output{}, map[string]*testNode{}

@@ -6,14 +6,14 @@ import (
 )
 
 // Arrivals determines when packets arrived on a socket: from the kernel's receive timestamp if
-// available, otherwise from the time when they were read. On a busy machine the kernel's
-// timestamp is more accurate, because the reader may be scheduled late. Only the goroutine
-// that reads the socket may use it.
+// available, otherwise from the time when they were read. On a busy machine the kernel's timestamp
+// is more accurate, because the reader may be scheduled late. Only the goroutine that reads the
+// socket may use an Arrivals.
 type Arrivals struct {
 	clock  Clock
 	system *System // nil if kernel timestamps are not available
 	before pair
-	last   time.Duration // arrival of the previous packet; packets are read in order of arrival
+	last   time.Duration // arrival time of the previous packet; the next one cannot have arrived earlier
 }
 
 // ArrivalBytes is a sufficient buffer size for the control message with a packet's timestamp.
@@ -47,9 +47,10 @@ func (a *Arrivals) At(oob []byte) time.Duration {
 	return now
 }
 
-// stamped converts the kernel's timestamp in oob to a time on Clock.Raw. ok is false if there is
-// none, or if the wall clock was set since the previous packet, which makes the timestamp
-// meaningless.
+// stamped converts the kernel's timestamp in oob to a time on Clock.Raw. ok is false if oob has no
+// timestamp, or if reading the clocks took too long for an exact conversion. It is also false if
+// the wall clock was set since the previous packet, because the timestamp is a reading of the wall
+// clock.
 func (a *Arrivals) stamped(oob []byte) (at time.Duration, ok bool) {
 	stamp, stamped := arrivalStamp(oob)
 	after, narrow := a.system.pair()
@@ -61,15 +62,15 @@ func (a *Arrivals) stamped(oob []byte) (at time.Duration, ok bool) {
 	return a.system.at(after.raw - (after.wall - a.system.strobed(stamp, after))), true
 }
 
-// pair holds readings of two clocks at the same moment. raw is the raw clock, before the simulated
-// error of tests (see Skew) is applied. wall is the wall clock, as the time since 1970. width is
-// how long the reading took.
+// pair holds readings of two clocks at the same moment. raw is the machine's raw clock, without the
+// error that a test may simulate (see Skew). wall is the wall clock, as the time since 1970. width
+// is how long the reading took.
 type pair struct{ raw, wall, width time.Duration }
 
 func (p pair) ahead() time.Duration { return p.wall - p.raw }
 
-// pair reads both clocks as close together as possible, in up to three attempts. narrow reports
-// whether one attempt took at most 2 us.
+// pair reads both clocks as close together as possible, in up to three attempts. narrow is true if
+// an attempt took at most 2 µs, so that the two readings count as simultaneous.
 func (s *System) pair() (p pair, narrow bool) {
 	for range 3 {
 		first := readRaw()

@@ -20,9 +20,9 @@ func TestArrivals(t *testing.T) {
 			clock := NewSystem(skew)
 			a, conn := openArrivals(t, clock)
 			buf, oob := make([]byte, 64), make([]byte, ArrivalBytes)
-			// At ignores a kernel timestamp if reading the clocks takes too long, which is common on a
-			// busy machine and under the race detector. So repeat rounds of 200 packets until half
-			// of a round have one.
+			// At ignores a kernel timestamp if reading the clocks takes too long, which is common
+			// on a busy machine and under the race detector. So send rounds of 200 packets until At
+			// uses the kernel timestamp for at least half of the packets in a round.
 			early, deadline := 0, time.Now().Add(time.Minute)
 			for n := 0; ; n++ {
 				if n == 200 {
@@ -39,7 +39,7 @@ func TestArrivals(t *testing.T) {
 					t.Fatal(err)
 				}
 				for w := sent; w < sent+200*time.Microsecond; w, _ = clock.Raw() {
-				} // the packet has arrived and is not read yet
+				} // wait 200 µs, so that the packet is read clearly later than it arrives
 				waited, _ := clock.Raw()
 				_, on, _, _, err := conn.ReadMsgUDPAddrPort(buf, oob)
 				if err != nil {
@@ -95,15 +95,16 @@ func openArrivals(t *testing.T, clock Clock) (*Arrivals, *net.UDPConn) {
 	return NewArrivals(clock, socket), conn
 }
 
-// While the machine is suspended, the wall clock and the boot clock advance and the monotonic
-// clock does not. A change of the wall clock alone is not a suspension.
+// While the machine is suspended, the wall clock and the boot clock advance and the monotonic clock
+// does not. Raw must detect this, increase its epoch once, and add the time spent suspended. It
+// must not mistake a change of the wall clock alone for a suspension.
 func TestRawDetectsSuspend(t *testing.T) {
 	began := time.Now()
 	c := NewSystem(Skew{})
 	if _, epoch := c.Raw(); epoch != 0 {
 		t.Fatalf("epoch %d at the start", epoch)
 	}
-	c.wall += time.Hour // as after the wall clock was set
+	c.wall += time.Hour // simulate that the wall clock was set
 	if _, epoch := c.Raw(); epoch != 0 {
 		t.Fatal("setting the wall clock counts as a suspension")
 	}
@@ -112,10 +113,11 @@ func TestRawDetectsSuspend(t *testing.T) {
 	}
 	before, _ := c.Raw()
 	c.wall -= time.Minute
-	c.bootAhead -= time.Minute // as after a suspension of a minute
+	c.bootAhead -= time.Minute // simulate a suspension of one minute
 	after, epoch := c.Raw()
-	// The clocks are read one after another. An interruption between two readings makes the
-	// suspension look shorter by as much, so the error is at most the time that the test took.
+	// The clocks are read one after another. If the process is interrupted between two readings,
+	// the suspension looks shorter by the length of the interruption. So the error is at most the
+	// time that the test took.
 	took := time.Since(began)
 	if epoch != 1 || (after-before-time.Minute).Abs() > took {
 		t.Fatalf("epoch %d, the time advanced by %v in a test of %v", epoch, after-before, took)

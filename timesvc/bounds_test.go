@@ -13,7 +13,7 @@ import (
 type wander struct {
 	rng        *rand.Rand
 	most       float64
-	at, value  float64 // a true time, and what the clock read then
+	at, value  float64 // the true time of the last change of rate, and what the clock showed then
 	rate, next float64 // the clock's current rate, and the true time at which the rate changes
 }
 
@@ -55,16 +55,17 @@ func (l link) delay() (ns float64, lost bool) {
 
 const year2026 = 1.7953416e18
 
-// TestBoundsHold checks that the true offset lies within the bound. The clocks have random offsets
-// and drift by up to RhoPPM, and the wall clocks are changed. The links are asymmetric, lose up to
-// half of the packets and delay some by seconds.
+// TestBoundsHold checks that the true offset of a peer's clock always lies within the interval that
+// peerClock computes from probes. The peer's clock has a random offset and drifts by up to RhoPPM,
+// and its wall clock is changed during the run. The links are asymmetric, lose up to half of the
+// packets and delay some by seconds.
 func TestBoundsHold(t *testing.T) {
 	checks, seeds := 0, 0
 	var widest int64
 	for seed := uint64(1); checks < 1_000_000; seed++ {
 		seeds++
 		rng := rand.New(rand.NewPCG(seed, 31))
-		// The drift is relative to this clock, which is exact.
+		// This node's clock is exact, so the peer's drift is the whole drift between the two.
 		mine := newWander(rng, year2026, 0)
 		peer := newSteered(rng, year2026+(2*rng.Float64()-1)*10e9, RhoPPM)
 		there, back := randomLink(rng), randomLink(rng)
@@ -78,7 +79,7 @@ func TestBoundsHold(t *testing.T) {
 			x.T2 = peer.read(now)
 			now += rng.Float64() * 1e6 * float64(rng.IntN(2)) // processing time
 			if rng.IntN(20) == 0 {
-				now += rng.Float64() * 3e9 // the process was stopped
+				now += rng.Float64() * 3e9 // the peer's process is paused before it responds
 			}
 			x.T3 = peer.read(now)
 			d2, lost2 := back.delay()
@@ -112,8 +113,9 @@ func TestBoundsHold(t *testing.T) {
 	t.Logf("%d checks in %d runs, 0 violations; the widest bound was %v", checks, seeds, time.Duration(widest/2))
 }
 
-// TestReferenceWithinEps checks on each node of a cluster that the reference is within eps of
-// the median clock, never decreases, and is slewed.
+// TestReferenceWithinEps checks on each node of a cluster that the reference is within eps of the
+// median clock, and never decreases. It also checks that the reference is corrected only gradually,
+// by at most RhoPPM.
 func TestReferenceWithinEps(t *testing.T) {
 	checks, synced := 0, 0
 	for seed := range uint64(25) {
@@ -197,7 +199,8 @@ func TestReferenceWithinEps(t *testing.T) {
 	t.Logf("%d checks, 0 violations", checks)
 }
 
-// Keeping only the best reading gives as tight a bound as keeping all readings.
+// peerClock keeps only its most accurate reading. The resulting error bound must be as small as if
+// it had kept all readings and chosen the best one each time.
 func TestBestReadingAgainstAList(t *testing.T) {
 	rng := rand.New(rand.NewPCG(5, 33))
 	for range 200 {

@@ -12,10 +12,10 @@ type Clock interface {
 	// decreases.
 	Mono() time.Duration
 
-	// Raw returns the time since the clock was created, from the machine's most stable clock: on
-	// Linux one that no time daemon adjusts. It is used to compare the clocks of nodes; timers do not
-	// follow it. After the machine was suspended, epoch changes, and elapsed includes only an
-	// estimate of the time spent suspended.
+	// Raw returns the time since the clock was created, from the machine's most stable clock. On
+	// Linux that is a clock that no time daemon adjusts. Raw is used to compare the clocks of
+	// nodes, and not for timers. After the machine was suspended, epoch changes, and elapsed
+	// includes only an estimate of the time spent suspended.
 	Raw() (elapsed time.Duration, epoch uint32)
 
 	// NewTimer returns a timer that sends once on its channel after d.

@@ -5,11 +5,11 @@
 //
 //   - Clock, and System, which reads the machine's clocks. Arrivals reads the
 //     kernel's timestamps of received packets.
-//   - Reference, the cluster's time as one node knows it, in microseconds, and eps, its
-//     maximum error. It compares clocks by probes with four timestamps (probe.go),
-//     keeps the most accurate reading of each peer (estimate.go), and uses the
-//     median clock (ensemble.go). The node's own clock follows its wall clock slowly
-//     (steer.go).
+//   - Reference, which gives the cluster's time as one node knows it, and eps, the
+//     maximum error of that time, both in microseconds. It compares clocks by exchanging
+//     probes, each of which yields four timestamps (probe.go). It keeps the most accurate
+//     reading of each peer (estimate.go), and uses the median clock (ensemble.go). The
+//     node's own clock follows its wall clock slowly (steer.go).
 //   - Stamper, a hybrid logical clock: it turns reference time into timestamps that
 //     always increase.
 //   - Lamport, the logical clock whose value is part of every stamp.
@@ -21,15 +21,15 @@
 //
 // Invariants, each with a test of the same name:
 //
-//	BoundsHold:         a peer's offset lies within its bound, while no two clocks
-//	                    drift apart by more than RhoPPM.
+//	BoundsHold:         the true offset of a peer's clock lies within the computed error
+//	                    bound, as long as no two clocks drift apart by more than RhoPPM.
 //	ReferenceWithinEps: the reference differs from the median of the voters' clocks by
-//	                    at most eps. While synchronised it is slewed and never
-//	                    decreases.
-//	SteeredEvenly:      a node's clock deviates from its raw clock by at most
-//	                    SteerPPM, regardless of the wall clock.
+//	                    at most eps. While the node is synchronised, the reference is
+//	                    corrected only gradually and never decreases.
+//	SteeredEvenly:      the rate of a node's clock differs from that of its raw clock
+//	                    (Clock.Raw) by at most SteerPPM, whatever the wall clock does.
 //	StampsRise:         each stamp is greater than every stamp issued or observed before.
-//	EpsCoversAhead:     a stamp's eps includes how far it is ahead of the clock.
+//	EpsCoversAhead:     if a stamp is ahead of the clock, its eps includes the difference.
 //	LamportBounded:     no Lamport value exceeds MaxLamport.
 //
 // Package topics decides which node assigns timestamps, and member sends the probes.

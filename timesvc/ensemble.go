@@ -12,8 +12,8 @@ type State string
 const (
 	// Synchronised means that the clocks of a majority of voters were read recently.
 	Synchronised State = "synchronised"
-	// Holdover means that the clocks of a majority were not read recently. In this state eps grows by
-	// RhoPPM microseconds per second.
+	// Holdover means that the clocks of a majority were not read recently, so the node relies on
+	// older readings. In this state eps grows by RhoPPM microseconds per second.
 	Holdover State = "holdover"
 	// Unsyncd means that too few clocks can be trusted, or eps would exceed MaxEps.
 	Unsyncd State = "unsynchronised"
@@ -23,7 +23,7 @@ const (
 const (
 	PeerOK         = "ok"
 	PeerUnknown    = "unknown"    // never read
-	PeerSilent     = "silent"     // not read for freshFor
+	PeerSilent     = "silent"     // its last reading is older than freshFor
 	PeerDistrusted = "distrusted" // its readings contradict each other
 	PeerAhead      = "ahead"      // more than MaxEps ahead of the reference, so it is ignored
 )
@@ -32,9 +32,9 @@ const (
 	freshFor = int64(3 * time.Second)
 	maxEpsNS = MaxEps * 1000
 
-	// The first synchronisation waits up to settleFor for clocks that were not read yet, unless those
-	// already read agree to within agreeWithin. It waits because a wrong first reference could only
-	// be corrected slowly (see slew).
+	// Before its first synchronisation, a node waits up to settleFor to read the remaining clocks,
+	// because a wrong first reference could only be corrected slowly (see slew). It does not wait
+	// if the clocks that it has already read agree to within agreeWithin.
 	agreeWithin = int64(2 * time.Millisecond)
 	settleFor   = int64(time.Second)
 	nsPerUS     = int64(time.Microsecond)
@@ -44,9 +44,9 @@ const (
 // the middle two if their number is even. Times are nanoseconds on this node's clock. An offset is
 // how far another clock is ahead of this node's.
 //
-// A clock that was not read could show any time, so the median is known only when a majority
-// was read. A minority of wrong clocks can move the reference at most to the nearest correct
-// clock.
+// A clock that was not read could show any time, so the median is known only when a majority was
+// read. If only a minority of the clocks is wrong, the median still lies between the slowest and
+// the fastest correct clock.
 //
 // It is not safe for concurrent use.
 type ensemble struct {
@@ -54,21 +54,22 @@ type ensemble struct {
 	self  int
 	ahead []bool // for each voter, whether its clock is ignored for being more than MaxEps ahead
 
-	// The reference is this node's clock plus corr; at is the time of the last update. While
-	// synchronised, corr changes by at most RhoPPM microseconds per second.
+	// The reference is this node's clock plus the correction corr. The field at is the time of the
+	// last update, which is the last call of advance. While synchronised, corr changes by at most
+	// RhoPPM microseconds per second.
 	corr, at   int64
 	began      int64    // creation time
-	credit     int64    // unused part of the allowed change of corr, in millionths of a nanosecond
-	within     interval // offset of the median clock at the last update; unknown before the first synchronisation
-	observed   interval // offset of the median clock at observedAt, when a majority was last read
+	credit     int64    // remainder that slew carries over to its next call, in millionths of a nanosecond
+	within     interval // contains the median clock's offset at the last update; unknown until a majority was read
+	observed   interval // contains the median clock's offset at observedAt, the last time it could be computed
 	observedAt int64
 	state      State
 	why        string // the reason why the node is unsynchronised, if it is
-	steps      int    // jumps of the reference after the first synchronisation
+	steps      int    // how often the reference has jumped since the first synchronisation
 	ever       bool   // whether the node has ever been synchronised
-	fit        fit    // drift of the median clock against this node's
+	fit        fit    // estimates how much faster the median clock runs than this node's
 
-	los, his []int64 // scratch
+	los, his []int64 // scratch space for the method order
 }
 
 func newEnsemble(voters, self int, now int64) *ensemble {
@@ -78,7 +79,7 @@ func newEnsemble(voters, self int, now int64) *ensemble {
 // forget drops the readings of a peer whose clock has restarted.
 func (e *ensemble) forget(voter int) { e.peers[voter] = peerClock{} }
 
-// reset drops all readings, because this node's own clock was interrupted.
+// reset drops all readings, because this node's own clock stopped while the machine was suspended.
 func (e *ensemble) reset() {
 	for i := range e.peers {
 		e.forget(i)
@@ -121,8 +122,9 @@ func (e *ensemble) medianOffset(now int64) interval {
 	return i
 }
 
-// order computes the median of all intervals: it lies between the median of the lower ends and
-// the median of the upper ends.
+// order returns the interval that contains the median clock's offset. Each clock's offset is known
+// only as an interval, so the result runs from the median of their lower ends to the median of
+// their upper ends.
 func (e *ensemble) order(now int64) interval {
 	e.los, e.his = e.los[:0], e.his[:0]
 	for v := range e.peers {
@@ -183,9 +185,10 @@ func (e *ensemble) advance(now int64) (corr, eps int64) {
 	return e.resync(observed.known(), guess)
 }
 
-// resync tries to leave the unsynchronised state. No guarantee was given in that state, so the
-// reference may jump forward by any amount. After the first synchronisation it jumps backward only
-// if its error could otherwise exceed MaxEps; a smaller error is corrected gradually by slew.
+// resync tries to leave the unsynchronised state. The node promised nothing about its time in that
+// state, so the reference may jump forward by any amount. Jumps backward are restricted: if the
+// node has been synchronised before, the reference jumps backward only if its error could otherwise
+// exceed MaxEps. A smaller error is corrected gradually by slew.
 func (e *ensemble) resync(known bool, guess int64) (corr, eps int64) {
 	switch {
 	case !known:
@@ -205,8 +208,8 @@ func (e *ensemble) resync(known bool, guess int64) (corr, eps int64) {
 	return e.synced(guess, e.distance(e.corr))
 }
 
-// slew moves the reference towards guess by at most RhoPPM of the time passed, so that it
-// never stops or goes back.
+// slew moves the correction corr towards guess. The change is at most RhoPPM millionths of the time
+// that has passed, so that the reference never stops or goes back.
 func (e *ensemble) slew(guess, passed int64) {
 	e.credit += min(passed, int64(time.Hour)) * RhoPPM
 	most := e.credit / 1_000_000

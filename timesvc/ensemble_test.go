@@ -12,7 +12,8 @@ const (
 	millisecond = int64(time.Millisecond)
 )
 
-// read adds an exact reading of a peer that is ahead by offset, with a round trip of 20 us.
+// read adds a reading of a peer whose clock is ahead by offset. The simulated probe takes 10 µs in
+// each direction, so the measured offset is exact.
 func (e *ensemble) read(voter int, offset, at int64) (broke bool) {
 	const way = 10_000
 	return e.peers[voter].add(Exchange{T1: at - 2*way, T2: at - way + offset, T3: at - way + offset, T4: at})
@@ -162,8 +163,8 @@ func TestOwnClockJumps(t *testing.T) {
 	}
 }
 
-// The median clock suddenly changes to one that is far away. The reference approaches it
-// slowly, and eps covers the difference.
+// A voter restarts with a different clock, which moves the median by 100 ms. The reference
+// approaches the new median slowly, and eps always covers the remaining difference.
 func TestReferenceIsSlewed(t *testing.T) {
 	e := asSeenBy(0, 0, 100*millisecond, 200*millisecond)
 	corr, _ := e.advance(e.at) // voter 1 has the median clock
@@ -207,8 +208,8 @@ func TestReferenceJumpsOnlyWhenUnsynchronised(t *testing.T) {
 	}
 }
 
-// When two clocks differ, the first synchronisation waits up to a second for the third one,
-// which decides.
+// Of three clocks, a node knows only two, and they differ. Before its first synchronisation it
+// waits up to a second to read the third clock, which decides where the median is.
 func TestFirstSynchronisationWaits(t *testing.T) {
 	e := newEnsemble(3, 0, 1000*second)
 	e.read(1, 250*millisecond, e.at+1000)

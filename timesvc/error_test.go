@@ -98,8 +98,9 @@ func run(nodes []*node) (stop func()) {
 	}
 }
 
-// look compares each node's reference with the median clock at the same moment. The median is
-// known exactly because all clocks derive from one raw clock.
+// look compares each node's reference with the median clock at the same moment, and calls see with
+// the difference (off) and the node's eps. The median is known exactly because all clocks derive
+// from one raw clock.
 func look(nodes []*node, see func(node int, off, eps int64)) {
 	raw := readRaw()
 	local := make([]int64, len(nodes))
@@ -112,13 +113,14 @@ func look(nodes []*node, see func(node int, off, eps int64)) {
 		corr, eps := n.ref.ens.advance(local[i])
 		at := n.ref.ens.at
 		n.ref.mu.Unlock()
-		if at == local[i] { // otherwise the reference has already advanced further
+		if at == local[i] { // otherwise another goroutine has already advanced the reference to a later time
 			see(i, local[i]+corr-truth, eps)
 		}
 	}
 }
 
-// TestRealClocksWithinEps uses real clocks, sockets and kernel timestamps.
+// TestRealClocksWithinEps checks that each node's reference is within eps of the median clock. It
+// uses real clocks, sockets and kernel timestamps.
 func TestRealClocksWithinEps(t *testing.T) {
 	nodes := openNodes(t, Skew{}, Skew{Shift: 3 * time.Second, DriftPPM: 249}, Skew{Shift: -time.Second, DriftPPM: -249})
 	defer run(nodes)()
@@ -141,8 +143,8 @@ func TestRealClocksWithinEps(t *testing.T) {
 	}
 }
 
-// BenchmarkClockError measures the errors of three nodes' reference times and their eps.
-// docs/measurements.md explains the results.
+// BenchmarkClockError runs three nodes. It measures how far their reference times are from the
+// median clock, and the eps that they report. docs/measurements.md explains the results.
 func BenchmarkClockError(b *testing.B) {
 	for _, c := range []struct {
 		name  string

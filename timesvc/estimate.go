@@ -7,12 +7,13 @@ import (
 )
 
 // RhoPPM is the maximum drift between the clocks of two nodes, in microseconds per second. All
-// error bounds rely on it. Typical oscillators differ by 30 ppm, and each clock is steered by
-// up to SteerPPM. A peer whose readings show more drift is distrusted.
+// error bounds rely on it. Typical oscillators differ by 30 ppm, and each node changes the rate of
+// its clock by up to SteerPPM to follow its wall clock. A peer whose readings show more drift is
+// distrusted.
 const RhoPPM = 500
 
-// granularity is the error of an exchange's timestamps in nanoseconds: rounding, and the
-// conversion of kernel timestamps.
+// granularity is the maximum error of an exchange's timestamps, in nanoseconds. The error comes
+// from rounding and from converting kernel timestamps to the node's clock.
 const granularity = 2000
 
 // rho returns how far two clocks may drift apart within d nanoseconds.
@@ -34,13 +35,13 @@ func (x Exchange) sound() bool {
 	return 0 <= x.T1 && x.T1 <= x.T4 && x.T4 < most && 0 <= x.T2 && x.T2 <= x.T3 && x.T3 < most
 }
 
-// reading is the result of an exchange: the peer's clock was ahead by offset ± half. at is the time
-// of the reading on this node's clock.
+// reading is the result of an exchange: the peer's clock was ahead by offset ± half. The field at
+// is the time of the reading on this node's clock.
 type reading struct{ offset, half, at int64 }
 
-// reading computes the offset from the timestamps. ok is false if the peer claims to have held
-// the request for longer than the whole exchange took, which is impossible for clocks within
-// rho.
+// reading computes the offset from the timestamps. ok is false if the peer claims to have held the
+// request for longer than the whole exchange took, which is impossible unless the clocks drift
+// apart by more than RhoPPM.
 //
 // The error bound is derived as follows. Let q and a be the times on this node's clock at which the
 // peer took T2 and T3, and o(t) the offset at time t. Then T2 = q + o(q) and T3 = a + o(a). So the
@@ -99,8 +100,8 @@ type peerClock struct {
 	have bool
 
 	// meet is the range of offsets that is consistent with all readings, and met is the time for
-	// which that range was computed. If the range becomes empty, this clock or the peer's drifted
-	// by more than RhoPPM or jumped.
+	// which that range was computed. If the range becomes empty, the readings contradict each
+	// other: one of the two clocks has jumped, or they drift apart by more than RhoPPM.
 	meet interval
 	met  int64
 
@@ -172,9 +173,10 @@ func (p *peerClock) estimate(now int64) int64 {
 // there are enough readings.
 func (p *peerClock) drift() (ppm float64, ok bool) { return p.fit.ppm, p.fit.ok }
 
-// fit estimates the drift of a clock. It keeps the best reading of each recent second, and takes
-// the median of the slopes between all pairs of them (Theil–Sen), which tolerates outliers. It is
-// only used for display; no bound and no reference time depends on it.
+// fit estimates the drift of a clock. It keeps the most accurate reading of each recent second. For
+// every pair of these readings it computes how fast the offset changed between them, and takes the
+// median of these slopes. This method (Theil–Sen) tolerates outliers. The estimate is only used for
+// display; no bound and no reference time depends on it.
 type fit struct {
 	best []reading // the best reading of each second, oldest first
 	from int64     // start of the second that the last element of best covers
@@ -184,7 +186,7 @@ type fit struct {
 
 const (
 	fitSeconds = 32
-	fitFrom    = int64(2 * time.Second) // minimum time span for a slope
+	fitFrom    = int64(2 * time.Second) // the readings must span this long before the drift is estimated
 )
 
 func (f *fit) add(r reading) {

@@ -8,22 +8,22 @@ import (
 
 // Merge orders the messages of several sources (partitions) by timestamp. Ties are ordered by the
 // source's name and part. Each source belongs to an origin (its shard). An origin closes a
-// timestamp to promise that it will send no further message at or below it. The oldest message is
-// released when all origins have closed its timestamp, or when any waiting message has reached the
-// maximum delay. A message that arrives after a newer one was released is released at once and
-// marked as late.
+// timestamp to promise that it will send no further message at or below it. The message with the
+// lowest timestamp is released (handed to the caller) when all origins have closed its timestamp,
+// or when any message has waited for the maximum delay. A message that arrives after a newer one
+// was released is released at once and marked as late.
 //
 // Merge tracks one message per source, called its head, and stores only its timestamp. The caller
 // offers the next message after the head was taken. Before calling Next, the caller must offer a
-// head for every source that has messages; otherwise Merge could release a newer message ahead of
-// them. Merge is not safe for concurrent use, and reads no clock: the caller passes times of one
-// monotonic clock.
+// head for every source that has messages; otherwise Merge could release a newer message before an
+// older one that it was not offered. Merge is not safe for concurrent use, and reads no clock: the
+// caller passes times of one monotonic clock.
 type Merge struct {
 	delay   time.Duration
-	byStamp mergeHeap // sources with a head, ordered by its timestamp
-	byAge   mergeHeap // sources with a head, ordered by how long it has waited
+	byStamp mergeHeap // the sources that have a head, ordered by the head's timestamp
+	byAge   mergeHeap // the same sources, ordered by how long the head has waited
 	origins map[uint64]*mergeOrigin
-	least   uint64 // lower bound of all origins' closed timestamps
+	least   uint64 // every origin has closed at least this timestamp
 	high    uint64 // largest timestamp released
 }
 
@@ -55,8 +55,8 @@ type Released struct {
 	Forced bool
 }
 
-// NewMerge returns a Merge without sources. delay is the maximum time that a message waits for
-// others.
+// NewMerge returns a Merge without sources. delay is the maximum time that a message is held back
+// in case an older one still arrives.
 func NewMerge(delay time.Duration) *Merge {
 	return &Merge{
 		delay: delay, origins: make(map[uint64]*mergeOrigin),
@@ -127,9 +127,9 @@ func (m *Merge) Next(now time.Duration) (Released, bool) {
 	first := m.byStamp.items[0]
 	r := Released{Source: first, TS: first.ts, Late: first.ts < m.high}
 	if !r.Late && !m.closed(r.TS) {
-		// Until gives the deadline of the message that has waited longest, which may have a later
-		// timestamp than first. When that deadline passes, first is released ahead of it, to keep the
-		// order of timestamps.
+		// Until gives the deadline of the message that has waited longest. That need not be the
+		// message in r, which has the lowest timestamp. When the deadline passes, r is released
+		// anyway, because messages must leave in the order of their timestamps.
 		if until, _ := m.Until(); now < until {
 			return Released{}, false
 		}
@@ -188,7 +188,7 @@ func (m *Merge) take(s *MergeSource) {
 // mergeHeap is a heap of sources that have a head.
 type mergeHeap struct {
 	items  []*MergeSource
-	kind   int // index into MergeSource.place
+	kind   int // which element of MergeSource.place holds a source's index in this heap
 	before func(a, b *MergeSource) bool
 }
 

@@ -46,7 +46,7 @@ func TestMergeStory(t *testing.T) {
 		}
 	}
 
-	// A message waits until the others have closed its timestamp.
+	// A message waits until all shards have closed its timestamp.
 	m.Offer(a, 100, 0)
 	m.SetClosed(1, 100)
 	takes(0)
@@ -55,11 +55,11 @@ func TestMergeStory(t *testing.T) {
 	missing("3:0<100")
 	m.SetClosed(3, 99)
 	takes(1 * ms)
-	m.SetClosed(3, 100) // no further message at 100
+	m.SetClosed(3, 100) // shard 3 promises to send no further message at or below 100
 	takes(2*ms, "a 100")
 
-	// Older messages that arrive in the meantime go first; equal timestamps are ordered by
-	// name.
+	// If an older message arrives while a newer one is waiting, the older one is released first.
+	// Messages with equal timestamps are ordered by the name of their source.
 	m.Offer(b, 160, 3*ms)
 	m.SetClosed(2, 160)
 	m.Offer(c, 150, 4*ms)
@@ -140,9 +140,10 @@ func (w *modelMerge) next(now time.Duration) (Released, bool) {
 	return r, true
 }
 
-// TestMergeAgainstModel compares Merge with the model, with random sources and origins that
-// stop closing timestamps. No message is lost or repeated, all except late ones are in order,
-// and none waits longer than the delay. If timestamps are closed in time, no message is late.
+// TestMergeAgainstModel compares Merge with the model, with random sources and origins that stop
+// closing timestamps. It also checks that no message is lost or repeated, that messages are in
+// order unless they are marked as late, and that none waits longer than the delay. If timestamps
+// are closed in time, no message is late.
 func TestMergeAgainstModel(t *testing.T) {
 	released, late, forced := 0, 0, 0
 	for seed := range uint64(300) {
@@ -151,11 +152,11 @@ func TestMergeAgainstModel(t *testing.T) {
 		m := NewMerge(delay)
 		w := &modelMerge{delay: delay, heads: map[*MergeSource]mergeHead{}, closed: map[uint64]uint64{}}
 		origins := 1 + rng.Uint64N(4)
-		silence := seed%3 == 0 // shards close timestamps rarely or never
+		silence := seed%3 == 0 // if set, shard 0 never closes timestamps, and the others do so rarely
 		clock := make([]uint64, origins)
 		type queued struct {
 			s           *MergeSource
-			held, queue []mergeHead // messages in transit, and messages that have arrived
+			held, queue []mergeHead // held is still in transit; queue has arrived and waits to be offered
 		}
 		var all []*queued
 		for o := range origins {

@@ -12,8 +12,8 @@ import (
 // the peer port.
 const ProbeByte = 'P'
 
-// ProbeBytes is the size of every probe. Responses are as large as requests, so that probes
-// cannot be used for amplification.
+// ProbeBytes is the size of every probe. Responses are as large as requests, so that an attacker
+// cannot use a node to amplify traffic with forged requests.
 const ProbeBytes = 96
 
 const (
@@ -35,13 +35,13 @@ const (
 	knownFlags = 1<<iota - 1
 )
 
-// probe is a packet that compares two clocks. The layout is docs/format/probe.md.
+// probe is a packet that compares two clocks. Its layout is described in docs/format/probe.md.
 type probe struct {
 	kind, flags uint8
 	from, to    uint64 // raft ids
-	incarnation uint64 // the sender's incarnation; together with epoch it identifies its clock
+	incarnation uint64 // the sender's start number; incarnation and epoch together identify the sender's clock
 	epoch       uint32 // increases when the sender detects that its machine was suspended
-	nonce       uint64 // of the request, repeated in the response
+	nonce       uint64 // a random number that identifies the request; the response repeats it
 	received    int64  // in a response: when the request arrived, on the responder's clock (T2)
 	sent        int64  // in a response: when the response was sent, on the same clock (T3)
 	eps         int64  // maximum error of the sender's reference time, in µs; -1 if unsynchronised
@@ -58,7 +58,7 @@ var (
 type probeCodec struct {
 	mac    hash.Hash
 	sum    []byte
-	second *probeCodec // for another key that open accepts; may be nil
+	second *probeCodec // if not nil, the method open also accepts probes made with this codec's key
 }
 
 func newProbeCodec(key []byte) *probeCodec { return &probeCodec{mac: hmac.New(sha256.New, key)} }

@@ -15,7 +15,8 @@ func testKey(cluster string) []byte {
 
 func testCodec(cluster string) *probeCodec { return newProbeCodec(testKey(cluster)) }
 
-// The example of docs/format/probe.md.
+// The example probe in docs/format/probe.md is encoded as the bytes shown there, and decodes to the
+// same probe.
 func TestGoldenProbe(t *testing.T) {
 	c := testCodec("demo")
 	p := probe{kind: probeResponse, flags: flagSynchronised | flagTestClock, epoch: 2, from: 1, to: 3, incarnation: 7, nonce: 0x1122334455667788,
@@ -71,7 +72,8 @@ func FuzzProbe(f *testing.F) {
 	f.Add([]byte{})
 	f.Add([]byte("P"))
 	f.Fuzz(func(t *testing.T, b []byte) {
-		// Once as it is, and once with a valid authentication code.
+		// Try the input as it is, and again with a valid authentication code, so that the fuzzer
+		// also reaches the decoding of the fields.
 		for _, b := range [][]byte{b, resealed(c, b)} {
 			p, err := c.open(b)
 			if err != nil {

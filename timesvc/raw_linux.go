@@ -14,12 +14,12 @@ func readRaw() time.Duration { return readClock(unix.CLOCK_MONOTONIC_RAW) }
 // CLOCK_MONOTONIC does not.
 func readBoot() time.Duration { return readClock(unix.CLOCK_BOOTTIME) }
 
-// readClock is unix.ClockGettime without notifying Go's scheduler, because the call never
-// blocks and is made for every timestamp.
+// readClock does the same as unix.ClockGettime, but does not tell Go's scheduler about the system
+// call. That is safe because the call never blocks, and it saves time on every timestamp.
 func readClock(id int32) time.Duration {
 	var ts unix.Timespec
 	if _, _, errno := unix.RawSyscall(unix.SYS_CLOCK_GETTIME, uintptr(id), uintptr(unsafe.Pointer(&ts)), 0); errno != 0 {
-		panic("timesvc: clock_gettime: " + errno.Error()) // supported by every Linux that Go runs on
+		panic("timesvc: clock_gettime: " + errno.Error()) // cannot happen: every Linux that Go runs on has these clocks
 	}
 	return time.Duration(ts.Nano())
 }

@@ -9,12 +9,12 @@ import (
 	"time"
 )
 
-// Intervals between two requests to the same peer, and limits.
+// The intervals between two probe requests to the same peer, and related limits.
 const (
-	probeFast        = int64(20 * time.Millisecond)  // for the first fastResponses responses
-	probeSlow        = int64(100 * time.Millisecond) // afterwards
+	probeFast        = int64(20 * time.Millisecond)  // until the peer has responded fastResponses times
+	probeSlow        = int64(100 * time.Millisecond) // the normal interval after that
 	probeIdle        = int64(500 * time.Millisecond) // when the cluster has assigned no timestamps for idleAfter
-	probeUnreachable = int64(time.Second)            // while the peer does not respond
+	probeUnreachable = int64(time.Second)            // after maxUnanswered requests in a row got no response
 
 	idleAfter = int64(3 * time.Second)
 
@@ -30,27 +30,28 @@ type ReferenceOptions struct {
 	Self        uint64        // this node's number
 	Voters      []uint64      // the numbers of all nodes
 	Incarnation uint64        // identifies this start of the node, and so its clock
-	TestClock   bool          // the clock has a skew; reported to the other nodes
+	TestClock   bool          // set if the clock simulates an error (see Skew); probes tell the peers so
 	Nonce       func() uint64 // returns the nonce of a request; default: random
 }
 
 // Reference is the cluster's reference time as one node knows it: the median of the voters' clocks.
 // The node measures the other voters' clocks by exchanging probes with them.
 //
-// The node's own clock starts with the wall clock and advances with Clock.Raw. It is steered
-// towards the wall clock by at most SteerPPM, so it follows a time daemon's gradual corrections but
-// does not jump when the wall clock is set. Before the first synchronisation this clock is the
-// reference.
+// The node's own clock starts with the wall clock and advances with Clock.Raw. To stay close to the
+// wall clock, it runs faster or slower by at most SteerPPM. So it follows a time daemon's gradual
+// corrections but does not jump when the wall clock is set. Until the first synchronisation, the
+// node's own clock serves as the reference.
 //
-// Reference has no goroutine and no socket: the caller sends the result of Request when
-// NextRequest is due, and passes received packets to Receive. It is safe for concurrent use.
+// Reference has no goroutine and no socket: the caller waits for the time that NextRequest returns,
+// then calls Request and sends the packet. It passes the packets that it receives to Receive. A
+// Reference is safe for concurrent use.
 type Reference struct {
 	o     ReferenceOptions
 	base  int64         // wall clock at the start, nanoseconds since 1970
 	raw   time.Duration // raw clock at the same moment
 	index map[uint64]int
 
-	mu      sync.Mutex  // guards everything below; a leaf lock
+	mu      sync.Mutex  // guards everything below; no other lock is taken while it is held
 	codec   *probeCodec // nil without a key
 	ens     *ensemble
 	peers   []prober // one for each voter, in the order of o.Voters
@@ -68,7 +69,7 @@ type prober struct {
 	incarnation uint64
 	epoch       uint32
 	next        int64 // when the next request is due, on this node's clock
-	responses   int   // responses since the peer's clock started
+	responses   int   // responses since either node was last restarted or suspended
 	silent      int   // requests since the last response
 	out         []request
 	peerReport
@@ -112,8 +113,9 @@ func NewReference(o ReferenceOptions) (*Reference, error) {
 	return r, nil
 }
 
-// anchor records the wall clock and the raw clock at one moment, from which the node's clock
-// starts. It reads them up to five times and keeps the attempt that took the least time.
+// anchor reads the wall clock and the raw clock at the same moment. The node's own clock starts
+// from these two values. anchor makes up to five attempts, and keeps the one that took the least
+// time.
 func (r *Reference) anchor() {
 	narrowest := time.Duration(1<<63 - 1)
 	for range 5 {
@@ -130,7 +132,8 @@ func (r *Reference) anchor() {
 	}
 }
 
-// narrow is the longest that reading both clocks may take. A slower reading was interrupted.
+// narrow is the longest that reading both clocks may take. If it takes longer, the goroutine was
+// interrupted and the two values do not belong to the same moment.
 const narrow = 20 * time.Microsecond
 
 // pair reads the wall clock and the raw clock. width is how long that took.
@@ -162,8 +165,9 @@ func drawNonce() uint64 {
 	return binary.LittleEndian.Uint64(b[:])
 }
 
-// Now returns the reference time in microseconds since 1970 and its maximum error eps in
-// microseconds, or Unsynchronised. While the node is synchronised, the time never decreases.
+// Now returns the reference time in microseconds since 1970, and its maximum error eps in
+// microseconds. If the error is unknown, eps is the constant Unsynchronised. While the node is
+// synchronised, the time never decreases.
 func (r *Reference) Now() (us, eps int64) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -297,7 +301,8 @@ func (r *Reference) newProbe(kind uint8, to uint64, now int64) probe {
 
 // News is what Receive learned from a packet and reports to its caller.
 type News struct {
-	// Contradicts is the voter whose reading contradicts its earlier ones, 0 if none.
+	// Contradicts is the number of the sender, if the packet gave a reading of its clock that
+	// contradicts the earlier readings. Otherwise it is 0.
 	Contradicts uint64
 }
 
@@ -320,7 +325,7 @@ func (r *Reference) Receive(dst, packet []byte, at time.Duration) (response []by
 	came := r.at(at)
 	p := &r.peers[i]
 	if !p.current(&q) {
-		return nil, news // from an earlier clock of the peer
+		return nil, news // the peer sent it before its latest restart or suspension
 	}
 	if q.incarnation != p.incarnation || q.epoch != p.epoch {
 		r.ens.forget(i)
@@ -355,12 +360,14 @@ func (r *Reference) Receive(dst, packet []byte, at time.Duration) (response []by
 	return nil, news
 }
 
-// maxMissed is the maximum number of restarts or suspensions accepted between two probes of a peer.
-// Without the limit, one probe with an extreme number would make all later ones look outdated.
+// maxMissed limits how many restarts or suspensions a peer may claim to have had since its previous
+// probe. A probe that claims more is ignored. Without the limit, one probe with an extreme number
+// would make all later ones look outdated.
 const maxMissed = 1 << 20
 
-// current reports whether a probe is from the peer's latest known clock or a later one. The upper
-// 32 bits of an incarnation count how often the node has been started.
+// current reports whether a probe is up to date, which means that the peer did not send it before
+// its latest known restart or suspension. The upper 32 bits of an incarnation count how often the
+// node has been started.
 func (p *prober) current(q *probe) bool {
 	if q.incarnation == p.incarnation {
 		return q.epoch >= p.epoch && q.epoch-p.epoch <= maxMissed
@@ -397,9 +404,9 @@ type Status struct {
 	Why string
 	// Now is the reference time, Eps its maximum error, both in microseconds.
 	Now, Eps int64
-	// Offset is how far this node's own clock is ahead of the reference, in microseconds.
-	// Drift is how much faster it runs, in parts per million, known a few seconds after the
-	// start.
+	// Offset is how far this node's own clock is ahead of the reference, in microseconds. Drift is
+	// how much faster that clock runs than the reference, in parts per million. Drift is valid only
+	// if DriftKnown is set, which takes a few seconds after the start.
 	Offset     int64
 	Drift      float64
 	DriftKnown bool
@@ -421,7 +428,7 @@ type PeerStatus struct {
 	// maximum error Bound. Known is false before the first reading.
 	Known         bool
 	Offset, Bound int64
-	Drift         float64 // against the reference, parts per million
+	Drift         float64 // how much faster the peer's clock runs than the reference, in parts per million
 	DriftKnown    bool
 	// Reading and Age describe the most accurate measurement of the peer's clock. Reading is its
 	// maximum error at the time when it was taken, and Age is how long ago that was.

@@ -10,7 +10,8 @@ import (
 	"github.com/wiber/wiber/timesvc/timesvctest"
 )
 
-// bench is a group of references over simulated clocks, connected by a simulated network.
+// bench simulates the nodes of a cluster. Each node has a timesvc.Reference and a simulated clock,
+// and a simulated network connects the nodes.
 type bench struct {
 	t     *testing.T
 	v     *timesvctest.Virtual
@@ -65,7 +66,7 @@ func (b *bench) run(d time.Duration) {
 	}
 }
 
-// carry delivers a packet and its response, with a delay of some 20 us each.
+// carry delivers a packet and its response, with a delay of about 20 microseconds each.
 func (b *bench) carry(from, to uint64, packet []byte) {
 	if b.cut[[2]uint64{from, to}] || b.nodes[to] == nil {
 		return
@@ -165,8 +166,8 @@ func TestProbesSlowDown(t *testing.T) {
 	}
 }
 
-// A restarted node has a new clock: readings of the old clock are dropped, and its packets
-// have no effect.
+// A restarted node has a new clock. Its peers drop their readings of the old clock, and ignore
+// packets that the node sent before the restart.
 func TestRestartedPeerHasANewClock(t *testing.T) {
 	b := newBench(t, timesvc.Skew{}, timesvc.Skew{}, timesvc.Skew{})
 	b.run(time.Second)
@@ -186,8 +187,9 @@ func TestRestartedPeerHasANewClock(t *testing.T) {
 	}
 }
 
-// If a probe with an extreme incarnation or epoch were accepted, all later probes of the node would
-// look outdated.
+// A probe with an extremely high incarnation or epoch is ignored. (The epoch of a probe counts how
+// often the sender's machine was suspended.) If such a probe were accepted, all later probes from
+// the same sender would look outdated.
 func TestExtremeIncarnationIsIgnored(t *testing.T) {
 	for _, q := range []struct {
 		incarnation uint64
@@ -203,8 +205,9 @@ func TestExtremeIncarnationIsIgnored(t *testing.T) {
 	}
 }
 
-// A node is started on the wrong folder (start number 3), and then on its own (start number 1). Its
-// probes look outdated, but are accepted once Connected reports the lower incarnation.
+// A node is started on the wrong folder (start number 3), and then on its own (start number 1).
+// After the second start its probes look outdated, because its incarnation is lower than before.
+// The peers accept them once a call of Connected has told them the new incarnation.
 func TestConnectedIncarnationIsAccepted(t *testing.T) {
 	b := newBench(t, timesvc.Skew{}, timesvc.Skew{}, timesvc.Skew{})
 	b.begin(2, 3<<32|5)
@@ -222,7 +225,8 @@ func TestConnectedIncarnationIsAccepted(t *testing.T) {
 	}
 }
 
-// A response counts once. Unsolicited responses and packets for other nodes are ignored.
+// A response gives only one reading, however often it is received. Packets that are forged,
+// malformed or addressed to another node are ignored.
 func TestRepeatedAndForgedProbesHaveNoEffect(t *testing.T) {
 	b := newBench(t, timesvc.Skew{}, timesvc.Skew{})
 	_, request, _ := b.nodes[1].Request(nil)
@@ -326,8 +330,8 @@ func TestNoProbesWithoutAKey(t *testing.T) {
 
 func abs(v int64) int64 { return max(v, -v) }
 
-// The node's clock ignores a wall clock that keeps being set back and forth. After a single step,
-// it catches up by at most 100 us per second.
+// The node's clock ignores a wall clock that keeps being set back and forth. If the wall clock
+// jumps only once, the node's clock follows it, but by at most 100 microseconds per second.
 func TestStepsAreFollowedSlowly(t *testing.T) {
 	v := timesvctest.NewVirtual(epoch)
 	c := v.Node(timesvc.Skew{})
@@ -359,15 +363,15 @@ func TestStepsAreFollowedSlowly(t *testing.T) {
 	}
 }
 
-// Three machines have oscillators that are 20 to 30 ppm fast, and time daemons that correct
-// their wall clocks. After six hours, in which the oscillators have gained half a second, the
-// cluster's time is right, and a rolling restart does not change it.
+// Three machines have oscillators that are 20 to 30 ppm fast, and time daemons that correct their
+// wall clocks. In six hours the oscillators gain half a second. The cluster's time must still be
+// right after that, and must stay right during a rolling restart.
 func TestTheClusterFollowsTimeDaemons(t *testing.T) {
 	b := newBench(t, timesvc.Skew{DriftPPM: 20}, timesvc.Skew{DriftPPM: 25}, timesvc.Skew{DriftPPM: 30})
 	live := func(d time.Duration, pause time.Duration) {
 		for end := b.v.Elapsed() + d; b.v.Elapsed() < end; {
 			b.v.Advance(pause)
-			for _, c := range b.clock { // the time daemons
+			for _, c := range b.clock { // set each wall clock right, as a time daemon would
 				c.Step(time.UnixMicro(b.truth()).Sub(c.Now()))
 			}
 			b.run(10 * time.Millisecond)

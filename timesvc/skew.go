@@ -8,7 +8,7 @@ import (
 	"time"
 )
 
-// Limits of a parsed Skew, which prevent overflows of clock values.
+// The largest values that ParseSkew accepts. The limits keep clock values from overflowing.
 const (
 	maxShift    = 24 * time.Hour
 	maxDriftPPM = 100_000
@@ -28,9 +28,9 @@ type Skew struct {
 	StrobeHz int64
 }
 
-// ParseSkew parses the value of WIBER_TEST_CLOCK: a signed shift, followed by an optional
-// drift and an optional strobe, as in "+250ms,300ppm", "-1s" or "+0s,0ppm,strobe=3s@10Hz".
-// Empty means no skew.
+// ParseSkew parses the value of WIBER_TEST_CLOCK: a signed shift, followed by an optional drift and
+// an optional strobe, as in "+250ms,300ppm", "-1s" or "+0s,0ppm,strobe=3s@10Hz". An empty text
+// means no skew.
 func ParseSkew(text string) (Skew, error) {
 	if text == "" {
 		return Skew{}, nil
@@ -127,7 +127,8 @@ func (s Skew) String() string {
 	return text
 }
 
-// strobe returns the shift of the wall clock at the time elapsed after the start.
+// strobe returns the amount that the strobe currently adds to the wall clock: s.Strobe, or its
+// negative. elapsed is the time since the clock was started.
 func (s Skew) strobe(elapsed time.Duration) time.Duration {
 	if s.Strobe == 0 {
 		return 0
@@ -143,8 +144,8 @@ func (s Skew) Local(elapsed time.Duration) time.Duration {
 	return elapsed + scalePPM(elapsed, s.DriftPPM, 1_000_000)
 }
 
-// Real returns the true time that passes while the skewed clock measures d. It is rounded up,
-// so that a timer never fires early on its own clock.
+// Real returns the true time that passes while the skewed clock measures d. The result is rounded
+// up, so that a timer never fires early as measured by the skewed clock.
 func (s Skew) Real(d time.Duration) time.Duration {
 	if s.DriftPPM == 0 {
 		return d

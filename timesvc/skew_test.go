@@ -73,7 +73,8 @@ func FuzzParseSkew(f *testing.F) {
 	})
 }
 
-// A timer never fires early on its own clock, and late only by the rounding.
+// A timer for a duration d waits for Real(d) of true time. The skewed clock must measure that wait
+// as at least d, and as at most a few nanoseconds more.
 func TestRealTimeOfASkewedDuration(t *testing.T) {
 	rng := rand.New(rand.NewPCG(1, 2))
 	for range 20_000 {

@@ -19,23 +19,25 @@ type Stamp struct {
 	Lamport uint64 // logical time, at most MaxLamport
 }
 
-// Stamper issues increasing stamps (a hybrid logical clock). The zero value is ready to use.
-// It is not safe for concurrent use.
+// Stamper is a hybrid logical clock: it issues stamps that follow the reference time but always
+// increase. The zero value is ready to use. It is not safe for concurrent use.
 type Stamper struct {
 	last    int64
 	lamport Lamport
 }
 
-// Next returns a stamp greater than all earlier ones. Normally this is the reference time ref with
-// its eps. If ref is not later than the previous stamp, Next uses that stamp plus one microsecond
-// instead. The new stamp is then ahead of ref, so its Eps is increased by the difference.
+// Next returns a stamp greater than all earlier ones. Normally the stamp consists of the reference
+// time ref and its maximum error eps. If ref is not later than the previous stamp, Next uses that
+// stamp plus one microsecond instead. The new stamp is then ahead of ref, so its Eps is increased
+// by the difference.
 func (s *Stamper) Next(ref, eps int64) Stamp {
 	ts := max(s.last+1, ref)
 	s.last = ts
 	return Stamp{TS: ts, Eps: widen(eps, ts-ref), Lamport: s.lamport.Tick()}
 }
 
-// Observe records a stamp of another stamper, so that a new leader continues above it.
+// Observe records a stamp of another stamper, so that all later stamps from Next are greater. This
+// is how a new leader continues after the stamps of the previous one.
 func (s *Stamper) Observe(st Stamp) {
 	s.last = max(s.last, st.TS)
 	s.lamport.Merge(st.Lamport)
@@ -78,9 +80,10 @@ func (l *Lamport) Now() uint64 { return l.n }
 const lamportAhead = 3600 * 1_000_000
 
 // LamportLimit returns the largest Lamport value to accept from a client at the reference time ref.
-// A correct client sends either a value that it has received, which is at most observed, or its
-// time in microseconds since 1970. Larger values are refused because the shard's clock never goes
-// back: they would push it towards MaxLamport for good.
+// observed is the largest Lamport value that the caller has seen. A correct client sends either a
+// value that it has received, or its own time in microseconds since 1970. Larger values are
+// refused, because they would push the shard's Lamport clock towards MaxLamport, and that clock
+// never goes back.
 func LamportLimit(ref int64, observed uint64) uint64 {
 	return min(max(uint64(max(ref, 0))+lamportAhead, observed), MaxLamport)
 }

@@ -33,8 +33,9 @@ func TestStamperNext(t *testing.T) {
 	}
 }
 
-// history simulates leaders with wrong clocks that take turns. Each observes all stamps in the
-// log.
+// history simulates three nodes that take turns as leader. Their clocks disagree, and each node
+// observes all stamps in the log. history calls see with each new stamp, and with the ref and eps
+// from which the stamp was made.
 func history(seed uint64, steps int, see func(st Stamp, ref, eps int64)) {
 	rng := rand.New(rand.NewPCG(seed, 3))
 	leaders := make([]Stamper, 3)

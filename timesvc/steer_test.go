@@ -49,7 +49,7 @@ func TestSteeredEvenly(t *testing.T) {
 	for range 1_000_000 {
 		now += rng.ExpFloat64() * 50e6
 		if rng.IntN(10_000) == 0 {
-			now += rng.Float64() * 3600e9 // the process was stopped
+			now += rng.Float64() * 3600e9 // simulate a process that is paused for up to an hour
 		}
 		c.read(now)
 		at := int64(now) - rng.Int64N(int64(time.Second))

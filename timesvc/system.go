@@ -7,15 +7,20 @@ import (
 
 // System reads the machine's clocks. Tests can distort them with a Skew.
 type System struct {
-	start time.Time     // the origin of Mono; includes a monotonic reading
-	raw   time.Duration // raw clock at the same moment
+	start time.Time     // the moment from which Mono counts; includes Go's monotonic clock reading
+	raw   time.Duration // the value of readRaw at the same moment
 	skew  Skew
 
-	mu        sync.Mutex    // guards the fields below; a leaf lock
-	asleep    time.Duration // total time of suspensions
-	epoch     uint32
-	wall      time.Duration // wall clock minus monotonic clock when it last changed noticeably
-	bootAhead time.Duration // at least boot clock minus monotonic clock; updated after a suspension
+	mu     sync.Mutex    // guards the fields below; no other lock is taken while it is held
+	asleep time.Duration // total time for which the machine has been suspended
+	epoch  uint32
+	// wall is the wall clock minus the monotonic clock. It is updated whenever that difference has
+	// changed by minSuspend or more.
+	wall time.Duration
+	// bootAhead is the boot clock minus the monotonic clock, as measured at the start or after the
+	// last suspension. It may be slightly too large, but never too small. The kernel's boot clock
+	// keeps running while the machine is suspended; the monotonic clock does not.
+	bootAhead time.Duration
 }
 
 // NewSystem returns a clock that starts now.
@@ -66,14 +71,16 @@ func (s *System) checkSuspendLocked() {
 	}
 }
 
-// at converts a recent reading of the raw clock to the time that Raw returned then.
+// at converts a recent reading of the raw clock to the value that Raw would have returned at that
+// moment.
 func (s *System) at(raw time.Duration) time.Duration {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return s.elapsed(raw) + s.asleep
 }
 
-// elapsed converts a reading of the raw clock to the time since the start, with skew.
+// elapsed converts a reading of the raw clock to the time since the start, including the drift of
+// s.skew.
 func (s *System) elapsed(raw time.Duration) time.Duration { return s.skew.Local(raw - s.raw) }
 
 // Skew returns the skew that was passed to NewSystem.

@@ -139,7 +139,7 @@ func BenchmarkUnderLock(b *testing.B) {
 	s := stream(g.topic("a", nil), 0)
 	for _, what := range []string{"seal", "checkpoint"} {
 		b.Run(what, func(b *testing.B) {
-			segment := g.index // higher than all earlier segments
+			segment := g.index // a segment number that is higher than all those used so far
 			var m measured
 			for b.Loop() {
 				segment++
@@ -158,8 +158,8 @@ func BenchmarkUnderLock(b *testing.B) {
 }
 
 // measured times a short part of each iteration and reports that as the benchmark's result.
-// StopTimer would not work: the benchmark would run so many iterations that their setup takes
-// hours.
+// b.StopTimer would not work here: the timed part is so short that Go would run a huge number of
+// iterations, and their setup would take hours.
 type measured struct {
 	took          time.Duration
 	bytes, allocs uint64
@@ -183,8 +183,8 @@ func (m *measured) report(b *testing.B) {
 	b.ReportMetric(float64(m.allocs)/n, "allocs/op")
 }
 
-// BenchmarkExpiry looks for expired messages after one message was written to each of many
-// partitions. One op is one partition.
+// BenchmarkExpiry measures the search for expired messages in many partitions, each of which has
+// one message. The reported time is per partition.
 func BenchmarkExpiry(b *testing.B) {
 	for _, keep := range []Retention{{}, {AgeUS: 3600e6, Messages: 1000}} {
 		b.Run(fmt.Sprintf("age=%v", keep.AgeUS > 0), func(b *testing.B) {

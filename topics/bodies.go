@@ -11,7 +11,8 @@ import (
 // configure is the body of a Configure command. It contains all topic settings that a shard needs.
 type configure struct {
 	UID uint64
-	// Catalogue is the applied index of the catalogue from which the settings were read.
+	// The shard's leader reads the settings from its copy of the catalogue. The field Catalogue is
+	// the applied index of that copy at that time.
 	Catalogue     uint64
 	Partitions    uint32
 	Generation    uint64
@@ -27,8 +28,8 @@ func (c *configure) fields(x *coder) {
 	}
 }
 
-// configureRequest is the body of a request for a Configure: the leader of the shard adds
-// the settings from its copy of the catalogue.
+// configureRequest is the body of a request for a Configure command. It only names the topic. The
+// leader of the shard adds the settings from its copy of the catalogue.
 type configureRequest struct{ UID uint64 }
 
 func (c *configureRequest) fields(x *coder) { x.u64(&c.UID) }
@@ -48,9 +49,9 @@ type Replica struct {
 
 func (r *Replica) fields(x *coder) { x.u64(&r.RaftID, &r.Synced) }
 
-// clock is the body of a Clock command. It carries the leader's chain hash at an applied index,
-// which the replicas compare with their own. It also records how much of the log each replica has
-// on disk.
+// clock is the body of a Clock command. It carries the chain hash that the leader had after it
+// applied the entry at Index. Each replica compares that hash with its own. It also records how
+// much of the log each replica has on disk.
 type clock struct {
 	Leader   uint64 // the leader's raft id
 	Index    uint64
@@ -110,8 +111,8 @@ type Form struct {
 	Nodes []Node
 }
 
-// NewForm returns the request that forms the cluster. Only the first one in the
-// log has an effect; the result of a later one is Unchanged.
+// NewForm returns the request that forms the cluster. Only the first Form command in the log has an
+// effect; the result of a later one is Unchanged.
 func NewForm(f Form) Request { return Request{Kind: KindForm, Body: encode(&f)} }
 
 func (f *Form) fields(x *coder) {
@@ -129,7 +130,8 @@ func (n *Node) fields(x *coder) {
 	x.bytes(n.UID[:])
 }
 
-// Enter records the uid of a node that was not running when the cluster was formed.
+// Enter is the body of an Enter command. If a node was not running when the cluster was formed,
+// this command later records the uid of the node's folder.
 type Enter struct {
 	Name string
 	UID  [16]byte
@@ -144,16 +146,17 @@ func (e *Enter) fields(x *coder) {
 	x.bytes(e.UID[:])
 }
 
-// Replace records that a node continues with a new folder, because its previous one is lost or
-// damaged. The node gets a new raft id, because it may have voted under the old one.
+// Replace is the body of a Replace command. It records that a node continues with a new folder,
+// because its previous one is lost or damaged. The node gets a new raft id: it no longer knows how
+// it voted under the old id, and must not vote twice in one term.
 type Replace struct {
 	Name     string
-	From, To [16]byte // the uids of the folders
+	From, To [16]byte // the uids of the old folder and of the new one
 }
 
 // NewReplace returns the request that replaces a node's folder. Result.Offset is the node's new
 // raft id. Repeating the request returns the same id. The request is refused with Conflict if the
-// node is unknown, or if its uid is neither From nor To.
+// node is unknown, or if the uid that the catalogue has for its folder is neither From nor To.
 func NewReplace(p Replace) Request { return Request{Kind: KindReplace, Body: encode(&p)} }
 
 func (p *Replace) fields(x *coder) {
@@ -166,7 +169,7 @@ func (p *Replace) fields(x *coder) {
 // slightly too long name gets the error BadTopic rather than Malformed.
 const looseNameBytes = 4096
 
-// TopicChange is the body of Create and Put.
+// TopicChange is the body of a Create or Put command.
 type TopicChange struct {
 	Name string
 	Spec Spec
@@ -179,8 +182,8 @@ type TopicChange struct {
 // the effect Unchanged and the existing topic's uid.
 func NewCreate(c TopicChange) Request { return c.request(KindCreate) }
 
-// NewPut returns the request that creates a topic or changes it to this spec. The
-// generation increases only if the spec changes.
+// NewPut returns the request that creates a topic, or gives an existing topic the spec in c. The
+// topic's generation increases only if the spec changes.
 func NewPut(c TopicChange) Request { return c.request(KindPut) }
 
 func (c TopicChange) request(k Kind) Request {
@@ -223,14 +226,15 @@ func (s *Spec) fields(x *coder) {
 	}
 }
 
-// NewStart returns the request that records a start of the node that sends it. It has no
-// body: the request's forwarding session identifies the start.
+// NewStart returns the request with which a node records in the catalogue that it has started. The
+// request needs no body, because its forwarding session already identifies the node and the start.
 func NewStart() Request { return Request{Kind: KindStart} }
 
 // Delete is the body of a Delete command.
 type Delete struct {
 	Name string
-	// UID, if not 0, must match the topic's uid. This protects a newer topic with the same name.
+	// UID, if not 0, must match the topic's uid. This keeps a delayed request from deleting a newer
+	// topic with the same name.
 	UID uint64
 }
 

@@ -6,34 +6,35 @@ import (
 )
 
 // Broker is the state machine of a data shard: it assigns an offset to each published batch, or
-// recognises it as a duplicate. It knows topics only from its own log (Configure, Drop). It is
-// not safe for concurrent use.
+// recognises it as a duplicate. It does not read the catalogue: it knows about topics only from the
+// Configure and Drop commands in the shard's own log. It is not safe for concurrent use.
 type Broker struct {
 	machine
 	dedupIDs uint64
 
 	// catalogueIndex is the highest catalogue index in any Configure or Drop of this shard's log. A
-	// copy of the catalogue that is behind it may still list topics that the shard has dropped.
+	// copy of the catalogue that has not reached this index may still list topics that the shard
+	// has dropped.
 	catalogueIndex uint64
 
-	stored     uint64 // messages stored since the state was created or restored
+	stored     uint64 // number of messages stored since the state was created or restored
 	bytes      uint64 // sum of Extent.Bytes over all partitions
 	removals   uint64 // how often messages were removed; see Removed
 	topics     map[uint64]topicState
 	partitions map[Stream]*partition
 	recent     *partition // caches the most recently used partition
 	ids        idTable
-	producers  producerTable // producers that identify themselves by a name
+	producers  producerTable // the producers of Wiber's own protocol, which have names
 	batchers   producerTable // Kafka's idempotent producers, by id; see idempotence.go
 	groups     groupTable
 	samples    clockSamples
 	hot        hotIndex
-	// touched lists the partitions that were written to or trimmed in the current round. takeTouched
-	// starts a new round.
+	// touched lists the partitions that were written to or trimmed since the last call of
+	// takeTouched. Each call of takeTouched increments round.
 	touched []Stream
 	round   uint64
-	// changed and dirty list the topics and partitions that changed since the last checkpoint. A
-	// topic may be listed more than once.
+	// changed lists the topics that have changed since the last checkpoint, and dirty lists the
+	// partitions. A topic may be listed more than once.
 	changed []topicState
 	dirty   []*partition
 }
@@ -42,7 +43,7 @@ type Broker struct {
 type topicState struct {
 	uid           uint64
 	partitions    uint32
-	deleted       bool // set only in entries of Broker.changed
+	deleted       bool // marks a deletion in Broker.changed; never set in Broker.topics
 	generation    uint64
 	dedupWindowUS uint64
 }
@@ -51,8 +52,8 @@ type topicState struct {
 type partition struct {
 	Stream
 	Extent
-	dirty bool   // listed in Broker.dirty
-	round uint64 // the last round in which it was added to Broker.touched
+	dirty bool   // set while the partition is listed in Broker.dirty
+	round uint64 // the value of Broker.round when the partition was last added to Broker.touched
 	// restored is the timestamp of the partition's last message, as long as all its messages came
 	// from a backup. Otherwise it is 0.
 	restored uint64
@@ -61,7 +62,7 @@ type partition struct {
 	aheadMS uint64
 }
 
-// defaultDedupIDs is the number of ids that a shard remembers by default.
+// defaultDedupIDs is the number of message ids that a shard remembers by default.
 const defaultDedupIDs = 1_000_000
 
 // maxRestoredOffset is the highest offset that a restored message may have. It keeps the offsets of
@@ -79,15 +80,16 @@ func NewBroker() *Broker {
 	}
 }
 
-// Apply applies a committed entry and returns the results of the requests in it that were not
-// applied before. The results are valid until the next Apply. After an error the process must exit.
+// Apply applies a committed entry and returns the results of its requests. Requests that were
+// already applied by an earlier entry are left out. The results are valid until the next Apply.
+// After an error the process must exit.
 func (b *Broker) Apply(e Entry) ([]Outcome, error) {
 	outcomes, err := b.apply(&e, b)
 	b.samples.add(b.elapsed, b.last.TS)
 	return outcomes, err
 }
 
-// Bytes returns the size of the messages of all partitions in the log.
+// Bytes returns how many bytes the messages of all partitions take up in the log.
 func (b *Broker) Bytes() uint64 { return b.bytes }
 
 // remove records that messages with this total size were removed.
@@ -97,7 +99,7 @@ func (b *Broker) remove(bytes uint64) {
 }
 
 // Stored returns the number of messages stored by Apply since the state was created or restored.
-// It differs between replicas.
+// The number differs between replicas, because they restart at different times.
 func (b *Broker) Stored() uint64 { return b.stored }
 
 func (b *Broker) execute(e *Entry, c *Command, r *Result) {
@@ -187,8 +189,9 @@ func (b *Broker) message(e *Entry, c *Command, r *Result) {
 	}
 }
 
-// publish checks the sequence number and the id of a batch, and assigns its offset. It does not
-// compare the content of duplicates; see Result.Content.
+// publish checks the sequence number and the id of a batch, and assigns an offset to the batch. It
+// does not check that a duplicate has the same content as the original; that is done later, with
+// Result.Content.
 func (b *Broker) publish(e *Entry, c *Command, p *Publish, t topicState, r *Result) {
 	now := b.elapsed
 	key := producerKey{p.Producer, stream(p.UID, p.Partition)}
@@ -274,9 +277,10 @@ func (b *Broker) store(e *Entry, c *Command, p *Publish, r *Result) {
 	b.hot.add(e, c, part, r)
 }
 
-// begin drops a partition's messages and makes it continue at offset. A restore uses it to skip
-// messages that expired during the backup. begin returns NotNext and the next offset if the
-// partition is already past offset, or if it has messages that did not come from a backup.
+// begin drops a partition's messages and makes it continue at offset. This is needed to restore a
+// backup that has a gap, because messages expired while the backup was being made. begin refuses if
+// the partition is already past offset, or if it has messages that did not come from a backup. It
+// then returns NotNext and the partition's next offset.
 func (b *Broker) begin(s Stream, offset uint64) (code Code, next uint64) {
 	p := b.partition(s)
 	if offset > p.Next && offset <= maxRestoredOffset && (p.Next == 0 || p.restored != 0) {
@@ -290,9 +294,10 @@ func (b *Broker) begin(s Stream, offset uint64) (code Code, next uint64) {
 	return OK, 0
 }
 
-// accept prepares a partition for a restored message. It returns false if the partition already has
-// a message at this offset, or if the message is out of order. now is the command's timestamp. The
-// message must be older than that, so that later messages get higher timestamps.
+// accept prepares a partition for a message that is restored from a backup. It returns false if the
+// partition already has a message at m.Offset, or if the message is out of order. now is the
+// command's timestamp. The restored message must be older than now, so that later messages get
+// higher timestamps.
 func (b *Broker) accept(e *Entry, s Stream, m *wire.Restored, now uint64, r *Result) bool {
 	start, next := b.Offsets(s)
 	empty, restored := next == 0, uint64(0)
@@ -408,14 +413,14 @@ func (b *Broker) gone(uid uint64) bool {
 	return !ok
 }
 
-// Generation returns the generation of the topic's settings in this shard; false if the shard
-// does not have the topic.
+// Generation returns the generation of the topic's settings in this shard. The second result is
+// false if the shard does not have the topic.
 func (b *Broker) Generation(uid uint64) (uint64, bool) {
 	t, ok := b.topics[uid]
 	return t.generation, ok
 }
 
-// DedupIDs returns the maximum and the current number of remembered ids.
+// DedupIDs returns how many message ids the shard may remember, and how many it remembers now.
 func (b *Broker) DedupIDs() (limit, remembered uint64) { return b.dedupIDs, b.ids.count }
 
 // Offsets returns the first and the next offset of a stream. Both are 0 if the stream never had
@@ -425,9 +430,9 @@ func (b *Broker) Offsets(s Stream) (first, next uint64) {
 	return e.First, e.Next
 }
 
-// EarliestStamp returns the stamp at which to start searching the partition for records with a
-// client timestamp of ms or later. Batches that the leader stamped earlier contain no such record.
-// ms is in milliseconds, and the result is in microseconds.
+// EarliestStamp helps to search a partition for records whose client timestamp is ms or later. It
+// returns the leader's timestamp at which the search should start: batches that the leader stamped
+// earlier contain no such record. ms is in milliseconds, and the result is in microseconds.
 func (b *Broker) EarliestStamp(s Stream, ms uint64) uint64 {
 	if p := b.partitions[s]; p != nil {
 		ms -= min(ms, p.aheadMS)

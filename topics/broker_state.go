@@ -9,7 +9,8 @@ import (
 )
 
 // Checkpoint copies what has changed since the last checkpoint. Each change is returned only once,
-// so the caller must make the records durable before it takes the next checkpoint, or else exit.
+// so the caller must make this checkpoint durable before it takes the next one. If it cannot, it
+// must exit.
 func (b *Broker) Checkpoint() *Checkpoint {
 	c := b.checkpoint(b)
 	c.ids = b.ids.border
@@ -123,7 +124,7 @@ func (t *idTable) checkpoint(c *Checkpoint) {
 	})
 }
 
-// itemRecord is the state record that stores the position of a batch in the log.
+// itemRecord is the record in a checkpoint that says where in the log a batch is stored.
 type itemRecord struct {
 	segment uint64
 	Stream
@@ -162,9 +163,10 @@ func (h *hotIndex) checkpoint(c *Checkpoint) {
 	}
 }
 
-// Restore loads checkpointed state into a new Broker. next must return the records in key order,
-// only the newest one for each key, and then io.EOF. Restore does not retain key or value. After an
-// error the Broker must not be used.
+// Restore loads checkpointed state into a new Broker. Each call of next must return one record, in
+// key order, and io.EOF after the last one. If several checkpoints have a record with the same key,
+// next must return only the newest. Restore does not retain key or value. After an error the Broker
+// must not be used.
 func (b *Broker) Restore(next func() (key, value []byte, err error)) error {
 	err := b.restore(next, b)
 	b.producers.restoreOrder()

@@ -8,8 +8,9 @@ import (
 	"time"
 )
 
-// Sends random publishes with ids and sequence numbers through Leader and Broker, and compares the
-// results with a simple model that searches all earlier messages.
+// The test sends random publishes with ids and sequence numbers through Leader and Broker. It
+// compares the results with those of a simple model, which finds duplicates by searching all
+// earlier messages.
 func TestBrokerMatchesModel(t *testing.T) {
 	for seed := range uint64(20) {
 		t.Run(fmt.Sprint("seed=", seed), func(t *testing.T) { twin(t, seed) })
@@ -108,7 +109,8 @@ func twin(t *testing.T, seed uint64) {
 	rehearse(t, g)
 }
 
-// rehearse applies the log to a new broker, and compares the chain hashes.
+// rehearse applies the log of g to a new broker, and checks that this broker ends with the same
+// chain hash as g.broker.
 func rehearse(t *testing.T, g *group) {
 	t.Helper()
 	b := NewBroker()
@@ -122,9 +124,10 @@ func rehearse(t *testing.T, g *group) {
 	}
 }
 
-// A producer repeats a sequence number that is older than its last 1,000. The result is a duplicate
-// without an offset. If the producer has no epoch, the message is refused instead, because another
-// program may have used the same name.
+// A shard remembers the offsets of a producer's last 1,000 sequence numbers. If the producer
+// repeats an older number, the result is a duplicate without an offset. But if the producer has no
+// epoch, the message is refused instead: it may be a new message from another program that uses the
+// same producer name.
 func TestOldNumbersHaveNoOffset(t *testing.T) {
 	for _, epoch := range []bool{true, false} {
 		t.Run(fmt.Sprint("epoch=", epoch), func(t *testing.T) { oldNumbers(t, epoch) })
@@ -145,8 +148,8 @@ func oldNumbers(t *testing.T, epoch bool) {
 		p.Seq = seq
 		offset[seq] = g.publish(p).Offset
 		if seq%2 == 0 {
-			// Interleave messages without a producer. The producer's offsets are then not
-			// consecutive, so the broker needs many entries of type run to remember them.
+			// Interleave messages without a producer. The producer's offsets then have gaps. The
+			// broker stores one "run" for each range of consecutive offsets, so it needs many runs.
 			g.publish(other)
 		}
 	}
@@ -266,8 +269,9 @@ func TestIDsAreRememberedWhileThereIsRoom(t *testing.T) {
 	expect("the fourth is known", long, "d", true)
 }
 
-// An idle leader writes a Clock every hour while the shard has ids or producers that can expire,
-// because one entry can record little more than an hour of elapsed time.
+// Ids and producers expire by the shard's elapsed time, and one entry can advance that time by
+// little more than an hour. So an idle leader writes a Clock command every hour, as long as the
+// shard has ids or producers that can expire.
 func TestIdleShardWritesClocks(t *testing.T) {
 	g := newGroup(t)
 	a := stream(g.topic("a", func(s *Spec) { s.DedupWindowUS = 5400e6 }), 0)
@@ -289,8 +293,9 @@ func TestIdleShardWritesClocks(t *testing.T) {
 	}
 }
 
-// Ids are remembered for their window, and producers for seven days. Both are measured in elapsed
-// time, so a wrong clock on a leader or on the whole cluster neither shortens nor extends them.
+// Ids are remembered for their dedup window, and producers for seven days. Both periods are
+// measured in the shard's elapsed time. They must not get shorter or longer if the clock of a
+// leader, or of the whole cluster, is wrong.
 func TestWrongClocksDoNotShortenWindows(t *testing.T) {
 	const minute, window = 60_000_000, 120_000_000
 	for _, wrong := range []int64{5 * 60 * minute, 8 * 24 * 60 * minute, -5 * 60 * minute} {
@@ -347,7 +352,8 @@ func TestWrongClocksDoNotShortenWindows(t *testing.T) {
 }
 
 // Elapsed time excludes the time between two terms and the time during which the host was
-// suspended. All other time counts, so several short terms add up to one dedup window.
+// suspended. All other time counts, so a dedup window still ends even if each term is shorter than
+// the window.
 func TestTimeBetweenTermsIsNotCounted(t *testing.T) {
 	g := newGroup(t)
 	epoch := uint32(0)

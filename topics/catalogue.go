@@ -16,18 +16,18 @@ type Catalogue struct {
 	machine
 	info    ClusterInfo
 	formed  bool
-	nodes   []Node // in the order of Form, with their current uids and raft ids
+	nodes   []Node // in the order of the Form command, but with current uids and raft ids
 	nextUID uint64
-	byName  map[string]*topicRecord // without deleted topics
+	byName  map[string]*topicRecord // unlike byUID, this has no deleted topics
 	byUID   map[uint64]*topicRecord
 	sorted  *btree.BTreeG[*topicRecord] // the records of byName, sorted by name
 	largest uint32                      // see LargestMessage
 	// pending lists, in log order, the changes that shards still have to apply. It may also contain
-	// confirmed changes, because confirm removes those only from time to time. settled is the
-	// number of confirmations since the last such cleanup.
+	// changes that are already confirmed, because the method confirm cleans up the list only from
+	// time to time. settled is the number of confirmations since the last cleanup.
 	pending []place
 	settled int
-	grown   []uint64       // uids of topics that got more partitions; see the type earlier
+	grown   []uint64       // uids of topics that got more partitions; see the type "earlier"
 	changed []*topicRecord // the records created or changed since the last checkpoint
 }
 
@@ -37,11 +37,11 @@ type topicRecord struct {
 	uid, generation uint64
 	created         uint64
 	name            string
-	*settings       // shared by most topics, and never modified
-	// pending is the index of the last change that the topic's shards have not confirmed, 0 if
-	// there is none.
+	*settings       // never modified, because many topics may share one value
+	// pending is the index of the catalogue entry with the topic's latest change, until the topic's
+	// shards have confirmed that change. Otherwise it is 0.
 	pending    uint64
-	deleted    bool   // the record is kept until the shards confirm the deletion
+	deleted    bool   // a deleted topic keeps its record until the shards confirm the deletion
 	partitions uint32 // number of partitions in use; see Topic.Partitions
 	earlier    []earlier
 	window     uint64 // the longest dedupWindow that the topic has had
@@ -284,10 +284,12 @@ func (c *Catalogue) topic(rec *topicRecord) Topic {
 // Version returns the applied index.
 func (c *Catalogue) Version() uint64 { return c.applied }
 
-// Cluster returns the cluster, false if it is not formed yet.
+// Cluster returns the id of the cluster and its number of shards. The second result is false if the
+// cluster is not formed yet.
 func (c *Catalogue) Cluster() (ClusterInfo, bool) { return c.info, c.formed }
 
-// Nodes returns the nodes in the order of Form, with their current uids and raft ids.
+// Nodes returns the nodes in the order in which the Form command listed them, with their current
+// uids and raft ids.
 func (c *Catalogue) Nodes() []Node { return c.nodes }
 
 // Len returns the number of topics.
@@ -315,8 +317,8 @@ func (c *Catalogue) Lookup(name string) (Topic, bool) {
 	return Topic{}, false
 }
 
-// Topics returns up to limit topics whose names are greater than after, in the order of their
-// names.
+// Topics returns one page of the list of topics, which is sorted by name. The page starts with the
+// first name that is greater than "after", and has at most "limit" topics.
 func (c *Catalogue) Topics(after string, limit int) []Topic {
 	ts := make([]Topic, 0, min(limit, len(c.byName)))
 	c.sorted.AscendGreaterOrEqual(&topicRecord{name: after}, func(rec *topicRecord) bool {

@@ -66,8 +66,8 @@ func with(s Spec, change func(*Spec)) Spec {
 	return s
 }
 
-// Only the first Form has an effect. A node that was not running when the cluster was formed
-// records its uid later, and only once.
+// Only the first Form command has an effect. A node that was not running when the cluster was
+// formed records its uid later, and only once.
 func TestOnlyTheFirstFormIsValid(t *testing.T) {
 	c := NewCatalogue()
 	g := &group{t: t, cat: c}

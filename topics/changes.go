@@ -12,27 +12,30 @@ type Change struct {
 	Index  uint64
 	UID    uint64
 	Shards []uint32
-	// Request is the Drop or Configure for each of the shards. Applying it more than once, or
-	// after a later change, has no effect.
+	// Request is the Drop or Configure request that must be sent to each shard in Shards. Applying
+	// it more than once, or after a later change, has no effect.
 	Request Request
 }
 
-// earlier records the number of partitions that a topic had before more were added. An id's
-// partition depends on that number, so it is needed to find ids that were stored back then.
+// earlier records the number of partitions that a topic had before more were added. The partition
+// of a message id depends on the number of partitions, so the old number is needed to find the ids
+// that were stored before the change.
 type earlier struct {
 	partitions uint32
-	until      uint64 // the elapsed time at which the dedup windows of those ids have all ended
+	// until is the elapsed time at which the old number is no longer needed, because the dedup
+	// windows of all ids from before the change have ended.
+	until uint64
 }
 
 // MaxEarlier limits how often partitions can be added to a topic within its dedupWindow.
 const MaxEarlier = 16
 
-// place identifies a pending change.
+// place identifies a pending change by the index of its catalogue entry and the uid of its topic.
 type place struct{ index, uid uint64 }
 
-// Pending returns, in log order, the pending changes made by catalogue entries after index. The
-// parameter most limits how many are returned. The changes of one entry are always returned
-// together, even if that exceeds the limit.
+// Pending returns, in log order, the pending changes that were made by catalogue entries above the
+// given index. The parameter "most" limits how many are returned. The changes of one entry are
+// always returned together, even if that exceeds the limit.
 func (c *Catalogue) Pending(index uint64, most int) (changes []Change) {
 	i, _ := slices.BinarySearchFunc(c.pending, index+1, func(p place, at uint64) int { return cmp.Compare(p.index, at) })
 	for ; i < len(c.pending); i++ {
@@ -76,7 +79,8 @@ func (c *Catalogue) waits(p place) *topicRecord {
 	return nil
 }
 
-// shards returns the shards of the partitions in use.
+// shards returns the shards that store the topic's partitions. It leaves out partitions that are
+// being added and are not in use yet.
 func (c *Catalogue) shards(rec *topicRecord) []uint32 {
 	shards := make([]uint32, min(rec.partitions, c.info.Shards))
 	for p := range shards {
@@ -130,9 +134,8 @@ func (c *Catalogue) remembered(rec *topicRecord) (partitions []uint32) {
 	return partitions
 }
 
-// nextExpiry looks at the former partition counts (see the type earlier) that are still remembered
-// for any topic. It returns the elapsed time at which the first of them expires, or false if there
-// are none.
+// nextExpiry returns the next elapsed time at which any topic's former partition count expires (see
+// the type "earlier"). ok is false if no topic has such a count.
 func (c *Catalogue) nextExpiry() (us uint64, ok bool) {
 	c.grown = slices.DeleteFunc(c.grown, func(uid uint64) bool {
 		rec := c.byUID[uid]

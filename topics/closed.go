@@ -6,13 +6,15 @@ import (
 )
 
 // ClosedTimestamp is a leader's promise to assign no further timestamp at or below TS in this term.
-// After is the last timestamp that the leader had assigned; a replica may rely on the promise once
-// it has applied all entries up to After. The promise does not bind leaders of other terms.
+// The field After is the last timestamp that the leader had assigned when it made the promise. A
+// replica may rely on the promise once it has applied all entries up to that timestamp. The promise
+// does not bind leaders of other terms.
 type ClosedTimestamp struct{ Term, After, TS uint64 }
 
 // Check returns an error if c is too far ahead of both now (the reference time) and last (the
-// group's last known timestamp). A new leader assigns timestamps above the closed timestamps that
-// it has received, so a bogus value would permanently move them into the future.
+// group's last known timestamp). The check is needed because a new leader assigns only timestamps
+// above the closed timestamps that it has received. One bogus value would therefore move all later
+// timestamps of the group into the future.
 func (c ClosedTimestamp) Check(now int64, last uint64) error {
 	if limit := max(uint64(max(now, 0)), last) + clocksApartUS; c.TS > limit {
 		return malformed("a closed timestamp of %d, more than a day ahead of %d", c.TS, limit-clocksApartUS)
@@ -48,9 +50,10 @@ func (l *Leader) CloseTimestamp() (c ClosedTimestamp, ok bool) {
 	return c, true
 }
 
-// Above makes this node assign only timestamps above ts for the rest of its term as leader. A new
-// leader uses it to stay above the closed timestamps that it has received from earlier leaders.
-// Correctness does not depend on this, because a closed timestamp binds only its own term.
+// Above makes this node assign only timestamps greater than ts for the rest of its term as leader.
+// A new leader calls it with the closed timestamps that it has received from earlier leaders.
+// Correctness does not depend on this, because a closed timestamp is valid only for the term in
+// which it was issued.
 func (l *Leader) Above(ts uint64) {
 	if l.term != 0 {
 		l.stamper.Observe(timesvc.Stamp{TS: int64(ts)})

@@ -46,7 +46,7 @@ func TestClosedTimestampsAreNotAssigned(t *testing.T) {
 	}
 	g.apply(inFlight)
 
-	// The clock goes back.
+	// When the clock goes back, a timestamp that was closed stays closed.
 	g.now = 9_000_000
 	p = closeTimestamp()
 	g.now = 2_000_000
@@ -56,7 +56,7 @@ func TestClosedTimestampsAreNotAssigned(t *testing.T) {
 	g.topic("b", nil)
 	before := g.broker.LastStamp().TS
 	g.catalogue(NewDelete(Delete{Name: "b"}))
-	g.settle() // a Drop, which repeats the last timestamp
+	g.settle() // writes a Drop command, which repeats the last timestamp
 	if now := g.broker.LastStamp().TS; now != before {
 		t.Fatalf("the log's last timestamp changed from %d to %d", before, now)
 	}

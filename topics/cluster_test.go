@@ -18,7 +18,7 @@ type cluster struct {
 	now   int64
 
 	catalogue []Entry
-	log       []Entry // the shard's log; entries up to commit never change
+	log       []Entry // the shard's log; the entries up to c.commit never change
 	formed    []int64 // when each entry of log was created
 	commit    int
 	leader    int // the leader of the newest term, as an index into nodes
@@ -42,10 +42,10 @@ type clusterNode struct {
 	leader    *Leader
 	forwarder *Forwarder
 	term      uint64            // the term in which the node believes it leads, or 0
-	tickets   map[uint64]uint64 // tickets of submitted requests, by token
+	tickets   map[uint64]uint64 // by token: the ticket that Forwarder.Submit returned for the request
 }
 
-// flight is a message in the network.
+// flight is a message that was sent over the simulated network and has not been delivered yet.
 type flight struct {
 	from, to int
 	body     []byte
@@ -67,7 +67,8 @@ func newCluster(t *testing.T, seed uint64) *cluster {
 	return c
 }
 
-// start starts or restarts a node, and applies the cluster's log.
+// start starts or restarts a node. The node begins with an empty state, and applies the cluster's
+// logs from the beginning in later steps.
 func (n *clusterNode) start() {
 	var err error
 	n.counter++
@@ -97,7 +98,8 @@ func (c *cluster) command(r Request) {
 	c.catalogue = append(c.catalogue, Entry{Index: i, Term: 1, Data: data})
 }
 
-// elect begins a new term. The new leader has all committed entries, and some of the others.
+// elect begins a new term. The new leader has all committed entries, and a random number of the
+// uncommitted ones.
 func (c *cluster) elect() {
 	c.stats.elections++
 	keep := c.commit + c.rng.IntN(len(c.log)-c.commit+1)
@@ -323,9 +325,10 @@ func (n *clusterNode) apply() {
 	}
 }
 
-// Every request that was sent is applied exactly once, in the order in which its node sent it, and
-// the node receives the result that is in the log. This holds despite lost, repeated and reordered
-// messages, elections that truncate the log, and restarts.
+// Every request that was sent is applied exactly once, and the requests of a node are applied in
+// the order in which the node sent them. The node receives the same result that a replay of the log
+// gives. This holds despite lost, repeated and reordered messages, elections that truncate the log,
+// and restarts.
 func TestOnceInOrder(t *testing.T) {
 	var refused, cut, resent, restarts int
 	for seed := range uint64(40) {
@@ -435,7 +438,8 @@ func (c *cluster) check() {
 	}
 }
 
-// findToken returns the token in the value of a batch's only record.
+// findToken returns the token of a batch. submit has written the token as 40 digits into the value
+// of the batch's only record.
 func findToken(b []byte) (token uint64) {
 	run := 0
 	for _, ch := range b {

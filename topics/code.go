@@ -10,21 +10,24 @@ type Code uint8
 const (
 	// OK: the command took effect, or a duplicate was recognised.
 	OK Code = 0
-	// NoTopic: the topic was deleted. Its name must be resolved again.
+	// NoTopic: the topic was deleted. The sender must look up the topic's name again, because the
+	// name may now belong to a new topic.
 	NoTopic Code = 1
 	// OutOfRange: the topic has no such partition.
 	OutOfRange Code = 2
-	// Gap: the producer's sequence number is not the next one. Result.Expected is the next one.
+	// Gap: the producer did not send the sequence number that comes next. Result.Expected has that
+	// number.
 	Gap Code = 3
 	// Busy: the shard already remembers the maximum number of message ids, and cannot forget any
-	// because their dedupWindow has not ended. From the catalogue, it means that the topic's number
-	// of partitions was already increased MaxEarlier times within its dedupWindow.
+	// because their dedupWindow has not ended. If the catalogue returns Busy, it means that
+	// partitions were already added to the topic MaxEarlier times within the topic's dedupWindow.
 	Busy Code = 4
-	// BadTopic: the name is not valid.
+	// BadTopic: the topic's name is not valid.
 	BadTopic Code = 5
 	// Shrink: the number of partitions cannot be reduced.
 	Shrink Code = 6
-	// Conflict: the command contradicts the state.
+	// Conflict: the command contradicts the group's current state. For example, it names an unknown
+	// node, or carries outdated settings of a topic.
 	Conflict Code = 7
 	// Malformed: the command or its record batch cannot be decoded.
 	Malformed Code = 8
@@ -32,16 +35,17 @@ const (
 	NotFormed Code = 9
 	// Disorder: the command's timestamp is not above the last one in the log.
 	Disorder Code = 10
-	// Repartitioned: the topic has a different number of partitions now. Its name must be
-	// resolved again.
+	// Repartitioned: the topic has a different number of partitions now. The sender must look up
+	// the topic again and choose the partition anew.
 	Repartitioned Code = 11
-	// Fenced: a later epoch of the producer has begun, because another program publishes
-	// with its name.
+	// Fenced: a later epoch of the producer has begun, because another program publishes under the
+	// same producer name.
 	Fenced Code = 12
 	// NoProducer: the producer is unknown in the partition, or was forgotten.
 	NoProducer Code = 13
-	// NotNext: a restored message does not follow the last one of its partition, or the
-	// partition has messages that were not restored. Result.Expected is the next offset.
+	// NotNext: a message from a backup does not follow the last message of its partition, or the
+	// partition has messages that did not come from a backup. Result.Expected is the partition's
+	// next offset.
 	NotNext Code = 14
 	// NoSpace: fewer than a majority of the shard's replicas have disk space.
 	NoSpace Code = 15
@@ -49,8 +53,8 @@ const (
 	// to compare it with the new one. This code is only sent to the requesting node, and is not part
 	// of the replicated state.
 	Unreadable Code = 16
-	// NotCoordinator: the node that requested the change of a consumer group no longer leads the
-	// group's shard.
+	// NotCoordinator: a node requested a change to a consumer group, but that node no longer leads
+	// the shard that stores the consumer group.
 	NotCoordinator Code = 17
 	// NoGroup: the consumer group does not exist.
 	NoGroup Code = 18
@@ -60,7 +64,8 @@ const (
 	GroupsFull Code = 20
 )
 
-// Word returns the error word of the text protocol, "" for OK.
+// Word returns the name of the error in the text protocol, such as "NO_TOPIC". It returns "" for
+// OK.
 func (c Code) Word() string {
 	switch c {
 	case OK:

@@ -6,10 +6,12 @@ import (
 	"slices"
 )
 
-// coder encodes or decodes fields. Each format is written down once, as a method that
-// passes its fields to a coder. Numbers are little endian, except in keys.
+// coder encodes or decodes fields. In this file, "to code" means to do either, depending on the
+// field decoding. Each format is defined by one method that passes the fields to a coder; the same
+// method serves for encoding and decoding. Numbers are little endian, except in the keys of a
+// checkpoint's records.
 type coder struct {
-	b        []byte // encoding: the result; decoding: the rest of the input
+	b        []byte // the output so far when encoding, or the unread input when decoding
 	decoding bool
 	err      error // set if decoding has failed; later fields are not read
 }
@@ -116,7 +118,8 @@ func (x *coder) u64(vs ...*uint64) {
 	}
 }
 
-// key32 and key64 code the numbers in keys. They use big endian, so that keys sort numerically.
+// key32 and key64 code the numbers in the keys of a checkpoint's records. They use big endian, so
+// that keys sort numerically.
 func (x *coder) key32(v *uint32) {
 	if !x.decoding {
 		x.b = binary.BigEndian.AppendUint32(x.b, *v)
@@ -148,8 +151,8 @@ func (x *coder) str(s *string, limit int) {
 	*s = string(x.take(int(n)))
 }
 
-// blob codes bytes with a 32-bit length prefix. Decoding copies them, and fails if there are more
-// than limit.
+// blob codes a byte slice with a 32-bit length prefix. Decoding makes a copy of the bytes, and
+// fails if the slice is longer than limit.
 func (x *coder) blob(p *[]byte, limit int) {
 	n := uint32(len(*p))
 	x.u32(&n)
@@ -163,8 +166,8 @@ func (x *coder) blob(p *[]byte, limit int) {
 	}
 }
 
-// optional reports whether an optional field at the end of a value has to be coded. It is encoded
-// if present is set, and decoded if there is input left.
+// optional reports whether an optional field at the end of a value has to be coded. When encoding,
+// it returns the argument "present". When decoding, it returns true if there is input left.
 func (x *coder) optional(present bool) bool {
 	if x.decoding {
 		return len(x.b) > 0

@@ -43,15 +43,15 @@ const (
 func (k Kind) repeatsStamp() bool { return k > KindPublish && k < KindForm }
 
 // entryVersion is the version of the entry format. oldestEntryVersion is the oldest version that
-// can still be read. It has the same layout, but fewer kinds of commands. Entries with other
-// versions are refused.
+// can still be read; that version has the same layout, but fewer kinds of commands. Entries with a
+// version outside this range are refused.
 const (
 	entryVersion       = 9
 	oldestEntryVersion = 7
 )
 
-// beforeVersion9 reports whether an entry, which must not be empty, has a format older than version
-// 9. That version introduced stretches and the batches of Kafka clients. An older entry must still
+// beforeVersion9 reports whether an entry has a format older than version 9. The entry must not be
+// empty. Version 9 introduced stretches and the batches of Kafka clients. An older entry must still
 // be applied by the old rules, because other replicas may have applied it with an older version of
 // Wiber.
 func beforeVersion9(e *Entry) bool { return e.Data[0] < 9 }
@@ -91,7 +91,7 @@ type Stamp = wire.Stamp
 // Command is a decoded command of an entry. Body aliases the entry's data.
 type Command struct {
 	Kind     Kind
-	Session  ForwardingSession // zero for a leader's own commands
+	Session  ForwardingSession // zero if the leader wrote the command without a request
 	Sequence uint64
 	Stamp    Stamp
 	Body     []byte
@@ -118,18 +118,21 @@ type Publish struct {
 	// Partitions is the partition count that was used to compute Partition from the message's key or
 	// id. It is 0 if the partition was chosen in another way.
 	Partitions uint32
-	// ID is HashID of the message's id.
+	// HasID is set if the message has an id. ID is then the hash of that id (see HashID).
 	HasID bool
 	ID    Hash
-	// Producer is HashProducer of the producer's name. Seq is the sequence number of the first
-	// record; sequence numbers start at 1.
+	// HasProducer is set if the message comes from a producer. Producer is then the hash of the
+	// producer's name (see HashProducer). Seq is the sequence number of the first record; sequence
+	// numbers start at 1.
 	HasProducer bool
 	Producer    Hash
 	Epoch       uint64 // 0 if the producer has not requested an epoch
 	Seq         uint64
-	// Restored is the offset and the stamp that a message from a backup had, nil for a new one.
+	// Restored is nil for a new message. For a message from a backup, it has the original offset
+	// and stamp.
 	Restored *wire.Restored
-	// ClientTime is set if a client chose the timestamps inside the batch, rather than a node.
+	// ClientTime is set if the timestamps inside the batch were chosen by a client and not by a
+	// node.
 	ClientTime bool
 	// Follows is set if the batch has a Kafka producer id, and an earlier batch of that producer
 	// has not been acknowledged yet. If the partition does not know the producer, such a batch is
@@ -152,23 +155,24 @@ const (
 	publishFlagsAt = 12 // position of the flags in the body of a publish
 )
 
-// NewPublish returns the request that publishes p. lamport is the client's Lamport time, 0 for
-// none. catalogue is the catalogue index at which the topic was resolved.
+// NewPublish returns the request that publishes p. lamport is the client's Lamport time, or 0 if
+// the client sent none. catalogue is the applied index that this node's catalogue had when the node
+// looked up the topic.
 func NewPublish(p Publish, lamport, catalogue uint64) Request {
 	x := coder{b: make([]byte, 0, publishOverhead(p.flags())+len(p.Batch))}
 	p.fields(&x)
 	return Request{Kind: KindPublish, Lamport: lamport, Catalogue: catalogue, Body: x.b}
 }
 
-// NewProducer returns the request that begins a new epoch of a producer in a partition. The
-// result has the epoch and the producer's next number.
+// NewProducer returns the request that begins a new epoch of a producer in a partition. In the
+// result, Offset is the new epoch and Expected is the producer's next sequence number.
 func NewProducer(s Stream, producer Hash, catalogue uint64) Request {
 	p := Publish{UID: s.UID, Partition: s.Partition, HasProducer: true, Producer: producer}
 	return Request{Kind: KindProducer, Catalogue: catalogue, Body: encode(&p)}
 }
 
-// NewLookup returns the request that looks up a message's id in a partition. The result is a
-// duplicate if the id is known.
+// NewLookup returns the request that looks up a message's id in a partition. If the id is known,
+// the result has Duplicate set.
 func NewLookup(p Publish, catalogue uint64) Request {
 	return Request{Kind: KindLookup, Catalogue: catalogue, Body: encode(&p)}
 }
@@ -284,8 +288,9 @@ type Stored struct {
 	Publish
 }
 
-// DecodeStored decodes the command at the position of a StoredBatch, and checks its
-// checksums. Batch aliases b.
+// DecodeStored decodes a publish command and verifies its checksums. b must be exactly that
+// command, as read from the log at the position of a StoredBatch. The Batch of the result aliases
+// b.
 func DecodeStored(b []byte) (Stored, error) {
 	stored, rest, err := nextStored(b)
 	if err == nil && len(rest) != 0 {
@@ -319,8 +324,9 @@ func nextStored(b []byte) (stored Stored, rest []byte, err error) {
 
 var castagnoli = crc32.MakeTable(crc32.Castagnoli)
 
-// commandSum returns the checksum of an encoded command. For a publish it covers only the
-// header of the record batch, which has its own checksum of the records.
+// commandSum returns the checksum of an encoded command. For a publish, the checksum ends with the
+// header of the record batch. It leaves out the records, because that header has its own checksum
+// for them.
 func commandSum(b []byte) uint32 {
 	if body := b[HeaderBytes:]; Kind(b[8]) == KindPublish && len(body) > publishFlagsAt {
 		b = b[:min(len(b), HeaderBytes+publishOverhead(body[publishFlagsAt])+batch.HeaderBytes)]

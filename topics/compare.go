@@ -20,7 +20,7 @@ type DivergedError struct {
 	Group string // name of the group
 	Index uint64 // index at which the copies were compared; they may have diverged earlier
 	Node  string
-	Peers []string // those nodes of the majority that this node knows of
+	Peers []string // the nodes that are known to belong to that majority
 }
 
 // Error implements error.
@@ -40,8 +40,8 @@ type Comparison struct {
 	kept   map[uint64][]ChainReport // the recent reports of each replica by raft id, oldest first
 }
 
-// NewComparison returns a Comparison that compares replica self with the voters. self may be a
-// learner.
+// NewComparison returns a Comparison that compares this node's replica with the voters. self is the
+// raft id of this node's replica, which may be a learner.
 func NewComparison(self uint64, voters []uint64) *Comparison {
 	return &Comparison{self: self, voters: voters, kept: map[uint64][]ChainReport{}}
 }
@@ -78,8 +78,8 @@ func (c *Comparison) at(id, index uint64) (Chain, bool) {
 	return Chain{}, false
 }
 
-// Contradicts reports whether this replica has a different chain hash than r at the same index. own
-// is this replica's report.
+// Contradicts reports whether this replica has a different chain hash than r at the same index. The
+// result "own" is this replica's report for that index.
 func (c *Comparison) Contradicts(r ChainReport) (own ChainReport, ok bool) {
 	chain, known := c.at(c.self, r.Index)
 	return ChainReport{RaftID: c.self, Index: r.Index, Chain: chain}, known && chain != r.Chain
@@ -125,8 +125,9 @@ func (c *Comparison) Verdict() Verdict {
 	return v
 }
 
-// sides returns the voters that agree with own, and the largest set of voters that agree on a
-// different chain hash.
+// sides groups the voters by the chain hash that they reported at own.Index. It returns the voters
+// that have the same hash as this replica, and the largest set of voters that agree on another
+// hash.
 func (c *Comparison) sides(own ChainReport) (same, others []uint64) {
 	sides := map[Chain][]uint64{}
 	for _, id := range c.voters {

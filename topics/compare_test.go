@@ -30,8 +30,9 @@ func TestTheChainCoversTheMessages(t *testing.T) {
 	}
 }
 
-// The first entry of a term begins with a Clock. Any other command is followed by a Clock within a
-// minute. An idle shard writes no further Clocks.
+// A Clock command carries the leader's chain hash, so that the replicas can compare their state.
+// The leader writes one at the start of its first entry in a term, and within a minute after any
+// other command. While the shard is idle, it writes no further Clock commands.
 func TestReplicasCompareTheirState(t *testing.T) {
 	g := newGroup(t)
 	g.leader.o.ID = 7
@@ -93,7 +94,8 @@ func TestReplicasCompareTheirState(t *testing.T) {
 	}
 }
 
-// A Clock is invalid if it refers to its own entry or a later one.
+// A Clock command is ignored if it contains the index of its own entry or of a later one. The
+// leader cannot have known anything about those entries when it wrote the command.
 func TestInvalidClockIsIgnored(t *testing.T) {
 	for _, c := range []clock{{Leader: 1, Index: 1}, {Leader: 1, Replicas: []Replica{{1, 1}}}, {Leader: 1, Replicas: []Replica{{1, 1 << 60}}}} {
 		b := NewBroker()
@@ -145,8 +147,9 @@ func TestVerdict(t *testing.T) {
 	}
 }
 
-// Replica 3 is replaced by replica 13, which starts as a learner. The data of 13 is compared from
-// the start, and the reports of 3 no longer count.
+// Replica 3 is replaced by replica 13, which starts as a learner. Even as a learner, replica 13
+// compares its data with that of the voters. Once it has become a voter, its reports count and
+// those of replica 3 no longer do.
 func TestComparisonAfterAReplacement(t *testing.T) {
 	a, b := Chain{1}, Chain{2}
 	old, learner := NewComparison(1, []uint64{1, 2, 3}), NewComparison(13, []uint64{1, 2, 3})

@@ -7,7 +7,7 @@
 // that have exceeded their topic's retention.
 //
 // All of these except Reader and Expiry are deterministic and have no goroutine, clock, lock or
-// logger. The caller protects the objects of a group with one lock.
+// logger. For each raft group, the caller uses one lock to protect all of these objects.
 //
 // A publish passes through NewPublish, Forwarder.Submit, Leader.Receive, Leader.NextEntry,
 // Broker.Apply on every replica, and Forwarder.Results.
@@ -19,7 +19,7 @@
 //	Dense:           the offsets of a partition have no gaps.
 //	Rising:          the timestamps of a log's publishes increase.
 //
-// Not here: raft (raftnode), sockets (topics/server), files (topics/store), and the format of
-// record batches (topics/batch). The format of an entry is docs/format/entry.md. Start
-// reading at Broker.Apply.
+// Other packages handle raft (raftnode), sockets (topics/server), files (topics/store), and the
+// format of record batches (topics/batch). The format of an entry is described in
+// docs/format/entry.md. Start reading at Broker.Apply.
 package topics

@@ -21,14 +21,15 @@ type Expiry struct {
 	defaults Retention
 	term     uint64   // the Leader's term at the last Run
 	changed  []Stream // partitions to check in the next Run
-	// due is the monotonic time at which each partition must be checked again. queue orders these
-	// times. It may also contain stale entries, which no longer match due.
+	// due is the monotonic time at which each partition must be checked again. queue has the same
+	// times in order. It may also contain stale entries, whose time is no longer the one in the
+	// map.
 	due   map[Stream]time.Duration
 	queue expiryQueue
 }
 
-// NewExpiry returns the Expiry of a shard. defaults applies to topics that set no limits of their
-// own.
+// NewExpiry returns the Expiry of a shard. The retention in "defaults" applies to topics that set
+// no limits of their own.
 func NewExpiry(r *Reader, l *Leader, defaults Retention) *Expiry {
 	return &Expiry{reader: r, leader: l, defaults: defaults, due: map[Stream]time.Duration{}}
 }
@@ -37,17 +38,17 @@ const (
 	// lookAgain is the delay before a partition with expired messages is checked again. The retry is
 	// needed because this node may not be the leader, or the Trim command may be lost.
 	lookAgain = time.Minute
-	// A partition may exceed its size limit and its message limit by limit/retentionSlack, so that
-	// messages are removed in larger steps.
+	// retentionSlack lets a partition exceed its limits on bytes and on messages by one sixteenth.
+	// Messages are then removed in a few large steps rather than after every publish.
 	retentionSlack = 16
 )
 
 // Changed schedules a partition for the next Run. Call it when the topic's settings have changed.
 func (x *Expiry) Changed(s Stream) { x.changed = append(x.changed, s) }
 
-// Run checks the partitions that have changed or are due at now, which is a monotonic time. It
-// reports whether the Leader has an entry to write. An error affects only some partitions, and they
-// are checked again later.
+// Run checks the partitions that have changed or whose check is due. now is the current monotonic
+// time. Run reports whether the Leader has an entry to write. An error means that some partitions
+// could not be checked; a later Run tries them again.
 func (x *Expiry) Run(now time.Duration) (pending bool, err error) {
 	x.reader.mu.Lock()
 	x.changed = append(x.changed, x.reader.broker.takeTouched()...)
@@ -85,7 +86,7 @@ func (x *Expiry) Run(now time.Duration) (pending bool, err error) {
 	return x.leader.trim(x.current(cuts), len(x.due) > 0), err
 }
 
-// keep returns the limits of a partition, zero if there are none.
+// keep returns the retention limits of a partition, or the zero value if there are none.
 func (x *Expiry) keep(s Stream) Retention {
 	t, ok := x.leader.o.View.Topic(s.UID)
 	if !ok {
@@ -94,8 +95,8 @@ func (x *Expiry) keep(s Stream) Retention {
 	return t.Spec.Retention.Or(x.defaults)
 }
 
-// current returns the cuts that are still valid, and schedules the partitions of the others to be
-// checked again. A cut is stale if its topic's retention has changed since it was computed. All
+// current returns the cuts that are still valid. For each stale cut, it schedules the partition to
+// be checked again. A cut is stale if its topic's retention has changed since it was computed. All
 // cuts are stale if this node's copy of the catalogue is behind the shard's log, because the copy
 // may then show an outdated retention. The caller must hold the shard's lock.
 func (x *Expiry) current(cuts []Cut) []Cut {
@@ -139,7 +140,8 @@ func (x *Expiry) look(s Stream, keep Retention, now time.Duration) (Cut, error) 
 
 func exceeds(n, limit uint64) bool { return limit > 0 && n > limit && n-limit > limit/retentionSlack }
 
-// again schedules a partition to be checked no later than at.
+// again schedules a check of a partition for the given time, unless an earlier check is already
+// scheduled.
 func (x *Expiry) again(s Stream, at time.Duration) {
 	if due, ok := x.due[s]; !ok || at < due {
 		x.due[s] = at
@@ -147,8 +149,8 @@ func (x *Expiry) again(s Stream, at time.Duration) {
 	}
 }
 
-// cut returns the Cut that removes all batches that exceed the limits in keep. Messages with a
-// timestamp at or below expired are too old.
+// cut returns the Cut that removes all batches that exceed the limits in "keep". The parameter
+// "expired" is the cutoff for age: messages with a timestamp at or below it are too old.
 func (x *Expiry) cut(s Stream, e Extent, keep Retention, expired uint64) (Cut, error) {
 	above := func(n, limit uint64) bool { return limit > 0 && n >= limit }
 	c, err := x.reader.cut(s, e, func(b *Located, bytesAfter uint64) bool {
@@ -158,9 +160,9 @@ func (x *Expiry) cut(s Stream, e Extent, keep Retention, expired uint64) (Cut, e
 	return c, err
 }
 
-// trim queues cuts for the next entry, and reports whether it queued any. The parameter ages is
-// true if the shard has messages that will expire later; the leader must then keep the elapsed time
-// advancing.
+// trim queues cuts for the next entry, and reports whether it queued any. The parameter "ages" is
+// true if the shard has messages that will expire later; the leader must then write entries even
+// while the shard is idle, because the shard's elapsed time advances only with entries.
 func (l *Leader) trim(cuts []Cut, ages bool) bool {
 	if l.term == 0 {
 		return false
@@ -173,9 +175,9 @@ func (l *Leader) trim(cuts []Cut, ages bool) bool {
 }
 
 // expired returns the cutoff for a retention age: messages with a timestamp at or below ts have
-// expired. ts is 0 if age is 0. A message must have reached the age both by its timestamp and by
-// the shard's elapsed time. oldest is the timestamp of a partition's oldest message, and left
-// estimates how long until that message expires.
+// expired. ts is 0 if age is 0. A message expires only if it is old enough by two measures: its
+// timestamp, and the shard's elapsed time. The parameter "oldest" is the timestamp of a partition's
+// oldest message. The result "left" is an estimate of the time until that message expires.
 func (l *Leader) expired(age, oldest uint64) (ts uint64, left time.Duration) {
 	if age == 0 {
 		return 0, 0
@@ -192,10 +194,10 @@ func (l *Leader) expired(age, oldest uint64) (ts uint64, left time.Duration) {
 	}
 	if planted.Bug != planted.AgeByTimestamps {
 		written := uint64(0)
-		// Find the newest timestamp that the shard wrote at least the retention age ago, measured
-		// in elapsed time. If even the shard's last entry is that old, this is the shard's last
-		// timestamp, which may be missing from the clock samples because not every entry gets one.
-		// Otherwise look the timestamp up in the clock samples.
+		// Find the newest timestamp that is old enough by the shard's elapsed time. Normally the
+		// clock samples tell which one that is. But if even the shard's last entry is old enough,
+		// use the timestamp of that entry directly. The samples may lack it, because not every
+		// entry gets a sample.
 		if elapsed-l.broker.elapsed >= age {
 			written = l.broker.last.TS
 		} else if elapsed >= age {

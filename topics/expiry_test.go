@@ -8,14 +8,16 @@ import (
 	"time"
 )
 
-// stored is a message in the reference map of TestTrimmedBrokerEqualsMap.
+// stored is the test's own record of a message that it has written. The tests compare the contents
+// of the Broker with these records.
 type stored struct {
 	value string
 	bytes uint64
-	at    int64 // when it was written, by a clock that is always right
+	at    int64 // when the message was written, in true elapsed microseconds (group.raw)
 }
 
-// expiring is a shard with retention, and a plain map of all messages that were written to it.
+// expiring is a shard with retention. It also keeps a plain map of all messages that were written
+// to the shard, as a reference to compare with.
 type expiring struct {
 	*group
 	x        *Expiry
@@ -33,7 +35,7 @@ func newExpiring(t *testing.T, defaults Retention) *expiring {
 	return e
 }
 
-// reset creates the Expiry, as a restart does.
+// reset creates a new Reader and a new Expiry, as a node does when it restarts.
 func (e *expiring) reset() {
 	e.reader = NewReader(&sync.Mutex{}, e.broker, e.log)
 	e.x = NewExpiry(e.reader, e.leader, e.defaults)
@@ -60,8 +62,8 @@ func (e *expiring) expire() {
 	e.step()
 }
 
-// check compares a partition with the messages in e.written. It fails if a message was removed
-// although it is still within the retention limits in keep.
+// check compares a partition with the messages in e.written. It also fails the test if the shard
+// has removed a message that the retention limits in keep require it to keep.
 func (e *expiring) check(s Stream, keep Retention) {
 	e.t.Helper()
 	all, have := e.written[s], e.broker.Extent(s)
@@ -101,8 +103,9 @@ func (e *expiring) check(s Stream, keep Retention) {
 	}
 }
 
-// Compares a Broker with a plain map of all written messages. The Broker must keep every message
-// that is within the retention, even with wrong clocks on its leaders and across restarts.
+// The test compares a Broker with a plain map of all written messages. The Broker must keep every
+// message that is within the retention limits. This must hold across restarts, and even if the
+// clocks of the shard's leaders are wrong.
 func TestTrimmedBrokerEqualsMap(t *testing.T) {
 	trimmed := 0
 	for seed := range uint64(8) {
@@ -162,8 +165,8 @@ func TestAgeNeedsTimestampAndElapsedTime(t *testing.T) {
 	const hour, year = 3600e6, 365 * 24 * 3600e6
 	for _, c := range []struct {
 		name       string
-		wrong      int64 // error of the clock when the message is written
-		later      int64 // error of the clock after that
+		wrong      int64 // error of the leader's clock when the message is written
+		later      int64 // error of the next leader's clock, for the rest of the test
 		passed     int64
 		first      uint64
 		restarting bool
@@ -222,8 +225,8 @@ func TestNewLeaderRemovesExpiredMessagesAtOnce(t *testing.T) {
 	}
 }
 
-// A shard's last message expires on time, even if it was written less than a second after the last
-// clock sample and so has no sample of its own.
+// A shard takes at most one clock sample per second, so its last message may have no sample of its
+// own. That message must still expire on time.
 func TestLastMessageOfAShardExpiresOnTime(t *testing.T) {
 	e := newExpiring(t, Retention{AgeUS: 2e6})
 	s := stream(e.topic("a", nil), 0)
@@ -234,8 +237,8 @@ func TestLastMessageOfAShardExpiresOnTime(t *testing.T) {
 	}
 }
 
-// An idle shard writes a Clock every hour while it has messages that can expire, so that its
-// elapsed time advances.
+// Messages also expire in a shard that gets no requests. While such a shard has messages that can
+// expire, its leader writes a Clock command every hour, so that the elapsed time advances.
 func TestQuietShardExpires(t *testing.T) {
 	e := newExpiring(t, Retention{})
 	s := stream(e.topic("a", func(s *Spec) { s.AgeUS = 24 * 3600e6 }), 0)
@@ -251,7 +254,8 @@ func TestQuietShardExpires(t *testing.T) {
 	}
 }
 
-// Older samples are further apart, so their number stays small.
+// The number of clock samples stays small even after ten years, because older samples are kept
+// further apart. A lookup must still be precise in proportion to the age that it asks for.
 func TestClockSamplesAreFew(t *testing.T) {
 	var l clockSamples
 	const day = 24 * 3600 * second
@@ -290,10 +294,10 @@ func TestTrimOnlyRemoves(t *testing.T) {
 		first uint64
 	}{
 		{Cut{Stream: s, From: 0, First: 2, Bytes: 2 * size, Oldest: 7}, 2},
-		{Cut{Stream: s, From: 0, First: 3, Bytes: 3 * size, Oldest: 7}, 2},     // computed before the previous cut was applied
-		{Cut{Stream: s, From: 2, First: 1, Bytes: 0, Oldest: 7}, 2},            // backwards
-		{Cut{Stream: s, From: 2, First: 6, Bytes: 3 * size, Oldest: 0}, 2},     // above the next offset
-		{Cut{Stream: s, From: 2, First: 3, Bytes: 4 * size, Oldest: 7}, 2},     // more bytes than there are
+		{Cut{Stream: s, From: 0, First: 3, Bytes: 3 * size, Oldest: 7}, 2},     // From is outdated: the previous cut moved the first offset
+		{Cut{Stream: s, From: 2, First: 1, Bytes: 0, Oldest: 7}, 2},            // would lower the first offset
+		{Cut{Stream: s, From: 2, First: 6, Bytes: 3 * size, Oldest: 0}, 2},     // First is above the next offset
+		{Cut{Stream: s, From: 2, First: 3, Bytes: 4 * size, Oldest: 7}, 2},     // more bytes than the partition has
 		{Cut{Stream: s, From: 2, First: 4, Bytes: 2 * size, Oldest: 0}, 2},     // Oldest is 0, but a message would be left
 		{Cut{Stream: s, From: 2, First: 5, Bytes: 3 * size, Oldest: 7}, 2},     // Oldest is set, but no message would be left
 		{Cut{Stream: stream(9, 0), From: 0, First: 1, Bytes: 1, Oldest: 0}, 2}, // no such topic
@@ -310,8 +314,8 @@ func TestTrimOnlyRemoves(t *testing.T) {
 	}
 }
 
-// A leader whose copy of the catalogue is behind does not remove messages, because the limits in
-// that copy may have been lifted since.
+// A leader does not remove messages while its copy of the catalogue is older than the one that the
+// shard's log refers to. The retention limits in that copy may no longer be in force.
 func TestOlderCatalogueRemovesNothing(t *testing.T) {
 	e := newExpiring(t, Retention{})
 	s := stream(e.topic("a", func(s *Spec) { s.Messages = 1 }), 0)
@@ -330,8 +334,9 @@ func TestOlderCatalogueRemovesNothing(t *testing.T) {
 	}
 }
 
-// expiringLock is a shard lock that calls expire the second time it is locked, which is between two
-// lookups of a read.
+// expiringLock stands in for a shard's lock. It calls expire when it is locked for the second time.
+// A Read takes the lock once for each lookup of positions, so expire runs between the first and the
+// second lookup.
 type expiringLock struct {
 	sync.Mutex
 	turns  int
@@ -345,8 +350,9 @@ func (l *expiringLock) Lock() {
 	}
 }
 
-// If the next messages expire between two lookups of a Read, it returns only the batches that it
-// has already found. It does not skip ahead, which would hide the gap from its caller.
+// A long Read looks up the positions of its batches in several steps. If the messages that come
+// next expire between two steps, Read returns only the batches that it has already found. It must
+// not continue after the expired messages, because its caller would then not notice the gap.
 func TestReadHasNoGaps(t *testing.T) {
 	g := newGroup(t)
 	s := stream(g.topic("a", nil), 0)
@@ -368,8 +374,9 @@ func TestReadHasNoGaps(t *testing.T) {
 	}
 }
 
-// A new cluster keeps restored messages for the topic's full retention age, even if their
-// timestamps are older than that.
+// Messages that are restored from a backup into a new cluster are kept for the topic's full
+// retention age, counted from the restore. This holds even if their timestamps are already older
+// than that age.
 func TestRestoredMessagesDoNotExpireAtOnce(t *testing.T) {
 	e := newExpiring(t, Retention{AgeUS: 1000e6})
 	s := stream(e.topic("a", nil), 0)

@@ -118,7 +118,8 @@ func TestGoldenEntryOfVersion8CanBeApplied(t *testing.T) {
 	}
 }
 
-// Logs in the previous entry versions can be read. They have the same layout.
+// Entries in older format versions can be read, back to oldestEntryVersion. All these versions have
+// the same layout, so the test changes only the version byte. Other versions are rejected.
 func TestPreviousEntryVersionCanBeRead(t *testing.T) {
 	for version, readable := range map[byte]bool{oldestEntryVersion - 1: false, oldestEntryVersion: true, 8: true, entryVersion: true, entryVersion + 1: false} {
 		data := goldenEntry(t)
@@ -130,7 +131,8 @@ func TestPreviousEntryVersionCanBeRead(t *testing.T) {
 	}
 }
 
-// golden compares bytes with a file in testdata/golden.
+// golden compares a hex dump of b with a file in testdata/golden. If they differ, it fails the
+// test, and prints the argument otherwise as advice on what to do.
 func golden(t *testing.T, name string, b []byte, otherwise string) {
 	t.Helper()
 	path := filepath.Join("testdata", "golden", name)
@@ -149,8 +151,8 @@ func golden(t *testing.T, name string, b []byte, otherwise string) {
 	}
 }
 
-// Applying any payload does not panic, and has the same result on two replicas. Decoded commands
-// encode to the same bytes.
+// Whatever bytes an entry contains, applying it does not panic, and gives the same result on two
+// replicas. Encoding a decoded command gives the original bytes again.
 func FuzzApply(f *testing.F) {
 	f.Add(goldenEntry(f))
 	f.Add([]byte{})
@@ -205,8 +207,8 @@ func FuzzApply(f *testing.F) {
 	})
 }
 
-// withSums corrects the checksum of each command in an entry, so that the fuzzer can change the
-// commands.
+// withSums returns a copy of an entry in which the checksum of each command is correct. Without it,
+// almost every command that the fuzzer has changed would be rejected because of its checksum.
 func withSums(data []byte) []byte {
 	data = slices.Clone(data)
 	for rest := data[min(len(data), headBytes):]; len(rest) >= HeaderBytes; {
@@ -220,7 +222,8 @@ func withSums(data []byte) []byte {
 	return data
 }
 
-// Decoding any message does not panic. Decoded messages encode to the same bytes.
+// Whatever bytes a message between nodes contains, decoding it does not panic. Encoding a decoded
+// message gives the original bytes again.
 func FuzzMessages(f *testing.F) {
 	rs := []Request{{Sequence: 4, Catalogue: 7, Lamport: 3, Kind: KindPublish, Body: []byte("body")}, {Sequence: 6}}
 	f.Add(EncodeRequests(nil, n1, rs))

@@ -14,7 +14,7 @@ type forwarderLimits struct {
 	window       int // maximum number of unanswered requests; must not exceed rememberedResults
 	windowBytes  int // maximum total size of unanswered requests, which are kept for resending
 	queueBytes   int // maximum total size of requests that were not sent yet
-	messageBytes int // maximum size that Outgoing returns at once; a larger request is returned alone
+	messageBytes int // maximum total size per call of Outgoing; one request may be larger
 	resendTicks  int // ticks without an answer before all unanswered requests are resent
 }
 
@@ -36,10 +36,10 @@ type Forwarder struct {
 	leader, term uint64
 	window       []unanswered // the request with sequence number n is at index n % len(window)
 	base         uint64       // the lowest unanswered sequence number
-	next         uint64       // the sequence number of the next request that is sent for the first time
+	next         uint64       // the sequence number that the next waiting request will get
 	windowBytes  int
 
-	waiting      fifo.Queue[waiting] // requests without a sequence number
+	waiting      fifo.Queue[waiting] // requests that were never sent, and have no sequence number yet
 	firstTicket  uint64              // ticket of the first waiting request
 	waitingBytes int
 	waitingLive  int // number of waiting requests that were not withdrawn
@@ -48,13 +48,14 @@ type Forwarder struct {
 	completions []Completion // the slice that Results returns; each call reuses it
 }
 
-// sending is the progress of sending the window to the current leader.
+// sending records how far the Forwarder has got in sending the unanswered requests to the current
+// leader.
 type sending struct {
 	cursor  uint64 // the next sequence number to send; base <= cursor <= next
-	paused  bool   // send nothing until the next tick
+	paused  bool   // if set, nothing is sent until the next tick
 	quiet   int    // ticks since the last answer
 	backoff int    // how many times the interval between resends has been doubled
-	resent  uint64 // requests below this sequence number were sent again since the last tick
+	resent  uint64 // after a nack, resending runs up to this number; each tick resets it to 0
 }
 
 type unanswered struct {
@@ -80,8 +81,9 @@ func NewForwarder(session ForwardingSession, resendTicks, windowBytes, queueByte
 	}
 }
 
-// Submit queues a request. token is returned in the request's Completion. The ticket can be passed
-// to Withdraw. r.Body must not be modified after the call.
+// Submit queues a request. token is a value of the caller's choice, which comes back in the
+// request's Completion. The returned ticket identifies the request in a call of Withdraw. r.Body
+// must not be modified after the call.
 func (f *Forwarder) Submit(r Request, token uint64) (ticket uint64, err error) {
 	size := len(r.Body) + requestOverhead
 	if f.waitingBytes > 0 && f.waitingBytes+size > f.limits.queueBytes {
@@ -94,9 +96,9 @@ func (f *Forwarder) Submit(r Request, token uint64) (ticket uint64, err error) {
 	return ticket, nil
 }
 
-// Withdraw removes a request that has not been sent, which guarantees that it is never written. It
-// returns false if the request was already sent; its outcome is then unknown until its Completion
-// arrives.
+// Withdraw removes a request that has not been sent yet. Such a request is then certain never to be
+// written. If the request was already sent, Withdraw returns false, and the outcome of the request
+// is unknown until its Completion arrives.
 func (f *Forwarder) Withdraw(ticket uint64) bool {
 	if ticket < f.firstTicket || ticket-f.firstTicket >= uint64(f.waiting.Len()) {
 		return false
@@ -110,8 +112,8 @@ func (f *Forwarder) Withdraw(ticket uint64) bool {
 	return true
 }
 
-// SetLeader sets the leader of the group, 0 if unknown, and its term. After a change all
-// unanswered requests are sent again.
+// SetLeader sets the group's leader and the leader's term. leader is 0 if the leader is unknown. If
+// either value changes, all unanswered requests are sent again.
 func (f *Forwarder) SetLeader(leader, term uint64) {
 	if f.leader == leader && f.term == term {
 		return
@@ -151,7 +153,7 @@ func (f *Forwarder) Outgoing() (to uint64, requests []Request) {
 	return f.leader, requests
 }
 
-// at returns the request with a sequence number in the window.
+// at returns the window's slot for the request with the given sequence number.
 func (f *Forwarder) at(sequence uint64) *unanswered {
 	return &f.window[sequence%uint64(len(f.window))]
 }
@@ -226,11 +228,11 @@ func (f *Forwarder) Results(to ForwardingSession, results []Result) []Completion
 	return f.completions
 }
 
-// Nack resumes sending at the request that the leader expects. After one message is lost, the
-// leader answers each later message with a nack. So that this causes only one resend, nacks for
-// requests that were just resent are ignored until the next tick. Sending pauses until the next
-// tick if the leader is busy, or if the leader is behind and expects a request that was already
-// answered.
+// Nack handles a nack from the leader: sending continues at the request that the leader expects.
+// When one message is lost, the leader answers every later message with a nack. All these nacks
+// should cause only one resend, so a nack for a request that was just resent is ignored until the
+// next tick. In two cases sending pauses until the next tick: if the leader is busy, and if it
+// expects a request that was already answered, which means that the leader is behind.
 func (f *Forwarder) Nack(to ForwardingSession, n Nack) {
 	if to != f.session || n.Expect >= f.cursor {
 		return
@@ -259,7 +261,8 @@ func (f *Forwarder) Tick() {
 	}
 }
 
-// Pending returns how many requests are unanswered and how many were not sent.
+// Pending returns two counts: the requests that were sent but not yet answered, and the requests
+// that were not sent yet.
 func (f *Forwarder) Pending() (sent, waiting int) {
 	n := 0
 	for i := f.base; i < f.next; i++ {

@@ -17,7 +17,8 @@ func submit(t *testing.T, f *Forwarder, token uint64) (ticket uint64) {
 	return ticket
 }
 
-// sent drains Outgoing and returns the sequence numbers of the requests.
+// sent calls Outgoing until it returns nothing more, and returns the sequence numbers of all the
+// requests that it got.
 func sent(f *Forwarder) (numbers []uint64) {
 	for {
 		_, rs := f.Outgoing()
@@ -86,7 +87,7 @@ func TestUnansweredRequestsAreSentAgainInOrder(t *testing.T) {
 	wantNumbers(t, sent(f), 2, 4)
 	f.Tick()
 	f.Tick()
-	wantNumbers(t, sent(f)) // still no answer, so the interval has doubled
+	wantNumbers(t, sent(f)) // not resent yet: the interval doubled after the last resend
 	f.Tick()
 	f.Tick()
 	wantNumbers(t, sent(f), 2, 4)
@@ -123,7 +124,7 @@ func TestOneResendPerGap(t *testing.T) {
 	wantNumbers(t, sent(f), 9, 10)
 	f.Nack(n1, Nack{Expect: 5})
 	wantNumbers(t, sent(f))
-	f.Tick() // the resent requests were lost too
+	f.Tick() // after a tick the same nack counts again, because the resend may be lost too
 	f.Nack(n1, Nack{Expect: 5})
 	wantNumbers(t, sent(f), 5, 6, 7, 8, 9, 10)
 }

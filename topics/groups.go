@@ -41,26 +41,28 @@ type ConsumerGroup struct {
 type Membership struct {
 	Generation uint32
 	Members    uint32 // the number of members
-	// Data describes the members and their assignments. Only package kafka reads it. It must not be
-	// changed.
+	// Data describes the members and their assignments. Only package kafka interprets these bytes.
+	// They must not be modified.
 	Data []byte
 }
 
 // Committed is the position of a consumer group in a partition.
 type Committed struct {
 	Stream
-	// Offset is the offset of the next message to read. In a GroupChange, NoCommit removes the
-	// position.
+	// Offset is the offset of the next message to read. In a GroupChange, the value NoCommit
+	// removes the group's offset for this partition.
 	Offset uint64
-	// LeaderEpoch and Metadata are stored for the client.
+	// LeaderEpoch and Metadata come from the Kafka client. The shard only stores them, so that the
+	// client can read them back.
 	LeaderEpoch uint32
 	Metadata    string
 }
 
-// NoCommit is a special value of Committed.Offset.
+// NoCommit is the value of Committed.Offset with which a GroupChange removes a committed offset.
 const NoCommit = math.MaxUint64
 
-// GroupChange is the body of a Group command. It creates the group if necessary.
+// GroupChange is the body of a Group command, which changes a consumer group. The command creates
+// the group if it does not exist yet, unless Delete is set.
 type GroupChange struct {
 	Name string
 	// Term is the raft term in which the group's coordinator decided on the change. If the command
@@ -68,10 +70,10 @@ type GroupChange struct {
 	// operator makes the change. An operator's change is refused with GroupInUse if the group has
 	// members.
 	Term uint64
-	// Delete deletes the group and its offsets. It is refused with NoGroup if the group does not
-	// exist, and with GroupInUse if it has members.
+	// Delete deletes the group and its offsets. The deletion is refused with NoGroup if the group
+	// does not exist, and with GroupInUse if the group has members.
 	Delete bool
-	// Membership replaces the group's membership, unless it is nil.
+	// If Membership is not nil, it replaces the group's membership.
 	Membership *Membership
 	Offsets    []Committed
 }
@@ -121,14 +123,14 @@ type groupTable struct {
 	bytes int    // estimated memory of all groups and their offsets
 	due   uint64 // no group expires before this elapsed time
 
-	// What was changed or removed since the last checkpoint.
+	// The groups and the offsets that were changed or removed since the last checkpoint.
 	changed        map[string]bool
 	changedOffsets map[offsetKey]bool
 }
 
 type consumerGroup struct {
 	ConsumerGroup
-	used    uint64 // elapsed time of the last change
+	used    uint64 // the shard's elapsed time when the group was last changed
 	offsets map[Stream]Committed
 }
 
@@ -144,7 +146,8 @@ func newGroupTable() groupTable {
 // size estimates the memory of a group without its offsets.
 func (g *consumerGroup) size() int { return 512 + len(g.Data) }
 
-// change applies a Group command in an entry of the given term. now is the elapsed time.
+// change applies a Group command. term is the raft term of the entry that contains the command, and
+// now is the shard's elapsed time.
 func (t *groupTable) change(c *GroupChange, term, now uint64) Code {
 	g := t.known[c.Name]
 	switch {
@@ -178,7 +181,7 @@ func (t *groupTable) change(c *GroupChange, term, now uint64) Code {
 	return OK
 }
 
-// growth returns by how much a change would increase t.bytes, at most.
+// growth returns an upper bound for how much the change c would increase t.bytes.
 func (t *groupTable) growth(g *consumerGroup, c *GroupChange) (bytes int) {
 	if t.known[g.Name] == nil {
 		bytes = g.size()
@@ -218,7 +221,7 @@ func (t *groupTable) remove(g *consumerGroup) {
 	t.changed[g.Name] = true
 }
 
-// advance removes the groups that have been unused for too long.
+// advance removes the groups that have no members and have not changed for GroupSilenceUS.
 func (t *groupTable) advance(now uint64) {
 	if now < t.due {
 		return
@@ -254,7 +257,8 @@ func (b *Broker) ConsumerGroups() []ConsumerGroup {
 }
 
 // Committed returns the offsets of a consumer group, sorted by stream. They may include offsets of
-// deleted topics, because the group's shard is not told about deletions.
+// deleted topics, because deleting a topic does not remove the offsets that groups have committed
+// for it.
 func (b *Broker) Committed(name string) []Committed {
 	g := b.groups.known[name]
 	if g == nil {
@@ -272,7 +276,7 @@ func (g *consumerGroup) value(x *coder) {
 	g.Membership.fields(x)
 }
 
-// offsetRecord is the state record of a committed offset.
+// offsetRecord is the form in which a committed offset is saved in a checkpoint.
 type offsetRecord struct {
 	group string
 	Committed

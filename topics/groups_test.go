@@ -9,7 +9,8 @@ import (
 	"github.com/wiber/wiber/topics/batch"
 )
 
-// groupsOf describes the consumer groups of a shard with their offsets.
+// groupsOf returns a text that describes the consumer groups of a shard. For example, "a:2,0=7" is
+// group a with 2 members and the committed offset 7 in partition 0.
 func groupsOf(b *Broker) string {
 	var all []string
 	for _, c := range b.ConsumerGroups() {
@@ -109,7 +110,9 @@ func TestFullGroupTableStillAcceptsCommitsThatDoNotGrow(t *testing.T) {
 	want(OK, GroupChange{Name: "new", Membership: large})
 }
 
-// The shard is idle, so only the leader's Clock commands advance the elapsed time.
+// A group without members is deleted seven days after its last change. A group with members is
+// kept. The shard is idle for most of the test, so only the leader's Clock commands advance the
+// elapsed time.
 func TestUnusedGroupsExpireAfterSevenDays(t *testing.T) {
 	g, disk := newGroup(t), files{}
 	g.send1(NewGroupChange(GroupChange{Name: "active", Term: g.term, Membership: &Membership{Members: 1}}))

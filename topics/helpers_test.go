@@ -24,7 +24,8 @@ func makeBatch(t testing.TB, n int, value string) []byte {
 	return b
 }
 
-// group is a replica of a shard with its leader, a log in memory, and clocks that the test sets.
+// group is the test setup for one shard. It has one replica, that replica's Leader, a log in
+// memory, and clocks that the test sets.
 type group struct {
 	t      testing.TB
 	cat    *Catalogue
@@ -51,7 +52,8 @@ func newGroup(t testing.TB) *group {
 	return g
 }
 
-// pass advances the clocks, in steps of at most half an hour.
+// pass advances the clocks by us microseconds. After each half hour of a longer period, it lets the
+// leader write its entries, because one entry can record only 71 minutes.
 func (g *group) pass(us int64) {
 	const most = 1800 * 1_000_000
 	for ; us > most; us -= most {
@@ -137,7 +139,8 @@ func (g *group) step() []Outcome {
 	}
 }
 
-// send sends requests of a session to the leader, numbered from first.
+// send passes requests of a forwarding session to the leader. It gives them consecutive sequence
+// numbers, starting with the argument first.
 func (g *group) send(from ForwardingSession, first uint64, requests ...Request) ([]Result, *Nack) {
 	for i := range requests {
 		requests[i].Sequence = first + uint64(i)
@@ -168,7 +171,8 @@ func (g *group) send1(r Request) Result {
 	return outs[0].Result
 }
 
-// settle applies the pending changes of the catalogue in the shard, and confirms them.
+// settle applies the catalogue's pending topic changes to the shard, and then confirms them in the
+// catalogue.
 func (g *group) settle() {
 	g.t.Helper()
 	from := ForwardingSession{8, 1}
@@ -184,8 +188,8 @@ func (g *group) settle() {
 	}
 }
 
-// locate looks in the hot index for the batch that contains offset, and returns its position in the
-// log.
+// locate looks in the hot index for the batch that contains offset, and returns the position of
+// that batch in the log.
 func (b *Broker) locate(s Stream, offset uint64) (Located, bool) {
 	found, _ := b.scanMemory(s, offset, 1)
 	if len(found) == 0 || found[0].Base > offset {
@@ -215,7 +219,7 @@ type memoryLog struct {
 	segments map[uint64][]byte
 	current  uint64
 	limit    int
-	index    map[uint64][]StreamRecord // of segments with an index file
+	index    map[uint64][]StreamRecord // the contents of the index files, by segment number
 	entries  []Entry
 	reads    int
 }
@@ -245,7 +249,7 @@ func (l *memoryLog) ReadAt(p []byte, pos Pos) error {
 	return nil
 }
 
-// each calls fn for each indexed batch of a stream in order.
+// each calls fn, in order, for each record of stream s in the index files.
 func (l *memoryLog) each(s Stream, fn func(Located)) {
 	for n := uint64(1); n <= l.current; n++ {
 		for _, r := range l.index[n] {

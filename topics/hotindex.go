@@ -9,8 +9,9 @@ import (
 	"github.com/wiber/wiber/member/sim/planted"
 )
 
-// hotIndex has the positions of the stretches in log segments without an index file. It is
-// derived from the log and not part of the replicated state: positions differ between nodes.
+// hotIndex has the positions of the stretches in those log segments that have no index file yet. It
+// is derived from the log. It is not part of the replicated state, because the same stretch has
+// different positions on different nodes.
 type hotIndex struct {
 	segments []*hotSegment // in ascending order of their numbers
 	unloaded uint64        // segments up to this one have index files
@@ -24,7 +25,8 @@ type hotSegment struct {
 }
 
 // hotStream has the stretches of one stream in one segment, in the order of their offsets. An item
-// changes only while its entry is applied.
+// can grow only while the raft entry that contains its stretch is being applied. After that it
+// never changes.
 type hotStream struct {
 	items []hotItem
 	saved int // number of leading items that are already in a checkpoint
@@ -49,9 +51,10 @@ func (it *hotItem) end() uint64 { return it.base + uint64(it.count) }
 // stretch to get one of its messages.
 const stretchBytes = 16 << 10
 
-// add indexes one batch. If its command directly follows the partition's previous one, it extends
-// that stretch. Stretches depend only on the log, so all replicas have the same ones, and a transfer
-// can continue with another source.
+// add records the position of one batch. If the batch's command directly follows the previous
+// command of the same partition, the batch is added to that command's stretch. The boundaries of
+// stretches depend only on the log, so all replicas have the same stretches. A transfer relies on
+// this when it switches to another source node.
 func (h *hotIndex) add(e *Entry, c *Command, p *partition, r *Result) {
 	if h.has(e.Pos.Segment) {
 		return
@@ -74,8 +77,8 @@ func (h *hotIndex) add(e *Entry, c *Command, p *partition, r *Result) {
 // has reports whether the segment has an index file.
 func (h *hotIndex) has(segment uint64) bool { return h.indexed && segment <= h.unloaded }
 
-// position converts an offset in a segment to 32 bits. The offset fits, because a segment holds
-// either at most 64 MiB or a single entry.
+// position converts a byte offset in a segment to 32 bits. The offset fits, because the setting
+// segmentSize is at most 1 GiB, and only a segment with a single entry can exceed that setting.
 func position(offset int64) uint32 {
 	if offset < 0 || offset > math.MaxUint32 {
 		panic("topics: a log segment of more than 4 GiB")
@@ -137,8 +140,9 @@ func (h *hotIndex) oldest(p *partition) (uint64, bool) {
 	return 0, false
 }
 
-// scan returns up to limit stretches in ascending order. It starts at the one that contains offset
-// from, or at the next one if there is none.
+// scan returns up to limit stretches in ascending order. It starts at the stretch that contains the
+// offset given by from. If no stretch contains that offset, it starts at the first stretch after
+// it.
 func (h *hotIndex) scan(p *partition, from uint64, limit int) (found []Located) {
 	for _, g := range h.segments {
 		items := g.items(p)
@@ -152,7 +156,8 @@ func (h *hotIndex) scan(p *partition, from uint64, limit int) (found []Located) 
 	return found
 }
 
-// scanBack returns up to limit stretches whose base offset is less than before, newest first.
+// scanBack returns up to limit stretches, newest first. It returns only stretches that begin below
+// the offset given by the parameter before.
 func (h *hotIndex) scanBack(p *partition, before uint64, limit int) (found []Located) {
 	for _, g := range slices.Backward(h.segments) {
 		items := g.items(p)
@@ -184,7 +189,7 @@ func (h *hotIndex) forget(p *partition) {
 	}
 }
 
-// unload removes all segments up to number.
+// unload removes the positions of all segments up to and including the one with this number.
 func (h *hotIndex) unload(number uint64) {
 	if !h.has(number) {
 		h.unloaded, h.indexed = number, true
@@ -205,8 +210,8 @@ type sealedStream struct {
 }
 
 // Seal returns the positions of the batches in a sealed segment, for writing its index file. All
-// entries of the segment must be applied. The expensive work is left to Sealed.Records, which does
-// not need the shard's lock.
+// entries of the segment must have been applied before the call. The expensive work is left to
+// Sealed.Records, which does not need the shard's lock.
 func (b *Broker) Seal(segment uint64) Sealed {
 	i := slices.IndexFunc(b.hot.segments, func(g *hotSegment) bool { return g.number == segment })
 	if i < 0 {
@@ -220,7 +225,8 @@ func (b *Broker) Seal(segment uint64) Sealed {
 	return s
 }
 
-// Records appends the positions of the segment's batches, sorted by stream and base.
+// Records appends the positions of the segment's batches to the given slice, and returns the
+// result. The positions are sorted by stream, and within a stream by their first offset.
 func (s Sealed) Records(to []StreamRecord) []StreamRecord {
 	slices.SortFunc(s.streams, func(a, b sealedStream) int {
 		return cmp.Or(cmp.Compare(a.UID, b.UID), cmp.Compare(a.Partition, b.Partition))

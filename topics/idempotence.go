@@ -9,19 +9,22 @@ import (
 	"github.com/wiber/wiber/topics/batch"
 )
 
-// This file deduplicates the batches of Kafka's idempotent producers (KIP-98). They are kept in a
-// producerTable of their own, Broker.batchers, because the rules differ from those for named
-// producers: sequence numbers start at 0 and wrap at 2^31, the client chooses its epoch, and only
-// the last five batches are remembered, each as one element of producer.runs.
+// This file deduplicates the batches of Kafka's idempotent producers (KIP-98). These producers are
+// kept in a producerTable of their own, Broker.batchers, because their rules differ from those of
+// Wiber's own producers, which identify themselves by a name. A Kafka producer's sequence numbers
+// start at 0 and wrap at 2^31, and the client chooses the epoch. Only its last five batches are
+// remembered, each as one element of producer.runs.
 
 // rememberedBatches is the number of batches that a Kafka producer may have in flight.
 const rememberedBatches = 5
 
-// earlySequences is the most records that a producer can have in flight. A batch with this sequence
-// number or a higher one was therefore sent after the producer's first batch was answered.
+// earlySequences is the most records that a producer can have in flight. A producer that sends a
+// batch with this sequence number or a higher one must therefore already have received the answer
+// to its first batch.
 const earlySequences = rememberedBatches * batch.MaxRecords
 
-// publishOnce stores a batch with a producer id, unless it is a duplicate or out of order.
+// publishOnce stores a batch that has a Kafka producer id, unless the batch is a duplicate or is
+// out of order.
 func (b *Broker) publishOnce(e *Entry, c *Command, p *Publish, id batch.Producer, r *Result) {
 	key := producerKey{stream: stream(p.UID, p.Partition)}
 	binary.BigEndian.PutUint64(key.producer[:], uint64(id.ID))
@@ -41,11 +44,13 @@ func (b *Broker) publishOnce(e *Entry, c *Command, p *Publish, id batch.Producer
 	}
 }
 
-// mayStartLate reports whether to accept a batch from an unknown producer although its sequence
-// number is not 0. There are two reasons to accept it: the shard may have forgotten the producer,
-// or the number is so high that the producer must have been running for a while, for example with
-// an earlier topic of the same name. Without either reason, or if p.Follows is set, the batch has
-// probably overtaken the producer's first batch, and is not accepted.
+// mayStartLate reports whether to accept a batch from an unknown producer although the batch's
+// sequence number is not 0. Normally such a batch is refused, because it has probably overtaken the
+// producer's first batch. It is accepted in two cases. In the first, the shard may have known the
+// producer and forgotten it. In the second, the sequence number is so high that the producer must
+// have been running for a while, for example with an earlier topic of the same name. If p.Follows
+// is set, an earlier batch of the producer is still unanswered, so the batch is refused even in
+// these cases.
 func (b *Broker) mayStartLate(p *Publish, id batch.Producer) bool {
 	_, next := b.Offsets(stream(p.UID, p.Partition))
 	mayBeForgotten := next > 0 && b.batchers.forgotten != 0

@@ -15,7 +15,7 @@ func (g *group) idempotent(s Stream, id batch.Producer, n int) Publish {
 	return p
 }
 
-// timedBatch returns a batch whose record has its own timestamp.
+// timedBatch returns a batch of one record that has the client timestamp ms, in milliseconds.
 func timedBatch(ms int64) batch.Batch { return batch.AppendRecord(nil, &batch.Record{Timestamp: ms}) }
 
 // reload saves a checkpoint to disk, and restarts the shard from it.
@@ -28,7 +28,9 @@ func (g *group) reload(t *testing.T, disk files, merge bool) {
 	g.restart(disk, catDisk)
 }
 
-// Each case runs twice: once without restarts, and once with a restart before each batch.
+// Each case publishes a series of batches from Kafka producers, and checks for each batch whether
+// it is stored, is a duplicate or is refused. Each case runs twice: once without restarts, and once
+// with a restart before each batch.
 func TestIdempotentProducers(t *testing.T) {
 	type step struct {
 		id      int64
@@ -100,9 +102,9 @@ func verdict(r Result) string {
 	return fmt.Sprint("at ", r.Offset)
 }
 
-// A batch from a backup must not have a Kafka producer id. If such a batch were stored, the index
-// would record the timestamp of the command, but readers would decode the original timestamp from
-// the backup. The mismatch would make the batch look damaged.
+// A batch from a backup must not have a Kafka producer id. If a batch with such an id were stored,
+// the index would record the timestamp of the command that restores it, but readers would decode
+// the original timestamp from the backup. The mismatch would make the batch look damaged.
 func TestRestoredBatchWithAProducerIDIsRefused(t *testing.T) {
 	g := newGroup(t)
 	s := stream(g.topic("a", nil), 0)

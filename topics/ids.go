@@ -9,25 +9,26 @@ import (
 	"github.com/wiber/wiber/member/sim/planted"
 )
 
-// idTable remembers message ids for deduplication, keyed by a hash of topic, partition and id. Each
-// id has a window, measured in the shard's elapsed time, during which it is never forgotten. After
-// its window, an id is kept until room is needed for a new one. Ids are then forgotten in the order
-// in which their windows ended, one second's worth at a time.
+// idTable remembers message ids for deduplication. The key is a hash of the topic, the partition
+// and the id. Each id has a window: a period of the shard's elapsed time during which the id is
+// never forgotten. After its window, an id is kept until room is needed for a new one. Ids are then
+// forgotten in the order in which their windows ended. All ids whose windows ended in the same
+// second are forgotten together.
 //
-// Ids are forgotten by advancing the field border: an id whose window ended before that time counts
-// as forgotten, even if it still occupies a slot. The result of a lookup therefore depends only on
-// the log, not on when slots are freed.
+// To forget ids, the table only advances its field border. An id whose window ended before the time
+// in border counts as forgotten, even if it still occupies a slot. The result of a lookup therefore
+// depends only on the log, not on when slots are freed.
 //
 // The table uses open addressing and needs 40 bytes per id. A Go map would need 200 bytes per id,
-// because ids are deleted so often.
+// because a map uses its memory poorly when keys are deleted as often as here.
 type idTable struct {
 	slots []idSlot
-	used  int // slots in use, including those of forgotten ids; at most 80% of all slots
+	used  int // number of occupied slots, counting forgotten ids too; at most 80% of all slots
 	// border is an elapsed time in seconds, never in the future. Ids whose windows ended before
 	// border are forgotten.
 	border  uint64
 	count   uint64     // remembered ids
-	buckets []idBucket // counts of remembered ids, sorted by second
+	buckets []idBucket // how many remembered ids have a window that ends in each second; sorted
 	// fresh lists the ids inserted since the last checkpoint. If there are more than maxFresh, the
 	// list is dropped and manyFresh is set; the next checkpoint then contains all ids.
 	fresh     []idSlot
@@ -97,7 +98,7 @@ func (t *idTable) insert(s idSlot, limit uint64) {
 	}
 }
 
-// put inserts an id into a table with a free slot.
+// put inserts an id. The table must have a free slot.
 func (t *idTable) put(s idSlot) {
 	slot := &t.slots[t.find(&s.Hash)]
 	if slot.expiry == 0 {
@@ -135,8 +136,9 @@ func (t *idTable) after(i int) int {
 	return 0
 }
 
-// grow makes sure that there is a free slot for another id. Once the table is large enough for
-// limit ids, it frees the slots of forgotten ids instead of growing.
+// grow makes sure that there is a free slot for another id. The parameter limit is the maximum
+// number of remembered ids. Once the table is large enough for that many, grow frees the slots of
+// forgotten ids instead of enlarging the table.
 func (t *idTable) grow(limit uint64) {
 	full := func() bool { return (t.used+1)*5 > len(t.slots)*4 }
 	if !full() {
@@ -163,8 +165,9 @@ func (t *idTable) grow(limit uint64) {
 	}
 }
 
-// clean frees the slots of forgotten ids. It starts after a free slot, so that no probe sequence
-// spans the starting point.
+// clean frees the slots of forgotten ids. It goes once around the table, beginning just after a
+// free slot. The search for an id always stops at a free slot, so no search path crosses the point
+// where clean begins and ends.
 func (t *idTable) clean() {
 	start := slices.IndexFunc(t.slots, func(s idSlot) bool { return s.expiry == 0 })
 	for n := 1; n <= len(t.slots); n++ {
@@ -175,12 +178,14 @@ func (t *idTable) clean() {
 	}
 }
 
-// remove frees slot i, and shifts later ids back where the gap would break their probe sequence.
+// remove frees slot i. The search for an id stops at a free slot, so the new gap could make later
+// ids unreachable. remove moves each such id back into the gap.
 func (t *idTable) remove(i int) {
 	t.used--
 	for j := t.after(i); t.slots[j].expiry != 0; j = t.after(j) {
 		home := t.home(&t.slots[j].Hash)
-		// The id at j may move to i only if its home slot is not between i and j.
+		// The id at j may move back to i only if its search begins at or before i. So its home slot
+		// must not lie in (i, j], a range that may wrap around the end of the table.
 		if i <= j && (home <= i || home > j) || i > j && home <= i && home > j {
 			t.slots[i] = t.slots[j]
 			i = j

@@ -7,8 +7,8 @@ import (
 	"testing"
 )
 
-// busy returns a shard after random publishes, changes of consumer groups, deletions of topics, and
-// elections of leaders with different clocks.
+// busy returns a shard that has gone through a random mix of events: publishes, changes of consumer
+// groups, deletions of topics, and elections of leaders whose clocks differ.
 func busy(t *testing.T, seed uint64) *group {
 	t.Helper()
 	rng := rand.New(rand.NewPCG(seed, 9))
@@ -38,8 +38,8 @@ func busy(t *testing.T, seed uint64) *group {
 	return g
 }
 
-// Brokers that apply the same log have the same chain hashes, even if the entries are at other
-// positions in their logs.
+// Brokers that apply the same log have the same chain hashes, even if each broker stores the
+// entries at different positions on its disk.
 func TestD5Deterministic(t *testing.T) {
 	g := busy(t, 1)
 	var chains []Chain
@@ -115,8 +115,8 @@ func TestRising(t *testing.T) {
 	}
 }
 
-// Apply ignores a command that does not have its session's next sequence number, or that belongs to
-// an earlier session of its node.
+// Apply ignores a command unless it has the next sequence number of its forwarding session. Apply
+// also ignores the commands of a node's old session once the node has begun a newer one.
 func TestOnlyTheNextNumberCounts(t *testing.T) {
 	b := NewBroker()
 	one := makeBatch(t, 1, "x")
@@ -195,7 +195,7 @@ func TestDedupWindowRunsFromTheFirstWrite(t *testing.T) {
 	}
 	configured := uint64(0)
 	for _, c := range []struct {
-		ts, window uint64 // window, if not 0, changes the topic's dedupWindow
+		ts, window uint64 // if window is not 0, it becomes the topic's dedupWindow before the publish
 		id         string
 		duplicate  bool
 		code       Code

@@ -17,7 +17,7 @@ import (
 // CatalogueView gives a shard's Leader access to the node's copy of the catalogue. Its methods are
 // called with the shard's lock held, and must take no lock other than the catalogue's.
 type CatalogueView interface {
-	// Version returns the applied index.
+	// Version returns the index of the last catalogue entry that this copy has applied.
 	Version() uint64
 	// Topic returns the topic with this uid.
 	Topic(uid uint64) (Topic, bool)
@@ -27,8 +27,8 @@ type CatalogueView interface {
 type LeaderOptions struct {
 	// ID is this node's raft id.
 	ID uint64
-	// Replicas returns how much of the log each replica has on disk. It is called with the group's
-	// lock held, and may be nil.
+	// Replicas returns how much of the log each replica has on disk. The function is called with
+	// the group's lock held. This field may be nil.
 	Replicas func() []Replica
 	// NoSpace reports whether publishes must be refused because disks are full. It may be nil.
 	NoSpace func() bool
@@ -39,14 +39,16 @@ type LeaderOptions struct {
 	// Reference returns the cluster's reference time and its maximum error, in microseconds. The
 	// error is -1 if the clock is not synchronised.
 	Reference func() (us, eps int64)
-	// Raw is this node's timesvc.Clock.Raw. That clock is never adjusted, so the Leader uses it to
-	// measure elapsed time.
+	// Raw is the method Raw of this node's timesvc.Clock. That clock is never adjusted, so the
+	// Leader uses it to measure elapsed time. The epoch that it returns changes when the host was
+	// suspended; it has nothing to do with the epoch of a producer.
 	Raw func() (elapsed time.Duration, epoch uint32)
 	// DedupIDs is the cluster's setting dedupIds, the number of message ids that a shard remembers
-	// (default 1,000,000). The leader writes it into the log if the log has another value.
+	// (default 1,000,000). Replicas take this limit from the log, so the leader writes it there if
+	// the log has a different value.
 	DedupIDs uint64
 	// EntryBytes is the maximum size of an entry with more than one command (default 1 MiB). A
-	// higher value increases throughput and latency.
+	// higher value gives more throughput, at the cost of a higher latency.
 	EntryBytes int
 	// QueueBytes is the maximum total size of waiting requests (default 64 MiB). Further requests are
 	// refused with a Nack that has Busy set.
@@ -77,13 +79,15 @@ func (o LeaderOptions) withDefaults() (LeaderOptions, error) {
 const requestOverhead = 96
 
 // A leader writes a Clock command for two reasons:
-//   - To let the replicas compare their state. Every term starts with a Clock, which is written
-//     after clockSoonestUS if no other command arrives first. Later, a Clock follows within
-//     compareEvery of any other command.
+//   - To let the replicas compare their state, for which a Clock carries the leader's chain hash.
+//     The first command of every term is a Clock. If there is nothing else to write, the leader
+//     writes that Clock alone, clockSoonestUS after the start of the term. Later, every other
+//     command is followed by a Clock within compareEvery.
 //   - To advance the elapsed time while anything can expire. Each entry records the time since the
-//     previous one, so an idle leader writes a Clock when its last entry is clockLatestUS old. It
-//     cannot wait much longer, because an entry can record only 71 minutes (a uint32 of
-//     microseconds). Also, when the term ends, the time since its last entry is never counted.
+//     previous entry, so an idle leader writes a Clock when its last entry is clockLatestUS old.
+//     It cannot wait much longer, because an entry can record at most 71 minutes (a uint32 of
+//     microseconds). A longer wait would also lose more time at a change of leader, because the
+//     time between the last entry of a term and the end of that term is never counted.
 const (
 	clockSoonestUS = 1_000_000
 	clockLatestUS  = 3600 * 1_000_000
@@ -99,28 +103,28 @@ const clocksApartUS = 24 * 3600 * 1_000_000
 type Leader struct {
 	o      LeaderOptions
 	broker *Broker // nil for the catalogue
-	term   uint64  // 0: not leading
+	term   uint64  // the term in which this node leads, or 0 if it does not lead
 
-	inbound []*inbound // sorted by raft id
-	turn    int        // round-robin position in inbound
+	inbound []*inbound // one for each node that sends requests, sorted by raft id
+	turn    int        // selects the element of inbound whose turn is next (round robin)
 	queued  int        // size of the waiting requests
 	stamper timesvc.Stamper
-	given   int64 // the newest timestamp in an entry; closed timestamps may be above it
+	given   int64 // the newest timestamp given to a command; a closed timestamp may be higher
 
 	joined int // number of requests in the last entry that NextEntry created
 
 	clockDue bool
 	first    bool          // set until the first entry of this term is created
-	clocked  time.Duration // time of the last Clock of this term, by Raw
-	formed   time.Duration // time of the last entry of this term, or of its start if it has none
-	epoch    uint32        // the epoch of Raw in which clocked and formed were read
+	clocked  time.Duration // time of the last Clock command of this term, as read from o.Raw
+	formed   time.Duration // time of this term's last entry, or of the term's start if there is none
+	epoch    uint32        // the epoch that o.Raw returned when clocked and formed were read
 
 	// Only for a shard:
 	catalogue  uint64            // version of the node's copy of the catalogue
-	configured map[uint64]uint64 // by topic uid: generation of the settings proposed in this term
-	limits     bool              // o.DedupIDs was compared with the log's value in this term
+	configured map[uint64]uint64 // maps a topic's uid to the generation last proposed in this term
+	limits     bool              // set once o.DedupIDs was compared with the log's value in this term
 	cuts       []Cut             // expired messages that the next entry trims from their partitions
-	ages       bool              // messages will expire by age, so elapsed time must keep advancing
+	ages       bool              // set if messages will expire by age; elapsed time must then advance
 }
 
 // inbound has the waiting requests of a forwarding session.
@@ -141,8 +145,9 @@ func NewLeader(o LeaderOptions) (*Leader, error) {
 	return l, nil
 }
 
-// Reset begins a term in which this node leads the group. A term of 0 ends its leadership. Waiting
-// requests are dropped; the nodes that sent them will resend them.
+// Reset begins a term in which this node leads the group. Calling it with term 0 means that the
+// node no longer leads. In both cases the waiting requests are dropped; the nodes that sent them
+// will send them again.
 func (l *Leader) Reset(term uint64) {
 	*l = Leader{o: l.o, broker: l.broker, term: term, first: term != 0, configured: map[uint64]uint64{}}
 	l.formed, l.epoch = l.o.Raw()
@@ -150,8 +155,8 @@ func (l *Leader) Reset(term uint64) {
 }
 
 // passed returns the microseconds since the last entry of this term, or since the start of the term
-// if there is no entry yet. It also returns the current time of Raw. Time during which the host was
-// suspended is not counted.
+// if there is no entry yet. It also returns the current time, as read from l.o.Raw. Time during
+// which the host was suspended is not counted.
 func (l *Leader) passed() (us uint32, now time.Duration) {
 	now, epoch := l.o.Raw()
 	if epoch != l.epoch {
@@ -169,16 +174,17 @@ func (l *Leader) look() {
 	}
 }
 
-// Receive queues requests with consecutive sequence numbers. For requests that were already
-// applied, it returns the results in answers. It ignores requests that are already queued or
-// proposed. It returns a nack if there is a gap, or if it cannot accept a request now.
+// Receive queues the requests of a forwarding session, which must have consecutive sequence
+// numbers. If a request was already applied, its result is returned in answers. A request that is
+// already queued or proposed is ignored. Receive returns a nack if a sequence number is missing, or
+// if it cannot accept a request now.
 func (l *Leader) Receive(from ForwardingSession, requests []Request) (answers []Result, nack *Nack) {
 	if l.term == 0 || from.RaftID == 0 || len(requests) == 0 {
 		return nil, nil
 	}
 	applied, ok := l.o.Machine.NextSequence(from)
 	if !ok {
-		return nil, nil // the node has restarted since
+		return nil, nil // the session is over, because the sending node has restarted
 	}
 	if _, term := l.o.Machine.Applied(); term != l.term {
 		// The session's next sequence number is unknown until the entries of earlier terms are
@@ -211,8 +217,9 @@ func (l *Leader) Receive(from ForwardingSession, requests []Request) (answers []
 	return answers, nil
 }
 
-// session returns the queue of a session, or nil if the node has since restarted. A node's new
-// session replaces its previous one, whose results are no longer needed.
+// session returns the queue of a forwarding session. It returns nil if the sending node has
+// restarted and already has a newer session. A node's new session replaces its previous one,
+// because the results of the previous one are no longer needed.
 func (l *Leader) session(from ForwardingSession) *inbound {
 	i, ok := slices.BinarySearchFunc(l.inbound, from.RaftID, func(s *inbound, id uint64) int { return cmp.Compare(s.from.RaftID, id) })
 	if !ok {
@@ -233,7 +240,7 @@ func (l *Leader) session(from ForwardingSession) *inbound {
 
 func (l *Leader) pop(s *inbound) { l.queued -= len(s.queue.Pop().Body) + requestOverhead }
 
-// Tick checks whether a Clock is due. Call it a few times a second.
+// Tick checks whether it is time to write a Clock command. Call it a few times a second.
 func (l *Leader) Tick() {
 	if l.term == 0 || l.clockDue {
 		return
@@ -254,8 +261,8 @@ func (l *Leader) Tick() {
 	}
 }
 
-// Pending reports whether NextEntry would return an entry. If it would, the caller must wake the
-// raftnode.Host.
+// Pending reports whether NextEntry would return an entry. If so, the caller must wake the
+// raftnode.Host, which then fetches the entry and proposes it.
 func (l *Leader) Pending() bool {
 	if l.term == 0 {
 		return false
@@ -286,10 +293,10 @@ func (l *Leader) gathering() bool {
 	return l.joined > 1 && l.queued < gatherBytes && l.o.Machine.LastStamp().TS < uint64(l.given)
 }
 
-// knows reports whether the node's copy of the catalogue is new enough for a request. The copy must
-// have reached the catalogue index at which the request's topic name was resolved. It must also
-// have reached the highest catalogue index that is recorded in the shard's log. An older copy may
-// still contain deleted topics.
+// knows reports whether this node's copy of the catalogue is new enough to decide on a request. The
+// copy must have reached two catalogue indexes. One is the index at which the sender resolved the
+// name of the request's topic. The other is the highest catalogue index that is recorded in the
+// shard's log, because a copy older than that may still contain topics that the shard has dropped.
 func (l *Leader) knows(r Request) bool {
 	if l.broker == nil {
 		return true
@@ -301,9 +308,9 @@ func (l *Leader) knows(r Request) bool {
 	return l.catalogue >= max(r.Catalogue, inLog)
 }
 
-// NextEntry returns the payload of the next entry of this term, nil if there is nothing to
-// write. All entries of earlier terms must be applied. All returned entries must be proposed in
-// order, or the term must end.
+// NextEntry returns the payload of the next entry of this term, or nil if there is nothing to
+// write. It may be called only after all entries of earlier terms have been applied. The caller
+// must propose every returned entry, in order. If it cannot, it must end the term.
 func (l *Leader) NextEntry(term uint64) []byte {
 	if term != l.term || term == 0 {
 		return nil
@@ -342,11 +349,11 @@ type forming struct {
 	data    []byte
 	us, eps int64 // the reference time and its maximum error
 	closed  bool  // set when the next request does not fit into the entry
-	topic   Topic // the last result of lookup
+	topic   Topic // the topic that the lookup method returned last
 }
 
-// lookup returns a topic from the node's copy of the catalogue. Consecutive messages often have
-// the same topic.
+// lookup returns a topic from the node's copy of the catalogue. It caches the last topic, because
+// consecutive messages often have the same one.
 func (f *forming) lookup(uid uint64) (*Topic, bool) {
 	if f.topic.UID != uid {
 		f.topic, _ = f.l.o.View.Topic(uid)
@@ -367,9 +374,10 @@ func (f *forming) command(k Kind, from ForwardingSession, sequence, lamport uint
 	stamper := &f.l.stamper
 	s := Stamp{TS: uint64(f.l.given), Eps: timesvc.Unsynchronised, Lamport: stamper.Lamport()}
 	if !k.repeatsStamp() {
-		// Cap the client's Lamport time. The node that accepted the message has already checked the
-		// Lamport time against that node's clock. So the cap here is loose: it allows for that
-		// clock being up to a day ahead of the leader's.
+		// Cap the client's Lamport time. The upper limit for a Lamport time depends on the clock.
+		// The node that accepted the message has already checked the limit with its own clock,
+		// which may be ahead of the leader's. The cap here therefore allows for a difference of up
+		// to a day.
 		stamper.Merge(min(lamport, timesvc.LamportLimit(f.us+clocksApartUS, stamper.Lamport())))
 		next := stamper.Next(f.us, f.eps)
 		s = Stamp{TS: uint64(next.TS), Eps: next.Eps, Lamport: next.Lamport}
@@ -407,7 +415,8 @@ func (l *Leader) clock(f *forming) {
 	l.clocked = l.formed
 }
 
-// join adds waiting requests to the entry, taking a stretch from each session in turn.
+// join adds waiting requests to the entry. The sessions take turns, and each turn adds one request
+// or one stretch of publishes (see takeStretch).
 func (l *Leader) join(f *forming) {
 	idle := 0
 	for l.joined = 0; idle < len(l.inbound) && !f.full(); {
@@ -421,9 +430,9 @@ func (l *Leader) join(f *forming) {
 	}
 }
 
-// takeStretch adds the next request of a session to the entry, and reports whether it did. If it is
-// a publish, the session's following publishes to the same partition are added too, up to
-// stretchBytes, so that they share a row of the index.
+// takeStretch adds the next request of a session to the entry, and reports whether it did. If that
+// request is a publish, the publishes to the same partition that directly follow it are added too,
+// up to stretchBytes. Together they form one stretch, which needs only one record in the index.
 func (l *Leader) takeStretch(f *forming, s *inbound) bool {
 	first, start := s.queue.First(), len(f.data)
 	if !l.take(f, s) {
@@ -440,11 +449,15 @@ func samePartition(a, b Request) bool {
 		bytes.HasPrefix(b.Body, a.Body[:publishFlagsAt])
 }
 
-// take adds the next request of a session to the entry, unless it has to wait or does not fit.
+// take adds the next request of a session to the entry, and reports whether it did. The request is
+// not added if it does not fit into the entry, or if it has to wait for a newer copy of the
+// catalogue.
 func (l *Leader) take(f *forming, s *inbound) bool {
 	applied, ok := l.o.Machine.NextSequence(s.from)
 	for s.queue.Len() > 0 && (!ok || s.queue.First().Sequence < applied) {
-		l.pop(s) // already applied from an earlier leader's entry, or its node has restarted
+		// Drop the request. Either it was already applied from an earlier leader's entry, or the
+		// node that sent it has restarted.
+		l.pop(s)
 	}
 	r := s.queue.First()
 	if s.queue.Len() == 0 || !l.knows(r) {
@@ -464,9 +477,9 @@ func (l *Leader) take(f *forming, s *inbound) bool {
 	return true
 }
 
-// prepare adds a request to a shard's entry. If the shard lacks the topic's current settings, it
-// adds them first. If the topic or partition does not exist, or there is no disk space for a
-// publish, it adds a Refused command instead of the request.
+// prepare adds a request to a shard's entry. If the shard does not have the topic's current
+// settings, prepare first adds a Configure command with them. It adds a Refused command instead of
+// the request if the topic or partition does not exist, or if there is no disk space for a publish.
 func (l *Leader) prepare(f *forming, from ForwardingSession, r *Request) {
 	refuse := func(c Code, s Stream) {
 		f.command(KindRefused, from, r.Sequence, r.Lamport, encode(&refused{c, s.UID, s.Partition}))
@@ -511,7 +524,8 @@ func (l *Leader) prepare(f *forming, from ForwardingSession, r *Request) {
 		f.command(KindConfigure, from, r.Sequence, 0, l.configure(t))
 	default:
 		l.settings(f, t)
-		// Make sure that later messages get higher stamps than a restored one.
+		// A message from a backup keeps its original stamp. Make sure that all later messages get
+		// higher stamps than that.
 		if m := p.Restored; m != nil {
 			l.stamper.Observe(timesvc.Stamp{TS: min(int64(min(m.TS, maxStampTS)), f.us+clocksApartUS)})
 			r.Lamport = m.Lamport

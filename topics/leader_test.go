@@ -21,9 +21,9 @@ func kinds(t *testing.T, data []byte) (ks []Kind) {
 	return ks
 }
 
-// The leader writes a topic's settings before its first publish, in the same entry, and again after
-// the settings change. It does not repeat them for later publishes, even if that entry has not been
-// applied yet.
+// The leader writes a topic's settings just before the topic's first publish, in the same entry. It
+// does not repeat them for later publishes, even if the entry with the settings has not been
+// applied yet. It writes them again when they have changed.
 func TestSettingsPrecedeTheFirstPublish(t *testing.T) {
 	g := newGroup(t)
 	a := stream(g.topic("a", nil), 0)
@@ -47,8 +47,9 @@ func TestSettingsPrecedeTheFirstPublish(t *testing.T) {
 	}
 }
 
-// A request waits until the leader's copy of the catalogue is as new as the one that resolved the
-// topic. Later requests of the session wait too, but requests of other sessions do not.
+// The node that sends a request has looked up the topic in its own copy of the catalogue. The
+// request waits until the leader's copy is at least as new. Later requests of the same forwarding
+// session wait too, but requests of other sessions do not.
 func TestRequestsWaitForTheCatalogue(t *testing.T) {
 	g := newGroup(t)
 	a := stream(g.topic("a", nil), 0)
@@ -195,9 +196,10 @@ func TestEntryBytes(t *testing.T) {
 	}
 }
 
-// A timestamp is above the previous one, and at least the reference time. If the timestamp is ahead
-// of the reference time, the difference is added to Eps. Eps is -1 if the clock is not
-// synchronised, or if it would exceed 500 ms. The Lamport time is above the client's.
+// The test checks the stamp that the leader gives a message. Its timestamp is above the previous
+// timestamp, and is not below the reference time. If the timestamp is ahead of the reference time,
+// the difference is added to Eps. Eps is -1 if the clock is not synchronised, or if Eps would
+// otherwise exceed 500 ms. The Lamport time is above the one that the client sent.
 func TestStamps(t *testing.T) {
 	for _, c := range []struct {
 		name         string
@@ -253,9 +255,9 @@ func TestTimestampsIncreaseBeforeApply(t *testing.T) {
 	}
 }
 
-// A leader whose copy of the catalogue is older than the shard's log does not propose.
-// Otherwise it would accept messages for a topic that the shard has dropped, and configure the
-// topic again.
+// The shard's log records the newest catalogue index that its commands were based on. A leader does
+// not propose requests while its own copy of the catalogue is older than that. Otherwise it could
+// accept messages for a topic that the shard has dropped, and configure that topic again.
 func TestLeaderWithOlderCatalogueWaits(t *testing.T) {
 	g := newGroup(t)
 	a := stream(g.topic("a", nil), 0)
@@ -286,7 +288,7 @@ func TestLeaderWithOlderCatalogueWaits(t *testing.T) {
 	}
 }
 
-// A leader writes dedupIds into the log if the log has a different value.
+// A leader writes its setting dedupIds into the log, but only if the log has a different value.
 func TestDedupIDsComeFromTheLog(t *testing.T) {
 	g := newGroup(t)
 	g.leader.o.DedupIDs = 42

@@ -30,9 +30,10 @@ func (g *group) fill(n int) {
 	}
 }
 
-// BenchmarkManyTopics measures the memory used by topics with one message each. It also measures
-// the work done under locks that publishes need: listing a page of topics after a creation, and
-// checkpointing new topics.
+// BenchmarkManyTopics measures the memory used by topics with one message each. It also times two
+// operations that delay publishes, because they hold a lock that publishes need. One is listing a
+// page of topics after topics were created. The other is taking a checkpoint that contains the new
+// topics.
 func BenchmarkManyTopics(b *testing.B) {
 	for _, n := range []int{100_000, 1_000_000} {
 		b.Run(fmt.Sprintf("topics=%d", n), func(b *testing.B) {

@@ -2,8 +2,8 @@ package topics
 
 import "slices"
 
-// messageVersion is the first byte of every message. docs/format/requests.md describes the
-// messages.
+// messageVersion is the first byte of every message that this file encodes. These are messages
+// between nodes, not the messages of a topic. docs/format/requests.md describes them.
 const messageVersion = 2
 
 const (
@@ -40,7 +40,8 @@ func (r *Request) fields(x *coder) {
 	}
 }
 
-// DecodeRequests decodes the message of EncodeRequests. The bodies alias b.
+// DecodeRequests decodes the message of EncodeRequests. The bodies of the returned requests point
+// into b; they are not copied.
 func DecodeRequests(b []byte) (from ForwardingSession, requests []Request, err error) {
 	x := coder{b: b, decoding: true}
 	x.session(&from)
@@ -60,7 +61,7 @@ func DecodeRequests(b []byte) (from ForwardingSession, requests []Request, err e
 	return from, requests, nil
 }
 
-// EncodeResults appends the message that returns results to the node of a session.
+// EncodeResults appends the message that carries results back to the node that sent the requests.
 func EncodeResults(b []byte, to ForwardingSession, results []Result) []byte {
 	x := coder{b: slices.Grow(b, sessionBytes+len(results)*resultBytes)}
 	x.session(&to)
@@ -124,7 +125,7 @@ func DecodeResults(b []byte) (to ForwardingSession, results []Result, err error)
 	return to, results, nil
 }
 
-// EncodeNack appends the message that returns a Nack to the node of a session.
+// EncodeNack appends the message that carries a Nack back to the node that sent the requests.
 func EncodeNack(b []byte, to ForwardingSession, n Nack) []byte {
 	x := coder{b: b}
 	n.message(&x, &to)
@@ -176,8 +177,8 @@ func (c *ClosedTimestamp) message(x *coder) {
 	x.u64(&c.Term, &c.After, &c.TS)
 }
 
-// EncodeChain appends the message by which a replica reports its chain hash. The
-// connection identifies the replica.
+// EncodeChain appends the message by which a replica reports its chain hash. The message does not
+// contain r.RaftID, because the receiver knows the sender from the connection.
 func EncodeChain(b []byte, r ChainReport) []byte {
 	x := coder{b: b}
 	r.message(&x)

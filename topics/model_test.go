@@ -8,13 +8,13 @@ import (
 	"github.com/wiber/wiber/topics/wire"
 )
 
-// model is a simple model of Broker. It keeps all stored messages, and all sequence numbers of all
-// producers.
+// model is a simplified Broker, with which tests compute the results that they expect from the real
+// one. It keeps all stored messages, and all sequence numbers of all producers.
 type model struct {
 	topics    map[uint64]configure
 	written   []modelBatch
-	producers map[string]*modelProducer // by name and stream
-	heard     []string                  // keys of the map above, least recently active first
+	producers map[string]*modelProducer // the key is made of the producer's name hash and the stream
+	heard     []string                  // the keys of producers, least recently active first
 	epochs    uint64
 	dedupIDs  int
 }
@@ -38,7 +38,7 @@ type modelBatch struct {
 
 type modelProducer struct {
 	epoch, before, last uint64
-	offsets             map[uint64]uint64 // by sequence number, for the current epoch
+	offsets             map[uint64]uint64 // maps each sequence number of the current epoch to its offset
 	heard               uint64
 }
 
@@ -55,8 +55,8 @@ func (m *model) next(s Stream) (next uint64) {
 	return next
 }
 
-// publish returns the expected result of a publish at elapsed time ts, without its stamp, term and
-// index.
+// publish returns the result that a Broker should give for a publish at elapsed time ts. The stamp,
+// term and index of the result are not set.
 func (m *model) publish(p Publish, count uint32, ts uint64) (r Result) {
 	s := stream(p.UID, p.Partition)
 	r.UID, r.Partition, r.Count = s.UID, s.Partition, count
@@ -135,7 +135,7 @@ func (m *model) number(r Result, key string, p Publish, ts uint64) Result {
 	return r
 }
 
-// begin begins a new epoch.
+// begin starts a new epoch for the producer of p, and returns the result that a Broker should give.
 func (m *model) begin(p Publish, ts uint64) Result {
 	s := stream(p.UID, p.Partition)
 	q := m.hear(fmt.Sprint(p.Producer, s), ts)
@@ -144,7 +144,8 @@ func (m *model) begin(p Publish, ts uint64) Result {
 	return Result{UID: s.UID, Partition: s.Partition, Expected: q.last + 1, Ack: wire.Ack{Offset: q.epoch}}
 }
 
-// byID returns the offset of the first message with the same id.
+// byID returns the offset of the first message with the same id as p, if that id is still
+// remembered.
 func (m *model) byID(p Publish) (base uint64, ok bool) {
 	for _, o := range m.written {
 		if p.HasID && o.hasID && o.id == p.ID {
@@ -178,7 +179,8 @@ func (m *model) room(ts uint64) bool {
 	}
 }
 
-// hear records a command of a producer. A new producer may evict another.
+// hear records that a producer was active at elapsed time ts, and returns the producer. If the
+// producer is new and there is no room for it, the least recently active one is forgotten.
 func (m *model) hear(key string, ts uint64) *modelProducer {
 	for name, q := range m.producers {
 		if ts-q.heard >= producerSilenceUS {

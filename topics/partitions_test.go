@@ -6,8 +6,8 @@ import (
 	"testing"
 )
 
-// A shard refuses a message whose partition was computed from an outdated partition count. It still
-// recognises such a message as a duplicate if it is already stored.
+// A shard refuses a message whose partition was computed from an outdated partition count. But if
+// that message is already stored, the shard answers that it is a duplicate.
 func TestAShardRefusesAnotherNumberOfPartitions(t *testing.T) {
 	g := newGroup(t)
 	uid := g.topic("a", nil)
@@ -36,8 +36,10 @@ func TestAShardRefusesAnotherNumberOfPartitions(t *testing.T) {
 	}
 }
 
-// A topic starts to use new partitions once its shards have confirmed them. Each earlier partition
-// count is remembered for one dedup window, because ids stored under it must still be found.
+// A topic starts to use new partitions once its shards have confirmed them. The catalogue remembers
+// each earlier partition count for one dedup window. The count determines the partition of a
+// message, so the earlier count is needed to find the ids of messages that were stored before the
+// change.
 func TestEarlierPartitions(t *testing.T) {
 	g := newGroup(t)
 	window := func(n uint32) func(*Spec) { return func(s *Spec) { s.Partitions, s.DedupWindowUS = n, 10e6 } }
@@ -108,10 +110,10 @@ func TestNewSettingsWaitForTheShards(t *testing.T) {
 	}
 }
 
-// Tests the two commands that are needed after a topic gets more partitions, when a resent message
-// may go to a different partition than the original. Lookup finds the message's id in the old
-// partition. Skip uses up the producer's sequence number in the new partition without storing the
-// message again.
+// After a topic gets more partitions, a resent message may go to a different partition than the
+// original did. This test covers the two commands that keep it from being stored twice. Lookup
+// finds the message's id in the old partition. Skip uses up the producer's sequence number in the
+// new partition without storing the message again.
 func TestLookupAndSkip(t *testing.T) {
 	g := newGroup(t)
 	was := stream(g.topic("a", func(s *Spec) { s.Partitions = 2 }), 0)

@@ -8,20 +8,21 @@ import (
 	"github.com/wiber/wiber/member/sim/planted"
 )
 
-// rememberedSeqs is the number of recent sequence numbers per producer whose offsets are
-// remembered.
+// rememberedSeqs limits what a shard remembers about a producer: it keeps the offsets of this many
+// of the producer's newest sequence numbers.
 const rememberedSeqs = 1000
 
-// producerSilenceUS is the elapsed time after which a silent producer is forgotten.
+// producerSilenceUS is how long a producer is remembered after its last command, in microseconds of
+// the shard's elapsed time.
 const producerSilenceUS = 7 * 24 * 3600 * 1_000_000
 
-// producersOf returns the maximum number of producers that a shard remembers. The default of
-// 100,000 needs about 30 MB.
+// producersOf returns the maximum number of producers that a shard remembers, given the cluster's
+// setting dedupIds. With the default setting that is 100,000 producers, which need about 30 MB.
 func producersOf(dedupIDs uint64) int { return int(max(dedupIDs/10, 1)) }
 
-// runsOf returns how many ranges of sequence numbers (see run) a shard keeps for all producers
-// together. The limit is always high enough to keep the offsets of rememberedSeqs sequence numbers
-// of one producer.
+// runsOf returns the maximum number of runs that a shard keeps for all its producers together. A
+// run is a range of sequence numbers with their offsets (see the type run). The maximum is always
+// high enough for a single producer to keep all its rememberedSeqs offsets.
 func runsOf(dedupIDs uint64) int { return int(dedupIDs) + 4*rememberedSeqs }
 
 // producerTable tracks the sequence numbers of producers, separately for each partition. When it is
@@ -35,8 +36,8 @@ type producerTable struct {
 	heard, forgotten uint64
 	epochs           uint64 // the newest epoch of any producer; epochs are not reused
 	runs             int    // total number of runs of all producers
-	// long points into the list t.order, at the producer with which the next call of t.shorten
-	// starts. The producers before it have at most one run each, so there is nothing to drop from
+	// long is the element of the list t.order at which the next call of t.shorten starts. The
+	// producers before that element have at most one run each, so shorten has nothing to drop from
 	// them. nil stands for the end of the list.
 	long    *list.Element
 	changed map[*producer]bool // the producers that have changed since the last checkpoint
@@ -57,7 +58,7 @@ type producer struct {
 	epoch  uint64 // 0 if the producer never requested an epoch
 	before uint64 // the last sequence number before the epoch began
 	last   uint64 // the last sequence number
-	heard  uint64 // elapsed time of its last command, increased if needed to make it unique
+	heard  uint64 // elapsed time of the last command, raised so that no two producers share a value
 	// runs has the offsets of the newest rememberedSeqs sequence numbers, in ascending order. It has
 	// fewer if producerTable.shorten has dropped some runs.
 	runs  []run
@@ -71,8 +72,8 @@ type run struct {
 	count       uint32
 }
 
-// elsewhere is a special value of run.offset: the run's sequence numbers were consumed by Skip, and
-// have no messages in this partition.
+// elsewhere is a special value of run.offset. It means that Skip commands used up the run's
+// sequence numbers, so this partition has no messages for them.
 const elsewhere = math.MaxUint64
 
 // seqVerdict is the result of checking a batch's sequence numbers. The zero value means that the
@@ -90,7 +91,8 @@ type seqVerdict struct {
 //
 // Numbers from before the current epoch are refused rather than treated as duplicates: they may be
 // new messages from a program that has restarted and counts from 1 again. For the same reason, a
-// producer without an epoch may not repeat numbers that are too old to be remembered.
+// producer that has no epoch is refused if it repeats a number whose offset is no longer
+// remembered.
 func (t *producerTable) check(k producerKey, epoch, seq uint64, count uint32) seqVerdict {
 	p := t.known[k]
 	switch {
@@ -131,7 +133,8 @@ func (t *producerTable) begin(k producerKey, now, dedupIDs uint64) (epoch, next 
 	return p.epoch, p.last + 1
 }
 
-// offset returns the offset of a remembered number.
+// offset returns the offset of the message with sequence number seq. It returns false if that
+// number is not remembered.
 func (p *producer) offset(seq uint64) (uint64, bool) {
 	i := sort.Search(len(p.runs), func(i int) bool { return p.runs[i].seq+uint64(p.runs[i].count) > seq })
 	if i == len(p.runs) || p.runs[i].seq > seq {
@@ -155,7 +158,8 @@ func (t *producerTable) touch(p *producer, now uint64) {
 	t.changed[p] = true
 }
 
-// pass advances t.long past p. Call it before p is moved or removed.
+// pass moves t.long to the next producer if it points at p. Call it before p is moved within the
+// list or removed from it.
 func (t *producerTable) pass(p *producer) {
 	if t.long == p.place {
 		t.long = p.place.Next()
@@ -200,8 +204,8 @@ func (r run) precedes(offset uint64) bool {
 	return r.offset+uint64(r.count) == offset
 }
 
-// trim drops the runs that are older than the newest rememberedSeqs numbers. It waits until more
-// than half of the runs are that old, to amortise the cost of moving the rest.
+// trim drops the runs that contain none of the newest rememberedSeqs sequence numbers. Dropping
+// runs means moving the remaining ones, so trim does nothing until it can drop more than half.
 func (p *producer) trim() {
 	if len(p.runs) < 8 || p.last < rememberedSeqs {
 		return

@@ -14,9 +14,9 @@ func (g *group) numbered(s Stream, name string, seq uint64) Publish {
 	return p
 }
 
-// A program that restarts its sequence numbers at 1 gets an error; its messages are not mistaken
-// for duplicates. A program with an older epoch is refused. Within an epoch, repeated messages are
-// duplicates.
+// A program that restarts and numbers its messages from 1 again gets an error; its messages are not
+// mistaken for duplicates. Once a new epoch has begun, messages with an older epoch are refused.
+// Within one epoch, a repeated message is recognised as a duplicate.
 func TestRestartedProducerIsNotADuplicate(t *testing.T) {
 	g := newGroup(t)
 	a := stream(g.topic("a", nil), 0)
@@ -57,8 +57,8 @@ func TestRestartedProducerIsNotADuplicate(t *testing.T) {
 	}
 }
 
-// A shard remembers at most dedupIds/10 producers and forgets the least recently active one first,
-// even across a restart.
+// A shard remembers at most dedupIds/10 producers. When it needs room, it forgets the least
+// recently active one. The order of activity survives a restart.
 func TestProducerSilentForLongestIsForgotten(t *testing.T) {
 	g := newGroup(t)
 	g.leader.o.DedupIDs = 30

@@ -10,8 +10,8 @@ import (
 	"github.com/wiber/wiber/topics/batch"
 )
 
-// HotLog is the interface of the node's log (*wal.WAL) that readers need. Its lookups cover only
-// segments with an index file. It is safe for concurrent use.
+// HotLog has the methods of the node's log (*wal.WAL) that a Reader needs. FindTime, Scan and
+// ScanBack search only the segments that have an index file. A HotLog is safe for concurrent use.
 type HotLog interface {
 	// ReadAt reads len(p) bytes from a segment.
 	ReadAt(p []byte, pos Pos) error
@@ -20,7 +20,8 @@ type HotLog interface {
 	// Scan returns up to max consecutive batches in ascending order. It starts at the batch that
 	// contains the offset given by from.
 	Scan(s Stream, from uint64, max int) ([]Located, error)
-	// ScanBack is Scan in descending order, from the batch that contains until-1.
+	// ScanBack is like Scan, but returns the batches in descending order. It starts at the batch
+	// that contains the offset until-1.
 	ScanBack(s Stream, until uint64, max int) ([]Located, error)
 	// Pin prevents segments from being freed until Unpin is called.
 	Pin()
@@ -62,16 +63,16 @@ func positions(bytes int) int {
 	return min(lookup, 1+bytes/(HeaderBytes+batch.HeaderBytes))
 }
 
-// maxSpan is the maximum size of one read from the log. maxHole is the largest gap between two
-// batches that are still fetched with a single read.
+// maxSpan is the maximum size of one read from the log. Two batches are fetched with a single read
+// only if the gap between them is at most maxHole bytes.
 const (
 	maxSpan = 1 << 20
 	maxHole = 16 << 10
 )
 
 // Read returns batches of a stream until their total size reaches maxBytes. It starts at the batch
-// that contains offset from, or at the oldest batch if that offset has expired. It returns at least
-// one batch, unless from is at the end of the stream.
+// that contains the offset given by the parameter from. If that offset has expired, it starts at
+// the oldest batch. It returns at least one batch, unless the offset is at the end of the stream.
 func (r *Reader) Read(s Stream, from uint64, maxBytes int) ([]StoredBatch, error) {
 	return r.read(s, from, maxBytes, math.MaxInt)
 }
@@ -96,9 +97,9 @@ func (r *Reader) read(s Stream, from uint64, enough, limit int) ([]StoredBatch, 
 	return choose(all, from, math.MaxUint64, enough, limit), err
 }
 
-// ReadBack returns the batches of a stream whose base offset is less than before, newest first,
-// until their total size reaches maxBytes. It returns at least one batch, unless before is at the
-// start of the stream.
+// ReadBack reads a stream backwards from the offset given by the parameter before. It returns the
+// batches that begin below that offset, newest first, until their total size reaches maxBytes. It
+// returns at least one batch, unless the offset is at the start of the stream.
 func (r *Reader) ReadBack(s Stream, before uint64, maxBytes int) ([]StoredBatch, error) {
 	r.log.Pin()
 	defer r.log.Unpin()
@@ -110,9 +111,9 @@ func (r *Reader) ReadBack(s Stream, before uint64, maxBytes int) ([]StoredBatch,
 	return choose(all, start, before, maxBytes, math.MaxInt), err
 }
 
-// choose keeps the batches that have offsets in [lo, hi). enough and limit restrict their total
-// size, as in Reader.read. The log is read in whole stretches, so there may be surplus batches at
-// both ends.
+// choose selects the batches that a read returns. The log is read in whole stretches, so the slice
+// all may have unwanted batches at both ends. choose keeps those that have offsets in [lo, hi). The
+// parameters enough and limit restrict their total size, as in Reader.read.
 func choose(all []StoredBatch, lo, hi uint64, enough, limit int) []StoredBatch {
 	chosen, bytes := all[:0], 0
 	for i := range all {
@@ -136,7 +137,8 @@ func choose(all []StoredBatch, lo, hi uint64, enough, limit int) []StoredBatch {
 	return chosen
 }
 
-// BytesAt returns how much has to be read to get the message at an offset, or 0 if that is unknown.
+// BytesAt returns how many bytes must be read from the log to get the message at an offset. It
+// returns 0 if that number is unknown.
 func (r *Reader) BytesAt(s Stream, offset uint64) int {
 	r.log.Pin()
 	defer r.log.Unpin()
@@ -164,8 +166,9 @@ func (r *Reader) At(s Stream, offset uint64) (StoredBatch, error) {
 	return choose(all, offset, offset+1, 1, 1)[0], nil
 }
 
-// OffsetAt returns the base of the first batch of a stream with a timestamp of ts or later, or
-// the next offset if there is none. It never returns less than the stream's first offset.
+// OffsetAt finds a stream's first batch with a timestamp of ts or later, and returns the offset at
+// which that batch begins. If there is no such batch, it returns the stream's next offset. It never
+// returns less than the stream's first offset.
 func (r *Reader) OffsetAt(s Stream, ts uint64) (uint64, error) {
 	r.log.Pin()
 	defer r.log.Unpin()
@@ -199,7 +202,7 @@ func (r *Reader) split(stretch Located) ([]Located, error) {
 	return found, err
 }
 
-// stretchAt is like OffsetAt, but returns the base of the stretch that contains the batch.
+// stretchAt is like OffsetAt, but returns the offset at which the batch's whole stretch begins.
 func (r *Reader) stretchAt(s Stream, ts uint64) (uint64, error) {
 	r.mu.Lock()
 	m := r.broker.findTime(s, ts)
@@ -207,8 +210,8 @@ func (r *Reader) stretchAt(s Stream, ts uint64) (uint64, error) {
 	if m.certain {
 		return m.offset, nil
 	}
-	// Search the index files. They hold the older batches, including any that were unloaded after the
-	// lock was released.
+	// Search the index files. They hold the positions of the older batches, including any positions
+	// that were dropped from memory after the lock was released above.
 	old, _, ok, err := r.log.FindTime(s, ts)
 	if err != nil {
 		return 0, fmt.Errorf("find stamp %d of %v: %w", ts, s, err)
@@ -222,8 +225,8 @@ func (r *Reader) stretchAt(s Stream, ts uint64) (uint64, error) {
 // timeLookup is the result of a search by time in memory.
 type timeLookup struct {
 	start, next uint64
-	offset      uint64 // base of the first match in memory, or next if there is none
-	certain     bool   // no index file can contain an earlier match
+	offset      uint64 // where the first matching stretch in memory begins; equals next if none matches
+	certain     bool   // set if no index file can contain an earlier match
 }
 
 func (b *Broker) findTime(s Stream, ts uint64) timeLookup {
@@ -291,8 +294,9 @@ func share(l *Located, lo, hi uint64) int {
 	return max(1, int(uint64(l.Len)*(min(hi, l.Next())-max(lo, l.Base))/uint64(l.Count)))
 }
 
-// locate returns up to limit positions, starting at the stretch that contains from, or at the
-// oldest one if from has expired. It also returns the partition's first and next offset.
+// locate returns the positions of up to limit stretches. It starts at the stretch that contains the
+// offset given by from, or at the oldest stretch if that offset has expired. It also returns the
+// partition's first and next offset.
 func (r *Reader) locate(s Stream, from uint64, limit int) (found []Located, start, next uint64, err error) {
 	r.mu.Lock()
 	start, next = r.broker.Offsets(s)
@@ -365,7 +369,8 @@ func mostBatches(l *Located) int {
 	return int(min(l.Count, l.Len/(HeaderBytes+batch.HeaderBytes)))
 }
 
-// fetch reads the batches of stretches. If down is set, each stretch's batches are reversed.
+// fetch reads the given stretches from the log and returns their batches. If down is set, the
+// batches within each stretch are returned newest first.
 func (r *Reader) fetch(found []Located, down bool) ([]StoredBatch, error) {
 	most := 0
 	for i := range found {
@@ -387,8 +392,9 @@ func (r *Reader) fetch(found []Located, down bool) ([]StoredBatch, error) {
 }
 
 // each reads stretches and passes each one to decode. If decode returns an error, the stretch is
-// reported as damaged. Nearby stretches are fetched with a single read. If they fill less than half
-// of the read buffer, they are copied out, so that the buffer can be freed.
+// reported as damaged. Stretches that lie close together in the log are fetched with a single read.
+// If they fill less than half of the read buffer, they are copied out of it, so that the buffer can
+// be freed.
 func (r *Reader) each(found []Located, decode func(l Located, commands []byte) error) error {
 	for i := 0; i < len(found); {
 		n, lo, hi := neighbours(found[i:])
@@ -415,8 +421,9 @@ func (r *Reader) each(found []Located, decode func(l Located, commands []byte) e
 	return nil
 }
 
-// decodeStretch calls fn for each batch in the commands of a stretch. It verifies their checksums,
-// and that they match the index record. After an error, the caller must discard the batches.
+// decodeStretch calls fn for each batch in the commands of a stretch. It verifies the checksums of
+// the commands, and checks that the batches match the stretch's record in the index. After an
+// error, the caller must discard the batches that fn has already received.
 func decodeStretch(commands []byte, stretch Located, fn func(StoredBatch)) error {
 	l := stretch // the position of the current batch
 	for len(commands) > 0 {

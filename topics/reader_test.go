@@ -12,8 +12,9 @@ import (
 	"weak"
 )
 
-// Publishes to several streams over many segments, some of which get an index file, and compares
-// all kinds of reads with a list of the messages.
+// The test publishes to several streams until the log has many segments. Some of the segments get
+// an index file, while the positions of the others stay in memory. The results of all kinds of
+// reads must match the test's own list of the published messages.
 func TestReaderFindsEverything(t *testing.T) {
 	for seed := range uint64(8) {
 		rng := rand.New(rand.NewPCG(seed, 3))
@@ -123,8 +124,8 @@ func sameBatches(t *testing.T, what string, got []StoredBatch, err error, want [
 	}
 }
 
-// If neither memory nor an index file has a batch, the read returns an error and not an empty
-// result.
+// If the position of a batch is neither in memory nor in an index file, a read of that batch
+// returns an error rather than an empty result.
 func TestReaderReportsAMissingPosition(t *testing.T) {
 	g := newGroup(t)
 	s := stream(g.topic("a", nil), 0)
@@ -158,7 +159,7 @@ func TestSequentialReadIsOneRead(t *testing.T) {
 	}
 }
 
-// The batches of a dropped topic cannot be read any more. A new topic with its name begins at
+// The batches of a dropped topic cannot be read any more. A new topic with the same name begins at
 // offset 0.
 func TestDroppedTopicIsNotRead(t *testing.T) {
 	g := newGroup(t)
@@ -189,8 +190,9 @@ func TestDroppedTopicIsNotRead(t *testing.T) {
 	}
 }
 
-// Changes each byte of a segment, one at a time, and reads it in all ways that clients can. A
-// read returns the published messages or an error.
+// The test flips a bit in each byte of a segment, one byte at a time. After each flip it reads the
+// segment in all the ways that clients can. Every read must return either the published messages or
+// an error.
 func TestNoFlippedByteIsServed(t *testing.T) {
 	g := newGroup(t)
 	s := stream(g.topic("a", nil), 0)
@@ -232,7 +234,8 @@ func TestNoFlippedByteIsServed(t *testing.T) {
 	}
 }
 
-// spans records the sizes of reads from the log.
+// spans is a HotLog that counts the bytes that are read from it. It also keeps a weak pointer to
+// each read buffer, so that a test can see whether the buffer was freed.
 type spans struct {
 	HotLog
 	bytes int
@@ -245,8 +248,9 @@ func (s *spans) ReadAt(p []byte, pos Pos) error {
 	return s.HotLog.ReadAt(p, pos)
 }
 
-// Small messages that lie between large ones are fetched with the same read, but do not keep the
-// large buffer in memory.
+// In the log, the small messages of one partition lie between the large messages of another. A
+// Reader fetches many of the small ones with a single read, which needs a large buffer. The
+// messages that it returns must not keep that buffer in memory.
 func TestSmallMessagesKeepNoLargeBuffers(t *testing.T) {
 	g := newGroup(t)
 	uid := g.topic("a", func(s *Spec) { s.Partitions = 2 })

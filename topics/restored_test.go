@@ -16,7 +16,8 @@ func (g *group) restored(s Stream, offset, ts uint64) Publish {
 	return p
 }
 
-// A restored message has its old offset and stamp. New messages of the shard get higher timestamps.
+// A message that is restored from a backup keeps its original offset and stamp. New messages in any
+// partition of the same shard get higher timestamps.
 func TestRestoredMessagesKeepOffsetAndStamp(t *testing.T) {
 	g := newGroup(t)
 	g.now, g.eps = 2*day, 3
@@ -48,7 +49,8 @@ func TestRestoredMessagesKeepOffsetAndStamp(t *testing.T) {
 	rehearse(t, g)
 }
 
-// A partition accepts restored messages only in order, and only while it has no other messages.
+// A partition accepts messages from a backup only in order, and only as long as all its messages
+// came from a backup.
 func TestRestoredMessagesMustFollowEachOther(t *testing.T) {
 	g := newGroup(t)
 	g.now = 2 * day
@@ -92,7 +94,8 @@ func TestRestoredMessagesMustFollowEachOther(t *testing.T) {
 	}
 }
 
-// The id of a restored message is known until the end of its original window.
+// The id of a restored message is remembered until its original dedup window ends. The restore does
+// not start a new window.
 func TestRestoredIDsKeepTheirWindows(t *testing.T) {
 	g := newGroup(t)
 	g.now, g.leader.o.DedupIDs = 2*day, 2

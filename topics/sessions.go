@@ -2,8 +2,9 @@ package topics
 
 import "slices"
 
-// rememberedResults is the number of recent results that are kept per session. It is therefore also
-// the maximum number of unanswered requests in a session.
+// rememberedResults is the number of recent results that are kept for each forwarding session. It
+// is also the maximum number of unanswered requests in a session, because the result of each of
+// them must still be available if the request is resent.
 const rememberedResults = 4096
 
 // session is the replicated state of a node's forwarding session. Only the session of the node's
@@ -11,7 +12,7 @@ const rememberedResults = 4096
 type session struct {
 	ForwardingSession
 	next  uint64 // the sequence number that Apply accepts next
-	saved uint64 // the results of lower sequence numbers are in a checkpoint
+	saved uint64 // the results of all sequence numbers below this one are in a checkpoint
 	// ring holds the newest results, at most rememberedResults. The result of sequence number n is at
 	// index (n-1) % rememberedResults.
 	ring []Result
@@ -32,8 +33,9 @@ func (m *machine) NextSequence(from ForwardingSession) (uint64, bool) {
 	return s.next, s.Start == from.Start
 }
 
-// expecting returns the session if sequence is its next sequence number, otherwise nil. The
-// first request after a restart replaces the node's earlier session.
+// expecting returns the state of the given forwarding session if sequence is the number that the
+// session expects next. Otherwise it returns nil. The first request from a node that has restarted
+// replaces that node's earlier session with a new one.
 func (m *machine) expecting(from ForwardingSession, sequence uint64) *session {
 	if next, ok := m.NextSequence(from); !ok || next != sequence {
 		return nil
@@ -58,10 +60,11 @@ func (s *session) remember(r Result) {
 	s.next = r.Sequence + 1
 }
 
-// retain drops the session and the synced index of each replica that was replaced: it is not in
-// members, and members has a newer replica of the same node. The raft id of a replaced replica is
-// never used again. Other replicas that are not in members keep their state, because a new replica
-// may send requests before it becomes a member.
+// retain drops the session and the synced index (see Machine.Synced) of each replica that was
+// replaced. A replica counts as replaced if members does not contain it, but contains a newer
+// replica of the same node. Its state is no longer needed, because its raft id is never used again.
+// Other replicas that are not in members keep their state, because a new replica may send requests
+// before it becomes a member.
 func (m *machine) retain(members []uint64) {
 	replaced := func(id uint64) bool {
 		return !slices.Contains(members, id) &&

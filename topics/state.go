@@ -8,8 +8,8 @@ import (
 	"slices"
 )
 
-// The kinds of records in state files: the first byte of their keys. docs/format/state.md
-// describes them.
+// The kinds of records in state files, which are the files that store checkpoints. The kind is the
+// first byte of a record's key. docs/format/state.md describes the records.
 const (
 	stateMeta      = 1
 	stateTopic     = 2
@@ -38,13 +38,15 @@ type Checkpoint struct {
 	// Applied, Term and Chain are the index, term and chain hash of the last applied entry.
 	Applied, Term uint64
 	Chain         Chain
-	// Full is set if this is the whole state, which replaces all earlier checkpoints.
+	// Full is set if this checkpoint holds the whole state. It then replaces all earlier
+	// checkpoints.
 	Full bool
 
 	coder
 	records []stateRef
-	// deferred holds the encoding work that Sort does later. To hold the group's lock only briefly, a
-	// checkpoint at first just copies the data.
+	// deferred holds encoding work that is put off until Sort is called. A checkpoint is taken
+	// under the group's lock. To keep that time short, it only copies the data then, and encodes it
+	// later.
 	deferred []func()
 	// The remaining fields are copied from the Broker. They tell StateFilter which records are
 	// obsolete.
@@ -77,7 +79,8 @@ func (c *Checkpoint) Sort() {
 	c.records = slices.CompactFunc(c.records, func(a, b stateRef) bool { return bytes.Equal(key(a), key(b)) })
 }
 
-// Record returns record i. A deleted one has no value.
+// Record returns record number i. If deleted is set, the record marks its key as deleted and has no
+// value.
 func (c *Checkpoint) Record(i int) (key, value []byte, deleted bool) {
 	r := c.records[i]
 	return c.b[r.at : r.at+r.key], c.b[r.at+r.key : r.at+r.key+r.value], r.deleted
@@ -96,7 +99,8 @@ func (c *Checkpoint) add(kind byte, r stateRecord) {
 	ref.value, ref.deleted = len(c.b)-ref.at-ref.key, false
 }
 
-// delete adds a tombstone, which hides the record with this key in earlier checkpoints.
+// delete adds a record that marks the key of r as deleted. It hides any record with the same key in
+// earlier checkpoints.
 func (c *Checkpoint) delete(kind byte, r stateRecord) {
 	at := len(c.b)
 	c.b = append(c.b, kind)
@@ -118,7 +122,8 @@ type state interface {
 	restoreRecord(r *restoring)
 }
 
-// metaRecord is the first record of a state.
+// metaRecord is the first record of a saved state. It holds the fields that a state machine has
+// only once, such as the applied index and the chain hash.
 type metaRecord struct {
 	*machine
 	state
@@ -182,7 +187,8 @@ func (m *machine) checkpoint(s state) *Checkpoint {
 	return c
 }
 
-// addResults adds results of a session.
+// addResults adds the remembered results of a node's forwarding session. They are encoded later, by
+// Sort.
 func (c *Checkpoint) addResults(raftID uint64, results []Result) {
 	c.deferred = append(c.deferred, func() {
 		c.grow(len(results), resultKeyBytes+resultBytes)
@@ -200,7 +206,7 @@ type restoring struct {
 	key, value coder
 }
 
-// read decodes the record; false if it is malformed.
+// read decodes the record into its argument. It returns false if the record is malformed.
 func (r *restoring) read(into stateRecord) bool {
 	into.key(&r.key)
 	into.value(&r.value)
@@ -209,8 +215,8 @@ func (r *restoring) read(into stateRecord) bool {
 
 func (r *restoring) sound() bool { return r.key.end("") == nil && r.value.end("") == nil }
 
-// restore reads records in the order of their keys. After an error the machine must not be
-// used.
+// restore rebuilds the state from the records that the function next returns. The records must come
+// in the order of their keys. After an error the machine must not be used.
 func (m *machine) restore(next func() (key, value []byte, err error), s state) error {
 	if m.applied != 0 {
 		return errors.New("topics: restore into a state that is not empty")
@@ -298,9 +304,10 @@ func (m *machine) restoredSessions() error {
 	return nil
 }
 
-// StateFilter decides which records to keep when state files are merged into a new base. It drops
-// forgotten ids and producers, the partitions of deleted topics, and positions that are now in
-// index files. Keep must be called for every record, in key order.
+// StateFilter decides which records to keep when several state files are merged into one file with
+// the whole state (a base). It drops forgotten ids, forgotten producers, the partitions of deleted
+// topics, and the positions of batches that index files now hold. Keep must be called for every
+// record, in key order.
 type StateFilter struct {
 	c    *Checkpoint
 	uids []uint64
@@ -342,7 +349,7 @@ func (f *StateFilter) Keep(key, value []byte) bool {
 	return true
 }
 
-// exists reports whether a topic exists. It must be called with uids in ascending order.
+// exists reports whether a topic exists. Successive calls must pass the uids in ascending order.
 func (f *StateFilter) exists(uid uint64) bool {
 	for f.at < len(f.uids) && f.uids[f.at] < uid {
 		f.at++

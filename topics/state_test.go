@@ -19,7 +19,8 @@ import (
 // saved so far.
 type files map[string]string
 
-// save adds a checkpoint. With merge it also applies the StateFilter.
+// save adds the records of a checkpoint to f. If merge is set, it then drops the records that the
+// checkpoint's StateFilter rejects, as a merge of real state files does.
 func (f files) save(t *testing.T, c *Checkpoint, merge bool) {
 	t.Helper()
 	c.Sort()
@@ -66,8 +67,9 @@ func (f files) reader() func() (key, value []byte, err error) {
 	}
 }
 
-// When a replica is removed from the group, its session and its synced index are forgotten, in
-// checkpoints too. All replicas do the same, because the removal is part of the log.
+// When a replica is removed from the group, the shard forgets the replica's forwarding session, and
+// how far the replica had synced its log. The next checkpoint must not contain them either. All
+// replicas do the same, because the removal is part of the log.
 func TestRemovedReplicaIsForgotten(t *testing.T) {
 	g := newGroup(t)
 	g.leader.o.Replicas = func() []Replica { return []Replica{{1, 1}, {2, 1}} }
@@ -78,7 +80,9 @@ func TestRemovedReplicaIsForgotten(t *testing.T) {
 	g.step()
 	disk := files{}
 	disk.save(t, g.broker.Checkpoint(), false)
-	g.send(ForwardingSession{2, 2}, 1, NewPublish(g.message(s, "z"), 0, 0)) // node 2 has restarted, so its new session has fewer results
+	// Node 2 restarts and sends one request. Its new forwarding session therefore has fewer results
+	// than the old session has in the first checkpoint.
+	g.send(ForwardingSession{2, 2}, 1, NewPublish(g.message(s, "z"), 0, 0))
 	g.step()
 	disk.save(t, g.broker.Checkpoint(), false)
 	before := g.broker.Chain()
@@ -112,8 +116,9 @@ func TestRemovedReplicaIsForgotten(t *testing.T) {
 	}
 }
 
-// A node whose folder was lost twice sends requests under its third raft id before it is a member.
-// Its session survives a configuration change that does not yet include that id.
+// A node has lost its folder twice, so it now has its third raft id. It sends requests under that
+// id before the id is in the group's configuration. The node's forwarding session must survive a
+// configuration change that does not include the id yet.
 func TestSessionOfANewReplicaIsKeptBeforeItIsAMember(t *testing.T) {
 	g := newGroup(t)
 	s := stream(g.topic("a", nil), 0)
@@ -134,7 +139,7 @@ func TestSessionOfANewReplicaIsKeptBeforeItIsAMember(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	configure() // a configuration with neither the second nor the third id
+	configure() // this configuration has neither the second nor the third raft id
 	if next, _ := g.broker.NextSequence(ForwardingSession{third, 1}); next != 2 {
 		t.Errorf("the next request of the new replica has number %d, want 2", next)
 	}
@@ -144,8 +149,9 @@ func TestSessionOfANewReplicaIsKeptBeforeItIsAMember(t *testing.T) {
 	}
 }
 
-// A shard is restarted from checkpoints many times. Its results, chain hash, remembered results
-// and reads must be the same as those of a shard that never restarts.
+// A shard is restarted from checkpoints many times. It must not differ from a shard that never
+// restarts. The test compares the results of requests, the chain hash, the results that are
+// remembered for repeated requests, and what reads return.
 func TestRestoreAndTailEqualsReplay(t *testing.T) {
 	if planted.Bug == planted.DedupInMemory || planted.Bug == planted.PartialCheckpoint {
 		t.Skip("this build forgets what it must not forget")
@@ -159,7 +165,8 @@ func TestRestoreAndTailEqualsReplay(t *testing.T) {
 	}
 }
 
-// restarts runs the test with one seed, and returns the number of ids remembered at the end.
+// restarts runs TestRestoreAndTailEqualsReplay with one seed. It returns the number of message ids
+// that the shard remembers at the end.
 func restarts(t *testing.T, seed uint64) uint64 {
 	rng := rand.New(rand.NewPCG(seed, 4))
 	g := newGroup(t)
@@ -291,7 +298,8 @@ func restarts(t *testing.T, seed uint64) uint64 {
 	return live
 }
 
-// restart restores the state machines from their files, and applies the rest of the log.
+// restart simulates a restart of the node. It restores the shard from disk and the catalogue from
+// catDisk, and then applies the shard's entries that follow the checkpoint.
 func (g *group) restart(disk, catDisk files) {
 	g.t.Helper()
 	b := NewBroker()

@@ -10,8 +10,9 @@ import (
 	"testing"
 )
 
-// stretched is a test fixture: a shard with many batches in each log entry. Its field all lists the
-// batches of the partition s, so that tests can compare reads with it.
+// stretched is a test fixture: a shard with many batches in each log entry. The field named all
+// lists the batches of the partition s, so that tests can compare the results of reads with that
+// list.
 type stretched struct {
 	*group
 	r   *Reader
@@ -19,8 +20,8 @@ type stretched struct {
 	all []StoredBatch
 }
 
-// newStretched publishes batches of 1 to 3 records in 12 entries. It then moves the index of the
-// older half of the log's segments from memory to index files.
+// newStretched writes 12 entries, each with many batches of 1 to 3 records. For the older half of
+// the log's segments, it then moves the index from memory to index files.
 func newStretched(t *testing.T, seed uint64) *stretched {
 	rng := rand.New(rand.NewPCG(seed, 5))
 	g := &stretched{group: newGroup(t)}
@@ -69,7 +70,8 @@ func (g *stretched) kept(from uint64) []StoredBatch {
 	return slices.DeleteFunc(slices.Clone(g.all), func(b StoredBatch) bool { return b.Next() <= from })
 }
 
-// checkExtent compares the partition's extent with the batches from offset first.
+// checkExtent checks that the partition's Extent describes exactly the messages from offset first
+// to the end.
 func (g *stretched) checkExtent(first uint64) {
 	g.t.Helper()
 	want := Extent{First: first, Next: g.all[len(g.all)-1].Next()}
@@ -85,8 +87,9 @@ func (g *stretched) checkExtent(first uint64) {
 func (g *stretched) checkReads(t *testing.T) {
 	t.Helper()
 	first, next := g.broker.Offsets(g.s)
-	// prefix checks that got is a prefix of want. A read may stop before it reaches its byte limit,
-	// because it can only estimate the size of a stretch of which it needs just a part.
+	// prefix checks that got is a prefix of want. It does not require all of want, because a read may
+	// stop before it reaches its byte limit. That happens when the read needs only a part of a
+	// stretch, and has to estimate the size of that part.
 	prefix := func(what string, got []StoredBatch, err error, want []StoredBatch, limit int) {
 		t.Helper()
 		sameBatches(t, what, got, err, want[:min(len(want), max(len(got), 1))], limit)
@@ -146,7 +149,7 @@ func TestReadsOfStretchesEqualAList(t *testing.T) {
 			t.Fatalf("%d rows for %d batches, %v", len(rows), len(g.all), err)
 		}
 		g.checkReads(t)
-		for _, i := range []int{3, len(g.all) * 3 / 4} { // one batch from an index file, one from the hot index
+		for _, i := range []int{3, len(g.all) * 3 / 4} { // the first is in an index file, the second in the hot index
 			g.cutBefore(g.all[i].Next() - 1)
 			g.checkReads(t)
 		}
@@ -188,8 +191,8 @@ func TestRetentionIsExactToTheBatch(t *testing.T) {
 	}
 }
 
-// Retention removes a damaged stretch as a whole. A cut inside it fails, because the size of the
-// removed batches is unknown.
+// Retention removes a damaged stretch as a whole. An attempt to remove only its first batches must
+// fail, because their size is unknown.
 func TestDamagedStretchIsNotCutInside(t *testing.T) {
 	g := newGroup(t)
 	s := stream(g.topic("a", nil), 0)
@@ -220,9 +223,10 @@ func TestOnlyNewEntriesHaveStretches(t *testing.T) {
 	}
 }
 
-// Entry version 8 refused a restored message that had the same timestamp as the message before it,
-// and did not track how far the records' own timestamps were ahead (aheadMS). Applying an entry of
-// that version must still give the same result as it did then.
+// In entry version 8, a message from a backup was refused if it had the same timestamp as the
+// message before it. That version also did not track aheadMS, which is how far the timestamps that
+// clients set in records are ahead of the leader's timestamps. Applying an entry of version 8 must
+// still give the same result as it did then.
 func TestOldEntriesKeepTheirEffect(t *testing.T) {
 	g := newGroup(t)
 	g.now = 2 * day
@@ -251,8 +255,9 @@ func (g *group) replayAs(version byte) *Broker {
 	return b
 }
 
-// The two sources hold the same entries, but divided into segments differently. The transfer
-// alternates between them, one chunk at a time.
+// Two sources hold the same entries, but their logs divide the entries into segments differently. A
+// transfer takes its chunks from the two sources in turn, and must still get every batch exactly
+// once.
 func TestTransferOfStretchesContinuesWithAnotherSource(t *testing.T) {
 	g := newStretched(t, 1)
 	var sources []*Reader

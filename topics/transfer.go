@@ -9,16 +9,18 @@ import (
 // Fetch asks a replica for the live batches of a range of entries, or for its snapshot. See
 // docs/format/transfer.md.
 type Fetch struct {
-	ID uint64 // repeated in the Chunk
+	ID uint64 // identifies the request; the Chunk that answers it has the same ID
 	// First and Last are the indexes of the first and the last entry of the range. If Last is 0, the
 	// replica chooses the end of the range.
 	First, Last uint64
-	// MinIndex is an entry that the replica must have applied.
+	// MinIndex is the index up to which the replica must have applied the log in order to answer.
 	MinIndex uint64
-	// From is the stream and the offset (Base) of the first batch to send, so that a range can be
-	// fetched in several chunks. Its other fields are not used.
+	// From says where to continue, so that a range can be fetched in several chunks. It holds the
+	// stream and the offset (From.Base) of the first batch to send. The other fields of From are not
+	// used.
 	From StreamRecord
-	// Snapshot requests the state after entry Last instead of batches, starting at byte Offset.
+	// Snapshot is set to request the snapshot of the state after entry Last, instead of batches.
+	// Offset is then the position in the snapshot of the first byte to send.
 	Snapshot bool
 	Offset   uint64
 }
@@ -26,17 +28,19 @@ type Fetch struct {
 // Chunk is the response to a Fetch.
 type Chunk struct {
 	ID      uint64
-	Refused bool   // the replica does not have the data, or its copy is damaged
+	Refused bool   // set if the replica does not have the data, or if its copy is damaged
 	Last    uint64 // last entry of the range
-	AsOf    uint64 // batches that had expired or were deleted at this applied index are omitted
-	More    bool   // further chunks of the range or of the snapshot follow
-	// Snapshot describes the replica's state after Last, if the replica has kept a snapshot for the
-	// caller to fetch.
+	// AsOf is the index that the replica had applied when it chose the batches. The chunk omits the
+	// batches that had expired or had been deleted by that index.
+	AsOf uint64
+	More bool // set if further chunks of the range or of the snapshot follow
+	// Snapshot is set if the replica has kept a snapshot of its state after entry Last. It describes
+	// that snapshot, which the caller can then fetch.
 	Snapshot SnapshotInfo
-	// Batches are sorted by stream, then by the offset of their first message (Base). The field
-	// Offset, which is a position in the source's segment file, is not sent.
+	// Batches are sorted by stream, then by the offset of their first message (Base).
+	// StreamRecord.Offset is not sent, because it is a position in the source's own segment file.
 	Batches []StreamRecord
-	// Data has the commands of the batches, or a part of the snapshot.
+	// Data holds either the log commands that contain the batches, or a part of the snapshot.
 	Data []byte
 }
 
@@ -50,10 +54,10 @@ type SnapshotInfo struct {
 // MaxChunkBatches is the maximum number of batches in a Chunk.
 const MaxChunkBatches = 8192
 
-// Encode returns the message.
+// Encode returns the bytes to send to the other node.
 func (f *Fetch) Encode() []byte { return encode(f) }
 
-// DecodeFetch decodes the message of Fetch.Encode.
+// DecodeFetch decodes the bytes that Fetch.Encode returns.
 func DecodeFetch(b []byte) (f Fetch, err error) {
 	x := coder{b: b, decoding: true}
 	if f.fields(&x); f.First == 0 {
@@ -71,10 +75,10 @@ func (f *Fetch) fields(x *coder) {
 	x.u64(&f.Offset)
 }
 
-// Encode returns the message.
+// Encode returns the bytes to send to the other node.
 func (c *Chunk) Encode() []byte { return append(encode(c), c.Data...) }
 
-// DecodeChunk decodes the message of Chunk.Encode. Data aliases b.
+// DecodeChunk decodes the bytes that Chunk.Encode returns. The chunk's Data points into b.
 func DecodeChunk(b []byte) (c Chunk, err error) {
 	x := coder{b: b, decoding: true}
 	c.fields(&x)
@@ -119,7 +123,8 @@ func (c *Chunk) Check(f *Fetch) error {
 	return nil
 }
 
-// FirstLive returns the first offset of a stream, or math.MaxUint64 if the shard does not have it.
+// FirstLive returns the first offset of a stream, or math.MaxUint64 if the shard does not have the
+// stream.
 func (b *Broker) FirstLive(s Stream) uint64 {
 	if p := b.partitions[s]; p != nil {
 		return p.First
@@ -130,8 +135,9 @@ func (b *Broker) FirstLive(s Stream) uint64 {
 // Removed returns a number that changes when messages expire or are deleted.
 func (b *Broker) Removed() uint64 { return b.removals }
 
-// Unindexed captures the live batches of the entries first to last that are not in an index file
-// yet. The returned function lists them, and can be called without the shard's lock.
+// Unindexed finds the live batches that are not in an index file yet, in the entries with indexes
+// from first to last. It only captures the current state, and returns a function that lists the
+// batches. That function can be called without the shard's lock.
 func (b *Broker) Unindexed(first, last uint64) func() []Located {
 	type liveStream struct {
 		sealedStream
@@ -181,8 +187,8 @@ func (r *Reader) Fill(c *Chunk, batches []Located, maxBytes int) error {
 	return err
 }
 
-// Snapshot encodes a checkpoint of the whole state for another replica, without the positions in
-// this node's log.
+// Snapshot encodes a checkpoint of the whole state, to be sent to another replica. It leaves out
+// the positions of batches in this node's log, because they are not valid on other nodes.
 func (c *Checkpoint) Snapshot() []byte {
 	c.Sort()
 	var x coder
@@ -196,7 +202,8 @@ func (c *Checkpoint) Snapshot() []byte {
 	return x.b
 }
 
-// SnapshotRecords returns the records of a snapshot for Restore.
+// SnapshotRecords returns a function that yields the records of a snapshot one by one. The function
+// can be passed to Restore.
 func SnapshotRecords(snapshot []byte) func() (key, value []byte, err error) {
 	x := coder{b: snapshot, decoding: true}
 	return func() (key, value []byte, err error) {
@@ -210,8 +217,8 @@ func SnapshotRecords(snapshot []byte) func() (key, value []byte, err error) {
 	}
 }
 
-// Replace replaces b's state with restored, which was restored from a snapshot. The caller must not
-// use restored afterwards.
+// Replace replaces b's state with the state of another Broker, which was restored from a snapshot.
+// The caller must not use that other Broker afterwards.
 func (b *Broker) Replace(restored *Broker) {
 	restored.stored, restored.removals = b.stored, b.removals+1
 	restored.hot = hotIndex{unloaded: b.hot.unloaded, indexed: b.hot.indexed}

@@ -12,7 +12,7 @@ type Extent struct {
 	Oldest      uint64 // timestamp of the first message, 0 if there is none
 }
 
-// Extent returns the extent of a stream, zero if it never had messages.
+// Extent returns the extent of a stream, or the zero Extent if the stream never had messages.
 func (b *Broker) Extent(s Stream) Extent {
 	if p := b.partitions[s]; p != nil {
 		return p.Extent
@@ -20,15 +20,15 @@ func (b *Broker) Extent(s Stream) Extent {
 	return Extent{}
 }
 
-// Cut removes the oldest messages of a partition. It has no effect unless the first offset is
-// still From.
+// Cut removes the oldest messages of a partition. It has no effect unless the partition's first
+// offset is still From when the cut is applied.
 type Cut struct {
 	Stream
 	From, First uint64 // the first offset before and after the cut
 	Bytes       uint64 // size of the removed batches
 	Oldest      uint64 // timestamp of the message at First, 0 if no message is left
 
-	keep Retention // the limits that the cut was computed for; not written to the log
+	keep Retention // the retention limits that led to this cut; not written to the log
 }
 
 func (c *Cut) fields(x *coder) {
@@ -45,7 +45,8 @@ type trim struct{ Cuts []Cut }
 
 func (c *trim) fields(x *coder) { repeated(x, &c.Cuts, maxCuts, (*Cut).fields) }
 
-// NewTrim returns the request that applies a cut. Result.Offset is 0 if the cut was no longer valid.
+// NewTrim returns the request that applies a cut. In the request's Result, Offset is the number of
+// cuts that took effect, so it is 0 if the cut was no longer valid.
 func NewTrim(c Cut) Request { return Request{Kind: KindTrim, Body: encode(&trim{[]Cut{c}})} }
 
 // trim advances the first offsets of partitions. A first offset never decreases and never exceeds
@@ -66,9 +67,9 @@ func (b *Broker) trim(c *Command, r *Result) {
 	}
 }
 
-// fits reports whether the cut is still valid for a partition with extent e. Appending messages
-// does not invalidate a cut, except one that was meant to empty the partition: its Oldest would be
-// wrong.
+// fits reports whether the cut is still valid for a partition with extent e. A cut normally stays
+// valid when messages are appended. The exception is a cut that was meant to empty the partition:
+// its Oldest is 0, which is wrong if the new messages remain.
 func (c *Cut) fits(e *Extent) bool {
 	return c.From == e.First && c.First > e.First && c.First <= e.Next && c.Bytes <= e.Bytes && (c.First == e.Next) == (c.Oldest == 0)
 }
@@ -76,14 +77,15 @@ func (c *Cut) fits(e *Extent) bool {
 const (
 	// maxScanned limits the number of stretches that one cut removes.
 	maxScanned = 1 << 20
-	// locatedAtOnce is the number of positions to fetch per lookup. It is large because a lookup is
-	// slow if the log has many files.
+	// locatedAtOnce is the number of stretches whose positions Reader.cut looks up in one call. It is
+	// large, because each call is slow if the log has many files.
 	locatedAtOnce = 1024
 )
 
-// CutBefore returns the cut that removes a partition's messages below an offset, which may be inside
-// a batch. If there are very many, the cut removes only some of them. It is empty (First == From)
-// if there is nothing to remove, or if the partition was trimmed during the call.
+// CutBefore returns the cut that removes a partition's messages below an offset. The offset may be
+// inside a batch. If there are very many messages to remove, the cut removes only some of them. The
+// cut is empty (First == From) if there is nothing to remove, or if the partition was trimmed
+// during the call.
 func (r *Reader) CutBefore(s Stream, offset uint64) (Cut, error) {
 	r.mu.Lock()
 	e := r.broker.Extent(s)
@@ -107,9 +109,9 @@ func (r *Reader) CutBefore(s Stream, offset uint64) (Cut, error) {
 }
 
 // cut returns a Cut for a partition whose extent is e. It goes through the batches from the oldest,
-// and includes them in the Cut until remove returns false. The first argument of remove, b, is
-// either one batch or a whole stretch. The second is the size that the partition would have without
-// b and all older batches.
+// and includes them in the Cut until remove returns false. remove is called with b, which is either
+// one batch or a whole stretch, and with bytesAfter, which is the size that the partition would
+// have without b and all older batches.
 func (r *Reader) cut(s Stream, e Extent, remove func(b *Located, bytesAfter uint64) bool) (Cut, error) {
 	r.log.Pin()
 	defer r.log.Unpin()
@@ -148,7 +150,8 @@ func (r *Reader) cut(s Stream, e Extent, remove func(b *Located, bytesAfter uint
 	return c, nil
 }
 
-// clockSample records the last timestamp of a shard at some elapsed time.
+// clockSample records what a shard's last timestamp (ts) was when the shard's elapsed time had a
+// certain value (elapsed).
 type clockSample struct{ elapsed, ts uint64 }
 
 func (s *clockSample) fields(x *coder) { x.u64(&s.elapsed, &s.ts) }
@@ -161,8 +164,8 @@ type clockSamples []clockSample
 // maxSamples is the maximum number of samples in a state file.
 const maxSamples = 1 << 14
 
-// sampleSpacing sets the precision of old samples to about 3%. A shard that is ten years old has
-// fewer than a thousand samples.
+// sampleSpacing limits the gap between two old samples to 1/32 of their age, which is about 3%. So
+// a shard that is ten years old has fewer than a thousand samples.
 const sampleSpacing = 32
 
 // add adds a sample if the last one is at least a second old, and removes samples that are too

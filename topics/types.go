@@ -17,10 +17,11 @@ type ForwardingSession struct {
 
 // Request is a command that is sent to a group's leader. It has no timestamp yet.
 type Request struct {
-	// Sequence is the sequence number in the session. The Forwarder sets it when it first
+	// Sequence is the request's number in its forwarding session. The Forwarder sets it when it first
 	// sends the request.
 	Sequence uint64
-	// Catalogue is the catalogue index at which the topic's name was resolved. The leader waits until
+	// Catalogue is the index that the sender's copy of the catalogue had applied when the request was
+	// made. So it covers the state in which the topic's name was looked up. The leader waits until
 	// its own copy of the catalogue has reached this index. It is 0 in requests to the catalogue.
 	Catalogue uint64
 	Lamport   uint64 // the client's Lamport time, 0 for none
@@ -67,20 +68,22 @@ type Result struct {
 	Partition uint32
 	Count     uint32 // records in the batch
 	UID       uint64 // the topic's uid
-	// Expected is the producer's next sequence number if Code is Gap or if the request was a
-	// KindProducer command. If Code is NotNext, it is the partition's next offset.
+	// The meaning of Expected depends on the result. If Code is Gap, or if the request was a
+	// KindProducer command, Expected is the producer's next sequence number. If Code is NotNext,
+	// Expected is the partition's next offset.
 	Expected uint64
 	// Content is set only for a duplicate. It is batch.ContentHash of the stored message, or 0 if
 	// that message cannot be read. Apply does not set Content, Synced or Replicas; the leader fills
 	// them in when it answers.
 	Content uint64
-	// Ack holds the fields of the client's receipt. Offset is the offset of the first record, or the
-	// epoch for KindProducer. For a duplicate, Offset is that of the original write. If that offset
-	// is known, the leader also reads the original stamp, term and index from the log.
+	// Ack holds the fields of the client's receipt. Its Offset is normally the offset of the batch's
+	// first record. For a KindProducer command, Offset holds the producer's new epoch instead. For a
+	// duplicate, Offset is the offset of the original message. If that offset is known, the leader
+	// also reads the original message's stamp, term and index from the log.
 	wire.Ack
 }
 
-// Outcome is the result of a request, with its session.
+// Outcome is the result of a request, together with the forwarding session that sent the request.
 type Outcome struct {
 	Session ForwardingSession
 	Result
@@ -92,7 +95,7 @@ type Nack struct {
 	Busy   bool   // the leader cannot accept requests now: retry at the next tick
 }
 
-// Types of the log.
+// These are aliases for types of the replicated log.
 type (
 	// Entry is a committed raft entry.
 	Entry = raftnode.Entry
@@ -101,8 +104,8 @@ type (
 	// Stream names one partition of one topic.
 	Stream = wal.Stream
 	// StreamRecord is the position of a stretch: one or more batches of a partition whose commands
-	// are adjacent in one entry. Offset and Len cover these commands, and TS is the timestamp of the
-	// last batch.
+	// are adjacent in one entry. Offset and Len are the position and the size of these commands in
+	// the segment file, and TS is the timestamp of the last batch.
 	StreamRecord = wal.StreamRecord
 	// Located is a StreamRecord with its segment.
 	Located = wal.Located
@@ -120,8 +123,8 @@ type Spec struct {
 }
 
 // Retention limits how long the messages of a partition are kept. Messages are removed in whole
-// batches, oldest first. In a Spec, 0 selects the cluster's default. In the cluster's defaults, 0
-// means no limit.
+// batches, oldest first. A limit of 0 in a topic's Spec means that the cluster's default applies. A
+// limit of 0 in the cluster's defaults means that there is no limit.
 type Retention struct {
 	// AgeUS is how long messages are kept, in microseconds.
 	AgeUS uint64
@@ -148,19 +151,19 @@ type Topic struct {
 	CreatedTS   uint64 // in microseconds
 	Spec        Spec
 	Annotations []Annotation // sorted by key
-	// Partitions is the number of partitions in use. It is lower than Spec.Partitions until
-	// all shards of the topic have applied the change.
+	// Partitions is the number of partitions in use. After partitions are added, it stays lower than
+	// Spec.Partitions until all shards of the topic have applied that change.
 	Partitions uint32
 	// Earlier lists the partition counts that the topic had within the last dedupWindow, oldest
-	// first. An id maps to a different partition under each count, so a duplicate check must also
-	// look in those partitions.
+	// first. The partition of a message id depends on the partition count. So the check for
+	// duplicates must also look in the partitions that the id had under the earlier counts.
 	Earlier []uint32
 }
 
 // Stream returns one of the topic's partitions.
 func (t *Topic) Stream(partition uint32) Stream { return stream(t.UID, partition) }
 
-// Node is a node of the cluster. Its UID is zero if it has never run.
+// Node is a node of the cluster. UID is zero if the node has never run.
 type Node struct {
 	Name   string
 	RaftID uint64

@@ -5,15 +5,16 @@
 //
 // The files of ui/web are served without a build step; only their comments are removed. The version
 // in the path is a hash of all files, so browsers can cache them permanently and never mix two
-// versions. A request with an outdated version gets the current file, but browsers must revalidate
-// it on each use. They must also revalidate the page at "/" on each use.
+// versions. A request with an outdated version gets the current file, but marked so that the
+// browser checks with the server before each use of its cached copy. The page at "/" is marked in
+// the same way.
 //
 // Modules import each other by relative paths. They import vendored modules by name, through the
 // page's import map. That map is the only inline script, and its hash is in the
-// Content-Security-Policy. The policy allows no other origins, inline styles or frames.
+// Content-Security-Policy. The policy forbids other origins, inline styles and frames.
 //
-// The page gets its data from the HTTP API of the same server. Start reading at New, and in ui/web
-// at app.js.
+// The page gets its data from the HTTP API of the same server. Start reading the Go code at New,
+// and the JavaScript at ui/web/app.js.
 package ui
 
 import (
@@ -61,12 +62,12 @@ type Options struct {
 	// Dir is a folder to serve instead of the embedded files. It is read on each request, and
 	// browsers do not cache the files.
 	Dir string
-	// ReadOnly hides the controls that change something, because the controller rejects such
-	// requests.
+	// ReadOnly hides the controls that change something. Set it if the controller rejects all
+	// changes.
 	ReadOnly bool
 	// IsLimited reports whether the client of a request is not admin. The page for such a client
-	// has neither the nodes' output nor the controls that change clusters and topics. Default: no
-	// client is limited.
+	// does not show what the node processes print, or the controls that change clusters and topics.
+	// Default: no client is limited.
 	IsLimited func(*http.Request) bool
 }
 
@@ -98,8 +99,8 @@ func New(o Options) (http.Handler, error) {
 	}), nil
 }
 
-// readDir opens the folder on each call, because tools may replace it. Links that lead out of it
-// are not followed.
+// readDir reads the page's files from o.Dir. It opens the folder again on each call, because tools
+// such as git may replace it. Symbolic links that lead out of the folder are not followed.
 func readDir(o Options) (*site, error) {
 	root, err := os.OpenRoot(o.Dir)
 	if err != nil {
@@ -114,7 +115,7 @@ type site struct {
 	version   string
 	files     map[string]*file
 	index     *file
-	limited   *file // the index for clients for which isLimited returns true
+	limited   *file // the variant of index.html for clients that are not admin; see Options.IsLimited
 	isLimited func(*http.Request) bool
 	policy    string
 	volatile  bool // the files may change, so browsers must not cache them
@@ -123,8 +124,8 @@ type site struct {
 // file is a file as it is sent.
 type file struct {
 	kind string // Content-Type
-	etag string // without quotes
-	lazy bool   // a module that the first view does not need
+	etag string // the value of the ETag header, without its quotes
+	lazy bool   // set for a module that the browser loads only when needed, not at the start
 	data []byte
 	gzip func() []byte // returns the compressed data, or nil if that is not smaller than data
 }
@@ -168,8 +169,9 @@ func newFile(name string, data []byte) *file {
 	return f
 }
 
-// comments matches lines that contain only a comment; they make up an eighth of our modules. They
-// are replaced by empty lines, so that line numbers still match the source.
+// comments matches lines that contain only a comment. Such lines make up an eighth of our
+// JavaScript, so they are not sent. Each is replaced by an empty line, so that line numbers still
+// match the source.
 var comments = regexp.MustCompile(`(?m)^[ \t]*// .*$`)
 
 func digest(data []byte) string {
@@ -196,7 +198,7 @@ func kindOf(name string) string {
 
 func compress(data []byte) []byte {
 	var b bytes.Buffer
-	z, _ := gzip.NewWriterLevel(&b, gzip.BestCompression) // the level is valid
+	z, _ := gzip.NewWriterLevel(&b, gzip.BestCompression) // fails only for an invalid level
 	_, _ = z.Write(data)                                  // cannot fail
 	_ = z.Close()
 	if b.Len() >= len(data) {
@@ -247,7 +249,8 @@ func (s *site) makeIndex(source []byte, readOnly bool) error {
 	return nil
 }
 
-// modules returns the modules that the first view needs.
+// modules returns the names of the JavaScript modules that the browser needs before it can show
+// anything.
 func (s *site) modules() []string {
 	var names []string
 	for name, f := range s.files {
@@ -319,7 +322,7 @@ func (s *site) send(w http.ResponseWriter, r *http.Request, f *file, keep string
 	h.Set("Cache-Control", keep)
 	h.Set("ETag", strconv.Quote(etag))
 	h.Set("Content-Type", f.kind)
-	h.Set("Content-Length", strconv.Itoa(len(data))) // ServeContent omits it for compressed data
+	h.Set("Content-Length", strconv.Itoa(len(data))) // http.ServeContent does not set this header for compressed data
 	http.ServeContent(w, r, "", time.Time{}, bytes.NewReader(data))
 }
 

@@ -31,7 +31,8 @@ func page(t *testing.T, o Options) http.Handler {
 	return h
 }
 
-// get requests a path. header alternates names and values.
+// get sends a GET request for target to h. The remaining arguments are request headers, as
+// alternating names and values.
 func get(h http.Handler, target string, header ...string) *httptest.ResponseRecorder {
 	r := httptest.NewRequest(http.MethodGet, target, nil)
 	for i := 0; i < len(header); i += 2 {
@@ -44,7 +45,7 @@ func get(h http.Handler, target string, header ...string) *httptest.ResponseReco
 
 var addresses = regexp.MustCompile(`(?:href|src)="(/ui/[^"]+)"|"(/ui/[^"]+)"`)
 
-// links returns the addresses of files in the page.
+// links returns the URLs of the files that the page's HTML refers to.
 func links(index string) []string {
 	var all []string
 	for _, m := range addresses.FindAllStringSubmatch(index, -1) {
@@ -177,7 +178,7 @@ func TestChangedFolderIsServed(t *testing.T) {
 	if err := os.Rename(dir, dir+".old"); err != nil {
 		t.Fatal(err)
 	}
-	if err := os.CopyFS(dir, os.DirFS("web")); err != nil { // like git checkout
+	if err := os.CopyFS(dir, os.DirFS("web")); err != nil { // replace the whole folder, as git checkout may do
 		t.Fatal(err)
 	}
 	if w := get(h, "/"); w.Code != http.StatusOK {
@@ -231,8 +232,9 @@ func compareSums(t *testing.T, dir string) {
 	}
 }
 
-// Without this test, a syntax error, a missing file or a missing export would only appear when a
-// user opens the view.
+// All JavaScript modules can be bundled by esbuild without errors or warnings. The page has no
+// build step, so without this test a syntax error, a missing file or a missing export would only
+// appear when a user opens the affected view.
 func TestModulesAndImportsAreValid(t *testing.T) {
 	alias := map[string]string{}
 	for name, target := range bare {
@@ -308,7 +310,7 @@ func TestFirstViewIsSmall(t *testing.T) {
 	all := links(get(h, "/").Body.String())
 	slices.Sort(all)
 	for _, target := range slices.Compact(all) {
-		if !strings.Contains(target, "uplot") { // listed in the import map, but loaded only by the timeline
+		if !strings.Contains(target, "uplot") { // uplot is in the import map, but only the timeline view loads it
 			size += get(h, target, "Accept-Encoding", "gzip").Body.Len()
 		}
 	}

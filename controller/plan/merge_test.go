@@ -11,7 +11,8 @@ import (
 	"github.com/wiber/wiber/manifests/v1alpha1"
 )
 
-// copyOf returns a controller's copy of a cluster. dedupIDs stands for its content.
+// copyOf returns a controller's copy of a cluster. The tests pass different values of dedupIDs to
+// get copies whose specs differ.
 func copyOf(uid string, generation int64, dedupIDs int, deleted ...v1alpha1.Tombstone) v1alpha1.Shared {
 	cl := v1alpha1.NewCluster()
 	cl.UID, cl.Generation = uid, generation
@@ -70,8 +71,9 @@ func TestOnlyTheNewestTombstonesAreKept(t *testing.T) {
 	}
 }
 
-// Machines apply, delete, lose their state and merge at random. Once each has merged the copies of
-// the others, all are equal.
+// Three machines each have a copy of a cluster. At random, they apply a new spec, delete the
+// cluster, lose their copy, or merge the copy of another machine into their own. In the end every
+// machine merges the copies of all others, twice. The three copies must then be equal.
 func TestCopiesConverge(t *testing.T) {
 	merge := func(mine *v1alpha1.Shared, theirs v1alpha1.Shared) {
 		m := Merge(*mine, theirs)

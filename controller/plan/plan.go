@@ -3,9 +3,9 @@
 // are durations on a clock of the caller.
 //
 // Starting a node is always safe. Stopping one while the others keep running is a disruption, which
-// lasts until the node is ready again. At most one node is disrupted at a time, and the cluster
-// keeps its quorum unless the user forces the stop or one of the exceptions listed at Cluster
-// applies.
+// lasts until the node is ready again. At most one node is disrupted at a time. The cluster keeps
+// its quorum, unless the user forces the stop or an exception applies. The comment of the function
+// Cluster lists the exceptions.
 //
 // Invariants, each with a test of the same name:
 //
@@ -19,8 +19,9 @@
 //	Idempotent:    an action that was decided is not decided again before the state
 //	               has changed.
 //
-// The controller observes the state and carries out the actions. Start reading at Cluster. Merge
-// decides between the copies of a cluster that the controllers of several machines have.
+// The controller observes the state and carries out the actions. Start reading at Cluster. If a
+// cluster spans several machines, the controller of each machine has a copy of the Cluster object,
+// and Merge decides which copy wins.
 package plan
 
 import (
@@ -56,13 +57,14 @@ type Action struct {
 	Reason string
 	// Disruptive is set if the action makes a node unavailable while others keep running.
 	Disruptive bool
-	// At is the end of a Wait.
+	// At is the time at which a Wait ends, or 0 if it has no time limit.
 	At time.Duration
 	// Quorum is set if the Wait protects the quorum. Such a Wait ends when more nodes are ready, or
 	// when the user forces the stop.
 	Quorum bool
-	// Force is set if the user has given up the quorum, so that the node must exit without asking
-	// the other nodes. It occurs on a Stop, and on the Wait for a node that is draining.
+	// Force is set if the user accepts the loss of the quorum. The node must then exit without
+	// asking for permission to leave. Only a Stop, or the Wait for a draining node, can have Force
+	// set.
 	Force bool
 }
 
@@ -72,7 +74,8 @@ type Request int
 // The requests.
 const (
 	None Request = iota
-	// Restart stops the node if a quorum remains. Then it is started like any node that should run.
+	// Restart stops the node if a quorum remains. Afterwards the node is started like any other
+	// that should run.
 	Restart
 	// Force stops the node even if the quorum is lost.
 	Force
@@ -90,8 +93,9 @@ type Node struct {
 	// Alive is set if the node has a process, and Ready if it serves requests.
 	Alive, Ready bool
 	// AwaitedUntil is the deadline for a newly started node to become ready. No other node is
-	// disrupted until this one is ready or the deadline passes. It is 0 once the process has been
-	// ready. For a node elsewhere that is not alive, it is the deadline for its return.
+	// disrupted until this one is ready or the deadline passes. The field is 0 once the process has
+	// been ready. If a node on another machine is not alive, the field is the deadline for that
+	// node to return.
 	AwaitedUntil time.Duration
 	// Draining is set if the process was asked to exit. KillAt is the end of its grace period.
 	Draining bool
@@ -107,9 +111,10 @@ type Node struct {
 	// if it has no time limit.
 	Held      bool
 	HeldUntil time.Duration
-	// Halted is why the node is not started until the user acts, or empty.
+	// Halted is empty unless the node must stay down until the user acts. In that case it gives the
+	// reason.
 	Halted string
-	// NotBefore is the end of its back-off, and Why the reason.
+	// NotBefore is the end of the node's back-off, and Why is the reason for the back-off.
 	NotBefore time.Duration
 	Why       string
 }
@@ -118,7 +123,8 @@ type Node struct {
 type State struct {
 	// Now is the current time.
 	Now time.Duration
-	// Down is why all nodes are to be stopped regardless of the spec, or empty.
+	// Down is empty unless all nodes must be stopped regardless of the spec. In that case it gives
+	// the reason.
 	Down string
 	// Nodes are the nodes of the spec, and others that still have a process. A node that is not
 	// listed has no process.
@@ -129,8 +135,8 @@ type State struct {
 func Quorum(n int) int { return n/2 + 1 }
 
 // OtherKey returns the nodes whose key differs from the controller's, and whether they form a
-// quorum. If they do, no node is restarted, because it could not connect to the others. A cluster
-// of one node has no such problem.
+// quorum. If they do, no node is restarted for new settings, because it would get the controller's
+// key and could not connect to them. A cluster of one node has no such problem.
 func OtherKey(spec *v1alpha1.ClusterSpec, state State) (others []string, quorum bool) {
 	if len(spec.Nodes) == 1 {
 		return nil, false
@@ -143,17 +149,17 @@ func OtherKey(spec *v1alpha1.ClusterSpec, state State) (others []string, quorum 
 	return others, len(others) >= Quorum(len(spec.Nodes))
 }
 
-// Cluster returns the current actions for a cluster. It may be called at any time, because actions
-// may be repeated.
+// Cluster returns the current actions for a cluster. It may be called at any time, because it does
+// no harm to carry out an action twice.
 //
-// The quorum refers to all nodes of the spec, including stopped ones. A node is not stopped if
-// fewer nodes than a quorum would remain ready, unless
+// A quorum is a majority of all nodes of the spec, including stopped ones. Normally a node is
+// stopped only if a quorum of nodes remains ready. The exceptions are that
 //
 //   - the whole cluster is to be stopped,
 //   - the node has moved to another address,
 //   - the spec itself has fewer running nodes than a quorum,
 //   - the node is not ready and there is no quorum anyway, or
-//   - its settings changed and the cluster has fewer than three nodes, so that no restart can
+//   - the node's settings changed and the cluster has fewer than three nodes, so no restart can
 //     preserve the quorum.
 //
 // The controllers of all machines call Cluster with the same spec. They therefore agree on whose
@@ -193,10 +199,10 @@ func RefuseRestart(spec *v1alpha1.ClusterSpec, state State, id string) Action {
 	return Action{}
 }
 
-// RefuseStop returns the Wait that would delay stopping a node, or the zero Action if it can be
-// stopped now. spec is the spec before the node is marked as stopped. If that mark would leave
-// fewer than a quorum of nodes running in the spec, the user is giving up the quorum on purpose, so
-// the stop is allowed.
+// RefuseStop checks whether node id could be stopped right now. If so, it returns the zero Action.
+// Otherwise it returns a Wait that gives the reason. The caller passes the spec as it is before the
+// node is marked as stopped. The stop is always allowed if the spec would then ask for fewer
+// running nodes than a quorum, because the user is giving up the quorum on purpose.
 func RefuseStop(spec *v1alpha1.ClusterSpec, state State, id string) Action {
 	v := newView(spec, state)
 	if !v.shouldRun(id) || v.wanted-1 < Quorum(len(spec.Nodes)) {
@@ -210,16 +216,17 @@ type view struct {
 	spec     *v1alpha1.ClusterSpec
 	state    State
 	observed map[string]Node
-	nodes    []Node // in the order of the spec, then the others by id
-	wanted   int    // nodes that should run
-	alive    int    // running nodes of the spec
-	ready    int    // ready nodes of the spec
+	nodes    []Node // the spec's nodes in their order, then any other observed nodes by id
+	wanted   int    // number of nodes that should run
+	alive    int    // number of the spec's nodes that are running
+	ready    int    // number of the spec's nodes that are ready
 	// otherKey is set if a quorum of nodes uses a key other than the controller's.
 	otherKey bool
-	// down are nodes that are being stopped, up those that are being started.
+	// down has the ids of the nodes that are being stopped, and up has the ids of those that are
+	// being started.
 	down, up []string
-	// turn has at most one element. It is set if the next node to restart with new settings runs on
-	// another machine, and holds the id of that node.
+	// turn has the id of the node that is next to restart with new settings, if that node runs on
+	// another machine. Otherwise turn is empty.
 	turn []string
 }
 
@@ -266,7 +273,8 @@ func (v *view) awaited(n Node) bool {
 	return (n.Alive || n.Elsewhere && v.shouldRun(n.ID)) && !n.Ready && v.state.Now < n.AwaitedUntil
 }
 
-// leaveToOwner turns the stop of a node elsewhere into a Wait for whatever runs that node.
+// leaveToOwner turns the Stop of a node on another machine into a Wait. It is up to that machine to
+// stop the node.
 func (v *view) leaveToOwner(n Node, stop Action) Action {
 	if n.Outdated && v.shouldRun(n.ID) {
 		v.turn = []string{n.ID}

@@ -13,9 +13,11 @@ import (
 // machine is an implementation of proc.Processes under test.
 type machine struct {
 	proc.Processes
-	// sleeper runs until it gets a signal; exits ends with code 7.
+	// sleeper starts a process that runs until it gets a signal. exits starts a process that exits
+	// at once with code 7.
 	sleeper, exits func(t *testing.T) proc.Process
-	// second is another Processes for the same machine.
+	// second returns a Processes for the same machine, as another program would get it. That
+	// Processes is not the parent of the processes that are already running.
 	second func() proc.Processes
 }
 

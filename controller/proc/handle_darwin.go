@@ -14,21 +14,23 @@ import (
 	"github.com/wiber/wiber/timesvc"
 )
 
-// pollEvery is how often a process is checked, because this system has no pidfd.
+// pollEvery is how often wait checks whether a process has exited. It has to poll because macOS has
+// no pidfd, the file descriptor through which Linux reports the exit.
 const pollEvery = 200 * time.Millisecond
 
 // fdFolder has an entry for each open file of this process.
 const fdFolder = "/dev/fd"
 
-// handle refers to a process by its identity. Between the comparison and the signal the pid could
-// be reused.
+// handle refers to a process by its identity. Before it sends a signal, it checks that the pid
+// still belongs to that process. A small risk remains: the pid could be reused between the check
+// and the signal.
 type handle struct{ id Identity }
 
 func openHandle(id Identity) (*handle, error) { return &handle{id}, nil }
 
 func (h *handle) close() {}
 
-// signal compares the identity and sends a signal.
+// signal sends a signal to the process, after checking that the pid still belongs to it.
 func (h *handle) signal(sig syscall.Signal) error {
 	if err := is(h.id); err != nil {
 		return err
@@ -41,7 +43,7 @@ func (h *handle) signal(sig syscall.Signal) error {
 }
 
 // wait returns nil when the process has exited, even if it is still a zombie. If ctx ends first,
-// wait returns its error.
+// wait returns ctx.Err().
 func (h *handle) wait(ctx context.Context) error {
 	ticker := timesvc.NewSystem(timesvc.Skew{}).NewTicker(pollEvery)
 	defer ticker.Stop()
@@ -57,7 +59,8 @@ func (h *handle) wait(ctx context.Context) error {
 	}
 }
 
-// exit returns an unknown exit, because this system reports it only to the parent.
+// exit is called for a process that is not a child of this one. It always returns an unknown exit,
+// because macOS tells only the parent how a process has ended.
 func (h *handle) exit(Identity) Exit { return Exit{Code: -1} }
 
 // StartedAt returns the start time of a running process. The second result is false if the process
@@ -76,7 +79,7 @@ var bootID = sync.OnceValues(func() (string, error) {
 	return strings.TrimSpace(s), err
 })
 
-// zombie is SZOMB of sys/proc.h.
+// zombie is the state of a process that has exited but has not been reaped (SZOMB in sys/proc.h).
 const zombie = 5
 
 // identify returns the identity of the process with a pid. A zombie counts as exited unless

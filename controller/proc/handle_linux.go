@@ -25,8 +25,8 @@ type handle struct {
 	conn syscall.RawConn
 }
 
-// openHandle opens a pidfd. The caller must then check the identity again, because the pid may have
-// been reused.
+// openHandle opens a pidfd. The caller must then check the identity again, because another process
+// may have got the pid before the pidfd was opened.
 func openHandle(id Identity) (*handle, error) {
 	fd, err := unix.PidfdOpen(id.PID, unix.PIDFD_NONBLOCK)
 	if errors.Is(err, unix.ESRCH) {
@@ -59,7 +59,7 @@ func (h *handle) signal(sig syscall.Signal) error {
 }
 
 // wait returns nil when the process has exited, even if it is still a zombie. If ctx ends first,
-// wait returns its error.
+// wait returns ctx.Err().
 func (h *handle) wait(ctx context.Context) error {
 	stop := context.AfterFunc(ctx, func() { _ = h.file.SetReadDeadline(time.Unix(1, 0)) })
 	defer stop()
@@ -74,12 +74,13 @@ func (h *handle) wait(ctx context.Context) error {
 	return err
 }
 
-// exit returns how a process that is not a child of this one has ended. The status of a zombie is in
-// /proc, if this process is allowed to send it signals. After its parent has reaped it, the pidfd
-// still has the status on Linux 6.15 and newer; on older versions it is lost.
+// exit returns how a process has ended. It is called for processes that are not children of this
+// one. While the process is a zombie, its exit status can be read from /proc, provided that we may
+// send it signals. Once the parent has reaped the zombie, the status can be read from the pidfd on
+// Linux 6.15 and newer. On older versions the status is then lost.
 func (h *handle) exit(id Identity) Exit {
 	e := Exit{Code: -1}
-	for range 2 { // it may be reaped between the two attempts
+	for range 2 { // try twice, because the zombie may be reaped while we read its status
 		if status, ok := h.zombieStatus(id); ok {
 			return exitOfStatus(status)
 		}
@@ -93,8 +94,9 @@ func (h *handle) exit(id Identity) Exit {
 	return e
 }
 
-// zombieStatus returns how a zombie ended. Linux shows a status of 0 to a reader without
-// permission, so zombieStatus first checks that it may signal the zombie.
+// zombieStatus returns how a zombie ended. To a reader without permission, Linux shows a status of
+// 0, which looks like a successful exit. So zombieStatus first tests its permission by sending
+// signal 0 to the zombie.
 func (h *handle) zombieStatus(id Identity) (status syscall.WaitStatus, ok bool) {
 	var err error
 	if cerr := h.conn.Control(func(fd uintptr) { err = unix.PidfdSendSignal(int(fd), 0, nil, 0) }); cerr != nil || err != nil {
@@ -159,7 +161,7 @@ func parseStat(line []byte) (st statLine, err error) {
 		return st, errors.New("no program name")
 	}
 	fields := bytes.Fields(line[end+1:])
-	const stateField, startField, exitField = 0, 22 - 3, 52 - 3 // counted from field 3
+	const stateField, startField, exitField = 0, 22 - 3, 52 - 3 // fields[0] is field 3 of the line
 	if len(fields) <= exitField || len(fields[stateField]) != 1 {
 		return st, errors.New("too few fields")
 	}
@@ -172,7 +174,8 @@ func parseStat(line []byte) (st statLine, err error) {
 	return st, err
 }
 
-// ticksPerSecond is the unit of start times, which is the same on all Linux systems.
+// ticksPerSecond converts the start times in /proc, which are in clock ticks, to seconds. The value
+// is the same on all Linux systems.
 const ticksPerSecond = 100
 
 // StartedAt returns the start time of a running process, accurate to a few hundredths of a second.

@@ -12,8 +12,8 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// orphan starts a shell that is not reaped until reap is called, as if it were not a child of this
-// process.
+// orphan starts a shell that runs script. After the shell exits, it remains a zombie until reap is
+// called. So a test can treat it like the child of another process, which may reap it at any time.
 func orphan(t *testing.T, script string) (id Identity, reap func()) {
 	t.Helper()
 	cmd, err := start(Spec{Node: "n1", Executable: "/bin/sh", Args: []string{"-c", script}, LogFile: filepath.Join(t.TempDir(), "console.log")})

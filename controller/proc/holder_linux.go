@@ -62,8 +62,8 @@ func holder(network, addr string) (pid int, command string) {
 	return 0, ""
 }
 
-// describe returns a name for a program that users recognise. A node is named after its arguments,
-// because its executable is a copy that is named by a hash.
+// describe returns a name for a program that users recognise. For a Wiber node the name is built
+// from the arguments, because a node runs a copy of the executable whose file name is just a hash.
 func describe(comm string, args []string) string {
 	if len(args) < 4 || args[1] != "node" || args[2] != "--id" {
 		return comm
@@ -93,7 +93,8 @@ var errNotListening = errors.New("no listening socket")
 //
 //	0: 0100007F:2383 00000000:0000 0A 00000000:00000000 00:00000000 00000000 0 0 4711 …
 //
-// A UDP socket occupies its port in any state.
+// A TCP socket counts only if it is listening. A UDP socket counts in any state, because it always
+// occupies its port.
 func parseSocket(network, line string) (listener, error) {
 	f := strings.Fields(line)
 	const listening = "0A"

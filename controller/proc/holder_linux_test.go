@@ -46,7 +46,8 @@ func TestParseSocket(t *testing.T) {
 	}
 }
 
-// A process of the same user is found for TCP and UDP.
+// If a process of the same user listens on a TCP or UDP port, the error of CheckPort names that
+// process.
 func TestHolder(t *testing.T) {
 	o := NewOS()
 	defer o.Close()

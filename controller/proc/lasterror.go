@@ -5,7 +5,8 @@ import (
 	"context"
 )
 
-// LastError returns the error in the last line of a process's log, or "".
+// LastError returns the text after "error: " if the last line of a process's log begins with that
+// prefix. Otherwise it returns "".
 func LastError(file string) string {
 	r, err := ReadLog(file, LogOptions{Tail: 1})
 	if err != nil {

@@ -15,8 +15,9 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// LogBytes is the size at which the log of a running process is rotated. KeptLogs and KeptLogBytes
-// limit the old files; the newest of them is always kept.
+// LogBytes is the size at which the log of a running process is rotated. KeptLogs limits the number
+// of old log files, and KeptLogBytes limits their total size. The newest old file is always kept,
+// whatever its size.
 const (
 	LogBytes     = 16 << 20
 	KeptLogs     = 20
@@ -32,9 +33,10 @@ var ErrLogInUse = errors.New("a previous process is still writing to it")
 // The second process's files, oldest first, are then console.2.1.log, console.2.2.log and
 // console.2.log.
 //
-// The file is locked (flock) while it is open here or in a process that has it as its output. While
-// such a process is running, OpenLog fails with ErrLogInUse and changes nothing. This prevents a
-// second process if a controller exits between starting a process and recording its pid.
+// The file is locked (flock) as long as it is open, either in the caller or as the output of the
+// new process. While that process is running, another call of OpenLog fails with ErrLogInUse and
+// changes nothing. This matters if a controller exits after it has started a node but before it has
+// recorded the pid: the lock keeps the next controller from starting the node a second time.
 func OpenLog(path string) (*os.File, error) {
 	if err := os.MkdirAll(filepath.Dir(path), 0o755); err != nil {
 		return nil, err
@@ -61,8 +63,8 @@ func OpenLog(path string) (*os.File, error) {
 }
 
 // RotateLog renames the log of this process to its next numbered part, and opens a new log that is
-// locked as in OpenLog. An empty log is reused. The caller must keep the old file open until it
-// writes to the new one. On error the rename is undone.
+// locked as in OpenLog. An empty log is reused. The caller must keep the old file open until it has
+// switched its output to the new one. On error the rename is undone.
 //
 // If the process dies after the rename but before it writes to the new log, console.log is missing
 // or empty. The next OpenLog makes the newest part the final one (console.2.3.log becomes
@@ -88,9 +90,9 @@ func RotateLog(path string) (*os.File, error) {
 }
 
 // ReopenLog opens a new log at path after another program, such as logrotate, has renamed or
-// removed the current one. old is the current log, which is still open. If it now has a name like
-// console.1.log, readers would take it for the log of an exited process. ReopenLog therefore
-// renames it again, as RotateLog would have named it.
+// removed the current one. old is the current log, which is still open. If the other program gave
+// that file a name like console.1.log, readers would take it for the log of an exited process. In
+// that case ReopenLog renames the file to the name that RotateLog would have given it.
 func ReopenLog(old *os.File, path string) (*os.File, error) {
 	st, err := old.Stat()
 	if err != nil {
@@ -133,7 +135,7 @@ func AppendLog(path, line string) error {
 			return err
 		}
 		if n := len(old); n > 0 && !old[n-1].last() {
-			path = old[n-1].file(path) // the process died in RotateLog
+			path = old[n-1].file(path) // the process died in RotateLog, so use its newest part
 		}
 	}
 	f, err := openLocked(path, os.O_RDWR)
@@ -175,7 +177,7 @@ func openLocked(path string, flags int) (*os.File, error) {
 	}
 	err = syscall.Flock(int(f.Fd()), syscall.LOCK_EX|syscall.LOCK_NB)
 	// The log is in use if another process holds the lock. It is also in use if we got the lock but
-	// the file no longer has this name, because then its writer has just rotated it.
+	// the file no longer has this name: that means that a running process has just rotated the log.
 	if errors.Is(err, syscall.EWOULDBLOCK) || err == nil && !HasName(f, path) {
 		err = ErrLogInUse
 	}
@@ -208,8 +210,8 @@ func LogFiles(path string) ([]string, error) {
 	return files, err
 }
 
-// listRuns returns the files of each process that wrote to a log: newest process first, and for
-// each the oldest file first.
+// listRuns returns the files of a log, grouped by the process that wrote them. The newest process
+// comes first. Within each group, the oldest file comes first.
 func listRuns(path string) ([][]string, error) {
 	old, err := oldLogs(path)
 	if err != nil && !errors.Is(err, os.ErrNotExist) {
@@ -260,8 +262,9 @@ func endRun(path string) error {
 	return errors.Join(os.Rename(newest.file(path), oldLog{run: newest.run}.file(path)), part.Close())
 }
 
-// makeRoom removes the oldest files so that the log can be renamed. It returns the logs that
-// existed before the removal, so that their numbers are not reused.
+// makeRoom is called before the current log is renamed. It removes the oldest files, so that the
+// rest stay within KeptLogs and KeptLogBytes. It returns the renamed logs that existed before the
+// removal, so that the caller does not reuse their numbers.
 func makeRoom(path string) (old []oldLog, err error) {
 	if old, err = oldLogs(path); err != nil {
 		return nil, err
@@ -286,8 +289,9 @@ func makeRoom(path string) (old []oldLog, err error) {
 	return old, nil
 }
 
-// oldLog is a renamed log. The field run is the number of the process that wrote it. The field part
-// is the number of a rotated part, counted from 1, or 0 for the final part of that process's log.
+// oldLog is a renamed log. The field run says which process wrote it: 1 for the first process, 2
+// for the second, and so on. The field part is the number of a rotated part, counted from 1, or 0
+// for the final part of that process's log.
 type oldLog struct{ run, part int }
 
 func (l oldLog) last() bool { return l.part == 0 }

@@ -12,7 +12,8 @@ import (
 	"github.com/wiber/wiber/topics/web"
 )
 
-// LogParams are the parameters of a request for a log, to a controller or to a node.
+// LogParams are the query parameters of an HTTP request for a log. Controllers and nodes accept the
+// same ones.
 var LogParams = []string{"follow", "tail", "previous", "since", "until", "resume"}
 
 // ParseLogOptions returns the options of a request for a log. The default is the whole log.
@@ -70,7 +71,8 @@ func timeParam(query url.Values, name string, now time.Time) (t time.Time, err e
 }
 
 // Incarnation describes the log of one process in an HTTP response. Previous is the value of the
-// "previous" parameter that selects this log; it changes when the node starts again.
+// "previous" parameter that selects this log; that value grows by one each time the node starts
+// again.
 type Incarnation struct {
 	Previous int       `json:"previous"`
 	From     time.Time `json:"from,omitzero"`

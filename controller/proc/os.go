@@ -41,7 +41,8 @@ func (o *OS) Start(spec Spec) (Process, error) {
 	if err != nil {
 		return nil, err
 	}
-	// The child is only reaped by the goroutine below, so its pid cannot have been reused yet.
+	// The child's pid cannot have been reused yet, because the child is not reaped before watch has
+	// started its goroutine.
 	id, err := identify(cmd.Process.Pid, true)
 	if err == nil {
 		var h *handle
@@ -97,9 +98,9 @@ func environment() []string {
 	return env
 }
 
-// keepFiles prevents new processes from inheriting the open files of this one. Go does this only
-// for files that it has opened, and not for files that this process has inherited, for example from
-// "flock FILE wiberctl up".
+// keepFiles prevents new processes from inheriting the open files of this one. Go sets
+// close-on-exec only on the files that it opens itself. This process may also have inherited files,
+// such as the lock file in "flock FILE wiberctl up".
 func keepFiles() error {
 	open, err := os.ReadDir(fdFolder)
 	for _, e := range open {
@@ -156,8 +157,9 @@ func listen(ctx context.Context, network, addr string) (io.Closer, error) {
 	return new(net.ListenConfig).Listen(ctx, network, addr)
 }
 
-// DescribePort converts an error of listening on an address to a *PortError, with the process that
-// is listening there if it can be found.
+// DescribePort converts the error from an attempt to listen on an address to a *PortError. If the
+// address is in use, the result names the process that uses it, provided that this process can be
+// found.
 func DescribePort(network, addr string, err error) *PortError {
 	pe := &PortError{Network: network, Addr: addr, Err: err, InUse: errors.Is(err, syscall.EADDRINUSE)}
 	if pe.InUse {
@@ -200,7 +202,8 @@ func exitOfStatus(ws syscall.WaitStatus) Exit {
 	return Exit{Known: true, Code: ws.ExitStatus()}
 }
 
-// osProcess is a process of this machine. Its goroutine writes exit before it closes donec.
+// osProcess is a process of this machine. The goroutine that waits for the process sets the field
+// exit and then closes donec.
 type osProcess struct {
 	id     Identity
 	handle *handle

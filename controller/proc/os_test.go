@@ -11,7 +11,7 @@ import (
 	"time"
 )
 
-// A zombie still has a pid and a stat line.
+// A zombie counts as exited, although it still has a pid and the system still lists it.
 func TestZombieCountsAsExited(t *testing.T) {
 	cmd, err := start(Spec{Node: "n1", Executable: "/bin/sh", Args: []string{"-c", "exit 0"},
 		LogFile: filepath.Join(t.TempDir(), "console.log")})
@@ -19,7 +19,7 @@ func TestZombieCountsAsExited(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer cmd.Wait()
-	id, err := identify(cmd.Process.Pid, true) // a zombie until Wait
+	id, err := identify(cmd.Process.Pid, true) // once it exits, it remains a zombie until cmd.Wait
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -37,7 +37,7 @@ func TestZombieCountsAsExited(t *testing.T) {
 	}
 }
 
-// Processes continue to run after Close, and another OS finds them.
+// Processes continue to run after Close, and a second instance of the type OS finds them.
 func TestProcessesOutliveClose(t *testing.T) {
 	first := NewOS()
 	p, err := first.Start(Spec{Node: "n1", Executable: "/bin/sh", Args: []string{"-c", "exec sleep 1000"},
@@ -86,8 +86,8 @@ func TestProcessHasOwnSessionAndLog(t *testing.T) {
 	}
 }
 
-// A process inherits neither the settings of the user's shell nor its open files, such as a lock
-// held by flock(1).
+// A new process inherits only the environment variables that are listed in Inherited. It inherits
+// no open files, such as a lock held by flock(1).
 func TestProcessInheritsNoSettingsOrFiles(t *testing.T) {
 	t.Setenv("WIBER_CLUSTER", "five")
 	t.Setenv("HTTP_PROXY", "http://127.0.0.1:1")

@@ -23,8 +23,8 @@ func HasReader(f *os.File) bool {
 	return err == nil && read
 }
 
-// TerminalSize returns the number of columns and rows of a terminal, 0 if they are
-// unknown. ok is false for any other file.
+// TerminalSize returns the number of columns and rows of a terminal, or 0 if they are unknown. ok
+// is false if f is not a terminal.
 func TerminalSize(f *os.File) (columns, rows int, ok bool) {
 	conn, err := f.SyscallConn()
 	if err != nil {

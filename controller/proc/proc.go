@@ -8,7 +8,8 @@ import (
 	"strconv"
 )
 
-// ErrGone means that the process has exited, is a zombie, or that another process now has its pid.
+// ErrGone means that the process has exited. It may still be a zombie, or another process may now
+// have its pid.
 var ErrGone = errors.New("proc: the process has ended")
 
 // Identity identifies a process, even after its pid was reused.
@@ -21,29 +22,32 @@ type Identity struct {
 	BootID string `json:"bootId"`
 }
 
-// String returns "pid 4711".
+// String returns a text such as "pid 4711".
 func (id Identity) String() string { return "pid " + strconv.Itoa(id.PID) }
 
-// PIDNamespace identifies the pid namespace of this process. It returns "" if that is unknown.
-// Containers on one machine have the same boot id, but their own pids.
+// PIDNamespace identifies the pid namespace of this process. It returns "" if that is unknown. The
+// boot id is not enough to tell where a pid is valid: containers on one machine share the boot id,
+// but each has its own pids.
 func PIDNamespace() string {
 	name, _ := os.Readlink("/proc/self/ns/pid")
 	return name
 }
 
-// Inherited are the environment variables that a started process inherits: the time zone of its
-// log, and variables of the Go runtime. Settings are passed as arguments instead.
+// Inherited lists the only environment variables that a started process inherits. TZ sets the time
+// zone of its log, and the others configure the Go runtime. Wiber's own settings are passed as
+// arguments instead.
 var Inherited = []string{"TZ", "GOMEMLIMIT", "GOGC", "GOMAXPROCS", "GODEBUG", "GOTRACEBACK"}
 
 // Spec is a process to start.
 type Spec struct {
-	// Node is the name of the node, for errors and for the scripts of proctest.Fake.
+	// Node is the name of the node. It appears in error messages, and tests use it to refer to a
+	// process of proctest.Fake.
 	Node string
 	// Executable is the absolute path of the program; it is not looked up in PATH.
 	Executable string
 	// Args are the arguments without the program's name.
 	Args []string
-	// Dir is the working folder. Default: that of this process.
+	// Dir is the working folder. If it is empty, the caller's working folder is used.
 	Dir string
 	// LogFile receives standard output and standard error. Its folder is created. An existing file
 	// that is not empty is renamed first (see OpenLog).
@@ -52,13 +56,14 @@ type Spec struct {
 
 // Exit describes how a process ended.
 type Exit struct {
-	// Known is false if the process ended in an unknown way. This is possible for processes that
-	// are not children of this one: Linux reports their exit until they are reaped, and since 6.15
-	// also afterwards; macOS reports it only to the parent.
+	// Known is false if we could not find out how the process ended. This can happen if the process
+	// is not our child. macOS reports the exit status only to the parent. Linux before 6.15 reports
+	// it to other processes only until the parent has reaped the child.
 	Known bool
 	// Code is the exit code; -1 if a signal ended the process or the code is unknown.
 	Code int
-	// Signal is the name of the signal that ended it, for example "SIGKILL", or empty.
+	// Signal is the name of the signal that ended the process, for example "SIGKILL". Otherwise it
+	// is empty.
 	Signal string
 }
 
@@ -90,11 +95,12 @@ type Process interface {
 // Processes starts and finds processes. Tests use proctest.Fake. All methods may be called
 // concurrently.
 type Processes interface {
-	// Start starts a process in its own session. It continues to run when this process exits, and
-	// inherits only the variables in Inherited and no open files.
+	// Start starts a process in its own session. The new process continues to run when the caller
+	// exits. It inherits no open files, and only the environment variables that are listed in
+	// Inherited.
 	Start(Spec) (Process, error)
-	// Find returns the running process with this identity, or ErrGone. It may have been started by
-	// another process.
+	// Find returns the running process with this identity, or ErrGone. The process does not have to
+	// be a child of the caller.
 	Find(Identity) (Process, error)
 	// Identify returns the identity of the running process with a pid, or ErrGone.
 	Identify(pid int) (Identity, error)
@@ -107,13 +113,13 @@ type Processes interface {
 
 // PortError is the reason why it is not possible to listen on an address.
 type PortError struct {
-	// Network is "tcp" or "udp", Addr the address with host and port.
+	// Network is "tcp" or "udp". Addr is the address, with host and port.
 	Network, Addr string
 	// InUse is set if another process is listening on the address. Otherwise this machine does not
 	// have the address or may not use it.
 	InUse bool
-	// PID and Command identify that process, for example as "nginx" or "Wiber node n1". They are 0
-	// and "" if it is unknown.
+	// PID and Command identify the process that is listening on the address. Command is a name such
+	// as "nginx" or "Wiber node n1". They are 0 and "" if the process is unknown.
 	PID     int
 	Command string
 	Err     error

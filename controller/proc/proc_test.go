@@ -141,7 +141,8 @@ func TestOldLogsHaveMaximumSize(t *testing.T) {
 	}
 }
 
-// The limits for old logs also apply to the parts of one process.
+// The size limit for old logs also applies to the files that a single process creates by rotating
+// its log.
 func TestRotatedLogHasMaximumSize(t *testing.T) {
 	path := filepath.Join(t.TempDir(), "console.log")
 	f, err := OpenLog(path)
@@ -169,8 +170,8 @@ func TestRotatedLogHasMaximumSize(t *testing.T) {
 	}
 }
 
-// A process may die at any point of a rotation. Its output remains one log, and the next process
-// gets its own.
+// A process may die at any point of a rotation. Its output must still be read as one log, and the
+// next process must get a separate log.
 func TestProcessDiesDuringRotation(t *testing.T) {
 	for name, die := range map[string]func(path string) error{
 		"before it creates the new file":   os.Remove,
@@ -208,7 +209,8 @@ func TestProcessDiesDuringRotation(t *testing.T) {
 	}
 }
 
-// During a rotation the log stays locked.
+// In the middle of a rotation, the old file is already renamed and the new one does not exist yet.
+// Even then, a second process cannot open the log.
 func TestLogIsLockedDuringRotation(t *testing.T) {
 	path := filepath.Join(t.TempDir(), "console.log")
 	f, err := OpenLog(path)
@@ -237,7 +239,7 @@ func TestLogIsLockedWhileProcessRuns(t *testing.T) {
 		st, err := os.Stat(path)
 		return err == nil && st.Size() > 0
 	})
-	first.Close() // no record of the process is left
+	first.Close() // like a controller that exits before it has recorded the pid
 	second := NewOS()
 	defer second.Close()
 	if _, err := second.Start(Spec{Node: "n1", Executable: "/bin/sh", Args: []string{"-c", "echo second"}, LogFile: path}); !errors.Is(err, ErrLogInUse) {

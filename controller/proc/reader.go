@@ -34,7 +34,8 @@ var (
 
 // LogOptions select the lines to read.
 type LogOptions struct {
-	// Tail is the maximum number of lines, from the end; negative means all.
+	// Tail limits the result to this many lines from the end of the log. A negative value means all
+	// lines.
 	Tail int
 	// Since skips the lines that were logged before this time. Reading starts with the process that
 	// was running then and, unless Previous is set, continues with later processes. If Since is
@@ -47,8 +48,8 @@ type LogOptions struct {
 	Previous int
 	// Follow waits for more lines at the end, and continues with later processes.
 	Follow bool
-	// Resume is the time from which a follower continues after an interruption. Earlier lines are
-	// skipped, as with Since.
+	// Resume is for a client that was following the log and was interrupted. It is the time from
+	// which that client continues. Earlier lines are skipped, as with Since.
 	Resume time.Time
 	// Clock is only required for Follow.
 	Clock timesvc.Clock
@@ -57,22 +58,23 @@ type LogOptions struct {
 // LogReader reads whole lines of a node's log. It keeps at most two blocks in memory. It is not
 // safe for concurrent use.
 //
-// With LogOptions.Follow or Since it continues with the logs of later processes: after the end of a
-// log it returns a line that reports the restart, and then the next log, even if there were several
-// restarts in the meantime. There is no such line where a process rotated its log.
+// With LogOptions.Follow or Since, it continues with the logs of later processes. After the end of
+// one process's log, it returns a line that reports the restart, and then the log of the next
+// process. No process is skipped, even if the node has restarted several times. A rotation within
+// the log of one process is not reported.
 type LogReader struct {
 	path   string
 	o      LogOptions
 	log    *runLog // nil while Follow waits for the first log to be created
 	offset int64   // position of the next read
-	end    int64   // where to stop; negative for no limit
-	more   bool    // continue with the log of a later process
+	end    int64   // offset at which reading stops; negative for no limit
+	more   bool    // set if the log of a later process must be read after this one
 	tail   int     // how many lines to return from the end of the first log; negative for all
-	rest   []byte  // an incomplete line
-	marker string  // a notice, for example of a restart, that Next returns before any more lines
+	rest   []byte  // the beginning of a line whose end has not been read yet
+	marker string  // a notice that Next must return first, for example about a restart
 }
 
-// ReadLog starts to read the log with the path that was passed to OpenLog.
+// ReadLog starts to read a node's log. path is the path that was passed to OpenLog.
 func ReadLog(path string, o LogOptions) (*LogReader, error) {
 	r := &LogReader{path: path, o: o, end: -1}
 	var err error
@@ -123,8 +125,9 @@ func (r *LogReader) choose(runs [][]string) ([]string, error) {
 	return runs[oldest], nil
 }
 
-// leftOf returns how many of n wanted lines are still missing after taking those of one process,
-// whose log files are names. The missing lines must come from earlier processes.
+// leftOf counts the lines in the log of one process, which consists of the files in names. The
+// caller wants n lines. If the log has fewer, leftOf returns how many are missing; these must come
+// from earlier processes. Otherwise it returns 0.
 func (o *LogOptions) leftOf(names []string, n int) (left int, err error) {
 	log, err := openFiles(names)
 	if err != nil {
@@ -200,7 +203,8 @@ func (r *LogReader) bound() (end int64, err error) {
 
 // LogRun describes the log of one process.
 type LogRun struct {
-	// From is the time of the first line, zero if the first lines have none.
+	// From is the first timestamp in the log. It is zero if no line near the beginning has a
+	// timestamp.
 	From time.Time
 	// Until is the time of the last write.
 	Until time.Time
@@ -244,8 +248,9 @@ func (l *runLog) firstTime() time.Time {
 	return at
 }
 
-// begunBefore returns the index of the newest run that starts before at, or of the oldest run if
-// none does. runs is sorted newest first.
+// begunBefore returns the index of the newest log in runs that begins before the given time. If
+// there is none, it returns the index of the oldest log. runs has the log files of each process,
+// newest process first.
 func begunBefore(runs [][]string, at time.Time) int {
 	for i, names := range runs {
 		log, err := openFiles(names)
@@ -278,7 +283,7 @@ func tailOffset(f io.ReaderAt, size int64, n int) (offset int64, left int, err e
 			return 0, 0, err
 		}
 		if end == size && part[len(part)-1] == '\n' {
-			part = part[:len(part)-1] // the end of the last line
+			part = part[:len(part)-1] // ignore the final LF, because no line follows it
 		}
 		for {
 			i := bytes.LastIndexByte(part, '\n')
@@ -348,8 +353,8 @@ func firstTime(lines []byte) (time.Time, bool) {
 	return time.Time{}, false
 }
 
-// LineTime returns the time at the start of a log line, in the format of log/slog
-// (time=2026-11-22T10:00:00.123Z …) or without "time=".
+// LineTime parses the timestamp at the start of a log line. It accepts the format of log/slog
+// (time=2026-11-22T10:00:00.123Z …), and the same format without "time=".
 func LineTime(line []byte) (time.Time, bool) {
 	const longest = len("2026-11-22T10:00:00.123456789+00:00")
 	line = bytes.TrimPrefix(line, []byte("time="))
@@ -364,9 +369,9 @@ func LineTime(line []byte) (time.Time, bool) {
 	return at, err == nil
 }
 
-// Next returns at least one whole line. The result is valid until the next call. At the end it
-// returns io.EOF; if the log is followed, it waits for more until ctx ends. A last line without an
-// LF gets one.
+// Next returns at least one whole line. The result is valid until the next call. At the end of the
+// log it returns io.EOF. With LogOptions.Follow it waits for more lines instead, until ctx ends. If
+// the last line of a log has no LF, Next adds one.
 func (r *LogReader) Next(ctx context.Context) ([]byte, error) {
 	for {
 		if r.marker != "" {
@@ -406,8 +411,8 @@ func (r *LogReader) Next(ctx context.Context) ([]byte, error) {
 	}
 }
 
-// read returns the whole lines of the next block, possibly none, and io.EOF if there is nothing to
-// read.
+// read reads the next block and returns its complete lines, of which there may be none. It returns
+// io.EOF if there is nothing to read.
 func (r *LogReader) read() ([]byte, error) {
 	if r.log == nil {
 		return nil, io.EOF
@@ -446,8 +451,9 @@ func (r *LogReader) lastLine() []byte {
 	return line
 }
 
-// move continues with the next file, if there is one. It is called at the end of the current file,
-// and returns lines that were written to it in the meantime.
+// move is called when reading has reached the end of the current file. It switches to the next
+// file, if there is one. But if the current file has got more lines since the last read, move
+// returns those lines and does not switch yet.
 func (r *LogReader) move() (lines []byte, moved bool, err error) {
 	named, err := os.Stat(r.path)
 	if err != nil && !errors.Is(err, os.ErrNotExist) {
@@ -492,7 +498,7 @@ func (r *LogReader) move() (lines []byte, moved bool, err error) {
 	r.marker = marker
 	_, berr := r.bound()
 	if r.end == 0 {
-		r.marker = "" // none of its lines will be returned
+		r.marker = "" // omit the notice, because no line of the new file will be returned
 	}
 	return nil, true, errors.Join(err, berr)
 }

@@ -17,7 +17,8 @@ import (
 	"github.com/wiber/wiber/timesvc"
 )
 
-// logOf creates a folder with the logs of a node's processes, oldest first.
+// logOf creates a folder with the logs of a node's processes, and returns the path of the current
+// log. Each of the strings is the output of one process, oldest first.
 func logOf(t testing.TB, incarnations ...string) (path string) {
 	t.Helper()
 	path = filepath.Join(t.TempDir(), "logs", "console.log")
@@ -27,7 +28,7 @@ func logOf(t testing.TB, incarnations ...string) (path string) {
 	return path
 }
 
-// write appends to a log, as a new process if fresh is set.
+// write appends text to a log. If fresh is set, it first starts a new log, as for a new process.
 func write(t testing.TB, path string, fresh bool, text string) {
 	t.Helper()
 	var f *os.File
@@ -46,7 +47,7 @@ func write(t testing.TB, path string, fresh bool, text string) {
 	}
 }
 
-// rotate rotates a log, as its process does.
+// rotate rotates a log in the same way as a running node does.
 func rotate(t testing.TB, path string) {
 	t.Helper()
 	f, err := RotateLog(path)
@@ -208,7 +209,7 @@ func TestSinceReadsEarlierProcesses(t *testing.T) {
 }
 
 func TestReadLogOfManyBlocks(t *testing.T) {
-	const lines = 5000 // 6 blocks
+	const lines = 5000 // enough to fill several of the blocks that the reader reads at once
 	path := logOf(t, stamped(0, lines/2)+strings.Repeat("x", 3*logBlock)+"\n"+stamped(lines/2, lines))
 	if got := readAll(t, path, LogOptions{Tail: lines / 2}); got != stamped(lines/2, lines) {
 		t.Errorf("the last half has %d bytes", len(got))
@@ -232,9 +233,9 @@ func TestReadLogErrors(t *testing.T) {
 	}
 }
 
-// follow follows a log in a synctest bubble, until the test ends. A follower gets each line once
-// and in order, and a line for each restart, even if several processes started and exited between
-// two checks. The returned function checks the output since its last call.
+// follow reads a log with LogOptions.Follow until the test ends. It must be called in a synctest
+// bubble. The returned function, expect, gives the reader time to catch up. It then compares want
+// with the lines that have arrived since the previous call of expect.
 func follow(t *testing.T, path string) (expect func(what, want string)) {
 	r, err := ReadLog(path, LogOptions{Tail: -1, Follow: true, Clock: timesvc.NewSystem(timesvc.Skew{})})
 	if err != nil {
@@ -262,7 +263,7 @@ func follow(t *testing.T, path string) (expect func(what, want string)) {
 	})
 	return func(what, want string) {
 		t.Helper()
-		time.Sleep(2 * followEvery) // in the bubble's time
+		time.Sleep(2 * followEvery) // takes no real time, because of synctest
 		synctest.Wait()
 		var all string
 		for len(got) > 0 {
@@ -274,14 +275,18 @@ func follow(t *testing.T, path string) (expect func(what, want string)) {
 	}
 }
 
-// Another program renames the log of a running process, as logrotate does, and may create a new
-// one.
+// Another program renames the log of a running process, as logrotate does, and may create an empty
+// file in its place. After ReopenLog, the process has a locked log again, and readers get the new
+// lines. If the renamed file has a name like console.1.log, it remains part of that process's log.
+// Otherwise a reader that follows the log gets a notice, and a new reader sees only the new lines.
 func TestRenamedLogContinues(t *testing.T) {
 	const marker = "--- the log file was renamed or removed; the log continues here ---\n"
 	for _, c := range []struct {
-		name            string
-		created         bool
-		followed, whole string // what a follower and a new reader get
+		name    string
+		created bool
+		// followed is what a reader that follows the log gets after the rename. whole is what a new
+		// reader gets at the end.
+		followed, whole string
 	}{
 		{"console.1.log", false, "b2\n", "b1\nb2\n"},
 		{"console.1.log", true, "b2\n", "b1\nb2\n"},
@@ -362,7 +367,8 @@ func TestFollowContinuesAfterRestart(t *testing.T) {
 		}
 		write(t, path, false, "e1")
 		write(t, path, false, "\n")
-		expect("the file was truncated", "") // the size is the same, so this cannot be detected
+		// The reader cannot detect this truncation, because the file is back at its old size.
+		expect("the file was truncated", "")
 		write(t, path, false, "e2\n")
 		expect("and what comes then", "e2\n")
 		if err := os.Truncate(path, 0); err != nil {
@@ -388,7 +394,7 @@ func TestResumeStartsInEarlierProcess(t *testing.T) {
 		{9, stamped(9, 10) + "panic: no time\n" + mark1 + two + mark2 + three},
 		{15, mark1 + two + mark2 + three},
 		// Second 20 is the time of the first line of the latest process. Reading still starts in an
-		// earlier log, because its last line could have the same time.
+		// earlier log, because the last line of an earlier process could have the same time.
 		{20, mark1 + two + mark2 + three},
 		{21, stamped(21, 30)},
 		{40, ""},
@@ -462,7 +468,7 @@ func TestParseLogSince(t *testing.T) {
 	}
 }
 
-// FuzzLogReader compares LogReader with a reader that loads the whole log.
+// FuzzLogReader compares LogReader with a simple implementation that has the whole log in memory.
 func FuzzLogReader(f *testing.F) {
 	f.Add([]byte(stamped(0, 5)), 2, 3, 0, 0)
 	f.Add([]byte(stamped(0, 5)), 2, 3, 10, 60)

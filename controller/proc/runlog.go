@@ -9,7 +9,8 @@ import (
 	"syscall"
 )
 
-// runLog is the output of one process. Its files can be read as one.
+// runLog is the output of one process. It may consist of several files, which are read as if they
+// were a single file.
 type runLog struct {
 	files []*os.File
 	// ends holds the end offset, within the combined log, of every file but the last. Those files
@@ -31,7 +32,8 @@ func openRun(path string, choose func(runs [][]string) ([]string, error)) (*runL
 			return nil, err
 		}
 		log, err := openFiles(files)
-		// Retry if files were renamed, because a process was started or rotated its log.
+		// Retry if files were renamed while we opened them. That happens when a process starts or
+		// rotates its log.
 		now, lerr := listRuns(path)
 		if lerr == nil && slices.EqualFunc(runs, now, slices.Equal) || tries == most {
 			return log, err

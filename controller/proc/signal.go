@@ -10,7 +10,7 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// signals are the signals that users may send to a node, without SIG.
+// signals has the names of the signals that users may send to a node, without the prefix "SIG".
 var signals = []string{"KILL", "TERM", "INT", "QUIT", "ABRT", "HUP", "SEGV", "STOP", "CONT"}
 
 // ParseSignal returns the signal with a name such as KILL, SIGKILL or kill.
@@ -22,7 +22,7 @@ func ParseSignal(name string) (syscall.Signal, error) {
 	return unix.SignalNum("SIG" + short), nil
 }
 
-// SignalNames returns the names that ParseSignal accepts, without SIG.
+// SignalNames returns the names that ParseSignal accepts, without the prefix "SIG".
 func SignalNames() []string { return slices.Clone(signals) }
 
 // SignalName returns the name of a signal, for example "SIGKILL", or "signal 35" if it has none.

@@ -29,12 +29,12 @@ func check(path string) error {
 	return err
 }
 
-// verify reads all values, because bbolt has no checksums for them. It skips the throughput bucket,
-// whose damaged entries are ignored when they are read.
+// verify looks for damaged values by decoding each one, because bbolt has no checksums for values.
+// It skips the throughput bucket, because the code that reads that bucket ignores damaged entries.
 func verify(tx *bbolt.Tx) error {
 	for _, b := range []struct {
 		name []byte
-		key  func(k string, v []byte) (string, error) // returns the key that the value should have
+		key  func(k string, v []byte) (string, error) // decodes v and returns the key that it should have
 	}{
 		{objectsBucket, func(k string, v []byte) (string, error) {
 			kind, _, _ := strings.Cut(k, sep)

@@ -50,7 +50,8 @@ func busy(t *testing.T) []byte {
 	return whole
 }
 
-// Data written by a later version is not reported as damage.
+// Data that a later version of this program may write, such as an unknown bucket or kind, is not
+// reported as damage.
 func TestUnknownDataIsAccepted(t *testing.T) {
 	path := filepath.Join(t.TempDir(), "db")
 	if err := os.WriteFile(path, busy(t), 0o600); err != nil {
@@ -69,8 +70,8 @@ func TestUnknownDataIsAccepted(t *testing.T) {
 	open(t, path)
 }
 
-// If any part of the file is overwritten or cut off, the store either works or reports damage and
-// leaves the file unchanged.
+// If any part of the file is overwritten or cut off, there are two acceptable outcomes. Either the
+// store opens and works, or Open fails and leaves the file unchanged.
 func TestDamageIsReported(t *testing.T) {
 	whole := busy(t)
 	path := filepath.Join(t.TempDir(), "db")

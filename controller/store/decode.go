@@ -9,7 +9,8 @@ import (
 	"github.com/wiber/wiber/manifests/v1alpha1"
 )
 
-// maxDecoded is the size of a decodeCache. A full cache is emptied.
+// maxDecoded is the maximum number of objects in a decodeCache. A full cache is emptied before the
+// next object is added.
 const maxDecoded = 256
 
 // decodeCache holds recently decoded objects. The controller reads the same objects several times
@@ -17,11 +18,11 @@ const maxDecoded = 256
 // so an entry is never out of date.
 type decodeCache struct {
 	mu      sync.Mutex
-	objects map[string]reflect.Value // never modified, and never passed to callers
+	objects map[string]reflect.Value // the values are never modified; callers get copies
 }
 
-// decode decodes the JSON in v, and stores the result in the parameter into. The previous content of
-// into is replaced.
+// decode decodes the JSON in v. The result replaces the whole content of the object that the caller
+// passes as "into".
 func (c *decodeCache) decode(k Key, v []byte, into v1alpha1.Object) error {
 	target := reflect.ValueOf(into).Elem()
 	c.mu.Lock()

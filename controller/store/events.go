@@ -17,8 +17,8 @@ import (
 )
 
 const (
-	// EventsPerCluster is how many events are kept for a cluster and its nodes. The same number is
-	// kept separately for its topics.
+	// EventsPerCluster is how many events are kept for a cluster and its nodes. The events of the
+	// cluster's topics are counted separately, with the same limit.
 	EventsPerCluster = 1000
 	// deletedClusters limits the number of deleted clusters whose events are kept. If there are
 	// more, only the clusters with the most recent events keep theirs.
@@ -27,14 +27,17 @@ const (
 
 var eventsBucket = []byte("events")
 
-// rings tracks the size and the latest version of each ring. A ring is a bounded list of events
-// that drops the oldest first. Each cluster has one ring for its topics and one for everything
-// else, so that many topics cannot displace the events of its nodes.
+// rings has, for each ring, the number of events and the version of the newest event. A ring is a
+// bounded list of events that drops the oldest first. Each cluster has one ring for the events of
+// its topics and one for all other events, so that a flood of topic events cannot displace the
+// events of its nodes.
 type rings map[string]ring
 
-const topicRing = "/topics" // appended to the name of the cluster, which contains no slash
+// topicRing is appended to a cluster's name to form the name of the ring for its topics. The result
+// cannot be the name of another cluster, because cluster names contain no slash.
+const topicRing = "/topics"
 
-// ringOf returns the ring of an event.
+// ringOf returns the name of the ring to which an event belongs.
 func ringOf(e *v1alpha1.Event) string {
 	if e.InvolvedObject.Kind == v1alpha1.KindTopic {
 		return e.Namespace + topicRing
@@ -48,9 +51,9 @@ type ring struct {
 }
 
 // PutEvents writes events in one transaction. An event whose name is already stored replaces the
-// stored one. Any other event gets a name, a uid and a creation time. If an event does not give the
-// uid of the object that it is about, the uid of the stored object is filled in. On success the
-// elements of events are updated to what was stored.
+// stored one. Any other event gets a name, a uid and a creation time. If an event has no
+// InvolvedObject.UID, PutEvents looks up that object in the store and fills in its uid. On success
+// the elements of events are updated to what was stored.
 func (s *Store) PutEvents(events []*v1alpha1.Event) error {
 	s.writeMu.Lock()
 	defer s.writeMu.Unlock()
@@ -187,8 +190,8 @@ func loadRings(tx *bbolt.Tx) rings {
 	return rings
 }
 
-// Events returns the events of a cluster, or of all clusters if the name is empty, ordered by the
-// time of their last occurrence, and the resourceVersion of the list.
+// Events returns the events of a cluster, or of all clusters if the name is empty. They are ordered
+// by the time of their last occurrence. version is the resourceVersion of the list.
 func (s *Store) Events(cluster string) (items []v1alpha1.Event, version string, err error) {
 	err = s.view(func(tx *bbolt.Tx) error {
 		version = formatVersion(revision(tx))
@@ -233,13 +236,15 @@ func (s *Store) Event(cluster, name string) (*v1alpha1.Event, error) {
 	return e, err
 }
 
-// eventName returns the name of a new event: the name of the object that the event is about, a dot,
-// and the resourceVersion with which the event is first stored, in hexadecimal.
+// eventName returns the name of a new event, such as "n1.2f". The part before the dot names the
+// object that the event is about. The part after it is the event's first resourceVersion, in
+// hexadecimal.
 func eventName(object string, version uint64) string {
 	return object + "." + strconv.FormatUint(version, 16)
 }
 
-// eventKey returns the key of an event, which orders the events of a ring by their first version.
+// eventKey returns the bbolt key of an event. The key ends with the version from the event's name,
+// so the events of a ring are sorted in the order of their creation.
 func eventKey(ring, name string) (k []byte, ok bool) {
 	i := strings.LastIndexByte(name, '.')
 	version, err := strconv.ParseUint(name[i+1:], 16, 64)

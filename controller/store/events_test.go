@@ -13,7 +13,8 @@ import (
 	"github.com/wiber/wiber/manifests/v1alpha1"
 )
 
-// event returns an event that happened this many seconds after start.
+// event returns an event that happened the given number of seconds after the time in the variable
+// start.
 func event(cluster, reason string, second int) *v1alpha1.Event {
 	at := v1alpha1.MicroTime{Time: start.Add(time.Duration(second) * time.Second)}
 	e := &v1alpha1.Event{Reason: reason, EventType: v1alpha1.EventNormal, Count: 1, FirstTimestamp: at, LastTimestamp: at,
@@ -90,7 +91,7 @@ func TestEventsAreBounded(t *testing.T) {
 			burst = append(burst, event("demo", fmt.Sprint(i*400+j), i*400+j))
 		}
 		putEvents(t, s, burst...)
-		if i == 1 { // the count survives a restart
+		if i == 1 { // reopen the store: it must still know how many events it has
 			if err := s.Close(); err != nil {
 				t.Fatal(err)
 			}

@@ -16,8 +16,9 @@ import (
 var ErrExpired = errors.New("store: the version is too old")
 
 const (
-	// historyChanges and historyBytes limit the history of one kind. They cover a few minutes of a
-	// busy cluster. Followers that are further behind get ErrExpired.
+	// historyChanges and historyBytes limit how many changes are kept for each kind of object, by
+	// number and by total size. That is enough for a few minutes of a busy cluster. A Follower that
+	// is further behind gets ErrExpired.
 	historyChanges = 1024
 	historyBytes   = 8 << 20
 )
@@ -28,13 +29,14 @@ type Change struct {
 	Key  Key
 	// Version is the resourceVersion of the change.
 	Version uint64
-	// Object is the object after the change, as JSON. A deleted object has the version of its
-	// deletion.
+	// Object is the object after the change, as JSON. For a deletion, it is the last state of the
+	// object, with the resourceVersion of the deletion.
 	Object json.RawMessage
 }
 
-// history holds the latest changes of one kind, in memory and in the order of their versions.
-// Followers read it at their own pace; one that is too far behind gets ErrExpired.
+// history holds the latest changes to the objects of one kind, such as Node. It keeps them in
+// memory, in the order of their versions. Followers read it at their own pace; one that is too far
+// behind gets ErrExpired.
 type history struct {
 	mu      sync.Mutex
 	start   uint64 // every change after this version is still in the history
@@ -63,7 +65,7 @@ func (h *history) append(changes ...Change) {
 	for len(h.changes)-drop > historyChanges || h.bytes > historyBytes && drop < len(h.changes) {
 		h.bytes -= len(h.changes[drop].Object)
 		h.start = h.changes[drop].Version
-		h.changes[drop] = Change{} // release its object
+		h.changes[drop] = Change{} // so that the garbage collector can free the change's JSON
 		drop++
 	}
 	h.changes = h.changes[drop:]
@@ -71,7 +73,7 @@ func (h *history) append(changes ...Change) {
 	h.newsc = make(chan struct{})
 }
 
-// Follower reads the changes of one kind. It is not safe for concurrent use.
+// Follower reads the changes to the objects of one kind. It is not safe for concurrent use.
 type Follower struct {
 	h     *history
 	after uint64
@@ -80,8 +82,9 @@ type Follower struct {
 // Version returns the version up to which all changes were returned.
 func (f *Follower) Version() uint64 { return f.after }
 
-// Next returns the next changes, at least one, and waits for them until ctx ends. It returns
-// ErrExpired if some are no longer available. The result is shared and must not be modified.
+// Next returns the changes that it has not returned yet. If there are none, it waits until there is
+// one or ctx ends. It returns ErrExpired if some of them were already dropped from the history. The
+// result is shared and must not be modified.
 func (f *Follower) Next(ctx context.Context) ([]Change, error) {
 	for {
 		changes, newsc, err := f.next()

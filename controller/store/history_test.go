@@ -25,8 +25,8 @@ func ended() context.Context {
 	return ctx
 }
 
-// model is a client that lists a kind and then follows it. It tracks the version of each object by
-// name.
+// model is a client that lists the objects of one kind and then follows their changes. It tracks
+// the version of each object by name.
 type model struct {
 	*Follower
 	kind    string
@@ -34,7 +34,7 @@ type model struct {
 	version uint64
 }
 
-// begin lists a kind and follows it from there.
+// begin lists the objects of a kind, and returns a model that follows the changes after that list.
 func begin(t *testing.T, s *Store, kind string) *model {
 	t.Helper()
 	objects, version := listed(t, s, kind)
@@ -45,7 +45,8 @@ func begin(t *testing.T, s *Store, kind string) *model {
 	return &model{f, kind, objects, f.Version()}
 }
 
-// listed returns the current list.
+// listed lists the objects of a kind. It returns the resourceVersion of each object by
+// "namespace/name", and the resourceVersion of the list.
 func listed(t *testing.T, s *Store, kind string) (objects map[string]string, version string) {
 	t.Helper()
 	objects = map[string]string{}
@@ -100,7 +101,8 @@ func (m *model) apply(t *testing.T, c Change) {
 	}
 }
 
-// catchUp reads the available changes. It returns false if some are no longer available.
+// catchUp applies all new changes to the model. It returns false if some of them were already
+// dropped from the history.
 func (m *model) catchUp(t *testing.T) bool {
 	t.Helper()
 	for {
@@ -253,9 +255,9 @@ func TestSlowFollowerGetsErrExpired(t *testing.T) {
 	}
 
 	// After a restart the history is empty, so a client can resume only if it has already seen the
-	// last change of its kind.
+	// last change to the kind of object that it follows.
 	newest := n.ResourceVersion
-	put(t, s, demo("demo"), Created) // another kind
+	put(t, s, demo("demo"), Created) // a later change to a Cluster must not affect clients that follow Nodes
 	if err := s.Close(); err != nil {
 		t.Fatal(err)
 	}

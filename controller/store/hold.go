@@ -10,8 +10,8 @@ import (
 
 var holdsBucket = []byte("holds")
 
-// Hold keeps a node down by user request, to simulate a fault. It remains when the controller
-// exits.
+// Hold keeps a node down by user request, to simulate a fault. A Hold stays in effect across
+// restarts of the controller.
 type Hold struct {
 	Cluster string `json:"cluster"`
 	Node    string `json:"node"`
@@ -34,7 +34,8 @@ func (s *Store) Hold(cluster, node string) (*Hold, error) {
 	return h, nil
 }
 
-// PutHold writes the hold of a node. It is on disk afterwards, unless Unsaved returns an error.
+// PutHold writes the hold of a node. The hold is on disk afterwards, unless the store is working in
+// memory because the disk accepts no writes (see Unsaved).
 func (s *Store) PutHold(h Hold) error { return s.putRecord(holdsBucket, h.Cluster, h.Node, h) }
 
 // DeleteHold removes the hold of a node.

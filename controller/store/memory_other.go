@@ -7,8 +7,9 @@ import (
 	"os"
 )
 
-// memoryFile returns an empty file that disappears when the process exits. This system has no files
-// in memory, so it is in the folder for temporary files, which may be on another disk.
+// memoryFile returns an empty file that disappears when the process exits. The store uses it when
+// its own disk accepts no writes. This system cannot create a file in memory, so the file is
+// created in the folder for temporary files. With luck, that folder is on another disk.
 func memoryFile() (*os.File, error) {
 	f, err := os.CreateTemp("", "wiber-controller-*")
 	if err != nil {

@@ -21,7 +21,7 @@ type Run struct {
 	// Starts counts the starts. It is written before the process is started, so it may include
 	// starts that failed.
 	Starts uint64 `json:"starts"`
-	// Process is the last started process, nil after its exit was observed.
+	// Process is the most recently started process. It is nil once the controller has seen it exit.
 	Process *proc.Identity `json:"process,omitempty"`
 	// StartedAt is the start time of that process.
 	StartedAt time.Time `json:"startedAt,omitzero"`
@@ -37,7 +37,8 @@ type Run struct {
 	// latest generation of the cluster's spec that has the same settings.
 	Settings   string `json:"settings,omitempty"`
 	Generation int64  `json:"generation,omitempty"`
-	// UID and Incarnation are what the node reported about its folder.
+	// UID is the uid of the node's folder, and Incarnation is the folder's start number. Both are
+	// reported by the node.
 	UID         string `json:"uid,omitempty"`
 	Incarnation uint64 `json:"incarnation,omitempty"`
 	// KeyID identifies the key that the process was started with.
@@ -47,11 +48,12 @@ type Run struct {
 	// Restarts counts the starts after unexpected exits. RestartedAt is the time of the last restart.
 	Restarts    int       `json:"restarts,omitempty"`
 	RestartedAt time.Time `json:"restartedAt,omitzero"`
-	// Failures counts the unexpected exits in a row; the back-off doubles with each.
+	// Failures counts the unexpected exits in a row; each one doubles the back-off.
 	Failures int `json:"failures,omitempty"`
 	// NextStart is the end of the back-off.
 	NextStart time.Time `json:"nextStart,omitzero"`
-	// Again is set between an unexpected exit and the next start.
+	// Again means that the next start counts as a restart. It is set at an unexpected exit, and
+	// cleared at the next start.
 	Again bool `json:"again,omitempty"`
 	// Halted is empty if the node may be started. Otherwise it is the reason why the node stays
 	// down until the user acts or changes the spec. HaltedUnder is a hash of the spec at the time
@@ -60,9 +62,9 @@ type Run struct {
 	HaltedUnder string `json:"haltedUnder,omitempty"`
 	// LastTermination describes the exit of the last process.
 	LastTermination *v1alpha1.Termination `json:"lastTermination,omitempty"`
-	// EndLine is the line that reports that exit in the node's log. A controller that reads this
-	// record appends the line to the log, unless the log already has it. The next start clears
-	// EndLine.
+	// EndLine is a line for the node's log that says how the last process ended. A controller that
+	// reads this record appends the line to the log, unless the log already has it. The next start
+	// clears EndLine.
 	EndLine string `json:"endLine,omitempty"`
 }
 
@@ -98,7 +100,8 @@ func (s *Store) putRecord(bucket []byte, cluster, node string, record any) error
 
 func nodeKey(cluster, node string) []byte { return []byte(cluster + sep + node) }
 
-// PutRun writes the record of a node. It is on disk afterwards, unless Unsaved returns an error.
+// PutRun writes the record of a node. The record is on disk afterwards, unless the store is working
+// in memory because the disk accepts no writes (see Unsaved).
 func (s *Store) PutRun(r Run) error { return s.putRecord(runsBucket, r.Cluster, r.Node, r) }
 
 // ForgetFailures ends the back-off or halt of a node, so that it can be started at once.

@@ -19,8 +19,8 @@ func (s *Store) PutTombstones(cluster string, deleted []v1alpha1.Tombstone) erro
 	return s.putRecord(tombstonesBucket, cluster, "", deleted)
 }
 
-// Replace is like Put, but stores the uid, generation and creation time of o, and does not check for
-// conflicts. It is for objects that another controller has written.
+// Replace stores an object that another controller has written. Unlike Put, it takes the uid,
+// generation and creation time from o, and does not check for conflicts.
 func (s *Store) Replace(o v1alpha1.Object) error {
 	k := KeyOf(o)
 	next, err := split(o)

@@ -1,25 +1,26 @@
 // Package store stores the controller's state in a bbolt file (docs/format/controller.md): objects
-// with their status, a record of each node's process, the latest events, and the number of messages
-// that clusters stored.
+// with their status, a record of each node's process, the latest events, and throughput data (how
+// many messages each cluster has stored).
 //
 // An object is a Cluster or a Node of manifests/v1alpha1. Each change gives it a new
-// resourceVersion; a change of its spec also increments its generation. A write that names the
-// version on which it is based fails if the spec has changed since.
+// resourceVersion; a change of its spec also increments its generation. A write may include the
+// resourceVersion that the writer has read. It then fails if the spec has changed since that
+// version.
 //
 // Invariants, each with a test of the same name:
 //
-//	UnchangedIsNotWritten:      a Put or a status that changes nothing keeps the
+//	UnchangedIsNotWritten:      a Put or UpdateStatus that changes nothing keeps the
 //	                            resourceVersion and notifies no watcher.
-//	StatusKeepsGeneration:      a status never changes the generation, and a Put never
+//	StatusKeepsGeneration:      UpdateStatus never changes the generation, and Put never
 //	                            changes the status.
-//	VersionsIncrease:           no resourceVersion is used twice, also after a restart.
-//	FollowersMatchList:         a client that lists objects and follows changes from the
-//	                            list's version gets each change once, in order, or an
+//	VersionsIncrease:           no resourceVersion is used twice, not even after a restart.
+//	FollowersMatchList:         a client may list objects and then follow all later changes.
+//	                            It gets each change once and in order, or it gets an
 //	                            error if some are no longer available.
 //	ContinuesWithoutDisk:       while the disk accepts no writes, the store works in
-//	                            memory; Save writes the changes once it recovers.
+//	                            memory; Save writes the changes once the disk recovers.
 //	EventsAreBounded:           the latest EventsPerCluster events of each cluster are
-//	                            kept, and as many for its topics.
+//	                            kept, plus the same number of events about its topics.
 //
 // Topics are not stored here but in the cluster's catalogue. Start reading at Store.Put.
 package store
@@ -93,7 +94,7 @@ func (k Key) bytes() []byte { return []byte(k.Kind + sep + k.Namespace + sep + k
 // Result is the effect of a Put.
 type Result string
 
-// The results of a Put, as apply prints them.
+// The results of a Put, as "wiberctl apply" prints them.
 const (
 	Created    Result = "created"
 	Configured Result = "configured"
@@ -105,7 +106,7 @@ type Options struct {
 	// Clock provides creation and deletion times. Default: the machine's clock.
 	Clock timesvc.Clock
 
-	newUID func() string // for tests; default: a random UUID
+	newUID func() string // lets tests choose the uids; by default they are random UUIDs
 }
 
 // Store is the controller's state. All methods may be called concurrently. It keeps no reference to
@@ -115,26 +116,27 @@ type Store struct {
 	clock timesvc.Clock
 	uid   func() string
 
-	// writeMu is held while objects or events are written, so that histories and the watcher get
-	// changes in order. It guards rings.
+	// writeMu is held while objects or events are written, so that the fields history and watch get
+	// the changes in order. It also guards the field rings.
 	writeMu sync.Mutex
 	rings   rings
 
-	// dbMu is held for reading during a transaction, and for writing while db is replaced
-	// (unsaved.go). It may be taken under writeMu.
+	// Normally db is the file on disk. While the disk accepts no writes, db is a copy in memory
+	// (see unsaved.go). dbMu is held for reading during a transaction, and for writing while db is
+	// switched between the two. It may be taken while writeMu is held.
 	dbMu    sync.RWMutex
 	db      *bbolt.DB
-	unsaved error     // why db is a copy in memory; nil if db is the file
+	unsaved error     // the write error that caused the switch to memory; nil if db is the file
 	file    *bbolt.DB // the file itself while db is a copy; it stays open to keep its lock
 
-	history map[string]*history // by kind
+	history map[string]*history // one for each kind of object
 	decoded decodeCache
 
 	watch func(Key) // called after each change; nil until Watch sets it. Guarded by writeMu
 }
 
-// Open opens or creates the file, which only one process may use at a time. If the file is damaged,
-// it is not changed and the error wraps ErrDamaged.
+// Open opens or creates the store's file. Only one process may use the file at a time. If the file
+// is damaged, Open leaves it unchanged and returns an error that wraps ErrDamaged.
 func Open(path string, o Options) (*Store, error) {
 	if o.Clock == nil {
 		o.Clock = timesvc.NewSystem(timesvc.Skew{})
@@ -166,7 +168,7 @@ func Open(path string, o Options) (*Store, error) {
 			s.history[kind] = newHistory(lastChange(tx, kind))
 		}
 		if !changed {
-			return errDryRun // do not write, the disk may be full
+			return errDryRun // roll back to avoid a needless write, because the disk may be full
 		}
 		return nil
 	})
@@ -208,8 +210,9 @@ func prepare(tx *bbolt.Tx, path string) (changed bool, err error) {
 	return changed, nil
 }
 
-// Watch calls f with the key of each object that changes from now on, after the change can be read.
-// f must not block and must not call the store. A later call replaces f.
+// Watch registers f as the watcher. From now on, f is called with the key of each object that
+// changes. The change can already be read when f is called. f must not block and must not call the
+// store. A later call replaces f.
 func (s *Store) Watch(f func(Key)) {
 	s.writeMu.Lock()
 	defer s.writeMu.Unlock()
@@ -227,8 +230,8 @@ func (s *Store) Get(k Key, into v1alpha1.Object) error {
 	})
 }
 
-// List returns the objects of a kind, sorted by namespace and name, and the resourceVersion of the
-// list. An empty namespace means all.
+// List returns the objects of a kind, sorted by namespace and name. An empty namespace means all
+// namespaces. version is the resourceVersion of the list.
 func List[T any, P interface {
 	*T
 	v1alpha1.Object
@@ -329,8 +332,9 @@ func checkBase(m v1alpha1.ObjectMeta, old stored) error {
 	return nil
 }
 
-// UpdateStatus replaces only the status of the stored object. It returns ErrNotFound if there is
-// none, and ErrConflict if it has another uid. On success o is the stored object.
+// UpdateStatus replaces only the status of the stored object. It returns ErrNotFound if the object
+// does not exist, and ErrConflict if the stored uid differs from that of o. On success o is
+// overwritten with the stored object.
 func (s *Store) UpdateStatus(o v1alpha1.Object) error {
 	k := KeyOf(o)
 	next, err := split(o)
@@ -366,8 +370,8 @@ func (s *Store) MarkDeleted(o v1alpha1.Object) error {
 }
 
 // Delete removes an object. For a cluster it also removes the throughput data. It returns
-// ErrNotFound if the object does not exist, and ErrConflict if it has another uid. An empty uid
-// matches any.
+// ErrNotFound if the object does not exist, and ErrConflict if the stored uid differs from the
+// given one. An empty uid matches any object.
 func (s *Store) Delete(k Key, uid string) error {
 	return s.update(k, false, func(tx *bbolt.Tx) (*Change, error) {
 		old, err := s.readUID(tx, k, uid)
@@ -406,8 +410,9 @@ func (s *Store) readUID(tx *bbolt.Tx, k Key, uid string) (stored, error) {
 	return old, nil
 }
 
-// write decodes next, the new state of the object, into o. If changed is set, it first gives next a
-// new resourceVersion, and also stores it and returns the Change.
+// write completes an update; next is the new state of the object. If changed is set, write gives
+// next a new resourceVersion, stores it and returns the Change. Whether or not changed is set, o is
+// overwritten with next.
 func (s *Store) write(tx *bbolt.Tx, k Key, o v1alpha1.Object, old, next stored, changed bool) (*Change, error) {
 	var version uint64
 	if changed {
@@ -500,7 +505,7 @@ func revision(tx *bbolt.Tx) uint64 {
 
 // lastChange returns the version of the last change of a kind. Older releases of this program do
 // not store a version per kind. If such a release made the last write to the file, lastChange
-// returns the overall revision.
+// returns the revision instead, which is the version of the last change of any kind.
 func lastChange(tx *bbolt.Tx, kind string) uint64 {
 	var last, newest uint64
 	for _, k := range kinds {

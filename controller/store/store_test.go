@@ -20,7 +20,7 @@ import (
 
 var start = time.Date(2026, 11, 22, 10, 0, 0, 0, time.UTC)
 
-// stopped is a clock that always shows start.
+// stopped is a clock that always returns the time in the variable start.
 type stopped struct{ timesvc.Clock }
 
 func (stopped) Now() time.Time { return start }
@@ -134,7 +134,9 @@ func TestOldVersionIsRejected(t *testing.T) {
 	if err := s.UpdateStatus(first); err != nil || first.ResourceVersion == third.ResourceVersion {
 		t.Fatalf("UpdateStatus: %v, version %s", err, first.ResourceVersion)
 	}
-	put(t, s, third, Unchanged) // a Put leaves the status as it is
+	// third was read before UpdateStatus, so its version is old. Put still accepts it, because only
+	// the status has changed since then, and Put does not write the status.
+	put(t, s, third, Unchanged)
 	second.ResourceVersion, second.UID = "", "another"
 	if _, err := s.Put(second, false); !errors.Is(err, ErrConflict) {
 		t.Errorf("Put of another uid: %v", err)

@@ -15,11 +15,12 @@ import (
 
 var throughputBucket = []byte("throughput")
 
-// maxPerSecond is more than any cluster can store, so a larger count indicates damage.
+// maxPerSecond is more messages than any cluster can store in a second. A larger count in the file
+// therefore means that the file is damaged.
 const maxPerSecond = 1e9
 
-// Throughput is the number of messages that a cluster stored per second, and the reports from which
-// it was computed.
+// Throughput records how many messages a cluster stored in each second. These counts are computed
+// from the reports of the cluster's nodes.
 type Throughput struct {
 	Cluster string
 	Minutes []Minute
@@ -29,26 +30,27 @@ type Throughput struct {
 
 // Minute is the number of messages that a cluster stored in each second of a minute.
 type Minute struct {
-	// Begin is the first second in Unix time, a multiple of 60.
+	// Begin is the first second of the minute in Unix time. It is a multiple of 60.
 	Begin int64
 	// Messages is NaN for seconds without a report.
 	Messages [60]float32
 }
 
-// Reported is what a node reported about the messages that it has stored since its start.
+// Reported is one report of a node. It counts the messages that the node has stored since it
+// started.
 type Reported struct {
 	At          time.Time `json:"at"`
 	Incarnation uint64    `json:"incarnation"`
-	// Stored is the number of these messages in all shards together.
+	// Stored is the number of messages that the node has stored in all shards together.
 	Stored uint64 `json:"stored"`
-	// Leads has the number of these messages for each shard that the node leads. The key is the
-	// shard's group id.
+	// Leads has one entry for each shard that the node leads. The key is the shard's group id, and
+	// the value is the number of messages that the node has stored in that shard.
 	Leads map[string]uint64 `json:"leads,omitempty"`
 }
 
-// PutThroughput writes minutes and the last reports of nodes in one transaction, and removes
-// minutes that begin before oldest. It skips clusters that do not exist, because they may have just
-// been deleted.
+// PutThroughput writes the Minutes and Nodes of the given clusters in one transaction. It also
+// removes their minutes that begin before oldest, which is a Unix time in seconds. A cluster that
+// is not in the store is skipped without an error, because it may have just been deleted.
 func (s *Store) PutThroughput(all []Throughput, oldest int64) error {
 	return s.commit(func(tx *bbolt.Tx) error {
 		b := tx.Bucket(throughputBucket)
@@ -62,7 +64,7 @@ func (s *Store) PutThroughput(all []Throughput, oldest int64) error {
 			}
 			err = b.Put([]byte(t.Cluster), nodes)
 			for _, m := range t.Minutes {
-				v, _ := binary.Append(nil, binary.BigEndian, m.Messages) // numbers always encode
+				v, _ := binary.Append(nil, binary.BigEndian, m.Messages) // encoding numbers cannot fail
 				err = errors.Join(err, b.Put(minuteKey(t.Cluster, m.Begin), v))
 			}
 			if err = errors.Join(err, dropMinutes(b, t.Cluster, oldest)); err != nil {
@@ -73,8 +75,8 @@ func (s *Store) PutThroughput(all []Throughput, oldest int64) error {
 	})
 }
 
-// Throughput returns the stored throughput of a cluster in chronological order, without damaged
-// parts.
+// Throughput returns the stored throughput of a cluster, with the minutes in chronological order.
+// Damaged minutes and damaged reports are left out.
 func (s *Store) Throughput(cluster string) (Throughput, error) {
 	t := Throughput{Cluster: cluster}
 	err := s.view(func(tx *bbolt.Tx) error {

@@ -20,7 +20,8 @@ func minute(begin int64, n float32) Minute {
 	return m
 }
 
-// minutes returns the stored minutes of a cluster, each with the count of its first second.
+// minutes reads the stored minutes of a cluster. It returns a map from the beginning of each minute
+// to the number of messages in that minute's first second.
 func minutes(t *testing.T, s *Store, cluster string) map[int64]float32 {
 	t.Helper()
 	got, err := s.Throughput(cluster)
@@ -50,7 +51,7 @@ func TestThroughputIsStored(t *testing.T) {
 	if err := errors.Join(s.db.Update(func(tx *bbolt.Tx) error { return tx.DeleteBucket(throughputBucket) }), s.Close()); err != nil {
 		t.Fatal(err)
 	}
-	s = open(t, path) // like a file from a version without the throughput bucket
+	s = open(t, path) // the file now looks as if an older Wiber, without this bucket, wrote it
 	put(t, s, demo("demo"), Created)
 	put(t, s, demo("demo2"), Created)
 	nodes := map[string]Reported{"n1": {At: start, Incarnation: 7, Stored: 30, Leads: map[string]uint64{"0": 30}}}
@@ -80,7 +81,8 @@ func TestThroughputIsStored(t *testing.T) {
 	}
 }
 
-// Only the damaged parts are lost, and the file still opens.
+// A file with damaged throughput records still opens. The damaged records are ignored, and the
+// intact ones are returned.
 func TestDamagedThroughputIsIgnored(t *testing.T) {
 	path := filepath.Join(t.TempDir(), "db")
 	s := open(t, path)

@@ -13,12 +13,14 @@ import (
 	bbolterrors "go.etcd.io/bbolt/errors"
 )
 
-// While the disk accepts no writes, because it is full or read-only, the store continues in a copy
-// of the file in memory, so that clusters can still be read, stopped and deleted. These changes are
-// lost if the process exits before Save has written them.
+// When the disk accepts no writes, because it is full or read-only, the store copies its file into
+// memory and works with that copy. Clusters can then still be read, stopped and deleted. Changes to
+// the copy are lost if the process exits before Save has written them to the disk.
 
-// unsavedVersions is added to the revision when the copy is created. A later process that sees only
-// the old file then cannot reuse versions that watchers received from the copy.
+// unsavedVersions is added to the revision when the in-memory copy is created. The revision is the
+// counter from which objects get their resource versions. If the copy is lost, the next process
+// continues counting from the revision in the old file. The large gap keeps that process from
+// reusing versions that watchers have already received from the copy.
 const unsavedVersions = 1 << 32
 
 // view runs f in a read-only transaction.
@@ -28,8 +30,8 @@ func (s *Store) view(f func(*bbolt.Tx) error) error {
 	return s.db.View(f)
 }
 
-// commit runs f in a read-write transaction. If the disk does not accept the changes, it runs f
-// again in a copy in memory.
+// commit runs f in a read-write transaction. If the disk does not accept the changes, commit
+// switches to an in-memory copy of the file and runs f again there.
 func (s *Store) commit(f func(*bbolt.Tx) error) error {
 	var refused error // f's own error, which is not a disk error
 	try := func() error {
@@ -93,7 +95,8 @@ func reason(err error) error {
 	return err
 }
 
-// Unsaved returns why the latest changes are only in memory, or nil if they are on disk.
+// Unsaved returns the error that keeps the latest changes from being written to the disk. It
+// returns nil if all changes are on the disk.
 func (s *Store) Unsaved() error {
 	s.dbMu.RLock()
 	defer s.dbMu.RUnlock()
@@ -127,7 +130,7 @@ func (s *Store) saveLocked() error {
 	return err
 }
 
-// writeBack replaces the file by the copy in memory and opens it.
+// writeBack replaces the file on the disk with the in-memory copy, and opens the new file.
 func (s *Store) writeBack() (*bbolt.DB, error) {
 	next := s.path + ".new"
 	file, err := os.OpenFile(next, os.O_CREATE|os.O_TRUNC|os.O_WRONLY, 0o600)
@@ -155,7 +158,8 @@ func (s *Store) writeBack() (*bbolt.DB, error) {
 	return bbolt.Open(s.path, 0o600, &bbolt.Options{Timeout: time.Second})
 }
 
-// Close closes the file. It returns an error if changes that were only in memory are lost.
+// Close saves any changes that are only in memory and closes the file. If the changes cannot be
+// saved, they are lost and Close returns an error.
 func (s *Store) Close() error {
 	s.dbMu.Lock()
 	defer s.dbMu.Unlock()

@@ -40,7 +40,7 @@ func TestContinuesWithoutDisk(t *testing.T) {
 	put(t, s, one, Created)
 	breakDisk(t, s)
 
-	// Everything can be read and changed.
+	// Although the disk accepts no writes, everything can still be read and changed.
 	two := demo("two")
 	put(t, s, two, Created)
 	one.Spec.Nodes[0].Stopped = true
@@ -75,7 +75,7 @@ func TestContinuesWithoutDisk(t *testing.T) {
 		t.Error("nothing says that the disk takes no writes")
 	}
 
-	// No other controller can open the state.
+	// The file stays locked while the store works in memory, so no other controller can open it.
 	if second, err := Open(path, Options{Clock: stopped{}}); err == nil {
 		t.Error("a second process can open it", second.Close())
 	}
@@ -119,7 +119,7 @@ func versionOf(t *testing.T, o v1alpha1.Object) uint64 {
 	return n
 }
 
-// Close returns an error if changes are lost.
+// Close returns an error if it cannot save the changes that are only in memory.
 func TestCloseReportsLostChanges(t *testing.T) {
 	dir := filepath.Join(t.TempDir(), "state")
 	if err := os.Mkdir(dir, 0o700); err != nil {

@@ -10,19 +10,21 @@ import (
 	"github.com/wiber/wiber/topics/wire"
 )
 
-// AccessRule is a line of spec.access: the permissions of the clients that log in with one name.
+// AccessRule is one item of spec.access. It has the permissions of the clients that log in with a
+// given name.
 type AccessRule struct {
-	// Name is the client's name. The permissions of the name "anyone" apply to all clients, including
-	// those without a password.
+	// Name is the name that the client logs in with. The permissions of the name "anyone" apply to
+	// all clients, including those without a password.
 	Name string `json:"name"`
-	// Read selects the topics that the client may list and read, also in consumer groups.
+	// Read selects the topics that the client may list and read. It may also read them as a member
+	// of a consumer group.
 	Read Patterns `json:"read,omitempty"`
 	// Write selects the topics that the client may read, publish to and create.
 	Write Patterns `json:"write,omitempty"`
 }
 
-// Patterns select topics by name. A * matches any characters, including dots. In a manifest, a
-// single pattern may be written without a list.
+// Patterns select topics by name. A * matches any sequence of characters, including dots. In a
+// manifest, a single pattern may be written without a list.
 type Patterns []string
 
 // MarshalJSON implements json.Marshaler.
@@ -42,7 +44,7 @@ func (p *Patterns) UnmarshalJSON(data []byte) error {
 	return json.Unmarshal(data, (*[]string)(p))
 }
 
-// Rules returns spec.access by name.
+// Rules converts spec.access to a map from each client name to its permissions.
 func (s *ClusterSpec) Rules() access.Rules {
 	rules := access.Rules{}
 	for _, rule := range s.Access {
@@ -51,9 +53,10 @@ func (s *ClusterSpec) Rules() access.Rules {
 	return rules
 }
 
-// Restrict removes the partitions of topics that a client may not read from the group's status, and
-// computes the group's lag without them. It returns false if the client may not see the group at
-// all, either because all partitions were removed or because the client has no permission at all.
+// Restrict reduces the group's status to what the client may see. It removes the partitions of
+// topics that the client may not read, and computes the group's lag from the remaining ones. It
+// returns false if the client may not see the group at all. That is the case if every partition was
+// removed, or if the client has no permission for any topic.
 func (g *ConsumerGroup) Restrict(client access.Client) bool {
 	s := &g.Status
 	all := len(s.Partitions)

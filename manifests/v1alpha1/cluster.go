@@ -40,10 +40,10 @@ type ClusterSpec struct {
 	RestartPolicy RestartPolicy `json:"restartPolicy"`
 	// Backoff is the delay before a restart.
 	Backoff Backoff `json:"backoff"`
-	// TerminationGracePeriod is how long a node has to exit before it is killed. It includes the time
-	// for which the node waits until the cluster can spare it.
+	// TerminationGracePeriod is how long a node has to exit before it is killed. This includes the
+	// node's wait for the permission to leave, which it gets when the cluster can work without it.
 	TerminationGracePeriod Duration `json:"terminationGracePeriod"`
-	// AutoCreateTopics creates a missing topic when a message is published to it.
+	// AutoCreateTopics determines whether publishing to a topic that does not exist creates it.
 	AutoCreateTopics bool `json:"autoCreateTopics"`
 	// ElectionTimeout is how long a group waits for its leader before it elects another one.
 	// With a shorter timeout failover is faster, but a slow disk may cause an election.
@@ -57,9 +57,9 @@ type ClusterSpec struct {
 	// ScrubInterval is the period over which each node reads all of its data once, to find damage
 	// on the disk. 0 turns scrubbing off.
 	ScrubInterval Duration `json:"scrubInterval"`
-	// Memory is the most memory that each node should use. About half of it is divided into
-	// enforced limits for connections, requests, queues and caches. The rest is for topics and
-	// message ids.
+	// Memory is the most memory that each node should use. About half of it is shared out among
+	// connections, requests, queues and caches, and the node enforces a limit for each of these.
+	// The rest is for topics and message ids.
 	Memory Size `json:"memory,omitzero"`
 	// SegmentSize is the size of the files of a node's log, a multiple of 4KiB. Disk space is
 	// freed one file at a time. A change applies to new files.
@@ -73,8 +73,8 @@ type NodeSpec struct {
 	// ID is the node's name in its cluster.
 	ID string `json:"id"`
 	// Host is the address or name that the node listens on, and at which others reach it. The
-	// controller of the machine with this address runs the node. Port, PeerPort and HTTPPort are
-	// immutable.
+	// controller of the machine with this address runs the node. Host may be changed later, whereas
+	// Port, PeerPort and HTTPPort are immutable.
 	Host string `json:"host"`
 	// Port is the client port, for the text protocol.
 	Port int `json:"port" written:"positive"`
@@ -84,8 +84,8 @@ type NodeSpec struct {
 	HTTPPort int `json:"httpPort,omitempty" written:"positive"`
 	// KafkaPort is the port for Kafka clients. Default: Port+300.
 	KafkaPort int `json:"kafkaPort,omitempty" written:"positive"`
-	// KafkaAdvertise is the host:port at which Kafka clients reach the node, if that is not Host and
-	// KafkaPort, for example behind a forwarded port.
+	// KafkaAdvertise is the host:port at which Kafka clients reach the node. It is needed only if
+	// they cannot use Host and KafkaPort, for example because the node is behind a forwarded port.
 	KafkaAdvertise string `json:"kafkaAdvertise,omitempty"`
 	// Stopped keeps the node's process stopped.
 	Stopped bool `json:"stopped"`
@@ -93,15 +93,15 @@ type NodeSpec struct {
 	Labels map[string]string `json:"labels,omitempty"`
 }
 
-// IsLoopback reports whether the node's host is a loopback address or localhost. Other names are
-// not resolved.
+// IsLoopback reports whether the node's host is a loopback address or localhost. It does not
+// resolve host names, so it returns false for every other name.
 func (n NodeSpec) IsLoopback() bool {
 	addr, err := netip.ParseAddr(newSocket(n.Host, 0).host)
 	return err == nil && addr.IsLoopback()
 }
 
-// IsSpread reports whether the nodes may be on several machines: their hosts differ, and are not
-// loopback addresses.
+// IsSpread reports whether the nodes may be on several machines. That is the case if their hosts
+// are not all the same and are not loopback addresses.
 func (s *ClusterSpec) IsSpread() bool {
 	return slices.ContainsFunc(s.Nodes, func(n NodeSpec) bool { return !n.IsLoopback() && n.Host != s.Nodes[0].Host })
 }
@@ -115,7 +115,7 @@ func (s *ClusterSpec) SettingsHash() string {
 	d.RestartPolicy = ""
 	d.Backoff = Backoff{}
 	d.TerminationGracePeriod = 0
-	d.Access = nil // nodes reload it while they run
+	d.Access = nil // nodes reload the access rules without a restart
 	for i := range d.Nodes {
 		d.Nodes[i].Stopped, d.Nodes[i].Labels = false, nil
 	}
@@ -154,8 +154,8 @@ func splitAddress(addr string) (host string, port int, ok bool) {
 	return host, int(number), err == nil && number > 0
 }
 
-// Backoff is the delay before a process is restarted. It doubles from Initial to Max each time
-// the process exits after a short run.
+// Backoff is the delay before a process is restarted. The delay starts at Initial. It doubles each
+// time the process exits after a short run, until it reaches Max.
 type Backoff struct {
 	Initial Duration `json:"initial"`
 	Max     Duration `json:"max"`
@@ -183,9 +183,10 @@ type ClusterStatus struct {
 
 // The conditions of a cluster.
 const (
-	// ClusterReady: every node that the user has not stopped is ready and runs with the current
-	// spec. If the user has stopped all nodes, it is false with the reason ClusterStopped. While a
-	// node runs with outdated settings, the reason is ClusterUpdating or ClusterUpdateBlocked.
+	// ClusterReady: all nodes are ready and run with the current spec, apart from those that the
+	// user has stopped. If the user has stopped all nodes, the condition is false with the reason
+	// ClusterStopped. While a node runs with outdated settings, the condition is false with the
+	// reason ClusterUpdating or ClusterUpdateBlocked.
 	ClusterReady = "Ready"
 	// ClusterProgressing: the controller is still applying the spec.
 	ClusterProgressing = "Progressing"
@@ -199,24 +200,24 @@ const (
 	ClusterSynced = "Synced"
 )
 
-// Reasons of ClusterSynced, besides EventKeysDiffer.
+// Reasons why the condition ClusterSynced is not true. EventKeysDiffer is also used as a reason.
 const (
 	// ControllerUnreachable: no controller responds at the host of a node.
 	ControllerUnreachable = "ControllerUnreachable"
-	// CopyRefused: a controller cannot use another one's spec.
+	// CopyRefused: a controller cannot use the copy of the Cluster object that another one sent.
 	CopyRefused = "CopyRefused"
 )
 
-// Reasons of ClusterReady.
+// Reasons why the condition ClusterReady is false.
 const (
 	// ClusterStopped: all nodes are stopped by the user.
 	ClusterStopped = "Stopped"
 	// ClusterUpdating: nodes are still running with settings of an earlier spec.
 	ClusterUpdating = "Updating"
-	// ClusterUpdateBlocked: nodes with outdated settings cannot be restarted, because other
-	// nodes are stopped and the majority would be lost.
+	// ClusterUpdateBlocked: nodes with outdated settings cannot be restarted. Other nodes are
+	// stopped, so a restart would leave the cluster without a majority.
 	ClusterUpdateBlocked = "UpdateBlocked"
-	// ClusterNoQuorum: so many nodes are stopped that the rest are not a majority.
+	// ClusterNoQuorum: so many nodes are stopped that the rest are not a majority. The condition
 	// ClusterQuorumAvailable uses the same reason when too few nodes are ready.
 	ClusterNoQuorum = "NoQuorum"
 )

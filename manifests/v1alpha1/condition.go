@@ -10,15 +10,16 @@ const (
 	ConditionUnknown ConditionStatus = "Unknown"
 )
 
-// Condition is one aspect of an object's state, with the JSON names and meaning of
-// metav1.Condition. It is current only if ObservedGeneration is the object's generation.
+// Condition is one aspect of an object's state. Its fields have the same JSON names and meaning as
+// in Kubernetes' metav1.Condition. A condition is up to date only if its ObservedGeneration equals
+// the object's generation.
 type Condition struct {
 	Type               string          `json:"type"`
 	Status             ConditionStatus `json:"status"`
 	ObservedGeneration int64           `json:"observedGeneration,omitempty"`
 	// LastTransitionTime is when Status last changed.
 	LastTransitionTime Time `json:"lastTransitionTime"`
-	// Reason is a CamelCase word for programs, Message a sentence for users.
+	// Reason is a CamelCase word that programs can check. Message is a sentence for users.
 	Reason  string `json:"reason"`
 	Message string `json:"message"`
 }

@@ -26,7 +26,7 @@ const (
 	DefaultMaxMessageBytes = 1 << 20
 )
 
-// The offsets of a node's derived ports from its client port.
+// The default of each of a node's other ports is its client port plus one of these offsets.
 const (
 	PeerPortOffset  = 100
 	HTTPPortOffset  = 200
@@ -59,9 +59,9 @@ const (
 	maxAnnotationBytes  = 64 << 10
 )
 
-// Default sets the fields that depend on others: nodes from replicas, derived ports, and the
-// replication factor. It does not change invalid values, which Validate reports. It is
-// idempotent.
+// Default sets the fields whose defaults depend on other fields. It expands Replicas into Nodes,
+// derives each node's missing ports from its client port, and sets the replication factor. It
+// leaves invalid values unchanged, so that Validate can report them. It is idempotent.
 func (c *Cluster) Default() {
 	s := &c.Spec
 	if len(s.Nodes) == 0 && s.Replicas > 0 && s.Replicas <= MaxNodes {

@@ -1,19 +1,20 @@
 package v1alpha1
 
 // Event describes something that happened to an object, for users who look for the cause of a
-// problem. Events are created by the controller and cannot be applied. The namespace is the
-// cluster's name, also for events about the Cluster itself.
+// problem. Only the controller creates events; users cannot declare them in a manifest. An event's
+// namespace is the name of its cluster, even if the event is about the Cluster object itself.
 //
-// If the same (object, reason, message) occurs again within 10 minutes, the Count of the
-// existing event is incremented.
+// If an event with the same object, reason and message occurs again within 10 minutes, no new event
+// is created. The Count of the existing one is incremented instead.
 type Event struct {
 	TypeMeta   `json:",inline"`
 	ObjectMeta `json:"metadata"`
 	// InvolvedObject is the object that the event is about.
 	InvolvedObject ObjectReference `json:"involvedObject"`
-	// EventType is EventWarning if the user may have to act. (The name Type is taken by a method.)
+	// EventType is EventWarning if the user may have to act. The field cannot be called Type,
+	// because Event has a method with that name.
 	EventType EventType `json:"type"`
-	// Reason is a CamelCase word for programs, Message a sentence for users.
+	// Reason is a CamelCase word that programs can check. Message is a sentence for users.
 	Reason  string `json:"reason"`
 	Message string `json:"message"`
 	// Count is the number of occurrences from FirstTimestamp to LastTimestamp.
@@ -23,7 +24,7 @@ type Event struct {
 	Source         EventSource `json:"source"`
 }
 
-// ObjectReference identifies an object. A Cluster has no namespace.
+// ObjectReference identifies an object. Namespace is empty if the object is a Cluster.
 type ObjectReference struct {
 	Kind      string `json:"kind"`
 	Namespace string `json:"namespace,omitempty"`
@@ -54,14 +55,14 @@ const (
 	// About any object.
 	EventCreated    = "Created"
 	EventConfigured = "Configured"
-	EventDeleting   = "Deleting" // the nodes of a cluster are being stopped to delete it
+	EventDeleting   = "Deleting" // a cluster is being deleted, and its nodes are being stopped
 	EventDeleted    = "Deleted"
 	EventRefused    = "Refused"   // a request was rejected as unsafe
 	EventRecovered  = "Recovered" // the object was restored after the controller lost its state
 	EventNotSaved   = "NotSaved"  // the controller cannot write to its disk
 
 	// About the controllers of a cluster on several machines.
-	EventConflict  = "Conflict"  // two changes were made independently, and one was overridden
+	EventConflict  = "Conflict"  // changes were made on two machines, and one of them was overridden
 	EventNotSynced = "NotSynced" // another controller may have other settings
 	EventSynced    = "Synced"    // the other controller has the same settings again
 
@@ -71,30 +72,30 @@ const (
 	EventStartFailed = "StartFailed"
 	EventAdopted     = "Adopted"
 	EventReady       = "Ready"
-	EventNotReady    = "NotReady" // no longer ready
+	EventNotReady    = "NotReady" // the node was ready, but no longer is
 	EventDraining    = "Draining" // the process was asked to exit
 	EventKilling     = "Killing"  // the controller sends a signal to the process
 	EventExited      = "Exited"
 	EventUnreachable = "Unreachable" // a node on another machine does not respond, but may be running
 	EventBackOff     = "BackOff"     // the next start is delayed
 	EventHeld        = "Held"
-	EventHalted      = "Halted" // not restarted until the user acts
+	EventHalted      = "Halted" // the node will not be restarted until the user acts
 
 	// What nodes report about each other.
 	EventLeaderChanged = "LeaderChanged"
 	EventSuspect       = "Suspect"
 	EventDead          = "Dead"
 	EventLeft          = "Left"
-	EventAlive         = "Alive" // alive again after Suspect, Dead or Left
+	EventAlive         = "Alive" // a node that was Suspect, Dead or Left is alive again
 
-	// EventReplicasDiffer: replicas of a group have different data. This value and several of those
-	// below are also used as the Reason of a cluster's Ready condition when it is false.
+	// EventReplicasDiffer: replicas of a group have different data. This reason and several of the
+	// following ones are also used to explain why a cluster's Ready condition is false.
 	EventReplicasDiffer = "ReplicasDiffer"
-	// EventReplicaStalled: a replica does not follow its leader.
+	// EventReplicaStalled: a replica has stopped making progress in copying its leader's log.
 	EventReplicaStalled = "ReplicaStalled"
 	// EventReplacing: a node has lost its data, and gets a new copy from the others.
 	EventReplacing = "Replacing"
-	// EventReplaced: the new copy is complete.
+	// EventReplaced: a node that had lost its data has received a complete new copy.
 	EventReplaced = "Replaced"
 	// EventDataDamaged: a node has a damaged file.
 	EventDataDamaged = "DataDamaged"
@@ -110,8 +111,8 @@ const (
 	EventKeyRestored = "KeyRestored"
 )
 
-// Annotations of an EventLeaderChanged: the group ("catalogue", "0", …), its term, the new
-// leader, and the previous one if known.
+// The annotations of an EventLeaderChanged. They hold the name of the raft group ("catalogue", "0",
+// …), the group's term, the new leader and, if it is known, the previous leader.
 const (
 	AnnotationGroup      = Group + "/group"
 	AnnotationTerm       = Group + "/term"

@@ -12,8 +12,9 @@ import (
 // MaxGroupNameBytes limits the name that clients give a consumer group.
 const MaxGroupNameBytes = 255
 
-// ConsumerGroup is an object of the kind Group. Clients create groups by using them, so it has no
-// spec. Its name is escaped; see EscapeGroupName.
+// ConsumerGroup is an object of the kind Group. It has no spec, because users do not declare
+// consumer groups: a group is created when a client first uses it. The name of the object is the
+// group's name as escaped by EscapeGroupName.
 type ConsumerGroup struct {
 	TypeMeta   `json:",inline"`
 	ObjectMeta `json:"metadata"`
@@ -25,11 +26,12 @@ type GroupList = List[ConsumerGroup]
 
 // GroupStatus is the state of a consumer group after its last completed rebalance.
 type GroupStatus struct {
-	// Coordinator is the node that leads the group's shard, or empty if there is no leader.
+	// Coordinator is the node that leads the shard in which the group is stored. It is empty if
+	// that shard has no leader.
 	Coordinator string `json:"coordinator"`
 	// Generation is incremented with every rebalance.
 	Generation uint32 `json:"generation"`
-	// Strategy is how the members divide the partitions, such as range.
+	// Strategy names the method by which the members divide the partitions, for example "range".
 	Strategy string `json:"strategy,omitempty"`
 	// Lag is the number of unread messages in all partitions together.
 	Lag uint64 `json:"lag"`
@@ -45,7 +47,8 @@ type GroupStatus struct {
 // GroupMember is a client in a consumer group.
 type GroupMember struct {
 	ID string `json:"id"`
-	// InstanceID is set for a static member.
+	// InstanceID is set for a static member, which keeps its place in the group when it restarts.
+	// It is the client's Kafka setting group.instance.id.
 	InstanceID string `json:"instanceId,omitempty"`
 	ClientID   string `json:"clientId"`
 	Host       string `json:"host"`
@@ -57,8 +60,8 @@ type GroupPartition struct {
 	Partition int    `json:"partition"`
 	// Member is the id of the member that reads the partition, if any.
 	Member string `json:"member,omitempty"`
-	// Committed is the offset of the next message to read. If the group has not committed one, it is
-	// nil, and so are Lag and LagSeconds.
+	// Committed is the offset of the next message to read. If the group has not committed an offset
+	// for this partition, then Committed, Lag and LagSeconds are all nil.
 	Committed *uint64 `json:"committed,omitempty"`
 	First     uint64  `json:"first"`
 	Next      uint64  `json:"next"`
@@ -77,7 +80,7 @@ type GroupReset struct {
 	Offsets []OffsetReset `json:"offsets"`
 }
 
-// OffsetReset is the change of one committed offset. Old is nil if there was none.
+// OffsetReset is the change of one committed offset. Old is nil if no offset was committed before.
 type OffsetReset struct {
 	Topic     string  `json:"topic"`
 	Partition int     `json:"partition"`
@@ -86,8 +89,9 @@ type OffsetReset struct {
 	Lag       uint64  `json:"lag"` // the number of unread messages after the reset
 }
 
-// EscapeGroupName returns the name of a group's object. Clients may use any bytes in a group's name.
-// Those that are not safe in JSON, paths and tables become %XX.
+// EscapeGroupName converts the name that clients use for a group to the name of the group's API
+// object. Clients may use any bytes in a name, so each byte that is not safe in JSON, paths or
+// tables is written as %XX.
 func EscapeGroupName(raw string) string {
 	if raw == "." || raw == ".." {
 		return strings.Repeat("%2E", len(raw))
@@ -109,10 +113,11 @@ func EscapeGroupName(raw string) string {
 
 var escapedByte = regexp.MustCompile(`%[[:xdigit:]]{2}`)
 
-// UnescapeGroupName reverses EscapeGroupName. It also accepts bytes that should have been escaped.
+// UnescapeGroupName reverses EscapeGroupName. If name contains a byte that EscapeGroupName would
+// have escaped, that byte is kept as it is.
 func UnescapeGroupName(name string) string {
 	return escapedByte.ReplaceAllStringFunc(name, func(escaped string) string {
-		c, _ := strconv.ParseUint(escaped[1:], 16, 8) // the pattern allows only valid numbers
+		c, _ := strconv.ParseUint(escaped[1:], 16, 8) // cannot fail: escapedByte matched two hex digits
 		return string([]byte{byte(c)})
 	})
 }

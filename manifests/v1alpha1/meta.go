@@ -5,7 +5,8 @@ import (
 	"strings"
 )
 
-// Group and Version identify this API. APIVersion is their form in manifests.
+// Group and Version identify this API. APIVersion combines them into the value of a manifest's
+// apiVersion field.
 const (
 	Group      = "wiber.dev"
 	Version    = "v1alpha1"
@@ -27,9 +28,9 @@ const (
 	CreatedByPublish    = "publish"
 )
 
-// AnnotationRestoring marks a topic that "wiberctl restore" has not completed. Its value is the id
-// of the backup. While it is set, the topic accepts only restored messages. An update with an empty
-// value removes the annotation.
+// AnnotationRestoring marks a topic that "wiberctl restore" has not finished restoring. The value
+// of the annotation is the id of the backup. While the annotation is set, the topic accepts only
+// restored messages. To remove the annotation, update the topic with an empty value for it.
 const AnnotationRestoring = Group + "/restoring"
 
 // ResultHeader is the response header that says whether a PUT created the object, configured it or
@@ -63,8 +64,9 @@ type ObjectMeta struct {
 	// Generation is incremented with every change of the spec.
 	Generation int64 `json:"generation,omitempty"`
 	// ResourceVersion changes with every change of the object. Clients may only compare it for
-	// equality. An update with an old version is rejected if the spec has changed since. A
-	// watch continues from the version of a list or a bookmark.
+	// equality. An update that carries an old version is rejected if the spec has changed since
+	// that version. A watch can be started at a version, to get the changes after it. That version
+	// comes from a list, or from a bookmark event of an earlier watch.
 	ResourceVersion string `json:"resourceVersion,omitempty"`
 	// CreationTimestamp is when the controller first saved the object.
 	CreationTimestamp Time `json:"creationTimestamp,omitzero"`
@@ -104,7 +106,7 @@ type List[T any] struct {
 	Items    []T      `json:"items"`
 }
 
-// The list types of all kinds.
+// The types for lists of clusters, nodes, topics and events.
 type (
 	ClusterList = List[Cluster]
 	NodeList    = List[Node]
@@ -121,7 +123,8 @@ func NewList[T any](kind string, items []T) List[T] {
 	return List[T]{TypeMeta: TypeMeta{APIVersion: APIVersion, Kind: kind + "List"}, Items: items}
 }
 
-// Resource returns the lower-case plural of a kind for URLs and messages: "nodes" for "Node".
+// Resource returns the name that URLs and messages use for a kind. It is the lower-case plural, for
+// example "nodes" for "Node".
 func Resource(kind string) string { return strings.ToLower(kind) + "s" }
 
 // KindOf returns the kind that a word names, such as KindNode for "node" or "nodes". It ignores

@@ -9,7 +9,8 @@ import (
 	"time"
 )
 
-// The golden values are the output of Kubernetes' apimachinery v0.37.2 for the same values.
+// moment is the time that the tests in this file use. In TestJSONMatchesMetav1, each golden string
+// is the JSON that Kubernetes' apimachinery v0.37.2 produces for the same value.
 var moment = time.Date(2026, 11, 22, 10, 0, 0, 123456789, time.FixedZone("CET", 3600))
 
 func TestJSONMatchesMetav1(t *testing.T) {

@@ -7,8 +7,8 @@ import (
 	"github.com/wiber/wiber/topics/nodestatus"
 )
 
-// Node is a node of a cluster. Its name is the node's id, its namespace the cluster's name.
-// Nodes are created by the controller and cannot be applied.
+// Node is a node of a cluster. The object's name is the node's id, and its namespace is the name of
+// the cluster. Only the controller creates Node objects; users cannot declare them in a manifest.
 type Node struct {
 	TypeMeta   `json:",inline"`
 	ObjectMeta `json:"metadata"`
@@ -30,20 +30,20 @@ type NodeStatus struct {
 	// ObservedGeneration is the generation of the spec that the running process was started with.
 	// If no process is running, it is the object's current generation.
 	ObservedGeneration int64 `json:"observedGeneration,omitempty"`
-	// Phase is the node's state in one word. Reason explains it to users.
+	// Phase is the node's state in one word. Reason tells users why the node is in that phase.
 	Phase  NodePhase `json:"phase,omitempty"`
 	Reason string    `json:"reason,omitempty"`
 	// Elsewhere is set if the node's host is not an address of the controller's machine. The
 	// controller then only observes the node.
 	Elsewhere bool `json:"elsewhere,omitempty"`
-	// PID is the process id on the node's machine, or 0.
+	// PID is the id of the node's process on the node's machine. It is 0 if no process is known.
 	PID int `json:"pid"`
 	// Incarnation identifies the node's latest start. It is the start number that is stored in the
 	// node's folder.
 	Incarnation uint64 `json:"incarnation"`
-	// Restarts is the number of restarts after unexpected exits, RestartedAt the time of the
-	// last one. If the node is on another machine, Restarts counts the restarts that this
-	// controller did not expect.
+	// Restarts is the number of restarts after unexpected exits, and RestartedAt is the time of the
+	// last such restart. If the node is on another machine, Restarts counts each time that this
+	// controller saw a new process without having expected a restart.
 	Restarts    int        `json:"restarts"`
 	RestartedAt *MicroTime `json:"restartedAt,omitempty"`
 	// Role is RoleLeader if the node leads any shard.
@@ -51,10 +51,10 @@ type NodeStatus struct {
 	// Term and Commit are the raft term and commit index of the catalogue group.
 	Term   uint64 `json:"term"`
 	Commit uint64 `json:"commit"`
-	// Applied is the index up to which the node has applied the catalogue.
+	// Applied is the index up to which the node has applied the log of the catalogue group.
 	Applied uint64 `json:"applied"`
-	// Lag is the number of entries that are committed but not yet applied, in the group in which
-	// the node is furthest behind.
+	// Lag is the number of committed entries that the node has not applied yet. It is counted for
+	// each group, and this is the highest of these counts.
 	Lag uint64 `json:"lag"`
 	// LeaderOf are the groups that the node leads: "catalogue", "0", "1", …
 	LeaderOf []string `json:"leaderOf,omitempty"`
@@ -93,19 +93,20 @@ const (
 	NodeRunning          NodePhase = "Running"          // ready
 	NodeDraining         NodePhase = "Draining"         // asked to exit
 	NodeStopped          NodePhase = "Stopped"          // exited, and should not run
-	NodeRestarting       NodePhase = "Restarting"       // exited, waits for NextStart
-	NodeCrashLoopBackOff NodePhase = "CrashLoopBackOff" // like Restarting, after several unexpected exits in a row
+	NodeRestarting       NodePhase = "Restarting"       // has exited, and will be restarted at NextStart
+	NodeCrashLoopBackOff NodePhase = "CrashLoopBackOff" // like Restarting, but after several unexpected exits in a row
 	NodeUnknown          NodePhase = "Unknown"          // does not respond, but may be running
 )
 
 // NodePhases lists all phases in lifecycle order.
 var NodePhases = []NodePhase{NodePending, NodeStarting, NodeRunning, NodeDraining, NodeStopped, NodeRestarting, NodeCrashLoopBackOff, NodeUnknown}
 
-// GroupCatalogue is the name of the catalogue in LeaderOf. The other groups are shards.
+// GroupCatalogue is the name of the catalogue group in NodeStatus.LeaderOf. The other names there
+// are the numbers of shards.
 const GroupCatalogue = "catalogue"
 
-// NodeHeld is the reason of a node that is Stopped because a user is holding it down, for example
-// with "wiberctl kill --hold".
+// NodeHeld is the NodeStatus.Reason of a node that is Stopped because a user has asked to keep it
+// down, for example with "wiberctl kill --hold".
 const NodeHeld = "Held"
 
 // Role is a node's role in its groups.
@@ -145,6 +146,6 @@ func (n *Node) Clone() *Node {
 }
 
 // ExitRestart is the exit code of a node that has drained because a restart was requested over
-// HTTP. It is EX_TEMPFAIL of sysexits.h. It is not 0, so that systemd starts the node again even if
-// the service is configured with Restart=on-failure.
+// HTTP. The value is EX_TEMPFAIL from sysexits.h. The code must not be 0, because systemd would
+// then not restart a service that is configured with Restart=on-failure.
 const ExitRestart = 75

@@ -1,10 +1,11 @@
 package v1alpha1
 
-// Shared is what the controllers of several machines tell each other about the clusters with one
-// name (docs/format/controller.md).
+// Shared is the information that controllers on different machines exchange about one cluster name
+// (docs/format/controller.md). It covers the cluster that has this name now, and the deleted
+// clusters that had it before.
 type Shared struct {
-	// Cluster is the current cluster, without its status and resourceVersion. It is nil if there is
-	// none, or if it is being deleted.
+	// Cluster is the current cluster, without its status and resourceVersion. The field is nil if
+	// no cluster has this name, or if the cluster is being deleted.
 	Cluster *Cluster `json:"cluster,omitempty"`
 	// Deleted are the earlier clusters with this name, oldest first.
 	Deleted []Tombstone `json:"deleted,omitempty"`
@@ -14,7 +15,8 @@ type Shared struct {
 // bring the cluster back.
 type Tombstone struct {
 	UID string `json:"uid"`
-	// Number counts the deletions of clusters with this name.
+	// Number orders the deletions of clusters with the same name. It is 1 for the first deletion, 2
+	// for the second, and so on.
 	Number int64 `json:"number"`
 	// Purge is set if the data of the nodes is deleted too.
 	Purge bool `json:"purge,omitempty"`

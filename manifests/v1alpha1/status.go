@@ -6,8 +6,8 @@ import (
 	"net/http"
 )
 
-// Status is an error of the HTTP API, in the JSON format of metav1.Status. It implements
-// error, so clients can return it as received.
+// Status is an error of the HTTP API, in the JSON format of Kubernetes' metav1.Status. It
+// implements the error interface, so a client can return a received Status as a Go error.
 type Status struct {
 	TypeMeta `json:",inline"`
 	Metadata ListMeta `json:"metadata"`
@@ -20,7 +20,7 @@ type Status struct {
 	Code int32 `json:"code,omitempty"`
 }
 
-// StatusDetails identifies the object of a Status.
+// StatusDetails identifies the object that a Status is about.
 type StatusDetails struct {
 	Name   string        `json:"name,omitempty"`
 	Group  string        `json:"group,omitempty"`
@@ -39,7 +39,7 @@ type StatusCause struct {
 // StatusReason is the reason of an error in one word, for programs.
 type StatusReason string
 
-// The reasons, with the names and HTTP codes of Kubernetes.
+// The reasons of errors. Their names and HTTP status codes are the same as in Kubernetes.
 const (
 	ReasonBadRequest         StatusReason = "BadRequest"
 	ReasonUnauthorized       StatusReason = "Unauthorized"
@@ -57,7 +57,7 @@ const (
 	ReasonTimeout            StatusReason = "Timeout"
 )
 
-// reasons maps each reason to its HTTP status and to the error code used outside of /apis.
+// reasons maps each reason to its HTTP status code and to the error code that Word returns.
 var reasons = map[StatusReason]struct {
 	code int32
 	word string
@@ -107,8 +107,8 @@ const (
 // Error returns the message.
 func (s *Status) Error() string { return s.Message }
 
-// NewStatus returns a failure with the given reason and its HTTP code, or 500 for an unknown
-// reason.
+// NewStatus returns the Status of a request that failed for the given reason. Its Code is the HTTP
+// status code for that reason, or 500 if the reason is unknown.
 func NewStatus(reason StatusReason, format string, args ...any) *Status {
 	code := int32(http.StatusInternalServerError)
 	if known, ok := reasons[reason]; ok {
@@ -123,7 +123,7 @@ func NewStatus(reason StatusReason, format string, args ...any) *Status {
 	}
 }
 
-// NewSuccess returns the Status of a successful request without a resulting object, such as a
+// NewSuccess returns the Status for a request that succeeded but has no object to return, such as a
 // deletion.
 func NewSuccess(kind, name string) *Status {
 	return &Status{
@@ -156,7 +156,7 @@ func Invalid(kind, name string, errs FieldErrors) *Status {
 	}
 	s := NewStatus(ReasonInvalid, "%s %q is invalid: %s", kind, name, errs.Error())
 	s.about(kind, name)
-	s.Details.Kind = kind // Kubernetes uses the kind here, not the resource
+	s.Details.Kind = kind // for this error Kubernetes uses the kind ("Node"), not "nodes"
 	for _, e := range errs {
 		s.Details.Causes = append(s.Details.Causes, StatusCause{Reason: "FieldValueInvalid", Message: e.Message, Field: e.Field})
 	}

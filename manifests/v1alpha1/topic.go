@@ -15,14 +15,15 @@ type Topic struct {
 	Status     TopicStatus `json:"status,omitzero"`
 }
 
-// TopicSpec is the desired state of a topic, and the body of a node's PUT /v1/topics/{t}.
+// TopicSpec is the desired state of a topic. It is also the body of the request PUT /v1/topics/{t}
+// of a node's HTTP API.
 type TopicSpec struct {
 	// Partitions is the number of partitions. It can only increase.
 	Partitions int `json:"partitions"`
 	// DedupWindow is the minimum time for which message ids are remembered. They are remembered
 	// longer while the shard has room (see ClusterSpec.DedupIDs). 0 turns deduplication off.
 	DedupWindow Duration `json:"dedupWindow"`
-	// MaxMessageBytes is the maximum size of a message: payload, key and headers.
+	// MaxMessageBytes is the maximum size of a message, counting its payload, key and headers.
 	MaxMessageBytes int `json:"maxMessageBytes"`
 	// DeletionPolicy determines whether the topic is protected from deletion.
 	DeletionPolicy DeletionPolicy `json:"deletionPolicy"`
@@ -38,14 +39,15 @@ type Retention struct {
 	// Age is the time for which messages are kept. Time in which the cluster is off does not
 	// count.
 	Age Duration `json:"age,omitempty" written:"positive"`
-	// Bytes limits the total size of the messages in each partition. The newest are kept. It can
-	// also be written as a Size, but is always encoded as a number.
+	// Bytes limits the total size of the messages in each partition. The newest messages are kept.
+	// A manifest may give the limit as a plain number or with a unit, as in 512MB. On output it is
+	// always a plain number.
 	Bytes int64 `json:"bytes,omitempty" written:"positive" unit:"optional"`
 	// Messages limits the number of messages in each partition. The newest are kept.
 	Messages int64 `json:"messages,omitempty" written:"positive"`
 }
 
-// Limits returns the limits that are set, such as "168h" and "1000 messages".
+// Limits returns a text for each limit that is set, such as "168h" or "1000 messages".
 func (r Retention) Limits() (all []string) {
 	if r.Age > 0 {
 		all = append(all, r.Age.String())
@@ -64,7 +66,8 @@ func (r Retention) Or(defaults Retention) Retention {
 	return Retention{Age: cmp.Or(r.Age, defaults.Age), Bytes: cmp.Or(r.Bytes, defaults.Bytes), Messages: cmp.Or(r.Messages, defaults.Messages)}
 }
 
-// StricterThan returns the limits of r that are lower than in other, or that other does not set.
+// StricterThan returns a copy of r with only those limits that are stricter than in other. A limit
+// is stricter if it is lower, or if other does not set it.
 func (r Retention) StricterThan(other Retention) Retention {
 	return Retention{Age: ifStricter(r.Age, other.Age), Bytes: ifStricter(r.Bytes, other.Bytes), Messages: ifStricter(r.Messages, other.Messages)}
 }
@@ -88,9 +91,10 @@ const (
 	DeletionDelete DeletionPolicy = "Delete"
 )
 
-// TopicStatus is a topic's state on the node that returned it.
+// TopicStatus is the state of a topic, as seen by the node that answered the request.
 type TopicStatus struct {
-	// Retention holds the effective limits: the spec's where set, otherwise the cluster's.
+	// Retention holds the limits that are in effect. Each one comes from the topic's spec if it is
+	// set there, and otherwise from the cluster's spec.
 	Retention Retention `json:"retention,omitzero"`
 	// Partitions are sorted by number.
 	Partitions []PartitionStatus `json:"partitions,omitempty"`
@@ -111,7 +115,8 @@ type PartitionStatus struct {
 	Oldest MicroTime `json:"oldest,omitzero"`
 }
 
-// NewTopic returns a topic with all defaults. Decode into it.
+// NewTopic returns a topic with all defaults. Decode a document into it, so that fields that are
+// missing from the document keep their defaults.
 func NewTopic() *Topic {
 	return &Topic{
 		TypeMeta: TypeMeta{APIVersion: APIVersion, Kind: KindTopic},
@@ -119,7 +124,8 @@ func NewTopic() *Topic {
 	}
 }
 
-// DefaultTopicSpec returns the default spec. Topics that are created by a publish also get it.
+// DefaultTopicSpec returns the default spec. It is also the spec of a topic that is created
+// automatically by a publish.
 func DefaultTopicSpec() TopicSpec {
 	return TopicSpec{
 		Partitions:      DefaultPartitions,

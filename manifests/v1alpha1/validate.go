@@ -71,8 +71,8 @@ func oneOf[T ~string](errs *FieldErrors, field string, value T, values ...T) {
 	}
 }
 
-// fixedOnceApplied is the message for a changed immutable field. It takes the old and the new
-// value.
+// fixedOnceApplied is the format of the error message for a change of an immutable field. Its
+// arguments are the old and the new value.
 const fixedOnceApplied = "is immutable: cannot change from %v to %v"
 
 // fixed adds an error if an immutable field has changed.

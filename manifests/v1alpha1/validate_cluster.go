@@ -86,7 +86,8 @@ func (s *ClusterSpec) validateNodes(errs *FieldErrors) {
 	s.validateAdvertised(errs)
 }
 
-// validateAdvertised checks kafkaAdvertise. Kafka clients must reach each node at its own address.
+// validateAdvertised checks the field kafkaAdvertise of each node. No two nodes may have the same
+// Kafka address, because Kafka clients must be able to reach each node separately.
 func (s *ClusterSpec) validateAdvertised(errs *FieldErrors) {
 	for i, n := range s.Nodes {
 		if n.KafkaAdvertise == "" {
@@ -109,8 +110,9 @@ func (s *ClusterSpec) validateAdvertised(errs *FieldErrors) {
 	}
 }
 
-// validateLoopback refuses a mix of loopback and other hosts. Every machine has the loopback
-// addresses, so the controller on every machine would run a node that has a loopback host.
+// validateLoopback refuses a cluster in which some nodes have a loopback host and others do not. A
+// controller runs the nodes whose host is an address of its own machine. Every machine has the
+// loopback addresses, so all controllers of such a cluster would run the same node.
 func (s *ClusterSpec) validateLoopback(errs *FieldErrors) {
 	i := slices.IndexFunc(s.Nodes, NodeSpec.IsLoopback)
 	j := slices.IndexFunc(s.Nodes, func(n NodeSpec) bool { return !n.IsLoopback() })
@@ -136,8 +138,8 @@ func validateHost(errs *FieldErrors, field, host string) {
 	}
 }
 
-// validateReplication requires the factor to equal the number of nodes, because placing shards on a
-// subset of the nodes is not supported yet.
+// validateReplication requires the replication factor to equal the number of nodes, because placing
+// shards on a subset of the nodes is not supported yet.
 func (s *ClusterSpec) validateReplication(errs *FieldErrors) {
 	const field = "spec.replicationFactor"
 	switch nodes := len(s.Nodes); {
@@ -152,13 +154,13 @@ func (s *ClusterSpec) validateReplication(errs *FieldErrors) {
 
 // nodePort is one port of a node.
 type nodePort struct {
-	name    string // name of the field
+	name    string // name of the port's field in a manifest
 	number  int
 	derived int // added to the client port to get this port's default; 0 for the client port
 }
 
-// fixedPorts returns the immutable ports. The Kafka port can change, because Kafka clients ask the
-// cluster for it.
+// fixedPorts returns the immutable ports. The Kafka port can change, because Kafka clients learn
+// the current port from the cluster.
 func (n *NodeSpec) fixedPorts() []nodePort {
 	return []nodePort{
 		{"port", n.Port, 0},
@@ -171,8 +173,8 @@ func (n *NodeSpec) ports() []nodePort {
 	return append(n.fixedPorts(), nodePort{"kafkaPort", n.KafkaPort, KafkaPortOffset})
 }
 
-// isDerived reports whether a port has its default value. Error messages about such a port refer to
-// the client port that it is derived from.
+// isDerived reports whether a port has its default value. The default is derived from the node's
+// client port, so an error about such a port is reported for the client port's field.
 func (n *NodeSpec) isDerived(p nodePort) bool {
 	return p.derived > 0 && p.number == n.Port+p.derived
 }
@@ -189,8 +191,8 @@ func (n *NodeSpec) validatePorts(errs *FieldErrors, field string) {
 		case p.number >= 1 && p.number <= maxPort:
 		case n.isDerived(p):
 			errs.add(field+".port", "is %d, so %s would be %d (port+%d), over %d; use a lower port, or set %s", n.Port, p.name, p.number, p.derived, maxPort, p.name)
-			// Report only this port, because lowering the client port lowers all ports that are
-			// derived from it.
+			// Do not check the remaining ports. When the user lowers the client port, all ports
+			// that are derived from it become lower too.
 			return
 		default:
 			errs.add(field+"."+p.name, "is %d; a port is 1 to %d", p.number, maxPort)
@@ -218,9 +220,10 @@ func newSocket(host string, port int) socket {
 	return socket{host, port}
 }
 
-// validateCollisions adds an error for each node that uses a port in taken or a port of an earlier
-// node. taken maps each used port to a description for the message. Only a node's first collision
-// is reported, because the others usually have the same cause.
+// validateCollisions adds an error for each node that uses a port that is already in use. The map
+// taken has the ports in use, each with a description for the error message. The ports of each node
+// are added to it as they are checked. Only a node's first collision is reported, because its other
+// collisions usually have the same cause.
 func (s *ClusterSpec) validateCollisions(errs *FieldErrors, taken map[socket]string) {
 	for i := range s.Nodes {
 		n := &s.Nodes[i]
@@ -238,8 +241,8 @@ func (s *ClusterSpec) validateCollisions(errs *FieldErrors, taken map[socket]str
 	}
 }
 
-// portField returns the field that the user must edit to change a port, and the start of the error
-// message.
+// portField returns the path of the field that the user must edit to change port p. It also returns
+// the first words of an error message about that port.
 func portField(i int, n *NodeSpec, p nodePort) (field, says string) {
 	if n.isDerived(p) {
 		return fmt.Sprintf("spec.nodes[%d].port", i), fmt.Sprintf("is %d, so %s is %d (port+%d), which", n.Port, p.name, p.number, p.derived)
@@ -254,8 +257,8 @@ func describePort(i int, n *NodeSpec, p nodePort) string {
 	return fmt.Sprintf("the %s of spec.nodes[%d]", p.name, i)
 }
 
-// ValidateStored returns additional errors for a cluster that will be stored: its data root
-// must be an absolute path.
+// ValidateStored checks that the data root is an absolute path. This rule applies only to a cluster
+// that is about to be stored, so Validate does not check it.
 func (c *Cluster) ValidateStored() FieldErrors {
 	var errs FieldErrors
 	if !filepath.IsAbs(c.Spec.DataRoot) {
@@ -264,8 +267,8 @@ func (c *Cluster) ValidateStored() FieldErrors {
 	return errs
 }
 
-// ValidateUpdate returns the errors of an update of old to c. Both must have their defaults
-// and be valid.
+// ValidateUpdate checks whether the cluster old may be changed to c. Both clusters must be valid
+// and have their defaults set.
 func (c *Cluster) ValidateUpdate(old *Cluster) FieldErrors {
 	var errs FieldErrors
 	fixed(&errs, "spec.shards", c.Spec.Shards, old.Spec.Shards)
@@ -291,9 +294,9 @@ func (s *ClusterSpec) nodesNotIn(other *ClusterSpec) string {
 	return strings.Join(ids, ", ")
 }
 
-// fixedPortNumbers adds an error if the ports of a node have changed, because the
-// controller, other nodes and clients use the old address. It reports only the first change,
-// because the others usually have the same cause.
+// fixedPortNumbers adds an error if an immutable port of a node has changed. Such a change is
+// refused because the controller, the other nodes and clients would still use the old address. Only
+// the first changed port is reported, because further changes usually have the same cause.
 func (c *Cluster) fixedPortNumbers(errs *FieldErrors, old *Cluster) {
 	wayOut := fmt.Sprintf(`; to change the ports, run "wiberctl delete cluster %s", which keeps their data, and apply the file again`, c.Name)
 	for i, n := range c.Spec.Nodes {
@@ -346,7 +349,7 @@ func (c *Cluster) ValidateAmong(others []Cluster) FieldErrors {
 // folder returns the data folder of a node.
 func (s *ClusterSpec) folder(n *NodeSpec) string { return filepath.Join(s.DataRoot, n.ID) }
 
-// inside reports whether path is folder or below it.
+// inside reports whether path is the given folder itself or lies below that folder.
 func inside(path, folder string) bool {
 	return path == folder || strings.HasPrefix(path, strings.TrimSuffix(folder, "/")+"/")
 }

@@ -2,8 +2,8 @@ package v1alpha1
 
 import "math"
 
-// Validate returns the errors of the topic. An empty namespace is valid, because it is set
-// automatically if there is only one cluster.
+// Validate returns the errors of the topic. The namespace, which names the topic's cluster, may be
+// empty: if there is only one cluster, its name is filled in automatically.
 func (t *Topic) Validate() FieldErrors {
 	var errs FieldErrors
 	checkName(&errs, "metadata.name", KindTopic, t.Name)
@@ -17,8 +17,8 @@ func (t *Topic) Validate() FieldErrors {
 	return append(errs, t.Spec.Validate()...)
 }
 
-// Validate returns the errors of the spec, with field paths that start with "spec". Nodes use
-// it for the body of PUT /v1/topics/{t}.
+// Validate returns the errors of the spec, with field paths that start with "spec". Nodes also use
+// this method to check the body of PUT /v1/topics/{t}.
 func (s *TopicSpec) Validate() FieldErrors {
 	var errs FieldErrors
 	inRange(&errs, "spec.partitions", s.Partitions, 1, MaxPartitions)
@@ -41,10 +41,10 @@ func (r *Retention) validate(errs *FieldErrors) {
 	}
 }
 
-// ValidateUpdate returns the errors of an update of old to t.
+// ValidateUpdate checks whether the topic old may be changed to t.
 func (t *Topic) ValidateUpdate(old *Topic) FieldErrors { return t.Spec.ValidateUpdate(&old.Spec) }
 
-// ValidateUpdate returns the errors of an update of old to s.
+// ValidateUpdate checks whether the spec old may be changed to s.
 func (s *TopicSpec) ValidateUpdate(old *TopicSpec) FieldErrors {
 	var errs FieldErrors
 	if s.Partitions < old.Partitions {

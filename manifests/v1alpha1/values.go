@@ -50,14 +50,15 @@ func ParseDuration(s string) (Duration, error) {
 // time.ParseDuration does not support these units.
 var ageDays = regexp.MustCompile(`^(-?)(?:(\d{1,3})y)?(?:(\d{1,5})d)?`)
 
-// ExpandDays converts the years and days at the start of a duration to hours, so that
-// time.ParseDuration can read an age as it is printed in tables. For example, 3d4h becomes 72h4h.
+// ExpandDays converts the years and days at the start of a duration to hours. For example, 3d4h
+// becomes 72h4h. Tables print ages with years and days, but time.ParseDuration does not know these
+// units.
 func ExpandDays(text string) string {
 	m := ageDays.FindStringSubmatch(text)
 	if m[2] == "" && m[3] == "" {
 		return text
 	}
-	years, _ := strconv.Atoi(m[2]) // 0 if there are none
+	years, _ := strconv.Atoi(m[2]) // 0 if the text has no years
 	days, _ := strconv.Atoi(m[3])
 	return fmt.Sprintf("%s%dh%s", m[1], (years*365+days)*24, text[len(m[0]):])
 }
@@ -84,7 +85,7 @@ var sizeUnits = []struct {
 	bytes int64
 }{{"GiB", 1 << 30}, {"GB", 1e9}, {"MiB", 1 << 20}, {"MB", 1e6}, {"KiB", 1 << 10}, {"KB", 1e3}, {"B", 1}}
 
-// String returns the size in the largest unit of which it is a multiple.
+// String returns the size in the largest unit that gives a whole number.
 func (s Size) String() string {
 	for _, u := range sizeUnits {
 		if s != 0 && int64(s)%u.bytes == 0 {
@@ -122,8 +123,8 @@ func (s *Size) UnmarshalText(text []byte) error {
 	return nil
 }
 
-// Time is a time with a precision of seconds, like metav1.Time. It is encoded as RFC 3339 in UTC,
-// or null.
+// Time is a time with a precision of seconds, like metav1.Time. It is encoded as RFC 3339 in UTC.
+// The zero time is encoded as null.
 type Time struct{ time.Time }
 
 // MarshalJSON returns RFC 3339 in UTC without fractional seconds, or null for the zero time.

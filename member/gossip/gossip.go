@@ -21,9 +21,10 @@ import (
 	"github.com/wiber/wiber/timesvc/loglimit"
 )
 
-// Gossip timing. A node that stops without leaving becomes suspect after 3 to 4 s. A probe of it
-// fails after 1 to 5 s, and it is declared dead 6 s after that. Shorter times cause false alarms on
-// busy machines, where a process may wait 200 ms for the CPU.
+// Gossip timing. A node that stops without telling its peers becomes suspect after 3 to 4 s.
+// memberlist's probe of that node fails 1 to 5 s after the stop, and the node is declared dead 6 s
+// after the failed probe. Shorter times cause false alarms on busy machines, where a process may
+// wait 200 ms for the CPU.
 const (
 	heartbeatInterval = time.Second
 	suspectAfter      = 3 * time.Second
@@ -38,7 +39,8 @@ type Options struct {
 	Cluster string            // the cluster's id
 	Key     [32]byte          // the cluster's gossip key, derived from the installation's key
 	Peers   map[string]string // peer ports of the other nodes: name -> host:port
-	// SecondKey is accepted in addition to Key, but not used for sending. Optional.
+	// SecondKey is optional. Messages that are encrypted with it are accepted too, but this node
+	// always encrypts with Key.
 	SecondKey []byte
 	// Meta returns the content of the next heartbeat. It is called from one goroutine.
 	Meta func() Meta
@@ -52,8 +54,8 @@ type Options struct {
 
 // Gossip is this node's part of the gossip protocol. Its methods may be called concurrently.
 //
-// memberlist does not wait for its own goroutines and timers. They may run for some seconds
-// after Run has returned, but nothing is logged then.
+// When memberlist shuts down, it does not wait for its goroutines and timers. They may run for some
+// seconds after Run has returned, but their log output is then discarded.
 type Gossip struct {
 	o     Options
 	view  *view
@@ -95,13 +97,14 @@ func New(o Options) (*Gossip, error) {
 	c.EnableCompression = false // compression would increase the size of a Meta
 	c.TCPTimeout = streamTimeout
 	c.ProbeInterval, c.ProbeTimeout = time.Second, 500*time.Millisecond
-	// A slow node extends its probe interval to at most 3 s, so that it still detects a dead
-	// node within 15 s.
+	// memberlist probes less often when it finds that this node itself is slow. Limit the probe
+	// interval to 3 s, so that even a slow node detects a dead peer within 15 s.
 	c.AwarenessMaxMultiplier = 3
 	c.SuspicionMult, c.SuspicionMaxTimeoutMult = 6, 1
 	c.PushPullInterval = 10 * time.Second
-	// Each heartbeat is sent in four rounds. memberlist picks the receivers at random, so with two
-	// rounds, some heartbeats would miss a node whose direct link to the sender is broken.
+	// Each heartbeat is sent in four rounds of gossip, and memberlist picks the receivers at
+	// random. With only two rounds, some heartbeats would not reach a node whose direct link to the
+	// sender is broken.
 	c.GossipInterval = heartbeatInterval / 4
 	c.GossipNodes = 3
 	c.RetransmitMult = 4
@@ -124,20 +127,21 @@ func (g *Gossip) Stream(c net.Conn) { g.net.stream(c) }
 // Members returns all nodes of the cluster, including this one, sorted by name.
 func (g *Gossip) Members() []Member { return g.view.list() }
 
-// ErrLeave is the cause with which the context of Run is canceled when the node shuts down
-// normally.
+// ErrLeave tells Run that the node is shutting down normally. Pass it as the cause when canceling
+// Run's context.
 var ErrLeave = errors.New("gossip: the node is leaving")
 
-// Connected records the incarnation that a node reported when it connected to this one. Gossip
-// messages from that node with that incarnation are then accepted, even if an earlier message had a
-// higher incarnation, which would normally make them look outdated.
+// Connected records the incarnation that a peer reported when it connected to this node. Normally,
+// a gossip message is ignored as outdated if an earlier message from the same peer had a higher
+// incarnation. Messages with the incarnation recorded here are accepted even then.
 func (g *Gossip) Connected(node string, incarnation uint64) { g.view.connected(node, incarnation) }
 
 // Dropped returns the number of packets that were dropped because the queue was full.
 func (g *Gossip) Dropped() uint64 { return g.net.dropped.Load() }
 
-// Run takes part in the gossip until ctx ends. If ctx was canceled with the cause ErrLeave, Run tells
-// the other nodes that this one is leaving, which takes up to a second if one does not respond.
+// Run takes part in the gossip until ctx ends. If ctx was canceled with the cause ErrLeave, Run
+// tells the other nodes that this one is leaving, which takes up to a second if a peer does not
+// respond.
 func (g *Gossip) Run(ctx context.Context) {
 	var wg sync.WaitGroup
 	wg.Go(func() { g.every(ctx, heartbeatInterval, g.sendHeartbeat) })
@@ -226,8 +230,8 @@ func (g *Gossip) farewell() {
 			continue
 		}
 		wg.Go(func() {
-			// Pass a new Node, because memberlist may be modifying its own. The transport needs
-			// only the name.
+			// Create a new memberlist.Node, because memberlist may be modifying the one that it
+			// keeps for this peer. The transport needs only the name.
 			if err := g.list.SendReliable(&memberlist.Node{Name: name}, msg); err != nil {
 				g.log(slog.LevelDebug, "cannot tell a node that this one is stopping", "peer", name, "err", err)
 			}

@@ -32,7 +32,7 @@ type world struct {
 	cut            func(from, to string) bool // reports whether packets and connections are lost
 }
 
-// host is a node in the world. A paused one neither sends nor receives.
+// host is a node in the world. While it is paused, it neither sends nor receives.
 type host struct {
 	g      *Gossip
 	stop   context.CancelCauseFunc
@@ -149,7 +149,8 @@ func (w *world) add(name string, key byte) *host {
 	return h
 }
 
-// end stops a node. With ErrLeave the node notifies the others.
+// end stops a node. If cause is ErrLeave, the node tells the others that it is leaving. If cause is
+// nil, it vanishes as if it had been killed.
 func (w *world) end(name string, cause error) {
 	h := w.nodes[name]
 	if cause == nil {
@@ -185,8 +186,8 @@ func (w *world) state(of, by string) Member {
 	return Member{}
 }
 
-// within waits until all observers see a node in the given state, and returns the time it
-// took.
+// within waits until every node listed in "by" sees the node "of" in the wanted state, and returns
+// how long that took. The test fails if it takes longer than d.
 func (w *world) within(d time.Duration, of string, want State, by ...string) time.Duration {
 	w.t.Helper()
 	begin := time.Now()
@@ -228,7 +229,8 @@ func startWorld(t *testing.T, n int) *world {
 	return w
 }
 
-// TestPausedNode checks the documented times for a process that is paused by SIGSTOP.
+// A node is paused, as if by SIGSTOP. Its peers must see it as suspect within 5 s and as dead
+// within 15 s, and as alive again after it has resumed.
 func TestPausedNode(t *testing.T) {
 	for range 6 {
 		synctest.Test(t, func(t *testing.T) {
@@ -280,11 +282,11 @@ func TestRestartAfterKill(t *testing.T) {
 		defer w.endAll()
 		w.end("n2", nil)
 		time.Sleep(time.Second)
-		w.start("n2", 1) // before the others have noticed
+		w.start("n2", 1) // restart n2 before the others have noticed that it was killed
 		w.within(5*time.Second, "n2", Alive, "n1", "n3")
 		w.end("n2", nil)
 		w.within(15*time.Second, "n2", Dead, "n1", "n3")
-		time.Sleep(2 * time.Minute) // memberlist has forgotten it
+		time.Sleep(2 * time.Minute) // long enough for memberlist to forget n2
 		w.set(func() { w.peers["n2"] = "127.0.0.1:9999" })
 		w.end("n1", nil)
 		w.end("n3", nil)
@@ -405,7 +407,7 @@ func TestPausedObserver(t *testing.T) {
 	}
 }
 
-// TestIdleGossipIsCheap limits the traffic of three idle nodes.
+// TestIdleGossipIsCheap checks that three idle nodes send only a few packets and bytes per second.
 func TestIdleGossipIsCheap(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := startWorld(t, 3)
@@ -422,8 +424,9 @@ func TestIdleGossipIsCheap(t *testing.T) {
 	})
 }
 
-// FuzzFarewell checks that no farewell message causes a panic. The only change that one may make
-// is to mark a peer as Left.
+// A farewell is the message with which a node tells its peers that it is stopping. FuzzFarewell
+// checks that no such message, however malformed, causes a panic or has any other effect than
+// marking a peer as Left.
 func FuzzFarewell(f *testing.F) {
 	m := fullMeta
 	f.Add(append([]byte{2, 'n', '2'}, m.encode()...))
@@ -443,8 +446,9 @@ func FuzzFarewell(f *testing.F) {
 	})
 }
 
-// A node leaves while updates of other nodes arrive. memberlist then modifies its Nodes, so
-// farewell must not read them. The race detector checks this.
+// A node says farewell while it receives updates about another node. memberlist writes these
+// updates to its memberlist.Node values, so farewell must not read those values. The race detector
+// checks this.
 func TestFarewellDuringUpdates(t *testing.T) {
 	w := newWorld(t, 2)
 	n1, n2 := w.start("n1", 1), w.add("n2", 1).g
@@ -457,7 +461,7 @@ func TestFarewellDuringUpdates(t *testing.T) {
 		for range 200 {
 			n2.nextMeta(false)
 			_ = n2.list.UpdateNode(time.Nanosecond)
-			_, _ = n1.list.Join([]string{"n2/127.0.0.1:1"}) // gets the update
+			_, _ = n1.list.Join([]string{"n2/127.0.0.1:1"}) // makes n1 fetch n2's new Meta
 		}
 	}()
 	for {
@@ -471,7 +475,8 @@ func TestFarewellDuringUpdates(t *testing.T) {
 }
 
 // The machine of a node vanishes, and the node starts on another machine before its peers suspect
-// it.
+// it. The peers must accept the new IP address without reporting a conflict, and must never see the
+// node as suspect or dead.
 func TestNodeReturnsWithAnotherIP(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := startWorld(t, 3)

@@ -10,14 +10,15 @@ import (
 
 // Meta is what a node reports about itself.
 type Meta struct {
-	Heartbeat   uint64 // increases with each heartbeat of an incarnation
+	Heartbeat   uint64 // counts the heartbeats since the node started
 	Incarnation uint64 // the node's start number; see member.Start
 	Leaving     bool   // the node is stopping
 	Leader      bool   // the node leads at least one group
 	// Leads lists the groups that the node leads: 0 is the catalogue, and s + 1 is data shard s.
 	// Only the first maxLeads are sent.
 	Leads []uint32
-	// The address for clients and browsers. A host that is too long is omitted.
+	// Host and the two ports are where clients and browsers reach the node. Host is sent as "" if
+	// it is longer than maxHostBytes.
 	Host                 string
 	ClientPort, HTTPPort uint16
 	CPUMillis            uint32 // CPU time per second, measured over about the last second
@@ -66,7 +67,8 @@ func (m *Meta) encode() []byte {
 	return b
 }
 
-// decodeMeta decodes the result of encode. It ignores additional bytes of later versions.
+// decodeMeta decodes the result of encode. It ignores any bytes at the end, so that later versions
+// of the format can add fields.
 func decodeMeta(b []byte) (Meta, error) {
 	var h metaHead
 	n, err := binary.Decode(b, binary.LittleEndian, &h)
@@ -87,9 +89,9 @@ func decodeMeta(b []byte) (Meta, error) {
 	return m, nil
 }
 
-// cutBytes splits a list off the start of b. The first byte is the number of items, and each item
-// is size bytes long. It fails if b is too short, or if the number of items exceeds the parameter
-// most.
+// cutBytes splits a list off the start of b. The first byte of b is the number of items, and each
+// item is size bytes long. ok is false if b is too short, or if the list has more items than the
+// limit given by "most".
 func cutBytes(b []byte, most, size int) (items, rest []byte, ok bool) {
 	if len(b) == 0 || int(b[0]) > most || len(b) <= int(b[0])*size {
 		return nil, nil, false
@@ -107,10 +109,11 @@ const (
 	maxHeartbeatsMissed = 1 << 32
 )
 
-// follows reports whether m is the same message as o or a plausible successor.
+// follows reports whether m may be accepted after o, the previous message of the same node. That is
+// the case if m has the same counters as o, or is newer within the limits above.
 func (m *Meta) follows(o *Meta) bool {
 	if o.Heartbeat == 0 {
-		return true // no message yet
+		return true // o is empty, so m is the node's first message
 	}
 	if m.Incarnation != o.Incarnation {
 		return m.Incarnation > o.Incarnation && m.Incarnation>>32-o.Incarnation>>32 <= maxStartsMissed && m.Heartbeat <= maxHeartbeatsMissed

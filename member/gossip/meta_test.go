@@ -43,8 +43,8 @@ func TestMetaSizeIsLimited(t *testing.T) {
 	}
 }
 
-// Outdated messages are ignored, and so are extreme numbers, which would make all later
-// messages look outdated.
+// An outdated message is ignored. So is a message with an extremely high incarnation or heartbeat
+// number, because accepting it would make all later messages look outdated.
 func TestMetaFollows(t *testing.T) {
 	const start = 7<<32 | 123
 	last := Meta{Incarnation: start, Heartbeat: 50}

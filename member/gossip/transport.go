@@ -14,7 +14,8 @@ import (
 )
 
 // FirstByte is the first byte of all gossip packets and connections on the peer port. memberlist
-// writes it before the label, which is the cluster's id.
+// starts every packet and connection with this byte, followed by a label, which here is the
+// cluster's id.
 const FirstByte = 244
 
 const (
@@ -23,13 +24,13 @@ const (
 	maxStream   = 1 << 20 // maximum number of bytes per connection
 )
 
-// placeholder is the address that memberlist knows for every node. Nothing is sent there, because
-// the transport finds nodes by name. With real addresses, memberlist would reject a node that
-// returns with a new address, until it has declared that node dead.
+// placeholder is a dummy address that memberlist is given for every node. Nothing is sent there,
+// because the transport finds nodes by name. If memberlist knew the real addresses, it would reject
+// a node that restarts with a new address, until it had declared that node dead.
 var placeholder = netip.MustParseAddrPort("127.0.0.1:1")
 
-// transport connects memberlist to the peer port. It looks up addresses by node name in the
-// configuration, and ignores those that peers report.
+// transport connects memberlist to the peer port. It looks up a node's address by name in
+// Options.Peers, and ignores the addresses in gossip messages.
 type transport struct {
 	o       *Options
 	clock   timesvc.Clock
@@ -132,8 +133,8 @@ func (t *transport) PacketCh() <-chan *memberlist.Packet { return t.packetc }
 // StreamCh implements memberlist.Transport.
 func (t *transport) StreamCh() <-chan net.Conn { return t.streamc }
 
-// Shutdown implements memberlist.Transport. It closes queued connections. Those in use end
-// within streamTimeout.
+// Shutdown implements memberlist.Transport. It closes queued connections. Connections that are in
+// use end within streamTimeout.
 func (t *transport) Shutdown() error {
 	t.mu.Lock()
 	defer t.mu.Unlock()

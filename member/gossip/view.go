@@ -30,7 +30,8 @@ type Member struct {
 // view derives the states of nodes from their messages. It tracks a fixed set of nodes, and ignores
 // all others.
 //
-// heard and gone are called by memberlist's goroutines, tick by Gossip's.
+// The methods heard and gone are called by memberlist's goroutines. The method tick is called by a
+// goroutine of Gossip.Run.
 type view struct {
 	suspectAfter time.Duration
 
@@ -85,7 +86,7 @@ func (v *view) heard(node string, meta *Meta, wall time.Time, mono time.Duration
 	return s.turn(to, wall)
 }
 
-// connected sets the incarnation of a connected node: see Gossip.Connected.
+// connected records the incarnation that a node reported when it connected (see Gossip.Connected).
 func (v *view) connected(node string, incarnation uint64) {
 	v.mu.Lock()
 	defer v.mu.Unlock()
@@ -94,7 +95,8 @@ func (v *view) connected(node string, incarnation uint64) {
 	}
 }
 
-// gone records that memberlist has declared a node dead, or that it has left.
+// gone records that memberlist considers a node gone. The node's state becomes Left if it had
+// reported that it is stopping, and Dead otherwise.
 func (v *view) gone(node string, wall time.Time) *change {
 	v.mu.Lock()
 	defer v.mu.Unlock()
@@ -108,8 +110,8 @@ func (v *view) gone(node string, wall time.Time) *change {
 	return s.turn(Dead, wall)
 }
 
-// tick marks nodes without a recent message as suspect. If this process was itself paused, tick
-// restarts the timeout of every node instead.
+// tick marks nodes without a recent message as suspect. If this process was itself paused, it could
+// not receive messages, so tick restarts the timeout of every node instead.
 func (v *view) tick(wall time.Time, mono time.Duration) (changes []change) {
 	v.mu.Lock()
 	defer v.mu.Unlock()
@@ -153,8 +155,8 @@ func (v *view) list() []Member {
 	return all
 }
 
-// missing returns those of the given nodes that do not take part in the gossip, which means that
-// their state is unknown, dead or left.
+// missing returns those of the given nodes that do not take part in the gossip: the ones whose
+// state is Unknown, Dead or Left.
 func (v *view) missing(of []string) (names []string) {
 	v.mu.Lock()
 	defer v.mu.Unlock()

@@ -9,18 +9,19 @@
 //	verdict  from the leader to a node that wants to leave; it is either a permission or a list
 //	         of the nodes to wait for
 //
-// Permissions are not stored. A node that has one reports that it is leaving, and then stops
-// responding, so no leader counts it as available until it has restarted and caught up. A
-// permission is valid only until the node answers the next poll. Otherwise a delayed permission
-// could reach a node that a later round has counted as available.
+// Permissions are not stored, and need not be. A node with a permission first reports that it is
+// leaving, and later stops responding. So no leader counts it as available until it has restarted
+// and caught up. A node ignores a permission that arrives after it has answered the poll of a later
+// round, because that round may have counted the node as available.
 //
 // Invariants, each with a test of the same name:
 //
-//	MajorityRemains: while one connected node wants to stay, the nodes without a permission
-//	                 are a majority, whatever is lost or delayed and whichever node leads.
+//	MajorityRemains: as long as at least one connected node wants to stay, the nodes without a
+//	                 permission are a majority. This holds even if messages are lost or delayed,
+//	                 or the leader changes.
 //
-// This package does not drain the node or limit the wait (member does). docs/adr/047.md has the
-// reasons. Start reading at Node.Ask.
+// This package neither drains the node nor limits how long it waits for a permission; package
+// member does both. docs/adr/047.md has the reasons for the design. Start reading at Node.Ask.
 package leave
 
 import (
@@ -31,9 +32,10 @@ import (
 // View is what a node currently knows about itself and its cluster.
 type View struct {
 	Now time.Duration
-	// Connected are the other nodes to which this one has a connection. They may hang.
+	// Connected lists the other nodes to which this one has a connection. A listed node may be
+	// hung, so it does not necessarily respond.
 	Connected []string
-	// Leader is the catalogue's leader in Term, or "" if it is unknown.
+	// Leader is the node that leads the catalogue in the raft term Term, or "" if it is unknown.
 	Leader string
 	Term   uint64
 	// Leaderless is set if the catalogue has had no leader for longer than an election takes.
@@ -75,7 +77,7 @@ const (
 	verdict Kind = "verdict"
 )
 
-// Message is a message to a node, which may be the sender itself. It is sent as JSON
+// Message is a message to a node, possibly to the sender itself. A message is sent as JSON
 // (docs/format/leave.md), and may be lost, delayed or duplicated.
 type Message struct {
 	To   string `json:"-"`
@@ -101,7 +103,8 @@ type Options struct {
 	Nodes []string
 	// RoundTimeout is how long the leader waits for reports.
 	RoundTimeout time.Duration
-	// MaxLag is how many committed entries of a group an available node may have left to apply.
+	// MaxLag is the number of committed entries by which a node may be behind in applying a group's
+	// log, and still count as available.
 	MaxLag uint64
 }
 
@@ -121,9 +124,9 @@ func New(o Options) *Node { return &Node{o: o} }
 // or is empty if the leader has not answered yet.
 func (n *Node) State() (s State, wait string) { return n.state, n.wait }
 
-// Ask asks for permission to leave. Call it repeatedly until the state is Leaving. A node needs no
-// permission if waiting could not keep a majority running. That is the case if the other nodes are
-// too few to form a majority, or if the cluster has already lost its majority.
+// Ask asks for permission to leave. Call it repeatedly until the state is Leaving. In two cases the
+// node leaves without a permission, because waiting for one would be pointless: if the cluster is
+// so small that the other nodes can never form a majority, or if it has already lost its majority.
 func (n *Node) Ask(v View) []Message {
 	switch majority := n.majority(); {
 	case n.state == Leaving:

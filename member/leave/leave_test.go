@@ -42,7 +42,7 @@ func newWorld(size int) *world {
 	return w
 }
 
-// start simulates a start or restart of a node. The node has caught up at once.
+// start simulates a start or restart of a node. The node counts as caught up immediately.
 func (w *world) start(name string) {
 	n := &testNode{Node: New(Options{Self: name, Nodes: w.names, RoundTimeout: time.Second, MaxLag: 1000})}
 	if old := w.nodes[name]; old != nil {
@@ -89,7 +89,8 @@ func (w *world) deliver(l letter) {
 	}
 }
 
-// run lets the nodes ask every 50 ms for the given time, and delivers all messages in order.
+// run lets each of the askers ask for permission to leave every 50 ms, for the duration d. It
+// delivers all messages in order.
 func (w *world) run(d time.Duration, askers ...string) {
 	for end := w.now + d; w.now <= end; w.now += 50 * time.Millisecond {
 		for _, name := range askers {
@@ -216,9 +217,9 @@ func TestRoundEndsWhenTheSilentNodeDisconnects(t *testing.T) {
 	w.expect(t, "n1 leaving; n2 leaving")
 }
 
-// All nodes but the last keep asking for permission to leave. Messages are lost, duplicated and
-// reordered, and nodes learn of new terms at different times, so that several of them act as the
-// leader at once.
+// All nodes but the last keep asking for permission to leave. The nodes without a permission must
+// always be a majority. Messages are lost, duplicated and reordered. Nodes learn of new terms at
+// different times, so that several nodes act as the leader at once.
 func TestMajorityRemains(t *testing.T) {
 	permissions := 0
 	for seed := range uint64(2000) {

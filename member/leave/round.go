@@ -6,8 +6,9 @@ import (
 	"time"
 )
 
-// round is one poll of all nodes by the catalogue's leader. Only the reports of a single round are
-// compared, so a node that has just begun to hang does not count as available.
+// round is one poll of all nodes by the catalogue's leader. The leader decides from the reports of
+// the current round alone, so a node that has hung since an earlier round does not count as
+// available.
 type round struct {
 	id    RoundID
 	began time.Duration
@@ -29,7 +30,7 @@ func (n *Node) receiveAsk(v View) (out []Message) {
 		n.round = round{id: RoundID{v.Term, n.round.id.Round + 1}, began: v.Now, reports: make(map[string]Message)}
 	}
 	silent := n.silent(v)
-	if len(silent) == 0 { // the last silent node has disconnected
+	if len(silent) == 0 { // all nodes that had not reported have now disconnected
 		return n.decide(v)
 	}
 	for _, node := range silent {
@@ -46,9 +47,10 @@ func (n *Node) receiveReport(v View, from string, m Message) []Message {
 	return n.decide(v)
 }
 
-// decide gives a permission to each asking node that can be spared, or to all asking nodes if no
-// node wants to stay. A node that can be spared gets its permission even if some reports are still
-// missing, because further reports can only increase the number of available nodes.
+// decide gives a permission to each asking node that can be spared, which means that a majority is
+// available without it. If no node wants to stay, all asking nodes get a permission. A node that
+// can be spared gets its permission even if some reports are still missing, because further reports
+// can only increase the number of available nodes.
 func (n *Node) decide(v View) (out []Message) {
 	reports := n.round.reports
 	complete := len(n.silent(v)) == 0
@@ -73,7 +75,8 @@ func (n *Node) decide(v View) (out []Message) {
 	return out
 }
 
-// endRound tells the nodes that got no permission which nodes they are waiting for.
+// endRound ends the round. Each asking node that got no permission is told which nodes it is
+// waiting for.
 func (n *Node) endRound(v View) (out []Message) {
 	for _, node := range n.o.Nodes {
 		if n.round.reports[node].State == Asking {

@@ -17,9 +17,11 @@ import (
 // batchTopic is a topic to which Kafka's idempotent producers write. Each batch must be stored once,
 // in its producer's order, and at the acknowledged offset.
 type batchTopic struct {
-	w         *world
-	name      string
-	keep      uint64 // retention limit in messages; if it is not 0, visit also asks to delete records
+	w    *world
+	name string
+	// keep is the topic's retention limit in messages, or 0 for no limit. If there is a limit, the
+	// method visit also asks the nodes to delete records.
+	keep      uint64
 	producers []*batchProducer
 	batches   map[batch.Producer]*clientBatch
 	records   uint64 // the number of records in all batches that were created
@@ -34,7 +36,7 @@ type batchTopic struct {
 type clientBatch struct {
 	id     batch.Producer
 	data   batch.Batch
-	offset uint64 // wire.NoOffset until a receipt or a read shows it
+	offset uint64 // where the batch is stored; wire.NoOffset until a receipt or a read shows it
 	acked  bool
 }
 
@@ -47,7 +49,7 @@ type batchProducer struct {
 	to      *batchTopic
 	id      batch.Producer // the producer id, epoch and sequence number for the next new batch
 	batches []*clientBatch
-	first   int           // all batches before this one are acknowledged
+	first   int           // index of the first unacknowledged batch in batches
 	conn    *producerConn // nil after an error
 }
 
@@ -55,9 +57,12 @@ type batchProducer struct {
 type producerConn struct {
 	n       *node
 	life    uint64
-	next    int           // the next batch to send
+	next    int           // index of the next batch to send, in batchProducer.batches
 	arrives time.Duration // when the last sent batch reaches the node
-	oldest  *clientBatch  // oldest unacknowledged batch; all others are published with Follows set (see kafka.firstBatches)
+	// oldest is the first batch that reached the node on this connection in the producer's current
+	// epoch, or since the last acknowledgement. The batches after it are published with
+	// Publish.Follows set, as in the real Kafka listener (see kafka.firstBatches).
+	oldest *clientBatch
 }
 
 // batchAttempt is an attempt to store a batch.
@@ -66,7 +71,7 @@ type batchAttempt struct {
 	conn    *producerConn
 	b       *clientBatch
 	stream  topics.Stream
-	inOrder bool // all earlier batches were acknowledged when it was sent
+	inOrder bool // when b was sent, all earlier batches of its producer were acknowledged
 }
 
 const (
@@ -174,7 +179,7 @@ func (p *batchProducer) connect() {
 	}
 }
 
-// send sends batches until the window is full.
+// send sends batches until batchesInFlight of them are unacknowledged, or none is left.
 func (p *batchProducer) send() {
 	c := p.conn
 	if c == nil || c.n.life != c.life {
@@ -243,7 +248,8 @@ func (a *batchAttempt) Complete(r wire.Receipt, err error) {
 	p.send()
 }
 
-// locate records the offset of a batch, which must always be the same.
+// locate records the offset of a batch, and checks that the batch was not seen at another offset
+// before.
 func (t *batchTopic) locate(b *clientBatch, offset uint64) {
 	if b.offset != wire.NoOffset && b.offset != offset {
 		t.w.checks.fail("%v is at %d and at %d of topic %s", b, b.offset, offset, t.name)
@@ -282,8 +288,8 @@ func (t *batchTopic) visit() {
 	})
 }
 
-// bounds returns the topic's offsets on a node, and checks that no message was removed too early.
-// The offsets are 0 if the node does not have the topic.
+// bounds returns the topic's first and next offset on a node, and checks that no message was
+// removed too early. Both offsets are 0 if the node does not have the topic.
 func (t *batchTopic) bounds(n *node) (s topics.Stream, first, next uint64) {
 	topic, ok := n.engine.Topic(t.name)
 	if !ok {
@@ -300,7 +306,8 @@ func (t *batchTopic) bounds(n *node) (s topics.Stream, first, next uint64) {
 	return s, first, next
 }
 
-// read reads batches from an offset that the node has, and compares them with those that were sent.
+// read reads batches from node n, and compares them with those that the producers sent. It starts
+// at the offset "from", which the node must have.
 func (t *batchTopic) read(n *node, s topics.Stream, from uint64, maxBytes int) []topics.StoredBatch {
 	stored, err := n.engine.Read(s, from, maxBytes)
 	if n.unreadable(err) {
@@ -349,7 +356,7 @@ func (t *batchTopic) final(n *node) {
 		end := uint64(0)
 		for _, b := range p.batches {
 			if b.offset == wire.NoOffset {
-				continue // it was removed before any client saw its offset
+				continue // the batch was removed before any client saw its offset
 			}
 			if b.offset < end {
 				t.w.checks.fail("%v is at %d of topic %s, but an earlier batch of its producer ends at %d", b, b.offset, t.name, end)

@@ -60,7 +60,7 @@ func (n *node) open() error {
 	return nil
 }
 
-// identity returns the identity in the node's folder at the last start.
+// identity returns the identity that was in the node's folder when the node last started.
 func (n *node) identity() (id member.Identity) {
 	if n.folder != nil {
 		id = n.folder.Identity()
@@ -108,7 +108,8 @@ func (n *node) reply(q member.PeerInfo) member.PeerInfo {
 	return a
 }
 
-// joined carries out the decision of the bootstrap, if there is one.
+// joined checks whether the bootstrap has come to a result. If the node was accepted, it joins the
+// cluster and starts its engine. If it was refused, its process ends.
 func (n *node) joined() {
 	if n.boot == nil {
 		return

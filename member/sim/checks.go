@@ -19,7 +19,8 @@ import (
 	"github.com/wiber/wiber/topics/wire"
 )
 
-// checks observes a run and records the first violation. Its per-node data is in node.record.
+// checks observes a run and records the first violation. What it remembers about each node is kept
+// in node.record.
 type checks struct {
 	w         *world
 	violation error
@@ -27,8 +28,11 @@ type checks struct {
 	leaders map[termKey]leader
 	entries map[indexKey]*entry        // entries that some node has applied
 	content map[topics.Stream][]string // the payloads that nodes have returned, by offset
-	acked   map[topics.Stream]position // the offset after the last acknowledged message, and that message's raft index
-	sent    map[requestsKey]uint64     // the highest sequence number sent
+	// acked has, for each stream, the offset after the last acknowledged message, and the raft
+	// index of that message.
+	acked map[topics.Stream]position
+	// sent has the highest sequence number that each forwarding session has sent to each group.
+	sent map[requestsKey]uint64
 }
 
 type (
@@ -50,7 +54,7 @@ type (
 	}
 	entry struct {
 		term  uint64
-		since time.Duration // when the first node applied it
+		since time.Duration // when the entry was first applied by any node
 		chain topics.Chain  // the chain hash after this entry; zero until a node reports one
 	}
 	vote     struct{ term, to uint64 }
@@ -115,7 +119,7 @@ func (c *checks) sending(n *node, to uint64, m transport.Message) {
 	}
 }
 
-// voted checks that a node votes once in each term.
+// voted checks that a node does not vote for two different nodes in the same term.
 func (c *checks) voted(n *node, group uint64, v vote) {
 	if before := n.votes[group]; before.term == v.term && before.to != v.to {
 		c.fail("%s votes for %d and for %d in term %d of group %d", n.name, before.to, v.to, v.term, group)
@@ -185,7 +189,7 @@ func (c *checks) recoveredEntries(n *node, id int, g *wal.Group, last uint64) bo
 		}
 	}
 	synced := n.durable[id]
-	n.durable[id] = terms // may include a write that completed as the node crashed
+	n.durable[id] = terms // may include a write that reached the disk just before the crash
 	if base := int(g.Base()); base > 0 && (len(synced) < base || synced[base-1] != terms[base-1]) {
 		return true // the log was discarded when a snapshot was installed
 	}
@@ -234,14 +238,17 @@ func (c *checks) applying(n *node, a raftnode.Apply) {
 	}
 }
 
-// manyEntries is how many entries a node must be missing at startup for the report to count it as
-// far behind.
+// A node that lacks more than manyEntries entries when it starts is counted as far behind in the
+// statistics of the run.
 const manyEntries = 30
 
-// applied checks that all replicas have the same state after the same entry (D5), and that the
-// entries that n reports as synced really are on disk.
+// applied checks that all replicas have the same state after the same entry (D5). It also checks
+// what n knows about each node's progress: if n says that a node has synced an entry, the entry
+// must be on that node's disk.
 func (c *checks) applied(n *node, group raftnode.GroupID) {
-	if group == c.w.consumers.shard { // a node with altered messages may still be the coordinator
+	// This check comes before the return below, because a node whose log the simulation has altered
+	// may still be the coordinator of the consumer group.
+	if group == c.w.consumers.shard {
 		c.w.consumers.applied(n)
 	}
 	if n.altered != nil {
@@ -264,7 +271,8 @@ func (c *checks) applied(n *node, group raftnode.GroupID) {
 	}
 }
 
-// closed records a node's closed timestamp, which must not decrease within a term.
+// closed records a node's closed timestamp for a group, and checks that it does not decrease within
+// a term.
 func (c *checks) closed(n *node, g raftnode.GroupID) {
 	now := closed{term: n.engine.Status()[g].Term, ts: n.engine.Closed(uint64(g)), applied: n.engine.LastStamp(g).TS}
 	if before := n.closed[g]; before.term == now.term && now.ts < before.ts {
@@ -277,7 +285,7 @@ func (c *checks) closed(n *node, g raftnode.GroupID) {
 }
 
 // acknowledged checks an acknowledgement: a majority must have the message on disk (D1), and all
-// receipts of a message must be equal.
+// receipts for the same message must agree.
 func (c *checks) acknowledged(a *attempt, r wire.Receipt) {
 	m := a.m
 	c.onMajority(m.payload, c.w.group(m.stream), r)
@@ -326,7 +334,8 @@ func (c *checks) onMajority(what string, group raftnode.GroupID, r wire.Receipt)
 	}
 }
 
-// read checks that a node returns all messages before offset end, and the same ones as other nodes.
+// read checks that a node has all messages of a stream before the offset "end". It also reads a few
+// messages, and checks that other nodes have returned the same ones.
 func (c *checks) read(n *node, s topics.Stream, end uint64) {
 	_, next, err := n.engine.Bounds(s)
 	if err != nil {
@@ -390,7 +399,7 @@ func (c *checks) same(n *node, s topics.Stream, offset uint64, payload string) {
 	}
 }
 
-// all reads a whole stream. Its timestamps must increase.
+// all reads a whole stream, and checks that the timestamps of its batches increase.
 func (c *checks) all(n *node, s topics.Stream) (all []topics.StoredBatch) {
 	_, end, err := n.engine.Bounds(s)
 	if err != nil {
@@ -425,7 +434,8 @@ func value(b []byte) (string, error) {
 	return string(it.Record().Value), nil
 }
 
-// openFailed checks the error of a failed start.
+// openFailed checks the error of a failed start. The failure is a violation unless the simulation
+// has damaged the node's log and the error says so.
 func (c *checks) openFailed(n *node, err error) {
 	var corrupt *wal.CorruptError
 	if (errors.As(err, &corrupt) || errors.Is(err, member.ErrNotRestartable)) && n.damaged {
@@ -435,7 +445,8 @@ func (c *checks) openFailed(n *node, err error) {
 	c.fail("%s does not start: %v", n.name, err)
 }
 
-// refused is called for a node that reports that it must not run.
+// refused records a violation: a node has unexpectedly concluded that it must not take part in the
+// cluster.
 func (c *checks) refused(n *node, err error) {
 	c.fail("%s is refused: %v", n.name, err)
 }

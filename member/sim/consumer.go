@@ -14,7 +14,7 @@ type consumer struct {
 	w          *world
 	g          *consumerGroup
 	name       string
-	instanceID *string // set for a static member
+	instanceID *string // set only for a static member, which keeps its identity across restarts
 
 	at      *node  // the coordinator; nil if it must be looked up
 	pending func() // makes the request in flight fail; nil if no request is in flight
@@ -23,14 +23,15 @@ type consumer struct {
 	id         string
 	generation int32
 	partitions []int32
-	steady     bool // its last request was a successful heartbeat after the end of the faults
+	steady     bool // true if the faults have ended and the last request was a successful heartbeat
 }
 
 const (
 	sessionTimeout   = 3 * time.Second
 	rebalanceTimeout = 2 * time.Second
-	// answerTimeout is how long a consumer waits for a response. Requests to join and to sync get
-	// rebalanceTimeout in addition, because the coordinator may have to wait for other members.
+	// answerTimeout is how long a consumer waits for a response. For a JoinGroup or SyncGroup
+	// request it waits rebalanceTimeout longer, because the coordinator may have to wait for other
+	// members.
 	answerTimeout = time.Second
 )
 
@@ -61,7 +62,9 @@ func (c *consumer) join() {
 	})
 }
 
-// sync asks for the consumer's partitions. members is empty unless the consumer is the group's leader.
+// sync asks the coordinator for the consumer's partitions. If the consumer is the leader of the
+// consumer group, members lists all members, and the request also carries their assignment.
+// Otherwise members is empty.
 func (c *consumer) sync(members []kmsg.JoinGroupResponseMember) {
 	req := &kmsg.SyncGroupRequest{Version: 5, Group: groupName, Generation: c.generation, MemberID: c.id, InstanceID: c.instanceID}
 	req.GroupAssignment = c.g.assign(members)
@@ -130,8 +133,9 @@ func (c *consumer) restart() {
 	c.w.after(c.w.between(0, sessionTimeout+time.Second), c.join)
 }
 
-// call sends a request to the coordinator, and calls succeeded with the response. After an error, the
-// consumer joins again if it has to, and otherwise calls retry.
+// call sends a request to the coordinator, and passes a successful response to succeeded. If the
+// request fails with an error that requires rejoining the group, the consumer rejoins. After other
+// errors, it calls retry.
 func (c *consumer) call(req kmsg.Request, timeout time.Duration, retry func(), succeeded func(kmsg.Response)) {
 	c.calls++
 	call := c.calls
@@ -169,7 +173,8 @@ func (c *consumer) call(req kmsg.Request, timeout time.Duration, retry func(), s
 	}))
 }
 
-// failed continues after an error. resp is nil if there was no response.
+// failed handles a failed request according to its error code. resp is nil if there was no
+// response.
 func (c *consumer) failed(resp kmsg.Response, retry func()) {
 	switch errorCode(resp) {
 	case codeMemberIDRequired:
@@ -180,7 +185,7 @@ func (c *consumer) failed(resp kmsg.Response, retry func()) {
 		c.join()
 	case codeIllegalGeneration, codeRebalanceInProgress:
 		c.join()
-	case codeFencedInstanceID: // a real client exits
+	case codeFencedInstanceID: // a real client would exit after this error
 		c.w.checks.fail("a static member was fenced, although no other process uses its instance id")
 	default:
 		c.at = nil

@@ -18,15 +18,16 @@ import (
 	"github.com/wiber/wiber/topics/store"
 )
 
-// alteredEntry is a log entry whose message was changed on one node. Its checksums are valid.
+// alteredEntry is a log entry whose message was changed on one node. The checksums were recomputed,
+// so they do not reveal the change.
 type alteredEntry struct {
 	group, index uint64
 	data         []byte // the original data
 }
 
-// diverge changes a message in one node's log, so that its state differs from that of the other
-// nodes. The node must stop as soon as it can compare its state with a majority (D5). After it has
-// stopped, nemesis.stopped puts the original message back.
+// diverge changes a message in one node's log, so that the node's state differs from that of the
+// other nodes. The node must stop as soon as it can compare its state with that of a majority (D5).
+// After the node has stopped, nemesis.stopped puts the original message back.
 func (m nemesis) diverge(n *node) {
 	altered := slices.ContainsFunc(m.nodes, func(o *node) bool { return o.altered != nil })
 	if len(m.nodes) < 3 || altered || !n.up || n.engine == nil {
@@ -57,8 +58,9 @@ func (m nemesis) diverge(n *node) {
 	m.restart(n)
 }
 
-// syncedByAll returns the last committed entry of a group that all nodes have synced. Changing an
-// entry up to that index is safe, because n will not send it to another node.
+// syncedByAll returns the index of the last entry of a group that is committed and is synced on all
+// nodes. It is safe to change an entry up to that index on node n: the other nodes already have the
+// entry, so n will never send them the changed copy.
 func (m nemesis) syncedByAll(n *node, group uint64) uint64 {
 	last := n.engine.Status()[group].Commit
 	ours := n.durable[group]
@@ -87,7 +89,9 @@ func (m nemesis) expose(n *node) {
 	m.after(4*time.Second, func() { m.expose(n) })
 }
 
-// stopped handles a node that has stopped because its data is damaged.
+// stopped handles a node whose engine has stopped with err. That is allowed only if diverge has
+// changed a message on the node and the node has noticed the difference. In that case, stopped puts
+// the original message back and restarts the node.
 func (m nemesis) stopped(n *node, err error) {
 	var diverged *topics.DivergedError
 	a := n.altered
@@ -192,7 +196,7 @@ func copyLog(to, from *wal.WAL, groups int, change func(group, index uint64, dat
 // otherMessage returns a copy of an entry's data in which the first message is changed and the
 // checksums are recomputed. It returns nil if the entry has no message.
 func otherMessage(data []byte) []byte {
-	const crc, covered = 17, 21 // offsets in a record batch: the checksum, and the first byte it covers
+	const crc, covered = 17, 21 // byte positions in a record batch: of the checksum, and of the first byte it covers
 	var out []byte
 	changed := false
 	for it := topics.Commands(data); it.Next(); {

@@ -9,20 +9,21 @@
 //
 // A run has two phases. Faults are injected in the first. In the second they stop, and all nodes
 // must converge to the same state. The checks are in checks.go. They include: each term has at most
-// one leader; no vote is lost; chain hashes are equal at equal indexes (D5); an acknowledged
-// message is in the synced logs of a majority (D1) and is stored exactly once, at its offset; and a
-// read returns everything that was acknowledged before it.
+// one leader; no node forgets its vote; replicas have the same chain hash at the same index (D5);
+// an acknowledged message is in the synced logs of a majority (D1) and is stored exactly once, at
+// its offset; and a read returns everything that was acknowledged before the read began. D1 to D7
+// are the invariants in docs/architecture.md.
 //
 // Some nodes start with a wrong clock, which must not affect the others. In some runs, all clocks
-// are wrong by hours and are corrected one by one. No message id may be forgotten when the time
-// jumps.
+// are wrong by hours and are corrected one by one. The cluster's time then jumps, which must not
+// make a shard forget the message ids that it uses to detect duplicates.
 //
 // Simulated Kafka clients take part too, but bypass the nodes' Kafka listeners. Idempotent
 // producers send batches to the leaders; each batch must be stored once and in order (batches.go).
-// The members of a consumer group talk to the nodes' real coordinators (consumer.go). Their checks
-// are in group.go: each generation has exactly one assignment; the generation number never
-// decreases; a committed offset is never lost or replaced by an older one; a failover causes no
-// rebalance; and the group becomes stable when the faults end.
+// The members of a consumer group talk to the nodes' real coordinators (consumer.go). The checks
+// for the consumer group are in group.go: each generation has exactly one assignment; the
+// generation number never decreases; a committed offset is never lost or replaced by an older one;
+// a change of coordinator causes no rebalance; and the group becomes stable when the faults end.
 //
 // Tests with planted bugs (member/sim/planted) show that the checks work: each bug must be found
 // within 40 seeds.

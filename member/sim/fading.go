@@ -24,7 +24,7 @@ type fadingTopic struct {
 	keep   topics.Retention
 	sent   int
 	stored []*faded
-	first  uint64 // the highest offset at which the topic has been seen to start, on any node
+	first  uint64 // the topic's first unexpired offset; the highest that any node has reported so far
 }
 
 // faded is an acknowledged message.
@@ -64,7 +64,7 @@ func (f *fading) publish() {
 	}
 	t.sent++
 	m := &faded{of: t, payload: fmt.Sprintf("%s %d", t.name, t.sent), began: f.w.now}
-	if f.w.reclaims { // so that much of the log is dead
+	if f.w.reclaims { // use large messages, so that much of the log can be freed when they expire
 		m.payload += strings.Repeat(".", f.w.rnd.IntN(6000))
 	}
 	n.publish(&backend.Publish{Topic: topic.Name, UID: topic.UID, Done: m}, m.payload)
@@ -122,7 +122,7 @@ func (f *fading) checkTopic(n *node, t *fadingTopic) {
 	})
 	for _, m := range t.stored {
 		if m.offset < e.First || m.offset >= e.Next || !f.w.chance(0.1) {
-			continue // expired, or this node is behind
+			continue // the message has expired, has not reached this node, or was not sampled
 		}
 		batches, err := n.engine.Read(s, m.offset, 1)
 		if errors.Is(err, backend.ErrTopicGone) {
@@ -141,8 +141,8 @@ func (f *fading) checkTopic(n *node, t *fadingTopic) {
 	}
 }
 
-// checkCheckpoint checks that a node that has just started can read all messages in its checkpoint,
-// including those that have expired since (D7).
+// checkCheckpoint is called right after a node has started. It checks that the node can read all
+// messages in its checkpoint, even those that expired after the checkpoint was written (D7).
 func (f *fading) checkCheckpoint(n *node) {
 	for _, t := range f.topics {
 		if topic, ok := n.engine.Topic(t.name); ok && n.original == nil {

@@ -10,8 +10,9 @@ import (
 	"github.com/wiber/wiber/topics/wire"
 )
 
-// flipServed flips single bits of a stored message on the disk of a running node, and reads the
-// message. The node must return an error or the correct message.
+// flipServed checks that a running node never serves a damaged message. It repeatedly flips one bit
+// of a stored message on the node's disk, reads the message, and flips the bit back. Each read must
+// return an error or the correct message.
 func (m nemesis) flipServed(n *node) {
 	msg := m.ackedMessage()
 	if msg == nil || !n.up || n.paused || n.engine == nil || n.altered != nil {
@@ -37,7 +38,8 @@ func (m nemesis) flipServed(n *node) {
 	}
 }
 
-// ackedMessage returns a random message with a receipt, or nil.
+// ackedMessage picks a random message. It returns the message if it is short and was acknowledged
+// with an offset, and nil otherwise.
 func (m nemesis) ackedMessage() *message {
 	p := m.work.publishers[m.rnd.IntN(len(m.work.publishers))]
 	if len(p.messages) == 0 {
@@ -52,7 +54,9 @@ func (m nemesis) ackedMessage() *message {
 
 // find returns the position of a value in a node's log.
 func (m nemesis) find(disk *vfstest.Mem, value []byte) (file string, at int64) {
-	value = append(value, 0) // include the 0 that follows a value, so that p1:1 does not match p1:10
+	// Also match the zero byte that follows a value in its record, so that the value "p1:1" is not
+	// found inside "p1:10".
+	value = append(value, 0)
 	names, err := disk.ReadDir(logDir)
 	if err != nil {
 		return "", 0
@@ -72,7 +76,8 @@ func (m nemesis) find(disk *vfstest.Mem, value []byte) (file string, at int64) {
 	return "", 0
 }
 
-// served checks what a node returns for an acknowledged message.
+// served reads an acknowledged message from a node. The read must either fail, or return the
+// message with the same offset and stamp as in its receipt.
 func (m nemesis) served(n *node, msg *message) {
 	batches, err := n.engine.Read(msg.stream, msg.receipt.Offset, 1)
 	if err != nil {

@@ -11,9 +11,10 @@ import (
 	"github.com/wiber/wiber/topics/wire"
 )
 
-// flood is a client that fills the shards' tables of ids and producers. It uses ids with a very
-// short dedupWindow, and producer names that appear only once. The other clients' ids must still be
-// remembered for their whole dedupWindow, and no publish may be refused because a table is full.
+// flood is a client that fills the tables in which the shards remember message ids and producers.
+// It publishes many ids to a topic with a very short dedupWindow (the time for which ids are
+// remembered), and uses ever new producer names. The other clients' ids must still be remembered
+// for their whole dedupWindow, and no publish may be refused because a table is full.
 type flood struct {
 	w    *world
 	made int // number of distinct ids used so far
@@ -29,8 +30,8 @@ const (
 	// floodedAtOnce is extra capacity for the ids of a single second. Shards forget ids in whole
 	// seconds, and many requests arrive at once after an election.
 	floodedAtOnce = 400
-	// floodedPace is the factor by which other clients with ids are slowed down, so that a small
-	// flood is enough to fill the table.
+	// floodedPace is the factor by which the other clients that use ids are slowed down in a run
+	// with a flood. Their ids then fit into a small table, which a small flood can fill.
 	floodedPace = 6
 )
 

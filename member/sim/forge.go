@@ -8,8 +8,9 @@ import (
 	"github.com/wiber/wiber/topics"
 )
 
-// forge sends impossible numbers to a node, as a faulty peer might. They must have no effect. If
-// they reached the log, they would stop a group or block a node permanently.
+// forge sends a node a message with an impossibly large term, index, start number or timestamp, as
+// a faulty peer might. The message must have no effect. If such a number reached the log, it would
+// permanently stop a group or block a node.
 func (m nemesis) forge(n *node) {
 	o := m.nodes[m.rnd.IntN(len(m.nodes))]
 	if o == n || !n.up || n.paused || n.engine == nil || o.identity().Member == nil {
@@ -54,7 +55,8 @@ func (m nemesis) unknown(o *node, start member.Start) {
 	}
 }
 
-// forgeRaft changes a number in the next raft message that a node receives.
+// forgeRaft puts an impossible term or commit index into the next raft message that a node
+// receives, and checks that the node refuses the message.
 func (m nemesis) forgeRaft(n *node) {
 	which := m.rnd.IntN(3)
 	n.forge = func(message transport.Message) {

@@ -11,8 +11,8 @@ import (
 )
 
 // fill makes a node's disk full for some time, in one of two ways: either no bytes are free, or no
-// files can be created. In the second case, the node gains nothing by releasing its reserve of disk
-// space.
+// files can be created. In the second case, it does not help the node to release its reserve of
+// disk space.
 func (m nemesis) fill(n *node) {
 	if !n.up || n.limited() {
 		return
@@ -33,7 +33,7 @@ func (m nemesis) fill(n *node) {
 	})
 }
 
-// limit applies the limits of the disk to the node's process.
+// limit makes the process's file operations fail as n.space and n.full require.
 func (n *node) limit() {
 	n.faults.Limit(n.space)
 	if n.full {

@@ -19,7 +19,8 @@ const (
 	groupPartitions = 3
 )
 
-// consumerGroup has the members of a consumer group, and checks what its coordinators tell them.
+// consumerGroup holds the simulated members of a consumer group, and checks the responses that they
+// get from the group's coordinators.
 type consumerGroup struct {
 	w         *world
 	shard     raftnode.GroupID
@@ -30,12 +31,13 @@ type consumerGroup struct {
 	terms                map[uint64]*coordinated // the consumer group's state in each raft term of its shard
 	lastTerm             uint64                  // the highest key of terms
 
-	told   progress // what consumers have been told
-	stored progress // the progress that is stored in the log, as of the entry g.index
+	told   progress // the highest generation and offsets that were confirmed to any consumer
+	stored progress // the generation and offsets in the shard's log, as of the entry at g.index
 	index  uint64   // the highest index of the shard that any node has applied
 }
 
-// progress is the generation and the offsets of the group. They never decrease.
+// progress holds the generation and the committed offsets of the consumer group. None of these
+// numbers may ever decrease.
 type progress struct {
 	generation int32
 	offsets    [groupPartitions]int64
@@ -43,15 +45,16 @@ type progress struct {
 
 // generation is the result of a rebalance.
 type generation struct {
-	assignment string // identifies the leader's assignment
+	assignment string // the unique number of the assignment that the consumer group's leader made
 	owners     [groupPartitions]*consumer
 }
 
-// coordinated describes the group during one raft term.
+// coordinated describes the consumer group during one raft term of its shard, in which it has a
+// single coordinator.
 type coordinated struct {
 	since      time.Duration // when the coordinator took over
 	generation int32         // the group's generation in the log when the coordinator took over
-	disturbed  bool          // a consumer has asked to join or leave
+	disturbed  bool          // true if a consumer has asked this coordinator to join or leave
 }
 
 func newConsumerGroup(w *world) *consumerGroup {
@@ -147,8 +150,9 @@ func (g *consumerGroup) assigned(c *consumer, data []byte) []int32 {
 	return a.Topics[0].Partitions
 }
 
-// nextOffset returns the offset for a new commit. Offsets are ordered by generation and then by
-// time, so a partition's committed offset must never decrease.
+// nextOffset returns the offset for a new commit. The offset is higher than those of all earlier
+// generations, and than earlier offsets of the same generation. So if a partition's committed
+// offset ever decreases, an old commit has replaced a newer one.
 func (g *consumerGroup) nextOffset(generation int32) int64 {
 	g.commits++
 	return int64(generation)*1_000_000 + g.commits
@@ -165,7 +169,8 @@ func (g *consumerGroup) committed(partitions []int32, offset int64) {
 	}
 }
 
-// received is called before a node handles a request. It returns the check for the response.
+// received is called before a node handles a request. It returns a function that checks the node's
+// response.
 func (g *consumerGroup) received(n *node, req kmsg.Request) (check func(kmsg.Response)) {
 	term := g.term(n)
 	if term == 0 {
@@ -177,7 +182,9 @@ func (g *consumerGroup) received(n *node, req kmsg.Request) (check func(kmsg.Res
 	}
 	t, told := g.terms[term], g.told
 	if term < g.lastTerm {
-		told = progress{} // the node has been replaced as the coordinator, and does not know it yet
+		// The node is no longer the coordinator but does not know it yet, so its answers may be
+		// outdated.
+		told = progress{}
 	}
 	switch req := req.(type) {
 	case *kmsg.JoinGroupRequest, *kmsg.LeaveGroupRequest:
@@ -203,7 +210,8 @@ func (g *consumerGroup) received(n *node, req kmsg.Request) (check func(kmsg.Res
 	return func(kmsg.Response) {}
 }
 
-// fetched checks that a coordinator returns the commits that were acknowledged before the request.
+// fetched checks that the offsets in a coordinator's response include every commit that was
+// acknowledged before the request arrived.
 func (g *consumerGroup) fetched(n *node, resp *kmsg.OffsetFetchResponse, told progress) {
 	if resp.ErrorCode != 0 {
 		return
@@ -222,7 +230,8 @@ func (g *consumerGroup) fetched(n *node, resp *kmsg.OffsetFetchResponse, told pr
 }
 
 // applied checks that no committed offset has decreased, and records the offsets in g.stored. It
-// ignores a node that has applied fewer entries than g.index, because its offsets may be older.
+// does nothing if node n has not applied the log up to g.index, because n may still have older
+// offsets.
 func (g *consumerGroup) applied(n *node) {
 	_, index := n.engine.Chain(g.shard)
 	if index < g.index {
@@ -241,7 +250,8 @@ func (g *consumerGroup) applied(n *node) {
 	g.stored, g.index = now, index
 }
 
-// stable reports whether all consumers are in the latest generation, and own all partitions.
+// stable reports whether all consumers send successful heartbeats in the latest generation, and
+// together own all partitions.
 func (g *consumerGroup) stable() bool {
 	owned := 0
 	for _, c := range g.consumers {

@@ -10,9 +10,9 @@ import (
 	"github.com/wiber/wiber/topics/wire"
 )
 
-// growth contains clients that publish messages with keys and ids to a topic that gets more
-// partitions. The messages of a key must not be written to two partitions at the same time, and
-// each id must be stored once.
+// growth simulates clients that publish to a topic while partitions are added to it. Each message
+// has a key and an id. The messages of a key must not be written to two partitions at the same
+// time, and each id must be stored only once.
 type growth struct {
 	w      *world
 	want   uint32 // the desired number of partitions
@@ -21,7 +21,8 @@ type growth struct {
 	acked  []*order
 }
 
-// period holds the times of the first and last write of a key under one partition count.
+// period holds the times at which a key was first and last written while the topic had a certain
+// number of partitions.
 type period struct{ first, last time.Duration }
 
 // order is a message with a key and an id. It is retried until it is acknowledged, and is sometimes
@@ -40,7 +41,7 @@ type try struct {
 	o          *order
 	n          *node
 	number     int
-	uid        uint64 // of the topic
+	uid        uint64 // the uid of the topic
 	partitions uint32
 }
 
@@ -101,9 +102,9 @@ func (s *try) again() {
 	}
 }
 
-// route chooses the partition from the key, as a client's session does, and publishes the order. If
-// a shard has refused this attempt because the topic's number of partitions was outdated, route
-// first waits until the node knows a different number.
+// route chooses the partition from the key, as a client's session does, and publishes the order. A
+// shard may refuse the attempt because the node used an outdated number of partitions. In that case
+// route is called again, and waits until the node has learned the new number.
 func (s *try) route() {
 	t, ok := s.n.engine.Topic(grownTopic)
 	if !ok || t.Partitions == s.partitions {
@@ -142,8 +143,9 @@ func (s *try) Complete(r wire.Receipt, err error) {
 	o.acked, o.receipt = true, r
 }
 
-// written records a write of a key under a partition count, and checks that the key was not being
-// written to another partition at the same time.
+// written records that a key was written at the given time, when the topic had the given number of
+// partitions. It checks that the key was not being written to another partition during the same
+// period.
 func (g *growth) written(key, partitions uint32, at time.Duration) {
 	if g.writes[key] == nil {
 		g.writes[key] = map[uint32]*period{}
@@ -161,7 +163,8 @@ func (g *growth) written(key, partitions uint32, at time.Duration) {
 	}
 }
 
-// done reports whether all nodes use all of the topic's partitions.
+// done reports whether every node is running and has started to use all partitions that were added
+// to the topic.
 func (g *growth) done() bool {
 	for _, n := range g.w.nodes {
 		if n.engine == nil {

@@ -9,9 +9,9 @@ import (
 	"github.com/wiber/wiber/raftnode"
 )
 
-// Two of three nodes cannot reach each other for half a minute. After a few seconds all three know
-// the leader of every group and answer their clients, and leadership no longer changes. When the
-// link works again, every group returns to its preferred leader.
+// Two of three nodes cannot reach each other for half a minute. A few seconds after the link
+// breaks, all three must know the leader of every group and answer their clients, and leadership
+// must no longer change. When the link works again, every group returns to its preferred leader.
 func TestClusterWorksWithABrokenLink(t *testing.T) {
 	const (
 		settled = 5 * time.Second // the time that the cluster may take to recover after the link is cut
@@ -27,7 +27,7 @@ func TestClusterWorksWithABrokenLink(t *testing.T) {
 			w.until(cut, func() bool { return false })
 			w.net.Cut(a, b)
 			w.net.Cut(b, a)
-			var longest time.Duration // the longest wait for a leader or a publish
+			var longest time.Duration // the longest time that a node had no leader or a publish had no answer
 			since := map[any]time.Duration{}
 			waits := func(what any, waiting bool) {
 				if !waiting {

@@ -19,8 +19,8 @@ type nemesis struct{ *world }
 // listed under several values, so that they are chosen more often.
 const faults = 32
 
-// act periodically injects a random fault. It goes through the faults in shuffled rounds, so that
-// rare ones also occur in short runs.
+// act periodically injects a random fault. It works in rounds: each round goes through all cases of
+// the switch in random order, so that even a short run includes the rare faults.
 func (m nemesis) act() {
 	w := m.world
 	if w.calm {
@@ -148,8 +148,8 @@ func (m nemesis) restart(n *node) {
 }
 
 // drift stops a node from applying the catalogue's entries for a while, so that its copy of the
-// catalogue falls behind. That matters most if the node becomes the leader of a shard, so drift
-// sometimes also kills the node that leads most groups.
+// catalogue falls behind. An outdated copy is most dangerous on the leader of a shard. To give n a
+// chance to become one, drift sometimes also kills the node that leads the most groups.
 func (m nemesis) drift(n *node) {
 	n.holds = m.now + m.between(200*time.Millisecond, 5*time.Second)
 	m.count("catalogues behind their shards")
@@ -158,22 +158,24 @@ func (m nemesis) drift(n *node) {
 	}
 }
 
-// afterVote may turn a node off right after it has voted.
+// afterVote sometimes cuts a node's power right after it has voted, to check that the vote was
+// already on disk.
 func (m nemesis) afterVote(n *node) {
 	if !m.calm && m.chance(0.05) {
 		n.after(0, func() { m.crash(n, n.powerCut) })
 	}
 }
 
-// afterClosed may turn a leader off just after its closed timestamp has been delivered, to check
-// that the next leader honours the timestamp.
+// afterClosed sometimes cuts a leader's power just after the leader has sent out a closed
+// timestamp. This checks that the next leader gives no message a timestamp at or below it.
 func (m nemesis) afterClosed(n *node) {
 	if !m.calm && m.chance(0.02) {
 		n.after(500*time.Microsecond, func() { m.crash(n, n.powerCut) })
 	}
 }
 
-// pause stops a process for some time, as SIGSTOP does. It still receives messages.
+// pause stops a process for some time, as SIGSTOP does. Messages that arrive during the pause are
+// handled when the process resumes.
 func (m nemesis) pause(n *node) {
 	if !n.up || n.paused {
 		return
@@ -188,7 +190,7 @@ func (m nemesis) pause(n *node) {
 	})
 }
 
-// leader returns the node that leads most groups, or nil.
+// leader returns the node that leads the most groups, or nil if no node is a leader.
 func (m nemesis) leader() (best *node) {
 	most := 0
 	for _, n := range m.nodes {
@@ -207,8 +209,9 @@ func (m nemesis) leader() (best *node) {
 	return best
 }
 
-// damage turns a node off, calls how to corrupt or remove synced data in its log, and checks that
-// the node refuses to start (D4). It then restores the log and restarts the node.
+// damage checks that a node refuses to start if synced data in its log is corrupt or missing (D4).
+// It turns the node off, damages the log with the function how, and tries to start the node.
+// Afterwards it restores the log and restarts the node.
 func (m nemesis) damage(n *node, how func(disk *vfstest.Mem, synced string, off int64) error) {
 	if !n.up || n.engine == nil || n.limited() {
 		return
@@ -230,13 +233,13 @@ func (m nemesis) damage(n *node, how func(disk *vfstest.Mem, synced string, off 
 	m.restart(n)
 }
 
-// flip flips a bit.
+// flip flips a random bit of the byte at off in the file named synced.
 func (m nemesis) flip(disk *vfstest.Mem, synced string, off int64) error {
 	m.count("flipped bits in logs")
 	return disk.Flip(synced, off, uint(m.rnd.IntN(8)))
 }
 
-// loseTail removes the last segments.
+// loseTail removes one or more segments from the end of a log.
 func (m nemesis) loseTail(disk *vfstest.Mem, _ string, _ int64) error {
 	m.count("logs without their last segments")
 	names, err := disk.ReadDir(logDir)
@@ -267,8 +270,8 @@ func (m nemesis) syncedByte(n *node) (file string, off int64, ok bool) {
 	return vfs.Join(logDir, fmt.Sprintf("%012d.wal", synced.Segment)), start + m.rnd.Int64N(synced.Offset-start), true
 }
 
-// erase restarts a node with an empty folder. It must rejoin as a new replica with another raft id.
-// Only one node is erased at a time, so that a majority always has all the data.
+// erase restarts a node with an empty folder. The node must rejoin as a new replica, with a new
+// raft id. Only one node is erased at a time, so that a majority always has all the data.
 func (m nemesis) erase(n *node) {
 	if len(m.nodes) < 3 || !n.up || n.engine == nil || n.altered != nil || n.damaged {
 		return

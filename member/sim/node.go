@@ -25,7 +25,8 @@ const (
 	stateDir  = nodeDir + "/state"
 )
 
-// node is a machine with a disk and a clock, and a process on it that is sometimes down.
+// node is a simulated machine with a disk and a clock, together with the Wiber process that runs on
+// it. The process is sometimes down.
 type node struct {
 	w    *world
 	name string
@@ -33,12 +34,12 @@ type node struct {
 
 	// The machine.
 	disk    *vfstest.Mem
-	skew    time.Duration // error of the reference time
-	machine time.Duration // error of the machine's clock; a restart may correct it
-	full    bool          // files cannot be created
-	space   func() int64  // returns the free bytes of the disk; nil: unlimited
+	skew    time.Duration // how far the node's reference time is from the cluster's time
+	machine time.Duration // how wrong the machine's clock is; a restart may correct the clock
+	full    bool          // if true, creating a file fails because the disk is full
+	space   func() int64  // returns the disk's free bytes; nil if the disk is unlimited
 	backup  *backup
-	forge   func(transport.Message) // if set, processes the next raft message instead of the engine
+	forge   func(transport.Message) // if set, the next raft message goes here, not to the engine
 	// To run a node on its backup, restoreBackup creates a second, temporary node struct. replaced
 	// is true in the real node while the temporary one runs. original is set only in the temporary
 	// node, and points to the real one.
@@ -49,14 +50,14 @@ type node struct {
 	// The process. life is incremented at each start and exit, so that events from an earlier
 	// process can be ignored.
 	life     uint64
-	born     time.Duration  // time of the start
-	drift    int64          // drift of the raw clock, in parts per million
-	wall     time.Duration  // error of the reference time until the clock is synchronised
+	born     time.Duration  // when the process started
+	drift    int64          // drift of the clock that node.raw reads, in parts per million
+	wall     time.Duration  // extra error of the node's clock, which lasts until it is synchronised
 	synced   time.Duration  // when the clock becomes synchronised
 	faults   *vfstest.Fault // wraps disk to inject faults
-	folder   *member.Folder // stays set after the process exits, until the next start
+	folder   *member.Folder // the opened folder; after an exit, it is kept until the next start
 	up       bool
-	paused   bool     // stopped with SIGSTOP
+	paused   bool     // true while the process is suspended, as if by SIGSTOP
 	kept     []func() // events deferred during a pause
 	boot     *member.Bootstrap
 	engine   *member.Engine
@@ -64,25 +65,25 @@ type node struct {
 	link     *transporttest.MemNode
 	woken    bool
 	held     bool
-	applyAt  []time.Duration // for each group, the time at which its apply loop finishes its queued work
-	holds    time.Duration   // the catalogue applies nothing until this time
+	applyAt  []time.Duration // for each group, when its apply loop will have finished the queued work
+	holds    time.Duration   // the node applies no entries of the catalogue until this time
 	appends  uint64
-	settleAt time.Duration // time of the settle loop's next step
+	settleAt time.Duration // when the next step of the settle loop is due; 0 if none is scheduled
 
 	coordinator *kafka.Coordinator // valid while engine is set
 }
 
 // record is what the checks know about a node. It survives the process.
 type record struct {
-	votes   []vote        // the last vote in each group
-	durable [][]uint64    // the terms of the synced entries of each group, from index 1
-	closed  []closed      // the closed timestamps of each group since the last start
-	behind  uint64        // number of entries that were missing at the last start
+	votes   []vote        // the node's last vote in each group
+	durable [][]uint64    // for each group, the term of each synced entry, starting at index 1
+	closed  []closed      // for each group, the closed timestamps seen since the node's last start
+	behind  uint64        // how many entries the node was behind the others at its last start
 	damaged bool          // the log is damaged, so the node must refuse to start
 	erased  bool          // the folder was erased, and the new replica does not vote in all groups yet
 	lost    [][]uint64    // the value of durable before the folder was erased
 	altered *alteredEntry // an entry that differs from the other nodes' copy; the node must notice it
-	rotten  *rot          // a damaged file; the node must find it
+	rotten  *rot          // a damaged file; the node must detect the damage
 	wounded *wound        // a damaged file; the node must repair it
 	cured   []string      // files that were damaged and then restored since the node's last start
 }
@@ -135,7 +136,7 @@ func (n *node) reference() (us, eps int64) {
 	return truth(n.w.now + n.w.middle() + n.skew), eps
 }
 
-// raw returns the time since the start on a clock that drifts.
+// raw returns the time since the process started, as measured by a clock that drifts.
 func (n *node) raw() (elapsed time.Duration, epoch uint32) {
 	d := n.w.now - n.born
 	return d + d*time.Duration(n.drift)/1_000_000, 0
@@ -183,8 +184,9 @@ func (n *node) tick() {
 	n.after(tickEvery, n.tick)
 }
 
-// awaitClosed waits for a closed timestamp of a shard, as a subscriber does. It records the node's
-// closed timestamp before and after the wait, so that the checks can verify it is honoured.
+// awaitClosed sometimes waits for a closed timestamp of a random shard, as a subscriber does. It
+// records the node's closed timestamp before and after the wait. The checks then verify that no
+// later message gets a timestamp at or below a recorded one.
 func (n *node) awaitClosed() {
 	if n.w.o.Shards == 0 || !n.w.chance(0.5) {
 		return
@@ -298,7 +300,8 @@ func (n *node) apply(a raftnode.Apply) {
 	n.wake()
 }
 
-// fatal stops the process after a disk failure (D3). Any other error is a violation.
+// fatal stops the process after a disk failure (D3). If err is not a simulated disk or power
+// failure, the run fails.
 func (n *node) fatal(what string, err error) {
 	switch {
 	case errors.Is(err, vfstest.ErrPowerOff):
@@ -340,7 +343,7 @@ func (n *node) die() {
 	n.w.note(2, n.id)
 }
 
-// kill ends the process as SIGKILL does. Data that is not synced is still there.
+// kill ends the process as SIGKILL does. Data that was written but not synced is not lost.
 func (n *node) kill() {
 	n.die()
 	n.disk = n.disk.Kill()
@@ -369,7 +372,7 @@ func (n *node) resume() {
 	}
 }
 
-// spy is the node's transport. It shows sent messages to the checks.
+// spy is the node's transport. It passes each outgoing message to the checks before sending it.
 type spy struct{ n *node }
 
 func (s spy) Send(to uint64, m transport.Message) {

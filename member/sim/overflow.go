@@ -18,7 +18,7 @@ func overflow(w *world) {
 	b := &ballast{w: w, topic: "ballast"}
 	b.await("the ballast is stored", func() bool { return b.stored >= ballastMessages })
 
-	size := w.diskBytes() // the disk's capacity: exactly what is in use, so that it is full
+	size := w.diskBytes() // the disk's capacity; it equals the bytes in use, so the disk is full
 	if w.chance(0.5) {
 		size += int64(len(w.nodes)) * 256 << 10 // leave some room for the client to fill
 	}
@@ -65,11 +65,12 @@ const (
 // ballast is a client that publishes large messages.
 type ballast struct {
 	w               *world
-	topic           string // if empty, nothing is published
+	topic           string // the topic to publish to; empty to stop publishing
 	stored, refused int
 }
 
-// await publishes until a condition is true.
+// await runs the simulation and keeps publishing until done returns true. If that takes too long,
+// the run fails with an error that includes the text what.
 func (b *ballast) await(what string, done func() bool) {
 	w := b.w
 	for end := w.now + restWithin; w.checks.violation == nil && !done(); {

@@ -9,9 +9,9 @@ import (
 	"github.com/wiber/wiber/member/sim/planted"
 )
 
-// firstSeed maps a bug to the seed that last caught it. Bugs that seed 1 caught are not listed. The
-// search begins at that seed to save time. If the seed no longer catches the bug after a change of
-// the code, the search continues with the other seeds.
+// firstSeed maps a bug to the seed that last caught it. To save time, the search for the bug begins
+// at that seed, or at seed 1 if the bug is not listed. If the code has changed and the seed no
+// longer catches the bug, the search continues with the other seeds.
 var firstSeed = map[string]uint64{
 	planted.AgeByTimestamps:      3,
 	planted.ChainWithoutMessages: 6,

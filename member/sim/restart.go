@@ -9,14 +9,14 @@ import (
 )
 
 // restart replaces a publisher with a new one of the same name, while the old one's messages may
-// still be in flight. The new publisher asks which messages are stored, and then sends different
-// ones.
+// still be in flight. The new publisher asks for a new epoch, and learns from the answer which
+// messages are stored. It reuses the sequence numbers of the remaining ones for different messages.
 func (p *publisher) restart() {
 	defer p.w.after(p.w.between(2*time.Second, 12*time.Second), p.restart)
 	if p.w.work.stopped || p.pausing {
 		return
 	}
-	p.pausing = true // until the epoch is known
+	p.pausing = true // send nothing until the new epoch is known
 	p.askEpoch()
 }
 
@@ -46,8 +46,8 @@ func (p *publisher) askEpoch() {
 	}
 }
 
-// begin starts an epoch. Messages with a number below next are stored. Later ones from the previous
-// epoch must never be stored.
+// begin starts a new epoch of the publisher. The shard has stored the messages whose numbers are
+// below next. The other messages of the previous epoch must never be stored.
 func (p *publisher) begin(epoch, next uint64) {
 	if next > uint64(len(p.messages))+1 {
 		p.w.checks.fail("%s sent %d messages, and the next is %d", p.name, len(p.messages), next)
@@ -73,8 +73,9 @@ func (p *publisher) begin(epoch, next uint64) {
 	p.send()
 }
 
-// forged checks that a different message with a known id or sequence number is refused. If the
-// original message cannot be read, a receipt without an offset is allowed instead.
+// forged checks the answer to a message that reused the id or sequence number of a stored message,
+// but had different content. Such a message must be refused. A receipt without an offset is also
+// allowed, because a node returns one if it cannot read the stored message to compare the two.
 func (c *checks) forged(a *attempt, r wire.Receipt, err error) {
 	var e *wire.Error
 	switch {

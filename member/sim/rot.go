@@ -15,15 +15,15 @@ import (
 // scrubInterval is the time in which a node checks all of its files for damage.
 const scrubInterval = 2 * time.Second
 
-// rot is a flipped bit in an immutable file of a running node. The node must find it.
+// rot is a flipped bit in an immutable file of a running node. The node must detect the damage.
 type rot struct {
 	file string // the path, relative to the node's folder
 	off  int64
 	bit  uint
 }
 
-// rot flips a bit in a random complete file of a running node. The bit is flipped back when the
-// node has found the damage, or when its process ends.
+// rot flips a bit in a random file that a running node has finished writing. The bit is flipped
+// back when the node has found the damage, or when the node's process ends.
 func (m nemesis) rot(n *node) {
 	if !n.up || n.paused || n.engine == nil || n.altered != nil || n.rotten != nil || n.wounded != nil || n.disk.Off() {
 		return
@@ -33,14 +33,16 @@ func (m nemesis) rot(n *node) {
 	for _, f := range files {
 		names = append(names, f.Name)
 	}
-	// Damage only segments that have an index file. All of their entries are applied, so the node
-	// needs them only for readers and for other nodes.
-	state := m.chance(0.3) // pick the kind first, because state files outnumber the others
+	// Damage a segment only if it has an index file. All entries of such a segment are applied, so
+	// the node needs them only to serve readers and other nodes.
+	// First decide whether to damage a checkpoint's state file or another kind of file. State files
+	// outnumber the others, and would otherwise be picked most of the time.
+	state := m.chance(0.3)
 	files = slices.DeleteFunc(files, func(f member.ScrubFile) bool {
 		if m.reclaims && strings.HasSuffix(f.Name, ".idx") {
-			// Skip index files in runs that free segments. The node would stop using a damaged one
-			// for good, so flipping the bit back would not undo the fault. nemesis.wound covers
-			// this case.
+			// Skip index files in runs that free segments. In such a run, a node never again uses
+			// an index file that it has found damaged, so flipping the bit back would not undo the
+			// fault. nemesis.wound covers this case.
 			return true
 		}
 		segment, ok := strings.CutSuffix(f.Name, ".wal")
@@ -58,8 +60,8 @@ func (m nemesis) rot(n *node) {
 	n.after(time.Second, func() { m.foundRot(n, 20) })
 }
 
-// foundRot checks that a node finds the damaged file within the given number of seconds. The node
-// may already have replaced the file.
+// foundRot checks that a node finds the damaged file within the given number of seconds. The check
+// also passes if the node has replaced or removed the file by then.
 func (m nemesis) foundRot(n *node, seconds int) {
 	switch {
 	case n.rotten == nil:
@@ -82,8 +84,8 @@ func (m nemesis) foundRot(n *node, seconds int) {
 	n.after(time.Second, func() { m.foundRot(n, seconds-1) })
 }
 
-// cure flips the bit back. If the file is an index file, the node may have added ".damaged" to its
-// name by now.
+// cure flips back the bit that nemesis.rot has flipped, if any. If the bit is in an index file, the
+// node may have added ".damaged" to the file's name by now.
 func (n *node) cure() {
 	if r := n.rotten; r != nil {
 		path := vfs.Join(nodeDir, r.file)
@@ -109,8 +111,8 @@ func (n *node) scrub() {
 	n.after(max(pause, time.Millisecond), n.scrub)
 }
 
-// unreadable reports whether err is an acceptable read error, because the node has a damaged file
-// or has just lost power.
+// unreadable reports whether err is a read error that an injected fault explains: the node has a
+// damaged file, or has just lost power.
 func (n *node) unreadable(err error) bool {
 	var e *wire.Error
 	return errors.Is(err, vfstest.ErrPowerOff) || (n.rotten != nil || n.wounded != nil) && errors.As(err, &e) && e.Code == wire.Internal

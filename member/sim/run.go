@@ -17,7 +17,7 @@ type Options struct {
 	Seed     uint64
 	Nodes    int           // default: 3
 	Shards   int           // default: 2
-	Duration time.Duration // simulated time with faults; default: 30 s
+	Duration time.Duration // how long faults are injected, in simulated time; default: 30 s
 }
 
 // Report describes a run.
@@ -25,7 +25,8 @@ type Report struct {
 	Trace   string        // hash of all events
 	Virtual time.Duration // simulated time
 	Events  uint64
-	// Counts maps each kind of event, named in the plural, to the number of times it happened.
+	// Counts has the number of times that each kind of event happened. Its keys are plurals, such
+	// as "crashes".
 	Counts map[string]int
 }
 
@@ -54,8 +55,9 @@ func (r Report) String() string {
 // restWithin is the maximum time from the end of the faults until all nodes are in the same state.
 const restWithin = 40 * time.Second
 
-// Run runs one seed, and returns the first violation as an error. The caller must have seeded
-// crypto/rand (testing/cryptotest), from which raft takes its election timeouts.
+// Run runs the simulation with one seed, and returns the first failed check as an error. Raft takes
+// its election timeouts from crypto/rand, so the caller must first seed crypto/rand with
+// testing/cryptotest to make the run repeatable.
 func Run(o Options) (Report, error) {
 	w := newWorld(o)
 	w.after(3*time.Second, nemesis{w}.act)
@@ -116,7 +118,7 @@ func newWorld(o Options) *world {
 	return w
 }
 
-// seeded returns a random generator for a part of the world.
+// seeded returns a new random generator whose seed comes from the world's own generator.
 func (w *world) seeded() *rand.Rand { return rand.New(rand.NewPCG(w.rnd.Uint64(), w.rnd.Uint64())) }
 
 // kafkaDone reports whether all batches are acknowledged and the consumer group is stable.
@@ -124,7 +126,8 @@ func (w *world) kafkaDone() bool {
 	return w.consumers.stable() && !slices.ContainsFunc(w.batchTopics, func(t *batchTopic) bool { return t.unacknowledged() > 0 })
 }
 
-// unrest describes what is not at rest.
+// unrest describes what the clients and nodes have not finished yet. It is used in the error
+// message of a run that does not finish in time.
 func (w *world) unrest() string {
 	s := fmt.Sprintf("%d unanswered requests; all partitions in use: %v", len(w.work.outstanding), w.growth.done())
 	s += fmt.Sprintf("; the consumer group is stable: %v", w.consumers.stable())

@@ -17,7 +17,8 @@ func (n *node) settleIn(d time.Duration) {
 	})
 }
 
-// settle is the settle loop.
+// settle runs one step of the settle loop, which writes index files and checkpoints, and schedules
+// the next step.
 func (n *node) settle() {
 	before := n.engine.Storage()
 	done, err := n.engine.Settle()

@@ -23,8 +23,8 @@ func TestMain(m *testing.M) {
 }
 
 // setting returns a number from the environment. WIBER_SIM_SEEDS is the number of seeds to run,
-// WIBER_SIM_FIRST is the first seed, and WIBER_SIM_SECONDS is the duration of the faults.
-// WIBER_SIM_SEED selects a single seed instead.
+// WIBER_SIM_FIRST is the first seed, and WIBER_SIM_SECONDS is the duration of the faults. If
+// WIBER_SIM_SEED is set, only that seed is run.
 func setting(t *testing.T, name string, byDefault uint64) uint64 {
 	t.Helper()
 	text := os.Getenv(name)
@@ -38,7 +38,8 @@ func setting(t *testing.T, name string, byDefault uint64) uint64 {
 	return n
 }
 
-// run runs one seed with repeatable randomness in raft.
+// run runs the simulation with one seed. It also seeds crypto/rand, so that raft's election
+// timeouts are repeatable.
 func run(t *testing.T, o Options) (report Report, err error) {
 	t.Helper()
 	t.Run("", func(t *testing.T) {
@@ -48,7 +49,8 @@ func run(t *testing.T, o Options) (report Report, err error) {
 	return report, err
 }
 
-// TestSimSeeds runs the simulation with many seeds.
+// TestSimSeeds runs the simulation with many seeds. All runs must pass, and each kind of fault and
+// event must have occurred in at least one of them.
 func TestSimSeeds(t *testing.T) {
 	first, seeds := setting(t, "WIBER_SIM_FIRST", 1), setting(t, "WIBER_SIM_SEEDS", 40)
 	if one := setting(t, "WIBER_SIM_SEED", 0); one != 0 {
@@ -94,7 +96,7 @@ func TestSimSeeds(t *testing.T) {
 	}
 }
 
-// The simulation is run with one known bug at a time, and must find it.
+// Each planted bug is switched on in turn, and the simulation must find it.
 func TestPlantedBugsAreFound(t *testing.T) {
 	program := filepath.Join(t.TempDir(), "planted.test")
 	if out, err := exec.Command("go", "test", "-c", "-tags", "planted", "-o", program, ".").CombinedOutput(); err != nil {
@@ -126,8 +128,8 @@ func TestPlantedBugsAreFound(t *testing.T) {
 	}
 }
 
-// nodesOf returns the number of nodes for a seed: five for a tenth of them, one for another tenth,
-// otherwise three.
+// nodesOf returns the number of nodes for a seed. A tenth of the seeds get five nodes, another
+// tenth get one node, and the rest get three.
 func nodesOf(seed uint64) int {
 	switch seed % 10 {
 	case 3:
@@ -138,7 +140,7 @@ func nodesOf(seed uint64) int {
 	return 3
 }
 
-// TestSimRepeatsExactly runs a seed twice and compares everything.
+// TestSimRepeatsExactly checks that two runs with the same seed produce identical reports.
 func TestSimRepeatsExactly(t *testing.T) {
 	o := Options{Seed: 42, Duration: 10 * time.Second}
 	a, errA := run(t, o)

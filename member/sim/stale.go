@@ -12,7 +12,7 @@ import (
 type backup struct {
 	disk  *vfstest.Mem
 	start member.Start
-	last  []uint64 // the last entry of each group
+	last  []uint64 // for each group, the index of the last synced entry in the copy
 }
 
 // backUp copies the disk of a running node.
@@ -27,10 +27,10 @@ func (m nemesis) backUp(n *node) {
 	n.backup = b
 }
 
-// restoreBackup turns a node off and starts it on its backup. It does so only if a peer knows that
-// the node has made progress since the backup. The process on the backup must exit before it sends
-// anything, even if it is started several times. Afterwards the node is started on its real,
-// current disk again.
+// restoreBackup turns a node off and starts it from its backup. It does so only if a peer knows
+// that the node has made progress since the backup. The process must notice that its folder is
+// outdated and exit before it sends anything, even if it is started several times. Afterwards the
+// node is started from its up-to-date disk again.
 func (m nemesis) restoreBackup(n *node) {
 	if m.calm || n.backup == nil || !n.up || n.engine == nil || !m.known(n) {
 		return
@@ -44,8 +44,8 @@ func (m nemesis) restoreBackup(n *node) {
 	old.start()
 }
 
-// known reports whether a connected peer could tell that n's backup is outdated, because it knows
-// of a later start of n or of a later entry that n has synced.
+// known reports whether a connected peer could tell that n's backup is outdated. A peer can tell if
+// it knows that n has restarted, or has synced more entries, since the backup was made.
 func (m nemesis) known(n *node) bool {
 	for _, o := range m.nodes {
 		if o == n || !o.up || o.paused || o.engine == nil || m.net.Severed(o.id, n.id) {
@@ -64,7 +64,8 @@ func (m nemesis) known(n *node) bool {
 	return false
 }
 
-// exposed ends a process that ran on a backup and has detected that its folder is outdated.
+// exposed ends a process that was started from a backup and has detected that its folder is
+// outdated. It then either tries the backup once more, or restarts the node from its real disk.
 func (m nemesis) exposed(old *node) {
 	n := old.original
 	m.count("refused backups")

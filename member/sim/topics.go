@@ -12,8 +12,8 @@ import (
 )
 
 // churn simulates clients that keep deleting topics and publishing to the same names, which creates
-// the topics again. Once a deletion is confirmed, a message that is published later must not be
-// stored in the deleted topic.
+// the topics again. A message that is published after a deletion was confirmed must not be stored
+// in the deleted topic.
 type churn struct {
 	w       *world
 	names   []string
@@ -22,8 +22,8 @@ type churn struct {
 	sent    int
 }
 
-// letter is a message that is addressed by topic name, so a retry may reach a new topic with that
-// name.
+// letter is a message that is addressed by topic name rather than by uid. If the topic is deleted,
+// a retry may therefore reach a new topic with the same name.
 type letter struct {
 	c       *churn
 	n       *node
@@ -31,7 +31,7 @@ type letter struct {
 	payload string
 	began   time.Duration
 	uid     uint64 // the uid of the topic to which the last attempt was sent
-	gone    bool   // that topic is deleted
+	gone    bool   // true if the last attempt failed because its topic had been deleted
 	tries   int
 	receipt wire.Receipt
 }

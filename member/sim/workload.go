@@ -12,15 +12,16 @@ import (
 	"github.com/wiber/wiber/topics/wire"
 )
 
-// workload contains the clients. These are publishers that use sequence numbers, ids or neither,
-// readers at each consistency level, and subscribers.
+// workload holds three kinds of clients: publishers, readers and subscribers. A publisher
+// identifies its messages by sequence numbers, by ids, or not at all. The readers use all
+// consistency levels.
 type workload struct {
 	w           *world
 	streams     []streamName
 	publishers  []*publisher
 	subscribers []*subscriber
 	outstanding []*attempt
-	stopped     bool // no new messages are created, but existing ones are still sent
+	stopped     bool // if true, no new messages are created, but existing ones are still sent
 }
 
 // streamName is a partition of a topic.
@@ -35,7 +36,7 @@ const (
 	withSeq identity = iota
 	withID
 	plain
-	restored // messages of a backup, identified by their offsets
+	restored // the messages are restored from a backup, and are identified by their offsets
 )
 
 // message is a message of a publisher.
@@ -48,15 +49,15 @@ type message struct {
 	acked     bool
 	receipt   wire.Receipt
 	stream    topics.Stream
-	abandoned bool // the outcome is unknown, and a retry is unsafe without an id or sequence number
+	abandoned bool // the outcome is unknown, and a retry is unsafe: the message has no id or sequence number
 	stored    bool // the response to a request for a new epoch showed that the message is stored
-	dropped   bool // it was not yet stored when its publisher restarted, so it must never be stored
+	dropped   bool // the message was not stored when its publisher restarted, so it must never be stored
 	tries     int
 	flying    bool // an attempt is in flight
 }
 
-// before returns the original offset and stamp of a restored message. The stamp is much older than
-// those of other messages.
+// before returns the offset and stamp that a restored message had when it was backed up. The stamp
+// is much older than those of other messages.
 func (m *message) before() *wire.Restored {
 	return &wire.Restored{Offset: m.number - 1, Stamp: wire.Stamp{TS: 10 * m.number, Eps: 3, Lamport: m.number}}
 }
@@ -71,9 +72,9 @@ type publisher struct {
 	to       streamName
 	at       *node
 	messages []*message
-	first    int // all messages before this one are acknowledged, abandoned or known to be stored
+	first    int // all messages before this index are acknowledged, abandoned or known to be stored
 	flying   int // number of attempts without a result
-	next     int // the next message to send
+	next     int // index of the next message to send
 	pausing  bool
 	epoch    uint64
 	arrives  time.Duration // when the last sent message reaches the node
@@ -92,7 +93,7 @@ type sending uint8
 const (
 	wanted   sending = iota
 	repeated         // an acknowledged message is sent again
-	forged           // a different message with the id or number of an acknowledged one
+	forged           // different content is sent with the id or sequence number of an acknowledged message
 )
 
 const (
@@ -191,7 +192,7 @@ func (p *publisher) produce() {
 	p.w.after(pause, p.produce)
 }
 
-// send sends messages until the window is full.
+// send sends the waiting messages, until publisherWindow of them are in flight.
 func (p *publisher) send() {
 	for !p.pausing && p.flying < publisherWindow && p.next < len(p.messages) {
 		m := p.messages[p.next]
@@ -223,7 +224,8 @@ func (p *publisher) pause() {
 	})
 }
 
-// attempt sends a message. It returns false if the node does not accept it.
+// attempt sends a message. It returns false if the node is down or does not know the message's
+// partition yet.
 func (p *publisher) attempt(m *message, as sending) bool {
 	n := p.at
 	if as != wanted {
@@ -293,7 +295,7 @@ func (a *attempt) Complete(r wire.Receipt, err error) {
 			as := repeated + sending(p.w.rnd.IntN(2))
 			latest := 8 * time.Second
 			if p.kind == withID {
-				latest = 20 * time.Second // well within the dedupWindow, whatever the clocks do
+				latest = 20 * time.Second // short enough that the shard must still remember the id, whatever the clocks do
 			}
 			p.w.after(p.w.between(time.Millisecond, latest), func() { p.attempt(a.m, as) })
 		}
@@ -354,7 +356,7 @@ func (l *workload) readAt(n *node, s streamName, consistency int) {
 	case 0:
 		l.w.count("local reads")
 		l.w.checks.read(n, stream, 0)
-	case 1: // a session that has just published
+	case 1: // session consistency, as for a client that has just published
 		n.engine.WhenApplied(group, end.index, n.do(func() {
 			l.w.count("session reads")
 			l.w.checks.read(n, stream, end.next)

@@ -34,16 +34,16 @@ type world struct {
 	fading *fading
 	checks *checks
 	report Report
-	calm   bool  // there are no more faults
+	calm   bool  // true if no new faults are injected, as in the second phase of a run
 	deck   []int // the faults that remain in the current round; see nemesis.act
-	// flooded is true if the run has an extra client (see flood) that publishes enough message ids
-	// to fill the shards' deduplication tables.
+	// flooded is true if the run has an extra client (see flood). That client publishes so many
+	// message ids that it fills the tables in which the shards remember ids.
 	flooded bool
 	// reclaims is true if nodes free and compact segments in this run. If it is false, their logs
 	// keep all entries. The fault nemesis.diverge needs a complete log, so it is injected only if
 	// reclaims is false.
 	reclaims bool
-	// wrong is the initial error of all machines' clocks.
+	// wrong is how far the clocks of all machines are from the true time when the run begins.
 	wrong time.Duration
 
 	// The Kafka clients.
@@ -59,7 +59,7 @@ func (w *world) logOptions(random reader) wal.Options {
 
 type event struct {
 	at  time.Duration
-	seq uint64 // events at the same time run in this order
+	seq uint64 // events that have the same time run in the order of this number
 	run func()
 }
 
@@ -79,13 +79,14 @@ func (q *eventQueue) Pop() any {
 	return e
 }
 
-// after runs a function after a simulated time.
+// after schedules run to be called when the simulated time has advanced by d.
 func (w *world) after(d time.Duration, run func()) {
 	w.seq++
 	heap.Push(&w.queue, event{w.now + max(d, 0), w.seq, run})
 }
 
-// until runs events up to a time, or until stop returns true.
+// until runs the queued events up to the time end. It returns early if stop returns true or if a
+// check has failed.
 func (w *world) until(end time.Duration, stop func() bool) {
 	for len(w.queue) > 0 && w.queue[0].at <= end && w.checks.violation == nil && !stop() {
 		e := heap.Pop(&w.queue).(event)
@@ -101,8 +102,9 @@ func (w *world) until(end time.Duration, stop func() bool) {
 // count counts an event for the Report.
 func (w *world) count(what string) { w.report.Counts[what]++ }
 
-// countReplacing counts n events. If an erased node is rejoining as a new replica, it also counts
-// them under what+" during a replacement".
+// countReplacing counts n events of the kind what. If a node whose folder was erased is currently
+// rejoining as a new replica, the events are counted a second time, with " during a replacement"
+// appended to their name.
 func (w *world) countReplacing(what string, n int) {
 	w.report.Counts[what] += n
 	if slices.ContainsFunc(w.nodes, func(n *node) bool { return n.erased }) {
@@ -110,7 +112,8 @@ func (w *world) countReplacing(what string, n int) {
 	}
 }
 
-// note adds values to the trace, which is the same in each run of a seed.
+// note adds the current time and the given values to the trace. The trace is a hash of what has
+// happened in the run, so two runs with the same seed must have the same trace.
 func (w *world) note(words ...uint64) {
 	var b []byte
 	b = binary.LittleEndian.AppendUint64(b, uint64(w.now))
@@ -135,8 +138,8 @@ func (w *world) middle() time.Duration {
 	return w.wrong
 }
 
-// correctClock corrects the clock of a node's machine. If it was the median one, the cluster's time
-// jumps.
+// correctClock corrects the clock of a node's machine. If that makes a majority of the clocks
+// correct, the cluster's time jumps to the true time.
 func (w *world) correctClock(n *node) {
 	before := w.middle()
 	n.machine = 0

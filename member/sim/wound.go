@@ -12,8 +12,8 @@ import (
 	"github.com/wiber/wiber/topics/nodestatus"
 )
 
-// wound is a flipped bit that is never flipped back, unlike those in rot.go. The node must replace
-// the file without getting a new raft id.
+// wound is a flipped bit in a node's file. Unlike the bits that rot.go flips, it is never flipped
+// back. The node must replace the damaged file, and must keep its raft id.
 type wound struct {
 	file    string // the path, relative to the node's folder
 	content []byte // the file's content after the flip
@@ -34,7 +34,9 @@ func (m nemesis) wound(n *node) {
 		old = append(old, s.Names()...)
 	}
 	state := m.chance(0.4)
-	const header = 4096 // size of a segment's header; damage there can make the node rejoin as a new replica
+	// header is the size of a segment's header. The header is never damaged here, because that can
+	// make the node rejoin as a new replica.
+	const header = 4096
 	files := slices.DeleteFunc(n.engine.ScrubFiles(), func(f member.ScrubFile) bool {
 		if state {
 			return path.Ext(f.Name) != ".state"
@@ -60,7 +62,8 @@ func (m nemesis) wound(n *node) {
 	m.awaitRepair(n)
 }
 
-// awaitRepair waits until a node no longer uses its damaged file. The run does not end until then.
+// awaitRepair waits until a node no longer uses its damaged file. The run cannot end successfully
+// before that.
 func (m nemesis) awaitRepair(n *node) {
 	if n.engine != nil && !n.disk.Off() && len(n.engine.DamagedFiles()) == 0 && !n.needsSnapshot() {
 		if content, _ := n.disk.ReadFile(vfs.Join(nodeDir, n.wounded.file), 1<<30); !bytes.Equal(content, n.wounded.content) {
@@ -75,9 +78,9 @@ func (n *node) needsSnapshot() bool {
 	return slices.ContainsFunc(n.engine.Status(), func(s raftnode.GroupStatus) bool { return s.NeedsSnapshot != 0 })
 }
 
-// settled is called after each step of the settle loop, and counts what the step has done. If it
-// installed a snapshot, settled also updates what the checks know about the node's log. After a
-// step that freed segments or installed a snapshot, it sometimes cuts the node's power.
+// settled is called after each step of the settle loop, and counts what the step has done. If the
+// step installed a snapshot, settled also updates what the checks know about the node's log. After
+// a step that freed segments or installed a snapshot, it sometimes cuts the node's power.
 func (c *checks) settled(n *node, before nodestatus.Storage) {
 	now := n.engine.Storage()
 	for what, happened := range map[string]bool{

@@ -12,14 +12,15 @@ import (
 	"google.golang.org/protobuf/proto"
 )
 
-// A frame consists of length, checksum, kind, group and payload. The length counts the bytes
-// after the checksum. The checksum also covers the length, so a corrupted length is detected.
+// Each message is sent as one frame, which consists of length, checksum, kind, group and payload.
+// The length counts the bytes after the checksum. The checksum covers those bytes and also the
+// length, so a corrupted length is detected.
 const (
 	frameHeadBytes = 8                  // length and checksum
 	frameMetaBytes = 9                  // kind and group
 	MaxFrameBytes  = 64 << 20           // maximum length that a reader accepts
 	maxStepBytes   = 1 << 20            // a reader grows its buffer in steps of this size; see fill
-	keptBytes      = 4 << 20            // a reader keeps a buffer up to this size, which fits any usual message
+	keptBytes      = 4 << 20            // a reader reuses its buffer only up to this size; usual messages fit
 	maxPayload     = MaxFrameBytes - 64 // maximum payload that a sender builds
 )
 
@@ -65,7 +66,7 @@ func frameSum(length, rest []byte) uint32 {
 // frameReader reads consecutive frames.
 type frameReader struct {
 	r   *bufio.Reader
-	buf []byte // the current frame; it can be reused because next returns copies of its data
+	buf []byte // the current frame; the buffer can be reused because next returns copies of the data
 }
 
 func newFrameReader(r io.Reader) *frameReader {
@@ -107,8 +108,8 @@ func (f *frameReader) next() (Message, error) {
 	return m, nil
 }
 
-// fill reads n bytes into buf. The buffer grows with the received data, so a wrong length
-// costs at most maxStepBytes of memory.
+// fill reads n bytes into buf. It grows the buffer step by step as data arrives, so that a
+// corrupted length cannot make it allocate much more memory than the data needs.
 func (f *frameReader) fill(n int) error {
 	f.buf = f.buf[:0]
 	for len(f.buf) < n {

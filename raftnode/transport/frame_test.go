@@ -75,7 +75,8 @@ func TestCorruptedFrames(t *testing.T) {
 	}
 }
 
-// A large length alone must not allocate much memory.
+// A frame that claims to be very long but has almost no data must not make the reader allocate much
+// memory. A length above the limit is refused.
 func TestFrameLengthAllocatesLittle(t *testing.T) {
 	head := binary.LittleEndian.AppendUint32(nil, MaxFrameBytes)
 	head = append(head, 0, 0, 0, 0, 1, 2, 3)
@@ -140,7 +141,8 @@ func FuzzFrames(f *testing.F) {
 	})
 }
 
-// Random payloads with a valid checksum.
+// The fuzzed payloads are put into frames with a valid checksum, so that they reach the decoding.
+// The reader must return an error, or a message with a valid kind and the right group.
 func FuzzFramePayload(f *testing.F) {
 	f.Add(byte(1), uint64(2), []byte("\x08\x03\x10\x02"))
 	f.Add(byte(2), uint64(0), []byte("body"))

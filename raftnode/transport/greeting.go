@@ -7,8 +7,9 @@ import (
 	"io"
 )
 
-// A connection starts with the dialler's greeting and the acceptor's answer. After that, only
-// the dialler sends.
+// The node that opens a connection is its dialler, and the other node is its acceptor. A connection
+// starts with a greeting from the dialler and an answer from the acceptor. After that, only the
+// dialler sends.
 const (
 	greetMagic      = "Rwib" // the peer port distinguishes protocols by the first byte
 	answerMagic     = "rwib"
@@ -18,30 +19,34 @@ const (
 	maxGroups       = 1 << 13
 )
 
-// Hello is exchanged by both nodes of a new connection.
+// Hello is the information that each of the two nodes sends to the other at the start of a
+// connection.
 type Hello struct {
-	// Incarnation identifies this start of the node.
+	// Incarnation identifies the current start of the sending node.
 	Incarnation uint64
-	// Committed is the index up to which each group's log is committed, as far as the node knows. It
-	// has the same length as Synced.
+	// Committed has, for each group, the highest index that the sending node knows to be committed.
+	// The slice must have the same length as Known.Synced.
 	Committed []uint64
 	Known
 }
 
-// Known is what a node knows about another one.
+// Known is what this node knows about another node. It is sent to that other node as part of a
+// Hello.
 type Known struct {
-	// ID is the other node's raft id, as far as this node knows. The other node compares ID with its
-	// actual id. If ID is lower, the fields below describe a folder that the other node had earlier.
-	// If ID is higher, the other node is running on a folder that has been replaced by a newer one.
-	// If Receiver.Hello leaves ID at 0, TCP sets ID to the raft id that it passed to Receiver.Hello.
+	// ID is the other node's raft id, as far as this node knows. The other node compares ID with
+	// its actual id. If ID is lower, the fields below describe a folder that the other node had
+	// earlier. If ID is higher, the other node is running on a folder that has been replaced by a
+	// newer one. Receiver.Hello may leave ID at 0; the transport then fills in the raft id for
+	// which it requested the Hello.
 	ID uint64
 	// Start is the newest incarnation in which the other node took part in the cluster; 0 if unknown.
 	Start uint64
-	// Synced is the index up to which the other node has acknowledged each group's log.
+	// Synced has, for each group, the index up to which the other node has acknowledged the log.
 	Synced []uint64
 }
 
-// verdict is the acceptor's answer to a greeting.
+// verdict is the part of an answer that says whether the acceptor accepts the connection, and if
+// not, why.
 type verdict uint16
 
 const (
@@ -98,9 +103,10 @@ func (g *greeting) append(b []byte) []byte {
 	return g.appendRest(g.appendHead(b, greetMagic, g.version, uint16(len(g.cluster)), g.from), start, g.cluster)
 }
 
-// appendHead appends the fields at the start of greetings and answers: magic, version, x, the
-// sender's incarnation, Known.Start, the number of groups, the sender's raft id and Known.ID. In a
-// greeting, x is the length of the cluster's id. In an answer, x is the verdict.
+// appendHead appends the head, which is the fixed-size start of both greetings and answers. Its
+// fields are: magic, version, x, the sender's incarnation, Known.Start, the number of groups, the
+// sender's raft id and Known.ID. In a greeting, x is the length of the cluster's id. In an answer,
+// x is the verdict.
 func (h *Hello) appendHead(b []byte, magic string, version, x uint16, from uint64) []byte {
 	b = append(b, magic...)
 	b = binary.LittleEndian.AppendUint16(b, version)
@@ -146,8 +152,8 @@ func readHead(r io.Reader, head []byte, magic string) error {
 	return nil
 }
 
-// readRest reads the part of a greeting or an answer that follows the head. n is the length in
-// bytes of the text at the end of that part.
+// readRest reads the part of a greeting or an answer that follows the head. That part includes a
+// text of n bytes, which is the cluster's id in a greeting and is empty in an answer.
 func readRest(r io.Reader, head []byte, n int) (h Hello, from uint64, text string, err error) {
 	h.Incarnation, h.Start = binary.LittleEndian.Uint64(head[8:]), binary.LittleEndian.Uint64(head[16:])
 	groups := binary.LittleEndian.Uint32(head[24:])

@@ -24,15 +24,16 @@ type link struct {
 	t    *TCP
 	node uint64 // the peer's node number
 	addr string
-	// seen is the address from which the peer last connected, with the port of addr. It differs from
-	// addr if the peer has moved and this node still has the previous settings.
+	// seen combines the host from which the peer last connected with the port of addr. It differs
+	// from addr if the peer has moved and this node's settings still have the old host. After a
+	// failed dial to addr, the link tries seen.
 	seen  atomic.Pointer[string]
 	queue queue
 	kickc chan struct{} // signals that the peer has connected to this node, so the link dials at once
-	tried chan struct{} // closed after the first dial
+	tried chan struct{} // closed when the first dial has succeeded or failed
 
 	failing bool   // the last dial failed, and this was logged
-	refusal string // the peer's last logged reason for refusing a connection; empty after a successful dial
+	refusal string // the last logged reason why a connection was refused; empty after a successful dial
 	buf     []byte
 }
 
@@ -80,7 +81,8 @@ func (l *link) wait(ctx context.Context, d time.Duration) {
 	}
 }
 
-// cameFrom records the address of a connection that the peer has opened and authenticated.
+// cameFrom is called when the peer has opened an authenticated connection to this node. It records
+// the peer's host in l.seen.
 func (l *link) cameFrom(remote net.Addr) {
 	host, _, err := net.SplitHostPort(remote.String())
 	if err != nil {
@@ -170,8 +172,8 @@ func (l *link) secure(ctx context.Context, conn net.Conn) (net.Conn, error) {
 	return c, nil
 }
 
-// send writes queued messages until the connection breaks or ctx ends. The peer sends nothing
-// on this connection; the read only detects when it is closed.
+// send writes queued messages until the connection breaks or ctx ends. The peer sends nothing on
+// this connection, so send reads from it only to detect that it was closed.
 func (l *link) send(ctx context.Context, conn *peerConn) error {
 	ended := make(chan error, 1)
 	go func() {
@@ -203,7 +205,8 @@ func (l *link) send(ctx context.Context, conn *peerConn) error {
 	return err
 }
 
-// flush writes all queued messages, except those for an earlier folder of the peer.
+// flush writes all queued messages. It drops those that are addressed to a raft id other than the
+// peer's current one, which happens if the peer's folder was replaced.
 func (l *link) flush(ctx context.Context, conn *peerConn) error {
 	waiting := slices.DeleteFunc(l.queue.take(), func(m queued) bool { return m.to != conn.peer })
 	for i := 0; i < len(waiting); {
@@ -258,7 +261,7 @@ func (l *link) logEnd(err error) {
 	}
 }
 
-// queued is a message for the node with the raft id to.
+// queued is a message in a queue, together with the raft id of its recipient.
 type queued struct {
 	Message
 	to uint64

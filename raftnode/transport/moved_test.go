@@ -5,7 +5,9 @@ import (
 	"testing"
 )
 
-// Node 1 still has the previous host of node 2 in its settings.
+// Node 2 has moved to another host, and node 1 still has the old host in its settings. Once node 2
+// has connected to node 1, node 1 must dial the host that this connection came from, so that its
+// messages reach node 2.
 func TestLinkFollowsAPeerThatHasMoved(t *testing.T) {
 	la, lb := listen(t, "127.0.0.1"), listen(t, "127.0.0.1")
 	_, port, _ := net.SplitHostPort(lb.Addr().String())

@@ -5,14 +5,15 @@ import (
 	"time"
 )
 
-// Silence is how long a connection between nodes may remain without acknowledgements before it
-// is closed. Without this limit, TCP retransmits at increasing intervals, and a connection
-// that was interrupted for a minute may need another minute to recover.
+// Silence is how long a connection between nodes may remain without TCP acknowledgements before it
+// is closed. Without this limit, TCP would retransmit at increasing intervals, and a connection
+// that was interrupted for a minute could need another minute to recover.
 const Silence = 2 * time.Second
 
-// LimitSilence makes a TCP connection between nodes fail 2 to 3 s after the network is
-// interrupted, idle or not. Both ends call it on the raw connection, below TLS. On systems
-// other than Linux, only idle connections fail that early.
+// LimitSilence makes a TCP connection between nodes fail 2 to 3 s after the network is interrupted.
+// On Linux this works whether or not data is being sent; on other systems, only idle connections
+// fail that early. Both nodes must call LimitSilence with the TCP connection itself, not with the
+// TLS connection on top of it.
 func LimitSilence(c net.Conn) {
 	tcp, ok := c.(*net.TCPConn)
 	if !ok {

@@ -7,7 +7,8 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// The socket options are set. TestOneBrokenLinkOfThree (e2e) checks their effect.
+// This test checks only that LimitSilence sets the socket options. TestOneBrokenLinkOfThree (e2e)
+// checks their effect.
 func TestLimitSilence(t *testing.T) {
 	ln, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {

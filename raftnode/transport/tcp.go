@@ -18,19 +18,19 @@ import (
 
 // TCPOptions configure a TCP transport.
 type TCPOptions struct {
-	// ID is this node's raft id, and Cluster the id of its cluster, at most 64 bytes.
-	// Connections between different clusters are refused.
+	// ID is this node's raft id. Cluster is the id of the node's cluster, and may be at most 64
+	// bytes long. Connections between different clusters are refused.
 	ID      uint64
 	Cluster string
 	// Incarnation increases with each start of the node. When a peer connects with a later
 	// incarnation, its earlier connections are closed.
 	Incarnation uint64
-	// Peers are the other nodes' peer addresses (host:port), by the number of the node
-	// (raftnode.NodeOf). The raft id is not used here, because it changes when the peer's folder is
-	// replaced. An entry for this node itself is ignored.
+	// Peers maps the number of each other node (raftnode.NodeOf) to the address of its peer port
+	// (host:port). Raft ids are not used as keys, because a node's raft id changes when its folder
+	// is replaced. An entry for this node itself is ignored.
 	Peers map[uint64]string
-	// Names are the peers' names for logs and errors, by the number of the node. Default: the
-	// raft id.
+	// Names maps the number of each peer to the name that is used in logs and errors. A peer
+	// without a name is shown as a number.
 	Names map[uint64]string
 	// LocalHost is the source address of outgoing connections, so that tests can block the
 	// traffic between two nodes by address. Default: chosen by the system.
@@ -40,9 +40,9 @@ type TCPOptions struct {
 	// Serve must have been accepted with the same key. If Key is nil, connections use plain text,
 	// which is for tests only.
 	Key *key.Key
-	// Receiver is called from the goroutines of the connections: sequentially for one
-	// connection, concurrently for different ones. Calls of OnUp and OnDown for a peer
-	// alternate. A callback that blocks delays only this peer. Callbacks must not call Close.
+	// Receiver is called from the goroutines of the connections: sequentially for one connection,
+	// concurrently for different ones. Calls of OnUp and OnDown for a peer alternate. A callback
+	// that blocks delays only the peer for which it was called. Callbacks must not call Close.
 	Receiver Receiver
 	// Logger logs connection events. Default: none.
 	Logger *slog.Logger
@@ -53,7 +53,7 @@ type TCPOptions struct {
 	// Only tests set the following fields.
 
 	writeTimeout           time.Duration // time limit for one write (about 1 MiB, or one larger message); default: 5 s
-	minBackoff, maxBackoff time.Duration // delay after a failed dial; default: 50 ms to 500 ms
+	minBackoff, maxBackoff time.Duration // range of the delay after a failed dial; default: 50 ms to 500 ms
 }
 
 const (
@@ -90,10 +90,10 @@ func (o TCPOptions) withDefaults() (TCPOptions, error) {
 type TCP struct {
 	opts  TCPOptions
 	local net.Addr         // the source address for dialling, or nil to let the system choose
-	links map[uint64]*link // by node number; links and peers do not change after NewTCP
+	links map[uint64]*link // keyed by node number, like peers; neither map changes after NewTCP
 	peers map[uint64]*peer
 	self  queue
-	// refused is a rate-limited logger for refused connections, because peers retry them.
+	// refused logs refused connections. It is rate-limited, because a refused peer keeps trying.
 	refused *slog.Logger
 	cancel  context.CancelFunc
 	ctx     context.Context // canceled by Close
@@ -103,10 +103,10 @@ type TCP struct {
 	closed bool
 }
 
-// peer has the state of the connections with a peer, in both directions.
+// peer holds the state of the connections with one other node, in both directions.
 type peer struct {
 	mu    sync.Mutex // held during OnUp and OnDown, so that they alternate
-	up    bool       // the last call was OnUp
+	up    bool       // true if OnUp was called more recently than OnDown
 	last  process    // the process that conns belong to; zero if there are none
 	conns map[*peerConn]bool
 }
@@ -193,8 +193,8 @@ func (t *TCP) runSelf() {
 	}
 }
 
-// Serve receives messages on a connection that a peer has dialled, until it ends, and closes
-// it. Nothing may have been read from the connection before.
+// Serve receives messages on a connection that a peer has dialled. When the connection ends, Serve
+// closes it and returns. The caller must not have read anything from the connection.
 func (t *TCP) Serve(conn net.Conn) {
 	t.mu.Lock()
 	if t.closed {
@@ -261,7 +261,8 @@ func (t *TCP) hello(peer uint64) Hello {
 	return h
 }
 
-// judge returns the answer to a greeting, and the reason if the connection is declined.
+// judge returns the answer to a greeting. If Receiver.Accept has declined the connection, reason is
+// the text of its error.
 func (t *TCP) judge(g greeting) (a answer, reason string) {
 	a.from, a.Incarnation = t.opts.ID, t.opts.Incarnation
 	switch {
@@ -285,7 +286,8 @@ func (t *TCP) judge(g greeting) (a answer, reason string) {
 	return a, reason
 }
 
-// refusal returns the reason for a verdict from the acceptor's point of view.
+// refusal describes a verdict for the log of the node that refuses the connection. In these texts,
+// "it" is the node that dialled.
 func refusal(v verdict) string {
 	switch v {
 	case otherVersion:
@@ -325,9 +327,9 @@ func (t *TCP) receive(conn *peerConn) error {
 	}
 }
 
-// Greet waits until this node has tried to connect to each peer, or until ctx ends. Unless ctx
-// ended first, each peer that was reachable has by then told this node what it knows about this
-// node (see Known).
+// Greet waits until this node has tried once to connect to each peer, or until ctx ends. During
+// such an attempt, a reachable peer reports what it knows about this node (see Known). So unless
+// ctx ended first, Receiver.Accept has seen all these reports when Greet returns.
 func (t *TCP) Greet(ctx context.Context) {
 	for _, l := range t.links {
 		select {
@@ -338,9 +340,9 @@ func (t *TCP) Greet(ctx context.Context) {
 	}
 }
 
-// connected registers a connection after the greeting, and returns whether it may be used. If
-// the peer has a later folder or incarnation than before, its earlier connections are closed,
-// because their process has ended.
+// connected registers a connection after the greeting, and reports whether the connection may be
+// used. If the peer now has a newer folder or a later incarnation, its earlier connections are
+// closed, because the process that they belonged to has ended.
 func (t *TCP) connected(c *peerConn) bool {
 	p := t.peers[nodeOf(c.peer)]
 	p.mu.Lock()
@@ -369,7 +371,7 @@ func (t *TCP) connected(c *peerConn) bool {
 // and one that it accepted, on which it receives. When the peer's process ends, both close at the
 // same time. OnDown is called when the accepted connection ends, because by then the peer's last
 // messages have been delivered. The end of the dialled connection triggers OnDown only if there is
-// no accepted one.
+// no accepted connection.
 func (t *TCP) ended(c *peerConn) {
 	_ = c.Close()
 	p := t.peers[nodeOf(c.peer)]
@@ -419,7 +421,7 @@ func (t *TCP) log(level slog.Level, what string, args ...any) {
 	t.opts.Logger.Log(t.ctx, level, what, args...)
 }
 
-// Close implements Transport. It also closes all connections in Serve.
+// Close implements Transport. It also closes the connections that were passed to Serve.
 func (t *TCP) Close() {
 	t.mu.Lock()
 	t.closed = true

@@ -109,7 +109,7 @@ func pair(t *testing.T) (a, b *peerNode) {
 
 // flow waits until messages get through from one node to the other. It sends numbered test messages
 // repeatedly, because messages are lost while the link is being established. It returns when the
-// latest one has arrived, so none of them is still on its way.
+// most recently sent message has arrived, so that no test message can arrive later.
 func flow(t *testing.T, from, to *peerNode, id uint64) {
 	t.Helper()
 	for n, wait := 0, 5*time.Millisecond; wait < 10*time.Second; n, wait = n+1, wait*3/2 {
@@ -154,11 +154,11 @@ func TestANodeSendsToItselfWithoutANetwork(t *testing.T) {
 	if m := await(t, a.gotc, "message"); string(m.Body) != "mine" {
 		t.Error(m)
 	}
-	a.Send(9, Message{Kind: KindRequests}) // an unknown node
+	a.Send(9, Message{Kind: KindRequests}) // a message to an unknown node is dropped without a panic
 }
 
-// When a process ends, its closed connections notify the peers. When it restarts, both
-// directions are connected at once, without waiting for the back-off.
+// When a node's process ends, its peer notices the closed connections and reports the node as down.
+// After the node restarts, messages get through in both directions again.
 func TestPeerRestarts(t *testing.T) {
 	a, b := pair(t)
 	flow(t, a, b, 2)
@@ -186,8 +186,9 @@ func TestNodeOfARaftID(t *testing.T) {
 	}
 }
 
-// The folder of node 2 is replaced while node 1 runs. Node 1 accepts the new process although its
-// incarnation starts again at 1, and drops messages addressed to the old raft id.
+// The folder of node 2 is replaced while node 1 runs. The incarnation of node 2 then starts again
+// at 1, but node 1 must accept the new process. Node 1 must also drop messages addressed to the old
+// raft id.
 func TestPeerWithANewFolder(t *testing.T) {
 	la, lb := listen(t, "127.0.0.1"), listen(t, "127.0.0.1")
 	peers := map[uint64]string{1: la.Addr().String(), 2: lb.Addr().String()}
@@ -215,13 +216,13 @@ func TestPeerWithANewFolder(t *testing.T) {
 }
 
 // Node 2 runs on a folder that has since been replaced. Whichever node dials, the connection is
-// refused, and node 2 learns the newer id.
+// refused, and node 2 learns the raft id of the newer folder.
 func TestReplacedFolderIsRefused(t *testing.T) {
 	for _, dials := range []uint64{1, 2} {
 		la, lb := listen(t, "127.0.0.1"), listen(t, "127.0.0.1")
 		known := make(chan uint64, 100)
 		peers := map[uint64]string{1: la.Addr().String(), 2: lb.Addr().String()}
-		peers[dials] = "127.0.0.1:1" // the other node cannot connect
+		peers[dials] = "127.0.0.1:1" // give the other node a wrong address, so that it cannot dial
 		a := start(t, la, TCPOptions{ID: 1, Peers: peers, Receiver: Receiver{
 			Hello:  func(uint64) Hello { return Hello{Known: Known{ID: again}} },
 			Accept: func(uint64, Hello) error { return errors.New("its folder was replaced") },
@@ -249,8 +250,8 @@ func (w lineWriter) Write(b []byte) (int, error) {
 	return len(b), nil
 }
 
-// reservePort binds a socket to a free port, so that no other program can take it.
-// Connections are refused until listen is called.
+// reservePort binds a socket to a free port, so that no other program can take it. Connections to
+// the port are refused until the returned function listen is called.
 func reservePort(t *testing.T) (addr string, listen func() net.Listener) {
 	t.Helper()
 	fd, err := syscall.Socket(syscall.AF_INET, syscall.SOCK_STREAM, 0)
@@ -390,7 +391,7 @@ func TestHelloIsExchanged(t *testing.T) {
 		hellos <- h
 		return errors.New("it has lost entry 5")
 	}}})
-	for range 4 { // both nodes dial
+	for range 4 { // both nodes keep dialling, so node 2 receives the Hello several times
 		if got := await(t, hellos, "what node 1 knows"); !reflect.DeepEqual(got, want) {
 			t.Errorf("node 2 received %+v", got)
 		}
@@ -402,8 +403,8 @@ func TestHelloIsExchanged(t *testing.T) {
 	}
 }
 
-// Node 2 can connect to node 1, but not the other way round. Node 1 gets OnUp, but only node 2 gets
-// OnLink.
+// Node 2 can connect to node 1, but node 1 cannot connect to node 2. OnUp is still called on node
+// 1, but OnLink is called only on node 2.
 func TestLinkInOneDirection(t *testing.T) {
 	lna, lnb := listen(t, "127.0.0.1"), listen(t, "127.0.0.1")
 	links := make(chan string, 10)
@@ -422,8 +423,8 @@ func TestLinkInOneDirection(t *testing.T) {
 	}
 }
 
-// A peer may reconnect before the end of its old connection is detected. Then both OnDown and
-// OnUp are called.
+// A peer may reconnect before the end of its old connection is detected. When the old connection
+// finally ends, OnDown is called, followed by OnUp for the new connection.
 func TestPeerReconnectsBeforeItsOldConnectionEnds(t *testing.T) {
 	gone := listen(t, "127.0.0.1")
 	_ = gone.Close()
@@ -446,7 +447,8 @@ func TestPeerReconnectsBeforeItsOldConnectionEnds(t *testing.T) {
 	a.expect(t, "down 2")
 }
 
-// A message with another node's id as its sender closes the connection.
+// If a raft message names a sender other than the connected peer, the receiver drops the message
+// and closes the connection.
 func TestMessageWithWrongSenderClosesTheConnection(t *testing.T) {
 	a, b := pair(t)
 	flow(t, a, b, 2)
@@ -458,7 +460,8 @@ func TestMessageWithWrongSenderClosesTheConnection(t *testing.T) {
 	}
 }
 
-// A peer that does not read fills a bounded queue, and Send does not block.
+// If a peer stops reading, Send does not block, and the queue for that peer stays within its limit.
+// When a write times out, the link reconnects.
 func TestBlockedPeer(t *testing.T) {
 	ln := listen(t, "127.0.0.1")
 	greeted := make(chan net.Conn, 10)

@@ -1,16 +1,18 @@
-// Package transport sends messages between the nodes of a cluster: raft's own messages, and
-// requests and results of the upper layer, which it does not interpret.
+// Package transport sends messages between the nodes of a cluster. It carries raft's own messages,
+// and also messages of the layers above raft, such as requests and their results. It does not
+// interpret the latter.
 //
-// Delivery is not guaranteed: a message arrives complete or not at all. Nothing is retransmitted,
-// so raft and the Forwarder in package topics resend lost messages. Send never blocks: a message is
-// dropped if the queue is full. The virtual network of package transporttest can also delay,
-// reorder and duplicate messages.
+// Delivery is not guaranteed: a message arrives complete or not at all. The transport never sends a
+// message again; raft and the Forwarder in package topics resend their own lost messages. Send
+// never blocks: a message is dropped if the queue is full. The virtual network of package
+// transporttest can also delay, reorder and duplicate messages.
 //
-// TCP is the production transport, with one connection per direction and peer, dialled by the
-// sender.
+// The type TCP is the transport used in production. It has two connections with each peer, one for
+// each direction. Each connection is dialled by the node that sends on it.
 //
-// The listener of the peer port belongs to package member. The format is described in
-// docs/format/peer.md. Start reading at Transport and TCP.Send.
+// This package does not listen on the peer port: package member accepts the connections and passes
+// them to TCP.Serve. The wire format is described in docs/format/peer.md. Start reading at
+// Transport and TCP.Send.
 package transport
 
 import (
@@ -28,21 +30,21 @@ const (
 	KindRaft Kind = 1
 	// KindRequests are a node's numbered requests to a group's leader.
 	KindRequests Kind = 2
-	// KindResults are results of applied requests, sent to the node that has sent the requests.
+	// KindResults are the results of applied requests. They go to the node that made the requests.
 	KindResults Kind = 3
-	// KindNack is the sequence number of the request that the group's leader expects next.
+	// KindNack carries the sequence number of the request that the group's leader expects next.
 	KindNack Kind = 4
 	// KindClosedRequest requests a closed timestamp from a group's leader.
 	KindClosedRequest Kind = 5
 	// KindClosed is the leader's closed timestamp.
 	KindClosed Kind = 6
-	// KindChain is a replica's chain hash, which the others compare with theirs.
+	// KindChain carries a replica's chain hash, which the other replicas compare with their own.
 	KindChain Kind = 7
 	// KindFetch asks a replica for stored messages, or for a snapshot.
 	KindFetch Kind = 8
 	// KindChunk is the response to a KindFetch.
 	KindChunk Kind = 9
-	// KindLeave is a message about nodes that want to exit.
+	// KindLeave is used to decide whether a node that wants to exit gets the permission to leave.
 	KindLeave Kind = 10
 )
 
@@ -71,9 +73,9 @@ func (k Kind) String() string {
 
 // Message is a message to another node about one group.
 //
-// The caller must not modify a message, its entries or its body after passing it to Send. A
-// received message belongs to the callback, unless the node sent it to itself. Such a message
-// shares the sender's memory and must not be modified.
+// The caller must not modify a message, its entries or its body after passing it to Send.
+// Receiver.OnMessage may keep and modify the messages that it gets. The exception is a message that
+// the node sent to itself: it shares the sender's memory and must not be modified.
 type Message struct {
 	Kind  Kind
 	Group uint64
@@ -83,16 +85,18 @@ type Message struct {
 	Body []byte
 }
 
-// nodeOf returns the number of the node that a raft id belongs to. It duplicates raftnode.NodeOf,
-// which this package cannot import because raftnode's tests use it.
+// nodeOf returns the number of the node that a raft id belongs to. It duplicates raftnode.NodeOf.
+// Importing raftnode here would cause an import cycle, because raftnode's tests import this
+// package.
 func nodeOf(id uint64) uint64 { return id & 0xffff }
 
 // Transport sends messages to nodes by their raft ids.
 type Transport interface {
-	// Send queues a message for a node and never blocks. The message is dropped if the node is
-	// unknown or not connected, if its queue is full, or if it has a different raft id because its
-	// folder was replaced. Messages to the node itself are delivered without the network. Send may be
-	// called concurrently. After Close it does nothing.
+	// Send queues a message for a node and never blocks. The message is dropped if that node is
+	// unknown or not connected, or if the queue for it is full. It is also dropped if the node's
+	// folder was replaced, so that the node no longer has the given raft id. Messages that this
+	// node sends to itself are delivered without the network. Send may be called concurrently.
+	// After Close it does nothing.
 	Send(to uint64, m Message)
 	// Close closes all connections and waits for all goroutines. No callback is called after
 	// it has returned.
@@ -110,25 +114,28 @@ type Receiver struct {
 	// process has probably ended.
 	OnDown func(peer uint64)
 
-	// OnLink is called when this node becomes able, or unable, to send to a peer. If only the
-	// peer can connect to this node, OnUp is called without OnLink.
+	// OnLink is called when this node becomes able, or unable, to send to a peer. If the peer can
+	// connect to this node but this node cannot connect to the peer, OnUp is called and OnLink is
+	// not.
 	OnLink func(peer uint64, up bool)
-	// OnFirst is called before the first message of a connection is delivered. Only a message proves
-	// that the peer takes part in the cluster, because a peer may exit right after the greeting.
+	// OnFirst is called before the first message of a connection is delivered. That message proves
+	// that the peer takes part in the cluster. The connection alone does not, because a peer may
+	// exit right after the greeting that opens the connection.
 	OnFirst func(peer, incarnation uint64)
 
-	// Hello returns the information that this node sends to a peer when a connection starts,
-	// whichever of the two has dialled. The argument peer always belongs to the right node, but it
-	// may be an older raft id of that node: when this node dials, it learns the current id only
-	// from the peer's answer. The transport fills in Hello.Incarnation.
+	// Hello returns the information that this node sends to a peer at the start of a connection, no
+	// matter which of the two has dialled. The argument peer identifies the right node, but may be
+	// an outdated raft id of that node: when this node dials, it learns the current id only from
+	// the peer's answer. The transport fills in Hello.Incarnation.
 	Hello func(peer uint64) Hello
-	// Accept checks the greeting of a peer. If it returns an error, the connection is refused.
-	// It is also called when the peer has refused the connection because this node's folder was
-	// replaced.
+	// Accept checks the Hello that a peer has sent. If Accept returns an error, the connection is
+	// refused. Accept is called even if the peer has already refused the connection because this
+	// node's folder was replaced, so that this node learns of the replacement.
 	Accept func(peer uint64, h Hello) error
 }
 
-// WithDefaults returns a copy in which nil callbacks, except OnMessage, are replaced by no-ops.
+// WithDefaults returns a copy of r in which each nil callback is replaced by a function that does
+// nothing. OnMessage is left as it is.
 func (r Receiver) WithDefaults() Receiver {
 	if r.OnUp == nil {
 		r.OnUp = func(uint64) {}
@@ -151,7 +158,7 @@ func (r Receiver) WithDefaults() Receiver {
 	return r
 }
 
-// weight estimates a message's encoded size, for the limits of a queue.
+// weight estimates a message's encoded size. A queue uses it to enforce its size limit.
 func (m *Message) weight() int {
 	n := 64 + len(m.Body)
 	if m.Raft != nil {

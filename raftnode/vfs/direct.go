@@ -32,7 +32,9 @@ func (o OS) OpenDirect(name string) (File, error) {
 // directFile is a file that is read without the page cache.
 type directFile struct {
 	osFile
-	cached bool // direct reads are not supported; evict the file from the page cache after each read
+	// cached is set if the file system does not support direct reads. ReadAt then reads through the
+	// page cache, and evicts the file from the cache after each read.
+	cached bool
 }
 
 // ReadAt implements io.ReaderAt.

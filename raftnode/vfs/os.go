@@ -20,15 +20,15 @@ type OS struct {
 	root *os.Root // the folder that access is restricted to (see Under), or nil for no restriction
 }
 
-// Under returns a file system that is restricted to a folder, which must stay open. Names are
-// still complete paths. Names outside the folder, and symbolic links that lead out of it, are
-// errors.
+// Under returns a file system that can access only what is inside the folder root. The caller must
+// keep root open. Names are passed as complete paths, not relative to root. It is an error to use a
+// name outside the folder, or a symbolic link that leads out of it.
 func Under(root *os.Root) OS { return OS{root} }
 
 const (
 	filePerm = 0o600
 	dirPerm  = 0o750
-	zeroStep = 1 << 20 // bytes per write and sync in Zero
+	zeroStep = 1 << 20 // Zero writes and then syncs this many bytes at a time
 )
 
 // Create implements FS.
@@ -294,7 +294,8 @@ func (f *osFile) Allocate(size int64) error {
 		return fmt.Errorf("allocate %d bytes for %s: %w", size, f.Name(), err)
 	}
 	off, err := f.Size()
-	for ; err == nil && off < size; off += zeroStep { // write zeros if allocate is not supported
+	// If the file system cannot preallocate, the file is still too short. Extend it by writing zeros.
+	for ; err == nil && off < size; off += zeroStep {
 		_, err = f.WriteAt(make([]byte, min(size-off, zeroStep)), off)
 	}
 	return err

@@ -18,8 +18,9 @@ func dropCache(f *os.File) error {
 	return retry(func() error { return unix.Fadvise(int(f.Fd()), 0, 0, unix.FADV_DONTNEED) })
 }
 
-// allocate reserves the blocks in advance, so that they are contiguous and a full disk is
-// detected at once. Not all file systems support it.
+// allocate reserves the disk blocks for the first size bytes of f, so that the blocks are
+// contiguous and a full disk is detected at once. If the file system does not support this,
+// allocate does nothing and returns nil.
 func allocate(f *os.File, size int64) error {
 	if size == 0 {
 		return nil

@@ -13,7 +13,7 @@ import (
 type Reserve struct {
 	FS
 	name string
-	mu   sync.Mutex // held while the file's size changes
+	mu   sync.Mutex // held while the placeholder's size changes
 }
 
 // releaseSlack is the number of bytes that Reserve releases in addition to the size of a write, to
@@ -23,7 +23,7 @@ const releaseSlack = 16 << 10
 // NewReserve wraps fsys in a Reserve whose placeholder is the named file. The file need not exist.
 func NewReserve(fsys FS, name string) *Reserve { return &Reserve{FS: fsys, name: name} }
 
-// Held returns the size of the reserve, 0 if it is unknown.
+// Held returns the size of the placeholder file, or 0 if the size cannot be read.
 func (r *Reserve) Held() int64 {
 	size, _ := r.Size(r.name)
 	return size
@@ -87,7 +87,8 @@ func (r *Reserve) Rename(from, to string) error {
 // WriteFile implements FS.
 func (r *Reserve) WriteFile(name string, data []byte) error { return WriteFile(r, name, data) }
 
-// reserveFile is a file that may use the reserve. A failed Sync is never retried.
+// reserveFile is a file whose writes take space from the reserve if the disk is full. A failed Sync
+// is never retried, because a second Sync can succeed although the data is lost.
 type reserveFile struct {
 	File
 	r *Reserve

@@ -37,15 +37,16 @@ type FS interface {
 	// OpenRead opens an existing file for reading only.
 	OpenRead(name string) (File, error)
 	// OpenDirect opens an existing file for reading from the device. Reads bypass the page cache, so
-	// they detect damage on the device and do not evict other readers' data. If the file system does
-	// not support this, reads remove the file from the cache.
+	// they detect damage on the device and do not evict other readers' data. If the file system
+	// cannot bypass the cache, the file is evicted from the cache after each read instead.
 	OpenDirect(name string) (File, error)
-	// ReadFile returns a file's content. A file larger than limit is an error, and nothing is
-	// allocated for it.
+	// ReadFile returns a file's content. If the file is larger than limit, ReadFile returns an error
+	// before it allocates any memory for the content.
 	ReadFile(name string, limit int64) ([]byte, error)
-	// WriteFile replaces a file's content atomically: it writes and syncs a temporary file
-	// (TempSuffix), renames it to name, and syncs the folder. After a crash the file has
-	// either the old or the new content. After ENOSPC it has the old one.
+	// WriteFile replaces a file's content atomically: it writes and syncs the temporary file
+	// name+TempSuffix, renames that file to name, and syncs the folder. After a crash the file has
+	// either the old or the new content. If WriteFile fails with ENOSPC, the file has the old
+	// content.
 	WriteFile(name string, data []byte) error
 	// MkdirAll creates a folder and its parents durably. It is not an error if the folder
 	// exists.
@@ -54,28 +55,29 @@ type FS interface {
 	ReadDir(dir string) ([]string, error)
 	// Remove removes a file or an empty folder.
 	Remove(name string) error
-	// Rename renames a file or folder within its folder, and replaces an existing file. If from
-	// is a folder, to must not exist. Renaming to another folder is an error.
+	// Rename renames a file or folder within its parent folder. A file replaces any existing file
+	// with the new name. For a folder, the new name must not exist yet. Renaming to another folder is
+	// an error.
 	Rename(from, to string) error
 	// SyncDir makes the names in a folder durable.
 	SyncDir(dir string) error
 	// Size returns a file's length in bytes.
 	Size(name string) (int64, error)
-	// Lock takes an exclusive lock, which ends with Close or with the process. It creates the
-	// file and writes the process id to it. If another process has the lock, the error wraps
-	// ErrLocked and contains its process id.
+	// Lock takes an exclusive lock on the named file. The lock is released by Close, or when the
+	// process exits. Lock creates the file if necessary and writes the process id to it. If another
+	// process has the lock, the error wraps ErrLocked and contains the id of that process.
 	Lock(name string) (io.Closer, error)
 	// Free returns the number of bytes available to an unprivileged process in the file system
 	// of dir.
 	Free(dir string) (uint64, error)
 }
 
-// File is an open file. ReadAt may be called concurrently with all methods; WriteAt, Sync,
-// Truncate and Zero only by one goroutine at a time.
+// File is an open file. ReadAt may be called concurrently with all methods. WriteAt, Sync, Truncate
+// and Zero may be called by only one goroutine at a time.
 type File interface {
 	io.ReaderAt
 	io.WriterAt
-	// Sync makes the written data durable (fdatasync, including the length). If it fails, the
+	// Sync makes the written data and the file's length durable, as fdatasync does. If it fails, the
 	// process must exit: see the package comment.
 	Sync() error
 	// Size returns the length in bytes.
@@ -85,16 +87,16 @@ type File interface {
 	// Zero fills the file with size bytes of zeros, syncs them, and removes them from the page
 	// cache. Later writes in this range do not change metadata, so Sync costs one device write.
 	//
-	// The kernel caches large writes in large units (folios). If the zeros stayed in the cache,
-	// each later small write would mark a whole unit as dirty, and the kernel would count it as a
-	// megabyte of I/O.
+	// The kernel caches large writes in large units (folios). If the zeros stayed in the cache, each
+	// later small write would mark a whole unit as dirty, and the kernel would count that small write
+	// as a megabyte of I/O.
 	Zero(size int64) error
 	// Allocate extends the file with zeros to size, and reserves the disk space. It does not sync,
 	// and writes zeros only if the file system cannot preallocate.
 	Allocate(size int64) error
-	// Evict removes clean pages from the page cache, so that the next read comes from the
-	// device. Unsynced data is kept. Recovery calls it after Sync, because a failed fsync may
-	// have marked pages as clean that are not on the device.
+	// Evict removes clean pages from the page cache, so that the next read comes from the device.
+	// Unsynced data is kept. Recovery calls it after Sync, because an earlier fsync that failed may
+	// have marked pages as clean although they never reached the device.
 	Evict() error
 	// Close closes the file without syncing it.
 	Close() error
@@ -124,7 +126,9 @@ func tooLarge(name string, size, limit int64) error {
 // WriteFile implements FS.WriteFile with the other methods of fsys.
 func WriteFile(fsys FS, name string, data []byte) error {
 	temp := name + TempSuffix
-	_ = fsys.Remove(temp) // a crash may have left it behind; if it cannot be removed, Create fails
+	// A crash may have left the temporary file behind. The error can be ignored: if the file is still
+	// there, Create fails below.
+	_ = fsys.Remove(temp)
 	f, err := fsys.Create(temp)
 	if err != nil {
 		return err

@@ -180,7 +180,8 @@ func openRoot(t *testing.T, dir string) *os.Root {
 	return root
 }
 
-// A symbolic link must not give access to files outside the folder, which may be the user's own.
+// A file system from vfs.Under must not follow a symbolic link out of its folder, because the files
+// outside may be the user's own.
 func TestNoLinkLeadsOutOfAFolder(t *testing.T) {
 	dir := t.TempDir()
 	inside, outside := filepath.Join(dir, "inside"), filepath.Join(dir, "outside")

@@ -15,9 +15,11 @@ import (
 
 // Segment describes a segment that has an index file or is in the archive.
 type Segment struct {
-	Number   uint64
-	Bytes    int64        // size of the used part; the file may be longer
-	Groups   []GroupRange // the entries whose batches it contains; must not be modified
+	Number uint64
+	Bytes  int64 // size of the used part; the file may be longer
+	// Groups gives, for each group, the range of entries whose batches are in this segment. The slice
+	// must not be modified.
+	Groups   []GroupRange
 	Archived bool
 	// Lost is set if Open found that the index file is damaged or missing, and the file cannot be
 	// rebuilt.
@@ -71,14 +73,14 @@ func (w *WAL) SegmentBytes() int64 { return w.o.SegmentBytes }
 
 // Stored describes which of a group's batches can be found through index files.
 type Stored struct {
-	// Through is the index of the group's last entry that the index files cover. AsOf is also the
-	// index of an entry: a batch may be missing from the files if it had already expired or been
-	// deleted in the group's state at that entry.
+	// Through is the index of the group's last entry that the index files cover. AsOf is the index of
+	// the entry as of which batches were judged to be live or dead. A batch that had expired or been
+	// deleted by that entry may be missing from the files.
 	Through uint64 `json:"through"`
 	AsOf    uint64 `json:"asOf"`
 }
 
-// Stored reports how far the segments listed by WAL.Segments cover the group's batches.
+// Stored reports up to which entry the group's batches are in the segments that WAL.Segments lists.
 func (g *Group) Stored() Stored {
 	g.w.mu.RLock()
 	defer g.w.mu.RUnlock()
@@ -92,23 +94,24 @@ func (g *Group) Stored() Stored {
 	return s
 }
 
-// Change is a change of the log's files. All entries in the segments that leave the raft log must be
-// in a saved checkpoint.
+// Change is a change of the log's files. If it removes segments from the raft log, a saved
+// checkpoint must already cover all their entries.
 type Change struct {
 	Add  []*Store // store segments on which Finish was called
 	Free []uint64 // numbers of the segments to free; unknown numbers are ignored
-	// Damaged has the names of freed files that are kept for inspection, with the suffix ".damaged".
+	// Damaged names those files of the freed segments that are damaged. They are not deleted, but
+	// renamed with the suffix ".damaged", so that they can be inspected.
 	Damaged []string
 	// Archive is the number of a segment. That segment and all earlier ones move to the archive, even
 	// if they have no index file.
 	Archive uint64
-	// AsOf gives, for each group, the applied index of the state that the caller used to decide which
-	// of the group's batches are live.
+	// The caller decides which batches are live by looking at each group's state. AsOf maps the id of
+	// a group to the applied index of that state.
 	AsOf map[uint64]uint64
 }
 
-// Commit applies a change atomically and durably. It waits until the log is not pinned. After
-// ENOSPC it can be retried; after any other error the process must exit.
+// Commit applies a change atomically and durably. It waits until every Pin has ended. After ENOSPC
+// it can be retried; after any other error the process must exit.
 func (w *WAL) Commit(c Change) error {
 	w.mu.RLock()
 	n, archive, freed := w.planLocked(c)
@@ -155,7 +158,9 @@ func (w *WAL) planLocked(c Change) (n int, archive, freed []*segment) {
 			lost := *seg
 			lost.lost = &CorruptError{w.path(indexName(seg.number)), 0, errors.New("the file is damaged or missing")}
 			lost.ranges = w.rangesLocked(seg)
-			for _, r := range seg.ranges { // add entries that a snapshot removed from the raft log
+			// Also include the entries that are still in the segment although a snapshot has removed them
+			// from the raft log.
+			for _, r := range seg.ranges {
 				lost.include(r)
 			}
 			archive = append(archive, &lost)
@@ -203,14 +208,16 @@ func (w *WAL) switchTo(m manifest, archive []*segment, n int) {
 	}
 }
 
-// Pin prevents segments from being freed until Unpin is called, so that positions stay valid.
-// Lookups and ReadAt need it if they run concurrently with Commit. Calls must not be nested.
+// Pin prevents segments from being freed until Unpin is called, so that positions stay valid. A
+// caller that looks up batches or calls ReadAt must hold a Pin if Commit can run at the same time.
+// Calls must not be nested.
 func (w *WAL) Pin() { w.pins.RLock() }
 
 // Unpin ends a Pin.
 func (w *WAL) Unpin() { w.pins.RUnlock() }
 
-// release removes the files of a freed segment, or keeps its file for reuse.
+// release removes the index file and the segment file of a freed segment. A file that is listed in
+// damaged is renamed instead, and the segment file may be kept for reuse.
 func (w *WAL) release(seg *segment, damaged []string) error {
 	w.files.forget(indexName(seg.number) + damagedSuffix)
 	for _, name := range []string{indexName(seg.number), segmentName(seg.number)} {
@@ -261,7 +268,9 @@ func (w *WAL) takeReusable() (name string) {
 func (w *WAL) reuse(name string) error {
 	f, err := w.fs.Open(w.path(name))
 	if err == nil {
-		err = errors.Join(f.Evict(), f.Close()) // evict for the reason given at vfs.File.Zero
+		// Evict the old content from the page cache. Otherwise each small write would mark a large unit
+		// of the cache as dirty (see vfs.File.Zero).
+		err = errors.Join(f.Evict(), f.Close())
 	}
 	if err == nil {
 		err = w.fs.Rename(w.path(name), w.path(spareName))

@@ -91,8 +91,9 @@ func TestFreedFileIsReusedWithoutZeros(t *testing.T) {
 	}
 }
 
-// Once all earlier segments are freed, the first frame holds the only copy of the terms and votes.
-// If it is damaged, Open must fail instead of dropping it as a torn write.
+// Once all earlier segments are freed, the first frame of the remaining segment holds the only copy
+// of the terms and votes. If that frame is damaged, Open must fail instead of dropping the frame as
+// a torn write.
 func TestDamagedHardStatesAfterFreeingAreNoTornWrite(t *testing.T) {
 	m := vfstest.NewMem(seeded(1))
 	mustAppend(t, mustOpen(t, small(m, 1)), Record{Group: 1, HardState: hard(7, 2, 1), Entries: run(1, 1, 1, 1, 10)})
@@ -128,7 +129,8 @@ func TestCommitIsAtomic(t *testing.T) {
 }
 
 // Store segments are unordered, may overlap, and may lack batches that had already expired on the
-// node from which they were copied.
+// node that supplied the copies. Lookups must still return the batches in order and only once, and
+// a scan must stop at a gap.
 func TestLookupsInOverlappingSegments(t *testing.T) {
 	w := mustOpen(t, small(vfstest.NewMem(seeded(1)), 1))
 	r, s := GroupRange{1, 1, 1}, Stream{UID: 1}
@@ -190,8 +192,9 @@ func TestSnapshotReplacesTheEntriesOfOneGroup(t *testing.T) {
 	}
 }
 
-// A snapshot is restored while a new segment is being created. The segment's first frame has the
-// earlier hard state, which must not lower the commit index again.
+// A snapshot is restored while a new segment is being created. The segment's first frame still has
+// the hard state from before the snapshot. That hard state must not lower the commit index that the
+// snapshot has set.
 func TestSnapshotDuringARollKeepsItsCommitIndex(t *testing.T) {
 	w := mustOpen(t, small(vfstest.NewMem(seeded(1)), 1))
 	mustAppend(t, w, Record{Group: 2, HardState: hard(1, 0, 1), Entries: run(2, 1, 1, 1, 10)})

@@ -41,10 +41,11 @@ func (w *WAL) Files() []File {
 	return files
 }
 
-// Check reads one of the files that WAL.Files lists from the device, and verifies its checksums. It
-// starts at the offset from, which must be 0 or the result of an earlier Check, and reads at least
-// n bytes or to the end of the file. It returns the offset at which to continue, or File.Bytes at
-// the end. If the file is damaged or missing, the error is a *CorruptError.
+// Check verifies the checksums of one of the files that WAL.Files lists. It reads from the device,
+// not from the page cache. It starts at the offset from, which must be 0 or the result of an
+// earlier Check, and reads at least n bytes or to the end of the file. It returns the offset at
+// which to continue, or File.Bytes at the end. If the file is damaged or missing, the error is a
+// *CorruptError.
 func (w *WAL) Check(name string, from, n int64) (next int64, err error) {
 	number, isIndex := numberOf(name), strings.HasSuffix(name, indexSuffix)
 	w.mu.RLock()
@@ -168,7 +169,7 @@ func (x *indexFile) check(f io.ReaderAt, from, n int64, buf []byte) (int64, erro
 func (x *indexFile) bytes() int64 { return int64(x.foot.start(sections)+1) * blockBytes }
 
 // SetIndexAside adds the suffix ".damaged" to the name of a damaged index file, so that the next
-// start does not use it. Until then, its intact blocks are still used.
+// start does not use it. Until the node restarts, the intact blocks of the file are still used.
 func (w *WAL) SetIndexAside(name string) error {
 	number := numberOf(name)
 	w.mu.RLock()

@@ -65,7 +65,8 @@ func TestCheckFindsFlippedBits(t *testing.T) {
 	}
 }
 
-// A damaged index file does not stop Open, which reads its segment instead.
+// If an index file is damaged, Open reads the segment itself instead and succeeds. It also renames
+// the damaged file, unless the log is opened read-only.
 func TestOpenWithDamagedIndexFiles(t *testing.T) {
 	m := vfstest.NewMem(seeded(1))
 	w, _ := indexedLog(t, small(m, 1), seeded(4), 4, 3)

@@ -16,7 +16,7 @@ var (
 	crashSeeds = flag.Uint64("crash.seeds", 1000, "how many seeds TestDurable runs")
 )
 
-// twin is a simple model of a group.
+// twin is the expected state of one group: its entries and its hard state.
 type twin struct {
 	log []*raftpb.Entry
 	hs  *raftpb.HardState
@@ -84,8 +84,8 @@ func (m *model) matches(w *WAL, n int) error {
 }
 
 // TestDurable crashes logs at random points and in random ways, sometimes repeatedly, and compares
-// the recovered log with the model. It must be a prefix of what was appended, and must contain
-// everything that Append acknowledged.
+// the recovered log with the model. The recovered log must be a prefix of what was appended, and
+// must contain everything that Append acknowledged.
 func TestDurable(t *testing.T) {
 	first, n := uint64(1), *crashSeeds
 	if testing.Short() {
@@ -149,7 +149,8 @@ func crashRun(seed uint64, seen map[string]int) error {
 	return nil
 }
 
-// recovered finds the number of operations that Open has kept.
+// recovered finds out how many operations Open has kept, and drops the later ones from the model.
+// It returns an error unless the log matches a state that includes all synced operations.
 func (m *model) recovered(w *WAL, seen map[string]int) error {
 	var err error
 	for n := len(m.ops); n >= m.synced; n-- {
@@ -176,7 +177,8 @@ func (m *model) recovered(w *WAL, seen map[string]int) error {
 	return fmt.Errorf("of %d operations %d were acknowledged; the log is none of these states: %w", len(m.ops), m.synced, err)
 }
 
-// live appends for a random number of steps, or until a power failure or a failed sync.
+// live runs a random number of random operations on the log, most of them appends. It stops early
+// at a power failure or a failed sync.
 func (m *model) live(w *WAL, fault *vfstest.Fault, disk *vfstest.Mem, rnd *rand.Rand, seen map[string]int) error {
 	steps := rnd.IntN(40)
 	switch rnd.IntN(3) {

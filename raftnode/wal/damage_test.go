@@ -43,7 +43,7 @@ func TestD4Damage(t *testing.T) {
 			end -= frameHead
 		}
 		for off := int64(0); off < end; off += 13 {
-			disk := m.Crash() // everything is synced, so this is a copy
+			disk := m.Crash() // everything is synced, so Crash returns an exact copy of the disk
 			if err := disk.Flip(name, off, uint(off)); err != nil {
 				t.Fatal(err)
 			}
@@ -139,8 +139,9 @@ func TestIndexFilesReplaceAHeader(t *testing.T) {
 	}
 }
 
-// TestNewestSegmentsAreMissed removes the newest segments of a log. Open must detect this if
-// Options.Newest is set to the last segment number that the log passed to Options.Begun.
+// TestNewestSegmentsAreMissed removes the newest segments of a log. Open must detect the loss. It
+// can do so because Options.Newest gives it the last segment number that was passed to
+// Options.Begun.
 func TestNewestSegmentsAreMissed(t *testing.T) {
 	m := vfstest.NewMem(seeded(2))
 	o := small(m, 2)
@@ -204,7 +205,8 @@ func dump(t *testing.T, m *vfstest.Mem) string {
 	return out
 }
 
-// With planted.TruncateOnCRC, Open truncates the log at the damage. Without it, Open fails.
+// In a build with the deliberate bug planted.TruncateOnCRC, Open truncates a damaged log at the
+// damage. In a normal build, Open fails.
 func TestPlantedBug(t *testing.T) {
 	m := vfstest.NewMem(seeded(1))
 	w := mustOpen(t, small(m, 1))
@@ -243,9 +245,9 @@ func goldenLog(t testing.TB) (*vfstest.Mem, *WAL) {
 	return m, w
 }
 
-// TestGolden checks that the log writes the same files as format version 1. If it fails, the format
-// has changed: increase the version, keep support for reading the old one, and update docs/format.
-// Set WAL_GOLDEN=write to regenerate the files.
+// TestGolden checks that the log writes exactly the files in testdata/golden. If the test fails,
+// the format has changed: increase the version, keep support for reading the old one, and update
+// docs/format. Set WAL_GOLDEN=write to regenerate the files.
 func TestGolden(t *testing.T) {
 	m, _ := goldenLog(t)
 	for _, name := range []string{segmentName(1), segmentName(2), indexName(1)} {

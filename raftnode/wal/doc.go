@@ -5,23 +5,22 @@
 // power failure. After an error the process must exit, because the content of the
 // disk is unknown.
 //
-// Open recovers the log (see recover.go). It never moves, truncates or deletes data
-// that it cannot read; for damage it returns a *CorruptError with the segment and the
-// offset. Group implements raft's Storage. ReadAt, FindTime and Scan serve
-// readers of messages, from the log and from the index files of sealed segments.
-// Check finds damage in files that do not change any more.
+// Open recovers the log (see recover.go). It never moves, truncates or deletes data that it cannot
+// read. If it finds damage, it returns a *CorruptError with the segment and the offset. Group
+// implements raft's Storage. ReadAt, FindTime and Scan serve readers of messages, from the log and
+// from the index files of sealed segments. Check finds damage in files that do not change any more.
 //
-// Commit frees segments. It also adds store segments, which hold copies of the live batches of the
-// freed ones (archive.go). The caller decides which batches are live.
+// Commit frees segments. It also adds store segments, into which the live batches of the freed
+// segments have been copied (see archive.go). The caller decides which batches are live.
 //
 // Invariants, each with a test of the same name:
 //
 //	Durable:    after a crash, the log has all entries that Append has acknowledged,
 //	            in order, and no others.
 //	Contiguous: a group's entry indexes have no gap.
-//	D4Damage:   Open fails if a byte was changed in a part of the log that a later
-//	            frame records as synced (its synced-through field).
-//	NoPread:    raft in steady state reads from memory.
+//	D4Damage:   Open fails if a byte was changed in a part of the log that is known to
+//	            have been synced, from the synced-through field of a later frame.
+//	NoPread:    in steady state, raft's reads are served from memory, not from disk.
 //
 // Not here: replication (raftnode), the meaning of entries (topics), the folder's lock
 // (member). The format is described in docs/format/wal.md. Start reading at WAL.Append.

@@ -21,8 +21,8 @@ const (
 	nameDigits    = 12
 )
 
-// Store segments have numbers above storeNumbers. Their file names contain the number minus
-// storeNumbers.
+// Store segments have numbers above storeNumbers. To form the file name of a store segment,
+// storeNumbers is subtracted from its number.
 const storeNumbers = 1 << 48
 
 func segmentName(number uint64) string {
@@ -38,7 +38,8 @@ func indexName(number uint64) string {
 	return strings.TrimSuffix(segmentName(number), segmentSuffix) + indexSuffix
 }
 
-// numberOf returns the number of the segment or store segment to which a file belongs, 0 if none.
+// numberOf returns the number of the segment or store segment to which a file belongs, or 0 if the
+// file belongs to no segment.
 func numberOf(name string) uint64 {
 	for suffix, base := range map[string]uint64{segmentSuffix: 0, indexSuffix: 0, storeSuffix: storeNumbers, storeSuffix + indexSuffix: storeNumbers} {
 		if n, ok := parseName(name, suffix); ok {
@@ -94,7 +95,8 @@ type openFile struct {
 	used  uint64
 }
 
-// pin adds the file of the active segment, which stays open until the next call.
+// pin adds the file of the active segment to the cache. The cache keeps this file open at least
+// until pin is called again.
 func (c *fileCache) pin(name string, f vfs.File) {
 	c.mu.Lock()
 	defer c.mu.Unlock()

@@ -19,14 +19,14 @@ const (
 	blockBytes    = 4096
 	headerBytes   = blockBytes // a segment's header has a block of its own
 	frameHead     = 32         // bytes before a frame's payload
-	recordHead    = 16         // kind, zeros, count, group
-	stateBytes    = 24         // term, vote, commit
-	entryHead     = 16         // crc, size and type, term
-	sizeBits      = 30         // bits for an entry's size; the remaining bits hold its type
+	recordHead    = 16         // bytes before a record's body: kind, three zero bytes, count, group
+	stateBytes    = 24         // bytes of a hard state: term, vote, commit
+	entryHead     = 16         // bytes before an entry's data: checksum, one field for size and type, term
+	sizeBits      = 30         // an entry's size takes the low 30 bits of a 32-bit field, its type the rest
 
 	// MaxFrameBytes is the maximum size of a frame's payload, and therefore of one Append.
 	MaxFrameBytes = 256 << 20
-	// maxSegmentBytes keeps every offset in 32 bits.
+	// maxSegmentBytes is small enough that every offset in a segment fits in 32 bits.
 	maxSegmentBytes = 1 << 30
 )
 
@@ -34,7 +34,7 @@ const (
 const (
 	kindState   = 1 // a group's hard state
 	kindEntries = 2 // entries; they replace all existing entries from their first index on
-	kindBatches = 4 // record batches in a store segment; count is their size in bytes
+	kindBatches = 4 // batches of messages in a store segment; the record's count is their size in bytes
 )
 
 var castagnoli = crc32.MakeTable(crc32.Castagnoli)
@@ -45,12 +45,12 @@ var le = binary.LittleEndian
 // segment ends.
 type header struct {
 	life, number uint64
-	prevLife     uint64 // 0 for the first segment
+	prevLife     uint64 // life of the previous segment; 0 if this is the first segment
 	prevEnd      int64  // end of the valid frames in the previous segment
 	firstFrame   uint64 // the number of the first frame in this segment
 	start        uint64 // Options.Start of the process that created the segment
 	size         int64  // size of the file at creation; a sealed segment's file may be shorter
-	version      uint32 // set by decodeHeader
+	version      uint32 // format version; set by decodeHeader and ignored by encode
 	// rebuilt is set if recoverHeader has rebuilt the header from index files. The fields firstFrame,
 	// start and size are then unknown.
 	rebuilt bool
@@ -182,7 +182,7 @@ func entryCRC(b []byte, group, index uint64) uint32 {
 	return crc32.Update(crc, castagnoli, b[4:])
 }
 
-// record is one decoded record of a payload. The method each iterates over its entries.
+// record is one decoded record of a payload. To iterate over its entries, use record.each.
 type record struct {
 	kind               byte
 	group              uint64
@@ -196,7 +196,8 @@ type record struct {
 var errRecord = errors.New("a record extends past its frame")
 
 // eachRecord calls fn for each record in a payload that starts at offset off in its segment. It
-// never allocates based on a length read from the payload.
+// never allocates memory based on a length read from the payload, because that length may be
+// damaged.
 func eachRecord(payload []byte, off int64, fn func(record) error) error {
 	for len(payload) > 0 {
 		if len(payload) < recordHead {
@@ -219,7 +220,7 @@ func eachRecord(payload []byte, off int64, fn func(record) error) error {
 	return nil
 }
 
-// decode reads what follows a record's head and returns its length.
+// decode reads the part of a record that follows the head, and returns the length of that part.
 func (r *record) decode(b []byte, off int64) (int, error) {
 	switch r.kind {
 	case kindState:
@@ -303,12 +304,14 @@ type frames struct {
 	size   int64  // size of the segment's file
 	off    int64  // offset of the next frame
 	number uint64 // number of the next frame
-	synced int64  // the largest synced-through seen
-	traces bool   // set by frames.behind if it finds a frame head with this life, valid or not
+	synced int64  // the largest synced-through offset among the frames that next has returned
+	// traces is set if frames.behind finds a frame head that contains the segment's life, even if
+	// that frame is invalid.
+	traces bool
 
-	buf    []byte // a window of the file
+	buf    []byte // the part of the file that was read last; it starts at bufOff
 	bufOff int64
-	ahead  int // the minimum size of a read; default windowBytes
+	ahead  int // the minimum number of bytes to read from the file at once; 0 means windowBytes
 }
 
 const windowBytes = 1 << 20
@@ -336,7 +339,8 @@ func (f *frames) next() (payload []byte, off int64, err error) {
 	return b[frameHead:], off, nil
 }
 
-// at returns the frame at an offset, head and payload.
+// at reads and verifies the frame at an offset. It returns the decoded head, and the bytes of the
+// whole frame, including the head.
 func (f *frames) at(off int64) (frame, []byte, error) {
 	room := f.size - off
 	if room < frameHead {

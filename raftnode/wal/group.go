@@ -14,9 +14,9 @@ import (
 // any goroutine, concurrently with Append.
 //
 // The newest entries (the tail) are kept in memory, as they were passed to Append. For older
-// entries the group keeps only their location: a ref per entry if the segment has no index file,
-// otherwise just the segment. The terms of all entries stay in memory (see termRun), so Term never
-// reads from disk.
+// entries the group keeps only their location. If their segment has no index file, that is one ref
+// per entry. Otherwise the group remembers only the segment, and reads the refs from the index
+// file. The terms of all entries stay in memory (see termRun), so Term never reads from disk.
 type Group struct {
 	w  *WAL
 	id uint64
@@ -26,18 +26,20 @@ type Group struct {
 	durable *raftpb.HardState // the latest synced hard state
 	base    uint64            // index of the last entry that is no longer in the log
 	begins  Pos               // Open skips entries before this position; see Snapshot
-	stored  Stored            // the value that the manifest records for this group
+	stored  Stored            // how far index files cover the group's batches, according to the manifest
 	last    uint64            // index of the last entry
-	terms   []termRun         // sorted by first; includes the term of base
+	terms   []termRun         // the terms of the entries from base to last, in order of index
 	// Invariant: spans follow each other without a gap, from base+1 to last.
 	spans []span
 
-	// Invariant: unless the tail is empty or being updated, its final entry has the index last.
+	// Invariant: the index of the tail's final entry equals Group.last, unless the tail is empty or
+	// being updated.
 	tailFirst uint64 // index of tail[0]; last+1 if the tail is empty
 	tail      []*raftpb.Entry
 }
 
-// termRun gives the term of the entries from first up to the next run.
+// termRun describes consecutive entries that have the same term. The run begins at the index first,
+// and ends where the next run begins.
 type termRun struct{ first, term uint64 }
 
 // span is a run of n consecutive entries in one segment.
@@ -45,8 +47,9 @@ type span struct {
 	first uint64
 	n     int
 	seg   *segment
-	// refs has the locations of the entries. It is nil if they are in the segment's index file
-	// instead. The field at then gives the row of the first one in that file.
+	// refs has the locations of the entries. It is nil if the locations are in the segment's index
+	// file instead. In that case, span.at is the row of the index file that has the location of the
+	// span's first entry.
 	refs []ref
 	at   int
 	// gone is set if a later segment replaces these entries, so the index file does not list them.
@@ -112,7 +115,8 @@ func (g *Group) activeSpan(seg *segment, first uint64) *span {
 	return &g.spans[len(g.spans)-1]
 }
 
-// cut drops the entries from first on, because a new leader is replacing them.
+// cut drops the entry with the index first and all later ones, because a new leader is replacing
+// them.
 func (g *Group) cut(first uint64) error {
 	if first > g.last {
 		return nil
@@ -158,8 +162,8 @@ func (g *Group) InitialState() (*raftpb.HardState, *raftpb.ConfState, error) {
 	return g.hs, &raftpb.ConfState{}, nil
 }
 
-// Durable returns the latest synced hard state, or nil if there is none. A checkpoint may be taken
-// up to its commit index. The result must not be modified.
+// Durable returns the latest synced hard state, or nil if there is none. A checkpoint may include
+// entries only up to the commit index of this hard state. The result must not be modified.
 func (g *Group) Durable() *raftpb.HardState {
 	g.w.mu.RLock()
 	defer g.w.mu.RUnlock()
@@ -336,8 +340,9 @@ func (g *Group) refs(lo, hi uint64) (span, error) {
 // readBuffers is a pool of scratch buffers for readRun.
 var readBuffers = sync.Pool{New: func() any { return new([]byte) }}
 
-// readRun reads the first n entries of a span with one read. The range also contains entries of
-// other groups, so the wanted entries are copied out to avoid keeping the whole buffer alive.
+// readRun reads the first n entries of a span with one read. The bytes that it reads also contain
+// entries of other groups. It therefore copies the wanted entries, so that they do not keep the
+// whole buffer in memory.
 func (g *Group) readRun(run span, n int) ([]*raftpb.Entry, error) {
 	name := segmentName(run.seg.number)
 	start := int64(run.refs[0].off)
@@ -400,8 +405,8 @@ type tailBudget struct {
 }
 
 // tailItem records one append to a group; last is the index of the last appended entry. If those
-// entries have been replaced since, the item is out of date. That is harmless: the entries that
-// replaced them are only evicted a little early.
+// entries have been replaced since, the item is out of date. That is harmless: the only effect is
+// that the new entries are evicted a little early.
 type tailItem struct {
 	g    *Group
 	last uint64

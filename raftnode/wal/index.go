@@ -10,21 +10,22 @@ import (
 	"github.com/wiber/wiber/raftnode/vfs"
 )
 
-// An index file consists of blocks. Each ends with a checksum over the rest of the
-// block, the segment's life and the block's number. A section of fixed-size rows
-// begins at the start of a block, and no row crosses a block. The last block is the
-// footer, which has the positions of the sections. See docs/format/index.md.
+// An index file consists of blocks. Each block ends with a checksum that covers the rest of the
+// block, the segment's life and the block's number. The file is divided into sections, which
+// consist of rows of a fixed size. Each section begins at the start of a block, and no row crosses
+// a block boundary. The last block is the footer, which has the positions of the sections. See
+// docs/format/index.md.
 const (
 	indexMagic   = "WIBERIDX"
 	indexVersion = 2 // version 1, which lacks each stream's size in bytes, can still be read
 	blockData    = blockBytes - 4
 
-	groupRow  = 40 // group, first, n, at, last
-	termRow   = 24 // group, first, term
-	entryRow  = 8  // off, size and type
-	filterRow = 64 // one line of the filter
-	streamRow = 64 // uid, partition, n, at, first offset, next offset, first and last stamp, bytes
-	batchRow  = 48 // base, ts, term, index, count, len, offset
+	groupRow  = 40 // group, first index, number of entries, row of the first entry, last index
+	termRow   = 24 // group, index of the first entry that has the term, term
+	entryRow  = 8  // offset in the segment, one field for size and type
+	filterRow = 64 // one line (512 bits) of the Bloom filter of streams
+	streamRow = 64 // the fields of a streamRange
+	batchRow  = 48 // the fields of a StreamRecord, without its Stream
 
 	sections = 6
 )
@@ -69,7 +70,9 @@ func (f footer) encode() []byte {
 	for s, n := range f.rows {
 		le.PutUint64(b[40+8*s:], n)
 	}
-	sealBlock(b, 0, 0) // pass 0 as life and block number, because the footer itself contains the life
+	// The footer's checksum uses 0 for the life and the block number, so that it can be verified
+	// before the life is known. The footer itself contains the life.
+	sealBlock(b, 0, 0)
 	return b
 }
 
@@ -120,7 +123,8 @@ func validBlock(b []byte, life, block uint64) bool {
 	return le.Uint32(b[blockData:]) == blockCRC(b, life, block)
 }
 
-// hash returns the hash of a stream for the filter. It is part of the format.
+// hash returns the hash of a stream for the Bloom filter. The hash function is part of the file
+// format and must not change.
 func (s Stream) hash() uint64 {
 	h := s.UID*0x9e3779b97f4a7c15 + uint64(s.Partition) + 1
 	h = (h ^ h>>30) * 0xbf58476d1ce4e5b9
@@ -198,7 +202,9 @@ type indexed struct {
 	// span has its own copy of the refs. It is empty if the group's log has no entries in this
 	// segment.
 	span span
-	last uint64 // the group's last entry at the segment's end, even if it was replaced later
+	// last is the index of the group's last entry at the time the segment was sealed, even if that
+	// entry was replaced later.
+	last uint64
 }
 
 // Sealed returns the sealed segments without an index file, in order.
@@ -214,7 +220,7 @@ func (w *WAL) Sealed() []Sealed {
 	return list
 }
 
-// rangesLocked returns the entries of the raft log that are in a segment.
+// rangesLocked returns, for each group, the range of its raft log that is stored in seg.
 func (w *WAL) rangesLocked(seg *segment) (ranges []GroupRange) {
 	for _, id := range w.groupIDs() {
 		for _, sp := range w.groups[id].spans {
@@ -227,8 +233,9 @@ func (w *WAL) rangesLocked(seg *segment) (ranges []GroupRange) {
 }
 
 // WriteIndex creates the index file of a sealed segment durably. All entries of the segment must
-// have been applied. streams lists the batches stored by those entries, in any order; it is sorted
-// in place. From then on, the positions of the segment's entries are read from the file.
+// have been applied. The argument streams lists the batches stored by those entries, in any order;
+// WriteIndex sorts it in place. Once the index file is written, the positions of the segment's
+// entries are read from it.
 func (w *WAL) WriteIndex(number uint64, streams []StreamRecord) error {
 	seg, rows, err := w.indexRows(number)
 	if err != nil {
@@ -358,7 +365,7 @@ func (w *WAL) writeIndexFile(name string, seg *segment, rows []indexed, streams 
 	return w.fs.SyncDir(w.o.Dir)
 }
 
-// addEntries writes the sections for reads of raft entries.
+// addEntries writes the sections that are needed to read raft entries.
 func (w *WAL) addEntries(iw *indexWriter, rows []indexed) {
 	b := iw.row[:]
 	for _, r := range rows {
@@ -389,7 +396,8 @@ func (w *WAL) addEntries(iw *indexWriter, rows []indexed) {
 	iw.closeBlock()
 }
 
-// termRuns returns the terms of a span. The first run begins with the span.
+// termRuns returns the terms of the entries in r.span. The first run begins at the span's first
+// entry, even if its term began earlier.
 func (w *WAL) termRuns(r indexed) []termRun {
 	w.mu.RLock()
 	defer w.mu.RUnlock()
@@ -408,7 +416,7 @@ func (w *WAL) termRuns(r indexed) []termRun {
 	return runs
 }
 
-// addStreams writes the sections for reads of messages.
+// addStreams writes the sections that are needed to read messages.
 func addStreams(iw *indexWriter, streams []StreamRecord) {
 	var rows []streamRange
 	for i, r := range streams {
@@ -448,8 +456,8 @@ func addStreams(iw *indexWriter, streams []StreamRecord) {
 // streamRange describes the batches of a stream in an index file.
 type streamRange struct {
 	Stream
-	n, at           uint64 // the number of its batches, and the row of the first one
-	first, next     uint64 // first offset, and the one after the last
+	n, at           uint64 // the number of the stream's batches, and the row of the first batch
+	first, next     uint64 // the offset of the first message, and the offset after the last message
 	firstTS, lastTS uint64
 	bytes           uint64
 }

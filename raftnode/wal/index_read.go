@@ -64,8 +64,8 @@ func (w *WAL) readIndex(seg *segment) (*indexFile, error) {
 	return x, nil
 }
 
-// loadIndex adds the entries of a sealed segment to the groups, from its index
-// file.
+// loadIndex reads the index file of a sealed segment, and adds the entries that it lists to their
+// groups.
 func (w *WAL) loadIndex(seg *segment) error {
 	x, err := w.readIndex(seg)
 	if err != nil {
@@ -131,9 +131,9 @@ func (g *Group) load(sp span, last uint64, terms []termRun) ([]termRun, error) {
 	return terms, nil
 }
 
-// reserve extends the group's log up to the index last with placeholders. They stand for entries
-// that were written to seg but replaced in a later segment, so the index file of seg does not list
-// them. Reading the later segment removes the placeholders (see span.gone).
+// reserve extends the group's log up to the index last with placeholders. The placeholders stand
+// for entries that were written to seg but replaced in a later segment. The index file of seg does
+// not list such entries. Reading the later segment removes the placeholders (see span.gone).
 func (g *Group) reserve(last uint64, seg *segment) {
 	if last > g.last {
 		g.addTerm(termRun{first: g.last + 1})
@@ -199,7 +199,7 @@ func (x *indexFile) refs(at, n int) ([]ref, error) {
 }
 
 // stream returns the range of a stream, or false if the file has no batches of that stream. Thanks
-// to the filter, a miss usually reads only one block.
+// to the Bloom filter, it usually reads only one block to find out that a stream is absent.
 func (x *indexFile) stream(s Stream) (streamRange, bool, error) {
 	var none streamRange
 	n := x.foot.rows[secStreams]

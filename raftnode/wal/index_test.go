@@ -11,8 +11,9 @@ import (
 	"github.com/wiber/wiber/raftnode/vfs/vfstest"
 )
 
-// indexedLog creates a log with many segments, batches of some streams, and index
-// files. It returns the batches in order.
+// indexedLog creates a log with the given number of sealed segments, and writes an index file for
+// each. The index files list random batches of random streams. It returns the log and, for each
+// stream, the indexed batches in order of offset.
 func indexedLog(t testing.TB, o Options, rnd *rand.Rand, segments int, streams uint64) (*WAL, map[Stream][]Located) {
 	t.Helper()
 	w := mustOpen(t, o)
@@ -59,7 +60,8 @@ func indexedLog(t testing.TB, o Options, rnd *rand.Rand, segments int, streams u
 	return w, all
 }
 
-// TestLookups compares FindTime, Scan and ScanBack with a sorted slice.
+// TestLookups checks that FindTime, Scan and ScanBack find the same batches as a binary search in a
+// sorted slice, before and after the log is reopened.
 func TestLookups(t *testing.T) {
 	for _, streams := range []uint64{1, 3, 400} {
 		rnd := seeded(streams)
@@ -115,8 +117,8 @@ func checkLookups(t *testing.T, w *WAL, rnd *rand.Rand, s Stream, want []Located
 	}
 }
 
-// The positions of entries in segments with an index file are read from that file.
-// They are not in memory, and Open does not scan the segments.
+// Once a segment has an index file, the positions of its entries are read from that file instead of
+// being kept in memory, and Open does not scan the segment.
 func TestIndexedEntries(t *testing.T) {
 	m := vfstest.NewMem(seeded(1))
 	o := small(m, 1)
@@ -142,8 +144,8 @@ func TestIndexedEntries(t *testing.T) {
 	checkEntries(t, w, 1, want)
 }
 
-// A lookup of a missing stream reads at most one block per segment, and none the
-// second time.
+// Looking up streams that do not exist is cheap. The first lookup reads at most one block of each
+// index file, and later lookups find those blocks in the cache.
 func TestProbes(t *testing.T) {
 	o := small(vfstest.NewMem(seeded(1)), 1)
 	o.IndexCacheBytes = 1 << 20
@@ -191,8 +193,9 @@ func TestIndexDamage(t *testing.T) {
 	t.Logf("%d flips found in %d bytes", found, size)
 }
 
-// allRight reads the first two segments from their files, with new caches. It avoids Open, which
-// would create a new segment each time.
+// allRight reads the entries and batches of the first two segments from their files, with empty
+// caches. It returns an error if a read fails or the batches differ from those in the map all. It
+// does not call Open, because every Open creates a new segment.
 func allRight(m *vfstest.Mem, old *WAL, all map[Stream][]Located) error {
 	fresh := &WAL{o: old.o, fs: m, groups: map[uint64]*Group{}, lasts: map[uint64]uint64{},
 		files: &fileCache{fs: m, dir: "wal", open: map[string]*openFile{}}, blocks: newBlockCache(1 << 20)}
@@ -255,7 +258,7 @@ func TestWriteIndexRefuses(t *testing.T) {
 }
 
 // A log without any frames can be reopened repeatedly. This happens when a node restarts while it
-// is still waiting for the others.
+// is still waiting for the other nodes of its cluster.
 func TestEmptyLogCanBeReopened(t *testing.T) {
 	o := small(vfstest.NewMem(seeded(1)), 1)
 	mustOpen(t, o).Close()

@@ -9,10 +9,11 @@ import (
 	"github.com/wiber/wiber/member/sim/planted"
 )
 
-// Lookups of batches cover the segments with an index file. They do not assume any order of the
-// segments: a batch may be in several segments, and expired batches may be missing anywhere.
+// The functions in this file look up batches in the segments that have an index file. They do not
+// assume that the segments are in any order, because compaction copies batches: the same batch may
+// be in several segments, and an expired batch may be missing from any of them.
 
-// part has the batches of a stream in one index file.
+// A part is the list of one stream's batches in one index file.
 type part struct {
 	x *indexFile
 	s streamRange
@@ -26,9 +27,10 @@ func (w *WAL) searched() []*segment {
 	return slices.DeleteFunc(slices.Concat(w.archive, w.segments), func(s *segment) bool { return s.index == nil && s.lost == nil })
 }
 
-// parts calls fn for each part of a stream, and returns nil as soon as fn returns done = true and
-// no error. An error does not stop the search. But if fn is not done after the last part, parts
-// returns the first error that occurred, because the wanted batch may be in the damaged file.
+// parts calls fn for each part of a stream. As soon as fn returns true and no error, parts stops
+// and returns nil. An error, from fn or from a damaged index file, does not stop the search,
+// because another segment may have the wanted batch. If the search reaches the end, parts returns
+// the first such error, because the batch may be in the file that could not be read.
 func (w *WAL) parts(s Stream, fn func(part) (done bool, err error)) (first error) {
 	for _, seg := range slices.Backward(w.searched()) {
 		if seg.lost != nil {
@@ -47,7 +49,8 @@ func (w *WAL) parts(s Stream, fn func(part) (done bool, err error)) (first error
 	return first
 }
 
-// seek returns the row of the first batch for which fn returns true, or the end of the part.
+// seek returns the row number, in the index file, of the part's first batch for which fn returns
+// true. If there is no such batch, it returns the number that follows the part's last row.
 func (p part) seek(fn func(StreamRecord) bool) (uint64, error) {
 	end := p.s.at + p.s.n
 	i, row, err := p.x.search(secBatches, p.s.at, end, func(b []byte) bool { return fn(decodeBatch(b, p.s.Stream)) })
@@ -57,8 +60,9 @@ func (p part) seek(fn func(StreamRecord) bool) (uint64, error) {
 	return i, nil
 }
 
-// baseAt returns the first offset (Base) of the first batch that has messages at or above offset.
-// If the part has no such batch, it returns the offset that follows its last message.
+// baseAt finds the part's first batch that has a message at or above offset, and returns the Base
+// of that batch. If there is no such batch, it returns the offset that follows the part's last
+// message.
 func (p part) baseAt(offset uint64) (uint64, error) {
 	if offset <= p.s.first || offset >= p.s.next {
 		return min(max(offset, p.s.first), p.s.next), nil
@@ -113,7 +117,7 @@ func (w *WAL) walk(s Stream, offset uint64, max int, back bool) ([]Located, erro
 
 // walker collects consecutive batches.
 type walker struct {
-	offset uint64 // an offset in the next batch to collect
+	offset uint64 // the next batch to collect is the one that contains this message offset
 	max    int
 	back   bool
 	found  []Located
@@ -121,7 +125,8 @@ type walker struct {
 
 func (k *walker) in(p part) bool { return k.offset >= p.s.first && k.offset < p.s.next }
 
-// take adds the batches of a part, up to its end or to a gap.
+// take collects consecutive batches from p, starting at k.offset. It stops at the end of p, at a
+// gap in the offsets, or when k.max batches have been collected.
 func (k *walker) take(p part) error {
 	i, err := p.seek(func(r StreamRecord) bool { return r.Next() > k.offset })
 	for i >= p.s.at && i < p.s.at+p.s.n && len(k.found) < k.max {
@@ -191,8 +196,9 @@ type Usage struct {
 	Live uint64
 }
 
-// Usage calls fn for each stream in the segment with this number, which must be one of those that
-// WAL.Segments lists. first is a callback that returns a stream's first live offset.
+// Usage calls fn for each stream that has batches in the given segment. The segment must be one of
+// those that WAL.Segments returns. The callback first must return the offset of a stream's first
+// live message.
 func (w *WAL) Usage(number uint64, first func(Stream) uint64, fn func(Usage)) error {
 	w.mu.RLock()
 	seg := w.segmentLocked(number)
@@ -218,9 +224,9 @@ func (w *WAL) Usage(number uint64, first func(Stream) uint64, fn func(Usage)) er
 	})
 }
 
-// Batches returns the live batches of a range of entries, in any order and possibly more than once.
-// first is a callback that returns a stream's first live offset, or math.MaxUint64 if the stream
-// does not belong to the group r.Group.
+// Batches returns the live batches of the entries in r. The result is not sorted, and may contain a
+// batch more than once. The callback first must return the offset of a stream's first live message,
+// or math.MaxUint64 if the stream does not belong to r.Group.
 func (w *WAL) Batches(r GroupRange, first func(Stream) uint64) (found []Located, err error) {
 	overlaps := func(o GroupRange) bool { return o.Group == r.Group && o.First <= r.Last && o.Last >= r.First }
 	for _, seg := range w.searched() {

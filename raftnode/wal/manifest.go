@@ -9,11 +9,11 @@ import (
 	"slices"
 )
 
-// The manifest's file; see docs/format/store.md.
+// The name and layout of the manifest file; see docs/format/store.md.
 const (
 	manifestName     = "manifest"
 	manifestMagic    = "WIBERMAN"
-	manifestHead     = 16 // magic, version, checksum
+	manifestHead     = 16 // size of the header in bytes: magic, version and checksum
 	maxManifestBytes = 256 << 20
 )
 
@@ -26,12 +26,14 @@ type manifest struct {
 	Archive []manifestFile  `json:"archive"` // sorted by segment number
 }
 
-// manifestGroup is the state of a group before the first segment.
+// manifestGroup is the state that a group had just before the first segment of the raft log.
 type manifestGroup struct {
 	Group uint64 `json:"group"`
 	Index uint64 `json:"index"` // the last entry that is no longer in the raft log
 	Term  uint64 `json:"term"`
-	Last  uint64 `json:"last"` // the last entry written before the first segment, even if replaced later
+	// Last is the index at which the group's log ended just before the first segment. It is above
+	// Index if the entries after Index were replaced in a later segment.
+	Last uint64 `json:"last"`
 	Stored
 }
 
@@ -92,8 +94,9 @@ func (w *WAL) readManifest() (manifest, error) {
 	return m, nil
 }
 
-// loadManifest opens the archive, and gives each group the state that it had before the first
-// segment of the raft log, or the state of its snapshot if that is newer.
+// loadManifest reads the manifest and opens the archive. It gives each group the state that the
+// group had just before the first segment of the raft log. If the group was restored from a
+// snapshot after that point, it gets the state of the snapshot instead.
 func (w *WAL) loadManifest() error {
 	m, err := w.readManifest()
 	if err != nil {
@@ -129,8 +132,8 @@ func (w *WAL) loadManifest() error {
 	return nil
 }
 
-// manifestLocked returns the manifest of a log with this archive, in which the first n segments are
-// no longer part of the raft log.
+// manifestLocked returns the manifest that describes the log after a change: the first n segments
+// have left the raft log, and the archive consists of the given segments.
 func (w *WAL) manifestLocked(archive []*segment, n int) manifest {
 	m := manifest{First: w.segments[n].number, Starts: w.starts}
 	for _, seg := range archive {

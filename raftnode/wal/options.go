@@ -10,17 +10,17 @@ import (
 	"go.etcd.io/raft/v3/raftpb"
 )
 
-// Pos is a position in the log: the number of a segment, and an offset in its
-// file. The Pos of an entry is that of its data.
+// Pos is a position in the log: the number of a segment, and an offset in its file. The Pos of an
+// entry is where the entry's data begins.
 type Pos struct {
 	Segment uint64 `json:"segment"`
 	Offset  int64  `json:"offset"`
 }
 
-// Record has a new hard state of a group, entries, or both. HardState is nil if it
-// has not changed. The indexes of the entries must be consecutive. If the first one
-// is not above the group's last index, the existing entries from that index on are
-// replaced. The WAL keeps the entries: they must not be modified afterwards.
+// Record is what Append writes for one group: a new hard state, entries, or both. HardState is nil
+// if it has not changed. The indexes of the entries must be consecutive. If the group already has
+// an entry at the first of these indexes, that entry and all later ones are replaced. The WAL keeps
+// the entries: they must not be modified afterwards.
 type Record struct {
 	Group     uint64
 	HardState *raftpb.HardState
@@ -33,12 +33,12 @@ type Options struct {
 	FS vfs.FS
 	// Dir is the folder of the log. Open creates it if it does not exist.
 	Dir string
-	// Rand generates each segment's life, the random number that identifies its file. Append and
-	// Store both read it. Default: crypto/rand.
+	// Rand generates each segment's life, the random number that identifies its file. Both Append
+	// and Store.Add read from it, and they run in different goroutines. Default: crypto/rand.
 	Rand io.Reader
-	// SegmentBytes is the size of the segments that PrepareSpare creates, except for the first ones
-	// after a start, which are smaller. Larger segments mean fewer checkpoints, but more entries to
-	// apply at startup. Default: 64 MiB.
+	// SegmentBytes is the full size of a segment. After the node starts, PrepareSpare creates
+	// smaller files at first, and doubles their size until it reaches SegmentBytes. Larger segments
+	// mean fewer checkpoints, but more entries to apply at startup. Default: 64 MiB.
 	SegmentBytes int64
 	// FirstSegmentBytes is the size of segments that Open or Append create when no spare is ready. (A
 	// spare is the file that PrepareSpare prepares in advance for the next segment.) Default: 4 MiB.
@@ -48,27 +48,32 @@ type Options struct {
 	TailBytes int64
 	// IndexCacheBytes limits the memory for blocks of index files. Default: 8 MiB.
 	IndexCacheBytes int64
-	// Mono is the clock for SyncTimes. Default: a clock that does not advance.
+	// Mono is the monotonic clock that measures how long syncs take (see WAL.SyncTimes). Default: a
+	// clock that does not advance.
 	Mono func() time.Duration
-	// Start is the number of this start of the node (see LastStart). It is written to
-	// each new segment.
+	// Start is the start number of the running node. It is written to the header of each new
+	// segment, where LastStart finds it.
 	Start uint64
-	// Newest is the highest segment number that was passed to Begun, 0 if it is unknown.
-	// If the log ends before that segment, its end is missing, and Open returns an error.
+	// Newest is the highest segment number that was passed to Begun in earlier runs, or 0 if it is
+	// unknown. If the log ends before that segment, files have been lost, and Open returns an
+	// error.
 	Newest uint64
 	// Begun is called with the number of each new segment, after the segment's file name has become
-	// durable and before any frame is written to it. Begun must store the number durably. If it
-	// returns an error other than ENOSPC, the log cannot be written any more. It may be nil.
+	// durable and before any frame is written to it. Begun must store the number durably, so that
+	// the next Open can be given it as Newest. If Begun returns an error other than ENOSPC, the log
+	// cannot be written any more. Begun may be nil.
 	Begun func(segment uint64) error
-	// Snapshots has the last snapshot that each group was restored from.
+	// Snapshots lists, for each group that was ever restored from a snapshot, the latest such
+	// snapshot.
 	Snapshots []Snapshot
 	// ReadOnly opens the log without changing any files. Append and Idle return
 	// ErrReadOnly.
 	ReadOnly bool
 }
 
-// CorruptError means that a file of the log is damaged or missing. If Open returns
-// it, no file was changed, and the node must not vote.
+// CorruptError means that a file of the log is damaged or missing. If Open returns it, no file was
+// changed, and the node must not vote in raft elections, because it may have lost entries or an
+// earlier vote.
 type CorruptError struct {
 	Segment string // the file's path
 	Offset  int64  // offset of the first invalid frame, entry or block
@@ -105,16 +110,16 @@ type Recovery struct {
 	Segments   int    // segments on disk, not counting the one that Open creates
 	Indexed    int    // segments that were not scanned because they have an index file
 	Frames     uint64 // valid frames read
-	TornBytes  int64  // bytes from the end of the log to the last non-zero byte after it
+	TornBytes  int64  // size of what an interrupted write left after End, up to its last non-zero byte
 	TornFrames int    // valid frames that were dropped because they follow an incomplete one
-	Synced     Pos    // the largest synced-through: everything before it was durable
+	Synced     Pos    // everything before this position is known to have been synced
 	End        Pos    // the end of the log
 	Groups     []GroupRange
 	// DamagedIndexes are index files that could not be used. Their segments were scanned instead.
 	// Unless the log is ReadOnly, the files were renamed with the suffix ".damaged".
 	DamagedIndexes []*CorruptError
-	// DamagedSegments are segments that are missing or have a damaged header. They are still part of
-	// the log, because their index files describe them.
+	// DamagedSegments are segments that are missing or have a damaged header. They stay in the log,
+	// because their index files still say what they contained.
 	DamagedSegments []*CorruptError
 }
 
@@ -125,11 +130,11 @@ type GroupRange struct {
 	Last  uint64 `json:"last"` // less than First if the range is empty
 }
 
-// Sealed is a sealed segment without an index file. The index file can be created when each group
-// has applied its entries up to the Last of its range in Groups.
+// Sealed is a sealed segment without an index file. The index file can be written once every group
+// in Groups has applied its entries up to GroupRange.Last.
 type Sealed struct {
 	Number uint64
-	Groups []GroupRange // the segment's entries, sorted by group
+	Groups []GroupRange // the range of each group's entries in the segment, sorted by group
 }
 
 // IndexName returns the name that the segment's index file will have.
@@ -142,9 +147,9 @@ type Stream struct {
 }
 
 // StreamRecord is a row of an index file. It describes one or more adjacent batches, which this
-// package treats as one batch. Together they hold Count messages, of which the first has the offset
-// Base and the last has the timestamp TS. They come from the raft entry (Term, Index), and occupy
-// Len bytes at the byte position Offset of their segment.
+// package treats as one batch. Together they hold Count messages. Base is the offset of the first
+// message, and TS is the timestamp of the last one. The batches come from the raft entry (Term,
+// Index), and occupy Len bytes at the byte position Offset of their segment.
 type StreamRecord struct {
 	Stream
 	Base        uint64

@@ -9,8 +9,8 @@ import (
 )
 
 // TestConcurrent runs the log as a node does: one goroutine appends, others read entries and bytes,
-// prepare segments and write index files. It checks the data that was read, and relies on the race
-// detector.
+// prepare segments and write index files. The test checks that the readers get the right data. Run
+// it with the race detector to find data races.
 func TestConcurrent(t *testing.T) {
 	o := small(vfs.OS{}, 1)
 	o.Dir = t.TempDir()

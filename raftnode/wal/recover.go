@@ -153,15 +153,16 @@ func (w *WAL) open() error {
 	return nil
 }
 
-// listing has the files in the log's folder.
+// listing describes the files that Open found in the log's folder.
 type listing struct {
 	segments []uint64 // segment numbers, including segments of which only the index file is left
 	indexed  map[uint64]bool
 	unlisted []string // files of segments that are neither in the raft log nor in the archive
 }
 
-// list reads the names in the folder, and removes files that were not complete when
-// the process exited. An existing spare is used for the next segment.
+// list reads the names in the log's folder, and returns an error if a segment is missing. It
+// removes temporary files that the previous process did not finish. If it finds a spare (a file
+// prepared in advance for the next segment), it records the spare for use.
 func (w *WAL) list() (listing, error) {
 	l := listing{indexed: map[uint64]bool{}}
 	names, err := w.fs.ReadDir(w.o.Dir)
@@ -265,9 +266,10 @@ func (w *WAL) recover(dir listing) (header, error) {
 		prev.firstFrame = next
 	}
 	last := w.segments[len(w.segments)-1]
-	// Segments with an index file and those before w.first are not scanned, so the hard states must
-	// come from a frame of a later segment. If no frame was scanned, although the log has had frames
-	// (firstFrame > 1), the hard states are lost.
+	// The hard states can only come from a scanned frame, and Open scans neither segments with an
+	// index file nor those before w.first. Normally a later segment repeats the hard states in its
+	// first frame. So if frames were ever written (firstFrame > 1) but none was scanned, the hard
+	// states are lost.
 	if (w.recovered.Indexed > 0 || w.first > 1) && !scanned && heads[len(heads)-1].firstFrame > 1 {
 		return prev, &CorruptError{w.path(segmentName(last.number)), headerBytes, errors.New("the hard states that a segment begins with are missing")}
 	}
@@ -275,14 +277,16 @@ func (w *WAL) recover(dir listing) (header, error) {
 	return header{number: last.number + 1, prevLife: last.life, prevEnd: last.end, firstFrame: prev.firstFrame}, nil
 }
 
-// recoverHeader returns the header of a segment. If the header is damaged or the file is missing, it
-// rebuilds the header from the index files of this segment and the previous one, if both are intact.
+// recoverHeader returns the header of a segment. If the header is damaged or the file is missing,
+// it rebuilds the header from the index files of this segment and the previous one, provided that
+// both index files are intact.
 func (w *WAL) recoverHeader(dir listing, number uint64) (header, error) {
 	h, err := readHeader(w.fs, w.o.Dir, number)
 	damage, ok := errors.AsType[*CorruptError](err)
 	// Rebuild the header only if it is damaged or missing. A valid header with the wrong number
-	// (h.number != 0) means that the file belongs to another segment. That must stay an error: its
-	// batches have valid checksums, so a reader would not notice that they are the wrong ones.
+	// (h.number != 0) means that the file belongs to another segment. That must stay an error,
+	// because the batches in that file have valid checksums, so a reader would not notice that they
+	// are the wrong ones.
 	if !ok || h.number != 0 {
 		return h, err
 	}
@@ -334,8 +338,8 @@ func readHeader(fsys vfs.FS, dir string, number uint64) (header, error) {
 	return h, nil
 }
 
-// LastStart returns the highest Options.Start in the log in a folder, 0 if there is
-// no log. It only reads a header, and changes no files.
+// LastStart returns the Options.Start of the last process that wrote the log in dir, or 0 if there
+// is no log. It only reads the header of the newest segment, and changes no files.
 func LastStart(fsys vfs.FS, dir string) (uint64, error) {
 	names, err := fsys.ReadDir(dir)
 	if errors.Is(err, fs.ErrNotExist) {
@@ -425,8 +429,9 @@ func (w *WAL) scanFrames(seg *segment, name string, fr *frames) (reason, err err
 	}
 }
 
-// endOfLog ends the log at the first invalid frame of the last segment. It returns an
-// error if a later frame shows that the invalid one was durable.
+// endOfLog ends the log at the first invalid frame of the last segment, because a crash probably
+// interrupted the write of that frame. But if a later frame shows that the invalid one had been
+// synced, the file is damaged, and endOfLog returns an error.
 func (w *WAL) endOfLog(seg *segment, name string, fr *frames, reason error) error {
 	seg.end = fr.off
 	count, synced, used, err := fr.behind(fr.off)
@@ -437,9 +442,9 @@ func (w *WAL) endOfLog(seg *segment, name string, fr *frames, reason error) erro
 		return &CorruptError{name, fr.off, fmt.Errorf("%w; a later frame reports that everything up to %d was durable", reason, synced)}
 	}
 	if w.first > 1 && !fr.traces {
-		// The file may have been reused, and then it has old data instead of zeros after the end of
-		// the log. No remains of a frame of this segment were found there, so count no bytes as
-		// torn.
+		// This file may be a freed segment that was reused. Such a file has old data instead of
+		// zeros after the end of the log. None of the bytes there look like a frame of the current
+		// segment, so do not count them as a torn write.
 		used = fr.off
 	}
 	w.recovered.TornFrames, w.recovered.TornBytes = count, used-fr.off
@@ -447,7 +452,8 @@ func (w *WAL) endOfLog(seg *segment, name string, fr *frames, reason error) erro
 	return nil
 }
 
-// recoveredGroups checks and completes the groups after the last segment was read.
+// recoveredGroups runs after the last segment was read. It checks that no group is missing entries,
+// and then initialises the remaining fields of each group.
 func (w *WAL) recoveredGroups() error {
 	for _, id := range w.groupIDs() {
 		g := w.groups[id]
@@ -470,8 +476,9 @@ func (w *WAL) recoveredGroups() error {
 }
 
 // trim truncates the trailing zeros of the segment that recovery has sealed, so that restarts do
-// not fill the disk. A file with torn data after the end of the log is left as it is. Errors are
-// ignored, because a failed truncation only wastes space.
+// not fill the disk. If an interrupted write left data after the end of the log, the file is not
+// truncated, because Open never deletes data that it cannot read. Errors are ignored, because a
+// failed truncation only wastes space.
 func (w *WAL) trim() {
 	if len(w.segments) < 2 || w.recovered.TornBytes > 0 {
 		return

@@ -16,8 +16,8 @@ type Snapshot struct {
 }
 
 // NewSnapshot returns a snapshot to pass to Restore. Nothing may be appended to the group between
-// the two calls. The index files must already cover the group's entries up to index, which means
-// that g.Stored().Through is at least index.
+// NewSnapshot and Restore. The index files must already cover the group's entries up to index,
+// which means that g.Stored().Through is at least index.
 func (g *Group) NewSnapshot(index, term uint64) Snapshot {
 	g.w.mu.RLock()
 	defer g.w.mu.RUnlock()
@@ -26,14 +26,16 @@ func (g *Group) NewSnapshot(index, term uint64) Snapshot {
 }
 
 // Restore discards all entries of the group; the next entry follows the snapshot. The caller must
-// have saved the snapshot atomically with the group's state, and must pass it to Open from now on.
+// already have saved s to disk, in one atomic step with the group's state. It must also pass s in
+// Options.Snapshots to every later Open.
 func (g *Group) Restore(s Snapshot) {
 	g.w.mu.Lock()
 	defer g.w.mu.Unlock()
 	g.reset(s.Index, s.Term)
 	g.hs, g.durable = committed(g.hs, s.Index), committed(g.durable, s.Index)
-	// A segment that was sealed since NewSnapshot has recorded the last index of the discarded
-	// entries. Replace it with the index of the snapshot.
+	// When a segment is sealed, it records each group's last index. If that happened after
+	// NewSnapshot, the recorded index belongs to a discarded entry, so replace it with the index of
+	// the snapshot.
 	for _, seg := range g.w.segments {
 		for i := range seg.lasts {
 			if seg.number >= s.At.Segment && seg.lasts[i].group == g.id {
@@ -43,7 +45,8 @@ func (g *Group) Restore(s Snapshot) {
 	}
 }
 
-// committed returns a hard state whose commit index is at least index.
+// committed returns hs if its commit index is at least index, and otherwise a copy of hs with the
+// commit index raised to index.
 func committed(hs *raftpb.HardState, index uint64) *raftpb.HardState {
 	if hs.GetCommit() >= index {
 		return hs
@@ -60,8 +63,8 @@ func (g *Group) reset(index, term uint64) {
 	g.terms, g.spans = []termRun{{index, term}}, nil
 }
 
-// compact forgets the entries up to and including index. It never splits a span, so index must not
-// be in the middle of one.
+// compact forgets the entries up to and including index. It removes only whole spans (runs of
+// consecutive entries in one segment), so index must not be in the middle of a span.
 func (g *Group) compact(index uint64) {
 	g.base = index
 	g.spans = slices.DeleteFunc(g.spans, func(s span) bool { return s.first <= index })
@@ -70,7 +73,8 @@ func (g *Group) compact(index uint64) {
 	}
 }
 
-// recover applies a record that Open has read, but skips entries from before a snapshot.
+// recover applies a record that Open has read, but skips entries that were written before the group
+// was restored from a snapshot.
 func (g *Group) recover(seg *segment, r record) error {
 	if at := g.begins; r.kind == kindEntries && (seg.number < at.Segment || seg.number == at.Segment && r.off < at.Offset) {
 		seg.include(GroupRange{g.id, r.first, min(r.first+uint64(r.count)-1, g.base)})

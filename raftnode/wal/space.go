@@ -10,8 +10,8 @@ import (
 // Nothing was written, and the call can be repeated.
 var ErrNoSpace = errors.New("wal: the disk is full")
 
-// fail records and returns the result of a write. After any error except ErrNoSpace, all further
-// writes fail.
+// fail returns err, the result of a write. If err is an error other than ErrNoSpace, fail also
+// stores it, so that all further writes fail with it.
 func (w *WAL) fail(err error) error {
 	if !errors.Is(err, ErrNoSpace) {
 		w.err = err
@@ -20,9 +20,9 @@ func (w *WAL) fail(err error) error {
 }
 
 // rollError converts an ENOSPC error from starting a new segment (see roll) to ErrNoSpace. It also
-// marks the active segment as full, because the new segment may already exist under its final name,
-// with a header that records where the active segment ends. The next call of roll replaces that new
-// segment.
+// marks the active segment as full, so that nothing more is appended to it. This is necessary
+// because the failed attempt may have left the new segment on disk, with a header that says where
+// the active segment ends. The next call of roll replaces that leftover file.
 func (w *WAL) rollError(err error) error {
 	if !errors.Is(err, syscall.ENOSPC) {
 		return err
@@ -31,8 +31,9 @@ func (w *WAL) rollError(err error) error {
 	return fmt.Errorf("%w: %w", ErrNoSpace, err)
 }
 
-// spareBytes returns the size of the next new spare, or 0 if the disk is too full for one. A spare
-// takes only a small part of the free space, which other nodes may share.
+// spareBytes returns the size for a new spare (the file prepared in advance for the next segment),
+// or 0 if the disk is too full for one. A spare takes at most an eighth of the free space, because
+// other nodes may use the same disk.
 func (w *WAL) spareBytes() int64 {
 	size := min(2*max(w.prepared, w.o.FirstSegmentBytes), w.o.SegmentBytes)
 	free, err := w.fs.Free(w.o.Dir)
@@ -48,7 +49,8 @@ func (w *WAL) spareBytes() int64 {
 // FirstSegmentBytes returns Options.FirstSegmentBytes, or its default.
 func (w *WAL) FirstSegmentBytes() int64 { return w.o.FirstSegmentBytes }
 
-// UsedBytes returns the bytes in use of all segments.
+// UsedBytes returns the total size of all segments, without the unused space at the end of their
+// files.
 func (w *WAL) UsedBytes() (n int64) {
 	w.mu.RLock()
 	defer w.mu.RUnlock()

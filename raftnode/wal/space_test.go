@@ -8,8 +8,10 @@ import (
 	"github.com/wiber/wiber/raftnode/vfs/vfstest"
 )
 
-// Creating a segment fails with ENOSPC, at each step in turn. Once there is space again, the next
-// append must succeed and survive a crash, even if it is small enough for the previous segment.
+// The disk fills up while Append creates a new segment. The test makes each step of the creation
+// fail with ENOSPC in turn. Once there is space again, the next append must succeed and survive a
+// crash. That append is small enough to fit in the old segment, where it could be lost: the failed
+// attempt may already have recorded where the old segment ends.
 func TestAppendContinuesAfterAFullDisk(t *testing.T) {
 	for _, spare := range []bool{false, true} {
 		for _, rule := range []vfstest.Rule{

@@ -11,8 +11,8 @@ import (
 	"go.etcd.io/raft/v3/raftpb"
 )
 
-// If a spare does not fit on the disk, its file is removed, because index files and checkpoints
-// need the remaining space.
+// A spare is the file prepared in advance for the next segment. If it does not fit on the disk, the
+// incomplete file is removed, because index files and checkpoints need the remaining space.
 func TestASpareThatDoesNotFitLeavesNothingBehind(t *testing.T) {
 	f := vfstest.NewFault(vfstest.NewMem(seeded(1)))
 	w := mustOpen(t, small(f, 1))
@@ -30,8 +30,8 @@ func TestASpareThatDoesNotFitLeavesNothingBehind(t *testing.T) {
 	}
 }
 
-// Spares start small, so that a new log writes few zeros. Each is twice as large as the previous
-// one.
+// Spares start small, so that a new log spends little time filling files with zeros. Each spare is
+// twice as large as the previous one, up to SegmentBytes.
 func TestSparesGrow(t *testing.T) {
 	m := vfstest.NewMem(seeded(1))
 	o := small(m, 1)
@@ -56,7 +56,9 @@ func TestSparesGrow(t *testing.T) {
 	}
 }
 
-// A spare is filled with zeros only while frames are small.
+// A spare is filled with zeros if the recent frames were small. If they were large, its space is
+// only allocated (see largeFrameBytes for the reason). In both cases the log can be reopened with
+// all its entries.
 func TestSparesForLargeFramesAreOnlyAllocated(t *testing.T) {
 	for _, c := range []struct {
 		entryBytes int

@@ -7,8 +7,8 @@ import (
 )
 
 // Store writes a store segment, which contains the live batches of a range of one group's entries.
-// Readers can find these batches only after WAL.Commit has added the segment. A range without
-// batches needs no file. After an error, call Abort. Only the goroutine that calls Commit may use a
+// Readers can find these batches only after WAL.Commit has added the segment. If no batch is added,
+// no file is created. After an error, call Abort. Only the goroutine that calls Commit may use a
 // Store.
 type Store struct {
 	GroupRange
@@ -19,7 +19,7 @@ type Store struct {
 	records []StreamRecord
 }
 
-// StoreOverhead is an upper bound for the size of a small store segment, excluding its batches.
+// StoreOverhead is the most space that a small store segment needs in addition to its batches.
 const StoreOverhead = 2 * headerBytes
 
 // NewStore begins a store segment.

@@ -41,20 +41,20 @@ type story struct {
 
 func (s *story) step(d *datadriven.TestData) (string, error) {
 	switch d.Cmd {
-	case "open": // [tail=bytes]: kill the process, if one runs, and open the log
+	case "open": // [tail=bytes]: simulate killing the process that has the log open, then open it again
 		return s.open(d)
-	case "append": // a record per line: group=1 [entries=1-3 term=1 size=20] [hs=term,vote,commit]
+	case "append": // each input line is one record: group=1 [entries=1-3 term=1 size=20] [hs=term,vote,commit]
 		return s.append(d)
 	case "idle":
 		before := s.w.Syncs()
 		err := s.w.Idle()
 		return fmt.Sprintf("%d syncs\n", s.w.Syncs()-before), err
-	case "power-off": // after=k: the power fails during the k-th change from now
+	case "power-off": // after=k: the power fails during the k-th change to the disk from now
 		k := 0
 		d.ScanArgs(s.t, "after", &k)
 		s.disk.PowerOffAfter(k)
 		return "", nil
-	case "crash": // [try=n]: lose part of the unsynced data; n selects the random outcome
+	case "crash": // [try=n]: lose a random part of the unsynced data; each n gives another outcome
 		try := 1
 		if d.HasArg("try") {
 			d.ScanArgs(s.t, "try", &try)
@@ -81,7 +81,7 @@ func (s *story) step(d *datadriven.TestData) (string, error) {
 		return out, nil
 	case "zero", "flip", "put": // file=000000000001.wal at=4096 [len=512] [value=7]: damage the file
 		return s.damage(d)
-	case "copy": // from=... to=... at=4096 len=400
+	case "copy": // from=... to=... at=4096 len=400: copy bytes to the same offset in another file
 		return s.copy(d)
 	case "truncate": // file=... to=4096
 		name, to := "", int64(0)
@@ -188,7 +188,7 @@ func (s *story) log(d *datadriven.TestData) (string, error) {
 }
 
 // group describes a group: its hard state, and the range of its entries in each term. Every entry
-// is read and compared with the entry that run generates.
+// is read and compared with the entry that the helper function run generates.
 func (s *story) group(id uint64) string {
 	g := s.w.Group(id)
 	hs, _, _ := g.InitialState()

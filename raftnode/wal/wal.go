@@ -13,14 +13,14 @@ import (
 )
 
 // WAL is the write-ahead log. Append and Idle must be called from a single goroutine, the append
-// loop. WriteIndex, Check, Commit, Group.Restore and the methods of Store must be called from one
-// other goroutine. All other methods may be called from any goroutine.
+// loop. WriteIndex, Check, Commit, Group.Restore and the methods of Store must all be called from
+// the same second goroutine. All other methods may be called from any goroutine.
 type WAL struct {
 	o         Options
 	fs        vfs.FS
 	recovered Recovery
-	starts    []uint64 // Options.Start of the processes that wrote the log; fixed after Open
-	first     uint64   // the first segment of the raft log when it was opened
+	starts    []uint64 // Options.Start of each process that wrote the log; does not change after Open
+	first     uint64   // number of the segment with which the raft log began at the time of Open
 	lastStore uint64   // number of the newest store segment
 	files     *fileCache
 	blocks    *blockCache
@@ -28,25 +28,25 @@ type WAL struct {
 	// Owned by the append loop.
 	activeSegment
 	buf   []byte
-	lasts map[uint64]uint64 // scratch space for check
+	lasts map[uint64]uint64 // scratch space for the method check
 	quiet bool              // set if the last frame records that all earlier ones are synced; see Idle
 	err   error             // the first error; all further writes fail
 
 	pins     sync.RWMutex // see Pin; taken before mu
-	mu       sync.RWMutex // guards what follows; not held across a sync
+	mu       sync.RWMutex // guards the fields below it in this block; never held during a sync
 	groups   map[uint64]*Group
 	segments []*segment  // the raft log, sorted by number; the last segment is the active one
 	before   []groupLast // each group's last index at the point where segments[0] begins
 	archive  []*segment  // sorted by number
-	reusable []string    // names of freed files that are kept to become spares
+	reusable []string    // names of freed files that PrepareSpare can reuse
 	tail     tailBudget
 
-	spareMu  sync.Mutex // held while a spare is created
+	spareMu  sync.Mutex // held while PrepareSpare creates a spare, the file for the next segment
 	prepared int64      // the size of the previous spare; guarded by spareMu
 	// framesAtSpare and bytesAtSpare are the values that the counters w.written and w.bytes had at
 	// the last call of hasLargeFrames. They are guarded by spareMu.
 	framesAtSpare, bytesAtSpare uint64
-	spare                       atomic.Int64 // the size of the prepared file, 0 if there is none
+	spare                       atomic.Int64 // the size of the spare that is ready, 0 if there is none
 	syncs                       latency.Histogram
 	written                     atomic.Uint64
 	bytes                       atomic.Uint64
@@ -68,8 +68,9 @@ type segment struct {
 	end          int64      // offset at which the valid frames end
 	sealed       bool       // set once the next segment's header records where this one ends
 	index        *indexFile // nil while the positions of the segment's entries are kept in memory
-	// lasts holds each group's last index at the time the segment was sealed, for the index file. It
-	// counts entries even if a later segment has replaced them.
+	// lasts holds each group's last index at the time the segment was sealed. It is written to the
+	// segment's index file. The values do not change when a later segment replaces some of these
+	// entries.
 	lasts  []groupLast
 	ranges []GroupRange  // see Segment.Groups
 	lost   *CorruptError // see Segment.Lost
@@ -77,9 +78,9 @@ type segment struct {
 
 type groupLast struct{ group, last uint64 }
 
-// Append writes records of any groups as one frame, with one fdatasync if
-// entries, a term or a vote changed. After an error other than ErrNoSpace, every
-// further call returns that error.
+// Append writes the records, which may belong to different groups, as one frame. It calls fdatasync
+// once if the records contain entries or change a term or a vote. After an error other than
+// ErrNoSpace, every further call returns that error.
 func (w *WAL) Append(recs []Record) error {
 	if w.err != nil {
 		return w.err
@@ -120,7 +121,9 @@ func (w *WAL) append(recs []Record) error {
 func (w *WAL) check(recs []Record) (sync bool, err error) {
 	clear(w.lasts)
 	for _, r := range recs {
-		g := w.Group(r.Group) // only this goroutine changes a group
+		// g.last and g.hs can be read without the lock, because no other goroutine changes them
+		// while records of this group are being appended.
+		g := w.Group(r.Group)
 		last, ok := w.lasts[r.Group]
 		if !ok {
 			last = g.last
@@ -154,7 +157,8 @@ func (w *WAL) check(recs []Record) (sync bool, err error) {
 	return sync, nil
 }
 
-// encode appends a frame's empty head and the records to b.
+// encode appends a frame with the records to b. It leaves the head of the frame empty, for the
+// method write to fill in.
 func (w *WAL) encode(b []byte, recs []Record) []byte {
 	size := frameHead + blockBytes // blockBytes leaves room for the zeros that pad adds
 	for _, r := range recs {
@@ -209,7 +213,8 @@ func (w *WAL) write(b []byte, sync bool) (payload int64, err error) {
 
 // pad extends a frame with zeros to the end of its last block, so that the kernel can write that
 // block without reading it first. The padding overwrites only unused bytes. A frame is not padded
-// if its last block also holds earlier frames.
+// if its last block also holds earlier frames, because that block has just been written and need
+// not be read.
 func (w *WAL) pad(b []byte, at int64) []byte {
 	end := at + int64(len(b))
 	full := min((end+blockBytes-1)/blockBytes*blockBytes, w.room)
@@ -273,9 +278,10 @@ func (w *WAL) publish(recs []Record, at int64, synced, rolled bool) error {
 	return nil
 }
 
-// Idle syncs any unsynced frames, and then writes an empty frame that records the sync, so that
-// recovery can tell damage from a torn write. Call it when nothing was appended for 100 ms. It does
-// nothing if there was no append since the last call.
+// Idle syncs any unsynced frames, and then writes an empty frame that records the sync. If recovery
+// later finds one of the synced frames invalid, this record proves that the frame was damaged on
+// disk and not cut short by a crash. Call it when nothing was appended for 100 ms. It does nothing
+// if there was no append since the last call.
 func (w *WAL) Idle() error {
 	if w.err != nil || w.quiet {
 		return w.err
@@ -321,7 +327,7 @@ func (w *WAL) roll(need int64) error {
 	return w.rollError(w.begin(header{number: prev.number + 1, prevLife: prev.life, prevEnd: w.off, firstFrame: w.number}, need))
 }
 
-// newLife returns the life of a new segment.
+// newLife returns a life for a new segment: a random, non-zero number that identifies its file.
 func (w *WAL) newLife() (life uint64, err error) {
 	for life == 0 {
 		var b [8]byte
@@ -353,7 +359,9 @@ func (w *WAL) begin(h header, need int64) (err error) {
 		err = w.fs.Rename(temp, name)
 	}
 	if err == nil && temp == w.path(spareName) {
-		defer w.spare.Store(0) // PrepareSpare may reuse the name only after begin has returned
+		// Clear w.spare only when begin returns. Until then, PrepareSpare must not create another
+		// file with the spare's name.
+		defer w.spare.Store(0)
 	}
 	if err == nil {
 		err = w.fs.SyncDir(w.o.Dir)
@@ -379,8 +387,8 @@ func (w *WAL) begin(h header, need int64) (err error) {
 	return nil
 }
 
-// empty returns an unused file of at least need bytes: the spare if it is ready and large enough,
-// otherwise a newly created small file.
+// empty returns an unused file of at least need bytes. That is the spare, if one is ready and large
+// enough. Otherwise it is a new file of FirstSegmentBytes, or larger if need requires it.
 func (w *WAL) empty(need int64) (f vfs.File, name string, size int64, err error) {
 	if size = w.spare.Load(); size >= need {
 		name = w.path(spareName)
@@ -409,9 +417,9 @@ func (w *WAL) create(name string, size int64, fill func(vfs.File, int64) error) 
 	return f, nil
 }
 
-// NeedsSpare reports whether PrepareSpare should be called (from another goroutine). It returns
-// true if there is no spare and the active segment holds more than a quarter of FirstSegmentBytes,
-// so an idle node never prepares a spare.
+// NeedsSpare reports whether PrepareSpare should be called, which is slow and so must not run in
+// the append loop. It returns true if there is no spare and the active segment holds more than a
+// quarter of FirstSegmentBytes. The second condition keeps an idle node from preparing a spare.
 func (w *WAL) NeedsSpare() bool {
 	if w.spare.Load() > 0 {
 		return false
@@ -421,9 +429,9 @@ func (w *WAL) NeedsSpare() bool {
 	return w.segments[len(w.segments)-1].end-headerBytes > w.o.FirstSegmentBytes/4
 }
 
-// PrepareSpare prepares the file for the next segment, by reusing a freed file or creating a
-// new one. It returns immediately if a spare exists. Writing zeros slows down the syncs of
-// Append, so spares start small and double in size up to SegmentBytes.
+// PrepareSpare prepares the file for the next segment, by reusing a freed file or creating a new
+// one. It returns immediately if a spare exists. Filling a new file with zeros slows down the syncs
+// of Append, so the first spare is small, and each later one is twice as large, up to SegmentBytes.
 func (w *WAL) PrepareSpare() error {
 	w.spareMu.Lock()
 	defer w.spareMu.Unlock()
@@ -462,8 +470,9 @@ func (w *WAL) PrepareSpare() error {
 
 // largeFrameBytes decides how a spare is prepared. If the average frame is smaller than this, the
 // file is filled with zeros; otherwise its space is only allocated. In a file that is only
-// allocated, each sync also commits the file system's journal. That would double the time of a
-// small append, but for a large one it costs less than writing zeros first and the data later.
+// allocated, each sync also commits the file system's journal. This extra work would double the
+// time of a small append. For a large append it costs less than writing the same space twice, first
+// with zeros and then with the data.
 const largeFrameBytes = 32 << 10
 
 // hasLargeFrames reports whether the average size of the frames written since the last call is at
@@ -505,7 +514,7 @@ func (w *WAL) groupLocked(id uint64) *Group {
 	return g
 }
 
-// lastsLocked returns every group's last entry.
+// lastsLocked returns the index of every group's last entry.
 func (w *WAL) lastsLocked() []groupLast {
 	lasts := []groupLast{}
 	for _, id := range w.groupIDs() {
@@ -525,7 +534,8 @@ func (w *WAL) groupIDs() []uint64 {
 }
 
 // ReadAt reads len(p) bytes from one segment. It may run concurrently with Append. It does not
-// verify the log's checksums; the caller must verify the command's own checksum.
+// verify the log's checksums; the caller must verify the checksum that is part of the data it
+// reads.
 func (w *WAL) ReadAt(p []byte, pos Pos) error {
 	w.mu.RLock()
 	seg := w.segmentLocked(pos.Segment)

@@ -18,7 +18,8 @@ import (
 	"go.etcd.io/raft/v3/raftpb"
 )
 
-// randReader generates segment lives from a seeded generator.
+// randReader is a seeded Options.Rand, so that segments get the same lives (random ids) in every
+// run.
 type randReader struct{ r *rand.Rand }
 
 func (r randReader) Read(p []byte) (int, error) {
@@ -30,7 +31,7 @@ func (r randReader) Read(p []byte) (int, error) {
 
 func seeded(seed uint64) *rand.Rand { return rand.New(rand.NewPCG(seed, 7)) }
 
-// small returns options with which a few kilobytes fill a segment.
+// small returns options for a log with tiny segments, which a few kilobytes fill.
 func small(fsys vfs.FS, seed uint64) Options {
 	return Options{
 		FS: fsys, Dir: "wal", Rand: randReader{seeded(seed)},
@@ -83,8 +84,8 @@ func hard(term, vote, commit uint64) *raftpb.HardState {
 
 func noLimit() uint64 { return 1 << 62 }
 
-// checkEntries compares a group's log with what it should be, entry by entry,
-// through Entries, Term and Pos.
+// checkEntries checks that a group's log consists of the entries in want. It reads each entry with
+// the methods Entries, Term and Pos.
 func checkEntries(t testing.TB, w *WAL, group uint64, want []*raftpb.Entry) {
 	t.Helper()
 	g := w.Group(group)
@@ -266,8 +267,8 @@ func TestDurableCommit(t *testing.T) {
 	}
 }
 
-// An append that would leave a gap, lower the term or is otherwise invalid is rejected, and all
-// later appends fail.
+// Append rejects invalid records, for example those that would leave a gap or lower the term. After
+// such an error, all later appends fail too.
 func TestContiguous(t *testing.T) {
 	for name, recs := range map[string][]Record{
 		"a gap":                {{Group: 1, Entries: run(1, 1, 5, 6, 1)}},
@@ -357,8 +358,8 @@ func TestReadsJoin(t *testing.T) {
 	}
 }
 
-// The next segment is prepared in the background and then used. If the spare is missing or too
-// small, appends still succeed.
+// A new segment uses the spare, the file that PrepareSpare created in advance. This also works
+// after a restart. If the spare is missing or too small, appends still succeed.
 func TestSpare(t *testing.T) {
 	m := vfstest.NewMem(seeded(1))
 	w := mustOpen(t, small(m, 1))
@@ -403,8 +404,8 @@ func TestSpare(t *testing.T) {
 	}
 }
 
-// Invariant D3: after a failed write or sync, every call returns the error, and nothing of the
-// append is visible.
+// Invariant D3: after a failed write or sync, every later Append and Idle returns the same error,
+// and readers see none of the entries of the failed append.
 func TestD3FailedWriteEndsTheLog(t *testing.T) {
 	for _, rule := range []vfstest.Rule{
 		{Op: vfstest.OpSync, Name: segmentSuffix, Err: errors.New("input/output error")},
@@ -414,8 +415,8 @@ func TestD3FailedWriteEndsTheLog(t *testing.T) {
 		w := mustOpen(t, small(f, 1))
 		mustAppend(t, w, Record{Group: 1, Entries: run(1, 1, 1, 3, 5)})
 		rule.Count = 1
-		// Match any file: Fault knows the active segment only by the temporary name it was created
-		// with.
+		// Let the rule match any file. The segment's final name would not match, because
+		// vfstest.Fault knows an open file only by the temporary name under which it was created.
 		rule.Name = ""
 		f.Add(rule)
 		err := w.Append([]Record{{Group: 1, Entries: run(1, 1, 4, 4, 5)}})
@@ -473,7 +474,8 @@ func TestOpenErrors(t *testing.T) {
 	}
 }
 
-// Entries read from disk do not retain the memory of other groups' entries stored between them.
+// On disk, the entries of one group lie between those of other groups, and one read may cover them
+// all. The returned entries must not keep the other groups' data in memory.
 func TestReadEntriesHoldOnlyThemselves(t *testing.T) {
 	const groups, rounds, size = 16, 100, 10 << 10
 	fs := vfstest.NewMem(seeded(1))

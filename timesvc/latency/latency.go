@@ -1,8 +1,9 @@
 // Package latency counts durations in histograms and computes percentiles.
 //
-// A Histogram accepts durations from any goroutine without locks or allocations. The
-// difference of two snapshots covers the time between them, so one histogram serves
-// Prometheus, a status page and a log line. Start reading at Histogram.
+// A Histogram accepts durations from any goroutine without locks or allocations. The difference of
+// two snapshots covers the time between them, so readers with different intervals can share one
+// histogram: for example Prometheus, a status page and a periodic log line. Start reading at
+// Histogram.
 package latency
 
 import (
@@ -81,8 +82,8 @@ func (s Snapshot) Count() (n uint64) {
 }
 
 // Quantile returns the q-quantile of the durations (for example, the median if q is 0.5), or 0 if
-// there are none. Like Prometheus' histogram_quantile it interpolates within a bucket, and returns
-// the largest bound for durations above it.
+// there are none. Like Prometheus' histogram_quantile, it interpolates within a bucket. If the
+// quantile lies above all bounds, it returns the largest bound.
 func (s Snapshot) Quantile(q float64) time.Duration {
 	count := s.Count()
 	if count == 0 {

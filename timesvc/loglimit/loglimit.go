@@ -1,10 +1,11 @@
-// Package loglimit rate-limits log messages that others can trigger without limit: clients,
-// unknown hosts that connect to a port, misbehaving peers. Other messages are logged directly.
+// Package loglimit limits how often a log message is written. It is for messages that a client, a
+// misbehaving peer or an unknown host can trigger any number of times. Other messages do not need
+// this package.
 //
-// Invariant: a logger writes each message at most once per Every, independent of its attributes. If
-// a message occurred more than once since its previous line, the "count" attribute says how often
-// (TestOneLinePerPeriodWithACount). A few bytes are kept for each distinct message, so messages
-// must be constants.
+// Invariant: a logger writes each message at most once a minute (the constant Every), even if the
+// attributes differ. If the message has occurred more than once since it was last written, the new
+// line has a "count" attribute that says how often (TestOneLinePerPeriodWithACount). A few bytes
+// are kept for each distinct message, so messages must be constants.
 //
 // The package reads no clock: it uses the times of the records. Start reading at New.
 package loglimit
@@ -19,15 +20,15 @@ import (
 // Every is the minimum time between two lines with the same message.
 const Every = time.Minute
 
-// New returns a rate-limited logger that writes to l. Loggers derived from it share its
-// limits.
+// New returns a rate-limited logger that writes to l. Loggers that are derived from the result, for
+// example by With, share its limits.
 func New(l *slog.Logger) *slog.Logger {
 	return slog.New(&handler{next: l.Handler(), counts: &counts{by: make(map[string]*count)}})
 }
 
-// Library returns a handler for the log of a library, whose messages are not constants. Each record
-// is logged to l with the given message and with the library's text in the "reason" attribute, so
-// all records share one limit.
+// Library returns a handler for the log of a library, whose messages are not constants. The handler
+// logs each record to l with the given message, and moves the library's own text to the "reason"
+// attribute. So all records share one limit.
 func Library(l *slog.Logger, message string) slog.Handler {
 	return &library{New(l).Handler(), message}
 }
@@ -39,13 +40,13 @@ type handler struct {
 
 // counts has a count for each message. It is safe for concurrent use.
 type counts struct {
-	mu sync.Mutex // guards by and the counts in it
+	mu sync.Mutex // guards the map below and its values
 	by map[string]*count
 }
 
 type count struct {
-	n    int       // occurrences since the last line
-	next time.Time // earliest time of the next line
+	n    int       // how often the message has occurred since it was last written
+	next time.Time // earliest time at which the message may be written again
 }
 
 // due counts one occurrence of a message. If a line may be written now, it returns true and the

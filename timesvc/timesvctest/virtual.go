@@ -8,12 +8,12 @@ import (
 	"github.com/wiber/wiber/timesvc"
 )
 
-// Virtual is a simulated time shared by any number of nodes. Each node has its own clock based on
-// it, which can be set and can drift. Time only moves in Advance. A Virtual and its clocks are not
-// safe for concurrent use.
+// Virtual is a simulated time shared by any number of nodes. Each node has its own clock, which is
+// driven by the shared time but can be set and can drift. Time only moves in Advance. A Virtual and
+// its clocks are not safe for concurrent use.
 type Virtual struct {
 	start time.Time
-	now   time.Duration // since start
+	now   time.Duration // how much time has passed since start
 }
 
 // NewVirtual returns a simulated time that starts at start.
@@ -35,7 +35,7 @@ type VirtualClock struct {
 	timesvc.Clock // always nil; embedded only to satisfy the interface
 
 	v    *Virtual
-	born time.Duration // true time of creation
+	born time.Duration // the value of v.Elapsed() when the clock was created
 	skew timesvc.Skew
 }
 
@@ -45,7 +45,8 @@ func (c *VirtualClock) Now() time.Time { return c.v.start.Add(c.born + c.skew.Sh
 // Mono implements Clock.
 func (c *VirtualClock) Mono() time.Duration { return c.skew.Local(c.v.now - c.born) }
 
-// Raw implements Clock with the monotonic clock. A simulated machine is never suspended.
+// Raw implements Clock. It returns the same time as Mono. The second result, which counts
+// suspensions, is always 0, because a simulated machine is never suspended.
 func (c *VirtualClock) Raw() (time.Duration, uint32) { return c.Mono(), 0 }
 
 // Step moves the wall clock by d. The monotonic clock is not affected.

@@ -23,19 +23,21 @@ import (
 )
 
 var (
-	// ErrTopicGone means that no topic has this uid any more: the topic was deleted, and
-	// possibly created again. Nothing was written. The caller resolves the name again.
+	// ErrTopicGone means that no topic has the given uid any more: the topic was deleted, and
+	// possibly created again with a new uid. Nothing was written. The caller should look up the
+	// topic's name again.
 	ErrTopicGone = errors.New("backend: the topic was deleted")
 
-	// ErrPartitions means that the partition was chosen for a number of partitions that the
-	// topic no longer has. Nothing was written. The caller resolves the name again.
+	// ErrPartitions means that the partition was chosen for a number of partitions that the topic no
+	// longer has. Nothing was written. The caller should look up the topic's name again.
 	ErrPartitions = errors.New("backend: the topic has another number of partitions")
 	// ErrNoGroup means that the consumer group does not exist.
 	ErrNoGroup = errors.New("backend: the consumer group does not exist")
 	// ErrGroupInUse means that the change is not possible while the consumer group has members.
 	ErrGroupInUse = errors.New("backend: the consumer group has members")
-	// ErrNotCoordinator means that a topics.GroupChange was submitted by the coordinator in a raft
-	// term that has since ended. Nothing was changed.
+	// ErrNotCoordinator means that this node submitted a topics.GroupChange as the coordinator of the
+	// consumer group, but the raft term in which it was the coordinator has ended. Nothing was
+	// changed.
 	ErrNotCoordinator = errors.New("backend: this node no longer coordinates the consumer group")
 )
 
@@ -54,18 +56,19 @@ type Publisher interface {
 	// partition get their offsets in the order of the calls. p.Done.Complete is called
 	// exactly once, from any goroutine, possibly before Publish returns.
 	//
-	// When p.Timeout passes, the publish fails. The error is NO_QUORUM (not written) if it was never
-	// sent to a leader, and TIMEOUT (outcome unknown) if it was. p belongs to the backend until
-	// Complete is called. If p.ID is set, the same holds for the bytes of p.Batch. If it is not set,
-	// Publish copies those bytes.
+	// When p.Timeout passes, the publish fails. The error is NO_QUORUM (not written) if the publish
+	// was never sent to a leader, and TIMEOUT (outcome unknown) otherwise. The caller must not use p
+	// again until Complete is called. If p.ID is set, the caller must not change the bytes of p.Batch
+	// until then either. If p.ID is not set, Publish copies those bytes.
 	Publish(p *Publish)
 
 	// BeginEpoch begins a new epoch of a producer in a partition. It returns the epoch and the
 	// producer's next sequence number. From then on, messages of older epochs are refused.
 	//
-	// Errors and the timeout are the same as for Publish. A request that has not been sent by the
-	// timeout is withdrawn. Otherwise it could begin a new epoch later, and the messages that the
-	// caller sends in its current epoch would then be refused.
+	// Errors and the timeout are the same as for Publish. If the request has not been sent to a
+	// leader when the timeout passes, it is withdrawn. If it stayed in the queue, it could begin a
+	// new epoch later, and the messages that the caller sends in its current epoch would then be
+	// refused.
 	BeginEpoch(ctx context.Context, s topics.Stream, producer string, timeout time.Duration) (epoch, next uint64, err error)
 }
 
@@ -74,10 +77,12 @@ type Reader interface {
 	// Barrier waits until this node may answer a read of the given groups. For a linearizable read,
 	// it waits until the node has applied everything that was acknowledged before the call. For a
 	// session read, it waits until each group is applied up to the given index. For a local read, it
-	// does not wait. indexes lists the shards to be read and, for a linearizable read, the catalogue.
+	// does not wait. The parameter indexes lists the shards to be read. For a linearizable read, it
+	// also lists the catalogue.
 	//
-	// The data is complete up to asOf, in microseconds. For a linearizable read, asOf is the
-	// cluster's time at the call. Otherwise it is the minimum of the groups' last timestamps.
+	// The result asOf is a timestamp in microseconds, up to which this node's data is complete. For a
+	// linearizable read, asOf is the cluster's time at the call. Otherwise it is the minimum of the
+	// groups' last timestamps.
 	Barrier(ctx context.Context, consistency wire.Consistency, indexes []MinIndex) (asOf uint64, err error)
 
 	// Group returns the group that stores a partition.
@@ -108,12 +113,12 @@ type Reader interface {
 	LastTS(group uint64) uint64
 	// Closed returns the group's closed timestamp in microseconds. No further message will get a
 	// timestamp at or below it, as far as this node knows from its log and from the leader. Watchers
-	// have already been notified of all messages up to it.
+	// have already been notified of all messages up to the closed timestamp.
 	Closed(group uint64) uint64
-	// AwaitClosed asks the group's leader for its closed timestamp, and calls wake once when Closed
-	// has reached ts. The request may be lost, or the leader's answer may still be below ts, so the
-	// caller must retry after a while. wake must not block, and may be called before AwaitClosed
-	// returns, but not after stop has returned.
+	// AwaitClosed asks the group's leader for its closed timestamp, and calls wake one time, as soon
+	// as the result of Closed has reached ts. The request may be lost, or the leader's answer may
+	// still be below ts, so the caller must retry after a while. wake must not block, and may be
+	// called before AwaitClosed returns, but not after stop has returned.
 	AwaitClosed(group, ts uint64, wake func()) (stop func())
 }
 
@@ -130,34 +135,37 @@ type Topics interface {
 	TopicChanges(since uint64) (changes []TopicChange, version uint64)
 	// CatalogueVersion returns the current version.
 	CatalogueVersion() uint64
-	// WatchTopics calls wake when a topic is created, changed or deleted, if wants returns true for
-	// its name. If wants is nil, it calls wake after every change of the catalogue. The rules of
-	// Reader.Watch apply, but spurious calls are rare.
+	// WatchTopics calls wake when a topic is created, changed or deleted, provided that wants returns
+	// true for the topic's name. If wants is nil, WatchTopics calls wake after every change of the
+	// catalogue. As with Reader.Watch, wake must not block, and is not called after stop has
+	// returned. Spurious calls are possible, but rare.
 	WatchTopics(wants func(name string) bool, wake func()) (stop func())
 
-	// FindTopic returns the cluster's current topic with this name, or a NO_TOPIC error. After
-	// ErrTopicGone, it never returns the deleted topic again. After ErrPartitions, it waits until the
-	// topic has its new number of partitions.
+	// FindTopic returns the cluster's current topic with this name, or a NO_TOPIC error. Once a
+	// publish has failed with ErrTopicGone, FindTopic never returns the deleted topic again. Once a
+	// publish has failed with ErrPartitions, FindTopic waits until the topic has its new number of
+	// partitions.
 	FindTopic(ctx context.Context, name string) (*topics.Topic, error)
 	// EnsureTopic is like FindTopic, but creates a missing topic unless autoCreateTopics is disabled.
 	//
 	// EnsureTopic, PutTopic, CreateTopic and DeleteTopic return when the change is committed
 	// and this node's copy of the catalogue has it.
 	EnsureTopic(ctx context.Context, name string) (*topics.Topic, error)
-	// PutTopic creates the topic or changes it to this spec, and returns the result. The object must
-	// be valid. If its annotations are nil, the topic keeps its current annotations. The error is a
-	// *RefusedError if the topic cannot be changed in this way.
+	// PutTopic creates the topic t, or changes the existing topic to t's spec. It returns the topic
+	// as it is afterwards. t must be valid. If t's annotations are nil, the topic keeps its current
+	// annotations. The error is a *RefusedError if the topic cannot be changed in this way.
 	PutTopic(ctx context.Context, t *v1alpha1.Topic) (*v1alpha1.Topic, topics.Effect, error)
-	// CreateTopic creates the topic. If it exists, CreateTopic returns it and
-	// topics.Unchanged.
+	// CreateTopic creates the topic. If the topic already exists, CreateTopic returns the existing
+	// topic, with the effect topics.Unchanged.
 	CreateTopic(ctx context.Context, t *v1alpha1.Topic) (*v1alpha1.Topic, topics.Effect, error)
-	// DeleteTopic deletes a topic with its messages. If the topic's deletion policy is Retain,
-	// allowDataLoss must be set, or the error is a *RefusedError. If the topic does not exist, the
-	// error is NO_TOPIC.
+	// DeleteTopic deletes a topic with its messages. If the topic's deletion policy is Retain and
+	// allowDataLoss is not set, the error is a *RefusedError. If the topic does not exist, the error
+	// is NO_TOPIC.
 	DeleteTopic(ctx context.Context, name string, allowDataLoss bool) error
 }
 
-// Groups reads and changes the replicated state of consumer groups. Every node has all of them.
+// Groups reads and changes the replicated state of consumer groups. Every node has the state of all
+// consumer groups.
 type Groups interface {
 	// ConsumerGroup returns the consumer group with this name.
 	ConsumerGroup(name string) (topics.ConsumerGroup, bool)
@@ -168,15 +176,18 @@ type Groups interface {
 	// TopicByUID returns a topic from the node's copy of the catalogue.
 	TopicByUID(uid uint64) (*topics.Topic, bool)
 	// ChangeGroup submits a change and returns at once. The changes of a consumer group are applied
-	// in the order of the calls. done is called exactly once, from any goroutine and possibly before
-	// ChangeGroup returns, when this node has applied the change or when it has failed. Besides the
-	// errors of Publish, there are ErrNoGroup, ErrGroupInUse and ErrNotCoordinator.
+	// in the order of the calls. done is called exactly once, when this node has applied the change
+	// or when the change has failed. The call may come from any goroutine, even before ChangeGroup
+	// returns. The possible errors are those of Publish, and also ErrNoGroup, ErrGroupInUse and
+	// ErrNotCoordinator.
 	ChangeGroup(c topics.GroupChange, done func(error))
 }
 
 // Leadership is what a node knows about the leader of a raft group.
 type Leadership struct {
-	Node int // the leader's number, from 1 in the order of Node.Nodes; 0 if there is no leader
+	// Node is the leader's position in the list that the method Nodes returns, counted from 1. It is
+	// 0 if there is no leader.
+	Node int
 	Term uint64
 	// Serving is set if this node is the leader and has applied all entries of earlier terms.
 	Serving bool
@@ -198,9 +209,9 @@ type Node interface {
 	Nodes() []NodeInfo
 	// Clocks returns the clocks of the nodes, in the same order as Nodes.
 	Clocks() []wire.ClockLine
-	// Drain starts to shut the node down: it waits until the cluster can spare it, unless force is
-	// set, then hands over leadership, completes the requests that it has accepted, and exits. Drain
-	// returns before that.
+	// Drain starts to shut the node down, and returns without waiting. Unless force is set, the node
+	// first waits until the cluster can keep working without it. The node then hands over its
+	// leadership, completes the requests that it has accepted, and exits.
 	Drain(ctx context.Context, reason string, force bool) error
 }
 
@@ -209,15 +220,16 @@ type Publish struct {
 	Topic     string
 	UID       uint64 // the uid that the topic had when its name was resolved; see ErrTopicGone
 	Partition uint32
-	// Partitions, if not 0, is the partition count that was used to compute Partition as Hash %
-	// Partitions; see ErrPartitions.
+	// Partitions is the partition count that the caller used to compute Partition from Hash
+	// (Partition = Hash % Partitions); see ErrPartitions. It is 0 if Partition was not computed in
+	// this way.
 	Partitions uint32
-	Hash       uint32 // of the message's key or id
-	Session    uint64 // only publishes of the same session must keep their order
+	Hash       uint32 // the hash of the message's key or id
+	Session    uint64 // identifies the client's session; order is kept only within a session
 
-	// Batch is a version 2 record batch. If there is an ID or a Producer, it has one record, which
-	// carries the ID in the header wiber.id. If its header has a producer id, it is deduplicated by
-	// Kafka's rules.
+	// Batch is a version 2 record batch. If ID or Producer is set, the batch has exactly one record.
+	// That record carries the ID, if any, in its header wiber.id. If the batch's own header has a
+	// Kafka producer id, the batch is deduplicated by Kafka's rules.
 	Batch []byte
 	// ClientTime and Follows are described in topics.Publish.
 	ClientTime, Follows bool
@@ -225,11 +237,14 @@ type Publish struct {
 	ID       string // "": none
 	Producer string // "": none
 	Seq      uint64 // number of the message, counted by the producer from 1
-	Epoch    uint64 // the producer's epoch, or 0 for none; 0 is unsafe if the producer name is reused
-	Lamport  uint64 // the client's Lamport time, or 0
-	// Restored is the original offset and stamp of a message from a backup, nil for a new message. If
-	// Restored.TS is 0, there is no Batch: the publish only advances the partition to that offset
-	// (see topics.NewSkip).
+	// Epoch is the producer's epoch, or 0 if the producer has not called BeginEpoch. Without an epoch
+	// it is unsafe to reuse a producer name, because a message of the new producer can be mistaken
+	// for a duplicate of a message of the old producer.
+	Epoch   uint64
+	Lamport uint64 // the client's Lamport time, or 0
+	// Restored holds the original offset and stamp of a message from a backup. It is nil for a new
+	// message. If Restored.TS is 0, there is no Batch: the publish only advances the partition to
+	// Restored.Offset (see topics.NewSkip).
 	Restored *wire.Restored
 
 	Timeout time.Duration
@@ -239,8 +254,9 @@ type Publish struct {
 // Completer receives the outcome of a publish.
 type Completer interface {
 	// Complete must not block. If err is nil, r has Partition and Ack set, but not the fields that
-	// describe the topic. For a duplicate id, Partition is where the original is stored, which may
-	// differ from the requested one if the topic has grown since.
+	// describe the topic. If the message is a duplicate of an earlier one with the same id,
+	// r.Partition is the partition of the earlier message. That partition can differ from the
+	// requested one if partitions were added to the topic in between.
 	Complete(r wire.Receipt, err error)
 }
 
@@ -253,7 +269,7 @@ type MinIndex struct {
 // TopicChange is a change of the catalogue.
 type TopicChange struct {
 	Name  string
-	Topic *topics.Topic // nil: deleted
+	Topic *topics.Topic // the topic after the change, or nil if it was deleted
 }
 
 // Info identifies a node.
@@ -277,14 +293,14 @@ type NodeInfo struct {
 	Gossip   string   // alive, suspect, dead, left or unknown, as this node sees it
 }
 
-// Counters are the node's counters since its start, and its current queues.
+// Counters holds what the node has counted since it started, and the current lengths of its queues.
 type Counters struct {
-	LogFrames, LogBytes uint64           // written to the log
+	LogFrames, LogBytes uint64           // the numbers of frames and bytes written to the log
 	LogSyncs            latency.Snapshot // durations of the log's fdatasyncs
 
 	ScrubbedBytes uint64 // bytes that the scrub has read in its search for damaged files
 
-	LeaderChanges map[string]uint64 // by group, as seen by this node
+	LeaderChanges map[string]uint64 // for each group, the number of leader changes that this node has seen
 
 	// ForwardsSent is the number of requests that were sent to a leader and are still unanswered.
 	// ForwardsWaiting is the number of requests that were not sent yet.
@@ -294,13 +310,14 @@ type Counters struct {
 	// the peer was not connected.
 	MessagesDropped uint64
 
-	// These count the UDP packets on the peer port. Three of them count dropped packets:
-	// PacketsUntaken if no handler was registered for the packet's kind at that time, PacketsStrange
-	// if its kind is unknown, and PacketsNoRoom if the gossip queue was full.
+	// These fields count the UDP packets on the peer port. The last three count packets that were
+	// dropped. PacketsUntaken counts those whose kind had no handler at the time. PacketsStrange
+	// counts those of an unknown kind. PacketsNoRoom counts those that did not fit into the gossip
+	// queue.
 	PacketsSent, PacketsReceived                  uint64
 	PacketsUntaken, PacketsStrange, PacketsNoRoom uint64
 
-	// ProbesAsked and ProbesAnswered count requests for clock readings that this node sent
-	// and answered.
+	// ProbesAsked counts the clock probes that this node has sent. ProbesAnswered counts the probes
+	// of other nodes that this node has answered.
 	ProbesAsked, ProbesAnswered uint64
 }

@@ -1,6 +1,7 @@
 // Package backup reads and writes backups of topics. A backup is a set of files, stored in a folder
-// or as a tar stream; docs/format/backup.md describes them. The package does not talk to a cluster:
-// the command line reads the messages from one cluster and publishes them to another.
+// or as a tar stream; docs/format/backup.md describes them. The package does not talk to a cluster.
+// It is wiberctl that reads the messages from a cluster for a backup, and that publishes them again
+// for a restore.
 //
 // Invariants, each with a test of the same name:
 //
@@ -41,7 +42,7 @@ const (
 	maxInfoBytes = 1 << 30
 )
 
-// maxLine is the maximum length of a line, which is the JSON of the largest message.
+// maxLine is the maximum length of a line in a message file. Each line holds one message as JSON.
 var maxLine = wire.MaxJSON(v1alpha1.MaxMessageBytes)
 
 // Info describes a backup. It is stored in the backup's first file.
@@ -58,14 +59,15 @@ type Info struct {
 
 // Topic is a topic of a backup.
 type Topic struct {
-	// Object has the name, the annotations and the spec.
+	// Object has the topic's name, annotations and spec.
 	Object v1alpha1.Topic `json:"object"`
-	// Next is the next offset of each partition. The backup contains all messages below it, except
-	// those that had expired.
+	// Next has the next offset of each partition. The backup contains all messages of the partition
+	// below that offset, except those that had expired.
 	Next []uint64 `json:"next"`
 }
 
-// Messages returns the sum of the next offsets. Without retention that is the number of messages.
+// Messages returns the sum of the next offsets. That is the number of messages in the topic, unless
+// some have expired.
 func (t *Topic) Messages() (n uint64) {
 	for _, next := range t.Next {
 		n += next
@@ -128,7 +130,8 @@ func (p progress) at(topic string, number int) (*partition, error) {
 	return &all[number], nil
 }
 
-// add checks that a message follows the last one of its partition.
+// add records a message. It returns an error unless the message directly follows the previous
+// message of its partition.
 func (p progress) add(m *wire.Message) error {
 	at, err := p.at(m.Topic, m.Partition)
 	if err != nil {

@@ -28,7 +28,7 @@ func example() (*Info, []wire.Message) {
 	}}
 	messages := []wire.Message{
 		{Topic: "letters", Value: []byte("hello")},
-		{Topic: "orders", Offset: 5, Key: []byte{}, Value: []byte("a\nb\x00é")}, // earlier ones have expired
+		{Topic: "orders", Offset: 5, Key: []byte{}, Value: []byte("a\nb\x00é")}, // offsets 0 to 4 have expired
 		{Topic: "orders", Offset: 6, Key: []byte("\xff"), ID: []byte("\xfe"), Value: []byte("\xff")},
 		{Topic: "orders", Partition: 2, Value: []byte{}, ID: []byte("1"), Headers: []wire.Header{{Name: []byte("z"), Value: []byte("1")}, {Name: []byte("a"), Value: []byte{}}}},
 		{Topic: "orders", Partition: 2, Offset: 1, Value: []byte("x"), Headers: []wire.Header{{Name: []byte("z"), Value: []byte("\xff")}}},
@@ -39,7 +39,8 @@ func example() (*Info, []wire.Message) {
 	return info, messages
 }
 
-// write writes messages, and completes the backup.
+// write adds messages to w, and completes the backup. err is the error from creating w; if it is
+// not nil, write only returns it.
 func write(w *Writer, err error, messages []wire.Message) error {
 	for i := range messages {
 		if err == nil {
@@ -77,7 +78,8 @@ func exampleStream(t testing.TB) []byte {
 	return stream.Bytes()
 }
 
-// The records of a Kafka batch share one stamp, and may have headers that other clients cannot send.
+// A backup must keep what is special about records from Kafka clients. The records of one batch
+// share a stamp, and they may have headers that other clients cannot send.
 func TestKafkaRecordsAreKept(t *testing.T) {
 	info, messages := example()
 	messages[2].Stamp = messages[1].Stamp
@@ -148,7 +150,7 @@ func TestExpiredMessages(t *testing.T) {
 	add(order, 18)
 	add(order, 19)
 	add(other, 0)
-	err = errors.Join(err, w.Expired("orders", 2, 7)) // beyond the end of the backup
+	err = errors.Join(err, w.Expired("orders", 2, 7)) // 7 is beyond 5, where this partition's backup ends
 	if _, cerr := w.Close(); err != nil || cerr != nil {
 		t.Fatal(err, cerr)
 	}
@@ -193,7 +195,8 @@ func TestFilesHaveALimitedSize(t *testing.T) {
 	}
 }
 
-// A stream that was cut anywhere, or in which a byte has changed, is not read to its end.
+// Reading a backup must fail with an error if its tar stream was truncated anywhere, or if a byte
+// in one of its files has changed.
 func TestIncompleteRefused(t *testing.T) {
 	stream := exampleStream(t)
 	check := func(what string, changed []byte) {
@@ -208,7 +211,8 @@ func TestIncompleteRefused(t *testing.T) {
 			t.Errorf("%s: the file can be opened", what)
 		}
 	}
-	// end is the start of the last file, SHA256SUMS. Its 512-byte tar header comes first.
+	// end is the position of the tar header of the last file, SHA256SUMS. The file's content follows
+	// that header, which has 512 bytes.
 	end := bytes.Index(stream, []byte(sumsName))
 	for n := 0; n < end+512+100; n += 100 {
 		check(fmt.Sprintf("the first %d bytes", n), stream[:n])
@@ -316,8 +320,8 @@ func FuzzReader(f *testing.F) {
 	})
 }
 
-// A parsed line keeps its meaning when it is written again. The fast parser agrees with
-// encoding/json.
+// A message that was parsed from a line must stay the same when it is written and parsed again.
+// Also, the fast path of parseMessage must give the same result as encoding/json.
 func FuzzMessage(f *testing.F) {
 	_, messages := example()
 	for i := range messages {

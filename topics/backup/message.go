@@ -39,7 +39,7 @@ func parseMessage(line []byte) (*wire.Message, error) {
 	return m, nil
 }
 
-// scanner reads fields in the order of AppendJSON.
+// scanner reads the fields of a line, in the order in which wire.Message.AppendJSON writes them.
 type scanner struct {
 	rest  []byte
 	other bool // set if the line is not in the expected form
@@ -47,7 +47,8 @@ type scanner struct {
 
 func (s *scanner) has(name string) bool { return bytes.HasPrefix(s.rest, []byte(name)) }
 
-// after consumes the name of a field, or sets other if the input does not start with it.
+// after consumes the name of a field. If the input does not start with that name, it sets s.other
+// instead.
 func (s *scanner) after(name string) {
 	if s.other = s.other || !s.has(name); !s.other {
 		s.rest = s.rest[len(name):]
@@ -96,7 +97,9 @@ func (s *scanner) text(name string) []byte {
 	}
 }
 
-// unescape reads the escapes that AppendJSON writes. size is 0 for anything else.
+// unescape decodes the escape sequence at the start of text, and returns the byte that it stands
+// for and the length of the sequence. size is 0 if text does not start with one of the sequences
+// that AppendJSON writes.
 func unescape(text []byte) (c byte, size int) {
 	if len(text) < 2 || text[0] != '\\' {
 		return 0, 0

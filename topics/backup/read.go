@@ -24,9 +24,9 @@ type Reader struct {
 	info     *Info
 	progress progress
 	sums     bytes.Buffer        // checksums of the files read so far, in the format of SHA256SUMS
-	first    map[string][]uint64 // content of first.json: by topic, each partition's first offset
+	first    map[string][]uint64 // from first.json: the first offset of each partition of each topic
 	name     string              // name of the current message file
-	lines    []byte              // the rest of the current file
+	lines    []byte              // the unread lines of the current message file
 	buffer   bytes.Buffer
 }
 
@@ -133,8 +133,9 @@ func check(from source) error {
 	}
 }
 
-// NewReader reads a backup from a tar stream. If the stream is damaged, Next returns an error when
-// it reaches that file, after the messages before it.
+// NewReader reads a backup from a tar stream. Unlike Open, it cannot verify the checksums in
+// advance. If the stream is damaged, Next may therefore return some messages before it returns the
+// error.
 func NewReader(r io.Reader) (*Reader, error) { return newReader(&tarSource{tar.NewReader(r)}) }
 
 func newReader(from source) (*Reader, error) {
@@ -162,8 +163,8 @@ func (r *Reader) Info() *Info { return r.info }
 
 // Next returns the next message. The messages of a partition are returned in order. A partition's
 // offsets may have a gap, either between two messages or between the last message and Topic.Next.
-// It means that all messages up to the end of the gap expired during the backup. Next returns
-// io.EOF only if the backup is complete and undamaged.
+// Such a gap means that all of the partition's messages up to the end of the gap expired during the
+// backup. Next returns io.EOF only if the backup is complete and undamaged.
 func (r *Reader) Next() (*wire.Message, error) {
 	for len(r.lines) == 0 {
 		if err := r.nextFile(); err != nil {
@@ -185,8 +186,8 @@ func (r *Reader) Next() (*wire.Message, error) {
 	return m, nil
 }
 
-// nextFile reads the next file of the backup. It reads a message file completely, so that no
-// message from a damaged file is returned.
+// nextFile reads the next file of the backup. It decompresses a message file completely before any
+// message is parsed, so that Next returns no message from a damaged file.
 func (r *Reader) nextFile() error {
 	name, content, err := r.from.next()
 	switch {
@@ -234,7 +235,7 @@ func (r *Reader) end(content io.Reader) error {
 	if err != nil {
 		return err
 	}
-	if _, _, err := r.from.next(); !errors.Is(err, io.EOF) { // also reads the end of a stream
+	if _, _, err := r.from.next(); !errors.Is(err, io.EOF) { // this call also consumes the end marker of a tar stream
 		return fmt.Errorf("there is data after %s", sumsName)
 	}
 	return io.EOF
@@ -288,8 +289,9 @@ func (r *Reader) read(name string, content io.Reader, most int) ([]byte, error) 
 	return text, r.sum(name, bytes.NewReader(text))
 }
 
-// fill reads all of content into r.buffer and returns the bytes. It fails if their number exceeds
-// the limit given by most. The buffer grows as data arrives, so a high limit costs no memory.
+// fill reads all of content into r.buffer and returns the bytes. The parameter most is a limit:
+// fill fails if content has more bytes than that. The buffer grows as data arrives, so a high limit
+// costs no memory.
 func (r *Reader) fill(content io.Reader, most int) ([]byte, error) {
 	r.buffer.Reset()
 	n, err := r.buffer.ReadFrom(io.LimitReader(content, int64(most)+1))

@@ -32,11 +32,12 @@ type Writer struct {
 	name  string
 	topic string
 	part  int
-	// compressing has the files that are not written yet, in order.
+	// compressing lists the message files that are being compressed or are waiting to be written,
+	// oldest first.
 	compressing []*file
 }
 
-// file is a file with messages that is being compressed.
+// file is a message file of the backup while it is being compressed.
 type file struct {
 	name  string
 	data  bytes.Buffer
@@ -112,7 +113,8 @@ func (w *Writer) Add(m *wire.Message) error {
 	return nil
 }
 
-// endFile compresses the messages in another goroutine, and writes the files that are ready.
+// endFile ends the current message file, and starts to compress it in another goroutine. If too
+// many files are then in w.compressing, endFile waits for the oldest ones and writes them.
 func (w *Writer) endFile() error {
 	if len(w.lines) == 0 {
 		return nil
@@ -166,11 +168,11 @@ func (w *Writer) Close() (bytes int64, err error) {
 // folderTarget writes files to a disk.
 type folderTarget struct {
 	root    string
-	folders map[string]bool // folders that contain new files, relative to root
+	folders map[string]bool // the folders to sync because they have new files; paths are relative to root
 }
 
 func (t *folderTarget) put(name string, data []byte) error {
-	if name == sumsName { // the files listed in SHA256SUMS must be durable first
+	if name == sumsName { // SHA256SUMS marks the backup as complete, so sync the other files first
 		if err := t.sync(); err != nil {
 			return err
 		}

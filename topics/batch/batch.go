@@ -7,8 +7,8 @@
 //	RoundTrip: Check accepts what Build writes, and the Iterator returns the same records.
 //	Bounded:   a length is checked before memory is allocated for it.
 //
-// Not here: offsets and deduplication (topics). The format is docs/format/batch.md. Start
-// reading at Check.
+// Offsets and deduplication are handled in package topics. docs/format/batch.md describes the
+// format. Start reading at Check.
 package batch
 
 import (
@@ -27,11 +27,12 @@ const (
 	MaxIDBytes = 1024
 	// MaxRecordBytes is the size of the largest record, as defined by Record.Bytes.
 	MaxRecordBytes = 16 << 20
-	// MaxHeaders is the largest number of headers of a record. It limits the memory of readers.
+	// MaxHeaders is the largest number of headers that a record may have. The limit bounds the memory
+	// that is needed to read a record.
 	MaxHeaders = 10_000
 
 	magic       = 2  // the version of the format
-	prefixBytes = 12 // the header up to and including the length field
+	prefixBytes = 12 // the size of the header up to and including its length field
 
 	// Positions of the header fields; docs/format/batch.md has the table.
 	atLength        = 8
@@ -71,19 +72,21 @@ func (c codec) String() string {
 
 // All errors of this package wrap one of these.
 var (
-	// ErrCorrupt: the bytes are not a complete, intact record batch.
+	// ErrCorrupt means that the bytes are not a complete, intact record batch.
 	ErrCorrupt = errors.New("batch: corrupt record batch")
-	// ErrUnsupported: Wiber does not support this kind of batch: another magic, a control
-	// or transactional batch, an unknown codec.
+	// ErrUnsupported means that Wiber does not support this kind of batch. Examples are another
+	// version of the format (the magic byte), a control batch, a transactional batch, and an unknown
+	// codec.
 	ErrUnsupported = errors.New("batch: unsupported record batch")
-	// ErrTooLarge: the batch, one of its records or their number exceeds a limit.
+	// ErrTooLarge means that a limit is exceeded by the size of the batch, the size of a record, or
+	// the number of records.
 	ErrTooLarge = errors.New("batch: too large")
 )
 
 var castagnoli = crc32.MakeTable(crc32.Castagnoli)
 
-// Batch is one complete record batch. Most of its methods read the header and panic on
-// fewer than HeaderBytes bytes.
+// Batch is one complete record batch. Most of its methods read the header, and panic if the batch
+// is shorter than HeaderBytes.
 type Batch []byte
 
 // Whole reports whether the header is valid and describes exactly the bytes of b. It does not check
@@ -127,7 +130,8 @@ func (b Batch) SetProducer(p Producer) {
 }
 
 // MaxTimestamp returns the highest timestamp of the records according to the header, in
-// milliseconds. Some clients leave that field at -1; the result is then the first timestamp.
+// milliseconds. Some clients leave that header field at -1. The result is then the header's base
+// timestamp, which is that of the first record.
 func (b Batch) MaxTimestamp() int64 {
 	return max(b.baseTimestamp(), int64(binary.BigEndian.Uint64(b[atMaxTimestamp:])))
 }
@@ -163,10 +167,12 @@ type Header struct {
 
 // Record is one message of a batch.
 type Record struct {
-	Key     []byte   // nil if there is no key; an empty key is valid
-	ID      []byte   // from the first IDHeader header whose value has 1 to MaxIDBytes bytes, or nil
+	Key []byte // nil if there is no key; an empty key is valid
+	// ID is the message's id, or nil if it has none. It is the value of the first header that is
+	// named IDHeader and has a value of 1 to MaxIDBytes bytes.
+	ID      []byte
 	Value   []byte   // the payload; nil is Kafka's null
-	Headers []Header // without the one that holds ID
+	Headers []Header // all headers except the one that holds ID
 	// Timestamp is in milliseconds since 1970.
 	Timestamp int64
 	// OffsetDelta is the record's offset relative to the first record of the batch. The Iterator sets
@@ -174,8 +180,8 @@ type Record struct {
 	OffsetDelta int32
 }
 
-// Bytes returns the size that a topic's maxMessageBytes limits: payload, key, and names and
-// values of the headers.
+// Bytes returns the total size of the record's payload, its key, and the names and values of its
+// Headers. This is the size that is compared with a topic's maxMessageBytes.
 func (r *Record) Bytes() int {
 	n := len(r.Key) + len(r.Value)
 	for i := range r.Headers {

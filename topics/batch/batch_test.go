@@ -95,7 +95,8 @@ func TestRoundTrip(t *testing.T) {
 	}
 }
 
-// sealed corrects size and CRC after a test has changed b.
+// sealed corrects the length and the CRC in the header of b after a test has changed b, and returns
+// b.
 func sealed(b []byte) []byte {
 	binary.BigEndian.PutUint32(b[atLength:], uint32(len(b)-prefixBytes))
 	binary.BigEndian.PutUint32(b[atCRC:], crc32.Checksum(b[atAttributes:], castagnoli))
@@ -259,7 +260,8 @@ func TestBuildNeedsARecord(t *testing.T) {
 	}
 }
 
-// The values are those of Kafka's own UtilsTest.
+// murmur2 must return the same hashes as Kafka. The expected values come from Kafka's own
+// UtilsTest.
 func TestMurmur2IsKafkas(t *testing.T) {
 	for key, want := range map[string]int32{
 		"21": -973932308, "foobar": -790332482, "a-little-bit-long-string": -985981536,

@@ -34,14 +34,17 @@ var defaultLimits = limits{bytes: MaxBytes, records: MaxRecords, recordBytes: Ma
 func Check(b []byte) error { return defaultLimits.check(b) }
 
 // CheckMessages is like Check, and also limits the size of each record as defined by Record.Bytes.
-// For a compressed batch, it limits only the average size of the compressed records.
+// The records of a compressed batch are not decompressed, so for such a batch the limit applies
+// only to the average compressed size of a record.
 func CheckMessages(b []byte, recordBytes int) error {
 	l := defaultLimits
 	l.recordBytes = recordBytes
 	return l.check(b)
 }
 
-// recordOverhead is the allowance for the framing of a record in a compressed batch.
+// recordOverhead is the number of bytes by which the average record of a compressed batch may
+// exceed the size limit. It allows for the lengths and other fields that Record.Bytes does not
+// count.
 const recordOverhead = 128
 
 func (l limits) check(b []byte) error {
@@ -138,13 +141,13 @@ func splitRecord(p []byte) (body, rest []byte, err error) {
 }
 
 // parseRecord parses a record into r without copying its bytes. It sets r.Timestamp to the
-// timestamp delta, and fills r.Headers only if keep is set. It returns the record's size as defined
-// by Record.Bytes.
+// difference from the batch's base timestamp. It fills r.Headers only if keep is set. It returns
+// the record's size as defined by Record.Bytes.
 func parseRecord(p []byte, r *Record, keep bool) (int, error) {
 	if len(p) < 1 {
 		return 0, fmt.Errorf("%w: empty record", ErrCorrupt)
 	}
-	p = p[1:] // attributes: no bit is in use
+	p = p[1:] // skip the record's attributes byte, which is unused
 	var delta, n int64
 	var err error
 	if r.Timestamp, p, err = varint(p); err != nil {

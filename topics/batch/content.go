@@ -8,8 +8,9 @@ import (
 )
 
 // ContentHash returns a hash of the keys, values, headers and ids of a batch's records. It ignores
-// timestamps and the order of headers, so a resent message has the same hash. Compressed records
-// are decompressed to at most maxBytes. The hash is 0 only if the batch cannot be read.
+// timestamps and the order of headers, so a resent message has the same hash. maxBytes limits the
+// total size of the records of a compressed batch after decompression. The hash is 0 only if the
+// batch cannot be read.
 func ContentHash(b Batch, maxBytes int) uint64 {
 	sum := sha256.New()
 	var length [8]byte

@@ -8,8 +8,9 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 )
 
-// A batch that Check accepts can be read completely, also by franz-go. The test computes a valid
-// CRC for the fuzzed records, so that Check gets as far as parsing them.
+// If Check accepts an uncompressed batch, the Iterator must be able to read all of its records, and
+// the Kafka library franz-go must accept the batch too. The test computes a valid CRC for the
+// fuzzed records, so that Check gets as far as parsing them.
 func FuzzCheck(f *testing.F) {
 	one := AppendRecord(nil, &Record{Key: []byte("k"), ID: []byte("i"), Value: []byte("v"), Headers: []Header{{[]byte("a"), nil}}})
 	two, _ := Build(nil, []Record{{Value: []byte("a")}, {Value: []byte("b"), Timestamp: -1}})

@@ -23,9 +23,9 @@ type Iterator struct {
 }
 
 // Iterate returns an Iterator over the records of b. Compressed records are decompressed first; the
-// error is ErrTooLarge if they need more than maxBytes. Because Check skips compressed records,
-// Iterate validates all of them in advance. If one is invalid, Err returns the reason at once, and
-// the Iterator returns no records.
+// error is ErrTooLarge if they need more than maxBytes. Check does not look at compressed records,
+// so Iterate validates all records of a compressed batch in advance. If one of them is invalid, Err
+// returns the reason at once, and the Iterator returns no records.
 func Iterate(b Batch, maxBytes int) Iterator {
 	if len(b) < HeaderBytes {
 		return Iterator{err: fmt.Errorf("%w: %d bytes are less than a header of %d", ErrCorrupt, len(b), HeaderBytes)}

@@ -11,7 +11,8 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 )
 
-// franz-go reads the batches of Build.
+// The Kafka library franz-go (package kmsg) must decode a batch from Build into the records that
+// were passed to Build.
 func TestKmsgReadsOurBatches(t *testing.T) {
 	for seed := range uint64(100) {
 		rng := rand.New(rand.NewPCG(seed, 2))
@@ -59,7 +60,7 @@ func TestKmsgReadsOurBatches(t *testing.T) {
 	}
 }
 
-// Build returns the same bytes as franz-go.
+// Build must encode records into the same bytes as franz-go does.
 func TestWeReadKmsgsBatches(t *testing.T) {
 	for seed := range uint64(100) {
 		rng := rand.New(rand.NewPCG(seed, 3))
@@ -77,8 +78,8 @@ func TestWeReadKmsgsBatches(t *testing.T) {
 			for _, h := range w.Headers {
 				r.Headers = append(r.Headers, kmsg.Header{Key: string(h.Name), Value: h.Value})
 			}
-			// Length does not count the length field itself. r.Length is still 0 here, so that field
-			// takes one byte in the encoding.
+			// Length must not include the length field itself, so subtract the size of that field. It
+			// takes one byte here, because r.Length is still 0.
 			r.Length = int32(len(r.AppendTo(nil)) - 1)
 			body = r.AppendTo(body)
 		}

@@ -3,8 +3,8 @@ package batch
 // Partition returns the partition of a key in a topic with n partitions. n must be above 0.
 func Partition(key []byte, n int) int { return int(KeyHash(key)) % n }
 
-// KeyHash returns the hash that determines the partition of a key or an id: Kafka's murmur2,
-// as in the default partitioner of the Java client.
+// KeyHash returns the hash that determines the partition of a key or an id. It is the murmur2 hash
+// that the default partitioner of Kafka's Java client uses.
 func KeyHash(key []byte) uint32 { return murmur2(key) & 0x7fffffff }
 
 func murmur2(p []byte) uint32 {

@@ -18,7 +18,7 @@ import (
 // errLimit means that the decompressed records exceed the caller's limit.
 var errLimit = errors.New("limit exceeded")
 
-// unpack decompresses the records of a batch to at most maxBytes.
+// unpack decompresses the records of a batch. It fails if the result would be larger than maxBytes.
 func unpack(c codec, p []byte, maxBytes int) (out []byte, err error) {
 	switch c {
 	case codecGzip:
@@ -31,7 +31,7 @@ func unpack(c codec, p []byte, maxBytes int) (out []byte, err error) {
 	case codecLZ4:
 		z := lz4.NewReader(bytes.NewReader(p))
 		out, err = readAll(z, maxBytes)
-		z.Reset(nil) // returns its buffer to the pool of package lz4
+		z.Reset(nil) // gives z's buffer back to the pool of package lz4
 	case codecZstd:
 		out, err = unpackZstd(p, maxBytes)
 	default:
@@ -46,13 +46,15 @@ func unpack(c codec, p []byte, maxBytes int) (out []byte, err error) {
 	return out, nil
 }
 
-// readAll stops after maxBytes+1 bytes.
+// readAll reads r to its end, but at most maxBytes+1 bytes. The extra byte lets the caller see that
+// the limit is exceeded.
 func readAll(r io.Reader, maxBytes int) ([]byte, error) {
 	return io.ReadAll(io.LimitReader(r, int64(maxBytes)+1))
 }
 
-// Java clients wrap snappy in the xerial framing: xerialMagic and two version numbers, followed by
-// blocks that each start with their length. Other clients send a single block without framing.
+// Java clients wrap snappy data in the framing of the xerial library. That framing starts with
+// xerialMagic and two version numbers. Blocks follow, and each block starts with its length. Other
+// clients send a single block without framing.
 const (
 	xerialMagic       = "\x82SNAPPY\x00"
 	xerialHeaderBytes = 16
@@ -90,13 +92,14 @@ func appendSnappyBlock(dst, block []byte, maxBytes int) ([]byte, error) {
 // zstdWindow is the window size that every decoder should support (RFC 8878).
 const zstdWindow = 8 << 20
 
-// zstdDecoder is a decoder whose output and window are limited to the same size.
+// zstdDecoder is a zstd decoder together with its limit, which is the maximum size of both its
+// output and its window.
 type zstdDecoder struct {
 	*zstd.Decoder
 	limit int
 }
 
-var zstdDecoders sync.Pool // of *zstdDecoder
+var zstdDecoders sync.Pool // holds *zstdDecoder values for reuse
 
 func unpackZstd(p []byte, maxBytes int) ([]byte, error) {
 	limit := max(maxBytes, zstdWindow)
@@ -109,7 +112,7 @@ func unpackZstd(p []byte, maxBytes int) ([]byte, error) {
 		d = &zstdDecoder{z, limit}
 	}
 	defer zstdDecoders.Put(d)
-	out, err := d.DecodeAll(p, nil) // needs no buffer for the window: it uses the output for that
+	out, err := d.DecodeAll(p, nil) // DecodeAll uses its output as the window, which saves a buffer
 	if errors.Is(err, zstd.ErrDecoderSizeExceeded) || errors.Is(err, zstd.ErrWindowSizeExceeded) {
 		return nil, errLimit
 	}

@@ -13,7 +13,8 @@ import (
 	"github.com/pierrec/lz4/v4"
 )
 
-// withBody returns a batch with the header of b and other records.
+// withBody returns a batch that has the header of b, but with the codec set to c, and with body in
+// place of b's records.
 func withBody(b []byte, c codec, body []byte) Batch {
 	p := slices.Concat(b[:HeaderBytes], body)
 	p[atAttributes+1] = byte(c)

@@ -1,14 +1,18 @@
 // Package bench measures the throughput and the latency of a cluster, for "wiberctl bench".
 //
-// It often shares a machine with the nodes, so it must use little processor time. For Kafka's
-// protocol it builds record batches itself and pipelines them on plain connections; it does not
-// retry, so a change of leader ends the run. For the text protocol it uses topics/client.
+// The benchmark often shares a machine with the nodes, so it must use little processor time. For
+// Kafka's protocol, it builds record batches itself, and pipelines them on plain connections. It
+// does not retry these batches, so a change of leader ends the run. For the text protocol, it uses
+// topics/client.
 //
 // Invariant, with a test of the same name:
 //
-//	StallCountsForEveryMessage: with a rate, latency is measured from the intended send time.
+//	StallCountsForEveryMessage: if a rate is set, the latency of a message is measured from the
+//	                            time at which it should have been sent, so a stall of the cluster
+//	                            counts for every message that it delays.
 //
-// Not here: flags, output, and creating and deleting topics (cmd/cli). Start reading at Run.
+// Package cmd/cli handles the flags and the output, and creates and deletes the topics. Start
+// reading at Run.
 package bench
 
 import (
@@ -31,8 +35,9 @@ const (
 	stallTimeout  = time.Minute
 	progressEvery = 500 * time.Millisecond
 	retryEvery    = 20 * time.Millisecond
-	// In mode Sub, a run that finds all topics empty first publishes messages to read. It stops
-	// publishing when it reaches one of these limits, or when Options.Duration has passed.
+	// If all topics are empty in mode Sub, the run first publishes messages, so that it has something
+	// to read. It stops publishing when it reaches one of these limits, or when Options.Duration has
+	// passed.
 	fillMessages = 1_000_000
 	fillBytes    = 256 << 20
 	// In mode EndToEnd, the first stampBytes bytes of each payload hold the run's id and the
@@ -45,17 +50,20 @@ const (
 type protocol interface {
 	// prepare finds the leaders of the run's partitions.
 	prepare() error
-	// publisher connects publisher number i. It calls acked when a batch is acknowledged.
+	// publisher opens the connections for publisher number i, and returns the function that sends
+	// that publisher's batches. acked is called for each batch that is acknowledged.
 	publisher(i int, acked func(span)) (sendFunc, error)
-	// read starts to read all partitions from their first to their last message, again and again.
+	// read starts to read all partitions from their first to their last message, again and again. It
+	// counts the messages in m.
 	read(m *meter)
 	// follow starts to read newly published messages and to count them in m. Every message that is
 	// published after follow has returned will be read.
 	follow(m *meter) error
 }
 
-// sendFunc sends a batch to run.partitions[partition]. It does not wait for the answer. payloads
-// contains the payloads of all messages, and may be reused afterwards.
+// sendFunc sends a batch to run.partitions[partition]. It does not wait for the answer. s gives the
+// number of messages in the batch and their send times. payloads contains the payloads of all these
+// messages, and the caller may reuse that buffer after the call.
 type sendFunc func(partition int, s span, payloads []byte) error
 
 // run is the state of a run.
@@ -64,16 +72,17 @@ type run struct {
 	Env
 	ctx        context.Context
 	fail       context.CancelCauseFunc // ends the run; only the first error is kept
-	wg         sync.WaitGroup          // all goroutines
+	wg         sync.WaitGroup          // tracks all goroutines of the run
 	stall      timesvc.Timer
 	id         uint64 // distinguishes this run's messages from all others
-	random     []byte // the source of payloads
+	random     []byte // random bytes from which the payloads are taken
 	partitions []wire.TopicLine
 	text       *textClient
 	protocol   protocol
 }
 
-// Run runs a benchmark with valid options. Any error ends it, and there is then no result.
+// Run runs a benchmark. The options must be valid. Any error ends the benchmark, and there is then
+// no result.
 func Run(ctx context.Context, o Options, env Env) (Result, error) {
 	r := &run{Options: o, Env: env, id: rand.Uint64(), random: make([]byte, max(8<<20, 2*o.Batch*o.Size))}
 	_, _ = rand.NewChaCha8([32]byte{}).Read(r.random)
@@ -90,7 +99,7 @@ func Run(ctx context.Context, o Options, env Env) (Result, error) {
 
 	result, err := r.benchmark()
 	if r.ctx.Err() != nil {
-		err = context.Cause(r.ctx) // report why the run ended; any other error follows from that
+		err = context.Cause(r.ctx) // report why the run ended; any other error is only a consequence
 	}
 	r.fail(nil)
 	r.wg.Wait()
@@ -122,8 +131,8 @@ func (r *run) benchmark() (Result, error) {
 	})
 }
 
-// locate waits until all partitions have leaders, and together have received at least the given
-// number of messages.
+// locate waits until all partitions of the run have leaders, and until the sum of their next
+// offsets is at least the given number of messages.
 func (r *run) locate(messages int64) error {
 	start := r.Clock.Mono()
 	for {
@@ -192,10 +201,10 @@ func (r *run) fill() error {
 
 func hasMessages(p wire.TopicLine) bool { return p.Next > p.First }
 
-// publish runs the publishers, each of which sends at most limit messages. It takes two meters. The
-// first one, acked, counts the acknowledged messages. The second one, measured, provides the
-// result. In mode EndToEnd the second meter counts the received messages, and publish waits until
-// it has caught up with the first. In the other modes, both arguments are the same meter.
+// publish runs the publishers, each of which sends at most limit messages. The meter acked counts
+// the acknowledged messages, and the meter measured provides the result. In mode EndToEnd, measured
+// counts the received messages, and publish waits until measured has caught up with acked. In the
+// other modes, acked and measured are the same meter.
 func (r *run) publish(activity string, limit int, acked, measured *meter) (Result, error) {
 	publishers := make([]*publisher, r.Publishers)
 	for i := range publishers {
@@ -219,15 +228,16 @@ func (r *run) publish(activity string, limit int, acked, measured *meter) (Resul
 		wg.Wait()
 		for measured.count() < acked.count() && r.sleep(time.Millisecond) {
 		}
-		// With a rate, the last message is due slightly before the end of the run. Wait for the end, so
-		// that the throughput is computed over the full duration.
+		// If a rate is set, the last message is due slightly before the end of the run. Wait for the
+		// end, so that the throughput is computed over the full duration.
 		if r.Rate > 0 {
 			r.sleep(start + r.Duration - r.Clock.Mono())
 		}
 	})
 }
 
-// measure calls work, reports its progress, and returns what m has counted when work returns.
+// measure calls work, and reports the progress while work runs. When work returns, measure returns
+// what m has counted.
 func (r *run) measure(activity string, m *meter, work func(start time.Duration)) (Result, error) {
 	before, known := r.ServerCPU(r.ctx)
 	start := r.Clock.Mono()
@@ -258,7 +268,7 @@ func (r *run) measure(activity string, m *meter, work func(start time.Duration))
 	}
 }
 
-// start runs a loop in a goroutine. Its error ends the run.
+// start runs a loop in a goroutine. If the loop returns an error, the run ends with that error.
 func (r *run) start(loop func() error) {
 	r.wg.Go(func() {
 		if err := loop(); err != nil {
@@ -288,7 +298,8 @@ type publisher struct {
 	stamped []byte
 }
 
-// sendLoop returns when all batches are acknowledged, or the run has failed.
+// sendLoop sends the publisher's batches. It returns when all of them are acknowledged, or when the
+// run has failed.
 func (p *publisher) sendLoop(start time.Duration) {
 	for turn := p.pace.publisher; p.acquire(); turn++ {
 		s, wait := p.pace.next(p.Clock.Mono() - start)
@@ -308,7 +319,8 @@ func (p *publisher) sendLoop(start time.Duration) {
 	}
 }
 
-// acquire waits for room in the window. It returns false if the run has ended.
+// acquire waits until fewer than Options.Inflight batches are unanswered, and reserves a place for
+// one more. It returns false if the run has ended.
 func (p *publisher) acquire() bool {
 	select {
 	case p.windowc <- struct{}{}:
@@ -341,7 +353,8 @@ type receiver struct {
 	bytes int
 }
 
-// add ignores messages that this run has not published.
+// add collects the send time of a received message. It ignores messages that this run has not
+// published.
 func (c *receiver) add(payload []byte) {
 	if len(payload) < stampBytes || binary.BigEndian.Uint64(payload) != c.id {
 		return

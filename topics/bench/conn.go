@@ -16,7 +16,7 @@ const maxResponseBytes = 128 << 20
 
 var formatter = kmsg.NewRequestFormatter(kmsg.FormatterClientID("wiberctl-bench"))
 
-// conn is a connection to a Kafka port. One goroutine may write while another reads. It does not
+// conn is a connection to a Kafka port. One goroutine may write while another reads. conn does not
 // support the request versions that Kafka calls "flexible", which have tagged fields.
 type conn struct {
 	net.Conn
@@ -43,7 +43,8 @@ func (c *conn) send(req kmsg.Request) error {
 	return c.explain(err)
 }
 
-// receive reads the next response. Its byte slices are valid until the next call.
+// receive reads the next response into resp. The byte slices in resp are valid only until the next
+// call of receive.
 func (c *conn) receive(resp kmsg.Response) error {
 	header, err := c.r.Peek(8)
 	if err != nil {
@@ -76,7 +77,8 @@ func (c *conn) explain(err error) error {
 	return fmt.Errorf("the connection to the Kafka port %s failed: %w", c.RemoteAddr(), err)
 }
 
-// codeError returns the error for a partition's error code, or nil. message may be nil.
+// codeError converts the Kafka error code of a partition to an error. It returns nil for code 0.
+// message is the node's text for the error, or nil if the response has none.
 func codeError(topic string, partition int32, code int16, message *string) error {
 	const offsetOutOfRange, notLeader = 1, 6
 	switch {

@@ -26,7 +26,7 @@ const (
 // kafkaClient uses Kafka's protocol.
 type kafkaClient struct {
 	*run
-	leaders map[string][]int // the indexes of the partitions that each address leads
+	leaders map[string][]int // by a node's address: the partitions that it leads, as indexes into run.partitions
 }
 
 type partitionKey struct {
@@ -92,7 +92,8 @@ func (k *kafkaClient) prepare() error {
 	return nil
 }
 
-// confirm checks that a node knows that it leads the partitions.
+// confirm checks that the node at address considers itself the leader of the partitions. It asks
+// the node for their latest offsets, a request that only the leader answers without an error.
 func (k *kafkaClient) confirm(address string, partitions []int) error {
 	req := &kmsg.ListOffsetsRequest{Version: 1, ReplicaID: -1}
 	for _, i := range partitions {
@@ -125,8 +126,10 @@ type kafkaPublisher struct {
 // lane is what a publisher needs to send batches to one partition: the connection to the
 // partition's leader, and the next sequence number.
 type lane struct {
-	conn     *conn
-	pendingc chan span // the connection's unanswered batches; large enough that it never blocks
+	conn *conn
+	// pendingc holds the unanswered batches of conn, and is shared by all lanes that use conn. Its
+	// buffer is large enough that sending to it never blocks.
+	pendingc chan span
 	sequence int32
 }
 
@@ -272,10 +275,11 @@ func (k *kafkaClient) fetchRequest(partitions []int) (*kmsg.FetchRequest, map[pa
 	return req, cursors
 }
 
-// addBatches checks fetched batches, adds their messages from *offset on, and advances *offset.
-// asked is when the fetch was sent.
+// addBatches verifies fetched batches, and counts their messages as received. It skips messages
+// below *offset, and then moves *offset past the last message. asked is the time at which the fetch
+// was sent.
 func (c *receiver) addBatches(batches []byte, offset *int64, asked time.Duration) error {
-	const prefixBytes = 12 // the offset and the length
+	const prefixBytes = 12 // a batch begins with its first offset (8 bytes) and its length (4 bytes)
 	for len(batches) >= prefixBytes {
 		base, size := int64(binary.BigEndian.Uint64(batches)), prefixBytes+int(binary.BigEndian.Uint32(batches[8:]))
 		if size > len(batches) {

@@ -12,9 +12,10 @@ type Result struct {
 	Messages          int64   `json:"messages"`
 	Seconds           float64 `json:"seconds"`
 	MessagesPerSecond float64 `json:"messagesPerSecond"`
-	MBPerSecond       float64 `json:"mbPerSecond"` // millions of bytes of payload
+	MBPerSecond       float64 `json:"mbPerSecond"` // counts only payload; 1 MB is a million bytes
 	LatencyMs         Latency `json:"latencyMs"`
-	// ServerCPUMicrosPerMessage is the sum over all nodes, or nil if it is unknown.
+	// ServerCPUMicrosPerMessage is the processor time that all nodes together used per message, in
+	// microseconds. It is nil if that time is unknown.
 	ServerCPUMicrosPerMessage *float64 `json:"serverCpuMicrosPerMessage"`
 	Topic                     string   `json:"topic"` // the topic, or a pattern for several topics
 }
@@ -39,7 +40,8 @@ type meter struct {
 
 func newMeter() *meter { return &meter{micros: hdrhistogram.New(1, maxLatency.Microseconds(), 3)} }
 
-// add counts messages that were completed at the time now. bytes is the size of their payloads.
+// add counts messages that were completed at the time now. bytes is the total size of their
+// payloads, and spans has the times from which their latencies are measured.
 func (m *meter) add(now time.Duration, bytes int, spans ...span) {
 	m.mu.Lock()
 	defer m.mu.Unlock()

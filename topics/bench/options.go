@@ -28,18 +28,18 @@ const (
 
 const (
 	maxBatchBytes = 16 << 20
-	maxCount      = 100_000 // limits the options that count batches, publishers and so on
+	maxCount      = 100_000 // the highest value of Options.Batch, Inflight, Publishers and Topics
 	maxRate       = 1_000_000_000
 )
 
 // Options describe a run. The fields have no defaults. They correspond to the flags of "wiberctl
-// bench", whose help says what they mean for each protocol.
+// bench". The help of that command explains what each flag means for each protocol.
 type Options struct {
 	Mode       string
 	Protocol   string
 	Size       int    // bytes of payload per message
 	Batch      int    // the largest number of messages in a batch
-	Inflight   int    // unanswered batches per publisher
+	Inflight   int    // the largest number of unanswered batches per publisher
 	Publishers int    // number of concurrent publishers
 	Topic      string // the name of the topic; with several topics, the prefix of their names
 	Topics     int    // number of topics; they must exist
@@ -50,9 +50,11 @@ type Options struct {
 // Env connects a run to a cluster and to its user.
 type Env struct {
 	Clock timesvc.Clock
-	// Connect returns a client of the named node, or of any node if the name is empty. Run closes it.
+	// Connect returns a client of the named node, or of any node if the name is empty. Run closes
+	// the client.
 	Connect func(ctx context.Context, node string, o client.Options) (*client.Client, error)
-	// KafkaAddresses are the Kafka ports of some nodes, and Dial connects to a Kafka port.
+	// KafkaAddresses are the addresses of the Kafka ports of one or more nodes. Dial opens a
+	// connection to the Kafka port of any node.
 	KafkaAddresses []string
 	Dial           func(ctx context.Context, network, address string) (net.Conn, error)
 	// ServerCPU returns the processor time that all nodes have used, or false if it is unknown.
@@ -104,7 +106,7 @@ func (o *Options) TopicNames() []string {
 	return names
 }
 
-// pattern returns a name or a pattern that matches all topics.
+// pattern returns a name or a pattern that matches all topics of the run.
 func (o *Options) pattern() string {
 	if o.Topics == 1 {
 		return o.Topic

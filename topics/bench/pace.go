@@ -8,7 +8,7 @@ import (
 // catchUp is how long after the end of a run a publisher may still send overdue messages.
 const catchUp = time.Second
 
-// pace decides when one publisher sends. Its times count from the start of the run.
+// pace decides when one publisher sends. All its times are measured from the start of the run.
 type pace struct {
 	rate       int // messages per second of all publishers together; 0 means no limit
 	publishers int
@@ -19,7 +19,8 @@ type pace struct {
 	sent       int
 }
 
-// span is the intended send times of the messages of a batch.
+// span describes when the messages of a batch are due to be sent: there are count messages, the
+// first is due at the time first, and the others follow at equal intervals.
 type span struct {
 	count int
 	first time.Duration
@@ -28,9 +29,10 @@ type span struct {
 
 func (s span) at(i int) time.Duration { return s.first + time.Duration(float64(i)*s.step) }
 
-// next returns the messages to send now. If there are none, it returns how long to wait, or 0 if
-// the publisher has finished. The schedule does not depend on when next is called, so a delay
-// counts towards the latency of every message that was due during it.
+// next returns the messages to send now. If there are none, wait says how long to wait for the next
+// one, and is 0 if the publisher has finished. The times at which messages are due do not depend on
+// when next is called. So if the publisher is held up, the delay counts towards the latency of
+// every message that became due in that time.
 func (p *pace) next(now time.Duration) (s span, wait time.Duration) {
 	most := min(p.batch, p.limit-p.sent)
 	if p.rate == 0 {
@@ -49,8 +51,8 @@ func (p *pace) next(now time.Duration) (s span, wait time.Duration) {
 	case s.first > now:
 		return span{}, s.first - now
 	}
-	// A message that is due exactly at the end of the run must not be sent. The margin ensures that a
-	// rounding error cannot make it appear to be due just before the end.
+	// A message that is due exactly at the end of the run must not be sent. Without the margin, a
+	// rounding error could make that message seem due just before the end.
 	const margin = 2 * time.Nanosecond
 	last := max(min(now, p.duration-margin), s.first)
 	s.count = min(most, int(float64(last-s.first)/s.step)+1)

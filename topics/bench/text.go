@@ -10,13 +10,13 @@ import (
 	"github.com/wiber/wiber/topics/wire"
 )
 
-// textClient uses the text protocol. It has no lock: the clients are created while the run is set
-// up, before the goroutines that publish or read are started.
+// textClient uses the text protocol. It needs no lock, because its clients are created while the
+// run is set up, before the goroutines that publish or read are started.
 type textClient struct {
 	*run
 	clients map[string]*client.Client // by node name; the client under "" connects to any node
 	names   []string                  // the name of each partition, as "topic/partition"
-	leaders map[string][]int          // the indexes of each node's partitions
+	leaders map[string][]int          // by node name: the partitions that the node leads, as indexes into run.partitions
 }
 
 func (t *textClient) client(node string) (*client.Client, error) {
@@ -42,8 +42,9 @@ func (t *textClient) close() {
 	}
 }
 
-// leader returns a client of a partition's leader. Any node will do if the leader's address is
-// unknown, which is possible with --nodes.
+// leader returns a client that is connected to a partition's leader. If there is no such client, it
+// returns one that connects to any node. That can happen if the user has given --nodes without the
+// leader's address.
 func (t *textClient) leader(partition int) *client.Client {
 	return cmp.Or(t.clients[t.partitions[partition].Leader], t.clients[""])
 }
@@ -63,7 +64,7 @@ func (t *textClient) prepare() error {
 
 func (t *textClient) publisher(i int, acked func(span)) (sendFunc, error) {
 	first := i % len(t.partitions)
-	producer, err := t.leader(first).Producer(client.ProducerOptions{}) // closed with its client
+	producer, err := t.leader(first).Producer(client.ProducerOptions{}) // closing the client also closes the producer
 	if err != nil {
 		return nil, err
 	}

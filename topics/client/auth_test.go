@@ -109,8 +109,8 @@ func TestNoRetryWithoutAPassword(t *testing.T) {
 	}
 }
 
-// The first message fails with the error of the node, and only later ones with
-// ErrProducerEnded.
+// A Producer's password is refused when it reconnects. The first message that fails must report the
+// node's own error. Only later messages fail with ErrProducerEnded.
 func TestTheFirstFailureHasItsOwnReason(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newFakeCluster("a")
@@ -140,12 +140,13 @@ func TestTheFirstFailureHasItsOwnReason(t *testing.T) {
 	})
 }
 
-// remoteConn pretends to lead to another machine.
+// remoteConn is a connection that reports the address of another machine as its remote address.
 type remoteConn struct{ net.Conn }
 
 func (remoteConn) RemoteAddr() net.Addr { return &net.TCPAddr{IP: net.IPv4(192, 0, 2, 1), Port: 9101} }
 
-// Only an impostor asks for a password in plain text over the network.
+// The client must not send its password to another machine without TLS. A real node never asks for
+// that, so a server that does is an impostor.
 func TestPasswordIsNotSentInPlainText(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newFakeCluster("a")
@@ -174,7 +175,8 @@ func (c distantConn) Read(p []byte) (int, error) {
 	return c.Conn.Read(p)
 }
 
-// TCP, TLS, the greeting and the login take one round trip each.
+// A client must be able to log in even if a round trip to the node takes 400 ms. Connecting takes
+// four round trips: one each for TCP, TLS, the greeting and the login.
 func TestADistantClientCanLogIn(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newFakeCluster("a")

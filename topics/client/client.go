@@ -1,5 +1,5 @@
 // Package client publishes messages to the topics of a cluster and reads them, over the text
-// protocol. If a connection breaks, it continues with another node.
+// protocol. If a connection breaks, the client continues with another node.
 //
 //	c, err := client.New(client.Options{Nodes: []string{"127.0.0.1:9101", "127.0.0.1:9102", "127.0.0.1:9103"}})
 //	if err != nil {
@@ -17,9 +17,9 @@
 // To read, use History for the existing messages of a topic, and Subscribe to follow new ones too.
 //
 // Every message is published by a Producer; Publish and PublishAll share a pool of them. A message
-// that was sent but not answered has an unknown outcome. It is sent again with its ID, or with the
-// name and sequence number that its Producer gave it, so that the cluster can deduplicate it.
-// PublishError says whether a failed message may have been stored.
+// that was sent but not answered has an unknown outcome. The client sends such a message again. The
+// cluster recognises a duplicate by the message's ID, or by the Producer's name and the message's
+// sequence number. PublishError says whether a failed message may have been stored.
 //
 // Invariants, each with a test of the same name:
 //
@@ -58,14 +58,15 @@ type Options struct {
 	// Clock defaults to the system clock; tests replace it.
 	Clock timesvc.Clock
 	// Login returns the name and password for nodes that require them; "wiberctl password NAME"
-	// prints the password. It may be called concurrently. On Linux, a process needs no password if
-	// it runs on the same machine and as the same user as the node.
+	// prints the password. Login may be called concurrently. On Linux, a process needs no password
+	// if it runs on the same machine and as the same user as the node.
 	Login func() (name, password string, err error)
 	// TLS makes the client use TLS, which nodes require except on loopback. Its RootCAs must contain
 	// the output of "wiberctl certificate", unless the nodes have a certificate that the system
 	// trusts. Default: plain text.
 	TLS *tls.Config
-	// Dial opens connections; default TCP. If TLS is set, the client runs TLS over them.
+	// Dial opens connections; default TCP. If the field TLS is set, the client runs TLS over these
+	// connections.
 	Dial func(ctx context.Context, addr string) (net.Conn, error)
 	// Timeout has two uses. It is how long a node may wait for a leader when a Producer publishes,
 	// and how long the client retries a read that gets no answer. The default is 10 s.
@@ -77,19 +78,20 @@ type Options struct {
 	// another node; default 5 s. A smaller value detects a hung node sooner, but causes more
 	// messages to be sent twice. A healthy node is also silent while it waits for a leader. Publish
 	// therefore tells the node to wait at most Stall minus one second (or half of Stall, if that is
-	// longer), so that its answer arrives before the client gives up on it.
+	// longer), so that the node answers before the client gives up.
 	Stall time.Duration
 	// WindowMessages is the largest number of unanswered messages; default 4,096.
 	// When the window is full, Send waits.
 	WindowMessages int
-	// WindowBytes limits the total size of unanswered messages; default 8 MiB. A single message may
-	// exceed it.
+	// WindowBytes limits the total size of unanswered messages; default 8 MiB. A larger message is
+	// still sent, but only when no other message is unanswered.
 	WindowBytes int
 	// Connections limits the number of concurrent Publish and PublishAll calls, each of which uses
 	// its own connection; default 64. Further calls wait.
 	Connections int
-	// Direct is set by a node's own HTTP server, where the node runs in the same process and there
-	// is no other node to try. Publish then sends messages without a sequence number.
+	// Direct is set only by a node's own HTTP server. That server's client talks to the node in the
+	// same process, and has no other node to try. Publish then sends messages without a sequence
+	// number.
 	Direct bool
 }
 
@@ -139,7 +141,7 @@ type Client struct {
 
 	ctx     context.Context // cancelled by Close
 	cancel  context.CancelCauseFunc
-	mu      sync.Mutex // held while a goroutine is added to running
+	mu      sync.Mutex // held during running.Go, so that no goroutine starts after Close
 	running sync.WaitGroup
 }
 
@@ -154,7 +156,7 @@ func New(opt Options) (*Client, error) {
 }
 
 // Close fails unanswered messages and closes all connections, including those of Producers,
-// Histories and Subscriptions. It must not be called from a done function.
+// Histories and Subscriptions. It must not be called from a done function of Producer.Send.
 func (c *Client) Close() error {
 	c.mu.Lock()
 	c.cancel(ErrClosed)
@@ -179,7 +181,7 @@ type Message struct {
 	// Topic is name or name/partition. By default the partition is chosen by the key, or else
 	// by the ID, or else round-robin.
 	Topic string
-	Key   []byte // nil: none
+	Key   []byte // nil if the message has no key
 	// ID identifies the message across all publishers; nil means no ID. If the same message is
 	// published again within the topic's dedupWindow (default 10 minutes), it is not stored again,
 	// and the original receipt is returned with Duplicate set. Duplicate may also be set if this
@@ -191,9 +193,10 @@ type Message struct {
 	// RecordFields gives the message its own timestamp or a null value, as Kafka clients do.
 	wire.RecordFields
 	// Restored holds the original offset and stamp of a message from a backup, and is nil for a new
-	// message. Topic must name the partition. The partition accepts restored messages only in
-	// order, and only if it contains no other messages. As a special case, a TS of 0 stores no
-	// message and only sets the next offset of an empty partition.
+	// message. For a restored message, Topic must name the partition. The partition accepts
+	// restored messages only in order, and only if it contains no other messages. As a special
+	// case, if Restored.TS is 0, no message is stored, and the request only sets the next offset of
+	// an empty partition.
 	Restored *wire.Restored
 	// Timeout replaces Options.Deadline for this message, if not 0. The result may take up to a
 	// second longer, because the client waits for the answer to the last attempt.
@@ -202,7 +205,8 @@ type Message struct {
 
 // Result is the outcome of publishing a message.
 type Result struct {
-	// N is the position of the message, from 1, in its Producer or PublishAll call.
+	// N is the position of the message among those of its Producer or PublishAll call. The first
+	// message has N = 1.
 	N uint64
 	// Receipt is the acknowledgement, if Err is nil.
 	Receipt wire.Receipt

@@ -33,7 +33,7 @@ type conn struct {
 	clock timesvc.Clock
 	// patience is how long the method next waits for a reply, or 0 for no limit.
 	patience time.Duration
-	quiet    timesvc.Timer // closes the connection when that time has passed
+	quiet    timesvc.Timer // closes the connection if no reply arrives within patience
 }
 
 // dial connects to a node and waits for its greeting. The connection is closed when ctx ends.
@@ -68,7 +68,7 @@ func isExposed(nc net.Conn) bool {
 	return !encrypted && isTCP && !remote.IP.IsLoopback()
 }
 
-// close closes the connection, and makes next return the reason.
+// close closes the connection, and makes the method next return reason as its error.
 func (cn *conn) close(reason error) {
 	cn.end(reason)
 	cn.Conn.Close()

@@ -7,7 +7,7 @@ import (
 	"github.com/wiber/wiber/topics/wire"
 )
 
-// fakeProducer is a producer in one partition.
+// fakeProducer is what the fake cluster knows about one producer in one partition.
 type fakeProducer struct {
 	epoch, before uint64
 	receipts      []wire.Receipt // by sequence number, starting with number 1
@@ -73,7 +73,8 @@ func (c *fakeCluster) apply(q *wire.Request) (wire.Receipt, *wire.Error) {
 	return r, refused
 }
 
-// findLocked creates the topic of a PUBN or PRODUCER if there is none.
+// findLocked makes sure that the topic of a PUBN or PRODUCER request exists, and creates it if
+// necessary. If the request names the uid of a deleted topic, it returns an error instead.
 func (c *fakeCluster) findLocked(q *wire.Request) *wire.Error {
 	there := c.topics[q.Topic.Name] != nil
 	if len(q.UIDs) > 0 && (!there || q.UIDs[0] != c.uids[q.Topic.Name]) {
@@ -107,7 +108,8 @@ func (c *fakeCluster) producer(name string, t wire.TopicSelector) *fakeProducer 
 	return c.producers[key]
 }
 
-// grow adds partitions to a topic. Partition i learns of the new partition count after i*step.
+// grow adds partitions to a topic. To imitate shards that apply the change at different times,
+// partition i learns of the new partition count only after the time i*step.
 func (c *fakeCluster) grow(name string, partitions int, step time.Duration) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -127,7 +129,8 @@ func (c *fakeCluster) grow(name string, partitions int, step time.Duration) {
 	}
 }
 
-// againLocked answers a message with a known id or number.
+// againLocked answers a message whose id or sequence number was used before. r is the receipt of
+// the stored message.
 func (c *fakeCluster) againLocked(r wire.Receipt, q *wire.Request) (wire.Receipt, *wire.Error) {
 	c.dups++
 	r.Duplicate = true

@@ -17,24 +17,26 @@ import (
 
 const fakeMax = 10_000
 
-// fakeCluster is the state of several fake nodes: topics, ids and producers, with
-// the semantics of docs/protocol.md.
+// fakeCluster holds the state that several fake nodes share: topics, message ids and producers. The
+// nodes behave as docs/protocol.md describes.
 type fakeCluster struct {
 	mu        sync.Mutex
 	topics    map[string][]*fakePartition
-	producers map[string]*fakeProducer // by name, partition and uid
+	producers map[string]*fakeProducer // by producer name, partition and topic uid
 	epochs    uint64
 	ids       map[string]wire.Receipt
 	forgets   bool           // ids are forgotten at once, as with a dedupWindow of 0
-	asked     map[string]int // requests by verb
+	asked     map[string]int // the number of requests received, by verb
 	nodes     map[string]*fakeNode
 	grown     *sync.Cond // signals new messages and topics
 	dups      int
-	age       int // added to timestamps
-	older     int // subtracted from age when a topic is deleted
-	uids      map[string]uint64
-	uid       uint64 // the uid of the newest topic
-	password  string // needed by clients, if not empty
+	age       int // added to the timestamp of each new message
+	// older is subtracted from age whenever a topic is deleted. If it is positive, a recreated
+	// topic has older timestamps than the deleted one.
+	older    int
+	uids     map[string]uint64
+	uid      uint64 // the uid of the newest topic
+	password string // the password that clients must send; empty if none is required
 }
 
 type fakePartition struct {
@@ -43,7 +45,8 @@ type fakePartition struct {
 	first    int // messages before this one have expired
 }
 
-// fakeNode is one address. Its fields are set under the cluster's mu.
+// fakeNode is one node of a fakeCluster. Its fields may be changed only while fakeCluster.mu is
+// held.
 type fakeNode struct {
 	c    *fakeCluster
 	addr string
@@ -52,13 +55,15 @@ type fakeNode struct {
 	paused bool
 	full   bool // connections are greeted with BUSY
 	mute   bool // PRODUCER requests are never answered
-	// batches makes the node answer publishes together, once its input buffer is empty.
+	// batches makes the node hold back its acknowledgements until it has read all buffered
+	// requests, and then send them together.
 	batches bool
-	// script decides how to handle the n-th request of a connection, from 1. By default it is answered.
+	// script decides how to handle the n-th request of a connection; the first request has n = 1.
+	// If script is nil, the node answers every request normally.
 	script func(n int, q *wire.Request) fakeAction
 	// behind is how many messages of each partition the node does not have yet.
 	behind int
-	stale  uint64 // subtracted from the uids that it reports, to simulate a lagging node
+	stale  uint64 // subtracted from the topic uids that the node reports, so that it seems to lag
 	conns  map[net.Conn]bool
 	dialed int
 }
@@ -66,10 +71,10 @@ type fakeNode struct {
 // fakeAction is what a node does with a request.
 type fakeAction struct {
 	drop   bool        // close the connection without processing the request
-	lose   bool        // process it, and close the connection without an answer
+	lose   bool        // process the request, and close the connection without an answer
 	silent bool        // do not respond any more
-	refuse *wire.Error // answer with this error, without processing it
-	late   *wire.Error // process it, and answer with this error
+	refuse *wire.Error // answer with this error, without processing the request
+	late   *wire.Error // process the request, but answer with this error
 }
 
 func newFakeCluster(nodes ...string) *fakeCluster {
@@ -107,7 +112,7 @@ func (c *fakeCluster) madeLocked(name string) {
 	c.uids[name] = c.uid
 }
 
-// expire removes the oldest messages of each partition.
+// expire makes the messages below the offset first expire, in each partition of a topic.
 func (c *fakeCluster) expire(name string, first int) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -303,8 +308,8 @@ func (n *fakeNode) serve(conn net.Conn) {
 			answer, cut := n.history(&q, do.lose)
 			out.put(answer)
 			if cut {
-				// Queue an empty item after the answer. Once the writer has taken it, the answer
-				// has been written, and the connection can be closed.
+				// Queue an empty item after the answer. Once the writer goroutine has taken the
+				// empty item, the answer has been written, and the connection can be closed.
 				out.put([]byte{})
 				out.drained()
 				return
@@ -424,14 +429,14 @@ func (n *fakeNode) history(q *wire.Request, half bool) (out []byte, cut bool) {
 	return wire.AppendEnd(out, &wire.End{Topic: q.Topic.Name, N: uint64(len(found)), Next: wire.OffsetPosition(next), AsOf: 77}), false
 }
 
-// fakeSub is a SUB. The fake delivers its partitions round-robin, even if order by time is
-// requested.
+// fakeSub is a subscription on a fake node. The node delivers the partitions one after the other,
+// even if order by time is requested.
 type fakeSub struct {
 	sid    string
 	topics []wire.TopicSelector
-	uids   []uint64                  // see wire.Request
+	uids   []uint64                  // the uid that the client expects for each element of topics; 0 matches any
 	at     map[string]uint64         // the next offset, by topic/partition
-	of     map[string]*fakePartition // the partition that each of these offsets belongs to
+	of     map[string]*fakePartition // by topic/partition: the partition that the offset in the field at refers to
 }
 
 func (n *fakeNode) subscribe(q *wire.Request) (*fakeSub, *wire.Error) {
@@ -522,7 +527,7 @@ func (n *fakeNode) deliver(s *fakeSub, out *fakeQueue, over chan struct{}) {
 	}
 }
 
-// fakeQueue is an unbounded queue of byte slices; nil ends it.
+// fakeQueue is an unbounded queue of byte slices; a nil item marks the end of the queue.
 type fakeQueue struct {
 	mu    sync.Mutex
 	cond  *sync.Cond

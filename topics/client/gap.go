@@ -27,7 +27,8 @@ func (g Gap) report(f func(Gap)) {
 	}
 }
 
-// skip continues after the expired messages of a partition.
+// skip moves the Subscription past the expired messages of a partition, and reports the gap.
+// first is the offset of the partition's oldest remaining message.
 func (s *Subscription) skip(at wire.TopicSelector, first uint64) {
 	c := s.cursorOf(stream{at.Name, max(at.Partition, 0)})
 	from := c.next
@@ -38,7 +39,8 @@ func (s *Subscription) skip(at wire.TopicSelector, first uint64) {
 	Gap{at, from, first}.report(s.opt.Expired)
 }
 
-// skip continues after the expired messages of a partition.
+// skip moves the History past the expired messages of a partition, and reports the gap.
+// first is the offset of the partition's oldest remaining message.
 func (h *History) skip(at wire.TopicSelector, first uint64) {
 	from := h.at + 1
 	if h.merged != nil {

@@ -32,7 +32,8 @@ func TestASubscriptionContinuesAfterExpiredMessages(t *testing.T) {
 	})
 }
 
-// Messages expire while a subscription is disconnected.
+// Messages expire while a subscription is disconnected. After it reconnects, it continues with the
+// oldest remaining message and reports the gap.
 func TestMessagesExpireDuringADisconnect(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newFakeCluster("a")
@@ -59,8 +60,8 @@ func TestMessagesExpireDuringADisconnect(t *testing.T) {
 	})
 }
 
-// A History continues after messages that expire while it is being read. Starting at an offset that
-// has already expired is an error.
+// If messages expire while a History is being read, the History skips them and reports the gap. In
+// contrast, starting at an offset that has already expired is an error.
 func TestAHistoryContinuesAfterExpiredMessages(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newFakeCluster("a", "b")

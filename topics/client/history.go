@@ -9,7 +9,8 @@ import (
 	"github.com/wiber/wiber/topics/wire"
 )
 
-// HistoryOptions select what a History returns, as the options of HISTORY do.
+// HistoryOptions select what a History returns, like the options of the HISTORY request in
+// docs/protocol.md.
 type HistoryOptions struct {
 	// From (inclusive) and Until (exclusive) limit the range; by default it is unlimited. Use
 	// wire.OffsetPosition, or wire.ParsePosition for texts such as "earliest", "42", "-10m" and
@@ -18,12 +19,15 @@ type HistoryOptions struct {
 	From, Until wire.Position
 	Last        uint64 // return only the newest Last messages of the range; 0: all
 	Limit       uint64 // the largest number of messages; 0: no limit
-	MaxBytes    uint64 // limits the total size, but one message is always returned; 0: no limit
-	MaxValue    uint64 // longer values are truncated and have Size set; 0: no limit
-	Reverse     bool   // newest first
+	MaxBytes    uint64 // limits the total size of the messages, but never excludes the first one; 0: no limit
+	// MaxValue limits the bytes of each value; 0 means no limit. A longer value is truncated, and
+	// the field Size of its message is set.
+	MaxValue uint64
+	Reverse  bool // newest first
 	// Read is the consistency level. With wire.ReadLinearizable the answer includes every message
-	// already acknowledged to any client. The zero value, wire.ReadSession, may miss even this
-	// Client's messages, because a History has its own connection.
+	// already acknowledged to any client. The zero value, wire.ReadSession, may miss even messages
+	// that this Client has published, because a session is one connection, and a History opens a
+	// new one.
 	Read wire.Consistency
 	// Expired, if not nil, is called by Next when messages expire while the History is being read.
 	// The History continues after them.
@@ -84,8 +88,8 @@ func (h *History) question() (q wire.Request, over bool, err error) {
 	if h.got == 0 {
 		return q, false, nil
 	}
-	// Replace last= with a limit. The new range excludes the delivered messages, so last= could
-	// select different messages than it did the first time.
+	// Replace q.Last with a limit. The new range excludes the messages that were already delivered,
+	// so q.Last could select different messages than it did in the first request.
 	most := q.Limit
 	if q.Last > 0 && (most == 0 || q.Last < most) {
 		most = q.Last
@@ -123,8 +127,9 @@ func (h *History) ask() error {
 	case errors.As(err, &refused):
 		return err
 	case err != nil:
-		// The error comes from the second History that merged.findBegin runs, which has already tried
-		// every node. So end this History, instead of returning the error for a retry.
+		// This error comes from merged.findBegin, which runs a second History. That History has
+		// already tried every node. So end this History, instead of returning the error for a
+		// retry.
 		h.end(err)
 		return nil
 	case over:
@@ -198,8 +203,8 @@ func (h *History) Place() (wire.Position, error) {
 	return q.From, err
 }
 
-// End returns the end of the answer, once Next has returned false and Err is nil. N
-// counts the messages delivered.
+// End returns the summary that ends the node's answer. It is valid once Next has returned false and
+// Err is nil. Its field N is the number of messages that the History has delivered.
 func (h *History) End() wire.End { return h.last }
 
 // Close ends the History early.

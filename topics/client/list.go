@@ -39,7 +39,7 @@ func (c *Client) EachTopic(ctx context.Context, each func(*wire.TopicLine)) erro
 	})
 }
 
-// Info lists nodes.
+// Info returns one line for each node of the cluster.
 func (c *Client) Info(ctx context.Context) ([]wire.NodeLine, error) {
 	var lines []wire.NodeLine
 	err := c.list(ctx, &wire.Request{Verb: wire.Info}, c.opt.Timeout, func() { lines = nil }, func(r *wire.Reply) { lines = append(lines, r.Node) })
@@ -54,8 +54,8 @@ func (c *Client) Time(ctx context.Context) ([]wire.ClockLine, error) {
 }
 
 // MaxMessage returns the largest message size (payload, key and headers) that any topic allows. It
-// uses the value that a node last reported. If that value is less than want, it asks a node again,
-// because the maximum can grow.
+// uses the value that a node last reported. want is the size that the caller needs. If the reported
+// value is less than want, MaxMessage asks a node again, because the maximum can grow.
 func (c *Client) MaxMessage(ctx context.Context, want int) (int, error) {
 	if largest := int(c.max.Load()); largest > 0 && want <= largest {
 		return largest, nil
@@ -63,11 +63,12 @@ func (c *Client) MaxMessage(ctx context.Context, want int) (int, error) {
 	r := c.newReader(ctx, wire.Ping, 0, dialTimeout)
 	defer r.close()
 	err := r.do(func() error { return r.connect(&wire.Request{Verb: wire.Ping}) })
-	return int(c.max.Load()), err // the node's greeting has set max
+	return int(c.max.Load()), err // connecting has updated c.max from the node's greeting
 }
 
-// list sends a request to each node in turn until one has answered it completely. It calls begin
-// before each attempt, and line for each line of the answer.
+// list sends a request to each node in turn until one has answered it completely. It calls the
+// function begin before each attempt, and the function line for each line of the answer. limit is
+// how long it keeps retrying.
 func (c *Client) list(ctx context.Context, q *wire.Request, limit time.Duration, begin func(), line func(*wire.Reply)) error {
 	r := c.newReader(ctx, q.Verb, c.patience(), limit)
 	defer r.close()

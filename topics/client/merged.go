@@ -9,15 +9,16 @@ import (
 )
 
 // merged tracks the position of a History that reads several partitions. After a disconnect, the
-// History resumes from a cursor built from this position.
+// History resumes from a cursor (a wire.Cursor, which is a position in all partitions of a topic)
+// that is built from this state.
 type merged struct {
 	next map[int]uint64 // the offset to resume at, by partition
 	// ts and partition are the timestamp and the partition of the first message that the History
 	// delivered.
 	ts        uint64
 	partition int
-	// begin is the cursor for the position where the History began. Partitions that have no
-	// offset in the map above resume from there. It is nil until it is first needed.
+	// begin is the cursor for the position where the History began. A partition without an entry in
+	// next resumes from there. begin is nil until it is first needed.
 	begin *wire.Cursor
 }
 
@@ -33,7 +34,7 @@ func (g *merged) gave(m *wire.Message, reverse bool) {
 	}
 }
 
-// place returns the cursor after the messages that were delivered.
+// place returns a cursor for the position just after the delivered messages.
 func (g *merged) place(h *History) (wire.Position, error) {
 	if g.begin == nil {
 		if err := g.findBegin(h); err != nil {
@@ -49,16 +50,18 @@ func (g *merged) place(h *History) (wire.Position, error) {
 }
 
 // findBegin gets the cursor for the position where h began. It runs a second History over the range
-// that bounds returns, and takes the cursor from its End. That range is either empty or contains
-// only messages with the timestamp of the first message.
+// that merged.bounds returns, and takes the cursor from the End of that History. The range is
+// either empty, or contains only messages with the same timestamp as the first message that h
+// delivered.
 func (g *merged) findBegin(h *History) error {
 	from, until := g.bounds(&h.q)
 	b := h.c.History(h.ctx, h.q.Topic.Name, HistoryOptions{From: from, Until: until, MaxValue: 1, Read: h.q.Read})
 	defer b.Close()
 	for b.Next() {
 		// Messages with equal timestamps are ordered by partition. So if m is in a lower partition
-		// than the first message that h delivered, it precedes that message, and h must resume
-		// after m. Any other partition that has no offset yet resumes at m.
+		// than the first message that h delivered, m precedes that message, and its partition must
+		// resume after m. Otherwise its partition resumes at m, unless g.next already has an offset
+		// for that partition.
 		m := b.Message()
 		next, known := g.next[m.Partition]
 		if m.Partition < g.partition {
@@ -71,7 +74,9 @@ func (g *merged) findBegin(h *History) error {
 		return b.Err()
 	}
 	c, refused := wire.ParseCursor(b.End().Next.Cursor)
-	if refused != nil { // no cursor: the topic now has a single partition
+	// The answer has no cursor, so the topic now has a single partition. That is possible only if
+	// it was deleted and created again.
+	if refused != nil {
 		return fmt.Errorf("client: HISTORY %v: the topic was deleted", h.q.Topic)
 	}
 	for _, o := range c.Offsets {
@@ -84,9 +89,10 @@ func (g *merged) findBegin(h *History) error {
 }
 
 // bounds returns the range that findBegin reads. If the History began at a fixed position, such as
-// a time or a cursor, this is the empty range at that position. If its start depended on the
-// current time or end of the topic, as with Last, asking again could give a different position, so
-// the range is derived from the first message's timestamp instead.
+// a time or a cursor, this is the empty range at that position. But the start may also have
+// depended on the current time or on the end of the topic, as it does with HistoryOptions.Last.
+// Asking again could then give a different position, so the range is derived from the timestamp of
+// the first delivered message instead.
 func (g *merged) bounds(q *wire.Request) (from, until wire.Position) {
 	at := q.From
 	if q.Reverse {

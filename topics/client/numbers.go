@@ -22,14 +22,17 @@ type producerTopic struct {
 // numbers is a Producer's sequence number state for one partition.
 type numbers struct {
 	topic *producerTopic
-	begun bool   // if false, the Producer must request an epoch first
-	epoch uint64 // 0 if no epoch was requested; then only messages with entry.alone may be sent
+	begun bool   // if false, the Producer must request an epoch before it assigns a number
+	epoch uint64 // 0 if no epoch was requested, which is allowed only for messages that have entry.alone set
 	last  uint64 // the last assigned number
-	lost  bool   // a new epoch is needed once all sent messages have been answered
+	// lost is set when a refusal shows that this state is out of date. The Producer then requests a
+	// new epoch, once all sent messages have been answered.
+	lost bool
 }
 
 var (
-	// errNoEpoch is returned for a message to a partition without an epoch.
+	// errNoEpoch means that a message cannot get a sequence number yet, because the Producer has no
+	// epoch in the message's partition.
 	errNoEpoch = errors.New("the producer has no epoch in the partition")
 	// errNumbers is the reason given for closing a connection when the Producer needs a new epoch
 	// before it can resend its messages.
@@ -98,13 +101,16 @@ func (p *Producer) addNumbers(t *producerTopic, partition int, n numbers) *numbe
 // number assigns a partition and a sequence number to a message. It returns errNoEpoch if the
 // Producer must request an epoch first. The caller holds p.mu.
 //
-// A message can be numbered again because its topic has gained partitions. Unless the caller named
-// a partition, the partition is then chosen again from the key or the id. A message with neither
-// key nor id keeps its partition, so that later messages cannot overtake it. However, if the topic
-// had only one partition before, such messages are spread round-robin.
+// number is also called for a message that was refused, for example because its topic has gained
+// partitions. Unless the application named a partition, the partition is then chosen again from the
+// key or the id. A message with neither key nor id keeps its partition, so that later messages
+// cannot overtake it. The exception is a topic that had only one partition before: there, messages
+// without key and id are spread round-robin.
 func (p *Producer) number(e *entry, q *wire.Request) error {
 	if e.alone && p.c.opt.Direct {
-		return nil // the node deduplicates its own retries
+		// The message needs no sequence number: the node is in this process, and deduplicates the
+		// requests that it repeats to a leader.
+		return nil
 	}
 	t := p.topics[q.Topic.Name]
 	switch {
@@ -118,7 +124,7 @@ func (p *Producer) number(e *entry, q *wire.Request) error {
 	if by == nil {
 		by = q.ID
 	}
-	if q.Topic.Partition == wire.AnyPartition || q.Partitions != 0 { // the caller named no partition
+	if q.Topic.Partition == wire.AnyPartition || q.Partitions != 0 { // the application named no partition
 		before := q.Partitions
 		q.Partitions = uint32(t.partitions)
 		if by != nil {
@@ -160,17 +166,19 @@ func (p *Producer) outdated(e *entry, refused *wire.Error) bool {
 		e.numbers.topic.partitions = max(int(n), 1)
 		return ok
 	case refused.Code == wire.Gap:
-		// The gap is expected if an earlier message was refused. Renumbering then needs a new
-		// epoch, to fence off attempts with the old numbers that are still in flight.
+		// If an earlier message was refused, the shard is expected to see a gap in the sequence
+		// numbers. The Producer then needs a new epoch before it renumbers, so that the shard
+		// refuses any attempts with the old numbers that are still in flight.
 		lost = len(p.refused) > 0
 	case refused.Code == wire.NoProducer:
 		// The shard has forgotten this idle producer. Renumber the message only if no earlier attempt
 		// has an unknown outcome, because that attempt may have been written.
 		lost = !e.doubt
 	case refused.Code == wire.Fenced:
-		// If the name is random, no other program uses it, so the newer epoch comes from one of this
-		// producer's own PRODUCER requests that was applied late. As above, renumber the message only
-		// if no earlier attempt has an unknown outcome.
+		// The shard has a newer epoch for this producer's name. If the name is random, no other
+		// program uses it. The newer epoch then comes from a PRODUCER request that this Producer
+		// sent itself and that was applied late. As above, renumber the message only if no earlier
+		// attempt has an unknown outcome.
 		lost = !e.doubt && p.random
 	}
 	if lost {
@@ -179,8 +187,8 @@ func (p *Producer) outdated(e *entry, refused *wire.Error) bool {
 	return lost
 }
 
-// renumber assigns new sequence numbers to all remaining messages, in order. It must be called only
-// when none of them is in flight and it is certain that none was written. If it fails with
+// renumber assigns new sequence numbers to all remaining messages, in order. It may be called only
+// when none of them is in flight, and none of them can have been written. If it fails with
 // errNoEpoch, it also returns the partition that needs an epoch. The caller holds p.mu.
 func (p *Producer) renumber() (wire.TopicSelector, error) {
 	p.refused = append(p.refused, p.queue.Items()...)

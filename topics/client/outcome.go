@@ -73,13 +73,14 @@ func (p *Producer) answered(reply *wire.Reply) error {
 }
 
 // certain reports whether a refusal proves that no earlier attempt was written either. The shard
-// returns these errors only for a sequence number that it has not seen.
+// returns wire.Reused and wire.Partitions only for a sequence number that it has not seen.
 func certain(err error) bool {
 	var refused *wire.Error
 	return errors.As(err, &refused) && (refused.Code == wire.Reused || refused.Code == wire.Partitions)
 }
 
-// settle delivers a message's outcome, after those of the messages before it.
+// settle delivers a message's outcome. If earlier messages are still waiting in p.refused, it holds
+// the outcome back until theirs are delivered, to keep the order.
 func (p *Producer) settle(e entry, r Result) error {
 	p.mu.Lock()
 	n := len(p.refused)
@@ -133,8 +134,8 @@ func (p *Producer) broken(err error) error {
 	p.mu.Lock()
 	now := p.c.opt.Clock.Mono()
 	if isLockedOut(err) && p.max == 0 {
-		// A Send may be waiting for the maximum message size (see greeted). Normally serve sets it,
-		// but this connection failed before serve was called.
+		// A Send may be waiting for the maximum message size (see Producer.greeted). Normally
+		// Producer.serve sets p.max, but this connection failed before serve was called.
 		p.max = int(p.c.max.Load())
 		p.changed.Broadcast()
 	}
@@ -184,7 +185,8 @@ func (p *Producer) splitBacklogLocked(err error, now time.Duration) (kept []entr
 	return kept, failed
 }
 
-// requeueLocked shortens the backlog to the messages in kept, which must be its first messages.
+// requeueLocked shortens the backlog to the messages in kept, which must be the oldest messages of
+// the backlog, in their original order.
 func (p *Producer) requeueLocked(kept []entry, now time.Duration) {
 	// Requests near their deadline are encoded again, with a shorter timeout.
 	late := 0
@@ -238,8 +240,8 @@ func (p *Producer) deliver(e entry, r Result) {
 	}
 }
 
-// tellWaiting wakes blocked Send and Flush calls. Unless now is true, it does so only if more than
-// half of the window is free, to avoid a wake-up for every reply.
+// tellWaiting wakes blocked Send and Flush calls. If the argument now is false, it wakes them only
+// if more than half of the window is free. That avoids a wake-up for every reply.
 func (p *Producer) tellWaiting(now bool) {
 	p.mu.Lock()
 	defer p.mu.Unlock()

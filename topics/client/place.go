@@ -14,10 +14,10 @@ import (
 //	<uid>[/<partition>]:<offset>,<offset>…[@<position>]
 //
 // with the next offset of each partition, for example 3:17. The offset is empty for a partition
-// that has delivered no messages. The subscription starts such a partition at <position>, which
+// that has delivered no messages. The subscription reads such a partition from <position>, which
 // defaults to earliest.
 type place struct {
-	uid       uint64 // the topic that the offsets belong to; 0 if it did not exist
+	uid       uint64 // the uid of the topic that the offsets belong to; 0 if the topic did not exist
 	partition int    // the only partition, or wire.AnyPartition if the offsets are for all partitions
 	next      []uint64
 	from      wire.Position
@@ -25,8 +25,8 @@ type place struct {
 
 const (
 	unknownOffset = math.MaxUint64
-	// maxPlace limits the length of an encoded place. It leaves room for the maximum number of
-	// partitions and a cursor.
+	// maxPlace limits the length of an encoded place. It is enough for the offsets of the maximum
+	// number of partitions, plus a <position> that is a wire.Cursor.
 	maxPlace = 4 << 20
 )
 
@@ -100,9 +100,9 @@ func (p *place) offset(partition int) uint64 {
 	return p.next[partition]
 }
 
-// Place returns the position after the messages that Next has delivered, for
-// SubscribeOptions.After. It is "" before the subscription has begun, and for a subscription to
-// several topics or a pattern.
+// Place returns the position after the messages that Next has delivered. To continue there, pass it
+// as SubscribeOptions.After. The result is "" if the subscription has not begun yet, or if it is
+// for several topics or a pattern.
 func (s *Subscription) Place() string {
 	if !s.begun || len(s.asked) != 1 || s.asked[0].IsPattern() {
 		return ""

@@ -2,7 +2,7 @@ package client
 
 import "testing"
 
-// Encoding a parsed place preserves its meaning.
+// If a text parses as a place, then encoding that place and parsing it again gives the same place.
 func FuzzPlace(f *testing.F) {
 	for _, text := range []string{"0:", "3:17", "3/2:17", "3:17,,4@2026-11-22T07:00:00Z", "3:@latest", "3/1:1,2", "3:18446744073709551615", ":", "x:1", "1:1@"} {
 		f.Add(text)

@@ -13,8 +13,9 @@ import (
 	"github.com/wiber/wiber/topics/wire"
 )
 
-// Concurrent publishes through nodes that disconnect, refuse and answer late: every message is
-// stored once, at the offset in its receipt.
+// Several goroutines publish at once, through nodes that disconnect, refuse messages, or report an
+// error after storing a message. Every message must be stored exactly once, at the offset in its
+// receipt.
 func TestStoredOnce(t *testing.T) {
 	for seed := range uint64(4) {
 		t.Run(fmt.Sprint("seed=", seed), func(t *testing.T) {
@@ -58,9 +59,9 @@ func TestStoredOnce(t *testing.T) {
 	}
 }
 
-// A message with an id is stored once, even if its topic forgets ids immediately. The receipt marks
-// the message as a duplicate if the topic already knew the id. The receipt may also do so if an
-// answer was lost and the client sent the message again.
+// A message with an id is stored once. If it is published a second time, the receipt marks it as a
+// duplicate. If an answer is lost and the client sends the message again by itself, the message is
+// still stored once, even if the topic forgets ids immediately.
 func TestAMessageWithAnIDIsStoredOnce(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newFakeCluster("a", "b")
@@ -112,8 +113,8 @@ func TestAMessageWithAnIDIsStoredOnce(t *testing.T) {
 	})
 }
 
-// One of three nodes is paused, but its connections stay open. Its messages are sent to the
-// others, long before they time out.
+// One of three nodes is paused, but its connections stay open. The client must send the unanswered
+// messages to the other nodes, long before the messages time out.
 func TestPublishLeavesAPausedNode(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newFakeCluster("a", "b", "c")
@@ -153,7 +154,8 @@ func TestPublishLeavesAPausedNode(t *testing.T) {
 	})
 }
 
-// A node that has too many connections is retried later.
+// If a node refuses a connection because it already has too many, the client tries that node again
+// later.
 func TestAFullNodeIsTriedAgain(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newFakeCluster("a", "b")

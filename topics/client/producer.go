@@ -14,7 +14,8 @@ import (
 )
 
 const (
-	// blockBytes is the size of the blocks that encoded requests share.
+	// blockBytes is the size of a block of memory for encoded requests. Many requests share one
+	// block, which saves allocations.
 	blockBytes = 64 << 10
 
 	// wireTimeout is how long a node waits for a leader by default.
@@ -39,8 +40,9 @@ type ProducerOptions struct {
 // so each is stored once and each partition keeps the order of the Send calls, even if connections
 // break and messages are resent. Methods may be called concurrently.
 //
-// The goroutine of Producer.run owns the connection, reads replies and calls the done functions.
-// Each connection has two more goroutines, writeLoop and watch. All three share the queue.
+// The goroutine of Producer.run owns the connection, reads replies, and calls the done functions
+// that were passed to Send. Each connection has two more goroutines, writeLoop and watch. All three
+// goroutines share the queue of unanswered messages.
 type Producer struct {
 	c      *Client
 	name   string
@@ -48,7 +50,7 @@ type Producer struct {
 	// pooled is set if the Producer belongs to the pool that Publish uses. Such a Producer keeps
 	// working if a topic is deleted and recreated.
 	pooled bool
-	used   time.Duration // monotonic time at which it was last returned to the pool
+	used   time.Duration // monotonic time at which the Producer was last returned to the pool
 	node   atomic.Int64  // which of Options.Nodes to connect to; see route.at
 	wait   time.Duration // how long a node may wait for a leader
 	cancel context.CancelFunc
@@ -57,20 +59,20 @@ type Producer struct {
 	asking chan struct{} // semaphore, held while an epoch is requested
 
 	mu       sync.Mutex // guards the fields below; not held across I/O or a call of a done function
-	changed  sync.Cond  // signals room in the window, a new outcome, or a stop
+	changed  sync.Cond  // signalled when the window has room, an outcome is delivered, or the Producer stops
 	waiting  int        // goroutines blocked in changed.Wait
 	topics   map[string]*producerTopic
-	streams  int    // number of partitions with sequence number state
+	streams  int    // the number of partitions for which the Producer keeps sequence numbers
 	taken    uint64 // messages accepted by Send
 	finished uint64 // outcomes delivered
 	replies  uint64
-	since    time.Duration // monotonic time since which an answer has been outstanding
+	since    time.Duration // when the Producer began to wait for the next answer, on the monotonic clock
 	max      int           // the message size limit in the latest greeting of a node; 0 until one arrives
 	greet    bool          // a Send is waiting for the first greeting
 	limit    int           // maximum number of messages in flight
-	block    []byte        // the next request is encoded into its spare capacity
+	block    []byte        // the current block; the next request is encoded into its unused capacity
 	stopped  error         // once set, no more messages are accepted
-	refusal  error         // see Refusal
+	refusal  error         // what Producer.Refusal returns
 	backlog
 }
 
@@ -79,8 +81,9 @@ type backlog struct {
 	queue fifo.Queue[entry]
 	sent  int // number of messages at the head of queue that are in flight
 	bytes int // total size of the encoded requests
-	// refused holds messages that precede queue and need new sequence numbers. They are renumbered
-	// once every message sent after them has a known outcome. Until then, nothing new is sent.
+	// refused holds messages that a node has refused and that need new sequence numbers. They are
+	// older than all messages in queue. They are renumbered once every message sent after them has
+	// a known outcome. Until then, nothing new is sent.
 	refused []entry
 }
 
@@ -97,8 +100,8 @@ type entry struct {
 	named bool
 	// doubt is set if the message was sent and its outcome is unknown.
 	doubt bool
-	// seq is the message's sequence number. The field numbers points to the partition's state that
-	// assigned it, and is nil if the message has no sequence number.
+	// seq is the message's sequence number. The field numbers points to the state from which seq
+	// was assigned, and is nil if the message has no sequence number.
 	numbers *numbers
 	seq     uint64
 	// after holds the outcomes of later messages that were answered while this one was waiting for
@@ -139,9 +142,9 @@ func (c *Client) newProducer(name string, pooled bool, first int) (*Producer, er
 
 // Send queues a message and calls done once, when the outcome is known. The done functions are
 // called from one goroutine, in the order of the Send calls; done must not block and may be nil.
-// Send blocks while the window is full, and waits for a node the first time a partition is used. If
-// it returns an error, the message was not queued and done is not called. The caller may reuse the
-// bytes of m after Send returns.
+// Send blocks while the window is full, and the first Send to each partition waits for an answer
+// from a node. If Send returns an error, the message was not queued and done is not called. The
+// caller may reuse the bytes of m after Send returns.
 //
 // A message is retried with the same sequence number until Options.Deadline. The first message that
 // is refused or times out ends the Producer. All later messages then fail too, and the Class of
@@ -149,9 +152,9 @@ func (c *Client) newProducer(name string, pooled bool, first int) (*Producer, er
 // fail. The exception is a refusal with ErrReused: only that message fails, and the Producer
 // continues.
 //
-// If a topic gains partitions, the Producer continues. A message that moves to another partition
-// may be stored there after later messages with other keys. If a topic is deleted, the Producer
-// ends, even if a new topic has the same name.
+// If a topic gains partitions, the Producer continues. An unanswered message may then move to
+// another partition. There it may be stored after messages that have other keys and were sent
+// later. If a topic is deleted, the Producer ends, even if a new topic has the same name.
 func (p *Producer) Send(ctx context.Context, m Message, done func(Result)) error {
 	return p.send(ctx, &m, false, done)
 }
@@ -204,8 +207,8 @@ func (p *Producer) take(ctx context.Context, q *wire.Request, e entry) error {
 	e.n = p.taken
 	p.queue.Push(e)
 	p.bytes += len(e.request)
-	// Wake writeLoop only if this is the only unsent message. If there are others, it has already
-	// been woken for them.
+	// Wake writeLoop only if this is the only unsent message. If there are other unsent messages,
+	// writeLoop has already been woken for them.
 	if p.queue.Len()-p.sent == 1 {
 		p.wake()
 	}
@@ -220,9 +223,9 @@ func (p *Producer) room(ctx context.Context, size int) error {
 	})
 }
 
-// greeted waits for the first greeting if the message might exceed the node's maximum size. The
-// greeting contains that maximum. The client must check it, because a node closes the connection if
-// a message is far too large.
+// greeted waits for the first greeting from a node, unless the message is so small that every node
+// accepts it. The greeting contains the maximum message size. The client must check the size
+// itself, because a node closes the connection if a message is far too large.
 func (p *Producer) greeted(ctx context.Context, size int) error {
 	if p.max > 0 || size <= alwaysAllowed {
 		return nil
@@ -269,7 +272,7 @@ func (p *Producer) encode(q *wire.Request, timeout time.Duration) []byte {
 	}
 	at := len(p.block)
 	out := wire.AppendRequest(p.block, q)
-	if cap(out) == cap(p.block) { // otherwise the request did not fit and has its own allocation
+	if cap(out) == cap(p.block) { // the request fitted into the block; if not, it has memory of its own
 		p.block = out
 	}
 	return out[at:len(out):len(out)]
@@ -283,9 +286,9 @@ func (p *Producer) wake() {
 	}
 }
 
-// reusable reports whether a pooled Producer can be used again. It cannot if it has stopped, or has
-// published to too many partitions. It also cannot if the client has learned of a larger maximum
-// message size than the one that the Producer got when it connected.
+// reusable reports whether a pooled Producer can be used again. It cannot be used again if it has
+// stopped, if it has published to too many partitions, or if its maximum message size is out of
+// date. That size is out of date if another connection of the client has learned a larger one.
 func (p *Producer) reusable() bool {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -307,14 +310,16 @@ func (p *Producer) Publish(ctx context.Context, m Message) (wire.Receipt, error)
 	}
 }
 
-// Last returns how many messages the producer has published to a partition, including earlier runs
-// under the same name. topic is topic/partition, or just a topic for partition 0. The result is 0
-// if the name is new or has been forgotten, which happens 7 days after its last message. After
-// Last, earlier runs can no longer write to the partition.
+// Last returns how many messages the producer has published to a partition, including the messages
+// of earlier Producers with the same name. The argument topic has the form topic/partition; a topic
+// name alone means partition 0. The result is 0 if the producer's name is new, or if the cluster
+// has forgotten it, which happens 7 days after the producer's last message. Once Last has returned,
+// earlier Producers with this name can no longer write to the partition.
 //
 // A program that can reproduce its input, such as the lines of a file, can resume after a restart
 // without losing or repeating messages: it calls Last before sending, and skips that many messages.
-// It must name the partition in Message.Topic if the topic has several partitions or may get more.
+// Such a program must name the partition in Message.Topic if the topic has several partitions or
+// may get more.
 func (p *Producer) Last(ctx context.Context, topic string) (uint64, error) {
 	t, err := wire.ParseTopic(topic)
 	if err != nil {
@@ -332,8 +337,8 @@ func (p *Producer) Flush(ctx context.Context) error {
 	return p.await(ctx, func() bool { return p.finished >= target })
 }
 
-// Refusal returns the *wire.Error that most recently made the Producer resend messages, or nil if a
-// message has been acknowledged since. Use it to explain why an outcome is delayed.
+// Refusal returns the latest *wire.Error that made the Producer resend its messages. It returns nil
+// if a message has been acknowledged since that error. Use it to explain why an outcome is delayed.
 func (p *Producer) Refusal() error {
 	p.mu.Lock()
 	defer p.mu.Unlock()

@@ -12,8 +12,9 @@ import (
 	"github.com/wiber/wiber/topics/wire"
 )
 
-// Every message is stored once, in the partition that its key maps to at that time. Messages with
-// the same key stay in order, and outcomes are reported in the order of the messages.
+// A topic gains partitions twice while a Producer publishes through unreliable nodes. Every message
+// must be stored once, in the partition that its key maps to at that time. Messages with the same
+// key stay in order, and outcomes are reported in the order of the messages.
 func TestAProducerContinuesWhilePartitionsAreAdded(t *testing.T) {
 	for _, name := range []string{"", "me"} {
 		for seed := range uint64(4) {
@@ -59,7 +60,7 @@ func growing(t *testing.T, name string, seed uint64) {
 	}
 	stored := map[string]bool{}
 	for partition := range 5 {
-		newest := map[int]int{} // by key
+		newest := map[int]int{} // by key: the number of the latest message seen
 		for _, text := range c.values("orders", partition) {
 			i, _ := strconv.Atoi(text)
 			if stored[text] {
@@ -68,7 +69,7 @@ func growing(t *testing.T, name string, seed uint64) {
 			stored[text] = true
 			key := i % 50
 			if i%3 == 0 {
-				key = -1 // none
+				key = -1 // the message has no key
 			}
 			if i < newest[key] {
 				t.Errorf("%d comes after %d, which has the same key or none, like it", i, newest[key])
@@ -87,7 +88,8 @@ func growing(t *testing.T, name string, seed uint64) {
 	}
 }
 
-// Each connection breaks after 300 messages, before the node has sent all answers.
+// Each connection breaks after 300 messages, before the node has sent all answers. The Producer
+// must still make progress, and store all messages in order.
 func TestAProducerSurvivesShortConnections(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newFakeCluster("a")
@@ -142,7 +144,8 @@ func TestADeletedTopicEndsItsProducer(t *testing.T) {
 	})
 }
 
-// A restarted program learns how many of its messages are stored, and the earlier instance fails.
+// A restarted program learns how many of its messages are stored, and continues after them. If the
+// earlier instance of the program publishes again, it fails with ErrFenced.
 func TestAProducerContinuesAfterARestart(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newFakeCluster("a")
@@ -194,7 +197,8 @@ func TestAForgottenProducerContinues(t *testing.T) {
 	})
 }
 
-// A message is stored in the current partition of its key.
+// After partitions were added to a topic, Publish stores a message in the partition that its key
+// maps to now.
 func TestPublishFollowsNewPartitions(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newFakeCluster("a")
@@ -242,8 +246,9 @@ func TestPublishFollowsNewPartitionsAfterADisconnect(t *testing.T) {
 }
 
 // A node may process a PRODUCER request long after the client retried it on another node. The late
-// request begins a new epoch and fences off the producer's current one. A Producer with a random
-// name knows that it has no rival, and continues.
+// request begins a new epoch, so the shard refuses messages with the Producer's current epoch. A
+// Producer with a random name knows that no other program can have begun that new epoch, and
+// continues.
 func TestALateEpochDoesNotEndARandomProducer(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newFakeCluster("a")

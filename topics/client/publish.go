@@ -21,8 +21,9 @@ const (
 
 // Publish publishes a message and waits for its receipt. It tries each node in turn until
 // Options.Deadline or the message's Timeout. The message is stored at most once, and its failure
-// does not affect others. Concurrent calls are not ordered. The error is a *PublishError. If ctx
-// ends first, the message may still be written, unless the error's class is NotWritten.
+// does not affect other messages. The messages of concurrent calls may be stored in any order. The
+// error is a *PublishError. If ctx ends first, the message may still be written, unless the error's
+// class is NotWritten.
 func (c *Client) Publish(ctx context.Context, m Message) (wire.Receipt, error) {
 	r := c.PublishAll(ctx, []Message{m})[0]
 	return r.Receipt, r.Err
@@ -73,7 +74,9 @@ func (c *Client) PublishAll(ctx context.Context, ms []Message) []Result {
 			break
 		}
 	}
-	if p.Flush(ctx) != nil { // Close delivers the results of the unanswered messages
+	// If Flush fails, some messages may still be unanswered. Closing the Producer fills in their
+	// results.
+	if p.Flush(ctx) != nil {
 		p.stop(context.Cause(ctx))
 		p.Close()
 	}
@@ -83,7 +86,7 @@ func (c *Client) PublishAll(ctx context.Context, ms []Message) []Result {
 // pool holds the Producers that Publish and PublishAll use. Each call has a Producer to itself, so
 // its messages never wait for those of other calls.
 type pool struct {
-	tokens chan struct{} // one for each Producer in use
+	tokens chan struct{} // a semaphore that holds one token for each Producer in use
 
 	mu   sync.Mutex  // guards the fields below; not held across I/O
 	idle []*Producer // the most recently used Producer comes last
@@ -101,7 +104,7 @@ func (l *pool) take(ctx context.Context, c *Client) (*Producer, error) {
 		l.mu.Lock()
 		n := len(l.idle)
 		if n == 0 {
-			first := l.made // each new Producer starts with the next node
+			first := l.made // so that the Producers are spread over the nodes
 			l.made++
 			l.mu.Unlock()
 			p, err := c.newProducer("", true, first)

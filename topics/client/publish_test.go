@@ -52,8 +52,9 @@ func trouble(seed uint64, every int) func(int, *wire.Request) fakeAction {
 	}
 }
 
-// 20,000 messages through nodes that disconnect, refuse and answer late: all are stored once, in
-// order, at the offsets in their receipts.
+// A Producer sends 20,000 messages through nodes that disconnect, refuse messages, or report an
+// error after storing a message. All messages must be stored exactly once, in order, and at the
+// offsets in their receipts.
 func TestResendsInOrder(t *testing.T) {
 	for seed := range uint64(6) {
 		t.Run(fmt.Sprint("seed=", seed), func(t *testing.T) {
@@ -142,7 +143,8 @@ func TestEachPartitionHasNumbersOfItsOwn(t *testing.T) {
 	})
 }
 
-// wantClass checks a publish's failure.
+// wantClass checks that err is a PublishError of the given class. If the last argument is not nil,
+// err must also wrap that error.
 func wantClass(t *testing.T, err error, class wire.Class, is error) {
 	t.Helper()
 	var failed *PublishError
@@ -170,7 +172,9 @@ func TestARefusalEndsTheProducer(t *testing.T) {
 		c.set("a", func(n *fakeNode) {
 			n.script = func(i int, q *wire.Request) fakeAction {
 				if q.Verb == wire.Pubn && q.Seq == 3 {
-					<-queued // after the refusal, Send would accept no more messages
+					// Wait until all messages are queued, because Send accepts no more messages
+					// after the refusal.
+					<-queued
 					return fakeAction{refuse: wire.Errorf(wire.TooLarge, "the topic takes less")}
 				}
 				return fakeAction{}
@@ -207,7 +211,8 @@ func TestARefusalEndsTheProducer(t *testing.T) {
 	})
 }
 
-// If the second try is refused, the first one may still have been written.
+// The answer to the first attempt is lost, and the second attempt is refused. The outcome must be
+// reported as unknown, because the first attempt may have been written.
 func TestARefusedRetryLeavesTheOutcomeUnknown(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newFakeCluster("a")
@@ -279,7 +284,8 @@ func TestAnIdleNodeIsNotSilent(t *testing.T) {
 	})
 }
 
-// At the deadline, the outcome is unknown only if the message was sent.
+// If a message reaches its deadline without ever being sent, its error has the class NotWritten. If
+// it was sent but not answered, the class is Unknown.
 func TestTheClassAtTheDeadline(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newFakeCluster("a")
@@ -309,7 +315,7 @@ func TestTheClassAtTheDeadline(t *testing.T) {
 }
 
 // A message with neither an id nor a sequence number is sent again only if the node answered that
-// it was not written. Otherwise the outcome stays unknown.
+// the message was not written. Otherwise the outcome stays unknown.
 func TestNoResendWithoutIdentity(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newFakeCluster("a", "b")
@@ -441,8 +447,8 @@ func TestAFullWindowWaits(t *testing.T) {
 	})
 }
 
-// While one Send waits for the answer to PRODUCER, other calls can be cancelled by their own
-// contexts.
+// While one Send waits for the answer to PRODUCER, other calls of Send wait too. Each of them must
+// return as soon as its own context ends.
 func TestConcurrentSendsHaveTheirOwnContexts(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newFakeCluster("a")
@@ -468,8 +474,8 @@ func TestConcurrentSendsHaveTheirOwnContexts(t *testing.T) {
 	})
 }
 
-// If Publish is cancelled before the message was sent, it is not written; otherwise the outcome
-// is unknown.
+// If Publish is cancelled before its message was sent, the message is never written. If it is
+// cancelled after that, the outcome is unknown.
 func TestACancelledPublishIsNotSentLater(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newFakeCluster("a")
@@ -543,7 +549,8 @@ func TestOptionsAreChecked(t *testing.T) {
 	}
 }
 
-// A message with a reused id is not written, even if it was sent twice. Later messages are written.
+// A message that reuses the id of a different message fails with ErrReused. Its class is
+// NotWritten, even if the client had to send it twice. The failure does not affect later messages.
 func TestAReusedIDFailsAlone(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newFakeCluster("a", "b")
@@ -580,7 +587,7 @@ func TestAReusedIDFailsAlone(t *testing.T) {
 	})
 }
 
-// Results are numbered even if their messages were never sent.
+// PublishAll sets Result.N in every result, even for messages that were never sent.
 func TestPublishAllNumbersAllResults(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newFakeCluster("a")

@@ -20,7 +20,8 @@ func drain(h *History) (out []string) {
 
 func offset(n uint64) wire.Position { return wire.OffsetPosition(n) }
 
-// The connection breaks in the middle of each answer; the result is the same as from one node.
+// Connections break in the middle of an answer. The History must still return the same messages as
+// it would over one unbroken connection.
 func TestAHistoryContinuesAfterADisconnect(t *testing.T) {
 	reversed := numbered(100)
 	slices.Reverse(reversed)
@@ -28,7 +29,7 @@ func TestAHistoryContinuesAfterADisconnect(t *testing.T) {
 		name string
 		opt  HistoryOptions
 		want []string
-		next uint64 // the offset of the next page
+		next uint64 // the offset in End().Next, where a further History would continue
 	}{
 		{"all", HistoryOptions{}, numbered(100), 100},
 		{"a range", HistoryOptions{From: offset(10), Until: offset(30)}, numbered(100)[10:30], 30},
@@ -189,7 +190,7 @@ func TestNoGapNoRepeat(t *testing.T) {
 	for name, tt := range map[string]struct {
 		topics string
 		from   wire.Position
-		want   map[string]uint64 // first offset by partition; each partition gets 400 messages
+		want   map[string]uint64 // by partition: the first offset to be delivered; the last is always 399
 	}{
 		"one topic":          {"a", wire.Position{Kind: wire.Earliest}, map[string]uint64{"a/0": 0}},
 		"from latest":        {"a", wire.Position{}, map[string]uint64{"a/0": 20}},
@@ -331,7 +332,7 @@ func TestASubscriptionLeavesASilentNode(t *testing.T) {
 		within(t, 15*time.Second, func() {
 			for i := range 10 {
 				if i == 3 {
-					c.set("a", func(n *fakeNode) { n.behind = 1000 }) // it sends nothing more
+					c.set("a", func(n *fakeNode) { n.behind = 1000 }) // node a delivers no more messages
 					for j := range 7 {
 						c.publish("t", 0, fmt.Sprint(3+j))
 					}
@@ -344,8 +345,9 @@ func TestASubscriptionLeavesASilentNode(t *testing.T) {
 	})
 }
 
-// A topic that is deleted and created again begins at offset 0 in the same subscription: with and
-// without a disconnect, with more or fewer messages than before, and with older or newer timestamps.
+// If a topic is deleted and created again, a running subscription reads the new topic from offset
+// 0. This must hold whether or not the connection breaks, whether the new topic has more or fewer
+// messages than the old one, and whether its timestamps are older or newer.
 func TestARecreatedTopicIsFollowed(t *testing.T) {
 	for _, byTime := range []bool{false, true} {
 		for _, older := range []int{-1_000_000, 1_000_000} {
@@ -410,7 +412,7 @@ func followRecreatedTopic(t *testing.T, byTime bool, older int, breaks string) {
 			}
 		}
 	}
-	for range 2 { // delivered messages are not repeated
+	for range 2 { // further disconnects must not repeat any message
 		c.cut("a")
 		c.cut("b")
 		time.Sleep(5 * time.Second)
@@ -451,7 +453,8 @@ func TestAnOffsetInAFutureTopic(t *testing.T) {
 }
 
 // The topic was recreated, but node b still reports the old one. The subscription avoids b. If only
-// b remains, it starts over there after Options.Deadline.
+// b remains, the subscription waits for Options.Deadline, and then reads b's topic from the
+// beginning.
 func TestANodeWithAnOldTopicIsLeft(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newFakeCluster("a", "b")
@@ -481,8 +484,8 @@ func TestANodeWithAnOldTopicIsLeft(t *testing.T) {
 	})
 }
 
-// A lagging node refuses a position that came from another node. This does not end the
-// subscription.
+// A subscription got its position from one node, and then connects to a node that is behind and
+// refuses this position. The subscription must not end, but try another node.
 func TestALaggingNodeIsLeft(t *testing.T) {
 	for name, tt := range map[string]struct {
 		exists bool // the topic exists when the subscription begins
@@ -563,8 +566,9 @@ func slowSubscriptionIsRepeated(t *testing.T, byTime bool) {
 	})
 }
 
-// A node ends a subscription that is too far behind, and its topic was created only after the SUB
-// was sent. The client subscribes again at the offset in the error's next= field, not at offset 0.
+// A client subscribes to a topic that does not exist yet. The topic is then created, and the node
+// ends the subscription for being too far behind before it has delivered any message. The client
+// must subscribe again at the offset in the error's next= field, not at offset 0.
 func TestASlowSubscriptionToANewTopicContinuesFromNext(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newFakeCluster("a")

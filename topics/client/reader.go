@@ -13,7 +13,8 @@ import (
 // forever is the value of reader.limit for a reader that never stops retrying.
 const forever = math.MaxInt64
 
-// errLags means that this node has not caught up with data that the client got from another node.
+// errLags means that the connected node does not yet have data that the client got from another
+// node.
 var errLags = errors.New("the node is behind")
 
 // reader sends a request and reads its replies. If a node fails, it tries another one. History,
@@ -47,7 +48,7 @@ func (c *Client) newReader(ctx context.Context, verb wire.Verb, patience, limit 
 // is permanent, if ctx has ended, or once r.limit has passed and every node has been tried.
 func (r *reader) do(step func() error) error {
 	since := r.c.opt.Clock.Mono()
-	var last error // the most informative error so far: a node's answer is preferred
+	var last error // the latest error, except that a connection's error never replaces a node's answer
 	attempt := func() error {
 		if err := context.Cause(r.ctx); err != nil {
 			return err

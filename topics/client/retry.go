@@ -7,14 +7,16 @@ import (
 	"time"
 )
 
-// route selects the node to connect to, and retries on the next node after a failure. Producers
-// and readers differ only in the errors after which they give up.
+// route selects the node to connect to, and retries on the next node after a failure. Producers and
+// readers both use it, and differ only in the errors after which they give up.
 type route struct {
-	c     *Client
-	at    *atomic.Int64 // index into Options.Nodes, modulo its length; all readers share this counter
-	node  int64         // the value of that counter when connect was last called
+	c *Client
+	// at is a counter that selects the node: modulo len(Options.Nodes), it is an index into
+	// Options.Nodes. All readers of a Client share one counter, and each Producer has its own.
+	at    *atomic.Int64
+	node  int64         // the value of *at when connect was last called
 	began time.Duration // when connect was called, on the monotonic clock
-	fails int           // consecutive failures; an attempt that makes progress may reset it
+	fails int           // consecutive failures; an attempt that makes progress may reset this to 0
 }
 
 // retry calls attempt until it succeeds. After each failure it calls giveUp. If giveUp returns an
@@ -45,8 +47,9 @@ func (r *route) connect(ctx context.Context) (*conn, error) {
 // skipNode moves to the next node, unless another reader has already done so.
 func (r *route) skipNode() { r.at.CompareAndSwap(r.node, r.node+1) }
 
-// backOff pauses after each round in which all nodes have failed. The pause is counted from the
-// last connect, doubles from 25 ms to 1 s, and has jitter.
+// backOff pauses each time all nodes have failed in a row. The pause starts at 25 ms, doubles each
+// time up to 1 s, and varies at random by up to half of its length. The time that has passed since
+// the last call of connect counts as part of the pause.
 func (r *route) backOff(ctx context.Context) {
 	nodes, clock := len(r.c.opt.Nodes), r.c.opt.Clock
 	if r.fails%nodes != 0 {

@@ -10,7 +10,7 @@ import (
 	"github.com/wiber/wiber/topics/wire"
 )
 
-// writeBytes is how much is written to the connection in one call.
+// writeBytes is roughly the most that one call writes to the connection.
 const writeBytes = 256 << 10
 
 var errRetry = errors.New("the node asked to try again")
@@ -74,10 +74,10 @@ func (p *Producer) outcomes() uint64 {
 
 // serve uses one connection until it breaks, and returns the reason.
 //
-// serve also sets the limit of messages in flight for the next connection, which starts slowly,
-// like TCP. The limit starts at the number of answers that this connection received, and grows by
-// one with each answer. Without the limit, the Producer would never make progress if its
-// connections always broke before the whole window was sent.
+// serve also sets p.limit, the maximum number of messages in flight, for the next connection. Like
+// TCP, that connection starts slowly: its limit begins at the number of answers that this
+// connection received, and grows by one with each further answer. Without the limit, the Producer
+// would never make progress if its connections always broke before the whole window was sent.
 func (p *Producer) serve(cn *conn) error {
 	p.mu.Lock()
 	p.max, p.greet = cn.hello.Max, false
@@ -140,7 +140,8 @@ func (p *Producer) gather(buf []byte) []byte {
 }
 
 // watch closes the connection if the oldest message passes its deadline, or if the node stops
-// answering. With Options.Direct it waits for a silent node, because there is no other.
+// answering. With Options.Direct, a silent node is no reason to close the connection, because there
+// is no other node to try.
 func (p *Producer) watch(cn *conn) {
 	clock := p.c.opt.Clock
 	tick := clock.NewTicker(max(p.c.opt.Stall/8, time.Millisecond))

@@ -23,25 +23,26 @@ type SubscribeOptions struct {
 	// From is where to begin, as in HistoryOptions. The default is latest, which delivers only new
 	// messages. An offset needs a topic with one partition, or topic/partition.
 	From wire.Position
-	// After is a result of Subscription.Place: the subscription continues there, without gaps
-	// or repeated messages, and From has no effect.
+	// After, if set, is a position that Subscription.Place has returned. The subscription continues
+	// there, without gaps or repeated messages, and From has no effect.
 	After string
 	// Limit ends the subscription after this many messages; 0: no limit.
 	Limit uint64
-	// MaxValue truncates longer values, which then have Size set; 0: no limit.
+	// MaxValue limits the bytes of each value; 0 means no limit. A longer value is truncated, and
+	// the field Size of its message is set.
 	MaxValue uint64
 	// ByTime merges all partitions by timestamp. A message that arrives after a newer one was
 	// delivered has Late set.
 	ByTime bool
-	// MaxDelay limits how long a message waits for older ones with ByTime; the default is
-	// wire.DefaultMaxDelay.
+	// MaxDelay applies only with ByTime. It limits how long a message is held back to wait for
+	// older messages from other partitions. The default is wire.DefaultMaxDelay.
 	MaxDelay time.Duration
 	// Expired, if not nil, is called by Next when messages expire before they are delivered. The
 	// subscription continues after them.
 	Expired func(Gap)
 }
 
-// Subscription is a History that does not end, but waits for new messages:
+// Subscription is like a History, but instead of ending it waits for new messages:
 //
 //	s := c.Subscribe(ctx, "orders,payments.*", client.SubscribeOptions{})
 //	defer s.Close()
@@ -66,7 +67,7 @@ type Subscription struct {
 	// partitions is one more than the highest partition in cursors.
 	partitions int
 	begun      bool   // the topics have been listed and From has been applied
-	held       bool   // a node has accepted the cursors
+	held       bool   // a node has accepted a SUB, so the positions in cursors are valid
 	past       lag    // set while nodes report that a cursor is past the end of its partition
 	high       uint64 // the newest timestamp delivered
 	got        uint64 // messages delivered
@@ -74,7 +75,7 @@ type Subscription struct {
 	subState
 	sids int // how many SUBs were sent; the latest SUB has this number as its id
 
-	using sync.Mutex // held by Next, and by Close after it has interrupted Next
+	using sync.Mutex // held while Next runs; Close first interrupts Next, and then takes the lock
 }
 
 // subState is the part of a Subscription's state that is reset for each connection.
@@ -91,13 +92,14 @@ type stream struct {
 }
 
 // cursor is the position in a partition; next is the offset of the next message. If the topic has
-// been recreated and has a different uid, the node starts at its first message instead.
+// been recreated and has a different uid, the node starts at the first message of the new topic
+// instead.
 type cursor struct {
-	uid   uint64        // the topic that the position is in; 0 matches any topic with the name
+	uid   uint64        // the uid of the topic that the position is in; 0 matches any topic with the name
 	from  wire.Position // where to start, as long as the offset of the next message is unknown
 	next  uint64
 	known bool
-	old   lag // set while nodes still report a previous topic with this name
+	old   lag // set while nodes still report an older, deleted topic with the same name
 }
 
 // lag records whether nodes answer with data that is older than a cursor's position, and since when
@@ -253,7 +255,8 @@ func (s *Subscription) list() error {
 	})
 }
 
-// deliver moves the message's cursor and reports whether the message is new.
+// deliver reports whether a message is new. If so, it moves the cursor of the message's partition
+// past the message.
 func (s *Subscription) deliver(m *wire.Message) bool {
 	c := s.cursorOf(stream{m.Topic, m.Partition})
 	if m.UID < c.uid || m.UID == c.uid && c.known && m.Offset < c.next {
@@ -281,7 +284,8 @@ func (s *Subscription) cursorOf(key stream) *cursor {
 	return c
 }
 
-// listed updates the cursors when the node has listed the topics, and subscribes.
+// listed is called when the node has listed the topics. It updates the cursors, and sends the SUB
+// if none was sent on this connection yet.
 func (s *Subscription) listed() error {
 	lines := s.lines
 	s.lines = nil
@@ -368,10 +372,11 @@ func (s *Subscription) subscribe() error {
 	return err
 }
 
-// toCome returns the start position for the partitions selected by t that do not exist yet. They
-// normally start at their first message. If the caller asked for a time, they start at that time.
-// If the caller asked for an offset, they start there only if t is not a pattern and the
-// subscription has not seen the topic before, so the offset does not apply to a recreated topic.
+// toCome returns the start position for partitions that match t but do not exist yet. They normally
+// start at their first message. If SubscribeOptions.From is a time, they start at that time. If
+// From is an offset, they start at that offset, but only if t is not a pattern and the subscription
+// has never seen the topic. The last condition keeps the offset from being applied to a recreated
+// topic.
 func (s *Subscription) toCome(t wire.TopicSelector) wire.Position {
 	switch from := s.opt.From; {
 	case from.Kind == wire.AtTime, from.Kind == wire.AtOffset && !t.IsPattern() && !s.knows(t):
@@ -391,8 +396,9 @@ func (s *Subscription) knows(t wire.TopicSelector) bool {
 }
 
 // lagging is called when a node's data is older than the subscription's position. It records in l
-// when that first happened, and returns true until Options.Deadline has passed since then, because
-// the nodes may still catch up. After that, the position is assumed to be wrong.
+// when that first happened. For the duration of Options.Deadline after that, it returns true,
+// because the nodes may still catch up. Later it returns false, and the position is assumed to be
+// wrong.
 func (s *Subscription) lagging(l *lag) bool {
 	now := s.c.opt.Clock.Mono()
 	if !l.is {
@@ -401,8 +407,8 @@ func (s *Subscription) lagging(l *lag) bool {
 	return now-l.since <= s.c.opt.Deadline
 }
 
-// refused handles an error from the node. If the subscription fell behind or its next message has
-// expired, refused subscribes again. Other errors are returned.
+// refused handles an error from the node. If the node ended the subscription for being too far
+// behind, or if the next message has expired, refused subscribes again. Other errors are returned.
 func (s *Subscription) refused(e *wire.Error) error {
 	sid, ended := e.Field("sub")
 	if ended && sid != s.sid {
@@ -427,8 +433,8 @@ func (s *Subscription) refused(e *wire.Error) error {
 }
 
 // given reports whether the subscription's position is known to be valid: a cursor has a known next
-// offset, or a node has accepted the SUB. If so, a RANGE error means that the current node is
-// behind. If not, it means that the caller gave a wrong offset.
+// offset, or a node has accepted the SUB. If the position is valid, a RANGE error means that the
+// current node is behind. Otherwise such an error means that the caller gave a wrong offset.
 func (s *Subscription) given() bool {
 	for _, c := range s.cursors {
 		if c.known {

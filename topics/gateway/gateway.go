@@ -5,15 +5,16 @@
 //	GET  /topics/{topic}/messages         read a range
 //	GET  /topics/{topic}/stream           follow a topic with server-sent events or a WebSocket
 //
-// {topic} may be followed by /partition. The controller serves these paths for a whole cluster, and
-// each node serves them for itself. In both cases all messages go through a topics/client. As a
-// result, a stream survives a node failure without gaps or duplicates, and a message is retried
-// only if it can be deduplicated.
+// {topic} may be followed by a slash and a partition number. The controller serves these paths for
+// a whole cluster, and each node also serves them on its own HTTP port. In both cases the gateway
+// reaches the nodes through package topics/client. As a result, a stream survives a node failure
+// without gaps or duplicates, and a publish is retried only if a duplicate would be detected.
 //
 // The size, the duration and the number of requests are limited.
 //
-// The gateway's own connection to the nodes has all permissions. So each route declares the
-// permission that the sender of the HTTP request must have.
+// The gateway's own connection to the nodes has all permissions, so the nodes do not check what the
+// sender of an HTTP request may do. Instead, each route declares the permission that the sender
+// must have.
 //
 // Access control is in config/access, and the code that the HTTP servers share is in topics/web.
 // docs/http.md describes the paths. Start reading at Gateway.Register.
@@ -40,7 +41,8 @@ type Options struct {
 	// Client returns the client for the cluster that a request addresses. The Gateway calls release
 	// when the request no longer needs the client.
 	Client func(r *http.Request) (c *client.Client, release func(), err error)
-	// Streams and Uploads are shared with the rest of the HTTP server.
+	// Streams manages long responses, and Uploads manages the memory for request bodies. Both are
+	// shared with the rest of the HTTP server.
 	Streams *web.Streams
 	Uploads *web.Uploads
 	// MaxPublishes, MaxReads and MaxStreams limit concurrent requests; the defaults are 256, 256 and
@@ -49,11 +51,12 @@ type Options struct {
 	// immediately.
 	MaxPublishes, MaxReads, MaxStreams int
 	// Refused, if not nil, is called with the error code of each publish that fails without an
-	// answer from a node. Nodes count their own refusals.
+	// answer from a node, so that the failure can be counted. It is not called if a node refused
+	// the publish, because that node counts the failure itself.
 	Refused func(wire.Code)
 }
 
-// Gateway answers the topic paths. It may be used concurrently.
+// Gateway serves the paths that are listed in the package comment. It may be used concurrently.
 type Gateway struct {
 	o                         Options
 	publishes, reads, follows *web.Budget // each request in progress holds one unit of its budget
@@ -96,8 +99,8 @@ func notFound(w http.ResponseWriter, r *http.Request) {
 }
 
 // acquireSlot takes one of the slots that limit concurrent requests; the caller must release it. If
-// none is free, it waits until the timeout, but at most 2*web.Patience, which is long enough for a
-// slow client to be disconnected and free its slot.
+// no slot is free, it waits for the shorter of timeout and 2*web.Patience. The latter is long
+// enough for a slow client to be disconnected, which frees that client's slot.
 func acquireSlot(r *http.Request, slots *web.Budget, what string, timeout time.Duration) error {
 	ctx, cancel := context.WithTimeout(r.Context(), min(timeout, 2*web.Patience))
 	defer cancel()
@@ -132,8 +135,8 @@ func readParams(r *http.Request) (*params, wire.TopicSelector) {
 	return p, t
 }
 
-// number parses the named query parameter, which must be a number between 1 and the argument most.
-// If the query does not have the parameter, number returns the argument absent.
+// number parses the named query parameter, which must be a number from 1 to the limit "most". If
+// the query does not have the parameter, number returns the default value "absent".
 func (p *params) number(name string, most, absent uint64) uint64 {
 	if !p.Has(name) {
 		return absent
@@ -160,8 +163,8 @@ func (p *params) position(name string) wire.Position {
 	return at
 }
 
-// problem converts an error of the client to a protocol error. An error that wraps no protocol
-// error means that no node responded.
+// problem converts an error from package client to the protocol error for the HTTP response. If err
+// does not wrap a protocol error, no node has responded.
 func problem(err error) *wire.Error {
 	var refused *wire.Error
 	var failed *client.PublishError

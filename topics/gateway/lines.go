@@ -17,16 +17,18 @@ const (
 	// linesMost and messagesMost limit the size and the message count of a multi-message body.
 	linesMost    = 16 << 20
 	messagesMost = 10_000
-	// lineBytes is the memory overhead of a message until it is answered.
+	// lineBytes is the memory that a message needs in addition to its own bytes, until its publish
+	// is answered.
 	lineBytes = 512
 )
 
 // countLines returns an upper bound on the number of messages in a body.
 func countLines(body []byte) int { return min(bytes.Count(body, []byte("\n"))+1, messagesMost) }
 
-// readLines returns one message for each non-empty line of a body. If message is true, a line is a
-// whole message encoded as JSON; otherwise it is a JSON document that becomes the value. If the
-// request has an id, the n-th message gets the id "<id>-<n>".
+// readLines returns one message for each non-empty line of a body. Each message starts as a copy of
+// asked, which has the fields from the request's path and query. If the argument "message" is true,
+// a line is a whole message encoded as JSON. Otherwise a line is any JSON document, and becomes the
+// value. If asked has an id, the n-th message gets the id "<id>-<n>".
 func readLines(asked client.Message, message bool, body []byte) ([]client.Message, error) {
 	ms := make([]client.Message, 0, countLines(body))
 	at := 0
@@ -83,7 +85,7 @@ func (g *Gateway) answerLines(w http.ResponseWriter, results []client.Result) {
 			}
 			item = web.ErrorJSON(e)
 		}
-		_ = out.Add(item) // keep going after a disconnect, so that every failure is counted
+		_ = out.Add(item) // continue even if the client is gone, so that every failure is counted
 	}
 	out.End("]}\n")
 }
@@ -112,7 +114,8 @@ func seriesError(results []client.Result) *wire.Error {
 	return wire.Errorf(web.Partial, "%d of %d messages were acknowledged; message %d failed: %s: %s", stored, len(results), at, first.Code, first.Text)
 }
 
-// messageError is like problem, for one of several messages.
+// messageError converts the error of one message in a multi-message request to a protocol error.
+// Unlike the function problem, it says so if the message failed only because an earlier one did.
 func messageError(err error) *wire.Error {
 	var failed *client.PublishError
 	e := problem(err)

@@ -23,14 +23,14 @@ const (
 	LinesType = "application/vnd.wiber.message+ndjson"
 )
 
-// linesOfJSON matches the media types of a body with a JSON document in each line. Most of them are
-// not registered, so clients use different names.
+// linesOfJSON matches the media types of a body with a JSON document in each line. Most of these
+// types are not registered with IANA, and clients use many different names for the format.
 var linesOfJSON = regexp.MustCompile(`/(.+\+)?(x-)?(ndjson|ldjson|jsonl|jsonlines|json-lines|json-stream)$|/stream\+json$`)
 
 // media is the format of a request's body.
 type media struct {
-	message bool // the body, or each of its lines, is a message as JSON
-	lines   bool // each line of the body is a message
+	message bool // each message is JSON with key, id, headers and value, not just a value
+	lines   bool // the body has one message per line, instead of a single message
 	gzip    bool
 }
 
@@ -79,8 +79,8 @@ func (m media) content(body io.Reader) io.Reader {
 	return &unzipped{from: body}
 }
 
-// unzipped decompresses a gzip stream. It delays gzip.NewReader until the first Read, because
-// NewReader reads from its input.
+// unzipped decompresses a gzip stream. It calls gzip.NewReader only at the first Read, because
+// NewReader already reads from the body and may therefore block.
 type unzipped struct {
 	from io.Reader
 	z    *gzip.Reader

@@ -45,7 +45,8 @@ func TestTypesOfLines(t *testing.T) {
 	}
 }
 
-// Each line that is not empty is one message.
+// If readLines accepts a body, it must return exactly one message for each non-empty line, in
+// order.
 func FuzzLines(f *testing.F) {
 	f.Add("{\"a\": 1}\r\n\n 2 \n\"3\"", false)
 	f.Add("{\"value\":\"v\",\"key\":\"k\"}\n{\"valueBase64\":\"/w==\",\"id\":\"i\"}\n", true)

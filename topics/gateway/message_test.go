@@ -22,8 +22,8 @@ import (
 type node struct {
 	most  atomic.Int64 // the message size limit that the node announces
 	dials atomic.Int64
-	asked chan struct{} // if not nil, gets a value for each message
-	takes chan struct{} // each value lets the node acknowledge one message
+	asked chan struct{} // if not nil, the node sends on it for each message that arrives
+	takes chan struct{} // each send on it lets the node acknowledge one message
 }
 
 func (n *node) dial(context.Context, string) (net.Conn, error) {
@@ -48,7 +48,8 @@ func (n *node) dial(context.Context, string) (net.Conn, error) {
 	return ours, nil
 }
 
-// clientOf returns a function for Options.Client. Its client uses n as the cluster's only node.
+// clientOf returns a function for Options.Client. The client that the function returns uses n as
+// the cluster's only node.
 func clientOf(t *testing.T, n *node) func(*http.Request) (*client.Client, func(), error) {
 	c, err := client.New(client.Options{Nodes: []string{"n1"}, Clock: timesvc.NewSystem(timesvc.Skew{}), Dial: n.dial})
 	if err != nil {
@@ -69,7 +70,7 @@ func newMux(o Options, memory *web.Budget) http.Handler {
 
 // While the gateway reads a body of unknown length, it may reserve enough memory for a message of
 // the maximum size. Afterwards it keeps only as much as the body needs. The gateway remembers the
-// maximum size, and asks the node for it again only if a body is larger.
+// maximum size, and asks the node again only if a body exceeds that size.
 func TestABodyOfUnknownLengthReservesLittleMemory(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n := &node{takes: make(chan struct{})}

@@ -16,11 +16,11 @@ import (
 )
 
 const (
-	publishTimeout = 10 * time.Second // the protocol's default
-	// answerGrace is how long after its timeout a publish waits for the answer of the node.
+	publishTimeout = 10 * time.Second // the same default as in the text protocol
+	// answerGrace is how much longer than its timeout a publish may wait for the node's answer.
 	answerGrace = 5 * time.Second
-	// bodyMost limits the body of a single message. It exceeds the base64 size of the largest
-	// message that any topic allows.
+	// bodyMost limits the size of a body that has a single message. It is large enough for the
+	// largest message that any topic allows, even if that message is encoded in base64.
 	bodyMost = 24 << 20
 )
 
@@ -31,8 +31,9 @@ func (g *Gateway) publish(w http.ResponseWriter, r *http.Request) error {
 	if !errors.As(err, &e) || e.Code != wire.TooLarge && e.Code != web.UnsupportedMediaType || r.Header.Get("Expect") != "" {
 		return err
 	}
-	// Read and discard the rest of the body. Otherwise a client that sends its whole body before it
-	// reads would see a broken connection instead of the error.
+	// Send the error, then read and discard the rest of the body. Some clients send their whole
+	// body before they read the response, and would otherwise see a broken connection instead of
+	// the error.
 	control := http.NewResponseController(w)
 	_ = control.EnableFullDuplex() // not every writer supports it
 	web.WriteError(w, e)
@@ -83,7 +84,8 @@ func (g *Gateway) publishBody(w http.ResponseWriter, r *http.Request) error {
 	return g.refused(err)
 }
 
-// refused counts a failed publish that no node has counted, and returns its protocol error.
+// refused reports a failed publish to Options.Refused, and returns its protocol error. Use it only
+// for failures that no node has answered, because nodes count their own refusals.
 func (g *Gateway) refused(err error) error {
 	e := problem(err)
 	if g.o.Refused != nil {
@@ -141,7 +143,7 @@ func readMessages(w http.ResponseWriter, r *http.Request, body *web.Upload, c *c
 	err = body.Read(ctx, w, kind.content(r.Body), length, func(least int64) (int64, error) {
 		message := largest(ctx, c, 1)
 		most := kind.longest(message)
-		if least > most { // the known maximum may be outdated
+		if least > most { // the cached maximum may be outdated, so ask a node
 			message = largest(ctx, c, message+1)
 			most = kind.longest(message)
 		}
@@ -187,12 +189,12 @@ func readMessages(w http.ResponseWriter, r *http.Request, body *web.Upload, c *c
 	return ms, kind.lines, nil
 }
 
-// largest returns the maximum size of a message. It uses the client's cached value, but asks a node
-// if there is none or if it is less than want.
+// largest returns the maximum size of a message. It uses the size that the client has cached, but
+// asks a node if no size is cached or if the cached size is less than want.
 func largest(ctx context.Context, c *client.Client, want int) int {
 	most, err := c.MaxMessage(ctx, min(want, v1alpha1.MaxMessageBytes))
 	if err != nil {
-		return v1alpha1.MaxMessageBytes // the publish will return the error
+		return v1alpha1.MaxMessageBytes // the publish will fail too, and report the error
 	}
 	return most
 }

@@ -53,7 +53,9 @@ func (g *Gateway) history(w http.ResponseWriter, r *http.Request) error {
 		}
 		end, err := h.End(), h.Err()
 		if err != nil && problem(err).Code == wire.Unreadable && lastTS != 0 {
-			// The response may have begun, so end the page here. The next page returns the error.
+			// The next message is unreadable. Part of the response may have been sent already, so
+			// end this page normally after the last good message. The client gets the error when it
+			// asks for the next page.
 			end.AsOf = lastTS
 			end.Next, err = h.Place()
 		}
@@ -69,8 +71,8 @@ func (g *Gateway) history(w http.ResponseWriter, r *http.Request) error {
 	})
 }
 
-// read answers with a JSON list. The callback do writes the items, and returns the text that
-// follows them.
+// read answers with a JSON list. head is the text before the items. The callback "do" writes the
+// items, and returns the text that follows them.
 func (g *Gateway) read(w http.ResponseWriter, r *http.Request, timeout time.Duration, head string, do func(context.Context, *client.Client, *web.List) (tail string, err error)) error {
 	if err := acquireSlot(r, g.reads, "reads", timeout); err != nil {
 		return err
@@ -146,8 +148,9 @@ func (g *Gateway) list(w http.ResponseWriter, r *http.Request) error {
 	})
 }
 
-// appendTopic appends one line of a TOPICS answer as JSON. The lines are sorted by topic; before is
-// the topic of the previous line, or "".
+// appendTopic appends one line of a node's answer to TOPICS as JSON. Each line describes one
+// partition, and the lines are sorted by topic. The argument "before" is the topic of the previous
+// line, or "" for the first line.
 func appendTopic(b []byte, l *wire.TopicLine, before string) []byte {
 	switch {
 	case before == l.Topic:
@@ -156,7 +159,7 @@ func appendTopic(b []byte, l *wire.TopicLine, before string) []byte {
 		b = append(b, "]},"...)
 		fallthrough
 	default:
-		b = append(append(append(b, `{"name":"`...), l.Topic...), `","partitions":[`...) // names need no escape
+		b = append(append(append(b, `{"name":"`...), l.Topic...), `","partitions":[`...) // topic names need no JSON escaping
 	}
 	b = strconv.AppendInt(append(b, `{"partition":`...), int64(l.Partition), 10)
 	b = strconv.AppendInt(append(b, `,"shard":`...), int64(l.Shard), 10)

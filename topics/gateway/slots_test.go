@@ -11,7 +11,8 @@ import (
 	"github.com/wiber/wiber/topics/wire"
 )
 
-// If all slots are taken, a request fails with BUSY. A released slot can be taken again.
+// The gateway has a limited number of slots for concurrent publishes, reads and streams. If all
+// slots of its kind are taken, a request fails with BUSY. A released slot can be taken again.
 func TestTooManyRequestsAreBusy(t *testing.T) { synctest.Test(t, tooManyRequests) }
 
 func tooManyRequests(t *testing.T) {

@@ -31,7 +31,7 @@ func beside(t *testing.T, o Options, memory *web.Budget, test func(g *slowGatewa
 	})
 }
 
-// slow begins a publish with a body of length bytes, but sends none of them.
+// slow begins a publish that announces a body of the given length, but does not send the body.
 func (g *slowGateway) slow(length int) (w webtest.SlowClient, ended chan struct{}) {
 	w, body := webtest.NewSlowClient()
 	g.Cleanup(func() { w.Body.Close() })
@@ -77,7 +77,8 @@ func TestASlowBodyLosesItsMemory(t *testing.T) {
 	}
 }
 
-// A publish takes a slot only after its body has been read, so slow clients hold none.
+// A publish counts towards MaxPublishes only after its body has been read, so a client that is slow
+// to send its body does not block other publishers.
 func TestASlowBodyTakesNoPlace(t *testing.T) {
 	beside(t, Options{MaxPublishes: 1}, nil, func(g *slowGateway) {
 		slow, ended := g.slow(5)
@@ -108,7 +109,8 @@ func (a unreadAnswer) SetWriteDeadline(t time.Time) error {
 	return nil
 }
 
-// Clients that do not read their response do not prevent others from reading.
+// A client that does not read its response is disconnected when another request needs its slot (see
+// MaxReads), but not before.
 func TestAnUnreadResponseLosesItsPlace(t *testing.T) {
 	beside(t, Options{MaxReads: 1}, nil, func(g *slowGateway) {
 		slow, ended := unreadAnswer{httptest.NewRecorder(), make(chan struct{})}, make(chan struct{})

@@ -16,8 +16,9 @@ import (
 	"github.com/wiber/wiber/topics/wire"
 )
 
-// maxEventPartitions limits the partitions of an event stream. An event id contains one offset per
-// partition, and browsers send it back in a header, which nginx limits to 8 KiB.
+// maxEventPartitions limits the number of partitions in a stream of server-sent events. An event id
+// contains one offset per partition. Browsers send the id back in a header when they reconnect, and
+// a proxy such as nginx limits a header to 8 KiB.
 const maxEventPartitions = 500
 
 // stream answers GET /topics/{topic}/stream with one message per server-sent event or WebSocket
@@ -52,14 +53,15 @@ func (g *Gateway) stream(w http.ResponseWriter, r *http.Request) error {
 		return err
 	}
 	defer release()
-	// The subscription begins before the response, so that the client gets everything that is
-	// published from then on.
+	// Subscribe before beginning the response, so that the client gets every message that is
+	// published after it has seen the response begin.
 	var gaps []client.Gap
 	opt.Expired = func(g client.Gap) { gaps = append(gaps, g) }
 	sub := c.Subscribe(st.Context(), t.String(), opt)
 	defer sub.Close()
-	// A web page cannot read the error of a failed WebSocket handshake, so a WebSocket gets
-	// permanent errors in a frame instead, at the end of this function.
+	// A web page cannot read the error of a failed WebSocket handshake. So if the error is
+	// permanent, the handshake is completed anyway, and the end of this function sends the error in
+	// a frame.
 	if !sub.Begin() && (!frames || problem(sub.Err()).Code.Retryable()) {
 		return problem(sub.Err())
 	}
@@ -82,8 +84,8 @@ func (g *Gateway) stream(w http.ResponseWriter, r *http.Request) error {
 		err = st.Send(fmt.Appendf(nil, ": %s does not exist yet; waiting for it\n\n", t))
 	}
 	if !frames && err == nil {
-		// Send the position, so that a client that reconnects before the first message misses
-		// nothing.
+		// Send an event that has only an id, which is the subscription's position. A client that
+		// reconnects before the first message then resumes at that position, and misses nothing.
 		err = send("", nil)
 	}
 	var message []byte
@@ -127,7 +129,8 @@ func (g *Gateway) stream(w http.ResponseWriter, r *http.Request) error {
 	return nil
 }
 
-// appendExpired appends a JSON field with the messages that have expired before they were sent.
+// appendExpired appends the JSON field "expired". It lists the ranges of offsets whose messages
+// expired before they could be sent.
 func appendExpired(b []byte, gaps []client.Gap) []byte {
 	b = append(b, `"expired":[`...)
 	for i, g := range gaps {
@@ -139,8 +142,8 @@ func appendExpired(b []byte, gaps []client.Gap) []byte {
 	return append(b, ']')
 }
 
-// appendEvent appends a server-sent event. Without data it only tells a browser the id, which the
-// browser sends back as Last-Event-ID when it reconnects. The data is one line.
+// appendEvent appends a server-sent event. data must be a single line. An event without data only
+// tells the browser the id, which the browser sends back as Last-Event-ID when it reconnects.
 func appendEvent(dst []byte, kind, id string, data []byte) []byte {
 	for _, field := range []struct{ name, value string }{{"event: ", kind}, {"id: ", id}} {
 		if field.value != "" {

@@ -11,7 +11,7 @@ import (
 	"github.com/wiber/wiber/topics/wire"
 )
 
-// useDefault is the number of partitions or replicas with which a client asks for the default.
+// useDefault is what a client sends as the number of partitions or replicas to get the default.
 const useDefault = -1
 
 func (c *conn) createTopics(ctx context.Context, req *kmsg.CreateTopicsRequest) kmsg.Response {
@@ -34,7 +34,8 @@ func (c *conn) createTopics(ctx context.Context, req *kmsg.CreateTopicsRequest) 
 	return resp
 }
 
-// createTopic creates a topic that Kafka clients may also delete.
+// createTopic creates a topic. It sets the topic's deletionPolicy to Delete, so that Kafka clients
+// can also delete the topic (see deleteTopic).
 func (c *conn) createTopic(ctx context.Context, want kmsg.CreateTopicsRequestTopic, validateOnly bool) (*v1alpha1.Topic, error) {
 	if err := c.authorize(want.Topic); err != nil {
 		return nil, err
@@ -46,7 +47,8 @@ func (c *conn) createTopic(ctx context.Context, want kmsg.CreateTopicsRequestTop
 		t.Spec.Partitions = int(want.NumPartitions)
 	}
 	exists := errorf(topicAlreadyExists, "topic %s already exists", t.Name)
-	// Every topic is stored on all nodes, which satisfies any lower replication factor too.
+	// Every topic is stored on all nodes, so any replication factor up to the number of nodes is
+	// satisfied, and is accepted.
 	switch replicas, nodes := int(want.ReplicationFactor), len(c.backend.Brokers()); {
 	case wire.CheckNewTopicName(t.Name) != nil:
 		return nil, errorf(invalidTopic, "%s", wire.CheckNewTopicName(t.Name).Text)
@@ -87,7 +89,8 @@ func checkPartitions(n int) error {
 	return nil
 }
 
-// currentTopic returns a copy of a topic as the cluster has it now, if the client has the permission.
+// currentTopic returns an up-to-date copy of a topic. It returns an error if the client lacks the
+// permission that its request needs for this topic.
 func (c *conn) currentTopic(ctx context.Context, name string) (*v1alpha1.Topic, error) {
 	if err := c.authorize(name); err != nil {
 		return nil, err
@@ -128,9 +131,9 @@ func (c *conn) deleteTopics(ctx context.Context, req *kmsg.DeleteTopicsRequest) 
 	return resp
 }
 
-// deleteTopic deletes a topic, unless its deletionPolicy is Retain. The exception is a topic that
-// was created automatically on first use: it is deleted even with Retain, because it got that
-// policy as a default and not by a user's choice.
+// deleteTopic deletes a topic, unless its deletionPolicy is Retain. A topic that was created
+// automatically on first use is deleted even with Retain, because there the policy is only a
+// default and not a user's choice.
 func (c *conn) deleteTopic(ctx context.Context, name string) error {
 	t, err := c.currentTopic(ctx, name)
 	if err != nil {

@@ -14,7 +14,8 @@ import (
 	"github.com/wiber/wiber/topics/wire"
 )
 
-// createRequest returns a request to create a topic. configs are pairs of a name and a value.
+// createRequest returns a request to create a topic. configs lists the topic's settings as
+// alternating names and values.
 func createRequest(name string, partitions int32, replicas int16, configs ...string) *kmsg.CreateTopicsRequest {
 	t := kmsg.CreateTopicsRequestTopic{Topic: name, NumPartitions: partitions, ReplicationFactor: replicas}
 	for pair := range slices.Chunk(configs, 2) {
@@ -222,7 +223,8 @@ func TestRepeatedResourcesAreDescribedOnce(t *testing.T) {
 	})
 }
 
-// In old versions, a string has at most 32,767 bytes.
+// In old versions of the protocol, a string has at most 32,767 bytes. An error message that quotes
+// a name or a value of that length must shorten it, or the response would be malformed.
 func TestErrorMessagesFitIntoAResponse(t *testing.T) {
 	serve(t, func(r *rig) {
 		c, long := r.dial(), strings.Repeat("x", 32_767)

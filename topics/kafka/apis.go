@@ -11,11 +11,12 @@ import (
 )
 
 const (
-	// maxProduceBytes limits a produce request, like Kafka's socket.request.max.bytes.
-	// maxRequestBytes limits all others.
+	// maxProduceBytes limits the size of a produce request, like Kafka's socket.request.max.bytes.
+	// maxRequestBytes limits the size of all other requests.
 	maxProduceBytes = 100 << 20
 	maxRequestBytes = 4 << 20
-	// requestTimeout limits the wait for a majority of the nodes, except in a produce request.
+	// requestTimeout limits how long a request waits for a majority of the nodes. It does not apply
+	// to produce requests.
 	requestTimeout = 10 * time.Second
 )
 
@@ -23,16 +24,17 @@ const (
 type api struct {
 	oldest, newest int16 // the range of versions that the server accepts
 	// need is the permission that the client must have for each topic in the request; see
-	// conn.authorize. A client without any permission may send only requests with NeedNothing.
+	// conn.authorize. A client without any permission may send only those requests whose need is
+	// NeedNothing.
 	need   access.Need
 	layout layout
 }
 
 func (a api) offers(version int16) bool { return version >= a.oldest && version <= a.newest }
 
-// apis are all requests that the server accepts. Produce requests older than version 3 are always
-// refused. Those versions are listed anyway, because librdkafka silently stops compressing if the
-// server does not offer Produce from version 0.
+// apis lists all requests that the server accepts. It lists Produce from version 0, although
+// versions below 3 are always refused. The reason is that the client library librdkafka silently
+// stops compressing if the server does not offer version 0.
 var apis = map[kmsg.Key]api{
 	kmsg.ApiVersions:     {0, 3, access.NeedNothing, layout{str.since(3), str.since(3)}},
 	kmsg.Metadata:        {0, 12, access.NeedRead, layout{structs(uuid.since(10), str), i8.since(4), i8.since(8).until(10), i8.since(8)}},
@@ -68,9 +70,9 @@ var apis = map[kmsg.Key]api{
 	kmsg.IncrementalAlterConfigs: {0, 1, access.NeedAdmin, layout{structs(i8, str, structs(str, i8, str)), i8}},
 }
 
-// check returns an error if the server does not accept a request with this header. Kafka has no
-// response for that, so the connection is closed. ApiVersions is accepted in any version, because
-// clients use it to find out which versions they may use.
+// check returns an error if the server does not accept a request with this header. The Kafka
+// protocol has no error response for this case, so the connection is closed. ApiVersions is
+// accepted in any version, because clients use it to find out which versions they may use.
 func (h header) check() error {
 	key := kmsg.Key(h.key)
 	a, ok := apis[key]
@@ -85,8 +87,9 @@ func (h header) check() error {
 	return nil
 }
 
-// decodeRequest decodes the bytes after a checked header. It may modify b. The client's id and the
-// byte fields of the request point into b.
+// decodeRequest decodes b, which is the rest of a request after the header h. h must have passed
+// header.check. decodeRequest may modify b. The returned clientID and the byte fields of req point
+// into b.
 func decodeRequest(h header, b []byte) (req kmsg.Request, clientID []byte, err error) {
 	req = kmsg.RequestForKey(h.key)
 	req.SetVersion(h.version)
@@ -98,7 +101,8 @@ func decodeRequest(h header, b []byte) (req kmsg.Request, clientID []byte, err e
 	s.fields(apis[kmsg.Key(h.key)].layout)
 	if end := len(body) - len(s.rest); s.flexible && !s.failed && end < len(body) {
 		// Replace the tagged fields at the end of the request with an empty list. The server needs
-		// none of them, and kmsg would decode some of them without any limit on their size.
+		// none of them, and the decoding library kmsg would decode some of them without any limit
+		// on their size.
 		body = append(body[:end], 0)
 	}
 	if s.failed || req.ReadFrom(body) != nil {

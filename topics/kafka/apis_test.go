@@ -52,7 +52,8 @@ func TestApiVersionsListsTheSupportedVersions(t *testing.T) {
 	})
 }
 
-// fill sets every field of a request, with two elements in each array and a tag in each struct.
+// fill sets every field of a request, with two elements in each array and a tagged field in each
+// struct.
 func fill(v reflect.Value) {
 	if tags, ok := v.Addr().Interface().(*kmsg.Tags); ok {
 		tags.Set(77, []byte("tag"))
@@ -84,7 +85,8 @@ func fill(v reflect.Value) {
 	}
 }
 
-// afterHeader returns what decodeRequest gets for a request.
+// afterHeader encodes a request, and returns the arguments for decodeRequest: the header, and the
+// bytes that follow it.
 func afterHeader(req kmsg.Request) (header, []byte) {
 	return header{key: req.Key(), version: req.GetVersion()}, frame(req, 1)[12:]
 }
@@ -100,7 +102,7 @@ func TestLayoutsAgreeWithKmsg(t *testing.T) {
 			s.fields(apis[key].layout)
 			want := bytes.Clone(body[:len(body)-len(s.rest)])
 			if s.flexible {
-				want = append(want, 0) // the request's own tags are dropped
+				want = append(want, 0) // decodeRequest replaces the top-level tagged fields with an empty list
 			}
 			if s.tags(); s.failed || len(s.rest) > 0 {
 				t.Fatalf("%s v%d: the scanner failed (%v) or left %d bytes of %x", key.Name(), version, s.failed, len(s.rest), body)
@@ -122,8 +124,9 @@ func allocatedBy(f func()) uint64 {
 }
 
 func TestRequestsAreBounded(t *testing.T) {
-	// Put a huge count at every position of every request. Without the scanner, kmsg would take
-	// minutes to count through the tags.
+	// Put a huge number at every position of every request, so that each length and count is hit
+	// once. If decodeRequest did not check the counts first, the decoding library kmsg would loop
+	// for minutes over tagged fields that are not there.
 	eachVersion(func(key kmsg.Key, version int16) {
 		h, body := afterHeader(sample(key, version))
 		used := allocatedBy(func() {
@@ -157,8 +160,9 @@ func TestRequestsAreBounded(t *testing.T) {
 	})
 }
 
-// furnish adds the data that the requests from sample refer to: some messages, the group "g" with
-// the member "m1" in generation 1, and the group "idle" without members.
+// furnish adds the data that the requests returned by the function sample refer to: some messages,
+// the consumer group "g" with the member "m1" in generation 1, and the consumer group "idle"
+// without members.
 func (r *rig) furnish() {
 	r.Append("orders", 0, records(3, 1000, 2000))
 	v := kmsg.GroupMetadataValue{Version: membershipVersion, ProtocolType: consumerProtocol, Generation: 1, Protocol: new("range"), Leader: new("m1"),
@@ -252,9 +256,10 @@ func TestGolden(t *testing.T) {
 	}
 }
 
-// FuzzRequests sends any body in any offered version of any API to a server. The server must close
-// the connection, or send a valid response and then answer the next request. After a request of SASL, it
-// may close the connection instead; FuzzLogin covers whole logins.
+// FuzzRequests sends a request with an arbitrary body to a server, for any API and version that the
+// server offers. The server must either close the connection, or send a valid response and then
+// answer a second request. After responding to a SASL request, it may also close the connection
+// without answering the second request. FuzzLogin covers whole logins.
 func FuzzRequests(f *testing.F) {
 	eachVersion(func(key kmsg.Key, version int16) {
 		_, body := afterHeader(sample(key, version))
@@ -269,7 +274,9 @@ func FuzzRequests(f *testing.F) {
 			c.outc <- encode(int32(8+len(body)), key.Int16(), version, int32(1), raw(body))
 			c.outc <- frame(&kmsg.ApiVersionsRequest{}, 2)
 			b, err := c.readFrame()
-			if err == nil && b[7] == 1 { // a produce request with acks=0 has no response
+			// b[7] is the low byte of the correlation id. The first request may have no response,
+			// for example if it is a produce request with acks=0.
+			if err == nil && b[7] == 1 {
 				decodeResponse(r.t, key.Int16(), version, b)
 				if b, err = c.readFrame(); err != nil && key != kmsg.SASLHandshake && key != kmsg.SASLAuthenticate {
 					r.t.Fatalf("after a response: %v", err)

@@ -6,7 +6,7 @@ import (
 	"github.com/wiber/wiber/topics"
 )
 
-// commitLocked stores a group's offsets, and replies when the log has them.
+// commitLocked stores a consumer group's offsets, and replies once they are in the log.
 func (c *Coordinator) commitLocked(req *kmsg.OffsetCommitRequest, reply func(kmsg.Response)) {
 	resp := req.ResponseKind().(*kmsg.OffsetCommitResponse)
 	g, refused := c.groupLocked(req.Group)
@@ -57,9 +57,10 @@ func (c *Coordinator) commitLocked(req *kmsg.OffsetCommitRequest, reply func(kms
 	})
 }
 
-// mayCommit checks the sender of a commit. A client that is not a member may commit only while the
-// group has no members. Members may commit while a rebalance is being prepared, because they give
-// up their partitions then.
+// mayCommit returns an error code unless the sender of the request may commit offsets. A client
+// that is not a member may commit only while the group has no members. Members may still commit
+// while a rebalance is being prepared, because that is when they record their progress in the
+// partitions that they give up.
 func (g *group) mayCommit(req *kmsg.OffsetCommitRequest) code {
 	if req.Generation < 0 && len(g.members) == 0 {
 		return none
@@ -87,7 +88,8 @@ func newFetchedOffset(o topics.Committed) fetchedOffset {
 	return fetchedOffset{Partition: int32(o.Partition), Offset: int64(o.Offset), LeaderEpoch: int32(o.LeaderEpoch), Metadata: &o.Metadata}
 }
 
-// refuseOffsetFetch returns an error response. Version 1 has error codes only for partitions.
+// refuseOffsetFetch returns an error response. It repeats the code for each partition, because
+// version 1 of the response has no error code for the request as a whole.
 func refuseOffsetFetch(req *kmsg.OffsetFetchRequest, c code) kmsg.Response {
 	resp := req.ResponseKind().(*kmsg.OffsetFetchResponse)
 	resp.ErrorCode = c
@@ -105,7 +107,8 @@ func noOffset(partition int32, c code) fetchedOffset {
 	return fetchedOffset{Partition: partition, Offset: -1, LeaderEpoch: -1, Metadata: new(""), ErrorCode: c}
 }
 
-// fetchOffsetsLocked returns a group's offsets. A partition without one has the offset -1.
+// fetchOffsetsLocked returns a group's committed offsets. It returns -1 for a partition in which
+// the group has not committed an offset.
 func (c *Coordinator) fetchOffsetsLocked(req *kmsg.OffsetFetchRequest) kmsg.Response {
 	resp := req.ResponseKind().(*kmsg.OffsetFetchResponse)
 	var committed []topics.Committed
@@ -119,7 +122,8 @@ func (c *Coordinator) fetchOffsetsLocked(req *kmsg.OffsetFetchRequest) kmsg.Resp
 		case ok:
 			byPartition[partitionKey{t.Name, int32(o.Partition)}] = o
 		case !c.o.Backend.Deleted(o.UID):
-			// This node's catalogue is behind. Without the offset, the client would start over.
+			// This node's copy of the catalogue does not have the topic yet. Make the client retry:
+			// if the offset were just omitted, the client would lose its position in the partition.
 			resp.ErrorCode = coordinatorLoadInProgress
 		}
 		if !ok || req.Topics != nil {

@@ -14,7 +14,8 @@ import (
 	"github.com/wiber/wiber/manifests/v1alpha1"
 )
 
-// setting is a topic setting that has a name in Kafka.
+// setting is a setting of Wiber's topics that has an equivalent in Kafka, so that Kafka clients can
+// read and change it.
 type setting struct {
 	name        string
 	kind        kmsg.ConfigType
@@ -55,12 +56,12 @@ var settings = []setting{{
 
 func millis(d v1alpha1.Duration) int64 { return d.Duration().Milliseconds() }
 
-// noLimit is Kafka's value for retention without a limit.
+// noLimit is the value that means "no limit" in Kafka's retention settings.
 const noLimit = -1
 
 type config = kmsg.DescribeConfigsResponseResourceConfig
 
-// fixedConfigs returns the settings of Kafka that have only one possible value here.
+// fixedConfigs returns those of Kafka's topic settings that have only one possible value in Wiber.
 func (s *Server) fixedConfigs() []config {
 	fixed := func(name, value string, kind kmsg.ConfigType) config {
 		return config{Name: name, Value: &value, ConfigType: kind, ReadOnly: true, Source: kmsg.ConfigSourceDefaultConfig}
@@ -73,7 +74,7 @@ func (s *Server) fixedConfigs() []config {
 	}
 }
 
-// topicConfigs returns all settings of a topic that have names in Kafka.
+// topicConfigs returns all settings of a topic that Kafka clients can see, under their Kafka names.
 func (s *Server) topicConfigs(t *v1alpha1.Topic) []config {
 	all := s.fixedConfigs()
 	for _, x := range settings {
@@ -127,7 +128,9 @@ func (c *conn) describeConfigs(ctx context.Context, req *kmsg.DescribeConfigsReq
 		kind kmsg.ConfigResourceType
 		name string
 	}
-	seen := map[resource]bool{} // so that a small request cannot cause a huge response
+	// Describe each resource only once, so that a small request that repeats a resource cannot
+	// cause a huge response.
+	seen := map[resource]bool{}
 	for _, want := range req.Resources {
 		key := resource{want.ResourceType, want.ResourceName}
 		if seen[key] {
@@ -137,7 +140,7 @@ func (c *conn) describeConfigs(ctx context.Context, req *kmsg.DescribeConfigsReq
 		out := kmsg.DescribeConfigsResponseResource{ResourceType: want.ResourceType, ResourceName: want.ResourceName}
 		var err error
 		switch t, _ := c.topic(want.ResourceName); {
-		case want.ResourceType != kmsg.ConfigResourceTypeTopic: // brokers have no settings with names in Kafka
+		case want.ResourceType != kmsg.ConfigResourceTypeTopic: // only topics have settings; others get an empty list
 		case t == offsetsTopic:
 			out.Configs = c.fixedConfigs()
 		default:

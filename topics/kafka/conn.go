@@ -24,17 +24,18 @@ const (
 	// idleTimeout is how long a connection may be without requests before it is closed, like Kafka's
 	// connections.max.idle.ms.
 	idleTimeout = 10 * time.Minute
-	// readTimeout is the time for the rest of a request to arrive, and writeTimeout the time for
-	// the client to read a response. If the connection holds memory from a budget that other
-	// connections are waiting for, both are shortened to patienceWhenFull.
+	// readTimeout is how long the server waits for the rest of a request that has begun to arrive.
+	// writeTimeout is how long it waits for the client to read a response. Memory for requests and
+	// responses is reserved from budgets that all connections share. If a connection holds memory
+	// that other connections are waiting for, both timeouts are shortened to patienceWhenFull.
 	readTimeout      = 10 * time.Second
 	writeTimeout     = time.Minute
 	patienceWhenFull = time.Second
-	// linger is the time for the client to read the last responses when the node shuts down.
+	// linger is how long a client has to read the last responses when the node shuts down.
 	linger = 250 * time.Millisecond
 
-	// smallBytes is the size of a connection's read buffer. Requests that fit need no budget while
-	// they arrive.
+	// smallBytes is the size of a connection's read buffer. A request of at most this size is read
+	// without reserving memory from a budget.
 	smallBytes = 8 << 10
 	// maxInFlight limits the unanswered produce requests of a connection.
 	maxInFlight = 256
@@ -42,9 +43,10 @@ const (
 
 // conn is a client's connection.
 //
-// Its requests are answered in order. Produce requests are pipelined: readLoop submits their batches
-// and queues them for writeLoop, which responds when they are stored. For any other request,
-// readLoop waits until that queue is empty, and then writes the response itself.
+// The client's requests are answered in order. Produce requests are pipelined: readLoop submits a
+// request's batches and puts the pending reply in a queue. writeLoop sends each reply when its
+// batches are stored. For any other request, readLoop waits until the queue is empty, and then
+// writes the response itself.
 type conn struct {
 	*Server
 	nc     net.Conn
@@ -52,7 +54,7 @@ type conn struct {
 	client Client // client.ID is the client id that came with the current request
 	held   int64  // bytes of Server.arriving reserved for the current request
 
-	// Owned by readLoop.
+	// Only readLoop uses the following four fields.
 	api     kmsg.Key // the kind of the current request
 	who     access.Client
 	sasl    saslState
@@ -63,7 +65,7 @@ type conn struct {
 	producec  chan *produceReply
 	producing sync.WaitGroup // counts the replies in producec and the one that is being written
 	firsts    firstBatches
-	fetchTurn int // see fetch.read
+	fetchTurn int // index of the partition at which the next fetch starts reading; see fetch.read
 }
 
 func newConn(s *Server, nc net.Conn) *conn {
@@ -71,9 +73,9 @@ func newConn(s *Server, nc net.Conn) *conn {
 	return &conn{Server: s, nc: nc, in: bufio.NewReaderSize(nc, smallBytes), client: Client{Host: host}}
 }
 
-// serve handles the connection until it has ended. Once the context drain is cancelled, serve reads
-// no further requests. Once the context hard is cancelled, it closes the connection without waiting
-// for outstanding responses.
+// serve handles the connection until it has ended. It takes two contexts. When "drain" is
+// cancelled, serve reads no further requests. When "hard" is cancelled, serve closes the connection
+// without waiting for outstanding responses.
 func (c *conn) serve(drain, hard context.Context) {
 	hard, cut := context.WithCancel(hard)
 	defer cut()
@@ -99,7 +101,9 @@ func (c *conn) serve(drain, hard context.Context) {
 	close(c.producec)
 	writer.Wait()
 	if drain.Err() != nil {
-		// Closing a socket with unread requests resets it, and the client may lose the responses.
+		// If a socket is closed while it has unread requests, TCP resets the connection, and the
+		// client may lose the last responses. So close only the sending side, and discard incoming
+		// data for a short time.
 		if tcp, ok := c.nc.(interface{ CloseWrite() error }); ok {
 			_ = tcp.CloseWrite()
 		}
@@ -145,7 +149,7 @@ func (c *conn) readLoop(ctx context.Context) error {
 
 // header is the part of a request's header that has a fixed size.
 type header struct {
-	size         int // the number of bytes in the request after this part
+	size         int // the number of bytes in the request after this header
 	key, version int16
 	correlation  uint32
 }
@@ -173,8 +177,9 @@ func (c *conn) readRequest(ctx context.Context) (h header, body *buffer, err err
 	c.api = kmsg.Key(h.key)
 	var budget *web.Budget
 	if h.size > smallBytes {
-		// Reserve memory only when the body has begun to arrive, and at first at most a quarter of the
-		// budget, so that a few incomplete requests cannot block the others.
+		// Reserve memory only when the body has begun to arrive. At first, reserve at most a
+		// quarter of the budget, so that a few clients that never complete their requests cannot
+		// block all others.
 		err := c.patiently(ctx, c.nc.SetReadDeadline, readTimeout, nil, func() error {
 			_, err := c.in.Peek(smallBytes)
 			return err
@@ -205,9 +210,10 @@ func (c *conn) readRequest(ctx context.Context) (h header, body *buffer, err err
 	return h, body, c.readFull(ctx, rest, budget)
 }
 
-// arrived releases the memory that readRequest has reserved from Server.arriving. For a produce
-// request, it is called only after memory has been reserved from Server.requests. That way a
-// request still counts against one budget while it waits for the other.
+// arrived releases the memory that readRequest has reserved from the budget Server.arriving. A
+// produce request also needs memory from a second budget, Server.requests, and calls arrived only
+// after it has got that memory. That way its memory is still counted while it waits for the second
+// budget.
 func (c *conn) arrived() {
 	if c.held > 0 {
 		c.arriving.Release(c.held)
@@ -215,7 +221,9 @@ func (c *conn) arrived() {
 	}
 }
 
-// readFull fills p. budget is the one from which the caller has reserved memory, or nil.
+// readFull fills p from the connection. If the caller holds memory from a budget, it passes that
+// budget, so that a slow read is given up when other connections need the memory. Otherwise budget
+// is nil.
 func (c *conn) readFull(ctx context.Context, p []byte, budget *web.Budget) error {
 	read := func() error {
 		n, err := io.ReadFull(c.in, p)
@@ -228,7 +236,8 @@ func (c *conn) readFull(ctx context.Context, p []byte, budget *web.Budget) error
 	return c.patiently(ctx, c.nc.SetReadDeadline, readTimeout, budget, read)
 }
 
-// write sends p. budget is the one from which the caller has reserved memory, or nil.
+// write sends p. If the caller holds memory from a budget, it passes that budget, so that a slow
+// write is given up when other connections need the memory. Otherwise budget is nil.
 func (c *conn) write(p []byte, budget *web.Budget) error {
 	if access.IsTLS(c.nc) {
 		return c.writeTLS(p, budget)
@@ -240,8 +249,9 @@ func (c *conn) write(p []byte, budget *web.Budget) error {
 	})
 }
 
-// writeTLS has the same time limits as write. A TLS connection cannot continue after a write has
-// timed out, so a timer decides when to give up, and only then sets the deadline.
+// writeTLS is write for a TLS connection, with the same time limits. It cannot retry with short
+// deadlines, because a TLS connection is unusable after a write has timed out. Instead, a timer
+// decides when to give up, and only then sets the deadline.
 func (c *conn) writeTLS(p []byte, budget *web.Budget) error {
 	written := make(chan struct{})
 	defer close(written)
@@ -265,9 +275,9 @@ func (c *conn) writeTLS(p []byte, budget *web.Budget) error {
 	return err
 }
 
-// patiently calls transfer, which is a read or a write, with a short deadline, and calls it again
-// each time the deadline passes. It gives up when the total wait reaches limit. It gives up earlier
-// if other connections are waiting for memory from budget.
+// patiently calls transfer, which is a read or a write, with a short deadline. Each time the
+// deadline passes, it calls transfer again. It gives up when the total wait reaches limit, or
+// earlier if other connections are waiting for memory from budget.
 func (c *conn) patiently(ctx context.Context, setDeadline func(time.Time) error, limit time.Duration, budget *web.Budget, transfer func() error) error {
 	for waited := patienceWhenFull; ; waited += patienceWhenFull {
 		_ = setDeadline(timesvc.Deadline(patienceWhenFull))
@@ -331,8 +341,8 @@ func (c *conn) send(ctx context.Context, h header, resp kmsg.Response) error {
 	return c.write(encoded, c.sending)
 }
 
-// respond returns the response to any request except Produce, Fetch and those of SASL, or nil if the
-// connection has to be closed instead.
+// respond returns the response to a request, or nil if the connection has to be closed instead. It
+// is not used for Produce, Fetch and SASL requests.
 func (c *conn) respond(ctx context.Context, req kmsg.Request) kmsg.Response {
 	limited, cancel := context.WithTimeout(ctx, requestTimeout)
 	defer cancel()
@@ -364,12 +374,15 @@ func (c *conn) respond(ctx context.Context, req kmsg.Request) kmsg.Response {
 	case *kmsg.IncrementalAlterConfigsRequest:
 		return c.incrementalAlterConfigs(limited, req)
 	case *kmsg.OffsetFetchRequest:
-		// A coordinator that was replaced without knowing it would return outdated offsets.
+		// Another node may have become the coordinator without this node knowing it, and this
+		// node's offsets would then be outdated. So catch up with the shard first.
 		group := shardGroup(topics.GroupShard(req.Group, c.o.Shards))
 		if c.backend.Leadership(group).Serving && !c.catchUp(limited, group) {
 			return refuseOffsetFetch(req, notCoordinator)
 		}
-	case *kmsg.JoinGroupRequest, *kmsg.SyncGroupRequest: // these wait for other clients
+	// JoinGroup and SyncGroup wait for the other members of the consumer group, which can take
+	// minutes. Stop waiting if this client disconnects.
+	case *kmsg.JoinGroupRequest, *kmsg.SyncGroupRequest:
 		var stop func()
 		ctx, stop = c.whileConnected(ctx)
 		defer stop()
@@ -406,7 +419,9 @@ func (c *conn) whileConnected(ctx context.Context) (_ context.Context, stop func
 func appendResponse(b []byte, correlation uint32, resp kmsg.Response) []byte {
 	start := len(b)
 	b = binary.BigEndian.AppendUint64(b, uint64(correlation)) // the first 4 bytes are for the size, which is set below
-	// The header of ApiVersions has no tags, because the client does not know the version yet.
+	// In newer ("flexible") versions, the header ends with a list of tagged fields, which is empty
+	// here. A response to ApiVersions never has this list, because the client must be able to read
+	// it before it knows which versions the server supports.
 	if resp.IsFlexible() && resp.Key() != kmsg.ApiVersions.Int16() {
 		b = append(b, 0)
 	}
@@ -415,8 +430,8 @@ func appendResponse(b []byte, correlation uint32, resp kmsg.Response) []byte {
 	return b
 }
 
-// buffer is memory for a request or a response. Reusing it saves clearing and collecting a megabyte
-// for each batch.
+// buffer is memory for a request or a response. Buffers are reused, because otherwise as much as a
+// megabyte would have to be zeroed and garbage-collected for each batch.
 type buffer struct{ bytes []byte }
 
 // bufferPools has the free buffers. Those in pool i have a capacity of 1 KiB << i.

@@ -129,7 +129,7 @@ func TestShutdownDoesNotWaitForever(t *testing.T) {
 		start := time.Now()
 		r.shutDown()
 		r.equal("time", time.Since(start), drainTimeout)
-		r.Release() // a late outcome does no harm
+		r.Release() // the publish completes after the shutdown, which must do no harm
 	})
 }
 

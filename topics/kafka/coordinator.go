@@ -23,8 +23,8 @@ type GroupBackend interface {
 	backend.Groups
 	// Topic returns the topic with this name from the node's copy of the catalogue.
 	Topic(name string) (*topics.Topic, bool)
-	// Deleted reports whether a topic was deleted. It is false for a topic that the copy does not
-	// have yet.
+	// Deleted reports whether a topic was deleted. It returns false for a topic that is so new that
+	// the node's copy of the catalogue does not have it yet.
 	Deleted(uid uint64) bool
 	// Leadership returns what the node knows about the leader of a raft group.
 	Leadership(group uint64) backend.Leadership
@@ -45,16 +45,19 @@ type Client struct{ ID, Host string }
 // node leads. It has no goroutine, so that the simulation can run it. Its methods may be called
 // concurrently.
 //
-// A group's members and timers are in memory. The result of each rebalance and all commits are
-// written to the shard's log, from which the next leader continues without a rebalance. These
-// changes are valid only in the term in which they were decided, so a node that has lost the
-// leadership without knowing it cannot change a group.
+// A consumer group's members and timers are kept in memory. The result of each rebalance and all
+// committed offsets are written to the shard's log, so the shard's next leader can take over the
+// group without a rebalance. Each such write takes effect only in the raft term in which the
+// coordinator made it. So a node that has lost the leadership without knowing it cannot change a
+// group.
 type Coordinator struct {
 	o CoordinatorOptions
 
-	mu     sync.Mutex        // guards the fields below and the groups; the backend's locks are taken under it
+	// mu guards the fields below, and the contents of each group. The backend is called while mu is
+	// held, so the backend's locks come after mu in the lock order.
+	mu     sync.Mutex
 	groups map[string]*group // the groups that have members, or had members a moment ago
-	terms  []uint64          // by shard: the term in which its groups were loaded, or 0
+	terms  []uint64          // for each shard, the raft term in which its groups were loaded, or 0
 	bytes  int               // estimated memory of the groups
 	issued uint32            // how many member ids this coordinator has issued
 }
@@ -105,9 +108,9 @@ func (c *Coordinator) Handle(req kmsg.Request, from Client, reply func(kmsg.Resp
 }
 
 // Tick removes members that have timed out, and loads or drops groups when this node gains or loses
-// the leadership of their shard. It returns how long the caller should wait before calling it
-// again. If that is longer than TickEvery, the caller must also call Tick after each Handle, which
-// may have added a group with timeouts to check.
+// the leadership of their shard. It returns how long the caller should wait before the next Tick.
+// If that wait is longer than TickEvery, the caller must also call Tick after each call of Handle,
+// because Handle may have added a group whose timeouts need checking.
 func (c *Coordinator) Tick() (next time.Duration) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -129,8 +132,10 @@ func (c *Coordinator) Tick() (next time.Duration) {
 	return TickEvery
 }
 
-// followLocked returns the term in which this node leads a shard, or 0. If that has changed, it drops
-// the shard's groups and loads those with members from the log.
+// followLocked returns the term in which this node leads a shard, or 0 if it does not lead the
+// shard. If the result differs from that of the last call, it drops the shard's consumer groups
+// from memory. If this node leads the shard, it then loads the groups that have members from the
+// log.
 func (c *Coordinator) followLocked(shard int) (term uint64) {
 	if l := c.o.Backend.Leadership(shardGroup(shard)); l.Serving {
 		term = l.Term
@@ -157,9 +162,9 @@ func (c *Coordinator) followLocked(shard int) (term uint64) {
 }
 
 // groupLocked returns the named group, or an error code if the name is invalid or this node is not
-// the group's coordinator. A group that is not in use is built from its stored state, and is added
-// to c.groups only if that state has members. Otherwise it is up to the caller to add it when a
-// member joins.
+// the group's coordinator. If the group is not in c.groups or is unused (see group.unused), it is
+// loaded from its stored state. A loaded group is added to c.groups only if it has members. If it
+// has none, the caller must add it when a member joins.
 func (c *Coordinator) groupLocked(name string) (*group, code) {
 	if name == "" || len(name) > topics.MaxGroupNameBytes {
 		return nil, invalidGroupID
@@ -179,7 +184,7 @@ func (c *Coordinator) groupLocked(name string) (*group, code) {
 	if !exists {
 		g.state = stateDead
 	}
-	if len(g.members) > 0 { // a write that had timed out was applied after all
+	if len(g.members) > 0 { // possible if a write of the members timed out, but was applied later
 		c.groups[name] = g
 	}
 	return g, none
@@ -204,8 +209,9 @@ func (c *Coordinator) changeCode(name string, err error) code {
 // idSuffixBytes is the length of the part of a member id that newMemberID generates.
 const idSuffixBytes = 24
 
-// newMemberID returns a unique id that starts with the client's name. It ends with the term, a
-// counter and random digits, so that isNewer can compare the ids of different coordinators.
+// newMemberID returns a unique id that starts with the client's name. The id ends with the raft
+// term, a counter and random digits. The term and the counter let isNewer tell which of two ids was
+// issued later, even if different coordinators issued them.
 func (g *group) newMemberID(name string) string {
 	var random [4]byte
 	_, _ = rand.Read(random[:])
@@ -213,7 +219,7 @@ func (g *group) newMemberID(name string) string {
 	return fmt.Sprintf("%s-%08x%08x%x", strings.ToValidUTF8(name[:min(len(name), 100)], ""), uint32(g.term), g.c.issued, random)
 }
 
-// isNewer reports whether the member id was issued after the other one.
+// isNewer reports whether the first of two member ids was issued after the second.
 func isNewer(id, other string) bool {
 	return len(id) > idSuffixBytes && len(other) > idSuffixBytes && id[len(id)-idSuffixBytes:] > other[len(other)-idSuffixBytes:]
 }

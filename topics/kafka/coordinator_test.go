@@ -17,23 +17,25 @@ import (
 	"github.com/wiber/wiber/topics/wire"
 )
 
-// TestCoordinator runs the stories in testdata/groups; -rewrite updates them. Each command prints the
-// responses that arrive while it runs. A client remembers its member id and generation. The group is
-// "g" unless there is an argument group=.
+// TestCoordinator runs the scripts in testdata/groups; the flag -rewrite updates their expected
+// output. Each command prints the responses that arrive while it runs. A and B below are names of
+// clients, each of which remembers its member id and generation between commands. A command applies
+// to the consumer group "g" unless it has the argument group=. The commands are:
 //
 //	join A [v=3] [instance=] [topics=orders] [owned=] [protocols=range] [type=consumer] [session=10s] [rebalance=30s] [bytes=]
-//	sync A [B=0,1 …] [bytes=]     the leader assigns partitions of "orders"
-//	heartbeat A, leave A          all requests of members accept generation= and instance=
+//	sync A [B=0,1 …] [bytes=]     if A leads the group, B=0,1 assigns these partitions of "orders" to B
+//	heartbeat A, leave A          these and all other requests of members accept generation= and instance=
 //	commit A offset= [topic=orders] [bytes=]
 //	offsets, describe, list [states=], delete
-//	stored                        what the log has
+//	stored                        print the group as it is stored in the log
 //	wait 5s
 //	hold, release, fail           hold delays writes to the log, release applies them, and fail lets
 //	                              them time out
-//	leader 2                      a new term, led by the given node; the coordinator is on node 1
-//	usurp                         a new term that the coordinator does not know of
-//	restart                       a new coordinator in a new term
-//	drop orders [behind]          delete a topic, or pretend that the node does not know it yet
+//	leader 2                      start a new raft term, led by node 2; the coordinator is on node 1
+//	usurp                         start a new raft term without the coordinator knowing it
+//	restart                       replace the coordinator with a new one, in a new raft term
+//	drop orders [behind]          delete a topic; with "behind", the node instead acts as if it had
+//	                              not heard of the topic yet
 func TestCoordinator(t *testing.T) {
 	datadriven.Walk(t, "testdata/groups", func(t *testing.T, path string) {
 		s := &story{node: newNode(), t: t, members: map[string]*storyMember{}}
@@ -132,8 +134,8 @@ var codeNames = map[code]string{
 	81: "GROUP_MAX_SIZE_REACHED", 82: "FENCED_INSTANCE_ID",
 }
 
-// handle sends a request. It passes the response to the callback describe, and prints the code and
-// the details that the callback returns.
+// handle sends a request to the coordinator. When the response arrives, handle passes it to the
+// callback "describe", and prints the code and the details that the callback returns.
 func handle[R kmsg.Response](s *story, who string, req kmsg.Request, describe func(R) (code, string)) {
 	answered := false
 	s.unanswered++
@@ -172,7 +174,7 @@ func (s *story) memberRequest(command, who string) {
 			return r.ErrorCode, fmt.Sprint(assignedPartitions(r.MemberAssignment)["orders"])
 		})
 		for _, a := range req.GroupAssignment {
-			clear(a.MemberAssignment) // the connection reuses its buffer
+			clear(a.MemberAssignment) // a real connection also overwrites the request after Handle
 		}
 	case "heartbeat":
 		handle(s, who, &kmsg.HeartbeatRequest{Group: group, MemberID: m.id, InstanceID: m.instanceID, Generation: generation},
@@ -227,7 +229,7 @@ func (s *story) join(who string, m *storyMember, padding []byte) {
 		return none, text
 	})
 	for _, p := range req.Protocols {
-		clear(p.Metadata) // the connection reuses its buffer
+		clear(p.Metadata) // a real connection also overwrites the request after Handle
 	}
 }
 

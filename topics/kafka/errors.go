@@ -75,7 +75,7 @@ func errorf(c code, format string, args ...any) error {
 	return &codedError{c, fmt.Sprintf(format, args...)}
 }
 
-// wireCodes translates the errors of the backend.
+// wireCodes maps the error codes of the backend to those of Kafka.
 var wireCodes = map[wire.Code]code{
 	wire.NoTopic:  unknownTopicOrPartition,
 	wire.Range:    unknownTopicOrPartition,
@@ -122,7 +122,8 @@ func (s *Server) problem(err error) (code, *string) {
 	return kafkaStorageError, new("internal error; see the node's log")
 }
 
-// code is like problem, for responses without a message.
+// code returns only the code that Server.problem returns. It is for responses that have no field
+// for an error message.
 func (s *Server) code(err error) code {
 	c, _ := s.problem(err)
 	return c

@@ -26,22 +26,23 @@ type fetch struct {
 	maxBytes int
 	failed   bool // some partition has an error, so the response must not wait
 	caughtUp map[uint64]bool
-	buffers  []*buffer // hold the batches of the response
+	buffers  []*buffer // the memory that holds the batches of the response
 }
 
-// source is an existing partition in a fetch request.
+// source is a partition from which a fetch reads. Requested partitions that do not exist have no
+// source.
 type source struct {
 	stream   topics.Stream
 	offset   int64
 	maxBytes int
-	ready    int // estimated bytes from offset to the end
+	ready    int // estimated size of the messages from offset onwards, at most maxBytes
 	out      *kmsg.FetchResponseTopicPartition
 }
 
 // fetch waits until there are enough messages or the request's time is up, and then responds.
 func (c *conn) fetch(ctx context.Context, h header, req *kmsg.FetchRequest) error {
 	resp := req.ResponseKind().(*kmsg.FetchResponse)
-	if req.SessionID != 0 { // the server never creates Kafka's fetch sessions
+	if req.SessionID != 0 { // the server does not support Kafka's fetch sessions, so no id is valid
 		resp.ErrorCode = fetchSessionIDNotFound
 		return c.write(appendResponse(nil, h.correlation, resp), nil)
 	}
@@ -149,10 +150,10 @@ var (
 func (f *fetch) pollSource(ctx context.Context, s *source) error {
 	x, _, err := f.extent(s.stream)
 	if err == nil && s.offset > int64(x.Next) {
-		// After an "offset out of range" error, a client jumps to another offset, so that
-		// error must be certain. This node may have been replaced as the leader without knowing it,
-		// and may lack the newest messages. So it first catches up, and then checks the partition's
-		// end again.
+		// After an "offset out of range" error, a client jumps to another offset, so the server
+		// must be sure before it returns that error. This node may have been replaced as the leader
+		// without knowing it, and may lack the newest messages. So it first catches up, and then
+		// checks the partition's end again.
 		if !f.confirm(ctx, f.raftGroup(s.stream)) {
 			return nil
 		}
@@ -173,7 +174,8 @@ func (f *fetch) pollSource(ctx context.Context, s *source) error {
 	return nil
 }
 
-// confirm is like catchUp, but asks each raft group only once for this request.
+// confirm reports whether this node has caught up with a raft group (see Server.catchUp). It
+// remembers the result, so that a request waits at most once for each group.
 func (f *fetch) confirm(ctx context.Context, group uint64) bool {
 	if _, asked := f.caughtUp[group]; !asked {
 		if f.caughtUp == nil {
@@ -184,15 +186,16 @@ func (f *fetch) confirm(ctx context.Context, group uint64) bool {
 	return f.caughtUp[group]
 }
 
-// setEnd raises the end of the partition in the response. Without transactions, everything below
-// the high watermark is stable.
+// setEnd raises the partition's end (Kafka's high watermark) in the response to next. The last
+// stable offset is always the same as the end, because the two differ only with transactions, which
+// are not supported.
 func (s *source) setEnd(next uint64) {
 	s.out.HighWatermark = max(s.out.HighWatermark, int64(next))
 	s.out.LastStableOffset = s.out.HighWatermark
 }
 
-// size estimates how many bytes f.read will add. A partition's first batch counts in full, even if it is
-// above the limits of the request.
+// size estimates how many bytes f.read will add. A partition's first batch counts in full, even if
+// it exceeds the size limits of the request.
 func (f *fetch) size() (bytes int) {
 	for i := 0; i < len(f.sources) && bytes < f.maxBytes; i++ {
 		if s := &f.sources[(f.fetchTurn+i)%len(f.sources)]; s.ready > 0 {
@@ -203,7 +206,8 @@ func (f *fetch) size() (bytes int) {
 }
 
 // read adds batches to the response, and returns their size. If the response becomes full, the
-// connection's next fetch starts at the first partition that got nothing, so that none starves.
+// connection's next fetch starts at the first partition that did not fit, so that every partition
+// gets its turn.
 func (f *fetch) read() (bytes int) {
 	for i := range f.sources {
 		turn := (f.fetchTurn + i) % len(f.sources)

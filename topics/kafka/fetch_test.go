@@ -15,7 +15,8 @@ import (
 	"github.com/wiber/wiber/topics/wire"
 )
 
-// fetchRequest reads partitions of "orders" from an offset, and waits for up to 5 s.
+// fetchRequest returns a request that reads the given partitions of "orders" from an offset, and
+// waits for up to 5 s.
 func fetchRequest(offset int64, partitions ...int32) *kmsg.FetchRequest {
 	req := kmsg.NewPtrFetchRequest()
 	req.MaxWaitMillis, req.MinBytes = 5000, 1
@@ -109,7 +110,8 @@ func TestFetchLimits(t *testing.T) {
 	}{
 		{1 << 20, 2 * size, []string{"[0 1] [0 1]"}},
 		{4 * size, 1 << 20, []string{"[0 1 2] [0]"}},
-		// The first batch always fits, and the partitions take turns.
+		// The first batch is sent even if it exceeds the limits. If the response has no room for
+		// both partitions, they take turns from one fetch to the next.
 		{1, 1, []string{"[0] []", "[] [0]", "[0] []"}},
 		{3*size + 1, 1 << 20, []string{"[0 1 2] []", "[] [0 1 2]"}},
 	} {

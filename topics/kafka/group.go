@@ -11,10 +11,10 @@ import (
 
 // The states of a group, as Kafka names them.
 const (
-	stateDead       = "Dead" // it does not exist
+	stateDead       = "Dead" // the group does not exist
 	stateEmpty      = "Empty"
 	statePreparing  = "PreparingRebalance"  // waiting for all members to join again
-	stateCompleting = "CompletingRebalance" // waiting for the leader's assignment
+	stateCompleting = "CompletingRebalance" // waiting for the assignment (see group.leader)
 	stateStable     = "Stable"
 )
 
@@ -30,8 +30,9 @@ type group struct {
 	protocol     string
 	leader       string    // the id of the member that computes the assignment
 	members      []*member // in the order in which they joined
-	// invited has the member ids that were handed out to new clients, which must repeat their join
-	// request with that id (KIP-394). It maps each id that is still unused to its expiry time.
+	// A new client is first given a member id, and must then repeat its join request with that id
+	// (KIP-394). invited has the ids that were given out but not used yet, each with the time at
+	// which it expires.
 	invited  map[string]time.Duration
 	deadline time.Duration // when the current phase of a rebalance times out
 	saved    *outcome      // the result of the last write of the membership to the log
@@ -40,15 +41,18 @@ type group struct {
 // member is a member of a group.
 type member struct {
 	id         string
-	instanceID *string // set for a static member (KIP-345)
+	instanceID *string // set for a static member, which keeps its place across restarts (KIP-345)
 	client     Client
 	protocols  []kmsg.JoinGroupRequestProtocol // in order of preference
 	assignment []byte
 
 	sessionTimeout, rebalanceTimeout time.Duration
-	expires                          time.Duration // when the session ends; ignored while a request is waiting
+	// expires is when the member's session times out. It is ignored while a join or sync request of
+	// the member is waiting for its answer.
+	expires time.Duration
 
-	// joining and syncing answer a waiting request; they are nil if there is none.
+	// joining is the function that answers the member's waiting JoinGroup request, and syncing is
+	// the one for its waiting SyncGroup request. Each is nil if no such request is waiting.
 	joining, syncing func(code)
 }
 
@@ -75,8 +79,9 @@ func (g *group) identify(id string, instanceID *string) (*member, code) {
 	if instanceID != nil {
 		if m = g.staticMember(*instanceID); m != nil && m.id != id {
 			if isNewer(id, m.id) {
-				// The sender's id is newer than the one known here, so the sender was not replaced.
-				// An earlier coordinator issued that id, but could not write it to the log.
+				// The sender's member id is newer than the one known here, so the sender has not
+				// been replaced by a later start of the same static member, and must not be fenced.
+				// An earlier coordinator issued the sender's id, but could not write it to the log.
 				return nil, unknownMemberID
 			}
 			return nil, fencedInstanceID
@@ -159,8 +164,8 @@ func (g *group) rebalanceTimeout() (longest time.Duration) {
 	return longest
 }
 
-// nextGeneration ends the first phase of a rebalance, and answers the waiting joins. Unless the
-// group is empty, at least one member must have joined.
+// nextGeneration ends the phase of a rebalance in which the members join again, and answers their
+// waiting join requests. If the group has members, at least one of them must have joined.
 func (g *group) nextGeneration() {
 	g.generation++
 	if len(g.members) == 0 {
@@ -198,8 +203,7 @@ func (g *group) chooseProtocol() (best string) {
 	return best
 }
 
-// allSupport reports whether all members support a protocol. The member passed as the argument
-// except is not checked.
+// allSupport reports whether all members other than "except" support a protocol. except may be nil.
 func (g *group) allSupport(protocol string, except *member) bool {
 	return g.find(func(m *member) bool {
 		_, ok := m.metadata(protocol)
@@ -207,7 +211,8 @@ func (g *group) allSupport(protocol string, except *member) bool {
 	}) == nil
 }
 
-// metadata returns what the member has sent for a protocol, or false if it does not support it.
+// metadata returns the metadata that the member has sent for a protocol. The second result is false
+// if the member does not support the protocol.
 func (m *member) metadata(protocol string) ([]byte, bool) {
 	for _, p := range m.protocols {
 		if p.Name == protocol {
@@ -224,7 +229,8 @@ func sameProtocols(a, b []kmsg.JoinGroupRequestProtocol) bool {
 }
 
 // tick removes the members whose session has expired, and those that hold up a rebalance for too
-// long. A static member that does not join in time stays until its session expires.
+// long. But a static member that does not join a rebalance in time is kept until its session
+// expires.
 func (g *group) tick() {
 	g.repair()
 	now := g.now()
@@ -251,7 +257,8 @@ func (g *group) unused() bool {
 	return done && len(g.members) == 0 && len(g.invited) == 0 && !g.hasStoredMembers()
 }
 
-// memberBytes estimates the memory of a member or an invitation, without variable parts.
+// memberBytes estimates the memory of a member or of an entry in group.invited, not counting the
+// fields of variable length.
 const memberBytes = 512
 
 // size estimates the memory of the group.
@@ -274,7 +281,9 @@ func (m *member) size() int {
 	return n
 }
 
-// describe fills in a DescribeGroups response. Like Kafka, it omits what a rebalance may change.
+// describe fills in a DescribeGroups response. Like Kafka, it includes the protocol and the
+// members' metadata and assignments only while the group is stable, because a rebalance may change
+// them.
 func (g *group) describe(out *kmsg.DescribeGroupsResponseGroup) {
 	out.State, out.ProtocolType = g.state, g.protocolType
 	for _, m := range g.members {

@@ -32,8 +32,9 @@ import (
 
 const testShards = 2
 
-// node is node 1 of 3. It keeps topics and messages in a Fake, and consumer groups in a real Broker.
-// It starts as the leader of everything, with the topic "orders", which has two partitions.
+// node is a fake of node 1 in a cluster of 3. It keeps topics and messages in a backendtest.Fake,
+// and consumer groups in a real topics.Broker. At first it leads all raft groups, and has the topic
+// "orders" with two partitions.
 type node struct {
 	*backendtest.Fake
 
@@ -47,10 +48,10 @@ type node struct {
 // nodeState is the part of a node that tests read and set.
 type nodeState struct {
 	leader      int
-	term        uint64 // as far as the node knows
-	missedTerms uint64 // later terms that the node does not know of
-	behind      bool   // the catalogue copy lags, so Deleted always returns false
-	unconfirmed bool   // no majority confirms a read
+	term        uint64 // the latest raft term that the node knows of
+	missedTerms uint64 // the number of later terms that the node does not know of
+	behind      bool   // the node's copy of the catalogue is behind, so Deleted returns false
+	unconfirmed bool   // no majority confirms a read, so Barrier blocks until its context ends
 	holdChanges bool
 	refusal     error         // if not nil, every publish fails with this error
 	readTime    time.Duration // how long each Read takes
@@ -224,7 +225,7 @@ func pass(d time.Duration) {
 	}
 }
 
-// rig is a Server in a synctest bubble. It also acts as the server's net.Listener and as its
+// rig runs a Server in a synctest bubble. The rig also acts as that server's net.Listener and
 // Options.Shared.
 type rig struct {
 	*node
@@ -314,8 +315,8 @@ type client struct {
 	t              *testing.T
 	conn           net.Conn
 	outc           chan []byte
-	written        atomic.Int64 // writes that the server has read completely
-	sent, received int32        // correlation ids
+	written        atomic.Int64 // the number of writes that the server has read completely
+	sent, received int32        // the correlation ids of the last request and the last response
 }
 
 func (r *rig) dial() *client {
@@ -377,7 +378,8 @@ func decodeResponse(t *testing.T, key, version int16, b []byte) kmsg.Response {
 	return resp
 }
 
-// receive returns the response to the oldest unanswered request, which has the given version.
+// receive returns the response to the oldest unanswered request. It decodes the response in the
+// given version.
 func receive[R kmsg.Response](c *client, version int16) R {
 	c.t.Helper()
 	b, err := c.readFrame()
@@ -433,7 +435,7 @@ func records(size int, timestamps ...int64) batch.Batch {
 	return b
 }
 
-// show prints a message on one line, without the fields that are zero or empty.
+// show formats a request or a response on one line, without the fields that are zero or empty.
 func show(message any) string { return showValue(reflect.ValueOf(message)) }
 
 func showValue(v reflect.Value) string {

@@ -13,16 +13,17 @@ import (
 // without kmsg. They were not recorded from a Java client.
 
 type (
-	raw   []byte // written as it is
-	items int    // the length of a compact array
+	raw   []byte // bytes that encode appends unchanged, without a length
+	items int    // the length of an array, in Kafka's compact (varint) encoding
 )
 
 const (
 	null = uint8(0) // a null string or array
-	end  = uint8(0) // the end of a struct without tags
+	end  = uint8(0) // the empty list of tagged fields that ends a struct
 )
 
-// encode concatenates fields. Strings and byte slices get the compact form.
+// encode concatenates the encodings of fields. Strings and byte slices get Kafka's compact
+// encoding, in which the length is a varint.
 func encode(fields ...any) (b []byte) {
 	for _, f := range fields {
 		switch f := f.(type) {
@@ -44,7 +45,8 @@ func encode(fields ...any) (b []byte) {
 	return b
 }
 
-// sendJava sends a request in a flexible version.
+// sendJava sends a request. version must be one that Kafka calls flexible, which means that it has
+// compact lengths and tagged fields.
 func (c *client) sendJava(key, version int16, fields ...any) {
 	c.sent++
 	b := encode(key, version, c.sent, int16(6), raw("java-1"), end, raw(encode(fields...)), end)
@@ -102,7 +104,9 @@ func TestJavaProducer(t *testing.T) {
 
 func TestJavaConsumer(t *testing.T) {
 	orders := raw(encode(int32(1), int16(6), raw("orders")))
-	subscription := encode(int16(3), orders, int32(-1), int32(0), int32(-1), int16(-1)) // no user data, partitions, generation or rack
+	// The last four fields say that the subscription has no user data, no owned partitions, no
+	// generation and no rack.
+	subscription := encode(int16(3), orders, int32(-1), int32(0), int32(-1), int16(-1))
 	assignment := encode(int16(3), orders, int32(1), int32(0), int32(-1))
 	serve(t, func(r *rig) {
 		r.Append("orders", 0, records(5, 1, 2, 3))
@@ -110,7 +114,7 @@ func TestJavaConsumer(t *testing.T) {
 		epoch := askJava[*kmsg.MetadataResponse](leader, 3, 12, items(1), noID, "orders", end, true, false).Topics[0].Partitions[0].LeaderEpoch
 		r.equal("coordinator", show(askJava[*kmsg.FindCoordinatorResponse](leader, 10, 3, "g", int8(0))), "{NodeID:1 Host:n1 Port:9401}")
 
-		c := r.dialJava() // the coordinator gets a connection of its own
+		c := r.dialJava() // the Java client opens a separate connection to the coordinator
 		join := func(id string) *kmsg.JoinGroupResponse {
 			return askJava[*kmsg.JoinGroupResponse](c, 11, 7, "g", int32(45_000), int32(300_000), id, null, "consumer",
 				items(2), "range", subscription, end, "cooperative-sticky", subscription, end)
@@ -133,8 +137,8 @@ func TestJavaConsumer(t *testing.T) {
 		r.equal("no commit", committed(), "[0 -1 -1]")
 		first := askJava[*kmsg.ListOffsetsResponse](leader, 2, 6, int32(-1), int8(0), items(1), "orders", items(1), int32(0), epoch, int64(-2), end, end)
 		r.equal("earliest", show(first.Topics[0].Partitions), "[{Timestamp:-1 LeaderEpoch:1}]")
-		// The field session is the fetch session epoch: the client sends 0 to ask for a fetch session,
-		// and -1 to close it.
+		// In this table, session is what Kafka calls the fetch session epoch. The client sends 0 to
+		// ask for a fetch session, and -1 to close it.
 		for _, x := range []struct {
 			session int32
 			offset  int64

@@ -13,7 +13,7 @@ import (
 
 // This file has the requests of a group's members: JoinGroup, SyncGroup, Heartbeat and LeaveGroup.
 
-// Limits of a member.
+// Limits on what a member may ask for in a join request.
 const (
 	minSessionTimeout   = time.Second
 	maxSessionTimeout   = 30 * time.Minute
@@ -21,7 +21,8 @@ const (
 	maxProtocols        = 32
 )
 
-// maxLeaving limits the members in a LeaveGroup request, because each costs a search in the group.
+// maxLeaving limits the number of members in a LeaveGroup request, because the group is searched
+// once for each of them.
 const maxLeaving = 1000
 
 func (c *Coordinator) joinLocked(req *kmsg.JoinGroupRequest, from Client, reply func(kmsg.Response)) {
@@ -61,8 +62,9 @@ func (c *Coordinator) joinLocked(req *kmsg.JoinGroupRequest, from Client, reply 
 	g.answer(old, rebalanceInProgress)
 	// A known member has joined again. If its protocols are unchanged and no rebalance is being
 	// prepared, it has probably missed the response to its previous join, so send that response
-	// again. The exception is the leader of a stable group: it joins again to get a new assignment,
-	// for example because a topic has more partitions.
+	// again. The exception is the member that leads a stable group. It joins again when it wants to
+	// compute a new assignment, for example because a topic has more partitions, so its join starts
+	// a rebalance.
 	if g.state != statePreparing && sameProtocols(old.protocols, joiner.protocols) && (g.state == stateCompleting || joiner.id != g.leader) {
 		g.answer(joiner, none)
 	} else {
@@ -115,7 +117,7 @@ func (g *group) admit(req *kmsg.JoinGroupRequest, joiner *member) (old *member, 
 	case growth <= 0:
 	case g.size()+growth > topics.MaxMembershipBytes:
 		return nil, groupMaxSizeReached
-	case g.c.bytes+growth > maxCoordinatorBytes: // other groups are to blame, so the client should retry
+	case g.c.bytes+growth > maxCoordinatorBytes: // other groups use the memory, so let the client retry
 		return nil, coordinatorNotAvailable
 	}
 	g.c.bytes += growth
@@ -131,7 +133,8 @@ func (g *group) admit(req *kmsg.JoinGroupRequest, joiner *member) (old *member, 
 	return old, none
 }
 
-// replace continues the join of a static member that has restarted. If its subscription is the same
+// replace continues the join of a static member that has restarted. (A static member has an
+// instance id, by which it is recognized after a restart.) If the member's subscription is the same
 // as before, it keeps its assignment, and the other members notice nothing.
 func (g *group) replace(old, joiner *member, resp *kmsg.JoinGroupResponse, reply func(kmsg.Response)) {
 	g.answer(old, fencedInstanceID)
@@ -149,7 +152,9 @@ func (g *group) replace(old, joiner *member, resp *kmsg.JoinGroupResponse, reply
 	joiner.joining = nil
 	g.heard(joiner)
 	g.describeGeneration(resp)
-	resp.LeaderID, resp.Members = leader, nil // the member must not compute an assignment
+	// Name the leader as it was before this join, so that the member does not take itself for the
+	// leader and compute a new assignment.
+	resp.LeaderID, resp.Members = leader, nil
 	g.save()
 	g.saved.then(func(c code) {
 		resp.ErrorCode = c
@@ -157,7 +162,8 @@ func (g *group) replace(old, joiner *member, resp *kmsg.JoinGroupResponse, reply
 	})
 }
 
-// describeGeneration fills in the response to a join. Only the leader gets the list of members.
+// describeGeneration fills in the response to a join. Only the member that leads the group gets the
+// list of members, which it needs to compute the assignment.
 func (g *group) describeGeneration(resp *kmsg.JoinGroupResponse) {
 	resp.Generation, resp.LeaderID = g.generation, g.leader
 	resp.ProtocolType, resp.Protocol = new(g.protocolType), new(g.protocol)
@@ -222,7 +228,7 @@ func (c *Coordinator) syncLocked(req *kmsg.SyncGroupRequest, reply func(kmsg.Res
 	}
 }
 
-// assign ends a rebalance with the leader's assignment.
+// assign ends a rebalance with the assignment that the group's leading member has computed.
 func (g *group) assign(assignments []kmsg.SyncGroupRequestGroupAssignment) {
 	byID := make(map[string][]byte, len(assignments))
 	for _, a := range assignments {

@@ -5,11 +5,12 @@ import (
 	"math"
 )
 
-// kmsg trusts the counts in a request too much: it allocates a struct for each remaining byte, and
-// loops billions of times over tags that are not there. So each request is first walked by a scanner,
-// which allocates nothing.
+// The library kmsg, which decodes requests, trusts the counts in a request too much. Given a huge
+// array length, it allocates as many structs as the request has bytes left. Given a huge number of
+// tags (Kafka's optional, tagged fields), it loops billions of times over tags that are not there.
+// So a scanner, which allocates nothing, checks each request before kmsg gets it.
 
-// maxElements limits the array elements and tags of one request, in total.
+// maxElements limits the total number of array elements and tags in one request.
 const maxElements = 1 << 17
 
 // layout lists the fields of a request or of a struct in it.
@@ -30,7 +31,7 @@ const (
 	stringField
 	bytesField
 	arrayField
-	structsField // an array whose elements end with tags in flexible versions
+	structsField // an array of structs; each ends with tags if scanner.flexible is set
 )
 
 var (
@@ -62,9 +63,11 @@ func (f field) until(version int16) field {
 
 // scanner walks over encoded fields. After a failure, its methods do nothing.
 type scanner struct {
-	rest     []byte
-	version  int16
-	flexible bool // lengths are compact, and structs have tags (KIP-482)
+	rest    []byte
+	version int16
+	// flexible is set for the newer versions of a request, in which lengths are encoded as varints
+	// and each struct ends with tags (KIP-482).
+	flexible bool
 	elements int
 	failed   bool
 }
@@ -99,7 +102,7 @@ func (s *scanner) tags() {
 	}
 }
 
-// string returns the next string, which is empty if it is null.
+// string reads a string. For a null string, the result is empty.
 func (s *scanner) string() []byte {
 	n := s.length(2)
 	if n > math.MaxInt16 {
@@ -109,7 +112,7 @@ func (s *scanner) string() []byte {
 }
 
 // length reads the length of a string, byte field or array, and returns 0 for null. The argument
-// size is how many bytes the length takes up in versions that are not flexible.
+// size is the width of the length in bytes; it is ignored in flexible versions, which use a varint.
 func (s *scanner) length(size int) int {
 	if s.flexible {
 		return max(s.uvarint()-1, 0)

@@ -9,8 +9,9 @@ import (
 	"github.com/wiber/wiber/topics/batch"
 )
 
-// Clients replace their list of brokers with the one in Metadata. A node that is cut off must not
-// leave them with only its own address.
+// Clients replace their list of brokers with the one in each Metadata response. A node that is cut
+// off from its peers must therefore still list them. Otherwise its clients would be left with only
+// that node's address.
 func TestANodeWithoutALeaderListsAllBrokers(t *testing.T) {
 	serve(t, func(r *rig) {
 		c := r.dial()
@@ -21,7 +22,7 @@ func TestANodeWithoutALeaderListsAllBrokers(t *testing.T) {
 }
 
 // A node that is behind may not know the newest topics. If it answered with its incomplete list,
-// clients would conclude that the missing topics were deleted.
+// clients would conclude that the missing topics were deleted. So it closes the connection instead.
 func TestANodeThatIsBehindDoesNotListAllTopics(t *testing.T) {
 	serve(t, func(r *rig) {
 		r.set(func(s *nodeState) { s.leader, s.unconfirmed = 2, true })
@@ -31,7 +32,8 @@ func TestANodeThatIsBehindDoesNotListAllTopics(t *testing.T) {
 	})
 }
 
-// Another coordinator may have stored newer offsets.
+// A coordinator that cannot reach a majority must refuse to return offsets, because another node
+// may have become the coordinator and stored newer ones.
 func TestAnUnconfirmedCoordinatorReturnsNoOffsets(t *testing.T) {
 	serve(t, func(r *rig) {
 		r.set(func(s *nodeState) { s.unconfirmed = true })
@@ -75,7 +77,8 @@ func TestAHugeRequestReservesTheWholeBudget(t *testing.T) {
 	})
 }
 
-// A rebalance may take minutes, and the connections of a node are limited.
+// If a client disconnects while its join request is waiting, the server must free the connection at
+// once. The rebalance may take minutes, and a node accepts only a limited number of connections.
 func TestAClientThatLeavesDuringAJoinFreesItsConnection(t *testing.T) {
 	serve(t, func(r *rig) {
 		r.furnish()

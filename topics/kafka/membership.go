@@ -12,12 +12,12 @@ import (
 	"github.com/wiber/wiber/topics"
 )
 
-// This file converts between a group and its topics.Membership in the log. The membership's data is
-// the value that Kafka writes to __consumer_offsets for a group. membershipVersion is the version of
-// that value's format.
+// This file converts between a group and the topics.Membership that stores it in the log.
+// Membership.Data has the same format as the value that Kafka writes to __consumer_offsets for a
+// group. membershipVersion is the version of that format.
 const membershipVersion = 3
 
-// loadGroup returns a group as the log has it. The sessions of its members begin now.
+// loadGroup builds a group from its stored state. The session timeouts of its members start now.
 func loadGroup(c *Coordinator, stored topics.ConsumerGroup, term uint64) *group {
 	v := decodeMembership(stored.Data)
 	g := &group{
@@ -51,8 +51,8 @@ func decodeMembership(data []byte) (v kmsg.GroupMetadataValue) {
 	return v
 }
 
-// save writes the membership to the log, and replaces g.saved. It also removes the offsets of topics
-// that were deleted.
+// save starts to write the membership to the log. g.saved gets the result of that write. The same
+// write removes the group's offsets in topics that were deleted.
 func (g *group) save() {
 	v := kmsg.GroupMetadataValue{Version: membershipVersion, ProtocolType: g.protocolType, Generation: g.generation, Protocol: &g.protocol, Leader: &g.leader}
 	for _, m := range g.members {
@@ -75,8 +75,8 @@ func (g *group) save() {
 }
 
 // repair recovers from a failed write of the membership to the log. If the group is stable, its
-// assignment was not stored, so repair discards it and starts a rebalance. If the group is empty
-// but the log still lists members, repair writes the membership again.
+// assignment was not stored, so repair discards the assignment and starts a rebalance. If the group
+// is empty but the log still lists members, repair writes the membership again.
 func (g *group) repair() {
 	switch c, done := g.saved.result(); {
 	case c != none && g.state == stateStable:
@@ -132,14 +132,14 @@ func (o *outcome) result() (c code, done bool) {
 	return o.code, o.done
 }
 
-// consumerProtocol is the protocol type of consumers. The metadata and assignments of other types
-// are not decoded.
+// consumerProtocol is the protocol type that consumers send when they join a group. Other kinds of
+// clients may use groups too, but their metadata and assignments are never decoded.
 const consumerProtocol = "consumer"
 
 // subscribedTopics returns the sorted topics in a consumer's metadata.
 func subscribedTopics(metadata []byte) (names []string) {
 	s := scanner{rest: metadata}
-	s.take(2) // the version
+	s.take(2) // skip the version of the format
 	for n := s.count(s.length(4)); n > 0 && !s.failed; n-- {
 		names = append(names, string(s.string()))
 	}
@@ -147,11 +147,11 @@ func subscribedTopics(metadata []byte) (names []string) {
 	return names
 }
 
-// assignedPartitions returns the partitions in a consumer's assignment by topic, or nil if it is
-// malformed.
+// assignedPartitions returns the partitions in a consumer's assignment, by topic. It returns nil if
+// the assignment is malformed.
 func assignedPartitions(assignment []byte) map[string][]int {
 	s := scanner{rest: assignment}
-	s.take(2) // the version
+	s.take(2) // skip the version of the format
 	assigned := map[string][]int{}
 	for n := s.count(s.length(4)); n > 0 && !s.failed; n-- {
 		topic := string(s.string())
@@ -177,7 +177,7 @@ type Member struct {
 }
 
 // Members returns the members that a group had after its last completed rebalance, and the protocol
-// that they agreed on. For consumers, that is the name of the assignment strategy.
+// that they agreed on. For consumers, the protocol is the name of the assignment strategy.
 func Members(m topics.Membership) (protocol string, members []Member) {
 	v := decodeMembership(m.Data)
 	for _, s := range v.Members {

@@ -64,19 +64,20 @@ func (s *Server) extent(p topics.Stream) (x topics.Extent, epoch int32, err erro
 	return x, epoch, err
 }
 
-// topicID returns Kafka's id of a topic. A topic that is created again gets another one.
+// topicID returns Kafka's id of a topic. A topic that is deleted and created again gets a different
+// id.
 func topicID(t *topics.Topic) (id [16]byte) {
 	binary.BigEndian.PutUint64(id[:], t.CreatedTS)
 	binary.BigEndian.PutUint64(id[8:], t.UID)
 	return id
 }
 
-// catchUpTimeout is how long a request waits for this node to catch up before it is answered from
-// the state that the node has.
+// catchUpTimeout is how long a request waits for this node to catch up. After that, the request is
+// answered from the state that the node has.
 const catchUpTimeout = 500 * time.Millisecond
 
-// catchUp waits until this node has applied everything that was acknowledged in a raft group, and
-// reports whether it has.
+// catchUp waits until this node has applied everything that was acknowledged in a raft group, but
+// at most for catchUpTimeout. It reports whether the node has caught up.
 func (s *Server) catchUp(ctx context.Context, group uint64) bool {
 	ctx, cancel := context.WithTimeout(ctx, catchUpTimeout)
 	defer cancel()
@@ -88,7 +89,7 @@ func (s *Server) catchUp(ctx context.Context, group uint64) bool {
 type view struct {
 	leaders []backend.Leadership // by raft group
 	up      []Broker             // the nodes that clients should connect to
-	// The ids of all nodes, of those that are reachable, and of the others.
+	// replicas has the ids of all nodes, online those of the reachable nodes, and offline the rest.
 	replicas, online, offline []int32
 	controller                int32
 }
@@ -122,9 +123,10 @@ func (c *conn) view() view {
 
 // brokers returns all nodes with the addresses at which this client can reach them.
 //
-// A client on a loopback connection may be behind a forwarded port, where it cannot resolve the
-// nodes' names. If all nodes are on this machine, it gets the address to which it has connected.
-// Otherwise the client needs the addresses of the other machines anyway, and nothing is replaced.
+// A client that connects to a loopback address may be using a forwarded port, and may then be
+// unable to resolve the nodes' host names. So if all nodes are on this machine, their host is
+// replaced with the IP address to which the client has connected. If some nodes are on other
+// machines, the client needs their real addresses anyway, and nothing is replaced.
 func (c *conn) brokers() []Broker {
 	all := c.backend.Brokers()
 	local, ok := c.nc.LocalAddr().(*net.TCPAddr)
@@ -193,7 +195,8 @@ func (c *conn) metadata(ctx context.Context, req *kmsg.MetadataRequest) kmsg.Res
 	return resp
 }
 
-// allTopics returns all topics and offsetsTopic. It locks the catalogue for one page at a time.
+// allTopics returns all topics and offsetsTopic. It reads the topics in pages, so that the
+// catalogue is never locked for long.
 func (s *Server) allTopics() (all []*topics.Topic) {
 	const page = 256
 	for after := ""; ; after = all[len(all)-1].Name {
@@ -208,11 +211,13 @@ func (s *Server) allTopics() (all []*topics.Topic) {
 	return all
 }
 
-// findTopic returns the topic that a Metadata request names, or an error code. The argument current
-// says whether this node's copy of the catalogue is up to date. If it is not, a topic that is
-// missing from the copy may still exist.
+// findTopic returns the topic that a Metadata request names, or an error code. The argument
+// "current" says whether this node's copy of the catalogue is up to date. If the copy is outdated,
+// a topic that is missing from the copy may still exist.
 func (c *conn) findTopic(ctx context.Context, want kmsg.MetadataRequestTopic, create, current bool) (*topics.Topic, code) {
-	if want.Topic == nil || want.TopicID != [16]byte{} { // the Java client sends an empty name with an id
+	// Look the topic up by id whenever there is one. The Java client then sends an empty name
+	// instead of a null one.
+	if want.Topic == nil || want.TopicID != [16]byte{} {
 		t, failure := c.topicByID(want.TopicID)
 		if t != nil && c.authorize(t.Name) != nil {
 			return nil, topicAuthorizationFailed
@@ -277,7 +282,8 @@ func (c *conn) findCoordinator(req *kmsg.FindCoordinatorRequest) kmsg.Response {
 	resp := req.ResponseKind().(*kmsg.FindCoordinatorResponse)
 	resp.NodeID, resp.Port = -1, -1
 	if req.CoordinatorType != 0 {
-		// Many clients show only the code, so the reason is logged too.
+		// The client asks for a transaction coordinator. Many clients show only the error code and
+		// not the message, so log the reason too.
 		c.log.Warn("refused a Kafka producer: transactions are not supported; remove transactional.id from its settings")
 		resp.ErrorCode, resp.ErrorMessage = c.problem(errTransactions)
 		return resp

@@ -10,7 +10,8 @@ import (
 	"github.com/wiber/wiber/topics/batch"
 )
 
-// Special timestamps in a ListOffsets request. DeleteRecords also uses latest.
+// A ListOffsets request uses these values instead of a timestamp to ask for a partition's end or
+// its first offset. A DeleteRecords request uses latest instead of an offset to mean the end.
 const (
 	latest   = -1
 	earliest = -2
@@ -57,20 +58,21 @@ func (s *Server) listOffset(ctx context.Context, t *topics.Topic, ms int64, out 
 }
 
 const (
-	// maxSearches limits the concurrent searches by time.
+	// maxSearches limits how many searches by time (see findTime) may run at once.
 	maxSearches = 2
 	// searchBytes is how much a search by time reads at once.
 	searchBytes = 256 << 10
-	// maxUnpackedBytes limits the decompressed records of a batch in a search by time.
+	// maxUnpackedBytes limits the decompressed size of a batch that a search by time examines.
 	maxUnpackedBytes = 64 << 20
 )
 
-// findTime returns the offset and the timestamp of the first record whose own timestamp is ms or
-// later, or -1 for both. The index holds only the stamps that the leader assigned, not the records'
-// own timestamps. So it can only give an offset to start at, and findTime reads the log from there.
-// Little has to be read unless the records' timestamps are far from their stamps.
+// findTime returns the offset and the timestamp of the first record whose timestamp is ms or later,
+// or -1 for both if there is none. The producer sets these timestamps, but the index has only the
+// stamps that the leader assigned. So the index can only give an offset at which to start, and
+// findTime reads the log from there. Little has to be read unless the producer's timestamps are far
+// from the leader's stamps.
 func (s *Server) findTime(ctx context.Context, p topics.Stream, ms int64) (offset, timestamp int64, err error) {
-	if err := ctx.Err(); err != nil { // earlier searches of the request have used up its time
+	if err := ctx.Err(); err != nil { // earlier searches in the same request have used up the timeout
 		return -1, -1, err
 	}
 	if _, err := s.searches.Acquire(ctx, 1); err != nil {
@@ -94,9 +96,10 @@ func (s *Server) findTime(ctx context.Context, p topics.Stream, ms int64) (offse
 	return -1, -1, err
 }
 
-// firstAtTime finds the first record in the batch whose offset is at least from and whose timestamp
-// is at least ms. If the records cannot be read, it falls back on the batch's header: it returns
-// the batch's first offset (or from, if that is higher) and its highest timestamp.
+// firstAtTime finds the first record in the batch whose offset is at least "from" and whose
+// timestamp is at least ms. If the records cannot be decoded, it uses the batch's header instead:
+// it returns the batch's first offset (or "from", if that is higher) and the batch's highest
+// timestamp.
 func firstAtTime(b *topics.StoredBatch, from uint64, ms int64) (offset, timestamp int64, ok bool) {
 	records := batch.Batch(b.Batch)
 	if records.Before(ms) {

@@ -26,13 +26,14 @@ func (c *conn) authorize(topic string) error {
 	return errorf(topicAuthorizationFailed, "%v", err)
 }
 
-// logDenial logs the reason of a refusal, because most responses have only a code.
+// logDenial logs why a request was denied. Most responses have only an error code, so the client
+// cannot show the reason.
 func (c *conn) logDenial(reason error) {
 	c.log.Warn("refused a Kafka request: permission denied", "addr", c.nc.RemoteAddr().String(), "request", c.api.Name(), "reason", reason)
 }
 
-// authorizedTopic returns a topic, or nil if it does not exist or the client lacks the permission.
-// The error does not reveal whether the topic exists.
+// authorizedTopic returns a topic, or nil without an error if the topic does not exist. If the
+// client lacks the permission, it returns an error that does not reveal whether the topic exists.
 func (c *conn) authorizedTopic(name string) (*topics.Topic, error) {
 	if err := c.authorize(name); err != nil {
 		return nil, err
@@ -41,8 +42,9 @@ func (c *conn) authorizedTopic(name string) (*topics.Topic, error) {
 	return t, nil
 }
 
-// mayUseGroup reports whether the client may see and join a consumer group. A group belongs to those
-// who may read one of the topics in which it has offsets, or to everyone if it has none.
+// mayUseGroup reports whether the client may see and join a consumer group. If the group has
+// committed offsets in existing topics, the client must be allowed to read at least one of those
+// topics. Any client may use a group that has no such offsets.
 func (c *conn) mayUseGroup(name string) bool {
 	if c.who.IsAdmin() {
 		return true
@@ -80,7 +82,8 @@ func (c *conn) coordinate(req kmsg.Request, reply func(kmsg.Response)) {
 	signal(c.groupsc)
 }
 
-// refuseGroup returns the response to a request about groups that the client may not make, or nil.
+// refuseGroup checks whether the client may make a request about consumer groups. It returns an
+// error response if not, and nil if the request is allowed.
 func (c *conn) refuseGroup(req kmsg.Request) kmsg.Response {
 	const refused = groupAuthorizationFailed
 	switch req := req.(type) {
@@ -131,8 +134,8 @@ func refuseCommits(wanted []kmsg.OffsetCommitRequestTopic, c code) (refused []km
 	return refused
 }
 
-// restrictCommit removes the topics that the client may not read from req. It returns a reply
-// function that adds their errors to the response.
+// restrictCommit removes from req the topics that the client may not read. It returns a wrapper
+// around reply that adds an error for each removed topic to the response.
 func (c *conn) restrictCommit(req *kmsg.OffsetCommitRequest, reply func(kmsg.Response)) func(kmsg.Response) {
 	var denied []kmsg.OffsetCommitRequestTopic
 	req.Topics = slices.DeleteFunc(req.Topics, func(want kmsg.OffsetCommitRequestTopic) bool {
@@ -149,7 +152,8 @@ func (c *conn) restrictCommit(req *kmsg.OffsetCommitRequest, reply func(kmsg.Res
 	}
 }
 
-// restrict removes the groups and offsets that the client may not see from the coordinator's response.
+// restrict takes a response of the coordinator, and removes the groups and offsets that the client
+// may not see.
 func (c *conn) restrict(req kmsg.Request, resp kmsg.Response) kmsg.Response {
 	switch resp := resp.(type) {
 	case *kmsg.ListGroupsResponse:

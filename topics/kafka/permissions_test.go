@@ -18,14 +18,15 @@ import (
 	"github.com/wiber/wiber/config/access"
 )
 
-// password is the password of every name.
+// password is the password for all names in these tests.
 const password = "pw"
 
 var testRules = access.Rules{"billing": {Write: []string{"*"}}, "reader": {Read: []string{"*"}}, "shop": {Write: []string{"shop"}}}
 
 func (r *rig) allow(rules access.Rules) { r.list.Set(map[string]access.Rules{"": rules}) }
 
-// stranger returns a connection that needs a password.
+// stranger returns a connection that has not logged in, and that the server does not trust without
+// a password.
 func (r *rig) stranger() *client {
 	r.untrusted.Store(true)
 	defer r.untrusted.Store(false)
@@ -45,7 +46,7 @@ func (r *rig) logIn(name string) *client {
 	return c
 }
 
-// answer returns the printed response to a request.
+// answer sends a request, and returns the response formatted as text.
 func (c *client) answer(req kmsg.Request) string {
 	c.t.Helper()
 	c.send(req)
@@ -58,8 +59,10 @@ func (c *client) answer(req kmsg.Request) string {
 
 var authorizationFailed = regexp.MustCompile(`ErrorCode:(29|30)\b`)
 
-// An API that is not listed in the map below must be refused to everyone except admin. The sample
-// requests refer to the topic "orders", and to consumer groups that read it.
+// Each API is tried without a login and with three names. In the order shop, reader, billing, each
+// name may use the APIs that are listed for it below, and those of the names before it. An API that
+// is not listed must be refused to all three. The sample requests refer to the topic "orders", and
+// to consumer groups that read it.
 func TestEveryAPIChecksItsPermission(t *testing.T) {
 	allowed := map[string][]kmsg.Key{
 		"shop": {kmsg.ApiVersions, kmsg.DescribeCluster, kmsg.InitProducerID, kmsg.FindCoordinator, kmsg.ListGroups},
@@ -215,7 +218,7 @@ func TestALostPermissionEndsAFetch(t *testing.T) {
 		r.allow(access.Rules{"shop": {Read: []string{"*"}}})
 		synctest.Wait()
 		r.equal("watches", r.Watches(), 0)
-		if _, err := anyone.readFrame(); err == nil { // the empty response may have been sent
+		if _, err := anyone.readFrame(); err == nil { // the server may send an empty response before it closes the connection
 			anyone.closed()
 		}
 		shop.alive()
@@ -259,8 +262,9 @@ func TestLoopbackClientsGetAddressesThatTheyCanUse(t *testing.T) {
 	}
 }
 
-// FuzzLogin sends any bytes on a connection that needs a password, and then a request for metadata.
-// Without the password, the server must close the connection, and must not reveal a topic.
+// FuzzLogin sends arbitrary bytes on a connection that needs a password, followed by a request for
+// metadata. Unless the bytes contain the password, the server must close the connection without
+// revealing a topic.
 func FuzzLogin(f *testing.F) {
 	handshake := frame(&kmsg.SASLHandshakeRequest{Version: 1, Mechanism: plainMechanism}, 1)
 	for _, token := range [][]byte{plainToken("reader", password), plainToken("reader", "guessed")} {

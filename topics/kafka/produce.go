@@ -18,13 +18,14 @@ import (
 	"github.com/wiber/wiber/topics/wire"
 )
 
-// errTransactions refuses a producer that uses transactions. Its code was chosen for two reasons:
-// librdkafka does not retry it, and its name, TRANSACTIONAL_ID_AUTHORIZATION_FAILED, points the
-// user to the transactional id.
+// errTransactions refuses a producer that uses transactions. The error code was chosen for two
+// reasons: librdkafka does not retry after it, and the code's name,
+// TRANSACTIONAL_ID_AUTHORIZATION_FAILED, points the user to the transactional id.
 var errTransactions = errorf(transactionalIDRefused, "transactions are not supported: remove transactional.id from the producer's settings")
 
-// initProducerID returns a new producer id. It has 63 random bits, so it needs no agreement between
-// the nodes: the chance that a new id equals one of 100,000 others is 1 in 10^14.
+// initProducerID returns a new producer id. The id consists of 63 random bits, so the nodes need
+// not coordinate to keep ids unique: the chance that a new id equals one of 100,000 others is 1 in
+// 10^14.
 func initProducerID(req *kmsg.InitProducerIDRequest) kmsg.Response {
 	resp := req.ResponseKind().(*kmsg.InitProducerIDResponse)
 	if req.TransactionalID != nil {
@@ -43,7 +44,8 @@ const (
 	maxProduceTimeout = time.Minute
 )
 
-// produceOverhead estimates the memory that a batch needs besides its bytes while it is pending.
+// produceOverhead estimates how much memory a batch needs, in addition to its own bytes, while it
+// waits to be stored.
 const produceOverhead = 1 << 10
 
 // produceReply is the response to a produce request whose batches are being stored.
@@ -53,7 +55,7 @@ type produceReply struct {
 	silent      bool          // acks=0: the client wants no response
 	since       time.Duration // when the request arrived
 	reserved    int64         // bytes that this request has reserved from Server.requests
-	pending     atomic.Int32  // batches without an outcome, plus 1 while they are being submitted
+	pending     atomic.Int32  // number of batches without an outcome, plus 1 until all are submitted
 	donec       chan struct{} // closed when pending reaches 0
 }
 
@@ -110,7 +112,7 @@ type publish struct {
 	out      *kmsg.ProduceResponseTopicPartition
 	key      partitionKey
 	producer batch.Producer
-	tracked  bool // the batch has a producer id
+	tracked  bool // true if the batch has a producer id; firstBatches tracks such batches
 	messages int
 	bytes    int
 }
@@ -138,7 +140,8 @@ func (p *publish) submit(req *kmsg.ProduceRequest, t *topics.Topic, records batc
 	case t == offsetsTopic:
 		return errorf(invalidTopic, "%s is an internal topic", t.Name)
 	}
-	// A client with acks=0 would not notice a refusal, so its batch is forwarded to the leader.
+	// If this node is not the leader, refuse the batch, so that the client sends it to the leader.
+	// A client with acks=0 would not notice the refusal, so its batch is forwarded instead.
 	if _, err := c.lead(stream); err != nil && req.Acks != 0 {
 		return err
 	}
@@ -162,7 +165,7 @@ func (p *publish) Complete(r wire.Receipt, err error) {
 	c, out := p.c, p.out
 	p.Batch = nil
 	if err == nil {
-		out.BaseOffset = int64(r.Offset) // -1 for a duplicate of a batch that has expired
+		out.BaseOffset = int64(r.Offset) // -1 if the batch is a duplicate and the original has expired
 		if p.tracked {
 			c.firsts.stored(p.key, p.producer)
 		}
@@ -173,7 +176,7 @@ func (p *publish) Complete(r wire.Receipt, err error) {
 	out.ErrorCode, out.ErrorMessage = c.problem(err)
 	switch out.ErrorCode {
 	case notLeaderOrFollower:
-		return // not a failure: the client sends the batch to the leader
+		return // not counted as refused, because the client will send the batch to the leader
 	case outOfOrderSequenceNumber:
 		out.ErrorMessage = new("the batch does not have the producer's next sequence number")
 	case invalidProducerEpoch:
@@ -200,7 +203,8 @@ func refusalCode(err error) wire.Code {
 }
 
 // writeLoop writes the responses to produce requests, in order, until producec is closed. Responses
-// that are ready together share a write. After an error it closes the connection.
+// that are ready at the same time are sent with a single write. If a write fails, writeLoop closes
+// the connection.
 func (c *conn) writeLoop(ctx context.Context) {
 	var out []byte
 	var reserved int64
@@ -232,7 +236,8 @@ func (c *conn) writeLoop(ctx context.Context) {
 		if !r.silent {
 			out = appendResponse(out, r.correlation, r.resp)
 		} else if reason := firstError(r.resp); reason != nil {
-			// Like Kafka, close the connection, because the client cannot be told in another way.
+			// A batch with acks=0 was refused. Like Kafka, close the connection, because there is
+			// no other way to tell the client.
 			c.log.Warn("closed the connection of a Kafka client: a batch with acks=0 was refused", "addr", c.nc.RemoteAddr().String(), "reason", *reason)
 			flush()
 			c.nc.Close()
@@ -243,7 +248,7 @@ func (c *conn) writeLoop(ctx context.Context) {
 	}
 }
 
-// firstError returns the message of the first batch that has failed, or nil.
+// firstError returns the error message of the first batch that has failed, or nil if none has.
 func firstError(resp *kmsg.ProduceResponse) *string {
 	for _, t := range resp.Topics {
 		for _, p := range t.Partitions {
@@ -260,18 +265,20 @@ type partitionKey struct {
 	partition int32
 }
 
-// firstBatches remembers, for each partition, the oldest batch of the connection's producer that has
-// not been acknowledged.
+// firstBatches belongs to one connection. For each partition, it remembers the oldest batch that
+// the connection's producer has sent and that has not been acknowledged.
 //
-// A shard may let an unknown producer start above sequence number 0, in case it has forgotten the
-// producer. But if a producer's first batch is refused, for example just before this node becomes
-// the leader, its second batch must not be stored in its place.
+// It prevents the following loss. A shard may accept a batch from an unknown producer even if its
+// sequence number is above 0, because the shard may have forgotten the producer. Suppose that a new
+// producer's first batch is refused, for example just before this node becomes the leader. If the
+// shard then accepted the second batch, the first could never be stored. So the second batch is
+// published with the flag Follows, which makes a shard refuse it if the producer is unknown.
 type firstBatches struct {
 	mu     sync.Mutex
 	oldest map[partitionKey]batch.Producer
 }
 
-// maxFirstBatches limits firstBatches.oldest.
+// maxFirstBatches limits the number of entries in firstBatches.oldest.
 const maxFirstBatches = 1 << 14
 
 // add records a batch, and reports whether an earlier batch of its producer is unacknowledged.
@@ -290,7 +297,8 @@ func (f *firstBatches) add(k partitionKey, p batch.Producer) (follows bool) {
 	return false
 }
 
-// stored records that a batch was acknowledged, so the shard knows its producer.
+// stored is called when a batch was acknowledged. The shard now knows the batch's producer, so the
+// entry for the partition is no longer needed.
 func (f *firstBatches) stored(k partitionKey, p batch.Producer) {
 	f.mu.Lock()
 	defer f.mu.Unlock()

@@ -20,7 +20,7 @@ func produceRequest(topic string, partition int32, b []byte) *kmsg.ProduceReques
 	}}
 }
 
-// produced returns the first partition of the next response.
+// produced reads the next produce response, and returns the result for its first partition.
 func (c *client) produced() kmsg.ProduceResponseTopicPartition {
 	c.t.Helper()
 	return receive[*kmsg.ProduceResponse](c, 9).Topics[0].Partitions[0]
@@ -45,8 +45,8 @@ func TestProduceErrors(t *testing.T) {
 		change(req)
 		return req
 	}
-	// flipped returns a request whose batch has some bits flipped in one byte. If valid is set, it
-	// also calls SetProducer, only because that recomputes the checksum.
+	// flipped returns a request whose batch has some bits flipped in one byte. If valid is set, the
+	// batch's checksum is recomputed afterwards; SetProducer is called only because it does that.
 	flipped := func(at int, bits byte, valid bool) *kmsg.ProduceRequest {
 		b := records(1, 1000)
 		if b[at] ^= bits; valid {
@@ -100,7 +100,7 @@ func TestPartitionsOfAProduceRequestFailIndependently(t *testing.T) {
 
 func TestProduceWithoutAcks(t *testing.T) {
 	serve(t, func(r *rig) {
-		r.set(func(s *nodeState) { s.leader = 2 }) // the batch is forwarded
+		r.set(func(s *nodeState) { s.leader = 2 }) // another node is the leader, so the batch must be forwarded
 		c, req := r.dial(), produceRequest("orders", 0, records(1, 1))
 		req.Acks = 0
 		c.send(req)
@@ -166,7 +166,9 @@ func TestProducersThatWaitForMemoryAreNotRead(t *testing.T) {
 		}
 		r.equal("megabytes in memory, with two budgets of 4 MiB", read, 8)
 		r.Release()
-		var readers sync.WaitGroup // all read at once, because a client that does not read is closed
+		// The clients read concurrently, because the server closes the connection of a client that
+		// does not read.
+		var readers sync.WaitGroup
 		for _, c := range clients {
 			readers.Go(func() {
 				_, err := c.readFrame()

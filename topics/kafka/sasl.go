@@ -31,7 +31,7 @@ const (
 )
 
 // checkLogin returns an error if the connection has to log in before it may send a request with
-// this header. Like Kafka, the server then closes the connection.
+// this header. After such an error, the server closes the connection, as Kafka does.
 func (c *conn) checkLogin(h header) error {
 	key := kmsg.Key(h.key)
 	switch {
@@ -45,8 +45,9 @@ func (c *conn) checkLogin(h header) error {
 	return nil
 }
 
-// handshake answers a SaslHandshake request. If the request has version 0, the client then sends
-// its password without a request header, and gets an empty response.
+// handshake answers a SaslHandshake request. With version 0 of that request, the client next sends
+// its name and password as raw bytes, without a request header. In that case handshake also reads
+// and checks them, and confirms the login with an empty response.
 func (c *conn) handshake(ctx context.Context, h header, req *kmsg.SASLHandshakeRequest) error {
 	resp := req.ResponseKind().(*kmsg.SASLHandshakeResponse)
 	resp.SupportedMechanisms = []string{plainMechanism}
@@ -109,9 +110,10 @@ func (c *conn) authenticate(ctx context.Context, h header, req *kmsg.SASLAuthent
 	return refused
 }
 
-// logIn checks a token of the mechanism PLAIN (RFC 4616): an optional identity to act as, the name
-// and the password, separated by zero bytes. It also refuses a name that has no permissions at all.
-// That is done at login, because a failed login is the only error whose message all clients show.
+// logIn checks a token of the SASL mechanism PLAIN (RFC 4616). The token has three parts, separated
+// by zero bytes: an optional identity to act as, the name, and the password. logIn also refuses a
+// name that has no permissions at all. Such a name is refused here rather than at a later request,
+// because a failed login is the only error whose message all clients show.
 func (c *conn) logIn(token []byte) error {
 	parts := bytes.Split(token, []byte{0})
 	if len(parts) != 3 || len(parts[0]) > 0 && !bytes.Equal(parts[0], parts[1]) {
@@ -130,8 +132,9 @@ func (c *conn) logIn(token []byte) error {
 }
 
 // become sets the identity of the connection's client. If that identity later loses a permission,
-// the connection is closed, which also ends a request that is waiting for messages or for a
-// rebalance. If the identity has no permissions at all, the connection is closed after loginTimeout.
+// the connection is closed. Closing it also ends any request that is waiting for messages or for a
+// rebalance. If the identity has no permissions at all, the connection is closed after
+// loginTimeout.
 func (c *conn) become(who access.Client) {
 	c.unwatch()
 	c.who = who
@@ -148,8 +151,9 @@ func (c *conn) become(who access.Client) {
 	}
 }
 
-// strangers are the connections that have no permissions yet, oldest first. They are closed to make
-// room for new ones, so that clients without a password cannot lock out the others.
+// strangers are the connections that have no permissions yet, oldest first. At the connection
+// limit, the oldest of them is closed to make room for a new connection, so that clients without a
+// password cannot lock out the others.
 type strangers struct {
 	mu    sync.Mutex
 	conns []*conn
@@ -167,7 +171,7 @@ func (s *strangers) remove(c *conn) {
 	s.conns = slices.DeleteFunc(s.conns, func(other *conn) bool { return other == c })
 }
 
-// closeOldest reports whether there was a connection to close.
+// closeOldest closes the oldest of the connections. It returns false if there is none.
 func (s *strangers) closeOldest() bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()

@@ -25,13 +25,15 @@ type Backend interface {
 	backend.Topics
 	GroupBackend
 
-	// ReadAtMost is like Read, but the batches exceed maxBytes only if the first one does so alone.
+	// ReadAtMost is like Read, but returns at most maxBytes in total. The only exception is a first
+	// batch that is larger than maxBytes by itself.
 	ReadAtMost(s topics.Stream, from uint64, maxBytes int) ([]topics.StoredBatch, error)
-	// BytesAt returns how much has to be read to get the message at an offset, or 0 if that is unknown.
+	// BytesAt returns how many bytes have to be read to get the message at an offset, or 0 if that
+	// is unknown.
 	BytesAt(s topics.Stream, offset uint64) int
 	// SeekClientTime returns an offset at which to start searching for the time ms. Every record
-	// below that offset has a timestamp before ms. This refers to the timestamp inside the record,
-	// not to the leader's stamp.
+	// below that offset has a timestamp before ms. The timestamps in question are those inside the
+	// records, not the stamps that the leader assigns.
 	SeekClientTime(s topics.Stream, ms uint64) (offset uint64, err error)
 	// DeleteMessages removes a partition's messages below an offset.
 	DeleteMessages(ctx context.Context, s topics.Stream, offset uint64) error
@@ -46,14 +48,14 @@ type Broker struct {
 	Port int
 	// Advertised is set if the user has chosen Host and Port with kafkaAdvertise.
 	Advertised bool
-	Up         bool // it is this node, or this node is connected to it
+	Up         bool // true if the broker is this node, or if this node is connected to it
 }
 
 // Shared is what the Kafka port shares with the node's other client ports: the memory budgets and
 // the counters. *server.Server implements it.
 type Shared interface {
-	// Budgets returns the budgets for unanswered requests, for requests that are still arriving, and
-	// for messages that are being sent.
+	// Budgets returns three memory budgets: one for unanswered requests, one for requests that are
+	// still arriving, and one for messages that are being sent.
 	Budgets() (requests, arriving, sending *web.Budget)
 	// CountAcknowledged counts the messages of an acknowledged batch.
 	CountAcknowledged(messages, bytes int, duplicate bool, took time.Duration)
@@ -80,7 +82,7 @@ type Options struct {
 	// Retention is the cluster's default retention for topics.
 	Retention v1alpha1.Retention
 	// MaxConnections limits the open connections. At the limit, a new connection replaces one that
-	// has not logged in yet. If there is none, the new connection is closed at once.
+	// has not logged in yet. If all have logged in, the new connection is closed at once.
 	MaxConnections int
 }
 
@@ -88,7 +90,7 @@ type Options struct {
 type Server struct {
 	o           Options
 	backend     Backend
-	log         *slog.Logger // rate-limited, because clients can trigger these messages
+	log         *slog.Logger // rate-limited, because clients could otherwise flood the log
 	coordinator *Coordinator
 	groupsc     chan struct{} // signals that the coordinator may have loaded a group
 	open        atomic.Int64  // the number of open connections
@@ -130,7 +132,7 @@ func (s *Server) Serve(ctx context.Context, ln net.Listener) error {
 	return err
 }
 
-// serveClient serves a connection if the client is allowed to connect and there is room for it.
+// serveClient serves a connection if there is room for it under Options.MaxConnections.
 func (s *Server) serveClient(drain, hard context.Context, nc net.Conn) {
 	defer nc.Close()
 	defer s.open.Add(-1)
@@ -148,7 +150,9 @@ func (s *Server) serveClient(drain, hard context.Context, nc net.Conn) {
 func (s *Server) groupLoop(ctx context.Context) {
 	timer := s.o.Clock.NewTimer(0)
 	defer timer.Stop()
-	var groupsc chan struct{} // nil (no wake-up needed) while the next tick is due within TickEvery
+	// groupsc wakes the loop early when the coordinator may have loaded a group. It is nil if the
+	// next tick is due within TickEvery, because the loop then wakes soon enough anyway.
+	var groupsc chan struct{}
 	for {
 		select {
 		case <-ctx.Done():

@@ -12,7 +12,8 @@ import (
 	"github.com/wiber/wiber/timesvc"
 )
 
-// A client may pause while it reads a response, until writeTimeout has passed.
+// A TLS client that pauses before it reads a response still gets the whole response if the pause is
+// shorter than writeTimeout. After a longer pause, the server's write fails.
 func TestSlowReadersWithTLS(t *testing.T) {
 	k, err := key.New([key.Bytes]byte{1})
 	if err != nil {

@@ -1,15 +1,15 @@
 // Package nodefile implements the format of node.json, the file with a node's identity and its
 // checkpoint manifest.
 //
-// The first line is a header with a checksum of the rest, which is an indented JSON object.
-// docs/format/identity.md describes the values.
+// The first line of the file is a header. The rest is an indented JSON object, and the header
+// contains its checksum. docs/format/identity.md describes the values.
 //
 // Invariants, each with a test of the same name:
 //
 //	DamageIsFound: a file that was changed or truncated is not decoded.
 //
-// Not here: reading and writing the file (topics/store), and the meaning of the values (member,
-// topics/store). Start reading at Encode.
+// Package topics/store reads and writes the file. The meaning of the values is defined in member
+// and topics/store. Start reading at Encode.
 package nodefile
 
 import (
@@ -23,11 +23,12 @@ import (
 const (
 	// Name is the file's name in a node's folder.
 	Name = "node.json"
-	// Purged is the file's name while the folder is being purged. A node refuses to start in such a
-	// folder, and an interrupted purge can be resumed.
+	// Purged is the name that the file has while the node's folder is being deleted (purged). A
+	// node refuses to start in such a folder. If the deletion is interrupted, this name shows that
+	// it can be resumed.
 	Purged = Name + ".purged"
-	// Replaced is the suffix added to a node's old data, including this file, when the node is
-	// replaced by a new replica.
+	// Replaced is a suffix. When a node is replaced by a new replica, it is added to the names of
+	// the node's old data, including this file.
 	Replaced = ".replaced"
 	// MaxBytes is the maximum size of the file.
 	MaxBytes = 64 << 20
@@ -43,7 +44,7 @@ var (
 	ErrVersion = errors.New("the file was written by another version of Wiber: use that version")
 )
 
-// Values has the values in the file by key.
+// Values is the content of the file: the JSON value for each key.
 type Values map[string]json.RawMessage
 
 type header struct {

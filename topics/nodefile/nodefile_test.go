@@ -89,8 +89,8 @@ func FuzzDecode(f *testing.F) {
 	})
 }
 
-// sameJSON reports whether two values differ only in white space and HTML escapes, which Encode
-// changes.
+// sameJSON reports whether two values are equal apart from white space and HTML escapes. Encode may
+// change both.
 func sameJSON(a, b json.RawMessage) bool {
 	x, errA := json.Marshal(a)
 	y, errB := json.Marshal(b)

@@ -28,10 +28,11 @@ type Process struct {
 	Start        string `json:"start"`
 	PID          int    `json:"pid"`
 	UptimeMillis int64  `json:"uptimeMillis"`
-	Settings     string `json:"settings"` // hash of the settings that it was started with
-	Draining     bool   `json:"draining"` // it was asked to exit
+	Settings     string `json:"settings"` // hash of the settings that the process was started with
+	Draining     bool   `json:"draining"` // true if the process was asked to exit
 	// Waiting is set while a node that was asked to exit keeps serving, because the cluster would
-	// lose its majority without it. An example is "waiting for n3 (not responding)".
+	// lose its majority without the node. The text says what the node is waiting for, for example
+	// "waiting for n3 (not responding)".
 	Waiting string `json:"waiting,omitempty"`
 }
 
@@ -40,7 +41,7 @@ type Process struct {
 type Replacement struct {
 	Reason  string    `json:"reason"` // why the old data is no longer used
 	Since   time.Time `json:"since"`
-	Waiting string    `json:"waiting,omitempty"` // what the node is waiting for before it can begin
+	Waiting string    `json:"waiting,omitempty"` // what the node is waiting for before it can begin to copy
 	Percent int       `json:"percent"`           // share of the entries copied so far
 	OldData string    `json:"oldData,omitempty"` // path of the old data
 }
@@ -67,33 +68,33 @@ type Group struct {
 	Commit  uint64 `json:"commit"`
 	Applied uint64 `json:"applied"`
 	Chain   string `json:"chain"` // hash of all outcomes up to Applied
-	// Messages is the number of messages that the shard has stored since the node started;
-	// absent for the catalogue.
+	// Messages is the number of messages that the shard has stored since the node started. The
+	// field is absent for the catalogue.
 	Messages  *uint64    `json:"messages,omitempty"`
-	Followers []Follower `json:"followers,omitempty"` // only on the leader
+	Followers []Follower `json:"followers,omitempty"` // set only if this node leads the group
 }
 
 // Follower is a replica as the group's leader sees it.
 type Follower struct {
 	Node   string `json:"node"`
-	Match  uint64 `json:"match"`  // last index known to be on its disk
+	Match  uint64 `json:"match"`  // last index that is known to be on the follower's disk
 	Lag    uint64 `json:"lag"`    // number of entries after Match in the leader's log
-	Active bool   `json:"active"` // it has responded within an election timeout
+	Active bool   `json:"active"` // true if the follower has responded within the last election timeout
 }
 
-// Gossip is the state of a node as another node, or the node itself, sees it. It is only a
-// hint: raft does not depend on it.
+// Gossip is the state of one node, as seen by the node that reports the status; the two may be the
+// same. The state is only a hint: raft does not depend on it.
 type Gossip struct {
 	Node  string    `json:"node"`
 	State string    `json:"state"` // alive, suspect, dead or left; unknown before the first contact
 	Since time.Time `json:"since"`
-	// The remaining fields are what the node last reported about itself. They are absent if it has
-	// never reported.
+	// The remaining fields are what the node last reported about itself. They are absent if no
+	// report from it has arrived yet.
 	Incarnation uint64   `json:"incarnation,omitempty"`
 	Role        string   `json:"role,omitempty"`
-	Leads       []string `json:"leads,omitempty"`     // groups that it leads; truncated if there are very many
-	Addr        string   `json:"addr,omitempty"`      // for clients, host:port
-	HTTPAddr    string   `json:"httpAddr,omitempty"`  // for HTTP, host:port
+	Leads       []string `json:"leads,omitempty"`     // the groups that the node leads; the list is cut off if it is very long
+	Addr        string   `json:"addr,omitempty"`      // host:port at which clients connect
+	HTTPAddr    string   `json:"httpAddr,omitempty"`  // host:port of the node's HTTP server
 	CPUMillis   uint32   `json:"cpuMillis,omitempty"` // CPU time used in the last second
 }
 
@@ -107,24 +108,26 @@ type Link struct {
 // Problem is a condition that needs an operator. The cluster is not healthy until it is resolved,
 // even if the node serves requests.
 type Problem struct {
-	Reason  string `json:"reason"`         // one word, for programs
+	Reason  string `json:"reason"`         // a single word that programs can match, such as "ReplicasDiffer"
 	Group   string `json:"group"`          // as in Group.ID
-	File    string `json:"file,omitempty"` // path in the node's folder
+	File    string `json:"file,omitempty"` // the affected file, relative to the node's folder
 	Message string `json:"message"`
 }
 
 // Clock is what a node knows about the time.
 type Clock struct {
-	State  string `json:"state"`            // synchronised, holdover or unsynchronised
-	Reason string `json:"reason,omitempty"` // why it is unsynchronised
-	// OffsetMicros is how far the node's own clock is ahead of the cluster's time. Eps is
-	// its maximum error, -1 if the clock is unsynchronised.
+	// State is synchronised, holdover or unsynchronised. Holdover means that the node has not read
+	// the clocks of a majority recently, and relies on older readings.
+	State  string `json:"state"`
+	Reason string `json:"reason,omitempty"` // why the clock is unsynchronised
+	// OffsetMicros is how far the node's own clock is ahead of the cluster's time. Eps is the
+	// maximum error of that offset in microseconds, or -1 if the clock is unsynchronised.
 	OffsetMicros int64       `json:"offsetMicros"`
 	Eps          int64       `json:"eps"`
 	DriftPPM     *float64    `json:"driftPpm"` // null if unknown
 	Lamport      uint64      `json:"lamport"`
 	Reference    int64       `json:"reference"` // the cluster's time, microseconds since 1970
-	TestClock    string      `json:"testClock"` // WIBER_TEST_CLOCK; "" for the system's clock
+	TestClock    string      `json:"testClock"` // the value of WIBER_TEST_CLOCK; "" if the node uses the system's clock
 	Ahead        []Ahead     `json:"ahead"`
 	Peers        []PeerClock `json:"peers"`
 }
@@ -137,9 +140,13 @@ type Ahead struct {
 
 // PeerClock is the clock of another node.
 type PeerClock struct {
-	Node  string `json:"node"`
-	State string `json:"state"` // ok, unknown, silent, distrusted or ahead
-	// OffsetMicros and Eps are as in Clock; null and -1 before the first reading.
+	Node string `json:"node"`
+	// State is one of: ok, unknown (the clock was never read), silent (it was not read recently),
+	// distrusted (its readings contradict each other) or ahead (it is so far ahead that it is
+	// ignored).
+	State string `json:"state"`
+	// OffsetMicros and Eps have the same meaning as in Clock. Before the first reading,
+	// OffsetMicros is null and Eps is -1.
 	OffsetMicros *int64   `json:"offsetMicros"`
 	Eps          int64    `json:"eps"`
 	DriftPPM     *float64 `json:"driftPpm"`
@@ -151,20 +158,22 @@ type PeerClock struct {
 
 // Load describes a node's recent activity and resource usage. Unknown values are omitted.
 type Load struct {
-	Seconds       int      `json:"seconds"`                 // CPU, MessagesPerSecond and percentiles cover this period
+	Seconds       int      `json:"seconds"`                 // length of the period that CPU, MessagesPerSecond and the percentiles cover
 	CPU           *float64 `json:"cpu,omitempty"`           // average number of busy CPUs
 	MemoryBytes   uint64   `json:"memoryBytes,omitempty"`   // resident memory of the process
 	DiskBytes     uint64   `json:"diskBytes,omitempty"`     // total size of the files in the data folder
 	DiskFreeBytes *uint64  `json:"diskFreeBytes,omitempty"` // free space on the folder's file system that this user may use
-	// DiskFullSeconds is the time until the file system is full if its use continues to grow.
+	// DiskFullSeconds is the time until the file system is full, if the used space keeps growing at
+	// the current rate.
 	DiskFullSeconds int64  `json:"diskFullSeconds,omitempty"`
 	MessageBytes    uint64 `json:"messageBytes,omitempty"` // total size of the messages that have not expired
-	Clients         int    `json:"clients"`                // connections, without those of the node's own HTTP server
+	Clients         int    `json:"clients"`                // number of client connections, not counting those of the node's own HTTP server
 	Subscriptions   int    `json:"subscriptions"`
-	// MessagesPerSecond counts acknowledged messages of this node's clients.
+	// MessagesPerSecond is the rate at which this node has acknowledged the messages of its
+	// clients.
 	MessagesPerSecond float64      `json:"messagesPerSecond"`
 	PublishMicros     *Percentiles `json:"publishMicros,omitempty"`
-	SyncMicros        *Percentiles `json:"syncMicros,omitempty"` // fdatasync of the log
+	SyncMicros        *Percentiles `json:"syncMicros,omitempty"` // how long an fdatasync of the log takes
 }
 
 // Percentiles holds latency percentiles in microseconds.

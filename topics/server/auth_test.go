@@ -10,7 +10,8 @@ import (
 )
 
 // Before AUTH, requests that read or change data are refused, but the connection remains usable.
-// The refusal is also logged, because a client that sends and disconnects never sees the error.
+// The refusal is also logged, because a client that disconnects right after sending never sees the
+// error.
 func TestRequestsNeedAPassword(t *testing.T) {
 	var log lineBuffer
 	st := newStory(t, func(o *Options) {

@@ -15,8 +15,8 @@ import (
 	"github.com/wiber/wiber/topics/wire"
 )
 
-// gzipBatch returns a compressed batch with n records of the given size. Its header claims to have
-// count records.
+// gzipBatch returns a compressed batch with n records of the given size. The parameter count is the
+// number of records that the batch's header states; if it differs from n, the batch is invalid.
 func gzipBatch(t *testing.T, n, size, count int) []byte {
 	t.Helper()
 	records := make([]batch.Record, n)
@@ -32,7 +32,7 @@ func gzipBatch(t *testing.T, n, size, count int) []byte {
 	_, _ = z.Write(plain[batch.HeaderBytes:])
 	_ = z.Close()
 	b := out.Bytes()
-	b[22] = 1 // the codec; docs/format/batch.md has the positions
+	b[22] = 1 // set the codec to gzip; docs/format/batch.md lists the byte positions
 	binary.BigEndian.PutUint32(b[8:], uint32(len(b)-12))
 	binary.BigEndian.PutUint32(b[23:], uint32(count-1))
 	binary.BigEndian.PutUint32(b[57:], uint32(count))
@@ -40,7 +40,8 @@ func gzipBatch(t *testing.T, n, size, count int) []byte {
 	return b
 }
 
-// replies returns the reply to a request, followed by the messages of subscriptions.
+// replies sends a request, and returns the reply followed by all messages that the session's
+// subscriptions have to send.
 func replies(t *testing.T, s *session, line string) string {
 	t.Helper()
 	all := []byte(answer(t, s, line))
@@ -72,7 +73,8 @@ func TestNoMessagesBelowAFirstOffsetInsideABatch(t *testing.T) {
 	}
 }
 
-// trimsOnRead removes the first two messages after a request has chosen its offsets.
+// trimsOnRead is a backend that removes the first two messages of topic "a" just before each read.
+// They thus expire after a request has chosen its offsets.
 type trimsOnRead struct{ *backendtest.Fake }
 
 func (b trimsOnRead) Read(s topics.Stream, from uint64, n int) ([]topics.StoredBatch, error) {

@@ -13,8 +13,8 @@ import (
 	"github.com/wiber/wiber/topics/wire"
 )
 
-// BenchmarkPublishPipelined measures the cost of a session: one connection with 256 PUBN in
-// progress, against a backend that answers at once, without a disk.
+// BenchmarkPublishPipelined measures what the session adds to the cost of a publish. One connection
+// sends 256 PUBN requests at a time. The backend answers at once and uses no disk.
 func BenchmarkPublishPipelined(b *testing.B) {
 	for _, size := range []int{128, 4096} {
 		b.Run(fmt.Sprintf("bytes=%d", size), func(b *testing.B) {

@@ -15,7 +15,7 @@ import (
 	"github.com/wiber/wiber/topics/wire"
 )
 
-// brittle is a connection that breaks after a number of bytes.
+// brittle is a connection that breaks after a given number of bytes have been read from it.
 type brittle struct {
 	net.Conn
 	left int
@@ -30,7 +30,8 @@ func (c *brittle) Read(b []byte) (int, error) {
 	return n, err
 }
 
-// withBreaks runs a test against 100 random topics, using a client whose connections break.
+// withBreaks runs a test 100 times, each time with a new topic of random content. The test gets a
+// client whose connections keep breaking.
 func withBreaks(t *testing.T, test func(t *testing.T, p *paged, c *client.Client)) {
 	for seed := range uint64(100) {
 		t.Run(fmt.Sprint("seed=", seed), func(t *testing.T) {
@@ -53,7 +54,7 @@ func withBreaks(t *testing.T, test func(t *testing.T, p *paged, c *client.Client
 	}
 }
 
-// history reads a history with a client, and calls the between function after each message.
+// history reads the history of topic "a" with client c, and calls between after each message.
 func (p *paged) history(c *client.Client, o client.HistoryOptions, between func()) (found []at, next wire.Position) {
 	p.t.Helper()
 	h := c.History(p.t.Context(), "a", o)
@@ -69,9 +70,9 @@ func (p *paged) history(c *client.Client, o client.HistoryOptions, between func(
 	return found, h.End().Next
 }
 
-// With any combination of options, the client reads the same messages as it would without
-// disconnects. It can then read the remaining messages from the position that the server returned
-// in the next= field.
+// A client whose connections keep breaking reads the same history as it would over a stable
+// connection, with any combination of options. Afterwards it can read the remaining messages,
+// starting at the position that the server returned in the next= field.
 func TestAHistoryContinuesAfterBreaks(t *testing.T) {
 	withBreaks(t, func(t *testing.T, p *paged, c *client.Client) {
 		for range 10 {
@@ -112,8 +113,9 @@ func TestAHistoryContinuesAfterBreaks(t *testing.T) {
 	})
 }
 
-// Messages that arrive while the client reads, some with a timestamp in the past, cause no gaps or
-// duplicates.
+// Messages are published while a client reads the history over connections that keep breaking. Some
+// of them have timestamps that the read has already passed. The client must still get every message
+// exactly once.
 func TestAHistoryContinuesWhileTheTopicGrows(t *testing.T) {
 	withBreaks(t, func(t *testing.T, p *paged, c *client.Client) {
 		more := 60

@@ -13,8 +13,8 @@ import (
 // partition or offset from another node. So unless the read is local, this node catches up with the
 // leader before it answers that something does not exist.
 
-// resolve finds a topic and waits until it may be read. It also returns the as_of timestamp: this
-// node has all messages up to that time.
+// resolve finds a topic, and waits until this node is up to date enough to read it with the given
+// consistency. It also returns the as_of timestamp: this node has all messages up to that time.
 func (s *session) resolve(ctx context.Context, want wire.TopicSelector, consistency wire.Consistency, marks ...mark) (*topics.Topic, uint64, error) {
 	b := s.srv.backend
 	if consistency == wire.ReadSession {
@@ -48,8 +48,9 @@ func (s *Server) catchUp(ctx context.Context, group uint64) error {
 	return err
 }
 
-// catchUpMissing catches up with the catalogue if this node does not know one of the named topics
-// or partitions, or the topic that a cursor refers to.
+// catchUpMissing catches up with the catalogue if the request refers to something that this node
+// does not know. That may be one of the named topics or partitions, or the topic of a cursor in
+// marks.
 func (s *session) catchUpMissing(ctx context.Context, named []wire.TopicSelector, marks ...mark) error {
 	for _, want := range named {
 		t, ok := s.srv.backend.Topic(want.Name)
@@ -60,12 +61,15 @@ func (s *session) catchUpMissing(ctx context.Context, named []wire.TopicSelector
 	return nil
 }
 
-// has reports whether t has the partition that want names. It is true if want names none.
+// has reports whether t has the partition that want names. If want names no partition, has returns
+// true.
 func has(t *topics.Topic, want wire.TopicSelector) bool {
 	return want.Partition == wire.AnyPartition || uint64(want.Partition) < uint64(t.Partitions)
 }
 
-// awaitPosition catches up with the shard if a position is past the end of the partition.
+// awaitPosition checks whether a position is past the end of this node's copy of a partition. If
+// so, and the read has session consistency, it catches up with the shard. It returns an error for a
+// cursor that is still past the end.
 func (s *session) awaitPosition(ctx context.Context, consistency wire.Consistency, stream topics.Stream, m mark) error {
 	b := s.srv.backend
 	ahead, err := m.isAhead(b, stream)
@@ -83,8 +87,8 @@ func (s *session) awaitPosition(ctx context.Context, consistency wire.Consistenc
 	return err
 }
 
-// indexes returns the indexes that this node must have applied before it reads a topic; t is
-// nil if the topic is not known yet.
+// indexes returns, for each group involved, the index that this node must have applied before it
+// reads topic t. t is nil if this node does not know the topic yet.
 func (s *session) indexes(t *topics.Topic, partition int, consistency wire.Consistency) []backend.MinIndex {
 	var indexes []backend.MinIndex
 	if consistency == wire.ReadLinearizable {

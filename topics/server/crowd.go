@@ -16,13 +16,13 @@ import (
 // This file decides which connections to close when resources run out: idle ones if there are too
 // many connections, and slow ones if memory is short.
 
-// reservedPlaces returns the number of connections that trusted clients may open in addition to the
-// limit for all clients.
+// reservedPlaces returns how many extra connections trusted clients may open when the ordinary
+// limit on connections is reached.
 func reservedPlaces(limit int) int { return min(128, limit/16) }
 
 // crowd tracks the network sessions and limits their number.
 type crowd struct {
-	mu   sync.Mutex // guards the fields below; only budget locks are taken under it
+	mu   sync.Mutex // guards the fields below; while it is held, only the locks of memory budgets may be taken
 	open map[*session]bool
 	own  []*session // the open sessions that have a reserved place, oldest first
 }
@@ -31,7 +31,7 @@ type crowd struct {
 // is idle, a trusted client such as the controller still gets a reserved place. If all reserved
 // places are taken too, the session that has held one for longest is evicted.
 //
-// It returns the evicted session, if any, which the caller must close, and the reason for the
+// gone is the evicted session, if any, and the caller must close it. why is the reason for the
 // eviction, such as "was idle the longest". ok is false if s was not added.
 func (c *crowd) enter(s *session, most int) (gone *session, why string, ok bool) {
 	c.mu.Lock()
@@ -78,8 +78,8 @@ func (c *crowd) leaveLocked(s *session) {
 }
 
 // idleSince returns the time at which the session became idle, or 0 if it is not idle. A session is
-// idle if its client is not waiting for anything, or has not read for SlowAfter. A stranger always
-// counts as idle.
+// idle if its client is not waiting for anything, or has not read for Options.SlowAfter. A client
+// that has no permissions at all (a stranger) always counts as idle.
 func (s *session) idleSince() int64 {
 	if since := s.strangerSince.Load(); since != 0 {
 		return since
@@ -103,8 +103,8 @@ func (s *session) rest() {
 	s.resting.Store(since)
 }
 
-// dismiss sends the reason and closes the connection. It waits at most linger for the client to
-// read.
+// dismiss sends the error why to the client and closes the connection. If the client does not read
+// the error, the connection is closed after the time linger.
 func (s *session) dismiss(why *wire.Error) {
 	s.srv.clock.AfterFunc(linger, func() { s.conn.Close() })
 	s.dismissed.Store(true)
@@ -115,7 +115,8 @@ func (s *session) dismiss(why *wire.Error) {
 }
 
 // hold reserves more memory for the request that is being read. hold(ctx, 0) releases all the
-// memory reserved so far. A stranger without a password gets none. Only readLoop calls it.
+// memory reserved so far. A client that has not logged in and has no permissions gets an error
+// instead of memory. Only readLoop calls hold.
 func (s *session) hold(ctx context.Context, bytes int) error {
 	b := s.srv.unfinished
 	if bytes == 0 {
@@ -140,15 +141,16 @@ func (s *session) hold(ctx context.Context, bytes int) error {
 	return err
 }
 
-// largeBatches reserves memory for batches of more than largeBytes that a session has read but not
-// yet sent. A session waits for memory only while it holds none, so sessions cannot deadlock.
+// largeBatches reserves memory for large batches that a session has read from the log but not yet
+// sent. A batch is large if it exceeds largeBytes. A session waits for memory only while it holds
+// none, so sessions cannot deadlock.
 type largeBatches struct {
 	budget *web.Budget
 	bytes  atomic.Int64 // how many bytes are reserved from the budget
-	// The field inside points to the reader that is in the middle of a large batch, if any.
-	// Flushing the session's output normally releases the reserved memory. If a reader is in the
-	// middle of a batch, the flush leaves the memory reserved and sets the field kept instead. The
-	// method try then releases that memory before it reserves any for the next large batch, so that
+	// Flushing the session's output normally releases the reserved memory. But a reader may have
+	// sent only part of a large batch, and still need the rest. The field inside then points to
+	// that reader, and a flush sets the field kept instead of releasing the memory. If kept is set,
+	// the method try releases the memory before it reserves any for the next large batch, so that
 	// waiting sessions get their turn.
 	inside atomic.Pointer[reader]
 	kept   atomic.Bool
@@ -156,8 +158,8 @@ type largeBatches struct {
 
 const largeBytes = 128 << 10
 
-// try raises the reservation to the size of a batch without waiting, and reports whether the batch
-// may be kept.
+// try reserves enough memory for a batch of the given size, without waiting. It returns false if
+// the memory is not available, in which case the caller must not keep the batch.
 func (l *largeBatches) try(bytes int) bool {
 	if bytes <= largeBytes {
 		return true
@@ -176,7 +178,8 @@ func (l *largeBatches) try(bytes int) bool {
 	return true
 }
 
-// wait reserves memory for a batch as soon as other sessions have released enough.
+// wait releases the session's reservation, and then blocks until it can reserve memory for a batch
+// of the given size.
 func (l *largeBatches) wait(ctx context.Context, bytes int) error {
 	l.release()
 	n, err := l.budget.Acquire(ctx, int64(bytes))
@@ -184,7 +187,8 @@ func (l *largeBatches) wait(ctx context.Context, bytes int) error {
 	return err
 }
 
-// flushed releases the memory, unless a reader still needs its batch.
+// flushed is called after the session's output was flushed. It releases the reserved memory, unless
+// a reader still needs its batch.
 func (l *largeBatches) flushed() {
 	if l.inside.Load() == nil {
 		l.release()
@@ -209,11 +213,11 @@ type patience struct {
 	most   time.Duration
 	reason string // for the log
 	timer  timesvc.Timer
-	since  atomic.Int64 // monotonic start of the wait, plus 1; 0 if the server is not waiting
+	since  atomic.Int64 // 1 plus the monotonic time at which the wait began; 0 if the server is not waiting
 }
 
 const (
-	// patienceWhenFull is how long a client may hold memory that others wait for.
+	// patienceWhenFull is how long a slow client may hold memory while other sessions wait for it.
 	patienceWhenFull = time.Second
 	// A session that holds no more than fewBytes is not closed to free its memory.
 	fewBytes = 4 << 10

@@ -13,8 +13,9 @@ import (
 	"time"
 )
 
-// A new client replaces the one that has been idle for longest. Clients that are waiting for an
-// answer or for messages stay connected.
+// At the connection limit, a new client replaces the one that has been idle for longest. Clients
+// that are waiting for an answer or for messages stay connected. If no client is idle, the new one
+// is refused.
 func TestIdleClientsMakeRoom(t *testing.T) {
 	st := newStory(t, func(o *Options) { o.MaxConnections = 4 })
 	_ = st.event([]string{"topic", "a"})
@@ -166,8 +167,8 @@ func heapBytes() int64 {
 	return int64(m.HeapAlloc)
 }
 
-// Incomplete requests count against the node's memory from the start. After a second they are
-// dropped to make room for others.
+// A request counts against the node's memory as soon as it begins to arrive. If it is still
+// incomplete after a second and other clients need the memory, it is dropped.
 func TestUnfinishedRequestsAreBounded(t *testing.T) {
 	for name, begin := range map[string]string{"line": "PUB t ", "payload": "PUBN t 1048576\n"} {
 		t.Run(name, func(t *testing.T) {

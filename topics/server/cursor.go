@@ -8,17 +8,19 @@ import (
 	"github.com/wiber/wiber/topics/wire"
 )
 
-// mark is a position from a request, with its cursor decoded.
+// mark is a position from a request. If the position is a cursor, the mark also has its decoded
+// form.
 type mark struct {
 	wire.Position
 	cursor *cursor // nil unless Kind is wire.AtCursor
 }
 
-// cursor is a wire.Cursor resolved against the groups of this cluster.
+// cursor is a position in all partitions of a topic at once; progress.cursor describes how it
+// works. It adds maps to wire.Cursor for looking up the timestamps and offsets.
 type cursor struct {
 	wire.Cursor
-	stamps  map[uint64]uint64 // by group
-	offsets map[uint32]uint64 // by partition
+	stamps  map[uint64]uint64 // for each group, the timestamp after which its partitions continue
+	offsets map[uint32]uint64 // the partitions that continue at an explicit offset instead
 }
 
 func newMark(b backend.Reader, pos wire.Position) (mark, error) {
@@ -56,8 +58,9 @@ func groupsOf(b backend.Reader, uid uint64, partitions uint32) (groups []uint64)
 	return groups
 }
 
-// newer reports whether the cursor belongs to a later topic with the same name, or has more
-// partitions than t. Either suggests that this node's catalogue is behind.
+// newer reports whether the cursor is newer than topic t: it belongs to a topic that was created
+// later under the same name, or it has more partitions than t. Both suggest that this node's
+// catalogue is behind.
 func (m mark) newer(t *topics.Topic) bool {
 	return m.cursor != nil && (m.cursor.UID > t.UID || m.cursor.UID == t.UID && m.cursor.Partitions > t.Partitions)
 }
@@ -113,12 +116,14 @@ func (c *cursor) offset(b backend.Reader, s topics.Stream, first uint64) (uint64
 
 // progress tracks how far a history of several partitions has been read.
 type progress struct {
-	next []uint64 // by partition: the next offset to send or, in a reverse read, the last offset sent
+	// next has, for each partition, the next offset to send. In a reverse read, it has the last
+	// offset that was sent.
+	next []uint64
 	// last holds each group's last timestamp at the start of the read. Later messages have greater
 	// timestamps.
 	last map[uint64]uint64
-	// stamp is roughly the timestamp that the read has reached. A poor estimate only makes the
-	// cursor longer, because more partitions need an explicit offset.
+	// stamp is roughly the timestamp that the read has reached. It need not be exact: if it is off,
+	// the cursor is still correct, but is longer because more partitions need an explicit offset.
 	stamp uint64
 }
 
@@ -165,7 +170,8 @@ func (p *progress) sent(m *wire.Message, reverse bool) {
 // cursor returns the current position as a cursor. The cursor has a timestamp for each group, and a
 // partition normally continues at its first message after that timestamp. For partitions where that
 // would be the wrong message, the cursor has an explicit offset. The cursor stays valid when
-// messages are added: its timestamps are capped at p.last, and new messages get greater ones.
+// messages are added, because its timestamps are at most those in p.last, and all new messages get
+// greater timestamps.
 func (p *progress) cursor(b backend.Reader, uid uint64) (wire.Position, error) {
 	c := wire.Cursor{UID: uid, Partitions: uint32(len(p.next))}
 	stamps := make(map[uint64]uint64)

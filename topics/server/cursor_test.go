@@ -30,7 +30,7 @@ type paged struct {
 	last map[uint64]uint64
 }
 
-// at identifies a message by partition and offset.
+// at describes a message by its timestamp, partition and offset.
 type at struct {
 	ts        uint64
 	partition int
@@ -90,7 +90,8 @@ func (p *paged) page(options string) (found []at, next string) {
 	}
 }
 
-// read reads pages until one is empty, and calls the between function after each page.
+// read reads pages until one is empty, and calls between after each page. from is the option that
+// passes the position of the next page: "from=", or "until=" for a reverse read.
 func (p *paged) read(options, from string, between func()) (found []at) {
 	p.t.Helper()
 	for next := ""; ; {
@@ -98,8 +99,8 @@ func (p *paged) read(options, from string, between func()) (found []at) {
 		if position != "" {
 			position = from + position
 		}
-		// Limit the page by either option. They are equivalent here, because each message has one
-		// byte.
+		// Limit the page with either limit= or maxbytes=. The two are equivalent here, because each
+		// message has one byte.
 		most := []string{"limit", "maxbytes"}[p.rng.IntN(2)]
 		page, then := p.page(fmt.Sprintf("%s %s=%d %s", options, most, 1+p.rng.IntN(9), position))
 		if len(page) == 0 {
@@ -137,8 +138,9 @@ func TestPagesAreTheWholeHistory(t *testing.T) {
 	}
 }
 
-// Adding messages and partitions between two pages neither skips nor repeats existing messages. In
-// ascending order the new messages are read too, whatever their timestamps.
+// Messages and partitions are added between the pages of a history. The pages must neither skip nor
+// repeat a message that already existed. A forward read must also return the new messages, whatever
+// their timestamps.
 func TestPagesWhileTheTopicGrows(t *testing.T) {
 	for seed := range uint64(150) {
 		p := newPaged(t, seed)
@@ -188,8 +190,9 @@ func TestPagesWhileTheTopicGrows(t *testing.T) {
 	}
 }
 
-// A cursor that a client got from another node may point past the data that this node has. As with
-// an offset, the node catches up before it answers, unless the read is local.
+// A cursor that a client got from another node may point past the data that this node has. The node
+// must then catch up before it answers, as it does for an offset. A local read gets an error
+// instead.
 func TestANodeThatLagsCatchesUpWithACursor(t *testing.T) {
 	p := newPaged(t, 1)
 	p.grow(8)

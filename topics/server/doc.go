@@ -1,33 +1,37 @@
-// Package server serves a node's clients: sessions over TCP with the text protocol, and the
-// node's HTTP. The node itself is behind the interfaces of package backend.
+// Package server serves a node's clients. It implements the text protocol over TCP, in which each
+// connection is a session, and the node's HTTP API. It reaches the node itself only through the
+// interfaces of package backend.
 //
-// A publish: readLoop reads the request, puts a reply into the session's queue, and gives the
-// record batch to the backend. When the outcome is known, the backend calls Complete, and
-// writeLoop writes the replies that are done. readLoop waits only if a memory budget is used
-// up, or if too many topics are being created. Publishes to a topic that is being created wait
-// for it, and do not block those to other topics.
+// A publish is handled as follows. The session's readLoop reads the request, puts an unfinished
+// reply into the session's queue, and gives the record batch to the backend. When the outcome is
+// known, the backend calls Complete, which finishes the reply. writeLoop writes the finished
+// replies. readLoop waits only if a memory budget is used up, or if too many topics are being
+// created. A publish to a topic that is being created waits until the topic exists, but does not
+// block publishes to other topics.
 //
 // Invariants, each checked by the tests or transcripts named:
 //
-//	Order:     replies have the order of the requests, except for those with a tag
-//	           (order.txt).
+//	Order:     replies are sent in the order of the requests. The exception is a request with
+//	           the option tag=: its reply repeats the tag and may be sent earlier (order.txt).
 //	OwnWrites: a read sees what was published before it on the same connection
 //	           (session.txt, TestReadsWaitForTheirConsistency).
-//	Pages:     the pages of a history have every message once, also if messages have the same
-//	           timestamp or are published in between (TestPagesAreTheWholeHistory,
-//	           TestPagesWhileTheTopicGrows).
+//	Pages:     reading a history page by page returns every message once, even if messages
+//	           have the same timestamp or are published between two pages
+//	           (TestPagesAreTheWholeHistory, TestPagesWhileTheTopicGrows).
 //	Refusals:  a node that is behind catches up with the leader before it answers that a
 //	           topic, partition or offset does not exist
 //	           (TestANodeThatLagsCatchesUpBeforeItRefuses).
 //	Bounded:   the memory of unanswered requests is limited for a session and for the node. A
 //	           subscription holds a position, not messages (TestUnansweredRequestsAreBounded,
 //	           TestTheNodesBudgetIsShared).
-//	SlowIsCut: if a client does not read, its subscriptions end with the position to continue
-//	           from, and then its connection is closed. It does not slow down other clients
-//	           (TestASlowSubscriptionEndsWithAnError, TestASlowSubscriptionContinuesFromNext,
+//	SlowIsCut: if a client does not read, its subscriptions end with an error that says where
+//	           to continue, and later its connection is closed. Such a client does not slow
+//	           down the others (TestASlowSubscriptionEndsWithAnError,
+//	           TestASlowSubscriptionContinuesFromNext,
 //	           TestAClientThatDoesNotReadIsDisconnected).
-//	ByTime:    in order of time no message is lost or repeated, late ones are marked, none
-//	           waits longer than maxdelay, and waiting messages need little memory
+//	ByTime:    a subscription with order=time neither loses nor repeats a message, and marks
+//	           late messages. No message waits longer than the option maxdelay= allows, and
+//	           waiting messages need little memory
 //	           (TestOrderByTimeLosesNothing, TestOrderByTimeLimitsMemory,
 //	           TestOrderByTimeWaitsForMaxDelay).
 //

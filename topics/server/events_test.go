@@ -25,7 +25,8 @@ type events struct {
 	close func()
 }
 
-// follow opens an event stream, sending last as the Last-Event-ID like a browser.
+// follow opens an event stream. If last is not empty, it is sent in the header Last-Event-ID, as a
+// browser does when it reconnects.
 func follow(t *testing.T, c *http.Client, url, last string) *events {
 	t.Helper()
 	ctx, leave := context.WithCancel(t.Context())
@@ -106,8 +107,8 @@ func (d *door) topic(name string, partitions int) {
 	}
 }
 
-// After a disconnect, a stream continues with the next message: each message arrives once, in the order
-// of its partition.
+// A client that reconnects with the id of its last event continues with the next message. Each
+// message arrives once, and the messages of a partition arrive in order.
 func TestEventsContinueWithoutGapsOrDuplicates(t *testing.T) {
 	d := newDoor(t)
 	for i, c := range []struct{ path, want string }{
@@ -165,8 +166,8 @@ func TestEventsContinueWithoutGapsOrDuplicates(t *testing.T) {
 	}
 }
 
-// A stream can begin before its topic exists. If the topic is deleted and created again, it continues with
-// the new one, also after a disconnect.
+// A stream can begin before its topic exists. If the topic is deleted and created again, the stream
+// continues with the new topic, even if the client was disconnected in between.
 func TestEventsOfARecreatedTopic(t *testing.T) {
 	d := newDoor(t)
 	last := ""
@@ -234,8 +235,8 @@ func TestErrorsOfEvents(t *testing.T) {
 	}
 }
 
-// An idle stream gets a comment every 20 seconds. It ends when the client disconnects or the node
-// stops.
+// The server sends a comment line on an idle stream every 20 seconds. The stream ends when the
+// client disconnects or the node stops.
 func TestIdleEventStreamsHaveComments(t *testing.T) {
 	inBubble(t, Options{}, func(t *testing.T, b *bubble) {
 		s := follow(t, b.http, "http://localhost/topics/t/stream", "")

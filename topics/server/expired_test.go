@@ -12,15 +12,15 @@ import (
 	"github.com/wiber/wiber/topics/wire"
 )
 
-// Messages expire while a history is being read. A forward read fails if it was asked to start at
-// an offset that has now expired, or if it has already sent a message and the next one has expired.
-// In all other cases, the history skips the expired messages.
+// Messages expire while a history is being read. A forward read must fail in two cases: if it was
+// asked to start at an offset that has now expired, and if it has already sent a message and the
+// next one has expired. In all other cases, the history skips the expired messages.
 func TestHistoryReportsExpiredMessages(t *testing.T) {
 	for _, c := range []struct {
 		line       string
 		partitions int
-		sent       int    // messages sent before the rest expire
-		want       string // the last line
+		sent       int    // how many messages are read before offsets 0 to 3 expire
+		want       string // the start of the answer's last line
 	}{
 		{"HISTORY a from=0", 1, 0, "-ERR RANGE offset 0 of topic=a is below the start: first=4"},
 		{"HISTORY a/0 from=1", 2, 0, "-ERR RANGE offset 1 of topic=a/0 is below the start: first=4"},
@@ -91,8 +91,9 @@ func TestSubscriptionReportsExpiredMessages(t *testing.T) {
 	}
 }
 
-// When a node installs a snapshot, messages and even their topic can appear and expire in one step.
-// A subscription that misses messages this way ends with an error.
+// When a node installs a snapshot, it may learn of new messages, or even of a new topic, only after
+// some of those messages have already expired. A subscription that misses messages this way ends
+// with an error.
 func TestSubscriptionReportsMessagesThatASnapshotSkips(t *testing.T) {
 	for _, c := range []struct{ known, line, want string }{
 		{"a", "SUB a s1", "-ERR RANGE sub=s1 next=4 offset 0 of topic=a is below the start: first=4\n"},
@@ -117,7 +118,7 @@ func TestSubscriptionReportsMessagesThatASnapshotSkips(t *testing.T) {
 	}
 }
 
-// A stream over HTTP continues after expired messages, and says which are missing.
+// A stream over HTTP skips expired messages, and tells the client which offsets are missing.
 func TestStreamsSayWhatHasExpired(t *testing.T) {
 	d := newDoor(t)
 	makeTopics(t, d.fake, 1, "t")

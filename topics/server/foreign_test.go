@@ -15,12 +15,12 @@ import (
 )
 
 // A web page can make a browser send an HTTP request with any body to any port of this machine. The
-// text port must not execute any of it, whatever the method.
+// port of the text protocol must not execute any line of such a request, whatever its HTTP method.
 func TestTextPortRefusesWebPages(t *testing.T) {
 	for name, request := range map[string]string{
 		"a form": "POST / HTTP/1.1\r\nHost: 127.0.0.1:9101\r\nContent-Type: text/plain\r\n\r\nPUB orders evil\r\n",
 		"LF":     "GET / HTTP/1.1\nHost: 127.0.0.1:9101\n\nPUB orders evil\n",
-		// A web page may be able to use a verb as the HTTP method.
+		// A web page may be able to use a command of the text protocol as the HTTP method.
 		"verb as method":     "PING / HTTP/1.1\r\nHost: 127.0.0.1:9101\r\n\r\nPUB orders evil\r\n",
 		"unknown method":     "BREW * HTTP/1.1\r\n\r\nPUB orders evil\r\n",
 		"proxy":              "CONNECT orders:80 HTTP/1.1\r\n\r\nPUB orders evil\r\n",
@@ -50,8 +50,8 @@ func TestTextPortRefusesWebPages(t *testing.T) {
 	}
 }
 
-// A TLS handshake with the text port fails. A web site can make a browser start such a handshake,
-// and can choose some of the bytes in it.
+// A TLS handshake with the port of the text protocol must fail. This matters because a web site can
+// make a browser start such a handshake, and can choose some of the bytes in it.
 func TestTheTextPortDoesNotSpeakTLS(t *testing.T) {
 	st := newStory(t)
 	conn, err := net.DialTimeout("tcp", st.addr, 10*time.Second)

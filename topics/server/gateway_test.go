@@ -32,7 +32,7 @@ import (
 	"github.com/wiber/wiber/topics/wire"
 )
 
-// door is a node with an HTTP server.
+// door is a test fixture: a Server with a fake backend, which serves HTTP at url.
 type door struct {
 	t    *testing.T
 	fake *backendtest.Fake
@@ -72,7 +72,8 @@ func newDoor(t *testing.T) *door {
 	return d
 }
 
-// ask returns the response to a request.
+// ask sends a request, and returns the status, body and header of the response. kind is the
+// request's Content-Type, and header has further header names and values in pairs.
 func (d *door) ask(method, path, kind, body string, header ...string) (int, string, http.Header) {
 	d.t.Helper()
 	r, err := http.NewRequestWithContext(d.t.Context(), method, d.url+path, strings.NewReader(body))
@@ -212,7 +213,8 @@ func TestCompressedBodiesOverHTTP(t *testing.T) {
 	}
 }
 
-// An empty body is an empty message. A request without a body is refused.
+// A request with "Content-Length: 0" publishes an empty message. A request without a Content-Length
+// has no body at all, and is refused.
 func TestARequestWithoutABodyPublishesNothing(t *testing.T) {
 	d := newDoor(t)
 	for head, want := range map[string]string{"": "400", "Content-Length: 0\r\n": "200"} {
@@ -279,7 +281,7 @@ func TestPagesOfAHistory(t *testing.T) {
 	}
 }
 
-// last= does not raise the default limit of 1,000 messages.
+// A response has at most 1,000 messages by default, even if the parameter last= asks for more.
 func TestTheLimitAppliesToLast(t *testing.T) {
 	d := newDoor(t)
 	if _, err := d.fake.EnsureTopic(t.Context(), "t"); err != nil {
@@ -364,8 +366,9 @@ func TestRefusalsOverHTTP(t *testing.T) {
 	}
 }
 
-// If a publish finds no leader before its timeout, it was not written. If a leader may have accepted it,
-// the outcome is unknown. Reads without a majority time out, too.
+// A publish that finds no leader before its timeout gets NO_QUORUM, which means that it was not
+// written. If a leader may have accepted the publish, it gets TIMEOUT, which means that the outcome
+// is unknown. A read that cannot reach a majority gets NO_QUORUM.
 func TestTimeoutsOverHTTP(t *testing.T) {
 	d := newDoor(t)
 	d.fake.OnEnsure(func(context.Context, string) error { return wire.Errorf(wire.NoQuorum, "no leader") })
@@ -403,8 +406,8 @@ func (d *door) dial(path string) *websocket.Conn {
 	return ws
 }
 
-// A stream delivers both existing and new messages. It ends with an error if it cannot continue,
-// and with a close code when the node drains.
+// A WebSocket stream delivers both existing and new messages. If it cannot continue, it ends with
+// an error. When the node drains, the stream is closed with the WebSocket code "going away".
 func TestStreamsOverWebSocket(t *testing.T) {
 	d := newDoor(t)
 	publish := func(v string) {
@@ -507,7 +510,8 @@ type bubble struct {
 	end  func() // stops the node
 }
 
-// inBubble runs a test against a node in a synctest bubble. It fails if the node does not stop.
+// inBubble runs a test against a node in a synctest bubble. The test fails if the node does not
+// stop afterwards.
 func inBubble(t *testing.T, o Options, test func(t *testing.T, b *bubble)) {
 	t.Helper()
 	synctest.Test(t, func(t *testing.T) {
@@ -639,7 +643,8 @@ func TestAStuckStreamDoesNotDelayShutdown(t *testing.T) {
 	})
 }
 
-// begin sends a publish without the last byte of its body.
+// begin sends a publish with a body of the given length, but holds back the body's last byte.
+// answer waits until the server closes the connection, and returns the response. leave disconnects.
 func (b *bubble) begin(length int) (answer func() string, leave func()) {
 	b.t.Helper()
 	conn, _ := b.web.Dial(b.t.Context(), "", "")
@@ -653,8 +658,8 @@ func (b *bubble) begin(length int) (answer func() string, leave func()) {
 	return func() string { <-done; return received.String() }, func() { conn.Close() }
 }
 
-// Incomplete bodies use at most half of the node's memory for requests. A body that exceeds the
-// maximum message size is refused without being read.
+// Bodies that are still arriving may use at most half of the memory that the node has for requests.
+// A body that exceeds the maximum message size is refused without being read.
 func TestIncompleteBodiesAreLimited(t *testing.T) {
 	inBubble(t, Options{}, func(t *testing.T, b *bubble) {
 		for range 40 {
@@ -691,8 +696,8 @@ func TestIncompleteBodiesAreLimited(t *testing.T) {
 	})
 }
 
-// Many clients read the response only after they have sent the whole body. If the message is too large,
-// they get the error, not a broken connection.
+// Many clients read the response only after they have sent the whole body. If the message is too
+// large, such a client must still get the error TOO_LARGE, not a broken connection.
 func TestAnErrorForATooLargeBodyArrives(t *testing.T) {
 	d := newDoor(t)
 	for _, size := range []int{2 << 20, 20 << 20} {
@@ -747,8 +752,8 @@ func TestALargerMaximumAppliesImmediately(t *testing.T) {
 	})
 }
 
-// A client that does not read its stream is disconnected, which frees its slot. Publishes and other
-// streams of the topic are not delayed.
+// A client that does not read its stream is disconnected, so that it no longer counts towards the
+// limit on streams. It does not delay publishes or other streams of the topic.
 func TestAStreamClientThatDoesNotReadIsDisconnected(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s, err := New(Options{Backend: backendtest.New(), Clock: timesvc.NewSystem(timesvc.Skew{})})
@@ -825,8 +830,8 @@ func TestAStreamClientThatDoesNotReadIsDisconnected(t *testing.T) {
 	})
 }
 
-// If an error occurs while a history is sent, the connection breaks, so that the response does not look
-// complete.
+// If an error occurs while a history is sent, the server breaks the connection, so that the
+// response does not look complete.
 func TestAnIncompleteHistoryBreaksTheConnection(t *testing.T) {
 	d := newDoor(t)
 	big := strings.Repeat("x", 100_000)

@@ -27,7 +27,8 @@ func (s *Server) routeGroups(mux *web.Mux) {
 	mux.Route("/v1/groups/{group}/reset", web.Post(s.resetGroup, "to", "topic", "dry-run"))
 }
 
-// currentAll waits until this node has applied everything that was acknowledged.
+// currentAll waits until this node has applied everything that the catalogue and all shards have
+// acknowledged.
 func (s *Server) currentAll(ctx context.Context) error {
 	indexes := []backend.MinIndex{{Group: backend.Catalogue}}
 	for shard := range s.backend.Info().Shards {
@@ -91,8 +92,8 @@ func noGroup(name string) error {
 
 var errGroupInUse = wire.Errorf(web.Conflict, "the group has members: stop its consumers first; a consumer that was killed remains a member until its session times out")
 
-// idleGroup returns the name of the group that a request wants to change. It fails if the group has
-// members.
+// idleGroup returns the name of the consumer group that a request wants to change, and whether that
+// group exists. It fails if the group has members.
 func (s *Server) idleGroup(ctx context.Context, r *http.Request) (name string, exists bool, err error) {
 	if err := v1alpha1.CheckName(v1alpha1.KindGroup, r.PathValue("group")); err != nil {
 		return "", false, wire.Errorf(wire.Syntax, "%v", err)
@@ -147,8 +148,8 @@ func (s *Server) deleteGroup(w http.ResponseWriter, r *http.Request) error {
 	return web.WriteJSON(w, http.StatusOK, struct{}{})
 }
 
-// resetGroup sets a group's offsets to a position. If the group does not exist and the request
-// names a topic, resetGroup creates the group.
+// resetGroup sets a consumer group's committed offsets to the position in the parameter "to". If
+// the group does not exist and the request names a topic, resetGroup creates the group.
 func (s *Server) resetGroup(w http.ResponseWriter, r *http.Request) error {
 	query := r.URL.Query()
 	to, refused := wire.ParsePosition(web.Time(query, "to"))
@@ -183,7 +184,7 @@ func (s *Server) resetGroup(w http.ResponseWriter, r *http.Request) error {
 		if err != nil {
 			return err
 		}
-		const noEpoch = math.MaxUint32 // Kafka clients read it as -1
+		const noEpoch = math.MaxUint32 // Kafka clients read this value as -1, which means "no leader epoch"
 		change.Offsets = append(change.Offsets, topics.Committed{Stream: p.Stream, Offset: offset, LeaderEpoch: noEpoch})
 		result.Offsets = append(result.Offsets, v1alpha1.OffsetReset{Topic: p.topic, Partition: int(p.Partition), Old: old[p.Stream], New: offset, Lag: lag})
 	}
@@ -193,8 +194,9 @@ func (s *Server) resetGroup(w http.ResponseWriter, r *http.Request) error {
 	return web.WriteJSON(w, http.StatusOK, result)
 }
 
-// partitionsToReset returns the partitions of TOPIC[/PARTITION]. If topic is empty, it returns all
-// partitions of the topics in which the group has offsets.
+// partitionsToReset returns the partitions that topic selects; it has the form TOPIC or
+// TOPIC/PARTITION. If topic is empty, the result is all partitions of the topics in which the
+// consumer group has committed offsets.
 func (s *Server) partitionsToReset(topic string, committed []topics.Committed) (selected []namedStream, err error) {
 	add := func(t *topics.Topic, only int) {
 		for p := range t.Partitions {
@@ -229,7 +231,8 @@ func (s *Server) partitionsToReset(topic string, committed []topics.Committed) (
 	return selected, nil
 }
 
-// offsetAt returns the offset of a position, and the number of messages from there on.
+// offsetAt returns the offset of a position in partition p. lag is the number of messages from that
+// offset to the end of the partition.
 func (s *Server) offsetAt(p namedStream, at wire.Position, now uint64) (offset, lag uint64, err error) {
 	first, next, err := s.backend.Bounds(p.Stream)
 	if err != nil {

@@ -12,8 +12,8 @@ import (
 	"github.com/wiber/wiber/topics/batch"
 )
 
-// groupDoor returns a server with the topic t, which has two partitions. The first one has messages
-// that are 30, 20 and 10 seconds old.
+// groupDoor returns a server with the topic t, which has two partitions. Partition 0 has three
+// messages that are 30, 20 and 10 seconds old.
 func groupDoor(t *testing.T) *door {
 	d := newDoor(t)
 	d.expect("PUT /v1/topics/t", `{"partitions":2}`, 201, "")

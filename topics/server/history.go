@@ -14,7 +14,7 @@ import (
 // a range of offsets in each partition, and sends the messages chunk by chunk.
 type history struct {
 	s *session
-	q wire.Request // its slices must not be used: they belong to the session's reader
+	q wire.Request // do not use the slices in q: their memory belongs to the session's request reader
 
 	topic    *topics.Topic
 	from     mark
@@ -22,7 +22,7 @@ type history struct {
 	messages *merge
 	progress progress
 	end      wire.End
-	left     uint64 // messages that may still be sent
+	left     uint64 // how many more messages may be sent
 	bytes    uint64 // total size of the messages sent
 }
 
@@ -78,16 +78,17 @@ func (h *history) catchUp(ctx context.Context) (err error) {
 	return nil
 }
 
-// merged returns whether several partitions are read.
+// merged reports whether the request reads several partitions, whose messages are merged.
 func (h *history) merged() bool {
 	return h.topic.Partitions > 1 && h.q.Topic.Partition == wire.AnyPartition
 }
 
-// plan creates the readers.
+// plan determines the range of offsets to read in each partition, and creates readers for them.
 func (h *history) plan(ctx context.Context) error {
 	t, last, reverse := h.topic, h.q.Last, h.q.Reverse
-	// Get the shards' last timestamps before span gets the end offsets of the partitions. Any
-	// message beyond those offsets then has a greater timestamp, which progress.cursor relies on.
+	// Get the shards' last timestamps first, before h.span gets the end offsets of the partitions.
+	// That way, any message beyond those offsets has a greater timestamp. progress.cursor relies on
+	// this.
 	h.progress.last = lastStamps(h.s.srv.backend, t)
 	lo, hi := make([]uint64, t.Partitions), make([]uint64, t.Partitions)
 	for p := range t.Partitions {
@@ -124,7 +125,8 @@ func (h *history) plan(ctx context.Context) error {
 	return nil
 }
 
-// merge returns a merge of the partitions that have messages in [lo, hi).
+// merge returns a merge that reads the offsets [lo[p], hi[p]) of each partition p. If down is set,
+// it reads them from newest to oldest.
 func (h *history) merge(lo, hi []uint64, down bool) *merge {
 	chunk := readBytes
 	if h.merged() {
@@ -142,7 +144,8 @@ func (h *history) merge(lo, hi []uint64, down bool) *merge {
 	return m
 }
 
-// newest raises lo so that the ranges together contain only the newest h.q.Last messages.
+// newest raises the start offsets in lo, so that the ranges of all partitions together contain only
+// the newest h.q.Last messages.
 func (h *history) newest(ctx context.Context, lo, hi []uint64) error {
 	m := h.merge(lo, hi, true)
 	defer m.rest()
@@ -184,7 +187,7 @@ func (h *history) span(p uint32) (lo, hi uint64, err error) {
 }
 
 // offsetOf returns the offset of a position in a partition that has the offsets [first, next). If
-// the request gave no position, it returns the default offset passed as unset.
+// the request gave no position, it returns the value of the parameter unset.
 func offsetOf(b backend.Reader, t *topics.Topic, partition uint32, pos mark, unset, first, next, now uint64) (uint64, error) {
 	stream := t.Stream(partition)
 	switch pos.Kind {

@@ -34,7 +34,7 @@ func (s *Server) Handler() http.Handler {
 			switch v := recover(); v {
 			case nil:
 			case http.ErrAbortHandler:
-				panic(v) // closes the connection, so that the response does not look complete
+				panic(v) // makes net/http close the connection, so that the response does not look complete
 			default:
 				s.fail(w, r, fmt.Errorf("panic: %v\n%s", v, debug.Stack()))
 			}
@@ -59,7 +59,7 @@ func (s *Server) routes() *web.Mux {
 	return mux
 }
 
-// fail answers with the error of a request.
+// fail sends err as the response to a request that has failed.
 func (s *Server) fail(w http.ResponseWriter, _ *http.Request, err error) {
 	var refused *backend.RefusedError
 	if errors.As(err, &refused) {
@@ -150,7 +150,7 @@ func (s *Server) eachTopic(yield func(*topics.Topic) bool) {
 	}
 }
 
-// topicObject returns a topic as an object, with its status.
+// topicObject returns a topic as an object of the API, including the status of its partitions.
 func (s *Server) topicObject(name string) (*v1alpha1.Topic, bool) {
 	object, ok := s.backend.TopicObject(name)
 	if t, known := s.backend.Topic(name); ok && known {
@@ -173,8 +173,9 @@ func (s *Server) getTopicObject(w http.ResponseWriter, r *http.Request) error {
 	return wire.Errorf(wire.NoTopic, "topic %s does not exist", name)
 }
 
-// putTopic accepts either a topic spec or a whole Topic object. For an object, it also stores the
-// annotations. With create=true it refuses a topic that already exists.
+// putTopic creates or changes a topic. The request's body is either a topic spec or a whole Topic
+// object. If it is an object, its annotations are stored too. With create=true, the request is
+// refused if the topic already exists.
 func (s *Server) putTopic(w http.ResponseWriter, r *http.Request) error {
 	name := r.PathValue("topic")
 	put := s.backend.PutTopic

@@ -47,7 +47,7 @@ func TestHTTP(t *testing.T) {
 	for _, c := range []struct {
 		name, request, header, body string
 		status                      int
-		want                        string // part of the answer
+		want                        string // a text that the response must contain
 	}{
 		{"alive", "GET /healthz", "", "", 200, `{"status":"ok"}`},
 		{"ready", "GET /readyz", "", "", 200, `{"status":"ready"}`},
@@ -130,7 +130,8 @@ func TestHTTP(t *testing.T) {
 	}
 }
 
-// A topic can no longer be named ".", but one that an earlier version created may still exist.
+// A new topic cannot be named ".", but an earlier version of Wiber may have created one. Such a
+// topic can still be read and deleted.
 func TestATopicNamedDotCanBeReadAndDeleted(t *testing.T) {
 	fake := backendtest.New()
 	old := v1alpha1.NewTopic()
@@ -176,7 +177,7 @@ func do(t *testing.T, r *http.Request) (status int, body string, header http.Hea
 	return resp.StatusCode, string(b), resp.Header
 }
 
-// ask returns the response to a request, without a network.
+// ask passes a request directly to the handler h, without a network, and returns the response.
 func ask(h http.Handler, method, path string) *httptest.ResponseRecorder {
 	r := httptest.NewRequest(method, path, nil)
 	r.Host = "localhost"
@@ -185,7 +186,8 @@ func ask(h http.Handler, method, path string) *httptest.ResponseRecorder {
 	return w
 }
 
-// Deadlines of connections use the system's clock, even if the node has a test clock.
+// HTTP requests work on a node whose test clock is hours behind. They would time out at once if the
+// deadlines of connections came from that clock instead of the system's clock.
 func TestHTTPWithATestClock(t *testing.T) {
 	srv, err := New(Options{Backend: backendtest.New(), Clock: timesvc.NewSystem(timesvc.Skew{Shift: -3 * time.Hour})})
 	if err != nil {

@@ -15,7 +15,7 @@ import (
 // in-memory connections. HTTP requests thus get the same ordering, limits and deduplication as the
 // text protocol.
 type inside struct {
-	conns   chan net.Conn // new connections, which ServeTCP serves
+	conns   chan net.Conn // passes the server's end of each new connection to ServeTCP
 	client  *client.Client
 	gateway *gateway.Gateway
 }

@@ -14,13 +14,14 @@ import (
 )
 
 const (
-	// maxLagReadBytes limits how much of the log one request reads to find the timestamps of unread
-	// messages. Each read counts as at least readBytes.
+	// To tell how old a consumer group's oldest unread message is, the server reads that message
+	// from the log. maxLagReadBytes limits how much one request may read for this purpose. Each
+	// read counts as at least readBytes.
 	maxLagReadBytes = 64 << 20
 	// maxCachedStamps limits the entries of a stampCache.
 	maxCachedStamps = 32 << 10
-	// A scrape of the metrics reports at most maxScrapedGroups consumer groups. It stops earlier if
-	// the groups reported so far have a total of maxScrapedPartitions partitions or more.
+	// A scrape of the metrics reports at most maxScrapedGroups consumer groups. It also stops once
+	// the reported groups together have at least maxScrapedPartitions partitions.
 	maxScrapedGroups     = 1000
 	maxScrapedPartitions = 20_000
 )
@@ -47,7 +48,7 @@ func (s *Server) newLagMeter() *lagMeter {
 	return &lagMeter{Server: s, now: now, readLeft: maxLagReadBytes}
 }
 
-// object returns a group as an object of the API. It omits the offsets of deleted topics.
+// object returns a consumer group as an object of the API. It omits the offsets of deleted topics.
 func (m *lagMeter) object(g topics.ConsumerGroup) *v1alpha1.ConsumerGroup {
 	b := m.backend
 	info := b.Info()
@@ -102,8 +103,8 @@ func (m *lagMeter) object(g topics.ConsumerGroup) *v1alpha1.ConsumerGroup {
 	}
 }
 
-// measure fills in the name, the offsets and the lag of partition s in p. The caller has already
-// set p.Member and p.Committed.
+// measure fills in p with the name, the offsets and the lag of partition s. The caller must already
+// have set p.Member and p.Committed.
 func (m *lagMeter) measure(s namedStream, p *v1alpha1.GroupPartition) error {
 	x, err := m.backend.Extent(s.Stream)
 	p.Topic, p.Partition = s.topic, int(s.Partition)
@@ -124,7 +125,7 @@ func (m *lagMeter) measure(s namedStream, p *v1alpha1.GroupPartition) error {
 }
 
 // stamp returns the timestamp of a message. ok is false if the message cannot be read, or if the
-// request has read too much.
+// request has used up maxLagReadBytes.
 func (m *lagMeter) stamp(key messageKey) (ts uint64, ok bool) {
 	if ts, ok := m.stamps.get(key); ok || m.readLeft <= 0 {
 		return ts, ok
@@ -144,8 +145,9 @@ type messageKey struct {
 	offset uint64
 }
 
-// stampCache has the timestamps of messages, so that a group that makes no progress causes no
-// further reads. It is emptied when it is full.
+// stampCache remembers the timestamps of messages. If a consumer group makes no progress, its
+// oldest unread message then does not have to be read again for each request. The cache is emptied
+// when it is full.
 type stampCache struct {
 	mu     sync.Mutex
 	stamps map[messageKey]uint64

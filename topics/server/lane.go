@@ -10,12 +10,14 @@ import (
 	"github.com/wiber/wiber/topics/wire"
 )
 
-// lane holds the publishes of one session to one topic name. It submits them in request order, even
-// if the topic has to be created, is recreated, or gains partitions. session.mu guards it.
+// lane holds the publishes of one session to one topic name. It submits them to the backend in
+// request order, even if the topic has to be created, is recreated, or gains partitions. session.mu
+// guards the lane.
 //
-// Usually a publish goes straight to the backend. Otherwise it waits in the lane until routeLoop
-// has found or created the topic. If the topic has changed, the lane switches to the new one only
-// after all submitted publishes have an outcome, because some may have to be retried first.
+// Usually a publish goes straight to the backend. If it cannot, it waits in the lane until
+// routeLoop has found or created the topic. If the topic has changed, some of the publishes that
+// were already submitted may have to be retried. So the lane switches to the changed topic only
+// after all of them have an outcome.
 type lane struct {
 	name string
 	// topic is the topic to which publishes were last submitted. It is set to nil when that topic
@@ -43,7 +45,8 @@ func (l *lane) use(t *topics.Topic) bool {
 	return true
 }
 
-// repeat requeues a publish whose topic has changed.
+// repeat puts a publish back into the lane, at its original place in the order, because its topic
+// has changed.
 func (l *lane) repeat(p *publish) {
 	i, _ := slices.BinarySearchFunc(l.waiting, p, func(a, b *publish) int { return cmp.Compare(a.number, b.number) })
 	l.waiting = slices.Insert(l.waiting, i, p)
@@ -90,8 +93,8 @@ func (s *session) leaveLocked(l *lane) {
 	s.startLocked(l)
 }
 
-// startLocked starts routeLoop if there are waiting publishes that may be submitted. It removes the
-// lane if it is empty.
+// startLocked starts routeLoop if there are waiting publishes that may be submitted. If the lane
+// has neither waiting nor submitted publishes, startLocked removes it.
 func (s *session) startLocked(l *lane) {
 	switch {
 	case l.routing || l.out > 0 && (l.topic == nil || len(l.waiting) == 0):
@@ -140,7 +143,7 @@ func (s *session) routeLoop(l *lane) {
 }
 
 // submitWaiting submits the waiting publishes to the topic t, in order. It stops at the first
-// publish whose requirements (see needs) the topic does not meet.
+// publish for which t is not suitable (see the type needs).
 func (s *session) submitWaiting(l *lane, t *topics.Topic) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -154,9 +157,10 @@ func (s *session) submitWaiting(l *lane, t *topics.Topic) {
 	}
 }
 
-// refuseWaiting fails waiting publishes after a failed topic lookup. If the lookup timed out, it
-// fails those whose deadline has passed. Otherwise it fails the first publish, for which the lookup
-// was made, and those right behind it that have the same needs.
+// refuseWaiting fails waiting publishes after a topic lookup has failed. If the lookup timed out,
+// it fails the publishes whose deadline has passed. Otherwise it fails the first publish, for which
+// the lookup was made. The publishes directly behind that one fail too, as long as they have the
+// same requirements of the topic (see the type needs).
 func (s *session) refuseWaiting(l *lane, of needs, err error, timedOut bool) {
 	now, same := s.srv.clock.Mono(), true
 	var refused []*publish

@@ -24,8 +24,8 @@ func (s *Server) current(ctx context.Context) error {
 	return s.catchUp(ctx, backend.Catalogue)
 }
 
-// currentMessages waits until this node has all acknowledged messages, so that it reports
-// up-to-date ends of partitions.
+// currentMessages waits until this node has all acknowledged messages, so that the end offsets that
+// it reports are up to date. It gives up after currentWithin.
 func (s *Server) currentMessages(ctx context.Context) {
 	ctx, cancel := context.WithTimeout(ctx, currentWithin)
 	defer cancel()
@@ -40,7 +40,7 @@ func (s *Server) currentMessages(ctx context.Context) {
 type topicList struct {
 	s      *session
 	client access.Client
-	want   []wire.TopicSelector // empty selects all topics
+	want   []wire.TopicSelector // the topics to list; if empty, all topics are listed
 	after  string               // emit continues with the topic that follows this name
 	n      int
 }
@@ -50,8 +50,8 @@ func newTopicList(s *session, q *wire.Request) *topicList {
 }
 
 // prepare implements job. The list must reflect the connection's own writes and include every named
-// topic that exists in the cluster. If a topic were missing, a producer would assume that it is new
-// and has one partition.
+// topic that exists in the cluster. If a topic were missing from the list, a producer would assume
+// that the topic is new and has one partition.
 func (l *topicList) prepare(ctx context.Context) *wire.Error {
 	ctx, cancel := context.WithTimeout(ctx, l.s.srv.opts.ReadTimeout)
 	defer cancel()

@@ -10,8 +10,8 @@ import (
 	"github.com/wiber/wiber/topics/wire"
 )
 
-// Values of the result label, besides the error codes. resultOther is for codes that have no
-// counter of their own.
+// The label "result" of a publish is either an error code or one of these values. resultOther is
+// used for error codes that have no counter of their own.
 const (
 	resultOK        = "OK"
 	resultDuplicate = "DUPLICATE"
@@ -21,8 +21,8 @@ const (
 // metrics are the counters of a server. No metric is labelled by topic, because a node may have a
 // million topics. docs/metrics.md lists all metrics.
 type metrics struct {
-	publishes map[string]*atomic.Uint64 // by result; its keys never change
-	latency   latency.Histogram         // of acknowledged publishes
+	publishes map[string]*atomic.Uint64 // a counter for each result; the map itself never changes
+	latency   latency.Histogram         // how long acknowledged publishes took
 	bytes     atomic.Uint64             // size of the acknowledged messages
 	sent      atomic.Uint64             // messages sent to subscribers and readers
 	slow      atomic.Uint64             // subscriptions that ended because their client was too slow
@@ -64,7 +64,8 @@ func (s *Server) CountSent(messages int) { s.metrics.sent.Add(uint64(messages)) 
 // connections opens or closes.
 func (s *Server) CountClients(delta int) { s.clients.Add(int64(delta)) }
 
-// Work holds a Server's totals since New, and its current numbers of clients and subscriptions.
+// Work holds the totals that a Server has counted since it was created, and its current numbers of
+// clients and subscriptions.
 type Work struct {
 	Published latency.Snapshot // publishes that were acknowledged, and how long they took
 	Failed    uint64           // publishes that were not acknowledged
@@ -74,7 +75,7 @@ type Work struct {
 	Subscriptions int
 }
 
-// Work returns the current values.
+// Work returns the server's current totals and numbers.
 func (s *Server) Work() Work {
 	w := Work{Published: s.metrics.latency.Snapshot(), Sent: s.metrics.sent.Load(), Clients: int(s.clients.Load()), Subscriptions: int(s.subscriptions.Load())}
 	for result, n := range s.metrics.publishes {
@@ -173,7 +174,8 @@ func scrapeStorage(out web.Scrape, s nodestatus.Storage) {
 	out.Counter("wiber_repaired_files_total", "Damaged files that were replaced.", s.Repairs)
 }
 
-// scrapeDamage reports 1 for each damaged file, or a single 0 if there is none.
+// scrapeDamage reports the gauge wiber_damaged_files with the value 1 for each damaged file. If no
+// file is damaged, it reports the gauge once, with the value 0.
 func scrapeDamage(out web.Scrape, problems []nodestatus.Problem) {
 	gauge := func(file string, value float64) {
 		out.Gauge("wiber_damaged_files", "1 for each damaged file in the node's data folder; 0 if there is none.", value, "file", file)

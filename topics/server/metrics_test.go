@@ -12,7 +12,8 @@ import (
 	"github.com/wiber/wiber/topics/web"
 )
 
-// docs/metrics.md lists exactly the metrics of a node.
+// A node's metrics have the expected values after some requests, and docs/metrics.md lists exactly
+// the metrics that a node reports.
 func TestAllMetricsAreDocumented(t *testing.T) {
 	d := newDoor(t)
 	if status, body, _ := d.ask("POST", "/topics/t/messages", "", "hello"); status != 200 {
@@ -20,7 +21,8 @@ func TestAllMetricsAreDocumented(t *testing.T) {
 	}
 	d.ask("POST", "/topics/t/7/messages", "", "hello")
 	d.ask("POST", "/topics/t/messages", "", strings.Repeat("x", 2<<20))
-	// This value fits on its own, but exceeds the limit together with its key.
+	// This value alone would fit into the maximum message size, but value and key together exceed
+	// it.
 	d.ask("POST", "/topics/t/messages?key="+strings.Repeat("k", 100), "", strings.Repeat("x", 1<<20))
 	d.ask("POST", "/topics/t/messages?timeout=never", "", "x")
 	if status, body, _ := d.ask("GET", "/topics/t/messages", "", ""); status != 200 {

@@ -21,7 +21,8 @@ type Backend interface {
 	backend.Node
 }
 
-// Options configure a Server. Backend and Clock are required. Zero means the default.
+// Options configure a Server. Backend and Clock are required. Other fields get their defaults if
+// they are zero.
 type Options struct {
 	Backend Backend
 	Clock   timesvc.Clock
@@ -32,10 +33,11 @@ type Options struct {
 	Guard *access.Guard
 
 	// MaxConnections limits client connections; default 10,000. At the limit, a new connection
-	// replaces the one that has been idle for longest, or gets BUSY if none is idle. Another
-	// MaxConnections/16 places, at most 128, are reserved for local clients of the node's user,
-	// so that they can connect even then. A session needs about 16 KiB plus the memory of its
-	// unanswered requests.
+	// replaces the one that has been idle for longest, or gets the error BUSY if none is idle.
+	// Trusted clients can connect even then, because another MaxConnections/16 places, at most 128,
+	// are reserved for them. A client is trusted if it is admin, or runs on this machine as the
+	// node's user or as root. A session needs about 16 KiB plus the memory of its unanswered
+	// requests.
 	MaxConnections int
 	// SessionBytes limits the memory of a session's unanswered requests; default 8 MiB. At the
 	// limit, the session stops reading. A larger value lets a client have more requests in flight.
@@ -44,19 +46,20 @@ type Options struct {
 	// addition, partly received requests may use up to NodeBytes/2, and large outgoing messages up
 	// to NodeBytes.
 	NodeBytes int
-	// MaxSources limits the partitions that the subscriptions of one session follow.
-	// Default 100,000.
+	// MaxSources limits the total number of partitions that one session may subscribe to. Default
+	// 100,000.
 	MaxSources int
 
-	// PublishTimeout is the timeout of publishes without timeout=. ReadTimeout is how long a read
-	// waits for this node to catch up. Both default to 10 s.
+	// PublishTimeout is the timeout of a publish that does not have the option timeout=.
+	// ReadTimeout is how long a read waits for this node to catch up. Both default to 10 s.
 	PublishTimeout time.Duration
 	ReadTimeout    time.Duration
 
 	// If a client does not read for SlowAfter (default 10 s), the server ends each of its
 	// subscriptions that is at least SlowBehind (default 10,000) messages behind. If a client does
-	// not read for CutAfter (default 60 s), the server closes its connection. It does so after only
-	// one second if other sessions are waiting for memory that this client's session holds.
+	// not read for CutAfter (default 60 s), the server closes its connection. If other sessions are
+	// waiting for memory that this client's session holds, the server closes the connection after
+	// only one second.
 	SlowAfter  time.Duration
 	SlowBehind uint64
 	CutAfter   time.Duration
@@ -71,7 +74,7 @@ const MaxConnections = 10_000
 const (
 	flushBytes = 64 << 10    // replies are written to the connection in chunks of about this size
 	readBytes  = 64 << 10    // how much one reader reads from the log at a time
-	linger     = time.Second // time for the client to read the last replies
+	linger     = time.Second // how long a client has to read the last replies before it is disconnected
 	forEver    = time.Duration(math.MaxInt64)
 )
 

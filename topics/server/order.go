@@ -7,35 +7,41 @@ import (
 	"github.com/wiber/wiber/topics/wire"
 )
 
-// ordered merges the sources of a subscription by timestamp. Like the subscription, it is owned by
+// ordered merges the messages of a subscription's sources by timestamp. A source is the
+// subscription's read position in one partition. Like the subscription, ordered is owned by
 // writeLoop.
 //
-// Each round first reads the shards' closed timestamps and then collects the notifications of new
-// messages. This order guarantees that the notifications cover every message up to the closed
-// timestamps. The round then reads the next message of each source and sends the messages that the
-// merge releases.
+// It works in rounds. Each round first reads the shards' closed timestamps, and then collects the
+// notifications of new messages. Because of this order, the notifications cover every message up to
+// the closed timestamps. The round then reads the next message of each source and offers it to the
+// merge (timesvc.Merge). Finally it sends the messages that the merge releases as being next in
+// order.
 //
-// The timestamp and offset of a waiting message always stay in memory. Its bytes are dropped, and
-// read again later, if the subscription's sources hold more than orderBytes in total.
+// While a message waits in the merge, its timestamp and offset always stay in memory. If the
+// subscription's sources hold more than orderBytes in total, the message's content is dropped and
+// is read again later.
 type ordered struct {
 	sub   *subscription
 	merge *timesvc.Merge
 	of    map[*timesvc.MergeSource]*source
 	fresh []*source // sources that may have something to read
-	held  int       // bytes of batches that sources hold
+	held  int       // total size of the batches that the sources hold in memory
 	delay time.Duration
 
 	timer  timesvc.Timer // starts another round
-	waits  []func()      // each cancels a wait for a closed timestamp
+	waits  []func()      // functions that cancel the current waits for closed timestamps
 	silent map[uint64]bool
 }
 
 const (
 	orderBytes = 1 << 20
-	orderLoads = 256 // most sources that one call of turn reads, so that other work is not starved
-	// A message that is newer than a shard's closed timestamp cannot be sent yet. The subscription
-	// then waits for the difference between the two timestamps before it asks the shard for its
-	// closed timestamp again. These constants are the shortest and the longest such wait.
+	// orderLoads is the maximum number of sources that one call of turn reads. The limit gives the
+	// session's other work a chance to run.
+	orderLoads = 256
+	// A message cannot be sent while its timestamp is later than a shard's closed timestamp. The
+	// subscription then pauses before it asks the shard for its closed timestamp again. The pause
+	// is as long as the gap between the two timestamps, but at least askAgainMin and at most
+	// askAgainMax.
 	askAgainMin = 5 * time.Millisecond
 	askAgainMax = 50 * time.Millisecond
 )
@@ -89,8 +95,8 @@ func (o *ordered) updateClosed() {
 	o.merge.Origins(func(group uint64) { o.merge.SetClosed(group, o.sub.s.srv.backend.Closed(group)) })
 }
 
-// turn sends the messages that the merge releases, and stops after about turnBytes. It returns
-// whether it did anything.
+// turn sends the messages that the merge releases, and stops after about turnBytes of output. It
+// reports whether it did any work.
 func (o *ordered) turn() (worked bool) {
 	s := o.sub.s
 	for n := 0; len(o.fresh) > 0; n++ {
@@ -186,9 +192,9 @@ func (o *ordered) release(r timesvc.Released) bool {
 	return more && o.load(src)
 }
 
-// report logs that messages are being sent although a shard may still have older ones. It logs a
-// shard once, and not again until await has seen that the shard no longer holds up the next
-// message.
+// report logs that messages are being sent although a shard may still have older ones. Each such
+// shard is logged only once. It can be logged again after await has found that the shard has
+// stopped holding up the next message.
 func (o *ordered) report(ts uint64) {
 	o.merge.Behind(ts, func(group, _ uint64) {
 		if !o.silent[group] {

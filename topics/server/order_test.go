@@ -20,7 +20,8 @@ import (
 	"github.com/wiber/wiber/topics/wire"
 )
 
-// makeTopics creates topics with a number of partitions; topic i has the uid i + 1.
+// makeTopics creates topics that each have the given number of partitions. In a new Fake, the
+// topics get the uids 1, 2, 3 and so on, in the order of names.
 func makeTopics(t testing.TB, fake *backendtest.Fake, partitions int, names ...string) {
 	t.Helper()
 	for _, name := range names {
@@ -41,11 +42,12 @@ func oneRecord(t testing.TB, value string) []byte {
 	return b
 }
 
-// While a session is busy, a topic is created and gets a message, and then another topic gets
-// a newer one. The older message is sent first.
+// While a session is busy, a topic is created and gets a message, and then another topic gets a
+// newer message. A subscription that is ordered by time must still send the new topic's message
+// first, and mark neither message as late.
 func TestANewTopicIsInOrderFromItsFirstMessage(t *testing.T) {
 	fake := backendtest.New()
-	makeTopics(t, fake, 1, "a", "c", "d", "e") // one in each shard
+	makeTopics(t, fake, 1, "a", "c", "d", "e") // one topic in each shard
 	s := newTestSession(t, fake)
 	sub := newSubscription(s, &wire.Request{Verb: wire.Sub, SID: "s", ByTime: true, MaxDelay: time.Minute,
 		Topics: []wire.TopicSelector{{Name: ">", Partition: wire.AnyPartition}}})
@@ -68,8 +70,9 @@ func TestANewTopicIsInOrderFromItsFirstMessage(t *testing.T) {
 	s.end()
 }
 
-// If a shard is silent, each message waits no longer than maxdelay from its own arrival.
-// Messages that the silent shard delivers afterwards are marked as late.
+// A shard is silent, which means that its closed timestamp does not advance. Messages of other
+// shards are then held back, but each for no longer than maxdelay after its own arrival. If the
+// silent shard later delivers an older message, that message is marked as late.
 func TestOrderByTimeWaitsForMaxDelay(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		fake := backendtest.New()
@@ -134,9 +137,10 @@ func (w lineWriter) Write(b []byte) (int, error) {
 	return len(b), nil
 }
 
-// The topics have partitions on all shards, some shards are silent for a while, and the messages
-// together exceed the memory limit. Each message must be sent once and in partition order. Messages
-// that are not late must be ordered by time, and the memory limit must hold.
+// The topics have partitions on all shards, and the messages together exceed the subscription's
+// memory limit. At random times, the closed timestamp of a shard stops advancing for a while. Each
+// message must be sent once and in partition order. Messages that are not late must be ordered by
+// time, and the memory limit must hold.
 func TestOrderByTimeLosesNothing(t *testing.T) {
 	for seed := range uint64(6) {
 		rng := rand.New(rand.NewPCG(seed, 3))
@@ -206,8 +210,9 @@ func TestOrderByTimeLosesNothing(t *testing.T) {
 	}
 }
 
-// While the shards are silent, every partition has a message waiting to be merged. Together these
-// messages stay within the memory limit.
+// While no shard advances its closed timestamp, every partition has a message waiting to be merged.
+// The memory that the subscription holds for these messages must stay within orderBytes. Once the
+// timestamps advance again, all messages must be sent in order.
 func TestOrderByTimeLimitsMemory(t *testing.T) {
 	fake := backendtest.New()
 	names := []string{"a", "b", "c", "d", "e", "f", "g", "h"}

@@ -8,7 +8,8 @@ import (
 	"github.com/wiber/wiber/topics/wire"
 )
 
-// needOf has the permission that each verb requires. A verb that is missing here is only for admin.
+// needOf maps each verb to the permission that it requires. Only admin may use a verb that is
+// missing here.
 var needOf = map[wire.Verb]access.Need{
 	wire.Auth:     access.NeedNothing,
 	wire.Ping:     access.NeedNothing,
@@ -27,7 +28,7 @@ var needOf = map[wire.Verb]access.Need{
 
 var errAuth = wire.Errorf(wire.NoPassword, `a password is required: send "AUTH NAME PASSWORD" first; "wiberctl password NAME" prints the password`)
 
-// authorize returns an error unless the client may make the request. Patterns are always allowed,
+// authorize returns an error unless the client may make the request. Topic patterns need no check,
 // because they select only the topics that the client may read.
 func (s *session) authorize(q *wire.Request) *wire.Error {
 	if s.client.IsAdmin() {
@@ -86,8 +87,8 @@ func (s *session) auth(ctx context.Context, q *wire.Request) error {
 }
 
 // become sets the session's client. If that client later loses a permission, the connection is
-// closed with an error. If the client still has other permissions, the error is BUSY, so that the
-// client retries on a new connection.
+// closed with an error. The error is BUSY as long as the client has some permission left, so that
+// the client retries on a new connection.
 func (s *session) become(client access.Client) {
 	stop := client.AfterLoss(func() {
 		why := wire.Errorf(wire.Busy, "%v: reconnect", access.ErrRevoked)

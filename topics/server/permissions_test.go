@@ -22,12 +22,13 @@ var testRules = access.Rules{
 	"shop":    {Write: []string{"shop"}},
 }
 
-// dialing is set while a test opens a connection. A connection that is opened at any other time is
-// one that the node's HTTP handlers make to the node itself, and counts as local.
+// dialing is set while a test opens a connection. All other connections are made by the node's HTTP
+// handlers to the node itself, so the test's Guard treats them as local.
 var dialing atomic.Bool
 
-// withPermissions runs a test with testRules, the topics orders.eu and secret, and a consumer group
-// with the name of each topic. The password of every name is "pw".
+// withPermissions runs a test against a server that enforces testRules. The server has the topics
+// orders.eu and secret. Each of the two has a consumer group with the same name as the topic. The
+// password of every name is "pw".
 func withPermissions(t *testing.T, test func(t *testing.T, b *bubble, set func(access.Rules))) {
 	list := new(access.List)
 	set := func(rules access.Rules) { list.Set(map[string]access.Rules{"": rules}) }
@@ -94,7 +95,8 @@ var names = map[access.Need]string{
 	access.NeedAdmin: access.Admin, access.NeedWrite: "billing", access.NeedRead: "reader", access.NeedAny: "shop", access.NeedNothing: "stranger",
 }
 
-// A new verb fails this test until it has a sample and a line in needOf.
+// Each verb is tried with each level of permission. When a verb is added, this test fails until the
+// verb has an entry both in the map samples below and in needOf.
 func TestEveryVerbChecksItsPermission(t *testing.T) {
 	samples := map[wire.Verb]struct {
 		request string
@@ -183,7 +185,7 @@ func TestAnyoneNeedsNoPassword(t *testing.T) {
 	})
 }
 
-// as sends a request such as "GET /topics", logged in under the given name.
+// as sends an HTTP request such as "GET /topics", logged in under the given name.
 func (b *bubble) as(name, request string) *http.Response {
 	b.t.Helper()
 	method, path, _ := strings.Cut(request, " ")
@@ -203,7 +205,7 @@ func (b *bubble) as(name, request string) *http.Response {
 	return resp
 }
 
-// answerTo is like as, but returns the status and, except for a stream, the body.
+// answerTo is like bubble.as, but returns the status and, except for a stream, the body.
 func (b *bubble) answerTo(name, request string) (status int, body string) {
 	b.t.Helper()
 	resp := b.as(name, request)
@@ -215,7 +217,8 @@ func (b *bubble) answerTo(name, request string) (status int, body string) {
 	return resp.StatusCode, string(text)
 }
 
-// Every path that is not listed here must be only for admin.
+// Each HTTP route must require the permission that this test lists for it. A route that is not
+// listed must require admin.
 func TestEveryPathChecksItsPermission(t *testing.T) {
 	want := map[string]access.Need{}
 	for need, routes := range map[access.Need][]string{

@@ -13,13 +13,13 @@ import (
 	"github.com/wiber/wiber/topics/wire"
 )
 
-// Process is what controllers on other machines need of a node's process.
+// Process lets controllers on other machines read the log of a node's process and restart it.
 type Process interface {
 	// LogFile returns the path of the file with the node's output.
 	LogFile() string
-	// Restart starts to drain the node and returns true if start is the id of this process.
-	// Otherwise it does nothing and returns false. With force, the node does not wait until the
-	// other nodes can do without it.
+	// Restart checks that start is the id of this process. If so, it begins to drain the node and
+	// returns true. Otherwise it does nothing and returns false. With force, the node does not wait
+	// until the other nodes can do without it.
 	Restart(start, reason string, force bool) bool
 }
 
@@ -31,7 +31,7 @@ func isProcessPath(path string) bool {
 // before Serve.
 func (w *Web) RouteProcess(p Process, clock timesvc.Clock) {
 	logs := &logServer{path: p.LogFile(), clock: clock, streams: web.NewStreams(clock)}
-	w.http.RegisterOnShutdown(logs.streams.Stop) // a followed log must not delay the exit
+	w.http.RegisterOnShutdown(logs.streams.Stop) // a client that follows the log must not delay the exit
 	mux := web.NewMux(func(w http.ResponseWriter, _ *http.Request, err error) { web.WriteError(w, err) })
 	mux.Route("/v1/logs", web.Get(logs.lines, proc.LogParams...))
 	mux.Route("/v1/logs/incarnations", web.Get(logs.incarnations))
@@ -96,7 +96,9 @@ func (l *logServer) lines(w http.ResponseWriter, r *http.Request) error {
 			return nil
 		}
 		if err != nil || st.Send(lines) != nil {
-			panic(http.ErrAbortHandler) // closes the connection, so that the log does not look complete
+			// Abort the connection, so that the client does not mistake the partial log for a complete
+			// one.
+			panic(http.ErrAbortHandler)
 		}
 	}
 }

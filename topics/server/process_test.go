@@ -13,7 +13,7 @@ import (
 	"github.com/wiber/wiber/timesvc"
 )
 
-// fakeProcess has the start id "now".
+// fakeProcess is a Process whose id is "now". Its Restart accepts only that value for start.
 type fakeProcess struct{ log string }
 
 func (p fakeProcess) LogFile() string                    { return p.log }

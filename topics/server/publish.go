@@ -20,8 +20,8 @@ type publish struct {
 	s *session
 
 	target
-	moved    bool // the shard refused the partition count as outdated
-	hashed   bool // Hash is set, from the key or the id
+	moved    bool // the shard has refused the publish because the topic's partition count changed
+	hashed   bool // Publish.Hash holds the hash of the message's key or id
 	withUID  bool // include the topic's uid in the receipt
 	noack    bool
 	deadline time.Duration // on the monotonic clock
@@ -42,7 +42,7 @@ type target struct {
 
 // needs is what a publish requires of its topic.
 type needs struct {
-	uid        uint64 // 0 matches any topic with the name
+	uid        uint64 // the uid that the topic must have; 0 if any uid will do
 	partitions uint32 // the topic must have at least this many partitions
 	bytes      int    // size of the message, as maxMessageBytes counts it
 }
@@ -53,8 +53,8 @@ func (n needs) metBy(t *topics.Topic) bool {
 
 const maxTries = 3 // limits the retries of a request whose topic keeps being deleted or changed
 
-// publish submits a message without waiting for the outcome of earlier requests. It blocks only for
-// memory, or while the session is already looking up maxRouting topics.
+// publish submits a message without waiting for the outcome of earlier requests. It blocks only
+// while it waits for memory, or while the session is already looking up maxRouting topics.
 func (s *session) publish(ctx context.Context, q *wire.Request) error {
 	if q.Lamport > timesvc.MaxLamport {
 		return s.answer(ctx, &reply{tag: q.Tag, err: wire.Errorf(wire.Range, "lam=%d is above %d", q.Lamport, timesvc.MaxLamport)})
@@ -113,9 +113,9 @@ func newTarget(q *wire.Request) target {
 }
 
 // find returns the target's topic, or an error if that topic does not satisfy p.needs. It creates a
-// missing topic, unless the client named a uid, or named a partition above 0 without giving a
-// partition count. The client may know of a change to the topic that this node has not applied yet,
-// so find catches up with the leader before it refuses.
+// missing topic, except in two cases: the client named a uid, or the client named a partition above
+// 0 and gave no partition count. The client may know of a change to the topic that this node has
+// not applied yet, so find catches up with the leader before it refuses.
 func (p *target) find(ctx context.Context, b backend.Topics) (*topics.Topic, error) {
 	name := p.to.Name
 	badName := wire.CheckNewTopicName(name)
@@ -228,7 +228,8 @@ func (p *publish) fail(err error) {
 	moved := errors.Is(err, backend.ErrPartitions)
 	again := (moved || errors.Is(err, backend.ErrTopicGone) && p.tries < maxTries) && !s.ended
 	if again {
-		if p.moved = p.moved || moved; !moved { // retries after a change of the partition count are not counted
+		// Retries after a change of the partition count do not count towards maxTries.
+		if p.moved = p.moved || moved; !moved {
 			p.tries++
 		}
 		p.lane.repeat(p)

@@ -48,8 +48,8 @@ func TestPublishOrderInARecreatedTopic(t *testing.T) {
 	}
 }
 
-// Two publishes wait for the same topic to be created. The first one times out, and the second
-// still succeeds.
+// Two publishes wait for the same topic to be created. The first publish has a short timeout and
+// fails. The second one must still succeed.
 func TestAShortTimeoutEndsOnlyItsOwnPublish(t *testing.T) {
 	st := newStory(t)
 	st.hear("", 1)

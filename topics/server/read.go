@@ -21,8 +21,8 @@ const maxUnpacking = 4
 // command in the log.
 const storedBytes = 208
 
-// mergeBytes limits the memory that the readers of one history hold. It is enough for one chunk
-// from each of a thousand partitions.
+// mergeBytes limits the memory that the readers of one HISTORY request hold. It is enough for one
+// chunk from each of a thousand partitions.
 const mergeBytes = 4 << 20
 
 // reader returns the messages in a range of offsets of one partition, one at a time, in
@@ -36,21 +36,21 @@ type reader struct {
 	since  uint64 // messages with smaller timestamps are skipped
 	whole  bool   // the log must have all of [lo, hi), so a missing batch is an error
 	cut    uint64 // if not 0, values are truncated to this length
-	// exact makes it an error if the message at lo has expired. Without it, the reader skips to the
-	// first remaining message.
+	// exact decides what happens if the message at lo has expired. If exact is set, the reader
+	// returns an error. Otherwise it skips to the first remaining message.
 	exact bool
 
-	parked bool // set by merge if the current message must be read again
+	parked bool // set by merge if the current message was dropped from memory and must be read again
 	// sameBatch is set if the current message is from the same batch as the previous one. The two
-	// messages then have the same timestamp, so a merge will send the current one next, and must
-	// not park the reader.
+	// messages then have the same timestamp, so a merge will send the current one next, and must not
+	// drop the batch from memory (see park).
 	sameBatch bool
-	// unreadableEnd is set if the last call to next failed because a batch is unreadable. It is then
-	// the first offset after that batch, and otherwise 0.
+	// unreadableEnd is 0 unless the last call to next failed because a batch is unreadable. In that
+	// case it is the first offset after that batch.
 	unreadableEnd uint64
 	readAhead
 
-	msg wire.Message // the current message; its bytes belong to the batch
+	msg wire.Message // the current message; its byte slices point into the batch
 }
 
 // readAhead is what a reader has read and not returned yet.
@@ -68,8 +68,8 @@ func newReader(s *session, t *topics.Topic, partition uint32, lo, hi uint64, dow
 	return r
 }
 
-// partitionOf names a partition as replies do: without its number if the topic has only one
-// partition.
+// partitionOf returns the name that replies use for a partition. The name omits the partition's
+// number if the topic has only one partition.
 func partitionOf(t *topics.Topic, partition uint32) wire.TopicSelector {
 	if t.Partitions == 1 {
 		return wire.TopicSelector{Name: t.Name, Partition: wire.AnyPartition}
@@ -134,7 +134,9 @@ func (r *reader) load() (err error) {
 	if err != nil {
 		return err
 	}
-	first, _, err := b.Bounds(r.stream) // the first offset may be in the middle of a batch
+	// Ask for the first unexpired offset. The batches do not show it, because it may be in the middle
+	// of a batch.
+	first, _, err := b.Bounds(r.stream)
 	if err != nil {
 		return err
 	}
@@ -149,7 +151,7 @@ func (r *reader) load() (err error) {
 	return nil
 }
 
-// partition names the reader's partition as replies do.
+// partition returns the name that replies use for the reader's partition; see partitionOf.
 func (r *reader) partition() wire.TopicSelector {
 	if !r.msg.Partitioned {
 		return wire.TopicSelector{Name: r.msg.Topic, Partition: wire.AnyPartition}
@@ -157,8 +159,9 @@ func (r *reader) partition() wire.TopicSelector {
 	return wire.TopicSelector{Name: r.msg.Topic, Partition: r.msg.Partition}
 }
 
-// unreadable returns the error for a batch whose records cannot be read. If its checksum is
-// correct, the producer has sent it like that, and no other node can read it either.
+// unreadable returns the error for a batch whose records cannot be read. If the batch's checksum is
+// correct, the batch was already unreadable when the producer sent it. No other node can read it
+// either, so the error tells the client how to skip it.
 func (r *reader) unreadable(cause error) error {
 	if b := batch.Batch(r.cur.Batch); !b.Whole() || !b.Intact() {
 		return fmt.Errorf("batch at offset %d of topic %s/%d: %w", r.cur.Base, r.msg.Topic, r.msg.Partition, cause)
@@ -198,8 +201,8 @@ func (r *reader) park() {
 	}
 }
 
-// enter starts to read the records of cur. If there is no memory for them, it drops the chunk and
-// waits for memory; next then reads the chunk again.
+// enter starts to read the records of r.cur. If there is no memory for them, it drops the chunk and
+// waits for memory. The method next then reads the chunk again.
 func (r *reader) enter() error {
 	if end := r.cur.Next(); r.cur.TS < r.since || end <= r.lo {
 		r.lo = max(r.lo, end)
@@ -287,8 +290,8 @@ func (r *reader) message(record *batch.Record) *wire.Message {
 }
 
 // merge returns the messages of several readers, ordered by timestamp and then by partition, or in
-// reverse. Once the readers hold mergeBytes in total, further readers drop their data, keep only
-// their position, and read the message again when its turn comes.
+// reverse. Once the readers hold mergeBytes in total, each further reader drops its data and keeps
+// only its position. It reads its current message again when that message is the next to be sent.
 type merge struct {
 	down    bool
 	readers []*reader // the readers that are not in fresh, sorted by their current messages
@@ -335,7 +338,8 @@ func (m *merge) insert(r *reader) error {
 	msg, err := r.next()
 	switch {
 	// A batch is unreadable. Queue the reader at that batch's timestamp, so that the earlier messages
-	// of other partitions are sent first. The error occurs again when its turn comes.
+	// of other partitions are sent first. When the reader's turn comes, it reads the batch again and
+	// returns the error.
 	case r.unreadableEnd != 0:
 		r.rest()
 		r.parked = true

@@ -186,7 +186,7 @@ func TestHistoryAgainstASortedSlice(t *testing.T) {
 	}
 }
 
-// Messages that are missing in the log are an error, never a short answer.
+// If messages are missing from the log, HISTORY must fail instead of returning fewer messages.
 func TestHistoryFailsIfMessagesAreMissing(t *testing.T) {
 	for _, options := range []string{"", " reverse"} {
 		st := newStory(t)
@@ -292,7 +292,8 @@ func (b slowBack) ReadBack(s topics.Stream, until uint64, maxBytes int) ([]topic
 	return b.Fake.ReadBack(s, until, maxBytes)
 }
 
-// A HISTORY that takes long to find its messages does not fail with NO_QUORUM.
+// ReadTimeout limits only the wait for other nodes. If a HISTORY takes longer than that because the
+// disk is slow, it must not fail with NO_QUORUM.
 func TestASlowSearchIsNotNoQuorum(t *testing.T) {
 	st := newStory(t, func(o *Options) {
 		o.ReadTimeout = 50 * time.Millisecond
@@ -312,7 +313,7 @@ func TestASlowSearchIsNotNoQuorum(t *testing.T) {
 // of each partition, the last partition of the topic "more", and the topic "new".
 type lagging struct {
 	*backendtest.Fake
-	takes   time.Duration // time needed to catch up; 0: there is no leader
+	takes   time.Duration // time needed to catch up; 0 means that there is no leader, so it never catches up
 	current bool
 }
 
@@ -377,7 +378,7 @@ func (b *lagging) Barrier(ctx context.Context, consistency wire.Consistency, ind
 	return b.Fake.Barrier(ctx, consistency, indexes)
 }
 
-// answer returns the answer of a session to a read.
+// answer runs a HISTORY, SUB or TOPICS request in a session, and returns the session's answer.
 func answer(t *testing.T, s *session, line string) string {
 	t.Helper()
 	var q wire.Request
@@ -405,9 +406,9 @@ func answer(t *testing.T, s *session, line string) string {
 	return string(out)
 }
 
-// A client may know an offset, a partition or a topic from another node. A node that is behind
-// catches up with the leader before it answers that something does not exist. Without a leader
-// it returns an error.
+// A client may have learned of an offset, a partition or a topic from another node. So a node that
+// is behind must catch up with the leader before it answers that something does not exist. If there
+// is no leader, the node returns NO_QUORUM.
 func TestANodeThatLagsCatchesUpBeforeItRefuses(t *testing.T) {
 	const unknown = "-ERR NO_QUORUM "
 	for request, want := range map[string][2]string{ // the answers with and without a leader
@@ -462,8 +463,8 @@ func TestANodeThatLagsCatchesUpBeforeItRefuses(t *testing.T) {
 	}
 }
 
-// A node that is behind catches up before it lists topics. Without a leader it lists what it has,
-// and never claims that a topic does not exist.
+// A node that is behind catches up before it lists topics. If there is no leader, the node lists
+// the topics that it knows, and never claims that a topic does not exist.
 func TestANodeThatLagsShowsNewTopics(t *testing.T) {
 	for _, c := range []struct{ request, with, without string }{
 		{"/topics", `"name":"new"`, `"name":"a"`},

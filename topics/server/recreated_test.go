@@ -14,9 +14,9 @@ import (
 	"github.com/wiber/wiber/topics/wire"
 )
 
-// The connection breaks while the topic of a subscription is deleted and created again. The
-// client continues after the last message of the old topic, and at the beginning of the new
-// one.
+// The topic of a subscription is deleted, the connection breaks, and the topic is created again.
+// The client must receive each message of the old topic once, and then read the new topic from its
+// beginning.
 func TestSubscriptionContinuesInARecreatedTopic(t *testing.T) {
 	for _, byTime := range []bool{false, true} {
 		t.Run(fmt.Sprint("by time=", byTime), func(t *testing.T) {

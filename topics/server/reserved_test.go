@@ -32,9 +32,9 @@ func (b *bubble) ask(request string) (answer string, in *bufio.Reader) {
 	return answer, in
 }
 
-// If all connections are busy, clients that run as the node's user, such as the controller, can
-// still connect. They share a few reserved places. If those are taken too, the oldest connection in
-// a reserved place is closed.
+// The server has its maximum number of connections, and none of them is idle. Clients that run as
+// the node's user, such as the controller, can still connect, because a few extra places are
+// reserved for them. If those are taken too, the oldest connection in a reserved place is closed.
 func TestOwnProgramsHaveReservedPlaces(t *testing.T) {
 	var own atomic.Bool
 	guard := access.New(access.Options{Passwords: func(string) string { return "secret" }, IsLocal: func(net.Conn) bool { return own.Load() }})

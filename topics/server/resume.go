@@ -10,9 +10,9 @@ import (
 )
 
 // resume returns the fields that tell a client how to subscribe again without missing or repeating
-// a message. next= has one position per topic, in the syntax of from=. If the SUB had a pattern,
-// topics= lists what to subscribe to: first the topics that the pattern has matched, then the
-// pattern itself, to catch topics that are created later.
+// a message. The field next= has one position per topic, in the syntax of from=. If the SUB had a
+// pattern, the field topics= lists what to subscribe to: first the topics that the pattern has
+// matched, then the pattern itself, to catch topics that are created later.
 func (sub *subscription) resume() string {
 	var topics, next []string
 	add := func(name string, partition int, at wire.Position) {
@@ -52,7 +52,8 @@ func (sub *subscription) reached(w *selection, partitions []*source) wire.Positi
 		return wire.Position{Kind: wire.AtTime, Micros: r.since}
 	}
 	single := !r.msg.Partitioned || w.Partition != wire.AnyPartition
-	if single && (!sub.withUID || w.uid == r.stream.UID) { // the offset is unambiguous
+	// A plain offset is enough, because it is clear to which partition and which topic uid it refers.
+	if single && (!sub.withUID || w.uid == r.stream.UID) {
 		return wire.OffsetPosition(partitions[0].position())
 	}
 	slices.SortFunc(partitions, func(a, b *source) int { return cmp.Compare(a.r.stream.Partition, b.r.stream.Partition) })

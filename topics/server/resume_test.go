@@ -13,8 +13,8 @@ import (
 )
 
 // The test repeatedly subscribes, lets the server send one chunk, and ends the subscription as too
-// slow. Each new subscription starts at the next= of the previous error. No message is missed, even
-// if messages, partitions and topics are added in between.
+// slow. Each new subscription starts at the position in the next= field of the error that ended the
+// previous one. No message is missed, even if messages, partitions and topics are added in between.
 func TestASlowSubscriptionContinuesFromNext(t *testing.T) {
 	for _, sub := range []struct{ topics, options string }{
 		{"one", ""}, {"many", ""}, {"many", "order=time"}, {"many", "uid=0"}, {"many/2", ""},
@@ -83,8 +83,9 @@ func TestASlowSubscriptionContinuesFromNext(t *testing.T) {
 	}
 }
 
-// next= is correct for a subscription that has not delivered anything yet. If the topic's uid is
-// not the one that the client gave, next= is a cursor, because a plain offset would be ambiguous.
+// When a subscription ends before it has delivered anything, the next= field of the error is still
+// correct. If the topic's uid is not the one that the client gave, next= is a cursor, because a
+// plain offset would be ambiguous.
 func TestNextBeforeTheFirstMessage(t *testing.T) {
 	fake := backendtest.New()
 	makeTopics(t, fake, 1, "a")
@@ -111,8 +112,8 @@ func TestNextBeforeTheFirstMessage(t *testing.T) {
 	}
 }
 
-// take counts messages by partition and checks that none is missing. It returns the error
-// after them, if there is one.
+// take parses a session's output. It counts the messages of each partition in got, and checks that
+// none is missing. If an error line follows the messages, take returns that error.
 func take(t *testing.T, out []byte, got map[string]int) *wire.Error {
 	t.Helper()
 	in := wire.NewReplyReader(bytes.NewReader(out), 0)

@@ -32,8 +32,9 @@ func (d *door) series(path, kind, body string) (int, answered) {
 	return status, a
 }
 
-// Within each partition, the messages of a request are stored in line order. The receipts are in
-// line order too.
+// An HTTP request has one message on each line of its body. Within each partition, the messages are
+// stored in the order of the lines, and the receipts are in that order too. A request with too many
+// lines or bytes is refused.
 func TestLinesKeepTheirOrder(t *testing.T) {
 	d := newDoor(t)
 	d.topic("t", 3)
@@ -95,7 +96,8 @@ func TestARequestWithAFailedMessageCanBeRepeated(t *testing.T) {
 	d.fake.OnEnsure(nil)
 }
 
-// Lines can be published to a topic that was deleted and created again.
+// An HTTP request with several messages, one on each line, also works for a topic that was deleted
+// and created again.
 func TestLinesForARecreatedTopic(t *testing.T) {
 	d := newDoor(t)
 	for i := range 3 {

@@ -21,13 +21,13 @@ type Server struct {
 	opts    Options
 	backend Backend
 	clock   timesvc.Clock
-	log     *slog.Logger // rate-limited, because clients can trigger these messages
-	bytes   *web.Budget  // for the unanswered requests of all sessions, and HTTP bodies
+	log     *slog.Logger // rate-limited, so that clients cannot flood the log
+	bytes   *web.Budget  // memory for HTTP bodies and for the unanswered requests of all sessions
 	// unfinished is the budget for partly read requests that exceed the connection's buffer. It is
-	// separate from bytes, so that complete requests never wait for incomplete ones.
+	// separate from Server.bytes, so that complete requests never wait for incomplete ones.
 	unfinished *web.Budget
-	large      *web.Budget   // for large batches that sessions have read but not yet sent
-	unpacking  chan struct{} // has a value for each batch that is being decompressed
+	large      *web.Budget   // memory for large batches that sessions have read but not yet sent
+	unpacking  chan struct{} // semaphore that limits how many batches are decompressed at once
 	crowd      crowd
 	streams    *web.Streams
 	uploads    *web.Uploads
@@ -36,13 +36,13 @@ type Server struct {
 	stamps     stampCache
 
 	sessions      atomic.Int64  // open sessions
-	clients       atomic.Int64  // open sessions over the network
-	subscriptions atomic.Int64  // of all sessions
-	names         atomic.Uint64 // id of the last session
+	clients       atomic.Int64  // open sessions, without those that the node's own HTTP handlers use
+	subscriptions atomic.Int64  // number of subscriptions in all sessions
+	names         atomic.Uint64 // id of the most recently created session
 	turn          atomic.Uint32 // counter that makes sessions start at different partitions; see nextPartition
 }
 
-// New returns a Server. ServeTCP starts it, and Handler serves its HTTP.
+// New returns a Server. Call ServeTCP to start it, and Handler to get its HTTP handler.
 func New(opts Options) (*Server, error) {
 	opts, err := opts.withDefaults()
 	if err != nil {
@@ -69,8 +69,9 @@ func New(opts Options) (*Server, error) {
 	return s, nil
 }
 
-// Budgets returns the memory budgets, which the Kafka port shares: for unanswered requests, for
-// requests that are still arriving, and for messages that are being sent.
+// Budgets returns the server's memory budgets, so that the Kafka port can share them. There is one
+// for unanswered requests, one for requests that are still arriving, and one for messages that are
+// being sent.
 func (s *Server) Budgets() (requests, arriving, sending *web.Budget) {
 	return s.bytes, s.unfinished, s.large
 }
@@ -79,7 +80,7 @@ func (s *Server) Budgets() (requests, arriving, sending *web.Budget) {
 // DrainTimeout, answers the requests that it has already read. Finally it closes the connections,
 // waits for all goroutines and returns nil. It returns an error only if the listener fails.
 func (s *Server) ServeTCP(ctx context.Context, ln net.Listener) error {
-	// hard ends the sessions that are still open after DrainTimeout.
+	// The context hard is cancelled to end the sessions that are still open after DrainTimeout.
 	hard, cut := context.WithCancel(context.WithoutCancel(ctx))
 	defer cut()
 	drained := s.clock.NewTimer(time.Hour)
@@ -91,7 +92,9 @@ func (s *Server) ServeTCP(ctx context.Context, ln net.Listener) error {
 		drained.Reset(s.opts.DrainTimeout)
 	})()
 	defer func() {
-		s.streams.Stop() // before Close, so that streams report a shutdown and not ErrClosed
+		// Stop the streams before their client is closed, so that they report a shutdown and not
+		// ErrClosed.
+		s.streams.Stop()
 		_ = s.inside.client.Close()
 		_ = s.streams.Close(context.Background())
 	}()
@@ -132,7 +135,8 @@ func (s *Server) serveSession(drain, hard context.Context, n *session) {
 	n.serve(drain, hard)
 }
 
-// serveClient serves a connection over the network unless there are too many.
+// serveClient serves a connection that came over the network. If too many connections are open, it
+// either closes another one to make room, or refuses the new one.
 func (s *Server) serveClient(drain, hard context.Context, conn net.Conn) {
 	const full = "too many connections (the maximum is %d)"
 	s.clients.Add(1)

@@ -23,7 +23,7 @@ import (
 	"github.com/wiber/wiber/topics/wire"
 )
 
-// say sends lines on a connection of the story.
+// say sends lines to the server on the client connection with the name conn.
 func (st *story) say(conn string, lines ...string) {
 	st.t.Helper()
 	for _, line := range lines {
@@ -56,7 +56,8 @@ func (st *story) expect(conn string, want ...string) {
 	}
 }
 
-// eventually waits for a condition that other goroutines fulfil.
+// eventually waits until other goroutines have made cond true. It fails the test if that takes
+// longer than deadline.
 func eventually(t *testing.T, deadline time.Duration, cond func() bool) {
 	t.Helper()
 	clock := timesvc.NewSystem(timesvc.Skew{})
@@ -130,7 +131,7 @@ func TestPublishToADeletedTopicIsResolvedAgain(t *testing.T) {
 	_ = st.event([]string{"delete", "a"})
 	_ = st.event([]string{"topic", "a", "2"})
 	st.fake.Release()
-	got := st.hear("", 3) // round-robin, starting at any partition
+	got := st.hear("", 3) // the messages go to the two partitions in turn, starting at either one
 	if !strings.HasPrefix(got[0], "+ACK a/") || got[0] == got[1] || got[0][:8] != got[2][:8] || got[2] != got[0][:8]+" 1" {
 		t.Fatalf("heard %q", got)
 	}
@@ -165,9 +166,9 @@ func TestReadsWaitForTheirConsistency(t *testing.T) {
 		fmt.Sprintf("session [{%d 2}]", group),
 		fmt.Sprintf("linearizable [{0 0} {%d 2}]", group),
 		fmt.Sprintf("local [{%d 2}]", group),
-		"linearizable [{0 0}]", // TOPICS shows all topics that exist
+		"linearizable [{0 0}]", // TOPICS catches up with the catalogue, so that it lists every topic
 		fmt.Sprintf("session [{%d 2}]", group),
-		fmt.Sprintf("session [{%d 0}]", group), // another connection has written nothing
+		fmt.Sprintf("session [{%d 0}]", group), // the second connection has written nothing, so it waits for index 0
 	}
 	mu.Lock()
 	defer mu.Unlock()
@@ -344,7 +345,7 @@ func TestASlowSubscriptionEndsWithAnError(t *testing.T) {
 		preload(t, fake, "a", 2000)
 		preload(t, fake, "b", 1)
 		conn := pipeStory(t, fake)
-		in := bufio.NewReaderSize(conn, 16) // with a small buffer
+		in := bufio.NewReaderSize(conn, 16) // a small buffer, so that the client does not read far ahead of the test
 		line := func() string {
 			s, err := in.ReadString('\n')
 			if err != nil {

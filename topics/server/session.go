@@ -21,12 +21,13 @@ import (
 //
 // readLoop reads requests, passes publishes to the backend, and queues a reply for each request.
 // writeLoop writes completed replies and the messages of subscriptions. Replies are written in
-// queue order, except for tagged ones. Anything that has to wait for the node, such as the barrier
-// before a read, runs in its own goroutine.
+// queue order, except that the reply to a request with a tag is written as soon as it is complete.
+// Anything that has to wait for the node, such as the barrier before a read, runs in its own
+// goroutine.
 //
 // Memory is bounded. Unanswered requests count against the budgets of the session and the server,
-// and readLoop stops reading when either is used up. The output buffer holds about one chunk.
-// Subscriptions hold positions, not messages.
+// and readLoop stops reading when either is used up. The output buffer holds little more than
+// flushBytes. Subscriptions hold positions, not messages.
 type session struct {
 	srv   *Server
 	id    uint64 // unique in the server
@@ -43,40 +44,45 @@ type session struct {
 	dismissed atomic.Bool
 	draining  atomic.Bool
 
-	strangerSince atomic.Int64 // monotonic time plus 1; 0 unless the client is a stranger
+	// strangerSince is 0 if the client has any permission (see isStranger). Otherwise it is the
+	// monotonic time since which the client has had none, plus 1 so that it is never 0.
+	strangerSince atomic.Int64
 
 	// Owned by readLoop.
 	in   *wire.Reader
-	held int64 // bytes taken from Server.unfinished
+	held int64 // bytes taken from the budget Server.unfinished for the request being read
 
-	// Owned by readLoop too. Jobs copy client when they are created.
+	// Owned by readLoop too. A job runs in other goroutines, so it copies the field client when it is
+	// created.
 	client        access.Client
 	loggedIn      bool   // an AUTH request has succeeded
 	unwatchClient func() // stops watching client for lost permissions; see become
 
-	mu            sync.Mutex         // never held during I/O or a call of the backend
-	queue         fifo.Queue[*reply] // in the order of the requests
-	tagged        []*reply           // completed tagged replies, which may be written out of order
-	openTagged    []*reply           // tagged publishes in request order, including some completed ones
-	pruneAt       int                // length of openTagged at which completed ones are removed
-	numbers       uint64             // number of the last reply
-	written       map[uint64]uint64  // by group: the index of the session's last write
-	lanes         map[string]*lane   // by topic
-	routing       int                // number of lanes with a running routeLoop
-	routed        sync.Cond          // signalled when routing decreases
-	turn          map[uint64]uint32  // by topic uid: the counter from which nextPartition chooses
-	news          []*source          // sources with something new to read
-	following     []*subscription    // the subscriptions in subs, for goroutines other than writeLoop
-	topicsChanged bool               // a subscribed topic may have changed
-	lastRequest   bool               // readLoop has exited
-	ended         bool               // the session has ended, so no goroutine may be started
+	mu     sync.Mutex         // never held during I/O or a call of the backend
+	queue  fifo.Queue[*reply] // in the order of the requests
+	tagged []*reply           // completed tagged replies, which may be written out of order
+	// openTagged has the tagged publishes that are still pending, in the order of the requests. A
+	// completed publish stays in the list until the list is next pruned.
+	openTagged    []*reply
+	pruneAt       int               // openTagged is pruned when it reaches this length
+	numbers       uint64            // the reply.number that was assigned last
+	written       map[uint64]uint64 // maps a group to the log index of the session's last write to it
+	lanes         map[string]*lane  // by topic
+	routing       int               // number of lanes with a running routeLoop
+	routed        sync.Cond         // signalled when routing decreases
+	turn          map[uint64]uint32 // maps a topic's uid to the round-robin counter of nextPartition
+	news          []*source         // sources with something new to read
+	following     []*subscription   // the same subscriptions as in subs, for use outside writeLoop
+	topicsChanged bool              // a subscribed topic may have changed
+	lastRequest   bool              // readLoop has exited
+	ended         bool              // the session has ended, so no goroutine may be started
 
 	// Owned by writeLoop.
 	out     []byte
-	sent    uint64 // messages in out
-	current *reply // a job that is being written
+	sent    uint64 // number of messages in out
+	current *reply // the reply whose job is currently writing its answer, or nil
 	subs    map[string]*subscription
-	names   uint64 // counter for generating sids
+	names   uint64 // counter for the ids of subscriptions that the client did not name
 	active  []*source
 	ordered []*ordered // the merge state of each time-ordered subscription
 	sources int        // total number of sources in subs
@@ -90,7 +96,7 @@ type reply struct {
 	number uint64
 	tag    string
 
-	// Guarded by session.mu until done.
+	// Guarded by session.mu until the field done is set.
 	done    bool
 	started bool // job.prepare has been started
 
@@ -101,7 +107,8 @@ type reply struct {
 	last bool // close the connection after this reply
 }
 
-// job is a request that is processed when all earlier ones have been answered.
+// job is a request that is processed only after all earlier requests of the session have been
+// answered.
 type job interface {
 	// prepare waits until the answer can be produced. It runs in its own goroutine.
 	prepare(ctx context.Context) *wire.Error
@@ -109,7 +116,8 @@ type job interface {
 	emit(dst []byte) (out []byte, more bool)
 }
 
-// replyCost is the memory of a reply without its contents.
+// replyCost is the number of bytes that a reply counts against the budgets, in addition to its
+// contents.
 const replyCost = 512
 
 func newSession(srv *Server, conn net.Conn) *session {
@@ -141,7 +149,7 @@ func (s *session) stopReading() {
 }
 
 // serve runs the session until the client disconnects or hard is cancelled. When drain is
-// cancelled, it answers the requests that it has already read and returns.
+// cancelled, the session answers the requests that it has already read and returns.
 func (s *session) serve(drain, hard context.Context) {
 	ctx, cancel := context.WithCancel(hard)
 	defer cancel()
@@ -229,7 +237,8 @@ func (s *session) end() {
 }
 
 // hangUp half-closes the connection and discards remaining input, so that the client receives the
-// last replies. Closing a socket with unread input may make the system discard them.
+// last replies. If a socket is closed while it has unread input, the system may discard those
+// replies.
 func (s *session) hangUp(hard context.Context) {
 	half, ok := s.conn.(interface{ CloseWrite() error })
 	if !ok || half.CloseWrite() != nil || hard.Err() != nil {
@@ -310,10 +319,13 @@ func (s *session) handle(ctx context.Context, q *wire.Request) bool {
 }
 
 // admit reserves memory for a reply, first from the session's budget and then from the budget that
-// all sessions share. With this order, a session whose client does not read its replies waits for
-// its own budget, and does not hold up other sessions that wait for the shared one.
+// all sessions share. The order matters if a client does not read its replies. Its session then
+// waits for its own budget, and so does not hold up other sessions in the queue for the shared
+// budget.
 func (s *session) admit(ctx context.Context, r *reply, bytes int) error {
-	if s.isStranger() { // it gets one reply at a time, so wait until the budget is unused
+	// A client without any permission may have only one reply pending. Wait until its earlier reply
+	// has released the session's budget.
+	if s.isStranger() {
 		all, err := s.bytes.Acquire(ctx, s.bytes.Total())
 		if err != nil {
 			return err

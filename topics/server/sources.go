@@ -16,9 +16,10 @@ import (
 type selection struct {
 	wire.TopicSelector
 	from mark
-	uid  uint64 // uid of the topic that from refers to; 0 matches any
-	// used is set once a partition has started at the offset in from. Partitions that are created
-	// later have unrelated offsets, so they start at their beginning.
+	uid  uint64 // uid of the topic to which the start position belongs; 0 means any topic
+	// used is set once the subscription has started to read a partition at the offset in
+	// selection.from. Partitions that are created later have unrelated offsets, so they start at
+	// their beginning.
 	used bool
 }
 
@@ -32,7 +33,7 @@ func (w *selection) boundTo() uint64 {
 	return w.uid
 }
 
-// start returns where a partition of the topic begins.
+// start returns the position at which the subscription starts to read a partition of t.
 func (w *selection) start(t *topics.Topic) mark {
 	if bound := w.boundTo(); bound != 0 && bound != t.UID || w.from.Kind == wire.AtOffset && w.used {
 		return earliest
@@ -40,7 +41,7 @@ func (w *selection) start(t *topics.Topic) mark {
 	return w.from
 }
 
-// isMissing reports whether the selection is a partition that the topic does not have.
+// isMissing reports whether the selection names topic t with a partition that t does not have.
 func (w *selection) isMissing(t *topics.Topic) bool {
 	return w.Name == t.Name && !has(t, w.TopicSelector) && (w.boundTo() == 0 || w.boundTo() == t.UID)
 }
@@ -97,9 +98,9 @@ func (sub *subscription) parseStarts() (err error) {
 	return nil
 }
 
-// catchUp waits for the latest catalogue if this node does not know a selected partition or the
-// topic of a cursor. It does not wait for topics that do not exist yet, but it refuses invalid
-// topic names.
+// catchUp waits for the latest catalogue if this node seems to be behind. That is the case if a
+// topic lacks a selected partition, or if a cursor refers to a newer topic of the same name. A
+// topic that does not exist yet is no reason to wait, but its name must be valid.
 func (sub *subscription) catchUp(ctx context.Context) error {
 	for i := range sub.want {
 		w := &sub.want[i]
@@ -119,7 +120,7 @@ func (sub *subscription) catchUp(ctx context.Context) error {
 	return nil
 }
 
-// eachTopic calls f for each selected topic that exists, until it returns an error.
+// eachTopic calls f for each selected topic that exists, until f returns an error.
 func (sub *subscription) eachTopic(f func(*topics.Topic) error) (err error) {
 	seen := make(map[string]bool)
 	visit := func(t *topics.Topic) bool {
@@ -142,7 +143,7 @@ func (sub *subscription) eachTopic(f func(*topics.Topic) error) (err error) {
 	return nil
 }
 
-// begin adds the selected partitions of a topic.
+// begin adds a source to the subscription for each selected partition of a topic.
 func (sub *subscription) begin(ctx context.Context, t *topics.Topic) error {
 	for _, i := range sub.named[t.Name] {
 		w := &sub.want[i]
@@ -207,9 +208,9 @@ func (sub *subscription) join(w *selection, t *topics.Topic, p uint32) error {
 	sub.s.sources++
 	src.follow()
 	if sub.order != nil {
-		// Make the merge read this partition's first message in the current call of pump. That call
-		// has already updated the closed timestamps, so the merge could otherwise send newer
-		// messages of other partitions before it has seen the older ones of this partition.
+		// Make the merge read this partition's first message during the current call of pump. That call
+		// has already updated the closed timestamps. Without this step, the merge could send newer
+		// messages of other partitions before it has seen the older messages of this one.
 		sub.order.news(src)
 	}
 	return nil

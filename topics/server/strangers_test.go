@@ -50,8 +50,9 @@ func TestStrangersCannotLockOutOthers(t *testing.T) {
 	})
 }
 
-// The controller needs a password if it connects to a node's network address. It gets a reserved place
-// before it has logged in, because it runs as the node's user.
+// The controller needs a password if it connects to a node's network address. But it runs as the
+// node's user, so even before it has logged in it gets one of the places that are reserved beyond
+// the maximum number of connections.
 func TestTheOwnUserHasAReservedPlaceBeforeItLogsIn(t *testing.T) {
 	if runtime.GOOS != "linux" {
 		t.Skip("only Linux reports the user of a connection")

@@ -21,21 +21,21 @@ type subscription struct {
 	client     access.Client
 	sid        string
 	want       []selection
-	sharedFrom bool     // the client gave one position for all of want
+	sharedFrom bool     // the client gave one start position for all its topics and patterns
 	withUID    bool     // messages are sent with the uid of their topic
 	cut        uint64   // if not 0, values are truncated to this length
 	order      *ordered // nil unless messages are ordered by time
 
-	left    uint64 // messages that may still be sent
-	version uint64 // the catalogue version that sources reflects
+	left    uint64 // number of messages that may still be sent before the client's limit is reached
+	version uint64 // the version of the catalogue with which the map sources was last updated
 	sources map[topics.Stream]*source
-	found   []*source // set by prepare, in the order of topics and partitions
+	found   []*source // the sources that prepare has created, in the order of topics and partitions
 
-	// named and wild hold positions in want, so that finding the selections for a topic does not
-	// have to scan want, which may have thousands of entries. They never change after
-	// newSubscription.
-	named map[string][]int // topics and partitions, by topic
-	wild  []int            // patterns
+	// The fields named and wild hold indexes into the slice want, which may have thousands of
+	// entries. With them, the selections for a topic can be found without scanning that slice. The
+	// two fields never change after newSubscription.
+	named map[string][]int // the selections that name a topic or one of its partitions, by topic name
+	wild  []int            // the selections that are patterns
 }
 
 // source is a subscription's read position in one partition.
@@ -43,8 +43,8 @@ type source struct {
 	sub    *subscription
 	by     *selection
 	r      *reader
-	stop   func() // ends the watch
-	active bool   // in session.active
+	stop   func() // stops watching the partition for new messages
+	active bool   // the source is in the list session.active
 	dead   bool
 
 	// Used only when messages are ordered by time.
@@ -52,9 +52,9 @@ type source struct {
 	came   []arrival // when the unsent messages arrived, oldest first
 	head   uint64    // offset of the message that was offered to the merge
 	parked bool      // the message at head was dropped from memory, and must be read again
-	fresh  bool      // in ordered.fresh
+	fresh  bool      // the source is in the list ordered.fresh
 
-	queued bool // in session.news; guarded by session.mu
+	queued bool // the source is in the list session.news; guarded by session.mu
 }
 
 // position returns the offset of the next message for the client.
@@ -148,7 +148,8 @@ func (src *source) follow() {
 	src.wake()
 }
 
-// wake is called by the backend and must not block.
+// wake tells writeLoop that the source may have new messages. The backend calls it, so it must not
+// block.
 func (src *source) wake() {
 	s := src.sub.s
 	s.mu.Lock()
@@ -163,8 +164,8 @@ func (src *source) wake() {
 	}
 }
 
-// pump appends the subscriptions' messages to out until it is full, taking one chunk from each
-// source in turn. It reports whether it did anything.
+// pump appends the subscriptions' messages to s.out until that buffer is full, taking one chunk
+// from each source in turn. It reports whether it did anything.
 func (s *session) pump() bool {
 	if s.draining.Load() {
 		return false
@@ -195,7 +196,8 @@ func (s *session) pump() bool {
 		}
 	}
 	worked := changed
-	for _, o := range slices.Clone(s.ordered) { // a turn may end the subscription
+	// Iterate over a copy, because o.turn may end the subscription and remove it from s.ordered.
+	for _, o := range slices.Clone(s.ordered) {
 		worked = o.turn() || worked
 	}
 	for len(s.active) > 0 && len(s.out) < flushBytes {
@@ -228,7 +230,8 @@ func (s *session) holding() bool {
 // turnBytes is how much one source writes before others get their turn.
 const turnBytes = 16 << 10
 
-// read appends a chunk of one source to out. It returns whether there may be more.
+// read appends a chunk of one source's messages to s.out. It reports whether the source may have
+// more messages.
 func (s *session) read(src *source) bool {
 	sub := src.sub
 	most := len(s.out) + turnBytes
@@ -257,8 +260,8 @@ func (src *source) handle(err error) bool {
 	return true
 }
 
-// send appends a message to out. It returns false if the subscription has reached its limit and
-// ended.
+// send appends a message to the session's output. It returns false if the subscription has reached
+// its limit and ended.
 func (sub *subscription) send(m *wire.Message) bool {
 	s := sub.s
 	s.out = wire.AppendMessage(s.out, sub.sid, m)

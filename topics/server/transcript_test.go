@@ -27,13 +27,13 @@ var update = flag.Bool("update", false, "write what the server answered into tes
 //
 //	# a comment
 //	! words            something that happens to the node; see story.event
-//	C: a line          the client sends it, with LF
+//	C: a line          the client sends this line, followed by LF
 //	C> "raw\x00"       the client sends these bytes
 //	C* 1000 x          the client sends x 1000 times
 //	C|                 the client closes its sending side
-//	S: a line          the server answers it
-//	S> "raw\r"         the server's next bytes
-//	S: <EOF>           the server closes
+//	S: a line          the server must send this line
+//	S> "raw\r"         the server must send these bytes next
+//	S: <EOF>           the server must close the connection
 //
 // C2 and S2 are a second connection, and so on. Each S line must match the server's very next
 // output, so unexpected output fails the test at the next S line.
@@ -203,7 +203,7 @@ func (st *story) step(line string) (string, error) {
 func (st *story) event(words []string) error {
 	f := st.fake
 	switch words[0] {
-	case "topic": // topic NAME [partitions] [max]
+	case "topic": // topic NAME [PARTITIONS] [MAX_MESSAGE_BYTES]
 		object := v1alpha1.NewTopic()
 		object.Name, object.Spec.MaxMessageBytes = words[1], f.Max
 		for i, n := range words[2:] {
@@ -217,11 +217,11 @@ func (st *story) event(words []string) error {
 		return err
 	case "delete":
 		return f.DeleteTopic(context.Background(), words[1], true)
-	case "trim": // trim NAME first
+	case "trim": // trim NAME OFFSET: makes OFFSET the first offset of partition 0
 		first, err := strconv.ParseUint(words[2], 10, 64)
 		f.Trim(words[1], 0, first)
 		return err
-	case "time": // time SECONDS after the start
+	case "time": // time SECONDS: sets the clock to this many seconds after backendtest.Start
 		s, err := strconv.ParseUint(words[1], 10, 64)
 		f.SetTime(backendtest.Start + s*1_000_000)
 		return err

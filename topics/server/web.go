@@ -26,8 +26,8 @@ type Self interface {
 }
 
 // Web is the HTTP server of a node. Before Join, it serves only the node's identity, health and
-// status, and drain requests. Other requests fail with NOT_READY rather than NOT_FOUND. It may be
-// used concurrently.
+// status, and drain requests. Other requests fail with NOT_READY rather than NOT_FOUND, so that
+// clients try again. A Web may be used concurrently.
 type Web struct {
 	http    *http.Server
 	handler atomic.Pointer[http.Handler]

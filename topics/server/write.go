@@ -27,9 +27,9 @@ func (b *buffers) put(p []byte) {
 }
 
 // writeLoop writes replies and messages until the connection fails, or until readLoop has exited
-// and every reply is written. A round appends the replies that are done, a chunk of the current
-// job, and a chunk of each subscription that has new messages. It writes to the socket once it has
-// flushBytes, or when there is nothing more to append.
+// and every reply is written. Each pass of the loop appends to s.out the replies that are done, a
+// chunk of the current job, and a chunk of each subscription that has new messages. The buffer is
+// written to the socket once it holds flushBytes, or when there is nothing more to append.
 func (s *session) writeLoop(ctx context.Context) error {
 	var done []*reply
 	for {
@@ -81,12 +81,12 @@ func (s *session) writeLoop(ctx context.Context) error {
 	}
 }
 
-// takeReplies moves the replies that may be written now to dst: first those of tagged requests,
-// which may be written out of order, then the completed ones at the head of the queue. When it
-// reaches a job whose prepare method has succeeded, it makes that job s.current and stops. If the
-// queue then begins with a job that has not been started, and all earlier requests are answered,
-// it calls the job's prepare method in a new goroutine. idle is true if there will be no more
-// replies or messages.
+// takeReplies moves the replies that may be written now to dst. It first takes the replies to
+// tagged requests, which may be written out of order, and then the completed replies at the head of
+// the queue. If one of these is a job whose prepare method has succeeded, takeReplies stores it in
+// s.current and takes no further replies. If the head of the queue is a job that has not been
+// started, takeReplies runs the job's prepare method in a new goroutine, but only once all earlier
+// requests are answered. The result idle is true if there will be no more replies or messages.
 func (s *session) takeReplies(dst []*reply) (_ []*reply, idle bool) {
 	const most = 256
 	s.mu.Lock()

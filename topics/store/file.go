@@ -21,14 +21,15 @@ import (
 const (
 	fileMagic   = "WBSTATE" // followed by the version byte
 	fileVersion = 8
-	// oldestVersion is the oldest version that can be read. It has fewer kinds of records.
+	// oldestVersion is the oldest version that can be read. Files of that version lack some kinds of
+	// records and some fields.
 	oldestVersion = 7
 	headerBytes   = 24       // size of a file's header: magic, version, group, sequence number
 	blockHead     = 8        // size of a block's header: length and CRC32C
 	blockBytes    = 64 << 10 // a block ends when it reaches this size
-	endBytes      = 8 + 8    // a file ends with an empty block's header and the record count
-	// maxBlockBytes is the maximum size of a block. Readers check it before they allocate
-	// memory.
+	endBytes      = 8 + 8    // size of a file's end: an empty block's header, then the record count
+	// maxBlockBytes is the maximum size of a block. Readers check a block's length against it before
+	// they allocate memory, because the length may be damaged.
 	maxBlockBytes = blockBytes + maxKeyBytes + topics.MaxStateValueBytes + 16
 	maxKeyBytes   = 1024
 )
@@ -158,7 +159,7 @@ type fileReader struct {
 	f       vfs.File
 	off     int64
 	sum     hash.Hash
-	block   []byte // the rest of the current block
+	block   []byte // the part of the current block that next has not decoded yet
 	buf     []byte
 	records uint64
 
@@ -204,7 +205,8 @@ func (r *fileReader) open(group uint64) error {
 }
 
 // otherVersion returns the error for a file with an unknown version. It reads the rest of the file,
-// because only the checksum shows whether the version byte is damaged.
+// because only the checksum shows whether the file really has another version or its version byte
+// is damaged.
 func (r *fileReader) otherVersion(version byte) error {
 	for r.off < r.file.Size {
 		if _, err := r.take(int(min(r.file.Size-r.off, blockBytes))); err != nil {
@@ -326,7 +328,7 @@ type merge struct {
 	key, value []byte
 }
 
-// openMerge opens files, oldest first.
+// openMerge opens a merge of the given files, which must be listed oldest first.
 func openMerge(fsys vfs.FS, dir string, files []File, group uint64) (*merge, error) {
 	m := &merge{}
 	for _, file := range files {
@@ -359,8 +361,8 @@ func (m *merge) skip(key []byte) (err error) {
 	return err
 }
 
-// next returns the next record, io.EOF at the end of all files. The slices are valid until
-// the next call.
+// next returns the next record, or io.EOF at the end of all files. The slices are valid until the
+// next call.
 func (m *merge) next() (key, value []byte, err error) {
 	for len(m.open) > 0 {
 		r := m.open[0]

@@ -51,7 +51,8 @@ func TestCheckpointOfVersion7CanBeRestored(t *testing.T) {
 	}
 }
 
-// Writes a base and a delta of the catalogue and of a shard.
+// The test saves two checkpoints of the catalogue and of a shard, so that each has a base and a
+// delta. It compares the files with testdata/golden/checkpoint.hex to detect changes of the format.
 func TestGoldenCheckpoint(t *testing.T) {
 	rng := rand.New(rand.NewPCG(1, 1))
 	disk := vfstest.NewMem(rng)

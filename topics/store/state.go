@@ -99,7 +99,7 @@ func (m *Manifest) check() error {
 	return nil
 }
 
-// Manifest returns the manifest of a group's last checkpoint, false if there is none.
+// Manifest returns the manifest of a group's last checkpoint, or false if there is none.
 func (s *State) Manifest(group uint64) (Manifest, bool) {
 	m, ok := s.manifests[group]
 	if !ok {
@@ -108,9 +108,10 @@ func (s *State) Manifest(group uint64) (Manifest, bool) {
 	return *m, true
 }
 
-// Restore reads the last checkpoint of a group into a new state machine, if there is one. If a
-// file is damaged, the error is a *CorruptError. If a file has another version, it is a
-// *VersionError. After an error the state machine must not be used.
+// Restore reads the last checkpoint of a group into a new state machine. If the group has no
+// checkpoint, it does nothing. If a file is damaged, the error is a *CorruptError. If a file has an
+// unsupported format version, the error is a *VersionError. After an error the state machine must
+// not be used.
 func (s *State) Restore(group uint64, into Machine) error {
 	m, ok := s.manifests[group]
 	if !ok {
@@ -161,9 +162,9 @@ func (s *State) SetAside(group uint64, forget bool) (files []string, err error) 
 	return files, nil
 }
 
-// Save writes one checkpoint of several groups. It writes and syncs their files, atomically updates
-// their manifests and the given values in Meta, and then removes the files that are no longer
-// listed. When it returns nil, the checkpoint is durable.
+// Save writes one checkpoint of several groups. It first writes and syncs their state files. Then
+// it stores their manifests and the given values in Meta, in one atomic step. Finally it removes
+// the files that no manifest lists any more. When it returns nil, the checkpoint is durable.
 //
 // A *CorruptError means that an older file is damaged; nothing has changed, and the caller should
 // save the whole state instead. After ENOSPC nothing has changed either, and the call can be
@@ -205,7 +206,8 @@ func (s *State) save(groups []GroupState, values map[string]any) error {
 	return nil
 }
 
-// write writes a delta, or merges the deltas into a new base if there are many.
+// write writes a group's checkpoint to a new state file, and returns the group's new manifest. If
+// the group then has many deltas (see State.many), write also merges all its files into a new base.
 func (s *State) write(g GroupState) (*Manifest, error) {
 	c := g.State
 	c.Sort()
@@ -231,10 +233,10 @@ func (s *State) write(g GroupState) (*Manifest, error) {
 	return m, nil
 }
 
-// mergeBytes is the total size that deltas must exceed before they are merged because of their
-// size. Smaller deltas are merged only when there are maxDeltas of them. The threshold avoids
-// constant merging under load, when each delta of a shard has about 1 MiB of remembered results,
-// which merely replace those in the previous delta.
+// As long as a group's deltas together have at most mergeBytes, they are merged only when there are
+// maxDeltas of them. Without this threshold, a shard under load would merge constantly. Each of its
+// deltas then has about 1 MiB of remembered results of requests, although these results merely
+// replace those in the previous delta.
 const mergeBytes = 4 << 20
 
 // many reports whether the deltas should be merged into a new base.

@@ -33,7 +33,7 @@ func newShard(t *testing.T) *shard {
 	return &shard{t: t, broker: topics.NewBroker(), ts: 1e6, last: 1e6}
 }
 
-// publish applies an entry with n publishes with ids.
+// publish applies an entry with n publishes, each of which has a message id.
 func (s *shard) publish(rng *rand.Rand, n int) {
 	s.t.Helper()
 	records := []batch.Record{{Value: []byte("value")}}
@@ -65,7 +65,7 @@ func (s *shard) publish(rng *rand.Rand, n int) {
 			Kind: topics.KindPublish, Session: from, Sequence: next + uint64(i), Stamp: topics.Stamp{TS: s.ts}, Body: topics.NewPublish(p, 0, 0).Body,
 		})
 	}
-	le.PutUint32(data[1:], uint32(s.ts-s.last)) // how much time has passed
+	le.PutUint32(data[1:], uint32(s.ts-s.last)) // set the time that has elapsed since the previous entry
 	s.last = s.ts
 	e := topics.Entry{Index: uint64(len(s.log) + 1), Term: 1, Data: data, Pos: topics.Pos{Segment: uint64(len(s.log)/10 + 1)}}
 	s.log = append(s.log, e)
@@ -113,8 +113,9 @@ func open(t *testing.T, fsys vfs.FS) *State {
 	return st
 }
 
-// Writes checkpoints of two groups while the power fails at random moments, and restarts both
-// groups from the files.
+// The test saves checkpoints of two groups while the power fails at random moments, and restarts
+// both groups from the files. After each failure, either both groups have the old checkpoint or
+// both have the new one.
 func TestWholeCheckpoint(t *testing.T) {
 	var crashes, merged, restored int
 	for seed := range uint64(25) {
@@ -186,7 +187,8 @@ func TestWholeCheckpoint(t *testing.T) {
 	}
 }
 
-// Flips random bits in state files.
+// The test flips random bits in state files, one at a time. Each time, Restore must return a
+// CorruptError that names the damaged file. Restore must also fail if a file is missing.
 func TestDamageIsNamed(t *testing.T) {
 	rng := rand.New(rand.NewPCG(1, 6))
 	disk := vfstest.NewMem(rng)
@@ -237,7 +239,7 @@ func TestMergeRemovesForgottenRecords(t *testing.T) {
 	var smallest, largest uint64 = 1 << 60, 0
 	for range 40 {
 		s.publish(rng, 100)
-		s.ts += 10e6 // longer than the window
+		s.ts += 10e6 // advance by 10 s, which is longer than the topics' dedupWindow of 5 s
 		if err := st.Save([]GroupState{{Group: 1, State: s.broker.Checkpoint()}}, nil); err != nil {
 			t.Fatal(err)
 		}
@@ -270,7 +272,8 @@ func TestMergeRemovesForgottenRecords(t *testing.T) {
 	}
 }
 
-// Reading any file does not panic, and does not return more bytes than the file has.
+// Whatever a state file contains, the reader must not panic, and must not return more bytes than
+// the file has.
 func FuzzStateFile(f *testing.F) {
 	disk := vfstest.NewMem(rand.New(rand.NewPCG(1, 1)))
 	w, err := newFileWriter(disk, "x", 1, 2)

@@ -12,8 +12,9 @@ import (
 	"github.com/wiber/wiber/timesvc"
 )
 
-// closingConnections is the number of connections that an Acceptor allows above its limit. The
-// server needs them to refuse new clients, or to close old connections in their favour.
+// closingConnections is the number of connections that an Acceptor allows above its limit. A server
+// at its limit must still accept a new connection, either to tell the client that it is refused, or
+// to close an old connection and serve the new one.
 const closingConnections = 8
 
 // Acceptor accepts connections and serves each in its own goroutine. All fields are required.
@@ -24,7 +25,7 @@ type Acceptor struct {
 	Limit int
 	// Serve must close the connection before it returns.
 	Serve func(net.Conn)
-	// Group contains the goroutines that call Serve.
+	// Group tracks the goroutines that call Serve, so that the caller can wait for them.
 	Group  *sync.WaitGroup
 	Clock  timesvc.Clock
 	Logger *slog.Logger

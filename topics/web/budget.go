@@ -19,7 +19,7 @@ type Budget struct {
 
 type budgetWaiter struct {
 	n     int64
-	grant chan struct{} // closed when the share is granted
+	grant chan struct{} // closed when the waiter has been given its n units
 }
 
 // NewBudget returns a budget of total units.

@@ -17,7 +17,7 @@ import (
 // one with the oldest request. Idle or slow clients therefore cannot lock out others, such as the
 // controller's health checks.
 //
-// A request begins when its header is complete.
+// A connection counts as idle until the header of its request has arrived completely.
 func NewServer(h http.Handler, guard *access.Guard, log *slog.Logger, connections int) *http.Server {
 	c := &conns{most: connections, open: make(map[net.Conn]*conn)}
 	return &http.Server{
@@ -53,8 +53,8 @@ type conns struct {
 
 type conn struct {
 	serving  bool   // a request is in progress
-	hijacked bool   // the handler owns the connection, which ends with the request
-	since    uint64 // the value of events when serving last changed
+	hijacked bool   // the handler has taken over the connection, and closes it when the request ends
+	since    uint64 // the value of conns.events when the connection last became idle or busy
 }
 
 // changed is the ConnState hook of the server.
@@ -82,7 +82,7 @@ func (c *conns) setServing(nc net.Conn, serving bool) {
 	defer c.mu.Unlock()
 	known := c.open[nc]
 	if known == nil {
-		return // it was closed
+		return // the connection has already been closed
 	}
 	if known.hijacked {
 		delete(c.open, nc)

@@ -17,8 +17,8 @@ import (
 	"github.com/wiber/wiber/topics/web/webtest"
 )
 
-// A new connection replaces an idle or slow one or, if there is none, the one whose request began
-// first.
+// At the limit, a new connection replaces one that is idle or is still sending its request header.
+// If there is no such connection, it replaces the one whose request began first.
 func TestANewConnectionReplacesAnOldOne(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		gate := make(chan struct{})
@@ -49,7 +49,9 @@ func TestANewConnectionReplacesAnOldOne(t *testing.T) {
 		}
 		const long = "GET /long HTTP/1.1\r\nHost: x\r\n\r\n"
 		conns := []net.Conn{open(long), open("GET / HT"), open(""), open(long)}
-		for _, gone := range []int{1, 2, 0, 3} { // the slow one, the idle one, then the oldest requests
+		// The connection with the incomplete header is closed first, then the one that has sent
+		// nothing, and then those with the oldest requests.
+		for _, gone := range []int{1, 2, 0, 3} {
 			next := open(long)
 			for i, c := range conns {
 				if closed(c) != (i == gone) {
@@ -64,8 +66,8 @@ func TestANewConnectionReplacesAnOldOne(t *testing.T) {
 				t.Errorf("connection %d: %v", i, err)
 			}
 		}
-		// A new request resets a connection's idle time, so conns[3] becomes the one idle for
-		// longest.
+		// A new request resets a connection's idle time, so after requests on the other three
+		// connections, conns[3] has been idle the longest.
 		for _, c := range conns[:3] {
 			fmt.Fprint(c, "GET / HTTP/1.1\r\nHost: x\r\n\r\n")
 			if _, err := http.ReadResponse(bufio.NewReader(c), nil); err != nil {

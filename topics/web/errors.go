@@ -62,7 +62,8 @@ func Status(err error) *v1alpha1.Status {
 // WriteError answers with a *wire.Error or *v1alpha1.Status, as {"error":{"code":…,"message":…}}.
 func WriteError(w http.ResponseWriter, err error) {
 	body := append(ErrorJSON(err), '\n')
-	// The length lets a client that is still sending its body see where the response ends.
+	// The client may still be sending its request body. With a Content-Length, it can tell that the
+	// response is complete before the connection is closed.
 	w.Header().Set("Content-Length", strconv.Itoa(len(body)))
 	WriteErrorHeader(w, err)
 	_, _ = w.Write(body) // an error means that the client has disconnected

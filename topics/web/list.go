@@ -14,8 +14,8 @@ import (
 const listPart = 64 << 10
 
 // List streams a JSON response that contains a list, so that a list of any length needs little
-// memory. The HTTP header is sent with the first part; until then, the handler can still return an
-// error.
+// memory. The response is sent in parts of listPart bytes. The HTTP header is sent with the first
+// part; until then, the handler can still return an error.
 //
 // A client that does not read for ten seconds is disconnected; during shutdown the limit is one
 // second. A List is not safe for concurrent use. Close it before the handler returns.
@@ -25,9 +25,10 @@ type List struct {
 	sep string
 }
 
-// NewList begins a response with the text head. If the server limits how many such requests run at
-// once, wanted reports whether other requests are waiting for their turn; otherwise it is nil.
-// While others are waiting, a client that does not read is disconnected after one second.
+// NewList begins a response whose body starts with the string head. If the server limits how many
+// such requests run at once, the function wanted must report whether other requests are waiting for
+// their turn. If there is no such limit, pass nil. While others are waiting, a client that does not
+// read is disconnected after one second.
 func (s *Streams) NewList(w http.ResponseWriter, head string, wanted func() bool) *List {
 	out := &listWriter{s: s, w: w, wanted: wanted}
 	out.stop = context.AfterFunc(s.ctx, out.extend) // on shutdown, shorten the deadline of a blocked write
@@ -44,7 +45,7 @@ func (l *List) Add(item []byte) error {
 	return err
 }
 
-// End completes the response with the text tail.
+// End writes the string tail after the last item, and sends the rest of the response.
 func (l *List) End(tail string) {
 	_, _ = l.WriteString(tail)
 	_ = l.Flush() // an error means that the client has disconnected
@@ -63,7 +64,7 @@ func (l *List) Fail(err error) error {
 	return err
 }
 
-// Close releases the response.
+// Close stops watching for the server's shutdown. It sends nothing.
 func (l *List) Close() { l.out.stop() }
 
 // listWriter sends the parts of a List.
@@ -102,7 +103,8 @@ func (l *listWriter) Write(p []byte) (n int, err error) {
 func (l *listWriter) extend() {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	_ = http.NewResponseController(l.w).SetWriteDeadline(timesvc.Deadline(l.s.wait())) // not every writer supports it
+	// The error is ignored, because not every ResponseWriter supports deadlines.
+	_ = http.NewResponseController(l.w).SetWriteDeadline(timesvc.Deadline(l.s.wait()))
 }
 
 var past = time.Unix(1, 0)

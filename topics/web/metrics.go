@@ -12,8 +12,9 @@ import (
 	"github.com/wiber/wiber/timesvc/latency"
 )
 
-// Metrics returns the handler for GET /metrics. It serves the metrics that collect reports on each
-// request, those of the other collectors, and those of the Go runtime and the process.
+// Metrics returns the handler for GET /metrics. For each request it calls collect, and serves the
+// metrics that this function reports. It adds the metrics of the collectors in others, of the Go
+// runtime and of the process.
 func Metrics(collect func(Scrape), others ...prometheus.Collector) Handler {
 	registry := prometheus.NewRegistry()
 	registry.MustRegister(append(others, scraper(collect), collectors.NewGoCollector(), collectors.NewProcessCollector(collectors.ProcessCollectorOpts{}))...)
@@ -34,7 +35,8 @@ func (scraper) Describe(chan<- *prometheus.Desc) {}
 // Collect implements prometheus.Collector.
 func (f scraper) Collect(out chan<- prometheus.Metric) { f(out) }
 
-// Scrape receives the metrics for one request. Labels are given as name, value pairs.
+// Scrape receives the metrics for one request to /metrics. The labels argument of its methods
+// alternates between a label's name and its value.
 type Scrape chan<- prometheus.Metric
 
 // Gauge reports a value that can rise and fall.

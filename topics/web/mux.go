@@ -1,6 +1,6 @@
 // Package web is the HTTP server of nodes and of the controller: routing by path and method (Mux),
 // errors (WriteError), limits for connections and memory (NewServer, Uploads, Budget), and long
-// responses: lists of any length (List) and streams (Stream).
+// responses (List for lists of any length, Stream for streams).
 //
 // Invariants: a parameter or body that would have no effect is refused
 // (TestMuxChecksMethodsParametersAndBodies). A client that reads or sends too slowly is
@@ -23,8 +23,8 @@ import (
 	"github.com/wiber/wiber/topics/wire"
 )
 
-// Mux routes requests by path and method, and checks that the client has the permission that
-// the route requires. It may be used concurrently when all routes have been added.
+// Mux routes requests by path and method, and checks that the client has the permission that the
+// route requires. It may be used concurrently once all routes have been added.
 type Mux struct {
 	mux    *http.ServeMux
 	needs  map[string]access.Need // see Needs
@@ -49,14 +49,15 @@ type Handler func(http.ResponseWriter, *http.Request) error
 // Method describes the handler for one HTTP method of a path.
 type Method struct {
 	Do     Handler
-	Params []string // the query parameters that it accepts
-	Body   bool     // it accepts a body
-	// Need is the required permission; by default only admin has it. For NeedRead and NeedWrite, the
-	// topic is the path's {topic} or {name}.
+	Params []string // the query parameters that the handler accepts
+	Body   bool     // whether the request may have a body
+	// Need is the permission that the client must have. The zero value allows only admin. NeedRead
+	// and NeedWrite apply to the topic that the wildcard {topic} or {name} in the path matches.
 	Need access.Need
 }
 
-// Methods are the methods of a path. HEAD is GET without the body.
+// Methods maps each HTTP method that a path allows to its handler. A HEAD request uses the handler
+// for GET.
 type Methods map[string]Method
 
 // Get returns Methods that allow only GET and HEAD.
@@ -78,17 +79,18 @@ func (methods Methods) For(need access.Need) Methods {
 	return methods
 }
 
-// Needs returns the permission that each route requires, by method and path, as in "GET /topics".
-// Paths that were added with Handle have the method *.
+// Needs returns the permission that each route requires. A key of the map is a method and a path,
+// such as "GET /topics". For a path that was added with Handle, the method is "*".
 func (m *Mux) Needs() map[string]access.Need { return maps.Clone(m.needs) }
 
-// Pattern returns the path under which the handler of a request was added.
+// Pattern returns the path pattern, as given to Route or Handle, that matches the request.
 func (m *Mux) Pattern(r *http.Request) string {
 	_, pattern := m.mux.Handler(r)
 	return pattern
 }
 
-// Handle adds a path whose handler gets all methods and parameters.
+// Handle adds a path and checks only the client's permission for it. Unlike Route, it passes
+// requests with any method, parameters or body to the handler.
 func (m *Mux) Handle(path string, need access.Need, handler http.HandlerFunc) {
 	m.needs["* "+path] = need
 	m.mux.HandleFunc(path, func(w http.ResponseWriter, r *http.Request) {
@@ -138,14 +140,15 @@ func (m *Mux) serve(w http.ResponseWriter, r *http.Request, methods Methods) err
 			return wire.Errorf(wire.Syntax, "the parameter %q is given %d times", name, len(values))
 		}
 	}
-	if r.ContentLength != 0 && !method.Body { // such as curl -d force=true
+	if r.ContentLength != 0 && !method.Body { // catches mistakes such as curl -d force=true
 		return wire.Errorf(wire.Syntax, "%s %s does not accept a body: put the parameters into the URL, after a question mark", r.Method, r.URL.Path)
 	}
 	return method.Do(w, r)
 }
 
-// ServeHTTP implements http.Handler. http.ServeMux redirects paths like /a/../b. For a request that
-// may change state, Mux answers "not found" instead.
+// ServeHTTP implements http.Handler. A path that is not clean, such as /a/../b, is redirected to /b
+// only for GET and HEAD. Other requests get "not found", so that they cannot change something other
+// than what the client meant.
 func (m *Mux) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	escaped := r.URL.EscapedPath()
 	clean := path.Clean(escaped)
@@ -162,8 +165,9 @@ func MayChange(r *http.Request) bool {
 	return r.Method != http.MethodGet && r.Method != http.MethodHead
 }
 
-// Guarded wraps next in a guard and reports the guard's refusals through m. next is m itself or a
-// handler that calls it.
+// Guarded returns a handler that passes a request to next only if the guard g accepts it. Refused
+// requests are answered like any other failure in m. next must be m itself, or a handler that calls
+// m.
 func (m *Mux) Guarded(g *access.Guard, next http.Handler) http.Handler {
 	return g.Handler(next, func(w http.ResponseWriter, r *http.Request, err error) { m.fail(w, r, Refusal(err)) })
 }
@@ -181,7 +185,8 @@ func Flag(r *http.Request, name string) (bool, error) {
 	}
 }
 
-// zone matches a time whose zone offset has lost its + to query decoding; see Time.
+// zone matches a time in which query decoding has replaced the + before the zone offset with a
+// space; see Time.
 var zone = regexp.MustCompile(`(?i)(t\S+) (\d\d:\d\d)$`)
 
 // Time returns the value of a parameter that may be a time. Query decoding turns the + of

@@ -33,7 +33,7 @@ func TestMuxChecksMethodsParametersAndBodies(t *testing.T) {
 		{"OPTIONS", "/a", "", 405, "METHOD_NOT_ALLOWED"},
 		{"GET", "/b", "", 404, `{"error":{"code":"NOT_FOUND","message":"/b not found"}}`},
 		{"GET", "/b/../a", "", 307, ""},
-		{"PUT", "/b/../a", "", 404, "NOT_FOUND"}, // not redirected
+		{"PUT", "/b/../a", "", 404, "NOT_FOUND"}, // unlike GET, a PUT is not redirected
 		{"GET", "/busy", "", 503, "BUSY"},
 	} {
 		w := httptest.NewRecorder()

@@ -17,8 +17,8 @@ func Refusal(err error) *wire.Error {
 	return wire.Errorf(wire.Denied, "%v", err)
 }
 
-// Check returns a protocol error unless the client of a request has a permission; see
-// access.Client.Check.
+// Check returns a protocol error unless the client that sent r has the permission need. subject is
+// the topic or, for NeedAdmin, a description of the action for the error text.
 func Check(r *http.Request, need access.Need, subject string) error {
 	if err := access.ClientOf(r).Check(need, subject); err != nil {
 		return Refusal(err)
@@ -26,7 +26,8 @@ func Check(r *http.Request, need access.Need, subject string) error {
 	return nil
 }
 
-// checkRoute checks the permission that a route requires. The topic is the path's {topic} or {name}.
+// checkRoute checks the permission that a route requires. A permission for a topic is checked for
+// the topic that the wildcard {topic} or {name} in the path matches.
 func checkRoute(r *http.Request, need access.Need) error {
 	subject := r.PathValue("topic") + r.PathValue("name")
 	if need == access.NeedAdmin {
@@ -35,9 +36,9 @@ func checkRoute(r *http.Request, need access.Need) error {
 	return Check(r, need, subject)
 }
 
-// CheckPut returns an error unless the client of a request may store the topic t. The caller must
-// already have checked that the client has write permission on t. create is true if the request
-// only creates a topic, and never changes an existing one.
+// CheckPut returns an error unless the client of a request may create or change the topic t. The
+// caller must already have checked that the client has write permission on t. create is true if the
+// request only creates a topic, and never changes an existing one.
 func CheckPut(r *http.Request, t *v1alpha1.Topic, create bool) error {
 	switch {
 	case !create:

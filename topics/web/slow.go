@@ -11,13 +11,15 @@ import (
 // writeWait is how long a client may read nothing before it is disconnected.
 const writeWait = 10 * time.Second
 
-// Patience is how long a client may stall while other requests are waiting for resources that its
-// request holds: memory, or one of a limited number of places for concurrent requests.
+// Patience is how long a client may stall if its request holds a resource that other requests are
+// waiting for. The resource is either memory, or one of a limited number of slots for concurrent
+// requests.
 const Patience = time.Second
 
-// hurry cuts off a slow client when other requests need its resources. It polls wanted at intervals
-// of Patience, and calls cut the first time wanted returns true. cut is never called after stop has
-// returned. If wanted is nil, hurry does nothing.
+// hurry cuts off a slow client when other requests need its resources. Once per Patience it calls
+// the function wanted, which reports whether others are waiting. The first time the answer is yes,
+// it calls the function cut. cut is never called after stop has returned. If wanted is nil, hurry
+// does nothing.
 func hurry(clock timesvc.Clock, wanted func() bool, cut func()) (stop func()) {
 	if wanted == nil {
 		return func() {}
@@ -50,6 +52,6 @@ func hurry(clock timesvc.Clock, wanted func() bool, cut func()) (stop func()) {
 // the server's read deadline would cancel the request's context.
 func AllowTime(w http.ResponseWriter, d time.Duration) {
 	control := http.NewResponseController(w)
-	_ = control.SetReadDeadline(time.Time{}) // not every writer supports deadlines
+	_ = control.SetReadDeadline(time.Time{}) // the error is ignored: not every ResponseWriter supports deadlines
 	_ = control.SetWriteDeadline(timesvc.Deadline(d + writeWait))
 }

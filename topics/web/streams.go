@@ -22,8 +22,8 @@ const (
 	pongWait = 50 * time.Second
 	// closeWait is how long a client may take to confirm that a WebSocket is closed.
 	closeWait = time.Second
-	// maxClientFrame limits the size of a WebSocket message from a client. It can be small, because
-	// the server accepts no such messages (see runReader).
+	// maxClientFrame limits the size of a WebSocket message from a client. The limit can be small,
+	// because clients are not supposed to send any messages (see runReader).
 	maxClientFrame = 4 << 10
 )
 
@@ -121,34 +121,36 @@ func (s *Streams) leave() {
 	}
 }
 
-// Stream is an open-ended response. Each text is sent immediately, as the next part of the body or,
-// if the client asked for a WebSocket, as a text frame. (WebSockets are supported because they do
-// not count towards a browser's limit of six HTTP/1.1 connections per host.)
+// Stream is a response without a fixed end. Each text passed to Send is sent immediately, as the
+// next part of the response body. If the client asked for a WebSocket, it is sent as a text frame
+// instead. (WebSockets are supported because they do not count towards a browser's limit of six
+// HTTP/1.1 connections per host.)
 //
-// It has no queue: Send waits for the client, so that a slow client slows down only its own
+// A Stream has no queue: Send waits for the client, so that a slow client slows down only its own
 // stream. A client that reads nothing for ten seconds is disconnected.
 //
-// The handler's goroutine sends. A WebSocket has two more goroutines, one that reads and one that
-// sends pings; an event stream has one that sends comments. They have ended when End returns.
+// Send runs in the goroutine of the HTTP handler. A WebSocket has two more goroutines, one that
+// reads and one that sends pings. A stream of server-sent events has one more, which sends empty
+// comment lines as pings. These extra goroutines have ended when End returns.
 type Stream struct {
 	s      *Streams
 	w      http.ResponseWriter
 	r      *http.Request
 	ctx    context.Context
 	cancel context.CancelFunc
-	stop   func() bool     // unregisters the shutdown callback
+	stop   func() bool     // unregisters the callback that ends this stream at shutdown
 	ws     *websocket.Conn // nil unless the stream is a WebSocket
 
 	mu    sync.Mutex // held while a part of a body is written
 	wg    sync.WaitGroup
 	readc chan struct{} // closed when runReader has ended
-	spoke atomic.Bool   // the client has sent a message
+	spoke atomic.Bool   // set if the client has sent a WebSocket message, which is not allowed
 }
 
 // IsWebSocket reports whether a request asks for a WebSocket.
 func IsWebSocket(r *http.Request) bool { return websocket.IsWebSocketUpgrade(r) }
 
-// Context ends when the client has disconnected or the server shuts down.
+// Context returns a context that ends when the client has disconnected or the server shuts down.
 func (st *Stream) Context() context.Context { return st.ctx }
 
 // Frames reports whether texts are sent as frames of a WebSocket.
@@ -167,15 +169,16 @@ func (st *Stream) Begin(contentType string) error {
 	st.w.WriteHeader(http.StatusOK)
 	st.flush()
 	if contentType == EventStream {
-		st.wg.Go(func() { st.runPings(func() error { return st.Send([]byte(":\n\n")) }) }) // an empty comment line, which serves as a ping in server-sent events
+		// Server-sent events have no pings, so send an empty comment line instead.
+		st.wg.Go(func() { st.runPings(func() error { return st.Send([]byte(":\n\n")) }) })
 	}
 	return nil
 }
 
 func (st *Stream) upgrade(header http.Header) error {
 	upgrader := websocket.Upgrader{
-		CheckOrigin: func(*http.Request) bool { return true },                // the guard has checked it
-		Error:       func(http.ResponseWriter, *http.Request, int, error) {}, // the caller answers
+		CheckOrigin: func(*http.Request) bool { return true },                // access.Guard has already checked the origin
+		Error:       func(http.ResponseWriter, *http.Request, int, error) {}, // the caller of Begin writes the error response
 	}
 	ws, err := upgrader.Upgrade(st.w, st.r, header)
 	if err != nil {
@@ -189,8 +192,9 @@ func (st *Stream) upgrade(header http.Header) error {
 	return nil
 }
 
-// runReader reads until the client disconnects. A client that sends a message may believe that it
-// has published it, so runReader cancels the stream, and End explains why in the close frame.
+// runReader reads until the client disconnects. The server ignores messages from the client, but a
+// client that sends one may believe that it has published it. So runReader then cancels the stream,
+// and End explains the mistake in the close frame.
 func (st *Stream) runReader() {
 	defer close(st.readc)
 	defer st.cancel()
@@ -237,7 +241,7 @@ func (st *Stream) Send(text []byte) (err error) {
 	} else {
 		st.mu.Lock()
 		defer st.mu.Unlock()
-		_ = http.NewResponseController(st.w).SetWriteDeadline(st.deadline()) // not every writer supports it
+		_ = http.NewResponseController(st.w).SetWriteDeadline(st.deadline()) // the error is ignored: not every ResponseWriter supports this
 		if _, err = st.w.Write(text); err == nil {
 			st.flush()
 		}
@@ -248,7 +252,7 @@ func (st *Stream) Send(text []byte) (err error) {
 	return err
 }
 
-func (st *Stream) flush() { _ = http.NewResponseController(st.w).Flush() } // not every writer supports it
+func (st *Stream) flush() { _ = http.NewResponseController(st.w).Flush() } // the error is ignored: not every ResponseWriter supports this
 
 // End ends the stream and returns when its goroutines have ended. A WebSocket is closed with the
 // code and the reason.

@@ -52,7 +52,8 @@ func streamsEndingWith(t *testing.T, reason string, feed func(*http.Request, *St
 	return l, s
 }
 
-// open opens a stream. next returns the next line or frame.
+// open requests a stream, as a WebSocket if how is "frames" and as a plain HTTP response otherwise.
+// The returned function next reads the next frame or line.
 func open(t *testing.T, l *webtest.Listener, how, path string) (next func() (string, error), conn net.Conn) {
 	t.Helper()
 	if how == "frames" {
@@ -167,7 +168,8 @@ func TestAWebSocketWithoutPongsIsClosed(t *testing.T) {
 	})
 }
 
-// Browsers and gorilla/websocket reject a close frame whose reason is not valid UTF-8.
+// A reason that is too long for a close frame must not be cut in the middle of a character, because
+// browsers and gorilla/websocket reject a reason that is not valid UTF-8.
 func TestLongCloseReasonIsCutBetweenCharacters(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		l, _ := streamsEndingWith(t, strings.Repeat("é", 100), func(*http.Request, *Stream) {})

@@ -14,7 +14,7 @@ import (
 )
 
 const (
-	// uploadsMost limits the memory of all request bodies.
+	// uploadsMost limits the memory that all request bodies use together.
 	uploadsMost = 32 << 20
 	// uploadFirst is the memory that a body of unknown length gets at first.
 	uploadFirst = 16 << 10
@@ -22,12 +22,12 @@ const (
 	readTimeout = 10 * time.Second
 )
 
-// Uploads reads the bodies of requests, within a limit for their memory. It may be used
-// concurrently.
+// Uploads reads the bodies of requests, and limits the memory that they use together. It may be
+// used concurrently.
 type Uploads struct {
 	clock  timesvc.Clock
 	bodies *Budget
-	memory *Budget // optional shared budget that bodies also count against
+	memory *Budget // the server's overall memory budget, which bodies also count against; may be nil
 }
 
 // NewUploads returns a new Uploads. If memory is not nil, bodies count against that budget, and may
@@ -40,8 +40,8 @@ func NewUploads(clock timesvc.Clock, memory *Budget) *Uploads {
 	return &Uploads{clock, NewBudget(most), memory}
 }
 
-// Read returns the body of a request, or an error if it is longer than most bytes. The body counts
-// against the memory limit only until Read returns.
+// Read returns the body of a request, or an error if its length exceeds the limit most. The body
+// counts against the memory limit only until Read returns.
 func (u *Uploads) Read(w http.ResponseWriter, r *http.Request, most int64) ([]byte, error) {
 	ctx, cancel := context.WithTimeout(r.Context(), readTimeout)
 	defer cancel()
@@ -63,15 +63,15 @@ func (u *Uploads) New() *Upload { return &Upload{from: u} }
 type Upload struct {
 	content bytes.Buffer
 	from    *Uploads
-	held    int64 // bytes reserved in each of the two budgets
+	held    int64 // bytes reserved in Uploads.bodies, and also in Uploads.memory if that is set
 }
 
 // Bytes returns the body.
 func (u *Upload) Bytes() []byte { return u.content.Bytes() }
 
-// Read reserves memory for the body and reads all of it. If the length is unknown (-1), it reserves
-// a small amount first. If the body outgrows that, it reserves the maximum length and releases the
-// excess at the end.
+// Read reserves memory for the body and reads all of it. If length is -1, the size of the body is
+// unknown, and Read first reserves a small amount. If the body turns out to be larger, Read
+// reserves enough for the maximum length, and releases the excess at the end.
 //
 // The callback longest supplies the maximum length. Its argument is the size that the body is known
 // to have so far: the announced length, or the number of bytes already read. It must return an

@@ -13,7 +13,7 @@ func appendNumber[T int | int64 | uint32 | uint64](dst []byte, name string, n T)
 	return strconv.AppendUint(dst, uint64(n), 10)
 }
 
-// appendOption appends a field unless it has its default, 0.
+// appendOption appends a numeric field, unless n is 0, which is the default.
 func appendOption[T int | uint32 | uint64](dst []byte, name string, n T) []byte {
 	if n == 0 {
 		return dst
@@ -32,7 +32,8 @@ func appendText[T string | []byte](dst []byte, name string, v T) []byte {
 	return appendEscaped(append(dst, name...), v)
 }
 
-// appendWord appends a space and an optional last argument. It appends nothing if v is empty.
+// appendWord appends a space and v, the optional last argument of a line. It appends nothing if v
+// is empty.
 func appendWord[T string | []byte](dst []byte, v T) []byte {
 	if len(v) == 0 {
 		return dst
@@ -58,8 +59,8 @@ func (f *RecordFields) appendCreated(dst []byte, name string) []byte {
 	return appendNumber(dst, name, f.Created)
 }
 
-// appendHeaders appends the headers. If nullable is set, a header with a nil value has no equals
-// sign. Otherwise its value is written as empty.
+// appendHeaders appends the headers. A header with a nil value is written as "hdr.name" if nullable
+// is set, which means null. Otherwise it is written as "hdr.name=", which means empty.
 func appendHeaders(dst []byte, headers []Header, nullable bool) []byte {
 	for i := range headers {
 		dst = appendEscapedName(append(dst, " hdr."...), headers[i].Name)

@@ -6,7 +6,7 @@ import (
 	"testing"
 )
 
-// loop repeats the same bytes.
+// loop is an io.Reader that returns the same bytes over and over.
 type loop struct {
 	data []byte
 	at   int

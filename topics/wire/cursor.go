@@ -11,10 +11,10 @@ import (
 // HISTORY, or in the error that ends a subscription. They send it back as from= or until=.
 //
 // Timestamps increase within a shard, so one timestamp describes the position in all partitions of
-// that shard. A cursor needs an offset only for a partition that is at a different position than
-// its shard's timestamp implies.
+// that shard. If a partition is at a different position than this timestamp implies, the cursor
+// also stores an offset for that partition.
 type Cursor struct {
-	UID uint64 // of the topic
+	UID uint64 // the topic's uid
 	// Partitions is the number of partitions when the cursor was created. Partitions that were added
 	// later are read from their start.
 	Partitions uint32
@@ -33,7 +33,7 @@ type PartitionOffset struct {
 }
 
 const (
-	cursorPrefix = "c1_" // includes the version
+	cursorPrefix = "c1_" // the digit is the version of the format
 	// MaxCursorBytes is the maximum length of a cursor's text. A cursor takes about 40 bytes for 4
 	// shards and up to 11 KiB for 1,024 shards. With offsets for MaxPartitions partitions it takes
 	// 700 KiB.
@@ -42,7 +42,7 @@ const (
 
 var castagnoli = crc32.MakeTable(crc32.Castagnoli)
 
-// String returns the cursor in the format of ParseCursor. It needs no escaping in URLs.
+// String returns the cursor as the text that ParseCursor reads. The text needs no escaping in URLs.
 func (c *Cursor) String() string {
 	top := uint64(0)
 	for _, ts := range c.Stamps {
@@ -107,7 +107,7 @@ func ParseCursor(s string) (Cursor, *Error) {
 // uvarints reads a sequence of numbers.
 type uvarints struct {
 	b   []byte
-	bad bool // a number was malformed or above its limit
+	bad bool // set once a number was malformed or above its limit
 }
 
 func (f *uvarints) next(most uint64) uint64 {

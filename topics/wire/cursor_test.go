@@ -21,7 +21,7 @@ func randomCursor(rng *rand.Rand) *Cursor {
 	return c
 }
 
-// Truncated and changed cursors, and those of other versions, are invalid.
+// A cursor is rejected if it is truncated, has a changed character, or is of another version.
 func TestInvalidCursors(t *testing.T) {
 	c := Cursor{UID: 3, Partitions: 4, Stamps: []uint64{1795341600123456, 0}, Offsets: []PartitionOffset{{2, 17}}}
 	s := c.String()
@@ -56,7 +56,8 @@ func TestCursorsAreSmall(t *testing.T) {
 	}
 }
 
-// The largest cursor has an offset for every partition.
+// Even the largest cursor, which has an offset for every partition, can be written and parsed
+// again.
 func TestCursorWithAnOffsetOfEveryPartition(t *testing.T) {
 	c := Cursor{UID: 1 << 20, Partitions: MaxPartitions, Stamps: make([]uint64, 1024)}
 	for p := range c.Partitions {

@@ -16,9 +16,9 @@ const (
 	UnknownVerb Code = "UNKNOWN_VERB" // the node does not support the verb
 	BadTopic    Code = "BAD_TOPIC"    // the topic's name is invalid
 	NoTopic     Code = "NO_TOPIC"     // the topic does not exist
-	TooLarge    Code = "TOO_LARGE"    // the message exceeds the maximum
+	TooLarge    Code = "TOO_LARGE"    // the message exceeds the maximum size
 	Range       Code = "RANGE"        // the partition or offset does not exist
-	Gap         Code = "GAP"          // seq is out of order; expected= has the producer's next number
+	Gap         Code = "GAP"          // seq= is out of order; the field expected= gives the right number
 	Partitions  Code = "PARTITIONS"   // the number of partitions has changed: choose the partition again
 	Fenced      Code = "FENCED"       // a later epoch of the producer has begun
 	NoProducer  Code = "NO_PRODUCER"  // the partition does not know the producer: request an epoch
@@ -79,8 +79,8 @@ func (c Code) Retryable() bool {
 // Error is the reply to a request that failed, an -ERR line.
 type Error struct {
 	Code Code
-	Text string // one line; it may contain fields (name=value)
-	Tag  string // tag= of the request, or ""
+	Text string // a single line of text, which may contain fields (name=value)
+	Tag  string // the value of the request's option tag=, or "" if it had none
 	// Close means that no further request can be read from the connection, so the node must close it
 	// after sending the error. The field itself is not sent.
 	Close bool
@@ -94,7 +94,8 @@ func (e *Error) Error() string {
 	return string(e.Code) + " " + e.Text
 }
 
-// Field returns the value of the first field (name=value) with this name in the text.
+// Field searches the error's text for the first word of the form name=value with the given name,
+// and returns the value.
 func (e *Error) Field(name string) (string, bool) {
 	for word := range strings.FieldsSeq(e.Text) {
 		if n, v, ok := strings.Cut(word, "="); ok && n == name {
@@ -117,8 +118,8 @@ func Errorf(code Code, format string, args ...any) *Error {
 	return &Error{Code: code, Text: fmt.Sprintf(format, args...)}
 }
 
-// GapError is the error for an out-of-order seq: it skips numbers, or is too old to be recognised
-// as a duplicate.
+// GapError is the error for a sequence number that is out of order. Either seq skips numbers, or it
+// is so old that the message can no longer be recognised as a duplicate.
 func GapError(seq, expected uint64) *Error {
 	if seq < expected {
 		return Errorf(Gap, "number %d is already used: expected=%d", seq, expected)
@@ -126,7 +127,7 @@ func GapError(seq, expected uint64) *Error {
 	return &Error{Code: Gap, Text: "expected=" + strconv.FormatUint(expected, 10)}
 }
 
-// FencedError is the error for a message of an epoch that is no longer the latest.
+// FencedError is the error for a message whose producer has since begun a later epoch.
 func FencedError(producer string) *Error {
 	return Errorf(Fenced, "producer %s has begun a later epoch: if another program publishes with this name, stop one of them; otherwise get the epoch with PRODUCER", clipped(producer))
 }
@@ -136,18 +137,20 @@ func NoProducerError(producer string) *Error {
 	return Errorf(NoProducer, "producer %s is unknown in this partition; it may have expired, or the topic may have been deleted: get its epoch and next number with PRODUCER", clipped(producer))
 }
 
-// ReusedIDError is the error for an id that already belongs to a different message, which is stored
-// at offset.
+// ReusedIDError is the error for an id that already belongs to a different message. The arguments
+// at and offset say where that message is stored.
 func ReusedIDError(id string, at TopicSelector, offset uint64) *Error {
 	return Errorf(Reused, "id %s was already used for a different message (%s@%d)", clipped(id), at, offset)
 }
 
-// ReusedSeqError is ReusedIDError for a producer's sequence number.
+// ReusedSeqError is like ReusedIDError, but for a producer's sequence number that already belongs
+// to a different message.
 func ReusedSeqError(producer string, seq uint64, at TopicSelector, offset uint64) *Error {
 	return Errorf(Reused, "number %d of producer %s was already used for a different message (%s@%d)", seq, clipped(producer), at, offset)
 }
 
-// clipped returns the beginning of a name, escaped as in options.
+// clipped prepares a name for an error text. It shortens a long name, and escapes it like the value
+// of an option.
 func clipped(name string) string {
 	const most = 60
 	if len(name) > most {

@@ -7,15 +7,17 @@ const hexDigits = "0123456789ABCDEF"
 // plain reports whether c needs no escaping in the value of an option.
 func plain(c byte) bool { return c > ' ' && c < 0x7f && c != '%' }
 
-// appendEscaped appends s with space, %, control and non-ASCII bytes as %XX.
+// appendEscaped appends s. It writes spaces, percent signs, control characters and non-ASCII bytes
+// as %XX.
 func appendEscaped[T string | []byte](dst []byte, s T) []byte { return appendEscapedWith(dst, s, '%') }
 
-// appendEscapedName is appendEscaped for a name before an equals sign.
+// appendEscapedName is like appendEscaped, but also escapes "=". It is for the name in a name=value
+// pair.
 func appendEscapedName[T string | []byte](dst []byte, s T) []byte {
 	return appendEscapedWith(dst, s, '=')
 }
 
-// appendEscapedWith is like appendEscaped, but also escapes the byte special.
+// appendEscapedWith is like appendEscaped, but also escapes the byte given as special.
 func appendEscapedWith[T string | []byte](dst []byte, s T, special byte) []byte {
 	from := 0
 	for i := range len(s) {

@@ -62,7 +62,8 @@ func FuzzRequests(f *testing.F) {
 	})
 }
 
-// FuzzReplies is FuzzRequests for a ReplyReader.
+// FuzzReplies checks that a ReplyReader does not panic, and that messages are unchanged after
+// writing and reading them again.
 func FuzzReplies(f *testing.F) {
 	f.Add(AppendHello(nil, &Hello{"n1", "demo", 1, -1, 100, true, true}))
 	f.Add(AppendMessage(nil, "s1", &Message{Topic: "a", Partition: 1, Partitioned: true, Key: []byte("k"), ID: []byte("%"), Headers: []Header{{Name: []byte("a"), Value: []byte("b")}}, Value: []byte("v")}))

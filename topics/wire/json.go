@@ -58,12 +58,13 @@ func (r *Receipt) UnmarshalJSON(p []byte) error {
 }
 
 // AppendJSON appends the message as one JSON object without a line end. ParseMessage can read the
-// object back without loss. The exception is a message with headers that only Kafka clients can
-// publish: ParseMessage refuses it.
+// object back without loss. The exception is a message whose headers only a Kafka client could have
+// published, such as a header with a null value. ParseMessage refuses such a message.
 //
-// A value, key or id that is not UTF-8 becomes valueBase64, keyBase64 or idBase64.
-// If a header is null or not UTF-8, a name is repeated, or there are more than MaxHeaders, the
-// headers become headersBase64: a list of [name, value], both in base64.
+// A value, key or id that is not UTF-8 is written in base64, in the field valueBase64, keyBase64 or
+// idBase64. Headers are normally written as an object of strings. That is not done if a header is
+// null or not UTF-8, if a name is repeated, or if there are more than MaxHeaders. Then the field
+// headersBase64 lists them as [name, value] pairs in base64.
 func (m *Message) AppendJSON(dst []byte) []byte {
 	dst = appendString(append(dst, `{"topic":`...), m.Topic)
 	dst = appendNumber(dst, `,"partition":`, m.Partition)
@@ -118,9 +119,10 @@ func (m *Message) appendHeadersBase64(dst []byte) []byte {
 	return append(dst, ']')
 }
 
-// hasTextHeaders reports whether an object of strings can hold the headers.
+// hasTextHeaders reports whether the headers can be written as a JSON object whose values are
+// strings.
 func (m *Message) hasTextHeaders() bool {
-	if len(m.Headers) > MaxHeaders { // the search for repeated names would be slow
+	if len(m.Headers) > MaxHeaders { // with so many headers, the search for repeated names below would be slow
 		return false
 	}
 	for i, h := range m.Headers {

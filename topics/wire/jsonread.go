@@ -15,19 +15,19 @@ import (
 	"github.com/wiber/wiber/topics/batch"
 )
 
-// MaxJSON returns the maximum length of the JSON for a message of this size. Escaping can turn one
-// byte into six (\u0001).
+// MaxJSON returns the maximum length of the JSON for a message that has the given size in bytes.
+// Escaping can turn one byte into six (\u0001).
 func MaxJSON(message int) int { return 6*message + 64<<10 }
 
-// ParseMessage parses the JSON of a message to be published. It has the format of AppendJSON;
-// value or valueBase64 is required:
+// ParseMessage parses the JSON of a message to be published. The text has the format that
+// AppendJSON writes, and must have the field value or valueBase64:
 //
 //	{"key":"…","id":"…","headers":{"…":"…"},"value":"…"}
 //
 // The fields topic, partition, ts, eps, lamport and late are set by the cluster, so a publisher
-// cannot choose them. They are ignored if the message also has an offset, which shows that it was
-// read from a topic. Otherwise they are errors. Unknown or repeated fields, wrong types, and text
-// that cannot be stored unchanged are also errors.
+// cannot choose them. If the JSON also has the field offset, the message was read from a topic and
+// is being published again, so these fields are ignored. Without offset, they are errors. Unknown
+// or repeated fields, wrong types, and text that cannot be stored unchanged are also errors.
 func ParseMessage(text []byte) (*Message, *Error) {
 	switch {
 	case !utf8.Valid(text):
@@ -72,7 +72,8 @@ func ParseMessage(text []byte) (*Message, *Error) {
 	return m, nil
 }
 
-// setField reads one field.
+// setField parses the JSON field value, key, id or headers, or its Base64 variant, into m. Any
+// other name is an error.
 func (m *Message) setField(name string, raw json.RawMessage) *Error {
 	plain, coded := strings.CutSuffix(name, "Base64")
 	var field *[]byte
@@ -115,7 +116,7 @@ func (m *Message) setField(name string, raw json.RawMessage) *Error {
 	return err
 }
 
-// setCodedHeaders reads headersBase64: a list of names and values.
+// setCodedHeaders parses the field headersBase64, which is a list of [name, value] pairs in base64.
 func (m *Message) setCodedHeaders(raw json.RawMessage) *Error {
 	var pairs [][][]byte // encoding/json reads base64 into bytes
 	bad := json.Unmarshal(raw, &pairs)
@@ -202,7 +203,7 @@ func stringField(name string, raw json.RawMessage) ([]byte, *Error) {
 }
 
 // loneSurrogate reports whether a JSON string contains half of a surrogate pair, which
-// encoding/json would replace.
+// encoding/json would silently replace with U+FFFD.
 func loneSurrogate(text []byte) bool {
 	for {
 		at := bytes.IndexByte(text, '\\')

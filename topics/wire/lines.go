@@ -22,10 +22,12 @@ const (
 // until the next call of line.
 type lineReader struct {
 	r       io.Reader
-	br      *bufio.Reader // reads from r; its size is firstBuffer until grow is called
-	size    int           // the size of br after grow
+	br      *bufio.Reader // reads from r; its size is firstBuffer until the method grow is called
+	size    int           // the full size of br, which it has after the call of grow
 	scratch []byte        // a line or payload that is longer than the buffer of br
-	decoded []byte        // unescaped values of the current line; kept non-nil because a nil value means "absent"
+	// decoded holds the unescaped values of the current line. It is kept non-nil, so that an empty
+	// value is not nil, which would mean that the value is absent.
+	decoded []byte
 	names   map[string]string
 
 	hold func(bytes int) error // Reader.Hold; nil if memory is not counted
@@ -36,8 +38,8 @@ func newLineReader(r io.Reader, bufferBytes int) lineReader {
 	return lineReader{r: r, br: bufio.NewReaderSize(r, firstBuffer), size: bufferBytes, names: make(map[string]string)}
 }
 
-// grow replaces the initial buffer with a full-size one. Slices of the old buffer stay valid. part
-// is data that was already consumed and must be read again.
+// grow replaces the initial buffer with a full-size one. Slices of the old buffer stay valid. The
+// argument part is data that was already read from the old buffer; the new buffer returns it again.
 func (l *lineReader) grow(part []byte) {
 	rest, _ := l.br.Peek(l.br.Buffered())
 	received := slices.Concat(part, rest)
@@ -51,8 +53,8 @@ func (l *lineReader) grow(part []byte) {
 func (l *lineReader) isSmall() bool { return l.br.Size() < l.size }
 
 // line returns the next line without LF or CRLF. If the line is longer than the limit most, the
-// rest is discarded and cut is set. At the end of the stream the error is io.EOF, or
-// io.ErrUnexpectedEOF within a line.
+// excess is discarded and cut is true. If the stream ends between two lines, the error is io.EOF.
+// If it ends within a line, the error is io.ErrUnexpectedEOF.
 func (l *lineReader) line(most int) (line []byte, cut bool, err error) {
 	if cap(l.scratch) > keepScratch {
 		l.scratch = nil
@@ -63,7 +65,7 @@ func (l *lineReader) line(most int) (line []byte, cut bool, err error) {
 	if err := l.free(); err != nil {
 		return nil, false, err
 	}
-	if l.isSmall() && l.br.Buffered() > 0 { // the peer is pipelining
+	if l.isSmall() && l.br.Buffered() > 0 { // the peer sends several lines at once, so a larger buffer pays off
 		l.grow(nil)
 	}
 	part, err := l.br.ReadSlice('\n')
@@ -117,7 +119,7 @@ func (l *lineReader) need(bytes int) error {
 	return l.hold(more)
 }
 
-// free releases the memory that need has reserved.
+// free releases the memory that the method need has reserved.
 func (l *lineReader) free() error {
 	if l.held == 0 {
 		return nil
@@ -128,8 +130,8 @@ func (l *lineReader) free() error {
 
 // copied reads the next n bytes into scratch. n may exceed the buffer size of br.
 func (l *lineReader) copied(n int) ([]byte, error) {
-	// Release the line's memory before reserving more. Connections that hold memory while they wait
-	// for more could deadlock.
+	// Release the line's memory before reserving more. Otherwise several connections could
+	// deadlock, each holding memory while it waits for more.
 	if err := l.free(); err != nil {
 		return nil, err
 	}
@@ -137,7 +139,7 @@ func (l *lineReader) copied(n int) ([]byte, error) {
 		return nil, err
 	}
 	l.scratch = l.scratch[:0]
-	for len(l.scratch) < n { // grows with the received bytes, not with the announced length
+	for len(l.scratch) < n { // allocate as the bytes arrive, because the peer may announce more than it sends
 		step := min(n-len(l.scratch), max(growBytes, len(l.scratch)))
 		at := len(l.scratch)
 		l.scratch = append(l.scratch, make([]byte, step)...)

@@ -22,14 +22,15 @@ const (
 	MaxPartitions = 65536
 )
 
-// AnyPartition is the Partition of a TopicSelector without /partition.
+// AnyPartition is the value of TopicSelector.Partition if only a topic was named, without a
+// partition.
 const AnyPartition = -1
 
 // TopicSelector selects a topic and optionally one of its partitions. In SUB and TOPICS, the
 // name may be a pattern.
 type TopicSelector struct {
 	Name      string
-	Partition int // or AnyPartition
+	Partition int // a partition's number, or AnyPartition
 }
 
 // ParseTopic parses `name[/partition]`. It returns BAD_TOPIC for an invalid name and RANGE for
@@ -76,8 +77,8 @@ func ParsePattern(s string) (TopicSelector, *Error) {
 	return TopicSelector{name, partition}, nil
 }
 
-// CheckTopicName returns BAD_TOPIC unless name has 1 to 249 of the characters A-Z a-z 0-9 . _ -. It
-// must not become stricter, because existing topics may have any such name.
+// CheckTopicName returns BAD_TOPIC unless name has 1 to 249 of the characters A-Z a-z 0-9 . _ -.
+// This check must not become stricter, because existing topics may have any such name.
 func CheckTopicName(name string) *Error {
 	if name == "" || len(name) > MaxTopicBytes {
 		return Errorf(BadTopic, "a topic name has 1 to %d characters, but this one has %d", MaxTopicBytes, len(name))
@@ -143,7 +144,7 @@ func (t TopicSelector) Matches(name string, partition int) bool {
 	return (t.Partition == AnyPartition || t.Partition == partition) && t.MatchesName(name)
 }
 
-// quote returns the beginning of a client's input for an error text.
+// quote prepares a client's input for an error text. It shortens long input, and puts it in quotes.
 func quote(s string) string {
 	const most = 60
 	if len(s) > most {

@@ -9,7 +9,8 @@ import (
 	"github.com/wiber/wiber/topics/batch"
 )
 
-// option is an option of requests: name=value, or only the name of a flag.
+// option describes an option that a request may have. An option is written as name=value or, if it
+// is a flag, as its name alone.
 type option struct {
 	name  string
 	verbs uint32 // bit set of the verbs that accept the option
@@ -49,7 +50,8 @@ var options = [...]option{
 	{headerPrefix, 1 << Pubn, (*parser).header},
 }
 
-// optionIndex returns the index in options, or -1.
+// optionIndex returns the index of the named option in the table options, or -1 if there is no such
+// option.
 func optionIndex(name []byte) int {
 	for i := range options {
 		if string(name) == options[i].name {
@@ -62,7 +64,8 @@ func optionIndex(name []byte) int {
 	return -1
 }
 
-// options reads the rest of a line: options of the verb, each at most once.
+// options parses the rest of the line as options. Each must be one that the request's verb accepts,
+// and may be given only once.
 func (p *parser) options() {
 	seen := uint32(0)
 	for w := p.word(); len(w) > 0; w = p.word() {
@@ -119,7 +122,8 @@ func (p *parser) order() {
 	}
 }
 
-// from reads one position or, for SUB, one for each topic that was named.
+// from parses the option from=. Its value is a single position. For SUB it may also be a
+// comma-separated list with one position per topic.
 func (p *parser) from(name, value []byte) {
 	n := bytes.Count(value, []byte{','}) + 1
 	switch {
@@ -155,8 +159,9 @@ func (p *parser) uids(name, value []byte) {
 	}
 }
 
-// restored parses restore=. The value is either offset,ts,eps,lam of a message from a backup, or
-// just the offset at which a partition continues.
+// restored parses restore=. For a message from a backup, the value is "offset,ts,eps,lam". The
+// value may also be just an offset: the request then has no message, and only advances the
+// partition to that offset.
 func (p *parser) restored(name, value []byte) {
 	parts := bytes.Split(value, []byte{','})
 	ok := len(parts) == 4 || len(parts) == 1
@@ -191,8 +196,9 @@ func (p *parser) null(name, value []byte) {
 	}
 }
 
-// header adds a header. If the option restore= came earlier in the line, it accepts all headers
-// that a Kafka record may have.
+// header adds a header to the request. If the option restore= came earlier in the line, the message
+// is from a backup and may have been published by a Kafka client. Then any header that Kafka allows
+// is accepted.
 func (p *parser) header(name, value []byte) {
 	n, ok := p.r.in.decode(name[len(headerPrefix):])
 	if ok && p.q.Restored != nil {

@@ -14,26 +14,27 @@ const (
 	Unset      PositionKind = iota // not given
 	Earliest                       // before the oldest message
 	Latest                         // after the newest message
-	AtOffset                       // Position.Offset
-	AtTime                         // Position.Micros
-	BackInTime                     // Position.Back before now
-	AtCursor                       // Position.Cursor
+	AtOffset                       // at the offset in Position.Offset
+	AtTime                         // at the time in Position.Micros
+	BackInTime                     // at the current time minus Position.Back
+	AtCursor                       // at the cursor in Position.Cursor
 )
 
-// Position is the value of from=, until= and next=.
+// Position is a place in a topic. It is the value of the options from= and until=, and of the field
+// next= in replies.
 type Position struct {
 	Kind   PositionKind
 	Offset uint64        // for AtOffset
 	Micros uint64        // for AtTime: microseconds since 1970
 	Back   time.Duration // for BackInTime; at least 0
-	Cursor string        // for AtCursor: from Cursor.String
+	Cursor string        // for AtCursor: the text that Cursor.String returns
 }
 
 // OffsetPosition returns the position of an offset.
 func OffsetPosition(offset uint64) Position { return Position{Kind: AtOffset, Offset: offset} }
 
-// ParsePosition parses `earliest`, `latest`, an offset, a time (RFC 3339), a duration back
-// (`-10m`, in Go's format) or a cursor.
+// ParsePosition parses `earliest`, `latest`, an offset, a time (RFC 3339), a duration before now
+// (such as `-10m`, in Go's format) or a cursor.
 func ParsePosition(s string) (Position, *Error) {
 	switch {
 	case s == "earliest":
@@ -63,7 +64,7 @@ func ParsePosition(s string) (Position, *Error) {
 	return Position{Kind: AtTime, Micros: uint64(max(0, t.UnixMicro()))}, nil
 }
 
-// String returns the position in the format of ParsePosition, or "".
+// String returns the position as the text that ParsePosition reads, or "" if it is Unset.
 func (p Position) String() string {
 	switch p.Kind {
 	case Earliest:

@@ -11,10 +11,10 @@ import (
 	"github.com/wiber/wiber/topics/batch"
 )
 
-// MaxTimeout is the maximum of timeout=.
+// MaxTimeout is the largest value of the option timeout=.
 const MaxTimeout = 24 * time.Hour
 
-// MaxMaxDelay and DefaultMaxDelay are the maximum and the default of maxdelay=.
+// MaxMaxDelay and DefaultMaxDelay are the largest value and the default of the option maxdelay=.
 const (
 	MaxMaxDelay     = time.Minute
 	DefaultMaxDelay = 200 * time.Millisecond
@@ -32,11 +32,11 @@ type Reader struct {
 
 	in     lineReader
 	max    int
-	parser parser // of the current request
+	parser parser // parses the current request
 }
 
-// NewReader returns a Reader for messages of at most maxMessageBytes (payload, key and
-// headers), which is max= in the greeting.
+// NewReader returns a Reader that accepts messages of at most maxMessageBytes, counting payload,
+// key and headers. The node announces this limit as max= in its greeting.
 func NewReader(r io.Reader, maxMessageBytes int) *Reader {
 	return &Reader{in: newLineReader(r, requestBuffer), max: maxMessageBytes}
 }
@@ -80,15 +80,15 @@ func (r *Reader) Next(q *Request) error {
 	}
 }
 
-// parser reads one request. After an error it continues, to find the tag and to skip the
-// payload.
+// parser reads one request. It continues after an error, for two reasons: the error reply must
+// repeat the request's tag= option, and the payload must be skipped to reach the next request.
 type parser struct {
 	r    *Reader
 	q    *Request
-	rest []byte // of the line
+	rest []byte // the part of the line that has not been parsed yet
 	err  *Error // the first error
 
-	hasEpoch bool // epoch= is given; it may be 0
+	hasEpoch bool // whether epoch= was given; Request.Epoch cannot show this, because 0 is valid
 }
 
 func (p *parser) fail(code Code, format string, args ...any) {
@@ -104,7 +104,7 @@ func (p *parser) failAndClose(code Code, format string, args ...any) {
 	p.err.Close = true
 }
 
-// word returns the next word of the line, empty at its end.
+// word returns the next word of the line, or an empty slice at the end of the line.
 func (p *parser) word() (w []byte) {
 	w, p.rest = word(p.rest)
 	return w
@@ -166,8 +166,8 @@ func (p *parser) request(verb []byte) error {
 // otherProtocol returns "HTTP" or "TLS" if a line with an unknown verb belongs to that protocol,
 // and "" otherwise. Such a connection must be closed, because a web page can make a browser send
 // HTTP or TLS to this port with Wiber requests in the body. If the HTTP method happens to be one of
-// our verbs, this function is not called for the request's first line. It then recognises HTTP by
-// the next line, a header such as "Host: ...".
+// our verbs, the first line of the HTTP request does not reach this function. The second line does,
+// and is recognised because it is a header such as "Host: ...".
 func otherProtocol(verb, rest []byte) string {
 	target, _ := word(rest)
 	version := rest[bytes.LastIndexByte(rest, ' ')+1:]
@@ -180,8 +180,8 @@ func otherProtocol(verb, rest []byte) string {
 	return ""
 }
 
-// pubn reads `<topic> <nbytes> [options]` and the payload. If nbytes is valid, it always reads
-// the payload, so that the next request can be read.
+// pubn reads `<topic> <nbytes> [options]` and the payload. If nbytes is valid, it consumes the
+// payload even if the request has another error, so that the next request can be read.
 func (p *parser) pubn() error {
 	p.q.Topic = p.topic("PUBN <topic> <nbytes>")
 	count := p.word()
@@ -269,7 +269,7 @@ func (p *parser) auth() {
 	case len(secret) == 0:
 		p.fail(Syntax, "%s: an argument is missing", usage)
 	case len(p.word()) > 0:
-		p.fail(Syntax, "%s: there are more than two arguments", usage) // do not echo them: they may be part of a password
+		p.fail(Syntax, "%s: there are more than two arguments", usage) // do not quote the extra words: they may be part of a password
 	case !ok1 || !ok2:
 		p.fail(Syntax, "%s: an argument has a %% without two hexadecimal digits", usage)
 	}
@@ -323,7 +323,8 @@ func (p *parser) end() {
 	}
 }
 
-// findTag looks for tag= in a request with an unknown verb.
+// findTag looks for the option tag= in a request with an unknown verb, so that the error reply can
+// repeat the tag.
 func (p *parser) findTag() {
 	for w := p.word(); len(w) > 0; w = p.word() {
 		if v, ok := bytes.CutPrefix(w, []byte("tag=")); ok {

@@ -63,7 +63,7 @@ func show(q *Request) string {
 	return b.String()
 }
 
-// transcript reads all requests of in and describes the results.
+// transcript reads all requests from r, and returns one line for each request or error.
 func transcript(r *Reader) string {
 	var b strings.Builder
 	var q Request
@@ -87,8 +87,9 @@ func transcript(r *Reader) string {
 	}
 }
 
-// Each file in testdata/requests has the input from a client, a line ----, and the results. In
-// the input, ␍ means CR, and ∅ at the end means that the last LF is missing.
+// Each file in testdata/requests has the input from a client, then the separator line "----", and
+// then the expected transcript. In the input, ␍ means CR, and ∅ at the end means that the last LF
+// is missing.
 func TestGoldenRequests(t *testing.T) {
 	files, err := filepath.Glob("testdata/requests/*.txt")
 	if err != nil || len(files) == 0 {
@@ -120,7 +121,8 @@ func TestGoldenRequests(t *testing.T) {
 	}
 }
 
-// After an error without Close, the next byte read is the first of the next request.
+// After an invalid request whose error does not have Close set, the Reader has skipped exactly that
+// request, and reads the next one correctly.
 func TestKeepsFrame(t *testing.T) {
 	long := strings.Repeat("x", 3*requestBuffer)
 	for name, bad := range map[string]string{
@@ -166,7 +168,8 @@ func TestLongestLine(t *testing.T) {
 	}
 }
 
-// Memory grows with the received bytes, not with the announced length.
+// A client announces a huge payload but sends only a little of it. The Reader must allocate memory
+// for the bytes that it received, not for the announced length.
 func TestBounded(t *testing.T) {
 	const most = 64 << 20
 	r := NewReader(io.MultiReader(strings.NewReader(fmt.Sprintf("PUBN t %d\n", most)), bytes.NewReader(make([]byte, 1000))), most)
@@ -311,7 +314,8 @@ func TestReaderOfShortRequestsIsSmall(t *testing.T) {
 	}
 }
 
-// Memory is counted only for requests that are longer than the full buffer.
+// The Reader calls Hold only for requests that do not fit into its full-size buffer
+// (requestBuffer).
 func TestRequestsUpToTheBufferAreNotCounted(t *testing.T) {
 	for _, in := range []string{"PING " + strings.Repeat("x", requestBuffer-100) + "\n", "PUBN t 1000\n" + strings.Repeat("x", 1000) + "\n"} {
 		r := NewReader(strings.NewReader(in), testMax)

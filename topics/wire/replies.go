@@ -12,8 +12,8 @@ import (
 	"github.com/wiber/wiber/topics/batch"
 )
 
-// ErrMalformed is wrapped by the errors of ReplyReader.Next for an invalid reply: the server
-// uses another protocol, or the data is damaged.
+// ErrMalformed means that a reply is invalid: the server uses another protocol, or the data is
+// damaged. ReplyReader.Next returns errors that wrap it.
 var ErrMalformed = errors.New("wire: malformed reply")
 
 // Kind is the kind of a Reply.
@@ -37,15 +37,16 @@ const (
 	KindError
 )
 
-// Reply is one reply. Only the fields of its Kind are valid; where a field's name does not show its
-// kinds, its comment lists them. The bytes in Message and Text are valid until the next call of
-// ReplyReader.Next.
+// Reply is one reply. Kind determines which of the other fields are valid. Most fields are named
+// after their kind, such as Hello for KindHello. Receipt belongs to KindAck, and Err to KindError.
+// For the rest, the comment beside the field lists the kinds. The bytes in Message and Text are
+// valid until the next call of ReplyReader.Next.
 type Reply struct {
 	Kind    Kind
 	Hello   Hello
 	Receipt Receipt
 	Tag     string // KindAck; the tag of an error is in Err
-	SID     string // KindSub, KindMessage ("-" in the reply to HISTORY)
+	SID     string // KindSub, KindMessage: the subscription's id, or "-" for a message from HISTORY
 	Message Message
 	End     End
 	Topic   TopicLine
@@ -60,12 +61,13 @@ type Reply struct {
 type ReplyReader struct {
 	in     lineReader
 	max    int
-	fields fields // of the current line
+	fields fields // parses the current line
 }
 
-// NewReplyReader returns a ReplyReader for messages of at most maxMessageBytes (default 1 GiB). A
-// lower max= in the greeting reduces the limit, but not below batch.MaxRecordBytes, because
-// compressed records may exceed max=.
+// NewReplyReader returns a ReplyReader for messages of at most maxMessageBytes (default 1 GiB). If
+// the node's greeting announces a lower limit (max=), the reader uses that one instead. But it
+// never lowers its limit below batch.MaxRecordBytes, because a message that was stored compressed
+// may be larger than max=.
 func NewReplyReader(r io.Reader, maxMessageBytes int) *ReplyReader {
 	if maxMessageBytes <= 0 {
 		maxMessageBytes = 1 << 30
@@ -132,7 +134,7 @@ var replies = [...]struct {
 type fields struct {
 	r    *ReplyReader
 	rest []byte
-	bad  bool  // something is malformed
+	bad  bool  // set if any part of the line is malformed
 	err  error // error from reading a message or its payload
 }
 
@@ -249,7 +251,8 @@ func (f *fields) epoch(p *Reply) {
 	}
 }
 
-// message reads the fields, the length of the payload at the end of the line, and the payload.
+// message reads the rest of a MSG line, whose last word is the length of the payload. Then it reads
+// the payload.
 func (f *fields) message(p *Reply) {
 	m := &p.Message
 	*m = Message{Headers: m.Headers[:0]}

@@ -23,7 +23,7 @@ type Hello struct {
 	Now     uint64 // the cluster's time, in microseconds since 1970
 	Eps     int64  // maximum error of Now in microseconds, or Unsynchronised
 	Max     int    // maximum size of a message in bytes
-	Auth    bool   // the client must first send AUTH, unless Open is set
+	Auth    bool   // the node uses passwords: the client must first send AUTH, unless Open is set
 	Open    bool   // the client has some permissions without AUTH; set only together with Auth
 }
 
@@ -46,7 +46,7 @@ type Ack struct {
 	Stamp
 	Term      uint64
 	Index     uint64
-	Synced    int // replicas that the leader knows to have the message on disk
+	Synced    int // how many replicas have the message on disk, as far as the leader knows
 	Replicas  int // number of replicas that the shard has
 	Duplicate bool
 }
@@ -55,8 +55,8 @@ type Ack struct {
 type Receipt struct {
 	Topic     string
 	Partition int
-	// Partitioned is set if the topic has more than one partition. The topic is then written as
-	// topic/partition on the wire. The field is not in the JSON form.
+	// Partitioned is set if the topic has more than one partition. The text protocol then names the
+	// partition too, as topic/partition. The JSON form does not include this field.
 	Partitioned bool
 	// UID is the topic's uid if the PUBN had uid=, otherwise 0. It is not in the JSON form.
 	UID uint64
@@ -70,7 +70,8 @@ type RecordFields struct {
 	// any number, and is valid only if HasCreated is set.
 	Created    int64
 	HasCreated bool
-	// Null is set if the value is null, which Kafka distinguishes from empty. The payload is empty.
+	// Null is set if the value is null, which Kafka distinguishes from empty. The payload is then
+	// empty.
 	Null bool
 }
 
@@ -83,12 +84,12 @@ type Message struct {
 	UID    uint64
 	Offset uint64
 	Stamp
-	// Unstamped is set if the message was read over Kafka's protocol, which does not deliver the Stamp.
-	// The JSON form then omits it.
+	// Unstamped is set if the message was read over Kafka's protocol, which does not deliver the
+	// Stamp. The JSON form then omits the stamp.
 	Unstamped bool
 	RecordFields
-	Key     []byte   // nil: none
-	ID      []byte   // nil: none
+	Key     []byte   // nil if the message has no key
+	ID      []byte   // nil if the message has no id
 	Headers []Header // a header whose Value is nil has the value null, as in Kafka
 	Late    bool     // set if a SUB with order=time has already delivered a newer message
 	Value   []byte
@@ -120,9 +121,9 @@ type End struct {
 	Topic       string
 	Partition   int
 	Partitioned bool   // as in Receipt
-	N           uint64 // number of lines or messages before this one
-	// Next is the position of the next page. Pass it as from=, or as until= when reading in reverse.
-	// It is an offset for one partition, and a cursor for several.
+	N           uint64 // how many messages (HISTORY) or lines (other verbs) the reply had before this line
+	// Next is the position of the next page. Pass it as from=, or as until= when reading in
+	// reverse. It is an offset if one partition was read, and a cursor if several were.
 	Next Position
 	AsOf uint64 // the time up to which the reply is complete
 }
@@ -135,11 +136,11 @@ type TopicLine struct {
 	Shard      int
 	Leader     string // name of a node, or "" if there is none
 	First      uint64 // offset of the oldest message
-	Next       uint64 // offset of the next message
+	Next       uint64 // offset that the next published message will get
 	// UID identifies the topic, and is 0 if unknown. A topic that is later created with the same name
 	// has a greater UID.
 	UID uint64
-	// Bytes is the size of the messages in the log of each node.
+	// Bytes is the space that the partition's messages take in the log of one node.
 	Bytes uint64
 }
 
@@ -148,12 +149,12 @@ type Epoch struct {
 	Topic      string
 	Partition  int
 	Epoch      uint64
-	Next       uint64 // sequence number of the next message
-	UID        uint64 // of the topic
-	Partitions int    // of the topic
+	Next       uint64 // sequence number that the producer must use for its next message
+	UID        uint64 // the topic's uid
+	Partitions int    // how many partitions the topic has
 }
 
-// Field is a name=value of a NODE line.
+// Field is one name=value pair of a NODE line.
 type Field struct{ Name, Value string }
 
 // NodeLine is a line of INFO, which describes one node.
@@ -165,9 +166,9 @@ type NodeLine struct {
 // ClockLine is a line of TIME, which describes the clock of one node.
 type ClockLine struct {
 	Node       string
-	Known      bool  // Offset is known
+	Known      bool  // whether Offset is valid
 	Offset     int64 // microseconds by which the clock is ahead of the cluster's time
-	Eps        int64 // maximum error of Offset and of timestamps, or Unsynchronised
+	Eps        int64 // maximum error of Offset and of the node's timestamps, or Unsynchronised
 	DriftKnown bool
 	Drift      float64 // parts per million by which the clock is too fast
 	State      string
@@ -185,8 +186,8 @@ func (n *NodeLine) Field(name string) string {
 	return ""
 }
 
-// AppendHello appends the greeting line and returns the longer slice, as all
-// Append functions do. They allocate only if dst must grow.
+// AppendHello appends the greeting line to dst. Like all Append functions, it returns the extended
+// slice, and allocates only if dst must grow.
 func AppendHello(dst []byte, h *Hello) []byte {
 	dst = appendText(dst, "+HELLO wiber/1 node=", h.Node)
 	dst = appendText(dst, " cluster=", h.Cluster)
@@ -261,7 +262,8 @@ func AppendEnd(dst []byte, e *End) []byte {
 	return append(dst, '\n')
 }
 
-// AppendEndCount appends the last line of the reply to TOPICS, INFO or TIME, after n lines.
+// AppendEndCount appends the last line of the reply to TOPICS, INFO or TIME. n is the number of
+// lines before it.
 func AppendEndCount(dst []byte, n int) []byte {
 	dst = appendNumber(dst, "+END n=", n)
 	return append(dst, '\n')
@@ -311,8 +313,8 @@ func AppendClockLine(dst []byte, c *ClockLine) []byte {
 }
 
 // AppendError appends an -ERR line. It replaces control characters in the text by spaces. If the
-// text's last word begins with "tag=", it is quoted, because the client would otherwise take it for
-// the tag=… option that may end the line.
+// text's last word begins with "tag=", AppendError puts that word in quotes. Otherwise the client
+// would mistake it for the field that repeats the request's tag at the end of the line.
 func AppendError(dst []byte, e *Error) []byte {
 	dst = append(append(dst, "-ERR "...), e.Code...)
 	text := strings.TrimSpace(strings.Map(func(r rune) rune {

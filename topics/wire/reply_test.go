@@ -14,7 +14,8 @@ import (
 	"time"
 )
 
-// The lines are part of the protocol and must not change.
+// The Append functions write exactly these lines, which are part of the protocol and must not
+// change.
 func TestGoldenReplies(t *testing.T) {
 	receipt := Receipt{Topic: "orders", Ack: Ack{Offset: 42, Stamp: Stamp{TS: 1795341600123456, Eps: 180, Lamport: 991}, Term: 7, Index: 1201, Synced: 2, Replicas: 3}}
 	third := receipt

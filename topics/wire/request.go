@@ -79,10 +79,10 @@ type Request struct {
 	Verb Verb
 
 	Topic  TopicSelector   // PUB, PUBN, PRODUCER, HISTORY
-	Topics []TopicSelector // SUB: at least one; TOPICS: all topics if empty
+	Topics []TopicSelector // SUB (never empty), TOPICS (empty means all topics)
 
-	Text     []byte // PING; the reply repeats it
-	SID      string // SUB (if empty, the node chooses one), UNSUB
+	Text     []byte // PING; the reply repeats this text
+	SID      string // SUB, UNSUB: the subscription's id; if a SUB has none, the node chooses one
 	HelpVerb string // HELP
 	User     string // AUTH
 	Password string // AUTH
@@ -94,7 +94,7 @@ type Request struct {
 	ID       []byte // PUBN; nil if not given
 	Headers  []Header
 	Producer string        // PUBN p=, PRODUCER; empty in a PUBN that has no sequence number
-	Seq      uint64        // PUBN seq=, from 1
+	Seq      uint64        // PUBN seq=; sequence numbers start at 1
 	Epoch    uint64        // PUBN epoch=
 	Lamport  uint64        // PUBN lam=
 	Timeout  time.Duration // PUBN, PRODUCER timeout=; 0 if not given
@@ -108,12 +108,13 @@ type Request struct {
 	Restored *Restored // PUBN restore=
 
 	From Position // HISTORY, SUB
-	// Froms is used instead of From if each of Topics has its own position.
+	// Froms is used instead of From if the request gives a separate position for each element of
+	// Topics.
 	Froms []Position // SUB
-	// UIDs holds the values of uid=: one per element of Topics for SUB, and a single one for PUBN and
-	// PRODUCER. If the named topic has a different uid, PUBN and PRODUCER fail, and SUB does not apply
-	// from= to it. The uid 0 matches any topic with that name. If UIDs is not empty, messages and
-	// receipts include the topic's uid.
+	// UIDs holds the values of uid=: one per element of Topics for SUB, and a single one for PUBN
+	// and PRODUCER. If the named topic has a different uid, PUBN and PRODUCER fail, and SUB ignores
+	// from= and reads that topic from its beginning. The uid 0 matches any topic with that name. If
+	// UIDs is not empty, messages and receipts include the topic's uid.
 	UIDs     []uint64      // SUB, PUBN, PRODUCER
 	ByTime   bool          // SUB order=time
 	MaxDelay time.Duration // SUB maxdelay=; 0 unless ByTime
@@ -126,7 +127,8 @@ type Request struct {
 	Read     Consistency
 }
 
-// MessageBytes returns the size that counts for maxMessageBytes: payload, key and headers.
+// MessageBytes returns the total size of the payload, key and headers. This is the size that a
+// Reader compares with its limit for messages.
 func (q *Request) MessageBytes() int {
 	return len(q.Payload) + len(q.Key) + headerBytes(q.Headers)
 }
@@ -145,9 +147,9 @@ func (q *Request) reset() {
 	*q = Request{Headers: q.Headers[:0], Topics: q.Topics[:0], Froms: q.Froms[:0], UIDs: q.UIDs[:0]}
 }
 
-// AppendRequest appends the request as a client sends it and returns the longer
-// slice. It writes a PUB as a PUBN if the payload cannot be the rest of a line, because it
-// contains LF or ends with CR.
+// AppendRequest appends the request as a client sends it and returns the longer slice. The payload
+// of a PUB is the rest of its line, so it cannot contain LF or end with CR. A PUB with such a
+// payload is written as a PUBN.
 func AppendRequest(dst []byte, q *Request) []byte {
 	verb := q.Verb
 	if verb == Pub && (bytes.IndexByte(q.Payload, '\n') >= 0 || bytes.HasSuffix(q.Payload, []byte{'\r'})) {

@@ -140,8 +140,8 @@ func (f *Fake) Forgetful(is bool) {
 	f.forgets = is
 }
 
-// Recycle assigns a pid to a new process of a node, as systems reuse pids. It returns false if the
-// pid is in use.
+// Recycle simulates the reuse of a pid: it creates a new process of a node with the given pid. It
+// returns false if the pid is in use.
 func (f *Fake) Recycle(pid int, node string) bool {
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -158,7 +158,7 @@ func (f *Fake) Recycle(pid int, node string) bool {
 	return true
 }
 
-// Exit ends the process of a node with an exit code. It returns false if there is none.
+// Exit ends the process of a node with an exit code. It returns false if the node has no process.
 func (f *Fake) Exit(node string, code int) bool {
 	return f.end(node, proc.Exit{Known: true, Code: code})
 }
@@ -189,7 +189,7 @@ func (f *Fake) Running(node string) []int {
 	return pids
 }
 
-// Started returns the started processes in order.
+// Started returns the Spec of each process that Start has started, oldest first.
 func (f *Fake) Started() []proc.Spec {
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -211,8 +211,8 @@ func (p *fakeProcess) Identity() proc.Identity { return p.id }
 func (p *fakeProcess) Done() <-chan struct{}   { return p.donec }
 func (p *fakeProcess) Exit() proc.Exit         { return p.exit }
 
-// Signal ends the process at once. SIGSTOP and SIGCONT have no effect, and SIGTERM results in exit
-// code 0.
+// Signal ends the process at once, except that SIGSTOP and SIGCONT have no effect. After SIGTERM
+// the exit code is 0.
 func (p *fakeProcess) Signal(sig os.Signal) error {
 	p.fake.mu.Lock()
 	defer p.fake.mu.Unlock()

@@ -8,9 +8,9 @@ import (
 	"strconv"
 )
 
-// FreePorts reserves ports for a cluster on host. Node i gets the client port base+i, and base+9 on
-// 127.0.0.1 is for a controller. These ports and those that the nodes derive from them are free,
-// and no other test gets them until held is closed.
+// FreePorts reserves ports for a cluster on host. Node i gets the client port base+i, and derives
+// its other ports by adding 100, 200 and 300. A controller can use port base+9 on 127.0.0.1. All
+// these ports are free, and no other test gets them until held is closed.
 func FreePorts(host string, nodes int) (base int, held io.Closer, err error) {
 	for range 1000 {
 		base, held, err := reserve()
@@ -33,7 +33,7 @@ func FreePorts(host string, nodes int) (base int, held io.Closer, err error) {
 
 // reserve reserves a block of 400 ports until held is closed, so that concurrent test processes,
 // even of different users, get different blocks. The reservation is a listener on the last port of
-// the block, which no node uses. All blocks are below the ephemeral port range.
+// the block; no node uses that port. All blocks are below the ephemeral port range.
 func reserve() (base int, held io.Closer, err error) {
 	base = 11000 + 400*rand.IntN(47)
 	held, err = net.Listen("tcp", net.JoinHostPort("127.0.0.1", strconv.Itoa(base+399)))

@@ -10,8 +10,8 @@
 //	AcceptedFilesOpen: bbolt opens, reads and writes every file that Check has accepted,
 //	                   whichever bytes of it were changed.
 //
-// Check cannot detect a changed byte in a key or value, because bbolt has checksums only for its
-// first two pages. Start reading at Check.
+// Check cannot detect a changed byte in a key or value, because bbolt has checksums only for the
+// first two pages of a file (the meta pages). To understand this package, start with Check.
 package boltfile
 
 import (
@@ -51,16 +51,18 @@ const (
 	minPageSize = 1 << 10
 	maxPageSize = 16 << 20
 
-	headerBytes  = 16 // page header: id (8), type (2), count (2), overflow pages (4)
-	elementBytes = 16 // header of each key in a page
-	metaBytes    = 64 // the last 8 are the checksum
+	headerBytes  = 16 // bytes of a page header: id (8), type (2), count (2), overflow pages (4)
+	elementBytes = 16 // bytes of the header that each key in a page has
+	metaBytes    = 64 // bytes after the header of a meta page; the last 8 are the checksum
 
 	branchPage   = 0x01
 	leafPage     = 0x02
 	freelistPage = 0x10
 
-	bucketFlag  = 0x01 // marks a leaf key whose value is a bucket
-	bucketBytes = 16   // bucket header: root page (8), sequence (8); root 0 means inline
+	bucketFlag = 0x01 // marks a leaf key whose value is a bucket
+	// A bucket header has the id of the root page (8 bytes) and a sequence number (8 bytes). If the
+	// id is 0, the bucket is inline: its only page follows the header in the same value.
+	bucketBytes = 16
 	noFreelist  = ^uint64(0)
 )
 
@@ -71,7 +73,7 @@ type file struct {
 	path     string
 	data     []byte
 	pageSize uint64
-	root     uint64 // page of the bucket that contains all others
+	root     uint64 // id of the root page of the top bucket, which contains all other buckets
 	freelist uint64
 	pages    uint64 // number of pages, including free ones
 	txid     uint64
@@ -83,7 +85,7 @@ func (f *file) damaged(format string, args ...any) error {
 	return &DamagedError{f.path, fmt.Sprintf(format, args...)}
 }
 
-// read reads the file and the newer of its two meta pages.
+// read loads the file into memory and parses the newer of its two meta pages.
 func read(path string) (*file, error) {
 	data, err := os.ReadFile(path)
 	if err != nil {
@@ -104,7 +106,8 @@ func read(path string) (*file, error) {
 	return f, nil
 }
 
-// readMeta reads the meta page at an offset, if it is valid and newer than the current one.
+// readMeta copies the fields of the meta page at the given byte offset into f. It does nothing if
+// that page is invalid, or is older than a meta page that was read before.
 func (f *file) readMeta(at uint64) {
 	if uint64(len(f.data)) < at+headerBytes+metaBytes {
 		return
@@ -125,19 +128,21 @@ func (f *file) readMeta(at uint64) {
 	f.pages = order.Uint64(m[40:])
 }
 
-// page is a page with its overflow pages, or a page that is embedded in a value.
+// page is either a page of the file together with its overflow pages, or the page of an inline
+// bucket, which is embedded in a value.
 type page struct {
-	name  string // for messages
+	name  string // what error messages call this page
 	kind  uint16
 	count int
-	data  []byte // including the header
+	data  []byte // all bytes of the page, including its header
 }
 
 func parsePage(name string, data []byte) page {
 	return page{name, order.Uint16(data[8:]), int(order.Uint16(data[10:])), data}
 }
 
-// take returns a page and marks it as used. It returns an error if it is already in use.
+// take returns the page with the given id and marks it as used. It returns an error if the page was
+// already marked.
 func (f *file) take(id uint64) (page, error) {
 	if id < 2 || id >= f.pages || (id+1)*f.pageSize > uint64(len(f.data)) {
 		return page{}, f.damaged("page %d is not in the file", id)
@@ -159,16 +164,17 @@ func (f *file) take(id uint64) (page, error) {
 	return parsePage(fmt.Sprintf("page %d", id), data[:(end-id)*f.pageSize]), nil
 }
 
-// element is a key of a page with its value or child.
+// element is one key of a page. In a leaf page it has a value, and in a branch page it points to a
+// child page.
 type element struct {
 	key, value []byte
-	child      uint64 // in a branch: id of the child page, whose first key is this key
-	bucket     bool   // in a leaf: value is a bucket
+	child      uint64 // in a branch page: the id of the child page, which begins with the same key
+	bucket     bool   // in a leaf page: whether value is a bucket
 }
 
-// elements returns the keys of a page and checks that they are ascending. If first is not nil, the
-// first key must equal it, because bbolt looks up pages by their first key. If end is not nil, all
-// keys must be less than end.
+// elements returns the elements of a page and checks that their keys are in ascending order. If the
+// argument first is not nil, the page must begin with that key, because bbolt looks up a page by
+// the key that it begins with. If the argument end is not nil, all keys must be less than end.
 func (f *file) elements(p page, first, end []byte) ([]element, error) {
 	if p.kind != leafPage && (p.kind != branchPage || p.count == 0) {
 		return nil, f.damaged("%s contains no keys (type %#x)", p.name, p.kind)
@@ -205,14 +211,15 @@ func (f *file) elements(p page, first, end []byte) ([]element, error) {
 	return all, nil
 }
 
-// walk checks all keys.
+// walk checks every page that can be reached from the root, and records these pages in f.seen.
 func (f *file) walk() error {
 	f.seen = map[uint64]bool{}
 	return f.walkPage(f.root, true, nil, nil)
 }
 
-// walkPage checks the keys of a page and of the pages below it. On the top level each key is the
-// name of a bucket.
+// walkPage checks the keys of a page and of the pages below it. top is true for the pages of the
+// top bucket, in which every key must name a bucket. first and end limit the keys as described at
+// elements.
 func (f *file) walkPage(id uint64, top bool, first, end []byte) error {
 	p, err := f.take(id)
 	if err != nil {

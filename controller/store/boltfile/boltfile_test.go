@@ -130,8 +130,9 @@ func TestDamageIsReported(t *testing.T) {
 	}
 }
 
-// Random bytes and pages are changed. bbolt can use each file that Check accepts; a panic in one of
-// its goroutines would end the test process.
+// The test changes random bytes and pages of a file. Whenever Check accepts the result, bbolt must
+// be able to open, read and write it. If bbolt panics in one of its own goroutines instead, the
+// whole test process ends.
 func TestAcceptedFilesOpen(t *testing.T) {
 	for name, o := range options {
 		t.Run(name, func(t *testing.T) {
@@ -142,7 +143,9 @@ func TestAcceptedFilesOpen(t *testing.T) {
 			dir := t.TempDir()
 			passed := 0
 			for seed := range uint64(300) {
-				path := filepath.Join(dir, fmt.Sprint(seed)) // a new file each time, because overwriting may wait for the disk
+				// Each seed gets a new file, because overwriting an existing file may wait for the
+				// disk.
+				path := filepath.Join(dir, fmt.Sprint(seed))
 				if err := os.WriteFile(path, change(bytes.Clone(whole), seed), 0o600); err != nil {
 					t.Fatal(err)
 				}
@@ -176,8 +179,8 @@ func FuzzCheck(f *testing.F) {
 	})
 }
 
-// change damages a file in one of several ways. Small changes are made in page headers, where they
-// have the most effect.
+// change damages a file in one of several ways. Most of the small changes are made near the start
+// of a page, because the headers are there and damage to them has the most effect.
 func change(b []byte, seed uint64) []byte {
 	r := rand.New(rand.NewPCG(seed, 1))
 	size := os.Getpagesize()
@@ -200,7 +203,7 @@ func change(b []byte, seed uint64) []byte {
 
 // use opens, reads and writes a file.
 func use(t *testing.T, path string, o bbolt.Options, seed uint64) {
-	o.NoSync, o.NoGrowSync = true, true // the file is thrown away
+	o.NoSync, o.NoGrowSync = true, true // no need to sync: the file is thrown away
 	db, err := bbolt.Open(path, 0o600, &o)
 	if err != nil {
 		t.Fatalf("seed %d was accepted and does not open: %v", seed, err)

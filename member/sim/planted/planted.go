@@ -1,5 +1,5 @@
-// Package planted lists known bugs, which tests build into the program to prove that the simulation
-// finds them.
+// Package planted lists deliberate bugs. Tests build them into the program to prove that the
+// simulation finds them.
 //
 // A build with the tag "planted" has the bug named by the environment variable WIBER_PLANTED_BUG.
 // In all other builds Bug is an empty constant, so the compiler removes the faulty code. Each bug
@@ -16,7 +16,8 @@ const (
 	// end of the log.
 	TruncateOnCRC = "truncate_on_crc"
 
-	// AckBeforeFsync (raftnode): messages that must wait for an append are sent at once.
+	// AckBeforeFsync (raftnode): raft messages that must wait until the log is synced are sent at
+	// once.
 	AckBeforeFsync = "ack_before_fsync"
 	// VoteNotPersisted (raftnode): the vote is left out of the hard states that are written.
 	VoteNotPersisted = "vote_not_persisted"
@@ -27,45 +28,45 @@ const (
 
 	// DedupInMemory (topics): ids and producers are only in memory, so a restart forgets them.
 	DedupInMemory = "dedup_in_memory"
-	// ClosedUnbound (topics): a node uses a closed timestamp too early, before it has applied all
-	// entries that the leader had stamped when it closed that timestamp.
+	// ClosedUnbound (topics): a node uses a closed timestamp as soon as it receives it. It should
+	// first apply all entries that the leader had stamped before closing that timestamp.
 	ClosedUnbound = "closed_unbound"
-	// ClosedUnsynchronised (topics): a leader that does not know the time closes
-	// timestamps by its own clock.
+	// ClosedUnsynchronised (topics): a leader whose clock is not synchronised still closes
+	// timestamps, using that clock.
 	ClosedUnsynchronised = "closed_unsynchronised"
-	// TimeByStamps (topics): a shard expires ids and producers by timestamps, which jump with the
-	// clocks.
+	// TimeByStamps (topics): a shard uses timestamps instead of its elapsed time to decide when to
+	// forget ids and producers, so it forgets them early if the clocks jump.
 	TimeByStamps = "time_by_stamps"
 	// ChainWithoutMessages (topics): the chain hash does not cover the commands' checksums,
 	// so replicas with different messages look equal.
 	ChainWithoutMessages = "chain_without_messages"
-	// UncheckedStamps (topics): the bytes in front of a record batch are read without
-	// verifying their checksum.
+	// UncheckedStamps (topics): the bytes in front of a record batch, which include its stamp, are
+	// read without verifying their checksum.
 	UncheckedStamps = "unchecked_stamps"
 	// ForgottenKnown (topics): an expired id is still recognised until its slot in the table is
 	// cleared, which happens at different times on different replicas.
 	ForgottenKnown = "forgotten_known"
 	// OlderCatalogue (topics): a shard's leader uses its copy of the catalogue even if the shard's
-	// log already refers to a newer version.
+	// log already refers to a newer version of the catalogue.
 	OlderCatalogue = "older_catalogue"
 	// EpochsIgnored (topics): a producer can still publish after another process has
 	// started a newer epoch.
 	EpochsIgnored = "epochs_ignored"
-	// PartitionsIgnored (topics): a shard accepts messages whose partition was chosen from
-	// an earlier number of partitions.
+	// PartitionsIgnored (topics): a shard accepts messages whose partition was computed from an
+	// outdated number of partitions.
 	PartitionsIgnored = "partitions_ignored"
-	// AgeByTimestamps (topics): messages expire by their timestamps alone, so a leader with a
-	// wrong clock deletes new ones.
+	// AgeByTimestamps (topics): messages expire by their timestamps alone, so a leader with a wrong
+	// clock deletes recent messages.
 	AgeByTimestamps = "age_by_timestamps"
 	// PartialCheckpoint (topics): the checkpoint that replaces a damaged one contains only the
 	// latest changes.
 	PartialCheckpoint = "partial_checkpoint"
-	// RestoredForgotten (topics): a partition accepts a message from a backup only if all its earlier
-	// messages also came from a backup. Checkpoints do not record whether they did, so after a
+	// RestoredForgotten (topics): checkpoints do not record that all messages of a partition came
+	// from a backup. Only such a partition accepts further messages from a backup, so after a
 	// restart the partition refuses the rest of the backup.
 	RestoredForgotten = "restored_forgotten"
-	// StretchAcrossGap (topics): a batch is added to a stretch although its command does not
-	// directly follow the stretch in the entry.
+	// StretchAcrossGap (topics): a batch is added to a stretch although other commands lie between
+	// the two in the entry.
 	StretchAcrossGap = "stretch_across_gap"
 	// BatchersInMemory (topics): checkpoints omit Kafka's producers, so a restart forgets them.
 	BatchersInMemory = "batchers_in_memory"
@@ -74,22 +75,25 @@ const (
 	// GroupTermIgnored (topics): a previous coordinator can still change a consumer group.
 	GroupTermIgnored = "group_term_ignored"
 
-	// AssignedBeforeSaved (topics/kafka): members get their assignment before the log has it.
+	// AssignedBeforeSaved (topics/kafka): the members of a consumer group get their assignment
+	// before it is stored in the log.
 	AssignedBeforeSaved = "assigned_before_saved"
-	// MembersNotLoaded (topics/kafka): a new coordinator does not take over a group's members.
+	// MembersNotLoaded (topics/kafka): a new coordinator does not load the members of a consumer
+	// group from the log.
 	MembersNotLoaded = "members_not_loaded"
 
-	// ReusedAccepted (member): a different message under a known id or number is
-	// acknowledged as if it were stored.
+	// ReusedAccepted (member): a message that reuses the id or sequence number of a different
+	// message is acknowledged as if it were stored.
 	ReusedAccepted = "reused_accepted"
-	// StaleAccepted (member): a node on an older copy of its folder is accepted.
+	// StaleAccepted (member): a node that was started from an outdated copy of its folder is
+	// accepted into the cluster.
 	StaleAccepted = "stale_accepted"
 	// ErasedAccepted (member): a node with an erased folder joins under its previous raft id.
 	ErasedAccepted = "erased_accepted"
 	// ForgedStart (member): requests with a forged start number are accepted.
 	ForgedStart = "forged_start"
-	// NoReserve (member): no disk space is reserved, so a node cannot free any after another
-	// program has filled the disk.
+	// NoReserve (member): no disk space is reserved, so a node lacks the room that it needs to free
+	// segments after another program has filled the disk.
 	NoReserve = "no_reserve"
 	// MovedIDs (member): after a topic gains partitions, a message's id is not looked up in the
 	// partition that its key mapped to before.
@@ -101,9 +105,10 @@ const (
 	FreedBeforeCheckpoint = "freed_before_checkpoint"
 	// MergedWithoutCopy (member): compaction frees small store segments without copying their batches.
 	MergedWithoutCopy = "merged_without_copy"
-	// TransferFromApplied (member): a replica that needs a snapshot fetches only the batches after
-	// its applied index, instead of all those after the last entry that it has indexed. It loses
-	// the batches in between, because installing the snapshot discards their positions.
+	// TransferFromApplied (member): a replica that needs a snapshot fetches too few batches. It
+	// should start after the last entry that it has indexed, but starts after the last entry that
+	// it has applied. The batches between these two entries are lost, because installing the
+	// snapshot discards their positions.
 	TransferFromApplied = "transfer_from_applied"
 	// SnapshotNotSaved (member): node.json does not record that a snapshot has replaced a group's log.
 	SnapshotNotSaved = "snapshot_not_saved"

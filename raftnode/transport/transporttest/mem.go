@@ -21,17 +21,21 @@ import (
 // memory.
 type Mem struct {
 	opts  MemOptions
-	nodes []*MemNode           // sorted by id, including stopped nodes
-	cuts  map[[2]uint64]uint64 // for each interrupted direction {from, to}, the serial number that Cut gave it
-	lost  map[[2]uint64]bool   // pairs whose connections ended because of an interruption, lower id first
-	last  uint64               // number of the last interruption
+	nodes []*MemNode // sorted by id, including stopped nodes
+	// cuts has an entry for each interrupted direction {from, to}. The value is the serial number of
+	// the interruption, which lets Cut's timer tell it from a later one in the same direction.
+	cuts map[[2]uint64]uint64
+	// lost contains the pairs of nodes whose connections have ended because of an interruption. In
+	// each pair, the lower id comes first.
+	lost  map[[2]uint64]bool
+	last  uint64 // serial number of the latest interruption
 	stats MemStats
 }
 
 // MemOptions configure a Mem. The faults can be changed with Mem.SetFaults.
 type MemOptions struct {
-	// Schedule adds an event to the simulation's queue, to run after a delay of virtual time, not
-	// immediately. Required.
+	// Schedule adds an event to the simulation's queue. The event must run later, after the given
+	// delay of virtual time, and never during the call of Schedule. Required.
 	Schedule func(after time.Duration, event func())
 	// Rand determines delays and faults. Required.
 	Rand *rand.Rand
@@ -64,10 +68,12 @@ type MemNode struct {
 	incarnation uint64
 	recv        transport.Receiver
 	up          bool
-	met         map[*MemNode]bool   // incarnations with which greetings were exchanged
-	heard       map[*MemNode]bool   // incarnations from which a message has arrived
-	latest      map[uint64]uint64   // by sender: the highest message number delivered so far, to detect reordering
-	linked      map[uint64]*MemNode // peers for which OnUp was called, and OnDown not yet
+	met         map[*MemNode]bool // incarnations of peers with which this node has exchanged greetings
+	heard       map[*MemNode]bool // incarnations of peers from which this node has received a message
+	// latest maps the id of a sender to the highest serial number among its messages that have
+	// arrived here. A message that arrives with a lower number is counted as overtaken.
+	latest map[uint64]uint64
+	linked map[uint64]*MemNode // peers for which OnUp was called, and OnDown not yet
 }
 
 // NewMem returns a network without nodes.
@@ -75,9 +81,10 @@ func NewMem(o MemOptions) *Mem {
 	return &Mem{opts: o, cuts: make(map[[2]uint64]uint64), lost: make(map[[2]uint64]bool)}
 }
 
-// Attach connects a node, for the first time or after a crash, and returns its transport. Messages
-// that were sent to its previous incarnation may arrive. After the network's delay, the node and
-// its peers check each other's greetings and call OnUp, before the first message arrives.
+// Attach connects a node, for the first time or after a crash, and returns its transport. The node
+// may still receive messages that were sent to its previous incarnation. After the network's delay,
+// the node and its peers check each other's greetings and call OnUp, before the first message
+// arrives.
 func (n *Mem) Attach(id, incarnation uint64, r transport.Receiver) *MemNode {
 	e := &MemNode{net: n, id: id, incarnation: incarnation, recv: r.WithDefaults(), up: true, met: make(map[*MemNode]bool), heard: make(map[*MemNode]bool), latest: make(map[uint64]uint64), linked: make(map[uint64]*MemNode)}
 	i, found := slices.BinarySearchFunc(n.nodes, id, func(e *MemNode, id uint64) int {
@@ -124,8 +131,9 @@ func (n *Mem) Crash(id uint64) {
 	}
 }
 
-// Cut interrupts one direction between two nodes. The other direction continues for 2 s. If the
-// interruption lasts longer, the connections between the two end, and both call OnDown.
+// Cut interrupts one direction between two nodes. The other direction still works for
+// transport.Silence (2 s). If the interruption lasts longer, the connections between the two nodes
+// end, and both nodes call OnDown.
 func (n *Mem) Cut(from, to uint64) {
 	way := [2]uint64{from, to}
 	if from == to || n.cuts[way] != 0 {
@@ -177,7 +185,7 @@ func (n *Mem) HealAll() {
 			}
 		}
 	}
-	clear(n.cuts) // also restore nodes that are not attached yet
+	clear(n.cuts) // the loops above miss the directions of nodes that are not attached yet
 }
 
 // Severed reports whether one of the directions between two nodes is interrupted.
@@ -187,7 +195,8 @@ func (n *Mem) Severed(a, b uint64) bool {
 
 func ends(a, b uint64) [2]uint64 { return [2]uint64{min(a, b), max(a, b)} }
 
-// connect connects two nodes, unless one is stopped, unreachable or refuses.
+// connect connects two nodes, unless one of them is stopped, the network between them is
+// interrupted, or one refuses the other's greeting.
 func (n *Mem) connect(a, b *MemNode) {
 	if !a.up || !b.up || n.Severed(a.id, b.id) || !n.meet(a, b) {
 		return
@@ -289,7 +298,8 @@ func (e *MemNode) Send(to uint64, m transport.Message) {
 	}
 }
 
-// Close implements Transport. It crashes the node, unless a later incarnation was attached.
+// Close implements Transport. It disconnects the node as Crash does. If a later incarnation of the
+// node has been attached, Close does nothing.
 func (e *MemNode) Close() {
 	if e.net.node(e.id) == e {
 		e.net.Crash(e.id)

@@ -130,8 +130,8 @@ func TestMemCutsOneDirection(t *testing.T) {
 	}
 }
 
-// A long interruption ends the connections in both directions. They are restored after the
-// interruption.
+// A long interruption ends the connections in both directions. When the interruption is over, the
+// nodes connect again.
 func TestMemEndsSilentConnections(t *testing.T) {
 	n := newNetwork(1, MemFaults{})
 	n.trace = nil

@@ -26,7 +26,8 @@ const (
 	OpSyncDir  Op = "syncdir"
 )
 
-// Rule makes calls fail. Zero values of Op and Name match all calls.
+// Rule makes calls fail. An empty Op matches every kind of call, and an empty Name matches every
+// file.
 type Rule struct {
 	// Op restricts the rule to one kind of call.
 	Op Op
@@ -36,22 +37,24 @@ type Rule struct {
 	After int
 	// Count is the number of calls that fail after that; 0 means all.
 	Count int
-	// Err is the error; nil makes the call succeed, which is useful with Do.
+	// Err is the error with which the calls fail. If it is nil, they succeed, which is useful for a
+	// rule that should only run Do.
 	Err error
-	// Torn makes a failing write change the first half of its range.
+	// Torn makes a failing WriteAt write the first half of its data before it returns the error.
 	Torn bool
 	// Do, if set, runs before each call that the rule affects. No lock is held, so Do may block.
 	Do func()
 }
 
-// Fault wraps a file system and makes selected calls fail or block. A failed sync on a Mem also
-// loses pages, as on Linux: see Mem.
+// Fault wraps a file system and makes selected calls fail or block. If the wrapped file system is a
+// Mem, a failed sync also loses a random part of the unsynced data, as it can on Linux: see
+// memFile.failSync.
 type Fault struct {
 	fs vfs.FS
 
 	mu    sync.Mutex
 	rules []*Rule
-	free  func() int64 // see Limit
+	free  func() int64 // returns the number of bytes left on the disk; nil if there is no limit (see Limit)
 }
 
 // NewFault wraps fsys. It starts without rules.
@@ -78,7 +81,8 @@ func (f *Fault) ReadOnly() {
 	}
 }
 
-// hit applies the matching rule. It returns the error to fail with, and whether the write is torn.
+// hit applies the matching rule. It returns the error to fail with, and whether a failing write
+// should still write half of its data (Rule.Torn).
 func (f *Fault) hit(op Op, name string) (err error, torn bool) {
 	r := f.match(op, name)
 	if r == nil {

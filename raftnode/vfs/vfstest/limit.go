@@ -5,7 +5,7 @@ import (
 	"syscall"
 )
 
-// Bytes returns the size of all files.
+// Bytes returns the total size of all files.
 func (m *Mem) Bytes() (n int64) {
 	m.mu.Lock()
 	defer m.mu.Unlock()

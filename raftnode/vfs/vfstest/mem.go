@@ -1,6 +1,7 @@
 // Package vfstest provides file systems for tests and the simulation. Mem is in memory and
-// simulates power failures: Crash returns the disk afterwards, with all synced data and a random
-// part of the rest. Fault wraps another file system and makes selected calls fail.
+// simulates power failures: Mem.Crash returns the disk as it is after such a failure, with all
+// synced data and a random part of the rest. Fault wraps another file system and makes selected
+// calls fail.
 //
 // Both pass the contract test of package vfs.
 package vfstest
@@ -52,8 +53,8 @@ type memNode struct {
 	data    []byte // what programs see
 	disk    []byte // what certainly remains after a power failure
 	changes []change
-	// stale is set after a failed sync has marked unwritten pages as clean. data then contains bytes
-	// that will never reach the disk, until Evict drops them.
+	// stale is set after a failed sync has marked unwritten pages as clean. The field data then
+	// contains bytes that will never reach the disk. They stay there until Evict drops them.
 	stale bool
 	// shared is set if data and disk may share memory with each other or with another memNode. See
 	// unshare.
@@ -69,8 +70,8 @@ func (n *memNode) unshare() {
 	}
 }
 
-// change is a write since the last sync. For a truncation, data contains zeros for the removed
-// part.
+// change is a write or truncation that has not been synced yet. A truncation is recorded as a write
+// of zeros over the removed part.
 type change struct {
 	off  int64
 	data []byte
@@ -130,9 +131,9 @@ func (m *Mem) Crash() *Mem {
 	return c
 }
 
-// Kill returns the file system for the next process after this one was killed: all written data is
-// there, synced or not, and locks are free. m is switched off. If m was already off, the result is
-// off too.
+// Kill simulates that the process is killed, and returns the file system as the next process finds
+// it: all written data is there, synced or not, and no locks are held. From then on, m behaves as
+// if its power were off. If the power of m was already off, the returned Mem has no power either.
 func (m *Mem) Kill() *Mem {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -212,8 +213,9 @@ func (m *Mem) chooser() func(i, n int) bool {
 	return func(int, int) bool { return m.rnd.Float64() < p }
 }
 
-// reached returns a file's content on disk after a random subset of its unsynced changes. Each
-// sector is in the state it had at some point since the last sync.
+// reached returns what the disk contains for a file if only a random subset of the file's unsynced
+// changes has reached the disk. Each sector is in the state it had at some point since the last
+// sync.
 func (m *Mem) reached(n *memNode) []byte {
 	disk := append([]byte(nil), n.disk...)
 	if len(n.changes) == 0 {
@@ -262,7 +264,9 @@ func (m *Mem) reached(n *memNode) []byte {
 func patch(b []byte, off int64, data []byte) []byte {
 	end := off + int64(len(data))
 	if int64(cap(b)) < end {
-		b = append(make([]byte, 0, max(end, 2*int64(len(b)))), b...) // append alone grows large slices in small steps
+		// Double the capacity, because append would grow a large slice in small steps and copy it
+		// often.
+		b = append(make([]byte, 0, max(end, 2*int64(len(b)))), b...)
 	}
 	if int64(len(b)) < end {
 		b = resize(b, max(off, int64(len(b))))[:end]

@@ -86,7 +86,8 @@ func (f *memFile) Sync() error {
 		return err // Crash decides which part has reached the disk
 	}
 	if n := f.n; len(n.disk) == 0 && !n.stale {
-		// Most files never change after their first sync, so their content is not copied.
+		// This is the file's first sync. Most files never change afterwards, so data and disk share
+		// their memory to save a copy.
 		*n = memNode{data: n.data, disk: n.data, shared: true}
 		return nil
 	}

@@ -39,7 +39,7 @@ func (nc nameChange) applyDirs(dirs map[string]bool) {
 	dirs[nc.to] = true
 }
 
-// renameBelow renames everything in a folder.
+// renameBelow updates the paths of everything inside a folder that is being renamed.
 func renameBelow[T any](names map[string]T, from, to string) {
 	for _, name := range sortedKeys(names) {
 		if rest, ok := strings.CutPrefix(name, from+"/"); ok {

@@ -33,8 +33,8 @@ func write(t *testing.T, fsys vfs.FS, name, data string, off int64, sync bool) v
 	return f
 }
 
-// The same state is crashed many times. Synced data always survives. Unsynced data survives only
-// sometimes, possibly in part and out of order.
+// The test calls Crash many times on the same Mem. Synced data always survives. Unsynced data
+// survives only sometimes, possibly in part and out of order.
 func TestMemCrash(t *testing.T) {
 	m := newMem(2)
 	if err := m.MkdirAll("d"); err != nil {
@@ -86,7 +86,7 @@ func TestMemCrash(t *testing.T) {
 	}
 }
 
-// The same seed has the same effects.
+// Two runs with the same seed leave the same files after each crash.
 func TestMemRepeats(t *testing.T) {
 	run := func() string {
 		m := newMem(3)
@@ -108,8 +108,8 @@ func TestMemRepeats(t *testing.T) {
 	}
 }
 
-// The power fails at each point of a WriteFile. The file has either the old or the new content, and
-// both occur.
+// The power fails at each point of a WriteFile. Afterwards the file has either the old or the new
+// content. Each of the two outcomes must occur in some run.
 func TestMemPowerOff(t *testing.T) {
 	seen := map[string]int{}
 	for k := 1; k <= 7; k++ {
@@ -163,7 +163,8 @@ func TestMemKill(t *testing.T) {
 	}
 }
 
-// After a failed sync a later one succeeds, but the data is lost, as Evict shows.
+// After a failed sync, a second sync succeeds although the data may never have reached the disk.
+// Reads still return the data from the page cache. Only after Evict do they return what is on disk.
 func TestFailedSyncLosesData(t *testing.T) {
 	lost := 0
 	for seed := range uint64(40) {

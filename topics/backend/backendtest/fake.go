@@ -19,8 +19,8 @@ import (
 
 // Fake implements the interfaces of package backend in memory, like a single node that needs no
 // other node to commit. Publishes complete at once, and every number is predictable: timestamps
-// count up from Start by one microsecond, the term is 1, and the index of a group counts its
-// publishes.
+// count up from Start by one microsecond, the term is 1, and the raft index of a group is the
+// number of batches that the group has stored.
 type Fake struct {
 	// These fields are optional, and must be set before the Fake is used.
 	Shards       uint32 // default 4
@@ -37,15 +37,15 @@ type Fake struct {
 	groups      map[string]consumerGroup
 	changes     []change
 	index       map[uint64]uint64
-	last        map[uint64]uint64 // by group: the last timestamp
+	last        map[uint64]uint64 // the last timestamp of each group
 	parts       map[topics.Stream]*partition
 	watchers    []*watch
 	held        []*backend.Publish
 	heldMore    sync.Cond
 	hold        bool
-	unannounced int               // batches whose watchers have not been notified yet
+	unannounced int               // number of batches whose watchers have not been notified yet
 	announced   uint64            // the value of now before the first unannounced batch was stored
-	silent      map[uint64]uint64 // by group: the closed timestamp at which Silence froze it
+	silent      map[uint64]uint64 // the frozen closed timestamp of each group; see Silence
 	ensure      func(ctx context.Context, name string) error
 	barrier     func(ctx context.Context, consistency wire.Consistency, indexes []backend.MinIndex) error
 	draining    bool
@@ -77,7 +77,7 @@ type producer struct {
 	receipts      []wire.Receipt // one per sequence number
 }
 
-// watch is a call of Watch, WatchTopics or AwaitClosed.
+// watch is a callback that was registered with Watch, WatchTopics or AwaitClosed.
 type watch struct {
 	stream topics.Stream // set by Watch
 	topics bool
@@ -122,7 +122,7 @@ func (f *Fake) WaitHeld(n int) {
 	}
 }
 
-// Release carries out the held publishes in order, and ends Hold.
+// Release carries out the held publishes in order. Later publishes are no longer held.
 func (f *Fake) Release() {
 	for {
 		f.mu.Lock()
@@ -154,7 +154,7 @@ func (f *Fake) Silence(group uint64) {
 	f.mu.Unlock()
 }
 
-// Speak ends Silence.
+// Speak undoes Silence, so that the group's closed timestamp advances again.
 func (f *Fake) Speak(group uint64) {
 	f.mu.Lock()
 	delete(f.silent, group)
@@ -217,7 +217,8 @@ func (f *Fake) watch(w *watch) (stop func()) {
 	}
 }
 
-// wake wakes the watchers that match a predicate, which is called with mu held.
+// wake wakes each watcher for which the given function returns true. That function is called with
+// f.mu held.
 func (f *Fake) wake(is func(w *watch) bool) {
 	f.mu.Lock()
 	var called []*watch
@@ -324,12 +325,13 @@ func (f *Fake) Draining() bool {
 	return f.draining
 }
 
-// Append stores a ready-made batch unchanged. Unlike in a publish, it may have several records.
+// Append stores the encoded batch b in a partition, without the checks of Publish. The batch may
+// have several records.
 func (f *Fake) Append(topic string, partition uint32, b []byte) { f.AppendAt(topic, partition, b, 0) }
 
-// AppendAt is like Append, but uses the timestamp ts unless it is 0. This simulates a shard whose
-// leader's clock is behind. Silence must have been called for the shard, and ts must be greater
-// than the shard's other timestamps.
+// AppendAt is like Append, but gives the batch the timestamp ts, unless ts is 0. With an old ts, a
+// test can simulate a shard whose leader's clock is behind. Silence must have been called for the
+// shard, and ts must be greater than the shard's other timestamps.
 func (f *Fake) AppendAt(topic string, partition uint32, b []byte, ts uint64) {
 	f.mu.Lock()
 	if ts == 0 {
@@ -341,8 +343,8 @@ func (f *Fake) AppendAt(topic string, partition uint32, b []byte, ts uint64) {
 	f.notify(s)
 }
 
-// notify wakes the watchers of a stream after a batch was stored, and then those that wait
-// for closed timestamps.
+// notify is called after a batch was stored. It wakes the watchers of the batch's stream first, and
+// then the callers of AwaitClosed.
 func (f *Fake) notify(s topics.Stream) {
 	f.wakeStream(s)
 	f.mu.Lock()

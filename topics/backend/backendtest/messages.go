@@ -60,7 +60,7 @@ func (f *Fake) publishLocked(p *backend.Publish) (r wire.Receipt, stored bool, e
 			}
 			r.Duplicate, r.Synced = true, 3
 			return r, false, nil
-		case p.Seq == next && known: // the sequence number is consumed, as in topics.Broker
+		case p.Seq == next && known: // as in topics.Broker, a duplicate id still uses up the sequence number
 			of.receipts = append(of.receipts, byID)
 			part.producers[p.Producer] = of
 		}

@@ -80,7 +80,9 @@ func (f *Fake) EnsureTopic(ctx context.Context, name string) (*topics.Topic, err
 	object.Annotations = map[string]string{v1alpha1.AnnotationCreatedBy: v1alpha1.CreatedByPublish}
 	object.Spec.MaxMessageBytes = f.Max
 	_, _, err := f.PutTopic(ctx, object)
-	if t, ok := f.Topic(name); ok { // a test may have created it in the meantime, with more partitions
+	// Return the topic even if PutTopic failed. It fails if a test has created the topic in the
+	// meantime, with more partitions.
+	if t, ok := f.Topic(name); ok {
 		return t, nil
 	}
 	// If PutTopic succeeded or refused the change, the topic existed at that moment. It is missing

@@ -17,7 +17,7 @@ type Listener struct {
 	done  chan struct{}
 }
 
-// NewListener returns a Listener for one server, which closes it.
+// NewListener returns a Listener for a single server. The server is expected to close it.
 func NewListener() *Listener { return &Listener{make(chan net.Conn), make(chan struct{})} }
 
 // Accept implements net.Listener.
@@ -56,7 +56,8 @@ func NewSlowClient() (SlowClient, io.Reader) {
 	return SlowClient{httptest.NewRecorder(), w}, body
 }
 
-// SetReadDeadline is called by an http.ResponseController.
+// SetReadDeadline makes reading the request's body fail at once, whatever the deadline. The handler
+// calls it through an http.ResponseController.
 func (c SlowClient) SetReadDeadline(time.Time) error {
 	return c.Body.CloseWithError(os.ErrDeadlineExceeded)
 }
