@@ -73,6 +73,7 @@ type core struct {
 	peers   peers // the members of the configuration
 
 	noSpace bool // see GroupStatus.NoSpace
+	skipped int  // ticks that this quiescent follower has withheld from raft since it last heard from the leader
 
 	reads readQueue
 	lead  leadership
@@ -493,7 +494,7 @@ func (c *core) observe(out *Output) {
 			c.peers[i].peerReport = peerReport{disk: diskUnknown}
 			c.peers[i].sent = 0
 		}
-		c.noSpace = false
+		c.noSpace, c.skipped = false, 0
 	}
 }
 

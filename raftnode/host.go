@@ -20,6 +20,7 @@ type Host struct {
 	links    links   // connections to the other nodes
 	pace     pace
 
+	ticks     int  // number of calls of Tick
 	appending bool // an append is outstanding
 	appended  bool // the append is durable, and Next has not been called since
 	idleTicks int  // consecutive ticks at which no append was outstanding and queue was empty
@@ -165,13 +166,14 @@ func (h *Host) Tick() {
 		if c.stopping {
 			continue
 		}
-		c.rn.Tick()
-		c.touch()
+		c.tickRaft(&h.early)
 		c.tickReads(&h.early)
 		c.tickLeadership()
-		c.announceBase(&h.early)
 	}
 	h.release(true)
+	if h.ticks++; h.ticks%h.cfg.HeartbeatTicks == 0 {
+		h.sendSharedHeartbeats()
+	}
 	// Commit indexes are normally written together with other records. If the log has been idle for
 	// two ticks, write the remaining ones in an append of their own.
 	if h.appending || h.appended || len(h.queue) > 0 {
@@ -188,6 +190,9 @@ func (h *Host) Tick() {
 // Receive processes a message from another node. It returns an error, and has no other effect, if
 // the message is invalid. If the error is ErrLost, this node has lost entries and must stop.
 func (h *Host) Receive(g GroupID, m *raftpb.Message) error {
+	if m.GetType() == sharedHeartbeat {
+		return h.receiveSharedHeartbeat(m)
+	}
 	c := h.core(g)
 	if c == nil {
 		return fmt.Errorf("raftnode: a message of node %d for the unknown group %s", m.GetFrom(), g)
@@ -215,6 +220,7 @@ func (h *Host) Receive(g GroupID, m *raftpb.Message) error {
 	}
 	switch m.GetType() {
 	case raftpb.MsgApp, raftpb.MsgHeartbeat:
+		c.skipped = 0
 		if stale {
 			c.receiveStale(m)
 		} else {

@@ -48,7 +48,7 @@ func (h *Host) check(m *raftpb.Message) error {
 	if m.GetFrom() == h.cfg.ID || NodeOf(m.GetFrom()) == 0 {
 		return errors.New("its sender is not another node")
 	}
-	if m.GetTerm() == 0 && m.GetType() != raftpb.MsgReadIndex {
+	if m.GetTerm() == 0 && m.GetType() != raftpb.MsgReadIndex && m.GetType() != sharedHeartbeat {
 		return errors.New("it has no term")
 	}
 	switch m.GetType() {
@@ -62,9 +62,15 @@ func (h *Host) check(m *raftpb.Message) error {
 		if n := len(m.GetContext()); n != 0 && n != 8 {
 			return fmt.Errorf("its context has %d bytes", n)
 		}
-		if n := m.GetIndex(); n >= 1<<nodeBits {
-			return fmt.Errorf("its sender is connected to %d other nodes", n)
+		return checkLinked(m)
+	case sharedHeartbeat:
+		if m.GetTerm() != 0 || m.GetCommit() != 0 {
+			return errors.New("it has a term or a commit index outside its list of groups")
 		}
+		if n := len(m.GetContext()); n%listingBytes != 0 || n/listingBytes > len(h.cores) {
+			return fmt.Errorf("its list of groups has %d bytes", n)
+		}
+		return checkLinked(m)
 	case raftpb.MsgReadIndex, raftpb.MsgReadIndexResp:
 		if len(m.GetEntries()) != 1 || len(m.GetEntries()[0].GetData()) != 16 {
 			return errors.New("it does not have exactly one context")
@@ -72,6 +78,14 @@ func (h *Host) check(m *raftpb.Message) error {
 	case raftpb.MsgAppResp, raftpb.MsgVote, raftpb.MsgVoteResp, raftpb.MsgPreVote, raftpb.MsgPreVoteResp, raftpb.MsgTimeoutNow:
 	default:
 		return errors.New("unexpected message type")
+	}
+	return nil
+}
+
+// checkLinked checks the number of connections that the sender of a message reports.
+func checkLinked(m *raftpb.Message) error {
+	if n := m.GetIndex(); n >= 1<<nodeBits {
+		return fmt.Errorf("its sender is connected to %d other nodes", n)
 	}
 	return nil
 }

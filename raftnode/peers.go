@@ -21,12 +21,15 @@ type peer struct {
 	sent    uint64          // highest commit index that was sent to the member in this term
 }
 
-// peerReport is what a member reports in its heartbeat responses. It is reset when the leader or
-// the term changes.
+// peerReport is what a member reports in its heartbeat responses and shared heartbeats. It is reset
+// when the leader or the term changes.
 type peerReport struct {
 	linked  uint64 // number of nodes to which the member is connected
 	applied uint64 // the member's last applied index
 	disk    diskState
+	// listedFor is the number of ticks until the member's latest listing of the group expires. It is
+	// 0 if there is no valid listing.
+	listedFor int
 }
 
 // peers are the members of a group's configuration. The voters come first, in the order in which

@@ -82,6 +82,9 @@ func (c *core) receiveRead(m *raftpb.Message) {
 	switch {
 	case s.Role != Leader:
 	case c.answersReads(s):
+		if p := c.peers.find(m.GetFrom()); p != nil {
+			p.listedFor = 0 // end quiescence, so that raft repeats its heartbeat if the first one is lost
+		}
 		c.step(m)
 	case len(c.reads.others) < maxReads*len(c.peers):
 		c.reads.others = append(c.reads.others, m)

@@ -201,6 +201,7 @@ func TestInvalidMessagesAreRejected(t *testing.T) {
 		"MsgStorageAppend":        func(m *raftpb.Message) { m.Type = raftpb.MsgStorageAppend.Enum() },
 		"MsgTransferLeader":       func(m *raftpb.Message) { m.Type = raftpb.MsgTransferLeader.Enum() },
 		"context has 3 bytes":     func(m *raftpb.Message) { m.Type, m.Context = raftpb.MsgHeartbeatResp.Enum(), []byte("abc") },
+		"outside its list":        func(m *raftpb.Message) { m.Type = sharedHeartbeat.Enum() },
 		"exactly one context":     func(m *raftpb.Message) { m.Type = raftpb.MsgReadIndex.Enum() },
 		"MsgReadIndexResp":        func(m *raftpb.Message) { m.Type, m.Entries = raftpb.MsgReadIndexResp.Enum(), nil },
 	} {
@@ -208,6 +209,18 @@ func TestInvalidMessagesAreRejected(t *testing.T) {
 		change(m)
 		if err := c.node(2).host.Receive(0, m); err == nil || !strings.Contains(err.Error(), name) {
 			t.Errorf("%s: %v", name, err)
+		}
+	}
+	for name, list := range map[string][]byte{
+		"groups has 3 bytes":  []byte("abc"),
+		"groups has 50 bytes": shared(listing{}, listing{}).Context,
+		"unknown group 8":     shared(listing{group: 9}).Context,
+		"its term":            shared(listing{term: 1 << 63, leader: true}).Context,
+	} {
+		m := shared()
+		m.Context = list
+		if err := c.node(2).host.Receive(0, m); err == nil || !strings.Contains(err.Error(), name) {
+			t.Errorf("a shared heartbeat, %s: %v", name, err)
 		}
 	}
 	if err := c.node(2).host.Receive(9, good()); err == nil || !strings.Contains(err.Error(), "unknown group ") {

@@ -104,7 +104,7 @@ func TestPlantedBugsAreFound(t *testing.T) {
 	}
 	for _, bug := range []string{
 		planted.TruncateOnCRC,
-		planted.AckBeforeFsync, planted.VoteNotPersisted, planted.ReadWithoutQuorum, planted.ForgedTerm,
+		planted.AckBeforeFsync, planted.VoteNotPersisted, planted.ReadWithoutQuorum, planted.ForgedTerm, planted.QuiescedEarly,
 		planted.DedupInMemory, planted.ClosedUnbound, planted.ClosedUnsynchronised, planted.TimeByStamps, planted.ChainWithoutMessages,
 		planted.UncheckedStamps, planted.ForgottenKnown, planted.OlderCatalogue, planted.EpochsIgnored, planted.PartitionsIgnored,
 		planted.AgeByTimestamps, planted.PartialCheckpoint, planted.RestoredForgotten,

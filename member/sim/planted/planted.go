@@ -25,6 +25,9 @@ const (
 	ReadWithoutQuorum = "read_without_quorum"
 	// ForgedTerm (raftnode): messages with impossible terms and indexes reach raft.
 	ForgedTerm = "forged_term"
+	// QuiescedEarly (raftnode): a leader lists a group in its shared heartbeats although a follower
+	// lacks entries.
+	QuiescedEarly = "quiesced_early"
 
 	// DedupInMemory (topics): ids and producers are only in memory, so a restart forgets them.
 	DedupInMemory = "dedup_in_memory"
