@@ -72,6 +72,9 @@ func (c *checker) run(f io.ReaderAt, group, sequence uint64, n int64) error {
 		if _, err := io.ReadFull(r, head); err != nil {
 			return err
 		}
+		if at := len(fileMagic); head[at] >= oldestVersion {
+			head[at] = max(head[at], fileVersion) // older versions that can be read have the same header
+		}
 		if !bytes.Equal(head, fileHeader(group, sequence)) {
 			return errDamaged
 		}

@@ -49,6 +49,9 @@ func TestCheckpointOfVersion7CanBeRestored(t *testing.T) {
 	if _, ok := catalogue.Lookup("orders"); !ok || ids != 3 {
 		t.Errorf("topic found: %v; %d ids", ok, ids)
 	}
+	if found := checkAll(t, st, rand.New(rand.NewPCG(1, 1))); len(found) > 0 {
+		t.Errorf("the scrub reports intact files as damaged: %v", found)
+	}
 }
 
 // The test saves two checkpoints of the catalogue and of a shard, so that each has a base and a
