@@ -195,8 +195,8 @@ type Message struct {
 	// Restored holds the original offset and stamp of a message from a backup, and is nil for a new
 	// message. For a restored message, Topic must name the partition. The partition accepts
 	// restored messages only in order, and only if it contains no other messages. As a special
-	// case, if Restored.TS is 0, no message is stored, and the request only sets the next offset of
-	// an empty partition.
+	// case, if Restored.TS is 0, no message is stored, and the request advances the partition to
+	// Restored's offset and drops the messages below that offset.
 	Restored *wire.Restored
 	// Timeout replaces Options.Deadline for this message, if not 0. The result may take up to a
 	// second longer, because the client waits for the answer to the last attempt.

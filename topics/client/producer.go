@@ -58,21 +58,21 @@ type Producer struct {
 	wakec  chan struct{} // signals that there may be something to send
 	asking chan struct{} // semaphore, held while an epoch is requested
 
-	mu       sync.Mutex // guards the fields below; not held across I/O or a call of a done function
-	changed  sync.Cond  // signalled when the window has room, an outcome is delivered, or the Producer stops
-	waiting  int        // goroutines blocked in changed.Wait
-	topics   map[string]*producerTopic
-	streams  int    // the number of partitions for which the Producer keeps sequence numbers
-	taken    uint64 // messages accepted by Send
-	finished uint64 // outcomes delivered
-	replies  uint64
-	since    time.Duration // when the Producer began to wait for the next answer, on the monotonic clock
-	max      int           // the message size limit in the latest greeting of a node; 0 until one arrives
-	greet    bool          // a Send is waiting for the first greeting
-	limit    int           // maximum number of messages in flight
-	block    []byte        // the current block; the next request is encoded into its unused capacity
-	stopped  error         // once set, no more messages are accepted
-	refusal  error         // what Producer.Refusal returns
+	mu        sync.Mutex // guards the fields below; not held across I/O or a call of a done function
+	changed   sync.Cond  // signalled when the window has room, an outcome is delivered, or the Producer stops
+	waiting   int        // goroutines blocked in changed.Wait
+	topics    map[string]*producerTopic
+	streams   int    // the number of partitions for which the Producer keeps sequence numbers
+	taken     uint64 // messages accepted by Send
+	finished  uint64 // outcomes delivered
+	replies   uint64
+	since     time.Duration // when the Producer began to wait for the next answer, on the monotonic clock
+	max       int           // the message size limit in the latest greeting of a node; 0 until one arrives
+	ungreeted int           // the number of Sends that are waiting for the first greeting
+	limit     int           // maximum number of messages in flight
+	block     []byte        // the current block; the next request is encoded into its unused capacity
+	stopped   error         // once set, no more messages are accepted
+	refusal   error         // what Producer.Refusal returns
 	backlog
 }
 
@@ -233,9 +233,9 @@ func (p *Producer) greeted(ctx context.Context, size int) error {
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
 	defer p.c.opt.Clock.AfterFunc(p.c.opt.Deadline, func() { cancel(ErrDeadline) }).Stop()
-	p.greet = true
+	p.ungreeted++
 	p.wake()
-	defer func() { p.greet = false }()
+	defer func() { p.ungreeted-- }()
 	return p.await(ctx, func() bool { return p.stopped != nil || p.max > 0 })
 }
 

@@ -1,6 +1,8 @@
 package client
 
 import (
+	"context"
+	"errors"
 	"fmt"
 	"slices"
 	"strconv"
@@ -86,6 +88,31 @@ func growing(t *testing.T, name string, seed uint64) {
 	if len(stored) != total || last != total {
 		t.Errorf("%d of %d are stored, %d have an outcome", len(stored), total, last)
 	}
+}
+
+// Two large messages wait for the first greeting while the node is down. One caller gives up. The
+// other message must still be sent when the node is back.
+func TestACanceledSendDoesNotAbandonAnother(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := newFakeCluster("a")
+		c.set("a", func(n *fakeNode) { n.down = true })
+		p, err := c.client(t, nil, "a").Producer(ProducerOptions{})
+		if err != nil {
+			t.Fatal(err)
+		}
+		large := Message{Topic: "orders", Value: make([]byte, 2*alwaysAllowed)}
+		patient := make(chan error)
+		go func() { patient <- p.Send(t.Context(), large, nil) }()
+		short, cancel := context.WithTimeout(t.Context(), time.Second)
+		defer cancel()
+		if err := p.Send(short, large, nil); !errors.Is(err, context.DeadlineExceeded) {
+			t.Errorf("the first message: %v", err)
+		}
+		c.set("a", func(n *fakeNode) { n.down = false })
+		if err := <-patient; err != nil {
+			t.Errorf("the second message: %v", err)
+		}
+	})
 }
 
 // Each connection breaks after 300 messages, before the node has sent all answers. The Producer

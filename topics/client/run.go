@@ -63,7 +63,7 @@ func (p *Producer) waitWork(ctx context.Context) bool {
 func (p *Producer) idle() bool {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	return p.queue.Len() == 0 && len(p.refused) == 0 && !p.greet
+	return p.queue.Len() == 0 && len(p.refused) == 0 && p.ungreeted == 0
 }
 
 func (p *Producer) outcomes() uint64 {
@@ -80,7 +80,7 @@ func (p *Producer) outcomes() uint64 {
 // would never make progress if its connections always broke before the whole window was sent.
 func (p *Producer) serve(cn *conn) error {
 	p.mu.Lock()
-	p.max, p.greet = cn.hello.Max, false
+	p.max = cn.hello.Max
 	before := p.replies
 	p.changed.Broadcast()
 	p.mu.Unlock()
