@@ -10,7 +10,6 @@ import (
 	"net"
 	"slices"
 	"sync"
-	"sync/atomic"
 	"syscall"
 	"time"
 
@@ -21,13 +20,9 @@ import (
 // the queue and call kick. Messages are lost when the connection breaks, cannot be established, or
 // the queue is full; their senders repeat them.
 type link struct {
-	t    *TCP
-	node uint64 // the peer's node number
-	addr string
-	// seen combines the host from which the peer last connected with the port of addr. It differs
-	// from addr if the peer has moved and this node's settings still have the old host. After a
-	// failed dial to addr, the link tries seen.
-	seen  atomic.Pointer[string]
+	t     *TCP
+	node  uint64 // the peer's node number
+	route route
 	queue queue
 	kickc chan struct{} // signals that the peer has connected to this node, so the link dials at once
 	tried chan struct{} // closed when the first dial has succeeded or failed
@@ -45,16 +40,11 @@ func (l *link) run(ctx context.Context) {
 	pause := l.t.opts.minBackoff
 	tried := sync.OnceFunc(func() { close(l.tried) })
 	defer tried()
-	addr := l.addr
 	for ctx.Err() == nil {
 		l.queue.open(true)
-		conn, err := l.dial(ctx, addr)
+		conn, err := l.dial(ctx)
 		tried()
-		if seen := l.seen.Load(); err != nil && seen != nil && addr == l.addr {
-			addr = *seen
-		} else {
-			addr = l.addr
-		}
+		l.route.dialled(err == nil)
 		if err == nil {
 			pause = l.t.opts.minBackoff
 			l.t.opts.Receiver.OnLink(conn.peer, true)
@@ -81,19 +71,6 @@ func (l *link) wait(ctx context.Context, d time.Duration) {
 	}
 }
 
-// cameFrom is called when the peer has opened an authenticated connection to this node. It records
-// the peer's host in l.seen.
-func (l *link) cameFrom(remote net.Addr) {
-	host, _, err := net.SplitHostPort(remote.String())
-	if err != nil {
-		return
-	}
-	if _, port, err := net.SplitHostPort(l.addr); err == nil {
-		seen := net.JoinHostPort(host, port)
-		l.seen.Store(&seen)
-	}
-}
-
 func (l *link) kick() {
 	select {
 	case l.kickc <- struct{}{}:
@@ -102,11 +79,10 @@ func (l *link) kick() {
 }
 
 // dial connects and exchanges greetings.
-func (l *link) dial(ctx context.Context, addr string) (*peerConn, error) {
-	ctx, cancel := context.WithTimeout(ctx, dialTimeout)
+func (l *link) dial(ctx context.Context) (*peerConn, error) {
+	ctx, cancel := context.WithTimeout(ctx, l.t.opts.dialTimeout)
 	defer cancel()
-	d := net.Dialer{LocalAddr: l.t.local}
-	raw, err := d.DialContext(ctx, "tcp", addr)
+	raw, addr, err := l.route.connect(ctx, &net.Dialer{LocalAddr: l.t.local})
 	if err != nil {
 		return nil, fmt.Errorf("transport: connect to node %s: %w", l.t.name(l.node), err)
 	}
@@ -243,7 +219,7 @@ func (l *link) logEnd(err error) {
 	switch {
 	case errors.As(err, &refused):
 		if l.refusal != refused.Reason {
-			l.t.log(slog.LevelWarn, "peer refused the connection", "peer", l.t.name(l.node), "addr", l.addr, "reason", refused.Reason)
+			l.t.log(slog.LevelWarn, "peer refused the connection", "peer", l.t.name(l.node), "addr", l.route.addr, "reason", refused.Reason)
 		}
 		l.failing, l.refusal = true, refused.Reason
 	case errors.Is(err, io.EOF):
@@ -256,7 +232,7 @@ func (l *link) logEnd(err error) {
 		} else if errors.As(err, &op) {
 			err = op.Err
 		}
-		l.t.log(slog.LevelWarn, "peer not connected", "peer", l.t.name(l.node), "addr", l.addr, "err", err)
+		l.t.log(slog.LevelWarn, "peer not connected", "peer", l.t.name(l.node), "addr", l.route.addr, "err", err)
 		l.failing = true
 	}
 }

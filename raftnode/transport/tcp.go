@@ -52,14 +52,12 @@ type TCPOptions struct {
 
 	// Only tests set the following fields.
 
+	dialTimeout            time.Duration // time limit for connecting and greeting; default: 1 s
 	writeTimeout           time.Duration // time limit for one write (about 1 MiB, or one larger message); default: 5 s
 	minBackoff, maxBackoff time.Duration // range of the delay after a failed dial; default: 50 ms to 500 ms
 }
 
-const (
-	queueMessages = 4096        // maximum number of messages in each queue
-	dialTimeout   = time.Second // time limit for connecting and greeting
-)
+const queueMessages = 4096 // maximum number of messages in each queue
 
 func (o TCPOptions) withDefaults() (TCPOptions, error) {
 	if o.ID == 0 || o.Incarnation == 0 {
@@ -76,6 +74,7 @@ func (o TCPOptions) withDefaults() (TCPOptions, error) {
 		o.Logger = slog.New(slog.DiscardHandler)
 	}
 	o.QueueBytes = cmp.Or(o.QueueBytes, 32<<20)
+	o.dialTimeout = cmp.Or(o.dialTimeout, time.Second)
 	o.writeTimeout = cmp.Or(o.writeTimeout, 5*time.Second)
 	o.minBackoff = cmp.Or(o.minBackoff, 50*time.Millisecond)
 	o.maxBackoff = cmp.Or(o.maxBackoff, 500*time.Millisecond)
@@ -145,7 +144,7 @@ func NewTCP(o TCPOptions) (*TCP, error) {
 		if node == nodeOf(o.ID) {
 			continue
 		}
-		l := &link{t: t, node: node, addr: addr, queue: newQueue(o.QueueBytes, queueMessages), kickc: make(chan struct{}, 1), tried: make(chan struct{})}
+		l := &link{t: t, node: node, route: route{addr: addr}, queue: newQueue(o.QueueBytes, queueMessages), kickc: make(chan struct{}, 1), tried: make(chan struct{})}
 		t.links[node] = l
 		t.peers[node] = &peer{conns: make(map[*peerConn]bool)}
 	}
@@ -224,7 +223,7 @@ func (t *TCP) Serve(conn net.Conn) {
 
 // greeted reads the greeting and answers it.
 func (t *TCP) greeted(conn net.Conn) (*peerConn, error) {
-	ctx, cancel := context.WithTimeout(t.ctx, dialTimeout)
+	ctx, cancel := context.WithTimeout(t.ctx, t.opts.dialTimeout)
 	defer cancel()
 	deadline, _ := ctx.Deadline()
 	_ = conn.SetDeadline(deadline)
@@ -250,7 +249,7 @@ func (t *TCP) greeted(conn net.Conn) (*peerConn, error) {
 	}
 	_ = conn.SetDeadline(time.Time{})
 	l := t.links[nodeOf(g.from)]
-	l.cameFrom(conn.RemoteAddr())
+	l.route.cameFrom(conn.RemoteAddr())
 	l.kick()
 	return pc, nil
 }
