@@ -86,6 +86,8 @@ type Message struct {
 	// State and Progress are those of the sender of a report.
 	State State `json:"state,omitempty"`
 	Progress
+	// Unreachable lists the nodes to which the sender of a report has no connection.
+	Unreachable []string `json:"unreachable,omitempty"`
 	// Wait is set in a verdict that is not a permission. It names the unavailable nodes.
 	Wait string `json:"wait,omitempty"`
 }
@@ -152,7 +154,10 @@ func (n *Node) Receive(v View, from string, m Message) []Message {
 		return n.receiveAsk(v)
 	case m.Kind == poll && m.Term == v.Term && (m.Term > n.answered.Term || m.Round >= n.answered.Round):
 		n.answered = m.RoundID
-		return []Message{{To: from, Kind: report, RoundID: m.RoundID, State: n.state, Progress: v.Progress}}
+		unreachable := slices.DeleteFunc(slices.Clone(n.o.Nodes), func(node string) bool {
+			return node == n.o.Self || slices.Contains(v.Connected, node)
+		})
+		return []Message{{To: from, Kind: report, RoundID: m.RoundID, State: n.state, Progress: v.Progress, Unreachable: unreachable}}
 	case m.Kind == report && m.RoundID == n.round.id && n.isOpen(v) && slices.Contains(n.o.Nodes, from):
 		return n.receiveReport(v, from, m)
 	case m.Kind == verdict && m.RoundID == n.answered && n.state == Asking:

@@ -98,6 +98,7 @@ func (n *Node) silent(v View) []string {
 // unavailable returns the nodes other than asker that do not count towards a majority, each with
 // the reason.
 func (n *Node) unavailable(v View, asker string) (nodes []string) {
+	var healthy []string
 	for _, node := range n.o.Nodes {
 		r, reported := n.round.reports[node]
 		switch {
@@ -110,9 +111,29 @@ func (n *Node) unavailable(v View, asker string) (nodes []string) {
 			nodes = append(nodes, node+" (leaving)")
 		case !r.Joined || n.lags(r.Groups):
 			nodes = append(nodes, node+" (catching up)")
+		default:
+			healthy = append(healthy, node)
 		}
 	}
-	return nodes
+	return append(nodes, n.disconnected(healthy)...)
+}
+
+// disconnected picks the best connected of the given nodes, because that one would have to lead. It
+// returns the nodes that lack a connection to it or from it, each with the reason.
+func (n *Node) disconnected(nodes []string) (fewest []string) {
+	reports := n.round.reports
+	for i, leader := range nodes {
+		var cut []string
+		for _, node := range nodes {
+			if slices.Contains(reports[leader].Unreachable, node) || slices.Contains(reports[node].Unreachable, leader) {
+				cut = append(cut, node+" (not connected to "+leader+")")
+			}
+		}
+		if i == 0 || len(cut) < len(fewest) {
+			fewest = cut
+		}
+	}
+	return fewest
 }
 
 // lags reports whether one of a node's replicas is too far behind the highest reported commit index.
