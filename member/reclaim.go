@@ -205,8 +205,9 @@ func (e *Engine) survey(segments []*usage) {
 	}
 }
 
-// liveBytes estimates the size of a stream's live stretches in a segment. A stretch that is partly
-// removed counts in full, because a compaction would copy all of it.
+// liveBytes estimates the size of a stream's live stretches in a segment, assuming that all its
+// messages have the same size. s.Live is the start of a stretch, so a partly removed stretch counts
+// as live. That is intended, because a compaction would copy all of it.
 func liveBytes(s wal.Usage) int64 {
 	switch s.Live {
 	case s.First:

@@ -80,8 +80,8 @@ func TestRemovedReplicaIsForgotten(t *testing.T) {
 	g.step()
 	disk := files{}
 	disk.save(t, g.broker.Checkpoint(), false)
-	// Node 2 restarts and sends one request. Its new forwarding session therefore has fewer results
-	// than the old session has in the first checkpoint.
+	// The first checkpoint has two results for node 2. Now node 2 restarts and sends only one
+	// request, so the next checkpoint must delete the second result.
 	g.send(ForwardingSession{2, 2}, 1, NewPublish(g.message(s, "z"), 0, 0))
 	g.step()
 	disk.save(t, g.broker.Checkpoint(), false)

@@ -152,8 +152,8 @@ func (g *group) replace(old, joiner *member, resp *kmsg.JoinGroupResponse, reply
 	joiner.joining = nil
 	g.heard(joiner)
 	g.describeGeneration(resp)
-	// Name the leader as it was before this join, so that the member does not take itself for the
-	// leader and compute a new assignment.
+	// If the restarted member is the group's leader, it must not find out, because it would compute
+	// a new assignment. So the response names the leader by its member id from before the restart.
 	resp.LeaderID, resp.Members = leader, nil
 	g.save()
 	g.saved.then(func(c code) {

@@ -59,8 +59,8 @@ func (c *client) answer(req kmsg.Request) string {
 
 var authorizationFailed = regexp.MustCompile(`ErrorCode:(29|30)\b`)
 
-// Each API is tried without a login and with three names. In the order shop, reader, billing, each
-// name may use the APIs that are listed for it below, and those of the names before it. An API that
+// Each API is tried without a login and with three names: shop, reader and billing. The lists below
+// are cumulative: reader may also use shop's APIs, and billing may use all listed APIs. An API that
 // is not listed must be refused to all three. The sample requests refer to the topic "orders", and
 // to consumer groups that read it.
 func TestEveryAPIChecksItsPermission(t *testing.T) {
