@@ -309,9 +309,8 @@ func (e *Engine) deadlineLocked(g *group, now time.Duration) time.Duration {
 	return math.MaxInt64
 }
 
-// Step processes a raft message from another node. An invalid message has no effect, and Step
-// returns an error for it. If the error is raftnode.ErrLost or raftnode.ErrElected, this node must
-// exit.
+// Step processes a raft message from another node. It returns an error if the message is invalid.
+// If the error is raftnode.ErrLost or raftnode.ErrElected, this node must exit.
 func (e *Engine) Step(m transport.Message) error {
 	if e.dropsAppend(m) {
 		return nil

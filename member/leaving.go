@@ -172,12 +172,23 @@ func (n *node) afterLeaveStep(e *Engine, out []leave.Message) {
 	}
 }
 
+// unreachable returns the names of the nodes to which this node cannot send. Only the raft loop may
+// call it.
+func (e *Engine) unreachable() (names []string) {
+	for _, n := range e.Membership().Nodes {
+		if n.number() != raftnode.NodeOf(e.id) && !e.host.IsLinked(n.RaftID) {
+			names = append(names, n.Name)
+		}
+	}
+	return names
+}
+
 // leaveView returns the node's current view of the cluster, as input for package leave. Only the
 // raft loop may call it.
 func (n *node) leaveView(e *Engine) leave.View {
 	status := e.host.Status()
 	cat := status[raftnode.Catalogue]
-	v := leave.View{Now: n.clock.Mono(), Term: cat.Term}
+	v := leave.View{Now: n.clock.Mono(), Term: cat.Term, Unreachable: e.unreachable()}
 	if cat.Leader != 0 {
 		v.Leader = e.nodeName(cat.Leader)
 	} else {

@@ -187,8 +187,9 @@ func (h *Host) Tick() {
 	}
 }
 
-// Receive processes a message from another node. It returns an error, and has no other effect, if
-// the message is invalid. If the error is ErrLost, this node has lost entries and must stop.
+// Receive processes a message from another node. It ignores an invalid message and returns an
+// error. A shared heartbeat is processed up to its first invalid listing. If the error is ErrLost,
+// this node has lost entries and must stop.
 func (h *Host) Receive(g GroupID, m *raftpb.Message) error {
 	if m.GetType() == sharedHeartbeat {
 		return h.receiveSharedHeartbeat(m)
@@ -297,6 +298,9 @@ func (l *links) set(peer uint64, up bool) {
 // because a leader hands its groups over to a voter that is connected to more nodes than the leader
 // itself.
 func (h *Host) Linked(peer uint64, up bool) { h.links.set(peer, up) }
+
+// IsLinked reports whether this node can send messages to a peer, according to Linked.
+func (h *Host) IsLinked(peer uint64) bool { return h.links.up[peer] }
 
 // PeerClosed tells the Host that a peer's connection closed, which means that the peer has probably
 // failed. The groups that the peer led elect a new leader at once.

@@ -35,6 +35,9 @@ type View struct {
 	// Connected lists the other nodes to which this one has a connection. A listed node may be
 	// hung, so it does not necessarily respond.
 	Connected []string
+	// Unreachable lists the nodes to which this one cannot send. Each direction has its own
+	// connection, so a node may be in both lists.
+	Unreachable []string
 	// Leader is the node that leads the catalogue in the raft term Term, or "" if it is unknown.
 	Leader string
 	Term   uint64
@@ -86,7 +89,7 @@ type Message struct {
 	// State and Progress are those of the sender of a report.
 	State State `json:"state,omitempty"`
 	Progress
-	// Unreachable lists the nodes to which the sender of a report has no connection.
+	// Unreachable lists the nodes to which the sender of a report cannot send.
 	Unreachable []string `json:"unreachable,omitempty"`
 	// Wait is set in a verdict that is not a permission. It names the unavailable nodes.
 	Wait string `json:"wait,omitempty"`
@@ -154,10 +157,7 @@ func (n *Node) Receive(v View, from string, m Message) []Message {
 		return n.receiveAsk(v)
 	case m.Kind == poll && m.Term == v.Term && (m.Term > n.answered.Term || m.Round >= n.answered.Round):
 		n.answered = m.RoundID
-		unreachable := slices.DeleteFunc(slices.Clone(n.o.Nodes), func(node string) bool {
-			return node == n.o.Self || slices.Contains(v.Connected, node)
-		})
-		return []Message{{To: from, Kind: report, RoundID: m.RoundID, State: n.state, Progress: v.Progress, Unreachable: unreachable}}
+		return []Message{{To: from, Kind: report, RoundID: m.RoundID, State: n.state, Progress: v.Progress, Unreachable: v.Unreachable}}
 	case m.Kind == report && m.RoundID == n.round.id && n.isOpen(v) && slices.Contains(n.o.Nodes, from):
 		return n.receiveReport(v, from, m)
 	case m.Kind == verdict && m.RoundID == n.answered && n.state == Asking:

@@ -22,7 +22,6 @@ type testNode struct {
 	*Node
 	view       View
 	down, hung bool
-	cut        string // another node to which this one cannot send
 }
 
 type letter struct {
@@ -63,7 +62,7 @@ func (w *world) view(name string) View {
 	v := w.nodes[name].view
 	v.Now = w.now
 	for _, other := range w.names {
-		if other != name && !w.nodes[other].down && other != w.nodes[name].cut {
+		if other != name && !w.nodes[other].down {
 			v.Connected = append(v.Connected, other)
 		}
 	}
@@ -121,7 +120,7 @@ func TestWhoMayLeave(t *testing.T) {
 	healthy := func(*testNode) {}
 	down := func(n *testNode) { n.down = true }
 	hung := func(n *testNode) { n.hung = true }
-	cut := func(n *testNode) { n.cut = "n2" }
+	cut := func(n *testNode) { n.view.Unreachable = []string{"n2"} }
 	learner := func(n *testNode) { n.view.Joined = false }
 	behind := func(entries uint64) func(*testNode) {
 		return func(n *testNode) { n.view.Groups[1] = Group{9000 - entries, 9000 - entries} }
@@ -147,7 +146,7 @@ func TestWhoMayLeave(t *testing.T) {
 		{"beside a hung node", 3, "n3", hung, "n2", time.Second, "n2 asking waiting for n3 (not responding)"},
 		{"beside a hung node of five", 5, "n5", hung, "n2", 0, "n2 leaving"},
 		{"beside a hung leader", 3, "n1", hung, "n2", time.Minute, "n2 asking"},
-		{"the others cannot reach each other", 3, "n3", cut, "n1", 0, "n1 asking waiting for n3 (not connected to n2)"},
+		{"the others are connected in only one direction", 3, "n3", cut, "n1", 0, "n1 asking waiting for n3 (not connected to n2)"},
 		{"one end of a broken link", 3, "n3", cut, "n2", 0, "n2 leaving"},
 		{"one of five beside broken links", 5, "n3 n4 n5", cut, "n1", 0, "n1 leaving"},
 		{"beside a learner", 3, "n3", learner, "n2", 0, "n2 asking waiting for n3 (catching up)"},
