@@ -80,13 +80,13 @@ func (l *link) kick() {
 
 // dial connects and exchanges greetings.
 func (l *link) dial(ctx context.Context) (*peerConn, error) {
-	ctx, cancel := context.WithTimeout(ctx, l.t.opts.dialTimeout)
-	defer cancel()
-	raw, addr, err := l.route.connect(ctx, &net.Dialer{LocalAddr: l.t.local})
+	raw, addr, err := l.route.connect(ctx, &net.Dialer{LocalAddr: l.t.local, Timeout: l.t.opts.dialTimeout})
 	if err != nil {
 		return nil, fmt.Errorf("transport: connect to node %s: %w", l.t.name(l.node), err)
 	}
 	LimitSilence(raw)
+	ctx, cancel := context.WithTimeout(ctx, l.t.opts.dialTimeout)
+	defer cancel()
 	conn, err := l.secure(ctx, raw)
 	if err != nil {
 		_ = raw.Close()

@@ -15,6 +15,7 @@ type route struct {
 	mu      sync.Mutex // guards the fields below
 	seen    string     // the host from which the peer last connected, with the port of addr
 	useSeen bool       // the next dial goes to seen
+	tried   string     // the address of the latest attempt to connect
 	abandon func()     // cancels the latest attempt to connect
 }
 
@@ -38,17 +39,18 @@ func (r *route) connect(ctx context.Context, d *net.Dialer) (net.Conn, string, e
 func (r *route) next(cancel func()) string {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	if r.abandon = cancel; r.useSeen {
-		return r.seen
+	r.tried, r.abandon = r.addr, cancel
+	if r.useSeen {
+		r.tried = r.seen
 	}
-	return r.addr
+	return r.tried
 }
 
 // dialled records the result of a dial. After a failure, the link tries the other address.
 func (r *route) dialled(ok bool) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	r.useSeen = !ok && !r.useSeen && r.seen != ""
+	r.useSeen = !ok && r.seen != "" && r.tried != r.seen
 }
 
 // cameFrom is called when the peer has opened an authenticated connection to this node.

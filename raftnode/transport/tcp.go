@@ -52,7 +52,7 @@ type TCPOptions struct {
 
 	// Only tests set the following fields.
 
-	dialTimeout            time.Duration // time limit for connecting and greeting; default: 1 s
+	dialTimeout            time.Duration // time limit for connecting, and again for the greeting; default: 1 s
 	writeTimeout           time.Duration // time limit for one write (about 1 MiB, or one larger message); default: 5 s
 	minBackoff, maxBackoff time.Duration // range of the delay after a failed dial; default: 50 ms to 500 ms
 }
