@@ -93,6 +93,25 @@ func BenchmarkStorageHistory(b *testing.B) {
 	m.caughtUp(m.names...)
 	fmt.Printf("\n%s: %d MB were acknowledged in %s\n", b.Name(), historyMB, took.Round(100*time.Millisecond))
 	m.benchRestarts(b)
+	m.benchRebuild(b)
+	m.benchRebuilding(b)
+	m.stop(syscall.SIGKILL, m.names...)
+}
+
+// BenchmarkStorageFreed measures the rebuild of an erased node without other load. Retention keeps
+// historyMB, and older segments have been freed, so the node fetches the messages by a transfer.
+func BenchmarkStorageFreed(b *testing.B) {
+	m := newStorageBench(b)
+	describeMachine(b, m.dir)
+	m.limitTopics(historyMB * 1e6 / measureTopics)
+	m.fillMB(historyMB + 600)
+	m.caughtUp(m.names...)
+	m.benchRebuild(b)
+	fmt.Printf("the last rebuild fetched %d MB by a transfer\n", m.storage("n3").FetchedBytes/1e6)
+	m.stop(syscall.SIGKILL, m.names...)
+}
+
+func (m *bench) benchRebuild(b *testing.B) {
 	b.Run("rebuild", func(b *testing.B) {
 		s := sample{}
 		for i := 0; b.Loop(); i++ {
@@ -104,8 +123,6 @@ func BenchmarkStorageHistory(b *testing.B) {
 		}
 		s.report(b, "rebuilt-s", "history-MB/s")
 	})
-	m.benchRebuilding(b)
-	m.stop(syscall.SIGKILL, m.names...)
 }
 
 // BenchmarkStorageTransfer measures publishing, both while no rebuild is running and during the
