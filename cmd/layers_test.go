@@ -345,7 +345,7 @@ func (s *sourceFile) isOneOf(pkgs []string) bool {
 	})
 }
 
-// below reports whether pkg is the package root or one of its subpackages.
+// below reports whether pkg equals root or is a subpackage of root.
 func below(pkg, root string) bool { return pkg == root || strings.HasPrefix(pkg, root+"/") }
 
 // node checks a node of the syntax tree.

@@ -30,7 +30,7 @@ func (c *Controller) refreshAccess() {
 	}
 	clusters, err := c.pickClusters("")
 	if err != nil {
-		p.current.Store(false) // deny everything until the clusters can be read
+		p.current.Store(false) // try again on the next call; until then, the empty rules below deny everything
 	}
 	rules := map[string]access.Rules{"": {}}
 	for _, cl := range clusters {

@@ -51,8 +51,9 @@ func (c *Controller) probe(ctx context.Context, n *node, cl *v1alpha1.Cluster) {
 	}
 	if cl.Spec.IsSpread() && st.Process.Settings != "" {
 		// Trust the settings that the node reports more than our record. The controllers of the
-		// other machines see only the reported settings. If those are outdated, these controllers
-		// wait for the node to restart, so this controller must restart it.
+		// other machines see only that report. If it shows outdated settings, they wait for the
+		// node to restart. So we must restart the node, even if our record says that it is up to
+		// date.
 		m.run.Settings = st.Process.Settings
 	}
 	c.answered(n, st, ready)

@@ -157,7 +157,7 @@ func (c *Controller) Restart(ctx context.Context, cluster, id string, force bool
 	}
 	if refusal.Reason == "" {
 		n.refusal = plan.Action{}
-		n.clear = true // end the node's back-off or halt; if the node is held down, release below ends that
+		n.clear = true // ends the node's back-off or halt, but not a hold; c.release does that below
 		if n.lives() {
 			n.observed.Request = plan.Restart
 			if force {
@@ -378,7 +378,9 @@ func (c *Controller) startNodes(ctx context.Context, cl *v1alpha1.Cluster, ids .
 		n.clear, n.refusal = true, plan.Action{}
 		w := waiting{n, n.reported}
 		if !n.reported.draining && !n.observed.Draining {
-			w.before.pid = 0 // a process that is already running counts as started
+			// waitStarted waits for a pid other than before.pid. Clear that field, so that a
+			// process that is already running counts as started.
+			w.before.pid = 0
 		}
 		nodes = append(nodes, w)
 	}

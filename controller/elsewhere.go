@@ -103,8 +103,9 @@ func (c *Controller) ask(ctx context.Context, k key, spec v1alpha1.NodeSpec) (st
 	case st.Process.Start == "":
 		err = fmt.Errorf("its version %s is too old to be observed", st.Version)
 	case ready == nil && len(st.Groups) == 0:
-		// A status without groups means that the node is still starting. So it has restarted
-		// between the two requests, and the answer to Ready came from its old process.
+		// The node said that it was ready, but its status has no groups, which means that it is
+		// still starting. So it has restarted between the two requests, and the answer to Ready
+		// came from its old process.
 		ready = &notReadyError{"starting"}
 	}
 	return st, ready, err

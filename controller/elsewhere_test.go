@@ -288,10 +288,11 @@ func TestMajorityCannotMoveWhileItServes(t *testing.T) {
 	})
 }
 
-// The controller records the settings with which it starts a node. That record is wrong if the spec
-// changes before the node reads its cluster file. The controller must therefore restart a node that
-// reports other settings than the spec has. Otherwise the controllers of the other machines, which
-// see only the reported settings, would wait for that restart forever.
+// The controller records the settings with which it starts a node. But the spec may change before
+// the node reads its cluster file, so the node may run with other settings than the recorded ones.
+// If the settings that the node reports differ from the spec, the controller must restart it,
+// whatever the record says. Otherwise the controllers of the other machines would wait for that
+// restart forever, because they see only the reported settings.
 func TestOwnerRestartsANodeThatReportsOtherSettings(t *testing.T) {
 	machineStory(t, 3, func(t *testing.T, s *site) {
 		s.apply(nil)

@@ -182,8 +182,8 @@ func TestExitIsLoggedOnce(t *testing.T) {
 	}
 }
 
-// proc.LastError looks for a node's own error message at the end of the node's log. It must not
-// mistake a line that the controller appended for such a message.
+// proc.LastError looks for a node's own error message in the last line of the node's log. If the
+// controller wrote that line, LastError must return nothing.
 func TestReasonIsNotFromControllersLine(t *testing.T) {
 	path := filepath.Join(t.TempDir(), "console.log")
 	must(t, os.WriteFile(path, []byte("error: no space left on device\n"), 0o644))

@@ -79,9 +79,9 @@ func ownerOf(dir string) (*owner, error) {
 }
 
 // missingData returns an error if the data of all nodes is missing, for example because a disk is
-// not mounted. Only nodes that have run before and should run now are considered. Starting them
-// would form a new, empty cluster. If one node still has its data, starting is safe: that node tells
-// the others that the cluster already exists.
+// not mounted. If the nodes were started then, they would form a new, empty cluster. If one node
+// still has its data, starting is safe: that node tells the others that the cluster already exists.
+// The check covers only nodes that have run before and should run now.
 func (c *Controller) missingData(cl *v1alpha1.Cluster) error {
 	var missing []string
 	for _, n := range cl.Spec.Nodes {

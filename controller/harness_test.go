@@ -424,7 +424,7 @@ func must(t *testing.T, err error) {
 }
 
 // refused checks that err is a v1alpha1.Status with the given reason, and that its message contains
-// the text in the parameter says.
+// the given text.
 func refused(t *testing.T, err error, reason v1alpha1.StatusReason, says string) {
 	t.Helper()
 	if v1alpha1.ReasonOf(err) != reason || !strings.Contains(err.Error(), says) {

@@ -30,9 +30,9 @@ func (c *Controller) followCopy() error {
 }
 
 // moveData updates the data root of a cluster after the state folder was copied or moved. The
-// parameter before is the previous state folder. moveData looks for the cluster's data at the same
-// relative path from the new state folder as the data root had from the previous one. If the data
-// is there, that place becomes the data root.
+// parameter "before" is the previous state folder. moveData takes the relative path from that
+// folder to the data root, and follows the same path from the new state folder. If the cluster's
+// data is there, that place becomes the data root.
 func (c *Controller) moveData(cl *v1alpha1.Cluster, before string) error {
 	was := cl.Spec.DataRoot
 	way, err := filepath.Rel(before, was)

@@ -194,9 +194,10 @@ func (c *Controller) foreignPorts(cl *v1alpha1.Cluster) v1alpha1.FieldErrors {
 	return errs
 }
 
-// takenKafkaPorts returns an error for each node whose new Kafka port is in use. This includes a
-// port that another node of the cluster is about to give up. Nodes restart one at a time, so the
-// two could block each other: one would wait for the port, and the other for its turn to restart.
+// takenKafkaPorts returns an error for each node whose new Kafka port is in use, even if it is used
+// by another node of the cluster that is about to give it up. Nodes restart one at a time, so these
+// two nodes could block each other: the first would wait for the port, while the second would hold
+// the port and wait for its turn to restart.
 func (c *Controller) takenKafkaPorts(cl, old *v1alpha1.Cluster) v1alpha1.FieldErrors {
 	var errs v1alpha1.FieldErrors
 	for i, n := range cl.Spec.Nodes {

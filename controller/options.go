@@ -40,7 +40,7 @@ type Options struct {
 	State string
 	// KeyFile is the file with the key that all nodes share. Default: the file that the last
 	// controller with this State used. If there was none, the default is the file named "key" in
-	// the folder State, which is created if it is missing.
+	// the folder State. That file is created if it is missing.
 	KeyFile string
 	// Certificate is the TLS certificate that the controller presents to clients. The nodes that it
 	// starts present it too. Default: certificates that are derived from the key.

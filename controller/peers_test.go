@@ -25,8 +25,8 @@ type fakePeers struct {
 	from  string
 }
 
-// peerGroup has three controllers. None of them takes any node to be on its own machine, so they
-// start no nodes and can all use the same data root.
+// peerGroup has three controllers. Each of them believes that all nodes are on other machines. So
+// the controllers start no nodes, and can all use the same data root.
 type peerGroup struct {
 	a, b, c *world
 	at      map[string]*world

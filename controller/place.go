@@ -116,8 +116,9 @@ func (c *Controller) locate(ctx context.Context, n *node, cl *v1alpha1.Cluster) 
 }
 
 // awaitsAddress reports whether the controller should wait for the node's IP address to return to
-// this machine. An address also disappears while a network link is down, so the controller waits
-// for up to awaitAddress. current is what ownAddress has just returned for the node's host.
+// this machine. The address may be missing only because a network link is briefly down, so the
+// controller waits for up to awaitAddress. current is what ownAddress has just returned for the
+// node's host.
 func (c *Controller) awaitsAddress(ctx context.Context, p *place, current string) bool {
 	if current != "" || p.address == "" {
 		return false

@@ -24,7 +24,7 @@ const (
 	// probeTimeout is how long a node has to answer a probe.
 	probeTimeout = time.Second
 	// restartTimeout is how long a node has to accept a request to restart. It is longer than
-	// probeTimeout, because that request is sent only once.
+	// probeTimeout, because a probe that times out is soon repeated, but this request is not.
 	restartTimeout = 5 * time.Second
 	// maxNodeAnswer is the maximum size of a node's response, in bytes. A larger response, such as
 	// a list of a million topics, results in an error.

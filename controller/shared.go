@@ -101,8 +101,9 @@ func (c *Controller) merge(name string, theirs v1alpha1.Shared) error {
 		}
 		kept, lost = lost, kept
 	}
-	// Warn about a conflict only if kept is a valid update of lost. Otherwise the controller that
-	// has lost refuses to replace it, so no change is overridden.
+	// Warn about a conflict only if the winning copy (kept) is a valid update of the losing copy
+	// (lost). If it is not, the controller with the losing copy refuses the update, so no change is
+	// overridden.
 	if m.Conflict && len(kept.ValidateUpdate(lost)) == 0 {
 		c.warning(key{cluster: name}, v1alpha1.EventConflict, "changed on two machines independently; one change was overridden (%s); apply it again if you need it", clusterChanges(lost, kept))
 	}

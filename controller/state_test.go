@@ -10,9 +10,9 @@ import (
 	"github.com/wiber/wiber/timesvc"
 )
 
-// If a controller is killed while it starts a node, the forked child keeps holding the controller's
-// lock until the child calls exec. So the next controller must wait for a lock whose holder has
-// exited. If the holder is still running, it must fail instead.
+// If a controller is killed while it starts a node, the forked child keeps the controller's lock
+// until the child calls exec. So a new controller that finds the lock taken must wait if the
+// previous controller has exited. It must fail if the previous controller is still running.
 func TestLockWaitsForExitedController(t *testing.T) {
 	dir, clock := t.TempDir(), timesvc.NewSystem(timesvc.Skew{})
 	alive := func(int) bool { return false }

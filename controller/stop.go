@@ -7,9 +7,9 @@ import (
 	"github.com/wiber/wiber/controller/plan"
 )
 
-// continueStop sends a node that is already being stopped whatever it may still be missing: the
-// request to exit without waiting if the stop is now forced, and SIGTERM if an earlier controller
-// began the stop and may not have sent the signal.
+// continueStop is called for a node that is already being stopped. If the stop has become forced,
+// it tells the node to exit without waiting. If an earlier controller began the stop and may not
+// have sent SIGTERM, continueStop sends that signal.
 func (c *Controller) continueStop(ctx context.Context, n *node, a plan.Action) {
 	m := &n.machine
 	if a.Force && !m.forced {

@@ -33,8 +33,9 @@ func text(out apiserver.Throughput) string {
 	return b.String()
 }
 
-// Each message is counted once, although several nodes report it. The controller knows only between
-// which two reports a message was stored, so it spreads the messages evenly over that time.
+// Each message is counted once, although several nodes report it. The controller knows how many
+// messages were stored between two reports, but not exactly when. So it spreads them evenly over
+// the time between the reports.
 func TestThroughput(t *testing.T) {
 	at := func(seconds float64) time.Time {
 		return time.Unix(1000, 0).Add(time.Duration(seconds * float64(time.Second)))

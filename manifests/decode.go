@@ -238,8 +238,8 @@ func withoutSpec(errs v1alpha1.FieldErrors) v1alpha1.FieldErrors {
 }
 
 // line returns the line number of the field at path. For a field that is not in the document, it
-// returns the line of the nearest enclosing field that is present. If there is none, it returns the
-// argument otherwise.
+// returns the line of the nearest enclosing field that is present. If there is none, it returns its
+// last argument.
 func (d *decoder) line(path string, otherwise int) int {
 	for path != "" {
 		if line, ok := d.lines[path]; ok {

@@ -285,7 +285,8 @@ func TestStatusIsCheckedAndDropped(t *testing.T) {
 }
 
 // The output of "get all -o yaml" is a List that also contains the Node objects of each cluster.
-// The decoder skips these, and recognizes them by their uid. A Node without a uid is an error.
+// The decoder skips a Node that has a uid, because the uid shows that the controller created it. A
+// Node without a uid is an error.
 func TestListOfAllKinds(t *testing.T) {
 	const list = `apiVersion: wiber.dev/v1alpha1
 kind: List

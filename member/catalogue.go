@@ -29,10 +29,10 @@ type catalogue struct {
 	// noted is the log index up to which the changes have been added to the field changes. cat may
 	// already have applied later entries.
 	noted uint64
-	// refused has an element for each topic that a shard has shown to be outdated in this copy of the
-	// catalogue, by refusing a request. The key is the topic's uid. The value is the outdated
-	// partition count, or deletedTopic if the shard has deleted the topic. The element is removed
-	// when this copy catches up.
+	// refused lists the topics that are known to be outdated in this copy of the catalogue, because
+	// a shard has refused a request for them. The key is the topic's uid. The value is the outdated
+	// partition count, or deletedTopic if the shard has deleted the topic. A topic is removed from
+	// refused when this copy catches up.
 	refused map[uint64]uint32
 	watches []*topicWatch
 	// unseen counts the changes since all watchers were last woken. Normally a watcher is woken

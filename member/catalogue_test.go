@@ -337,8 +337,9 @@ func TestOnlyWatchesOfAChangedTopicAreCalled(t *testing.T) {
 		t.Errorf("after topics a and c were created, the calls are %v", calls)
 	}
 
-	// Every watcher is woken before its unread changes are dropped. Otherwise its next TopicChanges
-	// would return all topics.
+	// There is one exception. The list of recent changes has a limited length, and all watchers are
+	// woken before changes that they have not read are dropped from it. Otherwise a watcher's next
+	// call of TopicChanges would return all topics.
 	_, version := e.TopicChanges(0)
 	for i := range 2 * maxTopicChanges {
 		e.commit(made(fmt.Sprintf("x%d", i)))

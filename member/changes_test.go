@@ -8,8 +8,9 @@ import (
 	"github.com/wiber/wiber/topics"
 )
 
-// As many deletions as may be in flight (maxChanges) fail because a shard has no leader. One more
-// deletion is waiting. It must be sent before the failed ones are retried.
+// At most maxChanges deletions may be in flight. Here that many are sent, and all of them fail
+// because a shard has no leader. One more deletion is waiting. It must be sent before the failed
+// ones are retried.
 func TestFailedChangesAreSentLast(t *testing.T) {
 	e := newLonely(t, 1, quiet)
 	requests := []topics.Request{formed()}

@@ -258,8 +258,9 @@ func known(ok bool, v float64) *float64 {
 }
 
 // watchStampsLocked logs when a group's last timestamp gets too far ahead of the reference time,
-// and again when the reference time has caught up. It runs on every tick, because the reference
-// time can jump back when a node with a wrong clock synchronises.
+// and again when the reference time has caught up. It runs on every tick, because a timestamp can
+// get ahead without any new entry: the reference time can jump back when a node with a wrong clock
+// synchronises.
 func (e *Engine) watchStampsLocked(g *group, now int64) {
 	was := g.ahead
 	if g.ahead = int64(g.sm.LastStamp().TS) - now; g.ahead <= timesvc.MaxEps {

@@ -17,8 +17,9 @@ type closedTime struct {
 	// notified of all messages up to that timestamp.
 	announced uint64
 	received  topics.ClosedTimestamp // the latest closed timestamp from a leader
-	// valid is the latest value of received that was usable. A value is usable once announced has
-	// reached its After, which is the last timestamp that the leader had assigned to an entry.
+	// valid is the latest closed timestamp from a leader that has become usable. A closed timestamp
+	// c becomes usable when announced reaches c.After, the last timestamp that the leader had
+	// assigned to an entry.
 	valid     topics.ClosedTimestamp
 	highest   uint64        // the highest closed timestamp of any term; see rememberLocked
 	requested time.Duration // when this node last asked the leader, measured with EngineConfig.Mono

@@ -46,10 +46,11 @@ func (e *Engine) beginCompaction(all, candidates []*usage) {
 	e.nextSpan(c)
 }
 
-// mostlyDead returns the segments with the largest share of dead bytes. It returns nil unless the
-// disk is full, or the dead bytes of all the given segments exceed both a quarter of their total
-// size and the size of one segment. Compacting for fewer dead bytes would be wasted work: with
-// retention, the oldest segment is always partly dead, and will soon be freed without copying.
+// mostlyDead returns the segments with the largest share of dead bytes, or nil if there are too few
+// dead bytes in total. The dead bytes must exceed both a quarter of the total size of the given
+// segments and the size of one segment. Compacting for fewer would be wasted work: with retention,
+// the oldest segment is always partly dead, and will soon be freed without copying. This minimum
+// does not apply when the disk is full.
 //
 // The share of dead bytes is rounded down to a multiple of 10%, so that segments with similar
 // shares, which are often neighbours, are compacted together. The live batches of the returned

@@ -70,9 +70,9 @@ func TestDeletingOneOfFiveTopicsFreesAFullDisk(t *testing.T) {
 	m.check()
 }
 
-// On a full disk, compaction uses the space of the reserve for its copies. The node must then
-// remove the files that it has freed at once. If it kept them for reuse and removed them later,
-// another program could take their space before the reserve gets it back.
+// On a full disk, compaction uses the space of the reserve for its copies. When compaction has
+// freed a file, the node must remove that file at once. If the node kept the file for reuse and
+// removed it later, another program could take the space before the reserve gets it back.
 func TestFullNodeKeepsNoFilesForReuse(t *testing.T) {
 	capacity := int64(1 << 30)
 	m := fullOfFiveTopics(t, &capacity, new(bytes.Buffer))

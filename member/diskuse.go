@@ -24,8 +24,8 @@ const (
 	diskSamples  = 24 * 60 / 5
 	// diskWindow is the shortest period of samples that a forecast may be based on.
 	diskWindow = time.Hour
-	// diskAhead limits how far a forecast looks ahead: at most diskAhead times as long as the period
-	// of samples that the forecast is based on.
+	// diskAhead limits how far a forecast looks ahead. A forecast that is based on one hour of
+	// samples looks at most diskAhead hours ahead, and so on in proportion.
 	diskAhead = 8
 )
 

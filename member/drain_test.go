@@ -28,7 +28,7 @@ func TestLastNodeStopsWithUnansweredRequests(t *testing.T) {
 		}
 	}
 	v.say("PUBN orders 6 tag=a\nsecond")
-	if got := v.ask("PING"); got != "PONG" { // PONG shows that the node has read the publish before it
+	if got := v.ask("PING"); got != "PONG" { // PONG shows that the node has already read the publish
 		t.Fatal(got)
 	}
 	began := time.Now()

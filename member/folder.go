@@ -146,7 +146,7 @@ func (f *Folder) Join(m *Membership) error {
 // CountStart chooses the start number (Identity.Start) for this run of the node, and writes the
 // number to disk. It is higher than every start number in node.json and in the log.
 //
-// The result older is true if the log contains a later start than node.json does, which means that
+// The result "older" is true if the log contains a later start than node.json does. This means that
 // node.json was replaced by an older copy. That is harmless, because the new number is also higher
 // than the one in the log.
 func (f *Folder) CountStart() (older bool, err error) {

@@ -10,8 +10,8 @@ import (
 	"github.com/wiber/wiber/topics/nodestatus"
 )
 
-// stalledAfter is the time after which a replica is reported as stalled, if it responds and lacks
-// committed entries, but stores none of them. It is longer than the ordinary pauses of a disk.
+// A replica is reported as stalled if it responds and is missing committed entries, but has stored
+// nothing new for stalledAfter. This time is longer than the ordinary pauses of a disk.
 const stalledAfter = 10 * time.Second
 
 // followers tracks the replicas that lack committed entries, by raft id. For each one, it records

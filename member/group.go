@@ -35,8 +35,8 @@ type group struct {
 	dirty atomic.Bool // set if the raft loop should check for something to send or propose
 	// committed is the highest commit index that another node has reported.
 	committed atomic.Uint64
-	// dropped is the index of the last entry with a publish that this node did not store, because its
-	// disk was full.
+	// dropped is set each time this node drops a raft message because its disk is full. It is the
+	// index of the first entry in that message that contains a publish.
 	dropped atomic.Uint64
 	// lost is normally 0. If the group's checkpoint is damaged, lost is the raft index at which that
 	// checkpoint was taken. It returns to 0 when the state has been fetched from another node.
@@ -46,7 +46,7 @@ type group struct {
 	fetched atomic.Int64
 	phase   atomic.Int32 // phaseRunning, unless a snapshot is being installed
 
-	mu      sync.Mutex // guards the fields below; release it with group.unlock, which runs calls
+	mu      sync.Mutex // guards the fields below; after laterLocked, release it with group.unlock
 	calls   []func()   // the functions to call after mu is released; see laterLocked
 	sm      stateMachine
 	broker  *topics.Broker // the same value as sm if the group is a data shard; nil for the catalogue

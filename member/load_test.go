@@ -107,8 +107,8 @@ func TestDiskUseFollowsTheFolder(t *testing.T) {
 	eventually(t, 5*time.Second, func() bool { return loadOf(t, c, "n1").DiskBytes > 0 })
 	const size = 1 << 30 // more than the node's own files
 	name := filepath.Join(c.Spec.DataRoot, "n1", "large")
-	// The large file is sparse, so it uses no disk space. The node measures its folder early only
-	// if the free space has changed, so also write a small file that does use space.
+	// The node rarely measures its folder unless the disk's free space changes. The large file is
+	// sparse and does not change the free space, so also write a small file that does.
 	if err := errors.Join(os.WriteFile(name, nil, 0o600), os.Truncate(name, size), os.WriteFile(name+"2", make([]byte, 64<<10), 0o600)); err != nil {
 		t.Fatal(err)
 	}

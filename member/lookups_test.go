@@ -12,8 +12,10 @@ import (
 	"github.com/wiber/wiber/topics/wire"
 )
 
-// While a message's id is looked up in its previous partition, later publishes from the same
-// session to the same partition wait behind it. Publishes from other sessions are sent at once.
+// After a topic has got more partitions, a message may belong to a different partition than before.
+// The node then looks up the message's id in the old partition before it sends the message. During
+// the lookup, later publishes from the same session to the new partition must wait. Publishes from
+// other sessions are sent at once.
 func TestPublishesKeepTheirOrderDuringALookup(t *testing.T) {
 	for _, c := range []struct {
 		what   string

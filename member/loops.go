@@ -172,7 +172,7 @@ func (n *node) appendLoop(ctx context.Context, e *Engine, appendc <-chan []wal.R
 				return fmt.Errorf("cannot write the log; exiting (no acknowledged message is lost; check the disk, then restart the node): %w", err)
 			}
 			if ctx.Err() != nil {
-				return nil // the records may not be written
+				return nil // whenSpace may have given up without writing the records
 			}
 			n.inbox.do(e.Appended)
 			if e.log.NeedsSpare() {

@@ -80,10 +80,10 @@ func TestFolderOfAnotherNodeIsRefused(t *testing.T) {
 	}
 }
 
-// A node's node.json is replaced by an older copy, as the error for a damaged node.json advises.
-// The node then counts the same start a second time. Leaders must not mistake its requests for
-// those of the earlier start. If they did, they would repeat the old answers instead of storing the
-// new messages.
+// A node's node.json is replaced by an older copy, whose count of starts is too low. The node must
+// still choose a new start number. If it reused the number of its previous start, leaders would
+// mistake its new requests for repeats of old ones. They would then send the old answers instead of
+// storing the new messages.
 func TestOlderNodeFileLosesNoMessages(t *testing.T) {
 	c := testCluster(t, 3)
 	nodes := startAll(t, c)

@@ -32,8 +32,8 @@ func TestEachPartHasMemory(t *testing.T) {
 // sum returns the most memory that all parts can use together. It leaves out m.window, because the
 // requests in a window come from clients and are already counted in m.requests.
 func (m memory) sum(groups, nodes int) int64 {
-	// In addition to m.requests, the server may use half as much for partly received requests, and
-	// the same amount again for large messages to clients.
+	// The server has three budgets: m.requests for unanswered requests, m.requests/2 for partly
+	// received requests, and another m.requests for large messages to clients.
 	requests := int64(m.requests) * 5 / 2
 	return int64(m.clients*sessionBytes) + requests + int64((m.leader+m.apply)*groups) + int64(m.link*nodes) + m.tail + m.index
 }

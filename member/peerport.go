@@ -37,7 +37,7 @@ const (
 
 // peerPort accepts connections from peers. A peer must prove that it has the key. The first byte of
 // a connection then says what the connection is for: joining the cluster, gossip, or a raft link.
-// peerPort answers requests to join itself, and passes the other connections to their handlers.
+// peerPort itself answers the requests to join. It passes the other connections to their handlers.
 type peerPort struct {
 	ln    net.Listener
 	key   *key.Key

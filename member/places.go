@@ -15,7 +15,7 @@ const (
 
 // places divides the limit of open files among three kinds of connections, and returns how many of
 // each the node may accept: clients of the text protocol, HTTP clients and Kafka clients. The
-// number for the text protocol is never higher than the argument most.
+// parameter "most" is an upper limit for the clients of the text protocol.
 func places(openFiles, most int) (clients, web, kafka int) {
 	rest := openFiles - min(ownFiles, openFiles/2)
 	web = min(webPlaces, rest/3)

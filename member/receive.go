@@ -127,7 +127,7 @@ func (e *Engine) refuse(from uint64, g raftnode.GroupID, err error) {
 	e.limited.Warn("a message was refused", "peer", e.nodeName(from), g.Attr(), "err", err)
 }
 
-// firstReceipts completes the results that report a duplicate. For each of them, it reads the
+// firstReceipts fills in each result that reports a duplicate. For such a result, it reads the
 // original message from the log, and copies that message's receipt and content hash into the
 // result. firstReceipts runs on the goroutine that delivers the results: an apply loop, the
 // goroutine that reads from a peer's connection, or the raft loop.

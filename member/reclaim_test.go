@@ -19,7 +19,7 @@ import (
 type storeModel struct {
 	*single
 	sent map[string][]string
-	keep map[string]int    // by topic: the lowest limit on the number of messages that it has had
+	keep map[string]int    // the lowest retention limit, in messages, that each topic has ever had
 	cuts map[string]uint64 // the offset below which a topic's messages were deleted
 }
 

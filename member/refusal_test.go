@@ -120,8 +120,8 @@ func TestPublishWithoutAMajorityFails(t *testing.T) {
 	if got := v.ask("PUB orders one"); !strings.HasPrefix(got, "+ACK orders 0 ") {
 		t.Fatal(got)
 	}
-	// By default a read has session consistency, so it waits until n1 has applied the message that
-	// n1 has just acknowledged.
+	// The local read at the end of the test needs n1 to have applied the message. The next read
+	// waits for that, because it has session consistency by default.
 	v.say("HISTORY orders")
 	for _, want := range []string{"MSG orders - 0 ", "one", "+END orders n=1 "} {
 		if got := v.line(); !strings.HasPrefix(got, want) {

@@ -109,8 +109,8 @@ func (c *engines) stop(n *networked) *vfstest.Mem {
 	return n.disk.Kill()
 }
 
-// until runs the nodes until done returns true. It calls the argument each once per tick. If done
-// is still false after five simulated minutes, the test fails with the text what.
+// until runs the nodes until done() returns true, and calls each() once per tick. If done() is
+// still false after five simulated minutes, the test fails, with "what" as the error message.
 func (c *engines) until(what string, each func(), done func() bool) {
 	c.t.Helper()
 	const tick = 100 * time.Millisecond

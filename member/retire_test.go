@@ -103,7 +103,8 @@ func TestReplacementSurvivesAnyCrash(t *testing.T) {
 	}
 }
 
-// The old data is removed when the new replica votes, even if the power fails during the removal.
+// Once the new replica has become a voter, the old data is removed. If the power fails during the
+// removal, the next start completes it.
 func TestOldDataIsRemovedAfterAReplacement(t *testing.T) {
 	for step := 1; ; step++ {
 		disk := usedFolder(t, uint64(step))

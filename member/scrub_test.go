@@ -19,7 +19,8 @@ import (
 )
 
 // scrubbed starts a node on the given disk, with a scrub interval of an hour and a fake clock. The
-// node's log output goes to said. To advance the clock, call the returned node's wait function.
+// node writes its log output to the given buffer. To advance the clock, call the returned node's
+// wait function.
 func scrubbed(t *testing.T, disk *vfstest.Mem, said *bytes.Buffer) *single {
 	t.Helper()
 	s, err := startSingle(t, disk, slog.New(slog.NewTextHandler(said, nil)))
@@ -164,7 +165,7 @@ func TestScrubFindsAndRepairsDamage(t *testing.T) {
 			}
 
 			if path.Ext(f.Name) == ".wal" && off < 4096 {
-				continue // a node with a damaged segment header cannot restart
+				continue // for a restart with a damaged header, see TestOldSegmentWithADamagedHeaderIsRepaired
 			}
 			said.Reset()
 			again := scrubbed(t, s.disk.Kill(), &said)
@@ -319,7 +320,9 @@ func TestScrubReachesLongLivedFilesDuringTurnover(t *testing.T) {
 // node all messages can stay in that segment for months.
 func TestScrubReadsTheActiveSegment(t *testing.T) {
 	m := newStoreModel(t, 1)
-	m.scrubFor(time.Minute) // the log is almost empty at the first step
+	// Start the scrub while the log is almost empty. Its first step then reads a large share of all
+	// data, so a long pause follows. That pause must get shorter when the log grows.
+	m.scrubFor(time.Minute)
 	for range 10 {
 		m.publish("orders", 4000)
 	}

@@ -76,10 +76,10 @@ func (e *Engine) catchUp(g *group) (busy bool, err error) {
 	}
 	chunk, failed := e.poll(&c.fetcher)
 	if chunk == nil {
-		// If failed is set, the fetcher has moved to another source. The new source can continue a
-		// partly stored range of batches, but not a partly received snapshot. So start over after
-		// the last complete range if there is no partly stored range, or if all sources have failed
-		// to continue it.
+		// If failed is set, the fetcher has moved to another source. Normally, start over after the
+		// last complete range, because the new source cannot continue a partly received snapshot.
+		// But it can continue a partly stored range of batches (c.store). Give up such a range only
+		// after all sources have failed.
 		if failed && (c.store == nil || c.failures > len(e.member.Nodes)) {
 			e.nextRange(c)
 		}

@@ -170,8 +170,8 @@ func TestNodeThatLostAcknowledgedEntriesRejoins(t *testing.T) {
 
 // A node that has just started must already know the start numbers that are recorded in its log,
 // even before it learns that those entries are committed. A peer that runs on an older copy of its
-// folder may connect at any time, and the node must then tell that peer its latest start in the
-// handshake (the greeting).
+// folder may connect at any time. The node's greeting must then contain the latest start of that
+// peer, so that the peer can see that its folder is outdated.
 func TestNodeKnowsTheStartsInItsLogBeforeItGreets(t *testing.T) {
 	s := newSingle(t, 1)
 	before := s.NewestStart(1)

@@ -35,9 +35,9 @@ func TestD1(t *testing.T) {
 	}
 }
 
-// The test injects crashes and network partitions, and loses, duplicates and delays messages. All
-// checks that the type cluster makes must pass, reads must be linearizable, and the cluster must
-// recover when the faults end. The test also checks that each kind of fault occurred.
+// The test injects crashes and network partitions, and loses, duplicates and delays messages. The
+// cluster must pass its checks after every step (see the type cluster), and must recover when the
+// faults end. Reads must be linearizable. The test also checks that each kind of fault occurred.
 func TestChaos(t *testing.T) {
 	seeds := 24
 	if testing.Short() {

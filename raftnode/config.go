@@ -9,7 +9,7 @@ import (
 
 const (
 	maxInflightMessages = 256      // limits the unacknowledged messages that one group has sent to one follower
-	maxAppendBytes      = 16 << 20 // limits the size of an append, unless the append has only one group's entries
+	maxAppendBytes      = 16 << 20 // limits one append to the log on disk; a single group's record may exceed it
 )
 
 // withDefaults returns a copy with defaults for all zero fields, or an error if the

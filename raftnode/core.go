@@ -273,8 +273,9 @@ func (c *core) advance(out *Output) {
 	c.held = c.held[:0]
 	c.committed(c.rd.CommittedEntries)
 	c.rn.Advance(c.rd)
-	// Advancing a Ready may give raft new work. The exception is a Ready that had only committed
-	// entries: it can be followed only by more committed entries, for which dirty is not set.
+	// Advancing a Ready may give raft new work, so set dirty. That is unnecessary if the Ready had
+	// only committed entries. The only new work can then be more entries to apply, and dirty does
+	// not cover those.
 	if c.rd.MustSync || c.rd.SoftState != nil || len(c.rd.Messages) > 0 || !raft.IsEmptyHardState(c.rd.HardState) {
 		c.dirty = true
 	}

@@ -137,9 +137,9 @@ func (c *core) nextTurn() int {
 }
 
 // campaign starts a pre-vote if the group has no leader and this node is able to lead: it is a
-// voter, has its applied state, and has all entries known to be committed. The node must also be at
-// most maxLag entries behind the commit index, because before a campaign raft scans all unapplied
-// entries for configuration changes.
+// voter, has not lost its applied state (see Config.Stateless), and has all entries known to be
+// committed. The node must also be at most maxLag entries behind the commit index, because before a
+// campaign raft scans all unapplied entries for configuration changes.
 func (c *core) campaign() {
 	b := c.rn.BasicStatus()
 	if self := c.peers.find(c.cfg.ID); self == nil || !self.voter || c.stateless {

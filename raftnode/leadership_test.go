@@ -294,7 +294,7 @@ func TestFailedVoterCausesNoElection(t *testing.T) {
 	c.untilLeader(0)
 	c.run(5 * time.Second)
 	elections := c.elected
-	c.net.Isolate(2) // as if node 2's machine lost power: the others see no connection close
+	c.net.Isolate(2) // as if node 2's machine lost power: the others drop its connections only after a timeout
 	c.run(time.Minute)
 	if c.elected != elections {
 		t.Errorf("%d leaders were elected", c.elected-elections)

@@ -122,9 +122,10 @@ func (c *core) alone() bool {
 	return len(conf.Voters) == 1 && conf.Voters[0] == c.cfg.ID && len(conf.VotersOutgoing) == 0
 }
 
-// changeConf applies a configuration change once its entry is committed and on this node's disk. It
-// must run before the Ready that contains the entry is advanced. Only then does raft, if the new
-// configuration is joint, automatically propose the change that ends the joint configuration.
+// changeConf applies a configuration change once its entry is committed and on this node's disk.
+//
+// It must run before the Ready that contains the entry is advanced. If the new configuration is
+// joint, raft then proposes the change that ends it. Raft would not do so if changeConf ran later.
 func (c *core) changeConf(e *raftpb.Entry) {
 	change, err := decodeChange(e)
 	if err != nil {

@@ -176,8 +176,9 @@ func (c *core) quiescentAt(leader uint64, l listing) bool {
 	return b.Lead == leader && b.GetTerm() == l.term && c.applied == l.index && c.quiescent(b)
 }
 
-// recordListing records that a member, which is connected to linked nodes, has listed the group. It
-// ignores the listing unless one of the two nodes leads the other in the listed term.
+// recordListing records that the member "from" has listed the group. The parameter "linked" is the
+// number of nodes that this member is connected to. The listing is ignored unless the member is
+// this node's leader, or this node is the member's leader, in the listed term.
 func (c *core) recordListing(from, linked uint64, l listing) {
 	leader := c.cfg.ID
 	if l.leader {

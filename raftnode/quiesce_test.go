@@ -95,7 +95,8 @@ func TestLostSharedHeartbeatsCauseNoElection(t *testing.T) {
 	}
 }
 
-// No further proposal wakes the group, so the follower depends on the leader's heartbeats.
+// Node 3 misses an entry, and nothing is proposed afterwards. Only the group's own heartbeats can
+// reveal that node 3 is behind, so the group must not become quiescent before node 3 has caught up.
 func TestGroupStaysAwakeUntilEveryFollowerHasCaughtUp(t *testing.T) {
 	c := idleCluster(t, 1, 1, nil)
 	c.net.Cut(1, 3)

@@ -7,9 +7,9 @@ import (
 )
 
 // raftLogger adapts slog to raft.Logger. Raft's info messages are logged at debug level, because
-// raft writes one for every vote. The important ones would also be duplicates: the Host's caller
-// logs the state changes that it gets in Output.States. Fatal and Panic both panic with the group
-// and the reason.
+// raft writes one for every vote. That hides nothing important, because the Host's caller logs the
+// state changes that it gets in Output.States. Fatal and Panic both panic with the group and the
+// reason.
 type raftLogger struct {
 	log   *slog.Logger // nil: no output
 	group GroupID

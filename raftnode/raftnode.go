@@ -279,7 +279,7 @@ type Output struct {
 	// it waits at most 2 ms. Tick sends all delayed messages.
 	Held bool
 	// Drained is set when TransferAll is complete: this node has handed over the leadership of all
-	// its groups. It does not wait for a group in which too few other voters are available to elect a
+	// its groups. A group is ignored if too few of its other voters are available to elect a
 	// leader.
 	Drained bool
 }

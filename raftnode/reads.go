@@ -11,8 +11,9 @@ import (
 
 // maxReads limits the pending read index requests of a group. A node keeps at most maxReads
 // requests of its own. A new leader also holds back requests from other nodes until it can answer
-// them (see readIndex). It holds at most maxReads of those for each member of the group, counted in
-// total. Callers need only one request at a time, because concurrent reads can share a read index.
+// them (see readIndex). The limit for all of those together is maxReads times the number of group
+// members. Callers need only one request at a time, because concurrent reads can share a read
+// index.
 const maxReads = 64
 
 // readQueue has the pending read index requests.
@@ -83,7 +84,9 @@ func (c *core) receiveRead(m *raftpb.Message) {
 	case s.Role != Leader:
 	case c.answersReads(s):
 		if p := c.peers.find(m.GetFrom()); p != nil {
-			p.listedFor = 0 // end quiescence, so that raft repeats its heartbeat if the first one is lost
+			// Before raft answers the read, it confirms its leadership with a heartbeat. End the
+			// group's quiescence, so that raft gets ticks and repeats the heartbeat if it is lost.
+			p.listedFor = 0
 		}
 		c.step(m)
 	case len(c.reads.others) < maxReads*len(c.peers):

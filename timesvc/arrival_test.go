@@ -109,7 +109,7 @@ func TestRawDetectsSuspend(t *testing.T) {
 		t.Fatal("setting the wall clock counts as a suspension")
 	}
 	if runtime.GOOS != "linux" {
-		return // suspensions are not detected there
+		return // suspensions are detected only on Linux
 	}
 	before, _ := c.Raw()
 	c.wall -= time.Minute

@@ -127,9 +127,9 @@ func (m *Merge) Next(now time.Duration) (Released, bool) {
 	first := m.byStamp.items[0]
 	r := Released{Source: first, TS: first.ts, Late: first.ts < m.high}
 	if !r.Late && !m.closed(r.TS) {
-		// Until gives the deadline of the message that has waited longest. That need not be the
-		// message in r, which has the lowest timestamp. When the deadline passes, r is released
-		// anyway, because messages must leave in the order of their timestamps.
+		// Until gives the deadline of the message that has waited longest, which may be a different
+		// message than r. But r has the lowest timestamp, so no other message can leave before it.
+		// Therefore r is released when that deadline passes.
 		if until, _ := m.Until(); now < until {
 			return Released{}, false
 		}

@@ -140,10 +140,11 @@ func (w *modelMerge) next(now time.Duration) (Released, bool) {
 	return r, true
 }
 
-// TestMergeAgainstModel compares Merge with the model, with random sources and origins that stop
-// closing timestamps. It also checks that no message is lost or repeated, that messages are in
-// order unless they are marked as late, and that none waits longer than the delay. If timestamps
-// are closed in time, no message is late.
+// TestMergeAgainstModel gives the same random messages to Merge and to the model, and compares the
+// results. In some runs, the shards (which Merge calls origins) close timestamps rarely or never.
+// The test also checks that no message is lost or repeated, that messages are in order unless they
+// are marked as late, and that none waits longer than the delay. If timestamps are closed in time,
+// no message is late.
 func TestMergeAgainstModel(t *testing.T) {
 	released, late, forced := 0, 0, 0
 	for seed := range uint64(300) {

@@ -10,7 +10,8 @@ var processStart = time.Now()
 // assumed to stay within RhoPPM.
 func readRaw() time.Duration { return time.Since(processStart) }
 
-// readBoot reads the same clock as readRaw, so this node cannot detect that the machine was
-// suspended. The only sign of a suspension is that new readings of the peers' clocks contradict
+// readBoot also reads the monotonic clock. On Linux, it reads a clock that keeps running while the
+// machine is suspended, and System detects a suspension by comparing the two clocks. That does not
+// work here. The only sign of a suspension is that new readings of the peers' clocks contradict
 // earlier ones.
 func readBoot() time.Duration { return time.Since(processStart) }

@@ -29,7 +29,7 @@ type ReferenceOptions struct {
 	Clock       Clock
 	Self        uint64        // this node's number
 	Voters      []uint64      // the numbers of all nodes
-	Incarnation uint64        // identifies this start of the node, and so its clock
+	Incarnation uint64        // identifies this start of the node; each start has a new clock
 	TestClock   bool          // set if the clock simulates an error (see Skew); probes tell the peers so
 	Nonce       func() uint64 // returns the nonce of a request; default: random
 }

@@ -50,8 +50,8 @@ type Replica struct {
 func (r *Replica) fields(x *coder) { x.u64(&r.RaftID, &r.Synced) }
 
 // clock is the body of a Clock command. It carries the chain hash that the leader had after it
-// applied the entry at Index. Each replica compares that hash with its own. It also records how
-// much of the log each replica has on disk.
+// applied the entry at Index. Each replica compares that hash with its own. The command also
+// records how much of the log each replica has on disk.
 type clock struct {
 	Leader   uint64 // the leader's raft id
 	Index    uint64

@@ -22,9 +22,9 @@ func (c ClosedTimestamp) Check(now int64, last uint64) error {
 	return nil
 }
 
-// CloseTimestamp promises that this leader will assign no further timestamp that is before the
-// current reference time. The promise does not restrict the leader, because later entries would get
-// higher timestamps anyway.
+// CloseTimestamp promises that all further timestamps from this leader will be at or after the
+// current reference time. This promise is easy to keep, because later entries would get such
+// timestamps anyway.
 //
 // ok is false if this node is not the leader, or has not applied all entries of earlier terms. It
 // is also false if the clock is not synchronised: the clock could be far ahead, and the next leader

@@ -6,10 +6,10 @@ import (
 	"slices"
 )
 
-// coder encodes or decodes fields. In this file, "to code" means to do either, depending on the
-// field decoding. Each format is defined by one method that passes the fields to a coder; the same
-// method serves for encoding and decoding. Numbers are little endian, except in the keys of a
-// checkpoint's records.
+// coder decodes fields if coder.decoding is set, and encodes them otherwise. In this file, "to
+// code" means to do either. Each format is defined by one method that passes the fields to a coder;
+// the same method serves for encoding and decoding. Numbers are little endian, except in the keys
+// of a checkpoint's records.
 type coder struct {
 	b        []byte // the output so far when encoding, or the unread input when decoding
 	decoding bool

@@ -324,9 +324,9 @@ func nextStored(b []byte) (stored Stored, rest []byte, err error) {
 
 var castagnoli = crc32.MakeTable(crc32.Castagnoli)
 
-// commandSum returns the checksum of an encoded command. For a publish, the checksum ends with the
-// header of the record batch. It leaves out the records, because that header has its own checksum
-// for them.
+// commandSum returns the checksum of an encoded command. For a publish, the checksum covers the
+// command only up to the end of the record batch's header. The records are left out, because that
+// header has its own checksum for them.
 func commandSum(b []byte) uint32 {
 	if body := b[HeaderBytes:]; Kind(b[8]) == KindPublish && len(body) > publishFlagsAt {
 		b = b[:min(len(b), HeaderBytes+publishOverhead(body[publishFlagsAt])+batch.HeaderBytes)]

@@ -255,7 +255,8 @@ func TestQuietShardExpires(t *testing.T) {
 }
 
 // The number of clock samples stays small even after ten years, because older samples are kept
-// further apart. A lookup must still be precise in proportion to the age that it asks for.
+// further apart. A lookup of an older time is therefore less precise, but its error must stay small
+// compared with the age of that time.
 func TestClockSamplesAreFew(t *testing.T) {
 	var l clockSamples
 	const day = 24 * 3600 * second

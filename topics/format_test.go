@@ -131,8 +131,8 @@ func TestPreviousEntryVersionCanBeRead(t *testing.T) {
 	}
 }
 
-// golden compares a hex dump of b with a file in testdata/golden. If they differ, it fails the
-// test, and prints the argument otherwise as advice on what to do.
+// golden compares a hex dump of b with a file in testdata/golden, and fails the test if they
+// differ. The last argument is advice on what to do in that case.
 func golden(t *testing.T, name string, b []byte, otherwise string) {
 	t.Helper()
 	path := filepath.Join("testdata", "golden", name)

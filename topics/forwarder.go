@@ -55,7 +55,7 @@ type sending struct {
 	paused  bool   // if set, nothing is sent until the next tick
 	quiet   int    // ticks since the last answer
 	backoff int    // how many times the interval between resends has been doubled
-	resent  uint64 // after a nack, resending runs up to this number; each tick resets it to 0
+	resent  uint64 // requests below this number were just resent after a nack; each tick resets it
 }
 
 type unanswered struct {

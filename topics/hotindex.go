@@ -77,8 +77,9 @@ func (h *hotIndex) add(e *Entry, c *Command, p *partition, r *Result) {
 // has reports whether the segment has an index file.
 func (h *hotIndex) has(segment uint64) bool { return h.indexed && segment <= h.unloaded }
 
-// position converts a byte offset in a segment to 32 bits. The offset fits, because the setting
-// segmentSize is at most 1 GiB, and only a segment with a single entry can exceed that setting.
+// position converts a byte offset in a segment to 32 bits. The offset fits, because no segment is
+// larger than 1 GiB. That is the maximum of the setting segmentSize. A segment exceeds the setting
+// only to hold one large append, and an append has at most 256 MiB.
 func position(offset int64) uint32 {
 	if offset < 0 || offset > math.MaxUint32 {
 		panic("topics: a log segment of more than 4 GiB")

@@ -15,9 +15,9 @@ import (
 // forgotten in the order in which their windows ended. All ids whose windows ended in the same
 // second are forgotten together.
 //
-// To forget ids, the table only advances its field border. An id whose window ended before the time
-// in border counts as forgotten, even if it still occupies a slot. The result of a lookup therefore
-// depends only on the log, not on when slots are freed.
+// To forget ids, the table only advances the time in idTable.border. An id whose window ended
+// before that time counts as forgotten, even if it still occupies a slot. The result of a lookup
+// therefore depends only on the log, not on when slots are freed.
 //
 // The table uses open addressing and needs 40 bytes per id. A Go map would need 200 bytes per id,
 // because a map uses its memory poorly when keys are deleted as often as here.
@@ -166,8 +166,8 @@ func (t *idTable) grow(limit uint64) {
 }
 
 // clean frees the slots of forgotten ids. It goes once around the table, beginning just after a
-// free slot. The search for an id always stops at a free slot, so no search path crosses the point
-// where clean begins and ends.
+// free slot. One round is enough: remove never moves an id across a free slot, so no id moves into
+// the part of the table that is already clean.
 func (t *idTable) clean() {
 	start := slices.IndexFunc(t.slots, func(s idSlot) bool { return s.expiry == 0 })
 	for n := 1; n <= len(t.slots); n++ {

@@ -81,8 +81,8 @@ const requestOverhead = 96
 // A leader writes a Clock command for two reasons:
 //   - To let the replicas compare their state, for which a Clock carries the leader's chain hash.
 //     The first command of every term is a Clock. If there is nothing else to write, the leader
-//     writes that Clock alone, clockSoonestUS after the start of the term. Later, every other
-//     command is followed by a Clock within compareEvery.
+//     writes that Clock alone, clockSoonestUS after the start of the term. After that, whenever
+//     the leader writes a command of another kind, a Clock follows within compareEvery.
 //   - To advance the elapsed time while anything can expire. Each entry records the time since the
 //     previous entry, so an idle leader writes a Clock when its last entry is clockLatestUS old.
 //     It cannot wait much longer, because an entry can record at most 71 minutes (a uint32 of

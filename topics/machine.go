@@ -36,10 +36,10 @@ type Machine interface {
 	// unknown. That entry was committed, so the replica must never lose it.
 	Synced(raftID uint64) uint64
 	// Compared tells how far the replicas have compared their state. Each Clock command carries the
-	// leader's chain hash together with the log index at which the hash was taken. The result index
-	// is that log index from the last applied Clock. The result changed is the index of the last
-	// entry with a command other than Clock. Neither is saved in checkpoints, so each is 0 in a new
-	// or restored machine until such a command is applied.
+	// leader's chain hash, and the log index at which the hash was taken. "index" is that log index
+	// in the last applied Clock. "changed" is the index of the last entry with a command other than
+	// Clock. Neither value is saved in checkpoints. In a new or restored machine, each is 0 until
+	// an entry sets it.
 	Compared() (index, changed uint64)
 }
 

@@ -100,7 +100,8 @@ func TestProducerTableIsBounded(t *testing.T) {
 	if p := &b.producers; len(p.known) != 2000 || p.order.Len() != 2000 || len(p.changed) != 2000 {
 		t.Errorf("%d producers, %d in order, %d changed", len(p.known), p.order.Len(), len(p.changed))
 	}
-	// Give the producers non-consecutive offsets, so that each sequence number needs its own run.
+	// The table stores one "run" for each range of a producer's consecutive offsets. Leave gaps
+	// between the offsets, so that each sequence number needs its own run.
 	for seq := range uint64(900) {
 		for i := range uint64(2000) {
 			b.producers.add(producerKey{HashProducer(fmt.Sprint(48_000 + i)), s}, seq+2, 2*(seq*2000+i), 1, 1e6+seq, b.dedupIDs)

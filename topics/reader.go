@@ -111,9 +111,9 @@ func (r *Reader) ReadBack(s Stream, before uint64, maxBytes int) ([]StoredBatch,
 	return choose(all, start, before, maxBytes, math.MaxInt), err
 }
 
-// choose selects the batches that a read returns. The log is read in whole stretches, so the slice
-// all may have unwanted batches at both ends. choose keeps those that have offsets in [lo, hi). The
-// parameters enough and limit restrict their total size, as in Reader.read.
+// choose selects the batches that a read returns. The log is read in whole stretches, so there may
+// be unwanted batches at both ends of the given slice. choose keeps the batches that have offsets
+// in [lo, hi). The parameters "enough" and "limit" restrict their total size, as in Reader.read.
 func choose(all []StoredBatch, lo, hi uint64, enough, limit int) []StoredBatch {
 	chosen, bytes := all[:0], 0
 	for i := range all {
@@ -248,9 +248,9 @@ func (b *Broker) findTime(s Stream, ts uint64) timeLookup {
 	return m
 }
 
-// scan returns the positions of the stretches that Reader.read has to fetch. The result named first
-// is the offset at which the read starts. It equals the argument from, unless that offset has
-// expired; then it is the stream's oldest offset.
+// scan returns the positions of the stretches that Reader.read has to fetch. It also returns the
+// offset at which the read starts. That is the requested offset or, if the message there has
+// expired, the stream's oldest offset.
 func (r *Reader) scan(s Stream, from uint64, enough, limit int) (found []Located, first uint64, err error) {
 	for bytes := 0; bytes < enough; {
 		part, start, next, err := r.locate(s, from, positions(enough-bytes))

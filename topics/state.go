@@ -44,9 +44,8 @@ type Checkpoint struct {
 
 	coder
 	records []stateRef
-	// deferred holds encoding work that is put off until Sort is called. A checkpoint is taken
-	// under the group's lock. To keep that time short, it only copies the data then, and encodes it
-	// later.
+	// deferred holds encoding work that is put off until Sort is called. The group's lock is held
+	// while a checkpoint is taken. To release the lock sooner, the data is only copied at that time.
 	deferred []func()
 	// The remaining fields are copied from the Broker. They tell StateFilter which records are
 	// obsolete.
@@ -57,8 +56,8 @@ type Checkpoint struct {
 	indexed   bool   // hotIndex.indexed
 }
 
-// stateRef locates one encoded record in the buffer of a Checkpoint. The record's key starts at
-// position at, and its value follows the key. The fields key and value are their lengths.
+// stateRef locates one encoded record in the buffer of a Checkpoint. A record is a key followed by
+// a value. The field "at" is the record's position, and "key" and "value" are the two lengths.
 type stateRef struct {
 	at, key, value int
 	deleted        bool

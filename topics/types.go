@@ -20,9 +20,9 @@ type Request struct {
 	// Sequence is the request's number in its forwarding session. The Forwarder sets it when it first
 	// sends the request.
 	Sequence uint64
-	// Catalogue is the index that the sender's copy of the catalogue had applied when the request was
-	// made. So it covers the state in which the topic's name was looked up. The leader waits until
-	// its own copy of the catalogue has reached this index. It is 0 in requests to the catalogue.
+	// Catalogue is the index that the sender's copy of the catalogue had applied when the request
+	// was made. The leader waits until its own copy has reached this index, so that it knows at
+	// least as much about the topic as the sender did. Catalogue is 0 in requests to the catalogue.
 	Catalogue uint64
 	Lamport   uint64 // the client's Lamport time, 0 for none
 	// Kind and Body are the command. Body must not be changed.

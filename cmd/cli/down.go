@@ -120,8 +120,8 @@ func (a *app) printStopped(done shutdown) {
 	a.warn(append(done.Kept, done.warnings...))
 }
 
-// shutdown stops the nodes of all clusters and then the controller. If the settings select a
-// cluster, that selection is not added to the request.
+// shutdown stops the nodes of all clusters and then the controller. Other requests automatically
+// name the cluster that the settings select. This request names a cluster only if query has one.
 func (s *server) shutdown(ctx context.Context, query url.Values) (done shutdown, err error) {
 	all := *s
 	all.cluster = ""

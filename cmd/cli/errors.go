@@ -41,8 +41,8 @@ func (e *usageError) Error() string {
 }
 
 // helpArgumentKey is a key in the Annotations of a cobra command. The annotation's value is
-// appended to the command's name in the hint "See '... --help' for usage". For example, the value "
-// topic" gives "wiberctl create topic --help".
+// appended to the command's name in the hint "See '... --help' for usage". For example, the value
+// " topic" (with a leading space) gives "wiberctl create topic --help".
 const helpArgumentKey = "wiber.dev/help-argument"
 
 // usage wraps err in a usageError, whose message points to the help of cmd. It returns nil if err

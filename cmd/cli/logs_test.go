@@ -13,7 +13,7 @@ import (
 func TestResumedLogRepeatsNoLines(t *testing.T) {
 	const old, fresh = "time=2026-11-22T10:00:01.000Z msg=1|trace|", "time=2026-11-22T10:00:02.000Z msg=2|"
 	for _, c := range []struct{ first, resume, again, want string }{
-		{"untimed|", "", "untimed|more|", "untimed|more|"}, // lines without a time are printed again
+		{"untimed|", "", "untimed|more|", "untimed|more|"}, // no printed line has a timestamp to resume at, so nothing is skipped
 		{old, "10:00:01Z", old + "rest|--- new ---|" + fresh, "rest|--- new ---|" + fresh},
 		{old + "--- new ---|boot|", "10:00:01Z", old + "--- new ---|boot|" + fresh, fresh},
 		{old + "--- new ---|" + fresh, "10:00:02Z", "--- new ---|" + fresh + "more|", "more|"},

@@ -141,8 +141,8 @@ func limitMemory(limit v1alpha1.Size) {
 // nodeKey reads the cluster's key. Without --key-file it uses the key file in the controller's
 // state folder, and creates that file if it is missing.
 //
-// In two cases a missing file is an error instead, because the other nodes would not have the new
-// key: if they are on other machines, or if they already use a key.
+// If the other nodes are on other machines, or already use a key, they would not get a newly
+// created key. In these two cases a missing file is an error.
 func (a *app) nodeKey(ctx context.Context, c *v1alpha1.Cluster, root, id string) (*key.Key, error) {
 	path, err := a.settings.KeyFile()
 	if err != nil {

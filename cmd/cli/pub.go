@@ -332,7 +332,8 @@ func send(ctx context.Context, producer *client.Producer, next func() (client.Me
 	go func() {
 		defer close(out.endc)
 		out.err = out.run(ctx, producer, next)
-		// Errors of individual messages are reported through their outcomes.
+		// Keep the error of Flush only if ctx has ended. Any other error means that a message failed,
+		// and that message's outcome already reports the failure.
 		if err := producer.Flush(ctx); ctx.Err() != nil && out.err == nil {
 			out.err = err
 		}

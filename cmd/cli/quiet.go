@@ -33,8 +33,8 @@ type quiet struct {
 
 // stall is the current period without a response.
 type stall struct {
-	// since is when the period began. That is the last time at which quiet.look found that another
-	// publish had finished or that no publish was pending.
+	// since is when the period began. quiet.look begins a new period whenever another publish has
+	// finished, or no publish is pending.
 	since    time.Duration
 	outcomes int    // how many publishes had finished when the period began
 	printed  string // the reason that was last printed

@@ -28,7 +28,8 @@ var errUnread = errors.New("standard output is closed")
 
 // output wraps standard output. Write never returns an error, so that a command completes its work
 // even if its output is not read. After the first error, further output is discarded, and Main
-// reports the error at the end. Commands that only print stop early instead; see whileRead.
+// reports the error at the end. If a command does nothing but print, it stops early instead; see
+// whileRead.
 //
 // It may be used concurrently.
 type output struct {

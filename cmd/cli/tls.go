@@ -132,8 +132,9 @@ func (t trust) explain(err error) error {
 	return &certificateError{failed, t.advice}
 }
 
-// transport sends the HTTP requests of wiberctl. If the server is not on a loopback address, it
-// uses TLS even for http:// URLs, so that a password never crosses the network in plain text.
+// transport sends the HTTP requests of wiberctl. Even for an http:// URL, a password never crosses
+// the network in plain text: the connection is opened by app.connect, which uses TLS unless the
+// server is on a loopback address.
 type transport struct {
 	app  *app
 	http *http.Transport

@@ -129,7 +129,7 @@ func TestTenThousandIdleClients(t *testing.T) {
 			t.Fatalf("client %d gets %q, %v; want %s", client, replies.Text(), replies.Err(), prefix)
 		}
 	}
-	// Leave room for one more client, which publishes a message below.
+	// A node accepts at most 10,000 connections. Leave one for the client that publishes below.
 	subscribers := make([]*bufio.Scanner, clients-1)
 	for i := range subscribers {
 		conn, err := net.Dial("tcp", address)

@@ -15,9 +15,9 @@ import (
 	"github.com/wiber/wiber/topics/client"
 )
 
-// A node that is asked to exit keeps running for as long as the cluster needs it for a majority. A
-// node would exit anyway at the end of its termination grace period. The test makes that period
-// longer than its own timeouts, so that such an exit cannot make it pass.
+// A node that is asked to exit keeps running for as long as the cluster needs it for a majority.
+// The test sets a termination grace period that is longer than all timeouts in the test. Otherwise
+// the test could pass just because a node exits when that period ends.
 func TestNodesAskBeforeTheyLeave(t *testing.T) {
 	if testing.Short() {
 		t.Skip("it starts a real cluster")

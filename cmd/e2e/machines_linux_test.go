@@ -336,8 +336,9 @@ func (s *spread) oneAtATime(f func()) {
 	wg.Go(func() {
 		for ; ctx.Err() == nil; wait(20 * time.Millisecond) {
 			for i, a := range s.machines {
-				// The checks are not simultaneous, so check a both before and after b. If all three
-				// checks find the node down, a and b were down at the same time.
+				// Two nodes cannot be checked at the same instant, so the order is a, b, and a
+				// again. If all three checks find their node down, a and b were down at the same
+				// time.
 				if b := s.machines[(i+1)%3]; isDown(a) && isDown(b) && isDown(a) {
 					s.t.Errorf("the nodes on %s and %s are down at the same time", a.name, b.name)
 					return

@@ -260,7 +260,8 @@ func pageTimeline(b *browser, node string) {
 	b.await("the line of that moment is marked", "document.querySelector('.ln.flash')")
 }
 
-// The controller counts published messages even while no page is open.
+// pageThroughput checks that the controller has counted the messages that pageTopics published. It
+// asks the controller directly, because the counting does not depend on an open page.
 func pageThroughput(t *testing.T, c *cluster) {
 	eventually(t, 10*time.Second, "the messages were counted", func() error {
 		resp, err := http.Get(c.page() + "cluster/throughput?since=5m")

@@ -54,7 +54,7 @@ func TestPageFindsTheProcess(t *testing.T) {
 	b.show(f.at(-101.5)) // long after run 4's last line, shortly before run 5
 	b.await("a silent run is found too", inSight("run 4, second 60", ".flash"))
 	b.awaitText(".note", "No output at")
-	// This time is just before run 5's first line, so the page treats it as a time in run 5.
+	// The page treats a time just before run 5's first line as part of run 5.
 	b.show(f.at(-100.3))
 	b.await("a start is found at the start", inSight("run 5, second 0", ".flash"))
 	b.show(f.at(-120))

@@ -49,8 +49,8 @@ func (r refusal) answer(w http.ResponseWriter) {
 	_ = json.NewEncoder(w).Encode(object{"error": object{"code": r.code, "message": r.message}}) // the client may have disconnected
 }
 
-// add adds a message with the timestamp at to the topic orders. at must not be earlier than the
-// timestamp of any message in the same partition.
+// add adds a message to the topic orders. The parameter "at" is the message's timestamp. It must
+// not be earlier than the timestamp of any message in the same partition.
 func (f *fakeController) add(partition int, at time.Time, value string) object {
 	offset := 0
 	for _, m := range slices.Backward(f.messages) {
@@ -322,8 +322,8 @@ func (f *fakeController) behind(m object, reverse bool, partition string) any {
 	return fmt.Sprintf("c1_%d_%d_%d", m["ts"], m["partition"], offset)
 }
 
-// cutValues returns a copy of list in which each value is cut to its first most bytes. If most is
-// 0, no value is cut.
+// cutValues returns a copy of list in which long values are truncated. The parameter "most" is the
+// maximum length of a value in bytes, or 0 for no limit.
 func cutValues(list []object, most int) []object {
 	out := []object{}
 	for _, m := range list {

@@ -205,8 +205,8 @@ func (p *pod) command() *exec.Cmd {
 		if source, _ := v.files(); source != "" {
 			continue
 		}
-		// The folder gets mode 777, because in real clusters every user can write to an emptyDir,
-		// and to the persistent volumes that kind, k3s and minikube provide.
+		// The folder gets mode 777, because in real clusters every user can write to an emptyDir.
+		// The same is true for persistent volumes in minikube, k3s and kind.
 		folder := filepath.Join(p.k.dir, cmp.Or(v.PersistentVolumeClaim.ClaimName, p.address+"-"+v.Name))
 		script += fmt.Sprintf("mkdir -p -m 777 '%[1]s'; mount --bind '%[1]s' '%s'\n", folder, filepath.Join(p.root, at))
 	}

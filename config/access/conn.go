@@ -14,7 +14,7 @@ import (
 const (
 	// handshakeByte is the first byte that a TLS client sends. It cannot be confused with plain
 	// text. No request in the text protocol or in HTTP starts with this byte. A Kafka request
-	// starts with its length, and with this first byte the length would be more than 350 MiB.
+	// starts with its length, and this byte would mean over 350 MiB, far more than is allowed.
 	handshakeByte = 0x16
 	// handshakeTimeout limits the duration of a TLS handshake. On a connection that does not use
 	// loopback, it also limits the wait for the client's first byte.

@@ -17,7 +17,7 @@ import (
 // refuse plain text that does not come over loopback; IsExposed detects such connections.
 //
 // When the listener accepts a connection, it looks up which user of this machine runs the client.
-// Local uses the result.
+// The function Local uses the result.
 func Listen(ctx context.Context, address string, config *tls.Config) (net.Listener, error) {
 	ln, err := listenOn(ctx, address, config)
 	if err != nil {

@@ -66,13 +66,16 @@ func TestOwnConnectionsAreLocal(t *testing.T) {
 
 // A client may send a command and close its socket at once, like this shell command: "echo PUB
 // orders hello >/dev/tcp/127.0.0.1/9101". The server must still receive the command. The client
-// must count as local if the kernel reports the users of closed sockets and allows the packet
-// filter of delayEnds.
+// must also count as local, under two conditions. First, the kernel reports the user of a closed
+// socket until the socket's FIN is acknowledged. Second, the kernel allows the packet filter with
+// which delayEnds postpones that acknowledgement.
 func TestClientsThatCloseAtOnce(t *testing.T) {
 	known := keepsUsers && delaysEnds(t)
 	ln := listen(t)
 	begin, n := time.Now(), 0
-	for ; time.Since(begin) < 100*time.Millisecond; n++ { // longer than the 40 ms for which the kernel delays an ACK
+	// Accept nothing for 100 ms. Without the filter, the kernel would acknowledge a FIN after 40 ms,
+	// and the users of the first clients would be unknown.
+	for ; time.Since(begin) < 100*time.Millisecond; n++ {
 		sendAndClose(t, ln.Addr().String())
 	}
 	for range n {
@@ -341,8 +344,8 @@ const (
 )
 
 // runAsOther runs the current test in a second process as another user, and returns the output of
-// that process. The process gets value in the environment variable asOther, and is killed when the
-// test ends.
+// that process. In that process, the environment variable asOther is set to the given value. The
+// process is killed when the test ends.
 func runAsOther(t *testing.T, value string) *bufio.Reader {
 	t.Helper()
 	if os.Geteuid() != 0 {

@@ -4,9 +4,10 @@
 //
 // The data root must belong to the user of this process or to the root user. The root user is
 // allowed because it owns mount points and can change every file anyway. The folder must not be
-// world-writable. It may be group-writable, because only its owner or the root user can have set
-// that permission. Files are opened through an os.Root, which rejects symbolic links that lead out
-// of the folder but allows disks that are mounted inside the folder.
+// world-writable. It may be group-writable: only its owner or the root user can have set that
+// permission, so we assume that they trust the group. Files are opened through an os.Root, which
+// rejects symbolic links that lead out of the folder but allows disks that are mounted inside the
+// folder.
 //
 // The content of the nodes' folders is defined in package topics/nodefile. Start reading at Open.
 package dataroot

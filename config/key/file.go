@@ -53,7 +53,7 @@ func MakePrivate(path string) (was fs.FileMode, changed bool) {
 		return 0, false
 	}
 	was = st.Mode().Perm()
-	if was&0o077 == 0 || was&0o002 != 0 { // any user may have replaced the key in a world-writable file
+	if was&0o077 == 0 || was&0o002 != 0 { // a world-writable file is not repaired, because another user may have replaced the key
 		return 0, false
 	}
 	// Check that the file contains a key, so that a mistake in --key-file does not change the mode

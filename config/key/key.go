@@ -183,8 +183,8 @@ func readOrCreate(path string, link func(old, new string) error) (k *Key, create
 }
 
 // Restore writes the keys of k to the key file at path if that file is missing, and reports whether
-// it did. An existing file is never changed. Restore returns an error if a node started with the
-// existing file could not connect to the nodes that use k.
+// it did. An existing file is never changed, but it is checked: Restore returns an error if the
+// keys in that file would not let a node connect to the nodes that use k.
 func (k *Key) Restore(path string) (restored bool, err error) {
 	now, err := Read(path)
 	switch {

@@ -100,7 +100,8 @@ func (k *Key) configure() (err error) {
 		MinVersion: tls.VersionTLS13, Time: checkedAt, ServerName: peerName, RootCAs: pool, ClientCAs: pool,
 		ClientAuth: tls.RequireAndVerifyClientCert, Certificates: []tls.Certificate{certificate},
 		NextProtos: []string{protocol},
-		// A session ticket could arrive after the switch to plain text, and corrupt the stream.
+		// Connections within one machine switch to plain text after the greeting (see Greeted). A
+		// session ticket could arrive after that switch, and corrupt the stream.
 		SessionTicketsDisabled: true,
 	}
 	k.local = k.remote.Clone()
@@ -117,11 +118,12 @@ type Conn struct {
 	first []byte // the byte that First has read, until Read returns it
 }
 
-// Client starts TLS on a dialled connection and checks that the other side has the key. If greeting
-// is true and both nodes are on one machine, only the first message (the greeting) and its answer
-// are encrypted. With greeting set, both sides must therefore call Greeted to get the connection to
-// use afterwards. If ctx ends before the handshake is complete, c is closed. After an error the
-// caller must close c.
+// Client starts TLS on a dialled connection and checks that the other side has the key. If ctx ends
+// before the handshake is complete, c is closed. After an error the caller must close c.
+//
+// If greeting is true, both sides must call Greeted after the first message (the greeting) and its
+// answer. Greeted returns the connection to use from then on, which is unencrypted if both nodes
+// are on one machine.
 func (k *Key) Client(ctx context.Context, c net.Conn, greeting bool) (*Conn, error) {
 	config := k.remote
 	if greeting && sameMachine(c) {

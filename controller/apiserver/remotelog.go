@@ -179,7 +179,7 @@ func (l *remoteLog) Close() error {
 	return nil
 }
 
-// remoteLogRuns asks a node on another machine for which of its incarnations (starts) a log exists.
+// remoteLogRuns asks a node on another machine to list its incarnations (starts) that have a log.
 func (s *Server) remoteLogRuns(r *http.Request) (list []proc.Incarnation, err error) {
 	body, err := s.getLog(r.Context(), cluster(r), r.PathValue("id"), "/v1/logs/incarnations", nil)
 	if err != nil {

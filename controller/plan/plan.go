@@ -149,8 +149,8 @@ func OtherKey(spec *v1alpha1.ClusterSpec, state State) (others []string, quorum 
 	return others, len(others) >= Quorum(len(spec.Nodes))
 }
 
-// Cluster returns the current actions for a cluster. It may be called at any time, because it does
-// no harm to carry out an action twice.
+// Cluster returns the current actions for a cluster. Carrying out an action twice does no harm, so
+// Cluster may be called at any time.
 //
 // A quorum is a majority of all nodes of the spec, including stopped ones. Normally a node is
 // stopped only if a quorum of nodes remains ready. The exceptions are that

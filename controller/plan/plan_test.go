@@ -463,8 +463,9 @@ func TestDeterministic(t *testing.T) {
 	})
 }
 
-// A second call before the state has changed returns no new actions: no node is stopped twice, and
-// no second node is disrupted.
+// The test calls Cluster three times, and records its decisions in the state after each call.
+// Nothing else happens in between: no node exits or becomes ready. No node may be started or
+// stopped more than once.
 func TestIdempotent(t *testing.T) {
 	forEachRandom(t, 3000, func(t *testing.T, s *v1alpha1.ClusterSpec, st State) {
 		decided := map[string]Kind{}

@@ -13,7 +13,8 @@ import (
 )
 
 // orphan starts a shell that runs script. After the shell exits, it remains a zombie until reap is
-// called. So a test can treat it like the child of another process, which may reap it at any time.
+// called. The test thus plays the parent of an adopted process, and decides when that process is
+// reaped.
 func orphan(t *testing.T, script string) (id Identity, reap func()) {
 	t.Helper()
 	cmd, err := start(Spec{Node: "n1", Executable: "/bin/sh", Args: []string{"-c", script}, LogFile: filepath.Join(t.TempDir(), "console.log")})

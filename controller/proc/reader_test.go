@@ -145,8 +145,8 @@ func TestLogRuns(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	// files[1] is the part that the latest process wrote before the rotation. Skip it, because
-	// LogRun.Until is the modification time of the newest file of each process.
+	// LogRun.Until is the modification time of a process's newest file, so set that time for each
+	// process. Skip files[1], which is the older of the latest process's two files.
 	for i, name := range slices.Delete(files, 1, 2) {
 		if err := os.Chtimes(name, time.Time{}, at(10-i)); err != nil {
 			t.Fatal(err)

@@ -13,8 +13,8 @@ import (
 // were a single file.
 type runLog struct {
 	files []*os.File
-	// ends holds the end offset, within the combined log, of every file but the last. Those files
-	// no longer grow, because a later file has output.
+	// ends holds the end offset, within the combined log, of every file but the last. These offsets
+	// never change: once a process writes to a new file, it no longer writes to the earlier ones.
 	ends []int64
 }
 

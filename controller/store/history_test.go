@@ -272,8 +272,9 @@ func TestSlowFollowerGetsErrExpired(t *testing.T) {
 		}
 	}
 
-	// Simulate a write by an older version of this program, which advances only the overall
-	// revision and not the version of each kind.
+	// Simulate a write by an older release of this program, which advances only the overall
+	// revision and not the version of each kind. That write may have changed a Node, so a client
+	// that follows Nodes can no longer resume.
 	err = s.db.Update(func(tx *bbolt.Tx) error {
 		return tx.Bucket(metaBucket).Put(revisionKey, binary.BigEndian.AppendUint64(nil, 5000))
 	})

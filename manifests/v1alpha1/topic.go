@@ -33,8 +33,10 @@ type TopicSpec struct {
 }
 
 // Retention limits how long the messages of a partition are kept. The oldest messages are removed
-// in batches, so a partition can exceed the limits by about 7 %. A limit of 0 means "not set", so
-// the decoder rejects a manifest that sets one to 0.
+// in steps, not one by one, so a partition can exceed the limits by about 7 %.
+//
+// In this struct, a limit of 0 means "not set". A manifest must omit such a limit: the decoder
+// rejects an explicit 0.
 type Retention struct {
 	// Age is the time for which messages are kept. Time in which the cluster is off does not
 	// count.

@@ -22,7 +22,7 @@ import (
 type world struct {
 	t   *testing.T
 	log *lines
-	// starts counts the node starts so far. Each start uses the new count as its incarnation.
+	// starts is incremented whenever a node is started. The new value is that node's incarnation.
 	starts uint64
 	// packets and bytes count all traffic sent.
 	packets, bytes int

@@ -118,8 +118,8 @@ func (n *Node) unavailable(v View, asker string) (nodes []string) {
 	return append(nodes, n.disconnected(healthy)...)
 }
 
-// disconnected picks the best connected of the given nodes, because that one would have to lead. It
-// returns the nodes that lack a connection to it or from it, each with the reason.
+// disconnected assumes that, of the given nodes, the one with the most connections would lead. It
+// returns the nodes that lack a connection to or from that leader, each with the reason.
 func (n *Node) disconnected(nodes []string) (fewest []string) {
 	reports := n.round.reports
 	for i, leader := range nodes {

@@ -59,8 +59,8 @@ type producerConn struct {
 	life    uint64
 	next    int           // index of the next batch to send, in batchProducer.batches
 	arrives time.Duration // when the last sent batch reaches the node
-	// oldest is the first batch that reached the node on this connection in the producer's current
-	// epoch, or since the last acknowledgement. The batches after it are published with
+	// oldest is the first batch that reached the node on this connection. It is reset when a batch is
+	// acknowledged or a new epoch begins. Batches that arrive after oldest are published with
 	// Publish.Follows set, as in the real Kafka listener (see kafka.firstBatches).
 	oldest *clientBatch
 }

@@ -61,7 +61,9 @@ func (m nemesis) forgeRaft(n *node) {
 	which := m.rnd.IntN(3)
 	n.forge = func(message transport.Message) {
 		r := message.Raft
-		r.Entries = nil // a node with a full disk would drop the message without checking it
+		// Remove the entries. If they contain a publish, a node with a full disk may drop the whole
+		// message without checking it.
+		r.Entries = nil
 		switch which {
 		case 0:
 			r.Term = new(uint64(1<<64 - 3))

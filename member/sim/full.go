@@ -11,7 +11,7 @@ import (
 )
 
 // fill makes a node's disk full for some time, in one of two ways: either no bytes are free, or no
-// files can be created. In the second case, it does not help the node to release its reserve of
+// files can be created. In the second case, the node gains nothing by releasing its reserve of
 // disk space.
 func (m nemesis) fill(n *node) {
 	if !n.up || n.limited() {

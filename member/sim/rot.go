@@ -33,8 +33,6 @@ func (m nemesis) rot(n *node) {
 	for _, f := range files {
 		names = append(names, f.Name)
 	}
-	// Damage a segment only if it has an index file. All entries of such a segment are applied, so
-	// the node needs them only to serve readers and other nodes.
 	// First decide whether to damage a checkpoint's state file or another kind of file. State files
 	// outnumber the others, and would otherwise be picked most of the time.
 	state := m.chance(0.3)
@@ -45,6 +43,8 @@ func (m nemesis) rot(n *node) {
 			// fault. nemesis.wound covers this case.
 			return true
 		}
+		// Damage a segment only if it has an index file. All entries of such a segment are applied,
+		// so the node needs them only to serve readers and other nodes.
 		segment, ok := strings.CutSuffix(f.Name, ".wal")
 		return ok && !slices.Contains(names, segment+".idx") || state != strings.HasSuffix(f.Name, ".state")
 	})

@@ -36,8 +36,8 @@ type Known struct {
 	// ID is the other node's raft id, as far as this node knows. The other node compares ID with
 	// its actual id. If ID is lower, the fields below describe a folder that the other node had
 	// earlier. If ID is higher, the other node is running on a folder that has been replaced by a
-	// newer one. Receiver.Hello may leave ID at 0; the transport then fills in the raft id for
-	// which it requested the Hello.
+	// newer one. If the method Receiver.Hello leaves ID at 0, the transport sets ID to the raft id
+	// that it passed to that method.
 	ID uint64
 	// Start is the newest incarnation in which the other node took part in the cluster; 0 if unknown.
 	Start uint64

@@ -20,8 +20,9 @@ type route struct {
 }
 
 // connect opens a TCP connection to the peer, and returns it with the address that was dialled. If
-// the peer turns out to have moved in the meantime, connect starts over with the new address. The
-// previous address of a deleted Pod does not answer at all, so waiting would cost a whole timeout.
+// the peer turns out to have moved during a dial, connect cancels that dial and starts over with
+// the new address. Waiting for the dial to fail could cost a whole timeout, because the old address
+// may not answer at all, for example after a Pod was deleted.
 func (r *route) connect(ctx context.Context, d *net.Dialer) (net.Conn, string, error) {
 	for {
 		attempt, cancel := context.WithCancel(ctx)

@@ -222,7 +222,8 @@ func TestReplacedFolderIsRefused(t *testing.T) {
 		la, lb := listen(t, "127.0.0.1"), listen(t, "127.0.0.1")
 		known := make(chan uint64, 100)
 		peers := map[uint64]string{1: la.Addr().String(), 2: lb.Addr().String()}
-		peers[dials] = "127.0.0.1:1" // give the other node a wrong address, so that it cannot dial
+		// List the dialling node under a wrong address, so that the other node cannot connect to it.
+		peers[dials] = "127.0.0.1:1"
 		a := start(t, la, TCPOptions{ID: 1, Peers: peers, Receiver: Receiver{
 			Hello:  func(uint64) Hello { return Hello{Known: Known{ID: again}} },
 			Accept: func(uint64, Hello) error { return errors.New("its folder was replaced") },
@@ -403,8 +404,9 @@ func TestHelloIsExchanged(t *testing.T) {
 	}
 }
 
-// Node 2 can connect to node 1, but node 1 cannot connect to node 2. OnUp is still called on node
-// 1, but OnLink is called only on node 2.
+// Node 2 can connect to node 1, but node 1 cannot connect to node 2. OnUp reports a connection in
+// either direction, so it is still called on node 1. OnLink reports that a node can send to its
+// peer, so it is called only on node 2.
 func TestLinkInOneDirection(t *testing.T) {
 	lna, lnb := listen(t, "127.0.0.1"), listen(t, "127.0.0.1")
 	links := make(chan string, 10)

@@ -205,7 +205,8 @@ func (o OS) Lock(name string) (io.Closer, error) {
 	}
 	pid := strconv.Itoa(os.Getpid()) + "\n"
 	// The pid is only used in error messages, so a failure to write it (on a full disk) is ignored.
-	// Truncating after the write keeps the file's disk block, if it already has one.
+	// Write first and truncate afterwards. Truncating first would free the file's disk block, and
+	// on a full disk the write might not get a new one.
 	n, _ := f.WriteAt([]byte(pid), 0)
 	if err := f.Truncate(int64(n)); err != nil {
 		f.Close()

@@ -73,9 +73,9 @@ func (w *WAL) SegmentBytes() int64 { return w.o.SegmentBytes }
 
 // Stored describes which of a group's batches can be found through index files.
 type Stored struct {
-	// Through is the index of the group's last entry that the index files cover. AsOf is the index of
-	// the entry as of which batches were judged to be live or dead. A batch that had expired or been
-	// deleted by that entry may be missing from the files.
+	// Through is the index of the group's last entry that the index files cover. The files may lack
+	// dead batches. AsOf is the applied index of the state that was used to decide which batches
+	// are dead.
 	Through uint64 `json:"through"`
 	AsOf    uint64 `json:"asOf"`
 }
@@ -297,8 +297,9 @@ func (w *WAL) Shrink() error {
 }
 
 // sweep removes the files that the manifest does not list: the previous process either freed them,
-// or created them and never added them to the manifest. The folder is synced first, because that
-// process may have exited before its manifest was durable.
+// or created them and never added them to the manifest. That process may have exited before its
+// manifest was durable, so sweep syncs the folder first. Otherwise a power failure could bring back
+// an older manifest that lists the removed files.
 func (w *WAL) sweep(unlisted []string) error {
 	if len(unlisted) == 0 {
 		return nil

@@ -72,8 +72,8 @@ func (sink) WriteAt(p []byte, _ int64) (int, error) { return len(p), nil }
 func (sink) Zero(int64) error                       { return nil }
 func (sink) Sync() error                            { return nil }
 
-// BenchmarkRecover opens a log of 260 MB: a million messages of 128 bytes, 64 per entry, with and
-// without index files.
+// BenchmarkRecover opens a log of 260 MB, with and without index files. The log stands for a
+// million messages, 64 per entry. Each message counts as 260 bytes: 128 of payload, plus overhead.
 func BenchmarkRecover(b *testing.B) {
 	const perEntry, entries = 64, 1_000_000 / 64
 	for _, indexed := range []bool{false, true} {

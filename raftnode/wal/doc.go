@@ -18,8 +18,8 @@
 //	Durable:    after a crash, the log has all entries that Append has acknowledged,
 //	            in order, and no others.
 //	Contiguous: a group's entry indexes have no gap.
-//	D4Damage:   Open fails if a byte was changed in a part of the log that is known to
-//	            have been synced, from the synced-through field of a later frame.
+//	D4Damage:   Open fails if a byte was changed in a synced part of the log. A part
+//	            counts as synced if the synced-through field of a later frame covers it.
 //	NoPread:    in steady state, raft's reads are served from memory, not from disk.
 //
 // Not here: replication (raftnode), the meaning of entries (topics), the folder's lock

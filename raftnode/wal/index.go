@@ -207,7 +207,7 @@ type indexed struct {
 	last uint64
 }
 
-// Sealed returns the sealed segments without an index file, in order.
+// Sealed returns the sealed segments that have no index file yet, in order.
 func (w *WAL) Sealed() []Sealed {
 	w.mu.RLock()
 	defer w.mu.RUnlock()

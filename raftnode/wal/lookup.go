@@ -197,8 +197,8 @@ type Usage struct {
 }
 
 // Usage calls fn for each stream that has batches in the given segment. The segment must be one of
-// those that WAL.Segments returns. The callback first must return the offset of a stream's first
-// live message.
+// those that WAL.Segments returns. The parameter first is a function that returns the offset of a
+// stream's first live message.
 func (w *WAL) Usage(number uint64, first func(Stream) uint64, fn func(Usage)) error {
 	w.mu.RLock()
 	seg := w.segmentLocked(number)
@@ -225,8 +225,8 @@ func (w *WAL) Usage(number uint64, first func(Stream) uint64, fn func(Usage)) er
 }
 
 // Batches returns the live batches of the entries in r. The result is not sorted, and may contain a
-// batch more than once. The callback first must return the offset of a stream's first live message,
-// or math.MaxUint64 if the stream does not belong to r.Group.
+// batch more than once. The parameter first is a function that returns the offset of a stream's
+// first live message, or math.MaxUint64 if the stream does not belong to r.Group.
 func (w *WAL) Batches(r GroupRange, first func(Stream) uint64) (found []Located, err error) {
 	overlaps := func(o GroupRange) bool { return o.Group == r.Group && o.First <= r.Last && o.Last >= r.First }
 	for _, seg := range w.searched() {

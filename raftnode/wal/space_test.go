@@ -10,8 +10,9 @@ import (
 
 // The disk fills up while Append creates a new segment. The test makes each step of the creation
 // fail with ENOSPC in turn. Once there is space again, the next append must succeed and survive a
-// crash. That append is small enough to fit in the old segment, where it could be lost: the failed
-// attempt may already have recorded where the old segment ends.
+// crash. That append is small enough to fit in the old segment, but must not be written there. The
+// failed attempt may have left a new segment whose header says where the old one ends, and anything
+// written after that end would be lost.
 func TestAppendContinuesAfterAFullDisk(t *testing.T) {
 	for _, spare := range []bool{false, true} {
 		for _, rule := range []vfstest.Rule{

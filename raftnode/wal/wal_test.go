@@ -205,7 +205,8 @@ func limitEntries(entries []*raftpb.Entry, max uint64) int {
 }
 
 // TestSyncs counts fsyncs. New entries, a new term or a new vote need one. A new commit index needs
-// none, and neither does a log that stays idle.
+// none. The first Idle after an append needs one for the empty frame that it writes, and one more if
+// the append was not synced. Further calls of Idle need none.
 func TestSyncs(t *testing.T) {
 	w := mustOpen(t, small(vfstest.NewMem(seeded(1)), 1))
 	steps := []struct {

@@ -28,8 +28,8 @@ var (
 	// topic's name again.
 	ErrTopicGone = errors.New("backend: the topic was deleted")
 
-	// ErrPartitions means that the partition was chosen for a number of partitions that the topic no
-	// longer has. Nothing was written. The caller should look up the topic's name again.
+	// ErrPartitions means that the topic's partition count has changed since the caller chose the
+	// partition. Nothing was written. The caller should look up the topic's name again.
 	ErrPartitions = errors.New("backend: the topic has another number of partitions")
 	// ErrNoGroup means that the consumer group does not exist.
 	ErrNoGroup = errors.New("backend: the consumer group does not exist")

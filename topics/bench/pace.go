@@ -30,9 +30,9 @@ type span struct {
 func (s span) at(i int) time.Duration { return s.first + time.Duration(float64(i)*s.step) }
 
 // next returns the messages to send now. If there are none, wait says how long to wait for the next
-// one, and is 0 if the publisher has finished. The times at which messages are due do not depend on
-// when next is called. So if the publisher is held up, the delay counts towards the latency of
-// every message that became due in that time.
+// one, and is 0 if the publisher has finished. With a rate, each message is due at a fixed time,
+// and its latency is measured from that time. So if the publisher is held up, the delay counts
+// towards the latency of every message that is sent late.
 func (p *pace) next(now time.Duration) (s span, wait time.Duration) {
 	most := min(p.batch, p.limit-p.sent)
 	if p.rate == 0 {

@@ -112,7 +112,7 @@ func (c *fakeCluster) madeLocked(name string) {
 	c.uids[name] = c.uid
 }
 
-// expire makes the messages below the offset first expire, in each partition of a topic.
+// expire sets the first offset of each partition of a topic. The messages before it have expired.
 func (c *fakeCluster) expire(name string, first int) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -436,7 +436,7 @@ type fakeSub struct {
 	topics []wire.TopicSelector
 	uids   []uint64                  // the uid that the client expects for each element of topics; 0 matches any
 	at     map[string]uint64         // the next offset, by topic/partition
-	of     map[string]*fakePartition // by topic/partition: the partition that the offset in the field at refers to
+	of     map[string]*fakePartition // by topic/partition: the partition that the next offset belongs to
 }
 
 func (n *fakeNode) subscribe(q *wire.Request) (*fakeSub, *wire.Error) {

@@ -25,9 +25,9 @@ type HistoryOptions struct {
 	MaxValue uint64
 	Reverse  bool // newest first
 	// Read is the consistency level. With wire.ReadLinearizable the answer includes every message
-	// already acknowledged to any client. The zero value, wire.ReadSession, may miss even messages
-	// that this Client has published, because a session is one connection, and a History opens a
-	// new one.
+	// already acknowledged to any client. The zero value, wire.ReadSession, guarantees this only
+	// for messages published or read on the same connection. A History opens a new connection, so
+	// with wire.ReadSession it may miss even messages that this Client has published.
 	Read wire.Consistency
 	// Expired, if not nil, is called by Next when messages expire while the History is being read.
 	// The History continues after them.

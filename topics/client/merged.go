@@ -74,8 +74,8 @@ func (g *merged) findBegin(h *History) error {
 		return b.Err()
 	}
 	c, refused := wire.ParseCursor(b.End().Next.Cursor)
-	// The answer has no cursor, so the topic now has a single partition. That is possible only if
-	// it was deleted and created again.
+	// If the answer has no cursor, the topic now has a single partition. It had several before, and
+	// a topic never loses partitions, so it must have been deleted and created again.
 	if refused != nil {
 		return fmt.Errorf("client: HISTORY %v: the topic was deleted", h.q.Topic)
 	}

@@ -108,8 +108,9 @@ func (p *Producer) addNumbers(t *producerTopic, partition int, n numbers) *numbe
 // without key and id are spread round-robin.
 func (p *Producer) number(e *entry, q *wire.Request) error {
 	if e.alone && p.c.opt.Direct {
-		// The message needs no sequence number: the node is in this process, and deduplicates the
-		// requests that it repeats to a leader.
+		// The message needs no sequence number, because the node is in this process and there is no
+		// other node to retry on. The node itself may resend the message to a leader, but the
+		// leader recognises such duplicates.
 		return nil
 	}
 	t := p.topics[q.Topic.Name]

@@ -72,8 +72,9 @@ func (p *Producer) answered(reply *wire.Reply) error {
 	return err
 }
 
-// certain reports whether a refusal proves that no earlier attempt was written either. The shard
-// returns wire.Reused and wire.Partitions only for a sequence number that it has not seen.
+// certain reports whether a refusal proves that no earlier attempt was written either. That is true
+// of wire.Reused and wire.Partitions: if an earlier attempt had been written, the shard would have
+// acknowledged the message as a duplicate instead.
 func certain(err error) bool {
 	var refused *wire.Error
 	return errors.As(err, &refused) && (refused.Code == wire.Reused || refused.Code == wire.Partitions)

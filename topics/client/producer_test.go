@@ -90,8 +90,9 @@ func growing(t *testing.T, name string, seed uint64) {
 	}
 }
 
-// Two large messages wait for the first greeting while the node is down. One caller gives up. The
-// other message must still be sent when the node is back.
+// Before Send accepts a large message, it waits for a node's greeting, which gives the size limit.
+// Two calls of Send wait in this way while the node is down, and one caller gives up. The other
+// message must still be sent when the node is back.
 func TestACanceledSendDoesNotAbandonAnother(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newFakeCluster("a")

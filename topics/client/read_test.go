@@ -452,9 +452,9 @@ func TestAnOffsetInAFutureTopic(t *testing.T) {
 	}
 }
 
-// The topic was recreated, but node b still reports the old one. The subscription avoids b. If only
-// b remains, the subscription waits for Options.Deadline, and then reads b's topic from the
-// beginning.
+// Node b reports a lower uid for the topic, as if the topic had been recreated and b still had the
+// old one. The subscription avoids b. If only b remains, the subscription waits for
+// Options.Deadline, and then reads b's topic from the beginning.
 func TestANodeWithAnOldTopicIsLeft(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newFakeCluster("a", "b")

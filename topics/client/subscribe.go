@@ -92,8 +92,8 @@ type stream struct {
 }
 
 // cursor is the position in a partition; next is the offset of the next message. If the topic has
-// been recreated and has a different uid, the node starts at the first message of the new topic
-// instead.
+// been recreated with another uid, the node ignores this position and starts at the first message
+// of the new topic.
 type cursor struct {
 	uid   uint64        // the uid of the topic that the position is in; 0 matches any topic with the name
 	from  wire.Position // where to start, as long as the offset of the next message is unknown

@@ -115,7 +115,8 @@ func seriesError(results []client.Result) *wire.Error {
 }
 
 // messageError converts the error of one message in a multi-message request to a protocol error.
-// Unlike the function problem, it says so if the message failed only because an earlier one did.
+// It is like the function problem, with one difference: if the message failed only because an
+// earlier message failed, the error says that.
 func messageError(err error) *wire.Error {
 	var failed *client.PublishError
 	e := problem(err)

@@ -11,8 +11,8 @@ import (
 	"github.com/wiber/wiber/topics/wire"
 )
 
-// The gateway has a limited number of slots for concurrent publishes, reads and streams. If all
-// slots of its kind are taken, a request fails with BUSY. A released slot can be taken again.
+// The gateway has separate slots for concurrent publishes, reads and streams. A request fails with
+// BUSY if all slots for its kind are taken. A released slot can be taken again.
 func TestTooManyRequestsAreBusy(t *testing.T) { synctest.Test(t, tooManyRequests) }
 
 func tooManyRequests(t *testing.T) {

@@ -134,8 +134,8 @@ func (c *Coordinator) Tick() (next time.Duration) {
 
 // followLocked returns the term in which this node leads a shard, or 0 if it does not lead the
 // shard. If the result differs from that of the last call, it drops the shard's consumer groups
-// from memory. If this node leads the shard, it then loads the groups that have members from the
-// log.
+// from memory. If this node leads the shard, it then reloads them from their stored state, except
+// for groups without members.
 func (c *Coordinator) followLocked(shard int) (term uint64) {
 	if l := c.o.Backend.Leadership(shardGroup(shard)); l.Serving {
 		term = l.Term

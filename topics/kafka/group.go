@@ -79,9 +79,10 @@ func (g *group) identify(id string, instanceID *string) (*member, code) {
 	if instanceID != nil {
 		if m = g.staticMember(*instanceID); m != nil && m.id != id {
 			if isNewer(id, m.id) {
-				// The sender's member id is newer than the one known here, so the sender has not
-				// been replaced by a later start of the same static member, and must not be fenced.
-				// An earlier coordinator issued the sender's id, but could not write it to the log.
+				// Fencing is only for a sender that a later start of the same static member has
+				// replaced. This sender is itself the later start, because its member id is newer
+				// than the one known here. An earlier coordinator issued that id, but could not
+				// write it to the log.
 				return nil, unknownMemberID
 			}
 			return nil, fencedInstanceID

@@ -9,9 +9,9 @@ import (
 	"github.com/wiber/wiber/topics/batch"
 )
 
-// Clients replace their list of brokers with the one in each Metadata response. A node that is cut
-// off from its peers must therefore still list them. Otherwise its clients would be left with only
-// that node's address.
+// Normally a Metadata response omits the brokers that seem to be down, here n3. But a node that
+// knows no leader may itself be cut off, so it must list all brokers. Clients replace their list of
+// brokers with the one in each response, and could otherwise be left with only that node's address.
 func TestANodeWithoutALeaderListsAllBrokers(t *testing.T) {
 	serve(t, func(r *rig) {
 		c := r.dial()

@@ -215,8 +215,8 @@ func (s *Server) allTopics() (all []*topics.Topic) {
 // "current" says whether this node's copy of the catalogue is up to date. If the copy is outdated,
 // a topic that is missing from the copy may still exist.
 func (c *conn) findTopic(ctx context.Context, want kmsg.MetadataRequestTopic, create, current bool) (*topics.Topic, code) {
-	// Look the topic up by id whenever there is one. The Java client then sends an empty name
-	// instead of a null one.
+	// If the request has an id, use it even if the name is not null. When the Java client asks for
+	// a topic by id, it sends an empty name instead of a null one.
 	if want.Topic == nil || want.TopicID != [16]byte{} {
 		t, failure := c.topicByID(want.TopicID)
 		if t != nil && c.authorize(t.Name) != nil {

@@ -27,8 +27,8 @@ const (
 	// node refuses to start in such a folder. If the deletion is interrupted, this name shows that
 	// it can be resumed.
 	Purged = Name + ".purged"
-	// Replaced is a suffix. When a node is replaced by a new replica, it is added to the names of
-	// the node's old data, including this file.
+	// Replaced is the suffix that is added to the names of a node's old data, including this file,
+	// when the node is replaced by a new replica.
 	Replaced = ".replaced"
 	// MaxBytes is the maximum size of the file.
 	MaxBytes = 64 << 20

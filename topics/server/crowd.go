@@ -103,8 +103,8 @@ func (s *session) rest() {
 	s.resting.Store(since)
 }
 
-// dismiss sends the error why to the client and closes the connection. If the client does not read
-// the error, the connection is closed after the time linger.
+// dismiss sends an error to the client and closes the connection. If the client does not read the
+// error, the connection is closed after one second (linger).
 func (s *session) dismiss(why *wire.Error) {
 	s.srv.clock.AfterFunc(linger, func() { s.conn.Close() })
 	s.dismissed.Store(true)

@@ -231,7 +231,8 @@ func TestAListOfPositionsMayHaveCursors(t *testing.T) {
 	s.end()
 }
 
-// A history of many partitions with large messages holds few of them in memory.
+// While the server sends the history of a topic with many partitions and large messages, it holds
+// only a few messages in memory.
 func TestAHistoryLimitsMemory(t *testing.T) {
 	fake := backendtest.New()
 	const partitions, each = 20, 300 << 10

@@ -194,9 +194,9 @@ func (s *Server) resetGroup(w http.ResponseWriter, r *http.Request) error {
 	return web.WriteJSON(w, http.StatusOK, result)
 }
 
-// partitionsToReset returns the partitions that topic selects; it has the form TOPIC or
-// TOPIC/PARTITION. If topic is empty, the result is all partitions of the topics in which the
-// consumer group has committed offsets.
+// partitionsToReset returns the partitions that a reset applies to. The parameter topic selects
+// them, and has the form TOPIC or TOPIC/PARTITION. If it is empty, the result is all partitions of
+// the topics in which the consumer group has committed offsets.
 func (s *Server) partitionsToReset(topic string, committed []topics.Committed) (selected []namedStream, err error) {
 	add := func(t *topics.Topic, only int) {
 		for p := range t.Partitions {

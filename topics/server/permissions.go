@@ -70,8 +70,9 @@ func checkSelectors(client access.Client, selectors []wire.TopicSelector) error 
 	return client.Check(access.NeedAny, "")
 }
 
-// auth serves an AUTH request. A connection that has logged in cannot change to another name. This
-// ensures that its subscriptions end when the name that started them loses a permission.
+// auth serves an AUTH request. A connection that has logged in cannot change to another name,
+// because a session watches only its current name for lost permissions (see become). After a
+// change, subscriptions from the old name would continue even if that name lost a permission.
 func (s *session) auth(ctx context.Context, q *wire.Request) error {
 	client, ok := s.srv.opts.Guard.LogIn(q.User, q.Password, s.conn.RemoteAddr().String())
 	switch {

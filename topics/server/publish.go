@@ -13,7 +13,8 @@ import (
 	"github.com/wiber/wiber/topics/wire"
 )
 
-// publish is a PUB or PUBN request. It combines the reply and the request for the backend.
+// publish is a PUB or PUBN request. It holds both the reply to the client and the request that is
+// passed to the backend.
 type publish struct {
 	reply
 	backend.Publish

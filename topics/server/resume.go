@@ -52,7 +52,8 @@ func (sub *subscription) reached(w *selection, partitions []*source) wire.Positi
 		return wire.Position{Kind: wire.AtTime, Micros: r.since}
 	}
 	single := !r.msg.Partitioned || w.Partition != wire.AnyPartition
-	// A plain offset is enough, because it is clear to which partition and which topic uid it refers.
+	// A plain offset names neither a partition nor a topic uid. So it is enough only if a single
+	// partition is read, and the SUB either had no uid= or gave the uid of this topic.
 	if single && (!sub.withUID || w.uid == r.stream.UID) {
 		return wire.OffsetPosition(partitions[0].position())
 	}

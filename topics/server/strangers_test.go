@@ -50,9 +50,9 @@ func TestStrangersCannotLockOutOthers(t *testing.T) {
 	})
 }
 
-// The controller needs a password if it connects to a node's network address. But it runs as the
-// node's user, so even before it has logged in it gets one of the places that are reserved beyond
-// the maximum number of connections.
+// At its limit of connections, a node still has some reserved places for trusted clients. A client
+// that runs as the same system user as the node gets such a place even before it has logged in.
+// This matters for the controller, which must log in if it connects to the node's network address.
 func TestTheOwnUserHasAReservedPlaceBeforeItLogsIn(t *testing.T) {
 	if runtime.GOOS != "linux" {
 		t.Skip("only Linux reports the user of a connection")

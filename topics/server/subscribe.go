@@ -27,7 +27,7 @@ type subscription struct {
 	order      *ordered // nil unless messages are ordered by time
 
 	left    uint64 // number of messages that may still be sent before the client's limit is reached
-	version uint64 // the version of the catalogue with which the map sources was last updated
+	version uint64 // the catalogue's version at the last update of the field sources
 	sources map[topics.Stream]*source
 	found   []*source // the sources that prepare has created, in the order of topics and partitions
 

@@ -73,7 +73,8 @@ func (c *checker) run(f io.ReaderAt, group, sequence uint64, n int64) error {
 			return err
 		}
 		if at := len(fileMagic); head[at] >= oldestVersion {
-			head[at] = max(head[at], fileVersion) // older versions that can be read have the same header
+			// Accept an older version that is still readable. Its header differs only in this byte.
+			head[at] = max(head[at], fileVersion)
 		}
 		if !bytes.Equal(head, fileHeader(group, sequence)) {
 			return errDamaged

@@ -233,10 +233,12 @@ func (s *State) write(g GroupState) (*Manifest, error) {
 	return m, nil
 }
 
-// As long as a group's deltas together have at most mergeBytes, they are merged only when there are
-// maxDeltas of them. Without this threshold, a shard under load would merge constantly. Each of its
-// deltas then has about 1 MiB of remembered results of requests, although these results merely
-// replace those in the previous delta.
+// mergeBytes is the total size that a group's deltas must exceed before they are merged because of
+// their size. Smaller deltas are merged only when there are maxDeltas of them.
+//
+// Without this threshold, a shard under load would merge constantly, because its deltas are large
+// even if its state does not grow. Each delta has about 1 MiB of remembered results of requests,
+// which merely replace those in the previous delta.
 const mergeBytes = 4 << 20
 
 // many reports whether the deltas should be merged into a new base.

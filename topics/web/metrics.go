@@ -12,9 +12,9 @@ import (
 	"github.com/wiber/wiber/timesvc/latency"
 )
 
-// Metrics returns the handler for GET /metrics. For each request it calls collect, and serves the
-// metrics that this function reports. It adds the metrics of the collectors in others, of the Go
-// runtime and of the process.
+// Metrics returns the handler for GET /metrics. For each request, the handler calls collect and
+// serves the metrics that collect reports. It also serves the metrics of the Go runtime, of the
+// process, and of any further collectors that the caller passes.
 func Metrics(collect func(Scrape), others ...prometheus.Collector) Handler {
 	registry := prometheus.NewRegistry()
 	registry.MustRegister(append(others, scraper(collect), collectors.NewGoCollector(), collectors.NewProcessCollector(collectors.ProcessCollectorOpts{}))...)

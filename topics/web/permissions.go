@@ -17,7 +17,7 @@ func Refusal(err error) *wire.Error {
 	return wire.Errorf(wire.Denied, "%v", err)
 }
 
-// Check returns a protocol error unless the client that sent r has the permission need. subject is
+// Check returns a protocol error unless the client that sent r has the given permission. subject is
 // the topic or, for NeedAdmin, a description of the action for the error text.
 func Check(r *http.Request, need access.Need, subject string) error {
 	if err := access.ClientOf(r).Check(need, subject); err != nil {

@@ -192,9 +192,9 @@ func (st *Stream) upgrade(header http.Header) error {
 	return nil
 }
 
-// runReader reads until the client disconnects. The server ignores messages from the client, but a
-// client that sends one may believe that it has published it. So runReader then cancels the stream,
-// and End explains the mistake in the close frame.
+// runReader reads until the client disconnects. A client cannot publish over this WebSocket, but
+// one that sends a message may believe that it has done so. So if a message arrives, runReader
+// cancels the stream, and End explains the mistake in the close frame.
 func (st *Stream) runReader() {
 	defer close(st.readc)
 	defer st.cancel()

@@ -40,7 +40,7 @@ func NewUploads(clock timesvc.Clock, memory *Budget) *Uploads {
 	return &Uploads{clock, NewBudget(most), memory}
 }
 
-// Read returns the body of a request, or an error if its length exceeds the limit most. The body
+// Read returns the body of a request, or an error if the body has more than "most" bytes. The body
 // counts against the memory limit only until Read returns.
 func (u *Uploads) Read(w http.ResponseWriter, r *http.Request, most int64) ([]byte, error) {
 	ctx, cancel := context.WithTimeout(r.Context(), readTimeout)

@@ -44,7 +44,7 @@ type Fake struct {
 	heldMore    sync.Cond
 	hold        bool
 	unannounced int               // number of batches whose watchers have not been notified yet
-	announced   uint64            // the value of now before the first unannounced batch was stored
+	announced   uint64            // the value of Fake.now before the first unannounced batch was stored
 	silent      map[uint64]uint64 // the frozen closed timestamp of each group; see Silence
 	ensure      func(ctx context.Context, name string) error
 	barrier     func(ctx context.Context, consistency wire.Consistency, indexes []backend.MinIndex) error
