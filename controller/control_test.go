@@ -247,7 +247,7 @@ func TestOneOfFiveNodesRestartsAtATime(t *testing.T) {
 
 		// A node that never becomes ready does not delay the restart of others forever.
 		w.nodes.set(func() { w.nodes.unready["n1"] = "its clock is wrong" })
-		must(t, w.Restart(t.Context(), "", "n1", false)) // gives up waiting for n1 after the time awaitReady
+		must(t, w.Restart(t.Context(), "", "n1", false)) // n1 never becomes ready, so the wait for it times out
 		must(t, w.Restart(t.Context(), "", "n2", false))
 	})
 }

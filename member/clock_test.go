@@ -70,9 +70,9 @@ func TestTimestampsAhead(t *testing.T) {
 	}
 }
 
-// If a peer answers probes and its readings are consistent, its line shows the state that the peer
-// reports about itself. The eps in the line is the larger of the peer's own eps and the error of
-// the measured offset.
+// A node's status has one line for each peer's clock. If the peer answers probes and its readings
+// are consistent, the line shows the state that the peer reports about itself. The eps in the line
+// is the larger of the peer's own eps and the error of the measured offset.
 func TestClockLineOfAPeer(t *testing.T) {
 	for want, p := range map[string]timesvc.PeerStatus{
 		"synchronised 12":   {State: timesvc.PeerOK, Known: true, Bound: 12, Heard: true, Eps: 9, ReportedState: timesvc.Synchronised},

@@ -83,9 +83,8 @@ func (r *Reader) ReadAtMost(s Stream, from uint64, maxBytes int) ([]StoredBatch,
 	return r.read(s, from, maxBytes, maxBytes)
 }
 
-// read returns batches until their total size is at least the parameter enough. It stops earlier if
-// the next batch would raise the total above the parameter limit. The first batch is returned even
-// if it is larger than limit.
+// read returns batches until their total size reaches "enough" bytes. It stops earlier if the next
+// batch would raise the total above "limit" bytes. The first batch is returned whatever its size.
 func (r *Reader) read(s Stream, from uint64, enough, limit int) ([]StoredBatch, error) {
 	r.log.Pin()
 	defer r.log.Unpin()

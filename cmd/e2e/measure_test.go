@@ -22,8 +22,8 @@ import (
 // The benchmarks in this file are run by "make measure". They use three node processes with fsync.
 // There is no controller, because it would use processor time. Each client has one connection and
 // sends messages of 128 bytes. Unless a benchmark says otherwise, a client waits for each
-// acknowledgement before it sends the next message. Each benchmark iteration repeats the
-// measurement once. docs/measurements.md explains the reported medians and ranges.
+// acknowledgement before it sends the next message. Each benchmark iteration gives one sample.
+// docs/measurements.md explains the reported medians and ranges.
 
 const (
 	measureTopics = 8 // each topic has one partition, so each of the four shards has two topics
@@ -31,8 +31,8 @@ const (
 	measureWindow = 3 * time.Second
 	measureWarmUp = time.Second
 	restartCount  = 1_000_000
-	// smallEntries is the number of requests that each client has in flight. It is low so that few
-	// requests are combined into one log entry, and the log gets many small entries.
+	// To fill the log with many small entries, each client keeps only smallEntries requests in
+	// flight. The leader then has few requests to combine into one entry.
 	smallEntries = 4
 )
 
