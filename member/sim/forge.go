@@ -8,8 +8,8 @@ import (
 	"github.com/wiber/wiber/topics"
 )
 
-// forge sends a node a message with an impossibly large term, index, start number or timestamp, as
-// a faulty peer might. The message must have no effect. If such a number reached the log, it would
+// forge sends a node messages with impossibly large terms, indexes, start numbers and timestamps,
+// as a faulty peer might. The messages must have no effect. If such a number reached the log, it would
 // permanently stop a group or block a node.
 func (m nemesis) forge(n *node) {
 	o := m.nodes[m.rnd.IntN(len(m.nodes))]
@@ -19,31 +19,37 @@ func (m nemesis) forge(n *node) {
 	m.count("impossible numbers")
 	group := uint64(m.rnd.IntN(m.o.Shards + 1))
 	start := uint64(o.identity().Start) + 1<<62
-	switch m.rnd.IntN(5) {
-	case 0, 4:
-		m.forgeRaft(n)
-	case 1:
-		r := n.engine.Greetings(transport.Receiver{}, func(err error) { m.checks.fail("%s exits: %v", n.name, err) })
-		for _, id := range []uint64{n.id, n.id + 1<<62} {
-			known := transport.Known{ID: id, Start: uint64(n.identity().Start) + 1<<62, Synced: []uint64{1 << 60}}
-			if r.Accept(o.id, transport.Hello{Incarnation: start, Known: known}) == nil {
-				m.checks.fail("%s accepts start %d of %s", n.name, member.Start(start).Count(), o.name)
-			}
-		}
-	case 2:
-		request := topics.NewStart()
-		request.Sequence = 1
-		for group := range uint64(m.o.Shards + 1) { // try all groups, because only a group's leader handles requests
-			n.engine.Receive(o.id, transport.Message{Kind: transport.KindRequests, Group: group,
-				Body: topics.EncodeRequests(nil, topics.ForwardingSession{RaftID: o.id, Start: start}, []topics.Request{request})})
-		}
-		m.after(time.Second, func() { m.unknown(o, member.Start(start)) })
-	case 3:
-		term := n.engine.Status()[group].Term
-		n.engine.Receive(o.id, transport.Message{Kind: transport.KindClosed, Group: group,
-			Body: topics.EncodeClosed(nil, topics.ClosedTimestamp{Term: term + 1, TS: 1 << 60})})
+	if pick := m.rnd.IntN(5); pick == 0 || pick == 4 {
+		m.forgeRaft(n) // not every time, because it also makes the node lose a real message
 	}
+	m.forgeGreeting(n, o, start)
+	m.forgeRequests(n, o, start)
+	term := n.engine.Status()[group].Term
+	n.engine.Receive(o.id, transport.Message{Kind: transport.KindClosed, Group: group,
+		Body: topics.EncodeClosed(nil, topics.ClosedTimestamp{Term: term + 1, TS: 1 << 60})})
 	n.wake()
+}
+
+// forgeGreeting greets node n in the name of node o, with a forged start number.
+func (m nemesis) forgeGreeting(n, o *node, start uint64) {
+	r := n.engine.Greetings(transport.Receiver{}, func(err error) { m.checks.fail("%s exits: %v", n.name, err) })
+	for _, id := range []uint64{n.id, n.id + 1<<62} {
+		known := transport.Known{ID: id, Start: uint64(n.identity().Start) + 1<<62, Synced: []uint64{1 << 60}}
+		if r.Accept(o.id, transport.Hello{Incarnation: start, Known: known}) == nil {
+			m.checks.fail("%s accepts start %d of %s", n.name, member.Start(start).Count(), o.name)
+		}
+	}
+}
+
+// forgeRequests sends node n requests in the name of node o, with a forged start number.
+func (m nemesis) forgeRequests(n, o *node, start uint64) {
+	request := topics.NewStart()
+	request.Sequence = 1
+	for group := range uint64(m.o.Shards + 1) { // try all groups, because only a group's leader handles requests
+		n.engine.Receive(o.id, transport.Message{Kind: transport.KindRequests, Group: group,
+			Body: topics.EncodeRequests(nil, topics.ForwardingSession{RaftID: o.id, Start: start}, []topics.Request{request})})
+	}
+	m.after(time.Second, func() { m.unknown(o, member.Start(start)) })
 }
 
 // unknown checks that no node has recorded start, which is a forged start number of node o.

@@ -13,19 +13,20 @@ import (
 // at that seed, or at seed 1 if the bug is not listed. If the code has changed and the seed no
 // longer catches the bug, the search continues with the other seeds.
 var firstSeed = map[string]uint64{
-	planted.AgeByTimestamps:      3,
-	planted.ChainWithoutMessages: 6,
-	planted.ClosedUnsynchronised: 25,
-	planted.ErasedAccepted:       4,
-	planted.ForgedStart:          9,
-	planted.ForgedTerm:           5,
-	planted.ForgottenKnown:       3,
-	planted.GroupTermIgnored:     6,
-	planted.OlderCatalogue:       34,
-	planted.ReadWithoutQuorum:    6,
-	planted.StaleAccepted:        2,
-	planted.TimeByStamps:         2,
-	planted.UncheckedStamps:      2,
+	planted.AgeByTimestamps:       3,
+	planted.ChainWithoutMessages:  21,
+	planted.ClosedUnsynchronised:  3,
+	planted.ErasedAccepted:        4,
+	planted.ForgedStart:           8,
+	planted.ForgedTerm:            5,
+	planted.ForgottenKnown:        3,
+	planted.FreedBeforeCheckpoint: 2,
+	planted.GroupTermIgnored:      34,
+	planted.OlderCatalogue:        2,
+	planted.ReadWithoutQuorum:     7,
+	planted.StaleAccepted:         2,
+	planted.TimeByStamps:          2,
+	planted.UncheckedStamps:       2,
 }
 
 // The simulation must find the planted bug within 40 seeds. This test exists only in the builds
