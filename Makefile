@@ -53,9 +53,9 @@ test: ## all tests; says what was skipped and installs nothing
 # By default, each process sleeps for a second before it exits, and the scripts start hundreds.
 race: export GORACE := atexit_sleep_ms=0 $(GORACE)
 race: ## the tests under the race detector, and the concurrent packages with 1 and 4 processors
-	@$(GO) test -json -vet=off -race -timeout 30m -skip '^Test(Scripts|$(SERIAL))$$' $(call concurrent,./member ./controller ./topics/server ./topics/client ./...) | $(REPORT)
-	@$(GO) test -json -vet=off -race -timeout 30m -run '^TestScripts$$/^(follow|pipes|pub|search|sub)$$' ./cmd/cli | $(REPORT)
-	@CGO_ENABLED=0 $(GO) test -json -vet=off -cpu 1,4 -timeout 30m -skip '^Test($(SERIAL))$$' $(call concurrent,./topics/server ./controller/... ./topics/... ./raftnode/...) | $(REPORT)
+	@$(GO) test -json -count=1 -vet=off -race -timeout 30m -skip '^Test(Scripts|$(SERIAL))$$' $(call concurrent,./member ./controller ./topics/server ./topics/client ./...) | $(REPORT)
+	@$(GO) test -json -count=1 -vet=off -race -timeout 30m -run '^TestScripts$$/^(follow|pipes|pub|search|sub)$$' ./cmd/cli | $(REPORT)
+	@CGO_ENABLED=0 $(GO) test -json -count=1 -vet=off -cpu 1,4 -timeout 30m -skip '^Test($(SERIAL))$$' $(call concurrent,./topics/server ./controller/... ./topics/... ./raftnode/...) | $(REPORT)
 
 .PHONY: check
 check: ## formatting, vet, staticcheck, layers, tidy modules, clean generated files, known vulnerabilities
