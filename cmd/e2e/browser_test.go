@@ -38,7 +38,9 @@ func findChromium(t testing.TB) string {
 	if testing.Short() {
 		t.Skip("a browser is not for -short")
 	}
-	for _, name := range []string{"chromium", "chromium-browser", "google-chrome", "chrome"} {
+	// The headless shell has the same engine as the full browser. It is preferred because it opens a
+	// tab in a fraction of the time.
+	for _, name := range []string{"chromium-headless-shell", "chromium", "chromium-browser", "google-chrome", "chrome"} {
 		if path, err := exec.LookPath(name); err == nil {
 			return path
 		}

@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"net/http"
 	"os"
-	"os/exec"
 	"path/filepath"
 	"regexp"
 	"slices"
@@ -355,9 +354,7 @@ func pageShoot(t *testing.T, c *cluster, b *browser) {
 // BenchmarkMeasurePage opens the page of a running cluster in a browser whose cache is empty. It
 // measures the time until the nodes are shown, and the number of bytes transferred.
 func BenchmarkMeasurePage(tb *testing.B) {
-	if _, err := exec.LookPath("chromium"); err != nil {
-		tb.Skip("there is no chromium on the PATH")
-	}
+	findChromium(tb)
 	c := newCluster(tb, manifest{})
 	c.start()
 	var times, sizes []float64
