@@ -7,13 +7,19 @@ import (
 	"io"
 	"log/slog"
 	"net"
+	"path/filepath"
 	"strings"
 	"sync"
 	"testing"
 	"time"
 
 	"github.com/wiber/wiber/config/key"
+	"github.com/wiber/wiber/manifests/v1alpha1"
+	"github.com/wiber/wiber/member/gossip"
+	"github.com/wiber/wiber/raftnode/vfs"
 	"github.com/wiber/wiber/timesvc"
+	"github.com/wiber/wiber/topics/nodefile"
+	"github.com/wiber/wiber/topics/store"
 )
 
 // lines collects the log of a node.
@@ -68,6 +74,72 @@ func TestPeerPortRequiresTheKey(t *testing.T) {
 	if text := said.String(); strings.Count(text, "connection to the peer port refused") != 1 || !strings.Contains(text, "it does not use TLS") {
 		t.Fatal(text)
 	}
+}
+
+// The UDP side of the peer port ignores clock probes and gossip that were not made with the
+// installation's key, even if the sender knows the cluster's id.
+func TestPacketsRequireTheKey(t *testing.T) {
+	c := testCluster(t, 2)
+	c.Spec.Shards = 1
+	var said lines
+	n1 := startNodeWith(t, c, "n1", func(o *Options) { o.Logger = slog.New(slog.NewTextHandler(&said, nil)) })
+	defer endAll(t, map[string]*testNode{"n1": n1, "n2": startNode(t, c, "n2")})
+	eventually(t, 30*time.Second, func() bool {
+		return sees(t, c, "n1", "n2").State == "alive" && statusOf(t, c, "n1").Clock.State == string(timesvc.Synchronised)
+	})
+	clusterID := clusterIDOf(t, c)
+	conn, err := net.Dial("udp", peerAddr(c.Spec.Nodes[0]))
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer conn.Close()
+
+	// The node answers probes in order. So if the first response is for the probe with the right
+	// key, the node has not answered the one before it.
+	other, err := key.New([key.Bytes]byte{2})
+	if err != nil {
+		t.Fatal(err)
+	}
+	forged, genuine := probeOfN2(t, other, clusterID), probeOfN2(t, testKey, clusterID)
+	_, _ = conn.Write(forged)
+	_, _ = conn.Write(genuine)
+	_ = conn.SetReadDeadline(time.Now().Add(busy * 10 * time.Second))
+	response := make([]byte, len(genuine))
+	nonce := func(probe []byte) string { return string(probe[32:40]) }
+	if _, err := conn.Read(response); err != nil || nonce(response) != nonce(genuine) {
+		t.Errorf("the first response is %x, %v; the forged probe was %x", response, err, forged)
+	}
+
+	const plainPing = "\x00\x82\xa5SeqNo\x01\xa4Node\xa2n1" // in memberlist's format
+	_, _ = conn.Write(append([]byte{gossip.FirstByte, byte(len(clusterID))}, clusterID+plainPing...))
+	eventually(t, 10*time.Second, func() bool { return strings.Contains(said.String(), "gossip from outside this cluster") })
+}
+
+// clusterIDOf reads the cluster's id from the folder of n1.
+func clusterIDOf(t *testing.T, c *v1alpha1.Cluster) string {
+	t.Helper()
+	var id Identity
+	meta, err := store.OpenMeta(vfs.OS{}, filepath.Join(c.Spec.DataRoot, "n1", nodefile.Name))
+	if err == nil {
+		_, err = meta.Get(identityKey, &id)
+	}
+	if err != nil {
+		t.Fatal(err)
+	}
+	return id.Member.ClusterID
+}
+
+// probeOfN2 returns a clock probe to n1 that claims to come from a restarted n2.
+func probeOfN2(t *testing.T, k *key.Key, clusterID string) []byte {
+	t.Helper()
+	ref, err := timesvc.NewReference(timesvc.ReferenceOptions{Clock: timesvc.NewSystem(timesvc.Skew{}), Self: 2, Voters: []uint64{1, 2}, Incarnation: 9 << 32})
+	if err != nil {
+		t.Fatal(err)
+	}
+	probeKey := k.Derive(clusterID, probePurpose)
+	ref.SetKey(probeKey[:])
+	_, probe, _ := ref.Request(nil)
+	return probe
 }
 
 // Garbage sent to all ports of a node causes only a few log lines.
