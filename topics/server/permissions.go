@@ -2,6 +2,7 @@ package server
 
 import (
 	"context"
+	"time"
 
 	"github.com/wiber/wiber/config/access"
 	"github.com/wiber/wiber/topics/web"
@@ -26,7 +27,14 @@ var needOf = map[wire.Verb]access.Need{
 	wire.Producer: access.NeedWrite,
 }
 
+// loginTimeout is how long a client without any permission may stay connected. It is much longer
+// than on the Kafka port, because a person may be typing the password.
+const loginTimeout = 2 * time.Minute
+
 var errAuth = wire.Errorf(wire.NoPassword, `a password is required: send "AUTH NAME PASSWORD" first; "wiberctl password NAME" prints the password`)
+
+var errNoLogin = wire.Errorf(wire.NoPassword,
+	`closing the connection, because it has not logged in within %d s: reconnect and send "AUTH NAME PASSWORD"; "wiberctl password NAME" prints the password`, loginTimeout/time.Second)
 
 // authorize returns an error unless the client may make the request. Topic patterns need no check,
 // because they select only the topics that the client may read.
@@ -88,7 +96,8 @@ func (s *session) auth(ctx context.Context, q *wire.Request) error {
 
 // become sets the session's client. If that client later loses a permission, the connection is
 // closed with an error. The error is BUSY as long as the client has some permission left, so that
-// the client retries on a new connection.
+// the client retries on a new connection. If the client has no permissions at all, the connection
+// is closed after loginTimeout.
 func (s *session) become(client access.Client) {
 	stop := client.AfterLoss(func() {
 		why := wire.Errorf(wire.Busy, "%v: reconnect", access.ErrRevoked)
@@ -104,8 +113,28 @@ func (s *session) become(client access.Client) {
 	since := int64(0)
 	if s.isStranger() {
 		since = int64(s.srv.clock.Mono()) + 1
+		timer := s.srv.clock.AfterFunc(loginTimeout, func() { s.dismissStranger(client) })
+		s.unwatchClient = func() {
+			stop()
+			timer.Stop()
+		}
 	}
 	s.strangerSince.Store(since)
+}
+
+// dismissStranger closes the connection with an error, unless the client has been given a
+// permission while it was connected.
+func (s *session) dismissStranger(client access.Client) {
+	err := client.Check(access.NeedAny, "")
+	if err == nil {
+		return
+	}
+	s.srv.log.Info("connection closed: client has not logged in, or has no permissions", "addr", s.conn.RemoteAddr().String(), "name", client.Name())
+	if client.IsAnonymous() {
+		s.dismiss(errNoLogin)
+		return
+	}
+	s.dismiss(wire.Errorf(wire.Denied, "closing the connection after %d s, because %v", loginTimeout/time.Second, err))
 }
 
 // isStranger reports whether the client has no permission at all. Such a client must not be able to

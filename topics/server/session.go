@@ -56,7 +56,7 @@ type session struct {
 	// created.
 	client        access.Client
 	loggedIn      bool   // an AUTH request has succeeded
-	unwatchClient func() // stops watching client for lost permissions; see become
+	unwatchClient func() // stops the login timer and the watch for lost permissions; see become
 
 	mu     sync.Mutex         // never held during I/O or a call of the backend
 	queue  fifo.Queue[*reply] // in the order of the requests
@@ -161,9 +161,9 @@ func (s *session) serve(drain, hard context.Context) {
 	s.in = wire.NewReader(s.conn, info.MaxMessageBytes)
 	s.in.HTTPPort = info.HTTPPort
 	s.in.Hold = func(bytes int) error { return s.hold(ctx, bytes) }
-	s.greet()
-	s.become(s.client)
+	s.become(s.client) // before greet, so that loginTimeout also limits the wait for the first byte
 	defer func() { s.unwatchClient() }()
+	s.greet()
 	s.work.Go(func() {
 		s.readLoop(ctx)
 		s.update(func() { s.lastRequest = true })
