@@ -4,16 +4,22 @@ import (
 	"bytes"
 	cryptorand "crypto/rand"
 	"encoding/binary"
+	"fmt"
 	"log/slog"
 	"math/rand/v2"
+	"slices"
 	"strings"
 	"testing"
+	"time"
 
-	"github.com/wiber/wiber/raftnode/vfs/vfstest"
+	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/wiber/wiber/manifests/v1alpha1"
 	"github.com/wiber/wiber/raftnode"
+	"github.com/wiber/wiber/raftnode/vfs/vfstest"
 	"github.com/wiber/wiber/timesvc"
 	"github.com/wiber/wiber/topics"
+	"github.com/wiber/wiber/topics/nodestatus"
 )
 
 // stamped is a Broker whose last timestamp is set by a test.
@@ -117,4 +123,72 @@ func TestEachStartHasItsOwnClock(t *testing.T) {
 		}
 		last = got
 	}
+}
+
+// One node of three starts with a clock that is ten years behind, and restarts with one that is ten
+// years ahead. Both times it must lead its shard, recognise duplicates, and give messages the
+// correct time.
+func TestClockTenYearsOff(t *testing.T) {
+	const tenYears = 10 * 365 * 24 * time.Hour
+	c := testCluster(t, 3)
+	c.Spec.Shards = 1
+	c.Spec.ElectionTimeout = v1alpha1.Duration(200 * time.Millisecond) // n2 gets its shard back after three timeouts
+	nodes := map[string]*testNode{"n1": startNode(t, c, "n1"), "n3": startNode(t, c, "n3")}
+	defer endAll(t, nodes)
+	publish := func(topic string) (ack string) {
+		v := dialNode(t, c, "n2")
+		defer v.c.Close() // an open connection delays the node's exit by a second
+		eventually(t, 30*time.Second, func() bool {
+			ack = v.ask("PUBN %s 1 id=a\nx", topic)
+			return strings.HasPrefix(ack, "+ACK ")
+		})
+		return ack
+	}
+	for i, shift := range []time.Duration{-tenYears, tenYears} {
+		if n := nodes["n2"]; n != nil {
+			if err := n.end(t); err != nil {
+				t.Fatal(err)
+			}
+		}
+		nodes["n2"] = startNodeWith(t, c, "n2", func(o *Options) { o.Clock = timesvc.NewSystem(timesvc.Skew{Shift: shift}) })
+		var s nodestatus.Status // of n2, when the loop has ended
+		for _, id := range []string{"n1", "n3", "n2"} {
+			eventually(t, 30*time.Second, func() bool {
+				s = statusOf(t, c, id)
+				return s.Clock.State == string(timesvc.Synchronised) && len(s.Groups) == 2 && s.Groups[1].Leader == "n2"
+			})
+		}
+		topic := fmt.Sprint("t", i)
+		var stamp int64
+		if _, err := fmt.Sscanf(publish(topic), "+ACK "+topic+" 0 ts=%d", &stamp); err != nil {
+			t.Fatal(err)
+		}
+		for what, wrong := range map[string]time.Duration{
+			"the reported offset":             time.Duration(s.Clock.OffsetMicros)*time.Microsecond - shift,
+			"the stamp":                       time.Until(time.UnixMicro(stamp)),
+			"the timestamp for Kafka clients": time.Until(firstKafkaTimestamp(t, c, topic)),
+		} {
+			if wrong.Abs() > 24*time.Hour {
+				t.Errorf("shift %v: %s is off by %v", shift, what, wrong)
+			}
+		}
+		if ack := publish("t0"); !strings.HasPrefix(ack, "+ACK t0 0 ") || !strings.Contains(ack, " dup=1") {
+			t.Errorf("shift %v: a duplicate gets %s", shift, ack)
+		}
+	}
+}
+
+// firstKafkaTimestamp returns the timestamp that Kafka clients see for a topic's first message.
+func firstKafkaTimestamp(t *testing.T, c *v1alpha1.Cluster, topic string) time.Time {
+	t.Helper()
+	req := &kmsg.ListOffsetsRequest{Version: 1, ReplicaID: -1,
+		Topics: []kmsg.ListOffsetsRequestTopic{{Topic: topic, Partitions: []kmsg.ListOffsetsRequestTopicPartition{{Timestamp: 0}}}}}
+	var p kmsg.ListOffsetsResponseTopicPartition
+	eventually(t, 30*time.Second, func() bool {
+		return slices.ContainsFunc(c.Spec.Nodes, func(n v1alpha1.NodeSpec) bool {
+			p = askKafka[*kmsg.ListOffsetsResponse](t, n, req).Topics[0].Partitions[0]
+			return p.ErrorCode == 0 && p.Offset == 0
+		})
+	})
+	return time.UnixMilli(p.Timestamp)
 }

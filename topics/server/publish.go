@@ -73,7 +73,7 @@ func (s *session) publish(ctx context.Context, q *wire.Request) error {
 	case q.ID != nil:
 		p.hashed, p.Hash = true, batch.KeyHash(q.ID)
 	}
-	record := batch.Record{Key: q.Key, ID: q.ID, Headers: q.Headers, Value: q.Payload, Timestamp: s.srv.clock.Now().UnixMilli()}
+	record := batch.Record{Key: q.Key, ID: q.ID, Headers: q.Headers, Value: q.Payload, Timestamp: s.clusterMillis()}
 	switch {
 	case q.HasCreated:
 		record.Timestamp = q.Created
@@ -265,4 +265,14 @@ func (p *publish) appendAck(dst []byte) []byte {
 		r.UID = p.UID
 	}
 	return wire.AppendAck(dst, r, p.tag)
+}
+
+// clusterMillis returns the cluster's time in milliseconds since 1970. It asks the backend at most
+// once per millisecond, because that is too slow to do for every message. Only readLoop calls it.
+func (s *session) clusterMillis() int64 {
+	if mono := s.srv.clock.Mono(); mono >= s.millisUntil {
+		us, _ := s.srv.backend.Now()
+		s.millis, s.millisUntil = int64(us/1000), mono+time.Millisecond
+	}
+	return s.millis
 }

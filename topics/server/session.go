@@ -51,6 +51,9 @@ type session struct {
 	// Owned by readLoop.
 	in   *wire.Reader
 	held int64 // bytes taken from the budget Server.unfinished for the request being read
+	// millis is the last result of clusterMillis. It is reused until the monotonic time millisUntil.
+	millis      int64
+	millisUntil time.Duration
 
 	// Owned by readLoop too. A job runs in other goroutines, so it copies the field client when it is
 	// created.
