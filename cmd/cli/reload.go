@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/wiber/wiber/config/access"
+	"github.com/wiber/wiber/config/key"
 	"github.com/wiber/wiber/manifests/v1alpha1"
 	"github.com/wiber/wiber/timesvc"
 )
@@ -82,7 +83,7 @@ func (f *accessFile) reload() {
 		f.seen = nil
 		f.log.Warn("cannot read the cluster file; keeping the previous permissions", "file", f.path, "err", err)
 	}
-	if err != nil || !now.Mode().IsRegular() || f.seen != nil && isUnchanged(f.seen, now) {
+	if err != nil || !now.Mode().IsRegular() || key.IsUnchanged(f.seen, now) {
 		return
 	}
 	f.seen = now
@@ -100,8 +101,4 @@ func (f *accessFile) reload() {
 		f.list.Set(map[string]access.Rules{"": rules})
 		f.log.Info("reloaded spec.access", "file", f.path, "names", len(rules))
 	}
-}
-
-func isUnchanged(old, now os.FileInfo) bool {
-	return os.SameFile(old, now) && old.ModTime().Equal(now.ModTime()) && old.Size() == now.Size() && old.Mode() == now.Mode()
 }

@@ -155,7 +155,7 @@ func (r *reloader) certificate(*tls.ClientHelloInfo) (*tls.Certificate, error) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	now := r.files.stat()
-	if isUnchanged(r.seen[0], now[0]) && isUnchanged(r.seen[1], now[1]) {
+	if IsUnchanged(r.seen[0], now[0]) && IsUnchanged(r.seen[1], now[1]) {
 		return r.current, nil
 	}
 	r.seen = now
@@ -176,7 +176,9 @@ func (f Files) stat() (infos [2]os.FileInfo) {
 	return infos
 }
 
-func isUnchanged(a, b os.FileInfo) bool {
+// IsUnchanged reports whether two results of os.Stat describe the same file, with the same
+// modification time, size and mode. A nil argument stands for a missing file.
+func IsUnchanged(a, b os.FileInfo) bool {
 	if a == nil || b == nil {
 		return a == b
 	}
