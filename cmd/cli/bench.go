@@ -231,8 +231,7 @@ func printBench(w io.Writer, r bench.Result, kept bool) {
 }
 
 // benchEnv returns what the benchmark needs to connect to the nodes and to read their processor
-// time. The flag --nodes gives only the client port of each node, so in that case the Kafka and
-// HTTP ports are assumed to be at their default distance from the client port.
+// time.
 func (a *app) benchEnv(ctx context.Context) (bench.Env, error) {
 	env := bench.Env{Clock: a.clock, Dial: a.connectKafka}
 	env.Connect = func(ctx context.Context, node string, o client.Options) (*client.Client, error) {
@@ -240,10 +239,7 @@ func (a *app) benchEnv(ctx context.Context) (bench.Env, error) {
 		return c, err
 	}
 	nodes, complete, err := a.benchNodes(ctx)
-	for _, n := range nodes {
-		host, port := n.KafkaAddress()
-		env.KafkaAddresses = append(env.KafkaAddresses, net.JoinHostPort(host, strconv.Itoa(port)))
-	}
+	env.KafkaAddresses = kafkaAddresses(nodes)
 	env.ServerCPU = func(ctx context.Context) (sum float64, ok bool) {
 		for _, n := range nodes {
 			seconds, ok := a.cpuSeconds(ctx, n)
@@ -276,12 +272,7 @@ func (a *app) benchNodes(ctx context.Context) (nodes []v1alpha1.NodeSpec, comple
 		return nodes, true, err
 	}
 	for _, address := range given {
-		host, text, _ := net.SplitHostPort(address)
-		port, err := strconv.Atoi(text)
-		if err != nil {
-			return nil, false, fmt.Errorf("--nodes %s: %w", address, err)
-		}
-		nodes = append(nodes, v1alpha1.NodeSpec{Host: host, HTTPPort: port + v1alpha1.HTTPPortOffset, KafkaPort: port + v1alpha1.KafkaPortOffset})
+		nodes = append(nodes, nodeAt(address))
 	}
 	all, err := c.Info(ctx)
 	return nodes, len(all) == len(nodes), err

@@ -172,6 +172,14 @@ func nodeAddresses(nodes []v1alpha1.Node, name string) []string {
 	return append(running, others...)
 }
 
+// nodeAt returns the node at an address from --nodes, which config has validated. The flag gives
+// only the client port, so the Kafka and HTTP ports are assumed to be at their default distance.
+func nodeAt(address string) v1alpha1.NodeSpec {
+	host, digits, _ := net.SplitHostPort(address)
+	port, _ := strconv.Atoi(digits)
+	return v1alpha1.NodeSpec{Host: host, HTTPPort: port + v1alpha1.HTTPPortOffset, KafkaPort: port + v1alpha1.KafkaPortOffset}
+}
+
 // greet connects to a node and returns its greeting.
 func (a *app) greet(ctx context.Context, address string) (wire.Hello, error) {
 	limited, cancel := context.WithTimeout(ctx, helloTimeout)

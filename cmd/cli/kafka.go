@@ -7,10 +7,12 @@ import (
 	"fmt"
 	"io"
 	"net"
+	"strconv"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/wiber/wiber/config/access"
+	"github.com/wiber/wiber/manifests/v1alpha1"
 )
 
 // maxSASLBytes limits the size of a response during a login.
@@ -23,6 +25,15 @@ var errKafkaLogin = errors.New("the Kafka port refused the login")
 // isLockedOut reports whether a connection failed for a reason that a retry cannot fix.
 func isLockedOut(err error) bool {
 	return errors.Is(err, errKafkaLogin) || errors.As(err, new(*certificateError))
+}
+
+// kafkaAddresses returns the addresses of the nodes' Kafka ports.
+func kafkaAddresses(nodes []v1alpha1.NodeSpec) (addresses []string) {
+	for _, n := range nodes {
+		host, port := n.KafkaAddress()
+		addresses = append(addresses, net.JoinHostPort(host, strconv.Itoa(port)))
+	}
+	return addresses
 }
 
 // connectKafka connects to a Kafka port and logs in with SASL/PLAIN if necessary. It decides this

@@ -84,31 +84,20 @@ func subscribeTo(topics string) ([]kgo.Opt, error) {
 	return []kgo.Opt{kgo.ConsumeTopics(names...), kgo.ConsumeRegex()}, nil
 }
 
-// kafkaAddresses returns the addresses of the nodes' Kafka ports. Normally it asks the controller.
-// With --nodes, it assumes that each Kafka port is at the default distance from the given client
-// port.
-func (a *app) kafkaAddresses(ctx context.Context) (addresses []string, err error) {
+// nodeSpecs returns the nodes in --nodes or, by default, the nodes that the controller knows.
+func (a *app) nodeSpecs(ctx context.Context) (nodes []v1alpha1.NodeSpec, err error) {
 	given, err := a.settings.Nodes()
-	if err != nil {
-		return nil, err
-	}
 	for _, address := range given {
-		// If the address cannot be split, port is empty, and Atoi below reports the error.
-		host, port, _ := net.SplitHostPort(address)
-		n, err := strconv.Atoi(port)
-		if err != nil {
-			return nil, fmt.Errorf("--nodes %s: must be host:port", address)
-		}
-		addresses = append(addresses, net.JoinHostPort(host, strconv.Itoa(n+v1alpha1.KafkaPortOffset)))
+		nodes = append(nodes, nodeAt(address))
 	}
-	if len(given) > 0 {
-		return addresses, nil
+	if err != nil || len(given) > 0 {
+		return nodes, err
 	}
 	clusters, err := list[v1alpha1.Cluster](ctx, a.controller(), "clusters", nil)
 	for i := range clusters {
-		addresses = append(addresses, strings.Split(clusters[i].Spec.KafkaBootstrap(), ",")...)
+		nodes = append(nodes, clusters[i].Spec.Nodes...)
 	}
-	return addresses, err
+	return nodes, err
 }
 
 // groupMember prints the messages of its share of a consumer group's partitions.
@@ -139,10 +128,11 @@ func (m *groupMember) run(ctx context.Context, subscription []kgo.Opt, limit uin
 		return err
 	}
 	defer m.text.Close()
-	addresses, err := m.kafkaAddresses(ctx)
+	nodes, err := m.nodeSpecs(ctx)
 	if err != nil {
 		return err
 	}
+	addresses := kafkaAddresses(nodes)
 	// Make a request in the text protocol first, so that a missing password causes a clear error.
 	// The Kafka port would just close the connection.
 	answered := q.soon(ctx)

@@ -36,12 +36,8 @@ func (a *app) topicStore(ctx context.Context) (*topicStore, error) {
 			errs = append(errs, err)
 			continue
 		}
-		host, port, _ := net.SplitHostPort(address) // cannot fail: greet has connected to this address
-		n, err := strconv.Atoi(port)
-		if err != nil {
-			return nil, fmt.Errorf("--nodes %s: %w", address, err)
-		}
-		s := a.controllerAt("http://" + net.JoinHostPort(host, strconv.Itoa(n+v1alpha1.HTTPPortOffset)))
+		n := nodeAt(address)
+		s := a.controllerAt("http://" + net.JoinHostPort(n.Host, strconv.Itoa(n.HTTPPort)))
 		s.cluster = "" // a request to a node does not need to name the cluster
 		return &topicStore{s, nodeTopicsPath}, nil
 	}
