@@ -23,6 +23,8 @@ type rows struct {
 	names      []string
 	namespaces []string
 	cells      [][]string
+	// withCluster adds the CLUSTER column even if all these rows belong to one cluster.
+	withCluster bool
 }
 
 // rowsOf returns the rows for objects of any kind.
@@ -82,7 +84,7 @@ func (r *rows) table(res resource, withKind, wide bool) *table {
 	if wide {
 		header = slices.Concat(r.narrow, r.wide)
 	}
-	withCluster := slices.ContainsFunc(r.namespaces, func(cluster string) bool { return cluster != r.namespaces[0] })
+	withCluster := r.withCluster || slices.ContainsFunc(r.namespaces, func(cluster string) bool { return cluster != r.namespaces[0] })
 	row := func(cluster, name string, cells []string) (row []string) {
 		if withCluster {
 			row = append(row, cluster)

@@ -244,7 +244,8 @@ type changePrinter struct {
 
 // liveRows is what a watch remembers about the rows that it has printed for one kind of object.
 type liveRows struct {
-	widths []int
+	widths   []int
+	clusters []string // the clusters of all objects so far
 	// last holds the latest row of each object, and is used to detect changes. The ages in these
 	// rows, such as the AGE column, are all computed for the fixed time changePrinter.start.
 	// Otherwise a row would differ merely because time has passed.
@@ -289,8 +290,12 @@ func (p *changePrinter) print(r resource, rows *liveRows, changes []change) erro
 }
 
 // printRows prints a row for each change. It skips a row if it equals the previous row of the same
-// object, apart from ages that have grown with time.
+// object, apart from ages that have grown with time. Once objects of several clusters have
+// appeared, all further rows have a CLUSTER column.
 func (p *changePrinter) printRows(r resource, rows *liveRows, changes []change, wide bool) error {
+	if err := rows.addClusters(changes); err != nil {
+		return err
+	}
 	var t *table
 	for _, c := range changes {
 		one := found{resource: r, items: []json.RawMessage{c.object}}
@@ -312,6 +317,7 @@ func (p *changePrinter) printRows(r resource, rows *liveRows, changes []change, 
 			delete(rows.last, key)
 			now.names[0] += " (deleted)"
 		}
+		now.withCluster = len(rows.clusters) > 1
 		if row := now.table(r, p.withKind, wide); t == nil {
 			t = row
 		} else {
@@ -321,7 +327,8 @@ func (p *changePrinter) printRows(r resource, rows *liveRows, changes []change, 
 	if t == nil {
 		return nil
 	}
-	if len(rows.widths) == 0 {
+	newColumns := len(rows.widths) != len(t.header)
+	if newColumns {
 		rows.widths = make([]int, len(t.header))
 	}
 	for _, row := range append(t.rows, t.header) {
@@ -330,13 +337,27 @@ func (p *changePrinter) printRows(r resource, rows *liveRows, changes []change, 
 		}
 	}
 	t.widths = rows.widths
-	if p.kind != "" && p.kind != r {
-		fmt.Fprintln(p.app.stdout)
-	}
-	if p.kind == r {
+	if p.kind == r && !newColumns {
 		t.print(p.app.stdout, true)
 		return nil
 	}
+	if p.kind != "" {
+		fmt.Fprintln(p.app.stdout)
+	}
 	p.kind = r
 	return p.app.printTable(t)
+}
+
+// addClusters records the clusters of the changed objects.
+func (l *liveRows) addClusters(changes []change) error {
+	for _, c := range changes {
+		meta, err := metaOf(c.object)
+		if err != nil {
+			return err
+		}
+		if !slices.Contains(l.clusters, meta.Namespace) {
+			l.clusters = append(l.clusters, meta.Namespace)
+		}
+	}
+	return nil
 }

@@ -105,3 +105,39 @@ func TestRowsOfAWatchAreAligned(t *testing.T) {
 		t.Errorf("columns differ:\n%s", out.String())
 	}
 }
+
+func TestAWatchOfSeveralClustersHasAClusterColumn(t *testing.T) {
+	for _, test := range []struct {
+		name    string
+		reports [][]string // the clusters of the objects in each report
+		want    string     // the first cell of each line
+	}{
+		{"one cluster", [][]string{{"a"}, {"a"}}, "NAME n0 n1"},
+		{"two from the start", [][]string{{"a", "b"}, {"a"}}, "CLUSTER a b a"},
+		{"a second one later", [][]string{{"a"}, {"b"}, {"a"}}, "NAME n0 CLUSTER b a"},
+	} {
+		var out strings.Builder
+		clock := timesvc.NewSystem(timesvc.Skew{})
+		a := &app{stdout: newOutput(&out, clock), clock: clock, settings: config.New(nil)}
+		p := &changePrinter{app: a, start: a.clock.Now()}
+		rows := &liveRows{last: map[string]string{}}
+		for i, clusters := range test.reports {
+			var changes []change
+			for _, cluster := range clusters {
+				changes = append(changes, change{object: fmt.Appendf(nil, `{"metadata":{"name":"n%d","namespace":%q}}`, i, cluster)})
+			}
+			if err := p.print(resource(v1alpha1.KindNode), rows, changes); err != nil {
+				t.Fatal(err)
+			}
+		}
+		var cells []string
+		for line := range strings.Lines(out.String()) {
+			if fields := strings.Fields(line); len(fields) > 0 {
+				cells = append(cells, fields[0])
+			}
+		}
+		if got := strings.Join(cells, " "); got != test.want {
+			t.Errorf("%s: the lines begin with %q, want %q:\n%s", test.name, got, test.want, out.String())
+		}
+	}
+}
