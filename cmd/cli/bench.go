@@ -2,6 +2,7 @@ package cli
 
 import (
 	"bufio"
+	"cmp"
 	"context"
 	"crypto/rand"
 	"errors"
@@ -151,7 +152,13 @@ func (f *benchFlags) topics() (topics []*v1alpha1.Topic, err error) {
 
 // bench creates the topics, runs the benchmark, prints the result and deletes the topics.
 func (a *app) bench(ctx context.Context, f *benchFlags, topics []*v1alpha1.Topic) error {
-	env, err := a.benchEnv(ctx)
+	// Connect first, because dial returns helpful errors if there is no controller or no cluster.
+	text, _, err := a.dial(ctx, "", client.Options{})
+	if err != nil {
+		return err
+	}
+	defer text.Close()
+	env, err := a.benchEnv(ctx, text)
 	if err != nil {
 		return err
 	}
@@ -188,6 +195,9 @@ func (a *app) bench(ctx context.Context, f *benchFlags, topics []*v1alpha1.Topic
 	}
 	result, err := bench.Run(ctx, f.Options, env)
 	line.clear()
+	if err != nil && f.Protocol == bench.Kafka {
+		err = cmp.Or(checkAccess(ctx, text), err)
+	}
 	if err != nil {
 		return err
 	}
@@ -232,13 +242,13 @@ func printBench(w io.Writer, r bench.Result, kept bool) {
 
 // benchEnv returns what the benchmark needs to connect to the nodes and to read their processor
 // time.
-func (a *app) benchEnv(ctx context.Context) (bench.Env, error) {
+func (a *app) benchEnv(ctx context.Context, text *client.Client) (bench.Env, error) {
 	env := bench.Env{Clock: a.clock, Dial: a.connectKafka}
 	env.Connect = func(ctx context.Context, node string, o client.Options) (*client.Client, error) {
 		c, _, err := a.dial(ctx, node, o)
 		return c, err
 	}
-	nodes, complete, err := a.benchNodes(ctx)
+	nodes, complete, err := a.benchNodes(ctx, text)
 	env.KafkaAddresses = kafkaAddresses(nodes)
 	env.ServerCPU = func(ctx context.Context) (sum float64, ok bool) {
 		for _, n := range nodes {
@@ -254,14 +264,8 @@ func (a *app) benchEnv(ctx context.Context) (bench.Env, error) {
 }
 
 // benchNodes returns the nodes to use, and whether they include all running nodes of the cluster.
-func (a *app) benchNodes(ctx context.Context) (nodes []v1alpha1.NodeSpec, complete bool, err error) {
-	// Connect first, because dial returns helpful errors if there is no controller or no cluster.
-	c, _, err := a.dial(ctx, "", client.Options{})
-	if err != nil {
-		return nil, false, err
-	}
-	defer c.Close()
-	given, _ := a.settings.Nodes() // dial would have failed if --nodes were invalid
+func (a *app) benchNodes(ctx context.Context, text *client.Client) (nodes []v1alpha1.NodeSpec, complete bool, err error) {
+	given, _ := a.settings.Nodes() // a.dial has already checked --nodes
 	if len(given) == 0 {
 		listed, err := list[v1alpha1.Node](ctx, a.controller(), "nodes", nil)
 		for i := range listed {
@@ -274,7 +278,7 @@ func (a *app) benchNodes(ctx context.Context) (nodes []v1alpha1.NodeSpec, comple
 	for _, address := range given {
 		nodes = append(nodes, nodeAt(address))
 	}
-	all, err := c.Info(ctx)
+	all, err := text.Info(ctx)
 	return nodes, len(all) == len(nodes), err
 }
 

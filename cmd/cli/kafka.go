@@ -13,6 +13,8 @@ import (
 
 	"github.com/wiber/wiber/config/access"
 	"github.com/wiber/wiber/manifests/v1alpha1"
+	"github.com/wiber/wiber/topics/client"
+	"github.com/wiber/wiber/topics/wire"
 )
 
 // maxSASLBytes limits the size of a response during a login.
@@ -24,7 +26,20 @@ var errKafkaLogin = errors.New("the Kafka port refused the login")
 
 // isLockedOut reports whether a connection failed for a reason that a retry cannot fix.
 func isLockedOut(err error) bool {
+	if refused := new(wire.Error); errors.As(err, &refused) {
+		return refused.Code == wire.NoPassword || refused.Code == wire.Denied
+	}
 	return errors.Is(err, errKafkaLogin) || errors.As(err, new(*certificateError))
+}
+
+// checkAccess returns an error with advice if the nodes refuse this client. It returns nil if they
+// accept it or do not respond. It asks in the text protocol, because the Kafka port closes the
+// connection of a client without permissions and gives no reason.
+func checkAccess(ctx context.Context, text *client.Client) error {
+	if _, err := text.Info(ctx); isLockedOut(err) {
+		return err
+	}
+	return nil
 }
 
 // kafkaAddresses returns the addresses of the nodes' Kafka ports.

@@ -143,7 +143,7 @@ func (m *groupMember) run(ctx context.Context, subscription []kgo.Opt, limit uin
 	running, stop := context.WithCancelCause(ctx)
 	defer stop(nil)
 	dial := func(ctx context.Context, network, address string) (net.Conn, error) {
-		conn, err := m.connectKafka(ctx, network, address)
+		conn, err := m.dialKafka(ctx, network, address)
 		if isLockedOut(err) {
 			stop(err) // give up, or the Kafka client would retry forever
 		}
@@ -182,6 +182,25 @@ func (m *groupMember) run(ctx context.Context, subscription []kgo.Opt, limit uin
 		return rootCause(context.Cause(running))
 	}
 	return err
+}
+
+// dialKafka connects to a Kafka port. Without a password there is no login that could fail, so
+// dialKafka then checks that the cluster is still open to clients without a password.
+func (m *groupMember) dialKafka(ctx context.Context, network, address string) (net.Conn, error) {
+	conn, err := m.connectKafka(ctx, network, address)
+	if err != nil || !m.passwordNeeded.Load() {
+		return conn, err
+	}
+	if _, _, err := m.login(); err == nil {
+		return conn, nil // connectKafka has logged in
+	}
+	limited, cancel := context.WithTimeout(ctx, helloTimeout)
+	defer cancel()
+	if err := checkAccess(limited, m.text); err != nil {
+		conn.Close()
+		return nil, err
+	}
+	return conn, nil
 }
 
 // denial returns an error with advice for the user if a fetch failed because a permission is
