@@ -15,12 +15,14 @@ type route struct {
 	mu      sync.Mutex // guards the fields below
 	seen    string     // the host from which the peer last connected, with the port of addr
 	useSeen bool       // the next dial goes to seen
+	tried   string     // the address of the latest attempt to connect
 	abandon func()     // cancels the latest attempt to connect
 }
 
 // connect opens a TCP connection to the peer, and returns it with the address that was dialled. If
-// the peer turns out to have moved in the meantime, connect starts over with the new address. The
-// previous address of a deleted Pod does not answer at all, so waiting would cost a whole timeout.
+// the peer turns out to have moved during a dial, connect cancels that dial and starts over with
+// the new address. Waiting for the dial to fail could cost a whole timeout, because the old address
+// may not answer at all, for example after a Pod was deleted.
 func (r *route) connect(ctx context.Context, d *net.Dialer) (net.Conn, string, error) {
 	for {
 		attempt, cancel := context.WithCancel(ctx)
@@ -38,17 +40,18 @@ func (r *route) connect(ctx context.Context, d *net.Dialer) (net.Conn, string, e
 func (r *route) next(cancel func()) string {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	if r.abandon = cancel; r.useSeen {
-		return r.seen
+	r.tried, r.abandon = r.addr, cancel
+	if r.useSeen {
+		r.tried = r.seen
 	}
-	return r.addr
+	return r.tried
 }
 
 // dialled records the result of a dial. After a failure, the link tries the other address.
 func (r *route) dialled(ok bool) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	r.useSeen = !ok && !r.useSeen && r.seen != ""
+	r.useSeen = !ok && r.seen != "" && r.tried != r.seen
 }
 
 // cameFrom is called when the peer has opened an authenticated connection to this node.
