@@ -7,10 +7,14 @@ import (
 	"fmt"
 	"io"
 	"net"
+	"strconv"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/wiber/wiber/config/access"
+	"github.com/wiber/wiber/manifests/v1alpha1"
+	"github.com/wiber/wiber/topics/client"
+	"github.com/wiber/wiber/topics/wire"
 )
 
 // maxSASLBytes limits the size of a response during a login.
@@ -22,7 +26,29 @@ var errKafkaLogin = errors.New("the Kafka port refused the login")
 
 // isLockedOut reports whether a connection failed for a reason that a retry cannot fix.
 func isLockedOut(err error) bool {
+	if refused := new(wire.Error); errors.As(err, &refused) {
+		return refused.Code == wire.NoPassword || refused.Code == wire.Denied
+	}
 	return errors.Is(err, errKafkaLogin) || errors.As(err, new(*certificateError))
+}
+
+// checkAccess returns an error with advice if the nodes refuse this client. It returns nil if they
+// accept it or do not respond. It asks in the text protocol, because the Kafka port closes the
+// connection of a client without permissions and gives no reason.
+func checkAccess(ctx context.Context, text *client.Client) error {
+	if _, err := text.Info(ctx); isLockedOut(err) {
+		return err
+	}
+	return nil
+}
+
+// kafkaAddresses returns the addresses of the nodes' Kafka ports.
+func kafkaAddresses(nodes []v1alpha1.NodeSpec) (addresses []string) {
+	for _, n := range nodes {
+		host, port := n.KafkaAddress()
+		addresses = append(addresses, net.JoinHostPort(host, strconv.Itoa(port)))
+	}
+	return addresses
 }
 
 // connectKafka connects to a Kafka port and logs in with SASL/PLAIN if necessary. It decides this
