@@ -118,7 +118,8 @@ type node struct {
 // because a restart was requested over HTTP, the error is ErrRestart.
 //
 // If the node's folder has lost data that the node acknowledged, and the other nodes form a
-// majority, the node continues as a new replica.
+// majority, the node continues as a new replica. If it was already asked to exit, it exits instead,
+// and becomes a new replica at its next start.
 func Run(ctx context.Context, o Options) error {
 	o.process = newProcess(o)
 	for {
@@ -157,6 +158,10 @@ func runOnce(ctx context.Context, o Options) (again bool, err error) {
 	}
 	if rerr := n.folder.retire(lost.Reason, n.wall()); rerr != nil {
 		return false, errors.Join(err, rerr)
+	}
+	if n.exit.isRequested() {
+		n.log.Error("the data of this node must not be used any more; it rejoins the cluster as a new replica at its next start", "reason", err)
+		return false, nil
 	}
 	return true, err
 }

@@ -1,14 +1,19 @@
 package member
 
 import (
+	"errors"
 	"fmt"
+	"log/slog"
+	"net/http"
 	"os"
 	"path/filepath"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/wiber/wiber/raftnode"
 	"github.com/wiber/wiber/raftnode/vfs"
+	"github.com/wiber/wiber/timesvc"
 )
 
 // A node that has lost its data gets a new copy from the other nodes while a client keeps
@@ -65,6 +70,43 @@ func TestNodeRejoinsAsANewReplica(t *testing.T) {
 				t.Errorf("identity %+v, %v", f.Identity(), err)
 			}
 		})
+	}
+}
+
+// A node accepts a request to restart, and then finds that it has lost its log. It must still exit,
+// and rejoin only at its next start.
+func TestRestartRequestIsNotLostWhenTheNodeMustRejoin(t *testing.T) {
+	c := testCluster(t, 3)
+	nodes := startAll(t, c)
+	becomesReady(t, c, "n2")
+	endAll(t, nodes)
+	folder := filepath.Join(c.Spec.DataRoot, "n2")
+	if err := os.RemoveAll(filepath.Join(folder, "log")); err != nil {
+		t.Fatal(err)
+	}
+	// A node with a shifted clock logs the attribute "clock" when its HTTP port already works, but
+	// before it opens its log. The test sends the request at that moment.
+	restart := func(_ []string, a slog.Attr) slog.Attr {
+		if a.Key == "clock" {
+			url := fmt.Sprintf("http://127.0.0.1:%d/v1/restart?start=%s", c.Spec.Nodes[1].HTTPPort, statusOf(t, c, "n2").Process.Start)
+			if r, err := http.Post(url, "", nil); err != nil {
+				t.Error(err)
+			} else {
+				r.Body.Close()
+			}
+		}
+		return a
+	}
+	n2 := startNodeWith(t, c, "n2", func(o *Options) {
+		o.Clock = timesvc.NewSystem(timesvc.Skew{Shift: time.Millisecond})
+		o.Logger = slog.New(slog.NewTextHandler(testWriter{t}, &slog.HandlerOptions{ReplaceAttr: restart}))
+	})
+	defer n2.stop()
+	if err := n2.ends(t); !errors.Is(err, ErrRestart) {
+		t.Errorf("err = %v", err)
+	}
+	if f, err := OpenFolder(vfs.OS{}, folder, "n2", nil); err != nil || !f.Identity().Retired() {
+		t.Errorf("the folder is not retired: %v", err)
 	}
 }
 
