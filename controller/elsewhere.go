@@ -6,6 +6,9 @@ import (
 	"fmt"
 	"net"
 	"os"
+	"slices"
+	"sync"
+	"sync/atomic"
 	"syscall"
 	"time"
 
@@ -68,6 +71,9 @@ func (c *Controller) observe(ctx context.Context, n *node, cl *v1alpha1.Cluster)
 		return
 	}
 	w.err = err
+	if m.process != nil && !m.stopping && (err != nil || st.Process.Start != w.start) {
+		m.stopping = c.hasLeft(ctx, n, cl)
+	}
 	w.expected = w.expected || spec.Stopped || m.stopping || m.run.Settings != cl.Spec.SettingsHash()
 	if err != nil {
 		c.missed(n, err)
@@ -110,6 +116,37 @@ func (c *Controller) ask(ctx context.Context, k key, spec v1alpha1.NodeSpec) (st
 	return st, ready, err
 }
 
+// hasLeft asks the other nodes whether the last known process of n has told them that it is
+// shutting down. A drain usually takes less time than the interval between two probes, so the
+// controller rarely sees it in the node's own status.
+func (c *Controller) hasLeft(ctx context.Context, n *node, cl *v1alpha1.Cluster) bool {
+	last := &n.machine.status
+	if len(last.Groups) == 0 {
+		return false // a process that is still starting may report the incarnation of the previous one
+	}
+	isFarewell := func(g nodestatus.Gossip) bool {
+		return g.Node == n.key.node && g.State == gossipLeft && g.Incarnation == last.Incarnation
+	}
+	var left atomic.Bool
+	var wg sync.WaitGroup
+	for _, spec := range cl.Spec.Nodes {
+		c.mu.Lock()
+		alive := c.nodeLocked(key{cl.Name, spec.ID}).observed.Alive
+		c.mu.Unlock()
+		if spec.ID == n.key.node || !alive {
+			continue
+		}
+		wg.Go(func() {
+			st, err := c.o.nodes.Status(ctx, address(spec, spec.HTTPPort))
+			if err == nil && slices.ContainsFunc(st.Gossip, isFarewell) {
+				left.Store(true)
+			}
+		})
+	}
+	wg.Wait()
+	return left.Load()
+}
+
 // found records the process of a node elsewhere. It is called when a new process responds, and when
 // the known process responds again after it was unreachable.
 func (c *Controller) found(n *node, p nodestatus.Process) {
@@ -140,7 +177,8 @@ func (c *Controller) found(n *node, p nodestatus.Process) {
 }
 
 // missed handles a failed probe. A refused connection means that the process has exited. After
-// other errors it may still be running.
+// other errors it may still be running. But a process that was shutting down counts as exited when
+// it stays unreachable, because its address may disappear with it, as that of a Pod does.
 func (c *Controller) missed(n *node, err error) {
 	m := &n.machine
 	if errors.Is(err, syscall.ECONNREFUSED) {
@@ -153,11 +191,13 @@ func (c *Controller) missed(n *node, err error) {
 	m.misses++
 	c.readiness(n, err)
 	m.ready, m.notReady = false, "it is not responding: "+briefly(err)
-	if m.misses >= unknownAfter {
+	switch {
+	case m.misses < unknownAfter:
+	case m.stopping:
+		c.ended(n)
+	default:
 		c.warning(n.key, v1alpha1.EventUnreachable, "%s: %s", m.describeProcess(), briefly(err))
-		if !m.stopping {
-			c.refuseRequest(n, "it is not responding on "+m.place.host)
-		}
+		c.refuseRequest(n, "it is not responding on "+m.place.host)
 		c.lose(n)
 	}
 }

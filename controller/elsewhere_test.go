@@ -75,6 +75,52 @@ func TestControllerDoesNotAdoptItselfAsContainers(t *testing.T) {
 	})
 }
 
+// A node usually drains and exits between two probes. An observer must learn from the other nodes
+// that the exit was orderly.
+func TestObserverTellsADrainFromACrash(t *testing.T) {
+	machineStory(t, 4, func(t *testing.T, s *site) {
+		observer, cl := s.containers()
+		m1, m2 := s.machines[0], s.machines[1]
+		warnings := func() (count int) {
+			events, err := observer.Events("demo", v1alpha1.ObjectReference{Kind: v1alpha1.KindNode, Name: "n2"})
+			must(t, err)
+			for _, e := range events.Items {
+				if e.EventType == v1alpha1.EventWarning {
+					count++
+				}
+			}
+			return count
+		}
+		for _, c := range []struct {
+			name        string
+			left        uint64 // the incarnation of n2 that n1 sees as left
+			down        time.Duration
+			unreachable bool
+			failures    int
+		}{
+			{name: "the port is closed", left: 7, down: 2 * probeEvery},
+			{name: "the address disappears, as that of a Pod does", left: 7, down: 5 * probeEvery, unreachable: true},
+			{name: "a new process responds to the next probe", left: 7},
+			{name: "only an earlier process has left", left: 6, down: 2 * probeEvery, failures: 1},
+		} {
+			m1.nodes.set(func() {
+				m1.nodes.gossip = map[string]map[string]string{"n1": {"n2": gossipLeft}}
+				m1.nodes.heardFrom = c.left
+			})
+			s.set(func() { s.lost[m2] = c.unreachable })
+			m2.fake.Exit("n2", 0)
+			observer.pass(c.down)
+			s.runByHand(m2, cl, "n2")
+			s.set(func() { clear(s.lost) })
+			observer.pass(2 * probeEvery)
+			observer.untilPhase("n2", v1alpha1.NodeRunning, "")
+			if restarts := observer.status("n2").Restarts; restarts != c.failures || warnings() != c.failures {
+				t.Errorf("%s: %d restarts and %d warnings, want %d of each", c.name, restarts, warnings(), c.failures)
+			}
+		}
+	})
+}
+
 // A container that uses the network of its host has the host's address, so a node in that container
 // seems to be local. But the pid that the node reports is valid only inside the container, so the
 // controller must refuse to adopt the node.

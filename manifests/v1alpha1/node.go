@@ -43,7 +43,7 @@ type NodeStatus struct {
 	Incarnation uint64 `json:"incarnation"`
 	// Restarts is the number of restarts after unexpected exits, and RestartedAt is the time of the
 	// last such restart. If the node is on another machine, Restarts counts each time that this
-	// controller saw a new process without having expected a restart.
+	// controller saw a new process without knowing that the previous one was asked to exit.
 	Restarts    int        `json:"restarts"`
 	RestartedAt *MicroTime `json:"restartedAt,omitempty"`
 	// Role is RoleLeader if the node leads any shard.
