@@ -1,5 +1,5 @@
 // lazy: forms to create, change and delete a topic.
-import { html, useEffect, useRef, useState } from '../lib/html.js';
+import { html, useEffect, useLayoutEffect, useRef, useState } from '../lib/html.js';
 import { bytes, plural } from '../lib/format.js';
 import { go, to } from '../lib/router.js';
 import { changeTopic, createTopic, deleteTopic, messagesIn, readTopic, topics } from '../data/topics.js';
@@ -78,7 +78,8 @@ export function Settings({ about, close }) {
   useEffect(() => {
     load().catch((err) => setUnread(err.message));
   }, [about]);
-  useEffect(() => first.current?.focus(), [topic]);
+  // A layout effect moves the focus at once, before the user can start typing in another field.
+  useLayoutEffect(() => first.current?.focus(), [topic]);
   const [run, busy, refusal] = useTask(async () => {
     try {
       await changeTopic({ ...topic, spec: { ...spec, partitions: Number(spec.partitions), maxMessageBytes: Number(spec.maxMessageBytes), retention: retentionOf(spec.retention) } });
