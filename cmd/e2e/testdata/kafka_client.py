@@ -6,7 +6,19 @@ consume BROKERS TOPIC GROUP  prints PARTITION OFFSET VALUE for each record, unti
 import signal
 import sys
 
-from kafka import KafkaConsumer, KafkaProducer
+from kafka import KafkaClient, KafkaConsumer, KafkaProducer
+
+register_send_sockets = KafkaClient._register_send_sockets
+
+
+def register_open_send_sockets(client):
+    """Works around a bug of kafka-python 2.0.2: poll raises "ValueError: Invalid file object: None"
+    if a connection closes after a request was queued for it and before the request was written."""
+    client._sending = {conn for conn in client._sending if conn._sock is not None}
+    register_send_sockets(client)
+
+
+KafkaClient._register_send_sockets = register_open_send_sockets
 
 
 def produce(brokers, topic, codec):
