@@ -8,7 +8,7 @@ import (
 	"github.com/wiber/wiber/topics/nodestatus"
 )
 
-// While a node copies its data anew from the other nodes, it is not ready, although the same
+// While a node fetches its data again from the other nodes, it is not ready, although the same
 // process was ready before. The node's status gives the reason. There is one event when the copying
 // begins and one when it ends, even if the controller restarts in between.
 func TestReplacementIsReported(t *testing.T) {

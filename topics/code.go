@@ -36,7 +36,7 @@ const (
 	// Disorder: the command's timestamp is not above the last one in the log.
 	Disorder Code = 10
 	// Repartitioned: the topic has a different number of partitions now. The sender must look up
-	// the topic again and choose the partition anew.
+	// the topic again and repeat the choice of partition.
 	Repartitioned Code = 11
 	// Fenced: a later epoch of the producer has begun, because another program publishes under the
 	// same producer name.

@@ -93,8 +93,8 @@ To start a controller on that port: GATEWAY_PORT=8090 wiberctl up`, base, progra
 // otherPort is the hint to print when another user's process is listening on the controller's port.
 const otherPort = "To start your own cluster, use another port: GATEWAY_PORT=8090 wiberctl up"
 
-// checkPort returns an error if the controller's port belongs to another program or user. The
-// parameter who is the result of look.
+// checkPort returns an error if the controller's port belongs to another program or user. Its
+// argument is the result of look.
 func (s *server) checkPort(who presence) error {
 	switch who {
 	case stranger:

@@ -115,7 +115,7 @@ func matches(patterns []string, topic string) bool {
 	})
 }
 
-// Client identifies who is behind a connection or a request. Its methods use the rules that apply
+// Client is the identity behind a connection or a request. Its methods use the rules that apply
 // at the time of the call, and may be called concurrently. The zero Client has no permissions.
 type Client struct {
 	name    string
