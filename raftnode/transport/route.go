@@ -67,7 +67,8 @@ func (r *route) cameFrom(remote net.Addr) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	if seen := net.JoinHostPort(host, port); seen != r.seen {
-		if r.seen, r.useSeen = seen, true; r.abandon != nil {
+		r.seen, r.useSeen = seen, true
+		if r.abandon != nil && r.tried != seen {
 			r.abandon()
 		}
 	}

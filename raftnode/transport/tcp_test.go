@@ -602,10 +602,11 @@ func BenchmarkTCP(b *testing.B) {
 	}
 }
 
-// remoteConn is a connection that appears to come from another machine.
+// remoteConn is a connection that appears to have arrived over a network. It keeps its real remote
+// address, because the transport dials that host.
 type remoteConn struct{ net.Conn }
 
-func (remoteConn) RemoteAddr() net.Addr { return &net.TCPAddr{IP: net.IPv4(192, 0, 2, 1), Port: 1} }
+func (remoteConn) LocalAddr() net.Addr { return &net.TCPAddr{IP: net.IPv4(192, 0, 2, 1), Port: 1} }
 
 // Connections between machines are encrypted; those within one machine are only authenticated.
 func TestLinksWithAKey(t *testing.T) {
@@ -647,16 +648,22 @@ func TestLinksWithAKey(t *testing.T) {
 	}
 }
 
-// secured is a listener that authenticates its connections.
+// secured is a listener that authenticates its connections. Like a node's peer port, it continues
+// to accept connections after a handshake has failed.
 type secured struct {
 	net.Listener
 	accept func(net.Conn) (net.Conn, error)
 }
 
 func (s secured) Accept() (net.Conn, error) {
-	c, err := s.Listener.Accept()
-	if err != nil {
-		return nil, err
+	for {
+		c, err := s.Listener.Accept()
+		if err != nil {
+			return nil, err
+		}
+		if authenticated, err := s.accept(c); err == nil {
+			return authenticated, nil
+		}
+		_ = c.Close()
 	}
-	return s.accept(c)
 }
