@@ -109,7 +109,12 @@ func (n *node) lives() bool { return n.starting || n.observed.Alive || n.reporte
 func (n *node) livesHere() bool { return n.lives() && !n.observed.Elsewhere }
 
 // makeNodes creates a Node object and the in-memory state for each node of the spec.
+//
+// API requests and workers both call it. The calls take turns, so that one cannot let a node start
+// before the other has recorded the node's Created event.
 func (c *Controller) makeNodes(cl *v1alpha1.Cluster) error {
+	c.makeMu.Lock()
+	defer c.makeMu.Unlock()
 	settings := cl.Spec.SettingsHash()
 	for _, spec := range cl.Spec.Nodes {
 		obj := &v1alpha1.Node{

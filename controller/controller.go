@@ -92,6 +92,7 @@ type Controller struct {
 
 	applyMu sync.Mutex // held while a cluster is created, changed or deleted
 	fileMu  sync.Mutex // held while a cluster file, which nodes read, is written
+	makeMu  sync.Mutex // held during makeNodes
 	holdMu  sync.Mutex // locked while a user's request to keep a node down is stored or removed
 	purgeMu sync.Mutex // held during a purge, which removes the data of a cluster
 

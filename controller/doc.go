@@ -34,7 +34,8 @@
 // releasing holds. (A hold is a user's request to keep a node down.) holdMu is locked while a hold
 // changes in memory and in the store. mu guards the state that workers share; the only I/O done
 // under mu is reading the store. fileMu is held while the controller writes a cluster file, from
-// which nodes read their settings; no other lock is taken under fileMu.
+// which nodes read their settings; no other lock is taken under fileMu. makeMu is taken after
+// applyMu and before mu.
 //
 // Package controller/apiserver has the HTTP API, and package controller/proc starts and watches
 // processes. Start reading at Run and Controller.reconcileNode.

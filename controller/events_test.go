@@ -2,13 +2,16 @@ package controller
 
 import (
 	"fmt"
+	"runtime"
 	"strings"
+	"sync/atomic"
 	"syscall"
 	"testing"
 	"testing/synctest"
 	"time"
 
 	"github.com/wiber/wiber/manifests/v1alpha1"
+	"github.com/wiber/wiber/timesvc"
 )
 
 // eventLines returns the events about an object, oldest first. Each line has the form "Type
@@ -112,6 +115,38 @@ func TestReadyEventOfNodeStartedByUser(t *testing.T) {
 		w.pass(3 * probeEvery)
 		follows(t, w.eventLines(v1alpha1.KindNode, "n1"), "Normal Adopted×1", fmt.Sprintf("Normal Ready×1 pid %d is serving requests", pid))
 	})
+}
+
+// preemptedClock simulates a goroutine that loses the processor just before it records an event.
+type preemptedClock struct {
+	timesvc.Clock
+	calls atomic.Int32
+	at    int32       // the call of Now that is delayed, counting from 1
+	until func() bool // ends the delay early
+}
+
+func (c *preemptedClock) Now() time.Time {
+	if c.calls.Add(1) == c.at {
+		// Sleeping would deadlock: simulated time stands still while a goroutine waits for a mutex.
+		for i := 0; i < 200_000 && !c.until(); i++ {
+			runtime.Gosched()
+		}
+	}
+	return c.Clock.Now()
+}
+
+// The apply request and a worker both create missing Node objects. While one of them is about to
+// record that it has created a node, the other must not let the node start.
+func TestCreatedIsTheFirstEventOfANode(t *testing.T) {
+	for delayed := range int32(4) {
+		story(t, func(t *testing.T, w *world) {
+			w.events.clock = &preemptedClock{Clock: w.clock, at: delayed + 1, until: func() bool { return len(w.fake.Started()) == 3 }}
+			w.running(nil)
+			for _, id := range []string{"n1", "n2", "n3"} {
+				follows(t, w.eventLines(v1alpha1.KindNode, id), "Normal Created", "Normal Starting")
+			}
+		})
+	}
 }
 
 func TestEqualEventsAreCountedFor10Minutes(t *testing.T) {
