@@ -97,13 +97,17 @@ func await[T any](t *testing.T, c <-chan T, what string) T {
 	}
 }
 
+// pair starts two nodes, and waits until they are connected in both directions. If a test stopped a
+// node earlier, a greeting that was still under way could make the other node report it as up again.
 func pair(t *testing.T) (a, b *peerNode) {
 	la, lb := listen(t, "127.0.0.1"), listen(t, "127.0.0.1")
 	peers := map[uint64]string{1: la.Addr().String(), 2: lb.Addr().String()}
 	a = start(t, la, TCPOptions{ID: 1, Peers: peers})
-	b = start(t, lb, TCPOptions{ID: 2, Peers: peers})
+	b = start(t, lb, TCPOptions{ID: 2, Incarnation: 9, Peers: peers})
 	a.expect(t, "up 2")
 	b.expect(t, "up 1")
+	flow(t, a, b, 2)
+	flow(t, b, a, 1)
 	return a, b
 }
 
@@ -136,7 +140,6 @@ func TestMessagesArriveInOrderBothWays(t *testing.T) {
 		from, to *peerNode
 		f, id    uint64
 	}{{a, b, 1, 2}, {b, a, 2, 1}} {
-		flow(t, x.from, x.to, x.id)
 		for i := range 500 {
 			x.from.Send(x.id, raftMessage(x.f, x.id, fmt.Sprint(i)))
 		}
@@ -161,14 +164,13 @@ func TestANodeSendsToItselfWithoutANetwork(t *testing.T) {
 // After the node restarts, messages get through in both directions again.
 func TestPeerRestarts(t *testing.T) {
 	a, b := pair(t)
-	flow(t, a, b, 2)
 	b.stop()
 	a.expect(t, "down 2")
 	ln, err := net.Listen("tcp", b.ln.Addr().String())
 	if err != nil {
 		t.Fatal(err)
 	}
-	b = start(t, ln, TCPOptions{ID: 2, Incarnation: 2, Peers: map[uint64]string{1: a.ln.Addr().String()}})
+	b = start(t, ln, TCPOptions{ID: 2, Incarnation: 10, Peers: map[uint64]string{1: a.ln.Addr().String()}})
 	a.expect(t, "up 2")
 	b.expect(t, "up 1")
 	flow(t, a, b, 2)
@@ -190,19 +192,14 @@ func TestNodeOfARaftID(t *testing.T) {
 // at 1, but node 1 must accept the new process. Node 1 must also drop messages addressed to the old
 // raft id.
 func TestPeerWithANewFolder(t *testing.T) {
-	la, lb := listen(t, "127.0.0.1"), listen(t, "127.0.0.1")
-	peers := map[uint64]string{1: la.Addr().String(), 2: lb.Addr().String()}
-	a := start(t, la, TCPOptions{ID: 1, Peers: peers})
-	b := start(t, lb, TCPOptions{ID: 2, Incarnation: 9, Peers: peers})
-	a.expect(t, "up 2")
-	flow(t, a, b, 2)
+	a, b := pair(t)
 	b.stop()
 	a.expect(t, "down 2")
-	ln, err := net.Listen("tcp", peers[2])
+	ln, err := net.Listen("tcp", b.ln.Addr().String())
 	if err != nil {
 		t.Fatal(err)
 	}
-	b = start(t, ln, TCPOptions{ID: again, Peers: peers})
+	b = start(t, ln, TCPOptions{ID: again, Peers: map[uint64]string{1: a.ln.Addr().String()}})
 	a.expect(t, fmt.Sprint("up ", again))
 	flow(t, a, b, again)
 	flow(t, b, a, 1)
@@ -453,7 +450,6 @@ func TestPeerReconnectsBeforeItsOldConnectionEnds(t *testing.T) {
 // and closes the connection.
 func TestMessageWithWrongSenderClosesTheConnection(t *testing.T) {
 	a, b := pair(t)
-	flow(t, a, b, 2)
 	a.Send(2, raftMessage(3, 2, "not mine"))
 	b.expect(t, "down 1")
 	b.expect(t, "up 1")
