@@ -126,7 +126,7 @@ func (c *Controller) hasLeft(ctx context.Context, n *node, cl *v1alpha1.Cluster)
 		return false // a process that is still starting may report the incarnation of the previous one
 	}
 	isFarewell := func(g nodestatus.Gossip) bool {
-		return g.Node == n.key.node && g.State == gossipLeft && g.Incarnation == last.Incarnation
+		return g.Node == n.key.node && g.LeftIncarnation == last.Incarnation
 	}
 	var left atomic.Bool
 	var wg sync.WaitGroup

@@ -93,7 +93,7 @@ func TestObserverTellsADrainFromACrash(t *testing.T) {
 		}
 		for _, c := range []struct {
 			name        string
-			left        uint64 // the incarnation of n2 that n1 sees as left
+			left        uint64 // the last incarnation of n2 that said farewell to n1
 			down        time.Duration
 			unreachable bool
 			failures    int
@@ -104,8 +104,8 @@ func TestObserverTellsADrainFromACrash(t *testing.T) {
 			{name: "only an earlier process has left", left: 6, down: 2 * probeEvery, failures: 1},
 		} {
 			m1.nodes.set(func() {
-				m1.nodes.gossip = map[string]map[string]string{"n1": {"n2": gossipLeft}}
-				m1.nodes.heardFrom = c.left
+				m1.nodes.gossip = map[string]map[string]string{"n1": {"n2": gossipAlive}} // n1 has heard from the next process
+				m1.nodes.left = c.left
 			})
 			s.set(func() { s.lost[m2] = c.unreachable })
 			m2.fake.Exit("n2", 0)

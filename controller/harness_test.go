@@ -57,7 +57,7 @@ type fakeNodes struct {
 	stored    uint64                          // number of messages in shard 0
 	leads     groupLeader                     // leader of all groups; default n1 in term 3
 	gossip    map[string]map[string]string    // reporting node -> other node -> gossip state
-	heardFrom uint64                          // the incarnation that all gossip states are about; default 7, the current one
+	left      uint64                          // LeftIncarnation in all gossip states; the current incarnation is 7
 	problems  map[string][]nodestatus.Problem // by node
 	drained   []string                        // the reason in each Drain request
 	forced    int                             // number of Drain requests with force
@@ -138,7 +138,7 @@ func (f *fakeNodes) Status(_ context.Context, addr string) (nodestatus.Status, e
 	stored := f.stored
 	var gossip []nodestatus.Gossip
 	for node, state := range f.gossip[id] {
-		gossip = append(gossip, nodestatus.Gossip{Node: node, State: state, Incarnation: cmp.Or(f.heardFrom, 7)})
+		gossip = append(gossip, nodestatus.Gossip{Node: node, State: state, Incarnation: 7, LeftIncarnation: f.left})
 	}
 	return nodestatus.Status{Node: id, Cluster: "demo", Version: "test", Incarnation: 7, Gossip: gossip, Problems: f.problems[id], Replacement: f.replaced[id], Process: f.leaving[id], Load: f.load, Storage: f.storage, Groups: []nodestatus.Group{
 		{ID: catalogue, Role: role, Leader: leader, Term: term, Commit: 100, Applied: cmp.Or(f.applied, 90)},

@@ -346,6 +346,10 @@ func (n *node) run(ctx context.Context) (err error) {
 	defer cut(nil)
 
 	gossiping, leave := context.WithCancelCause(hard)
+	// Keep the ports open until gossip has told the other nodes that this one is leaving. A
+	// controller that finds the HTTP port closed asks them whether the exit was orderly.
+	var gossiped sync.WaitGroup
+	defer gossiped.Wait()
 	defer leave(nil)
 	if e.c.ReadOnly {
 		start(func() error { return n.awaitSpace(hard) })
@@ -353,7 +357,7 @@ func (n *node) run(ctx context.Context) (err error) {
 		// Try to connect to every peer before raft starts. That way, if the peers refuse this node,
 		// the node learns of it before it can vote.
 		n.links.tcp.Load().Greet(hard)
-		wg.Go(func() { n.runGossip(gossiping, e) })
+		gossiped.Go(func() { n.runGossip(gossiping, e) })
 	}
 
 	srv, err := server.New(server.Options{

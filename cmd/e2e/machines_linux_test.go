@@ -54,6 +54,7 @@ func TestThreeMachines(t *testing.T) {
 		{"the commands of the guide", s.followGuide},
 		{"strangers", s.strangers},
 		{"settings roll out", s.rollOut},
+		{"a restart is not a failure", s.restartOne},
 		{"two restarts at once", s.restartTwo},
 		{"stop and start from other machines", s.stopAndStart},
 		{"a machine returns with another host", s.returnWithAnotherHost},
@@ -291,6 +292,20 @@ func (s *spread) rollOut() {
 	}
 	s.awaitSetting("dedupIds", "5000")
 	stop()
+}
+
+// restartOne restarts a node on its own machine. The node is usually back before the other machines
+// probe it again, but they must still learn that it has not crashed.
+func (s *spread) restartOne() {
+	const field = "wiberctl get node n1 -o jsonpath={.status.%s}"
+	s.awaitOutput(s.m1, "curl -s http://127.0.0.1:9301/v1/status | grep -o '\"state\": *\"alive\"' | wc -l", "3")
+	restarts := s.m2.run(fmt.Sprintf(field, "restarts"))
+	s.m1.run("wiberctl restart n1")
+	s.awaitOutput(s.m2, fmt.Sprintf(field, "pid"), s.m1.run(fmt.Sprintf(field, "pid")))
+	if now := s.m2.run(fmt.Sprintf(field, "restarts")); now != restarts {
+		s.t.Errorf("m2 counted %s failures of n1 before the restart, and counts %s now", restarts, now)
+	}
+	s.awaitSetting("dedupIds", "5000")
 }
 
 func (s *spread) restartTwo() {

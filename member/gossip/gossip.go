@@ -144,13 +144,13 @@ func (g *Gossip) Dropped() uint64 { return g.net.dropped.Load() }
 // respond.
 func (g *Gossip) Run(ctx context.Context) {
 	var wg sync.WaitGroup
-	wg.Go(func() { g.every(ctx, heartbeatInterval, g.sendHeartbeat) })
 	wg.Go(func() { g.every(ctx, checkInterval, g.checkMembers) })
 	wg.Go(func() { g.joinLoop(ctx) })
-	wg.Wait()
+	g.every(ctx, heartbeatInterval, g.sendHeartbeat)
 	if errors.Is(context.Cause(ctx), ErrLeave) {
 		g.farewell()
 	}
+	wg.Wait()
 	_ = g.list.Shutdown()
 	g.mu.Lock()
 	g.ended = true
@@ -210,10 +210,11 @@ func (g *Gossip) heard(node string, m *Meta) {
 	g.logChange(g.view.heard(node, m, g.wall(), g.o.Clock.Mono()))
 }
 
-// sendHeartbeat sends a heartbeat. It waits at most half an interval for the packets to be sent.
+// sendHeartbeat queues a heartbeat for the next rounds of gossip. If it has not been sent when the
+// next heartbeat is due, that one replaces it.
 func (g *Gossip) sendHeartbeat() {
 	g.nextMeta(false)
-	_ = g.list.UpdateNode(heartbeatInterval / 2) // the next heartbeat replaces one that was not sent
+	_ = g.list.UpdateNode(time.Nanosecond) // do not wait until it is sent; 0 would wait forever
 }
 
 // farewell tells each peer, over a direct connection, that this node is stopping. memberlist's own

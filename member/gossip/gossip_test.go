@@ -248,6 +248,23 @@ func TestPausedNode(t *testing.T) {
 	}
 }
 
+// The farewell must not wait for a heartbeat that is being sent, whenever the node is stopped.
+func TestFarewellIsSentAtOnce(t *testing.T) {
+	for after := time.Duration(0); after < heartbeatInterval; after += heartbeatInterval / 8 {
+		synctest.Test(t, func(t *testing.T) {
+			w := startWorld(t, 3)
+			defer w.endAll()
+			time.Sleep(heartbeatInterval + after)
+			began := time.Now()
+			w.end("n2", ErrLeave)
+			if took := time.Since(began); took > 0 {
+				t.Errorf("leaving took %s", took)
+			}
+			w.within(100*time.Millisecond, "n2", Left, "n1", "n3")
+		})
+	}
+}
+
 func TestLeave(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := startWorld(t, 3)
@@ -256,9 +273,13 @@ func TestLeave(t *testing.T) {
 		w.within(100*time.Millisecond, "n2", Left, "n1", "n3")
 		time.Sleep(30 * time.Second)
 		w.within(0, "n2", Left, "n1", "n3") // its state is still Left after 30 s
+		first := w.state("n2", "n1").Meta.Incarnation
 		w.start("n2", 1)
 		w.within(5*time.Second, "n2", Alive, "n1", "n2", "n3")
 		w.within(5*time.Second, "n1", Alive, "n2")
+		if m := w.state("n2", "n1"); m.LeftIncarnation != first || m.Meta.Incarnation == first {
+			t.Errorf("incarnation %d has left, but after the restart n1 reports %+v", first, m)
+		}
 	})
 }
 

@@ -25,6 +25,9 @@ type Member struct {
 	State State
 	Since time.Time // when the node entered this state, on the wall clock
 	Meta  Meta      // last report of the node; zero if there was none
+	// LeftIncarnation is the last incarnation of the node that said that it was stopping, or 0. It
+	// is kept when the node starts again, so that observers can still tell that exit from a crash.
+	LeftIncarnation uint64
 }
 
 // view derives the states of nodes from their messages. It tracks a fixed set of nodes, and ignores
@@ -81,7 +84,7 @@ func (v *view) heard(node string, meta *Meta, wall time.Time, mono time.Duration
 		return nil // a probe response alone does not revive the node; wait for a heartbeat
 	}
 	if s.Meta.Leaving {
-		to = Left
+		to, s.LeftIncarnation = Left, s.Meta.Incarnation
 	}
 	return s.turn(to, wall)
 }

@@ -88,6 +88,9 @@ type Gossip struct {
 	Node  string    `json:"node"`
 	State string    `json:"state"` // alive, suspect, dead or left; unknown before the first contact
 	Since time.Time `json:"since"`
+	// LeftIncarnation is the last incarnation of the node that announced an orderly exit. It stays
+	// set after the node has started again.
+	LeftIncarnation uint64 `json:"leftIncarnation,omitempty"`
 	// The remaining fields are what the node last reported about itself. They are absent if no
 	// report from it has arrived yet.
 	Incarnation uint64   `json:"incarnation,omitempty"`
