@@ -36,6 +36,7 @@ func (c *Controller) reconcileCluster(cl *v1alpha1.Cluster) (again time.Duration
 	actions := plan.Cluster(&cl.Spec, state)
 	alive, observed := 0, true
 	problems := keysDiffer(&cl.Spec, state)
+	keyChange := c.keyChangeLocked(cl.Name)
 	stale := map[string]bool{}
 	for _, n := range c.nodesLocked(cl.Name) {
 		if n.livesHere() {
@@ -81,8 +82,10 @@ func (c *Controller) reconcileCluster(cl *v1alpha1.Cluster) (again time.Duration
 	}
 	cl.Status = c.clusterStatus(cl, state, actions, problems)
 	c.setSynced(cl)
-	if unsaved := c.Unsaved(); unsaved != "" {
-		v1alpha1.FindCondition(cl.Status.Conditions, v1alpha1.ClusterReady).Message += "; " + unsaved
+	for _, note := range []string{keyChange, c.Unsaved()} {
+		if note != "" {
+			v1alpha1.FindCondition(cl.Status.Conditions, v1alpha1.ClusterReady).Message += "; " + note
+		}
 	}
 	if err := c.store.UpdateStatus(cl); err != nil && !errors.Is(err, store.ErrNotFound) && !errors.Is(err, store.ErrConflict) {
 		return 0, err

@@ -45,7 +45,23 @@ func keysDiffer(spec *v1alpha1.ClusterSpec, state plan.State) []nodestatus.Probl
 	}
 	p := nodestatus.Problem{Reason: v1alpha1.EventKeysDiffer, Message: cutOff(others)}
 	if !quorum {
-		p.Message = fmt.Sprintf("%s cannot reach the other nodes, because its key is not this controller's: run \"wiberctl restart %s\"", others[0], others[0])
+		p.Message = fmt.Sprintf("%s runs with another key than this controller: run \"wiberctl restart %s\"", others[0], others[0])
 	}
 	return []nodestatus.Problem{p}
+}
+
+// keyChangeLocked returns a note for the Ready condition if nodes on this machine have not been
+// restarted since a key was added to the key file, moved in it or removed from it. Otherwise it
+// returns "".
+func (c *Controller) keyChangeLocked(cluster string) string {
+	var left []string
+	for _, n := range c.nodesLocked(cluster) {
+		if n.keysChanged {
+			left = append(left, n.key.node)
+		}
+	}
+	if len(left) == 0 {
+		return ""
+	}
+	return "to complete the change of the key file, restart " + strings.Join(left, ", ")
 }

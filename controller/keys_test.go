@@ -76,6 +76,27 @@ func TestNodesWithAnotherKeyKeepRunning(t *testing.T) {
 	})
 }
 
+// A key is often changed because it has leaked. The old key works until the nodes are restarted, so
+// the cluster's status must name the nodes that are left.
+func TestUnfinishedKeyChangeIsReported(t *testing.T) {
+	story(t, func(t *testing.T, w *world) {
+		w.running(nil)
+		w.stop()
+		old, err := os.ReadFile(w.nodes.keyFile)
+		must(t, err)
+		must(t, os.WriteFile(w.nodes.keyFile, append(old, strings.Repeat("0f", 32)...), 0o600))
+		w.begin()
+		for _, left := range []string{"n1, n2, n3", "n2, n3", "n3"} {
+			w.within(5*time.Second, "the status names "+left, func() bool {
+				c := w.ready()
+				return c.Status == v1alpha1.ConditionTrue && c.Message == "3 of 3 nodes are ready; to complete the change of the key file, restart "+left
+			})
+			must(t, w.Restart(t.Context(), "", left[:2], false))
+		}
+		w.within(5*time.Second, "the note is gone", func() bool { return w.ready().Message == "3 of 3 nodes are ready" })
+	})
+}
+
 func TestSingleNodeWithAnotherKeyCanBeRestarted(t *testing.T) {
 	story(t, func(t *testing.T, w *world) {
 		w.running(nil)

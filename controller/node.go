@@ -28,6 +28,9 @@ type node struct {
 	observed plan.Node
 	// process is the node's running process, or nil. API requests use it to send signals.
 	process proc.Process
+	// keysChanged is set if the process was started with another version of the key file, whose keys
+	// still work with the controller's.
+	keysChanged bool
 	// groups are the raft groups in the node's last response.
 	groups []nodestatus.Group
 	// problems are the problems in the node's last response. They are valid only while its process
@@ -298,10 +301,12 @@ func (c *Controller) detectExit(n *node, cl *v1alpha1.Cluster) error {
 
 // copyTo copies the state that package plan needs into the parameter observed. ours is the
 // controller's secret key, which is compared with the key of the node's process.
-func (m *machine) copyTo(observed *plan.Node, ours *clusterkey.Key) {
+func (m *machine) copyTo(n *node, ours *clusterkey.Key) {
+	observed := &n.observed
 	observed.Alive = m.process != nil
 	observed.Elsewhere, observed.Moved = m.place.elsewhere, m.moved()
 	observed.OtherKey = observed.Alive && !observed.Elsewhere && !ours.WorksWith(m.run.KeyID)
+	n.keysChanged = observed.Alive && !observed.Elsewhere && !observed.OtherKey && m.run.KeyID != ours.ID()
 	observed.Ready = observed.Alive && m.ready && !m.stopping
 	observed.Draining = observed.Alive && m.stopping
 	observed.AwaitedUntil = 0
@@ -382,7 +387,7 @@ func (c *Controller) choose(n *node, cluster string, probed bool) (a plan.Action
 	}
 	n.process = m.process
 	n.groups = m.status.Groups
-	m.copyTo(&n.observed, c.o.key)
+	m.copyTo(n, c.o.key)
 	settings := cl.Spec.SettingsHash()
 	n.observed.Outdated = n.observed.Alive && m.run.Settings != settings
 	if n.observed.Alive && m.run.Settings == settings && m.run.Generation != cl.Generation {

@@ -49,7 +49,7 @@ func (c *Controller) writeStatus(n *node) error {
 		now.exited = m.run.LastTermination.Reason
 	}
 	changed := n.reported.pid != now.pid || n.reported.start != now.start || n.reported.generation != now.generation || n.observed.Alive != (m.process != nil)
-	m.copyTo(&n.observed, c.o.key)
+	m.copyTo(n, c.o.key)
 	n.starting = false
 	n.reported = now
 	c.notifyLocked()
