@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"io"
 	"net"
+	"os"
 	"syscall"
 
 	"github.com/wiber/wiber/controller/proc"
@@ -110,7 +111,7 @@ func briefly(err error) string {
 	switch {
 	case errors.As(err, &dns):
 		return "cannot resolve the name: " + dns.Err
-	case errors.Is(err, context.DeadlineExceeded):
+	case timedOut(err):
 		return "no response within " + probeTimeout.String()
 	case errors.As(err, &errno):
 		return errno.Error() // such as "connection refused" or "connection reset by peer"
@@ -118,4 +119,10 @@ func briefly(err error) string {
 		return "it closed the connection"
 	}
 	return err.Error()
+}
+
+// timedOut reports whether a request failed because its own time limit or that of the dial was
+// reached.
+func timedOut(err error) bool {
+	return errors.Is(err, context.DeadlineExceeded) || errors.Is(err, os.ErrDeadlineExceeded)
 }

@@ -331,7 +331,7 @@ func (c *Controller) Stop(ctx context.Context, cluster, id string, force bool) e
 }
 
 // waitStopped waits until none of the nodes has a process. It returns an error if another request
-// starts one of them before it has exited.
+// starts one of them before it has exited, or if a change on another machine overrides the stop.
 func (c *Controller) waitStopped(ctx context.Context, cluster string, ids ...string) error {
 	patience := c.newPatience()
 	return c.wait(ctx, func() (bool, error) {
@@ -345,7 +345,7 @@ func (c *Controller) waitStopped(ctx context.Context, cluster string, ids ...str
 				return false, err
 			}
 			if spec, _ := cl.Spec.Node(id); !spec.Stopped {
-				return false, v1alpha1.Conflict(v1alpha1.KindNode, id, "it has been started by another request")
+				return false, v1alpha1.Conflict(v1alpha1.KindNode, id, "another request has canceled the stop")
 			}
 			if patience.ended(n.observed.Elsewhere && !n.observed.Draining) {
 				return false, c.ownerTimeout(n, "stopped")

@@ -202,10 +202,10 @@ func TestOppositeRequestEndsWait(t *testing.T) {
 			func(w *world) error { return w.delete("demo", false, false) }, "its cluster has been deleted"},
 		"stop, start": {
 			func(w *world) error { return w.Stop(background, "", "n2", false) },
-			func(w *world) error { return w.Start(background, "", "n2") }, "it has been started by another request"},
+			func(w *world) error { return w.Start(background, "", "n2") }, "another request has canceled the stop"},
 		"stop all, start": {
 			func(w *world) error { return w.StopAll(background, "") },
-			func(w *world) error { return w.Start(background, "", "n2") }, "it has been started by another request"},
+			func(w *world) error { return w.Start(background, "", "n2") }, "another request has canceled the stop"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			story(t, func(t *testing.T, w *world) {

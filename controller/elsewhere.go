@@ -98,7 +98,7 @@ func (c *Controller) observe(ctx context.Context, n *node, cl *v1alpha1.Cluster)
 func (c *Controller) ask(ctx context.Context, k key, spec v1alpha1.NodeSpec) (st nodestatus.Status, ready, err error) {
 	addr := address(spec, spec.HTTPPort)
 	ready = c.o.nodes.Ready(ctx, addr)
-	if errors.Is(ready, context.DeadlineExceeded) {
+	if timedOut(ready) {
 		return st, nil, ready
 	}
 	st, err = c.o.nodes.Status(ctx, addr)

@@ -299,8 +299,8 @@ func (c *Controller) detectExit(n *node, cl *v1alpha1.Cluster) error {
 	return nil
 }
 
-// copyTo copies the state that package plan needs into the parameter observed. ours is the
-// controller's secret key, which is compared with the key of the node's process.
+// copyTo copies the state that package plan needs into n. ours is the controller's secret key,
+// which is compared with the key of the node's process. Controller.mu must be held.
 func (m *machine) copyTo(n *node, ours *clusterkey.Key) {
 	observed := &n.observed
 	observed.Alive = m.process != nil

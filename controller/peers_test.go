@@ -5,6 +5,8 @@ import (
 	"crypto/tls"
 	"encoding/json"
 	"fmt"
+	"net"
+	"os"
 	"slices"
 	"strings"
 	"sync"
@@ -158,6 +160,8 @@ func TestApplyIsBasedOnTheNewestCopy(t *testing.T) {
 		if !g.b.hasEvent(v1alpha1.EventNotSynced, peerC) || !g.b.hasEvent(v1alpha1.EventSynced, peerC) {
 			t.Error("events are missing")
 		}
+		g.cut.Store(peerC, &net.OpError{Op: "dial", Net: "tcp", Err: os.ErrDeadlineExceeded})
+		g.b.awaitNotSynced(v1alpha1.ControllerUnreachable, "cannot be reached (no response)")
 		g.cut.Store(peerC, &tls.CertificateVerificationError{})
 		g.b.awaitNotSynced(v1alpha1.EventKeysDiffer, peerC+" has another key")
 	})

@@ -105,7 +105,7 @@ func (c *Controller) merge(name string, theirs v1alpha1.Shared) error {
 	// (lost). If it is not, the controller with the losing copy refuses the update, so no change is
 	// overridden.
 	if m.Conflict && len(kept.ValidateUpdate(lost)) == 0 {
-		c.warning(key{cluster: name}, v1alpha1.EventConflict, "changed on two machines independently; one change was overridden (%s); apply it again if you need it", clusterChanges(lost, kept))
+		c.warning(key{cluster: name}, v1alpha1.EventConflict, "changed on two machines independently; one change was overridden, with this effect: %s; apply it again if you need it", clusterChanges(lost, kept))
 	}
 	return nil
 }
