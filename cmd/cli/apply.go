@@ -289,9 +289,12 @@ func (a *app) waitReady(ctx context.Context, s *server, clusters []string, timeo
 
 func (a *app) waitClusterReady(ctx context.Context, s *server, name string, timeout time.Duration) error {
 	object := "cluster." + v1alpha1.Group + "/" + name
+	var c v1alpha1.Cluster // the last version that was received; the timeout may interrupt a request
 	for {
-		var c v1alpha1.Cluster
-		if err := s.get(ctx, apiPath+"clusters/"+url.PathEscape(name), nil, &c); err != nil && ctx.Err() == nil {
+		var latest v1alpha1.Cluster
+		if err := s.get(ctx, apiPath+"clusters/"+url.PathEscape(name), nil, &latest); err == nil {
+			c = latest
+		} else if ctx.Err() == nil {
 			return err
 		}
 		ready := v1alpha1.FindCondition(c.Status.Conditions, v1alpha1.ClusterReady)
@@ -303,7 +306,7 @@ func (a *app) waitClusterReady(ctx context.Context, s *server, name string, time
 				fmt.Fprintf(a.stdout, "%s ready\n", object)
 				return nil
 			}
-			why := s.firstNode(ctx, name, notStarted)
+			why := cmp.Or(s.describeNodes(ctx, name, notStarted)...)
 			if why == "" && slices.Contains(needsAction, ready.Reason) {
 				why = ready.Message
 			}
@@ -323,21 +326,21 @@ func (a *app) waitClusterReady(ctx context.Context, s *server, name string, time
 		}
 		late, cancel := context.WithTimeout(context.WithoutCancel(ctx), time.Second)
 		defer cancel()
-		if node := s.firstNode(late, name, func(n *v1alpha1.Node) string { return notRunning(n, a.clock.Now()) }); node != "" {
+		for _, node := range s.describeNodes(late, name, func(n *v1alpha1.Node) string { return notRunning(n, a.clock.Now()) }) {
 			why += "; " + node
 		}
 		return fmt.Errorf("%s is not ready after %s%s", object, timeout, why)
 	}
 }
 
-// firstNode calls describe for each node of the cluster and returns the first non-empty result, as
-// "node NAME: RESULT". It returns "" if all results are empty or the nodes cannot be listed.
-func (s *server) firstNode(ctx context.Context, cluster string, describe func(*v1alpha1.Node) string) string {
+// describeNodes calls describe for each node of the cluster and returns the non-empty results, as
+// "node NAME: RESULT". It returns nothing if the nodes cannot be listed.
+func (s *server) describeNodes(ctx context.Context, cluster string, describe func(*v1alpha1.Node) string) (lines []string) {
 	nodes, _ := list[v1alpha1.Node](ctx, s, "nodes", url.Values{"cluster": {cluster}})
 	for _, n := range nodes {
 		if why := describe(&n); why != "" {
-			return "node " + n.Name + ": " + why
+			lines = append(lines, "node "+n.Name+": "+why)
 		}
 	}
-	return ""
+	return lines
 }

@@ -2,11 +2,16 @@ package cli
 
 import (
 	"fmt"
+	"net/http"
+	"net/http/httptest"
 	"path/filepath"
 	"strings"
 	"testing"
+	"testing/synctest"
+	"time"
 
 	"github.com/wiber/wiber/manifests"
+	"github.com/wiber/wiber/timesvc"
 	"github.com/wiber/wiber/topics/client"
 	"github.com/wiber/wiber/topics/wire"
 )
@@ -122,4 +127,37 @@ func TestPubRejectsConflictingFlags(t *testing.T) {
 	if len(m.Headers) != 2 || string(m.Headers[0].Value) != "b=c" || string(m.Headers[1].Value) != "" {
 		t.Errorf("headers: %q", m.Headers)
 	}
+}
+
+// stallingController answers the first request for a cluster, and no later one.
+type stallingController struct{ answered bool }
+
+func (c *stallingController) RoundTrip(r *http.Request) (*http.Response, error) {
+	w := httptest.NewRecorder()
+	switch {
+	case strings.HasSuffix(r.URL.Path, "/nodes"):
+		w.WriteString(`{"items": [
+			{"metadata": {"name": "n1"}, "status": {"phase": "Starting", "reason": "waiting for n2"}},
+			{"metadata": {"name": "n2"}, "status": {"phase": "Pending", "reason": "cannot resolve m22"}}]}`)
+	case c.answered:
+		<-r.Context().Done()
+		return nil, r.Context().Err()
+	default:
+		c.answered = true
+		w.WriteString(`{"status": {"conditions": [{"type": "Ready", "status": "False", "message": "0 of 2 nodes are ready"}]}}`)
+	}
+	return w.Result(), nil
+}
+
+// The error has the last known state of the cluster even if the timeout interrupts a request. It
+// lists all nodes, because the first one may only be waiting for the one that has the problem.
+func TestWaitTimeoutSaysWhatIsNotReady(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		a := &app{clock: timesvc.NewSystem(timesvc.Skew{})}
+		s := &server{base: "http://controller", clock: a.clock, http: &http.Client{Transport: new(stallingController)}}
+		const want = "cluster.wiber.dev/shop is not ready after 3s: 0 of 2 nodes are ready; node n1: Starting, waiting for n2; node n2: Pending, cannot resolve m22"
+		if err := a.waitReady(t.Context(), s, []string{"shop"}, 3*time.Second); fmt.Sprint(err) != want {
+			t.Errorf("got  %v\nwant %s", err, want)
+		}
+	})
 }
