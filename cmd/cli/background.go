@@ -210,7 +210,11 @@ func (a *app) launch(ctx context.Context, s *server, o controller.Options) error
 	case !up:
 		return fmt.Errorf("the new controller (pid %d) does not respond at %s; its output is in %s", pid, s.base, logFile)
 	}
-	fmt.Fprintf(a.stderr, "started a controller in the background: pid %d, %s, output in %s\n", pid, s.base, logFile)
+	urls := s.base
+	if remote := baseOf(o.Listen); strings.HasPrefix(remote, "https:") && remote != s.base {
+		urls += " and " + remote
+	}
+	fmt.Fprintf(a.stderr, "started a controller in the background: pid %d, %s, output in %s\n", pid, urls, logFile)
 	return nil
 }
 

@@ -28,6 +28,7 @@ type follower struct {
 	clusters map[string]bool // the names of the clusters to report on; if empty, all clusters
 	joins    bool            // true if a controller was already running and -d is not set
 	existed  bool            // whether the controller had a cluster before "wiberctl up" started
+	loopback bool            // true if "wiberctl up" starts a controller that listens only on loopback
 	since    time.Time       // events before this time are not printed
 
 	// The fields below are used only by the goroutine that runs the method follow.

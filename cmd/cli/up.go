@@ -11,6 +11,7 @@ import (
 	"os"
 	"path/filepath"
 	"reflect"
+	"slices"
 	"strings"
 	"sync"
 	"time"
@@ -90,6 +91,8 @@ func (a *app) up(ctx context.Context, o upOptions) error {
 		app: a, server: &every, upOptions: o, joins: who == isController && !o.detach, since: a.clock.Now(),
 		clusters: clustersOf(documents), waiting: map[string]*waitingStart{}, down: map[string]string{},
 	}
+	host, _, _ := net.SplitHostPort(listen)
+	f.loopback = who != isController && access.IsLoopback(ctx, host)
 	if o.detach {
 		return f.detached(ctx, s, who, listen, documents)
 	}
@@ -194,6 +197,9 @@ func (f *follower) existing(ctx context.Context, documents []manifests.Document)
 	}
 	f.warn(warnings)
 	f.existed = len(there.Items) > 0
+	if i := slices.IndexFunc(there.Items, func(c v1alpha1.Cluster) bool { return c.Spec.IsSpread() }); i >= 0 && f.loopback {
+		fmt.Fprintf(f.stderr, "Warning: cluster %s is on several machines, but the others cannot reach this controller; stop it, and start it again with --listen ADDRESS:PORT\n", there.Items[i].Name)
+	}
 	builtIn, ok := documents[0].Object.(*v1alpha1.Cluster)
 	if !ok || f.file != "" || !f.existed {
 		return nil, nil
@@ -212,7 +218,8 @@ func (f *follower) existing(ctx context.Context, documents []manifests.Document)
 
 // warnOfOtherData prints a warning if a running cluster keeps its data in a folder other than root.
 // That happens, for example, if the cluster was started from another folder, or if the current
-// folder is a copy of the one from which it was started.
+// folder is a copy of the one from which it was started. If root exists, a data root with another
+// name was probably chosen in a manifest, and causes no warning.
 func (f *follower) warnOfOtherData(clusters []v1alpha1.Cluster, root string) {
 	own, missing := os.Stat(root)
 	for _, c := range clusters {
@@ -220,7 +227,7 @@ func (f *follower) warnOfOtherData(clusters []v1alpha1.Cluster, root string) {
 		switch {
 		case missing != nil && c.Spec.DataRoot != root:
 			fmt.Fprintf(f.stderr, "Warning: using cluster %s, which runs already and has its data in %s; to start one in this folder, run \"wiberctl down\" first\n", c.Name, c.Spec.DataRoot)
-		case missing == nil && err == nil && !os.SameFile(own, used):
+		case missing == nil && err == nil && !os.SameFile(own, used) && filepath.Base(c.Spec.DataRoot) == filepath.Base(root):
 			fmt.Fprintf(f.stderr, "Warning: cluster %s has its data in %s, not in %s; to use the data here, run \"wiberctl down\" first\n", c.Name, c.Spec.DataRoot, root)
 		}
 	}

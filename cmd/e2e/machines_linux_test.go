@@ -45,7 +45,7 @@ func guideOnMachines(t *testing.T) string {
 
 // The scenarios in this test share one cluster, and each continues where the previous one ended.
 func TestThreeMachines(t *testing.T) {
-	need(t, "openssl")
+	need(t, "openssl", "kcat")
 	s := newSpread(t)
 	for _, story := range []struct {
 		name string
@@ -57,6 +57,7 @@ func TestThreeMachines(t *testing.T) {
 		{"a restart is not a failure", s.restartOne},
 		{"two restarts at once", s.restartTwo},
 		{"stop and start from other machines", s.stopAndStart},
+		{"up without --listen", s.upOnLoopback},
 		{"a machine returns with another host", s.returnWithAnotherHost},
 		{"a machine misses a deletion", s.missDeletion},
 		{"down on each machine in turn", s.downInTurn},
@@ -190,13 +191,16 @@ var prompt = regexp.MustCompile(`(?m)^(m\d)?\$ (.*)\n`)
 // output. A prompt such as "m1$" names the machine on which a command runs. Commands with a plain
 // "$" prompt run on a fourth machine, the laptop.
 func (s *spread) followGuide() {
-	_, text, _ := strings.Cut(guideOnMachines(s.t), "```shell-session\n")
-	text, _, _ = strings.Cut(text, "```")
+	text := ""
+	for _, rest := range strings.Split(guideOnMachines(s.t), "```shell-session\n")[1:] {
+		block, _, _ := strings.Cut(rest, "```")
+		text += block
+	}
 	laptop := s.add("laptop", "10.0.0.100")
 	laptop.run("mkdir bin; ln -s " + wiberctl + " bin")
 	// Replace scp with a local copy. This works because every machine's home folder can also be
 	// reached as ../NAME, where NAME is the name of the machine.
-	scp := `scp() { cp -P "$1" "$2" "../${3%:}"; }; `
+	scp := `scp() { cp -P $(echo "$@" | sed -E 's,(m[123]):,../\1/,g'); }; `
 	on := map[string]*machine{"": laptop, "m1": s.m1, "m2": s.m2, "m3": s.m3}
 	s.machines = s.machines[:3]
 	s.m1.write("cluster.yaml", s.manifest)
@@ -225,9 +229,9 @@ var warningLine = regexp.MustCompile(`(?m)^Warning: .*\(no response\).*\n`)
 // It also checks that only admin may use /cluster/share, through which controllers send each other
 // their copies of the Cluster object.
 func (s *spread) strangers() {
-	s.manifest += "  access: [{name: billing, write: '*', read: '*'}]\n"
+	s.manifest += "    - {name: audit, write: '*'}\n"
 	s.apply(s.m2, "")
-	s.awaitOutput(s.m3, "wiberctl get cluster shop -o yaml", "billing")
+	s.awaitOutput(s.m3, "wiberctl get cluster shop -o yaml", "audit")
 	s.m1.run("wiberctl pub secrets top-secret")
 	const get = "GET /topics/secrets/messages HTTP/1.0\r\n\r\n"
 	for port, request := range map[string]string{
@@ -243,8 +247,8 @@ func (s *spread) strangers() {
 	uid := s.m1.run("wiberctl get cluster shop -o jsonpath={.metadata.uid}")
 	body := fmt.Sprintf(`{"deleted":[{"uid":%q,"number":1,"purge":true}]}`, strings.TrimSpace(uid))
 	for login, want := range map[[2]string]int{
-		{"admin", "guess"}:                       http.StatusUnauthorized,
-		{"billing", s.key().Password("billing")}: http.StatusForbidden,
+		{"admin", "guess"}:                   http.StatusUnauthorized,
+		{"audit", s.key().Password("audit")}: http.StatusForbidden,
 	} {
 		r, _ := http.NewRequest(http.MethodPost, "https://10.0.0.2:8080/cluster/share?cluster=shop", strings.NewReader(body))
 		r.SetBasicAuth(login[0], login[1])
@@ -332,6 +336,18 @@ func (s *spread) stopAndStart() {
 	s.m3.run("wiberctl wait node/n3 --for=jsonpath={.status.phase}=Stopped --timeout 2m")
 	s.m2.run("wiberctl start n3")
 	s.awaitSetting("nodes[2].stopped", "false")
+}
+
+func (s *spread) upOnLoopback() {
+	s.m3.run("wiberctl down")
+	if out := s.m3.run("wiberctl up -d"); !strings.Contains(out, "Warning: cluster shop is on several machines, but the others cannot reach this controller") {
+		s.t.Errorf("up prints\n%s", out)
+	}
+	s.m3.run("wiberctl down")
+	if out := s.m3.run("wiberctl up -d --listen 10.0.0.3:8080"); strings.Contains(out, "Warning") {
+		s.t.Errorf("up --listen prints\n%s", out)
+	}
+	s.awaitSetting("dedupIds", "5000")
 }
 
 // oneAtATime runs f, which restarts each node at most once. It fails the test if two nodes are down
