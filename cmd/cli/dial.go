@@ -53,7 +53,7 @@ func (a *app) connect(ctx context.Context, network, address string) (net.Conn, e
 	trust, err := a.trust()
 	if err != nil {
 		conn.Close()
-		return nil, err
+		return nil, &access.SettingError{Err: err}
 	}
 	conn, err = access.StartTLS(ctx, conn, address, trust.config)
 	return conn, trust.explain(err)
@@ -115,6 +115,9 @@ func (a *app) addresses(ctx context.Context, node string) ([]string, error) {
 	var errs []error
 	for _, address := range given {
 		hello, err := a.greet(ctx, address)
+		if errors.As(err, new(*access.SettingError)) {
+			return nil, err
+		}
 		if err != nil {
 			errs = append(errs, err)
 			continue

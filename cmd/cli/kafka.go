@@ -29,7 +29,7 @@ func isLockedOut(err error) bool {
 	if refused := new(wire.Error); errors.As(err, &refused) {
 		return refused.Code == wire.NoPassword || refused.Code == wire.Denied
 	}
-	return errors.Is(err, errKafkaLogin) || errors.As(err, new(*certificateError))
+	return errors.Is(err, errKafkaLogin) || errors.As(err, new(*certificateError)) || errors.As(err, new(*access.SettingError))
 }
 
 // checkAccess returns an error with advice if the nodes refuse this client. It returns nil if they

@@ -129,6 +129,9 @@ func (s *server) send(ctx context.Context, method, path string, query url.Values
 		if untrusted, ok := errors.AsType[*certificateError](err); ok {
 			return nil, fmt.Errorf("%s: %w", s.base, untrusted)
 		}
+		if invalid, ok := errors.AsType[*access.SettingError](err); ok {
+			return nil, invalid
+		}
 		if errors.As(err, new(*access.OwnerError)) {
 			return nil, rootCause(err)
 		}

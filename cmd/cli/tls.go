@@ -14,6 +14,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/wiber/wiber/config/access"
 	"github.com/wiber/wiber/config/key"
 )
 
@@ -170,7 +171,7 @@ func (t *transport) RoundTrip(r *http.Request) (*http.Response, error) {
 	if https == nil {
 		trust, err := t.app.trust()
 		if err != nil {
-			return nil, err
+			return nil, &access.SettingError{Err: err}
 		}
 		https = &trustingTransport{http.DefaultTransport.(*http.Transport).Clone(), trust}
 		https.TLSClientConfig = trust.config

@@ -9,6 +9,7 @@ import (
 	"net/url"
 	"strconv"
 
+	"github.com/wiber/wiber/config/access"
 	"github.com/wiber/wiber/manifests/v1alpha1"
 	"github.com/wiber/wiber/topics/wire"
 )
@@ -32,7 +33,11 @@ func (a *app) topicStore(ctx context.Context) (*topicStore, error) {
 	}
 	var errs []error
 	for _, address := range given {
-		if _, err := a.greet(ctx, address); err != nil {
+		_, err := a.greet(ctx, address)
+		if errors.As(err, new(*access.SettingError)) {
+			return nil, err
+		}
+		if err != nil {
 			errs = append(errs, err)
 			continue
 		}

@@ -69,6 +69,11 @@ func TestClientsOfAnotherMachineUseTLS(t *testing.T) {
 		{"WIBER_LOGIN=admin:$P wiberctl get nodes --server https://m1:8080", "specify it with --ca-file"},
 		{"WIBER_LOGIN=admin:$P wiberctl history orders --nodes m1:9101", "specify it with --ca-file"},
 		{"WIBER_LOGIN=admin:$P wiberctl pub orders lost --nodes m1:9101", "specify it with --ca-file"},
+		{"WIBER_LOGIN=admin timeout 30 wiberctl pub orders lost --ca-file ca.pem --nodes m1:9101", "WIBER_LOGIN: is not NAME:PASSWORD"},
+		{"WIBER_LOGIN=admin wiberctl status --ca-file ca.pem --server http://m1:8080", "error: WIBER_LOGIN: is not NAME:PASSWORD"},
+		{"WIBER_LOGIN=admin:$P timeout 30 wiberctl sub orders --ca-file missing --nodes m1:9101", "CA file: open missing"},
+		{"timeout 30 wiberctl sub orders --group g --key-file missing --nodes m1:9101", "key file missing does not exist"},
+		{"wiberctl history orders --node n1 --key-file missing --nodes m1:9101", "error: m1:9101: key file missing does not exist"},
 		{"chmod 600 wiber.key; wiberctl history orders --key-file wiber.key --server https://10.0.0.1:8080", "first"},
 	})
 

@@ -14,6 +14,16 @@ import (
 // DialFunc opens a connection, like net.Dialer.DialContext.
 type DialFunc = func(ctx context.Context, network, address string) (net.Conn, error)
 
+// SettingError means that a client cannot connect because one of its own settings is invalid, such
+// as the file with the certificates that it trusts. Retrying does not help.
+type SettingError struct{ Err error }
+
+// Error implements error.
+func (e *SettingError) Error() string { return e.Err.Error() }
+
+// Unwrap returns the underlying error.
+func (e *SettingError) Unwrap() error { return e.Err }
+
 // Dial returns a function that connects to any client port of a node or controller. It is for
 // processes that know the installation's key. The function uses plain text on loopback, and TLS
 // with config everywhere else. Get config from key.Key.ClientTLS. For owners, see DialOwner.

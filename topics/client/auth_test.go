@@ -9,6 +9,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/wiber/wiber/config/access"
 	"github.com/wiber/wiber/topics/wire"
 )
 
@@ -106,6 +107,23 @@ func TestNoRetryWithoutAPassword(t *testing.T) {
 				})
 			})
 		}
+	}
+}
+
+func TestNoRetryWithAnInvalidSetting(t *testing.T) {
+	invalid := &access.SettingError{Err: errors.New("the CA file cannot be read")}
+	for name, use := range uses {
+		t.Run(name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				cl := newFakeCluster("a", "b").client(t, func(o *Options) {
+					o.Dial = func(context.Context, string) (net.Conn, error) { return nil, invalid }
+				}, "a", "b")
+				began := time.Now()
+				if err := use(t, cl); !errors.Is(err, invalid) || time.Since(began) > time.Second {
+					t.Fatalf("%v after %v", err, time.Since(began))
+				}
+			})
+		})
 	}
 }
 

@@ -66,7 +66,7 @@ type Options struct {
 	// trusts. Default: plain text.
 	TLS *tls.Config
 	// Dial opens connections; default TCP. If the field TLS is set, the client runs TLS over these
-	// connections.
+	// connections. If Dial returns an *access.SettingError, the client does not retry.
 	Dial func(ctx context.Context, addr string) (net.Conn, error)
 	// Timeout has two uses. It is how long a node may wait for a leader when a Producer publishes,
 	// and how long the client retries a read that gets no answer. The default is 10 s.

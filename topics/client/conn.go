@@ -135,11 +135,15 @@ func (cn *conn) expect(reply *wire.Reply, kind wire.Kind) error {
 	return nil
 }
 
-// isLockedOut reports whether a connection failed because of the password or the node's certificate.
-// A retry cannot help then.
+// isLockedOut reports whether a connection failed because of the password, the node's certificate
+// or an invalid setting. A retry cannot help then.
 func isLockedOut(err error) bool {
 	var refused *wire.Error
-	return errors.As(err, &refused) && refused.Code == wire.NoPassword || isUntrusted(err)
+	return errors.As(err, &refused) && refused.Code == wire.NoPassword || isMisconfigured(err)
 }
 
-func isUntrusted(err error) bool { return errors.As(err, new(*tls.CertificateVerificationError)) }
+// isMisconfigured reports whether the client does not trust the node's certificate, or Options.Dial
+// has found an invalid setting.
+func isMisconfigured(err error) bool {
+	return errors.As(err, new(*tls.CertificateVerificationError)) || errors.As(err, new(*access.SettingError))
+}

@@ -1,8 +1,10 @@
 package client
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
+	"math"
 	"slices"
 	"time"
 
@@ -137,7 +139,9 @@ func (p *Producer) broken(err error) error {
 	if isLockedOut(err) && p.max == 0 {
 		// A Send may be waiting for the maximum message size (see Producer.greeted). Normally
 		// Producer.serve sets p.max, but this connection failed before serve was called.
-		p.max = int(p.c.max.Load())
+		// If no node has sent a greeting, let a message of any size pass: it then fails with the
+		// reason why the Producer cannot connect.
+		p.max = cmp.Or(int(p.c.max.Load()), math.MaxInt)
 		p.changed.Broadcast()
 	}
 	p.markUnansweredLocked(err)

@@ -69,7 +69,7 @@ func (r *reader) do(step func() error) error {
 			return context.Cause(r.ctx)
 		case errors.As(err, &refused) && !errors.Is(err, errLags) && (late || !refused.Code.Retryable()):
 			return refused
-		case isUntrusted(err):
+		case isMisconfigured(err):
 			return err
 		}
 		if refused != nil || !errors.As(last, &refused) {
