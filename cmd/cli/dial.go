@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"io"
 	"math/rand/v2"
 	"net"
 	"os"
@@ -183,11 +184,14 @@ func nodeAt(address string) v1alpha1.NodeSpec {
 	return v1alpha1.NodeSpec{Host: host, HTTPPort: port + v1alpha1.HTTPPortOffset, KafkaPort: port + v1alpha1.KafkaPortOffset}
 }
 
-// greet connects to a node and returns its greeting.
+// greet connects to a node and returns its greeting. An error has the address and a short cause.
 func (a *app) greet(ctx context.Context, address string) (wire.Hello, error) {
 	limited, cancel := context.WithTimeout(ctx, helloTimeout)
 	defer cancel()
 	conn, err := a.connect(limited, "tcp", address)
+	if errors.Is(err, context.DeadlineExceeded) || errors.Is(err, os.ErrDeadlineExceeded) {
+		return wire.Hello{}, fmt.Errorf("%s: no response", address)
+	}
 	if err != nil {
 		return wire.Hello{}, fmt.Errorf("%s: %w", address, rootCause(err))
 	}
@@ -195,11 +199,18 @@ func (a *app) greet(ctx context.Context, address string) (wire.Hello, error) {
 	stop := context.AfterFunc(limited, func() { conn.Close() })
 	defer stop()
 	var reply wire.Reply
-	if err := wire.NewReplyReader(conn, 0).Next(&reply); err != nil {
-		return wire.Hello{}, fmt.Errorf("%s does not respond as a Wiber node: %w", address, err)
+	switch err = wire.NewReplyReader(conn, 0).Next(&reply); {
+	case err == nil && reply.Kind == wire.KindHello:
+		return reply.Hello, nil
+	case err == nil && reply.Kind == wire.KindError:
+		err = reply.Err
+	case err == nil || errors.Is(err, wire.ErrMalformed):
+		err = errors.New("not a node's client port")
+	case limited.Err() != nil:
+		// Kafka and HTTP ports wait for the client to speak, but a node that hangs is silent too.
+		err = errors.New("no greeting; is this a node's client port?")
+	case errors.Is(err, io.EOF):
+		err = errors.New("closed without a greeting")
 	}
-	if reply.Kind != wire.KindHello {
-		return wire.Hello{}, fmt.Errorf("%s is not a Wiber node", address)
-	}
-	return reply.Hello, nil
+	return wire.Hello{}, fmt.Errorf("%s: %w", address, rootCause(err))
 }

@@ -103,9 +103,11 @@ func (q *quiet) why(ctx context.Context) string {
 	there := map[string]bool{}
 	total := len(q.addresses)
 	var wg sync.WaitGroup
-	for _, address := range q.addresses {
+	errs := make([]error, len(q.addresses))
+	for i, address := range q.addresses {
 		wg.Go(func() {
-			if hello, err := q.app.greet(ctx, address); err == nil {
+			hello, err := q.app.greet(ctx, address)
+			if errs[i] = err; err == nil {
 				mu.Lock()
 				defer mu.Unlock()
 				there[hello.Node] = true
@@ -121,7 +123,7 @@ func (q *quiet) why(ctx context.Context) string {
 	wg.Wait()
 	switch {
 	case len(there) == 0:
-		return "no node can be reached"
+		return fmt.Sprintf("no node can be reached (%v)", errs[0])
 	case len(there) <= total/2 && len(q.addresses) >= total:
 		return fmt.Sprintf("no majority: %d of %d nodes can be reached", len(there), total)
 	}

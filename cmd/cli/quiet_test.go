@@ -3,6 +3,7 @@ package cli
 import (
 	"errors"
 	"fmt"
+	"io"
 	"net"
 	"strings"
 	"testing"
@@ -23,7 +24,7 @@ func TestErrorOfATimedOutPublishHasTheReason(t *testing.T) {
 	defer c.Close()
 	q := &quiet{app: a, client: c, addresses: nobody}
 	late := &client.PublishError{Class: wire.Unknown, Err: fmt.Errorf("%w; last error: the node stopped responding", client.ErrDeadline)}
-	if got, want := q.explain(t.Context(), late).Error(), "publish: unknown outcome: timed out waiting for an acknowledgement: no node can be reached"; got != want {
+	if got, want := q.explain(t.Context(), late).Error(), "publish: unknown outcome: timed out waiting for an acknowledgement: no node can be reached (127.0.0.1:1: connection refused)"; got != want {
 		t.Errorf("got %q, want %q", got, want)
 	}
 	full := wire.Errorf(wire.Busy, "all ids are inside their windows: raise dedupIds")
@@ -34,6 +35,45 @@ func TestErrorOfATimedOutPublishHasTheReason(t *testing.T) {
 	refused := &client.PublishError{Err: errors.New("BAD_TOPIC")}
 	if got := q.explain(t.Context(), refused); got != refused {
 		t.Errorf("a refusal became %v", got)
+	}
+}
+
+func TestNoNodeCanBeReachedNamesTheFirstAddressAndItsCause(t *testing.T) {
+	for want, serve := range map[string]func(net.Conn){
+		// The Kafka port and the HTTP ports wait for the client to speak.
+		"no greeting; is this a node's client port?": func(conn net.Conn) { io.Copy(io.Discard, conn) },
+		"closed without a greeting":                  func(net.Conn) {},
+		"not a node's client port":                   func(conn net.Conn) { io.WriteString(conn, "SSH-2.0-OpenSSH\r\n") },
+		"BUSY too many connections": func(conn net.Conn) {
+			conn.Write(wire.AppendError(nil, wire.Errorf(wire.Busy, "too many connections")))
+		},
+	} {
+		t.Run(want, func(t *testing.T) {
+			t.Parallel()
+			l, err := net.Listen("tcp", "127.0.0.1:0")
+			if err != nil {
+				t.Fatal(err)
+			}
+			defer l.Close()
+			go func() {
+				for conn, err := l.Accept(); err == nil; conn, err = l.Accept() {
+					go func() {
+						defer conn.Close()
+						serve(conn)
+					}()
+				}
+			}()
+			a := &app{clock: timesvc.NewSystem(timesvc.Skew{})}
+			a.settings = config.New(map[string]string{config.Nodes: l.Addr().String() + ",127.0.0.1:1"})
+			c, q, err := a.dial(t.Context(), "", client.Options{})
+			if err != nil {
+				t.Fatal(err)
+			}
+			defer c.Close()
+			if got, want := q.why(t.Context()), fmt.Sprintf("no node can be reached (%s: %s)", l.Addr(), want); got != want {
+				t.Errorf("got %q, want %q", got, want)
+			}
+		})
 	}
 }
 

@@ -24,7 +24,7 @@ func TestSubRetriesWhileNoNodeResponds(t *testing.T) {
 		if err := a.sub(ctx, "orders", client.SubscribeOptions{}); err != nil || ctx.Err() == nil {
 			t.Errorf("sub ended before it was interrupted: %v", err)
 		}
-		if got, want := stderr.String(), "no node can be reached; still retrying, press Ctrl-C to stop\n"; got != want {
+		if got, want := stderr.String(), "no node can be reached (127.0.0.1:1: connection refused); still retrying, press Ctrl-C to stop\n"; got != want {
 			t.Errorf("got %q, want %q", got, want)
 		}
 	})
