@@ -246,17 +246,22 @@ const (
 )
 
 // serve runs a test with a server, and then checks that the server has released everything.
-func serve(t *testing.T, test func(r *rig)) {
+func serve(t *testing.T, test func(r *rig)) { serveWith(t, func(*Options) {}, test) }
+
+// serveWith is like serve, but calls change to change the server's options.
+func serveWith(t *testing.T, change func(*Options), test func(r *rig)) {
 	synctest.Test(t, func(t *testing.T) {
 		r := &rig{
 			node: newNode(), t: t, acceptc: make(chan net.Conn), closedc: make(chan struct{}),
 			requests: web.NewBudget(testBudget), arriving: web.NewBudget(testBudget), sending: web.NewBudget(testBudget),
 		}
-		s := New(Options{
+		o := Options{
 			Backend: r.node, Shared: r, Clock: timesvc.NewSystem(timesvc.Skew{}), Logger: slog.New(slog.DiscardHandler),
 			Guard:     access.New(access.Options{List: &r.list, Passwords: func(string) string { return password }, IsLocal: func(net.Conn) bool { return !r.untrusted.Load() }}),
 			ClusterID: "demo", Node: 1, Shards: testShards, MaxConnections: testConnections,
-		})
+		}
+		change(&o)
+		s := New(o)
 		ctx, cancel := context.WithCancel(context.Background())
 		served := make(chan error, 1)
 		go func() { served <- s.Serve(ctx, r) }()

@@ -234,8 +234,13 @@ func (c *conn) findTopic(ctx context.Context, want kmsg.MetadataRequestTopic, cr
 		return nil, invalidTopic
 	case !current:
 		return nil, leaderNotAvailable
-	case !create || !c.who.May(access.NeedWrite, name):
+	case !create || c.o.NoAutoCreate && !c.who.May(access.NeedWrite, name):
 		return nil, unknownTopicOrPartition
+	}
+	if err := c.who.Check(access.NeedWrite, name); err != nil {
+		// Apache Kafka answers the same. If the topic were only unknown, a producer would wait for it.
+		c.logDenial(err)
+		return nil, topicAuthorizationFailed
 	}
 	t, err := c.backend.EnsureTopic(ctx, name)
 	if failure := c.code(err); failure == none || failure == unknownTopicOrPartition {

@@ -5,6 +5,7 @@ import (
 	"encoding/binary"
 	"fmt"
 	"io"
+	"log/slog"
 	"net"
 	"os"
 	"regexp"
@@ -95,6 +96,31 @@ func TestEveryAPIChecksItsPermission(t *testing.T) {
 	}
 }
 
+// Like Apache Kafka, the server denies the request only if it would otherwise create the topic.
+func TestAutoCreationNeedsTheWritePermission(t *testing.T) {
+	for _, tc := range []struct {
+		asks, disabled bool
+		want           string
+	}{
+		{asks: true, want: "[orders:2 new:error 29]"},
+		{asks: false, want: "[orders:2 new:error 3]"},
+		{asks: true, disabled: true, want: "[orders:2 new:error 3]"},
+	} {
+		var log strings.Builder
+		change := func(o *Options) { o.NoAutoCreate, o.Logger = tc.disabled, slog.New(slog.NewTextHandler(&log, nil)) }
+		serveWith(t, change, func(r *rig) {
+			r.allow(testRules)
+			r.equal("topics", r.logIn("reader").topics(metadataRequest(tc.asks, "orders", "new")), tc.want)
+			if _, ok := r.Topic("new"); ok {
+				r.t.Error("the topic was created")
+			}
+		})
+		if strings.Contains(log.String(), "reader has no write permission for topic new: add ") != (tc.asks && !tc.disabled) {
+			t.Errorf("%+v: the log has %q", tc, log.String())
+		}
+	}
+}
+
 func TestListsHaveOnlyReadableTopics(t *testing.T) {
 	serve(t, func(r *rig) {
 		r.furnish()
@@ -116,7 +142,7 @@ func TestListsHaveOnlyReadableTopics(t *testing.T) {
 			req       kmsg.Request
 			has, lack string
 		}{
-			{reader, create("shop"), "ErrorCode:3 ", "Partitions"},
+			{reader, create("shop"), "ErrorCode:29", "Partitions"},
 			{shop, create("shop"), "Partitions", "ErrorCode"},
 			{shop, create("missing"), "ErrorCode:29", "Partitions"},
 			{shop, &kmsg.MetadataRequest{}, "shop", "orders"},

@@ -67,7 +67,7 @@ type Shared interface {
 	CountClients(delta int)
 }
 
-// Options configure a Server. All fields except Retention are required.
+// Options configure a Server. All fields except Retention and NoAutoCreate are required.
 type Options struct {
 	Backend Backend
 	Shared  Shared
@@ -81,6 +81,8 @@ type Options struct {
 	Shards    int
 	// Retention is the cluster's default retention for topics.
 	Retention v1alpha1.Retention
+	// NoAutoCreate is true if the cluster's autoCreateTopics is false.
+	NoAutoCreate bool
 	// MaxConnections limits the open connections. At the limit, a new connection replaces one that
 	// has not logged in yet. If all have logged in, the new connection is closed at once.
 	MaxConnections int
