@@ -211,7 +211,7 @@ func (m *groupMember) denial(fetches kgo.Fetches) error {
 		case errors.Is(f.Err, kerr.GroupAuthorizationFailed):
 			return fmt.Errorf("no permission to read any topic of group %s: add one in spec.access of the cluster, or use another group", m.group)
 		case errors.Is(f.Err, kerr.TopicAuthorizationFailed):
-			return fmt.Errorf(`no read permission for topic %s: add "read: %[1]s" in spec.access of the cluster`, f.Topic)
+			return fmt.Errorf(`no read permission for topic %s: add %[1]s to the list "read: [...]" in spec.access of the cluster`, f.Topic)
 		}
 	}
 	return nil

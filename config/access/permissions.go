@@ -161,11 +161,11 @@ func (c Client) Check(need Need, subject string) error {
 		return nil
 	}
 	clusters := c.list.load()
-	_, listed := clusters[c.cluster][c.Name()]
+	rule, listed := clusters[c.cluster][c.Name()]
 	what := fmt.Sprintf("%s has no permissions", c.Name())
 	fields := "read: TOPIC"
+	topic := fmt.Sprintf("%.250s", subject) // shortened, because an invalid topic name can have any length
 	if need == NeedRead || need == NeedWrite {
-		topic := fmt.Sprintf("%.250s", subject) // shortened, because an invalid topic name can have any length
 		what = fmt.Sprintf("%s has no %v permission for topic %s", c.Name(), need, topic)
 		fields = fmt.Sprintf("%v: %s", need, topic)
 	}
@@ -177,6 +177,8 @@ func (c Client) Check(need Need, subject string) error {
 		text = "there are several clusters; choose one with --cluster, or ?cluster= in a URL"
 	case c.IsAnonymous():
 		text = fmt.Sprintf(`%s; log in with a name that has it; "wiberctl password NAME" prints the password`, what)
+	case need == NeedRead && len(rule.Read) > 0, need == NeedWrite && len(rule.Write) > 0:
+		text = fmt.Sprintf(`%s: add %s to the list "%v: [...]" in its line in spec.access of the cluster`, what, topic, need)
 	case listed:
 		text = fmt.Sprintf(`%s: add "%s" to its line in spec.access of the cluster`, what, fields)
 	default:
