@@ -111,7 +111,7 @@ func (c *Config) NoHeaders() (bool, error) { return c.truth(NoHeaders) }
 
 // Listen is the address that the controller listens on. The default is 127.0.0.1:8080. If the
 // environment variable GATEWAY_PORT is set, it replaces the port in that default.
-func (c *Config) Listen() (string, error) { return c.text(Listen, validAddress) }
+func (c *Config) Listen() (string, error) { return c.text(Listen, validAddress("127.0.0.1:8080")) }
 
 // State is the controller's folder. Default: .data/controller.
 func (c *Config) State() (string, error) {
@@ -155,7 +155,7 @@ func (c *Config) DataRoot() (string, error) { return c.path(DataRoot) }
 
 // Nodes are the addresses (host:port) of the nodes' client ports, to which commands connect. If the
 // list is empty, commands ask the controller for the addresses.
-func (c *Config) Nodes() ([]string, error) { return c.list(Nodes, validAddress) }
+func (c *Config) Nodes() ([]string, error) { return c.list(Nodes, validAddress("127.0.0.1:9101")) }
 
 // Login is a name and password in the form NAME:PASSWORD. It is for users who cannot read the
 // cluster's key. The setting has no flag, because other users of the machine can see the command
@@ -449,12 +449,15 @@ func validOrigin(s string) error {
 	return nil
 }
 
-func validAddress(s string) error {
-	_, port, err := net.SplitHostPort(s)
-	if err != nil || !validPort(port) {
-		return fmt.Errorf("%q is not an address such as 127.0.0.1:8080", s)
+// validAddress returns a check for host:port whose error shows the example.
+func validAddress(example string) func(string) error {
+	return func(s string) error {
+		_, port, err := net.SplitHostPort(s)
+		if err != nil || !validPort(port) {
+			return fmt.Errorf("%q is not an address such as %s", s, example)
+		}
+		return nil
 	}
-	return nil
 }
 
 func validPort(s string) bool {
