@@ -30,10 +30,16 @@ type Passwords func(name string) string
 // status of the response is 401.
 var ErrPassword = errors.New("a password is required")
 
-var (
-	errNoPassword    = fmt.Errorf(`%w: "wiberctl password NAME" prints it, and "curl -u NAME:PASSWORD" sends it`, ErrPassword)
-	errWrongPassword = fmt.Errorf(`%w, but the given one is wrong: "wiberctl password NAME" prints the correct one`, ErrPassword)
-)
+var errNoPassword = fmt.Errorf(`%w: "wiberctl password NAME" prints it, and "curl -u NAME:PASSWORD" sends it`, ErrPassword)
+
+// wrongPasswordError wraps ErrPassword without repeating its text.
+type wrongPasswordError struct{}
+
+func (wrongPasswordError) Error() string {
+	return `wrong name or password: "wiberctl password NAME" prints the password`
+}
+
+func (wrongPasswordError) Unwrap() error { return ErrPassword }
 
 // localKey is the context key for the result of IsTrusted.
 type localKey struct{}
@@ -143,7 +149,7 @@ func (g *Guard) identify(r *http.Request) (c Client, err error) {
 	case given:
 		var ok bool
 		if c, ok = g.LogIn(name, password, r.RemoteAddr); !ok {
-			return c, errWrongPassword
+			return c, wrongPasswordError{}
 		}
 	case local && !isForwarded(r):
 		return g.admit(Admin), nil

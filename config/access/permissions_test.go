@@ -114,7 +114,7 @@ func TestClientsOfAnOpenCluster(t *testing.T) {
 		{as(Admin, "secret-of-admin"), "/topics", Admin},
 		{as(Admin, "secret-of-admin"), "/?login", Admin},
 		{as("shop", "secret-of-shop"), "/?login", "a password is required: only admin may"},
-		{as("shop", "guessed"), "/topics", "a password is required, but the given one is wrong"},
+		{as("shop", "guessed"), "/topics", "wrong name or password"},
 	} {
 		resp, err := (&http.Client{Transport: &Transport{Login: c.login}}).Get(server.URL + c.path)
 		if err != nil {
