@@ -128,7 +128,16 @@ func (a *app) addresses(ctx context.Context, node string) ([]string, error) {
 		}
 		errs = append(errs, fmt.Errorf("%s is node %s", address, hello.Node))
 	}
-	return nil, fmt.Errorf("none of the addresses in --nodes is node %s: %w", node, errors.Join(errs...))
+	return nil, fmt.Errorf("none of the addresses in --nodes is node %s: %w", node, joinFailures(errs))
+}
+
+// joinFailures combines the errors of several nodes. If one of them is about the password, the
+// certificate or a setting, it returns only that one, because the other nodes would repeat it.
+func joinFailures(errs []error) error {
+	if i := slices.IndexFunc(errs, isLockedOut); i >= 0 {
+		return errs[i]
+	}
+	return errors.Join(errs...)
 }
 
 // listedAddresses returns the addresses that the controller lists.

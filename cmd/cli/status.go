@@ -184,15 +184,26 @@ func (c *clusterScreen) print(w io.Writer, now time.Time) {
 	b.WriteByte('\n')
 	nodes.print(&b, false)
 	c.printReasons(&b)
-	if c.clocksErr != nil {
-		fmt.Fprintf(&b, "\nClocks are unavailable: %s\n", oneLine(c.clocksErr.Error()))
+	lockedOut := isLockedOut(c.clocksErr) && isLockedOut(c.topicsErr)
+	switch {
+	case lockedOut:
+		printUnavailable(&b, "Clocks and topics", c.clocksErr)
+	case c.clocksErr != nil:
+		printUnavailable(&b, "Clocks", c.clocksErr)
 	}
 	if warning := wallWarning(c.clocks.ahead, c.clocks.lines); warning != "" {
 		fmt.Fprintf(&b, "\nWarning: %s\n", warning)
 	}
-	c.printTopics(&b)
+	if !lockedOut {
+		c.printTopics(&b)
+	}
 	c.printEvents(&b, now)
 	io.WriteString(w, b.String())
+}
+
+// printUnavailable prints on one line why a part of the screen is missing.
+func printUnavailable(b *strings.Builder, what string, err error) {
+	fmt.Fprintf(b, "\n%s are unavailable: %s\n", what, oneLine(strings.ReplaceAll(err.Error(), "\n", "; ")))
 }
 
 // printReasons prints notes below the table of nodes. If a node will not restart by itself, the
@@ -225,7 +236,7 @@ func (c *clusterScreen) clock(node string) string {
 // printTopics prints the topics with the most messages.
 func (c *clusterScreen) printTopics(b *strings.Builder) {
 	if c.topicsErr != nil {
-		fmt.Fprintf(b, "\nTopics are unavailable: %s\n", oneLine(c.topicsErr.Error()))
+		printUnavailable(b, "Topics", c.topicsErr)
 		return
 	}
 	type topic struct {

@@ -2,7 +2,6 @@ package cli
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"maps"
 	"slices"
@@ -153,7 +152,7 @@ func (a *app) clocks(ctx context.Context, addresses []string) (clockReport, erro
 		}
 	}
 	if len(byNode) == 0 {
-		return report, errors.Join(errs...)
+		return report, joinFailures(errs)
 	}
 	for _, node := range slices.Sorted(maps.Keys(byNode)) {
 		report.lines = append(report.lines, byNode[node])

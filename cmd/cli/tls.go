@@ -118,7 +118,11 @@ type certificateError struct {
 func (e *certificateError) Unwrap() error { return e.err }
 
 func (e *certificateError) Error() string {
-	return fmt.Sprintf("cannot verify the server: %v\n%s", e.err.Err, e.advice)
+	cause := e.err.Err.Error()
+	if errors.As(e.err.Err, new(x509.UnknownAuthorityError)) {
+		cause = "certificate signed by unknown authority" // without x509's details about each candidate
+	}
+	return fmt.Sprintf("cannot verify the server: %s\n%s", cause, e.advice)
 }
 
 // explain adds advice to an error about a server's certificate. It returns other errors unchanged.

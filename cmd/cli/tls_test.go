@@ -1,14 +1,19 @@
 package cli
 
 import (
+	"crypto/tls"
+	"crypto/x509"
 	"errors"
+	"fmt"
 	"net/http"
 	"os"
 	"path/filepath"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/wiber/wiber/config"
+	"github.com/wiber/wiber/manifests/v1alpha1"
 )
 
 func TestInvalidTLSSettingIsNotAnUnreachableController(t *testing.T) {
@@ -30,5 +35,20 @@ func TestInvalidTLSSettingIsNotAnUnreachableController(t *testing.T) {
 		if err == nil || !strings.HasPrefix(err.Error(), tc.want) || errors.As(err, new(*unreachableError)) || !isLockedOut(err) {
 			t.Errorf("%s %s: got %v, want %q", tc.setting, tc.value, err, tc.want)
 		}
+	}
+}
+
+func TestStatusPrintsACommonCauseOnce(t *testing.T) {
+	unknown := trust{advice: "specify its key with --key-file"}.explain(&tls.CertificateVerificationError{Err: x509.UnknownAuthorityError{}})
+	var errs []error
+	for _, address := range []string{"m1:9101", "m2:9101", "m3:9101"} {
+		errs = append(errs, fmt.Errorf("%s: %w", address, unknown))
+	}
+	const want = "\nClocks and topics are unavailable: m1:9101: cannot verify the server: certificate signed by unknown authority; specify its key with --key-file\n"
+	screen := clusterScreen{cluster: v1alpha1.NewCluster(), clocksErr: joinFailures(errs), topicsErr: errs[1]}
+	var b strings.Builder
+	screen.print(&b, time.Time{})
+	if got := b.String(); !strings.Contains(got, want) || strings.Count(got, "cannot verify") != 1 {
+		t.Errorf("got %q, want %q", got, want)
 	}
 }

@@ -46,7 +46,7 @@ func (a *app) topicStore(ctx context.Context) (*topicStore, error) {
 		s.cluster = "" // a request to a node does not need to name the cluster
 		return &topicStore{s, nodeTopicsPath}, nil
 	}
-	return nil, fmt.Errorf("no node can be reached: %w", errors.Join(errs...))
+	return nil, fmt.Errorf("no node can be reached: %w", joinFailures(errs))
 }
 
 // list returns all topics.
