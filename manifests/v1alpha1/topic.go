@@ -49,13 +49,14 @@ type Retention struct {
 	Messages int64 `json:"messages,omitempty" written:"positive"`
 }
 
-// Limits returns a text for each limit that is set, such as "168h" or "1000 messages".
+// Limits returns a text for each limit that is set, such as "7d", "10GB" or "1000 messages". It
+// never rounds.
 func (r Retention) Limits() (all []string) {
 	if r.Age > 0 {
-		all = append(all, r.Age.String())
+		all = append(all, r.Age.inDays())
 	}
 	if r.Bytes > 0 {
-		all = append(all, fmt.Sprintf("%d bytes", r.Bytes))
+		all = append(all, Size(r.Bytes).inWords())
 	}
 	if r.Messages > 0 {
 		all = append(all, fmt.Sprintf("%d messages", r.Messages))

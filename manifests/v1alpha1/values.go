@@ -31,6 +31,18 @@ func (d Duration) String() string {
 	return s
 }
 
+// inDays is like String, but uses years or days if that gives a whole number.
+func (d Duration) inDays() string {
+	const day, year = Duration(24 * time.Hour), Duration(365 * 24 * time.Hour)
+	switch {
+	case d%year == 0:
+		return fmt.Sprintf("%dy", d/year)
+	case d%day == 0:
+		return fmt.Sprintf("%dd", d/day)
+	}
+	return d.String()
+}
+
 // ParseDuration parses a duration. It rejects signs, missing units and values out of range.
 func ParseDuration(s string) (Duration, error) {
 	if _, err := strconv.ParseFloat(s, 64); err == nil {
@@ -93,6 +105,14 @@ func (s Size) String() string {
 		}
 	}
 	return "0B"
+}
+
+// inWords is like String, but writes "1234 bytes" instead of "1234B".
+func (s Size) inWords() string {
+	if s%1000 != 0 && s%1024 != 0 {
+		return fmt.Sprintf("%d bytes", s)
+	}
+	return s.String()
 }
 
 // ParseSize parses a size. It rejects signs, fractions, missing units and values out of range.

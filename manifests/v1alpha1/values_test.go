@@ -72,3 +72,18 @@ func TestSize(t *testing.T) {
 		}
 	}
 }
+
+func TestLimitsUseLargeUnitsOnlyIfExact(t *testing.T) {
+	const day = Duration(24 * time.Hour)
+	for want, r := range map[string]Retention{
+		"7d, 10GB, 5 messages":    {Age: 7 * day, Bytes: 10e9, Messages: 5},
+		"100y, 2MiB":              {Age: 36500 * day, Bytes: 2 << 20},
+		"366d":                    {Age: 366 * day},
+		"36h":                     {Age: day + day/2},
+		"168h0m1s, 1000001 bytes": {Age: 7*day + Duration(time.Second), Bytes: 1e6 + 1},
+	} {
+		if got := strings.Join(r.Limits(), ", "); got != want {
+			t.Errorf("got %q, want %q", got, want)
+		}
+	}
+}
