@@ -9,6 +9,7 @@ import (
 	"net/http"
 	"runtime/debug"
 	"strconv"
+	"strings"
 	"time"
 
 	"github.com/wiber/wiber/config/access"
@@ -43,6 +44,9 @@ func (s *Server) Handler() http.Handler {
 	}))
 }
 
+// errNotController is the response to a request for the controller's objects.
+var errNotController = wire.Errorf(web.NotFound, "this is a node, not a controller: use the controller's address (port 8080 by default) as --server, or a node's client port (such as 9101) with --nodes")
+
 func (s *Server) routes() *web.Mux {
 	mux := web.NewMux(s.fail)
 	routeSelf(mux, s.backend)
@@ -55,7 +59,13 @@ func (s *Server) routes() *web.Mux {
 		http.MethodDelete: {Do: s.deleteTopic, Params: []string{"allow-data-loss"}},
 	})
 	s.routeGroups(mux)
-	mux.Handle("/", access.NeedNothing, mux.NotFound)
+	mux.Handle("/", access.NeedNothing, func(w http.ResponseWriter, r *http.Request) {
+		if strings.HasPrefix(r.URL.Path, "/apis/") {
+			s.fail(w, r, errNotController)
+			return
+		}
+		mux.NotFound(w, r)
+	})
 	return mux
 }
 

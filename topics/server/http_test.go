@@ -92,6 +92,7 @@ func TestHTTP(t *testing.T) {
 		{"gone", "DELETE /v1/topics/b", "", "", 404, `"NO_TOPIC"`},
 		{"HEAD is GET", "HEAD /healthz", "", "", 200, ``},
 		{"GET changes nothing", "GET /v1/drain", "", "", 405, `"METHOD_NOT_ALLOWED","message":"method GET is not allowed for /v1/drain; allowed: POST"`},
+		{"a path of the controller", "GET /apis/wiber.dev/v1alpha1/clusters", "", "", 404, "this is a node, not a controller"},
 		{"no such path", "GET /v1/nonsense", "", "", 404, `"NOT_FOUND"`},
 		{"a foreign host", "GET /topics", "Host: evil.example", "", 403, `"DENIED"`},
 		{"health for a load balancer", "GET /healthz", "Host: evil.example", "", 200, ``},
