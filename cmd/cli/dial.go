@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"io"
 	"math/rand/v2"
 	"net"
 	"os"
@@ -53,7 +54,7 @@ func (a *app) connect(ctx context.Context, network, address string) (net.Conn, e
 	trust, err := a.trust()
 	if err != nil {
 		conn.Close()
-		return nil, err
+		return nil, &access.SettingError{Err: err}
 	}
 	conn, err = access.StartTLS(ctx, conn, address, trust.config)
 	return conn, trust.explain(err)
@@ -115,6 +116,9 @@ func (a *app) addresses(ctx context.Context, node string) ([]string, error) {
 	var errs []error
 	for _, address := range given {
 		hello, err := a.greet(ctx, address)
+		if errors.As(err, new(*access.SettingError)) {
+			return nil, err
+		}
 		if err != nil {
 			errs = append(errs, err)
 			continue
@@ -124,7 +128,16 @@ func (a *app) addresses(ctx context.Context, node string) ([]string, error) {
 		}
 		errs = append(errs, fmt.Errorf("%s is node %s", address, hello.Node))
 	}
-	return nil, fmt.Errorf("none of the addresses in --nodes is node %s: %w", node, errors.Join(errs...))
+	return nil, fmt.Errorf("none of the addresses in --nodes is node %s: %w", node, joinFailures(errs))
+}
+
+// joinFailures combines the errors of several nodes. If one of them is about the password, the
+// certificate or a setting, it returns only that one, because the other nodes would repeat it.
+func joinFailures(errs []error) error {
+	if i := slices.IndexFunc(errs, isLockedOut); i >= 0 {
+		return errs[i]
+	}
+	return errors.Join(errs...)
 }
 
 // listedAddresses returns the addresses that the controller lists.
@@ -180,11 +193,14 @@ func nodeAt(address string) v1alpha1.NodeSpec {
 	return v1alpha1.NodeSpec{Host: host, HTTPPort: port + v1alpha1.HTTPPortOffset, KafkaPort: port + v1alpha1.KafkaPortOffset}
 }
 
-// greet connects to a node and returns its greeting.
+// greet connects to a node and returns its greeting. An error has the address and a short cause.
 func (a *app) greet(ctx context.Context, address string) (wire.Hello, error) {
 	limited, cancel := context.WithTimeout(ctx, helloTimeout)
 	defer cancel()
 	conn, err := a.connect(limited, "tcp", address)
+	if errors.Is(err, context.DeadlineExceeded) || errors.Is(err, os.ErrDeadlineExceeded) {
+		return wire.Hello{}, fmt.Errorf("%s: no response", address)
+	}
 	if err != nil {
 		return wire.Hello{}, fmt.Errorf("%s: %w", address, rootCause(err))
 	}
@@ -192,11 +208,18 @@ func (a *app) greet(ctx context.Context, address string) (wire.Hello, error) {
 	stop := context.AfterFunc(limited, func() { conn.Close() })
 	defer stop()
 	var reply wire.Reply
-	if err := wire.NewReplyReader(conn, 0).Next(&reply); err != nil {
-		return wire.Hello{}, fmt.Errorf("%s does not respond as a Wiber node: %w", address, err)
+	switch err = wire.NewReplyReader(conn, 0).Next(&reply); {
+	case err == nil && reply.Kind == wire.KindHello:
+		return reply.Hello, nil
+	case err == nil && reply.Kind == wire.KindError:
+		err = reply.Err
+	case err == nil || errors.Is(err, wire.ErrMalformed):
+		err = errors.New("not a node's client port")
+	case limited.Err() != nil:
+		// Kafka and HTTP ports wait for the client to speak, but a node that hangs is silent too.
+		err = errors.New("no greeting; is this a node's client port?")
+	case errors.Is(err, io.EOF):
+		err = errors.New("closed without a greeting")
 	}
-	if reply.Kind != wire.KindHello {
-		return wire.Hello{}, fmt.Errorf("%s is not a Wiber node", address)
-	}
-	return reply.Hello, nil
+	return wire.Hello{}, fmt.Errorf("%s: %w", address, rootCause(err))
 }

@@ -33,8 +33,9 @@ func TestPermissionsOfNames(t *testing.T) {
 		{"billing", NeedWrite, "orders.eu.new", ""},
 		{"billing", NeedRead, "orders.eu", ""},
 		{"billing", NeedRead, "shop.events", ""},
-		{"billing", NeedRead, "orders", `billing has no read permission for topic orders: add "read: orders" to its line in spec.access of the cluster`},
-		{"billing", NeedWrite, "prices", `billing has no write permission for topic prices: add "write: prices" to its line in spec.access of the cluster`},
+		{"billing", NeedRead, "orders", `billing has no read permission for topic orders: add orders to the list "read: [...]" in its line in spec.access of the cluster`},
+		{"billing", NeedWrite, "prices", `billing has no write permission for topic prices: add prices to the list "write: [...]" in its line in spec.access of the cluster`},
+		{"dashboards", NeedWrite, "prices", `dashboards has no write permission for topic prices: add "write: prices" to its line in spec.access of the cluster`},
 		{"billing", NeedRead, "prices2", "no read permission"},
 		{"dashboards", NeedRead, "a.b.c", ""},
 		{"dashboards", NeedAny, "", ""},
@@ -113,7 +114,7 @@ func TestClientsOfAnOpenCluster(t *testing.T) {
 		{as(Admin, "secret-of-admin"), "/topics", Admin},
 		{as(Admin, "secret-of-admin"), "/?login", Admin},
 		{as("shop", "secret-of-shop"), "/?login", "a password is required: only admin may"},
-		{as("shop", "guessed"), "/topics", "a password is required, but the given one is wrong"},
+		{as("shop", "guessed"), "/topics", "wrong name or password"},
 	} {
 		resp, err := (&http.Client{Transport: &Transport{Login: c.login}}).Get(server.URL + c.path)
 		if err != nil {
