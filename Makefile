@@ -17,6 +17,8 @@ REBUILDS ?= 6
 PROGRAM ?=
 FUZZTIME ?= 10s
 PKG     ?= ./...
+# Go would reuse old results of the end-to-end tests, because it cannot see that they build wiberctl.
+TESTFLAGS ?= -count=1
 PLATFORMS ?= linux/amd64 linux/arm64 darwin/amd64 darwin/arm64
 
 REPORT := $(GO) run ./.ci/report.go
