@@ -57,6 +57,8 @@ func (s *server) look(ctx context.Context) (presence, error) {
 		return absent, nil
 	case errors.As(err, new(*access.OwnerError)):
 		return otherUser, nil
+	case errors.As(err, new(*access.SettingError)):
+		return absent, rootCause(err)
 	case errors.As(err, new(*certificateError)):
 		return absent, fmt.Errorf("%s: %w", s.base, rootCause(err))
 	case err != nil && isDialError(err):

@@ -71,6 +71,7 @@ func TestClientsOfAnotherMachineUseTLS(t *testing.T) {
 		{"WIBER_LOGIN=admin:$P wiberctl pub orders lost --nodes m1:9101", "specify it with --ca-file"},
 		{"WIBER_LOGIN=admin timeout 30 wiberctl pub orders lost --ca-file ca.pem --nodes m1:9101", "WIBER_LOGIN: is not NAME:PASSWORD"},
 		{"WIBER_LOGIN=admin wiberctl status --ca-file ca.pem --server http://m1:8080", "error: WIBER_LOGIN: is not NAME:PASSWORD"},
+		{"echo \"nodes: [{id: n1, host: m1, port: 9101}]\" | WIBER_LOGIN=admin:$P wiberctl apply -f - --ca-file missing --server https://m1:8080", "error: CA file: open missing"},
 		{"WIBER_LOGIN=admin:$P timeout 30 wiberctl sub orders --ca-file missing --nodes m1:9101", "CA file: open missing"},
 		{"timeout 30 wiberctl sub orders --group g --key-file missing --nodes m1:9101", "key file missing does not exist"},
 		{"wiberctl history orders --node n1 --key-file missing --nodes m1:9101", "error: m1:9101: key file missing does not exist"},
