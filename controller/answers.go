@@ -38,6 +38,9 @@ func (c *Controller) probe(ctx context.Context, n *node, cl *v1alpha1.Cluster) {
 		// confirmed again.
 		m.confirmed = m.confirmed && m.run.Incarnation == st.Incarnation
 		err = c.confirm(ctx, n, cl, spec)
+		if len(m.status.Groups) == 0 && errors.As(ready, new(*notReadyError)) {
+			ready = c.o.nodes.Ready(ctx, addr) // the first answer may be from before the node had started
+		}
 	}
 	if err != nil && m.ready && c.exiting(m.process) {
 		m.ready = false

@@ -475,8 +475,11 @@ func (c *Controller) stateLocked(cl *v1alpha1.Cluster) plan.State {
 	if cl.DeletionTimestamp != nil && state.Down == "" {
 		state.Down = "the cluster is being deleted"
 	}
+	settings := cl.Spec.SettingsHash()
 	for _, n := range c.nodesLocked(cl.Name) {
-		state.Nodes = append(state.Nodes, n.observed)
+		observed := n.observed
+		observed.Outdated = observed.Alive && n.settings != settings
+		state.Nodes = append(state.Nodes, observed)
 	}
 	return state
 }

@@ -193,6 +193,24 @@ func TestSettingsRollThroughMachinesInOrder(t *testing.T) {
 	})
 }
 
+// After an apply, the workers of the nodes run in any order. The worker of n2 must see that n1 comes
+// first even if the worker of n1 has not read the new spec yet.
+func TestAllNodesAreOutdatedAsSoonAsTheSpecChanges(t *testing.T) {
+	story(t, func(t *testing.T, w *world) {
+		w.running(nil)
+		next, err := w.cluster("demo")
+		must(t, err)
+		otherSettings(next)
+		w.mu.Lock()
+		defer w.mu.Unlock()
+		for _, n := range w.stateLocked(next).Nodes {
+			if !n.Outdated {
+				t.Errorf("%s counts as up to date", n.ID)
+			}
+		}
+	})
+}
+
 func TestRestartFromAnotherMachineIsNoFailure(t *testing.T) {
 	machineStory(t, 3, func(t *testing.T, s *site) {
 		s.apply(func(c *v1alpha1.Cluster) { c.Spec.RestartPolicy = v1alpha1.RestartNever })

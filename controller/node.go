@@ -28,6 +28,9 @@ type node struct {
 	observed plan.Node
 	// process is the node's running process, or nil. API requests use it to send signals.
 	process proc.Process
+	// settings is the hash of the settings that the process was started with. Controller.stateLocked
+	// derives plan.Node.Outdated from it, so that all nodes are compared with the same spec.
+	settings string
 	// keysChanged is set if the process was started with another version of the key file, whose keys
 	// still work with the controller's.
 	keysChanged bool
@@ -303,6 +306,7 @@ func (c *Controller) detectExit(n *node, cl *v1alpha1.Cluster) error {
 // which is compared with the key of the node's process. Controller.mu must be held.
 func (m *machine) copyTo(n *node, ours *clusterkey.Key) {
 	observed := &n.observed
+	n.settings = m.run.Settings
 	observed.Alive = m.process != nil
 	observed.Elsewhere, observed.Moved = m.place.elsewhere, m.moved()
 	observed.OtherKey = observed.Alive && !observed.Elsewhere && !ours.WorksWith(m.run.KeyID)
@@ -388,9 +392,7 @@ func (c *Controller) choose(n *node, cluster string, probed bool) (a plan.Action
 	n.process = m.process
 	n.groups = m.status.Groups
 	m.copyTo(n, c.o.key)
-	settings := cl.Spec.SettingsHash()
-	n.observed.Outdated = n.observed.Alive && m.run.Settings != settings
-	if n.observed.Alive && m.run.Settings == settings && m.run.Generation != cl.Generation {
+	if n.observed.Alive && m.run.Generation != cl.Generation && m.run.Settings == cl.Spec.SettingsHash() {
 		m.run.Generation, m.unsaved = cl.Generation, true
 	}
 	n.observed.Held, n.observed.HeldUntil = false, 0
