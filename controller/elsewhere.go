@@ -122,11 +122,11 @@ func (c *Controller) ask(ctx context.Context, k key, spec v1alpha1.NodeSpec) (st
 // controller rarely sees it in the node's own status.
 func (c *Controller) hasLeft(ctx context.Context, n *node, cl *v1alpha1.Cluster) bool {
 	last := &n.machine.status
-	if len(last.Groups) == 0 {
-		return false // a process that is still starting may report the incarnation of the previous one
+	if len(last.Groups) == 0 || last.StartNumber == 0 {
+		return false // a process that is still starting may report the number of the previous one
 	}
 	isFarewell := func(g nodestatus.Gossip) bool {
-		return g.Node == n.key.node && g.LeftIncarnation == last.Incarnation
+		return g.Node == n.key.node && g.LeftStartNumber == last.StartNumber
 	}
 	var left atomic.Bool
 	var wg sync.WaitGroup

@@ -93,15 +93,15 @@ func TestObserverTellsADrainFromACrash(t *testing.T) {
 		}
 		for _, c := range []struct {
 			name        string
-			left        uint64 // the last incarnation of n2 that said farewell to n1
+			left        uint64 // the number of the last start of n2 that said farewell to n1
 			down        time.Duration
 			unreachable bool
 			failures    int
 		}{
-			{name: "the port is closed", left: 7, down: 2 * probeEvery},
-			{name: "the address disappears, as that of a Pod does", left: 7, down: 5 * probeEvery, unreachable: true},
-			{name: "a new process responds to the next probe", left: 7},
-			{name: "only an earlier process has left", left: 6, down: 2 * probeEvery, failures: 1},
+			{name: "the port is closed", left: 7001, down: 2 * probeEvery},
+			{name: "the address disappears, as that of a Pod does", left: 7001, down: 5 * probeEvery, unreachable: true},
+			{name: "a new process responds to the next probe", left: 7001},
+			{name: "only a process with an earlier folder has left", left: 7002, down: 2 * probeEvery, failures: 1},
 		} {
 			m1.nodes.set(func() {
 				m1.nodes.gossip = map[string]map[string]string{"n1": {"n2": gossipAlive}} // n1 has heard from the next process

@@ -57,7 +57,7 @@ type fakeNodes struct {
 	stored    uint64                          // number of messages in shard 0
 	leads     groupLeader                     // leader of all groups; default n1 in term 3
 	gossip    map[string]map[string]string    // reporting node -> other node -> gossip state
-	left      uint64                          // LeftIncarnation in all gossip states; the current incarnation is 7
+	left      uint64                          // LeftStartNumber in all gossip states; the current start has the number 7001
 	problems  map[string][]nodestatus.Problem // by node
 	drained   []string                        // the reason in each Drain request
 	forced    int                             // number of Drain requests with force
@@ -138,9 +138,9 @@ func (f *fakeNodes) Status(_ context.Context, addr string) (nodestatus.Status, e
 	stored := f.stored
 	var gossip []nodestatus.Gossip
 	for node, state := range f.gossip[id] {
-		gossip = append(gossip, nodestatus.Gossip{Node: node, State: state, Incarnation: 7, LeftIncarnation: f.left})
+		gossip = append(gossip, nodestatus.Gossip{Node: node, State: state, Incarnation: 7, LeftStartNumber: f.left})
 	}
-	return nodestatus.Status{Node: id, Cluster: "demo", Version: "test", Incarnation: 7, Gossip: gossip, Problems: f.problems[id], Replacement: f.replaced[id], Process: f.leaving[id], Load: f.load, Storage: f.storage, Groups: []nodestatus.Group{
+	return nodestatus.Status{Node: id, Cluster: "demo", Version: "test", Incarnation: 7, StartNumber: 7001, Gossip: gossip, Problems: f.problems[id], Replacement: f.replaced[id], Process: f.leaving[id], Load: f.load, Storage: f.storage, Groups: []nodestatus.Group{
 		{ID: catalogue, Role: role, Leader: leader, Term: term, Commit: 100, Applied: cmp.Or(f.applied, 90)},
 		{ID: "0", Role: role, Leader: leader, Term: term + 1, Commit: 50, Applied: 50, Messages: &stored},
 	}}, err

@@ -131,7 +131,7 @@ func (e *Engine) headlessTicks(id raftnode.GroupID) int {
 // Status implements backend.Node.
 func (b nodeBackend) Status() nodestatus.Status {
 	s := nodestatus.Status{Node: b.n.o.Node, Cluster: b.n.o.Cluster.Name, Version: b.n.o.Version, Incarnation: b.n.identity().Start.Count(),
-		Process: b.n.processStatus(), Replacement: b.n.replacement()}
+		StartNumber: uint64(b.n.identity().Start), Process: b.n.processStatus(), Replacement: b.n.replacement()}
 	if b.Engine == nil {
 		return s
 	}

@@ -123,10 +123,7 @@ func (n *node) gossipStates() []nodestatus.Gossip {
 	}
 	var all []nodestatus.Gossip
 	for _, m := range members {
-		s := nodestatus.Gossip{Node: m.Node, State: string(m.State), Since: m.Since}
-		if m.LeftIncarnation != 0 {
-			s.LeftIncarnation = Start(m.LeftIncarnation).Count()
-		}
+		s := nodestatus.Gossip{Node: m.Node, State: string(m.State), Since: m.Since, LeftStartNumber: m.LeftIncarnation}
 		if m.Meta.Heartbeat > 0 {
 			s.Incarnation = Start(m.Meta.Incarnation).Count()
 			s.CPUMillis = m.Meta.CPUMillis

@@ -346,8 +346,8 @@ func (n *node) run(ctx context.Context) (err error) {
 	defer cut(nil)
 
 	gossiping, leave := context.WithCancelCause(hard)
-	// Keep the ports open until gossip has told the other nodes that this one is leaving. A
-	// controller that finds the HTTP port closed asks them whether the exit was orderly.
+	// Keep the ports open until gossip has ended. By then it has told the other nodes that this one
+	// is leaving, and a controller that finds the HTTP port closed asks them about that.
 	var gossiped sync.WaitGroup
 	defer gossiped.Wait()
 	defer leave(nil)

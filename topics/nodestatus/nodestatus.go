@@ -9,7 +9,8 @@ type Status struct {
 	Node        string    `json:"node"`
 	Cluster     string    `json:"cluster"`
 	Version     string    `json:"version"`
-	Incarnation uint64    `json:"incarnation"` // number of starts with this data folder
+	Incarnation uint64    `json:"incarnation"`           // number of starts with this data folder
+	StartNumber uint64    `json:"startNumber,omitempty"` // identifies this start, even after the folder was replaced
 	Process     Process   `json:"process"`
 	Groups      []Group   `json:"groups"`
 	Clock       Clock     `json:"clock"`
@@ -88,9 +89,9 @@ type Gossip struct {
 	Node  string    `json:"node"`
 	State string    `json:"state"` // alive, suspect, dead or left; unknown before the first contact
 	Since time.Time `json:"since"`
-	// LeftIncarnation is the last incarnation of the node that announced an orderly exit. It stays
-	// set after the node has started again.
-	LeftIncarnation uint64 `json:"leftIncarnation,omitempty"`
+	// LeftStartNumber is the Status.StartNumber of the node's last process that announced an orderly
+	// exit. It stays set after the node has started again.
+	LeftStartNumber uint64 `json:"leftStartNumber,omitempty"`
 	// The remaining fields are what the node last reported about itself. They are absent if no
 	// report from it has arrived yet.
 	Incarnation uint64   `json:"incarnation,omitempty"`
