@@ -34,7 +34,7 @@ func (c *Controller) keepKey(k key, cl *v1alpha1.Cluster) error {
 
 // cutOff returns the message for a start that is refused because a quorum uses a different key.
 func cutOff(others []string) string {
-	return fmt.Sprintf("%s run with another key than this controller, and a node that is started now cannot reach them: run \"wiberctl down\", then \"wiberctl up\"", strings.Join(others, ", "))
+	return fmt.Sprintf("%s run with a key that differs from this controller's, and a node that is started now cannot reach them: run \"wiberctl down\", then \"wiberctl up\"", strings.Join(others, ", "))
 }
 
 // keysDiffer returns a problem if nodes are running with a key other than the controller's.
@@ -45,7 +45,7 @@ func keysDiffer(spec *v1alpha1.ClusterSpec, state plan.State) []nodestatus.Probl
 	}
 	p := nodestatus.Problem{Reason: v1alpha1.EventKeysDiffer, Message: cutOff(others)}
 	if !quorum {
-		p.Message = fmt.Sprintf("%s runs with another key than this controller: run \"wiberctl restart %s\"", others[0], others[0])
+		p.Message = fmt.Sprintf("%s runs with a key that differs from this controller's: run \"wiberctl restart %s\"", others[0], others[0])
 	}
 	return []nodestatus.Problem{p}
 }

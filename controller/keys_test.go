@@ -56,7 +56,7 @@ func TestNodesWithAnotherKeyKeepRunning(t *testing.T) {
 		w.begin()
 		w.within(time.Second, "the cluster is not ready", func() bool {
 			c := w.ready()
-			return c.Reason == v1alpha1.EventKeysDiffer && strings.Contains(c.Message, `n1, n2, n3 run with another key than this controller`) && strings.Contains(c.Message, `run "wiberctl down", then "wiberctl up"`)
+			return c.Reason == v1alpha1.EventKeysDiffer && strings.Contains(c.Message, `n1, n2, n3 run with a key that differs from this controller's`) && strings.Contains(c.Message, `run "wiberctl down", then "wiberctl up"`)
 		})
 		for _, force := range []bool{false, true} {
 			refused(t, w.Restart(t.Context(), "", "n2", force), v1alpha1.ReasonConflict, "cannot reach them")

@@ -178,7 +178,7 @@ func (c *Controller) exchange(ctx context.Context, name, addr string) peer {
 	response, responded := errors.AsType[*nodeError](err)
 	switch {
 	case errors.As(err, new(*tls.CertificateVerificationError)), responded && response.status == http.StatusUnauthorized:
-		return failed(v1alpha1.EventKeysDiffer, `%s has another key than this one; use the same key file on all machines: run "wiberctl down" where it is wrong, then "wiberctl controller -d --listen ADDRESS --key-file FILE"`)
+		return failed(v1alpha1.EventKeysDiffer, `%s has another key; use the same key file on all machines: run "wiberctl down" where it is wrong, then "wiberctl controller -d --listen ADDRESS --key-file FILE"`)
 	case responded:
 		return failed(v1alpha1.CopyRefused, "%s cannot exchange settings with this one: %v", err)
 	case err != nil:

@@ -38,7 +38,7 @@ func TestErrorOfATimedOutPublishHasTheReason(t *testing.T) {
 	}
 }
 
-func TestNoNodeCanBeReachedNamesTheFirstAddressAndItsCause(t *testing.T) {
+func TestErrorOfAGreetingHasTheAddressAndTheCause(t *testing.T) {
 	for want, serve := range map[string]func(net.Conn){
 		// The Kafka port and the HTTP ports wait for the client to speak.
 		"no greeting; is this a node's client port?": func(conn net.Conn) { io.Copy(io.Discard, conn) },
@@ -63,14 +63,9 @@ func TestNoNodeCanBeReachedNamesTheFirstAddressAndItsCause(t *testing.T) {
 					}()
 				}
 			}()
-			a := &app{clock: timesvc.NewSystem(timesvc.Skew{})}
-			a.settings = config.New(map[string]string{config.Nodes: l.Addr().String() + ",127.0.0.1:1"})
-			c, q, err := a.dial(t.Context(), "", client.Options{})
-			if err != nil {
-				t.Fatal(err)
-			}
-			defer c.Close()
-			if got, want := q.why(t.Context()), fmt.Sprintf("no node can be reached (%s: %s)", l.Addr(), want); got != want {
+			a := &app{clock: timesvc.NewSystem(timesvc.Skew{}), settings: config.New(nil)}
+			_, err = a.greet(t.Context(), l.Addr().String())
+			if got, want := fmt.Sprint(err), fmt.Sprintf("%s: %s", l.Addr(), want); got != want {
 				t.Errorf("got %q, want %q", got, want)
 			}
 		})

@@ -82,7 +82,7 @@ func (a *app) status(ctx context.Context, w, warnings io.Writer) error {
 	}
 	if len(clusters.Items) == 0 {
 		fmt.Fprintf(w, "The controller at %s has no cluster. To create one: wiberctl apply -f FILE\n", s.base)
-		fmt.Fprintln(w, "If you have applied one on another machine, wiberctl status there shows why it has not arrived.")
+		fmt.Fprintln(w, "If this machine should join a cluster on other machines, run wiberctl status there to see why it has not.")
 	}
 	for i := range clusters.Items {
 		c := &clusterScreen{cluster: &clusters.Items[i]}

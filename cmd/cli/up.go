@@ -198,7 +198,7 @@ func (f *follower) existing(ctx context.Context, documents []manifests.Document)
 	f.warn(warnings)
 	f.existed = len(there.Items) > 0
 	if i := slices.IndexFunc(there.Items, func(c v1alpha1.Cluster) bool { return c.Spec.IsSpread() }); i >= 0 && f.loopback {
-		fmt.Fprintf(f.stderr, "Warning: cluster %s is on several machines, but the others cannot reach this controller; stop it, and start it again with --listen ADDRESS:PORT\n", there.Items[i].Name)
+		fmt.Fprintf(f.stderr, "Warning: cluster %s is on several machines, but the others cannot reach this controller; run \"wiberctl down\", and start again with --listen ADDRESS:PORT\n", there.Items[i].Name)
 	}
 	builtIn, ok := documents[0].Object.(*v1alpha1.Cluster)
 	if !ok || f.file != "" || !f.existed {

@@ -45,7 +45,7 @@ func guideOnMachines(t *testing.T) string {
 
 // The scenarios in this test share one cluster, and each continues where the previous one ended.
 func TestThreeMachines(t *testing.T) {
-	need(t, "openssl", "kcat")
+	need(t, "openssl")
 	s := newSpread(t)
 	for _, story := range []struct {
 		name string
@@ -187,7 +187,7 @@ func (s *spread) publish(topic string) (stop func()) {
 
 var prompt = regexp.MustCompile(`(?m)^(m\d)?\$ (.*)\n`)
 
-// followGuide runs the first shell session in the guide's section "Three machines", and checks the
+// followGuide runs the shell sessions in the guide's section "Three machines", and checks the
 // output. A prompt such as "m1$" names the machine on which a command runs. Commands with a plain
 // "$" prompt run on a fourth machine, the laptop.
 func (s *spread) followGuide() {
@@ -206,11 +206,13 @@ func (s *spread) followGuide() {
 	s.m1.write("cluster.yaml", s.manifest)
 	outputs := prompt.Split(text, -1)[1:]
 	for i, line := range prompt.FindAllStringSubmatch(text, -1) {
+		if strings.HasPrefix(line[2], "kcat") && !hasProgram(s.t, "kcat") {
+			continue
+		}
 		want := normal(outputs[i])
 		eventually(s.t, 30*time.Second, line[2]+" prints what the guide shows", func() error {
 			got := on[line[1]].run(scp + line[2])
-			// Ignore the warning that "wiberctl apply" prints if a busy machine responds too late.
-			if matches(want, normal(warningLine.ReplaceAllString(got, ""))) {
+			if matches(want, normal(slowLine.ReplaceAllString(got, ""))) {
 				s.t.Logf("%s%s", line[0], got)
 				return nil
 			}
@@ -223,7 +225,17 @@ func (s *spread) followGuide() {
 	}
 }
 
-var warningLine = regexp.MustCompile(`(?m)^Warning: .*\(no response\).*\n`)
+// slowLine matches what apply and pub print if a busy machine responds late.
+var slowLine = regexp.MustCompile(`(?m)^(Warning: .*\(no response\)|.*; still retrying).*\n`)
+
+// hasProgram reports whether a program is installed. If it is not, a subtest is reported as skipped.
+func hasProgram(t *testing.T, program string) (has bool) {
+	t.Run(program, func(t *testing.T) {
+		need(t, program)
+		has = true
+	})
+	return has
+}
 
 // strangers checks that no port reveals a topic or its messages to a client that has no password.
 // It also checks that only admin may use /cluster/share, through which controllers send each other

@@ -178,7 +178,7 @@ func (c Client) Check(need Need, subject string) error {
 	case c.IsAnonymous():
 		text = fmt.Sprintf(`%s; log in with a name that has it; "wiberctl password NAME" prints the password`, what)
 	case need == NeedRead && len(rule.Read) > 0, need == NeedWrite && len(rule.Write) > 0:
-		text = fmt.Sprintf(`%s: add %s to the list "%v: [...]" in its line in spec.access of the cluster`, what, topic, need)
+		text = fmt.Sprintf(`%s: add %s to the list "%v: [...]" in its line in spec.access`, what, topic, need)
 	case listed:
 		text = fmt.Sprintf(`%s: add "%s" to its line in spec.access of the cluster`, what, fields)
 	default:
