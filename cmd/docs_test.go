@@ -303,11 +303,11 @@ func TestMissingTestsAreFound(t *testing.T) {
 	}
 }
 
-// The variable "layers" in layers_test.go matches the tables of layers in docs/architecture.md and
+// The variable "layers" in layers_test.go matches the tables of layers in docs/internals/architecture.md and
 // docs/adr/002.md.
 func TestTablesOfLayersAreEqual(t *testing.T) {
 	names := []string{"base", "tools", "consensus", "topics", "server", "processes", "programs"}
-	for _, page := range []string{"../docs/architecture.md", "../docs/adr/002.md"} {
+	for _, page := range []string{"../docs/internals/architecture.md", "../docs/adr/002.md"} {
 		text, err := os.ReadFile(page)
 		if err != nil {
 			t.Fatal(err)

@@ -1,4 +1,4 @@
-// Package cmd contains the tests of the import rules in docs/architecture.md.
+// Package cmd contains the tests of the import rules in docs/internals/architecture.md.
 //
 // The tests parse the source files themselves. If they ran "go list", go test could reuse a cached
 // result and miss new violations.
@@ -20,7 +20,7 @@ import (
 
 const module = "github.com/wiber/wiber"
 
-// layers is the table in section 3 of docs/architecture.md. A package may import packages of rows
+// layers is the table in section 3 of docs/internals/architecture.md. A package may import packages of rows
 // with a lower index. In its own row it may import the packages to its left, but not across a "|".
 // Packages in row 0 do not import each other.
 var layers = [][]string{

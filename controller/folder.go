@@ -16,7 +16,7 @@ import (
 	"github.com/wiber/wiber/topics/nodefile"
 )
 
-// The data folder of a node contains the node's identity (docs/format/identity.md). The controller
+// The data folder of a node contains the node's identity (docs/internals/formats/identity.md). The controller
 // checks that identity before it lets a cluster use a folder, and before it removes a folder.
 
 // Files that a node creates in its folder, in addition to its logs.

@@ -20,7 +20,7 @@ const (
 	// checkClocksEvery is how often probeLoop checks whether a clock has changed its state, in order
 	// to log the change.
 	checkClocksEvery = 100 * time.Millisecond
-	// probePurpose is the label from which the key for probes is derived (docs/format/probe.md).
+	// probePurpose is the label from which the key for probes is derived (docs/internals/formats/probe.md).
 	probePurpose = "clock probe"
 )
 

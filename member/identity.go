@@ -54,7 +54,7 @@ func (m *Membership) nodeName(id uint64) string {
 	return ""
 }
 
-// Identity is what a node stores about itself in its folder (docs/format/identity.md).
+// Identity is what a node stores about itself in its folder (docs/internals/formats/identity.md).
 type Identity struct {
 	Node   string      `json:"node"`
 	UID    UID         `json:"uid"`

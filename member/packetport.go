@@ -68,7 +68,7 @@ func newPacketPort(conn *net.UDPConn, clock timesvc.Clock, warn func(what string
 	return p
 }
 
-// handle sets the handler of packets that start with first (docs/format/peer.md). If h is nil, the
+// handle sets the handler of packets that start with first (docs/internals/formats/peer.md). If h is nil, the
 // handler is removed.
 func (p *packetPort) handle(first byte, h func(packet)) {
 	if h == nil {

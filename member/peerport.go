@@ -18,7 +18,7 @@ import (
 	"github.com/wiber/wiber/timesvc"
 )
 
-// joinByte is the first byte of a connection from a node with an empty folder. docs/format/peer.md
+// joinByte is the first byte of a connection from a node with an empty folder. docs/internals/formats/peer.md
 // lists the first bytes of the other kinds of connections.
 const joinByte = 'B'
 

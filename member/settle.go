@@ -18,7 +18,7 @@ type settling struct {
 	state *store.State
 	// taken is a checkpoint that exists only in memory so far. It has each group's state as of some
 	// entry. It may be saved only when, for every group, the commit index that is synced in the log
-	// has reached that entry (invariant D2 in docs/architecture.md).
+	// has reached that entry (invariant D2 in docs/internals/architecture.md).
 	taken []store.GroupState
 	// indexed is the last segment that had an index file when the checkpoint was taken.
 	indexed uint64

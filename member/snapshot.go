@@ -189,7 +189,7 @@ func (e *Engine) outdated(c *catchUp) bool {
 // term, whose entries differ from those in the snapshot. If the log has the snapshot's last entry,
 // the log is kept, because this node may have acknowledged later entries. In that case the commit
 // index on disk must also have reached the snapshot's last entry, as for any checkpoint (invariant
-// D2 in docs/architecture.md).
+// D2 in docs/internals/architecture.md).
 func (e *Engine) installable(c *catchUp) (ok, inLog bool) {
 	log := e.log.Group(uint64(c.g.id))
 	index, term := c.state.Applied()

@@ -382,7 +382,7 @@ func (h *Host) core(g GroupID) *core {
 
 // CanCheckpoint reports whether a group's state may be saved as a checkpoint. applied is the index
 // of the last entry in that state. The log's durable commit index must have reached that index
-// (invariant D2 in docs/architecture.md).
+// (invariant D2 in docs/internals/architecture.md).
 func CanCheckpoint(log *wal.WAL, g GroupID, applied uint64) bool {
 	hs := log.Group(uint64(g)).Durable()
 	return hs != nil && hs.GetCommit() >= applied

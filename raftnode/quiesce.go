@@ -35,7 +35,7 @@ type listing struct {
 	leader bool   // the sender leads the group
 }
 
-// listingBytes is the size of an encoded listing; see docs/format/peer.md.
+// listingBytes is the size of an encoded listing; see docs/internals/formats/peer.md.
 const listingBytes = 25
 
 func (l listing) appendTo(b []byte) []byte {

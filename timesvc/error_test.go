@@ -144,7 +144,7 @@ func TestRealClocksWithinEps(t *testing.T) {
 }
 
 // BenchmarkClockError runs three nodes. It measures how far their reference times are from the
-// median clock, and the eps that they report. docs/measurements.md explains the results.
+// median clock, and the eps that they report. docs/performance.md explains the results.
 func BenchmarkClockError(b *testing.B) {
 	for _, c := range []struct {
 		name  string

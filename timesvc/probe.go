@@ -35,7 +35,7 @@ const (
 	knownFlags = 1<<iota - 1
 )
 
-// probe is a packet that compares two clocks. Its layout is described in docs/format/probe.md.
+// probe is a packet that compares two clocks. Its layout is described in docs/internals/formats/probe.md.
 type probe struct {
 	kind, flags uint8
 	from, to    uint64 // raft ids

@@ -15,7 +15,7 @@ func testKey(cluster string) []byte {
 
 func testCodec(cluster string) *probeCodec { return newProbeCodec(testKey(cluster)) }
 
-// The example probe in docs/format/probe.md is encoded as the bytes shown there, and decodes to the
+// The example probe in docs/internals/formats/probe.md is encoded as the bytes shown there, and decodes to the
 // same probe.
 func TestGoldenProbe(t *testing.T) {
 	c := testCodec("demo")

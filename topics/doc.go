@@ -21,5 +21,5 @@
 //
 // Other packages handle raft (raftnode), sockets (topics/server), files (topics/store), and the
 // format of record batches (topics/batch). The format of an entry is described in
-// docs/format/entry.md. Start reading at Broker.Apply.
+// docs/internals/formats/entry.md. Start reading at Broker.Apply.
 package topics

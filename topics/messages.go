@@ -3,7 +3,7 @@ package topics
 import "slices"
 
 // messageVersion is the first byte of every message that this file encodes. These are messages
-// between nodes, not the messages of a topic. docs/format/requests.md describes them.
+// between nodes, not the messages of a topic. docs/internals/formats/requests.md describes them.
 const messageVersion = 2
 
 const (

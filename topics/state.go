@@ -9,7 +9,7 @@ import (
 )
 
 // The kinds of records in state files, which are the files that store checkpoints. The kind is the
-// first byte of a record's key. docs/format/state.md describes the records.
+// first byte of a record's key. docs/internals/formats/state.md describes the records.
 const (
 	stateMeta      = 1
 	stateTopic     = 2

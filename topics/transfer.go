@@ -7,7 +7,7 @@ import (
 )
 
 // Fetch asks a replica for the live batches of a range of entries, or for its snapshot. See
-// docs/format/transfer.md.
+// docs/internals/formats/transfer.md.
 type Fetch struct {
 	ID uint64 // identifies the request; the Chunk that answers it has the same ID
 	// First and Last are the indexes of the first and the last entry of the range. If Last is 0, the

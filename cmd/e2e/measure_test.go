@@ -23,7 +23,7 @@ import (
 // There is no controller, because it would use processor time. Each client has one connection and
 // sends messages of 128 bytes. Unless a benchmark says otherwise, a client waits for each
 // acknowledgement before it sends the next message. Each benchmark iteration gives one sample.
-// docs/measurements.md explains the reported medians and ranges.
+// docs/performance.md explains the reported medians and ranges.
 
 const (
 	measureTopics = 8 // each topic has one partition, so each of the four shards has two topics

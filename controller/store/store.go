@@ -1,4 +1,4 @@
-// Package store stores the controller's state in a bbolt file (docs/format/controller.md): objects
+// Package store stores the controller's state in a bbolt file (docs/internals/formats/controller.md): objects
 // with their status, a record of each node's process, the latest events, and throughput data (how
 // many messages each cluster has stored).
 //

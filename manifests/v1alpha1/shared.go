@@ -1,7 +1,7 @@
 package v1alpha1
 
 // Shared is the information that controllers on different machines exchange about one cluster name
-// (docs/format/controller.md). It covers the cluster that has this name now, and the deleted
+// (docs/internals/formats/controller.md). It covers the cluster that has this name now, and the deleted
 // clusters that had it before.
 type Shared struct {
 	// Cluster is the current cluster, without its status and resourceVersion. The field is nil if

@@ -37,7 +37,7 @@ const (
 
 var errMeta = errors.New("gossip: malformed metadata")
 
-// metaHead is the first part of an encoded Meta (docs/format/gossip.md). It is followed by Host and
+// metaHead is the first part of an encoded Meta (docs/internals/formats/gossip.md). It is followed by Host and
 // Leads, each prefixed with its length.
 type metaHead struct {
 	Version, Flags         uint8

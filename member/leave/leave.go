@@ -81,7 +81,7 @@ const (
 )
 
 // Message is a message to a node, possibly to the sender itself. A message is sent as JSON
-// (docs/format/leave.md), and may be lost, delayed or duplicated.
+// (docs/internals/formats/leave.md), and may be lost, delayed or duplicated.
 type Message struct {
 	To   string `json:"-"`
 	Kind Kind   `json:"kind"`

@@ -12,7 +12,7 @@
 // one leader; no node forgets its vote; replicas have the same chain hash at the same index (D5);
 // an acknowledged message is in the synced logs of a majority (D1) and is stored exactly once, at
 // its offset; and a read returns everything that was acknowledged before the read began. D1 to D7
-// are the invariants in docs/architecture.md.
+// are the invariants in docs/internals/architecture.md.
 //
 // Some nodes start with a wrong clock, which must not affect the others. In some runs, all clocks
 // are wrong by hours and are corrected one by one. The cluster's time then jumps, which must not

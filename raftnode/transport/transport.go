@@ -11,7 +11,7 @@
 // each direction. Each connection is dialled by the node that sends on it.
 //
 // This package does not listen on the peer port: package member accepts the connections and passes
-// them to TCP.Serve. The wire format is described in docs/format/peer.md. Start reading at
+// them to TCP.Serve. The wire format is described in docs/internals/formats/peer.md. Start reading at
 // Transport and TCP.Send.
 package transport
 

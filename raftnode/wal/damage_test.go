@@ -247,7 +247,7 @@ func goldenLog(t testing.TB) (*vfstest.Mem, *WAL) {
 
 // TestGolden checks that the log writes exactly the files in testdata/golden. If the test fails,
 // the format has changed: increase the version, keep support for reading the old one, and update
-// docs/format. Set WAL_GOLDEN=write to regenerate the files.
+// docs/internals/formats. Set WAL_GOLDEN=write to regenerate the files.
 func TestGolden(t *testing.T) {
 	m, _ := goldenLog(t)
 	for _, name := range []string{segmentName(1), segmentName(2), indexName(1)} {

@@ -23,5 +23,5 @@
 //	NoPread:    in steady state, raft's reads are served from memory, not from disk.
 //
 // Not here: replication (raftnode), the meaning of entries (topics), the folder's lock
-// (member). The format is described in docs/format/wal.md. Start reading at WAL.Append.
+// (member). The format is described in docs/internals/formats/wal.md. Start reading at WAL.Append.
 package wal

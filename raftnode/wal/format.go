@@ -12,7 +12,7 @@ import (
 	"go.etcd.io/raft/v3/raftpb"
 )
 
-// The layout of a segment; see docs/format/wal.md. All numbers are little endian.
+// The layout of a segment; see docs/internals/formats/wal.md. All numbers are little endian.
 const (
 	formatVersion = 1
 	segmentMagic  = "WIBERWAL"

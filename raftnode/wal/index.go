@@ -14,7 +14,7 @@ import (
 // block, the segment's life and the block's number. The file is divided into sections, which
 // consist of rows of a fixed size. Each section begins at the start of a block, and no row crosses
 // a block boundary. The last block is the footer, which has the positions of the sections. See
-// docs/format/index.md.
+// docs/internals/formats/index.md.
 const (
 	indexMagic   = "WIBERIDX"
 	indexVersion = 2 // version 1, which lacks each stream's size in bytes, can still be read

@@ -9,7 +9,7 @@ import (
 	"slices"
 )
 
-// The name and layout of the manifest file; see docs/format/store.md.
+// The name and layout of the manifest file; see docs/internals/formats/store.md.
 const (
 	manifestName     = "manifest"
 	manifestMagic    = "WIBERMAN"

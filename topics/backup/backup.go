@@ -1,5 +1,5 @@
 // Package backup reads and writes backups of topics. A backup is a set of files, stored in a folder
-// or as a tar stream; docs/format/backup.md describes them. The package does not talk to a cluster.
+// or as a tar stream; docs/internals/formats/backup.md describes them. The package does not talk to a cluster.
 // It is wiberctl that reads the messages from a cluster for a backup, and that publishes them again
 // for a restore.
 //

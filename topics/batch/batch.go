@@ -7,7 +7,7 @@
 //	RoundTrip: Check accepts what Build writes, and the Iterator returns the same records.
 //	Bounded:   a length is checked before memory is allocated for it.
 //
-// Offsets and deduplication are handled in package topics. docs/format/batch.md describes the
+// Offsets and deduplication are handled in package topics. docs/internals/formats/batch.md describes the
 // format. Start reading at Check.
 package batch
 
@@ -34,7 +34,7 @@ const (
 	magic       = 2  // the version of the format
 	prefixBytes = 12 // the size of the header up to and including its length field
 
-	// Positions of the header fields; docs/format/batch.md has the table.
+	// Positions of the header fields; docs/internals/formats/batch.md has the table.
 	atLength        = 8
 	atLeaderEpoch   = 12
 	atMagic         = 16

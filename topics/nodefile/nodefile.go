@@ -2,7 +2,7 @@
 // checkpoint manifest.
 //
 // The first line of the file is a header. The rest is an indented JSON object, and the header
-// contains its checksum. docs/format/identity.md describes the values.
+// contains its checksum. docs/internals/formats/identity.md describes the values.
 //
 // Invariants, each with a test of the same name:
 //

@@ -32,7 +32,7 @@ func gzipBatch(t *testing.T, n, size, count int) []byte {
 	_, _ = z.Write(plain[batch.HeaderBytes:])
 	_ = z.Close()
 	b := out.Bytes()
-	b[22] = 1 // set the codec to gzip; docs/format/batch.md lists the byte positions
+	b[22] = 1 // set the codec to gzip; docs/internals/formats/batch.md lists the byte positions
 	binary.BigEndian.PutUint32(b[8:], uint32(len(b)-12))
 	binary.BigEndian.PutUint32(b[23:], uint32(count-1))
 	binary.BigEndian.PutUint32(b[57:], uint32(count))

@@ -13,5 +13,5 @@
 //	                 and does not change any file.
 //
 // Not here: the log (raftnode/wal) and the meaning of the state (topics). The formats are
-// docs/format/state.md and docs/format/identity.md. Start reading at State.Save.
+// docs/internals/formats/state.md and docs/internals/formats/identity.md. Start reading at State.Save.
 package store

@@ -17,7 +17,7 @@ import (
 	"github.com/wiber/wiber/topics"
 )
 
-// The parts of a state file; docs/format/state.md has the diagram.
+// The parts of a state file; docs/internals/formats/state.md has the diagram.
 const (
 	fileMagic   = "WBSTATE" // followed by the version byte
 	fileVersion = 8
