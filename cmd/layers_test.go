@@ -30,12 +30,12 @@ var layers = [][]string{
 	{"topics", "topics/store"},
 	{"topics/backend", "topics/backend/backendtest", "topics/kafka", "topics/server"},
 	{"member", "|", "controller/apiserver", "controller"},
-	{"member/sim", "|", "cmd/cli", "cmd/wiberctl"},
+	{"member/sim", "|", "cmd/internal/migrate", "cmd/cli", "cmd/wiberctl"},
 }
 
 // testsOnly lists the packages that are not in the table "layers". They contain only tests, which
 // may import every package of this module.
-var testsOnly = []string{"cmd", "cmd/e2e"}
+var testsOnly = []string{"cmd", "cmd/e2e", "cmd/internal/promises"}
 
 // The table "never" lists imports that are forbidden although the table "layers" allows them. A
 // package in the folder "from" must not import a package in the folder "to". The field "except"
@@ -67,7 +67,7 @@ var doors = map[string][]string{
 	"github.com/hashicorp/memberlist":         {"member/gossip"},
 	"go.etcd.io/raft":                         {"raftnode/…"},
 	"google.golang.org/protobuf":              {"raftnode/…"}, // raft's messages are protocol buffers
-	"go.etcd.io/bbolt":                        {"controller/store/…"},
+	"go.etcd.io/bbolt":                        {"controller/store/…", "cmd/internal/migrate"},
 	"github.com/twmb/franz-go/pkg/kmsg":       {"topics/kafka", "topics/bench", "member/sim", "cmd/cli"},
 	"github.com/HdrHistogram/hdrhistogram-go": {"topics/bench"},
 	"github.com/klauspost/compress":           {"topics/batch"},
