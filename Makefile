@@ -48,7 +48,7 @@ run: build ## build, then run a cluster of three nodes in the foreground (Ctrl-C
 	./bin/wiberctl up
 
 .PHONY: test
-test: ## all tests; says what was skipped and installs nothing
+test: ## all tests; lists the slowest and the skipped ones, and installs nothing
 	@$(GO) test -json -timeout 30m $(TESTFLAGS) $(PKG) | $(REPORT) $(REPORTFLAGS)
 
 .PHONY: race

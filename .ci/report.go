@@ -1,8 +1,8 @@
 //go:build ignore
 
 // Report reads the output of "go test -json" and prints a summary: one line for
-// each package, the whole output of failed tests, and the skipped tests with the
-// reasons.
+// each package, the whole output of failed tests, the slowest tests, and the skipped
+// tests with the reasons.
 //
 // Report exits with status 1 if a test failed. With -no-skips, it also does so if a test was
 // skipped.
@@ -10,6 +10,7 @@ package main
 
 import (
 	"bufio"
+	"cmp"
 	"encoding/json"
 	"flag"
 	"fmt"
@@ -25,8 +26,10 @@ type event struct {
 
 func main() {
 	noSkips := flag.Bool("no-skips", false, "fail if a test was skipped")
+	slowest := flag.Int("slowest", 20, "how many of the slowest tests to list")
 	flag.Parse()
 	var (
+		times            = timings{parallel: map[[2]string]bool{}}
 		output           = map[[2]string][]string{} // package and test -> lines
 		broken           = map[string]bool{}        // packages with a failed test
 		skipped          []string
@@ -41,6 +44,7 @@ func main() {
 			fmt.Println(in.Text()) // a line that is not JSON comes from the go command itself
 			continue
 		}
+		times.add(e)
 		key := [2]string{e.Package, e.Test}
 		switch e.Action {
 		case "build-output":
@@ -83,6 +87,7 @@ func main() {
 		fmt.Println("the output of go test cannot be read:", err)
 		failed++
 	}
+	times.print(*slowest)
 	slices.Sort(skipped)
 	for _, s := range skipped {
 		fmt.Println("skipped:", s)
@@ -94,6 +99,39 @@ func main() {
 	fmt.Printf("%d passed, %d failed, %d skipped\n", passed, failed, len(skipped))
 	if failed > 0 || *noSkips && len(skipped) > 0 {
 		os.Exit(1)
+	}
+}
+
+// timings collects how long the tests took. The time of a test includes its subtests, except the
+// parallel ones, so those are listed themselves.
+type timings struct {
+	parallel map[[2]string]bool // by package and test
+	finished []event
+}
+
+func (t *timings) add(e event) {
+	key := [2]string{e.Package, e.Test}
+	switch e.Action {
+	case "pause":
+		t.parallel[key] = true
+	case "pass", "fail":
+		if e.Test != "" && (!strings.Contains(e.Test, "/") || t.parallel[key]) {
+			t.finished = append(t.finished, e)
+		}
+	}
+}
+
+// print lists the n slowest tests.
+func (t *timings) print(n int) {
+	slices.SortStableFunc(t.finished, func(a, b event) int { return cmp.Compare(b.Elapsed, a.Elapsed) })
+	for i, e := range t.finished {
+		if i >= n {
+			break
+		}
+		if i == 0 {
+			fmt.Println("slowest tests:")
+		}
+		fmt.Printf("%7.1fs  %s %s\n", e.Elapsed, strings.TrimPrefix(e.Package, "github.com/wiber/wiber/"), e.Test)
 	}
 }
 
