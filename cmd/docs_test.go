@@ -303,20 +303,18 @@ func TestMissingTestsAreFound(t *testing.T) {
 	}
 }
 
-// The variable "layers" in layers_test.go matches the tables of layers in docs/internals/architecture.md and
-// docs/adr/002.md.
+// The variable "layers" in layers_test.go matches the table in docs/internals/architecture.md.
 func TestTablesOfLayersAreEqual(t *testing.T) {
+	const page = "../docs/internals/architecture.md"
 	names := []string{"base", "tools", "consensus", "topics", "server", "processes", "programs"}
-	for _, page := range []string{"../docs/internals/architecture.md", "../docs/adr/002.md"} {
-		text, err := os.ReadFile(page)
-		if err != nil {
-			t.Fatal(err)
-		}
-		for row, cells := range layers {
-			packages := strings.ReplaceAll(strings.Join(cells, " · "), " · | · ", ` \| `)
-			if want := fmt.Sprintf("| %d %s | %s |", row, names[row], packages); !strings.Contains(string(text), want) {
-				t.Errorf("%s does not have the row\n%s", page, want)
-			}
+	text, err := os.ReadFile(page)
+	if err != nil {
+		t.Fatal(err)
+	}
+	for row, cells := range layers {
+		packages := strings.ReplaceAll(strings.Join(cells, " · "), " · | · ", ` \| `)
+		if want := fmt.Sprintf("| %d %s | %s |", row, names[row], packages); !strings.Contains(string(text), want) {
+			t.Errorf("%s does not have the row\n%s", page, want)
 		}
 	}
 }

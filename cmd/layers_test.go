@@ -20,7 +20,7 @@ import (
 
 const module = "github.com/wiber/wiber"
 
-// layers is the table in section 3 of docs/internals/architecture.md. A package may import packages of rows
+// layers is the table in docs/internals/architecture.md. A package may import packages of rows
 // with a lower index. In its own row it may import the packages to its left, but not across a "|".
 // Packages in row 0 do not import each other.
 var layers = [][]string{
@@ -318,7 +318,7 @@ func isDouble(pkg string) bool { return strings.HasSuffix(pkg, "test") }
 
 // allowedOutside is the part of allowed that checks imports of external dependencies.
 func (s *sourceFile) allowedOutside(imported string) string {
-	why := "new dependency: add it here and a line to docs/adr/001.md"
+	why := "new dependency: add it here and a line to docs/internals/decisions.md"
 	for dependency, pkgs := range testDoors {
 		if below(imported, dependency) {
 			if s.test && s.isOneOf(pkgs) {

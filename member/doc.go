@@ -14,7 +14,7 @@
 // Before a node drains, it asks the catalogue's leader whether the cluster can keep working without
 // this node (leaving.go, package leave).
 //
-// The package keeps these invariants (docs/internals/architecture.md, section 11). Each has tests that are
+// The package keeps these invariants (docs/internals/architecture.md). Each has tests that are
 // named after it:
 //
 //	D2  A checkpoint is saved only after the log on disk records that all entries in the

@@ -18,7 +18,7 @@ import (
 	"github.com/wiber/wiber/topics/wire"
 )
 
-// space tracks a node's disk space (docs/adr/039.md). The node holds a reserve, which any of its
+// space tracks a node's disk space (docs/internals/decisions.md). The node holds a reserve, which any of its
 // writes may use. The disk counts as full when little space is free beyond the reserve. The node
 // then stores no new messages, so that the reserve stays available for the work of freeing space.
 type space struct {

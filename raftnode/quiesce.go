@@ -14,7 +14,7 @@ import (
 // An idle group whose followers have everything is quiescent: its raft gets no ticks, so it sends
 // no heartbeats and starts no election. Instead, each node sends each other node one shared
 // heartbeat per heartbeat interval, which lists all their idle groups. Shared heartbeats are not
-// answered. See docs/adr/049.md.
+// answered. See docs/internals/decisions.md.
 //
 //  1. A leader lists a group once every member has stored all entries.
 //  2. A follower that has applied these entries becomes quiescent, and lists the group too.

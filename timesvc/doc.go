@@ -33,6 +33,6 @@
 //	LamportBounded:     no Lamport value exceeds MaxLamport.
 //
 // Package topics decides which node assigns timestamps, and member sends the probes.
-// docs/adr/031.md explains the use of the median clock. Start reading at Clock,
+// docs/internals/decisions.md explains the use of the median clock. Start reading at Clock,
 // Reference and Stamper.Next.
 package timesvc

@@ -21,7 +21,7 @@
 //	                 or the leader changes.
 //
 // This package neither drains the node nor limits how long it waits for a permission; package
-// member does both. docs/adr/047.md has the reasons for the design. Start reading at Node.Ask.
+// member does both. docs/internals/decisions.md has the reasons for the design. Start reading at Node.Ask.
 package leave
 
 import (
