@@ -37,6 +37,7 @@
 package client
 
 import (
+	"cmp"
 	"context"
 	"crypto/tls"
 	"errors"
@@ -93,6 +94,14 @@ type Options struct {
 	// same process, and has no other node to try. Publish then sends messages without a sequence
 	// number.
 	Direct bool
+	// DialTimeout limits the wait for a connection, and again the wait for its greeting; default 1 s.
+	//
+	// Deprecated: Keep the default. After a timeout the client tries the next node.
+	DialTimeout time.Duration
+	// Lanes is used if Connections is 0.
+	//
+	// Deprecated: Use Connections.
+	Lanes int
 }
 
 func (o Options) withDefaults() (Options, error) {
@@ -105,7 +114,7 @@ func (o Options) withDefaults() (Options, error) {
 	for _, f := range []struct {
 		v   *time.Duration
 		def time.Duration
-	}{{&o.Timeout, 10 * time.Second}, {&o.Deadline, time.Minute}, {&o.Stall, 5 * time.Second}} {
+	}{{&o.DialTimeout, dialTimeout}, {&o.Timeout, 10 * time.Second}, {&o.Deadline, time.Minute}, {&o.Stall, 5 * time.Second}} {
 		if *f.v == 0 {
 			*f.v = f.def
 		}
@@ -120,7 +129,7 @@ func (o Options) withDefaults() (Options, error) {
 		o.WindowBytes = 8 << 20
 	}
 	if o.Connections <= 0 {
-		o.Connections = 64
+		o.Connections = cmp.Or(max(o.Lanes, 0), 64)
 	}
 	if o.Dial == nil {
 		o.Dial = func(ctx context.Context, addr string) (net.Conn, error) {
@@ -139,6 +148,8 @@ type Client struct {
 	node atomic.Int64 // which of opt.Nodes to connect to; see route.at
 	max  atomic.Int64 // the message size limit in the latest greeting of a node; 0 until one arrives
 
+	sender func() (*Producer, error) // returns the Producer of Send, which the first call starts
+
 	ctx     context.Context // cancelled by Close
 	cancel  context.CancelCauseFunc
 	mu      sync.Mutex // held during running.Go, so that no goroutine starts after Close
@@ -152,7 +163,9 @@ func New(opt Options) (*Client, error) {
 		return nil, err
 	}
 	ctx, cancel := context.WithCancelCause(context.Background())
-	return &Client{opt: opt, pool: pool{tokens: make(chan struct{}, opt.Connections)}, ctx: ctx, cancel: cancel}, nil
+	c := &Client{opt: opt, pool: pool{tokens: make(chan struct{}, opt.Connections)}, ctx: ctx, cancel: cancel}
+	c.sender = sync.OnceValues(c.newSender)
+	return c, nil
 }
 
 // Close fails unanswered messages and closes all connections, including those of Producers,

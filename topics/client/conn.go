@@ -39,14 +39,14 @@ type conn struct {
 // dial connects to a node and waits for its greeting. The connection is closed when ctx ends.
 func (c *Client) dial(ctx context.Context, addr string) (*conn, error) {
 	ctx, end := context.WithCancelCause(ctx)
-	late := c.opt.Clock.AfterFunc(dialTimeout, func() { end(fmt.Errorf("no response within %v", dialTimeout)) })
+	late := c.opt.Clock.AfterFunc(c.opt.DialTimeout, func() { end(fmt.Errorf("no response within %v", c.opt.DialTimeout)) })
 	defer late.Stop()
 	nc, err := c.opt.Dial(ctx, addr)
 	if err == nil && c.opt.TLS != nil {
 		nc, err = access.StartTLS(ctx, nc, addr, c.opt.TLS)
 	}
 	if err == nil {
-		late.Reset(dialTimeout)
+		late.Reset(c.opt.DialTimeout)
 		cn := &conn{Conn: nc, addr: addr, in: wire.NewReplyReader(nc, 0), ctx: ctx, end: end, clock: c.opt.Clock}
 		context.AfterFunc(ctx, func() { nc.Close() })
 		if err = c.greet(cn); err == nil && ctx.Err() == nil {

@@ -107,6 +107,9 @@ func (p *Producer) addNumbers(t *producerTopic, partition int, n numbers) *numbe
 // cannot overtake it. The exception is a topic that had only one partition before: there, messages
 // without key and id are spread round-robin.
 func (p *Producer) number(e *entry, q *wire.Request) error {
+	if p.unnumbered {
+		return nil
+	}
 	if e.alone && p.c.opt.Direct {
 		// The message needs no sequence number, because the node is in this process and there is no
 		// other node to retry on. The node itself may resend the message to a leader, but the

@@ -56,7 +56,7 @@ func (p *Producer) answered(reply *wire.Reply) error {
 		class = wire.Unknown
 	}
 	switch {
-	case p.stopped != nil:
+	case p.stopped != nil, p.unnumbered:
 	case reply.Err.Code == wire.Reused: // this refusal uses up the sequence number, so the Producer can continue
 	case failed.alone && class == wire.NotWritten:
 		if failed.numbers != nil {
@@ -183,7 +183,7 @@ func (p *Producer) splitBacklogLocked(err error, now time.Duration) (kept []entr
 			class = wire.Unknown
 		}
 		failed = append(failed, outcome{e, Result{Err: &PublishError{Class: class, Err: reason}}})
-		if p.stopped == nil {
+		if p.stopped == nil && !p.unnumbered {
 			p.stopped = fmt.Errorf("%w: %w", ErrProducerEnded, reason)
 		}
 	}

@@ -73,6 +73,9 @@ type Producer struct {
 	block     []byte        // the current block; the next request is encoded into its unused capacity
 	stopped   error         // once set, no more messages are accepted
 	refusal   error         // what Producer.Refusal returns
+	// unnumbered is set for the Producer of Client.Send. Its messages get no sequence numbers, so
+	// the failure of one does not stop it.
+	unnumbered bool
 	backlog
 }
 
