@@ -439,6 +439,10 @@ type PeerStatus struct {
 	ReportedState State
 	Lamport       uint64
 	TestClock     bool
+	// Says equals ReportedState.
+	//
+	// Deprecated: Use ReportedState.
+	Says State
 }
 
 // Status returns the current state.
@@ -473,6 +477,7 @@ func (r *Reference) peerLocked(i int, eps int64) PeerStatus {
 	case p.flags&flagHoldover != 0:
 		s.ReportedState = Holdover
 	}
+	s.Says = s.ReportedState
 	if !c.have {
 		return s
 	}
