@@ -31,12 +31,13 @@ func decodeFile(name string, data []byte) (docs []Document, listed bool, errs Er
 
 // decoder converts the YAML nodes of one file to objects.
 type decoder struct {
-	file   string
-	docs   []Document
-	errs   Errors
-	listed bool           // whether the file contains a list of objects, even an empty one
-	values int            // number of values read so far, including expanded aliases
-	lines  map[string]int // maps the path of each field in the current document to its line
+	file    string
+	docs    []Document
+	errs    Errors
+	listed  bool           // whether the file contains a list of objects, even an empty one
+	values  int            // number of values read so far, including expanded aliases
+	lines   map[string]int // maps the path of each field in the current document to its line
+	warning string         // for the current object
 }
 
 // To abort the current document, the decoder adds an error to errs and then panics with stop{}. The
@@ -184,6 +185,7 @@ func (d *decoder) object(root *yaml.Node, kind, prefix string) {
 		d.errorf(lineOf(root, "kind"), prefix+"kind", "is %q; use %s or %s", kind, v1alpha1.KindCluster, v1alpha1.KindTopic)
 		return
 	}
+	defer func() { d.warning = "" }()
 	before := len(d.errs)
 	v := reflect.ValueOf(object).Elem()
 	d.value(root, v, strings.TrimSuffix(prefix, "."), 0)
@@ -215,7 +217,7 @@ func (d *decoder) sameType(root *yaml.Node, got *v1alpha1.TypeMeta, kind, prefix
 func (d *decoder) finish(root *yaml.Node, object v1alpha1.Object, errs v1alpha1.FieldErrors, prefix string) {
 	d.invalid(root, errs, prefix)
 	if len(errs) == 0 {
-		d.docs = append(d.docs, Document{Object: object, File: d.file, Line: root.Line})
+		d.docs = append(d.docs, Document{Object: object, File: d.file, Line: root.Line, Warning: d.warning})
 	}
 }
 
@@ -327,6 +329,10 @@ func (d *decoder) structure(n *yaml.Node, v reflect.Value, path string, depth in
 		d.errorf(n.Line, path, "is %s, not an object", describe(n))
 		return
 	}
+	if v.Type() == reflect.TypeFor[v1alpha1.Retention]() && isZeroRetention(n) {
+		d.warning = (&Error{File: d.file, Line: d.lines[path], Field: path, Message: zeroRetention}).Error()
+		return
+	}
 	fields := fieldsOf(v.Type())
 	for i, key := range d.keys(n, path) {
 		at := join(path, key.Value)
@@ -396,7 +402,11 @@ func (d *decoder) text(n *yaml.Node, u encoding.TextUnmarshaler, path string) {
 	example := "2026-11-22T10:00:00Z"
 	if _, ok := u.(*v1alpha1.Duration); ok {
 		example = "10s"
-	} else if _, ok := u.(*v1alpha1.Size); ok {
+	} else if size, ok := u.(*v1alpha1.Size); ok {
+		if plain, ok := plainSize(n); ok {
+			*size = plain
+			return
+		}
 		example = "512MB"
 	} else if n.Kind == yaml.ScalarNode && n.Tag == "!!null" {
 		return // a time may be null

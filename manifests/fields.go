@@ -37,6 +37,7 @@ func fieldsOf(t reflect.Type) map[string]reflect.StructField {
 // all of them if none is similar.
 func suggestion(word string, fields map[string]reflect.StructField) string {
 	names := slices.Sorted(maps.Keys(fields))
+	names = slices.DeleteFunc(names, func(name string) bool { return fields[name].Tag.Get("deprecated") != "" })
 	best, distance := "", 3
 	for _, name := range names {
 		if d := editDistance(strings.ToLower(word), strings.ToLower(name), distance); d < distance {

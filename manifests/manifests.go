@@ -68,6 +68,9 @@ type Document struct {
 	// File and Line locate the start of the document. File is the path as given, or "stdin".
 	File string
 	Line int
+	// Warning is set if the document is valid but may not have the intended effect. It names the
+	// file, the line and the field.
+	Warning string
 }
 
 // Error is an error in the input.

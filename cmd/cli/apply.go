@@ -134,6 +134,11 @@ func (a *app) documents(ctx context.Context, verb string, files []string) ([]man
 	if err != nil {
 		return nil, err
 	}
+	for _, d := range documents {
+		if d.Warning != "" {
+			a.warn([]string{d.Warning})
+		}
+	}
 	return documents, a.checkCluster(documents)
 }
 

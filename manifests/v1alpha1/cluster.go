@@ -66,6 +66,15 @@ type ClusterSpec struct {
 	SegmentSize Size `json:"segmentSize,omitzero"`
 	// Access has the permissions of clients other than admin. A change takes effect without a restart.
 	Access []AccessRule `json:"access,omitempty"`
+
+	// HotLog has no effect. Only DefaultHotLog is accepted, and Cluster.Default clears it.
+	//
+	// Deprecated: Use Retention to limit disk space.
+	HotLog Size `json:"hotLog,omitzero" deprecated:"true"`
+	// FaultInjection has no effect. Only false is accepted.
+	//
+	// Deprecated: Remove the field.
+	FaultInjection bool `json:"faultInjection,omitempty" deprecated:"true"`
 }
 
 // NodeSpec is the desired state of a node. Cluster.Default derives missing ports from Port.
@@ -91,6 +100,11 @@ type NodeSpec struct {
 	Stopped bool `json:"stopped"`
 	// Labels are for the user's own notes; Wiber does not act on them.
 	Labels map[string]string `json:"labels,omitempty"`
+
+	// Decommission has no effect. Only false is accepted.
+	//
+	// Deprecated: Remove the field.
+	Decommission bool `json:"decommission,omitempty" deprecated:"true"`
 }
 
 // IsLoopback reports whether the node's host is a loopback address or localhost. It does not

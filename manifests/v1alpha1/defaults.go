@@ -77,6 +77,7 @@ func (c *Cluster) Default() {
 	if s.ReplicationFactor == 0 {
 		s.ReplicationFactor = min(DefaultReplicationFactor, len(s.Nodes))
 	}
+	s.clearDeprecated()
 }
 
 func (n *NodeSpec) derivePorts() {

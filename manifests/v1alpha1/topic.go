@@ -36,7 +36,7 @@ type TopicSpec struct {
 // in steps, not one by one, so a partition can exceed the limits by about 7 %.
 //
 // In this struct, a limit of 0 means "not set". A manifest must omit such a limit: the decoder
-// rejects an explicit 0.
+// rejects an explicit 0, unless all three limits are written as 0.
 type Retention struct {
 	// Age is the time for which messages are kept. Time in which the cluster is off does not
 	// count.
@@ -101,6 +101,11 @@ type TopicStatus struct {
 	Retention Retention `json:"retention,omitzero"`
 	// Partitions are sorted by number.
 	Partitions []PartitionStatus `json:"partitions,omitempty"`
+
+	// Deprecated: ObservedGeneration is never set. A change is complete when its request returns.
+	ObservedGeneration int64 `json:"observedGeneration,omitempty" deprecated:"true"`
+	// Deprecated: Conditions is never set. Use Partitions.
+	Conditions []Condition `json:"conditions,omitempty" deprecated:"true"`
 }
 
 // PartitionStatus is a partition's state on a node.
@@ -143,5 +148,6 @@ func (t *Topic) Clone() *Topic {
 	d := *t
 	d.ObjectMeta = t.ObjectMeta.clone()
 	d.Status.Partitions = slices.Clone(t.Status.Partitions)
+	d.Status.Conditions = slices.Clone(t.Status.Conditions)
 	return &d
 }

@@ -50,6 +50,7 @@ func (c *Cluster) Validate() FieldErrors {
 		errs.add("spec.segmentSize", "is %v; use a multiple of %v from %v to %v", n, segmentSizeUnit, MinSegmentSize, MaxSegmentSize)
 	}
 	s.validateAccess(&errs)
+	s.validateDeprecated(&errs)
 	return errs
 }
 

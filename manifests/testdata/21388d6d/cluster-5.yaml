@@ -1,0 +1,12 @@
+apiVersion: wiber.dev/v1alpha1
+kind: Cluster
+metadata: {name: five}
+spec:
+  nodes:
+    - {id: n1, host: 127.0.0.1, port: 9121}
+    - {id: n2, host: 127.0.0.1, port: 9122}
+    - {id: n3, host: 127.0.0.1, port: 9123}
+    - {id: n4, host: 127.0.0.1, port: 9124}
+    - {id: n5, host: 127.0.0.1, port: 9125}
+  replicationFactor: 5
+  dataRoot: .data/five
