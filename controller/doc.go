@@ -27,6 +27,18 @@
 // the others over HTTP, and acts on them only when a user asks for a restart (elsewhere.go).
 // Controllers on several machines exchange their copies of each Cluster (peers.go, shared.go).
 //
+// Run starts these goroutines:
+//
+//	8 workers      each owns the state of the node whose key it processes
+//	watchers       one per process: wait for its exit
+//	recorder       writes events in bursts, so that recording an event never blocks
+//	runShare       exchanges clusters, with one goroutine per peer and no lock held
+//	runSave        saves the store after failed writes
+//	runThroughput  writes the messages per second
+//
+// One more polls the file of the flag -f, and a request for the log of a node on another machine
+// has one that owns the connection to that node.
+//
 // Events are recorded with Controller.normal and Controller.warning.
 //
 // Lock order: Controller.applyMu, Controller.holdMu, Controller.mu. applyMu is held for the whole
@@ -36,6 +48,11 @@
 // under mu is reading the store. fileMu is held while the controller writes a cluster file, from
 // which nodes read their settings; no other lock is taken under fileMu. makeMu is taken after
 // applyMu and before mu.
+//
+// applyMu also comes before roots.mu, and before clients.mu, which comes before the mutex of a
+// client. purgeMu is held while folders are removed, and comes before recorder.mu.
+// recorder.flushMu comes before recorder.mu and the store's locks. permissions.mu comes before the
+// mutex of an access.List and reads of the store. All other mutexes are leaves.
 //
 // Package controller/apiserver has the HTTP API, and package controller/proc starts and watches
 // processes. Start reading at Run and Controller.reconcileNode.

@@ -11,6 +11,34 @@
 //	settle loop   writes index files and checkpoints, frees segments, and runs transfers
 //	spare loop    creates the log's next segment in advance
 //
+// Only the append, settle and spare loops wait for a write or a sync. The raft loop reads files
+// when it needs entries older than the log's tail in memory. Its inbox never blocks, and drops raft
+// messages when it is full; so does the settle loop's inbox for transfers. The Host limits the
+// queues of the apply loops. Requests and results from other nodes bypass the raft loop: the link's
+// goroutine passes them to the group under group.mu. Any goroutine that delivers an answer may read
+// the first receipt of a duplicate from the log.
+//
+// runLoops starts these loops, and node.run the other goroutines. The first error cancels all of
+// them, and both functions return when every one has ended. The others are:
+//
+//	listeners      one each for the client, Kafka, peer and HTTP ports
+//	packet reader  passes each UDP packet to the handler of its first byte, which must not block
+//	clock loop     sends probes, and logs changes of the clocks
+//	resolvers      one per peer with a host name: look it up for probes and gossip
+//	gossip         heartbeat, check and join; its bounded queues drop packets when they are full
+//	load loop      samples the node's counters once a second, and publishes them in node.load
+//
+// Lock order, where "a > b" means that b may be locked while a is held:
+//
+//	group.mu of a shard > group.mu of the catalogue
+//	Engine.changes.mu > group.mu of the catalogue
+//	node.boot.mu > Folder.mu > store.Meta.mu, which is held while node.json is written
+//	watch.mu > the session's mutex, so that a stopped watch sends no more notifications
+//
+// A Leader takes the first pair when it reads the node's catalogue. Applying a catalogue entry
+// releases the catalogue's group.mu before it notifies the shards. All other mutexes of this
+// package are leaves, and catalogue.mu (the feed of changes) is never nested with a group.mu.
+//
 // Before a node drains, it asks the catalogue's leader whether the cluster can keep working without
 // this node (leaving.go, package leave).
 //

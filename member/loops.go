@@ -205,6 +205,8 @@ func (n *node) whenSpace(ctx context.Context, full error, write func() error) er
 
 // spareLoop creates the log's next segment in advance. If that fails, the append that needs the
 // segment tries again.
+//
+// It is a loop of its own, so that writing the zeros delays neither an append nor a checkpoint.
 func (n *node) spareLoop(ctx context.Context, e *Engine, sparec <-chan struct{}) error {
 	logged := ""
 	for {

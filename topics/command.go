@@ -124,6 +124,7 @@ type Publish struct {
 	// HasProducer is set if the message comes from a producer. Producer is then the hash of the
 	// producer's name (see HashProducer). Seq is the sequence number of the first record; sequence
 	// numbers start at 1.
+	// The batch's own producer fields are too small for these values.
 	HasProducer bool
 	Producer    Hash
 	Epoch       uint64 // 0 if the producer has not requested an epoch

@@ -327,6 +327,7 @@ func (l *Leader) NextEntry(term uint64) []byte {
 		l.clock(&f)
 	}
 	if l.broker != nil && !l.limits {
+		// The limit goes through the log, because Apply must not depend on a node's settings.
 		l.limits = true
 		if l.broker.dedupIDs != l.o.DedupIDs {
 			f.command(KindLimits, ForwardingSession{}, 0, 0, encode(&limits{l.o.DedupIDs}))
@@ -480,6 +481,8 @@ func (l *Leader) take(f *forming, s *inbound) bool {
 // prepare adds a request to a shard's entry. If the shard does not have the topic's current
 // settings, prepare first adds a Configure command with them. It adds a Refused command instead of
 // the request if the topic or partition does not exist, or if there is no disk space for a publish.
+//
+// Settings are written only on demand, so a topic without publishes costs its shards nothing.
 func (l *Leader) prepare(f *forming, from ForwardingSession, r *Request) {
 	refuse := func(c Code, s Stream) {
 		f.command(KindRefused, from, r.Sequence, r.Lamport, encode(&refused{c, s.UID, s.Partition}))

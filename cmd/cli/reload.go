@@ -22,6 +22,9 @@ const reloadEvery = time.Second
 // the file, because change notifications would miss updates under Kubernetes: when a ConfigMap
 // changes, Kubernetes does not write to the file, but replaces a symbolic link to the file's
 // folder.
+//
+// One goroutine polls the file, and a connection also checks it before it admits a client other
+// than admin. mu comes before the mutexes of the access.List and of sessions.
 type accessFile struct {
 	list access.List
 	path string

@@ -23,6 +23,9 @@
 // HEAD request changes nothing. If Options.ReadOnly is set, all other methods fail with 403, except
 // on /cluster/share.
 //
+// A watch runs in its request's goroutine, with two more for a WebSocket. It has no queue: it holds
+// a position in the history of changes, and ends if that position is no longer available.
+//
 // The work that a request asks for is not done in this package but by a Backend, which package
 // controller implements. Start reading at Server.routes.
 package apiserver

@@ -22,6 +22,8 @@
 //	EventsAreBounded:           the latest EventsPerCluster events of each cluster are
 //	                            kept, plus the same number of events about its topics.
 //
+// Lock order: Store.writeMu, then Store.dbMu, which each transaction holds for reading.
+//
 // Topics are not stored here but in the cluster's catalogue. Start reading at Store.Put.
 package store
 

@@ -7,6 +7,8 @@
 //
 //	make sim SEED=n
 //
+// Network and disks share that queue, because only a single order of all events is repeatable.
+//
 // A run has two phases. Faults are injected in the first. In the second they stop, and all nodes
 // must converge to the same state. The checks are in checks.go. They include: each term has at most
 // one leader; no node forgets its vote; replicas have the same chain hash at the same index (D5);

@@ -10,6 +10,10 @@
 // The type TCP is the transport used in production. It has two connections with each peer, one for
 // each direction. Each connection is dialled by the node that sends on it.
 //
+// Each peer has a goroutine that sends its queue, and one that detects the end of that connection.
+// runSelf delivers the node's messages to itself, and each accepted connection is read in Serve.
+// The receiver is called from these goroutines, possibly under peer.mu.
+//
 // This package does not listen on the peer port: package member accepts the connections and passes
 // them to TCP.Serve. The wire format is described in docs/internals/formats/peer.md. Start reading at
 // Transport and TCP.Send.

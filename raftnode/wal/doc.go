@@ -13,6 +13,11 @@
 // Commit frees segments. It also adds store segments, into which the live batches of the freed
 // segments have been copied (see archive.go). The caller decides which batches are live.
 //
+// Readers share WAL.pins, and Commit takes it exclusively to free segments. It comes before WAL.mu
+// and the caller's locks. WAL.mu is not held during a write, a sync or a read. WAL.spareMu is held
+// while a segment is created, and fileCache.mu while a file is opened. Any write may take the mutex
+// of vfs.Reserve, which is a leaf.
+//
 // Invariants, each with a test of the same name:
 //
 //	Durable:    after a crash, the log has all entries that Append has acknowledged,

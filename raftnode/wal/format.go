@@ -119,6 +119,8 @@ func (fr frame) seal(b []byte, life uint64, off int64) {
 	le.PutUint32(b, frameCRC(b, life, off))
 }
 
+// frameCRC includes the segment's life and the frame's offset, so that a frame is invalid at any
+// other place.
 func frameCRC(b []byte, life uint64, off int64) uint32 {
 	var seed [16]byte
 	le.PutUint64(seed[:], life)

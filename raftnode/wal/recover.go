@@ -373,6 +373,7 @@ func (w *WAL) scan(seg *segment, h header) (uint64, error) {
 	if !seg.sealed {
 		// Everything that recovery reads is treated as durable. So sync the file and evict it from the
 		// page cache, to read what is really on the device.
+		// After a failed fsync, cached pages may be marked clean although they were never written.
 		if err := f.Sync(); err != nil {
 			return 0, fmt.Errorf("wal: recover: %w", err)
 		}

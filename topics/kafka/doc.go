@@ -5,6 +5,11 @@
 // batch's base offset and leader epoch. The protocol is specified at
 // https://kafka.apache.org/protocol; docs/kafka.md lists what differs from Kafka.
 //
+// Each connection has two goroutines. writeLoop responds to produce requests, and readLoop to all
+// others; it stops reading while the queue of produce requests is full. One groupLoop calls
+// Coordinator.Tick. Coordinator.mu comes before the backend's locks and outcome.mu, so callbacks of
+// the backend never take it. All other mutexes are leaves.
+//
 // Invariants, each with a test of the same name:
 //
 //	RequestsAreBounded:    the lengths in a request are checked before memory is allocated for them.

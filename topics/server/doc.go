@@ -9,6 +9,10 @@
 // created. A publish to a topic that is being created waits until the topic exists, but does not
 // block publishes to other topics.
 //
+// readLoop owns the decoder, and writeLoop the encoder and the subscriptions; they share state
+// under session.mu. Further goroutines wait for one read each, or create a topic (routeLoop). They
+// end with the session. crowd.mu comes before the mutexes of the memory budgets.
+//
 // Invariants, each checked by the tests or transcripts named:
 //
 //	Order:     replies are sent in the order of the requests. The exception is a request with

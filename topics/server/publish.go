@@ -223,6 +223,9 @@ func (p *publish) Complete(r wire.Receipt, err error) {
 
 // fail ends the publish with an error, or routes it again if its topic was deleted or got
 // more partitions.
+//
+// The forwarder cannot retry: the refused request has used its number, and only the session knows
+// the topic's name.
 func (p *publish) fail(err error) {
 	s := p.s
 	s.mu.Lock()

@@ -6,6 +6,9 @@
 // (TestMuxChecksMethodsParametersAndBodies). A client that reads or sends too slowly is
 // disconnected, and does not delay others (TestAClientThatDoesNotReadIsDisconnected).
 //
+// Stream.Begin starts a goroutine that sends pings or comments, and one that reads a WebSocket. Both
+// end with the request. Stream.mu is a leaf, held while a part of an event stream is written.
+//
 // Access control is in config/access, and the handlers are in topics/server, topics/gateway and
 // controller/apiserver. Start reading at Mux.Route.
 package web
