@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"iter"
 	"strings"
 
 	"github.com/spf13/cobra"
@@ -77,38 +78,62 @@ func (a *app) restore(ctx context.Context, from string, patterns []wire.TopicSel
 	if err != nil {
 		return err
 	}
-	to := &restoring{app: a, id: r.Info().ID, topics: topics, next: map[string][]uint64{}}
+	sum, err := a.restoreTopics(ctx, r.Info().ID, topics, r.messages, dryRun)
+	if err != nil {
+		return err
+	}
+	sum.Seconds = (a.clock.Mono() - start).Seconds()
+	return sum.print(a.stdout, doneOrChecked("restored", dryRun), a.output)
+}
+
+// messages yields the messages of a backup, those of a partition in order. An error ends it.
+type messages = iter.Seq2[*wire.Message, error]
+
+// restoreTopics creates topics and publishes their messages. It continues an interrupted call that
+// had the same id.
+func (a *app) restoreTopics(ctx context.Context, id string, topics []backup.Topic, from messages, dryRun string) (sum copiedTopics, err error) {
+	to := &restoring{app: a, id: id, topics: topics, next: map[string][]uint64{}}
 	for i := range topics {
 		to.next[topics[i].Object.Name] = make([]uint64, len(topics[i].Next))
 	}
 	if dryRun != "client" {
 		if err := to.connect(ctx); err != nil {
-			return err
+			return sum, err
 		}
 		defer to.client.Close()
 	}
-	sum := copiedTopics{Topics: len(topics)}
-	done := "restored"
+	sum.Topics = len(topics)
 	if dryRun != "none" {
-		done = "valid (" + dryRun + " dry run), checked"
-		sum.Messages, err = to.each(ctx, r.Reader, func(*wire.Message) error { return nil })
+		sum.Messages, err = to.each(ctx, from, func(*wire.Message) error { return nil })
 	} else {
-		sum.Messages, err = to.run(ctx, r.Reader)
+		sum.Messages, err = to.run(ctx, from)
 	}
-	if err != nil {
-		return err
-	}
-	if dryRun != "client" {
+	if err == nil && dryRun != "client" {
 		a.warn(to.retentionWarnings(ctx))
 	}
-	sum.Seconds = (a.clock.Mono() - start).Seconds()
-	return sum.print(a.stdout, done, a.output)
+	return sum, err
+}
+
+// doneOrChecked returns the verb for the summary of a restore, which is done unless it was a dry run.
+func doneOrChecked(done, dryRun string) string {
+	if dryRun != "none" {
+		return "valid (" + dryRun + " dry run), checked"
+	}
+	return done
 }
 
 // openedBackup combines the reader of a backup with the Closer for the backup's file or folder.
 type openedBackup struct {
 	*backup.Reader
 	io.Closer
+}
+
+func (b openedBackup) messages(yield func(*wire.Message, error) bool) {
+	for {
+		if m, err := b.Next(); errors.Is(err, io.EOF) || !yield(m, err) || err != nil {
+			return
+		}
+	}
 }
 
 func (a *app) openBackup(from string) (openedBackup, error) {
@@ -172,7 +197,7 @@ func (r *restoring) connect(ctx context.Context) (err error) {
 
 // run creates the topics and publishes the messages. Then it removes the annotation
 // wiber.dev/restoring from the topics, so that they accept messages from other clients.
-func (r *restoring) run(ctx context.Context, from *backup.Reader) (count int, err error) {
+func (r *restoring) run(ctx context.Context, from messages) (count int, err error) {
 	for i := range r.topics {
 		if t := &r.topics[i].Object; !r.exists[t.Name] {
 			if err := r.store.put(ctx, marked(t, r.id), true); err != nil {
@@ -241,7 +266,7 @@ func marked(t *v1alpha1.Topic, id string) *v1alpha1.Topic {
 }
 
 // publish publishes the messages with their old offsets and stamps.
-func (r *restoring) publish(ctx context.Context, from *backup.Reader) (int, error) {
+func (r *restoring) publish(ctx context.Context, from messages) (int, error) {
 	producer, err := r.client.Producer(client.ProducerOptions{})
 	if err != nil {
 		return 0, err
@@ -298,14 +323,10 @@ func (r *restoring) publish(ctx context.Context, from *backup.Reader) (int, erro
 
 // each calls the function do for every message that is not yet restored, and returns the number of
 // these messages. It reads the backup to its end.
-func (r *restoring) each(ctx context.Context, from *backup.Reader, do func(*wire.Message) error) (count int, err error) {
+func (r *restoring) each(ctx context.Context, from messages, do func(*wire.Message) error) (count int, err error) {
 	bar := r.newProgress("messages read")
 	defer bar.clear()
-	for {
-		m, err := from.Next()
-		if errors.Is(err, io.EOF) {
-			return count, nil
-		}
+	for m, err := range from {
 		if err == nil {
 			err = ctx.Err()
 		}
@@ -323,4 +344,5 @@ func (r *restoring) each(ctx context.Context, from *backup.Reader, do func(*wire
 		count++
 		bar.showSome(count)
 	}
+	return count, nil
 }
