@@ -10,7 +10,7 @@ func (m *Mem) Bytes() (n int64) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	for _, f := range m.live {
-		n += int64(len(f.data))
+		n += f.data.size
 	}
 	return n
 }

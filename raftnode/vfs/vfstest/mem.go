@@ -13,7 +13,6 @@ import (
 	"io/fs"
 	"math/rand/v2"
 	"path"
-	"slices"
 	"sort"
 	"sync"
 
@@ -50,31 +49,18 @@ type memTree struct {
 
 // memNode is the content of a file, independent of its name.
 type memNode struct {
-	data    []byte // what programs see
-	disk    []byte // what certainly remains after a power failure
+	data    content // what programs see
+	disk    content // what certainly remains after a power failure
 	changes []change
 	// stale is set after a failed sync has marked unwritten pages as clean. The field data then
 	// contains bytes that will never reach the disk. They stay there until Evict drops them.
 	stale bool
-	// shared is set if data and disk may share memory with each other or with another memNode. See
-	// unshare.
-	shared bool
-}
-
-// unshare must be called before data or disk are modified. Crash lets the old and the new Mem share
-// these slices instead of copying them, because most files never change afterwards.
-func (n *memNode) unshare() {
-	if n.shared {
-		n.data, n.disk = slices.Clone(n.data), slices.Clone(n.disk)
-		n.shared = false
-	}
 }
 
 // change is a write or truncation that has not been synced yet. A truncation is recorded as a write
 // of zeros over the removed part.
 type change struct {
-	off  int64
-	data []byte
+	extent
 	size int64 // the file's length after the change
 }
 
@@ -118,13 +104,8 @@ func (m *Mem) Crash() *Mem {
 	for _, name := range sortedKeys(names) {
 		n := names[name]
 		if copies[n] == nil {
-			disk := n.disk
-			if len(n.changes) == 0 {
-				n.shared = true
-			} else {
-				disk = m.reached(n)
-			}
-			copies[n] = &memNode{data: disk, disk: disk, shared: true}
+			disk := m.reached(n)
+			copies[n] = &memNode{data: disk.clone(), disk: disk}
 		}
 		c.live[name], c.durable[name] = copies[n], copies[n]
 	}
@@ -185,14 +166,11 @@ func (m *Mem) Flip(name string, off int64, bit uint) error {
 	if n == nil {
 		return notExist("flip", name)
 	}
-	if off < 0 || off >= int64(len(n.data)) {
-		return fmt.Errorf("flip %s: offset %d is outside its %d bytes", name, off, len(n.data))
+	if off < 0 || off >= n.data.size {
+		return fmt.Errorf("flip %s: offset %d is outside its %d bytes", name, off, n.data.size)
 	}
-	n.unshare()
-	n.data[off] ^= 1 << (bit % 8)
-	if off < int64(len(n.disk)) {
-		n.disk[off] ^= 1 << (bit % 8)
-	}
+	n.data.flip(off, 1<<(bit%8))
+	n.disk.flip(off, 1<<(bit%8))
 	return nil
 }
 
@@ -216,8 +194,8 @@ func (m *Mem) chooser() func(i, n int) bool {
 // reached returns what the disk contains for a file if only a random subset of the file's unsynced
 // changes has reached the disk. Each sector is in the state it had at some point since the last
 // sync.
-func (m *Mem) reached(n *memNode) []byte {
-	disk := append([]byte(nil), n.disk...)
+func (m *Mem) reached(n *memNode) content {
+	disk := n.disk.clone()
 	if len(n.changes) == 0 {
 		return disk
 	}
@@ -225,14 +203,14 @@ func (m *Mem) reached(n *memNode) []byte {
 	if m.rnd.IntN(2) == 0 {
 		sector = 4096
 	}
-	size := int64(len(disk))
+	size := disk.size
 	keep := m.chooser()
 	touching := map[int64][]int{}
 	for i, c := range n.changes {
 		if c.size != size && keep(i, len(n.changes)) {
 			size = c.size
 		}
-		for s := c.off / sector; s*sector < c.off+int64(len(c.data)); s++ {
+		for s := c.off / sector; s*sector < c.end; s++ {
 			touching[s] = append(touching[s], i)
 		}
 	}
@@ -252,42 +230,18 @@ func (m *Mem) reached(n *memNode) []byte {
 		}
 		for _, i := range list[:upto] {
 			c := n.changes[i]
-			lo, hi := max(c.off, s*sector), min(c.off+int64(len(c.data)), (s+1)*sector)
-			disk = patch(disk, lo, c.data[lo-c.off:hi-c.off])
-			size = max(size, min(hi, c.size))
+			part := c.clip(s*sector, (s+1)*sector)
+			disk.put(part)
+			size = max(size, min(part.end, c.size))
 		}
 	}
-	return resize(disk, size)
-}
-
-// patch writes data at off, and fills a gap before it with zeros.
-func patch(b []byte, off int64, data []byte) []byte {
-	end := off + int64(len(data))
-	if int64(cap(b)) < end {
-		// Double the capacity, because append would grow a large slice in small steps and copy it
-		// often.
-		b = append(make([]byte, 0, max(end, 2*int64(len(b)))), b...)
-	}
-	if int64(len(b)) < end {
-		b = resize(b, max(off, int64(len(b))))[:end]
-	}
-	copy(b[off:], data)
-	return b
-}
-
-func resize(b []byte, size int64) []byte {
-	if int64(len(b)) >= size {
-		return b[:size]
-	}
-	return append(b, make([]byte, size-int64(len(b)))...)
+	disk.resize(size)
+	return disk
 }
 
 // sync applies all changes to the disk.
 func (n *memNode) sync() {
-	for _, c := range n.changes {
-		n.disk = patch(n.disk, c.off, c.data)
-		n.disk = resize(n.disk, c.size)
-	}
+	n.disk.apply(n.changes)
 	n.changes = nil
 }
 
@@ -370,7 +324,7 @@ func (m *Mem) Size(name string) (int64, error) {
 	if n == nil {
 		return 0, notExist("stat", name)
 	}
-	return int64(len(n.data)), nil
+	return n.data.size, nil
 }
 
 // Lock implements FS.

@@ -1,6 +1,7 @@
 package vfstest
 
 import (
+	"bytes"
 	"errors"
 	"io"
 	"io/fs"
@@ -38,10 +39,10 @@ func (f *memFile) ReadAt(p []byte, off int64) (int, error) {
 	if off < 0 {
 		return 0, &fs.PathError{Op: "read", Path: f.name, Err: fs.ErrInvalid}
 	}
-	if off >= int64(len(f.n.data)) {
+	if off >= f.n.data.size {
 		return 0, io.EOF
 	}
-	n := copy(p, f.n.data[off:])
+	n := f.n.data.read(p, off)
 	if n < len(p) {
 		return n, io.EOF
 	}
@@ -62,17 +63,16 @@ func (f *memFile) WriteAt(p []byte, off int64) (int, error) {
 	if half {
 		p = p[:f.m.rnd.IntN(len(p)+1)]
 	}
-	f.n.write(p, off)
+	f.n.write(extent{off, off + int64(len(p)), bytes.Clone(p)})
 	return len(p), err
 }
 
-func (n *memNode) write(p []byte, off int64) {
-	if len(p) == 0 {
+func (n *memNode) write(e extent) {
+	if e.off == e.end {
 		return
 	}
-	n.unshare()
-	n.data = patch(n.data, off, p)
-	n.changes = append(n.changes, change{off: off, data: append([]byte(nil), p...), size: int64(len(n.data))})
+	n.data.put(e)
+	n.changes = append(n.changes, change{e, n.data.size})
 }
 
 // Sync implements File.
@@ -84,12 +84,6 @@ func (f *memFile) Sync() error {
 	}
 	if _, err := f.m.stepLocked(); err != nil {
 		return err // Crash decides which part has reached the disk
-	}
-	if n := f.n; len(n.disk) == 0 && !n.stale {
-		// This is the file's first sync. Most files never change afterwards, so data and disk share
-		// their memory to save a copy.
-		*n = memNode{data: n.data, disk: n.data, shared: true}
-		return nil
 	}
 	f.n.sync()
 	return nil
@@ -112,7 +106,7 @@ func (f *memFile) Size() (int64, error) {
 	if err := f.usableLocked("stat", false); err != nil {
 		return 0, err
 	}
-	return int64(len(f.n.data)), nil
+	return f.n.data.size, nil
 }
 
 // Truncate implements File.
@@ -131,13 +125,8 @@ func (f *memFile) Truncate(size int64) error {
 }
 
 func (n *memNode) truncate(size int64) {
-	n.unshare()
-	c := change{off: size, size: size}
-	if cut := int64(len(n.data)) - size; cut > 0 {
-		c.data = make([]byte, cut)
-	}
-	n.data = resize(n.data, size)
-	n.changes = append(n.changes, c)
+	n.changes = append(n.changes, change{extent{off: size, end: max(size, n.data.size)}, size})
+	n.data.resize(size)
 }
 
 // Zero implements File.
@@ -152,7 +141,7 @@ func (f *memFile) Zero(size int64) error {
 		size = f.m.rnd.Int64N(size + 1)
 	}
 	f.n.truncate(0)
-	f.n.write(make([]byte, size), 0)
+	f.n.write(extent{end: size})
 	if err == nil {
 		f.n.sync()
 	}
@@ -177,12 +166,8 @@ func (f *memFile) Evict() error {
 	if !f.n.stale {
 		return nil
 	}
-	data := append([]byte(nil), f.n.disk...)
-	for _, c := range f.n.changes {
-		data = patch(data, c.off, c.data)
-		data = resize(data, c.size)
-	}
-	f.n.data, f.n.stale = data, false
+	f.n.data, f.n.stale = f.n.disk.clone(), false
+	f.n.data.apply(f.n.changes)
 	return nil
 }
 
