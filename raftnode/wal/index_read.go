@@ -144,16 +144,20 @@ func (g *Group) reserve(last uint64, seg *segment) {
 
 // row returns row i of a section. The result points into the block cache and must not be modified.
 func (x *indexFile) row(section int, i uint64) ([]byte, error) {
-	if i >= x.foot.rows[section] {
-		return nil, x.corrupt(section, i, errors.New("a row is missing"))
-	}
-	per := rowsPerBlock(section)
-	b, err := x.block(x.starts[section] + i/per)
+	b, err := x.blockOf(section, i)
 	if err != nil {
 		return nil, err
 	}
 	n := rowBytes[section]
-	return b[int(i%per)*n:][:n], nil
+	return b[int(i%rowsPerBlock(section))*n:][:n], nil
+}
+
+// blockOf returns the block that contains row i of a section.
+func (x *indexFile) blockOf(section int, i uint64) ([]byte, error) {
+	if i >= x.foot.rows[section] {
+		return nil, x.corrupt(section, i, errors.New("a row is missing"))
+	}
+	return x.block(x.starts[section] + i/rowsPerBlock(section))
 }
 
 // corrupt returns the error for an invalid row.
@@ -236,15 +240,22 @@ func (x *indexFile) stream(s Stream) (streamRange, bool, error) {
 func (x *indexFile) search(section int, lo, hi uint64, fn func([]byte) bool) (uint64, []byte, error) {
 	var found []byte
 	var ferr error
+	// Most steps stay within one block, which need not be looked up in the cache again.
+	var block []byte
+	var first uint64 // the first row of block
+	per, size := rowsPerBlock(section), rowBytes[section]
 	i := sort.Search(int(hi-lo), func(k int) bool {
 		if ferr != nil {
 			return true
 		}
-		b, err := x.row(section, lo+uint64(k))
-		if err != nil {
-			ferr = err
-			return true
+		row := lo + uint64(k)
+		if block == nil || row < first || row >= min(first+per, x.foot.rows[section]) {
+			if block, ferr = x.blockOf(section, row); ferr != nil {
+				return true
+			}
+			first = row - row%per
 		}
+		b := block[int(row-first)*size:][:size]
 		if !fn(b) {
 			return false
 		}
