@@ -79,7 +79,7 @@ func newFileWriter(fsys vfs.FS, name string, group, sequence uint64) (*fileWrite
 	if err != nil {
 		return nil, err
 	}
-	w := &fileWriter{f: f, sum: sha256.New(), block: make([]byte, blockHead, blockBytes+4096)}
+	w := &fileWriter{f: f, sum: sha256.New(), block: make([]byte, blockHead, 4096)}
 	if err := w.write(fileHeader(group, sequence)); err != nil {
 		return nil, errors.Join(err, f.Close())
 	}
@@ -109,6 +109,10 @@ func (w *fileWriter) add(key, value []byte, deleted bool) error {
 	}
 	w.last = append(w.last[:0], key...)
 	w.records++
+	if len(w.block)+len(key)+len(value) > cap(w.block) {
+		// Most files are small. The others get room for a whole block at once.
+		w.block = slices.Grow(w.block, blockBytes)
+	}
 	w.block = binary.AppendUvarint(w.block, uint64(len(key)))
 	if deleted {
 		w.block = binary.AppendUvarint(w.block, 0)
