@@ -386,15 +386,15 @@ func (c *checks) contents(n *node, s topics.Stream, from uint64, maxBytes int) [
 	return batches
 }
 
-func (c *checks) same(n *node, s topics.Stream, offset uint64, payload string) {
+func (c *checks) same(n *node, s topics.Stream, offset uint64, payload []byte) {
 	known := c.content[s]
 	for uint64(len(known)) <= offset {
 		known = append(known, "")
 	}
 	c.content[s] = known
 	if known[offset] == "" {
-		known[offset] = payload
-	} else if known[offset] != payload {
+		known[offset] = string(payload)
+	} else if known[offset] != string(payload) {
 		c.fail("%s: %v has %.20q at %d, and had %.20q", n.name, s, payload, offset, known[offset])
 	}
 }
@@ -423,15 +423,15 @@ func (c *checks) all(n *node, s topics.Stream) (all []topics.StoredBatch) {
 }
 
 // value returns the value of a batch's first message.
-func value(b []byte) (string, error) {
+func value(b []byte) ([]byte, error) {
 	if err := batch.Check(b); err != nil {
-		return "", err
+		return nil, err
 	}
 	it := batch.Iterate(b, 1<<20)
 	if !it.Next() {
-		return "", fmt.Errorf("an empty batch: %v", it.Err())
+		return nil, fmt.Errorf("an empty batch: %v", it.Err())
 	}
-	return string(it.Record().Value), nil
+	return it.Record().Value, nil
 }
 
 // openFailed checks the error of a failed start. The failure is a violation unless the simulation

@@ -135,7 +135,7 @@ func (f *fading) checkTopic(n *node, t *fadingTopic) {
 			f.w.checks.fail("%s cannot read %.20q at %d: %v", n.name, m.payload, m.offset, err)
 			return
 		}
-		if got, err := value(batches[0].Batch); err != nil || got != m.payload {
+		if got, err := value(batches[0].Batch); err != nil || string(got) != m.payload {
 			f.w.checks.fail("%s has %.20q at %d of topic %s, and %.20q was acknowledged there: %v", n.name, got, m.offset, t.name, m.payload, err)
 		}
 	}

@@ -188,7 +188,8 @@ func (g *growth) final(n *node) {
 	for p := range t.Partitions {
 		s := topics.Stream{UID: t.UID, Partition: p}
 		for _, b := range g.w.checks.all(n, s) {
-			id, _ := value(b.Batch)
+			v, _ := value(b.Batch)
+			id := string(v)
 			if before, twice := at[id]; twice {
 				g.w.checks.fail("%s: %s is stored in partition %d and in partition %d", n.name, id, before.Partition, p)
 			}

@@ -17,7 +17,11 @@ func TestClusterWorksWithABrokenLink(t *testing.T) {
 		settled = 5 * time.Second // the time that the cluster may take to recover after the link is cut
 		lasts   = 30 * time.Second
 	)
-	for seed := range uint64(3) {
+	seeds := uint64(3)
+	if testing.Short() {
+		seeds = 1
+	}
+	for seed := range seeds {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
 			cryptotest.SetGlobalRandom(t, seed)
 			w := newWorld(Options{Seed: seed, Shards: 4})

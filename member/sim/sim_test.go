@@ -6,6 +6,7 @@ import (
 	"path/filepath"
 	"reflect"
 	"regexp"
+	"runtime"
 	"runtime/debug"
 	"strconv"
 	"testing"
@@ -16,10 +17,13 @@ import (
 )
 
 // The simulation has a small heap and allocates quickly, so with the default GC setting it would
-// spend much of its time on garbage collection.
+// spend much of its time on garbage collection. The padding, which takes no memory, keeps the heap
+// from shrinking between seeds and being returned to the system.
 func TestMain(m *testing.M) {
-	debug.SetGCPercent(400)
+	padding := make([]byte, 64<<20)
+	debug.SetGCPercent(300)
 	m.Run()
+	runtime.KeepAlive(padding)
 }
 
 // setting returns a number from the environment. WIBER_SIM_SEEDS is the number of seeds to run,
@@ -52,7 +56,11 @@ func run(t *testing.T, o Options) (report Report, err error) {
 // TestSimSeeds runs the simulation with many seeds. All runs must pass, and each kind of fault and
 // event must have occurred in at least one of them.
 func TestSimSeeds(t *testing.T) {
-	first, seeds := setting(t, "WIBER_SIM_FIRST", 1), setting(t, "WIBER_SIM_SEEDS", 40)
+	seeds := uint64(40)
+	if testing.Short() {
+		seeds = 1
+	}
+	first, seeds := setting(t, "WIBER_SIM_FIRST", 1), setting(t, "WIBER_SIM_SEEDS", seeds)
 	if one := setting(t, "WIBER_SIM_SEED", 0); one != 0 {
 		first, seeds = one, 1
 	}
@@ -98,10 +106,14 @@ func TestSimSeeds(t *testing.T) {
 
 // Each planted bug is switched on in turn, and the simulation must find it.
 func TestPlantedBugsAreFound(t *testing.T) {
+	if testing.Short() {
+		t.Skip("builds a second test program and simulates for a minute")
+	}
 	program := filepath.Join(t.TempDir(), "planted.test")
-	if out, err := exec.Command("go", "test", "-c", "-tags", "planted", "-o", program, ".").CombinedOutput(); err != nil {
+	if out, err := exec.Command("go", "test", "-c", "-vet=off", "-ldflags=-s -w", "-tags", "planted", "-o", program, ".").CombinedOutput(); err != nil {
 		t.Fatalf("%v\n%s", err, out)
 	}
+	processors := make(chan struct{}, runtime.GOMAXPROCS(0)) // -parallel may be much higher
 	for _, bug := range []string{
 		planted.TruncateOnCRC,
 		planted.AckBeforeFsync, planted.VoteNotPersisted, planted.ReadWithoutQuorum, planted.ForgedTerm, planted.QuiescedEarly,
@@ -116,8 +128,10 @@ func TestPlantedBugsAreFound(t *testing.T) {
 	} {
 		t.Run(bug, func(t *testing.T) {
 			t.Parallel()
+			processors <- struct{}{}
+			defer func() { <-processors }()
 			cmd := exec.Command(program, "-test.v", "-test.run", "^TestPlantedBugIsFound$")
-			cmd.Env = append(os.Environ(), "WIBER_PLANTED_BUG="+bug)
+			cmd.Env = append(os.Environ(), "WIBER_PLANTED_BUG="+bug, "GOMAXPROCS=1")
 			out, err := cmd.CombinedOutput()
 			caught := regexp.MustCompile(bug + " is caught by seed [0-9]+: .*").Find(out)
 			if err != nil || caught == nil {

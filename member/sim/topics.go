@@ -154,7 +154,7 @@ func (c *churn) final(n *node) {
 				c.w.checks.fail("%s has lost %q, acknowledged at %s@%d: %v", n.name, l.payload, name, l.receipt.Offset, err)
 				return
 			}
-			if got, err := value(batches[0].Batch); err != nil || got != l.payload {
+			if got, err := value(batches[0].Batch); err != nil || string(got) != l.payload {
 				c.w.checks.fail("%s has %.20q at %s@%d, but %q was acknowledged there: %v", n.name, got, name, l.receipt.Offset, l.payload, err)
 			}
 		}

@@ -1,7 +1,6 @@
 package sim
 
 import (
-	"container/heap"
 	"crypto/sha256"
 	"encoding/binary"
 	"fmt"
@@ -63,33 +62,48 @@ type event struct {
 	run func()
 }
 
+func (e event) before(o event) bool { return e.at < o.at || e.at == o.at && e.seq < o.seq }
+
+// eventQueue is a binary heap. It does not use container/heap, which allocates for each event.
 type eventQueue []event
 
-func (q eventQueue) Len() int { return len(q) }
-func (q eventQueue) Less(i, j int) bool {
-	return q[i].at < q[j].at || q[i].at == q[j].at && q[i].seq < q[j].seq
+func (q *eventQueue) push(e event) {
+	*q = append(*q, e)
+	h, i := *q, len(*q)-1
+	for ; i > 0 && e.before(h[(i-1)/2]); i = (i - 1) / 2 {
+		h[i] = h[(i-1)/2]
+	}
+	h[i] = e
 }
-func (q eventQueue) Swap(i, j int) { q[i], q[j] = q[j], q[i] }
-func (q *eventQueue) Push(x any)   { *q = append(*q, x.(event)) }
-func (q *eventQueue) Pop() any {
-	old := *q
-	e := old[len(old)-1]
-	old[len(old)-1] = event{}
-	*q = old[:len(old)-1]
-	return e
+
+func (q *eventQueue) pop() event {
+	h, n := *q, len(*q)-1
+	first, last, i := h[0], h[n], 0
+	for child := 1; child < n; i, child = child, 2*child+1 {
+		if child+1 < n && h[child+1].before(h[child]) {
+			child++
+		}
+		if !h[child].before(last) {
+			break
+		}
+		h[i] = h[child]
+	}
+	h[i], h[n] = last, event{}
+	*q = h[:n]
+	return first
 }
 
 // after schedules run to be called when the simulated time has advanced by d.
 func (w *world) after(d time.Duration, run func()) {
 	w.seq++
-	heap.Push(&w.queue, event{w.now + max(d, 0), w.seq, run})
+	w.queue.push(event{w.now + max(d, 0), w.seq, run})
 }
 
 // until runs the queued events up to the time end. It returns early if stop returns true or if a
 // check has failed.
 func (w *world) until(end time.Duration, stop func() bool) {
 	for len(w.queue) > 0 && w.queue[0].at <= end && w.checks.violation == nil && !stop() {
-		e := heap.Pop(&w.queue).(event)
+		e := w.queue.pop()
 		w.now = e.at
 		w.report.Events++
 		e.run()
