@@ -22,13 +22,21 @@ TESTFLAGS ?= -count=1
 PLATFORMS ?= linux/amd64 linux/arm64 darwin/amd64 darwin/arm64
 
 REPORT := $(GO) run ./.ci/report.go
-# End-to-end tests start real processes and are slow under the race detector,
-# which cannot look into those processes anyway. The same holds for most scripts of
+# Tests and checks compile with the flags of a release, so that all share one build cache.
+TRIMMED := $(filter-out -trimpath,$(shell $(GO) env GOFLAGS)) -trimpath
+test race check: export GOFLAGS := $(TRIMMED)
+test check: export CGO_ENABLED ?= 0
+# go test starts packages in the order given, one for each processor. The slowest come first, and a
+# small machine runs one more, because the end-to-end tests mostly wait.
+SLOWEST := ./cmd/e2e ./member/sim ./member ./cmd/cli ./controller ./topics/server ./topics/client
+JOBS := $(if $(filter 1 2,$(shell getconf _NPROCESSORS_ONLN)),-p 3)
+# The tests of cmd/e2e and cmd/internal/promises start real processes and are slow under the race
+# detector, which cannot look into those processes anyway. The same holds for most scripts of
 # cmd/cli: only those of commands with several goroutines run under it.
 # These packages and their tests have only one goroutine, so they cannot have a race.
 SINGLE := cmd|controller/plan|controller/store/boltfile|manifests|manifests/v1alpha1|member/sim|topics|topics/store
 # $(call concurrent,PATTERNS) lists the other packages in the order given. The slowest should be first.
-concurrent = $$($(GO) list $(1) | grep -v -E '/wiber/(cmd/e2e|$(SINGLE))$$')
+concurrent = $$($(GO) list $(1) | grep -v -E '/wiber/(cmd/e2e|cmd/internal/promises|$(SINGLE))$$')
 # These long tests also have only one goroutine. "make test" runs them.
 SERIAL := StoreEqualsAMap|ReplacementsDuringPowerFailures|ReplacementsUnderFaults|Chaos|Durable|BoundsHold|ReferenceWithinEps
 SERIAL := $(SERIAL)|TheClusterFollowsTimeDaemons|BestReadingAgainstAList|ProducerTableIsBounded|WholeCheckpoint|CheckFindsFlippedBits
@@ -49,18 +57,18 @@ run: build ## build, then run a cluster of three nodes in the foreground (Ctrl-C
 
 .PHONY: test
 test: ## all tests; lists the slowest and the skipped ones, and installs nothing
-	@$(GO) test -json -timeout 30m $(TESTFLAGS) $(PKG) | $(REPORT) $(REPORTFLAGS)
+	@$(GO) test -json -timeout 30m $(JOBS) $(TESTFLAGS) $(patsubst ./...,$(SLOWEST) ./...,$(PKG)) | $(REPORT) $(REPORTFLAGS)
 
 .PHONY: race
 # By default, each process sleeps for a second before it exits, and the scripts start hundreds.
 race: export GORACE := atexit_sleep_ms=0 $(GORACE)
-race: ## the tests under the race detector, and the concurrent packages with 1 and 4 processors
-	@$(GO) test -json -count=1 -vet=off -race -timeout 30m -skip '^Test(Scripts|$(SERIAL))$$' $(call concurrent,./member ./controller ./topics/server ./topics/client ./...) | $(REPORT)
-	@$(GO) test -json -count=1 -vet=off -race -timeout 30m -run '^TestScripts$$/^(follow|pipes|pub|search|sub)$$' ./cmd/cli | $(REPORT)
-	@CGO_ENABLED=0 $(GO) test -json -count=1 -vet=off -cpu 1,4 -timeout 30m -skip '^Test($(SERIAL))$$' $(call concurrent,./topics/server ./controller/... ./topics/... ./raftnode/...) | $(REPORT)
+race: ## the tests under the race detector with 4 processors, and the concurrent packages with 1
+	@$(GO) test -json -count=1 -vet=off -race -cpu 4 -timeout 30m -skip '^Test(Scripts|$(SERIAL))$$' $(call concurrent,./member ./controller ./topics/server ./topics/client ./...) | $(REPORT) -slowest 5
+	@$(GO) test -json -count=1 -vet=off -race -cpu 4 -timeout 30m -run '^TestScripts$$/^(follow|pipes|pub|search|sub)$$' ./cmd/cli | $(REPORT) -slowest 0
+	@CGO_ENABLED=0 $(GO) test -json -count=1 -vet=off -cpu 1 -timeout 30m -skip '^Test($(SERIAL))$$' $(call concurrent,./topics/server ./controller/... ./topics/... ./raftnode/...) | $(REPORT) -slowest 5
 
 .PHONY: check
-check: ## formatting, vet, staticcheck, layers, tidy modules, clean generated files, known vulnerabilities
+check: ## formatting, vet, linters, layers, compatibility with the releases, tidy modules, known vulnerabilities
 	@GO="$(GO)" .ci/check
 
 .PHONY: fmt
@@ -129,6 +137,10 @@ fuzz: ## every fuzz target for FUZZTIME=10s each
 .PHONY: release
 release: ## archives for Linux and macOS in dist/, with static binaries, completions and checksums
 	@GO="$(GO)" .ci/release dist $(PLATFORMS)
+
+.PHONY: record-release
+record-release: ## store the lists and a data root of a release in testdata: COMMIT=0ee8579d
+	WIBER_RELEASE=$(COMMIT) $(GO) test -tags long -count=1 -v -run '^TestRecord' ./cmd/internal/promises
 
 .PHONY: clean
 clean: ## remove bin/ and dist/; the data in .data stays
