@@ -222,6 +222,36 @@ func TestLinksInDocuments(t *testing.T) {
 	}
 }
 
+// pagePath matches the path of a page, with an optional section, in a file that is not a page.
+var pagePath = regexp.MustCompile(`\bdocs/[a-zA-Z/-]+\.md(#[a-z0-9-]+)?`)
+
+// The pages and sections that messages, comments, manifests and alerts name exist.
+func TestPagesNamedInSourcesExist(t *testing.T) {
+	d := &docs{tree: os.DirFS("..")}
+	found := 0
+	err := fs.WalkDir(d.tree, ".", func(name string, e fs.DirEntry, err error) error {
+		switch {
+		case err != nil:
+			return err
+		case e.IsDir() && name != "." && (strings.HasPrefix(e.Name(), ".") || e.Name() == "testdata" || slices.Contains(ignored, name)):
+			return fs.SkipDir
+		case e.IsDir() || name == "cmd/docs_test.go" || !slices.Contains([]string{".go", ".js", ".json", ".yaml"}, path.Ext(name)):
+			return nil
+		}
+		text, err := fs.ReadFile(d.tree, name)
+		for _, target := range pagePath.FindAllString(string(text), -1) {
+			found++
+			if why, err := d.link(".", target); why != "" || err != nil {
+				t.Errorf("%s: %s: %s (%v)", name, target, why, err)
+			}
+		}
+		return err
+	})
+	if err != nil || found == 0 {
+		t.Fatalf("found %d paths: %v", found, err)
+	}
+}
+
 // Each page in docs can be reached from docs/README.md.
 func TestIndexListsEachPage(t *testing.T) {
 	index, err := os.ReadFile("../docs/README.md")

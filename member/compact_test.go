@@ -107,7 +107,7 @@ func TestCopyThatDoesNotFitIsNotStarted(t *testing.T) {
 
 // The only node of a cluster loses an index file, and cannot rebuild the file. Retention can then
 // no longer remove the messages in that file's segment, and the segment is never freed. This is a
-// known limitation, which docs/operations.md describes.
+// known limitation, which docs/troubleshooting/data.md describes.
 func TestLostIndexOnASingleNodeStopsRetention(t *testing.T) {
 	m := newStoreModel(t, 1)
 	for _, name := range []string{"freed", "events"} {

@@ -77,7 +77,7 @@ func damageOf(err error) (d damage, ok bool) {
 // be damaged.
 func (e *Engine) noteDamage(name string, d damage) {
 	if e.scrub.damages.add(name, d) {
-		e.c.Logger.Error("a file is damaged; see docs/operations.md", "file", name, "offset", d.Offset, "reason", d.Reason)
+		e.c.Logger.Error("a file is damaged; see docs/troubleshooting/data.md", "file", name, "offset", d.Offset, "reason", d.Reason)
 	}
 }
 

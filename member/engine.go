@@ -320,7 +320,7 @@ func (e *Engine) Step(m transport.Message) error {
 		return fmt.Errorf("message of node %s: %w: a node with an older copy of its folder voted for this node; restart this node", e.nodeName(m.Raft.GetFrom()), err)
 	}
 	if errors.Is(err, raftnode.ErrOthersLost) {
-		return fmt.Errorf("message of node %s: %w; keep the folders of all nodes, and see docs/operations.md", e.nodeName(m.Raft.GetFrom()), err)
+		return fmt.Errorf("message of node %s: %w; keep the folders of all nodes, and see docs/troubleshooting/data.md", e.nodeName(m.Raft.GetFrom()), err)
 	}
 	if errors.Is(err, raftnode.ErrLost) {
 		return fmt.Errorf("message of node %s: %w", e.nodeName(m.Raft.GetFrom()), err)

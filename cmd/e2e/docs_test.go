@@ -3,7 +3,7 @@ package e2e
 import (
 	"bytes"
 	"fmt"
-	"maps"
+	"io/fs"
 	"os"
 	"os/exec"
 	"path"
@@ -15,22 +15,17 @@ import (
 	"time"
 )
 
-// The test runs the commands in the documentation's console blocks (code blocks marked "console").
-// Each command must print the output that its page shows.
+// The test runs the commands in the console blocks (code blocks marked "console") of every page.
+// Each command must print the output that its page shows. Each page gets a new cluster.
 func TestConsoleBlocks(t *testing.T) {
-	// The pages in each inner list share one cluster, because each page builds on the previous one.
-	for _, pages := range [][]string{{"README.md", "docs/http.md"}, {"docs/operations.md"}, {"docs/guide.md"}, {"docs/kafka.md"}} {
-		t.Run(pages[0], func(t *testing.T) {
-			var steps []step
-			files := map[string]string{}
-			for _, name := range pages {
-				text := readPage(t, name)
-				found := consoleSteps(name, text)
-				if len(found) == 0 {
-					t.Fatalf("%s has no console block", name)
-				}
-				steps = append(steps, found...)
-				maps.Copy(files, fileBlocks(text))
+	t.Parallel()
+	for _, name := range consolePages(t) {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			text := readPage(t, name)
+			steps := consoleSteps(name, text)
+			if len(steps) == 0 || len(consoleFence.FindAllString(text, -1)) != strings.Count(text, "\n```console\n$ ") {
+				t.Fatal("a console block would not run: begin each with the unindented line ```console, followed by a command after \"$ \"")
 			}
 			for _, program := range []string{"curl", "kcat", "python3", "node"} {
 				if slices.ContainsFunc(steps, func(s step) bool { return strings.HasPrefix(s.command, program+" ") }) {
@@ -40,9 +35,32 @@ func TestConsoleBlocks(t *testing.T) {
 			if slices.ContainsFunc(steps, func(s step) bool { return strings.HasPrefix(s.command, debianPython+" ") }) {
 				needKafkaPython(t)
 			}
-			runConsole(t, steps, files)
+			runConsole(t, steps, fileBlocks(text))
 		})
 	}
+}
+
+// consoleFence matches the first line of a console block, in any form that Markdown allows.
+var consoleFence = regexp.MustCompile("(?mi)^[ \t>]*(```+|~~~+) *console")
+
+// consolePages returns the pages that have a console block, in the root folder and under docs.
+func consolePages(t *testing.T) (pages []string) {
+	t.Helper()
+	err := fs.WalkDir(os.DirFS("../.."), ".", func(name string, e fs.DirEntry, err error) error {
+		switch {
+		case err != nil:
+			return err
+		case e.IsDir() && name != "." && !strings.HasPrefix(name, "docs"):
+			return fs.SkipDir
+		case path.Ext(name) == ".md" && consoleFence.MatchString(readPage(t, name)):
+			pages = append(pages, name)
+		}
+		return nil
+	})
+	if err != nil || !slices.Contains(pages, "README.md") || !slices.Contains(pages, "docs/start.md") {
+		t.Fatalf("found console blocks in %v: %v", pages, err)
+	}
+	return pages
 }
 
 // readPage returns the text of a documentation page. name is the page's path, relative to the root
@@ -150,8 +168,12 @@ func (c *cluster) realPorts() *strings.Replacer {
 // that the node is on another machine.
 var otherMachine = regexp.MustCompile(`host: ([^1]|1[^2]|12[^7])`)
 
+// startsCluster matches the commands with which a page starts its own cluster.
+var startsCluster = regexp.MustCompile(`^(make run|wiberctl (up|apply) )`)
+
 // runConsole runs the steps and checks their output. It runs them in a new folder that contains the
-// given example files, and replaces the documentation's ports with free ones.
+// given example files, and replaces the documentation's ports with free ones. It starts a cluster
+// first, unless the first step does that.
 func runConsole(t *testing.T, steps []step, files map[string]string) {
 	need(t)
 	c := newCluster(t, manifest{})
@@ -169,17 +191,14 @@ func runConsole(t *testing.T, steps []step, files map[string]string) {
 			c.write(name, real.Replace(text))
 		}
 	}
+	if !startsCluster.MatchString(steps[0].command) {
+		c.run("up", "-d", "-f", "cluster.yaml")
+	}
 	for _, s := range steps {
 		if s.command == "wiberctl up -d" {
 			s.command += " -f cluster.yaml"
 		}
 		if s.command == "make run" {
-			if c.up != nil { // an earlier step stopped the cluster; restart it with its data
-				c.up.Wait()
-				if err := os.Remove(filepath.Join(c.dir, "up.log")); err != nil {
-					t.Fatal(err)
-				}
-			}
 			c.launch()
 			c.awaitUp(t, s)
 			continue
@@ -197,7 +216,7 @@ func runConsole(t *testing.T, steps []step, files map[string]string) {
 			t.Errorf("%s: %s\nprints\n%s\nand the page shows\n%s", s.line, s.command, got, strings.Join(s.output, "\n"))
 		}
 	}
-	if c.up != nil {
+	if c.up != nil && strings.HasSuffix(steps[len(steps)-1].command, "wiberctl down") {
 		c.up.Wait()
 		c.up = nil
 	}
@@ -254,6 +273,7 @@ func matches(want, got string) bool {
 }
 
 func TestMatches(t *testing.T) {
+	t.Parallel()
 	for _, c := range []struct {
 		want, got string
 		match     bool

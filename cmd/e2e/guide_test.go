@@ -18,16 +18,16 @@ import (
 	"time"
 )
 
-// guide returns the text of docs/guide.md, and the example files in its code blocks, by file name.
-func guide(t *testing.T) (text string, files map[string]string) {
+// clientPrograms returns the example files of docs/clients.md, by file name.
+func clientPrograms(t *testing.T) map[string]string {
 	t.Helper()
-	text = readPage(t, "docs/guide.md")
-	return text, fileBlocks(text)
+	return fileBlocks(readPage(t, "docs/clients.md"))
 }
 
-// The guide has a Python and a JavaScript program that read a topic. After a lost connection, both
-// continue without missing or repeating a message.
+// docs/clients.md has a Python and a JavaScript program that read a topic. After a lost connection,
+// both continue without missing or repeating a message.
 func TestGuideReaders(t *testing.T) {
+	t.Parallel()
 	for program, file := range map[string]string{"python3": "read.py", "node": "read.mjs"} {
 		t.Run(program, func(t *testing.T) {
 			t.Parallel()
@@ -67,9 +67,10 @@ func TestGuideReaders(t *testing.T) {
 	}
 }
 
-// The guide's worker program stores the result of each job exactly once, even if the workers are
+// The worker program stores the result of each job exactly once, even if the workers are
 // killed and restarted.
 func TestGuideWorkers(t *testing.T) {
+	t.Parallel()
 	need(t, "python3")
 	c := newCluster(t, manifest{nodes: 1})
 	c.start()
@@ -130,11 +131,11 @@ func limited(t *testing.T) context.Context {
 	return ctx
 }
 
-// readThrough writes the guide's reader and worker programs to the cluster's folder. It changes
+// readThrough writes the example reader and worker programs to the cluster's folder. It changes
 // them to connect to addr instead of the controller.
 func (c *cluster) readThrough(addr string) {
 	c.t.Helper()
-	_, files := guide(c.t.(*testing.T))
+	files := clientPrograms(c.t.(*testing.T))
 	for _, name := range []string{"read.py", "read.mjs", "worker.py"} {
 		c.write(name, strings.ReplaceAll(files[name], "127.0.0.1:8080", addr))
 	}
@@ -182,10 +183,11 @@ func unreliable(t *testing.T, gateway int) (addr string) {
 	return proxy.Listener.Addr().String()
 }
 
-// The Go program and the Go test of the guide work.
+// The Go program and the Go test of docs/clients.md work.
 func TestGuideGo(t *testing.T) {
+	t.Parallel()
 	need(t)
-	_, files := guide(t)
+	files := clientPrograms(t)
 	c := newCluster(t, manifest{})
 	c.start()
 	bin := c.bin()
@@ -205,10 +207,12 @@ func TestGuideGo(t *testing.T) {
 	}
 }
 
-// Nodes that are started without a controller form a cluster, as the guide shows.
+// Nodes that are started without a controller form a cluster, as docs/deploy.md shows.
 func TestGuideMachines(t *testing.T) {
+	t.Parallel()
 	need(t, "curl", "openssl")
-	text, files := guide(t)
+	text := readPage(t, "docs/deploy.md")
+	files := fileBlocks(text)
 	_, section, _ := strings.Cut(text, "\n## Run nodes without a controller\n")
 	section, _, _ = strings.Cut(section, "\n## ")
 	blocks := regexp.MustCompile("(?ms)^```sh\n(.*?)^```$").FindAllStringSubmatch(section, -1)
@@ -217,7 +221,7 @@ func TestGuideMachines(t *testing.T) {
 	}
 	c := newCluster(t, manifest{})
 	bin := c.bin()
-	var places []string // pairs of an address in the guide and the local address that replaces it
+	var places []string // pairs of an address on the page and the local address that replaces it
 	for i, node := range c.names {
 		host := fmt.Sprintf("10.0.0.%d", i+1)
 		places = append(places,
@@ -248,10 +252,11 @@ func TestGuideMachines(t *testing.T) {
 	}
 }
 
-// The guide's systemd unit file passes "systemd-analyze verify".
+// The systemd unit file in docs/deploy.md passes "systemd-analyze verify".
 func TestGuideService(t *testing.T) {
+	t.Parallel()
 	need(t, "systemd-analyze")
-	_, files := guide(t)
+	files := fileBlocks(readPage(t, "docs/deploy.md"))
 	unit := filepath.Join(t.TempDir(), "wiber.service")
 	if err := os.WriteFile(unit, []byte(strings.ReplaceAll(files["wiber.service"], "/usr/local/bin/wiberctl", wiberctl)), 0o644); err != nil {
 		t.Fatal(err)

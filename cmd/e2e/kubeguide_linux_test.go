@@ -21,7 +21,7 @@ const pauseGoal = 500 * time.Millisecond
 
 var anyPassword = regexp.MustCompile(`^[0-9a-f]{32}$`)
 
-// The commands in the guide's section "On Kubernetes" work with a real control plane. The test
+// The commands in docs/kubernetes.md work with a real control plane. The test
 // prints each command with its output. Clients publish throughout the rolling update, which starts
 // with "kubectl rollout restart" and is over when the next command returns. No publisher may have
 // to wait as long as pauseGoal.
@@ -31,10 +31,8 @@ func TestGuideOnKubernetes(t *testing.T) {
 	if err := os.CopyFS(filepath.Join(c.dir, "manifests", "kubernetes"), os.DirFS("../../manifests/kubernetes")); err != nil {
 		t.Fatal(err)
 	}
-	text, _ := guide(t)
-	_, section, _ := strings.Cut(text, "\n## On Kubernetes\n")
-	section, _, _ = strings.Cut(section, "\n## ")
-	steps := consoleSteps("On Kubernetes", strings.ReplaceAll(section, "```shell-session", "```console"))
+	const page = "docs/kubernetes.md"
+	steps := consoleSteps(page, strings.ReplaceAll(readPage(t, page), "```shell-session", "```console"))
 	if len(steps) == 0 {
 		t.Fatal("the guide has no commands")
 	}

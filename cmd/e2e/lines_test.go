@@ -18,7 +18,7 @@ import (
 	"time"
 )
 
-// The test publishes numbered lines, like the "seq" example in the README, and kills the leader of
+// The test publishes numbered lines, like the "seq" example in docs/start.md, and kills the leader of
 // the topic three times. Afterwards every node has all lines, unchanged.
 func TestSeqSurvivesThreeKills(t *testing.T) {
 	if testing.Short() {

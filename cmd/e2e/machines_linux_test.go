@@ -38,7 +38,7 @@ func newSpread(t *testing.T) *spread {
 }
 
 func guideOnMachines(t *testing.T) string {
-	_, text, _ := strings.Cut(readPage(t, "docs/guide.md"), "\n## Three machines\n")
+	_, text, _ := strings.Cut(readPage(t, "docs/deploy.md"), "\n## Three machines\n")
 	text, _, _ = strings.Cut(text, "\n## ")
 	return text
 }
@@ -187,7 +187,7 @@ func (s *spread) publish(topic string) (stop func()) {
 
 var prompt = regexp.MustCompile(`(?m)^(m\d)?\$ (.*)\n`)
 
-// followGuide runs the shell sessions in the guide's section "Three machines", and checks the
+// followGuide runs the shell sessions in "Three machines" of docs/deploy.md, and checks the
 // output. A prompt such as "m1$" names the machine on which a command runs. Commands with a plain
 // "$" prompt run on a fourth machine, the laptop.
 func (s *spread) followGuide() {

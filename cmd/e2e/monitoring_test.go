@@ -118,6 +118,7 @@ func (s series) check(expr string) (wrong []string) {
 }
 
 func TestExpressionsAreComparedWithTheMetrics(t *testing.T) {
+	t.Parallel()
 	s := series{"a_total": {"x": {"1", "2"}, "instance": nil}, "b": {"instance": nil}}
 	for expr, want := range map[string]string{
 		`sum by (x) (rate(a_total{x=~"1|2"}[$__rate_interval])) > 5e9`: "",
@@ -161,20 +162,11 @@ func alertRules(t *testing.T) (all []expression) {
 	if err := d.Decode(&rules); err != nil {
 		t.Fatal(err)
 	}
-	operations, err := os.ReadFile("../../docs/operations.md")
-	if err != nil {
-		t.Fatal(err)
-	}
-	headings := map[string]bool{}
-	for _, m := range regexp.MustCompile(`(?m)^#+ (.*)$`).FindAllStringSubmatch(string(operations), -1) {
-		anchor := regexp.MustCompile(`[^a-z0-9 -]`).ReplaceAllString(strings.ToLower(m[1]), "")
-		headings[strings.ReplaceAll(anchor, " ", "-")] = true
-	}
+	section := regexp.MustCompile(`See docs/\S+\.md#[a-z-]+$`) // the tests of package cmd check that it exists
 	for _, g := range rules.Groups {
 		for _, r := range g.Rules {
-			_, anchor, _ := strings.Cut(r.Annotations.Description, "See docs/operations.md#")
-			if r.Annotations.Summary == "" || !headings[anchor] {
-				t.Errorf("%s: it needs a summary, and a description that ends with a section of docs/operations.md; %q is none", r.Alert, anchor)
+			if r.Annotations.Summary == "" || !section.MatchString(r.Annotations.Description) {
+				t.Errorf("%s: it needs a summary, and a description that ends with a section of a page in docs", r.Alert)
 			}
 			all = append(all, expression{r.Alert, r.Expr, r.Annotations.Summary + r.Annotations.Description})
 		}
@@ -210,6 +202,7 @@ var shownLabel = regexp.MustCompile(`\{\{ ?(?:\$labels\.)?([a-z]\w*) ?\}\}`)
 
 // The alert rules and the dashboard use only existing metrics and labels.
 func TestMonitoringUsesRealMetrics(t *testing.T) {
+	t.Parallel()
 	expressions := append(alertRules(t), dashboardQueries(t)...)
 	if len(expressions) < 30 {
 		t.Fatalf("only %d expressions were found", len(expressions))

@@ -32,7 +32,7 @@ import (
 const proxyHost = "wiber.localhost"
 
 // proxy is an nginx server in front of a cluster's controller. It serves the page at two URLs. The
-// URL in the field tls uses the nginx configuration from docs/operations.md. The URL in the field
+// URL in the field tls uses the nginx configuration from docs/security.md. The URL in the field
 // plain uses nginx's default settings.
 type proxy struct {
 	tls, plain string // URLs of the page, without a trailing slash
@@ -44,14 +44,14 @@ type proxy struct {
 func startProxy(t *testing.T, c *cluster) *proxy {
 	t.Helper()
 	program := findNginx(t)
-	text, err := os.ReadFile(filepath.Join("..", "..", "docs", "operations.md"))
+	text, err := os.ReadFile(filepath.Join("..", "..", "docs", "security.md"))
 	if err != nil {
 		t.Fatal(err)
 	}
 	_, server, _ := strings.Cut(string(text), "```nginx\n")
 	server, _, ok := strings.Cut(server, "```")
 	if !ok {
-		t.Fatal("docs/operations.md has no configuration of nginx")
+		t.Fatal("docs/security.md has no configuration of nginx")
 	}
 	writeCertificate(t, c)
 	tlsPort, plainPort := c.gateway+1, c.gateway+2
@@ -166,6 +166,7 @@ func (p *proxy) ask(method, url string, header ...string) (status int, body stri
 // Browser requests work through a proxy, with the configuration in the documentation and with
 // nginx's default settings.
 func TestBehindAProxy(t *testing.T) {
+	t.Parallel()
 	findNginx(t)
 	c := newCluster(t, manifest{})
 	c.start("--allowed-hosts", proxyHost, "--allowed-origins", "https://ops.example")
@@ -231,6 +232,7 @@ func TestBehindAProxy(t *testing.T) {
 
 // A web page with an allowed origin can publish and read.
 func TestPageOfAnAllowedOrigin(t *testing.T) {
+	t.Parallel()
 	findChromium(t)
 	site := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
 		w.Header().Set("Content-Type", "text/html")
@@ -268,6 +270,7 @@ func TestPageOfAnAllowedOrigin(t *testing.T) {
 
 // The page works through a proxy with and without WebSockets.
 func TestPageBehindAProxy(t *testing.T) {
+	t.Parallel()
 	findNginx(t)
 	findChromium(t)
 	c := newCluster(t, manifest{})

@@ -14,7 +14,7 @@ import (
 	"github.com/wiber/wiber/topics/nodestatus"
 )
 
-// This test follows the steps of "Changing the key" in docs/operations.md. In each step, the nodes
+// This test follows the steps of "Changing the key" in docs/security.md. In each step, the nodes
 // are restarted one at a time. A restarted node must still be able to exchange messages, gossip and
 // clock probes with the nodes that use the keys of the previous step.
 func TestKeyChangesWhileTheClusterRuns(t *testing.T) {

@@ -38,7 +38,7 @@ type EventMetrics struct {
 }
 
 // metrics holds the metrics of HTTP requests. All unknown paths get the same label value, and so do
-// all unknown methods, so that clients cannot create an unlimited number of series. docs/metrics.md
+// all unknown methods, so that clients cannot create an unlimited number of series. docs/monitoring.md
 // lists all metrics.
 type metrics struct {
 	requests *prometheus.CounterVec

@@ -142,7 +142,7 @@ func TestStreamsAreCountedAndNotTimed(t *testing.T) {
 	})
 }
 
-// The controller's section of docs/metrics.md must list every metric that the controller has, and
+// The controller's section of docs/monitoring.md must list every metric that the controller has, and
 // no other.
 func TestAllMetricsAreDocumented(t *testing.T) {
 	s := newWatchServer(t)
@@ -177,7 +177,7 @@ func TestAllMetricsAreDocumented(t *testing.T) {
 		`wiber_controller_cluster_condition{cluster="demo",condition="Ready"} 0`, `wiber_controller_cluster_condition{cluster="demo",condition="QuorumAvailable"} 1`,
 		`wiber_controller_request_seconds_count{path="/healthz"} 1`,
 	)
-	page, err := os.ReadFile("../../docs/metrics.md")
+	page, err := os.ReadFile("../../docs/monitoring.md")
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -188,10 +188,10 @@ func TestAllMetricsAreDocumented(t *testing.T) {
 		slices.Sort(all)
 		return slices.Compact(all)
 	}
-	_, controller, _ := strings.Cut(string(page), "\n## The controller\n")
+	_, controller, _ := strings.Cut(string(page), "\n## Metrics of the controller\n")
 	controller, _, _ = strings.Cut(controller, "\n## ")
 	have, documented := names(`(?m)^# TYPE (wiber_\w+)`, s.scrape()), names("(?m)^\\| `(wiber_\\w+)", controller)
 	if !slices.Equal(have, documented) {
-		t.Errorf("the controller has\n%q\nand docs/metrics.md has\n%q", have, documented)
+		t.Errorf("the controller has\n%q\nand docs/monitoring.md has\n%q", have, documented)
 	}
 }

@@ -17,7 +17,7 @@
 //	     /topics …                                publish and read messages (package topics/gateway)
 //	GET  /nodes/{id}/…                            forwarded to the node's HTTP server
 //
-// docs/http.md describes these paths and their parameters. Under /apis, an error is sent as a
+// docs/control-api.md describes these paths and their parameters. Under /apis, an error is sent as a
 // Kubernetes Status object (metav1.Status). On all other paths it is sent in the format of
 // web.WriteError. Every request is first checked by the Guard (package config/access). A GET or
 // HEAD request changes nothing. If Options.ReadOnly is set, all other methods fail with 403, except

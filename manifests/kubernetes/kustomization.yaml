@@ -1,4 +1,4 @@
-# Wiber on Kubernetes: see "On Kubernetes" in docs/guide.md. Create the Secret "wiber" first.
+# Wiber on Kubernetes: see docs/kubernetes.md. Create the Secret "wiber" first.
 apiVersion: kustomize.config.k8s.io/v1beta1
 kind: Kustomization
 images:

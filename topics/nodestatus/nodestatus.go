@@ -1,5 +1,5 @@
 // Package nodestatus defines the JSON types of a node's /v1/status and /v1/identity, shared by the
-// node and its clients. docs/http.md describes the fields.
+// node and its clients. docs/control-api.md describes the fields.
 package nodestatus
 
 import "time"

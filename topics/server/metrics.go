@@ -19,7 +19,7 @@ const (
 )
 
 // metrics are the counters of a server. No metric is labelled by topic, because a node may have a
-// million topics. docs/metrics.md lists all metrics.
+// million topics. docs/monitoring.md lists all metrics.
 type metrics struct {
 	publishes map[string]*atomic.Uint64 // a counter for each result; the map itself never changes
 	latency   latency.Histogram         // how long acknowledged publishes took

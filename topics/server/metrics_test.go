@@ -12,7 +12,7 @@ import (
 	"github.com/wiber/wiber/topics/web"
 )
 
-// A node's metrics have the expected values after some requests, and docs/metrics.md lists exactly
+// A node's metrics have the expected values after some requests, and docs/monitoring.md lists exactly
 // the metrics that a node reports.
 func TestAllMetricsAreDocumented(t *testing.T) {
 	d := newDoor(t)
@@ -56,14 +56,14 @@ func TestAllMetricsAreDocumented(t *testing.T) {
 		slices.Sort(all)
 		return slices.Compact(all)
 	}
-	page, err := os.ReadFile("../../docs/metrics.md")
+	page, err := os.ReadFile("../../docs/monitoring.md")
 	if err != nil {
 		t.Fatal(err)
 	}
-	nodes, _, _ := strings.Cut(string(page), "\n## The controller\n")
+	nodes, _, _ := strings.Cut(string(page), "\n## Metrics of the controller\n")
 	have, documented := names(`(?m)^# TYPE (wiber_\w+)`, body), names("(?m)^\\| `(wiber_\\w+)", nodes)
 	if !slices.Equal(have, documented) {
-		t.Errorf("a node has\n%q\nand docs/metrics.md has\n%q", have, documented)
+		t.Errorf("a node has\n%q\nand docs/monitoring.md has\n%q", have, documented)
 	}
 }
 
