@@ -13,6 +13,7 @@ import (
 	"math/big"
 	"net"
 	"net/netip"
+	"slices"
 	"strconv"
 	"strings"
 	"time"
@@ -29,6 +30,9 @@ const (
 	// protocolGreeting is for connections within one machine. Only the first message (the greeting)
 	// and its answer are encrypted.
 	protocolGreeting = "wiber/1 greeting"
+	// The protocols of version 2 differ from those above only in the layout of the greeting.
+	protocol2         = "wiber/2"
+	protocol2Greeting = "wiber/2 greeting"
 )
 
 // Certificates are valid at any time that a clock may show. In addition, processes that have the
@@ -99,13 +103,13 @@ func (k *Key) configure() (err error) {
 	k.remote = &tls.Config{
 		MinVersion: tls.VersionTLS13, Time: checkedAt, ServerName: peerName, RootCAs: pool, ClientCAs: pool,
 		ClientAuth: tls.RequireAndVerifyClientCert, Certificates: []tls.Certificate{certificate},
-		NextProtos: []string{protocol},
+		NextProtos: []string{protocol2, protocol},
 		// Connections within one machine switch to plain text after the greeting (see Greeted). A
 		// session ticket could arrive after that switch, and corrupt the stream.
 		SessionTicketsDisabled: true,
 	}
 	k.local = k.remote.Clone()
-	k.local.NextProtos = []string{protocolGreeting, protocol}
+	k.local.NextProtos = []string{protocol2Greeting, protocolGreeting, protocol2, protocol}
 	return nil
 }
 
@@ -176,10 +180,22 @@ func sameMachine(c net.Conn) bool {
 // one machine, the underlying unencrypted connection. Neither side may send anything else until the
 // greeting has been answered.
 func Greeted(c net.Conn) net.Conn {
-	if c, ok := c.(*Conn); ok && c.ConnectionState().NegotiatedProtocol == protocolGreeting {
+	if c, ok := c.(*Conn); ok && c.negotiated(protocolGreeting, protocol2Greeting) {
 		return c.NetConn()
 	}
 	return c
+}
+
+// Version returns the newest version of the protocol between nodes that both sides support: 1 or 2.
+func (c *Conn) Version() int {
+	if c.negotiated(protocol2, protocol2Greeting) {
+		return 2
+	}
+	return 1
+}
+
+func (c *Conn) negotiated(protocols ...string) bool {
+	return slices.Contains(protocols, c.ConnectionState().NegotiatedProtocol)
 }
 
 // First returns the first byte that the other side sends. It does not consume the byte: the next

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"hash/crc32"
 	"io"
+	"slices"
 )
 
 // The node that opens a connection is its dialler, and the other node is its acceptor. A connection
@@ -13,10 +14,12 @@ import (
 const (
 	greetMagic      = "Rwib" // the peer port distinguishes protocols by the first byte
 	answerMagic     = "rwib"
-	version         = 7
+	version         = 8
+	oldestVersion   = 7                             // has no extension; for peers that negotiate version 1 in the TLS handshake
 	headBytes       = 4 + 2 + 2 + 8 + 8 + 4 + 8 + 8 // see appendHead for the fields
 	maxClusterBytes = 64
 	maxGroups       = 1 << 13
+	maxExtension    = 4096
 )
 
 // Hello is the information that each of the two nodes sends to the other at the start of a
@@ -28,6 +31,9 @@ type Hello struct {
 	// The slice must have the same length as Known.Synced.
 	Committed []uint64
 	Known
+	// Level is the highest feature level that the sending node supports. It is 0 if the node's
+	// program does not report one.
+	Level uint16
 }
 
 // Known is what this node knows about another node. It is sent to that other node as part of a
@@ -100,7 +106,7 @@ type greeting struct {
 
 func (g *greeting) append(b []byte) []byte {
 	start := len(b)
-	return g.appendRest(g.appendHead(b, greetMagic, g.version, uint16(len(g.cluster)), g.from), start, g.cluster)
+	return g.appendRest(g.appendHead(b, greetMagic, g.version, uint16(len(g.cluster)), g.from), start, g.version, g.cluster)
 }
 
 // appendHead appends the head, which is the fixed-size start of both greetings and answers. Its
@@ -118,8 +124,12 @@ func (h *Hello) appendHead(b []byte, magic string, version, x uint16, from uint6
 	return binary.LittleEndian.AppendUint64(b, h.ID)
 }
 
-// appendRest appends the fields that follow the head, and the checksum of b[start:].
-func (h *Hello) appendRest(b []byte, start int, text string) []byte {
+// appendRest appends the fields that follow the head, and the checksum of b[start:]. They begin with
+// the extension: its length, and fields to which later programs may add.
+func (h *Hello) appendRest(b []byte, start int, v uint16, text string) []byte {
+	if v == version {
+		b = binary.LittleEndian.AppendUint16(binary.LittleEndian.AppendUint16(b, 2), h.Level)
+	}
 	for i, index := range h.Synced {
 		b = binary.LittleEndian.AppendUint64(b, index)
 		b = binary.LittleEndian.AppendUint64(b, h.Committed[i])
@@ -161,6 +171,14 @@ func readRest(r io.Reader, head []byte, n int) (h Hello, from uint64, text strin
 	if groups > maxGroups || n > maxClusterBytes {
 		return h, 0, "", &FrameError{fmt.Sprintf("%d groups and a cluster id of %d bytes", groups, n)}
 	}
+	if binary.LittleEndian.Uint16(head[4:]) == version {
+		extension, err := readExtension(r)
+		if err != nil {
+			return h, 0, "", err
+		}
+		h.Level = binary.LittleEndian.Uint16(extension[2:])
+		head = slices.Concat(head, extension)
+	}
 	rest := make([]byte, int(groups)*16+n+4)
 	if _, err := io.ReadFull(r, rest); err != nil {
 		return h, 0, "", err
@@ -176,16 +194,32 @@ func readRest(r io.Reader, head []byte, n int) (h Hello, from uint64, text strin
 	return h, from, string(rest[groups*16 : end]), nil
 }
 
+// readExtension returns the extension with its length. It has at least the level.
+func readExtension(r io.Reader) ([]byte, error) {
+	b := make([]byte, 2)
+	if _, err := io.ReadFull(r, b); err != nil {
+		return nil, err
+	}
+	n := binary.LittleEndian.Uint16(b)
+	if n < 2 || n > maxExtension {
+		return nil, &FrameError{fmt.Sprintf("an extension of %d bytes", n)}
+	}
+	b = append(b, make([]byte, n)...)
+	_, err := io.ReadFull(r, b[2:])
+	return b, err
+}
+
 // answer is the acceptor's answer to a greeting.
 type answer struct {
 	Hello
+	version uint16
 	verdict verdict
 	from    uint64
 }
 
 func (a *answer) append(b []byte) []byte {
 	start := len(b)
-	return a.appendRest(a.appendHead(b, answerMagic, version, uint16(a.verdict), a.from), start, "")
+	return a.appendRest(a.appendHead(b, answerMagic, a.version, uint16(a.verdict), a.from), start, a.version, "")
 }
 
 func readAnswer(r io.Reader) (a answer, err error) {
@@ -193,7 +227,7 @@ func readAnswer(r io.Reader) (a answer, err error) {
 	if err := readHead(r, head[:], answerMagic); err != nil {
 		return a, fmt.Errorf("transport: read the answer to a greeting: %w", err)
 	}
-	a.verdict = verdict(binary.LittleEndian.Uint16(head[6:]))
+	a.version, a.verdict = binary.LittleEndian.Uint16(head[4:]), verdict(binary.LittleEndian.Uint16(head[6:]))
 	if a.Hello, a.from, _, err = readRest(r, head[:], 0); err != nil {
 		return a, fmt.Errorf("transport: read the answer to a greeting: %w", err)
 	}

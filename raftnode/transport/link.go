@@ -103,6 +103,9 @@ func (l *link) dial(ctx context.Context) (*peerConn, error) {
 	stop := context.AfterFunc(ctx, func() { _ = conn.Close() })
 	defer stop()
 	g := greeting{Hello: l.t.hello(l.node), version: version, from: l.t.opts.ID, cluster: l.t.opts.Cluster}
+	if c, ok := conn.(*key.Conn); ok && c.Version() == 1 {
+		g.version = oldestVersion
+	}
 	if _, err := conn.Write(g.append(nil)); err != nil {
 		return nil, fmt.Errorf("transport: greet node %s: %w", l.t.name(l.node), err)
 	}

@@ -264,8 +264,9 @@ func (t *TCP) hello(peer uint64) Hello {
 // the text of its error.
 func (t *TCP) judge(g greeting) (a answer, reason string) {
 	a.from, a.Incarnation = t.opts.ID, t.opts.Incarnation
+	a.version = min(max(g.version, oldestVersion), version)
 	switch {
-	case g.version != version:
+	case g.version != a.version:
 		a.verdict = otherVersion
 	case g.cluster != t.opts.Cluster:
 		a.verdict = otherCluster
