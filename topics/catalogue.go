@@ -95,6 +95,8 @@ func (c *Catalogue) execute(e *Entry, cmd *Command, r *Result) {
 		}
 	case KindConfirm:
 		c.confirm(cmd, r)
+	case KindLevel:
+		c.raised(cmd, r)
 	default:
 		r.Code = Malformed
 	}

@@ -36,19 +36,19 @@ const (
 	KindStart   Kind = 21
 	KindConfirm Kind = 22
 	KindReplace Kind = 23
+	KindLevel   Kind = 24
 )
 
 // repeatsStamp reports whether commands of this kind reuse the timestamp of the previous command.
 // That is true of all shard commands except Publish.
 func (k Kind) repeatsStamp() bool { return k > KindPublish && k < KindForm }
 
-// entryVersion is the version of the entry format. oldestEntryVersion is the oldest version that
-// can still be read; that version has the same layout, but fewer kinds of commands. Entries with a
-// version outside this range are refused.
-const (
-	entryVersion       = 9
-	oldestEntryVersion = 7
-)
+// entryVersion is the newest version of the entry format. oldestEntryVersion is the oldest version
+// that can still be read; that version has the same layout, but fewer kinds of commands. Entries
+// with a version outside this range are refused.
+var entryVersion = HighestLevel().Formats().Entry
+
+const oldestEntryVersion = 7
 
 // beforeVersion9 reports whether an entry has a format older than version 9. The entry must not be
 // empty. Version 9 introduced stretches and the batches of Kafka clients. An older entry must still
@@ -337,8 +337,8 @@ func commandSum(b []byte) uint32 {
 
 // beginEntry appends the header of an entry. passed is the time since the leader's previous entry,
 // in microseconds.
-func beginEntry(b []byte, passed uint32) []byte {
-	return binary.LittleEndian.AppendUint32(append(b, entryVersion), passed)
+func beginEntry(b []byte, level Level, passed uint32) []byte {
+	return binary.LittleEndian.AppendUint32(append(b, level.Formats().Entry), passed)
 }
 
 func (c *Command) fields(x *coder) {
@@ -353,10 +353,10 @@ func (c *Command) fields(x *coder) {
 }
 
 // AppendCommand appends a command to the entry payload b. If b is empty, it first appends an entry
-// header with an elapsed time of 0.
+// header of level 1 with an elapsed time of 0.
 func AppendCommand(b []byte, c Command) []byte {
 	if len(b) == 0 {
-		b = beginEntry(b, 0)
+		b = beginEntry(b, 1, 0)
 	}
 	at := len(b)
 	x := coder{b: append(b, 0, 0, 0, 0)}

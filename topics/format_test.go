@@ -21,7 +21,7 @@ var update = flag.Bool("update", false, "write the golden files")
 
 // goldenEntry returns an entry with every kind of command except Start.
 func goldenEntry(t testing.TB) []byte {
-	data := beginEntry(nil, 1_234_567)
+	data := beginEntry(nil, 1, 1_234_567)
 	n := uint64(0)
 	add := func(k Kind, body []byte) {
 		n++
@@ -64,7 +64,7 @@ func goldenEntry(t testing.TB) []byte {
 }
 
 func TestGoldenEntry(t *testing.T) {
-	golden(t, "entry.hex", goldenEntry(t), "raise entryVersion, or this log can no longer be read")
+	golden(t, "entry.hex", goldenEntry(t), "a released level never changes: put the new format behind the next feature level")
 	var seen []string
 	it := Commands(goldenEntry(t))
 	for it.Next() {
@@ -166,7 +166,7 @@ func FuzzApply(f *testing.F) {
 		f.Add(e.Data)
 	}
 	f.Add([]byte{2, 0})
-	f.Add(beginEntry(nil, 1<<32-1))
+	f.Add(beginEntry(nil, 1, 1<<32-1))
 	f.Add([]byte{entryVersion, 1, 0})
 	f.Add(goldenEntry(f)[:200])
 	f.Fuzz(func(t *testing.T, data []byte) {

@@ -173,7 +173,7 @@ func TestDedupWindowRunsFromTheFirstWrite(t *testing.T) {
 	at := func(ts uint64, k Kind, body []byte) Result {
 		t.Helper()
 		index++
-		entry := beginEntry(nil, uint32(ts-last))
+		entry := beginEntry(nil, 1, uint32(ts-last))
 		last = ts
 		c := Command{Kind: k, Stamp: Stamp{TS: ts}, Body: body}
 		if k == KindPublish {

@@ -32,6 +32,12 @@ type LeaderOptions struct {
 	Replicas func() []Replica
 	// NoSpace reports whether publishes must be refused because disks are full. It may be nil.
 	NoSpace func() bool
+	// Level returns the cluster's feature level. The Leader writes entries of that level, or of its
+	// group's if that is higher. Level is called with the group's lock held, and may be nil.
+	Level func() Level
+	// MayRaise reports whether the nodes support the level of a request. It is called with the
+	// catalogue's lock held. If it is nil, the level cannot be raised.
+	MayRaise func(Raise) bool
 	// Machine is the group's *Broker or *Catalogue.
 	Machine Machine
 	// View is the node's copy of the catalogue. Only the Leader of a *Broker needs it.
@@ -111,7 +117,8 @@ type Leader struct {
 	stamper timesvc.Stamper
 	given   int64 // the newest timestamp given to a command; a closed timestamp may be higher
 
-	joined int // number of requests in the last entry that NextEntry created
+	level  Level // the level of this term's last entry
+	joined int   // number of requests in the last entry that NextEntry created
 
 	clockDue bool
 	first    bool          // set until the first entry of this term is created
@@ -318,6 +325,7 @@ func (l *Leader) NextEntry(term uint64) []byte {
 	if !l.Pending() {
 		return nil
 	}
+	l.followLevel()
 	f := forming{l: l}
 	f.us, f.eps = l.o.Reference()
 	applied := l.o.Machine.LastStamp()
@@ -391,7 +399,7 @@ func (f *forming) command(k Kind, from ForwardingSession, sequence, lamport uint
 func (l *Leader) begin(first int) []byte {
 	passed, now := l.passed()
 	l.formed = now
-	return beginEntry(make([]byte, 0, l.entrySize(first)), passed)
+	return beginEntry(make([]byte, 0, l.entrySize(first)), l.level, passed)
 }
 
 // entrySize estimates the size of the next entry, to avoid most reallocations.
@@ -464,13 +472,17 @@ func (l *Leader) take(f *forming, s *inbound) bool {
 	if s.queue.Len() == 0 || !l.knows(r) {
 		return false
 	}
-	if f.data != nil && len(f.data)+HeaderBytes+len(r.Body) > l.o.EntryBytes {
+	// A Level command begins an entry, because it determines the entry's version.
+	if f.data != nil && (len(f.data)+HeaderBytes+len(r.Body) > l.o.EntryBytes || r.Kind == KindLevel) {
 		f.closed = true
 		return false
 	}
-	if l.broker != nil {
+	switch {
+	case l.broker != nil:
 		l.prepare(f, s.from, &r)
-	} else {
+	case r.Kind == KindLevel:
+		l.raise(f, s.from, &r)
+	default:
 		f.command(r.Kind, s.from, r.Sequence, r.Lamport, r.Body)
 	}
 	l.pop(s)

@@ -53,6 +53,7 @@ type machine struct {
 	// elapsed is the sum of the times that leaders have measured between their entries, in
 	// microseconds. It determines when ids and producers are forgotten.
 	elapsed  uint64
+	level    Level // see the method Level
 	chain    Chain
 	sessions map[uint64]*session // by raft id
 	synced   map[uint64]*Replica // by raft id
@@ -72,7 +73,7 @@ type machine struct {
 }
 
 func newMachine() machine {
-	return machine{sessions: map[uint64]*session{}, synced: map[uint64]*Replica{}, removed: map[uint64]bool{}}
+	return machine{level: 1, sessions: map[uint64]*session{}, synced: map[uint64]*Replica{}, removed: map[uint64]bool{}}
 }
 
 type chainAt struct {
@@ -119,6 +120,11 @@ func (m *machine) apply(e *Entry, s state) ([]Outcome, error) {
 	m.hashing = binary.LittleEndian.AppendUint64(m.hashing, e.Term)
 	it := Commands(e.Data)
 	m.hashing = binary.LittleEndian.AppendUint32(m.hashing, uint32(it.Passed))
+	level := EntryLevel(e.Data)
+	if level > 1 {
+		m.hashing = append(m.hashing, e.Data[0])
+	}
+	m.level = max(m.level, level)
 	empty := len(m.hashing)
 	m.elapsed += it.Passed
 	if e.Conf != nil {
@@ -130,7 +136,7 @@ func (m *machine) apply(e *Entry, s state) ([]Outcome, error) {
 		m.hashing = append(m.hashing, e.Conf...)
 	}
 	for it.Next() {
-		m.command(e, &it.Command, s)
+		m.command(e, level, &it.Command, s)
 	}
 	if it.Err() != nil {
 		return nil, fmt.Errorf("entry %d: %w", e.Index, it.Err())
@@ -144,7 +150,7 @@ func (m *machine) apply(e *Entry, s state) ([]Outcome, error) {
 	return m.outcomes, nil
 }
 
-func (m *machine) command(e *Entry, c *Command, s state) {
+func (m *machine) command(e *Entry, level Level, c *Command, s state) {
 	if planted.Bug != planted.ChainWithoutMessages {
 		m.hashing = binary.LittleEndian.AppendUint32(m.hashing, c.Sum)
 	}
@@ -167,10 +173,13 @@ func (m *machine) command(e *Entry, c *Command, s state) {
 	}
 	r := &m.result
 	*r = Result{Sequence: c.Sequence, Ack: wire.Ack{Stamp: c.Stamp, Term: e.Term, Index: e.Index}}
-	if inOrder {
-		s.execute(e, c, r)
-	} else {
+	switch {
+	case !inOrder:
 		r.Code = Disorder
+	case c.Kind.Level() > level: // the result of a program that does not know the kind
+		r.Code = Malformed
+	default:
+		s.execute(e, c, r)
 	}
 	m.hash(r)
 	if from != nil {

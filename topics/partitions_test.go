@@ -46,7 +46,7 @@ func TestEarlierPartitions(t *testing.T) {
 	uid := g.topic("a", window(1))
 	pass := func(us uint32) {
 		g.catIdx++
-		data := AppendCommand(beginEntry(nil, us), Command{Kind: KindStart, Session: ForwardingSession{9, g.catIdx}, Sequence: 1, Stamp: Stamp{TS: g.cat.last.TS + 1}})
+		data := AppendCommand(beginEntry(nil, 1, us), Command{Kind: KindStart, Session: ForwardingSession{9, g.catIdx}, Sequence: 1, Stamp: Stamp{TS: g.cat.last.TS + 1}})
 		if _, err := g.cat.Apply(Entry{Index: g.catIdx, Term: 1, Data: data}); err != nil {
 			t.Fatal(err)
 		}

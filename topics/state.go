@@ -23,6 +23,7 @@ const (
 	stateBatcher   = 10
 	stateGroup     = 11
 	stateCommitted = 12
+	stateLevel     = 13
 )
 
 // resultKeyBytes is the size of the key of a stateResult.
@@ -41,6 +42,8 @@ type Checkpoint struct {
 	// Full is set if this checkpoint holds the whole state. It then replaces all earlier
 	// checkpoints.
 	Full bool
+	// Level is the machine's feature level, which determines the version of the state file.
+	Level Level
 
 	coder
 	records []stateRef
@@ -158,9 +161,12 @@ func (r *resultRecord) value(x *coder) { r.fields(x) }
 
 // checkpoint begins a checkpoint with the records that both state machines have.
 func (m *machine) checkpoint(s state) *Checkpoint {
-	c := &Checkpoint{Applied: m.applied, Term: m.term, Chain: m.chain, Full: !m.saved}
+	c := &Checkpoint{Applied: m.applied, Term: m.term, Chain: m.chain, Full: !m.saved, Level: m.level}
 	m.saved = true
 	c.add(stateMeta, metaRecord{m, s})
+	if m.level > 1 {
+		c.add(stateLevel, levelRecord{&m.level})
+	}
 	for id := range m.removed {
 		if m.sessions[id] == nil {
 			c.delete(stateSession, &session{ForwardingSession: ForwardingSession{RaftID: id}})
@@ -249,6 +255,8 @@ func (m *machine) restoreRecord(r *restoring, s state) {
 		r.read(metaRecord{m, s})
 		m.recent[m.applied%recentChains] = chainAt{m.applied, m.chain}
 		m.saved = true
+	case stateLevel:
+		r.read(levelRecord{&m.level})
 	case stateSession:
 		o := &session{}
 		r.read(o)

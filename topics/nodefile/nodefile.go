@@ -33,8 +33,10 @@ const (
 	// MaxBytes is the maximum size of the file.
 	MaxBytes = 64 << 20
 
-	format  = "wiber-node"
-	version = 1
+	format = "wiber-node"
+	// newestVersion is the version of the highest feature level. All versions have the same layout:
+	// a higher one only keeps programs out of the folder that cannot read its other files.
+	newestVersion = 2
 )
 
 var (
@@ -61,8 +63,11 @@ func headerOf(version int, body []byte) header {
 	return header{format, version, fmt.Sprintf("%08x", sum)}
 }
 
-// Encode returns the content of the file.
-func Encode(v Values) ([]byte, error) {
+// Encode returns the content of a file of version 1.
+func Encode(v Values) ([]byte, error) { return EncodeVersion(v, 1) }
+
+// EncodeVersion returns the content of a file of the given version.
+func EncodeVersion(v Values, version int) ([]byte, error) {
 	body, err := json.MarshalIndent(v, "", "  ")
 	if err != nil {
 		return nil, err
@@ -81,21 +86,25 @@ func Encode(v Values) ([]byte, error) {
 
 // Decode decodes the content of the file. An error wraps ErrDamaged or ErrVersion.
 func Decode(b []byte) (Values, error) {
+	v, _, err := DecodeVersion(b)
+	return v, err
+}
+
+// DecodeVersion is like Decode, and also returns the file's version.
+func DecodeVersion(b []byte) (v Values, version int, err error) {
 	head, body, _ := bytes.Cut(b, []byte("\n"))
-	want, err := json.Marshal(headerOf(version, body))
-	if err != nil {
-		return nil, err
+	var h header
+	if json.Unmarshal(head, &h) != nil || h != headerOf(h.Version, body) {
+		return nil, 0, ErrDamaged
 	}
-	if !bytes.Equal(head, want) {
-		var h header
-		if json.Unmarshal(head, &h) == nil && h.Version != version && h == headerOf(h.Version, body) {
-			return nil, fmt.Errorf("%w: it has version %d, but this version of Wiber supports only %d", ErrVersion, h.Version, version)
-		}
-		return nil, ErrDamaged
+	if h.Version < 1 || h.Version > newestVersion {
+		return nil, 0, fmt.Errorf("%w: it has version %d, but this version of Wiber supports only 1 to %d", ErrVersion, h.Version, newestVersion)
 	}
-	var v Values
+	if want, err := json.Marshal(h); err != nil || !bytes.Equal(head, want) {
+		return nil, 0, ErrDamaged
+	}
 	if err := json.Unmarshal(body, &v); err != nil {
-		return nil, fmt.Errorf("%w: %w", ErrDamaged, err)
+		return nil, 0, fmt.Errorf("%w: %w", ErrDamaged, err)
 	}
-	return v, nil
+	return v, h.Version, nil
 }

@@ -58,8 +58,8 @@ func TestDamageIsFound(t *testing.T) {
 
 func TestOtherVersionIsReported(t *testing.T) {
 	const body = "{}\n"
-	sum := crc32.Update(1, crc32.MakeTable(crc32.Castagnoli), []byte(body))
-	b := fmt.Appendf(nil, `{"format":"wiber-node","version":2,"crc32c":"%08x"}`+"\n"+body, sum)
+	sum := crc32.Update(newestVersion, crc32.MakeTable(crc32.Castagnoli), []byte(body))
+	b := fmt.Appendf(nil, `{"format":"wiber-node","version":%d,"crc32c":"%08x"}`+"\n"+body, newestVersion+1, sum)
 	if _, err := Decode(b); !errors.Is(err, ErrVersion) {
 		t.Fatal(err)
 	}

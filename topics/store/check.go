@@ -3,6 +3,7 @@ package store
 import (
 	"bufio"
 	"bytes"
+	"cmp"
 	"encoding/binary"
 	"errors"
 	"fmt"
@@ -72,11 +73,11 @@ func (c *checker) run(f io.ReaderAt, group, sequence uint64, n int64) error {
 		if _, err := io.ReadFull(r, head); err != nil {
 			return err
 		}
-		if at := len(fileMagic); head[at] >= oldestVersion {
-			// Accept an older version that is still readable. Its header differs only in this byte.
-			head[at] = max(head[at], fileVersion)
+		version := cmp.Or(c.file.Version, firstVersion)
+		if c.file.Version == 0 && head[len(fileMagic)] == oldestVersion {
+			version = oldestVersion // the manifest does not tell these two apart
 		}
-		if !bytes.Equal(head, fileHeader(group, sequence)) {
+		if !bytes.Equal(head, fileHeader(version, group, sequence)) {
 			return errDamaged
 		}
 		c.off = headerBytes

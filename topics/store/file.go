@@ -19,8 +19,9 @@ import (
 
 // The parts of a state file; docs/internals/formats/state.md has the diagram.
 const (
-	fileMagic   = "WBSTATE" // followed by the version byte
-	fileVersion = 8
+	fileMagic = "WBSTATE" // followed by the version byte
+	// firstVersion is the version of feature level 1. Manifests list only higher versions.
+	firstVersion = 8
 	// oldestVersion is the oldest version that can be read. Files of that version lack some kinds of
 	// records and some fields.
 	oldestVersion = 7
@@ -33,6 +34,9 @@ const (
 	maxBlockBytes = blockBytes + maxKeyBytes + topics.MaxStateValueBytes + 16
 	maxKeyBytes   = 1024
 )
+
+// fileVersion is the newest version that can be read.
+var fileVersion = topics.HighestLevel().Formats().State
 
 var castagnoli = crc32.MakeTable(crc32.Castagnoli)
 
@@ -67,6 +71,7 @@ func (e *CorruptError) Unwrap() error { return e.Err }
 // fileWriter writes a state file. Records must be added in the order of their keys.
 type fileWriter struct {
 	f       vfs.File
+	version byte
 	off     int64
 	sum     hash.Hash
 	block   []byte // the current block, including space for its header
@@ -74,20 +79,20 @@ type fileWriter struct {
 	records uint64
 }
 
-func newFileWriter(fsys vfs.FS, name string, group, sequence uint64) (*fileWriter, error) {
+func newFileWriter(fsys vfs.FS, name string, version byte, group, sequence uint64) (*fileWriter, error) {
 	f, err := fsys.Create(name)
 	if err != nil {
 		return nil, err
 	}
-	w := &fileWriter{f: f, sum: sha256.New(), block: make([]byte, blockHead, 4096)}
-	if err := w.write(fileHeader(group, sequence)); err != nil {
+	w := &fileWriter{f: f, version: version, sum: sha256.New(), block: make([]byte, blockHead, 4096)}
+	if err := w.write(fileHeader(version, group, sequence)); err != nil {
 		return nil, errors.Join(err, f.Close())
 	}
 	return w, nil
 }
 
-func fileHeader(group, sequence uint64) []byte {
-	head := append(append(make([]byte, 0, headerBytes), fileMagic...), fileVersion)
+func fileHeader(version byte, group, sequence uint64) []byte {
+	head := append(append(make([]byte, 0, headerBytes), fileMagic...), version)
 	head = binary.LittleEndian.AppendUint64(head, group)
 	return binary.LittleEndian.AppendUint64(head, sequence)
 }
@@ -151,7 +156,11 @@ func (w *fileWriter) finish(name string) (File, error) {
 	if err := w.f.Sync(); err != nil {
 		return File{}, errors.Join(err, w.f.Close())
 	}
-	return File{Name: name, Size: w.off, Records: w.records, SHA256: hex.EncodeToString(w.sum.Sum(nil))}, w.f.Close()
+	file := File{Name: name, Size: w.off, Records: w.records, SHA256: hex.EncodeToString(w.sum.Sum(nil))}
+	if w.version > firstVersion {
+		file.Version = w.version
+	}
+	return file, w.f.Close()
 }
 
 // fileReader reads a state file sequentially. The checksum of the whole file is compared with the

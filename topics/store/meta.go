@@ -9,6 +9,7 @@ import (
 	"sync"
 
 	"github.com/wiber/wiber/raftnode/vfs"
+	"github.com/wiber/wiber/topics"
 	"github.com/wiber/wiber/topics/nodefile"
 )
 
@@ -18,14 +19,15 @@ type Meta struct {
 	fs   vfs.FS
 	path string
 
-	mu     sync.Mutex // held while the file is replaced
-	values nodefile.Values
+	mu      sync.Mutex // held while the file is replaced
+	values  nodefile.Values
+	version int
 }
 
 // OpenMeta reads the file at path. If it does not exist, the first update creates it. The error
 // wraps nodefile.ErrDamaged or nodefile.ErrVersion if the content is not valid.
 func OpenMeta(fsys vfs.FS, path string) (*Meta, error) {
-	m := &Meta{fs: fsys, path: path}
+	m := &Meta{fs: fsys, path: path, version: 1}
 	b, err := fsys.ReadFile(path, nodefile.MaxBytes)
 	if errors.Is(err, fs.ErrNotExist) {
 		return m, nil
@@ -33,7 +35,7 @@ func OpenMeta(fsys vfs.FS, path string) (*Meta, error) {
 	if err != nil {
 		return nil, err
 	}
-	if m.values, err = nodefile.Decode(b); err != nil {
+	if m.values, m.version, err = nodefile.DecodeVersion(b); err != nil {
 		return nil, fmt.Errorf("%s: %w", path, err)
 	}
 	return m, nil
@@ -73,6 +75,22 @@ func (m *Meta) Reset(values map[string]any) error {
 	return m.replaceLocked(nodefile.Values{}, values)
 }
 
+// Raise gives the file the version of a feature level, unless it already has that or a higher one.
+// Programs that do not support the level then refuse the folder. Errors are as for Update.
+func (m *Meta) Raise(level topics.Level) error {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	before := m.version
+	if m.version = max(before, level.Formats().NodeFile); m.version == before {
+		return nil
+	}
+	err := m.replaceLocked(m.values, nil)
+	if err != nil {
+		m.version = before
+	}
+	return err
+}
+
 // replaceLocked adds values to next, and replaces the file with the result.
 func (m *Meta) replaceLocked(next nodefile.Values, values map[string]any) error {
 	for key, v := range values {
@@ -86,7 +104,7 @@ func (m *Meta) replaceLocked(next nodefile.Values, values map[string]any) error 
 		}
 		next[key] = raw
 	}
-	b, err := nodefile.Encode(next)
+	b, err := nodefile.EncodeVersion(next, m.version)
 	if err == nil {
 		err = m.fs.WriteFile(m.path, b)
 	}

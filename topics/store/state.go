@@ -34,6 +34,8 @@ type File struct {
 	Size    int64  `json:"size"`
 	Records uint64 `json:"records"`
 	SHA256  string `json:"sha256"` // in hex
+	// Version is the version in the file's header. It is 0 for the versions up to feature level 1.
+	Version byte `json:"version,omitempty"`
 }
 
 // manifests is the value stored in Meta under checkpointsKey.
@@ -225,7 +227,7 @@ func (s *State) write(g GroupState) (*Manifest, error) {
 	if !s.many(m.Files) {
 		return m, nil
 	}
-	base, err := s.writeBase(g.Group, m.Files, c.Filter())
+	base, err := s.writeBase(g.Group, m.Files, c)
 	if err != nil {
 		return nil, fmt.Errorf("merge %d files: %w", len(m.Files), err)
 	}
@@ -250,10 +252,10 @@ func (s *State) many(files []File) bool {
 	return len(files) > 1 && (len(files)-1 >= s.maxDeltas || deltas > mergeBytes && deltas*2 > files[0].Size)
 }
 
-func (s *State) create(group uint64) (*fileWriter, string, error) {
+func (s *State) create(group uint64, level topics.Level) (*fileWriter, string, error) {
 	for {
 		name := fmt.Sprintf("g%d-%016x%s", group, s.sequence, stateSuffix)
-		w, err := newFileWriter(s.fs, vfs.Join(s.dir, name), group, s.sequence)
+		w, err := newFileWriter(s.fs, vfs.Join(s.dir, name), level.Formats().State, group, s.sequence)
 		s.sequence++
 		// If the name exists, for example left over from a crash, try the next sequence number.
 		if !errors.Is(err, fs.ErrExist) {
@@ -263,7 +265,7 @@ func (s *State) create(group uint64) (*fileWriter, string, error) {
 }
 
 func (s *State) writeDelta(group uint64, c *topics.Checkpoint) (File, error) {
-	w, name, err := s.create(group)
+	w, name, err := s.create(group, c.Level)
 	if err != nil {
 		return File{}, err
 	}
@@ -279,13 +281,14 @@ func (s *State) writeDelta(group uint64, c *topics.Checkpoint) (File, error) {
 	return w.finish(name)
 }
 
-func (s *State) writeBase(group uint64, files []File, filter *topics.StateFilter) (File, error) {
+func (s *State) writeBase(group uint64, files []File, c *topics.Checkpoint) (File, error) {
+	filter := c.Filter()
 	records, err := openMerge(s.fs, s.dir, files, group)
 	if err != nil {
 		return File{}, err
 	}
 	defer records.close() // the error does not matter, because the files are only read
-	w, name, err := s.create(group)
+	w, name, err := s.create(group, c.Level)
 	if err != nil {
 		return File{}, err
 	}

@@ -276,7 +276,7 @@ func TestMergeRemovesForgottenRecords(t *testing.T) {
 // the file has.
 func FuzzStateFile(f *testing.F) {
 	disk := vfstest.NewMem(rand.New(rand.NewPCG(1, 1)))
-	w, err := newFileWriter(disk, "x", 1, 2)
+	w, err := newFileWriter(disk, "x", firstVersion, 1, 2)
 	if err != nil {
 		f.Fatal(err)
 	}

@@ -77,6 +77,8 @@ const (
 	OnlyLastBatch = "only_last_batch"
 	// GroupTermIgnored (topics): a previous coordinator can still change a consumer group.
 	GroupTermIgnored = "group_term_ignored"
+	// LevelIgnored (topics): a leader writes the newest entry format, whatever the feature level is.
+	LevelIgnored = "level_ignored"
 
 	// AssignedBeforeSaved (topics/kafka): the members of a consumer group get their assignment
 	// before it is stored in the log.
