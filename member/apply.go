@@ -1,21 +1,31 @@
 package member
 
 import (
+	"errors"
 	"fmt"
 	"maps"
 	"slices"
+	"syscall"
 
 	"github.com/wiber/wiber/raftnode"
 	"github.com/wiber/wiber/topics"
 )
 
-// Apply applies committed entries, and answers their requests if this node leads the group. An
-// error means that this replica is damaged, and the process must then exit.
+// Apply applies committed entries, and answers their requests if this node leads the group. After
+// ENOSPC nothing was applied, and Apply must be called again later with the same entries. After any
+// other error the process must exit.
 func (e *Engine) Apply(a raftnode.Apply) error {
+	if err := e.levels.allow(highestLevel(a.Entries)); err != nil {
+		if errors.Is(err, syscall.ENOSPC) {
+			e.ranOut(err)
+		}
+		return err
+	}
 	g := e.groups[a.Group]
 	var all []topics.Outcome
 	var own *topics.ChainReport
 	g.mu.Lock()
+	level := g.sm.Level()
 	for _, entry := range a.Entries {
 		outcomes, err := g.applyLocked(entry)
 		if err != nil {
@@ -28,6 +38,9 @@ func (e *Engine) Apply(a raftnode.Apply) error {
 		}
 	}
 	leading, last, conf := g.state.Role == raftnode.Leader, g.sm.LastStamp().TS, g.conf
+	if now := g.sm.Level(); now > max(level, e.member.Level) && g.id == raftnode.Catalogue && g.applied() > g.atStart {
+		g.laterLocked(func() { e.c.Logger.Info("the feature level was raised", "featureLevel", now) })
+	}
 	if own != nil {
 		e.judgeLocked(g)
 	}

@@ -1,6 +1,7 @@
 package member
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"maps"
@@ -9,6 +10,7 @@ import (
 
 	"github.com/wiber/wiber/config/key"
 	"github.com/wiber/wiber/member/sim/planted"
+	"github.com/wiber/wiber/topics"
 )
 
 // PeerInfo describes a node during bootstrap. A node with an empty folder sends its PeerInfo to
@@ -26,6 +28,8 @@ type PeerInfo struct {
 	// Refused is set only in the response to a node that asks to rejoin as a new replica. It gives
 	// the reason why that node cannot rejoin now.
 	Refused string `json:"refused,omitempty"`
+	// Level is the highest feature level that the node supports, or 0 if its program has no levels.
+	Level topics.Level `json:"level,omitempty"`
 }
 
 // Bootstrap decides how a node becomes part of a cluster if its folder is empty or retired
@@ -62,11 +66,14 @@ type BootstrapConfig struct {
 	All     []string // all configured nodes; they get the raft ids 1, 2, … in this order
 	// NewID returns a random cluster id.
 	NewID func() string
+	// Level is as in EngineConfig. A new cluster gets the highest level that all of Forming support.
+	Level topics.Level
 }
 
 // NewBootstrap returns a new Bootstrap. If this node is the only one in c.Forming, the cluster is
 // formed immediately.
 func NewBootstrap(c BootstrapConfig) *Bootstrap {
+	c.Level = cmp.Or(c.Level, topics.HighestLevel())
 	b := &Bootstrap{c: c, answers: make(map[string]PeerInfo), lost: make(map[string]error), refusals: make(map[string]string)}
 	b.form()
 	return b
@@ -79,7 +86,7 @@ func (b *Bootstrap) Peers() []string {
 
 // Info describes this node to its peers.
 func (b *Bootstrap) Info() PeerInfo {
-	a := PeerInfo{Cluster: b.c.Cluster, Node: b.c.Self.Node, UID: b.c.Self.nextUID(), Replaces: b.replaces}
+	a := PeerInfo{Cluster: b.c.Cluster, Node: b.c.Self.Node, UID: b.c.Self.nextUID(), Replaces: b.replaces, Level: b.c.Level}
 	if !b.Replaced() {
 		a.Forming = b.c.Forming
 	}
@@ -199,6 +206,7 @@ func (b *Bootstrap) form() {
 		return
 	}
 	uids := map[string]UID{b.c.Self.Node: b.c.Self.UID}
+	level := b.c.Level
 	for _, name := range b.c.Forming[1:] {
 		a, ok := b.answers[name]
 		if !ok {
@@ -209,9 +217,12 @@ func (b *Bootstrap) form() {
 				b.c.Self.Node, b.c.Cluster, strings.Join(b.c.Forming, ", "), name, strings.Join(a.Forming, ", "))
 			return
 		}
-		uids[name] = a.UID
+		uids[name], level = a.UID, min(level, a.Level)
 	}
 	m := &Membership{ClusterID: b.c.NewID(), Cluster: b.c.Cluster, Shards: b.c.Shards}
+	if level > 1 {
+		m.Level = level
+	}
 	for i, name := range b.c.All {
 		m.Nodes = append(m.Nodes, NodeIdentity{Name: name, RaftID: uint64(i + 1), UID: uids[name]})
 	}

@@ -11,12 +11,13 @@
 //	settle loop   writes index files and checkpoints, frees segments, and runs transfers
 //	spare loop    creates the log's next segment in advance
 //
-// Only the append, settle and spare loops wait for a write or a sync. The raft loop reads files
-// when it needs entries older than the log's tail in memory. Its inbox never blocks, and drops raft
-// messages when it is full; so does the settle loop's inbox for transfers. The Host limits the
-// queues of the apply loops. Requests and results from other nodes bypass the raft loop: the link's
-// goroutine passes them to the group under group.mu. Any goroutine that delivers an answer may read
-// the first receipt of a duplicate from the log.
+// Only the append, settle and spare loops wait for a write or a sync, and an apply loop once for
+// each feature level. The raft loop reads files when it needs entries older than the log's tail in
+// memory. Its inbox never blocks, and drops raft messages when it is full; so does the settle
+// loop's inbox for transfers. The Host limits the queues of the apply loops. Requests and results
+// from other nodes bypass the raft loop: the link's goroutine passes them to the group under
+// group.mu. Any goroutine that delivers an answer may read the first receipt of a duplicate from
+// the log.
 //
 // runLoops starts these loops, and node.run the other goroutines. The first error cancels all of
 // them, and both functions return when every one has ended. The others are:
@@ -31,6 +32,7 @@
 // Lock order, where "a > b" means that b may be locked while a is held:
 //
 //	group.mu of a shard > group.mu of the catalogue
+//	group.mu of the catalogue > levels.mu
 //	Engine.changes.mu > group.mu of the catalogue
 //	node.boot.mu > Folder.mu > store.Meta.mu, which is held while node.json is written
 //	watch.mu > the session's mutex, so that a stopped watch sends no more notifications

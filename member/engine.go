@@ -52,6 +52,7 @@ type Engine struct {
 	}
 	changes   changes
 	lookups   lookups
+	levels    *levels
 	limited   *slog.Logger // a rate-limited logger, for log lines that peers and clients can trigger
 	settling  settling     // owned by the settle loop
 	expired   uint64       // version of the catalogue at the last Expire; owned by the settle loop
@@ -94,6 +95,9 @@ type EngineConfig struct {
 	// ReadOnly must be set if Log is read-only. The engine then applies the committed entries, but
 	// does not take part in the cluster.
 	ReadOnly bool
+	// Level is the highest feature level that the node offers. Default: topics.HighestLevel(). A
+	// lower one simulates an older program.
+	Level topics.Level
 }
 
 const (
@@ -119,7 +123,7 @@ func NewEngine(c EngineConfig) (*Engine, error) {
 	e := &Engine{
 		c: c, id: id.raftID(), member: m, log: c.Log,
 		session: topics.ForwardingSession{RaftID: id.raftID(), Start: uint64(id.Start)},
-		limited: loglimit.New(c.Logger),
+		limited: loglimit.New(c.Logger), levels: newLevels(c),
 	}
 	e.starts.met = make(map[uint64]Start)
 	e.settling.damaged = make(map[raftnode.GroupID]string)
@@ -199,12 +203,15 @@ func (e *Engine) makeGroups(shards int) error {
 		o := topics.LeaderOptions{ID: e.id, Replicas: func() []topics.Replica { return e.replicas(g.id) }, Reference: e.c.Reference, Raw: e.c.Raw, DedupIDs: e.c.DedupIDs, QueueBytes: limits.leader}
 		if g.id == raftnode.Catalogue {
 			g.sm, o.Machine = cat, cat
+			o.Level = func() topics.Level { return e.member.Level }
+			o.MayRaise = func(r topics.Raise) bool { return e.levels.check(r) == nil }
 			e.cat = newCatalogue(g, cat)
 		} else {
 			g.broker = topics.NewBroker()
 			g.sm = g.broker
 			o.Machine = g.broker
 			o.View = e.cat
+			o.Level = e.Level
 			o.NoSpace = func() bool { return e.Status()[g.id].NoSpace }
 			g.reader = topics.NewReader(&g.mu, g.broker, e.log)
 		}
@@ -340,12 +347,16 @@ func (e *Engine) Release() { e.host.Release() }
 // PeerDown must be called when a peer has closed its connection, which probably means that it has
 // exited.
 func (e *Engine) PeerDown(peer uint64) {
+	e.levels.connected(peer, false)
 	e.host.PeerClosed(peer)
 	e.resend(peer)
 }
 
 // PeerUp must be called when a peer has connected.
-func (e *Engine) PeerUp(peer uint64) { e.resend(peer) }
+func (e *Engine) PeerUp(peer uint64) {
+	e.levels.connected(peer, true)
+	e.resend(peer)
+}
 
 // resend makes this node send its unanswered requests again in each group that peer leads. The
 // requests may have been lost when the connection to peer broke.

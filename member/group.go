@@ -18,6 +18,7 @@ type stateMachine interface {
 	Apply(topics.Entry) ([]topics.Outcome, error)
 	Checkpoint() *topics.Checkpoint
 	ForgetCheckpoints()
+	Level() topics.Level
 	Restore(next func() (key, value []byte, err error)) error
 	Reports() []topics.ChainReport
 	ChainAt(index uint64) (topics.Chain, bool)

@@ -28,6 +28,8 @@ type Membership struct {
 	Cluster   string         `json:"cluster"`
 	Shards    int            `json:"shards"`
 	Nodes     []NodeIdentity `json:"nodes"` // in the order of the cluster file
+	// Level is the feature level with which the cluster was formed. It is 0 for level 1.
+	Level topics.Level `json:"level,omitempty"`
 }
 
 // byName returns the node with a name.

@@ -150,7 +150,8 @@ func (n *node) reply(q PeerInfo) PeerInfo {
 	n.boot.mu.Lock()
 	defer n.boot.mu.Unlock()
 	if n.boot.b != nil {
-		a.Forming = n.boot.b.Info().Forming
+		info := n.boot.b.Info()
+		a.Forming, a.Level = info.Forming, info.Level
 	}
 	return a
 }

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"runtime"
 	"sync"
+	"syscall"
 	"time"
 
 	"github.com/wiber/wiber/raftnode"
@@ -296,8 +297,11 @@ func (n *node) applyLoop(ctx context.Context, e *Engine, q *queue[raftnode.Apply
 		case <-q.c:
 		}
 		for _, a := range q.take() {
-			if err := e.Apply(a); err != nil {
+			if err := n.whenSpace(ctx, syscall.ENOSPC, func() error { return e.Apply(a) }); err != nil {
 				return refusal(fmt.Errorf("apply: %w", err))
+			}
+			if ctx.Err() != nil {
+				return nil // whenSpace may have given up without applying the entries
 			}
 			n.inbox.do(func() { e.Applied(a.Group, a.Entries[len(a.Entries)-1].Index) })
 		}

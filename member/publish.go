@@ -148,6 +148,15 @@ func (e *Engine) Change(r topics.Request, timeout time.Duration, done func(topic
 // submit sends a request to the leader of a group. done is called exactly once, by any
 // goroutine, possibly before submit returns. A timeout of 0 means requestTimeout.
 func (e *Engine) submit(id raftnode.GroupID, r topics.Request, timeout time.Duration, done func(topics.Result, error)) {
+	if err := e.checkLevel(r); err != nil {
+		done(topics.Result{}, err)
+		return
+	}
+	e.forward(id, r, timeout, done)
+}
+
+// forward is submit without the check of the feature level.
+func (e *Engine) forward(id raftnode.GroupID, r topics.Request, timeout time.Duration, done func(topics.Result, error)) {
 	if timeout <= 0 {
 		timeout = requestTimeout
 	}

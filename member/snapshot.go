@@ -256,6 +256,9 @@ func (e *Engine) install() (busy bool, err error) {
 // saveSnapshot saves the snapshot's state as the group's checkpoint. If the log lacks the
 // snapshot's last entry, the same write to node.json also discards the group's log.
 func (e *Engine) saveSnapshot(c *catchUp, inLog bool) error {
+	if err := e.levels.allow(c.state.Level()); err != nil {
+		return err
+	}
 	id := uint64(c.g.id)
 	var snapshots []wal.Snapshot
 	if _, err := e.c.Folder.meta.Get(snapshotsKey, &snapshots); err != nil {

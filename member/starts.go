@@ -93,7 +93,7 @@ func (e *Engine) Greetings(r transport.Receiver, stop func(error)) transport.Rec
 	r.OnFirst = e.takesPart
 	r.Hello = func(peer uint64) transport.Hello {
 		id := e.newestID(peer)
-		return transport.Hello{Committed: e.committed(), Known: transport.Known{ID: id, Start: uint64(e.NewestStart(id)), Synced: e.synced(id)}}
+		return transport.Hello{Committed: e.committed(), Level: uint16(e.levels.own), Known: transport.Known{ID: id, Start: uint64(e.NewestStart(id)), Synced: e.synced(id)}}
 	}
 	r.Accept = func(peer uint64, h transport.Hello) error {
 		if err := e.compare(peer, h.Known); err != nil {
@@ -110,6 +110,10 @@ func (e *Engine) Greetings(r transport.Receiver, stop func(error)) transport.Rec
 			if index < raftnode.MaxIndex {
 				e.groups[i].raiseCommitted(index)
 			}
+		}
+		e.levels.greeted(peer, topics.Level(h.Level))
+		if level := e.Level(); topics.Level(max(h.Level, 1)) < level {
+			e.limited.Warn("a peer does not support the cluster's feature level; restart it with a newer program", "peer", e.nodeName(peer), "featureLevel", level)
 		}
 		return nil
 	}

@@ -59,6 +59,7 @@ func (s *Server) routes() *web.Mux {
 		http.MethodDelete: {Do: s.deleteTopic, Params: []string{"allow-data-loss"}},
 	})
 	s.routeGroups(mux)
+	s.routeLevel(mux)
 	mux.Handle("/", access.NeedNothing, func(w http.ResponseWriter, r *http.Request) {
 		if strings.HasPrefix(r.URL.Path, "/apis/") {
 			s.fail(w, r, errNotController)
