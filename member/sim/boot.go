@@ -23,6 +23,7 @@ func (n *node) start() {
 	n.kept = nil
 	n.woken = false
 	n.held = false
+	n.checkedLevel = 0
 	n.closed = make([]closed, n.w.o.Shards+1)
 	n.wall, n.synced = 0, n.w.now+n.w.between(0, 200*time.Millisecond)
 	n.born, n.drift = n.w.now, n.w.rnd.Int64N(1001)-500
@@ -55,7 +56,7 @@ func (n *node) open() error {
 		return n.recover()
 	}
 	n.boot = member.NewBootstrap(member.BootstrapConfig{Self: n.identity(), Cluster: "sim", Shards: n.w.o.Shards,
-		Forming: n.w.names(), All: n.w.names(), NewID: n.w.newID})
+		Forming: n.w.names(), All: n.w.names(), NewID: n.w.newID, Level: n.w.upgrade.program(n)})
 	n.ask()
 	return nil
 }
@@ -103,7 +104,8 @@ func (n *node) reply(q member.PeerInfo) member.PeerInfo {
 		n.wake()
 	}
 	if n.boot != nil {
-		a.Forming = n.boot.Info().Forming
+		info := n.boot.Info()
+		a.Forming, a.Level = info.Forming, info.Level
 	}
 	return a
 }
@@ -161,7 +163,7 @@ func (n *node) recover() error {
 		Reference: n.reference, Raw: n.raw,
 		Mono: func() time.Duration { return n.w.now },
 		Wake: n.wake, WakeSettle: func() { n.settleIn(n.w.diskDelay()) }, Logger: slog.New(slog.DiscardHandler),
-		DedupIDs: n.w.dedupIDs, AutoCreateTopics: true, ScrubInterval: scrubInterval,
+		DedupIDs: n.w.dedupIDs, AutoCreateTopics: true, ScrubInterval: scrubInterval, Level: n.w.upgrade.program(n),
 	})
 	if err != nil {
 		return err

@@ -2,6 +2,7 @@ package sim
 
 import (
 	"errors"
+	"syscall"
 	"time"
 
 	"github.com/wiber/wiber/member"
@@ -70,7 +71,8 @@ type node struct {
 	appends  uint64
 	settleAt time.Duration // when the next step of the settle loop is due; 0 if none is scheduled
 
-	coordinator *kafka.Coordinator // valid while engine is set
+	coordinator  *kafka.Coordinator // valid while engine is set
+	checkedLevel topics.Level       // see upgrade.applied
 }
 
 // record is what the checks know about a node. It survives the process.
@@ -256,6 +258,7 @@ func (n *node) append(recs []wal.Record) {
 		return
 	}
 	n.w.checks.appended(n, recs)
+	n.w.upgrade.appended(n, recs)
 	n.engine.Appended()
 	n.appends++
 	last := n.appends
@@ -291,10 +294,15 @@ func (n *node) putTopic(name string, spec topics.Spec, annotations ...topics.Ann
 
 func (n *node) apply(a raftnode.Apply) {
 	n.w.checks.applying(n, a)
-	if err := n.engine.Apply(a); err != nil {
-		n.w.checks.fail("%s: apply: %v", n.name, err)
+	if err := n.engine.Apply(a); errors.Is(err, syscall.ENOSPC) {
+		// A real apply loop waits for space. Here later entries are already scheduled, so restart.
+		nemesis{n.w}.crash(n, n.kill)
+		return
+	} else if err != nil {
+		n.fatal("apply", err)
 		return
 	}
+	n.w.upgrade.applied(n, a)
 	n.w.checks.applied(n, a.Group)
 	n.engine.Applied(a.Group, a.Entries[len(a.Entries)-1].Index)
 	n.wake()

@@ -22,6 +22,7 @@ var firstSeed = map[string]uint64{
 	planted.ForgottenKnown:        3,
 	planted.FreedBeforeCheckpoint: 2,
 	planted.GroupTermIgnored:      34,
+	planted.LevelIgnored:          5,
 	planted.OlderCatalogue:        2,
 	planted.ReadWithoutQuorum:     7,
 	planted.StaleAccepted:         2,

@@ -115,6 +115,7 @@ func newWorld(o Options) *world {
 	w.fading = newFading(w)
 	w.batchTopics = newBatchTopics(w)
 	w.consumers = newConsumerGroup(w)
+	w.upgrade = newUpgrade(w)
 	return w
 }
 

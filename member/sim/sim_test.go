@@ -97,6 +97,7 @@ func TestSimSeeds(t *testing.T) {
 		"repaired segments", "repaired checkpoints",
 		"acknowledged batches", "duplicate batches", "new epochs of batch producers", "wrapped sequence numbers", "cuts inside a batch",
 		"rebalances", "commits of offsets", "consumers that left", "consumers that died", "heartbeats after a failover without a rebalance",
+		"raised feature levels", "refusals to raise the feature level",
 	} {
 		if sum.Counts[what] == 0 {
 			t.Errorf("no %s in %d seeds: the run proves nothing about them", what, seeds)
@@ -120,7 +121,7 @@ func TestPlantedBugsAreFound(t *testing.T) {
 		planted.DedupInMemory, planted.ClosedUnbound, planted.ClosedUnsynchronised, planted.TimeByStamps, planted.ChainWithoutMessages,
 		planted.UncheckedStamps, planted.ForgottenKnown, planted.OlderCatalogue, planted.EpochsIgnored, planted.PartitionsIgnored,
 		planted.AgeByTimestamps, planted.PartialCheckpoint, planted.RestoredForgotten,
-		planted.StretchAcrossGap, planted.BatchersInMemory, planted.OnlyLastBatch, planted.GroupTermIgnored,
+		planted.StretchAcrossGap, planted.BatchersInMemory, planted.OnlyLastBatch, planted.GroupTermIgnored, planted.LevelIgnored,
 		planted.AssignedBeforeSaved, planted.MembersNotLoaded,
 		planted.ReusedAccepted, planted.StaleAccepted, planted.ErasedAccepted, planted.ForgedStart, planted.MovedIDs,
 		planted.NoReserve,

@@ -20,21 +20,22 @@ type world struct {
 	o        Options
 	dedupIDs uint64
 
-	rnd    *rand.Rand
-	now    time.Duration
-	queue  eventQueue
-	seq    uint64
-	trace  hash.Hash
-	net    *transporttest.Mem
-	nodes  []*node
-	work   *workload
-	churn  *churn
-	growth *growth
-	fading *fading
-	checks *checks
-	report Report
-	calm   bool  // true if no new faults are injected, as in the second phase of a run
-	deck   []int // the faults that remain in the current round; see nemesis.act
+	rnd     *rand.Rand
+	now     time.Duration
+	queue   eventQueue
+	seq     uint64
+	trace   hash.Hash
+	net     *transporttest.Mem
+	nodes   []*node
+	work    *workload
+	churn   *churn
+	growth  *growth
+	fading  *fading
+	upgrade *upgrade
+	checks  *checks
+	report  Report
+	calm    bool  // true if no new faults are injected, as in the second phase of a run
+	deck    []int // the faults that remain in the current round; see nemesis.act
 	// flooded is true if the run has an extra client (see flood). That client publishes so many
 	// message ids that it fills the tables in which the shards remember ids.
 	flooded bool
