@@ -140,8 +140,8 @@ func joinFailures(errs []error) error {
 	return errors.Join(errs...)
 }
 
-// listedAddresses returns the addresses that the controller lists.
-func (a *app) listedAddresses(ctx context.Context, node string) ([]string, error) {
+// listedNodes returns the nodes of the one cluster that the controller lists.
+func (a *app) listedNodes(ctx context.Context) ([]v1alpha1.Node, error) {
 	nodes, err := list[v1alpha1.Node](ctx, a.controller(), "nodes", nil)
 	if errors.As(err, new(*unreachableError)) {
 		return nil, fmt.Errorf("%w\nTo use the cluster without a controller, specify its nodes: --nodes 127.0.0.1:9101,127.0.0.1:9102,127.0.0.1:9103", err)
@@ -159,6 +159,15 @@ func (a *app) listedAddresses(ctx context.Context, node string) ([]string, error
 	}
 	if len(nodes) == 0 {
 		return nil, errors.New(`there are no nodes: create a cluster first, with "wiberctl up" or "wiberctl apply -f FILE"`)
+	}
+	return nodes, nil
+}
+
+// listedAddresses returns the addresses that the controller lists.
+func (a *app) listedAddresses(ctx context.Context, node string) ([]string, error) {
+	nodes, err := a.listedNodes(ctx)
+	if err != nil {
+		return nil, err
 	}
 	addresses := nodeAddresses(nodes, node)
 	if len(addresses) == 0 {
