@@ -137,7 +137,7 @@ nodes on this machine and prints the address of the web page.`,
 		title    string
 		commands []*cobra.Command
 	}{
-		{"Clusters and topics:", []*cobra.Command{a.upCommand(), a.downCommand(), a.applyCommand(), a.diffCommand(), a.editCommand(), a.createCommand(), a.deleteCommand()}},
+		{"Clusters and topics:", []*cobra.Command{a.upCommand(), a.downCommand(), a.applyCommand(), a.diffCommand(), a.editCommand(), a.createCommand(), a.deleteCommand(), a.rolloutCommand()}},
 		{"Messages:", []*cobra.Command{a.pubCommand(), a.subCommand(), a.historyCommand(), a.resetCommand(), a.backupCommand(), a.restoreCommand(), a.migrateCommand(), a.benchCommand()}},
 		{"Status and logs:", []*cobra.Command{a.statusCommand(), a.topCommand(), a.getCommand(), a.describeCommand(), a.eventsCommand(), a.logsCommand(), a.timeCommand(), a.waitCommand()}},
 		{"Single nodes:", []*cobra.Command{a.stopCommand(), a.startCommand(), a.restartCommand(), a.killCommand()}},

@@ -56,6 +56,7 @@ type clusterScreen struct {
 	cluster   *v1alpha1.Cluster
 	nodes     []v1alpha1.Node
 	loads     []*nodestatus.Load // the resource use of each node; an entry is nil if unknown
+	levels    nodestatus.Levels  // empty if no node reports them
 	events    []v1alpha1.Event
 	topics    []wire.TopicLine
 	topicsErr error // the error from listing the topics
@@ -98,6 +99,7 @@ func (a *app) status(ctx context.Context, w, warnings io.Writer) error {
 		}
 		var wg sync.WaitGroup
 		wg.Go(func() { c.loads = s.loads(ctx, c.nodes) })
+		wg.Go(func() { c.levels = s.levels(ctx, c.nodes) })
 		a.askNodes(ctx, c)
 		wg.Wait()
 		if i > 0 {
@@ -150,6 +152,9 @@ func (c *clusterScreen) print(w io.Writer, now time.Time) {
 	fmt.Fprintf(&b, "Cluster %s: %s, %d of %d nodes ready, %d shards, replication factor %d, age %s\n",
 		cl.Name, clusterState(cl), cl.Status.ReadyNodes, cl.Status.Nodes, cl.Spec.Shards, cl.Spec.ReplicationFactor, age(cl.CreationTimestamp.Time, now))
 	fmt.Fprintf(&b, "Kafka bootstrap servers: %s\n", cl.Spec.KafkaBootstrap())
+	if c.levels.Level != 0 {
+		fmt.Fprintf(&b, "Feature level: %s\n", describeLevel(c.levels))
+	}
 	if rule, ok := cl.Spec.Rules()[access.Anyone]; ok {
 		fmt.Fprintf(&b, "Open: anyone may %s, without a password\n", describeRule(rule))
 	}
