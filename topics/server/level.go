@@ -8,6 +8,7 @@ import (
 	"github.com/wiber/wiber/config/access"
 	"github.com/wiber/wiber/topics/nodestatus"
 	"github.com/wiber/wiber/topics/web"
+	"github.com/wiber/wiber/topics/wire"
 )
 
 // leveler is a Backend that has a feature level.
@@ -17,29 +18,36 @@ type leveler interface {
 }
 
 func (s *Server) routeLevel(mux *web.Mux) {
-	node, ok := s.backend.(leveler)
-	if !ok {
-		return
-	}
-	get := func(w http.ResponseWriter, _ *http.Request) error {
-		return web.WriteJSON(w, http.StatusOK, node.Levels())
-	}
-	raise := func(w http.ResponseWriter, r *http.Request) error {
-		dryRun, err := web.Flag(r, "dry-run")
-		if err != nil {
-			return err
+	with := func(handle func(leveler, http.ResponseWriter, *http.Request) error) web.Handler {
+		return func(w http.ResponseWriter, r *http.Request) error {
+			node, ok := s.backend.(leveler)
+			if !ok {
+				return wire.Errorf(web.NotFound, "this node has no feature levels")
+			}
+			return handle(node, w, r)
 		}
-		without := strings.FieldsFunc(r.URL.Query().Get("without"), func(c rune) bool { return c == ',' })
-		ctx, cancel := context.WithTimeout(r.Context(), changeWithin)
-		defer cancel()
-		raised, err := node.RaiseLevel(ctx, without, dryRun)
-		if err != nil {
-			return err
-		}
-		return web.WriteJSON(w, http.StatusOK, raised)
 	}
 	mux.Route("/v1/level", web.Methods{
-		http.MethodGet:  {Do: get, Need: access.NeedAny},
-		http.MethodPost: {Do: raise, Params: []string{"without", "dry-run"}},
+		http.MethodGet:  {Do: with(getLevel), Need: access.NeedAny},
+		http.MethodPost: {Do: with(raiseLevel), Params: []string{"without", "dry-run"}},
 	})
+}
+
+func getLevel(node leveler, w http.ResponseWriter, _ *http.Request) error {
+	return web.WriteJSON(w, http.StatusOK, node.Levels())
+}
+
+func raiseLevel(node leveler, w http.ResponseWriter, r *http.Request) error {
+	dryRun, err := web.Flag(r, "dry-run")
+	if err != nil {
+		return err
+	}
+	without := strings.FieldsFunc(r.URL.Query().Get("without"), func(c rune) bool { return c == ',' })
+	ctx, cancel := context.WithTimeout(r.Context(), changeWithin)
+	defer cancel()
+	raised, err := node.RaiseLevel(ctx, without, dryRun)
+	if err != nil {
+		return err
+	}
+	return web.WriteJSON(w, http.StatusOK, raised)
 }
