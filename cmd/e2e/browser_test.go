@@ -251,11 +251,19 @@ func (b *browser) await(what, expression string) {
 	eventually(b.t, 30*time.Second, what, func() error {
 		ok, err := try[bool](b, "!!("+expression+")")
 		if err == nil && !ok {
-			text, _ := try[string](b, "document.body.innerText.slice(0, 1500)")
-			err = fmt.Errorf("the page says:\n%s", text)
+			err = pageText{b}
 		}
 		return err
 	})
+}
+
+// pageText is an error that quotes the page. It reads the page only when it is printed, because that
+// makes the browser compute the layout.
+type pageText struct{ b *browser }
+
+func (e pageText) Error() string {
+	text, _ := try[string](e.b, "document.body.innerText.slice(0, 1500)")
+	return "the page says:\n" + text
 }
 
 // awaitText waits until an element that matches the CSS selector contains the text.

@@ -175,6 +175,7 @@ const ppm = 1_000_000
 // this offset and drift, and all timestamps must still be correct within their eps. When n2 loses
 // contact with the other nodes, its eps must grow at the maximum drift of 500 ppm.
 func TestClockOff(t *testing.T) {
+	// Not parallel: it has a limit for the uncertainty of the clocks.
 	h := newByHand(t, map[string]string{"n2": "+250ms,300ppm"})
 	// n2's test clock starts to drift at some moment between the start of the process and the
 	// process's first output. The checks below use the start of the process as an estimate.
@@ -289,6 +290,7 @@ func TestClockOff(t *testing.T) {
 // seconds behind. That must not affect the timestamps or the detection of duplicates, and must not
 // cause an election.
 func TestStrobedClock(t *testing.T) {
+	// Not parallel: a starved leader would cause an election.
 	h := newByHand(t, map[string]string{"n2": "+0s,0ppm,strobe=3s@10Hz"})
 	if err := h.said("n2", "strobe=3s@10Hz"); err != nil {
 		t.Fatal(err)
@@ -339,6 +341,7 @@ func TestStrobedClock(t *testing.T) {
 // but report that they are not ready. Once n3 starts, two of the three clocks agree, and n2's
 // clock, which is ahead, no longer affects the timestamps.
 func TestTwoClocksThatDiffer(t *testing.T) {
+	t.Parallel()
 	h := newByHand(t, map[string]string{"n2": "+3s"})
 	topic := h.ledBy("n2")
 	h.end(h.names...)
@@ -395,6 +398,7 @@ func TestTwoClocksThatDiffer(t *testing.T) {
 // the machine's clock is set forward while the nodes are running. "wiberctl time" and "wiberctl
 // status" must print a warning, and restarting the nodes must correct the time.
 func TestClocksAgreeOnTheWrongTime(t *testing.T) {
+	t.Parallel()
 	h := newByHand(t, map[string]string{"n1": "-3h", "n2": "-3h", "n3": "-3h"})
 	const behind = "Warning: the cluster's time is 3h0m0s behind this machine's clock. "
 	addresses := strings.Join(h.addresses(h.names...), ",")

@@ -5,6 +5,7 @@ import (
 	"context"
 	"encoding/json"
 	"errors"
+	"flag"
 	"fmt"
 	"io"
 	"io/fs"
@@ -13,8 +14,10 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"runtime"
 	"strconv"
 	"strings"
+	"sync"
 	"syscall"
 	"testing"
 	"time"
@@ -38,6 +41,14 @@ func TestMain(m *testing.M) {
 }
 
 func runTests(m *testing.M) int {
+	// The tests mostly wait, so Go's default of one test for each processor would leave the machine
+	// idle. The limit leaves port blocks for other packages. The flag -parallel still overrides this.
+	flag.Set("test.parallel", strconv.Itoa(min(max(2*runtime.GOMAXPROCS(0), 4), 12)))
+	// Closing an httptest.Server closes the idle connections of http.DefaultTransport, which can
+	// fail a request of another test.
+	transport := http.DefaultTransport.(*http.Transport).Clone()
+	http.DefaultClient.Transport, httpClient.Transport = transport, transport
+
 	dir, err := os.MkdirTemp("", "wiber-e2e-")
 	if err != nil {
 		fmt.Fprintln(os.Stderr, err)
@@ -80,9 +91,13 @@ type manifest struct {
 	spec  string // additional lines of the spec, each indented by two spaces
 }
 
-// newCluster chooses free ports and writes cluster.yaml. It starts nothing.
+// newCluster chooses free ports and writes cluster.yaml. It starts nothing. It skips the test in
+// -short mode.
 func newCluster(t testing.TB, m manifest) *cluster {
 	t.Helper()
+	if testing.Short() {
+		t.Skip("it starts real processes")
+	}
 	if m.nodes == 0 {
 		m.nodes = 3
 	}
@@ -94,7 +109,7 @@ func newCluster(t testing.TB, m manifest) *cluster {
 	if err := os.Mkdir(c.dir, 0o755); err != nil {
 		t.Fatal(err)
 	}
-	base, held, err := proctest.FreePorts(m.host, m.nodes)
+	base, held, err := freePorts(m.host, m.nodes)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -121,6 +136,26 @@ func newCluster(t testing.TB, m manifest) *cluster {
 		}
 	})
 	return c
+}
+
+// freePorts reserves ports while no test starts a process. A new process holds all sockets of the
+// tests until it calls exec, so a port that was only probed could still be in use.
+func freePorts(host string, nodes int) (base int, held io.Closer, err error) {
+	if runtime.GOOS == "linux" { // on macOS, opening a socket takes this lock again
+		syscall.ForkLock.RLock()
+		defer syscall.ForkLock.RUnlock()
+	}
+	return proctest.FreePorts(host, nodes)
+}
+
+// together runs subtests at the same time, and returns when all have ended. Use it for subtests that
+// share a cluster. With t.Parallel, they would queue behind all other tests while the cluster runs.
+func together(t *testing.T, subtests map[string]func(*testing.T)) {
+	var running sync.WaitGroup
+	for name, test := range subtests {
+		running.Go(func() { t.Run(name, test) })
+	}
+	running.Wait()
 }
 
 // write writes a file in the cluster's folder and returns its path.

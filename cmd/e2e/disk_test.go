@@ -104,6 +104,7 @@ func (c *cluster) publishTimes(topic string, n int, nodes ...string) []time.Dura
 // A message is acknowledged only when a majority has synced it. If two of three disks are slow, the
 // acknowledgement must wait for one of them.
 func TestNoAcknowledgementBeforeTheSecondDisk(t *testing.T) {
+	t.Parallel()
 	needStrace(t)
 	c := newCluster(t, manifest{spec: "  electionTimeout: 5s\n"})
 	c.start()
@@ -121,6 +122,7 @@ func TestNoAcknowledgementBeforeTheSecondDisk(t *testing.T) {
 
 // A slow disk delays only the shards that its node leads.
 func TestSlowDiskDelaysOnlyItsShards(t *testing.T) {
+	// Not parallel: it has a limit for the latency.
 	needStrace(t)
 	c := newCluster(t, manifest{spec: "  electionTimeout: 5s\n"})
 	c.start()
@@ -153,6 +155,7 @@ func TestSlowDiskDelaysOnlyItsShards(t *testing.T) {
 // Invariant D3: a node exits if one of its fdatasync calls fails, and no acknowledged message is
 // lost.
 func TestD3FailedSyncEndsTheNode(t *testing.T) {
+	t.Parallel()
 	needStrace(t)
 	c := newCluster(t, manifest{})
 	c.start()
@@ -224,6 +227,7 @@ func TestD3FailedSyncEndsTheNode(t *testing.T) {
 // One fdatasync covers the messages of several publishers. With 64 concurrent publishers, each node
 // stores more than four messages per fdatasync on average.
 func TestPublishersShareSyncs(t *testing.T) {
+	// Not parallel: starved publishers would not publish at the same time.
 	needStrace(t)
 	c := newCluster(t, manifest{})
 	const publishers, each = 64, 100

@@ -53,6 +53,7 @@ var endToEndTopics = []struct {
 // all processes are killed together. In the end every node has exactly the acknowledged messages,
 // at the offsets in their receipts.
 func TestEndToEnd(t *testing.T) {
+	t.Parallel()
 	if testing.Short() {
 		t.Skip("a run takes most of a minute")
 	}

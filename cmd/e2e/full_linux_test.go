@@ -22,6 +22,7 @@ import (
 // A node whose disk is full stays up and forwards publishes, and the other nodes keep working. It
 // catches up by itself when a topic is deleted, or when the disk is enlarged.
 func TestFullDisk(t *testing.T) {
+	t.Parallel()
 	if testing.Short() {
 		t.Skip("it starts real nodes")
 	}
@@ -86,6 +87,7 @@ func TestFullDisk(t *testing.T) {
 // Three nodes fill one disk, and another program takes the remaining space. The nodes stay up, and
 // recover when the topic's retention is lowered or the topic is deleted.
 func TestNodesRecoverFromASharedFullDisk(t *testing.T) {
+	t.Parallel()
 	if testing.Short() {
 		t.Skip("it starts real nodes")
 	}

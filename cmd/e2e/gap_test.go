@@ -14,6 +14,7 @@ import (
 // A publisher sends a message every 5 ms through a follower. When the leader of the topic is
 // killed, the acknowledgements stop for less than 3 s.
 func TestLeaderKillStopsAPublisherForLessThan3s(t *testing.T) {
+	// Not parallel: it has a time limit.
 	if testing.Short() {
 		t.Skip("it starts a real cluster")
 	}

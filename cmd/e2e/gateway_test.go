@@ -57,6 +57,7 @@ func (c *cluster) post(path, value string) (r httpReceipt, tries int) {
 // the node that serves the stream. The stream delivers each published message once and in order.
 // Reading the topic's history page by page gives the same result.
 func TestGatewayStreamContinuesAfterNodeFailure(t *testing.T) {
+	t.Parallel()
 	if testing.Short() {
 		t.Skip("it starts a real cluster")
 	}
@@ -160,6 +161,7 @@ func TestGatewayStreamContinuesAfterNodeFailure(t *testing.T) {
 // stored at the offset in its receipt, a refused message is not stored, and a message with an
 // unknown outcome is stored at most once.
 func TestGatewayStoresMessagesWithoutIDOnce(t *testing.T) {
+	t.Parallel()
 	if testing.Short() {
 		t.Skip("it starts a real cluster")
 	}
@@ -263,6 +265,7 @@ func TestGatewayStoresMessagesWithoutIDOnce(t *testing.T) {
 // A paused node delays requests to the gateway only for a moment. The gateway retries those
 // requests on the other nodes, and every publish is acknowledged.
 func TestGatewayRetriesOnOtherNodes(t *testing.T) {
+	t.Parallel()
 	if testing.Short() {
 		t.Skip("it starts a real cluster")
 	}

@@ -51,6 +51,7 @@ func (c *cluster) awaitGossip(limit time.Duration, node string, want ...string) 
 // the node that reported the state. The paused node's Joined condition is False until the node
 // resumes.
 func TestPausedProcessIsSuspect(t *testing.T) {
+	// Not parallel: it has time limits.
 	if testing.Short() {
 		t.Skip("it starts a real cluster")
 	}

@@ -185,6 +185,7 @@ func sameReceipt(first, again wire.Receipt) error {
 
 // history.check detects deliberately introduced violations.
 func TestCheckFindsEveryViolation(t *testing.T) {
+	t.Parallel()
 	record := func(h *history, publisher, number int, id string, o outcome, offset uint64) {
 		h.record(&attempt{publisher: publisher, number: number, topic: "a", id: id, outcome: o,
 			receipt: wire.Receipt{Topic: "a", Ack: wire.Ack{Offset: offset, Stamp: wire.Stamp{TS: 100 + offset, Eps: -1, Lamport: offset}}}}, 0)

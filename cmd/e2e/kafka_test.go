@@ -26,6 +26,7 @@ import (
 // Real Kafka clients work with a cluster of three nodes. The subtests share that cluster to save
 // time.
 func TestKafkaClients(t *testing.T) {
+	t.Parallel()
 	need(t)
 	var clients []kafkaClient
 	for _, k := range kafkaClients {
@@ -37,6 +38,7 @@ func TestKafkaClients(t *testing.T) {
 	c := newCluster(t, manifest{})
 	c.start()
 	t.Run("healthy", func(t *testing.T) {
+		subtests := map[string]func(*testing.T){}
 		for name, test := range map[string]func(*testing.T, *kafkaCluster){
 			"codecs":       testKafkaCodecs,
 			"protocols":    testSameMessagesInEveryProtocol,
@@ -46,11 +48,9 @@ func TestKafkaClients(t *testing.T) {
 			"cooperative":  testCooperativeRebalance,
 			"static":       testStaticMember,
 		} {
-			t.Run(name, func(t *testing.T) {
-				t.Parallel()
-				test(t, c.forKafka(t, clients))
-			})
+			subtests[name] = func(t *testing.T) { test(t, c.forKafka(t, clients)) }
 		}
+		together(t, subtests)
 	})
 	t.Run("failover", func(t *testing.T) { testKafkaFailover(t, c.forKafka(t, clients)) })
 }
@@ -457,6 +457,7 @@ func testStaticMember(t *testing.T, c *kafkaCluster) {
 // A node accepts Kafka clients on the kafkaPort from its manifest, and tells them to use the
 // address in kafkaAdvertise for further connections.
 func TestKafkaPortAndAdvertisedAddress(t *testing.T) {
+	t.Parallel()
 	need(t, "kcat")
 	c := newCluster(t, manifest{nodes: 1})
 	port := c.port["n1"] + 305

@@ -56,9 +56,9 @@ func testKafkaFailover(t *testing.T, c *kafkaCluster) {
 	awaitKafkaProgress(t, loads)
 	c.awaitCommitted("idle", idle)
 
+	subtests := map[string]func(*testing.T){}
 	for _, l := range loads {
-		t.Run(l.name, func(t *testing.T) {
-			t.Parallel()
+		subtests[l.name] = func(t *testing.T) {
 			c := c.forKafka(t, nil)
 			l.stopProducer()
 			ends := l.checkRecords(t, c)
@@ -68,8 +68,9 @@ func testKafkaFailover(t *testing.T, c *kafkaCluster) {
 			}
 			l.member.stop()
 			l.checkNextMember(t, c, ends)
-		})
+		}
 	}
+	together(t, subtests)
 }
 
 // killAndAwait kills nodes with SIGKILL, and waits until they are ready again.

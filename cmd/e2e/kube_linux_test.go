@@ -29,6 +29,7 @@ import (
 // update. This test creates the Pods itself. In the test that "make kube" runs, a real Kubernetes
 // control plane creates them.
 func TestKubernetesManifests(t *testing.T) {
+	t.Parallel()
 	k := newKubelet(t)
 	k.setFiles("Secret/wiber", map[string][]byte{"key": []byte(strings.Repeat("01", 32))})
 	objects := k.kustomize()

@@ -19,6 +19,7 @@ import (
 // The test sets a termination grace period that is longer than all timeouts in the test. Otherwise
 // the test could pass just because a node exits when that period ends.
 func TestNodesAskBeforeTheyLeave(t *testing.T) {
+	t.Parallel()
 	if testing.Short() {
 		t.Skip("it starts a real cluster")
 	}

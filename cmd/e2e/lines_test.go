@@ -21,6 +21,7 @@ import (
 // The test publishes numbered lines, like the "seq" example in docs/start.md, and kills the leader of
 // the topic three times. Afterwards every node has all lines, unchanged.
 func TestSeqSurvivesThreeKills(t *testing.T) {
+	t.Parallel()
 	if testing.Short() {
 		t.Skip("it starts real clusters")
 	}
@@ -38,6 +39,7 @@ func TestSeqSurvivesThreeKills(t *testing.T) {
 // Afterwards every node has all lines, unchanged. Some lines are empty, some are 100 KB long, and
 // some contain invalid UTF-8, carriage returns or other control characters.
 func TestOddLinesSurviveThreeKills(t *testing.T) {
+	t.Parallel()
 	if testing.Short() {
 		t.Skip("it starts real clusters")
 	}

@@ -216,6 +216,7 @@ var cutFor = time.Duration(setting("WIBER_E2E_CUT_SECONDS", 15)) * time.Second
 // restarted, and becomes ready although the link is still down. When the link is restored, the two
 // nodes reconnect within 5 s.
 func TestOneBrokenLinkOfThree(t *testing.T) {
+	// Not parallel: it has time limits.
 	s := newSeparated(t)
 	users, stop := context.WithCancel(t.Context())
 	var serving sync.WaitGroup

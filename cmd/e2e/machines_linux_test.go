@@ -45,6 +45,7 @@ func guideOnMachines(t *testing.T) string {
 
 // The scenarios in this test share one cluster, and each continues where the previous one ended.
 func TestThreeMachines(t *testing.T) {
+	t.Parallel()
 	need(t, "openssl")
 	s := newSpread(t)
 	for _, story := range []struct {
@@ -70,6 +71,7 @@ func TestThreeMachines(t *testing.T) {
 }
 
 func TestMachineReturnsWithAnotherAddressForItsName(t *testing.T) {
+	t.Parallel()
 	s := newSpread(t)
 	s.manifest = strings.ReplaceAll(s.manifest, "10.0.0.", "m")
 	for _, m := range s.machines {

@@ -273,6 +273,7 @@ func (m *machine) showLogs() {
 }
 
 func TestMachinesShareOnlyTheNetwork(t *testing.T) {
+	t.Parallel()
 	n := newNetwork(t)
 	m1, m2 := n.add("m1", "10.0.0.1"), n.add("m2", "10.0.0.2")
 	m1.run("touch file; sleep 1000 >/dev/null 2>&1 &")

@@ -14,6 +14,7 @@ import (
 // m2 only observes that node. It can show the node's status and logs and request a restart, but it
 // refuses to kill or stop the node.
 func TestObserverOfANodeWithoutController(t *testing.T) {
+	t.Parallel()
 	n := newNetwork(t)
 	m1, m2 := n.add("m1", "10.0.0.1"), n.add("m2", "10.0.0.2")
 	const manifest = "apiVersion: wiber.dev/v1alpha1\nkind: Cluster\nmetadata: {name: shop}\nspec:\n  nodes: [{id: n1, host: m1, port: 9101}]\n"

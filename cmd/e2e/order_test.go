@@ -25,6 +25,7 @@ import (
 // older message will follow). The test measures this delay by comparing the arrival times with
 // those of an unordered subscription on the same node.
 func TestOrderByTimeAcrossLeaders(t *testing.T) {
+	t.Parallel()
 	if testing.Short() {
 		t.Skip("it starts a real cluster")
 	}

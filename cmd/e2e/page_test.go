@@ -53,6 +53,7 @@ func (c *cluster) page() string { return fmt.Sprintf("http://127.0.0.1:%d/", c.g
 // publishes and reads messages, kills a leader, and finds that failure on the timeline. Finally it
 // checks that the page still works after the controller is restarted.
 func TestPage(t *testing.T) {
+	t.Parallel()
 	findChromium(t)
 	c := newCluster(t, manifest{})
 	text, err := os.ReadFile(filepath.Join(c.dir, "cluster.yaml"))

@@ -45,6 +45,7 @@ func newFakeElection(t *testing.T) *fakeController {
 // On a laptop and on a phone, all consoles are visible and up to date. The console of a killed node
 // shows how its process exited, followed by the output of the node's next process.
 func TestPageConsolesShowAKilledLeader(t *testing.T) {
+	t.Parallel()
 	for _, size := range [][2]int64{{1280, 800}, {390, 844}} {
 		f := newFakeElection(t)
 		b := newBrowser(t)
@@ -87,6 +88,7 @@ func TestPageConsolesShowAKilledLeader(t *testing.T) {
 // The console shows how a node's previous process ended, even if the page was opened only after
 // that process exited.
 func TestPageConsolesShowWhyTheLastRunEnded(t *testing.T) {
+	t.Parallel()
 	f := newFakeController(t, 3)
 	f.before["demo/n1"] = []string{f.line(-60, "ERROR", "killed by SIGKILL; restarting in 1s")}
 	b := newBrowser(t)
@@ -97,6 +99,7 @@ func TestPageConsolesShowWhyTheLastRunEnded(t *testing.T) {
 
 // Selecting a line in one console scrolls all consoles to the time at which that line was logged.
 func TestPageConsolesShareATime(t *testing.T) {
+	t.Parallel()
 	f := newFakeElection(t)
 	b := newBrowser(t)
 	b.open(f.server.URL + "/")
@@ -137,6 +140,7 @@ func TestPageConsolesShareATime(t *testing.T) {
 // One search covers the consoles of all nodes: it shows the total number of matches, and Enter
 // steps through them in order of time. Pausing also applies to all consoles.
 func TestPageConsolesHaveOneSearchAndOnePause(t *testing.T) {
+	t.Parallel()
 	f := newFakeElection(t)
 	b := newBrowser(t)
 	b.open(f.server.URL + "/#/consoles")
@@ -187,6 +191,7 @@ func TestPageConsolesHaveOneSearchAndOnePause(t *testing.T) {
 // "Expand" makes the consoles fill the window, with one column for each node. Paused consoles stay
 // paused when the view is expanded and when it is restored.
 func TestPageConsolesFillTheWindow(t *testing.T) {
+	t.Parallel()
 	f := newFakeController(t, 5)
 	b := newBrowser(t)
 	b.open(f.server.URL + "/")

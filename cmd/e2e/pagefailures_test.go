@@ -11,6 +11,7 @@ import (
 // If the outcome of a publish is unknown, the page keeps the message and its id for a retry, even
 // if the user opens another view.
 func TestPageKeepsUnpublishedMessages(t *testing.T) {
+	t.Parallel()
 	f := newFakeController(t, 3)
 	f.others = map[string]int{"payments": 1}
 	b := newBrowser(t)
@@ -39,6 +40,7 @@ func TestPageKeepsUnpublishedMessages(t *testing.T) {
 // If a message header has no name, or two headers have the same name, the page shows an error
 // instead of publishing the message without that header.
 func TestPagePublishesWholeHeaders(t *testing.T) {
+	t.Parallel()
 	f := newFakeController(t, 3)
 	b := newBrowser(t)
 	b.open(f.server.URL + "/#/topic/orders")
@@ -64,6 +66,7 @@ func TestPagePublishesWholeHeaders(t *testing.T) {
 
 // If reading messages fails, the page shows why, and retries until the read succeeds.
 func TestPageRetriesReads(t *testing.T) {
+	t.Parallel()
 	f := newFakeController(t, 3)
 	noQuorum := &refusal{http.StatusServiceUnavailable, "NO_QUORUM", "the shard has no leader: read with read=local", "1"}
 	f.refuseReads(noQuorum)
@@ -91,6 +94,7 @@ func TestPageRetriesReads(t *testing.T) {
 // If fewer than a majority of the nodes are running, the page explains at once why messages cannot
 // be read and why a publish is waiting. It does not show the topic as if it were empty.
 func TestPageShowsWhyReadsFail(t *testing.T) {
+	t.Parallel()
 	f := newFakeController(t, 3)
 	stopped := object{"phase": "Stopped", "pid": 0}
 	for i := range 3 {
@@ -140,6 +144,7 @@ func TestPageShowsWhyReadsFail(t *testing.T) {
 
 // The page lists the topics even if all nodes are read-only because their disks are full.
 func TestPageTopicsOfReadOnlyNodes(t *testing.T) {
+	t.Parallel()
 	f := newFakeController(t, 3)
 	f.mu.Lock()
 	f.leaderless = true
@@ -155,6 +160,7 @@ func TestPageTopicsOfReadOnlyNodes(t *testing.T) {
 // While the page cannot reach the controller, it disables publishing and the creation and deletion
 // of topics.
 func TestPageTopicsWithoutController(t *testing.T) {
+	t.Parallel()
 	f := newFakeController(t, 3)
 	b := newBrowser(t)
 	b.open(f.server.URL + "/#/topics")
@@ -180,6 +186,7 @@ func TestPageTopicsWithoutController(t *testing.T) {
 // When the nodes stop, the page shows the message rate as unknown. It does not keep showing the
 // last known rate.
 func TestPageTopicsOfStoppedNodes(t *testing.T) {
+	t.Parallel()
 	f := newFakeController(t, 1)
 	b := newBrowser(t)
 	b.open(f.server.URL + "/#/topics")

@@ -36,6 +36,7 @@ func routeGroups(mux *http.ServeMux) {
 }
 
 func TestPageShowsConsumerGroups(t *testing.T) {
+	t.Parallel()
 	f := newFakeController(t, 3)
 	b := newBrowser(t)
 	b.open(f.server.URL + "/#/groups")

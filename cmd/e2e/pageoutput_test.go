@@ -32,6 +32,7 @@ func (f *fakeController) at(seconds float64) string {
 // running at that time, and marks the line that is nearest to that time. In this test, a "run" is
 // one of the successive processes of n1.
 func TestPageFindsTheProcess(t *testing.T) {
+	t.Parallel()
 	f := newFakeController(t, 3)
 	f.outputs["demo/n1"] = f.line(0, "INFO", "the sixth run begins") + f.line(1, "INFO", "it serves")
 	f.before["demo/n1"] = nil
@@ -71,6 +72,7 @@ func TestPageFindsTheProcess(t *testing.T) {
 // The page finds the line for a requested time even if that line is more than ten thousand lines
 // before the end of the node's output.
 func TestPageFindsATimeInALongLog(t *testing.T) {
+	t.Parallel()
 	f := newFakeController(t, 3)
 	var output strings.Builder
 	for i := range 24000 { // a hundred lines per second
@@ -89,6 +91,7 @@ func TestPageFindsATimeInALongLog(t *testing.T) {
 // When the user changes the level filter or toggles Wrap or Raw, the visible part of a node's
 // output moves as little as possible. If the output is paused, it stays paused.
 func TestPageOutputKeepsItsPlace(t *testing.T) {
+	t.Parallel()
 	f := newFakeController(t, 3)
 	var output strings.Builder
 	for i := range 3000 {
@@ -143,6 +146,7 @@ func TestPageOutputKeepsItsPlace(t *testing.T) {
 // browser's time zone, and has the same format as the times of events. Searching and copying use
 // the displayed text, not the text that the node wrote.
 func TestPageOutputFormat(t *testing.T) {
+	t.Parallel()
 	f := newFakeController(t, 3)
 	written := `time=2026-01-05T23:30:01.250Z level=WARN msg="the \"disk\" is slow" node=n1 took=2s next=2026-01-05T23:30:02.5Z` + "\n" + "\tmain.go:7\n"
 	f.outputs["demo/n1"] = written + f.line(200, "INFO", "now")

@@ -18,6 +18,7 @@ import (
 // the password from WebSocket requests. In that case the WebSockets are refused, and the page polls
 // every second instead.
 func TestPageWithAPassword(t *testing.T) {
+	t.Parallel()
 	for name, sends := range map[string]bool{"sent with WebSockets": true, "not sent with WebSockets": false} {
 		t.Run(name, func(t *testing.T) { pageWithAPassword(t, sends) })
 	}

@@ -14,6 +14,7 @@ import (
 // The page of a read-only controller has all the usual views, but no controls that change anything.
 // For comparison, the test also checks that the page of a normal controller has such controls.
 func TestPageOfAReadOnlyController(t *testing.T) {
+	t.Parallel()
 	f := newFakeController(t, 3)
 	f.change(2, object{"phase": "Stopped", "reason": "Held", "pid": 0})
 	page, err := ui.New(ui.Options{ReadOnly: true})
@@ -46,6 +47,7 @@ func TestPageOfAReadOnlyController(t *testing.T) {
 // If the user has logged in with a name other than admin, the page does not request the output of
 // nodes, because the controller would refuse those requests.
 func TestPageOfAnotherName(t *testing.T) {
+	t.Parallel()
 	f := newFakeController(t, 3)
 	page, err := ui.New(ui.Options{IsLimited: func(*http.Request) bool { return true }})
 	if err != nil {
@@ -76,6 +78,7 @@ func TestPageOfAnotherName(t *testing.T) {
 
 // The page offers only the actions that work for a node on another machine.
 func TestPageOfNodesElsewhere(t *testing.T) {
+	t.Parallel()
 	f := newFakeController(t, 3)
 	f.change(1, object{"phase": "Running", "pid": 1, "elsewhere": true})
 	f.change(2, object{"phase": "Unknown", "reason": "cannot reach it on 10.0.0.3: no route to host", "elsewhere": true})

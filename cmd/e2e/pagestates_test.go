@@ -15,6 +15,7 @@ import (
 // A user can hold a node down, either for a limited time or until the user starts it again. The
 // page shows both states, with a countdown for the limited time.
 func TestPageHeldNode(t *testing.T) {
+	t.Parallel()
 	f := newFakeController(t, 3)
 	b := newBrowser(t)
 	b.open(f.server.URL + "/#/node/n2")
@@ -71,6 +72,7 @@ func TestPageHeldNode(t *testing.T) {
 // A halted node is shown as a failure, with the reason. A node that a user stopped is shown as
 // stopped.
 func TestPageHaltedNode(t *testing.T) {
+	t.Parallel()
 	f := newFakeController(t, 3)
 	b := newBrowser(t)
 	b.open(f.server.URL + "/#/node/n2")
@@ -89,6 +91,7 @@ func TestPageHaltedNode(t *testing.T) {
 // For a node that has lost its data, the page shows why the data was lost, and what percentage the
 // node has copied back from the other nodes.
 func TestPageNewReplica(t *testing.T) {
+	t.Parallel()
 	f := newFakeController(t, 3)
 	b := newBrowser(t)
 	b.open(f.server.URL + "/#/node/n2")
@@ -103,6 +106,7 @@ func TestPageNewReplica(t *testing.T) {
 // page's requests to it hang. The page shows the node first as not ready and then as unknown, and
 // draws its links to the other nodes as broken.
 func TestPageHangingNode(t *testing.T) {
+	t.Parallel()
 	f := newFakeController(t, 3)
 	b := newBrowser(t)
 	b.open(f.server.URL + "/")
@@ -134,6 +138,7 @@ func TestPageHangingNode(t *testing.T) {
 // Two clusters have nodes with the same names. In every view, the page's URL says which cluster is
 // shown.
 func TestPageSeveralClusters(t *testing.T) {
+	t.Parallel()
 	f := newFakeController(t, 3)
 	f.addCluster("other", 1)
 	b := newBrowser(t)
@@ -178,6 +183,7 @@ func TestPageSeveralClusters(t *testing.T) {
 // If an event has occurred several times, only the times of its first and last occurrence are
 // known. The timeline draws a mark at each of these two times, and no line between the marks.
 func TestPageTimelineOfRepeatedEvents(t *testing.T) {
+	t.Parallel()
 	f := newFakeController(t, 3)
 	f.event("Node", "n3", "Warning", "NotReady", "it waits", time.Minute)
 	e := f.events[len(f.events)-1]
@@ -202,6 +208,7 @@ func (ahead referenceTime) MarshalJSON() ([]byte, error) {
 // The nodes' clocks may agree with each other and still be wrong, so the page warns if the
 // cluster's time differs from the controller's clock.
 func TestPageComparesTheClusterTimeWithTheWallClock(t *testing.T) {
+	t.Parallel()
 	f := newFakeController(t, 3)
 	setTime := func(ahead time.Duration) {
 		f.mu.Lock()
@@ -224,6 +231,7 @@ func TestPageComparesTheClusterTimeWithTheWallClock(t *testing.T) {
 // When a publish fails, the page shows whether the message was stored and when to retry. The text
 // that the user entered stays in the form.
 func TestPagePublishFails(t *testing.T) {
+	t.Parallel()
 	f := newFakeController(t, 3)
 	b := newBrowser(t)
 	b.open(f.server.URL + "/#/topic/orders")
@@ -258,6 +266,7 @@ func TestPagePublishFails(t *testing.T) {
 // For a topic that does not exist, the page shows the hint that the first message creates the
 // topic. It does not request the topic's messages, so it shows no error.
 func TestPageMissingTopic(t *testing.T) {
+	t.Parallel()
 	f := newFakeController(t, 3)
 	b := newBrowser(t)
 	b.open(f.server.URL + "/#/topic/parcels?show=history")
@@ -270,6 +279,7 @@ func TestPageMissingTopic(t *testing.T) {
 // The page rejects an invalid topic name in the URL. The name becomes part of the path of API
 // requests, so a name such as ".." would send those requests to a different path.
 func TestPageTopicWithAnInvalidName(t *testing.T) {
+	t.Parallel()
 	f := newFakeController(t, 3)
 	b := newBrowser(t)
 	b.open(f.server.URL + "/#/topic/..")
@@ -282,6 +292,7 @@ func TestPageTopicWithAnInvalidName(t *testing.T) {
 
 // The list of topics shows how many messages each topic receives per second.
 func TestPageTopicRates(t *testing.T) {
+	t.Parallel()
 	f := newFakeController(t, 3)
 	b := newBrowser(t)
 	b.open(f.server.URL + "/#/topics")
@@ -295,6 +306,7 @@ func TestPageTopicRates(t *testing.T) {
 // Clicking an event, in the list or on the time axis, opens the node's output at the time of that
 // event. Entering a time in the history of a topic shows the messages up to that time.
 func TestPageLinksToTimes(t *testing.T) {
+	t.Parallel()
 	f := newFakeController(t, 3)
 	var output strings.Builder
 	// Write one line for each second from f.start until now. newFakeController has added an event
@@ -327,6 +339,7 @@ func TestPageLinksToTimes(t *testing.T) {
 // elect a new leader. In its list of events, the page merges those that say the same thing into one
 // row.
 func TestPageCountsFailures(t *testing.T) {
+	t.Parallel()
 	f := newFakeController(t, 5)
 	f.events = nil
 	f.event("Node", "n1", "Warning", "Exited", "it was ended by SIGKILL", 30*time.Second)
@@ -362,6 +375,7 @@ func TestPageCountsFailures(t *testing.T) {
 // The URL of the timeline contains the selected time range. A period whose events are no longer
 // stored is labelled "no data", so that it does not look as if no node was running then.
 func TestPageTimelineHasAnAddress(t *testing.T) {
+	t.Parallel()
 	f := newFakeController(t, 3)
 	f.events = nil
 	f.event("Node", "n2", "Warning", "Exited", "it was ended by SIGKILL", 20*time.Minute)
@@ -394,6 +408,7 @@ func TestPageTimelineHasAnAddress(t *testing.T) {
 // timeline marks the period between them as unknown. In this test the period is only 950 ms, so
 // nothing is marked.
 func TestPageTimelineBeginsWithTheCluster(t *testing.T) {
+	t.Parallel()
 	f := newFakeController(t, 3)
 	f.events = nil
 	f.event("Node", "n2", "Normal", "Started", "pid 4002", 200*time.Second)
@@ -407,6 +422,7 @@ func TestPageTimelineBeginsWithTheCluster(t *testing.T) {
 // When the window is resized, the timeline adapts the labels of its time axis, so that it has as
 // many labels as in a window that was opened with the new size.
 func TestPageTimelineFollowsItsWidth(t *testing.T) {
+	t.Parallel()
 	f := newFakeController(t, 3)
 	b := newBrowser(t)
 	b.onLoad(`window.labels = [];

@@ -43,6 +43,7 @@ func (b *browser) drag(text string, pixels float64) {
 // A JSON value is shown on several lines, but is otherwise unchanged: numbers keep their digits,
 // strings keep their escapes, and a field name that occurs twice is shown twice.
 func TestPageShowsJSONAsItWasWritten(t *testing.T) {
+	t.Parallel()
 	f := newFakeController(t, 3)
 	f.add(0, clock.Now(), `{"id":12345678901234567890,"price":1.10,"a":1,"a":2, "s":"\u00e9, {\"x\":[1]}","none":{},"list":[true,null,1e400,[]]}`)
 	b := newBrowser(t)
@@ -70,6 +71,7 @@ func TestPageShowsJSONAsItWasWritten(t *testing.T) {
 
 // A header named "key" or "offset" is shown separately from the message's own key or offset.
 func TestPageKeepsHeadersApart(t *testing.T) {
+	t.Parallel()
 	f := newFakeController(t, 3)
 	f.messages[179]["headers"] = object{"key": "a header", "empty": "", "offset": "99"}
 	b := newBrowser(t)
@@ -88,6 +90,7 @@ func TestPageKeepsHeadersApart(t *testing.T) {
 // The API sends binary headers in base64. The page decodes them, and shows them in the same list as
 // text headers.
 func TestPageShowsBinaryHeaders(t *testing.T) {
+	t.Parallel()
 	f := newFakeController(t, 3)
 	f.messages[179]["headersBase64"] = [][2]string{{"Ynk=", "YW5uYQ=="}, {"cmF3", "/w=="}}
 	b := newBrowser(t)
@@ -98,6 +101,7 @@ func TestPageShowsBinaryHeaders(t *testing.T) {
 // The heading of a topic shows the time of the topic's last message. The page updates that time
 // when a new message arrives.
 func TestPageShowsTimeOfLastMessage(t *testing.T) {
+	t.Parallel()
 	f := newFakeController(t, 3)
 	f.others = map[string]int{"payments": 1}
 	b := newBrowser(t)
@@ -114,6 +118,7 @@ func TestPageShowsTimeOfLastMessage(t *testing.T) {
 // The page requests a topic's last message in order to show its time. If a newer message arrives
 // before the response to that request, the page keeps showing the time of the newer message.
 func TestPageTimeOfLastMessageDoesNotGoBack(t *testing.T) {
+	t.Parallel()
 	f := newFakeController(t, 3)
 	b := newBrowser(t)
 	b.timezone("UTC")
@@ -137,6 +142,7 @@ func TestPageTimeOfLastMessageDoesNotGoBack(t *testing.T) {
 // The tab Arriving lists the messages of a topic as they arrive. At first it shows the latest
 // existing messages, under the divider "Earlier".
 func TestPageArrivingBeginsWithExistingMessages(t *testing.T) {
+	t.Parallel()
 	f := newFakeController(t, 3)
 	b := newBrowser(t)
 	b.open(f.server.URL + "/#/topic/orders")
@@ -149,6 +155,7 @@ func TestPageArrivingBeginsWithExistingMessages(t *testing.T) {
 // The columns of the message list stay aligned when offsets and times have different lengths. This
 // also holds for the messages under the divider "Earlier".
 func TestPageMessagesAreAligned(t *testing.T) {
+	t.Parallel()
 	f := newFakeController(t, 3)
 	f.partitions = 2
 	f.messages[179]["offset"] = 1137802
@@ -189,6 +196,7 @@ func joinDown(a, b int) string {
 // The list resumes when the message is closed. The list is also paused while it is scrolled down or
 // while text in it is selected.
 func TestPageArrivingIsPausedWhileReading(t *testing.T) {
+	t.Parallel()
 	f := newFakeController(t, 3)
 	b := newBrowser(t)
 	b.open(f.server.URL + "/#/topic/orders")
@@ -263,6 +271,7 @@ func TestPageArrivingIsPausedWhileReading(t *testing.T) {
 // If messages arrive faster than the page can show them, the page skips ahead to the latest ones,
 // and shows how many messages it has skipped.
 func TestPageArrivingSkipsAhead(t *testing.T) {
+	t.Parallel()
 	f := newFakeController(t, 3)
 	b := newBrowser(t)
 	b.open(f.server.URL + "/#/topic/orders")
@@ -291,6 +300,7 @@ func TestPageArrivingSkipsAhead(t *testing.T) {
 // directions. This holds even if there are more messages with the same timestamp than fit on a
 // page.
 func TestPageHistoryOfAllPartitions(t *testing.T) {
+	t.Parallel()
 	f := newFakeController(t, 3)
 	f.partitions = 3
 	f.messages = nil
@@ -369,6 +379,7 @@ func TestPageHistoryOfAllPartitions(t *testing.T) {
 // The page loads only the beginning of a long value. An opened message has a link with which the
 // user can download the whole message.
 func TestPageShowsTheBeginningOfLongValues(t *testing.T) {
+	t.Parallel()
 	f := newFakeController(t, 3)
 	f.messages = nil
 	long := strings.Repeat("0123456789abcdef", 1<<20)
@@ -394,6 +405,7 @@ func TestPageShowsTheBeginningOfLongValues(t *testing.T) {
 
 // The search ignores case, shows its progress, and can be stopped.
 func TestPageSearchesMessages(t *testing.T) {
+	t.Parallel()
 	f := newFakeController(t, 3)
 	f.messages = nil
 	for i := range 3000 {
@@ -441,6 +453,7 @@ func TestPageSearchesMessages(t *testing.T) {
 // The filter in the tab Arriving does not search the whole topic. If nothing matches, the page
 // suggests using the tab History, which does.
 func TestPageFilterPointsToHistory(t *testing.T) {
+	t.Parallel()
 	f := newFakeController(t, 3)
 	b := newBrowser(t)
 	b.open(f.server.URL + "/#/topic/orders")
@@ -450,6 +463,7 @@ func TestPageFilterPointsToHistory(t *testing.T) {
 }
 
 func TestPageSaysThatMessagesHaveExpired(t *testing.T) {
+	t.Parallel()
 	f := newFakeController(t, 3)
 	b := newBrowser(t)
 	b.onLoad(`{
@@ -465,6 +479,7 @@ func TestPageSaysThatMessagesHaveExpired(t *testing.T) {
 }
 
 func TestPageShowsAllColumnsOfPartitions(t *testing.T) {
+	t.Parallel()
 	f := newFakeController(t, 3)
 	b := newBrowser(t)
 	b.size(1280, 900)
@@ -484,6 +499,7 @@ func TestPageShowsAllColumnsOfPartitions(t *testing.T) {
 // browser's back button returns to the previous view in one step, instead of going back through
 // every page of messages that the user has seen.
 func TestPageHistoryHasAddresses(t *testing.T) {
+	t.Parallel()
 	f := newFakeController(t, 3)
 	b := newBrowser(t)
 	b.onLoad("Object.defineProperty(navigator, 'clipboard', {value: {writeText: async (text) => { window.copied = text; }}})")
@@ -513,6 +529,7 @@ func TestPageHistoryHasAddresses(t *testing.T) {
 // Pressing Enter in a field of the publish form does not publish. Before an empty message is
 // published, the user must confirm it.
 func TestPageDoesNotPublishByAccident(t *testing.T) {
+	t.Parallel()
 	f := newFakeController(t, 3)
 	b := newBrowser(t)
 	b.open(f.server.URL + "/#/topic/orders")
@@ -545,6 +562,7 @@ func TestPageDoesNotPublishByAccident(t *testing.T) {
 // A message that the user publishes from the page is shown at once, even if the list is paused or
 // filtered. The receipt has a link to the message.
 func TestPageShowsWhatItPublished(t *testing.T) {
+	t.Parallel()
 	f := newFakeController(t, 3)
 	b := newBrowser(t)
 	publish := func(value string) {
@@ -597,6 +615,7 @@ func TestPageShowsWhatItPublished(t *testing.T) {
 // On a phone, the messages come first, and a button below them opens the publish form. After the
 // user has published a message, that message is visible above the form.
 func TestPageShowsMessagesFirstOnPhone(t *testing.T) {
+	t.Parallel()
 	f := newFakeController(t, 3)
 	b := newBrowser(t)
 	b.size(390, 844)
@@ -648,6 +667,7 @@ func TestPageShowsMessagesFirstOnPhone(t *testing.T) {
 // same id. In this test the first attempt has stored the message, so the page shows "Already
 // stored".
 func TestPagePublishesAgainOnce(t *testing.T) {
+	t.Parallel()
 	f := newFakeController(t, 3)
 	b := newBrowser(t)
 	b.open(f.server.URL + "/#/topic/orders")
@@ -696,6 +716,7 @@ func TestPagePublishesAgainOnce(t *testing.T) {
 // messages, the user has to enter the topic's name. If the topic's deletion policy is Retain, the
 // user also has to tick a checkbox.
 func TestPageCreatesAndDeletesTopics(t *testing.T) {
+	t.Parallel()
 	f := newFakeController(t, 3)
 	b := newBrowser(t)
 	b.open(f.server.URL + "/#/topics")
@@ -745,6 +766,7 @@ func TestPageCreatesAndDeletesTopics(t *testing.T) {
 // the object's resourceVersion. If the server refuses the change, the form shows the server's
 // error.
 func TestPageChangesTopicSettings(t *testing.T) {
+	t.Parallel()
 	f := newFakeController(t, 3)
 	b := newBrowser(t)
 	b.open(f.server.URL + "/#/topic/orders")
@@ -794,6 +816,7 @@ func TestPageChangesTopicSettings(t *testing.T) {
 
 // Manifests are shown as YAML, and can be copied.
 func TestPageShowsManifests(t *testing.T) {
+	t.Parallel()
 	f := newFakeController(t, 3)
 	b := newBrowser(t)
 	b.onLoad("Object.defineProperty(navigator, 'clipboard', {value: {writeText: async (text) => { window.copied = text; }}})")
@@ -819,6 +842,7 @@ func TestPageShowsManifests(t *testing.T) {
 
 // The search in the list of topics ignores case, and the list can be sorted by any column.
 func TestPageFindsAndSortsTopics(t *testing.T) {
+	t.Parallel()
 	f := newFakeController(t, 3)
 	f.others = map[string]int{"Orders-eu": 12, "payments": 3}
 	b := newBrowser(t)

@@ -13,6 +13,7 @@ import (
 
 // In the page's picture of the cluster, all nodes are visible and do not overlap.
 func TestPageDrawsClustersOfAnySize(t *testing.T) {
+	t.Parallel()
 	b := newBrowser(t)
 	for _, n := range []int{1, 3, 5, 9} {
 		f := newFakeController(t, n)
@@ -44,6 +45,7 @@ func TestPageDrawsClustersOfAnySize(t *testing.T) {
 // The overview shows the leader of each group, the lag of replicas, nodes that do not respond,
 // broken links between nodes, and the offsets of the nodes' clocks.
 func TestPageShowsTheStatusOfNodes(t *testing.T) {
+	t.Parallel()
 	f := newFakeController(t, 5)
 	b := newBrowser(t)
 	b.open(f.server.URL + "/")
@@ -91,6 +93,7 @@ func TestPageShowsTheStatusOfNodes(t *testing.T) {
 
 // The page shows the resources that a node uses, and its throughput.
 func TestPageShowsTheLoadOfANode(t *testing.T) {
+	t.Parallel()
 	f := newFakeController(t, 3)
 	b := newBrowser(t)
 	b.open(f.server.URL + "/#/node/n2")
@@ -105,6 +108,7 @@ func TestPageShowsTheLoadOfANode(t *testing.T) {
 // The view of a node's output holds ten thousand lines, but creates DOM elements for only about a
 // hundred of them. The test also covers pausing, searching, wrapping and links to a time.
 func TestPageTerminal(t *testing.T) {
+	t.Parallel()
 	f := newFakeController(t, 3)
 	var output strings.Builder
 	for i := range 12000 {
@@ -205,6 +209,7 @@ var views = []struct{ name, fragment, complete string }{
 }
 
 func TestPageIsAccessible(t *testing.T) {
+	t.Parallel()
 	f, ill, empty := newFakeController(t, 3), newFakeController(t, 3), newFakeController(t, 0)
 	silent := object{"type": "Ready", "status": "False", "reason": "Running", "message": "no response within 1s"}
 	ill.change(0, object{"phase": "CrashLoopBackOff", "pid": 0, "restarts": 3, "reason": "exit code 1", "nextStart": clock.Now().Add(time.Hour)})
@@ -275,6 +280,7 @@ func TestPageIsAccessible(t *testing.T) {
 // The content of a view does not jump around while the view loads. To check this, the test sums the
 // layout shifts that the browser reports.
 func TestPageLayoutIsStable(t *testing.T) {
+	// Not parallel: layout shifts depend on how fast the page loads.
 	f := newFakeController(t, 3)
 	b := newBrowser(t)
 	b.onLoad(`window.shifts = 0; window.moved = ''; new PerformanceObserver((l) => { for (const e of l.getEntries()) if (!e.hadRecentInput) { window.shifts += e.value; for (const s of e.sources) window.moved += ' ' + (s.node?.className || s.node?.nodeName) + ':' + s.previousRect.y + '>' + s.currentRect.y; } }).observe({type: 'layout-shift', buffered: true});`)
@@ -301,6 +307,7 @@ func TestPageLayoutIsStable(t *testing.T) {
 // No view is wider than the window, the text of an event is never cut off, and the latest event is
 // visible without scrolling. The test checks this for a desktop window and for a phone.
 func TestPageFits(t *testing.T) {
+	t.Parallel()
 	f := newFakeController(t, 5)
 	f.event("Node", "n3", "Warning", "BackOff", "exited unexpectedly (4 times in a row); restarting in 8s", -time.Hour) // dated in the future, so it stays the latest event
 	b := newBrowser(t)
@@ -340,6 +347,7 @@ func TestPageFits(t *testing.T) {
 // On a phone, the sections of a view have the same order in the document as on the screen. This
 // matters because the Tab key and screen readers follow the order of the document.
 func TestPageOrderForScreenReaders(t *testing.T) {
+	t.Parallel()
 	f := newFakeController(t, 3)
 	b := newBrowser(t)
 	b.size(390, 844)
@@ -355,6 +363,7 @@ func TestPageOrderForScreenReaders(t *testing.T) {
 
 // All views can be used without a mouse.
 func TestPageWorksByKeyboard(t *testing.T) {
+	t.Parallel()
 	f := newFakeController(t, 3)
 	b := newBrowser(t)
 	b.open(f.server.URL + "/")
@@ -388,6 +397,7 @@ func TestPageWorksByKeyboard(t *testing.T) {
 // The page shows a banner while it has no connection to the controller. Once it has reconnected, it
 // shows the changes that happened while it was offline.
 func TestPageShowsALostConnection(t *testing.T) {
+	t.Parallel()
 	f := newFakeController(t, 3)
 	b := newBrowser(t)
 	b.open(f.server.URL + "/")
@@ -433,6 +443,7 @@ func TestPageShowsALostConnection(t *testing.T) {
 // On the timeline, the mark of a crash is drawn on top of the marks of other events at the same
 // time, so that a click there opens the crash.
 func TestPageTimelineShowsTheCrashOnTop(t *testing.T) {
+	t.Parallel()
 	f := newFakeController(t, 3)
 	f.events = nil
 	for i, reason := range []string{"Killing", "Exited", "BackOff", "Starting", "Started", "Ready"} {
@@ -451,6 +462,7 @@ func TestPageTimelineShowsTheCrashOnTop(t *testing.T) {
 // After a one-second burst with a thousand times the usual throughput, the chart still shows the
 // usual throughput clearly.
 func TestPageTimelineKeepsItsShapeAfterABurst(t *testing.T) {
+	t.Parallel()
 	f := newFakeController(t, 3)
 	b := newBrowser(t)
 	b.open(f.server.URL + "/#/timeline")

@@ -167,6 +167,7 @@ func (s *rawSub) gapless(n int) error {
 // and restart counts, an open subscription continues, and a node that exited while the controller
 // was down is restarted.
 func TestControllerIsKilledAtAnyTime(t *testing.T) {
+	t.Parallel()
 	if testing.Short() {
 		t.Skip("it starts a real cluster")
 	}
@@ -277,6 +278,7 @@ func TestControllerIsKilledAtAnyTime(t *testing.T) {
 // If nodes were started by hand, the controller adopts them and manages them like nodes that it has
 // started itself.
 func TestNodesStartedByHandAreAdopted(t *testing.T) {
+	t.Parallel()
 	if testing.Short() {
 		t.Skip("it starts a real cluster")
 	}
@@ -329,6 +331,7 @@ func TestNodesStartedByHandAreAdopted(t *testing.T) {
 // Nodes and the controller are killed at random. In the end all are ready, no acknowledged message
 // is lost, a subscription has every message once, and no node ever had two processes.
 func TestProcessesAreKilledAtRandom(t *testing.T) {
+	t.Parallel()
 	if testing.Short() {
 		t.Skip("it kills for " + strconv.Itoa(killSeconds) + " s")
 	}

@@ -12,6 +12,10 @@ import (
 // "make release" creates archives and a file with their checksums. Each archive contains a static
 // binary and its shell completion scripts.
 func TestRelease(t *testing.T) {
+	t.Parallel()
+	if testing.Short() {
+		t.Skip("it builds a release")
+	}
 	dist := t.TempDir()
 	sh := func(dir, script string) string {
 		t.Helper()

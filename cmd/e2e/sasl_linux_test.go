@@ -28,6 +28,7 @@ spec:
 // Kafka clients on another machine log in with SASL/PLAIN over TLS. Each client gets the
 // permissions that spec.access grants to its login name.
 func TestKafkaClientsLogInOverTLS(t *testing.T) {
+	t.Parallel()
 	n := newNetwork(t)
 	server, laptop := n.add("m1", "10.0.0.1"), n.add("m2", "10.0.0.2")
 	server.write("cluster.yaml", saslManifest)

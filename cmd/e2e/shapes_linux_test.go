@@ -27,6 +27,7 @@ func mountSmall(t *testing.T, options string) string {
 
 // If a node cannot start because its folder is read-only, the error contains the folder's path.
 func TestReadOnlyFolderIsNamed(t *testing.T) {
+	t.Parallel()
 	if testing.Short() {
 		t.Skip("it starts a process")
 	}
@@ -45,6 +46,7 @@ func TestReadOnlyFolderIsNamed(t *testing.T) {
 // reserve only once its log has reached 1 MiB. The logs in this test are smaller, so the nodes have
 // no reserve, and are read-only after a restart.
 func TestCommandsWorkOnAFullDisk(t *testing.T) {
+	t.Parallel()
 	if testing.Short() {
 		t.Skip("it starts real nodes")
 	}

@@ -18,6 +18,7 @@ import (
 // A cluster of one node and a cluster of five nodes both work. The cluster of five also works while
 // two of its nodes are down.
 func TestOneAndFiveNodes(t *testing.T) {
+	t.Parallel()
 	if testing.Short() {
 		t.Skip("it starts real clusters")
 	}
@@ -54,6 +55,7 @@ func TestOneAndFiveNodes(t *testing.T) {
 // A replication factor below the number of nodes is refused, because placing a group's replicas on
 // only some of the nodes is not implemented.
 func TestFewerReplicasThanNodesAreRefused(t *testing.T) {
+	t.Parallel()
 	if testing.Short() {
 		t.Skip("it starts a process")
 	}
@@ -66,6 +68,7 @@ func TestFewerReplicasThanNodesAreRefused(t *testing.T) {
 
 // Nodes can listen on an address other than 127.0.0.1.
 func TestOtherHostAndPorts(t *testing.T) {
+	t.Parallel()
 	if testing.Short() {
 		t.Skip("it starts a real cluster")
 	}
@@ -86,6 +89,7 @@ func TestOtherHostAndPorts(t *testing.T) {
 // The nodes of a crashed controller keep running. The next controller adopts them, reports their
 // pids, and restarts them if they exit.
 func TestUpOverACrashedRun(t *testing.T) {
+	t.Parallel()
 	if testing.Short() {
 		t.Skip("it starts a real cluster")
 	}
@@ -158,6 +162,7 @@ func (c *cluster) runNode(limit time.Duration, node, dataRoot string) (output st
 // A node refuses to start if another process is using its folder. The error names the folder, and
 // the other process is not affected.
 func TestLockedFolderIsNamed(t *testing.T) {
+	t.Parallel()
 	if testing.Short() {
 		t.Skip("it starts a real cluster")
 	}
@@ -176,6 +181,7 @@ func TestLockedFolderIsNamed(t *testing.T) {
 // A node whose folder was erased gets a new copy of the messages, and can then form a majority with
 // one other node.
 func TestErasedFolderIsReplaced(t *testing.T) {
+	t.Parallel()
 	if testing.Short() {
 		t.Skip("it starts a real cluster")
 	}

@@ -18,6 +18,7 @@ import (
 var smallSegments = manifest{spec: "  segmentSize: 1MiB\n"}
 
 func TestDeletingATopicFreesItsSpace(t *testing.T) {
+	t.Parallel()
 	need(t)
 	c := newCluster(t, smallSegments)
 	c.start()
@@ -38,6 +39,7 @@ func TestDeletingATopicFreesItsSpace(t *testing.T) {
 }
 
 func TestFollowerBehindTheLogCatchesUpUnderLoad(t *testing.T) {
+	t.Parallel()
 	need(t)
 	c := newCluster(t, smallSegments)
 	c.start()
@@ -57,6 +59,7 @@ func TestFollowerBehindTheLogCatchesUpUnderLoad(t *testing.T) {
 }
 
 func TestErasedNodeIsRebuiltAfterSegmentsWereFreed(t *testing.T) {
+	t.Parallel()
 	need(t)
 	c := newCluster(t, smallSegments)
 	c.start()

@@ -52,6 +52,7 @@ func (s *subscriber) output() (messages []string, reading string) {
 }
 
 func TestTwoTerminalsShareATopic(t *testing.T) {
+	t.Parallel()
 	c := newCluster(t, manifest{})
 	c.start()
 	c.run("create", "topic", "jobs", "--partitions", "2")
