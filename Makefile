@@ -26,10 +26,10 @@ REPORT := $(GO) run ./.ci/report.go
 TRIMMED := $(filter-out -trimpath,$(shell $(GO) env GOFLAGS)) -trimpath
 test race check: export GOFLAGS := $(TRIMMED)
 test check: export CGO_ENABLED ?= 0
-# go test starts packages in the order given, one for each processor. The slowest come first, and a
-# small machine runs one more, because the end-to-end tests mostly wait.
-SLOWEST := ./cmd/e2e ./member/sim ./member ./cmd/cli ./controller ./topics/server ./topics/client
-JOBS := $(if $(filter 1 2,$(shell getconf _NPROCESSORS_ONLN)),-p 3)
+# go test starts packages in the order given, one for each processor. The slowest come first. Most
+# tests wait more than they compute, so a small machine runs as many at a time as one with 4 processors.
+SLOWEST := ./member/sim ./cmd/e2e ./cmd/cli ./member ./controller ./topics/server
+JOBS := $(if $(filter 1 2 3,$(shell getconf _NPROCESSORS_ONLN)),-p 4 -parallel 4)
 # The tests of cmd/e2e and cmd/internal/promises start real processes and are slow under the race
 # detector, which cannot look into those processes anyway. The same holds for most scripts of
 # cmd/cli: only those of commands with several goroutines run under it.
