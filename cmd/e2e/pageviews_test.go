@@ -204,7 +204,7 @@ var views = []struct{ name, fragment, complete string }{
 	{"history", "#/topics/orders?show=history", ".msg"},
 	{"groups", "#/groups", ".consumers tbody tr"},
 	{"group", "#/group/billing", ".consumers small"},
-	{"timeline", "#/timeline", ".lanes .mark"},
+	{"timeline", "#/timeline?minutes=15", ".lanes .mark"}, // the fake's events leave the default period after 200 s
 	{"nowhere", "#/nowhere", ".empty h1"},
 }
 
