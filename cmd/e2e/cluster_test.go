@@ -451,6 +451,7 @@ func eventually(t testing.TB, limit time.Duration, what string, cond func() erro
 	limit *= busy
 	begin := clock.Mono()
 	for {
+		attempt := clock.Mono()
 		err := cond()
 		if err == nil {
 			return
@@ -458,7 +459,8 @@ func eventually(t testing.TB, limit time.Duration, what string, cond func() erro
 		if clock.Mono()-begin > limit {
 			t.Fatalf("after %s it is not so that %s: %v", limit, what, err)
 		}
-		wait(20 * time.Millisecond)
+		// An expensive condition, such as one that starts a process, leaves time for other tests.
+		wait(min(max(2*(clock.Mono()-attempt), 20*time.Millisecond), 200*time.Millisecond))
 	}
 }
 
