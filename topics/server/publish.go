@@ -25,6 +25,7 @@ type publish struct {
 	hashed   bool // Publish.Hash holds the hash of the message's key or id
 	withUID  bool // include the topic's uid in the receipt
 	noack    bool
+	noEpoch  bool          // see withoutEpoch
 	deadline time.Duration // on the monotonic clock
 	since    time.Duration // when the request arrived, on the monotonic clock
 	tries    int
@@ -61,7 +62,7 @@ func (s *session) publish(ctx context.Context, q *wire.Request) error {
 		return s.answer(ctx, &reply{tag: q.Tag, err: wire.Errorf(wire.Range, "lam=%d is above %d", q.Lamport, timesvc.MaxLamport)})
 	}
 	p := &publish{
-		reply: reply{tag: q.Tag}, s: s, target: newTarget(q), withUID: len(q.UIDs) > 0, noack: q.NoAck,
+		reply: reply{tag: q.Tag}, s: s, target: newTarget(q), withUID: len(q.UIDs) > 0, noack: q.NoAck, noEpoch: q.NoEpoch,
 		Publish: backend.Publish{
 			Topic: q.Topic.Name, Session: s.id, ID: string(q.ID), Producer: q.Producer, Seq: q.Seq, Epoch: q.Epoch, Lamport: q.Lamport, Restored: q.Restored,
 			ClientTime: q.HasCreated,
@@ -197,6 +198,9 @@ func (s *session) nextPartition(t *topics.Topic) uint32 {
 
 // Complete implements backend.Completer.
 func (p *publish) Complete(r wire.Receipt, err error) {
+	if err != nil && p.noEpoch {
+		r, err = p.withoutEpoch(err)
+	}
 	if err != nil {
 		p.fail(err)
 		return
@@ -219,6 +223,23 @@ func (p *publish) Complete(r wire.Receipt, err error) {
 	if wake {
 		s.wake()
 	}
+}
+
+// withoutEpoch translates the refusal of a PUBN that has p= and seq= but no epoch=. The shard treats
+// it as one with epoch=0, but its client knows only duplicates and GAP, and may resend any number
+// of messages.
+func (p *publish) withoutEpoch(err error) (wire.Receipt, error) {
+	var refused *wire.Error
+	if !errors.As(err, &refused) {
+		return wire.Receipt{}, err
+	}
+	if refused.Code == wire.NoProducer {
+		return wire.Receipt{}, wire.GapError(p.Seq, 1)
+	}
+	if next, ok := refused.Expected(); ok && p.Seq < next { // stored, but its offset is forgotten
+		return wire.Receipt{Partition: int(p.Partition), Ack: wire.Ack{Offset: wire.NoOffset, Duplicate: true}}, nil
+	}
+	return wire.Receipt{}, err
 }
 
 // fail ends the publish with an error, or routes it again if its topic was deleted or got

@@ -208,9 +208,10 @@ func (p *parser) pubn() error {
 	if p.q.ID != nil && len(p.q.Headers) == batch.MaxHeaders {
 		p.fail(TooLarge, "a restored message has at most %d headers, including its id", batch.MaxHeaders)
 	}
-	if hasName, hasSeq := p.q.Producer != "", p.q.Seq != 0; hasName != hasSeq || hasName != p.hasEpoch {
-		p.fail(Syntax, "p=, seq= and epoch= must be used together: get the epoch with PRODUCER, or use 0 for a name that is used only once")
+	if hasName, hasSeq := p.q.Producer != "", p.q.Seq != 0; hasName != hasSeq || p.hasEpoch && !hasName {
+		p.fail(Syntax, "p= and seq= must be used together, and epoch= only with them")
 	}
+	p.q.NoEpoch = p.q.Producer != "" && !p.hasEpoch
 	if n := int(p.q.Partitions); n > 0 && (p.q.Topic.Partition >= n || p.q.Topic.Partition == AnyPartition && n > 1) {
 		p.fail(Syntax, "partitions=%d requires the chosen partition, 0 to %d, after the topic's name and a slash", n, n-1)
 	}

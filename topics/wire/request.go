@@ -96,6 +96,7 @@ type Request struct {
 	Producer string        // PUBN p=, PRODUCER; empty in a PUBN that has no sequence number
 	Seq      uint64        // PUBN seq=; sequence numbers start at 1
 	Epoch    uint64        // PUBN epoch=
+	NoEpoch  bool          // PUBN with p= but without epoch=; Epoch is 0
 	Lamport  uint64        // PUBN lam=
 	Timeout  time.Duration // PUBN, PRODUCER timeout=; 0 if not given
 	NoAck    bool          // PUBN noack
@@ -199,7 +200,9 @@ func appendPubn(dst []byte, q *Request) []byte {
 	if q.Producer != "" {
 		dst = appendText(dst, " p=", q.Producer)
 		dst = appendNumber(dst, " seq=", q.Seq)
-		dst = appendNumber(dst, " epoch=", q.Epoch)
+		if !q.NoEpoch {
+			dst = appendNumber(dst, " epoch=", q.Epoch)
+		}
 	}
 	dst = appendOption(dst, " lam=", q.Lamport)
 	if r := q.Restored; r != nil {
