@@ -148,6 +148,7 @@ func (s *Server) scrape(out web.Scrape) {
 
 	n := b.Counters()
 	out.Histogram("wiber_log_sync_seconds", "Duration of each fdatasync of the log.", n.LogSyncs)
+	out.Counter("wiber_log_syncs_total", "Calls of fdatasync on the log.", n.LogSyncs.Count())
 	out.Counter("wiber_log_frames_total", "Frames written to the log; one contains the waiting entries of all groups.", n.LogFrames)
 	out.Counter("wiber_log_bytes_total", "Bytes written to the log.", n.LogBytes)
 	out.Counter("wiber_scrubbed_bytes_total", "Bytes that the search for damaged files has read.", n.ScrubbedBytes)

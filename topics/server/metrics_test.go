@@ -36,7 +36,7 @@ func TestAllMetricsAreDocumented(t *testing.T) {
 		"wiber_publish_bytes_total 5", "wiber_clients 0", "wiber_messages_sent_total 1", "wiber_data_folder_bytes 4096", "wiber_data_folder_free_bytes 1.073741824e+09", "wiber_publish_seconds_count 1",
 		`wiber_group_term{group="catalogue"} 1`, `wiber_group_leader{group="catalogue"} 1`, "wiber_node_ready 1", "process_start_time_seconds",
 		`wiber_group_follower_lag{follower="n2",group="catalogue"} 2`, `wiber_group_leader_changes_total{group="catalogue"} 8`, `wiber_link_up{peer="n2"} 1`,
-		"wiber_log_sync_seconds_count 1", `wiber_log_sync_seconds_bucket{le="0.001"} 1`, "wiber_log_frames_total 6", "wiber_log_bytes_total 700", "wiber_scrubbed_bytes_total 19", `wiber_damaged_files{file=""} 0`,
+		"wiber_log_sync_seconds_count 1", "wiber_log_syncs_total 1", `wiber_log_sync_seconds_bucket{le="0.001"} 1`, "wiber_log_frames_total 6", "wiber_log_bytes_total 700", "wiber_scrubbed_bytes_total 19", `wiber_damaged_files{file=""} 0`,
 		"wiber_freed_bytes_total 20", "wiber_compacted_bytes_total 21", "wiber_fetched_bytes_total 22", "wiber_snapshots_installed_total 23", "wiber_repaired_files_total 24",
 		`wiber_forwards{state="sent"} 9`, `wiber_forwards{state="waiting"} 10`, "wiber_raft_messages_dropped_total 11",
 		`wiber_peer_packets_total{what="sent"} 12`, `wiber_peer_packets_total{what="received"} 13`, `wiber_peer_packets_total{what="untaken"} 14`,
