@@ -120,7 +120,9 @@ func historyOptions(r *http.Request) (t wire.TopicSelector, opt client.HistoryOp
 		}
 		opt.Read = consistency
 	}
-	opt.Reverse, err = web.Flag(r, "reverse")
+	if opt.Reverse = q.Has("reverse"); q.Get("reverse") != "" { // as in HISTORY, it needs no value
+		opt.Reverse, err = web.Flag(r, "reverse")
+	}
 	return t, opt, err
 }
 

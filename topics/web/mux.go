@@ -14,6 +14,7 @@
 package web
 
 import (
+	"io"
 	"maps"
 	"net/http"
 	"net/url"
@@ -143,10 +144,22 @@ func (m *Mux) serve(w http.ResponseWriter, r *http.Request, methods Methods) err
 			return wire.Errorf(wire.Syntax, "the parameter %q is given %d times", name, len(values))
 		}
 	}
-	if r.ContentLength != 0 && !method.Body { // catches mistakes such as curl -d force=true
+	if !method.Body && !isEmptyBody(r) { // catches mistakes such as curl -d force=true
 		return wire.Errorf(wire.Syntax, "%s %s does not accept a body: put the parameters into the URL, after a question mark", r.Method, r.URL.Path)
 	}
 	return method.Do(w, r)
+}
+
+// isEmptyBody reports whether a request has no body, or a JSON body without content: {} or null.
+// Many clients send one with every POST.
+func isEmptyBody(r *http.Request) bool {
+	const most = 64
+	if r.ContentLength == 0 || r.ContentLength > most {
+		return r.ContentLength == 0
+	}
+	body, err := io.ReadAll(io.LimitReader(r.Body, most+1))
+	text := strings.Join(strings.Fields(string(body)), "")
+	return err == nil && len(body) <= most && (text == "" || text == "{}" || text == "null")
 }
 
 // ServeHTTP implements http.Handler. A path that is not clean, such as /a/../b, is redirected to /b
