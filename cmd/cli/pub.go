@@ -50,12 +50,12 @@ type pubFlags struct {
 func (a *app) pubCommand() *cobra.Command {
 	var f pubFlags
 	cmd := &cobra.Command{
-		Use:   "pub TOPIC[/PARTITION] TEXT|-",
+		Use:   "pub TOPIC[/PARTITION] [TEXT|-]",
 		Short: "Publish messages",
 		Long: `Publishes TEXT, or with - each line of standard input, and prints a receipt for each
 message. Lines end with LF: a CR is part of the message, an empty line is an empty
 message, and the last line needs no LF. Put -- before a TEXT that begins with -, as in
-pub temperatures -- -5.
+pub temperatures -- -5. If standard input is a pipe or a file, - may be left out.
 
 If standard input is a file and the output is a terminal, pub shows its progress and a
 summary instead of the receipts, as with -q. Use --quiet=false to see the receipts.
@@ -80,7 +80,7 @@ does not stop if the topic already has a message with the same id.`,
   seq 1000 | wiberctl pub numbers - -q
   wiberctl pub orders - --key-separator : < orders.txt
   wiberctl history orders -o json | wiberctl pub copy --json -q`,
-		Args:              f.arguments,
+		Args:              func(_ *cobra.Command, args []string) error { return f.arguments(args, a.stdin) },
 		ValidArgsFunction: a.completeTopic,
 		Annotations:       map[string]string{outputsKey: "json"},
 		RunE: func(cmd *cobra.Command, args []string) error {
@@ -125,12 +125,12 @@ does not stop if the topic already has a message with the same id.`,
 	return cmd
 }
 
-// arguments checks that there is a topic and a text.
-func (f *pubFlags) arguments(_ *cobra.Command, args []string) error {
+// arguments checks that there is a topic, and a text or an input.
+func (f *pubFlags) arguments(args []string, stdin io.Reader) error {
 	switch {
 	case len(args) == 0:
 		return errors.New("specify a topic and a text: pub TOPIC TEXT")
-	case len(args) == 1 && !f.json:
+	case len(args) == 1 && !f.json && isDevice(stdin):
 		return fmt.Errorf("specify what to publish: pub %s TEXT, or pub %s - for the lines of standard input", args[0], args[0])
 	case len(args) == 3 && args[1] == "-":
 		return fmt.Errorf("- reads standard input: pub %s - < %s", args[0], args[2])
@@ -138,6 +138,17 @@ func (f *pubFlags) arguments(_ *cobra.Command, args []string) error {
 		return fmt.Errorf("a text of several words needs quotes: pub %s '%s'", args[0], strings.Join(args[1:], " "))
 	}
 	return nil
+}
+
+// isDevice reports whether r is a terminal or /dev/null. With such an input, a missing text is a
+// mistake, and pub would wait or publish nothing.
+func isDevice(r io.Reader) bool {
+	file, ok := r.(*os.File)
+	if !ok {
+		return false
+	}
+	info, err := file.Stat()
+	return err != nil || info.Mode()&os.ModeCharDevice != 0
 }
 
 // fromStdin reports whether the messages come from standard input. The argument "-" normally
