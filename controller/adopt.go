@@ -69,6 +69,7 @@ func (c *Controller) load(n *node) error {
 // (see confirm).
 func (c *Controller) adoptRecorded(n *node, cl *v1alpha1.Cluster, p proc.Process) error {
 	m := &n.machine
+	c.adoptKey(cl, m.run.KeyID)
 	c.attach(n, p, true)
 	if m.run.Generation == cl.Generation {
 		// The spec is unchanged, so the process has the current settings. Recompute their hash,
@@ -174,6 +175,7 @@ func (c *Controller) findRunning(ctx context.Context, n *node, cl *v1alpha1.Clus
 	m.failure = ""
 	m.notBefore = 0
 	m.why = ""
+	c.adoptKey(cl, run.KeyID)
 	c.attach(n, p, true)
 	m.confirmed = true
 	c.log.Warn("node adopted", "cluster", n.key.cluster, "node", n.key.node, "pid", id.PID, "reason", "found running on its port")

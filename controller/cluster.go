@@ -218,6 +218,7 @@ func (c *Controller) forgetCluster(cl *v1alpha1.Cluster) error {
 	if err != nil && !errors.Is(err, store.ErrNotFound) {
 		return err
 	}
+	dropKeyLink(cl)
 	c.applyMu.Lock()
 	err = c.leaveRoot(cl.Spec.DataRoot)
 	c.applyMu.Unlock()

@@ -1,10 +1,13 @@
 package controller
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
+	"slices"
 	"strings"
 
+	clusterkey "github.com/wiber/wiber/config/key"
 	"github.com/wiber/wiber/controller/plan"
 	"github.com/wiber/wiber/manifests/v1alpha1"
 	"github.com/wiber/wiber/topics/nodestatus"
@@ -12,22 +15,62 @@ import (
 
 // The controller reads the key at startup and passes it to every node that it starts. Nodes that
 // were already running may have a different key. They keep running, but the cluster is not Ready
-// until the keys of all nodes work with the controller's (see key.Key.WorksWith).
+// until the keys of all nodes work with the controller's (see key.Key.WorksWith). The
+// exception is in adoptKey.
+
+// keyFile is a key and the file that it was read from.
+type keyFile struct {
+	*clusterkey.Key
+	path string
+}
+
+// adoptKey is called when a process is adopted. If the process was started by hand with the key that
+// its data root links to, the cluster keeps that key for as long as this controller runs, unless
+// other nodes already run with the controller's.
+func (c *Controller) adoptKey(cl *v1alpha1.Cluster, keyID string) {
+	path := clusterkey.LinkedFile(cl.Spec.DataRoot)
+	if path == "" || c.o.key.WorksWith(keyID) || cl.Spec.IsSpread() {
+		return
+	}
+	linked, err := clusterkey.Read(path)
+	if err != nil || !linked.WorksWith(keyID) {
+		return // keysDiffer reports the node
+	}
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if slices.ContainsFunc(c.nodesLocked(cl.Name), func(n *node) bool { return n.observed.Alive && !n.observed.OtherKey }) {
+		return
+	}
+	for _, spec := range cl.Spec.Nodes {
+		c.nodeLocked(key{cl.Name, spec.ID}).adoptedKey = &keyFile{linked, path}
+	}
+}
+
+// dropKeyLink removes the data root's link to a key file when a cluster or its data is deleted. A
+// link that cannot be removed does no harm.
+func dropKeyLink(cl *v1alpha1.Cluster) { _ = clusterkey.Unlink(cl.Spec.DataRoot) }
+
+// keyOf returns the key with which a node is started.
+func (c *Controller) keyOf(n *node) keyFile {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	return *cmp.Or(n.adoptedKey, &keyFile{c.o.key, c.o.KeyFile})
+}
 
 // keepKey is called before a node is started, and writes the key file again if it is missing. It
 // returns an error if a quorum of the nodes runs with a key other than the controller's, because
 // the new process could not connect to those nodes.
-func (c *Controller) keepKey(k key, cl *v1alpha1.Cluster) error {
+func (c *Controller) keepKey(k key, cl *v1alpha1.Cluster, file keyFile) error {
 	c.mu.Lock()
 	state := c.stateLocked(cl)
 	c.mu.Unlock()
 	if others, quorum := plan.OtherKey(&cl.Spec, state); quorum {
 		return errors.New(cutOff(others))
 	}
-	restored, err := c.o.key.Restore(c.o.KeyFile)
+	restored, err := file.Restore(file.path)
 	if restored {
-		c.log.Warn("the key file was missing and has been restored", "file", c.o.KeyFile)
-		c.warning(k, v1alpha1.EventKeyRestored, "the key file %s was missing and has been restored", c.o.KeyFile)
+		c.log.Warn("the key file was missing and has been restored", "file", file.path)
+		c.warning(k, v1alpha1.EventKeyRestored, "the key file %s was missing and has been restored", file.path)
 	}
 	return err
 }
@@ -51,11 +94,14 @@ func keysDiffer(spec *v1alpha1.ClusterSpec, state plan.State) []nodestatus.Probl
 }
 
 // keyChangeLocked returns a note for the Ready condition if nodes on this machine have not been
-// restarted since a key was added to the key file, moved in it or removed from it. Otherwise it
-// returns "".
+// restarted since a key was added to the key file, moved in it or removed from it, or if they use
+// an adopted key. Otherwise it returns "".
 func (c *Controller) keyChangeLocked(cluster string) string {
 	var left []string
 	for _, n := range c.nodesLocked(cluster) {
+		if n.adoptedKey != nil {
+			return fmt.Sprintf("the nodes use the key file %s, not the controller's; to print their passwords, give it as --key-file", n.adoptedKey.path)
+		}
 		if n.keysChanged {
 			left = append(left, n.key.node)
 		}

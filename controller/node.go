@@ -34,6 +34,8 @@ type node struct {
 	// keysChanged is set if the process was started with another version of the key file, whose keys
 	// still work with the controller's.
 	keysChanged bool
+	// adoptedKey replaces the controller's key for this node, if it is not nil. See adoptKey.
+	adoptedKey *keyFile
 	// groups are the raft groups in the node's last response.
 	groups []nodestatus.Group
 	// problems are the problems in the node's last response. They are valid only while its process
@@ -305,6 +307,9 @@ func (c *Controller) detectExit(n *node, cl *v1alpha1.Cluster) error {
 // copyTo copies the state that package plan needs into n. ours is the controller's secret key,
 // which is compared with the key of the node's process. Controller.mu must be held.
 func (m *machine) copyTo(n *node, ours *clusterkey.Key) {
+	if n.adoptedKey != nil {
+		ours = n.adoptedKey.Key
+	}
 	observed := &n.observed
 	n.settings = m.run.Settings
 	observed.Alive = m.process != nil

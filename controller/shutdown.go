@@ -59,6 +59,7 @@ func (c *Controller) Shutdown(ctx context.Context, withData bool) (apiserver.Shu
 	}
 	if withData {
 		for _, cl := range clusters {
+			dropKeyLink(&cl)
 			removed, kept, err := c.purgeApplied(&cl)
 			out.Purged, out.Kept = append(out.Purged, removed...), append(out.Kept, kept...)
 			if err != nil {

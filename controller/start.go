@@ -43,7 +43,8 @@ func (c *Controller) start(ctx context.Context, n *node) error {
 	if err := c.takeRoot(cl.Spec.DataRoot, spec.ID); err != nil {
 		return err
 	}
-	if err := c.keepKey(n.key, cl); err != nil {
+	shared := c.keyOf(n)
+	if err := c.keepKey(n.key, cl, shared); err != nil {
 		return err
 	}
 	if err := c.portsFree(ctx, n.key, &cl.Spec, spec); err != nil {
@@ -61,7 +62,7 @@ func (c *Controller) start(ctx context.Context, n *node) error {
 	run.Ports = []int{spec.Port, spec.PeerPort, spec.HTTPPort, spec.KafkaPort}
 	run.Address = n.machine.place.address
 	run.Settings, run.Generation = cl.Spec.SettingsHash(), cl.Generation
-	run.KeyID = c.o.key.ID()
+	run.KeyID = shared.ID()
 	run.NextStart = time.Time{}
 	run.Stopping = false
 	run.Incarnation = 0
@@ -77,7 +78,7 @@ func (c *Controller) start(ctx context.Context, n *node) error {
 	p, err := c.procs.Start(proc.Spec{
 		Node:       n.key.node,
 		Executable: run.Executable,
-		Args:       append([]string{"node", "--id", spec.ID, "--config", file, "--data-root", cl.Spec.DataRoot, "--key-file", c.o.KeyFile}, c.accessArgs()...),
+		Args:       append([]string{"node", "--id", spec.ID, "--config", file, "--data-root", cl.Spec.DataRoot, "--key-file", shared.path}, c.accessArgs()...),
 		Dir:        run.DataDir,
 		LogFile:    run.LogFile,
 	})

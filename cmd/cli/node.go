@@ -21,6 +21,7 @@ import (
 
 	"github.com/wiber/wiber/config"
 	"github.com/wiber/wiber/config/access"
+	"github.com/wiber/wiber/config/dataroot"
 	"github.com/wiber/wiber/config/key"
 	"github.com/wiber/wiber/controller/proc"
 	"github.com/wiber/wiber/manifests"
@@ -52,7 +53,8 @@ restart from another machine. The node reloads spec.access when the file changes
 settings need a restart.
 
 The nodes of a cluster authenticate each other with a shared key. Nodes on one machine use
-the key in .data/controller, as does the controller. For nodes on several machines, create
+the key in .data/controller, as does the controller. The data root gets a link to it, for
+nodes and controllers that start in other folders. For nodes on several machines, create
 a key file with "openssl rand -hex 32", copy it to each machine, and specify it with
 --key-file.`,
 		Example: `  wiberctl node --id n1
@@ -107,6 +109,9 @@ func (a *app) node(ctx context.Context, f nodeFlags, named bool) error {
 	if o.DataRoot, err = filepath.Abs(cmp.Or(o.DataRoot, cluster.Spec.DataRoot)); err != nil {
 		return fmt.Errorf("make the data root absolute: %w", err)
 	}
+	if err := dataroot.CheckNode(filepath.Join(o.DataRoot, f.id)); err != nil { // before a key is created beside it
+		return err
+	}
 	if o.Key, err = a.nodeKey(ctx, cluster, o.DataRoot, f.id); err != nil {
 		return err
 	}
@@ -139,7 +144,7 @@ func limitMemory(limit v1alpha1.Size) {
 }
 
 // nodeKey reads the cluster's key. Without --key-file it uses the key file in the controller's
-// state folder, and creates that file if it is missing.
+// state folder, or else the one that the data root links to, and creates the file if it is missing.
 //
 // If the other nodes are on other machines, or already use a key, they would not get a newly
 // created key. In these two cases a missing file is an error.
@@ -154,7 +159,10 @@ func (a *app) nodeKey(ctx context.Context, c *v1alpha1.Cluster, root, id string)
 	if path, err = a.keyFile(); err != nil {
 		return nil, err
 	}
-	if _, err := os.Stat(path); errors.Is(err, fs.ErrNotExist) && len(c.Spec.Nodes) > 1 {
+	if linked := key.LinkedFile(root); isMissing(path) && linked != "" && !isMissing(linked) {
+		path = linked
+	}
+	if isMissing(path) && len(c.Spec.Nodes) > 1 {
 		if slices.ContainsFunc(c.Spec.Nodes, func(n v1alpha1.NodeSpec) bool { return !access.IsLoopback(ctx, n.Host) }) {
 			return nil, fmt.Errorf("the nodes of cluster %s are on several machines and need the same key: create one with \"(umask 077; openssl rand -hex 32 >wiber.key)\", copy it to each machine, and start every node with --key-file wiber.key", c.Name)
 		}
@@ -166,6 +174,9 @@ func (a *app) nodeKey(ctx context.Context, c *v1alpha1.Cluster, root, id string)
 			return nil, fmt.Errorf("key file %s does not exist, and with a new key node %s cannot reach the other nodes of cluster %s: if a controller runs, use \"wiberctl start %s\", which writes the file again; otherwise stop all nodes, create a key with %s, and start them", path, id, c.Name, id, key.CreateCommand(path))
 		}
 	}
+	if len(c.Spec.Nodes) > 1 && !c.Spec.IsSpread() {
+		path = linkKey(root, path)
+	}
 	k, created, err := key.ReadOrCreate(path)
 	switch {
 	case err != nil:
@@ -176,6 +187,34 @@ func (a *app) nodeKey(ctx context.Context, c *v1alpha1.Cluster, root, id string)
 		fmt.Fprintf(a.stderr, "using the key file %s\n", path)
 	}
 	return k, nil
+}
+
+// linkKey makes the data root link to the key file at path, so that nodes and a controller with other
+// working folders find it. It returns the file to use. If path does not exist yet, a link that another
+// node has made first wins. Errors are ignored, because a node must start on a full disk too.
+func linkKey(root, path string) string {
+	own, err := filepath.Abs(path)
+	if err != nil {
+		return path
+	}
+	opened, err := dataroot.Open(root)
+	if err != nil {
+		return path
+	}
+	opened.Close()
+	if !isMissing(own) && key.LinkedFile(root) != own {
+		_ = key.Unlink(root)
+	}
+	_ = key.Link(root, own)
+	if linked := key.LinkedFile(root); linked != "" && linked != own && isMissing(own) {
+		return linked
+	}
+	return path
+}
+
+func isMissing(path string) bool {
+	_, err := os.Stat(path)
+	return errors.Is(err, fs.ErrNotExist)
 }
 
 // formed reports whether any node with a folder under root has already joined the cluster. If so,

@@ -38,6 +38,28 @@ func Remember(state, path string) error {
 	return os.Symlink(path, link)
 }
 
+// rootLink is the name of a symbolic link in a data root. It points to the key file of the nodes
+// that were started there by hand, without --key-file.
+const rootLink = "nodes.key"
+
+// Link records in a data root that its nodes use the key file at the absolute path. If the data root
+// already has such a link, the error is fs.ErrExist.
+func Link(root, path string) error { return os.Symlink(path, filepath.Join(root, rootLink)) }
+
+// LinkedFile returns the path that was passed to Link, or "" if the data root has no link.
+func LinkedFile(root string) string {
+	path, _ := os.Readlink(filepath.Join(root, rootLink))
+	return path
+}
+
+// Unlink removes the link of a data root, if it has one. The key file stays.
+func Unlink(root string) error {
+	if LinkedFile(root) == "" {
+		return nil
+	}
+	return os.Remove(filepath.Join(root, rootLink))
+}
+
 // MakePrivate sets the mode of a key file to 0600 if the file belongs to this user and other users
 // can read it. For example, "openssl rand -hex 32 >FILE" creates such a file. If MakePrivate
 // changes the mode, it returns the previous mode and true. Otherwise the file stays as it is, and
