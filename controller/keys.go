@@ -2,6 +2,7 @@ package controller
 
 import (
 	"cmp"
+	"context"
 	"errors"
 	"fmt"
 	"slices"
@@ -24,17 +25,26 @@ type keyFile struct {
 	path string
 }
 
-// adoptKey is called when a process is adopted. If the process was started by hand with the key that
-// its data root links to, the cluster keeps that key for as long as this controller runs, unless
-// other nodes already run with the controller's.
-func (c *Controller) adoptKey(cl *v1alpha1.Cluster, keyID string) {
+// linkedKey returns the key that a cluster's data root links to, or nil if there is none or it works
+// with the controller's. Nodes that are started by hand make that link.
+func (c *Controller) linkedKey(cl *v1alpha1.Cluster) *keyFile {
 	path := clusterkey.LinkedFile(cl.Spec.DataRoot)
-	if path == "" || c.o.key.WorksWith(keyID) || cl.Spec.IsSpread() {
-		return
+	if path == "" || cl.Spec.IsSpread() {
+		return nil
 	}
 	linked, err := clusterkey.Read(path)
-	if err != nil || !linked.WorksWith(keyID) {
-		return // keysDiffer reports the node
+	if err != nil || c.o.key.WorksWith(linked.ID()) {
+		return nil // if nodes run with an unreadable key, keysDiffer reports them
+	}
+	return &keyFile{linked, path}
+}
+
+// adoptKey is called with the key id of a running node. If that is the linked key, the cluster keeps
+// it for as long as this controller runs, unless other nodes already run with the controller's.
+func (c *Controller) adoptKey(cl *v1alpha1.Cluster, keyID string) {
+	linked := c.linkedKey(cl)
+	if linked == nil || !linked.WorksWith(keyID) || c.o.key.WorksWith(keyID) {
+		return
 	}
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -42,7 +52,7 @@ func (c *Controller) adoptKey(cl *v1alpha1.Cluster, keyID string) {
 		return
 	}
 	for _, spec := range cl.Spec.Nodes {
-		c.nodeLocked(key{cl.Name, spec.ID}).adoptedKey = &keyFile{linked, path}
+		c.nodeLocked(key{cl.Name, spec.ID}).adoptedKey = linked
 	}
 }
 
@@ -50,8 +60,16 @@ func (c *Controller) adoptKey(cl *v1alpha1.Cluster, keyID string) {
 // link that cannot be removed does no harm.
 func dropKeyLink(cl *v1alpha1.Cluster) { _ = clusterkey.Unlink(cl.Spec.DataRoot) }
 
-// keyOf returns the key with which a node is started.
-func (c *Controller) keyOf(n *node) keyFile {
+// keyOf returns the key with which a node is started. If the data root has a link to a key, keyOf
+// first asks the other nodes for theirs, because they may be running but not be adopted yet.
+func (c *Controller) keyOf(ctx context.Context, n *node, cl *v1alpha1.Cluster) keyFile {
+	if c.linkedKey(cl) != nil {
+		for _, spec := range cl.Spec.Nodes {
+			if answer, err := c.o.nodes.Identity(ctx, address(spec, spec.HTTPPort)); err == nil && answer.Cluster == cl.Name {
+				c.adoptKey(cl, answer.KeyID)
+			}
+		}
+	}
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	return *cmp.Or(n.adoptedKey, &keyFile{c.o.key, c.o.KeyFile})

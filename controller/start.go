@@ -43,7 +43,7 @@ func (c *Controller) start(ctx context.Context, n *node) error {
 	if err := c.takeRoot(cl.Spec.DataRoot, spec.ID); err != nil {
 		return err
 	}
-	shared := c.keyOf(n)
+	shared := c.keyOf(ctx, n, cl)
 	if err := c.keepKey(n.key, cl, shared); err != nil {
 		return err
 	}
