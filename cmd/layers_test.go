@@ -88,7 +88,7 @@ var doors = map[string][]string{
 // that doors lists for the dependency may import it too.
 var testDoors = map[string][]string{
 	"github.com/twmb/franz-go/pkg/kmsg": {"topics/batch", "topics/client", "topics/server", "member", "cmd/e2e"},
-	"github.com/twmb/franz-go":          {"cmd/e2e"},
+	"github.com/twmb/franz-go":          {"cmd/e2e", "cmd/internal/promises"},
 	"github.com/IBM/sarama":             {"cmd/e2e"},
 	"github.com/moby/spdystream":        {"cmd/e2e"},
 	"github.com/rogpeppe/go-internal":   {"cmd/…"},
