@@ -6,6 +6,12 @@
 // its whole log. The package has its own copy of that release's formats and rules, because the
 // current ones differ and keep changing.
 //
+// Invariants, each with a test of the same name:
+//
+//	SourceIsNotChanged:  no file of the data root is created, written or removed.
+//	AcknowledgedIsKept:  every entry that a majority of the nodes had committed is applied.
+//	DamageIsNeverSilent: damage is covered by the log of another node, or Open fails.
+//
 // Start reading at Open.
 package migrate
 

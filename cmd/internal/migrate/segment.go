@@ -77,7 +77,7 @@ func (r *replica) read(ctx context.Context, v visitor) error {
 		if number != last+1 {
 			v.damage(fmt.Errorf("%s is missing", l.path(last+1)))
 		}
-		if err := errors.Join(ctx.Err(), l.readSegment(number)); err != nil {
+		if err := errors.Join(ctx.Err(), l.readSegment(number, number >= max(r.segment, numbers[len(numbers)-1]))); err != nil {
 			return err
 		}
 		last = number
@@ -133,7 +133,7 @@ func (l *logReader) load(number uint64, limit int64) (header, []byte, error) {
 	return h, b, nil
 }
 
-func (l *logReader) readSegment(number uint64) error {
+func (l *logReader) readSegment(number uint64, isLast bool) error {
 	next, _, err := l.load(number+1, headerBytes) // reading that segment reports its damage
 	sealed := err == nil
 	h, b, err := l.load(number, maxSegmentBytes)
@@ -145,7 +145,7 @@ func (l *logReader) readSegment(number uint64) error {
 		l.damage(fmt.Errorf("%s does not belong to this log", l.path(number)))
 		return nil
 	}
-	truncated := len(b)%headerBytes != 0
+	truncated := isLast && len(b)%headerBytes != 0 // only a sealed segment is cut to its frames
 	if sealed {
 		truncated = next.prevEnd > uint64(len(b))
 		b = b[:min(next.prevEnd, uint64(len(b)))]
