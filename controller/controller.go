@@ -131,6 +131,9 @@ func Run(ctx context.Context, o Options) error {
 	if err != nil {
 		return err
 	}
+	if err := CheckState(o.State); err != nil {
+		return fmt.Errorf("controller: %w", err)
+	}
 	lock, err := lockState(ctx, o.Clock, o.State, lockInfo{PID: os.Getpid(), Listen: o.Listen}, exitedIn(o.Processes))
 	if err != nil {
 		return err

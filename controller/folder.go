@@ -11,6 +11,7 @@ import (
 	"strings"
 	"syscall"
 
+	"github.com/wiber/wiber/config/dataroot"
 	"github.com/wiber/wiber/controller/proc"
 	"github.com/wiber/wiber/manifests/v1alpha1"
 	"github.com/wiber/wiber/topics/nodefile"
@@ -44,8 +45,12 @@ func (o *owner) String() string {
 }
 
 // ownerOf returns the owner of a folder. It returns nil if the folder does not exist or no node has
-// used it. It may be called while a node is running in the folder.
+// used it, and a *dataroot.MetaDBError if it belongs to release 21388d6d. It may be called while a
+// node is running in the folder.
 func ownerOf(dir string) (*owner, error) {
+	if err := dataroot.CheckNode(dir); err != nil {
+		return nil, err
+	}
 	o := new(owner)
 	b, err := os.ReadFile(filepath.Join(dir, manifestFile))
 	if errors.Is(err, fs.ErrNotExist) {
@@ -142,6 +147,8 @@ func (c *Controller) foreignFolder(cl, old *v1alpha1.Cluster) v1alpha1.FieldErro
 		found, err := ownerOf(dir)
 		why := ""
 		switch {
+		case errors.As(err, new(*dataroot.MetaDBError)):
+			return v1alpha1.FieldErrors{{Field: "spec.dataRoot", Message: err.Error()}}
 		case err != nil:
 		case found == nil:
 			if others := foreignFiles(dir); len(others) > 0 {
@@ -309,6 +316,8 @@ func (c *Controller) lockFolder(cluster, id string, node *os.Root) (lock *os.Fil
 	}
 	found, err := ownerOf(dir)
 	switch {
+	case errors.As(err, new(*dataroot.MetaDBError)):
+		return nil, err
 	case err != nil:
 		return nil, fmt.Errorf("its owner is unknown: %w", err)
 	case found == nil && run.DataDir != dir:
@@ -348,6 +357,12 @@ func exists(path string) bool {
 
 // removeNode removes the files of a node from its folder. purgedFile is removed last.
 func removeNode(node *os.Root) error {
+	// A log of release 21388d6d that was moved aside is not the data of this cluster.
+	if aside := "log" + nodefile.Replaced; dataroot.IsMetaDBLog(filepath.Join(node.Name(), aside)) {
+		if err := node.Rename(aside, dataroot.KeptLog); err != nil {
+			return err
+		}
+	}
 	for _, name := range []string{"log", "state", "log" + nodefile.Replaced, "state" + nodefile.Replaced, manifestFile + nodefile.Replaced, manifestFile + ".tmp"} {
 		if err := node.RemoveAll(name); err != nil {
 			return err

@@ -65,6 +65,9 @@ func (c *Controller) takeOwnRoot(cl *v1alpha1.Cluster) error {
 	if !c.ownsAny(cl) {
 		return nil
 	}
+	if err := checkMetaDBRoot(cl); err != nil {
+		return err
+	}
 	return c.takeRoot(cl.Spec.DataRoot)
 }
 

@@ -10,6 +10,7 @@ import (
 	"strings"
 	"sync"
 
+	"github.com/wiber/wiber/config/dataroot"
 	"github.com/wiber/wiber/raftnode/vfs"
 	"github.com/wiber/wiber/raftnode/wal"
 	"github.com/wiber/wiber/topics/nodefile"
@@ -57,6 +58,11 @@ func OpenFolder(fsys vfs.FS, dir, node string, rand io.Reader) (*Folder, error) 
 	if err != nil {
 		return nil, fmt.Errorf("data folder: %w", err)
 	}
+	if slices.Contains(names, dataroot.MetaDB) {
+		if err := f.keepMetaDBLog(); err != nil {
+			return nil, fmt.Errorf("data folder: keep the log of release 21388d6d: %w", err)
+		}
+	}
 	if !slices.Contains(names, nodefile.Name) {
 		if slices.Contains(names, nodefile.Purged) {
 			return nil, &RefusedError{fmt.Sprintf("the purge of %s was interrupted; delete the cluster with --purge-data again, or remove the folder", dir)}
@@ -86,6 +92,19 @@ func OpenFolder(fsys vfs.FS, dir, node string, rand io.Reader) (*Folder, error) 
 
 func newFolder(fsys vfs.FS, dir string, rand io.Reader) *Folder {
 	return &Folder{fs: vfs.NewReserve(fsys, vfs.Join(dir, "log/reserve")), dir: dir, rand: rand}
+}
+
+// keepMetaDBLog renames a log of release 21388d6d that release 0ee8579d has moved aside, so that it
+// is not removed with replaced data. The cluster that the node has joined has no copy of it.
+func (f *Folder) keepMetaDBLog() error {
+	aside := f.path("log" + nodefile.Replaced)
+	if !dataroot.IsMetaDBLog(aside) {
+		return nil
+	}
+	if err := f.fs.Rename(aside, f.path(dataroot.KeptLog)); err != nil {
+		return err
+	}
+	return f.fs.SyncDir(f.dir)
 }
 
 func (f *Folder) path(name string) string { return vfs.Join(f.dir, name) }

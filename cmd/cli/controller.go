@@ -130,6 +130,9 @@ func (a *app) controllerOptions() (controller.Options, error) {
 		set(&o.Executable, os.Executable),
 		set(&o.DefaultCluster, builtInCluster),
 	)
+	if err == nil {
+		err = controller.CheckState(o.State) // before a log file is opened there
+	}
 	if was, changed := key.MakePrivate(o.KeyFile); changed {
 		fmt.Fprintf(a.stderr, "changed the mode of %s from %04o to 0600, so that other users cannot read the key\n", o.KeyFile, was)
 	}

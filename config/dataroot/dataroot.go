@@ -55,8 +55,11 @@ func Resolve(path string) string {
 }
 
 // AddNode creates a node's folder and its logs folder if they are missing, and checks them as
-// Open checks the data root.
+// Open checks the data root. It refuses a folder that CheckNode refuses.
 func AddNode(root *os.Root, node string) error {
+	if err := CheckNode(filepath.Join(root.Name(), node)); err != nil {
+		return err
+	}
 	for _, name := range []string{node, filepath.Join(node, "logs")} {
 		path := filepath.Join(root.Name(), name)
 		err := root.Mkdir(name, perm)

@@ -1,0 +1,52 @@
+package controller
+
+import (
+	"errors"
+	"fmt"
+	"io/fs"
+	"os"
+	"path/filepath"
+
+	"github.com/wiber/wiber/config/dataroot"
+	"github.com/wiber/wiber/controller/store"
+	"github.com/wiber/wiber/manifests/v1alpha1"
+)
+
+// CheckState returns an error if a controller must not use a state folder, because it belongs to a
+// cluster of release 21388d6d or is in the data root of one. It changes nothing.
+//
+// A state folder that a later controller has used is accepted, because it may have other clusters.
+func CheckState(state string) error {
+	clusters, folder, err := store.Inspect(filepath.Join(state, "controller.db"))
+	if folder != "" || err != nil && !errors.Is(err, fs.ErrNotExist) {
+		return nil // Run reports a file that is in use, and replaces a damaged one
+	}
+	// Only the default place is checked. In another one, the folders beside it may be unrelated.
+	if root := filepath.Dir(state); filepath.Base(state) == "controller" {
+		entries, _ := os.ReadDir(root)
+		for _, e := range entries {
+			if err := dataroot.CheckNode(filepath.Join(root, e.Name())); err != nil {
+				return errors.New(err.Error()) // without the exit status of a node
+			}
+		}
+	}
+	if len(clusters) == 0 {
+		return nil
+	}
+	root, q := clusters[0].Spec.DataRoot, dataroot.Quote
+	return fmt.Errorf("the state folder %s belongs to cluster %s of release 21388d6d, which this version does not run; nothing was changed; stop that cluster and copy its topics to a new one: mv %s %s && mv %s %s && wiberctl up -d -f %s && wiberctl migrate %[6]s",
+		state, clusters[0].Name, q(state), q(state+".old"), q(root), q(root+".old"), q(filepath.Join(state+".old", "clusters", clusters[0].Name+".yaml")))
+}
+
+// checkMetaDBRoot returns an error if all node folders that exist in a cluster's data root belong to
+// release 21388d6d. The controller then creates no lock file there.
+func checkMetaDBRoot(cl *v1alpha1.Cluster) (err error) {
+	for _, n := range cl.Spec.Nodes {
+		if dir := filepath.Join(cl.Spec.DataRoot, n.ID); exists(dir) {
+			if err = dataroot.CheckNode(dir); err == nil {
+				break
+			}
+		}
+	}
+	return err
+}
