@@ -109,6 +109,11 @@ func (a *app) backup(ctx context.Context, folder, node string, patterns []wire.T
 	if err != nil {
 		return err
 	}
+	if node == "" {
+		if err := store.checkCurrent(ctx); err != nil {
+			return err
+		}
+	}
 	topics, err := store.list(ctx)
 	if err == nil {
 		topics, err = selectTopics(topics, func(t *v1alpha1.Topic) string { return t.Name }, patterns)
@@ -156,6 +161,8 @@ func incomplete(ctx context.Context, folder string, err error) error {
 	return err
 }
 
+var errNoMajority = errors.New("no majority of the nodes is available: start more nodes, or copy what one node has with --node")
+
 // ends returns a backup.Topic for each topic, with the offset at which each partition currently
 // ends. If consistency is wire.ReadLinearizable, every message that was acknowledged before the
 // call has a lower offset than the end of its partition.
@@ -168,15 +175,20 @@ func ends(ctx context.Context, c *client.Client, q *quiet, consistency wire.Cons
 		if t.Annotations[v1alpha1.AnnotationRestoring] != "" {
 			return nil, fmt.Errorf("topic %s is being restored: complete the restore, delete the topic, or list the other topics", t.Name)
 		}
+		if wire.CheckNewTopicName(t.Name) != nil {
+			return nil, fmt.Errorf(`a topic named %q cannot be restored: list the other topics, or stop the cluster and copy all topics with "wiberctl migrate"`, t.Name)
+		}
 		to := backup.Topic{Object: v1alpha1.Topic{TypeMeta: t.TypeMeta, ObjectMeta: v1alpha1.ObjectMeta{Name: t.Name, Annotations: t.Annotations}, Spec: t.Spec}}
-		for p := range t.Status.Partitions {
+		for p := range t.Spec.Partitions {
 			h := c.History(ctx, fmt.Sprintf("%s/%d", t.Name, p), client.HistoryOptions{From: wire.Position{Kind: wire.Latest}, Read: consistency})
 			for h.Next() { // skip messages that were published in the meantime
 			}
 			h.Close()
 			var refused *wire.Error
 			if err := h.Err(); errors.As(err, &refused) && refused.Code == wire.NoQuorum {
-				return nil, errors.New("no majority of the nodes is available: start more nodes, or copy what one node has with --node")
+				return nil, errNoMajority
+			} else if refused != nil && refused.Code == wire.Range && p >= max(len(t.Status.Partitions), 1) {
+				break // the remaining partitions are still being added
 			} else if err != nil {
 				return nil, inFlags(err)
 			}
@@ -203,10 +215,15 @@ func (a *app) readTopics(ctx context.Context, c *client.Client, w *backup.Writer
 				continue
 			}
 			o := client.HistoryOptions{Until: wire.OffsetPosition(next), Read: consistency}
-			err := readPartition(ctx, c, w, t.Object.Name, p, o, func() {
+			first := next
+			err := readPartition(ctx, c, w, t.Object.Name, p, o, func(offset uint64) {
+				first = min(first, offset)
 				count++
 				bar.showSome(count)
 			})
+			if err == nil && first > 0 {
+				err = checkExpired(ctx, c, fmt.Sprintf("%s/%d", t.Object.Name, p), first, consistency)
+			}
 			if err != nil {
 				return count, err
 			}
@@ -218,7 +235,7 @@ func (a *app) readTopics(ctx context.Context, c *client.Client, w *backup.Writer
 // readPartition copies messages from partition p to w. The options o select the messages. If some
 // of them expire during the copy, readPartition records the gap in the backup and continues after
 // the gap. It calls written after each message.
-func readPartition(ctx context.Context, c *client.Client, w *backup.Writer, topic string, p int, o client.HistoryOptions, written func()) (err error) {
+func readPartition(ctx context.Context, c *client.Client, w *backup.Writer, topic string, p int, o client.HistoryOptions, written func(offset uint64)) (err error) {
 	o.Expired = func(g client.Gap) { err = errors.Join(err, w.Expired(topic, p, g.Until)) }
 	h := c.History(ctx, fmt.Sprintf("%s/%d", topic, p), o)
 	defer h.Close()
@@ -226,10 +243,28 @@ func readPartition(ctx context.Context, c *client.Client, w *backup.Writer, topi
 		m := h.Message()
 		m.Topic, m.Partition = topic, p
 		err = w.Add(m)
-		written()
+		written(m.Offset)
 	}
 	if err == nil && h.Err() != nil {
 		err = inFlags(h.Err())
+	}
+	return err
+}
+
+// checkExpired returns an error unless the node confirms that a partition has no messages below the
+// offset first. The backup's writer checks that there is no gap from there on.
+func checkExpired(ctx context.Context, c *client.Client, partition string, first uint64, consistency wire.Consistency) error {
+	h := c.History(ctx, partition, client.HistoryOptions{From: wire.OffsetPosition(first - 1), Limit: 1, Read: consistency})
+	defer h.Close()
+	h.Next()
+	if refused, ok := errors.AsType[*wire.Error](h.Err()); ok {
+		if _, start, ok := refused.Start(); ok && start >= first {
+			return nil
+		}
+	}
+	err := fmt.Errorf("%s: the node has not sent the offsets 0 to %d, and does not report them as expired", partition, first-1)
+	if h.Err() != nil {
+		err = fmt.Errorf("%w: %w", err, inFlags(h.Err()))
 	}
 	return err
 }

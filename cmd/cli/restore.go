@@ -94,6 +94,9 @@ type messages = iter.Seq2[*wire.Message, error]
 func (a *app) restoreTopics(ctx context.Context, id string, topics []backup.Topic, from messages, dryRun string) (sum copiedTopics, err error) {
 	to := &restoring{app: a, id: id, topics: topics, next: map[string][]uint64{}}
 	for i := range topics {
+		if len(topics[i].Next) == 0 {
+			return sum, fmt.Errorf(`the backup is incomplete: it has no partitions of topic %s; if it is from a cluster of release 21388d6d, back that up again, or use "wiberctl migrate"`, topics[i].Object.Name)
+		}
 		to.next[topics[i].Object.Name] = make([]uint64, len(topics[i].Next))
 	}
 	if dryRun != "client" {
@@ -176,12 +179,14 @@ func (r *restoring) connect(ctx context.Context) (err error) {
 		return err
 	}
 	r.exists = map[string]bool{}
+	finishing := r.isFinishing(topics)
 	for i := range topics {
 		t := &topics[i]
 		next, wanted := r.next[t.Name]
 		switch id := t.Annotations[v1alpha1.AnnotationRestoring]; {
 		case !wanted:
 			continue
+		case id == "" && finishing:
 		case id == "":
 			return fmt.Errorf("topic %s already exists: restore into another cluster, delete the topic, or list the topics to restore", t.Name)
 		case id != r.id:
@@ -193,6 +198,34 @@ func (r *restoring) connect(ctx context.Context) (err error) {
 		}
 	}
 	return nil
+}
+
+// isFinishing reports whether a restore of the same backup was interrupted while it removed the
+// annotations from the topics. It does that in order, after all messages are restored.
+func (r *restoring) isFinishing(existing []v1alpha1.Topic) bool {
+	byName := map[string]*v1alpha1.Topic{}
+	for i := range existing {
+		byName[existing[i].Name] = &existing[i]
+	}
+	marked := false
+	for i := range r.topics {
+		want := &r.topics[i]
+		t := byName[want.Object.Name]
+		if t == nil || len(t.Status.Partitions) < len(want.Next) {
+			return false
+		}
+		for p, next := range want.Next {
+			if t.Status.Partitions[p].Next < next {
+				return false
+			}
+		}
+		if t.Annotations[v1alpha1.AnnotationRestoring] == r.id {
+			marked = true
+		} else if marked || t.Spec != want.Object.Spec {
+			return false
+		}
+	}
+	return marked
 }
 
 // run creates the topics and publishes the messages. Then it removes the annotation
@@ -246,11 +279,14 @@ func (r *restoring) retentionWarnings(ctx context.Context) []string {
 		strings.Join(all.Limits(), ", "), topics)}
 }
 
+// maxAnnotations is the number of annotations that the catalogue stores for a topic.
+const maxAnnotations = 64
+
 // marked returns a copy of t whose annotation wiber.dev/restoring is set to id.
 //
 // A non-empty id marks the topic as being restored. The copy then also allows messages of the
 // largest possible size, because the backup may contain messages from a time when the topic's size
-// limit was higher.
+// limit was higher. It has no other annotations if there would be too many.
 //
 // An empty id ends the restore: applying such a copy removes the annotation.
 func marked(t *v1alpha1.Topic, id string) *v1alpha1.Topic {
@@ -258,7 +294,7 @@ func marked(t *v1alpha1.Topic, id string) *v1alpha1.Topic {
 	if id != "" {
 		t.Spec.MaxMessageBytes = v1alpha1.MaxMessageBytes
 	}
-	if t.Annotations == nil {
+	if t.Annotations == nil || id != "" && len(t.Annotations) >= maxAnnotations {
 		t.Annotations = map[string]string{}
 	}
 	t.Annotations[v1alpha1.AnnotationRestoring] = id

@@ -2,6 +2,7 @@ package cli
 
 import (
 	"context"
+	"crypto/rand"
 	"errors"
 	"fmt"
 	"net"
@@ -54,6 +55,15 @@ func (s *topicStore) list(ctx context.Context) ([]v1alpha1.Topic, error) {
 	var l v1alpha1.TopicList
 	err := s.get(ctx, s.path, nil, &l)
 	return l.Items, err
+}
+
+// checkCurrent returns errNoMajority if the list of topics may be out of date. A node lists the
+// topics that it knows in any case, but asks the leader before it says that a topic does not exist.
+func (s *topicStore) checkCurrent(ctx context.Context) error {
+	if err := s.get(ctx, s.path+"/"+rand.Text(), nil, new(v1alpha1.Topic)); refusalCode(err) == http.StatusServiceUnavailable {
+		return errNoMajority
+	}
+	return nil
 }
 
 // defaultRetention returns the cluster's default retention. With --nodes there is no controller to

@@ -73,6 +73,9 @@ func newWriter(to target, info *Info) (*Writer, error) {
 	if err != nil {
 		return nil, err
 	}
+	if _, err := parseInfo(text); err != nil {
+		return nil, fmt.Errorf("the backup could not be restored: %w", err)
+	}
 	w := &Writer{to: to, progress: newProgress(info)}
 	return w, w.put(infoName, append(text, '\n'))
 }
