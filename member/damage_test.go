@@ -22,6 +22,7 @@ import (
 // holds the node's votes, so a node that started with an empty log could vote a second time in the
 // same term.
 func TestNodeWithoutItsLogDoesNotVote(t *testing.T) {
+	t.Parallel()
 	c := testCluster(t, 1)
 	n := startNode(t, c, "n1")
 	if got := dialNode(t, c, "n1").ask("PUB orders one"); !strings.HasPrefix(got, "+ACK orders 0 ") {

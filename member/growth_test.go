@@ -39,6 +39,7 @@ func putPartitions(ctx context.Context, port, partitions int) error {
 // their topic gets more partitions. All messages are acknowledged, and each key moves to another
 // partition at most once.
 func TestPublishersContinueWhileATopicGetsMorePartitions(t *testing.T) {
+	t.Parallel()
 	c := testCluster(t, 3)
 	for _, s := range c.Spec.Nodes {
 		n := startNode(t, c, s.ID)
@@ -157,6 +158,7 @@ func TestNextLeaderFinishesAddingPartitions(t *testing.T) {
 // published again with the same ids, through a different node. Each message must be stored only
 // once, and each repeated publish must get the original receipt.
 func TestIDsStayKnownWhenATopicGetsMorePartitions(t *testing.T) {
+	t.Parallel()
 	c := testCluster(t, 3)
 	for _, s := range c.Spec.Nodes {
 		n := startNode(t, c, s.ID)

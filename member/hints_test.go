@@ -51,6 +51,7 @@ func leaders(s nodestatus.Status) string {
 // A leader's gossip is dropped, but its other traffic is not. The other nodes suspect the leader,
 // and then declare it dead. It must still remain the leader, and publishes must still succeed.
 func TestFalseSuspicionMovesNoLeader(t *testing.T) {
+	t.Parallel()
 	c := testCluster(t, 3)
 	c.Spec.Shards = 3
 	cut := map[string]*atomic.Bool{}
@@ -130,6 +131,7 @@ func TestFalseSuspicionMovesNoLeader(t *testing.T) {
 }
 
 func TestStatusShowsLinksFollowersAndStoppedNodes(t *testing.T) {
+	t.Parallel()
 	c := testCluster(t, 3)
 	nodes := startAll(t, c)
 	v := dialNode(t, c, "n1")

@@ -101,6 +101,7 @@ func loadOf(t *testing.T, c *v1alpha1.Cluster, id string) nodestatus.Load {
 }
 
 func TestDiskUseFollowsTheFolder(t *testing.T) {
+	t.Parallel()
 	c := testCluster(t, 1)
 	startNodeWith(t, c, "n1", func(*Options) {})
 	dialNode(t, c, "n1") // waits until the node listens

@@ -34,6 +34,7 @@ func scrape(c *v1alpha1.Cluster, id string) map[string]float64 {
 }
 
 func TestMetricsOfARunningCluster(t *testing.T) {
+	t.Parallel()
 	c := testCluster(t, 3)
 	nodes := map[string]*testNode{}
 	for _, s := range c.Spec.Nodes {

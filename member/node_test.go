@@ -20,35 +20,64 @@ import (
 )
 
 // testCluster returns the configuration of a cluster that uses a temporary folder and free ports.
-// The ports are below the ephemeral range, so that an outgoing connection cannot take the port of a
-// node that is down. They also differ from the ports that the tests in cmd/e2e use.
 func testCluster(t *testing.T, nodes int) *v1alpha1.Cluster {
 	t.Helper()
 	c := v1alpha1.NewCluster()
 	c.Name = "demo"
 	c.Spec.DataRoot = filepath.Join(t.TempDir(), "w [1] 100%d") // catches code that treats a path as a glob or format string
 	c.Spec.ReplicationFactor = nodes
+	first := reservePorts(t, 4*nodes)
 	for i := range nodes {
-		var ports [4]int
-		for k := range ports {
-			for free := false; !free; { // find a port that is free for both TCP and UDP
-				ports[k] = 3000 + rand.IntN(5000)
-				ln, err := net.Listen("tcp", fmt.Sprint("127.0.0.1:", ports[k]))
-				if err != nil {
-					continue
-				}
-				defer ln.Close()
-				packets, err := listenPackets("127.0.0.1", ports[k])
-				if free = err == nil; free {
-					defer packets.Close()
-				}
-			}
-		}
+		port := first + 4*i
 		c.Spec.Nodes = append(c.Spec.Nodes, v1alpha1.NodeSpec{ID: fmt.Sprintf("n%d", i+1), Host: "127.0.0.1",
-			Port: ports[0], PeerPort: ports[1], HTTPPort: ports[2], KafkaPort: ports[3]})
+			Port: port, PeerPort: port + 1, HTTPPort: port + 2, KafkaPort: port + 3})
 	}
 	c.Default()
 	return c
+}
+
+// reservePorts returns the first of n consecutive ports that are free for TCP and UDP. Until the
+// test ends, a listener on the last port of their block keeps other tests away, also those of other
+// processes. The ports are below the ephemeral range, so that an outgoing connection cannot take
+// the port of a node that is down, and below the default ports and those of cmd/e2e.
+func reservePorts(t *testing.T, n int) int {
+	t.Helper()
+	const block = 32
+	if n >= block {
+		t.Fatalf("%d ports do not fit into a block of %d", n, block)
+	}
+	for range 1000 {
+		first := 3000 + block*rand.IntN(120)
+		held, err := net.Listen("tcp", fmt.Sprint("127.0.0.1:", first+block-1))
+		if err != nil {
+			continue
+		}
+		free := true
+		for port := first; free && port < first+n; port++ {
+			free = portIsFree(port)
+		}
+		if free {
+			t.Cleanup(func() { held.Close() })
+			return first
+		}
+		held.Close()
+	}
+	t.Fatal("no free ports were found")
+	return 0
+}
+
+func portIsFree(port int) bool {
+	ln, err := net.Listen("tcp", fmt.Sprint("127.0.0.1:", port))
+	if err != nil {
+		return false
+	}
+	defer ln.Close()
+	packets, err := net.ListenPacket("udp", ln.Addr().String())
+	if err != nil {
+		return false
+	}
+	packets.Close()
+	return true
 }
 
 // testNode is a node that runs inside the test.
@@ -163,6 +192,7 @@ func eventually(t *testing.T, within time.Duration, cond func() bool) {
 }
 
 func TestThreeNodesKeepAcknowledgedMessages(t *testing.T) {
+	t.Parallel()
 	c := testCluster(t, 3)
 	nodes := map[string]*testNode{}
 	for _, s := range c.Spec.Nodes {
@@ -206,6 +236,7 @@ func TestThreeNodesKeepAcknowledgedMessages(t *testing.T) {
 // A node's ports must be free as soon as it has ended, because a node that has lost data
 // immediately starts again as a new replica and listens on the same ports.
 func TestPortsAreFreeWhenANodeHasEnded(t *testing.T) {
+	t.Parallel()
 	o := Options{Node: "n1", Cluster: testCluster(t, 3), Clock: timesvc.NewSystem(timesvc.Skew{}), Logger: slog.New(slog.DiscardHandler), Key: testKey}
 	n, release, err := open(o)
 	if err != nil {

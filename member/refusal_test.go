@@ -32,6 +32,7 @@ func exitCode(err error) int {
 }
 
 func TestNodeReportsWhyItMustNotRun(t *testing.T) {
+	t.Parallel()
 	c := testCluster(t, 3)
 	var nodes []*testNode
 	for _, s := range c.Spec.Nodes {
@@ -111,6 +112,7 @@ func flip(t *testing.T, name string, off int64) {
 }
 
 func TestPublishWithoutAMajorityFails(t *testing.T) {
+	t.Parallel()
 	c := testCluster(t, 3)
 	nodes := map[string]*testNode{}
 	for _, s := range c.Spec.Nodes {

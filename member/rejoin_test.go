@@ -19,6 +19,7 @@ import (
 // A node that has lost its data gets a new copy from the other nodes while a client keeps
 // publishing. Afterwards it counts towards the majority again.
 func TestNodeRejoinsAsANewReplica(t *testing.T) {
+	t.Parallel()
 	for name, lose := range map[string]func(folder string) error{
 		"erased folder": os.RemoveAll,
 		"damaged log": func(folder string) error {
@@ -29,6 +30,7 @@ func TestNodeRejoinsAsANewReplica(t *testing.T) {
 		"damaged node.json": func(folder string) error { return os.Truncate(filepath.Join(folder, "node.json"), 100) },
 	} {
 		t.Run(name, func(t *testing.T) {
+			t.Parallel()
 			c := testCluster(t, 3)
 			nodes := startAll(t, c)
 			v := dialNode(t, c, "n1")
@@ -76,6 +78,7 @@ func TestNodeRejoinsAsANewReplica(t *testing.T) {
 // A node accepts a request to restart, and then finds that it has lost its log. It must still exit,
 // and rejoin only at its next start.
 func TestRestartRequestIsNotLostWhenTheNodeMustRejoin(t *testing.T) {
+	t.Parallel()
 	c := testCluster(t, 3)
 	nodes := startAll(t, c)
 	becomesReady(t, c, "n2")

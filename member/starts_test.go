@@ -64,8 +64,10 @@ func becomesReady(t *testing.T, c *v1alpha1.Cluster, node string) {
 // is outdated, and wait without voting. When n1 gets its current folder back, it rejoins and
 // nothing is lost.
 func TestNodeOnAnOlderFolderDoesNotVote(t *testing.T) {
+	t.Parallel()
 	for _, starts := range []int{1, 2} {
 		t.Run(fmt.Sprintf("starts since the copy=%d", starts), func(t *testing.T) {
+			t.Parallel()
 			c := testCluster(t, 3)
 			nodes := startAll(t, c)
 			stop := func(id string) {
@@ -138,6 +140,7 @@ func TestNodeOnAnOlderFolderDoesNotVote(t *testing.T) {
 // know that the node acknowledged more entries after the copy was made. The node lacks those
 // entries, so it must rejoin as a new replica.
 func TestNodeThatLostAcknowledgedEntriesRejoins(t *testing.T) {
+	t.Parallel()
 	c := testCluster(t, 3)
 	nodes := startAll(t, c)
 	v := dialNode(t, c, "n2")

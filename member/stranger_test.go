@@ -43,6 +43,7 @@ func (l *lines) String() string {
 // The peer port does not answer connections that do not have the installation's key. The node logs
 // only one line for all of them.
 func TestPeerPortRequiresTheKey(t *testing.T) {
+	t.Parallel()
 	c := testCluster(t, 1)
 	var said lines
 	n := startNodeWith(t, c, "n1", func(o *Options) { o.Logger = slog.New(slog.NewTextHandler(&said, nil)) })
@@ -79,6 +80,7 @@ func TestPeerPortRequiresTheKey(t *testing.T) {
 // The UDP side of the peer port ignores clock probes and gossip that were not made with the
 // installation's key, even if the sender knows the cluster's id.
 func TestPacketsRequireTheKey(t *testing.T) {
+	t.Parallel()
 	c := testCluster(t, 2)
 	c.Spec.Shards = 1
 	var said lines
@@ -144,6 +146,7 @@ func probeOfN2(t *testing.T, k *key.Key, clusterID string) []byte {
 
 // Garbage sent to all ports of a node causes only a few log lines.
 func TestGarbageDoesNotFillTheLog(t *testing.T) {
+	t.Parallel()
 	c := testCluster(t, 1)
 	var said lines
 	n := startNodeWith(t, c, "n1", func(o *Options) { o.Logger = slog.New(slog.NewTextHandler(&said, nil)) })
