@@ -87,6 +87,7 @@ func TestStopKeepsMajority(t *testing.T) {
 // the nodes must stay ready throughout, given that no request uses force, no process crashes, and
 // at most two of the five nodes are stopped in the spec. In the end all five nodes are ready.
 func TestConcurrentRequestsKeepMajority(t *testing.T) {
+	t.Parallel()
 	seed := rand.Uint64()
 	t.Logf("seed %d", seed)
 	story(t, func(t *testing.T, w *world) {
@@ -183,6 +184,7 @@ func TestSettingsThatCannotBeAppliedAreReported(t *testing.T) {
 // A request that is waiting for a node to start or exit fails with a conflict when another request
 // asks for the opposite.
 func TestOppositeRequestEndsWait(t *testing.T) {
+	t.Parallel()
 	background := context.Background()
 	for name, c := range map[string]struct {
 		first, second func(w *world) error

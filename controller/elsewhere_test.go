@@ -248,6 +248,7 @@ func TestLostMachineAndItsReturn(t *testing.T) {
 }
 
 func TestNodeMovesToAnotherMachine(t *testing.T) {
+	t.Parallel()
 	for name, to := range map[string]int{"another machine": 3, "another address": 1} {
 		t.Run(name, func(t *testing.T) {
 			machineStory(t, 4, func(t *testing.T, s *site) {

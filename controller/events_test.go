@@ -150,6 +150,7 @@ func TestCreatedIsTheFirstEventOfANode(t *testing.T) {
 }
 
 func TestEqualEventsAreCountedFor10Minutes(t *testing.T) {
+	t.Parallel()
 	story(t, func(t *testing.T, w *world) {
 		w.apply(nil)
 		k := key{"demo", "n1"}

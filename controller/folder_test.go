@@ -35,6 +35,7 @@ func nodeFolder(t *testing.T, dir, cluster, node string) {
 
 // A purge removes only what the cluster's own nodes have created.
 func TestPurgeKeepsOtherFiles(t *testing.T) {
+	t.Parallel()
 	for name, c := range map[string]struct {
 		make func(t *testing.T, dir string)
 		says string // part of the reason given for keeping the folder; empty if it is removed
@@ -162,6 +163,7 @@ func TestInterruptedPurgeIsCompleted(t *testing.T) {
 
 // If the disk with the data is not mounted, the nodes must not form a new, empty cluster.
 func TestNodesWithoutTheirDataAreNotStarted(t *testing.T) {
+	t.Parallel()
 	story(t, func(t *testing.T, w *world) {
 		cl := w.demo(nil)
 		w.nodes.set(func() {

@@ -10,6 +10,7 @@ import (
 // After an apply, a node must not report the new generation as observed while its process still has
 // the previous settings.
 func TestGenerationIsObservedWhenProcessHasIt(t *testing.T) {
+	t.Parallel()
 	for _, c := range []struct {
 		name    string
 		change  func(*v1alpha1.Cluster)

@@ -18,6 +18,7 @@ func (w *world) hold(id string, d time.Duration) {
 }
 
 func TestHeldNodeStaysDownUntilStarted(t *testing.T) {
+	t.Parallel()
 	for _, end := range []string{"restart", "start", "start of all"} {
 		story(t, func(t *testing.T, w *world) {
 			w.running(nil)
@@ -62,6 +63,7 @@ func TestHeldNodeStaysDownUntilStarted(t *testing.T) {
 }
 
 func TestHoldExpires(t *testing.T) {
+	t.Parallel()
 	story(t, func(t *testing.T, w *world) {
 		w.running(nil)
 		began := time.Now()
@@ -125,6 +127,7 @@ func TestInvalidHoldIsRejected(t *testing.T) {
 // controller sends the signal to the process that the hold names. It does not signal a process that
 // a user starts later.
 func TestStoredHoldIsCarriedOut(t *testing.T) {
+	t.Parallel()
 	story(t, func(t *testing.T, w *world) {
 		w.running(nil)
 		w.fake.Stubborn("n2", true)

@@ -48,6 +48,7 @@ func TestDeletedKeyFileIsRestored(t *testing.T) {
 // leaves the running nodes alone and reports that the keys differ. After a shutdown, all nodes
 // start with the new key.
 func TestNodesWithAnotherKeyKeepRunning(t *testing.T) {
+	t.Parallel()
 	story(t, func(t *testing.T, w *world) {
 		w.running(nil)
 		before := w.pids()

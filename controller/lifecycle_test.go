@@ -105,6 +105,7 @@ func TestKilledNodeRestartsAfterBackOff(t *testing.T) {
 }
 
 func TestCrashLoopBackOff(t *testing.T) {
+	t.Parallel()
 	story(t, func(t *testing.T, w *world) {
 		w.running(nil)
 		ended := time.Now()
@@ -191,6 +192,7 @@ func TestStatusOfHaltedNodeHasCause(t *testing.T) {
 }
 
 func TestExitCodeWithoutRestart(t *testing.T) {
+	t.Parallel()
 	story(t, func(t *testing.T, w *world) {
 		w.running(nil)
 		giveUp := func() {
@@ -229,6 +231,7 @@ func TestExitCodeWithoutRestart(t *testing.T) {
 }
 
 func TestRestartPolicies(t *testing.T) {
+	t.Parallel()
 	for _, c := range []struct {
 		policy v1alpha1.RestartPolicy
 		code   int
@@ -441,6 +444,7 @@ func TestStoredClusterGetsKafkaPorts(t *testing.T) {
 }
 
 func TestStartWithPortInUseIsRetried(t *testing.T) {
+	t.Parallel()
 	for _, c := range []struct {
 		network string
 		port    func(v1alpha1.NodeSpec) int
@@ -547,6 +551,7 @@ func TestShutdownKeepsSpec(t *testing.T) {
 // process may still exit, for example if its log is damaged. If it does exit, the request fails
 // with the reason.
 func TestStartReportsExit(t *testing.T) {
+	t.Parallel()
 	for name, act := range map[string]func(w *world) error{
 		"start":   func(w *world) error { return w.Start(w.t.Context(), "", "n2") },
 		"restart": func(w *world) error { return w.Restart(w.t.Context(), "", "n2", false) },
@@ -845,6 +850,7 @@ func TestNodeWithoutRecordIsAdopted(t *testing.T) {
 // A process responds on a node's port, but the identity that it reports does not match the node.
 // The controller reports the mismatch, and neither adopts the process nor sends it a signal.
 func TestOtherProgramOnPortIsNotAdopted(t *testing.T) {
+	t.Parallel()
 	for name, c := range map[string]struct {
 		change func(id *nodestatus.Identity)
 		says   string
@@ -885,6 +891,7 @@ func TestOtherProgramOnPortIsNotAdopted(t *testing.T) {
 // respond yet. Until it responds, the lock on its log file keeps the controller from starting a
 // second process.
 func TestUnrecordedStartIsAdopted(t *testing.T) {
+	t.Parallel()
 	story(t, func(t *testing.T, w *world) {
 		p, err := w.fake.Start(proc.Spec{Node: "n1"})
 		must(t, err)

@@ -15,6 +15,7 @@ import (
 // If the controller's database file is damaged, the controller moves it aside, restores the
 // clusters, and adopts the running nodes. A cluster that was deleted is not restored.
 func TestDamagedStateIsRestored(t *testing.T) {
+	t.Parallel()
 	for name, damage := range map[string]func(whole []byte) []byte{
 		"overwritten": func(b []byte) []byte { clear(b[2*os.Getpagesize():]); return b },
 		"cut off":     func(b []byte) []byte { return b[:3*os.Getpagesize()] },

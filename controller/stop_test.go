@@ -15,6 +15,7 @@ func (w *world) forcedStops() (n int) {
 }
 
 func TestOnlyStopsThatGiveUpTheQuorumAreForced(t *testing.T) {
+	t.Parallel()
 	ctx := context.Background()
 	stop := func(id string, force bool) func(*world) error {
 		return func(w *world) error { return w.Stop(ctx, "", id, force) }

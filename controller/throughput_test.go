@@ -112,6 +112,7 @@ func (w *world) history(since time.Time) (messages float64, busy, idle, unknown 
 }
 
 func TestThroughputSurvivesRestart(t *testing.T) {
+	t.Parallel()
 	story(t, func(t *testing.T, w *world) {
 		w.running(nil)
 		begin := time.Now()

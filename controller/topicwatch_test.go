@@ -241,6 +241,7 @@ func TestWatchReportsOwnChangesAtOnce(t *testing.T) {
 }
 
 func TestWatchesOfTopicsShareLists(t *testing.T) {
+	t.Parallel()
 	story(t, func(t *testing.T, w *world) {
 		cat := w.catalogue()
 		w.running(nil)
@@ -289,6 +290,7 @@ func TestWatchesOfTopicsShareLists(t *testing.T) {
 }
 
 func TestLongListsOfTopicsAreRare(t *testing.T) {
+	t.Parallel()
 	story(t, func(t *testing.T, w *world) {
 		cat := w.catalogue()
 		w.running(nil)
@@ -330,6 +332,7 @@ func TestTopicWatchEndsWithCluster(t *testing.T) {
 // Topics are created, changed and deleted at random, and at times the nodes return outdated lists.
 // A client that applies the events of its watch must end up with the same topics as the catalogue.
 func TestTopicWatchMatchesList(t *testing.T) {
+	t.Parallel()
 	seed := rand.Uint64()
 	t.Logf("seed %d", seed)
 	r := rand.New(rand.NewPCG(seed, 0))

@@ -2,6 +2,7 @@ package wal
 
 import (
 	"bytes"
+	"runtime"
 	"sync"
 	"testing"
 
@@ -29,6 +30,7 @@ func TestConcurrent(t *testing.T) {
 				case <-done:
 					return
 				default:
+					runtime.Gosched() // otherwise the writer waits for a processor after each sync
 				}
 			}
 		})

@@ -74,6 +74,7 @@ func (p *paged) history(c *client.Client, o client.HistoryOptions, between func(
 // connection, with any combination of options. Afterwards it can read the remaining messages,
 // starting at the position that the server returned in the next= field.
 func TestAHistoryContinuesAfterBreaks(t *testing.T) {
+	t.Parallel()
 	withBreaks(t, func(t *testing.T, p *paged, c *client.Client) {
 		for range 10 {
 			o := client.HistoryOptions{Reverse: p.rng.IntN(2) == 0, Limit: p.rng.Uint64N(2) * p.rng.Uint64N(30), Last: p.rng.Uint64N(2) * p.rng.Uint64N(30)}

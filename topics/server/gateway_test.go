@@ -370,6 +370,7 @@ func TestRefusalsOverHTTP(t *testing.T) {
 // written. If a leader may have accepted the publish, it gets TIMEOUT, which means that the outcome
 // is unknown. A read that cannot reach a majority gets NO_QUORUM.
 func TestTimeoutsOverHTTP(t *testing.T) {
+	t.Parallel()
 	d := newDoor(t)
 	d.fake.OnEnsure(func(context.Context, string) error { return wire.Errorf(wire.NoQuorum, "no leader") })
 	status, body, header := d.ask("POST", "/topics/t/messages?timeout=300ms", "", "x")
@@ -833,6 +834,7 @@ func TestAStreamClientThatDoesNotReadIsDisconnected(t *testing.T) {
 // If an error occurs while a history is sent, the server breaks the connection, so that the
 // response does not look complete.
 func TestAnIncompleteHistoryBreaksTheConnection(t *testing.T) {
+	t.Parallel()
 	d := newDoor(t)
 	big := strings.Repeat("x", 100_000)
 	for range 10 {

@@ -100,6 +100,7 @@ func TestManyNewTopicsAtOnce(t *testing.T) {
 }
 
 func TestATopicThatCannotBeCreated(t *testing.T) {
+	t.Parallel()
 	for name, c := range map[string]struct {
 		err  error
 		want string
