@@ -87,6 +87,9 @@ func TestStopKeepsMajority(t *testing.T) {
 // the nodes must stay ready throughout, given that no request uses force, no process crashes, and
 // at most two of the five nodes are stopped in the spec. In the end all five nodes are ready.
 func TestConcurrentRequestsKeepMajority(t *testing.T) {
+	if testing.Short() {
+		t.Skip("tries many random cases")
+	}
 	t.Parallel()
 	seed := rand.Uint64()
 	t.Logf("seed %d", seed)

@@ -150,6 +150,9 @@ func TestCreatedIsTheFirstEventOfANode(t *testing.T) {
 }
 
 func TestEqualEventsAreCountedFor10Minutes(t *testing.T) {
+	if testing.Short() {
+		t.Skip("simulates minutes")
+	}
 	t.Parallel()
 	story(t, func(t *testing.T, w *world) {
 		w.apply(nil)

@@ -163,6 +163,9 @@ func TestInterruptedPurgeIsCompleted(t *testing.T) {
 
 // If the disk with the data is not mounted, the nodes must not form a new, empty cluster.
 func TestNodesWithoutTheirDataAreNotStarted(t *testing.T) {
+	if testing.Short() {
+		t.Skip("simulates minutes")
+	}
 	t.Parallel()
 	story(t, func(t *testing.T, w *world) {
 		cl := w.demo(nil)

@@ -18,6 +18,9 @@ func (w *world) hold(id string, d time.Duration) {
 }
 
 func TestHeldNodeStaysDownUntilStarted(t *testing.T) {
+	if testing.Short() {
+		t.Skip("simulates minutes")
+	}
 	t.Parallel()
 	for _, end := range []string{"restart", "start", "start of all"} {
 		story(t, func(t *testing.T, w *world) {

@@ -105,6 +105,9 @@ func TestKilledNodeRestartsAfterBackOff(t *testing.T) {
 }
 
 func TestCrashLoopBackOff(t *testing.T) {
+	if testing.Short() {
+		t.Skip("simulates minutes")
+	}
 	t.Parallel()
 	story(t, func(t *testing.T, w *world) {
 		w.running(nil)
@@ -192,6 +195,9 @@ func TestStatusOfHaltedNodeHasCause(t *testing.T) {
 }
 
 func TestExitCodeWithoutRestart(t *testing.T) {
+	if testing.Short() {
+		t.Skip("simulates minutes")
+	}
 	t.Parallel()
 	story(t, func(t *testing.T, w *world) {
 		w.running(nil)
@@ -444,6 +450,9 @@ func TestStoredClusterGetsKafkaPorts(t *testing.T) {
 }
 
 func TestStartWithPortInUseIsRetried(t *testing.T) {
+	if testing.Short() {
+		t.Skip("simulates minutes")
+	}
 	t.Parallel()
 	for _, c := range []struct {
 		network string
@@ -850,6 +859,9 @@ func TestNodeWithoutRecordIsAdopted(t *testing.T) {
 // A process responds on a node's port, but the identity that it reports does not match the node.
 // The controller reports the mismatch, and neither adopts the process nor sends it a signal.
 func TestOtherProgramOnPortIsNotAdopted(t *testing.T) {
+	if testing.Short() {
+		t.Skip("simulates minutes")
+	}
 	t.Parallel()
 	for name, c := range map[string]struct {
 		change func(id *nodestatus.Identity)
@@ -891,6 +903,9 @@ func TestOtherProgramOnPortIsNotAdopted(t *testing.T) {
 // respond yet. Until it responds, the lock on its log file keeps the controller from starting a
 // second process.
 func TestUnrecordedStartIsAdopted(t *testing.T) {
+	if testing.Short() {
+		t.Skip("simulates minutes")
+	}
 	t.Parallel()
 	story(t, func(t *testing.T, w *world) {
 		p, err := w.fake.Start(proc.Spec{Node: "n1"})

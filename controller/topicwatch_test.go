@@ -290,6 +290,9 @@ func TestWatchesOfTopicsShareLists(t *testing.T) {
 }
 
 func TestLongListsOfTopicsAreRare(t *testing.T) {
+	if testing.Short() {
+		t.Skip("simulates minutes")
+	}
 	t.Parallel()
 	story(t, func(t *testing.T, w *world) {
 		cat := w.catalogue()
@@ -332,6 +335,9 @@ func TestTopicWatchEndsWithCluster(t *testing.T) {
 // Topics are created, changed and deleted at random, and at times the nodes return outdated lists.
 // A client that applies the events of its watch must end up with the same topics as the catalogue.
 func TestTopicWatchMatchesList(t *testing.T) {
+	if testing.Short() {
+		t.Skip("tries many random cases")
+	}
 	t.Parallel()
 	seed := rand.Uint64()
 	t.Logf("seed %d", seed)

@@ -220,6 +220,9 @@ func TestD2CheckpointWaitsForTheDurableCommit(t *testing.T) {
 // old manifest or the new one. All state files that this manifest lists must be complete, and the
 // log must show every entry in the checkpoint as committed.
 func TestD2CheckpointIsValidAfterAnyCrash(t *testing.T) {
+	if testing.Short() {
+		t.Skip("tries many faults")
+	}
 	s := newSingle(t, 2)
 	transactions := 0
 	look := func() {

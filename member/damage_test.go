@@ -22,6 +22,9 @@ import (
 // holds the node's votes, so a node that started with an empty log could vote a second time in the
 // same term.
 func TestNodeWithoutItsLogDoesNotVote(t *testing.T) {
+	if testing.Short() {
+		t.Skip("runs nodes for seconds")
+	}
 	t.Parallel()
 	c := testCluster(t, 1)
 	n := startNode(t, c, "n1")

@@ -11,6 +11,9 @@ import (
 // which may not know of the deletion yet. The publish must create the topic again, and the
 // acknowledged message must be readable from the new topic.
 func TestPublishAfterADeletionCreatesTheTopicAgain(t *testing.T) {
+	if testing.Short() {
+		t.Skip("runs nodes for seconds")
+	}
 	t.Parallel()
 	c := testCluster(t, 3)
 	for _, s := range c.Spec.Nodes {

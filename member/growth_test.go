@@ -39,6 +39,9 @@ func putPartitions(ctx context.Context, port, partitions int) error {
 // their topic gets more partitions. All messages are acknowledged, and each key moves to another
 // partition at most once.
 func TestPublishersContinueWhileATopicGetsMorePartitions(t *testing.T) {
+	if testing.Short() {
+		t.Skip("runs nodes for seconds")
+	}
 	t.Parallel()
 	c := testCluster(t, 3)
 	for _, s := range c.Spec.Nodes {
@@ -158,6 +161,9 @@ func TestNextLeaderFinishesAddingPartitions(t *testing.T) {
 // published again with the same ids, through a different node. Each message must be stored only
 // once, and each repeated publish must get the original receipt.
 func TestIDsStayKnownWhenATopicGetsMorePartitions(t *testing.T) {
+	if testing.Short() {
+		t.Skip("runs nodes for seconds")
+	}
 	t.Parallel()
 	c := testCluster(t, 3)
 	for _, s := range c.Spec.Nodes {

@@ -51,6 +51,9 @@ func leaders(s nodestatus.Status) string {
 // A leader's gossip is dropped, but its other traffic is not. The other nodes suspect the leader,
 // and then declare it dead. It must still remain the leader, and publishes must still succeed.
 func TestFalseSuspicionMovesNoLeader(t *testing.T) {
+	if testing.Short() {
+		t.Skip("runs nodes for seconds")
+	}
 	t.Parallel()
 	c := testCluster(t, 3)
 	c.Spec.Shards = 3
@@ -131,6 +134,9 @@ func TestFalseSuspicionMovesNoLeader(t *testing.T) {
 }
 
 func TestStatusShowsLinksFollowersAndStoppedNodes(t *testing.T) {
+	if testing.Short() {
+		t.Skip("runs nodes for seconds")
+	}
 	t.Parallel()
 	c := testCluster(t, 3)
 	nodes := startAll(t, c)

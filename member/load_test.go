@@ -101,6 +101,9 @@ func loadOf(t *testing.T, c *v1alpha1.Cluster, id string) nodestatus.Load {
 }
 
 func TestDiskUseFollowsTheFolder(t *testing.T) {
+	if testing.Short() {
+		t.Skip("runs nodes for seconds")
+	}
 	t.Parallel()
 	c := testCluster(t, 1)
 	startNodeWith(t, c, "n1", func(*Options) {})

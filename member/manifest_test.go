@@ -19,6 +19,9 @@ import (
 // exit with code 78 (ExitNoRestart) and an error that says what to do, and must not change the
 // folder.
 func TestDamagedManifestIsReported(t *testing.T) {
+	if testing.Short() {
+		t.Skip("runs nodes for seconds")
+	}
 	t.Parallel()
 	c := testCluster(t, 1)
 	acknowledge := func(offset int) {
@@ -86,6 +89,9 @@ func TestFolderOfAnotherNodeIsRefused(t *testing.T) {
 // mistake its new requests for repeats of old ones. They would then send the old answers instead of
 // storing the new messages.
 func TestOlderNodeFileLosesNoMessages(t *testing.T) {
+	if testing.Short() {
+		t.Skip("runs nodes for seconds")
+	}
 	t.Parallel()
 	c := testCluster(t, 3)
 	nodes := startAll(t, c)

@@ -34,6 +34,9 @@ func scrape(c *v1alpha1.Cluster, id string) map[string]float64 {
 }
 
 func TestMetricsOfARunningCluster(t *testing.T) {
+	if testing.Short() {
+		t.Skip("runs nodes for seconds")
+	}
 	t.Parallel()
 	c := testCluster(t, 3)
 	nodes := map[string]*testNode{}

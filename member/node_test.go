@@ -236,6 +236,9 @@ func TestThreeNodesKeepAcknowledgedMessages(t *testing.T) {
 // A node's ports must be free as soon as it has ended, because a node that has lost data
 // immediately starts again as a new replica and listens on the same ports.
 func TestPortsAreFreeWhenANodeHasEnded(t *testing.T) {
+	if testing.Short() {
+		t.Skip("starts a node 3000 times")
+	}
 	t.Parallel()
 	o := Options{Node: "n1", Cluster: testCluster(t, 3), Clock: timesvc.NewSystem(timesvc.Skew{}), Logger: slog.New(slog.DiscardHandler), Key: testKey}
 	n, release, err := open(o)

@@ -157,6 +157,9 @@ func (m *storeModel) checkSpace() {
 }
 
 func TestStoreEqualsAMap(t *testing.T) {
+	if testing.Short() {
+		t.Skip("tries many faults")
+	}
 	for seed := range uint64(3) {
 		m, rnd := newStoreModel(t, seed), rand.New(rand.NewPCG(seed, 1))
 		for range 1500 {

@@ -32,6 +32,9 @@ func exitCode(err error) int {
 }
 
 func TestNodeReportsWhyItMustNotRun(t *testing.T) {
+	if testing.Short() {
+		t.Skip("runs nodes for seconds")
+	}
 	t.Parallel()
 	c := testCluster(t, 3)
 	var nodes []*testNode
@@ -112,6 +115,9 @@ func flip(t *testing.T, name string, off int64) {
 }
 
 func TestPublishWithoutAMajorityFails(t *testing.T) {
+	if testing.Short() {
+		t.Skip("runs nodes for seconds")
+	}
 	t.Parallel()
 	c := testCluster(t, 3)
 	nodes := map[string]*testNode{}

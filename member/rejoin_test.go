@@ -19,6 +19,9 @@ import (
 // A node that has lost its data gets a new copy from the other nodes while a client keeps
 // publishing. Afterwards it counts towards the majority again.
 func TestNodeRejoinsAsANewReplica(t *testing.T) {
+	if testing.Short() {
+		t.Skip("runs nodes for seconds")
+	}
 	t.Parallel()
 	for name, lose := range map[string]func(folder string) error{
 		"erased folder": os.RemoveAll,

@@ -306,6 +306,9 @@ func TestNodeWithANewFolderReplacesTheOldOne(t *testing.T) {
 // While messages are published, nodes lose power at random times, and each node in turn loses its
 // folder. Afterwards all nodes have all acknowledged messages, and the same state.
 func TestReplacementsDuringPowerFailures(t *testing.T) {
+	if testing.Short() {
+		t.Skip("tries many faults")
+	}
 	for seed := range uint64(10) {
 		t.Run(fmt.Sprintf("seed %d", seed), func(t *testing.T) { replaceAll(t, seed) })
 	}

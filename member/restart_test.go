@@ -164,6 +164,9 @@ func TestOldSegmentWithADamagedHeaderIsRepaired(t *testing.T) {
 // fetching the missing data. Replacing both with new replicas is not possible, because the cluster
 // would have no majority.
 func TestMissingOldSegmentsAreFetched(t *testing.T) {
+	if testing.Short() {
+		t.Skip("runs nodes for seconds")
+	}
 	t.Parallel()
 	c := testCluster(t, 3)
 	c.Spec.SegmentSize, c.Spec.Shards = 1<<20, 1

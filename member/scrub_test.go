@@ -134,6 +134,9 @@ func TestScrubReadsSmallFilesTogether(t *testing.T) {
 // While messages are being written, one pass of the scrub finds a flipped bit in any file, and
 // reports no other file. The node then repairs whatever it can.
 func TestScrubFindsAndRepairsDamage(t *testing.T) {
+	if testing.Short() {
+		t.Skip("tries many faults")
+	}
 	rng := rand.New(rand.NewPCG(1, 9))
 	whole := checkpointed(t, 9).disk.Kill()
 	files := scrubbed(t, whole.Crash(), new(bytes.Buffer)).ScrubFiles()

@@ -64,6 +64,9 @@ func becomesReady(t *testing.T, c *v1alpha1.Cluster, node string) {
 // is outdated, and wait without voting. When n1 gets its current folder back, it rejoins and
 // nothing is lost.
 func TestNodeOnAnOlderFolderDoesNotVote(t *testing.T) {
+	if testing.Short() {
+		t.Skip("runs nodes for seconds")
+	}
 	t.Parallel()
 	for _, starts := range []int{1, 2} {
 		t.Run(fmt.Sprintf("starts since the copy=%d", starts), func(t *testing.T) {
@@ -140,6 +143,9 @@ func TestNodeOnAnOlderFolderDoesNotVote(t *testing.T) {
 // know that the node acknowledged more entries after the copy was made. The node lacks those
 // entries, so it must rejoin as a new replica.
 func TestNodeThatLostAcknowledgedEntriesRejoins(t *testing.T) {
+	if testing.Short() {
+		t.Skip("runs nodes for seconds")
+	}
 	t.Parallel()
 	c := testCluster(t, 3)
 	nodes := startAll(t, c)

@@ -133,6 +133,9 @@ func (x *traffic) reach(readers ...*atomic.Uint64) {
 // snapshots. The simulation covers this too, but in a single goroutine. This test uses the node's
 // real goroutines, so that the race detector can check them.
 func TestClientsContinueDuringCompactionAndSnapshots(t *testing.T) {
+	if testing.Short() {
+		t.Skip("runs nodes for seconds")
+	}
 	t.Parallel()
 	c := testCluster(t, 3)
 	c.Spec.SegmentSize, c.Spec.Retention.Bytes, c.Spec.Shards = 1<<20, 1<<20, 2

@@ -146,6 +146,9 @@ func probeOfN2(t *testing.T, k *key.Key, clusterID string) []byte {
 
 // Garbage sent to all ports of a node causes only a few log lines.
 func TestGarbageDoesNotFillTheLog(t *testing.T) {
+	if testing.Short() {
+		t.Skip("runs nodes for seconds")
+	}
 	t.Parallel()
 	c := testCluster(t, 1)
 	var said lines

@@ -88,6 +88,9 @@ func (o *output) stored(t *testing.T) (all int) {
 // no clients, so it only stores messages. After n3 restarts, the messages that it replays from its
 // log must not be counted as stored.
 func TestNodesLogTheirWork(t *testing.T) {
+	if testing.Short() {
+		t.Skip("runs nodes for seconds")
+	}
 	t.Parallel()
 	c := testCluster(t, 3)
 	outputs, nodes := map[string]*output{}, map[string]*testNode{}

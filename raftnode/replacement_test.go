@@ -184,6 +184,9 @@ func TestJointConfigurationIsLeftAfterAFailedTransfer(t *testing.T) {
 // crash. The cluster checks that no applied entry is lost or changed, and that each read index
 // covers all entries that were applied before the read started.
 func TestReplacementsUnderFaults(t *testing.T) {
+	if testing.Short() {
+		t.Skip("tries many faults")
+	}
 	replaced := 0
 	for seed := range uint64(12) {
 		t.Run(fmt.Sprint("seed=", seed), func(t *testing.T) {

@@ -60,6 +60,9 @@ const year2026 = 1.7953416e18
 // and its wall clock is changed during the run. The links are asymmetric, lose up to half of the
 // packets and delay some by seconds.
 func TestBoundsHold(t *testing.T) {
+	if testing.Short() {
+		t.Skip("tries many random cases")
+	}
 	checks, seeds := 0, 0
 	var widest int64
 	for seed := uint64(1); checks < 1_000_000; seed++ {
@@ -117,6 +120,9 @@ func TestBoundsHold(t *testing.T) {
 // median clock, and never decreases. It also checks that the reference is corrected only gradually,
 // by at most RhoPPM.
 func TestReferenceWithinEps(t *testing.T) {
+	if testing.Short() {
+		t.Skip("tries many random cases")
+	}
 	checks, synced := 0, 0
 	for seed := range uint64(25) {
 		rng := rand.New(rand.NewPCG(seed, 32))

@@ -90,6 +90,9 @@ func TestProducerSilentForLongestIsForgotten(t *testing.T) {
 }
 
 func TestProducerTableIsBounded(t *testing.T) {
+	if testing.Short() {
+		t.Skip("fills the table of producers")
+	}
 	g := newGroup(t)
 	b := g.broker
 	b.dedupIDs = 20_000

@@ -14,6 +14,7 @@ import (
 	"os/signal"
 	"path/filepath"
 	"regexp"
+	"slices"
 	"strconv"
 	"strings"
 	"syscall"
@@ -91,7 +92,13 @@ func TestScripts(t *testing.T) {
 	})
 }
 
+// quickScripts are the scripts that also run under -short.
+var quickScripts = []string{"get", "groups", "names", "node", "page", "settings", "terminal", "usage", "version"}
+
 func setUpScript(env *testscript.Env) error {
+	if testing.Short() && !slices.Contains(quickScripts, strings.TrimPrefix(filepath.Base(env.WorkDir), "script-")) {
+		env.T().Skip("runs processes for seconds")
+	}
 	port, held, err := proctest.FreePorts("127.0.0.1", 3)
 	if err != nil {
 		return err

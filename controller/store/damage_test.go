@@ -73,6 +73,9 @@ func TestUnknownDataIsAccepted(t *testing.T) {
 // If any part of the file is overwritten or cut off, there are two acceptable outcomes. Either the
 // store opens and works, or Open fails and leaves the file unchanged.
 func TestDamageIsReported(t *testing.T) {
+	if testing.Short() {
+		t.Skip("tries many damaged files")
+	}
 	whole := busy(t)
 	path := filepath.Join(t.TempDir(), "db")
 	size := os.Getpagesize()

@@ -13,15 +13,14 @@ import (
 // breaks, all three must know the leader of every group and answer their clients, and leadership
 // must no longer change. When the link works again, every group returns to its preferred leader.
 func TestClusterWorksWithABrokenLink(t *testing.T) {
+	if testing.Short() {
+		t.Skip("simulates minutes")
+	}
 	const (
 		settled = 5 * time.Second // the time that the cluster may take to recover after the link is cut
 		lasts   = 30 * time.Second
 	)
-	seeds := uint64(3)
-	if testing.Short() {
-		seeds = 1
-	}
-	for seed := range seeds {
+	for seed := range uint64(3) {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
 			cryptotest.SetGlobalRandom(t, seed)
 			w := newWorld(Options{Seed: seed, Shards: 4})

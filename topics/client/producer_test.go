@@ -18,6 +18,9 @@ import (
 // must be stored once, in the partition that its key maps to at that time. Messages with the same
 // key stay in order, and outcomes are reported in the order of the messages.
 func TestAProducerContinuesWhilePartitionsAreAdded(t *testing.T) {
+	if testing.Short() {
+		t.Skip("tries many random cases")
+	}
 	for _, name := range []string{"", "me"} {
 		for seed := range uint64(4) {
 			t.Run(fmt.Sprintf("name=%s,seed=%d", name, seed), func(t *testing.T) {
@@ -207,6 +210,9 @@ func TestAProducerContinuesAfterARestart(t *testing.T) {
 
 // A Producer keeps working after it was idle for so long that the cluster has forgotten it.
 func TestAForgottenProducerContinues(t *testing.T) {
+	if testing.Short() {
+		t.Skip("simulates weeks")
+	}
 	synctest.Test(t, func(t *testing.T) {
 		c := newFakeCluster("a")
 		p, err := c.client(t, nil, "a").Producer(ProducerOptions{})

@@ -56,6 +56,9 @@ func trouble(seed uint64, every int) func(int, *wire.Request) fakeAction {
 // error after storing a message. All messages must be stored exactly once, in order, and at the
 // offsets in their receipts.
 func TestResendsInOrder(t *testing.T) {
+	if testing.Short() {
+		t.Skip("tries many random cases")
+	}
 	for seed := range uint64(6) {
 		t.Run(fmt.Sprint("seed=", seed), func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {

@@ -74,6 +74,9 @@ func (p *paged) history(c *client.Client, o client.HistoryOptions, between func(
 // connection, with any combination of options. Afterwards it can read the remaining messages,
 // starting at the position that the server returned in the next= field.
 func TestAHistoryContinuesAfterBreaks(t *testing.T) {
+	if testing.Short() {
+		t.Skip("tries many random cases")
+	}
 	t.Parallel()
 	withBreaks(t, func(t *testing.T, p *paged, c *client.Client) {
 		for range 10 {

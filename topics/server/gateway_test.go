@@ -370,6 +370,9 @@ func TestRefusalsOverHTTP(t *testing.T) {
 // written. If a leader may have accepted the publish, it gets TIMEOUT, which means that the outcome
 // is unknown. A read that cannot reach a majority gets NO_QUORUM.
 func TestTimeoutsOverHTTP(t *testing.T) {
+	if testing.Short() {
+		t.Skip("waits for real timeouts")
+	}
 	t.Parallel()
 	d := newDoor(t)
 	d.fake.OnEnsure(func(context.Context, string) error { return wire.Errorf(wire.NoQuorum, "no leader") })
@@ -834,6 +837,9 @@ func TestAStreamClientThatDoesNotReadIsDisconnected(t *testing.T) {
 // If an error occurs while a history is sent, the server breaks the connection, so that the
 // response does not look complete.
 func TestAnIncompleteHistoryBreaksTheConnection(t *testing.T) {
+	if testing.Short() {
+		t.Skip("waits for real timeouts")
+	}
 	t.Parallel()
 	d := newDoor(t)
 	big := strings.Repeat("x", 100_000)

@@ -64,6 +64,9 @@ func TestLinesKeepTheirOrder(t *testing.T) {
 // If a message fails, no later message of its partition is stored. Repeating the request with an id
 // stores the missing messages in order.
 func TestARequestWithAFailedMessageCanBeRepeated(t *testing.T) {
+	if testing.Short() {
+		t.Skip("waits for real timeouts")
+	}
 	t.Parallel()
 	d := newDoor(t)
 	const path, kind = "/topics/t/messages?id=import&timeout=500ms", "application/x-ndjson"

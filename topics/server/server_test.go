@@ -100,6 +100,9 @@ func TestManyNewTopicsAtOnce(t *testing.T) {
 }
 
 func TestATopicThatCannotBeCreated(t *testing.T) {
+	if testing.Short() {
+		t.Skip("waits for real timeouts")
+	}
 	t.Parallel()
 	for name, c := range map[string]struct {
 		err  error

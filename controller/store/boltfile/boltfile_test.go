@@ -134,6 +134,9 @@ func TestDamageIsReported(t *testing.T) {
 // be able to open, read and write it. If bbolt panics in one of its own goroutines instead, the
 // whole test process ends.
 func TestAcceptedFilesOpen(t *testing.T) {
+	if testing.Short() {
+		t.Skip("tries many damaged files")
+	}
 	for name, o := range options {
 		t.Run(name, func(t *testing.T) {
 			whole, err := os.ReadFile(sample(t, o))
