@@ -9,6 +9,7 @@ import (
 // node as soon as it responds to /v1/identity, even before it has recovered its log. Then the
 // controller stops the node, and sends it the reason for the stop.
 func TestStartingNodeGetsReasonForStop(t *testing.T) {
+	t.Parallel()
 	story(t, func(t *testing.T, w *world) {
 		w.running(nil)
 		must(t, w.Stop(t.Context(), "", "n1", false))

@@ -23,6 +23,7 @@ func (l *lateJoiners) Ready(ctx context.Context, addr string) error {
 // "wiberctl start" returns as soon as a node without a quorum has recovered its log, and prints why
 // the node is not ready. That reason must not be from before the recovery.
 func TestReasonIsAsRecentAsTheStatus(t *testing.T) {
+	t.Parallel()
 	story(t, func(t *testing.T, w *world) {
 		w.stop()
 		w.options = func(o *Options) { o.nodes = &lateJoiners{fakeNodes: w.nodes} }

@@ -57,6 +57,7 @@ func (w *world) becomesReady() {
 // because of a fault, a request to stop a second node is rejected unless it uses force. The user
 // may not know about the fault, and so not expect to lose the quorum.
 func TestStopKeepsMajority(t *testing.T) {
+	t.Parallel()
 	story(t, func(t *testing.T, w *world) {
 		w.running(nil)
 		must(t, w.Stop(t.Context(), "", "n1", false))
@@ -138,6 +139,7 @@ func TestConcurrentRequestsKeepMajority(t *testing.T) {
 }
 
 func TestClusterIsReadyWithNewSpec(t *testing.T) {
+	t.Parallel()
 	story(t, func(t *testing.T, w *world) {
 		w.running(nil)
 		w.apply(slower)
@@ -163,6 +165,7 @@ func TestClusterIsReadyWithNewSpec(t *testing.T) {
 }
 
 func TestSettingsThatCannotBeAppliedAreReported(t *testing.T) {
+	t.Parallel()
 	story(t, func(t *testing.T, w *world) {
 		w.running(nil)
 		must(t, w.Stop(t.Context(), "", "n3", false))
@@ -234,6 +237,7 @@ func TestOppositeRequestEndsWait(t *testing.T) {
 
 // Until a restarted node is ready again, requests to restart or stop other nodes wait for it.
 func TestOneOfFiveNodesRestartsAtATime(t *testing.T) {
+	t.Parallel()
 	story(t, func(t *testing.T, w *world) {
 		w.running(five)
 		w.nodes.set(func() { w.nodes.unready["n1"] = "it reads its log" })
@@ -260,6 +264,7 @@ func TestOneOfFiveNodesRestartsAtATime(t *testing.T) {
 // A node may have started to hang since its last probe. So before the controller stops or restarts
 // a node, it probes the other nodes again, and refuses if the quorum would be lost.
 func TestStopProbesOtherNodesFirst(t *testing.T) {
+	t.Parallel()
 	for name, stop := range map[string]func(w *world) error{
 		"restart": func(w *world) error { return w.Restart(w.t.Context(), "", "n2", false) },
 		"stop":    func(w *world) error { return w.Stop(w.t.Context(), "", "n2", false) },
@@ -278,6 +283,7 @@ func TestStopProbesOtherNodesFirst(t *testing.T) {
 }
 
 func TestOnlyAQuorumCanBeForced(t *testing.T) {
+	t.Parallel()
 	story(t, func(t *testing.T, w *world) {
 		w.running(nil)
 		w.fake.Stubborn("n2", true)
@@ -294,6 +300,7 @@ func TestOnlyAQuorumCanBeForced(t *testing.T) {
 }
 
 func TestStopEndsHold(t *testing.T) {
+	t.Parallel()
 	for name, stop := range map[string]func(w *world){
 		"stop":     func(w *world) { must(w.t, w.Stop(w.t.Context(), "", "n2", false)) },
 		"stop all": func(w *world) { must(w.t, w.StopAll(w.t.Context(), "")) },
@@ -316,6 +323,7 @@ func TestStopEndsHold(t *testing.T) {
 // their start in ways that do not affect their settings. A real change of the settings must still
 // restart them.
 func TestAdoptedNodesKeepSettingsOfAnotherVersion(t *testing.T) {
+	t.Parallel()
 	story(t, func(t *testing.T, w *world) {
 		w.running(nil)
 		must(t, w.Stop(t.Context(), "", "n3", false))
@@ -335,6 +343,7 @@ func TestAdoptedNodesKeepSettingsOfAnotherVersion(t *testing.T) {
 }
 
 func TestNodeAddressIsImmutable(t *testing.T) {
+	t.Parallel()
 	story(t, func(t *testing.T, w *world) {
 		w.running(nil)
 		cl := w.demo(nil)

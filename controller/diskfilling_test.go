@@ -11,6 +11,7 @@ import (
 // A disk that is filling up causes one warning. A second warning comes only after the disk has had
 // enough space again and then runs low once more.
 func TestWarningBeforeADiskIsFull(t *testing.T) {
+	t.Parallel()
 	story(t, func(t *testing.T, w *world) {
 		w.running(nil)
 		report := func(hours int64, free uint64) {

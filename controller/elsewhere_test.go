@@ -125,6 +125,7 @@ func TestObserverTellsADrainFromACrash(t *testing.T) {
 // seems to be local. But the pid that the node reports is valid only inside the container, so the
 // controller must refuse to adopt the node.
 func TestNodeInAnotherPIDNamespaceIsNotAdopted(t *testing.T) {
+	t.Parallel()
 	if proc.PIDNamespace() == "" {
 		t.Skip("this system has no pid namespaces")
 	}
@@ -143,6 +144,7 @@ func TestNodeInAnotherPIDNamespaceIsNotAdopted(t *testing.T) {
 }
 
 func TestObserverActsOnlyOnRequests(t *testing.T) {
+	t.Parallel()
 	machineStory(t, 4, func(t *testing.T, s *site) {
 		w := s.machines[3]
 		w.fake.TakePort("tcp", "10.0.0.1:9101", 7, "nginx")
@@ -171,6 +173,7 @@ func TestObserverActsOnlyOnRequests(t *testing.T) {
 }
 
 func TestSettingsRollThroughMachinesInOrder(t *testing.T) {
+	t.Parallel()
 	machineStory(t, 3, func(t *testing.T, s *site) {
 		s.apply(nil)
 		s.settle()
@@ -196,6 +199,7 @@ func TestSettingsRollThroughMachinesInOrder(t *testing.T) {
 // After an apply, the workers of the nodes run in any order. The worker of n2 must see that n1 comes
 // first even if the worker of n1 has not read the new spec yet.
 func TestAllNodesAreOutdatedAsSoonAsTheSpecChanges(t *testing.T) {
+	t.Parallel()
 	story(t, func(t *testing.T, w *world) {
 		w.running(nil)
 		next, err := w.cluster("demo")
@@ -224,6 +228,7 @@ func TestRestartFromAnotherMachineIsNoFailure(t *testing.T) {
 }
 
 func TestLostMachineAndItsReturn(t *testing.T) {
+	t.Parallel()
 	machineStory(t, 3, func(t *testing.T, s *site) {
 		s.apply(nil)
 		s.settle()
@@ -315,6 +320,7 @@ func TestRolloutWaitsWhileNamesCannotBeResolved(t *testing.T) {
 // must keep a node running if its address disappears for a few seconds, and stop the node only if
 // the address stays away.
 func TestAddressThatVanishesBrieflyStopsNothing(t *testing.T) {
+	t.Parallel()
 	machineStory(t, 3, func(t *testing.T, s *site) {
 		s.apply(nil)
 		s.settle()
@@ -336,6 +342,7 @@ func TestAddressThatVanishesBrieflyStopsNothing(t *testing.T) {
 }
 
 func TestMajorityCannotMoveWhileItServes(t *testing.T) {
+	t.Parallel()
 	move := func(c *v1alpha1.Cluster) { c.Spec.Nodes[1].Host, c.Spec.Nodes[2].Host = "10.0.0.8", "10.0.0.9" }
 	machineStory(t, 3, func(t *testing.T, s *site) {
 		s.apply(nil)
@@ -388,6 +395,7 @@ func TestNodeWithoutItsFolderStartsBesideOtherMachines(t *testing.T) {
 }
 
 func TestControllerFollowsItsFile(t *testing.T) {
+	t.Parallel()
 	machineStory(t, 4, func(t *testing.T, s *site) {
 		w, cl := s.containers()
 		var content atomic.Pointer[v1alpha1.Cluster]

@@ -27,6 +27,7 @@ func (w *world) writes(id, text string) (path string) {
 
 // The last line of a node's log describes how its process ended and what happens next.
 func TestLogDescribesExit(t *testing.T) {
+	t.Parallel()
 	kill := func(sig syscall.Signal) func(w *world) {
 		return func(w *world) { must(w.t, w.Kill(w.t.Context(), "", "n2", sig)) }
 	}
@@ -92,6 +93,7 @@ func TestLogDescribesExit(t *testing.T) {
 // The status, the events and the log use the same words for an exit. Even if a user kills a node
 // several times in a row, the events must not say that it "exited unexpectedly".
 func TestStatusEventsAndLogUseSameWords(t *testing.T) {
+	t.Parallel()
 	story(t, func(t *testing.T, w *world) {
 		w.running(nil)
 		path := w.writes("n2", "")
@@ -118,6 +120,7 @@ func TestStatusEventsAndLogUseSameWords(t *testing.T) {
 }
 
 func TestLogCountsExits(t *testing.T) {
+	t.Parallel()
 	story(t, func(t *testing.T, w *world) {
 		w.running(nil)
 		path := w.writes("n2", "")
@@ -138,6 +141,7 @@ func TestLogCountsExits(t *testing.T) {
 // The node's log says why a start failed. Further attempts that fail for the same reason add no
 // more lines, even after a restart of the controller.
 func TestLogHasReasonForFailedStart(t *testing.T) {
+	t.Parallel()
 	story(t, func(t *testing.T, w *world) {
 		w.running(nil)
 		path := w.writes("n2", "")
@@ -159,6 +163,7 @@ func TestLogHasReasonForFailedStart(t *testing.T) {
 // The log ends up with exactly one line about the exit, whether the controller is killed before or
 // after writing that line.
 func TestExitIsLoggedOnce(t *testing.T) {
+	t.Parallel()
 	for _, written := range []bool{true, false} {
 		story(t, func(t *testing.T, w *world) {
 			w.running(nil)

@@ -43,6 +43,7 @@ func follows(t *testing.T, lines []string, wants ...string) {
 }
 
 func TestEventsOfANode(t *testing.T) {
+	t.Parallel()
 	story(t, func(t *testing.T, w *world) {
 		w.running(nil)
 		pid := w.status("n2").PID
@@ -88,6 +89,7 @@ func TestEventsOfANode(t *testing.T) {
 // When a process exits, its connections close before the controller can see the exit, so a probe
 // may fail first. The controller must record an Exited event, but no NotReady event for that probe.
 func TestExitingNodeHasNoNotReadyEvent(t *testing.T) {
+	t.Parallel()
 	story(t, func(t *testing.T, w *world) {
 		w.running(nil)
 		w.nodes.set(func() { w.nodes.dying["n2"] = true })
@@ -102,6 +104,7 @@ func TestExitingNodeHasNoNotReadyEvent(t *testing.T) {
 // A user starts a node by hand, and the controller adopts it before it is ready. When the node
 // becomes ready, it gets a Ready event, like a node that the controller has started.
 func TestReadyEventOfNodeStartedByUser(t *testing.T) {
+	t.Parallel()
 	story(t, func(t *testing.T, w *world) {
 		w.nodes.set(func() { w.nodes.unready["n1"] = "it waits for n2" })
 		pid := w.byHand(w.demo(nil), "n1")
@@ -197,6 +200,7 @@ func TestEqualEventsAreCountedFor10Minutes(t *testing.T) {
 }
 
 func TestEventsSurviveRestart(t *testing.T) {
+	t.Parallel()
 	story(t, func(t *testing.T, w *world) {
 		w.running(nil)
 		before := append(w.eventLines(v1alpha1.KindNode, "n1"), fmt.Sprintf("Normal Adopted×1 pid %d, started by an earlier controller", w.status("n1").PID))
@@ -210,6 +214,7 @@ func TestEventsSurviveRestart(t *testing.T) {
 }
 
 func TestBurstOfEventsIsWrittenTogether(t *testing.T) {
+	t.Parallel()
 	story(t, func(t *testing.T, w *world) {
 		w.apply(nil)
 		w.during(time.Minute, "settled", func() bool { return true })
@@ -235,6 +240,7 @@ func TestBurstOfEventsIsWrittenTogether(t *testing.T) {
 }
 
 func TestRejectedRequestIsAnEvent(t *testing.T) {
+	t.Parallel()
 	story(t, func(t *testing.T, w *world) {
 		w.running(nil)
 		w.nodes.set(func() { w.nodes.unready["n1"] = "it waits" })
@@ -264,6 +270,7 @@ func TestRejectedRequestIsAnEvent(t *testing.T) {
 }
 
 func TestDeletedClusterKeepsEvents(t *testing.T) {
+	t.Parallel()
 	story(t, func(t *testing.T, w *world) {
 		w.running(nil)
 		w.apply(func(c *v1alpha1.Cluster) { c.Spec.TerminationGracePeriod *= 2 })

@@ -122,6 +122,7 @@ func holds(dir string) (names []string) {
 // A controller is killed during a purge. The next controller completes the purge before it starts
 // any node. Later controllers do not repeat the purge.
 func TestInterruptedPurgeIsCompleted(t *testing.T) {
+	t.Parallel()
 	story(t, func(t *testing.T, w *world) {
 		w.running(nil)
 		root := filepath.Join(w.dir, "data")
@@ -205,6 +206,7 @@ func TestNodesWithoutTheirDataAreNotStarted(t *testing.T) {
 }
 
 func TestDataFolderOfAnotherNodeIsRejected(t *testing.T) {
+	t.Parallel()
 	for name, c := range map[string]struct {
 		make func(t *testing.T, dir string)
 		says []string // parts of the error; nil if the folder is accepted

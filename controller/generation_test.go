@@ -56,6 +56,7 @@ func TestGenerationIsObservedWhenProcessHasIt(t *testing.T) {
 // After an apply sets Stopped, the node's ObservedGeneration advances only once its process has
 // exited.
 func TestStopIsObservedAfterExit(t *testing.T) {
+	t.Parallel()
 	story(t, func(t *testing.T, w *world) {
 		w.running(nil)
 		w.fake.Stubborn("n2", true)

@@ -105,6 +105,7 @@ func TestHoldExpires(t *testing.T) {
 }
 
 func TestHoldDoesNotShortenBackOff(t *testing.T) {
+	t.Parallel()
 	story(t, func(t *testing.T, w *world) {
 		w.running(func(c *v1alpha1.Cluster) { c.Spec.Backoff.Initial = c.Spec.Backoff.Max })
 		w.hold("n2", time.Second)
@@ -114,6 +115,7 @@ func TestHoldDoesNotShortenBackOff(t *testing.T) {
 }
 
 func TestInvalidHoldIsRejected(t *testing.T) {
+	t.Parallel()
 	story(t, func(t *testing.T, w *world) {
 		w.running(nil)
 		refused(t, w.Hold(t.Context(), "", "n2", syscall.SIGSTOP, 0), v1alpha1.ReasonBadRequest, "SIGSTOP does not stop a process")
@@ -156,6 +158,7 @@ func TestStoredHoldIsCarriedOut(t *testing.T) {
 }
 
 func TestDeletedNodeHasNoHold(t *testing.T) {
+	t.Parallel()
 	story(t, func(t *testing.T, w *world) {
 		w.running(nil)
 		w.hold("n2", 0)

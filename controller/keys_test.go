@@ -13,6 +13,7 @@ import (
 )
 
 func TestDeletedKeyFileIsRestored(t *testing.T) {
+	t.Parallel()
 	story(t, func(t *testing.T, w *world) {
 		w.running(nil)
 		key, err := os.ReadFile(w.nodes.keyFile)
@@ -80,6 +81,7 @@ func TestNodesWithAnotherKeyKeepRunning(t *testing.T) {
 // A key is often changed because it has leaked. The old key works until the nodes are restarted, so
 // the cluster's status must name the nodes that are left.
 func TestUnfinishedKeyChangeIsReported(t *testing.T) {
+	t.Parallel()
 	story(t, func(t *testing.T, w *world) {
 		w.running(nil)
 		w.stop()
@@ -99,6 +101,7 @@ func TestUnfinishedKeyChangeIsReported(t *testing.T) {
 }
 
 func TestSingleNodeWithAnotherKeyCanBeRestarted(t *testing.T) {
+	t.Parallel()
 	story(t, func(t *testing.T, w *world) {
 		w.running(nil)
 		must(t, w.Kill(t.Context(), "", "n2", syscall.SIGKILL))

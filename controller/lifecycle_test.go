@@ -22,6 +22,7 @@ import (
 )
 
 func TestApplyStartsTheNodes(t *testing.T) {
+	t.Parallel()
 	story(t, func(t *testing.T, w *world) {
 		if result, _ := w.apply(nil); result != "created" {
 			t.Fatal(result)
@@ -73,6 +74,7 @@ func TestApplyStartsTheNodes(t *testing.T) {
 }
 
 func TestKilledNodeRestartsAfterBackOff(t *testing.T) {
+	t.Parallel()
 	story(t, func(t *testing.T, w *world) {
 		w.running(nil)
 		before := w.status("n2").PID
@@ -145,6 +147,7 @@ func TestCrashLoopBackOff(t *testing.T) {
 
 // The reported reason for an exit includes the error in the last line of the node's log.
 func TestReasonOfExit(t *testing.T) {
+	t.Parallel()
 	story(t, func(t *testing.T, w *world) {
 		w.running(nil)
 		cl, err := w.cluster("demo")
@@ -165,6 +168,7 @@ func TestReasonOfExit(t *testing.T) {
 // If a node's data folder is removed, its log is gone too, so the reason for the exit cannot be
 // read from the log. The controller must notice the missing folder and report that instead.
 func TestReasonOfExitWithoutFolder(t *testing.T) {
+	t.Parallel()
 	story(t, func(t *testing.T, w *world) {
 		w.running(nil)
 		cl, err := w.cluster("demo")
@@ -179,6 +183,7 @@ func TestReasonOfExitWithoutFolder(t *testing.T) {
 }
 
 func TestStatusOfHaltedNodeHasCause(t *testing.T) {
+	t.Parallel()
 	story(t, func(t *testing.T, w *world) {
 		w.running(nil)
 		w.writes("n2", "error: node.json: the file is damaged; restore it\n")
@@ -256,6 +261,7 @@ func TestRestartPolicies(t *testing.T) {
 }
 
 func TestRestartKeepsQuorum(t *testing.T) {
+	t.Parallel()
 	story(t, func(t *testing.T, w *world) {
 		w.running(nil)
 		must(t, w.Restart(t.Context(), "", "n1", false))
@@ -282,6 +288,7 @@ func TestRestartKeepsQuorum(t *testing.T) {
 }
 
 func TestRestartSkipsBackOff(t *testing.T) {
+	t.Parallel()
 	story(t, func(t *testing.T, w *world) {
 		w.running(func(c *v1alpha1.Cluster) { c.Spec.Backoff.Initial = c.Spec.Backoff.Max })
 		must(t, w.Kill(t.Context(), "", "n2", syscall.SIGKILL))
@@ -294,6 +301,7 @@ func TestRestartSkipsBackOff(t *testing.T) {
 }
 
 func TestNodeIsKilledAfterGracePeriod(t *testing.T) {
+	t.Parallel()
 	story(t, func(t *testing.T, w *world) {
 		w.running(nil)
 		w.fake.Stubborn("n1", true)
@@ -309,6 +317,7 @@ func TestNodeIsKilledAfterGracePeriod(t *testing.T) {
 }
 
 func TestStopAndStart(t *testing.T) {
+	t.Parallel()
 	story(t, func(t *testing.T, w *world) {
 		w.running(nil)
 		must(t, w.Stop(t.Context(), "", "n2", false))
@@ -345,6 +354,7 @@ func TestStopAndStart(t *testing.T) {
 }
 
 func TestStopAllAndStartAll(t *testing.T) {
+	t.Parallel()
 	story(t, func(t *testing.T, w *world) {
 		refused(t, w.StartAll(t.Context(), ""), v1alpha1.ReasonConflict, "there is no cluster yet; apply one first")
 		w.o.DefaultCluster = w.demo(nil)
@@ -372,6 +382,7 @@ func TestStopAllAndStartAll(t *testing.T) {
 }
 
 func TestNodesRestartOneByOneForNewSettings(t *testing.T) {
+	t.Parallel()
 	story(t, func(t *testing.T, w *world) {
 		w.running(nil)
 		least := 3
@@ -396,6 +407,7 @@ func TestNodesRestartOneByOneForNewSettings(t *testing.T) {
 }
 
 func TestHungNodeIsUnknown(t *testing.T) {
+	t.Parallel()
 	story(t, func(t *testing.T, w *world) {
 		w.running(nil)
 		pid := w.status("n2").PID
@@ -413,6 +425,7 @@ func TestHungNodeIsUnknown(t *testing.T) {
 }
 
 func TestKafkaPortCanChangeToAFreePort(t *testing.T) {
+	t.Parallel()
 	story(t, func(t *testing.T, w *world) {
 		usual := func(c *v1alpha1.Cluster) { c.Spec.Nodes[0].KafkaPort = 9092 }
 		const says = "spec.nodes[0].kafkaPort: port 9092 is in use by pid 4711 (java); stop it or choose another kafkaPort"
@@ -430,6 +443,7 @@ func TestKafkaPortCanChangeToAFreePort(t *testing.T) {
 }
 
 func TestStoredClusterGetsKafkaPorts(t *testing.T) {
+	t.Parallel()
 	for port, want := range map[int]int{9101: 9401, 65300: 0} {
 		story(t, func(t *testing.T, w *world) {
 			cl := w.demo(nil)
@@ -493,6 +507,7 @@ func TestStartWithPortInUseIsRetried(t *testing.T) {
 }
 
 func TestFailedStartIsRetried(t *testing.T) {
+	t.Parallel()
 	story(t, func(t *testing.T, w *world) {
 		w.fake.Refuse("n1", errors.New("read-only file system"))
 		w.apply(nil)
@@ -505,6 +520,7 @@ func TestFailedStartIsRetried(t *testing.T) {
 }
 
 func TestDeleteKeepsData(t *testing.T) {
+	t.Parallel()
 	for _, purge := range []bool{false, true} {
 		story(t, func(t *testing.T, w *world) {
 			w.running(nil)
@@ -528,6 +544,7 @@ func TestDeleteKeepsData(t *testing.T) {
 }
 
 func TestShutdownKeepsSpec(t *testing.T) {
+	t.Parallel()
 	for _, withData := range []bool{false, true} {
 		story(t, func(t *testing.T, w *world) {
 			w.running(nil)
@@ -587,6 +604,7 @@ func TestStartReportsExit(t *testing.T) {
 // Start returns even if the node does not become ready. It returns immediately if too few nodes are
 // running for a quorum, and otherwise after the time awaitReady.
 func TestStartDoesNotWaitForOtherNodes(t *testing.T) {
+	t.Parallel()
 	story(t, func(t *testing.T, w *world) {
 		w.running(nil)
 		must(t, w.StopAll(t.Context(), ""))
@@ -605,6 +623,7 @@ func TestStartDoesNotWaitForOtherNodes(t *testing.T) {
 
 // After a shutdown the next controller starts all nodes, including halted ones.
 func TestHaltedNodeStartsAfterShutdown(t *testing.T) {
+	t.Parallel()
 	for _, withData := range []bool{false, true} {
 		story(t, func(t *testing.T, w *world) {
 			w.running(nil)
@@ -622,6 +641,7 @@ func TestHaltedNodeStartsAfterShutdown(t *testing.T) {
 // After a controller is killed, the next controller takes over its running nodes and manages them
 // like its own.
 func TestRunningNodesAreAdopted(t *testing.T) {
+	t.Parallel()
 	story(t, func(t *testing.T, w *world) {
 		w.running(nil)
 		w.fake.Exit("n2", 1) // gives n2 a restart count, which the next controller must keep
@@ -670,6 +690,7 @@ func TestRunningNodesAreAdopted(t *testing.T) {
 // An apply that changes the settings restarts adopted nodes one after the other. An apply with
 // unchanged settings restarts none.
 func TestAdoptedNodesGetNewSettings(t *testing.T) {
+	t.Parallel()
 	story(t, func(t *testing.T, w *world) {
 		w.running(nil)
 		before := w.pids()
@@ -692,6 +713,7 @@ func TestAdoptedNodesGetNewSettings(t *testing.T) {
 // On older kernels only the parent of a process can read its exit code, so the exit code of an
 // adopted node is unknown. The controller then restarts the node.
 func TestAdoptedNodeRestartsAfterUnknownExit(t *testing.T) {
+	t.Parallel()
 	story(t, func(t *testing.T, w *world) {
 		w.running(nil)
 		w.fake.Forgetful(true)
@@ -708,6 +730,7 @@ func TestAdoptedNodeRestartsAfterUnknownExit(t *testing.T) {
 // A node exits while no controller is running, and another process reuses its pid. The next
 // controller neither adopts nor signals that process.
 func TestReusedPidIsNotAdopted(t *testing.T) {
+	t.Parallel()
 	story(t, func(t *testing.T, w *world) {
 		w.running(nil)
 		pid := w.status("n2").PID
@@ -726,6 +749,7 @@ func TestReusedPidIsNotAdopted(t *testing.T) {
 // The controller is killed while a node drains for a restart. The next controller completes the
 // restart, whether the old process has already exited or is still running.
 func TestInterruptedDrainIsCompleted(t *testing.T) {
+	t.Parallel()
 	for _, sent := range []bool{true, false} {
 		story(t, func(t *testing.T, w *world) {
 			w.running(nil)
@@ -752,6 +776,7 @@ func TestInterruptedDrainIsCompleted(t *testing.T) {
 }
 
 func TestNodeStartsAtOnceAfterMissedExit(t *testing.T) {
+	t.Parallel()
 	story(t, func(t *testing.T, w *world) {
 		w.running(nil)
 		w.stop()
@@ -766,6 +791,7 @@ func TestNodeStartsAtOnceAfterMissedExit(t *testing.T) {
 }
 
 func TestBackOffSurvivesRestart(t *testing.T) {
+	t.Parallel()
 	story(t, func(t *testing.T, w *world) {
 		w.running(nil)
 		for range 5 {
@@ -816,6 +842,7 @@ func (w *world) freePorts(cl *v1alpha1.Cluster, id string) {
 // node, if the controller was killed before it could write the record, or if the state folder was
 // removed.
 func TestNodeWithoutRecordIsAdopted(t *testing.T) {
+	t.Parallel()
 	story(t, func(t *testing.T, w *world) {
 		cl := w.demo(nil)
 		pid := w.byHand(cl, "n1")
@@ -924,6 +951,7 @@ func TestUnrecordedStartIsAdopted(t *testing.T) {
 }
 
 func TestLogFilesOfANode(t *testing.T) {
+	t.Parallel()
 	story(t, func(t *testing.T, w *world) {
 		w.running(nil)
 		dir := filepath.Join(w.dir, "data", "n2", "logs")
@@ -953,6 +981,7 @@ func TestLogFilesOfANode(t *testing.T) {
 // If a back-off expires during a reconcile pass, the next pass follows at once, not after the usual
 // interval (resync).
 func TestBackOffExpiresDuringPass(t *testing.T) {
+	t.Parallel()
 	story(t, func(t *testing.T, w *world) {
 		w.pass(time.Second)
 		now := w.clock.Mono()

@@ -6,6 +6,7 @@ import (
 )
 
 func TestNodeRunsWaitsForAStartInProgress(t *testing.T) {
+	t.Parallel()
 	story(t, func(t *testing.T, w *world) {
 		w.running(nil)
 		must(t, w.Stop(t.Context(), "", "n1", false))

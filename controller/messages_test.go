@@ -10,6 +10,7 @@ import (
 )
 
 func TestMessagesOfStoppedClusterAreRejectedAtOnce(t *testing.T) {
+	t.Parallel()
 	story(t, func(t *testing.T, w *world) {
 		if _, _, err := w.Messages("nope"); v1alpha1.ReasonOf(err) != v1alpha1.ReasonNotFound {
 			t.Errorf("no such cluster: %v", err)
@@ -36,6 +37,7 @@ func TestMessagesOfStoppedClusterAreRejectedAtOnce(t *testing.T) {
 // All nodes are down. If they will be restarted, Messages returns a client, so that requests can
 // wait for them. If they are held down or halted, Messages fails at once.
 func TestMessagesWaitForRestartingNodes(t *testing.T) {
+	t.Parallel()
 	all := []string{"n1", "n2", "n3"}
 	for _, c := range []struct {
 		name  string

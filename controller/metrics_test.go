@@ -10,6 +10,7 @@ import (
 )
 
 func TestEventsAreCounted(t *testing.T) {
+	t.Parallel()
 	story(t, func(t *testing.T, w *world) {
 		w.running(nil)
 		events := func(reason string) (n uint64) {

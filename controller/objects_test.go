@@ -10,6 +10,7 @@ import (
 )
 
 func TestStatusChangeKeepsMetadata(t *testing.T) {
+	t.Parallel()
 	story(t, func(t *testing.T, w *world) {
 		w.running(func(c *v1alpha1.Cluster) { c.Spec.Nodes[1].Labels = map[string]string{"rack": "7"} })
 		read := func() (metas []v1alpha1.ObjectMeta, versions []string) {
@@ -55,6 +56,7 @@ func TestStatusChangeKeepsMetadata(t *testing.T) {
 }
 
 func TestObjectReadBeforeDeletionIsRejected(t *testing.T) {
+	t.Parallel()
 	story(t, func(t *testing.T, w *world) {
 		const want = "it has been deleted; to create it again, remove metadata.uid and metadata.resourceVersion"
 		catalogueOf(w, nil)

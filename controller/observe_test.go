@@ -44,6 +44,7 @@ func elections(lines []string) (n int) {
 }
 
 func TestLeaderChangesAreEvents(t *testing.T) {
+	t.Parallel()
 	story(t, func(t *testing.T, w *world) {
 		w.running(nil)
 		follows(t, w.eventLines(v1alpha1.KindNode, "n1"), "Normal LeaderChanged×1 leads the catalogue in term 3", "Normal LeaderChanged×1 leads shard 0 in term 4")
@@ -89,6 +90,7 @@ func TestLeaderChangesAreEvents(t *testing.T) {
 }
 
 func TestReportsAboutOtherNodes(t *testing.T) {
+	t.Parallel()
 	story(t, func(t *testing.T, w *world) {
 		for _, node := range []string{"n1", "n2", "n3"} {
 			w.sees(node, "n1=unknown n2=unknown n3=unknown")
@@ -160,6 +162,7 @@ func TestReportsAboutOtherNodes(t *testing.T) {
 
 // The gossip state "unknown", which occurs shortly after a start, is ignored.
 func TestUnknownNodesCauseNoEvents(t *testing.T) {
+	t.Parallel()
 	story(t, func(t *testing.T, w *world) {
 		w.running(nil)
 		w.sees("n1", "n2=unknown n3=unknown")
@@ -174,6 +177,7 @@ func TestUnknownNodesCauseNoEvents(t *testing.T) {
 // All nodes serve requests, but one reports a problem, such as replicas that differ. The cluster is
 // not Ready until no problem is left, and each problem causes one event.
 func TestClusterWithProblemIsNotReady(t *testing.T) {
+	t.Parallel()
 	story(t, func(t *testing.T, w *world) {
 		w.running(nil)
 		ready := func() v1alpha1.Condition {

@@ -145,6 +145,7 @@ func TestChangesReachAllControllers(t *testing.T) {
 }
 
 func TestApplyIsBasedOnTheNewestCopy(t *testing.T) {
+	t.Parallel()
 	peerStory(t, func(t *testing.T, g *peerGroup) {
 		g.cut.Store(peerC, syscall.EHOSTUNREACH)
 		g.apply(g.a, 1000)
@@ -168,6 +169,7 @@ func TestApplyIsBasedOnTheNewestCopy(t *testing.T) {
 }
 
 func TestIndependentChangesAreReported(t *testing.T) {
+	t.Parallel()
 	peerStory(t, func(t *testing.T, g *peerGroup) {
 		g.apply(g.a, 1000)
 		g.cut.Store(peerC, syscall.EHOSTUNREACH)
@@ -181,6 +183,7 @@ func TestIndependentChangesAreReported(t *testing.T) {
 }
 
 func TestRecreatedClusterReplacesTheDeletedOne(t *testing.T) {
+	t.Parallel()
 	peerStory(t, func(t *testing.T, g *peerGroup) {
 		g.apply(g.a, 1000)
 		g.apply(g.a, 2000)

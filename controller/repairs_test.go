@@ -9,6 +9,7 @@ import (
 )
 
 func TestEachRepairIsOneEvent(t *testing.T) {
+	t.Parallel()
 	story(t, func(t *testing.T, w *world) {
 		w.running(nil)
 		for _, s := range []nodestatus.Storage{

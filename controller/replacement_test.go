@@ -12,6 +12,7 @@ import (
 // process was ready before. The node's status gives the reason. There is one event when the copying
 // begins and one when it ends, even if the controller restarts in between.
 func TestReplacementIsReported(t *testing.T) {
+	t.Parallel()
 	story(t, func(t *testing.T, w *world) {
 		w.running(nil)
 		const copying, why = "new replica, 42% copied", "its log is damaged"

@@ -15,6 +15,7 @@ import (
 // Two controllers of the same nodes would undo each other's actions. So a controller rejects a
 // cluster whose data root another controller has locked, with an error that names that controller.
 func TestDataRootHasOneController(t *testing.T) {
+	t.Parallel()
 	story(t, func(t *testing.T, first *world) {
 		first.running(nil)
 		pids := first.pids()
@@ -61,6 +62,7 @@ func TestDataRootHasOneController(t *testing.T) {
 // A controller starts even if it cannot lock a data root, for example because the disk is mounted
 // later. It keeps trying, and starts the nodes once it has the lock.
 func TestLockOfDataRootIsRetried(t *testing.T) {
+	t.Parallel()
 	story(t, func(t *testing.T, w *world) {
 		w.apply(nil)
 		w.within(time.Second, "the nodes run", func() bool { return len(w.pids()) == 3 })
@@ -83,6 +85,7 @@ func TestLockOfDataRootIsRetried(t *testing.T) {
 
 // Symbolic links in a data root are not followed, because other users may have created them.
 func TestLinksInDataRootAreNotFollowed(t *testing.T) {
+	t.Parallel()
 	story(t, func(t *testing.T, w *world) {
 		root, others := filepath.Join(w.dir, "data"), filepath.Join(w.dir, "others")
 		notes := filepath.Join(others, "notes")
@@ -112,6 +115,7 @@ func TestLinksInDataRootAreNotFollowed(t *testing.T) {
 // A symbolic link in the path of the data root is resolved when the cluster is created, and the
 // resolved path is stored. Applying the same path again does not count as a change.
 func TestDataRootIsResolvedOnce(t *testing.T) {
+	t.Parallel()
 	story(t, func(t *testing.T, w *world) {
 		link := filepath.Join(w.dir, "link")
 		must(t, os.Mkdir(filepath.Join(w.dir, "disk"), 0o755))

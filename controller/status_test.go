@@ -61,6 +61,7 @@ func TestClusterStatus(t *testing.T) {
 
 // The status of a cluster must not say Ready until the stored statuses of all its nodes say Ready.
 func TestClusterIsReadyAfterItsNodes(t *testing.T) {
+	t.Parallel()
 	story(t, func(t *testing.T, w *world) {
 		w.running(nil)
 		ready := func() bool {

@@ -63,6 +63,7 @@ func (w *world) restartThatWaits(t *testing.T) {
 }
 
 func TestForceEndsTheWaitOfANode(t *testing.T) {
+	t.Parallel()
 	for name, force := range map[string]func(context.Context, *world) error{
 		"restart": func(ctx context.Context, w *world) error { return w.Restart(ctx, "", "n1", true) },
 		"stop":    func(ctx context.Context, w *world) error { return w.Stop(ctx, "", "n1", true) },
@@ -81,6 +82,7 @@ func TestForceEndsTheWaitOfANode(t *testing.T) {
 }
 
 func TestNextControllerDoesNotSignalAWaitingNodeAgain(t *testing.T) {
+	t.Parallel()
 	story(t, func(t *testing.T, w *world) {
 		w.restartThatWaits(t)
 		w.stop()
@@ -91,6 +93,7 @@ func TestNextControllerDoesNotSignalAWaitingNodeAgain(t *testing.T) {
 }
 
 func TestForceEndsTheWaitOfANodeElsewhere(t *testing.T) {
+	t.Parallel()
 	machineStory(t, 3, func(t *testing.T, s *site) {
 		s.apply(nil)
 		s.settle()
@@ -104,6 +107,7 @@ func TestForceEndsTheWaitOfANodeElsewhere(t *testing.T) {
 }
 
 func TestForceIsSentAgainAfterATimeout(t *testing.T) {
+	t.Parallel()
 	story(t, func(t *testing.T, w *world) {
 		w.running(nil)
 		w.fake.Stubborn("n1", true)

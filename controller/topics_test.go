@@ -68,6 +68,7 @@ func orders() *v1alpha1.Topic {
 }
 
 func TestTopicsAreReadFromCatalogue(t *testing.T) {
+	t.Parallel()
 	story(t, func(t *testing.T, w *world) {
 		topics, _ := catalogueOf(w, nil)
 		_, err := w.PutTopic(t.Context(), "", orders(), false)
@@ -136,6 +137,7 @@ func TestTopicsAreReadFromCatalogue(t *testing.T) {
 }
 
 func TestNextNodeIsTriedAfterError(t *testing.T) {
+	t.Parallel()
 	story(t, func(t *testing.T, w *world) {
 		refuse := map[string]*nodeError{"n1": {http.StatusServiceUnavailable, "NO_QUORUM", "no quorum"}}
 		_, asked := catalogueOf(w, refuse)
@@ -159,6 +161,7 @@ func TestNextNodeIsTriedAfterError(t *testing.T) {
 }
 
 func TestHungNodeIsSkipped(t *testing.T) {
+	t.Parallel()
 	story(t, func(t *testing.T, w *world) {
 		topics, _ := catalogueOf(w, nil)
 		w.running(nil)

@@ -135,6 +135,7 @@ func (r *reader) Version() string {
 }
 
 func TestTopicsAreWatched(t *testing.T) {
+	t.Parallel()
 	story(t, func(t *testing.T, w *world) {
 		_, err := w.Watch(t.Context(), apiserver.WatchOptions{Kind: v1alpha1.KindTopic})
 		refused(t, err, v1alpha1.ReasonNotFound, "there is no cluster")
@@ -226,6 +227,7 @@ func TestTopicsAreWatched(t *testing.T) {
 
 // A change made through this controller is reported without waiting for the next poll.
 func TestWatchReportsOwnChangesAtOnce(t *testing.T) {
+	t.Parallel()
 	story(t, func(t *testing.T, w *world) {
 		cat := w.catalogue()
 		w.running(nil)
@@ -319,6 +321,7 @@ func TestLongListsOfTopicsAreRare(t *testing.T) {
 }
 
 func TestTopicWatchEndsWithCluster(t *testing.T) {
+	t.Parallel()
 	story(t, func(t *testing.T, w *world) {
 		w.catalogue()
 		w.running(nil)

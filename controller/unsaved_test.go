@@ -12,6 +12,7 @@ import (
 // may take any amount of time, so Start and Restart return without waiting for the node to become
 // ready. The node's state must name the full disk as the reason.
 func TestStartDoesNotWaitForDiskSpace(t *testing.T) {
+	t.Parallel()
 	for name, act := range map[string]func(w *world) error{
 		"start":   func(w *world) error { return w.Start(w.t.Context(), "", "n2") },
 		"restart": func(w *world) error { return w.Restart(w.t.Context(), "", "n2", false) },

@@ -78,6 +78,7 @@ func names(all []event) (s []string) {
 }
 
 func TestWatchStartsWithExistingObjects(t *testing.T) {
+	t.Parallel()
 	story(t, func(t *testing.T, w *world) {
 		early := w.watching(apiserver.WatchOptions{Kind: v1alpha1.KindNode})
 		if got := names(early.must()); !reflect.DeepEqual(got, []string{"BOOKMARK "}) {
@@ -128,6 +129,7 @@ func TestWatchStartsWithExistingObjects(t *testing.T) {
 }
 
 func TestWatchContinuesFromVersion(t *testing.T) {
+	t.Parallel()
 	story(t, func(t *testing.T, w *world) {
 		w.running(nil)
 		first := w.watching(apiserver.WatchOptions{Kind: v1alpha1.KindNode})
@@ -166,6 +168,7 @@ func TestWatchContinuesFromVersion(t *testing.T) {
 }
 
 func TestWatchOfEvents(t *testing.T) {
+	t.Parallel()
 	story(t, func(t *testing.T, w *world) {
 		all := w.watching(apiserver.WatchOptions{Kind: v1alpha1.KindEvent})
 		n2 := w.watching(apiserver.WatchOptions{Kind: v1alpha1.KindEvent, Object: v1alpha1.ObjectReference{Kind: v1alpha1.KindNode, Name: "n2"}})
@@ -194,6 +197,7 @@ func TestWatchOfEvents(t *testing.T) {
 }
 
 func TestWatchOfNodeWithAmbiguousName(t *testing.T) {
+	t.Parallel()
 	story(t, func(t *testing.T, w *world) {
 		w.apply(nil)
 		prod := w.demo(func(c *v1alpha1.Cluster) {
