@@ -239,7 +239,6 @@ func TestPortsAreFreeWhenANodeHasEnded(t *testing.T) {
 	if testing.Short() {
 		t.Skip("starts a node 3000 times")
 	}
-	t.Parallel()
 	o := Options{Node: "n1", Cluster: testCluster(t, 3), Clock: timesvc.NewSystem(timesvc.Skew{}), Logger: slog.New(slog.DiscardHandler), Key: testKey}
 	n, release, err := open(o)
 	if err != nil {

@@ -167,7 +167,6 @@ func TestMissingOldSegmentsAreFetched(t *testing.T) {
 	if testing.Short() {
 		t.Skip("runs nodes for seconds")
 	}
-	t.Parallel()
 	c := testCluster(t, 3)
 	c.Spec.SegmentSize, c.Spec.Shards = 1<<20, 1
 	nodes := startAll(t, c)

@@ -136,7 +136,6 @@ func TestClientsContinueDuringCompactionAndSnapshots(t *testing.T) {
 	if testing.Short() {
 		t.Skip("runs nodes for seconds")
 	}
-	t.Parallel()
 	c := testCluster(t, 3)
 	c.Spec.SegmentSize, c.Spec.Retention.Bytes, c.Spec.Shards = 1<<20, 1<<20, 2
 	nodes := startAll(t, c)

@@ -149,7 +149,6 @@ func TestGarbageDoesNotFillTheLog(t *testing.T) {
 	if testing.Short() {
 		t.Skip("runs nodes for seconds")
 	}
-	t.Parallel()
 	c := testCluster(t, 1)
 	var said lines
 	n := startNodeWith(t, c, "n1", func(o *Options) { o.Logger = slog.New(slog.NewTextHandler(&said, nil)) })
