@@ -129,7 +129,7 @@ func TestEachStartHasItsOwnClock(t *testing.T) {
 // years ahead. Both times it must lead its shard, recognise duplicates, and give messages the
 // correct time.
 func TestClockTenYearsOff(t *testing.T) {
-	t.Parallel()
+	parallel(t)
 	const tenYears = 10 * 365 * 24 * time.Hour
 	c := testCluster(t, 3)
 	c.Spec.Shards = 1

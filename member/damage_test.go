@@ -25,7 +25,7 @@ func TestNodeWithoutItsLogDoesNotVote(t *testing.T) {
 	if testing.Short() {
 		t.Skip("runs nodes for seconds")
 	}
-	t.Parallel()
+	parallel(t)
 	c := testCluster(t, 1)
 	n := startNode(t, c, "n1")
 	if got := dialNode(t, c, "n1").ask("PUB orders one"); !strings.HasPrefix(got, "+ACK orders 0 ") {

@@ -14,7 +14,7 @@ func TestPublishAfterADeletionCreatesTheTopicAgain(t *testing.T) {
 	if testing.Short() {
 		t.Skip("runs nodes for seconds")
 	}
-	t.Parallel()
+	parallel(t)
 	c := testCluster(t, 3)
 	for _, s := range c.Spec.Nodes {
 		n := startNode(t, c, s.ID)

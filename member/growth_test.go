@@ -42,7 +42,7 @@ func TestPublishersContinueWhileATopicGetsMorePartitions(t *testing.T) {
 	if testing.Short() {
 		t.Skip("runs nodes for seconds")
 	}
-	t.Parallel()
+	parallel(t)
 	c := testCluster(t, 3)
 	for _, s := range c.Spec.Nodes {
 		n := startNode(t, c, s.ID)
@@ -164,7 +164,7 @@ func TestIDsStayKnownWhenATopicGetsMorePartitions(t *testing.T) {
 	if testing.Short() {
 		t.Skip("runs nodes for seconds")
 	}
-	t.Parallel()
+	parallel(t)
 	c := testCluster(t, 3)
 	for _, s := range c.Spec.Nodes {
 		n := startNode(t, c, s.ID)

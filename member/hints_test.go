@@ -54,7 +54,7 @@ func TestFalseSuspicionMovesNoLeader(t *testing.T) {
 	if testing.Short() {
 		t.Skip("runs nodes for seconds")
 	}
-	t.Parallel()
+	parallel(t)
 	c := testCluster(t, 3)
 	c.Spec.Shards = 3
 	cut := map[string]*atomic.Bool{}
@@ -137,7 +137,7 @@ func TestStatusShowsLinksFollowersAndStoppedNodes(t *testing.T) {
 	if testing.Short() {
 		t.Skip("runs nodes for seconds")
 	}
-	t.Parallel()
+	parallel(t)
 	c := testCluster(t, 3)
 	nodes := startAll(t, c)
 	v := dialNode(t, c, "n1")

@@ -41,7 +41,7 @@ func askKafka[R kmsg.Response](t *testing.T, node v1alpha1.NodeSpec, req kmsg.Re
 // Three kinds of Kafka state must survive a change of leader: the sequence numbers and epochs of
 // idempotent producers, the deletion of records, and committed offsets.
 func TestKafkaStateSurvivesItsLeader(t *testing.T) {
-	t.Parallel()
+	parallel(t)
 	c := testCluster(t, 3)
 	c.Spec.Shards = 1
 	nodes, running := c.Spec.Nodes, map[string]*testNode{}

@@ -32,7 +32,7 @@ func endAll(t *testing.T, nodes map[string]*testNode) {
 
 // The log files, the state files and node.json have mode 0600.
 func TestOnlyTheUserOfANodeCanReadItsFiles(t *testing.T) {
-	t.Parallel()
+	parallel(t)
 	c := testCluster(t, 1)
 	c.Spec.SegmentSize = v1alpha1.MinSegmentSize
 	folder := os.DirFS(filepath.Join(c.Spec.DataRoot, "n1"))

@@ -104,7 +104,7 @@ func TestDiskUseFollowsTheFolder(t *testing.T) {
 	if testing.Short() {
 		t.Skip("runs nodes for seconds")
 	}
-	t.Parallel()
+	parallel(t)
 	c := testCluster(t, 1)
 	startNodeWith(t, c, "n1", func(*Options) {})
 	dialNode(t, c, "n1") // waits until the node listens

@@ -22,7 +22,7 @@ func TestDamagedManifestIsReported(t *testing.T) {
 	if testing.Short() {
 		t.Skip("runs nodes for seconds")
 	}
-	t.Parallel()
+	parallel(t)
 	c := testCluster(t, 1)
 	acknowledge := func(offset int) {
 		t.Helper()
@@ -92,7 +92,7 @@ func TestOlderNodeFileLosesNoMessages(t *testing.T) {
 	if testing.Short() {
 		t.Skip("runs nodes for seconds")
 	}
-	t.Parallel()
+	parallel(t)
 	c := testCluster(t, 3)
 	nodes := startAll(t, c)
 	publish := func(start int) {

@@ -37,7 +37,7 @@ func TestMetricsOfARunningCluster(t *testing.T) {
 	if testing.Short() {
 		t.Skip("runs nodes for seconds")
 	}
-	t.Parallel()
+	parallel(t)
 	c := testCluster(t, 3)
 	nodes := map[string]*testNode{}
 	for _, s := range c.Spec.Nodes {

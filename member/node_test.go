@@ -80,6 +80,17 @@ func portIsFree(port int) bool {
 	return true
 }
 
+// raceDetector is set in builds with -race.
+var raceDetector bool
+
+// parallel is t.Parallel for tests with real nodes. Under the race detector they run one at a time,
+// because several clusters in one process would miss their timeouts on a busy machine.
+func parallel(t *testing.T) {
+	if !raceDetector {
+		t.Parallel()
+	}
+}
+
 // testNode is a node that runs inside the test.
 type testNode struct {
 	stop context.CancelFunc
@@ -192,7 +203,7 @@ func eventually(t *testing.T, within time.Duration, cond func() bool) {
 }
 
 func TestThreeNodesKeepAcknowledgedMessages(t *testing.T) {
-	t.Parallel()
+	parallel(t)
 	c := testCluster(t, 3)
 	nodes := map[string]*testNode{}
 	for _, s := range c.Spec.Nodes {

@@ -16,7 +16,7 @@ import (
 // high is refused, and does not affect the next message. A value as high as the current time in
 // microseconds is accepted, and the receipt then has a higher value.
 func TestClientCannotStopALamportClock(t *testing.T) {
-	t.Parallel()
+	parallel(t)
 	c := testCluster(t, 1)
 	n := startNode(t, c, "n1")
 	v := dialNode(t, c, "n1")
@@ -42,7 +42,7 @@ func TestClientCannotStopALamportClock(t *testing.T) {
 // A message with a known id or sequence number is a duplicate only if its content is the same. With
 // different content, it is refused.
 func TestReusedIDsAndNumbersAreRefused(t *testing.T) {
-	t.Parallel()
+	parallel(t)
 	c := testCluster(t, 1)
 	n := startNode(t, c, "n1")
 	v := dialNode(t, c, "n1")
@@ -76,7 +76,7 @@ func TestReusedIDsAndNumbersAreRefused(t *testing.T) {
 // After a restart, a producer learns which of its messages are stored, and the producer's previous
 // process can no longer publish.
 func TestRestartedProducerContinues(t *testing.T) {
-	t.Parallel()
+	parallel(t)
 	c := testCluster(t, 1)
 	n := startNode(t, c, "n1")
 	v := dialNode(t, c, "n1")

@@ -35,7 +35,7 @@ func TestNodeReportsWhyItMustNotRun(t *testing.T) {
 	if testing.Short() {
 		t.Skip("runs nodes for seconds")
 	}
-	t.Parallel()
+	parallel(t)
 	c := testCluster(t, 3)
 	var nodes []*testNode
 	for _, s := range c.Spec.Nodes {
@@ -118,7 +118,7 @@ func TestPublishWithoutAMajorityFails(t *testing.T) {
 	if testing.Short() {
 		t.Skip("runs nodes for seconds")
 	}
-	t.Parallel()
+	parallel(t)
 	c := testCluster(t, 3)
 	nodes := map[string]*testNode{}
 	for _, s := range c.Spec.Nodes {

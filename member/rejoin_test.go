@@ -22,7 +22,7 @@ func TestNodeRejoinsAsANewReplica(t *testing.T) {
 	if testing.Short() {
 		t.Skip("runs nodes for seconds")
 	}
-	t.Parallel()
+	parallel(t)
 	for name, lose := range map[string]func(folder string) error{
 		"erased folder": os.RemoveAll,
 		"damaged log": func(folder string) error {
@@ -33,7 +33,7 @@ func TestNodeRejoinsAsANewReplica(t *testing.T) {
 		"damaged node.json": func(folder string) error { return os.Truncate(filepath.Join(folder, "node.json"), 100) },
 	} {
 		t.Run(name, func(t *testing.T) {
-			t.Parallel()
+			parallel(t)
 			c := testCluster(t, 3)
 			nodes := startAll(t, c)
 			v := dialNode(t, c, "n1")
@@ -81,7 +81,7 @@ func TestNodeRejoinsAsANewReplica(t *testing.T) {
 // A node accepts a request to restart, and then finds that it has lost its log. It must still exit,
 // and rejoin only at its next start.
 func TestRestartRequestIsNotLostWhenTheNodeMustRejoin(t *testing.T) {
-	t.Parallel()
+	parallel(t)
 	c := testCluster(t, 3)
 	nodes := startAll(t, c)
 	becomesReady(t, c, "n2")

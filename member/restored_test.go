@@ -12,7 +12,7 @@ import (
 
 // A topic that is being restored accepts only restored messages, and other topics refuse them.
 func TestOnlyTopicsThatAreBeingRestoredTakeOldMessages(t *testing.T) {
-	t.Parallel()
+	parallel(t)
 	c := testCluster(t, 1)
 	n := startNode(t, c, "n1")
 	n1 := c.Spec.Nodes[0]

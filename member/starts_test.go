@@ -67,10 +67,10 @@ func TestNodeOnAnOlderFolderDoesNotVote(t *testing.T) {
 	if testing.Short() {
 		t.Skip("runs nodes for seconds")
 	}
-	t.Parallel()
+	parallel(t)
 	for _, starts := range []int{1, 2} {
 		t.Run(fmt.Sprintf("starts since the copy=%d", starts), func(t *testing.T) {
-			t.Parallel()
+			parallel(t)
 			c := testCluster(t, 3)
 			nodes := startAll(t, c)
 			stop := func(id string) {
@@ -146,7 +146,7 @@ func TestNodeThatLostAcknowledgedEntriesRejoins(t *testing.T) {
 	if testing.Short() {
 		t.Skip("runs nodes for seconds")
 	}
-	t.Parallel()
+	parallel(t)
 	c := testCluster(t, 3)
 	nodes := startAll(t, c)
 	v := dialNode(t, c, "n2")

@@ -43,7 +43,7 @@ func (l *lines) String() string {
 // The peer port does not answer connections that do not have the installation's key. The node logs
 // only one line for all of them.
 func TestPeerPortRequiresTheKey(t *testing.T) {
-	t.Parallel()
+	parallel(t)
 	c := testCluster(t, 1)
 	var said lines
 	n := startNodeWith(t, c, "n1", func(o *Options) { o.Logger = slog.New(slog.NewTextHandler(&said, nil)) })
@@ -80,7 +80,7 @@ func TestPeerPortRequiresTheKey(t *testing.T) {
 // The UDP side of the peer port ignores clock probes and gossip that were not made with the
 // installation's key, even if the sender knows the cluster's id.
 func TestPacketsRequireTheKey(t *testing.T) {
-	t.Parallel()
+	parallel(t)
 	c := testCluster(t, 2)
 	c.Spec.Shards = 1
 	var said lines

@@ -91,7 +91,7 @@ func TestNodesLogTheirWork(t *testing.T) {
 	if testing.Short() {
 		t.Skip("runs nodes for seconds")
 	}
-	t.Parallel()
+	parallel(t)
 	c := testCluster(t, 3)
 	outputs, nodes := map[string]*output{}, map[string]*testNode{}
 	run := func(id string) {

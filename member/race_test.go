@@ -1,0 +1,5 @@
+//go:build race
+
+package member
+
+func init() { raceDetector = true }
