@@ -28,7 +28,12 @@ func (a *app) rolloutCommand() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "rollout",
 		Short: "Finish an upgrade",
-		Args:  noArguments,
+		Args: func(_ *cobra.Command, args []string) error {
+			if len(args) == 0 {
+				return nil
+			}
+			return fmt.Errorf(`unknown command %q for "wiberctl rollout": "wiberctl restart NODE" restarts a node; "wiberctl apply" restarts the nodes that need it; "wiberctl status" shows the feature level`, args[0])
+		},
 		RunE:  func(cmd *cobra.Command, _ []string) error { return cmd.Help() },
 	}
 	cmd.AddCommand(a.finishCommand())
