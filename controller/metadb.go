@@ -6,6 +6,7 @@ import (
 	"io/fs"
 	"os"
 	"path/filepath"
+	"slices"
 
 	"github.com/wiber/wiber/config/dataroot"
 	"github.com/wiber/wiber/controller/store"
@@ -15,11 +16,16 @@ import (
 // CheckState returns an error if a controller must not use a state folder, because it belongs to a
 // cluster of release 21388d6d or is in the data root of one. It changes nothing.
 //
-// A state folder that a later controller has used is accepted, because it may have other clusters.
+// A state folder that a later controller has used is accepted, unless all of its clusters are in
+// folders of that release.
 func CheckState(state string) error {
 	clusters, folder, err := store.Inspect(filepath.Join(state, "controller.db"))
-	if folder != "" || err != nil && !errors.Is(err, fs.ErrNotExist) {
+	if err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return nil // Run reports a file that is in use, and replaces a damaged one
+	}
+	canRun := func(cl v1alpha1.Cluster) bool { return cl.Spec.IsSpread() || checkMetaDBRoot(&cl) == nil }
+	if usedLater := folder != ""; usedLater && (len(clusters) == 0 || slices.ContainsFunc(clusters, canRun)) {
+		return nil
 	}
 	// Only the default place is checked. In another one, the folders beside it may be unrelated.
 	if root := filepath.Dir(state); filepath.Base(state) == "controller" {
@@ -39,7 +45,7 @@ func CheckState(state string) error {
 }
 
 // checkMetaDBRoot returns an error if all node folders that exist in a cluster's data root belong to
-// release 21388d6d. The controller then creates no lock file there.
+// release 21388d6d.
 func checkMetaDBRoot(cl *v1alpha1.Cluster) (err error) {
 	for _, n := range cl.Spec.Nodes {
 		if dir := filepath.Join(cl.Spec.DataRoot, n.ID); exists(dir) {

@@ -2,6 +2,7 @@ package controller
 
 import (
 	"archive/zip"
+	"errors"
 	"io/fs"
 	"os"
 	"path/filepath"
@@ -69,10 +70,16 @@ func TestStateOfMetaDBReleaseIsRefused(t *testing.T) {
 
 	st, err := store.Open(filepath.Join(state, "controller.db"), store.Options{})
 	must(t, err)
-	must(t, st.SetFolder(state))
+	var cl v1alpha1.Cluster
+	must(t, st.Get(store.Key{Kind: v1alpha1.KindCluster, Name: "e2e"}, &cl))
+	cl.Spec.DataRoot = root
+	_, err = st.Put(&cl, false)
+	must(t, errors.Join(err, st.SetFolder(state)))
 	expect("a controller is running", "")
 	must(t, st.Close())
-	expect("a later controller has used it, and may have other clusters", "")
+	expect("a later controller has used it", "wiberctl migrate "+root+".old")
+	nodeFolder(t, filepath.Join(root, "n2"), "e2e", "n2")
+	expect("a node of a later release runs in its cluster", "")
 	must(t, os.RemoveAll(state))
 	expect("nodes that were run by hand", "wiberctl migrate "+root+".old")
 }

@@ -3,6 +3,7 @@ package cli
 import (
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"net/http"
 	"path/filepath"
@@ -131,7 +132,7 @@ func (a *app) ensureCluster(ctx context.Context, dir string, source *migrate.Sou
 	}
 	for _, n := range cl.Spec.Nodes {
 		if err := dataroot.CheckNode(filepath.Join(cl.Spec.DataRoot, n.ID)); err != nil {
-			return err
+			return errors.New(err.Error()) // without the exit status of a node
 		}
 	}
 	// An interrupted migration may have created the cluster a moment ago.

@@ -96,7 +96,7 @@ func (s *Source) warn(format string, args ...any) {
 func (s *Source) loss(format string, args ...any) error {
 	text := fmt.Sprintf(format, args...)
 	if !s.options.AllowDataLoss {
-		return fmt.Errorf("%s; add the intact folder of another node to %s, or copy what is there with --allow-data-loss", text, s.dir)
+		return fmt.Errorf("%s; specify a data root with intact folders of more nodes, or copy what is there with --allow-data-loss", text)
 	}
 	if !slices.Contains(s.Warnings, text) {
 		s.warn("%s", text)
