@@ -17,6 +17,7 @@ import (
 
 	"github.com/wiber/wiber/raftnode/vfs"
 	"github.com/wiber/wiber/raftnode/vfs/vfstest"
+	"github.com/wiber/wiber/topics"
 	"github.com/wiber/wiber/topics/client"
 	"github.com/wiber/wiber/topics/nodefile"
 	"github.com/wiber/wiber/topics/store"
@@ -48,7 +49,7 @@ func raiseVersion(t *testing.T, disk *vfstest.Mem, file string) {
 	content, err := disk.ReadFile(file, 1<<20)
 	must(t, err)
 	before := fmt.Appendf(nil, "%x", sha256.Sum256(content))
-	content[7]++
+	content[7] = topics.HighestLevel().Formats().State + 1
 	after := fmt.Appendf(nil, "%x", sha256.Sum256(content))
 	must(t, disk.WriteFile(file, content))
 	meta, err := store.OpenMeta(disk, nodefile.Name)
