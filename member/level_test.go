@@ -62,7 +62,9 @@ func TestRaiseNeedsAllNodes(t *testing.T) {
 func TestRequestAboveTheLevelNamesTheCommand(t *testing.T) {
 	e := newLonely(t, 1, quiet)
 	var refusal error
-	submit := func() { e.Change(topics.Request{Kind: topics.KindLevel}, 0, func(_ topics.Result, err error) { refusal = err }) }
+	submit := func() {
+		e.Change(topics.Request{Kind: topics.KindLevel}, 0, func(_ topics.Result, err error) { refusal = err })
+	}
 	if submit(); refusal == nil || !strings.Contains(refusal.Error(), "wiberctl rollout finish") || len(e.cat.g.pending) > 0 {
 		t.Fatalf("at level 1: %v", refusal)
 	}
