@@ -34,7 +34,7 @@ func (a *app) rolloutCommand() *cobra.Command {
 			}
 			return fmt.Errorf(`unknown command %q for "wiberctl rollout": "wiberctl restart NODE" restarts a node; "wiberctl apply" restarts the nodes that need it; "wiberctl status" shows the feature level`, args[0])
 		},
-		RunE:  func(cmd *cobra.Command, _ []string) error { return cmd.Help() },
+		RunE: func(cmd *cobra.Command, _ []string) error { return cmd.Help() },
 	}
 	cmd.AddCommand(a.finishCommand())
 	return cmd
