@@ -60,6 +60,9 @@ const restWithin = 40 * time.Second
 // testing/cryptotest to make the run repeatable.
 func Run(o Options) (Report, error) {
 	w := newWorld(o)
+	if o.Seed%5 == 0 {
+		w.upgrade.begin()
+	}
 	w.after(3*time.Second, nemesis{w}.act)
 
 	w.until(w.o.Duration, func() bool { return false })
@@ -115,7 +118,7 @@ func newWorld(o Options) *world {
 	w.fading = newFading(w)
 	w.batchTopics = newBatchTopics(w)
 	w.consumers = newConsumerGroup(w)
-	w.upgrade = newUpgrade(w)
+	w.upgrade = &upgrade{w: w, old: map[string]bool{}}
 	return w
 }
 

@@ -18,17 +18,14 @@ type upgrade struct {
 	old map[string]bool // the nodes that run the old program, or will at their next start
 }
 
-func newUpgrade(w *world) *upgrade {
-	u := &upgrade{w: w, old: map[string]bool{}}
-	if w.o.Seed%5 != 0 {
-		return u
-	}
+// begin must be called before the nodes start.
+func (u *upgrade) begin() {
+	w := u.w
 	for _, n := range w.nodes {
 		u.old[n.name] = true
 		w.after(w.between(w.o.Duration/10, w.o.Duration/2), func() { u.install(n) })
 	}
 	w.after(time.Second, u.finish)
-	return u
 }
 
 // program returns the highest level that a node's program supports.
