@@ -92,8 +92,15 @@ func (a *app) migrate(ctx context.Context, dir string, patterns []wire.TopicSele
 		return err
 	}
 	sum, err := a.restoreTopics(ctx, source.ID, topics, source.Messages(ctx), o.dryRun)
+	if name, ok := errors.AsType[topicExistsError](err); ok {
+		return fmt.Errorf("topic %s already exists: if an earlier run has migrated it, it is complete; otherwise delete it, or list the other topics", string(name))
+	}
 	if err != nil {
 		return err
+	}
+	sum.Messages = 0 // count those of an interrupted run too
+	for i := range topics {
+		sum.Messages += int(topics[i].Messages())
 	}
 	sum.Seconds = (a.clock.Mono() - start).Seconds()
 	return sum.print(a.stdout, doneOrChecked("migrated", o.dryRun), a.output)

@@ -188,7 +188,7 @@ func (r *restoring) connect(ctx context.Context) (err error) {
 			continue
 		case id == "" && finishing:
 		case id == "":
-			return fmt.Errorf("topic %s already exists: restore into another cluster, delete the topic, or list the topics to restore", t.Name)
+			return topicExistsError(t.Name)
 		case id != r.id:
 			return fmt.Errorf("topic %s is being restored from another backup: continue with that one, or delete the topic", t.Name)
 		}
@@ -198,6 +198,13 @@ func (r *restoring) connect(ctx context.Context) (err error) {
 		}
 	}
 	return nil
+}
+
+// topicExistsError is the name of a topic that cannot be restored, because the cluster has it.
+type topicExistsError string
+
+func (e topicExistsError) Error() string {
+	return fmt.Sprintf("topic %s already exists: restore into another cluster, delete the topic, or list the topics to restore", string(e))
 }
 
 // isFinishing reports whether a restore of the same backup was interrupted while it removed the

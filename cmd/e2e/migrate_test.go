@@ -183,7 +183,7 @@ func TestMigrateFollowingTheAdvice(t *testing.T) {
 	if receipt := c.run("pub", "reborn", "new"); !strings.HasPrefix(receipt, "reborn@1 ") {
 		t.Errorf("the next message: %s", receipt)
 	}
-	c.refuses([]string{"already exists"}, "migrate", ".data.old")
+	c.refuses([]string{"already exists", "if an earlier run has migrated it"}, "migrate", ".data.old")
 }
 
 func TestInterruptedMigrationContinues(t *testing.T) {

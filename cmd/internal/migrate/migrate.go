@@ -228,7 +228,7 @@ func (s *Source) Cluster() (*v1alpha1.Cluster, error) {
 	}
 	old, cl := &clusters[i], v1alpha1.NewCluster()
 	cl.Name, cl.Labels, cl.Annotations, cl.Spec = old.Name, old.Labels, old.Annotations, old.Spec
-	cl.Spec.Memory = v1alpha1.DefaultMemory // that release had the field, but no limit
+	cl.Spec.Memory = max(cl.Spec.Memory, v1alpha1.DefaultMemory) // that release did not enforce it
 	for i := range cl.Spec.Nodes {
 		cl.Spec.Nodes[i].Stopped = false
 	}

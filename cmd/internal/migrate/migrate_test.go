@@ -192,9 +192,22 @@ func TestFoldersOfNodes(t *testing.T) {
 	}
 }
 
+func TestFolderOfOneNodeLeadsToItsDataRoot(t *testing.T) {
+	t.Parallel()
+	root := dataRoot(t)
+	for _, o := range []Options{{}, {AllowDataLoss: true}} {
+		_, _, err := read(t, filepath.Join(root, "n1"), o)
+		if err == nil || !strings.HasSuffix(err.Error(), "specify the data root, "+root) {
+			t.Errorf("%+v: %v", o, err)
+		}
+	}
+}
+
 func TestAllowDataLoss(t *testing.T) {
 	t.Parallel()
-	got, warnings, err := read(t, filepath.Join(dataRoot(t), "n1"), Options{AllowDataLoss: true})
+	alone := filepath.Join(t.TempDir(), "n1")
+	must(t, os.Rename(filepath.Join(dataRoot(t), "n1"), alone))
+	got, warnings, err := read(t, alone, Options{AllowDataLoss: true})
 	want := slices.DeleteFunc(answers(), func(m string) bool { return strings.Contains(m, "without n1") })
 	if err != nil || !slices.Equal(got, want) || !strings.Contains(fmt.Sprint(warnings), "may be missing") {
 		t.Errorf("%d messages, want %d: %v, %v", len(got), len(want), warnings, err)

@@ -89,9 +89,13 @@ func (s *Source) openReplicas() error {
 		return fmt.Errorf("%s has no usable folder of a node", s.dir)
 	}
 	for _, n := range s.identity.Nodes {
-		if !slices.ContainsFunc(s.replicas, func(r *replica) bool { return r.Node == n.Name }) {
-			s.warn("the data of node %s is missing", n.Name)
+		if slices.ContainsFunc(s.replicas, func(r *replica) bool { return r.Node == n.Name }) {
+			continue
 		}
+		if root := filepath.Dir(s.dir); isNode(s.dir) && isNode(filepath.Join(root, n.Name)) {
+			return fmt.Errorf("%s is the folder of only one node, and %s is beside it: specify the data root, %s", s.dir, n.Name, root)
+		}
+		s.warn("the data of node %s is missing", n.Name)
 	}
 	return nil
 }
@@ -109,12 +113,13 @@ func (s *Source) add(r *replica) error {
 	return nil
 }
 
+func isNode(dir string) bool {
+	_, err := os.Stat(filepath.Join(dir, dataroot.MetaDB))
+	return err == nil || dataroot.CheckNode(dir) != nil
+}
+
 // nodeFolders returns the folders of release 21388d6d in dir, or dir if it is one.
 func nodeFolders(dir string) (dirs []string, err error) {
-	isNode := func(dir string) bool {
-		_, err := os.Stat(filepath.Join(dir, dataroot.MetaDB))
-		return err == nil || dataroot.CheckNode(dir) != nil
-	}
 	entries, err := os.ReadDir(dir)
 	if err != nil {
 		return nil, err
