@@ -94,7 +94,7 @@ func (l *levels) check(r topics.Raise) error {
 		case n.Supported == 0 && !slices.Contains(r.Without, n.Node):
 			reasons = append(reasons, fmt.Sprintf("%s is not connected to %s (start it, or skip it with --without %[1]s)", n.Node, l.self))
 		case n.Supported != 0 && n.Supported < int(r.Level):
-			reasons = append(reasons, fmt.Sprintf("%s supports only level %d (restart it with the new program)", n.Node, n.Supported))
+			reasons = append(reasons, fmt.Sprintf("%s supports only level %d (restart its controller, if any, and then the node with the new program)", n.Node, n.Supported))
 		}
 	}
 	if len(reasons) > 0 {

@@ -15,6 +15,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/wiber/wiber/manifests/v1alpha1"
+	"github.com/wiber/wiber/topics"
 	"github.com/wiber/wiber/topics/nodestatus"
 )
 
@@ -32,7 +33,7 @@ func (a *app) rolloutCommand() *cobra.Command {
 			if len(args) == 0 {
 				return nil
 			}
-			return fmt.Errorf(`unknown command %q for "wiberctl rollout": "wiberctl restart NODE" restarts a node; "wiberctl apply" restarts the nodes that need it; "wiberctl status" shows the feature level`, args[0])
+			return fmt.Errorf(`unknown command %q for "wiberctl rollout": "wiberctl restart NODE" restarts a node; "wiberctl apply" restarts the nodes that need it; "wiberctl rollout finish" raises the feature level`, args[0])
 		},
 		RunE: func(cmd *cobra.Command, _ []string) error { return cmd.Help() },
 	}
@@ -107,8 +108,8 @@ func askLevel(ctx context.Context, node *server, timeout time.Duration, method s
 	ctx, cancel := context.WithTimeoutCause(ctx, timeout, errors.New("no response"))
 	defer cancel()
 	_, err := node.read(ctx, method, levelPath, query, into)
-	if refused, ok := errors.AsType[*serverError](err); ok && refused.Code == http.StatusNotFound {
-		return errors.New("it supports only level 1 (restart it with the new program)")
+	if refusalCode(err) == http.StatusNotFound {
+		return errors.New("it supports only level 1 (restart its controller, if any, and then the node with the new program)")
 	}
 	if unreachable, ok := errors.AsType[*unreachableError](err); ok {
 		return rootCause(unreachable.err)
@@ -134,24 +135,32 @@ func (a *app) httpNodes(ctx context.Context) (nodes []v1alpha1.NodeSpec, err err
 	return nodes, err
 }
 
-// levels reads the feature levels from the first node that reports them. The result is empty if
-// there is none.
-func (s *server) levels(ctx context.Context, nodes []v1alpha1.Node) (levels nodestatus.Levels) {
+// levels reads the feature levels from the first node that reports them. Programs without that path
+// support only level 1. The result is empty if no node responds.
+func (s *server) levels(ctx context.Context, nodes []v1alpha1.Node) (old nodestatus.Levels) {
 	ctx, cancel := context.WithTimeout(ctx, statusTimeout)
 	defer cancel()
 	for i := range nodes {
 		n := &nodes[i]
-		if servesReads(n) && s.get(ctx, "/nodes/"+url.PathEscape(n.Name)+levelPath, url.Values{"cluster": {n.Namespace}}, &levels) == nil {
+		if !servesReads(n) {
+			continue
+		}
+		var levels nodestatus.Levels
+		err := s.get(ctx, "/nodes/"+url.PathEscape(n.Name)+levelPath, url.Values{"cluster": {n.Namespace}}, &levels)
+		if err == nil {
 			return levels
 		}
+		if refusalCode(err) == http.StatusNotFound {
+			old.Level, old.Nodes = 1, append(old.Nodes, nodestatus.NodeLevel{Node: n.Name, Supported: 1})
+		}
 	}
-	return nodestatus.Levels{}
+	return old
 }
 
 // describeLevel returns the feature level, and what remains to be done if an upgrade is not
 // finished.
 func describeLevel(l nodestatus.Levels) string {
-	highest := l.Level
+	highest := max(l.Level, int(topics.HighestLevel()))
 	for _, n := range l.Nodes {
 		highest = max(highest, n.Supported)
 	}

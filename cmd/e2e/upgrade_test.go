@@ -73,6 +73,7 @@ func TestRolloutFinish(t *testing.T) {
 	kept := longLived()
 	c.startFeeds(kept)
 	c.controlWith(wiberctl)
+	c.awaitStatusLine("Feature level: 1; restart n1, n2, n3 with the program that supports level 2")
 	c.refusesToFinish("n1: it supports only level 1")
 	c.run("restart", "n1")
 	c.run("restart", "n2")
