@@ -203,11 +203,16 @@ func TestFolderOfOneNodeLeadsToItsDataRoot(t *testing.T) {
 	}
 }
 
+// onlyN1 returns the folder of n1, without the other nodes beside it.
+func onlyN1(t *testing.T) string {
+	dir := filepath.Join(t.TempDir(), "n1")
+	must(t, os.Rename(filepath.Join(dataRoot(t), "n1"), dir))
+	return dir
+}
+
 func TestAllowDataLoss(t *testing.T) {
 	t.Parallel()
-	alone := filepath.Join(t.TempDir(), "n1")
-	must(t, os.Rename(filepath.Join(dataRoot(t), "n1"), alone))
-	got, warnings, err := read(t, alone, Options{AllowDataLoss: true})
+	got, warnings, err := read(t, onlyN1(t), Options{AllowDataLoss: true})
 	want := slices.DeleteFunc(answers(), func(m string) bool { return strings.Contains(m, "without n1") })
 	if err != nil || !slices.Equal(got, want) || !strings.Contains(fmt.Sprint(warnings), "may be missing") {
 		t.Errorf("%d messages, want %d: %v, %v", len(got), len(want), warnings, err)
@@ -247,7 +252,7 @@ func TestReadingAgain(t *testing.T) {
 		return s
 	}
 	s := open(root)
-	if same, other := open(dataRoot(t)).ID, open(filepath.Join(root, "n1")).ID; s.ID != same || s.ID == other {
+	if same, other := open(dataRoot(t)).ID, open(onlyN1(t)).ID; s.ID != same || s.ID == other {
 		t.Errorf("the id is %s, that of a copy %s, and that of other content %s", s.ID, same, other)
 	}
 	last := func(ctx context.Context) (err error) {
