@@ -8,6 +8,7 @@ import (
 
 	"github.com/wiber/wiber/member"
 	"github.com/wiber/wiber/raftnode/vfs/vfstest"
+	"github.com/wiber/wiber/topics"
 )
 
 // fill makes a node's disk full for some time, in one of two ways: either no bytes are free, or no
@@ -72,6 +73,7 @@ func (n *node) readOnly() error {
 		n.engine = nil
 		return err
 	}
+	n.checkedLevel = topics.HighestLevel() // a read-only node cannot raise node.json, and stores nothing
 	for w := n.engine.Pump(); len(w.Apply) > 0; w = n.engine.Pump() {
 		for _, a := range w.Apply {
 			n.apply(a)
