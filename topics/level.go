@@ -21,6 +21,7 @@ type Formats struct {
 var levels = [...]Formats{
 	1: {Entry: 9, State: 8, NodeFile: 1},
 	2: {Entry: 10, State: 9, NodeFile: 2},
+	3: {Entry: 11, State: 10, NodeFile: 3},
 }
 
 // kindLevels has the level that introduced a kind of command, if that is not level 1.
