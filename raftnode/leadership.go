@@ -52,13 +52,7 @@ func (c *core) begin() {
 // majorityWithoutSelf reports whether the other available voters form a majority, so that they can
 // elect a leader without this node.
 func (c *core) majorityWithoutSelf() bool {
-	n, voters := 0, c.peers.voters()
-	for i := range voters {
-		if v := &voters[i]; v.id != c.cfg.ID && c.available(v) {
-			n++
-		}
-	}
-	return n > len(voters)/2
+	return c.majority(func(p *peer) bool { return p.id != c.cfg.ID && c.available(p) })
 }
 
 // available reports whether the leader considers a member available. A new leader has not heard

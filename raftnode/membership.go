@@ -122,6 +122,22 @@ func (c *core) alone() bool {
 	return len(conf.Voters) == 1 && conf.Voters[0] == c.cfg.ID && len(conf.VotersOutgoing) == 0
 }
 
+// majority reports whether the members for which counts returns true can make a decision. In a
+// joint configuration they must be a majority of the new voters and of the outgoing ones.
+func (c *core) majority(counts func(*peer) bool) bool {
+	among := func(voters []uint64) bool {
+		n := 0
+		for _, id := range voters {
+			if counts(c.peers.find(id)) {
+				n++
+			}
+		}
+		return n > len(voters)/2
+	}
+	conf := c.members.conf
+	return among(conf.Voters) && (len(conf.VotersOutgoing) == 0 || among(conf.VotersOutgoing))
+}
+
 // changeConf applies a configuration change once its entry is committed and on this node's disk.
 //
 // It must run before the Ready that contains the entry is advanced. If the new configuration is

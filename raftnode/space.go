@@ -44,17 +44,19 @@ func (c *core) receiveSpace(m *raftpb.Message) {
 // lacksSpace reports whether the group is short of space. That is the case if at least one
 // available voter has a full disk, and the available voters with space do not form a majority.
 func (c *core) lacksSpace() bool {
-	full, free, voters := 0, 0, c.peers.voters()
-	for i := range voters {
-		switch v, self := &voters[i], voters[i].id == c.cfg.ID; {
-		case !self && !c.available(v):
-		case v.disk == diskFull || self && c.cfg.Full():
-			full++
-		default:
-			free++
+	full := false
+	free := c.majority(func(p *peer) bool {
+		self := p.id == c.cfg.ID
+		if !self && !c.available(p) {
+			return false
 		}
-	}
-	return full > 0 && free <= len(voters)/2
+		if p.disk == diskFull || self && c.cfg.Full() {
+			full = true
+			return false
+		}
+		return true
+	})
+	return full && !free
 }
 
 // yielding reports whether this leader has stopped proposing in order to hand the group over: its

@@ -38,3 +38,23 @@ func TestLeadershipMovesOnlyToVotersWithSpace(t *testing.T) {
 	c.node(2).crash()
 	expect("one is full and one is down", 1, true)
 }
+
+// While node 1 is replaced, a decision needs the old voters too, of which only nodes 2 and 3 exist.
+func TestJointConfigurationNeedsBothMajorities(t *testing.T) {
+	c := &core{cfg: &Config{ID: 2, Full: func() bool { return false }}}
+	c.setConf(&ConfState{Voters: []uint64{2, 3, Replacement(1)}, VotersOutgoing: []uint64{1, 2, 3}})
+	c.peers.find(1).gone = true
+	if c.lacksSpace() {
+		t.Error("the group lacks space although no disk is full")
+	}
+	if c.peers.find(3).disk = diskFull; !c.lacksSpace() {
+		t.Error("the group accepts publishes that the old voters cannot commit")
+	}
+	if c.majorityWithoutSelf() {
+		t.Error("node 3 and the new replica count as able to elect a leader")
+	}
+	c.setConf(&ConfState{Voters: []uint64{2, 3, Replacement(1)}})
+	if c.lacksSpace() || !c.majorityWithoutSelf() {
+		t.Error("the old voters still count after the change")
+	}
+}
