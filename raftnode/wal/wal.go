@@ -113,6 +113,9 @@ func (w *WAL) append(recs []Record) error {
 	if err != nil {
 		return err
 	}
+	if w.off > w.o.SegmentBytes {
+		w.room = w.off // an oversized segment takes no further frame, so that it can be freed soon
+	}
 	w.quiet = false
 	return w.publish(recs, at, sync || rolled, rolled)
 }
