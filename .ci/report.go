@@ -2,7 +2,7 @@
 
 // Report reads the output of "go test -json" and prints a summary: one line for
 // each package, the whole output of failed tests, the slowest tests, and the skipped
-// tests with the reasons.
+// tests with the reasons. At the end it repeats the first lines of each failed test.
 //
 // Report exits with status 1 if a test failed. With -no-skips, it also does so if a test was
 // skipped.
@@ -32,7 +32,7 @@ func main() {
 		times            = timings{parallel: map[[2]string]bool{}}
 		output           = map[[2]string][]string{} // package and test -> lines
 		broken           = map[string]bool{}        // packages with a failed test
-		skipped          []string
+		skipped, causes  []string
 		failed, packages int
 		passed           int
 	)
@@ -77,6 +77,9 @@ func main() {
 				failed++
 			}
 			broken[e.Package] = true
+			if e.Test != "" {
+				causes = append(causes, fmt.Sprintf("%s %s:\n%s", e.Package, e.Test, beginning(output[key])))
+			}
 			for _, line := range output[key] {
 				fmt.Print(line)
 			}
@@ -91,6 +94,9 @@ func main() {
 	slices.Sort(skipped)
 	for _, s := range skipped {
 		fmt.Println("skipped:", s)
+	}
+	for _, s := range causes {
+		fmt.Print("failed: ", s)
 	}
 	if packages == 0 && failed == 0 {
 		fmt.Println("no tests ran")
@@ -144,6 +150,13 @@ func closing(line string) bool {
 		}
 	}
 	return strings.HasPrefix(line, "\t") && strings.Contains(line, "coverage:")
+}
+
+// beginning returns the first lines of a test's output. They usually have the cause of a failure,
+// which is hard to find above the logs that follow.
+func beginning(lines []string) string {
+	lines = slices.DeleteFunc(slices.Clone(lines), func(line string) bool { return strings.HasPrefix(line, "===") })
+	return strings.Join(lines[:min(len(lines), 8)], "")
 }
 
 // reason returns why a test was skipped, from its output.
