@@ -78,11 +78,11 @@ func (d *decoder) parse(data []byte) []*yaml.Node {
 			return roots
 		}
 		if err != nil {
-			line, message := yamlError(err)
+			line, message := yamlError(err, data)
 			d.errorf(line, "", "%s", message)
 			return roots
 		}
-		if content := contentOf(&root); content != nil {
+		if content := contentOf(&root); content != nil && d.merge(content) {
 			roots = append(roots, content)
 		}
 	}
@@ -109,19 +109,6 @@ func contentOf(root *yaml.Node) *yaml.Node {
 	return nil
 }
 
-var yamlLine = regexp.MustCompile(`^yaml: (?:line (\d+): )?`)
-
-// yamlError splits an error of the YAML parser into the line number and a message for the user.
-// line is 0 if the error does not name a line.
-func yamlError(err error) (line int, message string) {
-	message = err.Error()
-	if m := yamlLine.FindStringSubmatch(message); m != nil {
-		line, _ = strconv.Atoi(m[1])
-		message = strings.TrimPrefix(message, m[0])
-	}
-	return line, "not YAML: " + message
-}
-
 // document reads one document. It can be an object, a list of objects, or a cluster in the short
 // form, which has only the field nodes.
 func (d *decoder) document(root *yaml.Node) {
@@ -134,7 +121,11 @@ func (d *decoder) document(root *yaml.Node) {
 	}
 	kind, hasKind := d.header(root, "kind")
 	version, hasVersion := d.header(root, "apiVersion")
-	if !hasKind && !hasVersion && child(root, "nodes") != nil {
+	if nodes := child(root, "nodes"); !hasKind && !hasVersion && nodes != nil {
+		if nodes.Tag == "!!null" {
+			d.errorf(lineOf(root, "nodes"), "nodes", "is %s, not a list", describe(nodes))
+			return
+		}
 		d.shortForm(root)
 		return
 	}
@@ -344,6 +335,9 @@ func (d *decoder) structure(n *yaml.Node, v reflect.Value, path string, depth in
 		before := len(d.errs)
 		d.lines[at] = key.Line
 		field := v.FieldByIndex(f.Index)
+		if isEmptySection(n.Content[2*i+1], field) {
+			continue
+		}
 		if value := n.Content[2*i+1]; f.Tag.Get("unit") == "optional" && d.resolve(value, at).Tag == "!!str" {
 			var size v1alpha1.Size
 			d.text(d.resolve(value, at), &size, at)
@@ -359,6 +353,14 @@ func (d *decoder) structure(n *yaml.Node, v reflect.Value, path string, depth in
 			d.errorf(key.Line, at, "is %v; the minimum is %v", field.Interface(), least)
 		}
 	}
+}
+
+// isEmptySection reports whether an object or a list has no value, as when all its lines are
+// commented out. That is the same as leaving it out. A missing number or string remains an error,
+// because it is more likely an unset variable of a template.
+func isEmptySection(n *yaml.Node, field reflect.Value) bool {
+	kind := field.Kind()
+	return n.Tag == "!!null" && (kind == reflect.Struct || kind == reflect.Slice || kind == reflect.Map)
 }
 
 // stringMap reads labels and annotations.
@@ -435,11 +437,12 @@ func (d *decoder) scalar(n *yaml.Node, v reflect.Value, path string) {
 			v.SetString(n.Value)
 		}
 	case reflect.Bool:
-		if n.Kind != yaml.ScalarNode || n.Tag != "!!bool" || n.Value != "true" && n.Value != "false" {
+		value := strings.ToLower(n.Value)
+		if n.Kind != yaml.ScalarNode || n.Tag != "!!bool" || value != "true" && value != "false" {
 			d.errorf(n.Line, path, "is %s; use true or false", describe(n))
 			return
 		}
-		v.SetBool(n.Value == "true")
+		v.SetBool(value == "true")
 	case reflect.Int, reflect.Int32, reflect.Int64, reflect.Uint64:
 		if n.Kind != yaml.ScalarNode || n.Tag != "!!int" || !decimal.MatchString(n.Value) {
 			d.errorf(n.Line, path, "is %s; use a whole decimal number", describe(n))
@@ -464,12 +467,14 @@ func (d *decoder) scalar(n *yaml.Node, v reflect.Value, path string) {
 	}
 }
 
+const tooManyValues = "the file has more than %d values, including expanded aliases"
+
 // resolve follows aliases and counts the values, so that a short file cannot expand to a huge
 // document.
 func (d *decoder) resolve(n *yaml.Node, path string) *yaml.Node {
 	for {
 		if d.values++; d.values > maxValues {
-			d.errorf(n.Line, path, "the file has more than %d values, including expanded aliases", maxValues)
+			d.errorf(n.Line, path, tooManyValues, maxValues)
 			panic(stop{})
 		}
 		if n.Kind != yaml.AliasNode {

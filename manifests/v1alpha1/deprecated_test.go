@@ -12,7 +12,7 @@ func TestByteSize(t *testing.T) {
 			t.Errorf("%s: %d, %v", text, got, err)
 		}
 	}
-	for _, text := range []string{"", "-1", "TiB", "1.5GiB", "9000000TiB"} {
+	for _, text := range []string{"", "-1", "TiB", "1,5GiB", "9000000TiB"} {
 		if got, err := ParseByteSize(text); err == nil {
 			t.Errorf("%q is read as %d", text, got)
 		}

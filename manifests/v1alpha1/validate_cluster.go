@@ -134,7 +134,9 @@ func validateHost(errs *FieldErrors, field, host string) {
 		}
 		return
 	}
-	if last := host[strings.LastIndexByte(host, '.')+1:]; !validHostName(host) || strings.Trim(last, "0123456789") == "" {
+	// Names with underscores are not host names by RFC 1123, but resolvers accept them, and Docker
+	// Compose creates them.
+	if last := host[strings.LastIndexByte(host, '.')+1:]; !validHostName(strings.ReplaceAll(host, "_", "x")) || strings.Trim(last, "0123456789") == "" {
 		errs.add(field, "%q is neither an address nor a host name (without port and brackets)", host)
 	}
 }

@@ -6,7 +6,9 @@ import (
 	"errors"
 	"fmt"
 	"math"
+	"math/big"
 	"regexp"
+	"slices"
 	"strconv"
 	"strings"
 	"time"
@@ -58,21 +60,24 @@ func ParseDuration(s string) (Duration, error) {
 	return Duration(d), nil
 }
 
-// ageDays matches the years and days at the start of a duration, such as the 1y2d of 1y2d3h.
+// ageDays matches the years, weeks and days at the start of a duration, such as the 1y2d of 1y2d3h.
 // time.ParseDuration does not support these units.
-var ageDays = regexp.MustCompile(`^(-?)(?:(\d{1,3})y)?(?:(\d{1,5})d)?`)
+var ageDays = regexp.MustCompile(`^(-?)(?:(\d{1,3}(?:\.\d{1,4})?)y)?(?:(\d{1,4}(?:\.\d{1,4})?)w)?(?:(\d{1,5}(?:\.\d{1,4})?)d)?`)
 
-// ExpandDays converts the years and days at the start of a duration to hours. For example, 3d4h
-// becomes 72h4h. Tables print ages with years and days, but time.ParseDuration does not know these
-// units.
+// ExpandDays converts the years, weeks and days at the start of a duration to hours. For example,
+// 3d4h becomes 72h4h. Tables print ages with years and days, but time.ParseDuration does not know
+// these units.
 func ExpandDays(text string) string {
 	m := ageDays.FindStringSubmatch(text)
-	if m[2] == "" && m[3] == "" {
+	if m[0] == m[1] {
 		return text
 	}
-	years, _ := strconv.Atoi(m[2]) // 0 if the text has no years
-	days, _ := strconv.Atoi(m[3])
-	return fmt.Sprintf("%s%dh%s", m[1], (years*365+days)*24, text[len(m[0]):])
+	hours := 0.0
+	for i, days := range []float64{365, 7, 1} {
+		n, _ := strconv.ParseFloat(m[2+i], 64) // 0 if the text does not have this unit
+		hours += n * days * 24
+	}
+	return m[1] + strconv.FormatFloat(math.Round(hours*1e4)/1e4, 'f', -1, 64) + "h" + text[len(m[0]):]
 }
 
 // MarshalText implements encoding.TextMarshaler.
@@ -115,19 +120,41 @@ func (s Size) inWords() string {
 	return s.String()
 }
 
-// ParseSize parses a size. It rejects signs, fractions, missing units and values out of range.
+// sizeText matches a size: the number, the unit's prefix, the i of a binary unit, and the B.
+var sizeText = regexp.MustCompile(`^(\d{1,19}(?:\.\d{1,19})?) ?(?i:(?:([kmgt])(i?))?(b?))$`)
+
+// ParseSize parses a size such as 512MB, 1.5 GB, 1GiB or 10Gi. A fraction of a byte is rounded down.
+// It rejects signs, missing units, values out of range, and units such as M, which are decimal in
+// Kubernetes but binary in Java and Docker.
 func ParseSize(s string) (Size, error) {
-	number := strings.TrimRight(s, "BGKMi")
-	n, err := strconv.ParseUint(number, 10, 63)
-	if err == nil && number == s {
-		return 0, fmt.Errorf("size %q needs a unit, as in %sMB", s, s)
+	notSize := fmt.Errorf("%q is not a size such as 512MB or 1GiB", s)
+	m := sizeText.FindStringSubmatch(s)
+	if m == nil {
+		return 0, notSize
 	}
-	for _, u := range sizeUnits {
-		if err == nil && s[len(number):] == u.name && n <= math.MaxInt64/uint64(u.bytes) {
-			return Size(int64(n) * u.bytes), nil
-		}
+	number, prefix, binary := m[1], strings.ToUpper(m[2]), m[3] != ""
+	switch bytes := m[4] != ""; {
+	case prefix == "" && !bytes:
+		return 0, fmt.Errorf("size %q needs a unit, as in %sMB", s, number)
+	case !binary && !bytes:
+		return 0, fmt.Errorf("size %q has an ambiguous unit; write %[2]s%[3]sB or %[2]s%[3]siB", s, number, prefix)
 	}
-	return 0, fmt.Errorf("%q is not a size such as 512MB or 1GiB", s)
+	size, ok := new(big.Rat).SetString(number)
+	step := big.NewRat(1000, 1)
+	if binary {
+		step = big.NewRat(1024, 1)
+	}
+	if !ok || prefix == "" && !size.IsInt() {
+		return 0, notSize
+	}
+	for range slices.Index([]string{"", "K", "M", "G", "T"}, prefix) {
+		size.Mul(size, step)
+	}
+	whole := new(big.Int).Quo(size.Num(), size.Denom())
+	if !whole.IsInt64() {
+		return 0, notSize
+	}
+	return Size(whole.Int64()), nil
 }
 
 // MarshalText implements encoding.TextMarshaler.

@@ -8,12 +8,13 @@ import (
 )
 
 func TestParseDuration(t *testing.T) {
-	for text, want := range map[string]time.Duration{"10s": 10 * time.Second, "1m30s": 90 * time.Second, "250ms": 250 * time.Millisecond, "0s": 0, "2m": 2 * time.Minute, "1.5h": 90 * time.Minute, "1d12h": 36 * time.Hour} {
+	for text, want := range map[string]time.Duration{"10s": 10 * time.Second, "1m30s": 90 * time.Second, "250ms": 250 * time.Millisecond, "0s": 0, "2m": 2 * time.Minute, "1.5h": 90 * time.Minute, "1d12h": 36 * time.Hour,
+		"1w": 168 * time.Hour, "2w1d3h": 363 * time.Hour, "0.1d": 144 * time.Minute, "0.5y": 4380 * time.Hour} {
 		if got, err := ParseDuration(text); err != nil || got.Duration() != want {
 			t.Errorf("%s: got %v, %v", text, got, err)
 		}
 	}
-	for text, message := range map[string]string{"10": "needs a unit, as in 10s", "0": "needs a unit", "-1s": "sign", "+1s": "sign", "": "not a duration", "1w": "not a duration",
+	for text, message := range map[string]string{"10": "needs a unit, as in 10s", "0": "needs a unit", "-1s": "sign", "+1s": "sign", "": "not a duration", "1d1w": "not a duration",
 		"1s ": "not a duration", "ten": "not a duration", "10000000h": "not a duration", "NaN": "unit"} {
 		if _, err := ParseDuration(text); err == nil || !strings.Contains(err.Error(), message) {
 			t.Errorf("%q: got error %v, want %q in it", text, err, message)
@@ -65,8 +66,14 @@ func TestSize(t *testing.T) {
 			t.Errorf("%s: got %d, %v, written as %s", text, got, err, got)
 		}
 	}
-	for text, message := range map[string]string{"512": "needs a unit, as in 512MB", "": "not a size", "-1MB": "not a size", "1.5GB": "not a size", "1 GB": "not a size",
-		"512M": "not a size", "9999999999GiB": "not a size", "99999999999999999999": "not a size", "MB": "not a size", "1GBMB": "not a size"} {
+	for text, want := range map[string]Size{"512Mi": 512 << 20, "10Gi": 10 << 30, "1.5GB": 1.5e9, "1 GB": 1e9, "2kB": 2000, "1gb": 1e9, "1TiB": 1 << 40, "2TB": 2e12,
+		"0.1KiB": 102, "010MB": 10e6} {
+		if got, err := ParseSize(text); err != nil || got != want {
+			t.Errorf("%s: got %d, %v", text, got, err)
+		}
+	}
+	for text, message := range map[string]string{"512": "needs a unit, as in 512MB", "": "not a size", "-1MB": "not a size", "1,5GB": "not a size", "1.5B": "not a size", "1iB": "not a size",
+		"512M": "write 512MB or 512MiB", "2g": "write 2GB or 2GiB", "9999999999GiB": "not a size", "99999999999999999999": "not a size", "MB": "not a size", "1GBMB": "not a size"} {
 		if _, err := ParseSize(text); err == nil || !strings.Contains(err.Error(), message) {
 			t.Errorf("%q: got error %v, want %q in it", text, err, message)
 		}
