@@ -21,11 +21,12 @@ type printer struct {
 	line   []byte // a buffer that is reused for each line
 }
 
-// message prints m. Depending on p.format, it prints only the value, a JSON object, or readable
-// text.
-func (p *printer) message(m *wire.Message) {
-	b := p.line[:0]
-	switch p.format {
+func (p *printer) message(m *wire.Message) { p.print(appendMessage(p.line[:0], m, p.format)) }
+
+// appendMessage appends m without a newline. Depending on format, it appends only the value, a JSON
+// object, or readable text.
+func appendMessage(b []byte, m *wire.Message, format string) []byte {
+	switch format {
 	case "value":
 		b = append(b, m.Value...)
 	case "json":
@@ -58,7 +59,7 @@ func (p *printer) message(m *wire.Message) {
 		}
 		b = appendText(append(b, " | "...), m.Value)
 	}
-	p.print(b)
+	return b
 }
 
 func (p *printer) print(line []byte) {
