@@ -68,7 +68,8 @@ type Options struct {
 func (o Options) hosts() []string {
 	hosts := slices.Clone(o.AllowedHosts)
 	for _, n := range o.Cluster.Spec.Nodes {
-		hosts = append(hosts, n.Host)
+		advertised, _ := n.KafkaAddress()
+		hosts = append(hosts, n.Host, advertised)
 	}
 	return hosts
 }

@@ -2,7 +2,9 @@ package member
 
 import (
 	"context"
+	"crypto/tls"
 	"fmt"
+	"log/slog"
 	"net"
 	"strconv"
 	"sync"
@@ -34,9 +36,21 @@ func newListener(ln net.Listener, err error) (net.Listener, error) {
 	return listener{ln, sync.OnceValue(ln.Close)}, nil
 }
 
+// serverTLS returns the TLS configuration of the ports for clients. It warns if Kafka clients would
+// refuse the user's own certificate at the address in kafkaAdvertise.
+func (o Options) serverTLS(log *slog.Logger) (*tls.Config, error) {
+	if self, _ := o.Cluster.Spec.Node(o.Node); self.KafkaAdvertise != "" && o.Certificate != (key.Files{}) {
+		host, _ := self.KafkaAddress()
+		if own, err := o.Certificate.Load(); err == nil && own.Leaf != nil && own.Leaf.VerifyHostname(host) != nil {
+			log.Warn("the TLS certificate is not valid for the host in kafkaAdvertise", "host", host, "path", o.Certificate.Cert)
+		}
+	}
+	return o.Key.ServerTLS(key.ServerOptions{Hosts: o.hosts(), Own: o.Certificate, Logger: log})
+}
+
 // listen opens all ports.
 func (n *node) listen(ctx context.Context) error {
-	config, err := n.o.Key.ServerTLS(key.ServerOptions{Hosts: n.o.hosts(), Own: n.o.Certificate, Logger: n.log})
+	config, err := n.o.serverTLS(n.log)
 	if err != nil {
 		return &RefusedError{err.Error()}
 	}
