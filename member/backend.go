@@ -4,8 +4,10 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"net"
 	"os"
 	"slices"
+	"strconv"
 
 	"github.com/wiber/wiber/controller/proc"
 	"github.com/wiber/wiber/manifests/v1alpha1"
@@ -61,6 +63,10 @@ func (b nodeBackend) Nodes() []backend.NodeInfo {
 			if s.Node == m.Name {
 				line.Gossip = s.State
 			}
+		}
+		if spec, ok := b.n.o.Cluster.Spec.Node(m.Name); ok {
+			host, port := spec.KafkaAddress()
+			line.Kafka, line.Advertised = net.JoinHostPort(spec.Host, strconv.Itoa(spec.KafkaPort)), net.JoinHostPort(host, strconv.Itoa(port))
 		}
 		nodes = append(nodes, line)
 	}

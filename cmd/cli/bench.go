@@ -243,13 +243,16 @@ func printBench(w io.Writer, r bench.Result, kept bool) {
 // benchEnv returns what the benchmark needs to connect to the nodes and to read their processor
 // time.
 func (a *app) benchEnv(ctx context.Context, text *client.Client) (bench.Env, error) {
-	env := bench.Env{Clock: a.clock, Dial: a.connectKafka}
+	env := bench.Env{Clock: a.clock}
 	env.Connect = func(ctx context.Context, node string, o client.Options) (*client.Client, error) {
 		c, _, err := a.dial(ctx, node, o)
 		return c, err
 	}
 	nodes, complete, err := a.benchNodes(ctx, text)
-	env.KafkaAddresses = kafkaAddresses(nodes)
+	if err != nil {
+		return env, err
+	}
+	env.KafkaAddresses, env.Dial = kafkaAddresses(nodes), a.newKafkaRoutes(ctx, text, nodes).dial
 	env.ServerCPU = func(ctx context.Context) (sum float64, ok bool) {
 		for _, n := range nodes {
 			seconds, ok := a.cpuSeconds(ctx, n)
@@ -260,7 +263,7 @@ func (a *app) benchEnv(ctx context.Context, text *client.Client) (bench.Env, err
 		}
 		return sum, complete
 	}
-	return env, err
+	return env, nil
 }
 
 // benchNodes returns the nodes to use, and whether they include all running nodes of the cluster.

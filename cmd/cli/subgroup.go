@@ -105,6 +105,7 @@ type groupMember struct {
 	*app
 	group, topics string
 	text          *client.Client
+	routes        *kafkaRoutes
 	kafka         *kgo.Client
 	partitioned   map[string]bool // tells for each topic whether it has several partitions
 
@@ -140,6 +141,7 @@ func (m *groupMember) run(ctx context.Context, subscription []kgo.Opt, limit uin
 	if answered(); err != nil {
 		return err
 	}
+	m.routes = m.newKafkaRoutes(ctx, m.text, nodes)
 	running, stop := context.WithCancelCause(ctx)
 	defer stop(nil)
 	dial := func(ctx context.Context, network, address string) (net.Conn, error) {
@@ -187,7 +189,7 @@ func (m *groupMember) run(ctx context.Context, subscription []kgo.Opt, limit uin
 // dialKafka connects to a Kafka port. Without a password there is no login that could fail, so
 // dialKafka then checks that the cluster is still open to clients without a password.
 func (m *groupMember) dialKafka(ctx context.Context, network, address string) (net.Conn, error) {
-	conn, err := m.connectKafka(ctx, network, address)
+	conn, err := m.routes.dial(ctx, network, address)
 	if err != nil || !m.passwordNeeded.Load() {
 		return conn, err
 	}

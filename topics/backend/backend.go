@@ -291,6 +291,9 @@ type NodeInfo struct {
 	Term     uint64   // the catalogue's raft term, as this node knows it
 	LeaderOf []string // the groups that the node leads: "catalogue", or shards "0", "1", …
 	Gossip   string   // alive, suspect, dead, left or unknown, as this node sees it
+
+	Kafka      string // host:port of the node's Kafka port
+	Advertised string // the address that Kafka clients are given instead; by default the same
 }
 
 // Counters holds what the node has counted since it started, and the current lengths of its queues.

@@ -110,17 +110,22 @@ func (l *topicList) appendTopic(dst []byte, t *topics.Topic) []byte {
 // appendNodes appends the answer to INFO.
 func appendNodes(dst []byte, b backend.Node) []byte {
 	nodes := b.Nodes()
+	advertises := slices.ContainsFunc(nodes, func(n backend.NodeInfo) bool { return n.Advertised != n.Kafka })
 	for _, n := range nodes {
 		leads := strings.Join(n.LeaderOf, ",")
 		if leads == "" {
 			leads = "-"
 		}
-		dst = wire.AppendNodeLine(dst, &wire.NodeLine{Node: n.ID, Fields: []wire.Field{
+		fields := []wire.Field{
 			{Name: "role", Value: n.Role},
 			{Name: "term", Value: strconv.FormatUint(n.Term, 10)},
 			{Name: "gossip", Value: n.Gossip},
 			{Name: "leads", Value: leads},
-		}})
+		}
+		if advertises && n.Kafka != "" {
+			fields = append(fields, wire.Field{Name: "kafka", Value: n.Kafka}, wire.Field{Name: "advertised", Value: n.Advertised})
+		}
+		dst = wire.AppendNodeLine(dst, &wire.NodeLine{Node: n.ID, Fields: fields})
 	}
 	return wire.AppendEndCount(dst, len(nodes))
 }
