@@ -211,6 +211,9 @@ type Message struct {
 	// case, if Restored.TS is 0, no message is stored, and the request advances the partition to
 	// Restored's offset and drops the messages below that offset.
 	Restored *wire.Restored
+	// Batch is set if Value is a Kafka record batch, whose messages are restored together from
+	// Restored's offset on. The Message then has no key, ID, headers or RecordFields.
+	Batch bool
 	// Timeout replaces Options.Deadline for this message, if not 0. The result may take up to a
 	// second longer, because the client waits for the answer to the last attempt.
 	Timeout time.Duration

@@ -24,6 +24,9 @@ type HistoryOptions struct {
 	// the field Size of its message is set.
 	MaxValue uint64
 	Reverse  bool // newest first
+	// Batches returns record batches as they are stored, instead of single messages: see Records in
+	// wire.Message. It needs a partition, and excludes Last, MaxValue and Reverse.
+	Batches bool
 	// Read is the consistency level. With wire.ReadLinearizable the answer includes every message
 	// already acknowledged to any client. The zero value, wire.ReadSession, guarantees this only
 	// for messages published or read on the same connection. A History opens a new connection, so
@@ -67,7 +70,7 @@ func (c *Client) History(ctx context.Context, topic string, opt HistoryOptions) 
 		h.end(err)
 		return h
 	}
-	h.q = wire.Request{Verb: wire.History, Topic: t, From: opt.From, Until: opt.Until, Last: opt.Last, Limit: opt.Limit, MaxBytes: opt.MaxBytes, MaxValue: opt.MaxValue, Reverse: opt.Reverse, Read: opt.Read}
+	h.q = wire.Request{Verb: wire.History, Topic: t, From: opt.From, Until: opt.Until, Last: opt.Last, Limit: opt.Limit, MaxBytes: opt.MaxBytes, MaxValue: opt.MaxValue, Reverse: opt.Reverse, Batches: opt.Batches, Read: opt.Read}
 	return h
 }
 
@@ -161,7 +164,7 @@ func (h *History) read() error {
 		m := &h.reply.Message
 		h.got++
 		h.bytes += uint64(m.Bytes())
-		h.at = m.Offset
+		h.at = m.End() - 1
 		if m.Partitioned && h.q.Topic.Partition == wire.AnyPartition {
 			if h.merged == nil {
 				h.merged = newMerged(m)

@@ -146,14 +146,19 @@ func (p *Producer) number(e *entry, q *wire.Request) error {
 		return errNoEpoch
 	}
 	t.turn = turn
+	if t.uid != 0 {
+		q.UIDs = []uint64{t.uid}
+	}
+	if q.Restored != nil && q.Restored.TS != 0 {
+		// The shard orders restored messages by their offsets. A number would only take up space in
+		// the log, and count against the topic's retention.
+		return nil
+	}
 	n.last++
 	e.numbers, e.seq = n, n.last
 	q.Producer = p.name
 	q.Epoch = n.epoch
 	q.Seq = n.last
-	if t.uid != 0 {
-		q.UIDs = []uint64{t.uid}
-	}
 	return nil
 }
 
@@ -198,9 +203,10 @@ func (p *Producer) renumber() (wire.TopicSelector, error) {
 	p.refused = append(p.refused, p.queue.Items()...)
 	p.queue = fifo.Queue[entry]{}
 	for i := range p.refused {
-		n := p.refused[i].numbers
-		n.last = min(n.last, p.refused[i].seq-1)
-		n.begun = n.begun && !n.lost
+		if n := p.refused[i].numbers; n != nil {
+			n.last = min(n.last, p.refused[i].seq-1)
+			n.begun = n.begun && !n.lost
+		}
 	}
 	var missing wire.TopicSelector
 	err := p.change(p.refused, func(e *entry, q *wire.Request) error {

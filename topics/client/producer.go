@@ -99,7 +99,8 @@ type entry struct {
 	// alone is set for the message of Client.Publish, or of PublishAll with only one message. If
 	// such a message is refused and certainly not written, the Producer does not stop.
 	alone bool
-	// named is set if the message has an id or a sequence number, so that a retry is deduplicated.
+	// named is set if the message has an id, a sequence number or a restored offset, so that a retry
+	// is deduplicated.
 	named bool
 	// doubt is set if the message was sent and its outcome is unknown.
 	doubt bool
@@ -168,7 +169,7 @@ func (p *Producer) send(ctx context.Context, m *Message, alone bool, done func(R
 		return &PublishError{Class: wire.NotWritten, Err: err}
 	}
 	q := wire.Request{Verb: wire.Pubn, Topic: topic, Key: m.Key, ID: m.ID, Headers: m.Headers, Payload: m.Value,
-		RecordFields: m.RecordFields, Timeout: m.Timeout, Restored: m.Restored}
+		RecordFields: m.RecordFields, Timeout: m.Timeout, Restored: m.Restored, Batches: m.Batch}
 	for {
 		q.Topic = topic
 		err := p.take(ctx, &q, entry{alone: alone, done: done})
@@ -204,7 +205,7 @@ func (p *Producer) take(ctx context.Context, q *wire.Request, e entry) error {
 	}
 	timeout := cmp.Or(q.Timeout, p.c.opt.Deadline)
 	e.deadline = p.c.opt.Clock.Mono() + timeout
-	e.named = q.Producer != "" || q.ID != nil
+	e.named = q.Producer != "" || q.ID != nil || q.Restored != nil
 	e.request = p.encode(q, timeout)
 	p.taken++
 	e.n = p.taken

@@ -164,7 +164,7 @@ func (p *progress) sent(m *wire.Message, reverse bool) {
 		p.next[m.Partition], p.stamp = m.Offset, m.TS-1
 		return
 	}
-	p.next[m.Partition], p.stamp = m.Offset+1, max(p.stamp, m.TS)
+	p.next[m.Partition], p.stamp = m.End(), max(p.stamp, m.TS)
 }
 
 // cursor returns the current position as a cursor. The cursor has a timestamp for each group, and a

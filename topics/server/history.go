@@ -137,6 +137,7 @@ func (h *history) merge(lo, hi []uint64, down bool) *merge {
 		if lo[p] < hi[p] {
 			r := newReader(h.s, h.topic, uint32(p), lo[p], hi[p], down, chunk)
 			r.whole, r.cut = true, h.q.MaxValue
+			r.asStored = h.q.Batches
 			r.exact = h.from.Kind == wire.AtOffset
 			m.fresh = append(m.fresh, r)
 		}

@@ -1,6 +1,7 @@
 package server
 
 import (
+	"bytes"
 	"cmp"
 	"context"
 	"errors"
@@ -61,11 +62,16 @@ func (s *session) publish(ctx context.Context, q *wire.Request) error {
 	if q.Lamport > timesvc.MaxLamport {
 		return s.answer(ctx, &reply{tag: q.Tag, err: wire.Errorf(wire.Range, "lam=%d is above %d", q.Lamport, timesvc.MaxLamport)})
 	}
+	if q.Batches {
+		if err := checkRestoredBatch(q.Payload); err != nil {
+			return s.answer(ctx, &reply{tag: q.Tag, err: err})
+		}
+	}
 	p := &publish{
 		reply: reply{tag: q.Tag}, s: s, target: newTarget(q), withUID: len(q.UIDs) > 0, noack: q.NoAck, noEpoch: q.NoEpoch,
 		Publish: backend.Publish{
 			Topic: q.Topic.Name, Session: s.id, ID: string(q.ID), Producer: q.Producer, Seq: q.Seq, Epoch: q.Epoch, Lamport: q.Lamport, Restored: q.Restored,
-			ClientTime: q.HasCreated,
+			ClientTime: q.HasCreated || q.Batches,
 		},
 	}
 	p.pub, p.Done = p, p
@@ -89,7 +95,10 @@ func (s *session) publish(ctx context.Context, q *wire.Request) error {
 	if err := s.admit(ctx, &p.reply, size); err != nil {
 		return err
 	}
-	if q.Restored == nil || q.Restored.TS != 0 {
+	switch {
+	case q.Batches:
+		p.Batch = bytes.Clone(q.Payload)
+	case q.Restored == nil || q.Restored.TS != 0:
 		p.Batch = batch.AppendRecord(make([]byte, 0, size), &record)
 	}
 	p.since = s.srv.clock.Mono()

@@ -39,6 +39,8 @@ type reader struct {
 	// exact decides what happens if the message at lo has expired. If exact is set, the reader
 	// returns an error. Otherwise it skips to the first remaining message.
 	exact bool
+	// asStored makes the reader return whole batches; see reader.stored.
+	asStored bool
 
 	parked bool // set by merge if the current message was dropped from memory and must be read again
 	// sameBatch is set if the current message is from the same batch as the previous one. The two
@@ -117,7 +119,11 @@ func (r *reader) next() (*wire.Message, error) {
 			}
 		}
 		r.cur, r.batches = r.batches[0], r.batches[1:]
-		if err := r.enter(); err != nil {
+		if r.asStored {
+			if m, err := r.stored(); m != nil || err != nil {
+				return m, err
+			}
+		} else if err := r.enter(); err != nil {
 			return nil, err
 		}
 	}

@@ -8,10 +8,10 @@ var usage = [...]struct {
 	{Ping, []string{"PING [text]: returns PONG [text]"}},
 	{Pub, []string{"PUB <topic> <the rest of the line>: publishes the rest of the line"}},
 	{Pubn, []string{
-		"PUBN <topic> <nbytes> [key=...] [id=...] [p=<producer> seq=<n> [epoch=<n>]] [lam=<n>] [hdr.<name>=...] [created=<ms>] [null=1] [timeout=10s] [noack] [tag=...] [uid=...] [partitions=<n>] [restore=<offset>,<ts>,<eps>,<lam>]",
+		"PUBN <topic> <nbytes> [key=...] [id=...] [p=<producer> seq=<n> [epoch=<n>]] [lam=<n>] [hdr.<name>=...] [created=<ms>] [null=1] [timeout=10s] [noack] [tag=...] [uid=...] [partitions=<n>] [restore=<offset>,<ts>,<eps>,<lam> [batch]]",
 		"  the next nbytes bytes are the payload, followed by LF",
 		"  uid=<n> publishes only to the topic with that uid (0: any), and +ACK has uid=; partitions=<n> is the number of partitions from which you chose one by key or id",
-		"  restore= stores a message of a backup with its old offset and stamp, in a topic that is being restored",
+		"  restore= stores a message of a backup with its old offset and stamp, in a topic that is being restored; with batch, the payload is a Kafka record batch",
 	}},
 	{Producer, []string{
 		"PRODUCER <topic>[/<partition>] <name> [uid=<n>] [timeout=10s]: begins an epoch of a producer, and returns it with the next seq",
@@ -24,9 +24,10 @@ var usage = [...]struct {
 	}},
 	{Unsub, []string{"UNSUB <sid>: ends a subscription"}},
 	{History, []string{
-		"HISTORY <topic> [from=...] [until=...] [last=n] [limit=n] [maxbytes=n] [maxvalue=n] [reverse] [read=linearizable|session|local]",
+		"HISTORY <topic> [from=...] [until=...] [last=n] [limit=n] [maxbytes=n] [maxvalue=n] [reverse] [batches] [read=linearizable|session|local]",
 		"  from and until: earliest, latest, an offset, a time (RFC 3339), a duration back (-10m), or the next= of an earlier reply",
 		"  maxbytes limits the bytes of all messages, but at least one is sent; maxvalue truncates longer payloads, which then have size=",
+		"  batches sends the Kafka record batches of one partition as they are stored, each as a MSG with records=",
 	}},
 	{Topics, []string{"TOPICS [<topic|pattern>[,...]]: lists topics, one line per partition"}},
 	{Info, []string{"INFO: lists nodes"}},

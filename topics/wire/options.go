@@ -17,7 +17,9 @@ type option struct {
 	read  func(p *parser, name, value []byte)
 }
 
-func isFlag(name string) bool { return name == "noack" || name == "reverse" }
+func isFlag(name string) bool {
+	return name == "noack" || name == "reverse" || name == "batch" || name == "batches"
+}
 
 // headerPrefix starts the name of an option that sets a message header.
 const headerPrefix = "hdr."
@@ -35,6 +37,7 @@ var options = [...]option{
 	{"uid", 1<<Pubn | 1<<Producer | 1<<Sub, (*parser).uids},
 	{"partitions", 1 << Pubn, (*parser).partitions},
 	{"restore", 1 << Pubn, (*parser).restored},
+	{"batch", 1 << Pubn, func(p *parser, _, _ []byte) { p.q.Batches = true }},
 	{"created", 1 << Pubn, (*parser).created},
 	{"null", 1 << Pubn, (*parser).null},
 	{"from", 1<<Sub | 1<<History, (*parser).from},
@@ -44,6 +47,7 @@ var options = [...]option{
 	{"maxbytes", 1 << History, func(p *parser, name, v []byte) { p.q.MaxBytes = p.count(name, v) }},
 	{"maxvalue", 1<<Sub | 1<<History, func(p *parser, name, v []byte) { p.q.MaxValue = p.count(name, v) }},
 	{"reverse", 1 << History, func(p *parser, _, _ []byte) { p.q.Reverse = true }},
+	{"batches", 1 << History, func(p *parser, _, _ []byte) { p.q.Batches = true }},
 	{"read", 1 << History, func(p *parser, name, v []byte) { p.q.Read = parsed(p, name, v, ParseConsistency) }},
 	{"order", 1 << Sub, func(p *parser, name, v []byte) { p.q.ByTime = parsed(p, name, v, parseOrder) }},
 	{"maxdelay", 1 << Sub, func(p *parser, name, v []byte) { p.q.MaxDelay = p.duration(name, v, MaxMaxDelay, "200ms") }},
@@ -92,6 +96,20 @@ func (p *parser) options() {
 				o.read(p, name, v)
 			}
 		}
+	}
+	p.batches()
+}
+
+// batches refuses options that apply to single messages, if the request is about record batches.
+func (p *parser) batches() {
+	switch q := p.q; {
+	case !q.Batches:
+	case q.Verb == History && (q.Topic.Partition == AnyPartition || q.Reverse || q.Last != 0 || q.MaxValue != 0):
+		p.fail(Syntax, "batches needs a partition, as in orders/0, and excludes reverse, last= and maxvalue=")
+	case q.Verb == Pubn && (q.Restored == nil || q.Restored.TS == 0):
+		p.fail(Syntax, "batch needs restore= with a stamp")
+	case q.Key != nil || q.ID != nil || len(q.Headers) > 0 || q.Producer != "" || q.RecordFields != RecordFields{}:
+		p.fail(Syntax, "batch excludes key=, id=, p=, created=, null= and headers")
 	}
 }
 

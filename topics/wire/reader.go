@@ -215,7 +215,7 @@ func (p *parser) pubn() error {
 	if n := int(p.q.Partitions); n > 0 && (p.q.Topic.Partition >= n || p.q.Topic.Partition == AnyPartition && n > 1) {
 		p.fail(Syntax, "partitions=%d requires the chosen partition, 0 to %d, after the topic's name and a slash", n, n-1)
 	}
-	if n > uint64(p.r.max) {
+	if p.q.payloadBytes(n) > uint64(p.r.max) {
 		p.fail(TooLarge, "a message has at most %d bytes (payload, key and headers), but this payload has %d", p.r.max, n)
 	}
 	var ended bool

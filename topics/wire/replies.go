@@ -283,6 +283,8 @@ func (f *fields) message(p *Reply) {
 			m.Late = string(v) == "1"
 		case "size":
 			m.Size = f.small(v)
+		case "records":
+			m.Records = f.small(v)
 		default:
 			if h, ok := bytes.CutPrefix(name, []byte("hdr.")); ok {
 				header := Header{Name: f.decode(h)}

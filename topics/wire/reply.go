@@ -95,7 +95,14 @@ type Message struct {
 	Value   []byte
 	// Size is the original size of the payload if maxvalue= has truncated Value, otherwise 0.
 	Size int
+	// Records is 0 for a single message. Otherwise Value is a record batch, and the Message stands for
+	// the batch's last Records records, which begin at Offset. HasCreated then tells whether the
+	// publisher chose their timestamps. Records is not in the JSON form.
+	Records int
 }
+
+// End returns the offset that follows the message, or the batch that it stands for.
+func (m *Message) End() uint64 { return m.Offset + uint64(max(m.Records, 1)) }
 
 // Cut truncates the payload so that len(m.Value) <= most, without splitting a UTF-8 character.
 func (m *Message) Cut(most int) {
@@ -247,6 +254,7 @@ func AppendMessage(dst []byte, sid string, m *Message) []byte {
 	dst = appendFlag(dst, " null=1", m.Null)
 	dst = appendFlag(dst, " late=1", m.Late)
 	dst = appendOption(dst, " size=", m.Size)
+	dst = appendOption(dst, " records=", m.Records)
 	dst = appendNumber(dst, " ", len(m.Value))
 	dst = append(dst, '\n')
 	dst = append(dst, m.Value...)

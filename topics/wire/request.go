@@ -107,6 +107,9 @@ type Request struct {
 	// Restored is the offset and stamp of a message from a backup, or nil for a new message. If its
 	// TS is 0, the request has no message and only advances the partition to the offset.
 	Restored *Restored // PUBN restore=
+	// Batches is set if the payloads of the request or its replies are record batches (package
+	// batch) instead of single messages.
+	Batches bool // PUBN batch, HISTORY batches
 
 	From Position // HISTORY, SUB
 	// Froms is used instead of From if the request gives a separate position for each element of
@@ -131,7 +134,16 @@ type Request struct {
 // MessageBytes returns the total size of the payload, key and headers. This is the size that a
 // Reader compares with its limit for messages.
 func (q *Request) MessageBytes() int {
-	return len(q.Payload) + len(q.Key) + headerBytes(q.Headers)
+	return int(q.payloadBytes(uint64(len(q.Payload)))) + len(q.Key) + headerBytes(q.Headers)
+}
+
+// payloadBytes returns how much a payload of n bytes counts towards the limit for messages. A
+// record batch may be a little larger than the largest message, and then counts as such a message.
+func (q *Request) payloadBytes(n uint64) uint64 {
+	if q.Batches && n <= batch.MaxBytes {
+		return min(n, batch.MaxRecordBytes)
+	}
+	return n
 }
 
 func headerBytes(headers []Header) (n int) {
@@ -181,6 +193,7 @@ func AppendRequest(dst []byte, q *Request) []byte {
 	case History:
 		dst = appendTopic(append(dst, ' '), q.Topic)
 		dst = appendRange(dst, q)
+		dst = appendFlag(dst, " batches", q.Batches)
 		if q.Read != ReadSession {
 			dst = append(append(dst, " read="...), q.Read.String()...)
 		}
@@ -213,6 +226,7 @@ func appendPubn(dst []byte, q *Request) []byte {
 			dst = appendNumber(dst, ",", r.Lamport)
 		}
 	}
+	dst = appendFlag(dst, " batch", q.Batches)
 	dst = q.appendCreated(dst, " created=")
 	dst = appendHeaders(dst, q.Headers, q.Restored != nil)
 	dst = appendFlag(dst, " null=1", q.Null)
