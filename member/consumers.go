@@ -50,5 +50,6 @@ func (e *Engine) ChangeGroup(c topics.GroupChange, done func(error)) {
 		done(wire.Errorf(wire.TooLarge, "the change of the consumer group is too large: commit fewer offsets at once"))
 		return
 	}
+	request.WhileLed = c.Term == 0 // a coordinator's change is already bound to its term
 	e.submitAndApply(id, request, func(_ topics.Result, err error) { done(err) })
 }

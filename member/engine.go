@@ -487,6 +487,8 @@ func (e *Engine) onState(s raftnode.State) {
 	if leader == e.id && !s.Proposing {
 		leader = 0 // requests wait until this node can propose them
 	}
+	g.expireLocked(e.c.Mono()) // after a pause of the process, the next tick may come too late
+	g.cancelStaleLocked(s)
 	g.forward.SetLeader(leader, s.Term)
 	if s.Leader != before.Leader || s.Term != before.Term {
 		g.reads.repeatLocked()

@@ -9,7 +9,6 @@ import (
 
 	"github.com/wiber/wiber/raftnode"
 	"github.com/wiber/wiber/topics"
-	"github.com/wiber/wiber/topics/wire"
 )
 
 // stateMachine is a Catalogue or a Broker.
@@ -90,13 +89,6 @@ type group struct {
 	watches map[topics.Stream][]*watch
 }
 
-// pending is an unanswered request.
-type pending struct {
-	ticket   uint64
-	deadline time.Duration // measured with EngineConfig.Mono
-	done     func(topics.Result, error)
-}
-
 // earlyRequests are requests of a forwarding session that this node cannot propose yet.
 type earlyRequests struct {
 	from     topics.ForwardingSession
@@ -144,62 +136,6 @@ func (g *group) appliedIndex() uint64 {
 func (g *group) applied() uint64 {
 	index, _ := g.sm.Applied()
 	return index
-}
-
-// submitLocked queues a request for the group's leader. Unless submitLocked returns an error, done
-// is called exactly once, at a time when the lock is not held.
-func (g *group) submitLocked(r topics.Request, deadline time.Duration, done func(topics.Result, error)) error {
-	g.token++
-	ticket, err := g.forward.Submit(r, g.token)
-	if err != nil {
-		return wire.Errorf(wire.Busy, "too many requests are waiting for the leader of %s: slow down and try again", g.id.Name())
-	}
-	g.pending[g.token] = &pending{ticket: ticket, deadline: deadline, done: done}
-	if g.earliest == 0 || deadline < g.earliest {
-		g.earliest = deadline
-	}
-	g.dirty.Store(true)
-	return nil
-}
-
-// completeLocked schedules the callbacks of answered requests.
-func (g *group) completeLocked(completions []topics.Completion) {
-	for _, c := range completions {
-		if p := g.pending[c.Token]; p != nil {
-			delete(g.pending, c.Token)
-			g.laterLocked(func() { p.done(c.Result, nil) })
-		}
-	}
-}
-
-// expireLocked fails the requests whose deadline has passed. If a request was never sent, the error
-// says that nothing was written. Otherwise it says that the outcome is unknown.
-func (g *group) expireLocked(now time.Duration) {
-	if g.earliest == 0 || now < g.earliest {
-		return
-	}
-	var expired []uint64
-	g.earliest = 0
-	for token, p := range g.pending {
-		if p.deadline <= now {
-			expired = append(expired, token)
-		} else if g.earliest == 0 || p.deadline < g.earliest {
-			g.earliest = p.deadline
-		}
-	}
-	slices.Sort(expired)
-	for _, token := range expired {
-		p := g.pending[token]
-		delete(g.pending, token)
-		err := wire.Errorf(wire.Timeout, "timed out waiting for %s: the outcome is unknown; retry with the same id or seq, or the message may be stored twice", g.id.Name())
-		if g.forward.Withdraw(p.ticket) {
-			err = wire.Errorf(wire.NoQuorum, "%s has no leader: nothing was written; start more nodes of the cluster, or try again", g.id.Name())
-			if g.state.Leader != 0 {
-				err = wire.Errorf(wire.NoQuorum, "timed out waiting for %s to accept the request: nothing was written; try again", g.id.Name())
-			}
-		}
-		g.laterLocked(func() { p.done(topics.Result{}, err) })
-	}
 }
 
 // endWaitsLocked notifies the waiters whose index has been applied, and drops those that gave up.

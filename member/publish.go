@@ -72,6 +72,7 @@ func (e *Engine) submitPublish(p *backend.Publish) {
 		// the message is not in memory twice while the request is pending.
 		p.Batch = request.Body[len(request.Body)-len(p.Batch):]
 	}
+	request.Term, request.WhileLed = p.Term, p.WhileLed
 	e.submit(shard, request, p.Timeout, func(r topics.Result, err error) {
 		if err == nil {
 			err = e.publishError(p, r)

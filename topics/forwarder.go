@@ -22,11 +22,14 @@ type forwarderLimits struct {
 type Completion struct {
 	Token  uint64
 	Result Result
+	// Cancelled is set if the request had no effect because of Forwarder.Cancel.
+	Cancelled bool
 }
 
 // Forwarder sends a node's requests to a group's leader, in order. Each request that was sent is
-// applied and answered exactly once. After a disconnect or a leader change, the Forwarder resends
-// all unanswered requests, and the leader recognises duplicates by their sequence numbers.
+// answered exactly once, and applied exactly once unless it is cancelled. After a disconnect or a
+// leader change, the Forwarder resends all unanswered requests, and the leader recognises
+// duplicates by their sequence numbers.
 //
 // It is not safe for concurrent use.
 type Forwarder struct {
@@ -59,9 +62,10 @@ type sending struct {
 }
 
 type unanswered struct {
-	request Request
-	token   uint64
-	done    bool
+	request   Request
+	token     uint64
+	done      bool
+	cancelled bool
 }
 
 type waiting struct {
@@ -110,6 +114,21 @@ func (f *Forwarder) Withdraw(ticket uint64) bool {
 		*w = waiting{withdrawn: true}
 	}
 	return true
+}
+
+// Cancel stops the resending of the unanswered requests whose token matches. A leader may already
+// have such a request, so its outcome is still unknown until its Completion arrives.
+//
+// Sequence numbers must have no gaps, so an empty request takes the place of the cancelled one. If
+// the original is in the log, the leader answers with the original's result. Otherwise it refuses
+// the empty request as Malformed, at any feature level.
+func (f *Forwarder) Cancel(match func(token uint64) bool) {
+	for n := f.base; n < f.next; n++ {
+		if u := f.at(n); !u.done && !u.cancelled && match(u.token) {
+			f.windowBytes -= len(u.request.Body)
+			u.request, u.cancelled = Request{Sequence: n, Kind: KindRefused}, true
+		}
+	}
 }
 
 // SetLeader sets the group's leader and the leader's term. leader is 0 if the leader is unknown. If
@@ -215,7 +234,7 @@ func (f *Forwarder) Results(to ForwardingSession, results []Result) []Completion
 			continue
 		}
 		u := f.at(r.Sequence)
-		f.completions = append(f.completions, Completion{Token: u.token, Result: *r})
+		f.completions = append(f.completions, Completion{Token: u.token, Result: *r, Cancelled: u.cancelled && r.Code == Malformed})
 		f.windowBytes -= len(u.request.Body) + requestOverhead
 		*u = unanswered{done: true}
 		f.quiet, f.backoff = 0, 0

@@ -63,6 +63,26 @@ func TestNothingIsSentWithoutALeader(t *testing.T) {
 	}
 }
 
+// The leader has applied the first of two cancelled requests, and never got the second.
+func TestCancelledRequestsKeepTheirNumbers(t *testing.T) {
+	f := newForwarder()
+	f.SetLeader(1, 1)
+	for token := range uint64(3) {
+		submit(t, f, token)
+	}
+	sent(f)
+	f.Cancel(func(token uint64) bool { return token < 2 })
+	f.SetLeader(2, 2)
+	_, rs := f.Outgoing()
+	if len(rs) != 3 || rs[1].Sequence != 2 || len(rs[0].Body)+len(rs[1].Body) != 0 || len(rs[2].Body) == 0 {
+		t.Fatalf("resent %+v", rs)
+	}
+	done := f.Results(n1, []Result{{Sequence: 1}, {Sequence: 2, Code: Malformed}, {Sequence: 3, Code: Malformed}})
+	if done[0].Cancelled || !done[1].Cancelled || done[2].Cancelled || f.windowBytes != 0 {
+		t.Errorf("completions %+v, and %d bytes in the window", done, f.windowBytes)
+	}
+}
+
 func TestUnansweredRequestsAreSentAgainInOrder(t *testing.T) {
 	f := NewForwarder(n1, 2, 16<<20, 64<<20)
 	f.SetLeader(2, 1)

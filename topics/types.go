@@ -28,6 +28,16 @@ type Request struct {
 	// Kind and Body are the command. Body must not be changed.
 	Kind Kind
 	Body []byte
+
+	// The last two fields limit when the request may take effect. They stay on the sending node,
+	// which cancels the request when the limit is reached (see Forwarder.Cancel).
+
+	// Term, unless 0, is a raft term in which the sending node leads the group. The request takes
+	// effect in that term or never.
+	Term uint64
+	// WhileLed is set if the request follows a handover or a quick election, but is cancelled if the
+	// sending node loses the leader for an election timeout.
+	WhileLed bool
 }
 
 // Effect is the effect of an accepted command.

@@ -71,7 +71,8 @@ type batchAttempt struct {
 	conn    *producerConn
 	b       *clientBatch
 	stream  topics.Stream
-	inOrder bool // when b was sent, all earlier batches of its producer were acknowledged
+	term    uint64 // the raft term in which the node accepted b
+	inOrder bool   // when b was sent, all earlier batches of its producer were acknowledged
 }
 
 const (
@@ -79,8 +80,6 @@ const (
 	maxBatchRecords = 5
 	produceTimeout  = 2 * time.Second
 )
-
-var errNotLeader = errors.New("the node is not the leader")
 
 func newBatchTopics(w *world) []*batchTopic {
 	whole := &batchTopic{w: w, name: "batches", batches: map[batch.Producer]*clientBatch{}}
@@ -204,11 +203,13 @@ func (a *batchAttempt) submit() {
 		return
 	}
 	a.stream = t.Stream(0)
-	if !e.Leadership(e.Group(a.stream)).Serving {
-		a.Complete(wire.Receipt{}, errNotLeader)
+	l := e.Leadership(e.Group(a.stream))
+	if !l.Serving {
+		a.Complete(wire.Receipt{}, backend.ErrNotLeader)
 		return
 	}
-	e.Publish(&backend.Publish{Topic: t.Name, UID: t.UID, Batch: a.b.data, ClientTime: true, Follows: c.oldest != a.b, Timeout: produceTimeout, Done: a})
+	a.term = l.Term
+	e.Publish(&backend.Publish{Topic: t.Name, UID: t.UID, Batch: a.b.data, ClientTime: true, Follows: c.oldest != a.b, Term: a.term, Timeout: produceTimeout, Done: a})
 }
 
 // Complete implements backend.Completer.
@@ -223,6 +224,9 @@ func (a *batchAttempt) Complete(r wire.Receipt, err error) {
 			p.conn = nil
 		}
 		return
+	}
+	if !r.Duplicate && r.Term != a.term {
+		w.checks.fail("%s accepted %v in term %d, but it was stored in term %d", a.conn.n.name, b, a.term, r.Term)
 	}
 	if c := a.conn; c.oldest != nil && c.oldest.id.Epoch == b.id.Epoch {
 		c.oldest = nil

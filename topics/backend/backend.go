@@ -39,6 +39,8 @@ var (
 	// consumer group, but the raft term in which it was the coordinator has ended. Nothing was
 	// changed.
 	ErrNotCoordinator = errors.New("backend: this node no longer coordinates the consumer group")
+	// ErrNotLeader means that the raft term in Publish.Term has ended. Nothing was written.
+	ErrNotLeader = errors.New("backend: this node no longer leads the partition")
 )
 
 // RefusedError says why a topic cannot be changed as requested, and what to do.
@@ -233,6 +235,9 @@ type Publish struct {
 	Batch []byte
 	// ClientTime and Follows are described in topics.Publish.
 	ClientTime, Follows bool
+	// Term and WhileLed are described in topics.Request.
+	Term     uint64
+	WhileLed bool
 
 	ID       string // "": none
 	Producer string // "": none

@@ -113,6 +113,8 @@ func (s *Server) problem(err error) (code, *string) {
 		return invalidRecord, new(err.Error())
 	case errors.Is(err, batch.ErrTooLarge):
 		return messageTooLarge, new(err.Error())
+	case errors.Is(err, backend.ErrNotLeader):
+		return notLeaderOrFollower, new(errNotLeader.Error())
 	case errors.Is(err, backend.ErrTopicGone):
 		return unknownTopicOrPartition, new("the topic was deleted")
 	case errors.Is(err, context.DeadlineExceeded), errors.Is(err, context.Canceled):

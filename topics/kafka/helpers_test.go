@@ -56,6 +56,7 @@ type nodeState struct {
 	refusal     error         // if not nil, every publish fails with this error
 	readTime    time.Duration // how long each Read takes
 	follows     []bool        // the value of Publish.Follows in each publish so far
+	limits      []string      // the same for Publish.Term and Publish.WhileLed
 }
 
 func newNode() *node {
@@ -104,7 +105,9 @@ func (n *node) Brokers() []Broker {
 }
 
 func (n *node) Publish(p *backend.Publish) {
-	n.set(func(s *nodeState) { s.follows = append(s.follows, p.Follows) })
+	n.set(func(s *nodeState) {
+		s.follows, s.limits = append(s.follows, p.Follows), append(s.limits, fmt.Sprint(p.Term, p.WhileLed))
+	})
 	if err := n.state().refusal; err != nil {
 		p.Done.Complete(wire.Receipt{}, err)
 		return

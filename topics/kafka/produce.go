@@ -141,9 +141,15 @@ func (p *publish) submit(req *kmsg.ProduceRequest, t *topics.Topic, records batc
 		return errorf(invalidTopic, "%s is an internal topic", t.Name)
 	}
 	// If this node is not the leader, refuse the batch, so that the client sends it to the leader.
-	// A client with acks=0 would not notice the refusal, so its batch is forwarded instead.
-	if _, err := c.lead(stream); err != nil && req.Acks != 0 {
-		return err
+	// The same applies if the term ends before the batch is in the log: by the time that this node
+	// could forward it, the client may have sent later batches to the next leader. A client with
+	// acks=0 would not notice a refusal, so its batch is forwarded instead.
+	var term uint64
+	if req.Acks != 0 {
+		l := c.backend.Leadership(c.raftGroup(stream))
+		if term = l.Term; !l.Serving {
+			return errNotLeader
+		}
 	}
 	if err := batch.CheckMessages(records, int(t.Spec.MaxMessageBytes)); err != nil {
 		return err
@@ -153,6 +159,7 @@ func (p *publish) submit(req *kmsg.ProduceRequest, t *topics.Topic, records batc
 	}
 	p.Publish = backend.Publish{
 		Topic: t.Name, UID: t.UID, Partition: stream.Partition, Batch: records, ClientTime: true, Follows: p.Follows, Done: p,
+		Term: term, WhileLed: req.Acks == 0,
 		Timeout: min(max(time.Duration(req.TimeoutMillis)*time.Millisecond, minProduceTimeout), maxProduceTimeout),
 	}
 	c.backend.Publish(&p.Publish)

@@ -113,6 +113,21 @@ func TestProduceWithoutAcks(t *testing.T) {
 	})
 }
 
+func TestBatchIsBoundToTheTermOfItsLeader(t *testing.T) {
+	serve(t, func(r *rig) {
+		r.set(func(s *nodeState) { s.term = 7 })
+		c, req := r.dial(), produceRequest("orders", 0, records(1, 1))
+		req.Acks = 0
+		c.send(req)
+		c.received++
+		c.alive()
+		r.set(func(s *nodeState) { s.refusal = backend.ErrNotLeader })
+		c.send(produceRequest("orders", 0, records(1, 1)))
+		r.equal("a term that has ended", c.produced().ErrorCode, notLeaderOrFollower)
+		r.equal("term and WhileLed, with acks=0 and with acks=all", r.state().limits, "[0 true 7 false]")
+	})
+}
+
 func TestPipelinedRequestsAreAnsweredInOrder(t *testing.T) {
 	serve(t, func(r *rig) {
 		c := r.dial()
