@@ -76,7 +76,7 @@ func (g *Gateway) stream(w http.ResponseWriter, r *http.Request) error {
 		if frames {
 			return st.Send(data)
 		}
-		event = appendEvent(event[:0], kind, sub.Place(), data)
+		event = web.AppendEvent(event[:0], kind, sub.Place(), data)
 		return st.Send(event)
 	}
 	// Tell the client if the topic does not exist yet, because it may have misspelled the name.
@@ -95,7 +95,7 @@ func (g *Gateway) stream(w http.ResponseWriter, r *http.Request) error {
 			if !frames {
 				// This event has no id. sub.Place() is already past the next message, which has not been
 				// sent yet, so a client that reconnected with that id would miss the message.
-				data = appendEvent(nil, "expired", "", data)
+				data = web.AppendEvent(nil, "expired", "", data)
 			}
 			if err = st.Send(data); err != nil {
 				break
@@ -140,18 +140,4 @@ func appendExpired(b []byte, gaps []client.Gap) []byte {
 		b = fmt.Appendf(b, `{"partition":%d,"from":%d,"until":%d}`, max(g.At.Partition, 0), g.From, g.Until)
 	}
 	return append(b, ']')
-}
-
-// appendEvent appends a server-sent event. data must be a single line. An event without data only
-// tells the browser the id, which the browser sends back as Last-Event-ID when it reconnects.
-func appendEvent(dst []byte, kind, id string, data []byte) []byte {
-	for _, field := range []struct{ name, value string }{{"event: ", kind}, {"id: ", id}} {
-		if field.value != "" {
-			dst = append(append(append(dst, field.name...), field.value...), '\n')
-		}
-	}
-	if data != nil {
-		dst = append(append(append(dst, "data: "...), data...), '\n')
-	}
-	return append(dst, '\n')
 }

@@ -40,8 +40,8 @@ func NewWeb(self Self, guard *access.Guard, log *slog.Logger, connections int) *
 	w := &Web{guard: guard}
 	mux := web.NewMux(func(w http.ResponseWriter, _ *http.Request, err error) { web.WriteError(w, err) })
 	routeSelf(mux, self)
-	mux.Handle("/", access.NeedNothing, func(w http.ResponseWriter, _ *http.Request) {
-		web.WriteError(w, wire.Errorf(web.NotReady, "this node has not joined its cluster yet: try again"))
+	mux.Handle("/", access.NeedNothing, func(w http.ResponseWriter, r *http.Request) {
+		mux.Fail(w, r, wire.Errorf(web.NotReady, "this node has not joined its cluster yet: try again"))
 	})
 	w.setHandler(mux.Guarded(guard, mux))
 	w.http = web.NewServer(w, guard, log, connections)

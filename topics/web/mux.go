@@ -42,6 +42,15 @@ func NewMux(fail func(http.ResponseWriter, *http.Request, error), params ...stri
 	return &Mux{http.NewServeMux(), map[string]access.Need{}, params, fail}
 }
 
+// Fail answers a request that has failed.
+func (m *Mux) Fail(w http.ResponseWriter, r *http.Request, err error) {
+	if st := Status(err); st != nil && st.Code == http.StatusServiceUnavailable && isEventSource(r) {
+		writeErrorEvent(w, r, err)
+		return
+	}
+	m.fail(w, r, err)
+}
+
 // NotFound answers a path that does not exist.
 func (m *Mux) NotFound(w http.ResponseWriter, r *http.Request) {
 	m.fail(w, r, wire.Errorf(NotFound, "%s not found", r.URL.Path))
@@ -113,7 +122,7 @@ func (m *Mux) Route(path string, methods Methods) {
 	}
 	m.mux.HandleFunc(path, func(w http.ResponseWriter, r *http.Request) {
 		if err := m.serve(w, r, methods); err != nil {
-			m.fail(w, r, err)
+			m.Fail(w, r, err)
 		}
 	})
 }
@@ -185,7 +194,7 @@ func MayChange(r *http.Request) bool {
 // requests are answered like any other failure in m. next must be m itself, or a handler that calls
 // m.
 func (m *Mux) Guarded(g *access.Guard, next http.Handler) http.Handler {
-	return g.Handler(next, func(w http.ResponseWriter, r *http.Request, err error) { m.fail(w, r, Refusal(err)) })
+	return g.Handler(next, func(w http.ResponseWriter, r *http.Request, err error) { m.Fail(w, r, Refusal(err)) })
 }
 
 // Flag returns the value of a boolean query parameter. An absent parameter is false.
