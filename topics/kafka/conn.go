@@ -49,10 +49,10 @@ const (
 // writes the response itself.
 type conn struct {
 	*Server
-	nc     net.Conn
-	in     *bufio.Reader
-	client Client // client.ID is the client id that came with the current request
-	held   int64  // bytes of Server.arriving reserved for the current request
+	nc       net.Conn
+	in       *bufio.Reader
+	client   Client     // client.ID is the client id that came with the current request
+	incoming *web.Lease // from Server.arriving, for the current request
 
 	// Only readLoop uses the following four fields.
 	api     kmsg.Key // the kind of the current request
@@ -70,7 +70,7 @@ type conn struct {
 
 func newConn(s *Server, nc net.Conn) *conn {
 	host, _, _ := net.SplitHostPort(nc.RemoteAddr().String())
-	return &conn{Server: s, nc: nc, in: bufio.NewReaderSize(nc, smallBytes), client: Client{Host: host}}
+	return &conn{Server: s, nc: nc, in: bufio.NewReaderSize(nc, smallBytes), client: Client{Host: host}, incoming: s.arriving.NewLease()}
 }
 
 // serve handles the connection until it has ended. It takes two contexts. When "drain" is
@@ -79,7 +79,7 @@ func newConn(s *Server, nc net.Conn) *conn {
 func (c *conn) serve(drain, hard context.Context) {
 	hard, cut := context.WithCancel(hard)
 	defer cut()
-	reading, stop := context.WithCancel(drain)
+	reading, stop := context.WithCancel(web.WithClient(drain, c.o.Clock, c.isGone))
 	defer stop()
 	c.abort = func() {
 		stop()
@@ -110,6 +110,15 @@ func (c *conn) serve(drain, hard context.Context) {
 		_ = c.nc.SetReadDeadline(timesvc.Deadline(linger))
 		_, _ = io.Copy(io.Discard, c.nc)
 	}
+}
+
+// isGone reports whether the current request should stop waiting for memory. A producer with
+// acks=0 closes its connection without waiting, and its last batches must still be stored.
+func (c *conn) isGone() bool {
+	if c.api == kmsg.Produce {
+		return web.IsBroken(c.nc)
+	}
+	return web.HasEnded(c.nc)
 }
 
 // clientError is a mistake of the client. The server closes the connection and logs the reason.
@@ -175,51 +184,49 @@ func (c *conn) readRequest(ctx context.Context) (h header, body *buffer, err err
 		return h, nil, err
 	}
 	c.api = kmsg.Key(h.key)
-	var budget *web.Budget
-	if h.size > smallBytes {
-		// Reserve memory only when the body has begun to arrive. At first, reserve at most a
-		// quarter of the budget, so that a few clients that never complete their requests cannot
-		// block all others.
-		err := c.patiently(ctx, c.nc.SetReadDeadline, readTimeout, nil, func() error {
-			_, err := c.in.Peek(smallBytes)
-			return err
-		})
-		if err != nil {
-			return h, nil, err
-		}
-		budget = c.arriving
-		if c.held, err = budget.Acquire(ctx, min(int64(h.size), budget.Total()/4)); err != nil {
-			return h, nil, err
-		}
-	}
-	body = newBuffer(h.size)
-	body.bytes = body.bytes[:h.size]
-	rest := body.bytes
-	if budget != nil && int64(h.size) > c.held {
-		// The request is larger than the reservation. Read as much as was reserved, then release
-		// the reservation and make a new one for the whole request.
-		if err := c.readFull(ctx, rest[:c.held], budget); err != nil {
-			return h, nil, err
-		}
-		rest = rest[c.held:]
-		c.arrived()
-		if c.held, err = budget.Acquire(ctx, int64(h.size)); err != nil {
-			return h, nil, err
-		}
-	}
-	return h, body, c.readFull(ctx, rest, budget)
+	body, err = c.readBody(ctx, h.size)
+	return h, body, err
 }
 
-// arrived releases the memory that readRequest has reserved from the budget Server.arriving. A
+// readBody reads the rest of a request.
+func (c *conn) readBody(ctx context.Context, size int) (*buffer, error) {
+	if size <= smallBytes {
+		body := newBuffer(size)
+		body.bytes = body.bytes[:size]
+		return body, c.readFull(ctx, body.bytes, nil)
+	}
+	// Reserve memory only when the body has begun to arrive.
+	err := c.patiently(ctx, c.nc.SetReadDeadline, readTimeout, nil, func() error {
+		_, err := c.in.Peek(smallBytes)
+		return err
+	})
+	if err != nil {
+		return nil, err
+	}
+	// At first, reserve at most a quarter of the budget, so that a few clients that never complete
+	// their requests cannot block all others.
+	body := new(buffer)
+	for n := min(size, int(c.arriving.Total()/4)); len(body.bytes) < size; n = size {
+		part := body
+		if err := c.incoming.Grow(ctx, int64(n-len(part.bytes))); err != nil {
+			return nil, err
+		}
+		body = newBuffer(n)
+		body.bytes = append(body.bytes, part.bytes...)[:n]
+		rest := body.bytes[len(part.bytes):]
+		part.free()
+		if err := c.readFull(ctx, rest, c.arriving); err != nil {
+			return nil, err
+		}
+	}
+	return body, nil
+}
+
+// arrived releases the memory that readBody has reserved from the budget Server.arriving. A
 // produce request also needs memory from a second budget, Server.requests, and calls arrived only
 // after it has got that memory. That way its memory is still counted while it waits for the second
 // budget.
-func (c *conn) arrived() {
-	if c.held > 0 {
-		c.arriving.Release(c.held)
-		c.held = 0
-	}
-}
+func (c *conn) arrived() { c.incoming.Release() }
 
 // readFull fills p from the connection. If the caller holds memory from a budget, it passes that
 // budget, so that a slow read is given up when other connections need the memory. Otherwise budget

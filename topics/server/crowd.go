@@ -106,7 +106,7 @@ func (s *session) rest() {
 // dismiss sends an error to the client and closes the connection. If the client does not read the
 // error, the connection is closed after one second (linger).
 func (s *session) dismiss(why *wire.Error) {
-	s.srv.clock.AfterFunc(linger, func() { s.conn.Close() })
+	s.srv.clock.AfterFunc(linger, s.close)
 	s.dismissed.Store(true)
 	// Queue the reply first, because after stopReading writeLoop exits as soon as the queue is
 	// empty.
@@ -118,10 +118,8 @@ func (s *session) dismiss(why *wire.Error) {
 // memory reserved so far. A client that has not logged in and has no permissions gets an error
 // instead of memory. Only readLoop calls hold.
 func (s *session) hold(ctx context.Context, bytes int) error {
-	b := s.srv.unfinished
 	if bytes == 0 {
-		b.Release(s.held)
-		s.held = 0
+		s.arriving.Release()
 		return nil
 	}
 	if s.client.IsAnonymous() && s.isStranger() {
@@ -129,16 +127,24 @@ func (s *session) hold(ctx context.Context, bytes int) error {
 		refusal.Close = true
 		return &refusal
 	}
-	n := min(int64(bytes), b.Total()-s.held) // never reserve more than the whole budget
-	if n == 0 {
-		return nil
+	defer s.sending.resume(s.sending.pause()) // the wait for memory is not the client's fault
+	return s.arriving.Grow(ctx, int64(bytes))
+}
+
+// close closes the connection, and cancels everything that the session waits for.
+func (s *session) close() {
+	s.cancel()
+	s.conn.Close()
+}
+
+// closeIfBroken is called while the session waits for memory. A client that has closed only its
+// sending side still gets its replies, so the session then continues to wait.
+func (s *session) closeIfBroken() bool {
+	broken := web.IsBroken(s.conn)
+	if broken {
+		s.close()
 	}
-	n, err := b.Acquire(ctx, n)
-	if err == nil && s.held == 0 {
-		s.sending.begin()
-	}
-	s.held += n
-	return err
+	return broken
 }
 
 // largeBatches reserves memory for large batches that a session has read from the log but not yet
@@ -230,9 +236,21 @@ func (s *session) newPatience(most time.Duration, reason string, wanted func() b
 	return p
 }
 
-func (p *patience) begin() {
-	p.since.Store(int64(p.s.srv.clock.Mono()) + 1)
-	p.timer.Reset(min(patienceWhenFull, p.most))
+func (p *patience) begin() { p.resume(0) }
+
+// pause is like end, and returns how long the server has waited.
+func (p *patience) pause() (waited time.Duration) {
+	if since := p.since.Load(); since != 0 {
+		waited = p.s.srv.clock.Mono() - time.Duration(since-1)
+	}
+	p.end()
+	return waited
+}
+
+// resume continues after a pause.
+func (p *patience) resume(waited time.Duration) {
+	p.since.Store(int64(p.s.srv.clock.Mono()-waited) + 1)
+	p.timer.Reset(max(min(patienceWhenFull, p.most)-waited, 0))
 }
 
 func (p *patience) end() {
@@ -248,7 +266,7 @@ func (p *patience) check() {
 	waited := p.s.srv.clock.Mono() - time.Duration(since-1)
 	if waited >= p.most || waited >= patienceWhenFull && p.wanted() {
 		p.s.srv.log.Info("connection closed: "+p.reason, "addr", p.s.conn.RemoteAddr().String(), "waited", waited)
-		p.s.conn.Close()
+		p.s.close()
 		return
 	}
 	p.timer.Reset(min(patienceWhenFull, p.most-waited))

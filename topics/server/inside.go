@@ -5,6 +5,7 @@ import (
 	"net"
 	"net/http"
 	"sync"
+	"sync/atomic"
 
 	"github.com/wiber/wiber/topics/client"
 	"github.com/wiber/wiber/topics/gateway"
@@ -36,13 +37,29 @@ func newInside(s *Server) (*inside, error) {
 
 func (in *inside) dial(ctx context.Context, _ string) (net.Conn, error) {
 	ours, theirs := net.Pipe()
+	closed := new(atomic.Bool)
 	select {
-	case in.conns <- theirs:
-		return ours, nil
+	case in.conns <- &insideConn{theirs, closed}:
+		return &insideConn{ours, closed}, nil
 	case <-ctx.Done():
 		return nil, ctx.Err()
 	}
 }
+
+// insideConn is one end of an in-memory connection.
+type insideConn struct {
+	net.Conn
+	closed *atomic.Bool // shared by both ends
+}
+
+// Close implements net.Conn.
+func (c *insideConn) Close() error {
+	c.closed.Store(true)
+	return c.Conn.Close()
+}
+
+// Broken reports whether either end was closed; see web.IsBroken.
+func (c *insideConn) Broken() bool { return c.closed.Load() }
 
 // serve starts a session for each connection until ctx ends.
 func (in *inside) serve(ctx context.Context, sessions *sync.WaitGroup, serve func(net.Conn)) {

@@ -29,13 +29,18 @@ import (
 // and readLoop stops reading when either is used up. The output buffer holds little more than
 // flushBytes. Subscriptions hold positions, not messages.
 type session struct {
-	srv   *Server
-	id    uint64 // unique in the server
-	conn  net.Conn
-	ctx   context.Context // ends with the session
-	bytes *web.Budget     // memory budget for this session's unanswered requests
-	wakec chan struct{}   // wakes writeLoop
-	work  sync.WaitGroup  // all goroutines except writeLoop
+	srv    *Server
+	id     uint64 // unique in the server
+	conn   net.Conn
+	ctx    context.Context    // ends with the session
+	bytes  *web.Budget        // memory budget for this session's unanswered requests
+	wakec  chan struct{}      // wakes writeLoop
+	work   sync.WaitGroup     // all goroutines except writeLoop
+	cancel context.CancelFunc // ends ctx
+	// inside is set if the client is the node's own HTTP server; see the type inside. The bodies of
+	// its requests are already counted in Server.bytes, and stay counted until they are answered. The
+	// session must not wait for that budget too, or it would wait for its own requests.
+	inside bool
 
 	taking    *patience // times out a client that does not read
 	sending   *patience // times out a client that does not finish a long request
@@ -49,8 +54,8 @@ type session struct {
 	strangerSince atomic.Int64
 
 	// Owned by readLoop.
-	in   *wire.Reader
-	held int64 // bytes taken from the budget Server.unfinished for the request being read
+	in       *wire.Reader
+	arriving *web.Lease // from Server.unfinished, for the request being read
 	// millis is the last result of clusterMillis. It is reused until the monotonic time millisUntil.
 	millis      int64
 	millisUntil time.Duration
@@ -136,10 +141,14 @@ func newSession(srv *Server, conn net.Conn) *session {
 		written: make(map[uint64]uint64),
 		subs:    make(map[string]*subscription),
 	}
+	_, s.inside = conn.(*insideConn)
+	s.ctx, s.cancel = context.WithCancel(web.WithClient(context.Background(), srv.clock, s.closeIfBroken))
 	s.routed.L = &s.mu
+	s.arriving = srv.unfinished.NewLease()
 	s.large.budget = srv.large
 	s.taking = s.newPatience(srv.opts.CutAfter, "client is not reading", func() bool {
-		return srv.bytes.Wanted() && s.bytes.InUse() > fewBytes || srv.large.Wanted() && s.large.bytes.Load() > 0
+		return srv.bytes.Wanted() && s.bytes.InUse() > fewBytes || srv.large.Wanted() && s.large.bytes.Load() > 0 ||
+			srv.unfinished.Wanted() && s.arriving.Held() > 0
 	})
 	s.sending = s.newPatience(forEver, "client does not complete its request", srv.unfinished.Wanted)
 	return s
@@ -154,16 +163,16 @@ func (s *session) stopReading() {
 // serve runs the session until the client disconnects or hard is cancelled. When drain is
 // cancelled, the session answers the requests that it has already read and returns.
 func (s *session) serve(drain, hard context.Context) {
-	ctx, cancel := context.WithCancel(hard)
-	defer cancel()
-	s.ctx = ctx
-	defer context.AfterFunc(hard, func() { s.conn.Close() })()
+	ctx := s.ctx
+	defer context.AfterFunc(hard, s.close)()
 	defer context.AfterFunc(drain, s.stopReading)()
 
 	info := s.srv.backend.Info()
 	s.in = wire.NewReader(s.conn, info.MaxMessageBytes)
 	s.in.HTTPPort = info.HTTPPort
-	s.in.Hold = func(bytes int) error { return s.hold(ctx, bytes) }
+	if !s.inside {
+		s.in.Hold = func(bytes int) error { return s.hold(ctx, bytes) }
+	}
 	s.become(s.client) // before greet, so that loginTimeout also limits the wait for the first byte
 	defer func() { s.unwatchClient() }()
 	s.greet()
@@ -172,7 +181,7 @@ func (s *session) serve(drain, hard context.Context) {
 		s.update(func() { s.lastRequest = true })
 	})
 	err := s.writeLoop(ctx)
-	cancel()
+	s.cancel()
 	s.end()
 	if err == nil && !s.dismissed.Load() {
 		s.hangUp(hard)
@@ -260,7 +269,7 @@ func (s *session) readLoop(ctx context.Context) {
 	defer func() { s.sending.end(); _ = s.hold(ctx, 0) }()
 	for !s.draining.Load() {
 		err := s.in.Next(&q)
-		if s.held > 0 {
+		if s.arriving.Held() > 0 {
 			s.sending.end()
 		}
 		var e *wire.Error
@@ -339,9 +348,11 @@ func (s *session) admit(ctx context.Context, r *reply, bytes int) error {
 	if err != nil {
 		return err
 	}
-	if _, err := s.srv.bytes.Acquire(ctx, cost); err != nil {
-		s.bytes.Release(cost)
-		return err
+	if !s.inside {
+		if _, err := s.srv.bytes.Acquire(ctx, cost); err != nil {
+			s.bytes.Release(cost)
+			return err
+		}
 	}
 	r.cost = cost
 	return nil
@@ -349,7 +360,9 @@ func (s *session) admit(ctx context.Context, r *reply, bytes int) error {
 
 func (s *session) release(r *reply) {
 	s.bytes.Release(r.cost)
-	s.srv.bytes.Release(min(r.cost, s.srv.bytes.Total()))
+	if !s.inside {
+		s.srv.bytes.Release(min(r.cost, s.srv.bytes.Total()))
+	}
 }
 
 // answer queues a reply that is done.

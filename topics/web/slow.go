@@ -24,20 +24,26 @@ func hurry(clock timesvc.Clock, wanted func() bool, cut func()) (stop func()) {
 	if wanted == nil {
 		return func() {}
 	}
-	var mu sync.Mutex // guards what follows, and is held while cut is called
+	return poll(clock, Patience, wanted, cut)
+}
+
+// poll calls the function condition at an interval until it returns true, and then calls the
+// function then. Neither is called after stop has returned.
+func poll(clock timesvc.Clock, every time.Duration, condition func() bool, then func()) (stop func()) {
+	var mu sync.Mutex // guards what follows, and is held while the functions are called
 	var timer timesvc.Timer
 	stopped := false
 	mu.Lock()
 	defer mu.Unlock()
-	timer = clock.AfterFunc(Patience, func() {
+	timer = clock.AfterFunc(every, func() {
 		mu.Lock()
 		defer mu.Unlock()
 		switch {
 		case stopped:
-		case wanted():
-			cut()
+		case condition():
+			then()
 		default:
-			timer.Reset(Patience)
+			timer.Reset(every)
 		}
 	})
 	return func() {

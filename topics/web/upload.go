@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"io"
+	"net"
 	"net/http"
 	"os"
 	"time"
@@ -57,13 +58,13 @@ func (u *Uploads) Read(w http.ResponseWriter, r *http.Request, most int64) ([]by
 }
 
 // New returns an empty Upload. The caller must release it.
-func (u *Uploads) New() *Upload { return &Upload{from: u} }
+func (u *Uploads) New() *Upload { return &Upload{from: u, lease: u.bodies.NewLease()} }
 
 // Upload is the body of a request, with the memory that it uses.
 type Upload struct {
 	content bytes.Buffer
 	from    *Uploads
-	held    int64 // bytes reserved in Uploads.bodies, and also in Uploads.memory if that is set
+	lease   *Lease // from Uploads.bodies; as much is reserved in Uploads.memory if that is set
 }
 
 // Bytes returns the body.
@@ -105,7 +106,7 @@ func (u *Upload) Read(ctx context.Context, w http.ResponseWriter, body io.Reader
 			return wire.Errorf(wire.Syntax, "the body is truncated or damaged: %v", err)
 		}
 		if n := int64(u.content.Len()); n <= room {
-			u.release(max(u.held-n, 0))
+			u.shrink(n)
 			return nil
 		}
 	}
@@ -116,30 +117,39 @@ func (u *Uploads) wanted() bool {
 	return u.bodies.Wanted() || u.memory != nil && u.memory.Wanted()
 }
 
-// Hold changes the body's reservation to n bytes. It releases the old reservation before it waits,
-// because otherwise requests that all need more memory could deadlock.
+// Hold changes the body's reservation to n bytes.
 func (u *Upload) Hold(ctx context.Context, n int64) error {
-	u.Release()
-	taken, err := u.from.bodies.Acquire(ctx, n)
-	if err == nil && u.from.memory != nil {
-		if _, err = u.from.memory.Acquire(ctx, taken); err != nil {
-			u.from.bodies.Release(taken)
+	held, memory := u.lease.Held(), u.from.memory
+	if n <= held {
+		u.shrink(n)
+		return nil
+	}
+	if conn, ok := ctx.Value(connKey{}).(net.Conn); ok {
+		// Package http cancels a request whose client has left only after its body has been read.
+		ctx = WithClient(ctx, u.from.clock, func() bool { return HasEnded(conn) })
+	}
+	err := u.lease.Grow(ctx, n-held)
+	switch {
+	case err != nil || memory == nil:
+	case held > 0: // the queue for memory may be waiting for what this body already holds
+		memory.take(u.lease.Held() - held)
+	default:
+		if _, err = memory.Acquire(ctx, u.lease.Held()); err != nil {
+			u.lease.Release()
 		}
 	}
 	if err != nil {
 		return wire.Errorf(wire.Busy, "the memory for requests is in use: try again")
 	}
-	u.held = taken
 	return nil
 }
 
 // Release releases the memory of the body.
-func (u *Upload) Release() { u.release(u.held) }
+func (u *Upload) Release() { u.shrink(0) }
 
-func (u *Upload) release(n int64) {
-	u.held -= n
-	u.from.bodies.Release(n)
-	if u.from.memory != nil {
-		u.from.memory.Release(n)
+func (u *Upload) shrink(n int64) {
+	held := u.lease.Held()
+	if u.lease.Shrink(n); u.from.memory != nil {
+		u.from.memory.Release(held - u.lease.Held())
 	}
 }

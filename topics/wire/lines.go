@@ -130,12 +130,8 @@ func (l *lineReader) free() error {
 
 // copied reads the next n bytes into scratch. n may exceed the buffer size of br.
 func (l *lineReader) copied(n int) ([]byte, error) {
-	// Release the line's memory before reserving more. Otherwise several connections could
-	// deadlock, each holding memory while it waits for more.
-	if err := l.free(); err != nil {
-		return nil, err
-	}
-	if err := l.need(n); err != nil {
+	// The line stays reserved, because the request refers to its options.
+	if err := l.need(l.held + n); err != nil {
 		return nil, err
 	}
 	l.scratch = l.scratch[:0]
