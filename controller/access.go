@@ -34,6 +34,9 @@ func (c *Controller) refreshAccess() {
 	}
 	rules := map[string]access.Rules{"": {}}
 	for _, cl := range clusters {
+		if c.outvoted.problem(cl.Name) != "" {
+			cl.Spec.Access = nil // requests would reach the nodes of the other cluster
+		}
 		rules[cl.Name] = cl.Spec.Rules()
 		for name := range rules[cl.Name] {
 			rules[""][name] = access.Rule{}

@@ -11,6 +11,7 @@ import (
 	"github.com/wiber/wiber/controller/plan"
 	"github.com/wiber/wiber/controller/store"
 	"github.com/wiber/wiber/manifests/v1alpha1"
+	"github.com/wiber/wiber/topics/nodestatus"
 )
 
 // purgeAnnotation marks a cluster whose data must be removed. If the cluster is being deleted, the
@@ -36,6 +37,9 @@ func (c *Controller) reconcileCluster(cl *v1alpha1.Cluster) (again time.Duration
 	actions := plan.Cluster(&cl.Spec, state)
 	alive, observed := 0, true
 	problems := keysDiffer(&cl.Spec, state)
+	if text := c.outvoted.problem(cl.Name); text != "" {
+		problems = slices.Insert(problems, 0, nodestatus.Problem{Reason: v1alpha1.OtherCluster, Message: text})
+	}
 	keyChange := c.keyChangeLocked(cl.Name)
 	stale := map[string]bool{}
 	for _, n := range c.nodesLocked(cl.Name) {
@@ -235,6 +239,7 @@ func (c *Controller) forgetCluster(cl *v1alpha1.Cluster) error {
 	c.reports.forget(cl.Name)
 	delete(c.topics, cl.UID)
 	delete(c.synced, cl.Name)
+	c.outvoted.set(cl.Name, "")
 	c.throughput.forget(cl.Name)
 	c.notifyLocked()
 	c.log.Info("cluster deleted", "cluster", cl.Name)

@@ -87,6 +87,7 @@ type Controller struct {
 	passes     passes
 	clients    clients // connections to the clusters, for API requests that publish or read messages
 	roots      roots
+	outvoted   outvoted
 	throughput throughput
 	topics     map[string]*topicLister // by uid of the cluster; guarded by mu
 

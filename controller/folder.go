@@ -34,6 +34,7 @@ const (
 type owner struct {
 	node, uid string
 	cluster   string // empty if the node has not joined a cluster yet
+	clusterID string // tells clusters with the same name apart; empty if cluster is
 	purged    bool   // a purge of the folder has started
 }
 
@@ -71,7 +72,8 @@ func ownerOf(dir string) (*owner, error) {
 		Node   string `json:"node"`
 		UID    string `json:"uid"`
 		Member struct {
-			Cluster string `json:"cluster"`
+			Cluster   string `json:"cluster"`
+			ClusterID string `json:"clusterId"`
 		} `json:"member"`
 	}
 	if err := json.Unmarshal(values["identity"], &identity); err != nil {
@@ -79,7 +81,7 @@ func ownerOf(dir string) (*owner, error) {
 	}
 	o.node = identity.Node
 	o.uid = identity.UID
-	o.cluster = identity.Member.Cluster
+	o.cluster, o.clusterID = identity.Member.Cluster, identity.Member.ClusterID
 	return o, nil
 }
 

@@ -16,12 +16,13 @@ import (
 
 	"github.com/wiber/wiber/config/access"
 	"github.com/wiber/wiber/controller/apiserver"
+	"github.com/wiber/wiber/controller/plan"
 	"github.com/wiber/wiber/manifests/v1alpha1"
 )
 
 // The peers of a controller are the controllers on the other machines of a cluster. A controller
 // expects a peer at the host of each node, on the same port on which it listens itself. In an
-// exchange, the request and the response each carry a copy of the Cluster object. So two
+// exchange, it gets the peer's copy of the Cluster object and, if necessary, sends its own. So two
 // controllers stay in agreement even if only one of them can reach the other.
 
 const (
@@ -88,6 +89,7 @@ func (c *Controller) shareAll(ctx context.Context) {
 			peers, isMember := c.peersOf(&cl.Spec)
 			c.exchangeAll(ctx, cl.Name, peers)
 			if ctx.Err() == nil {
+				c.countVotes(&cl, peers)
 				c.reportPeers(&cl, expected(peers, isMember))
 			}
 		})
@@ -172,9 +174,16 @@ func (c *Controller) exchange(ctx context.Context, name, addr string) peer {
 	if err != nil {
 		return failed(v1alpha1.CopyRefused, "%s was not contacted: %v", err)
 	}
-	ctx, cancel := context.WithTimeout(ctx, shareTimeout)
-	defer cancel()
-	theirs, err := c.o.peers.Exchange(ctx, addr, name, mine)
+	send := func(s v1alpha1.Shared) (apiserver.Exchange, error) {
+		ctx, cancel := context.WithTimeout(ctx, shareTimeout)
+		defer cancel()
+		return c.o.peers.Exchange(ctx, addr, name, s)
+	}
+	// Look before sending, because a controller of 0ee8579d merges even an unrelated copy.
+	theirs, err := send(v1alpha1.Shared{})
+	if err == nil && !plan.Unrelated(mine, theirs.Shared) && hasNews(mine, theirs.Shared) {
+		theirs, err = send(mine)
+	}
 	response, responded := errors.AsType[*nodeError](err)
 	switch {
 	case errors.As(err, new(*tls.CertificateVerificationError)), responded && response.status == http.StatusUnauthorized:
@@ -184,7 +193,10 @@ func (c *Controller) exchange(ctx context.Context, name, addr string) peer {
 	case err != nil:
 		return failed(v1alpha1.ControllerUnreachable, `%s cannot be reached (%s) and gets all changes when it is back; to start it, run "wiberctl controller -d --listen %s --key-file FILE" on its machine`, whyUnreachable(err), addr)
 	}
-	if err := c.merge(name, theirs.Shared); err != nil {
+	switch err := c.merge(name, theirs.Shared); {
+	case errors.As(err, new(otherClusterError)):
+		return failed(v1alpha1.OtherCluster, "%s does not belong with this one: %v", err)
+	case err != nil:
 		return failed(v1alpha1.CopyRefused, "%s has settings that this one cannot use: %v", err)
 	}
 	if theirs.Refused != "" {
@@ -256,10 +268,17 @@ type httpPeers struct{ *httpNodes }
 
 func (h httpPeers) Exchange(ctx context.Context, addr, cluster string, mine v1alpha1.Shared) (apiserver.Exchange, error) {
 	var body json.RawMessage
-	if _, err := h.do(ctx, http.MethodPost, addr, apiserver.SharePath, url.Values{"cluster": {cluster}}, mine, &body); err != nil {
+	with := *h.httpNodes
+	with.header = http.Header{}
+	apiserver.WriteClusterIDs(with.header, mine.IDs)
+	header, err := with.do(ctx, http.MethodPost, addr, apiserver.SharePath, url.Values{"cluster": {cluster}}, mine, &body)
+	if err != nil {
 		return apiserver.Exchange{}, err
 	}
 	theirs, err := apiserver.DecodeExchange(body)
+	if err == nil {
+		theirs.IDs, err = apiserver.ReadClusterIDs(header)
+	}
 	if err != nil {
 		return theirs, &nodeError{message: err.Error()}
 	}

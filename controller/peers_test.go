@@ -51,6 +51,7 @@ func (f fakePeers) Exchange(_ context.Context, addr, cluster string, mine v1alph
 	if err != nil {
 		return theirs, err
 	}
+	request.IDs = mine.IDs
 	return f.group.at[addr].Exchange(cluster, request.Shared)
 }
 

@@ -8,6 +8,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"maps"
 	"net"
 	"net/http"
 	"net/url"
@@ -88,7 +89,8 @@ func (e *nodeError) Error() string { return e.message }
 // httpNodes is the nodeClient for production.
 type httpNodes struct {
 	client *http.Client
-	host   string // the Host header of requests; if empty, the address is used
+	host   string      // the Host header of requests; if empty, the address is used
+	header http.Header // further headers of requests
 }
 
 func newHTTPNodes(login access.Login, config *tls.Config) *httpNodes {
@@ -169,6 +171,7 @@ func (h *httpNodes) do(ctx context.Context, method, addr, path string, query url
 		return nil, err
 	}
 	req.Host = h.host
+	maps.Copy(req.Header, h.header)
 	if body != nil {
 		req.Header.Set("Content-Type", "application/json")
 	}

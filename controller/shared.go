@@ -25,14 +25,17 @@ func (c *Controller) Exchange(name string, theirs v1alpha1.Shared) (apiserver.Ex
 	response := apiserver.Exchange{Shared: mine}
 	if err := c.merge(name, theirs); err != nil {
 		response.Refused = err.Error()
+		if errors.As(err, new(otherClusterError)) {
+			response.Shared = v1alpha1.Shared{} // a controller of 0ee8579d would merge it
+		}
 	}
 	return response, nil
 }
 
 // shared returns what this controller tells other controllers about a cluster name: its copy of the
-// cluster, and the tombstones of deleted clusters with that name. The copy is left out if a node
-// has a loopback address. Every machine has that address, so each controller that received the copy
-// would start the node on its own machine.
+// cluster, the tombstones of deleted clusters with that name, and their cluster ids. The copy is
+// left out if a node has a loopback address. Every machine has that address, so each controller that
+// received the copy would start the node on its own machine.
 func (c *Controller) shared(name string) (s v1alpha1.Shared, err error) {
 	// Read the cluster before the tombstones. A deletion first stores the tombstone and then
 	// removes the cluster, so in the opposite order this function could miss both.
@@ -40,7 +43,9 @@ func (c *Controller) shared(name string) (s v1alpha1.Shared, err error) {
 	if err != nil {
 		return s, err
 	}
-	s.Deleted, err = c.store.Tombstones(name)
+	if s.Deleted, err = c.store.Tombstones(name); err != nil {
+		return s, err
+	}
 	switch {
 	case cl == nil || onLoopback(&cl.Spec):
 	case cl.DeletionTimestamp != nil:
@@ -50,6 +55,7 @@ func (c *Controller) shared(name string) (s v1alpha1.Shared, err error) {
 		s.Cluster.UID, s.Cluster.Generation = cl.UID, cl.Generation
 		s.Cluster.CreationTimestamp = cl.CreationTimestamp
 	}
+	s.IDs, err = c.clusterIDs(name, s, "")
 	return s, err
 }
 
@@ -74,8 +80,7 @@ func (c *Controller) merge(name string, theirs v1alpha1.Shared) error {
 	// Usually the copies are equal and there is nothing to do. Check for that case before taking
 	// applyMu, because a request to stop a node can hold applyMu for a second.
 	mine, err := c.shared(name)
-	m := plan.Merge(mine, theirs)
-	if err != nil || !m.Take && !m.Delete && !m.Conflict && slices.Equal(m.Deleted, mine.Deleted) {
+	if err != nil || !plan.Unrelated(mine, theirs) && !hasNews(theirs, mine) {
 		return err
 	}
 	c.applyMu.Lock()
@@ -83,7 +88,10 @@ func (c *Controller) merge(name string, theirs v1alpha1.Shared) error {
 	if mine, err = c.shared(name); err != nil {
 		return err
 	}
-	m = plan.Merge(mine, theirs)
+	if plan.Unrelated(mine, theirs) {
+		return otherClusterError{name}
+	}
+	m := plan.Merge(mine, theirs)
 	if !slices.Equal(m.Deleted, mine.Deleted) {
 		if err := c.store.PutTombstones(name, m.Deleted); err != nil {
 			return err
@@ -96,7 +104,7 @@ func (c *Controller) merge(name string, theirs v1alpha1.Shared) error {
 	}
 	kept, lost := mine.Cluster, theirs.Cluster
 	if m.Take {
-		if err := c.take(theirs.Cluster.Clone()); err != nil {
+		if err := c.take(theirs.Cluster.Clone(), theirs.IDs[theirs.Cluster.UID], m.Deleted); err != nil {
 			return err
 		}
 		kept, lost = lost, kept
@@ -110,6 +118,12 @@ func (c *Controller) merge(name string, theirs v1alpha1.Shared) error {
 	return nil
 }
 
+// hasNews reports whether a controller with the copy to has to act when it gets the copy from.
+func hasNews(from, to v1alpha1.Shared) bool {
+	m := plan.Merge(to, from)
+	return m.Take || m.Delete || m.Conflict || !slices.Equal(m.Deleted, to.Deleted)
+}
+
 // followDeletion starts to delete a cluster that was deleted on another machine. applyMu must be held.
 func (c *Controller) followDeletion(name string, withData bool) error {
 	cl, err := c.cluster(name)
@@ -119,19 +133,23 @@ func (c *Controller) followDeletion(name string, withData bool) error {
 	return c.markDeleted(cl, withData)
 }
 
-// take stores another controller's copy of a cluster. applyMu must be held.
-func (c *Controller) take(cl *v1alpha1.Cluster) error {
+// take stores another controller's copy of a cluster, with its cluster ids. deleted has the merged
+// tombstones. applyMu must be held.
+func (c *Controller) take(cl *v1alpha1.Cluster, ids v1alpha1.ClusterIDs, deleted []v1alpha1.Tombstone) error {
 	old, err := c.clusterOrNil(cl.Name)
 	if err != nil {
 		return err
 	}
-	if err := c.admitCopy(cl, old); err != nil {
+	if err := c.admitCopy(cl, old, ids); err != nil {
 		return err
 	}
 	cl.DeletionTimestamp = nil
 	setPurge(cl, old != nil && old.Annotations[purgeAnnotation] != "")
 	if err := c.store.Replace(cl); err != nil {
 		return errors.Join(err, c.leaveRoot(cl.Spec.DataRoot))
+	}
+	if _, err := c.clusterIDs(cl.Name, v1alpha1.Shared{Cluster: cl, Deleted: deleted}, ids.First); err != nil {
+		return err
 	}
 	c.log.Info("cluster received from another controller", "cluster", cl.Name, "generation", cl.Generation)
 	switch {
@@ -151,7 +169,7 @@ func (c *Controller) take(cl *v1alpha1.Cluster) error {
 // admitCopy returns an error if this controller cannot use cl, another controller's copy of a
 // cluster. old is this controller's own copy, or nil if it has none. If old is nil, admitCopy also
 // locks the cluster's data root, the folder that contains the folders of its nodes.
-func (c *Controller) admitCopy(cl, old *v1alpha1.Cluster) error {
+func (c *Controller) admitCopy(cl, old *v1alpha1.Cluster, ids v1alpha1.ClusterIDs) error {
 	c.mu.Lock()
 	down := c.down
 	c.mu.Unlock()
@@ -164,6 +182,9 @@ func (c *Controller) admitCopy(cl, old *v1alpha1.Cluster) error {
 	case onLoopback(&cl.Spec):
 		return errors.New("its nodes have loopback addresses")
 	case old == nil:
+		if err := c.checkLocalData(cl, ids); err != nil {
+			return err
+		}
 		if err := c.admit(cl, nil); err != nil {
 			return err
 		}

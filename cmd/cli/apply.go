@@ -268,6 +268,7 @@ func (a *answer) result() string {
 // values of the Reason field in the cluster's Ready condition.
 var needsAction = []string{
 	v1alpha1.ClusterStopped, v1alpha1.ClusterNoQuorum, v1alpha1.ClusterUpdateBlocked, v1alpha1.EventKeysDiffer, v1alpha1.EventDiskFull,
+	v1alpha1.OtherCluster,
 }
 
 // clusterNames returns the names of the clusters in the documents.

@@ -36,6 +36,27 @@ func DecodeExchange(body []byte) (e Exchange, err error) {
 	return e, nil
 }
 
+// clusterIDsHeader carries v1alpha1.Shared.IDs in requests to SharePath and in their responses.
+const clusterIDsHeader = "Wiber-Cluster-Ids"
+
+// WriteClusterIDs adds the cluster ids of an Exchange to its header.
+func WriteClusterIDs(h http.Header, ids map[string]v1alpha1.ClusterIDs) {
+	if len(ids) > 0 {
+		text, _ := json.Marshal(ids) // strings can always be encoded
+		h.Set(clusterIDsHeader, string(text))
+	}
+}
+
+// ReadClusterIDs returns the cluster ids in the header of an Exchange, or nil if it has none.
+func ReadClusterIDs(h http.Header) (ids map[string]v1alpha1.ClusterIDs, err error) {
+	if text := h.Get(clusterIDsHeader); text != "" {
+		if err := json.Unmarshal([]byte(text), &ids); err != nil {
+			return nil, fmt.Errorf("the header %s: %w", clusterIDsHeader, err)
+		}
+	}
+	return ids, nil
+}
+
 // share returns the handler of SharePath. A read-only controller responds with its own copy and
 // ignores the copy in the request. Such a controller still learns of newer copies, from the
 // responses to the requests that it sends to other controllers.
@@ -49,6 +70,9 @@ func (s *Server) share(readOnly bool) web.Handler {
 			return err
 		}
 		theirs, err := DecodeExchange(body)
+		if err == nil {
+			theirs.IDs, err = ReadClusterIDs(r.Header)
+		}
 		if err != nil {
 			return badRequest("%v", err)
 		}
@@ -63,6 +87,7 @@ func (s *Server) share(readOnly bool) web.Handler {
 		if readOnly && offered && mine.Cluster == nil {
 			mine.Refused = "it is read-only and accepts no new cluster; start it once without --read-only"
 		}
+		WriteClusterIDs(w.Header(), mine.IDs)
 		return web.WriteJSON(w, http.StatusOK, mine)
 	}
 }

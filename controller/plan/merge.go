@@ -40,8 +40,8 @@ type Merged struct {
 //     compared byte by byte, and the greater one wins. If they are equal too, the greater uid wins.
 //
 // If the copies have different uids and neither has a tombstone, the cluster was applied on two
-// machines that had not heard of each other. Merge still treats them as copies of one cluster,
-// because nodes identify their cluster by its name, not by its uid.
+// machines that had not heard of each other, or was restored from its file. Merge still treats them
+// as copies of one cluster, so the caller must first check that they are not Unrelated.
 func Merge(mine, theirs v1alpha1.Shared) Merged {
 	all := slices.Concat(mine.Deleted, theirs.Deleted)
 	m := Merged{Deleted: newest(all)}
@@ -64,6 +64,36 @@ func Merge(mine, theirs v1alpha1.Shared) Merged {
 	m.Take = cmp.Or(cmp.Compare(b.Generation, a.Generation), byContent, cmp.Compare(b.UID, a.UID)) > 0
 	m.Conflict = byContent != 0 && (a.Generation == b.Generation || a.UID != b.UID)
 	return m
+}
+
+// Unrelated reports whether two controllers have different clusters with the same name. They must
+// then merge nothing, not even tombstones. The order of the arguments does not matter.
+//
+//  1. If a cluster has a tombstone on the other side, they are unrelated only if the machines had
+//     different data for it. That happens if its data was purged and the object was kept.
+//  2. Otherwise they are unrelated if the machines have different data,
+//  3. or if uid, contents and first cluster id all differ. Here an unknown id differs from a known
+//     one, because a controller of 0ee8579d reports none.
+func Unrelated(mine, theirs v1alpha1.Shared) bool {
+	otherData := func(myUID, theirUID string) bool {
+		a, b := mine.IDs[myUID].Current, theirs.IDs[theirUID].Current
+		return a != "" && b != "" && a != b
+	}
+	a, b := mine.Cluster, theirs.Cluster
+	switch {
+	case isDeleted(a, theirs.Deleted):
+		return otherData(a.UID, a.UID)
+	case isDeleted(b, mine.Deleted):
+		return otherData(b.UID, b.UID)
+	case a == nil || b == nil:
+		return false
+	}
+	return otherData(a.UID, b.UID) ||
+		a.UID != b.UID && mine.IDs[a.UID].First != theirs.IDs[b.UID].First && !bytes.Equal(content(a), content(b))
+}
+
+func isDeleted(cl *v1alpha1.Cluster, deleted []v1alpha1.Tombstone) bool {
+	return cl != nil && slices.ContainsFunc(deleted, func(t v1alpha1.Tombstone) bool { return t.UID == cl.UID })
 }
 
 // AddTombstone returns a copy of the list deleted, with a tombstone for this uid added.

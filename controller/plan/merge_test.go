@@ -112,3 +112,38 @@ func TestCopiesConverge(t *testing.T) {
 		}
 	}
 }
+
+func TestUnrelated(t *testing.T) {
+	type shared = v1alpha1.Shared
+	with := func(s shared, uid, first, current string) shared {
+		s.IDs = map[string]v1alpha1.ClusterIDs{uid: {First: first, Current: current}}
+		return s
+	}
+	running := with(copyOf("a", 1, 1), "a", "x", "x")
+	deleted := shared{Deleted: AddTombstone(nil, "a", true)}
+	for _, c := range []struct {
+		name  string
+		other shared
+		want  bool
+	}{
+		{"an erased machine", shared{}, false},
+		{"a change", with(copyOf("a", 2, 2), "a", "x", "x"), false},
+		{"a change without ids", copyOf("a", 2, 2), false},
+		{"a change on a machine that has lost its data", with(copyOf("a", 2, 2), "a", "x", ""), false},
+		{"restored from an older file", with(copyOf("b", 1, 2), "b", "x", "x"), false},
+		{"the same file without ids", copyOf("b", 5, 1), false},
+		{"a deletion", with(deleted, "a", "x", "x"), false},
+		{"a deletion without ids", deleted, false},
+		{"a deletion and a new cluster", with(copyOf("b", 1, 2, deleted.Deleted...), "b", "y", "y"), false},
+		{"another cluster", with(copyOf("b", 5, 2), "b", "y", "y"), true},
+		{"another cluster from the same file", with(copyOf("b", 5, 1), "b", "y", "y"), true},
+		{"another file without ids", copyOf("b", 5, 2), true},
+		{"another cluster whose node has joined this one", with(copyOf("b", 5, 2), "b", "y", "x"), true},
+		{"formed again after a purge", with(copyOf("a", 2, 2), "a", "x", "y"), true},
+		{"formed again after a purge, and deleted", with(deleted, "a", "x", "y"), true},
+	} {
+		if Unrelated(running, c.other) != c.want || Unrelated(c.other, running) != c.want {
+			t.Errorf("%s: want %v in both directions", c.name, c.want)
+		}
+	}
+}

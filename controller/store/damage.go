@@ -63,6 +63,9 @@ func verify(tx *bbolt.Tx) error {
 		{tombstonesBucket, func(k string, v []byte) (string, error) {
 			return k, json.Unmarshal(v, new([]v1alpha1.Tombstone))
 		}},
+		{clusterIDsBucket, func(k string, v []byte) (string, error) {
+			return k, json.Unmarshal(v, new(map[string]v1alpha1.ClusterIDs))
+		}},
 		{eventsBucket, func(k string, v []byte) (string, error) {
 			return k, json.Unmarshal(v, new(v1alpha1.Event))
 		}},

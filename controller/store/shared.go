@@ -6,7 +6,10 @@ import (
 	"github.com/wiber/wiber/manifests/v1alpha1"
 )
 
-var tombstonesBucket = []byte("tombstones")
+var (
+	tombstonesBucket = []byte("tombstones")
+	clusterIDsBucket = []byte("clusterIds")
+)
 
 // Tombstones returns the tombstones of the deleted clusters with this name.
 func (s *Store) Tombstones(cluster string) (deleted []v1alpha1.Tombstone, err error) {
@@ -17,6 +20,17 @@ func (s *Store) Tombstones(cluster string) (deleted []v1alpha1.Tombstone, err er
 // PutTombstones replaces the tombstones of the clusters with this name.
 func (s *Store) PutTombstones(cluster string, deleted []v1alpha1.Tombstone) error {
 	return s.putRecord(tombstonesBucket, cluster, "", deleted)
+}
+
+// ClusterIDs returns the cluster ids of the current and the deleted clusters with this name, by uid.
+func (s *Store) ClusterIDs(cluster string) (ids map[string]v1alpha1.ClusterIDs, err error) {
+	_, err = s.record(clusterIDsBucket, cluster, "", &ids)
+	return ids, err
+}
+
+// PutClusterIDs replaces the cluster ids of the clusters with this name.
+func (s *Store) PutClusterIDs(cluster string, ids map[string]v1alpha1.ClusterIDs) error {
+	return s.putRecord(clusterIDsBucket, cluster, "", ids)
 }
 
 // Replace stores an object that another controller has written. Unlike Put, it takes the uid,

@@ -182,7 +182,7 @@ func Open(path string, o Options) (*Store, error) {
 
 // prepare creates missing buckets and checks the format.
 func prepare(tx *bbolt.Tx, path string) (changed bool, err error) {
-	buckets := [][]byte{eventsBucket, holdsBucket, throughputBucket, tombstonesBucket} // older files may not have them
+	buckets := [][]byte{eventsBucket, holdsBucket, throughputBucket, tombstonesBucket, clusterIDsBucket} // older files may not have them
 	first, _ := tx.Cursor().First()
 	if first == nil {
 		buckets = append(buckets, metaBucket, objectsBucket, runsBucket)

@@ -220,6 +220,9 @@ const (
 	ControllerUnreachable = "ControllerUnreachable"
 	// CopyRefused: a controller cannot use the copy of the Cluster object that another one sent.
 	CopyRefused = "CopyRefused"
+	// OtherCluster: another controller has a different cluster with the same name. On the machine
+	// that is in the minority, it is also the reason why ClusterReady is false.
+	OtherCluster = "OtherCluster"
 )
 
 // Reasons why the condition ClusterReady is false.

@@ -9,6 +9,19 @@ type Shared struct {
 	Cluster *Cluster `json:"cluster,omitempty"`
 	// Deleted are the earlier clusters with this name, oldest first.
 	Deleted []Tombstone `json:"deleted,omitempty"`
+	// IDs has the cluster ids of Cluster and of the deleted clusters, by uid, as far as they are
+	// known. They are not part of the JSON, because 0ee8579d refuses unknown fields.
+	IDs map[string]ClusterIDs `json:"-"`
+}
+
+// ClusterIDs links a Cluster object to data. A cluster id is chosen when the nodes form a cluster,
+// and is stored in their folders.
+type ClusterIDs struct {
+	// First is the id of the first data that the object was used with. It never changes.
+	First string `json:"first,omitempty"`
+	// Current is the id in the node folders of the controller's machine, or empty if they have
+	// none. For a deleted cluster, it is the id before the deletion.
+	Current string `json:"current,omitempty"`
 }
 
 // Tombstone records that a cluster was deleted, so that a machine that missed the deletion does not
