@@ -58,8 +58,7 @@ func (r *Receipt) UnmarshalJSON(p []byte) error {
 }
 
 // AppendJSON appends the message as one JSON object without a line end. ParseMessage can read the
-// object back without loss. The exception is a message whose headers only a Kafka client could have
-// published, such as a header with a null value. ParseMessage refuses such a message.
+// object back without loss.
 //
 // A value, key or id that is not UTF-8 is written in base64, in the field valueBase64, keyBase64 or
 // idBase64. Headers are normally written as an object of strings. That is not done if a header is

@@ -33,7 +33,11 @@ func TestMessageJSONIsLossless(t *testing.T) {
 			m.RecordFields = RecordFields{Created: random.Int64N(9) - 1, HasCreated: true, Null: len(m.Value) == 0}
 		}
 		for range random.IntN(4) {
-			m.Headers = append(m.Headers, Header{Name: text(1), Value: text(0)})
+			h := Header{Name: text(0), Value: text(0)}
+			if random.IntN(4) == 0 {
+				h.Value = nil
+			}
+			m.Headers = append(m.Headers, h)
 		}
 		checkRoundTrip(t, &m)
 	}
@@ -50,8 +54,19 @@ func checkRoundTrip(t *testing.T, m *Message) {
 		t.Fatalf("%s: %v", text, err)
 	}
 	want := &Message{RecordFields: m.RecordFields, Key: m.Key, ID: m.ID, Headers: m.Headers, Value: m.Value}
+	want.AnyHeaders = got.AnyHeaders
 	if !reflect.DeepEqual(got, want) {
 		t.Fatalf("%s\nis read as %+v\nnot        %+v", text, got, want)
+	}
+	// A node reads the same headers from the request that publishes the message.
+	sent := Request{Verb: Pubn, Topic: TopicSelector{Name: "t", Partition: AnyPartition}, Headers: got.Headers, RecordFields: got.RecordFields}
+	if got.ID != nil {
+		sent.ID = []byte("i")
+	}
+	var q Request
+	line := AppendRequest(nil, &sent)
+	if err := NewReader(bytes.NewReader(line), 1<<20).Next(&q); err != nil || len(m.Headers) > 0 && !reflect.DeepEqual(q.Headers, m.Headers) {
+		t.Fatalf("%s\nis sent as %q, and read as %q: %v", text, line, q.Headers, err)
 	}
 }
 
@@ -95,9 +110,9 @@ func TestParseMessageIsStrict(t *testing.T) {
 		`{"value":"x"`:                                                                                  "not JSON",
 		`{"value":"x"} {}`:                                                                              "data after the JSON object",
 		`{"value":"x",}`:                                                                                "not JSON",
-		`{"value":1}`:                                                                                   "value\" is not a string",
-		`{"value":null}`:                                                                                "not a string",
-		`{"value":["x"]}`:                                                                               "not a string",
+		`{"value":1}`:                                                                                   "value=1",
+		`{"value":null}`:                                                                                "is null, which is ambiguous",
+		`{"value":["x"]}`:                                                                               `value=["x"]`,
 		`{"value":"x","value":"y"}`:                                                                     "given twice",
 		`{"value":"x","valueBase64":""}`:                                                                "value and valueBase64 are mutually exclusive",
 		`{"idBase64":"","id":"x"}`:                                                                      "id and idBase64 are mutually exclusive",
@@ -106,25 +121,31 @@ func TestParseMessageIsStrict(t *testing.T) {
 		`{"value":"x","Value":"y"}`:                                                                     "is not a field",
 		`{"value":"x","offsetBase64":"y"}`:                                                              "is not a field",
 		`{"value":"x","timestamp":1}`:                                                                   "is not a field",
-		`{"value":"x","key":1}`:                                                                         "not a string",
+		`{"value":"x","key":1}`:                                                                         "value=x key=1",
+		`{"value":"x","key":{}}`:                                                                        "not a string",
+		`{"valueBase64":1234}`:                                                                          "not a string",
+		`{"value":{"a": [1]},"key":null,"id":true}`:                                                     `value={"a": [1]} id=true`,
 		`{"value":"x","key":"a","key":"b"}`:                                                             "given twice",
 		`{"value":"x","headers":[]}`:                                                                    "not a JSON object",
-		`{"value":"x","headers":null}`:                                                                  "not a JSON object",
-		`{"value":"x","headers":{"a":1}}`:                                                               "not a string",
+		`{"value":"x","headers":null}`:                                                                  "value=x",
+		`{"value":"x","headers":{"a":1}}`:                                                               "value=x a=1",
 		`{"value":"x","headers":{"a":"1","a":"2"}}`:                                                     "given twice",
 		`{"value":"x","headers":{"":"1"}}`:                                                              "empty name",
 		`{"value":"x","headers":{"wiber.id":"1"}}`:                                                      "reserved for id",
 		`{"value":"x","headers":{},"headersBase64":[]}`:                                                 "mutually exclusive",
 		`{"value":"x","headersBase64":null}`:                                                            "not a list",
 		`{"value":"x","headersBase64":[["YQ=="]]}`:                                                      "not a list",
-		`{"value":"x","headersBase64":[["YQ==",null]]}`:                                                 "not a list",
-		`{"value":"x","headersBase64":[["d2liZXIuaWQ=","MQ=="]]}`:                                       "reserved for id",
-		"{\"value\":\"\xff\"}":                                                                          "not UTF-8",
-		`{"value":"\ud800"}`:                                                                            "surrogate",
-		`{"value":"\ud800\u0041"}`:                                                                      "surrogate",
-		`{"value":"x","headers":{"\udc00":"x"}}`:                                                        "surrogate",
-		`{"value":"x\`:                                                                                  "not JSON",
-		`{"value":"x","headers":{` + manyHeaders(257) + `}}`:                                            "at most 256 headers",
+		`{"value":"x","headersBase64":[["YQ==",null]]}`:                                                 "value=x a=",
+		`{"value":"x","headersBase64":[[null,""]]}`:                                                     "not a list",
+		`{"offset":1,"value":"x","headers":{"wiber.id":"1"}}`:                                           "reserved for id",
+		`{"offset":1,"value":"x","id":"i","headers":{"wiber.id":"1","":null}}`: "value=x id=i wiber.id=1 =",
+		`{"value":"x","headersBase64":[["d2liZXIuaWQ=","MQ=="]]}`:              "reserved for id",
+		"{\"value\":\"\xff\"}":                               "not UTF-8",
+		`{"value":"\ud800"}`:                                 "surrogate",
+		`{"value":"\ud800\u0041"}`:                           "surrogate",
+		`{"value":"x","headers":{"\udc00":"x"}}`:             "surrogate",
+		`{"value":"x\`:                                       "not JSON",
+		`{"value":"x","headers":{` + manyHeaders(257) + `}}`: "at most 256 headers",
 	} {
 		m, err := ParseMessage([]byte(text))
 		got := ""

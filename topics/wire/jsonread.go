@@ -6,6 +6,7 @@ import (
 	"encoding/json"
 	"errors"
 	"io"
+	"slices"
 	"strconv"
 	"strings"
 	"unicode"
@@ -28,10 +29,13 @@ func MaxJSON(message int) int { return 6*message + 64<<10 }
 // cannot choose them. If the JSON also has the field offset, the message was read from a topic and
 // is being published again, so these fields are ignored. Without offset, they are errors. Unknown
 // or repeated fields, wrong types, and text that cannot be stored unchanged are also errors.
+//
+// A value that is not a JSON string stands for its JSON text, and so does a key, id or header that
+// is a number or a boolean. A key, id or headers of null is the same as leaving it out.
 func ParseMessage(text []byte) (*Message, *Error) {
 	switch {
 	case !utf8.Valid(text):
-		return nil, Errorf(Syntax, "the message is not UTF-8; use valueBase64 for other bytes")
+		return nil, Errorf(Syntax, "the message is not UTF-8; if it is Windows-1252 or Latin-1, save it as UTF-8; use valueBase64 for other bytes")
 	case loneSurrogate(text):
 		return nil, Errorf(Syntax, "the message has an unpaired surrogate, which is not a valid character")
 	}
@@ -40,7 +44,7 @@ func ParseMessage(text []byte) (*Message, *Error) {
 		switch name {
 		case "offset":
 			wasRead = true
-		case "topic", "partition", "ts", "eps", "lamport", "late":
+		case "topic", "partition", "ts", "eps", "lamport", "late", "batch":
 			filled = name
 		case "created":
 			ms, err := strconv.ParseInt(string(raw), 10, 64)
@@ -69,13 +73,40 @@ func ParseMessage(text []byte) (*Message, *Error) {
 	case m.Null && len(m.Value) > 0:
 		return nil, Errorf(Syntax, "a message with null must have an empty value")
 	}
+	if err := m.checkHeaders(wasRead); err != nil {
+		return nil, err
+	}
 	return m, nil
+}
+
+// checkHeaders sets m.AnyHeaders if the headers need it. Those that are likely a mistake are
+// accepted only in a message that was read from a topic.
+func (m *Message) checkHeaders(wasRead bool) *Error {
+	m.AnyHeaders = len(m.Headers) > MaxHeaders
+	if m.AnyHeaders && !wasRead {
+		return Errorf(TooLarge, "a message has at most %d headers", MaxHeaders)
+	}
+	for i, h := range m.Headers {
+		empty, reserved := len(h.Name) == 0, string(h.Name) == batch.IDHeader
+		switch {
+		case empty && !wasRead:
+			return Errorf(Syntax, "a header has an empty name")
+		case reserved && !wasRead, m.ID == nil && isID(h):
+			return Errorf(Syntax, "the header %s is reserved for id", batch.IDHeader)
+		}
+		m.AnyHeaders = m.AnyHeaders || empty || reserved || h.Value == nil ||
+			slices.ContainsFunc(m.Headers[:i], func(other Header) bool { return bytes.Equal(other.Name, h.Name) })
+	}
+	return nil
 }
 
 // setField parses the JSON field value, key, id or headers, or its Base64 variant, into m. Any
 // other name is an error.
 func (m *Message) setField(name string, raw json.RawMessage) *Error {
 	plain, coded := strings.CutSuffix(name, "Base64")
+	if string(raw) == "null" && (name == "key" || name == "id" || name == "headers") {
+		return nil
+	}
 	var field *[]byte
 	switch plain {
 	case "value":
@@ -93,7 +124,10 @@ func (m *Message) setField(name string, raw json.RawMessage) *Error {
 			return m.setCodedHeaders(raw)
 		}
 		return eachField(raw, name, func(name string, raw json.RawMessage) *Error {
-			value, err := stringField("headers."+name, raw)
+			if string(raw) == "null" {
+				return m.addHeader([]byte(name), nil)
+			}
+			value, err := scalarField("headers."+name, raw)
 			if err != nil {
 				return err
 			}
@@ -105,7 +139,13 @@ func (m *Message) setField(name string, raw json.RawMessage) *Error {
 	if *field != nil {
 		return Errorf(Syntax, "%s and %sBase64 are mutually exclusive", plain, plain)
 	}
-	v, err := stringField(name, raw)
+	read := stringField
+	if name == "value" {
+		read = valueField
+	} else if !coded {
+		read = scalarField
+	}
+	v, err := read(name, raw)
 	if err == nil && coded {
 		var bad error
 		if v, bad = base64.StdEncoding.DecodeString(string(v)); bad != nil {
@@ -124,8 +164,8 @@ func (m *Message) setCodedHeaders(raw json.RawMessage) *Error {
 		bad = errors.New("it is null")
 	}
 	for _, p := range pairs {
-		if len(p) != 2 || p[0] == nil || p[1] == nil {
-			bad = errors.New("an item is not a pair of strings")
+		if len(p) != 2 || p[0] == nil {
+			bad = errors.New("an item is not a pair of a name and a value")
 			break
 		}
 		if err := m.addHeader(p[0], p[1]); err != nil {
@@ -139,13 +179,8 @@ func (m *Message) setCodedHeaders(raw json.RawMessage) *Error {
 }
 
 func (m *Message) addHeader(name, value []byte) *Error {
-	switch {
-	case len(name) == 0:
-		return Errorf(Syntax, "a header has an empty name")
-	case string(name) == batch.IDHeader:
-		return Errorf(Syntax, "the header %s is reserved for id", batch.IDHeader)
-	case len(m.Headers) == MaxHeaders:
-		return Errorf(TooLarge, "a message has at most %d headers", MaxHeaders)
+	if len(m.Headers) == batch.MaxHeaders {
+		return Errorf(TooLarge, "a message has at most %d headers", batch.MaxHeaders)
 	}
 	m.Headers = append(m.Headers, Header{Name: name, Value: value})
 	return nil
@@ -200,6 +235,25 @@ func stringField(name string, raw json.RawMessage) ([]byte, *Error) {
 		return nil, Errorf(Syntax, "%s is not a string", quote(name))
 	}
 	return []byte(s), nil
+}
+
+// scalarField is like stringField, but also returns the text of a number or a boolean.
+func scalarField(name string, raw json.RawMessage) ([]byte, *Error) {
+	if strings.IndexByte(`"{[n`, raw[0]) < 0 {
+		return raw, nil
+	}
+	return stringField(name, raw)
+}
+
+// valueField is like scalarField, but also returns the text of an object or a list.
+func valueField(name string, raw json.RawMessage) ([]byte, *Error) {
+	switch raw[0] {
+	case '{', '[':
+		return raw, nil
+	case 'n':
+		return nil, Errorf(Syntax, `"value" is null, which is ambiguous: write "value":"","null":true for Kafka's null, or "value":"null" for the text`)
+	}
+	return scalarField(name, raw)
 }
 
 // loneSurrogate reports whether a JSON string contains half of a surrogate pair, which

@@ -18,7 +18,7 @@ type option struct {
 }
 
 func isFlag(name string) bool {
-	return name == "noack" || name == "reverse" || name == "batch" || name == "batches"
+	return name == "noack" || name == "reverse" || name == "anyheaders" || name == "batch" || name == "batches"
 }
 
 // headerPrefix starts the name of an option that sets a message header.
@@ -40,6 +40,7 @@ var options = [...]option{
 	{"batch", 1 << Pubn, func(p *parser, _, _ []byte) { p.q.Batches = true }},
 	{"created", 1 << Pubn, (*parser).created},
 	{"null", 1 << Pubn, (*parser).null},
+	{"anyheaders", 1 << Pubn, func(p *parser, _, _ []byte) { p.q.AnyHeaders = true }},
 	{"from", 1<<Sub | 1<<History, (*parser).from},
 	{"until", 1 << History, func(p *parser, name, v []byte) { p.q.Until = parsed(p, name, v, ParsePosition) }},
 	{"last", 1 << History, func(p *parser, name, v []byte) { p.q.Last = p.count(name, v) }},
@@ -87,7 +88,7 @@ func (p *parser) options() {
 			p.fail(Syntax, "option %s is given twice", quote(string(name)))
 		case isFlag(o.name) && hasValue:
 			p.fail(Syntax, "option %s takes no value", quote(string(name)))
-		case o.name == headerPrefix && !hasValue && p.q.Restored != nil:
+		case o.name == headerPrefix && !hasValue && p.q.takesAnyHeader():
 			p.header(name, nil)
 		case !isFlag(o.name) && !hasValue:
 			p.fail(Syntax, "option %s needs a value: %s=...", quote(string(name)), name)
@@ -214,17 +215,19 @@ func (p *parser) null(name, value []byte) {
 	}
 }
 
-// header adds a header to the request. If the option restore= came earlier in the line, the message
-// is from a backup and may have been published by a Kafka client. Then any header that Kafka allows
-// is accepted.
+// header adds a header to the request. If the option anyheaders or restore= came earlier in the
+// line, any header that Kafka allows is accepted.
 func (p *parser) header(name, value []byte) {
 	n, ok := p.r.in.decode(name[len(headerPrefix):])
-	if ok && p.q.Restored != nil {
-		if len(p.q.Headers) >= batch.MaxHeaders {
-			p.fail(TooLarge, "a restored message has at most %d headers", batch.MaxHeaders)
-			return
+	if h := (Header{Name: n, Value: value}); ok && p.q.takesAnyHeader() {
+		switch {
+		case len(p.q.Headers) >= batch.MaxHeaders:
+			p.fail(TooLarge, "a message has at most %d headers", batch.MaxHeaders)
+		case p.q.Restored == nil && p.q.ID == nil && isID(h):
+			p.fail(Syntax, "the header %s is reserved for id=", batch.IDHeader)
+		default:
+			p.q.Headers = append(p.q.Headers, h)
 		}
-		p.q.Headers = append(p.q.Headers, Header{Name: n, Value: value})
 		return
 	}
 	if !ok || len(n) == 0 {
@@ -246,6 +249,11 @@ func (p *parser) header(name, value []byte) {
 		return
 	}
 	p.q.Headers = append(p.q.Headers, Header{Name: n, Value: value})
+}
+
+// isID reports whether readers would take a header for the id of a message that has none.
+func isID(h Header) bool {
+	return string(h.Name) == batch.IDHeader && len(h.Value) > 0 && len(h.Value) <= MaxIDBytes
 }
 
 // parsed parses the value of an option with parse, and records any error in p.

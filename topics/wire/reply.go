@@ -63,8 +63,8 @@ type Receipt struct {
 	Ack
 }
 
-// RecordFields are two properties of a Kafka record: the publisher's own timestamp, and a null
-// value. Messages that were not published by a Kafka client usually have neither.
+// RecordFields are properties of a Kafka record: the publisher's own timestamp, a null value, and
+// unusual headers. Messages that were not published by a Kafka client usually have none of them.
 type RecordFields struct {
 	// Created is the time that the publisher gave the message, in milliseconds since 1970. It may be
 	// any number, and is valid only if HasCreated is set.
@@ -73,6 +73,9 @@ type RecordFields struct {
 	// Null is set if the value is null, which Kafka distinguishes from empty. The payload is then
 	// empty.
 	Null bool
+	// AnyHeaders lets a published message have all headers that Kafka allows: repeated and empty
+	// names, and more than MaxHeaders. A header with a nil Value is then null instead of empty.
+	AnyHeaders bool
 }
 
 // Message is one message of a topic. The command line and the HTTP API use its JSON form.

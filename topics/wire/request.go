@@ -87,7 +87,7 @@ type Request struct {
 	User     string // AUTH
 	Password string // AUTH
 
-	RecordFields // PUBN created=, null=
+	RecordFields // PUBN created=, null=, anyheaders
 
 	Payload  []byte // PUB, PUBN
 	Key      []byte // PUBN; nil if not given
@@ -145,6 +145,8 @@ func (q *Request) payloadBytes(n uint64) uint64 {
 	}
 	return n
 }
+
+func (q *Request) takesAnyHeader() bool { return q.AnyHeaders || q.Restored != nil }
 
 func headerBytes(headers []Header) (n int) {
 	for i := range headers {
@@ -228,7 +230,8 @@ func appendPubn(dst []byte, q *Request) []byte {
 	}
 	dst = appendFlag(dst, " batch", q.Batches)
 	dst = q.appendCreated(dst, " created=")
-	dst = appendHeaders(dst, q.Headers, q.Restored != nil)
+	dst = appendFlag(dst, " anyheaders", q.AnyHeaders && q.Restored == nil)
+	dst = appendHeaders(dst, q.Headers, q.takesAnyHeader())
 	dst = appendFlag(dst, " null=1", q.Null)
 	dst = appendTimeout(dst, q.Timeout)
 	dst = appendFlag(dst, " noack", q.NoAck)
