@@ -7,6 +7,7 @@ import (
 	"net/http"
 	"strconv"
 	"strings"
+	"unicode/utf8"
 
 	"github.com/wiber/wiber/topics/client"
 	"github.com/wiber/wiber/topics/web"
@@ -30,11 +31,16 @@ func countLines(body []byte) int { return min(bytes.Count(body, []byte("\n"))+1,
 // a line is a whole message encoded as JSON. Otherwise a line is any JSON document, and becomes the
 // value. If asked has an id, the n-th message gets the id "<id>-<n>".
 func readLines(asked client.Message, message bool, body []byte) ([]client.Message, error) {
+	body, err := asUTF8(body)
+	if err != nil {
+		return nil, err
+	}
 	ms := make([]client.Message, 0, countLines(body))
 	at := 0
 	for line := range bytes.Lines(body) {
 		at++
-		if line = bytes.Trim(line, " \t\r\n"); len(line) == 0 {
+		// Each of several concatenated files may begin with a mark.
+		if line = bytes.Trim(bytes.TrimPrefix(line, []byte(wire.ByteOrderMark)), " \t\r\n"); len(line) == 0 {
 			continue
 		}
 		if len(ms) == messagesMost {
@@ -45,6 +51,9 @@ func readLines(asked client.Message, message bool, body []byte) ([]client.Messag
 			m.ID = strconv.AppendInt(append(bytes.Clone(asked.ID), '-'), int64(len(ms)+1), 10)
 		}
 		if !message {
+			if !utf8.Valid(line) {
+				return nil, wire.Errorf(wire.Syntax, "line %d is not UTF-8, as JSON requires; if it is Windows-1252 or Latin-1, save it as UTF-8; no message was published", at)
+			}
 			if !json.Valid(line) {
 				return nil, wire.Errorf(wire.Syntax, "line %d is not a JSON document; no message was published", at)
 			}

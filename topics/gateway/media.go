@@ -1,6 +1,7 @@
 package gateway
 
 import (
+	"bytes"
 	"compress/gzip"
 	"errors"
 	"io"
@@ -97,12 +98,29 @@ func (u *unzipped) Read(p []byte) (n int, err error) {
 	return u.z.Read(p)
 }
 
+// asUTF8 returns a body of JSON in UTF-8, without a byte order mark.
+func asUTF8(body []byte) ([]byte, error) {
+	// JSON begins with an ASCII character, which has a zero byte in UTF-16 and UTF-32.
+	if bytes.IndexByte(body[:min(len(body), 4)], 0) < 0 {
+		return bytes.TrimPrefix(body, []byte(wire.ByteOrderMark)), nil
+	}
+	text, err := io.ReadAll(wire.DecodeText(bytes.NewReader(body)))
+	if err != nil {
+		return nil, wire.Errorf(wire.Syntax, "the body cannot be read: %v", err)
+	}
+	return text, nil
+}
+
 // decodeInto decodes a body of MessageType into m, which already holds the fields from the path and
 // the query.
 func decodeInto(m *client.Message, body []byte) error {
-	decoded, err := wire.ParseMessage(body)
+	body, err := asUTF8(body)
 	if err != nil {
 		return err
+	}
+	decoded, refused := wire.ParseMessage(body)
+	if refused != nil {
+		return refused
 	}
 	switch {
 	case m.Key != nil && decoded.Key != nil:
