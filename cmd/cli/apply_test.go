@@ -78,7 +78,7 @@ func TestAddressesAndCommandsInHints(t *testing.T) {
 }
 
 func TestErrorOfAPublishHasItsLine(t *testing.T) {
-	unknown := client.Result{N: 12, Err: &client.PublishError{Class: wire.Unknown, Err: wire.Errorf(wire.Timeout, "no answer")}}
+	unknown := outcome{number: 12, Result: client.Result{N: 12, Err: &client.PublishError{Class: wire.Unknown, Err: wire.Errorf(wire.Timeout, "no answer")}}}
 	for want, err := range map[string]error{
 		"line 12: publish: unknown outcome: TIMEOUT no answer; the 11 before it are acknowledged":                                                                                  outcomeError(unknown, "line", true, 0),
 		"line 12: publish: unknown outcome: TIMEOUT no answer; the 11 before it are acknowledged, and 3 after it may have been stored: check the topic before you send them again": outcomeError(unknown, "line", true, 3),

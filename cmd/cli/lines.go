@@ -14,46 +14,96 @@ import (
 	"github.com/wiber/wiber/topics/wire"
 )
 
-// lines returns a function that reads one line from stdin per call and returns it as a message. At
-// the end of the input, the function returns io.EOF. Fields that a line does not provide are copied
-// from m.
-func (f *pubFlags) lines(m client.Message, stdin io.Reader) func() (client.Message, error) {
-	if !f.json {
-		separator := []byte(strings.ReplaceAll(f.separator, `\t`, "\t"))
-		r := newLineReader(stdin, v1alpha1.MaxMessageBytes+len(separator))
-		return func() (client.Message, error) {
-			line, err := r.next()
-			m.Value = line
-			if err != nil || len(separator) == 0 {
-				return m, err
-			}
-			var keyed bool
-			if m.Key, m.Value, keyed = bytes.Cut(line, separator); !keyed {
-				return m, fmt.Errorf("line %d has no key separator %q", r.number, separator)
-			}
-			return m, nil
+// numbered is a message with the number of its line or repetition, counted from 1.
+type numbered struct {
+	client.Message
+	number int
+}
+
+// input returns a function that reads the next message from stdin, and returns io.EOF at the end.
+// Fields that a line does not provide are copied from m. If stdin is a file, input first checks all
+// its lines, so that a malformed file is not published in part.
+func (f *pubFlags) input(m client.Message, stdin io.Reader, warn func(string)) (func() (numbered, error), error) {
+	if file, ok := stdin.(io.ReadSeeker); ok && isRegularFile(stdin) {
+		start, err := file.Seek(0, io.SeekCurrent)
+		for next := f.lines(m, file, func(string) {}); err == nil; {
+			_, err = next()
 		}
-	}
-	r := newLineReader(stdin, wire.MaxJSON(v1alpha1.MaxMessageBytes))
-	return func() (client.Message, error) {
-		line, err := r.next()
+		if errors.Is(err, io.EOF) {
+			_, err = file.Seek(start, io.SeekStart)
+		}
 		if err != nil {
-			return m, err
+			return nil, fmt.Errorf("%w; nothing was published", err)
 		}
-		read, refused := wire.ParseMessage(line)
-		if refused != nil && endsEarly(line) {
-			return m, fmt.Errorf("line %d is only the beginning of a JSON value: write each message on one line, as \"jq -c .\" does", r.number)
-		}
-		if refused != nil {
-			return m, fmt.Errorf("line %d: %s", r.number, refused.Text)
-		}
-		m.Key = read.Key
-		m.ID = read.ID
-		m.Headers = read.Headers
-		m.Value = read.Value
-		m.RecordFields = read.RecordFields
-		return m, nil
 	}
+	return f.lines(m, stdin, warn), nil
+}
+
+// lines is like input, but reads each line only when its message is needed.
+func (f *pubFlags) lines(m client.Message, stdin io.Reader, warn func(string)) func() (numbered, error) {
+	separator := []byte(strings.ReplaceAll(f.separator, `\t`, "\t"))
+	longest := v1alpha1.MaxMessageBytes + len(separator)
+	if f.json {
+		longest = wire.MaxJSON(v1alpha1.MaxMessageBytes)
+	}
+	if !f.raw {
+		stdin = wire.DecodeText(stdin)
+	}
+	r, warned := newLineReader(stdin, longest), f.raw || f.json
+	return func() (numbered, error) {
+		for {
+			line, err := r.next()
+			if errors.Is(err, wire.ErrEncoding) && !f.json {
+				err = fmt.Errorf("%w, or use --raw to publish its bytes", err)
+			}
+			if err != nil {
+				return numbered{}, err
+			}
+			if !f.raw && (f.json || len(separator) > 0) {
+				// Each of several concatenated files may begin with a mark.
+				line = bytes.TrimPrefix(line, []byte(wire.ByteOrderMark))
+			}
+			if len(bytes.Trim(line, " \t\r")) == 0 && (f.json || !bytes.Contains(line, separator)) {
+				continue
+			}
+			if short, cr := bytes.CutSuffix(line, []byte("\r")); f.stripCR {
+				line = short
+			} else if cr && !warned {
+				warned = true
+				warn(fmt.Sprintf("line %d ends in CR, which is published as part of the message; use --strip-cr to remove it", r.number))
+			}
+			next := numbered{m, r.number}
+			if f.json {
+				err = next.readJSON(line)
+			} else {
+				err = next.readText(line, separator)
+			}
+			return next, err
+		}
+	}
+}
+
+func (m *numbered) readText(line, separator []byte) error {
+	if m.Value = line; len(separator) == 0 {
+		return nil
+	}
+	var keyed bool
+	if m.Key, m.Value, keyed = bytes.Cut(line, separator); !keyed {
+		return fmt.Errorf("line %d has no key separator %q", m.number, separator)
+	}
+	return nil
+}
+
+func (m *numbered) readJSON(line []byte) error {
+	read, refused := wire.ParseMessage(line)
+	if refused != nil && endsEarly(line) {
+		return fmt.Errorf("line %d is only the beginning of a JSON value: write each message on one line, as \"jq -c .\" does", m.number)
+	}
+	if refused != nil {
+		return fmt.Errorf("line %d: %s", m.number, refused.Text)
+	}
+	m.Key, m.ID, m.Headers, m.Value, m.RecordFields = read.Key, read.ID, read.Headers, read.Value, read.RecordFields
+	return nil
 }
 
 // endsEarly reports whether a line is only the beginning of a JSON value, as in pretty-printed JSON.
@@ -63,13 +113,14 @@ func endsEarly(line []byte) bool {
 }
 
 // repeat returns a function that returns m count times, and then io.EOF.
-func repeat(m client.Message, count int) func() (client.Message, error) {
-	return func() (client.Message, error) {
-		if count == 0 {
-			return m, io.EOF
+func repeat(m client.Message, count int) func() (numbered, error) {
+	next := numbered{Message: m}
+	return func() (numbered, error) {
+		if next.number == count {
+			return next, io.EOF
 		}
-		count--
-		return m, nil
+		next.number++
+		return next, nil
 	}
 }
 
@@ -126,10 +177,11 @@ const keepBoth = "to keep both, publish to a topic with dedupWindow: 0s"
 
 var errRepeated = errors.New("already used by an earlier line")
 
-// outcome is the result of publishing a message, with the message's id.
+// outcome is the result of publishing a message, with the message's id and number.
 type outcome struct {
 	client.Result
-	id string
+	id     string
+	number int
 }
 
 // The type copied detects a line of "pub --json" that the topic dropped because an earlier line had

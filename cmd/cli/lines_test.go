@@ -26,7 +26,7 @@ func TestLinesWithTheSameOffsetAreReported(t *testing.T) {
 		{"the first line again", 0, 9000, true, true},
 	} {
 		r := wire.Receipt{Topic: "t", Partition: c.partition, Ack: wire.Ack{Offset: c.offset, Duplicate: c.duplicate}}
-		if err := lines.check(&outcome{client.Result{Receipt: r}, "x"}); (err != nil) != c.lost {
+		if err := lines.check(&outcome{Result: client.Result{Receipt: r}, id: "x"}); (err != nil) != c.lost {
 			t.Errorf("%s: %v", c.why, err)
 		}
 	}

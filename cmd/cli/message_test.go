@@ -102,7 +102,7 @@ func TestErrorForALongLineHasItsNumber(t *testing.T) {
 
 func TestErrorForAnInvalidMessageHasItsLine(t *testing.T) {
 	f := pubFlags{json: true}
-	next := f.lines(client.Message{Topic: "t"}, strings.NewReader(`{"offset":7,"key":"","value":"a"}`+"\n"+`{"value":"b","vlaue":"c"}`+"\n"))
+	next := f.lines(client.Message{Topic: "t"}, strings.NewReader(`{"offset":7,"key":"","value":"a"}`+"\n"+`{"value":"b","vlaue":"c"}`+"\n"), nil)
 	m, err := next()
 	if err != nil || m.Topic != "t" || m.Key == nil || m.ID != nil || string(m.Value) != "a" {
 		t.Errorf("%+v, %v", m, err)

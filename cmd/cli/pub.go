@@ -40,6 +40,8 @@ type pubFlags struct {
 	count   int
 	json    bool
 	quiet   bool
+	raw     bool
+	stripCR bool
 	// separator separates the key and the value of a line. If it is empty, lines have no key.
 	separator string
 
@@ -53,9 +55,14 @@ func (a *app) pubCommand() *cobra.Command {
 		Use:   "pub TOPIC[/PARTITION] [TEXT|-]",
 		Short: "Publish messages",
 		Long: `Publishes TEXT, or with - each line of standard input, and prints a receipt for each
-message. Lines end with LF: a CR is part of the message, an empty line is an empty
-message, and the last line needs no LF. Put -- before a TEXT that begins with -, as in
-pub temperatures -- -5. If standard input is a pipe or a file, - may be left out.
+message. Lines end with LF: a CR is part of the message unless --strip-cr is set, an empty
+line is an empty message, and the last line needs no LF. Put -- before a TEXT that begins
+with -, as in pub temperatures -- -5. If standard input is a pipe or a file, - may be
+left out.
+
+A byte order mark is skipped, and UTF-16 is converted to UTF-8, without the CR of its line
+ends; --raw turns both off. With --key-separator and --json, blank lines are skipped. If
+standard input is a file, all its lines are checked before the first is published.
 
 If standard input is a file and the output is a terminal, pub shows its progress and a
 summary instead of the receipts, as with -q. Use --quiet=false to see the receipts.
@@ -94,10 +101,12 @@ does not stop if the topic already has a message with the same id.`,
 			if fromStdin && a.output == "" && !cmd.Flags().Changed("quiet") {
 				f.quiet = isRegularFile(a.stdin) && isTerminal(a.stdout.w)
 			}
-			next := f.lines(m, a.stdin)
+			var next func() (numbered, error)
 			if !fromStdin {
 				m.Value = []byte(args[1])
 				next = repeat(m, f.count)
+			} else if next, err = f.input(m, a.stdin, func(text string) { a.warn([]string{text}) }); err != nil {
+				return err
 			}
 			if err := a.pub(cmd.Context(), f, args[0], next, fromStdin); err != nil {
 				return err
@@ -119,6 +128,8 @@ does not stop if the topic already has a message with the same id.`,
 	flags.StringArrayVar(&f.headers, "header", nil, "a header, as `name=value`; may be repeated")
 	flags.IntVar(&f.count, "count", 1, "publish TEXT `N` times")
 	flags.BoolVar(&f.json, "json", false, "read messages with key, id and headers from standard input, a JSON object per line")
+	flags.BoolVar(&f.stripCR, "strip-cr", false, "remove the CR at the end of each line, as in files from Windows")
+	flags.BoolVar(&f.raw, "raw", false, "publish the bytes of each line unchanged, even if they look like a byte order mark or UTF-16")
 	flags.BoolVarP(&f.quiet, "quiet", "q", false, "print a summary instead of a receipt for each message")
 	complete(cmd, "key-separator", cobra.NoFileCompletions)
 	nodesFlag(cmd)
@@ -175,6 +186,8 @@ func (f *pubFlags) message(topic string, fromStdin bool) (client.Message, error)
 		return m, errors.New("--key-separator cannot be used with --key or --json")
 	case f.hasSeparator && f.separator == "":
 		return m, errors.New("--key-separator is empty")
+	case (f.raw || f.stripCR) && !fromStdin:
+		return m, errors.New("--raw and --strip-cr only apply to standard input")
 	case fromStdin && f.count > 1:
 		return m, errors.New("--count cannot be used with standard input")
 	case fromStdin && f.hasID:
@@ -210,7 +223,7 @@ type published struct {
 // pub publishes the messages that next returns and prints the receipts. Another goroutine reads and
 // sends the messages. After an error pub does not wait for that goroutine, because it may be
 // blocked reading from a terminal.
-func (a *app) pub(ctx context.Context, f pubFlags, topic string, next func() (client.Message, error), fromStdin bool) error {
+func (a *app) pub(ctx context.Context, f pubFlags, topic string, next func() (numbered, error), fromStdin bool) error {
 	c, q, err := a.dial(ctx, "", client.Options{WindowMessages: unanswered, Timeout: leaderTimeout, Deadline: pubDeadline})
 	if err != nil {
 		return err
@@ -253,11 +266,11 @@ func (a *app) pub(ctx context.Context, f pubFlags, topic string, next func() (cl
 		case several && isDuplicateID(r.Err):
 			if refused++; refused <= refusedShown {
 				bar.clear()
-				fmt.Fprintf(a.stderr, "%s %d: %v\n", noun, r.N, r.Err)
+				fmt.Fprintf(a.stderr, "%s %d: %v\n", noun, r.number, r.Err)
 			}
 		case r.Err != nil:
 			r.Err = q.explain(ctx, r.Err)
-			return outcomeError(r.Result, noun, several, out.behind(ctx, producer))
+			return outcomeError(r, noun, several, out.behind(ctx, producer))
 		default:
 			sum.Messages++
 			if r.Receipt.Duplicate {
@@ -334,7 +347,7 @@ type sending struct {
 
 // send starts a goroutine that calls next repeatedly and sends each message that it returns. The
 // goroutine stops at io.EOF, after an error, or when ctx ends.
-func send(ctx context.Context, producer *client.Producer, next func() (client.Message, error)) *sending {
+func send(ctx context.Context, producer *client.Producer, next func() (numbered, error)) *sending {
 	out := &sending{
 		tokens:  make(chan struct{}, pubInFlight),
 		resultc: make(chan outcome, pubInFlight),
@@ -353,8 +366,8 @@ func send(ctx context.Context, producer *client.Producer, next func() (client.Me
 }
 
 // run sends the messages that next returns. When next returns io.EOF, run returns nil.
-func (out *sending) run(ctx context.Context, producer *client.Producer, next func() (client.Message, error)) error {
-	for n := 1; ; n++ {
+func (out *sending) run(ctx context.Context, producer *client.Producer, next func() (numbered, error)) error {
+	for {
 		m, err := next()
 		if errors.Is(err, io.EOF) {
 			return nil
@@ -367,9 +380,9 @@ func (out *sending) run(ctx context.Context, producer *client.Producer, next fun
 		case <-ctx.Done():
 			return context.Cause(ctx)
 		}
-		id := string(m.ID)
-		if err := producer.Send(ctx, m, func(r client.Result) { out.resultc <- outcome{r, id} }); err != nil {
-			out.at = n
+		id, number := string(m.ID), m.number
+		if err := producer.Send(ctx, m.Message, func(r client.Result) { out.resultc <- outcome{r, id, number} }); err != nil {
+			out.at = number
 			return err
 		}
 	}
@@ -415,11 +428,11 @@ func (out *sending) behind(ctx context.Context, producer *client.Producer) (stor
 // error also tells the user which message failed and what happened to the others. All earlier
 // messages are acknowledged, because outcomes arrive in order. The argument behind is the number of
 // later messages that may have been stored.
-func outcomeError(r client.Result, noun string, several bool, behind int) error {
+func outcomeError(r outcome, noun string, several bool, behind int) error {
 	if !several {
 		return r.Err
 	}
-	err := fmt.Errorf("%s %d: %w; the %d before it are acknowledged", noun, r.N, r.Err, r.N-1)
+	err := fmt.Errorf("%s %d: %w; the %d before it are acknowledged", noun, r.number, r.Err, r.N-1)
 	if behind > 0 {
 		err = fmt.Errorf("%w, and %d after it may have been stored: check the topic before you send them again", err, behind)
 	}
