@@ -55,7 +55,7 @@ var doubleUsers = []string{"member/sim"}
 // "of", it may use only the identifiers in "names".
 var only = []struct{ from, of, names string }{
 	{"topics", "raftnode", "Entry"},
-	{"topics", "raftnode/wal", "Pos Stream StreamRecord Located"}, // types for the position of an Entry and for the content of index files
+	{"topics", "raftnode/wal", "Pos Stream StreamRecord Located Content Cover Unreadable"}, // types for the position of an Entry and for the content of index files
 }
 
 // doors maps each external dependency to the packages that may import it. A package name that ends
