@@ -24,8 +24,8 @@ func (a *app) getCommand() *cobra.Command {
 "get nodes n2" are the same. "get all" prints clusters, nodes and topics. With -o wide, TERM
 and COMMIT of a node are those of the catalogue, which has the settings of topics, not messages.
 
-The LAG of a group is the number of messages after its committed offsets, and LAG-TIME is the
-age of the oldest of them.
+The LAG of a group is the number of unread messages in its topics, and LAG-TIME is the age of
+the oldest of them. In a partition without a committed offset, all messages count as unread.
 
 With -w it prints a new row for every change until Ctrl-C, and reconnects if the
 controller restarts.`,

@@ -1,6 +1,7 @@
 package cli
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
@@ -28,10 +29,14 @@ func groupCells(g *v1alpha1.ConsumerGroup, _ time.Time) []string {
 		topics = append(topics, p.Topic)
 		expired += p.Expired
 	}
+	lag := unknownCell
+	if isLagKnown(s) {
+		lag = strconv.FormatUint(s.Lag, 10)
+	}
 	return []string{
 		strconv.Itoa(len(s.Members)),
 		shorten(strings.Join(slices.Compact(topics), ",")),
-		strconv.FormatUint(s.Lag, 10),
+		lag,
 		lagTimeCell(s.LagSeconds),
 		strconv.Itoa(len(s.Partitions)),
 		strconv.FormatUint(expired, 10),
@@ -39,6 +44,11 @@ func groupCells(g *v1alpha1.ConsumerGroup, _ time.Time) []string {
 		fmt.Sprint(s.Generation),
 		s.Coordinator,
 	}
+}
+
+// isLagKnown also checks the partitions, because an older node or controller omits LagUnknown.
+func isLagKnown(s *v1alpha1.GroupStatus) bool {
+	return !s.LagUnknown && !slices.ContainsFunc(s.Partitions, func(p v1alpha1.GroupPartition) bool { return p.Lag == nil })
 }
 
 func lagTimeCell(seconds *float64) string {
@@ -67,17 +77,16 @@ func describeGroup(item json.RawMessage) (string, error) {
 	assigned := map[string]map[string][]int{} // partition numbers, by member id and then by topic
 	var warnings strings.Builder
 	for _, p := range s.Partitions {
-		lagTime := ""
-		if p.Lag != nil {
-			lagTime = lagTimeCell(p.LagSeconds)
-		}
-		partitions.add(p.Topic, strconv.Itoa(p.Partition), optionalCell(p.Committed), strconv.FormatUint(p.Next, 10), optionalCell(p.Lag), lagTime, oneLine(p.Member))
+		partitions.add(p.Topic, strconv.Itoa(p.Partition), optionalCell(p.Committed), strconv.FormatUint(p.Next, 10), cmp.Or(optionalCell(p.Lag), unknownCell), lagTimeCell(p.LagSeconds), oneLine(p.Member))
 		if assigned[p.Member] == nil {
 			assigned[p.Member] = map[string][]int{}
 		}
 		assigned[p.Member][p.Topic] = append(assigned[p.Member][p.Topic], p.Partition)
 		if p.Expired > 0 {
 			fmt.Fprintf(&warnings, "  %s/%d: offsets %d to %d were removed before the group read them\n", p.Topic, p.Partition, p.First-p.Expired, p.First-1)
+		}
+		if p.Committed != nil && p.PastEnd {
+			fmt.Fprintf(&warnings, "  %s/%d: the committed offset %d is past the end (%d), so the group may skip messages; correct it with \"wiberctl reset group\"\n", p.Topic, p.Partition, *p.Committed, p.Next)
 		}
 	}
 	for _, m := range s.Members {
@@ -99,7 +108,11 @@ func describeGroup(item json.RawMessage) (string, error) {
 	line("Coordinator", s.Coordinator)
 	line("Generation", fmt.Sprint(s.Generation))
 	line("Strategy", oneLine(s.Strategy))
-	line("Lag", strconv.FormatUint(s.Lag, 10))
+	if isLagKnown(s) {
+		line("Lag", strconv.FormatUint(s.Lag, 10))
+	} else {
+		line("Lag", fmt.Sprintf("%s, at least %d", unknownCell, s.Lag))
+	}
 	line("Lag Time", lagTimeCell(s.LagSeconds))
 	section("Members", members)
 	section("Partitions", partitions)

@@ -209,6 +209,8 @@ func TestMonitoringUsesRealMetrics(t *testing.T) {
 	}
 	c := newCluster(t, manifest{})
 	c.start()
+	c.run("pub", "jobs", "one")
+	c.run("reset", "group", "workers", "--topic", "jobs", "--to", "earliest")
 	eventually(t, 10*time.Second, "the metrics are there", func() error {
 		s := series{}
 		err := s.scrape(fmt.Sprintf("http://127.0.0.1:%d/metrics", c.gateway))

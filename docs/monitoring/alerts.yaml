@@ -87,6 +87,20 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} ended a subscription because its client read too slowly"
           description: "No message is lost: the client can subscribe again from the offset in the error message. See docs/troubleshooting/clients.md#a-subscriber-is-too-slow"
+      - alert: WiberConsumerLag
+        expr: max by (consumer_group) (wiber_consumer_group_lag_seconds) > 900 or max by (consumer_group) (wiber_consumer_group_lag_messages) > 100000
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "Consumer group {{ $labels.consumer_group }} is behind"
+          description: "Its consumers are stopped or too slow, or do not commit. Set the thresholds to what the group needs. See docs/troubleshooting/clients.md#a-consumer-group-is-behind"
+      - alert: WiberConsumerLagUnknown
+        expr: max by (consumer_group) (wiber_consumer_group_unknown_partitions) > 0
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "The lag of consumer group {{ $labels.consumer_group }} is unknown in {{ $value }} partitions"
+          description: "A committed offset is past the end of its partition, or the coordinator cannot read the partition. See docs/troubleshooting/clients.md#a-consumer-group-is-behind"
       - alert: WiberDiskSpaceLow
         expr: wiber_data_folder_free_bytes < 5e9
         for: 1m

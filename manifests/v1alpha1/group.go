@@ -35,12 +35,14 @@ type GroupStatus struct {
 	Strategy string `json:"strategy,omitempty"`
 	// Lag is the number of unread messages in all partitions together.
 	Lag uint64 `json:"lag"`
-	// LagSeconds is the highest LagSeconds of all partitions. It is nil if any partition has unread
-	// messages whose age is unknown.
+	// LagUnknown is set if there may be more unread messages than Lag.
+	LagUnknown bool `json:"lagUnknown,omitempty"`
+	// LagSeconds is the highest LagSeconds of all partitions. It is nil if LagUnknown is set, or if
+	// any partition has unread messages whose age is unknown.
 	LagSeconds *float64      `json:"lagSeconds,omitempty"`
 	Members    []GroupMember `json:"members"`
-	// Partitions lists the partitions that are assigned to a member or have a committed offset,
-	// sorted by topic and partition number.
+	// Partitions lists all partitions of the topics that a member reads or in which the group has
+	// committed an offset, sorted by topic and partition number.
 	Partitions []GroupPartition `json:"partitions"`
 }
 
@@ -61,13 +63,15 @@ type GroupPartition struct {
 	// Member is the id of the member that reads the partition, if any.
 	Member string `json:"member,omitempty"`
 	// Committed is the offset of the next message to read. If the group has not committed an offset
-	// for this partition, then Committed, Lag and LagSeconds are all nil.
+	// for this partition, then Committed is nil, and all messages count as unread.
 	Committed *uint64 `json:"committed,omitempty"`
 	First     uint64  `json:"first"`
 	Next      uint64  `json:"next"`
 	// Expired is the number of messages that were removed before the group read them.
 	Expired uint64 `json:"expired,omitempty"`
-	// Lag is the number of unread messages that the partition still has.
+	// PastEnd is set if Committed is greater than Next. The lag is unknown then.
+	PastEnd bool `json:"pastEnd,omitempty"`
+	// Lag is the number of unread messages that the partition still has, or nil if it is unknown.
 	Lag *uint64 `json:"lag,omitempty"`
 	// LagSeconds is the age of the oldest unread message, or nil if that age is unknown.
 	LagSeconds *float64 `json:"lagSeconds,omitempty"`

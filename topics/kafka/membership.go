@@ -174,6 +174,8 @@ type Member struct {
 	// Partitions has the sorted partitions of each topic that are assigned to the member. It is nil
 	// if the member is not a consumer.
 	Partitions map[string][]int
+	// Topics are the sorted topics to which a consumer subscribes.
+	Topics []string
 }
 
 // Members returns the members that a group had after its last completed rebalance, and the protocol
@@ -183,7 +185,7 @@ func Members(m topics.Membership) (protocol string, members []Member) {
 	for _, s := range v.Members {
 		member := Member{ID: s.MemberID, InstanceID: orEmpty(s.InstanceID), Client: Client{s.ClientID, s.ClientHost}}
 		if v.ProtocolType == consumerProtocol {
-			member.Partitions = assignedPartitions(s.Assignment)
+			member.Partitions, member.Topics = assignedPartitions(s.Assignment), subscribedTopics(s.Subscription)
 		}
 		members = append(members, member)
 	}

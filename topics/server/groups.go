@@ -41,9 +41,9 @@ func (s *Server) currentAll(ctx context.Context) error {
 }
 
 func (s *Server) getGroups(w http.ResponseWriter, r *http.Request) error {
-	ctx, cancel := context.WithTimeout(r.Context(), currentWithin)
+	ctx, cancel := context.WithTimeout(r.Context(), lagWithin)
 	defer cancel()
-	_ = s.currentAll(ctx)
+	stale := s.currentAll(ctx) != nil
 	var groups []topics.ConsumerGroup
 	for shard := range s.backend.Info().Shards {
 		groups = append(groups, s.backend.ConsumerGroups(shard)...)
@@ -52,7 +52,7 @@ func (s *Server) getGroups(w http.ResponseWriter, r *http.Request) error {
 	head, _ := json.Marshal(v1alpha1.NewList(v1alpha1.KindGroup, []v1alpha1.ConsumerGroup{}))
 	out := s.streams.NewList(w, string(bytes.TrimSuffix(head, []byte("]}"))), nil)
 	defer out.Close()
-	meter := s.newLagMeter()
+	meter := s.newLagMeter(ctx, stale)
 	for _, g := range groups {
 		object := meter.object(g)
 		if !object.Restrict(access.ClientOf(r)) {
@@ -68,14 +68,14 @@ func (s *Server) getGroups(w http.ResponseWriter, r *http.Request) error {
 }
 
 func (s *Server) getGroup(w http.ResponseWriter, r *http.Request) error {
-	ctx, cancel := context.WithTimeout(r.Context(), currentWithin)
+	ctx, cancel := context.WithTimeout(r.Context(), lagWithin)
 	defer cancel()
 	err := s.currentAll(ctx)
 	name := v1alpha1.UnescapeGroupName(r.PathValue("group"))
 	g, ok := s.backend.ConsumerGroup(name)
 	switch {
 	case ok:
-		object := s.newLagMeter().object(g)
+		object := s.newLagMeter(ctx, err != nil).object(g)
 		if client := access.ClientOf(r); !object.Restrict(client) {
 			return web.Refusal(v1alpha1.GroupDenied(client, object.Name))
 		}

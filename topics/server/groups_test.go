@@ -78,7 +78,7 @@ func TestGroupWithMembers(t *testing.T) {
 	d.fake.ChangeGroup(topics.GroupChange{Name: "g", Term: 1, Membership: &topics.Membership{Members: 1, Data: value.AppendTo(nil)}}, func(error) {})
 
 	d.expect("GET /v1/groups/g", "", 200, `"partitions":[{"topic":"t","partition":0,"committed":0,"first":2,"next":3,"expired":2,"lag":1,"lagSeconds":10},`+
-		`{"topic":"t","partition":1,"member":"m","first":0,"next":0}]`)
+		`{"topic":"t","partition":1,"member":"m","first":0,"next":0,"lag":0,"lagSeconds":0}]`)
 	d.expect("GET /metrics", "", 200, `wiber_consumer_group_members{consumer_group="g"} 1`)
 	d.expect("POST /v1/groups/g/reset?to=latest", "", 409, "has members")
 	d.expect("DELETE /v1/groups/g", "", 409, "has members")

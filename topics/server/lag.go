@@ -2,10 +2,12 @@ package server
 
 import (
 	"cmp"
+	"context"
 	"maps"
 	"slices"
 	"strings"
 	"sync"
+	"time"
 
 	"github.com/wiber/wiber/manifests/v1alpha1"
 	"github.com/wiber/wiber/topics"
@@ -24,6 +26,12 @@ const (
 	// the reported groups together have at least maxScrapedPartitions partitions.
 	maxScrapedGroups     = 1000
 	maxScrapedPartitions = 20_000
+	// maxListedPartitions limits the memory that one consumer group needs in a response. Beyond it,
+	// partitions without a member and without a committed offset are omitted.
+	maxListedPartitions = 50_000
+	// lagWithin is how long a request for consumer groups waits for a majority of the nodes. After
+	// that, it reports the lag as unknown.
+	lagWithin = 3 * time.Second
 )
 
 // namedStream is a partition with the name of its topic.
@@ -39,13 +47,15 @@ func (a namedStream) compare(b namedStream) int {
 // lagMeter computes the lag of consumer groups for one request.
 type lagMeter struct {
 	*Server
+	ctx      context.Context // limits the time that the request waits for other nodes
 	now      uint64
-	readLeft int // how much of maxLagReadBytes this request has not used yet
+	readLeft int  // how much of maxLagReadBytes this request has not used yet
+	stale    bool // this node may lack acknowledged messages, so no lag is certain
 }
 
-func (s *Server) newLagMeter() *lagMeter {
+func (s *Server) newLagMeter(ctx context.Context, stale bool) *lagMeter {
 	now, _ := s.backend.Now()
-	return &lagMeter{Server: s, now: now, readLeft: maxLagReadBytes}
+	return &lagMeter{Server: s, ctx: ctx, now: now, readLeft: maxLagReadBytes, stale: stale}
 }
 
 // object returns a consumer group as an object of the API. It omits the offsets of deleted topics.
@@ -57,43 +67,30 @@ func (m *lagMeter) object(g topics.ConsumerGroup) *v1alpha1.ConsumerGroup {
 		Coordinator: b.Leader(uint64(topics.GroupShard(g.Name, info.Shards)) + 1), Generation: g.Generation, Strategy: strategy,
 		Members: []v1alpha1.GroupMember{}, Partitions: []v1alpha1.GroupPartition{},
 	}
-	partitions := map[namedStream]v1alpha1.GroupPartition{}
 	for _, member := range members {
 		status.Members = append(status.Members, v1alpha1.GroupMember{ID: member.ID, InstanceID: member.InstanceID, ClientID: member.Client.ID, Host: member.Client.Host})
-		for topic, numbers := range member.Partitions {
-			t, ok := b.Topic(topic)
-			for _, n := range numbers {
-				if ok && n >= 0 && n < int(t.Partitions) {
-					partitions[namedStream{topic, t.Stream(uint32(n))}] = v1alpha1.GroupPartition{Member: member.ID}
-				}
-			}
-		}
 	}
-	for _, c := range b.Committed(g.Name) {
-		if t, ok := b.TopicByUID(c.UID); ok {
-			key := namedStream{t.Name, c.Stream}
-			partitions[key] = v1alpha1.GroupPartition{Member: partitions[key].Member, Committed: &c.Offset}
-		}
-	}
-	seconds, known := 0.0, true
+	committed := b.Committed(g.Name)
+	partitions, complete := m.partitions(members, committed)
+	status.LagUnknown = m.stale || !complete
+	seconds, secondsKnown := 0.0, true
+	caughtUp := map[uint64]bool{}
 	for _, key := range slices.SortedFunc(maps.Keys(partitions), namedStream.compare) {
 		p := partitions[key]
-		if err := m.measure(key, &p); err != nil {
-			known = false
-			continue
-		}
+		m.measure(key, &p, caughtUp)
 		status.Partitions = append(status.Partitions, p)
 		if p.Lag == nil {
+			status.LagUnknown = true
 			continue
 		}
 		status.Lag += *p.Lag
 		if p.LagSeconds == nil {
-			known = false
+			secondsKnown = false
 		} else {
 			seconds = max(seconds, *p.LagSeconds)
 		}
 	}
-	if known {
+	if secondsKnown && !status.LagUnknown {
 		status.LagSeconds = &seconds
 	}
 	return &v1alpha1.ConsumerGroup{
@@ -103,25 +100,83 @@ func (m *lagMeter) object(g topics.ConsumerGroup) *v1alpha1.ConsumerGroup {
 	}
 }
 
-// measure fills in p with the name, the offsets and the lag of partition s. The caller must already
-// have set p.Member and p.Committed.
-func (m *lagMeter) measure(s namedStream, p *v1alpha1.GroupPartition) error {
-	x, err := m.backend.Extent(s.Stream)
-	p.Topic, p.Partition = s.topic, int(s.Partition)
-	p.First, p.Next = x.First, x.Next
-	if err != nil || p.Committed == nil {
-		return err
+// partitions returns all partitions of a consumer group's topics, with their members and committed
+// offsets. complete is false if there are too many, or if nothing tells which topics the group reads.
+func (m *lagMeter) partitions(members []kafka.Member, committed []topics.Committed) (all map[namedStream]v1alpha1.GroupPartition, complete bool) {
+	all = map[namedStream]v1alpha1.GroupPartition{}
+	read := map[string]*topics.Topic{}
+	for _, member := range members {
+		names := slices.AppendSeq(member.Topics, maps.Keys(member.Partitions))
+		slices.Sort(names)
+		for _, name := range slices.Compact(names) {
+			t, ok := m.backend.Topic(name)
+			if !ok {
+				continue
+			}
+			read[name] = t
+			for _, n := range member.Partitions[name] {
+				if n >= 0 && n < int(t.Partitions) {
+					all[namedStream{name, t.Stream(uint32(n))}] = v1alpha1.GroupPartition{Member: member.ID}
+				}
+			}
+		}
 	}
-	unread := min(max(*p.Committed, x.First), x.Next)
+	for _, c := range committed {
+		if t, ok := m.backend.TopicByUID(c.UID); ok {
+			read[t.Name] = t
+			key := namedStream{t.Name, c.Stream}
+			all[key] = v1alpha1.GroupPartition{Member: all[key].Member, Committed: &c.Offset}
+		}
+	}
+	for _, name := range slices.Sorted(maps.Keys(read)) {
+		for n := range read[name].Partitions {
+			key := namedStream{name, read[name].Stream(n)}
+			if _, ok := all[key]; ok {
+				continue
+			}
+			if len(all) >= maxListedPartitions {
+				return all, false
+			}
+			all[key] = v1alpha1.GroupPartition{}
+		}
+	}
+	return all, len(members)+len(committed) > 0
+}
+
+// measure fills in p with the name, the offsets and the lag of partition s. It leaves p.Lag nil if
+// the lag is unknown. The caller must already have set p.Member and p.Committed. caughtUp has the
+// outcomes of the barriers since the caller read the committed offsets, by raft group.
+func (m *lagMeter) measure(s namedStream, p *v1alpha1.GroupPartition, caughtUp map[uint64]bool) {
+	p.Topic, p.Partition = s.topic, int(s.Partition)
+	x, err := m.backend.Extent(s.Stream)
+	group := m.backend.Group(s.Stream)
+	if err == nil && p.Committed != nil && *p.Committed > x.Next {
+		// The consumer may have read messages that this node has not applied yet.
+		if _, tried := caughtUp[group]; !tried {
+			caughtUp[group] = m.catchUp(m.ctx, group) == nil
+		}
+		x, err = m.backend.Extent(s.Stream)
+	}
+	if err != nil {
+		return
+	}
+	p.First, p.Next = x.First, x.Next
+	unread := x.First
+	if p.Committed != nil {
+		unread = max(*p.Committed, x.First)
+		p.Expired = unread - *p.Committed
+	}
+	if unread > x.Next {
+		p.PastEnd = caughtUp[group]
+		return
+	}
 	p.Lag = new(x.Next - unread)
-	p.Expired = x.First - min(*p.Committed, x.First)
 	if unread == x.Next {
 		p.LagSeconds = new(0.0)
 	} else if ts, ok := m.stamp(messageKey{s.Stream, unread}); ok {
 		millis := (m.now - min(ts, m.now)) / 1000
 		p.LagSeconds = new(float64(millis) / 1000)
 	}
-	return nil
 }
 
 // stamp returns the timestamp of a message. ok is false if the message cannot be read, or if the
@@ -186,13 +241,24 @@ func (s *Server) scrapeGroups(out web.Scrape) {
 			}
 		}
 	}
-	groups, meter := append(active, idle...), s.newLagMeter()
+	ctx, cancel := context.WithTimeout(context.Background(), currentWithin)
+	defer cancel()
+	groups, meter := append(active, idle...), s.newLagMeter(ctx, false)
 	reported, partitions := 0, 0
 	for ; reported < min(len(groups), maxScrapedGroups) && partitions < maxScrapedPartitions; reported++ {
 		g := meter.object(groups[reported])
 		partitions += len(g.Status.Partitions)
 		out.Gauge("wiber_consumer_group_members", "Members of a consumer group.", float64(len(g.Status.Members)), "consumer_group", g.Name)
-		out.Gauge("wiber_consumer_group_lag_messages", "Messages after a consumer group's committed offsets.", float64(g.Status.Lag), "consumer_group", g.Name)
+		if g.Status.Lag > 0 || !g.Status.LagUnknown { // a lower bound keeps alerts firing, but 0 would mislead
+			out.Gauge("wiber_consumer_group_lag_messages", "Unread messages in all partitions of a consumer group's topics.", float64(g.Status.Lag), "consumer_group", g.Name)
+		}
+		unknown := 0
+		for _, p := range g.Status.Partitions {
+			if p.Lag == nil {
+				unknown++
+			}
+		}
+		out.Gauge("wiber_consumer_group_unknown_partitions", "Partitions in which a consumer group's lag is unknown.", float64(unknown), "consumer_group", g.Name)
 		if seconds := g.Status.LagSeconds; seconds != nil {
 			out.Gauge("wiber_consumer_group_lag_seconds", "Age of a consumer group's oldest unread message; absent if unknown.", *seconds, "consumer_group", g.Name)
 		}

@@ -36,6 +36,14 @@ function usePolled(url) {
 }
 
 const lagTime = (seconds) => (seconds === undefined ? '–' : age(1000 * seconds));
+
+/**
+ * Reports whether a group may have more unread messages than status.lag. It also checks the
+ * partitions, because an older node omits lagUnknown.
+ * @param {{lagUnknown?: boolean, partitions: {lag?: number}[]}} status
+ * @returns {boolean}
+ */
+const isLagUnknown = (status) => status.lagUnknown || status.partitions.some((p) => p.lag === undefined);
 const topicsOf = (partitions) => [...new Set(partitions.map((p) => p.topic))];
 const link = (view, name) => html`<a href=${to(view, name)}>${name}</a>`;
 
@@ -66,7 +74,7 @@ export function GroupsView() {
   const row = ({ metadata: { name }, status }) => html`<tr key=${name}>
     <th scope="row">${link('group', name)}</th>
     <td class="n">${count(status.members.length)}</td>
-    <td class="n">${count(status.lag)}</td>
+    <td class="n">${isLagUnknown(status) ? 'unknown' : count(status.lag)}</td>
     <td class="n">${lagTime(status.lagSeconds)}</td>
     <td class="wraps">${topicsOf(status.partitions).map((t, i) => html`${i ? ', ' : ''}${link('topic', t)}`)}</td>
   </tr>`;
@@ -88,7 +96,7 @@ export function GroupView({ name }) {
   return html`<div class="view consumers">
     <div class="viewhead">
       <h1><a class="up" href=${to('groups')}>Consumer groups</a> <span class="dim">/</span> ${name}</h1>
-      ${status && html`<span class="num dim grow">lag ${plural(status.lag, 'message')}, ${lagTime(status.lagSeconds)} · generation ${count(status.generation)} · coordinator ${status.coordinator || '–'}</span>`}
+      ${status && html`<span class="num dim grow">lag ${isLagUnknown(status) && 'unknown, at least '}${plural(status.lag, 'message')}, ${lagTime(status.lagSeconds)} · generation ${count(status.generation)} · coordinator ${status.coordinator || '–'}</span>`}
     </div>
     ${status ? html`<${Members} status=${status} /><${Partitions} status=${status} />` : html`<p class="panel blank" role="status">${nothing}</p>`}
   </div>`;
@@ -107,8 +115,8 @@ function Members({ status }) {
 
 function Partitions({ status }) {
   const row = (p) => html`<tr key=${`${p.topic}/${p.partition}`}>
-    <th scope="row">${link('topic', p.topic)}/${p.partition}${p.expired && html`<small class="tone-bad">▲ ${plural(p.expired, 'message')} removed unread</small>`}</th>
-    <td class="n">${count(p.lag)}</td><td class="n">${lagTime(p.lagSeconds)}</td>
+    <th scope="row">${link('topic', p.topic)}/${p.partition}${p.expired && html`<small class="tone-bad">▲ ${plural(p.expired, 'message')} removed unread</small>`}${p.pastEnd && html`<small class="tone-bad">▲ the committed offset is past the end</small>`}</th>
+    <td class="n">${p.lag === undefined ? 'unknown' : count(p.lag)}</td><td class="n">${lagTime(p.lagSeconds)}</td>
     <td class="n">${count(p.committed)}</td><td class="n">${count(p.next)}</td>
     <td>${p.member ?? '–'}</td>
   </tr>`;
