@@ -50,18 +50,19 @@ type Engine struct {
 		mu  sync.Mutex       // guards met
 		met map[uint64]Start // the newest start number of each peer that has connected
 	}
-	changes   changes
-	lookups   lookups
-	levels    *levels
-	limited   *slog.Logger // a rate-limited logger, for log lines that peers and clients can trigger
-	settling  settling     // owned by the settle loop
-	expired   uint64       // version of the catalogue at the last Expire; owned by the settle loop
-	scrub     scrubbing    // owned by the settle loop, except for scrub.damages
-	reclaim   reclaiming   // owned by the settle loop
-	transfers transfers    // owned by the settle loop, except for transfers.inbox
-	storage   storageCounters
-	space     space
-	draining  bool // owned by the raft loop
+	changes       changes
+	lookups       lookups
+	levels        *levels
+	limited       *slog.Logger // a rate-limited logger, for log lines that peers and clients can trigger
+	settling      settling     // owned by the settle loop
+	expired       uint64       // version of the catalogue at the last Expire; owned by the settle loop
+	scrub         scrubbing    // owned by the settle loop, except for scrub.damages
+	reclaim       reclaiming   // owned by the settle loop
+	transfers     transfers    // owned by the settle loop, except for transfers.inbox
+	storage       storageCounters
+	space         space
+	confirmations confirmations
+	draining      bool // owned by the raft loop
 }
 
 // EngineConfig configures an Engine.

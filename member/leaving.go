@@ -199,12 +199,12 @@ func (n *node) leaveView(e *Engine) leave.View {
 			v.Connected = append(v.Connected, l.Node)
 		}
 	}
-	v.Joined = true
+	v.Joined = n.identity().Replacement == nil
 	for _, g := range status {
 		// Peers report their commit index when they connect. Once this node has applied the highest
 		// reported index, it has caught up on the entries that it missed while it was down.
 		missed := e.groups[g.Group].committed.Load()
-		v.Joined = v.Joined && g.Leader != 0 && slices.Contains(g.Voters, e.id) && g.NeedsSnapshot == 0 && g.Applied >= missed
+		v.Joined = v.Joined && g.Leader != 0 && g.IsFullVoter(e.id) && g.NeedsSnapshot == 0 && g.Applied >= missed
 		v.Groups = append(v.Groups, leave.Group{Commit: g.Commit, Applied: g.Applied})
 	}
 	return v

@@ -41,6 +41,8 @@ func (e *Engine) Receive(from uint64, m transport.Message) {
 		err = e.receiveClosed(g, m.Body)
 	case transport.KindFetch, transport.KindChunk:
 		e.receiveTransfer(from, m)
+	case transport.KindConfirm:
+		err = e.receiveConfirm(from, m.Body)
 	case transport.KindChain:
 		err = e.receiveChain(g, from, m.Body)
 	}

@@ -3,7 +3,6 @@ package member
 import (
 	"context"
 	"fmt"
-	"slices"
 	"strings"
 	"syscall"
 
@@ -21,6 +20,9 @@ func (n *node) replacement() *nodestatus.Replacement {
 	r := &nodestatus.Replacement{Reason: id.Replacement.Reason, Since: id.Replacement.Since, OldData: n.folder.oldData()}
 	if e := n.engine.Load(); e != nil {
 		r.Percent = e.copied()
+		if missing := e.unconfirmed(); len(missing) > 0 && e.hasReplaced(e.id) {
+			r.Waiting = "waiting for confirmation from " + names(missing)
+		}
 		return r
 	}
 	n.boot.mu.Lock()
@@ -30,7 +32,7 @@ func (n *node) replacement() *nodestatus.Replacement {
 }
 
 // copied returns the percentage of the cluster's log that this node has applied or fetched. It is
-// at most 99, because the replacement is complete only when the node votes in all groups.
+// at most 99, because the replacement is complete only when the peers have confirmed it.
 func (e *Engine) copied() int {
 	var applied, committed uint64
 	for _, s := range e.Status() {
@@ -84,28 +86,23 @@ func (e *Engine) mayReplace(m NodeIdentity, connected bool) string {
 	return ""
 }
 
-// incomplete returns the names of the nodes that are being replaced, which means that they do not
-// yet vote in all groups. It leaves out the node named except.
+// incomplete returns the names of the nodes that are being replaced, which means that they have
+// not yet taken the place of their old replica in all groups. It leaves out the node named except.
 func (e *Engine) incomplete(except string) (names []string) {
 	for _, n := range e.Membership().Nodes {
-		if n.Name != except && slices.ContainsFunc(e.Status(), func(g raftnode.GroupStatus) bool { return !slices.Contains(g.Voters, n.RaftID) }) {
+		if n.Name != except && !e.hasReplaced(n.RaftID) {
 			names = append(names, n.Name)
 		}
 	}
 	return names
 }
 
-// votes reports whether this node votes in all groups.
-func (e *Engine) votes() bool {
-	return !slices.ContainsFunc(e.Status(), func(s raftnode.GroupStatus) bool { return !slices.Contains(s.Voters, e.id) })
-}
-
-// endReplacement completes this node's replacement, if there is one: it waits until the new replica
-// votes in all groups, and then removes the node's old data.
+// endReplacement completes this node's replacement, if there is one: it waits until the peers have
+// confirmed the new replica, and then removes the node's old data.
 func (n *node) endReplacement(ctx context.Context, e *Engine) error {
 	ticker := n.clock.NewTicker(joinInterval)
 	defer ticker.Stop()
-	for replaced := e.c.Folder.Identity().Replacement != nil; replaced && !e.votes(); {
+	for replaced := e.c.Folder.Identity().Replacement != nil; replaced && !e.ConfirmReplacement(); {
 		select {
 		case <-ctx.Done():
 			return nil

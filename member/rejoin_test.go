@@ -172,5 +172,5 @@ func TestNodeIsReplacedWhileAnotherIsDown(t *testing.T) {
 		t.Errorf("only two other nodes have all data: %q", got)
 	}
 	n4 := c.start("n4", n1.Membership(), c.emptyDisk())
-	c.until("n4 does not vote in all groups", func() {}, n4.votes)
+	c.until("n4 is not confirmed", func() {}, n4.ConfirmReplacement)
 }

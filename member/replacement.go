@@ -22,7 +22,7 @@ import (
 //	retireFolder     node.json gets the reason and the next uid; the data is unchanged
 //	                 the peers enter the uid in the catalogue
 //	Join             the old data is moved aside, and the identity becomes that of the new replica
-//	EndReplacement   the new replica votes in all groups, and the old data is removed
+//	EndReplacement   the peers have confirmed the new replica, and the old data is removed
 //
 // After a crash, each step can be repeated.
 
@@ -194,8 +194,8 @@ func (f *Folder) oldData() string {
 	return ""
 }
 
-// EndReplacement must be called when the new replica votes in all groups. RemoveReplaced can then
-// remove the old data.
+// EndReplacement must be called when Engine.ConfirmReplacement returns true. RemoveReplaced can
+// then remove the old data.
 func (f *Folder) EndReplacement() error {
 	return f.update(func(id *Identity) { id.Replacement = nil })
 }

@@ -503,7 +503,8 @@ func (c *core) observe(out *Output) {
 func (c *core) status() GroupStatus {
 	s := c.current()
 	g := GroupStatus{Group: c.group, Role: s.Role, Leader: s.Leader, Term: s.Term, Commit: s.Commit, Applied: c.applied,
-		Voters: c.members.conf.GetVoters(), Learners: c.members.conf.GetLearners(), NoSpace: c.noSpace}
+		Voters: c.members.conf.GetVoters(), Learners: c.members.conf.GetLearners(), Outgoing: c.members.conf.GetVotersOutgoing(),
+		ConfIndex: c.members.index, NoSpace: c.noSpace}
 	g.Last, _ = c.log.LastIndex()
 	g.Released = min(c.applied, c.rn.BasicStatus().Applied)
 	if c.stateless {

@@ -88,10 +88,17 @@ func checkConf(c *ConfState) error {
 	return nil
 }
 
+// IsFullVoter reports whether id is a voter, and has been one before any change that is in
+// progress. So no majority depends on an earlier replica of its node.
+func (g GroupStatus) IsFullVoter(id uint64) bool {
+	return slices.Contains(g.Voters, id) && (len(g.Outgoing) == 0 || slices.Contains(g.Outgoing, id))
+}
+
 // membership is a group's configuration, and the change that this node has started as leader.
 type membership struct {
-	conf *ConfState
-	past []confAt // the configuration after each committed change, kept to fill in Entry.Conf
+	conf  *ConfState
+	index uint64   // see GroupStatus.ConfIndex
+	past  []confAt // the configuration after each committed change, kept to fill in Entry.Conf
 
 	change   *raftpb.ConfChangeV2 // the change that waits to be proposed; nil if there is none
 	changing bool                 // a change was proposed in this term and is not committed
@@ -154,7 +161,7 @@ func (c *core) changeConf(e *raftpb.Entry) {
 	}
 	c.setConf(conf)
 	c.members.past = append(c.members.past, confAt{e.GetIndex(), b})
-	c.members.changing = false
+	c.members.index, c.members.changing = e.GetIndex(), false
 	c.touch()
 }
 

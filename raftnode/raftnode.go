@@ -307,6 +307,10 @@ type GroupStatus struct {
 	NoSpace bool
 	// Voters and Learners are the configuration that this node knows. They must not be modified.
 	Voters, Learners []uint64
+	// Outgoing are the previous voters while the configuration is joint. It must not be modified.
+	Outgoing []uint64
+	// ConfIndex is the entry that made this configuration, or 0 if the group started with it.
+	ConfIndex uint64
 	// Peers are the other members, sorted by id. It is empty unless this node is the leader.
 	Peers []PeerStatus
 }

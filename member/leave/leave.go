@@ -48,8 +48,8 @@ type View struct {
 
 // Progress describes how far a node's replicas have caught up.
 type Progress struct {
-	// Joined is set if the node votes in all groups, knows their leaders, and has applied what it
-	// missed while it was down.
+	// Joined is set if the node is not being replaced, votes in all groups, knows their leaders, and
+	// has applied what it missed while it was down.
 	Joined bool    `json:"joined,omitempty"`
 	Groups []Group `json:"groups,omitempty"`
 }

@@ -3,7 +3,6 @@ package sim
 import (
 	"errors"
 	"fmt"
-	"slices"
 	"time"
 
 	"github.com/wiber/wiber/member"
@@ -33,6 +32,8 @@ type checks struct {
 	acked map[topics.Stream]position
 	// sent has the highest sequence number that each forwarding session has sent to each group.
 	sent map[requestsKey]uint64
+	// promoted has the index from which a replica votes in a configuration that is not joint.
+	promoted map[replicaKey]uint64
 }
 
 type (
@@ -68,6 +69,7 @@ func newChecks(w *world) *checks {
 	return &checks{
 		w: w, leaders: map[termKey]leader{}, entries: map[indexKey]*entry{},
 		content: map[topics.Stream][]string{}, acked: map[topics.Stream]position{}, sent: map[requestsKey]uint64{},
+		promoted: map[replicaKey]uint64{},
 	}
 }
 
@@ -224,6 +226,9 @@ func (c *checks) applying(n *node, a raftnode.Apply) {
 			c.entries[k] = &entry{term: e.Term, since: c.w.now}
 		} else if known.term != e.Term {
 			c.fail("group %s: %s applies entry %d of term %d, and another node that of term %d", a.Group, n.name, e.Index, e.Term, known.term)
+		}
+		if e.Conf != nil {
+			c.configured(a.Group, e)
 		}
 		for it := topics.Commands(e.Data); it.Next(); {
 			ts := it.Command.Stamp.TS
@@ -459,20 +464,6 @@ func (c *checks) joined(n *node, m *member.Membership) {
 			c.fail("%s joins with raft id %d, want %d", n.name, o.RaftID, n.id)
 		}
 	}
-}
-
-// replaced marks the replacement of an erased node as complete once the node votes in all groups.
-func (c *checks) replaced(n *node) {
-	if !n.erased {
-		return
-	}
-	for _, g := range n.engine.Status() {
-		if !slices.Contains(g.Voters, n.id) {
-			return
-		}
-	}
-	n.erased, n.lost = false, nil
-	c.w.count("new replicas of erased folders")
 }
 
 // atRest reports whether all nodes are in the same state.

@@ -39,6 +39,8 @@ type node struct {
 	machine time.Duration // how wrong the machine's clock is; a restart may correct the clock
 	full    bool          // if true, creating a file fails because the disk is full
 	space   func() int64  // returns the disk's free bytes; nil if the disk is unlimited
+	slow    time.Duration // added to the duration of each append
+	ranOld  bool          // a process had a program of feature level 1
 	backup  *backup
 	forge   func(transport.Message) // if set, the next raft message goes here, not to the engine
 	// To run a node on its backup, restoreBackup creates a second, temporary node struct. replaced
@@ -82,7 +84,7 @@ type record struct {
 	closed  []closed      // for each group, the closed timestamps seen since the node's last start
 	behind  uint64        // how many entries the node was behind the others at its last start
 	damaged bool          // the log is damaged, so the node must refuse to start
-	erased  bool          // the folder was erased, and the new replica does not vote in all groups yet
+	erased  bool          // the folder was erased, and the new replica is not ready yet
 	lost    [][]uint64    // the value of durable before the folder was erased
 	altered *alteredEntry // an entry that differs from the other nodes' copy; the node must notice it
 	rotten  *rot          // a damaged file; the node must detect the damage
@@ -227,7 +229,7 @@ func (n *node) pump() {
 		return
 	}
 	if w.Append != nil {
-		n.after(n.w.diskDelay(), func() { n.append(w.Append) })
+		n.after(n.slow+n.w.diskDelay(), func() { n.append(w.Append) })
 	}
 	for _, a := range w.Apply {
 		at := max(n.applyAt[a.Group], n.w.now)

@@ -124,7 +124,7 @@ func TestPlantedBugsAreFound(t *testing.T) {
 		planted.StretchAcrossGap, planted.BatchersInMemory, planted.OnlyLastBatch, planted.GroupTermIgnored, planted.LevelIgnored,
 		planted.AssignedBeforeSaved, planted.MembersNotLoaded,
 		planted.ReusedAccepted, planted.StaleAccepted, planted.ErasedAccepted, planted.ForgedStart, planted.MovedIDs,
-		planted.NoReserve,
+		planted.NoReserve, planted.ReadyWhenVoting,
 		planted.FreedWhileLive, planted.FreedBeforeCheckpoint, planted.MergedWithoutCopy, planted.TransferFromApplied, planted.SnapshotNotSaved,
 	} {
 		t.Run(bug, func(t *testing.T) {

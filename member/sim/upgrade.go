@@ -22,7 +22,7 @@ type upgrade struct {
 func (u *upgrade) begin() {
 	w := u.w
 	for _, n := range w.nodes {
-		u.old[n.name] = true
+		u.old[n.name], n.ranOld = true, true
 		w.after(w.between(w.o.Duration/10, w.o.Duration/2), func() { u.install(n) })
 	}
 	w.after(time.Second, u.finish)

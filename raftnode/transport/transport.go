@@ -50,6 +50,8 @@ const (
 	KindChunk Kind = 9
 	// KindLeave is used to decide whether a node that wants to exit gets the permission to leave.
 	KindLeave Kind = 10
+	// KindConfirm asks a peer whether a new replica has taken the place of its old one, or says yes.
+	KindConfirm Kind = 11
 )
 
 var kinds = [...]string{
@@ -63,6 +65,7 @@ var kinds = [...]string{
 	KindFetch:         "fetch",
 	KindChunk:         "chunk",
 	KindLeave:         "leave",
+	KindConfirm:       "confirm",
 }
 
 func (k Kind) valid() bool { return k >= KindRaft && int(k) < len(kinds) }

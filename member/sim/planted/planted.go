@@ -95,6 +95,9 @@ const (
 	StaleAccepted = "stale_accepted"
 	// ErasedAccepted (member): a node with an erased folder joins under its previous raft id.
 	ErasedAccepted = "erased_accepted"
+	// ReadyWhenVoting (member): a new replica is ready as soon as it votes in all groups, although
+	// majorities still depend on its old replica.
+	ReadyWhenVoting = "ready_when_voting"
 	// ForgedStart (member): requests with a forged start number are accepted.
 	ForgedStart = "forged_start"
 	// NoReserve (member): no disk space is reserved, so a node lacks the room that it needs to free
