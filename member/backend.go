@@ -109,20 +109,35 @@ func (b nodeBackend) NotReady() (reasons []string) {
 		reasons = append(reasons, "the clock is unsynchronised: "+s.Why)
 	}
 	for _, g := range b.Engine.Status() {
-		switch {
+		switch behind := b.behind(g); {
 		case b.headlessTicks(g.Group) >= electionTicks: // a shorter time without a leader is normal during an election
 			reasons = append(reasons, fmt.Sprintf("%s has no leader", g.Group.Name()))
-		case g.Applied+maxReadyLag < g.Commit:
-			reasons = append(reasons, fmt.Sprintf("%s is %d entries behind", g.Group.Name(), g.Commit-g.Applied))
+		case behind != "":
+			reasons = append(reasons, behind)
 		}
 	}
 	if !b.cat.isFormed() {
 		reasons = append(reasons, "the catalogue has not been initialised yet")
 	}
 	if r := b.n.replacement(); r != nil {
+		if r.Waiting != "" {
+			reasons = append(reasons, r.Waiting)
+		}
 		reasons = append([]string{fmt.Sprintf("new replica, %d%% copied", r.Percent)}, reasons...)
 	}
 	return reasons
+}
+
+// behind returns why a replica is too far behind to be ready, or "". Its own commit index is not
+// enough, because that does not exceed the end of its log.
+func (e *Engine) behind(g raftnode.GroupStatus) string {
+	switch commit := max(g.Commit, e.groups[g.Group].committed.Load()); {
+	case g.NeedsSnapshot != 0:
+		return fmt.Sprintf("%s is fetching a snapshot", g.Group.Name())
+	case g.Applied+maxReadyLag < commit:
+		return fmt.Sprintf("%s is %d entries behind", g.Group.Name(), commit-g.Applied)
+	}
+	return ""
 }
 
 // headlessTicks returns for how many ticks a group has had no leader. When the node starts, the

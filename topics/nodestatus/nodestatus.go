@@ -42,7 +42,7 @@ type Process struct {
 type Replacement struct {
 	Reason  string    `json:"reason"` // why the old data is no longer used
 	Since   time.Time `json:"since"`
-	Waiting string    `json:"waiting,omitempty"` // what the node is waiting for before it can begin to copy
+	Waiting string    `json:"waiting,omitempty"` // what the node is waiting for before it can begin to copy, or finish
 	Percent int       `json:"percent"`           // share of the entries copied so far
 	OldData string    `json:"oldData,omitempty"` // path of the old data
 }
