@@ -6,6 +6,7 @@ import (
 	"errors"
 	"io"
 	"net"
+	"sync"
 	"sync/atomic"
 	"syscall"
 	"time"
@@ -40,6 +41,10 @@ type client struct {
 	uid      int // id of the local user at the other end; valid only if known is true
 	known    bool
 	timeout  time.Duration // handshakeTimeout, except in tests
+	number   uint64        // see Number
+
+	lookedForEnd sync.Once // guards endDelayed
+	endDelayed   bool      // see endIsDelayed
 
 	detected bool                     // whether the first byte has arrived; used only by the goroutine that reads
 	secure   atomic.Pointer[tls.Conn] // nil unless the client has started a TLS handshake

@@ -56,7 +56,7 @@ func (l clientListener) Accept() (net.Conn, error) {
 	if err != nil {
 		return nil, err
 	}
-	c := &client{Conn: conn, tcp: conn, config: l.config, loopback: OnLoopback(conn), timeout: handshakeTimeout}
+	c := &client{Conn: conn, tcp: conn, config: l.config, loopback: OnLoopback(conn), timeout: handshakeTimeout, number: accepts.Add(1)}
 	c.uid, c.known = userOf(conn)
 	acceptEnd(conn)
 	return c, nil

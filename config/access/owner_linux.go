@@ -43,6 +43,17 @@ func acceptEnd(conn *net.TCPConn) {
 	}
 }
 
+// pollEnd is the event of poll(2) for a peer that has closed its sending side.
+const pollEnd = unix.POLLRDHUP
+
+// endIsDelayed reports whether a client on this machine has sent a FIN that has not arrived. If
+// delayEnds has dropped it for seconds, the client also resends it only after seconds.
+func endIsDelayed(conn *net.TCPConn) bool {
+	local, remote := conn.LocalAddr().(*net.TCPAddr).AddrPort(), conn.RemoteAddr().(*net.TCPAddr).AddrPort()
+	s, _ := lookUp(remote, local)
+	return s.of == bare(remote) && s.to == bare(local) && s.state == tcpFinWait1
+}
+
 var keepsUsers = func() bool {
 	var name unix.Utsname
 	var major, minor int

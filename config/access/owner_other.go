@@ -6,6 +6,8 @@ import (
 	"net"
 	"net/netip"
 	"syscall"
+
+	"golang.org/x/sys/unix"
 )
 
 // owner always returns false: this system cannot look up the user of a socket.
@@ -16,3 +18,7 @@ func listener(netip.AddrPort) (uid int, ok bool) { return 0, false }
 func delayEnds(_, _ string, _ syscall.RawConn) error { return nil }
 
 func acceptEnd(*net.TCPConn) {}
+
+const pollEnd = unix.POLLHUP
+
+func endIsDelayed(*net.TCPConn) bool { return false }

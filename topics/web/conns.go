@@ -42,6 +42,13 @@ func NewServer(h http.Handler, guard *access.Guard, log *slog.Logger, connection
 
 type connKey struct{}
 
+// Abandoned reports whether the client of a request has disconnected. The request's context also
+// ends then, but possibly only after the handler has done its work.
+func Abandoned(r *http.Request) bool {
+	conn, _ := r.Context().Value(connKey{}).(net.Conn)
+	return r.Context().Err() != nil || access.Ended(conn)
+}
+
 // conns are the open connections of an HTTP server.
 type conns struct {
 	most int
