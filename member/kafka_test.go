@@ -38,6 +38,47 @@ func askKafka[R kmsg.Response](t *testing.T, node v1alpha1.NodeSpec, req kmsg.Re
 	return resp.(R)
 }
 
+// The old commit waits behind a fetch, so the node reads it only after the later one.
+func TestCommitFromAClosedConnectionIsDropped(t *testing.T) {
+	parallel(t)
+	c := testCluster(t, 1)
+	c.Spec.Shards = 1
+	spec := c.Spec.Nodes[0]
+	defer startNode(t, c, spec.ID).end(t)
+	commit := func(offset int64) *kmsg.OffsetCommitRequest {
+		return &kmsg.OffsetCommitRequest{Version: 7, Group: "g", Generation: -1,
+			Topics: []kmsg.OffsetCommitRequestTopic{{Topic: "orders", Partitions: []kmsg.OffsetCommitRequestTopicPartition{{Offset: offset}}}}}
+	}
+	commits := func(offset int64) bool {
+		return askKafka[*kmsg.OffsetCommitResponse](t, spec, commit(offset)).Topics[0].Partitions[0].ErrorCode == 0
+	}
+	eventually(t, 20*time.Second, func() bool {
+		askKafka[*kmsg.MetadataResponse](t, spec, &kmsg.MetadataRequest{Version: 1, Topics: []kmsg.MetadataRequestTopic{{Topic: new("orders")}}})
+		return commits(1)
+	})
+
+	old, err := net.Dial("tcp", fmt.Sprint("127.0.0.1:", spec.KafkaPort))
+	must(t, err)
+	defer old.Close()
+	fetch := &kmsg.FetchRequest{Version: 4, MaxWaitMillis: 60_000, MinBytes: 1, MaxBytes: 1,
+		Topics: []kmsg.FetchRequestTopic{{Topic: "orders", Partitions: []kmsg.FetchRequestTopicPartition{{}}}}}
+	for _, req := range []kmsg.Request{fetch, commit(5)} {
+		_, err = old.Write(new(kmsg.RequestFormatter).AppendRequest(nil, req, 1))
+		must(t, err)
+	}
+	must(t, old.(*net.TCPConn).CloseWrite())
+	eventually(t, 20*time.Second, func() bool { return commits(10) })
+	askKafka[*kmsg.ProduceResponse](t, spec, &kmsg.ProduceRequest{Version: 8, Acks: -1, TimeoutMillis: 60_000, // ends the fetch
+		Topics: []kmsg.ProduceRequestTopic{{Topic: "orders", Partitions: []kmsg.ProduceRequestTopicPartition{{Records: batch.AppendRecord(nil, &batch.Record{})}}}}})
+	_, _ = io.Copy(io.Discard, old)
+
+	got := askKafka[*kmsg.OffsetFetchResponse](t, spec, &kmsg.OffsetFetchRequest{Version: 5, Group: "g",
+		Topics: []kmsg.OffsetFetchRequestTopic{{Topic: "orders", Partitions: []int32{0}}}}).Topics[0].Partitions[0]
+	if got.ErrorCode != 0 || got.Offset != 10 {
+		t.Errorf("offset %d with error code %d, want offset 10", got.Offset, got.ErrorCode)
+	}
+}
+
 // Three kinds of Kafka state must survive a change of leader: the sequence numbers and epochs of
 // idempotent producers, the deletion of records, and committed offsets.
 func TestKafkaStateSurvivesItsLeader(t *testing.T) {

@@ -16,7 +16,6 @@ import (
 
 	"github.com/wiber/wiber/config/access"
 	"github.com/wiber/wiber/timesvc"
-	"github.com/wiber/wiber/topics"
 	"github.com/wiber/wiber/topics/web"
 )
 
@@ -65,7 +64,8 @@ type conn struct {
 	producec  chan *produceReply
 	producing sync.WaitGroup // counts the replies in producec and the one that is being written
 	firsts    firstBatches
-	fetchTurn int // index of the partition at which the next fetch starts reading; see fetch.read
+	checkAt   time.Duration // when conn.abandonedProduce may check the connection again
+	fetchTurn int           // index of the partition at which the next fetch starts reading; see fetch.read
 }
 
 func newConn(s *Server, nc net.Conn) *conn {
@@ -351,6 +351,9 @@ func (c *conn) send(ctx context.Context, h header, resp kmsg.Response) error {
 // respond returns the response to a request, or nil if the connection has to be closed instead. It
 // is not used for Produce, Fetch and SASL requests.
 func (c *conn) respond(ctx context.Context, req kmsg.Request) kmsg.Response {
+	if c.abandoned(req) {
+		return nil
+	}
 	limited, cancel := context.WithTimeout(ctx, requestTimeout)
 	defer cancel()
 	switch req := req.(type) {
@@ -380,13 +383,6 @@ func (c *conn) respond(ctx context.Context, req kmsg.Request) kmsg.Response {
 		return c.alterConfigs(limited, req)
 	case *kmsg.IncrementalAlterConfigsRequest:
 		return c.incrementalAlterConfigs(limited, req)
-	case *kmsg.OffsetFetchRequest:
-		// Another node may have become the coordinator without this node knowing it, and this
-		// node's offsets would then be outdated. So catch up with the shard first.
-		group := shardGroup(topics.GroupShard(req.Group, c.o.Shards))
-		if c.backend.Leadership(group).Serving && !c.catchUp(limited, group) {
-			return refuseOffsetFetch(req, notCoordinator)
-		}
 	// JoinGroup and SyncGroup wait for the other members of the consumer group, which can take
 	// minutes. Stop waiting if this client disconnects.
 	case *kmsg.JoinGroupRequest, *kmsg.SyncGroupRequest:
@@ -394,8 +390,13 @@ func (c *conn) respond(ctx context.Context, req kmsg.Request) kmsg.Response {
 		ctx, stop = c.whileConnected(ctx)
 		defer stop()
 	}
+	if refusal := c.confirmCoordinator(limited, req); refusal != nil {
+		return refusal
+	}
 	respc := make(chan kmsg.Response, 1)
-	c.coordinate(req, func(resp kmsg.Response) { respc <- resp })
+	if !c.coordinateUnlessAbandoned(ctx, req, func(resp kmsg.Response) { respc <- resp }) {
+		return nil
+	}
 	select {
 	case resp := <-respc:
 		return c.restrict(req, resp)

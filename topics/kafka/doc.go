@@ -8,7 +8,8 @@
 // Each connection has two goroutines. writeLoop responds to produce requests, and readLoop to all
 // others; it stops reading while the queue of produce requests is full. One groupLoop calls
 // Coordinator.Tick. Coordinator.mu comes before the backend's locks and outcome.mu, so callbacks of
-// the backend never take it. All other mutexes are leaves.
+// the backend never take it. writers.mu comes before Coordinator.mu. All other mutexes are
+// leaves.
 //
 // Invariants, each with a test of the same name:
 //

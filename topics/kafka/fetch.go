@@ -3,11 +3,13 @@ package kafka
 import (
 	"cmp"
 	"context"
+	"slices"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/wiber/wiber/topics"
+	"github.com/wiber/wiber/topics/backend"
 	"github.com/wiber/wiber/topics/batch"
 )
 
@@ -47,6 +49,7 @@ func (c *conn) fetch(ctx context.Context, h header, req *kmsg.FetchRequest) erro
 		return c.write(appendResponse(nil, h.correlation, resp), nil)
 	}
 	f := c.newFetch(req, resp)
+	f.checkLeases(ctx)
 	ready := f.await(ctx, min(int(req.MinBytes), f.maxBytes), min(time.Duration(req.MaxWaitMillis)*time.Millisecond, maxFetchWait))
 	if ready == 0 || ctx.Err() != nil {
 		return c.send(ctx, h, resp)
@@ -97,6 +100,26 @@ func (c *conn) newFetch(req *kmsg.FetchRequest, resp *kmsg.FetchResponse) *fetch
 
 func (f *fetch) fail(out *kmsg.FetchResponseTopicPartition, err error) {
 	out.ErrorCode, f.failed = f.code(err), true
+}
+
+// checkLeases fails the partitions for which this node cannot confirm that it is the leader. Their
+// high watermark could be too low, and the client would believe that it has read everything.
+func (f *fetch) checkLeases(ctx context.Context) {
+	var expired []uint64
+	for i := range f.sources {
+		if g := f.raftGroup(f.sources[i].stream); !slices.Contains(expired, g) && !f.confirmer.leased(g) {
+			expired = append(expired, g)
+		}
+	}
+	if len(expired) == 0 {
+		return
+	}
+	confirmed := f.confirmer.lease(ctx, expired)
+	for _, s := range f.sources {
+		if g := f.raftGroup(s.stream); slices.Contains(expired, g) && !slices.Contains(confirmed, g) {
+			f.fail(s.out, errNotLeader)
+		}
+	}
 }
 
 // await waits until minBytes are ready, a partition has an error, or maxWait has passed. It returns
@@ -152,9 +175,9 @@ func (f *fetch) pollSource(ctx context.Context, s *source) error {
 	if err == nil && s.offset > int64(x.Next) {
 		// After an "offset out of range" error, a client jumps to another offset, so the server
 		// must be sure before it returns that error. This node may have been replaced as the leader
-		// without knowing it, and may lack the newest messages. So it first catches up, and then
-		// checks the partition's end again.
-		if !f.confirm(ctx, f.raftGroup(s.stream)) {
+		// without knowing it, and may lack the newest messages. Or the topic was deleted and
+		// created again. So the node first catches up, and then checks the partition's end again.
+		if !f.confirm(ctx, f.raftGroup(s.stream)) || !f.confirm(ctx, backend.Catalogue) {
 			return nil
 		}
 		x, _, err = f.extent(s.stream)

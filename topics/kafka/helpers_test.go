@@ -237,6 +237,7 @@ type rig struct {
 
 	requests, arriving, sending          *web.Budget
 	acknowledged, refused, sent, clients atomic.Int64
+	dialled                              atomic.Uint64
 	untrusted                            atomic.Bool
 	list                                 access.List
 	acceptc                              chan net.Conn
@@ -314,6 +315,16 @@ func (r *rig) equal(what string, got, want any) {
 
 var loopback = &net.TCPAddr{IP: net.IPv4(127, 0, 0, 1), Port: 1}
 
+// acceptedConn is the server's end of a net.Pipe, with the methods of a connection of access.Listen.
+type acceptedConn struct {
+	loopbackConn
+	number uint64
+	ended  *atomic.Bool
+}
+
+func (c acceptedConn) Number() uint64 { return c.number }
+func (c acceptedConn) Ended() bool    { return c.ended.Load() }
+
 type loopbackConn struct{ net.Conn }
 
 func (loopbackConn) RemoteAddr() net.Addr { return loopback }
@@ -324,13 +335,14 @@ type client struct {
 	conn           net.Conn
 	outc           chan []byte
 	written        atomic.Int64 // the number of writes that the server has read completely
+	ended          atomic.Bool  // the server's end reports that the client has closed the connection
 	sent, received int32        // the correlation ids of the last request and the last response
 }
 
 func (r *rig) dial() *client {
 	near, far := net.Pipe()
-	r.acceptc <- loopbackConn{far}
 	c := &client{t: r.t, conn: near, outc: make(chan []byte, 1024)}
+	r.acceptc <- acceptedConn{loopbackConn{far}, r.dialled.Add(1), &c.ended}
 	go func() {
 		for b := range c.outc {
 			if _, err := near.Write(b); err == nil {

@@ -3,10 +3,12 @@ package kafka
 import (
 	"cmp"
 	"context"
+	"slices"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/wiber/wiber/topics"
+	"github.com/wiber/wiber/topics/backend"
 	"github.com/wiber/wiber/topics/batch"
 )
 
@@ -19,13 +21,14 @@ const (
 
 func (c *conn) listOffsets(ctx context.Context, req *kmsg.ListOffsetsRequest) kmsg.Response {
 	resp := req.ResponseKind().(*kmsg.ListOffsetsResponse)
+	confirmed := c.confirmPartitions(ctx, req)
 	for _, want := range req.Topics {
 		t, denied := c.authorizedTopic(want.Topic)
 		topic := kmsg.ListOffsetsResponseTopic{Topic: want.Topic}
 		for _, p := range want.Partitions {
 			out := kmsg.NewListOffsetsResponseTopicPartition()
 			out.Partition = p.Partition
-			out.ErrorCode = c.code(cmp.Or(denied, c.listOffset(ctx, t, p.Timestamp, &out)))
+			out.ErrorCode = c.code(cmp.Or(denied, c.listOffset(ctx, t, p.Timestamp, confirmed, &out)))
 			topic.Partitions = append(topic.Partitions, out)
 		}
 		resp.Topics = append(resp.Topics, topic)
@@ -33,7 +36,25 @@ func (c *conn) listOffsets(ctx context.Context, req *kmsg.ListOffsetsRequest) km
 	return resp
 }
 
-func (s *Server) listOffset(ctx context.Context, t *topics.Topic, ms int64, out *kmsg.ListOffsetsResponseTopicPartition) error {
+// confirmPartitions confirms the catalogue, and then the raft groups of the request's partitions. It
+// returns the groups that are confirmed.
+func (s *Server) confirmPartitions(ctx context.Context, req *kmsg.ListOffsetsRequest) []uint64 {
+	if !s.confirmer.all(ctx, backend.Catalogue) {
+		return nil
+	}
+	var groups []uint64
+	for _, want := range req.Topics {
+		t, _ := s.topic(want.Topic)
+		for _, p := range want.Partitions {
+			if stream, err := partition(t, p.Partition); err == nil {
+				groups = append(groups, s.raftGroup(stream))
+			}
+		}
+	}
+	return s.confirmer.groups(ctx, groups...)
+}
+
+func (s *Server) listOffset(ctx context.Context, t *topics.Topic, ms int64, confirmed []uint64, out *kmsg.ListOffsetsResponseTopicPartition) error {
 	stream, err := partition(t, out.Partition)
 	if err != nil {
 		return err
@@ -42,6 +63,8 @@ func (s *Server) listOffset(ctx context.Context, t *topics.Topic, ms int64, out 
 	switch {
 	case err != nil:
 		return err
+	case !slices.Contains(confirmed, s.raftGroup(stream)):
+		return errNotLeader
 	case ms == latest:
 		out.Offset = int64(x.Next)
 	case ms == earliest:
@@ -117,11 +140,15 @@ func firstAtTime(b *topics.StoredBatch, from uint64, ms int64) (offset, timestam
 
 func (c *conn) deleteRecords(ctx context.Context, req *kmsg.DeleteRecordsRequest) kmsg.Response {
 	resp := req.ResponseKind().(*kmsg.DeleteRecordsResponse)
+	current := c.catchUp(ctx, backend.Catalogue)
 	for _, want := range req.Topics {
 		t, denied := c.authorizedTopic(want.Topic)
 		topic := kmsg.DeleteRecordsResponseTopic{Topic: want.Topic}
 		for _, p := range want.Partitions {
-			first, err := c.deleteBelow(ctx, t, p.Partition, p.Offset)
+			first, err := int64(-1), errNotLeader
+			if current {
+				first, err = c.deleteBelow(ctx, t, p.Partition, p.Offset)
+			}
 			topic.Partitions = append(topic.Partitions, kmsg.DeleteRecordsResponseTopicPartition{Partition: p.Partition, LowWatermark: first, ErrorCode: c.code(cmp.Or(denied, err))})
 		}
 		resp.Topics = append(resp.Topics, topic)

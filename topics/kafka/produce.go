@@ -6,6 +6,7 @@ import (
 	"crypto/rand"
 	"encoding/binary"
 	"errors"
+	"io"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -78,6 +79,10 @@ func (c *conn) produce(ctx context.Context, h header, req *kmsg.ProduceRequest) 
 	var err error
 	if r.reserved, err = c.requests.Acquire(ctx, int64(h.size+batches*produceOverhead)); err != nil {
 		return err
+	}
+	if c.abandonedProduce(req) {
+		c.requests.Release(r.reserved)
+		return io.EOF
 	}
 	c.arrived()
 	r.pending.Store(int32(batches) + 1)

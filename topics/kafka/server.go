@@ -97,6 +97,8 @@ type Server struct {
 	groupsc     chan struct{} // signals that the coordinator may have loaded a group
 	open        atomic.Int64  // the number of open connections
 	strangers   strangers
+	confirmer   *confirmer
+	writers     writers
 
 	requests, arriving, sending *web.Budget
 	searches                    *web.Budget // limits the concurrent searches by time, because each may decompress a batch
@@ -107,6 +109,7 @@ func New(o Options) *Server {
 	s := &Server{o: o, backend: o.Backend, log: loglimit.New(o.Logger), groupsc: make(chan struct{}, 1)}
 	s.searches = web.NewBudget(maxSearches)
 	s.requests, s.arriving, s.sending = o.Shared.Budgets()
+	s.confirmer = newConfirmer(o)
 	s.coordinator = NewCoordinator(CoordinatorOptions{Backend: o.Backend, Shards: o.Shards, Mono: o.Clock.Mono, Logger: s.log})
 	return s
 }
