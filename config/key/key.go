@@ -131,6 +131,7 @@ func shellWord(path string) string {
 
 // parseLines reads the content of a key file. Its errors do not contain the content.
 func parseLines(text []byte) ([][Bytes]byte, error) {
+	text = bytes.TrimPrefix(text, []byte("\ufeff")) // some editors add a byte order mark
 	lines := bytes.Fields(text)
 	if len(lines) != 2 || len(lines[0]) != hex.EncodedLen(Bytes) {
 		if len(lines) > 2 && len(lines[0]) == hex.EncodedLen(Bytes) {
