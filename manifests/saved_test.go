@@ -52,17 +52,19 @@ func TestUnclearManifestNamesTheCause(t *testing.T) {
 	}
 	doubling.WriteString("}\nb: [" + strings.Repeat("{<<: *a},", 2000) + "]\n")
 	for written, want := range map[string]string{
-		"nodes:\n\t- {id: n1}\n":                 "cluster.yaml:2: the line is indented with a tab; YAML allows only spaces",
-		demo + "  backoff:\n\tmax: 1s\n":         "cluster.yaml:10: the line is indented with a tab; YAML allows only spaces",
-		demo + "  shards: 4\n\tmemory: 1GB\n":    "cluster.yaml:10: the line is indented with a tab; YAML allows only spaces",
-		demo + "# caf\xe9\n":                     "cluster.yaml:9: the line is not UTF-8",
-		demo + "  memory: 512M\n":                `spec.memory: size "512M" has an ambiguous unit; write 512MB or 512MiB`,
-		demo + "  retention: {bytes: '1,5GB'}\n": `"1,5GB" is not a size`,
-		demo + "  retention:\n    age:\n":        "cluster.yaml:10: spec.retention.age: is without a value",
-		demo + "  <<: 5\n":                       "cluster.yaml:9: <<: is the number 5, not an object or a list of objects",
-		"nodes: [&a {id: n1, <<: *a}]":           "cluster.yaml:1: <<: merges an object into itself",
-		"nodes:\n":                               "cluster.yaml:1: nodes: is without a value",
-		doubling.String():                        "the file has more than 200000 values",
+		"nodes:\n\t- {id: n1}\n":                   "cluster.yaml:2: the line is indented with a tab; YAML allows only spaces",
+		demo + "  backoff:\n\tmax: 1s\n":           "cluster.yaml:10: the line is indented with a tab; YAML allows only spaces",
+		demo + "  shards: 4\n\tmemory: 1GB\n":      "cluster.yaml:10: the line is indented with a tab; YAML allows only spaces",
+		demo + "# caf\xe9\n":                       "cluster.yaml:9: the line is not UTF-8",
+		demo + "  shards:\u00a04\n  memory: 1GB\n": "cluster.yaml:9: the line has a no-break space",
+		"```yaml\n" + demo + "```\n":               "cluster.yaml:1: the line is the fence of a Markdown block",
+		demo + "  memory: 512M\n":                  `spec.memory: size "512M" has an ambiguous unit; write 512MB or 512MiB`,
+		demo + "  retention: {bytes: '1,5GB'}\n":   `"1,5GB" is not a size`,
+		demo + "  retention:\n    age:\n":          "cluster.yaml:10: spec.retention.age: is without a value",
+		demo + "  <<: 5\n":                         "cluster.yaml:9: <<: is the number 5, not an object or a list of objects",
+		"nodes: [&a {id: n1, <<: *a}]":             "cluster.yaml:1: <<: merges an object into itself",
+		"nodes:\n":                                 "cluster.yaml:1: nodes: is without a value",
+		doubling.String():                          "the file has more than 200000 values",
 	} {
 		if _, err := DecodeBytes("cluster.yaml", []byte(written)); err == nil || !strings.Contains(err.Error(), want) {
 			t.Errorf("%.200q: got %.200v, want %s", written, err, want)

@@ -20,19 +20,21 @@ func yamlError(err error, data []byte) (line int, message string) {
 		line, _ = strconv.Atoi(m[1])
 		message = strings.TrimPrefix(message, m[0])
 	}
-	// For these causes, the parser names no line, or an earlier one.
-	tab := strings.Contains(message, "tab character") || strings.Contains(message, "cannot start any token")
+	// For these causes, the parser names no line, or a neighbouring one.
 	number := 0
 	for text := range bytes.Lines(data) {
 		number++
-		indent := text[:len(text)-len(bytes.TrimLeft(text, " \t"))]
+		near := number >= line-1 && number <= line+1
+		content := bytes.TrimLeft(text, " \t")
 		switch {
 		case strings.Contains(message, "UTF-8") && !utf8.Valid(text):
 			return number, "the line is not UTF-8; the file may be in Windows-1252 or Latin-1: save it as UTF-8"
-		case tab && number >= line && bytes.Contains(indent, []byte("\t")):
+		case bytes.HasPrefix(text, []byte("```")):
+			return number, "the line is the fence of a Markdown block; remove it"
+		case near && bytes.Contains(text[:len(text)-len(content)], []byte("\t")):
 			return number, "the line is indented with a tab; YAML allows only spaces"
-		case number >= line && !strings.Contains(message, "tab character"):
-			tab = false
+		case near && bytes.Contains(text, []byte("\u00a0")):
+			return number, "the line has a no-break space, as in text copied from a web page; replace it with a space"
 		}
 	}
 	return line, "not YAML: " + message

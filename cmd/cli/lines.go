@@ -70,7 +70,7 @@ func (f *pubFlags) lines(m client.Message, stdin io.Reader, warn func(string)) f
 				line = short
 			} else if cr && !warned {
 				warned = true
-				warn(fmt.Sprintf("line %d ends in CR, which is published as part of the message; use --strip-cr to remove it", r.number))
+				warn(crWarning(short, r.number))
 			}
 			next := numbered{m, r.number}
 			if f.json {
@@ -81,6 +81,14 @@ func (f *pubFlags) lines(m client.Message, stdin io.Reader, warn func(string)) f
 			return next, err
 		}
 	}
+}
+
+// crWarning returns the warning for a line that ends in CR. text is the line without that CR.
+func crWarning(text []byte, number int) string {
+	if bytes.Contains(text, []byte("\r")) {
+		return fmt.Sprintf(`line %d contains CR, but only LF ends a line; to split the input there, convert it with tr '\r' '\n'`, number)
+	}
+	return fmt.Sprintf("line %d ends in CR, which is published as part of the message; use --strip-cr to remove it", number)
 }
 
 func (m *numbered) readText(line, separator []byte) error {
@@ -96,6 +104,9 @@ func (m *numbered) readText(line, separator []byte) error {
 
 func (m *numbered) readJSON(line []byte) error {
 	read, refused := wire.ParseMessage(line)
+	if refused != nil && bytes.HasPrefix(line, []byte("[")) {
+		return fmt.Errorf(`line %d begins a JSON list: write each message on a line of its own, as "jq -c '.[]'" does`, m.number)
+	}
 	if refused != nil && endsEarly(line) {
 		return fmt.Errorf("line %d is only the beginning of a JSON value: write each message on one line, as \"jq -c .\" does", m.number)
 	}

@@ -37,6 +37,8 @@ func TestPubReadsFilesAsPeopleSaveThem(t *testing.T) {
 		{plain, "\ufeffa\n\n\ufeffb", "1 =a; 2 =; 3 =\ufeffb; "},
 		{plain, wide, "1 =k:é; "},
 		{plain, "a\r\nb\r\n", "warning: line 1 ends in CR, which is published as part of the message; use --strip-cr to remove it; 1 =a\r; 2 =b\r; "},
+		{keyed, "k:a\rk:b\r", "warning: line 1 contains CR, but only LF ends a line; to split the input there, convert it with tr '\\r' '\\n'; 1 k=a\rk:b\r; "},
+		{json, "[\n", `error: line 1 begins a JSON list: write each message on a line of its own, as "jq -c '.[]'" does`},
 		{pubFlags{stripCR: true}, "a\r\nb\r\r\n", "1 =a; 2 =b\r; "},
 		{pubFlags{raw: true}, "\ufeffa\r\n", "1 =\ufeffa\r; "},
 		{pubFlags{raw: true}, "a\x00b\x00c\x00d\x00", "1 =a\x00b\x00c\x00d\x00; "},
