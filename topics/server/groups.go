@@ -116,6 +116,9 @@ func (s *Server) changeGroup(ctx context.Context, r *http.Request, c topics.Grou
 	if dry || err != nil {
 		return err
 	}
+	if web.Abandoned(r) { // the client may have made a later change through another node
+		return context.Canceled
+	}
 	donec := make(chan error, 1)
 	s.backend.ChangeGroup(c, func(err error) { donec <- err })
 	select {
