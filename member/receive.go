@@ -153,8 +153,8 @@ func (e *Engine) firstReceipts(g *group, results []topics.Result) {
 		r.Term = first.Term
 		r.Index = first.Index
 		// A retry from a Kafka producer is recognised by its sequence number alone, so its content
-		// is not compared.
-		if _, kafka := batch.Batch(first.Batch).Producer(); !kafka {
+		// is not compared. Nor is that of a restored batch that would have to be decompressed.
+		if _, kafka := batch.Batch(first.Batch).Producer(); !kafka && !batch.Batch(first.Batch).Compressed() {
 			r.Content = contentHash(first.Batch)
 		}
 		r.Synced, r.Replicas = e.syncedAt(g.id, r.Index)
