@@ -28,6 +28,8 @@ type numbers struct {
 	// lost is set when a refusal shows that this state is out of date. The Producer then requests a
 	// new epoch, once all sent messages have been answered.
 	lost bool
+	// restoring is set once a restored message has been sent to the partition.
+	restoring bool
 }
 
 var (
@@ -160,6 +162,18 @@ func (p *Producer) number(e *entry, q *wire.Request) error {
 	q.Epoch = n.epoch
 	q.Seq = n.last
 	return nil
+}
+
+// firstRestored reports whether it is called for the first time for a partition.
+func (p *Producer) firstRestored(at wire.TopicSelector) bool {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	t := p.topics[at.Name]
+	if t == nil || t.numbers[at.Partition] == nil || t.numbers[at.Partition].restoring {
+		return false
+	}
+	t.numbers[at.Partition].restoring = true
+	return true
 }
 
 // outdated reports whether a message was refused only because the Producer's state was out of date.

@@ -170,6 +170,11 @@ func (p *Producer) send(ctx context.Context, m *Message, alone bool, done func(R
 	}
 	q := wire.Request{Verb: wire.Pubn, Topic: topic, Key: m.Key, ID: m.ID, Headers: m.Headers, Payload: m.Value,
 		RecordFields: m.RecordFields, Timeout: m.Timeout, Restored: m.Restored, Batches: m.Batch}
+	if m.Restored != nil && m.Restored.TS == 0 {
+		// This drops earlier messages, after which the shard would not recognise their retries. If one of
+		// them fails, take does too.
+		_ = p.Flush(ctx)
+	}
 	for {
 		q.Topic = topic
 		err := p.take(ctx, &q, entry{alone: alone, done: done})
@@ -180,6 +185,10 @@ func (p *Producer) send(ctx context.Context, m *Message, alone bool, done func(R
 		}
 		if err != nil {
 			return &PublishError{Class: wire.NotWritten, Err: err}
+		}
+		if m.Restored != nil && !alone && p.firstRestored(q.Topic) {
+			// An empty partition begins at any offset, so no message may overtake the first one.
+			_ = p.Flush(ctx) // done gets the outcome
 		}
 		return nil
 	}
