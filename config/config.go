@@ -276,6 +276,9 @@ func read[T any](c *Config, name string, parse func(value any) (T, error)) (resu
 // default file is skipped if it is missing or its folder is inaccessible.
 func readFile() (settingsFile, error) {
 	path := os.Getenv(fileVariable)
+	if expanded, err := Path(path); err == nil {
+		path = expanded
+	}
 	if path == "" {
 		dir, err := os.UserConfigDir()
 		if err != nil {

@@ -15,6 +15,7 @@ import (
 
 	"go.yaml.in/yaml/v3"
 
+	"github.com/wiber/wiber/config"
 	"github.com/wiber/wiber/manifests/v1alpha1"
 )
 
@@ -186,6 +187,10 @@ func (d *decoder) object(root *yaml.Node, kind, prefix string) {
 	v.FieldByName("Status").SetZero()
 	if c, ok := object.(*v1alpha1.Cluster); ok {
 		c.Default()
+		// The body of a request has no file name. Its sender may have another home folder.
+		if root, err := config.Path(c.Spec.DataRoot); err == nil && d.file != "" {
+			c.Spec.DataRoot = root
+		}
 	}
 	d.finish(root, object, object.Validate(), prefix)
 }

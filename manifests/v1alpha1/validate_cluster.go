@@ -28,7 +28,7 @@ func (c *Cluster) Validate() FieldErrors {
 	case s.DataRoot == "" || strings.ContainsRune(s.DataRoot, 0):
 		errs.add("spec.dataRoot", "%q is not a valid folder path", s.DataRoot)
 	case strings.HasPrefix(s.DataRoot, "~"):
-		errs.add("spec.dataRoot", "is %s; ~ is not expanded in a file; use the full path", s.DataRoot)
+		errs.add("spec.dataRoot", "is %s; only ~/ is expanded, and only in a file that wiberctl reads; use the full path", s.DataRoot)
 	case strings.HasPrefix(s.DataRoot, "$") || strings.Contains(s.DataRoot, "/$"):
 		errs.add("spec.dataRoot", "is %s; variables are not expanded in a file; use the full path", s.DataRoot)
 	}

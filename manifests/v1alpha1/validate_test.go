@@ -106,7 +106,7 @@ func TestValidateCluster(t *testing.T) {
 		{"a bad label", func(c *Cluster) { c.Spec.Nodes[2].Labels = map[string]string{"zo ne": "a b"} }, []string{`spec.nodes[2].labels: "zo ne"`, `spec.nodes[2].labels.zo ne: "a b"`}},
 		{"a bad annotation", func(c *Cluster) { c.Annotations = map[string]string{"/": strings.Repeat("x", 70000)} }, []string{"metadata.annotations:", "metadata.annotations: have 70001 bytes"}},
 		{"no shards", func(c *Cluster) { c.Spec.Shards = 0 }, []string{"spec.shards: is 0; the range is 1 to 1024"}},
-		{"a home folder", func(c *Cluster) { c.Spec.DataRoot = "~/data" }, []string{"spec.dataRoot: is ~/data; ~ is not expanded in a file; use the full path"}},
+		{"a home folder", func(c *Cluster) { c.Spec.DataRoot = "~/data" }, []string{"spec.dataRoot: is ~/data; only ~/ is expanded, and only in a file that wiberctl reads; use the full path"}},
 		{"a variable in the data root", func(c *Cluster) { c.Spec.DataRoot = "$HOME/data" }, []string{"spec.dataRoot: is $HOME/data; variables are not expanded in a file; use the full path"}},
 		{"no data root", func(c *Cluster) { c.Spec.DataRoot = "" }, []string{"spec.dataRoot:"}},
 		{"a bad policy", func(c *Cluster) { c.Spec.RestartPolicy = "always" }, []string{`spec.restartPolicy: is "always"; supported values: Always, OnFailure, Never`}},
