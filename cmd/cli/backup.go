@@ -30,8 +30,8 @@ standard output. A TOPIC may be a pattern, such as 'orders.*'. The cluster keeps
 The backup has every message that was acknowledged before the command started, except for
 those that expire before they are copied.
 For each message it has the offset, time, key, id, headers and value; for each topic its
-settings and annotations. Messages that are published while the command starts may be
-missing.
+settings, its annotations and the offsets of consumer groups. Messages that are published
+while the command starts may be missing.
 
 The messages are lines of JSON, as "history -o json" prints them, compressed with gzip. The
 last file, SHA256SUMS, is written at the end: without it the backup is incomplete, and
@@ -52,11 +52,15 @@ newest acknowledged messages may be missing.`,
 			if err != nil {
 				return usage(cmd, err)
 			}
+			folder, err := outputPath(args[0])
+			if err != nil {
+				return usage(cmd, err)
+			}
 			if args[0] == "-" && isTerminal(a.stdout.w) {
 				return usage(cmd, errors.New("standard output is a terminal: use a pipe or a file, as in backup - > wiber.tar"))
 			}
 			return uninterrupted(cmd.Context(), args[0] == "-", func() error {
-				return a.backup(cmd.Context(), args[0], node, patterns)
+				return a.backup(cmd.Context(), folder, node, patterns)
 			})
 		},
 	}
@@ -109,21 +113,27 @@ func (a *app) backup(ctx context.Context, folder, node string, patterns []wire.T
 	if err != nil {
 		return err
 	}
-	if node == "" {
-		if err := store.checkCurrent(ctx); err != nil {
-			return err
-		}
+	list := store.listCurrent
+	if node != "" {
+		list = store.list
 	}
-	topics, err := store.list(ctx)
+	topics, err := list(ctx)
 	if err == nil {
 		topics, err = selectTopics(topics, func(t *v1alpha1.Topic) string { return t.Name }, patterns)
-	}
-	if err == nil {
-		info.Topics, err = ends(ctx, c, q, consistency, topics)
 	}
 	if err != nil {
 		return err
 	}
+	// Read the groups first, so that no offset is past the end of its partition in the backup.
+	groups, err := store.groups(ctx)
+	if err != nil {
+		return err
+	}
+	info.Batches = a.supportBatches(ctx, q.addresses)
+	if info.Topics, err = ends(ctx, c, q, client.HistoryOptions{Read: consistency, Batches: info.Batches}, topics); err != nil {
+		return err
+	}
+	addCommits(info.Topics, groups)
 	var w *backup.Writer
 	out := io.Writer(a.stdout)
 	if folder == "-" {
@@ -164,10 +174,10 @@ func incomplete(ctx context.Context, folder string, err error) error {
 var errNoMajority = errors.New("no majority of the nodes is available: start more nodes, or copy what one node has with --node")
 
 // ends returns a backup.Topic for each topic, with the offset at which each partition currently
-// ends. If consistency is wire.ReadLinearizable, every message that was acknowledged before the
+// ends. If o.Read is wire.ReadLinearizable, every message that was acknowledged before the
 // call has a lower offset than the end of its partition.
-func ends(ctx context.Context, c *client.Client, q *quiet, consistency wire.Consistency, topics []v1alpha1.Topic) (all []backup.Topic, err error) {
-	q.limit = historyTimeout
+func ends(ctx context.Context, c *client.Client, q *quiet, o client.HistoryOptions, topics []v1alpha1.Topic) (all []backup.Topic, err error) {
+	o.From, q.limit = wire.Position{Kind: wire.Latest}, historyTimeout
 	answered := q.soon(ctx)
 	defer answered()
 	for i := range topics {
@@ -180,7 +190,7 @@ func ends(ctx context.Context, c *client.Client, q *quiet, consistency wire.Cons
 		}
 		to := backup.Topic{Object: v1alpha1.Topic{TypeMeta: t.TypeMeta, ObjectMeta: v1alpha1.ObjectMeta{Name: t.Name, Annotations: t.Annotations}, Spec: t.Spec}}
 		for p := range t.Spec.Partitions {
-			h := c.History(ctx, fmt.Sprintf("%s/%d", t.Name, p), client.HistoryOptions{From: wire.Position{Kind: wire.Latest}, Read: consistency})
+			h := c.History(ctx, fmt.Sprintf("%s/%d", t.Name, p), o)
 			for h.Next() { // skip messages that were published in the meantime
 			}
 			h.Close()
@@ -214,12 +224,11 @@ func (a *app) readTopics(ctx context.Context, c *client.Client, w *backup.Writer
 			if next == 0 {
 				continue
 			}
-			o := client.HistoryOptions{Until: wire.OffsetPosition(next), Read: consistency}
+			o := client.HistoryOptions{Until: wire.OffsetPosition(next), Read: consistency, Batches: info.Batches}
 			first := next
-			err := readPartition(ctx, c, w, t.Object.Name, p, o, func(offset uint64) {
-				first = min(first, offset)
-				count++
-				bar.showSome(count)
+			err := readPartition(ctx, c, w, t.Object.Name, p, o, func(m *wire.Message) {
+				first = min(first, m.Offset)
+				count = bar.add(count, m)
 			})
 			if err == nil && first > 0 {
 				err = checkExpired(ctx, c, fmt.Sprintf("%s/%d", t.Object.Name, p), first, consistency)
@@ -234,8 +243,8 @@ func (a *app) readTopics(ctx context.Context, c *client.Client, w *backup.Writer
 
 // readPartition copies messages from partition p to w. The options o select the messages. If some
 // of them expire during the copy, readPartition records the gap in the backup and continues after
-// the gap. It calls written after each message.
-func readPartition(ctx context.Context, c *client.Client, w *backup.Writer, topic string, p int, o client.HistoryOptions, written func(offset uint64)) (err error) {
+// the gap. It calls written after each message or batch.
+func readPartition(ctx context.Context, c *client.Client, w *backup.Writer, topic string, p int, o client.HistoryOptions, written func(*wire.Message)) (err error) {
 	o.Expired = func(g client.Gap) { err = errors.Join(err, w.Expired(topic, p, g.Until)) }
 	h := c.History(ctx, fmt.Sprintf("%s/%d", topic, p), o)
 	defer h.Close()
@@ -243,7 +252,10 @@ func readPartition(ctx context.Context, c *client.Client, w *backup.Writer, topi
 		m := h.Message()
 		m.Topic, m.Partition = topic, p
 		err = w.Add(m)
-		written(m.Offset)
+		written(m)
+	}
+	if refused, ok := errors.AsType[*wire.Error](h.Err()); err == nil && ok && refused.Code == wire.Unreadable && !o.Batches {
+		return fmt.Errorf("%s/%d has a batch that the node cannot read, and not all nodes can copy it as it is: upgrade them, or list the other topics", topic, p)
 	}
 	if err == nil && h.Err() != nil {
 		err = inFlags(h.Err())
@@ -275,6 +287,15 @@ func (a *app) newProgress(what string) *progress {
 		return nil
 	}
 	return &progress{w: a.stderr, clock: a.clock, start: a.clock.Mono(), what: what}
+}
+
+// add returns count plus the number of messages that m stands for, and shows it now and then.
+func (p *progress) add(count int, m *wire.Message) int {
+	for range m.End() - m.Offset {
+		count++
+		p.showSome(count)
+	}
+	return count
 }
 
 // copiedTopics is the summary of backup and restore.

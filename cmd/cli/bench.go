@@ -215,7 +215,7 @@ func (a *app) bench(ctx context.Context, f *benchFlags, topics []*v1alpha1.Topic
 func (s *topicStore) deleteTemporary(ctx context.Context, names []string) error {
 	for _, name := range names {
 		limited, cancel := context.WithTimeout(context.WithoutCancel(ctx), benchDeleteTimeout)
-		_, err := s.do(limited, http.MethodDelete, s.path+"/"+url.PathEscape(name), nil, nil)
+		_, err := s.servers[0].do(limited, http.MethodDelete, s.root+"topics/"+url.PathEscape(name), nil, nil)
 		cancel()
 		if err != nil && refusalCode(err) != http.StatusNotFound {
 			return fmt.Errorf(`topic %s was not deleted; use "wiberctl delete topic": %w`, name, err)

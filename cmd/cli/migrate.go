@@ -74,7 +74,10 @@ If the migration is interrupted, run the same command again: it continues.`,
 
 func (a *app) migrate(ctx context.Context, dir string, patterns []wire.TopicSelector, o migrateOptions) error {
 	start := a.clock.Mono()
-	dir, err := filepath.Abs(dir)
+	dir, err := inputPath(dir)
+	if err == nil {
+		dir, err = filepath.Abs(dir)
+	}
 	if err != nil {
 		return err
 	}
@@ -91,7 +94,7 @@ func (a *app) migrate(ctx context.Context, dir string, patterns []wire.TopicSele
 	if err != nil {
 		return err
 	}
-	sum, err := a.restoreTopics(ctx, source.ID, topics, source.Messages(ctx), o.dryRun)
+	sum, err := a.restoreTopics(ctx, &backup.Info{ID: source.ID}, topics, source.Messages(ctx), o.dryRun)
 	if name, ok := errors.AsType[topicExistsError](err); ok {
 		return fmt.Errorf("topic %s already exists: if an earlier run has migrated it, it is complete; otherwise delete it, or list the other topics", string(name))
 	}

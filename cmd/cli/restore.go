@@ -1,12 +1,10 @@
 package cli
 
 import (
+	"cmp"
 	"context"
-	"errors"
 	"fmt"
-	"io"
-	"iter"
-	"strings"
+	"slices"
 
 	"github.com/spf13/cobra"
 
@@ -23,15 +21,18 @@ func (a *app) restoreCommand() *cobra.Command {
 		Use:   "restore DIR|FILE|- [TOPIC…]",
 		Short: "Restore topics from a backup",
 		Long: `Creates the topics of a backup, or those that you list, with their settings and messages.
-A TOPIC may be a pattern, such as 'orders.*'. The backup is a folder, a tar file, or with -
-a tar stream in standard input.
+A TOPIC may be a pattern, such as 'orders.*'. The backup is a folder, a tar or tar.gz file,
+or with - such an archive in standard input.
 
 Messages keep their partitions, offsets, times, keys, ids and headers. None of the topics may
 exist: restore never adds messages to other topics. Until the restore is complete, the topics
 have the annotation wiber.dev/restoring and take no other messages.
 
-Topics keep the retention limits that they set themselves. The other limits come from the
-default of this cluster, and may remove restored messages: --dry-run=server warns about that.
+Consumer groups get their offsets in these topics back. Stop their consumers first.
+
+Topics keep the retention limits that they set themselves, but retention.bytes is raised if
+the messages need more. The other limits come from the default of this cluster, and may remove
+restored messages: --dry-run=server warns about that.
 
 If the restore is interrupted, run the same command again: it continues. To give up, delete
 the topics.`,
@@ -51,6 +52,9 @@ the topics.`,
 			patterns, err := topicPatterns(args[1:])
 			if err == nil {
 				err = checkDryRun(dryRun)
+			}
+			if err == nil {
+				args[0], err = inputPath(args[0])
 			}
 			if err != nil {
 				return usage(cmd, err)
@@ -78,7 +82,7 @@ func (a *app) restore(ctx context.Context, from string, patterns []wire.TopicSel
 	if err != nil {
 		return err
 	}
-	sum, err := a.restoreTopics(ctx, r.Info().ID, topics, r.messages, dryRun)
+	sum, err := a.restoreTopics(ctx, r.Info(), topics, r.All, dryRun)
 	if err != nil {
 		return err
 	}
@@ -86,13 +90,10 @@ func (a *app) restore(ctx context.Context, from string, patterns []wire.TopicSel
 	return sum.print(a.stdout, doneOrChecked("restored", dryRun), a.output)
 }
 
-// messages yields the messages of a backup, those of a partition in order. An error ends it.
-type messages = iter.Seq2[*wire.Message, error]
-
-// restoreTopics creates topics and publishes their messages. It continues an interrupted call that
-// had the same id.
-func (a *app) restoreTopics(ctx context.Context, id string, topics []backup.Topic, from messages, dryRun string) (sum copiedTopics, err error) {
-	to := &restoring{app: a, id: id, topics: topics, next: map[string][]uint64{}}
+// restoreTopics creates topics of a backup and publishes their messages. It continues an interrupted
+// call that had the same info.ID.
+func (a *app) restoreTopics(ctx context.Context, info *backup.Info, topics []backup.Topic, from backup.Messages, dryRun string) (sum copiedTopics, err error) {
+	to := &restoring{app: a, id: info.ID, topics: topics, next: map[string][]uint64{}, oldest: map[string]uint64{}, batches: true}
 	for i := range topics {
 		if len(topics[i].Next) == 0 {
 			return sum, fmt.Errorf(`the backup is incomplete: it has no partitions of topic %s; if it is from a cluster of release 21388d6d, back that up again, or use "wiberctl migrate"`, topics[i].Object.Name)
@@ -104,15 +105,27 @@ func (a *app) restoreTopics(ctx context.Context, id string, topics []backup.Topi
 			return sum, err
 		}
 		defer to.client.Close()
+		if to.groups, err = newGroupRestore(ctx, to.store, topics, dryRun == "server"); err != nil {
+			return sum, err
+		}
 	}
 	sum.Topics = len(topics)
-	if dryRun != "none" {
+	switch {
+	case dryRun != "none":
 		sum.Messages, err = to.each(ctx, from, func(*wire.Message) error { return nil })
-	} else {
+	case to.batches:
+		sum.Messages, err = to.run(ctx, backup.Join(from, !info.Batches))
+	default:
 		sum.Messages, err = to.run(ctx, from)
 	}
+	for i := 0; err == nil && dryRun == "server" && i < len(topics); i++ {
+		err = to.groups.restore(ctx, &topics[i])
+	}
 	if err == nil && dryRun != "client" {
-		a.warn(to.retentionWarnings(ctx))
+		a.warn(slices.Concat(to.retentionWarnings(ctx), ageWarnings(topics, to.oldest, a.clock.Now())))
+	}
+	if dryRun != "client" {
+		a.warn(to.groups.warnings())
 	}
 	return sum, err
 }
@@ -125,27 +138,12 @@ func doneOrChecked(done, dryRun string) string {
 	return done
 }
 
-// openedBackup combines the reader of a backup with the Closer for the backup's file or folder.
-type openedBackup struct {
-	*backup.Reader
-	io.Closer
-}
-
-func (b openedBackup) messages(yield func(*wire.Message, error) bool) {
-	for {
-		if m, err := b.Next(); errors.Is(err, io.EOF) || !yield(m, err) || err != nil {
-			return
-		}
-	}
-}
-
-func (a *app) openBackup(from string) (openedBackup, error) {
+func (a *app) openBackup(from string) (*backup.Reader, error) {
 	if from == "-" {
-		r, err := backup.NewReader(a.stdin)
-		return openedBackup{r, io.NopCloser(nil)}, err
+		return backup.NewReader(a.stdin)
 	}
-	r, closer, err := backup.Open(from)
-	return openedBackup{r, closer}, err
+	r, _, err := backup.Open(from) // the Closer is r itself
+	return r, err
 }
 
 // restoring is the state of a restore.
@@ -156,11 +154,15 @@ type restoring struct {
 	// next maps a topic's name to the next offset of each of its partitions. Messages with lower
 	// offsets are already restored.
 	next   map[string][]uint64
-	exists map[string]bool // topics that an interrupted restore has created
+	exists map[string]bool   // topics that an interrupted restore has created
+	oldest map[string]uint64 // the lowest timestamp of each topic that has been read so far
+	// batches is set if the nodes accept record batches. Otherwise each message is sent alone.
+	batches bool
 
 	client *client.Client
 	quiet  *quiet
 	store  *topicStore
+	groups *groupRestore
 }
 
 // connect connects to the cluster and checks that the topics to restore do not exist yet. As an
@@ -178,6 +180,7 @@ func (r *restoring) connect(ctx context.Context) (err error) {
 	if err != nil {
 		return err
 	}
+	r.batches = r.supportBatches(ctx, r.quiet.addresses)
 	r.exists = map[string]bool{}
 	finishing := r.isFinishing(topics)
 	for i := range topics {
@@ -210,34 +213,26 @@ func (e topicExistsError) Error() string {
 // isFinishing reports whether a restore of the same backup was interrupted while it removed the
 // annotations from the topics. It does that in order, after all messages are restored.
 func (r *restoring) isFinishing(existing []v1alpha1.Topic) bool {
-	byName := map[string]*v1alpha1.Topic{}
-	for i := range existing {
-		byName[existing[i].Name] = &existing[i]
-	}
-	marked := false
+	byName, marked := topicsByName(existing), false
 	for i := range r.topics {
 		want := &r.topics[i]
 		t := byName[want.Object.Name]
-		if t == nil || len(t.Status.Partitions) < len(want.Next) {
+		if !hasAll(t, want) {
 			return false
 		}
-		for p, next := range want.Next {
-			if t.Status.Partitions[p].Next < next {
-				return false
-			}
-		}
+		spec := t.Spec
+		spec.Retention.Bytes = want.Object.Spec.Retention.Bytes // see withRoom
 		if t.Annotations[v1alpha1.AnnotationRestoring] == r.id {
 			marked = true
-		} else if marked || t.Spec != want.Object.Spec {
+		} else if marked || spec != want.Object.Spec {
 			return false
 		}
 	}
 	return marked
 }
 
-// run creates the topics and publishes the messages. Then it removes the annotation
-// wiber.dev/restoring from the topics, so that they accept messages from other clients.
-func (r *restoring) run(ctx context.Context, from messages) (count int, err error) {
+// run creates the topics, publishes the messages, and finishes the topics.
+func (r *restoring) run(ctx context.Context, from backup.Messages) (count int, err error) {
 	for i := range r.topics {
 		if t := &r.topics[i].Object; !r.exists[t.Name] {
 			if err := r.store.put(ctx, marked(t, r.id), true); err != nil {
@@ -246,8 +241,8 @@ func (r *restoring) run(ctx context.Context, from messages) (count int, err erro
 		}
 	}
 	count, err = r.publish(ctx, from)
-	for i := 0; err == nil && i < len(r.topics); i++ {
-		err = r.store.put(ctx, marked(&r.topics[i].Object, ""), false)
+	if err == nil {
+		err = r.finish(ctx)
 	}
 	if err != nil && ctx.Err() != nil {
 		err = errInterrupted
@@ -258,32 +253,62 @@ func (r *restoring) run(ctx context.Context, from messages) (count int, err erro
 	return count, err
 }
 
-// retentionWarnings returns a warning if a restored topic has messages and inherits a retention
-// limit from the cluster's default. Such a limit may remove the restored messages.
-func (r *restoring) retentionWarnings(ctx context.Context) []string {
-	defaults, err := r.store.defaultRetention(ctx)
-	if err != nil {
-		return []string{fmt.Sprintf("cannot check whether the cluster's default retention removes restored messages: %v", err)}
-	}
-	var names []string
-	var all v1alpha1.Retention
-	for i := range r.topics {
+// finish restores the offsets of consumer groups in each topic, and then gives the topic its own
+// settings. That removes the annotation wiber.dev/restoring, so it accepts new messages.
+func (r *restoring) finish(ctx context.Context) error {
+	restored, err := r.restored(ctx)
+	for i := 0; err == nil && i < len(r.topics); i++ {
 		t := &r.topics[i]
-		own := t.Object.Spec.Retention
-		if inherited := own.Or(defaults).StricterThan(own); inherited != (v1alpha1.Retention{}) && t.Messages() > 0 {
-			names = append(names, t.Object.Name)
-			all = all.Or(inherited)
+		now := restored[t.Object.Name]
+		if now.Annotations[v1alpha1.AnnotationRestoring] == "" {
+			continue // an interrupted restore has finished it
+		}
+		final, warnings := withRoom(&t.Object, now.Status.Partitions)
+		if err = r.groups.restore(ctx, t); err == nil {
+			r.warn(warnings)
+			err = r.store.put(ctx, marked(final, ""), false)
 		}
 	}
-	if len(names) == 0 {
-		return nil
+	return err
+}
+
+// restored returns the cluster's topics by name, from a node that has all restored messages.
+func (r *restoring) restored(ctx context.Context) (byName map[string]*v1alpha1.Topic, err error) {
+	limited, cancel := context.WithTimeout(ctx, pubDeadline)
+	defer cancel()
+	incomplete := -1
+	late := until(limited, r.clock, func() bool {
+		var all []v1alpha1.Topic
+		all, err = r.store.list(ctx)
+		byName = topicsByName(all)
+		incomplete = slices.IndexFunc(r.topics, func(want backup.Topic) bool { return !hasAll(byName[want.Object.Name], &want) })
+		return err != nil || incomplete < 0
+	})
+	if late != nil {
+		return nil, fmt.Errorf("the cluster does not report all messages of topic %s", r.topics[incomplete].Object.Name)
 	}
-	topics := "topic " + names[0]
-	if len(names) > 1 {
-		topics += fmt.Sprintf(" and %d more", len(names)-1)
+	return byName, err
+}
+
+func topicsByName(all []v1alpha1.Topic) map[string]*v1alpha1.Topic {
+	byName := map[string]*v1alpha1.Topic{}
+	for i := range all {
+		byName[all[i].Name] = &all[i]
 	}
-	return []string{fmt.Sprintf("the cluster's default retention (%s) applies to %s: messages beyond it will be removed; to keep them, raise the default before you restore",
-		strings.Join(all.Limits(), ", "), topics)}
+	return byName
+}
+
+// hasAll reports whether each partition of t has reached its end in the backup. t may be nil.
+func hasAll(t *v1alpha1.Topic, want *backup.Topic) bool {
+	if t == nil || len(t.Status.Partitions) < len(want.Next) {
+		return false
+	}
+	for p, next := range want.Next {
+		if t.Status.Partitions[p].Next < next {
+			return false
+		}
+	}
+	return true
 }
 
 // maxAnnotations is the number of annotations that the catalogue stores for a topic.
@@ -293,13 +318,17 @@ const maxAnnotations = 64
 //
 // A non-empty id marks the topic as being restored. The copy then also allows messages of the
 // largest possible size, because the backup may contain messages from a time when the topic's size
-// limit was higher. It has no other annotations if there would be too many.
+// limit was higher. Its own retention.bytes is lifted; see withRoom. It has no other annotations if
+// there would be too many.
 //
 // An empty id ends the restore: applying such a copy removes the annotation.
 func marked(t *v1alpha1.Topic, id string) *v1alpha1.Topic {
 	t = t.Clone()
 	if id != "" {
 		t.Spec.MaxMessageBytes = v1alpha1.MaxMessageBytes
+	}
+	if id != "" && t.Spec.Retention.Bytes > 0 {
+		t.Spec.Retention.Bytes = noByteLimit
 	}
 	if t.Annotations == nil || id != "" && len(t.Annotations) >= maxAnnotations {
 		t.Annotations = map[string]string{}
@@ -309,7 +338,7 @@ func marked(t *v1alpha1.Topic, id string) *v1alpha1.Topic {
 }
 
 // publish publishes the messages with their old offsets and stamps.
-func (r *restoring) publish(ctx context.Context, from messages) (int, error) {
+func (r *restoring) publish(ctx context.Context, from backup.Messages) (int, error) {
 	producer, err := r.client.Producer(client.ProducerOptions{})
 	if err != nil {
 		return 0, err
@@ -329,10 +358,14 @@ func (r *restoring) publish(ctx context.Context, from messages) (int, error) {
 		if answered == nil {
 			answered = r.quiet.soon(ctx)
 		}
-		return producer.Send(ctx, client.Message{
-			Topic: fmt.Sprintf("%s/%d", m.Topic, m.Partition), Key: m.Key, ID: m.ID, Headers: m.Headers, Value: m.Value,
-			RecordFields: m.RecordFields, Restored: &wire.Restored{Offset: m.Offset, Stamp: m.Stamp},
-		}, done)
+		out := client.Message{
+			Topic: fmt.Sprintf("%s/%d", m.Topic, m.Partition), Value: m.Value, Batch: m.Records > 0,
+			Restored: &wire.Restored{Offset: m.Offset, Stamp: m.Stamp},
+		}
+		if !out.Batch {
+			out.Key, out.ID, out.Headers, out.RecordFields = m.Key, m.ID, m.Headers, m.RecordFields
+		}
+		return producer.Send(ctx, out, done)
 	}
 	// skip advances a partition to the given offset without storing a message. It is used for
 	// offsets that are missing from the backup because their messages had expired.
@@ -364,11 +397,18 @@ func (r *restoring) publish(ctx context.Context, from messages) (int, error) {
 	return count, r.quiet.explain(context.WithoutCancel(ctx), err)
 }
 
-// each calls the function do for every message that is not yet restored, and returns the number of
-// these messages. It reads the backup to its end.
-func (r *restoring) each(ctx context.Context, from messages, do func(*wire.Message) error) (count int, err error) {
+// each calls the function do for every message or batch that is not yet restored, and returns the
+// number of these messages. It reads the backup to its end.
+func (r *restoring) each(ctx context.Context, from backup.Messages, do func(*wire.Message) error) (count int, err error) {
 	bar := r.newProgress("messages read")
 	defer bar.clear()
+	one := func(m *wire.Message) error {
+		err := do(m)
+		if err == nil {
+			r.next[m.Topic][m.Partition], count = m.End(), bar.add(count, m)
+		}
+		return err
+	}
 	for m, err := range from {
 		if err == nil {
 			err = ctx.Err()
@@ -377,15 +417,23 @@ func (r *restoring) each(ctx context.Context, from messages, do func(*wire.Messa
 			return count, err
 		}
 		next, wanted := r.next[m.Topic]
-		if !wanted || m.Offset < next[m.Partition] {
+		if !wanted {
 			continue
 		}
-		if err := do(m); err != nil {
+		r.oldest[m.Topic] = min(m.TS, cmp.Or(r.oldest[m.Topic], m.TS))
+		if m.End() <= next[m.Partition] {
+			continue
+		}
+		if done := int(next[m.Partition] - min(m.Offset, next[m.Partition])); done > 0 || m.Records > 0 && !r.batches {
+			// The batch cannot be sent whole: the partition has its first messages, or the nodes are too old.
+			m.Offset, m.Records = m.Offset+uint64(done), m.Records-done
+			err = backup.Split(m, one)
+		} else {
+			err = one(m)
+		}
+		if err != nil {
 			return count, err
 		}
-		next[m.Partition] = m.Offset + 1
-		count++
-		bar.showSome(count)
 	}
 	return count, nil
 }

@@ -5,24 +5,32 @@ import (
 	"crypto/rand"
 	"errors"
 	"fmt"
+	"maps"
 	"net"
 	"net/http"
 	"net/url"
+	"slices"
 	"strconv"
+	"time"
 
 	"github.com/wiber/wiber/config/access"
 	"github.com/wiber/wiber/manifests/v1alpha1"
 	"github.com/wiber/wiber/topics/wire"
 )
 
-// topicStore reads and changes the settings of topics. It sends its requests to the controller, or
-// to a node's HTTP port if --nodes is given.
+// topicStore reads and changes the settings of topics and the offsets of consumer groups. It sends
+// its requests to the controller, or to the nodes' HTTP ports if --nodes is given. It is not safe
+// for concurrent use.
 type topicStore struct {
-	*server
-	path string
+	servers []*server // the first one gets the next request
+	root    string    // the path of the resources: apiPath or nodePath
 }
 
-const nodeTopicsPath = "/v1/topics"
+const (
+	nodePath = "/v1/"
+	// storeTimeout limits one request of a topicStore, so that a node that hangs is given up.
+	storeTimeout = time.Minute
+)
 
 func (a *app) topicStore(ctx context.Context) (*topicStore, error) {
 	given, err := a.settings.Nodes()
@@ -30,10 +38,10 @@ func (a *app) topicStore(ctx context.Context) (*topicStore, error) {
 		return nil, err
 	}
 	if len(given) == 0 {
-		return &topicStore{a.controller(), apiPath + "topics"}, nil
+		return &topicStore{[]*server{a.controller()}, apiPath}, nil
 	}
 	var errs []error
-	for _, address := range given {
+	for i, address := range given {
 		_, err := a.greet(ctx, address)
 		if errors.As(err, new(*access.SettingError)) {
 			return nil, err
@@ -42,28 +50,71 @@ func (a *app) topicStore(ctx context.Context) (*topicStore, error) {
 			errs = append(errs, err)
 			continue
 		}
-		n := nodeAt(address)
-		s := a.controllerAt("http://" + net.JoinHostPort(n.Host, strconv.Itoa(n.HTTPPort)))
-		s.cluster = "" // a request to a node does not need to name the cluster
-		return &topicStore{s, nodeTopicsPath}, nil
+		store := &topicStore{root: nodePath}
+		for _, address := range slices.Concat(given[i:], given[:i]) {
+			n := nodeAt(address)
+			s := a.controllerAt("http://" + net.JoinHostPort(n.Host, strconv.Itoa(n.HTTPPort)))
+			s.cluster = "" // a request to a node does not need to name the cluster
+			store.servers = append(store.servers, s)
+		}
+		return store, nil
 	}
 	return nil, fmt.Errorf("no node can be reached: %w", joinFailures(errs))
+}
+
+// retry calls request with one server after the other, as long as it fails because a node is down or
+// the nodes are electing a leader. It gives up when historyTimeout has passed since the first failure
+// and each server has been tried.
+func (s *topicStore) retry(ctx context.Context, request func(context.Context, *server) error) error {
+	clock := s.servers[0].clock
+	var since time.Duration
+	var last error // the latest error, except that a connection's error never replaces a node's answer
+	for tries := 1; ; tries++ {
+		limited, cancel := context.WithTimeout(ctx, storeTimeout)
+		err := request(limited, s.servers[0])
+		cancel()
+		code := refusalCode(err)
+		down := errors.As(err, new(*unreachableError)) || errors.Is(err, context.DeadlineExceeded)
+		if !down && code != http.StatusServiceUnavailable && code != http.StatusGatewayTimeout {
+			return err
+		}
+		if tries == 1 {
+			since = clock.Mono()
+		}
+		if !down || refusalCode(last) == 0 {
+			last = err
+		}
+		if tries >= len(s.servers) && clock.Mono()-since >= historyTimeout {
+			return last
+		}
+		s.servers = append(s.servers[1:], s.servers[0])
+		if err := pause(ctx, clock, retryEvery); err != nil {
+			return err
+		}
+	}
 }
 
 // list returns all topics.
 func (s *topicStore) list(ctx context.Context) ([]v1alpha1.Topic, error) {
 	var l v1alpha1.TopicList
-	err := s.get(ctx, s.path, nil, &l)
+	err := s.retry(ctx, func(ctx context.Context, to *server) error { return to.get(ctx, s.root+"topics", nil, &l) })
 	return l.Items, err
 }
 
-// checkCurrent returns errNoMajority if the list of topics may be out of date. A node lists the
+// listCurrent is like list, but returns errNoMajority if the list may be out of date. A node lists the
 // topics that it knows in any case, but asks the leader before it says that a topic does not exist.
-func (s *topicStore) checkCurrent(ctx context.Context) error {
-	if err := s.get(ctx, s.path+"/"+rand.Text(), nil, new(v1alpha1.Topic)); refusalCode(err) == http.StatusServiceUnavailable {
-		return errNoMajority
+func (s *topicStore) listCurrent(ctx context.Context) ([]v1alpha1.Topic, error) {
+	var l v1alpha1.TopicList
+	err := s.retry(ctx, func(ctx context.Context, to *server) error {
+		if err := to.get(ctx, s.root+"topics/"+rand.Text(), nil, new(v1alpha1.Topic)); refusalCode(err) == http.StatusServiceUnavailable {
+			return err
+		}
+		return to.get(ctx, s.root+"topics", nil, &l)
+	})
+	if refusalCode(err) == http.StatusServiceUnavailable {
+		return nil, errNoMajority
 	}
-	return nil
+	return l.Items, err
 }
 
 // defaultRetention returns the cluster's default retention. With --nodes there is no controller to
@@ -71,16 +122,17 @@ func (s *topicStore) checkCurrent(ctx context.Context) error {
 // existing topics have inherited. If no topic has inherited a certain limit, that limit is missing
 // from the result.
 func (s *topicStore) defaultRetention(ctx context.Context) (defaults v1alpha1.Retention, err error) {
-	if s.path == nodeTopicsPath {
+	if s.root == nodePath {
 		topics, err := s.list(ctx)
 		for i := range topics {
 			defaults = defaults.Or(topics[i].Status.Retention.StricterThan(topics[i].Spec.Retention))
 		}
 		return defaults, err
 	}
-	clusters, err := list[v1alpha1.Cluster](ctx, s.server, "clusters", nil)
+	controller := s.servers[0]
+	clusters, err := list[v1alpha1.Cluster](ctx, controller, "clusters", nil)
 	for i := range clusters {
-		if s.cluster == "" || s.cluster == clusters[i].Name {
+		if controller.cluster == "" || controller.cluster == clusters[i].Name {
 			defaults = clusters[i].Spec.Retention
 		}
 	}
@@ -93,8 +145,18 @@ func (s *topicStore) put(ctx context.Context, t *v1alpha1.Topic, create bool) er
 	if create {
 		query = url.Values{"create": {"true"}}
 	}
-	_, err := s.do(ctx, http.MethodPut, s.path+"/"+url.PathEscape(t.Name), query, t)
-	return err
+	path, again := s.root+"topics/"+url.PathEscape(t.Name), false
+	return s.retry(ctx, func(ctx context.Context, to *server) error {
+		_, err := to.do(ctx, http.MethodPut, path, query, t)
+		if create && again && refusalCode(err) == http.StatusConflict { // an earlier attempt may have created it
+			var found v1alpha1.Topic
+			if to.get(ctx, path, nil, &found) == nil && len(t.Annotations) > 0 && maps.Equal(found.Annotations, t.Annotations) {
+				return nil
+			}
+		}
+		again = true
+		return err
+	})
 }
 
 // unchanged returns an error if one of the given topics has been deleted since it was listed, even

@@ -9,16 +9,18 @@
 //	IncompleteRefused: a backup that was interrupted, cut or changed is never read to its end
 //	                   without an error.
 //
-// Start reading at Writer.Add and Reader.Next.
+// Start reading at Writer.Add and Reader.All.
 package backup
 
 import (
+	"encoding/base64"
 	"encoding/json"
 	"errors"
 	"fmt"
 	"time"
 
 	"github.com/wiber/wiber/manifests/v1alpha1"
+	"github.com/wiber/wiber/topics/batch"
 	"github.com/wiber/wiber/topics/wire"
 )
 
@@ -40,10 +42,13 @@ const (
 	maxCompressing = 4
 	// maxInfoBytes limits the sizes of backup.json, first.json and SHA256SUMS.
 	maxInfoBytes = 1 << 30
+	// fileMode is the permission of all files.
+	fileMode = 0o600
 )
 
-// maxLine is the maximum length of a line in a message file. Each line holds one message as JSON.
-var maxLine = wire.MaxJSON(v1alpha1.MaxMessageBytes)
+// maxLine is the maximum length of a line in a message file. Each line holds one message as JSON,
+// and may have its batch.
+var maxLine = wire.MaxJSON(v1alpha1.MaxMessageBytes) + base64.StdEncoding.EncodedLen(batch.MaxBytes)
 
 // Info describes a backup. It is stored in the backup's first file.
 type Info struct {
@@ -53,8 +58,11 @@ type Info struct {
 	ID string `json:"id"`
 	// Time is when the backup began. The backup contains all messages that were acknowledged before
 	// then.
-	Time   time.Time `json:"time"`
-	Topics []Topic   `json:"topics"`
+	Time time.Time `json:"time"`
+	// Batches is set if the backup has its compressed batches as they were stored. Otherwise it does
+	// not tell which messages were compressed.
+	Batches bool    `json:"batches,omitempty"`
+	Topics  []Topic `json:"topics"`
 }
 
 // Topic is a topic of a backup.
@@ -64,6 +72,16 @@ type Topic struct {
 	// Next has the next offset of each partition. The backup contains all messages of the partition
 	// below that offset, except those that had expired.
 	Next []uint64 `json:"next"`
+	// Committed has the offsets of consumer groups in the topic.
+	Committed []Commit `json:"committed,omitempty"`
+}
+
+// Commit is the committed offset of a consumer group in a partition.
+type Commit struct {
+	// Group is the group's name, as escaped by v1alpha1.EscapeGroupName.
+	Group     string `json:"group"`
+	Partition int    `json:"partition"`
+	Offset    uint64 `json:"offset"`
 }
 
 // Messages returns the sum of the next offsets. That is the number of messages in the topic, unless
@@ -93,6 +111,11 @@ func parseInfo(text []byte) (*Info, error) {
 			return nil, fmt.Errorf("%s: topic %s is listed twice, or has more partitions than in its spec", infoName, t.Object.Name)
 		}
 		seen[t.Object.Name] = true
+		for _, c := range t.Committed {
+			if c.Partition < 0 || c.Partition >= len(t.Next) || v1alpha1.CheckName(v1alpha1.KindGroup, c.Group) != nil {
+				return nil, fmt.Errorf("%s: topic %s has an offset of group %q in partition %d, but the name or the partition is invalid", infoName, t.Object.Name, c.Group, c.Partition)
+			}
+		}
 	}
 	return info, nil
 }
@@ -130,21 +153,21 @@ func (p progress) at(topic string, number int) (*partition, error) {
 	return &all[number], nil
 }
 
-// add records a message. It returns an error unless the message directly follows the previous
+// add records a message or a batch. It returns an error unless the message directly follows the previous
 // message of its partition.
 func (p progress) add(m *wire.Message) error {
 	at, err := p.at(m.Topic, m.Partition)
 	if err != nil {
 		return err
 	}
-	if at.begun && m.Offset != at.next || m.Offset >= at.end || m.TS < at.ts || m.TS == 0 {
+	if at.begun && m.Offset != at.next || m.Offset >= at.end || m.End()-m.Offset > at.end-m.Offset || m.TS < at.ts || m.TS == 0 {
 		return fmt.Errorf("%s/%d: the message with offset %d and timestamp %d cannot follow offset %d", m.Topic, m.Partition, m.Offset, m.TS, int64(at.next)-1)
 	}
 	if !at.begun {
 		at.first = m.Offset
 	}
 	at.begun = true
-	at.next = m.Offset + 1
+	at.next = m.End()
 	at.ts = m.TS
 	return nil
 }

@@ -207,7 +207,7 @@ func TestIncompleteRefused(t *testing.T) {
 		if err == nil {
 			t.Errorf("%s: no error", what)
 		}
-		if _, err := openFile(bytes.NewReader(changed)); err == nil {
+		if _, err := openArchive(bytes.NewReader(changed), int64(len(changed))); err == nil {
 			t.Errorf("%s: the file can be opened", what)
 		}
 	}
@@ -278,7 +278,7 @@ func BenchmarkParseMessage(b *testing.B) {
 	line := m.AppendJSON(nil)
 	b.SetBytes(int64(len(line)))
 	for b.Loop() {
-		if _, err := parseMessage(line); err != nil {
+		if _, _, err := parseLine(line); err != nil {
 			b.Fatal(err)
 		}
 	}
@@ -321,7 +321,7 @@ func FuzzReader(f *testing.F) {
 }
 
 // A message that was parsed from a line must stay the same when it is written and parsed again.
-// Also, the fast path of parseMessage must give the same result as encoding/json.
+// Also, the fast path of parseLine must give the same result as encoding/json.
 func FuzzMessage(f *testing.F) {
 	_, messages := example()
 	for i := range messages {
@@ -330,14 +330,14 @@ func FuzzMessage(f *testing.F) {
 	f.Add([]byte(`{"topic":"a","partition":0,"offset":01,"ts":1,"eps":-1,"lamport":0,"value":"\u00e9\/\u0007\"\\\n\r\t"}`))
 	f.Add([]byte("{\"topic\":\"a\",\"partition\":0,\"offset\":1,\"ts\":1,\"eps\":0,\"lamport\":0,\"value\":\"\n\"}"))
 	f.Fuzz(func(t *testing.T, line []byte) {
-		m, err := parseMessage(line)
-		if same, slow := parseAny(line); utf8.Valid(line) && (!reflect.DeepEqual(m, same) || (err == nil) != (slow == nil)) {
+		m, _, err := parseLine(line)
+		if same, _, slow := parseAny(line); utf8.Valid(line) && (!reflect.DeepEqual(m, same) || (err == nil) != (slow == nil)) {
 			t.Fatalf("%s: read as %+v, %v, and by encoding/json as %+v, %v", line, m, err, same, slow)
 		}
 		if err != nil {
 			return
 		}
-		again, err := parseMessage(m.AppendJSON(nil))
+		again, _, err := parseLine(m.AppendJSON(nil))
 		if err != nil || !bytes.Equal(again.AppendJSON(nil), m.AppendJSON(nil)) {
 			t.Fatalf("%s: read as %+v, then as %+v, %v", line, m, again, err)
 		}

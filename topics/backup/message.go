@@ -6,12 +6,14 @@ import (
 	"errors"
 	"strconv"
 
+	"github.com/wiber/wiber/topics/batch"
 	"github.com/wiber/wiber/topics/wire"
 )
 
-// parseMessage parses the JSON that wire.Message.AppendJSON writes. It has a fast path for the
-// common form, and falls back to parseAny for lines with headers, base64 or different formatting.
-func parseMessage(line []byte) (*wire.Message, error) {
+// parseLine parses the JSON that appendLine writes. It has a fast path for the common form, and falls
+// back to parseAny for lines with headers, base64 or different formatting. If the line has only a
+// batch, the message stands for that batch.
+func parseLine(line []byte) (_ *wire.Message, stored batch.Batch, _ error) {
 	s := scanner{rest: line}
 	m := &wire.Message{Topic: string(s.text(`{"topic":`))}
 	m.Partition = int(s.number(`,"partition":`, 31))
@@ -36,7 +38,7 @@ func parseMessage(line []byte) (*wire.Message, error) {
 	if s.other || string(s.rest) != "}" {
 		return parseAny(line)
 	}
-	return m, nil
+	return m, nil, nil
 }
 
 // scanner reads the fields of a line, in the order in which wire.Message.AppendJSON writes them.
@@ -141,21 +143,19 @@ type storedMessage struct {
 	Null        bool            `json:"null"`
 	Headers     json.RawMessage `json:"headers"`
 	Headers64   [][][]byte      `json:"headersBase64"`
+	Batch       []byte          `json:"batch"`
 }
 
-// parseAny is the slow path of parseMessage. It accepts any valid JSON form of a message.
-func parseAny(line []byte) (*wire.Message, error) {
+// parseAny is the slow path of parseLine. It accepts any valid JSON form of a message.
+func parseAny(line []byte) (_ *wire.Message, stored batch.Batch, _ error) {
 	var s storedMessage
 	if err := json.Unmarshal(line, &s); err != nil {
-		return nil, err
+		return nil, nil, err
 	}
 	m := &wire.Message{Key: field(s.Key, s.KeyBase64), ID: field(s.ID, s.IDBase64), Value: field(s.Value, s.ValueBase64)}
 	var err error
 	if m.Headers, err = s.headers(); err != nil {
-		return nil, err
-	}
-	if m.Value == nil {
-		return nil, errors.New("a message has no value")
+		return nil, nil, err
 	}
 	if s.Created != nil {
 		m.Created, m.HasCreated = *s.Created, true
@@ -165,7 +165,19 @@ func parseAny(line []byte) (*wire.Message, error) {
 	m.Partition = s.Partition
 	m.Offset = s.Offset
 	m.Stamp = wire.Stamp{TS: s.TS, Eps: s.Eps, Lamport: s.Lamport}
-	return m, nil
+	switch {
+	case s.Batch == nil && m.Value == nil:
+		return nil, nil, errors.New("a message has no value")
+	case s.Batch == nil:
+		return m, nil, nil
+	}
+	if err := batch.Check(s.Batch); err != nil {
+		return nil, nil, err
+	}
+	if m.Value == nil {
+		m = asBatch(m, s.Batch)
+	}
+	return m, s.Batch, nil
 }
 
 // headers returns the headers in their original order.

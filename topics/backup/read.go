@@ -15,6 +15,7 @@ import (
 	"reflect"
 	"strings"
 
+	"github.com/wiber/wiber/topics/batch"
 	"github.com/wiber/wiber/topics/wire"
 )
 
@@ -28,6 +29,7 @@ type Reader struct {
 	name     string              // name of the current message file
 	lines    []byte              // the unread lines of the current message file
 	buffer   bytes.Buffer
+	file     io.Closer // the file or folder that the Reader has opened, or nil
 }
 
 // source returns the files of a backup in their order.
@@ -36,52 +38,68 @@ type source interface {
 	next() (name string, content io.Reader, err error)
 }
 
-// Open opens the backup in a folder or a tar file. It verifies all checksums before it returns, so
-// that nothing is restored from a damaged backup. The caller must close the Closer.
+// Open opens the backup in a folder, a tar file or a tar.gz file. It verifies all checksums before it
+// returns, so that nothing is restored from a damaged backup. The caller must close the Closer,
+// which is the Reader.
 func Open(name string) (*Reader, io.Closer, error) {
 	st, err := os.Stat(name)
 	if err != nil {
 		return nil, nil, err
 	}
-	if !st.IsDir() {
-		f, err := os.Open(name)
-		if err != nil {
+	var f io.Closer
+	var r *Reader
+	if st.IsDir() {
+		var root *os.Root
+		if root, err = os.OpenRoot(name); err != nil {
 			return nil, nil, err
 		}
-		r, err := openFile(f)
-		if err != nil {
-			return nil, nil, errors.Join(fmt.Errorf("%s: %w", name, err), f.Close())
+		f = root
+		r, err = openFiles(func(name string) (io.ReadCloser, error) { return root.FS().Open(name) })
+	} else {
+		var file *os.File
+		if file, err = os.Open(name); err != nil {
+			return nil, nil, err
 		}
-		return r, f, nil
+		f = file
+		r, err = openFile(file, st)
 	}
-	root, err := os.OpenRoot(name)
 	if err != nil {
-		return nil, nil, err
+		return nil, nil, errors.Join(fmt.Errorf("%s: %w", name, err), f.Close())
 	}
-	r, err := openFolder(root.FS())
-	if err != nil {
-		return nil, nil, errors.Join(fmt.Errorf("%s: %w", name, err), root.Close())
+	if r.file != nil { // the Reader uses a copy
+		return r, r, f.Close()
 	}
-	return r, root, nil
+	r.file = f
+	return r, r, nil
 }
 
-func openFile(f io.ReadSeeker) (*Reader, error) {
-	if err := check(&tarSource{tar.NewReader(f)}); err != nil {
+func openFile(f *os.File, st fs.FileInfo) (*Reader, error) {
+	if st.Mode().IsRegular() {
+		head := make([]byte, tarBlock)
+		n, _ := f.ReadAt(head, 0) // the next read returns the error again
+		if packed, _ := isPacked(head[:n]); !packed {
+			return openArchive(f, st.Size())
+		}
+	}
+	in, err := unpacked(f)
+	if err != nil {
 		return nil, err
 	}
-	if _, err := f.Seek(0, io.SeekStart); err != nil {
-		return nil, err
-	}
-	return NewReader(f)
+	return spool(in)
 }
 
-func openFolder(folder fs.FS) (*Reader, error) {
-	f, err := folder.Open(sumsName)
+// opener opens a file of a backup.
+type opener func(name string) (io.ReadCloser, error)
+
+// openFiles reads the files that SHA256SUMS lists, and ignores all others.
+func openFiles(open opener) (*Reader, error) {
+	f, err := open(sumsName)
 	if errors.Is(err, fs.ErrNotExist) {
-		if _, err := fs.Stat(folder, infoName); err != nil {
+		info, err := open(infoName)
+		if err != nil {
 			return nil, errNoBackup
 		}
-		return nil, errTruncated
+		return nil, errors.Join(errTruncated, info.Close())
 	}
 	if err != nil {
 		return nil, err
@@ -100,10 +118,10 @@ func openFolder(folder fs.FS) (*Reader, error) {
 		names = append(names, name)
 	}
 	names = append(names, sumsName)
-	if err := check(&folderSource{folder: folder, names: names}); err != nil {
+	if err := check(&listSource{open: open, names: names}); err != nil {
 		return nil, err
 	}
-	return newReader(&folderSource{folder: folder, names: names})
+	return newReader(&listSource{open: open, names: names})
 }
 
 // check verifies the checksums of all files.
@@ -112,10 +130,6 @@ func check(from source) error {
 	for {
 		name, content, err := from.next()
 		switch {
-		case errors.Is(err, io.EOF) || errors.Is(err, io.ErrUnexpectedEOF):
-			return errTruncated
-		case errors.Is(err, tar.ErrHeader):
-			return errNoBackup
 		case err != nil:
 			return err
 		case name == sumsName:
@@ -125,18 +139,40 @@ func check(from source) error {
 			}
 			return r.compare(sums)
 		}
-		if err := r.sum(name, content); errors.Is(err, io.ErrUnexpectedEOF) {
-			return errTruncated
-		} else if err != nil {
+		if err := r.sum(name, content); err != nil {
 			return fmt.Errorf("%s: %w", name, err)
 		}
 	}
 }
 
-// NewReader reads a backup from a tar stream. Unlike Open, it cannot verify the checksums in
-// advance. If the stream is damaged, Next may therefore return some messages before it returns the
-// error.
-func NewReader(r io.Reader) (*Reader, error) { return newReader(&tarSource{tar.NewReader(r)}) }
+// NewReader reads a backup from a tar stream, which may be compressed with gzip. The caller must
+// close the Reader.
+//
+// A stream that a Writer has written is read as it arrives, so its checksums cannot be verified in
+// advance. If it is damaged, the Reader may return some messages before it returns the error. An
+// archive from another program is first copied to a temporary file.
+func NewReader(r io.Reader) (*Reader, error) {
+	in, err := unpacked(r)
+	if err != nil {
+		return nil, err
+	}
+	head, _ := in.Peek(tarBlock) // the next read returns the error again
+	switch h, err := tar.NewReader(bytes.NewReader(head)).Next(); {
+	case errors.Is(err, tar.ErrHeader):
+		return nil, errNoBackup
+	case err == nil && isOurs(h):
+		return newReader(&tarSource{tar.NewReader(in)})
+	}
+	return spool(in)
+}
+
+// Close closes the files that the Reader has opened.
+func (r *Reader) Close() error {
+	if r.file == nil {
+		return nil
+	}
+	return r.file.Close()
+}
 
 func newReader(from source) (*Reader, error) {
 	r := &Reader{from: from}
@@ -145,7 +181,7 @@ func newReader(from source) (*Reader, error) {
 		return nil, fmt.Errorf("this is not a backup: %w", err)
 	}
 	if name != infoName {
-		return nil, fmt.Errorf("this is not a backup: its first file is %q, not %s; if you created an archive from a backup, extract it and restore the folder", name, infoName)
+		return nil, fmt.Errorf("this is not a backup: its first file is %q, not %s", name, infoName)
 	}
 	text, err := r.read(name, content, maxInfoBytes)
 	if err != nil {
@@ -164,16 +200,54 @@ func (r *Reader) Info() *Info { return r.info }
 // Next returns the next message. The messages of a partition are returned in order. A partition's
 // offsets may have a gap, either between two messages or between the last message and Topic.Next.
 // Such a gap means that all of the partition's messages up to the end of the gap expired during the
-// backup. Next returns io.EOF only if the backup is complete and undamaged.
+// backup. Next returns io.EOF only if the backup is complete and undamaged. It fails at a batch that
+// Split refuses.
 func (r *Reader) Next() (*wire.Message, error) {
+	m, _, err := r.line()
+	if err == nil && m.Records > 0 {
+		return nil, fmt.Errorf("%s: offsets %d to %d cannot be read as single messages", r.name, m.Offset, m.End()-1)
+	}
+	return m, err
+}
+
+// All yields what Next would return up to io.EOF, but with each compressed batch in place of its
+// messages. It has the type Messages.
+func (r *Reader) All(yield func(*wire.Message, error) bool) {
+	for {
+		if m, err := r.nextStored(); errors.Is(err, io.EOF) || !yield(m, err) || err != nil {
+			return
+		}
+	}
+}
+
+func (r *Reader) nextStored() (*wire.Message, error) {
+	m, stored, err := r.line()
+	if err != nil || stored == nil {
+		return m, err
+	}
+	b := asBatch(m, stored)
+	for next := m.End(); next < b.End(); next++ { // the other messages of the batch
+		m, _, err := r.line()
+		if err != nil && !errors.Is(err, io.EOF) {
+			return nil, err
+		}
+		if err != nil || m.Topic != b.Topic || m.Partition != b.Partition || m.Offset != next || m.Records > 0 {
+			return nil, fmt.Errorf("%s: the batch at offset %d does not match its messages", r.name, b.Offset)
+		}
+	}
+	return b, nil
+}
+
+// line reads the next line; see parseLine.
+func (r *Reader) line() (_ *wire.Message, stored batch.Batch, _ error) {
 	for len(r.lines) == 0 {
 		if err := r.nextFile(); err != nil {
-			return nil, err
+			return nil, nil, err
 		}
 	}
 	line, rest, _ := bytes.Cut(r.lines, []byte("\n"))
 	r.lines = rest
-	m, err := parseMessage(line)
+	m, stored, err := parseLine(line)
 	if err == nil {
 		if at, err := r.progress.at(m.Topic, m.Partition); err == nil && at.begun && m.Offset > at.next {
 			at.expire(m.Offset) // Reader.complete checks the gap against first.json
@@ -181,9 +255,9 @@ func (r *Reader) Next() (*wire.Message, error) {
 		err = r.progress.add(m)
 	}
 	if err != nil {
-		return nil, fmt.Errorf("%s: %w", r.name, err)
+		return nil, nil, fmt.Errorf("%s: %w", r.name, err)
 	}
-	return m, nil
+	return m, stored, nil
 }
 
 // nextFile reads the next file of the backup. It decompresses a message file completely before any
@@ -305,28 +379,31 @@ func readAll(content io.Reader, most int) ([]byte, error) {
 	return new(Reader).fill(content, most)
 }
 
-// folderSource reads files from a folder.
-type folderSource struct {
-	folder fs.FS
-	names  []string
-	open   fs.File
+// listSource reads the files with the given names.
+type listSource struct {
+	open    opener
+	names   []string
+	current io.Closer
 }
 
-func (s *folderSource) next() (string, io.Reader, error) {
-	if s.open != nil {
-		s.open.Close()
-		s.open = nil
+func (s *listSource) next() (string, io.Reader, error) {
+	if s.current != nil {
+		s.current.Close()
+		s.current = nil
 	}
 	if len(s.names) == 0 {
 		return "", nil, io.EOF
 	}
 	name := s.names[0]
 	s.names = s.names[1:]
-	f, err := s.folder.Open(name)
+	f, err := s.open(name)
+	if errors.Is(err, fs.ErrNotExist) {
+		return "", nil, fmt.Errorf("the backup is incomplete: %s lists %q, which is missing", sumsName, name)
+	}
 	if err != nil {
 		return "", nil, err
 	}
-	s.open = f
+	s.current = f
 	return name, f, nil
 }
 

@@ -14,8 +14,12 @@ import (
 	"path"
 	"path/filepath"
 	"runtime"
+	"slices"
+	"strings"
 	"time"
 
+	"github.com/wiber/wiber/config/dataroot"
+	"github.com/wiber/wiber/topics/batch"
 	"github.com/wiber/wiber/topics/wire"
 )
 
@@ -24,7 +28,8 @@ type Writer struct {
 	to       target
 	sums     bytes.Buffer // checksums of the files written so far; Close writes them to SHA256SUMS
 	progress progress
-	bytes    int64 // total size of the files written so far
+	bytes    int64             // total size of the files written so far
+	folders  map[string]string // the folder of each topic's messages
 
 	// lines buffers the messages of the current file, all from one partition. name is that file's
 	// name.
@@ -50,13 +55,14 @@ type target interface {
 	close() error
 }
 
-// Create writes a backup into a folder, which must be empty or not exist.
+// Create writes a backup into a folder, which must be empty or not exist. Files such as lost+found
+// and .DS_Store do not count.
 func Create(folder string, info *Info) (*Writer, error) {
 	entries, err := os.ReadDir(folder)
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return nil, err
 	}
-	if len(entries) > 0 {
+	if slices.ContainsFunc(entries, func(e fs.DirEntry) bool { return !dataroot.Incidental(e.Name()) }) {
 		return nil, fmt.Errorf("%s is not empty: choose another folder, or remove it", folder)
 	}
 	return newWriter(&folderTarget{root: folder, folders: map[string]bool{}}, info)
@@ -76,8 +82,24 @@ func newWriter(to target, info *Info) (*Writer, error) {
 	if _, err := parseInfo(text); err != nil {
 		return nil, fmt.Errorf("the backup could not be restored: %w", err)
 	}
-	w := &Writer{to: to, progress: newProgress(info)}
+	w := &Writer{to: to, progress: newProgress(info), folders: topicFolders(info.Topics)}
 	return w, w.put(infoName, append(text, '\n'))
+}
+
+// topicFolders returns the folder of each topic. It is normally named after the topic. Some file
+// systems ignore case, or dots at the end of a name, so the second topic whose name differs only in
+// that way gets the suffix +2, and so on. No topic has a plus sign in its name.
+func topicFolders(topics []Topic) map[string]string {
+	folders, similar := map[string]string{}, map[string]int{}
+	for i := range topics {
+		name := topics[i].Object.Name
+		key := strings.TrimRight(strings.ToLower(name), ".")
+		folders[name] = name
+		if similar[key]++; similar[key] > 1 {
+			folders[name] = fmt.Sprintf("%s+%d", name, similar[key])
+		}
+	}
+	return folders
 }
 
 // put writes a file and records its checksum.
@@ -98,8 +120,19 @@ func (w *Writer) Expired(topic string, part int, first uint64) error {
 	return err
 }
 
-// Add writes a message. The messages of a partition must be consecutive and in order.
+// Add writes a message or a batch (see Records in wire.Message). The messages of a partition must be
+// consecutive and in order.
 func (w *Writer) Add(m *wire.Message) error {
+	if m.Records > 0 {
+		return w.addBatch(m)
+	}
+	if n := m.Bytes() - len(m.ID); n > batch.MaxRecordBytes {
+		return fmt.Errorf("%s/%d: the message at offset %d has %d bytes, and could be restored only with its batch: upgrade all nodes", m.Topic, m.Partition, m.Offset, n)
+	}
+	return w.addLine(m, nil)
+}
+
+func (w *Writer) addLine(m *wire.Message, stored batch.Batch) error {
 	if err := w.progress.add(m); err != nil {
 		return err
 	}
@@ -110,9 +143,9 @@ func (w *Writer) Add(m *wire.Message) error {
 	}
 	if len(w.lines) == 0 {
 		w.topic, w.part = m.Topic, m.Partition
-		w.name = fmt.Sprintf("%s%s/%d/%020d.jsonl.gz", messagesFolder, m.Topic, m.Partition, m.Offset)
+		w.name = fmt.Sprintf("%s%s/%d/%020d.jsonl.gz", messagesFolder, w.folders[m.Topic], m.Partition, m.Offset)
 	}
-	w.lines = append(m.AppendJSON(w.lines), '\n')
+	w.lines = append(appendLine(w.lines, m, stored), '\n')
 	return nil
 }
 
@@ -187,7 +220,7 @@ func (t *folderTarget) put(name string, data []byte) error {
 	for dir := path.Dir(name); !t.folders[dir]; dir = path.Dir(dir) {
 		t.folders[dir] = true
 	}
-	f, err := os.OpenFile(full+".part", os.O_WRONLY|os.O_CREATE|os.O_EXCL, 0o600)
+	f, err := os.OpenFile(full+".part", os.O_WRONLY|os.O_CREATE|os.O_EXCL, fileMode)
 	if err != nil {
 		return err
 	}
@@ -221,7 +254,7 @@ type tarTarget struct {
 }
 
 func (t *tarTarget) put(name string, data []byte) error {
-	err := t.WriteHeader(&tar.Header{Name: name, Mode: 0o600, Size: int64(len(data)), ModTime: t.time})
+	err := t.WriteHeader(&tar.Header{Name: name, Mode: fileMode, Size: int64(len(data)), ModTime: t.time})
 	if err != nil {
 		return err
 	}
