@@ -57,8 +57,9 @@ type machine struct {
 	chain    Chain
 	sessions map[uint64]*session // by raft id
 	synced   map[uint64]*Replica // by raft id
-	saved    bool                // a checkpoint was taken, or the state was restored from one
-	removed  map[uint64]bool     // replicas whose state was dropped since the last checkpoint
+	lineage  lineage
+	saved    bool            // a checkpoint was taken, or the state was restored from one
+	removed  map[uint64]bool // replicas whose state was dropped since the last checkpoint
 
 	// Not replicated:
 	recent   [recentChains]chainAt // the chain hash of log index i is at i % recentChains
@@ -135,13 +136,20 @@ func (m *machine) apply(e *Entry, s state) ([]Outcome, error) {
 		m.retain(members)
 		m.hashing = append(m.hashing, e.Conf...)
 	}
+	var sum uint32
 	for it.Next() {
+		if it.Command.Kind != KindPublish {
+			sum ^= it.Command.Sum
+		}
 		m.command(e, level, &it.Command, s)
 	}
 	if it.Err() != nil {
 		return nil, fmt.Errorf("entry %d: %w", e.Index, it.Err())
 	}
 	m.applied, m.term = e.Index, e.Term
+	if m.level >= LineageLevel {
+		m.lineage.note(e.Index, e.Term, m.last.TS, sum, m.changed == e.Index)
+	}
 	if len(m.hashing) > empty {
 		sum := sha256.Sum256(m.hashing)
 		m.chain = Chain(sum[:len(m.chain)])

@@ -24,6 +24,7 @@ const (
 	stateGroup     = 11
 	stateCommitted = 12
 	stateLevel     = 13
+	stateLineage   = 14
 )
 
 // resultKeyBytes is the size of the key of a stateResult.
@@ -167,6 +168,10 @@ func (m *machine) checkpoint(s state) *Checkpoint {
 	if m.level > 1 {
 		c.add(stateLevel, levelRecord{&m.level})
 	}
+	if l := &m.lineage; l.unsaved || c.Full && len(l.marks) > 0 {
+		c.add(stateLineage, l)
+		l.unsaved = false
+	}
 	for id := range m.removed {
 		if m.sessions[id] == nil {
 			c.delete(stateSession, &session{ForwardingSession: ForwardingSession{RaftID: id}})
@@ -257,6 +262,8 @@ func (m *machine) restoreRecord(r *restoring, s state) {
 		m.saved = true
 	case stateLevel:
 		r.read(levelRecord{&m.level})
+	case stateLineage:
+		r.read(&m.lineage)
 	case stateSession:
 		o := &session{}
 		r.read(o)
