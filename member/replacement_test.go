@@ -17,6 +17,7 @@ import (
 	"github.com/wiber/wiber/raftnode/transport"
 	"github.com/wiber/wiber/raftnode/transport/transporttest"
 	"github.com/wiber/wiber/raftnode/vfs/vfstest"
+	"github.com/wiber/wiber/raftnode/wal"
 	"github.com/wiber/wiber/topics"
 	"github.com/wiber/wiber/topics/backend"
 	"github.com/wiber/wiber/topics/batch"
@@ -72,9 +73,16 @@ func (c *engines) emptyDisk() *vfstest.Mem {
 // start starts a node. If the disk is empty, the node first joins the cluster m.
 func (c *engines) start(name string, m *Membership, disk *vfstest.Mem) *networked {
 	c.t.Helper()
-	n := &networked{disk: disk}
-	folder := startFolder(c.t, disk, name, m)
-	log, err := openSmallLog(folder)
+	n := c.startIn(name, startFolder(c.t, disk, name, m), openSmallLog)
+	n.disk = disk
+	return n
+}
+
+// startIn starts a node whose folder is ready for it.
+func (c *engines) startIn(name string, folder *Folder, openLog func(*Folder) (*wal.WAL, error)) *networked {
+	c.t.Helper()
+	n := &networked{}
+	log, err := openLog(folder)
 	if err != nil {
 		c.t.Fatal(err)
 	}
@@ -121,6 +129,11 @@ func (c *engines) until(what string, each func(), done func() bool) {
 		for _, n := range c.nodes {
 			n.Tick()
 			n.Release()
+			if n.settling.taken != nil { // sync the commit index, as an idle append loop does
+				if err := n.log.Idle(); err != nil {
+					c.t.Fatal(err)
+				}
+			}
 			if _, err := n.Settle(); err != nil {
 				c.t.Fatal(err)
 			}

@@ -26,6 +26,7 @@ type settling struct {
 	// damaged has an entry for each group whose checkpoint was found damaged at startup and whose
 	// state cannot be rebuilt from the log. The value is the path of the damaged state file.
 	damaged map[raftnode.GroupID]string
+	sending []*offeredSnapshot // the snapshots whose state files are open
 }
 
 // restore restores the state machines from the last checkpoint.

@@ -3,7 +3,7 @@ package member
 import (
 	"errors"
 	"fmt"
-	"hash/crc32"
+	"runtime"
 	"slices"
 	"syscall"
 
@@ -22,17 +22,25 @@ import (
 //  1. The node fetches the batches that are not in its index files, one range of entries at a time.
 //     After a restart, it resumes after the last complete range. Readers still see the old state.
 //  2. The last range ends at the source's applied index. The node fetches a snapshot of the state
-//     at that index.
-//  3. The node stops the group, saves the snapshot as the group's checkpoint, and restarts the
+//     at that index, and writes it to a state file.
+//  3. The node stops the group, makes that file the group's checkpoint, and restarts the
 //     group.
 //
 // The replica keeps voting, except during step 3.
 type catchUp struct {
 	fetcher
 	info     topics.SnapshotInfo
-	snapshot []byte       // the bytes received so far
-	state    stateMachine // set once the whole snapshot is decoded
+	snapshot *store.Incoming // nil before its first chunk
+	state    stateMachine    // set once the whole snapshot is decoded: a Catalogue or a StagedBroker
 	conf     *raftnode.ConfState
+}
+
+// abort removes the files of an incomplete range, and of a snapshot that is not installed.
+func (c *catchUp) abort() {
+	c.fetcher.abort()
+	if c.snapshot != nil {
+		c.snapshot.Abort()
+	}
 }
 
 // To install a snapshot, a group is stopped and restarted. These are the phases that it passes
@@ -46,8 +54,12 @@ const (
 	phaseRestart
 )
 
-// maxSnapshotBytes limits the size of a received snapshot, which is held in memory.
-const maxSnapshotBytes = 4 << 30
+const (
+	// maxSnapshotBytes limits the size of a received snapshot.
+	maxSnapshotBytes = 4 << 30
+	// largeSnapshotBytes is the size from which the previous state is worth a garbage collection.
+	largeSnapshotBytes = 8 << 20
+)
 
 // catchUp does the next step for a group that needs a snapshot.
 func (e *Engine) catchUp(g *group) (busy bool, err error) {
@@ -86,8 +98,11 @@ func (e *Engine) catchUp(g *group) (busy bool, err error) {
 		return failed, nil
 	}
 	if c.fetch.Snapshot {
-		e.receiveSnapshot(c, chunk)
-	} else if err := e.receiveRange(c, chunk); err != nil {
+		err = e.receiveSnapshot(c, chunk)
+	} else {
+		err = e.receiveRange(c, chunk)
+	}
+	if err != nil {
 		e.nextRange(c)
 		c.due = e.c.Mono() + fetchTimeout
 		return false, err
@@ -140,37 +155,50 @@ func (e *Engine) receiveRange(c *catchUp, chunk *topics.Chunk) error {
 	return nil
 }
 
-// receiveSnapshot adds a chunk to the snapshot, and decodes it after the last one.
-func (e *Engine) receiveSnapshot(c *catchUp, chunk *topics.Chunk) {
-	c.snapshot = append(c.snapshot, chunk.Data...)
-	c.fetch.Offset = uint64(len(c.snapshot))
-	if chunk.More && c.fetch.Offset < maxSnapshotBytes {
-		return
+// receiveSnapshot adds a chunk to the snapshot, and decodes it after the last one. It returns only
+// errors of the disk.
+func (e *Engine) receiveSnapshot(c *catchUp, chunk *topics.Chunk) (err error) {
+	if c.snapshot == nil {
+		if c.snapshot, err = e.settling.state.ReceiveSnapshot(uint64(c.g.id), e.Level()); err != nil {
+			return err
+		}
 	}
-	if err := c.decode(); err != nil {
+	c.fetch.Offset += uint64(len(chunk.Data))
+	if err = c.snapshot.Write(chunk.Data); err == nil && (!chunk.More || c.fetch.Offset >= maxSnapshotBytes) {
+		err = e.decodeSnapshot(c)
+	}
+	if errors.Is(err, topics.ErrMalformed) {
 		e.refuse(c.source, c.g.id, fmt.Errorf("snapshot: %w", err))
 		e.nextRange(c)
 		e.changeSource(&c.fetcher)
+		return nil
 	}
+	return err
 }
 
-func (c *catchUp) decode() (err error) {
-	if crc32.Checksum(c.snapshot, castagnoli) != c.info.Sum {
-		return errors.New("its checksum is wrong")
-	}
+// decodeSnapshot sets c.state and c.conf. If the snapshot is invalid, the error is
+// topics.ErrMalformed.
+func (e *Engine) decodeSnapshot(c *catchUp) (err error) {
 	if c.conf, err = raftnode.DecodeConf([]byte(c.info.Conf)); err != nil {
+		return fmt.Errorf("%w: %w", topics.ErrMalformed, err)
+	}
+	if err := c.snapshot.Finish(c.info.Sum); err != nil {
 		return err
 	}
-	if c.state = topics.NewCatalogue(); c.g.broker != nil {
-		c.state = topics.NewBroker()
-	}
-	if err := c.state.Restore(topics.SnapshotRecords(c.snapshot)); err != nil {
+	err = c.snapshot.Restore(func(next func() (key, value []byte, err error)) (err error) {
+		if c.g.broker != nil {
+			c.state, err = topics.StageBroker(next)
+		} else {
+			c.state, err = e.cat.cat.Successor(next, &c.g.mu)
+		}
+		return err
+	})
+	if err != nil {
 		return err
 	}
 	if index, term := c.state.Applied(); index != c.fetch.Last || term > c.info.Term {
-		return fmt.Errorf("it ends at entry %d of term %d, which was not requested", index, term)
+		return fmt.Errorf("%w: it ends at entry %d of term %d, which was not requested", topics.ErrMalformed, index, term)
 	}
-	c.snapshot = nil
 	return nil
 }
 
@@ -241,7 +269,9 @@ func (e *Engine) install() (busy bool, err error) {
 	// Repeat the checks of beginInstall, because the group may have advanced before it stopped.
 	if ok, inLog := e.installable(c); ok && !e.outdated(c) {
 		if err = e.saveSnapshot(c, inLog); err == nil {
-			e.replaceState(c)
+			if err := e.replaceState(c); err != nil {
+				return false, fmt.Errorf("cannot load the snapshot of %s: %w", g.id.Name(), err)
+			}
 		} else if !errors.Is(err, syscall.ENOSPC) {
 			return false, err // the snapshot may be on disk, so the group must not continue without it
 		}
@@ -259,6 +289,9 @@ func (e *Engine) saveSnapshot(c *catchUp, inLog bool) error {
 	if err := e.levels.allow(c.state.Level()); err != nil {
 		return err
 	}
+	if err := c.snapshot.SetLevel(c.state.Level()); err != nil {
+		return err
+	}
 	id := uint64(c.g.id)
 	var snapshots []wal.Snapshot
 	if _, err := e.c.Folder.meta.Get(snapshotsKey, &snapshots); err != nil {
@@ -269,9 +302,7 @@ func (e *Engine) saveSnapshot(c *catchUp, inLog bool) error {
 	if !inLog && planted.Bug != planted.SnapshotNotSaved {
 		snapshots = append(slices.DeleteFunc(snapshots, func(s wal.Snapshot) bool { return s.Group == id }), snapshot)
 	}
-	c.state.ForgetCheckpoints()
-	state := store.GroupState{Group: id, ConfState: []byte(c.info.Conf), State: c.state.Checkpoint()}
-	if err := e.settling.state.Save([]store.GroupState{state}, map[string]any{snapshotsKey: snapshots}); err != nil {
+	if err := e.settling.state.Install(c.snapshot, snapshot.Index, []byte(c.info.Conf), map[string]any{snapshotsKey: snapshots}); err != nil {
 		return fmt.Errorf("cannot save the snapshot of %s: %w", c.g.id.Name(), err)
 	}
 	if !inLog {
@@ -281,12 +312,15 @@ func (e *Engine) saveSnapshot(c *catchUp, inLog bool) error {
 }
 
 // replaceState makes the new state visible, and notifies all watchers, because anything may have changed.
-func (e *Engine) replaceState(c *catchUp) {
+func (e *Engine) replaceState(c *catchUp) error {
 	g := c.g
+	if err := c.complete(); err != nil {
+		return err
+	}
 	g.mu.Lock()
 	switch state := c.state.(type) {
-	case *topics.Broker:
-		g.broker.Replace(state)
+	case *topics.StagedBroker:
+		g.broker.Replace(state.Broker)
 	case *topics.Catalogue:
 		e.cat.cat.Replace(state)
 	}
@@ -310,6 +344,22 @@ func (e *Engine) replaceState(c *catchUp) {
 		delete(e.settling.damaged, g.id)
 		e.storage.repaired(file)
 	}
+	return nil
+}
+
+// complete loads the ids and producers of a shard's snapshot, after it has freed the previous ones.
+func (c *catchUp) complete() error {
+	staged, ok := c.state.(*topics.StagedBroker)
+	if !ok {
+		return nil
+	}
+	c.g.mu.Lock()
+	c.g.broker.ReleaseDedup()
+	c.g.mu.Unlock()
+	if c.snapshot.Size() >= largeSnapshotBytes {
+		runtime.GC() // the table of ids is one allocation, which would not wait for the collector
+	}
+	return c.snapshot.Restore(staged.Complete)
 }
 
 // forgetChanges discards the list of recent changes to topics, so that every watcher reloads all

@@ -2,6 +2,7 @@ package member
 
 import (
 	"cmp"
+	"errors"
 	"hash/crc32"
 	"slices"
 	"time"
@@ -32,9 +33,14 @@ type offer struct {
 	// snapshot is the group's state after the last entry of the range. It is set only if that entry
 	// was the last applied one when the offer was made. While an offer with a snapshot exists,
 	// Reclaim does not free the entries of the range, nor any later ones.
-	snapshot []byte
-	info     topics.SnapshotInfo
+	snapshot *offeredSnapshot
 }
+
+// isFor reports whether an offer was made for the node and the group of a request.
+func (o *offer) isFor(r request) bool { return o.to == r.from && o.Group == uint64(r.g.id) }
+
+// errNotYet means that a request can be answered only after more steps of the settle loop.
+var errNotYet = errors.New("the snapshot is not ready")
 
 const (
 	// offerTimeout is the time without a request after which an offer is dropped.
@@ -64,21 +70,32 @@ func (t *transfers) enqueue(r request) {
 // throttlePause.
 func (e *Engine) throttled() bool { return len(e.transfers.requests) > 0 }
 
-// serve answers the next request, and reports whether it did.
+// serve answers the oldest request that need not wait for a snapshot, and reports whether it has
+// done any work.
 func (e *Engine) serve() bool {
-	t, now := &e.transfers, e.c.Mono()
-	t.offers = slices.DeleteFunc(t.offers, func(o *offer) bool { return now-o.used > offerTimeout })
-	if !t.throttle.allows(now, e.log.Bytes()) || len(t.requests) == 0 {
-		return false
+	t, busy := &e.transfers, e.tendOffers()
+	if !t.throttle.allows(e.c.Mono(), e.log.Bytes()) {
+		return busy
 	}
-	r := t.requests[0]
-	t.requests = t.requests[1:]
-	c, err := e.chunk(r)
-	if err != nil {
-		e.limited.Warn("cannot read messages for a transfer", r.g.id.Attr(), "err", e.readError(err))
-		t.dropOffer(r)
-		c = topics.Chunk{Refused: true}
+	for i, r := range t.requests {
+		c, err := e.chunk(r)
+		if errors.Is(err, errNotYet) {
+			continue
+		}
+		if err != nil {
+			e.cannotRead(r.g, err)
+			t.dropOffer(r)
+			c = topics.Chunk{Refused: true}
+		}
+		t.requests = slices.Delete(t.requests, i, i+1)
+		e.respond(r, c)
+		return true
 	}
+	return busy
+}
+
+func (e *Engine) respond(r request, c topics.Chunk) {
+	t := &e.transfers
 	c.ID = r.ID
 	t.throttle.credit -= int64(len(c.Data))
 	if r.from != e.id {
@@ -86,26 +103,33 @@ func (e *Engine) serve() bool {
 	} else if f := e.fetcherOf(r.g, e.id, r.ID); f != nil {
 		f.chunk = &c
 	}
-	return true
 }
 
 func (t *transfers) dropOffer(r request) {
-	t.offers = slices.DeleteFunc(t.offers, func(o *offer) bool { return o.to == r.from && o.Group == uint64(r.g.id) })
+	t.offers = slices.DeleteFunc(t.offers, func(o *offer) bool { return o.isFor(r) })
 }
 
 // chunk returns the response to a request.
 func (e *Engine) chunk(r request) (topics.Chunk, error) {
 	o, err := e.offerFor(r)
-	if o == nil || r.Snapshot && r.Offset >= uint64(len(o.snapshot)) {
+	if o == nil {
 		return topics.Chunk{Refused: true}, err
 	}
 	o.used = e.c.Mono()
-	c := topics.Chunk{Last: o.Last, AsOf: o.asOf, Snapshot: o.info}
+	c, s := topics.Chunk{Last: o.Last, AsOf: o.asOf}, o.snapshot
+	if s != nil && !s.ready {
+		return c, errNotYet
+	}
+	if s != nil {
+		c.Snapshot = s.info
+	}
 	if r.Snapshot {
-		rest := o.snapshot[r.Offset:]
-		c.Data = rest[:min(len(rest), e.chunkBytes())]
-		c.More = len(c.Data) < len(rest)
-		return c, nil
+		if s == nil || r.Offset >= s.size {
+			return topics.Chunk{Refused: true}, nil
+		}
+		c.Data, c.More, err = s.files.Read(r.Offset, e.chunkBytes())
+		s.sent = !c.More
+		return c, err
 	}
 	if i, _ := slices.BinarySearchFunc(o.batches, r.From, topics.Located.Compare); i < len(o.batches) {
 		err = r.g.reader.Fill(&c, o.batches[i:], e.chunkBytes())
@@ -116,8 +140,10 @@ func (e *Engine) chunk(r request) (topics.Chunk, error) {
 // offerFor returns the offer for a request, or nil if this node does not have the data.
 func (e *Engine) offerFor(r request) (*offer, error) {
 	t, wanted := &e.transfers, wal.GroupRange{Group: uint64(r.g.id), First: r.First, Last: r.Last}
-	if i := slices.IndexFunc(t.offers, func(o *offer) bool { return o.to == r.from && o.GroupRange == wanted }); i >= 0 {
-		return t.offers[i], nil
+	for _, o := range t.offers {
+		if o.isFor(r) && (o.GroupRange == wanted || o.resume(r, e.c.Mono())) {
+			return o, nil
+		}
 	}
 	applied := r.g.appliedIndex()
 	if r.Snapshot || applied < max(1, r.MinIndex, r.First-1, r.Last) {
@@ -130,6 +156,10 @@ func (e *Engine) offerFor(r request) (*offer, error) {
 		err = e.list(r.g, o, wanted)
 	case r.First <= indexed:
 		err = e.listSegments(r.g, o, indexed)
+	case e.settling.taken != nil || e.settling.renew: // checkpoints are saved one at a time
+		err = errNotYet
+	case !t.roomForSnapshot():
+		err = errNotYet
 	default:
 		err = e.takeSnapshot(r.g, o)
 	}
@@ -200,16 +230,18 @@ func (e *Engine) listSegments(g *group, o *offer, last uint64) error {
 // snapshot at the applied index, and those batches of the range that are live in the snapshot.
 func (e *Engine) takeSnapshot(g *group, o *offer) error {
 	unindexed := func() []topics.Located { return nil }
+	s := &offeredSnapshot{taken: e.c.Mono()}
+	saved, _ := e.settling.state.Manifest(o.Group)
 	g.mu.Lock()
-	g.sm.ForgetCheckpoints()
-	state := g.sm.Checkpoint()
-	g.sm.ForgetCheckpoints() // this checkpoint is not saved, so the next one cannot be a delta
-	o.Last, o.asOf = state.Applied, state.Applied
-	if g.broker != nil {
-		unindexed = g.broker.Unindexed(o.First, o.Last)
-	}
-	term := max(g.state.Term, e.log.Group(o.Group).Durable().GetTerm())
+	o.Last, o.asOf = g.applied(), g.applied()
 	conf, err := raftnode.EncodeConf(g.conf)
+	if err == nil && saved.Applied != o.Last {
+		err = e.takeLocked(g)
+	}
+	if g.broker != nil {
+		unindexed, s.removals = g.broker.Unindexed(o.First, o.Last), g.broker.Removed()
+	}
+	s.info = topics.SnapshotInfo{Term: max(g.state.Term, e.log.Group(o.Group).Durable().GetTerm()), Conf: string(conf)}
 	g.mu.Unlock()
 	if o.First <= min(o.Last, e.log.Group(o.Group).Stored().Through) {
 		// After offerFor decided to take a snapshot, the apply loop replayed entries of segments
@@ -218,8 +250,7 @@ func (e *Engine) takeSnapshot(g *group, o *offer) error {
 		// range.
 		return e.list(g, o, o.GroupRange)
 	}
-	o.batches, o.snapshot = unindexed(), state.Snapshot()
-	o.info = topics.SnapshotInfo{Term: term, Sum: crc32.Checksum(o.snapshot, castagnoli), Conf: string(conf)}
+	o.batches, o.snapshot = unindexed(), s
 	return err
 }
 

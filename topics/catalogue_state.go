@@ -57,8 +57,12 @@ func (e *earlier) fields(x *coder) {
 // Restore loads checkpointed state into a new Catalogue; see Broker.Restore.
 func (c *Catalogue) Restore(next func() (key, value []byte, err error)) error {
 	err := c.restore(next, c)
-	slices.SortFunc(c.pending, func(a, b place) int { return cmp.Or(cmp.Compare(a.index, b.index), cmp.Compare(a.uid, b.uid)) })
+	c.sortPending()
 	return err
+}
+
+func (c *Catalogue) sortPending() {
+	slices.SortFunc(c.pending, func(a, b place) int { return cmp.Or(cmp.Compare(a.index, b.index), cmp.Compare(a.uid, b.uid)) })
 }
 
 func (c *Catalogue) restoreRecord(r *restoring) {

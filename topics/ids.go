@@ -144,8 +144,7 @@ func (t *idTable) grow(limit uint64) {
 	if !full() {
 		return
 	}
-	// Allow for 1/16 more ids than the limit, so that clean is rarely needed.
-	most := int(limit+limit/16)*5/4 + 64
+	most := mostSlots(limit)
 	if len(t.slots) >= most {
 		if t.clean(); !full() {
 			return
@@ -163,6 +162,22 @@ func (t *idTable) grow(limit uint64) {
 			t.used++
 		}
 	}
+}
+
+// mostSlots returns the size of a full table. It allows for 1/16 more ids than the limit, so that
+// clean is rarely needed.
+func mostSlots(limit uint64) int { return int(limit+limit/16)*5/4 + 64 }
+
+// reserve gives an empty table room for n ids at once. Growing it would hold two tables.
+func (t *idTable) reserve(n int, limit uint64) {
+	if n == 0 {
+		return
+	}
+	slots := 64
+	for slots*4 < (n+1)*5 {
+		slots *= 2
+	}
+	t.slots = make([]idSlot, min(slots, mostSlots(max(limit, uint64(n)))))
 }
 
 // clean frees the slots of forgotten ids. It goes once around the table, beginning just after a

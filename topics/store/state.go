@@ -59,7 +59,8 @@ type State struct {
 	meta      *Meta
 	maxDeltas int // number of deltas that triggers a merge into a new base
 	manifests map[uint64]*Manifest
-	sequence  uint64 // sequence number of the next state file
+	sequence  uint64          // sequence number of the next state file
+	incoming  map[string]bool // the files of the snapshots that are being received
 }
 
 const (
@@ -78,7 +79,7 @@ func OpenState(fsys vfs.FS, dir string, meta *Meta) (*State, error) {
 	if _, err := meta.Get(checkpointsKey, &saved); err != nil {
 		return nil, err
 	}
-	s := &State{fs: fsys, dir: dir, meta: meta, maxDeltas: 8, manifests: map[uint64]*Manifest{}, sequence: saved.Next}
+	s := &State{fs: fsys, dir: dir, meta: meta, maxDeltas: 8, manifests: map[uint64]*Manifest{}, sequence: saved.Next, incoming: map[string]bool{}}
 	for group, m := range saved.Groups {
 		if err := m.check(); err != nil {
 			return nil, fmt.Errorf("the checkpoint of group %d: %w", group, err)
@@ -172,7 +173,10 @@ func (s *State) SetAside(group uint64, forget bool) (files []string, err error) 
 // save the whole state instead. After ENOSPC nothing has changed either, and the call can be
 // retried. After any other error the process must exit.
 func (s *State) Save(groups []GroupState, values map[string]any) error {
-	err := s.save(groups, values)
+	return s.sweepIfFull(s.save(groups, values))
+}
+
+func (s *State) sweepIfFull(err error) error {
 	if errors.Is(err, syscall.ENOSPC) {
 		_ = s.sweep() // if this fails, the next Save removes the incomplete files
 	}
@@ -183,14 +187,21 @@ func (s *State) save(groups []GroupState, values map[string]any) error {
 	if len(groups) == 0 {
 		return nil
 	}
-	next := maps.Clone(s.manifests)
+	written := map[uint64]*Manifest{}
 	for _, g := range groups {
 		m, err := s.write(g)
 		if err != nil {
 			return fmt.Errorf("checkpoint of group %d: %w", g.Group, err)
 		}
-		next[g.Group] = m
+		written[g.Group] = m
 	}
+	return s.commit(written, values)
+}
+
+// commit replaces the manifests of some groups, whose files are synced.
+func (s *State) commit(written map[uint64]*Manifest, values map[string]any) error {
+	next := maps.Clone(s.manifests)
+	maps.Copy(next, written)
 	if err := s.fs.SyncDir(s.dir); err != nil {
 		return fmt.Errorf("checkpoint: sync %s: %w", s.dir, err)
 	}
@@ -309,7 +320,7 @@ func (s *State) writeBase(group uint64, files []File, c *topics.Checkpoint) (Fil
 // sweep removes the state files that are in no manifest: those that were merged, and those left
 // by a crash during a checkpoint.
 func (s *State) sweep() error {
-	named := map[string]bool{}
+	named := maps.Clone(s.incoming)
 	for _, m := range s.manifests {
 		for _, f := range m.Files {
 			named[f.Name] = true
