@@ -176,6 +176,7 @@ func (e *Engine) nextSpan(c *compaction) {
 	r := c.ranges[0]
 	c.ranges = c.ranges[1:]
 	c.fetcher = fetcher{g: e.groups[r.Group], local: true, fetch: topics.Fetch{First: r.First, Last: r.Last}}
+	c.fetch.Point = c.g.pointAt(r.Last)
 }
 
 // compact does the next step of the running compaction.

@@ -73,14 +73,18 @@ func (e *Engine) receiveChain(g *group, from uint64, body []byte) error {
 }
 
 // judgeLocked records which replicas have a different chain hash than this replica. If a majority
-// differs from this replica, Pump returns an error from now on.
+// differs from this replica, the replica is either damaged or has the last copy of entries that the
+// majority has lost. With a lineage, Engine.checkLineage finds out which.
 func (e *Engine) judgeLocked(g *group) {
 	v, before := g.compare.Verdict(), g.verdict
 	g.verdict = v
 	switch {
 	case v.Outvoted:
-		e.diverged.Store(&topics.DivergedError{Group: g.id.Name(), Index: v.Index, Node: e.nodeName(e.id), Peers: e.nodeNames(v.Differ)})
-		g.laterLocked(e.c.Wake)
+		if p := g.sm.PointAt(g.applied()); p.Lineage == 0 {
+			e.outvotedLocked(g)
+		} else if !before.Outvoted {
+			g.lineage.outvoted = p
+		}
 	case slices.Equal(v.Differ, before.Differ) && v.Confirmed == before.Confirmed:
 	case v.Differ == nil:
 		g.laterLocked(func() { e.c.Logger.Info("the replicas agree again", g.id.Attr()) })
@@ -89,6 +93,12 @@ func (e *Engine) judgeLocked(g *group) {
 			e.c.Logger.Error("replicas differ", g.id.Attr(), "peers", strings.Join(e.nodeNames(v.Differ), ","), "index", v.Index, "reason", e.difference(v))
 		})
 	}
+}
+
+// outvotedLocked makes Pump return an error from now on, so that the replica is replaced.
+func (e *Engine) outvotedLocked(g *group) {
+	e.diverged.Store(&topics.DivergedError{Group: g.id.Name(), Index: g.verdict.Index, Node: e.nodeName(e.id), Peers: e.nodeNames(g.verdict.Differ)})
+	g.laterLocked(e.c.Wake)
 }
 
 // difference returns a message for operators that says which replicas differ, and where in the log.

@@ -43,6 +43,8 @@ type Engine struct {
 	status  atomic.Pointer[[]raftnode.GroupStatus]
 	// diverged is set if this node's data differs from that of a majority.
 	diverged atomic.Pointer[topics.DivergedError]
+	// forked is set if a majority has lost entries that are committed on this node.
+	forked atomic.Pointer[error]
 	// recorded is set when this node asks the catalogue to record the node's start number. It is
 	// cleared if that request fails, so that the request is sent again.
 	recorded atomic.Bool
@@ -280,6 +282,7 @@ func (e *Engine) Tick() {
 		e.watchStampsLocked(g, reference)
 		g.dirty.Store(true)
 		g.unlock()
+		e.checkLineage(g)
 	}
 	e.expireLookups(now)
 	// A read-only node does not call host.Tick, so it never starts an election.
@@ -386,6 +389,9 @@ func (e *Engine) drain() {
 // Pump does all work that can be done without blocking, and returns the work for the append loop
 // and the apply loops.
 func (e *Engine) Pump() Work {
+	if err := e.forked.Load(); err != nil {
+		return Work{Err: *err}
+	}
 	if err := e.diverged.Load(); err != nil {
 		return Work{Err: err}
 	}

@@ -21,6 +21,8 @@ type stateMachine interface {
 	Restore(next func() (key, value []byte, err error)) error
 	Reports() []topics.ChainReport
 	ChainAt(index uint64) (topics.Chain, bool)
+	PointAt(index uint64) topics.Point
+	Descent(topics.Point) topics.Descent
 }
 
 // group is this node's part of one raft group. It holds the state machine and two queues. One queue
@@ -74,8 +76,9 @@ type group struct {
 
 	compare  *topics.Comparison // compares the chain hashes of the replicas
 	verdict  topics.Verdict     // the last result of compare
-	atStart  uint64             // index of the last log entry when the node started
-	replayed uint64             // number of messages stored by replaying the log up to atStart
+	lineage  lineageChecks
+	atStart  uint64 // index of the last log entry when the node started
+	replayed uint64 // number of messages stored by replaying the log up to atStart
 
 	// clocked lists how far each replica had synced its log, as reported by Clock commands. It is
 	// filled at startup, from the commands that are in this node's log but not yet applied; see

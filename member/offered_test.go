@@ -98,3 +98,16 @@ func TestRepeatedRequestStopsOfferingDeletedBatches(t *testing.T) {
 	}
 	t.Error("the batch is still offered")
 }
+
+func TestSourceRefusesAReplicaWithAnotherHistory(t *testing.T) {
+	a := newAsker(t)
+	last := a.g.appliedIndex()
+	own := a.g.sm.PointAt(last)
+	if c := a.ask(topics.Fetch{First: 1, Last: last, Point: own}); c.Refused {
+		t.Error("the same history is refused")
+	}
+	own.Lineage += 2
+	if c := a.ask(topics.Fetch{First: 1, Last: last, Point: own}); !c.Refused {
+		t.Error("a repair gets the batches of another history")
+	}
+}

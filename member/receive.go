@@ -43,6 +43,8 @@ func (e *Engine) Receive(from uint64, m transport.Message) {
 		e.receiveTransfer(from, m)
 	case transport.KindConfirm:
 		err = e.receiveConfirm(from, m.Body)
+	case transport.KindLineage:
+		err = e.receiveLineage(g, from, m.Body)
 	case transport.KindChain:
 		err = e.receiveChain(g, from, m.Body)
 	}

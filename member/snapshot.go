@@ -71,6 +71,8 @@ func (e *Engine) catchUp(g *group) (busy bool, err error) {
 	case needs == 0:
 		e.endCatchUp(g)
 		return false, nil
+	case c == nil && !e.replayed(g):
+		return false, nil
 	case c == nil:
 		e.c.Logger.Info("fetching messages and a snapshot from other nodes", g.id.Attr(), "index", needs)
 		c = &catchUp{fetcher: fetcher{g: g}}
@@ -129,7 +131,7 @@ func (e *Engine) nextRange(c *catchUp) {
 	}
 	*c = catchUp{fetcher: c.fetcher}
 	c.chunk = nil // drop any response for the previous range
-	c.fetch = topics.Fetch{First: stored.Through + 1, MinIndex: max(stored.AsOf, e.Status()[c.g.id].NeedsSnapshot)}
+	c.fetch = topics.Fetch{First: stored.Through + 1, MinIndex: max(stored.AsOf, e.Status()[c.g.id].NeedsSnapshot), Point: e.sentPoint(c.g)}
 }
 
 // receiveRange stores a chunk of batches.
@@ -226,6 +228,15 @@ func (e *Engine) installable(c *catchUp) (ok, inLog bool) {
 	return log.Durable().GetTerm() >= c.info.Term && (!inLog || raftnode.CanCheckpoint(e.log, c.g.id, index)), inLog
 }
 
+// continues reports whether a snapshot includes the entries that this replica has applied.
+func (e *Engine) continues(c *catchUp) bool {
+	err := e.checkSnapshot(c.g, c.source, c.state)
+	if err != nil {
+		e.refuse(c.source, c.g.id, fmt.Errorf("snapshot: %w", err))
+	}
+	return err == nil
+}
+
 // beginInstall stops the group if its snapshot can be installed.
 func (e *Engine) beginInstall(c *catchUp) (busy bool) {
 	if e.outdated(c) {
@@ -267,7 +278,7 @@ func (e *Engine) install() (busy bool, err error) {
 		return false, nil
 	}
 	// Repeat the checks of beginInstall, because the group may have advanced before it stopped.
-	if ok, inLog := e.installable(c); ok && !e.outdated(c) {
+	if ok, inLog := e.installable(c); ok && !e.outdated(c) && e.continues(c) {
 		if err = e.saveSnapshot(c, inLog); err == nil {
 			if err := e.replaceState(c); err != nil {
 				return false, fmt.Errorf("cannot load the snapshot of %s: %w", g.id.Name(), err)

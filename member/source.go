@@ -111,6 +111,9 @@ func (t *transfers) dropOffer(r request) {
 
 // chunk returns the response to a request.
 func (e *Engine) chunk(r request) (topics.Chunk, error) {
+	if r.Point.Index != 0 && r.g.descent(r.Point) == topics.Forked {
+		return topics.Chunk{Refused: true}, nil
+	}
 	o, err := e.offerFor(r)
 	if o == nil {
 		return topics.Chunk{Refused: true}, err

@@ -121,6 +121,9 @@ func (e *Engine) dispatch(m received) error {
 		if err := c.Check(&f.fetch); err != nil {
 			return err
 		}
+		if err := e.checkBatches(g, m.from, c.Batches); err != nil {
+			return err
+		}
 	}
 	f.chunk = &c
 	return nil

@@ -23,6 +23,9 @@ type Fetch struct {
 	// Offset is then the position in the snapshot of the first byte to send.
 	Snapshot bool
 	Offset   uint64
+	// Point is an entry that the asking replica has applied. A replica with another history refuses
+	// the request. It is zero below LineageLevel.
+	Point Point
 }
 
 // Chunk is the response to a Fetch.
@@ -73,6 +76,9 @@ func (f *Fetch) fields(x *coder) {
 	x.u64(&f.From.Base)
 	x.bool(&f.Snapshot)
 	x.u64(&f.Offset)
+	if x.optional(f.Point != Point{}) {
+		f.Point.fields(x)
+	}
 }
 
 // Encode returns the bytes to send to the other node.

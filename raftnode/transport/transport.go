@@ -52,6 +52,8 @@ const (
 	KindLeave Kind = 10
 	// KindConfirm asks a peer whether a new replica has taken the place of its old one, or says yes.
 	KindConfirm Kind = 11
+	// KindLineage asks a replica whether its history includes an entry, or answers that question.
+	KindLineage Kind = 12
 )
 
 var kinds = [...]string{
@@ -66,6 +68,7 @@ var kinds = [...]string{
 	KindChunk:         "chunk",
 	KindLeave:         "leave",
 	KindConfirm:       "confirm",
+	KindLineage:       "lineage",
 }
 
 func (k Kind) valid() bool { return k >= KindRaft && int(k) < len(kinds) }
