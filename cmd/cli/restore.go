@@ -30,9 +30,9 @@ have the annotation wiber.dev/restoring and take no other messages.
 
 Consumer groups get their offsets in these topics back. Stop their consumers first.
 
-Topics keep the retention limits that they set themselves, but retention.bytes is raised if
-the messages need more. The other limits come from the default of this cluster, and may remove
-restored messages: --dry-run=server warns about that.
+Topics keep the retention limits that they set themselves, but those on bytes and messages
+are raised if they would remove restored messages. The other limits come from the default of
+this cluster, and may remove some: --dry-run=server warns about that.
 
 If the restore is interrupted, run the same command again: it continues. To give up, delete
 the topics.`,
@@ -93,12 +93,13 @@ func (a *app) restore(ctx context.Context, from string, patterns []wire.TopicSel
 // restoreTopics creates topics of a backup and publishes their messages. It continues an interrupted
 // call that had the same info.ID.
 func (a *app) restoreTopics(ctx context.Context, info *backup.Info, topics []backup.Topic, from backup.Messages, dryRun string) (sum copiedTopics, err error) {
-	to := &restoring{app: a, id: info.ID, topics: topics, next: map[string][]uint64{}, oldest: map[string]uint64{}, batches: true}
+	to := &restoring{app: a, id: info.ID, topics: topics, next: map[string][]uint64{}, oldest: map[string]uint64{}, first: map[string][]firstBatch{}, batches: true}
 	for i := range topics {
 		if len(topics[i].Next) == 0 {
 			return sum, fmt.Errorf(`the backup is incomplete: it has no partitions of topic %s; if it is from a cluster of release 21388d6d, back that up again, or use "wiberctl migrate"`, topics[i].Object.Name)
 		}
 		to.next[topics[i].Object.Name] = make([]uint64, len(topics[i].Next))
+		to.first[topics[i].Object.Name] = make([]firstBatch, len(topics[i].Next))
 	}
 	if dryRun != "client" {
 		if err := to.connect(ctx); err != nil {
@@ -154,8 +155,9 @@ type restoring struct {
 	// next maps a topic's name to the next offset of each of its partitions. Messages with lower
 	// offsets are already restored.
 	next   map[string][]uint64
-	exists map[string]bool   // topics that an interrupted restore has created
-	oldest map[string]uint64 // the lowest timestamp of each topic that has been read so far
+	exists map[string]bool         // topics that an interrupted restore has created
+	oldest map[string]uint64       // the lowest timestamp of each topic that has been read so far
+	first  map[string][]firstBatch // by topic and partition
 	// batches is set if the nodes accept record batches. Otherwise each message is sent alone.
 	batches bool
 
@@ -220,11 +222,11 @@ func (r *restoring) isFinishing(existing []v1alpha1.Topic) bool {
 		if !hasAll(t, want) {
 			return false
 		}
-		spec := t.Spec
-		spec.Retention.Bytes = want.Object.Spec.Retention.Bytes // see withRoom
+		spec, wanted := t.Spec, want.Object.Spec
+		spec.Retention, wanted.Retention = lifted(spec.Retention), lifted(wanted.Retention) // withRoom may have raised limits
 		if t.Annotations[v1alpha1.AnnotationRestoring] == r.id {
 			marked = true
-		} else if marked || spec != want.Object.Spec {
+		} else if marked || spec != wanted {
 			return false
 		}
 	}
@@ -263,7 +265,7 @@ func (r *restoring) finish(ctx context.Context) error {
 		if now.Annotations[v1alpha1.AnnotationRestoring] == "" {
 			continue // an interrupted restore has finished it
 		}
-		final, warnings := withRoom(&t.Object, now.Status.Partitions)
+		final, warnings := withRoom(&t.Object, now.Status.Partitions, r.first[t.Object.Name])
 		if err = r.groups.restore(ctx, t); err == nil {
 			r.warn(warnings)
 			err = r.store.put(ctx, marked(final, ""), false)
@@ -318,17 +320,14 @@ const maxAnnotations = 64
 //
 // A non-empty id marks the topic as being restored. The copy then also allows messages of the
 // largest possible size, because the backup may contain messages from a time when the topic's size
-// limit was higher. Its own retention.bytes is lifted; see withRoom. It has no other annotations if
-// there would be too many.
+// limit was higher. Its own limits on bytes and messages are lifted; see withRoom. It has no other
+// annotations if there would be too many.
 //
 // An empty id ends the restore: applying such a copy removes the annotation.
 func marked(t *v1alpha1.Topic, id string) *v1alpha1.Topic {
 	t = t.Clone()
 	if id != "" {
-		t.Spec.MaxMessageBytes = v1alpha1.MaxMessageBytes
-	}
-	if id != "" && t.Spec.Retention.Bytes > 0 {
-		t.Spec.Retention.Bytes = noByteLimit
+		t.Spec.MaxMessageBytes, t.Spec.Retention = v1alpha1.MaxMessageBytes, lifted(t.Spec.Retention)
 	}
 	if t.Annotations == nil || id != "" && len(t.Annotations) >= maxAnnotations {
 		t.Annotations = map[string]string{}
@@ -377,6 +376,9 @@ func (r *restoring) publish(ctx context.Context, from backup.Messages) (int, err
 			if err := skip(m.Topic, m.Partition, m.Offset); err != nil {
 				return err
 			}
+		}
+		if next := r.next[m.Topic][m.Partition]; next == 0 || next < m.Offset {
+			r.first[m.Topic][m.Partition] = firstBatch{m.Offset, m.End() - m.Offset, uint64(m.Bytes())}
 		}
 		return send(m)
 	})

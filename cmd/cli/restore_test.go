@@ -90,6 +90,29 @@ func TestBatchesAreSplitIfTheyCannotBeSentWhole(t *testing.T) {
 	}
 }
 
+func TestLimitsAreRaisedOnlyIfTheyWouldRemoveMessages(t *testing.T) {
+	t.Parallel()
+	type keep = v1alpha1.Retention
+	for name, c := range map[string]struct {
+		own, want keep
+		first     firstBatch
+	}{
+		"no limits":                {},
+		"within the slack":         {own: keep{Bytes: 1550, Messages: 155}, want: keep{Bytes: 1550, Messages: 155}},
+		"too many bytes":           {own: keep{Bytes: 1500, Messages: 155}, want: keep{Bytes: 1600, Messages: 155}},
+		"too many messages":        {own: keep{Messages: 100}, want: keep{Messages: 160}, first: firstBatch{10, 60, 600}},
+		"a first batch that stays": {own: keep{Bytes: 1000, Messages: 100}, want: keep{Bytes: 1000, Messages: 100}, first: firstBatch{10, 61, 601}},
+		"another first batch":      {own: keep{Bytes: 1000}, want: keep{Bytes: 1600}, first: firstBatch{0, 61, 601}},
+	} {
+		topic := v1alpha1.NewTopic()
+		topic.Spec.Retention = c.own
+		got, warnings := withRoom(topic, []v1alpha1.PartitionStatus{{First: 10, Next: 170, Bytes: 1600}, {}}, []firstBatch{c.first})
+		if got.Spec.Retention != c.want || (len(warnings) > 0) != (c.own != c.want) {
+			t.Errorf("%s: got %+v and %q, want %+v", name, got.Spec.Retention, warnings, c.want)
+		}
+	}
+}
+
 func TestRestoreWarnsAboutOldMessages(t *testing.T) {
 	t.Parallel()
 	now := time.Date(2026, 12, 23, 8, 0, 0, 0, time.UTC)

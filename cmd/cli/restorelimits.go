@@ -14,28 +14,58 @@ import (
 // This file keeps retention from removing restored messages unnoticed.
 
 const (
-	// noByteLimit replaces a topic's own retention.bytes while the topic is being restored.
-	noByteLimit = math.MaxInt64 >> 10
-	// byteSlack is the fraction of retention.bytes by which a partition may exceed it before messages
-	// are removed: see retentionSlack in package topics.
-	byteSlack = 16
+	// liftedLimit replaces a topic's own limits on bytes and messages while it is being restored.
+	liftedLimit = math.MaxInt64 >> 10
+	// retentionSlack is the fraction of such a limit by which a partition may exceed it before messages
+	// are removed, as in package topics.
+	retentionSlack = 16
 )
 
-// withRoom returns the topic with which a restore ends. Restored messages are a little larger than
-// the originals, because they have two stamps, and much larger if they have lost their compression.
-// If retention.bytes would therefore remove some, withRoom raises it and returns a warning.
-func withRoom(t *v1alpha1.Topic, restored []v1alpha1.PartitionStatus) (_ *v1alpha1.Topic, warnings []string) {
-	limit, largest := t.Spec.Retention.Bytes, int64(0)
-	for _, p := range restored {
-		largest = max(largest, int64(p.Bytes))
+// lifted returns r without its own limits on bytes and messages.
+func lifted(r v1alpha1.Retention) v1alpha1.Retention {
+	for _, limit := range []*int64{&r.Bytes, &r.Messages} {
+		if *limit > 0 {
+			*limit = liftedLimit
+		}
 	}
-	if limit <= 0 || largest-limit <= limit/byteSlack {
-		return t, nil
-	}
+	return r
+}
+
+// firstBatch describes the first message or batch that was sent to a partition.
+type firstBatch struct{ offset, records, bytes uint64 }
+
+// withRoom returns the topic with which a restore ends. A restored batch is a little larger than the
+// original, because it has two stamps. One that was split may be much larger, and can be removed in
+// part. If the topic's own limits would therefore remove messages, withRoom raises them and returns
+// warnings. first has the first batch of each partition, or the zero value if it is unknown.
+func withRoom(t *v1alpha1.Topic, restored []v1alpha1.PartitionStatus, first []firstBatch) (_ *v1alpha1.Topic, warnings []string) {
 	t = t.Clone()
-	t.Spec.Retention.Bytes = largest
-	return t, []string{fmt.Sprintf(`retention.bytes of topic %s is raised from %d to %d, because the restored messages need that much; "wiberctl edit topic %s" can lower it again, which removes the oldest ones`,
-		t.Name, limit, largest, t.Name)}
+	own, keep := t.Spec.Retention, &t.Spec.Retention
+	for i, p := range restored {
+		var oldest firstBatch
+		if i < len(first) && first[i].offset == p.First {
+			oldest = first[i]
+		}
+		keep.Bytes = max(keep.Bytes, limitFor(own.Bytes, p.Bytes, oldest.bytes))
+		keep.Messages = max(keep.Messages, limitFor(own.Messages, p.Next-p.First, oldest.records))
+	}
+	report := func(field string, from, to int64) {
+		if from != to {
+			warnings = append(warnings, fmt.Sprintf(`retention.%s of topic %s is raised from %d to %d to keep all restored messages; "wiberctl edit topic %s" can lower it again`, field, t.Name, from, to, t.Name))
+		}
+	}
+	report("bytes", own.Bytes, keep.Bytes)
+	report("messages", own.Messages, keep.Messages)
+	return t, warnings
+}
+
+// limitFor returns limit if it removes nothing from a partition of the given size, and otherwise that
+// size. Retention removes the oldest batch only if the others reach the limit without it.
+func limitFor(limit int64, size, oldest uint64) int64 {
+	if limit <= 0 || int64(size)-limit <= limit/retentionSlack || int64(size)-int64(oldest) < limit {
+		return limit
+	}
+	return int64(size)
 }
 
 // ageWarnings returns a warning if a topic has messages that are older than its own retention.age.

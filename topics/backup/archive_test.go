@@ -92,6 +92,10 @@ func TestArchivesOfOtherProgramsAreRead(t *testing.T) {
 	files := entriesOf(t, ours)
 	sorted := slices.SortedFunc(slices.Values(files), func(a, b entry) int { return strings.Compare(strings.ToLower(a.name), strings.ToLower(b.name)) })
 	archives := map[string][]byte{"ours": ours, "sorted": pack(t, "", sorted)}
+	resaved := slices.Clone(files)
+	sums := &resaved[len(files)-1].data
+	*sums = []byte("\uFEFF" + strings.NewReplacer("\n", " \r\n", "  ", " *").Replace(string(*sums)) + "\r\n")
+	archives["SHA256SUMS from Windows"] = pack(t, "", resaved)
 	mac := append(slices.Clone(files), entry{name: "messages/"}, entry{".DS_Store", []byte("x")})
 	for _, e := range files {
 		mac = append(mac, entry{path.Join(path.Dir(e.name), "._"+path.Base(e.name)), []byte("attributes")})

@@ -110,18 +110,33 @@ func openFiles(open opener) (*Reader, error) {
 		return nil, fmt.Errorf("%s: %w", sumsName, err)
 	}
 	var names []string
-	for line := range strings.Lines(string(sums)) {
+	for line := range strings.Lines(tidy(sums)) {
 		_, name, _ := strings.Cut(strings.TrimSuffix(line, "\n"), "  ")
 		if name == sumsName {
 			return nil, fmt.Errorf("%s lists itself", sumsName)
 		}
 		names = append(names, name)
 	}
+	if len(names) == 0 {
+		return nil, fmt.Errorf("the backup is incomplete: %s is empty", sumsName)
+	}
 	names = append(names, sumsName)
 	if err := check(&listSource{open: open, names: names}); err != nil {
 		return nil, err
 	}
 	return newReader(&listSource{open: open, names: names})
+}
+
+// tidy returns SHA256SUMS as a Writer writes it. An editor or a transfer in text mode may have changed
+// its white space, and sha256sum may mark names with an asterisk.
+func tidy(sums []byte) string {
+	var b strings.Builder
+	for line := range strings.FieldsFuncSeq(strings.TrimPrefix(string(sums), "\uFEFF"), func(c rune) bool { return c == '\n' || c == '\r' }) {
+		if sum, name, _ := strings.Cut(strings.TrimSpace(line), " "); sum != "" {
+			b.WriteString(sum + "  " + strings.TrimLeft(name, " *") + "\n")
+		}
+	}
+	return b.String()
 }
 
 // check verifies the checksums of all files.
@@ -333,11 +348,12 @@ func (r *Reader) complete() error {
 
 // compare compares the checksums of the files that were read with SHA256SUMS.
 func (r *Reader) compare(sums []byte) error {
-	if bytes.Equal(sums, r.sums.Bytes()) {
+	listed := tidy(sums)
+	if listed == r.sums.String() {
 		return nil
 	}
 	got := strings.Split(r.sums.String(), "\n")
-	for i, want := range strings.Split(string(sums), "\n") {
+	for i, want := range strings.Split(listed, "\n") {
 		if i >= len(got) || got[i] != want {
 			_, name, _ := strings.Cut(want, "  ")
 			return fmt.Errorf("%s is damaged: its checksum is not the one in %s", name, sumsName)
