@@ -81,14 +81,6 @@ func (o *output) flush() {
 	o.flushLocked()
 }
 
-// written flushes the buffer and reports whether all output so far was written.
-func (o *output) written() bool {
-	o.mu.Lock()
-	defer o.mu.Unlock()
-	o.flushLocked()
-	return o.err == nil
-}
-
 func (o *output) flushLocked() {
 	if len(o.buffer) > 0 {
 		o.writeLocked(o.buffer)

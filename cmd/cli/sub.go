@@ -36,9 +36,10 @@ timestamps. sub delays a message while an older one may still arrive, but not lo
 --max-delay. Older messages that arrive after that are marked late.
 
 With --group, all subscribers with the same group name share the partitions, and take over
-when one of them exits. The group remembers which messages were printed and continues after
-them. A new group starts at the earliest message; "wiberctl reset group" changes that. This
-uses the Kafka port, so messages have the time of their creation instead of a timestamp.`,
+when one of them exits. The group remembers which messages were printed, or read from a pipe,
+and continues after them. A new group starts at the earliest message; "wiberctl reset group"
+changes that. This uses the Kafka port, so messages have the time of their creation instead of
+a timestamp.`,
 		Example: `  wiberctl sub orders --from earliest
   wiberctl sub 'sensors.*.temperature,alerts' -o json
   wiberctl sub orders,payments --order time --max-delay 500ms

@@ -12,6 +12,7 @@ import (
 	"strconv"
 	"strings"
 	"sync"
+	"syscall"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -36,9 +37,8 @@ const (
 	// leaveTimeout is the timeout for each of the two steps after Ctrl-C: committing the last
 	// offsets, and leaving the group.
 	leaveTimeout = 3 * time.Second
-	// maxUncommitted is the maximum number of messages that are printed before their offsets are
-	// committed.
-	maxUncommitted = 10_000
+	// maxPolled is the maximum number of messages that one poll returns.
+	maxPolled = 10_000
 )
 
 // subGroup runs sub --group.
@@ -155,14 +155,19 @@ func (m *groupMember) run(ctx context.Context, subscription []kgo.Opt, limit uin
 	// leave the group after Ctrl-C.
 	open, abort := context.WithCancel(context.WithoutCancel(ctx))
 	defer abort()
+	f, stopCommits := m.newFeeder(running, limit)
+	defer stopCommits()
+	release := func(context.Context, *kgo.Client, map[string][]int32) { f.release(false) }
 	earliest := kgo.NewOffset().AtStart()
 	m.kafka, err = kgo.NewClient(append(subscription,
 		kgo.WithContext(open), kgo.SeedBrokers(addresses...), kgo.Dialer(dial), kgo.ClientID("wiberctl"),
 		kgo.MetadataMinAge(heartbeatEvery), kgo.MetadataMaxAge(metadataEvery),
+		// With these balancers, a rebalance revokes all partitions, which feeder.release relies on.
 		kgo.ConsumerGroup(v1alpha1.UnescapeGroupName(m.group)), kgo.Balancers(kgo.RoundRobinBalancer(), kgo.RangeBalancer()),
 		kgo.SessionTimeout(sessionTimeout), kgo.HeartbeatInterval(heartbeatEvery),
 		kgo.ConsumeStartOffset(earliest), kgo.ConsumeResetOffset(earliest), kgo.DisableAutoCommit(), kgo.BlockRebalanceOnPoll(),
-		kgo.OnPartitionsAssigned(m.assigned), kgo.AdjustFetchOffsetsFn(m.startAt),
+		kgo.OnPartitionsAssigned(m.assigned), kgo.OnPartitionsRevoked(release), kgo.OnPartitionsLost(release),
+		kgo.AdjustFetchOffsetsFn(m.startAt),
 	)...)
 	if err != nil {
 		return err
@@ -180,7 +185,7 @@ func (m *groupMember) run(ctx context.Context, subscription []kgo.Opt, limit uin
 			m.say("cannot connect to the Kafka port at %s: %v; retrying", strings.Join(addresses, ","), rootCause(err))
 		}
 	})
-	if err = m.consume(running, limit); isLockedOut(context.Cause(running)) {
+	if err = m.consume(running, f); isLockedOut(context.Cause(running)) {
 		return rootCause(context.Cause(running))
 	}
 	return err
@@ -219,45 +224,49 @@ func (m *groupMember) denial(fetches kgo.Fetches) error {
 	return nil
 }
 
-// consume polls for messages, prints them, and then commits their offsets. The group cannot
-// rebalance (reassign its partitions) between a poll and the commit. So the next member that gets a
-// partition does not print the same messages again.
-func (m *groupMember) consume(ctx context.Context, limit uint64) error {
-	committing, abort := context.WithCancel(context.WithoutCancel(ctx))
-	defer abort()
-	defer context.AfterFunc(ctx, func() { m.clock.AfterFunc(leaveTimeout, abort) })()
-	p := &printer{out: m.stdout, format: m.output}
-	if limit == 0 {
-		limit = math.MaxUint64
-	}
-	for limit > 0 && ctx.Err() == nil {
-		fetches := m.kafka.PollRecords(ctx, int(min(limit, maxUncommitted)))
+// consume polls for messages and passes them to the feeder. A rebalance waits only between the poll
+// and feeder.add, so that feeder.release sees every message of the previous assignment.
+func (m *groupMember) consume(ctx context.Context, f *feeder) error {
+	defer f.release(true)
+	for ctx.Err() == nil {
+		n, err := f.wanted()
+		if n == 0 {
+			if errors.Is(err, syscall.EPIPE) {
+				return nil
+			}
+			return err
+		}
+		fetches := m.kafka.PollRecords(ctx, n)
 		if err := m.denial(fetches); err != nil {
 			return err
 		}
+		f.add(fetches.Records())
+		m.kafka.AllowRebalance()
 		fetches.EachError(func(_ string, _ int32, err error) {
 			if ctx.Err() == nil {
 				m.say("%v; retrying", err)
 			}
 		})
-		fetches.EachRecord(func(r *kgo.Record) {
+		f.drain(ctx)
+	}
+	return nil
+}
+
+// newFeeder returns a feeder for standard output that can still commit for a while after ctx has
+// ended. The caller must call stop.
+func (m *groupMember) newFeeder(ctx context.Context, limit uint64) (_ *feeder, stop func()) {
+	committing, abort := context.WithCancel(context.WithoutCancel(ctx))
+	context.AfterFunc(ctx, func() { m.clock.AfterFunc(releaseGrace+leaveTimeout, abort) })
+	return &feeder{
+		out: m.stdout.w, clock: m.clock, say: m.say, limit: limit, done: map[topicPartition]*kgo.Record{},
+		commit: func(records ...*kgo.Record) error { return m.kafka.CommitRecords(committing, records...) },
+		format: func(b []byte, r *kgo.Record) []byte {
 			m.checkGap(r)
 			message := messageOf(r)
 			message.Partitioned = m.isPartitioned(ctx, r)
-			p.message(message)
-			limit--
-		})
-		if !m.stdout.written() {
-			return nil // Main reports the error
-		}
-		if fetches.NumRecords() > 0 {
-			if err := m.kafka.CommitUncommittedOffsets(committing); err != nil {
-				m.say("cannot commit, so the group may read the last messages again: %v", err)
-			}
-		}
-		m.kafka.AllowRebalance()
-	}
-	return nil
+			return append(appendMessage(b, message, m.output), '\n')
+		},
+	}, abort
 }
 
 // messageOf converts a Kafka record to a message. The message has no stamp, because Kafka's
@@ -322,7 +331,6 @@ func (m *groupMember) checkGap(r *kgo.Record) {
 	m.next[key] = r.Offset + 1
 	m.mu.Unlock()
 	if ok && 0 <= expected && expected < r.Offset {
-		m.stdout.flush()
 		m.say("%s/%d: offsets %d to %d were removed before the group read them", r.Topic, r.Partition, expected, r.Offset-1)
 	}
 }
