@@ -180,7 +180,7 @@ func foreignFiles(dir string) []string {
 	var others []string
 	for _, e := range entries {
 		name := e.Name()
-		if !strings.HasPrefix(name, ".") && !slices.Contains([]string{"lost+found", "log", "logs", "state", lockFile, manifestFile, manifestFile + ".tmp"}, strings.TrimSuffix(name, nodefile.Replaced)) {
+		if !dataroot.Incidental(name) && !slices.Contains([]string{"log", "logs", "state", lockFile, manifestFile, manifestFile + ".tmp"}, strings.TrimSuffix(name, nodefile.Replaced)) {
 			others = append(others, name)
 		}
 	}
@@ -270,7 +270,7 @@ func (c *Controller) purge(cl *v1alpha1.Cluster) (removed, kept []string, err er
 			continue
 		}
 		defer node.Close()
-		if entries, err := fs.ReadDir(node.FS(), "."); err == nil && len(entries) == 0 {
+		if entries, err := fs.ReadDir(node.FS(), "."); err == nil && dataroot.Empty(entries) {
 			continue
 		}
 		lock, err := c.lockFolder(cl.Name, id, node)

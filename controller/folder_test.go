@@ -213,6 +213,7 @@ func TestDataFolderOfAnotherNodeIsRejected(t *testing.T) {
 	}{
 		"its own data, kept":         {func(t *testing.T, dir string) { nodeFolder(t, dir, "demo", "n2") }, nil},
 		"a node that has not joined": {func(t *testing.T, dir string) { nodeFolder(t, dir, "", "n2") }, nil},
+		"an empty share":             {func(t *testing.T, dir string) { must(t, os.MkdirAll(filepath.Join(dir, "@eaDir"), 0o755)) }, nil},
 		"an empty disk":              {func(t *testing.T, dir string) { must(t, os.MkdirAll(filepath.Join(dir, "lost+found"), 0o755)) }, nil},
 		"another cluster's data":     {func(t *testing.T, dir string) { nodeFolder(t, dir, "default", "n2") }, []string{"node n2 of cluster default", "dataRoot", `"default"`}},
 		"another node's data":        {func(t *testing.T, dir string) { nodeFolder(t, dir, "demo", "n1") }, []string{"node n1 of cluster demo"}},

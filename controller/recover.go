@@ -40,7 +40,7 @@ func (c *Controller) recoverClusters() error {
 	}
 	for _, e := range entries {
 		name, ok := strings.CutSuffix(e.Name(), ".yaml")
-		if !ok {
+		if !ok || strings.HasPrefix(name, ".") { // macOS leaves files such as ._demo.yaml
 			continue
 		}
 		file := c.clusterFile(name)

@@ -1,6 +1,7 @@
 package dataroot
 
 import (
+	"io/fs"
 	"slices"
 	"strings"
 )
@@ -14,4 +15,9 @@ var systemFiles = []string{"lost+found", "System Volume Information", "$RECYCLE.
 // as lost+found on a new disk.
 func Incidental(name string) bool {
 	return strings.HasPrefix(name, ".") || slices.ContainsFunc(systemFiles, func(s string) bool { return strings.EqualFold(s, name) })
+}
+
+// Empty reports whether all entries of a folder are incidental.
+func Empty(entries []fs.DirEntry) bool {
+	return !slices.ContainsFunc(entries, func(e fs.DirEntry) bool { return !Incidental(e.Name()) })
 }

@@ -14,7 +14,6 @@ import (
 	"path"
 	"path/filepath"
 	"runtime"
-	"slices"
 	"strings"
 	"time"
 
@@ -62,7 +61,7 @@ func Create(folder string, info *Info) (*Writer, error) {
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return nil, err
 	}
-	if slices.ContainsFunc(entries, func(e fs.DirEntry) bool { return !dataroot.Incidental(e.Name()) }) {
+	if !dataroot.Empty(entries) {
 		return nil, fmt.Errorf("%s is not empty: choose another folder, or remove it", folder)
 	}
 	return newWriter(&folderTarget{root: folder, folders: map[string]bool{}}, info)
