@@ -177,7 +177,13 @@ func (a *app) startInBackground(ctx context.Context, s *server, listen string) e
 // settings are passed as command-line arguments, because the new process gets them neither from
 // environment variables nor from the settings file.
 func (a *app) launch(ctx context.Context, s *server, o controller.Options) error {
+	if err := a.continueLastStart(&o); err != nil {
+		return err
+	}
 	args := []string{"controller", "--listen", o.Listen, "--state", o.State}
+	if o.Certificate.Cert == "" {
+		args = append(args, "--"+config.TLSCert+"=") // otherwise it would use the previous one
+	}
 	if o.File != nil {
 		args = append(args, "--filename", o.File.Name)
 	}

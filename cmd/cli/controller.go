@@ -55,6 +55,9 @@ apply". To make changes, restart the controller without the flag; the nodes keep
 			if detach {
 				return a.detachController(cmd.Context(), options)
 			}
+			if err := a.continueLastStart(&options); err != nil {
+				return err
+			}
 			out := a.stderr
 			if console := a.controllerConsole(options.State); console != nil {
 				out = console
@@ -67,7 +70,7 @@ apply". To make changes, restart the controller without the flag; the nodes keep
 	controllerFlags(cmd)
 	cmd.Flags().BoolVarP(&detach, "detach", "d", false, "run in the background; return when the controller responds")
 	cmd.Flags().Bool(config.ReadOnly, false, "refuse all changes, and show the page without buttons")
-	cmd.Flags().StringVarP(&file, "filename", "f", "", "apply this `file` or folder, now and whenever it changes")
+	cmd.Flags().StringVarP(&file, filenameFlag, "f", "", "apply this `file` or folder, now and whenever it changes")
 	return cmd
 }
 
@@ -108,7 +111,7 @@ func accessFlags(cmd *cobra.Command) {
 	flags := cmd.Flags()
 	flags.String(config.AllowedHosts, "", "additional host `names`, separated by commas, that requests may use; IP addresses, localhost and the names in the cluster's file are always allowed")
 	flags.String(config.AllowedOrigins, "", "web `sites` whose pages may use the HTTP API, separated by commas, such as https://ops.example")
-	flags.String(config.TLSCert, "", "the PEM `file` with your own certificate for clients, reloaded when it changes (default: a certificate derived from the cluster's key)")
+	flags.String(config.TLSCert, "", "the PEM `file` with your own certificate for clients, reloaded when it changes (default: for a controller the one that was last used with this state folder; otherwise, or if empty, a certificate derived from the cluster's key)")
 	flags.String(config.TLSKey, "", "the PEM `file` with the private key of --tls-cert")
 	complete(cmd, config.AllowedHosts, cobra.NoFileCompletions)
 	complete(cmd, config.AllowedOrigins, cobra.NoFileCompletions)

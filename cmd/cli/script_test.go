@@ -83,11 +83,12 @@ func TestScripts(t *testing.T) {
 			return os.Geteuid() == 0, nil
 		},
 		Cmds: map[string]func(*testscript.TestScript, bool, []string){
-			"damage":     damage,
-			"eventually": eventually,
-			"otheruser":  runAsOtherUser,
-			"occupy":     occupy,
-			"release":    release,
+			"certificate": writeCertificate,
+			"damage":      damage,
+			"eventually":  eventually,
+			"otheruser":   runAsOtherUser,
+			"occupy":      occupy,
+			"release":     release,
 		},
 	})
 }

@@ -110,6 +110,9 @@ func (a *app) up(ctx context.Context, o upOptions) error {
 	if err != nil {
 		return err
 	}
+	if err := a.continueLastStart(&options); err != nil {
+		return err
+	}
 	// Log only errors, because the controller's warnings are also printed as events.
 	options.Logger = slog.New(slog.NewTextHandler(a.stderr, &slog.HandlerOptions{Level: slog.LevelError}))
 	own := startController(options)
