@@ -343,6 +343,13 @@ func (d *decoder) structure(n *yaml.Node, v reflect.Value, path string, depth in
 		if isEmptySection(n.Content[2*i+1], field) {
 			continue
 		}
+		if v.Type() == reflect.TypeFor[v1alpha1.Retention]() && d.resolve(n.Content[2*i+1], at).Value == "-1" {
+			field.SetInt(v1alpha1.NoLimit)
+			if field.Type() == reflect.TypeFor[v1alpha1.Duration]() {
+				field.SetInt(int64(v1alpha1.Forever))
+			}
+			continue
+		}
 		if value := n.Content[2*i+1]; f.Tag.Get("unit") == "optional" && d.resolve(value, at).Tag == "!!str" {
 			var size v1alpha1.Size
 			d.text(d.resolve(value, at), &size, at)

@@ -48,7 +48,7 @@ func (e *Engine) topicObject(t topics.Topic) *v1alpha1.Topic {
 		o.Spec.DeletionPolicy = v1alpha1.DeletionDelete
 	}
 	o.Spec.Retention = retentionObject(t.Spec.Retention)
-	o.Status.Retention = retentionObject(t.Spec.Retention.Or(e.c.Retention))
+	o.Status.Retention = retentionObject(t.Spec.Retention.Or(e.c.Retention)).Finite()
 	o.ResourceVersion = topicVersion(&t)
 	return o
 }

@@ -3,9 +3,11 @@ package topics
 import (
 	"container/heap"
 	"fmt"
+	"math"
 	"slices"
 	"time"
 
+	"github.com/wiber/wiber/manifests/v1alpha1"
 	"github.com/wiber/wiber/member/sim/planted"
 )
 
@@ -92,7 +94,20 @@ func (x *Expiry) keep(s Stream) Retention {
 	if !ok {
 		return Retention{}
 	}
-	return t.Spec.Retention.Or(x.defaults)
+	return t.Spec.Retention.Or(x.defaults).finite()
+}
+
+// finite returns r with 0 for each limit that is turned off, so that it causes no checks. Such limits
+// are stored as values that are never reached, which nodes of every feature level obey.
+func (r Retention) finite() Retention {
+	unless := func(limit, off uint64) uint64 {
+		if limit == off {
+			return 0
+		}
+		return limit
+	}
+	forever := uint64(v1alpha1.Forever.Duration().Microseconds())
+	return Retention{unless(r.AgeUS, forever), unless(r.Bytes, math.MaxUint64), unless(r.Messages, math.MaxUint64)}
 }
 
 // current returns the cuts that are still valid. For each stale cut, it schedules the partition to

@@ -63,23 +63,26 @@ With --dry-run=client -o yaml it prints the topic as a file for apply.`,
 			r := o.spec.Retention
 			for i, limit := range []int64{int64(r.Age), r.Bytes, r.Messages} {
 				if name := retentionFlags[i]; err == nil && cmd.Flags().Changed(name) && limit == 0 {
-					err = fmt.Errorf("--%s: must not be 0; omit it to use the limit of the cluster; to keep all messages, override each limit of the cluster with one that is never reached", name)
+					err = fmt.Errorf("--%s: must not be 0; omit it to use the limit of the cluster; to keep all messages, override each limit of the cluster with -1", name)
 				}
 			}
 			if err != nil {
 				return usage(cmd, err)
+			}
+			if cmd.Flags().Changed("max-message-bytes") && t.Spec.MaxMessageBytes == v1alpha1.DefaultMaxMessageBytes {
+				t.Annotations = map[string]string{v1alpha1.AnnotationKafkaConfigs: "max.message.bytes"}
 			}
 			return a.create(cmd.Context(), o, t)
 		},
 	}
 	flags := cmd.Flags()
 	flags.IntVar(&o.spec.Partitions, "partitions", o.spec.Partitions, "the `number` of partitions; it can grow later, but not shrink")
-	flags.DurationVar((*time.Duration)(&o.spec.DedupWindow), "dedup-window", time.Duration(o.spec.DedupWindow), "minimum time for which message ids are remembered; 0s turns deduplication off")
-	flags.IntVar(&o.spec.MaxMessageBytes, "max-message-bytes", o.spec.MaxMessageBytes, "the largest message, in `bytes`: payload, key and headers together")
+	flags.Func("dedup-window", fmt.Sprintf("minimum `duration` for which message ids are remembered; 0s turns deduplication off (default %s)", o.spec.DedupWindow), o.setDedupWindow)
+	flags.Func("max-message-bytes", fmt.Sprintf("the largest message, in `bytes` or as a size such as 2MiB: payload, key and headers together (default %d)", o.spec.MaxMessageBytes), o.setMaxMessageBytes)
 	flags.StringVar((*string)(&o.spec.DeletionPolicy), "deletion-policy", string(o.spec.DeletionPolicy), "`Retain|Delete`: with Retain, the topic can only be deleted with --allow-data-loss")
-	flags.Func("retention-age", "remove messages after this `duration`, such as 12h or 7d (default: the cluster's)", o.setAge)
-	flags.Func("retention-bytes", "keep only the newest messages of each partition, of this `size`, such as 10GB (default: the cluster's)", o.setBytes)
-	flags.Int64Var(&o.spec.Retention.Messages, "retention-messages", 0, "keep only the newest messages of each partition, this `number` of them (default: the cluster's)")
+	flags.Func("retention-age", "remove messages after this `duration`, such as 12h or 7d, or -1 for never (default: the cluster's)", o.setAge)
+	flags.Func("retention-bytes", "keep only the newest messages of each partition, of this `size`, such as 10GB, or -1 for no limit (default: the cluster's)", o.setBytes)
+	flags.Int64Var(&o.spec.Retention.Messages, "retention-messages", 0, "keep only the newest messages of each partition, this `number` of them, or -1 for no limit (default: the cluster's)")
 	dryRunFlag(cmd, &o.dryRun, "client only checks the flags; server also checks the topic with the controller")
 	flags.DurationVar(&o.timeout, "timeout", time.Minute, "how long to wait for a cluster that is starting")
 	for _, name := range append([]string{"partitions", "dedup-window", "max-message-bytes", "timeout"}, retentionFlags...) {
@@ -89,19 +92,38 @@ With --dry-run=client -o yaml it prints the topic as a file for apply.`,
 	return cmd
 }
 
+func (o *createOptions) setDedupWindow(text string) error {
+	d, err := time.ParseDuration(v1alpha1.ExpandDays(text))
+	o.spec.DedupWindow = v1alpha1.Duration(d)
+	return err
+}
+
+func (o *createOptions) setMaxMessageBytes(text string) error {
+	n, err := parseBytes(text)
+	o.spec.MaxMessageBytes = int(n)
+	return err
+}
+
 func (o *createOptions) setAge(text string) error {
+	if text == "-1" {
+		o.spec.Retention.Age = v1alpha1.Forever
+		return nil
+	}
 	return o.spec.Retention.Age.UnmarshalText([]byte(text))
 }
 
-// setBytes accepts a number of bytes, or a size with a unit.
-func (o *createOptions) setBytes(text string) error {
+func (o *createOptions) setBytes(text string) (err error) {
+	o.spec.Retention.Bytes, err = parseBytes(text)
+	return err
+}
+
+// parseBytes accepts a number of bytes, or a size with a unit.
+func parseBytes(text string) (int64, error) {
 	if n, err := strconv.ParseInt(text, 10, 64); err == nil {
-		o.spec.Retention.Bytes = n
-		return nil
+		return n, nil
 	}
 	size, err := v1alpha1.ParseSize(text)
-	o.spec.Retention.Bytes = int64(size)
-	return err
+	return int64(size), err
 }
 
 // topic returns the topic that the arguments and flags describe.

@@ -77,6 +77,7 @@ func (c *Cluster) Default() {
 	if s.ReplicationFactor == 0 {
 		s.ReplicationFactor = min(DefaultReplicationFactor, len(s.Nodes))
 	}
+	s.Retention = s.Retention.Finite() // a cluster has no default to override
 	s.clearDeprecated()
 }
 

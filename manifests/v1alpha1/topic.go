@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"fmt"
 	"slices"
+	"time"
 )
 
 // Topic is a named set of partitions, which are ordered streams of messages. Topics are stored
@@ -24,7 +25,7 @@ type TopicSpec struct {
 	// longer while the shard has room (see ClusterSpec.DedupIDs). 0 turns deduplication off.
 	DedupWindow Duration `json:"dedupWindow"`
 	// MaxMessageBytes is the maximum size of a message, counting its payload, key and headers.
-	MaxMessageBytes int `json:"maxMessageBytes"`
+	MaxMessageBytes int `json:"maxMessageBytes" unit:"optional"`
 	// DeletionPolicy determines whether the topic is protected from deletion.
 	DeletionPolicy DeletionPolicy `json:"deletionPolicy"`
 	// Retention limits how long messages are kept. Limits that are not set default to the
@@ -36,7 +37,8 @@ type TopicSpec struct {
 // in steps, not one by one, so a partition can exceed the limits by about 7 %.
 //
 // In this struct, a limit of 0 means "not set". A manifest must omit such a limit: the decoder
-// rejects an explicit 0, unless all three limits are written as 0.
+// rejects an explicit 0, unless all three limits are written as 0. Forever and NoLimit turn a limit
+// off, whatever the cluster's default is. A manifest has -1 for both.
 type Retention struct {
 	// Age is the time for which messages are kept. Time in which the cluster is off does not
 	// count.
@@ -49,9 +51,32 @@ type Retention struct {
 	Messages int64 `json:"messages,omitempty" written:"positive"`
 }
 
-// Limits returns a text for each limit that is set, such as "7d", "10GB" or "1000 messages". It
-// never rounds.
+const (
+	// Forever is the Age of a Retention that never removes messages for their age. It is the largest
+	// number of hours, and not negative, so that programs of earlier releases can decode it.
+	Forever = Duration(2562047 * time.Hour)
+	// NoLimit is the value of Bytes or Messages that turns this limit off.
+	NoLimit = -1
+)
+
+// Finite returns a copy of r in which the limits that are turned off are not set.
+func (r Retention) Finite() Retention {
+	if r.Age == Forever {
+		r.Age = 0
+	}
+	if r.Bytes == NoLimit {
+		r.Bytes = 0
+	}
+	if r.Messages == NoLimit {
+		r.Messages = 0
+	}
+	return r
+}
+
+// Limits returns a text for each limit that is set and not turned off, such as "7d", "10GB" or
+// "1000 messages". It never rounds.
 func (r Retention) Limits() (all []string) {
+	r = r.Finite()
 	if r.Age > 0 {
 		all = append(all, r.Age.inDays())
 	}
@@ -70,8 +95,9 @@ func (r Retention) Or(defaults Retention) Retention {
 }
 
 // StricterThan returns a copy of r with only those limits that are stricter than in other. A limit
-// is stricter if it is lower, or if other does not set it.
+// is stricter if it is lower, or if other does not set it or turns it off.
 func (r Retention) StricterThan(other Retention) Retention {
+	r, other = r.Finite(), other.Finite()
 	return Retention{Age: ifStricter(r.Age, other.Age), Bytes: ifStricter(r.Bytes, other.Bytes), Messages: ifStricter(r.Messages, other.Messages)}
 }
 
@@ -97,7 +123,7 @@ const (
 // TopicStatus is the state of a topic, as seen by the node that answered the request.
 type TopicStatus struct {
 	// Retention holds the limits that are in effect. Each one comes from the topic's spec if it is
-	// set there, and otherwise from the cluster's spec.
+	// set there, and otherwise from the cluster's spec. Limits that are turned off are not set.
 	Retention Retention `json:"retention,omitzero"`
 	// Partitions are sorted by number.
 	Partitions []PartitionStatus `json:"partitions,omitempty"`

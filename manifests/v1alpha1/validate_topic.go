@@ -29,7 +29,8 @@ func (s *TopicSpec) Validate() FieldErrors {
 	return errs
 }
 
-func (r *Retention) validate(errs *FieldErrors) {
+func (r Retention) validate(errs *FieldErrors) {
+	r = r.Finite()
 	if r.Age != 0 {
 		inRange(errs, "spec.retention.age", r.Age, MinRetentionAge, MaxRetentionAge)
 	}

@@ -3,6 +3,7 @@ package kafka
 import (
 	"cmp"
 	"context"
+	"slices"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
@@ -111,13 +112,17 @@ func (c *conn) currentTopic(ctx context.Context, name string) (*v1alpha1.Topic, 
 // changeTopic calls change with a topic's current settings, and stores the result.
 func (c *conn) changeTopic(ctx context.Context, name string, validateOnly bool, change func(*v1alpha1.Topic) error) error {
 	t, err := c.currentTopic(ctx, name)
-	if err == nil {
-		err = change(t)
+	if err != nil {
+		return err
 	}
-	if err == nil && !validateOnly {
+	marked := markedConfigs(t)
+	if err := change(t); err != nil || validateOnly {
+		return err
+	}
+	if slices.Equal(marked, markedConfigs(t)) {
 		t.Annotations = nil // nil tells PutTopic to keep the stored annotations
-		_, _, err = c.backend.PutTopic(ctx, t)
 	}
+	_, _, err = c.backend.PutTopic(ctx, t)
 	return err
 }
 

@@ -208,7 +208,7 @@ func TestConfigs(t *testing.T) {
 		r.equal("set", c.ownConfigs(), "[max.message.bytes=100 retention.bytes=9000000 retention.ms=3600000]")
 		c.send(produceRequest("orders", 0, records(101, 1)))
 		r.equal("a message above the limit", c.produced().ErrorCode, messageTooLarge)
-		r.equal("removed", []any{alter(remove, "max.message.bytes", ""), alter(set, "retention.bytes", "-1"), c.ownConfigs()}, "[0 0 [retention.ms=3600000]]")
+		r.equal("removed", []any{alter(remove, "max.message.bytes", ""), alter(set, "retention.bytes", "-1"), c.ownConfigs()}, "[0 0 [retention.bytes=-1 retention.ms=3600000]]")
 		ask[*kmsg.AlterConfigsResponse](c, sample(kmsg.AlterConfigs, 2))
 		r.equal("replaced", c.ownConfigs(), "[retention.bytes=5000000]")
 		r.equal("an unknown topic", ask[*kmsg.DescribeConfigsResponse](c, describeRequest("missing")).Resources[0].ErrorCode, unknownTopicOrPartition)

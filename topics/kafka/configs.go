@@ -20,9 +20,10 @@ type setting struct {
 	name        string
 	kind        kmsg.ConfigType
 	least, most int64
+	unlimited   bool // noLimit is valid too
 	// The functions that read and write the setting:
 	//   - own returns the value that is set on the topic itself, or 0 if the topic uses the default.
-	//   - effective returns the value that applies, which may be the default. 0 means no limit.
+	//   - effective returns the value that applies, which may be the default. 0 means noLimit.
 	//   - set stores a value in the topic's spec; 0 selects the default.
 	own, effective func(*v1alpha1.Topic) int64
 	set            func(*v1alpha1.TopicSpec, int64)
@@ -41,23 +42,28 @@ var settings = []setting{{
 		s.MaxMessageBytes = cmp.Or(int(n), v1alpha1.DefaultMaxMessageBytes)
 	},
 }, {
-	name: "retention.bytes", kind: kmsg.ConfigTypeLong, least: 1, most: math.MaxInt64,
+	name: "retention.bytes", kind: kmsg.ConfigTypeLong, least: 1, most: math.MaxInt64, unlimited: true,
 	own:       func(t *v1alpha1.Topic) int64 { return t.Spec.Retention.Bytes },
-	effective: func(t *v1alpha1.Topic) int64 { return t.Spec.Retention.Or(t.Status.Retention).Bytes },
+	effective: func(t *v1alpha1.Topic) int64 { return t.Spec.Retention.Or(t.Status.Retention).Finite().Bytes },
 	set:       func(s *v1alpha1.TopicSpec, n int64) { s.Retention.Bytes = n },
 }, {
-	name: "retention.ms", kind: kmsg.ConfigTypeLong, least: millis(v1alpha1.MinRetentionAge), most: millis(v1alpha1.MaxRetentionAge),
+	name: "retention.ms", kind: kmsg.ConfigTypeLong, least: millis(v1alpha1.MinRetentionAge), most: millis(v1alpha1.MaxRetentionAge), unlimited: true,
 	own:       func(t *v1alpha1.Topic) int64 { return millis(t.Spec.Retention.Age) },
-	effective: func(t *v1alpha1.Topic) int64 { return millis(t.Spec.Retention.Or(t.Status.Retention).Age) },
+	effective: func(t *v1alpha1.Topic) int64 { return millis(t.Spec.Retention.Or(t.Status.Retention).Finite().Age) },
 	set: func(s *v1alpha1.TopicSpec, ms int64) {
 		s.Retention.Age = v1alpha1.Duration(time.Duration(ms) * time.Millisecond)
+		if ms == noLimit {
+			// Kafka clients can neither see nor change the limit on the number of messages. The
+			// cluster's default for it would remove records that they believe to be kept.
+			s.Retention.Age, s.Retention.Messages = v1alpha1.Forever, cmp.Or(s.Retention.Messages, noLimit)
+		}
 	},
 }}
 
 func millis(d v1alpha1.Duration) int64 { return d.Duration().Milliseconds() }
 
 // noLimit is the value that means "no limit" in Kafka's retention settings.
-const noLimit = -1
+const noLimit = v1alpha1.NoLimit
 
 type config = kmsg.DescribeConfigsResponseResourceConfig
 
@@ -84,16 +90,45 @@ func (s *Server) topicConfigs(t *v1alpha1.Topic) []config {
 		}
 		all = append(all, c)
 	}
+	marked := markedConfigs(t)
+	for i := range all {
+		if slices.Contains(marked, all[i].Name) {
+			all[i].Source = kmsg.ConfigSourceDynamicTopicConfig
+		}
+	}
 	return all
 }
 
-// setConfig changes a setting in the topic's spec. A nil value selects the default.
+// markedConfigs returns the settings that are the topic's own although its spec does not show that.
+func markedConfigs(t *v1alpha1.Topic) []string {
+	return strings.FieldsFunc(t.Annotations[v1alpha1.AnnotationKafkaConfigs], func(c rune) bool { return c == ',' })
+}
+
+// markConfig adds a setting to markedConfigs, or removes it.
+func markConfig(t *v1alpha1.Topic, name string, own bool) {
+	names := slices.DeleteFunc(markedConfigs(t), func(other string) bool { return other == name })
+	if own {
+		names = append(names, name)
+	}
+	if len(names) == 0 {
+		delete(t.Annotations, v1alpha1.AnnotationKafkaConfigs)
+		return
+	}
+	if t.Annotations == nil {
+		t.Annotations = map[string]string{}
+	}
+	slices.Sort(names)
+	t.Annotations[v1alpha1.AnnotationKafkaConfigs] = strings.Join(names, ",")
+}
+
+// setConfig changes a setting of the topic. A nil value selects the default.
 func (s *Server) setConfig(t *v1alpha1.Topic, name string, value *string) error {
 	for _, c := range s.fixedConfigs() {
 		if c.Name == name && value != nil && *value != *c.Value {
 			return errorf(invalidConfig, "%s=%.100s is not supported: it is always %s", name, *value, *c.Value)
 		}
 		if c.Name == name {
+			markConfig(t, name, value != nil)
 			return nil
 		}
 	}
@@ -106,20 +141,28 @@ func (s *Server) setConfig(t *v1alpha1.Topic, name string, value *string) error 
 		return errorf(invalidConfig, "the setting %.100s is not supported; topics have only %s", name, strings.Join(names, ", "))
 	}
 	x := settings[i]
-	if x.set(&t.Spec, 0); value == nil {
-		return nil
+	var n int64
+	if value != nil {
+		var err error
+		if n, err = x.parse(*value); err != nil {
+			return err
+		}
 	}
-	n, err := strconv.ParseInt(strings.TrimSpace(*value), 10, 64)
-	switch defaults := (&v1alpha1.Topic{Spec: t.Spec, Status: v1alpha1.TopicStatus{Retention: s.o.Retention}}); {
-	case err == nil && n == noLimit && x.effective(defaults) == 0:
-	case err == nil && n == noLimit:
-		return errorf(invalidConfig, "%s=-1 is not possible, because the default limit of %d would apply: set a high value instead", name, x.effective(defaults))
-	case err != nil || n < x.least || n > x.most:
-		return errorf(invalidConfig, "%s=%.100s is not valid: it must be a number from %d to %d", name, *value, x.least, x.most)
-	default:
-		x.set(&t.Spec, n)
-	}
+	x.set(&t.Spec, n)
+	markConfig(t, name, value != nil && x.own(t) == 0)
 	return nil
+}
+
+func (x *setting) parse(value string) (int64, error) {
+	n, err := strconv.ParseInt(strings.TrimSpace(value), 10, 64)
+	if err == nil && (n >= x.least && n <= x.most || n == noLimit && x.unlimited) {
+		return n, nil
+	}
+	or := ""
+	if x.unlimited {
+		or = ", or -1 for no limit"
+	}
+	return 0, errorf(invalidConfig, "%s=%.100s is not valid: it must be a number from %d to %d%s", x.name, value, x.least, x.most, or)
 }
 
 func (c *conn) describeConfigs(ctx context.Context, req *kmsg.DescribeConfigsRequest) kmsg.Response {
@@ -175,6 +218,7 @@ func (c *conn) alterConfigs(ctx context.Context, req *kmsg.AlterConfigsRequest) 
 			for _, x := range settings {
 				x.set(&t.Spec, 0)
 			}
+			delete(t.Annotations, v1alpha1.AnnotationKafkaConfigs)
 			for _, setting := range want.Configs {
 				if err := c.setConfig(t, setting.Name, setting.Value); err != nil {
 					return err

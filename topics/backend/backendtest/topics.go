@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"maps"
 	"sort"
 	"strconv"
 	"time"
@@ -142,7 +143,7 @@ func (f *Fake) putLocked(want *v1alpha1.Topic) (*v1alpha1.Topic, topics.Effect, 
 		if after.Annotations == nil {
 			after.Annotations = old.object.Annotations
 		}
-		if old.object.Spec == after.Spec {
+		if old.object.Spec == after.Spec && maps.Equal(old.object.Annotations, after.Annotations) {
 			return old.object.Clone(), topics.Unchanged, nil
 		}
 		if after.Spec.Partitions < old.object.Spec.Partitions {

@@ -13,11 +13,14 @@ export const validName = /^(?!\.\.?$)[A-Za-z0-9._-]{1,249}$/;
 // duration matches durations, such as 1h30m.
 const duration = '([0-9]+y)?([0-9]+d)?([0-9]+([.][0-9]+)?(ns|us|µs|ms|s|m|h))*';
 
+/** forever is how the API writes an age of -1, which turns the limit off. */
+const forever = '2562047h';
+
 // retentionOf returns the retention limits that the user has filled in, or undefined if there are
 // none.
 function retentionOf({ age, bytes, messages } = {}) {
   if (!age && !bytes && !messages) return undefined;
-  return { age: age || undefined, bytes: Number(bytes) || undefined, messages: Number(messages) || undefined };
+  return { age: age || undefined, bytes: bytes ? Number(bytes) : undefined, messages: messages ? Number(messages) : undefined };
 }
 
 // useTask runs an asynchronous function and keeps its error. It does not start the function again
@@ -92,7 +95,7 @@ export function Settings({ about, close }) {
   });
   const keep = spec?.retention || {};
   const limit = (name) => ({
-    id: 't-keep-' + name, value: keep[name] ?? '', 'aria-describedby': 't-keep-note',
+    id: 't-keep-' + name, value: keep[name] === forever ? '-1' : (keep[name] ?? ''), 'aria-describedby': 't-keep-note',
     placeholder: topic.spec.retention?.[name] ? '' : (topic.status?.retention?.[name] ?? 'no limit'), // the cluster's default
     onInput: (e) => setSpec({ ...spec, retention: { ...keep, [name]: e.target.value } }),
   });
@@ -112,11 +115,11 @@ export function Settings({ about, close }) {
       <input class="medium" type="number" min="1" step="1" required ...${field('maxMessageBytes')} />
       ${note('maxMessageBytes', `${bytes(Number(spec.maxMessageBytes))} for value, key and headers together.`)}
       <fieldset class="keep"><legend>Retention of each partition</legend>
-        <label>Age<input pattern=${duration} title="A duration such as 90m or 7d" autocomplete="off" ...${limit('age')} /></label>
-        <label>Bytes<input type="number" min="1" step="1" ...${limit('bytes')} /></label>
-        <label>Messages<input type="number" min="1" step="1" ...${limit('messages')} /></label>
+        <label>Age<input pattern=${`-1|${duration}`} title="A duration such as 90m or 7d, or -1" autocomplete="off" ...${limit('age')} /></label>
+        <label>Bytes<input type="number" min="-1" step="1" ...${limit('bytes')} /></label>
+        <label>Messages<input type="number" min="-1" step="1" ...${limit('messages')} /></label>
       </fieldset>
-      ${note('keep', 'The newest messages are kept up to these limits. Older ones are deleted within seconds. An empty field uses the limit of the cluster, if it has one.')}
+      ${note('keep', 'The newest messages are kept up to these limits. Older ones are deleted within seconds. An empty field uses the limit of the cluster, if it has one; -1 means no limit.')}
       <label for="t-deletionPolicy">Deletion policy</label>
       <select ...${field('deletionPolicy', 'onChange')}><option value="Retain">Retain</option><option value="Delete">Delete</option></select>
       ${note('deletionPolicy', spec.deletionPolicy === 'Delete' ? 'Deleting the topic deletes its messages.' : 'Protects the messages: deleting the topic needs an extra confirmation on this page, and --allow-data-loss on the command line.')}`}
