@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"time"
 
+	"github.com/wiber/wiber/controller/apiserver"
 	"github.com/wiber/wiber/manifests"
 	"github.com/wiber/wiber/manifests/v1alpha1"
 )
@@ -71,19 +72,23 @@ func (f *followedFile) apply(ctx context.Context, withTopics bool) error {
 		if f.applied[name] == sum {
 			continue
 		}
+		var put apiserver.Put
 		switch o := d.Object.(type) {
 		case *v1alpha1.Cluster:
-			_, err = f.c.PutCluster(o, false)
+			put, err = f.c.PutCluster(o, false)
 		case *v1alpha1.Topic:
 			if !withTopics || !f.hasQuorum(o.Namespace) {
 				continue
 			}
 			limited, cancel := context.WithTimeout(ctx, applyTopicTimeout)
-			_, err = f.c.PutTopic(limited, o.Namespace, o, false)
+			put, err = f.c.PutTopic(limited, o.Namespace, o, false)
 			cancel()
 		}
 		if err != nil {
 			return fmt.Errorf("%s:%d: %w", d.File, d.Line, err)
+		}
+		for _, text := range put.Warnings {
+			f.c.log.Warn("applied the file with a warning", "file", d.File, "warning", text)
 		}
 		f.applied[name] = sum
 	}

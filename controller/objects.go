@@ -60,15 +60,22 @@ func (c *Controller) Node(cluster, name string) (*v1alpha1.Node, error) {
 
 // PutCluster implements apiserver.Backend.
 func (c *Controller) PutCluster(cl *v1alpha1.Cluster, dryRun bool) (put apiserver.Put, err error) {
-	if dryRun {
-		return c.putCluster(cl, true)
+	apply := func() (err error) {
+		warnings := c.retentionWarnings(cl)
+		if put, err = c.putCluster(cl, dryRun); err == nil {
+			put.Warnings = append(warnings, put.Warnings...)
+		}
+		return err
 	}
-	peers, err := c.changeShared(cl.Name, &cl.Spec, func() (err error) {
+	if dryRun {
+		err = apply()
+		return put, err
+	}
+	peers, err := c.changeShared(cl.Name, &cl.Spec, func() error {
 		if err := c.checkPurged(cl); err != nil {
 			return err
 		}
-		put, err = c.putCluster(cl, false)
-		return err
+		return apply()
 	})
 	put.Warnings = append(put.Warnings, problems(peers)...)
 	return put, err
@@ -214,9 +221,6 @@ func (c *Controller) takenKafkaPorts(cl, old *v1alpha1.Cluster) v1alpha1.FieldEr
 // changes returns warnings about effects of a new spec that the user may not expect.
 func changes(old, cl *v1alpha1.Cluster) []string {
 	var warnings, running, stopped []string
-	if lowered := cl.Spec.Retention.StricterThan(old.Spec.Retention).Limits(); len(lowered) > 0 {
-		warnings = append(warnings, fmt.Sprintf("the default retention is lowered to %s: older messages will be removed from all topics that do not set the same limit", strings.Join(lowered, ", ")))
-	}
 	for _, n := range cl.Spec.Nodes {
 		if n.Stopped {
 			stopped = append(stopped, n.ID)

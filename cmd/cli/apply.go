@@ -187,7 +187,7 @@ func (a *app) checkCluster(documents []manifests.Document) error {
 // continues with the next one. It stops if the cluster is unavailable or the controller does not
 // respond.
 func (a *app) send(ctx context.Context, s *server, documents []manifests.Document) error {
-	for _, d := range documents {
+	for _, d := range s.limitsFirst(ctx, documents) {
 		answer, err := s.object(ctx, http.MethodPut, d.Object, nil)
 		if code := refusalCode(err); err != nil && (code == 0 || code == http.StatusServiceUnavailable) {
 			return err

@@ -1,0 +1,43 @@
+package controller
+
+import (
+	"fmt"
+	"strings"
+	"testing"
+
+	"github.com/wiber/wiber/manifests/v1alpha1"
+)
+
+func TestLowerDefaultRetentionNamesTheAffectedTopics(t *testing.T) {
+	t.Parallel()
+	story(t, func(t *testing.T, w *world) {
+		refuse := map[string]*nodeError{}
+		topics, _ := catalogueOf(w, refuse)
+		w.running(nil)
+		check := func(want string) {
+			t.Helper()
+			put, err := w.PutCluster(w.demo(func(c *v1alpha1.Cluster) { c.Spec.Retention.Messages = 100 }), true)
+			must(t, err)
+			if !strings.HasSuffix(put.Warnings[0], want) {
+				t.Errorf("got %q, want the end %q", put.Warnings[0], want)
+			}
+		}
+		add := func(name string, r v1alpha1.Retention) {
+			topics[name] = &v1alpha1.Topic{ObjectMeta: v1alpha1.ObjectMeta{Name: name}, Spec: v1alpha1.TopicSpec{Retention: r}}
+		}
+		add("own", v1alpha1.Retention{Messages: 5000})
+		add("unlimited", v1alpha1.Retention{Messages: v1alpha1.NoLimit})
+		check("no existing topic is affected")
+		add("plain", v1alpha1.Retention{})
+		add("by-age", v1alpha1.Retention{Age: v1alpha1.Forever})
+		check("will be removed from topics by-age, plain")
+		for i := range 1000 {
+			add(fmt.Sprintf("t%04d", i), v1alpha1.Retention{})
+		}
+		check("t0281, t0282 and 717 more")
+		for _, id := range []string{"n1", "n2", "n3"} {
+			refuse[id] = &nodeError{status: 503, message: "starting"}
+		}
+		check(`they cannot be listed: no node of cluster "demo" is responding: starting`)
+	})
+}
