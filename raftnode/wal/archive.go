@@ -21,8 +21,8 @@ type Segment struct {
 	// must not be modified.
 	Groups   []GroupRange
 	Archived bool
-	// Lost is set if Open found that the index file is damaged or missing, and the file cannot be
-	// rebuilt.
+	// Lost is set if Open found that the index file is damaged or missing, until RewriteIndex
+	// replaces it.
 	Lost       *CorruptError
 	IndexBytes int64 // size of the index file; 0 if it is lost
 }

@@ -168,8 +168,26 @@ func (x *indexFile) check(f io.ReaderAt, from, n int64, buf []byte) (int64, erro
 // bytes returns the size of the file.
 func (x *indexFile) bytes() int64 { return int64(x.foot.start(sections)+1) * blockBytes }
 
+// Seal ends the segment with this file name if it is the active one, and begins the next. Only a
+// sealed segment can be replaced. Seal fails like Append.
+func (w *WAL) Seal(name string) error {
+	w.mu.RLock()
+	seg := w.segments[len(w.segments)-1]
+	w.mu.RUnlock()
+	if segmentName(seg.number) != name {
+		return nil
+	}
+	w.appendMu.Lock()
+	defer w.appendMu.Unlock()
+	if w.err != nil || w.life != seg.life {
+		return w.err
+	}
+	w.room = w.off
+	return w.fail(w.idle())
+}
+
 // SetIndexAside adds the suffix ".damaged" to the name of a damaged index file, so that the next
-// start does not use it. Until the node restarts, the intact blocks of the file are still used.
+// start does not use it. The intact blocks of the file are used until RewriteIndex replaces it.
 func (w *WAL) SetIndexAside(name string) error {
 	number := numberOf(name)
 	w.mu.RLock()

@@ -14,9 +14,9 @@
 // segments have been copied (see archive.go). The caller decides which batches are live.
 //
 // Readers share WAL.pins, and Commit takes it exclusively to free segments. It comes before WAL.mu
-// and the caller's locks. WAL.mu is not held during a write, a sync or a read. WAL.spareMu is held
-// while a segment is created, and fileCache.mu while a file is opened. Any write may take the mutex
-// of vfs.Reserve, which is a leaf.
+// and the caller's locks. WAL.mu is not held during a write, a sync or a read. WAL.appendMu is held
+// during an append and comes before WAL.mu. WAL.spareMu is held while a segment is created, and
+// fileCache.mu while a file is opened. Any write may take the mutex of vfs.Reserve, which is a leaf.
 //
 // Invariants, each with a test of the same name:
 //

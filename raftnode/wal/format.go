@@ -191,7 +191,7 @@ type record struct {
 	term, vote, commit uint64 // set if the record is a hard state
 	first              uint64 // index of the first entry
 	count              int
-	body               []byte // the entries
+	body               []byte // the entries, or the batches
 	off                int64  // offset of body in the segment
 }
 
@@ -237,6 +237,7 @@ func (r *record) decode(b []byte, off int64) (int, error) {
 		if len(b) < r.count {
 			return 0, errRecord
 		}
+		r.body, r.off = b[:r.count], off
 		return r.count, nil
 	case kindEntries:
 		if len(b) < 8 {

@@ -201,7 +201,8 @@ type indexed struct {
 	group uint64
 	// span has its own copy of the refs. It is empty if the group's log has no entries in this
 	// segment.
-	span span
+	span  span
+	terms []termRun // the terms of the entries in span
 	// last is the index of the group's last entry at the time the segment was sealed, even if that
 	// entry was replaced later.
 	last uint64
@@ -277,12 +278,12 @@ func (w *WAL) indexRows(number uint64) (*segment, []indexed, error) {
 				sp.refs = slices.Clone(sp.refs)
 				sp.at = at
 				at += sp.n
-				rows = append(rows, indexed{l.group, sp, l.last})
+				rows = append(rows, indexed{l.group, sp, w.groups[l.group].termRunsLocked(sp), l.last})
 				none = false
 			}
 		}
 		if none {
-			rows = append(rows, indexed{l.group, span{}, l.last})
+			rows = append(rows, indexed{group: l.group, last: l.last})
 		}
 	}
 	return seg, rows, nil
@@ -345,7 +346,7 @@ func (w *WAL) writeIndexFile(name string, seg *segment, rows []indexed, streams 
 		return err
 	}
 	iw := &indexWriter{f: f, foot: footer{life: seg.life, number: seg.number, end: seg.end}}
-	w.addEntries(iw, rows)
+	addEntries(iw, rows)
 	addStreams(iw, streams)
 	iw.buf = append(iw.buf, iw.foot.encode()...)
 	iw.flush()
@@ -366,7 +367,7 @@ func (w *WAL) writeIndexFile(name string, seg *segment, rows []indexed, streams 
 }
 
 // addEntries writes the sections that are needed to read raft entries.
-func (w *WAL) addEntries(iw *indexWriter, rows []indexed) {
+func addEntries(iw *indexWriter, rows []indexed) {
 	b := iw.row[:]
 	for _, r := range rows {
 		le.PutUint64(b, r.group)
@@ -378,7 +379,7 @@ func (w *WAL) addEntries(iw *indexWriter, rows []indexed) {
 	}
 	iw.closeBlock()
 	for _, r := range rows {
-		for _, run := range w.termRuns(r) {
+		for _, run := range r.terms {
 			le.PutUint64(b, r.group)
 			le.PutUint64(b[8:], run.first)
 			le.PutUint64(b[16:], run.term)
@@ -396,20 +397,18 @@ func (w *WAL) addEntries(iw *indexWriter, rows []indexed) {
 	iw.closeBlock()
 }
 
-// termRuns returns the terms of the entries in r.span. The first run begins at the span's first
+// termRunsLocked returns the terms of the entries in sp. The first run begins at the span's first
 // entry, even if its term began earlier.
-func (w *WAL) termRuns(r indexed) []termRun {
-	w.mu.RLock()
-	defer w.mu.RUnlock()
+func (g *Group) termRunsLocked(sp span) []termRun {
 	var runs []termRun
-	if r.span.n == 0 {
+	if sp.n == 0 {
 		return nil
 	}
-	for _, run := range w.groups[r.group].terms {
+	for _, run := range g.terms {
 		switch {
-		case run.first <= r.span.first:
-			runs = append(runs[:0], termRun{r.span.first, run.term})
-		case run.first < r.span.end():
+		case run.first <= sp.first:
+			runs = append(runs[:0], termRun{sp.first, run.term})
+		case run.first < sp.end():
 			runs = append(runs, run)
 		}
 	}

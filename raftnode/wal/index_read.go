@@ -71,6 +71,13 @@ func (w *WAL) loadIndex(seg *segment) error {
 	if err != nil {
 		return err
 	}
+	if from := w.o.CheckFrom; from != 0 && seg.number >= from {
+		for block := range x.foot.start(sections) {
+			if _, err := x.block(block); err != nil {
+				return err
+			}
+		}
+	}
 	seg.index = x
 	terms := map[uint64][]termRun{}
 	for i := range x.foot.rows[secTerms] {
@@ -168,7 +175,7 @@ func (x *indexFile) corrupt(section int, i uint64, reason error) error {
 
 // block returns a block, after verifying its checksum.
 func (x *indexFile) block(n uint64) ([]byte, error) {
-	key := blockKey{x.foot.number, n}
+	key := blockKey{x, n}
 	if b := x.w.blocks.get(key); b != nil {
 		return b, nil
 	}
@@ -292,7 +299,10 @@ type blockCache struct {
 	hand int
 }
 
-type blockKey struct{ segment, block uint64 }
+type blockKey struct {
+	file  *indexFile // not the segment's number, because RewriteIndex replaces the file
+	block uint64
+}
 
 type cachedBlock struct {
 	key  blockKey

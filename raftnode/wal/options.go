@@ -66,6 +66,10 @@ type Options struct {
 	// Snapshots lists, for each group that was ever restored from a snapshot, the latest such
 	// snapshot.
 	Snapshots []Snapshot
+	// CheckFrom is the first segment whose entries may have to be applied again, or 0. Open verifies
+	// all blocks of the index files from this segment on, so that it scans a segment instead of
+	// relying on a damaged file. In older index files, it verifies only the blocks that it needs.
+	CheckFrom uint64
 	// ReadOnly opens the log without changing any files. Append and Idle return
 	// ErrReadOnly.
 	ReadOnly bool

@@ -13,8 +13,8 @@ import (
 )
 
 // WAL is the write-ahead log. Append and Idle must be called from a single goroutine, the append
-// loop. WriteIndex, Check, Commit, Group.Restore and the methods of Store must all be called from
-// the same second goroutine. All other methods may be called from any goroutine.
+// loop. WriteIndex, Check, Commit, Group.Restore, the methods of Store and those in reindex.go must
+// all be called from the same second goroutine. All other methods may be called from any goroutine.
 type WAL struct {
 	o         Options
 	fs        vfs.FS
@@ -25,7 +25,7 @@ type WAL struct {
 	files     *fileCache
 	blocks    *blockCache
 
-	// Owned by the append loop.
+	appendMu sync.Mutex // guards the fields of this block; only Seal competes with the append loop for it
 	activeSegment
 	buf   []byte
 	lasts map[uint64]uint64 // scratch space for the method check
@@ -82,6 +82,8 @@ type groupLast struct{ group, last uint64 }
 // once if the records contain entries or change a term or a vote. After an error other than
 // ErrNoSpace, every further call returns that error.
 func (w *WAL) Append(recs []Record) error {
+	w.appendMu.Lock()
+	defer w.appendMu.Unlock()
 	if w.err != nil {
 		return w.err
 	}
@@ -286,6 +288,8 @@ func (w *WAL) publish(recs []Record, at int64, synced, rolled bool) error {
 // disk and not cut short by a crash. Call it when nothing was appended for 100 ms. It does nothing
 // if there was no append since the last call.
 func (w *WAL) Idle() error {
+	w.appendMu.Lock()
+	defer w.appendMu.Unlock()
 	if w.err != nil || w.quiet {
 		return w.err
 	}
