@@ -197,9 +197,8 @@ func (e *Engine) compact() (busy bool, err error) {
 		}
 		for _, u := range c.victims {
 			if u.retry = e.c.Mono() + compactionRetry; u.damaged && len(e.member.Nodes) == 1 {
-				// A single node has no other copy to repair from, so retry rarely. If messages are
-				// damaged, the repair fails until they expire. If the index file is damaged, the
-				// repair may never succeed, because the node cannot tell which batches are live.
+				// A single node has no other copy to repair from, so retry rarely. The repair fails
+				// until the damaged messages expire.
 				u.retry += time.Hour
 			}
 		}

@@ -5,8 +5,6 @@ import (
 	"fmt"
 	"log/slog"
 	"math/rand/v2"
-	"path"
-	"slices"
 	"strings"
 	"testing"
 
@@ -102,48 +100,5 @@ func TestCopyThatDoesNotFitIsNotStarted(t *testing.T) {
 	m.measureSpace()
 	if m.run(10); strings.Contains(said.String(), "the reserve is used up") {
 		t.Error(said.String())
-	}
-}
-
-// The only node of a cluster loses an index file, and cannot rebuild the file. Retention can then
-// no longer remove the messages in that file's segment, and the segment is never freed. This is a
-// known limitation, which docs/troubleshooting/data.md describes.
-func TestLostIndexOnASingleNodeStopsRetention(t *testing.T) {
-	m := newStoreModel(t, 1)
-	for _, name := range []string{"freed", "events"} {
-		for range 10 {
-			m.publish(name, 30_000)
-		}
-	}
-	m.delete("freed")
-	m.run(5)
-	segments := m.log.Segments()
-	lost := segments[len(segments)-3]
-	disk := m.disk.Kill()
-	if err := disk.Remove(path.Join("log", lost.Names()[1])); err != nil {
-		t.Fatal(err)
-	}
-	m.single = scrubbed(t, disk, new(bytes.Buffer))
-	for range 10 {
-		m.publish("events", 30_000)
-		m.publish("other", 30_000)
-	}
-	first := func(name string) uint64 {
-		topic, _ := m.Topic(name)
-		offset, _, _ := m.Bounds(topic.Stream(0))
-		return offset
-	}
-	m.retain("events", 1)
-	m.retain("other", 1)
-	if m.run(5); first("events") >= 10 || first("other") != 9 {
-		t.Errorf("the first offsets are %d and %d", first("events"), first("other"))
-	}
-
-	m.delete("events")
-	m.delete("other")
-	m.run(5)
-	kept := slices.ContainsFunc(m.log.Segments(), func(s wal.Segment) bool { return s.Number == lost.Number })
-	if !kept || len(m.log.Segments()) > 1 || len(m.problems()) != 1 {
-		t.Errorf("segments: %+v; problems: %v", m.log.Segments(), m.problems())
 	}
 }

@@ -23,8 +23,10 @@ import (
 // damages is the set of damaged segments and index files that are still in use. Damaged state files
 // (the files of checkpoints) are not included, because they are replaced immediately.
 type damages struct {
-	mu    sync.Mutex        // guards files
+	mu    sync.Mutex        // guards the fields below
 	files map[string]damage // the key is the file's path in the node's folder
+	// unserved lists the groups in which a read has failed because of damage since the last tick.
+	unserved []raftnode.GroupID
 }
 
 // damage describes a damaged file.
@@ -60,6 +62,29 @@ func (d *damages) remove(name string) {
 	delete(d.files, name)
 }
 
+func (d *damages) unconfirmed() bool {
+	return slices.ContainsFunc(slices.Collect(maps.Values(d.all())), func(f damage) bool { return !f.confirmed })
+}
+
+func (d *damages) addUnserved(g raftnode.GroupID) {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	if !slices.Contains(d.unserved, g) {
+		d.unserved = append(d.unserved, g)
+	}
+}
+
+// handOver gives up the leadership of the groups in which reads have failed. The raft loop calls it.
+func (d *damages) handOver(host *raftnode.Host) {
+	d.mu.Lock()
+	groups := d.unserved
+	d.unserved = nil
+	d.mu.Unlock()
+	for _, g := range groups {
+		host.HandOver(g)
+	}
+}
+
 // damageOf returns the damage that err describes. ok is false if err is not about damaged data.
 func damageOf(err error) (d damage, ok bool) {
 	var log *wal.CorruptError
@@ -78,29 +103,45 @@ func damageOf(err error) (d damage, ok bool) {
 func (e *Engine) noteDamage(name string, d damage) {
 	if e.scrub.damages.add(name, d) {
 		e.c.Logger.Error("a file is damaged; see docs/troubleshooting/data.md", "file", name, "offset", d.Offset, "reason", d.Reason)
+		e.c.WakeSettle()
 	}
+}
+
+// readFailed is readError for the reads that other nodes cannot do while this one leads the group:
+// those of Kafka clients, of the first receipts of duplicates, and of retention. After damage, the
+// node therefore hands the group over.
+func (e *Engine) readFailed(g *group, err error) error {
+	if _, _, ok := damagedFile(err); ok {
+		e.scrub.damages.addUnserved(g.id)
+	}
+	return e.readError(err)
+}
+
+// damagedFile returns the file of the log whose damage has caused a read error, if any.
+func damagedFile(err error) (name string, d damage, ok bool) {
+	if batch, ok := errors.AsType[*topics.DamagedError](err); ok {
+		return vfs.Join("log", batch.Pos.File()), damage{Offset: batch.Pos.Offset, Reason: "the checksum of a message is wrong"}, true
+	}
+	if file, ok := errors.AsType[*wal.CorruptError](err); ok {
+		return vfs.Join("log", strings.TrimSuffix(path.Base(file.Segment), ".damaged")), damage{Offset: file.Offset, Reason: file.Err.Error()}, true
+	}
+	return "", d, false
 }
 
 // readError converts the error of a read into an error for the client. If err shows that a file is
 // damaged, readError records the damage and advises the client to read from another node.
 func (e *Engine) readError(err error) error {
-	var batch *topics.DamagedError
-	var file *wal.CorruptError
-	var name string
-	var d damage
-	switch {
-	case errors.As(err, &batch):
-		name, d = batch.Pos.File(), damage{Offset: batch.Pos.Offset, Reason: "the checksum of a message is wrong"}
-	case errors.As(err, &file):
-		name, d = strings.TrimSuffix(path.Base(file.Segment), ".damaged"), damage{Offset: file.Offset, Reason: file.Err.Error()}
-	default:
+	name, d, ok := damagedFile(err)
+	if !ok {
 		return err
 	}
-	name = vfs.Join("log", name)
 	e.noteDamage(name, d)
 	advice := "read them from another node"
 	if len(e.member.Nodes) == 1 {
 		advice = "there is no other copy in the cluster"
+		if path.Ext(name) == ".idx" {
+			advice = "try again when the node has rebuilt the file"
+		}
 	}
 	return wire.Errorf(wire.Internal, "the copy of these messages on node %s is damaged (%s): %s", e.nodeName(e.id), name, advice)
 }
@@ -111,7 +152,11 @@ func (e *Engine) confirmDamage(files []ScrubFile) error {
 	found := e.scrub.damages.all()
 	for _, name := range slices.Sorted(maps.Keys(found)) {
 		i := slices.IndexFunc(files, func(f ScrubFile) bool { return f.Name == name })
-		if found[name].confirmed || i < 0 {
+		if found[name].confirmed {
+			continue
+		}
+		if i < 0 { // it was freed after the report
+			e.scrub.damages.remove(name)
 			continue
 		}
 		_, err := files[i].check(0, math.MaxInt64/2)
@@ -145,14 +190,11 @@ func (e *Engine) damageProblems() (problems []nodestatus.Problem) {
 
 // damageAdvice returns what to do about a damaged file.
 func (e *Engine) damageAdvice(file string) string {
-	files := e.log.Files()
 	switch {
-	case len(e.member.Nodes) > 1 && path.Base(file) == files[len(files)-1].Name:
-		return fmt.Sprintf("the node repairs this segment when it is full; restart %s to get a new copy of its data now, and check the disk", e.nodeName(e.id))
 	case len(e.member.Nodes) > 1:
 		return "the node replaces it with messages from the other nodes, which must be running; check the disk"
-	case path.Ext(file) == ".idx" && e.logIsWhole():
-		return fmt.Sprintf("restart %s, and it creates the file again", e.nodeName(e.id))
+	case path.Ext(file) == ".idx":
+		return fmt.Sprintf("the node rebuilds it from its segment; if this lasts, see the log of %s", e.nodeName(e.id))
 	}
 	return "there is no other copy in the cluster: restore its topics from a backup into a new cluster"
 }
@@ -164,8 +206,8 @@ func (e *Engine) logIsWhole() bool {
 }
 
 // archiveUnindexed handles index files that are missing at startup. If the beginning of the log has
-// been freed, such files cannot be rebuilt. archiveUnindexed then moves their segments to the
-// archive and records the damage, so that Reclaim replaces the segments.
+// been freed, a replay cannot create them again. archiveUnindexed then moves their segments to
+// the archive and records the damage, so that Engine.repair rebuilds the files.
 func (e *Engine) archiveUnindexed() error {
 	saved, err := e.c.Folder.indexed()
 	if sealed := e.log.Sealed(); err == nil && len(sealed) > 0 && sealed[0].Number <= saved && !e.logIsWhole() {

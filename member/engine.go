@@ -294,6 +294,7 @@ func (e *Engine) Tick() {
 		for _, g := range e.groups {
 			e.host.Want(g.id, ids)
 		}
+		e.scrub.damages.handOver(e.host)
 		e.host.Tick()
 	}
 	e.publishStatus()

@@ -185,7 +185,7 @@ func (f *Folder) CountStart() (older bool, err error) {
 }
 
 // OpenLog recovers the node's log, or creates it. It sets the fields FS, Dir, Start, Newest,
-// Snapshots and Begun of o itself. CountStart must have been called, unless o.ReadOnly is set.
+// Snapshots, CheckFrom and Begun of o itself. CountStart must have been called, unless o.ReadOnly is set.
 //
 // The number of each new segment is written to node.json before the segment is used. Otherwise, a
 // log that has lost its last segments would look complete, and the node would vote although it has
@@ -201,6 +201,11 @@ func (f *Folder) OpenLog(o wal.Options) (*wal.WAL, error) {
 	if logged, err := f.hasLog(); err == nil && !logged && o.Newest > 0 {
 		return nil, &LostError{fmt.Sprintf("node %s ran before, but its log %s is empty or missing", f.id.Node, f.path("log"))}
 	}
+	indexed, err := f.indexed()
+	if err != nil {
+		return nil, err
+	}
+	o.CheckFrom = indexed + 1
 	o.FS = f.fs
 	o.Dir = f.path("log")
 	o.Start = uint64(f.Identity().Start)

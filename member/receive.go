@@ -147,7 +147,7 @@ func (e *Engine) firstReceipts(g *group, results []topics.Result) {
 			continue
 		}
 		if err != nil {
-			e.limited.Error("cannot read the first receipt of a duplicate", g.id.Attr(), "offset", r.Offset, "err", e.readError(err))
+			e.limited.Error("cannot read the first receipt of a duplicate", g.id.Attr(), "offset", r.Offset, "err", e.readFailed(g, err))
 			r.Code, r.Duplicate = topics.Unreadable, false
 			continue
 		}

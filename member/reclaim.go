@@ -77,11 +77,6 @@ const (
 // loop calls Reclaim about once a second. After an error the process must exit.
 func (e *Engine) Reclaim() error {
 	r, now := &e.reclaim, e.c.Mono()
-	if len(e.DamagedFiles()) > 0 {
-		if err := e.confirmDamage(e.ScrubFiles()); err != nil {
-			return err
-		}
-	}
 	e.plan()
 	if appended := e.log.Bytes(); appended != r.appended {
 		r.appended, r.written = appended, now
@@ -136,7 +131,7 @@ func (e *Engine) released() (list []*usage) {
 			u = &usage{}
 		}
 		u.Segment, r.usage[s.Number] = s, u
-		u.damaged = len(damaged) > 0 && slices.ContainsFunc(s.Names(), func(name string) bool { return damaged[vfs.Join("log", name)].confirmed })
+		u.damaged = len(damaged) > 0 && e.needsCopy(s, damaged)
 		needed := slices.ContainsFunc(s.Groups, func(g wal.GroupRange) bool {
 			return g.Group >= uint64(len(status)) || g.Last > status[g.Group].Released
 		})

@@ -29,6 +29,7 @@ type scrubbing struct {
 	read  atomic.Uint64 // total bytes read
 
 	damages damages
+	repairs repairs
 }
 
 // scrubStep records when a step of the scrub ran and how much it read. The time of the next step is
@@ -90,6 +91,7 @@ func (e *Engine) startScrub() error {
 	for _, f := range e.log.Files() {
 		name := vfs.Join("log", f.Name)
 		if d, ok := saved.Damaged[name]; ok {
+			d.confirmed = d.Reason == unplacedReason // no checksum shows this
 			e.scrub.damages.files[name] = d
 		}
 	}
@@ -194,8 +196,8 @@ func (e *Engine) scrubNext(files []ScrubFile, n int64) (read int64, err error) {
 
 // foundDamage handles an error from reading a file. If the error does not indicate damage, it is
 // only logged. A damaged state file is replaced by a checkpoint of the whole state. A damaged
-// segment or index file is replaced later, by Reclaim. Until then, the intact parts of the file can
-// still be read.
+// segment or index file is replaced later (see repairs). Until then, the intact parts of the file
+// can still be read.
 func (e *Engine) foundDamage(name string, err error) error {
 	d, ok := damageOf(err)
 	if !ok {

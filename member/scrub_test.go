@@ -163,7 +163,7 @@ func TestScrubFindsAndRepairsDamage(t *testing.T) {
 				t.Fatalf("bit %d of byte %d of %s: the node says %s", bit, off, f.Name, said.String())
 			}
 			problems := s.problems()
-			if repaired := path.Ext(f.Name) == ".state"; repaired != (len(problems) == 0) || !repaired && (len(problems) != 1 || problems[0].File != f.Name) {
+			if repaired := path.Ext(f.Name) != ".wal"; repaired != (len(problems) == 0) || !repaired && (len(problems) != 1 || problems[0].File != f.Name) {
 				t.Errorf("%s: the problems are %v", f.Name, problems)
 			}
 

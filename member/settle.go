@@ -159,7 +159,7 @@ func (e *Engine) settle() (bool, error) {
 	}
 	var busy bool
 	var errs []error
-	for _, step := range []func() (bool, error){e.checkpoint, e.free, e.transfer} {
+	for _, step := range []func() (bool, error){e.repair, e.checkpoint, e.free, e.transfer} {
 		done, err := step()
 		if err != nil && !errors.Is(err, syscall.ENOSPC) {
 			return false, err

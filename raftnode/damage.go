@@ -49,6 +49,16 @@ func (c *core) fail(err error) {
 	}
 }
 
+// HandOver transfers the leadership of a group to another voter, if this node has it. Call it when
+// this node cannot serve the group's readers because its copy is damaged. The other voters may have
+// the same problem, so further calls are ignored for three election timeouts.
+func (h *Host) HandOver(g GroupID) {
+	if c := h.running(g); c != nil && c.lead.patience == 0 && c.current().Role == Leader {
+		c.lead.patience = 3 * h.cfg.ElectionTicks
+		c.drain()
+	}
+}
+
 // Err returns the error that has stopped the Host, or nil. The error wraps a *wal.CorruptError: an
 // entry that this node has to apply is damaged, so the replica cannot continue.
 func (h *Host) Err() error {

@@ -32,6 +32,7 @@ type leadership struct {
 	worse    int    // ticks for which another voter has had more connections than this node
 	draining bool
 	damaged  bool // a follower needs an entry that is damaged on this node
+	patience int  // ticks for which Host.HandOver is ignored
 }
 
 // activeTicks is the number of ticks without a message after which a voter counts as unavailable.
@@ -194,6 +195,7 @@ func (c *core) tickLeadership() {
 		c.peers[i].heard++
 	}
 	l.led++
+	l.patience = max(l.patience-1, 0)
 	if l.age++; l.age >= rankTicks {
 		l.early = nil
 	}

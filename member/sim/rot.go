@@ -1,6 +1,7 @@
 package sim
 
 import (
+	"bytes"
 	"errors"
 	"slices"
 	"strings"
@@ -20,6 +21,14 @@ type rot struct {
 	file string // the path, relative to the node's folder
 	off  int64
 	bit  uint
+	// content is the file's content after the flip. A rebuilt index file has the same name.
+	content []byte
+}
+
+// isIn reports whether a file has the flipped bit.
+func (r *rot) isIn(disk *vfstest.Mem, path string) bool {
+	content, _ := disk.ReadFile(path, 1<<30)
+	return bytes.Equal(content, r.content)
 }
 
 // rot flips a bit in a random file that a running node has finished writing. The bit is flipped
@@ -52,10 +61,11 @@ func (m nemesis) rot(n *node) {
 		return
 	}
 	f := files[m.rnd.IntN(len(files))]
-	n.rotten = &rot{f.Name, m.rnd.Int64N(f.Bytes), uint(m.rnd.IntN(8))}
+	n.rotten = &rot{file: f.Name, off: m.rnd.Int64N(f.Bytes), bit: uint(m.rnd.IntN(8))}
 	if err := n.disk.Flip(vfs.Join(nodeDir, f.Name), n.rotten.off, n.rotten.bit); err != nil {
 		m.checks.fail("flip: %v", err)
 	}
+	n.rotten.content, _ = n.disk.ReadFile(vfs.Join(nodeDir, f.Name), 1<<30)
 	m.countReplacing("flipped bits in files of running nodes", 1)
 	n.after(time.Second, func() { m.foundRot(n, 20) })
 }
@@ -73,7 +83,7 @@ func (m nemesis) foundRot(n *node, seconds int) {
 		}
 		n.rotten = nil
 		return
-	case slices.Contains(n.engine.DamagedFiles(), n.rotten.file):
+	case slices.Contains(n.engine.DamagedFiles(), n.rotten.file), !n.rotten.isIn(n.disk, vfs.Join(nodeDir, n.rotten.file)):
 		m.count("damaged files found")
 		n.cure()
 		return
@@ -88,9 +98,10 @@ func (m nemesis) foundRot(n *node, seconds int) {
 // node may have added ".damaged" to the file's name by now.
 func (n *node) cure() {
 	if r := n.rotten; r != nil {
-		path := vfs.Join(nodeDir, r.file)
-		if n.disk.Flip(path, r.off, r.bit) != nil {
-			_ = n.disk.Flip(path+".damaged", r.off, r.bit) // fails if the file was replaced, which is fine
+		for _, path := range []string{vfs.Join(nodeDir, r.file), vfs.Join(nodeDir, r.file+".damaged")} {
+			if r.isIn(n.disk, path) {
+				_ = n.disk.Flip(path, r.off, r.bit) // the file exists
+			}
 		}
 		n.cured, n.rotten = append(n.cured, r.file), nil
 	}

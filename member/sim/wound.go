@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"path"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/wiber/wiber/member"
@@ -21,9 +22,9 @@ type wound struct {
 
 // wound flips a bit in a file that node n has finished writing. It does so only if all other nodes
 // have intact data. Half of the time it also kills n's process at once, so that the node restarts
-// before it has noticed the damage.
+// before it has noticed the damage. A single node can repair only its index files.
 func (m nemesis) wound(n *node) {
-	if len(m.nodes) < 3 || !n.up || n.paused || n.engine == nil || n.rotten != nil || n.disk.Off() ||
+	if len(m.nodes) == 2 || !n.up || n.paused || n.engine == nil || n.rotten != nil || n.disk.Off() ||
 		slices.ContainsFunc(m.nodes, func(o *node) bool { return o.erased || o.wounded != nil }) {
 		return
 	}
@@ -38,6 +39,10 @@ func (m nemesis) wound(n *node) {
 	// make the node rejoin as a new replica.
 	const header = 4096
 	files := slices.DeleteFunc(n.engine.ScrubFiles(), func(f member.ScrubFile) bool {
+		if len(m.nodes) == 1 {
+			// The index file of a store segment may get other terms, which the checks would notice.
+			return path.Ext(f.Name) != ".idx" || strings.Contains(f.Name, ".store")
+		}
 		if state {
 			return path.Ext(f.Name) != ".state"
 		}
@@ -88,6 +93,7 @@ func (c *checks) settled(n *node, before nodestatus.Storage) {
 		"chunks copied by compaction": now.CompactedBytes > before.CompactedBytes,
 		"chunks fetched from others":  now.FetchedBytes > before.FetchedBytes,
 		"repaired segments":           now.Repairs > before.Repairs && now.FreedBytes > before.FreedBytes,
+		"rebuilt index files":         now.Repairs > before.Repairs && now.FreedBytes == before.FreedBytes && path.Ext(now.Repaired[len(now.Repaired)-1]) == ".idx",
 		"repaired checkpoints":        now.Repairs > before.Repairs && now.Snapshots > before.Snapshots,
 	} {
 		if happened {
