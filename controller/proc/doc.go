@@ -2,8 +2,8 @@
 //
 // A process is identified by its Identity: pid, start time and boot id. A pid alone is not
 // sufficient, because the system reuses it, so the identity is compared before each signal. On
-// Linux the signal is sent through a pidfd, so it cannot reach another process that got the pid
-// after the comparison. On other systems this can still happen.
+// Linux 5.10 and later the signal is sent through a pidfd, so it cannot reach another process that
+// got the pid after the comparison. On other systems this can still happen, and exits are polled.
 //
 // Processes outlive the program that started them: each has its own session and writes to a file in
 // append mode, never into a pipe. OS.Close stops watching them but does not end them.

@@ -1,67 +1,21 @@
 package proc
 
 import (
-	"context"
-	"errors"
 	"fmt"
 	"strings"
 	"sync"
-	"syscall"
 	"time"
 
 	"golang.org/x/sys/unix"
-
-	"github.com/wiber/wiber/timesvc"
 )
-
-// pollEvery is how often wait checks whether a process has exited. It has to poll because macOS has
-// no pidfd, the file descriptor through which Linux reports the exit.
-const pollEvery = 200 * time.Millisecond
 
 // fdFolder has an entry for each open file of this process.
 const fdFolder = "/dev/fd"
 
-// handle refers to a process by its identity. Before it sends a signal, it checks that the pid
-// still belongs to that process. A small risk remains: the pid could be reused between the check
-// and the signal.
-type handle struct{ id Identity }
+func openHandle(id Identity) (handle, error) { return polled{id}, nil }
 
-func openHandle(id Identity) (*handle, error) { return &handle{id}, nil }
-
-func (h *handle) close() {}
-
-// signal sends a signal to the process, after checking that the pid still belongs to it.
-func (h *handle) signal(sig syscall.Signal) error {
-	if err := is(h.id); err != nil {
-		return err
-	}
-	err := unix.Kill(h.id.PID, sig)
-	if errors.Is(err, unix.ESRCH) {
-		return ErrGone
-	}
-	return err
-}
-
-// wait returns nil when the process has exited, even if it is still a zombie. If ctx ends first,
-// wait returns ctx.Err().
-func (h *handle) wait(ctx context.Context) error {
-	ticker := timesvc.NewSystem(timesvc.Skew{}).NewTicker(pollEvery)
-	defer ticker.Stop()
-	for {
-		if errors.Is(is(h.id), ErrGone) {
-			return nil
-		}
-		select {
-		case <-ctx.Done():
-			return ctx.Err()
-		case <-ticker.C():
-		}
-	}
-}
-
-// exit is called for a process that is not a child of this one. It always returns an unknown exit,
-// because macOS tells only the parent how a process has ended.
-func (h *handle) exit(Identity) Exit { return Exit{Code: -1} }
+// exit always returns an unknown exit, because macOS tells only the parent how a process has ended.
+func (polled) exit(Identity) Exit { return Exit{Code: -1} }
 
 // StartedAt returns the start time of a running process. The second result is false if the process
 // was started before the machine's last boot.

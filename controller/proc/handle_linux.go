@@ -18,35 +18,37 @@ import (
 // fdFolder has an entry for each open file of this process.
 const fdFolder = "/proc/self/fd"
 
-// handle refers to one process by a pidfd, which requires Linux 5.10. Waiting uses the runtime's
-// poller and does not block a thread.
-type handle struct {
+// pidfd is a handle that requires Linux 5.10. Waiting uses the runtime's poller and does not block
+// a thread.
+type pidfd struct {
 	file *os.File
 	conn syscall.RawConn
 }
 
-// openHandle opens a pidfd. The caller must then check the identity again, because another process
-// may have got the pid before the pidfd was opened.
-func openHandle(id Identity) (*handle, error) {
-	fd, err := unix.PidfdOpen(id.PID, unix.PIDFD_NONBLOCK)
+// openHandle returns a handle of a process. The caller must then check the identity again, because
+// another process may have got the pid before the handle was opened.
+func openHandle(id Identity) (handle, error) { return openHandleWith(unix.PidfdOpen, id) }
+
+func openHandleWith(pidfdOpen func(pid, flags int) (int, error), id Identity) (handle, error) {
+	fd, err := pidfdOpen(id.PID, unix.PIDFD_NONBLOCK)
 	if errors.Is(err, unix.ESRCH) {
 		return nil, ErrGone
 	}
 	if err != nil {
-		return nil, fmt.Errorf("open a pidfd of %s (Linux 5.10 or newer is needed): %w", id, err)
+		// ENOSYS before Linux 5.3, EINVAL before 5.10, and EPERM from the filters of older containers.
+		return polled{id}, nil
 	}
 	file := os.NewFile(uintptr(fd), "pidfd "+strconv.Itoa(id.PID))
 	conn, err := file.SyscallConn()
 	if err != nil {
 		return nil, errors.Join(err, file.Close())
 	}
-	return &handle{file: file, conn: conn}, nil
+	return &pidfd{file: file, conn: conn}, nil
 }
 
-func (h *handle) close() { _ = h.file.Close() }
+func (h *pidfd) close() { _ = h.file.Close() }
 
-// signal sends a signal to the process.
-func (h *handle) signal(sig syscall.Signal) error {
+func (h *pidfd) signal(sig syscall.Signal) error {
 	var err error
 	if cerr := h.conn.Control(func(fd uintptr) {
 		err = unix.PidfdSendSignal(int(fd), sig, nil, 0)
@@ -58,9 +60,7 @@ func (h *handle) signal(sig syscall.Signal) error {
 	return err
 }
 
-// wait returns nil when the process has exited, even if it is still a zombie. If ctx ends first,
-// wait returns ctx.Err().
-func (h *handle) wait(ctx context.Context) error {
+func (h *pidfd) wait(ctx context.Context) error {
 	stop := context.AfterFunc(ctx, func() { _ = h.file.SetReadDeadline(time.Unix(1, 0)) })
 	defer stop()
 	err := h.conn.Read(func(fd uintptr) bool {
@@ -74,14 +74,13 @@ func (h *handle) wait(ctx context.Context) error {
 	return err
 }
 
-// exit returns how a process has ended. It is called for processes that are not children of this
-// one. While the process is a zombie, its exit status can be read from /proc, provided that we may
-// send it signals. Once the parent has reaped the zombie, the status can be read from the pidfd on
-// Linux 6.15 and newer. On older versions the status is then lost.
-func (h *handle) exit(id Identity) Exit {
+// exit reads the exit status from /proc while the process is a zombie, provided that we may send it
+// signals. Once the parent has reaped the zombie, the status can be read from the pidfd on Linux
+// 6.15 and newer. On older versions the status is then lost.
+func (h *pidfd) exit(id Identity) Exit {
 	e := Exit{Code: -1}
 	for range 2 { // try twice, because the zombie may be reaped while we read its status
-		if status, ok := h.zombieStatus(id); ok {
+		if status, ok := zombieStatus(id); ok {
 			return exitOfStatus(status)
 		}
 		info := unix.PidfdInfo{Mask: unix.PIDFD_INFO_EXIT}
@@ -94,12 +93,19 @@ func (h *handle) exit(id Identity) Exit {
 	return e
 }
 
+// exit knows the exit status only while the process is a zombie.
+func (polled) exit(id Identity) Exit {
+	if status, ok := zombieStatus(id); ok {
+		return exitOfStatus(status)
+	}
+	return Exit{Code: -1}
+}
+
 // zombieStatus returns how a zombie ended. To a reader without permission, Linux shows a status of
 // 0, which looks like a successful exit. So zombieStatus first tests its permission by sending
 // signal 0 to the zombie.
-func (h *handle) zombieStatus(id Identity) (status syscall.WaitStatus, ok bool) {
-	var err error
-	if cerr := h.conn.Control(func(fd uintptr) { err = unix.PidfdSendSignal(int(fd), 0, nil, 0) }); cerr != nil || err != nil {
+func zombieStatus(id Identity) (status syscall.WaitStatus, ok bool) {
+	if unix.Kill(id.PID, 0) != nil {
 		return 0, false
 	}
 	line, err := os.ReadFile("/proc/" + strconv.Itoa(id.PID) + "/stat")

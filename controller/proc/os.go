@@ -21,12 +21,13 @@ type OS struct {
 	ctx    context.Context
 	cancel context.CancelFunc
 	wg     sync.WaitGroup
+	open   func(Identity) (handle, error)
 }
 
 // NewOS returns the Processes implementation for this machine. The caller must call Close.
 func NewOS() *OS {
 	ctx, cancel := context.WithCancel(context.Background())
-	return &OS{ctx: ctx, cancel: cancel}
+	return &OS{ctx: ctx, cancel: cancel, open: openHandle}
 }
 
 // Close implements Processes.
@@ -45,8 +46,8 @@ func (o *OS) Start(spec Spec) (Process, error) {
 	// started its goroutine.
 	id, err := identify(cmd.Process.Pid, true)
 	if err == nil {
-		var h *handle
-		if h, err = openHandle(id); err == nil {
+		var h handle
+		if h, err = o.open(id); err == nil {
 			return o.watch(id, h, cmd), nil
 		}
 	}
@@ -116,7 +117,7 @@ func (o *OS) Find(id Identity) (Process, error) {
 	if err := is(id); err != nil {
 		return nil, err
 	}
-	h, err := openHandle(id)
+	h, err := o.open(id)
 	if err != nil {
 		return nil, err
 	}
@@ -170,7 +171,7 @@ func DescribePort(network, addr string, err error) *PortError {
 
 // watch returns a Process and starts the goroutine that waits for its exit. cmd is nil if the
 // process is not a child of this one.
-func (o *OS) watch(id Identity, h *handle, cmd *exec.Cmd) *osProcess {
+func (o *OS) watch(id Identity, h handle, cmd *exec.Cmd) *osProcess {
 	p := &osProcess{id: id, handle: h, donec: make(chan struct{})}
 	o.wg.Go(func() {
 		defer h.close()
@@ -206,7 +207,7 @@ func exitOfStatus(ws syscall.WaitStatus) Exit {
 // exit and then closes donec.
 type osProcess struct {
 	id     Identity
-	handle *handle
+	handle handle
 	donec  chan struct{}
 	exit   Exit
 }
