@@ -185,7 +185,7 @@ func (f *Folder) CountStart() (older bool, err error) {
 }
 
 // OpenLog recovers the node's log, or creates it. It sets the fields FS, Dir, Start, Newest,
-// Snapshots, CheckFrom and Begun of o itself. CountStart must have been called, unless o.ReadOnly is set.
+// Snapshots, CheckFrom, Unfit and Begun of o itself. CountStart must have been called, unless o.ReadOnly is set.
 //
 // The number of each new segment is written to node.json before the segment is used. Otherwise, a
 // log that has lost its last segments would look complete, and the node would vote although it has
@@ -210,6 +210,15 @@ func (f *Folder) OpenLog(o wal.Options) (*wal.WAL, error) {
 	o.Dir = f.path("log")
 	o.Start = uint64(f.Identity().Start)
 	o.Begun = func(segment uint64) error { return f.meta.Update(map[string]any{segmentKey: segment}) }
+	if disk, ok := f.fs.FS.(vfs.OS); ok && !o.ReadOnly {
+		// The log allocates each segment in advance, so that a full disk cannot fail a write to it.
+		// That works only if the file is overwritten in place.
+		if err := f.fs.MkdirAll(o.Dir); err != nil {
+			return nil, err
+		}
+		_ = disk.DisableCopyOnWrite(o.Dir) // without it, the node works until the disk is full
+		o.Unfit = disk.CopiesOnWrite
+	}
 	return wal.Open(o)
 }
 

@@ -9,7 +9,6 @@ import (
 	"strings"
 	"time"
 
-	"github.com/wiber/wiber/raftnode/vfs"
 	"github.com/wiber/wiber/timesvc/latency"
 	"github.com/wiber/wiber/topics/nodestatus"
 	"github.com/wiber/wiber/topics/server"
@@ -51,7 +50,7 @@ func (n *node) loadLoop(ctx context.Context, e *Engine, srv *server.Server) {
 			l := now.load(samples[0])
 			l.MemoryBytes = residentBytes()
 			l.MessageBytes = e.messageBytes()
-			free, err := (vfs.OS{}).Free(n.dir)
+			free, err := n.folder.fs.Free(n.dir)
 			l.DiskBytes = folder.sample(free)
 			if err == nil {
 				l.DiskFreeBytes = &free

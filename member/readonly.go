@@ -6,8 +6,6 @@ import (
 	"fmt"
 	"syscall"
 	"time"
-
-	"github.com/wiber/wiber/raftnode/vfs"
 )
 
 // If a node cannot start normally because its disk is full, it runs read-only and serves only local
@@ -29,7 +27,7 @@ func (n *node) noSpace(err error) bool {
 }
 
 func (n *node) hasSpace() bool {
-	free, err := (vfs.OS{}).Free(n.dir)
+	free, err := n.folder.fs.Free(n.dir)
 	return err == nil && free >= startBytes
 }
 

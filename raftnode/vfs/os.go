@@ -52,7 +52,8 @@ func (o OS) file(name string, flag int) (File, error) {
 
 func (o OS) open(name string, flag int) (f *os.File, err error) {
 	if o.root == nil {
-		return os.OpenFile(name, flag, filePerm)
+		f, err = os.OpenFile(name, flag, filePerm)
+		return f, quota(err)
 	}
 	err = o.inside("open", name, func(short string) error {
 		f, err = o.root.OpenFile(short, flag, filePerm)
@@ -82,7 +83,7 @@ func (o OS) inside(op, name string, do func(short string) error) error {
 		err = p.Err
 	}
 	if err != nil {
-		return &fs.PathError{Op: op, Path: name, Err: err}
+		return &fs.PathError{Op: op, Path: name, Err: quota(err)}
 	}
 	return nil
 }
@@ -116,7 +117,7 @@ func (o OS) MkdirAll(dir string) error {
 
 func (o OS) mkdir(dir string) error {
 	if o.root == nil {
-		return os.Mkdir(dir, dirPerm)
+		return quota(os.Mkdir(dir, dirPerm))
 	}
 	return o.inside("mkdir", dir, func(short string) error { return o.root.Mkdir(short, dirPerm) })
 }
@@ -136,7 +137,7 @@ func (o OS) ReadDir(dir string) ([]string, error) {
 // Remove implements FS.
 func (o OS) Remove(name string) error {
 	if o.root == nil {
-		return os.Remove(name)
+		return quota(os.Remove(name))
 	}
 	return o.inside("remove", name, o.root.Remove)
 }
@@ -147,7 +148,7 @@ func (o OS) Rename(from, to string) error {
 		return err
 	}
 	if o.root == nil {
-		return os.Rename(from, to)
+		return quota(os.Rename(from, to))
 	}
 	return o.inside("rename", from, func(short string) error {
 		err := o.root.Rename(short, filepath.Join(filepath.Dir(short), filepath.Base(to)))
@@ -174,7 +175,7 @@ func (o OS) SyncDir(dir string) error {
 	}
 	defer d.Close()
 	if err := d.Sync(); err != nil {
-		return fmt.Errorf("sync folder: %w", err)
+		return fmt.Errorf("sync folder: %w", quota(err))
 	}
 	return nil
 }
@@ -208,7 +209,7 @@ func (o OS) Lock(name string) (io.Closer, error) {
 	// Write first and truncate afterwards. Truncating first would free the file's disk block, and
 	// on a full disk the write might not get a new one.
 	n, _ := f.WriteAt([]byte(pid), 0)
-	if err := f.Truncate(int64(n)); err != nil {
+	if err := quota(f.Truncate(int64(n))); err != nil && !errors.Is(err, unix.ENOSPC) {
 		f.Close()
 		return nil, err
 	}
@@ -236,7 +237,34 @@ func (OS) Free(dir string) (uint64, error) {
 	if err := retry(func() error { return unix.Statfs(dir, &st) }); err != nil {
 		return 0, &os.PathError{Op: "statfs", Path: dir, Err: err}
 	}
-	return uint64(st.Bavail) * uint64(st.Bsize), nil
+	return freeBytes(&st), nil
+}
+
+// CopiesOnWrite reports whether overwriting a file needs new disk space, as it does on btrfs by
+// default. For a folder, it reports whether that holds for new files in it.
+func (o OS) CopiesOnWrite(name string) bool {
+	f, err := o.open(name, os.O_RDONLY)
+	if err != nil {
+		return false
+	}
+	defer f.Close()
+	return copiesOnWrite(f)
+}
+
+// DisableCopyOnWrite makes CopiesOnWrite false for a folder. Existing files do not change.
+func (o OS) DisableCopyOnWrite(dir string) error {
+	d, err := o.open(dir, os.O_RDONLY)
+	if err != nil {
+		return err
+	}
+	defer d.Close()
+	if !copiesOnWrite(d) {
+		return nil
+	}
+	if err := disableCopyOnWrite(d); err != nil {
+		return &fs.PathError{Op: "disable copy-on-write of", Path: dir, Err: quota(err)}
+	}
+	return nil
 }
 
 // retry repeats a system call that was interrupted by a signal.
@@ -248,7 +276,32 @@ func retry(call func() error) error {
 	}
 }
 
+// quotaError is EDQUOT. It also matches ENOSPC, so that callers need not tell the two apart.
+type quotaError struct{ error }
+
+func (e quotaError) Unwrap() []error { return []error{e.error, unix.ENOSPC} }
+
+// quota must be applied to the error of every call that may need disk space.
+func quota(err error) error {
+	if errors.Is(err, unix.EDQUOT) {
+		return quotaError{err}
+	}
+	return err
+}
+
 type osFile struct{ *os.File }
+
+// WriteAt implements File.
+func (f *osFile) WriteAt(p []byte, off int64) (int, error) {
+	n, err := f.File.WriteAt(p, off)
+	return n, quota(err)
+}
+
+// Truncate implements File.
+func (f *osFile) Truncate(size int64) error { return quota(f.File.Truncate(size)) }
+
+// Close implements File. Network file systems report a failed write only now.
+func (f *osFile) Close() error { return quota(f.File.Close()) }
 
 // Size implements File.
 func (f *osFile) Size() (int64, error) {
@@ -262,7 +315,7 @@ func (f *osFile) Size() (int64, error) {
 // Sync implements File.
 func (f *osFile) Sync() error {
 	if err := syncData(f.File); err != nil {
-		return fmt.Errorf("sync %s: %w", f.Name(), err)
+		return fmt.Errorf("sync %s: %w", f.Name(), quota(err))
 	}
 	return nil
 }
@@ -273,7 +326,7 @@ func (f *osFile) Zero(size int64) error {
 		return err
 	}
 	if err := allocate(f.File, size); err != nil {
-		return fmt.Errorf("allocate %d bytes for %s: %w", size, f.Name(), err)
+		return fmt.Errorf("allocate %d bytes for %s: %w", size, f.Name(), quota(err))
 	}
 	zeros := make([]byte, min(size, zeroStep))
 	for off := int64(0); off < size; off += zeroStep {
@@ -292,7 +345,7 @@ func (f *osFile) Zero(size int64) error {
 // Allocate implements File.
 func (f *osFile) Allocate(size int64) error {
 	if err := allocate(f.File, size); err != nil {
-		return fmt.Errorf("allocate %d bytes for %s: %w", size, f.Name(), err)
+		return fmt.Errorf("allocate %d bytes for %s: %w", size, f.Name(), quota(err))
 	}
 	off, err := f.Size()
 	// If the file system cannot preallocate, the file is still too short. Extend it by writing zeros.

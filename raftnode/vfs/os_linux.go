@@ -1,6 +1,7 @@
 package vfs
 
 import (
+	"cmp"
 	"errors"
 	"os"
 
@@ -30,4 +31,36 @@ func allocate(f *os.File, size int64) error {
 		return nil
 	}
 	return err
+}
+
+// freeBytes converts the free blocks, which Linux counts in units of Frsize. Bsize is the preferred
+// size of a write, and is much larger on virtiofs.
+func freeBytes(st *unix.Statfs_t) uint64 { return st.Bavail * uint64(cmp.Or(st.Frsize, st.Bsize)) }
+
+// noCopyOnWrite is FS_NOCOW_FL, the attribute C of chattr.
+const noCopyOnWrite = 0x00800000
+
+func copiesOnWrite(f *os.File) bool {
+	var st unix.Statfs_t
+	if retry(func() error { return unix.Fstatfs(int(f.Fd()), &st) }) != nil || uint32(st.Type) != unix.BTRFS_SUPER_MAGIC {
+		return false
+	}
+	flags, err := unix.IoctlGetUint32(int(f.Fd()), unix.FS_IOC_GETFLAGS)
+	return err == nil && flags&noCopyOnWrite == 0
+}
+
+func disableCopyOnWrite(dir *os.File) error {
+	flags, err := unix.IoctlGetUint32(int(dir.Fd()), unix.FS_IOC_GETFLAGS)
+	if err != nil {
+		return err
+	}
+	// btrfs cannot compress such files, and refuses the two attributes together.
+	const compress, noCompress = 0x4, 0x400 // FS_COMPR_FL, FS_NOCOMP_FL
+	if flags&(compress|noCompress) != 0 {
+		flags &^= compress | noCompress
+		if err := unix.IoctlSetPointerInt(int(dir.Fd()), unix.FS_IOC_SETFLAGS, int(flags)); err != nil {
+			return err
+		}
+	}
+	return unix.IoctlSetPointerInt(int(dir.Fd()), unix.FS_IOC_SETFLAGS, int(flags|noCopyOnWrite))
 }

@@ -27,7 +27,8 @@ import (
 
 // FS is a file system. Names are paths with slashes, absolute or relative to the working
 // directory. All methods may be called concurrently. Errors wrap those of io/fs
-// (fs.ErrNotExist, fs.ErrExist).
+// (fs.ErrNotExist, fs.ErrExist). If there is no space, they wrap syscall.ENOSPC; if the reason is
+// a quota, they also wrap syscall.EDQUOT.
 type FS interface {
 	// Create creates a file and opens it for reading and writing. It fails with fs.ErrExist if
 	// the name exists.

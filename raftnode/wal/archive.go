@@ -241,7 +241,7 @@ func (w *WAL) release(seg *segment, damaged []string) error {
 // topic at once.
 func (w *WAL) keepForReuse(name string) bool {
 	size, err := w.fs.Size(w.path(name))
-	if _, ok := parseName(name, segmentSuffix); !ok || err != nil || size != w.o.SegmentBytes {
+	if _, ok := parseName(name, segmentSuffix); !ok || err != nil || size != w.o.SegmentBytes || w.o.Unfit(w.path(name)) {
 		return false
 	}
 	w.mu.Lock()

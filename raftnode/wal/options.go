@@ -70,6 +70,9 @@ type Options struct {
 	// all blocks of the index files from this segment on, so that it scans a segment instead of
 	// relying on a damaged file. In older index files, it verifies only the blocks that it needs.
 	CheckFrom uint64
+	// Unfit reports whether an existing file must not become a new segment, because a write to it can
+	// fail on a full disk. It gets the file's path, and may be nil.
+	Unfit func(path string) bool
 	// ReadOnly opens the log without changing any files. Append and Idle return
 	// ErrReadOnly.
 	ReadOnly bool

@@ -22,6 +22,9 @@ func (o Options) withDefaults() (Options, error) {
 	if o.Rand == nil {
 		o.Rand = rand.Reader
 	}
+	if o.Unfit == nil {
+		o.Unfit = func(string) bool { return false }
+	}
 	if o.Mono == nil {
 		o.Mono = func() time.Duration { return 0 }
 	}
@@ -157,7 +160,7 @@ func (w *WAL) open() error {
 type listing struct {
 	segments []uint64 // segment numbers, including segments of which only the index file is left
 	indexed  map[uint64]bool
-	unlisted []string // files of segments that are neither in the raft log nor in the archive
+	unlisted []string // files to remove, such as segments that are neither in the raft log nor in the archive
 }
 
 // list reads the names in the log's folder, and returns an error if a segment is missing. It
@@ -181,6 +184,8 @@ func (w *WAL) list() (listing, error) {
 			l.segments = append(l.segments, n)
 			l.indexed[n] = !slices.ContainsFunc(w.recovered.DamagedIndexes, func(c *CorruptError) bool { return c.Segment == w.path(name) })
 			top = max(top, n)
+		} else if name == spareName && w.o.Unfit(w.path(name)) {
+			l.unlisted = append(l.unlisted, name)
 		} else if name == spareName {
 			size, err := w.fs.Size(w.path(name))
 			if err != nil {

@@ -107,3 +107,23 @@ func (f countedFile) Zero(size int64) error {
 	f.counter.calls++
 	return f.File.Zero(size)
 }
+
+// On btrfs, files from before copy-on-write was disabled need new space for each write.
+func TestUnfitFilesDoNotBecomeSegments(t *testing.T) {
+	m := vfstest.NewMem(seeded(1))
+	w := mustOpen(t, small(m, 1))
+	fillSegments(t, w, 4)
+	if err := w.PrepareSpare(); err != nil {
+		t.Fatal(err)
+	}
+	o := small(m.Kill(), 2)
+	o.Unfit = func(string) bool { return true }
+	w = mustOpen(t, o)
+	if h, err := readHeader(o.FS, o.Dir, w.Recovered().End.Segment+1); err != nil || h.size != o.FirstSegmentBytes {
+		t.Errorf("the spare was used: %+v, %v", h, err)
+	}
+	mustCommit(t, w, Change{Free: []uint64{1, 2, 3, 4}})
+	if len(w.reusable) > 0 {
+		t.Errorf("kept for reuse: %q", w.reusable)
+	}
+}
