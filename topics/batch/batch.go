@@ -25,7 +25,8 @@ const (
 	IDHeader = "wiber.id"
 	// MaxIDBytes is the length of the longest id.
 	MaxIDBytes = 1024
-	// MaxRecordBytes is the size of the largest record, as defined by Record.Bytes.
+	// MaxRecordBytes is the size of the largest record, as defined by Record.Bytes. In a compressed
+	// batch it limits only the key and the headers.
 	MaxRecordBytes = 16 << 20
 	// MaxHeaders is the largest number of headers that a record may have. The limit bounds the memory
 	// that is needed to read a record.
@@ -70,7 +71,7 @@ func (c codec) String() string {
 	return fmt.Sprintf("codec %d", uint8(c))
 }
 
-// All errors of this package wrap one of these.
+// All errors about a batch wrap one of these.
 var (
 	// ErrCorrupt means that the bytes are not a complete, intact record batch.
 	ErrCorrupt = errors.New("batch: corrupt record batch")

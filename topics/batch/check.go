@@ -120,6 +120,9 @@ func walk(p []byte, count, recordBytes int) error {
 		if size > recordBytes {
 			return fmt.Errorf("%w: record %d has %d bytes, the limit is %d", ErrTooLarge, i, size, recordBytes)
 		}
+		if size -= len(r.Value); size > MaxRecordBytes { // they must fit into a line of the text protocol
+			return fmt.Errorf("%w: the key and headers of record %d have %d bytes, the limit is %d", ErrTooLarge, i, size, MaxRecordBytes)
+		}
 		p = rest
 	}
 	if len(p) != 0 {

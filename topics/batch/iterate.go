@@ -26,14 +26,19 @@ type Iterator struct {
 // error is ErrTooLarge if they need more than maxBytes. Check does not look at compressed records,
 // so Iterate validates all records of a compressed batch in advance. If one of them is invalid, Err
 // returns the reason at once, and the Iterator returns no records.
-func Iterate(b Batch, maxBytes int) Iterator {
+func Iterate(b Batch, maxBytes int) Iterator { return IterateReserved(b, maxBytes, nil) }
+
+// IterateReserved is like Iterate. If the decompressed records need more than about 1 MiB, it calls
+// reserve once with their size, before it allocates them. If reserve returns false, the error is
+// ErrNotReserved.
+func IterateReserved(b Batch, maxBytes int, reserve func(bytes int) bool) Iterator {
 	if len(b) < HeaderBytes {
 		return Iterator{err: fmt.Errorf("%w: %d bytes are less than a header of %d", ErrCorrupt, len(b), HeaderBytes)}
 	}
 	it := Iterator{rest: b[HeaderBytes:], base: b.baseTimestamp(), left: b.Count(), count: b.Count()}
 	if b.Compressed() {
-		if it.rest, it.err = unpack(b.codec(), it.rest, maxBytes); it.err == nil {
-			it.err = walk(it.rest, it.count, MaxRecordBytes)
+		if it.rest, it.err = (unpacker{maxBytes, reserve}).unpack(b.codec(), it.rest); it.err == nil {
+			it.err = walk(it.rest, it.count, maxBytes)
 		}
 		it.unpacked = cap(it.rest)
 	}

@@ -6,50 +6,114 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"slices"
-	"sync"
 
 	"github.com/klauspost/compress/gzip"
 	"github.com/klauspost/compress/snappy"
-	"github.com/klauspost/compress/zstd"
 	"github.com/pierrec/lz4/v4"
 )
 
-// errLimit means that the decompressed records exceed the caller's limit.
-var errLimit = errors.New("limit exceeded")
+// unreservedBytes is how much is decompressed without a reservation. It covers the batches of
+// producers with default settings.
+const unreservedBytes = 1<<20 + 64<<10
 
-// unpack decompresses the records of a batch. It fails if the result would be larger than maxBytes.
-func unpack(c codec, p []byte, maxBytes int) (out []byte, err error) {
+var (
+	// errLimit means that the decompressed records exceed the caller's limit.
+	errLimit = errors.New("limit exceeded")
+	// ErrNotReserved means that the caller of IterateReserved has refused the memory.
+	ErrNotReserved = errors.New("batch: no memory was reserved to decompress it")
+)
+
+// unpacker decompresses the records of a batch. For more than unreservedBytes, it determines the
+// size first, and then allocates the memory once.
+type unpacker struct {
+	maxBytes int
+	reserve  func(bytes int) bool // may be nil
+}
+
+func (u unpacker) unpack(c codec, p []byte) (out []byte, err error) {
 	switch c {
 	case codecGzip:
-		var z *gzip.Reader
-		if z, err = gzip.NewReader(bytes.NewReader(p)); err == nil {
-			out, err = readAll(z, maxBytes)
-		}
+		z := new(gzip.Reader)
+		out, err = u.stream(z, func() error { return z.Reset(bytes.NewReader(p)) })
 	case codecSnappy:
-		out, err = unpackSnappy(p, maxBytes)
+		out, err = u.snappy(p)
 	case codecLZ4:
-		z := lz4.NewReader(bytes.NewReader(p))
-		out, err = readAll(z, maxBytes)
+		z := lz4.NewReader(nil)
+		out, err = u.stream(z, func() error { z.Reset(bytes.NewReader(p)); return nil })
 		z.Reset(nil) // gives z's buffer back to the pool of package lz4
 	case codecZstd:
-		out, err = unpackZstd(p, maxBytes)
+		out, err = u.zstd(p)
 	default:
 		return nil, fmt.Errorf("%w: %v", ErrUnsupported, c)
 	}
 	switch {
-	case errors.Is(err, errLimit) || len(out) > maxBytes:
-		return nil, fmt.Errorf("%w: %v needs more than %d bytes to decompress it", ErrTooLarge, c, maxBytes)
+	case errors.Is(err, ErrNotReserved):
+		return nil, err
+	case errors.Is(err, errLimit) || len(out) > u.maxBytes:
+		return nil, fmt.Errorf("%w: %v needs more than %d bytes to decompress it", ErrTooLarge, c, u.maxBytes)
 	case err != nil:
 		return nil, fmt.Errorf("%w: %v: %w", ErrCorrupt, c, err)
 	}
 	return out, nil
 }
 
-// readAll reads r to its end, but at most maxBytes+1 bytes. The extra byte lets the caller see that
-// the limit is exceeded.
-func readAll(r io.Reader, maxBytes int) ([]byte, error) {
-	return io.ReadAll(io.LimitReader(r, int64(maxBytes)+1))
+func (u unpacker) allocate(n int) ([]byte, error) {
+	if n > unreservedBytes && u.reserve != nil && !u.reserve(n) {
+		return nil, ErrNotReserved
+	}
+	return make([]byte, n), nil
+}
+
+// stream reads all of r, whose format does not tell its size reliably. So a large stream is read
+// twice, the first time only to count its bytes. rewind moves r to its start.
+func (u unpacker) stream(r io.Reader, rewind func() error) ([]byte, error) {
+	if err := rewind(); err != nil {
+		return nil, err
+	}
+	limited := &io.LimitedReader{R: r, N: int64(u.maxBytes) + 1}
+	out, err := io.ReadAll(io.LimitReader(limited, unreservedBytes+1))
+	if err != nil || len(out) <= unreservedBytes {
+		return out, err
+	}
+	more, err := io.Copy(io.Discard, limited)
+	if err != nil {
+		return nil, err
+	}
+	if limited.N == 0 {
+		return nil, errLimit
+	}
+	if out, err = u.allocate(len(out) + int(more)); err != nil {
+		return nil, err
+	}
+	if err := rewind(); err != nil {
+		return nil, err
+	}
+	_, err = io.ReadFull(r, out)
+	return out, err
+}
+
+func (u unpacker) snappy(p []byte) ([]byte, error) {
+	size := 0
+	err := eachSnappyBlock(p, func(block []byte) error {
+		n, err := snappy.DecodedLen(block)
+		if size += n; size > u.maxBytes {
+			return errLimit
+		}
+		return err
+	})
+	if err != nil {
+		return nil, err
+	}
+	out, err := u.allocate(size)
+	if err != nil {
+		return nil, err
+	}
+	rest := out
+	return out, eachSnappyBlock(p, func(block []byte) error {
+		decoded, err := snappy.Decode(rest, block)
+		rest = rest[len(decoded):]
+		return err
+	})
 }
 
 // Java clients wrap snappy data in the framing of the xerial library. That framing starts with
@@ -60,61 +124,20 @@ const (
 	xerialHeaderBytes = 16
 )
 
-func unpackSnappy(p []byte, maxBytes int) (out []byte, err error) {
+// eachSnappyBlock calls f for each block, until f returns an error.
+func eachSnappyBlock(p []byte, f func(block []byte) error) error {
 	if len(p) < xerialHeaderBytes || !bytes.HasPrefix(p, []byte(xerialMagic)) {
-		return appendSnappyBlock(nil, p, maxBytes)
+		return f(p)
 	}
-	for p = p[xerialHeaderBytes:]; len(p) > 0 && err == nil; {
+	for p = p[xerialHeaderBytes:]; len(p) > 0; {
 		if len(p) < 4 || int64(binary.BigEndian.Uint32(p)) > int64(len(p)-4) {
-			return nil, io.ErrUnexpectedEOF
+			return io.ErrUnexpectedEOF
 		}
 		end := 4 + int(binary.BigEndian.Uint32(p))
-		out, err = appendSnappyBlock(out, p[4:end], maxBytes)
+		if err := f(p[4:end]); err != nil {
+			return err
+		}
 		p = p[end:]
 	}
-	return out, err
-}
-
-func appendSnappyBlock(dst, block []byte, maxBytes int) ([]byte, error) {
-	n, err := snappy.DecodedLen(block)
-	if err != nil {
-		return nil, err
-	}
-	if n > maxBytes-len(dst) {
-		return nil, errLimit
-	}
-	at := len(dst)
-	dst = slices.Grow(dst, n)[:at+n]
-	_, err = snappy.Decode(dst[at:], block)
-	return dst, err
-}
-
-// zstdWindow is the window size that every decoder should support (RFC 8878).
-const zstdWindow = 8 << 20
-
-// zstdDecoder is a zstd decoder together with its limit, which is the maximum size of both its
-// output and its window.
-type zstdDecoder struct {
-	*zstd.Decoder
-	limit int
-}
-
-var zstdDecoders sync.Pool // holds *zstdDecoder values for reuse
-
-func unpackZstd(p []byte, maxBytes int) ([]byte, error) {
-	limit := max(maxBytes, zstdWindow)
-	d, _ := zstdDecoders.Get().(*zstdDecoder)
-	if d == nil || d.limit != limit {
-		z, err := zstd.NewReader(nil, zstd.WithDecoderConcurrency(1), zstd.WithDecoderMaxMemory(uint64(limit)), zstd.WithDecoderMaxWindow(uint64(limit)))
-		if err != nil {
-			return nil, err
-		}
-		d = &zstdDecoder{z, limit}
-	}
-	defer zstdDecoders.Put(d)
-	out, err := d.DecodeAll(p, nil) // DecodeAll uses its output as the window, which saves a buffer
-	if errors.Is(err, zstd.ErrDecoderSizeExceeded) || errors.Is(err, zstd.ErrWindowSizeExceeded) {
-		return nil, errLimit
-	}
-	return out, err
+	return nil
 }
