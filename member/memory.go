@@ -9,8 +9,9 @@ import (
 
 // memory holds the memory limits, in bytes, of the parts of a node. This file is the only place
 // that divides the cluster's spec.memory. The limits add up to at most half of spec.memory. The
-// other half is left for garbage that is not collected yet, and for the state (topics, message ids,
-// producers). The state is limited by the number of its items, not in bytes.
+// other half is left for garbage that is not collected yet, and for the state (topics, message
+// ids, producers, and the positions of subscriptions). The state is limited by the number of its
+// items, not in bytes.
 //
 // Each part accepts a single request or entry even if it is larger than the part's limit. So,
 // however low spec.memory is, any message that a topic allows can be published and read.

@@ -33,7 +33,8 @@ func TestEachPartHasMemory(t *testing.T) {
 // requests in a window come from clients and are already counted in m.requests.
 func (m memory) sum(groups, nodes int) int64 {
 	// The server has three budgets: m.requests for unanswered requests, m.requests/2 for partly
-	// received requests, and another m.requests for large messages to clients.
-	requests := int64(m.requests) * 5 / 2
+	// received requests, and another m.requests for large messages to clients. The Kafka port adds
+	// m.requests/4 for decoded requests.
+	requests := int64(m.requests) * 11 / 4
 	return int64(m.clients*sessionBytes) + requests + int64((m.leader+m.apply)*groups) + int64(m.link*nodes) + m.tail + m.index
 }

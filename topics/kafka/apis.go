@@ -89,8 +89,8 @@ func (h header) check() error {
 
 // decodeRequest decodes b, which is the rest of a request after the header h. h must have passed
 // header.check. decodeRequest may modify b. The returned clientID and the byte fields of req point
-// into b.
-func decodeRequest(h header, b []byte) (req kmsg.Request, clientID []byte, err error) {
+// into b. Before decodeRequest allocates the request's elements, it calls reserve with their number.
+func decodeRequest(h header, b []byte, reserve func(elements int) error) (req kmsg.Request, clientID []byte, err error) {
 	req = kmsg.RequestForKey(h.key)
 	req.SetVersion(h.version)
 	s := scanner{rest: b, version: h.version}
@@ -104,6 +104,11 @@ func decodeRequest(h header, b []byte) (req kmsg.Request, clientID []byte, err e
 		// none of them, and the decoding library kmsg would decode some of them without any limit
 		// on their size.
 		body = append(body[:end], 0)
+	}
+	if !s.failed {
+		if err := reserve(s.elements); err != nil {
+			return nil, nil, err
+		}
 	}
 	if s.failed || req.ReadFrom(body) != nil {
 		return nil, nil, clientErrorf("its %s request of version %d is malformed, or has more than %d elements", kmsg.NameForKey(h.key), h.version, maxElements)

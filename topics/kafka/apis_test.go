@@ -85,6 +85,11 @@ func fill(v reflect.Value) {
 	}
 }
 
+// decode is decodeRequest without a budget.
+func decode(h header, b []byte) (kmsg.Request, []byte, error) {
+	return decodeRequest(h, b, func(int) error { return nil })
+}
+
 // afterHeader encodes a request, and returns the arguments for decodeRequest: the header, and the
 // bytes that follow it.
 func afterHeader(req kmsg.Request) (header, []byte) {
@@ -107,7 +112,7 @@ func TestLayoutsAgreeWithKmsg(t *testing.T) {
 			if s.tags(); s.failed || len(s.rest) > 0 {
 				t.Fatalf("%s v%d: the scanner failed (%v) or left %d bytes of %x", key.Name(), version, s.failed, len(s.rest), body)
 			}
-			got, id, err := decodeRequest(afterHeader(req))
+			got, id, err := decode(afterHeader(req))
 			if err != nil || string(id) != "test" || !bytes.Equal(got.AppendTo(nil), want) {
 				t.Errorf("%s v%d: decoded %+v from client %q: %v", key.Name(), version, got, id, err)
 			}
@@ -132,7 +137,7 @@ func TestRequestsAreBounded(t *testing.T) {
 		used := allocatedBy(func() {
 			for i := range body {
 				for _, huge := range []string{"\x7f\xff\xff\xff", "\xff\xff\xff\xff\x07"} {
-					_, _, _ = decodeRequest(h, slices.Concat(body[:i], []byte(huge), body[i+1:]))
+					_, _, _ = decode(h, slices.Concat(body[:i], []byte(huge), body[i+1:]))
 				}
 			}
 		})
@@ -145,7 +150,7 @@ func TestRequestsAreBounded(t *testing.T) {
 	const names = 1 << 20
 	body := append(binary.BigEndian.AppendUint32([]byte{0, 0}, names), make([]byte, 2*names)...)
 	var err error
-	if used := allocatedBy(func() { _, _, err = decodeRequest(header{key: kmsg.Metadata.Int16(), version: 1}, body) }); err == nil || used > 1<<20 {
+	if used := allocatedBy(func() { _, _, err = decode(header{key: kmsg.Metadata.Int16(), version: 1}, body) }); err == nil || used > 1<<20 {
 		t.Errorf("a million names: %d bytes were allocated, and the error is %v", used, err)
 	}
 	serve(t, func(r *rig) {

@@ -52,6 +52,7 @@ type conn struct {
 	in       *bufio.Reader
 	client   Client     // client.ID is the client id that came with the current request
 	incoming *web.Lease // from Server.arriving, for the current request
+	structs  *web.Lease // from Server.decoded, for the current request
 
 	// Only readLoop uses the following four fields.
 	api     kmsg.Key // the kind of the current request
@@ -70,7 +71,7 @@ type conn struct {
 
 func newConn(s *Server, nc net.Conn) *conn {
 	host, _, _ := net.SplitHostPort(nc.RemoteAddr().String())
-	return &conn{Server: s, nc: nc, in: bufio.NewReaderSize(nc, smallBytes), client: Client{Host: host}, incoming: s.arriving.NewLease()}
+	return &conn{Server: s, nc: nc, in: bufio.NewReaderSize(nc, smallBytes), client: Client{Host: host}, incoming: s.arriving.NewLease(), structs: s.decoded.NewLease()}
 }
 
 // serve handles the connection until it has ended. It takes two contexts. When "drain" is
@@ -118,7 +119,7 @@ func (c *conn) isGone() bool {
 	if c.api == kmsg.Produce {
 		return web.IsBroken(c.nc)
 	}
-	return web.HasEnded(c.nc)
+	return access.Ended(c.nc)
 }
 
 // clientError is a mistake of the client. The server closes the connection and logs the reason.
@@ -265,7 +266,7 @@ func (c *conn) writeTLS(p []byte, budget *web.Budget) error {
 	defer c.o.Clock.AfterFunc(patienceWhenFull, func() {
 		timer := c.o.Clock.NewTimer(patienceWhenFull)
 		defer timer.Stop()
-		for waited := patienceWhenFull; waited < writeTimeout && (budget == nil || !budget.Wanted()); waited += patienceWhenFull {
+		for waited := patienceWhenFull; waited < writeTimeout && !c.isWanted(budget); waited += patienceWhenFull {
 			select {
 			case <-written:
 				return
@@ -292,7 +293,7 @@ func (c *conn) patiently(ctx context.Context, setDeadline func(time.Time) error,
 		switch {
 		case !errors.Is(err, os.ErrDeadlineExceeded) || ctx.Err() != nil:
 			return err
-		case waited >= limit || budget != nil && budget.Wanted():
+		case waited >= limit || c.isWanted(budget):
 			return clientErrorf("it has not completed its request, or has not read the response, for %s", waited)
 		}
 	}
@@ -300,14 +301,13 @@ func (c *conn) patiently(ctx context.Context, setDeadline func(time.Time) error,
 
 // handle decodes a request and answers it. It does not keep body.
 func (c *conn) handle(ctx context.Context, h header, body []byte) error {
-	if h.key != kmsg.Produce.Int16() {
-		c.arrived()
-	}
+	defer c.arrived()
+	defer c.structs.Release()
 	if h.key == kmsg.ApiVersions.Int16() && !apis[kmsg.ApiVersions].offers(h.version) {
 		c.producing.Wait()
 		return c.write(appendResponse(nil, h.correlation, versions(0, unsupportedVersion)), nil)
 	}
-	req, clientID, err := decodeRequest(h, body)
+	req, clientID, err := decodeRequest(h, body, func(elements int) error { return c.reserveElements(ctx, h, elements) })
 	if err != nil {
 		return err
 	}
@@ -317,14 +317,20 @@ func (c *conn) handle(ctx context.Context, h header, body []byte) error {
 	if produce, ok := req.(*kmsg.ProduceRequest); ok {
 		return c.produce(ctx, h, produce)
 	}
+	c.arrived()
 	c.producing.Wait()
 	switch req := req.(type) {
+	case *kmsg.MetadataRequest:
+		return c.metadata(ctx, h, req)
 	case *kmsg.FetchRequest:
 		return c.fetch(ctx, h, req)
 	case *kmsg.SASLHandshakeRequest:
 		return c.handshake(ctx, h, req)
 	case *kmsg.SASLAuthenticateRequest:
 		return c.authenticate(ctx, h, req)
+	}
+	if err := c.reserveForGroups(ctx, req); err != nil {
+		return err
 	}
 	resp := c.respond(ctx, req)
 	if resp == nil {
@@ -338,6 +344,7 @@ func (c *conn) handle(ctx context.Context, h header, body []byte) error {
 func (c *conn) send(ctx context.Context, h header, resp kmsg.Response) error {
 	encoded := appendResponse(nil, h.correlation, resp)
 	if len(encoded) <= smallBytes {
+		c.structs.Release()
 		return c.write(encoded, nil)
 	}
 	reserved, err := c.sending.Acquire(ctx, int64(len(encoded)))
@@ -345,11 +352,12 @@ func (c *conn) send(ctx context.Context, h header, resp kmsg.Response) error {
 		return err
 	}
 	defer c.sending.Release(reserved)
+	c.structs.Release()
 	return c.write(encoded, c.sending)
 }
 
 // respond returns the response to a request, or nil if the connection has to be closed instead. It
-// is not used for Produce, Fetch and SASL requests.
+// is not used for Produce, Fetch, Metadata and SASL requests.
 func (c *conn) respond(ctx context.Context, req kmsg.Request) kmsg.Response {
 	if c.abandoned(req) {
 		return nil
@@ -359,8 +367,6 @@ func (c *conn) respond(ctx context.Context, req kmsg.Request) kmsg.Response {
 	switch req := req.(type) {
 	case *kmsg.ApiVersionsRequest:
 		return versions(req.Version, none)
-	case *kmsg.MetadataRequest:
-		return c.metadata(limited, req)
 	case *kmsg.DescribeClusterRequest:
 		return c.describeCluster(req)
 	case *kmsg.FindCoordinatorRequest:

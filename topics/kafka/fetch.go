@@ -66,6 +66,7 @@ func (c *conn) fetch(ctx context.Context, h header, req *kmsg.FetchRequest) erro
 	for _, b := range f.buffers {
 		b.free()
 	}
+	c.structs.Release()
 	return c.write(encoded.bytes, c.sending)
 }
 
@@ -122,8 +123,9 @@ func (f *fetch) checkLeases(ctx context.Context) {
 	}
 }
 
-// await waits until minBytes are ready, a partition has an error, or maxWait has passed. It returns
-// the estimated size of the messages that are ready.
+// await waits until minBytes are ready, a partition has an error, or maxWait has passed. A fetch
+// with many partitions also stops waiting if other requests need its memory. await returns the
+// estimated size of the messages that are ready.
 func (f *fetch) await(ctx context.Context, minBytes int, maxWait time.Duration) (ready int) {
 	if ready = f.poll(ctx); ready >= minBytes || f.failed || maxWait <= 0 {
 		return ready
@@ -135,16 +137,29 @@ func (f *fetch) await(ctx context.Context, minBytes int, maxWait time.Duration) 
 	}
 	timer := f.o.Clock.NewTimer(maxWait)
 	defer timer.Stop()
+	var yieldc <-chan time.Time
+	if f.structs.Held() > 0 {
+		ticker := f.o.Clock.NewTicker(yieldEvery)
+		defer ticker.Stop()
+		yieldc = ticker.C()
+	}
 	for {
 		if ready = f.poll(ctx); ready >= minBytes || f.failed {
 			return ready
 		}
-		select {
-		case <-wakec:
-		case <-timer.C():
-			return f.poll(ctx)
-		case <-ctx.Done():
-			return 0
+		for woken := false; !woken; {
+			select {
+			case <-wakec:
+				woken = true
+			case <-yieldc:
+				if f.structs.Wanted() {
+					return f.poll(ctx)
+				}
+			case <-timer.C():
+				return f.poll(ctx)
+			case <-ctx.Done():
+				return 0
+			}
 		}
 	}
 }

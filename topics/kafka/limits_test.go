@@ -53,9 +53,9 @@ func TestLargeResponsesAreInTheBudget(t *testing.T) {
 	const size = 500_000
 	fetch := fetchRequest(0, 0)
 	fetch.Topics[0].Partitions[0].PartitionMaxBytes = 1
-	for name, req := range map[string]kmsg.Request{"a batch above the limit of a fetch": fetch, "Metadata": &kmsg.MetadataRequest{}} {
+	offsets := &kmsg.ListOffsetsRequest{Topics: []kmsg.ListOffsetsRequestTopic{{Topic: "orders", Partitions: make([]kmsg.ListOffsetsRequestTopicPartition, 10_000)}}}
+	for name, req := range map[string]kmsg.Request{"a batch above the limit of a fetch": fetch, "ListOffsets": offsets} {
 		serve(t, func(r *rig) {
-			r.create("wide", 10_000)
 			c := r.dial()
 			c.send(produceRequest("orders", 0, batch.AppendRecord(nil, &batch.Record{Value: make([]byte, size)})))
 			c.produced()

@@ -3,6 +3,7 @@ package kafka
 import (
 	"context"
 	"encoding/binary"
+	"io"
 	"net"
 	"slices"
 	"time"
@@ -142,73 +143,71 @@ func (c *conn) brokers() []Broker {
 	return all
 }
 
-// metadata answers a Metadata request. It returns nil if the request is for all topics and this
-// node cannot catch up with the leader of the catalogue. The protocol has no error code for that
-// case, so the caller has to close the connection.
-func (c *conn) metadata(ctx context.Context, req *kmsg.MetadataRequest) kmsg.Response {
-	all := req.Topics == nil || req.Version == 0 && len(req.Topics) == 0
-	current := !all && len(req.Topics) == 0 || c.catchUp(ctx, backend.Catalogue)
-	for all && !current && c.backend.Leadership(backend.Catalogue).Node != 0 {
-		if ctx.Err() != nil {
-			return nil
-		}
-		current = c.catchUp(ctx, backend.Catalogue)
-	}
-	resp := req.ResponseKind().(*kmsg.MetadataResponse)
-	var found []*topics.Topic // the topic of each entry in resp.Topics; nil if the entry is an error
-	add := func(t *topics.Topic, name *string, id [16]byte, failure code) {
-		out := kmsg.NewMetadataResponseTopic()
-		out.Topic, out.TopicID = name, id
-		if out.ErrorCode = failure; t != nil {
-			out.Topic, out.TopicID = &t.Name, topicID(t)
-			out.IsInternal = t == offsetsTopic
-		}
-		resp.Topics, found = append(resp.Topics, out), append(found, t)
-	}
-	if all {
-		for _, t := range c.allTopics() {
-			if t == offsetsTopic || c.who.MayRead(t.Name) {
-				add(t, nil, [16]byte{}, none)
+// metadata answers a Metadata request.
+func (c *conn) metadata(ctx context.Context, h header, req *kmsg.MetadataRequest) error {
+	limited, cancel := context.WithTimeout(ctx, requestTimeout)
+	defer cancel()
+	var listed []listedTopic
+	if req.Topics == nil || req.Version == 0 && len(req.Topics) == 0 {
+		// The protocol has no error code for an outdated list, so the connection is closed.
+		for !c.catchUp(limited, backend.Catalogue) && c.backend.Leadership(backend.Catalogue).Node != 0 {
+			if limited.Err() != nil {
+				return io.EOF
 			}
 		}
-	}
-	listed := map[uint64]bool{}
-	for _, want := range req.Topics {
-		t, failure := c.findTopic(ctx, want, req.Version < 4 || req.AllowAutoTopicCreation, current)
-		if t == nil || !listed[t.UID] {
-			add(t, want.Topic, want.TopicID, failure)
+		var err error
+		if listed, err = c.allTopics(ctx); err != nil {
+			return err
 		}
-		if t != nil {
-			listed[t.UID] = true
-		}
+	} else if len(req.Topics) > 0 {
+		listed = c.requestedTopics(limited, req)
 	}
-	v := c.view() // after the waits above, so that the leaders are current
-	resp.ClusterID, resp.ControllerID = &c.o.ClusterID, v.controller
-	for _, b := range v.up {
-		resp.Brokers = append(resp.Brokers, kmsg.MetadataResponseBroker{NodeID: int32(b.ID), Host: b.Host, Port: int32(b.Port)})
+	resp := metadataResponse{
+		encoder: encoder{flexible: req.IsFlexible()}, version: req.Version, correlation: h.correlation,
+		clusterID: c.o.ClusterID, topics: listed, raftGroup: c.raftGroup,
+		view: c.view(), // after the waits above, so that the leaders are current
 	}
-	for i, t := range found {
-		if t != nil {
-			resp.Topics[i].Partitions = c.describePartitions(t, &v)
-		}
-	}
-	return resp
+	return resp.send(func(part []byte) error { return c.write(part, nil) })
 }
 
-// allTopics returns all topics and offsetsTopic. It reads the topics in pages, so that the
-// catalogue is never locked for long.
-func (s *Server) allTopics() (all []*topics.Topic) {
-	const page = 256
-	for after := ""; ; after = all[len(all)-1].Name {
-		list := s.backend.Topics(after, page)
-		if all = append(all, list...); len(list) < page {
+// allTopics returns the topics that the client may read, and offsetsTopic. It reads the topics in
+// pages, so that the catalogue is never locked for long.
+func (c *conn) allTopics(ctx context.Context) (all []listedTopic, err error) {
+	const page, listedBytes = 256, 48 // twice the size of a listedTopic, because the slice grows
+	for after := ""; ; {
+		if err := c.reserve(ctx, (len(all)+page)*listedBytes); err != nil {
+			return nil, err
+		}
+		list := c.backend.Topics(after, page)
+		for _, t := range list {
+			if after = t.Name; c.who.MayRead(t.Name) {
+				all = append(all, listedTopic{topic: t})
+			}
+		}
+		if len(list) < page {
 			break
 		}
 	}
-	if t, _ := s.topic(offsetsTopic.Name); t == offsetsTopic {
-		all = append(all, t)
+	if t, _ := c.topic(offsetsTopic.Name); t == offsetsTopic {
+		all = append(all, listedTopic{topic: t})
 	}
-	return all
+	return all, nil
+}
+
+// requestedTopics returns the topics that a request names, each only once.
+func (c *conn) requestedTopics(ctx context.Context, req *kmsg.MetadataRequest) (listed []listedTopic) {
+	current, seen := c.catchUp(ctx, backend.Catalogue), map[uint64]bool{}
+	for i := range req.Topics {
+		want := &req.Topics[i]
+		t, failure := c.findTopic(ctx, *want, req.Version < 4 || req.AllowAutoTopicCreation, current)
+		if t == nil || !seen[t.UID] {
+			listed = append(listed, listedTopic{t, want, failure})
+		}
+		if t != nil {
+			seen[t.UID] = true
+		}
+	}
+	return listed
 }
 
 // findTopic returns the topic that a Metadata request names, or an error code. The argument
@@ -257,21 +256,6 @@ func (s *Server) topicByID(id [16]byte) (*topics.Topic, code) {
 		return t, none
 	}
 	return nil, unknownTopicID
-}
-
-func (s *Server) describePartitions(t *topics.Topic, v *view) []kmsg.MetadataResponseTopicPartition {
-	all := make([]kmsg.MetadataResponseTopicPartition, t.Partitions)
-	for i := range all {
-		l := v.leaders[s.raftGroup(t.Stream(uint32(i)))]
-		all[i] = kmsg.MetadataResponseTopicPartition{
-			Partition: int32(i), Leader: int32(l.Node), LeaderEpoch: int32(l.Term),
-			Replicas: v.replicas, ISR: v.online, OfflineReplicas: v.offline,
-		}
-		if l.Node == 0 {
-			all[i].Leader, all[i].ErrorCode = -1, leaderNotAvailable
-		}
-	}
-	return all
 }
 
 func (c *conn) describeCluster(req *kmsg.DescribeClusterRequest) kmsg.Response {

@@ -110,7 +110,9 @@ func (s *Server) findTime(ctx context.Context, p topics.Stream, ms int64) (offse
 		}
 		for i := range batches {
 			b := &batches[i]
-			if offset, timestamp, ok := firstAtTime(b, from, ms); ok {
+			if offset, timestamp, ok, err := s.firstAtTime(ctx, b, from, ms); err != nil {
+				return -1, -1, err
+			} else if ok {
 				return offset, timestamp, nil
 			}
 		}
@@ -123,19 +125,26 @@ func (s *Server) findTime(ctx context.Context, p topics.Stream, ms int64) (offse
 // timestamp is at least ms. If the records cannot be decoded, it uses the batch's header instead:
 // it returns the batch's first offset (or "from", if that is higher) and the batch's highest
 // timestamp.
-func firstAtTime(b *topics.StoredBatch, from uint64, ms int64) (offset, timestamp int64, ok bool) {
+func (s *Server) firstAtTime(ctx context.Context, b *topics.StoredBatch, from uint64, ms int64) (offset, timestamp int64, ok bool, err error) {
 	records := batch.Batch(b.Batch)
 	if records.Before(ms) {
-		return 0, 0, false
+		return 0, 0, false, nil
 	}
-	it := batch.Iterate(records, maxUnpackedBytes)
+	memory := s.sending.NewLease()
+	defer memory.Release()
+	it := batch.IterateReserved(records, maxUnpackedBytes, func(bytes int) bool {
+		if err = memory.Grow(ctx, int64(len(records)+bytes)); err == nil {
+			s.sending.MakeRoom(bytes)
+		}
+		return err == nil
+	})
 	for it.Next() {
 		r := it.Record()
 		if at := b.Base + uint64(r.OffsetDelta); at >= from && r.Timestamp >= ms {
-			return int64(at), r.Timestamp, true
+			return int64(at), r.Timestamp, true, nil
 		}
 	}
-	return int64(max(b.Base, from)), records.MaxTimestamp(), it.Err() != nil
+	return int64(max(b.Base, from)), records.MaxTimestamp(), it.Err() != nil, err
 }
 
 func (c *conn) deleteRecords(ctx context.Context, req *kmsg.DeleteRecordsRequest) kmsg.Response {

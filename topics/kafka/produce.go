@@ -46,8 +46,8 @@ const (
 )
 
 // produceOverhead estimates how much memory a batch needs, in addition to its own bytes, while it
-// waits to be stored.
-const produceOverhead = 1 << 10
+// waits to be stored. topicOverhead is the same for a topic, which may have no batches.
+const produceOverhead, topicOverhead = 1 << 10, 128
 
 // produceReply is the response to a produce request whose batches are being stored.
 type produceReply struct {
@@ -77,7 +77,7 @@ func (c *conn) produce(ctx context.Context, h header, req *kmsg.ProduceRequest) 
 		batches += len(req.Topics[i].Partitions)
 	}
 	var err error
-	if r.reserved, err = c.requests.Acquire(ctx, int64(h.size+batches*produceOverhead)); err != nil {
+	if r.reserved, err = c.requests.Acquire(ctx, int64(h.size+len(req.Topics)*topicOverhead+batches*produceOverhead)); err != nil {
 		return err
 	}
 	if c.abandonedProduce(req) {

@@ -101,6 +101,7 @@ type Server struct {
 	writers     writers
 
 	requests, arriving, sending *web.Budget
+	decoded                     *web.Budget // memory for the structs of requests and responses; see conn.reserveElements
 	searches                    *web.Budget // limits the concurrent searches by time, because each may decompress a batch
 }
 
@@ -109,6 +110,7 @@ func New(o Options) *Server {
 	s := &Server{o: o, backend: o.Backend, log: loglimit.New(o.Logger), groupsc: make(chan struct{}, 1)}
 	s.searches = web.NewBudget(maxSearches)
 	s.requests, s.arriving, s.sending = o.Shared.Budgets()
+	s.decoded = web.NewBudget(int(s.requests.Total() / 4))
 	s.confirmer = newConfirmer(o)
 	s.coordinator = NewCoordinator(CoordinatorOptions{Backend: o.Backend, Shards: o.Shards, Mono: o.Clock.Mono, Logger: s.log})
 	return s

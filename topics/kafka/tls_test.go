@@ -10,6 +10,7 @@ import (
 
 	"github.com/wiber/wiber/config/key"
 	"github.com/wiber/wiber/timesvc"
+	"github.com/wiber/wiber/topics/web"
 )
 
 // A TLS client that pauses before it reads a response still gets the whole response if the pause is
@@ -34,7 +35,7 @@ func TestSlowReadersWithTLS(t *testing.T) {
 				n, _ := io.Copy(io.Discard, secure)
 				readc <- n
 			}()
-			c := &conn{Server: &Server{o: Options{Clock: timesvc.NewSystem(timesvc.Skew{})}}, nc: tls.Server(far, config)}
+			c := newConn(&Server{o: Options{Clock: timesvc.NewSystem(timesvc.Skew{})}, arriving: web.NewBudget(1), decoded: web.NewBudget(1)}, tls.Server(far, config))
 			const size = 100_000
 			err = c.writeTLS(make([]byte, size), nil)
 			far.Close()

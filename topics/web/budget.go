@@ -2,6 +2,7 @@ package web
 
 import (
 	"context"
+	"runtime"
 	"slices"
 	"sync"
 )
@@ -123,6 +124,15 @@ func (b *Budget) growLocked(l *Lease, n int64) bool {
 	}
 	b.used += n
 	return true
+}
+
+// MakeRoom is called before a buffer of n bytes is allocated. If the buffer exceeds the budget,
+// MakeRoom collects garbage first. Otherwise the buffer of the previous such request would still be
+// in memory, because the collector starts only after the allocation.
+func (b *Budget) MakeRoom(n int) {
+	if int64(n) > b.total {
+		runtime.GC()
+	}
 }
 
 // Wanted reports whether any request is waiting.

@@ -42,18 +42,8 @@ func watchClient(ctx context.Context) (_ context.Context, stop func()) {
 }
 
 // IsBroken reports whether a connection from access.Listen was closed or reset, so that nothing can
-// be sent on it. It returns false for other connections.
+// be sent on it. Unlike access.Ended, it returns false if the client has closed only its sending side.
 func IsBroken(conn net.Conn) bool {
 	c, ok := conn.(interface{ Broken() bool })
 	return ok && c.Broken()
-}
-
-// HasEnded is like IsBroken, but also returns true if the client has closed its sending side.
-func HasEnded(conn net.Conn) bool {
-	if c, ok := conn.(interface{ Ended() (bool, time.Duration) }); ok {
-		if ended, _ := c.Ended(); ended {
-			return true
-		}
-	}
-	return IsBroken(conn)
 }

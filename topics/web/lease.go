@@ -11,7 +11,7 @@ import (
 // If all holders of a budget waited for more, none would ever release anything. So one lease at a
 // time may exceed the budget, and never waits. The budget is then exceeded by at most one request.
 //
-// Only Held may be called concurrently.
+// Only Held and Wanted may be called concurrently.
 type Lease struct {
 	budget *Budget
 	held   atomic.Int64
@@ -69,6 +69,9 @@ func (l *Lease) Shrink(n int64) {
 
 // Release releases all units. The lease may then be used again.
 func (l *Lease) Release() { l.Shrink(0) }
+
+// Wanted reports whether the lease holds units while requests wait for its budget.
+func (l *Lease) Wanted() bool { return l.Held() > 0 && l.budget.Wanted() }
 
 // Held returns the number of units that the lease holds.
 func (l *Lease) Held() int64 { return l.held.Load() }

@@ -10,6 +10,7 @@ import (
 	"os"
 	"time"
 
+	"github.com/wiber/wiber/config/access"
 	"github.com/wiber/wiber/timesvc"
 	"github.com/wiber/wiber/topics/wire"
 )
@@ -126,7 +127,7 @@ func (u *Upload) Hold(ctx context.Context, n int64) error {
 	}
 	if conn, ok := ctx.Value(connKey{}).(net.Conn); ok {
 		// Package http cancels a request whose client has left only after its body has been read.
-		ctx = WithClient(ctx, u.from.clock, func() bool { return HasEnded(conn) })
+		ctx = WithClient(ctx, u.from.clock, func() bool { return access.Ended(conn) })
 	}
 	err := u.lease.Grow(ctx, n-held)
 	switch {
