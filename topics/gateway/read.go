@@ -23,7 +23,7 @@ const (
 	historyMost     = 10_000
 	historyBytes    = 8 << 20 // default of maxbytes=
 	historyMaxBytes = 64 << 20
-	keepBuffer      = 1 << 20 // message buffers larger than this are not reused
+	keepBuffer      = 64 << 10 // message buffers larger than this are not reused
 )
 
 var errTimeout = errors.New("timed out")

@@ -97,8 +97,10 @@ func (s *session) indexes(t *topics.Topic, partition int, consistency wire.Consi
 	if t == nil {
 		return indexes
 	}
-	groups := groupsOf(s.srv.backend, t.UID, t.Partitions)
-	if partition != wire.AnyPartition {
+	var groups []uint64
+	if partition == wire.AnyPartition {
+		groups = groupsOf(s.srv.backend, t.UID, t.Partitions)
+	} else {
 		groups = []uint64{s.srv.backend.Group(t.Stream(uint32(partition)))}
 	}
 	s.mu.Lock()

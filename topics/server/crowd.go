@@ -147,69 +147,6 @@ func (s *session) closeIfBroken() bool {
 	return broken
 }
 
-// largeBatches reserves memory for large batches that a session has read from the log but not yet
-// sent. A batch is large if it exceeds largeBytes. A session waits for memory only while it holds
-// none, so sessions cannot deadlock.
-type largeBatches struct {
-	budget *web.Budget
-	bytes  atomic.Int64 // how many bytes are reserved from the budget
-	// Flushing the session's output normally releases the reserved memory. But a reader may have
-	// sent only part of a large batch, and still need the rest. The field inside then points to
-	// that reader, and a flush sets the field kept instead of releasing the memory. If kept is set,
-	// the method try releases the memory before it reserves any for the next large batch, so that
-	// waiting sessions get their turn.
-	inside atomic.Pointer[reader]
-	kept   atomic.Bool
-}
-
-const largeBytes = 128 << 10
-
-// try reserves enough memory for a batch of the given size, without waiting. It returns false if
-// the memory is not available, in which case the caller must not keep the batch.
-func (l *largeBatches) try(bytes int) bool {
-	if bytes <= largeBytes {
-		return true
-	}
-	if l.kept.Load() {
-		l.release()
-	}
-	missing := min(int64(bytes), l.budget.Total()) - l.bytes.Load()
-	if missing <= 0 {
-		return true
-	}
-	if !l.budget.Try(missing) {
-		return false
-	}
-	l.bytes.Add(missing)
-	return true
-}
-
-// wait releases the session's reservation, and then blocks until it can reserve memory for a batch
-// of the given size.
-func (l *largeBatches) wait(ctx context.Context, bytes int) error {
-	l.release()
-	n, err := l.budget.Acquire(ctx, int64(bytes))
-	l.bytes.Add(n)
-	return err
-}
-
-// flushed is called after the session's output was flushed. It releases the reserved memory, unless
-// a reader still needs its batch.
-func (l *largeBatches) flushed() {
-	if l.inside.Load() == nil {
-		l.release()
-	} else {
-		l.kept.Store(true)
-	}
-}
-
-func (l *largeBatches) release() {
-	l.kept.Store(false)
-	if n := l.bytes.Swap(0); n > 0 {
-		l.budget.Release(n)
-	}
-}
-
 // patience is a timeout that closes the connection of a client that keeps the server waiting too
 // long. The time limit is normally the value of the field most. It is only one second if other
 // sessions need the memory that this session holds.

@@ -11,7 +11,8 @@
 //
 // readLoop owns the decoder, and writeLoop the encoder and the subscriptions; they share state
 // under session.mu. Further goroutines wait for one read each, or create a topic (routeLoop). They
-// end with the session. crowd.mu comes before the mutexes of the memory budgets.
+// end with the session. crowd.mu comes before the mutexes of the memory budgets. A request waits
+// for budgets in this order: Server.unfinished, session.bytes, Server.bytes, Server.large.
 //
 // Invariants, each checked by the tests or transcripts named:
 //

@@ -24,6 +24,7 @@ type history struct {
 	end      wire.End
 	left     uint64 // how many more messages may be sent
 	bytes    uint64 // total size of the messages sent
+	reserved int    // bytes taken from session.positions
 }
 
 func newHistory(s *session, q *wire.Request) *history { return &history{s: s, q: *q} }
@@ -39,6 +40,7 @@ func (h *history) prepare(ctx context.Context) *wire.Error {
 		err = h.plan(ctx)
 	}
 	if err != nil {
+		h.s.positions.release(h.reserved)
 		return h.s.srv.problem(err, wire.NoQuorum)
 	}
 	return nil
@@ -106,6 +108,9 @@ func (h *history) plan(ctx context.Context) error {
 			return ctx.Err()
 		}
 	}
+	if err := h.reserve(lo, hi); err != nil {
+		return err
+	}
 	if last > 0 && !reverse && h.merged() {
 		if err := h.newest(ctx, lo, hi); err != nil {
 			return err
@@ -122,6 +127,26 @@ func (h *history) plan(ctx context.Context) error {
 	if last > 0 {
 		h.left = min(h.left, last)
 	}
+	return nil
+}
+
+// reserve reserves memory for a merge of so many partitions that small batches alone can fill
+// mergeBytes.
+func (h *history) reserve(lo, hi []uint64) error {
+	readers := 0
+	for p := range lo {
+		if lo[p] < hi[p] {
+			readers++
+		}
+	}
+	if readers*largeBytes <= mergeBytes {
+		return nil
+	}
+	bytes := readers*positionBytes + mergeBytes
+	if err := h.s.positions.take(bytes); err != nil {
+		return err
+	}
+	h.reserved = bytes
 	return nil
 }
 
@@ -148,8 +173,13 @@ func (h *history) merge(lo, hi []uint64, down bool) *merge {
 // newest raises the start offsets in lo, so that the ranges of all partitions together contain only
 // the newest h.q.Last messages.
 func (h *history) newest(ctx context.Context, lo, hi []uint64) error {
+	// This is not writeLoop, which may be using the session's reservation or waiting for it.
+	large := &largeBatches{budget: h.s.srv.large, copies: 1}
+	defer large.release()
 	m := h.merge(lo, hi, true)
-	defer m.rest()
+	for _, r := range m.fresh {
+		r.large = large
+	}
 	copy(lo, hi)
 	for n := range h.q.Last {
 		msg, err := m.next()
@@ -218,9 +248,10 @@ func (h *history) emit(dst []byte) (_ []byte, more bool) {
 	defer func() {
 		if !more {
 			h.messages.rest()
+			h.s.positions.release(h.reserved)
 		}
 	}()
-	for len(dst) < flushBytes {
+	for !h.s.isFull(dst) {
 		if h.left == 0 {
 			return h.finish(dst), false
 		}
@@ -231,8 +262,7 @@ func (h *history) emit(dst []byte) (_ []byte, more bool) {
 		if m == nil || h.isFull(m) {
 			return h.finish(dst), false
 		}
-		dst = wire.AppendMessage(dst, "-", m)
-		h.s.sent++
+		dst = h.s.appendMessage(dst, "-", m)
 		h.end.N++
 		h.left--
 		h.progress.sent(m, h.q.Reverse)

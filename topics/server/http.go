@@ -125,11 +125,16 @@ func (s *Server) getTopicObjects(w http.ResponseWriter, r *http.Request) error {
 	// The version is read before the topics, so that the list is not older than its version.
 	list.Metadata.ResourceVersion = strconv.FormatUint(s.backend.CatalogueVersion(), 10)
 	head, _ := json.Marshal(list)
-	out := s.streams.NewList(w, string(bytes.TrimSuffix(head, []byte("]}"))), nil)
+	memory := s.large.NewLease()
+	defer memory.Release()
+	out := s.streams.NewList(w, string(bytes.TrimSuffix(head, []byte("]}"))), memory.Wanted)
 	defer out.Close()
 	for t := range s.eachTopic {
 		if !access.ClientOf(r).MayRead(t.Name) {
 			continue
+		}
+		if err := reserveObject(r.Context(), memory, t); err != nil {
+			return out.Fail(err)
 		}
 		object, ok := s.topicObject(t.Name)
 		if !ok {
@@ -141,6 +146,16 @@ func (s *Server) getTopicObjects(w http.ResponseWriter, r *http.Request) error {
 		}
 	}
 	out.End("]}\n")
+	return nil
+}
+
+// reserveObject replaces the reservation in memory with one for a topic's object and its JSON.
+func reserveObject(ctx context.Context, memory *web.Lease, t *topics.Topic) error {
+	const partitionBytes = 400
+	memory.Release()
+	if bytes := int64(t.Partitions) * partitionBytes; bytes > largeBytes {
+		return memory.Grow(ctx, bytes)
+	}
 	return nil
 }
 
@@ -174,10 +189,24 @@ func (s *Server) getTopicObject(w http.ResponseWriter, r *http.Request) error {
 	name := r.PathValue("topic")
 	err := s.current(r.Context())
 	s.currentMessages(r.Context())
+	memory := s.large.NewLease()
+	defer memory.Release()
+	if t, ok := s.backend.Topic(name); ok {
+		if err := reserveObject(r.Context(), memory, t); err != nil {
+			return err
+		}
+	}
 	object, ok := s.topicObject(name)
 	switch {
-	case ok:
+	case ok && memory.Held() == 0:
 		return web.WriteJSON(w, http.StatusOK, object)
+	case ok: // a List disconnects a client that does not read
+		out := s.streams.NewList(w, "", memory.Wanted)
+		defer out.Close()
+		item, _ := json.Marshal(object) // topics can always be encoded
+		_ = out.Add(item)
+		out.End("\n")
+		return nil
 	case err != nil:
 		return wire.Errorf(wire.NoQuorum, "topic %s is unknown to this node, and there is no leader to check with: try again, or start more nodes of the cluster", name)
 	}

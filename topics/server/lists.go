@@ -41,8 +41,12 @@ type topicList struct {
 	s      *session
 	client access.Client
 	want   []wire.TopicSelector // the topics to list; if empty, all topics are listed
-	after  string               // emit continues with the topic that follows this name
+	after  string               // the next page begins with the topic that follows this name
 	n      int
+	// page has the topics that emit has fetched but not finished, and partition is the next one of
+	// page[0]. A page can have a million partitions.
+	page      []*topics.Topic
+	partition uint32
 }
 
 func newTopicList(s *session, q *wire.Request) *topicList {
@@ -72,39 +76,38 @@ func (l *topicList) prepare(ctx context.Context) *wire.Error {
 func (l *topicList) emit(dst []byte) ([]byte, bool) {
 	const page = 128
 	for len(dst) < flushBytes {
-		list := l.s.srv.backend.Topics(l.after, page)
-		if len(list) == 0 {
-			return wire.AppendEndCount(dst, l.n), false
-		}
-		for _, t := range list {
-			if l.client.MayRead(t.Name) {
-				dst = l.appendTopic(dst, t)
+		switch {
+		case len(l.page) == 0:
+			if l.page = l.s.srv.backend.Topics(l.after, page); len(l.page) == 0 {
+				return wire.AppendEndCount(dst, l.n), false
 			}
+			l.after = l.page[len(l.page)-1].Name
+		case l.partition == l.page[0].Partitions || l.partition == 0 && !l.client.MayRead(l.page[0].Name):
+			l.page, l.partition = l.page[1:], 0
+		default:
+			dst = l.appendPartition(dst, l.page[0], l.partition)
+			l.partition++
 		}
-		l.after = list[len(list)-1].Name
 	}
 	return dst, true
 }
 
-func (l *topicList) appendTopic(dst []byte, t *topics.Topic) []byte {
-	b := l.s.srv.backend
-	for p := range t.Partitions {
-		matches := func(w wire.TopicSelector) bool { return w.Matches(t.Name, int(p)) }
-		if len(l.want) > 0 && !slices.ContainsFunc(l.want, matches) {
-			continue
-		}
-		e, err := b.Extent(t.Stream(p))
-		if err != nil {
-			continue // the topic was deleted
-		}
-		group := b.Group(t.Stream(p))
-		dst = wire.AppendTopicLine(dst, &wire.TopicLine{
-			Topic: t.Name, Partition: int(p), Partitions: int(t.Partitions), Shard: int(group) - 1,
-			Leader: b.Leader(group), First: e.First, Next: e.Next, UID: t.UID, Bytes: e.Bytes,
-		})
-		l.n++
+func (l *topicList) appendPartition(dst []byte, t *topics.Topic, p uint32) []byte {
+	matches := func(w wire.TopicSelector) bool { return w.Matches(t.Name, int(p)) }
+	if len(l.want) > 0 && !slices.ContainsFunc(l.want, matches) {
+		return dst
 	}
-	return dst
+	b := l.s.srv.backend
+	e, err := b.Extent(t.Stream(p))
+	if err != nil {
+		return dst // the topic was deleted
+	}
+	l.n++
+	group := b.Group(t.Stream(p))
+	return wire.AppendTopicLine(dst, &wire.TopicLine{
+		Topic: t.Name, Partition: int(p), Partitions: int(t.Partitions), Shard: int(group) - 1,
+		Leader: b.Leader(group), First: e.First, Next: e.Next, UID: t.UID, Bytes: e.Bytes,
+	})
 }
 
 // appendNodes appends the answer to INFO.

@@ -44,7 +44,7 @@ type Options struct {
 	SessionBytes int
 	// NodeBytes limits the memory of the unanswered requests of all sessions; default 64 MiB. In
 	// addition, partly received requests may use up to NodeBytes/2, and large outgoing messages up
-	// to NodeBytes.
+	// to NodeBytes. The positions of all subscriptions may use six times NodeBytes.
 	NodeBytes int
 	// MaxSources limits the total number of partitions that one session may subscribe to. Default
 	// 100,000.

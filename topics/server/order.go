@@ -111,7 +111,7 @@ func (o *ordered) turn() (worked bool) {
 		}
 	}
 	now := s.srv.clock.Mono()
-	for most := len(s.out) + turnBytes; len(s.out) < most; {
+	for most := len(s.out) + turnBytes; len(s.out) < most && !s.flushSoon; {
 		r, ok := o.merge.Next(now)
 		if !ok {
 			o.await(now)

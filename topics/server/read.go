@@ -2,6 +2,7 @@ package server
 
 import (
 	"cmp"
+	"errors"
 	"fmt"
 	"slices"
 
@@ -13,8 +14,8 @@ import (
 // maxUnpacked is the maximum size of the decompressed records of one batch.
 const maxUnpacked = 64 << 20
 
-// maxUnpacking limits how many batches are decompressed at the same time. A memory budget cannot do
-// this, because the decompressed size of a batch is not known until it has been decompressed.
+// maxUnpacking limits how many batches are decompressed at the same time. It bounds the memory of
+// the decoders, and of the records that batch.IterateReserved decompresses without a reservation.
 const maxUnpacking = 4
 
 // storedBytes is the memory overhead of a stored batch: a topics.StoredBatch plus the header of its
@@ -29,6 +30,8 @@ const mergeBytes = 4 << 20
 // ascending or descending order. It holds one chunk of batches.
 type reader struct {
 	s      *session
+	large  *largeBatches
+	sub    *subscription // nil for HISTORY
 	stream topics.Stream
 	lo, hi uint64 // the offsets that are left to read: [lo, hi)
 	down   bool
@@ -65,7 +68,7 @@ type readAhead struct {
 }
 
 func newReader(s *session, t *topics.Topic, partition uint32, lo, hi uint64, down bool, chunk int) *reader {
-	r := &reader{s: s, stream: t.Stream(partition), lo: lo, hi: hi, down: down, chunk: chunk}
+	r := &reader{s: s, large: &s.large, stream: t.Stream(partition), lo: lo, hi: hi, down: down, chunk: chunk}
 	r.msg = wire.Message{Topic: t.Name, Partition: int(partition), Partitioned: t.Partitions > 1}
 	return r
 }
@@ -88,21 +91,23 @@ func (r *reader) next() (*wire.Message, error) {
 			if err != nil {
 				return nil, r.unreadable(err)
 			}
-			if record == nil || !r.it.More() {
-				r.s.large.inside.CompareAndSwap(r, nil)
-			}
 			if record != nil {
 				return r.message(record), nil
 			}
 			r.held -= r.it.Memory()
 			r.it, r.open = batch.Iterator{}, false
+			r.dropMessage()
 		}
 		if r.lo >= r.hi {
 			return nil, nil
 		}
 		if len(r.batches) == 0 {
+			r.readAhead = readAhead{} // so that the previous chunk is not kept during the read
+			r.dropMessage()
+			if err := r.reserveChunk(); err != nil {
+				return nil, err
+			}
 			err := r.load()
-			r.held = 0
 			for i := range r.batches {
 				r.held += len(r.batches[i].Batch) + storedBytes
 			}
@@ -127,6 +132,34 @@ func (r *reader) next() (*wire.Message, error) {
 			return nil, err
 		}
 	}
+}
+
+// batchSizer is implemented by a Backend that knows the size of a batch without reading it.
+type batchSizer interface {
+	// BytesAt returns how many bytes have to be read to get the message at an offset, or 0.
+	BytesAt(s topics.Stream, offset uint64) int
+}
+
+// reserveChunk waits for the memory of the next chunk's first batch, which may have any size.
+func (r *reader) reserveChunk() error {
+	log, ok := r.s.srv.backend.(batchSizer)
+	if !ok {
+		return nil
+	}
+	offset := r.lo
+	if r.down {
+		offset = r.hi - 1
+	}
+	if bytes := log.BytesAt(r.stream, offset); bytes > largeBytes && !r.large.try(bytes+storedBytes) {
+		return r.await(bytes + storedBytes)
+	}
+	return nil
+}
+
+// await drops the chunk and waits for memory. The method next then reads the chunk again.
+func (r *reader) await(bytes int) error {
+	r.rest()
+	return r.large.wait(r.s.ctx, bytes)
 }
 
 // load reads the next chunk. It advances lo past expired messages.
@@ -188,12 +221,19 @@ func (r *reader) unreadable(cause error) error {
 
 // rest releases the read-ahead buffers. A later call to next reads the data again.
 func (r *reader) rest() {
-	r.s.large.inside.CompareAndSwap(r, nil)
 	r.readAhead = readAhead{}
+	r.msg.Headers = nil
+	r.dropMessage()
+}
+
+// dropMessage removes the references from the current message to its batch.
+func (r *reader) dropMessage() {
+	r.large.leave(r)
 	r.msg.Key = nil
 	r.msg.ID = nil
 	r.msg.Value = nil
-	r.msg.Headers = nil
+	clear(r.msg.Headers[:cap(r.msg.Headers)])
+	r.msg.Headers = r.msg.Headers[:0]
 }
 
 // park is like rest, but also rewinds so that next returns the current message again.
@@ -207,8 +247,7 @@ func (r *reader) park() {
 	}
 }
 
-// enter starts to read the records of r.cur. If there is no memory for them, it drops the chunk and
-// waits for memory. The method next then reads the chunk again.
+// enter starts to read the records of r.cur. If there is no memory for them, it calls await instead.
 func (r *reader) enter() error {
 	if end := r.cur.Next(); r.cur.TS < r.since || end <= r.lo {
 		r.lo = max(r.lo, end)
@@ -217,28 +256,37 @@ func (r *reader) enter() error {
 		}
 		return nil
 	}
-	r.it = r.iterate(r.cur.Batch)
-	if err := r.it.Err(); err != nil {
+	need := r.held
+	r.it = r.iterate(func(bytes int) bool {
+		if need += bytes; !r.large.try(need) {
+			return false
+		}
+		r.large.budget.MakeRoom(bytes)
+		return true
+	})
+	switch err := r.it.Err(); {
+	case errors.Is(err, batch.ErrNotReserved):
+		return r.await(need)
+	case err != nil:
 		return r.unreadable(err)
 	}
-	r.held += r.it.Memory()
-	if bytes := r.held; !r.s.large.try(bytes) {
-		r.rest()
-		return r.s.large.wait(r.s.ctx, bytes)
+	if r.held += r.it.Memory(); !r.large.try(r.held) {
+		return r.await(r.held)
 	}
 	if r.held > largeBytes {
-		r.s.large.inside.Store(r)
+		r.large.inside = r
 	}
 	r.open = true
 	return nil
 }
 
-func (r *reader) iterate(b batch.Batch) batch.Iterator {
+func (r *reader) iterate(reserve func(bytes int) bool) batch.Iterator {
+	b := batch.Batch(r.cur.Batch)
 	if b.Whole() && b.Compressed() {
 		r.s.srv.unpacking <- struct{}{}
 		defer func() { <-r.s.srv.unpacking }()
 	}
-	it := batch.Iterate(b, maxUnpacked)
+	it := batch.IterateReserved(b, maxUnpacked, reserve)
 	if r.down {
 		it.Reverse()
 	}
@@ -352,7 +400,8 @@ func (m *merge) insert(r *reader) error {
 	case err != nil || msg == nil:
 		r.rest()
 		return err
-	case m.held > 0 && m.held+r.held > mergeBytes && !r.sameBatch:
+	// A reader that is alone may exceed mergeBytes, because its message is the next to be sent.
+	case len(m.readers)+len(m.fresh) > 1 && m.held+r.held > mergeBytes && !r.sameBatch:
 		r.park()
 		r.parked = true
 	}

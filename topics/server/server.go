@@ -27,6 +27,7 @@ type Server struct {
 	// separate from Server.bytes, so that complete requests never wait for incomplete ones.
 	unfinished *web.Budget
 	large      *web.Budget   // memory for large batches that sessions have read but not yet sent
+	positions  *web.Budget   // memory for the partitions that sessions read; see the type positions
 	unpacking  chan struct{} // semaphore that limits how many batches are decompressed at once
 	crowd      crowd
 	streams    *web.Streams
@@ -60,6 +61,7 @@ func New(opts Options) (*Server, error) {
 
 		unfinished: web.NewBudget(opts.NodeBytes / 2),
 		large:      web.NewBudget(opts.NodeBytes),
+		positions:  web.NewBudget(positionsShare * opts.NodeBytes),
 		unpacking:  make(chan struct{}, maxUnpacking),
 	}
 	s.uploads = web.NewUploads(opts.Clock, s.bytes)

@@ -45,6 +45,7 @@ type session struct {
 	taking    *patience // times out a client that does not read
 	sending   *patience // times out a client that does not finish a long request
 	large     largeBatches
+	positions positions
 	resting   atomic.Int64
 	dismissed atomic.Bool
 	draining  atomic.Bool
@@ -95,7 +96,9 @@ type session struct {
 	ordered []*ordered // the merge state of each time-ordered subscription
 	sources int        // total number of sources in subs
 	watch   func()     // stops watching the catalogue
-	quit    bool       // close the connection once out is written
+	// flushSoon is set after a value was written directly. Only a flush releases its memory.
+	flushSoon bool
+	quit      bool // close the connection once out is written
 }
 
 // reply is the answer to one request. Its content is one of err, text, pub and job.
@@ -145,10 +148,12 @@ func newSession(srv *Server, conn net.Conn) *session {
 	s.ctx, s.cancel = context.WithCancel(web.WithClient(context.Background(), srv.clock, s.closeIfBroken))
 	s.routed.L = &s.mu
 	s.arriving = srv.unfinished.NewLease()
-	s.large.budget = srv.large
+	s.positions.budget = srv.positions
+	if s.large.budget, s.large.copies = srv.large, 1; s.inside {
+		s.large.copies = insideCopies
+	}
 	s.taking = s.newPatience(srv.opts.CutAfter, "client is not reading", func() bool {
-		return srv.bytes.Wanted() && s.bytes.InUse() > fewBytes || srv.large.Wanted() && s.large.bytes.Load() > 0 ||
-			srv.unfinished.Wanted() && s.arriving.Held() > 0
+		return srv.bytes.Wanted() && s.bytes.InUse() > fewBytes || srv.large.Wanted() && s.large.bytes.Load() > 0 || s.arriving.Wanted()
 	})
 	s.sending = s.newPatience(forEver, "client does not complete its request", srv.unfinished.Wanted)
 	return s
@@ -189,6 +194,7 @@ func (s *session) serve(drain, hard context.Context) {
 	s.conn.Close()
 	s.work.Wait()
 	s.large.release()
+	s.positions.releaseAll()
 }
 
 // greet sends or queues the greeting. On a port with TLS, it also waits for the client's first byte
@@ -303,17 +309,17 @@ func (s *session) handle(ctx context.Context, q *wire.Request) bool {
 	case wire.Pub, wire.Pubn:
 		err = s.publish(ctx, q)
 	case wire.Producer:
-		err = s.enqueue(ctx, newEpoch(s, q))
+		err = s.enqueue(ctx, q, func() job { return newEpoch(s, q) })
 	case wire.Ping:
 		err = s.answer(ctx, &reply{text: wire.AppendPong(nil, q.Text)})
 	case wire.Sub:
-		err = s.enqueue(ctx, newSubscription(s, q))
+		err = s.enqueue(ctx, q, func() job { return newSubscription(s, q) })
 	case wire.Unsub:
 		err = s.answer(ctx, &reply{job: &unsubscribe{s: s, sid: q.SID}})
 	case wire.History:
-		err = s.enqueue(ctx, newHistory(s, q))
+		err = s.enqueue(ctx, q, func() job { return newHistory(s, q) })
 	case wire.Topics:
-		err = s.enqueue(ctx, newTopicList(s, q))
+		err = s.enqueue(ctx, q, func() job { return newTopicList(s, q) })
 	case wire.Info:
 		err = s.answer(ctx, &reply{text: appendNodes(nil, s.srv.backend)})
 	case wire.Time:
@@ -381,12 +387,13 @@ func (s *session) answer(ctx context.Context, r *reply) error {
 	return nil
 }
 
-// enqueue queues a job.
-func (s *session) enqueue(ctx context.Context, j job) error {
-	r := &reply{job: j}
-	if err := s.admit(ctx, r, 0); err != nil {
+// enqueue reserves memory for the job of a request, and then creates and queues the job.
+func (s *session) enqueue(ctx context.Context, q *wire.Request, create func() job) error {
+	r := new(reply)
+	if err := s.admit(ctx, r, len(q.Topics)*selectionBytes); err != nil {
 		return err
 	}
+	r.job = create()
 	s.update(func() { s.pushLocked(r) })
 	return nil
 }

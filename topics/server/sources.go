@@ -67,6 +67,9 @@ func (sub *subscription) selects(t *topics.Topic, partition uint32) *selection {
 func (sub *subscription) prepare(ctx context.Context) *wire.Error {
 	ctx, cancel := context.WithTimeout(ctx, sub.s.srv.opts.ReadTimeout)
 	defer cancel()
+	if err := sub.s.positions.take(len(sub.want) * selectionBytes); err != nil {
+		return sub.s.srv.problem(err, wire.NoQuorum)
+	}
 	err := sub.parseStarts()
 	if err == nil {
 		err = sub.catchUp(ctx)
@@ -76,6 +79,7 @@ func (sub *subscription) prepare(ctx context.Context) *wire.Error {
 		err = sub.eachTopic(func(t *topics.Topic) error { return sub.begin(ctx, t) })
 	}
 	if err != nil {
+		sub.release()
 		return sub.s.srv.problem(err, wire.NoQuorum)
 	}
 	return nil
@@ -229,9 +233,12 @@ func (sub *subscription) add(w *selection, t *topics.Topic, p uint32, from mark)
 	if err != nil {
 		return nil, err
 	}
+	if err := sub.s.positions.take(positionBytes); err != nil {
+		return nil, err
+	}
 	w.used = w.used || from.Kind == wire.AtOffset
 	src := &source{sub: sub, by: w, r: newReader(sub.s, t, p, at, math.MaxUint64, false, turnBytes)}
-	src.r.cut = sub.cut
+	src.r.sub, src.r.cut = sub, sub.cut
 	src.r.exact = from.Kind == wire.AtOffset || from.Kind == wire.Latest || from.Kind == wire.Unset
 	src.r.since, _ = from.Time(now) // if the time is in the future, skip the messages before it
 	if from.cursor != nil {

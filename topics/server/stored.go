@@ -15,9 +15,8 @@ func (r *reader) stored() (*wire.Message, error) {
 	if end <= r.lo {
 		return nil, nil
 	}
-	if bytes := r.held; !r.s.large.try(bytes) {
-		r.rest()
-		return nil, r.s.large.wait(r.s.ctx, bytes)
+	if !r.large.try(r.held) {
+		return nil, r.await(r.held)
 	}
 	m := &r.msg
 	m.Offset, m.Stamp, m.Value = max(r.cur.Base, r.lo), r.cur.Stamp, r.cur.Batch

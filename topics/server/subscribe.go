@@ -105,8 +105,10 @@ func (sub *subscription) emit(dst []byte) ([]byte, bool) {
 	}
 	switch {
 	case s.subs[sub.sid] != nil:
+		sub.release()
 		return wire.AppendError(dst, wire.Errorf(wire.Syntax, "subscription %s already exists: choose another sid", sub.sid)), false
 	case s.sources+len(sub.sources) > s.srv.opts.MaxSources:
+		sub.release()
 		return wire.AppendError(dst, sub.tooMany()), false
 	}
 	s.subs[sub.sid] = sub
@@ -129,6 +131,11 @@ func (sub *subscription) emit(dst []byte) ([]byte, bool) {
 	sub.found = nil
 	s.update(func() { s.topicsChanged = true }) // topics may have changed since prepare
 	return wire.AppendSub(dst, sub.sid), false
+}
+
+// release releases the memory of a subscription that has ended or does not start.
+func (sub *subscription) release() {
+	sub.s.positions.release(len(sub.want)*selectionBytes + len(sub.sources)*positionBytes)
 }
 
 // follows reports whether a subscription selects the topic with this name. Any goroutine may call it.
@@ -198,9 +205,9 @@ func (s *session) pump() bool {
 	worked := changed
 	// Iterate over a copy, because o.turn may end the subscription and remove it from s.ordered.
 	for _, o := range slices.Clone(s.ordered) {
-		worked = o.turn() || worked
+		worked = !s.large.excludes(o.sub) && o.turn() || worked
 	}
-	for len(s.active) > 0 && len(s.out) < flushBytes {
+	for len(s.active) > 0 && !s.isFull(s.out) && !s.large.excludes(s.active[0].sub) {
 		src := s.active[0]
 		s.active = s.active[1:]
 		src.active = false
@@ -235,7 +242,7 @@ const turnBytes = 16 << 10
 func (s *session) read(src *source) bool {
 	sub := src.sub
 	most := len(s.out) + turnBytes
-	for len(s.out) < most || len(src.r.batches) > 0 && len(s.out) < flushBytes {
+	for !s.isFull(s.out) && (len(s.out) < most || len(src.r.batches) > 0) {
 		m, err := src.r.next()
 		if !src.handle(err) || m == nil || !sub.send(m) {
 			return false
@@ -264,8 +271,7 @@ func (src *source) handle(err error) bool {
 // its limit and ended.
 func (sub *subscription) send(m *wire.Message) bool {
 	s := sub.s
-	s.out = wire.AppendMessage(s.out, sub.sid, m)
-	s.sent++
+	s.out = s.appendMessage(s.out, sub.sid, m)
 	if sub.left--; sub.left == 0 {
 		s.drop(sub)
 	}
@@ -328,6 +334,7 @@ func (s *session) forget(src *source) {
 		s.sources--
 	}
 	delete(src.sub.sources, src.r.stream)
+	s.positions.release(positionBytes)
 	if src.merged != nil {
 		src.sub.order.remove(src)
 	}
@@ -341,6 +348,7 @@ func (s *session) drop(sub *subscription) {
 	}
 	if s.subs[sub.sid] == sub {
 		delete(s.subs, sub.sid)
+		sub.release()
 		s.mu.Lock()
 		s.following = slices.DeleteFunc(s.following, func(other *subscription) bool { return other == sub })
 		s.mu.Unlock()

@@ -2,6 +2,7 @@ package server
 
 import (
 	"context"
+	"slices"
 	"sync"
 
 	"github.com/wiber/wiber/topics/wire"
@@ -48,14 +49,14 @@ func (s *session) writeLoop(ctx context.Context) error {
 		if s.quit {
 			return s.flush()
 		}
-		if s.current != nil {
+		if s.current != nil && (!s.large.excludes(nil) || s.draining.Load()) { // pump does nothing while draining
 			s.emit()
 			progress = true
 		}
 		if s.pump() {
 			progress = true
 		}
-		if len(s.out) >= flushBytes || len(s.out) > 0 && !progress {
+		if s.isFull(s.out) || len(s.out) > 0 && !progress {
 			if err := s.flush(); err != nil {
 				return err
 			}
@@ -144,22 +145,63 @@ func (s *session) emit() {
 	}
 }
 
+const (
+	keepBytes = 256 << 10 // a larger output buffer is not reused
+	// A value above directBytes is not copied to the output buffer.
+	directBytes = 1 << 20
+)
+
+// appendMessage appends a message to dst, which is the session's unsent output. For a huge value,
+// it writes dst and the value to the connection, and returns only the rest.
+func (s *session) appendMessage(dst []byte, sid string, m *wire.Message) []byte {
+	s.sent++
+	if len(m.Value) <= directBytes {
+		return wire.AppendMessage(dst, sid, m)
+	}
+	dst = wire.AppendMessageLine(dst, sid, m)
+	err := s.write(dst)
+	for part := range slices.Chunk(m.Value, keepBytes) {
+		if err == nil {
+			err = s.write(part)
+		}
+	}
+	if err != nil {
+		s.close() // the next flush fails, and ends the session
+	}
+	s.flushSoon = true
+	return append(dst[:0], '\n')
+}
+
+// isFull reports whether dst, the session's unsent output, should be flushed before more is added.
+func (s *session) isFull(dst []byte) bool { return len(dst) >= flushBytes || s.flushSoon }
+
+func (s *session) write(p []byte) error {
+	s.taking.begin()
+	defer s.taking.end()
+	_, err := s.conn.Write(p)
+	return err
+}
+
 // flush writes s.out to the connection. If the write takes SlowAfter or longer, it ends the
 // subscriptions that are far behind.
 func (s *session) flush() error {
-	const keep = 256 << 10
 	if s.sent > 0 {
 		s.srv.metrics.sent.Add(s.sent)
 		s.sent = 0
 	}
+	s.flushSoon = false
 	start := s.srv.clock.Mono()
-	s.taking.begin()
-	_, err := s.conn.Write(s.out)
-	s.taking.end()
-	if err != nil {
+	if err := s.write(s.out); err != nil {
 		return err
 	}
-	if s.out = s.out[:0]; cap(s.out) > keep {
+	if s.inside && s.large.bytes.Load() > 0 {
+		// The HTTP handler holds its copies of a message until its own client has read it. Only then
+		// does it read from the pipe again, which is what an empty write waits for.
+		if err := s.write(nil); err != nil {
+			return err
+		}
+	}
+	if s.out = s.out[:0]; cap(s.out) > keepBytes {
 		s.out = nil
 	}
 	s.large.flushed()

@@ -14,6 +14,7 @@ const (
 	requestBuffer = 16 << 10
 	replyBuffer   = 64 << 10
 	growBytes     = 64 << 10
+	growFactor    = 8       // the buffers before a payload's last one add a seventh to its memory
 	keepScratch   = 1 << 20 // larger scratch buffers are released after use
 	lineOverhead  = 64 << 10
 )
@@ -56,7 +57,8 @@ func (l *lineReader) isSmall() bool { return l.br.Size() < l.size }
 // excess is discarded and cut is true. If the stream ends between two lines, the error is io.EOF.
 // If it ends within a line, the error is io.ErrUnexpectedEOF.
 func (l *lineReader) line(most int) (line []byte, cut bool, err error) {
-	if cap(l.scratch) > keepScratch {
+	// A connection may now stay idle for long, and a node has thousands.
+	if cap(l.scratch) > keepScratch || cap(l.scratch) > growBytes && l.br.Buffered() == 0 {
 		l.scratch = nil
 	}
 	if l.decoded = l.decoded[:0]; cap(l.decoded) == 0 || cap(l.decoded) > l.size {
@@ -136,9 +138,11 @@ func (l *lineReader) copied(n int) ([]byte, error) {
 	}
 	l.scratch = l.scratch[:0]
 	for len(l.scratch) < n { // allocate as the bytes arrive, because the peer may announce more than it sends
-		step := min(n-len(l.scratch), max(growBytes, len(l.scratch)))
-		at := len(l.scratch)
-		l.scratch = append(l.scratch, make([]byte, step)...)
+		at, end := len(l.scratch), n
+		for end > max(growBytes, growFactor*at) {
+			end = (end + growFactor - 1) / growFactor
+		}
+		l.scratch = slices.Grow(l.scratch, end-at)[:end]
 		if _, err := io.ReadFull(l.br, l.scratch[at:]); err != nil {
 			return nil, cutShort(err)
 		}

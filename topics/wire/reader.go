@@ -206,7 +206,7 @@ func (p *parser) pubn() error {
 		p.fail(Syntax, "null=1 needs an empty payload")
 	}
 	if p.q.ID != nil && len(p.q.Headers) == batch.MaxHeaders {
-		p.fail(TooLarge, "a restored message has at most %d headers, including its id", batch.MaxHeaders)
+		p.fail(TooLarge, "a message has at most %d headers, including its id", batch.MaxHeaders)
 	}
 	if hasName, hasSeq := p.q.Producer != "", p.q.Seq != 0; hasName != hasSeq || p.hasEpoch && !hasName {
 		p.fail(Syntax, "p= and seq= must be used together, and epoch= only with them")
@@ -277,11 +277,19 @@ func (p *parser) auth() {
 	p.q.User, p.q.Password = string(user), string(password)
 }
 
+// maxListedTopics limits the names and patterns in one request. It is above the number of
+// partitions that a connection may follow, because a client that resumes lists each of them.
+const maxListedTopics = 1 << 17
+
 // topics reads names and patterns, separated by commas.
 func (p *parser) topics(usage string) {
 	list := p.word()
 	if len(list) == 0 {
 		p.fail(Syntax, "%s: the topic is missing", usage)
+		return
+	}
+	if n := bytes.Count(list, []byte{','}) + 1; n > maxListedTopics {
+		p.fail(TooLarge, "a request lists at most %d topics, but this one has %d: send several requests", maxListedTopics, n)
 		return
 	}
 	for s := range bytes.SplitSeq(list, []byte{','}) {

@@ -246,6 +246,12 @@ func AppendBye(dst []byte) []byte { return append(dst, "+BYE\n"...) }
 
 // AppendMessage appends a MSG line, the payload and a LF. In the reply to HISTORY, sid is "-".
 func AppendMessage(dst []byte, sid string, m *Message) []byte {
+	return append(append(AppendMessageLine(dst, sid, m), m.Value...), '\n')
+}
+
+// AppendMessageLine appends the part of AppendMessage before the payload. The payload and an LF
+// must follow.
+func AppendMessageLine(dst []byte, sid string, m *Message) []byte {
 	dst = appendStream(append(dst, "MSG "...), m.Topic, m.Partition, m.Partitioned)
 	dst = append(append(dst, ' '), sid...)
 	dst = appendOffset(dst, m.Offset)
@@ -259,8 +265,6 @@ func AppendMessage(dst []byte, sid string, m *Message) []byte {
 	dst = appendOption(dst, " size=", m.Size)
 	dst = appendOption(dst, " records=", m.Records)
 	dst = appendNumber(dst, " ", len(m.Value))
-	dst = append(dst, '\n')
-	dst = append(dst, m.Value...)
 	return append(dst, '\n')
 }
 

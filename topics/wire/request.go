@@ -159,6 +159,9 @@ func (q *Request) reset() {
 	if len(q.Headers) > MaxHeaders { // do not keep an unusually large slice for reuse
 		q.Headers = nil
 	}
+	if len(q.Topics) > MaxHeaders {
+		q.Topics, q.Froms, q.UIDs = nil, nil, nil
+	}
 	*q = Request{Headers: q.Headers[:0], Topics: q.Topics[:0], Froms: q.Froms[:0], UIDs: q.UIDs[:0]}
 }
 
