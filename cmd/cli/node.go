@@ -134,7 +134,9 @@ func (a *app) node(ctx context.Context, f nodeFlags, named bool) error {
 // user has made with the environment variable GOMEMLIMIT or GOGC is left unchanged.
 func limitMemory(limit v1alpha1.Size) {
 	if os.Getenv("GOMEMLIMIT") == "" {
-		debug.SetMemoryLimit(int64(limit))
+		// Go's limit covers neither the program's code nor what the kernel holds for the process, and
+		// the heap exceeds it while a collection runs.
+		debug.SetMemoryLimit(int64(limit - 24<<20 - limit/32))
 	}
 	if os.Getenv("GOGC") == "" {
 		// Collect garbage more often than with Go's default of GOGC=100, to save memory. This is
