@@ -16,7 +16,7 @@ import (
 type compaction struct {
 	fetcher // copies the current range
 	victims []*usage
-	ranges  []wal.GroupRange // the ranges of entries that are still to be copied
+	ranges  []span // the ranges of entries that are still to be copied
 	change  wal.Change
 }
 
@@ -39,7 +39,7 @@ func (e *Engine) beginCompaction(all, candidates []*usage) {
 	}
 	for _, g := range e.groups[1:] {
 		for _, s := range e.spans(uint64(g.id), all, c.victims) {
-			c.ranges, c.change.Free = append(c.ranges, s.GroupRange), append(c.change.Free, s.merged...)
+			c.ranges, c.change.Free = append(c.ranges, s), append(c.change.Free, s.merged...)
 		}
 	}
 	e.reclaim.compaction = c
@@ -122,17 +122,22 @@ type span struct {
 	bytes  int64    // size of the live batches
 	copied bool     // set if the span must be copied, because it includes a segment chosen for compaction
 	merged []uint64 // the numbers of the neighbouring store segments that are merged into the copy
+	ahead  *outlook // if set, it decides which batches are live, and not this node's state
 }
 
 // spans returns the ranges of a shard's entries that must be copied before the victims can be
 // freed. The victims are the segments chosen for compaction. The ranges include neighbouring store
 // segments, so that a small, long-lived topic ends up in few files.
 func (e *Engine) spans(group uint64, segments, victims []*usage) (list []span) {
+	ahead := e.reclaim.lookouts[group].outlook
 	of := func(u *usage) wal.GroupRange { r, _ := u.Range(group); return r }
 	segments = slices.DeleteFunc(slices.Clone(segments), func(u *usage) bool { return of(u).Last == 0 || u.live != nil && u.live[group] == 0 })
 	slices.SortStableFunc(segments, func(a, b *usage) int { return cmp.Compare(of(a).Last, of(b).Last) })
 	for _, u := range segments {
 		s := span{GroupRange: of(u), bytes: u.Bytes, copied: slices.Contains(victims, u)}
+		if ahead.covers(s.GroupRange) {
+			s.ahead = &ahead
+		}
 		if u.live != nil {
 			s.bytes = u.live[group]
 		}
@@ -154,7 +159,7 @@ func (e *Engine) spans(group uint64, segments, victims []*usage) (list []span) {
 // logarithmically with the file size.
 func (s *span) join(previous span, limit int64) bool {
 	takes := func(a, b span) bool { return a.copied && (b.copied || b.merged != nil && b.bytes <= 2*a.bytes) }
-	if s.bytes+previous.bytes > limit || !takes(*s, previous) && !takes(previous, *s) {
+	if s.bytes+previous.bytes > limit || s.ahead != previous.ahead || !takes(*s, previous) && !takes(previous, *s) {
 		return false
 	}
 	if planted.Bug != planted.MergedWithoutCopy {
@@ -175,7 +180,7 @@ func (e *Engine) nextSpan(c *compaction) {
 	}
 	r := c.ranges[0]
 	c.ranges = c.ranges[1:]
-	c.fetcher = fetcher{g: e.groups[r.Group], local: true, fetch: topics.Fetch{First: r.First, Last: r.Last}}
+	c.fetcher = fetcher{g: e.groups[r.Group], local: true, ahead: r.ahead, fetch: topics.Fetch{First: r.First, Last: r.Last}}
 	c.fetch.Point = c.g.pointAt(r.Last)
 }
 

@@ -114,7 +114,7 @@ func (e *Engine) readFailed(g *group, err error) error {
 	if _, _, ok := damagedFile(err); ok {
 		e.scrub.damages.addUnserved(g.id)
 	}
-	return e.readError(err)
+	return e.readError(e.explainFreed(g, err))
 }
 
 // damagedFile returns the file of the log whose damage has caused a read error, if any.

@@ -131,6 +131,7 @@ func NewEngine(c EngineConfig) (*Engine, error) {
 	e.starts.met = make(map[uint64]Start)
 	e.settling.damaged = make(map[raftnode.GroupID]string)
 	e.transfers.catchUps, e.transfers.lastID = make([]*catchUp, m.Shards+1), e.session.Start<<32
+	e.reclaim.lookouts = make([]lookout, m.Shards+1)
 	if err := e.startScrub(); err != nil {
 		return nil, err
 	}

@@ -1,6 +1,7 @@
 package member
 
 import (
+	"maps"
 	"math"
 	"slices"
 	"sync"
@@ -18,7 +19,8 @@ import (
 // its segments to free or compact.
 //
 // Invariant: a segment is kept for as long as the saved checkpoint refers to any of its messages.
-// After a restart, the node can therefore read every message in the restored state.
+// After a restart, the node can therefore read every message in the restored state. See outlook.go
+// for the exception.
 type reclaiming struct {
 	usage      map[uint64]*usage // by segment number
 	surveyed   uint64            // the last segment that Engine.survey examined; it continues after this one
@@ -26,6 +28,8 @@ type reclaiming struct {
 	changes    []plannedChange   // changes that are waiting for a checkpoint
 	appended   uint64            // how many bytes had been written to the log when Reclaim last ran
 	written    time.Duration     // when Reclaim last saw that the log had grown
+	lookouts   []lookout         // by group
+	outlooks   uint64            // how many outlooks were received
 }
 
 // usage is what is known about a segment.
@@ -90,6 +94,9 @@ func (e *Engine) Reclaim() error {
 // plan schedules the dead segments to be freed, and begins the next compaction.
 func (e *Engine) plan() {
 	r := &e.reclaim
+	for _, g := range e.groups {
+		r.lookouts[g.id].advance(g.appliedIndex(), e.transfers.catchUps[g.id] != nil)
+	}
 	segments := e.released()
 	e.survey(segments)
 	var dead wal.Change
@@ -114,8 +121,8 @@ func (e *Engine) plan() {
 	}
 }
 
-// released returns the segments whose entries this node has applied. It leaves out the segments
-// that are already scheduled to be freed.
+// released returns the segments whose entries this node has applied, and the store segments that an
+// outlook covers. It leaves out the segments that are already scheduled to be freed.
 func (e *Engine) released() (list []*usage) {
 	r, status, damaged := &e.reclaim, e.Status(), e.scrub.damages.all()
 	known, planned := r.usage, make(map[uint64]bool)
@@ -133,7 +140,7 @@ func (e *Engine) released() (list []*usage) {
 		u.Segment, r.usage[s.Number] = s, u
 		u.damaged = len(damaged) > 0 && e.needsCopy(s, damaged)
 		needed := slices.ContainsFunc(s.Groups, func(g wal.GroupRange) bool {
-			return g.Group >= uint64(len(status)) || g.Last > status[g.Group].Released
+			return g.Group >= uint64(len(status)) || g.Last > status[g.Group].Released && !(s.IsStore() && r.lookouts[g.Group].covers(g))
 		})
 		if !s.Archived && (needed || s.Number > e.settling.indexed) {
 			break // segments must leave the raft log in order, without gaps
@@ -187,7 +194,13 @@ func (e *Engine) survey(segments []*usage) {
 			continue
 		}
 		live := make([]int64, len(e.groups))
-		first := func(s wal.Stream) uint64 { return e.shard(s).firstLive(s) }
+		first := func(s wal.Stream) uint64 {
+			g := e.shard(s)
+			if entries, _ := u.Range(uint64(g.id)); r.lookouts[g.id].covers(entries) {
+				return r.lookouts[g.id].firstLive(s)
+			}
+			return g.firstLive(s)
+		}
 		err := e.log.Usage(u.Number, first, func(s wal.Usage) {
 			live[e.shard(s.Stream).id] += liveBytes(s)
 			rows++
@@ -214,7 +227,8 @@ func liveBytes(s wal.Usage) int64 {
 }
 
 // removals returns a number that changes when messages expire or are deleted.
-func (e *Engine) removals() (n uint64) {
+func (e *Engine) removals() uint64 {
+	n := e.reclaim.outlooks
 	for _, g := range e.groups[1:] {
 		g.mu.Lock()
 		n += g.broker.Removed()
@@ -271,6 +285,12 @@ func (e *Engine) commitChange(c wal.Change) error {
 				c.Damaged = append(c.Damaged, name)
 			}
 		}
+	}
+	// An outlook may have decided which batches are dead. No checkpoint has to wait for it, but no
+	// older snapshot may be installed, and no transfer may claim that these batches exist.
+	c.AsOf = maps.Clone(c.AsOf)
+	for id, index := range c.AsOf {
+		c.AsOf[id] = max(index, e.reclaim.lookouts[id].asOf)
 	}
 	if err := e.log.Commit(c); err != nil {
 		return err

@@ -174,3 +174,37 @@ func TestNodeIsReplacedWhileAnotherIsDown(t *testing.T) {
 	n4 := c.start("n4", n1.Membership(), c.emptyDisk())
 	c.until("n4 is not confirmed", func() {}, n4.ConfirmReplacement)
 }
+
+// n3 is gone before the new n1 has asked for its confirmation.
+func TestReplacementWaitsForAllPeers(t *testing.T) {
+	c := newEngines(t, 1)
+	c.form()
+	n2, n3 := c.nodes[1], c.nodes[2]
+	c.stop(c.nodes[0])
+	c.until("n1 is not replaced", func() { n2.replace("n1", testUID(1), testUID(11)) }, func() bool { return n2.newestID(1) != 1 })
+	n1 := c.start("n1", n2.Membership(), c.emptyDisk())
+	c.until("n1 does not vote", func() {}, func() bool { return n1.durablyReplaced(n1.id) })
+	disk := c.stop(n3)
+	end := c.now + 2*assumeConfirmed
+	c.until("time stands still", func() {}, func() bool { return n1.ConfirmReplacement() || c.now > end })
+	if got := names(n1.unconfirmed()); got != "n3" || n1.ConfirmReplacement() {
+		t.Fatalf("n1 waits for %q, want n3", got)
+	}
+
+	// n3 returns with a program that cannot confirm.
+	c.start("n3", nil, disk)
+	c.until("n3 is not connected", func() {}, func() bool { return n1.levels.ofPeer("n3") != 0 })
+	if n1.levels.greeted(3, confirmLevel-1); !n1.ConfirmReplacement() {
+		t.Error("n1 waits for an older program")
+	}
+}
+
+// In a joint configuration the group still needs n2 and n3, so neither may be replaced.
+func TestReplacementIsIncompleteInAJointConfiguration(t *testing.T) {
+	next := raftnode.Replacement(1)
+	joint := raftnode.GroupStatus{Voters: []uint64{2, 3, next}, Outgoing: []uint64{1, 2, 3}}
+	status := []raftnode.GroupStatus{{Voters: joint.Voters}, joint}
+	if replacedIn(status, next) || !replacedIn(status, 2) || !replacedIn(status[:1], next) {
+		t.Errorf("wrong result for %+v", status)
+	}
+}

@@ -81,9 +81,12 @@ func (e *Engine) catchUp(g *group) (busy bool, err error) {
 		e.nextRange(c)
 	case c.state != nil:
 		return e.beginInstall(c), nil
-	case c.chunk != nil && len(c.chunk.Batches) > 0 && !e.mayFetch():
+	case e.lookAhead(c):
+		return false, nil
+	case c.chunk != nil && len(c.chunk.Batches) > 0 && !e.mayFetch(g):
 		// There is no disk space for the chunk. Fetch the whole range again later, when some of its
 		// batches may have expired.
+		e.reclaim.lookouts[g.id].starved = true
 		e.nextRange(c)
 		c.due = e.c.Mono() + fetchTimeout
 		return false, nil
@@ -208,7 +211,7 @@ func (e *Engine) decodeSnapshot(c *catchUp) (err error) {
 // or it refers to batches that this replica has skipped or freed.
 func (e *Engine) outdated(c *catchUp) bool {
 	stored := e.log.Group(uint64(c.g.id)).Stored()
-	return c.fetch.Last < max(stored.AsOf, stored.Through, c.g.lost.Load(), c.g.appliedIndex()+1)
+	return c.fetch.Last < max(stored.AsOf, e.reclaim.lookouts[c.g.id].asOf, stored.Through, c.g.lost.Load(), c.g.appliedIndex()+1)
 }
 
 // installable reports whether a snapshot can be installed now, and whether the log contains the

@@ -18,6 +18,7 @@ type request struct {
 	from uint64
 	g    *group
 	topics.Fetch
+	ahead *outlook // see span.ahead; set only in requests of this node
 }
 
 // offer is the data that this node, as the source of a transfer, has prepared for another node or
@@ -114,6 +115,9 @@ func (e *Engine) chunk(r request) (topics.Chunk, error) {
 	if r.Point.Index != 0 && r.g.descent(r.Point) == topics.Forked {
 		return topics.Chunk{Refused: true}, nil
 	}
+	if r.asksForOutlook() {
+		return r.firstOffsets(e.chunkBytes()), nil
+	}
 	o, err := e.offerFor(r)
 	if o == nil {
 		return topics.Chunk{Refused: true}, err
@@ -149,12 +153,14 @@ func (e *Engine) offerFor(r request) (*offer, error) {
 		}
 	}
 	applied := r.g.appliedIndex()
-	if r.Snapshot || applied < max(1, r.MinIndex, r.First-1, r.Last) {
+	if r.Snapshot || r.ahead == nil && applied < max(1, r.MinIndex, r.First-1, r.Last) {
 		return nil, nil
 	}
 	o := &offer{to: r.from, GroupRange: wanted}
 	var err error
 	switch indexed := min(applied, e.log.Group(o.Group).Stored().Through); {
+	case r.ahead != nil:
+		o.batches, err = e.log.Batches(wanted, r.ahead.firstLive)
 	case r.Last != 0:
 		err = e.list(r.g, o, wanted)
 	case r.First <= indexed:
@@ -190,7 +196,9 @@ func (e *Engine) list(g *group, o *offer, r wal.GroupRange) error {
 		g.mu.Unlock()
 		o.batches = append(append(o.batches, indexed...), unindexed()...)
 	}
-	o.asOf = g.appliedIndex()
+	if o.asOf = g.appliedIndex(); o.to != e.id {
+		o.asOf = max(o.asOf, e.log.Group(r.Group).Stored().AsOf) // batches may have been freed by an outlook
+	}
 	return nil
 }
 

@@ -181,10 +181,14 @@ func (s *space) roomForCopies() int64 {
 }
 
 // mayFetch reports whether there is space to store the next chunk for a replica that is catching
-// up. A node fetches chunks even if its disk counts as full. It needs the snapshot at the end of
-// the transfer to learn which of its messages were removed, and thus which space it can free.
-func (e *Engine) mayFetch() bool {
+// up. A node fetches chunks even if its disk counts as full. A replica with old messages may use
+// half of the room for freeing space, because the snapshot at the end of the transfer lets it free
+// them. A new replica has only what it has fetched, and needs all that room to compact it.
+func (e *Engine) mayFetch(g *group) bool {
 	e.measureSpace()
+	if g.appliedIndex() == 0 {
+		return e.space.leaves(100)
+	}
 	return e.space.leaves(50)
 }
 

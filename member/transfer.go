@@ -55,6 +55,7 @@ type fetcher struct {
 	g        *group
 	fetch    topics.Fetch  // the next request; its ID is 0 until it is sent
 	local    bool          // if set, this node itself is the first source to try
+	ahead    *outlook      // see span.ahead
 	source   uint64        // raft id of the node to fetch from; 0 before the first request
 	failures int           // consecutive failures
 	timeouts int           // consecutive timeouts
@@ -105,7 +106,7 @@ func (e *Engine) dispatch(m received) error {
 	if m.Kind == transport.KindFetch {
 		f, err := topics.DecodeFetch(m.Body)
 		if err == nil {
-			e.transfers.enqueue(request{m.from, g, f})
+			e.transfers.enqueue(request{from: m.from, g: g, Fetch: f})
 		}
 		return err
 	}
@@ -135,6 +136,9 @@ func (e *Engine) fetcherOf(g *group, source, id uint64) *fetcher {
 	waits := func(f *fetcher) bool { return f.g == g && f.source == source && f.fetch.ID == id && id != 0 }
 	if c := e.transfers.catchUps[g.id]; c != nil && waits(&c.fetcher) {
 		return &c.fetcher
+	}
+	if f := e.reclaim.lookouts[g.id].asking; f != nil && waits(f) {
+		return f
 	}
 	if c := e.reclaim.compaction; c != nil && waits(&c.fetcher) {
 		return &c.fetcher
@@ -174,7 +178,7 @@ func (e *Engine) request(f *fetcher) {
 	e.transfers.lastID++
 	f.fetch.ID, f.due = e.transfers.lastID, e.c.Mono()+fetchTimeout<<min(f.timeouts, 3)
 	if f.source == e.id {
-		e.transfers.enqueue(request{e.id, f.g, f.fetch})
+		e.transfers.enqueue(request{from: e.id, g: f.g, Fetch: f.fetch, ahead: f.ahead})
 	} else {
 		e.send(f.source, f.g, transport.KindFetch, f.fetch.Encode())
 	}

@@ -32,6 +32,9 @@ type HotLog interface {
 // deleted.
 var ErrNoBatch = errors.New("topics: no batch contains this offset")
 
+// ErrNotStored means that the state lists a message that the log does not have.
+var ErrNotStored = errors.New("it is neither in memory nor in an index file")
+
 // StoredBatch is a batch in the log, with its position.
 type StoredBatch struct {
 	Located
@@ -279,7 +282,7 @@ func (r *Reader) scan(s Stream, from uint64, enough, limit int) (found []Located
 			from = l.Next()
 		}
 		if len(found) == n {
-			return nil, 0, fmt.Errorf("look up offset %d of %v: it is neither in memory nor in an index file, although the next offset is %d", from, s, next)
+			return nil, 0, fmt.Errorf("look up offset %d of %v: %w, although the next offset is %d", from, s, ErrNotStored, next)
 		}
 	}
 	return found, first, nil
@@ -354,7 +357,7 @@ func (r *Reader) scanBack(s Stream, before uint64, maxBytes int) (found []Locate
 			before = part[i].Base
 		}
 		if len(found) == n {
-			return nil, 0, fmt.Errorf("look up the batch below offset %d of %v: it is neither in memory nor in an index file, although the first offset is %d", before, s, start)
+			return nil, 0, fmt.Errorf("look up the batch below offset %d of %v: %w, although the first offset is %d", before, s, ErrNotStored, start)
 		}
 	}
 	return found, first, nil

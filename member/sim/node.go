@@ -85,6 +85,7 @@ type record struct {
 	behind  uint64        // how many entries the node was behind the others at its last start
 	damaged bool          // the log is damaged, so the node must refuse to start
 	erased  bool          // the folder was erased, and the new replica is not ready yet
+	starved bool          // the node has needed a snapshot on a full disk, so it may free expired messages early
 	lost    [][]uint64    // the value of durable before the folder was erased
 	altered *alteredEntry // an entry that differs from the other nodes' copy; the node must notice it
 	rotten  *rot          // a damaged file; the node must detect the damage

@@ -126,5 +126,6 @@ func (n *node) scrub() {
 // damaged file, or has just lost power.
 func (n *node) unreadable(err error) bool {
 	var e *wire.Error
-	return errors.Is(err, vfstest.ErrPowerOff) || (n.rotten != nil || n.wounded != nil) && errors.As(err, &e) && e.Code == wire.Internal
+	return errors.Is(err, vfstest.ErrPowerOff) || errors.As(err, &e) && e.Code == wire.Internal &&
+		(n.rotten != nil || n.wounded != nil || n.starved && strings.Contains(e.Text, "is catching up"))
 }

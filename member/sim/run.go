@@ -151,7 +151,7 @@ func (w *world) unrest() string {
 			s += fmt.Sprintf("; %s has not repaired %s", n.name, n.wounded.file)
 		}
 		if n.erased {
-			s += fmt.Sprintf("; the new replica of %s does not vote in all groups", n.name)
+			s += fmt.Sprintf("; the new replica of %s is not ready", n.name)
 		}
 		if n.engine == nil {
 			s += fmt.Sprintf("; %s is down", n.name)

@@ -88,6 +88,9 @@ func (n *node) needsSnapshot() bool {
 // a step that freed segments or installed a snapshot, it sometimes cuts the node's power.
 func (c *checks) settled(n *node, before nodestatus.Storage) {
 	now := n.engine.Storage()
+	for _, g := range n.engine.Status() {
+		n.starved = n.starved || n.space != nil && g.NeedsSnapshot != 0
+	}
 	for what, happened := range map[string]bool{
 		"steps that free segments":    now.FreedBytes > before.FreedBytes,
 		"chunks copied by compaction": now.CompactedBytes > before.CompactedBytes,
