@@ -2,6 +2,7 @@ package kafka
 
 import (
 	"bytes"
+	"compress/gzip"
 	"encoding/binary"
 	"fmt"
 	"hash/crc32"
@@ -15,7 +16,6 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/klauspost/compress/snappy"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/wiber/wiber/topics/batch"
@@ -193,8 +193,12 @@ func TestRequestsWithManyElementsTakeTurns(t *testing.T) {
 func TestASearchByTimeReservesWhatItDecompresses(t *testing.T) {
 	serve(t, func(r *rig) {
 		plain := batch.AppendRecord(nil, &batch.Record{Value: make([]byte, 3<<20), Timestamp: 5})
-		b := append(plain[:batch.HeaderBytes:batch.HeaderBytes], snappy.Encode(nil, plain[batch.HeaderBytes:])...)
-		b[22] = 2 // the codec; docs/internals/formats/batch.md lists the byte positions
+		packed := bytes.NewBuffer(bytes.Clone(plain[:batch.HeaderBytes]))
+		z, _ := gzip.NewWriterLevel(packed, gzip.BestSpeed)
+		_, _ = z.Write(plain[batch.HeaderBytes:])
+		_ = z.Close()
+		b := packed.Bytes()
+		b[22] = 1 // the codec; docs/internals/formats/batch.md lists the byte positions
 		binary.BigEndian.PutUint32(b[8:], uint32(len(b)-12))
 		binary.BigEndian.PutUint32(b[17:], crc32.Checksum(b[21:], crc32.MakeTable(crc32.Castagnoli)))
 		r.Append("orders", 0, b)

@@ -117,6 +117,30 @@ func TestAClientThatDoesNotReadGivesUpItsLongRequest(t *testing.T) {
 	})
 }
 
+// HISTORY with last= reads batches in a goroutine of its own. Here it gets the whole budget while
+// a subscription of the same session waits for that budget.
+func TestAHistoryDoesNotBlockItsOwnSession(t *testing.T) {
+	t.Parallel()
+	inBubble(t, Options{NodeBytes: largeBytes}, func(t *testing.T, b *bubble) {
+		makeTopics(t, b.fake, 2, "a", "b")
+		large := gzipBatch(t, 1, 2*largeBytes, 1)
+		b.fake.Append("a", 0, large)
+		all, _ := b.s.large.Acquire(t.Context(), b.s.large.Total())
+		in := b.request("SUB b s\nHISTORY a last=1")
+		_, _ = in.ReadString('\n')
+		synctest.Wait()
+		b.fake.Append("b", 0, large)
+		synctest.Wait()
+		b.s.large.Release(all)
+		for line := ""; !strings.HasPrefix(line, "+END a n=1 "); {
+			var err error
+			if line, err = in.ReadString('\n'); err != nil {
+				t.Fatal(err)
+			}
+		}
+	})
+}
+
 // resettable is a connection that can report a reset, like those of package access.
 type resettable struct {
 	net.Conn
