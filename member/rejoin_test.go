@@ -191,6 +191,13 @@ func TestReplacementWaitsForAllPeers(t *testing.T) {
 		t.Fatalf("n1 waits for %q, want n3", got)
 	}
 
+	// Until then, no other node may rely on n1 in order to leave.
+	process := &node{clock: timesvc.NewSystem(timesvc.Skew{}), links: new(links), folder: n1.c.Folder}
+	c.until("n1 has not caught up", func() {}, func() bool { return process.leaveView(n1.Engine).Joined })
+	if err := process.folder.noteErased(time.Time{}); err != nil || process.leaveView(n1.Engine).Joined {
+		t.Errorf("n1 counts as available while it is being replaced: %v", err)
+	}
+
 	// n3 returns with a program that cannot confirm.
 	c.start("n3", nil, disk)
 	c.until("n3 is not connected", func() {}, func() bool { return n1.levels.ofPeer("n3") != 0 })
