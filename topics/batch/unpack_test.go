@@ -26,6 +26,7 @@ func compressed(t testing.TB, b []byte) map[string]Batch {
 	body := b[HeaderBytes:]
 	var frame bytes.Buffer
 	w := lz4.NewWriter(&frame)
+	_ = w.Apply(lz4.BlockSizeOption(lz4.Block64Kb)) // as Kafka's clients do
 	_, err := w.Write(body)
 	z, zerr := zstd.NewWriter(nil, zstd.WithEncoderConcurrency(1))
 	if err := errors.Join(err, w.Close(), zerr); err != nil {
@@ -159,7 +160,7 @@ func TestLargeRecordsAreAllocatedOnce(t *testing.T) {
 	all := compressed(t, plain)
 	all["zstd stream"] = withBody(plain, codecZstd, zstdStream(t, plain[HeaderBytes:], windowOfLevel22))
 	for name, b := range all {
-		const decoder = 9 << 20 // lz4 has two blocks of 4 MiB
+		const decoder = 4 << 20 // with the garbage of the first pass
 		var it Iterator
 		asked := 0
 		refuse := func(bytes int) bool { asked = bytes; return false }

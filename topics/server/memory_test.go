@@ -34,7 +34,7 @@ func (b *bubble) request(line string) *bufio.Reader {
 }
 
 func TestReadersDecompressOnlyWithReservedMemory(t *testing.T) {
-	const size = 6 << 20
+	const size = 10 << 20
 	inBubble(t, Options{NodeBytes: 1 << 20}, func(t *testing.T, b *bubble) {
 		makeTopics(t, b.fake, 2, "a")
 		b.fake.Append("a", 0, gzipBatch(t, 60, size/60, 60))
@@ -106,7 +106,7 @@ func TestAHugeRecordIsSentWithoutACopy(t *testing.T) {
 // sized is a backend that knows the size of a batch before it reads it.
 type sized struct {
 	*backendtest.Fake
-	reads atomic.Int32
+	bytes atomic.Int64 // the size of the batches that were read
 }
 
 func (b *sized) BytesAt(s topics.Stream, offset uint64) int {
@@ -116,9 +116,20 @@ func (b *sized) BytesAt(s topics.Stream, offset uint64) int {
 	return 0
 }
 
+// Read exceeds the limit by a batch, as a node's does.
 func (b *sized) Read(s topics.Stream, from uint64, n int) ([]topics.StoredBatch, error) {
-	b.reads.Add(1)
-	return b.Fake.Read(s, from, n)
+	return b.count(b.Fake.Read(s, from, n+2*largeBytes))
+}
+
+func (b *sized) ReadAtMost(s topics.Stream, from uint64, _ int) ([]topics.StoredBatch, error) {
+	return b.count(b.Fake.Read(s, from, 1))
+}
+
+func (b *sized) count(batches []topics.StoredBatch, err error) ([]topics.StoredBatch, error) {
+	for i := range batches {
+		b.bytes.Add(int64(len(batches[i].Batch)))
+	}
+	return batches, err
 }
 
 func TestALargeBatchIsReadOnlyWithReservedMemory(t *testing.T) {
@@ -126,17 +137,18 @@ func TestALargeBatchIsReadOnlyWithReservedMemory(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		log := &sized{Fake: backendtest.New()}
 		makeTopics(t, log.Fake, 1, "a")
+		log.Append("a", 0, batch.AppendRecord(nil, &batch.Record{}))
 		log.Append("a", 0, batch.AppendRecord(nil, &batch.Record{Value: make([]byte, 2*largeBytes)}))
 		s := newTestSession(t, log.Fake)
 		s.srv.backend = log
 		all, _ := s.srv.large.Acquire(t.Context(), s.srv.large.Total())
 		got := make(chan string)
 		go func() { got <- answer(t, s, "HISTORY a") }()
-		if synctest.Wait(); log.reads.Load() != 0 {
+		if synctest.Wait(); log.bytes.Load() > largeBytes {
 			t.Error("the batch was read without a reservation")
 		}
 		s.srv.large.Release(all)
-		if !strings.Contains(<-got, "+END a n=1 ") {
+		if !strings.Contains(<-got, "+END a n=2 ") {
 			t.Error("the history is incomplete")
 		}
 	})

@@ -138,6 +138,8 @@ func (r *reader) next() (*wire.Message, error) {
 type batchSizer interface {
 	// BytesAt returns how many bytes have to be read to get the message at an offset, or 0.
 	BytesAt(s topics.Stream, offset uint64) int
+	// ReadAtMost is like Read, but only the first batch may exceed maxBytes.
+	ReadAtMost(s topics.Stream, from uint64, maxBytes int) ([]topics.StoredBatch, error)
 }
 
 // reserveChunk waits for the memory of the next chunk's first batch, which may have any size.
@@ -167,6 +169,8 @@ func (r *reader) load() (err error) {
 	b := r.s.srv.backend
 	if r.down {
 		r.batches, err = b.ReadBack(r.stream, r.hi, r.chunk)
+	} else if log, ok := b.(batchSizer); ok { // reserveChunk has covered only the first batch
+		r.batches, err = log.ReadAtMost(r.stream, r.lo, r.chunk)
 	} else {
 		r.batches, err = b.Read(r.stream, r.lo, r.chunk)
 	}
