@@ -94,6 +94,14 @@ soak-real: ## real processes with retention for MINUTES=30: a kill every KILL=60
 power-cut: ## power cuts of an ext4 image with all nodes on it, as root on Linux: CUTS=10
 	WIBER_E2E_CUTS=$(CUTS) $(GO) test -tags long -count=1 -v -timeout 180m -run '^TestPowerCut' ./cmd/e2e
 
+.PHONY: memory-cap
+memory-cap: ## nodes in cgroups that are limited to spec.memory, as root on Linux
+	$(GO) test -tags long -count=1 -v -timeout 30m -run '^TestMemoryCap' ./cmd/e2e
+
+.PHONY: snapshot-memory
+snapshot-memory: ## the heap that the snapshots of a large catalogue and shard need
+	$(GO) test -tags long -count=1 -v -run '^TestSnapshotsNeedLittleMemory$$' ./member
+
 .PHONY: kube
 kube: ## the guide's commands with a real Kubernetes control plane from the PATH, as root on Linux
 	$(GO) test -tags long -count=1 -v -timeout 30m -run '^TestGuideOnKubernetes$$' ./cmd/e2e
