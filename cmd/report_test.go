@@ -26,6 +26,9 @@ func TestReport(t *testing.T) {
 	event := func(action, test string, elapsed float64) string {
 		return fmt.Sprintf(`{"Action":%q,"Package":"%s/topics","Test":%q,"Elapsed":%v}`+"\n", action, module, test, elapsed)
 	}
+	output := func(line string) string {
+		return fmt.Sprintf(`{"Action":"output","Package":"%s/topics","Test":"TestA","Output":%q}`+"\n", module, line+"\n")
+	}
 	var many, twenty string
 	for i := 1; i <= 30; i++ {
 		many += event("pass", fmt.Sprint("Test", i), float64(i))
@@ -45,8 +48,9 @@ func TestReport(t *testing.T) {
 		{name: "only parallel subtests are listed",
 			input: event("pass", "TestA/serial", 2) + event("pause", "TestA/parallel", 0) + event("pass", "TestA/parallel", 5) + event("pass", "TestA", 2.5) + event("pass", "", 8),
 			want:  "slowest tests:\n    5.0s  topics TestA/parallel\n    2.5s  topics TestA\n3 passed, 0 failed, 0 skipped\n"},
-		{name: "a failure", input: event("fail", "TestA", 1) + event("fail", "", 1), fails: true,
-			want: "slowest tests:\n    1.0s  topics TestA\n0 passed, 1 failed, 0 skipped\n"},
+		{name: "a failure", input: output("=== RUN TestA") + output("the cause") + strings.Repeat(output("log"), 9) + event("fail", "TestA", 1) + event("fail", "", 1), fails: true,
+			want: "=== RUN TestA\nthe cause\n" + strings.Repeat("log\n", 9) + "slowest tests:\n    1.0s  topics TestA\n" +
+				"failed: " + module + "/topics TestA:\nthe cause\n" + strings.Repeat("log\n", 7) + "0 passed, 1 failed, 0 skipped\n"},
 		{name: "a skip", input: event("skip", "TestA", 1) + event("pass", "", 1), want: skipped},
 		{name: "a forbidden skip", flags: "-no-skips", input: event("skip", "TestA", 1) + event("pass", "", 1), want: skipped, fails: true},
 		{name: "no input", want: "no tests ran\n0 passed, 1 failed, 0 skipped\n", fails: true},
