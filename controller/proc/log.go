@@ -31,13 +31,15 @@ var ErrLogInUse = errors.New("a previous process is still writing to it")
 // not empty is renamed: console.log to console.1.log, the next process's log to console.2.log, and
 // so on. If a process has rotated its log (see RotateLog), the earlier parts have a second number.
 // The second process's files, oldest first, are then console.2.1.log, console.2.2.log and
-// console.2.log.
+// console.2.log. If the disk has no space even for the rename, the existing log is continued.
 //
 // The file is locked (flock) as long as it is open, either in the caller or as the output of the
 // new process. While that process is running, another call of OpenLog fails with ErrLogInUse and
 // changes nothing. This matters if a controller exits after it has started a node but before it has
 // recorded the pid: the lock keeps the next controller from starting the node a second time.
-func OpenLog(path string) (*os.File, error) {
+func OpenLog(path string) (*os.File, error) { return openLog(path, setAside) }
+
+func openLog(path string, setAside func(path string) error) (*os.File, error) {
 	if err := os.MkdirAll(filepath.Dir(path), 0o755); err != nil {
 		return nil, err
 	}
@@ -55,6 +57,9 @@ func OpenLog(path string) (*os.File, error) {
 		if err == nil && HasName(f, path) {
 			return f, nil
 		}
+	}
+	if (errors.Is(err, syscall.ENOSPC) || errors.Is(err, syscall.EDQUOT)) && HasName(f, path) {
+		return f, nil
 	}
 	if cerr := f.Close(); err != nil || cerr != nil {
 		return nil, errors.Join(err, cerr)
