@@ -34,7 +34,7 @@ func (n *node) hasSpace() bool {
 // startReadOnly starts the engine of a read-only node, and applies the committed entries of its
 // log. cause is the error with which the normal start failed.
 func (n *node) startReadOnly(cause error) (err error) {
-	n.readOnly = fmt.Sprintf("read-only until %d MiB of disk space are free: cannot write to %s: %v", startBytes>>20, n.dir, syscall.ENOSPC)
+	n.readOnly = fmt.Sprintf("read-only until %d MiB of disk space are free: cannot write to %s: %v", startBytes>>20, n.dir, n.folder.fs.Shortage())
 	if n.time == nil {
 		if n.time, err = n.newClock(); err != nil {
 			return err

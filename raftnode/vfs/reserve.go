@@ -9,7 +9,7 @@ import (
 )
 
 // Reserve is a file system that sets disk space aside in a placeholder file, so that other
-// programs cannot take it. If creating or writing a new file fails with ENOSPC, Reserve shrinks
+// programs cannot take it. If creating or writing a file fails with ENOSPC, Reserve shrinks
 // the placeholder and retries. The placeholder contains no data and is never synced.
 type Reserve struct {
 	FS
@@ -55,6 +55,14 @@ func (r *Reserve) note(err error) error {
 	return err
 }
 
+// Shortage returns why the disk is full, if it is: EDQUOT or ENOSPC.
+func (r *Reserve) Shortage() error {
+	if r.overQuota.Load() {
+		return syscall.EDQUOT
+	}
+	return syscall.ENOSPC
+}
+
 // Free grows the placeholder in steps of probeStep, by at most probeBytes.
 const (
 	probeStep  = 2 << 20
@@ -89,7 +97,7 @@ func (r *Reserve) holdLocked(size int64) error {
 	if size == held {
 		return nil
 	}
-	f, err := r.Open(r.name)
+	f, err := r.FS.Open(r.name)
 	if errors.Is(err, fs.ErrNotExist) {
 		f, err = r.FS.Create(r.name)
 	}
@@ -122,6 +130,15 @@ func (r *Reserve) release(bytes int64) bool {
 // Create implements FS.
 func (r *Reserve) Create(name string) (f File, err error) {
 	if err := r.retry(0, func() error { f, err = r.FS.Create(name); return err }); err != nil {
+		return nil, err
+	}
+	return reserveFile{f, r}, nil
+}
+
+// Open implements FS. On some file systems, overwriting needs space too.
+func (r *Reserve) Open(name string) (File, error) {
+	f, err := r.FS.Open(name)
+	if err != nil {
 		return nil, err
 	}
 	return reserveFile{f, r}, nil

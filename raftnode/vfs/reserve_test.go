@@ -25,6 +25,13 @@ func TestReserveIsReleasedAsNeeded(t *testing.T) {
 	if err := r.WriteFile("small", make([]byte, size/4)); err != nil || r.Held() < size/2 {
 		t.Errorf("a small write returned %v and left %d bytes", err, r.Held())
 	}
+	existing, err := r.Open("small")
+	if err == nil {
+		_, err = existing.WriteAt(make([]byte, size/2), 0)
+	}
+	if err != nil {
+		t.Errorf("a write to an existing file returned %v", err)
+	}
 	if err := r.WriteFile("large", make([]byte, size)); !errors.Is(err, syscall.ENOSPC) {
 		t.Errorf("a write larger than the reserve returned %v", err)
 	}
@@ -63,7 +70,7 @@ func TestFreeFollowsAQuotaAfterItWasExceeded(t *testing.T) {
 	m, limit := vfstest.NewMem(rand.New(rand.NewPCG(1, 1))), int64(5<<20)
 	m.SetFree(disk)
 	r := vfs.NewReserve(quotaFS{m, &limit}, "reserve")
-	if err := errors.Join(r.Hold(4<<20), r.Hold(6<<20)); !errors.Is(err, syscall.EDQUOT) {
+	if err := errors.Join(r.Hold(4<<20), r.Hold(6<<20)); !errors.Is(err, syscall.EDQUOT) || r.Shortage() != syscall.EDQUOT {
 		t.Fatal(err)
 	}
 	for _, step := range []struct{ limit, free int64 }{{5 << 20, 0}, {25 << 20, 20 << 20}, {100 << 20, disk}} {
