@@ -234,5 +234,5 @@ func (e *Engine) spaceProblems() []nodestatus.Problem {
 		return nil
 	}
 	return []nodestatus.Problem{{Reason: v1alpha1.EventDiskFull, Message: fmt.Sprintf(
-		"the disk of %s is full (%v), so it stores no new messages: delete a topic, lower its retention, or free space on the disk", e.nodeName(e.id), syscall.ENOSPC)}}
+		"the disk of %s is full (%v), so it stores no new messages: delete a topic, lower its retention, or free space on the disk", e.nodeName(e.id), e.c.Folder.fs.Shortage())}}
 }
