@@ -52,9 +52,12 @@ func (e *Engine) repair() (busy bool, err error) {
 		return false, nil
 	}
 	if e.scrub.damages.unconfirmed() && now >= r.confirm {
-		r.confirm = now + confirmEvery
+		reported := len(e.DamagedFiles())
 		if err := e.confirmDamage(e.ScrubFiles()); err != nil {
 			return false, err
+		}
+		if len(e.DamagedFiles()) < reported || e.scrub.damages.unconfirmed() {
+			r.confirm = now + confirmEvery
 		}
 	}
 	for name, d := range e.scrub.damages.all() {

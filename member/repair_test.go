@@ -115,7 +115,6 @@ func TestRetentionFindsADamagedIndexFile(t *testing.T) {
 	topic, _ := m.Topic("events")
 	for i := 0; m.Storage().Repairs == 0 && i < 5; i++ {
 		m.Expire()
-		m.wait(confirmEvery)
 		m.settleAll()
 	}
 	if m.Storage().Repairs == 0 {
@@ -252,4 +251,24 @@ func TestMessagesWithUnknownOffsetsAreUnreadableUntilTheyExpire(t *testing.T) {
 	m.wait(2 * m.c.ScrubInterval)
 	m.run(5)
 	m.checkRepaired("after retention")
+}
+
+// A reader meets one damaged file after another. It must not have to wait between them.
+func TestReadsRepairSeveralIndexFilesWithoutDelay(t *testing.T) {
+	t.Parallel()
+	m := withFreedSegments(t)
+	files := m.indexFiles()
+	for _, f := range files {
+		must(t, m.disk.Flip(f.Name, f.Bytes-2*4096, 1))
+	}
+	m.restart()
+	topic, _ := m.Topic("events")
+	var err error
+	for range files {
+		_, err = m.Read(topic.Stream(0), 0, 1<<30)
+		m.settleAll()
+	}
+	if err != nil {
+		t.Error(err)
+	}
 }
