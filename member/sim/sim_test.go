@@ -94,7 +94,7 @@ func TestSimSeeds(t *testing.T) {
 		"starts with many missing entries", "topics with more partitions", "torn tails of logs", "unknown outcomes",
 		"wrong clocks at a start",
 		"steps that free segments", "chunks copied by compaction", "chunks fetched from others", "snapshots", "snapshots during a replacement",
-		"repaired segments", "repaired checkpoints",
+		"repaired segments", "repaired checkpoints", "rebuilt index files",
 		"acknowledged batches", "duplicate batches", "new epochs of batch producers", "wrapped sequence numbers", "cuts inside a batch",
 		"rebalances", "commits of offsets", "consumers that left", "consumers that died", "heartbeats after a failover without a rebalance",
 		"raised feature levels", "refusals to raise the feature level",
