@@ -87,18 +87,18 @@ func TestRolloutFinish(t *testing.T) {
 
 	c.awaitFinish("feature level raised from 1 to 3", "--without", "n3", "--nodes", strings.Join(c.addresses("n3", "n2"), ","))
 	c.awaitFinish("feature level 3 unchanged: no node supports a higher one")
-	c.checkNodeFiles(2, "n1", "n2")
+	c.checkNodeFiles(3, "n1", "n2")
 
 	// The release stops before the first entry of level 3, and keeps its data.
 	c.releaseExits(released, "n3", "an entry of version 11")
 	c.checkNodeFiles(1, "n3")
 	c.run("start", "n3")
 	c.awaitReady(c.names...)
-	c.checkNodeFiles(2, "n3")
+	c.checkNodeFiles(3, "n3")
 
 	// From now on, it refuses the folder.
 	c.run("stop", "n1")
-	c.releaseExits(released, "n1", "it has version 2")
+	c.releaseExits(released, "n1", "it has version 3")
 	c.run("start", "n1")
 	c.awaitStatusLine("Feature level: 3")
 	c.finishFeeds(kept)
