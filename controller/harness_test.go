@@ -194,6 +194,8 @@ func (f *fakeNodes) Topic(ctx context.Context, addr string, r topicRequest, into
 		return nil, ctx.Err()
 	case err != nil:
 		return nil, err
+	case f.topic == nil: // a cluster without topics
+		return nil, nil
 	}
 	return f.topic(addr, r, into)
 }
