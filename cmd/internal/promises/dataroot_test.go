@@ -30,7 +30,11 @@ func TestReleasedDataRootsOpen(t *testing.T) {
 			c.startController()
 			c.awaitReady()
 
-			compare(t, recorded.Answers, c.answers(string(recorded.Retries)))
+			answers := c.answers(string(recorded.Retries))
+			if release == "0ee8579d" {
+				dropUncommitted(t, answers["groups"].([]any))
+			}
+			compare(t, recorded.Answers, answers)
 			events := c.events()
 			for _, want := range recorded.Events {
 				if !slices.ContainsFunc(events, func(got any) bool { return difference(want, got) == "" }) {
@@ -65,6 +69,24 @@ func TestReleasedBackupsAreRestored(t *testing.T) {
 				compare(t, recorded.Restored, c.restoredAnswers())
 			})
 		}
+	}
+}
+
+// dropUncommitted removes the partitions without a committed offset from consumer groups, and their
+// share from the lag. 0ee8579d left them out, so its lag was too low.
+func dropUncommitted(t *testing.T, groups []any) {
+	number := func(v any) int64 { return must(v.(json.Number).Int64())(t) }
+	for _, group := range groups {
+		status := group.(map[string]any)["status"].(map[string]any)
+		lag := number(status["lag"])
+		status["partitions"] = slices.DeleteFunc(status["partitions"].([]any), func(item any) bool {
+			p := item.(map[string]any)
+			if p["committed"] == nil {
+				lag -= number(p["next"]) - number(p["first"])
+			}
+			return p["committed"] == nil
+		})
+		status["lag"] = lag
 	}
 }
 
