@@ -14,6 +14,7 @@ import (
 	"encoding/json"
 	"flag"
 	"fmt"
+	"maps"
 	"os"
 	"slices"
 	"strings"
@@ -72,6 +73,13 @@ func main() {
 		case "fail":
 			if e.Test == "" {
 				packages++
+				// After a panic or a timeout, the tests that were running get no result of their own.
+				for _, k := range slices.SortedFunc(maps.Keys(output), func(a, b [2]string) int { return cmp.Compare(a[1], b[1]) }) {
+					if lines := withoutMarkers(output[k]); k[0] == e.Package && k != key {
+						fmt.Print(strings.Join(lines, ""))
+						delete(output, k)
+					}
+				}
 			}
 			if e.Test != "" || !broken[e.Package] {
 				failed++
@@ -155,8 +163,13 @@ func closing(line string) bool {
 // beginning returns the first lines of a test's output. They usually have the cause of a failure,
 // which is hard to find above the logs that follow.
 func beginning(lines []string) string {
-	lines = slices.DeleteFunc(slices.Clone(lines), func(line string) bool { return strings.HasPrefix(line, "===") })
+	lines = withoutMarkers(lines)
 	return strings.Join(lines[:min(len(lines), 8)], "")
+}
+
+// withoutMarkers returns a test's output without the lines that say when it ran and paused.
+func withoutMarkers(lines []string) []string {
+	return slices.DeleteFunc(slices.Clone(lines), func(line string) bool { return strings.HasPrefix(line, "===") })
 }
 
 // reason returns why a test was skipped, from its output.

@@ -51,6 +51,8 @@ func TestReport(t *testing.T) {
 		{name: "a failure", input: output("=== RUN TestA") + output("the cause") + strings.Repeat(output("log"), 9) + event("fail", "TestA", 1) + event("fail", "", 1), fails: true,
 			want: "=== RUN TestA\nthe cause\n" + strings.Repeat("log\n", 9) + "slowest tests:\n    1.0s  topics TestA\n" +
 				"failed: " + module + "/topics TestA:\nthe cause\n" + strings.Repeat("log\n", 7) + "0 passed, 1 failed, 0 skipped\n"},
+		{name: "a panic", input: output("=== RUN TestA") + output("panic: no") + event("fail", "", 1), fails: true,
+			want: "panic: no\n0 passed, 1 failed, 0 skipped\n"},
 		{name: "a skip", input: event("skip", "TestA", 1) + event("pass", "", 1), want: skipped},
 		{name: "a forbidden skip", flags: "-no-skips", input: event("skip", "TestA", 1) + event("pass", "", 1), want: skipped, fails: true},
 		{name: "no input", want: "no tests ran\n0 passed, 1 failed, 0 skipped\n", fails: true},
