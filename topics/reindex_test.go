@@ -209,3 +209,38 @@ func TestReindexerPlacesRestoredMessages(t *testing.T) {
 		t.Errorf("%v, %v; want %v", found.Rows[1], err, want)
 	}
 }
+
+// One entry of a segment is replaced with arbitrary commands. Their rows must stay within it.
+func FuzzReindexer(f *testing.F) {
+	g := newGroup(f)
+	s := stream(g.topic("a", nil), 0)
+	g.together(g.idempotent(s, batch.Producer{}, 3), g.message(s, "x"))
+	g.publish(g.message(s, "y"))
+	g.broker.Seal(1)
+	g.broker.Unload(1)
+	for i, e := range g.log.entries {
+		f.Add(uint8(i), e.Data, false)
+	}
+	f.Add(uint8(0), goldenEntry(f), true)
+	f.Fuzz(func(t *testing.T, replaced uint8, data []byte, inStore bool) {
+		x, end := NewReindexer(NewReader(new(sync.Mutex), g.broker, g.log), g.log.covers), int64(4096)
+		for i, e := range g.log.entries {
+			c := wal.Content{Term: e.Term, Index: e.Index, Pos: Pos{Segment: 1, Offset: end}, Data: e.Data}
+			if i == int(replaced)%len(g.log.entries) {
+				if c.Data = withSums(data); inStore {
+					c.Term, c.Data = 0, c.Data[min(headBytes, len(c.Data)):]
+				}
+			}
+			if _, err := x.Add(c, nil); err != nil {
+				return
+			}
+			end += int64(len(c.Data))
+		}
+		found, _ := x.Finish()
+		for _, row := range found.Rows[1] {
+			if row.Offset != wal.Unreadable && row.Offset+int64(row.Len) > end {
+				t.Fatalf("the row %+v ends after the segment, at %d", row, end)
+			}
+		}
+	})
+}

@@ -296,6 +296,10 @@ func readEverything(m *vfstest.Mem) error {
 		return err
 	}
 	defer w.Close()
+	w.Salvage(1)
+	if err := w.Contents(1, func(Content) error { return nil }); len(w.Segments()) > 0 && err != nil {
+		return err
+	}
 	for _, r := range w.Recovered().Groups {
 		g := w.Group(r.Group)
 		for lo := r.First; lo <= r.Last; {
