@@ -1,6 +1,7 @@
 package controller
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"time"
@@ -67,8 +68,10 @@ func (f *followedFile) apply(ctx context.Context, withTopics bool) error {
 		return err
 	}
 	for _, d := range documents {
-		meta := d.Object.Meta()
-		name, sum := d.Object.Type().Kind+"/"+meta.Namespace+"/"+meta.Name, hash(d.Object)
+		if cl, ok := d.Object.(*v1alpha1.Cluster); ok {
+			d.Object = f.postponeLowering(cl, documents)
+		}
+		name, sum := appliedKey(d.Object), hash(d.Object)
 		if f.applied[name] == sum {
 			continue
 		}
@@ -93,6 +96,28 @@ func (f *followedFile) apply(ctx context.Context, withTopics bool) error {
 		f.applied[name] = sum
 	}
 	return nil
+}
+
+func appliedKey(o v1alpha1.Object) string {
+	return o.Type().Kind + "/" + o.Meta().Namespace + "/" + o.Meta().Name
+}
+
+// postponeLowering returns cl with the current default retention, if cl lowers it and a topic of
+// the file still lacks its own limits. The new default could remove that topic's messages.
+func (f *followedFile) postponeLowering(cl *v1alpha1.Cluster, documents []manifests.Document) *v1alpha1.Cluster {
+	old, err := f.c.cluster(cl.Name)
+	if err != nil || cl.Spec.Retention.StricterThan(old.Spec.Retention) == (v1alpha1.Retention{}) {
+		return cl
+	}
+	for _, d := range documents {
+		t, ok := d.Object.(*v1alpha1.Topic)
+		if ok && cmp.Or(t.Namespace, cl.Name) == cl.Name && t.Spec.Retention != (v1alpha1.Retention{}) && f.applied[appliedKey(t)] != hash(t) {
+			cl = cl.Clone()
+			cl.Spec.Retention = old.Spec.Retention
+			break
+		}
+	}
+	return cl
 }
 
 // hasQuorum reports whether a cluster has a quorum, which it needs to store a topic. If the cluster

@@ -5,6 +5,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/wiber/wiber/manifests"
 	"github.com/wiber/wiber/manifests/v1alpha1"
 )
 
@@ -39,5 +40,24 @@ func TestLowerDefaultRetentionNamesTheAffectedTopics(t *testing.T) {
 			refuse[id] = &nodeError{status: 503, message: "starting"}
 		}
 		check(`they cannot be listed: no node of cluster "demo" is responding: starting`)
+	})
+}
+
+func TestFileGivesTopicsTheirLimitsBeforeItLowersTheDefault(t *testing.T) {
+	t.Parallel()
+	story(t, func(t *testing.T, w *world) {
+		catalogueOf(w, nil)
+		w.running(nil)
+		kept := v1alpha1.NewTopic()
+		kept.Name, kept.Namespace, kept.Spec.Retention.Messages = "kept", "demo", v1alpha1.NoLimit
+		f := &followedFile{c: w.Controller, applied: map[string]string{}, File: &File{Read: func() ([]manifests.Document, error) {
+			return []manifests.Document{{Object: w.demo(keepHundred)}, {Object: kept.Clone()}}, nil
+		}}}
+		for pass, want := range []int64{0, 0, 100} {
+			must(t, f.apply(t.Context(), pass > 0))
+			if cl, err := w.cluster("demo"); err != nil || cl.Spec.Retention.Messages != want {
+				t.Fatalf("after pass %d, the default is %d messages, want %d: %v", pass, cl.Spec.Retention.Messages, want, err)
+			}
+		}
 	})
 }
