@@ -140,7 +140,7 @@ func (f *feeder) step() *chunk {
 	return f.sent
 }
 
-// sendLocked starts to write the next chunk. Nobody waits for the goroutine, because a write to
+// sendLocked starts to write the next chunk. The goroutine is not awaited, because a write to
 // standard output cannot be canceled.
 func (f *feeder) sendLocked() {
 	c := &chunk{text: f.buffer[:0], writtenc: make(chan struct{})}

@@ -180,7 +180,7 @@ func (j *joiner) take() (*wire.Message, error) {
 	return asBatch(first, b), nil
 }
 
-// asBatch returns the message that stands for b, which begins with the message first.
+// asBatch returns b as one message. first is its first message.
 func asBatch(first *wire.Message, b batch.Batch) *wire.Message {
 	return &wire.Message{
 		Topic: first.Topic, Partition: first.Partition, Offset: first.Offset, Stamp: first.Stamp,

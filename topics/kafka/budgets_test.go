@@ -177,7 +177,7 @@ func TestRequestsWithManyElementsTakeTurns(t *testing.T) {
 			consumer, c := r.dial(), r.dial()
 			consumer.send(wideFetch(r))
 			pass(10*time.Second + time.Millisecond)
-			r.equal("watches of a fetch that keeps nobody waiting", r.Watches(), 2000)
+			r.equal("watches of a fetch that delays no other", r.Watches(), 2000)
 			c.alive()
 			start := time.Now()
 			c.send(other)

@@ -104,7 +104,7 @@ type Message struct {
 	Records int
 }
 
-// End returns the offset that follows the message, or the batch that it stands for.
+// End returns the offset that follows the message, or the batch that it contains.
 func (m *Message) End() uint64 { return m.Offset + uint64(max(m.Records, 1)) }
 
 // Cut truncates the payload so that len(m.Value) <= most, without splitting a UTF-8 character.
