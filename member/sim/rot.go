@@ -19,8 +19,7 @@ const scrubInterval = 2 * time.Second
 // rot is a flipped bit in an immutable file of a running node. The node must detect the damage.
 type rot struct {
 	file string // the path, relative to the node's folder
-	off  int64
-	bit  uint
+	undo func()
 	// content is the file's content after the flip. A rebuilt index file has the same name.
 	content []byte
 }
@@ -61,11 +60,12 @@ func (m nemesis) rot(n *node) {
 		return
 	}
 	f := files[m.rnd.IntN(len(files))]
-	n.rotten = &rot{file: f.Name, off: m.rnd.Int64N(f.Bytes), bit: uint(m.rnd.IntN(8))}
-	if err := n.disk.Flip(vfs.Join(nodeDir, f.Name), n.rotten.off, n.rotten.bit); err != nil {
+	path, off, bit := vfs.Join(nodeDir, f.Name), m.rnd.Int64N(f.Bytes), uint(m.rnd.IntN(8))
+	if err := n.disk.Flip(path, off, bit); err != nil {
 		m.checks.fail("flip: %v", err)
 	}
-	n.rotten.content, _ = n.disk.ReadFile(vfs.Join(nodeDir, f.Name), 1<<30)
+	n.rotten = &rot{file: f.Name, undo: n.disk.FlipBack(path, off, bit)}
+	n.rotten.content, _ = n.disk.ReadFile(path, 1<<30)
 	m.countReplacing("flipped bits in files of running nodes", 1)
 	n.after(time.Second, func() { m.foundRot(n, 20) })
 }
@@ -94,15 +94,10 @@ func (m nemesis) foundRot(n *node, seconds int) {
 	n.after(time.Second, func() { m.foundRot(n, seconds-1) })
 }
 
-// cure flips back the bit that nemesis.rot has flipped, if any. If the bit is in an index file, the
-// node may have added ".damaged" to the file's name by now.
+// cure flips back the bit that nemesis.rot has flipped, if any.
 func (n *node) cure() {
 	if r := n.rotten; r != nil {
-		for _, path := range []string{vfs.Join(nodeDir, r.file), vfs.Join(nodeDir, r.file+".damaged")} {
-			if r.isIn(n.disk, path) {
-				_ = n.disk.Flip(path, r.off, r.bit) // the file exists
-			}
-		}
+		r.undo()
 		n.cured, n.rotten = append(n.cured, r.file), nil
 	}
 }

@@ -174,6 +174,31 @@ func (m *Mem) Flip(name string, off int64, bit uint) error {
 	return nil
 }
 
+// FlipBack returns a function that undoes the Flip that was just made with the same arguments. The
+// function works even if the file was renamed or the power is off. It does nothing if the file's
+// content has changed.
+func (m *Mem) FlipBack(name string, off int64, bit uint) func() {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	n := m.live[path.Clean(name)]
+	if n == nil {
+		return func() {}
+	}
+	content := func() string {
+		b := make([]byte, n.data.size)
+		return string(b[:n.data.read(b, 0)])
+	}
+	flipped := content()
+	return func() {
+		m.mu.Lock()
+		defer m.mu.Unlock()
+		if content() == flipped {
+			n.data.flip(off, 1<<(bit%8))
+			n.disk.flip(off, 1<<(bit%8))
+		}
+	}
+}
+
 // chooser returns a function that reports whether change i of a list of n changes has reached the
 // disk. It picks one of four patterns at random: no change has, all have, only the first few have,
 // or a random subset has.
