@@ -6,6 +6,7 @@ import (
 	"encoding/binary"
 	"errors"
 	"io"
+	"unicode"
 	"unicode/utf16"
 	"unicode/utf8"
 )
@@ -79,23 +80,27 @@ func (t *textReader) begin() error {
 		mark, t.order = 2, binary.LittleEndian
 	case has("\xfe\xff"):
 		mark, t.order = 2, binary.BigEndian
-	case len(start) >= enough && (isWideASCII(start, 0) || isWideASCII(start, 1)):
+	case len(start) >= enough && (isWideText(start, binary.LittleEndian) || isWideText(start, binary.BigEndian)):
 		return encodingError("it looks like UTF-16 without a byte order mark")
 	}
 	_, err := t.in.Discard(mark)
 	return err
 }
 
-// isWideASCII reports whether every second byte of b is zero, and the others, which begin at the
-// given offset, are ASCII text.
-func isWideASCII(b []byte, offset int) bool {
+// isWideText reports whether b, read as UTF-16, is printable and mostly from alphabets such as Latin,
+// Greek or Cyrillic. Every second byte of such text is a control character, so it is not UTF-8 text.
+func isWideText(b []byte, order binary.ByteOrder) bool {
+	alphabetic, ascii := 0, false
 	for i := 0; i+1 < len(b); i += 2 {
-		c := b[i+offset]
-		if b[i+1-offset] != 0 || c > '~' || c < ' ' && c != '\t' && c != '\r' && c != '\n' {
+		r := rune(order.Uint16(b[i:]))
+		if !unicode.IsGraphic(r) && !unicode.IsSpace(r) && !utf16.IsSurrogate(r) {
 			return false
 		}
+		if ascii = ascii || r < utf8.RuneSelf; r < 0x800 {
+			alphabetic++
+		}
 	}
-	return true
+	return ascii && 4*alphabetic >= 3*(len(b)/2)
 }
 
 // convert reads one character of UTF-16 into t.pending.

@@ -27,6 +27,8 @@ func TestDecodeText(t *testing.T) {
 		"\n":                               "\n",
 		"a\r\n\xe9\x00\xff\xfe":            "a\r\n\xe9\x00\xff\xfe",
 		"a\x00b\x00\n":                     "a\x00b\x00\n",
+		"a\x00bcdefghi\n":                  "a\x00bcdefghi\n",
+		"\x01\x00\x02\x00\x03\x00\x04\x00": "\x01\x00\x02\x00\x03\x00\x04\x00",
 		"\ufeff":                           "",
 		"\ufeffa\r\n\ufeffb":               "a\r\n\ufeffb",
 		wide(le, "\ufeffthé 𝄞\r\n\r\nb\r"): "thé 𝄞\n\nb\r",
@@ -38,6 +40,8 @@ func TestDecodeText(t *testing.T) {
 	}
 	for in, want := range map[string]string{
 		wide(le, "a\r\nb\r\n"):               "UTF-16 without a byte order mark",
+		wide(le, "name,city\nJosé,Köln\n"):   "UTF-16 without a byte order mark",
+		wide(le, "Чай €5\n"):                 "UTF-16 without a byte order mark",
 		wide(be, "table-7:tea"):              "UTF-16 without a byte order mark",
 		"\xff\xfe\x00\x00a\x00\x00\x00":      "UTF-32",
 		wide(le, "\ufeffab") + "c":           "ends within a character",
