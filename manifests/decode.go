@@ -322,7 +322,11 @@ func (d *decoder) value(n *yaml.Node, v reflect.Value, path string, depth int) {
 // names of the struct's fields.
 func (d *decoder) structure(n *yaml.Node, v reflect.Value, path string, depth int) {
 	if n.Kind != yaml.MappingNode {
-		d.errorf(n.Line, path, "is %s, not an object", describe(n))
+		example := ""
+		if v.Type() == reflect.TypeFor[v1alpha1.Retention]() {
+			example = " such as {age: 7d} or, to keep everything, {age: -1, bytes: -1, messages: -1}"
+		}
+		d.errorf(n.Line, path, "is %s, not an object%s", describe(n), example)
 		return
 	}
 	if v.Type() == reflect.TypeFor[v1alpha1.Retention]() && isZeroRetention(n) {

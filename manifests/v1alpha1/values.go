@@ -48,14 +48,14 @@ func (d Duration) inDays() string {
 // ParseDuration parses a duration. It rejects signs, missing units and values out of range.
 func ParseDuration(s string) (Duration, error) {
 	if _, err := strconv.ParseFloat(s, 64); err == nil {
-		return 0, fmt.Errorf("duration %q needs a unit, as in %ss", s, strings.TrimLeft(s, "+-"))
+		return 0, fmt.Errorf("duration %q needs a unit, as in %[2]ss, %[2]sh or %[2]sd", s, strings.TrimLeft(s, "+-"))
 	}
 	if strings.HasPrefix(s, "-") || strings.HasPrefix(s, "+") {
 		return 0, fmt.Errorf("duration %q must not have a sign; use a duration such as 10s", s)
 	}
 	d, err := time.ParseDuration(ExpandDays(s))
 	if err != nil || d < 0 {
-		return 0, fmt.Errorf("%q is not a duration such as 10s, 1m30s or 250ms", s)
+		return 0, fmt.Errorf("%q is not a duration such as 250ms, 1m30s, 7d or 1w", s)
 	}
 	return Duration(d), nil
 }
