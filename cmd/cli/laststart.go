@@ -114,3 +114,12 @@ func (s lastStart) write(path string) error {
 	}
 	return os.Rename(f.Name(), path)
 }
+
+// warnOfUnusedFlags is called if a command uses a running controller instead of starting one.
+func (a *app) warnOfUnusedFlags() {
+	for _, name := range []string{config.TLSCert, config.ReadOnly, config.AllowedHosts, config.AllowedOrigins, config.UIDir} {
+		if flag := "--" + name; a.settings.From(name) == flag {
+			a.warn([]string{flag + ` does not change the controller that is already running; run "wiberctl down" first`})
+		}
+	}
+}

@@ -25,7 +25,8 @@ func (a *app) certificateCommand() *cobra.Command {
 		Short: "Print the certificate that TLS clients must trust",
 		Long: `Prints the certificate of the cluster's certificate authority (CA) in PEM format. Clients
 on other machines connect with TLS, and need it to verify the controller and the nodes.
-It is not secret, and it never expires.
+It is not secret, and it never expires. If the cluster runs with --tls-cert, clients need
+the authority of that certificate instead.
 
 The certificate is derived from the cluster's key, so run this command in the folder in
 which you started the cluster, or specify the key file. If the file has two keys, the

@@ -83,6 +83,9 @@ func (a *app) up(ctx context.Context, o upOptions) error {
 	if err != nil {
 		return err
 	}
+	if who == isController {
+		a.warnOfUnusedFlags()
+	}
 	// The client s is limited to the cluster named in the settings. Make a copy without that limit,
 	// because up prints the events of all clusters that it applies.
 	every := *s
