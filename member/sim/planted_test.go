@@ -13,21 +13,23 @@ import (
 // at that seed, or at seed 1 if the bug is not listed. If the code has changed and the seed no
 // longer catches the bug, the search continues with the other seeds.
 var firstSeed = map[string]uint64{
-	planted.AgeByTimestamps:       3,
+	planted.AgeByTimestamps:       4,
 	planted.ChainWithoutMessages:  21,
-	planted.ClosedUnsynchronised:  3,
+	planted.ClosedUnsynchronised:  11,
 	planted.ErasedAccepted:        4,
-	planted.ForgedStart:           8,
+	planted.ForgedStart:           9,
 	planted.ForgedTerm:            5,
 	planted.ForgottenKnown:        3,
 	planted.FreedBeforeCheckpoint: 2,
-	planted.GroupTermIgnored:      34,
+	planted.GroupTermIgnored:      36,
 	planted.LevelIgnored:          5,
-	planted.OlderCatalogue:        2,
+	planted.OlderCatalogue:        14,
+	planted.PartitionsIgnored:     4,
 	planted.ReadWithoutQuorum:     7,
 	planted.StaleAccepted:         2,
 	planted.TimeByStamps:          2,
-	planted.UncheckedStamps:       2,
+	planted.TruncateOnCRC:         4,
+	planted.UncheckedStamps:       4,
 }
 
 // The simulation must find the planted bug within 40 seeds. This test exists only in the builds
