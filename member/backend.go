@@ -181,7 +181,7 @@ func (b nodeBackend) Status() nodestatus.Status {
 	s.Clock = b.n.time.report(list)
 	s.Problems = b.problems()
 	s.Storage = b.Storage()
-	if b.n.readOnly != "" {
+	if b.n.readOnly != "" && !b.n.o.Rescue {
 		s.Problems = append(s.Problems, nodestatus.Problem{Reason: v1alpha1.EventDiskFull, Message: b.n.readOnly})
 	}
 	if b.n.folder.Removed() {

@@ -98,6 +98,8 @@ type EngineConfig struct {
 	// ReadOnly must be set if Log is read-only. The engine then applies the committed entries, but
 	// does not take part in the cluster.
 	ReadOnly bool
+	// Rescue makes a ReadOnly engine apply all entries, also those that are not known to be committed.
+	Rescue bool
 	// Level is the highest feature level that the node offers. Default: topics.HighestLevel(). A
 	// lower one simulates an older program.
 	Level topics.Level
@@ -163,6 +165,7 @@ func NewEngine(c EngineConfig) (*Engine, error) {
 		Committed:   func(id raftnode.GroupID) uint64 { return e.groups[id].committed.Load() },
 		Damaged:     func(err error) { _ = e.readError(err) },
 		Full:        e.diskFull,
+		CommitAll:   c.ReadOnly && c.Rescue,
 		Incarnation: e.session.Start, Logger: c.Logger,
 		ElectionTicks: electionTicks, HeartbeatTicks: heartbeatTicks,
 		MaxApplyBytes: uint64(e.limits().apply),

@@ -51,6 +51,8 @@ type Options struct {
 	Certificate key.Files
 	// Access has the current permissions of clients. Default: only admin has permissions.
 	Access *access.List
+	// Rescue runs the node alone and read-only, with every message that its log has; see readonly.go.
+	Rescue bool
 	// Key authenticates the nodes of the cluster.
 	Key     *key.Key
 	Clock   timesvc.Clock
@@ -73,6 +75,9 @@ func (o Options) hosts() []string {
 	}
 	return hosts
 }
+
+// mayReplace reports whether the node continues as a new replica if it has lost data.
+func (o Options) mayReplace() bool { return !o.Rescue && replaceable(len(o.Cluster.Spec.Nodes)) }
 
 // peerAddr returns the address of a node's peer port.
 func peerAddr(n v1alpha1.NodeSpec) string { return net.JoinHostPort(n.Host, strconv.Itoa(n.PeerPort)) }
@@ -154,7 +159,7 @@ func runOnce(ctx context.Context, o Options) (again bool, err error) {
 	if !ok {
 		return false, err
 	}
-	if !replaceable(len(o.Cluster.Spec.Nodes)) {
+	if !o.mayReplace() {
 		return false, lost.refusal()
 	}
 	if rerr := n.folder.retire(lost.Reason, n.wall()); rerr != nil {
@@ -230,7 +235,7 @@ func open(o Options) (n *node, release func(), err error) {
 	}
 	n.folder, err = OpenFolder(fsys, n.dir, o.Node, rand.Reader)
 	if lost, ok := errors.AsType[*LostError](err); ok {
-		if err = lost.refusal(); replaceable(len(o.Cluster.Spec.Nodes)) {
+		if err = lost.refusal(); o.mayReplace() {
 			n.folder, err = retireFolder(fsys, n.dir, o.Node, rand.Reader, lost.Reason, n.start)
 		}
 	}
@@ -314,19 +319,20 @@ func (n *node) run(ctx context.Context) (err error) {
 	web.RouteProcess(nodeBackend{n: n}, n.clock)
 	start(func() error { return web.Serve(hard, n.ports.http) })
 
-	if err := n.join(hard); errors.Is(err, errDrained) {
+	if n.o.Rescue {
+		err = n.startRescue()
+	} else if err = n.join(hard); errors.Is(err, errDrained) {
 		n.log.Info("stopped before joining the cluster", "reason", n.exit.reason)
 		return nil
-	} else if err != nil {
-		return err
-	}
-	if n.time, err = n.startClock(); err == nil {
-		wg.Go(func() { n.time.run(hard) })
-		n.time.await(hard)
-		err = n.startEngine()
-	}
-	if n.noSpace(err) {
-		err = n.startReadOnly(err)
+	} else if err == nil {
+		if n.time, err = n.startClock(); err == nil {
+			wg.Go(func() { n.time.run(hard) })
+			n.time.await(hard)
+			err = n.startEngine()
+		}
+		if n.noSpace(err) {
+			err = n.startOnFullDisk(err)
+		}
 	}
 	if err != nil {
 		return err
@@ -352,13 +358,13 @@ func (n *node) run(ctx context.Context) (err error) {
 	var gossiped sync.WaitGroup
 	defer gossiped.Wait()
 	defer leave(nil)
-	if e.c.ReadOnly {
-		start(func() error { return n.awaitSpace(hard) })
-	} else {
+	if !e.c.ReadOnly {
 		// Try to connect to every peer before raft starts. That way, if the peers refuse this node,
 		// the node learns of it before it can vote.
 		n.links.tcp.Load().Greet(hard)
 		gossiped.Go(func() { n.runGossip(gossiping, e) })
+	} else if !n.o.Rescue {
+		start(func() error { return n.awaitSpace(hard) })
 	}
 
 	srv, err := server.New(server.Options{
@@ -446,7 +452,7 @@ func (n *node) startEngine() (err error) {
 		Reference: n.time.ref.Now, Raw: n.clock.Raw,
 		Mono: n.clock.Mono, Wake: n.inbox.wake, WakeSettle: n.wakeSettle, Logger: n.log,
 		DedupIDs: uint64(spec.DedupIDs), AutoCreateTopics: spec.AutoCreateTopics, Retention: retention(spec.Retention), ReadOnly: readOnly,
-		ScrubInterval: spec.ScrubInterval.Duration(), Memory: spec.Memory,
+		ScrubInterval: spec.ScrubInterval.Duration(), Memory: spec.Memory, Rescue: n.o.Rescue,
 	})
 	if err != nil {
 		return refusal(fmt.Errorf("start from %s: %w", n.dir, err))

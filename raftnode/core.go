@@ -113,6 +113,9 @@ func newCore(g GroupID, cfg *Config, log storage, pace *pace) (*core, error) {
 		return nil, fmt.Errorf("raftnode: group %s: %w", g, err)
 	}
 	hard := &raftpb.HardState{Term: new(hs.GetTerm()), Vote: new(hs.GetVote()), Commit: new(max(hs.GetCommit(), applied))}
+	if cfg.CommitAll {
+		hard.Commit = &last
+	}
 	c := &core{
 		group: g, cfg: cfg, log: log, pace: pace, hard: hard, behind: hard.GetCommit() > hs.GetCommit(),
 		applied: applied, stable: applied, next: applied + 1,

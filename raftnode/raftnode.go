@@ -161,6 +161,9 @@ type Config struct {
 	// votes and stores the group's entries, but it neither applies them nor campaigns. Default:
 	// false.
 	Stateless func(GroupID) bool
+	// CommitAll makes every entry in the log count as committed. It is for reading the log of a node
+	// whose cluster is lost: the Host must not write, and must not exchange messages.
+	CommitAll bool
 	// Incarnation must be unique for each start of the node, and not 0. It is part of the context
 	// that identifies a read index request, so that a late answer to a request from before a restart
 	// is not used for a new request.

@@ -239,3 +239,24 @@ func TestGroupNames(t *testing.T) {
 		t.Error(Catalogue, Shard(0), Shard(3))
 	}
 }
+
+func TestCommitAllDeliversTheWholeLog(t *testing.T) {
+	log := &memLog{hard: &raftpb.HardState{Term: new(uint64(1)), Commit: new(uint64(3))}, ents: entries(10)}
+	cfg, err := Config{ID: 1, Conf: founding(1, 2, 3), Groups: []GroupID{0}, Incarnation: 1, CommitAll: true}.withDefaults()
+	if err != nil {
+		t.Fatal(err)
+	}
+	h, err := newHost(cfg, func(GroupID) storage { return log })
+	if err != nil {
+		t.Fatal(err)
+	}
+	delivered := 0
+	for out, ok := h.Next(); ok; out, ok = h.Next() {
+		for _, a := range out.Apply {
+			delivered += len(a.Entries)
+		}
+	}
+	if delivered != 10 {
+		t.Errorf("%d of 10 entries were delivered", delivered)
+	}
+}

@@ -38,8 +38,8 @@ last file, SHA256SUMS, is written at the end: without it the backup is incomplet
 restore refuses it. Check a folder with "sha256sum -c SHA256SUMS", or with "wiberctl restore
 --dry-run=client DIR".
 
-If a majority of the nodes has lost its data, --node copies what one of the others has. The
-newest acknowledged messages may be missing.`,
+If a majority of the nodes has lost its data, --node copies what one of the others has. Run
+that node with "wiberctl node --rescue", or its newest acknowledged messages may be missing.`,
 		Example: `  wiberctl backup /backups/monday
   wiberctl backup /backups/orders orders 'payments.*'
   wiberctl backup - | ssh host 'cat > wiber.tar'

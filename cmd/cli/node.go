@@ -35,6 +35,7 @@ import (
 type nodeFlags struct {
 	id, config string
 	bootstrap  []string
+	rescue     bool
 }
 
 // nodeCommand runs a node.
@@ -74,6 +75,7 @@ a key file with "openssl rand -hex 32", copy it to each machine, and specify it 
 	flags.String(config.KeyFile, "", "the `file` with the key of the cluster's nodes (default: the one that the controller uses)")
 	accessFlags(cmd)
 	flags.StringSliceVar(&f.bootstrap, "bootstrap", nil, "form the cluster as soon as these `nodes` respond, without waiting for the others")
+	flags.BoolVar(&f.rescue, "rescue", false, "run alone and read-only for \"backup --node\", with all messages in the node's log, even unacknowledged ones")
 	return cmd
 }
 
@@ -97,7 +99,7 @@ func (a *app) node(ctx context.Context, f nodeFlags, named bool) error {
 		return err
 	}
 	limitMemory(cluster.Spec.Memory)
-	o := member.Options{Node: f.id, Cluster: cluster, Bootstrap: f.bootstrap, Clock: timesvc.NewSystem(skew), Version: version()}
+	o := member.Options{Node: f.id, Cluster: cluster, Bootstrap: f.bootstrap, Rescue: f.rescue, Clock: timesvc.NewSystem(skew), Version: version()}
 	if err := cmp.Or(
 		set(&o.DataRoot, a.settings.DataRoot),
 		set(&o.AllowedHosts, a.settings.AllowedHosts),
