@@ -3,6 +3,7 @@ package cli
 import (
 	"bufio"
 	"bytes"
+	"context"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -23,11 +24,13 @@ type numbered struct {
 // input returns a function that reads the next message from stdin, and returns io.EOF at the end.
 // Fields that a line does not provide are copied from m. If stdin is a file, input first checks all
 // its lines, so that a malformed file is not published in part.
-func (f *pubFlags) input(m client.Message, stdin io.Reader, warn func(string)) (func() (numbered, error), error) {
+func (f *pubFlags) input(ctx context.Context, m client.Message, stdin io.Reader, warn func(string)) (func() (numbered, error), error) {
 	if file, ok := stdin.(io.ReadSeeker); ok && isRegularFile(stdin) {
 		start, err := file.Seek(0, io.SeekCurrent)
 		for next := f.lines(m, file, func(string) {}); err == nil; {
-			_, err = next()
+			if _, err = next(); ctx.Err() != nil {
+				err = errors.New("interrupted")
+			}
 		}
 		if errors.Is(err, io.EOF) {
 			_, err = file.Seek(start, io.SeekStart)

@@ -105,7 +105,7 @@ does not stop if the topic already has a message with the same id.`,
 			if !fromStdin {
 				m.Value = []byte(args[1])
 				next = repeat(m, f.count)
-			} else if next, err = f.input(m, a.stdin, func(text string) { a.warn([]string{text}) }); err != nil {
+			} else if next, err = f.input(cmd.Context(), m, a.stdin, func(text string) { a.warn([]string{text}) }); err != nil {
 				return err
 			}
 			if err := a.pub(cmd.Context(), f, args[0], next, fromStdin); err != nil {

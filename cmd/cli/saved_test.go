@@ -1,6 +1,7 @@
 package cli
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"io"
@@ -13,8 +14,8 @@ import (
 )
 
 // readInput returns the messages that pub would send, as "line key=value", and its warnings and error.
-func readInput(f pubFlags, stdin io.Reader) (got string) {
-	next, err := f.input(client.Message{}, stdin, func(text string) { got += "warning: " + text + "; " })
+func readInput(ctx context.Context, f pubFlags, stdin io.Reader) (got string) {
+	next, err := f.input(ctx, client.Message{}, stdin, func(text string) { got += "warning: " + text + "; " })
 	for err == nil {
 		var m numbered
 		if m, err = next(); err == nil {
@@ -50,7 +51,7 @@ func TestPubReadsFilesAsPeopleSaveThem(t *testing.T) {
 		{json, "\ufeff{\"key\":\"k\",\"value\":\"a\"}\r\n\r\n\ufeff{\"value\":{\"a\": 1}}\n\n", `1 k=a; 3 ={"a": 1}; `},
 		{json, "{\"value\":\"th\xe9\"}", "error: line 1: the message is not UTF-8; if it is Windows-1252 or Latin-1, save it as UTF-8; use valueBase64 for other bytes"},
 	} {
-		if got := readInput(c.f, strings.NewReader(c.in)); got != c.want {
+		if got := readInput(t.Context(), c.f, strings.NewReader(c.in)); got != c.want {
 			t.Errorf("%+v, %q:\n got %q\nwant %q", c.f, c.in, got, c.want)
 		}
 	}
@@ -80,8 +81,13 @@ func TestPubChecksAFileBeforeItPublishes(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		if got := readInput(c.f, file); got != c.want {
+		if got := readInput(t.Context(), c.f, file); got != c.want {
 			t.Errorf("%q:\n got %q\nwant %q", c.in, got, c.want)
+		}
+		interrupted, cancel := context.WithCancel(t.Context())
+		cancel()
+		if got := readInput(interrupted, c.f, file); got != "error: interrupted; nothing was published" {
+			t.Errorf("after Ctrl-C: %q", got)
 		}
 	}
 }
