@@ -14,6 +14,7 @@ spec:
   restartPolicy: Always         # Always | OnFailure | Never
   backoff: {initial: 1s, max: 60s}
   terminationGracePeriod: 10s
+  # livenessTimeout: 30s        # a node that makes no progress for this long is killed and restarted; 0s: never
   autoCreateTopics: true
   electionTimeout: 1s
   dedupIds: 1000000             # message ids that a shard remembers, about 40 bytes each, and a tenth as many producers

@@ -43,6 +43,10 @@ type ClusterSpec struct {
 	// TerminationGracePeriod is how long a node has to exit before it is killed. This includes the
 	// node's wait for the permission to leave, which it gets when the cluster can work without it.
 	TerminationGracePeriod Duration `json:"terminationGracePeriod"`
+	// LivenessTimeout is how long a node may make no progress before it is killed and restarted. 0
+	// turns this off. It is nil unless the user has set it, because earlier versions reject the
+	// field; use Liveness to read it.
+	LivenessTimeout *Duration `json:"livenessTimeout,omitempty"`
 	// AutoCreateTopics determines whether publishing to a topic that does not exist creates it.
 	AutoCreateTopics bool `json:"autoCreateTopics"`
 	// ElectionTimeout is how long a group waits for its leader before it elects another one.
@@ -120,6 +124,14 @@ func (s *ClusterSpec) IsSpread() bool {
 	return slices.ContainsFunc(s.Nodes, func(n NodeSpec) bool { return !n.IsLoopback() && n.Host != s.Nodes[0].Host })
 }
 
+// Liveness returns LivenessTimeout, or its default if it is not set.
+func (s *ClusterSpec) Liveness() Duration {
+	if s.LivenessTimeout == nil {
+		return DefaultLivenessTimeout
+	}
+	return *s.LivenessTimeout
+}
+
 // SettingsHash returns a hash of the settings that a node reads when it starts. It leaves out the
 // settings that only the controller uses. It also leaves out the data root, because a flag of the
 // node may override it.
@@ -129,7 +141,7 @@ func (s *ClusterSpec) SettingsHash() string {
 	d.RestartPolicy = ""
 	d.Backoff = Backoff{}
 	d.TerminationGracePeriod = 0
-	d.Access = nil // nodes reload the access rules without a restart
+	d.Access, d.LivenessTimeout = nil, nil // nodes reload these without a restart
 	for i := range d.Nodes {
 		d.Nodes[i].Stopped, d.Nodes[i].Labels = false, nil
 	}
@@ -278,6 +290,7 @@ func (c *Cluster) Clone() *Cluster {
 	for i := range d.Spec.Nodes {
 		d.Spec.Nodes[i].Labels = maps.Clone(d.Spec.Nodes[i].Labels)
 	}
+	d.Spec.LivenessTimeout = clonePointer(c.Spec.LivenessTimeout)
 	d.Spec.Access = cloneAccess(c.Spec.Access)
 	d.Status.Conditions = slices.Clone(c.Status.Conditions)
 	return &d

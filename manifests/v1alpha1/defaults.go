@@ -15,6 +15,7 @@ const (
 	DefaultBackoffInitial         = Duration(time.Second)
 	DefaultBackoffMax             = Duration(60 * time.Second)
 	DefaultTerminationGracePeriod = Duration(10 * time.Second)
+	DefaultLivenessTimeout        = Duration(30 * time.Second)
 	DefaultElectionTimeout        = Duration(time.Second)
 	DefaultDedupIDs               = 1_000_000
 	DefaultScrubInterval          = Duration(7 * 24 * time.Hour)
@@ -44,6 +45,8 @@ const (
 	MinRetentionAge     = Duration(time.Second)
 	MaxRetentionAge     = Duration(100 * 365 * 24 * time.Hour)
 	MaxTerminationGrace = Duration(time.Hour)
+	MinLivenessTimeout  = Duration(2 * time.Second)
+	MaxLivenessTimeout  = Duration(time.Hour)
 	MinElectionTimeout  = Duration(100 * time.Millisecond)
 	MaxElectionTimeout  = Duration(time.Minute)
 	MinScrubInterval    = Duration(time.Hour)

@@ -93,6 +93,8 @@ const (
 	EventReplicasDiffer = "ReplicasDiffer"
 	// EventReplicaStalled: a replica has stopped making progress in copying its leader's log.
 	EventReplicaStalled = "ReplicaStalled"
+	// EventHung: a node has stopped answering or making progress.
+	EventHung = "Hung"
 	// EventReplacing: a node has lost its data, and gets a new copy from the others.
 	EventReplacing = "Replacing"
 	// EventReplaced: a node that had lost its data has received a complete new copy.

@@ -39,6 +39,9 @@ func (c *Cluster) Validate() FieldErrors {
 		errs.add("spec.backoff.max", "is %v, less than backoff.initial, %v", s.Backoff.Max, s.Backoff.Initial)
 	}
 	inRange(&errs, "spec.terminationGracePeriod", s.TerminationGracePeriod, 0, MaxTerminationGrace)
+	if t := s.Liveness(); t != 0 && (t < MinLivenessTimeout || t > MaxLivenessTimeout) {
+		errs.add("spec.livenessTimeout", "is %v; the range is %v to %v; 0s turns it off", t, MinLivenessTimeout, MaxLivenessTimeout)
+	}
 	inRange(&errs, "spec.electionTimeout", s.ElectionTimeout, MinElectionTimeout, MaxElectionTimeout)
 	inRange(&errs, "spec.dedupIds", s.DedupIDs, 1, MaxDedupIDs)
 	s.Retention.validate(&errs)
