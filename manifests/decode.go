@@ -111,7 +111,7 @@ func contentOf(root *yaml.Node) *yaml.Node {
 }
 
 // document reads one document. It can be an object, a list of objects, or a cluster in the short
-// form, which has only the field nodes.
+// form, which has only the fields of the spec.
 func (d *decoder) document(root *yaml.Node) {
 	defer d.stopped()
 	d.lines = map[string]int{}
@@ -122,11 +122,7 @@ func (d *decoder) document(root *yaml.Node) {
 	}
 	kind, hasKind := d.header(root, "kind")
 	version, hasVersion := d.header(root, "apiVersion")
-	if nodes := child(root, "nodes"); !hasKind && !hasVersion && nodes != nil {
-		if nodes.Tag == "!!null" {
-			d.errorf(lineOf(root, "nodes"), "nodes", "is %s, not a list", describe(nodes))
-			return
-		}
+	if !hasKind && !hasVersion && (child(root, "nodes") != nil || child(root, "replicas") != nil) {
 		d.shortForm(root)
 		return
 	}
@@ -186,13 +182,18 @@ func (d *decoder) object(root *yaml.Node, kind, prefix string) {
 	}
 	v.FieldByName("Status").SetZero()
 	if c, ok := object.(*v1alpha1.Cluster); ok {
-		c.Default()
-		// The body of a request has no file name. Its sender may have another home folder.
-		if root, err := config.Path(c.Spec.DataRoot); err == nil && d.file != "" {
-			c.Spec.DataRoot = root
-		}
+		d.complete(c)
 	}
 	d.finish(root, object, object.Validate(), prefix)
+}
+
+// complete sets the defaults of a cluster, and expands ~ in its data root.
+func (d *decoder) complete(c *v1alpha1.Cluster) {
+	c.Default()
+	// The body of a request has no file name. Its sender may have another home folder.
+	if root, err := config.Path(c.Spec.DataRoot); err == nil && d.file != "" {
+		c.Spec.DataRoot = root
+	}
 }
 
 // sameType checks that an object has the expected kind and API version. The check is needed for the
@@ -230,7 +231,7 @@ func (d *decoder) invalid(root *yaml.Node, errs v1alpha1.FieldErrors, prefix str
 func withoutSpec(errs v1alpha1.FieldErrors) v1alpha1.FieldErrors {
 	for i := range errs {
 		errs[i].Field = strings.TrimPrefix(errs[i].Field, "spec.")
-		errs[i].Message = strings.ReplaceAll(errs[i].Message, "spec.nodes[", "nodes[")
+		errs[i].Message = strings.ReplaceAll(errs[i].Message, " spec.", " ")
 	}
 	return errs
 }
@@ -248,20 +249,21 @@ func (d *decoder) line(path string, otherwise int) int {
 	return otherwise
 }
 
-// shortForm reads a cluster in the short form, which is only a list of nodes.
+// shortForm reads a cluster in the short form, which is only the spec.
 func (d *decoder) shortForm(root *yaml.Node) {
-	var short struct {
-		Nodes []v1alpha1.NodeSpec `json:"nodes"`
-	}
-	before := len(d.errs)
-	d.value(root, reflect.ValueOf(&short).Elem(), "", 0)
-	if len(d.errs) > before {
+	defer func() { d.warning = "" }()
+	if nodes := child(root, "nodes"); child(root, "replicas") == nil && nodes.Tag == "!!null" {
+		d.errorf(lineOf(root, "nodes"), "nodes", "is %s, not a list", describe(nodes))
 		return
 	}
 	c := v1alpha1.NewCluster()
 	c.Name = DefaultCluster
-	c.Spec.Nodes = short.Nodes
-	c.Default()
+	before := len(d.errs)
+	d.value(root, reflect.ValueOf(&c.Spec).Elem(), "", 0)
+	if len(d.errs) > before {
+		return
+	}
+	d.complete(c)
 	d.finish(root, c, withoutSpec(c.Validate()), "")
 }
 

@@ -54,7 +54,7 @@ const (
 const Stdin = "-"
 
 // DefaultCluster is the name given to a cluster that is declared in the short form, which has only
-// a list of nodes.
+// the fields of the spec.
 const DefaultCluster = "default"
 
 // ErrEmptyList means that the input contains a list but no object at all. An example is the output

@@ -24,7 +24,7 @@ func TestOneAndFiveNodes(t *testing.T) {
 	}
 	for _, nodes := range []int{1, 5} {
 		t.Run(fmt.Sprint(nodes), func(t *testing.T) {
-			c := newCluster(t, manifest{nodes: nodes, spec: fmt.Sprintf("  replicationFactor: %d\n", nodes)})
+			c := newCluster(t, manifest{nodes: nodes})
 			c.start()
 			receipt := c.run("pub", "shape", "one")
 			want := fmt.Sprintf(" eps=[1-9]\\d* .*synced=[%d-%d]/%d", nodes/2+1, nodes, nodes)
@@ -59,7 +59,7 @@ func TestFewerReplicasThanNodesAreRefused(t *testing.T) {
 	if testing.Short() {
 		t.Skip("it starts a process")
 	}
-	c := newCluster(t, manifest{nodes: 5})
+	c := newCluster(t, manifest{nodes: 5, spec: "  replicationFactor: 3\n"})
 	_, problem, err := c.try("up", "-f", "cluster.yaml")
 	if err == nil || !strings.Contains(problem, "replicationFactor") || !strings.Contains(problem, "not supported yet") {
 		t.Errorf("got %v\n%s", err, problem)

@@ -1,6 +1,6 @@
 # A cluster of five nodes on this machine. It stays available while three of them are
-# running. Every node has a copy of every shard, so the replication factor is 5. It has
-# its own ports and folder, so it can run next to the built-in cluster.
+# running. Every node has a copy of every shard. It has its own ports and folder, so it
+# can run next to the built-in cluster.
 apiVersion: wiber.dev/v1alpha1
 kind: Cluster
 metadata: {name: five}
@@ -11,5 +11,4 @@ spec:
     - {id: n3, host: 127.0.0.1, port: 9123}
     - {id: n4, host: 127.0.0.1, port: 9124}
     - {id: n5, host: 127.0.0.1, port: 9125}
-  replicationFactor: 5
   dataRoot: .data/five

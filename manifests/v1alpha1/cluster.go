@@ -31,8 +31,8 @@ type ClusterSpec struct {
 	Replicas int `json:"replicas,omitempty" written:"positive"`
 	// Shards is the number of data shards, not counting the catalogue. Immutable.
 	Shards int `json:"shards"`
-	// ReplicationFactor is the number of nodes with a copy of each shard. Default: min(3,
-	// nodes). Values other than the number of nodes are not supported yet.
+	// ReplicationFactor is the number of nodes with a copy of each shard. Default: the
+	// number of nodes. Other values are not supported yet.
 	ReplicationFactor int `json:"replicationFactor,omitempty" written:"positive"`
 	// DataRoot is the folder that contains a folder for each node. Immutable.
 	DataRoot string `json:"dataRoot"`

@@ -10,7 +10,7 @@ const (
 	DefaultHost                   = "127.0.0.1"
 	DefaultFirstPort              = 9101
 	DefaultShards                 = 4
-	DefaultReplicationFactor      = 3
+	DefaultReplicationFactor      = 3 // for three nodes; see ClusterSpec.ReplicationFactor
 	DefaultDataRoot               = ".data"
 	DefaultBackoffInitial         = Duration(time.Second)
 	DefaultBackoffMax             = Duration(60 * time.Second)
@@ -78,7 +78,7 @@ func (c *Cluster) Default() {
 		s.Nodes[i].derivePorts()
 	}
 	if s.ReplicationFactor == 0 {
-		s.ReplicationFactor = min(DefaultReplicationFactor, len(s.Nodes))
+		s.ReplicationFactor = len(s.Nodes)
 	}
 	s.Retention = s.Retention.Finite() // a cluster has no default to override
 	s.clearDeprecated()

@@ -153,8 +153,7 @@ func (s *ClusterSpec) validateReplication(errs *FieldErrors) {
 	case s.ReplicationFactor < 1 || s.ReplicationFactor > nodes:
 		errs.add(field, "is %d; with %d nodes the range is 1 to %d", s.ReplicationFactor, nodes, nodes)
 	case s.ReplicationFactor < nodes:
-		errs.add(field, "is %d (the default is min(%d, nodes)), but a value below the number of nodes, %d, is not supported yet; use replicationFactor: %d",
-			s.ReplicationFactor, DefaultReplicationFactor, nodes, nodes)
+		errs.add(field, "is %d, but a value below the number of nodes, %d, is not supported yet; remove the field", s.ReplicationFactor, nodes)
 	}
 }
 

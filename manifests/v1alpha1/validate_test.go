@@ -43,7 +43,7 @@ func TestReplicasBecomeNodes(t *testing.T) {
 }
 
 func TestDefaultReplicationFactor(t *testing.T) {
-	for replicas, want := range map[int]int{1: 1, 2: 2, 3: 3, 5: 3} {
+	for replicas, want := range map[int]int{1: 1, 2: 2, 3: 3, 5: 5} {
 		c := NewCluster()
 		c.Spec.Replicas = replicas
 		c.Default()
@@ -62,7 +62,8 @@ func TestValidateCluster(t *testing.T) {
 	}{
 		{"a valid cluster", nil, nil},
 		{"five nodes with their factor", func(c *Cluster) { five(c); c.Spec.ReplicationFactor = 5 }, nil},
-		{"five nodes without it", five, []string{"spec.replicationFactor: is 3 (the default is min(3, nodes)), but a value below the number of nodes, 5, is not supported yet; use replicationFactor: 5"}},
+		{"five nodes without it", five, nil},
+		{"a factor below the nodes", func(c *Cluster) { five(c); c.Spec.ReplicationFactor = 3 }, []string{"spec.replicationFactor: is 3, but a value below the number of nodes, 5, is not supported yet; remove the field"}},
 		{"a factor above the nodes", func(c *Cluster) { c.Spec.ReplicationFactor = 4 }, []string{"spec.replicationFactor: is 4; with 3 nodes the range is 1 to 3"}},
 		{"no name", func(c *Cluster) { c.Name = "" }, []string{`metadata.name: "" is not a valid cluster name`}},
 		{"a name that leaves its folder", func(c *Cluster) { c.Name = "../x" }, []string{"metadata.name:"}},
