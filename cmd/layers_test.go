@@ -30,7 +30,7 @@ var layers = [][]string{
 	{"topics", "topics/store"},
 	{"topics/backend", "topics/backend/backendtest", "topics/kafka", "topics/server"},
 	{"member", "|", "controller/apiserver", "controller"},
-	{"member/sim", "|", "cmd/internal/migrate", "cmd/cli", "cmd/wiberctl"},
+	{"member/sim", "|", "cmd/internal/migrate", "cmd/internal/apiclient", "cmd/cli", "cmd/wiberctl"},
 }
 
 // testsOnly lists the packages that are not in the table "layers". They contain only tests, which

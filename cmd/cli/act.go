@@ -5,7 +5,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"net/http"
 	"net/url"
 	"strings"
 	"sync"
@@ -14,6 +13,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/wiber/wiber/cmd/internal/apiclient"
 	"github.com/wiber/wiber/controller/apiserver"
 	"github.com/wiber/wiber/controller/plan"
 	"github.com/wiber/wiber/controller/proc"
@@ -42,10 +42,9 @@ func (a *app) actionCommand(cmd *cobra.Command, action *nodeAction) *cobra.Comma
 				return usage(cmd, err)
 			}
 		}
-		var nodes []apiserver.NodeState
 		s := a.controller()
 		stop := a.explainWait(cmd.Context(), s, name)
-		warnings, err := s.read(cmd.Context(), http.MethodPost, "/cluster/node/"+url.PathEscape(name)+"/"+cmd.Name(), query, &nodes)
+		nodes, warnings, err := s.Act(cmd.Context(), name, cmd.Name(), query)
 		stop()
 		if err != nil {
 			return err
@@ -69,14 +68,14 @@ const explainWaitEvery = time.Second
 // while the cluster needs it for a majority. explainWait prints which other nodes it is waiting
 // for, and prints again whenever that changes. explainWait runs in the background until stop is
 // called.
-func (a *app) explainWait(ctx context.Context, s *server, name string) (stop func()) {
+func (a *app) explainWait(ctx context.Context, s *apiclient.Client, name string) (stop func()) {
 	ctx, cancel := context.WithCancel(ctx)
 	var wg sync.WaitGroup
 	wg.Go(func() {
 		printed := ""
 		for pause(ctx, a.clock, explainWaitEvery) == nil {
 			var n v1alpha1.Node
-			err := s.get(ctx, apiPath+"nodes/"+url.PathEscape(name), nil, &n)
+			err := s.Get(ctx, apiclient.Path+"nodes/"+url.PathEscape(name), nil, &n)
 			if why := n.Status.Reason; err == nil && n.Status.Phase == v1alpha1.NodeDraining && why != "" && why != printed {
 				printed = why
 				fmt.Fprintf(a.stderr, "node/%s keeps running to preserve the majority: %s\n", name, why)

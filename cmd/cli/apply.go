@@ -6,7 +6,6 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"maps"
 	"net/http"
 	"net/url"
 	"path/filepath"
@@ -16,12 +15,10 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/wiber/wiber/cmd/internal/apiclient"
 	"github.com/wiber/wiber/manifests"
 	"github.com/wiber/wiber/manifests/v1alpha1"
 )
-
-// retryEvery is the interval of retries while a controller or a node is starting.
-const retryEvery = 100 * time.Millisecond
 
 // applyOptions are the flags of apply.
 type applyOptions struct {
@@ -101,7 +98,7 @@ func (a *app) apply(ctx context.Context, o applyOptions) error {
 		return nil
 	}
 	s := a.controller()
-	s.timeout = o.timeout
+	s.Timeout = o.timeout
 	if o.dryRun == "server" {
 		return a.dryRun(ctx, s, documents)
 	}
@@ -186,18 +183,18 @@ func (a *app) checkCluster(documents []manifests.Document) error {
 // send applies the documents and prints the results. If the controller refuses a document, send
 // continues with the next one. It stops if the cluster is unavailable or the controller does not
 // respond.
-func (a *app) send(ctx context.Context, s *server, documents []manifests.Document) error {
-	for _, d := range s.limitsFirst(ctx, documents) {
-		answer, err := s.object(ctx, http.MethodPut, d.Object, nil)
-		if code := refusalCode(err); err != nil && (code == 0 || code == http.StatusServiceUnavailable) {
+func (a *app) send(ctx context.Context, s *apiclient.Client, documents []manifests.Document) error {
+	for _, d := range limitsFirst(ctx, s, documents) {
+		answer, err := s.Put(ctx, d.Object, nil)
+		if code := apiclient.RefusalCode(err); err != nil && (code == 0 || code == http.StatusServiceUnavailable) {
 			return err
 		}
 		if err != nil {
 			a.fail(err)
 			continue
 		}
-		a.warn(answer.warnings())
-		fmt.Fprintf(a.stdout, "%s %s\n", nameOf(d.Object), answer.result())
+		a.warn(answer.Warnings())
+		fmt.Fprintf(a.stdout, "%s %s\n", nameOf(d.Object), answer.Result())
 	}
 	return a.failure()
 }
@@ -213,55 +210,6 @@ func warn(w io.Writer, warnings []string) {
 // nameOf returns the name of an object as apply prints it, such as "cluster.wiber.dev/demo".
 func nameOf(o v1alpha1.Object) string {
 	return strings.ToLower(o.Type().Kind) + "." + v1alpha1.Group + "/" + o.Meta().Name
-}
-
-// object sends a GET or PUT request for o, depending on method. If o is a topic and its cluster is
-// unavailable, the request is retried for up to s.timeout, because the cluster may still be
-// starting.
-func (s *server) object(parent context.Context, method string, o v1alpha1.Object, query url.Values) (answer, error) {
-	ctx := parent
-	if s.timeout > 0 {
-		limited, cancel := context.WithTimeout(parent, s.timeout)
-		defer cancel()
-		ctx = limited
-	}
-	path := apiPath + v1alpha1.Resource(o.Type().Kind) + "/" + url.PathEscape(o.Meta().Name)
-	var body any
-	if method == http.MethodPut {
-		body = o
-	}
-	if ns := o.Meta().Namespace; ns != "" {
-		query = maps.Clone(query)
-		if query == nil {
-			query = url.Values{}
-		}
-		query.Set("cluster", ns)
-	}
-	var unavailable error // the last "unavailable" response; it is returned if the time runs out
-	for {
-		a, err := s.do(ctx, method, path, query, body)
-		if err == nil {
-			return a, nil
-		}
-		switch {
-		case refusalCode(err) == 0 && ctx.Err() != nil && parent.Err() == nil:
-			return a, cmp.Or(unavailable, fmt.Errorf("%s did not answer within %s", s.base, s.timeout))
-		case o.Type().Kind != v1alpha1.KindTopic || refusalCode(err) != http.StatusServiceUnavailable:
-			return a, err
-		}
-		unavailable = err
-		if pause(ctx, s.clock, retryEvery) != nil {
-			return a, err
-		}
-	}
-}
-
-// result returns what a PUT did: created, configured or unchanged.
-func (a *answer) result() string {
-	if a.status == http.StatusCreated {
-		return cmp.Or(a.header.Get(v1alpha1.ResultHeader), "created")
-	}
-	return cmp.Or(a.header.Get(v1alpha1.ResultHeader), "configured")
 }
 
 // needsAction lists the reasons for which a cluster cannot become ready until a user acts. They are
@@ -282,7 +230,7 @@ func clusterNames(documents []manifests.Document) (names []string) {
 }
 
 // waitReady returns when all of the clusters are ready with their latest spec.
-func (a *app) waitReady(ctx context.Context, s *server, clusters []string, timeout time.Duration) error {
+func (a *app) waitReady(ctx context.Context, s *apiclient.Client, clusters []string, timeout time.Duration) error {
 	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
 	for _, name := range clusters {
@@ -293,12 +241,12 @@ func (a *app) waitReady(ctx context.Context, s *server, clusters []string, timeo
 	return nil
 }
 
-func (a *app) waitClusterReady(ctx context.Context, s *server, name string, timeout time.Duration) error {
+func (a *app) waitClusterReady(ctx context.Context, s *apiclient.Client, name string, timeout time.Duration) error {
 	object := "cluster." + v1alpha1.Group + "/" + name
 	var c v1alpha1.Cluster // the last version that was received; the timeout may interrupt a request
 	for {
 		var latest v1alpha1.Cluster
-		if err := s.get(ctx, apiPath+"clusters/"+url.PathEscape(name), nil, &latest); err == nil {
+		if err := s.Get(ctx, apiclient.Path+"clusters/"+url.PathEscape(name), nil, &latest); err == nil {
 			c = latest
 		} else if ctx.Err() == nil {
 			return err
@@ -312,7 +260,7 @@ func (a *app) waitClusterReady(ctx context.Context, s *server, name string, time
 				fmt.Fprintf(a.stdout, "%s ready\n", object)
 				return nil
 			}
-			why := cmp.Or(s.describeNodes(ctx, name, notStarted)...)
+			why := cmp.Or(describeNodes(ctx, s, name, notStarted)...)
 			if why == "" && slices.Contains(needsAction, ready.Reason) {
 				why = ready.Message
 			}
@@ -320,7 +268,7 @@ func (a *app) waitClusterReady(ctx context.Context, s *server, name string, time
 				return fmt.Errorf("%s cannot become ready: %s", object, why)
 			}
 		}
-		if pause(ctx, s.clock, retryEvery) == nil {
+		if pause(ctx, s.Clock, retryEvery) == nil {
 			continue
 		}
 		if !errors.Is(context.Cause(ctx), context.DeadlineExceeded) {
@@ -332,7 +280,7 @@ func (a *app) waitClusterReady(ctx context.Context, s *server, name string, time
 		}
 		late, cancel := context.WithTimeout(context.WithoutCancel(ctx), time.Second)
 		defer cancel()
-		for _, node := range s.describeNodes(late, name, func(n *v1alpha1.Node) string { return notRunning(n, a.clock.Now()) }) {
+		for _, node := range describeNodes(late, s, name, func(n *v1alpha1.Node) string { return notRunning(n, a.clock.Now()) }) {
 			why += "; " + node
 		}
 		return fmt.Errorf("%s is not ready after %s%s", object, timeout, why)
@@ -341,8 +289,8 @@ func (a *app) waitClusterReady(ctx context.Context, s *server, name string, time
 
 // describeNodes calls describe for each node of the cluster and returns the non-empty results, as
 // "node NAME: RESULT". It returns nothing if the nodes cannot be listed.
-func (s *server) describeNodes(ctx context.Context, cluster string, describe func(*v1alpha1.Node) string) (lines []string) {
-	nodes, _ := list[v1alpha1.Node](ctx, s, "nodes", url.Values{"cluster": {cluster}})
+func describeNodes(ctx context.Context, s *apiclient.Client, cluster string, describe func(*v1alpha1.Node) string) (lines []string) {
+	nodes, _ := apiclient.List[v1alpha1.Node](ctx, s, "nodes", url.Values{"cluster": {cluster}})
 	for _, n := range nodes {
 		if why := describe(&n); why != "" {
 			lines = append(lines, "node "+n.Name+": "+why)

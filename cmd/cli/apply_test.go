@@ -10,6 +10,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/wiber/wiber/cmd/internal/apiclient"
 	"github.com/wiber/wiber/manifests"
 	"github.com/wiber/wiber/timesvc"
 	"github.com/wiber/wiber/topics/client"
@@ -154,7 +155,7 @@ func (c *stallingController) RoundTrip(r *http.Request) (*http.Response, error) 
 func TestWaitTimeoutSaysWhatIsNotReady(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		a := &app{clock: timesvc.NewSystem(timesvc.Skew{})}
-		s := &server{base: "http://controller", clock: a.clock, http: &http.Client{Transport: new(stallingController)}}
+		s := &apiclient.Client{Base: "http://controller", Clock: a.clock, HTTP: &http.Client{Transport: new(stallingController)}}
 		const want = "cluster.wiber.dev/shop is not ready after 3s: 0 of 2 nodes are ready; node n1: Starting, waiting for n2; node n2: Pending, cannot resolve m22"
 		if err := a.waitReady(t.Context(), s, []string{"shop"}, 3*time.Second); fmt.Sprint(err) != want {
 			t.Errorf("got  %v\nwant %s", err, want)

@@ -2,9 +2,9 @@ package cli
 
 import (
 	"context"
-	"net/http"
 	"time"
 
+	"github.com/wiber/wiber/cmd/internal/apiclient"
 	"github.com/wiber/wiber/manifests"
 	"github.com/wiber/wiber/manifests/v1alpha1"
 )
@@ -16,7 +16,7 @@ const orderTimeout = 10 * time.Second
 // cluster's default retention, its existing topics that set limits come first. Otherwise the new
 // default could remove their messages before they get their own limits. Errors are ignored, because
 // the apply reports them.
-func (s *server) limitsFirst(ctx context.Context, documents []manifests.Document) []manifests.Document {
+func limitsFirst(ctx context.Context, s *apiclient.Client, documents []manifests.Document) []manifests.Document {
 	ctx, cancel := context.WithTimeout(ctx, orderTimeout)
 	defer cancel()
 	lowered := map[string]bool{} // by cluster; clusters come before their topics
@@ -25,13 +25,13 @@ func (s *server) limitsFirst(ctx context.Context, documents []manifests.Document
 		switch o := d.Object.(type) {
 		case *v1alpha1.Cluster:
 			var old v1alpha1.Cluster
-			lowered[o.Name] = len(o.Spec.Retention.Limits()) > 0 && s.get(ctx, apiPath+"clusters/"+o.Name, nil, &old) == nil &&
+			lowered[o.Name] = len(o.Spec.Retention.Limits()) > 0 && s.Get(ctx, apiclient.Path+"clusters/"+o.Name, nil, &old) == nil &&
 				len(o.Spec.Retention.StricterThan(old.Spec.Retention).Limits()) > 0
 		case *v1alpha1.Topic:
 			if !lowered[o.Namespace] || o.Spec.Retention == (v1alpha1.Retention{}) {
 				break
 			}
-			if _, err := s.object(ctx, http.MethodGet, o, nil); err == nil {
+			if _, err := s.Object(ctx, o); err == nil {
 				first = append(first, d)
 				continue
 			}

@@ -9,6 +9,7 @@ import (
 	"strconv"
 	"strings"
 
+	"github.com/wiber/wiber/cmd/internal/apiclient"
 	"github.com/wiber/wiber/config/dataroot"
 	"github.com/wiber/wiber/manifests/v1alpha1"
 	"github.com/wiber/wiber/topics/backup"
@@ -19,8 +20,8 @@ import (
 // groups returns all consumer groups. A cluster of release 21388d6d has none.
 func (s *topicStore) groups(ctx context.Context) ([]v1alpha1.ConsumerGroup, error) {
 	var l v1alpha1.GroupList
-	err := s.retry(ctx, func(ctx context.Context, to *server) error { return to.get(ctx, s.root+"groups", nil, &l) })
-	if err != nil && refusalCode(err) != http.StatusNotFound {
+	err := s.retry(ctx, func(ctx context.Context, to *apiclient.Client) error { return to.Get(ctx, s.root+"groups", nil, &l) })
+	if err != nil && apiclient.RefusalCode(err) != http.StatusNotFound {
 		return nil, fmt.Errorf("list the consumer groups: %w", err)
 	}
 	return l.Items, nil
@@ -68,7 +69,7 @@ func (g *groupRestore) restore(ctx context.Context, t *backup.Topic) error {
 		partition, offset := fmt.Sprintf("%s/%d", t.Object.Name, c.Partition), min(c.Offset, t.Next[c.Partition])
 		if !g.inUse[c.Group] && !g.dryRun {
 			err := g.set(ctx, c.Group, partition, offset)
-			if g.inUse[c.Group] = refusalCode(err) == http.StatusConflict; err != nil && !g.inUse[c.Group] {
+			if g.inUse[c.Group] = apiclient.RefusalCode(err) == http.StatusConflict; err != nil && !g.inUse[c.Group] {
 				return fmt.Errorf("restore the offset of group %s in %s: %w", c.Group, partition, err)
 			}
 		}
@@ -82,13 +83,13 @@ func (g *groupRestore) restore(ctx context.Context, t *backup.Topic) error {
 // set sets one offset. If its message has expired, the group continues at the oldest one.
 func (g *groupRestore) set(ctx context.Context, group, partition string, offset uint64) error {
 	reset := func(position string) error {
-		return g.store.retry(ctx, func(ctx context.Context, to *server) error {
-			_, err := to.do(ctx, http.MethodPost, g.store.root+"groups/"+url.PathEscape(group)+"/reset", url.Values{"topic": {partition}, "to": {position}}, nil)
+		return g.store.retry(ctx, func(ctx context.Context, to *apiclient.Client) error {
+			_, err := to.Do(ctx, http.MethodPost, g.store.root+"groups/"+url.PathEscape(group)+"/reset", url.Values{"topic": {partition}, "to": {position}}, nil)
 			return err
 		})
 	}
 	err := reset(strconv.FormatUint(offset, 10))
-	if code := refusalCode(err); code == http.StatusBadRequest || code == http.StatusUnprocessableEntity {
+	if code := apiclient.RefusalCode(err); code == http.StatusBadRequest || code == http.StatusUnprocessableEntity {
 		return reset("earliest")
 	}
 	return err

@@ -8,7 +8,6 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"net"
 	"net/http"
 	"net/url"
 	"strconv"
@@ -17,6 +16,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/wiber/wiber/cmd/internal/apiclient"
 	"github.com/wiber/wiber/manifests/v1alpha1"
 	"github.com/wiber/wiber/topics/bench"
 	"github.com/wiber/wiber/topics/client"
@@ -176,10 +176,10 @@ func (a *app) bench(ctx context.Context, f *benchFlags, topics []*v1alpha1.Topic
 		err := store.put(ctx, t, true)
 		// Without --keep, delete the topic at the end. Skip this only if the request to create it
 		// was refused. After any other error, such as Ctrl-C, the topic may exist.
-		if !f.keep && refusalCode(err) == 0 {
+		if !f.keep && apiclient.RefusalCode(err) == 0 {
 			temporary = append(temporary, t.Name)
 		}
-		if err != nil && (!f.keep || refusalCode(err) != http.StatusConflict) {
+		if err != nil && (!f.keep || apiclient.RefusalCode(err) != http.StatusConflict) {
 			return err
 		}
 	}
@@ -215,9 +215,9 @@ func (a *app) bench(ctx context.Context, f *benchFlags, topics []*v1alpha1.Topic
 func (s *topicStore) deleteTemporary(ctx context.Context, names []string) error {
 	for _, name := range names {
 		limited, cancel := context.WithTimeout(context.WithoutCancel(ctx), benchDeleteTimeout)
-		_, err := s.servers[0].do(limited, http.MethodDelete, s.root+"topics/"+url.PathEscape(name), nil, nil)
+		_, err := s.servers[0].Do(limited, http.MethodDelete, s.root+"topics/"+url.PathEscape(name), nil, nil)
 		cancel()
-		if err != nil && refusalCode(err) != http.StatusNotFound {
+		if err != nil && apiclient.RefusalCode(err) != http.StatusNotFound {
 			return fmt.Errorf(`topic %s was not deleted; use "wiberctl delete topic": %w`, name, err)
 		}
 	}
@@ -270,7 +270,7 @@ func (a *app) benchEnv(ctx context.Context, text *client.Client) (bench.Env, err
 func (a *app) benchNodes(ctx context.Context, text *client.Client) (nodes []v1alpha1.NodeSpec, complete bool, err error) {
 	given, _ := a.settings.Nodes() // a.dial has already checked --nodes
 	if len(given) == 0 {
-		listed, err := list[v1alpha1.Node](ctx, a.controller(), "nodes", nil)
+		listed, err := apiclient.List[v1alpha1.Node](ctx, a.controller(), "nodes", nil)
 		for i := range listed {
 			if listed[i].Status.PID != 0 {
 				nodes = append(nodes, listed[i].Spec.NodeSpec)
@@ -289,14 +289,12 @@ func (a *app) benchNodes(ctx context.Context, text *client.Client) (nodes []v1al
 func (a *app) cpuSeconds(ctx context.Context, n v1alpha1.NodeSpec) (seconds float64, ok bool) {
 	ctx, cancel := context.WithTimeout(ctx, helloTimeout)
 	defer cancel()
-	node := a.controllerAt("http://" + net.JoinHostPort(n.Host, strconv.Itoa(n.HTTPPort)))
-	node.cluster = "" // a request to a node does not need to name the cluster
-	resp, err := node.send(ctx, http.MethodGet, "/metrics", nil, nil)
+	metrics, err := a.nodeClient(n).Open(ctx, "/metrics", nil)
 	if err != nil {
 		return 0, false
 	}
-	defer resp.Body.Close()
-	for lines := bufio.NewScanner(resp.Body); lines.Scan(); {
+	defer metrics.Close()
+	for lines := bufio.NewScanner(metrics); lines.Scan(); {
 		if value, found := strings.CutPrefix(lines.Text(), "process_cpu_seconds_total "); found {
 			seconds, err = strconv.ParseFloat(value, 64)
 			return seconds, err == nil

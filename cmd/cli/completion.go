@@ -11,6 +11,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/wiber/wiber/cmd/internal/apiclient"
 	"github.com/wiber/wiber/config"
 	"github.com/wiber/wiber/manifests/v1alpha1"
 )
@@ -97,13 +98,13 @@ func (a *app) names(cmd *cobra.Command, r resource) []string {
 	}
 	ctx, cancel := context.WithTimeout(parent, completionTimeout)
 	defer cancel()
-	items, err := list[json.RawMessage](ctx, a.controller(), r.plural(), nil)
+	items, err := apiclient.List[json.RawMessage](ctx, a.controller(), r.plural(), nil)
 	if err != nil {
 		return nil
 	}
 	var names []string
 	for _, item := range items {
-		if meta, err := metaOf(item); err == nil {
+		if meta, err := apiclient.MetaOf(item); err == nil {
 			names = append(names, meta.Name)
 		}
 	}

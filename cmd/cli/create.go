@@ -5,7 +5,6 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
-	"net/http"
 	"net/url"
 	"slices"
 	"strconv"
@@ -170,13 +169,13 @@ func (a *app) create(ctx context.Context, o createOptions, t *v1alpha1.Topic) er
 		query.Set("dryRun", "All")
 	}
 	s := a.controller()
-	s.timeout = o.timeout
-	answer, err := s.object(ctx, http.MethodPut, t, query)
+	s.Timeout = o.timeout
+	answer, err := s.Put(ctx, t, query)
 	if err != nil {
 		return err
 	}
-	a.warn(answer.warnings())
-	return a.printCreated(t, answer.body, done)
+	a.warn(answer.Warnings())
+	return a.printCreated(t, answer.Body, done)
 }
 
 // printCreated prints a one-line result like that of apply. With -o it prints the object instead.

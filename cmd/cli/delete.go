@@ -11,6 +11,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/wiber/wiber/cmd/internal/apiclient"
 	"github.com/wiber/wiber/manifests"
 	"github.com/wiber/wiber/manifests/v1alpha1"
 )
@@ -130,18 +131,15 @@ func (a *app) delete(ctx context.Context, o deleteOptions, documents []manifests
 	for _, d := range documents {
 		r, meta := resource(d.Object.Type().Kind), d.Object.Meta()
 		query := url.Values{}
-		if meta.Namespace != "" {
-			query.Set("cluster", meta.Namespace)
-		}
 		switch {
 		case r == v1alpha1.KindCluster && o.purge:
 			query.Set("purge-data", "true")
 		case r == v1alpha1.KindTopic && o.allowDataLoss:
 			query.Set("allow-data-loss", "true")
 		}
-		answer, err := s.do(ctx, http.MethodDelete, r.path(meta.Name), query, nil)
-		a.warn(answer.warnings())
-		code := refusalCode(err)
+		answer, err := s.Delete(ctx, d.Object, query)
+		a.warn(answer.Warnings())
+		code := apiclient.RefusalCode(err)
 		switch {
 		case err == nil:
 			fmt.Fprintf(a.stdout, "%s.%s %q deleted\n", r.singular(), v1alpha1.Group, meta.Name)

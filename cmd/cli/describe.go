@@ -16,6 +16,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/wiber/wiber/cmd/internal/apiclient"
 	"github.com/wiber/wiber/manifests"
 	"github.com/wiber/wiber/manifests/v1alpha1"
 	"github.com/wiber/wiber/topics/nodestatus"
@@ -58,7 +59,7 @@ func (a *app) describe(ctx context.Context, targets []target) error {
 	separator := ""
 	for _, f := range all {
 		for _, item := range f.items {
-			text, err := s.describe(ctx, f.resource, item)
+			text, err := describeObject(ctx, s, f.resource, item)
 			if err != nil {
 				return err
 			}
@@ -69,8 +70,8 @@ func (a *app) describe(ctx context.Context, targets []target) error {
 	return a.failure()
 }
 
-// describe returns the text that "wiberctl describe" prints for one object.
-func (s *server) describe(ctx context.Context, r resource, item json.RawMessage) (string, error) {
+// describeObject returns the text that "wiberctl describe" prints for one object.
+func describeObject(ctx context.Context, s *apiclient.Client, r resource, item json.RawMessage) (string, error) {
 	if r == v1alpha1.KindGroup {
 		return describeGroup(item)
 	}
@@ -78,13 +79,13 @@ func (s *server) describe(ctx context.Context, r resource, item json.RawMessage)
 	if err != nil {
 		return "", err
 	}
-	if d.events, err = s.eventsOf(ctx, d); err != nil {
+	if d.events, err = eventsOf(ctx, s, d); err != nil {
 		return "", err
 	}
 	if r == v1alpha1.KindNode {
-		d.load = s.load(ctx, d.meta.Namespace, d.meta.Name)
+		d.load = readLoad(ctx, s, d.meta.Namespace, d.meta.Name)
 	}
-	return d.text(s.clock.Now())
+	return d.text(s.Clock.Now())
 }
 
 // description is what "wiberctl describe" shows for an object. JSON fields that need special
@@ -194,7 +195,7 @@ func extract(object json.RawMessage, values map[string]any) (others []field, err
 }
 
 // eventsOf reads the events of an object.
-func (s *server) eventsOf(ctx context.Context, d *description) ([]v1alpha1.Event, error) {
+func eventsOf(ctx context.Context, s *apiclient.Client, d *description) ([]v1alpha1.Event, error) {
 	if d.resource == v1alpha1.KindEvent {
 		return nil, nil
 	}
@@ -202,7 +203,7 @@ func (s *server) eventsOf(ctx context.Context, d *description) ([]v1alpha1.Event
 	if d.meta.Namespace != "" {
 		query.Set("cluster", d.meta.Namespace)
 	}
-	return list[v1alpha1.Event](ctx, s, "events", query)
+	return apiclient.List[v1alpha1.Event](ctx, s, "events", query)
 }
 
 // text returns the text that "wiberctl describe" prints for the object.

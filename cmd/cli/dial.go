@@ -16,6 +16,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/wiber/wiber/cmd/internal/apiclient"
 	"github.com/wiber/wiber/config"
 	"github.com/wiber/wiber/config/access"
 	"github.com/wiber/wiber/manifests/v1alpha1"
@@ -142,8 +143,8 @@ func joinFailures(errs []error) error {
 
 // listedNodes returns the nodes of the one cluster that the controller lists.
 func (a *app) listedNodes(ctx context.Context) ([]v1alpha1.Node, error) {
-	nodes, err := list[v1alpha1.Node](ctx, a.controller(), "nodes", nil)
-	if errors.As(err, new(*unreachableError)) {
+	nodes, err := apiclient.List[v1alpha1.Node](ctx, a.controller(), "nodes", nil)
+	if errors.As(err, new(*apiclient.UnreachableError)) {
 		return nil, fmt.Errorf("%w\nTo use the cluster without a controller, specify its nodes: --nodes 127.0.0.1:9101,127.0.0.1:9102,127.0.0.1:9103", err)
 	}
 	if err != nil {
@@ -171,7 +172,7 @@ func (a *app) listedAddresses(ctx context.Context, node string) ([]string, error
 	}
 	addresses := nodeAddresses(nodes, node)
 	if len(addresses) == 0 {
-		return nil, &serverError{404, string(v1alpha1.ReasonNotFound), fmt.Sprintf("nodes %q not found", node)}
+		return nil, apiclient.NotFound(v1alpha1.KindNode, node)
 	}
 	return addresses, nil
 }
@@ -211,7 +212,7 @@ func (a *app) greet(ctx context.Context, address string) (wire.Hello, error) {
 		return wire.Hello{}, fmt.Errorf("%s: no response", address)
 	}
 	if err != nil {
-		return wire.Hello{}, fmt.Errorf("%s: %w", address, rootCause(err))
+		return wire.Hello{}, fmt.Errorf("%s: %w", address, apiclient.RootCause(err))
 	}
 	defer conn.Close()
 	stop := context.AfterFunc(limited, func() { conn.Close() })
@@ -230,5 +231,5 @@ func (a *app) greet(ctx context.Context, address string) (wire.Hello, error) {
 	case errors.Is(err, io.EOF):
 		err = errors.New("closed without a greeting")
 	}
-	return wire.Hello{}, fmt.Errorf("%s: %w", address, rootCause(err))
+	return wire.Hello{}, fmt.Errorf("%s: %w", address, apiclient.RootCause(err))
 }

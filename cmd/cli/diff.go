@@ -12,6 +12,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/wiber/wiber/cmd/internal/apiclient"
 	"github.com/wiber/wiber/manifests"
 	"github.com/wiber/wiber/manifests/v1alpha1"
 )
@@ -57,7 +58,7 @@ func (a *app) diff(ctx context.Context, files []string) error {
 		return err
 	}
 	s := a.controller()
-	s.timeout = diffTimeout
+	s.Timeout = diffTimeout
 	differs := false
 	err = a.preview(ctx, s, documents, func(o v1alpha1.Object, p *preview) {
 		switch p.result {
@@ -78,7 +79,7 @@ func (a *app) diff(ctx context.Context, files []string) error {
 }
 
 // dryRun prints what apply would change.
-func (a *app) dryRun(ctx context.Context, s *server, documents []manifests.Document) error {
+func (a *app) dryRun(ctx context.Context, s *apiclient.Client, documents []manifests.Document) error {
 	return a.preview(ctx, s, documents, func(o v1alpha1.Object, p *preview) {
 		fmt.Fprintf(a.stdout, "%s %s (server dry run)\n", nameOf(o), p.result)
 		if p.result != "created" { // the changes of a new object would list every field
@@ -96,11 +97,11 @@ type preview struct {
 
 // preview asks the controller what apply would change, and calls show for each document. If the
 // controller refuses a document, preview continues with the next one, as app.send does.
-func (a *app) preview(ctx context.Context, s *server, documents []manifests.Document, show func(v1alpha1.Object, *preview)) error {
+func (a *app) preview(ctx context.Context, s *apiclient.Client, documents []manifests.Document, show func(v1alpha1.Object, *preview)) error {
 	created := map[string]bool{} // true for each cluster that apply would create
 	for _, d := range documents {
-		p, err := s.preview(ctx, d.Object, created[d.Object.Meta().Namespace])
-		switch code := refusalCode(err); {
+		p, err := previewObject(ctx, s, d.Object, created[d.Object.Meta().Namespace])
+		switch code := apiclient.RefusalCode(err); {
 		case code != 0 && code != http.StatusServiceUnavailable:
 			a.fail(err)
 			continue
@@ -116,28 +117,28 @@ func (a *app) preview(ctx context.Context, s *server, documents []manifests.Docu
 	return a.failure()
 }
 
-// preview compares the current object with the result of applying o. inNewCluster means that o is a
-// topic whose cluster does not exist yet. The controller cannot check such a topic, so preview
-// reports it as new without sending a request.
-func (s *server) preview(ctx context.Context, o v1alpha1.Object, inNewCluster bool) (*preview, error) {
-	before, after := answer{body: []byte("{}")}, answer{status: http.StatusCreated}
+// previewObject compares the current object with the result of applying o. inNewCluster means that
+// o is a topic whose cluster does not exist yet. The controller cannot check such a topic, so it is
+// reported as new without a request.
+func previewObject(ctx context.Context, s *apiclient.Client, o v1alpha1.Object, inNewCluster bool) (*preview, error) {
+	before, after := apiclient.Response{Body: []byte("{}")}, apiclient.Response{Status: http.StatusCreated}
 	var err error
 	if inNewCluster {
-		after.body, err = json.Marshal(o)
-	} else if before, err = s.object(ctx, http.MethodGet, o, nil); err == nil || refusalCode(err) == http.StatusNotFound {
-		after, err = s.object(ctx, http.MethodPut, o, url.Values{"dryRun": {"All"}})
+		after.Body, err = json.Marshal(o)
+	} else if before, err = s.Object(ctx, o); err == nil || apiclient.RefusalCode(err) == http.StatusNotFound {
+		after, err = s.Put(ctx, o, url.Values{"dryRun": {"All"}})
 	}
 	if err != nil {
 		return nil, err
 	}
 	var was, is written
-	if before.status != http.StatusNotFound {
-		err = json.Unmarshal(before.body, &was)
+	if before.Status != http.StatusNotFound {
+		err = json.Unmarshal(before.Body, &was)
 	}
-	if err := errors.Join(err, json.Unmarshal(after.body, &is)); err != nil {
-		return nil, fmt.Errorf("read the response from %s: %w", s.base, err)
+	if err := errors.Join(err, json.Unmarshal(after.Body, &is)); err != nil {
+		return nil, fmt.Errorf("read the response from %s: %w", s.Base, err)
 	}
-	return &preview{after.result(), manifests.Changes(was, is), after.warnings()}, nil
+	return &preview{after.Result(), manifests.Changes(was, is), after.Warnings()}, nil
 }
 
 // written is the part of an object that users write.

@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"net/http"
 	"net/url"
 	"path"
 	"syscall"
@@ -12,8 +11,8 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/wiber/wiber/cmd/internal/apiclient"
 	"github.com/wiber/wiber/controller/proc"
-	"github.com/wiber/wiber/manifests/v1alpha1"
 )
 
 // downTimeout is how long the controller may take to exit after it has answered the shutdown
@@ -39,15 +38,6 @@ Nodes on other machines keep running. To stop them too, run down on each machine
 	return cmd
 }
 
-// shutdown is the controller's response after all nodes have exited.
-type shutdown struct {
-	proc.Identity                     // the controller's process
-	Stopped       []string            `json:"stopped"`
-	Kept          []string            `json:"kept"`      // says which data could not be deleted, and why
-	Elsewhere     []v1alpha1.NodeSpec `json:"elsewhere"` // nodes on other machines, which keep running
-	warnings      []string
-}
-
 func (a *app) down(ctx context.Context, purge bool) error {
 	s := a.controller()
 	query := url.Values{}
@@ -59,10 +49,10 @@ func (a *app) down(ctx context.Context, purge bool) error {
 		// controller then refuses the request with an explanation.
 		query.Set("cluster", a.cluster)
 	}
-	done, err := s.shutdown(ctx, query)
-	var none *unreachableError
+	done, err := s.Shutdown(ctx, query)
+	var none *apiclient.UnreachableError
 	if errors.As(err, &none) && errors.Is(err, syscall.ECONNREFUSED) {
-		return none.advise(`Nothing was stopped. If the controller uses another address, specify it with --server. If nodes are running without a controller, start one with "wiberctl controller" and try again.`)
+		return none.Advise(`Nothing was stopped. If the controller uses another address, specify it with --server. If nodes are running without a controller, start one with "wiberctl controller" and try again.`)
 	}
 	if err != nil {
 		return err
@@ -71,7 +61,7 @@ func (a *app) down(ctx context.Context, purge bool) error {
 	if purge && len(done.Kept) == 0 {
 		fmt.Fprintln(a.stdout, "data of all nodes deleted")
 	}
-	if err := s.awaitEnd(ctx, done.Identity); err != nil {
+	if err := awaitEnd(ctx, s, done.Identity); err != nil {
 		return err
 	}
 	fmt.Fprintln(a.stdout, "controller stopped")
@@ -80,12 +70,12 @@ func (a *app) down(ctx context.Context, purge bool) error {
 
 // awaitEnd waits until the controller has exited. If the controller's process is on another
 // machine, awaitEnd waits only until the controller no longer responds.
-func (s *server) awaitEnd(ctx context.Context, controller proc.Identity) error {
+func awaitEnd(ctx context.Context, s *apiclient.Client, controller proc.Identity) error {
 	ctx, cancel := context.WithTimeout(ctx, downTimeout)
 	defer cancel()
-	err := until(ctx, s.clock, func() bool {
-		who, err := s.look(ctx)
-		return err == nil && who != isController
+	err := until(ctx, s.Clock, func() bool {
+		who, err := s.Look(ctx)
+		return err == nil && who != apiclient.Controller
 	})
 	if err != nil {
 		return fmt.Errorf("the nodes have stopped, but the controller (%s) still responds after %s", controller, downTimeout)
@@ -110,21 +100,12 @@ func (s *server) awaitEnd(ctx context.Context, controller proc.Identity) error {
 // printStopped prints the result of a shutdown: the nodes that were stopped, the nodes that keep
 // running on other machines, and the warnings. The names in done.Stopped have the form
 // CLUSTER/NODE, and only NODE is printed.
-func (a *app) printStopped(done shutdown) {
+func (a *app) printStopped(done apiclient.Shutdown) {
 	for _, name := range done.Stopped {
 		fmt.Fprintf(a.stdout, "node/%s stopped\n", path.Base(name))
 	}
 	for _, n := range done.Elsewhere {
 		fmt.Fprintf(a.stdout, "node/%s keeps running on %s\n", n.ID, n.Host)
 	}
-	a.warn(append(done.Kept, done.warnings...))
-}
-
-// shutdown stops the nodes of all clusters and then the controller. Other requests automatically
-// name the cluster that the settings select. This request names a cluster only if query has one.
-func (s *server) shutdown(ctx context.Context, query url.Values) (done shutdown, err error) {
-	all := *s
-	all.cluster = ""
-	done.warnings, err = all.read(ctx, http.MethodPost, "/cluster/shutdown", query, &done)
-	return done, err
+	a.warn(append(done.Kept, done.Warnings...))
 }

@@ -14,6 +14,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/wiber/wiber/cmd/internal/apiclient"
 	"github.com/wiber/wiber/controller/proc"
 	"github.com/wiber/wiber/manifests"
 	"github.com/wiber/wiber/manifests/v1alpha1"
@@ -78,13 +79,13 @@ func (a *app) edit(ctx context.Context, o v1alpha1.Object) error {
 		return errors.New("vi needs a terminal; use wiberctl apply -f FILE, or choose another editor with VISUAL or EDITOR")
 	}
 	s := a.controller()
-	s.timeout = editTimeout
-	answer, err := s.object(ctx, http.MethodGet, o, nil)
+	s.Timeout = editTimeout
+	answer, err := s.Object(ctx, o)
 	if err != nil {
 		return err
 	}
-	if o, err = manifests.DecodeObject(o.Type().Kind, answer.body); err != nil {
-		return fmt.Errorf("read the response from %s: %w", s.base, err)
+	if o, err = manifests.DecodeObject(o.Type().Kind, answer.Body); err != nil {
+		return fmt.Errorf("read the response from %s: %w", s.Base, err)
 	}
 	read := *o.Meta()
 	*o.Meta() = v1alpha1.ObjectMeta{Name: read.Name, Namespace: read.Namespace, Labels: read.Labels, Annotations: read.Annotations}
@@ -116,13 +117,13 @@ func (a *app) edit(ctx context.Context, o v1alpha1.Object) error {
 			return &keptEditError{refusal, path}
 		}
 		text = edited
-		answer, err := s.putEdited(ctx, &read, o.Type().Kind, text)
+		answer, err := putEdited(ctx, s, &read, o.Type().Kind, text)
 		switch {
 		case err == nil:
-			a.warn(answer.warnings())
-			fmt.Fprintf(a.stdout, "%s %s\n", nameOf(o), answer.result())
+			a.warn(answer.Warnings())
+			fmt.Fprintf(a.stdout, "%s %s\n", nameOf(o), answer.Result())
 			return os.Remove(path)
-		case errors.As(err, new(manifests.Errors)), refusalCode(err) == http.StatusUnprocessableEntity:
+		case errors.As(err, new(manifests.Errors)), apiclient.RefusalCode(err) == http.StatusUnprocessableEntity:
 			refusal = err
 		default:
 			return &keptEditError{err, path}
@@ -193,19 +194,19 @@ func (a *app) openEditor(path, header string, text []byte) ([]byte, error) {
 // metadata that the object had before the edit. If the object has changed on the controller since
 // then, the controller refuses the request. If the text is invalid, the error has the type
 // manifests.Errors.
-func (s *server) putEdited(ctx context.Context, read *v1alpha1.ObjectMeta, kind string, text []byte) (answer, error) {
+func putEdited(ctx context.Context, s *apiclient.Client, read *v1alpha1.ObjectMeta, kind string, text []byte) (apiclient.Response, error) {
 	o, err := manifests.DecodeObject(kind, text)
 	if err != nil {
-		return answer{}, err
+		return apiclient.Response{}, err
 	}
 	m := o.Meta()
 	for _, f := range []struct{ name, is, was string }{{"name", m.Name, read.Name}, {"namespace", m.Namespace, read.Namespace}} {
 		if f.is != f.was {
-			return answer{}, manifests.Errors{{Field: "metadata." + f.name, Message: fmt.Sprintf("cannot change from %q to %q", f.was, f.is)}}
+			return apiclient.Response{}, manifests.Errors{{Field: "metadata." + f.name, Message: fmt.Sprintf("cannot change from %q to %q", f.was, f.is)}}
 		}
 	}
 	if _, err := prepare([]manifests.Document{{Object: o}}); err != nil {
-		return answer{}, err
+		return apiclient.Response{}, err
 	}
 	m.UID = read.UID
 	m.ResourceVersion = read.ResourceVersion
@@ -213,5 +214,5 @@ func (s *server) putEdited(ctx context.Context, read *v1alpha1.ObjectMeta, kind 
 	// Ctrl-C in the editor may have canceled ctx, so start a new context.
 	ctx, stop := signal.NotifyContext(context.WithoutCancel(ctx), os.Interrupt, syscall.SIGTERM)
 	defer stop()
-	return s.object(ctx, http.MethodPut, o, nil)
+	return s.Put(ctx, o, nil)
 }

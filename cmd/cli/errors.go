@@ -8,27 +8,9 @@ import (
 	"strings"
 
 	"github.com/spf13/cobra"
+
+	"github.com/wiber/wiber/cmd/internal/apiclient"
 )
-
-// serverError means that the controller has refused a request. It has the reason and the message
-// from the response, and is printed in the same format as in kubectl.
-type serverError struct {
-	Code    int    // HTTP status
-	Reason  string // NotFound, Conflict, Invalid, …
-	Message string
-}
-
-func (e *serverError) Error() string {
-	return fmt.Sprintf("Error from server (%s): %s", e.Reason, e.Message)
-}
-
-// refusalCode returns the HTTP status if err is a refusal by the controller, otherwise 0.
-func refusalCode(err error) int {
-	if refused := new(serverError); errors.As(err, &refused) {
-		return refused.Code
-	}
-	return 0
-}
 
 // usageError is a mistake in the command's arguments or flags.
 type usageError struct {
@@ -105,7 +87,7 @@ func report(w io.Writer, err error, status int) int {
 // controller.
 func printError(w io.Writer, err error) {
 	text := strings.TrimRight(err.Error(), "\n")
-	if refusalCode(err) == 0 {
+	if apiclient.RefusalCode(err) == 0 {
 		text = "error: " + text
 	}
 	fmt.Fprintln(w, text)

@@ -11,6 +11,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/wiber/wiber/cmd/internal/apiclient"
 	"github.com/wiber/wiber/manifests/v1alpha1"
 )
 
@@ -107,9 +108,9 @@ func (o *eventOptions) wants(item json.RawMessage) bool {
 // events prints the events. With -w it keeps printing new ones until ctx ends.
 func (a *app) events(ctx context.Context, o eventOptions) error {
 	if o.watch {
-		return a.watchTargets(ctx, []target{{resource: v1alpha1.KindEvent}}, func(w *watcher) { w.query, w.wants = o.query(), o.wants })
+		return a.watchTargets(ctx, []target{{resource: v1alpha1.KindEvent}}, func(w *apiclient.Watcher) { w.Query, w.Wants = o.query(), o.wants })
 	}
-	items, err := list[json.RawMessage](ctx, a.controller(), "events", o.query())
+	items, err := apiclient.List[json.RawMessage](ctx, a.controller(), "events", o.query())
 	if err != nil {
 		return err
 	}

@@ -11,6 +11,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/wiber/wiber/cmd/internal/apiclient"
 	"github.com/wiber/wiber/controller"
 	"github.com/wiber/wiber/controller/proc"
 	"github.com/wiber/wiber/manifests/v1alpha1"
@@ -24,7 +25,7 @@ const followEvery = 200 * time.Millisecond
 type follower struct {
 	*app
 	upOptions
-	server   *server
+	server   *apiclient.Client
 	clusters map[string]bool // the names of the clusters to report on; if empty, all clusters
 	joins    bool            // true if a controller was already running and -d is not set
 	existed  bool            // whether the controller had a cluster before "wiberctl up" started
@@ -75,15 +76,15 @@ func (f *follower) follow(ctx context.Context, lost io.Writer) error {
 // watchEvents prints events until ctx ends. It does not skip the events that already exist when it
 // connects, because some of them may have occurred after "wiberctl up" started.
 func (f *follower) watchEvents(ctx context.Context, lost io.Writer) error {
-	w := &watcher{resource: v1alpha1.KindEvent, report: func(changes []change) error {
+	w := &apiclient.Watcher{Kind: v1alpha1.KindEvent, Report: func(changes []apiclient.Change) error {
 		for _, c := range changes {
-			if err := f.event(c.object); err != nil {
+			if err := f.event(c.Object); err != nil {
 				return err
 			}
 		}
 		return nil
 	}}
-	return f.watch(ctx, &keeper{server: f.server, stderr: lost}, w)
+	return newKeeper(f.server, lost).Watch(ctx, w)
 }
 
 // event prints an event.
@@ -113,7 +114,7 @@ func (f *follower) look(ctx context.Context) error {
 	}
 	limited, cancel := context.WithTimeout(ctx, 5*time.Second)
 	defer cancel()
-	nodes, err := list[v1alpha1.Node](limited, f.server, "nodes", nil)
+	nodes, err := apiclient.List[v1alpha1.Node](limited, f.server, "nodes", nil)
 	if err != nil {
 		return err
 	}
@@ -122,7 +123,7 @@ func (f *follower) look(ctx context.Context) error {
 		f.printWaiting(&nodes[i])
 		f.printDown(&nodes[i])
 	}
-	clusters, err := list[v1alpha1.Cluster](limited, f.server, "clusters", nil)
+	clusters, err := apiclient.List[v1alpha1.Cluster](limited, f.server, "clusters", nil)
 	if err != nil {
 		return err
 	}
@@ -206,13 +207,13 @@ func (f *follower) announce(clusters []v1alpha1.Cluster) {
 // accepts messages; if not, the commands that publish and read are left out.
 func (f *follower) hint(clusters []v1alpha1.Cluster, serves bool) {
 	program, flag := programName(os.Args[0]), ""
-	if f.server.base != baseOf(controller.DefaultListen) {
-		flag = " --server " + f.server.base
+	if f.server.Base != baseOf(controller.DefaultListen) {
+		flag = " --server " + f.server.Base
 	}
 	// Collect the text and write it in one call, so that events from another goroutine do not
 	// appear in the middle of it.
 	var b strings.Builder
-	fmt.Fprintf(&b, "\nThe page is at %s\n", f.server.base)
+	fmt.Fprintf(&b, "\nThe page is at %s\n", f.server.Base)
 	if f.passwordNeeded.Load() {
 		fmt.Fprintf(&b, "It asks for a name and a password: the name is admin, and \"%s password admin\" prints the password\n", program)
 	}
@@ -234,8 +235,8 @@ func (f *follower) hint(clusters []v1alpha1.Cluster, serves bool) {
 	io.WriteString(f.stdout, b.String())
 	if f.open {
 		f.open = false
-		if err := proc.Browse(f.server.base + "/"); err != nil {
-			fmt.Fprintf(f.stderr, "%v; open %s in your browser\n", err, f.server.base)
+		if err := proc.Browse(f.server.Base + "/"); err != nil {
+			fmt.Fprintf(f.stderr, "%v; open %s in your browser\n", err, f.server.Base)
 		}
 	}
 }

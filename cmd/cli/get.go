@@ -9,6 +9,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/wiber/wiber/cmd/internal/apiclient"
 	"github.com/wiber/wiber/manifests"
 	"github.com/wiber/wiber/manifests/v1alpha1"
 )
@@ -72,12 +73,12 @@ func (a *app) get(ctx context.Context, targets []target) error {
 
 // findAll reads the objects that targets select. If the controller refuses a request, findAll
 // reports that with a.fail and continues.
-func (a *app) findAll(ctx context.Context, s *server, targets []target) ([]found, error) {
+func (a *app) findAll(ctx context.Context, s *apiclient.Client, targets []target) ([]found, error) {
 	var all []found
 	for _, t := range targets {
-		f, errs := s.find(ctx, t)
+		f, errs := findObjects(ctx, s, t)
 		for _, err := range errs {
-			if refusalCode(err) == 0 {
+			if apiclient.RefusalCode(err) == 0 {
 				return nil, err
 			}
 			a.fail(err)
@@ -92,22 +93,13 @@ func isEmpty(all []found) bool {
 	return !slices.ContainsFunc(all, func(f found) bool { return len(f.items) > 0 })
 }
 
-// metaOf reads the metadata of an object.
-func metaOf(object json.RawMessage) (v1alpha1.ObjectMeta, error) {
-	var o struct {
-		Metadata v1alpha1.ObjectMeta `json:"metadata"`
-	}
-	err := json.Unmarshal(object, &o)
-	return o.Metadata, err
-}
-
-// find reads the objects that t selects. It returns an error for each request that failed; there is
-// one request for each name in t.
-func (s *server) find(ctx context.Context, t target) (found, []error) {
+// findObjects reads the objects that t selects. It returns an error for each request that failed;
+// there is one request for each name in t.
+func findObjects(ctx context.Context, s *apiclient.Client, t target) (found, []error) {
 	f := found{resource: t.resource}
 	var errs []error
 	if len(t.names) == 0 {
-		items, err := list[json.RawMessage](ctx, s, t.resource.plural(), nil)
+		items, err := apiclient.List[json.RawMessage](ctx, s, t.resource.plural(), nil)
 		if err != nil {
 			errs = append(errs, err)
 		}
@@ -115,7 +107,7 @@ func (s *server) find(ctx context.Context, t target) (found, []error) {
 	}
 	for _, name := range t.names {
 		var item json.RawMessage
-		if err := s.get(ctx, t.resource.path(name), nil, &item); err != nil {
+		if err := s.Get(ctx, t.resource.path(name), nil, &item); err != nil {
 			errs = append(errs, err)
 			continue
 		}

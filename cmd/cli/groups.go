@@ -185,7 +185,7 @@ func parseGroup(args []string) ([]target, error) {
 
 func (a *app) reset(ctx context.Context, name string, query url.Values) error {
 	var reset v1alpha1.GroupReset
-	if _, err := a.controller().read(ctx, http.MethodPost, resource(v1alpha1.KindGroup).path(name)+"/reset", query, &reset); err != nil {
+	if _, err := a.controller().Read(ctx, http.MethodPost, resource(v1alpha1.KindGroup).path(name)+"/reset", query, &reset); err != nil {
 		return err
 	}
 	if a.output == "json" {

@@ -11,6 +11,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/wiber/wiber/cmd/internal/apiclient"
 	"github.com/wiber/wiber/config/access"
 	"github.com/wiber/wiber/manifests/v1alpha1"
 	"github.com/wiber/wiber/topics/client"
@@ -29,7 +30,7 @@ func isLockedOut(err error) bool {
 	if refused := new(wire.Error); errors.As(err, &refused) {
 		return refused.Code == wire.NoPassword || refused.Code == wire.Denied
 	}
-	return errors.Is(err, errKafkaLogin) || errors.As(err, new(*certificateError)) || errors.As(err, new(*access.SettingError))
+	return errors.Is(err, errKafkaLogin) || errors.As(err, new(*apiclient.CertificateError)) || errors.As(err, new(*access.SettingError))
 }
 
 // checkAccess returns an error with advice if the nodes refuse this client. It returns nil if they

@@ -16,6 +16,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/wiber/wiber/cmd/internal/apiclient"
 	"github.com/wiber/wiber/controller/apiserver"
 	"github.com/wiber/wiber/controller/proc"
 	"github.com/wiber/wiber/manifests/v1alpha1"
@@ -132,7 +133,7 @@ func (a *app) logs(ctx context.Context, o logOptions, name string) error {
 	s := a.controller()
 	sources := []logSource{{name: name}}
 	if name == "" {
-		nodes, err := list[v1alpha1.Node](ctx, s, "nodes", nil)
+		nodes, err := apiclient.List[v1alpha1.Node](ctx, s, "nodes", nil)
 		if err != nil {
 			return err
 		}
@@ -145,14 +146,14 @@ func (a *app) logs(ctx context.Context, o logOptions, name string) error {
 	if !o.follow {
 		return a.mergeLogs(ctx, o, sources)
 	}
-	k := &keeper{server: s, stderr: a.stderr}
+	k := newKeeper(s, a.stderr)
 	own, cancel := context.WithCancel(ctx)
 	defer cancel()
 	var wg sync.WaitGroup
 	errs := make([]error, len(sources))
 	for i, from := range sources {
 		wg.Go(func() {
-			if errs[i] = a.followLog(own, k, o, from); errs[i] != nil && refusalCode(errs[i]) == 0 {
+			if errs[i] = a.followLog(own, k, o, from); errs[i] != nil && apiclient.RefusalCode(errs[i]) == 0 {
 				cancel()
 			}
 		})
@@ -171,14 +172,14 @@ func (l *logSource) path() string { return "/nodes/" + url.PathEscape(l.name) + 
 
 // followLog prints a log until ctx ends. After a lost connection it resumes at the time of the last
 // line and skips the lines that were already printed.
-func (a *app) followLog(ctx context.Context, k *keeper, o logOptions, from logSource) error {
+func (a *app) followLog(ctx context.Context, k *apiclient.Keeper, o logOptions, from logSource) error {
 	var at resumePoint
 	open := func() (io.ReadCloser, error) {
 		query := o.query(from.cluster)
 		at.resume(query)
-		return k.server.open(ctx, from.path(), query)
+		return k.Client.Open(ctx, from.path(), query)
 	}
-	return k.keep(ctx, open, func(body io.Reader) error {
+	return k.Keep(ctx, open, func(body io.Reader) error {
 		defer a.stdout.flush() // so that the lines appear before the message about a lost connection
 		lines := newLogLines(body)
 		for {
@@ -191,7 +192,7 @@ func (a *app) followLog(ctx context.Context, k *keeper, o logOptions, from logSo
 			}
 			a.printLog(o, from, line, lines.at)
 			if string(line) == apiserver.NodeDeletedLine {
-				return &stopError{}
+				return apiclient.Stop(nil)
 			}
 		}
 	})
@@ -285,8 +286,8 @@ func (a *app) mergeLogs(ctx context.Context, o logOptions, sources []logSource) 
 	}
 	var open []*reading
 	for _, from := range sources {
-		body, err := a.controller().open(ctx, from.path(), o.query(from.cluster))
-		if code := refusalCode(err); from.prefix != "" && (code == http.StatusNotFound || code == http.StatusServiceUnavailable) {
+		body, err := a.controller().Open(ctx, from.path(), o.query(from.cluster))
+		if code := apiclient.RefusalCode(err); from.prefix != "" && (code == http.StatusNotFound || code == http.StatusServiceUnavailable) {
 			// The logs of all nodes were requested, and this node has no log, or it is on another
 			// machine and is down. Report that, and continue with the other nodes.
 			printError(a.stderr, err)

@@ -5,11 +5,11 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"net/http"
 	"path/filepath"
 
 	"github.com/spf13/cobra"
 
+	"github.com/wiber/wiber/cmd/internal/apiclient"
 	"github.com/wiber/wiber/cmd/internal/migrate"
 	"github.com/wiber/wiber/config"
 	"github.com/wiber/wiber/config/dataroot"
@@ -115,16 +115,16 @@ func (a *app) ensureCluster(ctx context.Context, dir string, source *migrate.Sou
 		return err
 	}
 	s := a.controller()
-	who, err := s.look(ctx)
-	if err = cmp.Or(err, s.checkPort(who)); err != nil {
+	who, err := s.Look(ctx)
+	if err = cmp.Or(err, checkPort(s, who)); err != nil {
 		return err
 	}
-	if who != isController {
+	if who != apiclient.Controller {
 		if err := a.startForMigration(ctx, s, dir); err != nil {
 			return err
 		}
 	}
-	clusters, err := list[v1alpha1.Cluster](ctx, s, "clusters", nil)
+	clusters, err := apiclient.List[v1alpha1.Cluster](ctx, s, "clusters", nil)
 	if err != nil {
 		return err
 	}
@@ -150,7 +150,7 @@ func (a *app) ensureCluster(ctx context.Context, dir string, source *migrate.Sou
 }
 
 // startForMigration starts a controller, unless its state folder would be in the old data root.
-func (a *app) startForMigration(ctx context.Context, s *server, dir string) error {
+func (a *app) startForMigration(ctx context.Context, s *apiclient.Client, dir string) error {
 	state, err := a.stateFolder()
 	if err = cmp.Or(err, checkOutside(dir, state, "the controller's state")); err != nil {
 		return err
@@ -159,7 +159,7 @@ func (a *app) startForMigration(ctx context.Context, s *server, dir string) erro
 }
 
 // createLike creates a cluster with the settings of the one in source.
-func (a *app) createLike(ctx context.Context, s *server, dir string, source *migrate.Source) error {
+func (a *app) createLike(ctx context.Context, s *apiclient.Client, dir string, source *migrate.Source) error {
 	cl, err := source.Cluster()
 	if err != nil || cl == nil {
 		why := cmp.Or(err, fmt.Errorf("%s does not have the old controller's state", dir))
@@ -174,22 +174,22 @@ func (a *app) createLike(ctx context.Context, s *server, dir string, source *mig
 	if err = cmp.Or(err, checkOutside(dir, cl.Spec.DataRoot, "the new cluster's data")); err != nil {
 		return err
 	}
-	answer, err := s.object(ctx, http.MethodPut, documents[0].Object, nil)
+	answer, err := s.Put(ctx, documents[0].Object, nil)
 	if err != nil {
 		return err
 	}
-	a.warn(answer.warnings())
+	a.warn(answer.Warnings())
 	fmt.Fprintf(a.stderr, "%s created with the settings of the old cluster, data in %s\n", nameOf(cl), cl.Spec.DataRoot)
 	return a.awaitQuorum(ctx, s, cl.Name)
 }
 
 // awaitQuorum waits until a cluster accepts topics and messages.
-func (a *app) awaitQuorum(ctx context.Context, s *server, name string) error {
+func (a *app) awaitQuorum(ctx context.Context, s *apiclient.Client, name string) error {
 	limited, cancel := context.WithTimeout(ctx, readyTimeout)
 	defer cancel()
 	err := until(limited, a.clock, func() bool {
 		var cl v1alpha1.Cluster
-		return s.get(limited, apiPath+"clusters/"+name, nil, &cl) == nil && v1alpha1.IsConditionTrue(cl.Status.Conditions, v1alpha1.ClusterQuorumAvailable)
+		return s.Get(limited, apiclient.Path+"clusters/"+name, nil, &cl) == nil && v1alpha1.IsConditionTrue(cl.Status.Conditions, v1alpha1.ClusterQuorumAvailable)
 	})
 	if err != nil && ctx.Err() == nil {
 		return fmt.Errorf(`cluster %s has no quorum after %v: see "wiberctl status", and then run the same command again`, name, readyTimeout)

@@ -57,7 +57,7 @@ func TestTimeoutOfApplyIsForEachObject(t *testing.T) {
 				a := &app{clock: clock, stdout: newOutput(io.Discard, clock), stderr: io.Discard, http: &http.Client{Transport: &c.controller}}
 				a.settings = config.New(nil)
 				s := a.controllerAt("http://controller")
-				s.timeout = 5 * time.Second
+				s.Timeout = 5 * time.Second
 				for what, run := range map[string]func() error{
 					"apply":   func() error { return a.send(t.Context(), s, documents) },
 					"dry run": func() error { return a.dryRun(t.Context(), s, documents) },

@@ -11,6 +11,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/wiber/wiber/cmd/internal/apiclient"
 	"github.com/wiber/wiber/config/access"
 	"github.com/wiber/wiber/config/key"
 	"github.com/wiber/wiber/manifests/v1alpha1"
@@ -71,7 +72,7 @@ func (a *app) hasNoLine(ctx context.Context, name, password string) bool {
 		}
 		return slices.ContainsFunc(nodes, func(address string) bool { return a.isDenied(ctx, address, name, password) })
 	}
-	clusters, _ := list[v1alpha1.Cluster](ctx, a.controller(), "clusters", nil)
+	clusters, _ := apiclient.List[v1alpha1.Cluster](ctx, a.controller(), "clusters", nil)
 	return len(clusters) > 0 && !slices.ContainsFunc(clusters, func(c v1alpha1.Cluster) bool {
 		_, ok := c.Spec.Rules()[name]
 		return ok

@@ -4,6 +4,7 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"io"
 	"net/http"
 	"reflect"
 	"runtime/debug"
@@ -13,6 +14,7 @@ import (
 
 	"k8s.io/apimachinery/pkg/util/duration"
 
+	"github.com/wiber/wiber/cmd/internal/apiclient"
 	"github.com/wiber/wiber/manifests/v1alpha1"
 	"github.com/wiber/wiber/topics/wire"
 )
@@ -141,6 +143,17 @@ func TestErrorsOfNodesContainFlags(t *testing.T) {
 	}
 }
 
+// fixedResponse gives the same response to every request.
+type fixedResponse struct {
+	header http.Header
+	status int
+	body   string
+}
+
+func (f fixedResponse) RoundTrip(r *http.Request) (*http.Response, error) {
+	return &http.Response{StatusCode: f.status, Header: f.header, Body: io.NopCloser(strings.NewReader(f.body)), Request: r}, nil
+}
+
 func TestRefusalsArePrintedAsByKubectl(t *testing.T) {
 	const elsewhere = "If your controller uses another port, specify it with GATEWAY_PORT=8090 or --server http://127.0.0.1:8090.\n" +
 		"To start a controller on that port: GATEWAY_PORT=8090 wiberctl up\n"
@@ -158,7 +171,8 @@ func TestRefusalsArePrintedAsByKubectl(t *testing.T) {
 		{plain, 404, `<html>`, "error: unexpected response 404 Not Found: another program, not a Wiber controller, is listening on http://h\n" + elsewhere},
 	} {
 		var b strings.Builder
-		if status := report(&b, decodeError("http://h", c.header, c.status, []byte(c.body)), 1); status != 1 || b.String() != c.want {
+		s := &apiclient.Client{Base: "http://h", HTTP: &http.Client{Transport: fixedResponse{c.header, c.status, c.body}}}
+		if status := report(&b, s.Get(t.Context(), "/", nil, nil), 1); status != 1 || b.String() != c.want {
 			t.Errorf("%s: got %d %q, want %q", c.body, status, b.String(), c.want)
 		}
 	}
@@ -289,14 +303,6 @@ func TestClusterStateIsTheReasonOfACondition(t *testing.T) {
 	}}}
 	if got := clusterState(c); got != "KeysDiffer" {
 		t.Fatal(got)
-	}
-}
-
-func TestWarningHeaders(t *testing.T) {
-	a := answer{header: http.Header{"Warning": {`299 - "node n3 was stopped and is started: \"stopped\" was left out"`, "broken"}}}
-	want := []string{`node n3 was stopped and is started: "stopped" was left out`}
-	if got := a.warnings(); !reflect.DeepEqual(got, want) {
-		t.Errorf("got %q, want %q", got, want)
 	}
 }
 

@@ -3,10 +3,10 @@ package cli
 import (
 	"errors"
 	"fmt"
-	"net/url"
 	"slices"
 	"strings"
 
+	"github.com/wiber/wiber/cmd/internal/apiclient"
 	"github.com/wiber/wiber/manifests/v1alpha1"
 )
 
@@ -21,7 +21,7 @@ func (r resource) plural() string { return v1alpha1.Resource(string(r)) }
 func (r resource) singular() string { return strings.ToLower(string(r)) }
 
 // path returns the path of an object.
-func (r resource) path(name string) string { return apiPath + r.plural() + "/" + url.PathEscape(name) }
+func (r resource) path(name string) string { return apiclient.ObjectPath(string(r), name) }
 
 // resourceOf returns the resource that name refers to. It accepts several spellings, such as node,
 // nodes, Node and node.wiber.dev.

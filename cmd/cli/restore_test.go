@@ -14,6 +14,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/wiber/wiber/cmd/internal/apiclient"
 	"github.com/wiber/wiber/manifests/v1alpha1"
 	"github.com/wiber/wiber/timesvc"
 	"github.com/wiber/wiber/topics/backup"
@@ -51,7 +52,7 @@ func TestTopicsAreListedWhileANodeIsKilled(t *testing.T) {
 				}
 				return http.StatusNotFound
 			})}
-			store := &topicStore{root: nodePath, servers: []*server{{base: "http://n1", http: client, clock: clock}, {base: "http://n2", http: client, clock: clock}}}
+			store := &topicStore{root: nodePath, servers: []*apiclient.Client{{Base: "http://n1", HTTP: client, Clock: clock}, {Base: "http://n2", HTTP: client, Clock: clock}}}
 			if topics, err := store.listCurrent(t.Context()); !errors.Is(err, want) || err == nil && len(topics) != 1 {
 				t.Errorf("an election of %v: %d topics, %v", election, len(topics), err)
 			}

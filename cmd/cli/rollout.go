@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"net"
 	"net/http"
 	"net/url"
 	"slices"
@@ -14,6 +13,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/wiber/wiber/cmd/internal/apiclient"
 	"github.com/wiber/wiber/manifests/v1alpha1"
 	"github.com/wiber/wiber/topics"
 	"github.com/wiber/wiber/topics/nodestatus"
@@ -86,14 +86,13 @@ func (a *app) raiseLevel(ctx context.Context, query url.Values) (raised nodestat
 	}
 	var errs []error
 	for _, n := range nodes {
-		s := a.controllerAt("http://" + net.JoinHostPort(n.Host, strconv.Itoa(n.HTTPPort)))
-		s.cluster = ""
+		s := a.nodeClient(n)
 		if err := askLevel(ctx, s, helloTimeout, http.MethodGet, nil, new(nodestatus.Levels)); err != nil {
 			errs = append(errs, fmt.Errorf("%s: %w", n.ID, err))
 			continue
 		}
 		if err := askLevel(ctx, s, raiseTimeout, http.MethodPost, query, &raised); err != nil {
-			if !errors.As(err, new(*serverError)) {
+			if !errors.As(err, new(*apiclient.RefusedError)) {
 				err = fmt.Errorf("%s: %w; the feature level may have been raised: try again", n.ID, err)
 			}
 			return raised, err
@@ -104,15 +103,15 @@ func (a *app) raiseLevel(ctx context.Context, query url.Values) (raised nodestat
 }
 
 // askLevel sends one request about the feature level to a node.
-func askLevel(ctx context.Context, node *server, timeout time.Duration, method string, query url.Values, into any) error {
+func askLevel(ctx context.Context, node *apiclient.Client, timeout time.Duration, method string, query url.Values, into any) error {
 	ctx, cancel := context.WithTimeoutCause(ctx, timeout, errors.New("no response"))
 	defer cancel()
-	_, err := node.read(ctx, method, levelPath, query, into)
-	if refusalCode(err) == http.StatusNotFound {
+	_, err := node.Read(ctx, method, levelPath, query, into)
+	if apiclient.RefusalCode(err) == http.StatusNotFound {
 		return errors.New("it supports only level 1 (restart its controller, if any, and then the node with the new program)")
 	}
-	if unreachable, ok := errors.AsType[*unreachableError](err); ok {
-		return rootCause(unreachable.err)
+	if unreachable, ok := errors.AsType[*apiclient.UnreachableError](err); ok {
+		return apiclient.RootCause(unreachable.Err)
 	}
 	return err
 }
@@ -135,9 +134,9 @@ func (a *app) httpNodes(ctx context.Context) (nodes []v1alpha1.NodeSpec, err err
 	return nodes, err
 }
 
-// levels reads the feature levels from the first node that reports them. Programs without that path
-// support only level 1. The result is empty if no node responds.
-func (s *server) levels(ctx context.Context, nodes []v1alpha1.Node) (old nodestatus.Levels) {
+// readLevels reads the feature levels from the first node that reports them. Programs without that
+// path support only level 1. The result is empty if no node responds.
+func readLevels(ctx context.Context, s *apiclient.Client, nodes []v1alpha1.Node) (old nodestatus.Levels) {
 	ctx, cancel := context.WithTimeout(ctx, statusTimeout)
 	defer cancel()
 	for i := range nodes {
@@ -146,11 +145,11 @@ func (s *server) levels(ctx context.Context, nodes []v1alpha1.Node) (old nodesta
 			continue
 		}
 		var levels nodestatus.Levels
-		err := s.get(ctx, "/nodes/"+url.PathEscape(n.Name)+levelPath, url.Values{"cluster": {n.Namespace}}, &levels)
+		err := s.Get(ctx, "/nodes/"+url.PathEscape(n.Name)+levelPath, url.Values{"cluster": {n.Namespace}}, &levels)
 		if err == nil {
 			return levels
 		}
-		if refusalCode(err) == http.StatusNotFound {
+		if apiclient.RefusalCode(err) == http.StatusNotFound {
 			old.Level, old.Nodes = 1, append(old.Nodes, nodestatus.NodeLevel{Node: n.Name, Supported: 1})
 		}
 	}

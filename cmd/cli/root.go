@@ -11,9 +11,9 @@
 // If standard output is closed, read-only commands exit early. Commands that change something still
 // complete the change.
 //
-// Three other packages do much of the work: package manifests validates manifests, package config
-// provides the settings, and package controller handles the API requests. Start reading at Main,
-// then at app.root.
+// Other packages do much of the work: package manifests validates manifests, package config provides
+// the settings, package apiclient sends the API requests, and package controller handles them. Start
+// reading at Main, then at app.root.
 package cli
 
 import (
@@ -21,10 +21,12 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"net"
 	"net/http"
 	"os"
 	"os/signal"
 	"slices"
+	"strconv"
 	"strings"
 	"sync/atomic"
 	"syscall"
@@ -32,8 +34,10 @@ import (
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
 
+	"github.com/wiber/wiber/cmd/internal/apiclient"
 	"github.com/wiber/wiber/config"
 	"github.com/wiber/wiber/config/access"
+	"github.com/wiber/wiber/manifests/v1alpha1"
 	"github.com/wiber/wiber/timesvc"
 )
 
@@ -212,17 +216,22 @@ func (a *app) readSettings(cmd *cobra.Command) error {
 
 // controller returns a client for the configured controller. If the settings are invalid, every
 // request of that client fails with an error that says so.
-func (a *app) controller() *server {
+func (a *app) controller() *apiclient.Client {
 	base, err := a.settings.Server()
 	s := a.controllerAt(base)
 	if err != nil {
-		s.wrong = err
+		s.Err = err
 	}
 	return s
 }
 
 // controllerAt returns a client of the controller at a URL.
-func (a *app) controllerAt(base string) *server {
+func (a *app) controllerAt(base string) *apiclient.Client {
 	cluster, err := a.settings.Cluster()
-	return &server{base: base, cluster: cluster, http: a.http, clock: a.clock, wrong: err}
+	return &apiclient.Client{Base: base, Cluster: cluster, HTTP: a.http, Clock: a.clock, Err: err}
+}
+
+// nodeClient returns a client of a node's HTTP port.
+func (a *app) nodeClient(n v1alpha1.NodeSpec) *apiclient.Client {
+	return a.controllerAt("http://" + net.JoinHostPort(n.Host, strconv.Itoa(n.HTTPPort))).Unscoped()
 }

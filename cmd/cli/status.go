@@ -15,6 +15,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/wiber/wiber/cmd/internal/apiclient"
 	"github.com/wiber/wiber/config/access"
 	"github.com/wiber/wiber/manifests/v1alpha1"
 	"github.com/wiber/wiber/topics/client"
@@ -68,21 +69,21 @@ type clusterScreen struct {
 func (a *app) status(ctx context.Context, w, warnings io.Writer) error {
 	s := a.controller()
 	var clusters v1alpha1.ClusterList
-	texts, err := s.read(ctx, http.MethodGet, apiPath+"clusters", nil, &clusters)
+	texts, err := s.Read(ctx, http.MethodGet, apiclient.Path+"clusters", nil, &clusters)
 	if err != nil {
 		return err
 	}
 	warn(warnings, texts)
-	nodes, err := list[v1alpha1.Node](ctx, s, "nodes", nil)
+	nodes, err := apiclient.List[v1alpha1.Node](ctx, s, "nodes", nil)
 	if err != nil {
 		return err
 	}
-	events, err := list[v1alpha1.Event](ctx, s, "events", nil)
+	events, err := apiclient.List[v1alpha1.Event](ctx, s, "events", nil)
 	if err != nil {
 		return err
 	}
 	if len(clusters.Items) == 0 {
-		fmt.Fprintf(w, "The controller at %s has no cluster. To create one: wiberctl apply -f FILE\n", s.base)
+		fmt.Fprintf(w, "The controller at %s has no cluster. To create one: wiberctl apply -f FILE\n", s.Base)
 		fmt.Fprintln(w, "If this machine should join a cluster on other machines, run wiberctl status there to see why it has not.")
 	}
 	for i := range clusters.Items {
@@ -98,8 +99,8 @@ func (a *app) status(ctx context.Context, w, warnings io.Writer) error {
 			}
 		}
 		var wg sync.WaitGroup
-		wg.Go(func() { c.loads = s.loads(ctx, c.nodes) })
-		wg.Go(func() { c.levels = s.levels(ctx, c.nodes) })
+		wg.Go(func() { c.loads = readLoads(ctx, s, c.nodes) })
+		wg.Go(func() { c.levels = readLevels(ctx, s, c.nodes) })
 		a.askNodes(ctx, c)
 		wg.Wait()
 		if i > 0 {

@@ -19,6 +19,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kgo"
 
+	"github.com/wiber/wiber/cmd/internal/apiclient"
 	"github.com/wiber/wiber/manifests/v1alpha1"
 	"github.com/wiber/wiber/topics/batch"
 	"github.com/wiber/wiber/topics/client"
@@ -93,7 +94,7 @@ func (a *app) nodeSpecs(ctx context.Context) (nodes []v1alpha1.NodeSpec, err err
 	if err != nil || len(given) > 0 {
 		return nodes, err
 	}
-	clusters, err := list[v1alpha1.Cluster](ctx, a.controller(), "clusters", nil)
+	clusters, err := apiclient.List[v1alpha1.Cluster](ctx, a.controller(), "clusters", nil)
 	for i := range clusters {
 		nodes = append(nodes, clusters[i].Spec.Nodes...)
 	}
@@ -182,11 +183,11 @@ func (m *groupMember) run(ctx context.Context, subscription []kgo.Opt, limit uin
 	background.Go(func() { m.printMissing(running, m.text, m.topics) })
 	background.Go(func() {
 		if err := m.kafka.Ping(running); err != nil && running.Err() == nil {
-			m.say("cannot connect to the Kafka port at %s: %v; retrying", strings.Join(addresses, ","), rootCause(err))
+			m.say("cannot connect to the Kafka port at %s: %v; retrying", strings.Join(addresses, ","), apiclient.RootCause(err))
 		}
 	})
 	if err = m.consume(running, f); isLockedOut(context.Cause(running)) {
-		return rootCause(context.Cause(running))
+		return apiclient.RootCause(context.Cause(running))
 	}
 	return err
 }

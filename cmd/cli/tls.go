@@ -14,6 +14,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/wiber/wiber/cmd/internal/apiclient"
 	"github.com/wiber/wiber/config/access"
 	"github.com/wiber/wiber/config/key"
 )
@@ -110,22 +111,6 @@ func trustFile(path string) (trust, error) {
 	return trust{&tls.Config{RootCAs: pool}, fmt.Sprintf(`check that %s has the output of "wiberctl certificate"`, path)}, nil
 }
 
-// certificateError means that a server's certificate was not accepted. Retrying does not help.
-type certificateError struct {
-	err    *tls.CertificateVerificationError
-	advice string
-}
-
-func (e *certificateError) Unwrap() error { return e.err }
-
-func (e *certificateError) Error() string {
-	cause := e.err.Err.Error()
-	if errors.As(e.err.Err, new(x509.UnknownAuthorityError)) {
-		cause = "certificate signed by unknown authority" // without x509's details about each candidate
-	}
-	return fmt.Sprintf("cannot verify the server: %s\n%s", cause, e.advice)
-}
-
 // explain adds advice to an error about a server's certificate. It returns other errors unchanged.
 func (t trust) explain(err error) error {
 	failed, ok := errors.AsType[*tls.CertificateVerificationError](err)
@@ -133,9 +118,9 @@ func (t trust) explain(err error) error {
 		return err
 	}
 	if name, ok := errors.AsType[x509.HostnameError](failed.Err); ok && name.Host != t.config.ServerName {
-		return &certificateError{failed, "use one of the certificate's names, or start the server with --allowed-hosts " + name.Host}
+		return &apiclient.CertificateError{Err: failed, Advice: "use one of the certificate's names, or start the server with --allowed-hosts " + name.Host}
 	}
-	return &certificateError{failed, t.advice}
+	return &apiclient.CertificateError{Err: failed, Advice: t.advice}
 }
 
 // transport sends the HTTP requests of wiberctl. Even for an http:// URL, a password never crosses

@@ -12,6 +12,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/wiber/wiber/cmd/internal/apiclient"
 	"github.com/wiber/wiber/config"
 	"github.com/wiber/wiber/manifests/v1alpha1"
 )
@@ -31,8 +32,8 @@ func TestInvalidTLSSettingIsNotAnUnreachableController(t *testing.T) {
 	} {
 		a := &app{settings: config.New(map[string]string{config.Server: "https://127.0.0.1:1", tc.setting: tc.value})}
 		a.http = &http.Client{Transport: a.newTransport()}
-		err := a.controller().get(t.Context(), apiPath+"clusters", nil, nil)
-		if err == nil || !strings.HasPrefix(err.Error(), tc.want) || errors.As(err, new(*unreachableError)) || !isLockedOut(err) {
+		err := a.controller().Get(t.Context(), apiclient.Path+"clusters", nil, nil)
+		if err == nil || !strings.HasPrefix(err.Error(), tc.want) || errors.As(err, new(*apiclient.UnreachableError)) || !isLockedOut(err) {
 			t.Errorf("%s %s: got %v, want %q", tc.setting, tc.value, err, tc.want)
 		}
 	}

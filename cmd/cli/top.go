@@ -4,7 +4,6 @@ import (
 	"context"
 	"fmt"
 	"io"
-	"net/http"
 	"net/url"
 	"slices"
 	"strconv"
@@ -14,6 +13,7 @@ import (
 	"github.com/spf13/cobra"
 	"k8s.io/apimachinery/pkg/util/duration"
 
+	"github.com/wiber/wiber/cmd/internal/apiclient"
 	"github.com/wiber/wiber/manifests/v1alpha1"
 	"github.com/wiber/wiber/topics/nodestatus"
 )
@@ -70,15 +70,15 @@ func (a *app) top(ctx context.Context, w io.Writer, name string) error {
 		return err
 	}
 	s := a.controller()
-	nodes, err := list[v1alpha1.Node](ctx, s, "nodes", nil)
+	nodes, err := apiclient.List[v1alpha1.Node](ctx, s, "nodes", nil)
 	if err != nil {
 		return err
 	}
 	nodes = slices.DeleteFunc(nodes, func(n v1alpha1.Node) bool { return name != "" && n.Name != name })
 	if len(nodes) == 0 && name != "" {
-		return &serverError{http.StatusNotFound, string(v1alpha1.ReasonNotFound), fmt.Sprintf("nodes %q not found", name)}
+		return apiclient.NotFound(v1alpha1.KindNode, name)
 	}
-	loads := s.loads(ctx, nodes)
+	loads := readLoads(ctx, s, nodes)
 	r := &rows{columns: loadColumns}
 	for i := range nodes {
 		n := &nodes[i]
@@ -90,26 +90,26 @@ func (a *app) top(ctx context.Context, w io.Writer, name string) error {
 	return nil
 }
 
-// loads reads the load of each node, that is, its use of processor, memory and disk, and its
+// readLoads reads the load of each node, that is, its use of processor, memory and disk, and its
 // message rate. An entry is nil if the node has no process or does not respond in time.
-func (s *server) loads(ctx context.Context, nodes []v1alpha1.Node) []*nodestatus.Load {
+func readLoads(ctx context.Context, s *apiclient.Client, nodes []v1alpha1.Node) []*nodestatus.Load {
 	loads := make([]*nodestatus.Load, len(nodes))
 	var wg sync.WaitGroup
 	for i := range nodes {
 		if nodes[i].Status.PID != 0 {
-			wg.Go(func() { loads[i] = s.load(ctx, nodes[i].Namespace, nodes[i].Name) })
+			wg.Go(func() { loads[i] = readLoad(ctx, s, nodes[i].Namespace, nodes[i].Name) })
 		}
 	}
 	wg.Wait()
 	return loads
 }
 
-// load reads the load of a node. It returns nil if the node does not respond in time.
-func (s *server) load(ctx context.Context, cluster, node string) *nodestatus.Load {
+// readLoad reads the load of a node. It returns nil if the node does not respond in time.
+func readLoad(ctx context.Context, s *apiclient.Client, cluster, node string) *nodestatus.Load {
 	ctx, cancel := context.WithTimeout(ctx, statusTimeout)
 	defer cancel()
 	var status nodestatus.Status
-	if err := s.get(ctx, "/nodes/"+url.PathEscape(node)+"/v1/status", url.Values{"cluster": {cluster}}, &status); err != nil {
+	if err := s.Get(ctx, "/nodes/"+url.PathEscape(node)+"/v1/status", url.Values{"cluster": {cluster}}, &status); err != nil {
 		return nil
 	}
 	return status.Load

@@ -6,13 +6,12 @@ import (
 	"errors"
 	"fmt"
 	"maps"
-	"net"
 	"net/http"
 	"net/url"
 	"slices"
-	"strconv"
 	"time"
 
+	"github.com/wiber/wiber/cmd/internal/apiclient"
 	"github.com/wiber/wiber/config/access"
 	"github.com/wiber/wiber/manifests/v1alpha1"
 	"github.com/wiber/wiber/topics/wire"
@@ -22,8 +21,8 @@ import (
 // its requests to the controller, or to the nodes' HTTP ports if --nodes is given. It is not safe
 // for concurrent use.
 type topicStore struct {
-	servers []*server // the first one gets the next request
-	root    string    // the path of the resources: apiPath or nodePath
+	servers []*apiclient.Client // the first one gets the next request
+	root    string              // the path of the resources: apiclient.Path or nodePath
 }
 
 const (
@@ -38,7 +37,7 @@ func (a *app) topicStore(ctx context.Context) (*topicStore, error) {
 		return nil, err
 	}
 	if len(given) == 0 {
-		return &topicStore{[]*server{a.controller()}, apiPath}, nil
+		return &topicStore{[]*apiclient.Client{a.controller()}, apiclient.Path}, nil
 	}
 	var errs []error
 	for i, address := range given {
@@ -52,10 +51,7 @@ func (a *app) topicStore(ctx context.Context) (*topicStore, error) {
 		}
 		store := &topicStore{root: nodePath}
 		for _, address := range slices.Concat(given[i:], given[:i]) {
-			n := nodeAt(address)
-			s := a.controllerAt("http://" + net.JoinHostPort(n.Host, strconv.Itoa(n.HTTPPort)))
-			s.cluster = "" // a request to a node does not need to name the cluster
-			store.servers = append(store.servers, s)
+			store.servers = append(store.servers, a.nodeClient(nodeAt(address)))
 		}
 		return store, nil
 	}
@@ -65,23 +61,23 @@ func (a *app) topicStore(ctx context.Context) (*topicStore, error) {
 // retry calls request with one server after the other, as long as it fails because a node is down or
 // the nodes are electing a leader. It gives up when historyTimeout has passed since the first failure
 // and each server has been tried.
-func (s *topicStore) retry(ctx context.Context, request func(context.Context, *server) error) error {
-	clock := s.servers[0].clock
+func (s *topicStore) retry(ctx context.Context, request func(context.Context, *apiclient.Client) error) error {
+	clock := s.servers[0].Clock
 	var since time.Duration
 	var last error // the latest error, except that a connection's error never replaces a node's answer
 	for tries := 1; ; tries++ {
 		limited, cancel := context.WithTimeout(ctx, storeTimeout)
 		err := request(limited, s.servers[0])
 		cancel()
-		code := refusalCode(err)
-		down := errors.As(err, new(*unreachableError)) || errors.Is(err, context.DeadlineExceeded)
+		code := apiclient.RefusalCode(err)
+		down := errors.As(err, new(*apiclient.UnreachableError)) || errors.Is(err, context.DeadlineExceeded)
 		if !down && code != http.StatusServiceUnavailable && code != http.StatusGatewayTimeout {
 			return err
 		}
 		if tries == 1 {
 			since = clock.Mono()
 		}
-		if !down || refusalCode(last) == 0 {
+		if !down || apiclient.RefusalCode(last) == 0 {
 			last = err
 		}
 		if tries >= len(s.servers) && clock.Mono()-since >= historyTimeout {
@@ -97,7 +93,7 @@ func (s *topicStore) retry(ctx context.Context, request func(context.Context, *s
 // list returns all topics.
 func (s *topicStore) list(ctx context.Context) ([]v1alpha1.Topic, error) {
 	var l v1alpha1.TopicList
-	err := s.retry(ctx, func(ctx context.Context, to *server) error { return to.get(ctx, s.root+"topics", nil, &l) })
+	err := s.retry(ctx, func(ctx context.Context, to *apiclient.Client) error { return to.Get(ctx, s.root+"topics", nil, &l) })
 	return l.Items, err
 }
 
@@ -105,13 +101,13 @@ func (s *topicStore) list(ctx context.Context) ([]v1alpha1.Topic, error) {
 // topics that it knows in any case, but asks the leader before it says that a topic does not exist.
 func (s *topicStore) listCurrent(ctx context.Context) ([]v1alpha1.Topic, error) {
 	var l v1alpha1.TopicList
-	err := s.retry(ctx, func(ctx context.Context, to *server) error {
-		if err := to.get(ctx, s.root+"topics/"+rand.Text(), nil, new(v1alpha1.Topic)); refusalCode(err) == http.StatusServiceUnavailable {
+	err := s.retry(ctx, func(ctx context.Context, to *apiclient.Client) error {
+		if err := to.Get(ctx, s.root+"topics/"+rand.Text(), nil, new(v1alpha1.Topic)); apiclient.RefusalCode(err) == http.StatusServiceUnavailable {
 			return err
 		}
-		return to.get(ctx, s.root+"topics", nil, &l)
+		return to.Get(ctx, s.root+"topics", nil, &l)
 	})
-	if refusalCode(err) == http.StatusServiceUnavailable {
+	if apiclient.RefusalCode(err) == http.StatusServiceUnavailable {
 		return nil, errNoMajority
 	}
 	return l.Items, err
@@ -130,9 +126,9 @@ func (s *topicStore) defaultRetention(ctx context.Context) (defaults v1alpha1.Re
 		return defaults, err
 	}
 	controller := s.servers[0]
-	clusters, err := list[v1alpha1.Cluster](ctx, controller, "clusters", nil)
+	clusters, err := apiclient.List[v1alpha1.Cluster](ctx, controller, "clusters", nil)
 	for i := range clusters {
-		if controller.cluster == "" || controller.cluster == clusters[i].Name {
+		if controller.Cluster == "" || controller.Cluster == clusters[i].Name {
 			defaults = clusters[i].Spec.Retention
 		}
 	}
@@ -146,11 +142,11 @@ func (s *topicStore) put(ctx context.Context, t *v1alpha1.Topic, create bool) er
 		query = url.Values{"create": {"true"}}
 	}
 	path, again := s.root+"topics/"+url.PathEscape(t.Name), false
-	return s.retry(ctx, func(ctx context.Context, to *server) error {
-		_, err := to.do(ctx, http.MethodPut, path, query, t)
-		if create && again && refusalCode(err) == http.StatusConflict { // an earlier attempt may have created it
+	return s.retry(ctx, func(ctx context.Context, to *apiclient.Client) error {
+		_, err := to.Do(ctx, http.MethodPut, path, query, t)
+		if create && again && apiclient.RefusalCode(err) == http.StatusConflict { // an earlier attempt may have created it
 			var found v1alpha1.Topic
-			if to.get(ctx, path, nil, &found) == nil && len(t.Annotations) > 0 && maps.Equal(found.Annotations, t.Annotations) {
+			if to.Get(ctx, path, nil, &found) == nil && len(t.Annotations) > 0 && maps.Equal(found.Annotations, t.Annotations) {
 				return nil
 			}
 		}

@@ -18,6 +18,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/wiber/wiber/cmd/internal/apiclient"
 	"github.com/wiber/wiber/config"
 	"github.com/wiber/wiber/config/access"
 	"github.com/wiber/wiber/manifests"
@@ -76,30 +77,27 @@ func (a *app) up(ctx context.Context, o upOptions) error {
 		return err
 	}
 	s := a.controllerAt(baseOf(listen))
-	who, err := s.look(ctx)
+	who, err := s.Look(ctx)
 	if err == nil {
-		err = s.checkPort(who)
+		err = checkPort(s, who)
 	}
 	if err != nil {
 		return err
 	}
-	if who == isController {
+	if who == apiclient.Controller {
 		a.warnOfUnusedFlags()
 	}
-	// The client s is limited to the cluster named in the settings. Make a copy without that limit,
-	// because up prints the events of all clusters that it applies.
-	every := *s
-	every.cluster = ""
+	// up prints the events of all clusters that it applies, not only of the one in the settings.
 	f := &follower{
-		app: a, server: &every, upOptions: o, joins: who == isController && !o.detach, since: a.clock.Now(),
+		app: a, server: s.Unscoped(), upOptions: o, joins: who == apiclient.Controller && !o.detach, since: a.clock.Now(),
 		clusters: clustersOf(documents), waiting: map[string]*waitingStart{}, down: map[string]string{},
 	}
 	host, _, _ := net.SplitHostPort(listen)
-	f.loopback = who != isController && access.IsLoopback(ctx, host)
+	f.loopback = who != apiclient.Controller && access.IsLoopback(ctx, host)
 	if o.detach {
 		return f.detached(ctx, s, who, listen, documents)
 	}
-	if who == isController {
+	if who == apiclient.Controller {
 		if _, err := f.begin(ctx, s, documents); err != nil {
 			return err
 		}
@@ -120,7 +118,7 @@ func (a *app) up(ctx context.Context, o upOptions) error {
 	options.Logger = slog.New(slog.NewTextHandler(a.stderr, &slog.HandlerOptions{Level: slog.LevelError}))
 	own := startController(options)
 	defer own.cancel()
-	stop := sync.OnceValues(func() (shutdown, error) { return s.stopOwn(own) })
+	stop := sync.OnceValues(func() (apiclient.Shutdown, error) { return stopOwn(s, own) })
 	// After a signal, stop the cluster from another goroutine, because the current goroutine may be
 	// blocked writing output, as in "wiberctl up | less".
 	defer context.AfterFunc(ctx, func() { _, _ = stop() })()
@@ -152,13 +150,13 @@ func (a *app) up(ctx context.Context, o upOptions) error {
 
 // run applies the documents to the controller that runs in this process, and prints the events
 // until ctx ends.
-func (f *follower) run(ctx context.Context, s *server, documents []manifests.Document) error {
-	if err := s.awaitController(ctx); err != nil {
+func (f *follower) run(ctx context.Context, s *apiclient.Client, documents []manifests.Document) error {
+	if err := awaitController(ctx, s); err != nil {
 		return err
 	}
-	fmt.Fprintf(f.stdout, "controller started; the page is at %s\n", s.base)
+	fmt.Fprintf(f.stdout, "controller started; the page is at %s\n", s.Base)
 	_, err := f.begin(ctx, s, documents)
-	if refusalCode(err) == http.StatusServiceUnavailable || errors.As(err, new(*unreachableError)) {
+	if apiclient.RefusalCode(err) == http.StatusServiceUnavailable || errors.As(err, new(*apiclient.UnreachableError)) {
 		// Another command, such as down, is shutting the controller down. Wait for it to exit.
 		_ = pause(ctx, f.clock, exitTimeout)
 	}
@@ -172,16 +170,16 @@ func (f *follower) run(ctx context.Context, s *server, documents []manifests.Doc
 
 // begin applies the documents, or continues with the existing clusters. It returns the names of the
 // clusters.
-func (f *follower) begin(ctx context.Context, s *server, documents []manifests.Document) (clusters []string, err error) {
+func (f *follower) begin(ctx context.Context, s *apiclient.Client, documents []manifests.Document) (clusters []string, err error) {
 	clusters, err = f.existing(ctx, documents)
 	if err != nil {
 		return nil, err
 	}
 	switch {
 	case f.joins && clusters != nil:
-		fmt.Fprintf(f.stdout, "a controller is already running at %s: following its cluster; to apply a file, use -f FILE\n", f.server.base)
+		fmt.Fprintf(f.stdout, "a controller is already running at %s: following its cluster; to apply a file, use -f FILE\n", f.server.Base)
 	case f.joins:
-		fmt.Fprintf(f.stdout, "a controller is already running at %s: applying the cluster and following it\n", f.server.base)
+		fmt.Fprintf(f.stdout, "a controller is already running at %s: applying the cluster and following it\n", f.server.Base)
 	case clusters != nil:
 		fmt.Fprintf(f.stdout, "continuing with cluster %s; to apply a file, use -f FILE\n", strings.Join(clusters, ", "))
 	}
@@ -197,7 +195,7 @@ func (f *follower) begin(ctx context.Context, s *server, documents []manifests.D
 // up must apply the documents.
 func (f *follower) existing(ctx context.Context, documents []manifests.Document) (names []string, err error) {
 	var there v1alpha1.ClusterList
-	warnings, err := f.server.read(ctx, http.MethodGet, apiPath+"clusters", nil, &there)
+	warnings, err := f.server.Read(ctx, http.MethodGet, apiclient.Path+"clusters", nil, &there)
 	if err != nil {
 		return nil, err
 	}
@@ -295,17 +293,17 @@ func baseOf(listen string) string {
 }
 
 // awaitController waits until the controller responds or ctx ends.
-func (s *server) awaitController(ctx context.Context) error {
-	return until(ctx, s.clock, func() bool {
-		who, _ := s.look(ctx)
-		return who == isController
+func awaitController(ctx context.Context, s *apiclient.Client) error {
+	return until(ctx, s.Clock, func() bool {
+		who, _ := s.Look(ctx)
+		return who == apiclient.Controller
 	})
 }
 
 // stopOwn stops the controller that runs in this process, and its nodes.
-func (s *server) stopOwn(own *ownController) (done shutdown, err error) {
-	if s.awaitController(own.exited) == nil {
-		done, err = s.shutdown(context.Background(), nil)
+func stopOwn(s *apiclient.Client, own *ownController) (done apiclient.Shutdown, err error) {
+	if awaitController(own.exited, s) == nil {
+		done, err = s.Shutdown(context.Background(), nil)
 	}
 	own.cancel()
 	<-own.exited.Done()

@@ -14,6 +14,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/wiber/wiber/cmd/internal/apiclient"
 	"github.com/wiber/wiber/manifests/v1alpha1"
 )
 
@@ -251,12 +252,12 @@ func (a *app) wait(ctx context.Context, targets []target, wanted conditions, tim
 		if len(t.names) > 0 {
 			continue
 		}
-		f, errs := w.server.find(ctx, t)
+		f, errs := findObjects(ctx, w.server, t)
 		if len(errs) > 0 {
 			return errs[0]
 		}
 		for _, item := range f.items {
-			meta, err := metaOf(item)
+			meta, err := apiclient.MetaOf(item)
 			if err != nil {
 				return err
 			}
@@ -285,7 +286,7 @@ func (a *app) wait(ctx context.Context, targets []target, wanted conditions, tim
 // waiter waits for objects, one after the other, until a common deadline.
 type waiter struct {
 	app      *app
-	server   *server
+	server   *apiclient.Client
 	deadline time.Duration
 	lost     bool // whether a lost connection was reported
 }
@@ -306,19 +307,19 @@ func (w *waiter) pause(ctx context.Context) (bool, error) {
 // still be starting.
 func (w *waiter) reach(ctx context.Context) error {
 	for first := true; ; first = false {
-		who, err := w.server.look(ctx)
+		who, err := w.server.Look(ctx)
 		switch {
 		case ctx.Err() != nil:
 			return errInterrupted
-		case err != nil && !errors.As(err, new(*unreachableError)):
+		case err != nil && !errors.As(err, new(*apiclient.UnreachableError)):
 			return err
-		case err == nil && who != absent:
+		case err == nil && who != apiclient.Absent:
 			return nil
 		case err == nil:
-			err = &unreachableError{w.server.base, syscall.ECONNREFUSED}
+			err = &apiclient.UnreachableError{Base: w.server.Base, Err: syscall.ECONNREFUSED}
 		}
 		if first && w.deadline > w.app.clock.Mono() {
-			fmt.Fprintf(w.app.stderr, "no controller is running at %s yet; waiting for one\n", w.server.base)
+			fmt.Fprintf(w.app.stderr, "no controller is running at %s yet; waiting for one\n", w.server.Base)
 		}
 		if more, interrupted := w.pause(ctx); !more {
 			return cmp.Or(interrupted, err)
@@ -332,17 +333,17 @@ func (w *waiter) await(ctx context.Context, r resource, name string, wanted cond
 	uid := ""
 	for {
 		object, err := w.look(ctx, r, name)
-		refused := new(serverError)
+		refused := new(apiclient.RefusedError)
 		switch {
 		case ctx.Err() != nil:
 			return "", errInterrupted
 		case errors.As(err, &refused) && refused.Code == http.StatusServiceUnavailable:
 			why = refused.Message // the topic's cluster is starting, or the controller is shutting down
-		case errors.As(err, new(*unreachableError)):
+		case errors.As(err, new(*apiclient.UnreachableError)):
 			why = "the controller does not respond"
 			if !w.lost {
 				w.lost = true
-				fmt.Fprintf(w.app.stderr, "the controller at %s does not respond; retrying\n", w.server.base)
+				fmt.Fprintf(w.app.stderr, "the controller at %s does not respond; retrying\n", w.server.Base)
 			}
 		case err != nil:
 			return "", err
@@ -352,7 +353,7 @@ func (w *waiter) await(ctx context.Context, r resource, name string, wanted cond
 				fmt.Fprintln(w.app.stderr, "reconnected")
 			}
 			if object != nil {
-				meta, err := metaOf(object)
+				meta, err := apiclient.MetaOf(object)
 				if err != nil {
 					return "", err
 				}
@@ -377,12 +378,12 @@ func (w *waiter) look(ctx context.Context, r resource, name string) (json.RawMes
 	limited, cancel := context.WithTimeout(ctx, max(w.deadline-w.app.clock.Mono(), time.Second))
 	defer cancel()
 	var object json.RawMessage
-	err := w.server.get(limited, r.path(name), nil, &object)
+	err := w.server.Get(limited, r.path(name), nil, &object)
 	switch {
-	case refusalCode(err) == http.StatusNotFound:
+	case apiclient.RefusalCode(err) == http.StatusNotFound:
 		return nil, nil
 	case errors.Is(err, context.DeadlineExceeded):
-		return nil, &unreachableError{w.server.base, err}
+		return nil, &apiclient.UnreachableError{Base: w.server.Base, Err: err}
 	}
 	return object, err
 }
