@@ -78,7 +78,7 @@ func (c *Controller) adoptRecorded(n *node, cl *v1alpha1.Cluster, p proc.Process
 	}
 	pid := p.Identity().PID
 	c.log.Warn("node adopted", "cluster", n.key.cluster, "node", n.key.node, "pid", pid, "reason", "recorded by an earlier controller")
-	c.normal(n.key, v1alpha1.EventAdopted, "pid %d, started by an earlier controller", pid)
+	c.events.Normal(n.key.cluster, n.key.node, v1alpha1.EventAdopted, "pid %d, started by an earlier controller", pid)
 	if m.run.Stopping {
 		m.stopping, m.maybeUnsignalled = true, true
 		c.mu.Lock()
@@ -110,7 +110,7 @@ func (c *Controller) recordMissedExit(n *node, cl *v1alpha1.Cluster) error {
 		return err
 	}
 	c.logEnd(&run)
-	c.warning(n.key, v1alpha1.EventExited, "pid %d: %s", pid, how.Reason)
+	c.events.Warning(n.key.cluster, n.key.node, v1alpha1.EventExited, "pid %d: %s", pid, how.Reason)
 	m.run = run
 	m.notBefore, m.why = 0, how.Reason
 	return nil
@@ -139,7 +139,7 @@ func (c *Controller) findRunning(ctx context.Context, n *node, cl *v1alpha1.Clus
 		if m.refused != err.Error() {
 			m.refused = err.Error()
 			c.log.Warn("cannot adopt a running process", "cluster", n.key.cluster, "node", n.key.node, "pid", answer.PID, "err", err)
-			c.warning(n.key, v1alpha1.EventRefused, "cannot adopt pid %d: %v", answer.PID, err)
+			c.events.Warning(n.key.cluster, n.key.node, v1alpha1.EventRefused, "cannot adopt pid %d: %v", answer.PID, err)
 		}
 		return nil
 	}
@@ -179,7 +179,7 @@ func (c *Controller) findRunning(ctx context.Context, n *node, cl *v1alpha1.Clus
 	c.attach(n, p, true)
 	m.confirmed = true
 	c.log.Warn("node adopted", "cluster", n.key.cluster, "node", n.key.node, "pid", id.PID, "reason", "found running on its port")
-	c.normal(n.key, v1alpha1.EventAdopted, "pid %d, found running on the node's port", id.PID)
+	c.events.Normal(n.key.cluster, n.key.node, v1alpha1.EventAdopted, "pid %d, found running on the node's port", id.PID)
 	return c.resumeHold(n)
 }
 
@@ -232,7 +232,7 @@ func (c *Controller) confirm(ctx context.Context, n *node, cl *v1alpha1.Cluster,
 		err := fmt.Errorf("port %d is in use by pid %d with the folder %s, instead of pid %d with %s", spec.HTTPPort, answer.PID, answer.DataDir, id.PID, want)
 		if m.refused != err.Error() {
 			m.refused = err.Error()
-			c.warning(n.key, v1alpha1.EventRefused, "%v", err)
+			c.events.Warning(n.key.cluster, n.key.node, v1alpha1.EventRefused, "%v", err)
 		}
 		return err
 	}

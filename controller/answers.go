@@ -69,7 +69,7 @@ func (c *Controller) answered(n *node, st nodestatus.Status, ready error) {
 	m.misses = 0
 	m.status = st
 	c.recordReports(n)
-	c.throughput.take(n.key, &st, c.clock.Now())
+	c.throughput.Take(n.key.cluster, n.key.node, &st, c.clock.Now())
 	c.readiness(n, ready)
 	m.ready = ready == nil
 	m.notReady = ""

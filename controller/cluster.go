@@ -78,7 +78,7 @@ func (c *Controller) reconcileCluster(cl *v1alpha1.Cluster) (again time.Duration
 	}
 	was := v1alpha1.FindCondition(cl.Status.Conditions, v1alpha1.ClusterReady)
 	if len(problems) > 0 && problems[0].Reason == v1alpha1.EventKeysDiffer && (was == nil || was.Reason != v1alpha1.EventKeysDiffer) {
-		c.warning(k, v1alpha1.EventKeysDiffer, "%s", problems[0].Message)
+		c.events.Warning(k.cluster, k.node, v1alpha1.EventKeysDiffer, "%s", problems[0].Message)
 	}
 	for i := range state.Nodes {
 		n := &state.Nodes[i]
@@ -135,7 +135,7 @@ func (c *Controller) makeNodes(cl *v1alpha1.Cluster) error {
 		}
 		switch result {
 		case store.Created:
-			c.normal(key{cl.Name, spec.ID}, v1alpha1.EventCreated, "on %s", address(spec, spec.Port))
+			c.events.Normal(cl.Name, spec.ID, v1alpha1.EventCreated, "on %s", address(spec, spec.Port))
 		case store.Configured:
 			c.queue.Add(key{cl.Name, spec.ID}) // the node's status may have to report the new generation
 		}
@@ -178,7 +178,7 @@ func (c *Controller) forgetNode(k key) error {
 		return nil
 	}
 	if err == nil {
-		c.normal(k, v1alpha1.EventDeleted, "removed from the cluster's spec")
+		c.events.Normal(k.cluster, k.node, v1alpha1.EventDeleted, "removed from the cluster's spec")
 	}
 	return err
 }
@@ -240,7 +240,7 @@ func (c *Controller) forgetCluster(cl *v1alpha1.Cluster) error {
 	delete(c.topics, cl.UID)
 	delete(c.synced, cl.Name)
 	c.outvoted.set(cl.Name, "")
-	c.throughput.forget(cl.Name)
+	c.throughput.Forget(cl.Name)
 	c.notifyLocked()
 	c.log.Info("cluster deleted", "cluster", cl.Name)
 	c.deleted(cl, elsewhere)

@@ -21,6 +21,7 @@ import (
 	"github.com/wiber/wiber/config/access"
 	clusterkey "github.com/wiber/wiber/config/key"
 	"github.com/wiber/wiber/controller/apiserver"
+	"github.com/wiber/wiber/controller/internal/recorder"
 	"github.com/wiber/wiber/controller/plan"
 	"github.com/wiber/wiber/controller/proc"
 	"github.com/wiber/wiber/controller/store"
@@ -72,7 +73,7 @@ type Controller struct {
 	// permissions are safe for concurrent use.
 	permissions permissions
 	// All events must be recorded through this recorder.
-	events *recorder
+	events *recorder.Recorder
 	procs  proc.Processes
 	clock  timesvc.Clock
 	log    *slog.Logger
@@ -88,7 +89,7 @@ type Controller struct {
 	clients    clients // connections to the clusters, for API requests that publish or read messages
 	roots      roots
 	outvoted   outvoted
-	throughput throughput
+	throughput *recorder.Throughput
 	topics     map[string]*topicLister // by uid of the cluster; guarded by mu
 
 	applyMu sync.Mutex // held while a cluster is created, changed or deleted
@@ -203,8 +204,8 @@ func Run(ctx context.Context, o Options) error {
 	var wg sync.WaitGroup
 	serveErr := make(chan error, 1)
 	wg.Go(func() { serveErr <- server.Serve(listener) })
-	wg.Go(func() { c.events.run(ctx) })
-	wg.Go(func() { c.runThroughput(ctx) })
+	wg.Go(func() { c.events.Run(ctx) })
+	wg.Go(func() { c.throughput.Run(ctx) })
 	wg.Go(func() { c.runSave(ctx) })
 	wg.Go(func() { c.reconcileAll(ctx) })
 	if followed != nil {
@@ -231,8 +232,8 @@ func Run(ctx context.Context, o Options) error {
 	c.queue.ShutDown()
 	wg.Wait()
 	c.wg.Wait()
-	c.events.flush()
-	c.saveThroughput(true)
+	c.events.Flush()
+	c.throughput.Save(true)
 	c.log.Info("controller stopped", "pid", os.Getpid())
 	if errors.Is(err, http.ErrServerClosed) {
 		return nil
@@ -281,12 +282,13 @@ func listen(ctx context.Context, addr string, config *tls.Config) (net.Listener,
 func newController(ctx context.Context, o Options, st *store.Store, exe string) *Controller {
 	endc := make(chan struct{})
 	return &Controller{
-		o:      o,
-		store:  st,
-		events: newRecorder(st, o.Clock, o.Logger),
-		procs:  o.Processes,
-		clock:  o.Clock,
-		log:    o.Logger,
+		o:          o,
+		store:      st,
+		events:     recorder.New(st, o.Clock, o.Logger),
+		throughput: recorder.NewThroughput(st, o.Clock, o.Logger),
+		procs:      o.Processes,
+		clock:      o.Clock,
+		log:        o.Logger,
 		queue: workqueue.NewTypedRateLimitingQueue(
 			workqueue.NewTypedItemExponentialFailureRateLimiter[key](errorMin, errorMax)),
 		exe:      exe,
@@ -363,7 +365,7 @@ func (c *Controller) reconcile(ctx context.Context, k key) (again time.Duration,
 // restore runs before the API and the workers start. It adopts running processes, and updates the
 // status that an earlier controller wrote.
 func (c *Controller) restore() error {
-	if err := c.events.load(); err != nil {
+	if err := c.events.Load(); err != nil {
 		return err
 	}
 	if err := c.followCopy(); err != nil {
@@ -396,11 +398,9 @@ func (c *Controller) restore() error {
 				c.log.Error("cannot remove the data of a cluster; retrying when the controller restarts", "cluster", cl.Name, "err", err)
 			}
 		}
-		history, err := c.store.Throughput(cl.Name)
-		if err != nil {
+		if err := c.throughput.Load(cl.Name); err != nil {
 			return err
 		}
-		c.throughput.restore(history, c.clock.Now())
 		c.writeFiles(cl.Name)
 		if err := c.makeNodes(&cl); err != nil {
 			return err

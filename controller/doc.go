@@ -34,12 +34,12 @@
 //	recorder       writes events in bursts, so that recording an event never blocks
 //	runShare       exchanges clusters, with one goroutine per peer and no lock held
 //	runSave        saves the store after failed writes
-//	runThroughput  writes the messages per second
+//	throughput     writes the messages per second
 //
 // One more polls the file of the flag -f, and a request for the log of a node on another machine
 // has one that owns the connection to that node.
 //
-// Events are recorded with Controller.normal and Controller.warning.
+// Events are recorded with Controller.events.
 //
 // Lock order: Controller.applyMu, Controller.holdMu, Controller.mu. applyMu is held for the whole
 // change of a cluster's spec, which includes validating the spec, updating the Node objects and

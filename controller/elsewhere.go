@@ -165,9 +165,9 @@ func (c *Controller) found(n *node, p nodestatus.Process) {
 	switch {
 	case same:
 	case first && uptime >= startingFor:
-		c.normal(n.key, v1alpha1.EventAdopted, "%s; this controller only observes it", m.describeProcess())
+		c.events.Normal(n.key.cluster, n.key.node, v1alpha1.EventAdopted, "%s; this controller only observes it", m.describeProcess())
 	default:
-		c.normal(n.key, v1alpha1.EventStarted, "%s", m.describeProcess())
+		c.events.Normal(n.key.cluster, n.key.node, v1alpha1.EventStarted, "%s", m.describeProcess())
 	}
 	if !first && !same && !w.expected {
 		m.run.Restarts++
@@ -197,7 +197,7 @@ func (c *Controller) missed(n *node, err error) {
 	case m.stopping:
 		c.ended(n)
 	default:
-		c.warning(n.key, v1alpha1.EventUnreachable, "%s: %s", m.describeProcess(), briefly(err))
+		c.events.Warning(n.key.cluster, n.key.node, v1alpha1.EventUnreachable, "%s: %s", m.describeProcess(), briefly(err))
 		c.refuseRequest(n, "it is not responding on "+m.place.host)
 		c.lose(n)
 	}
@@ -209,9 +209,9 @@ func (c *Controller) ended(n *node) {
 	switch {
 	case w.start == "" || w.exited:
 	case w.expected:
-		c.normal(n.key, v1alpha1.EventExited, "its process on %s has stopped", m.place.host)
+		c.events.Normal(n.key.cluster, n.key.node, v1alpha1.EventExited, "its process on %s has stopped", m.place.host)
 	default:
-		c.warning(n.key, v1alpha1.EventExited, "its process on %s has exited; its log says why", m.place.host)
+		c.events.Warning(n.key.cluster, n.key.node, v1alpha1.EventExited, "its process on %s has exited; its log says why", m.place.host)
 	}
 	w.exited = true
 	if m.process != nil {
@@ -280,7 +280,7 @@ func (c *Controller) requestRestart(ctx context.Context, n *node, cl *v1alpha1.C
 	m.stopping, m.forced = true, force
 	m.watched.changedAt = c.clock.Mono()
 	c.log.Info("stopping node", "cluster", n.key.cluster, "node", n.key.node, "host", spec.Host, "reason", a.Reason)
-	c.normal(n.key, v1alpha1.EventDraining, "asked %s to exit: %s", m.describeProcess(), a.Reason)
+	c.events.Normal(n.key.cluster, n.key.node, v1alpha1.EventDraining, "asked %s to exit: %s", m.describeProcess(), a.Reason)
 }
 
 // refuseRequest fails a user's pending request to restart the node, with why as the reason. It does

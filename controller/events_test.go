@@ -7,7 +7,6 @@ import (
 	"sync/atomic"
 	"syscall"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/wiber/wiber/manifests/v1alpha1"
@@ -124,12 +123,13 @@ func TestReadyEventOfNodeStartedByUser(t *testing.T) {
 type preemptedClock struct {
 	timesvc.Clock
 	calls atomic.Int32
-	at    int32       // the call of Now that is delayed, counting from 1
+	at    int32       // the event that is delayed, counting from 1
 	until func() bool // ends the delay early
 }
 
 func (c *preemptedClock) Now() time.Time {
-	if c.calls.Add(1) == c.at {
+	pc, _, _, _ := runtime.Caller(1)
+	if strings.HasSuffix(runtime.FuncForPC(pc).Name(), "(*Recorder).Record") && c.calls.Add(1) == c.at {
 		// Sleeping would deadlock: simulated time stands still while a goroutine waits for a mutex.
 		for i := 0; i < 200_000 && !c.until(); i++ {
 			runtime.Gosched()
@@ -143,60 +143,17 @@ func (c *preemptedClock) Now() time.Time {
 func TestCreatedIsTheFirstEventOfANode(t *testing.T) {
 	for delayed := range int32(4) {
 		story(t, func(t *testing.T, w *world) {
-			w.events.clock = &preemptedClock{Clock: w.clock, at: delayed + 1, until: func() bool { return len(w.fake.Started()) == 3 }}
+			w.stop()
+			w.options = func(o *Options) {
+				o.Clock = &preemptedClock{Clock: o.Clock, at: delayed + 1, until: func() bool { return len(w.fake.Started()) == 3 }}
+			}
+			w.begin()
 			w.running(nil)
 			for _, id := range []string{"n1", "n2", "n3"} {
 				follows(t, w.eventLines(v1alpha1.KindNode, id), "Normal Created", "Normal Starting")
 			}
 		})
 	}
-}
-
-func TestEqualEventsAreCountedFor10Minutes(t *testing.T) {
-	if testing.Short() {
-		t.Skip("simulates minutes")
-	}
-	t.Parallel()
-	story(t, func(t *testing.T, w *world) {
-		w.apply(nil)
-		k := key{"demo", "n1"}
-		happen := func() { w.warning(k, v1alpha1.EventSuspect, "n2 sees it so") }
-		count := func() (count, events int) {
-			for _, line := range w.eventLines(v1alpha1.KindNode, "n1") {
-				if n, _ := fmt.Sscanf(line, "Warning Suspect×%d", &count); n == 1 {
-					events++
-				}
-			}
-			return count, events
-		}
-		first := time.Now()
-		for range 5 {
-			happen()
-			time.Sleep(9 * time.Minute)
-		}
-		if n, events := count(); n != 5 || events != 1 {
-			t.Errorf("%d events, count %d", events, n)
-		}
-		list, err := w.Events("demo", v1alpha1.ObjectReference{Kind: v1alpha1.KindNode, Name: "n1"})
-		must(t, err)
-		e := list.Items[len(list.Items)-1]
-		if !e.FirstTimestamp.Equal(first.Truncate(time.Microsecond)) || e.LastTimestamp.Sub(e.FirstTimestamp.Time) != 36*time.Minute {
-			t.Errorf("from %v to %v", e.FirstTimestamp, e.LastTimestamp)
-		}
-		// After a restart of the controller, a repeat still increases the count of the same event.
-		w.stop()
-		w.begin()
-		happen()
-		if n, events := count(); n != 6 || events != 1 {
-			t.Errorf("after a restart of the controller: %d events, count %d", events, n)
-		}
-		time.Sleep(10 * time.Minute)
-		happen()
-		w.warning(k, v1alpha1.EventSuspect, "n3 sees it so")
-		if n, events := count(); n != 1 || events != 3 {
-			t.Errorf("after 10 minutes: %d events, count %d", events, n)
-		}
-	})
 }
 
 func TestEventsSurviveRestart(t *testing.T) {
@@ -209,32 +166,6 @@ func TestEventsSurviveRestart(t *testing.T) {
 		time.Sleep(time.Minute)
 		if after := w.eventLines(v1alpha1.KindNode, "n1"); strings.Join(after, "\n") != strings.Join(before, "\n") {
 			t.Errorf("before:\n%s\nafter:\n%s", strings.Join(before, "\n"), strings.Join(after, "\n"))
-		}
-	})
-}
-
-func TestBurstOfEventsIsWrittenTogether(t *testing.T) {
-	t.Parallel()
-	story(t, func(t *testing.T, w *world) {
-		w.apply(nil)
-		w.during(time.Minute, "settled", func() bool { return true })
-		stored := func() int {
-			items, _, err := w.store.Events("demo")
-			must(t, err)
-			return len(items)
-		}
-		before := stored()
-		for i := range 100 {
-			w.normal(key{"demo", "n1"}, v1alpha1.EventReady, "burst %d", i)
-		}
-		synctest.Wait()
-		if n := stored(); n != before {
-			t.Errorf("%d events were written at once", n-before)
-		}
-		time.Sleep(2 * eventDelay)
-		synctest.Wait()
-		if n := stored(); n != before+100 {
-			t.Errorf("%d of 100 events were written", n-before)
 		}
 	})
 }

@@ -132,6 +132,6 @@ func (f *followedFile) report(err error) {
 	f.c.log.Warn("cannot apply the file; retrying", "file", f.Name, "err", err)
 	clusters, _ := f.c.pickClusters("") // on failure, the log line above is the only report
 	for _, cl := range clusters {
-		f.c.warning(key{cluster: cl.Name}, v1alpha1.EventRefused, "cannot apply the file: %v", err)
+		f.c.events.Warning(cl.Name, "", v1alpha1.EventRefused, "cannot apply the file: %v", err)
 	}
 }

@@ -240,7 +240,7 @@ func (c *Controller) purge(cl *v1alpha1.Cluster) (removed, kept []string, err er
 	defer c.purgeMu.Unlock()
 	keep := func(dir string, why error) {
 		kept = append(kept, fmt.Sprintf("%s was not removed: %v", dir, why))
-		c.warning(key{cluster: cl.Name}, v1alpha1.EventRefused, "the data folder %s was not removed: %v", dir, why)
+		c.events.Warning(cl.Name, "", v1alpha1.EventRefused, "the data folder %s was not removed: %v", dir, why)
 	}
 	root, err := os.OpenRoot(cl.Spec.DataRoot)
 	if errors.Is(err, fs.ErrNotExist) {

@@ -276,8 +276,8 @@ func (w *world) try() error {
 	}
 	st.Watch(c.storeChanged)
 	var wg sync.WaitGroup
-	wg.Go(func() { c.events.run(ctx) })
-	wg.Go(func() { c.runThroughput(ctx) })
+	wg.Go(func() { c.events.Run(ctx) })
+	wg.Go(func() { c.throughput.Run(ctx) })
 	wg.Go(func() { c.runSave(ctx) })
 	wg.Go(func() { c.reconcileAll(ctx) })
 	w.Controller = c
@@ -286,7 +286,7 @@ func (w *world) try() error {
 		c.queue.ShutDown()
 		wg.Wait()
 		c.wg.Wait()
-		c.events.flush()
+		c.events.Flush()
 		c.roots.close()
 		w.fake.Close()
 		if err := st.Close(); err != nil {

@@ -81,7 +81,7 @@ func (c *Controller) Hold(ctx context.Context, cluster, id string, sig syscall.S
 		c.queue.Add(k)
 		return err
 	}
-	c.warning(k, v1alpha1.EventHeld, "%s", h)
+	c.events.Warning(k.cluster, k.node, v1alpha1.EventHeld, "%s", h)
 	c.log.Warn("node is held down", "cluster", k.cluster, "node", id, "reason", h.String())
 	c.queue.Add(k)
 	if p != nil {
@@ -196,7 +196,7 @@ func (c *Controller) resumeHold(n *node) error {
 	if err != nil {
 		sig = syscall.SIGKILL
 	}
-	c.normal(n.key, v1alpha1.EventKilling, "sent %s to pid %d: %s", proc.SignalName(sig), id.PID, h)
+	c.events.Normal(n.key.cluster, n.key.node, v1alpha1.EventKilling, "sent %s to pid %d: %s", proc.SignalName(sig), id.PID, h)
 	c.recordSignal(n, id.PID, sig)
 	c.signal(n, sig)
 	return nil
@@ -216,7 +216,7 @@ func (c *Controller) recordSignal(n *node, pid int, sig syscall.Signal) {
 // exit.
 func (c *Controller) kill(ctx context.Context, n *node, p proc.Process, sig syscall.Signal) error {
 	pid := p.Identity().PID
-	c.normal(n.key, v1alpha1.EventKilling, "sent %s to pid %d by user request", proc.SignalName(sig), pid)
+	c.events.Normal(n.key.cluster, n.key.node, v1alpha1.EventKilling, "sent %s to pid %d by user request", proc.SignalName(sig), pid)
 	c.recordSignal(n, pid, sig)
 	c.log.Warn("signal sent to a node", "cluster", n.key.cluster, "node", n.key.node, "pid", pid, "signal", proc.SignalName(sig))
 	if err := p.Signal(sig); err != nil && !errors.Is(err, proc.ErrGone) {

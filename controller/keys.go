@@ -88,7 +88,7 @@ func (c *Controller) keepKey(k key, cl *v1alpha1.Cluster, file keyFile) error {
 	restored, err := file.Restore(file.path)
 	if restored {
 		c.log.Warn("the key file was missing and has been restored", "file", file.path)
-		c.warning(k, v1alpha1.EventKeyRestored, "the key file %s was missing and has been restored", file.path)
+		c.events.Warning(k.cluster, k.node, v1alpha1.EventKeyRestored, "the key file %s was missing and has been restored", file.path)
 	}
 	return err
 }

@@ -1,8 +1,6 @@
 package controller
 
 import (
-	"cmp"
-	"slices"
 	"sync/atomic"
 	"time"
 
@@ -40,20 +38,6 @@ func (c *Controller) Metrics() apiserver.Metrics {
 	return apiserver.Metrics{
 		Version: c.o.Version,
 		Passes:  []apiserver.PassMetrics{c.passes.clusters.metrics("cluster"), c.passes.nodes.metrics("node")},
-		Events:  c.events.metrics(),
+		Events:  c.events.Metrics(),
 	}
-}
-
-// metrics returns the event counts since the controller started, sorted by reason and type.
-func (r *recorder) metrics() []apiserver.EventMetrics {
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	var all []apiserver.EventMetrics
-	for kind, n := range r.counts {
-		all = append(all, apiserver.EventMetrics{Type: kind.eventType, Reason: kind.reason, Events: n})
-	}
-	slices.SortFunc(all, func(a, b apiserver.EventMetrics) int {
-		return cmp.Or(cmp.Compare(a.Reason, b.Reason), cmp.Compare(a.Type, b.Type))
-	})
-	return all
 }

@@ -66,7 +66,7 @@ func (c *Controller) moveData(cl *v1alpha1.Cluster, before string) error {
 		return err
 	}
 	c.log.Warn("the state folder was copied or moved, and the data of a cluster with it", "cluster", cl.Name, "dataRoot", root, "before", was)
-	c.warning(key{cluster: cl.Name}, v1alpha1.EventConfigured, "dataRoot is %s instead of %s, because the controller's state folder was copied or moved", root, was)
+	c.events.Warning(cl.Name, "", v1alpha1.EventConfigured, "dataRoot is %s instead of %s, because the controller's state folder was copied or moved", root, was)
 	return nil
 }
 

@@ -179,7 +179,7 @@ func (c *Controller) reconcileNode(ctx context.Context, k key, cl *v1alpha1.Clus
 		return 0, err // the status must not show a process that is not in the store yet
 	}
 	if action.Kind == plan.Start && m.process != nil {
-		c.normal(n.key, v1alpha1.EventStarted, "pid %d", m.process.Identity().PID)
+		c.events.Normal(n.key.cluster, n.key.node, v1alpha1.EventStarted, "pid %d", m.process.Identity().PID)
 	}
 	if err := c.writeStatus(n); err != nil {
 		return 0, err
@@ -443,7 +443,7 @@ func (c *Controller) act(ctx context.Context, n *node, a plan.Action) {
 	switch a.Kind {
 	case plan.Start:
 		m.attempts++
-		c.normal(n.key, v1alpha1.EventStarting, "%s", a.Reason)
+		c.events.Normal(n.key.cluster, n.key.node, v1alpha1.EventStarting, "%s", a.Reason)
 		err := c.start(ctx, n)
 		if err == nil {
 			m.failure = ""
@@ -463,19 +463,19 @@ func (c *Controller) act(ctx context.Context, n *node, a plan.Action) {
 			c.logStartFailed(&m.run, err)
 		}
 		log.Warn("cannot start node", "err", err, "delay", delay)
-		c.warning(n.key, v1alpha1.EventStartFailed, "%v", err)
+		c.events.Warning(n.key.cluster, n.key.node, v1alpha1.EventStartFailed, "%v", err)
 	case plan.Stop:
 		m.stopping, m.run.Stopping = true, true
 		c.save(n)
 		log.Info("stopping node", "pid", m.process.Identity().PID)
-		c.normal(n.key, v1alpha1.EventDraining, "sent SIGTERM to pid %d: %s", m.process.Identity().PID, a.Reason)
+		c.events.Normal(n.key.cluster, n.key.node, v1alpha1.EventDraining, "sent SIGTERM to pid %d: %s", m.process.Identity().PID, a.Reason)
 		if m.adopted || a.Force {
 			c.explainStop(ctx, n, a)
 		}
 		c.terminate(n)
 	case plan.Kill:
 		log.Warn("killing node", "pid", m.process.Identity().PID)
-		c.warning(n.key, v1alpha1.EventKilling, "sent SIGKILL to pid %d: %s", m.process.Identity().PID, a.Reason)
+		c.events.Warning(n.key.cluster, n.key.node, v1alpha1.EventKilling, "sent SIGKILL to pid %d: %s", m.process.Identity().PID, a.Reason)
 		c.signal(n, syscall.SIGKILL)
 	case plan.Wait:
 		c.continueStop(ctx, n, a)

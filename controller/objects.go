@@ -312,9 +312,9 @@ func (c *Controller) markDeleted(cl *v1alpha1.Cluster, withData bool) error {
 	c.clients.retire(cl.Name)
 	c.log.Info("cluster is being deleted", "cluster", cl.Name, "purge", withData)
 	if withData {
-		c.normal(key{cluster: cl.Name}, v1alpha1.EventDeleting, "stopping its nodes and removing their data")
+		c.events.Normal(cl.Name, "", v1alpha1.EventDeleting, "stopping its nodes and removing their data")
 	} else {
-		c.normal(key{cluster: cl.Name}, v1alpha1.EventDeleting, "stopping its nodes; their data is kept")
+		c.events.Normal(cl.Name, "", v1alpha1.EventDeleting, "stopping its nodes; their data is kept")
 	}
 	return nil
 }

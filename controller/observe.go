@@ -8,6 +8,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/wiber/wiber/controller/internal/recorder"
 	"github.com/wiber/wiber/manifests/v1alpha1"
 	"github.com/wiber/wiber/topics/nodestatus"
 )
@@ -116,11 +117,11 @@ func (c *Controller) recordReports(n *node) {
 	news = append(news, n.repairs.update(n.key, st)...)
 	if text := diskFilling(st.Load, n.diskFilling); st.Load != nil && (text != "") != n.diskFilling {
 		if n.diskFilling = text != ""; n.diskFilling {
-			news = append(news, about(n.key, v1alpha1.EventWarning, v1alpha1.EventDiskFilling, text))
+			news = append(news, recorder.About(n.key.cluster, n.key.node, v1alpha1.EventWarning, v1alpha1.EventDiskFilling, text))
 		}
 	}
 	for _, e := range news {
-		c.events.record(e)
+		c.events.Record(e)
 	}
 }
 
@@ -161,7 +162,7 @@ func diskFilling(l *nodestatus.Load, warned bool) string {
 func newProblems(k key, was, now []nodestatus.Problem) (news []v1alpha1.Event) {
 	for _, p := range now {
 		if !slices.ContainsFunc(was, func(o nodestatus.Problem) bool { return o.Reason == p.Reason && o.Group == p.Group && o.File == p.File }) {
-			news = append(news, about(k, v1alpha1.EventWarning, p.Reason, problemText(k.cluster, p)))
+			news = append(news, recorder.About(k.cluster, k.node, v1alpha1.EventWarning, p.Reason, problemText(k.cluster, p)))
 		}
 	}
 	return news
@@ -195,7 +196,7 @@ func (o *reports) updateLeader(g group, told nodestatus.Group) (e v1alpha1.Event
 	case was.leader != "":
 		message += ", after " + was.leader
 	}
-	e = about(key{g.cluster, told.Leader}, v1alpha1.EventNormal, v1alpha1.EventLeaderChanged, message)
+	e = recorder.About(g.cluster, told.Leader, v1alpha1.EventNormal, v1alpha1.EventLeaderChanged, message)
 	e.Annotations = map[string]string{
 		v1alpha1.AnnotationGroup:  g.id,
 		v1alpha1.AnnotationTerm:   strconv.FormatUint(told.Term, 10),
@@ -222,7 +223,7 @@ func (o *reports) updateView(from key, told []nodestatus.Gossip, now time.Durati
 		if t.State == gossipAlive && was[t.Node] == "" {
 			continue // the first report about a healthy node is not an event
 		}
-		e := about(key{from.cluster, t.Node}, event.eventType, event.reason, fmt.Sprintf("%s sees it as %s", from.node, t.State))
+		e := recorder.About(from.cluster, t.Node, event.eventType, event.reason, fmt.Sprintf("%s sees it as %s", from.node, t.State))
 		e.Source.Component = "node/" + from.node
 		news = append(news, e)
 	}

@@ -66,7 +66,7 @@ func (c *Controller) checkLocalData(cl *v1alpha1.Cluster, ids v1alpha1.ClusterID
 		return nil
 	}
 	err := fmt.Errorf("%s has the data of another cluster named %s; if that is the old one, move the folder aside, and its node gets a new copy", dir, cl.Name)
-	c.warning(key{cluster: cl.Name}, v1alpha1.EventRefused, "the settings of another controller are not used: %v", err)
+	c.events.Warning(cl.Name, "", v1alpha1.EventRefused, "the settings of another controller are not used: %v", err)
 	return err
 }
 

@@ -238,9 +238,9 @@ func (c *Controller) reportPeers(cl *v1alpha1.Cluster, peers []peer) {
 		switch p.reason {
 		case reasons[p.addr]:
 		case "":
-			c.normal(k, v1alpha1.EventSynced, "the controller at %s has the same settings again", p.addr)
+			c.events.Normal(k.cluster, k.node, v1alpha1.EventSynced, "the controller at %s has the same settings again", p.addr)
 		default:
-			c.warning(k, v1alpha1.EventNotSynced, "%s", p.problem)
+			c.events.Warning(k.cluster, k.node, v1alpha1.EventNotSynced, "%s", p.problem)
 		}
 	}
 }

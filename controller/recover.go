@@ -59,7 +59,7 @@ func (c *Controller) recoverClusters() error {
 			continue
 		}
 		c.log.Warn("a cluster was restored from its file", "cluster", name, "path", file)
-		c.warning(key{cluster: name}, v1alpha1.EventRecovered, "missing from the controller's state; restored from %s", file)
+		c.events.Warning(name, "", v1alpha1.EventRecovered, "missing from the controller's state; restored from %s", file)
 	}
 	return nil
 }
@@ -85,7 +85,7 @@ func (c *Controller) defaultClusters() error {
 		}
 		if err != nil {
 			c.log.Error("cannot add new defaults to a cluster; correct its file and apply it again", "cluster", cl.Name, "err", err)
-			c.warning(key{cluster: cl.Name}, v1alpha1.EventRefused, "cannot add new defaults: %v; correct the file and apply it again", err)
+			c.events.Warning(cl.Name, "", v1alpha1.EventRefused, "cannot add new defaults: %v; correct the file and apply it again", err)
 		}
 	}
 	return nil

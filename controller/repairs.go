@@ -3,6 +3,7 @@ package controller
 import (
 	"fmt"
 
+	"github.com/wiber/wiber/controller/internal/recorder"
 	"github.com/wiber/wiber/manifests/v1alpha1"
 	"github.com/wiber/wiber/topics/nodestatus"
 )
@@ -28,7 +29,7 @@ func (r *repairs) update(k key, st *nodestatus.Status) (news []v1alpha1.Event) {
 	added := int(s.Repairs - r.count)
 	r.count = s.Repairs
 	warn := func(text string) {
-		news = append(news, about(k, v1alpha1.EventWarning, v1alpha1.EventDataRepaired, text+"; check the disk"))
+		news = append(news, recorder.About(k.cluster, k.node, v1alpha1.EventWarning, v1alpha1.EventDataRepaired, text+"; check the disk"))
 	}
 	if added > len(s.Repaired) {
 		warn(fmt.Sprintf("%d damaged files have been repaired, see the node's log", added))

@@ -7,6 +7,7 @@ import (
 	"slices"
 
 	"github.com/wiber/wiber/controller/apiserver"
+	"github.com/wiber/wiber/controller/internal/recorder"
 	"github.com/wiber/wiber/controller/plan"
 	"github.com/wiber/wiber/controller/store"
 	"github.com/wiber/wiber/manifests/v1alpha1"
@@ -113,7 +114,7 @@ func (c *Controller) merge(name string, theirs v1alpha1.Shared) error {
 	// (lost). If it is not, the controller with the losing copy refuses the update, so no change is
 	// overridden.
 	if m.Conflict && len(kept.ValidateUpdate(lost)) == 0 {
-		c.warning(key{cluster: name}, v1alpha1.EventConflict, "changed on two machines independently; one change was overridden, with this effect: %s; apply it again if you need it", clusterChanges(lost, kept))
+		c.events.Warning(name, "", v1alpha1.EventConflict, "changed on two machines independently; one change was overridden, with this effect: %s; apply it again if you need it", recorder.ClusterChanges(lost, kept))
 	}
 	return nil
 }

@@ -64,9 +64,9 @@ func (c *Controller) writeStatus(n *node) error {
 func (c *Controller) recordReplacement(k key, before, now *nodestatus.Replacement) {
 	switch {
 	case now != nil && (before == nil || !before.Since.Equal(now.Since)):
-		c.warning(k, v1alpha1.EventReplacing, "its data is replaced by a copy from the other nodes: %s", now.Reason)
+		c.events.Warning(k.cluster, k.node, v1alpha1.EventReplacing, "its data is replaced by a copy from the other nodes: %s", now.Reason)
 	case now == nil && before != nil:
-		c.normal(k, v1alpha1.EventReplaced, "it has all data again, %s after it was lost", c.clock.Now().Sub(before.Since).Round(time.Second))
+		c.events.Normal(k.cluster, k.node, v1alpha1.EventReplaced, "it has all data again, %s after it was lost", c.clock.Now().Sub(before.Since).Round(time.Second))
 	}
 }
 

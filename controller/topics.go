@@ -11,6 +11,7 @@ import (
 	"strings"
 
 	"github.com/wiber/wiber/controller/apiserver"
+	"github.com/wiber/wiber/controller/internal/recorder"
 	"github.com/wiber/wiber/controller/store"
 	"github.com/wiber/wiber/manifests/v1alpha1"
 )
@@ -134,9 +135,9 @@ func (c *Controller) putTopic(ctx context.Context, cluster string, t *v1alpha1.T
 	}
 	switch result {
 	case store.Created:
-		c.topicEvent(now, v1alpha1.EventCreated, plural(now.Spec.Partitions, "partition"))
+		c.events.Topic(now, v1alpha1.EventCreated, recorder.TopicChanges(nil, now))
 	case store.Configured:
-		c.topicEvent(now, v1alpha1.EventConfigured, topicChanges(old, now))
+		c.events.Topic(now, v1alpha1.EventConfigured, recorder.TopicChanges(old, now))
 	case store.Unchanged:
 	}
 	return apiserver.Put{Object: now, Result: string(result), Warnings: warnings}, nil
@@ -194,7 +195,7 @@ func (c *Controller) DeleteTopic(ctx context.Context, cluster, name string, allo
 	_, err = c.tryNodes(ctx, cl, r, nil)
 	if err == nil {
 		c.topicsChanged(cl)
-		c.topicEvent(&v1alpha1.Topic{ObjectMeta: v1alpha1.ObjectMeta{Name: name, Namespace: cl.Name}}, v1alpha1.EventDeleted, "deleted with its messages")
+		c.events.Topic(&v1alpha1.Topic{ObjectMeta: v1alpha1.ObjectMeta{Name: name, Namespace: cl.Name}}, v1alpha1.EventDeleted, "deleted with its messages")
 	}
 	return err
 }

@@ -54,7 +54,7 @@ func (c *Controller) reportUnsaved() {
 	for _, cl := range clusters {
 		k := key{cluster: cl.Name}
 		if unsaved != "" {
-			c.warning(k, v1alpha1.EventNotSaved, "%s", unsaved)
+			c.events.Warning(k.cluster, k.node, v1alpha1.EventNotSaved, "%s", unsaved)
 		}
 		c.queue.Add(k)
 	}

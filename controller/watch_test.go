@@ -44,7 +44,7 @@ func (w *world) watching(o apiserver.WatchOptions) *watching {
 func (w *watching) have() (all []event, err error) {
 	w.w.t.Helper()
 	synctest.Wait()
-	w.w.events.flush()
+	w.w.events.Flush()
 	ctx, cancel := context.WithCancel(context.Background())
 	cancel()
 	for {
@@ -186,9 +186,9 @@ func TestWatchOfEvents(t *testing.T) {
 			}
 		}
 		all.must()
-		w.normal(key{"demo", "n1"}, v1alpha1.EventReady, "again and again")
+		w.events.Normal("demo", "n1", v1alpha1.EventReady, "again and again")
 		added := all.must()
-		w.normal(key{"demo", "n1"}, v1alpha1.EventReady, "again and again")
+		w.events.Normal("demo", "n1", v1alpha1.EventReady, "again and again")
 		counted := all.must()
 		if len(added) != 1 || len(counted) != 1 || added[0].kind != v1alpha1.WatchAdded || counted[0].kind != v1alpha1.WatchModified || added[0].name != counted[0].name {
 			t.Errorf("%v, then %v", added, counted)

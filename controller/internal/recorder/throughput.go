@@ -1,7 +1,8 @@
-package controller
+package recorder
 
 import (
 	"context"
+	"log/slog"
 	"maps"
 	"math"
 	"sync"
@@ -9,6 +10,7 @@ import (
 
 	"github.com/wiber/wiber/controller/apiserver"
 	"github.com/wiber/wiber/controller/store"
+	"github.com/wiber/wiber/timesvc"
 	"github.com/wiber/wiber/topics/nodestatus"
 )
 
@@ -26,7 +28,7 @@ const (
 	throughputSave = 10 * time.Second
 )
 
-// throughput tracks how many messages each cluster stored per second. Each status that a node
+// Throughput tracks how many messages each cluster stored per second. Each status that a node
 // reports has a message counter for each shard. Only the counter of the shard's leader is used: its
 // increase is spread evenly over the time since the node's previous report. The first report of a
 // new leader has no earlier value to compare with, so the messages of up to a second are not
@@ -36,7 +38,13 @@ const (
 // write also includes the last report of each node, which the next controller compares its first
 // reports with. So even if a controller is killed, no message is counted twice, and none is missed
 // as long as the next controller starts within throughputGap.
-type throughput struct {
+//
+// A Throughput is safe for concurrent use.
+type Throughput struct {
+	store *store.Store
+	clock timesvc.Clock
+	log   *slog.Logger
+
 	mu       sync.Mutex
 	clusters map[string]*ring
 }
@@ -53,8 +61,13 @@ type ring struct {
 	news    bool
 }
 
+// NewThroughput returns a Throughput that writes to st.
+func NewThroughput(st *store.Store, clock timesvc.Clock, log *slog.Logger) *Throughput {
+	return &Throughput{store: st, clock: clock, log: log}
+}
+
 // ofLocked returns the ring of a cluster, and creates it if necessary.
-func (t *throughput) ofLocked(cluster string) *ring {
+func (t *Throughput) ofLocked(cluster string) *ring {
 	s := t.clusters[cluster]
 	if s == nil {
 		if t.clusters == nil {
@@ -66,13 +79,13 @@ func (t *throughput) ofLocked(cluster string) *ring {
 	return s
 }
 
-// take processes a status that a node has reported. It counts the messages that the node has stored
-// since its previous status, in the shards that it leads.
-func (t *throughput) take(k key, st *nodestatus.Status, now time.Time) {
+// Take processes a status that a node has reported. It counts the messages that the node has stored
+// Since its previous status, in the shards that it leads.
+func (t *Throughput) Take(cluster, node string, st *nodestatus.Status, now time.Time) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	s := t.ofLocked(k.cluster)
-	was, is := s.nodes[k.node], store.Reported{At: now, Incarnation: st.Incarnation, Leads: map[string]uint64{}}
+	s := t.ofLocked(cluster)
+	was, is := s.nodes[node], store.Reported{At: now, Incarnation: st.Incarnation, Leads: map[string]uint64{}}
 	var grown uint64
 	counts := false
 	for _, g := range st.Groups {
@@ -89,7 +102,7 @@ func (t *throughput) take(k key, st *nodestatus.Status, now time.Time) {
 			grown += *g.Messages - before
 		}
 	}
-	s.nodes[k.node] = is
+	s.nodes[node] = is
 	same := was.Incarnation == is.Incarnation
 	quiet := same && was.Stored == is.Stored && maps.Equal(was.Leads, is.Leads)
 	s.news = s.news || !quiet
@@ -137,8 +150,13 @@ func (s *ring) add(sec int64, messages float32) {
 	}
 }
 
-// restore loads the counts and the last reports that an earlier controller wrote to the store.
-func (t *throughput) restore(h store.Throughput, now time.Time) {
+// Load reads the counts and the last reports that an earlier controller wrote to the store.
+func (t *Throughput) Load(cluster string) error {
+	h, err := t.store.Throughput(cluster)
+	if err != nil {
+		return err
+	}
+	now := t.clock.Now()
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	s := t.ofLocked(h.Cluster)
@@ -151,12 +169,13 @@ func (t *throughput) restore(h store.Throughput, now time.Time) {
 		}
 	}
 	s.unsaved = 0
+	return nil
 }
 
 // changes returns the data that has not been written to the store yet, and marks it as saved. If
 // the argument all is false, changes skips clusters that had no new messages and no leader change
-// since their last write.
-func (t *throughput) changes(all bool) (changes []store.Throughput) {
+// Since their last write.
+func (t *Throughput) changes(all bool) (changes []store.Throughput) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	for cluster, s := range t.clusters {
@@ -187,44 +206,44 @@ func (s *ring) minute(begin int64) store.Minute {
 	return m
 }
 
-// runThroughput writes the throughput to the store until ctx ends.
-func (c *Controller) runThroughput(ctx context.Context) {
-	ticker := c.clock.NewTicker(throughputSave)
+// Run writes the throughput to the store until ctx ends.
+func (t *Throughput) Run(ctx context.Context) {
+	ticker := t.clock.NewTicker(throughputSave)
 	defer ticker.Stop()
 	for {
 		select {
 		case <-ctx.Done():
 			return
 		case <-ticker.C():
-			c.saveThroughput(false)
+			t.Save(false)
 		}
 	}
 }
 
-// saveThroughput writes the unsaved counts to the store; see changes for the argument all. A failed
+// Save writes the unsaved counts to the store; see changes for the argument all. A failed
 // write is not retried: this controller still has the counts in memory, so only the next controller
 // will miss them.
-func (c *Controller) saveThroughput(all bool) {
-	changes := c.throughput.changes(all)
+func (t *Throughput) Save(all bool) {
+	changes := t.changes(all)
 	if len(changes) == 0 {
 		return
 	}
-	oldest := c.clock.Now().Add(-throughputFor - time.Minute)
-	if err := c.store.PutThroughput(changes, oldest.Unix()); err != nil {
-		c.log.Error("cannot write the messages per second", "err", err)
+	oldest := t.clock.Now().Add(-throughputFor - time.Minute)
+	if err := t.store.PutThroughput(changes, oldest.Unix()); err != nil {
+		t.log.Error("cannot write the messages per second", "err", err)
 	}
 }
 
-// forget drops the counts of a cluster.
-func (t *throughput) forget(cluster string) {
+// Forget drops the counts of a cluster.
+func (t *Throughput) Forget(cluster string) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	delete(t.clusters, cluster)
 }
 
-// since returns the per-second counts of a cluster, beginning at the time given by from. It leaves
+// Since returns the per-second counts of a cluster, beginning at the time given by from. It leaves
 // out the latest seconds, which some nodes may not have reported yet.
-func (t *throughput) since(cluster string, from, now time.Time) (out apiserver.Throughput) {
+func (t *Throughput) Since(cluster string, from, now time.Time) (out apiserver.Throughput) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	out.Messages = []*float64{}
@@ -248,13 +267,4 @@ func (t *throughput) since(cluster string, from, now time.Time) (out apiserver.T
 		}
 	}
 	return out
-}
-
-// Throughput implements apiserver.Backend.
-func (c *Controller) Throughput(cluster string, since time.Time) (apiserver.Throughput, error) {
-	cl, err := c.pick(cluster)
-	if err != nil {
-		return apiserver.Throughput{}, err
-	}
-	return c.throughput.since(cl.Name, since, c.clock.Now()), nil
 }

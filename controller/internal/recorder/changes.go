@@ -1,4 +1,4 @@
-package controller
+package recorder
 
 import (
 	"fmt"
@@ -11,9 +11,9 @@ import (
 // maxChanges is the maximum number of changes listed in one event.
 const maxChanges = 5
 
-// clusterChanges describes the changes of a cluster for an event, for example "stopping n1, n2" or
+// ClusterChanges describes the changes of a cluster for an event, for example "stopping n1, n2" or
 // "dedupIds changed from 1000 to 2000".
-func clusterChanges(old, cl *v1alpha1.Cluster) string {
+func ClusterChanges(old, cl *v1alpha1.Cluster) string {
 	old = old.Clone()
 	var stop, start []string
 	for i, was := range old.Spec.Nodes {
@@ -38,10 +38,10 @@ func clusterChanges(old, cl *v1alpha1.Cluster) string {
 	return describeChanges(append(parts, specChanges(old.Spec, cl.Spec)...))
 }
 
-// topicChanges describes the changes of a topic for an event. old is nil if the previous version is
-// unknown because a concurrent request created the topic. The result then gives only the number of
-// partitions.
-func topicChanges(old, t *v1alpha1.Topic) string {
+// TopicChanges describes the changes of a topic for an event. old is nil if the topic is new, or if
+// the previous version is unknown because a concurrent request created the topic. The result then
+// gives only the number of partitions.
+func TopicChanges(old, t *v1alpha1.Topic) string {
 	if old == nil {
 		return plural(t.Spec.Partitions, "partition")
 	}

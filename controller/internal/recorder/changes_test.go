@@ -1,4 +1,4 @@
-package controller
+package recorder
 
 import (
 	"testing"
@@ -25,13 +25,13 @@ func TestEventDescribesChanges(t *testing.T) {
 	} {
 		cl := cluster()
 		c.change(&cl.Spec)
-		if got := clusterChanges(cluster(), cl); got != c.want {
+		if got := ClusterChanges(cluster(), cl); got != c.want {
 			t.Errorf("got  %s\nwant %s", got, c.want)
 		}
 	}
 	old, topic := v1alpha1.NewTopic(), v1alpha1.NewTopic()
 	old.Spec.Partitions, topic.Spec.Partitions = 3, 6
-	if got := topicChanges(old, topic); got != "partitions changed from 3 to 6" {
+	if got := TopicChanges(old, topic); got != "partitions changed from 3 to 6" {
 		t.Errorf("topic: %s", got)
 	}
 }
