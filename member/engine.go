@@ -64,6 +64,7 @@ type Engine struct {
 	storage       storageCounters
 	space         space
 	confirmations confirmations
+	elections     elections
 	draining      bool // owned by the raft loop
 }
 
@@ -418,6 +419,9 @@ func (e *Engine) Pump() Work {
 		// leader as soon as they hear from it, so the leader must be ready by then.
 		for _, s := range out.States {
 			e.onState(s)
+		}
+		for _, seen := range out.Elections {
+			e.elections.add(seen, e.c.Mono())
 		}
 		for _, id := range out.Stopped {
 			e.groups[id].phase.Store(phaseStopped)

@@ -90,6 +90,8 @@ type node struct {
 	applies []Apply
 	appends int
 	entries int // number of entries in all appends
+
+	elections []Election
 }
 
 func newCluster(t testing.TB, o options) *cluster {
@@ -227,6 +229,7 @@ func (n *node) pump() {
 			n.states[s.Group] = s
 			n.c.checkLeader(n, s)
 		}
+		n.elections = append(n.elections, out.Elections...)
 		for _, m := range out.Send {
 			n.c.checkSend(n, m)
 			n.ep.Send(m.To, transport.Message{Kind: transport.KindRaft, Group: uint64(m.Group), Raft: m.Raft})

@@ -75,10 +75,11 @@ type core struct {
 	noSpace bool // see GroupStatus.NoSpace
 	skipped int  // ticks that this quiescent follower has withheld from raft since it last heard from the leader
 
-	reads readQueue
-	lead  leadership
-	links *links // shared by all groups of the Host
-	pace  *pace  // shared by all groups of the Host
+	reads   readQueue
+	lead    leadership
+	witness witness
+	links   *links // shared by all groups of the Host
+	pace    *pace  // shared by all groups of the Host
 }
 
 // entryOverhead estimates the memory that an entry uses in addition to its data.
@@ -119,7 +120,7 @@ func newCore(g GroupID, cfg *Config, log storage, pace *pace) (*core, error) {
 	c := &core{
 		group: g, cfg: cfg, log: log, pace: pace, hard: hard, behind: hard.GetCommit() > hs.GetCommit(),
 		applied: applied, stable: applied, next: applied + 1,
-		proposer: cfg.Proposer(g), wake: true, stateless: cfg.Stateless(g),
+		proposer: cfg.Proposer(g), wake: true, stateless: cfg.Stateless(g), witness: newWitness(hs.GetTerm()),
 	}
 	c.setConf(conf)
 	c.begin()
@@ -493,6 +494,9 @@ func (c *core) observe(out *Output) {
 	if now.Leader != was.Leader || now.Term != was.Term {
 		c.dropReads(out, ErrReadDropped)
 		c.lead.changed(now)
+		if e, ok := c.witness.observe(was, now); ok {
+			out.Elections = append(out.Elections, e)
+		}
 		c.members.change, c.members.changing = nil, false
 		for i := range c.peers {
 			c.peers[i].peerReport = peerReport{disk: diskUnknown}

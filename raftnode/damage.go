@@ -55,7 +55,7 @@ func (c *core) fail(err error) {
 func (h *Host) HandOver(g GroupID) {
 	if c := h.running(g); c != nil && c.lead.patience == 0 && c.current().Role == Leader {
 		c.lead.patience = 3 * h.cfg.ElectionTicks
-		c.drain()
+		c.drain(CauseDamage)
 	}
 }
 

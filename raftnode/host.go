@@ -233,6 +233,8 @@ func (h *Host) Receive(g GroupID, m *raftpb.Message) error {
 		c.receiveRead(m)
 	case raftpb.MsgHeartbeatResp:
 		c.receiveHeartbeatResp(m)
+	case raftpb.MsgTimeoutNow:
+		c.receiveHandover(m)
 	default:
 		c.step(m)
 	}
@@ -320,7 +322,7 @@ func (h *Host) TransferAll() {
 	for _, c := range h.cores {
 		c.lead.draining = true
 		if c.current().Role == Leader {
-			c.drain()
+			c.drain(CauseDrain)
 		}
 	}
 }

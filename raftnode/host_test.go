@@ -47,4 +47,4 @@ func TestClusterElectsThePreferredVotersAndReplicates(t *testing.T) {
 	}
 }
 
-func (h *Host) transfer(g GroupID, to uint64) { h.core(g).transfer(to) }
+func (h *Host) transfer(g GroupID, to uint64) { h.core(g).transfer(to, CauseHandover) }

@@ -90,6 +90,7 @@ func (c *core) peerClosed(peer uint64) {
 		return
 	}
 	_ = c.rn.ForgetLeader()
+	c.witness.suspect(CauseClosed)
 	c.touch()
 	l.until = 2 * c.cfg.ElectionTicks
 	l.turn = rankTicks * c.peers.rank(c.cfg.ID)
@@ -169,6 +170,9 @@ func (c *core) receiveVote(m *raftpb.Message) {
 		l.early, l.age = m, 0
 	}
 	c.step(m)
+	if isHandover(m) && m.GetTerm() > s.Term {
+		c.witness.suspect(CauseHandover)
+	}
 	if s.Leader == 0 && s.Role == Follower && l.until > 0 && m.GetType() == raftpb.MsgPreVote && c.longerThan(m) {
 		c.campaign()
 	}
@@ -209,13 +213,17 @@ func (c *core) tickLeadership() {
 		}
 	}
 	b := c.rn.BasicStatus()
+	c.witness.tick(b)
 	if b.RaftState == raft.StateLeader {
 		c.noSpace = c.lacksSpace()
 	}
 	if b.RaftState == raft.StateLeader && b.LeadTransferee == raft.None {
-		if l.draining || l.damaged {
+		if l.draining {
 			l.damaged = false
-			c.drain()
+			c.drain(CauseDrain)
+		} else if l.damaged {
+			l.damaged = false
+			c.drain(CauseDamage)
 		} else if c.cfg.Full() {
 			c.yield()
 		} else if !c.connect() {
@@ -258,7 +266,7 @@ func (c *core) connect() bool {
 	// notice it at the same moment, so one of them may briefly seem to be better connected.
 	if l.worse++; l.worse >= c.cfg.ElectionTicks {
 		l.worse = 0
-		c.transfer(to)
+		c.transfer(to, CauseConnections)
 	}
 	return true
 }
@@ -278,7 +286,7 @@ func (c *core) spread() {
 		return
 	}
 	l.steady = -10 * c.cfg.spreadTicks
-	c.transfer(to.id)
+	c.transfer(to.id, CauseBalance)
 }
 
 // caughtUp reports whether a member has stored all entries that were committed at the last tick,
@@ -299,7 +307,7 @@ func (c *core) caughtUp(id uint64) bool {
 }
 
 // drain transfers the leadership to the active voter with the longest log, other than this node.
-func (c *core) drain() {
+func (c *core) drain(cause Cause) {
 	var to, match uint64
 	c.rn.WithProgress(func(id uint64, _ raft.ProgressType, pr tracker.Progress) {
 		if p := c.peers.find(id); id == c.cfg.ID || !p.voter || !p.active() {
@@ -310,13 +318,14 @@ func (c *core) drain() {
 		}
 	})
 	if to != 0 {
-		c.transfer(to)
+		c.transfer(to, cause)
 	}
 }
 
-func (c *core) transfer(to uint64) {
+func (c *core) transfer(to uint64, cause Cause) {
 	if b := c.rn.BasicStatus(); b.RaftState == raft.StateLeader && to != c.cfg.ID {
 		c.rn.TransferLeader(to)
+		c.witness.cause = cause
 		c.touch()
 	}
 }

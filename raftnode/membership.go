@@ -194,7 +194,7 @@ func (c *core) want(voters []uint64) {
 	}
 	for _, s := range changes {
 		if s.GetNodeId() == c.cfg.ID { // the change removes this node, so hand over and let the next leader make it
-			c.drain()
+			c.drain(CauseRemoval)
 			return
 		}
 	}

@@ -192,7 +192,10 @@ func (c *core) send(out *Output, m *raftpb.Message) {
 		// Raft does not use Index and Commit in this message, so they carry this node's number of
 		// connections and its applied index to the leader; see receiveHeartbeatResp.
 		m.Index, m.Commit = c.links.count, new(c.applied)
-	case raftpb.MsgReadIndexResp, raftpb.MsgTimeoutNow:
+	case raftpb.MsgTimeoutNow:
+		m.Index = new(uint64(c.witness.cause)) // see receiveHandover
+		fallthrough
+	case raftpb.MsgReadIndexResp:
 		if p != nil {
 			c.releaseTo(out, p)
 		}

@@ -274,6 +274,8 @@ type Output struct {
 	Reads []Read
 	// States are the new states of groups whose Role, Leader, Term or Proposing field changed.
 	States []State
+	// Elections are the changes in States that are elections whose cause this node knows.
+	Elections []Election
 	// Stopped are the groups for which Host.Stop is complete.
 	Stopped []GroupID
 	// Held is set if the Host is delaying messages that carry only a new commit index. It delays them

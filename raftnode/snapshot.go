@@ -69,7 +69,7 @@ func (h *Host) Restart(g GroupID) error {
 	if err != nil {
 		return err
 	}
-	c.state = old.state
+	c.state, c.witness = old.state, old.witness
 	c.reads.last = old.reads.last
 	c.lead.draining = h.draining
 	for i := range h.cores {

@@ -67,7 +67,7 @@ func (c *core) yielding() bool { return !c.noSpace && c.cfg.Full() }
 func (c *core) yield() {
 	for _, v := range c.peers.voters() {
 		if v.disk == diskFree && v.active() && c.caughtUp(v.id) {
-			c.transfer(v.id)
+			c.transfer(v.id, CauseDiskFull)
 			return
 		}
 	}
