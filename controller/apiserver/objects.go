@@ -98,7 +98,7 @@ func (s *Server) object(w http.ResponseWriter, r *http.Request, kind string) (v1
 	o, err := manifests.DecodeObject(kind, b)
 	var wrong manifests.Errors
 	if errors.As(err, &wrong) {
-		return nil, v1alpha1.Invalid(kind, name, wrong.Fields())
+		return nil, invalidManifest(kind, name, wrong)
 	}
 	if err != nil {
 		return nil, badRequest("%v", err)
@@ -107,6 +107,15 @@ func (s *Server) object(w http.ResponseWriter, r *http.Request, kind string) (v1
 		return nil, badRequest("metadata.name is %q, but the path has %q", got, name)
 	}
 	return o, nil
+}
+
+// invalidManifest returns the error for a body that cannot be decoded. Each cause has its line.
+func invalidManifest(kind, name string, wrong manifests.Errors) *v1alpha1.Status {
+	status := v1alpha1.Invalid(kind, name, wrong.Fields())
+	for i, e := range wrong {
+		status.Details.Causes[i].Line = e.Line
+	}
+	return status
 }
 
 func (s *Server) putCluster(w http.ResponseWriter, r *http.Request) error {

@@ -37,6 +37,8 @@ type StatusCause struct {
 	Reason  string `json:"reason,omitempty"`
 	Message string `json:"message,omitempty"`
 	Field   string `json:"field,omitempty"`
+	// Line is the line of the request's body that has the error, counted from 1, or 0 if it is unknown.
+	Line int `json:"line,omitempty"`
 }
 
 // StatusReason is the reason of an error in one word, for programs.
