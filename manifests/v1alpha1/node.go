@@ -62,6 +62,13 @@ type NodeStatus struct {
 	StartedAt *MicroTime `json:"startedAt,omitempty"`
 	// Version is the program version that the node reports.
 	Version string `json:"version,omitempty"`
+	// Program identifies the program file of the running process, and so tells builds with the same
+	// Version apart. It is empty unless a controller of this machine has started the process.
+	Program string `json:"program,omitempty"`
+	// Revision is the number of the revision that the running process has, or 0 if it is unknown.
+	// Outdated is set if the process must be restarted to get the current revision or addresses.
+	Revision int64 `json:"revision,omitempty"`
+	Outdated bool  `json:"outdated,omitempty"`
 	// DataDir is the node's folder.
 	DataDir string `json:"dataDir,omitempty"`
 	// Replacement is set while the node gets a new copy of the data, because it has lost its own.
