@@ -156,6 +156,7 @@ func (b nodeBackend) Status() nodestatus.Status {
 	if b.Engine == nil {
 		return s
 	}
+	s.Level = int(b.Engine.Level())
 	for _, g := range b.Engine.Status() {
 		chain, applied := b.Chain(g.Group)
 		status := nodestatus.Group{ID: g.Group.String(), Role: g.Role.String(), Leader: b.nodeName(g.Leader),

@@ -7,6 +7,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/wiber/wiber/topics"
 	"github.com/wiber/wiber/topics/nodestatus"
 )
 
@@ -19,17 +20,22 @@ type process struct {
 	start    string        // a random id of this call of Run
 	began    time.Duration // on the monotonic clock
 	settings string        // hash of the settings
+	revision string        // hash of the revision
+	build    string        // identifies the program
 	restart  atomic.Bool   // a restart was requested
 }
 
 func newProcess(o Options) *process {
-	return &process{start: newID(), began: o.Clock.Mono(), settings: o.Cluster.Spec.SettingsHash()}
+	program, _ := os.Executable() // without a path, the build is unknown
+	return &process{start: newID(), began: o.Clock.Mono(), settings: o.Cluster.Spec.SettingsHash(),
+		revision: o.Cluster.RevisionHash(), build: nodestatus.BuildOf(program)}
 }
 
 func (n *node) processStatus() nodestatus.Process {
 	p := n.o.process
 	return nodestatus.Process{Start: p.start, PID: os.Getpid(), UptimeMillis: (n.clock.Mono() - p.began).Milliseconds(),
-		Settings: p.settings, Draining: n.exit.isRequested(), Waiting: n.exit.waiting()}
+		Settings: p.settings, Draining: n.exit.isRequested(), Waiting: n.exit.waiting(),
+		Revision: p.revision, Build: p.build, MaxLevel: int(topics.HighestLevel())}
 }
 
 // LogFile implements server.Process.

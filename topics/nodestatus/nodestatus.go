@@ -11,6 +11,7 @@ type Status struct {
 	Version     string    `json:"version"`
 	Incarnation uint64    `json:"incarnation"`           // number of starts with this data folder
 	StartNumber uint64    `json:"startNumber,omitempty"` // identifies this start, even after the folder was replaced
+	Level       int       `json:"level,omitempty"`       // the cluster's feature level; absent while the node starts
 	Process     Process   `json:"process"`
 	Groups      []Group   `json:"groups"`
 	Clock       Clock     `json:"clock"`
@@ -35,6 +36,12 @@ type Process struct {
 	// lose its majority without the node. The text says what the node is waiting for, for example
 	// "waiting for n3 (not responding)".
 	Waiting string `json:"waiting,omitempty"`
+	// Revision is the hash of the revision that the process was started with. Build tells programs
+	// with the same version apart, and MaxLevel is the highest feature level that the program supports.
+	// Release 0ee8579d reports none of the three.
+	Revision string `json:"revision,omitempty"`
+	Build    string `json:"build,omitempty"`
+	MaxLevel int    `json:"maxLevel,omitempty"`
 }
 
 // Replacement describes the progress of a node that has lost its data and is copying it from the
