@@ -205,6 +205,8 @@ type ClusterStatus struct {
 	Nodes      int         `json:"nodes,omitempty"`
 	ReadyNodes int         `json:"readyNodes,omitempty"`
 	Conditions []Condition `json:"conditions,omitempty"`
+	// Rollout is the progress of the current revision. Controllers of 0ee8579d do not report it.
+	Rollout RolloutStatus `json:"rollout,omitzero"`
 }
 
 // The conditions of a cluster.
