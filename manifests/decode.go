@@ -7,6 +7,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"path/filepath"
 	"reflect"
 	"regexp"
 	"slices"
@@ -181,19 +182,27 @@ func (d *decoder) object(root *yaml.Node, kind, prefix string) {
 		return
 	}
 	v.FieldByName("Status").SetZero()
+	var open unplaced
 	if c, ok := object.(*v1alpha1.Cluster); ok {
-		d.complete(c)
+		open = d.complete(c, prefix+"spec.")
 	}
-	d.finish(root, object, object.Validate(), prefix)
+	d.finish(root, Document{Object: object, unplaced: open}, object.Validate(), prefix)
 }
 
-// complete sets the defaults of a cluster, and expands ~ in its data root.
-func (d *decoder) complete(c *v1alpha1.Cluster) {
+// complete sets the defaults of a cluster, and expands ~ in its data root. spec is the prefix of the
+// paths of the spec's fields.
+func (d *decoder) complete(c *v1alpha1.Cluster, spec string) unplaced {
+	_, hasRoot := d.lines[spec+"dataRoot"]
+	open := unplaced{ports: c.Spec.Replicas != 0, defaultRoot: !hasRoot}
 	c.Default()
 	// The body of a request has no file name. Its sender may have another home folder.
 	if root, err := config.Path(c.Spec.DataRoot); err == nil && d.file != "" {
 		c.Spec.DataRoot = root
 	}
+	if !filepath.IsAbs(c.Spec.DataRoot) {
+		open.root = c.Spec.DataRoot
+	}
+	return open
 }
 
 // sameType checks that an object has the expected kind and API version. The check is needed for the
@@ -211,10 +220,11 @@ func (d *decoder) sameType(root *yaml.Node, got *v1alpha1.TypeMeta, kind, prefix
 }
 
 // finish records the validation errors or, if there are none, the object.
-func (d *decoder) finish(root *yaml.Node, object v1alpha1.Object, errs v1alpha1.FieldErrors, prefix string) {
+func (d *decoder) finish(root *yaml.Node, doc Document, errs v1alpha1.FieldErrors, prefix string) {
 	d.invalid(root, errs, prefix)
 	if len(errs) == 0 {
-		d.docs = append(d.docs, Document{Object: object, File: d.file, Line: root.Line, Warning: d.warning})
+		doc.File, doc.Line, doc.Warning = d.file, root.Line, d.warning
+		d.docs = append(d.docs, doc)
 	}
 }
 
@@ -263,8 +273,8 @@ func (d *decoder) shortForm(root *yaml.Node) {
 	if len(d.errs) > before {
 		return
 	}
-	d.complete(c)
-	d.finish(root, c, withoutSpec(c.Validate()), "")
+	open := d.complete(c, "")
+	d.finish(root, Document{Object: c, unplaced: open}, withoutSpec(c.Validate()), "")
 }
 
 // topicSpec reads the fields of a topic's spec.

@@ -71,6 +71,8 @@ type Document struct {
 	// Warning is set if the document is valid but may not have the intended effect. It names the
 	// file, the line and the field.
 	Warning string
+
+	unplaced unplaced
 }
 
 // Error is an error in the input.

@@ -1,0 +1,26 @@
+package v1alpha1
+
+// Ports are the four ports of a node. NodeSpec describes them.
+type Ports struct {
+	Port      int `json:"port"`
+	PeerPort  int `json:"peerPort"`
+	HTTPPort  int `json:"httpPort"`
+	KafkaPort int `json:"kafkaPort"`
+}
+
+// DefaultPorts returns the ports of a node whose manifest has only the client port.
+func DefaultPorts(port int) Ports {
+	return Ports{port, port + PeerPortOffset, port + HTTPPortOffset, port + KafkaPortOffset}
+}
+
+// All returns the ports in the order of the fields.
+func (p Ports) All() []int { return []int{p.Port, p.PeerPort, p.HTTPPort, p.KafkaPort} }
+
+// Ports returns the node's ports.
+func (n NodeSpec) Ports() Ports { return Ports{n.Port, n.PeerPort, n.HTTPPort, n.KafkaPort} }
+
+// WithPorts returns the node with other ports.
+func (n NodeSpec) WithPorts(p Ports) NodeSpec {
+	n.Port, n.PeerPort, n.HTTPPort, n.KafkaPort = p.Port, p.PeerPort, p.HTTPPort, p.KafkaPort
+	return n
+}
