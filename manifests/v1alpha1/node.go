@@ -69,6 +69,8 @@ type NodeStatus struct {
 	// Outdated is set if the process must be restarted to get the current revision or addresses.
 	Revision int64 `json:"revision,omitempty"`
 	Outdated bool  `json:"outdated,omitempty"`
+	// Ports are the ports of the running process. They are set only while they differ from the spec.
+	Ports Ports `json:"ports,omitzero"`
 	// DataDir is the node's folder.
 	DataDir string `json:"dataDir,omitempty"`
 	// Replacement is set while the node gets a new copy of the data, because it has lost its own.

@@ -24,3 +24,12 @@ func (n NodeSpec) WithPorts(p Ports) NodeSpec {
 	n.Port, n.PeerPort, n.HTTPPort, n.KafkaPort = p.Port, p.PeerPort, p.HTTPPort, p.KafkaPort
 	return n
 }
+
+// Listening returns the node's spec with the ports at which the node can be reached now. After a
+// change of ports, these are the previous ones until the node restarts.
+func (n *Node) Listening() NodeSpec {
+	if n.Status.Ports == (Ports{}) {
+		return n.Spec.NodeSpec
+	}
+	return n.Spec.WithPorts(n.Status.Ports)
+}
