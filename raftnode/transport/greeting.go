@@ -20,6 +20,7 @@ const (
 	maxClusterBytes = 64
 	maxGroups       = 1 << 13
 	maxExtension    = 4096
+	extensionBytes  = 2 + 2 + 2 // the level and the ports
 )
 
 // Hello is the information that each of the two nodes sends to the other at the start of a
@@ -34,7 +35,13 @@ type Hello struct {
 	// Level is the highest feature level that the sending node supports. It is 0 if the node's
 	// program does not report one.
 	Level uint16
+	// Ports are those of the sending node. They are 0 if the node's program does not report them.
+	Ports Ports
 }
+
+// Ports are the ports of a node that other nodes need to know. While a cluster changes its ports,
+// they differ from those in the settings of the other nodes.
+type Ports struct{ Peer, Kafka uint16 }
 
 // Known is what this node knows about another node. It is sent to that other node as part of a
 // Hello.
@@ -128,7 +135,9 @@ func (h *Hello) appendHead(b []byte, magic string, version, x uint16, from uint6
 // the extension: its length, and fields to which later programs may add.
 func (h *Hello) appendRest(b []byte, start int, v uint16, text string) []byte {
 	if v == version {
-		b = binary.LittleEndian.AppendUint16(binary.LittleEndian.AppendUint16(b, 2), h.Level)
+		for _, field := range []uint16{extensionBytes, h.Level, h.Ports.Peer, h.Ports.Kafka} {
+			b = binary.LittleEndian.AppendUint16(b, field)
+		}
 	}
 	for i, index := range h.Synced {
 		b = binary.LittleEndian.AppendUint64(b, index)
@@ -177,6 +186,9 @@ func readRest(r io.Reader, head []byte, n int) (h Hello, from uint64, text strin
 			return h, 0, "", err
 		}
 		h.Level = binary.LittleEndian.Uint16(extension[2:])
+		if len(extension) >= 2+extensionBytes {
+			h.Ports = Ports{binary.LittleEndian.Uint16(extension[4:]), binary.LittleEndian.Uint16(extension[6:])}
+		}
 		head = slices.Concat(head, extension)
 	}
 	rest := make([]byte, int(groups)*16+n+4)

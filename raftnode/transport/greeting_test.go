@@ -11,7 +11,7 @@ import (
 
 func TestOnlyGreeting8HasTheLevel(t *testing.T) {
 	for v, level := range map[uint16]uint16{oldestVersion: 0, version: 2} {
-		g := greeting{Hello: Hello{77, []uint64{4}, Known{2, 76, []uint64{5}}, 2}, version: v, from: 1, cluster: "c"}
+		g := greeting{Hello: Hello{77, []uint64{4}, Known{2, 76, []uint64{5}}, 2, Ports{}}, version: v, from: 1, cluster: "c"}
 		b := g.append(nil)
 		g.Level = level
 		if got, err := readGreeting(bytes.NewReader(b)); err != nil || !reflect.DeepEqual(got, g) {
@@ -28,11 +28,12 @@ func TestOnlyGreeting8HasTheLevel(t *testing.T) {
 }
 
 func TestUnknownFieldsOfAGreetingAreSkipped(t *testing.T) {
-	g := greeting{Hello: Hello{77, []uint64{4}, Known{2, 76, []uint64{5}}, 3}, version: version, from: 1, cluster: "c"}
+	g := greeting{Hello: Hello{77, []uint64{4}, Known{2, 76, []uint64{5}}, 3, Ports{9201, 9401}}, version: version, from: 1, cluster: "c"}
 	known := g.append(nil)
-	for extra, valid := range map[int]bool{5: true, maxExtension - 2: true, maxExtension - 1: false} {
-		b := slices.Concat(known[:headBytes+4], make([]byte, extra), known[headBytes+4:len(known)-4])
-		binary.LittleEndian.PutUint16(b[headBytes:], uint16(2+extra))
+	const end = headBytes + 2 + extensionBytes
+	for extra, valid := range map[int]bool{5: true, maxExtension - extensionBytes: true, maxExtension - extensionBytes + 1: false} {
+		b := slices.Concat(known[:end], make([]byte, extra), known[end:len(known)-4])
+		binary.LittleEndian.PutUint16(b[headBytes:], uint16(extensionBytes+extra))
 		b = binary.LittleEndian.AppendUint32(b, crc32.Checksum(b, castagnoli))
 		if got, err := readGreeting(bytes.NewReader(b)); (err == nil) != valid || valid && !reflect.DeepEqual(got, g) {
 			t.Errorf("%d more bytes: %+v, %v", extra, got, err)

@@ -1,20 +1,25 @@
 package transport
 
 import (
+	"cmp"
 	"context"
 	"net"
+	"slices"
+	"strconv"
 	"sync"
 )
 
 // route chooses the address at which a link dials its peer. This is normally the address in the
-// settings. But a peer may have moved, and the settings or DNS may still give its previous host. So
-// the link also tries the host from which the peer last connected.
+// settings. But a peer may have moved to another host or port since this node started, and DNS may
+// still give its previous host. So the link also tries the address that it learned from the peer's
+// last connection, and the port that is planned for the peer.
 type route struct {
-	addr string // from the settings; never changes
+	addr    string     // from the settings; never changes
+	planned func() int // returns TCPOptions.PlannedPort for the peer; may be nil
 
 	mu      sync.Mutex // guards the fields below
-	seen    string     // the host from which the peer last connected, with the port of addr
-	useSeen bool       // the next dial goes to seen
+	seen    string     // the host from which the peer last connected, with its peer port
+	use     string     // the address of the next dial; empty for addr
 	tried   string     // the address of the latest attempt to connect
 	abandon func()     // cancels the latest attempt to connect
 }
@@ -40,34 +45,59 @@ func (r *route) connect(ctx context.Context, d *net.Dialer) (net.Conn, string, e
 func (r *route) next(cancel func()) string {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	r.tried, r.abandon = r.addr, cancel
-	if r.useSeen {
-		r.tried = r.seen
-	}
+	r.tried, r.abandon = cmp.Or(r.use, r.addr), cancel
 	return r.tried
 }
 
-// dialled records the result of a dial. After a failure, the link tries the other address.
+// dialled records the result of a dial. After a failure, the link tries the next address.
 func (r *route) dialled(ok bool) {
+	planned := r.plannedAddr()
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	r.useSeen = !ok && r.seen != "" && r.tried != r.seen
+	r.use = ""
+	if ok {
+		return
+	}
+	addrs := []string{r.addr}
+	for _, addr := range []string{r.seen, planned} {
+		if addr != "" && !slices.Contains(addrs, addr) {
+			addrs = append(addrs, addr)
+		}
+	}
+	r.use = addrs[(slices.Index(addrs, r.tried)+1)%len(addrs)]
 }
 
-// cameFrom is called when the peer has opened an authenticated connection to this node.
-func (r *route) cameFrom(remote net.Addr) {
+// plannedAddr returns the host of the settings with the planned port, or "" if no port is planned.
+func (r *route) plannedAddr() string {
+	host, _, err := net.SplitHostPort(r.addr)
+	if r.planned == nil || err != nil {
+		return ""
+	}
+	if port := r.planned(); port != 0 {
+		return net.JoinHostPort(host, strconv.Itoa(port))
+	}
+	return ""
+}
+
+// cameFrom is called when the peer has opened an authenticated connection to this node. peerPort is
+// the port that its greeting names, or 0.
+func (r *route) cameFrom(remote net.Addr, peerPort uint16) {
 	host, _, err := net.SplitHostPort(remote.String())
 	if err != nil {
 		return
 	}
-	_, port, err := net.SplitHostPort(r.addr)
+	_, configured, err := net.SplitHostPort(r.addr)
 	if err != nil {
 		return
 	}
+	port := configured
+	if peerPort != 0 {
+		port = strconv.Itoa(int(peerPort))
+	}
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	if seen := net.JoinHostPort(host, port); seen != r.seen {
-		r.seen, r.useSeen = seen, true
+	if seen := net.JoinHostPort(host, port); seen != r.seen || port != configured {
+		r.seen, r.use = seen, seen
 		if r.abandon != nil && r.tried != seen {
 			r.abandon()
 		}

@@ -29,6 +29,10 @@ type TCPOptions struct {
 	// (host:port). Raft ids are not used as keys, because a node's raft id changes when its folder
 	// is replaced. An entry for this node itself is ignored.
 	Peers map[uint64]string
+	// PlannedPort returns the peer port that a node will have after its next start, or 0 if that is
+	// unknown. A link tries that port if it cannot connect at the address in Peers. The function is
+	// called concurrently, and must not block. Optional.
+	PlannedPort func(node uint64) int
 	// Names maps the number of each peer to the name that is used in logs and errors. A peer
 	// without a name is shown as a number.
 	Names map[uint64]string
@@ -145,6 +149,9 @@ func NewTCP(o TCPOptions) (*TCP, error) {
 			continue
 		}
 		l := &link{t: t, node: node, route: route{addr: addr}, queue: newQueue(o.QueueBytes, queueMessages), kickc: make(chan struct{}, 1), tried: make(chan struct{})}
+		if o.PlannedPort != nil {
+			l.route.planned = func() int { return o.PlannedPort(node) }
+		}
 		t.links[node] = l
 		t.peers[node] = &peer{conns: make(map[*peerConn]bool)}
 	}
@@ -249,7 +256,7 @@ func (t *TCP) greeted(conn net.Conn) (*peerConn, error) {
 	}
 	_ = conn.SetDeadline(time.Time{})
 	l := t.links[nodeOf(g.from)]
-	l.route.cameFrom(conn.RemoteAddr())
+	l.route.cameFrom(conn.RemoteAddr(), g.Ports.Peer)
 	l.kick()
 	return pc, nil
 }
