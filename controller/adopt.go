@@ -9,6 +9,7 @@ import (
 	"path/filepath"
 	"time"
 
+	"github.com/wiber/wiber/controller/internal/nodeapi"
 	"github.com/wiber/wiber/controller/plan"
 	"github.com/wiber/wiber/controller/proc"
 	"github.com/wiber/wiber/manifests/v1alpha1"
@@ -126,7 +127,7 @@ func (c *Controller) findRunning(ctx context.Context, n *node, cl *v1alpha1.Clus
 	if m.process != nil || !ok {
 		return nil
 	}
-	answer, err := c.o.nodes.Identity(ctx, address(spec, spec.HTTPPort))
+	answer, err := c.o.nodes.Identity(ctx, nodeapi.Address(spec, spec.HTTPPort))
 	if err != nil || answer.Node == "" {
 		m.refused = ""
 		return nil // no node answers; if another program has the port, starting the node reports that
@@ -209,7 +210,7 @@ func (c *Controller) claim(ctx context.Context, k key, cluster *v1alpha1.Cluster
 	if err != nil {
 		return nil, fmt.Errorf("node %s reports pid %d, which was not found: %w", answer.Node, answer.PID, err)
 	}
-	again, err := c.o.nodes.Identity(ctx, address(spec, spec.HTTPPort))
+	again, err := c.o.nodes.Identity(ctx, nodeapi.Address(spec, spec.HTTPPort))
 	if err != nil || again != answer {
 		return nil, fmt.Errorf("node %s (pid %d) stopped responding: %w", answer.Node, answer.PID, proc.ErrGone)
 	}
@@ -223,7 +224,7 @@ func (c *Controller) confirm(ctx context.Context, n *node, cl *v1alpha1.Cluster,
 	if m.confirmed {
 		return nil
 	}
-	answer, err := c.o.nodes.Identity(ctx, address(spec, spec.HTTPPort))
+	answer, err := c.o.nodes.Identity(ctx, nodeapi.Address(spec, spec.HTTPPort))
 	if err != nil {
 		return err
 	}
@@ -288,7 +289,7 @@ func (c *Controller) portsFree(ctx context.Context, k key, cluster *v1alpha1.Clu
 		if err == nil {
 			continue
 		}
-		answer, ierr := c.o.nodes.Identity(ctx, address(spec, spec.HTTPPort))
+		answer, ierr := c.o.nodes.Identity(ctx, nodeapi.Address(spec, spec.HTTPPort))
 		if ierr != nil || answer.Node == "" {
 			return err
 		}
@@ -303,7 +304,7 @@ var errKafkaPort = errors.New("stop it or choose another kafkaPort")
 
 // portFree returns an error if any process uses this port of the node.
 func (c *Controller) portFree(spec v1alpha1.NodeSpec, network string, port int) error {
-	err := c.procs.CheckPort(network, address(spec, port))
+	err := c.procs.CheckPort(network, nodeapi.Address(spec, port))
 	if pe := (*proc.PortError)(nil); !errors.As(err, &pe) || !pe.InUse {
 		return err
 	}

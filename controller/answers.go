@@ -4,11 +4,8 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"io"
-	"net"
-	"os"
-	"syscall"
 
+	"github.com/wiber/wiber/controller/internal/nodeapi"
 	"github.com/wiber/wiber/controller/proc"
 	"github.com/wiber/wiber/manifests/v1alpha1"
 	"github.com/wiber/wiber/topics/nodestatus"
@@ -27,7 +24,7 @@ func (c *Controller) probe(ctx context.Context, n *node, cl *v1alpha1.Cluster) {
 		// The controller could then restart the node even though the quorum depends on it.
 		spec.Host = m.run.Address
 	}
-	addr := address(spec, spec.HTTPPort)
+	addr := nodeapi.Address(spec, spec.HTTPPort)
 	ready := c.o.nodes.Ready(ctx, addr)
 	st, err := c.o.nodes.Status(ctx, addr)
 	if err == nil && (st.Node != n.key.node || st.Cluster != n.key.cluster) {
@@ -38,7 +35,7 @@ func (c *Controller) probe(ctx context.Context, n *node, cl *v1alpha1.Cluster) {
 		// confirmed again.
 		m.confirmed = m.confirmed && m.run.Incarnation == st.Incarnation
 		err = c.confirm(ctx, n, cl, spec)
-		if len(m.status.Groups) == 0 && errors.As(ready, new(*notReadyError)) {
+		if len(m.status.Groups) == 0 && errors.As(ready, new(*nodeapi.NotReadyError)) {
 			ready = c.o.nodes.Ready(ctx, addr) // the first answer may be from before the node had started
 		}
 	}
@@ -50,7 +47,7 @@ func (c *Controller) probe(ctx context.Context, n *node, cl *v1alpha1.Cluster) {
 		m.misses++
 		c.readiness(n, err)
 		m.ready = false
-		m.notReady = "it is not responding: " + briefly(err)
+		m.notReady = "it is not responding: " + nodeapi.Briefly(err)
 		return
 	}
 	if cl.Spec.IsSpread() && st.Process.Settings != "" {
@@ -73,7 +70,7 @@ func (c *Controller) answered(n *node, st nodestatus.Status, ready error) {
 	c.readiness(n, ready)
 	m.ready = ready == nil
 	m.notReady = ""
-	var nr *notReadyError
+	var nr *nodeapi.NotReadyError
 	switch {
 	case ready == nil:
 		if !m.everReady {
@@ -81,9 +78,9 @@ func (c *Controller) answered(n *node, st nodestatus.Status, ready error) {
 		}
 		m.everReady = true
 	case errors.As(ready, &nr):
-		m.notReady = nr.why
+		m.notReady = nr.Why
 	default:
-		m.notReady = briefly(ready)
+		m.notReady = nodeapi.Briefly(ready)
 	}
 	if why := m.diskFull(); why != "" && !m.ready {
 		// Prefer the full disk as the reason. The readiness probe was answered before the status
@@ -105,27 +102,4 @@ func (c *Controller) exiting(p proc.Process) bool {
 	case <-c.ctx.Done():
 		return false
 	}
-}
-
-// briefly returns the part of a network error that is useful to users.
-func briefly(err error) string {
-	var errno syscall.Errno
-	var dns *net.DNSError
-	switch {
-	case errors.As(err, &dns):
-		return "cannot resolve the name: " + dns.Err
-	case timedOut(err):
-		return "no response within " + probeTimeout.String()
-	case errors.As(err, &errno):
-		return errno.Error() // such as "connection refused" or "connection reset by peer"
-	case errors.Is(err, io.EOF), errors.Is(err, io.ErrUnexpectedEOF):
-		return "it closed the connection"
-	}
-	return err.Error()
-}
-
-// timedOut reports whether a request failed because its own time limit or that of the dial was
-// reached.
-func timedOut(err error) bool {
-	return errors.Is(err, context.DeadlineExceeded) || errors.Is(err, os.ErrDeadlineExceeded)
 }

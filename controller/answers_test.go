@@ -5,6 +5,8 @@ import (
 	"sync"
 	"testing"
 	"time"
+
+	"github.com/wiber/wiber/controller/internal/nodeapi"
 )
 
 // lateJoiners are nodes that finish their start between the two requests of their first probe.
@@ -15,7 +17,7 @@ type lateJoiners struct {
 
 func (l *lateJoiners) Ready(ctx context.Context, addr string) error {
 	if _, again := l.asked.LoadOrStore(addr, true); !again {
-		return &notReadyError{"starting"}
+		return &nodeapi.NotReadyError{Why: "starting"}
 	}
 	return l.fakeNodes.Ready(ctx, addr)
 }

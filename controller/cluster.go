@@ -8,6 +8,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/wiber/wiber/controller/internal/nodeapi"
 	"github.com/wiber/wiber/controller/plan"
 	"github.com/wiber/wiber/controller/store"
 	"github.com/wiber/wiber/manifests/v1alpha1"
@@ -135,7 +136,7 @@ func (c *Controller) makeNodes(cl *v1alpha1.Cluster) error {
 		}
 		switch result {
 		case store.Created:
-			c.events.Normal(cl.Name, spec.ID, v1alpha1.EventCreated, "on %s", address(spec, spec.Port))
+			c.events.Normal(cl.Name, spec.ID, v1alpha1.EventCreated, "on %s", nodeapi.Address(spec, spec.Port))
 		case store.Configured:
 			c.queue.Add(key{cl.Name, spec.ID}) // the node's status may have to report the new generation
 		}
@@ -237,7 +238,7 @@ func (c *Controller) forgetCluster(cl *v1alpha1.Cluster) error {
 		delete(c.nodes, n.key)
 	}
 	c.reports.forget(cl.Name)
-	delete(c.topics, cl.UID)
+	c.topics.Forget(cl.UID)
 	delete(c.synced, cl.Name)
 	c.outvoted.set(cl.Name, "")
 	c.throughput.Forget(cl.Name)

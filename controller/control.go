@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/wiber/wiber/controller/apiserver"
+	"github.com/wiber/wiber/controller/internal/nodeapi"
 	"github.com/wiber/wiber/controller/plan"
 	"github.com/wiber/wiber/controller/store"
 	"github.com/wiber/wiber/manifests/v1alpha1"
@@ -499,12 +500,11 @@ func (c *Controller) propagate(cl *v1alpha1.Cluster) error {
 
 // apiError converts a store error to an API error.
 func apiError(o v1alpha1.Object, err error) error {
-	kind, name := o.Type().Kind, o.Meta().Name
 	switch {
 	case errors.Is(err, store.ErrConflict):
-		return v1alpha1.Conflict(kind, name, "the object has been modified; get the latest version and try again")
+		return nodeapi.Modified(o)
 	case errors.Is(err, store.ErrNotFound):
-		return v1alpha1.NotFound(kind, name)
+		return v1alpha1.NotFound(o.Type().Kind, o.Meta().Name)
 	}
 	return err
 }

@@ -21,6 +21,7 @@ import (
 	"github.com/wiber/wiber/config/access"
 	clusterkey "github.com/wiber/wiber/config/key"
 	"github.com/wiber/wiber/controller/apiserver"
+	"github.com/wiber/wiber/controller/internal/nodeapi"
 	"github.com/wiber/wiber/controller/internal/recorder"
 	"github.com/wiber/wiber/controller/plan"
 	"github.com/wiber/wiber/controller/proc"
@@ -55,7 +56,7 @@ const (
 	// controller has no record of it.
 	logInUseDelay = time.Second
 	// workers is the number of keys of the work queue that are reconciled at the same time. A node
-	// that hangs blocks a worker for up to twice probeTimeout.
+	// that hangs blocks a worker for up to twice nodeapi.ProbeTimeout.
 	workers = 8
 	// errorMin and errorMax limit the delay before a key is retried after an error.
 	errorMin = 5 * time.Millisecond
@@ -68,6 +69,8 @@ const (
 // access to the field node.machine. The other fields of the node struct are shared between workers
 // and guarded by mu.
 type Controller struct {
+	*topicBackend
+
 	o     Options
 	store *store.Store
 	// permissions are safe for concurrent use.
@@ -86,11 +89,11 @@ type Controller struct {
 	ctx    context.Context
 
 	passes     passes
-	clients    clients // connections to the clusters, for API requests that publish or read messages
+	clients    *nodeapi.Clients // connections to the clusters, for API requests that publish or read messages
 	roots      roots
 	outvoted   outvoted
 	throughput *recorder.Throughput
-	topics     map[string]*topicLister // by uid of the cluster; guarded by mu
+	topics     *nodeapi.Lists
 
 	applyMu sync.Mutex // held while a cluster is created, changed or deleted
 	fileMu  sync.Mutex // held while a cluster file, which nodes read, is written
@@ -165,7 +168,7 @@ func Run(ctx context.Context, o Options) error {
 	}
 	o.login = access.LoginAs(access.Admin, o.key.Password)
 	if o.nodes == nil {
-		o.nodes = newHTTPNodes(o.login, o.key.ClientTLS())
+		o.nodes = nodeapi.NewHTTP(o.login, o.key.ClientTLS())
 	}
 	if o.peers == nil {
 		o.peers = newHTTPPeers(o.login, o.key.ClientTLS())
@@ -227,7 +230,7 @@ func Run(ctx context.Context, o Options) error {
 		c.log.Warn("open requests were canceled", "err", serr)
 		_ = server.Close()
 	}
-	c.clients.close()
+	c.clients.Close()
 	cancel()
 	c.queue.ShutDown()
 	wg.Wait()
@@ -281,7 +284,7 @@ func listen(ctx context.Context, addr string, config *tls.Config) (net.Listener,
 
 func newController(ctx context.Context, o Options, st *store.Store, exe string) *Controller {
 	endc := make(chan struct{})
-	return &Controller{
+	c := &Controller{
 		o:          o,
 		store:      st,
 		events:     recorder.New(st, o.Clock, o.Logger),
@@ -292,19 +295,22 @@ func newController(ctx context.Context, o Options, st *store.Store, exe string) 
 		queue: workqueue.NewTypedRateLimitingQueue(
 			workqueue.NewTypedItemExponentialFailureRateLimiter[key](errorMin, errorMax)),
 		exe:      exe,
-		clients:  clients{clock: o.Clock, login: o.login, key: o.key},
+		clients:  nodeapi.NewClients(o.Clock, o.login, o.key),
 		endc:     endc,
 		end:      sync.OnceFunc(func() { close(endc) }),
 		ctx:      ctx,
 		nodes:    map[key]*node{},
 		reports:  newReports(),
-		topics:   map[string]*topicLister{},
 		kept:     map[string][]string{},
 		roots:    roots{locks: map[string]*os.File{}},
 		synced:   map[string]syncState{},
 		sharec:   make(chan struct{}, 1),
 		changedc: make(chan struct{}),
 	}
+	router := nodeapi.NewRouter(o.nodes, clusterView{c})
+	c.topics = nodeapi.NewLists(router, o.Clock)
+	c.topicBackend = nodeapi.NewBackend(router, c.topics, c.clients, c.events)
+	return c
 }
 
 // reconcileAll runs the workers, and exchanges copies of the clusters with other controllers. It

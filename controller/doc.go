@@ -49,8 +49,8 @@
 // which nodes read their settings; no other lock is taken under fileMu. makeMu is taken after
 // applyMu and before mu.
 //
-// applyMu also comes before roots.mu, and before clients.mu, which comes before the mutex of a
-// client. purgeMu is held while folders are removed, and comes before recorder.mu.
+// applyMu also comes before roots.mu, and before the mutex of nodeapi.Clients, which comes before
+// that of a client. purgeMu is held while folders are removed, and comes before recorder.mu.
 // recorder.flushMu comes before recorder.mu and the store's locks. permissions.mu comes before the
 // mutex of an access.List and reads of the store. All other mutexes are leaves.
 //

@@ -12,6 +12,7 @@ import (
 	"syscall"
 	"time"
 
+	"github.com/wiber/wiber/controller/internal/nodeapi"
 	"github.com/wiber/wiber/controller/plan"
 	"github.com/wiber/wiber/controller/proc"
 	"github.com/wiber/wiber/manifests/v1alpha1"
@@ -96,9 +97,9 @@ func (c *Controller) observe(ctx context.Context, n *node, cl *v1alpha1.Cluster)
 
 // ask returns the status of a node, and the result of its readiness probe.
 func (c *Controller) ask(ctx context.Context, k key, spec v1alpha1.NodeSpec) (st nodestatus.Status, ready, err error) {
-	addr := address(spec, spec.HTTPPort)
+	addr := nodeapi.Address(spec, spec.HTTPPort)
 	ready = c.o.nodes.Ready(ctx, addr)
-	if timedOut(ready) {
+	if nodeapi.TimedOut(ready) {
 		return st, nil, ready
 	}
 	st, err = c.o.nodes.Status(ctx, addr)
@@ -112,7 +113,7 @@ func (c *Controller) ask(ctx context.Context, k key, spec v1alpha1.NodeSpec) (st
 		// The node said that it was ready, but its status has no groups, which means that it is
 		// still starting. So it has restarted between the two requests, and the answer to Ready
 		// came from its old process.
-		ready = &notReadyError{"starting"}
+		ready = &nodeapi.NotReadyError{Why: "starting"}
 	}
 	return st, ready, err
 }
@@ -138,7 +139,7 @@ func (c *Controller) hasLeft(ctx context.Context, n *node, cl *v1alpha1.Cluster)
 			continue
 		}
 		wg.Go(func() {
-			st, err := c.o.nodes.Status(ctx, address(spec, spec.HTTPPort))
+			st, err := c.o.nodes.Status(ctx, nodeapi.Address(spec, spec.HTTPPort))
 			if err == nil && slices.ContainsFunc(st.Gossip, isFarewell) {
 				left.Store(true)
 			}
@@ -191,13 +192,13 @@ func (c *Controller) missed(n *node, err error) {
 	}
 	m.misses++
 	c.readiness(n, err)
-	m.ready, m.notReady = false, "it is not responding: "+briefly(err)
+	m.ready, m.notReady = false, "it is not responding: "+nodeapi.Briefly(err)
 	switch {
 	case m.misses < unknownAfter:
 	case m.stopping:
 		c.ended(n)
 	default:
-		c.events.Warning(n.key.cluster, n.key.node, v1alpha1.EventUnreachable, "%s: %s", m.describeProcess(), briefly(err))
+		c.events.Warning(n.key.cluster, n.key.node, v1alpha1.EventUnreachable, "%s: %s", m.describeProcess(), nodeapi.Briefly(err))
 		c.refuseRequest(n, "it is not responding on "+m.place.host)
 		c.lose(n)
 	}
@@ -252,7 +253,7 @@ func (m *machine) absentPhase() (v1alpha1.NodePhase, string) {
 	case errors.As(err, &dns) && m.watched.start == "":
 		return v1alpha1.NodePending, fmt.Sprintf("cannot resolve %s: %s", host, dns.Err)
 	}
-	return v1alpha1.NodeUnknown, fmt.Sprintf("cannot reach it on %s: %s", host, briefly(err))
+	return v1alpha1.NodeUnknown, fmt.Sprintf("cannot reach it on %s: %s", host, nodeapi.Briefly(err))
 }
 
 // describeProcess returns "pid 7", or "pid 7 on 10.0.0.2" for a node elsewhere.
@@ -272,7 +273,7 @@ func (c *Controller) requestRestart(ctx context.Context, n *node, cl *v1alpha1.C
 	c.mu.Lock()
 	force := n.observed.Request == plan.Force
 	c.mu.Unlock()
-	err := c.o.nodes.Restart(ctx, address(spec, spec.HTTPPort), m.watched.start, a.Reason, force)
+	err := c.o.nodes.Restart(ctx, nodeapi.Address(spec, spec.HTTPPort), m.watched.start, a.Reason, force)
 	if err != nil {
 		c.refuseRequest(n, fmt.Sprintf("the request to it on %s failed: %v", spec.Host, err))
 		return

@@ -15,6 +15,7 @@ import (
 	"time"
 
 	"github.com/wiber/wiber/controller/apiserver"
+	"github.com/wiber/wiber/controller/internal/nodeapi"
 	"github.com/wiber/wiber/controller/proc"
 	"github.com/wiber/wiber/manifests"
 	"github.com/wiber/wiber/manifests/v1alpha1"
@@ -133,7 +134,7 @@ func TestNodeInAnotherPIDNamespaceIsNotAdopted(t *testing.T) {
 		cl := w.demo(nil)
 		w.byHand(cl, "n1")
 		w.fake.Recycle(1, "controller")
-		addr := address(cl.Spec.Nodes[0], cl.Spec.Nodes[0].HTTPPort)
+		addr := nodeapi.Address(cl.Spec.Nodes[0], cl.Spec.Nodes[0].HTTPPort)
 		id, err := w.nodes.Identity(t.Context(), addr)
 		must(t, err)
 		id.PID, id.PIDNamespace = 1, "pid:[1]"

@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/wiber/wiber/controller/apiserver"
+	"github.com/wiber/wiber/controller/internal/nodeapi"
 	"github.com/wiber/wiber/controller/internal/recorder"
 	"github.com/wiber/wiber/controller/store"
 	"github.com/wiber/wiber/manifests/v1alpha1"
@@ -69,7 +70,7 @@ func (c *Controller) readiness(n *node, notReady error) {
 	case notReady == nil && !m.ready && m.unready:
 		c.events.Normal(n.key.cluster, n.key.node, v1alpha1.EventReady, "%s is serving requests", m.describeProcess())
 	case notReady != nil && m.ready && !m.stopping:
-		c.events.Warning(n.key.cluster, n.key.node, v1alpha1.EventNotReady, "%s", briefly(notReady))
+		c.events.Warning(n.key.cluster, n.key.node, v1alpha1.EventNotReady, "%s", nodeapi.Briefly(notReady))
 	}
 	m.unready = m.unready || notReady != nil
 }

@@ -14,6 +14,7 @@ import (
 	"time"
 
 	clusterkey "github.com/wiber/wiber/config/key"
+	"github.com/wiber/wiber/controller/internal/nodeapi"
 	"github.com/wiber/wiber/controller/proc"
 	"github.com/wiber/wiber/controller/proc/proctest"
 	"github.com/wiber/wiber/controller/store"
@@ -66,7 +67,7 @@ type fakeNodes struct {
 	replaced  map[string]*nodestatus.Replacement
 	load      *nodestatus.Load
 	storage   nodestatus.Storage
-	topic     func(addr string, r topicRequest, into any) (http.Header, error)
+	topic     func(addr string, r nodeapi.Request, into any) (http.Header, error)
 }
 
 func (f *fakeNodes) node(addr string) (id string, pid int, err error) {
@@ -98,13 +99,13 @@ func (f *fakeNodes) Ready(_ context.Context, addr string) error {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	if why := f.unready[id]; why != "" {
-		return &notReadyError{why}
+		return &nodeapi.NotReadyError{Why: why}
 	}
 	if f.observed[pid].IsZero() {
 		f.observed[pid] = time.Now()
 	}
 	if time.Since(f.observed[pid]) < f.slow {
-		return &notReadyError{"it reads its log"}
+		return &nodeapi.NotReadyError{Why: "it reads its log"}
 	}
 	return nil
 }
@@ -129,7 +130,7 @@ func (f *fakeNodes) Status(_ context.Context, addr string) (nodestatus.Status, e
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	if f.starting[id] && err == nil {
-		return nodestatus.Status{}, &nodeError{status: http.StatusServiceUnavailable, message: "this node has not joined its cluster yet: try again"}
+		return nodestatus.Status{}, &nodeapi.Error{Status: http.StatusServiceUnavailable, Message: "this node has not joined its cluster yet: try again"}
 	}
 	role, leader, term := "follower", cmp.Or(f.leads.node, "n1"), cmp.Or(f.leads.term, 3)
 	if id == leader {
@@ -187,7 +188,7 @@ func (f *fakeNodes) Restart(context.Context, string, string, string, bool) error
 	return errors.New("a node on this machine gets a signal instead")
 }
 
-func (f *fakeNodes) Topic(ctx context.Context, addr string, r topicRequest, into any) (http.Header, error) {
+func (f *fakeNodes) Topic(ctx context.Context, addr string, r nodeapi.Request, into any) (http.Header, error) {
 	switch _, _, err := f.node(addr); {
 	case errors.Is(err, context.DeadlineExceeded):
 		<-ctx.Done()
@@ -323,7 +324,7 @@ func (w *world) demo(change func(*v1alpha1.Cluster)) *v1alpha1.Cluster {
 	}
 	w.nodes.set(func() {
 		for _, n := range c.Spec.Nodes {
-			w.nodes.at[address(n, n.HTTPPort)] = n.ID
+			w.nodes.at[nodeapi.Address(n, n.HTTPPort)] = n.ID
 			w.nodes.dataDir[n.ID] = filepath.Join(c.Spec.DataRoot, n.ID)
 		}
 	})

@@ -9,6 +9,7 @@ import (
 	"strings"
 
 	clusterkey "github.com/wiber/wiber/config/key"
+	"github.com/wiber/wiber/controller/internal/nodeapi"
 	"github.com/wiber/wiber/controller/plan"
 	"github.com/wiber/wiber/manifests/v1alpha1"
 	"github.com/wiber/wiber/topics/nodestatus"
@@ -65,7 +66,7 @@ func dropKeyLink(cl *v1alpha1.Cluster) { _ = clusterkey.Unlink(cl.Spec.DataRoot)
 func (c *Controller) keyOf(ctx context.Context, n *node, cl *v1alpha1.Cluster) keyFile {
 	if c.linkedKey(cl) != nil {
 		for _, spec := range cl.Spec.Nodes {
-			if answer, err := c.o.nodes.Identity(ctx, address(spec, spec.HTTPPort)); err == nil && answer.Cluster == cl.Name {
+			if answer, err := c.o.nodes.Identity(ctx, nodeapi.Address(spec, spec.HTTPPort)); err == nil && answer.Cluster == cl.Name {
 				c.adoptKey(cl, answer.KeyID)
 			}
 		}

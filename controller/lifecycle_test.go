@@ -13,6 +13,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/wiber/wiber/controller/internal/nodeapi"
 	"github.com/wiber/wiber/controller/plan"
 	"github.com/wiber/wiber/controller/proc"
 	"github.com/wiber/wiber/controller/proc/proctest"
@@ -479,7 +480,7 @@ func TestStartWithPortInUseIsRetried(t *testing.T) {
 		t.Run(c.network, func(t *testing.T) {
 			story(t, func(t *testing.T, w *world) {
 				cl := w.demo(nil)
-				addr := address(cl.Spec.Nodes[1], c.port(cl.Spec.Nodes[1]))
+				addr := nodeapi.Address(cl.Spec.Nodes[1], c.port(cl.Spec.Nodes[1]))
 				w.fake.TakePort(c.network, addr, 4711, "python3")
 				_, err := w.PutCluster(cl, false)
 				refused(t, err, v1alpha1.ReasonInvalid, "spec.nodes[1].port: "+c.says)
@@ -825,7 +826,7 @@ func (w *world) byHand(cl *v1alpha1.Cluster, id string) (pid int) {
 	pid = p.Identity().PID
 	spec, _ := cl.Spec.Node(id)
 	for _, port := range []int{spec.Port, spec.PeerPort, spec.HTTPPort, spec.KafkaPort} {
-		w.fake.TakePort("tcp", address(spec, port), pid, "wiberctl")
+		w.fake.TakePort("tcp", nodeapi.Address(spec, port), pid, "wiberctl")
 	}
 	return pid
 }
@@ -833,7 +834,7 @@ func (w *world) byHand(cl *v1alpha1.Cluster, id string) (pid int) {
 func (w *world) freePorts(cl *v1alpha1.Cluster, id string) {
 	spec, _ := cl.Spec.Node(id)
 	for _, port := range []int{spec.Port, spec.PeerPort, spec.HTTPPort, spec.KafkaPort} {
-		w.fake.FreePort("tcp", address(spec, port))
+		w.fake.FreePort("tcp", nodeapi.Address(spec, port))
 	}
 }
 
@@ -909,7 +910,7 @@ func TestOtherProgramOnPortIsNotAdopted(t *testing.T) {
 				answer := nodestatus.Identity{Cluster: "demo", Node: "n1", PID: pid, BootID: proctest.FakeBootID, DataDir: filepath.Join(cl.Spec.DataRoot, "n1")}
 				right := answer
 				c.change(&answer)
-				addr := address(cl.Spec.Nodes[0], cl.Spec.Nodes[0].HTTPPort)
+				addr := nodeapi.Address(cl.Spec.Nodes[0], cl.Spec.Nodes[0].HTTPPort)
 				w.nodes.set(func() { w.nodes.identity[addr] = answer })
 				w.within(5*time.Second, "it is named", func() bool {
 					st := w.status("n1")

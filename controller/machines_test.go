@@ -13,6 +13,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/wiber/wiber/controller/internal/nodeapi"
 	"github.com/wiber/wiber/controller/proc"
 	"github.com/wiber/wiber/manifests/v1alpha1"
 	"github.com/wiber/wiber/topics/nodestatus"
@@ -22,9 +23,9 @@ import (
 // second has 10.0.0.2 and runs n2, and so on. The controllers do not exchange their copies of a
 // cluster, so tests apply it on each machine.
 type site struct {
-	nodeClient // always nil; embedded so that site need not implement unused methods
-	t          *testing.T
-	machines   []*world
+	nodeapi.Client // always nil; embedded so that site need not implement unused methods
+	t              *testing.T
+	machines       []*world
 
 	mu       sync.Mutex
 	at       map[string]*world // machines, by IP address or host name

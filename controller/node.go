@@ -9,6 +9,7 @@ import (
 	"time"
 
 	clusterkey "github.com/wiber/wiber/config/key"
+	"github.com/wiber/wiber/controller/internal/nodeapi"
 	"github.com/wiber/wiber/controller/plan"
 	"github.com/wiber/wiber/controller/proc"
 	"github.com/wiber/wiber/controller/store"
@@ -343,7 +344,7 @@ func (c *Controller) probeOthers(ctx context.Context, cl *v1alpha1.Cluster, id s
 			continue
 		}
 		wg.Go(func() {
-			if c.o.nodes.Ready(ctx, address(spec, spec.HTTPPort)) == nil {
+			if c.o.nodes.Ready(ctx, nodeapi.Address(spec, spec.HTTPPort)) == nil {
 				return
 			}
 			c.mu.Lock()

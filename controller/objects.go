@@ -9,6 +9,7 @@ import (
 
 	"github.com/wiber/wiber/config/dataroot"
 	"github.com/wiber/wiber/controller/apiserver"
+	"github.com/wiber/wiber/controller/internal/nodeapi"
 	"github.com/wiber/wiber/controller/plan"
 	"github.com/wiber/wiber/controller/store"
 	"github.com/wiber/wiber/manifests/v1alpha1"
@@ -93,7 +94,7 @@ func (c *Controller) putCluster(cl *v1alpha1.Cluster, dryRun bool) (apiserver.Pu
 	old, err := c.cluster(cl.Name)
 	switch {
 	case v1alpha1.ReasonOf(err) == v1alpha1.ReasonNotFound:
-		if err := creatable(cl); err != nil {
+		if err := nodeapi.Creatable(cl); err != nil {
 			return apiserver.Put{}, err
 		}
 		old = nil
@@ -135,16 +136,6 @@ func (c *Controller) putCluster(cl *v1alpha1.Cluster, dryRun bool) (apiserver.Pu
 		c.log.Info("cluster applied", "cluster", cl.Name, "action", string(result), "generation", cl.Generation)
 	}
 	return put, nil
-}
-
-// creatable checks an object that a client has submitted and that does not exist in the store. It
-// returns an error if the object has a uid or a resourceVersion. These fields show that the client
-// read the object before it was deleted, so the client may not know about the deletion.
-func creatable(o v1alpha1.Object) error {
-	if m := o.Meta(); m.UID != "" || m.ResourceVersion != "" {
-		return v1alpha1.Conflict(o.Type().Kind, m.Name, "it has been deleted; to create it again, remove metadata.uid and metadata.resourceVersion")
-	}
-	return nil
 }
 
 // admit checks whether the cluster cl may be stored, and returns an error if not. old is the
@@ -309,7 +300,7 @@ func (c *Controller) markDeleted(cl *v1alpha1.Cluster, withData bool) error {
 	if err := c.store.MarkDeleted(cl); err != nil {
 		return apiError(cl, err)
 	}
-	c.clients.retire(cl.Name)
+	c.clients.Retire(cl.Name)
 	c.log.Info("cluster is being deleted", "cluster", cl.Name, "purge", withData)
 	if withData {
 		c.events.Normal(cl.Name, "", v1alpha1.EventDeleting, "stopping its nodes and removing their data")

@@ -265,3 +265,6 @@ func (o *reports) missedBy(k key, now time.Duration) (reason, message string) {
 	}
 	return gossipEvents[state].reason, fmt.Sprintf("%s %s it as %s", strings.Join(by, ", "), verb, state)
 }
+
+// catalogue is the id of the catalogue's raft group.
+const catalogue = v1alpha1.GroupCatalogue

@@ -10,6 +10,7 @@ import (
 
 	"github.com/wiber/wiber/config/access"
 	clusterkey "github.com/wiber/wiber/config/key"
+	"github.com/wiber/wiber/controller/internal/nodeapi"
 	"github.com/wiber/wiber/controller/proc"
 	"github.com/wiber/wiber/manifests/v1alpha1"
 	"github.com/wiber/wiber/timesvc"
@@ -71,7 +72,7 @@ type Options struct {
 	key   *clusterkey.Key // the key that was read from KeyFile when the controller started
 	login access.Login    // the name and password that are sent to nodes that require them
 	// nodes sends requests to nodes. Default: over HTTP.
-	nodes nodeClient
+	nodes nodeapi.Client
 	peers peerClient // sends requests to other controllers
 	// ownAddress returns the address of this machine that host stands for, or "" if there is none.
 	// Default: the function ownAddress in place.go.

@@ -16,6 +16,7 @@ import (
 
 	"github.com/wiber/wiber/config/access"
 	"github.com/wiber/wiber/controller/apiserver"
+	"github.com/wiber/wiber/controller/internal/nodeapi"
 	"github.com/wiber/wiber/controller/plan"
 	"github.com/wiber/wiber/manifests/v1alpha1"
 	"github.com/wiber/wiber/member"
@@ -218,7 +219,7 @@ func TestClusterIDsAreSentInBothDirections(t *testing.T) {
 	defer server.Close()
 	wg.Go(func() { _ = server.Serve(listener) })
 	sent := v1alpha1.Shared{IDs: map[string]v1alpha1.ClusterIDs{"a": {First: oldID, Current: newID}}}
-	got, err := httpPeers{&httpNodes{client: new(http.Client)}}.Exchange(t.Context(), listener.Addr().String(), "demo", sent)
+	got, err := httpPeers{&nodeapi.HTTP{Client: new(http.Client)}}.Exchange(t.Context(), listener.Addr().String(), "demo", sent)
 	if err != nil || !maps.Equal(got.IDs, sent.IDs) {
 		t.Errorf("%+v, %v", got, err)
 	}

@@ -16,6 +16,7 @@ import (
 
 	"github.com/wiber/wiber/config/access"
 	"github.com/wiber/wiber/controller/apiserver"
+	"github.com/wiber/wiber/controller/internal/nodeapi"
 	"github.com/wiber/wiber/controller/plan"
 	"github.com/wiber/wiber/manifests/v1alpha1"
 )
@@ -184,9 +185,9 @@ func (c *Controller) exchange(ctx context.Context, name, addr string) peer {
 	if err == nil && !plan.Unrelated(mine, theirs.Shared) && hasNews(mine, theirs.Shared) {
 		theirs, err = send(mine)
 	}
-	response, responded := errors.AsType[*nodeError](err)
+	response, responded := errors.AsType[*nodeapi.Error](err)
 	switch {
-	case errors.As(err, new(*tls.CertificateVerificationError)), responded && response.status == http.StatusUnauthorized:
+	case errors.As(err, new(*tls.CertificateVerificationError)), responded && response.Status == http.StatusUnauthorized:
 		return failed(v1alpha1.EventKeysDiffer, `%s has another key; use the same key file on all machines: run "wiberctl down" where it is wrong, then "wiberctl controller -d --listen ADDRESS --key-file FILE"`)
 	case responded:
 		return failed(v1alpha1.CopyRefused, "%s cannot exchange settings with this one: %v", err)
@@ -209,10 +210,10 @@ func whyUnreachable(err error) string {
 	switch {
 	case errors.As(err, new(*net.DNSError)):
 		return "its name cannot be resolved"
-	case timedOut(err):
+	case nodeapi.TimedOut(err):
 		return "no response"
 	}
-	return briefly(err)
+	return nodeapi.Briefly(err)
 }
 
 // reportPeers stores the outcome of a round of exchanges, and records an event for each peer whose
@@ -264,14 +265,14 @@ func (c *Controller) setSynced(cl *v1alpha1.Cluster) {
 }
 
 // httpPeers is the peerClient for production.
-type httpPeers struct{ *httpNodes }
+type httpPeers struct{ *nodeapi.HTTP }
 
 func (h httpPeers) Exchange(ctx context.Context, addr, cluster string, mine v1alpha1.Shared) (apiserver.Exchange, error) {
 	var body json.RawMessage
-	with := *h.httpNodes
-	with.header = http.Header{}
-	apiserver.WriteClusterIDs(with.header, mine.IDs)
-	header, err := with.do(ctx, http.MethodPost, addr, apiserver.SharePath, url.Values{"cluster": {cluster}}, mine, &body)
+	with := *h.HTTP
+	with.Header = http.Header{}
+	apiserver.WriteClusterIDs(with.Header, mine.IDs)
+	header, err := with.Do(ctx, http.MethodPost, addr, apiserver.SharePath, url.Values{"cluster": {cluster}}, mine, &body)
 	if err != nil {
 		return apiserver.Exchange{}, err
 	}
@@ -280,7 +281,7 @@ func (h httpPeers) Exchange(ctx context.Context, addr, cluster string, mine v1al
 		theirs.IDs, err = apiserver.ReadClusterIDs(header)
 	}
 	if err != nil {
-		return theirs, &nodeError{message: err.Error()}
+		return theirs, &nodeapi.Error{Message: err.Error()}
 	}
 	return theirs, nil
 }
@@ -289,7 +290,7 @@ func (h httpPeers) Exchange(ctx context.Context, addr, cluster string, mine v1al
 // controller rejects host names that it does not know, and one that has no cluster yet does not
 // know the name under which the others reach its machine.
 func newHTTPPeers(login access.Login, config *tls.Config) httpPeers {
-	h := newHTTPNodes(login, config)
-	h.host = "localhost"
+	h := nodeapi.NewHTTP(login, config)
+	h.Host = "localhost"
 	return httpPeers{h}
 }

@@ -58,9 +58,9 @@ func (c *Controller) awaitTopicList(cl *v1alpha1.Cluster) ([]v1alpha1.Topic, err
 	shouldRun := slices.ContainsFunc(cl.Spec.Nodes, func(n v1alpha1.NodeSpec) bool { return !n.Stopped })
 	why := errors.New("no response within " + awaitTopics.String())
 	for {
-		list, err := c.listTopics(ctx, cl, c.topicLister(cl), requireFresh)
+		topics, err := c.topics.Topics(ctx, cl)
 		if err == nil {
-			return list.items, nil
+			return topics, nil
 		}
 		if ctx.Err() == nil {
 			why = err

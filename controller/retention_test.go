@@ -5,6 +5,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/wiber/wiber/controller/internal/nodeapi"
 	"github.com/wiber/wiber/manifests"
 	"github.com/wiber/wiber/manifests/v1alpha1"
 )
@@ -12,7 +13,7 @@ import (
 func TestLowerDefaultRetentionNamesTheAffectedTopics(t *testing.T) {
 	t.Parallel()
 	story(t, func(t *testing.T, w *world) {
-		refuse := map[string]*nodeError{}
+		refuse := map[string]*nodeapi.Error{}
 		topics, _ := catalogueOf(w, refuse)
 		w.running(nil)
 		check := func(want string) {
@@ -37,7 +38,7 @@ func TestLowerDefaultRetentionNamesTheAffectedTopics(t *testing.T) {
 		}
 		check("t0281, t0282 and 717 more")
 		for _, id := range []string{"n1", "n2", "n3"} {
-			refuse[id] = &nodeError{status: 503, message: "starting"}
+			refuse[id] = &nodeapi.Error{Status: 503, Message: "starting"}
 		}
 		check(`they cannot be listed: no node of cluster "demo" is responding: starting`)
 	})

@@ -22,6 +22,7 @@ import (
 
 	clusterkey "github.com/wiber/wiber/config/key"
 	"github.com/wiber/wiber/controller/apiserver"
+	"github.com/wiber/wiber/controller/internal/nodeapi"
 	"github.com/wiber/wiber/controller/proc"
 	"github.com/wiber/wiber/controller/proc/proctest"
 	"github.com/wiber/wiber/manifests"
@@ -51,7 +52,7 @@ func standIn(args []string) {
 	}
 	cl := docs[0].Object.(*v1alpha1.Cluster)
 	spec, _ := cl.Spec.Node(flags["--id"])
-	l, err := net.Listen("tcp", address(spec, spec.HTTPPort))
+	l, err := net.Listen("tcp", nodeapi.Address(spec, spec.HTTPPort))
 	if err != nil {
 		fmt.Println(err)
 		os.Exit(1)
@@ -273,7 +274,7 @@ func TestHostNamesOfNodesAreAllowed(t *testing.T) {
 	// connecting to that host.
 	unreachable := &http.Transport{DialContext: func(context.Context, string, string) (net.Conn, error) { return nil, syscall.EHOSTUNREACH }}
 	l := run(t, Options{
-		State: filepath.Join(t.TempDir(), "state"), peers: fakePeers{}, nodes: &httpNodes{client: &http.Client{Transport: unreachable}},
+		State: filepath.Join(t.TempDir(), "state"), peers: fakePeers{}, nodes: &nodeapi.HTTP{Client: &http.Client{Transport: unreachable}},
 		ownAddress: func(context.Context, string) (string, error) { return "", nil },
 	})
 	status := func(host string) int {
@@ -309,9 +310,9 @@ func TestHostNamesOfNodesAreAllowed(t *testing.T) {
 func killAll(cl *v1alpha1.Cluster) {
 	o := proc.NewOS()
 	defer o.Close()
-	nodes := newHTTPNodes(nil, nil)
+	nodes := nodeapi.NewHTTP(nil, nil)
 	for _, n := range cl.Spec.Nodes {
-		id, err := nodes.Identity(context.Background(), address(n, n.HTTPPort))
+		id, err := nodes.Identity(context.Background(), nodeapi.Address(n, n.HTTPPort))
 		if err != nil || id.Node != n.ID {
 			continue
 		}

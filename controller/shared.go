@@ -7,6 +7,7 @@ import (
 	"slices"
 
 	"github.com/wiber/wiber/controller/apiserver"
+	"github.com/wiber/wiber/controller/internal/nodeapi"
 	"github.com/wiber/wiber/controller/internal/recorder"
 	"github.com/wiber/wiber/controller/plan"
 	"github.com/wiber/wiber/controller/store"
@@ -160,9 +161,7 @@ func (c *Controller) take(cl *v1alpha1.Cluster, ids v1alpha1.ClusterIDs, deleted
 		c.applied(old, cl, store.Configured, nil)
 	}
 	if old != nil && old.UID != cl.UID {
-		c.mu.Lock()
-		delete(c.topics, old.UID)
-		c.mu.Unlock()
+		c.topics.Forget(old.UID)
 	}
 	return c.propagate(cl)
 }
@@ -258,6 +257,6 @@ func (c *Controller) checkPurged(cl *v1alpha1.Cluster) error {
 
 // isServing reports whether a node responds as a member of a cluster that has been formed.
 func (c *Controller) isServing(ctx context.Context, cl *v1alpha1.Cluster, n v1alpha1.NodeSpec) bool {
-	st, err := c.o.nodes.Status(ctx, address(n, n.HTTPPort))
+	st, err := c.o.nodes.Status(ctx, nodeapi.Address(n, n.HTTPPort))
 	return err == nil && st.Cluster == cl.Name && len(st.Groups) > 0
 }

@@ -13,6 +13,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/wiber/wiber/controller/internal/nodeapi"
 	"github.com/wiber/wiber/controller/proc"
 	"github.com/wiber/wiber/manifests"
 	"github.com/wiber/wiber/manifests/v1alpha1"
@@ -129,7 +130,7 @@ func (c *Controller) writeCluster(name string) (file string, cl *v1alpha1.Cluste
 		return file, cl, nil
 	}
 	if err := writeFile(file, b.Bytes()); err != nil {
-		return file, cl, fmt.Errorf("cannot write %s: %s", file, briefly(err))
+		return file, cl, fmt.Errorf("cannot write %s: %s", file, nodeapi.Briefly(err))
 	}
 	return file, cl, nil
 }

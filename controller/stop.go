@@ -4,6 +4,7 @@ import (
 	"context"
 	"syscall"
 
+	"github.com/wiber/wiber/controller/internal/nodeapi"
 	"github.com/wiber/wiber/controller/plan"
 )
 
@@ -57,7 +58,7 @@ func (c *Controller) explainStop(ctx context.Context, n *node, a plan.Action) {
 	if spec.Stopped {
 		why += "; to run it, use wiberctl start " + spec.ID
 	}
-	if err := c.o.nodes.Drain(ctx, address(spec, spec.HTTPPort), why, a.Force); err != nil {
+	if err := c.o.nodes.Drain(ctx, nodeapi.Address(spec, spec.HTTPPort), why, a.Force); err != nil {
 		n.machine.forced = false // so that the next pass sends the request again
 		c.log.Warn("cannot send a node the reason for its stop", "cluster", n.key.cluster, "node", n.key.node, "err", err)
 	}

@@ -7,47 +7,48 @@ import (
 	"testing"
 	"time"
 
+	"github.com/wiber/wiber/controller/internal/nodeapi"
 	"github.com/wiber/wiber/manifests/v1alpha1"
 )
 
 // catalogueOf makes the fake nodes answer requests for topics from one shared map, which stands in
 // for the catalogue. A node that has an entry in refuse returns that error instead. catalogueOf
 // returns the shared map, and a log of the method and node of each request.
-func catalogueOf(w *world, refuse map[string]*nodeError) (topics map[string]*v1alpha1.Topic, asked *[]string) {
+func catalogueOf(w *world, refuse map[string]*nodeapi.Error) (topics map[string]*v1alpha1.Topic, asked *[]string) {
 	topics, asked = map[string]*v1alpha1.Topic{}, new([]string)
-	w.nodes.topic = func(addr string, r topicRequest, into any) (http.Header, error) {
-		w.nodes.set(func() { *asked = append(*asked, r.method+" "+w.nodes.at[addr]) })
+	w.nodes.topic = func(addr string, r nodeapi.Request, into any) (http.Header, error) {
+		w.nodes.set(func() { *asked = append(*asked, r.Method+" "+w.nodes.at[addr]) })
 		if e := refuse[w.nodes.at[addr]]; e != nil {
 			return nil, e
 		}
 		var answer any
 		header := http.Header{}
-		t := topics[r.name]
+		t := topics[r.Name]
 		switch {
-		case r.method == http.MethodGet && r.name == "":
+		case r.Method == http.MethodGet && r.Name == "":
 			list := v1alpha1.NewList[v1alpha1.Topic](v1alpha1.KindTopic, nil)
 			for _, t := range topics {
 				list.Items = append(list.Items, *t)
 			}
 			answer = list
-		case r.method == http.MethodPut:
-			if t != nil && r.query.Get("create") == "true" {
-				return nil, &nodeError{http.StatusConflict, "ALREADY_EXISTS", "topic orders already exists"}
+		case r.Method == http.MethodPut:
+			if t != nil && r.Query.Get("create") == "true" {
+				return nil, &nodeapi.Error{Status: http.StatusConflict, Code: "ALREADY_EXISTS", Message: "topic orders already exists"}
 			}
-			body := r.body.(*v1alpha1.Topic)
+			body := r.Body.(*v1alpha1.Topic)
 			header.Set("Wiber-Result", "created")
 			if t != nil {
 				header.Set("Wiber-Result", "configured")
 			}
-			topics[r.name] = &v1alpha1.Topic{ObjectMeta: v1alpha1.ObjectMeta{Name: r.name, UID: "u1", Generation: 1, ResourceVersion: "9", Annotations: body.Annotations}, Spec: body.Spec}
-			answer = topics[r.name]
+			topics[r.Name] = &v1alpha1.Topic{ObjectMeta: v1alpha1.ObjectMeta{Name: r.Name, UID: "u1", Generation: 1, ResourceVersion: "9", Annotations: body.Annotations}, Spec: body.Spec}
+			answer = topics[r.Name]
 		case t == nil:
-			return nil, &nodeError{http.StatusNotFound, "NO_TOPIC", "no such topic"}
-		case r.method == http.MethodDelete:
-			if t.Spec.DeletionPolicy == v1alpha1.DeletionRetain && r.query.Get("allow-data-loss") != "true" {
-				return nil, &nodeError{http.StatusConflict, "CONFLICT", "it retains its data"}
+			return nil, &nodeapi.Error{Status: http.StatusNotFound, Code: "NO_TOPIC", Message: "no such topic"}
+		case r.Method == http.MethodDelete:
+			if t.Spec.DeletionPolicy == v1alpha1.DeletionRetain && r.Query.Get("allow-data-loss") != "true" {
+				return nil, &nodeapi.Error{Status: http.StatusConflict, Code: "CONFLICT", Message: "it retains its data"}
 			}
-			delete(topics, r.name)
+			delete(topics, r.Name)
 			return header, nil
 		default:
 			answer = t
@@ -139,7 +140,7 @@ func TestTopicsAreReadFromCatalogue(t *testing.T) {
 func TestNextNodeIsTriedAfterError(t *testing.T) {
 	t.Parallel()
 	story(t, func(t *testing.T, w *world) {
-		refuse := map[string]*nodeError{"n1": {http.StatusServiceUnavailable, "NO_QUORUM", "no quorum"}}
+		refuse := map[string]*nodeapi.Error{"n1": {Status: http.StatusServiceUnavailable, Code: "NO_QUORUM", Message: "no quorum"}}
 		_, asked := catalogueOf(w, refuse)
 		w.running(nil)
 		if _, err := w.PutTopic(t.Context(), "", orders(), false); err != nil {
@@ -148,10 +149,14 @@ func TestNextNodeIsTriedAfterError(t *testing.T) {
 		w.nodes.set(func() { refuse["n2"], refuse["n3"] = refuse["n1"], refuse["n1"] })
 		_, err := w.Topics(t.Context(), "")
 		refused(t, err, v1alpha1.ReasonServiceUnavailable, "no quorum")
-		w.nodes.set(func() { refuse["n1"] = &nodeError{http.StatusNotFound, "", "404 page not found"} })
+		w.nodes.set(func() {
+			refuse["n1"] = &nodeapi.Error{Status: http.StatusNotFound, Code: "", Message: "404 page not found"}
+		})
 		_, err = w.Topic(t.Context(), "", "orders")
 		refused(t, err, v1alpha1.ReasonServiceUnavailable, "no node of cluster")
-		w.nodes.set(func() { refuse["n1"] = &nodeError{http.StatusGatewayTimeout, "TIMEOUT", "unknown outcome"} })
+		w.nodes.set(func() {
+			refuse["n1"] = &nodeapi.Error{Status: http.StatusGatewayTimeout, Code: "TIMEOUT", Message: "unknown outcome"}
+		})
 		_, err = w.Topics(t.Context(), "")
 		refused(t, err, v1alpha1.ReasonTimeout, "unknown outcome")
 		must(t, w.StopAll(t.Context(), ""))

@@ -17,6 +17,7 @@ import (
 	"time"
 
 	"github.com/wiber/wiber/controller/apiserver"
+	"github.com/wiber/wiber/controller/internal/nodeapi"
 	"github.com/wiber/wiber/manifests/v1alpha1"
 )
 
@@ -33,13 +34,13 @@ type catalogueTwin struct {
 
 func (w *world) catalogue() *catalogueTwin {
 	c := &catalogueTwin{w: w, index: 90, topics: map[string]v1alpha1.Topic{}}
-	w.nodes.topic = func(_ string, r topicRequest, into any) (http.Header, error) {
-		if r.method == http.MethodDelete {
-			c.set(r.name, 0, 0)
+	w.nodes.topic = func(_ string, r nodeapi.Request, into any) (http.Header, error) {
+		if r.Method == http.MethodDelete {
+			c.set(r.Name, 0, 0)
 			return nil, nil
 		}
-		if r.method != http.MethodGet || r.name != "" {
-			return nil, &nodeError{http.StatusNotFound, "NO_TOPIC", "no such topic"}
+		if r.Method != http.MethodGet || r.Name != "" {
+			return nil, &nodeapi.Error{Status: http.StatusNotFound, Code: "NO_TOPIC", Message: "no such topic"}
 		}
 		b := c.list()
 		<-time.After(c.slow)
@@ -270,7 +271,7 @@ func TestWatchesOfTopicsShareLists(t *testing.T) {
 		}
 
 		// Give the watches time to receive the last change.
-		w.pass(2 * topicsEvery)
+		w.pass(2 * time.Second)
 
 		// While no node responds, the watches wait and do not fail. When the nodes respond again,
 		// the watches report the change that they have missed.
@@ -306,7 +307,7 @@ func TestLongListsOfTopicsAreRare(t *testing.T) {
 		must(t, err)
 		for i := range 200 {
 			cat.set("orders", 1, i+1)
-			w.topicsChanged(cl)
+			w.topics.Changed(cl)
 			w.pass(time.Second)
 		}
 		if lists := cat.lists.Load() - before; lists < 5 || lists > 11 {

@@ -14,7 +14,7 @@ import (
 // Watch implements apiserver.Backend.
 func (c *Controller) Watch(ctx context.Context, o apiserver.WatchOptions) (apiserver.Watch, error) {
 	if o.Kind == v1alpha1.KindTopic {
-		return c.watchTopics(ctx, o)
+		return c.topics.Watch(ctx, o)
 	}
 	if o.Kind == v1alpha1.KindNode && o.Cluster == "" && o.Name != "" {
 		// The node need not exist yet. But the request names no cluster, so refuse it if several

@@ -1,10 +1,9 @@
-package controller
+package nodeapi
 
 import (
 	"context"
 	"net"
 	"slices"
-	"strconv"
 	"sync"
 	"time"
 
@@ -21,10 +20,10 @@ import (
 // still enough for the nodes to elect a new leader.
 const clientStall = 4 * time.Second
 
-// clients holds the topic clients that the gateway uses, one per cluster, created on first use.
+// Clients holds the topic clients that the gateway uses, one per cluster, created on first use.
 // When the addresses of a cluster change, the next request gets a new client, and the old one is
-// closed after its last use.
-type clients struct {
+// closed after its last use. It is safe for concurrent use.
+type Clients struct {
 	clock timesvc.Clock
 	login access.Login
 	key   *clusterkey.Key
@@ -34,7 +33,7 @@ type clients struct {
 }
 
 // sharedClient is a topic client that several requests use at the same time. All fields except
-// client are guarded by clients.mu.
+// client are guarded by Clients.mu.
 type sharedClient struct {
 	client *client.Client
 	nodes  []string
@@ -42,16 +41,21 @@ type sharedClient struct {
 	old    bool // set once it is retired: new requests get another client
 }
 
-func (m *clients) dial(ctx context.Context, address string) (net.Conn, error) {
+// NewClients returns Clients that log in with login, and use key for TLS connections.
+func NewClients(clock timesvc.Clock, login access.Login, key *clusterkey.Key) *Clients {
+	return &Clients{clock: clock, login: login, key: key}
+}
+
+func (m *Clients) dial(ctx context.Context, address string) (net.Conn, error) {
 	return access.Dial(net.Dialer{}, m.key.ClientTLS())(ctx, "tcp", address)
 }
 
 // take returns the client of a cluster. The caller must call release when it no longer uses the
 // client.
-func (m *clients) take(cl *v1alpha1.Cluster) (c *client.Client, release func(), err error) {
+func (m *Clients) take(cl *v1alpha1.Cluster) (c *client.Client, release func(), err error) {
 	var nodes []string
 	for _, n := range cl.Spec.Nodes {
-		nodes = append(nodes, net.JoinHostPort(n.Host, strconv.Itoa(n.Port)))
+		nodes = append(nodes, Address(n, n.Port))
 	}
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -72,7 +76,7 @@ func (m *clients) take(cl *v1alpha1.Cluster) (c *client.Client, release func(), 
 	return current.client, sync.OnceFunc(func() { m.release(current) }), nil
 }
 
-func (m *clients) release(u *sharedClient) {
+func (m *Clients) release(u *sharedClient) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	if u.uses--; u.uses == 0 && u.old {
@@ -80,15 +84,15 @@ func (m *clients) release(u *sharedClient) {
 	}
 }
 
-// retire makes sure that the current client of a cluster is not given to new requests. The client
+// Retire makes sure that the current client of a cluster is not given to new requests. The client
 // is closed after its last use.
-func (m *clients) retire(cluster string) {
+func (m *Clients) Retire(cluster string) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	m.retireLocked(cluster)
 }
 
-func (m *clients) retireLocked(cluster string) {
+func (m *Clients) retireLocked(cluster string) {
 	u := m.of[cluster]
 	if u == nil {
 		return
@@ -99,8 +103,8 @@ func (m *clients) retireLocked(cluster string) {
 	}
 }
 
-// close retires all clients.
-func (m *clients) close() {
+// Close retires all clients.
+func (m *Clients) Close() {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	for name := range m.of {
@@ -109,33 +113,14 @@ func (m *clients) close() {
 }
 
 // Messages implements apiserver.Backend.
-func (c *Controller) Messages(cluster string) (*client.Client, func(), error) {
-	cl, err := c.pick(cluster)
+func (b *Backend) Messages(cluster string) (*client.Client, func(), error) {
+	cl, err := b.router.clusters.Pick(cluster)
 	if err != nil {
 		return nil, nil, err
 	}
-	if !c.anyExpected(cl) {
+	// If no node runs or will be started, fail at once instead of timing out.
+	if !slices.ContainsFunc(b.router.clusters.Nodes(cl), func(n Node) bool { return n.Expected }) {
 		return nil, nil, gateway.NoQuorum("all nodes of cluster %q are stopped; start one with wiberctl start, or all with POST /cluster/start", cl.Name)
 	}
-	return c.clients.take(cl)
-}
-
-// anyExpected reports whether a node of the cluster is running or will be started. If none is, a
-// request can fail immediately instead of timing out.
-func (c *Controller) anyExpected(cl *v1alpha1.Cluster) bool {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	return slices.ContainsFunc(cl.Spec.Nodes, func(spec v1alpha1.NodeSpec) bool {
-		n := c.nodeLocked(key{cl.Name, spec.ID})
-		return n.observed.Alive || !spec.Stopped && c.heldLocked(n) == nil && n.observed.Halted == ""
-	})
-}
-
-// NodeAddr implements apiserver.Backend.
-func (c *Controller) NodeAddr(cluster, id string) (string, error) {
-	_, spec, err := c.pickNode(cluster, id)
-	if err != nil {
-		return "", err
-	}
-	return address(spec, spec.HTTPPort), nil
+	return b.clients.take(cl)
 }

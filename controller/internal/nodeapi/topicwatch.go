@@ -1,4 +1,4 @@
-package controller
+package nodeapi
 
 import (
 	"context"
@@ -9,12 +9,13 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+	"sync"
 	"sync/atomic"
 	"time"
 
 	"github.com/wiber/wiber/controller/apiserver"
-	"github.com/wiber/wiber/controller/store"
 	"github.com/wiber/wiber/manifests/v1alpha1"
+	"github.com/wiber/wiber/timesvc"
 )
 
 const (
@@ -54,34 +55,64 @@ type topicLister struct {
 	requestedAt time.Duration
 
 	// changedc is closed and replaced whenever a topic is changed through this controller. It is
-	// guarded by Controller.mu.
+	// guarded by Lists.mu.
 	changedc chan struct{}
 }
 
-func (c *Controller) topicLister(cl *v1alpha1.Cluster) *topicLister {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	l := c.topics[cl.UID]
+// Lists lists and watches the topics of clusters. It is safe for concurrent use.
+type Lists struct {
+	router *Router
+	clock  timesvc.Clock
+
+	mu sync.Mutex
+	of map[string]*topicLister // by uid of the cluster
+}
+
+// NewLists returns Lists that fetch the topics through router.
+func NewLists(router *Router, clock timesvc.Clock) *Lists {
+	return &Lists{router: router, clock: clock, of: map[string]*topicLister{}}
+}
+
+// Topics asks a node for the topics of a cluster. They are sorted by name, and must not be modified.
+func (s *Lists) Topics(ctx context.Context, cl *v1alpha1.Cluster) ([]v1alpha1.Topic, error) {
+	list, err := s.list(ctx, cl, s.lister(cl), requireFresh)
+	if err != nil {
+		return nil, err
+	}
+	return list.items, nil
+}
+
+// Forget drops the cached list of the cluster with this uid.
+func (s *Lists) Forget(uid string) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	delete(s.of, uid)
+}
+
+func (s *Lists) lister(cl *v1alpha1.Cluster) *topicLister {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	l := s.of[cl.UID]
 	if l == nil {
 		l = &topicLister{turn: make(chan struct{}, 1), changedc: make(chan struct{})}
-		c.topics[cl.UID] = l
+		s.of[cl.UID] = l
 	}
 	return l
 }
 
-// topicsChanged makes the watches of a cluster's topics look for changes now.
-func (c *Controller) topicsChanged(cl *v1alpha1.Cluster) {
-	l := c.topicLister(cl)
-	c.mu.Lock()
-	defer c.mu.Unlock()
+// Changed makes the watches of a cluster's topics look for changes now.
+func (s *Lists) Changed(cl *v1alpha1.Cluster) {
+	l := s.lister(cl)
+	s.mu.Lock()
+	defer s.mu.Unlock()
 	close(l.changedc)
 	l.changedc = make(chan struct{})
 }
 
 // awaitTopics waits until a watch should look for changes again: for topicsEvery, or until changedc
 // is closed. In the second case, changed is true: a topic was changed through this controller.
-func (c *Controller) awaitTopics(ctx context.Context, changedc chan struct{}) (changed bool, err error) {
-	timer := c.clock.NewTimer(topicsEvery)
+func (s *Lists) awaitTopics(ctx context.Context, changedc chan struct{}) (changed bool, err error) {
+	timer := s.clock.NewTimer(topicsEvery)
 	defer timer.Stop()
 	select {
 	case <-changedc:
@@ -97,17 +128,17 @@ func (c *Controller) awaitTopics(ctx context.Context, changedc chan struct{}) (c
 type freshness int
 
 const (
-	// requireFresh accepts only a list that was requested from a node after the call of listTopics
+	// requireFresh accepts only a list that was requested from a node after the call of list
 	// began.
 	requireFresh freshness = iota
 	// allowCached also accepts the cached list, unless it is due for a refresh.
 	allowCached
 )
 
-// listTopics returns the topics of a cluster. It uses the cached list if the argument want allows
+// list returns the topics of a cluster. It uses the cached list if the argument want allows
 // that, and otherwise asks a node. It never returns a list that is older than the cached one.
-func (c *Controller) listTopics(ctx context.Context, cl *v1alpha1.Cluster, l *topicLister, want freshness) (*topicList, error) {
-	calledAt := c.clock.Mono()
+func (s *Lists) list(ctx context.Context, cl *v1alpha1.Cluster, l *topicLister, want freshness) (*topicList, error) {
+	calledAt := s.clock.Mono()
 	select {
 	case l.turn <- struct{}{}:
 	case <-ctx.Done():
@@ -120,13 +151,13 @@ func (c *Controller) listTopics(ctx context.Context, cl *v1alpha1.Cluster, l *to
 		if age < 0 {
 			return latest, nil // another caller requested this list after this call began
 		}
-		if want == allowCached && !c.refreshDue(cl, latest, age) {
+		if want == allowCached && !s.refreshDue(cl, latest, age) {
 			return latest, nil
 		}
 	}
-	began := c.clock.Mono()
+	began := s.clock.Mono()
 	var answer v1alpha1.TopicList
-	if _, err := c.tryNodes(ctx, cl, topicRequest{method: http.MethodGet}, &answer); err != nil {
+	if _, err := s.router.try(ctx, cl, Request{Method: http.MethodGet}, &answer); err != nil {
 		return nil, err
 	}
 	l.requestedAt = began
@@ -135,7 +166,7 @@ func (c *Controller) listTopics(ctx context.Context, cl *v1alpha1.Cluster, l *to
 		return latest, nil // the node lags behind: its list is older than the cached one
 	}
 	slices.SortFunc(answer.Items, func(a, b v1alpha1.Topic) int { return strings.Compare(a.Name, b.Name) })
-	list := &topicList{items: answer.Items, versions: make(map[topicID]string, len(answer.Items)), index: index, took: c.clock.Mono() - began}
+	list := &topicList{items: answer.Items, versions: make(map[topicID]string, len(answer.Items)), index: index, took: s.clock.Mono() - began}
 	hash := fnv.New64a()
 	for i := range list.items {
 		t := &list.items[i]
@@ -151,18 +182,16 @@ func (c *Controller) listTopics(ctx context.Context, cl *v1alpha1.Cluster, l *to
 // refreshDue reports whether a cached list of the given age should be replaced. That is the case if
 // the polling interval has passed and the catalogue has applied new entries since the list was
 // made.
-func (c *Controller) refreshDue(cl *v1alpha1.Cluster, cached *topicList, age time.Duration) bool {
+func (s *Lists) refreshDue(cl *v1alpha1.Cluster, cached *topicList, age time.Duration) bool {
 	interval := max(topicsEvery, topicsShare*cached.took)
-	return age >= interval && c.catalogueIndex(cl.Name) > cached.index
+	return age >= interval && s.catalogueIndex(cl) > cached.index
 }
 
 // catalogueIndex returns the highest index of the catalogue that a node reported as applied.
-func (c *Controller) catalogueIndex(cluster string) (index uint64) {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	for _, n := range c.nodesLocked(cluster) {
-		for _, g := range n.groups {
-			if g.ID == catalogue {
+func (s *Lists) catalogueIndex(cl *v1alpha1.Cluster) (index uint64) {
+	for _, n := range s.router.clusters.Nodes(cl) {
+		for _, g := range n.Groups {
+			if g.ID == v1alpha1.GroupCatalogue {
 				index = max(index, g.Applied)
 			}
 		}
@@ -174,7 +203,7 @@ func (c *Controller) catalogueIndex(cluster string) (index uint64) {
 // controller, so the watch finds changes by comparing each list with the previous one. If two
 // changes happen between two lists and undo each other, the watch sees neither.
 type topicWatch struct {
-	c      *Controller
+	lists  *Lists
 	o      apiserver.WatchOptions
 	cl     *v1alpha1.Cluster
 	lister *topicLister
@@ -188,20 +217,21 @@ type topicWatch struct {
 }
 
 func (w *topicWatch) readChanged() {
-	w.c.mu.Lock()
-	defer w.c.mu.Unlock()
+	w.lists.mu.Lock()
+	defer w.lists.mu.Unlock()
 	w.changedc = w.lister.changedc
 }
 
-func (c *Controller) watchTopics(ctx context.Context, o apiserver.WatchOptions) (apiserver.Watch, error) {
-	cl, err := c.pick(o.Cluster)
+// Watch starts a watch of the topics of one cluster.
+func (s *Lists) Watch(ctx context.Context, o apiserver.WatchOptions) (apiserver.Watch, error) {
+	cl, err := s.router.clusters.Pick(o.Cluster)
 	if err != nil {
 		return nil, err
 	}
-	w := &topicWatch{c: c, o: o, cl: cl, lister: c.topicLister(cl)}
+	w := &topicWatch{lists: s, o: o, cl: cl, lister: s.lister(cl)}
 	w.readChanged()
 	before := w.lister.latest.Load()
-	if w.latest, err = c.listTopics(ctx, cl, w.lister, requireFresh); err != nil {
+	if w.latest, err = s.list(ctx, cl, w.lister, requireFresh); err != nil {
 		return nil, err
 	}
 	switch {
@@ -225,11 +255,11 @@ func (w *topicWatch) Next(ctx context.Context) ([]v1alpha1.WatchEvent, error) {
 		if len(events) > 0 || err != nil {
 			return events, err
 		}
-		changed, err := w.c.awaitTopics(ctx, w.changedc)
+		changed, err := w.lists.awaitTopics(ctx, w.changedc)
 		if err != nil {
 			return nil, err
 		}
-		cl, err := w.c.cluster(w.cl.Name)
+		cl, err := w.lists.router.clusters.Pick(w.cl.Name)
 		if err == nil && cl.UID != w.cl.UID {
 			err = v1alpha1.NotFound(v1alpha1.KindCluster, w.cl.Name)
 		}
@@ -246,7 +276,7 @@ func (w *topicWatch) Next(ctx context.Context) ([]v1alpha1.WatchEvent, error) {
 			want = requireFresh
 		}
 		// After an error, keep the old list. The next iteration asks again.
-		if latest, err := w.c.listTopics(asking, cl, w.lister, want); err == nil {
+		if latest, err := w.lists.list(asking, cl, w.lister, want); err == nil {
 			w.latest = latest
 		}
 		cancel()
@@ -263,7 +293,7 @@ func (w *topicWatch) events() (events []v1alpha1.WatchEvent, err error) {
 		return nil, nil
 	}
 	add := func(kind v1alpha1.WatchType, t *v1alpha1.Topic) {
-		if wanted(w.o, store.KeyOf(t)) {
+		if w.o.Name == "" || w.o.Name == t.Name {
 			object, failed := json.Marshal(t)
 			err = errors.Join(err, failed)
 			events = append(events, v1alpha1.WatchEvent{Type: kind, Object: object})

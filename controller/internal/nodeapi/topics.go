@@ -1,0 +1,221 @@
+package nodeapi
+
+import (
+	"context"
+	"fmt"
+	"maps"
+	"net/http"
+	"net/url"
+	"slices"
+	"strings"
+
+	"github.com/wiber/wiber/controller/apiserver"
+	"github.com/wiber/wiber/controller/internal/recorder"
+	"github.com/wiber/wiber/controller/store"
+	"github.com/wiber/wiber/manifests/v1alpha1"
+)
+
+// Backend has the methods of apiserver.Backend for topics, consumer groups and messages, and no
+// others, so that a controller can embed it. It is safe for concurrent use.
+type Backend struct {
+	router  *Router
+	lists   *Lists
+	clients *Clients
+	events  *recorder.Recorder
+}
+
+// NewBackend returns a Backend that records changes of topics with events.
+func NewBackend(router *Router, lists *Lists, clients *Clients, events *recorder.Recorder) *Backend {
+	return &Backend{router, lists, clients, events}
+}
+
+// Topics implements apiserver.Backend. It returns the topics of one cluster, or of all clusters.
+func (b *Backend) Topics(ctx context.Context, cluster string) (v1alpha1.TopicList, error) {
+	clusters, err := b.router.clusters.List(cluster)
+	if err != nil {
+		return v1alpha1.TopicList{}, err
+	}
+	var items []v1alpha1.Topic
+	var version string
+	for _, cl := range clusters {
+		of, err := b.lists.list(ctx, &cl, b.lists.lister(&cl), requireFresh)
+		if err != nil {
+			return v1alpha1.TopicList{}, err
+		}
+		items, version = append(items, of.items...), of.version
+	}
+	list := v1alpha1.NewList(v1alpha1.KindTopic, items)
+	// The version is for starting a watch, and a watch of topics covers only one cluster. So a list
+	// of several clusters has no version.
+	if len(clusters) == 1 {
+		list.Metadata.ResourceVersion = version
+	}
+	return list, nil
+}
+
+// Topic implements apiserver.Backend.
+func (b *Backend) Topic(ctx context.Context, cluster, name string) (*v1alpha1.Topic, error) {
+	cl, err := b.router.clusters.Pick(cluster)
+	if err != nil {
+		return nil, err
+	}
+	return b.topic(ctx, cl, name)
+}
+
+func (b *Backend) topic(ctx context.Context, cl *v1alpha1.Cluster, name string) (*v1alpha1.Topic, error) {
+	t := new(v1alpha1.Topic)
+	if _, err := b.router.try(ctx, cl, Request{Method: http.MethodGet, Name: name}, t); err != nil {
+		return nil, err
+	}
+	t.TypeMeta = v1alpha1.TypeMeta{APIVersion: v1alpha1.APIVersion, Kind: v1alpha1.KindTopic}
+	t.Namespace = cl.Name
+	return t, nil
+}
+
+// PutTopic implements apiserver.Backend. The namespace of the topic selects the cluster.
+func (b *Backend) PutTopic(ctx context.Context, cluster string, t *v1alpha1.Topic, dryRun bool) (apiserver.Put, error) {
+	return b.putTopic(ctx, cluster, t, false, dryRun)
+}
+
+// CreateTopic implements apiserver.Backend. It can report that the topic already exists even though
+// this call created it. That happens if a node creates the topic but dies before it answers, and
+// the request is then retried on the next node.
+func (b *Backend) CreateTopic(ctx context.Context, cluster string, t *v1alpha1.Topic, dryRun bool) (apiserver.Put, error) {
+	return b.putTopic(ctx, cluster, t, true, dryRun)
+}
+
+func (b *Backend) putTopic(ctx context.Context, cluster string, t *v1alpha1.Topic, create, dryRun bool) (apiserver.Put, error) {
+	if t.Namespace != "" {
+		if cluster != "" && cluster != t.Namespace {
+			return apiserver.Put{}, v1alpha1.NewStatus(v1alpha1.ReasonBadRequest, "the topic's namespace is %q, but the request is for cluster %q", t.Namespace, cluster)
+		}
+		cluster = t.Namespace
+	}
+	cl, err := b.router.clusters.Pick(cluster)
+	if err != nil {
+		return apiserver.Put{}, err
+	}
+	t.Namespace = cl.Name
+	old, err := b.topic(ctx, cl, t.Name)
+	switch {
+	case v1alpha1.ReasonOf(err) == v1alpha1.ReasonNotFound:
+		old, err = nil, Creatable(t)
+	case err == nil && create:
+		err = v1alpha1.AlreadyExists(v1alpha1.KindTopic, t.Name)
+	case err == nil:
+		err = checkBase(t, old)
+	}
+	if err != nil {
+		return apiserver.Put{}, err
+	}
+	var warnings []string
+	if old != nil {
+		if errs := t.ValidateUpdate(old); len(errs) > 0 {
+			return apiserver.Put{}, v1alpha1.Invalid(v1alpha1.KindTopic, t.Name, errs)
+		}
+		warnings = topicWarnings(old, t, cl.Spec.Retention)
+	}
+	result := topicResult(old, t)
+	if dryRun {
+		if old != nil && t.Annotations == nil { // a PUT without annotations keeps the existing ones
+			t.Annotations = old.Annotations
+		}
+		return apiserver.Put{Object: t, Result: string(result), Warnings: warnings}, nil
+	}
+	// Send only the name, the annotations and the spec. The catalogue sets the other fields.
+	body := &v1alpha1.Topic{TypeMeta: t.TypeMeta, ObjectMeta: v1alpha1.ObjectMeta{Name: t.Name, Annotations: t.Annotations}, Spec: t.Spec}
+	r := Request{Method: http.MethodPut, Name: t.Name, Body: body}
+	if create {
+		r.Query = url.Values{"create": {"true"}}
+	}
+	now := new(v1alpha1.Topic)
+	header, err := b.router.try(ctx, cl, r, now)
+	if err != nil {
+		return apiserver.Put{}, err
+	}
+	b.lists.Changed(cl)
+	now.Namespace = cl.Name
+	if said := store.Result(header.Get(v1alpha1.ResultHeader)); slices.Contains([]store.Result{store.Created, store.Configured, store.Unchanged}, said) {
+		result = said
+	}
+	switch result {
+	case store.Created:
+		b.events.Topic(now, v1alpha1.EventCreated, recorder.TopicChanges(nil, now))
+	case store.Configured:
+		b.events.Topic(now, v1alpha1.EventConfigured, recorder.TopicChanges(old, now))
+	case store.Unchanged:
+	}
+	return apiserver.Put{Object: now, Result: string(result), Warnings: warnings}, nil
+}
+
+// topicWarnings returns warnings about effects of a topic's new spec that the user may not expect.
+func topicWarnings(old, t *v1alpha1.Topic, defaults v1alpha1.Retention) (warnings []string) {
+	if t.Spec.Partitions > old.Spec.Partitions {
+		warnings = append(warnings, fmt.Sprintf("topic %s gets more partitions: new messages of some keys go to other partitions than before", t.Name))
+	}
+	before, after := old.Spec.Retention.Or(defaults), t.Spec.Retention.Or(defaults)
+	if lowered := after.StricterThan(before).Limits(); len(lowered) > 0 {
+		warnings = append(warnings, fmt.Sprintf("the retention of topic %s is lowered to %s: older messages will be removed", t.Name, strings.Join(lowered, ", ")))
+	}
+	return warnings
+}
+
+// checkBase returns a Conflict error if the update t was based on something other than old, the
+// current topic. That is the case if t has a uid or a resourceVersion, and the value in old is
+// different.
+func checkBase(t, old *v1alpha1.Topic) error {
+	if t.UID != "" && t.UID != old.UID || t.ResourceVersion != "" && t.ResourceVersion != old.ResourceVersion {
+		return Modified(t)
+	}
+	return nil
+}
+
+func topicResult(old, t *v1alpha1.Topic) store.Result {
+	switch {
+	case old == nil:
+		return store.Created
+	case old.Spec != t.Spec || t.Annotations != nil && !maps.Equal(old.Annotations, t.Annotations):
+		return store.Configured
+	}
+	return store.Unchanged
+}
+
+// DeleteTopic implements apiserver.Backend.
+func (b *Backend) DeleteTopic(ctx context.Context, cluster, name string, allowDataLoss, dryRun bool) error {
+	cl, err := b.router.clusters.Pick(cluster)
+	if err != nil {
+		return err
+	}
+	if dryRun {
+		t, err := b.topic(ctx, cl, name)
+		if err == nil && t.Spec.DeletionPolicy != v1alpha1.DeletionDelete && !allowDataLoss {
+			err = v1alpha1.Conflict(v1alpha1.KindTopic, name, "its deletionPolicy is Retain; to delete it with its messages, use --allow-data-loss (?allow-data-loss=true)")
+		}
+		return err
+	}
+	r := Request{Method: http.MethodDelete, Name: name}
+	if allowDataLoss {
+		r.Query = url.Values{"allow-data-loss": {"true"}}
+	}
+	_, err = b.router.try(ctx, cl, r, nil)
+	if err == nil {
+		b.lists.Changed(cl)
+		b.events.Topic(&v1alpha1.Topic{ObjectMeta: v1alpha1.ObjectMeta{Name: name, Namespace: cl.Name}}, v1alpha1.EventDeleted, "deleted with its messages")
+	}
+	return err
+}
+
+// Creatable checks an object that a client has submitted and that does not exist. It
+// returns an error if the object has a uid or a resourceVersion. These fields show that the client
+// read the object before it was deleted, so the client may not know about the deletion.
+func Creatable(o v1alpha1.Object) error {
+	if m := o.Meta(); m.UID != "" || m.ResourceVersion != "" {
+		return v1alpha1.Conflict(o.Type().Kind, m.Name, "it has been deleted; to create it again, remove metadata.uid and metadata.resourceVersion")
+	}
+	return nil
+}
+
+// Modified returns the error for an update that was based on an earlier version of an object.
+func Modified(o v1alpha1.Object) error {
+	return v1alpha1.Conflict(o.Type().Kind, o.Meta().Name, "the object has been modified; get the latest version and try again")
+}
