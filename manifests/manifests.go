@@ -187,18 +187,23 @@ func DecodeBytes(name string, data []byte) ([]Document, error) {
 // given kind, as JSON or YAML. DecodeObject sets the object's defaults and validates it. If the
 // content is invalid, the error has the type Errors.
 func DecodeObject(kind string, data []byte) (v1alpha1.Object, error) {
+	d, err := DecodeDocument(kind, data)
+	return d.Object, err
+}
+
+// DecodeDocument is like DecodeObject, but its result can be passed to Place.
+func DecodeDocument(kind string, data []byte) (Document, error) {
 	docs, err := DecodeBytes("", data)
 	if err != nil {
-		return nil, err
+		return Document{}, err
 	}
 	if len(docs) != 1 {
-		return nil, Errors{{Message: fmt.Sprintf("the request contains %d objects; send one", len(docs))}}
+		return Document{}, Errors{{Message: fmt.Sprintf("the request contains %d objects; send one", len(docs))}}
 	}
-	object := docs[0].Object
-	if got := object.Type().Kind; got != kind {
-		return nil, Errors{{Field: "kind", Message: fmt.Sprintf("is %s; this path accepts only a %s", got, kind)}}
+	if got := docs[0].Object.Type().Kind; got != kind {
+		return Document{}, Errors{{Field: "kind", Message: fmt.Sprintf("is %s; this path accepts only a %s", got, kind)}}
 	}
-	return object, nil
+	return docs[0], nil
 }
 
 // DecodeTopicSpec reads the body of the request PUT /v1/topics/{t} of a node's HTTP API. The body
