@@ -5,10 +5,10 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"os"
 	"path/filepath"
 	"time"
 
+	"github.com/wiber/wiber/controller/internal/datadir"
 	"github.com/wiber/wiber/controller/internal/nodeapi"
 	"github.com/wiber/wiber/controller/plan"
 	"github.com/wiber/wiber/controller/proc"
@@ -152,7 +152,7 @@ func (c *Controller) findRunning(ctx context.Context, n *node, cl *v1alpha1.Clus
 	if at, ok := id.StartedAt(run.StartedAt); ok {
 		run.StartedAt = at
 	}
-	run.Executable, run.LogFile = "", logFile(cl.Spec.DataRoot, spec.ID)
+	run.Executable, run.LogFile = "", datadir.LogFile(cl.Spec.DataRoot, spec.ID)
 	run.DataDir = filepath.Join(cl.Spec.DataRoot, spec.ID)
 	run.Ports = []int{spec.Port, spec.PeerPort, spec.HTTPPort, spec.KafkaPort}
 	run.Address = m.place.address
@@ -193,7 +193,7 @@ func (c *Controller) claim(ctx context.Context, k key, cluster *v1alpha1.Cluster
 	if answer.Node != k.node || answer.Cluster != k.cluster {
 		return nil, fmt.Errorf("port %d is in use by node %s of cluster %s (pid %d); stop it or choose another port", spec.HTTPPort, answer.Node, answer.Cluster, answer.PID)
 	}
-	if want := filepath.Join(cluster.DataRoot, spec.ID); !sameFolder(answer.DataDir, want) {
+	if want := filepath.Join(cluster.DataRoot, spec.ID); !datadir.SameFolder(answer.DataDir, want) {
 		return nil, fmt.Errorf("port %d is in use by this node with another data folder, %s instead of %s (pid %d); stop it or choose another port", spec.HTTPPort, answer.DataDir, want, answer.PID)
 	}
 	if own := proc.PIDNamespace(); own != "" && answer.PIDNamespace != "" && answer.PIDNamespace != own {
@@ -229,7 +229,7 @@ func (c *Controller) confirm(ctx context.Context, n *node, cl *v1alpha1.Cluster,
 		return err
 	}
 	id, want := m.process.Identity(), filepath.Join(cl.Spec.DataRoot, spec.ID)
-	if answer.PID != id.PID || answer.BootID != "" && answer.BootID != id.BootID || !sameFolder(answer.DataDir, want) {
+	if answer.PID != id.PID || answer.BootID != "" && answer.BootID != id.BootID || !datadir.SameFolder(answer.DataDir, want) {
 		err := fmt.Errorf("port %d is in use by pid %d with the folder %s, instead of pid %d with %s", spec.HTTPPort, answer.PID, answer.DataDir, id.PID, want)
 		if m.refused != err.Error() {
 			m.refused = err.Error()
@@ -245,19 +245,6 @@ func (c *Controller) confirm(ctx context.Context, n *node, cl *v1alpha1.Cluster,
 		c.save(n)
 	}
 	return nil
-}
-
-// sameFolder reports whether two paths refer to the same folder.
-func sameFolder(a, b string) bool {
-	if filepath.Clean(a) == filepath.Clean(b) {
-		return true
-	}
-	one, err := os.Stat(a)
-	if err != nil {
-		return false
-	}
-	other, err := os.Stat(b)
-	return err == nil && os.SameFile(one, other)
 }
 
 // save writes the node's record. If that fails, the next pass starts by retrying the write.

@@ -3,11 +3,10 @@ package controller
 import (
 	"errors"
 	"fmt"
-	"os"
-	"path/filepath"
 	"slices"
 	"time"
 
+	"github.com/wiber/wiber/controller/internal/datadir"
 	"github.com/wiber/wiber/controller/internal/nodeapi"
 	"github.com/wiber/wiber/controller/plan"
 	"github.com/wiber/wiber/controller/store"
@@ -15,19 +14,14 @@ import (
 	"github.com/wiber/wiber/topics/nodestatus"
 )
 
-// purgeAnnotation marks a cluster whose data must be removed. If the cluster is being deleted, the
-// data is removed when the deletion completes. Otherwise the data is removed before the cluster's
-// nodes start again.
-const purgeAnnotation = v1alpha1.Group + "/purge-data"
-
 // reconcileCluster performs one pass over a cluster: it creates and removes Node objects, queues
 // the nodes that need an action, and summarises the status of all nodes in the cluster's status.
 func (c *Controller) reconcileCluster(cl *v1alpha1.Cluster) (again time.Duration, err error) {
 	k := key{cluster: cl.Name}
 	if cl.DeletionTimestamp == nil {
 		// Running nodes read spec.access from the cluster file, so write that file again in case an
-		// earlier write failed. The error is ignored here because writeFiles has already logged it.
-		_, _, _ = c.writeCluster(cl.Name)
+		// earlier write failed. The error is ignored here because TryWrite has already logged it.
+		_, _, _ = c.files.Write(cl.Name)
 	}
 	if err := c.makeNodes(cl); err != nil {
 		return 0, err
@@ -186,8 +180,8 @@ func (c *Controller) forgetNode(k key) error {
 
 // forgetCluster completes the deletion of a cluster after all its processes have exited.
 func (c *Controller) forgetCluster(cl *v1alpha1.Cluster) error {
-	if cl.Annotations[purgeAnnotation] != "" {
-		_, kept, err := c.purge(cl)
+	if cl.Annotations[datadir.PurgeAnnotation] != "" {
+		_, kept, err := c.folders.Purge(cl)
 		if err != nil {
 			return err
 		}
@@ -209,21 +203,14 @@ func (c *Controller) forgetCluster(cl *v1alpha1.Cluster) error {
 	if err := c.leaveTombstone(cl); err != nil {
 		return err
 	}
-	file := c.clusterFile(cl.Name)
-	err = os.Remove(file)
-	if err == nil {
-		// Make the removal durable. Otherwise the file could reappear after a power failure, and
-		// recoverClusters could restore the deleted cluster from it.
-		err = syncFolder(filepath.Dir(file))
-	}
-	if err != nil && !errors.Is(err, os.ErrNotExist) {
+	if err := c.files.Remove(cl.Name); err != nil {
 		return err
 	}
 	err = c.store.Delete(store.KeyOf(cl), cl.UID)
 	if err != nil && !errors.Is(err, store.ErrNotFound) {
 		return err
 	}
-	dropKeyLink(cl)
+	datadir.DropKeyLink(cl)
 	c.applyMu.Lock()
 	err = c.leaveRoot(cl.Spec.DataRoot)
 	c.applyMu.Unlock()

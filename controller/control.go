@@ -491,7 +491,7 @@ func (c *Controller) setStopped(cluster string, stopped bool, check func(*v1alph
 // of nodes that the spec marks as stopped.
 func (c *Controller) propagate(cl *v1alpha1.Cluster) error {
 	c.shareSoon()
-	c.writeFiles(cl.Name)
+	c.files.TryWrite(cl.Name)
 	if err := c.makeNodes(cl); err != nil {
 		return err
 	}

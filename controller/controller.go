@@ -21,6 +21,7 @@ import (
 	"github.com/wiber/wiber/config/access"
 	clusterkey "github.com/wiber/wiber/config/key"
 	"github.com/wiber/wiber/controller/apiserver"
+	"github.com/wiber/wiber/controller/internal/datadir"
 	"github.com/wiber/wiber/controller/internal/nodeapi"
 	"github.com/wiber/wiber/controller/internal/recorder"
 	"github.com/wiber/wiber/controller/plan"
@@ -90,16 +91,16 @@ type Controller struct {
 
 	passes     passes
 	clients    *nodeapi.Clients // connections to the clusters, for API requests that publish or read messages
-	roots      roots
+	roots      *datadir.Roots
+	files      *datadir.ClusterFiles
+	folders    *datadir.Folders
 	outvoted   outvoted
 	throughput *recorder.Throughput
 	topics     *nodeapi.Lists
 
 	applyMu sync.Mutex // held while a cluster is created, changed or deleted
-	fileMu  sync.Mutex // held while a cluster file, which nodes read, is written
 	makeMu  sync.Mutex // held during makeNodes
 	holdMu  sync.Mutex // locked while a user's request to keep a node down is stored or removed
-	purgeMu sync.Mutex // held during a purge, which removes the data of a cluster
 
 	mu      sync.Mutex
 	nodes   map[key]*node
@@ -139,7 +140,7 @@ func Run(ctx context.Context, o Options) error {
 	if err := CheckState(o.State); err != nil {
 		return fmt.Errorf("controller: %w", err)
 	}
-	lock, err := lockState(ctx, o.Clock, o.State, lockInfo{PID: os.Getpid(), Listen: o.Listen}, exitedIn(o.Processes))
+	lock, err := datadir.LockState(ctx, o.Clock, o.State, datadir.Holder{PID: os.Getpid(), Listen: o.Listen}, datadir.ExitedIn(o.Processes))
 	if err != nil {
 		return err
 	}
@@ -154,7 +155,7 @@ func Run(ctx context.Context, o Options) error {
 	// before the next line replaces o.Listen with the IP address.
 	hosts := append(slices.Clone(o.AllowedHosts), o.Listen)
 	o.Listen = listener.Addr().String()
-	st, err := openStore(o)
+	st, err := datadir.OpenStore(o.State, o.Clock, o.Logger)
 	if err != nil {
 		return err
 	}
@@ -173,7 +174,7 @@ func Run(ctx context.Context, o Options) error {
 	if o.peers == nil {
 		o.peers = newHTTPPeers(o.login, o.key.ClientTLS())
 	}
-	exe, err := install(o.Executable, o.State)
+	exe, err := datadir.Install(o.Executable, o.State)
 	if err != nil {
 		o.Logger.Warn("cannot copy the program into the state folder; nodes run the original file", "path", o.Executable, "err", err)
 		exe = o.Executable
@@ -182,7 +183,7 @@ func Run(ctx context.Context, o Options) error {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	c := newController(ctx, o, st, exe)
-	defer c.roots.close()
+	defer c.roots.Close()
 	if err := c.restore(); err != nil {
 		return err
 	}
@@ -302,11 +303,13 @@ func newController(ctx context.Context, o Options, st *store.Store, exe string) 
 		nodes:    map[key]*node{},
 		reports:  newReports(),
 		kept:     map[string][]string{},
-		roots:    roots{locks: map[string]*os.File{}},
+		roots:    datadir.NewRoots(o.Clock, datadir.Holder{PID: os.Getpid(), Listen: o.Listen, State: o.State}, o.Processes),
 		synced:   map[string]syncState{},
 		sharec:   make(chan struct{}, 1),
 		changedc: make(chan struct{}),
 	}
+	c.files = datadir.NewClusterFiles(o.State, st, c.events, o.Logger)
+	c.folders = datadir.NewFolders(st, clusterView{c}, c.events, o.Logger)
 	router := nodeapi.NewRouter(o.nodes, clusterView{c})
 	c.topics = nodeapi.NewLists(router, o.Clock)
 	c.topicBackend = nodeapi.NewBackend(router, c.topics, c.clients, c.events)
@@ -374,10 +377,10 @@ func (c *Controller) restore() error {
 	if err := c.events.Load(); err != nil {
 		return err
 	}
-	if err := c.followCopy(); err != nil {
+	if err := c.folders.FollowCopy(c.o.State); err != nil {
 		return fmt.Errorf("controller: the state folder was copied or moved from another place: %w", err)
 	}
-	if err := c.recoverClusters(); err != nil {
+	if err := c.files.Recover(); err != nil {
 		return err
 	}
 	if err := c.defaultClusters(); err != nil {
@@ -393,13 +396,13 @@ func (c *Controller) restore() error {
 	}
 	c.reports.remember(nodes)
 	for _, cl := range clusters {
-		var held *heldError
+		var held *datadir.HeldError
 		if err := c.takeOwnRoot(&cl); errors.As(err, &held) {
 			return fmt.Errorf("controller: cluster %s: %w; stop that one, delete the cluster there, or choose another state folder with --state", cl.Name, err)
 		} else if err != nil {
 			c.log.Warn("cannot lock a data root; retrying before a node is started", "cluster", cl.Name, "err", err)
 		}
-		if cl.Annotations[purgeAnnotation] != "" && cl.DeletionTimestamp == nil {
+		if cl.Annotations[datadir.PurgeAnnotation] != "" && cl.DeletionTimestamp == nil {
 			if _, _, err := c.purgeApplied(&cl); err != nil {
 				c.log.Error("cannot remove the data of a cluster; retrying when the controller restarts", "cluster", cl.Name, "err", err)
 			}
@@ -407,7 +410,7 @@ func (c *Controller) restore() error {
 		if err := c.throughput.Load(cl.Name); err != nil {
 			return err
 		}
-		c.writeFiles(cl.Name)
+		c.files.TryWrite(cl.Name)
 		if err := c.makeNodes(&cl); err != nil {
 			return err
 		}

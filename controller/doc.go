@@ -45,14 +45,10 @@
 // change of a cluster's spec, which includes validating the spec, updating the Node objects and
 // releasing holds. (A hold is a user's request to keep a node down.) holdMu is locked while a hold
 // changes in memory and in the store. mu guards the state that workers share; the only I/O done
-// under mu is reading the store. fileMu is held while the controller writes a cluster file, from
-// which nodes read their settings; no other lock is taken under fileMu. makeMu is taken after
-// applyMu and before mu.
+// under mu is reading the store. makeMu is taken after applyMu and before mu.
 //
-// applyMu also comes before roots.mu, and before the mutex of nodeapi.Clients, which comes before
-// that of a client. purgeMu is held while folders are removed, and comes before recorder.mu.
-// recorder.flushMu comes before recorder.mu and the store's locks. permissions.mu comes before the
-// mutex of an access.List and reads of the store. All other mutexes are leaves.
+// The mutexes of the internal packages come after these, except that datadir.Folders takes mu
+// during a purge. permissions.mu comes before the mutex of an access.List and reads of the store.
 //
 // Package controller/apiserver has the HTTP API, and package controller/proc starts and watches
 // processes. Start reading at Run and Controller.reconcileNode.

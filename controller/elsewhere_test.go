@@ -15,6 +15,7 @@ import (
 	"time"
 
 	"github.com/wiber/wiber/controller/apiserver"
+	"github.com/wiber/wiber/controller/internal/datadir"
 	"github.com/wiber/wiber/controller/internal/nodeapi"
 	"github.com/wiber/wiber/controller/proc"
 	"github.com/wiber/wiber/manifests"
@@ -167,8 +168,8 @@ func TestObserverActsOnlyOnRequests(t *testing.T) {
 		if err != nil || len(warnings) != 3 || !strings.Contains(warnings[1], "n2 is on 10.0.0.2") {
 			t.Errorf("delete: %q, %v", warnings, err)
 		}
-		if s.serving() != 3 || len(s.started()) > 0 || exists(cl.Spec.DataRoot) {
-			t.Errorf("%d nodes serve; the data root exists: %v", s.serving(), exists(cl.Spec.DataRoot))
+		if s.serving() != 3 || len(s.started()) > 0 || datadir.Exists(cl.Spec.DataRoot) {
+			t.Errorf("%d nodes serve; the data root exists: %v", s.serving(), datadir.Exists(cl.Spec.DataRoot))
 		}
 	})
 }

@@ -10,6 +10,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/wiber/wiber/controller/internal/datadir"
 	"github.com/wiber/wiber/controller/proc"
 	"github.com/wiber/wiber/controller/proc/proctest"
 	"github.com/wiber/wiber/controller/store"
@@ -19,7 +20,7 @@ import (
 // writes replaces the content of a node's log with text, as if the node's process had written it.
 func (w *world) writes(id, text string) (path string) {
 	w.t.Helper()
-	path = logFile(filepath.Join(w.dir, "data"), id)
+	path = datadir.LogFile(filepath.Join(w.dir, "data"), id)
 	must(w.t, os.MkdirAll(filepath.Dir(path), 0o755))
 	must(w.t, os.WriteFile(path, []byte(text), 0o644))
 	return path

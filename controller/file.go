@@ -9,6 +9,7 @@ import (
 	"github.com/wiber/wiber/controller/apiserver"
 	"github.com/wiber/wiber/manifests"
 	"github.com/wiber/wiber/manifests/v1alpha1"
+	"github.com/wiber/wiber/timesvc"
 )
 
 const (
@@ -133,5 +134,17 @@ func (f *followedFile) report(err error) {
 	clusters, _ := f.c.pickClusters("") // on failure, the log line above is the only report
 	for _, cl := range clusters {
 		f.c.events.Warning(cl.Name, "", v1alpha1.EventRefused, "cannot apply the file: %v", err)
+	}
+}
+
+// pause waits for d. It returns false if ctx ends first.
+func pause(ctx context.Context, clock timesvc.Clock, d time.Duration) bool {
+	timer := clock.NewTimer(d)
+	defer timer.Stop()
+	select {
+	case <-timer.C():
+		return true
+	case <-ctx.Done():
+		return false
 	}
 }

@@ -9,6 +9,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/wiber/wiber/controller/internal/datadir"
 	"github.com/wiber/wiber/controller/store"
 	"github.com/wiber/wiber/manifests/v1alpha1"
 	"github.com/wiber/wiber/member"
@@ -141,7 +142,7 @@ func TestInterruptedPurgeIsCompleted(t *testing.T) {
 		must(t, err)
 		cl := new(v1alpha1.Cluster)
 		must(t, st.Get(store.Key{Kind: v1alpha1.KindCluster, Name: "demo"}, cl))
-		cl.Annotations = map[string]string{purgeAnnotation: "true"}
+		cl.Annotations = map[string]string{datadir.PurgeAnnotation: "true"}
 		for i := range cl.Spec.Nodes {
 			cl.Spec.Nodes[i].Stopped = true // a started node would create a new folder
 		}
@@ -156,7 +157,7 @@ func TestInterruptedPurgeIsCompleted(t *testing.T) {
 		nodeFolder(t, filepath.Join(root, "n2"), "demo", "n2")
 		w.stop()
 		w.begin()
-		if !exists(filepath.Join(root, "n2", "node.json")) {
+		if !datadir.Exists(filepath.Join(root, "n2", "node.json")) {
 			t.Error("new data was removed by a purge that had ended")
 		}
 	})

@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"net/http"
+	"os"
 	"path/filepath"
 	"strings"
 	"sync"
@@ -14,6 +15,7 @@ import (
 	"time"
 
 	clusterkey "github.com/wiber/wiber/config/key"
+	"github.com/wiber/wiber/controller/internal/datadir"
 	"github.com/wiber/wiber/controller/internal/nodeapi"
 	"github.com/wiber/wiber/controller/proc"
 	"github.com/wiber/wiber/controller/proc/proctest"
@@ -261,14 +263,14 @@ func (w *world) try() error {
 	}
 	o.key, err = readKey(o)
 	must(w.t, err)
-	st, err := openStore(o)
+	st, err := datadir.OpenStore(o.State, o.Clock, o.Logger)
 	if err != nil {
 		w.t.Fatal(err)
 	}
 	ctx, cancel := context.WithCancel(context.Background())
 	c := newController(ctx, o, st, "/bin/sh")
 	if err := c.restore(); err != nil {
-		c.roots.close()
+		c.roots.Close()
 		cancel()
 		c.queue.ShutDown()
 		c.wg.Wait()
@@ -288,7 +290,7 @@ func (w *world) try() error {
 		wg.Wait()
 		c.wg.Wait()
 		c.events.Flush()
-		c.roots.close()
+		c.roots.Close()
 		w.fake.Close()
 		if err := st.Close(); err != nil {
 			w.t.Error(err)
@@ -440,4 +442,9 @@ func refused(t *testing.T, err error, reason v1alpha1.StatusReason, says string)
 func (w *world) pass(d time.Duration) {
 	time.Sleep(d)
 	synctest.Wait()
+}
+
+// writeFile writes a file, and creates its folder if necessary.
+func writeFile(path string, data []byte) error {
+	return errors.Join(os.MkdirAll(filepath.Dir(path), 0o755), os.WriteFile(path, data, 0o644))
 }

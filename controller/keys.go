@@ -8,7 +8,7 @@ import (
 	"slices"
 	"strings"
 
-	clusterkey "github.com/wiber/wiber/config/key"
+	"github.com/wiber/wiber/controller/internal/datadir"
 	"github.com/wiber/wiber/controller/internal/nodeapi"
 	"github.com/wiber/wiber/controller/plan"
 	"github.com/wiber/wiber/manifests/v1alpha1"
@@ -20,30 +20,10 @@ import (
 // until the keys of all nodes work with the controller's (see key.Key.WorksWith). The
 // exception is in adoptKey.
 
-// keyFile is a key and the file that it was read from.
-type keyFile struct {
-	*clusterkey.Key
-	path string
-}
-
-// linkedKey returns the key that a cluster's data root links to, or nil if there is none or it works
-// with the controller's. Nodes that are started by hand make that link.
-func (c *Controller) linkedKey(cl *v1alpha1.Cluster) *keyFile {
-	path := clusterkey.LinkedFile(cl.Spec.DataRoot)
-	if path == "" || cl.Spec.IsSpread() {
-		return nil
-	}
-	linked, err := clusterkey.Read(path)
-	if err != nil || c.o.key.WorksWith(linked.ID()) {
-		return nil // if nodes run with an unreadable key, keysDiffer reports them
-	}
-	return &keyFile{linked, path}
-}
-
 // adoptKey is called with the key id of a running node. If that is the linked key, the cluster keeps
 // it for as long as this controller runs, unless other nodes already run with the controller's.
 func (c *Controller) adoptKey(cl *v1alpha1.Cluster, keyID string) {
-	linked := c.linkedKey(cl)
+	linked := datadir.LinkedKey(cl, c.o.key)
 	if linked == nil || !linked.WorksWith(keyID) || c.o.key.WorksWith(keyID) {
 		return
 	}
@@ -57,14 +37,10 @@ func (c *Controller) adoptKey(cl *v1alpha1.Cluster, keyID string) {
 	}
 }
 
-// dropKeyLink removes the data root's link to a key file when a cluster or its data is deleted. A
-// link that cannot be removed does no harm.
-func dropKeyLink(cl *v1alpha1.Cluster) { _ = clusterkey.Unlink(cl.Spec.DataRoot) }
-
 // keyOf returns the key with which a node is started. If the data root has a link to a key, keyOf
 // first asks the other nodes for theirs, because they may be running but not be adopted yet.
-func (c *Controller) keyOf(ctx context.Context, n *node, cl *v1alpha1.Cluster) keyFile {
-	if c.linkedKey(cl) != nil {
+func (c *Controller) keyOf(ctx context.Context, n *node, cl *v1alpha1.Cluster) datadir.KeyFile {
+	if datadir.LinkedKey(cl, c.o.key) != nil {
 		for _, spec := range cl.Spec.Nodes {
 			if answer, err := c.o.nodes.Identity(ctx, nodeapi.Address(spec, spec.HTTPPort)); err == nil && answer.Cluster == cl.Name {
 				c.adoptKey(cl, answer.KeyID)
@@ -73,23 +49,23 @@ func (c *Controller) keyOf(ctx context.Context, n *node, cl *v1alpha1.Cluster) k
 	}
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	return *cmp.Or(n.adoptedKey, &keyFile{c.o.key, c.o.KeyFile})
+	return *cmp.Or(n.adoptedKey, &datadir.KeyFile{Key: c.o.key, Path: c.o.KeyFile})
 }
 
 // keepKey is called before a node is started, and writes the key file again if it is missing. It
 // returns an error if a quorum of the nodes runs with a key other than the controller's, because
 // the new process could not connect to those nodes.
-func (c *Controller) keepKey(k key, cl *v1alpha1.Cluster, file keyFile) error {
+func (c *Controller) keepKey(k key, cl *v1alpha1.Cluster, file datadir.KeyFile) error {
 	c.mu.Lock()
 	state := c.stateLocked(cl)
 	c.mu.Unlock()
 	if others, quorum := plan.OtherKey(&cl.Spec, state); quorum {
 		return errors.New(cutOff(others))
 	}
-	restored, err := file.Restore(file.path)
+	restored, err := file.Restore(file.Path)
 	if restored {
-		c.log.Warn("the key file was missing and has been restored", "file", file.path)
-		c.events.Warning(k.cluster, k.node, v1alpha1.EventKeyRestored, "the key file %s was missing and has been restored", file.path)
+		c.log.Warn("the key file was missing and has been restored", "file", file.Path)
+		c.events.Warning(k.cluster, k.node, v1alpha1.EventKeyRestored, "the key file %s was missing and has been restored", file.Path)
 	}
 	return err
 }
@@ -119,7 +95,7 @@ func (c *Controller) keyChangeLocked(cluster string) string {
 	var left []string
 	for _, n := range c.nodesLocked(cluster) {
 		if n.adoptedKey != nil {
-			return fmt.Sprintf("the nodes use the key file %s, not the controller's; to print their passwords, give it as --key-file", n.adoptedKey.path)
+			return fmt.Sprintf("the nodes use the key file %s, not the controller's; to print their passwords, give it as --key-file", n.adoptedKey.Path)
 		}
 		if n.keysChanged {
 			left = append(left, n.key.node)

@@ -13,6 +13,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/wiber/wiber/controller/internal/datadir"
 	"github.com/wiber/wiber/controller/internal/nodeapi"
 	"github.com/wiber/wiber/controller/plan"
 	"github.com/wiber/wiber/controller/proc"
@@ -153,7 +154,7 @@ func TestReasonOfExit(t *testing.T) {
 		w.running(nil)
 		cl, err := w.cluster("demo")
 		must(t, err)
-		must(t, writeFile(logFile(cl.Spec.DataRoot, "n2"), []byte("time=… msg=\"the log cannot be written\"\nerror: write 000000000001.wal: no space left on device\n")))
+		must(t, writeFile(datadir.LogFile(cl.Spec.DataRoot, "n2"), []byte("time=… msg=\"the log cannot be written\"\nerror: write 000000000001.wal: no space left on device\n")))
 		w.fake.Exit("n2", 1)
 		w.within(time.Second, "its end is seen", func() bool { return w.status("n2").LastTermination != nil })
 		const want = "exit code 1: write 000000000001.wal: no space left on device"
@@ -535,8 +536,8 @@ func TestDeleteKeepsData(t *testing.T) {
 			must(t, w.delete("demo", purge, false))
 			nodes, err := w.Nodes("")
 			must(t, err)
-			if len(w.pids()) != 0 || len(nodes.Items) != 0 || exists(w.clusterFile("demo")) || exists(dir) == purge {
-				t.Errorf("left: %v, %v, %v, data %v", w.pids(), nodes.Items, exists(w.clusterFile("demo")), exists(dir))
+			if len(w.pids()) != 0 || len(nodes.Items) != 0 || datadir.Exists(w.files.Path("demo")) || datadir.Exists(dir) == purge {
+				t.Errorf("left: %v, %v, %v, data %v", w.pids(), nodes.Items, datadir.Exists(w.files.Path("demo")), datadir.Exists(dir))
 			}
 			w.during(time.Minute, "nothing comes back", func() bool { return len(w.pids()) == 0 })
 			w.running(nil) // a new cluster with the same name
@@ -554,7 +555,7 @@ func TestShutdownKeepsSpec(t *testing.T) {
 			w.fake.Stubborn("n3", true)
 			out, err := w.Shutdown(t.Context(), withData)
 			must(t, err)
-			if len(w.pids()) != 0 || len(out.Stopped) != 3 || exists(dir) == withData || (len(out.Purged) == 3) != withData {
+			if len(w.pids()) != 0 || len(out.Stopped) != 3 || datadir.Exists(dir) == withData || (len(out.Purged) == 3) != withData {
 				t.Errorf("%+v, left %v", out, w.pids())
 			}
 			select {

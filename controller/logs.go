@@ -3,16 +3,11 @@ package controller
 import (
 	"context"
 	"errors"
-	"path/filepath"
 	"time"
 
 	"github.com/wiber/wiber/controller/apiserver"
+	"github.com/wiber/wiber/controller/internal/datadir"
 )
-
-// logFile returns the path of a node's log.
-func logFile(dataRoot, node string) string {
-	return filepath.Join(dataRoot, node, "logs", "console.log")
-}
 
 // NodeLog implements apiserver.Backend.
 func (c *Controller) NodeLog(cluster, id string) (string, error) {
@@ -23,7 +18,7 @@ func (c *Controller) NodeLog(cluster, id string) (string, error) {
 	if c.isElsewhere(cl, spec) {
 		return "", apiserver.ErrElsewhere
 	}
-	return logFile(cl.Spec.DataRoot, spec.ID), nil
+	return datadir.LogFile(cl.Spec.DataRoot, spec.ID), nil
 }
 
 // outcomeWithin is the longest time that NodeRuns waits for the outcome of a start that is in

@@ -13,6 +13,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/wiber/wiber/controller/internal/datadir"
 	"github.com/wiber/wiber/controller/internal/nodeapi"
 	"github.com/wiber/wiber/controller/proc"
 	"github.com/wiber/wiber/manifests/v1alpha1"
@@ -141,7 +142,7 @@ type siteProcesses struct {
 }
 
 func (p siteProcesses) Start(spec proc.Spec) (proc.Process, error) {
-	cl, err := readCluster(spec.Args[slices.Index(spec.Args, "--config")+1])
+	cl, err := datadir.ReadCluster(spec.Args[slices.Index(spec.Args, "--config")+1])
 	if err != nil {
 		return nil, err
 	}

@@ -44,7 +44,7 @@ func TestPurgeKeepsAMetaDBLogThatWasMovedAside(t *testing.T) {
 		nodeFolder(t, dir, "demo", "n1")
 		copyMetaDB(t, "n1/log", filepath.Join(dir, "log.replaced"))
 		files := holds(filepath.Join(dir, "log.replaced"))
-		_, kept, err := w.purge(cl)
+		_, kept, err := w.folders.Purge(cl)
 		must(t, err)
 		if left := holds(filepath.Join(dir, "log.21388d6d")); !slices.Equal(left, files) || len(kept) != 1 || !strings.Contains(kept[0], "log.21388d6d") {
 			t.Errorf("left %v of %v, and reported %v", left, files, kept)

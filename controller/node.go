@@ -9,6 +9,7 @@ import (
 	"time"
 
 	clusterkey "github.com/wiber/wiber/config/key"
+	"github.com/wiber/wiber/controller/internal/datadir"
 	"github.com/wiber/wiber/controller/internal/nodeapi"
 	"github.com/wiber/wiber/controller/plan"
 	"github.com/wiber/wiber/controller/proc"
@@ -36,7 +37,7 @@ type node struct {
 	// still work with the controller's.
 	keysChanged bool
 	// adoptedKey replaces the controller's key for this node, if it is not nil. See adoptKey.
-	adoptedKey *keyFile
+	adoptedKey *datadir.KeyFile
 	// groups are the raft groups in the node's last response.
 	groups []nodestatus.Group
 	// problems are the problems in the node's last response. They are valid only while its process
@@ -277,9 +278,9 @@ func (c *Controller) detectExit(n *node, cl *v1alpha1.Cluster) error {
 		if exit.Code == v1alpha1.ExitNoRestart {
 			run.Halted = reason // the node's own error is more specific
 		}
-	} else if exit.Known && exit.Code > 0 && !exists(run.DataDir) {
+	} else if exit.Known && exit.Code > 0 && !datadir.Exists(run.DataDir) {
 		reason += ": its data folder was removed"
-	} else if err := diskError(run.DataDir); err != nil && !how.Requested && exit.Signal == "" {
+	} else if err := datadir.DiskError(run.DataDir); err != nil && !how.Requested && exit.Signal == "" {
 		reason += ": " + err.Error()
 	}
 	run.LastTermination.Reason = reason

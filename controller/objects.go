@@ -9,6 +9,7 @@ import (
 
 	"github.com/wiber/wiber/config/dataroot"
 	"github.com/wiber/wiber/controller/apiserver"
+	"github.com/wiber/wiber/controller/internal/datadir"
 	"github.com/wiber/wiber/controller/internal/nodeapi"
 	"github.com/wiber/wiber/controller/plan"
 	"github.com/wiber/wiber/controller/store"
@@ -112,7 +113,7 @@ func (c *Controller) putCluster(cl *v1alpha1.Cluster, dryRun bool) (apiserver.Pu
 	if err := c.admit(cl, old); err != nil {
 		return apiserver.Put{}, c.refused(key{cluster: cl.Name}, dryRun || old == nil, err)
 	}
-	delete(cl.Annotations, purgeAnnotation)
+	delete(cl.Annotations, datadir.PurgeAnnotation)
 	if old == nil {
 		if err := c.admitRoot(cl, dryRun); err != nil {
 			return apiserver.Put{}, err
@@ -296,7 +297,7 @@ func (c *Controller) beginDeletion(name string, withData bool) (uid string, err 
 
 // markDeleted starts the deletion of a cluster. applyMu must be held.
 func (c *Controller) markDeleted(cl *v1alpha1.Cluster, withData bool) error {
-	setPurge(cl, withData)
+	datadir.SetPurge(cl, withData)
 	if err := c.store.MarkDeleted(cl); err != nil {
 		return apiError(cl, err)
 	}

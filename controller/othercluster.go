@@ -10,6 +10,7 @@ import (
 	"strings"
 	"sync"
 
+	"github.com/wiber/wiber/controller/internal/datadir"
 	"github.com/wiber/wiber/manifests/v1alpha1"
 )
 
@@ -22,18 +23,6 @@ type otherClusterError struct{ name string }
 
 func (e otherClusterError) Error() string {
 	return fmt.Sprintf(`the two machines have different clusters named %s, and exchange no settings; on the machine with the old one, run "wiberctl down", move its state folder and its node folders aside, and start its controller again with the same key`, e.name)
-}
-
-// localClusterID returns the cluster id in the folders of the nodes on this machine, and a folder
-// that has it. The results are empty if none of these nodes has joined a cluster.
-func (c *Controller) localClusterID(cl *v1alpha1.Cluster) (id, dir string) {
-	for _, n := range cl.Spec.Nodes {
-		dir := filepath.Join(cl.Spec.DataRoot, n.ID)
-		if found, _ := ownerOf(dir); found != nil && !found.purged && found.cluster == cl.Name && !c.isElsewhere(cl, n) {
-			return found.clusterID, dir
-		}
-	}
-	return "", ""
 }
 
 // clusterIDs returns the cluster ids that belong to s. It first updates those of s.Cluster from the
@@ -50,7 +39,7 @@ func (c *Controller) clusterIDs(name string, s v1alpha1.Shared, first string) (m
 			ids[t.UID] = last
 		}
 	}
-	current, _ := c.localClusterID(s.Cluster)
+	current, _ := c.folders.ClusterID(s.Cluster)
 	ids[s.Cluster.UID] = v1alpha1.ClusterIDs{First: cmp.Or(stored[s.Cluster.UID].First, first, current), Current: current}
 	if maps.Equal(ids, stored) {
 		return ids, nil
@@ -61,7 +50,7 @@ func (c *Controller) clusterIDs(name string, s v1alpha1.Shared, first string) (m
 // checkLocalData returns an error if this machine has data of another cluster than the one to which
 // the copy belongs. The copy must be valid.
 func (c *Controller) checkLocalData(cl *v1alpha1.Cluster, ids v1alpha1.ClusterIDs) error {
-	id, dir := c.localClusterID(cl)
+	id, dir := c.folders.ClusterID(cl)
 	if id == "" || ids.Current == "" || id == ids.Current {
 		return nil
 	}
@@ -131,7 +120,7 @@ func (c *Controller) checkMayJoin(cl *v1alpha1.Cluster, id string) error {
 	if problem == "" {
 		return nil
 	}
-	if found, _ := ownerOf(filepath.Join(cl.Spec.DataRoot, id)); found != nil && found.clusterID != "" {
+	if found, _ := datadir.OwnerOf(filepath.Join(cl.Spec.DataRoot, id)); found != nil && found.ClusterID != "" {
 		return nil
 	}
 	return errors.New(problem)

@@ -16,6 +16,7 @@ import (
 
 	"github.com/wiber/wiber/config/access"
 	"github.com/wiber/wiber/controller/apiserver"
+	"github.com/wiber/wiber/controller/internal/datadir"
 	"github.com/wiber/wiber/controller/internal/nodeapi"
 	"github.com/wiber/wiber/controller/plan"
 	"github.com/wiber/wiber/manifests/v1alpha1"
@@ -128,7 +129,7 @@ func TestReturningMachineChangesNothing(t *testing.T) {
 				w.pass(2 * shareEvery)
 				cl, err := w.cluster("demo")
 				must(t, err)
-				if cl.UID != before.UID || hash(cl.Spec) != hash(before.Spec) || !exists(filepath.Join(dir, "node.json")) {
+				if cl.UID != before.UID || hash(cl.Spec) != hash(before.Spec) || !datadir.Exists(filepath.Join(dir, "node.json")) {
 					t.Fatalf("uid %s, retention %v, access %v", cl.UID, cl.Spec.Retention, cl.Spec.Access)
 				}
 				if answer.Cluster != nil || !strings.Contains(answer.Refused, "different clusters named demo") {
@@ -157,7 +158,7 @@ func TestReturningMachineKeepsItsDataAndSaysWhatToDo(t *testing.T) {
 		cl, err := w.cluster("demo")
 		must(t, err)
 		ready := v1alpha1.FindCondition(cl.Status.Conditions, v1alpha1.ClusterReady)
-		if ready.Reason != v1alpha1.OtherCluster || !strings.Contains(ready.Message, "wiberctl down") || !strings.Contains(ready.Message, dir) || !exists(dir) {
+		if ready.Reason != v1alpha1.OtherCluster || !strings.Contains(ready.Message, "wiberctl down") || !strings.Contains(ready.Message, dir) || !datadir.Exists(dir) {
 			t.Errorf("Ready: %+v", ready)
 		}
 		guard := access.New(access.Options{List: &w.permissions.list, Passwords: func(string) string { return "pw" }})

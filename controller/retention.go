@@ -46,7 +46,7 @@ func (c *Controller) retentionWarnings(cl *v1alpha1.Cluster) []string {
 // data of a deleted one, whose default is no longer known.
 func (c *Controller) keptDataWarnings(cl *v1alpha1.Cluster) []string {
 	limits := cl.Spec.Retention.Limits()
-	if _, dir := c.localClusterID(cl); len(limits) == 0 || dir == "" {
+	if _, dir := c.folders.ClusterID(cl); len(limits) == 0 || dir == "" {
 		return nil
 	}
 	return []string{fmt.Sprintf("the default retention (%s) also applies to the existing topics in %s that do not set the same limit", strings.Join(limits, ", "), cl.Spec.DataRoot)}

@@ -9,6 +9,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/wiber/wiber/controller/internal/datadir"
 	"github.com/wiber/wiber/manifests/v1alpha1"
 )
 
@@ -51,7 +52,7 @@ func TestDataRootHasOneController(t *testing.T) {
 			t.Errorf("both have it: %v", err)
 		}
 		must(t, second.delete("demo", false, false))
-		if exists(filepath.Join(root, "controller.lock")) {
+		if datadir.Exists(filepath.Join(root, "controller.lock")) {
 			t.Error("the lock is left over")
 		}
 		first.begin()
@@ -77,7 +78,7 @@ func TestLockOfDataRootIsRetried(t *testing.T) {
 		w.within(time.Minute, "its status says so", func() bool { return strings.Contains(w.status("n1").Reason, root) })
 		must(t, os.Remove(root))
 		w.within(2*time.Minute, "the nodes run", func() bool { return len(w.pids()) == 3 })
-		if !exists(filepath.Join(root, "controller.lock")) {
+		if !datadir.Exists(filepath.Join(root, "controller.lock")) {
 			t.Error("the data root is not locked")
 		}
 	})
@@ -91,16 +92,16 @@ func TestLinksInDataRootAreNotFollowed(t *testing.T) {
 		notes := filepath.Join(others, "notes")
 		must(t, writeFile(notes, []byte("mine")))
 		must(t, os.Mkdir(root, 0o755))
-		must(t, os.Symlink(notes, filepath.Join(root, rootLock)))
+		must(t, os.Symlink(notes, filepath.Join(root, "controller.lock")))
 		_, err := w.PutCluster(w.demo(nil), false)
 		refused(t, err, v1alpha1.ReasonInvalid, "controller.lock")
-		must(t, os.Remove(filepath.Join(root, rootLock)))
+		must(t, os.Remove(filepath.Join(root, "controller.lock")))
 
 		empty := filepath.Join(others, "empty")
 		must(t, os.Mkdir(empty, 0o755))
 		must(t, os.Symlink(empty, filepath.Join(root, "n1")))
 		must(t, os.MkdirAll(filepath.Join(root, "n2", "logs"), 0o755))
-		must(t, os.Symlink(notes, logFile(root, "n2")))
+		must(t, os.Symlink(notes, datadir.LogFile(root, "n2")))
 		w.apply(nil)
 		w.within(10*time.Second, "the nodes say why they do not start", func() bool {
 			return strings.Contains(w.status("n1").Reason, "n1 cannot be used: path escapes from parent") && len(w.fake.Running("n3")) == 1

@@ -22,6 +22,7 @@ import (
 
 	clusterkey "github.com/wiber/wiber/config/key"
 	"github.com/wiber/wiber/controller/apiserver"
+	"github.com/wiber/wiber/controller/internal/datadir"
 	"github.com/wiber/wiber/controller/internal/nodeapi"
 	"github.com/wiber/wiber/controller/proc"
 	"github.com/wiber/wiber/controller/proc/proctest"
@@ -264,7 +265,7 @@ func TestRun(t *testing.T) {
 			o.Close()
 		}
 	}
-	if exists(cl.Spec.DataRoot) {
+	if datadir.Exists(cl.Spec.DataRoot) {
 		t.Error("the data is still there")
 	}
 }

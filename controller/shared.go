@@ -7,6 +7,7 @@ import (
 	"slices"
 
 	"github.com/wiber/wiber/controller/apiserver"
+	"github.com/wiber/wiber/controller/internal/datadir"
 	"github.com/wiber/wiber/controller/internal/nodeapi"
 	"github.com/wiber/wiber/controller/internal/recorder"
 	"github.com/wiber/wiber/controller/plan"
@@ -51,9 +52,9 @@ func (c *Controller) shared(name string) (s v1alpha1.Shared, err error) {
 	switch {
 	case cl == nil || onLoopback(&cl.Spec):
 	case cl.DeletionTimestamp != nil:
-		s.Deleted = plan.AddTombstone(s.Deleted, cl.UID, cl.Annotations[purgeAnnotation] != "")
+		s.Deleted = plan.AddTombstone(s.Deleted, cl.UID, cl.Annotations[datadir.PurgeAnnotation] != "")
 	default:
-		s.Cluster = &v1alpha1.Cluster{TypeMeta: cl.TypeMeta, ObjectMeta: written(cl), Spec: cl.Spec}
+		s.Cluster = &v1alpha1.Cluster{TypeMeta: cl.TypeMeta, ObjectMeta: datadir.Written(cl), Spec: cl.Spec}
 		s.Cluster.UID, s.Cluster.Generation = cl.UID, cl.Generation
 		s.Cluster.CreationTimestamp = cl.CreationTimestamp
 	}
@@ -146,7 +147,7 @@ func (c *Controller) take(cl *v1alpha1.Cluster, ids v1alpha1.ClusterIDs, deleted
 		return err
 	}
 	cl.DeletionTimestamp = nil
-	setPurge(cl, old != nil && old.Annotations[purgeAnnotation] != "")
+	datadir.SetPurge(cl, old != nil && old.Annotations[datadir.PurgeAnnotation] != "")
 	if err := c.store.Replace(cl); err != nil {
 		return errors.Join(err, c.leaveRoot(cl.Spec.DataRoot))
 	}
@@ -157,7 +158,7 @@ func (c *Controller) take(cl *v1alpha1.Cluster, ids v1alpha1.ClusterIDs, deleted
 	switch {
 	case old == nil:
 		c.applied(nil, cl, store.Created, nil)
-	case hash([]any{old.Spec, written(old)}) != hash([]any{cl.Spec, written(cl)}):
+	case hash([]any{old.Spec, datadir.Written(old)}) != hash([]any{cl.Spec, datadir.Written(cl)}):
 		c.applied(old, cl, store.Configured, nil)
 	}
 	if old != nil && old.UID != cl.UID {

@@ -6,6 +6,7 @@ import (
 	"os"
 
 	"github.com/wiber/wiber/controller/apiserver"
+	"github.com/wiber/wiber/controller/internal/datadir"
 	"github.com/wiber/wiber/controller/proc"
 )
 
@@ -59,7 +60,7 @@ func (c *Controller) Shutdown(ctx context.Context, withData bool) (apiserver.Shu
 	}
 	if withData {
 		for _, cl := range clusters {
-			dropKeyLink(&cl)
+			datadir.DropKeyLink(&cl)
 			removed, kept, err := c.purgeApplied(&cl)
 			out.Purged, out.Kept = append(out.Purged, removed...), append(out.Kept, kept...)
 			if err != nil {

@@ -1,21 +1,18 @@
 package controller
 
 import (
-	"bytes"
 	"context"
 	"crypto/sha256"
 	"encoding/hex"
 	"encoding/json"
 	"errors"
 	"fmt"
-	"os"
 	"path/filepath"
 	"strings"
 	"time"
 
-	"github.com/wiber/wiber/controller/internal/nodeapi"
+	"github.com/wiber/wiber/controller/internal/datadir"
 	"github.com/wiber/wiber/controller/proc"
-	"github.com/wiber/wiber/manifests"
 	"github.com/wiber/wiber/manifests/v1alpha1"
 )
 
@@ -27,8 +24,8 @@ import (
 // node's HTTP port. Until the node answers there, the lock that the process holds on its log file
 // prevents a second process from being started.
 func (c *Controller) start(ctx context.Context, n *node) error {
-	file, cl, err := c.writeCluster(n.key.cluster)
-	if err != nil && (cl == nil || !hasSettings(file, cl)) {
+	file, cl, err := c.files.Write(n.key.cluster)
+	if err != nil && (cl == nil || !datadir.HasSettings(file, cl)) {
 		return err
 	}
 	spec, ok := cl.Spec.Node(n.key.node)
@@ -41,10 +38,10 @@ func (c *Controller) start(ctx context.Context, n *node) error {
 	if err := c.checkMayJoin(cl, spec.ID); err != nil {
 		return err
 	}
-	if err := c.missingData(cl); err != nil {
+	if err := c.folders.MissingData(cl); err != nil {
 		return err
 	}
-	if err := c.takeRoot(cl.Spec.DataRoot, spec.ID); err != nil {
+	if err := c.roots.Take(c.ctx, cl.Spec.DataRoot, spec.ID); err != nil {
 		return err
 	}
 	shared := c.keyOf(ctx, n, cl)
@@ -62,7 +59,7 @@ func (c *Controller) start(ctx context.Context, n *node) error {
 	run.Starts++
 	run.StartedAt = c.clock.Now()
 	run.Executable, run.DataDir = c.exe, filepath.Join(cl.Spec.DataRoot, spec.ID)
-	run.LogFile = logFile(cl.Spec.DataRoot, spec.ID)
+	run.LogFile = datadir.LogFile(cl.Spec.DataRoot, spec.ID)
 	run.Ports = []int{spec.Port, spec.PeerPort, spec.HTTPPort, spec.KafkaPort}
 	run.Address = n.machine.place.address
 	run.Settings, run.Generation = cl.Spec.SettingsHash(), cl.Generation
@@ -82,7 +79,7 @@ func (c *Controller) start(ctx context.Context, n *node) error {
 	p, err := c.procs.Start(proc.Spec{
 		Node:       n.key.node,
 		Executable: run.Executable,
-		Args:       append([]string{"node", "--id", spec.ID, "--config", file, "--data-root", cl.Spec.DataRoot, "--key-file", shared.path}, c.accessArgs()...),
+		Args:       append([]string{"node", "--id", spec.ID, "--config", file, "--data-root", cl.Spec.DataRoot, "--key-file", shared.Path}, c.accessArgs()...),
 		Dir:        run.DataDir,
 		LogFile:    run.LogFile,
 	})
@@ -110,40 +107,6 @@ func (c *Controller) accessArgs() (args []string) {
 		args = append(args, "--tls-cert", own.Cert, "--tls-key", own.Key)
 	}
 	return args
-}
-
-// writeCluster writes the latest spec of a cluster to the file that the cluster's nodes read. It
-// returns the file's path and the cluster even if the file cannot be written.
-func (c *Controller) writeCluster(name string) (file string, cl *v1alpha1.Cluster, err error) {
-	c.fileMu.Lock()
-	defer c.fileMu.Unlock()
-	if cl, err = c.cluster(name); err != nil {
-		return "", nil, err
-	}
-	var b bytes.Buffer
-	err = manifests.EncodeYAML(&b, &v1alpha1.Cluster{TypeMeta: cl.TypeMeta, ObjectMeta: written(cl), Spec: cl.Spec})
-	if err != nil {
-		return "", nil, err
-	}
-	file = c.clusterFile(name)
-	if old, err := os.ReadFile(file); err == nil && bytes.Equal(old, b.Bytes()) {
-		return file, cl, nil
-	}
-	if err := writeFile(file, b.Bytes()); err != nil {
-		return file, cl, fmt.Errorf("cannot write %s: %s", file, nodeapi.Briefly(err))
-	}
-	return file, cl, nil
-}
-
-func (c *Controller) clusterFile(name string) string {
-	return filepath.Join(c.o.State, "clusters", name+".yaml")
-}
-
-// hasSettings reports whether the cluster file already has the current settings of cl. If so, a
-// node can start even when the file cannot be rewritten.
-func hasSettings(file string, cl *v1alpha1.Cluster) bool {
-	old, err := readCluster(file)
-	return err == nil && old.Spec.SettingsHash() == cl.Spec.SettingsHash()
 }
 
 // wantedHash returns a hash of the parts of the spec that affect the node with this id. A halted

@@ -4,8 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"io/fs"
-	"os"
 	"syscall"
 	"time"
 
@@ -71,29 +69,4 @@ func (c *Controller) Unsaved() string {
 		remedy = "free some space"
 	}
 	return fmt.Sprintf("the controller cannot save its state in %s: %v; %s, or the latest changes are lost when the controller exits", c.o.State, err, remedy)
-}
-
-// writeFiles writes the cluster file, from which the nodes of a cluster read their settings. A
-// failure is only logged, because the write is tried again before a node starts.
-func (c *Controller) writeFiles(cluster string) {
-	if _, _, err := c.writeCluster(cluster); err != nil {
-		c.log.Warn("cannot write the cluster file of the nodes; retrying before a node starts", "cluster", cluster, "err", err)
-	}
-}
-
-// diskError tries to write a file in a folder and returns the error, if any. The controller uses it
-// to find out whether a node has exited because its disk is full. The node's log would not say so,
-// because the node could no longer write to the log.
-func diskError(dir string) error {
-	f, err := os.CreateTemp(dir, ".writable-*")
-	if err == nil {
-		defer os.Remove(f.Name())
-		_, err = f.Write(make([]byte, 64<<10))
-		err = errors.Join(err, f.Close())
-	}
-	var errno syscall.Errno
-	if errors.Is(err, fs.ErrNotExist) || !errors.As(err, &errno) {
-		return nil
-	}
-	return fmt.Errorf("cannot write to %s: %w", dir, errno)
 }

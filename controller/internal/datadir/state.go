@@ -1,9 +1,10 @@
-package controller
+package datadir
 
 import (
 	"errors"
 	"fmt"
 	"io/fs"
+	"log/slog"
 	"os"
 	"path/filepath"
 	"slices"
@@ -11,7 +12,24 @@ import (
 	"github.com/wiber/wiber/config/dataroot"
 	"github.com/wiber/wiber/controller/store"
 	"github.com/wiber/wiber/manifests/v1alpha1"
+	"github.com/wiber/wiber/timesvc"
 )
+
+// OpenStore opens the controller's database. A damaged file is moved aside and replaced by an empty
+// one. ClusterFiles.Recover then restores the clusters.
+func OpenStore(state string, clock timesvc.Clock, log *slog.Logger) (*store.Store, error) {
+	path := filepath.Join(state, "controller.db")
+	st, err := store.Open(path, store.Options{Clock: clock})
+	if !errors.Is(err, store.ErrDamaged) {
+		return st, err
+	}
+	aside := path + ".damaged-" + clock.Now().UTC().Format("20060102T150405.000Z")
+	if rerr := os.Rename(path, aside); rerr != nil {
+		return nil, fmt.Errorf("controller: %w; cannot move it aside: %w", err, rerr)
+	}
+	log.Error("the controller's state is damaged and was moved aside; restoring clusters from their files", "err", err, "path", aside)
+	return store.Open(path, store.Options{Clock: clock})
+}
 
 // CheckState returns an error if a controller must not use a state folder, because it belongs to a
 // cluster of release 21388d6d or is in the data root of one. It changes nothing.
@@ -23,7 +41,7 @@ func CheckState(state string) error {
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return nil // Run reports a file that is in use, and replaces a damaged one
 	}
-	canRun := func(cl v1alpha1.Cluster) bool { return cl.Spec.IsSpread() || checkMetaDBRoot(&cl) == nil }
+	canRun := func(cl v1alpha1.Cluster) bool { return cl.Spec.IsSpread() || CheckMetaDBRoot(&cl) == nil }
 	if usedLater := folder != ""; usedLater && (len(clusters) == 0 || slices.ContainsFunc(clusters, canRun)) {
 		return nil
 	}
@@ -44,11 +62,11 @@ func CheckState(state string) error {
 		state, clusters[0].Name, q(state), q(state+".old"), q(root), q(root+".old"), q(filepath.Join(state+".old", "clusters", clusters[0].Name+".yaml")))
 }
 
-// checkMetaDBRoot returns an error if all node folders that exist in a cluster's data root belong to
+// CheckMetaDBRoot returns an error if all node folders that exist in a cluster's data root belong to
 // release 21388d6d.
-func checkMetaDBRoot(cl *v1alpha1.Cluster) (err error) {
+func CheckMetaDBRoot(cl *v1alpha1.Cluster) (err error) {
 	for _, n := range cl.Spec.Nodes {
-		if dir := filepath.Join(cl.Spec.DataRoot, n.ID); exists(dir) {
+		if dir := filepath.Join(cl.Spec.DataRoot, n.ID); Exists(dir) {
 			if err = dataroot.CheckNode(dir); err == nil {
 				break
 			}

@@ -1,0 +1,78 @@
+package datadir
+
+import (
+	"crypto/sha256"
+	"encoding/hex"
+	"errors"
+	"io"
+	"os"
+	"path/filepath"
+)
+
+// Install copies the executable to bin/<hash> in the state folder, unless an intact copy is already
+// there, and returns the path of the copy. It also removes the copies of other versions. Processes
+// that were started from those copies keep running.
+func Install(executable, state string) (string, error) {
+	bin := filepath.Join(state, "bin")
+	if err := os.MkdirAll(bin, 0o755); err != nil {
+		return "", err
+	}
+	name, err := hashFile(executable)
+	if err != nil {
+		return "", err
+	}
+	path := filepath.Join(bin, name)
+	if installed, err := hashFile(path); err != nil || installed != name {
+		if path, err = copyProgram(executable, bin); err != nil {
+			return "", err
+		}
+	}
+	old, err := os.ReadDir(bin)
+	if err != nil {
+		return "", err
+	}
+	for _, e := range old {
+		if other := filepath.Join(bin, e.Name()); other != path {
+			if err := os.Remove(other); err != nil && !errors.Is(err, os.ErrNotExist) {
+				return "", err
+			}
+		}
+	}
+	return path, nil
+}
+
+// hashFile returns the hash of a program file. Install uses the hash as the file name of the copy.
+func hashFile(path string) (string, error) {
+	f, err := os.Open(path)
+	if err != nil {
+		return "", err
+	}
+	defer f.Close()
+	sum := sha256.New()
+	_, err = io.Copy(sum, f)
+	return programName(sum.Sum(nil)), err
+}
+
+func programName(sum []byte) string { return hex.EncodeToString(sum[:8]) }
+
+// copyProgram copies an executable to a folder.
+func copyProgram(executable, bin string) (path string, err error) {
+	src, err := os.Open(executable)
+	if err != nil {
+		return "", err
+	}
+	defer src.Close()
+	tmp, err := os.CreateTemp(bin, ".new-*")
+	if err != nil {
+		return "", err
+	}
+	defer os.Remove(tmp.Name())
+	sum := sha256.New()
+	_, err = io.Copy(io.MultiWriter(tmp, sum), src)
+	err = errors.Join(err, tmp.Chmod(0o755), tmp.Close())
+	if err != nil {
+		return "", err
+	}
+	path = filepath.Join(bin, programName(sum.Sum(nil)))
+	return path, os.Rename(tmp.Name(), path)
+}
