@@ -70,12 +70,13 @@ const (
 // RolloutStatus is the progress of restarting a cluster's nodes with its current revision.
 type RolloutStatus struct {
 	// Revision is the number of the current revision.
-	Revision int64        `json:"revision"`
-	Phase    RolloutPhase `json:"phase"`
-	// Total is the number of nodes that should run. Updated of them have the revision, and are ready
-	// and caught up.
+	Revision int64 `json:"revision"`
+	// Phase is Progressing, Paused, Stopped or Complete.
+	Phase RolloutPhase `json:"phase"`
+	// Updated is the number of nodes that have the revision, and are ready and caught up.
 	Updated int `json:"updated"`
-	Total   int `json:"total"`
+	// Total is the number of nodes that should run.
+	Total int `json:"total"`
 	// Node is the node that is being restarted, is waited for, or is next.
 	Node string `json:"node,omitempty"`
 	// Paused is set from "rollout pause" until "rollout resume", even if no node is outdated.
