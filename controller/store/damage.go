@@ -66,6 +66,9 @@ func verify(tx *bbolt.Tx) error {
 		{clusterIDsBucket, func(k string, v []byte) (string, error) {
 			return k, json.Unmarshal(v, new(map[string]v1alpha1.ClusterIDs))
 		}},
+		{revisionsBucket, func(k string, v []byte) (string, error) {
+			return k, json.Unmarshal(v, new(Revisions))
+		}},
 		{eventsBucket, func(k string, v []byte) (string, error) {
 			return k, json.Unmarshal(v, new(v1alpha1.Event))
 		}},

@@ -37,6 +37,9 @@ type Run struct {
 	// latest generation of the cluster's spec that has the same settings.
 	Settings   string `json:"settings,omitempty"`
 	Generation int64  `json:"generation,omitempty"`
+	// Revision is the hash of the revision that the process was started with. Controllers of 0ee8579d
+	// do not write it.
+	Revision string `json:"revision,omitempty"`
 	// UID is the uid of the node's folder, and Incarnation is the folder's start number. Both are
 	// reported by the node.
 	UID         string `json:"uid,omitempty"`

@@ -1,6 +1,6 @@
 // Package store stores the controller's state in a bbolt file (docs/internals/formats/controller.md): objects
-// with their status, a record of each node's process, the latest events, and throughput data (how
-// many messages each cluster has stored).
+// with their status, a record of each node's process, the latest revisions and events, and throughput
+// data (how many messages each cluster has stored).
 //
 // An object is a Cluster or a Node of manifests/v1alpha1. Each change gives it a new
 // resourceVersion; a change of its spec also increments its generation. A write may include the
@@ -182,7 +182,7 @@ func Open(path string, o Options) (*Store, error) {
 
 // prepare creates missing buckets and checks the format.
 func prepare(tx *bbolt.Tx, path string) (changed bool, err error) {
-	buckets := [][]byte{eventsBucket, holdsBucket, throughputBucket, tombstonesBucket, clusterIDsBucket} // older files may not have them
+	buckets := [][]byte{eventsBucket, holdsBucket, throughputBucket, tombstonesBucket, clusterIDsBucket, revisionsBucket} // older files may not have them
 	first, _ := tx.Cursor().First()
 	if first == nil {
 		buckets = append(buckets, metaBucket, objectsBucket, runsBucket)
@@ -371,8 +371,8 @@ func (s *Store) MarkDeleted(o v1alpha1.Object) error {
 	})
 }
 
-// Delete removes an object. For a cluster it also removes the throughput data. It returns
-// ErrNotFound if the object does not exist, and ErrConflict if the stored uid differs from the
+// Delete removes an object. For a cluster it also removes the throughput data and the revisions. It
+// returns ErrNotFound if the object does not exist, and ErrConflict if the stored uid differs from the
 // given one. An empty uid matches any object.
 func (s *Store) Delete(k Key, uid string) error {
 	return s.update(k, false, func(tx *bbolt.Tx) (*Change, error) {
@@ -381,7 +381,7 @@ func (s *Store) Delete(k Key, uid string) error {
 			return nil, err
 		}
 		if k.Kind == v1alpha1.KindCluster {
-			if err := dropThroughput(tx, k.Name); err != nil {
+			if err := errors.Join(dropThroughput(tx, k.Name), tx.Bucket(revisionsBucket).Delete(nodeKey(k.Name, ""))); err != nil {
 				return nil, err
 			}
 		}
