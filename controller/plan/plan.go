@@ -13,6 +13,8 @@
 //	               action that was not forced never makes the cluster lose its quorum.
 //	OneDisruption: at most one node is disrupted at a time, including one that is
 //	               starting again, except for forced stops.
+//	StopsAtOneNode: a revision with which no node can run takes down one node, unless
+//	               no node is ready anyway.
 //	Converges:     repeated actions lead to the state of the spec, and then there are
 //	               no more actions.
 //	Deterministic: the same arguments give the same actions in the same order.
@@ -66,6 +68,9 @@ type Action struct {
 	// asking for permission to leave. Only a Stop, or the Wait for a draining node, can have Force
 	// set.
 	Force bool
+	// Awaits is set if the Wait lasts until this other node has shown that it can run with the
+	// current revision; see Unproven.
+	Awaits string
 }
 
 // Request is a one-time action that a user has requested. It is not part of the spec.
@@ -102,8 +107,14 @@ type Node struct {
 	KillAt   time.Duration
 	// Request is the user's request that is not completed yet.
 	Request Request
-	// Outdated is set if the settings of the process differ from the spec.
+	// Outdated is set if the settings or the restart token of the process differ from the cluster's.
 	Outdated bool
+	// Change replaces "the settings changed" as the reason for restarting an outdated node.
+	Change string
+	// Behind is set if the node has not caught up with the others. Crashed is set if its process has
+	// replaced one that failed with the current revision, and has not run for long yet. Missing is set
+	// if a node on another machine is down, and the current revision may be the cause.
+	Behind, Crashed, Missing bool
 	// OtherKey is set if the key of the process differs from the one that the controller passes to
 	// the nodes it starts.
 	OtherKey bool
@@ -126,6 +137,8 @@ type State struct {
 	// Down is empty unless all nodes must be stopped regardless of the spec. In that case it gives
 	// the reason.
 	Down string
+	// Paused is set if no node is to be restarted for being outdated.
+	Paused bool
 	// Nodes are the nodes of the spec, and others that still have a process. A node that is not
 	// listed has no process.
 	Nodes []Node
@@ -167,7 +180,7 @@ func OtherKey(spec *v1alpha1.ClusterSpec, state State) (others []string, quorum 
 func Cluster(spec *v1alpha1.ClusterSpec, state State) []Action {
 	v := newView(spec, state)
 	var actions []Action
-	for _, n := range v.nodes {
+	for _, n := range v.inTurn() {
 		if a, ok := v.node(n); ok {
 			if n.Elsewhere && n.Request == None && a.Kind == Stop {
 				a = v.leaveToOwner(n, a)
@@ -366,6 +379,8 @@ func (v *view) running(n Node) (Action, bool) {
 		stop.Reason = "stopped in the cluster's spec"
 	case n.Request == Restart:
 		stop.Reason = "restart by user request"
+	case n.Outdated && v.state.Paused:
+		return Action{Kind: Wait, Node: n.ID, Reason: "the rollout is paused"}, true
 	case n.Outdated && v.otherKey:
 		return Action{Kind: Wait, Node: n.ID, Reason: "the settings changed, but with the controller's key it could not connect to the other nodes"}, true
 	case n.Outdated:
@@ -373,7 +388,10 @@ func (v *view) running(n Node) (Action, bool) {
 			wait.Reason = fmt.Sprintf("one node at a time: %s is the next to get the new settings", v.turn[0])
 			return wait, true
 		}
-		stop.Reason = "the settings changed"
+		if wait, ok := v.awaitUpdated(n); ok {
+			return wait, true
+		}
+		stop.Reason = cmp.Or(n.Change, "the settings changed")
 		if len(v.spec.Nodes) < 3 {
 			quorum = 0
 		}

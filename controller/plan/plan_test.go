@@ -123,9 +123,21 @@ func TestCluster(t *testing.T) {
 		{"new settings wait until the node before is ready", spec(5),
 			State{Now: 8, Nodes: []Node{with(up("n1"), coming), with(up("n2"), outdated), up("n3"), up("n4"), up("n5")}},
 			[]string{"wait n2 one node at a time"}},
-		{"but not for ever", spec(5),
+		{"however long that takes", spec(5),
 			State{Now: 9, Nodes: []Node{with(up("n1"), coming), with(up("n2"), outdated), up("n3"), up("n4"), up("n5")}},
-			[]string{"stop n2 ! settings"}},
+			[]string{"wait n2 n1 must first be ready"}},
+		{"and has caught up", spec(3),
+			State{Nodes: []Node{with(up("n1"), func(n *Node) { n.Behind = true }), with(up("n2"), outdated), up("n3")}},
+			[]string{"wait n2 n1 must first be ready and caught up"}},
+		{"but not for a held node", spec(5),
+			State{Nodes: []Node{{ID: "n1", Held: true}, with(up("n2"), outdated), up("n3"), up("n4"), up("n5")}},
+			[]string{"stop n2 ! settings", "wait n1 held"}},
+		{"an outdated node that is not ready goes first", spec(5),
+			State{Nodes: []Node{with(up("n1"), outdated), up("n2"), with(with(up("n3"), outdated), unready), up("n4"), up("n5")}},
+			[]string{"stop n3 ! settings", "wait n1 one node at a time"}},
+		{"a pause keeps outdated nodes, but not failed ones or requests", spec(5),
+			State{Paused: true, Nodes: []Node{with(up("n1"), outdated), {ID: "n2"}, with(with(up("n3"), outdated), forced), up("n4"), up("n5")}},
+			[]string{"start n2 4 of 5", "stop n3 ! forced", "wait n1 paused"}},
 		{"a restart waits for a node that is about to be started", spec(5),
 			State{Nodes: []Node{{ID: "n1"}, with(up("n2"), asked), up("n3"), up("n4"), up("n5")}},
 			[]string{"start n1 4 of 5", "wait n2 one node at a time"}},
@@ -445,12 +457,17 @@ func TestConverges(t *testing.T) {
 				m.step(Cluster(s, m.State))
 			}
 			for _, a := range Cluster(s, m.State) {
-				if a.Reason != "halted" && a.Reason != "it is held down" && !a.Quorum {
+				if a.Reason != "halted" && a.Reason != "it is held down" && !a.Quorum && !awaitsHalted(m.State, a) {
 					t.Errorf("after 500 steps there is still %+v", a)
 				}
 			}
 		})
 	}
+}
+
+// awaitsHalted reports whether a rollout waits for a node that is halted.
+func awaitsHalted(st State, a Action) bool {
+	return slices.ContainsFunc(st.Nodes, func(n Node) bool { return n.ID == a.Awaits && n.Halted != "" })
 }
 
 func TestDeterministic(t *testing.T) {
