@@ -34,7 +34,7 @@ func (c *Controller) refreshAccess() {
 	}
 	rules := map[string]access.Rules{"": {}}
 	for _, cl := range clusters {
-		if c.outvoted.problem(cl.Name) != "" {
+		if c.outvoted.Problem(cl.Name) != "" {
 			cl.Spec.Access = nil // requests would reach the nodes of the other cluster
 		}
 		rules[cl.Name] = cl.Spec.Rules()

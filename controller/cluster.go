@@ -32,7 +32,7 @@ func (c *Controller) reconcileCluster(cl *v1alpha1.Cluster) (again time.Duration
 	actions := plan.Cluster(&cl.Spec, state)
 	alive, observed := 0, true
 	problems := keysDiffer(&cl.Spec, state)
-	if text := c.outvoted.problem(cl.Name); text != "" {
+	if text := c.outvoted.Problem(cl.Name); text != "" {
 		problems = slices.Insert(problems, 0, nodestatus.Problem{Reason: v1alpha1.OtherCluster, Message: text})
 	}
 	keyChange := c.keyChangeLocked(cl.Name)
@@ -80,7 +80,11 @@ func (c *Controller) reconcileCluster(cl *v1alpha1.Cluster) (again time.Duration
 		n.Ready = n.Ready && reportedReady(objects, n.ID)
 	}
 	cl.Status = c.clusterStatus(cl, state, actions, problems)
-	c.setSynced(cl)
+	if s, ok := c.share.Synced(cl.Name); ok {
+		c.setCondition(&cl.Status.Conditions, s.ObservedGeneration, s.Type, s.Status, s.Reason, s.Message)
+	} else {
+		cl.Status.Conditions = slices.DeleteFunc(cl.Status.Conditions, func(c v1alpha1.Condition) bool { return c.Type == v1alpha1.ClusterSynced })
+	}
 	for _, note := range []string{keyChange, c.Unsaved()} {
 		if note != "" {
 			v1alpha1.FindCondition(cl.Status.Conditions, v1alpha1.ClusterReady).Message += "; " + note
@@ -200,7 +204,7 @@ func (c *Controller) forgetCluster(cl *v1alpha1.Cluster) error {
 			return err
 		}
 	}
-	if err := c.leaveTombstone(cl); err != nil {
+	if err := c.share.LeaveTombstone(cl); err != nil {
 		return err
 	}
 	if err := c.files.Remove(cl.Name); err != nil {
@@ -226,8 +230,7 @@ func (c *Controller) forgetCluster(cl *v1alpha1.Cluster) error {
 	}
 	c.reports.forget(cl.Name)
 	c.topics.Forget(cl.UID)
-	delete(c.synced, cl.Name)
-	c.outvoted.set(cl.Name, "")
+	c.share.Forget(cl.Name)
 	c.throughput.Forget(cl.Name)
 	c.notifyLocked()
 	c.log.Info("cluster deleted", "cluster", cl.Name)

@@ -490,7 +490,7 @@ func (c *Controller) setStopped(cluster string, stopped bool, check func(*v1alph
 // objects, so that clients see the new generations of these objects. Finally it releases the holds
 // of nodes that the spec marks as stopped.
 func (c *Controller) propagate(cl *v1alpha1.Cluster) error {
-	c.shareSoon()
+	c.share.Soon()
 	c.files.TryWrite(cl.Name)
 	if err := c.makeNodes(cl); err != nil {
 		return err

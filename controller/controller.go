@@ -24,6 +24,7 @@ import (
 	"github.com/wiber/wiber/controller/internal/datadir"
 	"github.com/wiber/wiber/controller/internal/nodeapi"
 	"github.com/wiber/wiber/controller/internal/recorder"
+	"github.com/wiber/wiber/controller/internal/share"
 	"github.com/wiber/wiber/controller/plan"
 	"github.com/wiber/wiber/controller/proc"
 	"github.com/wiber/wiber/controller/store"
@@ -83,7 +84,6 @@ type Controller struct {
 	log    *slog.Logger
 	queue  workqueue.TypedRateLimitingInterface[key]
 	exe    string
-	sharec chan struct{} // wakes runShare, which exchanges clusters with other controllers
 	endc   chan struct{} // closed when the controller should exit
 	end    func()
 	wg     sync.WaitGroup // goroutines that wait for processes to exit; they return when ctx ends
@@ -94,7 +94,8 @@ type Controller struct {
 	roots      *datadir.Roots
 	files      *datadir.ClusterFiles
 	folders    *datadir.Folders
-	outvoted   outvoted
+	share      *share.Exchanger
+	outvoted   share.Outvoted
 	throughput *recorder.Throughput
 	topics     *nodeapi.Lists
 
@@ -108,9 +109,8 @@ type Controller struct {
 	// kept lists the paths that a purge did not remove, so that the DELETE request can report them.
 	// The map key is the uid of the cluster.
 	kept     map[string][]string
-	synced   map[string]syncState // by cluster name
-	down     string               // why all nodes must stop; empty except during a shutdown
-	changedc chan struct{}        // closed and replaced to wake requests when a node's status changes
+	down     string        // why all nodes must stop; empty except during a shutdown
+	changedc chan struct{} // closed and replaced to wake requests when a node's status changes
 }
 
 // key is an item of the work queue. It identifies a node, or a whole cluster if the field node is
@@ -172,7 +172,7 @@ func Run(ctx context.Context, o Options) error {
 		o.nodes = nodeapi.NewHTTP(o.login, o.key.ClientTLS())
 	}
 	if o.peers == nil {
-		o.peers = newHTTPPeers(o.login, o.key.ClientTLS())
+		o.peers = share.NewHTTP(o.login, o.key.ClientTLS())
 	}
 	exe, err := datadir.Install(o.Executable, o.State)
 	if err != nil {
@@ -304,12 +304,14 @@ func newController(ctx context.Context, o Options, st *store.Store, exe string) 
 		reports:  newReports(),
 		kept:     map[string][]string{},
 		roots:    datadir.NewRoots(o.Clock, datadir.Holder{PID: os.Getpid(), Listen: o.Listen, State: o.State}, o.Processes),
-		synced:   map[string]syncState{},
-		sharec:   make(chan struct{}, 1),
 		changedc: make(chan struct{}),
 	}
 	c.files = datadir.NewClusterFiles(o.State, st, c.events, o.Logger)
 	c.folders = datadir.NewFolders(st, clusterView{c}, c.events, o.Logger)
+	c.share = share.New(share.Options{
+		Listen: o.Listen, State: o.State, Machine: clusterView{c}, ApplyMu: &c.applyMu, Outvoted: &c.outvoted,
+		Client: o.peers, Store: st, Folders: c.folders, Events: c.events, Clock: o.Clock, Logger: o.Logger,
+	})
 	router := nodeapi.NewRouter(o.nodes, clusterView{c})
 	c.topics = nodeapi.NewLists(router, o.Clock)
 	c.topicBackend = nodeapi.NewBackend(router, c.topics, c.clients, c.events)
@@ -322,11 +324,11 @@ func newController(ctx context.Context, o Options, st *store.Store, exe string) 
 func (c *Controller) reconcileAll(ctx context.Context) {
 	var wg sync.WaitGroup
 	defer wg.Wait()
-	c.shareAll(ctx)
+	c.share.Round(ctx)
 	for range workers {
 		wg.Go(c.runWorker)
 	}
-	c.runShare(ctx)
+	c.share.Run(ctx)
 }
 
 // runWorker reconciles keys until the queue is shut down.

@@ -25,14 +25,14 @@
 //
 // A controller runs only the nodes whose host is an address of its machine (place.go). It observes
 // the others over HTTP, and acts on them only when a user asks for a restart (elsewhere.go).
-// Controllers on several machines exchange their copies of each Cluster (peers.go, shared.go).
+// Controllers on several machines exchange their copies of each Cluster (shared.go).
 //
 // Run starts these goroutines:
 //
 //	8 workers      each owns the state of the node whose key it processes
 //	watchers       one per process: wait for its exit
 //	recorder       writes events in bursts, so that recording an event never blocks
-//	runShare       exchanges clusters, with one goroutine per peer and no lock held
+//	share          exchanges clusters, with one goroutine per peer and no lock held
 //	runSave        saves the store after failed writes
 //	throughput     writes the messages per second
 //
@@ -51,5 +51,8 @@
 // during a purge. permissions.mu comes before the mutex of an access.List and reads of the store.
 //
 // Package controller/apiserver has the HTTP API, and package controller/proc starts and watches
-// processes. Start reading at Run and Controller.reconcileNode.
+// processes. The packages in controller/internal record events (recorder), send requests to nodes
+// (nodeapi), manage files (datadir) and exchange clusters (share).
+//
+// Start reading at Run and Controller.reconcileNode.
 package controller

@@ -11,6 +11,7 @@ import (
 	"github.com/wiber/wiber/controller/apiserver"
 	"github.com/wiber/wiber/controller/internal/datadir"
 	"github.com/wiber/wiber/controller/internal/nodeapi"
+	"github.com/wiber/wiber/controller/internal/share"
 	"github.com/wiber/wiber/controller/plan"
 	"github.com/wiber/wiber/controller/store"
 	"github.com/wiber/wiber/manifests/v1alpha1"
@@ -73,13 +74,13 @@ func (c *Controller) PutCluster(cl *v1alpha1.Cluster, dryRun bool) (put apiserve
 		err = apply()
 		return put, err
 	}
-	peers, err := c.changeShared(cl.Name, &cl.Spec, func() error {
+	peers, err := c.share.Change(c.ctx, cl.Name, &cl.Spec, func() error {
 		if err := c.checkPurged(cl); err != nil {
 			return err
 		}
 		return apply()
 	})
-	put.Warnings = append(put.Warnings, problems(peers)...)
+	put.Warnings = append(put.Warnings, peers.Problems()...)
 	return put, err
 }
 
@@ -146,7 +147,7 @@ func (c *Controller) admit(cl, old *v1alpha1.Cluster) error {
 	if old != nil {
 		errs = append(errs, cl.ValidateUpdate(old)...)
 	}
-	if old != nil && old.Spec.IsSpread() && onLoopback(&cl.Spec) {
+	if old != nil && old.Spec.IsSpread() && share.OnLoopback(&cl.Spec) {
 		errs = append(errs, v1alpha1.FieldError{Field: "spec.nodes", Message: "moves from several machines to loopback, which the other controllers cannot follow; delete the cluster first, which keeps its data"})
 	}
 	others, err := c.pickClusters("")
@@ -252,7 +253,7 @@ func (c *Controller) DeleteCluster(ctx context.Context, name string, withData, d
 	}
 	var uid string
 	elsewhere := c.nodesElsewhere(cl)
-	peers, err := c.changeShared(name, &cl.Spec, func() (err error) {
+	peers, err := c.share.Change(c.ctx, name, &cl.Spec, func() (err error) {
 		uid, err = c.beginDeletion(name, withData)
 		return err
 	})
@@ -268,7 +269,7 @@ func (c *Controller) DeleteCluster(ctx context.Context, name string, withData, d
 	})
 	warnings = c.keptOf(uid)
 	for _, n := range elsewhere {
-		if !slices.Contains(peers, peer{addr: c.peerAddr(n)}) || !c.awaitExit(ctx, cl, n) {
+		if !peers.Reached(n) || !c.awaitExit(ctx, cl, n) {
 			warnings = append(warnings, fmt.Sprintf("%s is on %s; it stops when the controller of that machine learns of the deletion, and keeps running if there is none", n.ID, n.Host))
 		}
 	}

@@ -11,6 +11,7 @@ import (
 	"github.com/wiber/wiber/config/access"
 	clusterkey "github.com/wiber/wiber/config/key"
 	"github.com/wiber/wiber/controller/internal/nodeapi"
+	"github.com/wiber/wiber/controller/internal/share"
 	"github.com/wiber/wiber/controller/proc"
 	"github.com/wiber/wiber/manifests/v1alpha1"
 	"github.com/wiber/wiber/timesvc"
@@ -73,7 +74,7 @@ type Options struct {
 	login access.Login    // the name and password that are sent to nodes that require them
 	// nodes sends requests to nodes. Default: over HTTP.
 	nodes nodeapi.Client
-	peers peerClient // sends requests to other controllers
+	peers share.Client // sends requests to other controllers
 	// ownAddress returns the address of this machine that host stands for, or "" if there is none.
 	// Default: the function ownAddress in place.go.
 	ownAddress func(ctx context.Context, host string) (string, error)

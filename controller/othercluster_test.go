@@ -2,9 +2,6 @@ package controller
 
 import (
 	"context"
-	"maps"
-	"net"
-	"net/http"
 	"os"
 	"path/filepath"
 	"strings"
@@ -17,7 +14,7 @@ import (
 	"github.com/wiber/wiber/config/access"
 	"github.com/wiber/wiber/controller/apiserver"
 	"github.com/wiber/wiber/controller/internal/datadir"
-	"github.com/wiber/wiber/controller/internal/nodeapi"
+	"github.com/wiber/wiber/controller/internal/share"
 	"github.com/wiber/wiber/controller/plan"
 	"github.com/wiber/wiber/manifests/v1alpha1"
 	"github.com/wiber/wiber/member"
@@ -126,7 +123,7 @@ func TestReturningMachineChangesNothing(t *testing.T) {
 				answer, err := w.Exchange("demo", theirs)
 				must(t, err)
 				peers.set(theirs)
-				w.pass(2 * shareEvery)
+				w.pass(2 * share.Interval)
 				cl, err := w.cluster("demo")
 				must(t, err)
 				if cl.UID != before.UID || hash(cl.Spec) != hash(before.Spec) || !datadir.Exists(filepath.Join(dir, "node.json")) {
@@ -146,12 +143,12 @@ func TestReturningMachineKeepsItsDataAndSaysWhatToDo(t *testing.T) {
 		w.apply(spread(nil))
 		w.apply(spread(keepHundred))
 		dir := w.join(oldID)
-		w.pass(2 * shareEvery)
+		w.pass(2 * share.Interval)
 		w.stop()
 		w.nodes.set(func() { w.nodes.unready["n1"] = "no leader" })
 		peers.set(w.otherCopy("new", 1, "", nil))
 		w.begin()
-		w.pass(2 * shareEvery)
+		w.pass(2 * share.Interval)
 		if peers.uid() != "new" {
 			t.Fatal("the other controllers have taken the old settings")
 		}
@@ -178,7 +175,7 @@ func TestReturningMachineKeepsItsDataAndSaysWhatToDo(t *testing.T) {
 		// If it has joined all the same, the settings are still those of the old cluster.
 		w.join(newID)
 		peers.set(w.otherCopy("new", 1, newID, nil))
-		if w.pass(2 * shareEvery); peers.uid() != "new" {
+		if w.pass(2 * share.Interval); peers.uid() != "new" {
 			t.Error("the other controllers have taken the old settings after n1 joined")
 		}
 	})
@@ -201,27 +198,4 @@ func TestControllerWithoutStateTakesOnlyTheSettingsOfItsData(t *testing.T) {
 			}
 		}
 	})
-}
-
-// echoBackend answers an exchange with what it got.
-type echoBackend struct{ apiserver.Backend }
-
-func (echoBackend) Exchange(_ string, theirs v1alpha1.Shared) (apiserver.Exchange, error) {
-	return apiserver.Exchange{Shared: theirs}, nil
-}
-
-func TestClusterIDsAreSentInBothDirections(t *testing.T) {
-	t.Parallel()
-	listener, err := net.Listen("tcp", "127.0.0.1:0")
-	must(t, err)
-	server := apiserver.New(apiserver.Options{Backend: echoBackend{}})
-	var wg sync.WaitGroup
-	defer wg.Wait()
-	defer server.Close()
-	wg.Go(func() { _ = server.Serve(listener) })
-	sent := v1alpha1.Shared{IDs: map[string]v1alpha1.ClusterIDs{"a": {First: oldID, Current: newID}}}
-	got, err := httpPeers{&nodeapi.HTTP{Client: new(http.Client)}}.Exchange(t.Context(), listener.Addr().String(), "demo", sent)
-	if err != nil || !maps.Equal(got.IDs, sent.IDs) {
-		t.Errorf("%+v, %v", got, err)
-	}
 }

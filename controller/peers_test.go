@@ -16,11 +16,12 @@ import (
 	"time"
 
 	"github.com/wiber/wiber/controller/apiserver"
+	"github.com/wiber/wiber/controller/internal/share"
 	"github.com/wiber/wiber/controller/proc"
 	"github.com/wiber/wiber/manifests/v1alpha1"
 )
 
-// fakePeers is the peerClient of one controller in a peerGroup. The field from is the address of
+// fakePeers is the share.Client of one controller in a peerGroup. The field from is the address of
 // that controller. The zero value of fakePeers reaches no peer.
 type fakePeers struct {
 	group *peerGroup
@@ -96,7 +97,7 @@ func (g *peerGroup) apply(w *world, dedupIDs int) (warnings string) {
 // Synced. It returns that copy.
 func (g *peerGroup) awaitEqual() (first *v1alpha1.Cluster) {
 	g.a.t.Helper()
-	g.a.within(3*shareEvery, "all controllers have the same copy", func() bool {
+	g.a.within(3*share.Interval, "all controllers have the same copy", func() bool {
 		first, _ = g.a.cluster("demo")
 		return first != nil && !slices.ContainsFunc([]*world{g.a, g.b, g.c}, func(w *world) bool {
 			cl, err := w.cluster("demo")
@@ -109,7 +110,7 @@ func (g *peerGroup) awaitEqual() (first *v1alpha1.Cluster) {
 
 func (w *world) awaitNotSynced(reason, says string) {
 	w.t.Helper()
-	w.within(3*shareEvery, "Synced is false with the reason "+reason, func() bool {
+	w.within(3*share.Interval, "Synced is false with the reason "+reason, func() bool {
 		cl, err := w.cluster("demo")
 		must(w.t, err)
 		c := v1alpha1.FindCondition(cl.Status.Conditions, v1alpha1.ClusterSynced)
@@ -215,8 +216,8 @@ func TestClusterOnLoopbackIsNotReplaced(t *testing.T) {
 		g.apply(g.a, 1000)
 		g.a.awaitNotSynced(v1alpha1.CopyRefused, "its own cluster demo on loopback")
 		must(t, g.a.delete("demo", true, false))
-		g.a.pass(3 * shareEvery)
-		if cl, err := g.c.cluster("demo"); err != nil || !onLoopback(&cl.Spec) {
+		g.a.pass(3 * share.Interval)
+		if cl, err := g.c.cluster("demo"); err != nil || !share.OnLoopback(&cl.Spec) {
 			t.Errorf("%+v, %v", cl, err)
 		}
 	})

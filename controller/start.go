@@ -35,7 +35,7 @@ func (c *Controller) start(ctx context.Context, n *node) error {
 	if spec.Host != n.machine.place.host {
 		return errors.New("its host has just changed")
 	}
-	if err := c.checkMayJoin(cl, spec.ID); err != nil {
+	if err := c.share.CheckMayJoin(cl, spec.ID); err != nil {
 		return err
 	}
 	if err := c.folders.MissingData(cl); err != nil {

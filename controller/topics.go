@@ -18,8 +18,8 @@ func (c *Controller) NodeAddr(cluster, id string) (string, error) {
 	return nodeapi.Address(spec, spec.HTTPPort), nil
 }
 
-// clusterView is the controller as its parts see it. It implements nodeapi.Clusters and
-// datadir.Nodes.
+// clusterView is the controller as its parts see it. It implements nodeapi.Clusters,
+// datadir.Nodes and share.Machine.
 type clusterView struct{ c *Controller }
 
 func (v clusterView) Pick(name string) (*v1alpha1.Cluster, error)  { return v.c.pick(name) }

@@ -1,4 +1,4 @@
-package controller
+package share
 
 import (
 	"cmp"
@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"maps"
 	"path/filepath"
-	"slices"
 	"strings"
 	"sync"
 
@@ -28,8 +27,8 @@ func (e otherClusterError) Error() string {
 // clusterIDs returns the cluster ids that belong to s. It first updates those of s.Cluster from the
 // node folders, and stores them, because they are still needed when the folders are gone. first is
 // the first id of s.Cluster according to another controller, or empty.
-func (c *Controller) clusterIDs(name string, s v1alpha1.Shared, first string) (map[string]v1alpha1.ClusterIDs, error) {
-	stored, err := c.store.ClusterIDs(name)
+func (x *Exchanger) clusterIDs(name string, s v1alpha1.Shared, first string) (map[string]v1alpha1.ClusterIDs, error) {
+	stored, err := x.o.Store.ClusterIDs(name)
 	if err != nil || s.Cluster == nil {
 		return stored, err
 	}
@@ -39,40 +38,47 @@ func (c *Controller) clusterIDs(name string, s v1alpha1.Shared, first string) (m
 			ids[t.UID] = last
 		}
 	}
-	current, _ := c.folders.ClusterID(s.Cluster)
+	current, _ := x.o.Folders.ClusterID(s.Cluster)
 	ids[s.Cluster.UID] = v1alpha1.ClusterIDs{First: cmp.Or(stored[s.Cluster.UID].First, first, current), Current: current}
 	if maps.Equal(ids, stored) {
 		return ids, nil
 	}
-	return ids, c.store.PutClusterIDs(name, ids)
+	return ids, x.o.Store.PutClusterIDs(name, ids)
 }
 
-// checkLocalData returns an error if this machine has data of another cluster than the one to which
+// StoreIDs updates the cluster ids after cl, the copy of another controller, has been stored. The
+// other arguments are those of Machine.Take.
+func (x *Exchanger) StoreIDs(cl *v1alpha1.Cluster, ids v1alpha1.ClusterIDs, deleted []v1alpha1.Tombstone) error {
+	_, err := x.clusterIDs(cl.Name, v1alpha1.Shared{Cluster: cl, Deleted: deleted}, ids.First)
+	return err
+}
+
+// CheckLocalData returns an error if this machine has data of another cluster than the one to which
 // the copy belongs. The copy must be valid.
-func (c *Controller) checkLocalData(cl *v1alpha1.Cluster, ids v1alpha1.ClusterIDs) error {
-	id, dir := c.folders.ClusterID(cl)
+func (x *Exchanger) CheckLocalData(cl *v1alpha1.Cluster, ids v1alpha1.ClusterIDs) error {
+	id, dir := x.o.Folders.ClusterID(cl)
 	if id == "" || ids.Current == "" || id == ids.Current {
 		return nil
 	}
 	err := fmt.Errorf("%s has the data of another cluster named %s; if that is the old one, move the folder aside, and its node gets a new copy", dir, cl.Name)
-	c.events.Warning(cl.Name, "", v1alpha1.EventRefused, "the settings of another controller are not used: %v", err)
+	x.o.Events.Warning(cl.Name, "", v1alpha1.EventRefused, "the settings of another controller are not used: %v", err)
 	return err
 }
 
-// outvoted lists the clusters of which this machine probably has an old one: more peers have another
+// Outvoted lists the clusters of which this machine probably has an old one: more peers have another
 // cluster than have this one, and no node on this machine is ready. It is safe for concurrent use.
-type outvoted struct{ problems sync.Map } // cluster name -> message for the user
+type Outvoted struct{ problems sync.Map } // cluster name -> message for the user
 
-// problem returns what is wrong and what to do, or "" if this machine is not outvoted.
-func (o *outvoted) problem(cluster string) string {
+// Problem returns what is wrong and what to do, or "" if this machine is not outvoted.
+func (o *Outvoted) Problem(cluster string) string {
 	text, _ := o.problems.Load(cluster)
 	problem, _ := text.(string)
 	return problem
 }
 
-// set stores the result of problem, and reports whether it has changed.
-func (o *outvoted) set(cluster, problem string) bool {
-	changed := o.problem(cluster) != problem
+// set stores the result of Problem, and reports whether it has changed.
+func (o *Outvoted) set(cluster, problem string) bool {
+	changed := o.Problem(cluster) != problem
 	if problem == "" {
 		o.problems.Delete(cluster)
 	} else {
@@ -81,8 +87,8 @@ func (o *outvoted) set(cluster, problem string) bool {
 	return changed
 }
 
-// countVotes updates c.outvoted after a round of exchanges.
-func (c *Controller) countVotes(cl *v1alpha1.Cluster, peers []peer) {
+// countVotes updates Options.Outvoted after a round of exchanges.
+func (x *Exchanger) countVotes(cl *v1alpha1.Cluster, peers []peer) {
 	var others []string
 	agree := 0
 	for _, p := range peers {
@@ -93,30 +99,26 @@ func (c *Controller) countVotes(cl *v1alpha1.Cluster, peers []peer) {
 			others = append(others, p.addr)
 		}
 	}
-	c.mu.Lock()
-	serves := slices.ContainsFunc(c.nodesLocked(cl.Name), func(n *node) bool { return n.observed.Ready && !n.observed.Elsewhere })
-	c.mu.Unlock()
 	problem := ""
-	if len(others) > agree && !serves {
-		folders := []string{c.o.State}
+	if len(others) > agree && !x.o.Machine.Serves(cl.Name) {
+		folders := []string{x.o.State}
 		for _, n := range cl.Spec.Nodes {
-			if !c.isElsewhere(cl, n) {
+			if !x.o.Machine.IsElsewhere(cl, n) {
 				folders = append(folders, filepath.Join(cl.Spec.DataRoot, n.ID))
 			}
 		}
 		problem = fmt.Sprintf(`another cluster named %s runs at %s; this machine keeps its own settings and data; if they are the old ones, run "wiberctl down" here, move %s aside, and start the controller again with the same key`,
 			cl.Name, strings.Join(others, ", "), strings.Join(folders, " and "))
 	}
-	if c.outvoted.set(cl.Name, problem) {
-		c.permissions.current.Store(false)
-		c.queue.Add(key{cluster: cl.Name})
+	if x.o.Outvoted.set(cl.Name, problem) {
+		x.o.Machine.Changed(cl.Name)
 	}
 }
 
-// checkMayJoin returns an error if a node without data must not start. It would join the other
+// CheckMayJoin returns an error if a node without data must not start. It would join the other
 // cluster with the settings of this one, whose retention would then remove that cluster's messages.
-func (c *Controller) checkMayJoin(cl *v1alpha1.Cluster, id string) error {
-	problem := c.outvoted.problem(cl.Name)
+func (x *Exchanger) CheckMayJoin(cl *v1alpha1.Cluster, id string) error {
+	problem := x.o.Outvoted.Problem(cl.Name)
 	if problem == "" {
 		return nil
 	}
