@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"fmt"
 	"io/fs"
+	"maps"
 	"os"
 	"path/filepath"
 	"slices"
@@ -30,7 +31,7 @@ func TestDeletingATopicFreesItsSpace(t *testing.T) {
 	for _, node := range c.names {
 		eventually(t, 15*time.Second, node+" has freed the space", func() error {
 			if size, files := c.diskUse(node); size > 12<<20 {
-				return fmt.Errorf("it has %d bytes in %d files", size, files)
+				return fmt.Errorf("it has %d bytes in %d files\n%s", size, files, c.describeStorage(node))
 			}
 			return nil
 		})
@@ -143,16 +144,52 @@ func (c *cluster) storage(node string) nodestatus.Storage {
 	return status.Storage
 }
 
-// diskUse returns the size and number of the files in a node's folder.
-func (c *cluster) diskUse(node string) (size int64, files int) {
+// files returns the files in a node's folder and its subfolders.
+func (c *cluster) files(node string) (files []fs.FileInfo) {
 	filepath.Walk(filepath.Join(c.dir, ".data", node), func(_ string, info fs.FileInfo, err error) error {
 		if err == nil && !info.IsDir() { // the running node may remove a file during the walk
-			size += info.Size()
-			files++
+			files = append(files, info)
 		}
 		return nil
 	})
+	return files
+}
+
+// diskUse returns the size and number of the files in a node's folder.
+func (c *cluster) diskUse(node string) (size int64, files int) {
+	for _, f := range c.files(node) {
+		size += f.Size()
+		files++
+	}
 	return size, files
+}
+
+// describeStorage returns four lines that show why a node uses its disk space: its files by kind,
+// its segments, its storage counters and its groups.
+func (c *cluster) describeStorage(node string) string {
+	sizes, counts := map[string]int64{}, map[string]int{}
+	var kinds, segments []string
+	for _, f := range c.files(node) {
+		kind := cmp.Or(filepath.Ext(f.Name()), f.Name())
+		sizes[kind] += f.Size()
+		counts[kind]++
+		if kind == ".wal" || kind == ".store" {
+			segments = append(segments, fmt.Sprintf("%s %d", strings.TrimLeft(f.Name(), "0"), f.Size()))
+		}
+	}
+	for _, kind := range slices.Sorted(maps.Keys(sizes)) {
+		kinds = append(kinds, fmt.Sprintf("%s %d in %d", kind, sizes[kind], counts[kind]))
+	}
+	text := fmt.Sprintf("files: %s\nsegments: %s\n", strings.Join(kinds, ", "), strings.Join(segments, ", "))
+	status, err := c.nodeStatus(node)
+	if err != nil {
+		return text + "no status: " + err.Error()
+	}
+	text += fmt.Sprintf("storage: %+v\ngroups:", status.Storage)
+	for _, g := range status.Groups {
+		text += fmt.Sprintf(" %s: leader %s, applied %d of %d;", g.ID, g.Leader, g.Applied, g.Commit)
+	}
+	return text
 }
 
 // checkNoEvents fails the test if the cluster has an event with one of the given reasons. Tests use
