@@ -193,6 +193,9 @@ func (e *Engine) survey(segments []*usage) {
 		if u.live != nil && u.removals == removals {
 			continue
 		}
+		if u.live == nil && !u.damaged {
+			e.log.TruncateUnused(u.Segment) // all decisions count the used bytes, not the file's size
+		}
 		live := make([]int64, len(e.groups))
 		first := func(s wal.Stream) uint64 {
 			g := e.shard(s)

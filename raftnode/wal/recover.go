@@ -483,20 +483,11 @@ func (w *WAL) recoveredGroups() error {
 
 // trim truncates the trailing zeros of the segment that recovery has sealed, so that restarts do
 // not fill the disk. If an interrupted write left data after the end of the log, the file is not
-// truncated, because Open never deletes data that it cannot read. Errors are ignored, because a
-// failed truncation only wastes space.
+// truncated, because Open never deletes data that it cannot read.
 func (w *WAL) trim() {
 	if len(w.segments) < 2 || w.recovered.TornBytes > 0 {
 		return
 	}
 	seg := w.segments[len(w.segments)-2]
-	f, err := w.fs.Open(w.path(segmentName(seg.number)))
-	if err != nil {
-		return
-	}
-	defer f.Close()
-	if size, err := f.Size(); err != nil || size <= seg.end {
-		return
-	}
-	_ = f.Truncate(seg.end)
+	w.truncate(seg.number, seg.end, 0)
 }

@@ -61,3 +61,26 @@ func (w *WAL) UsedBytes() (n int64) {
 	}
 	return n
 }
+
+// TruncateUnused gives the unused end of a sealed segment's file back to the file system, if it is
+// more than a sixteenth of the used part. A segment is sealed when the next frame does not fit, so
+// one between two large frames can be almost empty. A fuller file keeps its size, so that it can be
+// reused. Only the goroutine that calls Commit may call TruncateUnused.
+func (w *WAL) TruncateUnused(s Segment) {
+	if !w.o.ReadOnly {
+		w.truncate(s.Number, s.Bytes, s.Bytes/16)
+	}
+}
+
+// truncate shortens the file of a sealed segment to end, if it is longer by more than slack. Errors
+// are ignored, because a failed truncation only wastes space.
+func (w *WAL) truncate(number uint64, end, slack int64) {
+	name := w.path(segmentName(number))
+	if size, err := w.fs.Size(name); err != nil || size <= end+slack {
+		return
+	}
+	if f, err := w.fs.Open(name); err == nil {
+		_ = f.Truncate(end)
+		_ = f.Close()
+	}
+}
