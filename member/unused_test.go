@@ -50,3 +50,25 @@ func TestNearlyEmptySegmentsTakeLittleSpace(t *testing.T) {
 		m.check()
 	}
 }
+
+// A large log keeps more freed files for reuse than a small one. They must not outlast it, although
+// a few messages each second keep the log from being idle.
+func TestFilesKeptForReuseShrinkWithTheLog(t *testing.T) {
+	m := newStoreModel(t, 1)
+	for _, name := range []string{"first", "second"} {
+		for range 100 {
+			must(t, m.log.PrepareSpare())
+			m.publish(name, int(m.log.SegmentBytes())*7/8)
+		}
+	}
+	for _, name := range []string{"first", "second"} {
+		m.delete(name)
+		for range 5 {
+			m.publish("trickle", 10)
+			m.run(1)
+		}
+	}
+	if n, _ := m.segmentFiles(); n-len(m.log.Segments()) != 1+4 {
+		t.Errorf("%d files for %d sealed segments, want the active one and 4 for reuse besides them", n, len(m.log.Segments()))
+	}
+}

@@ -139,7 +139,7 @@ func (w *WAL) Commit(c Change) error {
 			return fmt.Errorf("wal: free %s: %w", segmentName(seg.number), err)
 		}
 	}
-	return nil
+	return w.shrinkTo(w.reuseLimit()) // the limit has fallen with the size of the log
 }
 
 // planLocked works out the effect of a change: n is the number of segments that leave the raft log,
@@ -236,28 +236,36 @@ func (w *WAL) release(seg *segment, damaged []string) error {
 }
 
 // keepForReuse decides whether to keep a freed file, so that it can later become the spare (the
-// file prepared for the next segment). If so, it adds the file to w.reusable and returns true. The
-// limit on kept files grows with the size of the log, because retention can free a sixteenth of a
-// topic at once.
+// file prepared for the next segment). If so, it adds the file to w.reusable and returns true.
 func (w *WAL) keepForReuse(name string) bool {
 	size, err := w.fs.Size(w.path(name))
 	if _, ok := parseName(name, segmentSuffix); !ok || err != nil || size != w.o.SegmentBytes || w.o.Unfit(w.path(name)) {
 		return false
 	}
+	limit := w.reuseLimit()
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	if len(w.reusable) >= 4+(len(w.archive)+len(w.segments))/16 {
+	if len(w.reusable) >= limit {
 		return false
 	}
 	w.reusable = append(w.reusable, name)
 	return true
 }
 
-// takeReusable returns the name of a file that was kept for reuse, "" if there is none.
-func (w *WAL) takeReusable() (name string) {
+// reuseLimit returns how many files may be kept for reuse. The limit grows with the size of the log,
+// because retention can free a sixteenth of a topic at once.
+func (w *WAL) reuseLimit() int {
+	w.mu.RLock()
+	defer w.mu.RUnlock()
+	return 4 + (len(w.archive)+len(w.segments))/16
+}
+
+// takeReusable returns the name of a file that was kept for reuse, or "" if there are no more than
+// leave such files.
+func (w *WAL) takeReusable(leave int) (name string) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	if len(w.reusable) > 0 {
+	if len(w.reusable) > leave {
 		name, w.reusable = w.reusable[0], w.reusable[1:]
 	}
 	return name
@@ -287,8 +295,11 @@ func (w *WAL) reuse(name string) error {
 }
 
 // Shrink removes the freed files that were kept for reuse.
-func (w *WAL) Shrink() error {
-	for name := w.takeReusable(); name != ""; name = w.takeReusable() {
+func (w *WAL) Shrink() error { return w.shrinkTo(0) }
+
+// shrinkTo removes files that were kept for reuse, until at most n are left.
+func (w *WAL) shrinkTo(n int) error {
+	for name := w.takeReusable(n); name != ""; name = w.takeReusable(n) {
 		if err := w.fs.Remove(w.path(name)); err != nil && !errors.Is(err, fs.ErrNotExist) {
 			return fmt.Errorf("wal: %w", err)
 		}

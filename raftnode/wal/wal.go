@@ -445,7 +445,7 @@ func (w *WAL) PrepareSpare() error {
 	if w.spare.Load() > 0 {
 		return nil
 	}
-	if name := w.takeReusable(); name != "" {
+	if name := w.takeReusable(0); name != "" {
 		return w.reuse(name)
 	}
 	temp := w.path(spareName + vfs.TempSuffix)
