@@ -76,6 +76,9 @@ func Run(o Options) (Report, error) {
 	if w.checks.violation == nil {
 		w.checks.final()
 	}
+	if w.reclaims {
+		awaitSpace(w)
+	}
 	if w.checks.violation == nil && w.reclaims && o.Seed%2 == 1 {
 		overflow(w)
 	}
