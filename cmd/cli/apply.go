@@ -99,13 +99,16 @@ func (a *app) apply(ctx context.Context, o applyOptions) error {
 	}
 	s := a.controller()
 	s.Timeout = o.timeout
-	if o.dryRun == "server" {
-		return a.dryRun(ctx, s, documents)
-	}
-	if !o.noStart {
+	if o.dryRun == "none" && !o.noStart {
 		if err := a.ensureController(ctx, s); err != nil {
 			return err
 		}
+	}
+	if err := a.place(ctx, s, documents); err != nil {
+		return err
+	}
+	if o.dryRun == "server" {
+		return a.dryRun(ctx, s, documents)
 	}
 	if err := a.send(ctx, s, documents); err != nil {
 		return err

@@ -59,6 +59,9 @@ func (a *app) diff(ctx context.Context, files []string) error {
 	}
 	s := a.controller()
 	s.Timeout = diffTimeout
+	if err := a.place(ctx, s, documents); err != nil {
+		return err
+	}
 	differs := false
 	err = a.preview(ctx, s, documents, func(o v1alpha1.Object, p *preview) {
 		switch p.result {

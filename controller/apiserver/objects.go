@@ -9,6 +9,7 @@ import (
 	"strings"
 
 	"github.com/wiber/wiber/config/access"
+	"github.com/wiber/wiber/controller/proc"
 	"github.com/wiber/wiber/manifests"
 	"github.com/wiber/wiber/manifests/v1alpha1"
 	"github.com/wiber/wiber/topics/web"
@@ -95,7 +96,7 @@ func (s *Server) object(w http.ResponseWriter, r *http.Request, kind string) (v1
 		return nil, err
 	}
 	name := r.PathValue("name")
-	o, err := manifests.DecodeObject(kind, b)
+	d, err := manifests.DecodeDocument(kind, b)
 	var wrong manifests.Errors
 	if errors.As(err, &wrong) {
 		return nil, invalidManifest(kind, name, wrong)
@@ -103,10 +104,17 @@ func (s *Server) object(w http.ResponseWriter, r *http.Request, kind string) (v1
 	if err != nil {
 		return nil, badRequest("%v", err)
 	}
-	if got := o.Meta().Name; got != name {
+	if got := d.Object.Meta().Name; got != name {
 		return nil, badRequest("metadata.name is %q, but the path has %q", got, name)
 	}
-	return o, nil
+	if kind == v1alpha1.KindCluster {
+		existing, err := s.back.Clusters("")
+		if err != nil {
+			return nil, err
+		}
+		manifests.Place([]manifests.Document{d}, existing.Items, proc.PortFree)
+	}
+	return d.Object, nil
 }
 
 // invalidManifest returns the error for a body that cannot be decoded. Each cause has its line.
