@@ -99,23 +99,20 @@ func (b *Backend) putTopic(ctx context.Context, cluster string, t *v1alpha1.Topi
 	old, err := b.topic(ctx, cl, t.Name)
 	switch {
 	case v1alpha1.ReasonOf(err) == v1alpha1.ReasonNotFound:
-		old, err = nil, Creatable(t)
-	case err == nil && create:
-		err = v1alpha1.AlreadyExists(v1alpha1.KindTopic, t.Name)
-	case err == nil:
-		err = checkBase(t, old)
+		old = nil
+	case err != nil:
+		return apiserver.Put{}, err
+	case create:
+		return apiserver.Put{}, v1alpha1.AlreadyExists(v1alpha1.KindTopic, t.Name)
 	}
+	result, err := Admit(old, t)
 	if err != nil {
 		return apiserver.Put{}, err
 	}
 	var warnings []string
 	if old != nil {
-		if errs := t.ValidateUpdate(old); len(errs) > 0 {
-			return apiserver.Put{}, v1alpha1.Invalid(v1alpha1.KindTopic, t.Name, errs)
-		}
 		warnings = topicWarnings(old, t, cl.Spec.Retention)
 	}
-	result := topicResult(old, t)
 	if dryRun {
 		if old != nil && t.Annotations == nil { // a PUT without annotations keeps the existing ones
 			t.Annotations = old.Annotations
@@ -148,11 +145,35 @@ func (b *Backend) putTopic(ctx context.Context, cluster string, t *v1alpha1.Topi
 	return apiserver.Put{Object: now, Result: string(result), Warnings: warnings}, nil
 }
 
-// topicWarnings returns warnings about effects of a topic's new spec that the user may not expect.
-func topicWarnings(old, t *v1alpha1.Topic, defaults v1alpha1.Retention) (warnings []string) {
-	if t.Spec.Partitions > old.Spec.Partitions {
-		warnings = append(warnings, fmt.Sprintf("topic %s gets more partitions: new messages of some keys go to other partitions than before", t.Name))
+// Admit returns the result of putting the topic t, or why it is refused. old is the existing topic,
+// or nil.
+func Admit(old, t *v1alpha1.Topic) (store.Result, error) {
+	if old == nil {
+		return store.Created, Creatable(t)
 	}
+	if err := checkBase(t, old); err != nil {
+		return "", err
+	}
+	if errs := t.ValidateUpdate(old); len(errs) > 0 {
+		return "", v1alpha1.Invalid(v1alpha1.KindTopic, t.Name, errs)
+	}
+	if old.Spec != t.Spec || t.Annotations != nil && !maps.Equal(old.Annotations, t.Annotations) {
+		return store.Configured, nil
+	}
+	return store.Unchanged, nil
+}
+
+// PartitionWarnings returns a warning if t has more partitions than old.
+func PartitionWarnings(old, t *v1alpha1.Topic) []string {
+	if t.Spec.Partitions <= old.Spec.Partitions {
+		return nil
+	}
+	return []string{fmt.Sprintf("topic %s gets more partitions: new messages of some keys go to other partitions than before", t.Name)}
+}
+
+// topicWarnings returns warnings about effects of a topic's new spec that the user may not expect.
+func topicWarnings(old, t *v1alpha1.Topic, defaults v1alpha1.Retention) []string {
+	warnings := PartitionWarnings(old, t)
 	before, after := old.Spec.Retention.Or(defaults), t.Spec.Retention.Or(defaults)
 	if lowered := after.StricterThan(before).Limits(); len(lowered) > 0 {
 		warnings = append(warnings, fmt.Sprintf("the retention of topic %s is lowered to %s: older messages will be removed", t.Name, strings.Join(lowered, ", ")))
@@ -168,16 +189,6 @@ func checkBase(t, old *v1alpha1.Topic) error {
 		return Modified(t)
 	}
 	return nil
-}
-
-func topicResult(old, t *v1alpha1.Topic) store.Result {
-	switch {
-	case old == nil:
-		return store.Created
-	case old.Spec != t.Spec || t.Annotations != nil && !maps.Equal(old.Annotations, t.Annotations):
-		return store.Configured
-	}
-	return store.Unchanged
 }
 
 // DeleteTopic implements apiserver.Backend.
