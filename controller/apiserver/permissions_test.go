@@ -80,7 +80,8 @@ func TestEveryPathChecksItsPermission(t *testing.T) {
 	for need, routes := range map[access.Need][]string{
 		access.NeedNothing: {"GET /healthz", "GET /readyz", "GET /metrics", "* /", "* /ui/", "* /topics/{topic}", "* /topics/{topic}/{rest...}", "* /nodes/{id}/{path...}"},
 		access.NeedAny: {"* /{$}", "GET /topics", "GET /events", "GET /cluster/nodes", "GET /cluster/throughput", "GET @clusters", "GET @clusters/{name}",
-			"GET @nodes", "GET @nodes/{name}", "GET @topics", "GET @events", "GET @events/{name}", "GET @groups", "GET @groups/{name}"},
+			"GET @nodes", "GET @nodes/{name}", "GET @topics", "GET @events", "GET @events/{name}", "GET @groups", "GET @groups/{name}",
+			"GET @clusters/{name}/why", "GET @nodes/{name}/why", "GET @shards/{name}/why"},
 		access.NeedRead: {"GET @topics/{name}", "GET /topics/{topic}/messages", "GET /topics/{topic}/{partition}/messages",
 			"GET /topics/{topic}/stream", "GET /topics/{topic}/{partition}/stream"},
 		access.NeedWrite: {"PUT @topics/{name}", "POST /topics/{topic}/messages", "POST /topics/{topic}/{partition}/messages"},

@@ -13,6 +13,8 @@
 //	GET  …/{clusters|nodes|topics|events}[/{name}]?watch=1
 //	GET | DELETE …/groups[/{name}]                consumer groups
 //	POST …/groups/{name}/reset
+//	GET  …/{clusters|nodes|shards}/{name}/why     why an object is in its state
+//	POST …/plan                                   what applying manifests would do
 //	GET  /nodes/{id}/logs[/incarnations]          the log of a node
 //	     /topics …                                publish and read messages (package topics/gateway)
 //	GET  /nodes/{id}/…                            forwarded to the node's HTTP server
@@ -143,6 +145,7 @@ func (s *Server) routes(o Options) *web.Mux {
 	s.routeControl(mux)
 	mux.Route(SharePath, web.Methods{http.MethodPost: {Do: s.share(o.ReadOnly), Body: true}})
 	s.routeObjects(mux)
+	s.routeExplanations(mux)
 	s.routeEvents(mux)
 	s.routeLogs(mux)
 	s.routeNodes(mux, o)

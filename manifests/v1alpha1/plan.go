@@ -14,7 +14,7 @@ type Plan struct {
 // ObjectPlan describes what applying one manifest would do.
 type ObjectPlan struct {
 	Object ObjectReference `json:"object"`
-	// Result is "created", "configured", "unchanged" or ResultRefused.
+	// Result is "created", "configured", "unchanged", ResultRefused or ResultUnknown.
 	Result string `json:"result"`
 	// Changes are the changed fields of an existing object.
 	Changes []FieldChange `json:"changes,omitempty"`
@@ -33,8 +33,11 @@ type ObjectPlan struct {
 	Warnings []string `json:"warnings,omitempty"`
 }
 
-// ResultRefused is the ObjectPlan.Result of a manifest that the controller would not accept.
-const ResultRefused = "refused"
+// The results that only a plan has.
+const (
+	ResultRefused = "refused" // the controller would not accept the manifest
+	ResultUnknown = "unknown" // the topic cannot be compared, because no node responds
+)
 
 // FieldChange is a field that differs between two versions of an object.
 type FieldChange struct {

@@ -53,6 +53,8 @@ type Client interface {
 	Status(ctx context.Context, addr string) (nodestatus.Status, error)
 	// Identity gets /v1/identity.
 	Identity(ctx context.Context, addr string) (nodestatus.Identity, error)
+	// Elections gets /v1/elections.
+	Elections(ctx context.Context, addr string) (nodestatus.Elections, error)
 	// Drain asks the node to exit. The node writes the reason to its log. If force is set, the node
 	// does not wait until the cluster can spare it.
 	Drain(ctx context.Context, addr, reason string, force bool) error
@@ -134,6 +136,12 @@ func (h *HTTP) Status(ctx context.Context, addr string) (st nodestatus.Status, e
 func (h *HTTP) Identity(ctx context.Context, addr string) (id nodestatus.Identity, err error) {
 	err = h.probe(ctx, http.MethodGet, addr, "/v1/identity", nil, &id)
 	return id, err
+}
+
+// Elections implements Client.
+func (h *HTTP) Elections(ctx context.Context, addr string) (seen nodestatus.Elections, err error) {
+	err = h.probe(ctx, http.MethodGet, addr, "/v1/elections", nil, &seen)
+	return seen, err
 }
 
 // Drain implements Client.

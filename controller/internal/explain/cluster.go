@@ -1,0 +1,76 @@
+package explain
+
+import (
+	"slices"
+
+	"github.com/wiber/wiber/manifests/v1alpha1"
+)
+
+// Whole explains the cluster. The causes name everything that prevents Ready, and then what else
+// deserves attention.
+func (v *View) Whole() *v1alpha1.Explanation {
+	cl := v.Cluster
+	e := v.begin(v1alpha1.KindCluster, cl.Name)
+	ready := v1alpha1.FindCondition(cl.Status.Conditions, v1alpha1.ClusterReady)
+	switch {
+	case cl.DeletionTimestamp != nil:
+		e.State, e.Summary = v1alpha1.EventDeleting, "it is being deleted, and its nodes are being stopped"
+	case ready == nil || ready.ObservedGeneration != cl.Generation:
+		e.State, e.Summary = string(v1alpha1.NodePending), "the controller has not observed the nodes with the current spec yet"
+	default:
+		e.State, e.Summary, e.Healthy = ready.Reason, ready.Message, ready.Status == v1alpha1.ConditionTrue
+	}
+	e.Next = v.Next
+	if c := v1alpha1.FindCondition(cl.Status.Conditions, v1alpha1.ClusterQuorumAvailable); c != nil && c.Status == v1alpha1.ConditionFalse {
+		addCause(e, "", "nothing can be written, because "+c.Message)
+	}
+	v.addNodes(e)
+	for _, p := range v.Problems {
+		addCause(e, p.Node, p.Message)
+	}
+	v.addRollout(e)
+	if c := v1alpha1.FindCondition(cl.Status.Conditions, v1alpha1.ClusterSynced); c != nil && c.Status != v1alpha1.ConditionTrue {
+		addCause(e, "", c.Message)
+	}
+	if c := v1alpha1.FindCondition(cl.Status.Conditions, v1alpha1.ClusterMixedVersions); c != nil && c.Status == v1alpha1.ConditionTrue {
+		addCause(e, "", c.Message)
+	}
+	e.Events = v.latest(func(event *v1alpha1.Event) bool {
+		about := event.InvolvedObject
+		return about.Kind == v1alpha1.KindCluster || event.EventType == v1alpha1.EventWarning ||
+			slices.ContainsFunc(e.Causes, func(c v1alpha1.Cause) bool { return c.Node == about.Name })
+	})
+	return e
+}
+
+// addNodes adds a cause for each node that is not ready.
+func (v *View) addNodes(e *v1alpha1.Explanation) {
+	for _, spec := range v.Cluster.Spec.Nodes {
+		n := v.node(spec.ID)
+		if n == nil || v1alpha1.IsConditionTrue(n.Status.Conditions, v1alpha1.NodeReady) {
+			continue
+		}
+		addCause(e, spec.ID, v.Node(spec.ID).Summary)
+		switch {
+		case spec.Stopped:
+			v.advise(e, "Start "+spec.ID, "start "+spec.ID)
+		case n.Status.PID == 0 || n.Status.Phase == v1alpha1.NodeUnknown || !v.lacksQuorum(): // otherwise it only waits for the others
+			v.advise(e, "See what is wrong with "+spec.ID, "why "+spec.ID)
+		}
+	}
+}
+
+func (v *View) addRollout(e *v1alpha1.Explanation) {
+	switch r := v.Cluster.Status.Rollout; r.Phase {
+	case v1alpha1.RolloutPaused:
+		addCause(e, "", "the rollout is paused by user request")
+		v.advise(e, "Continue the rollout", "rollout resume")
+	case v1alpha1.RolloutStopped:
+		addCause(e, "", because("the rollout has stopped", r.Message))
+		v.advise(e, "Return to the previous settings", "rollout undo")
+	case v1alpha1.RolloutProgressing:
+		addCause(e, "", because("a rollout is in progress", r.Message))
+		v.advise(e, "Follow the rollout", "rollout status")
+	case v1alpha1.RolloutComplete:
+	}
+}
