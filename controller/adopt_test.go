@@ -15,7 +15,7 @@ func TestStartingNodeGetsReasonForStop(t *testing.T) {
 		must(t, w.Stop(t.Context(), "", "n1", false))
 		w.nodes.set(func() { w.nodes.starting["n1"] = true })
 		w.byHand(w.demo(nil), "n1")
-		w.within(resync, "it is stopped", func() bool { return len(w.fake.Running("n1")) == 0 })
+		w.within(everyResync, "it is stopped", func() bool { return len(w.fake.Running("n1")) == 0 })
 		w.nodes.set(func() {
 			if got := w.nodes.drained; len(got) != 1 || !strings.Contains(got[0], "wiberctl start n1") {
 				t.Errorf("it was given the reasons %q", got)

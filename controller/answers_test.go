@@ -27,9 +27,7 @@ func (l *lateJoiners) Ready(ctx context.Context, addr string) error {
 func TestReasonIsAsRecentAsTheStatus(t *testing.T) {
 	t.Parallel()
 	story(t, func(t *testing.T, w *world) {
-		w.stop()
-		w.options = func(o *Options) { o.nodes = &lateJoiners{fakeNodes: w.nodes} }
-		w.begin()
+		w.restartWith(func(o *Options) { o.nodes = &lateJoiners{fakeNodes: w.nodes} })
 		w.nodes.set(func() { w.nodes.unready["n1"] = "the catalogue has no leader" })
 		w.apply(nil)
 		w.within(time.Second, "n1 has reported its groups", func() bool { return w.status("n1").Role != "" })

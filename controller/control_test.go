@@ -25,7 +25,7 @@ func slower(c *v1alpha1.Cluster) { c.Spec.ElectionTimeout = v1alpha1.Duration(2 
 
 func (w *world) stoppedInSpec() (ids []string) {
 	w.t.Helper()
-	cl, err := w.cluster("demo")
+	cl, err := w.Cluster("demo")
 	must(w.t, err)
 	for _, n := range cl.Spec.Nodes {
 		if n.Stopped {
@@ -39,7 +39,7 @@ func (w *world) stoppedInSpec() (ids []string) {
 // spec, ready returns one with the status Unknown.
 func (w *world) ready() *v1alpha1.Condition {
 	w.t.Helper()
-	cl, err := w.cluster("demo")
+	cl, err := w.Cluster("demo")
 	must(w.t, err)
 	ready := v1alpha1.FindCondition(cl.Status.Conditions, v1alpha1.ClusterReady)
 	if ready == nil || ready.ObservedGeneration != cl.Generation {

@@ -17,7 +17,7 @@ func TestWarningBeforeADiskIsFull(t *testing.T) {
 		report := func(hours int64, free uint64) {
 			t.Helper()
 			w.nodes.set(func() { w.nodes.load = &nodestatus.Load{DiskFreeBytes: &free, DiskFullSeconds: 3600 * hours} })
-			w.pass(2 * resync)
+			w.pass(2 * everyResync)
 		}
 		for _, load := range []struct {
 			hours int64

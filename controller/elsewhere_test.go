@@ -100,13 +100,13 @@ func TestObserverTellsADrainFromACrash(t *testing.T) {
 			unreachable bool
 			failures    int
 		}{
-			{name: "the port is closed", left: 7001, down: 2 * probeEvery},
-			{name: "the address disappears, as that of a Pod does", left: 7001, down: 5 * probeEvery, unreachable: true},
+			{name: "the port is closed", left: 7001, down: 2 * everyProbe},
+			{name: "the address disappears, as that of a Pod does", left: 7001, down: 5 * everyProbe, unreachable: true},
 			{name: "a new process responds to the next probe", left: 7001},
-			{name: "only a process with an earlier folder has left", left: 7002, down: 2 * probeEvery, failures: 1},
+			{name: "only a process with an earlier folder has left", left: 7002, down: 2 * everyProbe, failures: 1},
 		} {
 			m1.nodes.set(func() {
-				m1.nodes.gossip = map[string]map[string]string{"n1": {"n2": gossipAlive}} // n1 has heard from the next process
+				m1.nodes.gossip = map[string]map[string]string{"n1": {"n2": "alive"}} // n1 has heard from the next process
 				m1.nodes.left = c.left
 			})
 			s.set(func() { s.lost[m2] = c.unreachable })
@@ -114,7 +114,7 @@ func TestObserverTellsADrainFromACrash(t *testing.T) {
 			observer.pass(c.down)
 			s.runByHand(m2, cl, "n2")
 			s.set(func() { clear(s.lost) })
-			observer.pass(2 * probeEvery)
+			observer.pass(2 * everyProbe)
 			observer.untilPhase("n2", v1alpha1.NodeRunning, "")
 			if restarts := observer.status("n2").Restarts; restarts != c.failures || warnings() != c.failures {
 				t.Errorf("%s: %d restarts and %d warnings, want %d of each", c.name, restarts, warnings(), c.failures)
@@ -153,7 +153,7 @@ func TestObserverActsOnlyOnRequests(t *testing.T) {
 		_, cl := s.containers()
 		w.apply(spread(otherSettings))
 		w.pass(5 * time.Second)
-		now, err := w.cluster("demo")
+		now, err := w.Cluster("demo")
 		must(t, err)
 		if c := v1alpha1.FindCondition(now.Status.Conditions, v1alpha1.ClusterProgressing); !strings.Contains(c.Message, "waiting for its machine 10.0.0.1") {
 			t.Errorf("Progressing: %s", c.Message)
@@ -193,25 +193,6 @@ func TestSettingsRollThroughMachinesInOrder(t *testing.T) {
 		for i, w := range s.machines {
 			if len(w.fake.Started()) != 2 || w.status("n2").Restarts != 0 {
 				t.Errorf("machine %d started %d processes and counted %d restarts", i+1, len(w.fake.Started()), w.status("n2").Restarts)
-			}
-		}
-	})
-}
-
-// After an apply, the workers of the nodes run in any order. The worker of n2 must see that n1 comes
-// first even if the worker of n1 has not read the new spec yet.
-func TestAllNodesAreOutdatedAsSoonAsTheSpecChanges(t *testing.T) {
-	t.Parallel()
-	story(t, func(t *testing.T, w *world) {
-		w.running(nil)
-		next, err := w.cluster("demo")
-		must(t, err)
-		otherSettings(next)
-		w.mu.Lock()
-		defer w.mu.Unlock()
-		for _, n := range w.stateLocked(next).Nodes {
-			if !n.Outdated {
-				t.Errorf("%s counts as up to date", n.ID)
 			}
 		}
 	})
@@ -332,7 +313,7 @@ func TestAddressThatVanishesBrieflyStopsNothing(t *testing.T) {
 			s.set(func() { delete(s.at, "10.0.0.2") })
 			m2.during(5*time.Second, "n2 keeps running", func() bool { return s.serving() == 3 })
 			s.set(func() { s.at["10.0.0.2"] = m2 })
-			m2.pass(2 * probeEvery)
+			m2.pass(2 * everyProbe)
 		}
 		s.settle()
 		if got := s.started(); len(got) > 0 {
@@ -353,7 +334,7 @@ func TestMajorityCannotMoveWhileItServes(t *testing.T) {
 		_, err := m1.PutCluster(m1.demo(spread(move)), false)
 		refused(t, err, v1alpha1.ReasonInvalid, "moves n2, n3")
 		s.set(func() { s.lost[s.machines[1]], s.lost[s.machines[2]] = true, true })
-		m1.pass(2 * probeEvery)
+		m1.pass(2 * everyProbe)
 		m1.apply(spread(move))
 	})
 	story(t, func(t *testing.T, w *world) {
@@ -411,9 +392,6 @@ func TestControllerFollowsItsFile(t *testing.T) {
 			}}
 		}
 		w.begin()
-		f, err := w.openFile()
-		must(t, err)
-		go f.run(w.ctx)
 		refused(t, w.Stop(t.Context(), "", "n1", true), v1alpha1.ReasonConflict, "only observes the nodes in cluster.yaml")
 
 		content.Store(w.demo(spread(func(c *v1alpha1.Cluster) { c.Spec.Shards = 9 })))
@@ -425,7 +403,7 @@ func TestControllerFollowsItsFile(t *testing.T) {
 		})
 		content.Store(w.demo(spread(otherSettings)))
 		w.within(2*readFileEvery, "the change is applied", func() bool {
-			now, err := w.cluster("demo")
+			now, err := w.Cluster("demo")
 			return err == nil && now.Spec.DedupIDs == 1234
 		})
 	})

@@ -13,7 +13,6 @@ import (
 	"github.com/wiber/wiber/controller/internal/datadir"
 	"github.com/wiber/wiber/controller/proc"
 	"github.com/wiber/wiber/controller/proc/proctest"
-	"github.com/wiber/wiber/controller/store"
 	"github.com/wiber/wiber/manifests/v1alpha1"
 )
 
@@ -185,24 +184,5 @@ func TestExitIsLoggedOnce(t *testing.T) {
 				t.Errorf("got\n%s\nwant\n%s(%v)", got, want, err)
 			}
 		})
-	}
-}
-
-// proc.LastError looks for a node's own error message in the last line of the node's log. If the
-// controller wrote that line, LastError must return nothing.
-func TestReasonIsNotFromControllersLine(t *testing.T) {
-	path := filepath.Join(t.TempDir(), "console.log")
-	must(t, os.WriteFile(path, []byte("error: no space left on device\n"), 0o644))
-	run := store.Run{Node: "n1", LogFile: path, LastTermination: &v1alpha1.Termination{}}
-	run.EndLine = endLine(&run, 7, "exit code 1", "restarting now", false, nil)
-	if got := proc.LastError(path); got != "no space left on device" {
-		t.Errorf("%q", got)
-	}
-	must(t, proc.AppendLog(path, run.EndLine))
-	if got := proc.LastError(path); got != "" {
-		t.Errorf("after the controller's line: %q", got)
-	}
-	if err := proc.AppendLog(path+".gone", run.EndLine); !errors.Is(err, os.ErrNotExist) {
-		t.Errorf("a log that is gone: %v", err)
 	}
 }

@@ -109,12 +109,12 @@ func TestReadyEventOfNodeStartedByUser(t *testing.T) {
 		pid := w.byHand(w.demo(nil), "n1")
 		w.apply(nil)
 		w.within(time.Second, "it is adopted", func() bool { return w.status("n1").PID == pid })
-		w.pass(3 * probeEvery)
+		w.pass(3 * everyProbe)
 		if got := w.eventsOf("n1", v1alpha1.EventReady); len(got) != 0 {
 			t.Errorf("%q", got)
 		}
 		w.nodes.set(func() { w.nodes.unready["n1"] = "" })
-		w.pass(3 * probeEvery)
+		w.pass(3 * everyProbe)
 		follows(t, w.eventLines(v1alpha1.KindNode, "n1"), "Normal Adopted×1", fmt.Sprintf("Normal Ready×1 pid %d is serving requests", pid))
 	})
 }
@@ -143,11 +143,9 @@ func (c *preemptedClock) Now() time.Time {
 func TestCreatedIsTheFirstEventOfANode(t *testing.T) {
 	for delayed := range int32(4) {
 		story(t, func(t *testing.T, w *world) {
-			w.stop()
-			w.options = func(o *Options) {
+			w.restartWith(func(o *Options) {
 				o.Clock = &preemptedClock{Clock: o.Clock, at: delayed + 1, until: func() bool { return len(w.fake.Started()) == 3 }}
-			}
-			w.begin()
+			})
 			w.running(nil)
 			for _, id := range []string{"n1", "n2", "n3"} {
 				follows(t, w.eventLines(v1alpha1.KindNode, id), "Normal Created", "Normal Starting")

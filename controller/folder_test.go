@@ -138,7 +138,7 @@ func TestInterruptedPurgeIsCompleted(t *testing.T) {
 		// Simulate a controller that was killed while purging the first folder.
 		must(t, os.Rename(filepath.Join(root, "n1", "node.json"), filepath.Join(root, "n1", "node.json.purged")))
 		must(t, os.RemoveAll(filepath.Join(root, "n1", "log")))
-		st, err := store.Open(filepath.Join(w.dir, "controller.db"), store.Options{Clock: w.clock})
+		st, err := store.Open(filepath.Join(w.dir, "controller.db"), store.Options{})
 		must(t, err)
 		cl := new(v1alpha1.Cluster)
 		must(t, st.Get(store.Key{Kind: v1alpha1.KindCluster, Name: "demo"}, cl))

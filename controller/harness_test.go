@@ -25,6 +25,13 @@ import (
 	"github.com/wiber/wiber/topics/nodestatus"
 )
 
+// The times that the tests expect of a controller.
+const (
+	everyProbe  = time.Second      // between the probes of a running node
+	everyResync = 10 * time.Second // between the checks of a cluster while nothing changes
+	readyWait   = time.Minute      // until the controller stops waiting for a new process to become ready
+)
+
 // world is a simulated machine with a controller. It runs in a synctest bubble, where time passes
 // only while all goroutines wait. Tests do not use the HTTP API; they call the controller's
 // apiserver.Backend methods directly.
@@ -144,7 +151,7 @@ func (f *fakeNodes) Status(_ context.Context, addr string) (nodestatus.Status, e
 		gossip = append(gossip, nodestatus.Gossip{Node: node, State: state, Incarnation: 7, LeftStartNumber: f.left})
 	}
 	return nodestatus.Status{Node: id, Cluster: "demo", Version: "test", Incarnation: 7, StartNumber: 7001, Gossip: gossip, Problems: f.problems[id], Replacement: f.replaced[id], Process: f.leaving[id], Load: f.load, Storage: f.storage, Groups: []nodestatus.Group{
-		{ID: catalogue, Role: role, Leader: leader, Term: term, Commit: 100, Applied: cmp.Or(f.applied, 90)},
+		{ID: v1alpha1.GroupCatalogue, Role: role, Leader: leader, Term: term, Commit: 100, Applied: cmp.Or(f.applied, 90)},
 		{ID: "0", Role: role, Leader: leader, Term: term + 1, Commit: 50, Applied: 50, Messages: &stored},
 	}}, err
 }
@@ -261,49 +268,81 @@ func (w *world) try() error {
 	if w.options != nil {
 		w.options(&o)
 	}
-	o.key, err = readKey(o)
-	must(w.t, err)
-	st, err := datadir.OpenStore(o.State, o.Clock, o.Logger)
+	c, stop, err := launch(w.t, o)
 	if err != nil {
-		w.t.Fatal(err)
-	}
-	ctx, cancel := context.WithCancel(context.Background())
-	c := newController(ctx, o, st, "/bin/sh")
-	if err := c.restore(); err != nil {
-		c.roots.Close()
-		cancel()
-		c.queue.ShutDown()
-		c.wg.Wait()
-		must(w.t, st.Close())
 		return err
 	}
-	st.Watch(c.storeChanged)
-	var wg sync.WaitGroup
-	wg.Go(func() { c.events.Run(ctx) })
-	wg.Go(func() { c.throughput.Run(ctx) })
-	wg.Go(func() { c.runSave(ctx) })
-	wg.Go(func() { c.reconcileAll(ctx) })
 	w.Controller = c
 	w.stop = sync.OnceFunc(func() {
+		stop()
+		w.fake.Close()
+	})
+	return nil
+}
+
+// launch runs a controller as Run does, but without the HTTP API and the lock of the state folder.
+// stop ends it like kill -9, except that pending events are written.
+func launch(t *testing.T, o Options) (c *Controller, stop func(), err error) {
+	t.Helper()
+	o.key, err = readKey(o)
+	must(t, err)
+	st, err := datadir.OpenStore(o.State, o.Clock, o.Logger)
+	must(t, err)
+	ctx, cancel := context.WithCancel(context.Background())
+	c = newController(ctx, o, st, o.Executable)
+	var wg sync.WaitGroup
+	stop = func() {
+		c.clients.Close()
 		cancel()
 		c.queue.ShutDown()
 		wg.Wait()
 		c.wg.Wait()
 		c.events.Flush()
 		c.roots.Close()
-		w.fake.Close()
 		if err := st.Close(); err != nil {
-			w.t.Error(err)
+			t.Error(err)
 		}
-	})
-	return nil
+	}
+	if err := c.restore(); err != nil {
+		stop()
+		return nil, nil, err
+	}
+	st.Watch(c.storeChanged)
+	followed, err := c.openFile()
+	must(t, err)
+	wg.Go(func() { c.events.Run(ctx) })
+	wg.Go(func() { c.throughput.Run(ctx) })
+	wg.Go(func() { c.runSave(ctx) })
+	wg.Go(func() { c.reconcileAll(ctx) })
+	if followed != nil {
+		wg.Go(func() { followed.run(ctx) })
+	}
+	return c, stop, nil
+}
+
+// restartWith replaces the controller by one whose options are changed by change.
+func (w *world) restartWith(change func(*Options)) {
+	w.t.Helper()
+	w.stop()
+	w.options = change
+	w.begin()
+}
+
+// isEnding reports whether the controller has decided to exit.
+func (w *world) isEnding() bool {
+	select {
+	case <-w.endc:
+		return true
+	default:
+		return false
+	}
 }
 
 // rehash changes the hash of the settings in the stored record of each node, as if another version
 // of the controller had computed it. It must not be called while a controller is running.
 func (w *world) rehash() {
 	w.t.Helper()
-	st, err := store.Open(filepath.Join(w.dir, "controller.db"), store.Options{Clock: w.clock})
+	st, err := store.Open(filepath.Join(w.dir, "controller.db"), store.Options{})
 	must(w.t, err)
 	for _, id := range []string{"n1", "n2", "n3"} {
 		run, err := st.Run("demo", id)
@@ -356,7 +395,7 @@ func (w *world) running(change func(*v1alpha1.Cluster)) {
 	w.t.Helper()
 	w.apply(change)
 	w.within(10*time.Second, "the cluster is ready", func() bool {
-		cl, err := w.cluster("demo")
+		cl, err := w.Cluster("demo")
 		return err == nil && v1alpha1.IsConditionTrue(cl.Status.Conditions, v1alpha1.ClusterReady)
 	})
 }

@@ -33,7 +33,7 @@ func TestHeldNodeStaysDownUntilStarted(t *testing.T) {
 			if got := w.eventsOf("n2", v1alpha1.EventBackOff); len(got) != 0 {
 				t.Errorf("a held node has BackOff events: %q", got)
 			}
-			cl, err := w.cluster("demo")
+			cl, err := w.Cluster("demo")
 			must(t, err)
 			if cl.Spec.Nodes[1].Stopped {
 				t.Error("a hold changed the spec")

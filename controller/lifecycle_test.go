@@ -15,7 +15,6 @@ import (
 
 	"github.com/wiber/wiber/controller/internal/datadir"
 	"github.com/wiber/wiber/controller/internal/nodeapi"
-	"github.com/wiber/wiber/controller/plan"
 	"github.com/wiber/wiber/controller/proc"
 	"github.com/wiber/wiber/controller/proc/proctest"
 	"github.com/wiber/wiber/manifests"
@@ -57,7 +56,7 @@ func TestApplyStartsTheNodes(t *testing.T) {
 				t.Errorf("%s is not True: %+v", kind, n1.Conditions)
 			}
 		}
-		cl, err := w.cluster("demo")
+		cl, err := w.Cluster("demo")
 		must(t, err)
 		for kind, want := range map[string]bool{v1alpha1.ClusterReady: true, v1alpha1.ClusterQuorumAvailable: true, v1alpha1.ClusterProgressing: false, v1alpha1.ClusterDegraded: false} {
 			if got := v1alpha1.IsConditionTrue(cl.Status.Conditions, kind); got != want {
@@ -69,7 +68,7 @@ func TestApplyStartsTheNodes(t *testing.T) {
 			t.Errorf("second apply: %s %q", result, warnings)
 		}
 		w.during(time.Minute, "nothing is written when nothing happens", func() bool {
-			cl, err := w.cluster("demo")
+			cl, err := w.Cluster("demo")
 			return err == nil && cl.ResourceVersion == version && len(w.fake.Started()) == 3
 		})
 	})
@@ -152,7 +151,7 @@ func TestReasonOfExit(t *testing.T) {
 	t.Parallel()
 	story(t, func(t *testing.T, w *world) {
 		w.running(nil)
-		cl, err := w.cluster("demo")
+		cl, err := w.Cluster("demo")
 		must(t, err)
 		must(t, writeFile(datadir.LogFile(cl.Spec.DataRoot, "n2"), []byte("time=… msg=\"the log cannot be written\"\nerror: write 000000000001.wal: no space left on device\n")))
 		w.fake.Exit("n2", 1)
@@ -173,7 +172,7 @@ func TestReasonOfExitWithoutFolder(t *testing.T) {
 	t.Parallel()
 	story(t, func(t *testing.T, w *world) {
 		w.running(nil)
-		cl, err := w.cluster("demo")
+		cl, err := w.Cluster("demo")
 		must(t, err)
 		must(t, os.RemoveAll(filepath.Join(cl.Spec.DataRoot, "n2")))
 		w.fake.Exit("n2", 1)
@@ -339,7 +338,7 @@ func TestStopAndStart(t *testing.T) {
 		w.nodes.set(func() { w.nodes.unready["n3"] = "behind" })
 		time.Sleep(2 * time.Second)
 		refused(t, w.Stop(t.Context(), "", "n1", false), v1alpha1.ReasonConflict, "quorum would be lost")
-		if cl, _ := w.cluster("demo"); cl.Spec.Nodes[0].Stopped {
+		if cl, _ := w.Cluster("demo"); cl.Spec.Nodes[0].Stopped {
 			t.Error("a refused stop changed the spec")
 		}
 		// If the stop is requested by applying a spec, it is accepted, and is carried out once n3
@@ -359,7 +358,7 @@ func TestStopAllAndStartAll(t *testing.T) {
 	t.Parallel()
 	story(t, func(t *testing.T, w *world) {
 		refused(t, w.StartAll(t.Context(), ""), v1alpha1.ReasonConflict, "there is no cluster yet; apply one first")
-		w.o.DefaultCluster = w.demo(nil)
+		w.restartWith(func(o *Options) { o.DefaultCluster = w.demo(nil) })
 		must(t, w.StartAll(t.Context(), ""))
 		if len(w.pids()) != 3 {
 			t.Fatalf("running: %v", w.pids())
@@ -455,8 +454,9 @@ func TestStoredClusterGetsKafkaPorts(t *testing.T) {
 			}
 			_, err := w.store.Put(cl, false)
 			must(t, err)
-			must(t, w.defaultClusters())
-			cl, err = w.cluster(cl.Name)
+			w.stop()
+			w.begin()
+			cl, err = w.Cluster(cl.Name)
 			must(t, err)
 			if got := cl.Spec.Nodes[0].KafkaPort; got != want {
 				t.Errorf("port %d: kafkaPort is %d, want %d", port, got, want)
@@ -536,8 +536,8 @@ func TestDeleteKeepsData(t *testing.T) {
 			must(t, w.delete("demo", purge, false))
 			nodes, err := w.Nodes("")
 			must(t, err)
-			if len(w.pids()) != 0 || len(nodes.Items) != 0 || datadir.Exists(w.files.Path("demo")) || datadir.Exists(dir) == purge {
-				t.Errorf("left: %v, %v, %v, data %v", w.pids(), nodes.Items, datadir.Exists(w.files.Path("demo")), datadir.Exists(dir))
+			if len(w.pids()) != 0 || len(nodes.Items) != 0 || datadir.Exists(filepath.Join(w.dir, "clusters", "demo.yaml")) || datadir.Exists(dir) == purge {
+				t.Errorf("left: %v, %v, %v, data %v", w.pids(), nodes.Items, datadir.Exists(filepath.Join(w.dir, "clusters", "demo.yaml")), datadir.Exists(dir))
 			}
 			w.during(time.Minute, "nothing comes back", func() bool { return len(w.pids()) == 0 })
 			w.running(nil) // a new cluster with the same name
@@ -558,9 +558,7 @@ func TestShutdownKeepsSpec(t *testing.T) {
 			if len(w.pids()) != 0 || len(out.Stopped) != 3 || datadir.Exists(dir) == withData || (len(out.Purged) == 3) != withData {
 				t.Errorf("%+v, left %v", out, w.pids())
 			}
-			select {
-			case <-w.endc:
-			default:
+			if !w.isEnding() {
 				t.Error("the controller does not end")
 			}
 			_, err = w.PutCluster(w.demo(nil), false)
@@ -604,7 +602,7 @@ func TestStartReportsExit(t *testing.T) {
 }
 
 // Start returns even if the node does not become ready. It returns immediately if too few nodes are
-// running for a quorum, and otherwise after the time awaitReady.
+// running for a quorum, and otherwise after the time readyWait.
 func TestStartDoesNotWaitForOtherNodes(t *testing.T) {
 	t.Parallel()
 	story(t, func(t *testing.T, w *world) {
@@ -617,7 +615,7 @@ func TestStartDoesNotWaitForOtherNodes(t *testing.T) {
 			t.Errorf("the first of three took %v", took)
 		}
 		must(t, w.Start(t.Context(), "", "n2"))
-		if took := time.Since(began); took < awaitReady || took > awaitReady+2*time.Second {
+		if took := time.Since(began); took < readyWait || took > readyWait+2*time.Second {
 			t.Errorf("the second took %v", took)
 		}
 	})
@@ -977,23 +975,5 @@ func TestLogFilesOfANode(t *testing.T) {
 		}
 		_, err = logs("n9")
 		refused(t, err, v1alpha1.ReasonNotFound, "n9")
-	})
-}
-
-// If a back-off expires during a reconcile pass, the next pass follows at once, not after the usual
-// interval (resync).
-func TestBackOffExpiresDuringPass(t *testing.T) {
-	t.Parallel()
-	story(t, func(t *testing.T, w *world) {
-		w.pass(time.Second)
-		now := w.clock.Mono()
-		m := &machine{decidedAt: now - 2*time.Millisecond, notBefore: now - time.Millisecond}
-		if again := w.nextPass(m, plan.Action{Kind: plan.Wait, At: m.notBefore}); again != time.Millisecond {
-			t.Errorf("the next look is in %v", again)
-		}
-		m.decidedAt = now
-		if again := w.nextPass(m, plan.Action{}); again != resync {
-			t.Errorf("with nothing to wait for the next look is in %v", again)
-		}
 	})
 }

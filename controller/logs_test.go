@@ -13,7 +13,7 @@ func TestNodeRunsWaitsForAStartInProgress(t *testing.T) {
 		if runs, err := w.NodeRuns(t.Context(), "", "n1"); runs || err != nil {
 			t.Errorf("a stopped node: %v, %v", runs, err)
 		}
-		w.procs = slowStarts{w.procs}
+		w.restartWith(func(o *Options) { o.Processes = slowStarts{o.Processes} })
 		started := make(chan error, 1)
 		go func() { started <- w.Start(t.Context(), "", "n1") }()
 		w.within(time.Second, "it has a process", func() bool { return len(w.fake.Running("n1")) == 1 })

@@ -104,7 +104,7 @@ func (s *site) settle() {
 }
 
 func (w *world) isReady() bool {
-	cl, err := w.cluster("demo")
+	cl, err := w.Cluster("demo")
 	return err == nil && cl.Status.ObservedGeneration == cl.Generation && v1alpha1.IsConditionTrue(cl.Status.Conditions, v1alpha1.ClusterReady)
 }
 

@@ -30,7 +30,6 @@ func TestMessagesOfStoppedClusterAreRejectedAtOnce(t *testing.T) {
 		if _, _, err := w.Messages(""); err == nil || !strings.Contains(err.Error(), "NO_QUORUM") || !strings.Contains(err.Error(), "/cluster/start") {
 			t.Errorf("nothing runs: %v", err)
 		}
-		w.Controller.clients.Close()
 	})
 }
 
@@ -64,7 +63,6 @@ func TestMessagesWaitForRestartingNodes(t *testing.T) {
 				if err == nil {
 					release()
 				}
-				w.Controller.clients.Close()
 			})
 		})
 	}

@@ -5,7 +5,6 @@ import (
 	"testing"
 	"time"
 
-	"github.com/wiber/wiber/controller/apiserver"
 	"github.com/wiber/wiber/manifests/v1alpha1"
 )
 
@@ -49,17 +48,4 @@ func TestEventsAreCounted(t *testing.T) {
 			t.Errorf("%q", listed)
 		}
 	})
-}
-
-func TestFailedPassesAreCounted(t *testing.T) {
-	var p passes
-	p.count(key{cluster: "demo"}, time.Second, nil)
-	p.count(key{"demo", "n1"}, time.Second, nil)
-	p.count(key{"demo", "n2"}, 2*time.Second, syscall.EIO)
-	if got, want := p.nodes.metrics("node"), (apiserver.PassMetrics{Kind: "node", Passes: 2, Failed: 1, Time: 3 * time.Second}); got != want {
-		t.Errorf("%+v", got)
-	}
-	if got, want := p.clusters.metrics("cluster"), (apiserver.PassMetrics{Kind: "cluster", Passes: 1, Time: time.Second}); got != want {
-		t.Errorf("%+v", got)
-	}
 }

@@ -11,7 +11,7 @@ import (
 
 func (w *world) leads(node string, term uint64) {
 	w.nodes.set(func() { w.nodes.leads = groupLeader{node, term} })
-	w.pass(3 * probeEvery)
+	w.pass(3 * everyProbe)
 }
 
 // sees sets the gossip states that a node reports for the other nodes. The parameter others has the
@@ -70,14 +70,14 @@ func TestLeaderChangesAreEvents(t *testing.T) {
 		one, two := elections(w.eventLines(v1alpha1.KindNode, "n1")), elections(w.eventLines(v1alpha1.KindNode, "n2"))
 		w.stop()
 		w.begin()
-		w.pass(3 * probeEvery)
+		w.pass(3 * everyProbe)
 		if n := elections(w.eventLines(v1alpha1.KindNode, "n2")); one != 2 || two != 4 || n != two {
 			t.Errorf("%d, %d, then %d elections", one, two, n)
 		}
 		w.stop()
 		w.nodes.set(func() { w.nodes.leads = groupLeader{"n3", 11} })
 		w.begin()
-		w.pass(3 * probeEvery)
+		w.pass(3 * everyProbe)
 		follows(t, w.eventLines(v1alpha1.KindNode, "n3"), "Normal LeaderChanged×1 leads the catalogue in term 11, after n2")
 
 		// A new cluster with the same name starts again with term 1, which must not be ignored as
@@ -102,7 +102,7 @@ func TestReportsAboutOtherNodes(t *testing.T) {
 		for node, others := range map[string]string{"n1": "n2=alive n3=alive", "n2": "n1=alive n3=alive", "n3": "n1=alive n2=alive"} {
 			w.sees(node, others)
 		}
-		w.pass(3 * probeEvery)
+		w.pass(3 * everyProbe)
 		for _, line := range w.eventLines(v1alpha1.KindNode, "n2") {
 			if strings.Contains(line, "Alive") {
 				t.Errorf("%q is no news", line)
@@ -140,7 +140,7 @@ func TestReportsAboutOtherNodes(t *testing.T) {
 		w.sees("n3", "n1=alive") // n3 does not mention n2, so its earlier report about n2 stands
 		w.within(5*time.Second, "n2 is back for n1", func() bool { return w.joined("n2").Status == v1alpha1.ConditionTrue })
 		w.sees("n3", "n1=alive n2=alive")
-		w.pass(3 * probeEvery)
+		w.pass(3 * everyProbe)
 		follows(t, w.eventLines(v1alpha1.KindNode, "n2"), "Warning Suspect×1 n1 sees it as suspect", "Warning Suspect×1 n3 sees it as suspect",
 			"Warning Dead×1", "Warning Dead×1", "Normal Alive×1", "Normal Alive×1")
 		// Seven events are new: the six above and NotReady. Becoming ready again adds none, because
@@ -167,7 +167,7 @@ func TestUnknownNodesCauseNoEvents(t *testing.T) {
 		w.running(nil)
 		w.sees("n1", "n2=unknown n3=unknown")
 		w.sees("n3", "n1=unknown n2=unknown")
-		w.pass(3 * probeEvery)
+		w.pass(3 * everyProbe)
 		if c := w.joined("n2"); c == nil || c.Status != v1alpha1.ConditionTrue {
 			t.Errorf("Joined: %+v", c)
 		}

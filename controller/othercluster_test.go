@@ -117,14 +117,14 @@ func TestReturningMachineChangesNothing(t *testing.T) {
 			firstMachineStory(t, func(t *testing.T, w *world, peers *trustingPeers) {
 				w.apply(spread(nil))
 				dir := w.join(newID)
-				before, err := w.cluster("demo")
+				before, err := w.Cluster("demo")
 				must(t, err)
 				theirs := returning(w, before.UID)
 				answer, err := w.Exchange("demo", theirs)
 				must(t, err)
 				peers.set(theirs)
 				w.pass(2 * share.Interval)
-				cl, err := w.cluster("demo")
+				cl, err := w.Cluster("demo")
 				must(t, err)
 				if cl.UID != before.UID || hash(cl.Spec) != hash(before.Spec) || !datadir.Exists(filepath.Join(dir, "node.json")) {
 					t.Fatalf("uid %s, retention %v, access %v", cl.UID, cl.Spec.Retention, cl.Spec.Access)
@@ -152,7 +152,7 @@ func TestReturningMachineKeepsItsDataAndSaysWhatToDo(t *testing.T) {
 		if peers.uid() != "new" {
 			t.Fatal("the other controllers have taken the old settings")
 		}
-		cl, err := w.cluster("demo")
+		cl, err := w.Cluster("demo")
 		must(t, err)
 		ready := v1alpha1.FindCondition(cl.Status.Conditions, v1alpha1.ClusterReady)
 		if ready.Reason != v1alpha1.OtherCluster || !strings.Contains(ready.Message, "wiberctl down") || !strings.Contains(ready.Message, dir) || !datadir.Exists(dir) {
@@ -186,14 +186,14 @@ func TestControllerWithoutStateTakesOnlyTheSettingsOfItsData(t *testing.T) {
 		dir := w.join(newID)
 		answer, err := w.Exchange("demo", w.otherCopy("old", 5, oldID, keepHundred))
 		must(t, err)
-		if _, err := w.cluster("demo"); err == nil || !strings.Contains(answer.Refused, dir) {
+		if _, err := w.Cluster("demo"); err == nil || !strings.Contains(answer.Refused, dir) {
 			t.Fatalf("the old settings were taken; refused: %q", answer.Refused)
 		}
 		// A copy that was restored from a file has a new uid, but belongs to the same cluster.
 		for i, uid := range []string{"new", "restored"} {
 			answer, err = w.Exchange("demo", w.otherCopy(uid, int64(i+1), newID, func(c *v1alpha1.Cluster) { c.Spec.DedupIDs = 1000 + i }))
 			must(t, err)
-			if cl, err := w.cluster("demo"); err != nil || cl.UID != uid {
+			if cl, err := w.Cluster("demo"); err != nil || cl.UID != uid {
 				t.Errorf("the copy %s was not taken: %v, %q", uid, err, answer.Refused)
 			}
 		}

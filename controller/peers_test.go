@@ -98,9 +98,9 @@ func (g *peerGroup) apply(w *world, dedupIDs int) (warnings string) {
 func (g *peerGroup) awaitEqual() (first *v1alpha1.Cluster) {
 	g.a.t.Helper()
 	g.a.within(3*share.Interval, "all controllers have the same copy", func() bool {
-		first, _ = g.a.cluster("demo")
+		first, _ = g.a.Cluster("demo")
 		return first != nil && !slices.ContainsFunc([]*world{g.a, g.b, g.c}, func(w *world) bool {
-			cl, err := w.cluster("demo")
+			cl, err := w.Cluster("demo")
 			return err != nil || cl.UID != first.UID || cl.Generation != first.Generation || hash(cl.Spec) != hash(first.Spec) ||
 				!v1alpha1.IsConditionTrue(cl.Status.Conditions, v1alpha1.ClusterSynced)
 		})
@@ -111,7 +111,7 @@ func (g *peerGroup) awaitEqual() (first *v1alpha1.Cluster) {
 func (w *world) awaitNotSynced(reason, says string) {
 	w.t.Helper()
 	w.within(3*share.Interval, "Synced is false with the reason "+reason, func() bool {
-		cl, err := w.cluster("demo")
+		cl, err := w.Cluster("demo")
 		must(w.t, err)
 		c := v1alpha1.FindCondition(cl.Status.Conditions, v1alpha1.ClusterSynced)
 		return c != nil && c.Reason == reason && strings.Contains(c.Message, says)
@@ -127,10 +127,10 @@ func (w *world) hasEvent(reason, says string) bool {
 func TestChangesReachAllControllers(t *testing.T) {
 	peerStory(t, func(t *testing.T, g *peerGroup) {
 		g.apply(g.a, 1000)
-		if _, err := g.c.cluster("demo"); err != nil {
+		if _, err := g.c.Cluster("demo"); err != nil {
 			t.Errorf("when apply returns: %v", err)
 		}
-		must(t, g.b.setStopped("demo", true, nil, "n3"))
+		must(t, g.b.Stop(t.Context(), "demo", "n3", true))
 		if cl := g.awaitEqual(); !cl.Spec.Nodes[2].Stopped {
 			t.Error("the stop is lost")
 		}
@@ -138,7 +138,7 @@ func TestChangesReachAllControllers(t *testing.T) {
 		labelled.Labels = map[string]string{"team": "shop"}
 		_, err := g.a.PutCluster(labelled, false)
 		must(t, err)
-		if cl, _ := g.c.cluster("demo"); cl.Labels["team"] != "shop" || g.c.hasEvent(v1alpha1.EventConflict, "") {
+		if cl, _ := g.c.Cluster("demo"); cl.Labels["team"] != "shop" || g.c.hasEvent(v1alpha1.EventConflict, "") {
 			t.Errorf("a change of labels: %v", cl.Labels)
 		}
 		_, err = g.a.PutCluster(g.a.demo(nil), false)
@@ -217,7 +217,7 @@ func TestClusterOnLoopbackIsNotReplaced(t *testing.T) {
 		g.a.awaitNotSynced(v1alpha1.CopyRefused, "its own cluster demo on loopback")
 		must(t, g.a.delete("demo", true, false))
 		g.a.pass(3 * share.Interval)
-		if cl, err := g.c.cluster("demo"); err != nil || !share.OnLoopback(&cl.Spec) {
+		if cl, err := g.c.Cluster("demo"); err != nil || !share.OnLoopback(&cl.Spec) {
 			t.Errorf("%+v, %v", cl, err)
 		}
 	})

@@ -37,7 +37,7 @@ func TestDamagedStateIsRestored(t *testing.T) {
 
 				w.within(5*time.Second, "the nodes that ran are adopted", func() bool { return w.status("n1").PID == pids[0] && w.status("n2").PID == pids[1] })
 				w.during(time.Minute, "n3 stays stopped", func() bool { return reflect.DeepEqual(w.pids(), pids) })
-				cl, err := w.cluster("demo")
+				cl, err := w.Cluster("demo")
 				must(t, err)
 				if cl.Labels["team"] != "payments" {
 					t.Errorf("labels %v", cl.Labels)

@@ -18,7 +18,7 @@ func TestEachRepairIsOneEvent(t *testing.T) {
 			{Repairs: 9, Repaired: []string{"c"}},
 		} {
 			w.nodes.set(func() { w.nodes.storage = s })
-			w.pass(3 * resync)
+			w.pass(3 * everyResync)
 		}
 		want := []string{
 			"Warning DataRepaired×1 a was damaged and has been repaired; check the disk",
@@ -30,12 +30,4 @@ func TestEachRepairIsOneEvent(t *testing.T) {
 			t.Errorf("got %q, want %q", got, want)
 		}
 	})
-}
-
-func TestRepairsAreCountedForEachProcess(t *testing.T) {
-	r := repairs{incarnation: 1, count: 1}
-	st := nodestatus.Status{Incarnation: 2, Storage: nodestatus.Storage{Repairs: 1, Repaired: []string{"a"}}}
-	if news := r.update(key{}, &st); len(news) != 1 {
-		t.Errorf("got %v, want one event", news)
-	}
 }

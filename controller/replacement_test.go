@@ -20,15 +20,15 @@ func TestReplacementIsReported(t *testing.T) {
 			w.nodes.unready["n2"] = copying
 			w.nodes.replaced = map[string]*nodestatus.Replacement{"n2": {Reason: why, Since: time.Now(), Percent: 42}}
 		})
-		w.within(resync, "the replacement is reported", func() bool { return w.status("n2").Replacement != nil })
+		w.within(everyResync, "the replacement is reported", func() bool { return w.status("n2").Replacement != nil })
 		if st := w.status("n2"); st.Phase != v1alpha1.NodeStarting || st.Reason != copying || st.Replacement.Percent != 42 {
 			t.Errorf("%+v", st)
 		}
 		w.stop()
 		w.begin()
-		w.within(resync, "the node is adopted", func() bool { return w.status("n2").Replacement.Percent == 42 && w.status("n2").Reason == copying })
+		w.within(everyResync, "the node is adopted", func() bool { return w.status("n2").Replacement.Percent == 42 && w.status("n2").Reason == copying })
 		w.nodes.set(func() { w.nodes.unready["n2"], w.nodes.replaced = "", nil })
-		w.within(resync, "the replacement has ended", func() bool { return w.status("n2").Replacement == nil })
+		w.within(everyResync, "the replacement has ended", func() bool { return w.status("n2").Replacement == nil })
 		if began, ended := w.eventsOf("n2", v1alpha1.EventReplacing), w.eventsOf("n2", v1alpha1.EventReplaced); len(began) != 1 || len(ended) != 1 {
 			t.Errorf("events %q, %q", began, ended)
 		}

@@ -56,7 +56,7 @@ func TestFileGivesTopicsTheirLimitsBeforeItLowersTheDefault(t *testing.T) {
 		}}}
 		for pass, want := range []int64{0, 0, 100} {
 			must(t, f.apply(t.Context(), pass > 0))
-			if cl, err := w.cluster("demo"); err != nil || cl.Spec.Retention.Messages != want {
+			if cl, err := w.Cluster("demo"); err != nil || cl.Spec.Retention.Messages != want {
 				t.Fatalf("after pass %d, the default is %d messages, want %d: %v", pass, cl.Spec.Retention.Messages, want, err)
 			}
 		}

@@ -69,7 +69,7 @@ func standIn(args []string) {
 		os.Exit(1)
 	}
 	answer("/readyz", "ok")
-	answer("/v1/status", nodestatus.Status{Node: spec.ID, Cluster: cl.Name, Groups: []nodestatus.Group{{ID: catalogue, Role: "follower", Leader: "n1"}}})
+	answer("/v1/status", nodestatus.Status{Node: spec.ID, Cluster: cl.Name, Groups: []nodestatus.Group{{ID: v1alpha1.GroupCatalogue, Role: "follower", Leader: "n1"}}})
 	answer("/v1/identity", nodestatus.Identity{Cluster: cl.Name, Node: spec.ID, PID: os.Getpid(), BootID: strings.TrimSpace(string(boot)), DataDir: filepath.Join(flags["--data-root"], spec.ID), KeyID: k.ID()})
 	stop, cancel := signal.NotifyContext(context.Background(), syscall.SIGTERM)
 	defer cancel()

@@ -303,7 +303,7 @@ func TestLongListsOfTopicsAreRare(t *testing.T) {
 		cat.slow = 2 * time.Second
 		all := w.watchingTopics(apiserver.WatchOptions{})
 		before := cat.lists.Load()
-		cl, err := w.cluster("demo")
+		cl, err := w.Cluster("demo")
 		must(t, err)
 		for i := range 200 {
 			cat.set("orders", 1, i+1)
