@@ -161,7 +161,7 @@ func TestEventsSurviveRestart(t *testing.T) {
 		before := append(w.eventLines(v1alpha1.KindNode, "n1"), fmt.Sprintf("Normal Adopted×1 pid %d, started by an earlier controller", w.status("n1").PID))
 		w.stop()
 		w.begin()
-		time.Sleep(time.Minute)
+		w.pass(time.Minute)
 		if after := w.eventLines(v1alpha1.KindNode, "n1"); strings.Join(after, "\n") != strings.Join(before, "\n") {
 			t.Errorf("before:\n%s\nafter:\n%s", strings.Join(before, "\n"), strings.Join(after, "\n"))
 		}

@@ -2,11 +2,10 @@
 // Backend forwards the API's requests for topics, consumer groups and messages to a node that
 // responds. The package stores nothing, and does not decide when a node starts or stops.
 //
-// Invariants:
-//   - A node that hangs does not block a request that another node can answer
-//     (TestHungNodeIsSkipped in package controller).
+// Invariants, which the tests of package controller check:
+//   - A node that hangs does not block a request that another node can answer.
 //   - All watches of a cluster share one list of topics, and none sees an older list after a newer
-//     one (TestWatchesOfTopicsShareLists and TestTopicWatchMatchesList in package controller).
+//     one.
 //
 // Start reading at Router.try.
 package nodeapi

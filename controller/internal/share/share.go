@@ -7,10 +7,10 @@
 // exchange, it gets the peer's copy of the Cluster object and, if necessary, sends its own. So two
 // controllers stay in agreement even if only one of them can reach the other.
 //
-// Invariants, with tests that run whole controllers:
-//   - A change starts from the newest copy that can be reached (TestApplyIsBasedOnTheNewestCopy).
-//   - The copy of another cluster with the same name is not used (TestReturningMachineChangesNothing).
-//   - A cluster on loopback is neither sent nor replaced (TestClusterOnLoopbackIsNotReplaced).
+// Invariants, which the tests of package controller check:
+//   - A change starts from the newest copy that can be reached.
+//   - The copy of another cluster with the same name is not used.
+//   - A cluster on loopback is neither sent nor replaced.
 //
 // Start reading at Exchanger.exchange and Exchanger.merge.
 package share
@@ -161,7 +161,8 @@ func (x *Exchanger) Change(ctx context.Context, name string, spec *v1alpha1.Clus
 	return Outcome{x.o.Listen, expected(peers, isMember)}, nil
 }
 
-// peerAddr returns the address of the controller on a node's machine. listen is the address of this one.
+// peerAddr returns the address of the controller on a node's machine. listen is the address of
+// this one.
 func peerAddr(listen string, n v1alpha1.NodeSpec) string {
 	_, port, _ := net.SplitHostPort(listen)
 	return net.JoinHostPort(n.Host, port)
