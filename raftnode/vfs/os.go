@@ -321,26 +321,7 @@ func (f *osFile) Sync() error {
 }
 
 // Zero implements File.
-func (f *osFile) Zero(size int64) error {
-	if err := f.Truncate(size); err != nil {
-		return err
-	}
-	if err := allocate(f.File, size); err != nil {
-		return fmt.Errorf("allocate %d bytes for %s: %w", size, f.Name(), quota(err))
-	}
-	zeros := make([]byte, min(size, zeroStep))
-	for off := int64(0); off < size; off += zeroStep {
-		if _, err := f.WriteAt(zeros[:min(size-off, zeroStep)], off); err != nil {
-			return err
-		}
-		// Syncing everything at the end would fill the device's queue and delay the syncs of
-		// other files.
-		if err := f.Sync(); err != nil {
-			return err
-		}
-	}
-	return f.Evict()
-}
+func (f *osFile) Zero(size int64) error { return Zero(f, size) }
 
 // Allocate implements File.
 func (f *osFile) Allocate(size int64) error {

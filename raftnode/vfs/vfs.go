@@ -175,3 +175,25 @@ func ReadFile(fsys FS, name string, limit int64) ([]byte, error) {
 	}
 	return data, nil
 }
+
+// Zero implements File.Zero with the other methods of f.
+func Zero(f File, size int64) error {
+	if err := f.Truncate(size); err != nil {
+		return err
+	}
+	if err := f.Allocate(size); err != nil {
+		return err
+	}
+	zeros := make([]byte, min(size, zeroStep))
+	for off := int64(0); off < size; off += zeroStep {
+		if _, err := f.WriteAt(zeros[:min(size-off, zeroStep)], off); err != nil {
+			return err
+		}
+		// Syncing everything at the end would fill the device's queue and delay the syncs of
+		// other files.
+		if err := f.Sync(); err != nil {
+			return err
+		}
+	}
+	return f.Evict()
+}
