@@ -25,7 +25,7 @@ const module = "github.com/wiber/wiber"
 // Packages in row 0 do not import each other.
 var layers = [][]string{
 	{"timesvc", "timesvc/latency", "timesvc/loglimit", "raftnode/vfs", "topics/batch", "topics/fifo", "topics/nodefile", "topics/nodestatus", "controller/store/boltfile", "config", "config/access", "config/key", "config/dataroot", "member/sim/planted", "ui"},
-	{"timesvc/timesvctest", "raftnode/vfs/vfstest", "raftnode/wal", "topics/wire", "manifests/v1alpha1", "topics/backup", "topics/client", "topics/bench", "topics/web", "topics/web/webtest", "topics/gateway", "member/gossip", "member/leave", "manifests", "controller/plan", "controller/proc", "controller/proc/proctest", "controller/store"},
+	{"timesvc/timesvctest", "raftnode/vfs/vfstest", "raftnode/wal", "topics/wire", "manifests/v1alpha1", "topics/backup", "topics/client", "topics/bench", "topics/web", "topics/web/webtest", "topics/gateway", "member/gossip", "member/leave", "member/internal/watchdog", "manifests", "controller/plan", "controller/proc", "controller/proc/proctest", "controller/store"},
 	{"raftnode", "raftnode/transport", "raftnode/transport/transporttest"},
 	{"topics", "topics/store"},
 	{"topics/backend", "topics/backend/backendtest", "topics/kafka", "topics/server"},

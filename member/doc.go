@@ -27,6 +27,7 @@
 //	clock loop     sends probes, and logs changes of the clocks
 //	resolvers      one per peer with a host name: look it up for probes and gossip
 //	gossip         heartbeat, check and join; its bounded queues drop packets when they are full
+//	watch loop     finds raft, append and apply loops that make no progress, for /healthz
 //	load loop      samples the node's counters once a second, and publishes them in node.load
 //
 // Lock order, where "a > b" means that b may be locked while a is held:

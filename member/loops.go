@@ -9,6 +9,7 @@ import (
 	"syscall"
 	"time"
 
+	"github.com/wiber/wiber/member/internal/watchdog"
 	"github.com/wiber/wiber/raftnode"
 	"github.com/wiber/wiber/raftnode/wal"
 	"github.com/wiber/wiber/timesvc"
@@ -40,7 +41,7 @@ func (n *node) runLoops(ctx context.Context, e *Engine, drained func()) error {
 	queues := make([]*queue[raftnode.Apply], len(e.groups))
 	for i := range queues {
 		queues[i] = newQueue[raftnode.Apply]()
-		start(func(ctx context.Context) error { return n.applyLoop(ctx, e, queues[i]) })
+		start(func(ctx context.Context) error { return n.applyLoop(ctx, e, raftnode.GroupID(i), queues[i]) })
 	}
 	start(func(ctx context.Context) error { return n.raftLoop(ctx, e, appendc, queues, drained) })
 	if !e.c.ReadOnly {
@@ -70,7 +71,10 @@ func (n *node) raftLoop(ctx context.Context, e *Engine, appendc chan<- []wal.Rec
 	hold.Stop()
 	defer hold.Stop()
 	held := false
+	steps := n.watchdog.Loop("the raft loop", watchdog.Reads|watchdog.Writes)
+	defer steps.End()
 	for {
+		steps.End()
 		select {
 		case <-ctx.Done():
 			return nil
@@ -84,6 +88,7 @@ func (n *node) raftLoop(ctx context.Context, e *Engine, appendc chan<- []wal.Rec
 			// requests into one message to the leader.
 			runtime.Gosched()
 		}
+		steps.Begin()
 		// Process the ticks before the inbox. A call from the inbox may start a timeout, and ticks
 		// that were due earlier must not count towards it.
 		for range ticks.due() {
@@ -164,12 +169,13 @@ func (t *ticks) arm(led bool) {
 func (n *node) appendLoop(ctx context.Context, e *Engine, appendc <-chan []wal.Record, sparec chan<- struct{}) error {
 	idle := n.clock.NewTimer(idleAfter)
 	defer idle.Stop()
+	steps := n.watchdog.Loop("the append loop", watchdog.Writes)
 	for {
 		select {
 		case <-ctx.Done():
 			return nil
 		case recs := <-appendc:
-			if err := n.whenSpace(ctx, wal.ErrNoSpace, func() error { return e.Append(recs) }); err != nil {
+			if err := n.step(ctx, steps, wal.ErrNoSpace, func() error { return e.Append(recs) }); err != nil {
 				return fmt.Errorf("cannot write the log; exiting (no acknowledged message is lost; check the disk, then restart the node): %w", err)
 			}
 			if ctx.Err() != nil {
@@ -184,11 +190,17 @@ func (n *node) appendLoop(ctx context.Context, e *Engine, appendc <-chan []wal.R
 			}
 			idle.Reset(idleAfter)
 		case <-idle.C():
-			if err := n.whenSpace(ctx, wal.ErrNoSpace, e.log.Idle); err != nil {
+			if err := n.step(ctx, steps, wal.ErrNoSpace, e.log.Idle); err != nil {
 				return fmt.Errorf("cannot write the log; exiting: %w", err)
 			}
 		}
 	}
+}
+
+// step is whenSpace for a loop that the watchdog watches. Each attempt is a step, so waiting for
+// disk space is not a hang.
+func (n *node) step(ctx context.Context, steps *watchdog.Loop, full error, write func() error) error {
+	return n.whenSpace(ctx, full, func() error { return steps.Do(write) })
 }
 
 // whenSpace calls write, and retries after a pause for as long as write fails because the disk is
@@ -289,7 +301,8 @@ func (n *node) wakeSettle() {
 }
 
 // applyLoop applies the committed entries of a group.
-func (n *node) applyLoop(ctx context.Context, e *Engine, q *queue[raftnode.Apply]) error {
+func (n *node) applyLoop(ctx context.Context, e *Engine, group raftnode.GroupID, q *queue[raftnode.Apply]) error {
+	steps := n.watchdog.Loop("the apply loop of "+group.Name(), watchdog.Reads)
 	for {
 		select {
 		case <-ctx.Done():
@@ -297,7 +310,7 @@ func (n *node) applyLoop(ctx context.Context, e *Engine, q *queue[raftnode.Apply
 		case <-q.c:
 		}
 		for _, a := range q.take() {
-			if err := n.whenSpace(ctx, syscall.ENOSPC, func() error { return e.Apply(a) }); err != nil {
+			if err := n.step(ctx, steps, syscall.ENOSPC, func() error { return e.Apply(a) }); err != nil {
 				return refusal(fmt.Errorf("apply: %w", err))
 			}
 			if ctx.Err() != nil {

@@ -6,6 +6,7 @@ import (
 	"encoding/hex"
 	"errors"
 	"fmt"
+	"io"
 	"log/slog"
 	"net"
 	"os"
@@ -23,6 +24,7 @@ import (
 	"github.com/wiber/wiber/config/key"
 	"github.com/wiber/wiber/manifests/v1alpha1"
 	"github.com/wiber/wiber/member/gossip"
+	"github.com/wiber/wiber/member/internal/watchdog"
 	"github.com/wiber/wiber/raftnode"
 	"github.com/wiber/wiber/raftnode/vfs"
 	"github.com/wiber/wiber/raftnode/wal"
@@ -51,6 +53,10 @@ type Options struct {
 	Certificate key.Files
 	// Access has the current permissions of clients. Default: only admin has permissions.
 	Access *access.List
+	// LivenessTimeout returns the current spec.livenessTimeout. It must not block. Default: that of Cluster.
+	LivenessTimeout func() time.Duration
+	// Console, if set, gets the stacks of the goroutines when the node begins to hang.
+	Console io.Writer
 	// Rescue runs the node alone and read-only, with every message that its log has; see readonly.go.
 	Rescue bool
 	// Key authenticates the nodes of the cluster.
@@ -99,6 +105,7 @@ type node struct {
 
 	exit     *exit
 	resolver *resolver
+	watchdog watchdog.Watchdog
 
 	boot struct {
 		mu   sync.Mutex // guards the fields below
@@ -211,7 +218,6 @@ func open(o Options) (n *node, release func(), err error) {
 	if err := dataroot.AddNode(root, o.Node); err != nil {
 		return nil, nil, err
 	}
-	fsys := vfs.Under(root)
 	n = &node{
 		o: o, clock: o.Clock, log: o.Logger.With("node", o.Node), self: self, dir: filepath.Join(root.Name(), o.Node),
 		tick: time.Duration(o.Cluster.Spec.ElectionTimeout) / electionTicks, guard: newGuard(o),
@@ -219,6 +225,7 @@ func open(o Options) (n *node, release func(), err error) {
 		exit: newExit(o), resolver: newResolver(o.Clock, o.Node, o.Cluster.Spec.Nodes),
 	}
 	n.start = n.wall()
+	fsys := n.watchdog.FS(vfs.Under(root))
 	if err := fsys.SyncDir(root.Name()); err != nil {
 		return nil, nil, fmt.Errorf("data root: %w", err)
 	}
@@ -303,6 +310,7 @@ func (n *node) run(ctx context.Context) (err error) {
 		})
 	}
 
+	wg.Go(func() { n.watchLoop(hard) })
 	limited := loglimit.New(n.log) // rate-limited, for log lines that any client can cause
 	peers := &peerPort{ln: n.ports.peer, key: n.o.Key, clock: n.clock, reply: n.reply, warn: limited.Warn,
 		gossip: n.gossipStream, links: func(c net.Conn) { n.links.serve(hard, c) }}
@@ -429,6 +437,9 @@ const firstSegmentBytes = 4 << 20
 // startEngine recovers the log and the state, and creates the engine. Unless the node is read-only,
 // it then opens the links to the other nodes.
 func (n *node) startEngine() (err error) {
+	steps := n.watchdog.Start()
+	steps.Begin()
+	defer steps.End()
 	began := n.clock.Mono()
 	readOnly, limits := n.readOnly != "", n.limits()
 	segment := int64(n.o.Cluster.Spec.SegmentSize)

@@ -65,9 +65,11 @@ func (n *node) startReadOnly() (err error) {
 	if err := n.startEngine(); err != nil {
 		return err
 	}
-	e := n.engine.Load()
+	e, steps := n.engine.Load(), n.watchdog.Start()
+	defer steps.End()
 	for w := e.Pump(); len(w.Apply) > 0; w = e.Pump() {
 		for _, a := range w.Apply {
+			steps.Begin()
 			if err := e.Apply(a); err != nil {
 				return errors.Join(refusal(fmt.Errorf("apply: %w", err)), e.log.Close())
 			}

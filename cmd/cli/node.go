@@ -50,8 +50,8 @@ node. If the cluster would lose its majority, the node first keeps serving for u
 the cluster's terminationGracePeriod; a second signal terminates it at once.
 Exit status 78 means that the node cannot run until you fix the problem that is described
 in its last lines of output. Exit status 75 means that "wiberctl restart" has asked for a
-restart from another machine. The node reloads spec.access when the file changes; other
-settings need a restart.
+restart from another machine. The node reloads spec.access and spec.livenessTimeout when the
+file changes; other settings need a restart.
 
 The nodes of a cluster authenticate each other with a shared key. Nodes on one machine use
 the key in .data/controller, as does the controller. The data root gets a link to it, for
@@ -125,7 +125,7 @@ func (a *app) node(ctx context.Context, f nodeFlags, named bool) error {
 	read := func() (*v1alpha1.Cluster, error) { return a.nodeCluster(context.WithoutCancel(ctx), path, true) }
 	permissions := newAccessFile(cluster, path, read, o.Logger.With("node", f.id))
 	defer permissions.watch(a.clock)()
-	o.Access = &permissions.list
+	o.Access, o.LivenessTimeout, o.Console = &permissions.list, permissions.livenessTimeout, console
 	if err = member.Run(ctx, o); errors.Is(err, member.ErrRestart) {
 		return silentError{v1alpha1.ExitRestart}
 	}

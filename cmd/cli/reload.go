@@ -6,6 +6,7 @@ import (
 	"os"
 	"reflect"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/wiber/wiber/config/access"
@@ -18,10 +19,10 @@ import (
 // the node checks the file each time before it admits a client other than admin.
 const reloadEvery = time.Second
 
-// accessFile keeps a node's permissions equal to spec.access in the node's cluster file. It polls
-// the file, because change notifications would miss updates under Kubernetes: when a ConfigMap
-// changes, Kubernetes does not write to the file, but replaces a symbolic link to the file's
-// folder.
+// accessFile keeps a node's permissions equal to spec.access in the node's cluster file, and follows
+// spec.livenessTimeout too. It polls the file, because change notifications would miss updates under
+// Kubernetes: when a ConfigMap changes, Kubernetes does not write to the file, but replaces a
+// symbolic link to the file's folder.
 //
 // One goroutine polls the file, and a connection also checks it before it admits a client other
 // than admin. mu comes before the mutexes of the access.List and of sessions.
@@ -30,6 +31,8 @@ type accessFile struct {
 	path string
 	read func() (*v1alpha1.Cluster, error)
 	log  *slog.Logger
+
+	liveness atomic.Int64 // a time.Duration
 
 	mu      sync.Mutex // guards the fields below
 	rules   access.Rules
@@ -43,8 +46,11 @@ func newAccessFile(cluster *v1alpha1.Cluster, path string, read func() (*v1alpha
 	f := &accessFile{path: path, read: read, log: log, rules: cluster.Spec.Rules()}
 	f.list.Set(map[string]access.Rules{"": f.rules})
 	f.list.Refresh = f.reload
+	f.liveness.Store(int64(cluster.Spec.Liveness()))
 	return f
 }
+
+func (f *accessFile) livenessTimeout() time.Duration { return time.Duration(f.liveness.Load()) }
 
 // watch calls reload periodically until stop is called. After a failed read, the file is read again
 // even if it has not changed, because the failure may have had a temporary cause, such as too many
@@ -99,6 +105,9 @@ func (f *accessFile) reload() {
 		return
 	}
 	f.failure = ""
+	if timeout := cluster.Spec.Liveness(); f.liveness.Swap(int64(timeout)) != int64(timeout) {
+		f.log.Info("reloaded spec.livenessTimeout", "file", f.path, "timeout", timeout)
+	}
 	if rules := cluster.Spec.Rules(); !reflect.DeepEqual(rules, f.rules) {
 		f.rules = rules
 		f.list.Set(map[string]access.Rules{"": rules})

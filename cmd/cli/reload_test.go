@@ -101,3 +101,17 @@ func TestAFailedReloadIsRetried(t *testing.T) {
 		}
 	})
 }
+
+func TestLivenessTimeoutIsReloaded(t *testing.T) {
+	path := filepath.Join(t.TempDir(), "cluster.yaml")
+	if err := os.WriteFile(path, nil, 0o644); err != nil {
+		t.Fatal(err)
+	}
+	changed := v1alpha1.NewCluster()
+	changed.Spec.LivenessTimeout = new(v1alpha1.Duration)
+	f := newAccessFile(v1alpha1.NewCluster(), path, func() (*v1alpha1.Cluster, error) { return changed, nil }, slog.New(slog.DiscardHandler))
+	before := f.livenessTimeout()
+	if f.reload(); before != 30*time.Second || f.livenessTimeout() != 0 {
+		t.Errorf("the timeout was %v and is %v, want 30s and 0s", before, f.livenessTimeout())
+	}
+}

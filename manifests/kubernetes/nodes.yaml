@@ -56,12 +56,13 @@ spec:
             httpGet: {path: /healthz, port: http}
             periodSeconds: 1
             failureThreshold: 180
-          # /healthz does not depend on other nodes, so only a hung process is restarted.
+          # /healthz fails after livenessTimeout without progress. It does not depend on other nodes.
           livenessProbe:
             httpGet: {path: /healthz, port: http}
-            periodSeconds: 10
+            periodSeconds: 5
             timeoutSeconds: 5
             failureThreshold: 6
+            terminationGracePeriodSeconds: 2   # a hung node cannot drain
           readinessProbe:
             httpGet: {path: /readyz, port: http}
             periodSeconds: 2

@@ -25,6 +25,13 @@ type Self interface {
 	Drain(ctx context.Context, reason string, force bool) error
 }
 
+// Liveness is an optional interface of a Self. Without it, /healthz always succeeds.
+type Liveness interface {
+	// Hang returns which part of the node makes no progress, or "". It must not wait for any lock
+	// that such a part may hold.
+	Hang() string
+}
+
 // Web is the HTTP server of a node. Before Join, it serves only the node's identity, health and
 // status, and drain requests. Other requests fail with NOT_READY rather than NOT_FOUND, so that
 // clients try again. A Web may be used concurrently.
@@ -84,6 +91,11 @@ func (w *Web) Serve(ctx context.Context, ln net.Listener) error {
 // routeSelf adds the paths that a node always answers.
 func routeSelf(mux *web.Mux, self Self) {
 	mux.Route("/healthz", web.Get(func(w http.ResponseWriter, _ *http.Request) error {
+		if node, ok := self.(Liveness); ok {
+			if hang := node.Hang(); hang != "" {
+				return wire.Errorf(web.Hung, "%s", hang)
+			}
+		}
 		return web.WriteJSON(w, http.StatusOK, map[string]string{"status": "ok"})
 	}).For(access.NeedNothing))
 	mux.Route("/readyz", web.Get(func(w http.ResponseWriter, _ *http.Request) error {

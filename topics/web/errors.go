@@ -20,6 +20,7 @@ const (
 	Conflict             wire.Code = "CONFLICT" // the change is refused; the error text says why
 	AlreadyExists        wire.Code = "ALREADY_EXISTS"
 	NotReady             wire.Code = "NOT_READY"
+	Hung                 wire.Code = "HUNG" // a loop of the node makes no progress
 	UnsupportedMediaType wire.Code = "UNSUPPORTED_MEDIA_TYPE"
 	Partial              wire.Code = "PARTIAL" // only some of the messages were acknowledged
 )
@@ -41,6 +42,7 @@ var reasons = map[wire.Code]v1alpha1.StatusReason{
 	wire.NoQuorum:    v1alpha1.ReasonServiceUnavailable,
 	wire.Busy:        v1alpha1.ReasonServiceUnavailable,
 	NotReady:         v1alpha1.ReasonServiceUnavailable,
+	Hung:             v1alpha1.ReasonServiceUnavailable,
 	Partial:          v1alpha1.ReasonInternalError,
 }
 
