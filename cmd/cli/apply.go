@@ -73,19 +73,6 @@ func filesFlag(cmd *cobra.Command, files *[]string, purpose string) {
 	cmd.Flags().StringArrayVarP(files, "filename", "f", nil, "a `file`, a folder, or - for standard input"+purpose+"; may be repeated")
 }
 
-// dryRunFlag adds the flag --dry-run. The command must validate the value with checkDryRun.
-func dryRunFlag(cmd *cobra.Command, value *string, help string) {
-	cmd.Flags().StringVar(value, "dry-run", "none", "`none|client|server`: "+help)
-	complete(cmd, "dry-run", oneOf("none", "client", "server"))
-}
-
-func checkDryRun(value string) error {
-	if !slices.Contains([]string{"none", "client", "server"}, value) {
-		return fmt.Errorf("--dry-run must be none, client or server, not %q", value)
-	}
-	return nil
-}
-
 func (a *app) apply(ctx context.Context, o applyOptions) error {
 	documents, err := a.documents(ctx, "apply", o.files)
 	if documents == nil || err != nil {

@@ -151,7 +151,7 @@ func noArguments(cmd *cobra.Command, args []string) error {
 		{"filename", "a file", "-f"}, {"id", "the node", "--id"}, {"node", "the node", "--node"},
 	} {
 		if cmd.Flags().Lookup(f.flag) != nil {
-			return fmt.Errorf("use %s for %s: %s %s %s", f.written, f.noun, cmd.Name(), f.written, args[0])
+			return fmt.Errorf("use %s for %s: %s %s %s%s", f.written, f.noun, cmd.Name(), f.written, args[0], previewFlags(cmd))
 		}
 	}
 	return fmt.Errorf("%s takes no arguments, not %q", cmd.Name(), strings.Join(args, " "))

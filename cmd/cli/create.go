@@ -165,7 +165,7 @@ func (a *app) create(ctx context.Context, o createOptions, t *v1alpha1.Topic) er
 		}
 		return a.printCreated(t, object, "valid (client dry run)")
 	case "server":
-		done += " (server dry run)"
+		done += dryRunSuffix(o.dryRun)
 		query.Set("dryRun", "All")
 	}
 	s := a.controller()

@@ -64,6 +64,10 @@ func Main(args []string, stdin io.Reader, stdout, stderr io.Writer) int {
 	a := &app{stdin: stdin, stdout: newOutput(stdout, clock), stderr: stderr, clock: clock}
 	a.http = &http.Client{Transport: &access.Transport{Login: a.login, Base: a.newTransport()}, CheckRedirect: refuseRedirect}
 	root := a.root()
+	args, err := optionalValues(root, args)
+	if err != nil {
+		return report(stderr, err, 1)
+	}
 	root.SetArgs(args)
 	cmd, err := root.ExecuteContextC(ctx)
 	if cause := context.Cause(ctx); cause != nil && errors.Is(err, cause) {
