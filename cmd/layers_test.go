@@ -80,6 +80,7 @@ var doors = map[string][]string{
 	"go.yaml.in/yaml":                         {"manifests", "cmd/e2e"},
 	"k8s.io/client-go/util/workqueue":         {"controller"},
 	"k8s.io/client-go/util/jsonpath":          {"cmd/cli"},
+	"k8s.io/apimachinery/pkg/labels":          {"cmd/cli"},
 	"k8s.io/apimachinery/pkg/util/duration":   {"cmd/cli"},
 	"golang.org/x/sys":                        {"raftnode/vfs", "raftnode/transport", "controller/proc", "controller/store", "timesvc", "config/access", "cmd/e2e"},
 }

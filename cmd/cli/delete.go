@@ -1,6 +1,7 @@
 package cli
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -19,6 +20,7 @@ import (
 // deleteOptions are the flags of delete.
 type deleteOptions struct {
 	files          []string
+	dryRun         string
 	purge          bool
 	allowDataLoss  bool
 	ignoreNotFound bool
@@ -31,7 +33,8 @@ func (a *app) deleteCommand() *cobra.Command {
 		Use:   "delete -f FILE|FOLDER|- | KIND NAME…",
 		Short: "Delete clusters, topics and consumer groups",
 		Long: `Deletes clusters and topics, by name or as listed in files, and returns when they are
-deleted. Topics are deleted first.
+deleted. Topics are deleted first. -l selects clusters by their labels. The kind may be left
+out for a single name that no other object has.
 
 Deleting a cluster drains and stops its nodes but keeps their data, which is used again
 if you apply the same cluster later. --purge-data also deletes the data, but keeps and
@@ -45,25 +48,15 @@ Deleting a consumer group deletes its committed offsets. Stop its consumers firs
 		Example: `  wiberctl delete topic orders --allow-data-loss
   wiberctl delete group billing
   wiberctl delete cluster/demo
+  wiberctl delete clusters -l stage=test --dry-run
   wiberctl delete -f cluster.yaml --purge-data`,
 		ValidArgsFunction: a.completeObjects("cluster", "topic", "group"),
 		RunE: func(cmd *cobra.Command, args []string) error {
-			var documents []manifests.Document
-			var err error
-			switch {
-			case len(o.files) > 0 && len(args) > 0:
-				err = errors.New("specify what to delete with -f or by name, not both")
-			case len(o.files) > 0:
-				if documents, err = a.documents(cmd.Context(), "delete", o.files); documents == nil || err != nil {
-					return err
-				}
-			default:
-				documents, err = namedDocuments(args)
+			documents, err := a.toDelete(cmd, o.files, args)
+			if documents == nil || err != nil {
+				return err
 			}
-			if err == nil {
-				err = o.check(documents)
-			}
-			if err != nil {
+			if err := cmp.Or(checkDryRun(o.dryRun), o.check(documents)); err != nil {
 				return usage(cmd, err)
 			}
 			return a.delete(cmd.Context(), o, documents)
@@ -74,25 +67,62 @@ Deleting a consumer group deletes its committed offsets. Stop its consumers firs
 	flags.BoolVar(&o.purge, "purge-data", false, "also delete the data folders of the cluster's nodes, with all messages")
 	flags.BoolVar(&o.allowDataLoss, "allow-data-loss", false, "delete a topic and its messages even if its deletionPolicy is Retain")
 	flags.BoolVar(&o.ignoreNotFound, "ignore-not-found", false, "ignore objects that do not exist")
+	selectorFlag(cmd)
+	dryRunFlag(cmd, &o.dryRun, "client only lists the objects; server also checks that they can be deleted")
 	return cmd
 }
 
-// namedDocuments returns a document for each object that the arguments name.
-func namedDocuments(args []string) ([]manifests.Document, error) {
-	targets, err := parseTargets(args)
+// toDelete returns a document for each object that the command line selects, or nil if there is none.
+func (a *app) toDelete(cmd *cobra.Command, files, args []string) ([]manifests.Document, error) {
+	ctx, s := cmd.Context(), a.controller()
+	switch {
+	case len(files) > 0 && len(args) > 0:
+		return nil, usage(cmd, errors.New("specify what to delete with -f or by name, not both"))
+	case len(files) > 0 && cmd.Flags().Changed("selector"):
+		return nil, usage(cmd, errors.New("specify what to delete with -f or --selector, not both"))
+	case len(files) > 0:
+		return a.documents(ctx, "delete", files)
+	}
+	var targets []target
+	if err := withSelector(&targets, parseDeletable)(cmd, args); err != nil {
+		return nil, usage(cmd, err)
+	}
+	for _, t := range targets {
+		switch {
+		case t.selector != nil && t.resource != v1alpha1.KindCluster:
+			// Topics and groups have no labels, so a selector such as !keep would match all of them.
+			return nil, usage(cmd, fmt.Errorf("--selector can only be used to delete clusters, not %s", t.resource.plural()))
+		case t.selector == nil && len(t.names) == 0:
+			return nil, usage(cmd, fmt.Errorf("specify which %s to delete: %s NAME", t.resource.plural(), t.resource.singular()))
+		}
+	}
+	targets, err := findKinds(ctx, s, targets, toChange)
 	if err != nil {
 		return nil, err
 	}
 	var all []manifests.Document
 	for _, t := range targets {
-		if len(t.names) == 0 {
-			return nil, fmt.Errorf("specify which %s to delete: %s NAME", t.resource.plural(), t.resource.singular())
+		if t.selector != nil {
+			if t.names, err = findNames(ctx, s, t); err != nil {
+				return nil, err
+			}
 		}
 		for _, name := range t.names {
 			all = append(all, manifests.Document{Object: refer(t.resource, name)})
 		}
 	}
+	if all == nil {
+		fmt.Fprintln(a.stderr, "No resources found.")
+	}
 	return all, nil
+}
+
+// parseDeletable accepts only one bare name, because the first of several may be a misspelt kind.
+func parseDeletable(args []string) ([]target, error) {
+	if len(args) == 1 {
+		return parseObjects(args)
+	}
+	return parseTargets(args)
 }
 
 // check returns an error if an object cannot be deleted or a flag has no effect. It also sorts
@@ -137,12 +167,19 @@ func (a *app) delete(ctx context.Context, o deleteOptions, documents []manifests
 		case r == v1alpha1.KindTopic && o.allowDataLoss:
 			query.Set("allow-data-loss", "true")
 		}
-		answer, err := s.Delete(ctx, d.Object, query)
+		if o.dryRun == "server" {
+			query.Set("dryRun", "All")
+		}
+		var answer apiclient.Response
+		var err error
+		if o.dryRun != "client" {
+			answer, err = s.Delete(ctx, d.Object, query)
+		}
 		a.warn(answer.Warnings())
 		code := apiclient.RefusalCode(err)
 		switch {
 		case err == nil:
-			fmt.Fprintf(a.stdout, "%s.%s %q deleted\n", r.singular(), v1alpha1.Group, meta.Name)
+			fmt.Fprintf(a.stdout, "%s.%s %q deleted%s\n", r.singular(), v1alpha1.Group, meta.Name, dryRunSuffix(o.dryRun))
 		case code == 0:
 			return err
 		case code == http.StatusNotFound && o.ignoreNotFound:

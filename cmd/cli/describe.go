@@ -28,27 +28,35 @@ const describedEvents = 20
 // describeCommand shows the details of objects.
 func (a *app) describeCommand() *cobra.Command {
 	var targets []target
-	return &cobra.Command{
-		Use:   "describe KIND [NAME…]",
+	cmd := &cobra.Command{
+		Use:   "describe KIND [NAME…] | NAME…",
 		Short: "Show the details of a cluster, node, topic or consumer group",
 		Long: `Shows the details of an object: its spec, status and conditions, how a node's last
 process exited, and related events. Without a name it shows every object of that kind.
+Without a kind it looks for a node or cluster of that name, and then for a topic or group.
 
 For a consumer group it shows the members, and the offset and the lag in each partition.`,
-		Example: `  wiberctl describe node n2
+		Example: `  wiberctl describe n2
+  wiberctl describe nodes -l zone=a
   wiberctl describe cluster/demo
   wiberctl describe group billing
   wiberctl describe topics`,
-		ValidArgsFunction: a.completeObjects("cluster", "node", "topic", "group", "event"),
-		Args:              parsed(&targets, parseTargets),
+		ValidArgsFunction: a.orBareNames(a.completeObjects("cluster", "node", "topic", "group", "event")),
+		Args:              withSelector(&targets, parseObjects),
 		RunE:              func(cmd *cobra.Command, _ []string) error { return a.describe(cmd.Context(), targets) },
 	}
+	selectorFlag(cmd)
+	return cmd
 }
 
 // describe prints the details of the objects that targets select. If some of them do not exist, it
 // prints the others and then returns an error.
 func (a *app) describe(ctx context.Context, targets []target) error {
 	s := a.controller()
+	targets, err := findKinds(ctx, s, targets, toRead)
+	if err != nil {
+		return err
+	}
 	all, err := a.findAll(ctx, s, targets)
 	if err != nil {
 		return err

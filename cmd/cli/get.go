@@ -21,9 +21,13 @@ func (a *app) getCommand() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "get clusters|nodes|topics|groups|events|all [NAME…]",
 		Short: "Print clusters, nodes, topics, consumer groups or events",
-		Long: `Prints clusters, nodes, topics, consumer groups or events. "get node/n2", "get node n2" and
-"get nodes n2" are the same. "get all" prints clusters, nodes and topics. With -o wide, TERM
-and COMMIT of a node are those of the catalogue, which has the settings of topics, not messages.
+		Long: `Prints clusters, nodes, topics, consumer groups or events. "get node/n2", "get node n2",
+"get nodes n2" and "get n2" are the same. "get all" prints clusters, nodes and topics. With
+-o wide, TERM and COMMIT of a node are those of the catalogue, which has the settings of
+topics, not messages.
+
+-l selects clusters and nodes by their labels. A selector lists requirements that must all
+be met: KEY=VALUE, KEY!=VALUE, KEY in (A,B), KEY notin (A,B), KEY, !KEY, KEY>N and KEY<N.
 
 The LAG of a group is the number of unread messages in its topics, and LAG-TIME is the age of
 the oldest of them. In a partition without a committed offset, all messages count as unread.
@@ -33,12 +37,17 @@ controller restarts.`,
 		Example: `  wiberctl get nodes
   wiberctl get node n2 -o yaml
   wiberctl get nodes -w
+  wiberctl get nodes -l 'zone in (a,b)' --show-labels
   wiberctl get groups
   wiberctl get nodes -o jsonpath='{.items[*].status.pid}'`,
 		Annotations:       map[string]string{outputsKey: objectOutputs},
-		Args:              parsed(&targets, parseTargets),
-		ValidArgsFunction: a.completeObjects("clusters", "nodes", "topics", "groups", "events", "all"),
+		Args:              withSelector(&targets, parseObjects),
+		ValidArgsFunction: a.orBareNames(a.completeObjects("clusters", "nodes", "topics", "groups", "events", "all")),
 		RunE: func(cmd *cobra.Command, _ []string) error {
+			targets, err := findKinds(cmd.Context(), a.controller(), targets, toRead)
+			if err != nil {
+				return err
+			}
 			if watch {
 				return a.whileRead(cmd.Context(), func(ctx context.Context) error { return a.watchTargets(ctx, targets, nil) })
 			}
@@ -46,6 +55,8 @@ controller restarts.`,
 		},
 	}
 	cmd.Flags().BoolVarP(&watch, "watch", "w", false, "print a new row for every change, until Ctrl-C")
+	cmd.Flags().BoolVar(&a.showLabels, "show-labels", false, "print the labels in the last column")
+	selectorFlag(cmd)
 	return cmd
 }
 
@@ -103,7 +114,7 @@ func findObjects(ctx context.Context, s *apiclient.Client, t target) (found, []e
 		if err != nil {
 			errs = append(errs, err)
 		}
-		f.items = items
+		f.items = slices.DeleteFunc(items, func(item json.RawMessage) bool { return !t.matches(item) })
 	}
 	for _, name := range t.names {
 		var item json.RawMessage
@@ -114,6 +125,22 @@ func findObjects(ctx context.Context, s *apiclient.Client, t target) (found, []e
 		f.items = append(f.items, item)
 	}
 	return f, errs
+}
+
+// findNames returns the names of the objects that t selects.
+func findNames(ctx context.Context, s *apiclient.Client, t target) (names []string, err error) {
+	f, errs := findObjects(ctx, s, t)
+	if len(errs) > 0 {
+		return nil, errs[0]
+	}
+	for _, item := range f.items {
+		meta, err := apiclient.MetaOf(item)
+		if err != nil {
+			return nil, err
+		}
+		names = append(names, meta.Name)
+	}
+	return names, nil
 }
 
 // printFound prints objects in the format of -o.
@@ -174,7 +201,11 @@ func (a *app) printTables(all []found, format string) error {
 		if i > 0 {
 			fmt.Fprintln(a.stdout)
 		}
-		if err := a.printTable(rows.table(f.resource, len(all) > 1, format == "wide")); err != nil {
+		t := rows.table(f.resource, len(all) > 1, format == "wide")
+		if a.showLabels {
+			addLabels(t, f.items...)
+		}
+		if err := a.printTable(t); err != nil {
 			return err
 		}
 	}

@@ -6,6 +6,8 @@ import (
 	"slices"
 	"strings"
 
+	"k8s.io/apimachinery/pkg/labels"
+
 	"github.com/wiber/wiber/cmd/internal/apiclient"
 	"github.com/wiber/wiber/manifests/v1alpha1"
 )
@@ -56,7 +58,8 @@ var resourceNames = []string{"clusters", "nodes", "topics", "groups", "events"}
 // target selects objects of one resource: all of them, or the named ones.
 type target struct {
 	resource resource
-	names    []string // empty means all objects of the resource
+	names    []string        // empty means all objects of the resource
+	selector labels.Selector // limits "all objects" to those that match; may be nil
 }
 
 // parseTargets parses arguments of the form KIND[,KIND…] [NAME…] or KIND/NAME….
@@ -94,13 +97,18 @@ func parseTargets(args []string) ([]target, error) {
 		if err != nil {
 			return nil, err
 		}
-		if n := len(targets); n > 0 && targets[n-1].resource == t.resource {
-			targets[n-1].names = append(targets[n-1].names, name)
-			continue
-		}
-		targets = append(targets, t)
+		targets = appendTarget(targets, t)
 	}
 	return targets, nil
+}
+
+// appendTarget adds named objects to targets. Neighbours of one kind share a target, and so a table.
+func appendTarget(targets []target, t target) []target {
+	if n := len(targets); n > 0 && targets[n-1].resource == t.resource {
+		targets[n-1].names = append(targets[n-1].names, t.names...)
+		return targets
+	}
+	return append(targets, t)
 }
 
 func newTarget(kind string, names ...string) (target, error) {
@@ -114,7 +122,7 @@ func newTarget(kind string, names ...string) (target, error) {
 			err = v1alpha1.CheckName(string(r), name)
 		}
 	}
-	return target{r, names}, err
+	return target{resource: r, names: names}, err
 }
 
 // parseNode returns the name of the single node that a command's arguments refer to. It accepts the

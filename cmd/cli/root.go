@@ -93,8 +93,9 @@ type app struct {
 	output string
 	// cluster is the value of the --cluster flag. Unlike settings.Cluster, it ignores the
 	// environment and the settings file.
-	cluster string
-	failed  bool // whether app.fail has reported an error for any object
+	cluster    string
+	showLabels bool // the flag --show-labels
+	failed     bool // whether app.fail has reported an error for any object
 }
 
 // outputsKey is the key of an annotation on cobra commands. The annotation's value lists the -o

@@ -57,7 +57,7 @@ object's generation. For a node, this means that its process has the current set
 			if len(args) == 0 {
 				return errors.New("specify an object: KIND/NAME, as in node/n1")
 			}
-			return parsed(&targets, parseTargets)(cmd, args)
+			return withSelector(&targets, parseTargets)(cmd, args)
 		},
 		ValidArgsFunction: a.completeObject("cluster", "node", "topic"),
 		RunE: func(cmd *cobra.Command, _ []string) error {
@@ -67,7 +67,7 @@ object's generation. For a node, this means that its process has the current set
 			}
 			for _, t := range targets {
 				switch {
-				case len(t.names) == 0 && !all:
+				case len(t.names) == 0 && !all && t.selector == nil:
 					return usage(cmd, fmt.Errorf("specify %s: %s/NAME, or --all", t.resource.plural(), t.resource.singular()))
 				case len(t.names) > 0 && all:
 					return usage(cmd, errors.New("specify names or --all, not both"))
@@ -85,6 +85,7 @@ object's generation. For a node, this means that its process has the current set
 	flags.StringArrayVar(&conditions, "for", nil, "the `condition` to wait for: condition=NAME[=VALUE], create, delete, jsonpath=EXPRESSION[=VALUE]; may be repeated, and all must be met")
 	flags.DurationVar(&timeout, "timeout", 30*time.Second, "how long to wait; 0 checks once, a negative value waits forever")
 	flags.BoolVar(&all, "all", false, "wait for all existing objects of the kind")
+	selectorFlag(cmd)
 	complete(cmd, "for", completeCondition)
 	return cmd
 }
@@ -252,18 +253,15 @@ func (a *app) wait(ctx context.Context, targets []target, wanted conditions, tim
 		if len(t.names) > 0 {
 			continue
 		}
-		f, errs := findObjects(ctx, w.server, t)
-		if len(errs) > 0 {
-			return errs[0]
+		names, err := findNames(ctx, w.server, t)
+		if err != nil {
+			return err
 		}
-		for _, item := range f.items {
-			meta, err := apiclient.MetaOf(item)
-			if err != nil {
-				return err
-			}
-			targets[i].names = append(targets[i].names, meta.Name)
+		targets[i].names = names
+		if len(names) == 0 && t.selector != nil {
+			return fmt.Errorf("no %s match %s", t.resource.plural(), t.selector)
 		}
-		if len(f.items) == 0 {
+		if len(names) == 0 {
 			return fmt.Errorf("there are no %s", t.resource.plural())
 		}
 	}

@@ -33,7 +33,7 @@ func (a *app) watchTargets(ctx context.Context, targets []target, adjust func(*a
 	errs := make([]error, len(targets))
 	for i, t := range targets {
 		rows := &liveRows{last: map[string]string{}}
-		w := &apiclient.Watcher{Kind: string(t.resource), Names: t.names}
+		w := &apiclient.Watcher{Kind: string(t.resource), Names: t.names, Wants: t.matches}
 		w.Report = func(changes []apiclient.Change) error { return p.print(t.resource, rows, changes) }
 		if adjust != nil {
 			adjust(w)
@@ -113,8 +113,8 @@ func (p *changePrinter) print(r resource, rows *liveRows, changes []apiclient.Ch
 // printRows prints a row for each change. It skips a row if it equals the previous row of the same
 // object, apart from ages that have grown with time. Once objects of several clusters have
 // appeared, all further rows have a CLUSTER column.
-func (p *changePrinter) printRows(r resource, rows *liveRows, changes []apiclient.Change, wide bool) error {
-	if err := rows.addClusters(changes); err != nil {
+func (p *changePrinter) printRows(r resource, live *liveRows, changes []apiclient.Change, wide bool) error {
+	if err := live.addClusters(changes); err != nil {
 		return err
 	}
 	var t *table
@@ -129,17 +129,29 @@ func (p *changePrinter) printRows(r resource, rows *liveRows, changes []apiclien
 			return err
 		}
 		key := now.namespaces[0] + "/" + now.names[0]
-		says := strings.Join(then.table(r, false, wide).rows[0], "\x00")
-		if !c.Deleted && rows.last[key] == says {
+		tableOf := func(of *rows, withKind bool) *table {
+			t := of.table(r, withKind, wide)
+			if p.app.showLabels {
+				addLabels(t, c.Object)
+			}
+			return t
+		}
+		says := strings.Join(tableOf(then, false).rows[0], "\x00")
+		gone := c.Deleted || c.Unwanted
+		if !gone && live.last[key] == says {
 			continue
 		}
-		rows.last[key] = says
-		if c.Deleted {
-			delete(rows.last, key)
-			now.names[0] += " (deleted)"
+		live.last[key] = says
+		if gone {
+			delete(live.last, key)
 		}
-		now.withCluster = len(rows.clusters) > 1
-		if row := now.table(r, p.withKind, wide); t == nil {
+		if c.Deleted {
+			now.names[0] += " (deleted)"
+		} else if c.Unwanted {
+			now.names[0] += " (no longer selected)"
+		}
+		now.withCluster = len(live.clusters) > 1
+		if row := tableOf(now, p.withKind); t == nil {
 			t = row
 		} else {
 			t.rows = append(t.rows, row.rows...)
@@ -148,16 +160,16 @@ func (p *changePrinter) printRows(r resource, rows *liveRows, changes []apiclien
 	if t == nil {
 		return nil
 	}
-	newColumns := len(rows.widths) != len(t.header)
+	newColumns := len(live.widths) != len(t.header)
 	if newColumns {
-		rows.widths = make([]int, len(t.header))
+		live.widths = make([]int, len(t.header))
 	}
 	for _, row := range append(t.rows, t.header) {
 		for i, cell := range row {
-			rows.widths[i] = max(rows.widths[i], min(utf8.RuneCountInString(orNone(cell)), widestLive))
+			live.widths[i] = max(live.widths[i], min(utf8.RuneCountInString(orNone(cell)), widestLive))
 		}
 	}
-	t.widths = rows.widths
+	t.widths = live.widths
 	if p.kind == r && !newColumns {
 		t.print(p.app.stdout, true)
 		return nil

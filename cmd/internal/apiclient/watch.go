@@ -25,6 +25,8 @@ const pollEvery = time.Second
 type Change struct {
 	Object  json.RawMessage
 	Deleted bool
+	// Unwanted is set if the object was reported before, but Watcher.Wants no longer accepts it.
+	Unwanted bool
 }
 
 // Watcher reports changes of the objects of one kind. When a watch is opened again, it reports
@@ -133,29 +135,27 @@ func (w *Watcher) take(e v1alpha1.WatchEvent) error {
 	return nil // ignore unknown types from a newer controller
 }
 
-// key returns an object's key in the map w.known, or an empty string if the object is not watched.
-func (w *Watcher) key(item json.RawMessage) (string, error) {
+// key returns an object's key in the map w.known, and whether the object is watched.
+func (w *Watcher) key(item json.RawMessage) (key string, wanted bool, err error) {
 	meta, err := MetaOf(item)
 	if err != nil {
-		return "", fmt.Errorf("the controller's %s cannot be read: %w", strings.ToLower(w.Kind), err)
+		return "", false, fmt.Errorf("the controller's %s cannot be read: %w", strings.ToLower(w.Kind), err)
 	}
-	if len(w.Names) > 0 && !slices.Contains(w.Names, meta.Name) || w.Wants != nil && !w.Wants(item) {
-		return "", nil
-	}
-	return meta.Namespace + "/" + meta.Name, nil
+	wanted = (len(w.Names) == 0 || slices.Contains(w.Names, meta.Name)) && (w.Wants == nil || w.Wants(item))
+	return meta.Namespace + "/" + meta.Name, wanted, nil
 }
 
 // update reports a change of one object.
 func (w *Watcher) update(item json.RawMessage, deleted bool) error {
-	key, err := w.key(item)
-	if key == "" || err != nil || !deleted && bytes.Equal(w.known[key], item) {
+	key, wanted, err := w.key(item)
+	if err != nil || !wanted && w.known[key] == nil || !deleted && bytes.Equal(w.known[key], item) {
 		return err
 	}
 	w.known[key] = item
-	if deleted {
+	if deleted || !wanted {
 		delete(w.known, key)
 	}
-	return w.Report([]Change{{item, deleted}})
+	return w.Report([]Change{{item, deleted, !wanted}})
 }
 
 // replace takes a complete list of the current objects. It reports how they differ from w.known,
@@ -164,11 +164,15 @@ func (w *Watcher) replace(items []json.RawMessage) error {
 	var changes []Change
 	current := map[string]json.RawMessage{}
 	for _, item := range items {
-		key, err := w.key(item)
+		key, wanted, err := w.key(item)
 		if err != nil {
 			return err
 		}
-		if key == "" {
+		if !wanted {
+			if w.known[key] != nil {
+				changes = append(changes, Change{Object: item, Unwanted: true})
+				delete(w.known, key)
+			}
 			continue
 		}
 		if current[key] = item; !bytes.Equal(w.known[key], item) {
@@ -177,7 +181,7 @@ func (w *Watcher) replace(items []json.RawMessage) error {
 	}
 	for _, key := range slices.Sorted(maps.Keys(w.known)) {
 		if current[key] == nil && w.Kind != v1alpha1.KindEvent { // do not report that an old Event object was removed
-			changes = append(changes, Change{w.known[key], true})
+			changes = append(changes, Change{Object: w.known[key], Deleted: true})
 		}
 	}
 	for _, name := range w.Names {

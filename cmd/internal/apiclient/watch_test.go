@@ -81,3 +81,29 @@ func TestReopenedWatchReportsOnlyChanges(t *testing.T) {
 		t.Errorf("a name that does not exist: %v", err)
 	}
 }
+
+func TestWatchReportsAnObjectThatIsNoLongerWanted(t *testing.T) {
+	var got []string
+	w := &Watcher{Kind: v1alpha1.KindNode}
+	w.Wants = func(item json.RawMessage) bool { return strings.Contains(string(item), "yes") }
+	w.Report = func(changes []Change) error {
+		for _, c := range changes {
+			meta, _ := MetaOf(c.Object)
+			got = append(got, fmt.Sprint(meta.Name, " ", c.Deleted, " ", c.Unwanted))
+		}
+		return nil
+	}
+	node := func(name, label string) json.RawMessage {
+		return fmt.Appendf(nil, `{"metadata":{"name":%q,"labels":{"a":%q}}}`, name, label)
+	}
+	err := errors.Join(
+		w.replace([]json.RawMessage{node("n1", "yes"), node("n2", "yes"), node("n3", "no")}),
+		w.update(node("n1", "no"), false),
+		w.update(node("n1", "never"), false),
+		w.replace([]json.RawMessage{node("n1", "never"), node("n2", "no"), node("n3", "yes")}),
+	)
+	const want = "n1 false false, n2 false false, n1 false true, n2 false true, n3 false false"
+	if err != nil || strings.Join(got, ", ") != want {
+		t.Errorf("got %q, %v; want %s", got, err, want)
+	}
+}
