@@ -62,10 +62,15 @@ func (c *Controller) Node(cluster, name string) (*v1alpha1.Node, error) {
 }
 
 // PutCluster implements apiserver.Backend.
-func (c *Controller) PutCluster(cl *v1alpha1.Cluster, dryRun bool) (put apiserver.Put, err error) {
+func (c *Controller) PutCluster(cl *v1alpha1.Cluster, dryRun bool) (apiserver.Put, error) {
+	return c.writeCluster(cl, false, dryRun)
+}
+
+// writeCluster stores a cluster and shares it with its peers. If create is set, it must be new.
+func (c *Controller) writeCluster(cl *v1alpha1.Cluster, create, dryRun bool) (put apiserver.Put, err error) {
 	apply := func() (err error) {
 		warnings := c.retentionWarnings(cl)
-		if put, err = c.putCluster(cl, dryRun); err == nil {
+		if put, err = c.putCluster(cl, create, dryRun); err == nil {
 			put.Warnings = append(warnings, put.Warnings...)
 		}
 		return err
@@ -84,7 +89,7 @@ func (c *Controller) PutCluster(cl *v1alpha1.Cluster, dryRun bool) (put apiserve
 	return put, err
 }
 
-func (c *Controller) putCluster(cl *v1alpha1.Cluster, dryRun bool) (apiserver.Put, error) {
+func (c *Controller) putCluster(cl *v1alpha1.Cluster, create, dryRun bool) (apiserver.Put, error) {
 	c.applyMu.Lock()
 	defer c.applyMu.Unlock()
 	c.mu.Lock()
@@ -102,6 +107,8 @@ func (c *Controller) putCluster(cl *v1alpha1.Cluster, dryRun bool) (apiserver.Pu
 		old = nil
 	case err != nil:
 		return apiserver.Put{}, err
+	case create:
+		return apiserver.Put{}, v1alpha1.AlreadyExists(v1alpha1.KindCluster, cl.Name)
 	case old.DeletionTimestamp != nil:
 		return apiserver.Put{}, v1alpha1.Conflict(v1alpha1.KindCluster, cl.Name, "it is being deleted; try again when that is finished")
 	}

@@ -3,6 +3,7 @@ package cli
 import (
 	"cmp"
 	"context"
+	"encoding/json"
 	"errors"
 	"fmt"
 	"io"
@@ -16,6 +17,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/wiber/wiber/cmd/internal/apiclient"
+	"github.com/wiber/wiber/config"
 	"github.com/wiber/wiber/manifests"
 	"github.com/wiber/wiber/manifests/v1alpha1"
 )
@@ -27,6 +29,15 @@ type applyOptions struct {
 	wait    bool
 	timeout time.Duration
 	noStart bool
+	create  bool // the command is "create -f": existing objects are refused
+}
+
+// query returns the parameters of the requests that write the objects.
+func (o applyOptions) query() url.Values {
+	if o.create {
+		return url.Values{"create": {"true"}}
+	}
+	return nil
 }
 
 // applyCommand creates and updates objects from files.
@@ -45,16 +56,21 @@ deleted: fields that the controller sets (uid, resourceVersion, generation,
 creationTimestamp, status) are ignored, and so are the nodes in the output of "get all".
 
 If no controller is running at the default address on this machine, apply starts one in
-the background.`,
+the background. With -o it prints the resulting objects instead of a line for each.`,
 		Example: `  wiberctl apply -f cluster.yaml --wait
-  wiberctl apply -f - --dry-run=server < topics.yaml`,
-		Args: noArguments,
+  wiberctl apply -f - --dry-run=server < topics.yaml
+  wiberctl apply -f cluster.yaml --dry-run=server -o yaml`,
+		Annotations: map[string]string{outputsKey: writeOutputs},
+		Args:        noArguments,
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			if len(o.files) == 0 {
 				return usage(cmd, errors.New("specify what to apply: -f FILE, -f FOLDER or -f -"))
 			}
 			if err := checkDryRun(o.dryRun); err != nil {
 				return usage(cmd, err)
+			}
+			if !cmd.Flags().Changed(config.Output) {
+				a.output = "" // scripts read the usual lines, whatever format the settings choose for get
 			}
 			return orOtherPort(a.apply(cmd.Context(), o))
 		},
@@ -74,15 +90,20 @@ func filesFlag(cmd *cobra.Command, files *[]string, purpose string) {
 }
 
 func (a *app) apply(ctx context.Context, o applyOptions) error {
-	documents, err := a.documents(ctx, "apply", o.files)
+	verb := "apply"
+	if o.create {
+		verb = "create"
+	}
+	documents, err := a.documents(ctx, verb, o.files)
 	if documents == nil || err != nil {
 		return err
 	}
+	return a.applyDocuments(ctx, o, documents)
+}
+
+func (a *app) applyDocuments(ctx context.Context, o applyOptions, documents []manifests.Document) error {
 	if o.dryRun == "client" {
-		for _, d := range documents {
-			fmt.Fprintf(a.stdout, "%s valid (client dry run)\n", nameOf(d.Object))
-		}
-		return nil
+		return a.printValid(documents)
 	}
 	s := a.controller()
 	s.Timeout = o.timeout
@@ -95,15 +116,28 @@ func (a *app) apply(ctx context.Context, o applyOptions) error {
 		return err
 	}
 	if o.dryRun == "server" {
-		return a.dryRun(ctx, s, documents)
+		return a.dryRun(ctx, s, documents, o.query())
 	}
-	if err := a.send(ctx, s, documents); err != nil {
+	if err := a.write(ctx, s, documents, o.query()); err != nil {
 		return err
 	}
 	if o.wait {
 		return a.waitReady(ctx, s, clusterNames(documents), o.timeout)
 	}
 	return nil
+}
+
+// printValid prints the result of --dry-run=client.
+func (a *app) printValid(documents []manifests.Document) error {
+	done := results{app: a}
+	for _, d := range documents {
+		encoded, err := json.Marshal(d.Object)
+		if err != nil {
+			return err
+		}
+		done.add(d.Object, encoded, "valid"+dryRunSuffix("client"))
+	}
+	return done.flush()
 }
 
 // documents reads the objects in files and prepares them for the controller. If the files contain
@@ -174,19 +208,25 @@ func (a *app) checkCluster(documents []manifests.Document) error {
 // continues with the next one. It stops if the cluster is unavailable or the controller does not
 // respond.
 func (a *app) send(ctx context.Context, s *apiclient.Client, documents []manifests.Document) error {
+	return a.write(ctx, s, documents, nil)
+}
+
+// write is send with parameters for each request.
+func (a *app) write(ctx context.Context, s *apiclient.Client, documents []manifests.Document, query url.Values) error {
+	done := results{app: a}
 	for _, d := range limitsFirst(ctx, s, documents) {
-		answer, err := s.Put(ctx, d.Object, nil)
+		answer, err := s.Put(ctx, d.Object, query)
 		if code := apiclient.RefusalCode(err); err != nil && (code == 0 || code == http.StatusServiceUnavailable) {
-			return err
+			return cmp.Or(done.flush(), err)
 		}
 		if err != nil {
 			a.fail(err)
 			continue
 		}
 		a.warn(answer.Warnings())
-		fmt.Fprintf(a.stdout, "%s %s\n", nameOf(d.Object), answer.Result())
+		done.add(d.Object, answer.Body, answer.Result())
 	}
-	return a.failure()
+	return cmp.Or(done.flush(), a.failure())
 }
 
 func (a *app) warn(warnings []string) { warn(a.stderr, warnings) }
@@ -247,7 +287,9 @@ func (a *app) waitClusterReady(ctx context.Context, s *apiclient.Client, name st
 		}
 		if ready.ObservedGeneration == c.Generation {
 			if ready.Status == v1alpha1.ConditionTrue {
-				fmt.Fprintf(a.stdout, "%s ready\n", object)
+				if a.output == "" {
+					fmt.Fprintf(a.stdout, "%s ready\n", object)
+				}
 				return nil
 			}
 			why := cmp.Or(describeNodes(ctx, s, name, notStarted)...)

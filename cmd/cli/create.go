@@ -1,11 +1,9 @@
 package cli
 
 import (
-	"context"
-	"encoding/json"
+	"cmp"
 	"errors"
 	"fmt"
-	"net/url"
 	"slices"
 	"strconv"
 	"strings"
@@ -13,14 +11,14 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/wiber/wiber/manifests"
 	"github.com/wiber/wiber/manifests/v1alpha1"
 )
 
 // createOptions are the flags of create.
 type createOptions struct {
-	spec    v1alpha1.TopicSpec
-	dryRun  string
-	timeout time.Duration
+	applyOptions
+	spec v1alpha1.TopicSpec
 }
 
 // topicFlags rewrites the validation errors of a topic, so that they name the command's flags
@@ -36,25 +34,35 @@ var topicFlags = strings.NewReplacer(
 // applies.
 var retentionFlags = []string{"retention-age", "retention-bytes", "retention-messages"}
 
-// createCommand creates a topic with the settings that are given as flags.
+// createCommand creates a topic with the settings that are given as flags, or the objects in files.
 func (a *app) createCommand() *cobra.Command {
-	o := createOptions{spec: v1alpha1.DefaultTopicSpec()}
+	o := createOptions{applyOptions: applyOptions{create: true}, spec: v1alpha1.DefaultTopicSpec()}
 	cmd := &cobra.Command{
-		Use:   "create topic NAME",
-		Short: "Create a topic",
+		Use:   "create topic NAME | -f FILE|FOLDER|-",
+		Short: "Create a topic, or the clusters and topics in files",
 		Long: `Creates a topic and returns when messages can be published to it. It is an error if the
 topic exists; to change its settings, use edit or apply.
 
-With --dry-run=client -o yaml it prints the topic as a file for apply.`,
+With --dry-run=client -o yaml it prints the topic as a file for apply.
+
+"create -f" is like "apply -f", but does not change objects that exist: each of them is an
+error, and the others are created.`,
 		Example: `  wiberctl create topic orders --partitions 3
   wiberctl create topic events --dedup-window 0s --deletion-policy Delete
   wiberctl create topic logs --retention-age 7d --retention-bytes 10GB
-  wiberctl create topic orders --partitions 3 --dry-run=client -o yaml > orders.yaml`,
-		Annotations: map[string]string{outputsKey: "json yaml name", helpArgumentKey: " topic"},
+  wiberctl create topic orders --partitions 3 --dry-run=client -o yaml > orders.yaml
+  wiberctl create -f cluster.yaml`,
+		Annotations: map[string]string{outputsKey: writeOutputs, helpArgumentKey: " topic"},
 		ValidArgsFunction: func(_ *cobra.Command, args []string, _ string) ([]string, cobra.ShellCompDirective) {
 			return []string{"topic"}[:max(0, 1-len(args))], noFiles
 		},
 		RunE: func(cmd *cobra.Command, args []string) error {
+			if len(o.files) > 0 {
+				if err := cmp.Or(checkCreateFiles(cmd, args), checkDryRun(o.dryRun)); err != nil {
+					return usage(cmd, err)
+				}
+				return orOtherPort(a.apply(cmd.Context(), o.applyOptions))
+			}
 			t, err := o.topic(args)
 			if err == nil {
 				err = checkDryRun(o.dryRun)
@@ -71,9 +79,11 @@ With --dry-run=client -o yaml it prints the topic as a file for apply.`,
 			if cmd.Flags().Changed("max-message-bytes") && t.Spec.MaxMessageBytes == v1alpha1.DefaultMaxMessageBytes {
 				t.Annotations = map[string]string{v1alpha1.AnnotationKafkaConfigs: "max.message.bytes"}
 			}
-			return a.create(cmd.Context(), o, t)
+			o.noStart = true // a new controller would have no cluster for the topic
+			return a.applyDocuments(cmd.Context(), o.applyOptions, []manifests.Document{{Object: t}})
 		},
 	}
+	filesFlag(cmd, &o.files, ", with the objects to create")
 	flags := cmd.Flags()
 	flags.IntVar(&o.spec.Partitions, "partitions", o.spec.Partitions, "the `number` of partitions; it can grow later, but not shrink")
 	flags.Func("dedup-window", fmt.Sprintf("minimum `duration` for which message ids are remembered; 0s turns deduplication off (default %s)", o.spec.DedupWindow), o.setDedupWindow)
@@ -82,13 +92,26 @@ With --dry-run=client -o yaml it prints the topic as a file for apply.`,
 	flags.Func("retention-age", "remove messages after this `duration`, such as 12h or 7d, or -1 for never (default: the cluster's)", o.setAge)
 	flags.Func("retention-bytes", "keep only the newest messages of each partition, of this `size`, such as 10GB, or -1 for no limit (default: the cluster's)", o.setBytes)
 	flags.Int64Var(&o.spec.Retention.Messages, "retention-messages", 0, "keep only the newest messages of each partition, this `number` of them, or -1 for no limit (default: the cluster's)")
-	dryRunFlag(cmd, &o.dryRun, "client only checks the flags; server also checks the topic with the controller")
+	dryRunFlag(cmd, &o.dryRun, "client only checks the flags or files; server also checks them with the controller")
 	flags.DurationVar(&o.timeout, "timeout", time.Minute, "how long to wait for a cluster that is starting")
 	for _, name := range append([]string{"partitions", "dedup-window", "max-message-bytes", "timeout"}, retentionFlags...) {
 		complete(cmd, name, cobra.NoFileCompletions)
 	}
 	complete(cmd, "deletion-policy", oneOf(string(v1alpha1.DeletionRetain), string(v1alpha1.DeletionDelete)))
 	return cmd
+}
+
+// checkCreateFiles returns an error if "create -f" has arguments or flags that it would ignore.
+func checkCreateFiles(cmd *cobra.Command, args []string) error {
+	if len(args) > 0 {
+		return errors.New("specify what to create with -f or by name, not both")
+	}
+	for _, name := range append([]string{"partitions", "dedup-window", "max-message-bytes", "deletion-policy"}, retentionFlags...) {
+		if cmd.Flags().Changed(name) {
+			return fmt.Errorf("--%s cannot be used with -f; set it in the file", name)
+		}
+	}
+	return nil
 }
 
 func (o *createOptions) setDedupWindow(text string) error {
@@ -128,7 +151,7 @@ func parseBytes(text string) (int64, error) {
 // topic returns the topic that the arguments and flags describe.
 func (o *createOptions) topic(args []string) (*v1alpha1.Topic, error) {
 	if len(args) == 0 {
-		return nil, errors.New("specify what to create: topic NAME")
+		return nil, errors.New("specify what to create: topic NAME, or -f FILE")
 	}
 	if kind, name, ok := strings.Cut(args[0], "/"); ok {
 		args = slices.Concat([]string{kind, name}, args[1:])
@@ -138,7 +161,7 @@ func (o *createOptions) topic(args []string) (*v1alpha1.Topic, error) {
 	case err != nil:
 		return nil, err
 	case r == v1alpha1.KindCluster:
-		return nil, errors.New("clusters are created from a file: wiberctl apply -f FILE")
+		return nil, errors.New("clusters are created from a file: wiberctl create -f FILE")
 	case r != v1alpha1.KindTopic:
 		return nil, fmt.Errorf("only topics can be created, not %s", r.plural())
 	case len(args) < 2:
@@ -152,37 +175,4 @@ func (o *createOptions) topic(args []string) (*v1alpha1.Topic, error) {
 		return nil, errors.New(topicFlags.Replace(errs.Error()))
 	}
 	return t, nil
-}
-
-// create creates the topic and prints the result.
-func (a *app) create(ctx context.Context, o createOptions, t *v1alpha1.Topic) error {
-	done, query := "created", url.Values{"create": {"true"}}
-	switch o.dryRun {
-	case "client":
-		object, err := json.Marshal(t)
-		if err != nil {
-			return err
-		}
-		return a.printCreated(t, object, "valid (client dry run)")
-	case "server":
-		done += dryRunSuffix(o.dryRun)
-		query.Set("dryRun", "All")
-	}
-	s := a.controller()
-	s.Timeout = o.timeout
-	answer, err := s.Put(ctx, t, query)
-	if err != nil {
-		return err
-	}
-	a.warn(answer.Warnings())
-	return a.printCreated(t, answer.Body, done)
-}
-
-// printCreated prints a one-line result like that of apply. With -o it prints the object instead.
-func (a *app) printCreated(t *v1alpha1.Topic, object json.RawMessage, done string) error {
-	if a.output == "" {
-		fmt.Fprintf(a.stdout, "%s %s\n", nameOf(t), done)
-		return nil
-	}
-	return a.printFound([]found{{resource: v1alpha1.KindTopic, items: []json.RawMessage{object}, one: true}})
 }

@@ -1,11 +1,13 @@
 package cli
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
 	"fmt"
 	"io"
+	"maps"
 	"net/http"
 	"net/url"
 	"time"
@@ -63,7 +65,7 @@ func (a *app) diff(ctx context.Context, files []string) error {
 		return err
 	}
 	differs := false
-	err = a.preview(ctx, s, documents, func(o v1alpha1.Object, p *preview) {
+	err = a.preview(ctx, s, documents, nil, func(o v1alpha1.Object, p *preview) {
 		switch p.result {
 		case "unchanged":
 			return
@@ -81,29 +83,34 @@ func (a *app) diff(ctx context.Context, files []string) error {
 	return err
 }
 
-// dryRun prints what apply would change.
-func (a *app) dryRun(ctx context.Context, s *apiclient.Client, documents []manifests.Document) error {
-	return a.preview(ctx, s, documents, func(o v1alpha1.Object, p *preview) {
-		fmt.Fprintf(a.stdout, "%s %s (server dry run)\n", nameOf(o), p.result)
-		if p.result != "created" { // the changes of a new object would list every field
+// dryRun prints what apply would change. query has the parameters of the requests.
+func (a *app) dryRun(ctx context.Context, s *apiclient.Client, documents []manifests.Document, query url.Values) error {
+	done := results{app: a}
+	err := a.preview(ctx, s, documents, query, func(o v1alpha1.Object, p *preview) {
+		done.add(o, p.object, p.result+dryRunSuffix("server"))
+		if a.output == "" && p.result != "created" { // the changes of a new object would list every field
 			printChanges(a.stdout, p.changes)
 		}
 	})
+	return cmp.Or(done.flush(), err)
 }
 
 // preview is what apply would change in an object.
 type preview struct {
-	result   string // created, configured or unchanged
+	result   string          // created, configured or unchanged
+	object   json.RawMessage // as it would be stored
 	changes  []manifests.Change
 	warnings []string
 }
 
 // preview asks the controller what apply would change, and calls show for each document. If the
 // controller refuses a document, preview continues with the next one, as app.send does.
-func (a *app) preview(ctx context.Context, s *apiclient.Client, documents []manifests.Document, show func(v1alpha1.Object, *preview)) error {
+func (a *app) preview(ctx context.Context, s *apiclient.Client, documents []manifests.Document, query url.Values, show func(v1alpha1.Object, *preview)) error {
+	dry := url.Values{"dryRun": {"All"}}
+	maps.Copy(dry, query)
 	created := map[string]bool{} // true for each cluster that apply would create
 	for _, d := range documents {
-		p, err := previewObject(ctx, s, d.Object, created[d.Object.Meta().Namespace])
+		p, err := previewObject(ctx, s, d.Object, dry, created[d.Object.Meta().Namespace])
 		switch code := apiclient.RefusalCode(err); {
 		case code != 0 && code != http.StatusServiceUnavailable:
 			a.fail(err)
@@ -123,13 +130,13 @@ func (a *app) preview(ctx context.Context, s *apiclient.Client, documents []mani
 // previewObject compares the current object with the result of applying o. inNewCluster means that
 // o is a topic whose cluster does not exist yet. The controller cannot check such a topic, so it is
 // reported as new without a request.
-func previewObject(ctx context.Context, s *apiclient.Client, o v1alpha1.Object, inNewCluster bool) (*preview, error) {
+func previewObject(ctx context.Context, s *apiclient.Client, o v1alpha1.Object, query url.Values, inNewCluster bool) (*preview, error) {
 	before, after := apiclient.Response{Body: []byte("{}")}, apiclient.Response{Status: http.StatusCreated}
 	var err error
 	if inNewCluster {
 		after.Body, err = json.Marshal(o)
 	} else if before, err = s.Object(ctx, o); err == nil || apiclient.RefusalCode(err) == http.StatusNotFound {
-		after, err = s.Put(ctx, o, url.Values{"dryRun": {"All"}})
+		after, err = s.Put(ctx, o, query)
 	}
 	if err != nil {
 		return nil, err
@@ -141,7 +148,7 @@ func previewObject(ctx context.Context, s *apiclient.Client, o v1alpha1.Object, 
 	if err := errors.Join(err, json.Unmarshal(after.Body, &is)); err != nil {
 		return nil, fmt.Errorf("read the response from %s: %w", s.Base, err)
 	}
-	return &preview{after.Result(), manifests.Changes(was, is), after.Warnings()}, nil
+	return &preview{after.Result(), after.Body, manifests.Changes(was, is), after.Warnings()}, nil
 }
 
 // written is the part of an object that users write.

@@ -60,7 +60,7 @@ func TestTimeoutOfApplyIsForEachObject(t *testing.T) {
 				s.Timeout = 5 * time.Second
 				for what, run := range map[string]func() error{
 					"apply":   func() error { return a.send(t.Context(), s, documents) },
-					"dry run": func() error { return a.dryRun(t.Context(), s, documents) },
+					"dry run": func() error { return a.dryRun(t.Context(), s, documents, nil) },
 				} {
 					begin := time.Now()
 					err := run()

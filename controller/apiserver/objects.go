@@ -21,7 +21,7 @@ func (s *Server) routeObjects(mux *web.Mux) {
 	mux.Route(apiPrefix+"topics", s.watchable(v1alpha1.KindTopic, func(r *http.Request) (any, error) { return s.back.Topics(r.Context(), cluster(r)) }))
 
 	clusters := s.watchable(v1alpha1.KindCluster, func(r *http.Request) (any, error) { return s.back.Cluster(r.PathValue("name")) })
-	clusters[http.MethodPut] = web.Method{Do: s.putCluster, Params: []string{"dryRun"}, Body: true}
+	clusters[http.MethodPut] = web.Method{Do: s.putCluster, Params: []string{"dryRun", "create"}, Body: true}
 	clusters[http.MethodDelete] = web.Method{Do: s.deleteCluster, Params: []string{"dryRun", "purge-data"}}
 	mux.Route(apiPrefix+"clusters/{name}", clusters)
 
@@ -127,8 +127,16 @@ func invalidManifest(kind, name string, wrong manifests.Errors) *v1alpha1.Status
 }
 
 func (s *Server) putCluster(w http.ResponseWriter, r *http.Request) error {
+	creator, err := s.conditional(r, "create")
+	if err != nil {
+		return err
+	}
+	write := s.back.PutCluster
+	if creator != nil {
+		write = creator.CreateCluster
+	}
 	return s.put(w, r, v1alpha1.KindCluster, func(o v1alpha1.Object, dry bool) (Put, error) {
-		put, err := s.back.PutCluster(o.(*v1alpha1.Cluster), dry)
+		put, err := write(o.(*v1alpha1.Cluster), dry)
 		if err == nil && !dry {
 			s.warnUnsaved(w)
 		}
