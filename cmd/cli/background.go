@@ -4,10 +4,13 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"io"
 	"net"
+	"net/http"
 	"net/url"
 	"path/filepath"
 	"slices"
+	"strconv"
 	"strings"
 	"time"
 
@@ -142,7 +145,11 @@ func (a *app) launch(ctx context.Context, s *apiclient.Client, o controller.Opti
 	if err != nil && !running {
 		return fmt.Errorf("start a controller: %w; change to a folder that you can write to, or set WIBER_STATE to one", err)
 	}
-	switch up := comesUp(ctx, s, pid); {
+	up := comesUp(ctx, s, pid)
+	if !running && (up || ctx.Err() != nil) {
+		a.launched = &launched{s, pid}
+	}
+	switch {
 	case up && running:
 		return nil
 	case running:
@@ -158,6 +165,32 @@ func (a *app) launch(ctx context.Context, s *apiclient.Client, o controller.Opti
 	}
 	fmt.Fprintf(a.stderr, "started a controller in the background: pid %d, %s, output in %s\n", pid, urls, logFile)
 	return nil
+}
+
+// launched is a controller that this command has started in the background.
+type launched struct {
+	client *apiclient.Client
+	pid    int
+}
+
+// stopIfEmpty stops the controller, unless it has a cluster. The controller checks that itself, and
+// its pid, because other commands may be using the same address.
+func (l *launched) stopIfEmpty(stderr io.Writer) {
+	ctx, cancel := context.WithTimeout(context.Background(), downTimeout) // also after Ctrl-C
+	defer cancel()
+	if !comesUp(ctx, l.client, l.pid) {
+		return
+	}
+	done, err := l.client.Shutdown(ctx, url.Values{"if-empty": {"true"}, "pid": {strconv.Itoa(l.pid)}})
+	if err == nil {
+		err = awaitEnd(ctx, l.client, done.Identity)
+	}
+	switch {
+	case err == nil:
+		fmt.Fprintln(stderr, "stopped the controller again, because it has no cluster")
+	case apiclient.RefusalCode(err) != http.StatusConflict:
+		warn(stderr, []string{fmt.Sprintf("the controller (pid %d) may still be running: %v", l.pid, err)})
+	}
 }
 
 // readyTimeout is how long "up -d" waits for the clusters to become ready.

@@ -74,7 +74,11 @@ func Main(args []string, stdin io.Reader, stdout, stderr io.Writer) int {
 		err = errInterrupted
 	}
 	lost := a.stdout.close()
-	return max(report(stderr, suggestCommand(err), errorStatus(cmd)), report(stderr, lost, errorStatus(cmd)))
+	status := max(report(stderr, suggestCommand(err), errorStatus(cmd)), report(stderr, lost, errorStatus(cmd)))
+	if err != nil && a.launched != nil {
+		a.launched.stopIfEmpty(stderr)
+	}
+	return status
 }
 
 // app contains the state of a command.
@@ -94,8 +98,9 @@ type app struct {
 	// cluster is the value of the --cluster flag. Unlike settings.Cluster, it ignores the
 	// environment and the settings file.
 	cluster    string
-	showLabels bool // the flag --show-labels
-	failed     bool // whether app.fail has reported an error for any object
+	showLabels bool      // the flag --show-labels
+	launched   *launched // the controller that the command has started in the background, if any
+	failed     bool      // whether app.fail has reported an error for any object
 }
 
 // outputsKey is the key of an annotation on cobra commands. The annotation's value lists the -o
@@ -148,7 +153,7 @@ nodes on this machine and prints the address of the web page.`,
 	}{
 		{"Clusters and topics:", []*cobra.Command{a.upCommand(), a.downCommand(), a.applyCommand(), a.diffCommand(), a.editCommand(), a.createCommand(), a.deleteCommand(), a.rolloutCommand()}},
 		{"Messages:", []*cobra.Command{a.pubCommand(), a.subCommand(), a.historyCommand(), a.resetCommand(), a.backupCommand(), a.restoreCommand(), a.migrateCommand(), a.benchCommand()}},
-		{"Status and logs:", []*cobra.Command{a.statusCommand(), a.topCommand(), a.getCommand(), a.describeCommand(), a.eventsCommand(), a.logsCommand(), a.timeCommand(), a.waitCommand()}},
+		{"Status and logs:", []*cobra.Command{a.statusCommand(), a.whyCommand(), a.topCommand(), a.getCommand(), a.describeCommand(), a.eventsCommand(), a.logsCommand(), a.timeCommand(), a.waitCommand()}},
 		{"Single nodes:", []*cobra.Command{a.stopCommand(), a.startCommand(), a.restartCommand(), a.killCommand()}},
 		{"Other:", []*cobra.Command{a.controllerCommand(), a.nodeCommand(), a.passwordCommand(), a.certificateCommand(), a.completionCommand(), a.versionCommand(), help}},
 	} {

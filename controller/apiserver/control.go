@@ -1,6 +1,7 @@
 package apiserver
 
 import (
+	"cmp"
 	"context"
 	"net/http"
 	"time"
@@ -24,7 +25,7 @@ func (s *Server) routeControl(mux *web.Mux) {
 	post("/cluster/node/{id}/start", func(r *http.Request) error {
 		return s.back.Start(r.Context(), cluster(r), r.PathValue("id"))
 	})
-	mux.Route("/cluster/shutdown", web.Post(s.shutdown, "purge"))
+	mux.Route("/cluster/shutdown", web.Post(s.shutdown, "purge", "if-empty", "pid"))
 }
 
 func (s *Server) throughput(r *http.Request) (any, error) {
@@ -145,8 +146,17 @@ func (s *Server) shutdown(w http.ResponseWriter, r *http.Request) error {
 	if cluster(r) != "" {
 		return badRequest("a shutdown stops the controller and all of its clusters; remove cluster= (to stop only one cluster, use /cluster/stop)")
 	}
+	ifEmpty, err := s.conditional(r, "if-empty")
+	if err = cmp.Or(err, checkPID(r)); err != nil {
+		return err
+	}
 	web.AllowTime(w, actTimeout)
-	done, err := s.back.Shutdown(r.Context(), purge)
+	var done Shutdown
+	if ifEmpty != nil {
+		done, err = ifEmpty.ShutdownIfEmpty(r.Context())
+	} else {
+		done, err = s.back.Shutdown(r.Context(), purge)
+	}
 	if err != nil {
 		return err
 	}

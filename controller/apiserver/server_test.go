@@ -215,6 +215,9 @@ func TestRoutes(t *testing.T) {
 		{"POST", "/cluster/shutdown", "", "Shutdown(false)", 200},
 		{"POST", "/cluster/shutdown?purge=true", "", "Shutdown(true)", 200},
 		{"POST", "/cluster/shutdown?cluster=demo", "", "", 400},
+		{"POST", "/cluster/shutdown?pid=0", "", "", 409},
+		{"POST", "/cluster/shutdown?if-empty=true", "", "", 400}, // the fake is not a Conditional
+		{"PUT", api + "clusters/demo?create=true", clusterBody, "", 400},
 		{"GET", "/cluster/shutdown", "", "", 405},
 		{"POST", "/cluster/shutdown", "purge=true", "", 400},
 		{"POST", "/cluster/node/n1/kill", "signal=TERM", "", 400},
