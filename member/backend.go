@@ -65,6 +65,7 @@ func (b nodeBackend) Nodes() []backend.NodeInfo {
 			}
 		}
 		if spec, ok := b.n.o.Cluster.Spec.Node(m.Name); ok {
+			spec = b.n.resolver.current(spec)
 			host, port := spec.KafkaAddress()
 			line.Kafka, line.Advertised = net.JoinHostPort(spec.Host, strconv.Itoa(spec.KafkaPort)), net.JoinHostPort(host, strconv.Itoa(port))
 		}
@@ -80,7 +81,7 @@ func (b nodeBackend) Brokers() []kafka.Broker {
 	for _, m := range b.member.Nodes {
 		spec, _ := b.n.o.Cluster.Spec.Node(m.Name)
 		broker := kafka.Broker{ID: int(m.number()), Advertised: spec.KafkaAdvertise != ""}
-		broker.Host, broker.Port = spec.KafkaAddress()
+		broker.Host, broker.Port = b.n.resolver.current(spec).KafkaAddress()
 		broker.Up = m.Name == b.n.o.Node || slices.ContainsFunc(links, func(l nodestatus.Link) bool { return l.Node == m.Name && l.Up })
 		brokers = append(brokers, broker)
 	}

@@ -7,6 +7,7 @@ import (
 	"syscall"
 	"time"
 
+	"github.com/wiber/wiber/manifests/v1alpha1"
 	"github.com/wiber/wiber/member/gossip"
 	"github.com/wiber/wiber/raftnode"
 	"github.com/wiber/wiber/topics/nodestatus"
@@ -18,10 +19,10 @@ import (
 // runGossip takes part in gossip until ctx ends. If gossip cannot be started, the node runs without
 // it.
 func (n *node) runGossip(ctx context.Context, e *Engine) {
-	peers := make(map[string]string)
+	peers, byAddr := make(map[string]string), make(map[string]v1alpha1.NodeSpec)
 	for _, s := range n.o.Cluster.Spec.Nodes {
 		if s.ID != n.o.Node {
-			peers[s.ID] = peerAddr(s)
+			peers[s.ID], byAddr[peerAddr(s)] = peerAddr(s), s
 		}
 	}
 	local := localAddr(n.self.Host)
@@ -45,7 +46,7 @@ func (n *node) runGossip(ctx context.Context, e *Engine) {
 			}
 			ctx, cancel := context.WithTimeout(dialling, timeout)
 			defer cancel()
-			return dialPeer(ctx, n.o.Key, &net.Dialer{LocalAddr: local}, addr)
+			return dialPeer(ctx, n.o.Key, &net.Dialer{LocalAddr: local}, peerAddr(n.resolver.current(byAddr[addr])))
 		},
 		Clock: n.clock, Logger: n.log,
 	})

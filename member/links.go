@@ -99,12 +99,22 @@ func (n *node) openLinks(e *Engine) error {
 	tcp, err := transport.NewTCP(transport.TCPOptions{
 		ID: e.id, Cluster: id.Member.ClusterID, Incarnation: uint64(id.Start), Peers: peers, Names: names,
 		LocalHost: local, Key: n.o.Key, Receiver: n.receiver(e), Logger: n.log, QueueBytes: n.limits().link,
+		PlannedPort: func(node uint64) int { return n.o.plannedPort(names[node]) },
 	})
 	if err != nil {
 		return err
 	}
 	n.links.open(tcp)
 	return nil
+}
+
+// plannedPort returns a node's peer port in the latest configuration, or 0 if that is unknown.
+func (o Options) plannedPort(node string) int {
+	if o.Latest == nil {
+		return 0
+	}
+	s, _ := o.Latest().Spec.Node(node)
+	return s.PeerPort
 }
 
 // receiver passes messages and events of the links to the engine.
@@ -132,6 +142,19 @@ func (n *node) receiver(e *Engine) transport.Receiver {
 		},
 		OnLink: func(peer uint64, up bool) { n.inbox.do(func() { e.Linked(peer, up) }) },
 	}, func(err error) { n.inbox.put(func() error { return err }) })
+	hello, accept := r.Hello, r.Accept
+	r.Hello = func(peer uint64) transport.Hello {
+		h := hello(peer)
+		h.Ports = greetingPorts(n.self)
+		return h
+	}
+	r.Accept = func(peer uint64, h transport.Hello) error {
+		if err := accept(peer, h); err != nil {
+			return err
+		}
+		n.resolver.greeted(e.nodeName(peer), h.Ports)
+		return nil
+	}
 	takesPart := r.OnFirst
 	r.OnFirst = func(peer, incarnation uint64) {
 		takesPart(peer, incarnation)

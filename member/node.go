@@ -41,6 +41,10 @@ type Options struct {
 	Node string
 	// Cluster is the cluster's configuration. It must be validated and have its defaults filled in.
 	Cluster *v1alpha1.Cluster
+	// Latest returns the configuration that the node would get if it started now. The node uses it
+	// only to find peers that have restarted with another peer port. It is called concurrently, and
+	// must not block. Optional.
+	Latest func() *v1alpha1.Cluster
 	// DataRoot contains a folder for each node. Default: Cluster.Spec.DataRoot.
 	DataRoot string
 	// Bootstrap contains the nodes that form the cluster. Default: all nodes that are not stopped.

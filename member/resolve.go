@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/wiber/wiber/manifests/v1alpha1"
+	"github.com/wiber/wiber/raftnode/transport"
 	"github.com/wiber/wiber/timesvc"
 )
 
@@ -18,8 +19,9 @@ const (
 	resolveSilentEvery = 2 * time.Second // replaces resolveEvery while the peer does not answer probes
 )
 
-// resolver keeps the IP addresses of the peers, to which this node sends clock probes and gossip.
+// resolver keeps the addresses of the peers, to which this node sends clock probes and gossip.
 // It looks host names up in the background, so that a slow or failing DNS server delays no packet.
+// A peer's ports are those of its last greeting, or else those in the settings.
 // Its methods may be called concurrently.
 type resolver struct {
 	clock  timesvc.Clock
@@ -27,12 +29,12 @@ type resolver struct {
 	peers  map[string]*resolved // by node name; never changes
 }
 
-// resolved holds the host and peer port of one node, and the address that they resolve to.
+// resolved holds the host and ports of one node, and the address that the host resolves to.
 type resolved struct {
 	host   string
-	port   uint16
-	addr   atomic.Pointer[netip.AddrPort] // the last known address; nil until the host is resolved
-	againc chan struct{}                  // requests a lookup
+	ports  atomic.Pointer[transport.Ports]
+	ip     atomic.Pointer[netip.Addr] // the last known address; nil until the host is resolved
+	againc chan struct{}              // requests a lookup
 }
 
 func newResolver(clock timesvc.Clock, self string, nodes []v1alpha1.NodeSpec) *resolver {
@@ -41,7 +43,8 @@ func newResolver(clock timesvc.Clock, self string, nodes []v1alpha1.NodeSpec) *r
 		if s.ID == self {
 			continue
 		}
-		p := &resolved{host: s.Host, port: uint16(s.PeerPort), againc: make(chan struct{}, 1)}
+		p := &resolved{host: s.Host, againc: make(chan struct{}, 1)}
+		p.ports.Store(new(greetingPorts(s)))
 		if ip, err := netip.ParseAddr(s.Host); err == nil {
 			p.set(ip)
 		}
@@ -50,13 +53,34 @@ func newResolver(clock timesvc.Clock, self string, nodes []v1alpha1.NodeSpec) *r
 	return r
 }
 
-func (p *resolved) set(ip netip.Addr) { p.addr.Store(new(netip.AddrPortFrom(ip.Unmap(), p.port))) }
+func (p *resolved) set(ip netip.Addr) { p.ip.Store(new(ip.Unmap())) }
+
+// greetingPorts returns the ports that a node names in its greetings.
+func greetingPorts(s v1alpha1.NodeSpec) transport.Ports {
+	return transport.Ports{Peer: uint16(s.PeerPort), Kafka: uint16(s.KafkaPort)}
+}
+
+// greeted records the ports in a peer's greeting.
+func (r *resolver) greeted(node string, ports transport.Ports) {
+	if p := r.peers[node]; p != nil && ports != (transport.Ports{}) {
+		p.ports.Store(&ports)
+	}
+}
+
+// current returns a node's settings with the peer port and Kafka port that it uses now.
+func (r *resolver) current(s v1alpha1.NodeSpec) v1alpha1.NodeSpec {
+	if p := r.peers[s.ID]; p != nil {
+		ports := p.ports.Load()
+		s.PeerPort, s.KafkaPort = int(ports.Peer), int(ports.Kafka)
+	}
+	return s
+}
 
 // addr returns the last known address of a peer. It does not block.
 func (r *resolver) addr(node string) (netip.AddrPort, bool) {
 	if p := r.peers[node]; p != nil {
-		if addr := p.addr.Load(); addr != nil {
-			return *addr, true
+		if ip := p.ip.Load(); ip != nil {
+			return netip.AddrPortFrom(*ip, p.ports.Load().Peer), true
 		}
 	}
 	return netip.AddrPort{}, false

@@ -126,6 +126,7 @@ func (a *app) node(ctx context.Context, f nodeFlags, named bool) error {
 	permissions := newAccessFile(cluster, path, read, o.Logger.With("node", f.id))
 	defer permissions.watch(a.clock)()
 	o.Access, o.LivenessTimeout, o.Console = &permissions.list, permissions.livenessTimeout, console
+	o.Latest = permissions.latest.Load
 	if err = member.Run(ctx, o); errors.Is(err, member.ErrRestart) {
 		return silentError{v1alpha1.ExitRestart}
 	}

@@ -33,6 +33,8 @@ type accessFile struct {
 	log  *slog.Logger
 
 	liveness atomic.Int64 // a time.Duration
+	// latest is the cluster of the last successful read. The node takes the new ports of its peers from it.
+	latest atomic.Pointer[v1alpha1.Cluster]
 
 	mu      sync.Mutex // guards the fields below
 	rules   access.Rules
@@ -46,6 +48,7 @@ func newAccessFile(cluster *v1alpha1.Cluster, path string, read func() (*v1alpha
 	f := &accessFile{path: path, read: read, log: log, rules: cluster.Spec.Rules()}
 	f.list.Set(map[string]access.Rules{"": f.rules})
 	f.list.Refresh = f.reload
+	f.latest.Store(cluster)
 	f.liveness.Store(int64(cluster.Spec.Liveness()))
 	return f
 }
@@ -105,6 +108,7 @@ func (f *accessFile) reload() {
 		return
 	}
 	f.failure = ""
+	f.latest.Store(cluster)
 	if timeout := cluster.Spec.Liveness(); f.liveness.Swap(int64(timeout)) != int64(timeout) {
 		f.log.Info("reloaded spec.livenessTimeout", "file", f.path, "timeout", timeout)
 	}
