@@ -1,6 +1,7 @@
 package controller
 
 import (
+	"maps"
 	"sync"
 	"sync/atomic"
 
@@ -17,10 +18,9 @@ type permissions struct {
 
 // refreshAccess updates the permissions if a cluster has changed.
 //
-// A request that does not name a cluster uses the rules stored under "". If there is only one
-// cluster, these are the rules of that cluster. If there are several, these rules give no
-// permissions for topics. They only let a client see the clusters and their nodes, provided that
-// its name is listed in spec.access of any cluster.
+// A request that does not name a cluster uses the rules stored under "". These are the rules of the
+// default cluster, if there is one. They also let a client see the clusters and their nodes,
+// provided that its name is listed in spec.access of any cluster.
 func (c *Controller) refreshAccess() {
 	p := &c.permissions
 	p.mu.Lock()
@@ -42,8 +42,8 @@ func (c *Controller) refreshAccess() {
 			rules[""][name] = access.Rule{}
 		}
 	}
-	if len(clusters) == 1 {
-		rules[""] = rules[clusters[0].Name]
+	if cl, err := defaultOf(clusters); err == nil {
+		maps.Copy(rules[""], rules[cl.Name])
 	}
 	p.list.Set(rules)
 }

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/wiber/wiber/controller/apiserver"
+	"github.com/wiber/wiber/controller/proc"
 	"github.com/wiber/wiber/manifests"
 	"github.com/wiber/wiber/manifests/v1alpha1"
 	"github.com/wiber/wiber/timesvc"
@@ -21,10 +22,10 @@ const (
 	applyTopicTimeout = 10 * time.Second
 )
 
-// File is a manifest that a controller reads regularly, to apply the objects that have changed.
-// Removing an object from the manifest does not delete the object.
+// File is a manifest. A controller reads Options.File regularly, to apply the objects that have
+// changed. Removing an object from the manifest does not delete the object.
 type File struct {
-	// Name is the path of the manifest. It is used only in log messages.
+	// Name is the path of the manifest. It is used only in messages.
 	Name string
 	// Read returns the current objects, ready to be applied, with clusters before topics.
 	Read func() ([]manifests.Document, error)
@@ -79,7 +80,7 @@ func (f *followedFile) apply(ctx context.Context, withTopics bool) error {
 		var put apiserver.Put
 		switch o := d.Object.(type) {
 		case *v1alpha1.Cluster:
-			put, err = f.c.PutCluster(o, false)
+			put, err = f.putCluster(d)
 		case *v1alpha1.Topic:
 			if !withTopics || !f.hasQuorum(o.Namespace) {
 				continue
@@ -97,6 +98,18 @@ func (f *followedFile) apply(ctx context.Context, withTopics bool) error {
 		f.applied[name] = sum
 	}
 	return nil
+}
+
+// putCluster applies the cluster in a document.
+func (f *followedFile) putCluster(d manifests.Document) (apiserver.Put, error) {
+	existing, err := f.c.pickClusters("")
+	if err != nil {
+		return apiserver.Put{}, err
+	}
+	warnings := manifests.Place([]manifests.Document{d}, existing, proc.PortFree)
+	put, err := f.c.PutCluster(d.Object.(*v1alpha1.Cluster), false)
+	put.Warnings = append(warnings, put.Warnings...)
+	return put, err
 }
 
 func appliedKey(o v1alpha1.Object) string {

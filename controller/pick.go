@@ -4,10 +4,11 @@ import (
 	"strings"
 
 	"github.com/wiber/wiber/controller/store"
+	"github.com/wiber/wiber/manifests"
 	"github.com/wiber/wiber/manifests/v1alpha1"
 )
 
-// pick returns the named cluster, or the only one if the name is empty.
+// pick returns the named cluster, or the default one if the name is empty.
 func (c *Controller) pick(name string) (*v1alpha1.Cluster, error) {
 	clusters, err := c.pickClusters(name)
 	switch {
@@ -15,22 +16,24 @@ func (c *Controller) pick(name string) (*v1alpha1.Cluster, error) {
 		return nil, err
 	case len(clusters) == 0:
 		return nil, v1alpha1.NewStatus(v1alpha1.ReasonNotFound, "there is no cluster; apply one, or start the default one with wiberctl up")
-	case len(clusters) > 1:
-		return nil, severalClusters(clusters)
 	}
-	return &clusters[0], nil
+	return defaultOf(clusters)
 }
 
-func severalClusters(clusters []v1alpha1.Cluster) error {
+// defaultOf returns the only one of the clusters, or else the one named default.
+func defaultOf(clusters []v1alpha1.Cluster) (*v1alpha1.Cluster, error) {
 	var names []string
-	for _, cl := range clusters {
+	for i, cl := range clusters {
+		if len(clusters) == 1 || cl.Name == manifests.DefaultCluster {
+			return &clusters[i], nil
+		}
 		names = append(names, cl.Name)
 	}
-	return v1alpha1.NewStatus(v1alpha1.ReasonBadRequest, "there are several clusters (%s); choose one with --cluster, or ?cluster= in a URL", strings.Join(names, ", "))
+	return nil, v1alpha1.NewStatus(v1alpha1.ReasonBadRequest, "there are several clusters (%s); choose one with --cluster, or ?cluster= in a URL", strings.Join(names, ", "))
 }
 
-// pickNode returns a node and its cluster. The cluster name may be empty if only one cluster has a
-// node with this id.
+// pickNode returns a node and its cluster. If the cluster name is empty, the cluster is the default
+// one among those that have a node with this id.
 func (c *Controller) pickNode(cluster, id string) (*v1alpha1.Cluster, v1alpha1.NodeSpec, error) {
 	clusters, err := c.pickClusters(cluster)
 	if err != nil {
@@ -42,14 +45,15 @@ func (c *Controller) pickNode(cluster, id string) (*v1alpha1.Cluster, v1alpha1.N
 			with = append(with, cl)
 		}
 	}
-	switch len(with) {
-	case 0:
+	if len(with) == 0 {
 		return nil, v1alpha1.NodeSpec{}, v1alpha1.NotFound(v1alpha1.KindNode, id)
-	case 1:
-		spec, _ := with[0].Spec.Node(id)
-		return &with[0], spec, nil
 	}
-	return nil, v1alpha1.NodeSpec{}, severalClusters(with)
+	cl, err := defaultOf(with)
+	if err != nil {
+		return nil, v1alpha1.NodeSpec{}, err
+	}
+	spec, _ := cl.Spec.Node(id)
+	return cl, spec, nil
 }
 
 // pickClusters returns the named cluster, or all if the name is empty.

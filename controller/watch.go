@@ -8,6 +8,7 @@ import (
 
 	"github.com/wiber/wiber/controller/apiserver"
 	"github.com/wiber/wiber/controller/store"
+	"github.com/wiber/wiber/manifests"
 	"github.com/wiber/wiber/manifests/v1alpha1"
 )
 
@@ -17,10 +18,14 @@ func (c *Controller) Watch(ctx context.Context, o apiserver.WatchOptions) (apise
 		return c.topics.Watch(ctx, o)
 	}
 	if o.Kind == v1alpha1.KindNode && o.Cluster == "" && o.Name != "" {
-		// The node need not exist yet. But the request names no cluster, so refuse it if several
-		// clusters have a node with this id.
-		if _, _, err := c.pickNode("", o.Name); err != nil && v1alpha1.ReasonOf(err) != v1alpha1.ReasonNotFound {
+		// The node need not exist yet. But if several clusters have a node with this id, the watch
+		// must follow only one.
+		cl, _, err := c.pickNode("", o.Name)
+		if err != nil && v1alpha1.ReasonOf(err) != v1alpha1.ReasonNotFound {
 			return nil, err
+		}
+		if err == nil && cl.Name == manifests.DefaultCluster {
+			o.Cluster = cl.Name
 		}
 	}
 	w := &watch{o: o}

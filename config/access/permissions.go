@@ -169,11 +169,12 @@ func (c Client) Check(need Need, subject string) error {
 		what = fmt.Sprintf("%s has no %v permission for topic %s", c.Name(), need, topic)
 		fields = fmt.Sprintf("%v: %s", need, topic)
 	}
+	_, hasDefault := clusters["default"] // a request without a cluster is for that one
 	var text string
 	switch {
 	case need == NeedAdmin:
 		text = fmt.Sprintf(`only %s may %s: log in with that name; "wiberctl password %[1]s" prints the password`, Admin, subject)
-	case c.cluster == "" && len(clusters) > 2 && need != NeedAny:
+	case c.cluster == "" && len(clusters) > 2 && !hasDefault && need != NeedAny:
 		text = "there are several clusters; choose one with --cluster, or ?cluster= in a URL"
 	case c.IsAnonymous():
 		text = fmt.Sprintf(`%s; log in with a name that has it; "wiberctl password NAME" prints the password`, what)

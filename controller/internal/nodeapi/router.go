@@ -14,7 +14,7 @@ import (
 // Clusters is the controller's knowledge of clusters. Its methods are called concurrently, and
 // their errors are returned to the API's clients.
 type Clusters interface {
-	// Pick returns the named cluster, or the only one if name is empty.
+	// Pick returns the named cluster, or the default one if name is empty.
 	Pick(name string) (*v1alpha1.Cluster, error)
 	// List returns the named cluster, or all if name is empty.
 	List(name string) ([]v1alpha1.Cluster, error)
