@@ -55,6 +55,9 @@ type Options struct {
 	// If DefaultCluster is nil, such a request is rejected. The data root of this cluster may be
 	// relative to the working folder.
 	DefaultCluster *v1alpha1.Cluster
+	// FindFile returns the manifest that such a request applies instead of DefaultCluster, or nil if
+	// there is none. It is called for each request. Optional.
+	FindFile func() *File
 	// File is a manifest that the controller applies when it starts and whenever the manifest
 	// changes. Optional.
 	File *File

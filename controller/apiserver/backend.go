@@ -127,6 +127,9 @@ type NodeState struct {
 	Reason   string        `json:"reason,omitempty"`
 	Role     v1alpha1.Role `json:"role"`
 	Restarts int           `json:"restarts"`
+	// File is set in the response of /cluster/start if that request has created the node's cluster
+	// from a file.
+	File string `json:"file,omitempty"`
 }
 
 // Throughput is the response of /cluster/throughput.

@@ -17,7 +17,7 @@ func (s *Server) routeControl(mux *web.Mux) {
 	}
 	mux.Route("/cluster/nodes", web.Get(s.nodeStates).For(access.NeedAny))
 	mux.Route("/cluster/throughput", web.Get(reading(s.throughput), "since").For(access.NeedAny))
-	post("/cluster/start", func(r *http.Request) error { return s.back.StartAll(r.Context(), cluster(r)) })
+	mux.Route("/cluster/start", web.Post(s.start))
 	post("/cluster/stop", func(r *http.Request) error { return s.back.StopAll(r.Context(), cluster(r)) })
 	post("/cluster/node/{id}/kill", s.kill, "signal", "hold", "for")
 	post("/cluster/node/{id}/restart", forced(s.back.Restart), "force")
@@ -54,15 +54,53 @@ func (s *Server) timeParam(r *http.Request, name string) (t time.Time, err error
 // the action is complete, the handler responds with the state of the nodes.
 func (s *Server) acting(do func(*http.Request) error) web.Handler {
 	return func(w http.ResponseWriter, r *http.Request) error {
-		web.AllowTime(w, actTimeout)
-		ctx, cancel := context.WithTimeout(r.Context(), actTimeout)
-		defer cancel()
-		if err := do(r.WithContext(ctx)); err != nil {
+		if err := s.act(w, r, do); err != nil {
 			return err
 		}
-		s.warnUnsaved(w)
 		return s.nodeStates(w, r)
 	}
+}
+
+// act calls do with the time limit of an action.
+func (s *Server) act(w http.ResponseWriter, r *http.Request, do func(*http.Request) error) error {
+	web.AllowTime(w, actTimeout)
+	ctx, cancel := context.WithTimeout(r.Context(), actTimeout)
+	defer cancel()
+	if err := do(r.WithContext(ctx)); err != nil {
+		return err
+	}
+	s.warnUnsaved(w)
+	return nil
+}
+
+// fileStarter is a Backend that can create its first cluster from a file.
+type fileStarter interface {
+	// StartFromFile creates and starts the clusters of the controller's cluster file, and returns
+	// its path. If there is no such file, or there is a cluster already, it does nothing and returns "".
+	StartFromFile(ctx context.Context) (file string, err error)
+}
+
+func (s *Server) start(w http.ResponseWriter, r *http.Request) error {
+	var file string
+	err := s.act(w, r, func(r *http.Request) (err error) {
+		if back, ok := s.back.(fileStarter); ok && cluster(r) == "" {
+			if file, err = back.StartFromFile(r.Context()); file != "" || err != nil {
+				return err
+			}
+		}
+		return s.back.StartAll(r.Context(), cluster(r))
+	})
+	if err != nil {
+		return err
+	}
+	states, err := s.back.NodeStates(cluster(r))
+	if err != nil {
+		return err
+	}
+	for i := range states {
+		states[i].File = file
+	}
+	return web.WriteJSON(w, http.StatusOK, append([]NodeState{}, states...))
 }
 
 // warnUnsaved adds a warning to the response if the controller cannot save its state. Handlers call

@@ -90,15 +90,11 @@ func (f *ClusterFiles) Remove(name string) error {
 // which the controller writes into its state folder for the nodes to read. Such a file is removed
 // when its cluster is deleted, so a file without a stored cluster means that the store was damaged.
 func (f *ClusterFiles) Recover() error {
-	entries, err := os.ReadDir(filepath.Dir(f.Path("")))
-	if err != nil && !errors.Is(err, fs.ErrNotExist) {
+	names, err := f.names()
+	if err != nil {
 		return err
 	}
-	for _, e := range entries {
-		name, ok := strings.CutSuffix(e.Name(), ".yaml")
-		if !ok || strings.HasPrefix(name, ".") { // macOS leaves files such as ._demo.yaml
-			continue
-		}
+	for _, name := range names {
 		file := f.Path(name)
 		if _, err := f.cluster(name); v1alpha1.ReasonOf(err) != v1alpha1.ReasonNotFound {
 			if err != nil {
@@ -118,6 +114,21 @@ func (f *ClusterFiles) Recover() error {
 		f.events.Warning(name, "", v1alpha1.EventRecovered, "missing from the controller's state; restored from %s", file)
 	}
 	return nil
+}
+
+// names returns the names of the clusters that have a file.
+func (f *ClusterFiles) names() (names []string, err error) {
+	entries, err := os.ReadDir(filepath.Dir(f.Path("")))
+	if err != nil && !errors.Is(err, fs.ErrNotExist) {
+		return nil, err
+	}
+	for _, e := range entries {
+		// macOS leaves files such as ._demo.yaml.
+		if name, ok := strings.CutSuffix(e.Name(), ".yaml"); ok && !strings.HasPrefix(name, ".") {
+			names = append(names, name)
+		}
+	}
+	return names, nil
 }
 
 // HasSettings reports whether the cluster file already has the current settings of cl. If so, a

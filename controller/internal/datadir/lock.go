@@ -2,10 +2,10 @@
 // cluster files that nodes read, the copy of the program, and the purge of node folders. It does not
 // start processes or send requests, and reads no messages.
 //
-// Invariants, with tests that run a whole controller:
-//   - A data root has one controller (TestDataRootHasOneController).
-//   - A purge removes only what the cluster's own nodes have created (TestPurgeKeepsOtherFiles).
-//   - An interrupted purge can be completed (TestInterruptedPurgeIsCompleted).
+// Invariants, which the tests of package controller check:
+//   - A data root has one controller.
+//   - A purge removes only what the cluster's own nodes have created.
+//   - An interrupted purge can be completed.
 //
 // Start reading at LockState, Roots.Take and Folders.Purge.
 package datadir
@@ -23,6 +23,9 @@ import (
 	"github.com/wiber/wiber/controller/proc"
 	"github.com/wiber/wiber/timesvc"
 )
+
+// stateLock is the name of the lock file in a state folder. It remains when the controller exits.
+const stateLock = "lock"
 
 // Holder is the content of a lock file. It identifies the controller that holds the lock. A
 // controller locks its state folder, and the data root of each cluster (the folder that contains
@@ -57,7 +60,7 @@ func LockState(ctx context.Context, clock timesvc.Clock, dir string, info Holder
 	if err := os.MkdirAll(dir, 0o755); err != nil {
 		return nil, fmt.Errorf("controller: create the state folder: %w; choose another one with --state", err)
 	}
-	f, err := lock(ctx, clock, filepath.Join(dir, "lock"), info, gone)
+	f, err := lock(ctx, clock, filepath.Join(dir, stateLock), info, gone)
 	if held, ok := errors.AsType[*HeldError](err); ok {
 		return nil, fmt.Errorf("controller: the state folder %s is in use by %w; use that controller, stop it with wiberctl down, or choose another folder with --state", dir, held)
 	}
