@@ -159,6 +159,7 @@ func (a *app) launch(ctx context.Context, s *apiclient.Client, o controller.Opti
 	case !up:
 		return fmt.Errorf("the new controller (pid %d) does not respond at %s; its output is in %s", pid, s.Base, logFile)
 	}
+	a.rememberState(&o)
 	urls := s.Base
 	if remote := baseOf(o.Listen); strings.HasPrefix(remote, "https:") && remote != s.Base {
 		urls += " and " + remote

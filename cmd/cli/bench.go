@@ -270,7 +270,7 @@ func (a *app) benchEnv(ctx context.Context, text *client.Client) (bench.Env, err
 func (a *app) benchNodes(ctx context.Context, text *client.Client) (nodes []v1alpha1.NodeSpec, complete bool, err error) {
 	given, _ := a.settings.Nodes() // a.dial has already checked --nodes
 	if len(given) == 0 {
-		listed, err := apiclient.List[v1alpha1.Node](ctx, a.controller(), "nodes", nil)
+		listed, err := a.listedNodes(ctx)
 		for i := range listed {
 			if listed[i].Status.PID != 0 {
 				nodes = append(nodes, listed[i].Spec.NodeSpec)

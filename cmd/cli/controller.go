@@ -133,7 +133,9 @@ func (a *app) controllerOptions() (controller.Options, error) {
 		set(&o.Executable, os.Executable),
 		set(&o.DefaultCluster, builtInCluster),
 	)
+	o.FindFile = findClusterFile
 	if err == nil {
+		a.resumeOrphans(context.Background(), &o)
 		err = controller.CheckState(o.State) // before a log file is opened there
 	}
 	if was, changed := key.MakePrivate(o.KeyFile); changed {

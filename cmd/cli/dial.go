@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"maps"
 	"math/rand/v2"
 	"net"
 	"os"
@@ -19,6 +20,7 @@ import (
 	"github.com/wiber/wiber/cmd/internal/apiclient"
 	"github.com/wiber/wiber/config"
 	"github.com/wiber/wiber/config/access"
+	"github.com/wiber/wiber/manifests"
 	"github.com/wiber/wiber/manifests/v1alpha1"
 	"github.com/wiber/wiber/topics/client"
 	"github.com/wiber/wiber/topics/wire"
@@ -87,7 +89,7 @@ func (a *app) keyOwner() (uid int, ok bool) {
 	if login, err := a.settings.Login(); err == nil && login != "" {
 		return 0, false
 	}
-	path, err := a.keyFile()
+	path, err := a.clientKeyFile()
 	if err != nil {
 		return os.Geteuid(), true
 	}
@@ -141,34 +143,59 @@ func joinFailures(errs []error) error {
 	return errors.Join(errs...)
 }
 
-// listedNodes returns the nodes of the one cluster that the controller lists.
+// listedNodes returns the nodes of the chosen cluster, with the ports on which they listen now. It asks
+// the controller or, if that is not running, looks for the nodes that it has left.
 func (a *app) listedNodes(ctx context.Context) ([]v1alpha1.Node, error) {
-	nodes, err := apiclient.List[v1alpha1.Node](ctx, a.controller(), "nodes", nil)
-	if errors.As(err, new(*apiclient.UnreachableError)) {
-		return nil, fmt.Errorf("%w\nTo use the cluster without a controller, specify its nodes: --nodes 127.0.0.1:9101,127.0.0.1:9102,127.0.0.1:9103", err)
-	}
-	if err != nil {
-		return nil, err
-	}
-	var clusters []string
-	for _, n := range nodes {
-		clusters = append(clusters, n.Namespace)
-	}
-	slices.Sort(clusters)
-	if clusters = slices.Compact(clusters); len(clusters) > 1 {
-		return nil, fmt.Errorf("there are several clusters: choose one with --cluster %s", strings.Join(clusters, "|"))
-	}
-	if len(nodes) == 0 {
-		return nil, errors.New(`there are no nodes: create a cluster first, with "wiberctl up" or "wiberctl apply -f FILE"`)
-	}
-	return nodes, nil
+	nodes, _, err := a.findNodes(ctx)
+	return nodes, err
 }
 
-// listedAddresses returns the addresses that the controller lists.
+// findNodes is like listedNodes, and also reports whether the controller is not running.
+func (a *app) findNodes(ctx context.Context) (nodes []v1alpha1.Node, orphaned bool, err error) {
+	nodes, err = apiclient.List[v1alpha1.Node](ctx, a.controller(), "nodes", nil)
+	if errors.Is(err, syscall.ECONNREFUSED) {
+		if nodes = a.orphanedNodes(ctx); nodes != nil {
+			orphaned, err = true, nil
+		}
+	}
+	if errors.As(err, new(*apiclient.UnreachableError)) {
+		return nil, false, fmt.Errorf("%w\nTo use the cluster without a controller, specify its nodes: --nodes 127.0.0.1:9101,127.0.0.1:9102,127.0.0.1:9103", err)
+	}
+	if err != nil {
+		return nil, false, err
+	}
+	nodes, err = nodesOfOneCluster(nodes)
+	for i := range nodes {
+		nodes[i].Spec.NodeSpec = nodes[i].Listening()
+	}
+	return nodes, orphaned, err
+}
+
+// nodesOfOneCluster returns a copy of the nodes of the only cluster, or of the one named default.
+func nodesOfOneCluster(nodes []v1alpha1.Node) ([]v1alpha1.Node, error) {
+	byCluster := map[string][]v1alpha1.Node{}
+	for _, n := range nodes {
+		byCluster[n.Namespace] = append(byCluster[n.Namespace], n)
+	}
+	switch {
+	case len(nodes) == 0:
+		return nil, errors.New(`there are no nodes: create a cluster first, with "wiberctl up" or "wiberctl apply -f FILE"`)
+	case len(byCluster) == 1:
+		return byCluster[nodes[0].Namespace], nil
+	case byCluster[manifests.DefaultCluster] != nil:
+		return byCluster[manifests.DefaultCluster], nil
+	}
+	return nil, fmt.Errorf("there are several clusters: choose one with --cluster %s", strings.Join(slices.Sorted(maps.Keys(byCluster)), "|"))
+}
+
+// listedAddresses returns the client addresses of listedNodes.
 func (a *app) listedAddresses(ctx context.Context, node string) ([]string, error) {
-	nodes, err := a.listedNodes(ctx)
+	nodes, orphaned, err := a.findNodes(ctx)
 	if err != nil {
 		return nil, err
+	}
+	if orphaned {
+		a.warn([]string{fmt.Sprintf(`the controller at %s is not running; using the nodes of cluster %s directly ("wiberctl controller -d" starts it)`, a.controller().Base, nodes[0].Namespace)})
 	}
 	addresses := nodeAddresses(nodes, node)
 	if len(addresses) == 0 {

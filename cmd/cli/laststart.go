@@ -79,6 +79,7 @@ func (a *app) continueLastStart(o *controller.Options) error {
 		}
 	}
 	o.Listening = func(string) {
+		a.rememberState(o)
 		if maps.Equal(now, last) {
 			return
 		}

@@ -131,7 +131,7 @@ func (a *app) ensureCluster(ctx context.Context, dir string, source *migrate.Sou
 	if len(clusters) == 0 {
 		return a.createLike(ctx, s, dir, source)
 	}
-	if len(clusters) > 1 { // the next request asks for --cluster, unless it was given
+	if len(clusters) > 1 { // the next request uses the default one, or asks for --cluster
 		return nil
 	}
 	cl := &clusters[0]

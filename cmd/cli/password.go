@@ -12,6 +12,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/wiber/wiber/cmd/internal/apiclient"
+	"github.com/wiber/wiber/config"
 	"github.com/wiber/wiber/config/access"
 	"github.com/wiber/wiber/config/key"
 	"github.com/wiber/wiber/manifests/v1alpha1"
@@ -123,9 +124,22 @@ func (a *app) keyFile() (string, error) {
 	return key.FileOf(state), err
 }
 
-// key reads the cluster's key from keyFile.
-func (a *app) key() (*key.Key, error) {
+// clientKeyFile is like keyFile. But if the working folder has no key, and the command uses a
+// controller of this user and machine, it returns the key file of that controller.
+func (a *app) clientKeyFile() (string, error) {
 	path, err := a.keyFile()
+	if err != nil || !isMissing(path) || a.settings.From(config.KeyFile) != "default" || a.settings.From(config.Nodes) != "default" {
+		return path, err
+	}
+	if state := a.linkedState(a.controller()); state != "" && !isMissing(key.FileOf(state)) {
+		return key.FileOf(state), nil
+	}
+	return path, nil
+}
+
+// key reads the cluster's key from clientKeyFile.
+func (a *app) key() (*key.Key, error) {
+	path, err := a.clientKeyFile()
 	if err != nil {
 		return nil, err
 	}

@@ -94,9 +94,9 @@ func (a *app) nodeSpecs(ctx context.Context) (nodes []v1alpha1.NodeSpec, err err
 	if err != nil || len(given) > 0 {
 		return nodes, err
 	}
-	clusters, err := apiclient.List[v1alpha1.Cluster](ctx, a.controller(), "clusters", nil)
-	for i := range clusters {
-		nodes = append(nodes, clusters[i].Spec.Nodes...)
+	listed, err := a.listedNodes(ctx)
+	for i := range listed {
+		nodes = append(nodes, listed[i].Spec.NodeSpec)
 	}
 	return nodes, err
 }

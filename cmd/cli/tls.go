@@ -95,7 +95,7 @@ func (a *app) trust() (trust, error) {
 	case err != nil:
 		return trust{}, err
 	}
-	path, err := a.keyFile()
+	path, err := a.clientKeyFile()
 	return trust{k.ClientTLS(), fmt.Sprintf("the server does not have the key in %s; specify its key with --key-file, or its certificate with --ca-file", path)}, err
 }
 

@@ -1,6 +1,7 @@
 package cli
 
 import (
+	"cmp"
 	"context"
 	"crypto/rand"
 	"errors"
@@ -13,13 +14,14 @@ import (
 
 	"github.com/wiber/wiber/cmd/internal/apiclient"
 	"github.com/wiber/wiber/config/access"
+	"github.com/wiber/wiber/manifests"
 	"github.com/wiber/wiber/manifests/v1alpha1"
 	"github.com/wiber/wiber/topics/wire"
 )
 
 // topicStore reads and changes the settings of topics and the offsets of consumer groups. It sends
-// its requests to the controller, or to the nodes' HTTP ports if --nodes is given. It is not safe
-// for concurrent use.
+// its requests to the controller, or to the nodes' HTTP ports if --nodes is given or the
+// controller is not running. It is not safe for concurrent use.
 type topicStore struct {
 	servers []*apiclient.Client // the first one gets the next request
 	root    string              // the path of the resources: apiclient.Path or nodePath
@@ -37,7 +39,7 @@ func (a *app) topicStore(ctx context.Context) (*topicStore, error) {
 		return nil, err
 	}
 	if len(given) == 0 {
-		return &topicStore{[]*apiclient.Client{a.controller()}, apiclient.Path}, nil
+		return a.listedTopicStore(ctx)
 	}
 	var errs []error
 	for i, address := range given {
@@ -56,6 +58,20 @@ func (a *app) topicStore(ctx context.Context) (*topicStore, error) {
 		return store, nil
 	}
 	return nil, fmt.Errorf("no node can be reached: %w", joinFailures(errs))
+}
+
+// listedTopicStore returns a store that uses the controller, or its nodes if it is not running.
+func (a *app) listedTopicStore(ctx context.Context) (*topicStore, error) {
+	nodes := a.orphanedNodes(ctx)
+	if nodes == nil {
+		return &topicStore{[]*apiclient.Client{a.controller()}, apiclient.Path}, nil
+	}
+	nodes, err := nodesOfOneCluster(nodes)
+	store := &topicStore{root: nodePath}
+	for _, n := range nodes {
+		store.servers = append(store.servers, a.nodeClient(n.Spec.NodeSpec))
+	}
+	return store, err
 }
 
 // retry calls request with one server after the other, as long as it fails because a node is down or
@@ -113,8 +129,8 @@ func (s *topicStore) listCurrent(ctx context.Context) ([]v1alpha1.Topic, error) 
 	return l.Items, err
 }
 
-// defaultRetention returns the cluster's default retention. With --nodes there is no controller to
-// ask, and a node does not report the default. In that case the result consists of the limits that
+// defaultRetention returns the cluster's default retention. If the store uses the nodes, there is no
+// controller to ask, and a node does not report the default. In that case the result consists of the limits that
 // existing topics have inherited. If no topic has inherited a certain limit, that limit is missing
 // from the result.
 func (s *topicStore) defaultRetention(ctx context.Context) (defaults v1alpha1.Retention, err error) {
@@ -128,7 +144,7 @@ func (s *topicStore) defaultRetention(ctx context.Context) (defaults v1alpha1.Re
 	controller := s.servers[0]
 	clusters, err := apiclient.List[v1alpha1.Cluster](ctx, controller, "clusters", nil)
 	for i := range clusters {
-		if controller.Cluster == "" || controller.Cluster == clusters[i].Name {
+		if len(clusters) == 1 || clusters[i].Name == cmp.Or(controller.Cluster, manifests.DefaultCluster) {
 			defaults = clusters[i].Spec.Retention
 		}
 	}

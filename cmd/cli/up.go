@@ -8,9 +8,9 @@ import (
 	"log/slog"
 	"net"
 	"net/http"
+	"net/url"
 	"os"
 	"path/filepath"
-	"reflect"
 	"slices"
 	"strings"
 	"sync"
@@ -40,10 +40,12 @@ func (a *app) upCommand() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "up",
 		Short: "Start a cluster and print its events",
-		Long: `Starts a controller and a cluster of three nodes, or the cluster in the file given with -f,
-and prints their events. Ctrl-C stops all nodes and the controller; a second Ctrl-C leaves
-them running. Closing the terminal stops them too. The three-node cluster stores its data
-in .data in the current folder.
+		Long: `Starts a controller and a cluster, and prints their events. The cluster is that of the file
+given with -f, or else of ./config/cluster.yaml or ./cluster.yaml, or else a built-in one
+with three nodes. By default it stores its data in .data in the current folder.
+
+Ctrl-C stops all nodes and the controller; a second Ctrl-C leaves them running. Closing the
+terminal stops them too.
 
 With -d everything runs in the background: up returns when the cluster is ready, and
 "wiberctl down" stops it.
@@ -58,7 +60,7 @@ nothing. Without -f, up continues with the existing cluster.`,
 			return orOtherPort(a.up(cmd.Context(), o))
 		},
 	}
-	cmd.Flags().StringVarP(&o.file, "filename", "f", "", "the `file` to apply (default: the built-in "+config.ClusterFile+")")
+	cmd.Flags().StringVarP(&o.file, "filename", "f", "", "the `file` to apply (default: ./"+config.ClusterFile+" or ./cluster.yaml, if there is no cluster yet)")
 	cmd.Flags().BoolVarP(&o.detach, "detach", "d", false, "run in the background; return when the cluster is ready")
 	cmd.Flags().BoolVar(&o.open, "open", false, "open the page in a browser when the cluster is ready")
 	controllerFlags(cmd)
@@ -118,7 +120,7 @@ func (a *app) up(ctx context.Context, o upOptions) error {
 	options.Logger = slog.New(slog.NewTextHandler(a.stderr, &slog.HandlerOptions{Level: slog.LevelError}))
 	own := startController(options)
 	defer own.cancel()
-	stop := sync.OnceValues(func() (apiclient.Shutdown, error) { return stopOwn(s, own) })
+	stop := sync.OnceValues(func() (apiclient.Shutdown, error) { return stopOwn(s, own, nil) })
 	// After a signal, stop the cluster from another goroutine, because the current goroutine may be
 	// blocked writing output, as in "wiberctl up | less".
 	defer context.AfterFunc(ctx, func() { _, _ = stop() })()
@@ -140,6 +142,7 @@ func (a *app) up(ctx context.Context, o upOptions) error {
 	done, failed := stop()
 	a.printStopped(done)
 	if failed == nil {
+		a.forgetState(s)
 		fmt.Fprintln(a.stdout, "controller stopped")
 	}
 	if f.existed && a.failed { // the file was refused
@@ -168,12 +171,20 @@ func (f *follower) run(ctx context.Context, s *apiclient.Client, documents []man
 	return f.follow(ctx, io.Discard)
 }
 
-// begin applies the documents, or continues with the existing clusters. It returns the names of the
-// clusters.
+// begin applies the documents, or continues with the existing clusters. Without -f, the first cluster
+// comes from firstDocuments instead. begin returns the names of the clusters.
 func (f *follower) begin(ctx context.Context, s *apiclient.Client, documents []manifests.Document) (clusters []string, err error) {
 	clusters, err = f.existing(ctx, documents)
 	if err != nil {
 		return nil, err
+	}
+	if f.file == "" && !f.existed {
+		var source string
+		if documents, source, err = firstDocuments(); err != nil {
+			return nil, err
+		}
+		fmt.Fprintln(f.stdout, source)
+		f.clusters = clustersOf(documents)
 	}
 	switch {
 	case f.joins && clusters != nil:
@@ -185,6 +196,9 @@ func (f *follower) begin(ctx context.Context, s *apiclient.Client, documents []m
 	}
 	if clusters != nil {
 		return clusters, nil
+	}
+	if err := f.place(ctx, s, documents); err != nil {
+		return nil, err
 	}
 	return clusterNames(documents), f.send(ctx, s, documents)
 }
@@ -209,8 +223,11 @@ func (f *follower) existing(ctx context.Context, documents []manifests.Document)
 		return nil, nil
 	}
 	f.warnOfOtherData(there.Items, builtIn.Spec.DataRoot)
+	if warning := unappliedFile(there.Items); warning != "" {
+		f.warn([]string{warning})
+	}
 	for _, c := range there.Items {
-		if isBuiltIn(&c, builtIn) {
+		if isSameCluster(&c, builtIn) {
 			builtIn.Spec.DataRoot = c.Spec.DataRoot
 			return nil, nil
 		}
@@ -237,17 +254,6 @@ func (f *follower) warnOfOtherData(clusters []v1alpha1.Cluster, root string) {
 	}
 }
 
-// isBuiltIn reports whether c has the same name and spec as the built-in cluster. The comparison
-// ignores the data root and whether nodes are marked as stopped.
-func isBuiltIn(c, builtIn *v1alpha1.Cluster) bool {
-	spec := c.Clone().Spec
-	spec.DataRoot = builtIn.Spec.DataRoot
-	for i := range spec.Nodes {
-		spec.Nodes[i].Stopped = false
-	}
-	return c.Name == builtIn.Name && reflect.DeepEqual(spec, builtIn.Spec)
-}
-
 // clustersOf returns the names of all clusters that the documents mention, either as a Cluster
 // object or as the cluster of a topic.
 func clustersOf(documents []manifests.Document) map[string]bool {
@@ -264,7 +270,7 @@ func clustersOf(documents []manifests.Document) map[string]bool {
 	return all
 }
 
-// upDocuments reads the file to apply.
+// upDocuments reads the file of -f, or else the built-in cluster.
 func (a *app) upDocuments(ctx context.Context, file string) ([]manifests.Document, error) {
 	if file == "" {
 		return builtInDocuments()
@@ -301,9 +307,9 @@ func awaitController(ctx context.Context, s *apiclient.Client) error {
 }
 
 // stopOwn stops the controller that runs in this process, and its nodes.
-func stopOwn(s *apiclient.Client, own *ownController) (done apiclient.Shutdown, err error) {
+func stopOwn(s *apiclient.Client, own *ownController, query url.Values) (done apiclient.Shutdown, err error) {
 	if awaitController(own.exited, s) == nil {
-		done, err = s.Shutdown(context.Background(), nil)
+		done, err = s.Shutdown(context.Background(), query)
 	}
 	own.cancel()
 	<-own.exited.Done()

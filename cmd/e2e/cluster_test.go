@@ -177,7 +177,7 @@ func (c *cluster) command(args ...string) *exec.Cmd {
 func (c *cluster) commandContext(ctx context.Context, args ...string) *exec.Cmd {
 	cmd := exec.CommandContext(ctx, wiberctl, args...)
 	cmd.Dir = c.dir
-	cmd.Env = append(os.Environ(), "GATEWAY_PORT="+strconv.Itoa(c.gateway), "WIBER_CONFIG=", "WIBER_SERVER=", "WIBER_CLUSTER=", "NO_COLOR=1")
+	cmd.Env = append(os.Environ(), "GATEWAY_PORT="+strconv.Itoa(c.gateway), "WIBER_CONFIG=", "WIBER_SERVER=", "WIBER_CLUSTER=", "NO_COLOR=1", "XDG_STATE_HOME="+os.DevNull)
 	return cmd
 }
 
