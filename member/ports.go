@@ -11,6 +11,7 @@ import (
 
 	"github.com/wiber/wiber/config/access"
 	"github.com/wiber/wiber/config/key"
+	"github.com/wiber/wiber/timesvc/loglimit"
 )
 
 // ports are the listeners of a node. The peer port is open for TCP and UDP.
@@ -54,6 +55,10 @@ func (n *node) listen(ctx context.Context) error {
 	if err != nil {
 		return &RefusedError{err.Error()}
 	}
+	limited := loglimit.New(n.log)
+	forClients := func(addr string, port int) (net.Listener, error) {
+		return newListener(access.ListenAndInspect(ctx, addr, config, warnOfWrongPort(limited, n.self, port)))
+	}
 	p := &n.ports
 	for _, l := range []struct {
 		name string
@@ -61,7 +66,7 @@ func (n *node) listen(ctx context.Context) error {
 		open func(addr string) error
 	}{
 		{"port", n.self.Port, func(addr string) (err error) {
-			p.client, err = newListener(access.Listen(ctx, addr, config))
+			p.client, err = forClients(addr, n.self.Port)
 			return err
 		}},
 		{"peerPort", n.self.PeerPort, func(addr string) (err error) { p.peer, err = newListener(net.Listen("tcp", addr)); return err }},
@@ -69,9 +74,9 @@ func (n *node) listen(ctx context.Context) error {
 			p.packets, err = listenPackets(n.self.Host, n.self.PeerPort)
 			return err
 		}},
-		{"httpPort", n.self.HTTPPort, func(addr string) (err error) { p.http, err = newListener(access.Listen(ctx, addr, config)); return err }},
+		{"httpPort", n.self.HTTPPort, func(addr string) (err error) { p.http, err = forClients(addr, n.self.HTTPPort); return err }},
 		{"kafkaPort", n.self.KafkaPort, func(addr string) (err error) {
-			p.kafka, err = newListener(access.Listen(ctx, addr, config))
+			p.kafka, err = forClients(addr, n.self.KafkaPort)
 			return err
 		}},
 	} {

@@ -47,6 +47,7 @@ type client struct {
 	endDelayed   bool      // see endIsDelayed
 
 	detected bool                     // whether the first byte has arrived; used only by the goroutine that reads
+	inspect  func(net.Conn, []byte)   // nil once it has seen the first bytes; used only by the goroutine that reads
 	secure   atomic.Pointer[tls.Conn] // nil unless the client has started a TLS handshake
 }
 
@@ -58,9 +59,19 @@ func (c *client) Read(p []byte) (int, error) {
 		}
 	}
 	if secure := c.secure.Load(); secure != nil {
-		return secure.Read(p)
+		n, err := secure.Read(p)
+		c.show(p[:n])
+		return n, err
 	}
 	return c.tcp.Read(p)
+}
+
+// show passes the first bytes of the connection to inspect.
+func (c *client) show(first []byte) {
+	if c.inspect != nil && len(first) > 0 {
+		c.inspect(c, first)
+		c.inspect = nil
+	}
 }
 
 // Write implements net.Conn. Until the client's first byte has been read, it writes plain text.
@@ -92,7 +103,8 @@ func (c *client) detect() error {
 		return err
 	}
 	c.detected = true
-	if first != handshakeByte || c.config == nil {
+	if first[0] != handshakeByte || c.config == nil {
+		c.show(first)
 		return nil
 	}
 	secure := tls.Server(c.tcp, c.config)
@@ -102,13 +114,13 @@ func (c *client) detect() error {
 	return secure.HandshakeContext(ctx)
 }
 
-// peek waits for the next byte and leaves it in the socket.
-func (c *client) peek() (byte, error) {
+// peek waits for input, and returns its first few bytes. It leaves them in the socket.
+func (c *client) peek() ([]byte, error) {
 	socket, err := c.tcp.SyscallConn()
 	if err != nil {
-		return 0, err
+		return nil, err
 	}
-	var b [1]byte
+	var b [16]byte
 	var n int
 	var readErr error
 	err = socket.Read(func(fd uintptr) bool {
@@ -120,11 +132,11 @@ func (c *client) peek() (byte, error) {
 	})
 	switch {
 	case err != nil:
-		return 0, err
+		return nil, err
 	case readErr != nil || n == 0:
-		return 0, io.EOF // closed or reset before the first byte
+		return nil, io.EOF // closed or reset before the first byte
 	}
-	return b[0], nil
+	return b[:n], nil
 }
 
 // after calls f after a delay. The returned function stop cancels that call. stop returns false if

@@ -19,7 +19,13 @@ import (
 // When the listener accepts a connection, it looks up which user of this machine runs the client.
 // The function Local uses the result.
 func Listen(ctx context.Context, address string, config *tls.Config) (net.Listener, error) {
-	ln, err := listenOn(ctx, address, config)
+	return ListenAndInspect(ctx, address, config, nil)
+}
+
+// ListenAndInspect is like Listen, but shows the first bytes that each client sends to inspect, after
+// decrypting them. inspect may be nil. It is called concurrently, and must not keep the bytes.
+func ListenAndInspect(ctx context.Context, address string, config *tls.Config, inspect func(conn net.Conn, first []byte)) (net.Listener, error) {
+	ln, err := listenOn(ctx, address, config, inspect)
 	if err != nil {
 		return nil, err
 	}
@@ -28,26 +34,27 @@ func Listen(ctx context.Context, address string, config *tls.Config) (net.Listen
 		return ln, nil
 	}
 	loopback := net.TCPAddr{IP: net.IPv4(127, 0, 0, 1), Port: at.Port}
-	second, err := listenOn(ctx, loopback.String(), config)
+	second, err := listenOn(ctx, loopback.String(), config, inspect)
 	if err != nil {
 		return ln, nil // the port may be in use, for example by another node on this machine
 	}
 	return join(ln, second), nil
 }
 
-func listenOn(ctx context.Context, address string, config *tls.Config) (net.Listener, error) {
+func listenOn(ctx context.Context, address string, config *tls.Config, inspect func(net.Conn, []byte)) (net.Listener, error) {
 	socket := net.ListenConfig{Control: delayEnds}
 	socket.SetMultipathTCP(false) // Multipath TCP does not support the packet filter that delayEnds attaches
 	ln, err := socket.Listen(ctx, "tcp", address)
 	if err != nil {
 		return nil, err
 	}
-	return clientListener{ln.(*net.TCPListener), config}, nil
+	return clientListener{ln.(*net.TCPListener), config, inspect}, nil
 }
 
 type clientListener struct {
 	*net.TCPListener
-	config *tls.Config
+	config  *tls.Config
+	inspect func(net.Conn, []byte)
 }
 
 // Accept implements net.Listener.
@@ -56,7 +63,7 @@ func (l clientListener) Accept() (net.Conn, error) {
 	if err != nil {
 		return nil, err
 	}
-	c := &client{Conn: conn, tcp: conn, config: l.config, loopback: OnLoopback(conn), timeout: handshakeTimeout, number: accepts.Add(1)}
+	c := &client{Conn: conn, tcp: conn, config: l.config, inspect: l.inspect, loopback: OnLoopback(conn), timeout: handshakeTimeout, number: accepts.Add(1)}
 	c.uid, c.known = userOf(conn)
 	acceptEnd(conn)
 	return c, nil
