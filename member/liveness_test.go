@@ -105,9 +105,9 @@ func TestHealthzAnswersWhileALockIsStuck(t *testing.T) {
 	defer stop()
 	running.Go(func() { _ = n.run(ctx) })
 	dialNode(t, c, "n1")
-	answers := func(status int, words ...string) func() bool {
+	answers := func(path string, status int, words ...string) func() bool {
 		return func() bool {
-			resp, err := http.Get(fmt.Sprintf("http://127.0.0.1:%d/healthz", c.Spec.Nodes[0].HTTPPort))
+			resp, err := http.Get(fmt.Sprintf("http://127.0.0.1:%d%s", c.Spec.Nodes[0].HTTPPort, path))
 			if err != nil {
 				t.Fatal(err)
 			}
@@ -125,8 +125,9 @@ func TestHealthzAnswersWhileALockIsStuck(t *testing.T) {
 		catalogue := n.engine.Load().groups[0]
 		catalogue.mu.Lock()
 		defer catalogue.mu.Unlock()
-		eventually(t, 10*time.Second, answers(http.StatusServiceUnavailable, `"HUNG"`, "no progress for 500ms in "))
+		eventually(t, 10*time.Second, answers("/healthz", http.StatusServiceUnavailable, `"HUNG"`, "no progress for 500ms in "))
+		eventually(t, 10*time.Second, answers("/readyz", http.StatusServiceUnavailable, `"HUNG"`))
 		eventually(t, 10*time.Second, console.found.Load)
 	}()
-	eventually(t, 10*time.Second, answers(http.StatusOK))
+	eventually(t, 10*time.Second, answers("/healthz", http.StatusOK))
 }

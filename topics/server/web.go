@@ -91,14 +91,15 @@ func (w *Web) Serve(ctx context.Context, ln net.Listener) error {
 // routeSelf adds the paths that a node always answers.
 func routeSelf(mux *web.Mux, self Self) {
 	mux.Route("/healthz", web.Get(func(w http.ResponseWriter, _ *http.Request) error {
-		if node, ok := self.(Liveness); ok {
-			if hang := node.Hang(); hang != "" {
-				return wire.Errorf(web.Hung, "%s", hang)
-			}
+		if err := checkAlive(self); err != nil {
+			return err
 		}
 		return web.WriteJSON(w, http.StatusOK, map[string]string{"status": "ok"})
 	}).For(access.NeedNothing))
 	mux.Route("/readyz", web.Get(func(w http.ResponseWriter, _ *http.Request) error {
+		if err := checkAlive(self); err != nil { // first, because NotReady may wait for a stuck lock
+			return err
+		}
 		if why := self.NotReady(); len(why) > 0 {
 			return wire.Errorf(web.NotReady, "%s", strings.Join(why, "; "))
 		}
@@ -121,6 +122,16 @@ func routeSelf(mux *web.Mux, self Self) {
 		}
 		return web.WriteJSON(w, http.StatusAccepted, map[string]string{"status": "draining"})
 	}, "reason", "force"))
+}
+
+// checkAlive returns an error if the node hangs.
+func checkAlive(self Self) error {
+	if node, ok := self.(Liveness); ok {
+		if hang := node.Hang(); hang != "" {
+			return wire.Errorf(web.Hung, "%s", hang)
+		}
+	}
+	return nil
 }
 
 // reasonOf returns the reason that a request gives for a drain, shortened for the log.
