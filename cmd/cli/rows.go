@@ -135,6 +135,8 @@ func clusterState(c *v1alpha1.Cluster) string {
 		return v1alpha1.ClusterNoQuorum
 	case ready != nil && (ready.Reason == v1alpha1.ClusterUpdating || ready.Reason == v1alpha1.ClusterUpdateBlocked):
 		return ready.Reason
+	case ready != nil && ready.Reason == v1alpha1.EventHung:
+		return ready.Reason
 	case is(v1alpha1.ClusterDegraded):
 		return "Degraded"
 	case is(v1alpha1.ClusterProgressing):

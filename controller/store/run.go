@@ -48,6 +48,9 @@ type Run struct {
 	KeyID string `json:"keyId,omitempty"`
 	// Stopping is set if the process was asked to exit and is still running.
 	Stopping bool `json:"stopping,omitempty"`
+	// PausedPID is the pid of a process that a user has paused with SIGSTOP, or 0. That process is
+	// not killed for hanging.
+	PausedPID int `json:"pausedPid,omitempty"`
 	// Restarts counts the starts after unexpected exits. RestartedAt is the time of the last restart.
 	Restarts    int       `json:"restarts,omitempty"`
 	RestartedAt time.Time `json:"restartedAt,omitzero"`

@@ -31,6 +31,7 @@ import (
 	"github.com/wiber/wiber/config/access"
 	"github.com/wiber/wiber/manifests/v1alpha1"
 	"github.com/wiber/wiber/topics/nodestatus"
+	"github.com/wiber/wiber/topics/web"
 )
 
 const (
@@ -46,8 +47,12 @@ const (
 
 // Client sends HTTP requests to nodes. Each addr has the form host:port.
 type Client interface {
-	// Ready gets /readyz. It returns a *NotReadyError if the node responds that it is not ready.
+	// Ready gets /readyz. It returns a *NotReadyError if the node responds that it is not ready, and
+	// a *HungError if it responds that it hangs.
 	Ready(ctx context.Context, addr string) error
+	// Alive gets /healthz. It returns a *HungError if the node responds that it hangs, and nil after
+	// any other response.
+	Alive(ctx context.Context, addr string) error
 	// Status gets /v1/status.
 	Status(ctx context.Context, addr string) (nodestatus.Status, error)
 	// Identity gets /v1/identity.
@@ -88,6 +93,11 @@ type NotReadyError struct{ Why string }
 
 func (e *NotReadyError) Error() string { return e.Why }
 
+// HungError is the response of a node that makes no progress.
+type HungError struct{ Why string }
+
+func (e *HungError) Error() string { return e.Why }
+
 // Error is an error response of a node.
 type Error struct {
 	Status  int
@@ -118,9 +128,25 @@ func NewHTTP(login access.Login, config *tls.Config) *HTTP {
 
 // Ready implements Client.
 func (h *HTTP) Ready(ctx context.Context, addr string) error {
-	err := h.probe(ctx, http.MethodGet, addr, "/readyz", nil, nil)
+	err := h.health(ctx, addr, "/readyz")
 	if ne, ok := errors.AsType[*Error](err); ok {
 		return &NotReadyError{ne.Message}
+	}
+	return err
+}
+
+// Alive implements Client.
+func (h *HTTP) Alive(ctx context.Context, addr string) error {
+	if err := h.health(ctx, addr, "/healthz"); !errors.As(err, new(*Error)) {
+		return err
+	}
+	return nil
+}
+
+func (h *HTTP) health(ctx context.Context, addr, path string) error {
+	err := h.probe(ctx, http.MethodGet, addr, path, nil, nil)
+	if ne, ok := errors.AsType[*Error](err); ok && ne.Code == string(web.Hung) {
+		return &HungError{ne.Message}
 	}
 	return err
 }
