@@ -29,7 +29,7 @@ var layers = [][]string{
 	{"raftnode", "raftnode/transport", "raftnode/transport/transporttest"},
 	{"topics", "topics/store"},
 	{"topics/backend", "topics/backend/backendtest", "topics/kafka", "topics/server"},
-	{"member", "|", "controller/apiserver", "controller/internal/revision", "controller/internal/recorder", "controller/internal/nodeapi", "controller/internal/explain", "controller/internal/datadir", "controller/internal/share", "controller"},
+	{"member", "|", "controller/apiserver", "controller/internal/revision", "controller/internal/recorder", "controller/internal/nodeapi", "controller/internal/explain", "controller/internal/datadir", "controller/internal/share", "controller/internal/supervise", "controller"},
 	{"member/sim", "|", "cmd/internal/migrate", "cmd/internal/apiclient", "cmd/cli", "cmd/wiberctl"},
 }
 
@@ -78,7 +78,6 @@ var doors = map[string][]string{
 	"github.com/gorilla/websocket":            {"topics/web", "topics/gateway", "topics/server", "controller/apiserver", "cmd/e2e"},
 	"github.com/prometheus/client_golang":     {"topics/web", "controller/apiserver"},
 	"go.yaml.in/yaml":                         {"manifests", "cmd/e2e"},
-	"k8s.io/client-go/util/workqueue":         {"controller"},
 	"k8s.io/client-go/util/jsonpath":          {"cmd/cli"},
 	"k8s.io/apimachinery/pkg/labels":          {"cmd/cli"},
 	"k8s.io/apimachinery/pkg/util/duration":   {"cmd/cli"},

@@ -6,7 +6,6 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
-	"math/rand/v2"
 	"net"
 	"net/http"
 	"os"
@@ -14,9 +13,8 @@ import (
 	"slices"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"time"
-
-	"k8s.io/client-go/util/workqueue"
 
 	"github.com/wiber/wiber/config/access"
 	clusterkey "github.com/wiber/wiber/config/key"
@@ -25,7 +23,6 @@ import (
 	"github.com/wiber/wiber/controller/internal/nodeapi"
 	"github.com/wiber/wiber/controller/internal/recorder"
 	"github.com/wiber/wiber/controller/internal/share"
-	"github.com/wiber/wiber/controller/plan"
 	"github.com/wiber/wiber/controller/proc"
 	"github.com/wiber/wiber/controller/store"
 	"github.com/wiber/wiber/manifests/v1alpha1"
@@ -34,61 +31,31 @@ import (
 	"github.com/wiber/wiber/ui"
 )
 
-const (
-	// resync is the interval between passes over a cluster while nothing changes.
-	resync = 10 * time.Second
-	// probeEvery is the interval between probes of a running node. Here a probe is an HTTP request
-	// for the node's state. A node that has just started is probed more often: the interval begins
-	// at probeFirst and doubles up to probeStarting. This faster probing ends when the node is
-	// ready or has run for the duration startingFor.
-	probeEvery    = time.Second
-	probeFirst    = 10 * time.Millisecond
-	probeStarting = 200 * time.Millisecond
-	startingFor   = 30 * time.Second
-	// awaitReady is how long the controller waits for a newly started node to become ready before
-	// it allows another node to be stopped.
-	awaitReady = time.Minute
-	// unknownAfter is the number of failed probes in a row after which a node is Unknown.
-	unknownAfter = 3
-	// exitTimeout is how long to wait for the exit of a process after it has closed its
-	// connections.
-	exitTimeout = 50 * time.Millisecond
-	// logInUseDelay is how long to wait before retrying a start that failed because the node's log
-	// file is locked. The lock means that a process of the node is already running, although the
-	// controller has no record of it.
-	logInUseDelay = time.Second
-	// workers is the number of keys of the work queue that are reconciled at the same time. A node
-	// that hangs blocks a worker for up to twice nodeapi.ProbeTimeout.
-	workers = 8
-	// errorMin and errorMax limit the delay before a key is retried after an error.
-	errorMin = 5 * time.Millisecond
-	errorMax = 30 * time.Second
-	// shutdownGrace is how long an exiting controller waits for running API requests to finish.
-	shutdownGrace = 5 * time.Second
-)
+// shutdownGrace is how long an exiting controller waits for running API requests to finish.
+const shutdownGrace = 5 * time.Second
 
-// Controller reconciles clusters. While a worker processes the key of a node, it has exclusive
-// access to the field node.machine. The other fields of the node struct are shared between workers
-// and guarded by mu.
+// Controller is the backend of the API. It checks and stores what users apply, and passes their
+// requests to the owner of each cluster. It is safe for concurrent use.
 type Controller struct {
 	*topicBackend
 
-	o     Options
-	store *store.Store
-	// permissions are safe for concurrent use.
+	o           Options
+	store       *store.Store
 	permissions permissions
 	// All events must be recorded through this recorder.
 	events *recorder.Recorder
 	procs  proc.Processes
 	clock  timesvc.Clock
 	log    *slog.Logger
-	queue  workqueue.TypedRateLimitingInterface[key]
 	exe    string
+	beginc chan struct{} // closed when the owners may start and stop nodes
 	endc   chan struct{} // closed when the controller should exit
 	end    func()
-	wg     sync.WaitGroup // goroutines that wait for processes to exit; they return when ctx ends
+	down   atomic.Bool    // set during a shutdown, which stops all nodes
+	wg     sync.WaitGroup // owners, their tasks, and watchers of processes; they return when ctx ends
 	ctx    context.Context
 
+	owners     owners
 	passes     passes
 	clients    *nodeapi.Clients // connections to the clusters, for API requests that publish or read messages
 	roots      *datadir.Roots
@@ -99,29 +66,9 @@ type Controller struct {
 	throughput *recorder.Throughput
 	topics     *nodeapi.Lists
 
-	applyMu sync.Mutex // held while a cluster is created, changed or deleted
-	makeMu  sync.Mutex // held during makeNodes
-	holdMu  sync.Mutex // locked while a user's request to keep a node down is stored or removed
-
-	mu      sync.Mutex
-	nodes   map[key]*node
-	reports reports
-	// kept lists the paths that a purge did not remove, so that the DELETE request can report them.
-	// The map key is the uid of the cluster.
-	kept     map[string][]string
-	down     string        // why all nodes must stop; empty except during a shutdown
-	changedc chan struct{} // closed and replaced to wake requests when a node's status changes
-}
-
-// key is an item of the work queue. It identifies a node, or a whole cluster if the field node is
-// empty.
-type key struct{ cluster, node string }
-
-func (k key) String() string {
-	if k.node == "" {
-		return "cluster/" + k.cluster
-	}
-	return "node/" + k.cluster + "/" + k.node
+	// applyMu is held while a cluster is created, changed or deleted, because the checks of ports
+	// and data roots span all clusters.
+	applyMu sync.Mutex
 }
 
 // Run runs a controller until ctx ends or a request shuts it down, and returns when all of its
@@ -184,10 +131,11 @@ func Run(ctx context.Context, o Options) error {
 	defer cancel()
 	c := newController(ctx, o, st, exe)
 	defer c.roots.Close()
+	defer c.wg.Wait()
+	defer cancel() // the owners end before their data roots are unlocked
 	if err := c.restore(); err != nil {
 		return err
 	}
-	st.Watch(c.storeChanged)
 	followed, err := c.openFile()
 	if err != nil {
 		return err
@@ -233,7 +181,6 @@ func Run(ctx context.Context, o Options) error {
 	}
 	c.clients.Close()
 	cancel()
-	c.queue.ShutDown()
 	wg.Wait()
 	c.wg.Wait()
 	c.events.Flush()
@@ -293,18 +240,13 @@ func newController(ctx context.Context, o Options, st *store.Store, exe string) 
 		procs:      o.Processes,
 		clock:      o.Clock,
 		log:        o.Logger,
-		queue: workqueue.NewTypedRateLimitingQueue(
-			workqueue.NewTypedItemExponentialFailureRateLimiter[key](errorMin, errorMax)),
-		exe:      exe,
-		clients:  nodeapi.NewClients(o.Clock, o.login, o.key),
-		endc:     endc,
-		end:      sync.OnceFunc(func() { close(endc) }),
-		ctx:      ctx,
-		nodes:    map[key]*node{},
-		reports:  newReports(),
-		kept:     map[string][]string{},
-		roots:    datadir.NewRoots(o.Clock, datadir.Holder{PID: os.Getpid(), Listen: o.Listen, State: o.State}, o.Processes),
-		changedc: make(chan struct{}),
+		beginc:     make(chan struct{}),
+		exe:        exe,
+		clients:    nodeapi.NewClients(o.Clock, o.login, o.key),
+		endc:       endc,
+		end:        sync.OnceFunc(func() { close(endc) }),
+		ctx:        ctx,
+		roots:      datadir.NewRoots(o.Clock, datadir.Holder{PID: os.Getpid(), Listen: o.Listen, State: o.State}, o.Processes),
 	}
 	c.files = datadir.NewClusterFiles(o.State, st, c.events, o.Logger)
 	c.folders = datadir.NewFolders(st, clusterView{c}, c.events, o.Logger)
@@ -315,66 +257,21 @@ func newController(ctx context.Context, o Options, st *store.Store, exe string) 
 	router := nodeapi.NewRouter(o.nodes, clusterView{c})
 	c.topics = nodeapi.NewLists(router, o.Clock)
 	c.topicBackend = nodeapi.NewBackend(router, c.topics, c.clients, c.events)
+	st.Watch(c.storeChanged)
 	return c
 }
 
-// reconcileAll runs the workers, and exchanges copies of the clusters with other controllers. It
-// returns when ctx has ended and the queue is shut down. The workers start only after the first
-// exchange, so that a machine that was down does not start its nodes with outdated settings.
+// reconcileAll exchanges copies of the clusters with other controllers until ctx ends. The owners
+// begin to act only after the first exchange, so that a machine that was down does not start its
+// nodes with outdated settings.
 func (c *Controller) reconcileAll(ctx context.Context) {
-	var wg sync.WaitGroup
-	defer wg.Wait()
 	c.share.Round(ctx)
-	for range workers {
-		wg.Go(c.runWorker)
-	}
+	close(c.beginc)
 	c.share.Run(ctx)
 }
 
-// runWorker reconciles keys until the queue is shut down.
-func (c *Controller) runWorker() {
-	for {
-		k, shutdown := c.queue.Get()
-		if shutdown {
-			return
-		}
-		began := c.clock.Mono()
-		again, err := c.reconcile(c.ctx, k)
-		c.passes.count(k, c.clock.Mono()-began, err)
-		switch {
-		case c.ctx.Err() != nil:
-		case err != nil:
-			c.log.Error("reconcile", "key", k.String(), "err", err)
-			c.queue.AddRateLimited(k)
-		default:
-			c.queue.Forget(k)
-			if again > 0 {
-				c.queue.AddAfter(k, again)
-			}
-		}
-		c.queue.Done(k)
-	}
-}
-
-// reconcile performs one pass over a key. again is the time until the next pass, or 0 if no pass is
-// needed until something changes.
-func (c *Controller) reconcile(ctx context.Context, k key) (again time.Duration, err error) {
-	c.refreshAccess()
-	cl, err := c.cluster(k.cluster)
-	if v1alpha1.ReasonOf(err) == v1alpha1.ReasonNotFound {
-		return 0, nil
-	}
-	if err != nil {
-		return 0, err
-	}
-	if k.node == "" {
-		return c.reconcileCluster(cl)
-	}
-	return c.reconcileNode(ctx, k, cl)
-}
-
-// restore runs before the API and the workers start. It adopts running processes, and updates the
-// status that an earlier controller wrote.
+// restore runs before the API starts. It starts the owners, which adopt running processes and update
+// the status that an earlier controller wrote.
 func (c *Controller) restore() error {
 	if err := c.events.Load(); err != nil {
 		return err
@@ -392,11 +289,6 @@ func (c *Controller) restore() error {
 	if err != nil {
 		return err
 	}
-	nodes, _, err := store.List[v1alpha1.Node](c.store, v1alpha1.KindNode, "")
-	if err != nil {
-		return err
-	}
-	c.reports.remember(nodes)
 	for _, cl := range clusters {
 		var held *datadir.HeldError
 		if err := c.takeOwnRoot(&cl); errors.As(err, &held) {
@@ -413,36 +305,18 @@ func (c *Controller) restore() error {
 			return err
 		}
 		c.files.TryWrite(cl.Name)
-		if err := c.makeNodes(&cl); err != nil {
+		if err := c.owners.ensure(c, cl.Name).sync(); err != nil {
 			return err
 		}
-		for _, id := range ids(&cl) {
-			n := c.node(key{cl.Name, id})
-			if err := c.load(n); err != nil {
-				return err
-			}
-			if err := c.writeStatus(n); err != nil {
-				return err
-			}
-		}
-		again, err := c.reconcile(c.ctx, key{cluster: cl.Name})
-		if err != nil {
-			return err
-		}
-		c.queue.AddAfter(key{cluster: cl.Name}, again)
 	}
 	return nil
 }
 
-// storeChanged is called when an object in the store has changed, even if the controller has only
-// updated its status. It queues a pass over the cluster that the object belongs to.
+// storeChanged is called when an object in the store has changed, even if only in its status.
 func (c *Controller) storeChanged(k store.Key) {
-	switch k.Kind {
-	case v1alpha1.KindCluster:
+	if k.Kind == v1alpha1.KindCluster {
 		c.permissions.current.Store(false)
-		c.queue.Add(key{cluster: k.Name})
-	case v1alpha1.KindNode:
-		c.queue.Add(key{cluster: k.Namespace})
+		c.owners.changed(k.Name)
 	}
 }
 
@@ -456,76 +330,3 @@ func (c *Controller) cluster(name string) (*v1alpha1.Cluster, error) {
 	}
 	return cl, err
 }
-
-// notifyLocked wakes requests that wait for a change.
-func (c *Controller) notifyLocked() {
-	close(c.changedc)
-	c.changedc = make(chan struct{})
-}
-
-// wait blocks until one of three things happens: done returns true or an error, ctx ends, or the
-// controller exits. done is called with mu held.
-func (c *Controller) wait(ctx context.Context, done func() (bool, error)) error {
-	for {
-		c.mu.Lock()
-		ok, err := done()
-		changed := c.changedc
-		c.mu.Unlock()
-		if ok || err != nil {
-			return err
-		}
-		select {
-		case <-changed:
-		case <-ctx.Done():
-			return ctx.Err()
-		case <-c.ctx.Done():
-			return v1alpha1.NewStatus(v1alpha1.ReasonServiceUnavailable, "the controller is shutting down")
-		}
-	}
-}
-
-// stateLocked returns the observed state of a cluster.
-func (c *Controller) stateLocked(cl *v1alpha1.Cluster) plan.State {
-	state := plan.State{Now: c.clock.Mono(), Down: c.down}
-	if cl.DeletionTimestamp != nil && state.Down == "" {
-		state.Down = "the cluster is being deleted"
-	}
-	settings := cl.Spec.SettingsHash()
-	for _, n := range c.nodesLocked(cl.Name) {
-		observed := n.observed
-		observed.Outdated = observed.Alive && n.settings != settings
-		state.Nodes = append(state.Nodes, observed)
-	}
-	return state
-}
-
-// nodesLocked returns the nodes of a cluster, or of all clusters if the name is empty, sorted by
-// key.
-func (c *Controller) nodesLocked(cluster string) []*node {
-	var nodes []*node
-	for _, n := range c.nodes {
-		if cluster == "" || n.key.cluster == cluster {
-			nodes = append(nodes, n)
-		}
-	}
-	slices.SortFunc(nodes, func(a, b *node) int { return strings.Compare(a.key.String(), b.key.String()) })
-	return nodes
-}
-
-// nodeLocked returns the shared state of a node, and creates it if necessary.
-func (c *Controller) nodeLocked(k key) *node {
-	n := c.nodes[k]
-	if n == nil {
-		n = &node{key: k, observed: plan.Node{ID: k.node}}
-		c.nodes[k] = n
-	}
-	return n
-}
-
-func (c *Controller) node(k key) *node {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	return c.nodeLocked(k)
-}
-
-func jitter() float64 { return 2*rand.Float64() - 1 }

@@ -5,7 +5,6 @@ import (
 	"time"
 
 	"github.com/wiber/wiber/controller/apiserver"
-	"github.com/wiber/wiber/controller/internal/nodeapi"
 	"github.com/wiber/wiber/controller/internal/recorder"
 	"github.com/wiber/wiber/controller/store"
 	"github.com/wiber/wiber/manifests/v1alpha1"
@@ -13,9 +12,9 @@ import (
 
 // refused records a warning event for a request that was rejected with err, and returns err. It
 // records nothing if err is nil or the request is a dry run.
-func (c *Controller) refused(k key, dryRun bool, err error) error {
+func (c *Controller) refused(cluster string, dryRun bool, err error) error {
 	if err != nil && !dryRun {
-		c.events.Warning(k.cluster, k.node, v1alpha1.EventRefused, "%v", err)
+		c.events.Warning(cluster, "", v1alpha1.EventRefused, "%v", err)
 	}
 	return err
 }
@@ -42,37 +41,6 @@ func (c *Controller) deleted(cl *v1alpha1.Cluster, elsewhere bool) {
 	}
 	e.InvolvedObject.UID = cl.UID
 	c.events.Record(e)
-}
-
-// exited records the exit of a process, and what happens next. A held node gets no BackOff event,
-// because its Held event already says what happens next.
-func (c *Controller) exited(k key, pid int, asked bool, run store.Run, next string, held bool) {
-	if asked {
-		c.events.Normal(k.cluster, k.node, v1alpha1.EventExited, "pid %d: %s", pid, run.LastTermination.Reason)
-		return
-	}
-	c.events.Warning(k.cluster, k.node, v1alpha1.EventExited, "pid %d: %s", pid, run.LastTermination.Reason)
-	switch {
-	case run.Halted != "":
-		c.events.Warning(k.cluster, k.node, v1alpha1.EventHalted, "%s", next)
-	case !run.NextStart.IsZero() && !held:
-		c.events.Warning(k.cluster, k.node, v1alpha1.EventBackOff, "%s", next)
-	}
-}
-
-// readiness records an event if a node has become ready or is no longer ready. notReady is the
-// result of the latest probe; it is nil if the node is ready. The caller must call readiness before
-// it stores that result in n.machine.ready. There is no event for a node that was already ready
-// when it was adopted.
-func (c *Controller) readiness(n *node, notReady error) {
-	m := &n.machine
-	switch {
-	case notReady == nil && !m.ready && m.unready:
-		c.events.Normal(n.key.cluster, n.key.node, v1alpha1.EventReady, "%s is serving requests", m.describeProcess())
-	case notReady != nil && m.ready && !m.stopping:
-		c.events.Warning(n.key.cluster, n.key.node, v1alpha1.EventNotReady, "%s", nodeapi.Briefly(notReady))
-	}
-	m.unready = m.unready || notReady != nil
 }
 
 // Events implements apiserver.Backend. The events are sorted by the time of their last occurrence.

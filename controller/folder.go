@@ -61,8 +61,5 @@ func (v clusterView) IsElsewhere(cl *v1alpha1.Cluster, n v1alpha1.NodeSpec) bool
 
 // IsMember implements datadir.Nodes.
 func (v clusterView) IsMember(cluster, node string) bool {
-	v.c.mu.Lock()
-	defer v.c.mu.Unlock()
-	n := v.c.nodeLocked(key{cluster, node})
-	return n.observed.Alive && len(n.groups) > 0
+	return len(v.c.owners.view(cluster, v1alpha1.NodeSpec{ID: node}).groups) > 0
 }

@@ -294,7 +294,6 @@ func launch(t *testing.T, o Options) (c *Controller, stop func(), err error) {
 	stop = func() {
 		c.clients.Close()
 		cancel()
-		c.queue.ShutDown()
 		wg.Wait()
 		c.wg.Wait()
 		c.events.Flush()
@@ -307,7 +306,6 @@ func launch(t *testing.T, o Options) (c *Controller, stop func(), err error) {
 		stop()
 		return nil, nil, err
 	}
-	st.Watch(c.storeChanged)
 	followed, err := c.openFile()
 	must(t, err)
 	wg.Go(func() { c.events.Run(ctx) })

@@ -7,6 +7,7 @@ import (
 
 	"github.com/wiber/wiber/controller/apiserver"
 	"github.com/wiber/wiber/controller/internal/datadir"
+	"github.com/wiber/wiber/controller/internal/supervise"
 )
 
 // NodeLog implements apiserver.Backend.
@@ -27,19 +28,15 @@ const outcomeWithin = 5 * time.Second
 
 // NodeRuns implements apiserver.Backend.
 func (c *Controller) NodeRuns(ctx context.Context, cluster, id string) (runs bool, err error) {
-	cl, _, err := c.pickNode(cluster, id)
+	cl, spec, err := c.pickNode(cluster, id)
 	if err != nil {
 		return false, err
 	}
-	n := c.node(key{cl.Name, id})
 	limited, cancel := context.WithTimeout(ctx, outcomeWithin)
 	defer cancel()
-	err = c.wait(limited, func() (bool, error) {
-		runs = n.lives()
-		return !n.starting && n.reported.passes > 0, nil
-	})
+	err = c.owners.submit(cl.Name, &supervise.Settle{Node: id})(limited)
 	if errors.Is(err, context.DeadlineExceeded) && ctx.Err() == nil {
 		err = nil
 	}
-	return runs, err
+	return c.owners.view(cl.Name, spec).lives, err
 }

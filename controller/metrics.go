@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/wiber/wiber/controller/apiserver"
+	"github.com/wiber/wiber/controller/internal/supervise"
 )
 
 // passes counts the reconcile passes, separately for clusters and for nodes.
@@ -15,11 +16,12 @@ type passCount struct {
 	nanos          atomic.Int64
 }
 
-// count adds one pass over the cluster or node k. took is the duration of the pass, and err is not
-// nil if the pass failed.
-func (p *passes) count(k key, took time.Duration, err error) {
+// count adds one step. It is a pass over a node if its input is about one. took includes the effects
+// that are not tasks, and err is not nil if one of them failed.
+func (p *passes) count(in supervise.Input, took time.Duration, err error) {
 	of := &p.nodes
-	if k.node == "" {
+	switch in.(type) {
+	case supervise.Applied, supervise.Begin, supervise.Tick, supervise.Requested, supervise.Canceled, supervise.StoppedSet, supervise.Deleted:
 		of = &p.clusters
 	}
 	of.passes.Add(1)

@@ -5,6 +5,8 @@ import (
 	"testing"
 	"time"
 
+	"github.com/wiber/wiber/controller/apiserver"
+	"github.com/wiber/wiber/controller/internal/supervise"
 	"github.com/wiber/wiber/manifests/v1alpha1"
 )
 
@@ -48,4 +50,17 @@ func TestEventsAreCounted(t *testing.T) {
 			t.Errorf("%q", listed)
 		}
 	})
+}
+
+func TestFailedPassesAreCounted(t *testing.T) {
+	var p passes
+	p.count(supervise.Tick{}, time.Second, nil)
+	p.count(supervise.Probed{}, time.Second, nil)
+	p.count(supervise.Exited{}, 2*time.Second, syscall.EIO)
+	if got, want := p.nodes.metrics("node"), (apiserver.PassMetrics{Kind: "node", Passes: 2, Failed: 1, Time: 3 * time.Second}); got != want {
+		t.Errorf("%+v", got)
+	}
+	if got, want := p.clusters.metrics("cluster"), (apiserver.PassMetrics{Kind: "cluster", Passes: 1, Time: time.Second}); got != want {
+		t.Errorf("%+v", got)
+	}
 }

@@ -1,7 +1,6 @@
 package controller
 
 import (
-	"context"
 	"errors"
 	"fmt"
 	"slices"
@@ -12,6 +11,7 @@ import (
 	"github.com/wiber/wiber/controller/internal/datadir"
 	"github.com/wiber/wiber/controller/internal/nodeapi"
 	"github.com/wiber/wiber/controller/internal/share"
+	"github.com/wiber/wiber/controller/internal/supervise"
 	"github.com/wiber/wiber/controller/plan"
 	"github.com/wiber/wiber/controller/store"
 	"github.com/wiber/wiber/manifests/v1alpha1"
@@ -92,11 +92,8 @@ func (c *Controller) writeCluster(cl *v1alpha1.Cluster, create, dryRun bool) (pu
 func (c *Controller) putCluster(cl *v1alpha1.Cluster, create, dryRun bool) (apiserver.Put, error) {
 	c.applyMu.Lock()
 	defer c.applyMu.Unlock()
-	c.mu.Lock()
-	down := c.down
-	c.mu.Unlock()
-	if down != "" {
-		return apiserver.Put{}, v1alpha1.NewStatus(v1alpha1.ReasonServiceUnavailable, "%s", down)
+	if c.down.Load() {
+		return apiserver.Put{}, v1alpha1.NewStatus(v1alpha1.ReasonServiceUnavailable, "%s", supervise.ShuttingDown)
 	}
 	old, err := c.cluster(cl.Name)
 	switch {
@@ -119,7 +116,7 @@ func (c *Controller) putCluster(cl *v1alpha1.Cluster, create, dryRun bool) (apis
 		cl.Spec.DataRoot = dataroot.Resolve(cl.Spec.DataRoot)
 	}
 	if err := c.admit(cl, old); err != nil {
-		return apiserver.Put{}, c.refused(key{cluster: cl.Name}, dryRun || old == nil, err)
+		return apiserver.Put{}, c.refused(cl.Name, dryRun || old == nil, err)
 	}
 	delete(cl.Annotations, datadir.PurgeAnnotation)
 	if old == nil {
@@ -190,7 +187,7 @@ func (c *Controller) foreignPorts(cl *v1alpha1.Cluster) v1alpha1.FieldErrors {
 		if n.Stopped || !c.isHere(n) {
 			continue
 		}
-		if err := c.portsFree(c.ctx, key{cl.Name, n.ID}, &cl.Spec, n); err != nil {
+		if err := c.prober(cl.Name).portsFree(c.ctx, &cl.Spec, n); err != nil {
 			field := "port"
 			if errors.Is(err, errKafkaPort) {
 				field = "kafkaPort"
@@ -211,7 +208,7 @@ func (c *Controller) takenKafkaPorts(cl, old *v1alpha1.Cluster) v1alpha1.FieldEr
 		if was, _ := old.Spec.Node(n.ID); n.Stopped || n.KafkaPort == was.KafkaPort || !c.isHere(n) {
 			continue
 		}
-		if err := c.portFree(n, "tcp", n.KafkaPort); err != nil {
+		if err := portFree(c.procs, n, "tcp", n.KafkaPort); err != nil {
 			errs = append(errs, v1alpha1.FieldError{Field: fmt.Sprintf("spec.nodes[%d].kafkaPort", i), Message: err.Error()})
 		}
 	}
@@ -250,81 +247,4 @@ func changes(old, cl *v1alpha1.Cluster) []string {
 		warnings = append(warnings, fmt.Sprintf("restarts %s, one after the other, to apply the new settings", strings.Join(running, ", ")))
 	}
 	return warnings
-}
-
-// DeleteCluster implements apiserver.Backend.
-func (c *Controller) DeleteCluster(ctx context.Context, name string, withData, dryRun bool) (warnings []string, err error) {
-	cl, err := c.cluster(name)
-	if err != nil || dryRun {
-		return nil, err
-	}
-	var uid string
-	elsewhere := c.nodesElsewhere(cl)
-	peers, err := c.share.Change(c.ctx, name, &cl.Spec, func() (err error) {
-		uid, err = c.beginDeletion(name, withData)
-		return err
-	})
-	if err != nil {
-		return nil, err
-	}
-	err = c.wait(ctx, func() (bool, error) {
-		now, err := c.cluster(name)
-		if v1alpha1.ReasonOf(err) == v1alpha1.ReasonNotFound {
-			return true, nil
-		}
-		return err == nil && now.UID != uid, err
-	})
-	warnings = c.keptOf(uid)
-	for _, n := range elsewhere {
-		if !peers.Reached(n) || !c.awaitExit(ctx, cl, n) {
-			warnings = append(warnings, fmt.Sprintf("%s is on %s; it stops when the controller of that machine learns of the deletion, and keeps running if there is none", n.ID, n.Host))
-		}
-	}
-	return warnings, err
-}
-
-// beginDeletion marks a cluster as deleted, and returns its uid. It adds an entry to c.kept, in
-// which a purge lists the folders that it could not remove. The caller must wait for the deletion
-// to finish and then call keptOf, which removes that entry.
-func (c *Controller) beginDeletion(name string, withData bool) (uid string, err error) {
-	c.applyMu.Lock()
-	defer c.applyMu.Unlock()
-	cl, err := c.cluster(name)
-	if err != nil {
-		return "", err
-	}
-	c.mu.Lock()
-	c.kept[cl.UID] = nil
-	c.mu.Unlock()
-	if err := c.markDeleted(cl, withData); err != nil {
-		c.keptOf(cl.UID)
-		return "", err
-	}
-	return cl.UID, nil
-}
-
-// markDeleted starts the deletion of a cluster. applyMu must be held.
-func (c *Controller) markDeleted(cl *v1alpha1.Cluster, withData bool) error {
-	datadir.SetPurge(cl, withData)
-	if err := c.store.MarkDeleted(cl); err != nil {
-		return apiError(cl, err)
-	}
-	c.clients.Retire(cl.Name)
-	c.log.Info("cluster is being deleted", "cluster", cl.Name, "purge", withData)
-	if withData {
-		c.events.Normal(cl.Name, "", v1alpha1.EventDeleting, "stopping its nodes and removing their data")
-	} else {
-		c.events.Normal(cl.Name, "", v1alpha1.EventDeleting, "stopping its nodes; their data is kept")
-	}
-	return nil
-}
-
-// keptOf returns a message for each folder that could not be removed when the cluster with this uid
-// was deleted with its data. It then removes the cluster's entry from c.kept.
-func (c *Controller) keptOf(uid string) (kept []string) {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	kept = c.kept[uid]
-	delete(c.kept, uid)
-	return kept
 }

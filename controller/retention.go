@@ -65,7 +65,7 @@ func (c *Controller) awaitTopicList(cl *v1alpha1.Cluster) ([]v1alpha1.Topic, err
 		if ctx.Err() == nil {
 			why = err
 		}
-		if !shouldRun || !pause(ctx, c.clock, probeStarting) {
+		if !shouldRun || !pause(ctx, c.clock, pollEvery) {
 			return nil, why
 		}
 	}

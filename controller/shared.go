@@ -5,11 +5,13 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"time"
 
 	"github.com/wiber/wiber/controller/apiserver"
 	"github.com/wiber/wiber/controller/internal/datadir"
 	"github.com/wiber/wiber/controller/internal/nodeapi"
 	"github.com/wiber/wiber/controller/internal/share"
+	"github.com/wiber/wiber/controller/internal/supervise"
 	"github.com/wiber/wiber/controller/store"
 	"github.com/wiber/wiber/manifests/v1alpha1"
 )
@@ -27,15 +29,17 @@ func (v clusterView) IsHere(n v1alpha1.NodeSpec) bool { return v.c.isHere(n) }
 
 // Serves implements share.Machine.
 func (v clusterView) Serves(cluster string) bool {
-	v.c.mu.Lock()
-	defer v.c.mu.Unlock()
-	return slices.ContainsFunc(v.c.nodesLocked(cluster), func(n *node) bool { return n.observed.Ready && !n.observed.Elsewhere })
+	cl, err := v.c.cluster(cluster)
+	return err == nil && slices.ContainsFunc(cl.Spec.Nodes, func(spec v1alpha1.NodeSpec) bool {
+		n := v.c.owners.view(cluster, spec)
+		return n.ready && !n.elsewhere
+	})
 }
 
 // Changed implements share.Machine.
 func (v clusterView) Changed(cluster string) {
 	v.c.permissions.current.Store(false)
-	v.c.queue.Add(key{cluster: cluster})
+	v.c.owners.changed(cluster)
 }
 
 // Delete implements share.Machine.
@@ -85,13 +89,10 @@ func (v clusterView) Take(cl *v1alpha1.Cluster, ids v1alpha1.ClusterIDs, deleted
 // cluster. old is this controller's own copy, or nil if it has none. If old is nil, admitCopy also
 // locks the cluster's data root, the folder that contains the folders of its nodes.
 func (c *Controller) admitCopy(cl, old *v1alpha1.Cluster, ids v1alpha1.ClusterIDs) error {
-	c.mu.Lock()
-	down := c.down
-	c.mu.Unlock()
 	errs := cl.Validate()
 	switch {
-	case down != "":
-		return errors.New(down)
+	case c.down.Load():
+		return errors.New(supervise.ShuttingDown)
 	case len(errs) > 0:
 		return errs
 	case share.OnLoopback(&cl.Spec):
@@ -130,12 +131,15 @@ func (c *Controller) countLabelChange(old, cl *v1alpha1.Cluster, result store.Re
 	return c.store.Replace(cl)
 }
 
+// pollEvery is the interval between requests to nodes while an API request waits for them.
+const pollEvery = 200 * time.Millisecond
+
 // awaitExit waits until n, a node of a deleted cluster, has been stopped by the controller of
 // another machine. It returns false if the node still runs after its grace period.
 func (c *Controller) awaitExit(ctx context.Context, cl *v1alpha1.Cluster, n v1alpha1.NodeSpec) bool {
 	ctx, cancel := context.WithTimeout(ctx, cl.Spec.TerminationGracePeriod.Duration()+share.Timeout)
 	defer cancel()
-	for c.isServing(ctx, cl, n) && pause(ctx, c.clock, probeStarting) {
+	for c.isServing(ctx, cl, n) && pause(ctx, c.clock, pollEvery) {
 	}
 	return ctx.Err() == nil
 }

@@ -7,7 +7,9 @@ import (
 
 	"github.com/wiber/wiber/controller/apiserver"
 	"github.com/wiber/wiber/controller/internal/datadir"
+	"github.com/wiber/wiber/controller/internal/supervise"
 	"github.com/wiber/wiber/controller/proc"
+	"github.com/wiber/wiber/manifests/v1alpha1"
 )
 
 // Shutdown implements apiserver.Backend. It continues even if the request is canceled, because a
@@ -19,44 +21,25 @@ func (c *Controller) Shutdown(ctx context.Context, withData bool) (apiserver.Shu
 	if self, err := c.procs.Identify(out.PID); err == nil {
 		out.Identity = self
 	}
+	c.log.Info("shutdown", "purge", withData)
+	defer c.end()
+	c.down.Store(true)
 	clusters, err := c.pickClusters("")
 	if err != nil {
 		return out, err
 	}
-	c.log.Info("shutdown", "purge", withData)
-	defer c.end()
-	c.mu.Lock()
-	c.down = "the controller and its nodes are shutting down"
 	for _, cl := range clusters {
 		for _, spec := range cl.Spec.Nodes {
-			n := c.nodeLocked(key{cl.Name, spec.ID})
-			if n.livesHere() {
-				out.Stopped = append(out.Stopped, cl.Name+"/"+spec.ID)
-			} else if n.lives() {
+			if v := c.owners.view(cl.Name, spec); v.lives && v.elsewhere {
 				out.Elsewhere = append(out.Elsewhere, spec)
+			} else if v.lives {
+				out.Stopped = append(out.Stopped, cl.Name+"/"+spec.ID)
 			}
-			c.queue.Add(n.key)
 		}
-		c.queue.Add(key{cluster: cl.Name})
 	}
-	c.mu.Unlock()
-	err = c.wait(context.WithoutCancel(ctx), func() (bool, error) {
-		for _, n := range c.nodesLocked("") {
-			if n.livesHere() || n.reported.passes == 0 {
-				return false, nil
-			}
-		}
-		return true, nil
-	})
+	err = c.owners.requestAll(context.WithoutCancel(ctx), clusters, func(*v1alpha1.Cluster) supervise.Request { return new(supervise.Shutdown) })
 	if err != nil {
 		return out, err
-	}
-	for _, cl := range clusters {
-		for _, id := range ids(&cl) {
-			if err := c.store.ForgetFailures(cl.Name, id); err != nil {
-				return out, err
-			}
-		}
 	}
 	if withData {
 		for _, cl := range clusters {

@@ -5,93 +5,57 @@ import (
 	"crypto/sha256"
 	"encoding/hex"
 	"encoding/json"
-	"errors"
 	"fmt"
-	"path/filepath"
 	"strings"
-	"time"
 
 	"github.com/wiber/wiber/controller/internal/datadir"
+	"github.com/wiber/wiber/controller/internal/supervise"
 	"github.com/wiber/wiber/controller/proc"
 	"github.com/wiber/wiber/manifests/v1alpha1"
 )
 
-// start starts the node's process.
-//
-// The node's record (store.Run) is written twice. The first write happens before the process
-// starts. The second adds the identity of the process, and happens before the start is reported. If
-// the controller exits between the two writes, the next controller finds the process by asking the
-// node's HTTP port. Until the node answers there, the lock that the process holds on its log file
-// prevents a second process from being started.
-func (c *Controller) start(ctx context.Context, n *node) error {
-	file, cl, err := c.files.Write(n.key.cluster)
+// prepare writes the cluster file, creates the node's folder, and checks that the node may start.
+func (c *Controller) prepare(ctx context.Context, e supervise.Prepare) (in supervise.Prepared) {
+	in.Node = e.Spec.ID
+	file, cl, err := c.files.Write(e.Cluster.Name)
 	if err != nil && (cl == nil || !datadir.HasSettings(file, cl)) {
-		return err
+		in.Err = err
+		return in
 	}
-	spec, ok := cl.Spec.Node(n.key.node)
-	if !ok {
-		return errors.New("it has been removed from the spec")
+	in.Settings = cl.Spec.SettingsHash()
+	if in.Err = c.share.CheckMayJoin(cl, e.Spec.ID); in.Err != nil {
+		return in
 	}
-	if spec.Host != n.machine.place.host {
-		return errors.New("its host has just changed")
+	if in.Err = c.folders.MissingData(cl); in.Err != nil {
+		return in
 	}
-	if err := c.share.CheckMayJoin(cl, spec.ID); err != nil {
-		return err
+	if in.Err = c.roots.Take(ctx, cl.Spec.DataRoot, e.Spec.ID); in.Err != nil {
+		return in
 	}
-	if err := c.folders.MissingData(cl); err != nil {
-		return err
+	if in.Linked = datadir.LinkedKey(cl, c.o.key); in.Linked != nil {
+		for _, spec := range cl.Spec.Nodes { // they may be running without having been adopted yet
+			if answer, err := c.o.nodes.Identity(ctx, httpAddress(spec)); err == nil && answer.Cluster == cl.Name {
+				in.KeyIDs = append(in.KeyIDs, answer.KeyID)
+			}
+		}
 	}
-	if err := c.roots.Take(c.ctx, cl.Spec.DataRoot, spec.ID); err != nil {
-		return err
+	in.Err = c.prober(cl.Name).portsFree(ctx, &cl.Spec, e.Spec)
+	return in
+}
+
+// start starts a node's process. It first writes the key file again if that is missing.
+func (c *Controller) start(e supervise.Start) (proc.Process, error) {
+	run := e.Record
+	restored, err := e.Key.Restore(e.Key.Path)
+	if restored {
+		c.log.Warn("the key file was missing and has been restored", "file", e.Key.Path)
+		c.events.Warning(run.Cluster, run.Node, v1alpha1.EventKeyRestored, "the key file %s was missing and has been restored", e.Key.Path)
 	}
-	shared := c.keyOf(ctx, n, cl)
-	if err := c.keepKey(n.key, cl, shared); err != nil {
-		return err
-	}
-	if err := c.portsFree(ctx, n.key, &cl.Spec, spec); err != nil {
-		return err
-	}
-	if err := c.releaseIf(n, func(h *holding) bool { return h.expired(c.clock.Mono()) }); err != nil {
-		return err
-	}
-	run := n.machine.run
-	run.Process = nil
-	run.Starts++
-	run.StartedAt = c.clock.Now()
-	run.Executable, run.DataDir = c.exe, filepath.Join(cl.Spec.DataRoot, spec.ID)
-	run.LogFile = datadir.LogFile(cl.Spec.DataRoot, spec.ID)
-	run.Ports = []int{spec.Port, spec.PeerPort, spec.HTTPPort, spec.KafkaPort}
-	run.Address = n.machine.place.address
-	run.Settings, run.Generation = cl.Spec.SettingsHash(), cl.Generation
-	run.KeyID = shared.ID()
-	run.NextStart = time.Time{}
-	run.Stopping = false
-	run.Incarnation = 0
-	run.EndLine = ""
-	if run.Again {
-		run.Again = false
-		run.Restarts++
-		run.RestartedAt = run.StartedAt
-	}
-	if err := c.store.PutRun(run); err != nil {
-		return err
-	}
-	p, err := c.procs.Start(proc.Spec{
-		Node:       n.key.node,
-		Executable: run.Executable,
-		Args:       append([]string{"node", "--id", spec.ID, "--config", file, "--data-root", cl.Spec.DataRoot, "--key-file", shared.Path}, c.accessArgs()...),
-		Dir:        run.DataDir,
-		LogFile:    run.LogFile,
-	})
 	if err != nil {
-		return err
+		return nil, err
 	}
-	id := p.Identity()
-	run.Process = &id
-	n.machine.run = run
-	c.attach(n, p, false)
-	n.machine.unsaved = true // reconcileNode saves the record before it reports the start
-	return nil
+	args := []string{"node", "--id", run.Node, "--config", c.files.Path(run.Cluster), "--data-root", e.DataRoot, "--key-file", e.Key.Path}
+	return c.procs.Start(proc.Spec{Node: run.Node, Executable: run.Executable, Args: append(args, c.accessArgs()...), Dir: run.DataDir, LogFile: run.LogFile})
 }
 
 // accessArgs returns the command-line arguments that give a node's HTTP server the same allowed
@@ -107,19 +71,6 @@ func (c *Controller) accessArgs() (args []string) {
 		args = append(args, "--tls-cert", own.Cert, "--tls-key", own.Key)
 	}
 	return args
-}
-
-// wantedHash returns a hash of the parts of the spec that affect the node with this id. A halted
-// node is started again when this hash changes, because the new spec may have fixed the cause.
-func wantedHash(spec *v1alpha1.ClusterSpec, id string) string {
-	s := (&v1alpha1.Cluster{Spec: *spec}).Clone().Spec
-	s.Access = nil
-	for i := range s.Nodes {
-		if s.Nodes[i].ID != id {
-			s.Nodes[i].Stopped, s.Nodes[i].Labels = false, nil
-		}
-	}
-	return hash(s)
 }
 
 func hash(v any) string {

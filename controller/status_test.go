@@ -1,8 +1,8 @@
 package controller
 
 import (
+	"strconv"
 	"testing"
-	"testing/synctest"
 
 	"github.com/wiber/wiber/manifests/v1alpha1"
 )
@@ -12,20 +12,19 @@ func TestClusterIsReadyAfterItsNodes(t *testing.T) {
 	t.Parallel()
 	story(t, func(t *testing.T, w *world) {
 		w.running(nil)
-		ready := func() bool {
-			cl, err := w.Cluster("demo")
-			must(t, err)
-			return v1alpha1.IsConditionTrue(cl.Status.Conditions, v1alpha1.ClusterReady)
-		}
-
-		n2, err := w.Node("", "n2")
+		// The store numbers its writes, and nothing is written after the cluster has become Ready.
+		cl, err := w.Cluster("demo")
 		must(t, err)
-		v1alpha1.SetCondition(&n2.Status.Conditions, v1alpha1.Condition{Type: v1alpha1.NodeReady, Status: v1alpha1.ConditionFalse})
-		must(t, w.store.UpdateStatus(n2))
-		synctest.Wait()
-		if ready() {
-			t.Errorf("the cluster is ready, and its nodes are not:\n%s", w.picture())
+		written, err := strconv.Atoi(cl.ResourceVersion)
+		must(t, err)
+		for _, id := range ids(cl) {
+			n, err := w.Node("", id)
+			must(t, err)
+			version, err := strconv.Atoi(n.ResourceVersion)
+			must(t, err)
+			if version > written || !v1alpha1.IsConditionTrue(n.Status.Conditions, v1alpha1.NodeReady) {
+				t.Errorf("the cluster was Ready at version %d, and %s has version %d:\n%s", written, id, version, w.picture())
+			}
 		}
-		w.within(everyResync, "the cluster is ready once n2 says so", ready)
 	})
 }

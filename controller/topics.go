@@ -11,11 +11,11 @@ type topicBackend = nodeapi.Backend
 
 // NodeAddr implements apiserver.Backend.
 func (c *Controller) NodeAddr(cluster, id string) (string, error) {
-	_, spec, err := c.pickNode(cluster, id)
+	cl, spec, err := c.pickNode(cluster, id)
 	if err != nil {
 		return "", err
 	}
-	return nodeapi.Address(spec, spec.HTTPPort), nil
+	return httpAddress(c.owners.view(cl.Name, spec).listening), nil
 }
 
 // clusterView is the controller as its parts see it. It implements nodeapi.Clusters,
@@ -26,18 +26,10 @@ func (v clusterView) Pick(name string) (*v1alpha1.Cluster, error)  { return v.c.
 func (v clusterView) List(name string) ([]v1alpha1.Cluster, error) { return v.c.pickClusters(name) }
 
 func (v clusterView) Nodes(cl *v1alpha1.Cluster) (nodes []nodeapi.Node) {
-	c := v.c
-	c.mu.Lock()
-	defer c.mu.Unlock()
 	for _, spec := range cl.Spec.Nodes {
-		n := c.nodeLocked(key{cl.Name, spec.ID})
-		nodes = append(nodes, nodeapi.Node{
-			Addr:     nodeapi.Address(spec, spec.HTTPPort),
-			Alive:    n.observed.Alive,
-			Ready:    n.observed.Ready,
-			Expected: n.observed.Alive || !spec.Stopped && c.heldLocked(n) == nil && n.observed.Halted == "",
-			Groups:   n.groups,
-		})
+		n := v.c.owners.view(cl.Name, spec)
+		nodes = append(nodes, nodeapi.Node{Addr: httpAddress(n.listening), Alive: n.alive, Ready: n.ready,
+			Expected: n.alive || !spec.Stopped && !n.keptDown, Groups: n.groups})
 	}
 	return nodes
 }

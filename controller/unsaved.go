@@ -27,6 +27,7 @@ func (c *Controller) runSave(ctx context.Context) {
 			return
 		case <-ticker.C():
 		}
+		c.rewriteFiles()
 		err := c.store.Save()
 		if is := err != nil; is != was {
 			was = is
@@ -35,8 +36,21 @@ func (c *Controller) runSave(ctx context.Context) {
 	}
 }
 
+// rewriteFiles writes the cluster files that are outdated because a write has failed. Running nodes
+// read spec.access from them. The first failure has been logged, so errors are ignored.
+func (c *Controller) rewriteFiles() {
+	c.applyMu.Lock() // a file that is written after a deletion would bring its cluster back
+	defer c.applyMu.Unlock()
+	clusters, _ := c.pickClusters("")
+	for _, cl := range clusters {
+		if cl.DeletionTimestamp == nil {
+			_, _, _ = c.files.Write(cl.Name)
+		}
+	}
+}
+
 // reportUnsaved is called when saving the state has started to fail, and when it works again. It
-// logs which of the two happened, and queues each cluster for a status update. A failure is also
+// logs which of the two happened, and has the status of each cluster updated. A failure is also
 // recorded as an event of each cluster.
 func (c *Controller) reportUnsaved() {
 	unsaved := c.Unsaved()
@@ -50,11 +64,10 @@ func (c *Controller) reportUnsaved() {
 		c.log.Error("cannot list the clusters", "err", err)
 	}
 	for _, cl := range clusters {
-		k := key{cluster: cl.Name}
 		if unsaved != "" {
-			c.events.Warning(k.cluster, k.node, v1alpha1.EventNotSaved, "%s", unsaved)
+			c.events.Warning(cl.Name, "", v1alpha1.EventNotSaved, "%s", unsaved)
 		}
-		c.queue.Add(k)
+		c.owners.changed(cl.Name)
 	}
 }
 
