@@ -49,7 +49,8 @@ const maxFileBytes = 1 << 10
 // its value.
 type Key struct {
 	secret [Bytes]byte
-	second *Key // accepted from others, but not used by this process; nil if the file has only one key
+	second *Key   // accepted from others, but not used by this process; nil if the file has only one key
+	id     string // what ID returns
 	signer *ecdsa.PrivateKey
 	ca     *x509.Certificate
 	// remote and local are TLS configurations with this process's certificate. Each is used both to
@@ -65,10 +66,12 @@ func New(secret [Bytes]byte) (*Key, error) { return newWithSecond([][Bytes]byte{
 // newWithSecond returns a Key from one or two secrets.
 func newWithSecond(secrets [][Bytes]byte) (k *Key, err error) {
 	k = &Key{secret: secrets[0]}
+	k.id = hex.EncodeToString(k.derive("", "id", 8))
 	if len(secrets) > 1 {
 		if k.second, err = New(secrets[1]); err != nil {
 			return nil, err
 		}
+		k.id += "," + k.second.id
 	}
 	if err := k.configure(); err != nil {
 		return nil, fmt.Errorf("make a certificate from the key: %w", err)
@@ -282,13 +285,7 @@ func (k *Key) SecondPassword(name string) string { return cmp.Or(k.second, k).Pa
 
 // ID returns a string that identifies the key without revealing it. If the file has a second key,
 // the string continues with a comma and the id of that key.
-func (k *Key) ID() string {
-	var ids []string
-	for _, each := range k.All() {
-		ids = append(ids, hex.EncodeToString(each.derive("", "id", 8)))
-	}
-	return strings.Join(ids, ",")
-}
+func (k *Key) ID() string { return k.id }
 
 // WorksWith reports whether this process can connect to another process whose Key has the given ID.
 // That requires each of the two processes to accept the key that the other uses.
