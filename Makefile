@@ -118,6 +118,10 @@ kill: ## nodes and the controller killed at random: SECONDS=60, SEED=4711
 replace: ## how long after a node's death its replacement is started, beyond the back-off
 	$(GO) test -run '^$$' -bench '^BenchmarkReplacement' -benchtime 12x -timeout 60m ./cmd/e2e
 
+.PHONY: idle-clusters
+idle-clusters: ## processor time and memory of a controller with 20 idle clusters
+	$(GO) test -run '^$$' -bench '^BenchmarkIdleClusters' -benchtime 6x -timeout 60m ./cmd/e2e
+
 .PHONY: gap
 gap: ## how long a publisher stops when the leader of its shard is killed: RUNS=20
 	WIBER_E2E_GAP_RUNS=$(RUNS) $(GO) test -count=1 -v -timeout 60m -run '^TestLeaderKill' ./cmd/e2e

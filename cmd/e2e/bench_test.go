@@ -267,15 +267,21 @@ func (m *bench) cpu() time.Duration { return m.cpuOf(m.names...) }
 
 func (m *bench) cpuOf(nodes ...string) (sum time.Duration) {
 	for _, node := range nodes {
-		stat, err := os.ReadFile(fmt.Sprintf("/proc/%d/stat", m.nodes[node].Process.Pid))
-		if err != nil {
-			m.b.Fatal(err)
-		}
-		fields := strings.Fields(string(stat[bytes.LastIndexByte(stat, ')')+1:]))
-		for _, f := range fields[11:13] { // user and system time, in hundredths of a second
-			n, _ := strconv.Atoi(f)
-			sum += time.Duration(n) * 10 * time.Millisecond
-		}
+		sum += processCPU(m.b, m.nodes[node].Process.Pid)
+	}
+	return sum
+}
+
+// processCPU returns the processor time that a process has used.
+func processCPU(t testing.TB, pid int) (sum time.Duration) {
+	stat, err := os.ReadFile(fmt.Sprintf("/proc/%d/stat", pid))
+	if err != nil {
+		t.Fatal(err)
+	}
+	fields := strings.Fields(string(stat[bytes.LastIndexByte(stat, ')')+1:]))
+	for _, f := range fields[11:13] { // user and system time, in hundredths of a second
+		n, _ := strconv.Atoi(f)
+		sum += time.Duration(n) * 10 * time.Millisecond
 	}
 	return sum
 }

@@ -2,6 +2,7 @@ package e2e
 
 import (
 	"errors"
+	"fmt"
 	"os"
 	"path/filepath"
 	"syscall"
@@ -14,23 +15,27 @@ import (
 // BenchmarkReplacement is run by "make replace". It measures the time from the kill of a node to
 // the start of the node's next process, excluding the back-off. Each iteration is one kill. In the
 // sub-benchmark "adopted", the killed node was started by a previous controller, not by the running
-// one.
+// one. In "beside-hung", another of five nodes is paused.
 //
 // The controller replaces a node's console.log just before it starts the new process. So the
 // benchmark detects the start by checking every millisecond whether console.log is a new file.
 func BenchmarkReplacement(b *testing.B) {
-	for _, adopted := range []bool{false, true} {
-		name := "started"
-		if adopted {
-			name = "adopted"
-		}
+	for _, name := range []string{"started", "adopted", "beside-hung"} {
 		b.Run(name, func(b *testing.B) {
-			s := newSupervisor(b, manifest{})
+			m := manifest{}
+			if name == "beside-hung" {
+				m.nodes = 5
+			}
+			s := newSupervisor(b, m)
 			s.apply()
+			if name == "beside-hung" {
+				s.run("kill", "n5", "--signal", "STOP")
+				s.names = s.names[:4]
+			}
 			describeMachine(b, s.dir)
 			numbers := sample{}
 			for i := 0; b.Loop(); i++ {
-				if adopted {
+				if name == "adopted" {
 					s.kill()
 					s.begin()
 					s.awaitReady(s.names...)
@@ -40,6 +45,38 @@ func BenchmarkReplacement(b *testing.B) {
 			numbers.report(b, "beyond-back-off-ms", "seen-after-ms", "exec-to-ready-ms")
 		})
 	}
+}
+
+// BenchmarkIdleClusters is run by "make idle-clusters". It measures what 20 clusters of three nodes
+// without clients cost their controller.
+func BenchmarkIdleClusters(b *testing.B) {
+	const clusters, window = 20, 5 * time.Second
+	s := newSupervisor(b, manifest{})
+	s.apply()
+	describeMachine(b, s.dir)
+	for i := 1; i < clusters; i++ {
+		base, held, err := freePorts(s.host, 3)
+		if err != nil {
+			b.Fatal(err)
+		}
+		defer held.Close()
+		text := fmt.Sprintf("apiVersion: wiber.dev/v1alpha1\nkind: Cluster\nmetadata: {name: c%d}\nspec:\n  dataRoot: c%[1]d\n  nodes:\n", i)
+		for n := range 3 {
+			text += fmt.Sprintf("    - {id: n%d, port: %d}\n", n+1, base+n)
+		}
+		s.run("apply", "-f", s.write("more.yaml", text))
+	}
+	s.run("wait", "clusters", "--all", "--for=condition=Ready")
+	wait(window)
+	numbers, pid := sample{}, s.cmd.Process.Pid
+	for b.Loop() {
+		cpu, at := processCPU(b, pid), clock.Mono()
+		wait(window)
+		numbers.add("cpu-%", 100*(processCPU(b, pid)-cpu).Seconds()/(clock.Mono()-at).Seconds())
+		rss, _ := memoryOf(b, pid)
+		numbers.add("rss-MB", rss)
+	}
+	numbers.report(b, "cpu-%", "rss-MB")
 }
 
 // replacement kills a node, waits until the node is ready again, and adds the measured times to
