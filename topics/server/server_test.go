@@ -116,7 +116,12 @@ func TestATopicThatCannotBeCreated(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			st := newStory(t)
 			st.hear("", 1)
-			st.fake.OnEnsure(func(context.Context, string) error { return c.err })
+			st.fake.OnEnsure(func(ctx context.Context, _ string) error {
+				if c.err == context.DeadlineExceeded {
+					<-ctx.Done() // the session retries at once for as long as the publish has time
+				}
+				return c.err
+			})
 			st.say("", "PUB a x", "PING")
 			st.expect("", c.want, "PONG")
 		})
