@@ -42,7 +42,7 @@ var buildCurrent = sync.OnceValues(func() (string, error) { return build(reposit
 
 func build(tree, name string) (string, error) {
 	program := filepath.Join(programs, name)
-	if out, err := exec.Command("go", "build", "-C", tree, "-o", program, "./cmd/wiberctl").CombinedOutput(); err != nil {
+	if out, err := exec.Command("go", "build", "-C", tree, "-ldflags=-w", "-o", program, "./cmd/wiberctl").CombinedOutput(); err != nil {
 		return "", fmt.Errorf("build wiberctl: %w\n%s", err, out)
 	}
 	return program, nil
