@@ -15,7 +15,7 @@ import (
 var firstSeed = map[string]uint64{
 	planted.AgeByTimestamps:       4,
 	planted.ChainWithoutMessages:  21,
-	planted.ClosedUnsynchronised:  11,
+	planted.ClosedUnsynchronised:  13,
 	planted.ErasedAccepted:        4,
 	planted.ForgedStart:           9,
 	planted.ForgedTerm:            5,
