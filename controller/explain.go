@@ -3,12 +3,22 @@ package controller
 import (
 	"context"
 
+	"github.com/wiber/wiber/controller/internal/datadir"
 	"github.com/wiber/wiber/controller/internal/explain"
+	"github.com/wiber/wiber/controller/internal/supervise"
 	"github.com/wiber/wiber/manifests/v1alpha1"
+	"github.com/wiber/wiber/timesvc"
 )
 
 // Explain says why a cluster, a node or a shard is in its state. It serves the routes …/why.
 func (c *Controller) Explain(ctx context.Context, cluster, kind, name string) (*v1alpha1.Explanation, error) {
+	if kind == v1alpha1.KindNode {
+		cl, _, err := c.pickNode(cluster, name)
+		if err != nil {
+			return nil, err
+		}
+		cluster = cl.Name
+	}
 	v, err := viewOf(c, cluster)
 	if err != nil {
 		return nil, err
@@ -33,6 +43,10 @@ func viewOf(c *Controller, cluster string) (*explain.View, error) {
 	if err != nil {
 		return nil, err
 	}
+	state, err := cloneOf(c, cl.Name)
+	if err != nil {
+		return nil, err
+	}
 	all, err := c.Clusters("")
 	if err != nil {
 		return nil, err
@@ -42,7 +56,11 @@ func viewOf(c *Controller, cluster string) (*explain.View, error) {
 		return nil, err
 	}
 	events, err := c.Events(cl.Name, v1alpha1.ObjectReference{})
-	return &explain.View{Now: c.clock.Now(), Cluster: cl, Nodes: nodes.Items, Events: events.Items, Several: len(all.Items) > 1}, err
+	if err != nil {
+		return nil, err
+	}
+	now := timeOf(c.clock)
+	return &explain.View{Now: now.Wall, Cluster: cl, Nodes: nodes.Items, Events: events.Items, Why: state.Why(now), Several: len(all.Items) > 1}, nil
 }
 
 // Plan returns what applying some clusters and topics would do. It serves the route …/plan.
@@ -53,11 +71,60 @@ func (c *Controller) Plan(ctx context.Context, cluster string, objects []v1alpha
 // planSource implements explain.Source for a running controller.
 type planSource struct{ clusterView }
 
-func (s planSource) Preview(_ context.Context, cl *v1alpha1.Cluster) (v1alpha1.ObjectPlan, error) {
-	put, err := s.c.PutCluster(cl, true)
-	return v1alpha1.ObjectPlan{Result: put.Result, Warnings: put.Warnings}, err
+func (s planSource) Preview(ctx context.Context, cl *v1alpha1.Cluster) (v1alpha1.ObjectPlan, error) {
+	old, _ := s.Pick(cl.Name) // nil for a new cluster; putCluster reports other errors
+	put, err := s.c.putCluster(cl, false, true)
+	if err != nil {
+		return v1alpha1.ObjectPlan{}, err
+	}
+	change, err := previewChange(ctx, s.c, old, cl)
+	entry := change.Entry(put.Result)
+	if old == nil {
+		entry.Warnings = append(entry.Warnings, s.c.keptDataWarnings(cl)...)
+	}
+	return entry, err
 }
 
 func (s planSource) Topics(ctx context.Context, cl *v1alpha1.Cluster) ([]v1alpha1.Topic, error) {
 	return s.c.awaitTopicList(cl)
+}
+
+// previewChange returns what would follow if cl replaced old, which is nil for a new cluster. After
+// an error, the change has an empty preview.
+func previewChange(ctx context.Context, c *Controller, old, cl *v1alpha1.Cluster) (change *explain.Change, err error) {
+	change = &explain.Change{Old: old, New: cl}
+	state := supervise.New(previewOptions(c.o))
+	if old != nil {
+		if state, err = cloneOf(c, cl.Name); err != nil {
+			return change, err
+		}
+	}
+	change.Preview = state.Preview(timeOf(c.clock), cl, locator(ctx, c.o))
+	return change, nil
+}
+
+// cloneOf returns a copy of the state of a cluster's owner.
+func cloneOf(c *Controller, cluster string) (clone *supervise.Cluster, err error) {
+	o, err := c.owners.of(cluster)
+	if err == nil {
+		err = o.inspect(func(state *supervise.Cluster) { clone = state.Clone() })
+	}
+	return clone, err
+}
+
+func previewOptions(o Options) supervise.Options {
+	return supervise.Options{Executable: o.Executable, Key: datadir.KeyFile{Key: o.key, Path: o.KeyFile}}
+}
+
+// locator returns the function with which a preview looks up hosts. A host that cannot be resolved
+// counts as another machine.
+func locator(ctx context.Context, o Options) func(host string) string {
+	return func(host string) string {
+		address, _ := o.ownAddress(ctx, host)
+		return address
+	}
+}
+
+func timeOf(clock timesvc.Clock) supervise.Time {
+	return supervise.Time{Wall: clock.Now(), Mono: clock.Mono()}
 }

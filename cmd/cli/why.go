@@ -287,7 +287,7 @@ func currentCluster(ctx context.Context, s *apiclient.Client) (*v1alpha1.Cluster
 	}
 	var names []string
 	for i, cl := range clusters {
-		if len(clusters) == 1 || cl.Name == "default" {
+		if len(clusters) == 1 || cl.Name == manifests.DefaultCluster {
 			return &clusters[i], nil
 		}
 		names = append(names, cl.Name)

@@ -75,7 +75,7 @@ type Tolerance struct {
 	After  int `json:"after"`
 }
 
-// LevelChange is a cluster's feature level before and after a plan. Before is 0 for a new cluster.
+// LevelChange is a cluster's feature level before and after a plan.
 type LevelChange struct {
 	Before int `json:"before"`
 	After  int `json:"after"`

@@ -8,6 +8,7 @@ import (
 	"net/http"
 	"strings"
 
+	"github.com/wiber/wiber/manifests"
 	"github.com/wiber/wiber/manifests/v1alpha1"
 )
 
@@ -17,8 +18,12 @@ func (c *Client) Why(ctx context.Context, kind, name string) (*v1alpha1.Explanat
 	return e, c.orTooOld(c.Get(ctx, path, nil, e), "why")
 }
 
-// Plan returns what applying objects would do.
-func (c *Client) Plan(ctx context.Context, objects []v1alpha1.Object) (*v1alpha1.Plan, error) {
+// Plan returns what applying documents would do.
+func (c *Client) Plan(ctx context.Context, documents []manifests.Document) (*v1alpha1.Plan, error) {
+	objects := make([]v1alpha1.Object, len(documents))
+	for i, d := range documents {
+		objects[i] = d.Object
+	}
 	r, err := c.Do(ctx, http.MethodPost, Path+"plan", nil, v1alpha1.NewList("", objects))
 	if RefusalCode(err) == http.StatusRequestEntityTooLarge {
 		return nil, fmt.Errorf("%w; plan fewer than these %d objects at a time", err, len(objects))

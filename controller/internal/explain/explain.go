@@ -9,6 +9,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/wiber/wiber/controller/internal/supervise"
 	"github.com/wiber/wiber/manifests/v1alpha1"
 )
 
@@ -18,10 +19,7 @@ type View struct {
 	Cluster *v1alpha1.Cluster
 	Nodes   []v1alpha1.Node
 	Events  []v1alpha1.Event // sorted by their last occurrence
-	// Next, Probes and Problems come from the cluster's supervisor. Probes are by node.
-	Next     []v1alpha1.NextStep
-	Probes   map[string]v1alpha1.ProbeResult
-	Problems []v1alpha1.Cause
+	supervise.Why
 	// Several is set if the controller has several clusters, so that commands need --cluster.
 	Several bool
 }

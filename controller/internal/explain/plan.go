@@ -102,7 +102,7 @@ func (p *planner) addCluster(ctx context.Context, cl *v1alpha1.Cluster) error {
 		if err != nil {
 			return err
 		}
-		t.after, t.noQuorum = cl, entry.Tolerance != nil && entry.Tolerance.After < 0
+		t.after, t.noQuorum = cl, entry.Tolerance.After < 0
 	}
 	entry.Object = v1alpha1.ObjectReference{Kind: v1alpha1.KindCluster, Name: cl.Name}
 	if old != nil {

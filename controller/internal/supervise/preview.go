@@ -1,0 +1,230 @@
+package supervise
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/wiber/wiber/controller/plan"
+	"github.com/wiber/wiber/controller/proc"
+	"github.com/wiber/wiber/controller/store"
+	"github.com/wiber/wiber/manifests/v1alpha1"
+	"github.com/wiber/wiber/topics/nodestatus"
+)
+
+const (
+	// previewPatience is how long a preview waits for the next action, in virtual time. It is longer
+	// than the time limits for nodes that do not become ready.
+	previewPatience = awaitReady + 10*time.Second
+	// maxPreviewSteps limits the work of a preview.
+	maxPreviewSteps = 20_000
+)
+
+// Preview is what would follow from a change of the Cluster object, if every effect succeeded.
+type Preview struct {
+	// Actions are in the order in which they begin. They include those that are due without the change.
+	Actions   []v1alpha1.PlannedAction
+	Tolerance v1alpha1.Tolerance
+	// Waiting has the waits that would last until a user acts. Outdated has those of running nodes,
+	// which keep their previous settings.
+	Waiting, Outdated []plan.Action
+	// Absent has the reasons why other machines may not do their part.
+	Absent []string
+	// Failing are the nodes that are assumed to start, although their last start has failed.
+	Failing []string
+	// Level is the feature level that the nodes report, or 0.
+	Level int
+}
+
+// Preview applies cl to a copy of c, and runs the copy against a model until nothing more happens.
+// c may be new. locate returns the address of this machine that a host stands for, or "".
+//
+// The controllers of all machines make the same decisions, so the copy runs their nodes too.
+func (c *Cluster) Preview(now Time, cl *v1alpha1.Cluster, locate func(host string) string) Preview {
+	r := &rehearsal{Cluster: c.Clone(), now: now, changedAt: now.Mono, model: newModel(locate)}
+	for _, n := range r.all() {
+		r.model.takeOver(n, r.key().ID())
+		r.result.Level = max(r.result.Level, n.Report.Level)
+	}
+	r.result.Tolerance.Before = r.tolerance()
+	r.result.Tolerance.During = r.result.Tolerance.Before
+	r.run(r.applied(cl), Begin{})
+	r.finish(c)
+	return r.result
+}
+
+// Suppose returns the Cluster that a controller would have after it had adopted the nodes of cl. It
+// is for a Preview without a controller. running has the status of each node that responds.
+func Suppose(o Options, now Time, cl *v1alpha1.Cluster, running map[string]nodestatus.Status) *Cluster {
+	c := New(o)
+	in := c.applied(cl)
+	in.Stored = map[string]Stored{}
+	for id, status := range running {
+		run := store.Run{Cluster: cl.Name, Node: id, Process: &proc.Identity{PID: status.Process.PID}, Settings: status.Process.Settings, KeyID: o.Key.ID()}
+		in.Stored[id] = Stored{Record: run, Running: true}
+	}
+	c.Step(now, in)
+	for id, status := range running {
+		n := c.Nodes[id]
+		n.Report = status
+		n.Process.Ready = len(status.Groups) > 0 && !slices.ContainsFunc(status.Groups, func(g nodestatus.Group) bool { return g.Leader == "" })
+	}
+	return c
+}
+
+// rehearsal is a preview in progress.
+type rehearsal struct {
+	*Cluster
+	model     *model
+	now       Time
+	changedAt time.Duration // when the last action began
+	result    Preview
+}
+
+// applied returns the input that the owner would send after storing cl.
+func (c *Cluster) applied(cl *v1alpha1.Cluster) Applied {
+	in := Applied{Object: cl.Clone(), Notes: c.notes}
+	if in.Object.Generation = 1; c.Object != nil {
+		in.Object.UID, in.Object.Generation = c.Object.UID, c.Object.Generation+1
+	}
+	for _, spec := range cl.Spec.Nodes {
+		var obj v1alpha1.Node
+		obj.Name, obj.Namespace, obj.Generation = spec.ID, cl.Name, in.Object.Generation
+		obj.Spec = v1alpha1.NodeObjectSpec{NodeSpec: spec, SettingsHash: cl.Spec.SettingsHash()}
+		in.Nodes = append(in.Nodes, obj)
+	}
+	return in
+}
+
+// run feeds the results of effects back, and advances the clock when there are none.
+func (r *rehearsal) run(inputs ...Input) {
+	inputs = append(inputs, r.model.exits()...)
+	var wake time.Duration
+	for range maxPreviewSteps {
+		if len(inputs) == 0 {
+			if !r.advance(wake) {
+				return
+			}
+			inputs = append(inputs, Tick{})
+		}
+		effects := r.Step(r.now, inputs[0])
+		inputs = inputs[1:]
+		for _, e := range effects {
+			if w, ok := e.(WakeAt); ok {
+				wake = w.At
+			}
+			r.note(e)
+			inputs = append(inputs, r.model.carryOut(e, r.Object)...)
+		}
+		r.result.Tolerance.During = min(r.result.Tolerance.During, r.tolerance())
+	}
+}
+
+// advance sets the clock to the next time at which something may happen. It returns false if there
+// is none.
+func (r *rehearsal) advance(wake time.Duration) bool {
+	settled, timer := true, time.Duration(0)
+	for _, n := range r.all() {
+		settled = settled && n.Next.Kind == "" && (n.Process == nil || n.Ready())
+		if at := n.Next.At; at > r.now.Mono && (timer == 0 || at < timer) {
+			timer = at
+		}
+	}
+	switch {
+	case settled || r.stage != running:
+		return false
+	case r.now.Mono-r.changedAt < previewPatience:
+	case timer == 0:
+		return false
+	default:
+		wake = timer // a long hold or back-off
+	}
+	r.now = Time{Wall: r.now.Wall.Add(wake - r.now.Mono), Mono: wake}
+	return true
+}
+
+// note adds the action that an effect begins to the result.
+func (r *rehearsal) note(e Effect) {
+	switch e := e.(type) {
+	case Start:
+		r.changedAt = r.now.Mono
+		n, all := r.Nodes[e.Record.Node], r.result.Actions
+		start := v1alpha1.PlannedAction{Action: v1alpha1.ActionStart, Node: n.Spec.ID, Host: r.model.otherMachine(n.place.address)}
+		if i := slices.IndexFunc(all, func(a v1alpha1.PlannedAction) bool {
+			return a.Action == v1alpha1.ActionStop && a.Node == start.Node && a.Host == start.Host
+		}); i >= 0 {
+			all[i].Action = v1alpha1.ActionRestart
+		} else {
+			r.result.Actions = append(all, start)
+		}
+	case Signal:
+		r.changedAt = r.now.Mono
+		if n := r.Nodes[e.Node]; r.model.runs(e.Node) {
+			r.result.Actions = append(r.result.Actions, v1alpha1.PlannedAction{
+				Action: v1alpha1.ActionStop, Node: e.Node, Host: r.model.otherMachine(n.Record.Address), Reason: cmp.Or(n.Process.stop.reason, n.Next.Reason),
+			})
+		}
+	}
+}
+
+// finish completes the result. before is the original Cluster.
+func (r *rehearsal) finish(before *Cluster) {
+	p := &r.result
+	p.Tolerance.After = r.tolerance()
+	for i := range p.Actions {
+		if a := &p.Actions[i]; a.Action == v1alpha1.ActionStart {
+			n := before.Nodes[a.Node]
+			if a.Reason = n.whyStart(); n != nil && (n.Record.Failures > 1 || n.Record.Halted != "" || n.attempts.failure != "") {
+				p.Failing = append(p.Failing, a.Node)
+			}
+		}
+	}
+	for _, spec := range r.Object.Spec.Nodes {
+		switch n := r.Nodes[spec.ID]; {
+		case n.Next.Kind == plan.Wait:
+			if p.Waiting = append(p.Waiting, n.Next); n.Process != nil && !spec.Stopped {
+				p.Outdated = append(p.Outdated, n.Next)
+			}
+		case n.place.elsewhere && !spec.Stopped:
+			_, why := n.absentPhase()
+			p.Waiting = append(p.Waiting, plan.Action{Kind: plan.Wait, Node: spec.ID, Reason: why})
+		}
+	}
+	remote := slices.ContainsFunc(p.Actions, func(a v1alpha1.PlannedAction) bool { return a.Host != "" })
+	if synced := r.notes.Synced; remote && synced != nil && synced.Status == v1alpha1.ConditionFalse {
+		p.Absent = append(p.Absent, synced.Message)
+	}
+}
+
+// whyStart returns the reason for starting a node, given its state before the change. n is nil for a
+// new node.
+func (n *Node) whyStart() string {
+	switch {
+	case n == nil:
+		return "it is new"
+	case n.Spec.Stopped:
+		return "it is no longer stopped in the cluster's spec"
+	case n.Process != nil:
+		return "after its process has exited"
+	case n.Hold != nil:
+		return fmt.Sprintf("when its hold ends; it is %s", describeHold(n.Hold))
+	case n.Record.Halted != "":
+		return "the new spec may have fixed the cause of its exit"
+	}
+	return "it is not running"
+}
+
+// tolerance returns how many more nodes may fail, or -1 if there is no quorum.
+func (c *Cluster) tolerance() int {
+	if c.Object == nil {
+		return -1
+	}
+	ready := 0
+	for _, n := range c.Nodes {
+		if n.Ready() {
+			ready++
+		}
+	}
+	return max(ready-plan.Quorum(len(c.Object.Spec.Nodes)), -1)
+}
