@@ -12,6 +12,7 @@ MINUTES ?= 30
 KILL    ?= 60
 WIPE    ?= 300
 CUTS    ?= 10
+LOAD    ?= 10m
 MB      ?= 10000
 REBUILDS ?= 6
 PROGRAM ?=
@@ -89,6 +90,10 @@ soak: ## simulated clusters from ever new seeds, until one fails or Ctrl-C
 .PHONY: soak-real
 soak-real: ## real processes with retention for MINUTES=30: a kill every KILL=60 seconds, an erased node every WIPE=300
 	WIBER_SOAK_MINUTES=$(MINUTES) WIBER_SOAK_KILL_SECONDS=$(KILL) WIBER_SOAK_WIPE_SECONDS=$(WIPE) $(GO) test -tags long -count=1 -v -timeout 0 -run '^TestSoak$$' ./cmd/e2e
+
+.PHONY: full-load
+full-load: ## no node is killed for hanging during LOAD=10m of full load
+	WIBER_LOAD_DURATION=$(LOAD) $(GO) test -tags long -count=1 -v -timeout 0 -run '^TestNoNodeIsKilledUnderFullLoad$$' ./cmd/e2e
 
 .PHONY: power-cut
 power-cut: ## power cuts of an ext4 image with all nodes on it, as root on Linux: CUTS=10

@@ -419,7 +419,7 @@ func TestHungNodeIsUnknown(t *testing.T) {
 			t.Errorf("%+v", st.Conditions)
 		}
 		refused(t, w.Restart(t.Context(), "", "n1", false), v1alpha1.ReasonConflict, "quorum would be lost")
-		w.during(time.Minute, "it keeps running", func() bool { return w.status("n2").PID == pid })
+		w.during(20*time.Second, "it keeps running until livenessTimeout", func() bool { return w.status("n2").PID == pid })
 		w.nodes.set(func() { w.nodes.hung["n2"] = false })
 		w.within(2*time.Second, "it is back", func() bool { return w.status("n2").Phase == v1alpha1.NodeRunning })
 	})

@@ -44,7 +44,7 @@ func httpAddress(spec v1alpha1.NodeSpec) string { return nodeapi.Address(spec, s
 // ask returns the status of a node, and the result of its readiness probe.
 func (p prober) ask(ctx context.Context, spec v1alpha1.NodeSpec) (st nodestatus.Status, ready, err error) {
 	ready = p.nodes.Ready(ctx, httpAddress(spec))
-	if nodeapi.TimedOut(ready) {
+	if nodeapi.TimedOut(ready) || errors.As(ready, new(*nodeapi.HungError)) {
 		return st, nil, ready
 	}
 	st, err = p.nodes.Status(ctx, httpAddress(spec))
@@ -74,7 +74,19 @@ func (p prober) answer(st nodestatus.Status, ready, err error) supervise.Answer 
 // probe asks a process on this machine how it is.
 func (p prober) probe(ctx context.Context, e supervise.Probe, process proc.Process) supervise.Probed {
 	in := supervise.Probed{Node: e.Spec.ID, Process: e.Process}
-	st, ready, err := p.ask(ctx, e.Spec)
+	var st nodestatus.Status
+	var ready, err error
+	if e.Missed {
+		err = p.nodes.Alive(ctx, httpAddress(e.Spec))
+		in.Health.Silent = err != nil
+	}
+	if err == nil {
+		st, ready, err = p.ask(ctx, e.Spec)
+	}
+	if hung, ok := errors.AsType[*nodeapi.HungError](err); ok {
+		in.Health = supervise.Health{Hang: hung.Why}
+	}
+	in.Health.Traced = in.Health != (supervise.Health{}) && e.Process.Traced()
 	if err == nil && len(st.Groups) > 0 {
 		if !e.Confirmed || e.Incarnation != st.Incarnation {
 			err = p.confirm(ctx, e, &in)

@@ -22,7 +22,7 @@ import (
 // still serve other clients, and the node still writes its log.
 func TestIdleConnectionsDoNotBlockOthers(t *testing.T) {
 	t.Parallel()
-	c := newCluster(t, manifest{nodes: 1})
+	c := newCluster(t, manifest{nodes: 1, spec: mayHang})
 	c.openFiles = 256
 	c.start()
 	pid := c.pid("n1")

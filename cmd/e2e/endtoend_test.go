@@ -70,7 +70,7 @@ func TestEndToEnd(t *testing.T) {
 // exact times.
 func endToEnd(t *testing.T, seed uint64) {
 	random := rand.New(rand.NewPCG(seed, 1))
-	c := newCluster(t, manifest{})
+	c := newCluster(t, manifest{spec: mayHang})
 	c.start()
 	c.write("topics.yaml", topicsManifest())
 	c.run("apply", "-f", "topics.yaml")

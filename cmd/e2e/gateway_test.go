@@ -269,7 +269,7 @@ func TestGatewayRetriesOnOtherNodes(t *testing.T) {
 	if testing.Short() {
 		t.Skip("it starts a real cluster")
 	}
-	c := newCluster(t, manifest{})
+	c := newCluster(t, manifest{spec: mayHang})
 	c.start()
 	url := fmt.Sprintf("http://127.0.0.1:%d/topics/plain/messages", c.gateway)
 	var done atomic.Bool

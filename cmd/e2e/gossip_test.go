@@ -55,7 +55,7 @@ func TestPausedProcessIsSuspect(t *testing.T) {
 	if testing.Short() {
 		t.Skip("it starts a real cluster")
 	}
-	c := newCluster(t, manifest{})
+	c := newCluster(t, manifest{spec: mayHang})
 	c.start()
 	c.awaitReady(c.names...)
 	for _, n := range c.names {

@@ -23,7 +23,7 @@ func TestNodesAskBeforeTheyLeave(t *testing.T) {
 	if testing.Short() {
 		t.Skip("it starts a real cluster")
 	}
-	c := newCluster(t, manifest{spec: "  terminationGracePeriod: 10m\n"})
+	c := newCluster(t, manifest{spec: mayHang + "  terminationGracePeriod: 10m\n"})
 	c.start()
 	cl := c.client(client.Options{}, c.names...)
 	publishes := func() {

@@ -30,6 +30,7 @@ func (s *step) act() {
 		s.Nodes[a.Node].Next = a
 	}
 	for _, n := range s.all() {
+		n.heal(s)
 		n.guardRestart(s)
 		if n.chosen.kind != n.Next.Kind {
 			n.chosen = choice{n.Next.Kind, s.looks}

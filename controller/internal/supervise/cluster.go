@@ -52,9 +52,10 @@ type Cluster struct {
 	// specWriter is the id of the request whose SetStopped is in progress, or 0.
 	specWriter uint64
 	// looks counts the looks that have begun. It numbers them.
-	looks  uint64
-	end    ending
-	random rand.PCG
+	looks   uint64
+	end     ending
+	healing healing
+	random  rand.PCG
 }
 
 // New returns a Cluster whose first input must be Applied.
@@ -218,6 +219,9 @@ func (s *step) nextWake() time.Duration {
 		consider(n.backoff.until)
 		consider(n.heldUntil)
 		consider(n.Next.At)
+		if n.Process != nil {
+			consider(n.Process.liveness.killAt)
+		}
 	}
 	return at
 }

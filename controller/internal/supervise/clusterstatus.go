@@ -45,6 +45,7 @@ func (s *step) problems(state plan.State) (problems []nodestatus.Problem) {
 		problems = append(problems, nodestatus.Problem{Reason: v1alpha1.OtherCluster, Message: text})
 	}
 	problems = append(problems, keysDiffer(&s.Object.Spec, state)...)
+	problems = append(problems, s.hangs()...)
 	for _, n := range s.all() {
 		problems = append(problems, n.Report.Problems...)
 	}
@@ -135,7 +136,12 @@ func (s *step) clusterStatus(state plan.State, problems []nodestatus.Problem) v1
 		degraded = "NodeStopped"
 	}
 	set(v1alpha1.ClusterReady, wanted >= quorum && wantedReady == wanted && len(outdated) == 0 && len(problems) == 0, "Ready", notReady, count)
-	set(v1alpha1.ClusterProgressing, progress != "" || missing != "", "Acting", "Settled", cmp.Or(progress, missing))
+	if hangs := s.hangs(); len(hangs) > 0 && progress == "" {
+		missing, degraded = hangs[0].Message, v1alpha1.EventHung
+		set(v1alpha1.ClusterProgressing, false, "", v1alpha1.EventHung, missing)
+	} else {
+		set(v1alpha1.ClusterProgressing, progress != "" || missing != "", "Acting", "Settled", cmp.Or(progress, missing))
+	}
 	set(v1alpha1.ClusterDegraded, cmp.Or(missing, stopped) != "", degraded, "Healthy", cmp.Or(missing, stopped))
 	set(v1alpha1.ClusterQuorumAvailable, st.ReadyNodes >= quorum, "Quorum", v1alpha1.ClusterNoQuorum,
 		fmt.Sprintf("a quorum is %d of %d nodes", quorum, len(cl.Spec.Nodes)))

@@ -94,6 +94,8 @@ type Probe struct {
 	Incarnation uint64
 	// Starting is set if its last status had no raft groups, and WasReady if it was ready then.
 	Starting, WasReady bool
+	// Missed is set if the last probe has failed. Only then is /healthz worth a request.
+	Missed bool
 }
 
 // Observe asks a node on another machine for its readiness and status. Its result is Observed.

@@ -69,6 +69,9 @@ func (n *Node) describeExit(s *step, exit proc.Exit) plan.Exit {
 	if !p.Stopping && exit.Known && exit.Code == v1alpha1.ExitRestart {
 		how.Requested, how.Reason = true, "stopped on request, for a restart from another machine"
 	}
+	if why := p.liveness.why; why != "" && !p.Stopping {
+		how.Reason = "killed because it hung: " + why
+	}
 	if p.adopted {
 		how.Ran = s.now.Wall.Sub(n.Record.StartedAt)
 	}

@@ -136,6 +136,7 @@ type Probed struct {
 	Identity *nodestatus.Identity
 	// Impostor is set if another process responds on the node's port. Miss describes it.
 	Impostor bool
+	Health   Health
 }
 
 // Observed is the result of Observe.

@@ -104,7 +104,8 @@ type Process struct {
 	lag  uint64
 	stop stop
 	// signal is the last terminating signal that a user has asked for, or 0.
-	signal syscall.Signal
+	signal   syscall.Signal
+	liveness liveness
 }
 
 func newNode(cluster string, obj v1alpha1.Node) *Node {

@@ -12,6 +12,7 @@ const unknownAfter = 3
 // probe asks the node's process on this machine how it is.
 func (n *Node) probe(s *step) {
 	p := n.Process
+	p.liveness.began = s.now.Mono
 	s.emit(Probe{
 		Spec:        n.Listening(),
 		Process:     p.ID,
@@ -20,6 +21,7 @@ func (n *Node) probe(s *step) {
 		Incarnation: n.Record.Incarnation,
 		Starting:    len(n.Report.Groups) == 0,
 		WasReady:    p.Ready,
+		Missed:      p.Misses > 0,
 	})
 }
 
@@ -43,7 +45,9 @@ func (in Probed) record(s *step) {
 		n.abandonLook()
 		return
 	}
+	defer n.probeSooner()
 	defer n.finishLook(s)
+	n.recordHealth(s, in)
 	switch {
 	case in.Exiting:
 		n.Process.Ready = false // Exited follows, and reports it

@@ -61,6 +61,7 @@ func (r *Kill) begin(s *step, n *Node, id uint64) (done bool, err error) {
 	s.log(slog.LevelWarn, n, "signal sent to a node", "pid", p.ID.PID, "signal", proc.SignalName(r.Signal))
 	n.signal(s, r.Signal, id)
 	if !proc.Ends(r.Signal) {
+		n.notePause(s, r.Signal)
 		return true, nil
 	}
 	p.signal = r.Signal

@@ -115,8 +115,8 @@ func (n *Node) livePhase() (v1alpha1.NodePhase, string) {
 	switch {
 	case p.Stopping || n.waitingToLeave() != "":
 		return v1alpha1.NodeDraining, n.waitingToLeave()
-	case p.Misses >= unknownAfter && (p.everReady || p.adopted):
-		return v1alpha1.NodeUnknown, p.NotReady
+	case p.Misses >= unknownAfter && (p.everReady || p.adopted) || n.hang() != "":
+		return v1alpha1.NodeUnknown, n.unknownReason()
 	case p.Ready || p.everReady && n.Report.Replacement == nil:
 		return v1alpha1.NodeRunning, ""
 	}
@@ -186,9 +186,12 @@ func (n *Node) setConditions(s *step, st *v1alpha1.NodeStatus, knowsLeaders bool
 		set(v1alpha1.NodeCaughtUp, no, reason, message)
 		return
 	}
-	if n.Ready() {
+	switch {
+	case n.hang() != "":
+		set(v1alpha1.NodeReady, no, v1alpha1.EventHung, n.hang())
+	case n.Ready():
 		set(v1alpha1.NodeReady, yes, "Ready", "")
-	} else {
+	default:
 		set(v1alpha1.NodeReady, no, string(st.Phase), p.NotReady)
 	}
 	set(v1alpha1.NodeProcessRunning, yes, "Running", "")
