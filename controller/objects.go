@@ -4,7 +4,6 @@ import (
 	"errors"
 	"fmt"
 	"slices"
-	"strings"
 
 	"github.com/wiber/wiber/config/dataroot"
 	"github.com/wiber/wiber/controller/apiserver"
@@ -12,7 +11,6 @@ import (
 	"github.com/wiber/wiber/controller/internal/nodeapi"
 	"github.com/wiber/wiber/controller/internal/share"
 	"github.com/wiber/wiber/controller/internal/supervise"
-	"github.com/wiber/wiber/controller/plan"
 	"github.com/wiber/wiber/controller/store"
 	"github.com/wiber/wiber/manifests/v1alpha1"
 )
@@ -124,6 +122,11 @@ func (c *Controller) putCluster(cl *v1alpha1.Cluster, create, dryRun bool) (apis
 			return apiserver.Put{}, err
 		}
 	}
+	var warnings []string
+	if old != nil {
+		change, _ := previewChange(c.ctx, c, old, cl) // an apply does not depend on its preview
+		warnings = change.Warnings()
+	}
 	result, err := c.store.Put(cl, dryRun)
 	if err != nil {
 		return apiserver.Put{}, errors.Join(apiError(cl, err), c.leaveRoot(cl.Spec.DataRoot))
@@ -134,10 +137,7 @@ func (c *Controller) putCluster(cl *v1alpha1.Cluster, create, dryRun bool) (apis
 			return apiserver.Put{}, err
 		}
 	}
-	put := apiserver.Put{Object: cl, Result: string(result)}
-	if old != nil {
-		put.Warnings = changes(old, cl)
-	}
+	put := apiserver.Put{Object: cl, Result: string(result), Warnings: warnings}
 	if !dryRun && result != store.Unchanged {
 		c.log.Info("cluster applied", "cluster", cl.Name, "action", string(result), "generation", cl.Generation)
 	}
@@ -213,38 +213,4 @@ func (c *Controller) takenKafkaPorts(cl, old *v1alpha1.Cluster) v1alpha1.FieldEr
 		}
 	}
 	return errs
-}
-
-// changes returns warnings about effects of a new spec that the user may not expect.
-func changes(old, cl *v1alpha1.Cluster) []string {
-	var warnings, running, stopped []string
-	for _, n := range cl.Spec.Nodes {
-		if n.Stopped {
-			stopped = append(stopped, n.ID)
-		} else {
-			running = append(running, n.ID)
-		}
-		was, ok := old.Spec.Node(n.ID)
-		if ok && was.Host != n.Host {
-			warnings = append(warnings, fmt.Sprintf("moves %s from %s to %s at once; if its folder is not there, it copies the data from the other nodes", n.ID, was.Host, n.Host))
-		}
-		switch {
-		case !ok:
-		case was.Stopped && !n.Stopped:
-			warnings = append(warnings, fmt.Sprintf("starts %s, which was stopped", n.ID))
-		case !was.Stopped && n.Stopped:
-			warnings = append(warnings, fmt.Sprintf("stops %s", n.ID))
-		}
-	}
-	nodes := len(cl.Spec.Nodes)
-	switch {
-	case old.Spec.SettingsHash() == cl.Spec.SettingsHash() || len(running) == 0:
-	case len(running) == plan.Quorum(nodes) && len(stopped) > 0:
-		warnings = append(warnings, fmt.Sprintf("the nodes keep their previous settings: with %s stopped, none can be restarted without losing the quorum", strings.Join(stopped, ", ")))
-	case len(running) == 1:
-		warnings = append(warnings, fmt.Sprintf("restarts %s to apply the new settings", running[0]))
-	default:
-		warnings = append(warnings, fmt.Sprintf("restarts %s, one after the other, to apply the new settings", strings.Join(running, ", ")))
-	}
-	return warnings
 }
