@@ -30,7 +30,7 @@ var layers = [][]string{
 	{"topics", "topics/store"},
 	{"topics/backend", "topics/backend/backendtest", "topics/kafka", "topics/server"},
 	{"member", "|", "controller/apiserver", "controller/internal/revision", "controller/internal/recorder", "controller/internal/nodeapi", "controller/internal/datadir", "controller/internal/share", "controller/internal/supervise", "controller/internal/explain", "controller"},
-	{"member/sim", "|", "cmd/internal/migrate", "cmd/internal/apiclient", "cmd/cli", "cmd/wiberctl"},
+	{"member/sim", "|", "cmd/internal/migrate", "cmd/internal/apiclient", "cmd/internal/patch", "cmd/internal/fielddoc", "cmd/cli", "cmd/wiberctl"},
 }
 
 // testsOnly lists the packages that are not in the table "layers". They contain only tests, which
@@ -74,6 +74,7 @@ var doors = map[string][]string{
 	"github.com/pierrec/lz4":                  {"topics/batch"},
 	"github.com/twmb/franz-go/pkg/kgo":        {"cmd/cli"},
 	"github.com/twmb/franz-go/pkg/kerr":       {"cmd/cli"},
+	"github.com/evanphx/json-patch":           {"cmd/internal/patch"},
 	"github.com/google/btree":                 {"topics"},
 	"github.com/gorilla/websocket":            {"topics/web", "topics/gateway", "topics/server", "controller/apiserver", "cmd/e2e"},
 	"github.com/prometheus/client_golang":     {"topics/web", "controller/apiserver"},

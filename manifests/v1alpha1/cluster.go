@@ -20,13 +20,16 @@ type Cluster struct {
 	Status     ClusterStatus `json:"status,omitzero"`
 }
 
-// ClusterSpec is the desired state of a cluster. In fields with the tag written:"positive", 0 means
-// "not set". The decoder therefore rejects a manifest that sets such a field to 0.
+// ClusterSpec is the desired state of a cluster.
+//
+// In fields with the tag written:"positive", 0 means "not set". The decoder therefore rejects a
+// manifest that sets such a field to 0.
 type ClusterSpec struct {
 	// Nodes are the nodes, at most MaxNodes. Their order determines their raft ids when the
 	// cluster is formed.
 	Nodes []NodeSpec `json:"nodes,omitempty"`
 	// Replicas is a short form of Nodes: n1..nN on 127.0.0.1 with client ports from 9101.
+	//
 	// Cluster.Default expands it into Nodes and clears it, so it is always 0 in stored objects.
 	Replicas int `json:"replicas,omitempty" written:"positive"`
 	// Shards is the number of data shards, not counting the catalogue. Immutable.
@@ -44,8 +47,10 @@ type ClusterSpec struct {
 	// node's wait for the permission to leave, which it gets when the cluster can work without it.
 	TerminationGracePeriod Duration `json:"terminationGracePeriod"`
 	// LivenessTimeout is how long a node may make no progress before it is killed and restarted. 0
-	// turns this off. It is nil unless the user has set it, because earlier versions reject the
-	// field; use Liveness to read it.
+	// turns this off. Default: 30s.
+	//
+	// It is nil unless the user has set it, because earlier versions reject the field; use Liveness
+	// to read it.
 	LivenessTimeout *Duration `json:"livenessTimeout,omitempty"`
 	// AutoCreateTopics determines whether publishing to a topic that does not exist creates it.
 	AutoCreateTopics bool `json:"autoCreateTopics"`
@@ -81,7 +86,7 @@ type ClusterSpec struct {
 	FaultInjection bool `json:"faultInjection,omitempty" deprecated:"true"`
 }
 
-// NodeSpec is the desired state of a node. Cluster.Default derives missing ports from Port.
+// NodeSpec is the desired state of a node. Missing ports are derived from Port.
 type NodeSpec struct {
 	// ID is the node's name in its cluster.
 	ID string `json:"id"`
@@ -102,7 +107,7 @@ type NodeSpec struct {
 	KafkaAdvertise string `json:"kafkaAdvertise,omitempty"`
 	// Stopped keeps the node's process stopped.
 	Stopped bool `json:"stopped"`
-	// Labels are for the user's own notes; Wiber does not act on them.
+	// Labels are for the user's own notes, and for selecting nodes with "wiberctl get -l".
 	Labels map[string]string `json:"labels,omitempty"`
 
 	// Decommission has no effect. Only false is accepted.
@@ -183,8 +188,10 @@ func splitAddress(addr string) (host string, port int, ok bool) {
 // Backoff is the delay before a process is restarted. The delay starts at Initial. It doubles each
 // time the process exits after a short run, until it reaches Max.
 type Backoff struct {
+	// Initial is the delay before the first restart.
 	Initial Duration `json:"initial"`
-	Max     Duration `json:"max"`
+	// Max is the longest delay.
+	Max Duration `json:"max"`
 }
 
 // RestartPolicy determines after which exits a process is restarted.

@@ -14,9 +14,12 @@ const (
 // in Kubernetes' metav1.Condition. A condition is up to date only if its ObservedGeneration equals
 // the object's generation.
 type Condition struct {
-	Type               string          `json:"type"`
-	Status             ConditionStatus `json:"status"`
-	ObservedGeneration int64           `json:"observedGeneration,omitempty"`
+	// Type names the aspect, such as Ready.
+	Type string `json:"type"`
+	// Status says whether the condition holds.
+	Status ConditionStatus `json:"status"`
+	// ObservedGeneration is the generation of the object for which the condition was computed.
+	ObservedGeneration int64 `json:"observedGeneration,omitempty"`
 	// LastTransitionTime is when Status last changed.
 	LastTransitionTime Time `json:"lastTransitionTime"`
 	// Reason is a CamelCase word that programs can check. Message is a sentence for users.

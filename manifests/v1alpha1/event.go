@@ -11,8 +11,9 @@ type Event struct {
 	ObjectMeta `json:"metadata"`
 	// InvolvedObject is the object that the event is about.
 	InvolvedObject ObjectReference `json:"involvedObject"`
-	// EventType is EventWarning if the user may have to act. The field cannot be called Type,
-	// because Event has a method with that name.
+	// EventType is EventWarning if the user may have to act.
+	//
+	// The field cannot be called Type, because Event has a method with that name.
 	EventType EventType `json:"type"`
 	// Reason is a CamelCase word that programs can check. Message is a sentence for users.
 	Reason  string `json:"reason"`
@@ -26,15 +27,20 @@ type Event struct {
 
 // ObjectReference identifies an object. Namespace is empty if the object is a Cluster.
 type ObjectReference struct {
-	Kind      string `json:"kind"`
+	// Kind is the object's kind, such as Node.
+	Kind string `json:"kind"`
+	// Namespace is the name of the object's cluster.
 	Namespace string `json:"namespace,omitempty"`
-	Name      string `json:"name"`
-	UID       string `json:"uid,omitempty"`
+	// Name is the object's name.
+	Name string `json:"name"`
+	// UID distinguishes the object from others that had the same name.
+	UID string `json:"uid,omitempty"`
 }
 
 // EventSource is the component that reported the event: SourceController, or for example
 // "node/n2".
 type EventSource struct {
+	// Component is SourceController, or a node, as in "node/n2".
 	Component string `json:"component"`
 }
 

@@ -13,8 +13,9 @@ import (
 const MaxGroupNameBytes = 255
 
 // ConsumerGroup is an object of the kind Group. It has no spec, because users do not declare
-// consumer groups: a group is created when a client first uses it. The name of the object is the
-// group's name as escaped by EscapeGroupName.
+// consumer groups: a group is created when a client first uses it.
+//
+// The name of the object is the group's name as escaped by EscapeGroupName.
 type ConsumerGroup struct {
 	TypeMeta   `json:",inline"`
 	ObjectMeta `json:"metadata"`
@@ -48,16 +49,20 @@ type GroupStatus struct {
 
 // GroupMember is a client in a consumer group.
 type GroupMember struct {
+	// ID is the id that the coordinator has given the member.
 	ID string `json:"id"`
 	// InstanceID is set for a static member, which keeps its place in the group when it restarts.
 	// It is the client's Kafka setting group.instance.id.
 	InstanceID string `json:"instanceId,omitempty"`
-	ClientID   string `json:"clientId"`
-	Host       string `json:"host"`
+	// ClientID is the client's Kafka setting client.id.
+	ClientID string `json:"clientId"`
+	// Host is the address from which the client has connected.
+	Host string `json:"host"`
 }
 
 // GroupPartition is the progress of a consumer group in a partition.
 type GroupPartition struct {
+	// Topic and Partition identify the partition.
 	Topic     string `json:"topic"`
 	Partition int    `json:"partition"`
 	// Member is the id of the member that reads the partition, if any.
@@ -65,8 +70,9 @@ type GroupPartition struct {
 	// Committed is the offset of the next message to read. If the group has not committed an offset
 	// for this partition, then Committed is nil, and all messages count as unread.
 	Committed *uint64 `json:"committed,omitempty"`
-	First     uint64  `json:"first"`
-	Next      uint64  `json:"next"`
+	// First is the first available offset, Next the offset of the next message.
+	First uint64 `json:"first"`
+	Next  uint64 `json:"next"`
 	// Expired is the number of messages that were removed before the group read them.
 	Expired uint64 `json:"expired,omitempty"`
 	// PastEnd is set if Committed is greater than Next. The lag is unknown then.

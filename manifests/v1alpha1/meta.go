@@ -48,8 +48,10 @@ const ExitNoRestart = 78
 
 // TypeMeta has the kind and API version of an object.
 type TypeMeta struct {
+	// APIVersion is wiber.dev/v1alpha1.
 	APIVersion string `json:"apiVersion,omitempty"`
-	Kind       string `json:"kind,omitempty"`
+	// Kind is the kind of the object, such as Cluster or Topic.
+	Kind string `json:"kind,omitempty"`
 }
 
 // Type returns t. It implements Object.
@@ -74,7 +76,8 @@ type ObjectMeta struct {
 	ResourceVersion string `json:"resourceVersion,omitempty"`
 	// CreationTimestamp is when the controller first saved the object.
 	CreationTimestamp Time `json:"creationTimestamp,omitzero"`
-	// Labels and Annotations have no effect of their own, except for AnnotationRestoring.
+	// Labels and Annotations have no effect of their own, except for annotations that begin with
+	// wiber.dev/. "wiberctl get -l" selects by labels. Topics have no labels.
 	Labels      map[string]string `json:"labels,omitempty"`
 	Annotations map[string]string `json:"annotations,omitempty"`
 	// DeletionTimestamp is set while the object is being deleted.

@@ -84,12 +84,15 @@ type NodeStatus struct {
 
 // Termination describes the exit of a process.
 type Termination struct {
+	// ExitCode is the process's exit status.
 	ExitCode int `json:"exitCode"`
 	// Signal is the name of the signal that ended the process, for example "SIGKILL", or
 	// empty.
-	Signal string    `json:"signal,omitempty"`
-	Reason string    `json:"reason,omitempty"`
-	At     MicroTime `json:"at"`
+	Signal string `json:"signal,omitempty"`
+	// Reason says why the process exited.
+	Reason string `json:"reason,omitempty"`
+	// At is the time of the exit.
+	At MicroTime `json:"at"`
 }
 
 // NodePhase is the state of a node in one word.

@@ -2,9 +2,13 @@ package v1alpha1
 
 // Ports are the four ports of a node. NodeSpec describes them.
 type Ports struct {
-	Port      int `json:"port"`
-	PeerPort  int `json:"peerPort"`
-	HTTPPort  int `json:"httpPort"`
+	// Port is the client port, for the text protocol.
+	Port int `json:"port"`
+	// PeerPort is the port for other nodes.
+	PeerPort int `json:"peerPort"`
+	// HTTPPort is the node's HTTP port.
+	HTTPPort int `json:"httpPort"`
+	// KafkaPort is the port for Kafka clients.
 	KafkaPort int `json:"kafkaPort"`
 }
 

@@ -16,13 +16,14 @@ type Topic struct {
 	Status     TopicStatus `json:"status,omitzero"`
 }
 
-// TopicSpec is the desired state of a topic. It is also the body of the request PUT /v1/topics/{t}
-// of a node's HTTP API.
+// TopicSpec is the desired state of a topic.
+//
+// It is also the body of the request PUT /v1/topics/{t} of a node's HTTP API.
 type TopicSpec struct {
 	// Partitions is the number of partitions. It can only increase.
 	Partitions int `json:"partitions"`
 	// DedupWindow is the minimum time for which message ids are remembered. They are remembered
-	// longer while the shard has room (see ClusterSpec.DedupIDs). 0 turns deduplication off.
+	// longer while the shard has room (see the cluster's dedupIds). 0 turns deduplication off.
 	DedupWindow Duration `json:"dedupWindow"`
 	// MaxMessageBytes is the maximum size of a message, counting its payload, key and headers.
 	MaxMessageBytes int `json:"maxMessageBytes" unit:"optional"`
@@ -34,7 +35,7 @@ type TopicSpec struct {
 }
 
 // Retention limits how long the messages of a partition are kept. The oldest messages are removed
-// in steps, not one by one, so a partition can exceed the limits by about 7 %.
+// in steps, not one by one, so a partition can exceed the limits by about 7 %. -1 turns a limit off.
 //
 // In this struct, a limit of 0 means "not set". A manifest must omit such a limit: the decoder
 // rejects an explicit 0, unless all three limits are written as 0. Forever and NoLimit turn a limit
@@ -136,8 +137,10 @@ type TopicStatus struct {
 
 // PartitionStatus is a partition's state on a node.
 type PartitionStatus struct {
+	// Partition is the number of the partition, from 0.
 	Partition int `json:"partition"`
-	Shard     int `json:"shard"`
+	// Shard is the number of the shard that stores the partition.
+	Shard int `json:"shard"`
 	// Leader is the node that leads the shard, or empty.
 	Leader string `json:"leader"`
 	// First is the first available offset, Next the offset of the next message.

@@ -47,8 +47,8 @@ type Process struct {
 // Replacement describes the progress of a node that has lost its data and is copying it from the
 // other nodes.
 type Replacement struct {
-	Reason  string    `json:"reason"` // why the old data is no longer used
-	Since   time.Time `json:"since"`
+	Reason  string    `json:"reason"`            // why the old data is no longer used
+	Since   time.Time `json:"since"`             // when the replacement began
 	Waiting string    `json:"waiting,omitempty"` // what the node is waiting for before it can begin to copy, or finish
 	Percent int       `json:"percent"`           // share of the entries copied so far
 	OldData string    `json:"oldData,omitempty"` // path of the old data
