@@ -24,6 +24,8 @@ import (
 type nodeAction struct {
 	done  string // what to print after success, such as "stopped"; the function query may change it
 	query func() (url.Values, error)
+	// confirm, if not nil, is called before the action, which is not taken if it returns an error.
+	confirm func(ctx context.Context, name string) error
 	// warn, if not nil, is called after the action has succeeded. Its arguments are the node's name
 	// and the list of nodes from the controller's response. It returns a warning to print, or "".
 	warn func(name string, nodes []apiserver.NodeState) string
@@ -40,6 +42,11 @@ func (a *app) actionCommand(cmd *cobra.Command, action *nodeAction) *cobra.Comma
 		if action.query != nil {
 			if query, err = action.query(); err != nil {
 				return usage(cmd, err)
+			}
+		}
+		if action.confirm != nil {
+			if err := action.confirm(cmd.Context(), name); err != nil {
+				return err
 			}
 		}
 		s := a.controller()
@@ -98,11 +105,16 @@ func (a *app) stopCommand() *cobra.Command {
 has exited. The node stays stopped until you start it.
 
 While other nodes are down that should be running, stop is refused if the cluster would
-lose its majority, unless you use --force.`,
+lose its majority, unless you use --force. Otherwise, if the majority needs the node, stop
+warns first, and on a terminal it asks. --yes and --force skip the question.`,
 		Example: `  wiberctl stop n2
   wiberctl stop node/n2 --cluster demo
   wiberctl stop n1 --force           # even if it interrupts publishing`,
-	}, &nodeAction{done: "stopped", query: forced(&force), warn: warnOfQuorum})
+	}, &nodeAction{done: "stopped", query: forced(&force), warn: warnOfQuorum, confirm: func(ctx context.Context, name string) error {
+		a.yes = a.yes || force
+		return a.confirmNode(ctx, a.controller(), name, !force)
+	}})
+	a.yesFlag(cmd)
 	parse := cmd.Args
 	cmd.Args = func(cmd *cobra.Command, args []string) error {
 		err := parse(cmd, args)
@@ -179,7 +191,13 @@ would lose its majority, unless you use --force. The node itself also waits unti
 nodes can do without it; --force ends that wait.`,
 		Example: `  wiberctl restart n2
   wiberctl restart n1 --force        # even if it interrupts publishing`,
-	}, &nodeAction{done: "restarted", query: forced(&force), warn: warnOfUnready})
+	}, &nodeAction{done: "restarted", query: forced(&force), warn: warnOfUnready, confirm: func(ctx context.Context, name string) error {
+		if !force {
+			return nil // the controller checks the majority
+		}
+		a.yes = true
+		return a.confirmNode(ctx, a.controller(), name, false)
+	}})
 	cmd.Flags().BoolVar(&force, "force", false, "restart the node even if the cluster temporarily loses its majority")
 	return cmd
 }
@@ -201,7 +219,8 @@ pause.
 
 With --hold the node stays down until you start or restart it, and with --for for the
 given time, even if the controller restarts. Both also work while the node has no process.
-To shut a node down normally, use stop.
+If the majority needs the node, both warn first, and on a terminal they ask, unless you use
+--yes. To shut a node down normally, use stop.
 
 kill works only on the node's own machine.`,
 		Example: `  wiberctl kill n2
@@ -235,6 +254,13 @@ kill works only on the node's own machine.`,
 		}
 		return query, nil
 	}
+	action.confirm = func(ctx context.Context, name string) error {
+		if !hold && length == 0 {
+			return nil // the controller restarts the node
+		}
+		return a.confirmNode(ctx, a.controller(), name, false)
+	}
+	a.yesFlag(cmd)
 	flags := cmd.Flags()
 	flags.StringVar(&signal, "signal", "KILL", "the `signal` to send")
 	flags.BoolVar(&hold, "hold", false, "keep the node down until it is restarted or started")

@@ -77,6 +77,7 @@ the background. With -o it prints the resulting objects instead of a line for ea
 	}
 	filesFlag(cmd, &o.files, "")
 	dryRunFlag(cmd, &o.dryRun, "client checks the manifests without a controller; server shows what the controller would change")
+	a.yesFlag(cmd)
 	flags := cmd.Flags()
 	flags.BoolVar(&o.wait, "wait", false, "wait until everything that was applied is ready")
 	flags.DurationVar(&o.timeout, "timeout", time.Minute, "how long to wait for each object, and with --wait for the clusters")
@@ -117,6 +118,14 @@ func (a *app) applyDocuments(ctx context.Context, o applyOptions, documents []ma
 	}
 	if o.dryRun == "server" {
 		return a.dryRun(ctx, s, documents, o.query())
+	}
+	for _, d := range documents {
+		if o.create {
+			break // it changes no cluster that exists
+		}
+		if err := a.confirmSpec(ctx, s, d.Object); err != nil {
+			return err
+		}
 	}
 	if err := a.write(ctx, s, documents, o.query()); err != nil {
 		return err
@@ -295,6 +304,9 @@ func (a *app) waitClusterReady(ctx context.Context, s *apiclient.Client, name st
 			why := cmp.Or(describeNodes(ctx, s, name, notStarted)...)
 			if why == "" && slices.Contains(needsAction, ready.Reason) {
 				why = ready.Message
+			}
+			if r := c.Status.Rollout; why == "" && (r.Phase == v1alpha1.RolloutStopped || r.Phase == v1alpha1.RolloutPaused) {
+				why = r.Message
 			}
 			if why != "" {
 				return fmt.Errorf("%s cannot become ready: %s", object, why)

@@ -18,7 +18,7 @@ import (
 // elsewhere maps commands that users know from other tools to a hint about what to use in wiberctl.
 // The tools are kubectl, docker compose, kcat, redis-cli and Kafka's command-line tools.
 var elsewhere = byName(map[string]string{
-	"annotate, label":           `"wiberctl edit" changes labels and annotations`,
+	"annotate, label":           `"wiberctl edit" and "wiberctl patch" change labels and annotations`,
 	"api-resources":             `"wiberctl get" shows clusters, nodes, topics, groups and events`,
 	"attach":                    `"wiberctl logs -f NODE" follows the output of a node`,
 	"autoscale, scale":          `nodes cannot be added to a cluster; "wiberctl edit topic NAME" can add partitions`,
@@ -29,13 +29,12 @@ var elsewhere = byName(map[string]string{
 	"debug":                     `"wiberctl describe node NODE" and "wiberctl logs NODE" show what a node does`,
 	"drain":                     `"wiberctl stop NODE" drains and stops a node`,
 	"exec":                      `a node is a process, not a container; "wiberctl logs NODE" shows its output`,
-	"explain":                   `"wiberctl get cluster -o yaml" and "wiberctl get topic -o yaml" show the fields of a manifest`,
 	"grep, search":              `"wiberctl history TOPIC --grep TEXT" finds messages`,
 	"groups":                    `"wiberctl get groups" lists the consumer groups`,
 	"list, ls":                  `"wiberctl get topics" and "wiberctl get nodes" list what exists`,
 	"monitor":                   `"wiberctl events -w" shows what happens in the cluster`,
 	"nodes, ps":                 `"wiberctl get nodes" lists the nodes`,
-	"patch, set":                `"wiberctl edit" and "wiberctl apply" change clusters and topics`,
+	"set":                       `"wiberctl patch", "wiberctl edit" and "wiberctl apply" change clusters and topics`,
 	"ping":                      `"wiberctl status" shows whether the nodes answer`,
 	"port-forward":              `"wiberctl get nodes -o wide" shows the ports of the nodes`,
 	"produce, publish, xadd":    `"wiberctl pub TOPIC TEXT" publishes messages`,

@@ -31,6 +31,15 @@ func parseObjects(args []string) ([]target, error) {
 	return targets, nil
 }
 
+// parseToChange is like parseObjects, but accepts only one bare name, because the first of several
+// may be a misspelt kind.
+func parseToChange(args []string) ([]target, error) {
+	if len(args) == 1 {
+		return parseObjects(args)
+	}
+	return parseTargets(args)
+}
+
 // A kindOrder lists the kinds in which findKinds looks for a name. It looks at the next group of kinds
 // only if the previous one has no object of that name.
 type kindOrder [][]resource

@@ -84,7 +84,7 @@ func (a *app) toDelete(cmd *cobra.Command, files, args []string) ([]manifests.Do
 		return a.documents(ctx, "delete", files)
 	}
 	var targets []target
-	if err := withSelector(&targets, parseDeletable)(cmd, args); err != nil {
+	if err := withSelector(&targets, parseToChange)(cmd, args); err != nil {
 		return nil, usage(cmd, err)
 	}
 	for _, t := range targets {
@@ -115,14 +115,6 @@ func (a *app) toDelete(cmd *cobra.Command, files, args []string) ([]manifests.Do
 		fmt.Fprintln(a.stderr, "No resources found.")
 	}
 	return all, nil
-}
-
-// parseDeletable accepts only one bare name, because the first of several may be a misspelt kind.
-func parseDeletable(args []string) ([]target, error) {
-	if len(args) == 1 {
-		return parseObjects(args)
-	}
-	return parseTargets(args)
 }
 
 // check returns an error if an object cannot be deleted or a flag has no effect. It also sorts

@@ -30,8 +30,8 @@ const editHelp = `# Edit the object below. Comments at the top are ignored.
 
 // editCommand changes an object in an editor.
 func (a *app) editCommand() *cobra.Command {
-	var object v1alpha1.Object
-	return &cobra.Command{
+	var t target
+	cmd := &cobra.Command{
 		Use:   "edit cluster|topic NAME",
 		Short: "Change a cluster or topic in an editor",
 		Long: `Opens a cluster or topic in an editor and applies the changes that you save. Set VISUAL
@@ -41,35 +41,66 @@ If a change is invalid, the editor opens again with the error at the top. To can
 it without another change; the file with your changes is then kept.`,
 		Example: `  wiberctl edit topic orders
   EDITOR="code --wait" wiberctl edit cluster/demo`,
-		ValidArgsFunction: func(cmd *cobra.Command, args []string, typed string) ([]string, cobra.ShellCompDirective) {
-			if len(args) > 1 || len(args) == 1 && strings.Contains(args[0], "/") {
-				return nil, noFiles
+		ValidArgsFunction: a.completeEditable,
+		Args:              parsed(&t, editable("edit")),
+		RunE: func(cmd *cobra.Command, _ []string) error {
+			object, err := a.findEditable(cmd.Context(), "edit", t)
+			if err != nil {
+				return err
 			}
-			return a.completeObjects("cluster", "topic")(cmd, args, typed)
+			return a.edit(cmd.Context(), object)
 		},
-		Args: parsed(&object, editable),
-		RunE: func(cmd *cobra.Command, _ []string) error { return a.edit(cmd.Context(), object) },
+	}
+	a.yesFlag(cmd)
+	return cmd
+}
+
+func (a *app) completeEditable(cmd *cobra.Command, args []string, typed string) ([]string, cobra.ShellCompDirective) {
+	if len(args) > 1 || len(args) == 1 && strings.Contains(args[0], "/") {
+		return nil, noFiles
+	}
+	return a.completeObjects("cluster", "topic")(cmd, args, typed)
+}
+
+// editable returns a parser of arguments that name one cluster or topic, or have a bare name. verb is
+// the command.
+func editable(verb string) func(args []string) (target, error) {
+	return func(args []string) (target, error) {
+		if len(args) == 0 {
+			return target{}, checkEditable(verb, target{})
+		}
+		targets, err := parseToChange(args)
+		switch {
+		case err != nil:
+			return target{}, err
+		case len(targets) > 1:
+			return target{}, checkEditable(verb, target{})
+		}
+		return targets[0], checkEditable(verb, targets[0])
 	}
 }
 
-// editable returns the cluster or topic that the arguments name.
-func editable(args []string) (v1alpha1.Object, error) {
-	if len(args) > 0 {
-		targets, err := parseTargets(args)
-		switch {
-		case err != nil:
-			return nil, err
-		case len(targets) > 1 || len(targets[0].names) > 1:
-		case targets[0].resource == v1alpha1.KindNode:
-			return nil, errors.New("a node is part of its cluster: edit cluster NAME")
-		case len(targets[0].names) == 0:
-		case targets[0].resource == v1alpha1.KindGroup:
-			return nil, errors.New(`a consumer group has no settings; "wiberctl reset group" changes its offsets`)
-		case targets[0].resource != v1alpha1.KindEvent:
-			return refer(targets[0].resource, targets[0].names[0]), nil
-		}
+func checkEditable(verb string, t target) error {
+	switch {
+	case len(t.names) > 1:
+	case t.resource == v1alpha1.KindNode:
+		return fmt.Errorf("a node is part of its cluster: %s cluster NAME", verb)
+	case len(t.names) == 0:
+	case t.resource == v1alpha1.KindGroup:
+		return errors.New(`a consumer group has no settings; "wiberctl reset group" changes its offsets`)
+	case t.resource != v1alpha1.KindEvent:
+		return nil
 	}
-	return nil, errors.New("specify what to edit: cluster NAME or topic NAME")
+	return fmt.Errorf("specify what to %s: cluster NAME or topic NAME", verb)
+}
+
+// findEditable returns the object that a result of editable refers to.
+func (a *app) findEditable(ctx context.Context, verb string, t target) (v1alpha1.Object, error) {
+	targets, err := findKinds(ctx, a.controller(), []target{t}, toChange)
+	if err != nil {
+		return nil, err
+	}
+	return refer(targets[0].resource, targets[0].names[0]), checkEditable(verb, targets[0])
 }
 
 // edit opens the object in an editor and sends the result to the controller. If the result is
@@ -117,7 +148,7 @@ func (a *app) edit(ctx context.Context, o v1alpha1.Object) error {
 			return &keptEditError{refusal, path}
 		}
 		text = edited
-		answer, err := putEdited(ctx, s, &read, o.Type().Kind, text)
+		answer, err := a.putEdited(ctx, s, &read, o.Type().Kind, text)
 		switch {
 		case err == nil:
 			a.warn(answer.Warnings())
@@ -194,25 +225,41 @@ func (a *app) openEditor(path, header string, text []byte) ([]byte, error) {
 // metadata that the object had before the edit. If the object has changed on the controller since
 // then, the controller refuses the request. If the text is invalid, the error has the type
 // manifests.Errors.
-func putEdited(ctx context.Context, s *apiclient.Client, read *v1alpha1.ObjectMeta, kind string, text []byte) (apiclient.Response, error) {
-	o, err := manifests.DecodeObject(kind, text)
+func (a *app) putEdited(ctx context.Context, s *apiclient.Client, read *v1alpha1.ObjectMeta, kind string, text []byte) (apiclient.Response, error) {
+	o, err := decodeChanged(read, kind, text)
 	if err != nil {
 		return apiclient.Response{}, err
 	}
 	m := o.Meta()
-	for _, f := range []struct{ name, is, was string }{{"name", m.Name, read.Name}, {"namespace", m.Namespace, read.Namespace}} {
-		if f.is != f.was {
-			return apiclient.Response{}, manifests.Errors{{Field: "metadata." + f.name, Message: fmt.Sprintf("cannot change from %q to %q", f.was, f.is)}}
-		}
-	}
-	if _, err := prepare([]manifests.Document{{Object: o}}); err != nil {
-		return apiclient.Response{}, err
-	}
 	m.UID = read.UID
 	m.ResourceVersion = read.ResourceVersion
 	m.Generation = read.Generation
 	// Ctrl-C in the editor may have canceled ctx, so start a new context.
 	ctx, stop := signal.NotifyContext(context.WithoutCancel(ctx), os.Interrupt, syscall.SIGTERM)
 	defer stop()
+	if err := a.confirmSpec(ctx, s, o); err != nil {
+		return apiclient.Response{}, err
+	}
 	return s.Put(ctx, o, nil)
+}
+
+// decodeChanged reads an object that the user has changed, and prepares it for the controller. The
+// parameter "read" is the metadata that it had before.
+func decodeChanged(read *v1alpha1.ObjectMeta, kind string, text []byte) (v1alpha1.Object, error) {
+	o, err := manifests.DecodeObject(kind, text)
+	if err != nil {
+		return nil, err
+	}
+	m := o.Meta()
+	for _, f := range []struct{ name, is, was string }{{"name", m.Name, read.Name}, {"namespace", m.Namespace, read.Namespace}} {
+		if f.is != f.was {
+			return nil, manifests.Errors{{Field: "metadata." + f.name, Message: fmt.Sprintf("cannot change from %q to %q", f.was, f.is)}}
+		}
+	}
+	if kind == v1alpha1.KindTopic && len(m.Annotations) == 0 && len(read.Annotations) > 0 {
+		// A topic keeps its annotations if a request has none. This one is not stored.
+		m.Annotations = map[string]string{v1alpha1.AnnotationRestoring: ""}
+	}
+	_, err = prepare([]manifests.Document{{Object: o}})
+	return o, err
 }

@@ -100,6 +100,7 @@ type app struct {
 	cluster    string
 	showLabels bool      // the flag --show-labels
 	launched   *launched // the controller that the command has started in the background, if any
+	yes        bool      // the flag --yes
 	failed     bool      // whether app.fail has reported an error for any object
 }
 
@@ -138,7 +139,7 @@ nodes on this machine and prints the address of the web page.`,
 	flags.String(config.Server, "", "the controller's `URL` (default http://127.0.0.1:8080, or with GATEWAY_PORT that port)")
 	flags.String(config.KeyFile, "", "the `file` with the cluster's key (default: the one that the controller uses)")
 	flags.String(config.CAFile, "", "the `file` with the certificates to trust, as \"wiberctl certificate\" prints them; not needed with the cluster's key")
-	flags.String(config.Cluster, "", "the `name` of the cluster; needed only if there are several")
+	flags.String(config.Cluster, "", "the `name` of the cluster (default: the only one, or the one named default)")
 	flags.StringP(config.Output, "o", "", "output `format`: wide, json, yaml, name, value or jsonpath=…; supported formats depend on the command")
 	flags.Bool(config.NoHeaders, false, "print tables without the header line")
 
@@ -151,9 +152,9 @@ nodes on this machine and prints the address of the web page.`,
 		title    string
 		commands []*cobra.Command
 	}{
-		{"Clusters and topics:", []*cobra.Command{a.upCommand(), a.downCommand(), a.applyCommand(), a.diffCommand(), a.editCommand(), a.createCommand(), a.deleteCommand(), a.rolloutCommand()}},
+		{"Clusters and topics:", []*cobra.Command{a.upCommand(), a.downCommand(), a.applyCommand(), a.diffCommand(), a.editCommand(), a.patchCommand(), a.createCommand(), a.deleteCommand(), a.rolloutCommand()}},
 		{"Messages:", []*cobra.Command{a.pubCommand(), a.subCommand(), a.historyCommand(), a.resetCommand(), a.backupCommand(), a.restoreCommand(), a.migrateCommand(), a.benchCommand()}},
-		{"Status and logs:", []*cobra.Command{a.statusCommand(), a.whyCommand(), a.topCommand(), a.getCommand(), a.describeCommand(), a.eventsCommand(), a.logsCommand(), a.timeCommand(), a.waitCommand()}},
+		{"Status and logs:", []*cobra.Command{a.statusCommand(), a.whyCommand(), a.topCommand(), a.getCommand(), a.describeCommand(), a.explainCommand(), a.eventsCommand(), a.logsCommand(), a.timeCommand(), a.waitCommand()}},
 		{"Single nodes:", []*cobra.Command{a.stopCommand(), a.startCommand(), a.restartCommand(), a.killCommand()}},
 		{"Other:", []*cobra.Command{a.controllerCommand(), a.nodeCommand(), a.passwordCommand(), a.certificateCommand(), a.completionCommand(), a.versionCommand(), help}},
 	} {

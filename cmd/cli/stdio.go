@@ -188,20 +188,26 @@ func (a *app) decode(ctx context.Context, files []string) ([]manifests.Document,
 		}
 		paths[i] = path
 	}
+	return interruptible(ctx, func() ([]manifests.Document, error) { return manifests.Decode(paths, a.stdin) })
+}
+
+// interruptible returns the result of read, or errInterrupted as soon as ctx ends. It is for reads
+// from standard input, which cannot be canceled.
+func interruptible[T any](ctx context.Context, read func() (T, error)) (none T, _ error) {
 	type result struct {
-		documents []manifests.Document
-		err       error
+		value T
+		err   error
 	}
 	resultc := make(chan result, 1)
 	go func() {
-		documents, err := manifests.Decode(paths, a.stdin)
-		resultc <- result{documents, err}
+		value, err := read()
+		resultc <- result{value, err}
 	}()
 	select {
 	case r := <-resultc:
-		return r.documents, r.err
+		return r.value, r.err
 	case <-ctx.Done():
-		return nil, errInterrupted
+		return none, errInterrupted
 	}
 }
 
