@@ -28,7 +28,8 @@ type ClusterSpec struct {
 	// Nodes are the nodes, at most MaxNodes. Their order determines their raft ids when the
 	// cluster is formed.
 	Nodes []NodeSpec `json:"nodes,omitempty"`
-	// Replicas is a short form of Nodes: n1..nN on 127.0.0.1 with client ports from 9101.
+	// Replicas is a short form of Nodes: n1..nN on 127.0.0.1 with client ports from 9101, or
+	// from the next free port if there are other clusters.
 	//
 	// Cluster.Default expands it into Nodes and clears it, so it is always 0 in stored objects.
 	Replicas int `json:"replicas,omitempty" written:"positive"`
@@ -91,8 +92,8 @@ type NodeSpec struct {
 	// ID is the node's name in its cluster.
 	ID string `json:"id"`
 	// Host is the address or name that the node listens on, and at which others reach it. The
-	// controller of the machine with this address runs the node. Host may be changed later, whereas
-	// Port, PeerPort and HTTPPort are immutable.
+	// controller of the machine with this address runs the node. The host and the ports may be
+	// changed later.
 	Host string `json:"host"`
 	// Port is the client port, for the text protocol.
 	Port int `json:"port" written:"positive"`
