@@ -1,6 +1,8 @@
 package controller
 
 import (
+	"context"
+	"errors"
 	"syscall"
 	"testing"
 	"time"
@@ -53,5 +55,23 @@ func TestRestartIsRefusedIfTheKilledNodeDoesNotReturn(t *testing.T) {
 		if n := w.starts("n3"); n != 1 || len(w.fake.Running("n3")) != 1 {
 			t.Errorf("n3 was started %d times:\n%s", n, w.picture())
 		}
+	})
+}
+
+// A client may disconnect as soon as it has sent its request.
+func TestCanceledStartEndsAHold(t *testing.T) {
+	t.Parallel()
+	story(t, func(t *testing.T, w *world) {
+		w.running(nil)
+		must(t, w.Hold(t.Context(), "", "n2", syscall.SIGKILL, 0))
+		ctx, cancel := context.WithCancel(t.Context())
+		cancel()
+		w.applyMu.Lock() // the spec is written only after the request has ended
+		err := w.Start(ctx, "", "n2")
+		w.applyMu.Unlock()
+		if !errors.Is(err, context.Canceled) {
+			t.Errorf("err = %v", err)
+		}
+		w.within(5*time.Second, "n2 runs", func() bool { return len(w.fake.Running("n2")) == 1 })
 	})
 }

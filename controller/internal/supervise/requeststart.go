@@ -73,8 +73,7 @@ type StartNodes struct {
 	Nodes []string
 
 	specChange
-	waits    []*startWait // one for each of Nodes that has not started yet
-	released bool
+	waits []*startWait // one for each of Nodes that has not started yet
 }
 
 func (r *StartNodes) advance(s *step, id uint64) (done bool, err error) {
@@ -91,11 +90,6 @@ func (r *StartNodes) advance(s *step, id uint64) (done bool, err error) {
 		return false, nil
 	case !r.done:
 		return false, nil
-	case !r.released:
-		r.released = true
-		for _, name := range r.Nodes {
-			s.Nodes[name].release()
-		}
 	}
 	for ; len(r.Nodes) > 0; r.Nodes, r.waits = r.Nodes[1:], r.waits[1:] {
 		if done, err := r.waits[0].advance(s, s.Nodes[r.Nodes[0]]); !done {
@@ -113,6 +107,7 @@ func (r *StartNodes) begin(s *step, id uint64) {
 			wait.old = n.Process // any other process that runs counts as started
 		}
 		n.forgetFailures()
+		n.release()
 		r.waits = append(r.waits, wait)
 	}
 	s.setStopped(id, SetStopped{Nodes: r.Nodes})
