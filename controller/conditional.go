@@ -16,14 +16,8 @@ func (c *Controller) CreateCluster(cl *v1alpha1.Cluster, dryRun bool) (apiserver
 
 // ShutdownIfEmpty implements apiserver.Conditional.
 func (c *Controller) ShutdownIfEmpty(ctx context.Context) (apiserver.Shutdown, error) {
-	c.applyMu.Lock() // a cluster that arrives now is refused, not stored and then stopped
-	defer c.applyMu.Unlock()
-	clusters, err := c.Clusters("")
-	if err != nil {
+	if err := c.refuseClusters(true); err != nil {
 		return apiserver.Shutdown{}, err
-	}
-	if len(clusters.Items) > 0 {
-		return apiserver.Shutdown{}, v1alpha1.NewStatus(v1alpha1.ReasonConflict, "the controller has the cluster %s", clusters.Items[0].Name)
 	}
 	return c.Shutdown(ctx, false)
 }

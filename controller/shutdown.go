@@ -23,7 +23,9 @@ func (c *Controller) Shutdown(ctx context.Context, withData bool) (apiserver.Shu
 	}
 	c.log.Info("shutdown", "purge", withData)
 	defer c.end()
-	c.down.Store(true)
+	if err := c.refuseClusters(false); err != nil {
+		return out, err
+	}
 	clusters, err := c.pickClusters("")
 	if err != nil {
 		return out, err
@@ -55,4 +57,20 @@ func (c *Controller) Shutdown(ctx context.Context, withData bool) (apiserver.Shu
 		}
 	}
 	return out, nil
+}
+
+// refuseClusters begins a shutdown: when it returns, no cluster is being applied, and none will be.
+// If onlyIfEmpty is set and there is a cluster, it returns an error instead.
+func (c *Controller) refuseClusters(onlyIfEmpty bool) error {
+	c.applyMu.Lock()
+	defer c.applyMu.Unlock()
+	clusters, err := c.pickClusters("")
+	if err != nil {
+		return err
+	}
+	if onlyIfEmpty && len(clusters) > 0 {
+		return v1alpha1.NewStatus(v1alpha1.ReasonConflict, "the controller has the cluster %s", clusters[0].Name)
+	}
+	c.down.Store(true)
+	return nil
 }
