@@ -21,6 +21,10 @@ const (
 	errorMax = 30 * time.Second
 )
 
+// reloadEvery is how often the owner reads the cluster without having been told of a change. So a
+// lost notification costs only time.
+const reloadEvery = 10 * time.Second
+
 // owner is the goroutine that owns a cluster. It feeds inputs to a supervise.Cluster and carries out
 // the effects. Other goroutines send it functions to run; a sender waits while the owner is busy.
 // The owner never waits for Controller.applyMu or for a node.
@@ -38,8 +42,9 @@ type owner struct {
 	// Only the goroutine uses the remaining fields.
 
 	// cluster is nil at first and after a failure, until it is read from the store.
-	cluster *supervise.Cluster
-	failure failure
+	cluster  *supervise.Cluster
+	loadedAt time.Duration
+	failure  failure
 	// deleting is set when the store may no longer have the cluster.
 	deleting  bool
 	processes map[proc.Identity]proc.Process
@@ -72,7 +77,9 @@ func (o *owner) run() {
 		case <-o.changedc:
 			o.load()
 		case <-o.timer.C():
-			o.load() // so a lost notification costs only time
+			if o.cluster == nil || o.c.clock.Mono()-o.loadedAt >= reloadEvery {
+				o.load()
+			}
 			o.step(supervise.Tick{})
 		case <-beginc:
 			beginc = nil
@@ -96,6 +103,7 @@ func (o *owner) load() {
 		o.timer.Reset(wait)
 		return
 	}
+	o.loadedAt = o.c.clock.Mono()
 	o.c.refreshAccess()
 	restore := o.cluster == nil
 	if restore {
