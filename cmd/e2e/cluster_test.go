@@ -56,7 +56,7 @@ func runTests(m *testing.M) int {
 	}
 	defer os.RemoveAll(dir)
 	wiberctl = filepath.Join(dir, "wiberctl")
-	build := exec.Command("go", "build", "-o", wiberctl, "github.com/wiber/wiber/cmd/wiberctl")
+	build := exec.Command("go", "build", "-ldflags=-w", "-o", wiberctl, "github.com/wiber/wiber/cmd/wiberctl")
 	// WIBER_E2E_PROGRAM names an existing wiberctl to test instead, for example to compare
 	// versions.
 	if other := os.Getenv("WIBER_E2E_PROGRAM"); other != "" {
