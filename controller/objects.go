@@ -171,7 +171,7 @@ func (c *Controller) admit(cl, old *v1alpha1.Cluster) error {
 		errs = c.foreignPorts(cl)
 	}
 	if len(errs) == 0 && old != nil {
-		errs = append(c.takenKafkaPorts(cl, old), c.unsafeMove(cl, old)...)
+		errs = append(c.checkNewPorts(cl, old), c.unsafeMove(cl, old)...)
 	}
 	if len(errs) > 0 {
 		return v1alpha1.Invalid(v1alpha1.KindCluster, cl.Name, errs)
@@ -198,19 +198,3 @@ func (c *Controller) foreignPorts(cl *v1alpha1.Cluster) v1alpha1.FieldErrors {
 	return errs
 }
 
-// takenKafkaPorts returns an error for each node whose new Kafka port is in use, even if it is used
-// by another node of the cluster that is about to give it up. Nodes restart one at a time, so these
-// two nodes could block each other: the first would wait for the port, while the second would hold
-// the port and wait for its turn to restart.
-func (c *Controller) takenKafkaPorts(cl, old *v1alpha1.Cluster) v1alpha1.FieldErrors {
-	var errs v1alpha1.FieldErrors
-	for i, n := range cl.Spec.Nodes {
-		if was, _ := old.Spec.Node(n.ID); n.Stopped || n.KafkaPort == was.KafkaPort || !c.isHere(n) {
-			continue
-		}
-		if err := portFree(c.procs, n, "tcp", n.KafkaPort); err != nil {
-			errs = append(errs, v1alpha1.FieldError{Field: fmt.Sprintf("spec.nodes[%d].kafkaPort", i), Message: err.Error()})
-		}
-	}
-	return errs
-}

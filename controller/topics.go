@@ -29,7 +29,7 @@ func (v clusterView) Nodes(cl *v1alpha1.Cluster) (nodes []nodeapi.Node) {
 	for _, spec := range cl.Spec.Nodes {
 		n := v.c.owners.view(cl.Name, spec)
 		nodes = append(nodes, nodeapi.Node{Addr: httpAddress(n.listening), Alive: n.alive, Ready: n.ready,
-			Expected: n.alive || !spec.Stopped && !n.keptDown, Groups: n.groups})
+			ClientAddr: nodeapi.Address(n.listening, n.listening.Port), Expected: n.alive || !spec.Stopped && !n.keptDown, Groups: n.groups})
 	}
 	return nodes
 }

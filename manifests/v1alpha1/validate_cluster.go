@@ -164,18 +164,13 @@ type nodePort struct {
 	derived int // added to the client port to get this port's default; 0 for the client port
 }
 
-// fixedPorts returns the immutable ports. The Kafka port can change, because Kafka clients learn
-// the current port from the cluster.
-func (n *NodeSpec) fixedPorts() []nodePort {
+func (n *NodeSpec) ports() []nodePort {
 	return []nodePort{
 		{"port", n.Port, 0},
 		{"peerPort", n.PeerPort, PeerPortOffset},
 		{"httpPort", n.HTTPPort, HTTPPortOffset},
+		{"kafkaPort", n.KafkaPort, KafkaPortOffset},
 	}
-}
-
-func (n *NodeSpec) ports() []nodePort {
-	return append(n.fixedPorts(), nodePort{"kafkaPort", n.KafkaPort, KafkaPortOffset})
 }
 
 // isDerived reports whether a port has its default value. The default is derived from the node's
@@ -278,7 +273,6 @@ func (c *Cluster) ValidateUpdate(old *Cluster) FieldErrors {
 	var errs FieldErrors
 	fixed(&errs, "spec.shards", c.Spec.Shards, old.Spec.Shards)
 	fixed(&errs, "spec.dataRoot", filepath.Clean(c.Spec.DataRoot), filepath.Clean(old.Spec.DataRoot))
-	c.fixedPortNumbers(&errs, old)
 	if added := c.Spec.nodesNotIn(&old.Spec); added != "" {
 		errs.add("spec.nodes", "adds %s; adding nodes to a cluster is not supported yet", added)
 	}
@@ -297,26 +291,6 @@ func (s *ClusterSpec) nodesNotIn(other *ClusterSpec) string {
 		}
 	}
 	return strings.Join(ids, ", ")
-}
-
-// fixedPortNumbers adds an error if an immutable port of a node has changed. Such a change is
-// refused because the controller, the other nodes and clients would still use the old address. Only
-// the first changed port is reported, because further changes usually have the same cause.
-func (c *Cluster) fixedPortNumbers(errs *FieldErrors, old *Cluster) {
-	wayOut := fmt.Sprintf(`; to change the ports, run "wiberctl delete cluster %s", which keeps their data, and apply the file again`, c.Name)
-	for i, n := range c.Spec.Nodes {
-		was, ok := old.Spec.Node(n.ID)
-		if !ok {
-			continue
-		}
-		ports, were := n.fixedPorts(), was.fixedPorts()
-		for j, p := range ports {
-			if p.number != were[j].number {
-				errs.add(fmt.Sprintf("spec.nodes[%d].%s", i, p.name), fixedOnceApplied+wayOut, were[j].number, p.number)
-				return
-			}
-		}
-	}
 }
 
 // ValidateAmong returns an error if c uses a port or a data folder of one of the other clusters. An

@@ -181,13 +181,8 @@ func TestValidateUpdateOfACluster(t *testing.T) {
 		}, nil},
 		{"other shards", func(c *Cluster) { c.Spec.Shards = 8 }, []string{"spec.shards: is immutable: cannot change from 4 to 8"}},
 		{"another data root", func(c *Cluster) { c.Spec.DataRoot = "/var/wiber" }, []string{"spec.dataRoot: is immutable: cannot change from .data to /var/wiber"}},
-		{"another port, and those that follow from it", func(c *Cluster) { c.Spec.Nodes[0].Port = 9111 },
-			[]string{"spec.nodes[0].port: is immutable: cannot change from 9101 to 9111; to change the ports, run \"wiberctl delete cluster demo\", which keeps their data, and apply the file again"}},
-		{"another HTTP port", func(c *Cluster) { c.Spec.Nodes[1].HTTPPort = 9999 },
-			[]string{"spec.nodes[1].httpPort: is immutable: cannot change from 9302 to 9999; to change"}},
+		{"other ports", func(c *Cluster) { c.Spec.Nodes[0].Port, c.Spec.Nodes[1].HTTPPort = 9111, 9999 }, nil},
 		{"another host", func(c *Cluster) { c.Spec.Nodes[1].Host = "127.0.0.2" }, nil},
-		{"all ports: the first is named", func(c *Cluster) { c.Spec.Nodes[1].Port, c.Spec.Nodes[2].Port = 9112, 9113 },
-			[]string{"spec.nodes[1].port: is immutable: cannot change from 9102 to 9112; to change"}},
 		{"a fourth node", func(c *Cluster) {
 			c.Spec.Nodes = append(c.Spec.Nodes, NodeSpec{ID: "n4", Host: "127.0.0.1", Port: 9104})
 		}, []string{"spec.nodes: adds n4; adding nodes to a cluster is not supported yet"}},

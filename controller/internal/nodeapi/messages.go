@@ -1,6 +1,7 @@
 package nodeapi
 
 import (
+	"cmp"
 	"context"
 	"net"
 	"slices"
@@ -51,17 +52,23 @@ func (m *Clients) dial(ctx context.Context, address string) (net.Conn, error) {
 }
 
 // take returns the client of a cluster. The caller must call release when it no longer uses the
-// client.
-func (m *Clients) take(cl *v1alpha1.Cluster) (c *client.Client, release func(), err error) {
+// client. locate returns the address at which a node listens now, or "" if that is unknown. So a
+// client follows a change of ports, even if it was retired.
+func (m *Clients) take(cl *v1alpha1.Cluster, locate func(id string) string) (c *client.Client, release func(), err error) {
 	var nodes []string
+	ids := map[string]string{}
 	for _, n := range cl.Spec.Nodes {
 		nodes = append(nodes, Address(n, n.Port))
+		ids[Address(n, n.Port)] = n.ID
+	}
+	dial := func(ctx context.Context, address string) (net.Conn, error) {
+		return m.dial(ctx, cmp.Or(locate(ids[address]), address))
 	}
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	current := m.of[cl.Name]
 	if current == nil || !slices.Equal(current.nodes, nodes) {
-		c, err := client.New(client.Options{Nodes: nodes, Clock: m.clock, Login: m.login, Dial: m.dial, Stall: clientStall})
+		c, err := client.New(client.Options{Nodes: nodes, Clock: m.clock, Login: m.login, Dial: dial, Stall: clientStall})
 		if err != nil {
 			return nil, nil, err
 		}
@@ -122,5 +129,19 @@ func (b *Backend) Messages(cluster string) (*client.Client, func(), error) {
 	if !slices.ContainsFunc(b.router.clusters.Nodes(cl), func(n Node) bool { return n.Expected }) {
 		return nil, nil, gateway.NoQuorum("all nodes of cluster %q are stopped; start one with wiberctl start, or all with POST /cluster/start", cl.Name)
 	}
-	return b.clients.take(cl)
+	return b.clients.take(cl, func(id string) string { return b.router.clientAddr(cl.Name, id) })
+}
+
+// clientAddr returns the address of a node's client port, or "" if the node does not exist.
+func (o *Router) clientAddr(cluster, id string) string {
+	cl, err := o.clusters.Pick(cluster)
+	if err != nil {
+		return ""
+	}
+	for i, n := range o.clusters.Nodes(cl) {
+		if cl.Spec.Nodes[i].ID == id {
+			return n.ClientAddr
+		}
+	}
+	return ""
 }

@@ -27,6 +27,8 @@ type Node struct {
 	Addr  string // the address of its HTTP port
 	Alive bool   // it has a process
 	Ready bool
+	// ClientAddr is the address of its client port.
+	ClientAddr string
 	// Expected is set if the node has a process or will be started.
 	Expected bool
 	// Groups are the raft groups in its last response. They are only read.

@@ -32,10 +32,14 @@ type remote struct {
 	// to that, to the spec or to the process.
 	settled   bool
 	changedAt time.Duration
+	// asked are the ports of the last look. trySpec makes the next one use those of the spec.
+	asked   v1alpha1.Ports
+	trySpec bool
 }
 
 func (n *Node) observe(s *step) {
 	e := Observe{Spec: n.Listening(), Start: n.remote.start, StartNumber: n.Report.StartNumber}
+	n.remote.asked = e.Spec.Ports()
 	// A process that is still starting may report the number of the previous one.
 	if n.Member() && !n.Process.Stopping && e.StartNumber != 0 {
 		for _, other := range s.all() {
@@ -54,6 +58,7 @@ func (in Observed) record(s *step) {
 	}
 	r := &n.remote
 	r.miss = in.Miss
+	asked := r.asked
 	if in.Left && n.Process != nil {
 		n.Process.Stopping = true
 	}
@@ -68,6 +73,7 @@ func (in Observed) record(s *step) {
 		r.expected = n.Process.Stopping
 		n.answered(s, in.Answer)
 	}
+	n.notePorts(s, asked, in.Miss)
 	settled := n.Ready() && !n.outdated(s)
 	if n.Spec.Stopped {
 		settled = n.Process == nil

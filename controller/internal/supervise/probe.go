@@ -27,7 +27,7 @@ func (n *Node) probe(s *step) {
 
 // Listening returns the node's spec with the address at which its process is reached.
 func (n *Node) Listening() v1alpha1.NodeSpec {
-	spec := n.Spec
+	spec := n.Spec.WithPorts(n.ports())
 	if n.Process != nil && !n.place.elsewhere && n.place.unresolved && n.Record.Address != "" {
 		// With the name, a healthy node would count as not ready, and could be restarted although
 		// the quorum depends on it.

@@ -51,6 +51,7 @@ func (n *Node) status(s *step) v1alpha1.NodeStatus {
 		Restarts:           n.Record.Restarts,
 		RestartedAt:        microTime(n.Record.RestartedAt),
 		Version:            n.Report.Version,
+		Ports:              n.previousPorts(),
 		DataDir:            dataDir(s.Object, n.Spec.ID),
 		LastTermination:    n.Record.LastTermination,
 		Conditions:         slices.Clone(before.Conditions),
