@@ -74,7 +74,7 @@ func (v *View) running(e *v1alpha1.Explanation, n *v1alpha1.Node) {
 	case st.Phase == v1alpha1.NodeDraining:
 		e.Summary = process + " was asked to exit, and is completing its requests"
 	case st.Phase == v1alpha1.NodeUnknown:
-		e.Summary = because(process+" is not responding", notReady)
+		e.Summary = because(process, cmp.Or(notReady, "it is not responding"))
 		v.advise(e, "Read its log", "logs "+id+" --tail 50")
 		v.advise(e, "Kill it now, so that it is restarted", "kill "+id)
 	case v1alpha1.IsConditionTrue(st.Conditions, v1alpha1.NodeReady):

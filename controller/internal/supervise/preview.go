@@ -124,9 +124,12 @@ func (r *rehearsal) run(inputs ...Input) {
 // advance sets the clock to the next time at which something may happen. It returns false if there
 // is none.
 func (r *rehearsal) advance(wake time.Duration) bool {
-	settled, timer := true, time.Duration(0)
+	settled, patience, timer := true, previewPatience, time.Duration(0)
 	for _, n := range r.all() {
-		settled = settled && n.Next.Kind == "" && (n.Process == nil || n.Ready())
+		settled = settled && n.Next.Kind == "" && (n.Process == nil || n.Ready() && n.hang() == "")
+		if n.hang() != "" {
+			patience = previewPatience + r.Object.Spec.Liveness().Duration()
+		}
 		if at := n.Next.At; at > r.now.Mono && (timer == 0 || at < timer) {
 			timer = at
 		}
@@ -134,7 +137,7 @@ func (r *rehearsal) advance(wake time.Duration) bool {
 	switch {
 	case settled || r.stage != running:
 		return false
-	case r.now.Mono-r.changedAt < previewPatience:
+	case r.now.Mono-r.changedAt < patience:
 	case timer == 0:
 		return false
 	default:
@@ -161,9 +164,11 @@ func (r *rehearsal) note(e Effect) {
 	case Signal:
 		r.changedAt = r.now.Mono
 		if n := r.Nodes[e.Node]; r.model.runs(e.Node) {
-			r.result.Actions = append(r.result.Actions, v1alpha1.PlannedAction{
-				Action: v1alpha1.ActionStop, Node: e.Node, Host: r.model.otherMachine(n.Record.Address), Reason: cmp.Or(n.Process.stop.reason, n.Next.Reason),
-			})
+			stop := v1alpha1.PlannedAction{Action: v1alpha1.ActionStop, Node: e.Node, Host: r.model.otherMachine(n.Record.Address)}
+			if stop.Reason = cmp.Or(n.Process.stop.reason, n.Next.Reason); n.Process.liveness.why != "" {
+				stop.Reason = "it hangs: " + n.Process.liveness.why
+			}
+			r.result.Actions = append(r.result.Actions, stop)
 		}
 	}
 }
@@ -186,6 +191,8 @@ func (r *rehearsal) finish(before *Cluster) {
 			if p.Waiting = append(p.Waiting, n.Next); n.Process != nil && !spec.Stopped {
 				p.Outdated = append(p.Outdated, n.Next)
 			}
+		case n.Process != nil && (n.Process.Misses > 0 || n.hang() != ""):
+			p.Waiting = append(p.Waiting, plan.Action{Kind: plan.Wait, Node: spec.ID, Reason: n.unknownReason()})
 		case n.place.elsewhere && !spec.Stopped:
 			_, why := n.absentPhase()
 			p.Waiting = append(p.Waiting, plan.Action{Kind: plan.Wait, Node: spec.ID, Reason: why})

@@ -52,6 +52,12 @@ func hold(c *Cluster, id string, d time.Duration) {
 	crash(c, id, 1)
 }
 
+// silence makes a node's process miss a probe.
+func silence(c *Cluster, id string) {
+	p := c.Nodes[id].Process
+	p.Ready, p.Misses, p.NotReady = false, 1, "it is not responding"
+}
+
 func TestPreview(t *testing.T) {
 	t.Parallel()
 	type spec = v1alpha1.ClusterSpec
@@ -68,6 +74,8 @@ func TestPreview(t *testing.T) {
 		{"a node moves", func(_ *Cluster, s *spec) { s.Nodes[2].Host = "m3" }, "stop n3, start n3 on m3, restart n1, restart n2; {1 0 1}; []; []"},
 		{"a hold blocks", func(c *Cluster, s *spec) { hold(c, "n3", 0); s.DedupIDs++ }, "; {0 0 0}; [n1 n2 n3]; []"},
 		{"a long hold delays", func(c *Cluster, s *spec) { hold(c, "n3", 5*time.Hour); s.DedupIDs++ }, "start n3, restart n1, restart n2; {0 0 1}; []; []"},
+		{"a hung node is restarted", func(c *Cluster, _ *spec) { silence(c, "n2") }, "restart n2; {0 0 1}; []; []"},
+		{"a hung node stays without liveness", func(c *Cluster, s *spec) { silence(c, "n2"); s.LivenessTimeout = new(v1alpha1.Duration) }, "; {0 0 0}; [n2]; []"},
 		{"a halted node stays down", func(c *Cluster, _ *spec) { crash(c, "n2", v1alpha1.ExitNoRestart) }, "; {0 0 0}; [n2]; []"},
 		{"a new spec retries a halted node", func(c *Cluster, s *spec) { crash(c, "n2", v1alpha1.ExitNoRestart); s.DedupIDs++ },
 			"start n2, restart n1, restart n3; {0 0 1}; []; [n2]"},
@@ -98,11 +106,13 @@ func TestPreview(t *testing.T) {
 func TestWhySaysWhatHappensNextAndWhen(t *testing.T) {
 	t.Parallel()
 	for want, change := range map[string]func(c *Cluster){
-		"":                                     func(*Cluster) {},
-		"start n2 1s: its back-off ends":       func(c *Cluster) { crash(c, "n2", 1) },
-		"start n2 1m0s: its hold ends":         func(c *Cluster) { hold(c, "n2", time.Minute) },
-		"wait n2 0s: it is held down":          func(c *Cluster) { hold(c, "n2", 0) },
-		"wait n2 0s: exit code 78: restarting": func(c *Cluster) { crash(c, "n2", v1alpha1.ExitNoRestart) },
+		"":                                   func(*Cluster) {},
+		"start n2 1s: its back-off ends":     func(c *Cluster) { crash(c, "n2", 1) },
+		"restart n2 30s: unless it responds": func(c *Cluster) { silence(c, "n2") },
+		"wait n2 0s: it is not restarted while it is paused": func(c *Cluster) { silence(c, "n2"); c.Nodes["n2"].Record.PausedPID = c.Nodes["n2"].Process.ID.PID },
+		"start n2 1m0s: its hold ends":                       func(c *Cluster) { hold(c, "n2", time.Minute) },
+		"wait n2 0s: it is held down":                        func(c *Cluster) { hold(c, "n2", 0) },
+		"wait n2 0s: exit code 78: restarting":               func(c *Cluster) { crash(c, "n2", v1alpha1.ExitNoRestart) },
 	} {
 		c, _ := settledCluster(t)
 		change(c)

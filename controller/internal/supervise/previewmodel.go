@@ -34,6 +34,7 @@ type lostNode struct {
 type modelProcess struct {
 	id      proc.Identity
 	answer  Answer
+	health  Health
 	exiting bool
 }
 
@@ -59,10 +60,10 @@ func (m *model) takeOver(n *Node, keyID string) {
 	if p == nil {
 		return
 	}
-	mp := &modelProcess{id: p.ID, answer: Answer{Status: n.Report}, exiting: p.Stopping || p.signal != 0}
+	mp := &modelProcess{id: p.ID, answer: Answer{Status: n.Report}, health: p.liveness.Health, exiting: p.Stopping || p.signal != 0 || p.liveness.why != ""}
 	mp.answer.Status.Groups, mp.answer.Status.Gossip = caughtUpGroups, nil
 	if p.Misses > 0 {
-		mp.answer.Miss = &Miss{Text: "no response"}
+		mp.answer.Miss, mp.health.Silent = &Miss{Text: "no response"}, mp.health.Hang == ""
 	} else if len(n.Report.Problems) > 0 {
 		mp.answer.NotReady = p.NotReady
 	}
@@ -87,7 +88,7 @@ func (m *model) exit(node string) []Input {
 		return nil
 	}
 	delete(m.processes, node)
-	return []Input{Exited{Node: node, Process: p.id, Exit: proc.Exit{Known: true}}}
+	return []Input{Exited{Node: node, Process: p.id, Exit: proc.Exit{Known: true, Code: 2}}} // as after SIGQUIT; the code of a requested exit is ignored
 }
 
 func (m *model) runs(node string) bool { return m.processes[node] != nil }
@@ -150,7 +151,7 @@ func (m *model) probe(e Probe, quorum int) Probed {
 			responding++
 		}
 	}
-	if in.Answer = p.answer; responding < quorum {
+	if in.Answer, in.Health = p.answer, p.health; responding < quorum {
 		in.NotReady = "the cluster has no quorum"
 	}
 	return in

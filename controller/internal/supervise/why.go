@@ -1,6 +1,7 @@
 package supervise
 
 import (
+	"strings"
 	"time"
 
 	"github.com/wiber/wiber/controller/plan"
@@ -25,11 +26,14 @@ func (c *Cluster) Why(now Time) Why {
 		if n == nil {
 			continue
 		}
-		if n.Next.Kind != "" {
+		if step, ok := n.nextHealing(&step{Cluster: c, now: now}); ok {
+			why.Next = append(why.Next, step)
+		} else if n.Next.Kind != "" {
 			why.Next = append(why.Next, n.nextStep(now, !spec.Stopped && c.end.why == ""))
 		}
 		if p := n.Process; p != nil && !p.ProbedAt.IsZero() {
-			why.Probes[spec.ID] = v1alpha1.ProbeResult{At: v1alpha1.MicroTime{Time: p.ProbedAt}, Answered: p.Misses == 0, Ready: p.Ready, Message: p.NotReady, Misses: p.Misses}
+			why.Probes[spec.ID] = v1alpha1.ProbeResult{At: v1alpha1.MicroTime{Time: p.ProbedAt}, Answered: p.Misses == 0, Ready: p.Ready,
+				Message: strings.TrimPrefix(p.NotReady, "it is not responding: "), Misses: p.Misses}
 		}
 		for _, p := range n.Report.Problems {
 			why.Problems = append(why.Problems, v1alpha1.Cause{Node: spec.ID, Message: problemText(p)})
@@ -59,4 +63,29 @@ func (n *Node) nextStep(now Time, wanted bool) v1alpha1.NextStep {
 		return at(v1alpha1.ActionStart, n.backoff.until, "its back-off ends")
 	}
 	return step
+}
+
+// nextHealing returns what heal will do with a process that hangs or does not respond. ok is false
+// for other nodes, and for one that is stopped anyway.
+func (n *Node) nextHealing(s *step) (next v1alpha1.NextStep, ok bool) {
+	p, timeout := n.Process, s.Object.Spec.Liveness().Duration()
+	if p == nil || n.place.elsewhere || n.draining() || n.Next.Kind == plan.Stop || n.hang() == "" && (p.Misses == 0 || !p.everReady && !p.adopted) {
+		return next, false
+	}
+	next = v1alpha1.NextStep{Action: v1alpha1.ActionWait, Node: n.Spec.ID}
+	switch l := p.liveness; {
+	case l.why != "":
+		next.Action, next.Reason = v1alpha1.ActionKill, "it hangs, and has not exited after SIGQUIT"
+		next.At.Time = s.now.Wall.Add(max(l.killAt-s.now.Mono, 0))
+	case n.spared():
+		next.Reason = "it is not restarted while it is paused or under a debugger"
+	case timeout == 0:
+		next.Reason = "it is not restarted, because livenessTimeout is 0s"
+	case l.Hang == "" && l.silence < timeout:
+		next.Action, next.Reason = v1alpha1.ActionRestart, "unless it responds within livenessTimeout"
+		next.At.Time = s.now.Wall.Add(timeout - l.silence)
+	default:
+		next.Reason = "nodes that hang are restarted one at a time, and " + s.healing.node + " is not back yet"
+	}
+	return next, true
 }
