@@ -29,6 +29,7 @@ type applyOptions struct {
 	wait    bool
 	timeout time.Duration
 	noStart bool
+	plan    bool
 	create  bool // the command is "create -f": existing objects are refused
 }
 
@@ -58,6 +59,7 @@ creationTimestamp, status) are ignored, and so are the nodes in the output of "g
 If no controller is running at the default address on this machine, apply starts one in
 the background. With -o it prints the resulting objects instead of a line for each.`,
 		Example: `  wiberctl apply -f cluster.yaml --wait
+  wiberctl apply -f cluster.yaml --plan
   wiberctl apply -f - --dry-run=server < topics.yaml
   wiberctl apply -f cluster.yaml --dry-run=server -o yaml`,
 		Annotations: map[string]string{outputsKey: writeOutputs},
@@ -72,6 +74,9 @@ the background. With -o it prints the resulting objects instead of a line for ea
 			if !cmd.Flags().Changed(config.Output) {
 				a.output = "" // scripts read the usual lines, whatever format the settings choose for get
 			}
+			if o.plan && (o.wait || o.dryRun != "none" || a.output == "name") {
+				return usage(cmd, errors.New("--plan cannot be combined with --wait, --dry-run or -o name"))
+			}
 			return orOtherPort(a.apply(cmd.Context(), o))
 		},
 	}
@@ -81,6 +86,7 @@ the background. With -o it prints the resulting objects instead of a line for ea
 	flags := cmd.Flags()
 	flags.BoolVar(&o.wait, "wait", false, "wait until everything that was applied is ready")
 	flags.DurationVar(&o.timeout, "timeout", time.Minute, "how long to wait for each object, and with --wait for the clusters")
+	flags.BoolVar(&o.plan, "plan", false, "change nothing, and print what the controller would do; fail if anything would be refused or blocked")
 	flags.BoolVar(&o.noStart, "no-start", false, "do not start a controller if none is running")
 	return cmd
 }
@@ -108,6 +114,9 @@ func (a *app) applyDocuments(ctx context.Context, o applyOptions, documents []ma
 	}
 	s := a.controller()
 	s.Timeout = o.timeout
+	if o.plan {
+		return a.plan(ctx, s, documents, !o.noStart)
+	}
 	if o.dryRun == "none" && !o.noStart {
 		if err := a.ensureController(ctx, s); err != nil {
 			return err
