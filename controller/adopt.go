@@ -17,7 +17,7 @@ import (
 // search looks for a running process of a node that has no record. The identity that the node
 // reports is compared with what the operating system says about the process.
 func (p prober) search(ctx context.Context, e supervise.Search) (supervise.Searched, proc.Process) {
-	in := supervise.Searched{Node: e.Spec.ID}
+	in := supervise.Searched{Node: e.Spec.ID, LogInUse: proc.LogInUse(datadir.LogFile(e.Cluster.Spec.DataRoot, e.Spec.ID))}
 	answer, err := p.nodes.Identity(ctx, httpAddress(e.Spec))
 	if err != nil || answer.Node == "" {
 		return in, nil // if another program has the port, starting the node reports that
@@ -75,6 +75,12 @@ func (p prober) claim(ctx context.Context, cluster *v1alpha1.ClusterSpec, spec v
 // portsFree returns an error if a process other than the node itself uses one of the node's ports.
 // The error names that process.
 func (p prober) portsFree(ctx context.Context, cluster *v1alpha1.ClusterSpec, spec v1alpha1.NodeSpec) error {
+	_, err := p.checkPorts(ctx, cluster, spec)
+	return err
+}
+
+// checkPorts is like portsFree, and also reports whether the node itself uses its ports.
+func (p prober) checkPorts(ctx context.Context, cluster *v1alpha1.ClusterSpec, spec v1alpha1.NodeSpec) (running bool, err error) {
 	for _, each := range []struct {
 		network string
 		port    int
@@ -85,12 +91,12 @@ func (p prober) portsFree(ctx context.Context, cluster *v1alpha1.ClusterSpec, sp
 		}
 		answer, ierr := p.nodes.Identity(ctx, httpAddress(spec))
 		if ierr != nil || answer.Node == "" {
-			return err
+			return false, err
 		}
 		_, err = p.claim(ctx, cluster, spec, answer)
-		return err
+		return err == nil, err
 	}
-	return nil
+	return false, nil
 }
 
 // errKafkaPort is the advice in the error for a Kafka port that is in use.

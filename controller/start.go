@@ -39,7 +39,7 @@ func (c *Controller) prepare(ctx context.Context, e supervise.Prepare) (in super
 			}
 		}
 	}
-	in.Err = c.prober(cl.Name).portsFree(ctx, &cl.Spec, e.Spec)
+	in.Running, in.Err = c.prober(cl.Name).checkPorts(ctx, &cl.Spec, e.Spec)
 	return in
 }
 

@@ -81,6 +81,7 @@ func (in Searched) record(s *step) {
 		s.warning(n, v1alpha1.EventRefused, "cannot adopt pid %d: %s", in.Answer.PID, in.Refusal)
 	}
 	n.refused = in.Refusal
+	n.noteLogLock(s, in.LogInUse && in.Process == nil && in.Refusal == "")
 	if in.Process == nil {
 		n.finishLook(s)
 		return
@@ -89,12 +90,16 @@ func (in Searched) record(s *step) {
 	n.probe(s)
 }
 
-// adoptFound adopts a process that has no record. Its settings are assumed to match the spec, so
-// that it is not restarted.
+// adoptFound adopts a process that has no record. If it comes from a start that was interrupted, the
+// record already describes it. Otherwise its settings are assumed to match the spec, so that it is
+// not restarted.
 func (n *Node) adoptFound(s *step, in Searched) {
-	n.describeRun(s)
 	run := &n.Record
-	run.Process, run.Executable = in.Process, ""
+	if interrupted := in.LogInUse && run.Starts > 0 && run.EndLine == ""; !interrupted {
+		n.describeRun(s)
+		run.Executable = ""
+	}
+	run.Process = in.Process
 	if !in.StartedAt.IsZero() {
 		run.StartedAt = in.StartedAt
 	}

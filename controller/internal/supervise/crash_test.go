@@ -2,6 +2,7 @@ package supervise_test
 
 import (
 	"fmt"
+	"strings"
 	"testing"
 	"time"
 
@@ -27,6 +28,8 @@ func nothing(user) {}
 
 func running(u user) { u.create(); u.settle() }
 
+func n1Crashed(u user) { running(u); u.crashNode("n1") }
+
 var scenarios = []scenario{
 	{"start", nothing, user.create, allRunning},
 	{"kill", running, func(u user) { u.kill("n1") }, allRunning},
@@ -45,11 +48,17 @@ var scenarios = []scenario{
 	}, allRunning},
 	{"stop", running, func(u user) { u.stop("n1") }, "Ready, n1 Stopped, n2 Running, n3 Running"},
 	{"stop all", running, func(u user) { u.stop(nodeIDs...) }, allStopped},
+	{"adopt", user.startByHand, user.create, allRunning},
 	{"restart after adoption", func(u user) { u.startByHand(); running(u) }, func(u user) { u.restart("n1") }, allRunning},
 	{"new settings", running, func(u user) { u.setDedupIDs(1000) }, allRunning},
 	{"shutdown", running, user.shutDown, shutDown},
 	{"delete", running, func(u user) { u.delete(false) }, "no cluster, n1, n2, n3"},
 	{"purge", running, func(u user) { u.delete(true) }, purged},
+	{"hold during the start", n1Crashed, func(u user) { u.awaitProcess("n1"); u.hold("n1", 0) }, n1Held},
+	{"stop during the start", n1Crashed, func(u user) { u.awaitProcess("n1"); u.stop(nodeIDs...) }, allStopped},
+	{"shutdown during the start", n1Crashed, func(u user) { u.awaitProcess("n1"); u.shutDown() }, shutDown},
+	{"purge during the start", n1Crashed, func(u user) { u.awaitProcess("n1"); u.delete(true) }, purged},
+	{"new settings during the start", n1Crashed, func(u user) { u.awaitProcess("n1"); u.setDedupIDs(1000) }, allRunning},
 }
 
 // run plays the scenario in a new world, and checks its outcome.
@@ -132,5 +141,23 @@ func TestScenariosSurviveAFaultAtEveryEffect(t *testing.T) {
 			}
 			t.Logf("%d runs", runs)
 		})
+	}
+}
+
+func TestDeletionWaitsAMinuteForAProcessThatNeverResponds(t *testing.T) {
+	t.Parallel()
+	w := newWorld(1, 1)
+	u := user{w, w.machines[0]}
+	n1Crashed(u)
+	u.awaitProcess("n1")
+	u.hang("n1")
+	u.at.crash()
+	u.delete(false)
+	if w.runFor(59 * time.Second); w.broken != nil || u.at.disk.cluster == nil {
+		t.Fatalf("the deletion has not waited:\n%s", w.history())
+	}
+	w.runFor(5 * time.Second)
+	if u.at.disk.cluster != nil || !strings.Contains(w.history(), "cannot adopt the process that writes to its log") {
+		t.Fatalf("the deletion has not ended with a warning:\n%s", w.history())
 	}
 }

@@ -104,6 +104,9 @@ type Searched struct {
 	StartedAt time.Time
 	// Linked is as in Stored.
 	Linked *datadir.KeyFile
+	// LogInUse is set if a process holds the lock on the node's log, as one does that a controller
+	// has started.
+	LogInUse bool
 }
 
 // Answer is a node's response to the requests for its readiness and status.
@@ -152,6 +155,8 @@ type Prepared struct {
 	Node string
 	// Err says why the node cannot be started.
 	Err error
+	// Running is set if a process of the node has turned out to be listening on its ports.
+	Running bool
 	// Settings is the hash of the settings in the file that the node will read.
 	Settings string
 	// Linked is as in Stored. If it is not nil, KeyIDs has the keys of the nodes that respond.

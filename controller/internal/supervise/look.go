@@ -92,6 +92,8 @@ func (n *Node) lookInterval(now time.Duration) time.Duration {
 		if (!n.remote.settled || n.draining()) && now-n.remote.changedAt < startingFor {
 			return probeStarting
 		}
+	case n.attempts.hidden:
+		return probeStarting
 	case p == nil:
 		return resync
 	case !p.everReady && now-p.startedAt < startingFor:
@@ -146,6 +148,9 @@ func (n *Node) locate(s *step, in Located) {
 		return
 	}
 	p.elsewhere = p.address == ""
+	if p.elsewhere {
+		n.noteLogLock(s, false) // no Search follows
+	}
 	if p.elsewhere != was.elsewhere || was.elsewhere && in.Host != was.host {
 		n.changeMachine(s)
 	}

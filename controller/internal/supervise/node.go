@@ -134,7 +134,7 @@ func (n *Node) id() string {
 }
 
 // Lives reports whether the node has a process or is about to get one.
-func (n *Node) Lives() bool { return n.Process != nil || n.task == starting }
+func (n *Node) Lives() bool { return n.Process != nil || n.task == starting || n.attempts.hidden }
 
 // Ready reports whether the node serves requests and was not asked to exit.
 func (n *Node) Ready() bool { return n.Process != nil && n.Process.Ready && !n.Process.Stopping }

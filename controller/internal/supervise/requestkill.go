@@ -42,7 +42,7 @@ func (r *Kill) begin(s *step, n *Node, id uint64) (done bool, err error) {
 	switch {
 	case r.Hold && !proc.Ends(r.Signal):
 		return false, v1alpha1.NewStatus(v1alpha1.ReasonBadRequest, "%s does not stop a process, so it cannot be used with hold or for", proc.SignalName(r.Signal))
-	case n.Process == nil && n.look.finished == 0, n.task == starting:
+	case n.Process == nil && (n.look.finished == 0 || n.Lives()):
 		return false, nil // a process that is being found or started gets the signal
 	case n.place.elsewhere:
 		return false, n.refuse(s, fmt.Sprintf("it runs on %s, and signals cannot be sent to another machine; kill it there, or use wiberctl restart %s", n.Spec.Host, r.Node))

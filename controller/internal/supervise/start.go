@@ -1,6 +1,7 @@
 package supervise
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"log/slog"
@@ -16,7 +17,7 @@ import (
 
 // The record of a start is saved twice: before the process exists, and with its identity. If the
 // controller exits in between, the next one finds the process with Search. Until the node responds,
-// the lock on its log file prevents a second process.
+// the lock on its log file shows that the process exists, and prevents a second one.
 
 // logInUseDelay is the delay after a start that failed because of that lock.
 const logInUseDelay = time.Second
@@ -26,6 +27,24 @@ type attempts struct {
 	count   int       // those that have ended
 	failure string    // the error of the last one, or ""
 	before  store.Run // the record before the current one
+	// hidden is set while the node is taken to have a process that has no record and does not respond
+	// yet. hiddenUntil is when the controller stops waiting for it, or 0 if the log is not locked.
+	hidden      bool
+	hiddenUntil time.Duration
+}
+
+// noteLogLock records whether a process that Search has not found holds the lock on the node's log.
+func (n *Node) noteLogLock(s *step, locked bool) {
+	a := &n.attempts
+	if !locked {
+		a.hidden, a.hiddenUntil = false, 0
+		return
+	}
+	a.hiddenUntil = cmp.Or(a.hiddenUntil, s.now.Mono+awaitReady)
+	was := a.hidden
+	if a.hidden = s.now.Mono < a.hiddenUntil; was && !a.hidden {
+		s.warning(n, v1alpha1.EventRefused, "cannot adopt the process that writes to its log: it has not responded for %s", awaitReady)
+	}
 }
 
 func dataDir(cl *v1alpha1.Cluster, id string) string { return filepath.Join(cl.Spec.DataRoot, id) }
@@ -35,7 +54,7 @@ func (n *Node) start(s *step) {
 	switch {
 	case s.prepared != nil && s.prepared.Node == n.Spec.ID:
 		n.launch(s)
-	case n.task == preparing || n.task == starting:
+	case n.task == preparing || n.Lives():
 	case n.lookedAfter(n.chosen.mark) && n.task == noTask:
 		n.task = preparing
 		s.normal(n, v1alpha1.EventStarting, "%s", n.Next.Reason)
@@ -56,6 +75,7 @@ func (in Prepared) record(s *step) {
 	switch {
 	case in.Err != nil:
 		n.startFailed(s, in.Err)
+	case in.Running: // the next look adopts it
 	case cut:
 		n.startFailed(s, errors.New(cutOff(others)))
 	case in.Settings == s.settings:

@@ -60,6 +60,11 @@ func (w *world) manifest() *v1alpha1.Cluster {
 
 func (u user) create() { u.at.put(u.manifest()) }
 
+// awaitProcess returns as soon as the node has a process.
+func (u user) awaitProcess(node string) {
+	u.await("a process", func() bool { return u.processOf(node) != nil })
+}
+
 // startByHand starts all nodes without a controller, and waits until they work.
 func (u user) startByHand() {
 	cl := u.manifest()

@@ -84,6 +84,7 @@ func (m *machine) runTask(e supervise.Effect, fails bool) taskResult {
 
 func (m *machine) search(e supervise.Search, fails bool) taskResult {
 	in, p := supervise.Searched{Node: e.Spec.ID}, m.w.processOf(e.Spec.ID)
+	in.LogInUse = p != nil && p.start > 0
 	if fails || !m.w.responds(p) {
 		return taskResult{in: in, asked: e.Spec.ID}
 	}
@@ -110,10 +111,11 @@ func (m *machine) probe(e supervise.Probe, fails bool) supervise.Probed {
 }
 
 func (m *machine) prepare(e supervise.Prepare, err error) supervise.Prepared {
-	if p := m.w.processOf(e.Spec.ID); err == nil && m.w.listens(p) && p.hung {
+	p := m.w.processOf(e.Spec.ID)
+	if err == nil && m.w.listens(p) && p.hung {
 		err = errors.New("its port is in use")
 	}
-	return supervise.Prepared{Node: e.Spec.ID, Err: err, Settings: m.disk.cluster.settings}
+	return supervise.Prepared{Node: e.Spec.ID, Err: err, Running: err == nil && m.w.responds(p), Settings: m.disk.cluster.settings}
 }
 
 func (m *machine) start(e supervise.Start, err error) taskResult {
