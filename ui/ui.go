@@ -161,18 +161,22 @@ func read(tree fs.FS, o Options) (*site, error) {
 
 func newFile(name string, data []byte) *file {
 	f := &file{kind: kindOf(name), lazy: bytes.HasPrefix(data, []byte("// lazy")) || name == bare["uplot"]}
-	if path.Ext(name) == ".js" {
-		data = comments.ReplaceAll(data, nil)
+	if comment := comments[path.Ext(name)]; comment != nil {
+		data = comment.ReplaceAllFunc(data, func(text []byte) []byte {
+			return bytes.Repeat([]byte("\n"), bytes.Count(text, []byte("\n")))
+		})
 	}
 	f.data, f.etag = data, digest(data)
 	f.gzip = sync.OnceValue(func() []byte { return compress(data) })
 	return f
 }
 
-// comments matches lines that contain only a comment. Such lines make up an eighth of our
-// JavaScript, so they are not sent. Each is replaced by an empty line, so that line numbers still
-// match the source.
-var comments = regexp.MustCompile(`(?m)^[ \t]*// .*$`)
+// comments matches the comments that are not sent, by file type. In JavaScript these are the ones
+// that have their lines to themselves. Their line ends stay, so that line numbers match the source.
+var comments = map[string]*regexp.Regexp{
+	".js":  regexp.MustCompile(`(?m)^[ \t]*(// .*|/\*\*([^*]|\*+[^*/])*\*+/)$`),
+	".css": regexp.MustCompile(`(?s)/\* .*?\*/`),
+}
 
 func digest(data []byte) string {
 	sum := sha256.Sum256(data)

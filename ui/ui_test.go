@@ -273,12 +273,13 @@ func TestModulesAndImportsAreValid(t *testing.T) {
 	}
 }
 
-// JavaScript modules are served without their comments. That must not change the code: the served
+// Modules and styles are served without their comments. That must not change the code: the served
 // file and the original file compile to the same output.
 func TestModulesAreSentWithoutComments(t *testing.T) {
 	h := page(t, Options{})
 	err := fs.WalkDir(os.DirFS("web"), ".", func(name string, _ fs.DirEntry, err error) error {
-		if err != nil || path.Ext(name) != ".js" {
+		loader, ok := map[string]api.Loader{".js": api.LoaderJS, ".css": api.LoaderCSS}[path.Ext(name)]
+		if err != nil || !ok {
 			return err
 		}
 		source, err := os.ReadFile(filepath.Join("web", name))
@@ -286,11 +287,11 @@ func TestModulesAreSentWithoutComments(t *testing.T) {
 			return err
 		}
 		sent := get(h, "/ui/x/"+name).Body.String()
-		if strings.Contains(sent, "\n// ") || strings.Count(sent, "\n") != strings.Count(string(source), "\n") {
+		if strings.Contains(sent, "\n// ") || strings.Contains(sent, "\n/*") || strings.Count(sent, "\n") != strings.Count(string(source), "\n") {
 			t.Errorf("%s is sent with comments, or with other line numbers", name)
 		}
 		compile := func(code string) string {
-			return string(api.Transform(code, api.TransformOptions{MinifyWhitespace: true}).Code)
+			return string(api.Transform(code, api.TransformOptions{Loader: loader, MinifyWhitespace: true}).Code)
 		}
 		if compile(sent) != compile(string(source)) {
 			t.Errorf("%s compiles to something else without its comments", name)
