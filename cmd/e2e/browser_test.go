@@ -27,6 +27,8 @@ type browser struct {
 	t   testing.TB
 	ctx context.Context
 
+	opened bool // whether the tab has loaded a page
+
 	mu       sync.Mutex
 	faults   []string
 	excusing bool // true while failed requests are expected; see excuse
@@ -216,11 +218,15 @@ func (b *browser) onLoad(script string) {
 	}
 }
 
-// open loads the page at url from scratch. It visits about:blank first, because a browser does not
-// reload a page if only the URL's fragment (the part after "#") changes.
+// open loads the page at url from scratch. In a used tab it visits about:blank first, because a
+// browser does not reload a page if only the URL's fragment (the part after "#") changes.
 func (b *browser) open(url string) {
 	b.t.Helper()
-	b.must(chromedp.Navigate("about:blank"), chromedp.Navigate(url))
+	if b.opened {
+		b.must(chromedp.Navigate("about:blank"))
+	}
+	b.opened = true
+	b.must(chromedp.Navigate(url))
 }
 
 // show switches to another view of the loaded page by changing the URL's fragment.
@@ -272,13 +278,23 @@ func (b *browser) awaitText(selector, text string) {
 	b.await(fmt.Sprintf("%s says %q", selector, text), fmt.Sprintf("[...document.querySelectorAll(%q)].some((e) => e.textContent.includes(%q))", selector, text))
 }
 
+// awaitTexts waits for each of the texts, as awaitText does.
+func (b *browser) awaitTexts(selector string, texts ...string) {
+	b.t.Helper()
+	for _, text := range texts {
+		b.awaitText(selector, text)
+	}
+}
+
+// fakeClipboard is a script for onLoad that puts copied text into window.copied.
+const fakeClipboard = "Object.defineProperty(navigator, 'clipboard', {value: {writeText: async (text) => { window.copied = text; }}})"
+
 // press clicks the first enabled button or link whose label starts with name. The label is the
 // element's aria-label, or its text if it has no aria-label.
 func (b *browser) press(name string) {
 	b.t.Helper()
 	button := fmt.Sprintf("[...document.querySelectorAll('button, a')].find((e) => !e.disabled && e.ariaDisabled !== 'true' && (e.getAttribute('aria-label') || e.textContent).trim().startsWith(%q))", name)
-	b.await("there is a button "+name, button)
-	ask[chromedp.Void](b, button+".click()")
+	b.await("there is a button "+name, "((e) => e && (e.click(), true))("+button+")")
 }
 
 // fill replaces the text in a field.
@@ -352,16 +368,17 @@ func (b *browser) axe(onlyContrast bool) []violation {
 		}
 		ask[chromedp.Void](b, string(source)+";undefined")
 	}
-	only := "undefined"
+	// Rules whose findings are never serious are not run.
+	rules := "rules: Object.fromEntries(axe._audit.rules.filter((r) => r.impact === 'minor' || r.impact === 'moderate').map((r) => [r.id, {enabled: false}]))"
 	if onlyContrast {
-		only = "['color-contrast']"
+		rules = "runOnly: ['color-contrast']"
 	}
 	b.mu.Lock()
 	// With the option preload, axe fetches the page's style sheets over the network. Turn the
 	// option off while requests are expected to fail.
 	preload := !b.excusing
 	b.mu.Unlock()
-	return ask[[]violation](b, fmt.Sprintf(`axe.run(document, {resultTypes: ['violations'], preload: %t, runOnly: %s})`, preload, only)+`.then((r) => r.violations
+	return ask[[]violation](b, fmt.Sprintf(`axe.run(document, {resultTypes: ['violations'], selectors: false, preload: %t, %s})`, preload, rules)+`.then((r) => r.violations
 		.filter((v) => v.impact === 'serious' || v.impact === 'critical')
 		.map((v) => ({id: v.id, impact: v.impact, help: v.help, nodes: v.nodes.slice(0, 4).map((n) => n.html.slice(0, 200) + ' ' + (n.any[0]?.message || ''))})))`)
 }

@@ -75,6 +75,7 @@ func TestPage(t *testing.T) {
 	b.excuse(false)
 
 	pageTopics(t, c, b)
+	pageManifest(t, c, b)
 	b.size(390, 844)
 	pageKill(t, c, b)
 	b.size(1280, 800)
@@ -129,6 +130,22 @@ func pageTopics(t *testing.T, c *cluster, b *browser) {
 	b.show("#/topics")
 	b.awaitText(".topiclist tr", "orders")
 	b.awaitText(".topiclist tr", "121")
+}
+
+// pageManifest plans a change in the page's editor, and applies another one that restarts no node.
+func pageManifest(t *testing.T, c *cluster, b *browser) {
+	b.show("#/manifest")
+	b.edit("restartPolicy: Always", "restartPolicy: OnFailure")
+	b.press("Plan")
+	b.awaitText(".plan", "spec.restartPolicy Always → OnFailure")
+	b.edit("restartPolicy: OnFailure", "restartPolicy: Always")
+	b.edit("metadata:\n", "metadata:\n  labels: {team: tea}\n")
+	b.press("Plan")
+	b.press("Apply")
+	b.awaitText(".applied", "Applied")
+	if stored := c.run("get", "clusters", "-o", "yaml"); !strings.Contains(stored, "team: tea") {
+		t.Errorf("the label is not stored:\n%s", stored)
+	}
 }
 
 func publishOne(t testing.TB, cl *client.Client, topic, value string) {

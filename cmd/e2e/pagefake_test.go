@@ -32,6 +32,7 @@ type fakeController struct {
 	start  time.Time
 	made   any // the creation time reported for every cluster; nil unless a test sets it
 	fakeTopics
+	fakeOperator
 
 	mu       sync.Mutex
 	clusters []string
@@ -52,18 +53,22 @@ type fakeController struct {
 
 type object = map[string]any
 
+// sharedPage is the page of all fake controllers, so that its files are compressed only once.
+var sharedPage = sync.OnceValues(func() (http.Handler, error) { return ui.New(ui.Options{}) })
+
 // newFakeController starts a fake controller with n nodes, which lead the groups in turn. The link
 // from n2 to n3 is down.
 func newFakeController(t testing.TB, n int) *fakeController {
 	t.Helper()
-	page, err := ui.New(ui.Options{})
+	page, err := sharedPage()
 	if err != nil {
 		t.Fatal(err)
 	}
 	f := &fakeController{
 		start: clock.Now().Add(-4 * time.Minute), statuses: map[string]object{}, outputs: map[string]string{}, before: map[string][]string{},
 		sockets: map[*socket]string{}, ready: [2]string{"True", "Ready"},
-		fakeTopics: fakeTopics{partitions: 1, others: map[string]int{}, settings: map[string]v1alpha1.TopicSpec{}, written: map[string]object{}},
+		fakeOperator: newFakeOperator(n),
+		fakeTopics:   fakeTopics{partitions: 1, others: map[string]int{}, settings: map[string]v1alpha1.TopicSpec{}, written: map[string]object{}},
 	}
 	if n > 0 {
 		f.addCluster("demo", n)
@@ -121,8 +126,8 @@ func (f *fakeController) addNode(cluster, id string, i, n int) {
 	}
 	f.nodes = append(f.nodes, object{
 		"metadata": object{"name": id, "namespace": cluster, "generation": 1, "resourceVersion": "1"},
-		"spec":     object{"id": id},
-		"status":   object{"phase": "Running", "pid": 4001 + i, "incarnation": 2, "restarts": 0, "term": 3, "lag": 0, "leaderOf": leads, "startedAt": f.start},
+		"spec":     object{"id": id, "host": "127.0.0.1", "port": 9101 + i, "peerPort": 9201 + i, "httpPort": 9301 + i, "kafkaPort": 9401 + i},
+		"status":   object{"phase": "Running", "pid": 4001 + i, "incarnation": 2, "restarts": 0, "term": 3, "lag": 0, "leaderOf": leads, "startedAt": f.start, "revision": 2, "version": "1.1.0"},
 	})
 	offset := []int{40, -210, 95, 12, -60, 3, 1, 2, 3}[i]
 	at := cluster + "/" + id
@@ -145,21 +150,19 @@ func (f *fakeController) change(i int, status object) {
 // setReady sets the Ready condition of every cluster, and sends the change to the pages that are
 // watching the clusters.
 func (f *fakeController) setReady(status, reason string) {
-	f.mu.Lock()
-	f.ready = [2]string{status, reason}
-	var frames []string
-	for _, name := range f.clusters {
-		frames = append(frames, encode(object{"type": "MODIFIED", "object": f.cluster(name)}))
-	}
-	f.mu.Unlock()
-	for _, frame := range frames {
-		f.send("clusters", frame)
-	}
+	f.update(func() { f.ready = [2]string{status, reason} })
 }
 
 func (f *fakeController) cluster(name string) object {
-	ready := object{"type": "Ready", "status": f.ready[0], "reason": f.ready[1], "observedGeneration": 1}
-	return object{"metadata": object{"name": name, "generation": 1, "creationTimestamp": f.made}, "spec": object{"shards": 4}, "status": object{"conditions": []object{ready}}}
+	ready := object{"type": "Ready", "status": f.ready[0], "reason": f.ready[1], "observedGeneration": f.generation}
+	return object{
+		"apiVersion": v1alpha1.APIVersion, "kind": v1alpha1.KindCluster, "spec": f.spec,
+		"metadata": object{
+			"name": name, "generation": f.generation, "resourceVersion": fmt.Sprint(f.generation), "creationTimestamp": f.made,
+			"annotations": object{v1alpha1.AnnotationRestartedAt: f.start},
+		},
+		"status": object{"observedGeneration": f.generation, "conditions": append([]object{ready}, f.conditions...), "rollout": f.rollout},
+	}
 }
 
 // burst adds a one-second spike with this many messages to the reported throughput.
@@ -299,7 +302,8 @@ func (f *fakeController) routes(page http.Handler) http.Handler {
 		answerJSON(w, object{"from": clock.Now().Unix() - int64(len(messages)), "messages": messages})
 	})
 	f.routeTopics(mux)
-	routeGroups(mux)
+	f.routeGroups(mux)
+	f.routeOperator(mux)
 	mux.HandleFunc("POST /cluster/node/{id}/{what}", func(w http.ResponseWriter, r *http.Request) {
 		f.mu.Lock()
 		f.asked = append(f.asked, r.URL.RequestURI())

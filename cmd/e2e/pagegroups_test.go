@@ -1,6 +1,7 @@
 package e2e
 
 import (
+	"fmt"
 	"net/http"
 	"testing"
 
@@ -8,7 +9,7 @@ import (
 )
 
 // routeGroups adds the API routes for consumer groups to mux. They serve three fixed consumer groups.
-func routeGroups(mux *http.ServeMux) {
+func (f *fakeController) routeGroups(mux *http.ServeMux) {
 	const member = "wiberctl-5f1c0a77d2e94b3c8a6e01bd"
 	groups := []object{
 		{"metadata": object{"name": "<b>a%2Fb?"}, "status": object{"lag": 0, "members": []object{}, "partitions": []object{}}},
@@ -37,6 +38,21 @@ func routeGroups(mux *http.ServeMux) {
 		}
 		http.NotFound(w, r)
 	})
+	change := func(w http.ResponseWriter, r *http.Request) {
+		if r.FormValue("to") == "9999" {
+			w.WriteHeader(http.StatusConflict)
+			answerJSON(w, v1alpha1.NewStatus(v1alpha1.ReasonConflict, "offset 9999 is out of range"))
+			return
+		}
+		if r.FormValue("dryRun") == "" {
+			f.mu.Lock()
+			f.asked = append(f.asked, fmt.Sprintf("%s %s %s", r.Method, r.PathValue("name"), r.URL.RawQuery))
+			f.mu.Unlock()
+		}
+		answerJSON(w, v1alpha1.GroupReset{Offsets: []v1alpha1.OffsetReset{{Topic: "orders", Old: new(uint64(2000)), New: 1100, Lag: 1150}}})
+	}
+	mux.HandleFunc("POST /apis/wiber.dev/v1alpha1/groups/{name}/reset", change)
+	mux.HandleFunc("DELETE /apis/wiber.dev/v1alpha1/groups/{name}", change)
 }
 
 func TestPageShowsConsumerGroups(t *testing.T) {
@@ -48,10 +64,39 @@ func TestPageShowsConsumerGroups(t *testing.T) {
 	b.awaitText(".consumers", "unknown")
 	b.press("<b>a%2Fb?")
 	b.awaitText(".consumers", "No consumer is running")
-	b.show("#/group/billing")
+	b.press("Delete…")
+	b.awaitText("dialog h2", "Delete the group <b>a%2Fb?")
+	b.press("Delete the group")
+	b.await("the list is shown", "location.hash === '#/groups'")
+
+	b.show("#/topic/orders")
+	b.awaitTexts(".topicgroups tbody", "billing11,20095s", "skipping0unknown–")
+	b.await("only the topic's groups are listed", "document.querySelectorAll('.topicgroups tbody tr').length === 2")
+	b.press("billing")
+	b.awaitText(".trend figcaption", "Lag in messages1,200")
+	b.await("the lag is drawn, on a scale up to 2,000", "document.querySelector('.trend polyline')?.points[0].y === 40")
+	b.awaitText(".consumers tr", "101250") // the committed and the next offset
+	for _, form := range []string{"Reset offsets…", "Delete…"} {
+		b.press(form)
+		b.awaitText("dialog .refusal", "The group has 1 member. Stop its consumers first.")
+		b.await("an active group cannot be changed", "document.querySelector('dialog .danger').disabled")
+		b.press("Cancel")
+		b.await("the form is closed", "!document.querySelector('dialog')")
+	}
 	b.awaitText(".consumers", "orders/0,1")
 	b.awaitText(".consumers", "40 messages removed unread")
 	b.show("#/group/skipping")
 	b.awaitText(".consumers", "lag unknown, at least 0 messages")
 	b.awaitText(".consumers", "the committed offset is past the end")
+
+	b.excuse(true) // the first offset is refused
+	b.press("Reset offsets…")
+	b.choose("#g-topic", 1)
+	b.choose("#g-to", 3)
+	b.fill("dialog input", "9999")
+	b.awaitText("dialog .refusal", "offset 9999 is out of range")
+	b.fill("dialog input", "1100")
+	b.awaitText(".preview tbody tr", "orders/0200011001,150")
+	b.press("Reset the offsets")
+	f.awaitRequests(t, "DELETE <b>a%2Fb? ", "POST skipping to=1100&topic=orders")
 }

@@ -11,6 +11,11 @@ import (
 	"github.com/wiber/wiber/ui"
 )
 
+// acting is an expression for the names of the controls that change something.
+const acting = `[...document.querySelectorAll('main button, main textarea')]
+	.map((e) => e.matches('textarea') ? 'textarea' : e.getAttribute('aria-label') || e.textContent)
+	.filter((s) => /^(Kill|Hold|Re?start|Stop|Start|Publish|New topic|Delete|Settings|Reset|Restore|Undo|Plan|textarea)/.test(s)).join()`
+
 // The page of a read-only controller has all the usual views, but no controls that change anything.
 // For comparison, the test also checks that the page of a normal controller has such controls.
 func TestPageOfAReadOnlyController(t *testing.T) {
@@ -28,17 +33,13 @@ func TestPageOfAReadOnlyController(t *testing.T) {
 		server.Close()
 	}()
 	b := newBrowser(t)
-	const acting = `[...document.querySelectorAll('main button, main textarea')].map((e) => e.getAttribute('aria-label') || e.textContent || e.id)
-		.filter((s) => /^(Kill|Hold|Re?start|Stop|Start|Publish|New topic|Delete|Settings|p-value)/.test(s)).join()`
-	for _, v := range views {
-		for _, c := range []struct {
-			url  string
-			acts bool
-		}{{f.server.URL, !slices.Contains([]string{"groups", "group", "timeline", "nowhere"}, v.name)}, {server.URL, false}} {
-			b.open(c.url + "/" + v.fragment)
-			b.await(v.name+" is complete", fmt.Sprintf("document.querySelector(%q)", v.complete))
-			if got := ask[string](b, acting); (got != "") != c.acts {
-				t.Errorf("%s of %s has the buttons %q", v.name, c.url, got)
+	for _, url := range []string{f.server.URL, server.URL} {
+		b.open(url)
+		for _, v := range views {
+			b.visit(v)
+			acts := url == f.server.URL && !slices.Contains([]string{"groups", "timeline", "nowhere"}, v.name)
+			if got := ask[string](b, acting); (got != "") != acts {
+				t.Errorf("%s of %s has the buttons %q", v.name, url, got)
 			}
 		}
 	}
@@ -72,6 +73,12 @@ func TestPageOfAnotherName(t *testing.T) {
 		if v.name == "cluster" || v.name == "node" {
 			b.show(v.fragment)
 			b.awaitText("."+v.name+" .admin-only", "Only admin can see the output of nodes.")
+		}
+		if v.name == "operator" || v.name == "manifest" || v.name == "group" {
+			b.visit(v)
+			if got := ask[string](b, acting); got != "" {
+				t.Errorf("%s has the buttons %q", v.name, got)
+			}
 		}
 	}
 }

@@ -36,7 +36,7 @@ func TestPageHeldNode(t *testing.T) {
 	b.awaitText(".nodehead .phase", "Held down for 120m")
 	f.change(1, held(nil))
 	b.await("it is held without an end", "document.querySelector('.nodehead .phase').textContent.endsWith('Held down')")
-	if got := ask[string](b, "[...document.querySelectorAll('.nodehead button')].map((e) => e.textContent).join()"); got != "Start,Stop,Manifest" {
+	if got := ask[string](b, "[...document.querySelectorAll('.nodehead button')].map((e) => e.textContent).join()"); got != "Start,Stop,Why?,Manifest" {
 		t.Errorf("the buttons are %s", got)
 	}
 

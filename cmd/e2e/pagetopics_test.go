@@ -162,10 +162,11 @@ func TestPageMessagesAreAligned(t *testing.T) {
 	f.add(1, f.start.Add(-72*time.Hour), "days ago")
 	f.messages = append(f.messages[:1], f.messages[165:]...)
 	b := newBrowser(t)
-	const edges = "new Set([...document.querySelectorAll('.msgrow .%s')].map((e) => e.getBoundingClientRect().left)).size"
+	const edges = "new Set([...document.querySelectorAll(':is(.msgrow, .msghead) .%s')].map((e) => e.getBoundingClientRect().left)).size"
 	check := func(view string) {
 		t.Helper()
-		b.await("both partitions are shown", rows+".some((r) => r === '1@0') && "+rows+".some((r) => r.startsWith('0@1,137,8'))")
+		b.await("both partitions are shown", rows+".some((r) => r === '1@0') && "+rows+".some((r) => r.startsWith('0@11378'))")
+		b.awaitText(".msghead", "Partition@offsetTimeKeyValue")
 		for _, column := range []string{"when", "key", "val"} {
 			if n := ask[int](b, fmt.Sprintf(edges, column)); n != 1 {
 				t.Errorf("%s: the column %s begins at %d places", view, column, n)
@@ -419,7 +420,7 @@ func TestPageSearchesMessages(t *testing.T) {
 	f.messages[8]["key"] = "ABC-007"
 	b := newBrowser(t)
 	b.open(f.server.URL + "/#/topic/orders?show=history")
-	b.awaitText(".foot", "offsets 2,950 – 2,999")
+	b.awaitText(".foot", "offsets 2950 – 2999")
 	b.keys("/")
 	b.await("/ goes to the field", "document.activeElement === document.querySelector('.search input')")
 	b.fill(".search input", "needle")
@@ -472,7 +473,7 @@ func TestPageSaysThatMessagesHaveExpired(t *testing.T) {
 		window.fetch = async (url, options) => (url.includes('from=5&') ? Response.json({error}, {status: 400}) : real(url, options));
 	}`)
 	b.open(f.server.URL + "/#/topic/orders?show=history&from=5")
-	b.awaitText(".messages", "These messages have expired. Show the oldest messages, from offset 4,900")
+	b.awaitText(".messages", "These messages have expired. Show the oldest messages, from offset 4900")
 	b.await("there is nothing to retry", "!document.querySelector('.messages .refusal')")
 	ask[chromedp.Void](b, "document.querySelector('.messages .blank a').click()")
 	b.awaitText(".foot", "offsets 0 – 49")
@@ -488,7 +489,7 @@ func TestPageShowsAllColumnsOfPartitions(t *testing.T) {
 	if !ask[bool](b, `(() => {
 		const box = document.querySelector('.partitions .scroll');
 		const cells = box.querySelectorAll('td');
-		['12,345,678', '123,456,789', '999.9 MiB'].forEach((text, i) => (cells[3 + i].textContent = text));
+		['1234567890', '12345678901', '999.9 MiB'].forEach((text, i) => (cells[3 + i].textContent = text));
 		return box.scrollWidth <= box.clientWidth;
 	})()`) {
 		t.Error("the table is wider than its panel")
@@ -819,7 +820,7 @@ func TestPageShowsManifests(t *testing.T) {
 	t.Parallel()
 	f := newFakeController(t, 3)
 	b := newBrowser(t)
-	b.onLoad("Object.defineProperty(navigator, 'clipboard', {value: {writeText: async (text) => { window.copied = text; }}})")
+	b.onLoad(fakeClipboard)
 	b.open(f.server.URL + "/#/topic/orders")
 	b.press("Manifest")
 	b.awaitText("dialog pre", "kind: Topic\nmetadata:\n  name: orders\n")

@@ -49,7 +49,7 @@ func TestPageShowsTheStatusOfNodes(t *testing.T) {
 	f := newFakeController(t, 5)
 	b := newBrowser(t)
 	b.open(f.server.URL + "/")
-	b.awaitText(".groups tbody tr:first-child", "120,330")
+	b.awaitText(".groups tbody tr:first-child", "120330")
 	for selector, text := range map[string]string{
 		".groups tbody tr:nth-child(1) td:nth-child(2)": "n1",
 		".groups tbody tr:nth-child(2) td:nth-child(6)": "leads",
@@ -98,11 +98,16 @@ func TestPageShowsTheLoadOfANode(t *testing.T) {
 	b := newBrowser(t)
 	b.open(f.server.URL + "/#/node/n2")
 	for _, fact := range []string{
-		"processor25 %", "memory48.0 MiB", "disk2.0 GiB", "free space60 GiB", "clients1", "messages in100/s",
+		"disk2.0 GiB", "free space60 GiB", "clients1", "wantedRunning, revision 2", "version1.1.0",
 		"publish p50 · p99 · p99.9700 µs · 2.10 ms · 4.00 ms", "fsync p50 · p99 · p99.9150 µs · 210 µs · 300 µs",
 	} {
 		b.awaitText(".facts div", fact)
 	}
+	b.awaitTexts(".trend figcaption", "messages in100/s", "publish p992.10 ms", "processor25 %", "memory48.0 MiB")
+	b.await("four lines are drawn", "[...document.querySelectorAll('.trend')].filter((e) => e.querySelector('polyline')).length === 4")
+	b.awaitTexts(".ports div", "host127.0.0.1", "Kafka port9402", "text port9102", "HTTP port9302", "peer port9202")
+	f.change(1, object{"phase": "Running", "pid": 4002, "ports": object{"port": 9102, "peerPort": 9202, "httpPort": 9302, "kafkaPort": 9092}})
+	b.awaitText(".ports div", "Kafka port9092 9402 after a restart")
 }
 
 // The view of a node's output holds ten thousand lines, but creates DOM elements for only about a
@@ -194,18 +199,30 @@ func TestPageTerminal(t *testing.T) {
 	b.await("the moment is in sight", "[...document.querySelectorAll('.ln.flash')].some((e) => e.getBoundingClientRect().top > 0)")
 }
 
-// views lists all views, each with a selector that matches once the view has loaded.
-var views = []struct{ name, fragment, complete string }{
-	{"cluster", "#/", ".groups tbody tr:nth-child(5) .lead"},
-	{"consoles", "#/consoles", ".nodes li:nth-child(3) .ln"},
-	{"node", "#/node/n2", ".ln"},
+// view is a view of the page. The selector complete matches once it has loaded.
+type view struct{ name, fragment, complete string }
+
+// views lists all views.
+var views = []view{
+	{"cluster", "#/", ".cluster:has(.clocks) .groups tbody tr:nth-child(5) .lead"},
+	{"consoles", "#/consoles", ".fill .nodes li:nth-child(3) .ln"},
+	{"node", "#/node/n2", ".node .ln"},
+	{"operator", "#/operator", ".panels:has(.why h3) .revisions tbody tr"},
+	{"manifest", "#/manifest", ".source pre"},
 	{"topics", "#/topics", ".topiclist tbody tr"},
-	{"arriving", "#/topic/orders", ".messages .tone-ok"},
-	{"history", "#/topics/orders?show=history", ".msg"},
+	{"arriving", "#/topic/orders", ".topic:has(.topicgroups tbody tr) .messages .tone-ok"},
+	{"history", "#/topics/orders?show=history", ".messages:has(.foot) .msg"},
 	{"groups", "#/groups", ".consumers tbody tr"},
 	{"group", "#/group/billing", ".consumers small"},
 	{"timeline", "#/timeline?minutes=15", ".lanes .mark"}, // the fake's events leave the default period after 200 s
 	{"nowhere", "#/nowhere", ".empty h1"},
+}
+
+// visit switches to a view of the loaded page, and waits until it is complete.
+func (b *browser) visit(v view) {
+	b.t.Helper()
+	b.show(v.fragment)
+	b.await(v.name+" is complete", fmt.Sprintf("document.querySelector(%q)", v.complete))
 }
 
 func TestPageIsAccessible(t *testing.T) {
@@ -216,65 +233,89 @@ func TestPageIsAccessible(t *testing.T) {
 	ill.change(1, object{"phase": "Stopped", "reason": "Held", "pid": 0})
 	ill.change(2, object{"phase": "Running", "pid": 4003, "conditions": []object{silent}})
 	b := newBrowser(t)
-	check := func(where, theme string) {
+	// Only the contrast depends on the theme. Each check begins in the theme in which the last one ended.
+	themes := []string{"light", "dark"}
+	b.theme(themes[0])
+	check := func(where string) {
 		t.Helper()
-		for _, v := range b.axe(theme == "dark") {
-			t.Errorf("%s, %s: %s (%s): %s\n\t%s", where, theme, v.ID, v.Impact, v.Help, strings.Join(v.Nodes, "\n\t"))
-		}
-	}
-	for _, theme := range []string{"light", "dark"} {
-		b.theme(theme)
-		b.size(1280, 800)
-		b.open(f.server.URL + "/")
-		for _, v := range views {
-			b.show(v.fragment)
-			b.await(v.name+" is complete", fmt.Sprintf("document.querySelector(%q)", v.complete))
-			if v.name == "history" {
-				b.press("179")
-				b.await("a message is open", "document.querySelector('.detail pre')")
+		for i, theme := range themes {
+			if i > 0 {
+				b.theme(theme)
 			}
-			check(v.name, theme)
-			for _, form := range map[string][]string{"topics": {"New topic"}, "arriving": {"Delete…", "Settings…", "Manifest"}}[v.name] {
-				b.press(form)
-				b.await("the form is open", "document.querySelector('dialog[open]') && !document.querySelector('dialog').textContent.includes('Loading…')")
-				check(form, theme)
-				b.keys(kb.Escape)
-				b.await("the form is closed", "!document.querySelector('dialog')")
+			for _, v := range b.axe(i > 0) {
+				t.Errorf("%s, %s: %s (%s): %s\n\t%s", where, theme, v.ID, v.Impact, v.Help, strings.Join(v.Nodes, "\n\t"))
 			}
 		}
-		b.show(f.at(-9999))
-		b.awaitText(".note", "is no longer stored")
-		b.choose(".runs", 1)
-		b.awaitText(".ln", "the run before")
-		check("the run before", theme)
-		b.show(f.at(-9998))
-		b.awaitText(".note", "is no longer stored")
-		check("a moment that is not kept", theme)
-		b.keys("?")
-		b.await("the shortcuts are shown", "document.querySelector('dialog[open]')")
-		check("shortcuts", theme)
-		b.size(390, 844)
-		b.open(f.server.URL + "/")
-		b.await("the cluster is complete", "document.querySelector('.groups tbody tr:nth-child(5) .lead')")
-		check("cluster on a phone", theme)
-		b.show("#/topic/orders")
-		b.await("the topic is complete", "document.querySelector('.msg')")
-		check("topic on a phone", theme)
-		b.press("Publish a message…")
-		b.fill("#p-value", "two coffees")
-		ask[chromedp.Void](b, "document.querySelector('.publish .primary').click()")
-		b.awaitText(".receipt", "Acknowledged")
-		check("publishing on a phone", theme)
-		b.open(ill.server.URL + "/")
-		b.await("the failed nodes are marked", "document.querySelectorAll('.picture .card.tone-bad').length === 2 && document.querySelector('.picture .card.tone-busy')")
-		check("ill nodes", theme)
-		b.show("#/node/n3")
-		b.awaitText(".facts", "no response within 1s")
-		check("an ill node", theme)
-		b.open(empty.server.URL + "/")
-		b.awaitText("h1", "No cluster is running")
-		check("start", theme)
+		slices.Reverse(themes)
 	}
+	b.open(f.server.URL + "/")
+	for _, v := range views {
+		b.visit(v)
+		if v.name == "history" {
+			b.press("179")
+			b.await("a message is open", "document.querySelector('.detail pre')")
+		}
+		check(v.name)
+		for _, form := range map[string][]string{"cluster": {"Why: shard 1"}, "group": {"Reset offsets…"}, "topics": {"New topic"}, "arriving": {"Delete…", "Settings…", "Manifest"}}[v.name] {
+			b.press(form)
+			b.await("the form is open", "document.querySelector('dialog[open]') && !document.querySelector('dialog').textContent.includes('Loading…')")
+			check(form)
+			b.keys(kb.Escape)
+			b.await("the form is closed", "!document.querySelector('dialog')")
+		}
+	}
+	b.show("#/manifest")
+	b.edit("shards: 4", "shrads: 4")
+	b.excuse(true)
+	b.press("Plan")
+	f.update(func() { f.spec.DedupIDs = 5000; f.generation++ })
+	b.await("errors and a conflict are shown", "document.querySelector('.errors') && document.querySelector('.conflict')")
+	check("a refused edit")
+	b.excuse(false)
+	b.press("Merge")
+	b.edit("shrads: 4", "shards: 5")
+	b.press("Plan")
+	b.awaitText(".plan", "restart n1")
+	check("a plan")
+	b.press("Apply")
+	b.awaitText(".applied", "Applied")
+	f.update(func() { f.spec.Shards = 4 })
+	b.show(f.at(-9999))
+	b.awaitText(".note", "is no longer stored")
+	b.choose(".runs", 1)
+	b.awaitText(".ln", "the run before")
+	check("the run before")
+	b.show(f.at(-9998))
+	b.awaitText(".note", "is no longer stored")
+	check("a moment that is not kept")
+	b.keys("?")
+	b.await("the shortcuts are shown", "document.querySelector('dialog[open]')")
+	check("shortcuts")
+	b.keys(kb.Escape)
+	b.size(390, 844)
+	b.visit(views[0])
+	check("cluster on a phone")
+	b.show("#/topic/orders")
+	b.await("the topic is complete", "document.querySelector('.msg')")
+	check("topic on a phone")
+	b.press("Publish a message…")
+	b.fill("#p-value", "two coffees")
+	ask[chromedp.Void](b, "document.querySelector('.publish .primary').click()")
+	b.awaitText(".receipt", "Acknowledged")
+	check("publishing on a phone")
+	f.stall()
+	b.show("#/operator")
+	b.awaitTexts(".panels", "n1 stuck", "wiberctl rollout undo")
+	check("a stopped rollout on a phone")
+	b.open(ill.server.URL + "/")
+	b.await("the failed nodes are marked", "document.querySelectorAll('.picture .card.tone-bad').length === 2 && document.querySelector('.picture .card.tone-busy')")
+	check("ill nodes")
+	b.show("#/node/n3")
+	b.awaitText(".facts", "no response within 1s")
+	check("an ill node")
+	b.open(empty.server.URL + "/")
+	b.awaitText("h1", "No cluster is running")
+	check("start")
 }
 
 // The content of a view does not jump around while the view loads. To check this, the test sums the
@@ -304,26 +345,36 @@ func TestPageLayoutIsStable(t *testing.T) {
 	}
 }
 
-// No view is wider than the window, the text of an event is never cut off, and the latest event is
-// visible without scrolling. The test checks this for a desktop window and for a phone.
+// No view is wider than the window, the text of an event is never cut off, and the Kafka address and
+// the latest event are visible without scrolling. The test checks this for a desktop window and for a
+// phone. On a phone, the sections of a view also have the same order in the document as on the screen,
+// because the Tab key and screen readers follow the order of the document.
 func TestPageFits(t *testing.T) {
 	t.Parallel()
 	f := newFakeController(t, 5)
 	f.event("Node", "n3", "Warning", "BackOff", "exited unexpectedly (4 times in a row); restarting in 8s", -time.Hour) // dated in the future, so it stays the latest event
 	b := newBrowser(t)
+	b.open(f.server.URL + "/")
 	for _, width := range []int64{1280, 390} {
 		height := map[int64]int64{1280: 800, 390: 844}[width]
 		b.size(width, height)
 		for _, v := range views {
-			b.open(f.server.URL + "/" + v.fragment)
-			b.await(v.name+" is complete", fmt.Sprintf("document.querySelector(%q)", v.complete))
+			b.visit(v)
 			wide := ask[[]string](b, `[document.documentElement, document.querySelector('main'), ...document.querySelectorAll('.event .what, .topiclist, .nodes .phase')]
 				.filter((e) => e.scrollWidth > e.clientWidth || e.getBoundingClientRect().right > innerWidth).map((e) => e.tagName + '.' + e.className + ' ' + e.textContent.slice(0, 60))`)
 			for _, w := range wide {
 				t.Errorf("%s at %d pixels: %s is too wide", v.name, width, w)
 			}
+			tops := ask[[]float64](b, "[...document.querySelectorAll('main section')].map((e) => e.getBoundingClientRect().top)")
+			if width == 390 && !slices.IsSorted(tops) {
+				t.Errorf("the sections of %s are at %v", v.name, tops)
+			}
+			if v.name != "groups" && ask[bool](b, "[...document.querySelectorAll('main :is(h2, thead th)')].some((e) => /^Groups?\\b/.test(e.textContent) && !e.closest('.topicgroups'))") {
+				t.Errorf("%s calls something else than consumer groups a group", v.name)
+			}
 		}
-		b.open(f.server.URL + "/")
+		b.visit(views[0])
+		b.await("the Kafka address is in sight", "(({bottom, right}) => bottom < 200 && right <= innerWidth)(document.querySelector('.kafka').getBoundingClientRect())")
 		b.await("what just happened is in sight, and marked", fmt.Sprintf("document.querySelector('.event.fresh')?.getBoundingClientRect().bottom < %d", height))
 	}
 
@@ -342,23 +393,6 @@ func TestPageFits(t *testing.T) {
 	b.awaitText(".health", "Updating 4/5")
 	f.setReady("False", "NoQuorum")
 	b.awaitText(".health", "No quorum 4/5")
-}
-
-// On a phone, the sections of a view have the same order in the document as on the screen. This
-// matters because the Tab key and screen readers follow the order of the document.
-func TestPageOrderForScreenReaders(t *testing.T) {
-	t.Parallel()
-	f := newFakeController(t, 3)
-	b := newBrowser(t)
-	b.size(390, 844)
-	for _, v := range views {
-		b.open(f.server.URL + "/" + v.fragment)
-		b.await(v.name+" is complete", fmt.Sprintf("document.querySelector(%q)", v.complete))
-		tops := ask[[]float64](b, "[...document.querySelectorAll('main section')].map((e) => e.getBoundingClientRect().top)")
-		if !slices.IsSorted(tops) {
-			t.Errorf("the sections of %s are at %v", v.name, tops)
-		}
-	}
 }
 
 // All views can be used without a mouse.
@@ -402,7 +436,7 @@ func TestPageShowsALostConnection(t *testing.T) {
 	b := newBrowser(t)
 	b.open(f.server.URL + "/")
 	b.awaitText(".conn", "Live")
-	b.awaitText(".groups tbody tr:first-child", "120,330")
+	b.awaitText(".groups tbody tr:first-child", "120330")
 	b.excuse(true)
 	f.setDown(true)
 	b.awaitText(".banner", "Lost connection to the controller")

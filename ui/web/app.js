@@ -31,7 +31,9 @@ function View() {
     case 'node':
     case 'topic':
     case 'group':
-      return html`<${Later} view=${view} name=${name} key=${key} />`;
+    case 'operator':
+    case 'manifest':
+      return html`<${Later} view=${view} name=${name} key=${view + key} />`;
     case 'topics':
     case 'groups':
     case 'timeline':
@@ -67,6 +69,8 @@ addEventListener('keydown', (e) => {
   if (key === 'g') prefix = 'g ';
   else if (key === 'g c') go(to('cluster'));
   else if (key === 'g o') go(to('consoles'));
+  else if (key === 'g s') go(to('operator'));
+  else if (key === 'g m') go(to('manifest'));
   else if (key === 'g t') go(to('topics'));
   else if (key === 'g g') go(to('groups'));
   else if (key === 'g l') go(to('timeline'));

@@ -12,8 +12,9 @@ export const mayPublish = !isSet('read-only');
 export const readOnly = limited || !mayPublish;
 
 export class ApiError extends Error {
-  constructor(status, code, message, retryAfter) {
+  constructor(status, code, message, retryAfter, causes) {
     super(message);
+    this.causes = causes; // the errors of an invalid manifest, or undefined
     this.retryAfter = retryAfter; // delay in seconds that the server requests, or undefined
     this.status = status; // 0: no response
     this.code = code;
@@ -28,8 +29,19 @@ export function path(base, query = {}) {
   return tail ? base + '?' + tail : base;
 }
 
+/**
+ * Returns a path of the API for objects.
+ * @param {string} rest the part after the version
+ * @param {object} [query]
+ * @returns {string}
+ */
+export const apiPath = (rest, query) => path(`/apis/wiber.dev/v1alpha1/${rest}`, query);
+
 // objectPath returns the path of an object. kind is clusters, nodes, topics or groups.
-export const objectPath = (kind, name, query) => path(`/apis/wiber.dev/v1alpha1/${kind}/${encodeURIComponent(name)}`, query);
+export const objectPath = (kind, name, query) => apiPath(`${kind}/${encodeURIComponent(name)}`, query);
+
+/** The media type of YAML. A body of this type is a string, and is sent as it is. */
+export const yamlType = 'application/yaml';
 
 async function request(method, url, { body, type = 'application/json', accept, signal, timeout = 20000 } = {}) {
   const limit = AbortSignal.timeout(timeout);
@@ -37,7 +49,7 @@ async function request(method, url, { body, type = 'application/json', accept, s
   try {
     response = await fetch(url, {
       method,
-      body: body === undefined ? undefined : JSON.stringify(body),
+      body: body === undefined || type === yamlType ? body : JSON.stringify(body),
       headers: { ...(accept && { Accept: accept }), ...(body !== undefined && { 'Content-Type': type }) },
       signal: signal ? AbortSignal.any([signal, limit]) : limit,
     });
@@ -54,14 +66,15 @@ async function refuse(response) {
   const text = await response.text();
   let code = response.statusText || String(response.status);
   let message = text.trim() || code;
+  let causes;
   try {
     const b = JSON.parse(text);
     if (b.error) [code, message] = [b.error.code, b.error.message];
-    else if (b.message) [code, message] = [b.reason || code, b.message];
+    else if (b.message) [code, message, causes] = [b.reason || code, b.message, b.details?.causes];
   } catch {
     // not JSON: use the text
   }
-  throw new ApiError(response.status, code, message, Number.parseInt(response.headers.get('Retry-After'), 10) || undefined);
+  throw new ApiError(response.status, code, message, Number.parseInt(response.headers.get('Retry-After'), 10) || undefined, causes);
 }
 
 // get returns the JSON of a response.
@@ -81,13 +94,24 @@ export async function getText(url, options) {
 // post requests an action, put stores an object, and remove deletes one. These calls may take long,
 // because the server may wait for nodes to start or stop. type is the media type of body.
 export const post = (url, body, type) => change('POST', url, body, type);
-export const put = (url, body) => change('PUT', url, body);
+export const put = (url, body, type) => change('PUT', url, body, type);
 export const remove = (url) => change('DELETE', url);
 
-async function change(method, url, body, type) {
+const change = async (method, url, body, type) => (await send(method, url, body, type)).value;
+
+/**
+ * Requests a change like post, put and remove, and also returns the server's warnings.
+ * @param {string} method
+ * @param {string} url
+ * @param {unknown} [body]
+ * @param {string} [type]
+ * @returns {Promise<{value: any, warnings: string[]}>}
+ */
+export async function send(method, url, body, type) {
   const response = await request(method, url, { body, type, timeout: 120000 });
   if (!response.ok) await refuse(response);
-  return response.json();
+  const quoted = response.headers.get('Warning')?.match(/"(?:[^"\\]|\\.)*"/g) ?? [];
+  return { value: await response.json(), warnings: quoted.map((q) => q.slice(1, -1).replace(/\\(.)/g, '$1')) };
 }
 
 // socketURL returns the WebSocket address of a path.

@@ -1,10 +1,11 @@
 // The /v1/status of each ready node, polled each second while a view needs it.
 import { effect, signal } from '../lib/html.js';
-import { seenAs } from '../lib/format.js';
+import { now, seenAs } from '../lib/format.js';
+import { Trails } from '../lib/trail.js';
 import { get, path } from './api.js';
 import { visible } from './link.js';
 import { isReady } from '../lib/phase.js';
-import { clusterName, live, nodes } from './objects.js';
+import { cluster, clusterName, live, nodes } from './objects.js';
 
 const every = 1000;
 
@@ -12,6 +13,20 @@ const every = 1000;
 // response. A node that does not respond is removed. While the controller itself does not respond,
 // all entries are kept.
 export const statuses = signal(new Map());
+
+/** @type {Trails<import('./types.js').Load | undefined>} */
+const loads = new Trails();
+const seriesOf = (node) => `${cluster.peek()?.metadata.name}/${node}`;
+
+/**
+ * Returns the loads that a node has reported, oldest first. A view that calls it is drawn again
+ * when there is a new one.
+ * @param {string} node
+ */
+export function loadsOf(node) {
+  statuses.value;
+  return loads.of(seriesOf(node));
+}
 
 // wanted is the number of views that need the statuses.
 let wanted = 0;
@@ -35,7 +50,9 @@ async function turn() {
     const running = nodes.peek().filter((n) => n.status?.phase === 'Running');
     const answers = await Promise.all(running.map(one));
     if (mine !== turns) return;
-    statuses.value = new Map(answers.filter(Boolean));
+    const heard = new Map(answers.filter(Boolean));
+    loads.add(now(), nodes.peek().map(({ metadata: { name } }) => [seriesOf(name), heard.get(name)?.data.load]));
+    statuses.value = heard;
   }
   if (wanted > 0) timer = setTimeout(turn, every);
 }

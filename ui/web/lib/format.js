@@ -4,6 +4,13 @@ const number = new Intl.NumberFormat('en-US', { maximumFractionDigits: 0 });
 
 export const count = (n) => (n === undefined || n === null ? '–' : number.format(n));
 
+/**
+ * Formats an offset, a raft index or a term. It has no separators, because users copy it into commands.
+ * @param {number | undefined | null} n
+ * @returns {string}
+ */
+export const serial = (n) => String(n ?? '–');
+
 // rate formats messages per second with at most three digits.
 export function rate(n) {
   if (n === undefined || n === null || Number.isNaN(n)) return '–';

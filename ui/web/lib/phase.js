@@ -19,6 +19,7 @@ const looks = {
 export function look(node) {
   if (isHeld(node)) return ['■', 'bad'];
   if (isHalted(node)) return looks.CrashLoopBackOff;
+  if (isHung(node)) return ['▲', 'bad'];
   if (isUnready(node)) return ['▲', 'busy'];
   return looks[node.status?.phase || 'Pending'] || ['?', 'off'];
 }
@@ -32,6 +33,13 @@ export const isHalted = (node) => node.status?.phase === 'Stopped' && !node.spec
 // isUnready: its process is running, but does not serve requests.
 const isUnready = (node) => node.status?.phase === 'Running' && ready(node)?.status === 'False';
 const ready = (node) => node.status?.conditions?.find((c) => c.type === 'Ready');
+
+/**
+ * Reports whether a node's process is running but makes no progress.
+ * @param {import('../data/types.js').Node} node
+ * @returns {boolean}
+ */
+const isHung = (node) => ready(node)?.reason === 'Hung';
 
 // isReady: it serves requests.
 export const isReady = (node) => node.status?.phase === 'Running' && !isUnready(node);
@@ -50,6 +58,7 @@ export function words(node) {
   if (phase === 'Restarting' && nextStart) return `Restarting in ${until(Date.parse(nextStart))}`;
   if (phase === 'CrashLoopBackOff') return nextStart ? `Down, next start in ${until(Date.parse(nextStart))}` : 'Down, waiting';
   if (isHalted(node)) return 'Down';
+  if (isHung(node)) return 'Hung';
   if (isUnready(node)) return 'Not ready';
   if (isHeld(node)) return nextStart ? `Held down for ${until(Date.parse(nextStart))}` : 'Held down';
   return phase;
@@ -58,7 +67,7 @@ export function words(node) {
 // reason returns the server's reason if the phase is not sufficient.
 export function reason(node) {
   const { phase, reason } = node.status || {};
-  if (isUnready(node)) return ready(node).message || ready(node).reason;
+  if (isUnready(node) || isHung(node)) return ready(node).message || ready(node).reason;
   return reason && phase !== 'Running' && !isHeld(node) ? reason : '';
 }
 

@@ -104,7 +104,7 @@ export function Arriving({ name, topic, sent }) {
     </div>
     <div class="arriving" ref=${list} onPointerDown=${() => hold({ pressed: true })}
       onFocusIn=${(e) => hold({ focused: e.target.matches(':focus-visible') })} onFocusOut=${(e) => list.current.contains(e.relatedTarget) || hold({ focused: false })}>
-      <${Messages} list=${latest} beside=${before} many=${many} re=${re} opened=${opened} toggle=${toggle} />
+      <${Messages} headed list=${latest} beside=${before} many=${many} re=${re} opened=${opened} toggle=${toggle} />
       ${messages.length > shown && html`<p class="dim more">The newest ${shown}; see History for earlier ones.</p>`}
       ${messages.length === 0 && !blind && html`<p class="blank ${before.length ? 'short' : ''}">${!topic ? html`<${NoTopic} />` : lack ? html`<${Unreadable} why=${lack} />` : re ? 'No new message matches. Use History to search all messages.' : 'No new messages yet'}</p>`}
       ${before.length > 0 && html`<h2 class="divider">Earlier</h2><${Messages} list=${before} beside=${latest} many=${many} re=${re} opened=${opened} toggle=${toggle} />`}

@@ -1,7 +1,7 @@
 // lazy: the History tab. It shows the messages of a topic page by page, newest first, and can
 // search them. The URL says which page is shown.
 import { html, useEffect, useMemo, useRef, useState } from '../lib/html.js';
-import { count, dayTime, plural } from '../lib/format.js';
+import { count, dayTime, plural, serial } from '../lib/format.js';
 import { useKeys } from '../lib/keys.js';
 import { pattern } from '../lib/lines.js';
 import { go, route, to } from '../lib/router.js';
@@ -147,9 +147,9 @@ function Pages({ name, topic, sent }) {
     <${Search} contains=${asked.contains} wrong=${wrong} looking=${looking} result=${result} up=${asked.from !== undefined} show=${(contains) => show({ contains, until: begin })} stop=${() => stop.current.abort()}>
       ${many && html`<label>Partition <select value=${asked.partition ?? ''} onChange=${(e) => show({ partition: e.target.value })}><option value="">All</option>${topic.partitions.map((p) => html`<option value=${p.partition}>${p.partition}</option>`)}</select></label>`}
     <//>
-    ${first && html`<p class="blank" role="status">These messages have expired. <a href=${link({ from: 'earliest' })}>Show the oldest messages, from offset ${count(Number(first))}</a></p>`}
+    ${first && html`<p class="blank" role="status">These messages have expired. <a href=${link({ from: 'earliest' })}>Show the oldest messages, from offset ${first}</a></p>`}
     ${!first && (error || lack) && html`<p class="refusal" role="alert"><span>${lack ? html`<${Unreadable} why=${lack} />` : `${error.code}: ${error.message}`}</span>${error && html`<button class="small" onClick=${reload}>Try again</button>`}</p>`}
-    <div aria-busy=${busy} class=${busy && !re ? 'busy' : ''}><${Messages} list=${list} many=${many} re=${re} opened=${opened} toggle=${(m) => setOpened(toggled(opened, m))} /></div>
+    <div aria-busy=${busy} class=${busy && !re ? 'busy' : ''}><${Messages} headed list=${list} many=${many} re=${re} opened=${opened} toggle=${(m) => setOpened(toggled(opened, m))} /></div>
     ${wrong && html`<p class="blank">Not a regular expression</p>`}
     ${!busy && !error && !wrong && result && list.length === 0 && html`<p class="blank">${re && result.more ? 'No match so far. Click Older to continue.' : re ? `No message matches${begin ? ' up to this point' : ''}.` : asked.until ? 'No messages before this point.' : 'There are no messages yet.'}</p>`}
     ${busy && !result && !lack && html`<p class="blank">Loading…</p>`}
@@ -191,6 +191,6 @@ function Search({ contains = '', wrong, looking, result, up, show, stop, childre
 function Foot({ list, ends }) {
   const [newest, oldest] = [list[0], list.at(-1)];
   return html`<p class="foot num" role="status">
-    <span>${ends.length === 1 ? `offsets ${count(oldest.offset)} – ${count(newest.offset)} of ${count(ends[0].first)} – ${count(ends[0].next - 1)}` : `${plural(list.length, 'message')} of ${ends.length} partitions`}</span>
+    <span>${ends.length === 1 ? `offsets ${serial(oldest.offset)} – ${serial(newest.offset)} of ${serial(ends[0].first)} – ${serial(ends[0].next - 1)}` : `${plural(list.length, 'message')} of ${ends.length} partitions`}</span>
     <span>${dayTime(oldest.ts / 1000)} – ${dayTime(newest.ts / 1000)}</span><span>linearizable read</span></p>`;
 }

@@ -1,4 +1,4 @@
-// The offset of each node's clock from the cluster's time, with its uncertainty, on a common scale.
+// lazy: the offset of each node's clock from the cluster's time, with its uncertainty.
 import { html } from '../lib/html.js';
 import { age, micros, serverTime } from '../lib/format.js';
 

@@ -1,23 +1,21 @@
 // The first view: an overview of the cluster and the consoles of all nodes.
-import { html, useEffect, useState } from '../lib/html.js';
+import { html, useEffect } from '../lib/html.js';
 import { oneColumn } from '../lib/media.js';
 import { limited } from '../data/api.js';
 import { cluster, nodes, second } from '../data/objects.js';
 import { groupsOf, pollStatuses, statuses } from '../data/status.js';
+import { KafkaAddress } from './kafka.js';
 import { EventsPanel } from './events.js';
-import { Clocks } from './clocks.js';
 import { Consoles, showMoment } from './consoles.js';
 import { AdminOnly } from './frame.js';
 import { Groups } from './groups.js';
-import { Later, load } from './later.js';
+import { Later } from './later.js';
 import { Picture } from './picture.js';
-
-const kafkaAddress = n => n.kafkaAdvertise || `${n.host?.includes(':') ? `[${n.host}]` : n.host}:${n.kafkaPort}`;
+import { Progress } from './progress.js';
 
 // ClusterView shows only the consoles if fill is set.
 export function ClusterView({ fill }) {
   useEffect(pollStatuses, []);
-  const [manifest, setManifest] = useState(false);
   const { name } = cluster.value.metadata;
   second.value;
   const all = nodes.value;
@@ -28,12 +26,8 @@ export function ClusterView({ fill }) {
   const events = html`<${EventsPanel} key="events" most=${12} open=${showMoment} />`;
   return html`<div class=${fill ? 'view cluster fill' : 'view cluster'}>
     <h1 class="sr">Cluster ${name}</h1>
+    ${!fill && html`<div class="strip"><${KafkaAddress} cluster=${cluster.value} /><${Progress} cluster=${cluster.value} /></div>`}
     ${fill ? [consoles] : oneColumn.value ? [consoles, events, picture] : [picture, events, consoles]}
-    ${!fill && html`<${Groups} nodes=${all} groups=${groups} detailed=${said.size > 0} /><div>
-      <${Clocks} nodes=${all} statuses=${said} />
-      <p class="below"><button class="small" onClick=${() => load('manifest').then(() => setManifest(true))}>Manifest of the cluster</button></p>
-      <p class="below">Kafka bootstrap servers: <code>${(cluster.value.spec?.nodes || []).map(kafkaAddress).join(',')}</code></p>
-    </div>`}
-    ${manifest && html`<${Later} view="manifest" kind="clusters" name=${name} close=${() => setManifest(false)} />`}
+    ${!fill && html`<${Groups} nodes=${all} groups=${groups} detailed=${said.size > 0} /><${Later} view="clocks" nodes=${all} statuses=${said} />`}
   </div>`;
 }

@@ -1,4 +1,4 @@
-// lazy: a button that copies a text.
+// A button that copies a text.
 import { html, useState } from '../lib/html.js';
 
 // Copy is a button that copies text() to the clipboard and shows whether that worked. Browsers

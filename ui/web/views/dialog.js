@@ -16,6 +16,16 @@ const helping = signal(false);
 // help opens the list of shortcuts.
 export const help = () => load('help').then(() => (helping.value = true));
 
+const explaining = signal(null); // {kind, name}
+addEventListener('hashchange', () => (explaining.value = null)); // an explanation has links
+
+/**
+ * Opens the explanation of a node or a shard.
+ * @param {'nodes' | 'shards'} kind
+ * @param {string} name
+ */
+export const explain = (kind, name) => load('why').then(() => (explaining.value = { kind, name }));
+
 // Dialog is open while it is rendered.
 export function Dialog({ label, onClose, children }) {
   const ref = useRef();
@@ -43,5 +53,6 @@ function Question({ q }) {
 }
 
 export function Dialogs() {
-  return html`${question.value && html`<${Question} q=${question.value} />`}${helping.value && html`<${Later} view="help" close=${() => (helping.value = false)} />`}`;
+  return html`${question.value && html`<${Question} q=${question.value} />`}${helping.value && html`<${Later} view="help" close=${() => (helping.value = false)} />`}
+    ${explaining.value && html`<${Later} view="why" ...${explaining.value} close=${() => (explaining.value = null)} />`}`;
 }

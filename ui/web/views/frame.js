@@ -1,5 +1,5 @@
 // The frame of all views: navigation, state of the connection, theme and help.
-import { effect, html, signal } from '../lib/html.js';
+import { effect, html, signal, useEffect } from '../lib/html.js';
 import { clockTime } from '../lib/format.js';
 import { isHeld, isReady, look } from '../lib/phase.js';
 import { route, to, go } from '../lib/router.js';
@@ -33,13 +33,18 @@ export function turnTheme() {
 const themeSigns = { system: '◐', light: '☀', dark: '☾' };
 
 // tabs are [view, label].
-export const tabs = [['cluster', 'Cluster'], ['topics', 'Topics'], ['groups', 'Consumers'], ['timeline', 'Timeline']];
+export const tabs = [['cluster', 'Cluster'], ['operator', 'Operator'], ['topics', 'Topics'], ['groups', 'Groups'], ['timeline', 'Timeline']];
 
 // Outdated data is grey.
 effect(() => root.toggleAttribute('data-past', asOf.value !== null));
 
 export function Header() {
-  const view = { topic: 'topics', group: 'groups', consoles: 'cluster' }[route.value.view] || route.value.view;
+  const view = { topic: 'topics', group: 'groups', consoles: 'cluster', manifest: 'operator' }[route.value.view] || route.value.view;
+  // A phone is too narrow for all tabs.
+  useEffect(() => {
+    const here = document.querySelector('.bar .here');
+    if (here) here.parentNode.scrollLeft = here.offsetLeft - innerWidth / 2;
+  }, [view, route.value.name, loaded.value]);
   return html`<header class="bar">
     <a class="brand" href=${to('cluster')}><svg viewBox="0 0 20 18" aria-hidden="true"><path d="M10 3 3 15h14z" /><circle cx="10" cy="3" r="2.6" /><circle cx="3" cy="15" r="2.6" /><circle cx="17" cy="15" r="2.6" /></svg>Wiber</a>
     <${Health} />

@@ -1,22 +1,23 @@
 // The raft groups with their leaders and the lag of their followers.
 import { html } from '../lib/html.js';
-import { count } from '../lib/format.js';
+import { count, serial } from '../lib/format.js';
 import { to } from '../lib/router.js';
+import { explain } from './dialog.js';
 
 export const groupName = (id) => (id === 'catalogue' ? 'catalogue' : `shard ${id}`);
 
 export function Groups({ nodes, groups, detailed }) {
   const ids = nodes.map((n) => n.metadata.name);
   return html`<section class="panel" aria-labelledby="groups-h">
-    <h2 id="groups-h">Groups <span class="hint">leaders, and how many entries each follower is behind</span></h2>
+    <h2 id="groups-h">Catalogue and shards <span class="hint">leaders, and how many entries each follower is behind; click a name to see why</span></h2>
     <div class="scroll" tabindex="0" role="region" aria-labelledby="groups-h">
       <table class="groups" style=${{ '--nodes': ids.length }}>
-        <thead><tr><th scope="col">Group</th><th scope="col">Leader</th><th scope="col" class="n">Term</th><th scope="col" class="n">Commit</th>${ids.map((id) => html`<th scope="col" class="n">${id}</th>`)}</tr></thead>
+        <thead><tr><th scope="col">Name</th><th scope="col">Leader</th><th scope="col" class="n">Term</th><th scope="col" class="n">Commit</th>${ids.map((id) => html`<th scope="col" class="n">${id}</th>`)}</tr></thead>
         <tbody>${groups.map((g) => html`<tr key=${g.id}>
-          <th scope="row">${groupName(g.id)}</th>
+          <th scope="row"><button class="jump" aria-label="Why: ${groupName(g.id)}" onClick=${() => explain('shards', g.id)}>${groupName(g.id)}</button></th>
           <td>${g.leader ? html`<a href=${to('node', g.leader)}>${g.leader}</a>` : html`<span class="tone-bad">▲ none</span>`}</td>
-          <td class="n">${g.term ? count(g.term) : '–'}</td>
-          <td class="n">${g.commit ? count(g.commit) : '–'}</td>
+          <td class="n">${g.term ? serial(g.term) : '–'}</td>
+          <td class="n">${g.commit ? serial(g.commit) : '–'}</td>
           ${nodes.map((n) => html`<${Cell} key=${n.metadata.name} node=${n} group=${g} detailed=${detailed} />`)}
         </tr>`)}</tbody>
       </table>

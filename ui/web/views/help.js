@@ -6,6 +6,8 @@ const shortcuts = [
   ['?', 'this list'],
   ['g c', 'cluster'],
   ['g o', 'consoles'],
+  ['g s', "the operator's status"],
+  ['g m', 'manifest'],
   ['g t', 'topics'],
   ['g g', 'consumer groups'],
   ['g l', 'timeline'],

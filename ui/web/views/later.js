@@ -1,5 +1,5 @@
-// Loads the code and the styles of a view when it is opened. Only the cluster view, which is shown
-// first, is loaded with the page.
+// Loads the code and the styles of a view when it is opened. Only the first screen of the cluster
+// view is loaded with the page.
 import { html, signal, useEffect } from '../lib/html.js';
 
 const modules = {
@@ -10,8 +10,11 @@ const modules = {
   groups: () => import('./consumers.js').then((m) => m.GroupsView),
   group: () => import('./consumers.js').then((m) => m.GroupView),
   timeline: () => import('./timeline.js').then((m) => m.TimelineView),
+  clocks: () => import('./clocks.js').then((m) => m.Clocks),
   help: () => import('./help.js').then((m) => m.Help),
-  manifest: () => import('./manifest.js').then((m) => m.Manifest),
+  operator: () => import('./operator.js').then((m) => m.OperatorView),
+  manifest: () => import('./editor.js').then((m) => m.ManifestView),
+  why: () => import('./why.js').then((m) => m.WhyDialog),
 };
 const loaded = signal({}); // name -> {component} or {error}
 

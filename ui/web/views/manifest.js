@@ -1,11 +1,11 @@
 // lazy: the manifest of an object in YAML.
 import { html, useEffect, useState } from '../lib/html.js';
-import { getText, objectPath } from '../data/api.js';
+import { getText, objectPath, yamlType } from '../data/api.js';
 import { clusterName } from '../data/objects.js';
 import { Copy } from './copy.js';
 import { Dialog } from './dialog.js';
 
-// ManifestButton opens the manifest of an object. kind is clusters, nodes or topics.
+// ManifestButton opens the manifest of an object. kind is nodes or topics.
 export function ManifestButton({ kind, name }) {
   const [open, setOpen] = useState(false);
   return html`<button class="small" onClick=${() => setOpen(true)}>Manifest</button>
@@ -13,11 +13,11 @@ export function ManifestButton({ kind, name }) {
 }
 
 // Manifest is the dialog without the button.
-export function Manifest({ kind, name, close }) {
+function Manifest({ kind, name, close }) {
   const [{ yaml, error }, setAnswer] = useState({});
   useEffect(() => {
     const stop = new AbortController();
-    getText(objectPath(kind, name, { cluster: clusterName.peek() }), { accept: 'application/yaml', signal: stop.signal }).then(
+    getText(objectPath(kind, name, { cluster: clusterName.peek() }), { accept: yamlType, signal: stop.signal }).then(
       (yaml) => setAnswer({ yaml }),
       (error) => stop.signal.aborted || setAnswer({ error }),
     );

@@ -1,7 +1,7 @@
 // lazy: a list of messages, which can be opened. Long values are truncated, so that they do not
 // block the page.
 import { html, useMemo, useState } from '../lib/html.js';
-import { bytes, count, dayTime, micros } from '../lib/format.js';
+import { bytes, count, dayTime, micros, serial } from '../lib/format.js';
 import { indent } from '../lib/json.js';
 import { to } from '../lib/router.js';
 import { readOnly } from '../data/api.js';
@@ -19,7 +19,7 @@ const whole = 64 * 1024;
 // nameOf returns the identifier of a message in its topic.
 export const nameOf = (m) => m.partition + '@' + m.offset;
 
-const placeOf = (m, many) => (many ? m.partition + '@' : '') + count(m.offset);
+const placeOf = (m, many) => (many ? m.partition + '@' : '') + serial(m.offset);
 const timeOf = (m) => dayTime(m.ts / 1000, true);
 // createdOf returns the publisher's own timestamp: formatted as a time if it is in the range of
 // valid times, otherwise as a plain number.
@@ -52,13 +52,16 @@ export function NoTopic() {
 
 // Messages shows a list. re marks matches, opened has the identifiers of open messages, and toggle
 // opens or closes one. beside has the messages of a neighbouring list; the columns are wide enough
-// for them too, so that the two lists line up.
-export function Messages({ list, beside = [], many, re, opened, toggle }) {
+// for them too, so that the two lists line up. headed adds the headers of the columns.
+export function Messages({ list, beside = [], headed, many, re, opened, toggle }) {
   const all = [...list, ...beside];
   const keyed = all.some((m) => m.key);
-  const longest = (text) => Math.max(0, ...all.map((m) => text(m).length)) + 'ch';
-  const style = { '--off': longest((m) => placeOf(m, many)), '--when': longest(timeOf) };
-  return html`<ul class=${keyed ? 'msgs' : 'msgs keyless'} style=${style}>${list.map((m) => {
+  const longest = (text, least) => Math.max(least, ...all.map((m) => text(m).length)) + 'ch';
+  const style = { '--off': longest((m) => placeOf(m, many), many ? 14 : 0), '--when': longest(timeOf, 0) }; // 14 is for the header
+  const head = headed && all.length > 0 && html`<p class=${keyed ? 'msghead' : 'msghead keyless'} style=${style}>
+    <span class="off"><span>${many ? 'Partition@offset' : 'Offset'}</span></span><span class="when">Time</span>${keyed && html`<span class="key">Key</span>`}<span class="val">Value</span>
+  </p>`;
+  return html`${head}<ul class=${keyed ? 'msgs' : 'msgs keyless'} style=${style}>${list.map((m) => {
     const name = nameOf(m);
     return html`<${Message} key=${name + '@' + m.ts} m=${m} many=${many} re=${re} keyed=${keyed} open=${opened.has(name)} toggle=${() => toggle(name)} />`;
   })}</ul>`;
@@ -102,8 +105,8 @@ function Detail({ m }) {
   const cut = !all && source.length > whole;
   const fact = (n, v) => v !== undefined && v !== '' && html`<div><dt>${n}</dt><dd>${v}</dd></div>`;
   return html`<div class="detail">
-    <dl class="facts">${fact('partition', m.partition)}${fact('offset', count(m.offset))}${fact('stamp', dayTime(m.ts / 1000, true))}${fact('eps', m.eps < 0 ? 'unsynchronised' : '± ' + micros(m.eps))}
-      ${fact('lamport', count(m.lamport))}${fact('created', createdOf(m))}${fact('key', m.key)}${fact('key, in base64', m.keyBase64)}${fact('id', m.id)}${fact('id, in base64', m.idBase64)}${m.late && fact('order', 'late')}</dl>
+    <dl class="facts">${fact('partition', m.partition)}${fact('offset', serial(m.offset))}${fact('stamp', dayTime(m.ts / 1000, true))}${fact('eps', m.eps < 0 ? 'unsynchronised' : '± ' + micros(m.eps))}
+      ${fact('lamport', serial(m.lamport))}${fact('created', createdOf(m))}${fact('key', m.key)}${fact('key, in base64', m.keyBase64)}${fact('id', m.id)}${fact('id, in base64', m.idBase64)}${m.late && fact('order', 'late')}</dl>
     ${headers.length > 0 && html`<h3>Headers</h3>
       <dl class="facts headers">${headers.map(([n, v]) => html`<div><dt>${n}</dt><dd>${v || html`<i>${v === null ? 'null' : 'empty'}</i>`}</dd></div>`)}</dl>`}
     <pre tabindex="0" aria-label="Value">${pretty && !raw ? pretty.map(([text, name]) => (name ? html`<span class="name">${text}</span>` : text)) : cut ? source.slice(0, whole) : source}</pre>

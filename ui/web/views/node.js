@@ -1,17 +1,21 @@
 // lazy: a node with its state, actions and output.
 import { html, useEffect } from '../lib/html.js';
-import { age, bytes, clockTime, count, micros, rate, since } from '../lib/format.js';
+import { age, bytes, clockTime, count, micros, since } from '../lib/format.js';
 import { isKnown, Phase, reason } from '../lib/phase.js';
 import { route, to } from '../lib/router.js';
 import { asOf, cluster, nodes, second } from '../data/objects.js';
 import { groupsOf, pollStatuses, statuses } from '../data/status.js';
 import { Actions, Refusal } from './actions.js';
+import { explain } from './dialog.js';
 import { groupName } from './groups.js';
 import { ManifestButton } from './manifest.js';
+import { NodeCharts } from './nodecharts.js';
 import { clockWords } from './picture.js';
+import { Ports } from './ports.js';
 import { limited } from '../data/api.js';
 import { AdminOnly } from './frame.js';
 import { Terminal } from './terminal.js';
+import { revisionOf, versionOf, wantedOf } from './wanted.js';
 
 export function NodeView({ name: id }) {
   useEffect(pollStatuses, []);
@@ -27,10 +31,12 @@ export function NodeView({ name: id }) {
     <header class="nodehead">
       <h1>${id}</h1>
       <span role="status"><${Phase} node=${node} />${asOf.value !== null && html`<span class="hint num">as of ${clockTime(asOf.value)}</span>`}</span>
-      <span class="actions"><${Actions} node=${node} all /><${ManifestButton} kind="nodes" name=${id} /></span>
+      <span class="actions"><${Actions} node=${node} all /><button class="small" onClick=${() => explain('nodes', id)}>Why?</button><${ManifestButton} kind="nodes" name=${id} /></span>
     </header>
     <${Refusal} id=${id} />
+    <${Ports} node=${node} />
     <${Facts} node=${node} />
+    <${NodeCharts} id=${id} />
     <${limited ? AdminOnly : Terminal} id=${id} at=${moment} incarnation=${node.status?.incarnation} lives=${!!node.status?.pid} />
   </div>`;
 }
@@ -46,6 +52,9 @@ function Facts({ node }) {
   return html`<dl class="facts">
     ${!!s.elsewhere && fact('on another machine', node.spec.host, true)}
     ${fact('pid', s.pid || '–')}
+    ${fact('wanted', wantedOf(node, cluster.value))}
+    ${fact('settings', s.pid ? html`<span class=${s.outdated ? 'tone-busy' : ''}>${revisionOf(node)}${s.outdated && ' (outdated)'}</span>` : '–')}
+    ${fact('version', s.pid ? versionOf(node) : '–', true)}
     ${fact('up', s.pid ? since(s.startedAt) : '–')}
     ${fact('restarts', count(s.restarts || 0))}
     ${fact('incarnation', s.incarnation || '–')}
@@ -61,18 +70,15 @@ function Facts({ node }) {
   </dl>`;
 }
 
-// Load shows the resources and latencies of a node, with a dash for missing values.
+// Load shows the resources and latencies of a node that have no chart, with a dash for missing values.
 function Load({ load, fact }) {
   const known = (value, format) => (value === undefined ? '–' : format(value));
   const percentiles = (p) => known(p, ({ p50, p99, p999 }) => `${micros(p50)} · ${micros(p99)} · ${micros(p999)}`);
   return html`
-    ${fact('processor', known(load.cpu, (n) => `${Math.round(100 * n)} %`))}
-    ${fact('memory', known(load.memoryBytes, bytes))}
     ${fact('disk', known(load.diskBytes, bytes))}
     ${fact('free space', html`${known(load.diskFreeBytes, bytes)}${!!load.diskFullSeconds && html`, <span class=${load.diskFullSeconds < 86400 ? 'tone-bad' : ''}>full in ${age(1000 * load.diskFullSeconds)}</span>`}`)}
     ${fact('size of messages', known(load.messageBytes, bytes))}
     ${fact('clients', known(load.clients, count))}
-    ${fact('messages in', known(load.messagesPerSecond, (n) => rate(n) + '/s'))}
-    ${fact('publish p50 · p99 · p99.9', percentiles(load.publishMicros))}
-    ${fact('fsync p50 · p99 · p99.9', percentiles(load.syncMicros))}`;
+    ${fact('publish p50 · p99 · p99.9', percentiles(load.publishMicros), true)}
+    ${fact('fsync p50 · p99 · p99.9', percentiles(load.syncMicros), true)}`;
 }

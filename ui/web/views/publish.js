@@ -1,6 +1,6 @@
 // lazy: the form for publishing, and the receipt.
 import { html, signal, useRef, useState } from '../lib/html.js';
-import { count, dayTime, micros } from '../lib/format.js';
+import { dayTime, micros, serial } from '../lib/format.js';
 import { oneColumn } from '../lib/media.js';
 import { publish } from '../data/messages.js';
 import { cluster, live } from '../data/objects.js';
@@ -133,8 +133,8 @@ function Receipt({ r, onShow }) {
   return html`<div class="receipt">
     <p class="tone-ok"><span class="sign" aria-hidden="true">✓</span> ${r.duplicate ? 'Already stored: this is the original receipt' : 'Acknowledged: stored by a majority of the nodes'}. <a href=${linkTo(r)} onClick=${onShow}>Show the message</a></p>
     <dl class="facts">
-      ${fact('offset', html`<b>${count(r.offset)}</b>`)}${fact('partition', r.partition)}${fact('on disk', r.synced)}${fact('stamp', dayTime(r.ts / 1000, true))}
-      ${fact('eps', r.eps < 0 ? 'unsynchronised' : '± ' + micros(r.eps))}${fact('term', count(r.term))}${fact('index', count(r.index))}${fact('lamport', count(r.lamport))}
+      ${fact('offset', html`<b>${serial(r.offset)}</b>`)}${fact('partition', r.partition)}${fact('on disk', r.synced)}${fact('stamp', dayTime(r.ts / 1000, true))}
+      ${fact('eps', r.eps < 0 ? 'unsynchronised' : '± ' + micros(r.eps))}${fact('term', serial(r.term))}${fact('index', serial(r.index))}${fact('lamport', serial(r.lamport))}
     </dl>
   </div>`;
 }

@@ -1,6 +1,6 @@
 // lazy: a topic: publishing, new messages, and stored ones.
 import { html, useEffect, useState } from '../lib/html.js';
-import { bytes, count, dayTime, plural, rate } from '../lib/format.js';
+import { bytes, dayTime, plural, rate, serial } from '../lib/format.js';
 import { oneColumn } from '../lib/media.js';
 import { go, route, to } from '../lib/router.js';
 import { mayPublish, readOnly } from '../data/api.js';
@@ -13,6 +13,7 @@ import { Browser } from './browser.js';
 import { ManifestButton } from './manifest.js';
 import { Publish } from './publish.js';
 import { Remove, Settings, validName } from './topicforms.js';
+import { TopicGroups } from './topicgroups.js';
 
 // useLast returns the time of the last message in ms. It is read whenever the topic has grown,
 // because the list of topics does not have it.
@@ -67,7 +68,7 @@ function Topic({ name }) {
   const tab = (what, word) => html`<a aria-current=${shows === what ? 'page' : undefined} class=${shows === what ? 'here' : ''}
     href=${to('topic', name, what === 'live' ? undefined : { show: what })} onClick=${(e) => { e.preventDefault(); go(to('topic', name, what === 'live' ? undefined : { show: what }), true); }}>${word}</a>`;
   const publishing = mayPublish && html`<${Publish} name=${name} topic=${topic} published=${(m) => setSent((all) => [m, ...all.slice(0, 99)])} key=${name} />`;
-  const partitions = topic && html`<${Partitions} topic=${topic} limits=${limits} />`;
+  const partitions = topic && html`<${Partitions} topic=${topic} limits=${limits} /><${TopicGroups} topic=${name} />`;
   return html`<div class="view topic">
     <div class="viewhead">
       <h1><a class="up" href=${to('topics')}>Topics</a> <span class="dim">/</span> ${name}</h1>
@@ -99,7 +100,7 @@ function Partitions({ topic, limits }) {
     <div class="scroll tall" tabindex="0" role="region" aria-labelledby="partitions-h"><table>
       <thead><tr><th scope="col" class="n">No.</th><th scope="col" class="n">Shard</th><th scope="col">Leader</th><th scope="col" class="n">First</th><th scope="col" class="n">Next</th><th scope="col" class="n">Size</th></tr></thead>
       <tbody>${topic.partitions.map((p) => html`<tr key=${p.partition}><td class="n">${p.partition}</td><td class="n">${p.shard}</td>
-        <td>${p.leader ? html`<a href=${to('node', p.leader)}>${p.leader}</a>` : html`<span class="tone-bad">▲ none</span>`}</td><td class="n">${count(p.first)}</td><td class="n">${count(p.next)}</td><td class="n">${bytes(p.bytes || 0)}</td></tr>`)}</tbody>
+        <td>${p.leader ? html`<a href=${to('node', p.leader)}>${p.leader}</a>` : html`<span class="tone-bad">▲ none</span>`}</td><td class="n">${serial(p.first)}</td><td class="n">${serial(p.next)}</td><td class="n">${bytes(p.bytes || 0)}</td></tr>`)}</tbody>
     </table></div>
     ${kept && html`<p class="dim kept">${kept.length ? `Each partition keeps the newest messages: ${kept.join(', ')}` : 'All messages are kept'}</p>`}
   </section>`;

@@ -6,6 +6,7 @@ import { changeTopic, createTopic, deleteTopic, messagesIn, readTopic, topics } 
 import { live } from '../data/objects.js';
 import { Dialog } from './dialog.js';
 import { forget } from './publish.js';
+import { useTask } from './task.js';
 
 // validName matches valid names of topics.
 export const validName = /^(?!\.\.?$)[A-Za-z0-9._-]{1,249}$/;
@@ -21,26 +22,6 @@ const forever = '2562047h';
 function retentionOf({ age, bytes, messages } = {}) {
   if (!age && !bytes && !messages) return undefined;
   return { age: age || undefined, bytes: bytes ? Number(bytes) : undefined, messages: messages ? Number(messages) : undefined };
-}
-
-// useTask runs an asynchronous function and keeps its error. It does not start the function again
-// while it is still running.
-function useTask(task) {
-  const [busy, setBusy] = useState(false);
-  const [refusal, setRefusal] = useState('');
-  const run = async (e) => {
-    e.preventDefault();
-    if (busy) return;
-    setBusy(true);
-    setRefusal('');
-    try {
-      await task();
-    } catch (err) {
-      setRefusal(err.message);
-    }
-    setBusy(false);
-  };
-  return [run, busy, refusal && html`<p class="refusal" role="alert"><span>${refusal}</span></p>`];
 }
 
 // Create creates a topic.

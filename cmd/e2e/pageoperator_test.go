@@ -1,0 +1,148 @@
+package e2e
+
+import (
+	"fmt"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/chromedp/chromedp"
+
+	"github.com/wiber/wiber/manifests/v1alpha1"
+)
+
+func TestPageShowsTheOperator(t *testing.T) {
+	t.Parallel()
+	f := newFakeController(t, 3)
+	b := newBrowser(t)
+	b.onLoad(fakeClipboard)
+	b.open(f.server.URL + "/")
+	b.press("Copy")
+	b.await("the Kafka address is copied", "window.copied === '127.0.0.1:9401,127.0.0.1:9402,127.0.0.1:9403'")
+	b.press("Why: shard 2")
+	b.awaitTexts("dialog", "about shards/2 "+markup, "120330", "does not respond", "n1 in term 3: n2 stopped sending heartbeats")
+	b.press("Close")
+
+	f.stall()
+	b.press("▲ Rollout stopped 0/3")
+	b.awaitTexts(".comparison tr", "Nodes3 running▲2 ready", "revision 2▲revision 2 on n1revision 1 on n2, n3", "▲1.1.0 on n11.0.0 on n2, n3", "generation 1●generation 1")
+	b.awaitTexts(".nodelist tr", "n1Running, revision 2◐ Starting, revision 21.1.0▲ Ready", "n2Running, revision 2● Running, revision 1 (outdated)1.0.0")
+	b.awaitTexts(".rollout", "Stopped 0 of 3 nodes at revision 2", "n1 stuckn2 waitingn3 waiting", "n1 failed: "+markup)
+	b.awaitTexts(".conditions li", "▲Ready False Updating", "▲MixedVersions True the nodes run 2 programs")
+	b.awaitTexts(".why", "about clusters/demo "+markup, "n1: is not ready", "wiberctl rollout undo")
+	b.awaitText(".revisions", "memory changed "+markup)
+	b.press("Why: n1")
+	b.awaitTexts("dialog", "kill n1 in 4s", "3s ago: no response (26 times in a row)", "Ready False replaying its log")
+	b.press("Close")
+
+	hung := object{"type": "Ready", "status": "False", "reason": "Hung", "message": "no progress for 30s"}
+	f.change(2, object{"phase": "Unknown", "pid": 4003, "revision": 1, "conditions": []object{hung}})
+	b.awaitText(".nodelist .tone-bad", "▲ Hung")
+	b.awaitText(".nodelist", "no progress for 30s")
+
+	b.press("Pause")
+	b.excuse(true)
+	b.awaitText(".rollout button", "Resume")
+	b.press("Restart…")
+	b.awaitText(".rollout .refusal", "the rollout is paused")
+	b.press("Resume")
+	b.awaitText(".rollout button", "Pause")
+	b.press("Restart…")
+	b.press("Cancel")
+	b.press("Undo…")
+	b.awaitText("dialog", `lowers "retention", at once`)
+	b.press("Return to revision 1")
+	b.press("Restart…")
+	b.press("Restart the nodes")
+	f.awaitRequests(t, "/cluster/rollout/pause", "/cluster/rollout/resume", "/cluster/rollout/undo?to-revision=1", "/cluster/rollout/restart")
+}
+
+const editorText = "document.querySelector('.sheet textarea')?.value"
+
+// edit replaces a part of the text in the manifest's editor.
+func (b *browser) edit(old, text string) {
+	b.t.Helper()
+	b.await("the editor has "+old, fmt.Sprintf("%s.includes(%q)", editorText, old))
+	ask[chromedp.Void](b, fmt.Sprintf(`{ const e = document.querySelector('.sheet textarea');
+		e.value = e.value.replace(%q, %q); e.dispatchEvent(new Event('input', {bubbles: true})); undefined }`, old, text))
+}
+
+func TestPageEditsTheManifest(t *testing.T) {
+	t.Parallel()
+	f := newFakeController(t, 3)
+	b := newBrowser(t)
+	b.excuse(true) // the controller refuses some requests
+	b.open(f.server.URL + "/#/manifest")
+	b.edit("electionTimeout", "electionTimeuot")
+	text := ask[string](b, editorText)
+	for _, field := range []string{"status:", "resourceVersion:", "annotations:"} {
+		if strings.Contains(text, field) {
+			t.Errorf("the editor has %s, which users cannot change:\n%s", field, text)
+		}
+	}
+	b.awaitText(".diff .removed", "electionTimeout")
+	b.press("Plan")
+	line := 1 + strings.Count(text[:strings.Index(text, "electionTimeuot")], "\n")
+	b.awaitText(".errors", fmt.Sprintf("Line %d spec.electionTimeuot", line))
+	b.press("Line")
+	b.await("the line is selected", "(({value, selectionStart, selectionEnd}) => /^  electionTimeuot: \\w+$/.test(value.slice(selectionStart, selectionEnd)))(document.activeElement)")
+	b.edit("electionTimeuot", "electionTimeout")
+	b.edit("autoCreateTopics: true", "autoCreateTopics: false")
+
+	// The edit survives another view and a change of another line.
+	b.press("Status")
+	b.awaitText(".rollout", "Complete")
+	f.update(func() { f.spec.Nodes[1].Stopped = true; f.generation++ })
+	b.press("Manifest")
+	b.awaitText(".conflict .added", "stopped: true")
+	b.press("Merge")
+	b.press("Plan")
+	b.awaitTexts(".plan", "spec.autoCreateTopics true → false", "restart n1 new settings", "1 now, 0 during the change, 1 afterwards", markup)
+
+	// It also survives a change that the page has not heard of when the user applies it.
+	f.mu.Lock()
+	f.spec.DedupIDs = 5000
+	f.generation++
+	f.mu.Unlock()
+	b.press("Apply")
+	b.awaitText(".conflict .added", "dedupIds: 5000")
+	b.press("Merge")
+	b.press("Plan")
+	b.press("Apply")
+	b.awaitText(".applied", "Applied")
+	f.mu.Lock()
+	if s := f.spec; s.AutoCreateTopics || !s.Nodes[1].Stopped || s.DedupIDs != 5000 {
+		t.Errorf("a change is lost: %+v", s)
+	}
+	f.mu.Unlock()
+
+	// Edits of the same line cannot be merged.
+	b.edit("dedupIds: 5000", "dedupIds: 6000")
+	f.update(func() { f.spec.DedupIDs = 7000; f.generation++ })
+	b.press("Keep my text")
+	b.awaitTexts(".diff", "-   dedupIds: 7000", "+   dedupIds: 6000")
+	b.press("Discard…")
+	b.await("the question is open", "document.querySelector('dialog[open]')")
+	ask[chromedp.Void](b, "document.querySelector('dialog .danger').click()")
+	b.await("the stored text is back", editorText+".includes('dedupIds: 7000')")
+
+	// Without edits, the editor follows the stored manifest.
+	f.update(func() { f.spec.ScrubInterval = v1alpha1.Duration(3 * time.Hour); f.generation++ })
+	b.await("the new text is shown", editorText+".includes('scrubInterval: 3h') && !document.querySelector('.conflict')")
+
+	// For random texts, the hunks of a diff lead from one to the other, and a merge with one unchanged side gives the other.
+	wrong := ask[string](b, `import(document.querySelector('script[type=module]').src.replace('app.js', 'lib/diff.js')).then(({diff, merge}) => {
+		let seed = 1;
+		const random = (n) => (seed = (seed * 48271) % 2147483647) % n;
+		const lines = () => Array.from({length: 1 + random(9)}, () => 'abc'[random(3)]);
+		for (let i = 0; i < 500; i++) {
+			const [a, b] = [lines(), lines()], [x, y] = [a.join('\n'), b.join('\n')];
+			const patched = diff(a, b).reduceRight((text, h) => text.toSpliced(h.from, h.to - h.from, ...h.lines), a).join('\n');
+			if ([patched, merge(x, x, y), merge(x, y, x), merge(x, y, y)].some((got) => got !== y)) return a + ' and ' + b;
+		}
+		return '';
+	})`)
+	if wrong != "" {
+		t.Errorf("wrong diff or merge of %s", wrong)
+	}
+}

@@ -1,0 +1,69 @@
+// lazy: the JSON of the controller's API, for the type checker. No module loads this file. The Go
+// types in manifests/v1alpha1 and topics/nodestatus explain the fields.
+
+/**
+ * @typedef {{name: string, namespace?: string, uid?: string, generation?: number, resourceVersion?: string, labels?: Record<string, string>, annotations?: Record<string, string>}} Metadata
+ * @typedef {{type: string, status: string, reason: string, message: string, observedGeneration?: number, lastTransitionTime?: string}} Condition
+ * @typedef {{port: number, peerPort: number, httpPort: number, kafkaPort: number}} Ports
+ * @typedef {Ports & {id: string, host: string, kafkaAdvertise?: string, stopped?: boolean}} NodeSpec
+ * @typedef {{phase?: string, reason?: string, pid?: number, version?: string, program?: string, revision?: number, outdated?: boolean, leaderOf?: string[], ports?: Ports, conditions?: Condition[]}} NodeStatus
+ * @typedef {{metadata: Metadata, spec: NodeSpec, status?: NodeStatus}} Node
+ * @typedef {{revision: number, phase: string, updated: number, total: number, node?: string, paused?: boolean, message?: string}} RolloutStatus
+ * @typedef {{revision: number, creationTimestamp: string, cause: string, version?: string}} Revision
+ * @typedef {{observedGeneration?: number, conditions?: Condition[], rollout?: RolloutStatus}} ClusterStatus
+ * @typedef {{metadata: Metadata, spec: {nodes?: NodeSpec[], shards: number}, status?: ClusterStatus}} Cluster
+ * @typedef {{cpu?: number, memoryBytes?: number, messagesPerSecond?: number, publishMicros?: {p99: number}}} Load
+ */
+
+/**
+ * @typedef {{topic: string, partition: number, committed?: number, first: number, next: number, lag?: number, lagSeconds?: number}} GroupPartition
+ * @typedef {{lag: number, lagUnknown?: boolean, members: {id: string}[], partitions: GroupPartition[]}} GroupStatus
+ * @typedef {{metadata: Metadata, status: GroupStatus}} Group
+ * @typedef {{offsets: {topic: string, partition: number, old?: number, new: number, lag: number}[]}} GroupReset
+ */
+
+/**
+ * @typedef {object} ObjectPlan
+ * @property {string} result
+ * @property {{field: string, old?: string, new?: string}[]} [changes]
+ * @property {{action: string, node: string, reason: string, host?: string}[]} [actions]
+ * @property {{before: number, during: number, after: number}} [tolerance]
+ * @property {{before: number, after: number}} [featureLevel]
+ * @property {{topic: string, messages: number, bytes: number, stored: number}[]} [removals]
+ * @property {string[]} [blocked]
+ * @property {string[]} [warnings]
+ */
+
+/**
+ * @typedef {object} Explanation
+ * @property {string} time
+ * @property {string} state
+ * @property {boolean} healthy
+ * @property {string} summary
+ * @property {{node?: string, message: string}[]} [causes]
+ * @property {{action: string, node: string, reason: string, at?: string}[]} [next]
+ * @property {{at: string, answered: boolean, ready: boolean, message?: string, misses?: number}} [probe]
+ * @property {ShardState} [shard]
+ * @property {{involvedObject: {name: string}, type: string, reason: string, message: string, lastTimestamp: string}[]} [events]
+ * @property {{text: string, command?: string}[]} [advice]
+ */
+
+/**
+ * @typedef {object} ShardState
+ * @property {{node: string, role: string, term: number, applied: number, behind?: number, problem?: string}[]} replicas
+ * @property {{at: string, term: number, leader: string, message: string}[]} [elections]
+ */
+
+/**
+ * @typedef {{field?: string, line?: number, message: string}} FieldError
+ * @typedef {Error & {status?: number, code?: string, causes?: FieldError[]}} Failure an ApiError of api.js
+ */
+
+/**
+ * @template T
+ * @typedef {{value: T, peek(): T}} Signal
+ */
+
+/** @typedef {unknown} View what html`…` returns */
+
+export {};
