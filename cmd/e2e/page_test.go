@@ -55,7 +55,7 @@ func (c *cluster) page() string { return fmt.Sprintf("http://127.0.0.1:%d/", c.g
 func TestPage(t *testing.T) {
 	t.Parallel()
 	findChromium(t)
-	c := newCluster(t, manifest{})
+	c := newCluster(t, manifest{spec: mayHang})
 	text, err := os.ReadFile(filepath.Join(c.dir, "cluster.yaml"))
 	if err != nil {
 		t.Fatal(err)
