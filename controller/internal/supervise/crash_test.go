@@ -20,6 +20,7 @@ const (
 	allRunning = "Ready, n1 Running, n2 Running, n3 Running"
 	allStopped = "Stopped, n1 Stopped, n2 Stopped, n3 Stopped"
 	shutDown   = "shut down, n1 Pending, n2 Pending, n3 Pending"
+	n1Stopped  = "Ready, n1 Stopped, n2 Running, n3 Running"
 	n1Held     = "NotReady, n1 Stopped held, n2 Running, n3 Running"
 	purged     = "no cluster, n1 without data, n2 without data, n3 without data"
 )
@@ -28,7 +29,15 @@ func nothing(user) {}
 
 func running(u user) { u.create(); u.settle() }
 
-func n1Crashed(u user) { running(u); u.crashNode("n1") }
+// duringStart gives a command as soon as n1 has a new process. Faults hit only that start.
+func duringStart(command func(user)) func(user) {
+	return func(u user) {
+		u.crashNode("n1")
+		u.awaitProcess("n1")
+		u.inject = nil
+		command(u)
+	}
+}
 
 var scenarios = []scenario{
 	{"start", nothing, user.create, allRunning},
@@ -46,7 +55,9 @@ var scenarios = []scenario{
 		u.tryRestart("n1")
 		p.hung = false
 	}, allRunning},
-	{"stop", running, func(u user) { u.stop("n1") }, "Ready, n1 Stopped, n2 Running, n3 Running"},
+	{"node hangs", running, func(u user) { u.awaitExit(u.hang("n1")) }, allRunning},
+	{"stop of a node that hangs", running, func(u user) { u.hang("n1"); u.stop("n1") }, n1Stopped},
+	{"stop", running, func(u user) { u.stop("n1") }, n1Stopped},
 	{"stop all", running, func(u user) { u.stop(nodeIDs...) }, allStopped},
 	{"adopt", user.startByHand, user.create, allRunning},
 	{"restart after adoption", func(u user) { u.startByHand(); running(u) }, func(u user) { u.restart("n1") }, allRunning},
@@ -54,20 +65,18 @@ var scenarios = []scenario{
 	{"shutdown", running, user.shutDown, shutDown},
 	{"delete", running, func(u user) { u.delete(false) }, "no cluster, n1, n2, n3"},
 	{"purge", running, func(u user) { u.delete(true) }, purged},
-	{"hold during the start", n1Crashed, func(u user) { u.awaitProcess("n1"); u.hold("n1", 0) }, n1Held},
-	{"stop during the start", n1Crashed, func(u user) { u.awaitProcess("n1"); u.stop(nodeIDs...) }, allStopped},
-	{"shutdown during the start", n1Crashed, func(u user) { u.awaitProcess("n1"); u.shutDown() }, shutDown},
-	{"purge during the start", n1Crashed, func(u user) { u.awaitProcess("n1"); u.delete(true) }, purged},
-	{"new settings during the start", n1Crashed, func(u user) { u.awaitProcess("n1"); u.setDedupIDs(1000) }, allRunning},
+	{"hold during the start", running, duringStart(func(u user) { u.hold("n1", 0) }), n1Held},
+	{"stop during the start", running, duringStart(func(u user) { u.stop(nodeIDs...) }), allStopped},
+	{"shutdown during the start", running, duringStart(user.shutDown), shutDown},
+	{"purge during the start", running, duringStart(func(u user) { u.delete(true) }), purged},
+	{"new settings during the start", running, duringStart(func(u user) { u.setDedupIDs(1000) }), allRunning},
 }
 
-// run plays the scenario in a new world, and checks its outcome.
-func (s scenario) run(bug *plantedBug, inject func(int, supervise.Effect) fault) *world {
-	w := newWorld(1, 1)
-	w.bug = bug
-	u := user{w, w.machines[0]}
-	s.before(u)
+// run plays the scenario in a copy of the world in which before has run, and checks its outcome.
+func (s scenario) run(before *world, inject func(*world, supervise.Effect) fault) *world {
+	w := before.fork()
 	w.inject = inject
+	u := user{w, w.machines[0]}
 	s.play(u)
 	u.finish(s.want)
 	return w
@@ -90,16 +99,26 @@ func (u user) finish(want string) {
 // explore runs the scenario without faults to list its effects, and then with every fault at every
 // effect. It returns the first world in which an invariant was violated, or nil.
 func (s scenario) explore(bug *plantedBug) (w *world, runs int) {
-	var effects []supervise.Effect
-	w = s.run(bug, func(_ int, e supervise.Effect) fault { effects = append(effects, e); return noFault })
-	for i, e := range effects {
-		for _, f := range faultsOf(e) {
+	before := newWorld(1, 1)
+	before.bug = bug
+	s.before(user{before, before.machines[0]})
+	before.await("the end of all tasks", func() bool { return before.machines[0].tasks == 0 })
+
+	var faults [][]fault // for each effect
+	lastStep := -1
+	w = s.run(before, func(w *world, e supervise.Effect) fault {
+		faults, lastStep = append(faults, faultsOf(e, w.steps != lastStep)), w.steps
+		return noFault
+	})
+	for i := range faults {
+		for _, f := range faults[i] {
 			if w.broken != nil {
 				return w, runs
 			}
 			runs++
-			w = s.run(bug, func(number int, _ supervise.Effect) fault {
-				if number == i+1 {
+			seen := 0
+			w = s.run(before, func(*world, supervise.Effect) fault {
+				if seen++; seen == i+1 {
 					return f
 				}
 				return noFault
@@ -112,15 +131,19 @@ func (s scenario) explore(bug *plantedBug) (w *world, runs int) {
 	return nil, runs
 }
 
-// faultsOf returns the faults that make a difference for an effect.
-func faultsOf(e supervise.Effect) []fault {
+// faultsOf returns the faults that make a difference for an effect. Unless it is the first of its
+// step, a crash before it is the crash after the previous one.
+func faultsOf(e supervise.Effect, first bool) (faults []fault) {
+	if first {
+		faults = append(faults, crashBefore)
+	}
 	switch e.(type) {
 	case supervise.Locate, supervise.Search, supervise.Probe, supervise.Observe, supervise.Prepare:
-		return []fault{crashAfter, failure} // it changes nothing, so a crash before it is the same
+		return append(faults, failure) // it changes nothing, so a crash after it is the crash before it
 	case supervise.Reply:
-		return []fault{crashBefore, crashAfter}
+		return append(faults, crashAfter)
 	}
-	return []fault{crashBefore, crashAfter, failure}
+	return append(faults, crashAfter, failure)
 }
 
 func (w *world) report() string {
@@ -148,7 +171,8 @@ func TestDeletionWaitsAMinuteForAProcessThatNeverResponds(t *testing.T) {
 	t.Parallel()
 	w := newWorld(1, 1)
 	u := user{w, w.machines[0]}
-	n1Crashed(u)
+	running(u)
+	u.crashNode("n1")
 	u.awaitProcess("n1")
 	u.hang("n1")
 	u.at.crash()

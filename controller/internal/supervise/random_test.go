@@ -18,7 +18,7 @@ func playRandomly(w *world, seed uint64, checkpoint func(user)) {
 	for i := 0; i < 5 && w.broken == nil; i++ {
 		node := nodeIDs[random.IntN(len(nodeIDs))]
 		u, local := anyone(), user{w, w.machineOf(node)}
-		switch random.IntN(7) {
+		switch random.IntN(8) {
 		case 0:
 			local.kill(node)
 		case 1:
@@ -39,6 +39,8 @@ func playRandomly(w *world, seed uint64, checkpoint func(user)) {
 			anyone().start(nodeIDs...)
 		case 6:
 			u.setDedupIDs(1000 + i)
+		case 7:
+			u.awaitExit(u.hang(node))
 		}
 		checkpoint(u)
 	}
@@ -59,8 +61,8 @@ func TestThreeControllersSurviveRandomFaults(t *testing.T) {
 
 		w = newWorld(seed, 3)
 		left := 4 // faults until the next checkpoint
-		w.inject = func(_ int, e supervise.Effect) fault {
-			if faults := faultsOf(e); left > 0 && w.random.IntN(20) == 0 {
+		w.inject = func(_ *world, e supervise.Effect) fault {
+			if faults := faultsOf(e, true); left > 0 && w.random.IntN(20) == 0 {
 				left--
 				return faults[w.random.IntN(len(faults))]
 			}

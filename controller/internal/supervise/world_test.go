@@ -2,6 +2,7 @@ package supervise_test
 
 import (
 	"fmt"
+	"maps"
 	"math/rand/v2"
 	"slices"
 	"strings"
@@ -24,10 +25,10 @@ type world struct {
 	// data has the nodes whose folders exist.
 	data map[string]bool
 
-	// effects counts the effects that were offered to inject, which chooses the fault for each.
-	effects int
-	inject  func(number int, e supervise.Effect) fault
-	bug     *plantedBug
+	// steps counts the calls of Step. inject, if it is not nil, chooses the fault for each effect.
+	steps  int
+	inject func(*world, supervise.Effect) fault
+	bug    *plantedBug
 	// forced is set while the user accepts the loss of the quorum.
 	forced bool
 
@@ -70,6 +71,28 @@ func newWorld(seed uint64, machines int) *world {
 		w.exchangeRegularly()
 	}
 	return w
+}
+
+// fork returns an independent copy of a world with one machine, in which no task, request or exit
+// is in progress. All copies run alike.
+func (w *world) fork() *world {
+	c := &world{now: w.now, random: rand.New(rand.NewPCG(2, 0)), lastPID: w.lastPID, data: maps.Clone(w.data), bug: w.bug, broken: w.broken}
+	for _, p := range w.processes {
+		q := *p
+		q.onExit = nil
+		c.processes = append(c.processes, &q)
+	}
+	old := w.machines[0]
+	m := newMachine(c, old.host)
+	c.machines, m.disk = []*machine{m}, old.disk.clone()
+	if old.cluster != nil {
+		m.cluster = old.cluster.Clone()
+		for _, p := range c.processes {
+			m.watch(p)
+		}
+		m.step(supervise.Tick{})
+	}
+	return c
 }
 
 // machineOf returns the machine on which a node belongs.

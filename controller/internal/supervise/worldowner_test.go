@@ -158,6 +158,7 @@ func (m *machine) advance(in supervise.Input) {
 		return
 	}
 	w := m.w
+	w.steps++
 	for _, e := range w.bug.step(m.cluster, w.time(), in) {
 		f := w.faultFor(m, e)
 		if f != crashBefore {
@@ -173,7 +174,7 @@ func (m *machine) advance(in supervise.Input) {
 	}
 }
 
-// faultFor numbers an effect and returns its fault. Effects that only inform are left out: a crash
+// faultFor returns the fault of an effect. Effects that only inform are left out: a crash
 // next to one is a crash next to its neighbour.
 func (w *world) faultFor(m *machine, e supervise.Effect) fault {
 	switch e.(type) {
@@ -186,8 +187,7 @@ func (w *world) faultFor(m *machine, e supervise.Effect) fault {
 	if w.inject == nil {
 		return noFault
 	}
-	w.effects++
-	f := w.inject(w.effects, e)
+	f := w.inject(w, e)
 	if f != noFault {
 		w.note(m.host, fmt.Sprintf("FAULT: %s %T", f, e))
 	}

@@ -1,6 +1,7 @@
 package supervise_test
 
 import (
+	"maps"
 	"slices"
 	"time"
 
@@ -24,6 +25,12 @@ type disk struct {
 type storedCluster struct {
 	*v1alpha1.Cluster
 	settings, revision string
+}
+
+func (d *disk) clone() disk {
+	c := *d
+	c.nodes, c.records, c.holds = maps.Clone(d.nodes), maps.Clone(d.records), maps.Clone(d.holds)
+	return c
 }
 
 func (d *disk) forgetNodes() {

@@ -99,9 +99,10 @@ func (m *machine) probe(e supervise.Probe, fails bool) supervise.Probed {
 		p.missed = fails
 	}
 	switch {
-	case fails:
-		in.Answer = timedOut()
-	case p == nil:
+	case fails, m.w.listens(p) && p.hung:
+		in.Answer, in.Health.Silent = timedOut(), e.Missed
+	case !m.w.listens(p):
+		in.Health.Silent = e.Missed
 		in.Exiting = e.WasReady
 	case len(in.Status.Groups) > 0 && !e.Confirmed:
 		id := p.identity()
