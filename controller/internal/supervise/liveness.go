@@ -41,7 +41,7 @@ type liveness struct {
 	// began and ended are the times of the last probe.
 	began, ended time.Duration
 	pausedAt     time.Duration
-	// why is set once the process has got SIGQUIT. killAt is when it gets SIGKILL, or 0 afterwards.
+	// why is set once the process has got SIGQUIT. killAt is when it gets the next SIGKILL.
 	why    string
 	killAt time.Duration
 }
@@ -136,7 +136,7 @@ func (n *Node) heal(s *step) {
 	}
 	switch l := &p.liveness; {
 	case l.killAt != 0 && s.now.Mono >= l.killAt:
-		l.killAt = 0
+		l.killAt = s.now.Mono + resync // in case the signal cannot be sent
 		s.warning(n, v1alpha1.EventKilling, "sent SIGKILL to pid %d: it has not exited %s after SIGQUIT", p.ID.PID, quitWait)
 		n.signal(s, syscall.SIGKILL, 0)
 	case l.why != "" || timeout == 0 || n.draining() || n.spared() || s.isHealing():
