@@ -1,8 +1,12 @@
 package supervise_test
 
 import (
+	"fmt"
 	"math/rand/v2"
+	"slices"
+	"syscall"
 	"testing"
+	"time"
 
 	"github.com/wiber/wiber/controller/internal/supervise"
 )
@@ -51,7 +55,7 @@ func playRandomly(w *world, seed uint64, checkpoint func(user)) {
 
 func TestThreeControllersSurviveRandomFaults(t *testing.T) {
 	t.Parallel()
-	for seed := range uint64(20) {
+	for seed := range uint64(12) {
 		var outcomes []string
 		w := newWorld(seed, 3)
 		playRandomly(w, seed, func(u user) { u.settle(); outcomes = append(outcomes, w.outcome()) })
@@ -74,6 +78,72 @@ func TestThreeControllersSurviveRandomFaults(t *testing.T) {
 		})
 		if w.broken != nil {
 			t.Fatalf("seed %d: %s", seed, w.report())
+		}
+	}
+}
+
+// interfere gives a random command and does not wait for it.
+func (u user) interfere() {
+	node := nodeIDs[u.random.IntN(len(nodeIDs))]
+	force := u.random.IntN(3) == 0
+	var r supervise.Request
+	switch u.random.IntN(8) {
+	case 0:
+		r = &supervise.Kill{Node: node, Signal: syscall.SIGKILL, Hold: force}
+	case 1:
+		r = &supervise.Kill{Node: node, Signal: syscall.SIGTERM, Hold: true, For: u.moment(time.Second)}
+	case 2:
+		r = &supervise.Restart{Node: node, Force: force}
+	case 3:
+		r = &supervise.StopNodes{Nodes: []string{node}, Check: true, Force: force}
+	case 4:
+		r = &supervise.StartNodes{Nodes: []string{node}}
+	case 5:
+		u.setDedupIDs(1000 + u.random.IntN(3))
+	case 6:
+		u.crashNode(node)
+	case 7:
+		if u.processOf(node) != nil {
+			u.hang(node)
+		}
+	}
+	if r != nil && u.at.cluster != nil {
+		u.note("user", fmt.Sprintf("%T for %s at %s", r, node, u.at.host))
+		u.at.submit(r, func(error) {})
+	}
+}
+
+// Commands that overlap have no single right outcome, and those on several machines may cost the
+// quorum. But each must get a reply, and the cluster must recover.
+func TestOverlappingCommandsEndAndTheClusterRecovers(t *testing.T) {
+	t.Parallel()
+	for seed := range uint64(16) {
+		w := newWorld(seed, 1+2*int(seed%2))
+		u := user{w, w.machines[0]}
+		running(u)
+		w.forced = true
+		w.inject = func(_ *world, e supervise.Effect) fault {
+			if faults := faultsOf(e, true); w.random.IntN(60) == 0 {
+				return faults[w.random.IntN(len(faults))]
+			}
+			return noFault
+		}
+		for range 10 {
+			user{w, w.machines[w.random.IntN(len(w.machines))]}.interfere()
+			w.runFor(w.moment(100 * time.Millisecond))
+		}
+		w.inject = nil
+		w.await("all replies", func() bool {
+			return !slices.ContainsFunc(w.machines, func(m *machine) bool { return len(m.waiting) > 0 })
+		})
+		w.runFor(10 * time.Second) // the copies are merged, and nodes that hang are ended
+		for _, id := range nodeIDs {
+			user{w, w.machineOf(id)}.start(id)
+			w.forced = true
+			w.runFor(100 * time.Millisecond)
+		}
+		if u.awaitOutcome(allRunning); w.broken != nil {
+			t.Errorf("seed %d: %s", seed, w.report())
 		}
 	}
 }

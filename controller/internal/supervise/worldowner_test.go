@@ -248,12 +248,15 @@ func (d *disk) write(e supervise.Effect) func() {
 // request passes a user's request to Step, and runs the world until it has ended.
 func (m *machine) request(r supervise.Request) (err error) {
 	ended := false
-	m.lastID++
-	id := m.lastID
-	m.waiting[id] = func(e error) { ended, err = true, e }
-	m.step(supervise.Requested{ID: id, Request: r})
+	m.submit(r, func(e error) { ended, err = true, e })
 	m.w.await("a reply", func() bool { return ended })
 	return err
+}
+
+func (m *machine) submit(r supervise.Request, end func(error)) {
+	m.lastID++
+	m.waiting[m.lastID] = end
+	m.step(supervise.Requested{ID: m.lastID, Request: r})
 }
 
 func (m *machine) reply(id uint64, err error) {
