@@ -41,6 +41,8 @@ concurrent = $$($(GO) list $(1) | grep -v -E '/wiber/(cmd/e2e|cmd/internal/promi
 # These long tests also have only one goroutine. "make test" runs them.
 SERIAL := StoreEqualsAMap|ReplacementsDuringPowerFailures|ReplacementsUnderFaults|Chaos|Durable|BoundsHold|ReferenceWithinEps
 SERIAL := $(SERIAL)|TheClusterFollowsTimeDaemons|BestReadingAgainstAList|ProducerTableIsBounded|WholeCheckpoint|CheckFindsFlippedBits
+SERIAL := $(SERIAL)|ScrubFindsAndRepairsDamage|D2CheckpointIsValidAfterAnyCrash|SingleNodeRebuildsAnyIndexFile|IndexDamage|Lookups|D4Damage
+SERIAL := $(SERIAL)|FailoverAfterClosedConnection|TheBestConnectedVoterLeads|LeadershipMovesOnlyToVotersWithSpace|AllNodesDrainTogether
 
 .DEFAULT_GOAL := help
 
