@@ -326,7 +326,7 @@ func (d *description) printEvents(b *strings.Builder, now time.Time) {
 	shown := d.events
 	if earlier := len(shown) - describedEvents; earlier > 0 {
 		shown = shown[earlier:]
-		fmt.Fprintf(b, "  (%s: wiberctl events --for %s/%s)\n", plural(earlier, "earlier event"), d.resource.singular(), d.meta.Name)
+		fmt.Fprintf(b, "  (%d earlier events: wiberctl events --for %s/%s)\n", earlier, d.resource.singular(), d.meta.Name)
 	}
 	t := newTable("Type", "Reason", "Age", "From", "Message")
 	for i := range shown {

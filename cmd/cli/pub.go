@@ -445,6 +445,6 @@ func printPublished(w io.Writer, topic string, sum published, format string) err
 		return json.NewEncoder(w).Encode(sum)
 	}
 	elapsed := time.Duration(sum.Seconds * float64(time.Second)).Round(time.Millisecond)
-	_, err := fmt.Fprintf(w, "%s published to %s in %s, %d of them duplicates\n", plural(sum.Messages, "message"), topic, elapsed, sum.Duplicates)
+	_, err := fmt.Fprintf(w, "%d messages published to %s in %s, %d of them duplicates\n", sum.Messages, topic, elapsed, sum.Duplicates)
 	return err
 }

@@ -150,8 +150,8 @@ func servesReads(n *v1alpha1.Node) bool {
 func (c *clusterScreen) print(w io.Writer, now time.Time) {
 	var b strings.Builder
 	cl := c.cluster
-	fmt.Fprintf(&b, "Cluster %s: %s, %d of %d nodes ready, %s, replication factor %d, age %s\n",
-		cl.Name, clusterState(cl), cl.Status.ReadyNodes, cl.Status.Nodes, plural(cl.Spec.Shards, "shard"), cl.Spec.ReplicationFactor, age(cl.CreationTimestamp.Time, now))
+	fmt.Fprintf(&b, "Cluster %s: %s, %d of %d nodes ready, %d shards, replication factor %d, age %s\n",
+		cl.Name, clusterState(cl), cl.Status.ReadyNodes, cl.Status.Nodes, cl.Spec.Shards, cl.Spec.ReplicationFactor, age(cl.CreationTimestamp.Time, now))
 	fmt.Fprintf(&b, "Kafka bootstrap servers: %s\n", cl.Spec.KafkaBootstrap())
 	if c.levels.Level != 0 {
 		fmt.Fprintf(&b, "Feature level: %s\n", describeLevel(c.levels))
