@@ -196,7 +196,7 @@ func (v *View) unlinked(r Report) string {
 	return "it is not connected to " + strings.Join(peers, ", ")
 }
 
-// causeUnknown is the reason of an election that no running node remembers.
+// causeUnknown is the reason of an election that no report has.
 const causeUnknown = "Unknown"
 
 // causes has a message for each cause, in which PREVIOUS and LEADER stand for the previous and the
@@ -261,7 +261,9 @@ func (v *View) elections(name string, reports []Report) []v1alpha1.Election {
 	var all []v1alpha1.Election
 	for _, term := range slices.Sorted(maps.Keys(byTerm)) {
 		e := byTerm[term]
-		e.Message = whyUnknown(reports)
+		if e.Message = whyUnknown(reports); term == 1 {
+			e.Reason = nodestatus.CauseFirstElection
+		}
 		if i := rank(e.Reason); i < len(causes) {
 			e.Message = strings.NewReplacer("PREVIOUS", cmp.Or(e.Previous, "the previous leader"), "LEADER", e.Leader).Replace(causes[i].message)
 		}
@@ -279,7 +281,7 @@ func whyUnknown(reports []Report) string {
 		}
 	}
 	if len(older) == 0 {
-		return "the cause is unknown, because no running node remembers it"
+		return "the cause is unknown, because no node that responds has seen it"
 	}
 	return "the cause is unknown, because the older version on " + strings.Join(older, ", ") + " does not record it"
 }
