@@ -61,7 +61,9 @@ func Suppose(o Options, now Time, cl *v1alpha1.Cluster, running map[string]nodes
 	in := c.applied(cl)
 	in.Stored = map[string]Stored{}
 	for id, status := range running {
-		run := store.Run{Cluster: cl.Name, Node: id, Process: &proc.Identity{PID: status.Process.PID}, Settings: status.Process.Settings, KeyID: o.Key.ID()}
+		run := store.Run{Cluster: cl.Name, Node: id, Process: &proc.Identity{PID: status.Process.PID}, KeyID: o.Key.ID()}
+		run.Settings, run.Revision = status.Process.Settings, status.Process.Revision
+		run.StartedAt = now.Wall.Add(-time.Duration(status.Process.UptimeMillis) * time.Millisecond)
 		in.Stored[id] = Stored{Record: run, Running: true}
 	}
 	c.Step(now, in)
