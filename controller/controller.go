@@ -22,6 +22,7 @@ import (
 	"github.com/wiber/wiber/controller/internal/datadir"
 	"github.com/wiber/wiber/controller/internal/nodeapi"
 	"github.com/wiber/wiber/controller/internal/recorder"
+	"github.com/wiber/wiber/controller/internal/revision"
 	"github.com/wiber/wiber/controller/internal/share"
 	"github.com/wiber/wiber/controller/proc"
 	"github.com/wiber/wiber/controller/store"
@@ -43,17 +44,17 @@ type Controller struct {
 	store       *store.Store
 	permissions permissions
 	// All events must be recorded through this recorder.
-	events *recorder.Recorder
-	procs  proc.Processes
-	clock  timesvc.Clock
-	log    *slog.Logger
-	exe    string
-	beginc chan struct{} // closed when the owners may start and stop nodes
-	endc   chan struct{} // closed when the controller should exit
-	end    func()
-	down   atomic.Bool    // set during a shutdown, which stops all nodes
-	wg     sync.WaitGroup // owners, their tasks, and watchers of processes; they return when ctx ends
-	ctx    context.Context
+	events   *recorder.Recorder
+	procs    proc.Processes
+	clock    timesvc.Clock
+	log      *slog.Logger
+	programs revision.Programs
+	beginc   chan struct{} // closed when the owners may start and stop nodes
+	endc     chan struct{} // closed when the controller should exit
+	end      func()
+	down     atomic.Bool    // set during a shutdown, which stops all nodes
+	wg       sync.WaitGroup // owners, their tasks, and watchers of processes; they return when ctx ends
+	ctx      context.Context
 
 	owners     owners
 	passes     passes
@@ -121,15 +122,14 @@ func Run(ctx context.Context, o Options) error {
 	if o.peers == nil {
 		o.peers = share.NewHTTP(o.login, o.key.ClientTLS())
 	}
-	exe, err := datadir.Install(o.Executable, o.State)
+	programs, err := installPrograms(o, st)
 	if err != nil {
-		o.Logger.Warn("cannot copy the program into the state folder; nodes run the original file", "path", o.Executable, "err", err)
-		exe = o.Executable
+		return err
 	}
 
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
-	c := newController(ctx, o, st, exe)
+	c := newController(ctx, o, st, programs)
 	defer c.roots.Close()
 	defer c.wg.Wait()
 	defer cancel() // the owners end before their data roots are unlocked
@@ -230,7 +230,7 @@ func listen(ctx context.Context, addr string, config *tls.Config) (net.Listener,
 	return nil, fmt.Errorf("controller: %w; stop it, or choose another address with --listen or another port with GATEWAY_PORT", pe)
 }
 
-func newController(ctx context.Context, o Options, st *store.Store, exe string) *Controller {
+func newController(ctx context.Context, o Options, st *store.Store, programs revision.Programs) *Controller {
 	endc := make(chan struct{})
 	c := &Controller{
 		o:          o,
@@ -241,7 +241,7 @@ func newController(ctx context.Context, o Options, st *store.Store, exe string) 
 		clock:      o.Clock,
 		log:        o.Logger,
 		beginc:     make(chan struct{}),
-		exe:        exe,
+		programs:   programs,
 		clients:    nodeapi.NewClients(o.Clock, o.login, o.key),
 		endc:       endc,
 		end:        sync.OnceFunc(func() { close(endc) }),

@@ -25,6 +25,8 @@ func (o *owner) carryOut(e supervise.Effect) error {
 			return c.store.DeleteHold(o.name, e.Node)
 		}
 		return c.store.PutHold(*e.Hold)
+	case supervise.SaveRevisions:
+		return c.store.PutRevisions(o.name, e.Revisions)
 	case supervise.SaveNodeStatus:
 		return saveStatus(c.store, e.Object.Clone())
 	case supervise.SaveStatus:

@@ -17,6 +17,7 @@ import (
 	clusterkey "github.com/wiber/wiber/config/key"
 	"github.com/wiber/wiber/controller/internal/datadir"
 	"github.com/wiber/wiber/controller/internal/nodeapi"
+	"github.com/wiber/wiber/controller/internal/revision"
 	"github.com/wiber/wiber/controller/proc"
 	"github.com/wiber/wiber/controller/proc/proctest"
 	"github.com/wiber/wiber/controller/store"
@@ -64,6 +65,7 @@ type fakeNodes struct {
 	keyFile   string                          // the key file that nodes read
 	keys      map[int]string                  // pid -> id of the key that the process uses
 	applied   uint64                          // applied index of the catalogue; default 90
+	lag       map[string]uint64               // node -> entries of shard 0 that it has not applied
 	stored    uint64                          // number of messages in shard 0
 	leads     groupLeader                     // leader of all groups; default n1 in term 3
 	gossip    map[string]map[string]string    // reporting node -> other node -> gossip state
@@ -152,7 +154,7 @@ func (f *fakeNodes) Status(_ context.Context, addr string) (nodestatus.Status, e
 	}
 	return nodestatus.Status{Node: id, Cluster: "demo", Version: "test", Incarnation: 7, StartNumber: 7001, Gossip: gossip, Problems: f.problems[id], Replacement: f.replaced[id], Process: f.leaving[id], Load: f.load, Storage: f.storage, Groups: []nodestatus.Group{
 		{ID: v1alpha1.GroupCatalogue, Role: role, Leader: leader, Term: term, Commit: 100, Applied: cmp.Or(f.applied, 90)},
-		{ID: "0", Role: role, Leader: leader, Term: term + 1, Commit: 50, Applied: 50, Messages: &stored},
+		{ID: "0", Role: role, Leader: leader, Term: term + 1, Commit: 50 + f.lag[id], Applied: 50, Messages: &stored},
 	}}, err
 }
 
@@ -289,7 +291,7 @@ func launch(t *testing.T, o Options) (c *Controller, stop func(), err error) {
 	st, err := datadir.OpenStore(o.State, o.Clock, o.Logger)
 	must(t, err)
 	ctx, cancel := context.WithCancel(context.Background())
-	c = newController(ctx, o, st, o.Executable)
+	c = newController(ctx, o, st, revision.Programs{Own: o.Executable})
 	var wg sync.WaitGroup
 	stop = func() {
 		c.clients.Close()

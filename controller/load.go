@@ -28,6 +28,9 @@ func (o *owner) read() (in supervise.Applied, err error) {
 	if in.Nodes, err = o.makeNodes(in.Object); err != nil {
 		return in, err
 	}
+	if in.Revisions, err = c.store.Revisions(o.name); err != nil {
+		return in, err
+	}
 	in.Stored = map[string]supervise.Stored{}
 	for _, n := range in.Nodes {
 		if o.cluster.Nodes[n.Name] != nil {

@@ -113,6 +113,9 @@ func (c *Controller) putCluster(cl *v1alpha1.Cluster, create, dryRun bool) (apis
 		// others.
 		cl.Spec.DataRoot = dataroot.Resolve(cl.Spec.DataRoot)
 	}
+	if old != nil {
+		cl.KeepRolloutAnnotations(old)
+	}
 	if err := c.admit(cl, old); err != nil {
 		return apiserver.Put{}, c.refused(cl.Name, dryRun || old == nil, err)
 	}
@@ -197,4 +200,3 @@ func (c *Controller) foreignPorts(cl *v1alpha1.Cluster) v1alpha1.FieldErrors {
 	}
 	return errs
 }
-

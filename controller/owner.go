@@ -12,6 +12,7 @@ import (
 	"github.com/wiber/wiber/controller/proc"
 	"github.com/wiber/wiber/manifests/v1alpha1"
 	"github.com/wiber/wiber/timesvc"
+	"github.com/wiber/wiber/topics/nodestatus"
 )
 
 // After a failure of the store, the owner waits before it reads its state again. The delay doubles
@@ -107,7 +108,10 @@ func (o *owner) load() {
 	o.c.refreshAccess()
 	restore := o.cluster == nil
 	if restore {
-		o.cluster = supervise.New(supervise.Options{Executable: o.c.exe, Key: datadir.KeyFile{Key: o.c.o.key, Path: o.c.o.KeyFile}, Seed: rand.Uint64()})
+		o.cluster = supervise.New(supervise.Options{
+			Executable: o.c.programs.Own, Earlier: o.c.programs.Others, Build: nodestatus.BuildOf(o.c.programs.Own),
+			Key: datadir.KeyFile{Key: o.c.o.key, Path: o.c.o.KeyFile}, Seed: rand.Uint64(),
+		})
 	}
 	in, err := o.read()
 	if err != nil {

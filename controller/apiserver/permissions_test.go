@@ -79,7 +79,8 @@ func TestEveryPathChecksItsPermission(t *testing.T) {
 	want := map[string]access.Need{}
 	for need, routes := range map[access.Need][]string{
 		access.NeedNothing: {"GET /healthz", "GET /readyz", "GET /metrics", "* /", "* /ui/", "* /topics/{topic}", "* /topics/{topic}/{rest...}", "* /nodes/{id}/{path...}"},
-		access.NeedAny: {"* /{$}", "GET /topics", "GET /events", "GET /cluster/nodes", "GET /cluster/throughput", "GET @clusters", "GET @clusters/{name}",
+		access.NeedAny: {"* /{$}", "GET /topics", "GET /events", "GET /cluster/nodes", "GET /cluster/throughput", "GET /cluster/rollout", "GET /cluster/rollout/history",
+			"GET @clusters", "GET @clusters/{name}",
 			"GET @nodes", "GET @nodes/{name}", "GET @topics", "GET @events", "GET @events/{name}", "GET @groups", "GET @groups/{name}",
 			"GET @clusters/{name}/why", "GET @nodes/{name}/why", "GET @shards/{name}/why"},
 		access.NeedRead: {"GET @topics/{name}", "GET /topics/{topic}/messages", "GET /topics/{topic}/{partition}/messages",

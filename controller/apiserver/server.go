@@ -143,6 +143,7 @@ func (s *Server) routes(o Options) *web.Mux {
 	mux.Route("/readyz", web.Get(ok).For(access.NeedNothing))
 	mux.Route("/metrics", web.Get(web.Metrics(s.scrape, s.metrics.requests, s.metrics.latency)).For(access.NeedNothing))
 	s.routeControl(mux)
+	s.routeRollout(mux)
 	mux.Route(SharePath, web.Methods{http.MethodPost: {Do: s.share(o.ReadOnly), Body: true}})
 	s.routeObjects(mux)
 	s.routeExplanations(mux)

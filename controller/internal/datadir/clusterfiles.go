@@ -135,7 +135,7 @@ func (f *ClusterFiles) names() (names []string, err error) {
 // node can start even when the file cannot be rewritten.
 func HasSettings(file string, cl *v1alpha1.Cluster) bool {
 	old, err := ReadCluster(file)
-	return err == nil && old.Spec.SettingsHash() == cl.Spec.SettingsHash()
+	return err == nil && old.Spec.SettingsHash() == cl.Spec.SettingsHash() && old.RevisionHash() == cl.RevisionHash()
 }
 
 // Written returns the part of a cluster's metadata that users set: the name, the labels, and the

@@ -7,12 +7,13 @@ import (
 	"io"
 	"os"
 	"path/filepath"
+	"slices"
 )
 
 // Install copies the executable to bin/<hash> in the state folder, unless an intact copy is already
-// there, and returns the path of the copy. It also removes the copies of other versions. Processes
-// that were started from those copies keep running.
-func Install(executable, state string) (string, error) {
+// there, and returns the path of the copy. It also removes the copies of other versions, except
+// those with a name in keep. Processes that were started from removed copies keep running.
+func Install(executable, state string, keep ...string) (string, error) {
 	bin := filepath.Join(state, "bin")
 	if err := os.MkdirAll(bin, 0o755); err != nil {
 		return "", err
@@ -32,13 +33,24 @@ func Install(executable, state string) (string, error) {
 		return "", err
 	}
 	for _, e := range old {
-		if other := filepath.Join(bin, e.Name()); other != path {
+		if other := filepath.Join(bin, e.Name()); other != path && !slices.Contains(keep, e.Name()) {
 			if err := os.Remove(other); err != nil && !errors.Is(err, os.ErrNotExist) {
 				return "", err
 			}
 		}
 	}
 	return path, nil
+}
+
+// Installed returns the paths of those of the named copies that exist.
+func Installed(state string, names []string) (paths []string) {
+	entries, _ := os.ReadDir(filepath.Join(state, "bin")) // an unreadable folder has no usable copies
+	for _, e := range entries {
+		if slices.Contains(names, e.Name()) {
+			paths = append(paths, filepath.Join(state, "bin", e.Name()))
+		}
+	}
+	return paths
 }
 
 // hashFile returns the hash of a program file. Install uses the hash as the file name of the copy.

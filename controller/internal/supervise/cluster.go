@@ -13,8 +13,10 @@ import (
 
 // Options configure a Cluster.
 type Options struct {
-	// Executable is the program that runs nodes.
-	Executable string
+	// Executable is the controller's program, and Build identifies it as nodes do. Earlier are the
+	// paths of the earlier programs that nodes may still be started with.
+	Executable, Build string
+	Earlier           []string
 	// Key is the controller's key.
 	Key datadir.KeyFile
 	// Seed determines the jitter of back-offs.
@@ -44,6 +46,7 @@ type Cluster struct {
 	ids   []string // the keys of Nodes, sorted
 	// settings is the SettingsHash of the spec.
 	settings string
+	rollout  rollout
 	notes    Notes
 	// adoptedKey replaces the controller's key for this cluster, if it is not nil.
 	adoptedKey *datadir.KeyFile
@@ -81,7 +84,7 @@ func (c *Cluster) Step(now Time, in Input) []Effect {
 		s.act()
 		s.dropRemoved()
 	}
-	saves := s.saves()
+	saves := append(s.saves(), s.saveRevisions()...)
 	s.publish()
 	switch {
 	case c.stage != running:
@@ -138,12 +141,16 @@ func (in Applied) record(s *step) {
 	if changed {
 		s.settings = object.Spec.SettingsHash()
 	}
+	if old == nil {
+		s.rollout.history, s.rollout.saved = in.Revisions, in.Revisions
+	}
 	for _, n := range s.updateNodes(in.Nodes) {
 		if stored, ok := in.Stored[n.Spec.ID]; ok {
 			n.restore(s, stored)
 		}
 	}
 	if changed {
+		s.revise(old)
 		for _, n := range s.all() {
 			n.specChanged(s)
 		}
@@ -183,7 +190,7 @@ func (Tick) record(*step) {}
 
 // state returns the state of the cluster in the form that package plan needs.
 func (s *step) state() plan.State {
-	state := plan.State{Now: s.now.Mono, Down: s.end.why, Nodes: make([]plan.Node, 0, len(s.ids))}
+	state := plan.State{Now: s.now.Mono, Down: s.end.why, Paused: s.Object.IsPaused(), Nodes: make([]plan.Node, 0, len(s.ids))}
 	for _, n := range s.all() {
 		state.Nodes = append(state.Nodes, n.state(s))
 	}

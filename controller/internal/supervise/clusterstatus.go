@@ -30,6 +30,8 @@ func (s *step) publish() {
 		s.warning(nil, v1alpha1.EventKeysDiffer, "%s", problems[0].Message)
 	}
 	st := s.clusterStatus(state, problems)
+	s.addRollout(&st, state)
+	s.addMixedVersions(&st)
 	s.addNotes(&st)
 	if !reflect.DeepEqual(&st, &s.Object.Status) {
 		object := *s.Object // tasks may still read the old one

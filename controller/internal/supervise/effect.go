@@ -26,6 +26,9 @@ type SaveHold struct {
 	Hold *store.Hold
 }
 
+// SaveRevisions stores the history of the cluster.
+type SaveRevisions struct{ Revisions store.Revisions }
+
 // SaveNodeStatus stores the status of a Node object.
 type SaveNodeStatus struct{ Object v1alpha1.Node }
 
@@ -156,6 +159,7 @@ type Delete struct {
 }
 
 func (SaveRecord) effect()     {}
+func (SaveRevisions) effect()  {}
 func (SaveHold) effect()       {}
 func (SaveNodeStatus) effect() {}
 func (SaveStatus) effect()     {}

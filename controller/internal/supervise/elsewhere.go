@@ -93,7 +93,7 @@ func (n *Node) foundElsewhere(s *step, p nodestatus.Process) {
 	}
 	uptime := time.Duration(p.UptimeMillis) * time.Millisecond
 	n.Process = &Process{ID: proc.Identity{PID: p.PID}, Start: p.Start, adopted: true, startedAt: s.now.Mono - uptime, unready: !first || uptime < startingFor}
-	n.Record.Settings = p.Settings
+	n.Record.Settings, n.Record.Revision = p.Settings, p.Revision
 	if !same {
 		n.Record.StartedAt = s.now.Wall.Add(-uptime)
 	}

@@ -29,7 +29,9 @@ type Applied struct {
 	Nodes []v1alpha1.Node
 	// Stored has what the store knows about the nodes that are new to the Cluster, by id.
 	Stored map[string]Stored
-	Notes  Notes
+	// Revisions is the stored history. Only the first Applied needs it.
+	Revisions store.Revisions
+	Notes     Notes
 }
 
 // Stored is what an earlier controller has left about a node.

@@ -158,6 +158,7 @@ func (n *Node) state(s *step) plan.Node {
 		NotBefore: n.backoff.until,
 		Why:       n.backoff.why,
 	}
+	n.addRolloutState(s, &state)
 	p := n.Process
 	if p == nil {
 		if n.place.elsewhere {
@@ -167,7 +168,6 @@ func (n *Node) state(s *step) plan.Node {
 	}
 	state.Alive, state.Ready = true, n.Ready()
 	state.Moved = n.moved()
-	state.Outdated = n.outdated(s)
 	state.OtherKey = n.hasOtherKey(s)
 	state.Draining, state.KillAt = n.draining(), p.stop.killAt
 	if !p.everReady {
@@ -175,9 +175,6 @@ func (n *Node) state(s *step) plan.Node {
 	}
 	return state
 }
-
-// outdated reports whether the node's last process has other settings than the spec.
-func (n *Node) outdated(s *step) bool { return n.Record.Settings != s.settings }
 
 // wanted reports whether the spec says that the node should run.
 func (n *Node) wanted(s *step) bool {

@@ -1,6 +1,7 @@
 package supervise
 
 import (
+	"cmp"
 	"log/slog"
 
 	"github.com/wiber/wiber/manifests/v1alpha1"
@@ -65,7 +66,7 @@ func (in Probed) record(s *step) {
 		if reported := in.Status.Process.Settings; reported != "" && s.Object.Spec.IsSpread() {
 			// The other machines see only this report. If it shows outdated settings, they wait for
 			// the node to restart, whatever the record says.
-			n.Record.Settings = reported
+			n.Record.Settings, n.Record.Revision = reported, cmp.Or(in.Status.Process.Revision, n.Record.Revision)
 			n.noteGeneration(s)
 		}
 		n.answered(s, in.Answer)

@@ -86,10 +86,11 @@ func (in Prepared) record(s *step) {
 // launch records the start and starts the process.
 func (n *Node) launch(s *step) {
 	n.attempts.before = n.Record
+	program := s.programs().Next(s.rollout.history, &n.Record, n.outdated(s))
 	n.describeRun(s)
 	run, key := &n.Record, s.key()
 	run.Starts++
-	run.Executable, run.KeyID = s.o.Executable, key.ID()
+	run.Executable, run.KeyID = program, key.ID()
 	if run.Again {
 		run.Again = false
 		run.Restarts++
@@ -106,7 +107,7 @@ func (n *Node) describeRun(s *step) {
 	run.DataDir, run.LogFile = dataDir(s.Object, n.Spec.ID), datadir.LogFile(s.Object.Spec.DataRoot, n.Spec.ID)
 	run.Ports = []int{n.Spec.Port, n.Spec.PeerPort, n.Spec.HTTPPort, n.Spec.KafkaPort}
 	run.Address = n.place.address
-	run.Settings, run.Generation = s.settings, s.Object.Generation
+	run.Settings, run.Revision, run.Generation = s.settings, s.rollout.hash, s.Object.Generation
 	run.NextStart = time.Time{}
 	run.Stopping = false
 	run.Incarnation = 0

@@ -63,6 +63,7 @@ func (n *Node) status(s *step) v1alpha1.NodeStatus {
 	st.Phase, st.Reason = n.phase(s)
 	if p != nil {
 		st.PID = p.ID.PID
+		n.addRevision(s, &st)
 		st.StartedAt = microTime(n.Record.StartedAt)
 	} else if n.wanted(s) {
 		st.NextStart = microTime(n.nextStart(s))

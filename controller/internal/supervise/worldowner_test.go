@@ -92,7 +92,7 @@ func (m *machine) load() {
 	}
 	object := *m.disk.cluster.Cluster
 	object.Status, m.changed = m.disk.status, false
-	in := supervise.Applied{Object: &object, Nodes: m.disk.makeNodes()}
+	in := supervise.Applied{Object: &object, Nodes: m.disk.makeNodes(), Revisions: m.disk.revisions}
 	if m.cluster != nil {
 		m.advance(in)
 		return
@@ -231,6 +231,8 @@ func (d *disk) write(e supervise.Effect) func() {
 	switch e := e.(type) {
 	case supervise.SaveRecord:
 		return func() { d.records[e.Record.Node] = e.Record }
+	case supervise.SaveRevisions:
+		return func() { d.revisions = e.Revisions }
 	case supervise.SaveHold:
 		return func() { d.holds[e.Node] = e.Hold }
 	case supervise.SaveNodeStatus:

@@ -18,6 +18,7 @@ type disk struct {
 	nodes      map[string]v1alpha1.Node
 	records    map[string]store.Run
 	holds      map[string]*store.Hold
+	revisions  store.Revisions
 	tombstones []v1alpha1.Tombstone
 }
 
