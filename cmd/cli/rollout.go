@@ -28,16 +28,16 @@ const (
 func (a *app) rolloutCommand() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "rollout",
-		Short: "Finish an upgrade",
+		Short: "Follow, pause, restart or undo a rollout; finish an upgrade",
 		Args: func(_ *cobra.Command, args []string) error {
 			if len(args) == 0 {
 				return nil
 			}
-			return fmt.Errorf(`unknown command %q for "wiberctl rollout": "wiberctl restart NODE" restarts a node; "wiberctl apply" restarts the nodes that need it; "wiberctl rollout finish" raises the feature level`, args[0])
+			return fmt.Errorf(`unknown command %q for "wiberctl rollout": use status, history, pause, resume, restart, undo or finish`, args[0])
 		},
 		RunE: func(cmd *cobra.Command, _ []string) error { return cmd.Help() },
 	}
-	cmd.AddCommand(a.finishCommand())
+	cmd.AddCommand(append(a.revisionCommands(), a.finishCommand())...)
 	return cmd
 }
 

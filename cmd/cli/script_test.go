@@ -63,7 +63,7 @@ func slowController() {
 
 // TestScripts runs the scripts in testdata with the real program, so controllers and nodes are
 // separate processes. Each script gets a cluster.yaml with three nodes, a one.yaml with one node,
-// free ports for them (PORT1..PORT3, HTTP1..HTTP3), and another free port in GATEWAY_PORT.
+// free ports for them (PORT1..PORT3, HTTP1..HTTP3), and other free ports in GATEWAY_PORT and SPARE.
 func TestScripts(t *testing.T) {
 	if signal.Ignored(syscall.SIGHUP) {
 		// Under nohup, this process ignores SIGHUP. Child processes would inherit that setting and
@@ -108,6 +108,7 @@ func setUpScript(env *testscript.Env) error {
 	env.Values[occupied{}] = new(listenerBox)
 	env.Setenv("NO_COLOR", "1")
 	env.Setenv("GATEWAY_PORT", strconv.Itoa(port+9))
+	env.Setenv("SPARE", strconv.Itoa(port+8))
 	three, one := "nodes:\n", "apiVersion: wiber.dev/v1alpha1\nkind: Cluster\nmetadata: {name: one}\nspec:\n  nodes:\n"
 	for i := range 3 {
 		env.Setenv(fmt.Sprintf("PORT%d", i+1), strconv.Itoa(port+i))

@@ -98,6 +98,7 @@ func completeCondition(_ *cobra.Command, _ []string, typed string) ([]string, co
 	var all []string
 	for _, name := range []string{
 		v1alpha1.NodeReady, v1alpha1.ClusterProgressing, v1alpha1.ClusterDegraded, v1alpha1.ClusterQuorumAvailable, v1alpha1.ClusterSynced,
+		v1alpha1.ClusterMixedVersions,
 		v1alpha1.NodeProcessRunning, v1alpha1.NodeJoined, v1alpha1.NodeCaughtUp,
 	} {
 		all = append(all, "condition="+name)

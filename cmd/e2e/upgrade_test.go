@@ -18,8 +18,8 @@ import (
 	"github.com/wiber/wiber/topics/nodestatus"
 )
 
-// A cluster of the release is upgraded node by node under load, and goes back again. In between,
-// each program frees segments, writes checkpoints, and catches up from snapshots of the other one.
+// A cluster of the release is upgraded under load, and goes back again. In between, each program
+// frees segments, writes checkpoints, and catches up from snapshots of the other one.
 func TestUpgradeAndBackUnderLoad(t *testing.T) {
 	t.Parallel()
 	released := releasedProgram(t, releaseLevel1)
@@ -30,27 +30,40 @@ func TestUpgradeAndBackUnderLoad(t *testing.T) {
 	c.startFeeds(kept, expiring)
 	c.awaitTurnover(c.names...)
 
-	for _, program := range []string{wiberctl, released} {
-		c.controlWith(program)
-		for i, node := range c.names {
-			if i == 0 { // the others still run the other program, and free the entries that it lacks
-				c.run("stop", node)
-				c.awaitTurnover(c.others(node)...)
-				c.run("start", node)
-			} else {
-				c.run("restart", node)
-			}
-			c.awaitReady(c.names...)
-			c.checkProgram(node, program == wiberctl)
-			c.awaitBytes(expiring, 256<<10)
-			c.checkFeeds(kept, expiring)
-			if s := c.storage(node); i == 0 && s.Snapshots == 0 {
-				t.Fatalf("%s has caught up without a snapshot: %+v", node, s)
-			}
+	if _, stderr, _ := c.try("rollout", "restart"); !strings.Contains(stderr, "restart the controller with this one first") {
+		t.Errorf("rollout restart with the released controller: %s", stderr)
+	}
+	pid := c.pid("n1")
+	c.controlWith(wiberctl)
+	c.run("wait", "cluster/e2e", "--for=condition=MixedVersions", "--for=condition=Ready")
+	if now := c.pid("n1"); now != pid {
+		t.Fatalf("the new controller has replaced pid %d by %d", pid, now)
+	}
+
+	for _, command := range []string{"restart", "undo"} {
+		c.run("stop", "n1") // the others still run the other program, and free the entries that it lacks
+		c.awaitTurnover(c.others("n1")...)
+		c.run("rollout", command)
+		c.run("rollout", "pause") // in time, because the quorum needs both running nodes
+		c.run("start", "n1")
+		c.awaitReady(c.names...)
+		c.awaitBytes(expiring, 256<<10)
+		c.checkFeeds(kept, expiring)
+		if s := c.storage("n1"); s.Snapshots == 0 {
+			t.Fatalf("n1 has caught up without a snapshot: %+v", s)
+		}
+		c.run("rollout", "resume")
+		c.run("rollout", "status")
+		c.run("wait", "cluster/e2e", "--for=condition=MixedVersions=False")
+		for _, node := range c.names {
+			c.checkProgram(node, command == "restart")
 		}
 		c.awaitTurnover(c.names...)
 		c.checkNodeFiles(1, c.names...)
+		c.controlWith(wiberctl) // it keeps the previous program
 	}
+	c.controlWith(released)
+	c.run("restart", "n2")
 	c.finishFeeds(kept, expiring)
 	c.checkNoEvents(v1alpha1.EventReplacing, v1alpha1.EventDataDamaged, v1alpha1.EventDataRepaired)
 	nodes, err := c.nodes()
