@@ -133,6 +133,10 @@ idle-clusters: ## processor time and memory of a controller with 20 idle cluster
 gap: ## how long a publisher stops when the leader of its shard is killed: RUNS=20
 	WIBER_E2E_GAP_RUNS=$(RUNS) $(GO) test -count=1 -v -timeout 60m -run '^TestLeaderKill' ./cmd/e2e
 
+.PHONY: rollout
+rollout: ## how long a publisher of 5,000 messages a second stops during a rollout
+	$(GO) test -run '^$$' -bench '^BenchmarkRollout$$' -benchtime 6x -timeout 30m ./cmd/e2e
+
 .PHONY: measure
 measure: ## what three real nodes do, fsync on: rates, latencies, processor, syncs, memory, restarts
 	$(GO) test -run '^$$' -bench '^BenchmarkMeasure' -benchtime 6x -timeout 60m ./cmd/e2e
