@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/wiber/wiber/controller/internal/supervise"
+	"github.com/wiber/wiber/manifests/v1alpha1"
 )
 
 // scenario is what a user does on one machine. Faults are injected only after before.
@@ -39,6 +40,10 @@ func duringStart(command func(user)) func(user) {
 	}
 }
 
+func (u user) setToken(token string) {
+	u.edit(func(cl *v1alpha1.Cluster) { cl.SetAnnotation(v1alpha1.AnnotationRestartedAt, token) })
+}
+
 var scenarios = []scenario{
 	{"start", nothing, user.create, allRunning},
 	{"kill", running, func(u user) { u.kill("n1") }, allRunning},
@@ -62,6 +67,14 @@ var scenarios = []scenario{
 	{"adopt", user.startByHand, user.create, allRunning},
 	{"restart after adoption", func(u user) { u.startByHand(); running(u) }, func(u user) { u.restart("n1") }, allRunning},
 	{"new settings", running, func(u user) { u.setDedupIDs(1000) }, allRunning},
+	{"rollout restart", running, func(u user) { u.setToken("now") }, allRunning},
+	{"undo after one node", func(u user) {
+		running(u)
+		p := u.processOf("n1")
+		u.setToken("now")
+		u.awaitExit(p)
+		u.awaitProcess("n1")
+	}, func(u user) { u.setToken("") }, allRunning},
 	{"shutdown", running, user.shutDown, shutDown},
 	{"delete", running, func(u user) { u.delete(false) }, "no cluster, n1, n2, n3"},
 	{"purge", running, func(u user) { u.delete(true) }, purged},
