@@ -7,6 +7,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/wiber/wiber/controller/apiserver"
 	"github.com/wiber/wiber/manifests/v1alpha1"
 	"github.com/wiber/wiber/topics/nodestatus"
 )
@@ -36,6 +37,18 @@ func TestPlanEqualsWhatTheControllerDoes(t *testing.T) {
 	hold := func(d time.Duration) func(w *world) {
 		return func(w *world) { must(w.t, w.Hold(w.t.Context(), "", "n3", syscall.SIGKILL, d)) }
 	}
+	// broken leaves n1 as the only node with the new setting, and not ready.
+	broken := func(w *world) {
+		w.nodes.set(func() { w.nodes.unready["n1"] = "no memory" })
+		w.apply(setting)
+		w.within(5*time.Second, "n1 is restarted", func() bool { return w.starts("n1") == 2 })
+	}
+	stuck := func(w *world) { broken(w); w.pass(v1alpha1.ProgressDeadline) }
+	halted := func(w *world) {
+		broken(w)
+		w.fake.Exit("n1", v1alpha1.ExitNoRestart)
+		w.nodes.set(func() { clear(w.nodes.unready) })
+	}
 	for _, c := range []struct {
 		name    string
 		before  func(w *world)
@@ -43,15 +56,18 @@ func TestPlanEqualsWhatTheControllerDoes(t *testing.T) {
 		steps   int
 		blocked bool
 	}{
-		{"unchanged", nil, nil, 0, false},
 		{"a setting", nil, setting, 6, false},
-		{"a stop", nil, stopped, 1, false},
 		{"a stop and a setting", nil, func(cl *v1alpha1.Cluster) { stopped(cl); setting(cl) }, 1, true},
 		{"a start and a setting", func(w *world) { w.apply(stopped) }, setting, 5, false},
 		{"a hold that ends", hold(9 * time.Second), setting, 5, false},
 		{"a hold", hold(0), setting, 0, true},
+		{"a paused rollout", func(w *world) { w.rollout(apiserver.RolloutPause) }, setting, 0, true},
+		{"unchanged after a restart", func(w *world) { w.rollout(apiserver.RolloutRestart) }, nil, 0, false},
+		{"a stopped rollout", stuck, setting, 0, true},
+		{"the previous file after a stopped rollout", halted, nil, 1, false},
 	} {
 		t.Run(c.name, func(t *testing.T) {
+			t.Parallel()
 			story(t, func(t *testing.T, w *world) {
 				w.running(nil)
 				if c.before != nil {

@@ -43,12 +43,14 @@ type Preview struct {
 // The controllers of all machines make the same decisions, so the copy runs their nodes too.
 func (c *Cluster) Preview(now Time, cl *v1alpha1.Cluster, locate func(host string) string) Preview {
 	r := &rehearsal{Cluster: c.Clone(), now: now, changedAt: now.Mono, model: newModel(locate)}
+	before := r.tolerance()
+	r.result.Tolerance = v1alpha1.Tolerance{Before: before, During: before}
 	for _, n := range r.all() {
-		r.model.takeOver(n, r.key().ID())
+		// Without a quorum, a node that is not ready may only be waiting for the others.
+		overdue := before >= 0 && !n.returning(&step{Cluster: c, now: now}) && n.Report.Replacement == nil
+		r.model.takeOver(n, r.key().ID(), !n.Ready() && (overdue || len(n.Report.Problems) > 0))
 		r.result.Level = max(r.result.Level, n.Report.Level)
 	}
-	r.result.Tolerance.Before = r.tolerance()
-	r.result.Tolerance.During = r.result.Tolerance.Before
 	r.run(r.applied(cl), Begin{})
 	r.finish(c)
 	return r.result
@@ -193,7 +195,7 @@ func (r *rehearsal) finish(before *Cluster) {
 			if p.Waiting = append(p.Waiting, n.Next); n.Process != nil && !spec.Stopped {
 				p.Outdated = append(p.Outdated, n.Next)
 			}
-		case n.Process != nil && (n.Process.Misses > 0 || n.hang() != ""):
+		case n.Process != nil && (n.Process.Misses > 0 || n.hang() != "" || !n.Ready() && p.Tolerance.After >= 0):
 			p.Waiting = append(p.Waiting, plan.Action{Kind: plan.Wait, Node: spec.ID, Reason: n.unknownReason()})
 		case n.place.elsewhere && !spec.Stopped:
 			_, why := n.absentPhase()

@@ -43,8 +43,8 @@ func newModel(locate func(host string) string) *model {
 }
 
 // takeOver gives the model a node's process. It changes a node of another machine into one of this
-// machine, unless that machine has failed to run it.
-func (m *model) takeOver(n *Node, keyID string) {
+// machine, unless that machine has failed to run it. If stuck is set, the process never gets ready.
+func (m *model) takeOver(n *Node, keyID string, stuck bool) {
 	id, p := n.Spec.ID, n.Process
 	if n.place.known && !n.place.unresolved {
 		m.addresses[n.place.host] = cmp.Or(n.place.address, foreign+n.place.host)
@@ -64,7 +64,7 @@ func (m *model) takeOver(n *Node, keyID string) {
 	mp.answer.Status.Groups, mp.answer.Status.Gossip = caughtUpGroups, nil
 	if p.Misses > 0 {
 		mp.answer.Miss, mp.health.Silent = &Miss{Text: "no response"}, mp.health.Hang == ""
-	} else if len(n.Report.Problems) > 0 {
+	} else if stuck {
 		mp.answer.NotReady = p.NotReady
 	}
 	m.processes[id] = mp
