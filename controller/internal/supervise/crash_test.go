@@ -2,6 +2,7 @@ package supervise_test
 
 import (
 	"fmt"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -66,15 +67,23 @@ var scenarios = []scenario{
 	{"stop all", running, func(u user) { u.stop(nodeIDs...) }, allStopped},
 	{"adopt", user.startByHand, user.create, allRunning},
 	{"restart after adoption", func(u user) { u.startByHand(); running(u) }, func(u user) { u.restart("n1") }, allRunning},
-	{"new settings", running, func(u user) { u.setDedupIDs(1000) }, allRunning},
-	{"rollout restart", running, func(u user) { u.setToken("now") }, allRunning},
+	{"new settings", running, func(u user) { u.setDedupIDs(1000) }, allRunning + ", revision 2"},
+	{"rollout restart", running, user.restartAll, allRunning + ", revision 2"},
+	{"undo", running, func(u user) {
+		good := u.at.disk.cluster.Spec.DedupIDs
+		u.setDedupIDs(fatalDedupIDs)
+		u.await("a crash loop", func() bool {
+			return slices.ContainsFunc(nodeIDs, func(id string) bool { return u.at.disk.records[id].Failures > 1 })
+		})
+		u.undo(good)
+	}, allRunning + ", revision 3"},
 	{"undo after one node", func(u user) {
 		running(u)
 		p := u.processOf("n1")
-		u.setToken("now")
+		u.restartAll()
 		u.awaitExit(p)
 		u.awaitProcess("n1")
-	}, func(u user) { u.setToken("") }, allRunning},
+	}, func(u user) { u.setToken("") }, allRunning + ", revision 3"},
 	{"shutdown", running, user.shutDown, shutDown},
 	{"delete", running, func(u user) { u.delete(false) }, "no cluster, n1, n2, n3"},
 	{"purge", running, func(u user) { u.delete(true) }, purged},
@@ -82,7 +91,7 @@ var scenarios = []scenario{
 	{"stop during the start", running, duringStart(func(u user) { u.stop(nodeIDs...) }), allStopped},
 	{"shutdown during the start", running, duringStart(user.shutDown), shutDown},
 	{"purge during the start", running, duringStart(func(u user) { u.delete(true) }), purged},
-	{"new settings during the start", running, duringStart(func(u user) { u.setDedupIDs(1000) }), allRunning},
+	{"new settings during the start", running, duringStart(func(u user) { u.setDedupIDs(1000) }), allRunning + ", revision 2"},
 }
 
 // run plays the scenario in a copy of the world in which before has run, and checks its outcome.
@@ -103,7 +112,7 @@ func (u user) awaitOutcome(want string) {
 func (u user) finish(want string) {
 	u.awaitOutcome(want)
 	u.inject = nil
-	u.runFor(1100 * time.Millisecond)
+	u.runFor(300 * time.Millisecond)
 	if got := u.outcome(); got != want || !u.settled() {
 		u.violate(sameEnd, "the state has changed from %s to %s", want, got)
 	}
@@ -117,14 +126,10 @@ func (s scenario) explore(bug *plantedBug) (w *world, runs int) {
 	s.before(user{before, before.machines[0]})
 	before.await("the end of all tasks", func() bool { return before.machines[0].tasks == 0 })
 
-	var faults [][]fault // for each effect
-	lastStep := -1
-	w = s.run(before, func(w *world, e supervise.Effect) fault {
-		faults, lastStep = append(faults, faultsOf(e, w.steps != lastStep)), w.steps
-		return noFault
-	})
-	for i := range faults {
-		for _, f := range faults[i] {
+	list := faultList{seen: map[string]bool{}}
+	w = s.run(before, list.add)
+	for i, faults := range list.faults {
+		for _, f := range faults {
 			if w.broken != nil {
 				return w, runs
 			}
@@ -144,19 +149,52 @@ func (s scenario) explore(bug *plantedBug) (w *world, runs int) {
 	return nil, runs
 }
 
-// faultsOf returns the faults that make a difference for an effect. Unless it is the first of its
-// step, a crash before it is the crash after the previous one.
-func faultsOf(e supervise.Effect, first bool) (faults []fault) {
-	if first {
-		faults = append(faults, crashBefore)
+// faultsOf returns the faults that an effect can have.
+func faultsOf(e supervise.Effect) []fault {
+	if isEffect[supervise.Reply](e) {
+		return []fault{crashBefore, crashAfter}
 	}
-	switch e.(type) {
-	case supervise.Locate, supervise.Search, supervise.Probe, supervise.Observe, supervise.Prepare:
-		return append(faults, failure) // it changes nothing, so a crash after it is the crash before it
-	case supervise.Reply:
-		return append(faults, crashAfter)
+	return []fault{crashBefore, crashAfter, failure}
+}
+
+// faultList lists the faults of a run's effects. It leaves out a crash that leaves the same store
+// and processes as an earlier one, and the failure of a question that has already been asked in the
+// same situation.
+type faultList struct {
+	faults  [][]fault // for each effect
+	changes int       // the effects so far that were no questions
+	seen    map[string]bool
+}
+
+func (l *faultList) add(w *world, e supervise.Effect) fault {
+	var faults []fault
+	try := func(f fault, what string) {
+		if key := fmt.Sprint(what, l.changes, w.situation()); !l.seen[key] && slices.Contains(faultsOf(e), f) {
+			l.seen[key], faults = true, append(faults, f)
+		}
 	}
-	return append(faults, crashAfter, failure)
+	try(crashBefore, "crash")
+	node := questionAbout(e)
+	if node == "" {
+		l.changes++
+	}
+	try(failure, fmt.Sprintf("%T %s", e, node))
+	try(crashAfter, "crash")
+	l.faults = append(l.faults, faults)
+	return noFault
+}
+
+// questionAbout returns the node of an effect that changes nothing, or "" for other effects.
+func questionAbout(e supervise.Effect) string {
+	switch e := e.(type) {
+	case supervise.Locate:
+		return e.Node
+	case supervise.Search:
+		return e.Spec.ID
+	case supervise.Probe:
+		return e.Spec.ID
+	}
+	return ""
 }
 
 func (w *world) report() string {

@@ -91,20 +91,23 @@ func (m *machine) settled() bool {
 			if p != nil || status.PID != 0 {
 				return false
 			}
-		} else if p == nil || !w.votes(p) || !home.recorded(p) || p.config.revision != cl.revision || status.PID != p.id.PID {
+		} else if p == nil || !w.votes(p) || p.missed || !home.recorded(p) || p.config.revision != cl.revision || status.PID != p.id.PID {
 			return false
 		}
 	}
 	ready := w.voters()
+	if ready == len(nodeIDs) && m.disk.status.Rollout.Phase != v1alpha1.RolloutComplete {
+		return false
+	}
 	if ready < quorum {
 		ready = 0
 	}
 	return m.disk.status.ObservedGeneration == cl.Generation && m.disk.status.ReadyNodes == ready
 }
 
-// outcome describes the state that runs are compared by: the reason of the Ready condition, and for
-// each node its stored phase, hold, process and data. It leaves out pids, times and counters, which
-// depend on what was interrupted.
+// outcome describes the state that runs are compared by: the reason of the Ready condition, the
+// revision, and for each node its stored phase, hold, process and data. It leaves out pids, times and
+// counters, which depend on what was interrupted.
 func (w *world) outcome() string {
 	parts := []string{"no cluster"}
 	if m := w.machines[0]; m.off {
@@ -125,6 +128,9 @@ func (w *world) outcome() string {
 		add((w.processOf(id) != nil) != (d.nodes[id].Status.PID != 0), "misreported")
 		add(!w.data[id], "without data")
 		parts = append(parts, strings.Join(words, " "))
+	}
+	if d := &w.machines[0].disk; d.cluster != nil && d.status.Rollout.Revision > 1 {
+		parts = append(parts, fmt.Sprintf("revision %d", d.status.Rollout.Revision))
 	}
 	return strings.Join(parts, ", ")
 }

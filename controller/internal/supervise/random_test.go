@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"math/rand/v2"
 	"slices"
+	"strings"
 	"syscall"
 	"testing"
 	"time"
@@ -22,7 +23,7 @@ func playRandomly(w *world, seed uint64, checkpoint func(user)) {
 	for i := 0; i < 5 && w.broken == nil; i++ {
 		node := nodeIDs[random.IntN(len(nodeIDs))]
 		u, local := anyone(), user{w, w.machineOf(node)}
-		switch random.IntN(8) {
+		switch random.IntN(9) {
 		case 0:
 			local.kill(node)
 		case 1:
@@ -45,6 +46,8 @@ func playRandomly(w *world, seed uint64, checkpoint func(user)) {
 			u.setDedupIDs(1000 + i)
 		case 7:
 			u.awaitExit(u.hang(node))
+		case 8:
+			u.restartAll()
 		}
 		checkpoint(u)
 	}
@@ -66,7 +69,7 @@ func TestThreeControllersSurviveRandomFaults(t *testing.T) {
 		w = newWorld(seed, 3)
 		left := 4 // faults until the next checkpoint
 		w.inject = func(_ *world, e supervise.Effect) fault {
-			if faults := faultsOf(e, true); left > 0 && w.random.IntN(20) == 0 {
+			if faults := faultsOf(e); left > 0 && w.random.IntN(20) == 0 {
 				left--
 				return faults[w.random.IntN(len(faults))]
 			}
@@ -123,7 +126,7 @@ func TestOverlappingCommandsEndAndTheClusterRecovers(t *testing.T) {
 		running(u)
 		w.forced = true
 		w.inject = func(_ *world, e supervise.Effect) fault {
-			if faults := faultsOf(e, true); w.random.IntN(60) == 0 {
+			if faults := faultsOf(e); w.random.IntN(60) == 0 {
 				return faults[w.random.IntN(len(faults))]
 			}
 			return noFault
@@ -142,7 +145,8 @@ func TestOverlappingCommandsEndAndTheClusterRecovers(t *testing.T) {
 			w.forced = true
 			w.runFor(100 * time.Millisecond)
 		}
-		if u.awaitOutcome(allRunning); w.broken != nil {
+		w.await("all nodes to run", func() bool { return w.settled() && strings.HasPrefix(w.outcome(), allRunning) })
+		if w.broken != nil {
 			t.Errorf("seed %d: %s", seed, w.report())
 		}
 	}

@@ -84,6 +84,17 @@ func (u user) edit(change func(*v1alpha1.Cluster)) {
 
 func (u user) setDedupIDs(n int) { u.edit(func(cl *v1alpha1.Cluster) { cl.Spec.DedupIDs = n }) }
 
+// restartAll is "rollout restart".
+func (u user) restartAll() { u.setToken(u.time().Wall.Format(time.RFC3339Nano)) }
+
+// undo is "rollout undo" to the revision that had this setting.
+func (u user) undo(dedupIDs int) {
+	u.edit(func(cl *v1alpha1.Cluster) {
+		cl.Spec.DedupIDs = dedupIDs
+		cl.SetAnnotation(v1alpha1.AnnotationRolledBack, "true")
+	})
+}
+
 // awaitExit fails the run unless p exits.
 func (u user) awaitExit(p *process) {
 	u.await("an exit", func() bool { return p == nil || p.exit != nil })

@@ -25,8 +25,7 @@ type world struct {
 	// data has the nodes whose folders exist.
 	data map[string]bool
 
-	// steps counts the calls of Step. inject, if it is not nil, chooses the fault for each effect.
-	steps  int
+	// inject, if it is not nil, chooses the fault for each effect.
 	inject func(*world, supervise.Effect) fault
 	bug    *plantedBug
 	// forced is set while the user accepts the loss of the quorum.

@@ -107,6 +107,17 @@ func (w *world) voters() (count int) {
 	return count
 }
 
+// situation describes the processes and what the users have stored.
+func (w *world) situation() (s string) {
+	for _, p := range w.processes {
+		s += fmt.Sprintln(p, w.listens(p), w.votes(p), p.hung, p.draining)
+	}
+	if cl := w.machines[0].disk.cluster; cl != nil {
+		s += fmt.Sprintln(cl.Generation, cl.DeletionTimestamp != nil)
+	}
+	return s
+}
+
 // ask returns what a request to the node's port finds.
 func (w *world) ask(node string) supervise.Answer {
 	p := w.processOf(node)

@@ -158,7 +158,6 @@ func (m *machine) advance(in supervise.Input) {
 		return
 	}
 	w := m.w
-	w.steps++
 	for _, e := range w.bug.step(m.cluster, w.time(), in) {
 		f := w.faultFor(m, e)
 		if f != crashBefore {
