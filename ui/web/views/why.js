@@ -41,8 +41,8 @@ export function Why({ kind, name }) {
   const time = Date.parse(e.time);
   return html`<div class="why">
     <p><b class="tone-${e.healthy ? 'ok' : 'busy'}" role="status"><span class="sign" aria-hidden="true">${e.healthy ? '●' : '▲'}</span> ${e.state}</b> ${e.summary}</p>
-    ${part('Causes', e.causes, (c) => html`${c.node && html`${nodeLink(c.node)}: `}${c.message}`)}
-    ${part('Next', e.next, (s) => html`<b>${s.action === 'wait' ? `${s.node} waits` : `${s.action} ${s.node}`}${s.at && ` in ${age(Date.parse(s.at) - time + 999)}`}</b> ${s.reason}`)}
+    ${part('Causes', e.causes, (c) => html`${c.node && !(kind === 'nodes' && c.node === name) && html`${nodeLink(c.node)}: `}${c.message}`)}
+    ${part('Next', e.next, (s) => html`<b>${s.action === 'wait' ? `${s.node} waits` : `${s.action} ${s.node}`}${s.at && ` in ${age(Date.parse(s.at) - time + 999)}`}</b>: ${s.reason}`)}
     ${part('What you can do', e.advice, (a) => html`${a.text}${a.command && html`: <code>${a.command}</code>`}`)}
     ${part('Last probe', e.probe && [e.probe], (p) => `${age(time - Date.parse(p.at))} ago: ${p.ready ? 'ready' : p.answered ? 'not ready' : 'no response'}${p.misses && p.misses > 1 ? ` (${p.misses} times in a row)` : ''}${p.message ? `: ${p.message}` : ''}`)}
     ${e.shard && html`<${Replicas} shard=${e.shard} />`}
