@@ -55,6 +55,11 @@ func TestPageShowsTheOperator(t *testing.T) {
 	b.press("Restart…")
 	b.press("Restart the nodes")
 	f.awaitRequests(t, "/cluster/rollout/pause", "/cluster/rollout/resume", "/cluster/rollout/undo?to-revision=1", "/cluster/rollout/restart")
+
+	// Among several clusters, the one named default is shown, although it is not the first.
+	b.show("#/nowhere")
+	f.update(func() { f.clusters = append(f.clusters, "alpha", "default") })
+	b.await("default is selected", "document.querySelector('.health select')?.value === 'default'")
 }
 
 const editorText = "document.querySelector('.sheet textarea')?.value"

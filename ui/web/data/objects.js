@@ -40,11 +40,11 @@ export const loadError = computed(() => nodeWatch.error.value || clusterWatch.er
 // wanted is the cluster in the address, if any.
 export const wanted = computed(() => route.value.query.get('cluster'));
 
-// cluster is the cluster that the URL names, or the first cluster if the URL names none. It is null
-// if that cluster does not exist.
+// cluster is the cluster that the URL names, or else the one named default, or else the first. It is
+// null if that cluster does not exist.
 export const cluster = computed(() => {
   const all = clusters.value;
-  return (wanted.value ? all.find((c) => c.metadata.name === wanted.value) : all[0]) || null;
+  return (wanted.value ? all.find((c) => c.metadata.name === wanted.value) : all.find((c) => c.metadata.name === 'default') || all[0]) || null;
 });
 
 // clusterName is the value for the query parameter cluster in requests. It is undefined if there is
