@@ -18,8 +18,6 @@ const (
 	quitWait = 2 * time.Second
 	// suspectAfter is the silence after which the status says that a node hangs.
 	suspectAfter = unknownAfter * probeEvery
-	// pauseSettles is how long after a user's SIGSTOP an answer may still be from before it.
-	pauseSettles = 5 * time.Second
 )
 
 // Health is what a probe has found out about the liveness of a process.
@@ -40,7 +38,8 @@ type liveness struct {
 	silence time.Duration
 	// began and ended are the times of the last probe.
 	began, ended time.Duration
-	pausedAt     time.Duration
+	// answers counts the answered probes since a user's SIGSTOP. The first may be from before it.
+	answers int
 	// why is set once the process has got SIGQUIT. killAt is when it gets the next SIGKILL.
 	why    string
 	killAt time.Duration
@@ -58,8 +57,10 @@ func (n *Node) recordHealth(s *step, in Probed) {
 	l, now := &n.Process.liveness, s.now.Mono
 	worth := min(now-max(l.ended, n.Process.startedAt), probeEvery)
 	l.Health, l.ended = in.Health, now
-	if (in.Miss == nil || l.Hang != "") && now >= l.pausedAt+pauseSettles {
-		n.Record.PausedPID = 0 // something else has continued it
+	if in.Miss == nil || l.Hang != "" {
+		if l.answers++; l.answers > 1 {
+			n.Record.PausedPID = 0 // something else has continued it
+		}
 	}
 	first := in.Miss != nil && n.Process.Misses == 0 // the next probe tells whether it is silent
 	if l.silence += worth; !l.Silent && !first || n.spared() {
@@ -79,7 +80,7 @@ func (n *Node) probeSooner() {
 func (n *Node) notePause(s *step, sig syscall.Signal) {
 	n.Record.PausedPID, n.Process.liveness.silence = 0, 0
 	if sig == syscall.SIGSTOP {
-		n.Record.PausedPID, n.Process.liveness.pausedAt = n.Process.ID.PID, s.now.Mono
+		n.Record.PausedPID, n.Process.liveness.answers = n.Process.ID.PID, 0
 	}
 }
 

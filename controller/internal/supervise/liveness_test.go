@@ -250,3 +250,12 @@ Degraded=True Hung: node n2 hangs: it is not responding: timeout`
 		t.Errorf("got\n%s\nwant\n%s", got, want)
 	}
 }
+
+func TestShortPauseDoesNotExcuseALaterHang(t *testing.T) {
+	w := newWard(t, nil)
+	w.feed(Requested{1, &Kill{Node: "n2", Signal: syscall.SIGSTOP}})
+	w.pass(3 * time.Second) // something has continued it at once
+	w.health[2] = Health{Silent: true}
+	w.pass(35 * time.Second)
+	w.want("SIGSTOP n2", "SIGQUIT n2", "SIGCONT n2", "start n2")
+}

@@ -78,7 +78,7 @@ func (n *Node) nextHealing(s *step) (next v1alpha1.NextStep, ok bool) {
 		next.Action, next.Reason = v1alpha1.ActionKill, "it hangs, and has not exited after SIGQUIT"
 		next.At.Time = s.now.Wall.Add(max(l.killAt-s.now.Mono, 0))
 	case n.spared():
-		next.Reason = "it is not restarted while it is paused or under a debugger"
+		next.Reason = "it does not count as hung while it is paused or under a debugger"
 	case timeout == 0:
 		next.Reason = "it is not restarted, because livenessTimeout is 0s"
 	case l.Hang == "" && l.silence < timeout:
