@@ -306,6 +306,18 @@ func TestClusterStateIsTheReasonOfACondition(t *testing.T) {
 	}
 }
 
+func TestClusterStateNamesARolloutThatDoesNotContinue(t *testing.T) {
+	for _, reason := range []string{v1alpha1.ClusterRolloutStopped, v1alpha1.ClusterRolloutPaused} {
+		c := &v1alpha1.Cluster{Status: v1alpha1.ClusterStatus{Conditions: []v1alpha1.Condition{
+			{Type: v1alpha1.ClusterReady, Status: v1alpha1.ConditionFalse, Reason: v1alpha1.ClusterUpdating},
+			{Type: v1alpha1.ClusterProgressing, Status: v1alpha1.ConditionFalse, Reason: reason},
+		}}}
+		if got := clusterState(c); got != reason {
+			t.Errorf("got %s, want %s", got, reason)
+		}
+	}
+}
+
 func TestVersionOfABuild(t *testing.T) {
 	for module, want := range map[string]string{
 		"v1.2.3":                             "1.2.3",

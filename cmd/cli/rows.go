@@ -122,6 +122,7 @@ func clusterState(c *v1alpha1.Cluster) string {
 	is := func(condition string) bool { return v1alpha1.IsConditionTrue(c.Status.Conditions, condition) }
 	ready := v1alpha1.FindCondition(c.Status.Conditions, v1alpha1.ClusterReady)
 	quorum := v1alpha1.FindCondition(c.Status.Conditions, v1alpha1.ClusterQuorumAvailable)
+	progressing := v1alpha1.FindCondition(c.Status.Conditions, v1alpha1.ClusterProgressing)
 	switch {
 	case c.DeletionTimestamp != nil:
 		return "Deleting"
@@ -133,6 +134,8 @@ func clusterState(c *v1alpha1.Cluster) string {
 		return v1alpha1.ClusterStopped
 	case quorum != nil && quorum.Status == v1alpha1.ConditionFalse:
 		return v1alpha1.ClusterNoQuorum
+	case progressing != nil && (progressing.Reason == v1alpha1.ClusterRolloutStopped || progressing.Reason == v1alpha1.ClusterRolloutPaused):
+		return progressing.Reason
 	case ready != nil && (ready.Reason == v1alpha1.ClusterUpdating || ready.Reason == v1alpha1.ClusterUpdateBlocked):
 		return ready.Reason
 	case ready != nil && ready.Reason == v1alpha1.EventHung:
