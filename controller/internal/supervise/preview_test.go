@@ -110,9 +110,9 @@ func TestWhySaysWhatHappensNextAndWhen(t *testing.T) {
 		"start n2 1s: its back-off ends":     func(c *Cluster) { crash(c, "n2", 1) },
 		"restart n2 30s: unless it responds": func(c *Cluster) { silence(c, "n2") },
 		"wait n2 0s: it does not count as hung while it is paused": func(c *Cluster) { silence(c, "n2"); c.Nodes["n2"].Record.PausedPID = c.Nodes["n2"].Process.ID.PID },
-		"start n2 1m0s: its hold ends":                       func(c *Cluster) { hold(c, "n2", time.Minute) },
-		"wait n2 0s: it is held down":                        func(c *Cluster) { hold(c, "n2", 0) },
-		"wait n2 0s: exit code 78: restarting":               func(c *Cluster) { crash(c, "n2", v1alpha1.ExitNoRestart) },
+		"start n2 1m0s: its hold ends":                             func(c *Cluster) { hold(c, "n2", time.Minute) },
+		"wait n2 0s: it is held down":                              func(c *Cluster) { hold(c, "n2", 0) },
+		"wait n2 0s: exit code 78: restarting":                     func(c *Cluster) { crash(c, "n2", v1alpha1.ExitNoRestart) },
 	} {
 		c, _ := settledCluster(t)
 		change(c)
