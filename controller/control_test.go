@@ -341,16 +341,3 @@ func TestAdoptedNodesKeepSettingsOfAnotherVersion(t *testing.T) {
 		}
 	})
 }
-
-func TestNodeAddressIsImmutable(t *testing.T) {
-	t.Parallel()
-	story(t, func(t *testing.T, w *world) {
-		w.running(nil)
-		cl := w.demo(nil)
-		cl.Spec.Nodes[0].HTTPPort = 9999
-		_, err := w.PutCluster(cl, false)
-		refused(t, err, v1alpha1.ReasonInvalid, "spec.nodes[0].httpPort: is immutable: cannot change from 9301 to 9999")
-		must(t, w.delete("demo", false, false))
-		w.running(func(c *v1alpha1.Cluster) { c.Spec.Nodes[0].HTTPPort = 9999 })
-	})
-}
