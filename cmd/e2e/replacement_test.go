@@ -62,7 +62,7 @@ func BenchmarkIdleClusters(b *testing.B) {
 		defer held.Close()
 		text := fmt.Sprintf("apiVersion: wiber.dev/v1alpha1\nkind: Cluster\nmetadata: {name: c%d}\nspec:\n  dataRoot: c%[1]d\n  nodes:\n", i)
 		for n := range 3 {
-			text += fmt.Sprintf("    - {id: n%d, port: %d}\n", n+1, base+n)
+			text += fmt.Sprintf("    - {id: n%d, host: %s, port: %d}\n", n+1, s.host, base+n)
 		}
 		s.run("apply", "-f", s.write("more.yaml", text))
 	}
