@@ -67,7 +67,7 @@ type Requested struct {
 	Request Request
 }
 
-// Canceled says that nobody waits for a request any more. What it has already begun continues.
+// Canceled says that the client of a request has disconnected. What the request has begun continues.
 type Canceled struct{ ID uint64 }
 
 // Exited says that a process on this machine has exited.
