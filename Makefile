@@ -35,7 +35,7 @@ JOBS := $(if $(filter 1 2 3,$(shell getconf _NPROCESSORS_ONLN)),-p 4 -parallel 4
 # detector, which cannot look into those processes anyway. The same holds for most scripts of
 # cmd/cli: only those of commands with several goroutines run under it.
 # These packages and their tests have only one goroutine, so they cannot have a race.
-SINGLE := cmd|controller/plan|controller/store/boltfile|manifests|manifests/v1alpha1|member/sim|topics|topics/store
+SINGLE := cmd|controller/internal/supervise|controller/plan|controller/store/boltfile|manifests|manifests/v1alpha1|member/sim|topics|topics/store
 # $(call concurrent,PATTERNS) lists the other packages in the order given. The slowest should be first.
 concurrent = $$($(GO) list $(1) | grep -v -E '/wiber/(cmd/e2e|cmd/internal/promises|$(SINGLE))$$')
 # These long tests also have only one goroutine. "make test" runs them.
