@@ -20,7 +20,7 @@ type stop struct {
 	// mark delays the stop's next step until after a look with a higher number, if waits is set.
 	mark  uint64
 	waits bool
-	// reason is what the process is told.
+	// reason is the text that the process gets with the request to exit.
 	reason string
 }
 
