@@ -37,6 +37,9 @@ func (e *Engine) Apply(a raftnode.Apply) error {
 			own = &r
 		}
 	}
+	if g.id == raftnode.Catalogue {
+		e.updateLayoutLocked()
+	}
 	leading, last, conf := g.state.Role == raftnode.Leader, g.sm.LastStamp().TS, g.conf
 	if now := g.sm.Level(); now > max(level, e.member.Level) && g.id == raftnode.Catalogue && g.applied() > g.atStart {
 		g.laterLocked(func() { e.c.Logger.Info("the feature level was raised", "featureLevel", now) })

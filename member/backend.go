@@ -35,7 +35,7 @@ var _ server.Backend = nodeBackend{}
 
 // Info implements backend.Node.
 func (b nodeBackend) Info() backend.Info {
-	return backend.Info{Node: b.n.o.Node, Cluster: b.n.o.Cluster.Name, Version: b.n.o.Version, Shards: b.member.Shards,
+	return backend.Info{Node: b.n.o.Node, Cluster: b.n.o.Cluster.Name, Version: b.n.o.Version, Shards: b.layout().Shards(),
 		MaxMessageBytes: b.cat.largestMessage(), HTTPPort: b.n.self.HTTPPort}
 }
 
@@ -77,10 +77,10 @@ func (b nodeBackend) Nodes() []backend.NodeInfo {
 // Brokers implements kafka.Backend.
 func (b nodeBackend) Brokers() []kafka.Broker {
 	links := b.n.links.list()
-	brokers := make([]kafka.Broker, 0, len(b.member.Nodes))
-	for _, m := range b.member.Nodes {
+	var brokers []kafka.Broker
+	for _, m := range b.layout().Nodes() {
 		spec, _ := b.n.o.Cluster.Spec.Node(m.Name)
-		broker := kafka.Broker{ID: int(m.number()), Advertised: spec.KafkaAdvertise != ""}
+		broker := kafka.Broker{ID: int(m.Number()), Advertised: spec.KafkaAdvertise != ""}
 		broker.Host, broker.Port = b.n.resolver.current(spec).KafkaAddress()
 		broker.Up = m.Name == b.n.o.Node || slices.ContainsFunc(links, func(l nodestatus.Link) bool { return l.Node == m.Name && l.Up })
 		brokers = append(brokers, broker)

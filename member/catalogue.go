@@ -316,7 +316,7 @@ func (e *Engine) Group(s topics.Stream) uint64 { return uint64(e.shard(s).id) }
 
 // shard returns the group of a stream.
 func (e *Engine) shard(s topics.Stream) *group {
-	return e.groups[raftnode.Shard(int(topics.Shard(s, uint32(e.member.Shards))))]
+	return e.groups[e.layout().GroupOf(s)]
 }
 
 // Leader implements backend.Node.

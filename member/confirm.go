@@ -6,6 +6,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/wiber/wiber/member/internal/layout"
 	"github.com/wiber/wiber/member/sim/planted"
 	"github.com/wiber/wiber/raftnode"
 	"github.com/wiber/wiber/raftnode/transport"
@@ -57,7 +58,7 @@ func (e *Engine) ConfirmReplacement() bool {
 			e.confirmations.add(n.RaftID)
 		}
 	}
-	nodes := len(e.member.Nodes)
+	nodes := len(e.layout().Replicas(raftnode.Catalogue))
 	return nodes-len(e.unconfirmed())-1 > nodes/2
 }
 
@@ -89,9 +90,9 @@ func replacedIn(status []raftnode.GroupStatus, id uint64) bool {
 }
 
 // unconfirmed returns the other nodes that have not confirmed this one, or are being replaced too.
-func (e *Engine) unconfirmed() []NodeIdentity {
-	return slices.DeleteFunc(e.Membership().Nodes, func(n NodeIdentity) bool {
-		return n.number() == raftnode.NodeOf(e.id) || e.confirmations.has(n.RaftID) && e.hasReplaced(n.RaftID)
+func (e *Engine) unconfirmed() layout.Nodes {
+	return slices.DeleteFunc(slices.Clone(e.layout().Replicas(raftnode.Catalogue)), func(n layout.Node) bool {
+		return n.Number() == raftnode.NodeOf(e.id) || e.confirmations.has(n.RaftID) && e.hasReplaced(n.RaftID)
 	})
 }
 

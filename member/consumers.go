@@ -9,7 +9,7 @@ import (
 
 // consumerShard returns the shard that stores a consumer group.
 func (e *Engine) consumerShard(name string) *group {
-	return e.groups[raftnode.Shard(topics.GroupShard(name, e.member.Shards))]
+	return e.groups[e.layout().GroupOfConsumers(name)]
 }
 
 // ConsumerGroup implements backend.Groups.

@@ -5,6 +5,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/wiber/wiber/member/internal/layout"
 	"github.com/wiber/wiber/raftnode"
 	"github.com/wiber/wiber/topics/nodestatus"
 )
@@ -37,13 +38,13 @@ func (l *elections) add(e raftnode.Election, now time.Duration) {
 	}
 }
 
-func (l *elections) list(m *Membership, now time.Duration) []nodestatus.Election {
+func (l *elections) list(nodes *layout.Layout, now time.Duration) []nodestatus.Election {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	list := make([]nodestatus.Election, len(l.seen))
 	for i, e := range l.seen {
 		list[i] = nodestatus.Election{
-			Group: e.Group.String(), Term: e.Term, Leader: m.nodeName(e.Leader), Previous: m.nodeName(e.Previous),
+			Group: e.Group.String(), Term: e.Term, Leader: nodes.Name(e.Leader), Previous: nodes.Name(e.Previous),
 			Cause: causeNames[e.Cause], AgeMillis: max(now-e.at, 0).Milliseconds(),
 		}
 	}
@@ -67,5 +68,5 @@ var causeNames = map[raftnode.Cause]string{
 
 // Elections returns the response of GET /v1/elections.
 func (b nodeBackend) Elections() nodestatus.Elections {
-	return nodestatus.Elections{Elections: b.elections.list(b.member, b.c.Mono())}
+	return nodestatus.Elections{Elections: b.elections.list(b.layout(), b.c.Mono())}
 }

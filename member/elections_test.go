@@ -4,6 +4,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/wiber/wiber/member/internal/layout"
 	"github.com/wiber/wiber/raftnode"
 	"github.com/wiber/wiber/topics/nodestatus"
 )
@@ -15,7 +16,7 @@ func TestManyElectionsDoNotDisplaceThoseOfOtherGroups(t *testing.T) {
 	for term := range uint64(200) {
 		l.add(raftnode.Election{Group: raftnode.Shard(0), Term: term + 1, Cause: raftnode.CauseTimeout}, 2*time.Second)
 	}
-	list := l.list(&Membership{}, 5*time.Second)
+	list := l.list(layout.New(nil, 1), 5*time.Second)
 	if len(list) != maxElections {
 		t.Fatalf("%d elections are kept", len(list))
 	}

@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/wiber/wiber/manifests/v1alpha1"
+	"github.com/wiber/wiber/member/internal/layout"
 	"github.com/wiber/wiber/raftnode"
 	"github.com/wiber/wiber/raftnode/transport"
 	"github.com/wiber/wiber/raftnode/wal"
@@ -34,8 +35,9 @@ import (
 type Engine struct {
 	c       EngineConfig
 	id      uint64
-	member  *Membership              // as stored in the folder; never changes
-	session topics.ForwardingSession // identifies this start of the node
+	member  *Membership                   // as stored in the folder; never changes; for the nodes, see layout
+	current atomic.Pointer[layout.Layout] // replaced under the lock of the catalogue's group
+	session topics.ForwardingSession      // identifies this start of the node
 	log     *wal.WAL
 	host    *raftnode.Host
 	groups  []*group // indexed by raftnode.GroupID
@@ -129,8 +131,10 @@ func NewEngine(c EngineConfig) (*Engine, error) {
 	e := &Engine{
 		c: c, id: id.raftID(), member: m, log: c.Log,
 		session: topics.ForwardingSession{RaftID: id.raftID(), Start: uint64(id.Start)},
-		limited: loglimit.New(c.Logger), levels: newLevels(c),
+		limited: loglimit.New(c.Logger),
 	}
+	e.current.Store(m.layout())
+	e.levels = newLevels(c, e.layout)
 	e.starts.met = make(map[uint64]Start)
 	e.settling.damaged = make(map[raftnode.GroupID]string)
 	e.transfers.catchUps, e.transfers.lastID = make([]*catchUp, m.Shards+1), e.session.Start<<32
@@ -139,7 +143,7 @@ func NewEngine(c EngineConfig) (*Engine, error) {
 		return nil, err
 	}
 	for {
-		if err := e.makeGroups(m.Shards); err != nil {
+		if err := e.makeGroups(); err != nil {
 			return nil, err
 		}
 		err := e.restore()
@@ -150,6 +154,7 @@ func NewEngine(c EngineConfig) (*Engine, error) {
 			return nil, err
 		}
 	}
+	e.updateLayoutLocked()
 	if err := e.readAhead(); err != nil {
 		return nil, err
 	}
@@ -179,34 +184,25 @@ func NewEngine(c EngineConfig) (*Engine, error) {
 	return e, nil
 }
 
-// founding returns the configuration that every group had when the cluster was formed. The voters
-// are the node numbers, because the first raft id of each node equals its number.
-func (e *Engine) founding() *raftnode.ConfState {
-	c := &raftnode.ConfState{}
-	for _, n := range e.member.Nodes {
-		c.Voters = append(c.Voters, n.number())
-	}
-	return c
-}
-
 // limits returns the limits of the engine's queues.
 func (e *Engine) limits() memory {
-	return divideMemory(e.c.Memory, e.member.Shards+1, len(e.member.Nodes))
+	l := e.layout()
+	return divideMemory(e.c.Memory, len(l.Held()), len(l.Nodes()))
 }
 
 // makeGroups creates all groups with an empty state.
-func (e *Engine) makeGroups(shards int) error {
+func (e *Engine) makeGroups() error {
 	e.groups = nil
 	cat, limits := topics.NewCatalogue(), e.limits()
-	for i := range shards + 1 {
+	for _, id := range e.layout().Held() {
 		g := &group{
-			id: raftnode.GroupID(i), headless: electionTicks,
+			id: id, headless: electionTicks,
 			pending: make(map[uint64]*pending),
 			lagging: make(followers),
 			watches: make(map[topics.Stream][]*watch),
 			compare: topics.NewComparison(e.id, nil),
 		}
-		g.setConfLocked(e.founding())
+		g.setConfLocked(&raftnode.ConfState{Voters: slices.Clone(e.layout().Founders(id))})
 		g.forward = topics.NewForwarder(e.session, electionTicks, limits.window, limits.requests)
 		o := topics.LeaderOptions{ID: e.id, Replicas: func() []topics.Replica { return e.replicas(g.id) }, Reference: e.c.Reference, Raw: e.c.Raw, DedupIDs: e.c.DedupIDs, QueueBytes: limits.leader}
 		if g.id == raftnode.Catalogue {

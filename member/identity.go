@@ -4,6 +4,7 @@ import (
 	"errors"
 
 	"github.com/wiber/wiber/manifests/v1alpha1"
+	"github.com/wiber/wiber/member/internal/layout"
 	"github.com/wiber/wiber/raftnode"
 	"github.com/wiber/wiber/raftnode/wal"
 	"github.com/wiber/wiber/topics"
@@ -30,6 +31,15 @@ type Membership struct {
 	Nodes     []NodeIdentity `json:"nodes"` // in the order of the cluster file
 	// Level is the feature level with which the cluster was formed. It is 0 for level 1.
 	Level topics.Level `json:"level,omitempty"`
+}
+
+// layout returns the layout that the folder knows without its catalogue.
+func (m *Membership) layout() *layout.Layout {
+	nodes := make([]layout.Node, len(m.Nodes))
+	for i, n := range m.Nodes {
+		nodes[i] = layout.Node{Name: n.Name, RaftID: n.RaftID, UID: string(n.UID)}
+	}
+	return layout.New(nodes, m.Shards)
 }
 
 // byName returns the node with a name.

@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"context"
 	"encoding/json"
-	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -154,11 +153,10 @@ func (n *node) receiveLeave(e *Engine, from uint64, body []byte) {
 // afterLeaveStep sends the protocol's messages, and makes the protocol's state visible to other
 // goroutines. Only the raft loop may call it.
 func (n *node) afterLeaveStep(e *Engine, out []leave.Message) {
-	nodes := e.Membership().Nodes
 	for _, m := range out {
 		body, _ := json.Marshal(m) // cannot fail for this type
-		if i := slices.IndexFunc(nodes, func(to NodeIdentity) bool { return to.Name == m.To }); i >= 0 {
-			n.links.Send(nodes[i].RaftID, transport.Message{Kind: transport.KindLeave, Body: body})
+		if to, ok := e.layout().ByName(m.To); ok {
+			n.links.Send(to.RaftID, transport.Message{Kind: transport.KindLeave, Body: body})
 		}
 	}
 	x := n.exit
@@ -175,8 +173,8 @@ func (n *node) afterLeaveStep(e *Engine, out []leave.Message) {
 // unreachable returns the names of the nodes to which this node cannot send. Only the raft loop may
 // call it.
 func (e *Engine) unreachable() (names []string) {
-	for _, n := range e.Membership().Nodes {
-		if n.number() != raftnode.NodeOf(e.id) && !e.host.IsLinked(n.RaftID) {
+	for _, n := range e.layout().Nodes() {
+		if n.Number() != raftnode.NodeOf(e.id) && !e.host.IsLinked(n.RaftID) {
 			names = append(names, n.Name)
 		}
 	}

@@ -10,6 +10,7 @@ import (
 	"sync"
 	"sync/atomic"
 
+	"github.com/wiber/wiber/member/internal/layout"
 	"github.com/wiber/wiber/raftnode"
 	"github.com/wiber/wiber/topics"
 	"github.com/wiber/wiber/topics/backend"
@@ -20,7 +21,7 @@ import (
 // levels knows which feature level the program of each node supports, and keeps the version of
 // node.json ahead of the data in the folder. Any goroutine may call its methods.
 type levels struct {
-	member *Membership
+	layout func() *layout.Layout
 	self   string
 	own    topics.Level // the highest level that this program supports
 	// mark gives node.json the version of a level. marked is the highest level for which it has
@@ -37,9 +38,9 @@ type peerLevel struct {
 	connected bool
 }
 
-func newLevels(c EngineConfig) *levels {
+func newLevels(c EngineConfig, layout func() *layout.Layout) *levels {
 	id := c.Folder.Identity()
-	l := &levels{member: id.Member, self: id.Node, own: cmp.Or(c.Level, topics.HighestLevel()), mark: c.Folder.meta.Raise, peers: map[string]peerLevel{}}
+	l := &levels{layout: layout, self: id.Node, own: cmp.Or(c.Level, topics.HighestLevel()), mark: c.Folder.meta.Raise, peers: map[string]peerLevel{}}
 	if c.ReadOnly {
 		l.mark = func(topics.Level) error { return nil } // such a node stores nothing
 	}
@@ -58,7 +59,7 @@ func (l *levels) connected(peer uint64, up bool) {
 func (l *levels) update(peer uint64, change func(*peerLevel)) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	name := l.member.nodeName(peer)
+	name := l.layout().Name(peer)
 	p := l.peers[name]
 	change(&p)
 	l.peers[name] = p
@@ -69,8 +70,9 @@ func (l *levels) update(peer uint64, change func(*peerLevel)) {
 func (l *levels) nodes() []nodestatus.NodeLevel {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	nodes := make([]nodestatus.NodeLevel, len(l.member.Nodes))
-	for i, n := range l.member.Nodes {
+	all := l.layout().Nodes()
+	nodes := make([]nodestatus.NodeLevel, len(all))
+	for i, n := range all {
 		nodes[i].Node = n.Name
 		if p := l.peers[n.Name]; n.Name == l.self {
 			nodes[i].Supported = int(l.own)
@@ -84,8 +86,8 @@ func (l *levels) nodes() []nodestatus.NodeLevel {
 // check returns why the level must not be raised, or nil.
 func (l *levels) check(r topics.Raise) error {
 	for _, name := range r.Without {
-		if _, ok := l.member.byName(name); !ok {
-			return wire.Errorf(wire.Syntax, "the cluster has no node %q; its nodes are %s", name, names(l.member.Nodes))
+		if _, ok := l.layout().ByName(name); !ok {
+			return wire.Errorf(wire.Syntax, "the cluster has no node %q; its nodes are %s", name, strings.Join(l.layout().Nodes().Names(), ", "))
 		}
 	}
 	var reasons []string

@@ -2,8 +2,8 @@ package member
 
 import (
 	"encoding/hex"
-	"slices"
 
+	"github.com/wiber/wiber/member/internal/layout"
 	"github.com/wiber/wiber/topics"
 )
 
@@ -38,18 +38,19 @@ func (e *Engine) replace(name string, from, to UID) {
 // the catalogue.
 func (e *Engine) Membership() *Membership {
 	m := *e.member
-	m.Nodes = slices.Clone(m.Nodes)
-	e.cat.g.mu.Lock()
-	defer e.cat.g.mu.Unlock()
-	for _, n := range e.cat.cat.Nodes() {
-		for i := range m.Nodes {
-			if m.Nodes[i].Name == n.Name && m.Nodes[i].RaftID <= n.RaftID && n.UID != [16]byte{} {
-				m.Nodes[i].RaftID, m.Nodes[i].UID = n.RaftID, UID(hex.EncodeToString(n.UID[:]))
-			}
-		}
+	m.Nodes = nil
+	for _, n := range e.layout().Nodes() {
+		m.Nodes = append(m.Nodes, NodeIdentity{Name: n.Name, RaftID: n.RaftID, UID: UID(n.UID)})
 	}
 	return &m
 }
+
+// layout returns the current layout. Any goroutine may call it, with any lock held.
+func (e *Engine) layout() *layout.Layout { return e.current.Load() }
+
+// updateLayoutLocked must be called when the catalogue's state has changed, before its group is
+// unlocked.
+func (e *Engine) updateLayoutLocked() { e.current.Store(e.layout().With(e.cat.cat.Nodes())) }
 
 // raftIDs returns the current raft ids of all nodes, which are the desired voters of every group.
 // The result is empty until the cluster is formed.

@@ -395,7 +395,7 @@ func (n *node) run(ctx context.Context) (err error) {
 	defer stop()
 	kafkaServer := kafka.New(kafka.Options{
 		Backend: nodeBackend{e, n}, Shared: srv, Clock: n.clock, Logger: n.log, Guard: n.guard, MaxConnections: kafkas,
-		ClusterID: e.member.ClusterID, Node: int(raftnode.NodeOf(e.id)), Shards: e.member.Shards, Retention: n.o.Cluster.Spec.Retention,
+		ClusterID: e.member.ClusterID, Node: int(raftnode.NodeOf(e.id)), Shards: e.layout().Shards(), Retention: n.o.Cluster.Spec.Retention,
 		NoAutoCreate: !n.o.Cluster.Spec.AutoCreateTopics,
 	})
 	served, kafkaServed := make(chan struct{}), make(chan struct{})

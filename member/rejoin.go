@@ -21,7 +21,7 @@ func (n *node) replacement() *nodestatus.Replacement {
 	if e := n.engine.Load(); e != nil {
 		r.Percent = e.copied()
 		if missing := e.unconfirmed(); len(missing) > 0 && e.hasReplaced(e.id) {
-			r.Waiting = "waiting for confirmation from " + names(missing)
+			r.Waiting = "waiting for confirmation from " + strings.Join(missing.Names(), ", ")
 		}
 		return r
 	}
@@ -67,7 +67,7 @@ func (e *Engine) Reply(a, q PeerInfo, connected bool) PeerInfo {
 // mayReplace returns "" if the node m may be replaced by a new replica now. Otherwise it returns
 // the reason why not.
 func (e *Engine) mayReplace(m NodeIdentity, connected bool) string {
-	nodes := len(e.member.Nodes)
+	nodes := len(e.layout().Replicas(raftnode.Catalogue))
 	incomplete := e.incomplete(m.Name)
 	switch {
 	case e.c.ReadOnly:
@@ -89,7 +89,7 @@ func (e *Engine) mayReplace(m NodeIdentity, connected bool) string {
 // incomplete returns the names of the nodes that are being replaced, which means that they have
 // not yet taken the place of their old replica in all groups. It leaves out the node named except.
 func (e *Engine) incomplete(except string) (names []string) {
-	for _, n := range e.Membership().Nodes {
+	for _, n := range e.layout().Nodes() {
 		if n.Name != except && !e.hasReplaced(n.RaftID) {
 			names = append(names, n.Name)
 		}

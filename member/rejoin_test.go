@@ -187,8 +187,8 @@ func TestReplacementWaitsForAllPeers(t *testing.T) {
 	disk := c.stop(n3)
 	end := c.now + 2*assumeConfirmed
 	c.until("time stands still", func() {}, func() bool { return n1.ConfirmReplacement() || c.now > end })
-	if got := names(n1.unconfirmed()); got != "n3" || n1.ConfirmReplacement() {
-		t.Fatalf("n1 waits for %q, want n3", got)
+	if got := n1.unconfirmed(); len(got) != 1 || got[0].Name != "n3" || n1.ConfirmReplacement() {
+		t.Fatalf("n1 waits for %v, want n3", got)
 	}
 
 	// Until then, no other node may rely on n1 in order to leave.

@@ -97,7 +97,7 @@ func (e *Engine) catchUp(g *group) (busy bool, err error) {
 		// last complete range, because the new source cannot continue a partly received snapshot.
 		// But it can continue a partly stored range of batches (c.store). Give up such a range only
 		// after all sources have failed.
-		if failed && (c.store == nil || c.failures > len(e.member.Nodes)) {
+		if failed && (c.store == nil || c.failures > len(e.layout().Replicas(g.id))) {
 			e.nextRange(c)
 		}
 		return failed, nil
@@ -337,6 +337,7 @@ func (e *Engine) replaceState(c *catchUp) error {
 		g.broker.Replace(state.Broker)
 	case *topics.Catalogue:
 		e.cat.cat.Replace(state)
+		e.updateLayoutLocked()
 	}
 	g.setConfLocked(c.conf)
 	g.lost.Store(0)

@@ -33,13 +33,10 @@ func (e *Engine) recordStart() {
 
 // newestID returns the newest known raft id of the node that id belongs to.
 func (e *Engine) newestID(id uint64) uint64 {
-	node := raftnode.NodeOf(id)
-	for _, n := range e.Membership().Nodes {
-		if n.number() == node {
-			return n.RaftID
-		}
+	if n, ok := e.layout().Node(id); ok {
+		return n.RaftID
 	}
-	return node
+	return raftnode.NodeOf(id)
 }
 
 // NewestStart returns the latest known start of a node, from the log or from a connection, or 0.

@@ -88,5 +88,5 @@ func (e *Engine) LastStamp(id raftnode.GroupID) topics.Stamp {
 }
 
 func (e *Engine) nodeName(id uint64) string {
-	return e.member.nodeName(id)
+	return e.layout().Name(id)
 }

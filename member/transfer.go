@@ -203,8 +203,8 @@ func (e *Engine) sources(f *fetcher) (ids []uint64) {
 	if leader != 0 && leader != e.id {
 		ids = append(ids, leader)
 	}
-	for _, n := range e.Membership().Nodes {
-		if n.number() != raftnode.NodeOf(leader) && n.number() != raftnode.NodeOf(e.id) {
+	for _, n := range e.layout().Replicas(f.g.id) {
+		if n.Number() != raftnode.NodeOf(leader) && n.Number() != raftnode.NodeOf(e.id) {
 			ids = append(ids, n.RaftID)
 		}
 	}
