@@ -17,7 +17,7 @@ import (
 func (e *Engine) Apply(a raftnode.Apply) error {
 	if err := e.levels.allow(highestLevel(a.Entries)); err != nil {
 		if errors.Is(err, syscall.ENOSPC) {
-			e.ranOut(err)
+			e.keeper.RanOut(err)
 		}
 		return err
 	}

@@ -208,7 +208,7 @@ func (n *node) removedFolder() nodestatus.Problem {
 func (b nodeBackend) Counters() backend.Counters {
 	log, clock, packets := b.log, b.n.time, b.n.packets
 	c := backend.Counters{
-		LogSyncs: log.SyncTimes(), LogFrames: log.Frames(), LogBytes: log.Bytes(), ScrubbedBytes: b.scrub.read.Load(),
+		LogSyncs: log.SyncTimes(), LogFrames: log.Frames(), LogBytes: log.Bytes(), ScrubbedBytes: b.keeper.Scrubbed(),
 		LeaderChanges: make(map[string]uint64),
 		PacketsSent:   packets.sent.Load(), PacketsReceived: packets.received.Load(),
 		PacketsUntaken: packets.untaken.Load(), PacketsStrange: packets.strangers.Load(),

@@ -507,3 +507,14 @@ func (e *Engine) DeleteTopic(ctx context.Context, name string, allowDataLoss boo
 	}
 	return e.awaitDeletion(ctx, name, t.UID)
 }
+
+// forgetChanges discards the list of recent changes to topics, so that every watcher reloads all
+// topics.
+func (c *catalogue) forgetChanges() {
+	version := c.Version()
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.changes = nil
+	c.cut = version
+	c.unseen = maxTopicChanges
+}

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"log/slog"
 	"math/rand/v2"
+	"slices"
 	"testing"
 	"time"
 
@@ -17,6 +18,7 @@ import (
 	"github.com/wiber/wiber/topics/backend"
 	"github.com/wiber/wiber/topics/batch"
 	"github.com/wiber/wiber/topics/nodefile"
+	"github.com/wiber/wiber/topics/store"
 )
 
 // standing is a clock that does not advance.
@@ -31,7 +33,8 @@ type single struct {
 	disk  *vfstest.Mem
 	fault *vfstest.Fault // wraps disk to inject faults
 	inbox inbox
-	wait  func(time.Duration) // advances the clock; set by the helper function scrubbed
+	now   time.Duration
+	wait  func(time.Duration) // advances the clock, which stands until withClock sets this
 }
 
 // onlyN1 is the membership of a cluster whose only node is n1.
@@ -77,10 +80,22 @@ func startSingleWith(t *testing.T, disk *vfstest.Mem, logger *slog.Logger, openL
 	s.Engine, err = NewEngine(EngineConfig{
 		Folder: folder, Log: s.log, Transport: outside(func(uint64, transport.Message) {}),
 		Reference: func() (int64, int64) { return 1_000_000, 0 },
-		Raw:       standing, Mono: func() time.Duration { return 0 },
+		Raw:       standing, Mono: s.mono, ScrubInterval: time.Hour,
 		Wake: s.inbox.wake, Logger: logger,
 	})
 	return s, err
+}
+
+func (s *single) mono() time.Duration {
+	if s.wait != nil {
+		s.now++
+	}
+	return s.now
+}
+
+// logIsWhole reports whether no group has freed the beginning of its log.
+func (s *single) logIsWhole() bool {
+	return !slices.ContainsFunc(s.Status(), func(g raftnode.GroupStatus) bool { return s.log.Group(uint64(g.Group)).Base() > 0 })
 }
 
 // newSingle returns a node that leads all of its groups, with a topic named "a".
@@ -164,12 +179,6 @@ func (s *single) settle() bool {
 	return did
 }
 
-// checkpointed returns the index of a group's checkpoint, or 0.
-func (s *single) checkpointed(g *group) uint64 {
-	m, _ := s.settling.state.Manifest(uint64(g.id))
-	return m.Applied
-}
-
 // A message is applied once a majority has it on disk, but the log records that commit only with
 // the next append. The checkpoint must wait for that append, so that it never contains an entry
 // that the log on disk does not show as committed.
@@ -210,7 +219,7 @@ func TestD2CheckpointWaitsForTheDurableCommit(t *testing.T) {
 		t.Fatal("the commit is durable, and the checkpoint still waits")
 	}
 	for i, g := range s.groups {
-		if got := s.checkpointed(g); got != want[i] {
+		if got := s.keeper.Checkpointed(g.id); got != want[i] {
 			t.Errorf("group %v is checkpointed at %d, the copy was of %d", g.id, got, want[i])
 		}
 	}
@@ -269,7 +278,7 @@ func holds(disk *vfstest.Mem, groups int) error {
 	if err != nil {
 		return err
 	}
-	state, err := f.openState()
+	state, err := store.OpenState(f.fs, f.path("state"), f.meta)
 	if err != nil {
 		return err
 	}

@@ -7,6 +7,7 @@ import (
 	"math/rand/v2"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/wiber/wiber/raftnode/vfs/vfstest"
 	"github.com/wiber/wiber/raftnode/wal"
@@ -36,8 +37,8 @@ func fullOfFiveTopics(t *testing.T, capacity *int64, said *bytes.Buffer) *storeM
 	}
 	m.run(2)
 	*capacity = disk.Bytes()
-	if m.run(5); !m.diskFull() || m.Storage().CompactedBytes > 0 {
-		t.Fatalf("full: %v; %+v", m.diskFull(), m.Storage())
+	if m.run(5); !m.keeper.DiskFull() || m.Storage().CompactedBytes > 0 {
+		t.Fatalf("full: %v; %+v", m.keeper.DiskFull(), m.Storage())
 	}
 	return m
 }
@@ -47,7 +48,7 @@ func TestDeletingOneOfFiveTopicsFreesAFullDisk(t *testing.T) {
 	capacity := int64(1 << 30)
 	m := fullOfFiveTopics(t, &capacity, &said)
 	m.delete("t0")
-	if m.run(10); m.diskFull() {
+	if m.run(10); m.keeper.DiskFull() {
 		t.Fatalf("the disk is still full: %+v", m.Storage())
 	}
 	m.publish("t1", 10)
@@ -79,7 +80,7 @@ func TestFullNodeKeepsNoFilesForReuse(t *testing.T) {
 		m.run(1)
 		capacity = m.disk.Bytes()
 		must(t, m.log.Shrink())
-		if kept := capacity - m.disk.Bytes(); kept > 0 && m.diskFull() {
+		if kept := capacity - m.disk.Bytes(); kept > 0 && m.keeper.DiskFull() {
 			t.Fatalf("%d bytes were kept for reuse", kept)
 		}
 	}
@@ -97,7 +98,8 @@ func TestCopyThatDoesNotFitIsNotStarted(t *testing.T) {
 		t.Fatal(err)
 	}
 	capacity = m.disk.Bytes()
-	m.measureSpace()
+	m.wait(time.Second) // so that Settle measures the free space before anything is planned
+	m.settle()
 	if m.run(10); strings.Contains(said.String(), "the reserve is used up") {
 		t.Error(said.String())
 	}

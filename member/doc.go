@@ -45,12 +45,9 @@
 // Before a node drains, it asks the catalogue's leader whether the cluster can keep working without
 // this node (leaving.go, package leave).
 //
-// The package keeps these invariants (docs/internals/architecture.md). Each has tests that are
-// named after it:
+// The package keeps these invariants (docs/internals/architecture.md), besides those of package
+// storage. Each has tests that are named after it:
 //
-//	D2  A checkpoint is saved only after the log on disk records that all entries in the
-//	    checkpoint are committed. The state files are written first, then the manifest of all
-//	    groups. Old files are removed last.
 //	D3  A failed write or sync stops the node.
 //	D6  A node syncs its cluster id, raft id and uid to its folder before its first vote. A node
 //	    that has lost its data never votes under its previous raft id.

@@ -12,6 +12,7 @@ import (
 
 	"github.com/wiber/wiber/manifests/v1alpha1"
 	"github.com/wiber/wiber/member/internal/layout"
+	"github.com/wiber/wiber/member/internal/storage"
 	"github.com/wiber/wiber/raftnode"
 	"github.com/wiber/wiber/raftnode/transport"
 	"github.com/wiber/wiber/raftnode/wal"
@@ -58,13 +59,8 @@ type Engine struct {
 	lookups       lookups
 	levels        *levels
 	limited       *slog.Logger // a rate-limited logger, for log lines that peers and clients can trigger
-	settling      settling     // owned by the settle loop
 	expired       uint64       // version of the catalogue at the last Expire; owned by the settle loop
-	scrub         scrubbing    // owned by the settle loop, except for scrub.damages
-	reclaim       reclaiming   // owned by the settle loop
-	transfers     transfers    // owned by the settle loop, except for transfers.inbox
-	storage       storageCounters
-	space         space
+	keeper        *storage.Keeper
 	confirmations confirmations
 	elections     elections
 	draining      bool // owned by the raft loop
@@ -136,24 +132,14 @@ func NewEngine(c EngineConfig) (*Engine, error) {
 	e.current.Store(m.layout())
 	e.levels = newLevels(c, e.layout)
 	e.starts.met = make(map[uint64]Start)
-	e.settling.damaged = make(map[raftnode.GroupID]string)
-	e.transfers.catchUps, e.transfers.lastID = make([]*catchUp, m.Shards+1), e.session.Start<<32
-	e.reclaim.lookouts = make([]lookout, m.Shards+1)
-	if err := e.startScrub(); err != nil {
+	if err := e.startKeeper(); err != nil {
 		return nil, err
 	}
-	for {
-		if err := e.makeGroups(); err != nil {
-			return nil, err
-		}
-		err := e.restore()
-		if err == nil {
-			break
-		}
-		if err := e.setAside(err); err != nil {
-			return nil, err
-		}
+	for _, g := range e.groups {
+		g.closed.announced = g.sm.LastStamp().TS // no need to notify watchers: there are none yet
 	}
+	e.cat.noted = e.cat.Version()
+	e.expired = e.cat.noted
 	e.updateLayoutLocked()
 	if err := e.readAhead(); err != nil {
 		return nil, err
@@ -169,8 +155,8 @@ func NewEngine(c EngineConfig) (*Engine, error) {
 		Applied:     func(id raftnode.GroupID) uint64 { return max(e.groups[id].applied(), e.groups[id].lost.Load()) },
 		Stateless:   func(id raftnode.GroupID) bool { return e.groups[id].stateless() },
 		Committed:   func(id raftnode.GroupID) uint64 { return e.groups[id].committed.Load() },
-		Damaged:     func(err error) { _ = e.readError(err) },
-		Full:        e.diskFull,
+		Damaged:     func(err error) { _ = e.keeper.ReadError(err) },
+		Full:        e.keeper.DiskFull,
 		CommitAll:   c.ReadOnly && c.Rescue,
 		Incarnation: e.session.Start, Logger: c.Logger,
 		ElectionTicks: electionTicks, HeartbeatTicks: heartbeatTicks,
@@ -295,7 +281,9 @@ func (e *Engine) Tick() {
 		for _, g := range e.groups {
 			e.host.Want(g.id, ids)
 		}
-		e.scrub.damages.handOver(e.host)
+		for _, id := range e.keeper.TakeUnserved() {
+			e.host.HandOver(id)
+		}
 		e.host.Tick()
 	}
 	e.publishStatus()
@@ -325,7 +313,7 @@ func (e *Engine) deadlineLocked(g *group, now time.Duration) time.Duration {
 // Step processes a raft message from another node. It returns an error if the message is invalid.
 // If the error is raftnode.ErrLost or raftnode.ErrElected, this node must exit.
 func (e *Engine) Step(m transport.Message) error {
-	if e.dropsAppend(m) {
+	if e.keeper.DropsAppend(m) {
 		return nil
 	}
 	err := e.host.Receive(raftnode.GroupID(m.Group), m.Raft)

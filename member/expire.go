@@ -19,7 +19,7 @@ func (e *Engine) Expire() {
 	for _, g := range e.groups[1:] {
 		pending, err := g.expiry.Run(e.c.Mono())
 		if err != nil {
-			e.limited.Error("cannot remove expired messages", g.id.Attr(), "err", e.readFailed(g, err))
+			e.limited.Error("cannot remove expired messages", g.id.Attr(), "err", e.keeper.ReadFailed(g.id, err))
 		}
 		if pending {
 			e.wake(g)

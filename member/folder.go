@@ -11,6 +11,7 @@ import (
 	"sync"
 
 	"github.com/wiber/wiber/config/dataroot"
+	"github.com/wiber/wiber/member/internal/storage"
 	"github.com/wiber/wiber/member/internal/watchdog"
 	"github.com/wiber/wiber/raftnode/vfs"
 	"github.com/wiber/wiber/raftnode/wal"
@@ -31,18 +32,11 @@ type Folder struct {
 	id Identity
 }
 
-// These are the keys in node.json. The file also has keys for the checkpoints.
+// These are the keys in node.json. The file also has the keys of package storage.
 const (
 	identityKey = "identity"
 	// segmentKey stores the number of the log's last segment.
 	segmentKey = "segment"
-	// indexedKey stores the number of the newest segment that had an index file when the last
-	// checkpoint was saved.
-	indexedKey = "indexed"
-	// snapshotsKey stores, for each group, which snapshot last replaced the group's log.
-	snapshotsKey = "snapshots"
-	// scrubKey stores the position of the scrub and the list of damaged segments.
-	scrubKey = "scrub"
 )
 
 // restoreAdvice ends every error message that recommends restoring a backup.
@@ -196,13 +190,14 @@ func (f *Folder) OpenLog(o wal.Options) (*wal.WAL, error) {
 	if _, err := f.meta.Get(segmentKey, &o.Newest); err != nil {
 		return nil, err
 	}
-	if _, err := f.meta.Get(snapshotsKey, &o.Snapshots); err != nil {
+	var err error
+	if o.Snapshots, err = storage.Snapshots(f.meta); err != nil {
 		return nil, err
 	}
 	if logged, err := f.hasLog(); err == nil && !logged && o.Newest > 0 {
 		return nil, &LostError{fmt.Sprintf("node %s ran before, but its log %s is empty or missing", f.id.Node, f.path("log"))}
 	}
-	indexed, err := f.indexed()
+	indexed, err := storage.Indexed(f.meta)
 	if err != nil {
 		return nil, err
 	}
@@ -221,16 +216,4 @@ func (f *Folder) OpenLog(o wal.Options) (*wal.WAL, error) {
 		o.Unfit = disk.CopiesOnWrite
 	}
 	return wal.Open(o)
-}
-
-// openState opens the node's checkpoints.
-func (f *Folder) openState() (*store.State, error) {
-	return store.OpenState(f.fs, f.path("state"), f.meta)
-}
-
-// indexed returns the number of the newest segment that had an index file when the last checkpoint
-// was saved. It returns 0 if there was none.
-func (f *Folder) indexed() (segment uint64, err error) {
-	_, err = f.meta.Get(indexedKey, &segment)
-	return segment, err
 }

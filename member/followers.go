@@ -52,7 +52,7 @@ func (e *Engine) withoutFetching(g *group, stalled []raftnode.PeerStatus) []raft
 
 // problems returns the problems of the cluster that this node knows of.
 func (e *Engine) problems() []nodestatus.Problem {
-	problems := append(e.damageProblems(), e.spaceProblems()...)
+	problems := e.keeper.Problems()
 	for _, g := range e.groups {
 		g.mu.Lock()
 		v, stalled := g.verdict, g.stalled
@@ -60,7 +60,7 @@ func (e *Engine) problems() []nodestatus.Problem {
 		if v.Differ != nil {
 			problems = append(problems, nodestatus.Problem{Reason: v1alpha1.EventReplicasDiffer, Group: g.id.String(), Message: e.difference(v)})
 		}
-		if since := g.fetched.Load(); since != 0 && e.c.Mono()-time.Duration(since) >= stalledAfter {
+		if since := e.keeper.LastFetched(g.id); since != 0 && e.c.Mono()-since >= stalledAfter {
 			problems = append(problems, nodestatus.Problem{Reason: v1alpha1.EventReplicaStalled, Group: g.id.String(),
 				Message: fmt.Sprintf("%s needs a snapshot, but has received nothing for %v: start all nodes, and check their logs and disks", e.nodeName(e.id), stalledAfter)})
 		}

@@ -37,16 +37,10 @@ type group struct {
 	dirty atomic.Bool // set if the raft loop should check for something to send or propose
 	// committed is the highest commit index that another node has reported.
 	committed atomic.Uint64
-	// dropped is set each time this node drops a raft message because its disk is full. It is the
-	// index of the first entry in that message that contains a publish.
-	dropped atomic.Uint64
 	// lost is normally 0. If the group's checkpoint is damaged, lost is the raft index at which that
 	// checkpoint was taken. It returns to 0 when the state has been fetched from another node.
-	lost atomic.Uint64
-	// fetched is the time (EngineConfig.Mono) at which this node last made progress in fetching a
-	// snapshot. It is 0 if no snapshot is needed.
-	fetched atomic.Int64
-	phase   atomic.Int32 // phaseRunning, unless a snapshot is being installed
+	lost  atomic.Uint64
+	phase atomic.Int32 // phaseRunning, unless a snapshot is being installed
 
 	mu      sync.Mutex // guards the fields below; after laterLocked, release it with group.unlock
 	calls   []func()   // the functions to call after mu is released; see laterLocked

@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"slices"
 
+	"github.com/wiber/wiber/member/internal/storage"
 	"github.com/wiber/wiber/raftnode"
 	"github.com/wiber/wiber/raftnode/transport"
 	"github.com/wiber/wiber/topics"
@@ -143,7 +144,7 @@ func (e *Engine) checkBatches(g *group, from uint64, batches []topics.StreamReco
 
 // checkSnapshot returns an error if a snapshot from another node, which ends after the last applied
 // entry, lacks entries of this node.
-func (e *Engine) checkSnapshot(g *group, from uint64, state stateMachine) (err error) {
+func (e *Engine) checkSnapshot(g *group, from uint64, state storage.State) (err error) {
 	g.mu.Lock()
 	defer g.unlock()
 	switch later := state.(type) {

@@ -9,6 +9,7 @@ import (
 	"syscall"
 	"time"
 
+	"github.com/wiber/wiber/member/internal/storage"
 	"github.com/wiber/wiber/member/internal/watchdog"
 	"github.com/wiber/wiber/raftnode"
 	"github.com/wiber/wiber/raftnode/wal"
@@ -284,11 +285,8 @@ func (n *node) settleLoop(ctx context.Context, e *Engine) error {
 			return err
 		case more:
 			n.wakeSettle()
-		case e.throttled(), e.settling.taken != nil:
-			// Try again soon. Either transfers are waiting for their rate limit, or a checkpoint
-			// cannot be saved yet because the commit index on disk is still below the checkpoint's
-			// index.
-			soon.Reset(throttlePause)
+		case e.keeper.Waiting():
+			soon.Reset(storage.RetryPause)
 		}
 	}
 }

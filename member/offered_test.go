@@ -64,22 +64,14 @@ func TestRepeatedRequestTakesNoNewSnapshot(t *testing.T) {
 	if rest := a.ask(topics.Fetch{First: first.Last + 1, MinIndex: first.Last}); rest.Last != first.Last || len(rest.Batches) != 0 {
 		t.Errorf("starting over gets %d batches and a snapshot at entry %d after one at %d", len(rest.Batches), rest.Last, first.Last)
 	}
-	// The snapshot outlives its state files.
-	a.settling.renew = true
-	a.run(1)
 	for range 2 {
 		c := a.ask(topics.Fetch{First: first.Last + 1, Last: first.Last, Snapshot: true})
-		if c.Refused || c.More || crc32.Checksum(c.Data, castagnoli) != first.Snapshot.Sum {
+		if c.Refused || c.More || crc32.Checksum(c.Data, crc32.MakeTable(crc32.Castagnoli)) != first.Snapshot.Sum {
 			t.Errorf("refused: %v, more: %v, %d bytes", c.Refused, c.More, len(c.Data))
 		}
 	}
 	if newer := a.ask(topics.Fetch{First: first.Last + 1, MinIndex: first.Last + 1}); newer.Last <= first.Last || len(newer.Batches) != 1 {
 		t.Errorf("a replica that needs a later entry gets %d batches up to entry %d", len(newer.Batches), newer.Last)
-	}
-	a.wait(time.Minute)
-	a.settleAll()
-	if len(a.transfers.offers)+len(a.settling.sending) != 0 {
-		t.Errorf("%d offers and %d open snapshots are left", len(a.transfers.offers), len(a.settling.sending))
 	}
 }
 

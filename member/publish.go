@@ -230,7 +230,7 @@ func (e *Engine) RequestCut(s topics.Stream, offset uint64, done func(topics.Res
 	g := e.shard(s)
 	cut, err := g.reader.CutBefore(s, offset)
 	if err != nil {
-		done(topics.Result{}, e.readFailed(g, err))
+		done(topics.Result{}, e.keeper.ReadFailed(g.id, err))
 		return
 	}
 	e.submitAndApply(g.id, topics.NewTrim(cut), done)

@@ -108,7 +108,7 @@ func (e *Engine) Barrier(ctx context.Context, consistency wire.Consistency, inde
 	over := new(atomic.Bool)
 	defer over.Store(true)
 	for _, i := range indexes {
-		if err := e.checkDropped(raftnode.GroupID(i.Group), consistency, i.Index); err != nil {
+		if err := e.keeper.CheckDropped(raftnode.GroupID(i.Group), consistency, i.Index); err != nil {
 			return 0, err
 		}
 		signal := func() { done <- struct{}{} }
@@ -174,7 +174,7 @@ func (e *Engine) Seek(s topics.Stream, ts uint64) (uint64, error) {
 		return 0, backend.ErrTopicGone
 	}
 	offset, err := g.reader.OffsetAt(s, ts)
-	return offset, e.readFailed(g, err)
+	return offset, e.keeper.ReadFailed(g.id, err)
 }
 
 // Read implements backend.Reader.
@@ -184,7 +184,7 @@ func (e *Engine) Read(s topics.Stream, from uint64, maxBytes int) ([]topics.Stor
 		return nil, backend.ErrTopicGone
 	}
 	batches, err := g.reader.Read(s, from, maxBytes)
-	return batches, e.readFailed(g, err)
+	return batches, e.keeper.ReadFailed(g.id, err)
 }
 
 // ReadAtMost is like Read, but returns at most maxBytes. The only exception is that it returns the
@@ -195,7 +195,7 @@ func (e *Engine) ReadAtMost(s topics.Stream, from uint64, maxBytes int) ([]topic
 		return nil, backend.ErrTopicGone
 	}
 	batches, err := g.reader.ReadAtMost(s, from, maxBytes)
-	return batches, e.readFailed(g, err)
+	return batches, e.keeper.ReadFailed(g.id, err)
 }
 
 // BytesAt returns how many bytes have to be read to get the message at an offset, or 0 if that is
@@ -223,7 +223,7 @@ func (e *Engine) ReadBack(s topics.Stream, until uint64, maxBytes int) ([]topics
 		return nil, backend.ErrTopicGone
 	}
 	batches, err := g.reader.ReadBack(s, until, maxBytes)
-	return batches, e.readFailed(g, err)
+	return batches, e.keeper.ReadFailed(g.id, err)
 }
 
 // streamGroup returns the group of a stream's shard, or false if the stream does not exist.

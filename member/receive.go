@@ -40,7 +40,7 @@ func (e *Engine) Receive(from uint64, m transport.Message) {
 	case transport.KindClosed:
 		err = e.receiveClosed(g, m.Body)
 	case transport.KindFetch, transport.KindChunk:
-		e.receiveTransfer(from, m)
+		e.keeper.Receive(from, m)
 	case transport.KindConfirm:
 		err = e.receiveConfirm(from, m.Body)
 	case transport.KindLineage:
@@ -147,7 +147,7 @@ func (e *Engine) firstReceipts(g *group, results []topics.Result) {
 			continue
 		}
 		if err != nil {
-			e.limited.Error("cannot read the first receipt of a duplicate", g.id.Attr(), "offset", r.Offset, "err", e.readFailed(g, err))
+			e.limited.Error("cannot read the first receipt of a duplicate", g.id.Attr(), "offset", r.Offset, "err", e.keeper.ReadFailed(g.id, err))
 			r.Code, r.Duplicate = topics.Unreadable, false
 			continue
 		}

@@ -243,7 +243,7 @@ func TestMessagesWithUnknownOffsetsAreUnreadableUntilTheyExpire(t *testing.T) {
 		m.run(2)
 		_, lost := m.Read(s, 1, 1)
 		_, later := m.Read(s, 2, 1)
-		if p := m.problems(); lost == nil || later != nil || len(p) != 1 || !strings.Contains(p[0].Message, unplacedReason) {
+		if p := m.problems(); lost == nil || later != nil || len(p) != 1 || !strings.Contains(p[0].Message, "the offsets of some messages cannot be determined") {
 			t.Fatalf("%v; %v; problems: %v", lost, later, p)
 		}
 	}

@@ -129,7 +129,7 @@ func (c *engines) until(what string, each func(), done func() bool) {
 		for _, n := range c.nodes {
 			n.Tick()
 			n.Release()
-			if n.settling.taken != nil { // sync the commit index, as an idle append loop does
+			if n.keeper.Waiting() { // sync the commit index, as an idle append loop does
 				if err := n.log.Idle(); err != nil {
 					c.t.Fatal(err)
 				}
@@ -299,8 +299,8 @@ func TestNodeWithANewFolderReplacesTheOldOne(t *testing.T) {
 
 	// Stop n1, so that a majority needs the new n3. Also restart n2, which must get the new
 	// configuration from its checkpoint.
-	if m, ok := n2.settling.state.Manifest(0); !ok || m.Applied < replaced {
-		t.Errorf("n2 has no checkpoint since the replacement, only at entry %d", m.Applied)
+	if saved := n2.keeper.Checkpointed(raftnode.Catalogue); saved < replaced {
+		t.Errorf("n2 has no checkpoint since the replacement, only at entry %d", saved)
 	}
 	c.stop(n1)
 	c.start("n2", m, c.stop(n2))

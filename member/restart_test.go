@@ -15,6 +15,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/wiber/wiber/member/internal/storage"
 	"github.com/wiber/wiber/raftnode/vfs"
 	"github.com/wiber/wiber/raftnode/vfs/vfstest"
 	"github.com/wiber/wiber/topics"
@@ -179,7 +180,7 @@ func TestMissingOldSegmentsAreFetched(t *testing.T) {
 		x.await(func() bool {
 			meta, err := store.OpenMeta(vfs.OS{}, filepath.Join(c.Spec.DataRoot, id, nodefile.Name))
 			must(t, err)
-			indexed, err := (&Folder{meta: meta}).indexed()
+			indexed, err := storage.Indexed(meta)
 			return err == nil && indexed > 1
 		})
 	}

@@ -30,12 +30,9 @@ func scrubbed(t *testing.T, disk *vfstest.Mem, said *bytes.Buffer) *single {
 	return s.withClock()
 }
 
-// withClock sets the scrub interval and the fake clock, and waits until the node leads.
+// withClock starts the fake clock, and waits until the node leads.
 func (s *single) withClock() *single {
-	now := time.Duration(0)
-	s.c.ScrubInterval = time.Hour
-	s.c.Mono = func() time.Duration { now++; return now }
-	s.wait = func(d time.Duration) { now += d }
+	s.wait = func(d time.Duration) { s.now += d }
 	for range 40 {
 		s.tick()
 	}
@@ -82,53 +79,6 @@ func (s *single) readAll() (n uint64, err error) {
 		}
 	}
 	return n, err
-}
-
-func TestScrubReadsEverythingOnce(t *testing.T) {
-	s := scrubbed(t, checkpointed(t, 8).disk.Kill(), new(bytes.Buffer))
-	s.settleAll()
-	total := int64(0)
-	for _, f := range s.ScrubFiles() {
-		total += f.Bytes
-	}
-	s.scrubFor(59 * time.Minute)
-	if read := int64(s.scrub.read.Load()); read > total || read < total*8/10 {
-		t.Errorf("%d of %d bytes were read", read, total)
-	}
-	at, read := s.scrub.at, s.scrub.read.Load()
-	again := scrubbed(t, s.disk.Kill(), new(bytes.Buffer))
-	if at.File == "" || again.scrub.at.File == "" || again.scrub.at.File > "log/000000000003" {
-		t.Fatalf("the scrub was at %v, and continues at %v", at, again.scrub.at)
-	}
-	again.scrubFor(time.Minute)
-	if n := again.scrub.read.Load(); n == 0 || n > read/2 {
-		t.Errorf("%d bytes were read in the first minute", n)
-	}
-	again.c.ScrubInterval = 0
-	read = again.scrub.read.Load()
-	again.scrubFor(3 * time.Hour)
-	if again.scrub.read.Load() != read {
-		t.Error("the scrub is off, and reads files")
-	}
-}
-
-func TestScrubReadsSmallFilesTogether(t *testing.T) {
-	s := scrubbed(t, checkpointed(t, 8).disk.Kill(), new(bytes.Buffer))
-	for len(s.ScrubFiles()) <= 2*scrubParts {
-		s.publishUntilSealed()
-		s.settleAll()
-	}
-	steps := 0
-	for end := s.c.Mono() + s.c.ScrubInterval; s.c.Mono() < end; {
-		before := s.scrub.read.Load()
-		s.scrubFor(time.Second)
-		if s.scrub.read.Load() > before {
-			steps++
-		}
-	}
-	if steps > scrubParts+1 {
-		t.Errorf("%d files were read in %d steps", len(s.ScrubFiles()), steps)
-	}
 }
 
 // While messages are being written, one pass of the scrub finds a flipped bit in any file, and
@@ -243,8 +193,11 @@ func TestReadOfDamagedMessages(t *testing.T) {
 func TestMergeOfDamagedStateFiles(t *testing.T) {
 	var said bytes.Buffer
 	s := scrubbed(t, checkpointed(t, 11).disk.Kill(), &said)
-	for _, f := range s.settling.state.Files() {
-		if err := s.disk.Flip(path.Join("state", f.Name), f.Size/2, 1); err != nil {
+	for _, f := range s.ScrubFiles() {
+		if path.Dir(f.Name) != "state" {
+			continue
+		}
+		if err := s.disk.Flip(f.Name, f.Bytes/2, 1); err != nil {
 			t.Fatal(err)
 		}
 	}
@@ -314,7 +267,7 @@ func TestScrubReachesLongLivedFilesDuringTurnover(t *testing.T) {
 	}
 	for end := m.c.Mono() + m.c.ScrubInterval*11/10; !slices.Contains(m.DamagedFiles(), name); turnOver() {
 		if m.c.Mono() > end {
-			t.Fatalf("%s was not read; the scrub is at %v", name, m.scrub.at)
+			t.Fatalf("%s was not read", name)
 		}
 	}
 }

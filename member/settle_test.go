@@ -5,6 +5,7 @@ import (
 	"testing"
 	"testing/synctest"
 
+	"github.com/wiber/wiber/raftnode"
 	"github.com/wiber/wiber/timesvc"
 )
 
@@ -25,7 +26,7 @@ func TestCheckpointIsSavedSoonAfterItsCommit(t *testing.T) {
 			s.tick()
 		}
 		s.idle()
-		if err := <-done; err != nil || s.checkpointed(s.groups[0]) == 0 {
+		if err := <-done; err != nil || s.keeper.Checkpointed(raftnode.Catalogue) == 0 {
 			t.Errorf("the checkpoint is not saved: %v", err)
 		}
 	})

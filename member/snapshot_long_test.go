@@ -5,6 +5,7 @@ package member
 import (
 	"crypto/rand"
 	"fmt"
+	"path"
 	"runtime"
 	"runtime/debug"
 	"runtime/metrics"
@@ -139,9 +140,10 @@ func TestSnapshotsNeedLittleMemory(t *testing.T) {
 		t.Errorf("n3 remembers %d of %d ids", remembered, ids)
 	}
 	var state int64
-	for group := range uint64(2) {
-		saved, _ := n3.settling.state.Manifest(group)
-		state += saved.Files[0].Size
+	for _, f := range n3.ScrubFiles() {
+		if path.Dir(f.Name) == "state" {
+			state += f.Bytes
+		}
 	}
 	t.Logf("snapshots of %d MB take %d MB of heap on the source and the receiver together", state/1e6, grown/1e6)
 	if grown > state/2 {

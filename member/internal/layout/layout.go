@@ -46,6 +46,7 @@ type Layout struct {
 	founders []uint64
 	shards   int
 	groups   []raftnode.GroupID
+	held     []raftnode.GroupID
 }
 
 // New returns the layout of a cluster that was formed from the nodes, which it takes over.
@@ -57,6 +58,7 @@ func New(nodes []Node, shards int) *Layout {
 	for s := range shards {
 		l.groups = append(l.groups, raftnode.Shard(s))
 	}
+	l.held = l.groups
 	return l
 }
 
@@ -79,6 +81,13 @@ func (l *Layout) With(catalogue []topics.Node) *Layout {
 	return next
 }
 
+// Holding returns the layout of a node that has replicas of only these groups, in ascending order.
+func (l *Layout) Holding(groups ...raftnode.GroupID) *Layout {
+	next := *l
+	next.held = groups
+	return &next
+}
+
 // Nodes returns all nodes, in the order of the cluster file.
 func (l *Layout) Nodes() Nodes { return l.nodes }
 
@@ -97,7 +106,6 @@ func (l *Layout) Name(id uint64) string {
 	n, _ := l.Node(id)
 	return n.Name
 }
-
 
 // Founders returns the voters that a group had before the first entry of its log.
 func (l *Layout) Founders(raftnode.GroupID) []uint64 { return l.founders }
@@ -118,8 +126,11 @@ func (l *Layout) GroupOfConsumers(name string) raftnode.GroupID {
 // Replicas returns the nodes that have a replica of a group. Every node has every group.
 func (l *Layout) Replicas(raftnode.GroupID) Nodes { return l.nodes }
 
+// Groups returns all groups of the cluster, in ascending order.
+func (l *Layout) Groups() []raftnode.GroupID { return l.groups }
+
 // Held returns the groups of which this node has a replica, in ascending order.
-func (l *Layout) Held() []raftnode.GroupID { return l.groups }
+func (l *Layout) Held() []raftnode.GroupID { return l.held }
 
 func (l *Layout) find(match func(Node) bool) (Node, bool) {
 	if i := slices.IndexFunc(l.nodes, match); i >= 0 {

@@ -1,4 +1,4 @@
-package member
+package storage
 
 import (
 	"errors"
@@ -74,17 +74,6 @@ func (d *damages) addUnserved(g raftnode.GroupID) {
 	}
 }
 
-// handOver gives up the leadership of the groups in which reads have failed. The raft loop calls it.
-func (d *damages) handOver(host *raftnode.Host) {
-	d.mu.Lock()
-	groups := d.unserved
-	d.unserved = nil
-	d.mu.Unlock()
-	for _, g := range groups {
-		host.HandOver(g)
-	}
-}
-
 // damageOf returns the damage that err describes. ok is false if err is not about damaged data.
 func damageOf(err error) (d damage, ok bool) {
 	var log *wal.CorruptError
@@ -100,21 +89,35 @@ func damageOf(err error) (d damage, ok bool) {
 
 // noteDamage records that a file is damaged. It logs an error unless the file was already known to
 // be damaged.
-func (e *Engine) noteDamage(name string, d damage) {
-	if e.scrub.damages.add(name, d) {
-		e.c.Logger.Error("a file is damaged; see docs/troubleshooting/data.md", "file", name, "offset", d.Offset, "reason", d.Reason)
-		e.c.WakeSettle()
+func (k *Keeper) noteDamage(name string, d damage) {
+	if k.scrub.damages.add(name, d) {
+		k.c.Logger.Error("a file is damaged; see docs/troubleshooting/data.md", "file", name, "offset", d.Offset, "reason", d.Reason)
+		k.c.WakeSettle()
 	}
 }
 
-// readFailed is readError for the reads that other nodes cannot do while this one leads the group:
+// ReadFailed is ReadError for the reads that other nodes cannot do while this one leads the group:
 // those of Kafka clients, of the first receipts of duplicates, and of retention. After damage, the
 // node therefore hands the group over.
-func (e *Engine) readFailed(g *group, err error) error {
-	if _, _, ok := damagedFile(err); ok {
-		e.scrub.damages.addUnserved(g.id)
+func (k *Keeper) ReadFailed(id raftnode.GroupID, err error) error {
+	if err == nil {
+		return nil
 	}
-	return e.readError(e.explainFreed(g, err))
+	if _, _, ok := damagedFile(err); ok {
+		k.scrub.damages.addUnserved(id)
+	}
+	return k.ReadError(k.explainFreed(k.byID[uint64(id)], err))
+}
+
+// TakeUnserved returns the groups in which reads have failed since its last call. The node must
+// give up their leadership.
+func (k *Keeper) TakeUnserved() []raftnode.GroupID {
+	d := &k.scrub.damages
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	groups := d.unserved
+	d.unserved = nil
+	return groups
 }
 
 // damagedFile returns the file of the log whose damage has caused a read error, if any.
@@ -128,44 +131,44 @@ func damagedFile(err error) (name string, d damage, ok bool) {
 	return "", d, false
 }
 
-// readError converts the error of a read into an error for the client. If err shows that a file is
-// damaged, readError records the damage and advises the client to read from another node.
-func (e *Engine) readError(err error) error {
+// ReadError converts the error of a read into an error for the client. If err shows that a file is
+// damaged, ReadError records the damage and advises the client to read from another node.
+func (k *Keeper) ReadError(err error) error {
 	name, d, ok := damagedFile(err)
 	if !ok {
 		return err
 	}
-	e.noteDamage(name, d)
+	k.noteDamage(name, d)
 	advice := "read them from another node"
-	if len(e.member.Nodes) == 1 {
+	if k.alone() {
 		advice = "there is no other copy in the cluster"
 		if path.Ext(name) == ".idx" {
 			advice = "try again when the node has rebuilt the file"
 		}
 	}
-	return wire.Errorf(wire.Internal, "the copy of these messages on node %s is damaged (%s): %s", e.nodeName(e.id), name, advice)
+	return wire.Errorf(wire.Internal, "the copy of these messages on node %s is damaged (%s): %s", k.nodeName(k.c.ID), name, advice)
 }
 
 // confirmDamage rechecks the files with unconfirmed damage: those that readers have reported, and
 // those that were recorded before the node started.
-func (e *Engine) confirmDamage(files []ScrubFile) error {
-	found := e.scrub.damages.all()
+func (k *Keeper) confirmDamage(files []ScrubFile) error {
+	found := k.scrub.damages.all()
 	for _, name := range slices.Sorted(maps.Keys(found)) {
 		i := slices.IndexFunc(files, func(f ScrubFile) bool { return f.Name == name })
 		if found[name].confirmed {
 			continue
 		}
 		if i < 0 { // it was freed after the report
-			e.scrub.damages.remove(name)
+			k.scrub.damages.remove(name)
 			continue
 		}
 		_, err := files[i].check(0, math.MaxInt64/2)
 		if err != nil {
-			err = e.foundDamage(name, err)
+			err = k.foundDamage(name, err)
 		} else {
-			e.scrub.damages.remove(name)
-			e.c.Logger.Info("a file is no longer damaged", "file", name)
-			err = e.saveScrub()
+			k.scrub.damages.remove(name)
+			k.c.Logger.Info("a file is no longer damaged", "file", name)
+			err = k.saveScrub()
 		}
 		if err != nil {
 			return err
@@ -175,47 +178,52 @@ func (e *Engine) confirmDamage(files []ScrubFile) error {
 }
 
 // DamagedFiles returns the damaged files that are still in use, by their paths in the node's folder.
-func (e *Engine) DamagedFiles() []string { return slices.Sorted(maps.Keys(e.scrub.damages.all())) }
+func (k *Keeper) DamagedFiles() []string { return slices.Sorted(maps.Keys(k.scrub.damages.all())) }
+
+// Problems returns the problems of this node's files and disk.
+func (k *Keeper) Problems() []nodestatus.Problem {
+	return append(k.damageProblems(), k.spaceProblems()...)
+}
 
 // damageProblems returns a problem for each damaged file.
-func (e *Engine) damageProblems() (problems []nodestatus.Problem) {
-	found, node := e.scrub.damages.all(), e.nodeName(e.id)
+func (k *Keeper) damageProblems() (problems []nodestatus.Problem) {
+	found, node := k.scrub.damages.all(), k.nodeName(k.c.ID)
 	for _, name := range slices.Sorted(maps.Keys(found)) {
 		d := found[name]
-		text := fmt.Sprintf("%s on node %s is damaged at offset %d: %s; %s", name, node, d.Offset, d.Reason, e.damageAdvice(name))
+		text := fmt.Sprintf("%s on node %s is damaged at offset %d: %s; %s", name, node, d.Offset, d.Reason, k.damageAdvice(name))
 		problems = append(problems, nodestatus.Problem{Reason: v1alpha1.EventDataDamaged, File: name, Message: text})
 	}
 	return problems
 }
 
 // damageAdvice returns what to do about a damaged file.
-func (e *Engine) damageAdvice(file string) string {
+func (k *Keeper) damageAdvice(file string) string {
 	switch {
-	case len(e.member.Nodes) > 1:
+	case !k.alone():
 		return "the node replaces it with messages from the other nodes, which must be running; check the disk"
 	case path.Ext(file) == ".idx":
-		return fmt.Sprintf("the node rebuilds it from its segment; if this lasts, see the log of %s", e.nodeName(e.id))
+		return fmt.Sprintf("the node rebuilds it from its segment; if this lasts, see the log of %s", k.nodeName(k.c.ID))
 	}
 	return "there is no other copy in the cluster: restore its topics from a backup into a new cluster"
 }
 
 // logIsWhole reports whether the log still has all entries of every group, which means that the
 // beginning of the log has not been freed.
-func (e *Engine) logIsWhole() bool {
-	return !slices.ContainsFunc(e.groups, func(g *group) bool { return e.log.Group(uint64(g.id)).Base() > 0 })
+func (k *Keeper) logIsWhole() bool {
+	return !slices.ContainsFunc(k.groups, func(g *replica) bool { return k.log.Group(uint64(g.id)).Base() > 0 })
 }
 
 // archiveUnindexed handles index files that are missing at startup. If the beginning of the log has
 // been freed, a replay cannot create them again. archiveUnindexed then moves their segments to
-// the archive and records the damage, so that Engine.repair rebuilds the files.
-func (e *Engine) archiveUnindexed() error {
-	saved, err := e.c.Folder.indexed()
-	if sealed := e.log.Sealed(); err == nil && len(sealed) > 0 && sealed[0].Number <= saved && !e.logIsWhole() {
-		err = e.log.Commit(wal.Change{Archive: saved})
+// the archive and records the damage, so that Keeper.repair rebuilds the files.
+func (k *Keeper) archiveUnindexed() error {
+	saved, err := Indexed(k.c.Meta)
+	if sealed := k.log.Sealed(); err == nil && len(sealed) > 0 && sealed[0].Number <= saved && !k.logIsWhole() {
+		err = k.log.Commit(wal.Change{Archive: saved})
 	}
-	for _, s := range e.log.Segments() {
+	for _, s := range k.log.Segments() {
 		if s.Lost != nil {
-			e.noteDamage(vfs.Join("log", path.Base(s.Lost.Segment)), damage{s.Lost.Offset, s.Lost.Err.Error(), true})
+			k.noteDamage(vfs.Join("log", path.Base(s.Lost.Segment)), damage{s.Lost.Offset, s.Lost.Err.Error(), true})
 		}
 	}
 	return err
@@ -223,34 +231,34 @@ func (e *Engine) archiveUnindexed() error {
 
 // countRebuiltIndexes finds the index files that are damaged or missing at startup. Settle will
 // create them again from their segments, so each one is counted as a repaired file.
-func (e *Engine) countRebuiltIndexes() error {
-	saved, err := e.c.Folder.indexed()
-	if err != nil || e.c.ReadOnly {
+func (k *Keeper) countRebuiltIndexes() error {
+	saved, err := Indexed(k.c.Meta)
+	if err != nil || k.c.ReadOnly {
 		return err
 	}
-	for _, s := range e.log.Sealed() {
+	for _, s := range k.log.Sealed() {
 		name := s.IndexName()
-		damaged := slices.ContainsFunc(e.log.Recovered().DamagedIndexes, func(c *wal.CorruptError) bool { return path.Base(c.Segment) == name })
+		damaged := slices.ContainsFunc(k.log.Recovered().DamagedIndexes, func(c *wal.CorruptError) bool { return path.Base(c.Segment) == name })
 		if damaged || s.Number <= saved {
-			e.storage.repaired(vfs.Join("log", name))
+			k.counters.repaired(vfs.Join("log", name))
 		}
 	}
 	return nil
 }
 
 // loseState moves the files of a damaged checkpoint aside. The checkpoint's group then starts with
-// an empty state, and fetches the state from another node. In a cluster of one node that is
-// impossible, so loseState returns the damage as an error.
-func (e *Engine) loseState(damaged *store.CorruptError) error {
-	if len(e.member.Nodes) == 1 {
+// an empty state, and fetches the state from another node. If the group has no other replica, that
+// is impossible, so loseState returns the damage as an error.
+func (k *Keeper) loseState(damaged *store.CorruptError) error {
+	id := raftnode.GroupID(damaged.Group)
+	if k.copies(id) == 1 {
 		return damaged
 	}
-	files, err := e.settling.state.SetAside(damaged.Group, false)
+	files, err := k.settling.state.SetAside(damaged.Group, false)
 	if err != nil {
 		return errors.Join(damaged, err)
 	}
-	id := raftnode.GroupID(damaged.Group)
-	e.settling.damaged[id] = vfs.Join("state", path.Base(damaged.File))
-	e.c.Logger.Error("a checkpoint is damaged; moving its files aside and fetching the state from another node; check the disk", id.Attr(), "files", files, "err", damaged)
+	k.settling.damaged[id] = vfs.Join("state", path.Base(damaged.File))
+	k.c.Logger.Error("a checkpoint is damaged; moving its files aside and fetching the state from another node; check the disk", id.Attr(), "files", files, "err", damaged)
 	return nil
 }

@@ -1,4 +1,4 @@
-package member
+package storage
 
 import (
 	"cmp"
@@ -15,7 +15,7 @@ import (
 )
 
 // scrubbing is the state of the scrub, which looks for data that the disk has damaged. Once per
-// EngineConfig.ScrubInterval, the scrub reads all segments, including the active one, and all index
+// Config.ScrubInterval, the scrub reads all segments, including the active one, and all index
 // files and state files. Files are identified by their paths in the node's folder.
 //
 // A pass is one reading of all files, done in many small steps. It takes the files in descending
@@ -35,7 +35,7 @@ type scrubbing struct {
 // scrubStep records when a step of the scrub ran and how much it read. The time of the next step is
 // computed from this (see due).
 type scrubStep struct {
-	at    time.Duration // when the step ran, on the clock EngineConfig.Mono
+	at    time.Duration // when the step ran, on the clock Config.Mono
 	read  int64         // how many bytes the step read
 	total int64         // size of all files at that time
 }
@@ -78,67 +78,70 @@ type ScrubFile struct {
 }
 
 // startScrub loads the scrub's position and the list of damaged files.
-func (e *Engine) startScrub() error {
-	for _, index := range e.log.Recovered().DamagedIndexes {
-		e.c.Logger.Error("an index file is damaged; moving it aside and creating it again; check the disk", "file", index.Segment+".damaged", "offset", index.Offset, "reason", index.Err)
+func (k *Keeper) startScrub() error {
+	for _, index := range k.log.Recovered().DamagedIndexes {
+		k.c.Logger.Error("an index file is damaged; moving it aside and creating it again; check the disk", "file", index.Segment+".damaged", "offset", index.Offset, "reason", index.Err)
 	}
 	var saved savedScrub
-	if _, err := e.c.Folder.meta.Get(scrubKey, &saved); err != nil {
+	if _, err := k.c.Meta.Get(scrubKey, &saved); err != nil {
 		return err
 	}
-	e.scrub.at = saved.Next
-	e.scrub.damages.files = make(map[string]damage)
-	for _, f := range e.log.Files() {
+	k.scrub.at = saved.Next
+	k.scrub.damages.files = make(map[string]damage)
+	for _, f := range k.log.Files() {
 		name := vfs.Join("log", f.Name)
 		if d, ok := saved.Damaged[name]; ok {
 			d.confirmed = d.Reason == unplacedReason // no checksum shows this
-			e.scrub.damages.files[name] = d
+			k.scrub.damages.files[name] = d
 		}
 	}
-	for _, c := range e.log.Recovered().DamagedSegments {
-		e.noteDamage(vfs.Join("log", path.Base(c.Segment)), damage{Offset: c.Offset, Reason: c.Err.Error()})
+	for _, c := range k.log.Recovered().DamagedSegments {
+		k.noteDamage(vfs.Join("log", path.Base(c.Segment)), damage{Offset: c.Offset, Reason: c.Err.Error()})
 	}
 	return nil
 }
 
 // Scrub does one step of the scrub, if it is due, and returns how long to wait before calling Scrub
 // again. After an error the process must exit.
-func (e *Engine) Scrub() (pause time.Duration, err error) {
-	files := e.ScrubFiles()
-	if err := e.confirmDamage(files); err != nil {
+func (k *Keeper) Scrub() (pause time.Duration, err error) {
+	files := k.ScrubFiles()
+	if err := k.confirmDamage(files); err != nil {
 		return 0, err
 	}
-	now, total := e.c.Mono(), int64(0)
+	now, total := k.c.Mono(), int64(0)
 	for _, f := range files {
 		total += f.Bytes
 	}
-	if e.c.ScrubInterval == 0 {
+	if k.c.ScrubInterval == 0 {
 		return scrubLook, nil
 	}
-	if due := e.scrub.last.due(total, e.c.ScrubInterval); now >= due {
-		read, err := e.scrubPart(files, min(scrubBytes, total/scrubParts))
+	if due := k.scrub.last.due(total, k.c.ScrubInterval); now >= due {
+		read, err := k.scrubPart(files, min(scrubBytes, total/scrubParts))
 		if err != nil {
 			return 0, err
 		}
-		e.scrub.last = scrubStep{at: max(due, now-time.Second), read: read, total: total}
-		if e.scrub.saved == 0 || now-e.scrub.saved >= scrubSave {
-			if err := e.saveScrub(); err != nil {
+		k.scrub.last = scrubStep{at: max(due, now-time.Second), read: read, total: total}
+		if k.scrub.saved == 0 || now-k.scrub.saved >= scrubSave {
+			if err := k.saveScrub(); err != nil {
 				return 0, err
 			}
 		}
 	}
-	return min(max(e.scrub.last.due(total, e.c.ScrubInterval)-now, 0), scrubLook), nil
+	return min(max(k.scrub.last.due(total, k.c.ScrubInterval)-now, 0), scrubLook), nil
 }
 
+// Scrubbed returns how many bytes Scrub has read.
+func (k *Keeper) Scrubbed() uint64 { return k.scrub.read.Load() }
+
 // ScrubFiles returns the files that Scrub checks, in the order of a pass.
-func (e *Engine) ScrubFiles() []ScrubFile {
+func (k *Keeper) ScrubFiles() []ScrubFile {
 	var files []ScrubFile
-	for _, f := range e.log.Files() {
-		files = append(files, ScrubFile{vfs.Join("log", f.Name), f.Bytes, func(from, n int64) (int64, error) { return e.log.Check(f.Name, from, n) }})
+	for _, f := range k.log.Files() {
+		files = append(files, ScrubFile{vfs.Join("log", f.Name), f.Bytes, func(from, n int64) (int64, error) { return k.log.Check(f.Name, from, n) }})
 	}
-	state := e.settling.state
+	state := k.settling.state
 	for _, f := range state.Files() {
-		if len(e.settling.damaged) > 0 {
+		if len(k.settling.damaged) > 0 {
 			break // skip the state files until those found damaged at startup have been replaced
 		}
 		files = append(files, ScrubFile{vfs.Join("state", f.Name), f.Size, func(from, n int64) (int64, error) { return state.Check(f, from, n) }})
@@ -149,9 +152,9 @@ func (e *Engine) ScrubFiles() []ScrubFile {
 
 // scrubPart checks at least n bytes, across files if necessary, and returns the number of bytes
 // checked.
-func (e *Engine) scrubPart(files []ScrubFile, n int64) (read int64, err error) {
+func (k *Keeper) scrubPart(files []ScrubFile, n int64) (read int64, err error) {
 	for read == 0 || read < n {
-		next, err := e.scrubNext(files, n-read)
+		next, err := k.scrubNext(files, n-read)
 		if err != nil {
 			return 0, err
 		}
@@ -161,14 +164,14 @@ func (e *Engine) scrubPart(files []ScrubFile, n int64) (read int64, err error) {
 }
 
 // scrubNext checks about n bytes of a single file, and returns the number of bytes checked.
-func (e *Engine) scrubNext(files []ScrubFile, n int64) (read int64, err error) {
-	at := &e.scrub.at
+func (k *Keeper) scrubNext(files []ScrubFile, n int64) (read int64, err error) {
+	at := &k.scrub.at
 	i := slices.IndexFunc(files, func(f ScrubFile) bool {
 		return f.Name < at.File || f.Name == at.File && at.Offset < f.Bytes
 	})
 	if i < 0 {
 		if at.File != "" {
-			e.c.Logger.Info("checked all files for damage", "damaged", len(e.scrub.damages.all()))
+			k.c.Logger.Info("checked all files for damage", "damaged", len(k.scrub.damages.all()))
 		}
 		i, *at = 0, scrubPosition{}
 	}
@@ -177,7 +180,7 @@ func (e *Engine) scrubNext(files []ScrubFile, n int64) (read int64, err error) {
 		*at = scrubPosition{File: f.Name}
 	}
 	next, err := f.check(at.Offset, n)
-	e.scrub.read.Add(uint64(next - at.Offset))
+	k.scrub.read.Add(uint64(next - at.Offset))
 	switch _, damaged := damageOf(err); {
 	case err == nil:
 		read = next - at.Offset
@@ -189,7 +192,7 @@ func (e *Engine) scrubNext(files []ScrubFile, n int64) (read int64, err error) {
 	}
 	at.Offset = next
 	if err != nil {
-		err = e.foundDamage(f.Name, err)
+		err = k.foundDamage(f.Name, err)
 	}
 	return read, err
 }
@@ -198,36 +201,36 @@ func (e *Engine) scrubNext(files []ScrubFile, n int64) (read int64, err error) {
 // only logged. A damaged state file is replaced by a checkpoint of the whole state. A damaged
 // segment or index file is replaced later (see repairs). Until then, the intact parts of the file
 // can still be read.
-func (e *Engine) foundDamage(name string, err error) error {
+func (k *Keeper) foundDamage(name string, err error) error {
 	d, ok := damageOf(err)
 	if !ok {
-		e.limited.Warn("cannot check a file for damage", "file", name, "err", err)
+		k.c.Limited.Warn("cannot check a file for damage", "file", name, "err", err)
 		return nil
 	}
 	d.confirmed = true
 	switch path.Ext(name) {
 	case ".state":
-		e.c.Logger.Error("a state file is damaged; replacing it with a new checkpoint; check the disk", "file", name, "offset", d.Offset, "reason", d.Reason)
-		e.settling.renew = true
-		e.storage.repaired(name)
+		k.c.Logger.Error("a state file is damaged; replacing it with a new checkpoint; check the disk", "file", name, "offset", d.Offset, "reason", d.Reason)
+		k.settling.renew = true
+		k.counters.repaired(name)
 		return nil
 	case ".idx":
-		if err := e.log.SetIndexAside(path.Base(name)); err != nil {
+		if err := k.log.SetIndexAside(path.Base(name)); err != nil {
 			return err
 		}
 	}
-	e.noteDamage(name, d)
-	return e.saveScrub()
+	k.noteDamage(name, d)
+	return k.saveScrub()
 }
 
 // saveScrub writes the position and the damaged segments to node.json.
-func (e *Engine) saveScrub() error {
-	saved := savedScrub{Next: e.scrub.at, Damaged: e.scrub.damages.all()}
+func (k *Keeper) saveScrub() error {
+	saved := savedScrub{Next: k.scrub.at, Damaged: k.scrub.damages.all()}
 	maps.DeleteFunc(saved.Damaged, func(name string, _ damage) bool { return strings.HasSuffix(name, ".idx") })
-	e.scrub.saved = max(e.c.Mono(), 1)
-	err := e.c.Folder.meta.Update(map[string]any{scrubKey: saved})
+	k.scrub.saved = max(k.c.Mono(), 1)
+	err := k.c.Meta.Update(map[string]any{scrubKey: saved})
 	if errors.Is(err, syscall.ENOSPC) { // node.json is unchanged; a later call will write it
-		e.limited.Warn("cannot save the result of the check for damaged files", "err", err)
+		k.c.Limited.Warn("cannot save the result of the check for damaged files", "err", err)
 		return nil
 	}
 	return err

@@ -1,4 +1,4 @@
-package member
+package storage
 
 import (
 	"errors"
@@ -7,6 +7,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/wiber/wiber/raftnode"
 	"github.com/wiber/wiber/raftnode/vfs"
 	"github.com/wiber/wiber/topics"
 	"github.com/wiber/wiber/topics/store"
@@ -65,8 +66,8 @@ func (s *offeredSnapshot) prepare(from *settling, group, last uint64, chunkBytes
 }
 
 // tendOffers prepares the snapshots of the offers, and drops the offers that are no longer used.
-func (e *Engine) tendOffers() (busy bool) {
-	t, now := &e.transfers, e.c.Mono()
+func (k *Keeper) tendOffers() (busy bool) {
+	t, now := &k.transfers, k.c.Mono()
 	t.offers = slices.DeleteFunc(t.offers, func(o *offer) bool {
 		s := o.snapshot
 		if s == nil {
@@ -75,17 +76,17 @@ func (e *Engine) tendOffers() (busy bool) {
 		if s.ready {
 			return now-o.used > offerTimeout+s.patience
 		}
-		done, err := s.prepare(&e.settling, o.Group, o.Last, e.chunkBytes())
+		done, err := s.prepare(&k.settling, o.Group, o.Last, k.chunkBytes())
 		busy = busy || done
-		o.used, s.patience = now, time.Duration(len(e.member.Nodes))*(now-s.taken)
+		o.used, s.patience = now, time.Duration(k.copies(raftnode.GroupID(o.Group)))*(now-s.taken)
 		if err != nil {
-			e.cannotRead(e.groups[o.Group], err)
+			k.cannotRead(k.byID[o.Group], err)
 			// Leave its request unanswered, so that the replica turns to another node.
 			t.requests = slices.DeleteFunc(t.requests, o.isFor)
 		}
 		return err != nil
 	})
-	e.settling.sending = slices.DeleteFunc(e.settling.sending, func(s *offeredSnapshot) bool {
+	k.settling.sending = slices.DeleteFunc(k.settling.sending, func(s *offeredSnapshot) bool {
 		unused := !slices.ContainsFunc(t.offers, func(o *offer) bool { return o.snapshot == s })
 		if unused {
 			s.files.Close()
@@ -113,11 +114,11 @@ func (t *transfers) roomForSnapshot() bool {
 }
 
 // cannotRead handles an error from reading the data of a transfer, and records any damage.
-func (e *Engine) cannotRead(g *group, err error) {
+func (k *Keeper) cannotRead(g *replica, err error) {
 	if damaged, ok := errors.AsType[*store.CorruptError](err); ok {
-		err = errors.Join(err, e.foundDamage(vfs.Join("state", path.Base(damaged.File)), err))
+		err = errors.Join(err, k.foundDamage(vfs.Join("state", path.Base(damaged.File)), err))
 	}
-	e.limited.Warn("cannot read data for a transfer", g.id.Attr(), "err", e.readError(err))
+	k.c.Limited.Warn("cannot read data for a transfer", g.id.Attr(), "err", k.ReadError(err))
 }
 
 // resume reports whether the snapshot of an offer answers a request that leaves the end of its range
@@ -128,20 +129,10 @@ func (o *offer) resume(r request, now time.Duration) bool {
 	if s == nil || r.Last != 0 || r.First < o.First || r.First > o.Last+1 || r.MinIndex > o.Last {
 		return false
 	}
-	if s.ready && r.First <= o.Last && now-s.taken > offerTimeout+2*s.patience && s.removals != r.g.removed() {
+	if s.ready && r.First <= o.Last && now-s.taken > offerTimeout+2*s.patience && s.removals != r.g.Removed() {
 		return false // the replica may be waiting for batches to expire, because its disk is full
 	}
 	o.First = r.First
 	o.batches = slices.DeleteFunc(o.batches, func(b topics.Located) bool { return b.Index < r.First })
 	return true
-}
-
-// removed returns a number that changes when messages of a group expire or are deleted.
-func (g *group) removed() uint64 {
-	if g.broker == nil {
-		return 0
-	}
-	g.mu.Lock()
-	defer g.mu.Unlock()
-	return g.broker.Removed()
 }

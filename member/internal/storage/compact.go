@@ -1,4 +1,4 @@
-package member
+package storage
 
 import (
 	"cmp"
@@ -26,24 +26,24 @@ const compactionRetry = 5 * time.Second
 // beginCompaction starts a compaction. The parameter all lists all segments, and candidates lists
 // those that may be compacted. If any segment is damaged, the compaction repairs that segment.
 // Otherwise it compacts some of the candidates, provided that enough of their data is dead.
-func (e *Engine) beginCompaction(all, candidates []*usage) {
+func (k *Keeper) beginCompaction(all, candidates []*usage) {
 	c := &compaction{}
-	if i := slices.IndexFunc(all, func(u *usage) bool { return u.damaged && e.c.Mono() >= u.retry }); i >= 0 {
+	if i := slices.IndexFunc(all, func(u *usage) bool { return u.damaged && k.c.Mono() >= u.retry }); i >= 0 {
 		c.victims = all[i : i+1]
-	} else if c.victims = e.mostlyDead(candidates); c.victims == nil {
+	} else if c.victims = k.mostlyDead(candidates); c.victims == nil {
 		return
 	}
-	c.change.AsOf = e.appliedIndexes()
+	c.change.AsOf = k.appliedIndexes()
 	for _, u := range c.victims {
 		c.change.Free = append(c.change.Free, u.Number)
 	}
-	for _, g := range e.groups[1:] {
-		for _, s := range e.spans(uint64(g.id), all, c.victims) {
+	for _, g := range k.shards {
+		for _, s := range k.spans(g, all, c.victims) {
 			c.ranges, c.change.Free = append(c.ranges, s), append(c.change.Free, s.merged...)
 		}
 	}
-	e.reclaim.compaction = c
-	e.nextSpan(c)
+	k.reclaim.compaction = c
+	k.nextSpan(c)
 }
 
 // mostlyDead returns the segments with the largest share of dead bytes, or nil if there are too few
@@ -55,9 +55,9 @@ func (e *Engine) beginCompaction(all, candidates []*usage) {
 // The share of dead bytes is rounded down to a multiple of 10%, so that segments with similar
 // shares, which are often neighbours, are compacted together. The live batches of the returned
 // segments fit into one segment.
-func (e *Engine) mostlyDead(segments []*usage) (victims []*usage) {
+func (k *Keeper) mostlyDead(segments []*usage) (victims []*usage) {
 	var total, dead, best int64
-	room := e.space.roomForCopies()
+	room := k.space.roomForCopies()
 	for _, u := range segments {
 		total += u.Bytes
 		if u.IsStore() && u.dead() <= wal.StoreOverhead {
@@ -67,21 +67,21 @@ func (e *Engine) mostlyDead(segments []*usage) (victims []*usage) {
 		}
 		dead += u.dead()
 		switch share := 10 * u.dead() / u.Bytes; {
-		case !e.worthCopying(u, room) || u.damaged || e.c.Mono() < u.retry:
+		case !k.worthCopying(u, room) || u.damaged || k.c.Mono() < u.retry:
 		case share > best:
 			victims, best = []*usage{u}, share
 		case share == best:
 			victims = append(victims, u)
 		}
 	}
-	if dead <= max(total/4, e.log.SegmentBytes()) && !e.diskFull() {
+	if dead <= max(total/4, k.log.SegmentBytes()) && !k.DiskFull() {
 		return nil
 	}
 	live := int64(0)
 	for i, u := range victims {
 		live += u.Bytes - u.dead()
 		room -= u.copyBytes()
-		if i > 0 && (live > e.storeBytes() || room < 0) {
+		if i > 0 && (live > k.storeBytes() || room < 0) {
 			return victims[:i]
 		}
 	}
@@ -92,11 +92,11 @@ func (e *Engine) mostlyDead(segments []*usage) (victims []*usage) {
 // quarter must be dead. On a full disk, it is enough that the copy needs at most room bytes and
 // saves more than 1/64 of the segment's size. The minimum saving keeps the same data from being
 // copied over and over: compacting a freshly written store segment again would save less than 1/64.
-func (e *Engine) worthCopying(u *usage, room int64) bool {
+func (k *Keeper) worthCopying(u *usage, room int64) bool {
 	if u.dead() > u.Bytes/4 {
 		return true
 	}
-	if u.live == nil || !e.diskFull() {
+	if u.live == nil || !k.DiskFull() {
 		return false
 	}
 	saved := u.Bytes + u.IndexBytes - u.copyBytes()
@@ -128,8 +128,8 @@ type span struct {
 // spans returns the ranges of a shard's entries that must be copied before the victims can be
 // freed. The victims are the segments chosen for compaction. The ranges include neighbouring store
 // segments, so that a small, long-lived topic ends up in few files.
-func (e *Engine) spans(group uint64, segments, victims []*usage) (list []span) {
-	ahead := e.reclaim.lookouts[group].outlook
+func (k *Keeper) spans(g *replica, segments, victims []*usage) (list []span) {
+	group, ahead := uint64(g.id), g.lookout.outlook
 	of := func(u *usage) wal.GroupRange { r, _ := u.Range(group); return r }
 	segments = slices.DeleteFunc(slices.Clone(segments), func(u *usage) bool { return of(u).Last == 0 || u.live != nil && u.live[group] == 0 })
 	slices.SortStableFunc(segments, func(a, b *usage) int { return cmp.Compare(of(a).Last, of(b).Last) })
@@ -141,10 +141,10 @@ func (e *Engine) spans(group uint64, segments, victims []*usage) (list []span) {
 		if u.live != nil {
 			s.bytes = u.live[group]
 		}
-		if !s.copied && u.IsStore() && !u.damaged && !e.diskFull() {
+		if !s.copied && u.IsStore() && !u.damaged && !k.DiskFull() {
 			s.merged = []uint64{u.Number}
 		}
-		for len(list) > 0 && s.join(list[len(list)-1], e.storeBytes()) {
+		for len(list) > 0 && s.join(list[len(list)-1], k.storeBytes()) {
 			list = list[:len(list)-1]
 		}
 		list = append(list, s)
@@ -172,46 +172,46 @@ func (s *span) join(previous span, limit int64) bool {
 
 // nextSpan begins to copy the next range. If no range is left, it ends the compaction, and queues
 // the change of the log that replaces the old segments with the copies.
-func (e *Engine) nextSpan(c *compaction) {
+func (k *Keeper) nextSpan(c *compaction) {
 	if len(c.ranges) == 0 {
-		e.reclaim.compaction = nil
-		e.reclaim.changes = append(e.reclaim.changes, plannedChange{Change: c.change, compacted: true})
+		k.reclaim.compaction = nil
+		k.reclaim.changes = append(k.reclaim.changes, plannedChange{Change: c.change, compacted: true})
 		return
 	}
 	r := c.ranges[0]
 	c.ranges = c.ranges[1:]
-	c.fetcher = fetcher{g: e.groups[r.Group], local: true, ahead: r.ahead, fetch: topics.Fetch{First: r.First, Last: r.Last}}
-	c.fetch.Point = c.g.pointAt(r.Last)
+	c.fetcher = fetcher{g: k.byID[r.Group], local: true, ahead: r.ahead, fetch: topics.Fetch{First: r.First, Last: r.Last}}
+	c.fetch.Point = c.g.PointAt(r.Last)
 }
 
 // compact does the next step of the running compaction.
-func (e *Engine) compact() (busy bool, err error) {
-	c := e.reclaim.compaction
+func (k *Keeper) compact() (busy bool, err error) {
+	c := k.reclaim.compaction
 	if c == nil {
 		return false, nil
 	}
-	chunk, failed := e.poll(&c.fetcher)
+	chunk, failed := k.poll(&c.fetcher)
 	if chunk != nil {
-		err = e.write(&c.fetcher, chunk)
+		err = k.write(&c.fetcher, chunk)
 	}
 	switch {
-	case err != nil || c.failures >= len(e.member.Nodes):
+	case err != nil || c.failures >= k.copies(c.g.id):
 		c.abort()
 		for _, s := range c.change.Add {
 			s.Abort()
 		}
 		for _, u := range c.victims {
-			if u.retry = e.c.Mono() + compactionRetry; u.damaged && len(e.member.Nodes) == 1 {
+			if u.retry = k.c.Mono() + compactionRetry; u.damaged && k.copies(c.g.id) == 1 {
 				// A single node has no other copy to repair from, so retry rarely. The repair fails
 				// until the damaged messages expire.
 				u.retry += time.Hour
 			}
 		}
-		e.reclaim.compaction = nil
+		k.reclaim.compaction = nil
 	case chunk != nil && !chunk.More:
 		c.change.Add = append(c.change.Add, c.store)
 		c.change.AsOf[c.store.Group] = max(c.change.AsOf[c.store.Group], c.asOf)
-		e.nextSpan(c)
+		k.nextSpan(c)
 	}
 	return chunk != nil || failed, err
 }

@@ -1,4 +1,4 @@
-package member
+package storage
 
 import (
 	"errors"
@@ -24,9 +24,8 @@ type transfers struct {
 	mu    sync.Mutex // guards inbox
 	inbox []received
 
-	lastID     uint64     // id of the last Fetch; unique across starts
-	catchUps   []*catchUp // by group; nil for a group that needs no snapshot
-	installing *catchUp   // the catch-up whose group is being stopped to install the snapshot
+	lastID     uint64   // id of the last Fetch; unique across starts
+	installing *catchUp // the catch-up whose group is being stopped to install the snapshot
 
 	requests []request // requests that this node has yet to answer as a source, oldest first
 	offers   []*offer
@@ -52,7 +51,7 @@ const (
 
 // fetcher is the receiving side of a transfer.
 type fetcher struct {
-	g        *group
+	g        *replica
 	fetch    topics.Fetch  // the next request; its ID is 0 until it is sent
 	local    bool          // if set, this node itself is the first source to try
 	ahead    *outlook      // see span.ahead
@@ -66,52 +65,55 @@ type fetcher struct {
 	asOf  uint64     // the highest Chunk.AsOf of the chunks received so far
 }
 
-// receiveTransfer passes a message to the settle loop.
-func (e *Engine) receiveTransfer(from uint64, m transport.Message) {
-	t := &e.transfers
+// Receive passes a Fetch or a Chunk from another node to the settle loop.
+func (k *Keeper) Receive(from uint64, m transport.Message) {
+	t := &k.transfers
 	t.mu.Lock()
 	if len(t.inbox) < maxReceived {
 		t.inbox = append(t.inbox, received{from, m})
 	}
 	t.mu.Unlock()
-	e.c.WakeSettle()
+	k.c.WakeSettle()
 }
 
 // transfer does one step of each transfer.
-func (e *Engine) transfer() (busy bool, err error) {
-	t := &e.transfers
+func (k *Keeper) transfer() (busy bool, err error) {
+	t := &k.transfers
 	t.mu.Lock()
 	inbox := t.inbox
 	t.inbox = nil
 	t.mu.Unlock()
 	for _, m := range inbox {
-		if err := e.dispatch(m); err != nil {
-			e.refuse(m.from, raftnode.GroupID(m.Group), err)
+		if err := k.dispatch(m); err != nil {
+			k.refuse(m.from, raftnode.GroupID(m.Group), err)
 		}
 	}
-	busy, err = e.compact()
-	for _, g := range e.groups {
+	busy, err = k.compact()
+	for _, g := range k.groups {
 		if err == nil && t.installing == nil {
 			var done bool
-			done, err = e.catchUp(g)
+			done, err = k.catchUp(g)
 			busy = busy || done
 		}
 	}
-	return e.serve() || busy, err
+	return k.serve() || busy, err
 }
 
 // dispatch queues a request, or passes a response to its fetcher.
-func (e *Engine) dispatch(m received) error {
-	g := e.groups[m.Group]
+func (k *Keeper) dispatch(m received) error {
+	g := k.byID[m.Group]
+	if g == nil {
+		return errors.New("this node has no replica of the group")
+	}
 	if m.Kind == transport.KindFetch {
 		f, err := topics.DecodeFetch(m.Body)
 		if err == nil {
-			e.transfers.enqueue(request{from: m.from, g: g, Fetch: f})
+			k.transfers.enqueue(request{from: m.from, g: g, Fetch: f})
 		}
 		return err
 	}
 	c, err := topics.DecodeChunk(m.Body)
-	f := e.fetcherOf(g, m.from, c.ID)
+	f := k.fetcherOf(g, m.from, c.ID)
 	if err != nil || f == nil {
 		return err
 	}
@@ -122,7 +124,7 @@ func (e *Engine) dispatch(m received) error {
 		if err := c.Check(&f.fetch); err != nil {
 			return err
 		}
-		if err := e.checkBatches(g, m.from, c.Batches); err != nil {
+		if err := g.CheckBatches(m.from, c.Batches); err != nil {
 			return err
 		}
 	}
@@ -132,15 +134,15 @@ func (e *Engine) dispatch(m received) error {
 
 // fetcherOf returns the fetcher that is waiting for source to answer the request with the given id,
 // or nil if there is none.
-func (e *Engine) fetcherOf(g *group, source, id uint64) *fetcher {
+func (k *Keeper) fetcherOf(g *replica, source, id uint64) *fetcher {
 	waits := func(f *fetcher) bool { return f.g == g && f.source == source && f.fetch.ID == id && id != 0 }
-	if c := e.transfers.catchUps[g.id]; c != nil && waits(&c.fetcher) {
+	if c := g.catchUp; c != nil && waits(&c.fetcher) {
 		return &c.fetcher
 	}
-	if f := e.reclaim.lookouts[g.id].asking; f != nil && waits(f) {
+	if f := g.lookout.asking; f != nil && waits(f) {
 		return f
 	}
-	if c := e.reclaim.compaction; c != nil && waits(&c.fetcher) {
+	if c := k.reclaim.compaction; c != nil && waits(&c.fetcher) {
 		return &c.fetcher
 	}
 	return nil
@@ -149,46 +151,46 @@ func (e *Engine) fetcherOf(g *group, source, id uint64) *fetcher {
 // poll returns the response to a fetcher's request, or nil if there is none yet. It also sends the
 // request when it is due. failed reports that the source refused or timed out, and that the fetcher
 // has moved to the next source.
-func (e *Engine) poll(f *fetcher) (c *topics.Chunk, failed bool) {
-	now := e.c.Mono()
+func (k *Keeper) poll(f *fetcher) (c *topics.Chunk, failed bool) {
+	now := k.c.Mono()
 	c, f.chunk = f.chunk, nil
 	switch {
 	case c != nil && !c.Refused:
 		f.fetch.ID, f.due = 0, now
 		f.failures, f.timeouts = 0, 0
-		e.storage.copied(f.source == e.id, len(c.Data))
+		k.counters.copied(f.source == k.c.ID, len(c.Data))
 		return c, false
 	case c == nil && now < f.due:
 		return nil, false
 	case f.fetch.ID == 0:
-		e.request(f)
+		k.request(f)
 		return nil, false
 	case c == nil:
 		f.timeouts++
 	}
-	e.changeSource(f)
+	k.changeSource(f)
 	return nil, true
 }
 
 // request sends a fetcher's next request.
-func (e *Engine) request(f *fetcher) {
+func (k *Keeper) request(f *fetcher) {
 	if f.source == 0 {
-		f.source = e.sources(f)[0]
+		f.source = k.sources(f)[0]
 	}
-	e.transfers.lastID++
-	f.fetch.ID, f.due = e.transfers.lastID, e.c.Mono()+fetchTimeout<<min(f.timeouts, 3)
-	if f.source == e.id {
-		e.transfers.enqueue(request{from: e.id, g: f.g, Fetch: f.fetch, ahead: f.ahead})
+	k.transfers.lastID++
+	f.fetch.ID, f.due = k.transfers.lastID, k.c.Mono()+fetchTimeout<<min(f.timeouts, 3)
+	if f.source == k.c.ID {
+		k.transfers.enqueue(request{from: k.c.ID, g: f.g, Fetch: f.fetch, ahead: f.ahead})
 	} else {
-		e.send(f.source, f.g, transport.KindFetch, f.fetch.Encode())
+		k.send(f.source, f.g, transport.KindFetch, f.fetch.Encode())
 	}
 }
 
 // changeSource makes a fetcher ask the next source.
-func (e *Engine) changeSource(f *fetcher) {
-	sources := e.sources(f)
+func (k *Keeper) changeSource(f *fetcher) {
+	sources := k.sources(f)
 	f.source = sources[(slices.Index(sources, f.source)+1)%len(sources)]
-	f.fetch.ID, f.due = 0, e.c.Mono()
+	f.fetch.ID, f.due = 0, k.c.Mono()
 	if f.failures++; f.failures%len(sources) == 0 {
 		f.due += fetchPause
 	}
@@ -198,34 +200,34 @@ func (e *Engine) changeSource(f *fetcher) {
 // the other peers. After installing a snapshot, the replica must get the later entries from the
 // leader. But only the node that served the snapshot makes sure not to free those entries, so it is
 // best if that node is the leader.
-func (e *Engine) sources(f *fetcher) (ids []uint64) {
-	leader := e.Status()[f.g.id].Leader
-	if leader != 0 && leader != e.id {
+func (k *Keeper) sources(f *fetcher) (ids []uint64) {
+	leader := f.g.Status().Leader
+	if leader != 0 && leader != k.c.ID {
 		ids = append(ids, leader)
 	}
-	for _, n := range e.layout().Replicas(f.g.id) {
-		if n.Number() != raftnode.NodeOf(leader) && n.Number() != raftnode.NodeOf(e.id) {
+	for _, n := range k.c.Layout().Replicas(f.g.id) {
+		if n.Number() != raftnode.NodeOf(leader) && n.Number() != raftnode.NodeOf(k.c.ID) {
 			ids = append(ids, n.RaftID)
 		}
 	}
 	if f.local || len(ids) == 0 {
-		return slices.Insert(ids, 0, e.id)
+		return slices.Insert(ids, 0, k.c.ID)
 	}
 	return ids
 }
 
 // write adds a chunk to the fetcher's store segment, and finishes the segment after the last chunk.
 // After an error the caller must call abort.
-func (e *Engine) write(f *fetcher, c *topics.Chunk) error {
+func (k *Keeper) write(f *fetcher, c *topics.Chunk) error {
 	if f.store == nil {
 		f.fetch.Last = c.Last
-		f.store = e.log.NewStore(wal.GroupRange{Group: uint64(f.g.id), First: f.fetch.First, Last: c.Last})
+		f.store = k.log.NewStore(wal.GroupRange{Group: uint64(f.g.id), First: f.fetch.First, Last: c.Last})
 	}
 	f.asOf = max(f.asOf, c.AsOf)
 	if c.More {
 		last := c.Batches[len(c.Batches)-1]
 		f.fetch.From = topics.StreamRecord{Stream: last.Stream, Base: last.Next()}
-		e.request(f) // ask now, so that the source reads the next chunk while this one is written
+		k.request(f) // ask now, so that the source reads the next chunk while this one is written
 	}
 	if err := f.store.Add(c.Batches, c.Data); err != nil || c.More {
 		return err

@@ -1,4 +1,4 @@
-package member
+package storage
 
 import (
 	"fmt"
@@ -11,20 +11,22 @@ import (
 )
 
 func TestFirstOffsetsArriveInParts(t *testing.T) {
-	m := newStoreModel(t, 1)
+	m := newNode(t)
 	for i := range 7 {
 		name := fmt.Sprint("t", i)
 		for range 1 + i {
 			m.publish(name, 10)
 		}
-		m.cut(name, 1)
+		if i > 0 {
+			m.cut(name, uint64(i))
+		}
 	}
-	deleted, _ := m.Topic("t3")
+	deleted := m.stream("t3")
 	m.delete("t3")
 	m.run(1)
-	g := m.shard(deleted.Stream(0))
+	g := m.shards[0]
 
-	r := request{g: g, Fetch: topics.Fetch{First: 1, Snapshot: true, MinIndex: g.appliedIndex() + 1}}
+	r := request{g: g, Fetch: topics.Fetch{First: 1, Snapshot: true, MinIndex: g.AppliedIndex() + 1}}
 	if c := r.firstOffsets(1 << 10); !c.Refused {
 		t.Errorf("a replica that is behind answers %+v", c)
 	}
@@ -40,13 +42,12 @@ func TestFirstOffsetsArriveInParts(t *testing.T) {
 		}
 		more = c.More
 	}
-	if parts < 2 || o.firstLive(deleted.Stream(0)) != math.MaxUint64 {
+	if parts < 2 || o.firstLive(deleted) != math.MaxUint64 {
 		t.Errorf("%d parts: %+v", parts, o)
 	}
-	for name, sent := range m.sent {
-		topic, _ := m.Topic(name)
-		if s := topic.Stream(0); m.shard(s) == g && o.firstLive(s) != uint64(len(sent)-1) {
-			t.Errorf("%s begins at %d, want %d", name, o.firstLive(s), len(sent)-1)
+	for _, i := range []uint64{0, 1, 2, 4, 5, 6} {
+		if first := o.firstLive(m.stream(fmt.Sprint("t", i))); first != i {
+			t.Errorf("t%d begins at %d, want %[1]d", i, first)
 		}
 	}
 }
@@ -76,19 +77,19 @@ func TestOutlookCoversOnlyWhatTheStateDoesNotNeed(t *testing.T) {
 // A replica has freed old messages that its state still lists. It must tell its clients to read
 // elsewhere, and tell other replicas how new their snapshot must be.
 func TestReplicaAdmitsWhatAnOutlookHasFreed(t *testing.T) {
-	m := newStoreModel(t, 1)
+	m := newNode(t)
 	for range 40 {
 		m.publish("big", 8000)
 	}
 	m.settleAll()
-	topic, _ := m.Topic("big")
-	g := m.shard(topic.Stream(0))
-	later := g.appliedIndex() + 100
-	m.reclaim.lookouts[g.id] = lookout{outlook: outlook{first: map[topics.Stream]uint64{}, from: later, asOf: later}, starved: true}
-	m.transfers.catchUps[g.id] = &catchUp{fetcher: fetcher{g: g}}
+	g := m.shards[0]
+	later := g.AppliedIndex() + 100
+	g.lookout = lookout{outlook: outlook{first: map[topics.Stream]uint64{}, from: later, asOf: later}, starved: true}
+	g.catchUp = &catchUp{fetcher: fetcher{g: g}}
 	m.plan()
 	m.run(3)
-	if _, err := m.Read(topic.Stream(0), 0, 1); err == nil || !strings.Contains(err.Error(), "has already freed expired messages") {
+	_, err := g.Reader().Read(m.stream("big"), 0, 1)
+	if err := m.ReadFailed(g.id, err); err == nil || !strings.Contains(err.Error(), "has already freed expired messages") {
 		t.Errorf("read: %v", err)
 	}
 	if c, err := m.chunk(request{from: 2, g: g, Fetch: topics.Fetch{First: 1}}); err != nil || c.AsOf != later {

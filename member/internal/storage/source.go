@@ -1,4 +1,4 @@
-package member
+package storage
 
 import (
 	"cmp"
@@ -7,7 +7,6 @@ import (
 	"slices"
 	"time"
 
-	"github.com/wiber/wiber/raftnode"
 	"github.com/wiber/wiber/raftnode/transport"
 	"github.com/wiber/wiber/raftnode/wal"
 	"github.com/wiber/wiber/topics"
@@ -16,7 +15,7 @@ import (
 // request is a Fetch from another node or from this one.
 type request struct {
 	from uint64
-	g    *group
+	g    *replica
 	topics.Fetch
 	ahead *outlook // see span.ahead; set only in requests of this node
 }
@@ -53,10 +52,10 @@ const (
 var castagnoli = crc32.MakeTable(crc32.Castagnoli)
 
 // storeBytes is the target size of a store segment. Ranges are merged until they reach it.
-func (e *Engine) storeBytes() int64 { return min(e.log.SegmentBytes(), 64<<20) / 2 }
+func (k *Keeper) storeBytes() int64 { return min(k.log.SegmentBytes(), 64<<20) / 2 }
 
 // chunkBytes is the maximum size of a chunk. A chunk exceeds it only if a single batch is larger.
-func (e *Engine) chunkBytes() int { return min(int(e.log.SegmentBytes()/4), 512<<10) }
+func (k *Keeper) chunkBytes() int { return min(int(k.log.SegmentBytes()/4), 512<<10) }
 
 // enqueue adds a request, replacing any unanswered request from the same node for the same group.
 func (t *transfers) enqueue(r request) {
@@ -67,41 +66,37 @@ func (t *transfers) enqueue(r request) {
 	}
 }
 
-// throttled reports whether requests are waiting. If so, Settle should be called again after
-// throttlePause.
-func (e *Engine) throttled() bool { return len(e.transfers.requests) > 0 }
-
 // serve answers the oldest request that need not wait for a snapshot, and reports whether it has
 // done any work.
-func (e *Engine) serve() bool {
-	t, busy := &e.transfers, e.tendOffers()
-	if !t.throttle.allows(e.c.Mono(), e.log.Bytes()) {
+func (k *Keeper) serve() bool {
+	t, busy := &k.transfers, k.tendOffers()
+	if !t.throttle.allows(k.c.Mono(), k.log.Bytes()) {
 		return busy
 	}
 	for i, r := range t.requests {
-		c, err := e.chunk(r)
+		c, err := k.chunk(r)
 		if errors.Is(err, errNotYet) {
 			continue
 		}
 		if err != nil {
-			e.cannotRead(r.g, err)
+			k.cannotRead(r.g, err)
 			t.dropOffer(r)
 			c = topics.Chunk{Refused: true}
 		}
 		t.requests = slices.Delete(t.requests, i, i+1)
-		e.respond(r, c)
+		k.respond(r, c)
 		return true
 	}
 	return busy
 }
 
-func (e *Engine) respond(r request, c topics.Chunk) {
-	t := &e.transfers
+func (k *Keeper) respond(r request, c topics.Chunk) {
+	t := &k.transfers
 	c.ID = r.ID
 	t.throttle.credit -= int64(len(c.Data))
-	if r.from != e.id {
-		e.send(r.from, r.g, transport.KindChunk, c.Encode())
-	} else if f := e.fetcherOf(r.g, e.id, r.ID); f != nil {
+	if r.from != k.c.ID {
+		k.send(r.from, r.g, transport.KindChunk, c.Encode())
+	} else if f := k.fetcherOf(r.g, k.c.ID, r.ID); f != nil {
 		f.chunk = &c
 	}
 }
@@ -111,18 +106,18 @@ func (t *transfers) dropOffer(r request) {
 }
 
 // chunk returns the response to a request.
-func (e *Engine) chunk(r request) (topics.Chunk, error) {
-	if r.Point.Index != 0 && r.g.descent(r.Point) == topics.Forked {
+func (k *Keeper) chunk(r request) (topics.Chunk, error) {
+	if r.Point.Index != 0 && r.g.Descent(r.Point) == topics.Forked {
 		return topics.Chunk{Refused: true}, nil
 	}
 	if r.asksForOutlook() {
-		return r.firstOffsets(e.chunkBytes()), nil
+		return r.firstOffsets(k.chunkBytes()), nil
 	}
-	o, err := e.offerFor(r)
+	o, err := k.offerFor(r)
 	if o == nil {
 		return topics.Chunk{Refused: true}, err
 	}
-	o.used = e.c.Mono()
+	o.used = k.c.Mono()
 	c, s := topics.Chunk{Last: o.Last, AsOf: o.asOf}, o.snapshot
 	if s != nil && !s.ready {
 		return c, errNotYet
@@ -134,43 +129,43 @@ func (e *Engine) chunk(r request) (topics.Chunk, error) {
 		if s == nil || r.Offset >= s.size {
 			return topics.Chunk{Refused: true}, nil
 		}
-		c.Data, c.More, err = s.files.Read(r.Offset, e.chunkBytes())
+		c.Data, c.More, err = s.files.Read(r.Offset, k.chunkBytes())
 		s.sent = !c.More
 		return c, err
 	}
 	if i, _ := slices.BinarySearchFunc(o.batches, r.From, topics.Located.Compare); i < len(o.batches) {
-		err = r.g.reader.Fill(&c, o.batches[i:], e.chunkBytes())
+		err = r.g.Reader().Fill(&c, o.batches[i:], k.chunkBytes())
 	}
 	return c, err
 }
 
 // offerFor returns the offer for a request, or nil if this node does not have the data.
-func (e *Engine) offerFor(r request) (*offer, error) {
-	t, wanted := &e.transfers, wal.GroupRange{Group: uint64(r.g.id), First: r.First, Last: r.Last}
+func (k *Keeper) offerFor(r request) (*offer, error) {
+	t, wanted := &k.transfers, wal.GroupRange{Group: uint64(r.g.id), First: r.First, Last: r.Last}
 	for _, o := range t.offers {
-		if o.isFor(r) && (o.GroupRange == wanted || o.resume(r, e.c.Mono())) {
+		if o.isFor(r) && (o.GroupRange == wanted || o.resume(r, k.c.Mono())) {
 			return o, nil
 		}
 	}
-	applied := r.g.appliedIndex()
+	applied := r.g.AppliedIndex()
 	if r.Snapshot || r.ahead == nil && applied < max(1, r.MinIndex, r.First-1, r.Last) {
 		return nil, nil
 	}
 	o := &offer{to: r.from, GroupRange: wanted}
 	var err error
-	switch indexed := min(applied, e.log.Group(o.Group).Stored().Through); {
+	switch indexed := min(applied, k.log.Group(o.Group).Stored().Through); {
 	case r.ahead != nil:
-		o.batches, err = e.log.Batches(wanted, r.ahead.firstLive)
+		o.batches, err = k.log.Batches(wanted, r.ahead.firstLive)
 	case r.Last != 0:
-		err = e.list(r.g, o, wanted)
+		err = k.list(r.g, o, wanted)
 	case r.First <= indexed:
-		err = e.listSegments(r.g, o, indexed)
-	case e.settling.taken != nil || e.settling.renew: // checkpoints are saved one at a time
+		err = k.listSegments(r.g, o, indexed)
+	case k.settling.taken != nil || k.settling.renew: // checkpoints are saved one at a time
 		err = errNotYet
 	case !t.roomForSnapshot():
 		err = errNotYet
 	default:
-		err = e.takeSnapshot(r.g, o)
+		err = k.takeSnapshot(r.g, o)
 	}
 	if err != nil {
 		return nil, err
@@ -185,35 +180,26 @@ func (e *Engine) offerFor(r request) (*offer, error) {
 }
 
 // list adds the live batches of the entries in r to an offer. These entries must be applied.
-func (e *Engine) list(g *group, o *offer, r wal.GroupRange) error {
-	if g.broker != nil {
-		indexed, err := e.log.Batches(r, g.firstLive)
+func (k *Keeper) list(g *replica, o *offer, r wal.GroupRange) error {
+	if g.isShard() {
+		indexed, err := k.log.Batches(r, g.FirstLive)
 		if err != nil {
 			return err
 		}
-		g.mu.Lock()
-		unindexed := g.broker.Unindexed(r.First, r.Last)
-		g.mu.Unlock()
-		o.batches = append(append(o.batches, indexed...), unindexed()...)
+		o.batches = append(append(o.batches, indexed...), g.Unindexed(r.First, r.Last)...)
 	}
-	if o.asOf = g.appliedIndex(); o.to != e.id {
-		o.asOf = max(o.asOf, e.log.Group(r.Group).Stored().AsOf) // batches may have been freed by an outlook
+	if o.asOf = g.AppliedIndex(); o.to != k.c.ID {
+		o.asOf = max(o.asOf, k.log.Group(r.Group).Stored().AsOf) // batches may have been freed by an outlook
 	}
 	return nil
-}
-
-func (g *group) firstLive(s topics.Stream) uint64 {
-	g.mu.Lock()
-	defer g.mu.Unlock()
-	return g.broker.FirstLive(s)
 }
 
 // listSegments fills in an offer and chooses where its range ends. It adds the live batches of one
 // segment at a time, until they are enough to fill a store segment or their number reaches
 // rangeBatches. The range ends at entry last at the latest.
-func (e *Engine) listSegments(g *group, o *offer, last uint64) error {
+func (k *Keeper) listSegments(g *replica, o *offer, last uint64) error {
 	ends := []uint64{last}
-	for _, s := range e.log.Segments() {
+	for _, s := range k.log.Segments() {
 		if r, ok := s.Range(o.Group); ok && r.Last >= o.First && r.Last < last {
 			ends = append(ends, r.Last)
 		}
@@ -223,13 +209,13 @@ func (e *Engine) listSegments(g *group, o *offer, last uint64) error {
 	bytes := int64(0)
 	for _, end := range slices.Compact(ends) {
 		n := len(o.batches)
-		if err := e.list(g, o, wal.GroupRange{Group: o.Group, First: o.Last + 1, Last: end}); err != nil {
+		if err := k.list(g, o, wal.GroupRange{Group: o.Group, First: o.Last + 1, Last: end}); err != nil {
 			return err
 		}
 		for _, b := range o.batches[n:] {
 			bytes += int64(b.Len)
 		}
-		if o.Last = end; bytes >= e.storeBytes() || len(o.batches) >= rangeBatches {
+		if o.Last = end; bytes >= k.storeBytes() || len(o.batches) >= rangeBatches {
 			break
 		}
 	}
@@ -239,29 +225,20 @@ func (e *Engine) listSegments(g *group, o *offer, last uint64) error {
 // takeSnapshot fills in the last offer that a replica needs in order to catch up. The offer's range
 // consists of the applied entries that are not yet covered by an index file. The offer contains a
 // snapshot at the applied index, and those batches of the range that are live in the snapshot.
-func (e *Engine) takeSnapshot(g *group, o *offer) error {
-	unindexed := func() []topics.Located { return nil }
-	s := &offeredSnapshot{taken: e.c.Mono()}
-	saved, _ := e.settling.state.Manifest(o.Group)
-	g.mu.Lock()
-	o.Last, o.asOf = g.applied(), g.applied()
-	conf, err := raftnode.EncodeConf(g.conf)
-	if err == nil && saved.Applied != o.Last {
-		err = e.takeLocked(g)
-	}
-	if g.broker != nil {
-		unindexed, s.removals = g.broker.Unindexed(o.First, o.Last), g.broker.Removed()
-	}
-	s.info = topics.SnapshotInfo{Term: max(g.state.Term, e.log.Group(o.Group).Durable().GetTerm()), Conf: string(conf)}
-	g.mu.Unlock()
-	if o.First <= min(o.Last, e.log.Group(o.Group).Stored().Through) {
+func (k *Keeper) takeSnapshot(g *replica, o *offer) error {
+	s := &offeredSnapshot{taken: k.c.Mono()}
+	now, err := g.Snapshot(o.First, k.Checkpointed(g.id))
+	k.settling.add(now.Checkpoint)
+	o.Last, o.asOf, s.removals = now.Applied, now.Applied, now.Removed
+	s.info = topics.SnapshotInfo{Term: max(now.Term, k.log.Group(o.Group).Durable().GetTerm()), Conf: string(now.Conf)}
+	if o.First <= min(o.Last, k.log.Group(o.Group).Stored().Through) {
 		// After offerFor decided to take a snapshot, the apply loop replayed entries of segments
 		// that already have index files. Unindexed does not return the batches of those entries, so
 		// use list instead. This offer then has no snapshot. The replica will get one with a later
 		// range.
-		return e.list(g, o, o.GroupRange)
+		return k.list(g, o, o.GroupRange)
 	}
-	o.batches, o.snapshot = unindexed(), s
+	o.batches, o.snapshot = now.Unindexed, s
 	return err
 }
 
@@ -277,7 +254,6 @@ type throttle struct {
 const (
 	throttleRate  = 16 << 20 // bytes per second
 	throttleBurst = 4 << 20
-	throttlePause = 5 * time.Millisecond
 	// throttleFor is how long the throttle applies after an append.
 	throttleFor = 20 * time.Millisecond
 )

@@ -1,4 +1,4 @@
-package member
+package storage
 
 import (
 	"errors"
@@ -53,57 +53,57 @@ const (
 	fullAfterFailure = 2 * time.Second
 )
 
-// diskFull reports whether this node has no space for new messages.
-func (e *Engine) diskFull() bool { return e.space.full.Load() }
+// DiskFull reports whether this node has no space for new messages.
+func (k *Keeper) DiskFull() bool { return k.space.full.Load() }
 
 // Append writes records to the log, and syncs it. After wal.ErrNoSpace it must be called again later
 // with the same records. After any other error the process must exit.
-func (e *Engine) Append(recs []wal.Record) error {
-	err := e.log.Append(recs)
+func (k *Keeper) Append(recs []wal.Record) error {
+	err := k.log.Append(recs)
 	if errors.Is(err, wal.ErrNoSpace) {
-		e.ranOut(err)
-	} else if n := e.log.Bytes(); int64(n-e.space.appended) >= e.log.FirstSegmentBytes()/4 {
-		e.space.appended = n
-		e.measureSpace()
-		e.c.WakeSettle() // the log has grown, so the settle loop may have to enlarge the reserve
+		k.RanOut(err)
+	} else if n := k.log.Bytes(); int64(n-k.space.appended) >= k.log.FirstSegmentBytes()/4 {
+		k.space.appended = n
+		k.measureSpace()
+		k.c.WakeSettle() // the log has grown, so the settle loop may have to enlarge the reserve
 	}
 	return err
 }
 
 // Settle does one step of the settle loop, and returns false if there was nothing to do. Work that
 // fails because the disk is full is retried by a later call. After an error the process must exit.
-func (e *Engine) Settle() (bool, error) {
-	busy, err := e.settle()
-	e.keepReserve() // claim the freed space before another program does
+func (k *Keeper) Settle() (bool, error) {
+	busy, err := k.settle()
+	k.keepReserve() // claim the freed space before another program does
 	if errors.Is(err, syscall.ENOSPC) {
-		e.ranOut(err)
+		k.RanOut(err)
 		return busy, nil
 	}
 	return busy, err
 }
 
-// ranOut records that a write has failed for lack of space, even with the reserve.
-func (e *Engine) ranOut(err error) {
-	e.limited.Error("the disk is full and the reserve is used up; retrying until there is space", "err", err)
-	e.space.mu.Lock()
-	e.space.failing = e.c.Mono() + fullAfterFailure
-	e.space.mu.Unlock()
-	e.measureSpace()
+// RanOut records that a write has failed for lack of space, even with the reserve.
+func (k *Keeper) RanOut(err error) {
+	k.c.Limited.Error("the disk is full and the reserve is used up; retrying until there is space", "err", err)
+	k.space.mu.Lock()
+	k.space.failing = k.c.Mono() + fullAfterFailure
+	k.space.mu.Unlock()
+	k.measureSpace()
 }
 
 // keepReserve adjusts the reserve to the size of the node's data, as far as the free space allows.
-func (e *Engine) keepReserve() {
-	s, r, now := &e.space, e.c.Folder.fs, e.c.Mono()
-	if !e.diskFull() && now < s.due && int64(e.log.Bytes()-s.checked) < e.log.FirstSegmentBytes() {
+func (k *Keeper) keepReserve() {
+	s, r, now := &k.space, k.c.FS, k.c.Mono()
+	if !k.DiskFull() && now < s.due && int64(k.log.Bytes()-s.checked) < k.log.FirstSegmentBytes() {
 		return
 	}
-	s.due, s.checked = now+reserveEvery, e.log.Bytes()
-	freeing, copying, finishing := e.reserveBytes()
+	s.due, s.checked = now+reserveEvery, k.log.Bytes()
+	freeing, copying, finishing := k.reserveBytes()
 	s.mu.Lock()
 	s.freeing, s.reserve = freeing, freeing+finishing
 	s.copying = copying
 	s.mu.Unlock()
-	possible := e.measureSpace()
+	possible := k.measureSpace()
 	if planted.Bug == planted.NoReserve {
 		return
 	}
@@ -113,7 +113,7 @@ func (e *Engine) keepReserve() {
 		err = r.Hold((r.Held() + size) / 2)
 	}
 	if err != nil && !errors.Is(err, syscall.ENOSPC) {
-		e.limited.Warn("cannot reserve disk space", "err", err)
+		k.c.Limited.Warn("cannot reserve disk space", "err", err)
 	}
 }
 
@@ -126,41 +126,41 @@ func (e *Engine) keepReserve() {
 //
 // Both parts are smaller for a small log, and zero for an almost empty one. The result copying is
 // not a third part: it says how much of the first part is meant for the compaction.
-func (e *Engine) reserveBytes() (freeing, copying, finishing int64) {
-	small, used := e.log.FirstSegmentBytes(), e.log.UsedBytes()
+func (k *Keeper) reserveBytes() (freeing, copying, finishing int64) {
+	small, used := k.log.FirstSegmentBytes(), k.log.UsedBytes()
 	if used < small/4 {
 		return 0, 0, 0
 	}
-	copying = min(used/2, e.log.SegmentBytes())
+	copying = min(used/2, k.log.SegmentBytes())
 	freeing = copying + small
-	for _, g := range e.groups {
-		m, _ := e.settling.state.Manifest(uint64(g.id))
+	for _, g := range k.groups {
+		m, _ := k.settling.state.Manifest(uint64(g.id))
 		for _, f := range m.Files {
 			freeing += f.Size
 		}
 	}
-	finishing = min(used/4, int64(e.limits().leader*len(e.groups)))
+	finishing = min(used/4, int64(k.c.QueueBytes()*len(k.groups)))
 	return (freeing/small + 1) * small, copying, (finishing/small + 1) * small
 }
 
 // measureSpace updates whether the disk is full, and returns the free space plus the reserve.
-func (e *Engine) measureSpace() int64 {
-	s, f := &e.space, e.c.Folder
-	free, err := f.fs.Free(f.dir)
+func (k *Keeper) measureSpace() int64 {
+	s := &k.space
+	free, err := k.c.FS.Free(k.c.Dir)
 	if err != nil {
 		return 0 // the folder was removed, which is reported elsewhere
 	}
-	available := int64(min(free, 1<<62)) + f.fs.Held()
+	available := int64(min(free, 1<<62)) + k.c.FS.Held()
 	s.mu.Lock()
 	s.available = available
-	fit, was := (available-s.reserve)/e.log.FirstSegmentBytes(), s.full.Load()
-	full := fit < fullBelow || was && fit < freeFrom || e.c.Mono() < s.failing
+	fit, was := (available-s.reserve)/k.log.FirstSegmentBytes(), s.full.Load()
+	full := fit < fullBelow || was && fit < freeFrom || k.c.Mono() < s.failing
 	s.full.Store(full)
 	s.mu.Unlock()
 	if full && !was {
-		e.c.Logger.Error("the disk is full; this node stores no new messages", "free_bytes", free)
+		k.c.Logger.Error("the disk is full; this node stores no new messages", "free_bytes", free)
 	} else if was && !full {
-		e.c.Logger.Info("the disk has space again", "free_bytes", free)
+		k.c.Logger.Info("the disk has space again", "free_bytes", free)
 	}
 	return available
 }
@@ -184,15 +184,15 @@ func (s *space) roomForCopies() int64 {
 // up. A node fetches chunks even if its disk counts as full. A replica with old messages may use
 // half of the room for freeing space, because the snapshot at the end of the transfer lets it free
 // them. A new replica has only what it has fetched, and needs all that room to compact it.
-func (e *Engine) mayFetch(g *group) bool {
-	e.measureSpace()
-	if g.appliedIndex() == 0 {
-		return e.space.leaves(100)
+func (k *Keeper) mayFetch(g *replica) bool {
+	k.measureSpace()
+	if g.AppliedIndex() == 0 {
+		return k.space.leaves(100)
 	}
-	return e.space.leaves(50)
+	return k.space.leaves(50)
 }
 
-// dropsAppend reports whether a raft message must be dropped because the disk is full. A full node
+// DropsAppend reports whether a raft message must be dropped because the disk is full. A full node
 // normally drops all raft messages that contain publishes.
 //
 // There is an exception when so many nodes are full that the nodes with space are not a majority of
@@ -200,14 +200,15 @@ func (e *Engine) mayFetch(g *group) bool {
 // already proposed, as long as it keeps enough room for the work of freeing space. It must accept
 // them because space is freed by Drop and Trim commands, and these cannot commit before the
 // publishes that precede them in the log.
-func (e *Engine) dropsAppend(m transport.Message) bool {
-	if !e.diskFull() || m.Group >= uint64(len(e.groups)) || e.Status()[m.Group].NoSpace && e.space.leaves(100) {
+func (k *Keeper) DropsAppend(m transport.Message) bool {
+	g := k.dropping(m.Group)
+	if g == nil {
 		return false
 	}
 	for _, entry := range m.Raft.GetEntries() {
 		for it := topics.Commands(entry.GetData()); it.Next(); {
 			if it.Command.Kind == topics.KindPublish {
-				e.groups[m.Group].dropped.Store(entry.GetIndex())
+				g.dropped.Store(entry.GetIndex())
 				return true
 			}
 		}
@@ -215,24 +216,35 @@ func (e *Engine) dropsAppend(m transport.Message) bool {
 	return false
 }
 
-// checkDropped refuses a read that would wait for entries that this node has dropped because its
+// dropping returns the replica of a group if this node currently drops its publishes, or else nil.
+func (k *Keeper) dropping(group uint64) *replica {
+	if !k.DiskFull() {
+		return nil
+	}
+	if g := k.byID[group]; g != nil && !(g.Status().NoSpace && k.space.leaves(100)) {
+		return g
+	}
+	return nil
+}
+
+// CheckDropped refuses a read that would wait for entries that this node has dropped because its
 // disk is full.
-func (e *Engine) checkDropped(id raftnode.GroupID, consistency wire.Consistency, index uint64) error {
-	if !e.diskFull() || e.Status()[id].NoSpace && e.space.leaves(100) {
+func (k *Keeper) CheckDropped(id raftnode.GroupID, consistency wire.Consistency, index uint64) error {
+	g := k.dropping(uint64(id))
+	if g == nil {
 		return nil
 	}
-	g := e.groups[id]
-	if first := g.dropped.Load(); first <= g.appliedIndex() || consistency != wire.ReadLinearizable && index < first {
+	if first := g.dropped.Load(); first <= g.AppliedIndex() || consistency != wire.ReadLinearizable && index < first {
 		return nil
 	}
-	return wire.Errorf(wire.NoQuorum, "the disk of node %s is full, so it lacks the latest messages of %s: use another node, or read with read=local", e.nodeName(e.id), id.Name())
+	return wire.Errorf(wire.NoQuorum, "the disk of node %s is full, so it lacks the latest messages of %s: use another node, or read with read=local", k.nodeName(k.c.ID), id.Name())
 }
 
 // spaceProblems returns the problem of a full disk, if there is one.
-func (e *Engine) spaceProblems() []nodestatus.Problem {
-	if !e.diskFull() {
+func (k *Keeper) spaceProblems() []nodestatus.Problem {
+	if !k.DiskFull() {
 		return nil
 	}
 	return []nodestatus.Problem{{Reason: v1alpha1.EventDiskFull, Message: fmt.Sprintf(
-		"the disk of %s is full (%v), so it stores no new messages: delete a topic, lower its retention, or free space on the disk", e.nodeName(e.id), e.c.Folder.fs.Shortage())}}
+		"the disk of %s is full (%v), so it stores no new messages: delete a topic, lower its retention, or free space on the disk", k.nodeName(k.c.ID), k.c.FS.Shortage())}}
 }

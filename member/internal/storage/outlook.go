@@ -1,4 +1,4 @@
-package member
+package storage
 
 import (
 	"encoding/binary"
@@ -67,40 +67,40 @@ const (
 
 // lookAhead does the next step of updating the outlook of a replica that is catching up. It returns
 // true while the next range has to wait for that.
-func (e *Engine) lookAhead(c *catchUp) (asking bool) {
-	if c.fetch.ID != 0 || c.fetch.Last != 0 || c.fetch.First == 1 || c.g.broker == nil {
+func (k *Keeper) lookAhead(c *catchUp) (asking bool) {
+	if c.fetch.ID != 0 || c.fetch.Last != 0 || c.fetch.First == 1 || !c.g.isShard() {
 		return false // a range is in progress, or there is nothing to free
 	}
-	l := &e.reclaim.lookouts[c.g.id]
+	l := &c.g.lookout
 	c.fetch.MinIndex = max(c.fetch.MinIndex, l.asOf)
 	if l.asking == nil {
 		// A newer outlook makes the source take a new snapshot, so a retry does not ask for one.
-		if e.c.Mono() < l.due || c.failures > 0 && !e.diskFull() {
+		if k.c.Mono() < l.due || c.failures > 0 && !k.DiskFull() {
 			return false
 		}
 		l.asking = &fetcher{g: c.g, source: c.source, fetch: c.fetch}
 		l.asking.fetch.First, l.asking.fetch.Snapshot = 1, true
 		l.next = outlook{first: map[topics.Stream]uint64{}, from: math.MaxUint64, asOf: l.asOf}
 	}
-	chunk, failed := e.poll(l.asking) // an older program refuses; the catch-up continues without
+	chunk, failed := k.poll(l.asking) // an older program refuses; the catch-up continues without
 	if chunk == nil && !failed {
 		return true
 	}
 	if chunk != nil {
 		switch err := l.next.add(chunk, &l.asking.fetch); {
 		case err != nil:
-			e.refuse(l.asking.source, c.g.id, err)
+			k.refuse(l.asking.source, c.g.id, err)
 		case chunk.More:
-			e.request(l.asking)
+			k.request(l.asking)
 			return true
 		default:
 			l.outlook = l.next
-			e.reclaim.outlooks++
+			k.reclaim.outlooks++
 			c.fetch.MinIndex = max(c.fetch.MinIndex, l.asOf)
 		}
 	}
-	l.asking, l.next, l.due = nil, outlook{}, e.c.Mono()+outlookEvery
-	if !e.mayFetch(c.g) {
+	l.asking, l.next, l.due = nil, outlook{}, k.c.Mono()+outlookEvery
+	if !k.mayFetch(c.g) {
 		l.due += offerTimeout // this may last, and the source should not take snapshots all the time
 	}
 	return false
@@ -131,12 +131,10 @@ func (r request) asksForOutlook() bool { return r.Snapshot && r.Last == 0 }
 // firstOffsets returns the part of the shard's first offsets that a request asks for.
 func (r request) firstOffsets(maxBytes int) topics.Chunk {
 	g := r.g
-	if g.broker == nil {
+	if !g.isShard() {
 		return topics.Chunk{Refused: true}
 	}
-	g.mu.Lock()
-	applied, list := g.applied(), g.broker.FirstOffsets()
-	g.mu.Unlock()
+	list, applied := g.FirstOffsets()
 	if applied < max(1, r.MinIndex) {
 		return topics.Chunk{Refused: true}
 	}
@@ -162,9 +160,9 @@ func (l *lookout) advance(applied uint64, catchingUp bool) {
 }
 
 // explainFreed replaces the error of a read if an outlook has freed the messages.
-func (e *Engine) explainFreed(g *group, err error) error {
-	if !errors.Is(err, topics.ErrNotStored) || g.appliedIndex() >= e.log.Group(uint64(g.id)).Stored().AsOf {
+func (k *Keeper) explainFreed(g *replica, err error) error {
+	if !errors.Is(err, topics.ErrNotStored) || g.AppliedIndex() >= k.log.Group(uint64(g.id)).Stored().AsOf {
 		return err
 	}
-	return wire.Errorf(wire.Internal, "node %s is catching up with %s, and has already freed expired messages: read from another node", e.nodeName(e.id), g.id.Name())
+	return wire.Errorf(wire.Internal, "node %s is catching up with %s, and has already freed expired messages: read from another node", k.nodeName(k.c.ID), g.id.Name())
 }

@@ -1,7 +1,6 @@
-package member
+package storage
 
 import (
-	"cmp"
 	"errors"
 	"fmt"
 	"maps"
@@ -9,7 +8,7 @@ import (
 	"slices"
 	"time"
 
-	"github.com/wiber/wiber/manifests/v1alpha1"
+	"github.com/wiber/wiber/raftnode"
 	"github.com/wiber/wiber/raftnode/vfs"
 	"github.com/wiber/wiber/raftnode/wal"
 	"github.com/wiber/wiber/topics"
@@ -46,80 +45,81 @@ const (
 )
 
 // repair does the next step in the repair of damaged files.
-func (e *Engine) repair() (busy bool, err error) {
-	r, now := &e.scrub.repairs, e.c.Mono()
-	if e.c.ReadOnly || r.rebuilt == nil && len(e.DamagedFiles()) == 0 {
+func (k *Keeper) repair() (busy bool, err error) {
+	r, now := &k.scrub.repairs, k.c.Mono()
+	if k.c.ReadOnly || r.rebuilt == nil && len(k.DamagedFiles()) == 0 {
 		return false, nil
 	}
-	if e.scrub.damages.unconfirmed() && now >= r.confirm {
-		reported := len(e.DamagedFiles())
-		if err := e.confirmDamage(e.ScrubFiles()); err != nil {
+	if k.scrub.damages.unconfirmed() && now >= r.confirm {
+		reported := len(k.DamagedFiles())
+		if err := k.confirmDamage(k.ScrubFiles()); err != nil {
 			return false, err
 		}
-		if len(e.DamagedFiles()) < reported || e.scrub.damages.unconfirmed() {
+		if len(k.DamagedFiles()) < reported || k.scrub.damages.unconfirmed() {
 			r.confirm = now + confirmEvery
 		}
 	}
-	for name, d := range e.scrub.damages.all() {
+	for name, d := range k.scrub.damages.all() {
 		if d.confirmed {
-			if err := e.log.Seal(path.Base(name)); err != nil {
+			if err := k.log.Seal(path.Base(name)); err != nil {
 				return false, fmt.Errorf("seal a damaged segment: %w", err)
 			}
 		}
 	}
 	if r.rebuilt == nil {
-		e.reindex()
+		k.reindex()
 	}
 	if r.rebuilt == nil {
 		return false, nil
 	}
-	return e.installIndexes(r.rebuilt)
+	return k.installIndexes(r.rebuilt)
 }
 
 // needsCopy reports whether a segment is damaged in a way that only a compaction can repair.
-func (e *Engine) needsCopy(s wal.Segment, damaged map[string]damage) bool {
+func (k *Keeper) needsCopy(s wal.Segment, damaged map[string]damage) bool {
 	confirmed := func(name string) bool { return damaged[vfs.Join("log", name)].confirmed }
 	names := s.Names()
-	return confirmed(names[0]) || confirmed(names[1]) && slices.Contains(e.scrub.repairs.failed, s.Number)
+	return confirmed(names[0]) || confirmed(names[1]) && slices.Contains(k.scrub.repairs.failed, s.Number)
 }
 
 // reindex computes the content of all damaged index files, if that is due.
-func (e *Engine) reindex() {
-	r, segments := &e.scrub.repairs, e.log.Unindexed()
+func (k *Keeper) reindex() {
+	r, segments := &k.scrub.repairs, k.log.Unindexed()
 	var numbers []uint64
 	for _, s := range segments {
-		if numbers = append(numbers, s.Number); !e.allApplied(wal.Sealed{Groups: s.Groups}) {
+		if numbers = append(numbers, s.Number); !k.allApplied(wal.Sealed{Groups: s.Groups}) {
 			return
 		}
 	}
-	if len(numbers) == 0 || slices.Equal(numbers, r.failed) && e.c.Mono() < r.retry {
+	if len(numbers) == 0 || slices.Equal(numbers, r.failed) && k.c.Mono() < r.retry {
 		return
 	}
 	var err error
-	if r.rebuilt, err = e.computeIndexes(segments); err == nil {
+	if r.rebuilt, err = k.computeIndexes(segments); err == nil {
 		r.failed = nil
 		return
 	}
-	r.failed, r.retry = numbers, e.c.Mono()+reindexRetry
-	e.c.Logger.Warn("cannot rebuild an index file from its segment", "file", vfs.Join("log", segments[0].Names()[1]), "files", len(segments), "err", e.readError(err))
+	r.failed, r.retry = numbers, k.c.Mono()+reindexRetry
+	k.c.Logger.Warn("cannot rebuild an index file from its segment", "file", vfs.Join("log", segments[0].Names()[1]), "files", len(segments), "err", k.ReadError(err))
 }
 
 // computeIndexes reads segments and returns their rows. It returns an error rather than a result
 // that is worse than what another node or a restart can provide.
-func (e *Engine) computeIndexes(segments []wal.Segment) (*rebuiltIndexes, error) {
+func (k *Keeper) computeIndexes(segments []wal.Segment) (*rebuiltIndexes, error) {
 	shards := map[uint64]*topics.Reindexer{}
-	room := int64(cmp.Or(e.c.Memory, v1alpha1.DefaultMemory)) / 2 / topics.LoggedBytes
+	room := k.c.MemoryBytes / 2 / topics.LoggedBytes
 	for i, s := range segments {
 		if i > 0 && room < 0 {
 			return nil, errors.New("spec.memory is too small for so many files at once; raise it until they are rebuilt")
 		}
-		salvaged := e.log.Salvage(s.Number)
-		err := e.log.Contents(s.Number, func(c wal.Content) error {
-			if c.Group == 0 || c.Group >= uint64(len(e.groups)) {
+		salvaged := k.log.Salvage(s.Number)
+		err := k.log.Contents(s.Number, func(c wal.Content) error {
+			g := k.byID[c.Group]
+			if g == nil || !g.isShard() {
 				return nil
 			}
 			if shards[c.Group] == nil {
-				shards[c.Group] = topics.NewReindexer(e.groups[c.Group].reader, e.log.Covers)
+				shards[c.Group] = topics.NewReindexer(g.Reader(), k.log.Covers)
 			}
 			n, err := shards[c.Group].Add(c, salvaged)
 			room -= int64(n)
@@ -135,9 +135,9 @@ func (e *Engine) computeIndexes(segments []wal.Segment) (*rebuiltIndexes, error)
 		switch {
 		case err != nil:
 			return nil, err
-		case found.Inferred && len(e.member.Nodes) > 1:
+		case found.Inferred && k.copies(raftnode.GroupID(id)) > 1:
 			return nil, errors.New("the other nodes have more exact positions of its messages")
-		case len(found.Unreadable) > 0 && e.logIsWhole():
+		case len(found.Unreadable) > 0 && k.logIsWhole():
 			return nil, errors.New("the offsets of some messages are unknown; restart the node to compute them from the whole log")
 		}
 		x.asOf[id], x.unreadable = found.AsOf, append(x.unreadable, found.Unreadable...)
@@ -165,43 +165,43 @@ func (x *rebuiltIndexes) addRows(s wal.Segment, group uint64, rows []topics.Stre
 }
 
 // installIndexes writes rebuilt index files, or takes the checkpoint for which they wait.
-func (e *Engine) installIndexes(x *rebuiltIndexes) (busy bool, err error) {
+func (k *Keeper) installIndexes(x *rebuiltIndexes) (busy bool, err error) {
 	for id, index := range x.asOf {
-		if m, _ := e.settling.state.Manifest(id); m.Applied >= index {
+		if m, _ := k.settling.state.Manifest(id); m.Applied >= index {
 			continue
 		}
-		if e.settling.taken != nil || e.settling.renew {
+		if k.settling.taken != nil || k.settling.renew {
 			return false, nil
 		}
-		return true, e.take(false)
+		return true, k.take(false)
 	}
-	for _, s := range e.log.Unindexed() {
+	for _, s := range k.log.Unindexed() {
 		if !slices.ContainsFunc(x.segments, func(o wal.Segment) bool { return o.Number == s.Number }) {
 			continue
 		}
 		segment, index := vfs.Join("log", s.Names()[0]), vfs.Join("log", s.Names()[1])
 		if slices.Contains(x.unreadable, s.Number) {
-			e.noteDamage(segment, damage{Reason: unplacedReason, confirmed: true})
-			if err := e.saveScrub(); err != nil {
+			k.noteDamage(segment, damage{Reason: unplacedReason, confirmed: true})
+			if err := k.saveScrub(); err != nil {
 				return false, err
 			}
 		}
-		err := e.log.RewriteIndex(s.Number, x.rows[s.Number])
+		err := k.log.RewriteIndex(s.Number, x.rows[s.Number])
 		if _, damaged := damageOf(err); damaged { // the segment has just become damaged too
-			_ = e.readError(err)
+			_ = k.ReadError(err)
 			break
 		} else if err != nil {
 			return false, err
 		}
-		e.scrub.damages.remove(index)
-		e.storage.repaired(index)
-		e.c.Logger.Info("rebuilt a damaged index file from its segment", "file", index)
+		k.scrub.damages.remove(index)
+		k.counters.repaired(index)
+		k.c.Logger.Info("rebuilt a damaged index file from its segment", "file", index)
 		for i, r := range x.rows[s.Number] {
 			if i == 0 || r.Stream != x.rows[s.Number][i-1].Stream {
-				e.shard(r.Stream).expiry.Changed(r.Stream) // retention may have stopped at this segment
+				k.shard(r.Stream).RetryExpiry(r.Stream) // retention may have stopped at this segment
 			}
 		}
 	}
-	e.scrub.repairs.rebuilt = nil
+	k.scrub.repairs.rebuilt = nil
 	return true, nil
 }

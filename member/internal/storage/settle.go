@@ -1,10 +1,11 @@
-package member
+package storage
 
 import (
 	"errors"
 	"fmt"
 	"path"
 	"syscall"
+	"time"
 
 	"github.com/wiber/wiber/raftnode"
 	"github.com/wiber/wiber/raftnode/vfs"
@@ -29,71 +30,71 @@ type settling struct {
 	sending []*offeredSnapshot // the snapshots whose state files are open
 }
 
-// restore restores the state machines from the last checkpoint.
-func (e *Engine) restore() error {
-	state, err := e.c.Folder.openState()
+// Restore takes this node's replicas, which must be empty and in ascending order, and restores them
+// from the last checkpoint. After an error, call SetAside.
+func (k *Keeper) Restore(replicas []Replica) error {
+	k.hold(replicas)
+	state, err := store.OpenState(k.c.FS, vfs.Join(k.c.Dir, "state"), k.c.Meta)
 	if err != nil {
 		return err
 	}
-	e.settling.state = state
-	if err := e.archiveUnindexed(); err != nil {
+	k.settling.state = state
+	if err := k.archiveUnindexed(); err != nil {
 		return err
 	}
-	indexed, any := indexedUpTo(e.log)
+	indexed, any := indexedUpTo(k.log)
 	if any {
-		e.settling.indexed = indexed
+		k.settling.indexed = indexed
 	}
-	whole, err := e.indexesMissing(indexed, any)
+	whole, err := k.indexesMissing(indexed, any)
 	if err != nil {
 		return err
 	}
 	if whole {
-		e.c.Logger.Warn("index files of the checkpoint are missing; rebuilding them from the whole log")
+		k.c.Logger.Warn("index files of the checkpoint are missing; rebuilding them from the whole log")
 	}
-	for _, g := range e.groups {
-		if m, ok := state.Manifest(uint64(g.id)); ok && whole && !raftnode.CanCheckpoint(e.log, g.id, m.Applied) {
+	for _, g := range k.groups {
+		if m, ok := state.Manifest(uint64(g.id)); ok && whole && !raftnode.CanCheckpoint(k.log, g.id, m.Applied) {
 			return &LostError{fmt.Sprintf("the checkpoint of %s contains entries up to %d, but the log ends before that: its newest files are missing", g.id.Name(), m.Applied)}
 		}
-		if g.broker == nil || !whole {
-			if err := e.restoreGroup(g); err != nil {
+		if !g.isShard() || !whole {
+			if err := k.restoreGroup(g); err != nil {
 				return err
 			}
 		}
-		if g.broker != nil && any {
-			g.broker.Unload(indexed)
+		if g.isShard() && any {
+			g.Unload(indexed)
 		}
-		g.closed.announced = g.sm.LastStamp().TS // no need to notify watchers: there are none yet
 	}
-	e.cat.noted = e.cat.Version()
-	e.expired = e.cat.noted
-	return e.countRebuiltIndexes()
+	return k.countRebuiltIndexes()
 }
 
 // restoreGroup restores the state and the configuration of a group from its checkpoint, if it has one.
-func (e *Engine) restoreGroup(g *group) error {
-	state := e.settling.state
+func (k *Keeper) restoreGroup(g *replica) error {
+	state := k.settling.state
 	m, ok := state.Manifest(uint64(g.id))
-	if base := e.log.Group(uint64(g.id)).Base(); m.Applied < base {
+	if base := k.log.Group(uint64(g.id)).Base(); m.Applied < base {
 		return &LostError{fmt.Sprintf("the log of %s begins after entry %d, but its checkpoint ends at %d: node.json is an older copy", g.id.Name(), base, m.Applied)}
 	}
 	if !ok {
 		return nil
 	}
-	if e.settling.damaged[g.id] != "" {
-		g.lost.Store(m.Applied)
-	} else if err := state.Restore(uint64(g.id), g.sm); err != nil {
+	lost := uint64(0)
+	if k.settling.damaged[g.id] != "" {
+		lost = m.Applied
+	} else if err := g.Restore(state); err != nil {
 		return err
 	}
 	conf, err := raftnode.DecodeConf(m.ConfState)
 	if err != nil {
 		return fmt.Errorf("checkpoint of %s: %w", g.id.Name(), err)
 	}
-	g.setConfLocked(conf)
+	g.Restored(conf, lost)
 	return nil
 }
 
-// setAside handles an error from restore. In two cases, it sets a group's checkpoint aside, so that
-// the node can start without that checkpoint:
+// SetAside handles an error from Restore. In two cases, it sets a group's checkpoint aside, so that
+// Restore can be called again, with new replicas:
 //
 //   - A state file is damaged. The state is then rebuilt from the log or, if segments were freed,
 //     fetched from another node.
@@ -102,41 +103,41 @@ func (e *Engine) restoreGroup(g *group) error {
 //
 // In all other cases it returns err. Even in these two cases, it returns err if the log of any
 // group ends before that group's checkpoint.
-func (e *Engine) setAside(err error) error {
+func (k *Keeper) SetAside(err error) error {
 	damaged, isDamaged := errors.AsType[*store.CorruptError](err)
 	other, isOther := errors.AsType[*store.VersionError](err)
-	if !isDamaged && !(isOther && e.logIsWhole()) {
+	if !isDamaged && !(isOther && k.logIsWhole()) {
 		return err
 	}
-	for _, g := range e.groups {
-		m, ok := e.settling.state.Manifest(uint64(g.id))
-		if ok && !raftnode.CanCheckpoint(e.log, g.id, m.Applied) {
+	for _, g := range k.groups {
+		m, ok := k.settling.state.Manifest(uint64(g.id))
+		if ok && !raftnode.CanCheckpoint(k.log, g.id, m.Applied) {
 			return err
 		}
 	}
 	if isOther {
-		e.c.Logger.Info("a checkpoint was written by another version; rebuilding the state from the whole log", raftnode.GroupID(other.Group).Attr())
-		_, err := e.settling.state.SetAside(other.Group, true)
+		k.c.Logger.Info("a checkpoint was written by another version; rebuilding the state from the whole log", raftnode.GroupID(other.Group).Attr())
+		_, err := k.settling.state.SetAside(other.Group, true)
 		return err
 	}
-	if e.log.Group(damaged.Group).Base() > 0 {
-		return e.loseState(damaged)
+	if k.log.Group(damaged.Group).Base() > 0 {
+		return k.loseState(damaged)
 	}
-	files, aerr := e.settling.state.SetAside(damaged.Group, true)
+	files, aerr := k.settling.state.SetAside(damaged.Group, true)
 	if aerr != nil {
 		return errors.Join(err, aerr)
 	}
-	e.c.Logger.Error("a checkpoint is damaged; moving its files aside and rebuilding the state from the whole log; check the disk",
+	k.c.Logger.Error("a checkpoint is damaged; moving its files aside and rebuilding the state from the whole log; check the disk",
 		raftnode.GroupID(damaged.Group).Attr(), "files", files, "err", err)
-	e.storage.repaired(vfs.Join("state", path.Base(damaged.File)))
+	k.counters.repaired(vfs.Join("state", path.Base(damaged.File)))
 	return nil
 }
 
 // indexesMissing reports whether any index file that existed at the last checkpoint is missing.
 // Such a file can be rebuilt only by replaying the whole log, because the checkpoint does not
 // contain its data.
-func (e *Engine) indexesMissing(indexed uint64, any bool) (bool, error) {
-	saved, err := e.c.Folder.indexed()
+func (k *Keeper) indexesMissing(indexed uint64, any bool) (bool, error) {
+	saved, err := Indexed(k.c.Meta)
 	return saved > 0 && (!any || indexed < saved), err
 }
 
@@ -153,13 +154,13 @@ func indexedUpTo(log *wal.WAL) (segment uint64, any bool) {
 // settle does one step of each of the settle loop's jobs: writing index files and checkpoints,
 // freeing segments, and running transfers. It returns false if there was nothing to do. After an
 // error other than ENOSPC the process must exit.
-func (e *Engine) settle() (bool, error) {
-	if e.transfers.installing != nil { // take no checkpoint while a snapshot is being installed
-		return e.install()
+func (k *Keeper) settle() (bool, error) {
+	if k.transfers.installing != nil { // take no checkpoint while a snapshot is being installed
+		return k.install()
 	}
 	var busy bool
 	var errs []error
-	for _, step := range []func() (bool, error){e.repair, e.checkpoint, e.free, e.transfer} {
+	for _, step := range []func() (bool, error){k.repair, k.checkpoint, k.free, k.transfer} {
 		done, err := step()
 		if err != nil && !errors.Is(err, syscall.ENOSPC) {
 			return false, err
@@ -169,101 +170,99 @@ func (e *Engine) settle() (bool, error) {
 	return busy, errors.Join(errs...)
 }
 
+// Waiting reports whether Settle should be called again after RetryPause, although it had nothing to
+// do. Either transfers are waiting for their rate limit, or a checkpoint cannot be saved yet because
+// the commit index on disk is still below the checkpoint's index.
+func (k *Keeper) Waiting() bool { return len(k.transfers.requests) > 0 || k.settling.taken != nil }
+
+// RetryPause is the time after which to call Settle again; see Keeper.Waiting.
+const RetryPause = 5 * time.Millisecond
+
 // checkpointSegments is the maximum number of segments that the settle loop indexes before it takes
 // a checkpoint. Normally it takes one after each segment. But a checkpoint needs many syncs, so a
 // loop that has fallen behind must skip some checkpoints, or it might never catch up.
 const checkpointSegments = 16
 
 // checkpoint writes the next index file or checkpoint.
-func (e *Engine) checkpoint() (bool, error) {
-	if e.settling.taken != nil {
-		return e.save()
+func (k *Keeper) checkpoint() (bool, error) {
+	if k.settling.taken != nil {
+		return k.save()
 	}
-	if e.settling.renew {
-		e.settling.renew = false
-		return true, e.take(true)
+	if k.settling.renew {
+		k.settling.renew = false
+		return true, k.take(true)
 	}
-	sealed := e.log.Sealed()
-	if len(sealed) == 0 || !e.allApplied(sealed[0]) {
+	sealed := k.log.Sealed()
+	if len(sealed) == 0 || !k.allApplied(sealed[0]) {
 		return false, nil
 	}
 	segment := sealed[0].Number
 	var streams []wal.StreamRecord
-	for _, g := range e.groups[1:] {
-		g.mu.Lock()
-		sealed := g.broker.Seal(segment)
-		g.mu.Unlock()
-		streams = sealed.Records(streams)
+	for _, g := range k.shards {
+		streams = g.Seal(segment, streams)
 	}
-	if err := e.log.WriteIndex(segment, streams); err != nil {
+	if err := k.log.WriteIndex(segment, streams); err != nil {
 		return false, err
 	}
-	e.settling.indexed = segment
-	for _, g := range e.groups[1:] {
-		g.mu.Lock()
-		g.broker.Unload(segment)
-		g.mu.Unlock()
+	k.settling.indexed = segment
+	for _, g := range k.shards {
+		g.Unload(segment)
 	}
-	if len(sealed) > 1 && e.allApplied(sealed[1]) && segment%checkpointSegments != 0 {
+	if len(sealed) > 1 && k.allApplied(sealed[1]) && segment%checkpointSegments != 0 {
 		return true, nil
 	}
-	return true, e.take(false)
-}
-
-func (e *Engine) takeLocked(g *group) error {
-	if g.stateless() || g.applied() == 0 {
-		return nil
-	}
-	conf, err := raftnode.EncodeConf(g.conf)
-	if err == nil {
-		e.settling.taken = append(e.settling.taken, store.GroupState{Group: uint64(g.id), ConfState: conf, State: g.sm.Checkpoint()})
-	}
-	return err
+	return true, k.take(false)
 }
 
 // take takes a checkpoint. If whole is true, the checkpoint contains the whole state and replaces
 // all state files.
-func (e *Engine) take(whole bool) error {
-	for _, g := range e.groups {
-		g.mu.Lock()
-		if whole {
-			g.sm.ForgetCheckpoints()
-		}
-		err := e.takeLocked(g)
-		g.mu.Unlock()
+func (k *Keeper) take(whole bool) error {
+	for _, g := range k.groups {
+		state, err := g.Checkpoint(whole)
 		if err != nil {
 			return err
 		}
+		k.settling.add(state)
 	}
 	return nil
 }
 
-// allApplied reports whether every group has applied its entries in a segment.
-func (e *Engine) allApplied(s wal.Sealed) bool {
+// add adds the state of a group, if there is one, to the checkpoint that is being taken.
+func (s *settling) add(state *store.GroupState) {
+	if state != nil {
+		s.taken = append(s.taken, *state)
+	}
+}
+
+// Checkpointed returns the index of a group's saved checkpoint, or 0.
+func (k *Keeper) Checkpointed(id raftnode.GroupID) uint64 {
+	m, _ := k.settling.state.Manifest(uint64(id))
+	return m.Applied
+}
+
+// allApplied reports whether every group on this node has applied its entries in a segment.
+func (k *Keeper) allApplied(s wal.Sealed) bool {
 	for _, r := range s.Groups {
-		if r.Group >= uint64(len(e.groups)) {
-			continue // this node does not have the group
-		}
-		if e.groups[r.Group].appliedIndex() < r.Last {
+		if g := k.byID[r.Group]; g != nil && g.AppliedIndex() < r.Last {
 			return false
 		}
 	}
 	return true
 }
 
-// save writes the checkpoint in e.settling.taken to disk. It does nothing as long as the checkpoint
+// save writes the checkpoint in k.settling.taken to disk. It does nothing as long as the checkpoint
 // of some group is ahead of the commit index that is synced in the log.
-func (e *Engine) save() (bool, error) {
-	for _, t := range e.settling.taken {
-		if !raftnode.CanCheckpoint(e.log, raftnode.GroupID(t.Group), t.State.Applied) {
+func (k *Keeper) save() (bool, error) {
+	for _, t := range k.settling.taken {
+		if !raftnode.CanCheckpoint(k.log, raftnode.GroupID(t.Group), t.State.Applied) {
 			return false, nil
 		}
 	}
-	err := e.settling.state.Save(e.settling.taken, map[string]any{indexedKey: e.settling.indexed})
+	err := k.settling.state.Save(k.settling.taken, map[string]any{indexedKey: k.settling.indexed})
 	var damaged *store.CorruptError
 	if errors.As(err, &damaged) {
-		e.settling.taken = nil
-		return true, e.foundDamage(vfs.Join("state", path.Base(damaged.File)), err)
+		k.settling.taken = nil
+		return true, k.foundDamage(vfs.Join("state", path.Base(damaged.File)), err)
 	}
 	if errors.Is(err, syscall.ENOSPC) {
 		return false, err
@@ -271,6 +270,6 @@ func (e *Engine) save() (bool, error) {
 	if err != nil {
 		return false, fmt.Errorf("cannot write the checkpoint; exiting (no acknowledged message is lost; check the disk, then restart the node): %w", err)
 	}
-	e.settling.taken = nil
+	k.settling.taken = nil
 	return true, nil
 }
