@@ -11,6 +11,7 @@ import (
 
 	"github.com/wiber/wiber/controller/proc"
 	"github.com/wiber/wiber/manifests/v1alpha1"
+	"github.com/wiber/wiber/member/internal/group"
 	"github.com/wiber/wiber/raftnode"
 	"github.com/wiber/wiber/timesvc"
 	"github.com/wiber/wiber/topics/backend"
@@ -36,7 +37,7 @@ var _ server.Backend = nodeBackend{}
 // Info implements backend.Node.
 func (b nodeBackend) Info() backend.Info {
 	return backend.Info{Node: b.n.o.Node, Cluster: b.n.o.Cluster.Name, Version: b.n.o.Version, Shards: b.layout().Shards(),
-		MaxMessageBytes: b.cat.largestMessage(), HTTPPort: b.n.self.HTTPPort}
+		MaxMessageBytes: b.cat.LargestMessage(), HTTPPort: b.n.self.HTTPPort}
 }
 
 // Now implements backend.Node.
@@ -48,9 +49,10 @@ func (b nodeBackend) Now() (us uint64, eps int64) {
 // Nodes implements backend.Node.
 func (b nodeBackend) Nodes() []backend.NodeInfo {
 	status, states := b.Engine.Status(), b.n.gossipStates()
+	term := b.groups.Catalogue().Status().Term
 	nodes := make([]backend.NodeInfo, 0, len(b.n.identity().Member.Nodes))
 	for _, m := range b.n.identity().Member.Nodes {
-		line := backend.NodeInfo{ID: m.Name, Role: raftnode.Follower.String(), Term: status[raftnode.Catalogue].Term}
+		line := backend.NodeInfo{ID: m.Name, Role: raftnode.Follower.String(), Term: term}
 		for _, g := range status {
 			if b.nodeName(g.Leader) == m.Name {
 				line.LeaderOf = append(line.LeaderOf, g.Group.String())
@@ -110,14 +112,14 @@ func (b nodeBackend) NotReady() (reasons []string) {
 		reasons = append(reasons, "the clock is unsynchronised: "+s.Why)
 	}
 	for _, g := range b.Engine.Status() {
-		switch behind := b.behind(g); {
-		case b.headlessTicks(g.Group) >= electionTicks: // a shorter time without a leader is normal during an election
+		switch lag := behind(g, b.groups.Get(g.Group).Committed()); {
+		case b.groups.Sender(g.Group).HeadlessTicks() >= group.ElectionTicks: // a shorter time without a leader is normal during an election
 			reasons = append(reasons, fmt.Sprintf("%s has no leader", g.Group.Name()))
-		case behind != "":
-			reasons = append(reasons, behind)
+		case lag != "":
+			reasons = append(reasons, lag)
 		}
 	}
-	if !b.cat.isFormed() {
+	if !b.cat.IsFormed() {
 		reasons = append(reasons, "the catalogue has not been initialised yet")
 	}
 	if r := b.n.replacement(); r != nil {
@@ -130,24 +132,15 @@ func (b nodeBackend) NotReady() (reasons []string) {
 }
 
 // behind returns why a replica is too far behind to be ready, or "". Its own commit index is not
-// enough, because that does not exceed the end of its log.
-func (e *Engine) behind(g raftnode.GroupStatus) string {
-	switch commit := max(g.Commit, e.groups[g.Group].committed.Load()); {
+// enough, because that does not exceed the end of its log. reported is that of its peers.
+func behind(g raftnode.GroupStatus, reported uint64) string {
+	switch commit := max(g.Commit, reported); {
 	case g.NeedsSnapshot != 0:
 		return fmt.Sprintf("%s is fetching a snapshot", g.Group.Name())
 	case g.Applied+maxReadyLag < commit:
 		return fmt.Sprintf("%s is %d entries behind", g.Group.Name(), commit-g.Applied)
 	}
 	return ""
-}
-
-// headlessTicks returns for how many ticks a group has had no leader. When the node starts, the
-// count begins at electionTicks, so that the node is not ready until it knows a leader.
-func (e *Engine) headlessTicks(id raftnode.GroupID) int {
-	g := e.groups[id]
-	g.mu.Lock()
-	defer g.mu.Unlock()
-	return g.headless
 }
 
 // Status implements backend.Node.
@@ -161,7 +154,11 @@ func (b nodeBackend) Status() nodestatus.Status {
 	for _, g := range b.Engine.Status() {
 		chain, applied := b.Chain(g.Group)
 		status := nodestatus.Group{ID: g.Group.String(), Role: g.Role.String(), Leader: b.nodeName(g.Leader),
-			Term: g.Term, Commit: max(g.Commit, applied), Applied: applied, Chain: chain.String(), Messages: b.stored(g.Group)}
+			Term: g.Term, Commit: max(g.Commit, applied), Applied: applied, Chain: chain.String()}
+		if g.Group != raftnode.Catalogue {
+			stored, _ := b.groups.Get(g.Group).Stored()
+			status.Messages = &stored
+		}
 		for _, p := range g.Peers {
 			if p.ID != b.newestID(p.ID) {
 				continue // p is the old replica of a node that is being replaced
@@ -173,11 +170,10 @@ func (b nodeBackend) Status() nodestatus.Status {
 	}
 	s.Gossip = b.n.gossipStates()
 	s.Links = b.n.links.list()
-	ahead := b.ahead()
-	list := make([]nodestatus.Ahead, 0, len(ahead))
-	for _, g := range b.groups {
-		if by := ahead[g.id]; by != 0 {
-			list = append(list, nodestatus.Ahead{Group: g.id.String(), Micros: by})
+	list := []nodestatus.Ahead{}
+	for _, g := range b.groups.All() {
+		if by := g.Ahead(); by != 0 {
+			list = append(list, nodestatus.Ahead{Group: g.ID().String(), Micros: by})
 		}
 	}
 	s.Clock = b.n.time.report(list)
@@ -220,11 +216,9 @@ func (b nodeBackend) Counters() backend.Counters {
 	if g := b.n.gossip.Load(); g != nil {
 		c.PacketsNoRoom = g.Dropped()
 	}
-	for _, g := range b.groups {
-		g.mu.Lock()
-		sent, waiting := g.forward.Pending()
-		c.LeaderChanges[g.id.String()] = g.changes
-		g.mu.Unlock()
+	for _, g := range b.groups.Senders() {
+		changes, sent, waiting := g.Counters()
+		c.LeaderChanges[g.ID().String()] = changes
 		c.ForwardsSent += sent
 		c.ForwardsWaiting += waiting
 	}

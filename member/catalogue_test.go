@@ -3,13 +3,12 @@ package member
 import (
 	"context"
 	"errors"
-	"fmt"
 	"log/slog"
 	"math/rand/v2"
-	"slices"
 	"testing"
 	"time"
 
+	"github.com/wiber/wiber/member/internal/group"
 	"github.com/wiber/wiber/raftnode"
 	"github.com/wiber/wiber/raftnode/transport"
 	"github.com/wiber/wiber/raftnode/vfs/vfstest"
@@ -22,9 +21,11 @@ import (
 // entries are committed.
 type lonely struct {
 	*Engine
-	t       *testing.T
-	index   uint64 // index of the catalogue's last entry
-	numbers uint64 // sequence number of the last request
+	t        *testing.T
+	index    uint64                                // index of the catalogue's last entry
+	numbers  uint64                                // sequence number of the last request
+	now      time.Duration                         // the value of EngineConfig.Mono
+	requests map[raftnode.GroupID][]topics.Request // see forwarded
 }
 
 // outside is a fake transport: a function that is called with each message that an engine sends.
@@ -45,16 +46,40 @@ func newLonely(t *testing.T, id uint64, send outside) *lonely {
 	if err != nil {
 		t.Fatal(err)
 	}
-	e, err := NewEngine(EngineConfig{
-		Folder: folder, Log: log, Transport: send,
+	e := &lonely{t: t, requests: make(map[raftnode.GroupID][]topics.Request)}
+	e.Engine, err = NewEngine(EngineConfig{
+		Folder: folder, Log: log,
+		Transport: outside(func(to uint64, m transport.Message) {
+			if id := raftnode.GroupID(m.Group); m.Kind == transport.KindRequests {
+				_, requests, err := topics.DecodeRequests(m.Body)
+				if err != nil {
+					t.Error(err)
+				}
+				e.requests[id] = append(e.requests[id], requests...)
+			}
+			send(to, m)
+		}),
 		Reference: func() (int64, int64) { return 1_000_000, -1 },
-		Raw:       standing, Mono: func() time.Duration { return 0 },
+		Raw:       standing, Mono: func() time.Duration { return e.now },
 		Wake: func() {}, Logger: slog.New(slog.DiscardHandler),
 	})
 	if err != nil {
 		t.Fatal(err)
 	}
-	return &lonely{Engine: e, t: t}
+	return e
+}
+
+// forwarded sends the queued requests, and returns those that went to a group since the last call.
+func (e *lonely) forwarded(g *group.Replica) []topics.Request {
+	e.groups.Flush(e.host)
+	defer delete(e.requests, g.ID())
+	return e.requests[g.ID()]
+}
+
+// unanswered returns the number of this node's requests to the catalogue.
+func (e *lonely) unanswered() int {
+	_, sent, waiting := e.groups.Catalogue().Counters()
+	return sent + waiting
 }
 
 func quiet(uint64, transport.Message) {}
@@ -90,28 +115,6 @@ func made(name string) topics.Request {
 	return topics.NewCreate(topics.TopicChange{Name: name, Spec: topics.DefaultSpec})
 }
 
-// A subscriber calls TopicChanges while an entry that creates a topic is half applied. The
-// subscriber must get that topic, either from this call or from the next one.
-func TestTopicChangesDuringApplyAreReportedLater(t *testing.T) {
-	e := newLonely(t, 1, quiet)
-	e.commit(formed(), made("a"))
-	_, version := e.TopicChanges(0)
-
-	g := e.groups[raftnode.Catalogue]
-	g.mu.Lock()
-	outcomes, err := e.cat.cat.Apply(e.entry(made("b"))) // the first half of Apply
-	g.mu.Unlock()
-	if err != nil {
-		t.Fatal(err)
-	}
-	first, version := e.TopicChanges(version)
-	e.catalogueApplied(outcomes) // the other half
-	more, _ := e.TopicChanges(version)
-	if !slices.ContainsFunc(append(first, more...), func(c backend.TopicChange) bool { return c.Name == "b" }) {
-		t.Errorf("the changes are %v and then %v, without topic b", first, more)
-	}
-}
-
 // answered records the result of a publish.
 type answered struct {
 	receipt wire.Receipt
@@ -129,10 +132,10 @@ func TestTopicDeletedByAShardIsCreatedAgain(t *testing.T) {
 	a, _ := e.Topic("a")
 	var got answered
 	e.Publish(&backend.Publish{Topic: "a", UID: a.UID, Batch: []byte("b"), Done: &got})
-	g := e.shard(topics.Stream{UID: a.UID})
-	g.forward.SetLeader(2, 1)
-	_, sent := g.forward.Outgoing()
-	e.Receive(2, transport.Message{Kind: transport.KindResults, Group: uint64(g.id), Body: topics.EncodeResults(nil, e.session,
+	g := e.groups.Of(topics.Stream{UID: a.UID})
+	e.onState(raftnode.State{Group: g.ID(), Term: 1, Leader: 2})
+	sent := e.forwarded(g)
+	e.Receive(2, transport.Message{Kind: transport.KindResults, Group: uint64(g.ID()), Body: topics.EncodeResults(nil, e.session,
 		[]topics.Result{{Sequence: sent[0].Sequence, Code: topics.NoTopic, UID: a.UID}})})
 	if !errors.Is(got.err, backend.ErrTopicGone) {
 		t.Fatal(got.err)
@@ -146,9 +149,6 @@ func TestTopicDeletedByAShardIsCreatedAgain(t *testing.T) {
 	created, err := e.EnsureTopic(context.Background(), "a")
 	if err != nil || created.UID == a.UID {
 		t.Fatalf("topic %v, %v", created, err)
-	}
-	if len(e.cat.refused) != 0 {
-		t.Errorf("%v is still recorded", e.cat.refused)
 	}
 }
 
@@ -174,25 +174,6 @@ func TestNodeThatMayBeBehindDoesNotReportAMissingTopic(t *testing.T) {
 	}
 }
 
-// An entry is committed while this node is a follower, and applied after the node has become the
-// leader. The receipt must still say how many replicas have synced the entry.
-func TestReceiptOfANewLeaderCountsReplicas(t *testing.T) {
-	e := newLonely(t, 3, quiet)
-	e.session = topics.ForwardingSession{RaftID: 3, Start: 7}
-	g := e.groups[raftnode.Catalogue]
-	f := topics.NewForwarder(e.session, 10, 16<<20, 64<<20)
-	g.forward = f
-	var got topics.Result
-	e.Change(formed(), time.Second, func(r topics.Result, err error) { got = r })
-	f.SetLeader(2, 1)
-	f.Outgoing()
-	g.state.Role = raftnode.Leader
-	e.commit(formed()) // without Synced and Replicas, as on a follower
-	if got.Synced != 2 || got.Replicas != 3 {
-		t.Errorf("sync=%d/%d", got.Synced, got.Replicas)
-	}
-}
-
 // Peers send their requests as soon as they hear from a new leader, so the leader must be ready to
 // accept them before it sends its first message.
 func TestLeaderIsReadyBeforeItSendsMessages(t *testing.T) {
@@ -206,8 +187,8 @@ func TestLeaderIsReadyBeforeItSendsMessages(t *testing.T) {
 			}
 			if m.Raft.GetType().String() == "MsgApp" {
 				sent++
-				if g := nodes[i].groups[m.Group]; g.state.Role != raftnode.Leader {
-					t.Errorf("node %d sends node %d a message as leader of group %s, but is still a %s", i+1, to, g.id, g.state.Role)
+				if g := nodes[i].groups.Get(raftnode.GroupID(m.Group)); g.State().Role != raftnode.Leader {
+					t.Errorf("node %d sends node %d a message as leader of group %s, but is still a %s", i+1, to, g.ID(), g.State().Role)
 				}
 			}
 			queue = append(queue, func() {
@@ -270,9 +251,7 @@ func TestNodeThatHasJustStartedIsAskedAgain(t *testing.T) {
 // original message. If the original cannot be read, the receipt must have neither. In particular,
 // it must not contain the timestamp of the retry.
 func TestDuplicateWithoutAFirstReceipt(t *testing.T) {
-	e := newLonely(t, 1, quiet)
-	again := []topics.Result{{UID: 9, Ack: wire.Ack{Offset: 4, Stamp: topics.Stamp{TS: 77}, Index: 12, Duplicate: true}}}
-	e.firstReceipts(e.groups[1], again)
+	again := []topics.Result{{UID: 9, NoOffset: true, Ack: wire.Ack{Offset: 4, Stamp: topics.Stamp{TS: 77}, Index: 12, Duplicate: true}}}
 	if got := receipt(again[0]); got.Offset != wire.NoOffset || got.TS != 0 || !got.Duplicate {
 		t.Errorf("receipt %+v", got)
 	}
@@ -286,10 +265,10 @@ func TestRefusedNumberOfPartitionsIsNotReturnedAgain(t *testing.T) {
 	a, _ := e.Topic("a")
 	var got answered
 	e.Publish(&backend.Publish{Topic: "a", UID: a.UID, Partitions: 1, Batch: []byte("b"), Done: &got})
-	g := e.shard(topics.Stream{UID: a.UID})
-	g.forward.SetLeader(2, 1)
-	_, sent := g.forward.Outgoing()
-	e.Receive(2, transport.Message{Kind: transport.KindResults, Group: uint64(g.id), Body: topics.EncodeResults(nil, e.session,
+	g := e.groups.Of(topics.Stream{UID: a.UID})
+	e.onState(raftnode.State{Group: g.ID(), Term: 1, Leader: 2})
+	sent := e.forwarded(g)
+	e.Receive(2, transport.Message{Kind: transport.KindResults, Group: uint64(g.ID()), Body: topics.EncodeResults(nil, e.session,
 		[]topics.Result{{Sequence: sent[0].Sequence, Code: topics.Repartitioned, UID: a.UID}})})
 	if !errors.Is(got.err, backend.ErrPartitions) {
 		t.Fatal(got.err)
@@ -309,9 +288,6 @@ func TestRefusedNumberOfPartitionsIsNotReturnedAgain(t *testing.T) {
 	if a := <-offered; a == nil || a.Partitions != 3 {
 		t.Errorf("returned %+v", a)
 	}
-	if len(e.cat.refused) != 0 {
-		t.Errorf("%v is still recorded", e.cat.refused)
-	}
 }
 
 // A node that starts without its peers may have to find the shard of a stream before its catalogue
@@ -320,38 +296,5 @@ func TestShardsAreKnownBeforeTheCatalogue(t *testing.T) {
 	e := newLonely(t, 1, quiet)
 	if a, b := e.Group(topics.Stream{UID: 1}), e.Group(topics.Stream{UID: 1, Partition: 1}); a == b || a > 2 || b > 2 {
 		t.Errorf("two partitions are in the groups %d and %d, and there are 2 shards", a, b)
-	}
-}
-
-// A change wakes only the watchers of that topic. Otherwise each new topic would wake thousands of
-// unrelated subscribers.
-func TestOnlyWatchesOfAChangedTopicAreCalled(t *testing.T) {
-	e := newLonely(t, 1, quiet)
-	e.commit(formed())
-	calls := map[string]int{}
-	for _, name := range []string{"a", "b"} {
-		defer e.WatchTopics(func(changed string) bool { return changed == name }, func() { calls[name]++ })()
-	}
-	e.commit(made("a"), made("c"))
-	if calls["a"] != 1 || calls["b"] != 0 {
-		t.Errorf("after topics a and c were created, the calls are %v", calls)
-	}
-
-	// There is one exception. The list of recent changes has a limited length, and all watchers are
-	// woken before changes that they have not read are dropped from it. Otherwise a watcher's next
-	// call of TopicChanges would return all topics.
-	_, version := e.TopicChanges(0)
-	for i := range 2 * maxTopicChanges {
-		e.commit(made(fmt.Sprintf("x%d", i)))
-		if calls["b"] > 0 {
-			calls["b"] = 0
-			if _, _, known := e.cat.since(version); !known {
-				t.Fatalf("after %d topics, the changes since the previous call are no longer available", i+1)
-			}
-			_, version = e.TopicChanges(version)
-		}
-	}
-	if _, _, known := e.cat.since(version); !known {
-		t.Error("the watch was not called before the changes since its last call were removed")
 	}
 }

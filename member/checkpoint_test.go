@@ -186,8 +186,8 @@ func TestD2CheckpointWaitsForTheDurableCommit(t *testing.T) {
 	s := newSingle(t, 1)
 	s.publishUntilSealed()
 	ahead := 0
-	for _, g := range s.groups {
-		if !raftnode.CanCheckpoint(s.log, g.id, g.applied()) {
+	for _, g := range s.groups.All() {
+		if !raftnode.CanCheckpoint(s.log, g.ID(), g.AppliedIndex()) {
 			ahead++
 		}
 	}
@@ -197,9 +197,9 @@ func TestD2CheckpointWaitsForTheDurableCommit(t *testing.T) {
 	if !s.settle() {
 		t.Fatal("the sealed segment was not settled")
 	}
-	want := make([]uint64, len(s.groups)) // the applied indexes when the checkpoint was taken
-	for i, g := range s.groups {
-		want[i] = g.applied()
+	want := make([]uint64, len(s.groups.All())) // the applied indexes when the checkpoint was taken
+	for i, g := range s.groups.All() {
+		want[i] = g.AppliedIndex()
 	}
 	for range 3 {
 		if s.settle() {
@@ -218,9 +218,9 @@ func TestD2CheckpointWaitsForTheDurableCommit(t *testing.T) {
 	if !s.settle() {
 		t.Fatal("the commit is durable, and the checkpoint still waits")
 	}
-	for i, g := range s.groups {
-		if got := s.keeper.Checkpointed(g.id); got != want[i] {
-			t.Errorf("group %v is checkpointed at %d, the copy was of %d", g.id, got, want[i])
+	for i, g := range s.groups.All() {
+		if got := s.keeper.Checkpointed(g.ID()); got != want[i] {
+			t.Errorf("group %v is checkpointed at %d, the copy was of %d", g.ID(), got, want[i])
 		}
 	}
 }
@@ -236,7 +236,7 @@ func TestD2CheckpointIsValidAfterAnyCrash(t *testing.T) {
 	transactions := 0
 	look := func() {
 		for range 10 {
-			if err := holds(s.disk.Crash(), len(s.groups)); err != nil {
+			if err := holds(s.disk.Crash(), len(s.groups.All())); err != nil {
 				t.Fatalf("transaction %d: %v", transactions, err)
 			}
 		}
@@ -260,7 +260,7 @@ func TestD2CheckpointIsValidAfterAnyCrash(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		removed = removed || len(after) < len(before)+len(s.groups)
+		removed = removed || len(after) < len(before)+len(s.groups.All())
 	}
 	if transactions != 2*12 || !removed { // each of the 12 rounds has one transaction for the new segment and one for the checkpoint
 		t.Errorf("%d transactions; files were merged and removed: %v", transactions, removed)
@@ -288,7 +288,7 @@ func holds(disk *vfstest.Mem, groups int) error {
 		if !ok {
 			continue
 		}
-		var into stateMachine = topics.NewBroker()
+		var into store.Machine = topics.NewBroker()
 		if id == raftnode.Catalogue {
 			into = topics.NewCatalogue()
 		}

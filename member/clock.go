@@ -195,7 +195,7 @@ func (c *clock) await(ctx context.Context) {
 // status returns the current status of all clocks.
 func (c *clock) status() timesvc.Status {
 	if e := c.n.engine.Load(); e != nil {
-		c.ref.NoteLamport(e.lamport())
+		c.ref.NoteLamport(e.groups.Lamport())
 	}
 	return c.ref.Status()
 }
@@ -255,49 +255,4 @@ func known(ok bool, v float64) *float64 {
 		return nil
 	}
 	return &v
-}
-
-// watchStampsLocked logs when a group's last timestamp gets too far ahead of the reference time,
-// and again when the reference time has caught up. It runs on every tick, because a timestamp can
-// get ahead without any new entry: the reference time can jump back when a node with a wrong clock
-// synchronises.
-func (e *Engine) watchStampsLocked(g *group, now int64) {
-	was := g.ahead
-	if g.ahead = int64(g.sm.LastStamp().TS) - now; g.ahead <= timesvc.MaxEps {
-		g.ahead = 0
-	}
-	switch {
-	case was == 0 && g.ahead != 0:
-		ahead := g.ahead
-		g.laterLocked(func() {
-			e.c.Logger.Warn("stamps are more than 500 ms ahead of the cluster's time, because a leader's clock was ahead; each new stamp is one microsecond higher until the time catches up",
-				g.id.Attr(), "micros", ahead)
-		})
-	case was != 0 && g.ahead == 0:
-		g.laterLocked(func() { e.c.Logger.Info("stamps are no longer ahead of the cluster's time", g.id.Attr()) })
-	}
-}
-
-// ahead returns the groups whose last timestamp is more than 500 ms ahead of the reference time,
-// with the difference in microseconds.
-func (e *Engine) ahead() map[raftnode.GroupID]int64 {
-	ahead := make(map[raftnode.GroupID]int64)
-	for _, g := range e.groups {
-		g.mu.Lock()
-		if g.ahead != 0 {
-			ahead[g.id] = g.ahead
-		}
-		g.mu.Unlock()
-	}
-	return ahead
-}
-
-// lamport returns the highest Lamport value in this node's groups.
-func (e *Engine) lamport() (n uint64) {
-	for _, g := range e.groups {
-		g.mu.Lock()
-		n = max(n, g.sm.LastStamp().Lamport)
-		g.mu.Unlock()
-	}
-	return n
 }

@@ -1,7 +1,6 @@
 package member
 
 import (
-	"bytes"
 	cryptorand "crypto/rand"
 	"encoding/binary"
 	"fmt"
@@ -15,66 +14,10 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/wiber/wiber/manifests/v1alpha1"
-	"github.com/wiber/wiber/raftnode"
 	"github.com/wiber/wiber/raftnode/vfs/vfstest"
 	"github.com/wiber/wiber/timesvc"
-	"github.com/wiber/wiber/topics"
 	"github.com/wiber/wiber/topics/nodestatus"
 )
-
-// stamped is a Broker whose last timestamp is set by a test.
-type stamped struct {
-	*topics.Broker
-	last topics.Stamp
-}
-
-func (s *stamped) LastStamp() topics.Stamp { return s.last }
-
-// One warning is logged when a group's timestamps get more than 500 ms ahead of the reference time,
-// and one info line is logged when the reference time has caught up.
-func TestTimestampsAhead(t *testing.T) {
-	var said bytes.Buffer
-	now := int64(1_795_341_600_000_000)
-	sm := &stamped{Broker: topics.NewBroker()}
-	g := &group{id: raftnode.GroupID(1), sm: sm}
-	e := &Engine{groups: []*group{g}, c: EngineConfig{
-		Logger: slog.New(slog.NewTextHandler(&said, nil)),
-	}}
-	for _, step := range []struct {
-		passed, ahead int64 // in µs: the time since the last step, and how far the stamp is ahead
-		reported      int64
-		says          string
-	}{
-		{0, -1_000_000, 0, ""},
-		{1_000, 500_000, 0, ""},
-		{1_000, 500_001, 500_001, "level=WARN msg=\"stamps are more than 500 ms ahead"},
-		{1_000, 3_000_000, 3_000_000, ""},
-		{2_400_000, 600_000, 600_000, ""},
-		{100_001, 499_999, 0, "level=INFO msg=\"stamps are no longer ahead"},
-		{1_000, -5, 0, ""},
-		{1_000, 700_000, 700_000, "level=WARN"},
-		{1_000, -5, 0, "level=INFO"},
-		// This node's own clock was wrong. After synchronising, the reference time is an hour
-		// earlier, but the timestamps are unchanged.
-		{-3_600_000_000, 3_600_000_000, 3_600_000_000, "level=WARN"},
-	} {
-		now += step.passed
-		sm.last = topics.Stamp{TS: uint64(now + step.ahead), Lamport: 7}
-		said.Reset()
-		g.mu.Lock()
-		e.watchStampsLocked(g, now)
-		g.unlock()
-		if got := e.ahead()[g.id]; got != step.reported {
-			t.Fatalf("%+v: shows %d", step, got)
-		}
-		if text := said.String(); (text == "") != (step.says == "") || !strings.Contains(text, step.says) {
-			t.Fatalf("%+v: says %q", step, text)
-		}
-	}
-	if e.lamport() != 7 {
-		t.Fatalf("Lamport %d", e.lamport())
-	}
-}
 
 // A node's status has one line for each peer's clock. If the peer answers probes and its readings
 // are consistent, the line shows the state that the peer reports about itself. The eps in the line

@@ -53,7 +53,7 @@ func (e *Engine) ConfirmReplacement() bool {
 	for _, n := range e.unconfirmed() {
 		switch level := e.levels.ofPeer(n.Name); {
 		case level >= confirmLevel:
-			e.send(n.RaftID, e.cat.g, transport.KindConfirm, []byte{confirmRequest})
+			e.groups.Catalogue().Send(n.RaftID, transport.KindConfirm, []byte{confirmRequest})
 		case level > 0 && waited >= assumeConfirmed:
 			e.confirmations.add(n.RaftID)
 		}
@@ -70,7 +70,7 @@ func (e *Engine) receiveConfirm(from uint64, body []byte) error {
 	case body[0] == confirmAnswer:
 		e.confirmations.add(from)
 	case e.durablyReplaced(from):
-		e.send(from, e.cat.g, transport.KindConfirm, []byte{confirmAnswer})
+		e.groups.Catalogue().Send(from, transport.KindConfirm, []byte{confirmAnswer})
 	}
 	return nil
 }

@@ -1,48 +1,38 @@
 package member
 
 import (
+	"github.com/wiber/wiber/member/internal/group"
 	"github.com/wiber/wiber/raftnode"
 	"github.com/wiber/wiber/topics"
 	"github.com/wiber/wiber/topics/batch"
 	"github.com/wiber/wiber/topics/wire"
 )
 
-// consumerShard returns the shard that stores a consumer group.
-func (e *Engine) consumerShard(name string) *group {
-	return e.groups[e.layout().GroupOfConsumers(name)]
-}
-
 // ConsumerGroup implements backend.Groups.
-func (e *Engine) ConsumerGroup(name string) (topics.ConsumerGroup, bool) {
-	g := e.consumerShard(name)
-	g.mu.Lock()
-	defer g.mu.Unlock()
-	return g.broker.ConsumerGroup(name)
+func (e *Engine) ConsumerGroup(name string) (c topics.ConsumerGroup, ok bool) {
+	e.groups.Get(e.layout().GroupOfConsumers(name)).View(func(v group.View) { c, ok = v.Broker.ConsumerGroup(name) })
+	return c, ok
 }
 
 // ConsumerGroups implements backend.Groups.
-func (e *Engine) ConsumerGroups(shard int) []topics.ConsumerGroup {
-	g := e.groups[raftnode.Shard(shard)]
-	g.mu.Lock()
-	defer g.mu.Unlock()
-	return g.broker.ConsumerGroups()
+func (e *Engine) ConsumerGroups(shard int) (list []topics.ConsumerGroup) {
+	e.groups.Get(raftnode.Shard(shard)).View(func(v group.View) { list = v.Broker.ConsumerGroups() })
+	return list
 }
 
 // Committed implements backend.Groups.
-func (e *Engine) Committed(name string) []topics.Committed {
-	g := e.consumerShard(name)
-	g.mu.Lock()
-	defer g.mu.Unlock()
-	return g.broker.Committed(name)
+func (e *Engine) Committed(name string) (list []topics.Committed) {
+	e.groups.Get(e.layout().GroupOfConsumers(name)).View(func(v group.View) { list = v.Broker.Committed(name) })
+	return list
 }
 
 // ChangeGroup implements backend.Groups. It refuses to commit offsets while the consumer group's
 // shard has no majority of nodes with free disk space. Otherwise a steady stream of commits would
 // use up the space that the nodes need in order to remove old messages.
 func (e *Engine) ChangeGroup(c topics.GroupChange, done func(error)) {
-	id := e.consumerShard(c.Name).id
-	if c.Membership == nil && !c.Delete && e.Status()[id].NoSpace {
-		done(resultError(topics.Result{Code: topics.NoSpace}))
+	g := e.groups.Get(e.layout().GroupOfConsumers(c.Name))
+	if c.Membership == nil && !c.Delete && g.Status().NoSpace {
+		done(group.ResultError(topics.Result{Code: topics.NoSpace}))
 		return
 	}
 	request := topics.NewGroupChange(c)
@@ -51,5 +41,5 @@ func (e *Engine) ChangeGroup(c topics.GroupChange, done func(error)) {
 		return
 	}
 	request.WhileLed = c.Term == 0 // a coordinator's change is already bound to its term
-	e.submitAndApply(id, request, func(_ topics.Result, err error) { done(err) })
+	g.SubmitAndApply(request, func(_ topics.Result, err error) { done(err) })
 }

@@ -127,10 +127,10 @@ func TestDamagedCheckpointIsRebuiltFromTheLog(t *testing.T) {
 	s := checkpointed(t, 5)
 	topic, _ := s.Topic("a")
 	stream := topics.Stream{UID: topic.UID}
-	_, next := s.groups[s.group(stream)].broker.Offsets(stream)
+	_, next := brokerOf(s.groups.Of(stream)).Offsets(stream)
 	whole := s.disk.Kill()
 	names, err := whole.ReadDir("state")
-	if err != nil || len(names) < len(s.groups) {
+	if err != nil || len(names) < len(s.groups.All()) {
 		t.Fatal(names, err)
 	}
 	for _, name := range names {
@@ -151,18 +151,18 @@ func TestDamagedCheckpointIsRebuiltFromTheLog(t *testing.T) {
 			for range 40 {
 				n.tick()
 			}
-			for i, g := range n.groups {
-				want, at := s.Chain(s.groups[i].id)
-				if chain, ok := g.sm.ChainAt(at); !ok || chain != want {
-					t.Errorf("%s of %s: group %d has chain %s at %d, want %s", what, name, i, chain, at, want)
+			for _, g := range n.groups.All() {
+				want, at := s.Chain(g.ID())
+				if chain, ok := chainAt(g, at); !ok || chain != want {
+					t.Errorf("%s of %s: group %d has chain %s at %d, want %s", what, name, g.ID(), chain, at, want)
 				}
 			}
-			if _, got := n.groups[n.group(stream)].broker.Offsets(stream); got != next {
+			if _, got := brokerOf(n.groups.Of(stream)).Offsets(stream); got != next {
 				t.Errorf("%s of %s: %d messages, want %d", what, name, got, next)
 			}
-			g := n.groups[n.group(stream)]
+			g := n.groups.Of(stream)
 			for from := uint64(0); from < next; {
-				batches, err := g.reader.Read(stream, from, 1<<20)
+				batches, err := g.Reader().Read(stream, from, 1<<20)
 				if err != nil || len(batches) == 0 {
 					t.Fatalf("%s of %s: offset %d of %d: %v", what, name, from, next, err)
 				}

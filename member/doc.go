@@ -2,8 +2,8 @@
 // it (topics), the cluster's time (timesvc) and the server for clients (topics/server).
 //
 // Run runs a node from startup to shutdown. Bootstrap decides how a node with an empty folder joins
-// a cluster. Engine contains all the code that makes decisions. It is called by these goroutines
-// (loops.go):
+// a cluster. Engine contains all the code that makes decisions, most of it in the internal packages
+// layout, group, catalogue and storage. It is called by these goroutines (loops.go):
 //
 //	raft loop     owns the raft groups, and does not wait for writes
 //	append loop   writes the log, with one fdatasync for all waiting records
@@ -16,8 +16,8 @@
 // memory. Its inbox never blocks, and drops raft messages when it is full; so does the settle
 // loop's inbox for transfers. The Host limits the queues of the apply loops. Requests and results
 // from other nodes bypass the raft loop: the link's goroutine passes them to the group under
-// group.mu. Any goroutine that delivers an answer may read the first receipt of a duplicate from
-// the log.
+// the group's mutex. Any goroutine that delivers an answer may read the first receipt of a
+// duplicate from the log.
 //
 // runLoops starts these loops, and node.run the other goroutines. The first error cancels all of
 // them, and both functions return when every one has ended. The others are:
@@ -32,15 +32,17 @@
 //
 // Lock order, where "a > b" means that b may be locked while a is held:
 //
-//	group.mu of a shard > group.mu of the catalogue
-//	group.mu of the catalogue > levels.mu
-//	Engine.changes.mu > group.mu of the catalogue
+//	group.Sender.mu of a shard > that of the catalogue
+//	group.Sender.mu of the catalogue > levels.mu
+//	any group.Sender.mu > starts.mu
+//	catalogue.changes.mu > group.Sender.mu of the catalogue
 //	node.boot.mu > Folder.mu > store.Meta.mu, which is held while node.json is written
-//	watch.mu > the session's mutex, so that a stopped watch sends no more notifications
+//	group.Watch.mu > the session's mutex, so that a stopped watch sends no more notifications
 //
 // A Leader takes the first pair when it reads the node's catalogue. Applying a catalogue entry
-// releases the catalogue's group.mu before it notifies the shards. All other mutexes of this
-// package are leaves, and catalogue.mu (the feed of changes) is never nested with a group.mu.
+// releases the catalogue's mutex before it notifies the shards. All other mutexes of this package
+// and its parts are leaves, and catalogue.Copy.mu (the feed of changes) is never nested with a
+// group's mutex.
 //
 // Before a node drains, it asks the catalogue's leader whether the cluster can keep working without
 // this node (leaving.go, package leave).

@@ -11,18 +11,14 @@ func (e *Engine) Expire() {
 			}
 			for p := range c.Topic.Partitions {
 				s := c.Topic.Stream(p)
-				e.shard(s).expiry.Changed(s)
+				if g := e.groups.Of(s); g != nil {
+					g.RetryExpiry(s)
+				}
 			}
 		}
 		e.expired = version
 	}
-	for _, g := range e.groups[1:] {
-		pending, err := g.expiry.Run(e.c.Mono())
-		if err != nil {
-			e.limited.Error("cannot remove expired messages", g.id.Attr(), "err", e.keeper.ReadFailed(g.id, err))
-		}
-		if pending {
-			e.wake(g)
-		}
+	for _, g := range e.groups.Shards() {
+		g.Expire()
 	}
 }

@@ -11,6 +11,7 @@ import (
 	"testing/synctest"
 
 	"github.com/wiber/wiber/manifests/v1alpha1"
+	"github.com/wiber/wiber/member/internal/group"
 	"github.com/wiber/wiber/raftnode"
 	"github.com/wiber/wiber/raftnode/transport"
 	"github.com/wiber/wiber/topics"
@@ -103,17 +104,24 @@ func TestNextLeaderFinishesAddingPartitions(t *testing.T) {
 		e := newLonely(t, 1, quiet)
 		e.commit(formed(), made("a"))
 		a, _ := e.Topic("a")
-		catalogue, shard := e.groups[raftnode.Catalogue], e.shard(topics.Stream{UID: a.UID})
-		sent := func(g *group, want topics.Kind) topics.Request {
+		catalogue, shard := e.groups.Catalogue(), e.groups.Of(topics.Stream{UID: a.UID})
+		sent := func(g *group.Replica, want topics.Kind) topics.Request {
 			t.Helper()
-			_, requests := g.forward.Outgoing()
+			requests := e.forwarded(g)
 			if len(requests) == 0 || requests[len(requests)-1].Kind != want {
-				t.Fatalf("%s is sent %+v, want kind %d at last", g.id.Name(), requests, want)
+				t.Fatalf("%s is sent %+v, want kind %d at last", g.ID().Name(), requests, want)
 			}
 			return requests[len(requests)-1]
 		}
-		answer := func(g *group, r topics.Result) {
-			e.Receive(2, transport.Message{Kind: transport.KindResults, Group: uint64(g.id), Body: topics.EncodeResults(nil, e.session, []topics.Result{r})})
+		answer := func(g *group.Replica, r topics.Result) {
+			e.Receive(2, transport.Message{Kind: transport.KindResults, Group: uint64(g.ID()), Body: topics.EncodeResults(nil, e.session, []topics.Result{r})})
+		}
+		apply := func(term uint64, data []byte) {
+			t.Helper()
+			e.index++
+			if err := e.Apply(raftnode.Apply{Group: raftnode.Catalogue, Entries: []raftnode.Entry{{Index: e.index, Term: term, Data: data}}}); err != nil {
+				t.Fatal(err)
+			}
 		}
 		inUse := func(want uint32) {
 			t.Helper()
@@ -132,7 +140,8 @@ func TestNextLeaderFinishesAddingPartitions(t *testing.T) {
 		}()
 		synctest.Wait()
 		put := sent(catalogue, topics.KindPut)
-		e.commit(put)
+		apply(1, topics.AppendCommand(nil, topics.Command{Kind: put.Kind, Session: e.session, Sequence: put.Sequence,
+			Stamp: topics.Stamp{TS: 3, Eps: -1, Lamport: 3}, Body: put.Body}))
 		answer(catalogue, topics.Result{Sequence: put.Sequence, UID: a.UID, Ack: wire.Ack{Index: e.index}})
 		synctest.Wait()
 		cancel()
@@ -142,17 +151,19 @@ func TestNextLeaderFinishesAddingPartitions(t *testing.T) {
 			t.Fatal(err)
 		}
 
+		apply(2, nil) // the first entry of the term
 		e.onState(raftnode.State{Group: raftnode.Catalogue, Term: 2, Leader: 1, Role: raftnode.Leader, Proposing: true})
-		if _, requests := shard.forward.Outgoing(); len(requests) > 0 {
+		if requests := e.forwarded(shard); len(requests) > 0 {
 			t.Fatalf("%+v is sent to a shard without a leader", requests)
 		}
-		e.onState(raftnode.State{Group: shard.id, Term: 1, Leader: 2})
+		e.onState(raftnode.State{Group: shard.ID(), Term: 1, Leader: 2})
 		answer(shard, topics.Result{Sequence: sent(shard, topics.KindConfigure).Sequence, Code: topics.Conflict})
 		e.Tick()
 		inUse(1)
 		answer(shard, topics.Result{Sequence: sent(shard, topics.KindConfigure).Sequence})
 		inUse(1)
-		e.commit(sent(catalogue, topics.KindConfirm))
+		e.groups.Flush(e.host) // this node leads the catalogue, so it proposes the confirmation itself
+		apply(2, catalogue.NextEntry(2))
 		inUse(3)
 	})
 }

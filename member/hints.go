@@ -61,7 +61,7 @@ func (n *node) runGossip(ctx context.Context, e *Engine) {
 	})
 	n.gossip.Store(g)
 	for _, m := range cluster.Nodes { // peers may have connected before gossip started
-		g.Connected(m.Name, uint64(e.met(e.newestID(m.RaftID))))
+		g.Connected(m.Name, uint64(e.starts.met(e.newestID(m.RaftID))))
 	}
 	g.Run(ctx)
 	n.packets.handle(gossip.FirstByte, nil)

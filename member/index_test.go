@@ -6,6 +6,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/wiber/wiber/member/internal/group"
 	"github.com/wiber/wiber/topics"
 )
 
@@ -29,8 +30,8 @@ func TestMissingIndexFilesAreRebuilt(t *testing.T) {
 	}
 	topic, _ := s.Topic("a")
 	stream := topics.Stream{UID: topic.UID}
-	_, next := s.groups[s.group(stream)].broker.Offsets(stream)
-	chain, applied := s.Chain(s.groups[s.group(stream)].id)
+	_, next := brokerOf(s.groups.Of(stream)).Offsets(stream)
+	chain, applied := s.Chain(s.groups.Of(stream).ID())
 
 	disk := s.disk.Kill()
 	names, err := disk.ReadDir("log")
@@ -58,20 +59,32 @@ func TestMissingIndexFilesAreRebuilt(t *testing.T) {
 	}
 	for again.settle() {
 	}
-	g := again.groups[again.group(stream)]
+	g := again.groups.Of(stream)
 	for from := uint64(0); from < next; {
-		batches, err := g.reader.Read(stream, from, 1<<20)
+		batches, err := g.Reader().Read(stream, from, 1<<20)
 		if err != nil || len(batches) == 0 {
 			t.Fatalf("offset %d of %d: %v", from, next, err)
 		}
 		from = batches[len(batches)-1].Next()
 	}
-	if c, ok := g.broker.ChainAt(applied); !ok || c != chain {
+	if c, ok := chainAt(g, applied); !ok || c != chain {
 		t.Errorf("the chain at %d is %s (found: %t), want %s", applied, c, ok, chain)
 	}
 }
 
-// group returns the position in s.groups of the group that stores the stream.
-func (s *single) group(stream topics.Stream) int {
-	return int(s.Group(stream))
+// brokerOf returns the state of a shard, for tests in which no other goroutine uses the engine.
+func brokerOf(g *group.Replica) (b *topics.Broker) {
+	g.View(func(v group.View) { b = v.Broker })
+	return b
+}
+
+func chainAt(g *group.Replica, index uint64) (chain topics.Chain, ok bool) {
+	g.View(func(v group.View) {
+		if v.Broker != nil {
+			chain, ok = v.Broker.ChainAt(index)
+		} else {
+			chain, ok = v.Catalogue.ChainAt(index)
+		}
+	})
+	return chain, ok
 }

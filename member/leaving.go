@@ -8,6 +8,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/wiber/wiber/member/internal/group"
 	"github.com/wiber/wiber/member/leave"
 	"github.com/wiber/wiber/raftnode"
 	"github.com/wiber/wiber/raftnode/transport"
@@ -185,12 +186,12 @@ func (e *Engine) unreachable() (names []string) {
 // raft loop may call it.
 func (n *node) leaveView(e *Engine) leave.View {
 	status := e.host.Status()
-	cat := status[raftnode.Catalogue]
+	cat := status[0] // the catalogue comes first
 	v := leave.View{Now: n.clock.Mono(), Term: cat.Term, Unreachable: e.unreachable()}
 	if cat.Leader != 0 {
 		v.Leader = e.nodeName(cat.Leader)
 	} else {
-		v.Leaderless = e.headlessTicks(raftnode.Catalogue) >= leaderlessTicks
+		v.Leaderless = e.groups.Sender(raftnode.Catalogue).HeadlessTicks() >= group.LeaderlessTicks
 	}
 	for _, l := range n.links.list() {
 		if l.Up {
@@ -201,7 +202,7 @@ func (n *node) leaveView(e *Engine) leave.View {
 	for _, g := range status {
 		// Peers report their commit index when they connect. Once this node has applied the highest
 		// reported index, it has caught up on the entries that it missed while it was down.
-		missed := e.groups[g.Group].committed.Load()
+		missed := e.groups.Get(g.Group).Committed()
 		v.Joined = v.Joined && g.Leader != 0 && g.IsFullVoter(e.id) && g.NeedsSnapshot == 0 && g.Applied >= missed
 		v.Groups = append(v.Groups, leave.Group{Commit: g.Commit, Applied: g.Applied})
 	}

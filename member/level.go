@@ -10,6 +10,7 @@ import (
 	"sync"
 	"sync/atomic"
 
+	"github.com/wiber/wiber/member/internal/group"
 	"github.com/wiber/wiber/member/internal/layout"
 	"github.com/wiber/wiber/raftnode"
 	"github.com/wiber/wiber/topics"
@@ -128,20 +129,7 @@ func highestLevel(entries []raftnode.Entry) (level topics.Level) {
 }
 
 // Level returns the cluster's feature level, according to this node's copy of the catalogue.
-func (e *Engine) Level() topics.Level {
-	e.cat.g.mu.Lock()
-	defer e.cat.g.mu.Unlock()
-	return max(e.cat.cat.Level(), e.member.Level)
-}
-
-// checkLevel returns an error if a request needs a higher level than the cluster has.
-func (e *Engine) checkLevel(r topics.Request) error {
-	if need := r.Kind.Level(); need > 1 && need > e.Level() {
-		return &backend.RefusedError{Reason: fmt.Sprintf(
-			`this needs feature level %d, but the cluster is at level %d: upgrade all nodes, then run "wiberctl rollout finish"`, need, e.Level())}
-	}
-	return nil
-}
+func (e *Engine) Level() topics.Level { return e.groups.Level() }
 
 // Levels returns the cluster's feature level, and the levels that its nodes support.
 func (e *Engine) Levels() nodestatus.Levels {
@@ -157,7 +145,7 @@ func (e *Engine) RequestLevel(r topics.Raise, done func(topics.Result, error)) {
 		done(topics.Result{}, err)
 		return
 	}
-	e.forward(raftnode.Catalogue, topics.NewRaise(r), 0, func(result topics.Result, err error) {
+	e.groups.Catalogue().SubmitUnchecked(topics.NewRaise(r), 0, func(result topics.Result, err error) {
 		switch {
 		case err != nil:
 			done(result, err)
@@ -174,7 +162,7 @@ func (e *Engine) RequestLevel(r topics.Raise, done func(topics.Result, error)) {
 // nodes support it. The nodes in without need not be connected. With dryRun, it only checks. The
 // error is a *backend.RefusedError if a node is not connected, or runs an older program.
 func (e *Engine) RaiseLevel(ctx context.Context, without []string, dryRun bool) (nodestatus.Raised, error) {
-	if err := e.catalogueBarrier(ctx); err != nil {
+	if err := e.cat.Barrier(ctx); err != nil {
 		return nodestatus.Raised{}, err
 	}
 	before, r := e.Level(), topics.Raise{Without: without}
@@ -188,7 +176,7 @@ func (e *Engine) RaiseLevel(ctx context.Context, without []string, dryRun bool) 
 	if dryRun {
 		return raised, e.levels.check(r)
 	}
-	_, err := await(ctx, func(done func(topics.Result, error)) { e.RequestLevel(r, done) })
+	_, err := group.Await(ctx, func(done func(topics.Result, error)) { e.RequestLevel(r, done) })
 	if failed, ok := errors.AsType[*wire.Error](err); ok && failed.Code == wire.Timeout || err != nil && err == ctx.Err() {
 		err = wire.Errorf(wire.Timeout, "timed out waiting for the catalogue: the feature level may have been raised; try again")
 	}

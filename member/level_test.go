@@ -53,7 +53,7 @@ func TestRaiseNeedsAllNodes(t *testing.T) {
 		}
 		refusal := ""
 		e.RequestLevel(topics.Raise{Level: 2, Without: tc.without}, func(_ topics.Result, err error) { refusal = err.Error() })
-		if queued := len(e.cat.g.pending) > 0; !strings.Contains(refusal, tc.want) || queued != (tc.want == "") {
+		if queued := e.unanswered() > 0; !strings.Contains(refusal, tc.want) || queued != (tc.want == "") {
 			t.Errorf("%s: queued: %v, error %q, want %q", name, queued, refusal, tc.want)
 		}
 	}
@@ -65,14 +65,14 @@ func TestRequestAboveTheLevelNamesTheCommand(t *testing.T) {
 	submit := func() {
 		e.Change(topics.Request{Kind: topics.KindLevel}, 0, func(_ topics.Result, err error) { refusal = err })
 	}
-	if submit(); refusal == nil || !strings.Contains(refusal.Error(), "wiberctl rollout finish") || len(e.cat.g.pending) > 0 {
+	if submit(); refusal == nil || !strings.Contains(refusal.Error(), "wiberctl rollout finish") || e.unanswered() > 0 {
 		t.Fatalf("at level 1: %v", refusal)
 	}
 	if err := e.Apply(e.raise()); err != nil {
 		t.Fatal(err)
 	}
 	refusal = nil
-	if submit(); refusal != nil || len(e.cat.g.pending) != 1 {
+	if submit(); refusal != nil || e.unanswered() != 1 {
 		t.Errorf("at level 2: %v", refusal)
 	}
 }

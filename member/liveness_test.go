@@ -15,6 +15,7 @@ import (
 	"time"
 
 	"github.com/wiber/wiber/manifests/v1alpha1"
+	"github.com/wiber/wiber/member/internal/group"
 	"github.com/wiber/wiber/member/internal/watchdog"
 	"github.com/wiber/wiber/raftnode/vfs/vfstest"
 	"github.com/wiber/wiber/timesvc"
@@ -121,13 +122,10 @@ func TestHealthzAnswersWhileALockIsStuck(t *testing.T) {
 			return resp.StatusCode == status
 		}
 	}
-	func() {
-		catalogue := n.engine.Load().groups[0]
-		catalogue.mu.Lock()
-		defer catalogue.mu.Unlock()
+	n.engine.Load().groups.Catalogue().View(func(group.View) { // holds the lock
 		eventually(t, 10*time.Second, answers("/healthz", http.StatusServiceUnavailable, `"HUNG"`, "no progress for 500ms in "))
 		eventually(t, 10*time.Second, answers("/readyz", http.StatusServiceUnavailable, `"HUNG"`))
 		eventually(t, 10*time.Second, console.found.Load)
-	}()
+	})
 	eventually(t, 10*time.Second, answers("/healthz", http.StatusOK))
 }

@@ -132,34 +132,33 @@ func (l *lookups) expire(now time.Duration) (late []*backend.Publish, keys []loo
 }
 
 // expireLookups fails the queued publishes whose deadline has passed.
-func (e *Engine) expireLookups(now time.Duration) {
-	late, keys := e.lookups.expire(now)
+func (pub *publisher) expireLookups(now time.Duration) {
+	late, keys := pub.lookups.expire(now)
 	for _, p := range late {
 		p.Done.Complete(wire.Receipt{}, notLookedUp(nil))
 	}
 	for _, k := range keys {
-		e.sendReady(k)
+		pub.sendReady(k)
 	}
 }
 
 // lookUp looks for the publish's id in the earlier partitions. The publish is sent once all lookups
 // have returned and the publishes ahead of it have been sent.
-func (e *Engine) lookUp(p *backend.Publish, earlier []uint32) {
+func (pub *publisher) lookUp(p *backend.Publish, earlier []uint32) {
 	k := lookupKey{p.Session, topics.Stream{UID: p.UID, Partition: p.Partition}}
-	q := &lookup{p: p, deadline: e.c.Mono() + p.Timeout, left: len(earlier)}
-	if !e.lookups.queue(k, q) {
-		e.submitPublish(p)
+	q := &lookup{p: p, deadline: pub.mono() + p.Timeout, left: len(earlier)}
+	if !pub.lookups.queue(k, q) {
+		pub.submitPublish(p)
 		return
 	}
 	for _, partition := range earlier {
 		s := topics.Stream{UID: p.UID, Partition: partition}
-		id := e.shard(s).id
 		cmd := topics.Publish{UID: p.UID, Partition: partition, HasID: true, ID: topics.HashID(s, p.ID)}
-		e.submit(id, topics.NewLookup(cmd, e.cat.Version()), p.Timeout, func(r topics.Result, err error) {
+		pub.groups.SenderOf(s).Submit(topics.NewLookup(cmd, pub.cat.Version()), p.Timeout, func(r topics.Result, err error) {
 			if err == nil {
-				err = e.publishError(p, r)
+				err = pub.publishError(p, r)
 			}
-			e.lookups.mu.Lock()
+			pub.lookups.mu.Lock()
 			q.left--
 			if r.Duplicate {
 				known := receipt(r)
@@ -167,24 +166,24 @@ func (e *Engine) lookUp(p *backend.Publish, earlier []uint32) {
 			} else if q.known == nil && err != nil {
 				q.err = err
 			}
-			e.lookups.mu.Unlock()
-			e.sendReady(k)
+			pub.lookups.mu.Unlock()
+			pub.sendReady(k)
 		})
 	}
 }
 
 // sendReady sends publishes from the front of a queue until it reaches one with outstanding
 // lookups.
-func (e *Engine) sendReady(k lookupKey) {
+func (pub *publisher) sendReady(k lookupKey) {
 	for {
-		q := e.lookups.ready(k)
+		q := pub.lookups.ready(k)
 		if q == nil {
 			return
 		}
-		q.p.Timeout = q.deadline - e.c.Mono()
+		q.p.Timeout = q.deadline - pub.mono()
 		switch {
 		case q.known != nil && q.p.Producer != "":
-			e.skip(q.p, *q.known, q.err)
+			pub.skip(q.p, *q.known, q.err)
 		case q.known != nil:
 			q.p.Done.Complete(*q.known, q.err)
 		case q.err != nil:
@@ -192,9 +191,9 @@ func (e *Engine) sendReady(k lookupKey) {
 		case q.p.Timeout <= 0:
 			q.p.Done.Complete(wire.Receipt{}, notLookedUp(nil))
 		default:
-			e.submitPublish(q.p)
+			pub.submitPublish(q.p)
 		}
-		e.lookups.done(k)
+		pub.lookups.done(k)
 	}
 }
 
@@ -211,12 +210,12 @@ func notLookedUp(err error) error {
 // partition already has a message with the same id. It then completes the publish with known, the
 // receipt of that message. If the two messages differ in content, the caller passes an error in
 // reused, and the publish fails with that error instead.
-func (e *Engine) skip(p *backend.Publish, known wire.Receipt, reused error) {
+func (pub *publisher) skip(p *backend.Publish, known wire.Receipt, reused error) {
 	s := topics.Stream{UID: p.UID, Partition: p.Partition}
 	cmd := topics.Publish{UID: p.UID, Partition: p.Partition, HasProducer: true, Producer: topics.HashProducer(p.Producer), Epoch: p.Epoch, Seq: p.Seq}
-	e.submit(e.shard(s).id, topics.NewSkip(cmd, e.cat.Version()), p.Timeout, func(r topics.Result, err error) {
+	pub.groups.SenderOf(s).Submit(topics.NewSkip(cmd, pub.cat.Version()), p.Timeout, func(r topics.Result, err error) {
 		if err == nil {
-			err = e.publishError(p, r)
+			err = pub.publishError(p, r)
 		}
 		if err == nil {
 			err = reused

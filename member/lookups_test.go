@@ -6,6 +6,8 @@ import (
 	"testing"
 	"time"
 
+	"github.com/wiber/wiber/member/internal/group"
+	"github.com/wiber/wiber/raftnode"
 	"github.com/wiber/wiber/raftnode/transport"
 	"github.com/wiber/wiber/topics"
 	"github.com/wiber/wiber/topics/backend"
@@ -32,13 +34,12 @@ func TestPublishesKeepTheirOrderDuringALookup(t *testing.T) {
 			spec := topics.DefaultSpec
 			spec.Partitions = 2
 			e.commit(formed(), made("a"), topics.NewPut(topics.TopicChange{Name: "a", Spec: spec}), topics.NewConfirm(topics.Confirm{UID: 1, Index: 3}))
-			shard := func(partition uint32) *group { return e.shard(topics.Stream{UID: 1, Partition: partition}) }
+			shard := func(partition uint32) *group.Replica { return e.groups.Of(topics.Stream{UID: 1, Partition: partition}) }
 			for p := range uint32(2) {
-				shard(p).forward.SetLeader(2, 1)
+				e.onState(raftnode.State{Group: shard(p).ID(), Term: 1, Leader: 2})
 			}
 			sent := func() (values []string) {
-				_, requests := shard(1).forward.Outgoing()
-				for _, r := range requests {
+				for _, r := range e.forwarded(shard(1)) {
 					values = append(values, string(r.Body[len(r.Body)-1:]))
 				}
 				return values
@@ -50,12 +51,12 @@ func TestPublishesKeepTheirOrderDuringALookup(t *testing.T) {
 			if got := sent(); !slices.Equal(got, []string{"3"}) {
 				t.Fatalf("sent %q before the id is looked up", got)
 			}
-			_, lookups := shard(0).forward.Outgoing()
+			lookups := e.forwarded(shard(0))
 			if len(lookups) != 1 || lookups[0].Kind != topics.KindLookup {
 				t.Fatalf("%+v", lookups)
 			}
 			c.answer.Sequence, c.answer.UID = lookups[0].Sequence, 1
-			e.Receive(2, transport.Message{Kind: transport.KindResults, Group: uint64(shard(0).id), Body: topics.EncodeResults(nil, e.session, []topics.Result{c.answer})})
+			e.Receive(2, transport.Message{Kind: transport.KindResults, Group: uint64(shard(0).ID()), Body: topics.EncodeResults(nil, e.session, []topics.Result{c.answer})})
 			if got := sent(); !slices.Equal(got, c.want) {
 				t.Errorf("sent %q, want %q", got, c.want)
 			}
@@ -63,8 +64,8 @@ func TestPublishesKeepTheirOrderDuringALookup(t *testing.T) {
 			if errors.As(first.err, &refused); refused != nil && refused.Code != c.err || refused == nil && c.err != "" {
 				t.Error(first.err)
 			}
-			if len(e.lookups.queues) != 0 {
-				t.Errorf("%d queues are left", len(e.lookups.queues))
+			if len(e.publisher.lookups.queues) != 0 {
+				t.Errorf("%d queues are left", len(e.publisher.lookups.queues))
 			}
 		})
 	}
@@ -74,24 +75,22 @@ func TestPublishesKeepTheirOrderDuringALookup(t *testing.T) {
 // own timeout expires, even though the earlier publish is still waiting.
 func TestPublishThatWaitsForALookupKeepsItsTimeout(t *testing.T) {
 	e := newLonely(t, 1, quiet)
-	now := time.Duration(0)
-	e.c.Mono = func() time.Duration { return now }
 	spec := topics.DefaultSpec
 	spec.Partitions = 2
 	e.commit(formed(), made("a"), topics.NewPut(topics.TopicChange{Name: "a", Spec: spec}), topics.NewConfirm(topics.Confirm{UID: 1, Index: 3}))
 	var first, second answered
 	e.Publish(&backend.Publish{UID: 1, Partition: 1, Partitions: 2, Hash: 3, ID: "i", Session: 1, Timeout: time.Minute, Batch: []byte("1"), Done: &first})
 	e.Publish(&backend.Publish{UID: 1, Partition: 1, Session: 1, Timeout: time.Second, Batch: []byte("2"), Done: &second})
-	now = 2 * time.Second
-	e.expireLookups(now)
+	e.now = 2 * time.Second
+	e.publisher.expireLookups(e.now)
 	var refused *wire.Error
 	if !errors.As(second.err, &refused) || refused.Code != wire.NoQuorum || first.err != nil {
 		t.Errorf("after 2 s the one with a second has %v, the one with a minute %v", second.err, first.err)
 	}
-	now = 2 * time.Minute
-	e.expireLookups(now)
-	if first.err == nil || len(e.lookups.queues) != 0 {
-		t.Errorf("after 2 minutes the first has %v, and %d queues are left", first.err, len(e.lookups.queues))
+	e.now = 2 * time.Minute
+	e.publisher.expireLookups(e.now)
+	if first.err == nil || len(e.publisher.lookups.queues) != 0 {
+		t.Errorf("after 2 minutes the first has %v, and %d queues are left", first.err, len(e.publisher.lookups.queues))
 	}
 }
 

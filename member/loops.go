@@ -39,10 +39,11 @@ func (n *node) runLoops(ctx context.Context, e *Engine, drained func()) error {
 	}
 	appendc := make(chan []wal.Record, 1) // at most one append is outstanding
 	sparec := make(chan struct{}, 1)
-	queues := make([]*queue[raftnode.Apply], len(e.groups))
-	for i := range queues {
-		queues[i] = newQueue[raftnode.Apply]()
-		start(func(ctx context.Context) error { return n.applyLoop(ctx, e, raftnode.GroupID(i), queues[i]) })
+	queues := make(map[raftnode.GroupID]*queue[raftnode.Apply])
+	for _, g := range e.groups.All() {
+		q := newQueue[raftnode.Apply]()
+		queues[g.ID()] = q
+		start(func(ctx context.Context) error { return n.applyLoop(ctx, e, g.ID(), q) })
 	}
 	start(func(ctx context.Context) error { return n.raftLoop(ctx, e, appendc, queues, drained) })
 	if !e.c.ReadOnly {
@@ -65,7 +66,7 @@ func (n *node) runLoops(ctx context.Context, e *Engine, drained func()) error {
 // is far behind. Second, to answer a message that was sent twice, the loop has to read the original
 // receipt.
 func (n *node) raftLoop(ctx context.Context, e *Engine, appendc chan<- []wal.Record,
-	queues []*queue[raftnode.Apply], drained func()) error {
+	queues map[raftnode.GroupID]*queue[raftnode.Apply], drained func()) error {
 	ticks := n.newTicks()
 	defer ticks.timer.Stop()
 	hold := n.clock.NewTimer(time.Hour)

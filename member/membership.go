@@ -10,7 +10,7 @@ import (
 // form writes the list of nodes into the catalogue (invariant D6). Only the first Form command in
 // the catalogue's log has an effect.
 func (e *Engine) form() {
-	if e.cat.isFormed() {
+	if e.cat.IsFormed() {
 		return
 	}
 	m := e.member
@@ -47,23 +47,6 @@ func (e *Engine) Membership() *Membership {
 
 // layout returns the current layout. Any goroutine may call it, with any lock held.
 func (e *Engine) layout() *layout.Layout { return e.current.Load() }
-
-// updateLayoutLocked must be called when the catalogue's state has changed, before its group is
-// unlocked.
-func (e *Engine) updateLayoutLocked() { e.current.Store(e.layout().With(e.cat.cat.Nodes())) }
-
-// raftIDs returns the current raft ids of all nodes, which are the desired voters of every group.
-// The result is empty until the cluster is formed.
-func (c *catalogue) raftIDs() []uint64 {
-	c.g.mu.Lock()
-	defer c.g.mu.Unlock()
-	nodes := c.cat.Nodes()
-	ids := make([]uint64, len(nodes))
-	for i, n := range nodes {
-		ids[i] = n.RaftID
-	}
-	return ids
-}
 
 // id16 decodes an id of 32 hex digits. "" is the zero id.
 func id16(s string) (id [16]byte) {

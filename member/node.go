@@ -24,6 +24,8 @@ import (
 	"github.com/wiber/wiber/config/key"
 	"github.com/wiber/wiber/manifests/v1alpha1"
 	"github.com/wiber/wiber/member/gossip"
+	"github.com/wiber/wiber/member/internal/catalogue"
+	"github.com/wiber/wiber/member/internal/group"
 	"github.com/wiber/wiber/member/internal/watchdog"
 	"github.com/wiber/wiber/raftnode"
 	"github.com/wiber/wiber/raftnode/vfs"
@@ -224,7 +226,7 @@ func open(o Options) (n *node, release func(), err error) {
 	}
 	n = &node{
 		o: o, clock: o.Clock, log: o.Logger.With("node", o.Node), self: self, dir: filepath.Join(root.Name(), o.Node),
-		tick: time.Duration(o.Cluster.Spec.ElectionTimeout) / electionTicks, guard: newGuard(o),
+		tick: time.Duration(o.Cluster.Spec.ElectionTimeout) / group.ElectionTicks, guard: newGuard(o),
 		inbox: newInbox(), settlec: make(chan struct{}, 1), links: &links{ready: make(chan struct{})},
 		exit: newExit(o), resolver: newResolver(o.Clock, o.Node, o.Cluster.Spec.Nodes),
 	}
@@ -466,7 +468,7 @@ func (n *node) startEngine() (err error) {
 		Folder: n.folder, Log: log, Transport: n.links,
 		Reference: n.time.ref.Now, Raw: n.clock.Raw,
 		Mono: n.clock.Mono, Wake: n.inbox.wake, WakeSettle: n.wakeSettle, Logger: n.log,
-		DedupIDs: uint64(spec.DedupIDs), AutoCreateTopics: spec.AutoCreateTopics, Retention: retention(spec.Retention), ReadOnly: readOnly,
+		DedupIDs: uint64(spec.DedupIDs), AutoCreateTopics: spec.AutoCreateTopics, Retention: catalogue.Retention(spec.Retention), ReadOnly: readOnly,
 		ScrubInterval: spec.ScrubInterval.Duration(), Memory: spec.Memory, Rescue: n.o.Rescue,
 	})
 	if err != nil {

@@ -6,6 +6,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/wiber/wiber/member/internal/group"
 	"github.com/wiber/wiber/raftnode/transport"
 	"github.com/wiber/wiber/topics"
 )
@@ -13,7 +14,7 @@ import (
 // asker sends requests to a source, as another node does.
 type asker struct {
 	*storeModel
-	g    *group
+	g    *group.Replica
 	next uint64 // the first entry that has no index file
 }
 
@@ -21,9 +22,9 @@ func newAsker(t *testing.T) asker {
 	m := newStoreModel(t, 1)
 	m.publish("a", 10)
 	topic, _ := m.Topic("a")
-	g := m.shard(topic.Stream(0))
+	g := m.groups.Of(topic.Stream(0))
 	m.run(1)
-	return asker{m, g, m.log.Group(uint64(g.id)).Stored().Through + 1}
+	return asker{m, g, m.log.Group(uint64(g.ID())).Stored().Through + 1}
 }
 
 func (a asker) ask(f topics.Fetch) (c topics.Chunk) {
@@ -35,7 +36,7 @@ func (a asker) ask(f topics.Fetch) (c topics.Chunk) {
 		}
 	})
 	f.ID = 1
-	a.Receive(2, transport.Message{Kind: transport.KindFetch, Group: uint64(a.g.id), Body: f.Encode()})
+	a.Receive(2, transport.Message{Kind: transport.KindFetch, Group: uint64(a.g.ID()), Body: f.Encode()})
 	for range 20 {
 		if _, err := a.Settle(); err != nil {
 			a.t.Fatal(err)
@@ -93,8 +94,9 @@ func TestRepeatedRequestStopsOfferingDeletedBatches(t *testing.T) {
 
 func TestSourceRefusesAReplicaWithAnotherHistory(t *testing.T) {
 	a := newAsker(t)
-	last := a.g.appliedIndex()
-	own := a.g.sm.PointAt(last)
+	last := a.g.AppliedIndex()
+	var own topics.Point
+	a.g.View(func(v group.View) { own = v.Broker.PointAt(last) })
 	if c := a.ask(topics.Fetch{First: 1, Last: last, Point: own}); c.Refused {
 		t.Error("the same history is refused")
 	}

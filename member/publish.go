@@ -6,12 +6,12 @@ import (
 	"time"
 
 	"github.com/wiber/wiber/manifests/v1alpha1"
+	"github.com/wiber/wiber/member/internal/catalogue"
+	"github.com/wiber/wiber/member/internal/group"
 	"github.com/wiber/wiber/member/sim/planted"
-	"github.com/wiber/wiber/raftnode"
 	"github.com/wiber/wiber/timesvc"
 	"github.com/wiber/wiber/topics"
 	"github.com/wiber/wiber/topics/backend"
-	"github.com/wiber/wiber/topics/batch"
 	"github.com/wiber/wiber/topics/wire"
 )
 
@@ -19,9 +19,21 @@ import (
 // time, in microseconds.
 const restoredAheadUS = 3600 * 1_000_000
 
+// publisher checks publishes, and sends them to the leaders of their shards. Any goroutine may call
+// its methods.
+type publisher struct {
+	groups    *group.Set
+	cat       *catalogue.Copy
+	reference func() (us, eps int64)
+	mono      func() time.Duration
+	lookups   lookups
+}
+
 // Publish implements backend.Publisher.
-func (e *Engine) Publish(p *backend.Publish) {
-	t, ok := e.cat.Topic(p.UID)
+func (e *Engine) Publish(p *backend.Publish) { e.publisher.publish(p) }
+
+func (pub *publisher) publish(p *backend.Publish) {
+	t, ok := pub.cat.Topic(p.UID)
 	if !ok {
 		p.Done.Complete(wire.Receipt{}, backend.ErrTopicGone)
 		return
@@ -30,29 +42,28 @@ func (e *Engine) Publish(p *backend.Publish) {
 		p.Done.Complete(wire.Receipt{}, wire.Errorf(wire.Range, "topic %s has %d partitions, numbered from 0", t.Name, t.Partitions))
 		return
 	}
-	err := e.checkLamport(p.Lamport)
+	err := pub.checkLamport(p.Lamport)
 	if err == nil {
-		err = e.checkRestored(p.Restored, &t)
+		err = pub.checkRestored(p.Restored, &t)
 	}
-	if err == nil && e.Status()[e.shard(t.Stream(p.Partition)).id].NoSpace {
+	if err == nil && pub.groups.Of(t.Stream(p.Partition)).Status().NoSpace {
 		// The shard has no space. Refuse the message here instead of sending it to the leader,
 		// because the leader's refusal would itself take up space in the log.
-		err = resultError(topics.Result{Code: topics.NoSpace})
+		err = group.ResultError(topics.Result{Code: topics.NoSpace})
 	}
 	if err != nil {
 		p.Done.Complete(wire.Receipt{}, err)
 		return
 	}
 	if p.Timeout <= 0 {
-		p.Timeout = requestTimeout
+		p.Timeout = group.RequestTimeout
 	}
-	e.lookUp(p, earlierPartitions(&t, p))
+	pub.lookUp(p, earlierPartitions(&t, p))
 }
 
 // submitPublish sends a publish to the leader of its shard.
-func (e *Engine) submitPublish(p *backend.Publish) {
+func (pub *publisher) submitPublish(p *backend.Publish) {
 	stream := topics.Stream{UID: p.UID, Partition: p.Partition}
-	shard := e.shard(stream).id
 	cmd := topics.Publish{UID: p.UID, Partition: p.Partition, Partitions: p.Partitions, Restored: p.Restored,
 		ClientTime: p.ClientTime, Follows: p.Follows, Batch: p.Batch}
 	if p.ID != "" {
@@ -64,32 +75,32 @@ func (e *Engine) submitPublish(p *backend.Publish) {
 		cmd.Epoch = p.Epoch
 		cmd.Seq = p.Seq
 	}
-	request := topics.NewPublish(cmd, p.Lamport, e.cat.Version())
+	request := topics.NewPublish(cmd, p.Lamport, pub.cat.Version())
 	if len(p.Batch) == 0 {
-		request = topics.NewSkip(cmd, e.cat.Version())
+		request = topics.NewSkip(cmd, pub.cat.Version())
 	} else {
 		// The request's body ends with a copy of the batch. Let p.Batch point to that copy, so that
 		// the message is not in memory twice while the request is pending.
 		p.Batch = request.Body[len(request.Body)-len(p.Batch):]
 	}
 	request.Term, request.WhileLed = p.Term, p.WhileLed
-	e.submit(shard, request, p.Timeout, func(r topics.Result, err error) {
+	pub.groups.SenderOf(stream).Submit(request, p.Timeout, func(r topics.Result, err error) {
 		if err == nil {
-			err = e.publishError(p, r)
+			err = pub.publishError(p, r)
 		}
 		p.Done.Complete(receipt(r), err)
 	})
 }
 
-// publishError is like resultError, but for a publish. It also checks that a duplicate has the same
+// publishError is like group.ResultError, but for a publish. It also checks that a duplicate has the same
 // content as the stored message. If the result shows that this node's version of the topic is
-// outdated, publishError records that in e.cat.
-func (e *Engine) publishError(p *backend.Publish, r topics.Result) error {
+// outdated, publishError records that in pub.cat.
+func (pub *publisher) publishError(p *backend.Publish, r topics.Result) error {
 	switch r.Code {
 	case topics.NoTopic:
-		e.cat.refuse(r.UID, deletedTopic)
+		pub.cat.Refuse(r.UID, catalogue.DeletedTopic)
 	case topics.Repartitioned:
-		e.cat.refuse(r.UID, p.Partitions)
+		pub.cat.Refuse(r.UID, p.Partitions)
 	case topics.Gap:
 		return wire.GapError(p.Seq, r.Expected)
 	case topics.Fenced:
@@ -97,22 +108,22 @@ func (e *Engine) publishError(p *backend.Publish, r topics.Result) error {
 	case topics.NoProducer:
 		return wire.NoProducerError(p.Producer)
 	}
-	if planted.Bug != planted.ReusedAccepted && r.Duplicate && r.Content != 0 && r.Content != contentHash(p.Batch) {
-		t, _ := e.cat.Topic(r.UID)
+	if planted.Bug != planted.ReusedAccepted && r.Duplicate && r.Content != 0 && r.Content != group.ContentHash(p.Batch) {
+		t, _ := pub.cat.Topic(r.UID)
 		return reusedError(p, r, t)
 	}
-	return resultError(r)
+	return group.ResultError(r)
 }
 
 // checkLamport refuses a client's Lamport value that is too large.
-func (e *Engine) checkLamport(n uint64) error {
+func (pub *publisher) checkLamport(n uint64) error {
 	if n == 0 {
 		return nil
 	}
-	now, _ := e.c.Reference()
+	now, _ := pub.reference()
 	limit := timesvc.LamportLimit(now, 0)
 	if n > limit {
-		limit = timesvc.LamportLimit(now, e.lamport())
+		limit = timesvc.LamportLimit(now, pub.groups.Lamport())
 	}
 	if n > limit {
 		return wire.Errorf(wire.Range, "lam=%d is above %d: send the largest lam that you have received, or at most the time in microseconds", n, limit)
@@ -123,7 +134,7 @@ func (e *Engine) checkLamport(n uint64) error {
 // checkRestored ensures that a topic that is being restored accepts only restored messages, and
 // that other topics accept only new ones. It also refuses timestamps far in the future, because
 // such a timestamp would push up the timestamps of all later messages in the shard.
-func (e *Engine) checkRestored(m *wire.Restored, t *topics.Topic) error {
+func (pub *publisher) checkRestored(m *wire.Restored, t *topics.Topic) error {
 	restoring := slices.ContainsFunc(t.Annotations, func(a topics.Annotation) bool { return a.Key == v1alpha1.AnnotationRestoring })
 	switch {
 	case restoring && m == nil:
@@ -133,7 +144,7 @@ func (e *Engine) checkRestored(m *wire.Restored, t *topics.Topic) error {
 	case !restoring:
 		return wire.Errorf(wire.Range, "topic %s is not being restored: only new topics can take messages of a backup (wiberctl restore)", t.Name)
 	}
-	now, _ := e.c.Reference()
+	now, _ := pub.reference()
 	if limit := uint64(max(now, 0)) + restoredAheadUS; max(m.TS, m.Lamport) > limit {
 		return wire.Errorf(wire.Range, "restore=: the timestamp %d or the Lamport time %d is more than an hour ahead of the cluster's time: correct the clocks of the nodes, or publish the message as a new one", m.TS, m.Lamport)
 	}
@@ -143,33 +154,7 @@ func (e *Engine) checkRestored(m *wire.Restored, t *topics.Topic) error {
 // Change submits a command to the catalogue. done may be called by any goroutine, possibly before
 // this node has applied the change.
 func (e *Engine) Change(r topics.Request, timeout time.Duration, done func(topics.Result, error)) {
-	e.submit(raftnode.Catalogue, r, timeout, done)
-}
-
-// submit sends a request to the leader of a group. done is called exactly once, by any
-// goroutine, possibly before submit returns. A timeout of 0 means requestTimeout.
-func (e *Engine) submit(id raftnode.GroupID, r topics.Request, timeout time.Duration, done func(topics.Result, error)) {
-	if err := e.checkLevel(r); err != nil {
-		done(topics.Result{}, err)
-		return
-	}
-	e.forward(id, r, timeout, done)
-}
-
-// forward is submit without the check of the feature level.
-func (e *Engine) forward(id raftnode.GroupID, r topics.Request, timeout time.Duration, done func(topics.Result, error)) {
-	if timeout <= 0 {
-		timeout = requestTimeout
-	}
-	g := e.groups[id]
-	g.mu.Lock()
-	err := g.submitLocked(r, e.c.Mono()+timeout, done)
-	g.mu.Unlock()
-	if err != nil {
-		done(topics.Result{}, err)
-		return
-	}
-	e.c.Wake()
+	e.groups.Catalogue().Submit(r, timeout, done)
 }
 
 // receipt returns what the client gets for a result.
@@ -179,9 +164,6 @@ func receipt(r topics.Result) wire.Receipt {
 	}
 	return wire.Receipt{Partition: int(r.Partition), Ack: r.Ack}
 }
-
-// contentHash returns a hash that is the same for a message and its retries.
-func contentHash(b []byte) uint64 { return batch.ContentHash(b, topics.MaxCommandBytes) }
 
 // reusedError returns the error for a message whose id or sequence number was already used by a
 // different message.
@@ -201,7 +183,7 @@ func reusedError(p *backend.Publish, r topics.Result, t topics.Topic) error {
 
 // BeginEpoch implements backend.Publisher.
 func (e *Engine) BeginEpoch(ctx context.Context, s topics.Stream, producer string, timeout time.Duration) (epoch, next uint64, err error) {
-	r, err := await(ctx, func(done func(topics.Result, error)) { e.RequestEpoch(s, producer, timeout, done) })
+	r, err := group.Await(ctx, func(done func(topics.Result, error)) { e.RequestEpoch(s, producer, timeout, done) })
 	return r.Offset, r.Expected, err
 }
 
@@ -215,7 +197,7 @@ func (e *Engine) DeleteMessages(ctx context.Context, s topics.Stream, offset uin
 		if err != nil || first >= min(offset, next) {
 			return err
 		}
-		_, err = await(ctx, func(done func(topics.Result, error)) { e.RequestCut(s, offset, done) })
+		_, err = group.Await(ctx, func(done func(topics.Result, error)) { e.RequestCut(s, offset, done) })
 		if err != nil {
 			return err
 		}
@@ -227,73 +209,26 @@ func (e *Engine) DeleteMessages(ctx context.Context, s topics.Stream, offset uin
 // not wait for the result. done may be called by any goroutine. In the result, Offset is 0 if
 // nothing was removed.
 func (e *Engine) RequestCut(s topics.Stream, offset uint64, done func(topics.Result, error)) {
-	g := e.shard(s)
-	cut, err := g.reader.CutBefore(s, offset)
+	g := e.groups.Of(s)
+	cut, err := g.Reader().CutBefore(s, offset)
 	if err != nil {
-		done(topics.Result{}, e.keeper.ReadFailed(g.id, err))
+		done(topics.Result{}, e.keeper.ReadFailed(g.ID(), err))
 		return
 	}
-	e.submitAndApply(g.id, topics.NewTrim(cut), done)
-}
-
-// submitAndApply is like submit, but calls done only when this node has applied the command. If the
-// command was refused, done gets the corresponding error.
-func (e *Engine) submitAndApply(id raftnode.GroupID, r topics.Request, done func(topics.Result, error)) {
-	e.submit(id, r, 0, func(r topics.Result, err error) {
-		if err != nil {
-			done(r, err)
-			return
-		}
-		e.WhenApplied(id, r.Index, func() { done(r, resultError(r)) })
-	})
-}
-
-// await starts a request, and returns its result, or ctx.Err() if ctx ends earlier.
-func await(ctx context.Context, start func(done func(topics.Result, error))) (topics.Result, error) {
-	type answer struct {
-		r   topics.Result
-		err error
-	}
-	answers := make(chan answer, 1)
-	start(func(r topics.Result, err error) { answers <- answer{r, err} })
-	select {
-	case a := <-answers:
-		return a.r, a.err
-	case <-ctx.Done():
-		return topics.Result{}, ctx.Err()
-	}
+	g.SubmitAndApply(topics.NewTrim(cut), done)
 }
 
 // RequestEpoch is the asynchronous form of BeginEpoch. done may be called by any goroutine. In the
 // result, Offset is the epoch and Expected is the next sequence number.
 func (e *Engine) RequestEpoch(s topics.Stream, producer string, timeout time.Duration, done func(topics.Result, error)) {
 	r := topics.NewProducer(s, topics.HashProducer(producer), e.cat.Version())
-	e.submit(e.shard(s).id, r, timeout, func(r topics.Result, err error) {
+	e.groups.SenderOf(s).Submit(r, timeout, func(r topics.Result, err error) {
 		if err == nil {
-			err = resultError(r)
+			err = group.ResultError(r)
 		}
 		if r.Code == topics.NoTopic {
-			e.cat.refuse(r.UID, deletedTopic)
+			e.cat.Refuse(r.UID, catalogue.DeletedTopic)
 		}
 		done(r, err)
 	})
-}
-
-// resultError returns the error that a client gets for a refused command, or nil.
-func resultError(r topics.Result) error {
-	switch r.Code {
-	case topics.OK:
-		return nil
-	case topics.NoTopic:
-		return backend.ErrTopicGone
-	case topics.Repartitioned:
-		return backend.ErrPartitions
-	case topics.NoGroup:
-		return backend.ErrNoGroup
-	case topics.GroupInUse:
-		return backend.ErrGroupInUse
-	case topics.NotCoordinator:
-		return backend.ErrNotCoordinator
-	}
-	return wire.Errorf(wire.Code(r.Code.Word()), "%s", r.Code.Text(r.Expected))
 }

@@ -70,8 +70,8 @@ func (m *storeModel) cut(name string, messages int) {
 		return
 	}
 	s, offset := topic.Stream(0), uint64(len(m.sent[name])-messages)
-	c, err := m.shard(s).reader.CutBefore(s, offset)
-	m.submit(m.shard(s).id, topics.NewTrim(c), 0, func(topics.Result, error) {})
+	c, err := m.groups.Of(s).Reader().CutBefore(s, offset)
+	m.groups.SenderOf(s).Submit(topics.NewTrim(c), 0, func(topics.Result, error) {})
 	m.pump()
 	if first, _, _ := m.Bounds(s); err != nil || first != max(offset, c.From) {
 		m.t.Fatalf("%s starts at %d after a cut before %d: %v", name, first, offset, err)

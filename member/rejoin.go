@@ -38,7 +38,7 @@ func (e *Engine) copied() int {
 	for _, s := range e.Status() {
 		has := max(s.Applied, e.log.Group(uint64(s.Group)).Stored().Through)
 		applied += has
-		committed += max(has, s.Commit, s.NeedsSnapshot, e.groups[s.Group].committed.Load())
+		committed += max(has, s.Commit, s.NeedsSnapshot, e.groups.Get(s.Group).Committed())
 	}
 	return int(min(applied*100/max(committed, 1), 99))
 }
@@ -80,7 +80,7 @@ func (e *Engine) mayReplace(m NodeIdentity, connected bool) string {
 			are = "are"
 		}
 		return fmt.Sprintf("%s %s being replaced, and a majority of the nodes must have all data", strings.Join(incomplete, " and "), are)
-	case e.Status()[raftnode.Catalogue].Leader == 0:
+	case e.groups.Catalogue().Status().Leader == 0:
 		return "a majority of the other nodes must be running with their data"
 	}
 	return ""

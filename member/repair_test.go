@@ -232,7 +232,7 @@ func TestMessagesWithUnknownOffsetsAreUnreadableUntilTheyExpire(t *testing.T) {
 	}
 	seal()
 	unknown := topics.Publish{UID: s.UID, HasProducer: true, Seq: 7, Batch: batch.AppendRecord(nil, &batch.Record{})}
-	m.submit(m.shard(s).id, topics.NewPublish(unknown, 0, m.CatalogueVersion()), 0, func(topics.Result, error) {})
+	m.groups.SenderOf(s).Submit(topics.NewPublish(unknown, 0, m.CatalogueVersion()), 0, func(topics.Result, error) {})
 	m.publish("orders", 10)
 	m.publish("events", 10)
 	seal()

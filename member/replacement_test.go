@@ -250,7 +250,7 @@ func (c *engines) formFrom(nodes ...string) *Membership {
 	for _, n := range m.Nodes {
 		c.start(n.Name, m, c.emptyDisk())
 	}
-	c.until("the cluster is not formed", func() {}, c.nodes[0].cat.isFormed)
+	c.until("the cluster is not formed", func() {}, c.nodes[0].cat.IsFormed)
 	for _, name := range []string{"a", "b", "c"} {
 		c.nodes[0].Change(made(name), 0, func(topics.Result, error) {})
 	}
@@ -291,9 +291,9 @@ func TestNodeWithANewFolderReplacesTheOldOne(t *testing.T) {
 	if p.err != nil {
 		t.Errorf("a publish failed during the replacement: %v", p.err)
 	}
-	for _, g := range n1.groups {
-		if n1.Synced(g.id, n3.id) != 0 || g.sm.LastStart(n3.id) != 0 {
-			t.Errorf("%s still has the session of the old folder", g.id.Name())
+	for _, g := range n1.groups.All() {
+		if n1.Synced(g.ID(), n3.id) != 0 || n1.groups.LastStart(n3.id) != 0 {
+			t.Errorf("%s still has the session of the old folder", g.ID().Name())
 		}
 	}
 
@@ -376,11 +376,11 @@ func replaceAll(t *testing.T, seed uint64) {
 	c.until("a node lacks messages", func() {}, func() bool {
 		return len(c.nodes) == 3 && !slices.ContainsFunc(c.nodes, func(n *networked) bool { return p.missing(t, n) > 0 })
 	})
-	for _, g := range c.nodes[0].groups {
+	for _, g := range c.nodes[0].groups.All() {
 		c.until("the replicas differ", func() {}, func() bool {
 			return !slices.ContainsFunc(c.nodes, func(n *networked) bool {
-				a, at := n.Chain(g.id)
-				b, same := c.nodes[0].Chain(g.id)
+				a, at := n.Chain(g.ID())
+				b, same := c.nodes[0].Chain(g.ID())
 				return a != b || at != same
 			})
 		})

@@ -107,8 +107,8 @@ func TestCheckpointOfAnotherVersionIsRebuiltFromAWholeLog(t *testing.T) {
 func TestDamagedEntryInAReplayIsALostError(t *testing.T) {
 	s := checkpointed(t, 5)
 	topic, _ := s.Topic("a")
-	g := s.shard(topic.Stream(0))
-	pos, err := s.log.Group(uint64(g.id)).Pos(1)
+	g := s.groups.Of(topic.Stream(0))
+	pos, err := s.log.Group(uint64(g.ID())).Pos(1)
 	must(t, err)
 	disk := s.disk.Kill()
 	must(t, disk.Flip(path.Join("log", pos.File()), pos.Offset-1, 1))

@@ -81,7 +81,7 @@ func TestSnapshotsNeedLittleMemory(t *testing.T) {
 		})
 	}
 	n1, _, n3 := start("n1"), start("n2"), start("n3")
-	c.until("the cluster is not formed", func() {}, n1.cat.isFormed)
+	c.until("the cluster is not formed", func() {}, n1.cat.IsFormed)
 	var sent, answered countAnswers
 	wait := func() {
 		c.until("no answer", func() {}, func() bool { return answered == sent })
@@ -114,7 +114,7 @@ func TestSnapshotsNeedLittleMemory(t *testing.T) {
 			wait()
 		}
 	}
-	c.until("n3 is behind", func() {}, func() bool { return n3.groups[1].appliedIndex() == n1.groups[1].appliedIndex() })
+	c.until("n3 is behind", func() {}, func() bool { return n3.groups.Get(1).AppliedIndex() == n1.groups.Get(1).AppliedIndex() })
 
 	last := n3.Status()
 	c.net.Crash(n3.id)
@@ -136,7 +136,7 @@ func TestSnapshotsNeedLittleMemory(t *testing.T) {
 		c.until("n3 has no snapshots", func() {}, func() bool { return n3.Storage().Snapshots == 2 })
 	})
 
-	if _, remembered := n3.groups[1].broker.DedupIDs(); remembered != ids {
+	if _, remembered := brokerOf(n3.groups.Get(1)).DedupIDs(); remembered != ids {
 		t.Errorf("n3 remembers %d of %d ids", remembered, ids)
 	}
 	var state int64

@@ -2,9 +2,11 @@ package member
 
 import (
 	"fmt"
-	"math"
 	"slices"
+	"sync"
+	"sync/atomic"
 
+	"github.com/wiber/wiber/member/internal/group"
 	"github.com/wiber/wiber/member/sim/planted"
 	"github.com/wiber/wiber/raftnode"
 	"github.com/wiber/wiber/raftnode/transport"
@@ -18,17 +20,53 @@ import (
 // before it sends anything else. The check is per raft id, so it does not affect a new replica,
 // which has a new id.
 
-// recordStart asks the catalogue to record this start of the node. It is called at each tick, but
-// sends another request only if the previous one has failed.
-func (e *Engine) recordStart() {
-	if e.recorded.Swap(true) {
+// starts is what a node knows about its own start and those of its peers. Any goroutine may call its
+// methods.
+type starts struct {
+	// recorded is set when this node asks the catalogue to record the node's start number. It is
+	// cleared if that request fails, so that the request is sent again.
+	recorded atomic.Bool
+
+	mu    sync.Mutex       // guards peers; a leaf lock
+	peers map[uint64]Start // the newest start number of each peer that has connected
+}
+
+// record asks the catalogue to record this start of the node. It is called at each tick, but sends
+// another request only if the previous one has failed.
+func (s *starts) record(cat *group.Replica) {
+	if s.recorded.Swap(true) {
 		return
 	}
-	e.Change(topics.NewStart(), 0, func(_ topics.Result, err error) {
+	cat.Submit(topics.NewStart(), 0, func(_ topics.Result, err error) {
 		if err != nil {
-			e.recorded.Store(false)
+			s.recorded.Store(false)
 		}
 	})
+}
+
+// inLog records the start of a session that has a command in the log.
+func (s *starts) inLog(session topics.ForwardingSession) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.peers[session.RaftID] = max(s.peers[session.RaftID], Start(session.Start))
+}
+
+// takesPart is called for the first message on a peer's connection. It records the peer's start
+// number, which met then returns.
+func (s *starts) takesPart(peer, incarnation uint64) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if start := Start(incarnation); start.Count() >= s.peers[peer].Count() {
+		s.peers[peer] = start
+	}
+}
+
+// met returns the latest start of the given peer from which this node has received a message, or 0
+// if there is none.
+func (s *starts) met(peer uint64) Start {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return s.peers[peer]
 }
 
 // newestID returns the newest known raft id of the node that id belongs to.
@@ -41,13 +79,7 @@ func (e *Engine) newestID(id uint64) uint64 {
 
 // NewestStart returns the latest known start of a node, from the log or from a connection, or 0.
 func (e *Engine) NewestStart(raftID uint64) Start {
-	newest := e.met(raftID)
-	for _, g := range e.groups {
-		g.mu.Lock()
-		newest = max(newest, Start(g.sm.LastStart(raftID)))
-		g.mu.Unlock()
-	}
-	return newest
+	return max(e.starts.met(raftID), Start(e.groups.LastStart(raftID)))
 }
 
 // maxStartsMissed limits how far a node's start count may jump beyond the last count that its peers
@@ -59,39 +91,18 @@ const maxStartsMissed = 1 << 20
 // higher start number than the peer's connection does. If a group accepted requests with too high a
 // start number, it would afterwards refuse the peer's real requests as outdated.
 func (e *Engine) checkSession(peer uint64, from topics.ForwardingSession) error {
-	if start := Start(from.Start); from.RaftID != peer || start > e.met(peer) && planted.Bug != planted.ForgedStart {
+	if start := Start(from.Start); from.RaftID != peer || start > e.starts.met(peer) && planted.Bug != planted.ForgedStart {
 		return fmt.Errorf("requests of start %d of node %s, which is not connected", start.Count(), e.nodeName(from.RaftID))
 	}
 	return nil
-}
-
-// takesPart is called for the first message on a peer's connection. It records the peer's start
-// number, which Engine.met then returns.
-func (e *Engine) takesPart(peer, incarnation uint64) {
-	e.starts.mu.Lock()
-	defer e.starts.mu.Unlock()
-	if start := Start(incarnation); start.Count() >= e.starts.met[peer].Count() {
-		e.starts.met[peer] = start
-	}
-}
-
-// met returns the latest start of the given peer from which this node has received a message, or 0
-// if there is none.
-func (e *Engine) met(peer uint64) Start {
-	e.starts.mu.Lock()
-	defer e.starts.mu.Unlock()
-	return e.starts.met[peer]
 }
 
 // Greetings returns r with the handshake callbacks set. On each new connection, these callbacks
 // check each side's folder against what the other side knows about it. stop is called if the check
 // shows that this node must exit.
 func (e *Engine) Greetings(r transport.Receiver, stop func(error)) transport.Receiver {
-	r.OnFirst = e.takesPart
-	r.Hello = func(peer uint64) transport.Hello {
-		id := e.newestID(peer)
-		return transport.Hello{Committed: e.committed(), Level: uint16(e.levels.own), Known: transport.Known{ID: id, Start: uint64(e.NewestStart(id)), Synced: e.synced(id)}}
-	}
+	r.OnFirst = e.starts.takesPart
+	r.Hello = e.hello
 	r.Accept = func(peer uint64, h transport.Hello) error {
 		if err := e.compare(peer, h.Known); err != nil {
 			stop(refusal(err))
@@ -103,9 +114,9 @@ func (e *Engine) Greetings(r transport.Receiver, stop func(error)) transport.Rec
 		if start, newest := Start(h.Incarnation), e.NewestStart(peer); start.Count() > newest.Count()+maxStartsMissed {
 			return fmt.Errorf("start %d of %s is impossible: the latest one known to the cluster is %d", start.Count(), e.nodeName(peer), newest.Count())
 		}
-		for i, index := range h.Committed[:min(len(h.Committed), len(e.groups))] {
-			if index < raftnode.MaxIndex {
-				e.groups[i].raiseCommitted(index)
+		for i, index := range h.Committed {
+			if g := e.groups.Get(raftnode.GroupID(i)); g != nil && index < raftnode.MaxIndex {
+				g.RaiseCommitted(index)
 			}
 		}
 		e.levels.greeted(peer, topics.Level(h.Level))
@@ -117,75 +128,18 @@ func (e *Engine) Greetings(r transport.Receiver, stop func(error)) transport.Rec
 	return r
 }
 
-// committed returns this node's own commit index of each group. It ignores the commit indexes that
-// other nodes have reported (see raiseCommitted). If nodes passed those on, a wrong value would
-// circulate in the cluster forever.
-func (e *Engine) committed() []uint64 {
-	indexes := make([]uint64, len(e.groups))
-	for i, s := range e.Status() {
-		indexes[i] = s.Commit
+// hello returns the greeting for a peer. Its lists are indexed by group id.
+//
+// It has this node's own commit indexes, not those that other nodes have reported. If nodes passed
+// those on, a wrong value would circulate in the cluster forever.
+func (e *Engine) hello(peer uint64) transport.Hello {
+	id, groups := e.newestID(peer), len(e.groups.Senders())
+	h := transport.Hello{Committed: make([]uint64, groups), Level: uint16(e.levels.own),
+		Known: transport.Known{ID: id, Start: uint64(e.NewestStart(id)), Synced: make([]uint64, groups)}}
+	for _, g := range e.groups.All() {
+		h.Committed[g.ID()], h.Known.Synced[g.ID()] = g.Status().Commit, g.Acknowledged(id)
 	}
-	return indexes
-}
-
-// raiseCommitted records a commit index that another node has reported.
-func (g *group) raiseCommitted(index uint64) {
-	for old := g.committed.Load(); index > old && !g.committed.CompareAndSwap(old, index); old = g.committed.Load() {
-	}
-}
-
-// readAhead scans the entries that are in the log but not yet applied. It collects the start
-// numbers of nodes, and each group's last Clock command, in which the leader lists how far each
-// replica has synced the log. This information is valid even if the entries are not committed.
-func (e *Engine) readAhead() error {
-	for _, g := range e.groups {
-		log := e.log.Group(uint64(g.id))
-		last, err := log.LastIndex()
-		if err != nil {
-			return err
-		}
-		g.atStart = last
-		for clocked := false; last > max(g.applied(), g.lost.Load()) && (!clocked || g.id == raftnode.Catalogue); last-- {
-			entries, err := log.Entries(last, last+1, math.MaxUint64)
-			if err != nil {
-				return err
-			}
-			it := topics.Commands(entries[0].GetData())
-			for it.Next() {
-				if o := it.Command.Session; o.RaftID != 0 {
-					e.starts.met[o.RaftID] = max(e.starts.met[o.RaftID], Start(o.Start))
-				}
-				if replicas, ok := it.Command.Replicas(); ok {
-					clocked = true
-					g.clocked = append(g.clocked, replicas...)
-				}
-			}
-		}
-	}
-	return nil
-}
-
-// synced returns, for each group, the index of the last entry that a peer has acknowledged. It
-// takes the index from the group's last Clock command (see readAhead) and, if this node leads the
-// group, also from the peer's replication progress.
-func (e *Engine) synced(peer uint64) []uint64 {
-	indexes := make([]uint64, len(e.groups))
-	for i, g := range e.groups {
-		g.mu.Lock()
-		indexes[i] = g.sm.Synced(peer)
-		for _, r := range g.clocked {
-			if r.RaftID == peer {
-				indexes[i] = max(indexes[i], r.Synced)
-			}
-		}
-		g.mu.Unlock()
-		for _, r := range e.replicas(g.id) {
-			if r.RaftID == peer {
-				indexes[i] = max(indexes[i], r.Synced)
-			}
-		}
-	}
-	return indexes
+	return h
 }
 
 // compare checks this node's folder against what a peer knows about it. It returns an error if the
@@ -209,7 +163,10 @@ func (e *Engine) compare(peer uint64, known transport.Known) error {
 		return &LostError{fmt.Sprintf("the data folder of this node is an older copy: node %s has seen start %d, which is not in the log",
 			e.nodeName(peer), start.Count())}
 	}
-	for i, index := range known.Synced[:min(len(known.Synced), len(e.groups))] {
+	for i, index := range known.Synced {
+		if e.groups.Get(raftnode.GroupID(i)) == nil {
+			continue
+		}
 		last, err := e.log.Group(uint64(i)).LastIndex()
 		if err != nil {
 			return err

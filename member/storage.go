@@ -29,8 +29,8 @@ func (e *Engine) startKeeper() (err error) {
 			return err
 		}
 		var replicas []storage.Replica
-		for _, g := range e.groups {
-			replicas = append(replicas, replica{g, e})
+		for _, g := range e.groups.All() {
+			replicas = append(replicas, g)
 		}
 		if err = e.keeper.Restore(replicas); err == nil {
 			return nil

@@ -1,12 +1,11 @@
-package member
+package catalogue
 
 import (
-	"context"
 	"sync"
 
+	"github.com/wiber/wiber/member/internal/group"
 	"github.com/wiber/wiber/raftnode"
 	"github.com/wiber/wiber/topics"
-	"github.com/wiber/wiber/topics/wire"
 )
 
 // changes tracks the topic changes that are being sent from the catalogue to the shards. Only the
@@ -33,14 +32,17 @@ type changeKey struct{ index, uid uint64 }
 const maxChanges = 4096
 
 // next returns the changes to send now.
-func (c *changes) next(cat *catalogue) []topics.Change {
+func (c *changes) next(g *group.Replica) (news []topics.Change) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	cat.g.mu.Lock()
-	defer cat.g.mu.Unlock()
+	g.View(func(v group.View) { news = c.nextLocked(v) })
+	return news
+}
+
+func (c *changes) nextLocked(v group.View) []topics.Change {
 	term := uint64(0)
-	if cat.g.state.Proposing {
-		term = cat.g.state.Term
+	if v.State.Proposing {
+		term = v.State.Term
 	}
 	if c.term != term {
 		c.changeProgress = changeProgress{term: term, out: make(map[changeKey]bool)}
@@ -48,10 +50,10 @@ func (c *changes) next(cat *catalogue) []topics.Change {
 	if term == 0 || len(c.out) >= maxChanges {
 		return nil
 	}
-	pending := cat.cat.Pending(c.begun, maxChanges-len(c.out))
+	pending := v.Catalogue.Pending(c.begun, maxChanges-len(c.out))
 	if len(pending) == 0 && c.due && c.again != 0 {
 		c.begun, c.again = min(c.begun, c.again-1), 0
-		pending = cat.cat.Pending(c.begun, maxChanges-len(c.out))
+		pending = v.Catalogue.Pending(c.begun, maxChanges-len(c.out))
 	}
 	c.due = false
 	var news []topics.Change
@@ -83,21 +85,27 @@ func (c *changes) retry() {
 	c.due = true
 }
 
-// bringChanges sends pending changes to the shards. It does not wait for their answers.
-func (e *Engine) bringChanges() {
-	for _, p := range e.changes.next(e.cat) {
-		e.bring(&p)
+// Tick sends the pending changes to the shards, including those that have failed.
+func (c *Copy) Tick() {
+	c.outgoing.retry()
+	c.BringChanges()
+}
+
+// BringChanges sends pending changes to the shards. It does not wait for their answers.
+func (c *Copy) BringChanges() {
+	for _, p := range c.outgoing.next(c.g) {
+		c.bring(&p)
 	}
 }
 
 // bring sends a change to all shards that it affects. When all of them have applied it, bring
 // confirms the change in the catalogue.
-func (e *Engine) bring(p *topics.Change) {
+func (c *Copy) bring(p *topics.Change) {
 	var mu sync.Mutex
 	left, failed := len(p.Shards), error(nil)
 	answered := func(r topics.Result, err error) {
 		if err == nil && r.Code != topics.NoTopic { // NoTopic is fine: a later change deleted the topic
-			err = resultError(r)
+			err = group.ResultError(r)
 		}
 		mu.Lock()
 		left--
@@ -109,50 +117,18 @@ func (e *Engine) bring(p *topics.Change) {
 		switch {
 		case !last:
 		case err != nil:
-			e.changes.end(p, err)
+			c.outgoing.end(p, err)
 		default:
-			e.submit(raftnode.Catalogue, topics.NewConfirm(topics.Confirm{UID: p.UID, Index: p.Index}), 0,
+			c.g.Submit(topics.NewConfirm(topics.Confirm{UID: p.UID, Index: p.Index}), 0,
 				func(_ topics.Result, err error) {
-					e.changes.end(p, err)
+					c.outgoing.end(p, err)
 					if err == nil {
-						e.bringChanges() // there is room for another change in flight now
+						c.BringChanges() // there is room for another change in flight now
 					}
 				})
 		}
 	}
 	for _, shard := range p.Shards {
-		e.submit(raftnode.Shard(int(shard)), p.Request, 0, answered)
+		c.groups.Sender(raftnode.Shard(int(shard))).Submit(p.Request, 0, answered)
 	}
-}
-
-// Confirmed reports whether the shards of a topic have applied all of its changes, according to
-// this node's copy of the catalogue.
-func (e *Engine) Confirmed(uid uint64) bool {
-	e.cat.g.mu.Lock()
-	defer e.cat.g.mu.Unlock()
-	return e.cat.cat.Confirmed(uid)
-}
-
-// awaitSettings waits until all shards of a topic use its current dedupWindow, number of partitions
-// and retention.
-func (e *Engine) awaitSettings(ctx context.Context, name string, uid uint64) error {
-	if e.awaitCatalogue(ctx, func() bool { return e.Confirmed(uid) }) != nil {
-		return wire.Errorf(wire.Timeout, "topic %s was changed, but not every shard has confirmed its new settings yet: the previous ones may still be in use; apply it again to wait for the shards", name)
-	}
-	return nil
-}
-
-// awaitDeletion waits until no shard accepts messages for a deleted topic.
-func (e *Engine) awaitDeletion(ctx context.Context, name string, uid uint64) error {
-	if e.awaitCatalogue(ctx, func() bool { return e.Confirmed(uid) }) != nil {
-		return wire.Errorf(wire.Timeout, "topic %s was deleted, but not every shard has confirmed it yet: messages published now may be deleted with it; delete it again to wait for the shards", name)
-	}
-	return nil
-}
-
-// deleting returns the uid of a deleted topic that some shards may still have.
-func (c *catalogue) deleting(name string) (uid uint64, ok bool) {
-	c.g.mu.Lock()
-	defer c.g.mu.Unlock()
-	return c.cat.Deleting(name)
 }

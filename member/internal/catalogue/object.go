@@ -1,4 +1,4 @@
-package member
+package catalogue
 
 import (
 	"encoding/binary"
@@ -10,17 +10,27 @@ import (
 	"github.com/wiber/wiber/topics"
 )
 
+// TopicObject is backend.Topics.TopicObject.
+func (c *Copy) TopicObject(name string) (*v1alpha1.Topic, bool) {
+	t, ok := c.Lookup(name)
+	if !ok {
+		return nil, false
+	}
+	return c.topicObject(t), true
+}
+
 func topicSpec(s v1alpha1.TopicSpec) topics.Spec {
 	return topics.Spec{
 		Partitions:      uint32(s.Partitions),
-		Retention:       retention(s.Retention),
+		Retention:       Retention(s.Retention),
 		DedupWindowUS:   uint64(time.Duration(s.DedupWindow) / time.Microsecond),
 		MaxMessageBytes: uint32(s.MaxMessageBytes),
 		DeleteData:      s.DeletionPolicy == v1alpha1.DeletionDelete,
 	}
 }
 
-func retention(r v1alpha1.Retention) topics.Retention {
+// Retention converts the limits of a manifest.
+func Retention(r v1alpha1.Retention) topics.Retention {
 	return topics.Retention{AgeUS: uint64(time.Duration(r.Age).Microseconds()), Bytes: uint64(r.Bytes), Messages: uint64(r.Messages)}
 }
 
@@ -28,9 +38,9 @@ func retentionObject(r topics.Retention) v1alpha1.Retention {
 	return v1alpha1.Retention{Age: v1alpha1.Duration(time.Duration(r.AgeUS) * time.Microsecond), Bytes: int64(r.Bytes), Messages: int64(r.Messages)}
 }
 
-func (e *Engine) topicObject(t topics.Topic) *v1alpha1.Topic {
+func (c *Copy) topicObject(t topics.Topic) *v1alpha1.Topic {
 	o := v1alpha1.NewTopic()
-	o.Name, o.Namespace = t.Name, e.member.Cluster
+	o.Name, o.Namespace = t.Name, c.o.Cluster
 	o.UID = strconv.FormatUint(t.UID, 10)
 	o.Generation = int64(t.Generation)
 	o.CreationTimestamp = v1alpha1.Time{Time: time.UnixMicro(int64(t.CreatedTS)).UTC()}
@@ -48,7 +58,7 @@ func (e *Engine) topicObject(t topics.Topic) *v1alpha1.Topic {
 		o.Spec.DeletionPolicy = v1alpha1.DeletionDelete
 	}
 	o.Spec.Retention = retentionObject(t.Spec.Retention)
-	o.Status.Retention = retentionObject(t.Spec.Retention.Or(e.c.Retention)).Finite()
+	o.Status.Retention = retentionObject(t.Spec.Retention.Or(c.o.Retention)).Finite()
 	o.ResourceVersion = topicVersion(&t)
 	return o
 }

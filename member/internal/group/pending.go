@@ -1,4 +1,4 @@
-package member
+package group
 
 import (
 	"slices"
@@ -17,7 +17,7 @@ import (
 // cancelled at its deadline, and at the limits in topics.Request.
 type pending struct {
 	ticket    uint64
-	deadline  time.Duration // measured with EngineConfig.Mono
+	deadline  time.Duration // measured with Options.Mono
 	term      uint64        // see topics.Request.Term
 	whileLed  bool          // see topics.Request.WhileLed
 	cancelled bool
@@ -26,7 +26,7 @@ type pending struct {
 
 // submitLocked queues a request for the group's leader. Unless submitLocked returns an error, done
 // is called exactly once, at a time when the lock is not held.
-func (g *group) submitLocked(r topics.Request, deadline time.Duration, done func(topics.Result, error)) error {
+func (g *Sender) submitLocked(r topics.Request, deadline time.Duration, done func(topics.Result, error)) error {
 	if r.Term != 0 && r.Term != g.state.Term {
 		return backend.ErrNotLeader
 	}
@@ -44,7 +44,7 @@ func (g *group) submitLocked(r topics.Request, deadline time.Duration, done func
 }
 
 // completeLocked schedules the callbacks of answered requests.
-func (g *group) completeLocked(completions []topics.Completion) {
+func (g *Sender) completeLocked(completions []topics.Completion) {
 	for _, c := range completions {
 		if p := g.pending[c.Token]; p != nil {
 			delete(g.pending, c.Token)
@@ -59,7 +59,7 @@ func (g *group) completeLocked(completions []topics.Completion) {
 
 // expireLocked fails the requests whose deadline has passed. If a request was never sent, the error
 // says that nothing was written. Otherwise it says that the outcome is unknown.
-func (g *group) expireLocked(now time.Duration) {
+func (g *Sender) expireLocked(now time.Duration) {
 	if g.earliest == 0 || now < g.earliest {
 		return
 	}
@@ -89,8 +89,8 @@ func (g *group) expireLocked(now time.Duration) {
 }
 
 // cancelStaleLocked cancels the requests that must not be sent to the leader of the new state s.
-func (g *group) cancelStaleLocked(s raftnode.State) {
-	lost := g.headless >= electionTicks
+func (g *Sender) cancelStaleLocked(s raftnode.State) {
+	lost := g.headless >= ElectionTicks
 	var stale []uint64
 	for token, p := range g.pending {
 		if p.term != 0 && p.term != s.Term || p.whileLed && lost {
@@ -109,7 +109,7 @@ func (g *group) cancelStaleLocked(s raftnode.State) {
 }
 
 // cancelSentLocked stops the resending of requests that have timed out or are cancelled.
-func (g *group) cancelSentLocked() {
+func (g *Sender) cancelSentLocked() {
 	g.forward.Cancel(func(token uint64) bool {
 		p := g.pending[token]
 		return p == nil || p.cancelled
@@ -117,7 +117,7 @@ func (g *group) cancelSentLocked() {
 }
 
 // failCancelledLocked fails a cancelled request that is known to have had no effect.
-func (g *group) failCancelledLocked(p *pending) {
+func (g *Sender) failCancelledLocked(p *pending) {
 	err := backend.ErrNotLeader
 	if p.term == 0 {
 		err = wire.Errorf(wire.NoQuorum, "the node lost the connection to the leader of %s: nothing was written; try again", g.id.Name())

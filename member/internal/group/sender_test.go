@@ -1,8 +1,6 @@
-package member
+package group
 
 import (
-	"bytes"
-	"log/slog"
 	"testing"
 
 	"github.com/wiber/wiber/raftnode"
@@ -12,22 +10,16 @@ import (
 // node warns only if the group stays without a leader for longer than that, and it warns only once
 // for each such gap.
 func TestOnlyLongGapsWithoutALeaderAreLogged(t *testing.T) {
-	e := newLonely(t, 1, quiet)
-	var said bytes.Buffer
-	e.c.Logger = slog.New(slog.NewTextHandler(&said, &slog.HandlerOptions{ReplaceAttr: func(_ []string, a slog.Attr) slog.Attr {
-		if a.Key == slog.TimeKey {
-			return slog.Attr{}
-		}
-		return a
-	}}))
+	n := newNode(t)
 	shard := raftnode.Shard(0)
 	term := uint64(1)
 	leads := func(g raftnode.GroupID, id uint64) {
-		e.onState(raftnode.State{Group: g, Term: term, Leader: id})
+		n.Sender(g).OnState(raftnode.State{Group: g, Term: term, Leader: id})
 	}
-	leads(raftnode.Catalogue, 2)
-	leads(raftnode.Shard(1), 2)
-	said.Reset()
+	for _, other := range []raftnode.GroupID{0, 2, 3} {
+		leads(other, 2)
+	}
+	n.said.Reset()
 	for _, step := range []struct {
 		what   string
 		leader uint64
@@ -43,13 +35,13 @@ func TestOnlyLongGapsWithoutALeaderAreLogged(t *testing.T) {
 	} {
 		leads(shard, 0)
 		for range step.ticks {
-			e.Tick()
+			n.Tick(0, false)
 		}
 		term++
 		leads(shard, step.leader)
-		if got := said.String(); got != step.want {
+		if got := n.said.String(); got != step.want {
 			t.Errorf("%s: logs\n%swant\n%s", step.what, got, step.want)
 		}
-		said.Reset()
+		n.said.Reset()
 	}
 }

@@ -1,4 +1,4 @@
-package member
+package group
 
 import (
 	"slices"
@@ -22,14 +22,14 @@ type closedTime struct {
 	// assigned to an entry.
 	valid     topics.ClosedTimestamp
 	highest   uint64        // the highest closed timestamp of any term; see rememberLocked
-	requested time.Duration // when this node last asked the leader, measured with EngineConfig.Mono
+	requested time.Duration // when this node last asked the leader, measured with Options.Mono
 	waits     []*closedWait
 }
 
 // closedWait is a waiter that is notified when the group's closed timestamp reaches ts.
 type closedWait struct {
 	ts uint64
-	w  watch
+	w  Watch
 }
 
 // closedRequestInterval is the minimum time between two requests for a closed timestamp that this
@@ -39,7 +39,7 @@ const closedRequestInterval = 5 * time.Millisecond
 // closedLocked returns the group's closed timestamp. A closed timestamp received from a leader
 // counts only during that leader's term, because the leader of a later term may assign timestamps
 // below it.
-func (g *group) closedLocked() uint64 {
+func (g *Replica) closedLocked() uint64 {
 	c := &g.closed
 	if c.received.Term == g.state.Term && c.received.After <= c.announced {
 		c.valid = c.received
@@ -51,7 +51,7 @@ func (g *group) closedLocked() uint64 {
 }
 
 // receivedLocked records a leader's closed timestamp, unless a newer one has arrived before.
-func (g *group) receivedLocked(c topics.ClosedTimestamp) {
+func (g *Replica) receivedLocked(c topics.ClosedTimestamp) {
 	last := g.closed.received
 	if c.Term < last.Term && last.Term <= g.state.Term || c.Term == last.Term && c.TS < last.TS {
 		return
@@ -67,55 +67,53 @@ func (g *group) receivedLocked(c topics.ClosedTimestamp) {
 // becomes leader. It skips c if c.TS is just the timestamp of the leader's last entry (c.After). If
 // that entry is committed, the next leader finds the timestamp in the log anyway. If the entry is
 // lost, its timestamp should be forgotten too, because it may come from a wrong clock.
-func (g *group) rememberLocked(c topics.ClosedTimestamp) {
+func (g *Replica) rememberLocked(c topics.ClosedTimestamp) {
 	if c.TS > c.After {
 		g.closed.highest = max(g.closed.highest, c.TS)
 	}
 }
 
 // endClosedWaitsLocked notifies and removes the waiters whose timestamp is now closed.
-func (g *group) endClosedWaitsLocked() {
+func (g *Replica) endClosedWaitsLocked() {
 	closed := g.closedLocked()
 	g.closed.waits = slices.DeleteFunc(g.closed.waits, func(w *closedWait) bool {
 		if w.ts <= closed {
-			g.laterLocked(w.w.call)
+			g.laterLocked(w.w.Call)
 		}
 		return w.ts <= closed
 	})
 }
 
 // announce records that the watchers have been notified of all messages up to ts.
-func (g *group) announce(ts uint64) {
+func (g *Replica) announce(ts uint64) {
 	g.mu.Lock()
 	g.closed.announced = ts
 	g.endClosedWaitsLocked()
 	g.unlock()
 }
 
-// Closed implements backend.Reader.
-func (e *Engine) Closed(id uint64) uint64 {
-	g := e.groups[id]
+// Closed returns the group's closed timestamp.
+func (g *Replica) Closed() uint64 {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	return g.closedLocked()
 }
 
-// AwaitClosed implements backend.Reader. It asks the leader, which answers with the highest
-// timestamp that it can close now. If that timestamp is below ts, the caller has to call
+// AwaitClosed calls wake when the closed timestamp reaches ts. It asks the leader, which answers with
+// the highest timestamp that it can close now. If that timestamp is below ts, the caller has to call
 // AwaitClosed again.
-func (e *Engine) AwaitClosed(id, ts uint64, wake func()) (stop func()) {
-	g := e.groups[id]
-	w := &closedWait{ts: ts, w: watch{wake: wake}}
+func (g *Replica) AwaitClosed(ts uint64, wake func()) (stop func()) {
+	w := &closedWait{ts: ts, w: Watch{wake: wake}}
 	g.mu.Lock()
 	g.closed.waits = append(g.closed.waits, w)
-	leader, last, now := g.state.Leader, g.closed.requested, e.c.Mono()
+	leader, last, now := g.state.Leader, g.closed.requested, g.o.Mono()
 	switch {
 	case g.state.Proposing:
 		if c, ok := g.leader.CloseTimestamp(); ok {
 			g.receivedLocked(c)
 		}
 		leader = 0
-	case leader == e.id || last != 0 && now-last < closedRequestInterval:
+	case leader == g.o.ID || last != 0 && now-last < closedRequestInterval:
 		leader = 0
 	case leader != 0:
 		g.closed.requested = now
@@ -123,10 +121,10 @@ func (e *Engine) AwaitClosed(id, ts uint64, wake func()) (stop func()) {
 	g.endClosedWaitsLocked()
 	g.unlock()
 	if leader != 0 {
-		e.send(leader, g, transport.KindClosedRequest, topics.EncodeClosedRequest(nil))
+		g.Send(leader, transport.KindClosedRequest, topics.EncodeClosedRequest(nil))
 	}
 	return func() {
-		w.w.end()
+		w.w.End()
 		g.mu.Lock()
 		defer g.mu.Unlock()
 		g.closed.waits = slices.DeleteFunc(g.closed.waits, func(x *closedWait) bool { return x == w })
@@ -135,7 +133,7 @@ func (e *Engine) AwaitClosed(id, ts uint64, wake func()) (stop func()) {
 
 // receiveClosedRequest answers another node's request for a closed timestamp. It sends nothing
 // unless this node leads the group.
-func (e *Engine) receiveClosedRequest(g *group, from uint64, body []byte) error {
+func (g *Replica) receiveClosedRequest(from uint64, body []byte) error {
 	if err := topics.DecodeClosedRequest(body); err != nil || g.broker == nil {
 		return err
 	}
@@ -146,18 +144,18 @@ func (e *Engine) receiveClosedRequest(g *group, from uint64, body []byte) error 
 	}
 	g.mu.Unlock()
 	if ok {
-		e.send(from, g, transport.KindClosed, topics.EncodeClosed(nil, c))
+		g.Send(from, transport.KindClosed, topics.EncodeClosed(nil, c))
 	}
 	return nil
 }
 
 // receiveClosed processes a closed timestamp from a leader.
-func (e *Engine) receiveClosed(g *group, body []byte) error {
+func (g *Replica) receiveClosed(body []byte) error {
 	c, err := topics.DecodeClosed(body)
 	if err != nil {
 		return err
 	}
-	now, _ := e.c.Reference()
+	now, _ := g.o.Reference()
 	g.mu.Lock()
 	if err := c.Check(now, g.sm.LastStamp().TS); err != nil {
 		g.mu.Unlock()

@@ -1,4 +1,4 @@
-package member
+package group
 
 import (
 	"testing"

@@ -1,4 +1,4 @@
-package member
+package group
 
 import (
 	"fmt"
@@ -11,13 +11,13 @@ import (
 )
 
 // Replicas compare their states at each Clock command in the log, by sending each other their chain
-// hash at that index. A replica that differs from a majority stops (see Work.Err).
+// hash at that index. A replica that differs from a majority stops (see Set.Err).
 
-// replicas returns, for each replica of a group, the index of the last committed entry that the
+// replicas returns, for each replica of the group, the index of the last committed entry that the
 // replica has synced. This node must be the group's leader.
-func (e *Engine) replicas(id raftnode.GroupID) []topics.Replica {
-	s := e.Status()[id]
-	all := []topics.Replica{{RaftID: e.id, Synced: min(s.Synced, s.Commit)}}
+func (g *Replica) replicas() []topics.Replica {
+	s := g.Status()
+	all := []topics.Replica{{RaftID: g.o.ID, Synced: min(s.Synced, s.Commit)}}
 	for _, p := range s.Peers {
 		all = append(all, topics.Replica{RaftID: p.ID, Synced: min(p.Match, s.Commit)})
 	}
@@ -27,7 +27,7 @@ func (e *Engine) replicas(id raftnode.GroupID) []topics.Replica {
 // clockedLocked checks whether the last applied entry has a Clock command with the leader's chain
 // hash. If so, it compares the leader's hash with this replica's hash at the same index. It returns
 // this replica's hash in a report, which the caller sends to the other replicas.
-func (g *group) clockedLocked(self uint64) (own topics.ChainReport, ok bool) {
+func (g *Replica) clockedLocked(self uint64) (own topics.ChainReport, ok bool) {
 	for _, theirs := range g.sm.Reports() {
 		chain, known := g.sm.ChainAt(theirs.Index)
 		if !known {
@@ -42,21 +42,21 @@ func (g *group) clockedLocked(self uint64) (own topics.ChainReport, ok bool) {
 
 // report sends this replica's chain hash to all other replicas. Learners get it too, so that they
 // can verify their data before they become voters.
-func (e *Engine) report(g *group, conf *raftnode.ConfState, own topics.ChainReport) {
+func (g *Replica) report(conf *raftnode.ConfState, own topics.ChainReport) {
 	for _, id := range slices.Concat(conf.Voters, conf.Learners) {
-		if id != e.id {
-			e.sendChain(g, id, own)
+		if id != g.o.ID {
+			g.sendChain(id, own)
 		}
 	}
 }
 
-func (e *Engine) sendChain(g *group, to uint64, r topics.ChainReport) {
-	e.send(to, g, transport.KindChain, topics.EncodeChain(nil, r))
+func (g *Replica) sendChain(to uint64, r topics.ChainReport) {
+	g.Send(to, transport.KindChain, topics.EncodeChain(nil, r))
 }
 
 // receiveChain processes another replica's chain hash. If it differs from this replica's hash, this
 // replica sends its own hash again, in case the other replica did not get it the first time.
-func (e *Engine) receiveChain(g *group, from uint64, body []byte) error {
+func (g *Replica) receiveChain(from uint64, body []byte) error {
 	r, err := topics.DecodeChain(body, from)
 	if err != nil {
 		return err
@@ -64,57 +64,49 @@ func (e *Engine) receiveChain(g *group, from uint64, body []byte) error {
 	g.mu.Lock()
 	fresh := g.compare.Add(r)
 	own, differs := g.compare.Contradicts(r)
-	e.judgeLocked(g)
+	g.judgeLocked()
 	g.unlock()
 	if fresh && differs {
-		e.sendChain(g, from, own)
+		g.sendChain(from, own)
 	}
 	return nil
 }
 
 // judgeLocked records which replicas have a different chain hash than this replica. If a majority
 // differs from this replica, the replica is either damaged or has the last copy of entries that the
-// majority has lost. With a lineage, Engine.checkLineage finds out which.
-func (e *Engine) judgeLocked(g *group) {
+// majority has lost. With a lineage, checkLineage finds out which.
+func (g *Replica) judgeLocked() {
 	v, before := g.compare.Verdict(), g.verdict
 	g.verdict = v
 	switch {
 	case v.Outvoted:
 		if p := g.sm.PointAt(g.applied()); p.Lineage == 0 {
-			e.outvotedLocked(g)
+			g.outvotedLocked()
 		} else if !before.Outvoted {
 			g.lineage.outvoted = p
 		}
 	case slices.Equal(v.Differ, before.Differ) && v.Confirmed == before.Confirmed:
 	case v.Differ == nil:
-		g.laterLocked(func() { e.c.Logger.Info("the replicas agree again", g.id.Attr()) })
+		g.laterLocked(func() { g.o.Logger.Info("the replicas agree again", g.id.Attr()) })
 	default:
 		g.laterLocked(func() {
-			e.c.Logger.Error("replicas differ", g.id.Attr(), "peers", strings.Join(e.nodeNames(v.Differ), ","), "index", v.Index, "reason", e.difference(v))
+			g.o.Logger.Error("replicas differ", g.id.Attr(), "peers", strings.Join(g.set.nodeNames(v.Differ), ","), "index", v.Index, "reason", g.set.difference(v))
 		})
 	}
 }
 
-// outvotedLocked makes Pump return an error from now on, so that the replica is replaced.
-func (e *Engine) outvotedLocked(g *group) {
-	e.diverged.Store(&topics.DivergedError{Group: g.id.Name(), Index: g.verdict.Index, Node: e.nodeName(e.id), Peers: e.nodeNames(g.verdict.Differ)})
-	g.laterLocked(e.c.Wake)
+// outvotedLocked makes Set.Err return an error from now on, so that the replica is replaced.
+func (g *Replica) outvotedLocked() {
+	g.set.diverged.Store(&topics.DivergedError{Group: g.id.Name(), Index: g.verdict.Index, Node: g.set.nodeName(g.o.ID), Peers: g.set.nodeNames(g.verdict.Differ)})
+	g.laterLocked(g.o.Wake)
 }
 
 // difference returns a message for operators that says which replicas differ, and where in the log.
-func (e *Engine) difference(v topics.Verdict) string {
-	peers := strings.Join(e.nodeNames(v.Differ), " and ")
+func (s *Set) difference(v topics.Verdict) string {
+	peers := strings.Join(s.nodeNames(v.Differ), " and ")
 	if v.Confirmed {
 		return fmt.Sprintf("the data of %s differs from that of the majority at log entry %d: its disk or memory is faulty", peers, v.Index)
 	}
 	return fmt.Sprintf("the data of %s differs from that of %s at log entry %d, and there is no majority to decide which is correct: start all nodes of the cluster",
-		peers, e.nodeName(e.id), v.Index)
-}
-
-func (e *Engine) nodeNames(ids []uint64) []string {
-	names := make([]string, len(ids))
-	for i, id := range ids {
-		names[i] = e.nodeName(id)
-	}
-	return names
+		peers, s.nodeName(s.o.ID), v.Index)
 }

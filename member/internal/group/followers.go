@@ -1,4 +1,4 @@
-package member
+package group
 
 import (
 	"fmt"
@@ -43,30 +43,35 @@ func (f followers) update(s *raftnode.GroupStatus, now time.Duration) (stalled [
 	return stalled
 }
 
-// withoutFetching removes the replicas that need a snapshot from the list stalled. Such a replica
-// stores no entries while it fetches the snapshot. If the fetch stalls, the replica reports that
-// itself.
-func (e *Engine) withoutFetching(g *group, stalled []raftnode.PeerStatus) []raftnode.PeerStatus {
-	return slices.DeleteFunc(stalled, func(p raftnode.PeerStatus) bool { return p.Match < e.log.Group(uint64(g.id)).Base() })
+// watchProgressLocked finds the stalled followers, and wakes the settle loop if this replica needs a
+// snapshot. A follower that needs a snapshot does not count, because it stores no entries while it
+// fetches one. If the fetch stalls, the follower reports that itself.
+func (g *Replica) watchProgressLocked(now time.Duration) {
+	status := g.Status()
+	g.stalled = slices.DeleteFunc(g.lagging.update(&status, now), func(p raftnode.PeerStatus) bool {
+		return p.Match < g.o.Log.Group(uint64(g.id)).Base()
+	})
+	if status.NeedsSnapshot != 0 {
+		g.laterLocked(g.o.WakeSettle)
+	}
 }
 
-// problems returns the problems of the cluster that this node knows of.
-func (e *Engine) problems() []nodestatus.Problem {
-	problems := e.keeper.Problems()
-	for _, g := range e.groups {
+// Problems returns the replicas that differ or are stalled, as far as this node knows.
+func (s *Set) Problems() (problems []nodestatus.Problem) {
+	for _, g := range s.replicas {
 		g.mu.Lock()
 		v, stalled := g.verdict, g.stalled
 		g.mu.Unlock()
 		if v.Differ != nil {
-			problems = append(problems, nodestatus.Problem{Reason: v1alpha1.EventReplicasDiffer, Group: g.id.String(), Message: e.difference(v)})
+			problems = append(problems, nodestatus.Problem{Reason: v1alpha1.EventReplicasDiffer, Group: g.id.String(), Message: s.difference(v)})
 		}
-		if since := e.keeper.LastFetched(g.id); since != 0 && e.c.Mono()-since >= stalledAfter {
+		if since := s.o.LastFetched(g.id); since != 0 && s.o.Mono()-since >= stalledAfter {
 			problems = append(problems, nodestatus.Problem{Reason: v1alpha1.EventReplicaStalled, Group: g.id.String(),
-				Message: fmt.Sprintf("%s needs a snapshot, but has received nothing for %v: start all nodes, and check their logs and disks", e.nodeName(e.id), stalledAfter)})
+				Message: fmt.Sprintf("%s needs a snapshot, but has received nothing for %v: start all nodes, and check their logs and disks", s.nodeName(s.o.ID), stalledAfter)})
 		}
 		for _, p := range stalled {
 			problems = append(problems, nodestatus.Problem{Reason: v1alpha1.EventReplicaStalled, Group: g.id.String(),
-				Message: fmt.Sprintf("%s responds, but has stored nothing after entry %d for %v: check its log and its disk", e.nodeName(p.ID), p.Match, stalledAfter)})
+				Message: fmt.Sprintf("%s responds, but has stored nothing after entry %d for %v: check its log and its disk", s.nodeName(p.ID), p.Match, stalledAfter)})
 		}
 	}
 	return problems

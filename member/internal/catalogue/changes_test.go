@@ -1,4 +1,4 @@
-package member
+package catalogue
 
 import (
 	"errors"
@@ -12,24 +12,24 @@ import (
 // because a shard has no leader. One more deletion is waiting. It must be sent before the failed
 // ones are retried.
 func TestFailedChangesAreSentLast(t *testing.T) {
-	e := newLonely(t, 1, quiet)
-	requests := []topics.Request{formed()}
+	c := newAlone(t)
+	var requests []topics.Request
 	for range maxChanges + 1 {
 		requests = append(requests, made("a"), topics.NewDelete(topics.Delete{Name: "a"}))
 	}
-	e.commit(requests...)
-	e.cat.g.state = raftnode.State{Term: 1, Proposing: true}
+	c.apply(requests...)
+	c.g.OnState(raftnode.State{Term: 1, Proposing: true})
 
-	first := e.changes.next(e.cat)
+	first := c.outgoing.next(c.g)
 	for _, p := range first {
-		e.changes.end(&p, errors.New("no leader"))
+		c.outgoing.end(&p, errors.New("no leader"))
 	}
-	e.changes.retry()
-	if next := e.changes.next(e.cat); len(first) != maxChanges || len(next) != 1 || next[0].Index <= first[maxChanges-1].Index {
+	c.outgoing.retry()
+	if next := c.outgoing.next(c.g); len(first) != maxChanges || len(next) != 1 || next[0].Index <= first[maxChanges-1].Index {
 		t.Fatalf("%d changes failed, and then %d were begun, want the last one", len(first), len(next))
 	}
-	e.changes.retry()
-	if next := e.changes.next(e.cat); len(next) == 0 || next[0].Index != first[0].Index {
+	c.outgoing.retry()
+	if next := c.outgoing.next(c.g); len(next) == 0 || next[0].Index != first[0].Index {
 		t.Errorf("%d changes were begun then, want the first ones again", len(next))
 	}
 }

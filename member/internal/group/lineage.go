@@ -1,4 +1,4 @@
-package member
+package group
 
 import (
 	"fmt"
@@ -29,26 +29,26 @@ type lineageChecks struct {
 // term twice, but not in the same start.
 type leadership struct {
 	leader, term uint64
-	start        Start
+	start        uint64
 }
 
-func (e *Engine) leadershipLocked(g *group) leadership {
-	return leadership{g.state.Leader, g.state.Term, e.met(g.state.Leader)}
+func (g *Replica) leadershipLocked() leadership {
+	return leadership{g.state.Leader, g.state.Term, g.o.Met(g.state.Leader)}
 }
 
-// replayed reports whether a group has applied the entries that were committed in its log
+// Replayed reports whether the group has applied the entries that were committed in its log
 // when the node started. Before that, its state does not show what the node could lose.
-func (e *Engine) replayed(g *group) bool {
-	return g.stateless() || g.appliedIndex() >= min(g.atStart, e.Status()[g.id].Commit)
+func (g *Replica) Replayed() bool {
+	return g.stateless() || g.AppliedIndex() >= min(g.atStart, g.Status().Commit)
 }
 
 // pointLocked returns the point of a group's last applied entry. A group without a state knows only
 // the term of its last committed one.
-func (e *Engine) pointLocked(g *group) topics.Point {
+func (g *Replica) pointLocked() topics.Point {
 	if !g.stateless() {
 		return g.sm.PointAt(g.applied())
 	}
-	log := e.log.Group(uint64(g.id))
+	log := g.o.Log.Group(uint64(g.id))
 	index := log.Durable().GetCommit()
 	term, err := log.Term(index)
 	if err != nil {
@@ -57,20 +57,20 @@ func (e *Engine) pointLocked(g *group) topics.Point {
 	return topics.Point{Index: index, Term: term}
 }
 
-// sentPoint returns the point to send to other nodes, or the zero Point if they may not know what a
+// SentPoint returns the point to send to other nodes, or the zero Point if they may not know what a
 // lineage is.
-func (e *Engine) sentPoint(g *group) topics.Point {
-	level := e.Level()
+func (g *Replica) SentPoint() topics.Point {
+	level := g.set.Level()
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	if max(level, g.sm.Level()) < topics.LineageLevel {
 		return topics.Point{}
 	}
-	return e.pointLocked(g)
+	return g.pointLocked()
 }
 
-// pointAt returns the point of an applied entry, or the zero Point if it has no lineage.
-func (g *group) pointAt(index uint64) topics.Point {
+// PointAt returns the point of an applied entry, or the zero Point if it has no lineage.
+func (g *Replica) PointAt(index uint64) topics.Point {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	if p := g.sm.PointAt(index); p.Lineage != 0 {
@@ -79,7 +79,8 @@ func (g *group) pointAt(index uint64) topics.Point {
 	return topics.Point{}
 }
 
-func (g *group) descent(p topics.Point) topics.Descent {
+// Descent reports whether the history of this replica includes a point.
+func (g *Replica) Descent(p topics.Point) topics.Descent {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	return g.sm.Descent(p)
@@ -87,33 +88,33 @@ func (g *group) descent(p topics.Point) topics.Descent {
 
 // checkLineage is called at each tick. It asks a leader that has not answered yet, or the majority
 // that has outvoted this replica (see judgeLocked).
-func (e *Engine) checkLineage(g *group) {
+func (g *Replica) checkLineage() {
 	g.mu.Lock()
-	state, verdict, now := g.lineage, g.verdict, e.leadershipLocked(g)
+	state, verdict, now := g.lineage, g.verdict, g.leadershipLocked()
 	g.mu.Unlock()
 	ask := func(p topics.Point, peers ...uint64) {
 		for _, peer := range peers {
 			if p.Index != 0 {
-				e.send(peer, g, transport.KindLineage, (&topics.LineageCheck{Point: p}).Encode())
+				g.Send(peer, transport.KindLineage, (&topics.LineageCheck{Point: p}).Encode())
 			}
 		}
 	}
 	if verdict.Outvoted {
 		ask(state.outvoted, verdict.Differ...)
-	} else if now.leader != 0 && now.leader != e.id && now != state.checked && e.replayed(g) {
-		ask(e.sentPoint(g), now.leader)
+	} else if now.leader != 0 && now.leader != g.o.ID && now != state.checked && g.Replayed() {
+		ask(g.SentPoint(), now.leader)
 	}
 }
 
 // receiveLineage answers another replica's question, or processes its answer.
-func (e *Engine) receiveLineage(g *group, from uint64, body []byte) error {
+func (g *Replica) receiveLineage(from uint64, body []byte) error {
 	c, err := topics.DecodeLineageCheck(body)
 	if err != nil {
 		return err
 	}
 	if c.Answer == topics.Undecided {
-		if c.Answer = g.descent(c.Point); c.Answer != topics.Undecided {
-			e.send(from, g, transport.KindLineage, c.Encode())
+		if c.Answer = g.Descent(c.Point); c.Answer != topics.Undecided {
+			g.Send(from, transport.KindLineage, c.Encode())
 		}
 		return nil
 	}
@@ -123,57 +124,57 @@ func (e *Engine) receiveLineage(g *group, from uint64, body []byte) error {
 	switch {
 	case from != g.state.Leader && !outvoted:
 	case c.Answer == topics.Forked:
-		e.forkedLocked(g, from, fmt.Errorf("it lacks entry %d of term %d", c.Index, c.Term))
+		g.forkedLocked(from, fmt.Errorf("it lacks entry %d of term %d", c.Index, c.Term))
 	case outvoted && c.Point == g.lineage.outvoted:
-		e.outvotedLocked(g)
+		g.outvotedLocked()
 	case from == g.state.Leader:
-		g.lineage.checked = e.leadershipLocked(g)
+		g.lineage.checked = g.leadershipLocked()
 	}
 	return nil
 }
 
-// checkBatches returns an error if the batches from another node contradict this node's state.
-func (e *Engine) checkBatches(g *group, from uint64, batches []topics.StreamRecord) error {
+// CheckBatches returns an error if the batches from another node contradict this node's state.
+func (g *Replica) CheckBatches(from uint64, batches []topics.StreamRecord) error {
 	if g.broker == nil {
 		return nil
 	}
 	g.mu.Lock()
 	defer g.unlock()
-	return e.contradictedLocked(g, from, g.broker.CheckBatches(batches))
+	return g.contradictedLocked(from, g.broker.CheckBatches(batches))
 }
 
-// checkSnapshot returns an error if a snapshot from another node, which ends after the last applied
+// CheckSnapshot returns an error if a snapshot from another node, which ends after the last applied
 // entry, lacks entries of this node.
-func (e *Engine) checkSnapshot(g *group, from uint64, state storage.State) (err error) {
+func (g *Replica) CheckSnapshot(from uint64, state storage.State) (err error) {
 	g.mu.Lock()
 	defer g.unlock()
 	switch later := state.(type) {
 	case *topics.StagedBroker:
-		err = g.broker.CheckSuccessor(later.Broker, e.id)
+		err = g.broker.CheckSuccessor(later.Broker, g.o.ID)
 	case *topics.Catalogue:
-		err = e.cat.cat.CheckSuccessor(later, e.id)
+		err = g.catalogue.CheckSuccessor(later, g.o.ID)
 	}
-	if p := e.pointLocked(g); state.Descent(p) == topics.Forked {
+	if p := g.pointLocked(); state.Descent(p) == topics.Forked {
 		err = fmt.Errorf("it lacks entry %d of term %d", p.Index, p.Term)
 	}
-	return e.contradictedLocked(g, from, err)
+	return g.contradictedLocked(from, err)
 }
 
 // contradictedLocked returns err, the result of checking the data of a peer. Only a leader speaks
 // for a majority: any other peer may itself be the node that differs.
-func (e *Engine) contradictedLocked(g *group, peer uint64, err error) error {
+func (g *Replica) contradictedLocked(peer uint64, err error) error {
 	if err != nil && peer == g.state.Leader {
-		e.forkedLocked(g, peer, err)
+		g.forkedLocked(peer, err)
 	}
 	return err
 }
 
-// forkedLocked makes Pump return an error from now on.
-func (e *Engine) forkedLocked(g *group, peer uint64, why error) {
+// forkedLocked makes Set.Err return an error from now on.
+func (g *Replica) forkedLocked(peer uint64, why error) {
 	g.laterLocked(func() {
 		err := fmt.Errorf("%s: the data of node %s does not continue that of this node (%v): acknowledged %w; keep the folders of all nodes, and see docs/troubleshooting/data.md",
-			g.id.Name(), e.nodeName(peer), why, raftnode.ErrOthersLost)
-		e.forked.CompareAndSwap(nil, &err)
-		e.c.Wake()
+			g.id.Name(), g.set.nodeName(peer), why, raftnode.ErrOthersLost)
+		g.set.forked.CompareAndSwap(nil, &err)
+		g.o.Wake()
 	})
 }
