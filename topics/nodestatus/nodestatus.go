@@ -22,6 +22,10 @@ type Status struct {
 	Load        *Load     `json:"load,omitempty"` // absent in the first second after the node starts
 	// Replacement is set while the node is being replaced by a new replica.
 	Replacement *Replacement `json:"replacement,omitempty"`
+	// Layout is absent while the node starts, and with release 0ee8579d.
+	Layout *Layout `json:"layout,omitempty"`
+	// Join is set while the node is being added to the cluster.
+	Join *Join `json:"join,omitempty"`
 }
 
 // Process describes the process of a node, for controllers on other machines.
