@@ -29,7 +29,7 @@ test race check: export GOFLAGS := $(TRIMMED)
 test check: export CGO_ENABLED ?= 0
 # go test starts packages in the order given, one for each processor. The slowest come first. Most
 # tests wait more than they compute, so a small machine runs as many at a time as one with 4 processors.
-SLOWEST := ./member/sim ./cmd/e2e ./cmd/cli ./member ./controller ./topics/server
+SLOWEST := ./member/sim ./cmd/e2e ./cmd/e2e/page ./cmd/cli ./member ./controller ./topics/server
 JOBS := $(if $(filter 1 2 3,$(shell getconf _NPROCESSORS_ONLN)),-p 4 -parallel 4)
 # The tests of cmd/e2e and cmd/internal/promises start real processes and are slow under the race
 # detector, which cannot look into those processes anyway. The same holds for most scripts of
@@ -37,7 +37,7 @@ JOBS := $(if $(filter 1 2 3,$(shell getconf _NPROCESSORS_ONLN)),-p 4 -parallel 4
 # These packages and their tests have only one goroutine, so they cannot have a race.
 SINGLE := cmd|controller/internal/supervise|controller/plan|controller/store/boltfile|manifests|manifests/v1alpha1|member/sim|topics|topics/store
 # $(call concurrent,PATTERNS) lists the other packages in the order given. The slowest should be first.
-concurrent = $$($(GO) list $(1) | grep -v -E '/wiber/(cmd/e2e|cmd/internal/promises|$(SINGLE))$$')
+concurrent = $$($(GO) list $(1) | grep -v -E '/wiber/(cmd/e2e.*|cmd/internal/promises|$(SINGLE))$$')
 # These long tests also have only one goroutine. "make test" runs them.
 SERIAL := StoreEqualsAMap|ReplacementsDuringPowerFailures|ReplacementsUnderFaults|Chaos|Durable|BoundsHold|ReferenceWithinEps
 SERIAL := $(SERIAL)|TheClusterFollowsTimeDaemons|BestReadingAgainstAList|ProducerTableIsBounded|WholeCheckpoint|CheckFindsFlippedBits

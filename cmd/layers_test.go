@@ -35,7 +35,10 @@ var layers = [][]string{
 
 // testsOnly lists the packages that are not in the table "layers". They contain only tests, which
 // may import every package of this module.
-var testsOnly = []string{"cmd", "cmd/e2e", "cmd/internal/promises"}
+var testsOnly = []string{"cmd", "cmd/e2e", "cmd/e2e/page", "cmd/e2e/internal/browser", "cmd/e2e/internal/patience", "cmd/internal/promises"}
+
+// harness is the folder with the code that the end-to-end tests share. All its files count as tests.
+const harness = "cmd/e2e/internal"
 
 // The table "never" lists imports that are forbidden although the table "layers" allows them. A
 // package in the folder "from" must not import a package in the folder "to". The field "except"
@@ -94,7 +97,7 @@ var testDoors = map[string][]string{
 	"github.com/moby/spdystream":        {"cmd/e2e"},
 	"github.com/rogpeppe/go-internal":   {"cmd/…"},
 	"github.com/evanw/esbuild":          {"ui"},
-	"github.com/chromedp":               {"cmd/e2e"},
+	"github.com/chromedp":               {"cmd/e2e/…"},
 	"github.com/cockroachdb/datadriven": {"raftnode/…", "topics/…", "controller/…", "member/…", "timesvc"},
 }
 
@@ -215,7 +218,7 @@ func (c *checker) file(dir, name string) error {
 	if err != nil {
 		return err
 	}
-	s := &sourceFile{checker: c, files: files, pkg: dir, test: strings.HasSuffix(name, "_test.go"), names: map[string]string{}}
+	s := &sourceFile{checker: c, files: files, pkg: dir, test: strings.HasSuffix(name, "_test.go") || below(dir, harness), names: map[string]string{}}
 	if _, ok := c.places[dir]; !ok && !slices.Contains(testsOnly, dir) {
 		c.errorf("%s: package %s is missing in the table of layers", name, dir)
 		return nil

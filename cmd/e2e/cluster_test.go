@@ -22,6 +22,8 @@ import (
 	"testing"
 	"time"
 
+	"github.com/wiber/wiber/cmd/e2e/internal/browser"
+	"github.com/wiber/wiber/cmd/e2e/internal/patience"
 	"github.com/wiber/wiber/controller/proc/proctest"
 	"github.com/wiber/wiber/manifests/v1alpha1"
 	"github.com/wiber/wiber/timesvc"
@@ -66,7 +68,7 @@ func runTests(m *testing.M) int {
 		fmt.Fprintf(os.Stderr, "build wiberctl: %v\n%s", err, out)
 		return 1
 	}
-	defer endChromium()
+	defer browser.Stop()
 	return m.Run()
 }
 
@@ -439,34 +441,10 @@ func getJSONBy(client *http.Client, url string, v any) error {
 	return json.Unmarshal(body, v)
 }
 
-// busy is the factor by which timeouts are multiplied to allow for a loaded machine. On a loaded
-// disk a sync takes seconds, and starting a node needs many syncs.
-const busy = 4
+// busy, eventually and wait are short names for those of package patience.
+const busy = patience.Busy
 
-// eventually waits until cond returns nil. If that takes longer than limit multiplied by the
-// constant busy, it fails the test with cond's last error. Use this function whenever a test waits
-// for another process to do something.
-func eventually(t testing.TB, limit time.Duration, what string, cond func() error) {
-	t.Helper()
-	limit *= busy
-	begin := clock.Mono()
-	for {
-		attempt := clock.Mono()
-		err := cond()
-		if err == nil {
-			return
-		}
-		if clock.Mono()-begin > limit {
-			t.Fatalf("after %s it is not so that %s: %v", limit, what, err)
-		}
-		// An expensive condition, such as one that starts a process, leaves time for other tests.
-		wait(min(max(2*(clock.Mono()-attempt), 20*time.Millisecond), 200*time.Millisecond))
-	}
-}
-
-// wait sleeps. Use it only if the test needs a certain time to pass, such as the length of a
-// simulated pause or the interval between two publishes.
-func wait(d time.Duration) {
-	timer := clock.NewTimer(d)
-	<-timer.C()
-}
+var (
+	eventually = patience.Eventually
+	wait       = patience.Wait
+)

@@ -6,6 +6,7 @@
 //
 //	make e2e RUNS=20
 //
-// Deterministic cluster tests are in member/sim, and tests of single commands are in cmd/cli. Start
-// reading at TestEndToEnd, then at history.check.
+// Deterministic cluster tests are in member/sim, tests of single commands in cmd/cli, and tests of
+// the web page that need no cluster in cmd/e2e/page. Start reading at TestEndToEnd, then at
+// history.check.
 package e2e

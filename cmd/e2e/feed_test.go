@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"context"
 	"encoding/binary"
+	"encoding/json"
 	"fmt"
 	"math/rand/v2"
 	"sync"
@@ -167,4 +168,13 @@ func (c *cluster) awaitBytes(f *feed, n int) {
 		}
 		return nil
 	})
+}
+
+// encode returns v as JSON.
+func encode(v any) string {
+	b, err := json.Marshal(v)
+	if err != nil {
+		panic(err)
+	}
+	return string(b)
 }

@@ -23,9 +23,9 @@ import (
 	"testing"
 	"time"
 
-	"github.com/chromedp/cdproto/security"
-	"github.com/chromedp/chromedp"
 	"github.com/gorilla/websocket"
+
+	"github.com/wiber/wiber/cmd/e2e/internal/browser"
 )
 
 // proxyHost is a name that browsers resolve to this machine.
@@ -233,7 +233,7 @@ func TestBehindAProxy(t *testing.T) {
 // A web page with an allowed origin can publish and read.
 func TestPageOfAnAllowedOrigin(t *testing.T) {
 	t.Parallel()
-	findChromium(t)
+	browser.Find(t)
 	site := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
 		w.Header().Set("Content-Type", "text/html")
 		fmt.Fprint(w, "<!DOCTYPE html><link rel=icon href=data:,>")
@@ -241,15 +241,15 @@ func TestPageOfAnAllowedOrigin(t *testing.T) {
 	defer site.Close()
 	c := newCluster(t, manifest{})
 	c.start("--allowed-origins", site.URL)
-	b := newBrowser(t)
-	b.open(site.URL)
+	b := browser.NewTab(t)
+	b.Open(site.URL)
 	for name, port := range map[string]int{"controller": c.gateway, "node": c.port["n1"] + 200} {
 		path := fmt.Sprintf("://127.0.0.1:%d/topics/orders/", port)
-		receipt := ask[string](b, fmt.Sprintf(`fetch("http%smessages", {method: "POST", headers: {"Content-Type": "application/vnd.wiber.message+json"}, body: '{"value": %q}'}).then((r) => r.text())`, path, name))
+		receipt := browser.Ask[string](b, fmt.Sprintf(`fetch("http%smessages", {method: "POST", headers: {"Content-Type": "application/vnd.wiber.message+json"}, body: '{"value": %q}'}).then((r) => r.text())`, path, name))
 		if !strings.Contains(receipt, `"offset"`) {
 			t.Errorf("%s: publish: %s", name, receipt)
 		}
-		message := ask[string](b, fmt.Sprintf(`new Promise((done) => {
+		message := browser.Ask[string](b, fmt.Sprintf(`new Promise((done) => {
 			const socket = new WebSocket("ws%sstream?from=earliest");
 			socket.onmessage = (e) => done(e.data);
 			socket.onclose = () => done("closed");
@@ -257,7 +257,7 @@ func TestPageOfAnAllowedOrigin(t *testing.T) {
 		if !strings.Contains(message, `"value"`) {
 			t.Errorf("%s: WebSocket: %s", name, message)
 		}
-		event := ask[string](b, fmt.Sprintf(`new Promise((done) => {
+		event := browser.Ask[string](b, fmt.Sprintf(`new Promise((done) => {
 			const source = new EventSource("http%sstream?from=earliest");
 			source.onmessage = (e) => { source.close(); done(e.lastEventId + " " + e.data); };
 			source.onerror = (e) => { source.close(); done("error " + e.data); };
@@ -272,31 +272,29 @@ func TestPageOfAnAllowedOrigin(t *testing.T) {
 func TestPageBehindAProxy(t *testing.T) {
 	t.Parallel()
 	findNginx(t)
-	findChromium(t)
+	browser.Find(t)
 	c := newCluster(t, manifest{})
 	c.start("--allowed-hosts", proxyHost)
 	p := startProxy(t, c)
 	for name, base := range map[string]string{"TLS": p.tls, "default settings": p.plain} {
 		t.Run(name, func(t *testing.T) {
-			b := newBrowser(t)
-			b.excuse(base == p.plain) // with its default settings, nginx does not forward WebSockets
-			if _, err := chromedp.Call(b.ctx, security.SetIgnoreCertificateErrors, security.SetIgnoreCertificateErrorsParams{Ignore: true}); err != nil {
-				t.Fatal(err)
-			}
-			b.logIn("admin", p.password)
-			b.open(base + "/")
-			b.awaitText(".health", "Ready 3/3")
-			b.awaitText(".nodes .ln", "node is running")
+			b := browser.NewTab(t)
+			b.Excuse(base == p.plain) // with its default settings, nginx does not forward WebSockets
+			b.IgnoreCertificates()
+			b.LogIn("admin", p.password)
+			b.Open(base + "/")
+			b.AwaitText(".health", "Ready 3/3")
+			b.AwaitText(".nodes .ln", "node is running")
 			if screenshots != "" {
-				b.shoot(filepath.Join(screenshots, "proxy-"+strings.Fields(name)[0]+".png"))
+				b.Shoot(filepath.Join(screenshots, "proxy-"+strings.Fields(name)[0]+".png"))
 			}
 			restarts := "document.body.textContent.split('the node restarted').length"
-			before := ask[int](b, restarts)
-			b.excuse(true) // the page's requests for the status of n2 may fail while n2 restarts
+			before := browser.Ask[int](b, restarts)
+			b.Excuse(true) // the page's requests for the status of n2 may fail while n2 restarts
 			c.run("restart", "n2")
-			b.await("the output continues", fmt.Sprintf("%s > %d", restarts, before))
+			b.Await("the output continues", fmt.Sprintf("%s > %d", restarts, before))
 			seen := map[string]bool{}
-			for _, line := range ask[[]string](b, fmt.Sprintf("[...document.querySelectorAll(%q)].map((e) => e.textContent)", console(2)+" .ln")) {
+			for _, line := range browser.Ask[[]string](b, fmt.Sprintf("[...document.querySelectorAll(%q)].map((e) => e.textContent)", browser.Console(2)+" .ln")) {
 				if seen[line] && !strings.HasPrefix(line, "---") {
 					t.Errorf("twice: %s", line)
 				}
@@ -304,14 +302,14 @@ func TestPageBehindAProxy(t *testing.T) {
 			}
 
 			topic := strings.Fields(name)[0] // the first publish below creates this topic
-			b.show("#/topic/" + topic)
-			b.awaitText(".messages [role=status]", "Listening")
+			b.Show("#/topic/" + topic)
+			b.AwaitText(".messages [role=status]", "Listening")
 			for i := range 3 {
 				value := fmt.Sprintf("%s %d", name, i)
 				c.run("pub", topic, value)
-				b.awaitText(".msgrow", value)
+				b.AwaitText(".msgrow", value)
 			}
-			if n := ask[int](b, "document.querySelectorAll('.msgrow').length"); n < 3 {
+			if n := browser.Ask[int](b, "document.querySelectorAll('.msgrow').length"); n < 3 {
 				t.Errorf("%d messages", n)
 			}
 		})

@@ -1,4 +1,4 @@
-package e2e
+package page
 
 import (
 	"net/http"
@@ -7,9 +7,7 @@ import (
 	"sync/atomic"
 	"testing"
 
-	"github.com/chromedp/cdproto/fetch"
-	"github.com/chromedp/chromedp"
-
+	"github.com/wiber/wiber/cmd/e2e/internal/browser"
 	"github.com/wiber/wiber/config/access"
 	"github.com/wiber/wiber/ui"
 )
@@ -61,44 +59,15 @@ func pageWithAPassword(t *testing.T, sends bool) {
 		server.CloseClientConnections()
 		server.Close()
 	}()
-	b := newBrowser(t)
-	b.excuse(!sends)
-	b.logIn("admin", "secret-of-admin")
-	b.open(server.URL)
+	b := browser.NewTab(t)
+	b.Excuse(!sends)
+	b.LogIn("admin", "secret-of-admin")
+	b.Open(server.URL)
 	for _, v := range views {
-		b.show(v.fragment)
-		b.await(v.name+" is complete", "document.querySelector('"+v.complete+"')")
+		b.Show(v.fragment)
+		b.Await(v.name+" is complete", "document.querySelector('"+v.complete+"')")
 	}
 	if refused.Load() != 1 || streams.Load() == 0 || sends != (refusedStreams.Load() == 0) {
 		t.Errorf("refused: %d requests, the first of them without a password; %d of %d WebSockets", refused.Load(), refusedStreams.Load(), streams.Load())
-	}
-}
-
-// logIn makes the browser answer every later password prompt with this name and password.
-func (b *browser) logIn(name, password string) {
-	b.t.Helper()
-	required := chromedp.Events(b.ctx, fetch.AuthRequired)
-	paused := chromedp.Events(b.ctx, fetch.RequestPaused)
-	go func() { // this goroutine and the next one end when the tab is closed
-		for e, err := range required {
-			if err != nil {
-				return
-			}
-			_, _ = chromedp.Call(b.ctx, fetch.ContinueWithAuth, fetch.ContinueWithAuthParams{RequestID: e.RequestID, AuthChallengeResponse: &fetch.AuthChallengeResponse{
-				Response: fetch.AuthChallengeResponseResponseProvideCredentials, Username: name, Password: password,
-			}})
-		}
-	}()
-	go func() {
-		for e, err := range paused {
-			if err != nil {
-				return
-			}
-			_, _ = chromedp.Call(b.ctx, fetch.ContinueRequest, fetch.ContinueRequestParams{RequestID: e.RequestID})
-		}
-	}()
-	yes := true
-	if _, err := chromedp.Call(b.ctx, fetch.Enable, fetch.EnableParams{HandleAuthRequests: &yes}); err != nil {
-		b.t.Fatal(err)
 	}
 }

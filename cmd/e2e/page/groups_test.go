@@ -1,10 +1,11 @@
-package e2e
+package page
 
 import (
 	"fmt"
 	"net/http"
 	"testing"
 
+	"github.com/wiber/wiber/cmd/e2e/internal/browser"
 	"github.com/wiber/wiber/manifests/v1alpha1"
 )
 
@@ -58,45 +59,45 @@ func (f *fakeController) routeGroups(mux *http.ServeMux) {
 func TestPageShowsConsumerGroups(t *testing.T) {
 	t.Parallel()
 	f := newFakeController(t, 3)
-	b := newBrowser(t)
-	b.open(f.server.URL + "/#/groups")
-	b.awaitText(".consumers", "1,200")
-	b.awaitText(".consumers", "unknown")
-	b.press("<b>a%2Fb?")
-	b.awaitText(".consumers", "No consumer is running")
-	b.press("Delete…")
-	b.awaitText("dialog h2", "Delete the group <b>a%2Fb?")
-	b.press("Delete the group")
-	b.await("the list is shown", "location.hash === '#/groups'")
+	b := browser.NewTab(t)
+	b.Open(f.server.URL + "/#/groups")
+	b.AwaitText(".consumers", "1,200")
+	b.AwaitText(".consumers", "unknown")
+	b.Press("<b>a%2Fb?")
+	b.AwaitText(".consumers", "No consumer is running")
+	b.Press("Delete…")
+	b.AwaitText("dialog h2", "Delete the group <b>a%2Fb?")
+	b.Press("Delete the group")
+	b.Await("the list is shown", "location.hash === '#/groups'")
 
-	b.show("#/topic/orders")
-	b.awaitTexts(".topicgroups tbody", "billing11,20095s", "skipping0unknown–")
-	b.await("only the topic's groups are listed", "document.querySelectorAll('.topicgroups tbody tr').length === 2")
-	b.press("billing")
-	b.awaitText(".trend figcaption", "Lag in messages1,200")
-	b.await("the lag is drawn, on a scale up to 2,000", "document.querySelector('.trend polyline')?.points[0].y === 40")
-	b.awaitText(".consumers tr", "101250") // the committed and the next offset
+	b.Show("#/topic/orders")
+	b.AwaitTexts(".topicgroups tbody", "billing11,20095s", "skipping0unknown–")
+	b.Await("only the topic's groups are listed", "document.querySelectorAll('.topicgroups tbody tr').length === 2")
+	b.Press("billing")
+	b.AwaitText(".trend figcaption", "Lag in messages1,200")
+	b.Await("the lag is drawn, on a scale up to 2,000", "document.querySelector('.trend polyline')?.points[0].y === 40")
+	b.AwaitText(".consumers tr", "101250") // the committed and the next offset
 	for _, form := range []string{"Reset offsets…", "Delete…"} {
-		b.press(form)
-		b.awaitText("dialog .refusal", "The group has 1 member. Stop its consumers first.")
-		b.await("an active group cannot be changed", "document.querySelector('dialog .danger').disabled")
-		b.press("Cancel")
-		b.await("the form is closed", "!document.querySelector('dialog')")
+		b.Press(form)
+		b.AwaitText("dialog .refusal", "The group has 1 member. Stop its consumers first.")
+		b.Await("an active group cannot be changed", "document.querySelector('dialog .danger').disabled")
+		b.Press("Cancel")
+		b.Await("the form is closed", "!document.querySelector('dialog')")
 	}
-	b.awaitText(".consumers", "orders/0,1")
-	b.awaitText(".consumers", "40 messages removed unread")
-	b.show("#/group/skipping")
-	b.awaitText(".consumers", "lag unknown, at least 0 messages")
-	b.awaitText(".consumers", "the committed offset is past the end")
+	b.AwaitText(".consumers", "orders/0,1")
+	b.AwaitText(".consumers", "40 messages removed unread")
+	b.Show("#/group/skipping")
+	b.AwaitText(".consumers", "lag unknown, at least 0 messages")
+	b.AwaitText(".consumers", "the committed offset is past the end")
 
-	b.excuse(true) // the first offset is refused
-	b.press("Reset offsets…")
-	b.choose("#g-topic", 1)
-	b.choose("#g-to", 3)
-	b.fill("dialog input", "9999")
-	b.awaitText("dialog .refusal", "offset 9999 is out of range")
-	b.fill("dialog input", "1100")
-	b.awaitText(".preview tbody tr", "orders/0200011001,150")
-	b.press("Reset the offsets")
+	b.Excuse(true) // the first offset is refused
+	b.Press("Reset offsets…")
+	b.Choose("#g-topic", 1)
+	b.Choose("#g-to", 3)
+	b.Fill("dialog input", "9999")
+	b.AwaitText("dialog .refusal", "offset 9999 is out of range")
+	b.Fill("dialog input", "1100")
+	b.AwaitText(".preview tbody tr", "orders/0200011001,150")
+	b.Press("Reset the offsets")
 	f.awaitRequests(t, "DELETE <b>a%2Fb? ", "POST skipping to=1100&topic=orders")
 }

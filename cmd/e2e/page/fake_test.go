@@ -1,4 +1,4 @@
-package e2e
+package page
 
 import (
 	"bufio"
@@ -19,6 +19,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/wiber/wiber/cmd/e2e/internal/patience"
 	"github.com/wiber/wiber/controller/proc"
 	"github.com/wiber/wiber/manifests/v1alpha1"
 	"github.com/wiber/wiber/ui"
@@ -200,7 +201,7 @@ func (f *fakeController) requests() []string {
 // slightly before its request arrives.
 func (f *fakeController) awaitRequests(t *testing.T, want ...string) {
 	t.Helper()
-	eventually(t, 10*time.Second, fmt.Sprintf("the page asked for %q", want), func() error {
+	patience.Eventually(t, 10*time.Second, fmt.Sprintf("the page asked for %q", want), func() error {
 		if got := f.requests(); !slices.Equal(got, want) {
 			return fmt.Errorf("it asked for %q", got)
 		}

@@ -1,4 +1,4 @@
-package e2e
+package page
 
 import (
 	"fmt"
@@ -10,6 +10,8 @@ import (
 
 	"github.com/chromedp/chromedp"
 	"github.com/chromedp/chromedp/kb"
+
+	"github.com/wiber/wiber/cmd/e2e/internal/browser"
 )
 
 // inSight returns a JavaScript expression that is true while the page's view of a node's output
@@ -44,29 +46,29 @@ func TestPageFindsTheProcess(t *testing.T) {
 		}
 		f.before["demo/n1"] = append(f.before["demo/n1"], output.String())
 	}
-	b := newBrowser(t)
-	b.open(f.server.URL + "/" + f.at(-277))
-	b.await("the nearest line is marked", inSight("run 3, second 20", ".flash"))
-	b.await("the run is named", "document.querySelector('.runs').selectedIndex === 3")
-	b.show(f.at(-274))
-	b.await("the nearest is not always the one before", inSight("run 3, second 30", ".flash"))
-	b.show(f.at(-139.5)) // just after run 4's last line
-	b.await("an end is found at the end", inSight("run 4, second 60", ".flash"))
-	b.show(f.at(-101.5)) // long after run 4's last line, shortly before run 5
-	b.await("a silent run is found too", inSight("run 4, second 60", ".flash"))
-	b.awaitText(".note", "No output at")
+	b := browser.NewTab(t)
+	b.Open(f.server.URL + "/" + f.at(-277))
+	b.Await("the nearest line is marked", inSight("run 3, second 20", ".flash"))
+	b.Await("the run is named", "document.querySelector('.runs').selectedIndex === 3")
+	b.Show(f.at(-274))
+	b.Await("the nearest is not always the one before", inSight("run 3, second 30", ".flash"))
+	b.Show(f.at(-139.5)) // just after run 4's last line
+	b.Await("an end is found at the end", inSight("run 4, second 60", ".flash"))
+	b.Show(f.at(-101.5)) // long after run 4's last line, shortly before run 5
+	b.Await("a silent run is found too", inSight("run 4, second 60", ".flash"))
+	b.AwaitText(".note", "No output at")
 	// The page treats a time just before run 5's first line as part of run 5.
-	b.show(f.at(-100.3))
-	b.await("a start is found at the start", inSight("run 5, second 0", ".flash"))
-	b.show(f.at(-120))
-	b.awaitText(".note", "No output at")
-	b.show(f.at(-600))
-	b.awaitText(".note", "is no longer stored")
-	b.awaitText(".ln", "it serves")
-	b.await("nothing is marked", "!document.querySelector('.ln.flash')")
-	b.show(f.at(0.2))
-	b.await("this run is found", inSight("the sixth run begins", ".flash"))
-	b.await("nothing is explained", "!document.querySelector('.note')")
+	b.Show(f.at(-100.3))
+	b.Await("a start is found at the start", inSight("run 5, second 0", ".flash"))
+	b.Show(f.at(-120))
+	b.AwaitText(".note", "No output at")
+	b.Show(f.at(-600))
+	b.AwaitText(".note", "is no longer stored")
+	b.AwaitText(".ln", "it serves")
+	b.Await("nothing is marked", "!document.querySelector('.ln.flash')")
+	b.Show(f.at(0.2))
+	b.Await("this run is found", inSight("the sixth run begins", ".flash"))
+	b.Await("nothing is explained", "!document.querySelector('.note')")
 }
 
 // The page finds the line for a requested time even if that line is more than ten thousand lines
@@ -79,13 +81,13 @@ func TestPageFindsATimeInALongLog(t *testing.T) {
 		output.WriteString(f.line(float64(i)/100, "INFO", fmt.Sprintf("line %d.", i)))
 	}
 	f.outputs["demo/n1"] = output.String()
-	b := newBrowser(t)
-	b.open(f.server.URL + "/" + f.at(20))
-	b.await("the line is marked", inSight("line 2000.", ".flash"))
-	b.awaitText(".foot", "up to")
-	b.keys(kb.End)
-	b.awaitText(".ln", "line 23999.")
-	b.awaitText(".foot", "live")
+	b := browser.NewTab(t)
+	b.Open(f.server.URL + "/" + f.at(20))
+	b.Await("the line is marked", inSight("line 2000.", ".flash"))
+	b.AwaitText(".foot", "up to")
+	b.Keys(kb.End)
+	b.AwaitText(".ln", "line 23999.")
+	b.AwaitText(".foot", "live")
 }
 
 // When the user changes the level filter or toggles Wrap or Raw, the visible part of a node's
@@ -102,44 +104,44 @@ func TestPageOutputKeepsItsPlace(t *testing.T) {
 		output.WriteString(f.line(float64(i)/100, level, fmt.Sprintf("line %d. %s", i, text)))
 	}
 	f.outputs["demo/n1"] = output.String()
-	b := newBrowser(t)
-	b.open(f.server.URL + "/#/node/n1")
-	b.awaitText(".ln", "line 2999.")
+	b := browser.NewTab(t)
+	b.Open(f.server.URL + "/#/node/n1")
+	b.AwaitText(".ln", "line 2999.")
 
 	// The line that the search has found stays at its place on the screen.
-	b.fill(".search input", "line 1500.")
-	b.awaitText(".found", "1 line")
-	b.keys(kb.Enter)
-	b.await("the match is in sight", inSight("line 1500.", ".mine"))
+	b.Fill(".search input", "line 1500.")
+	b.AwaitText(".found", "1 line")
+	b.Keys(kb.Enter)
+	b.Await("the match is in sight", inSight("line 1500.", ".mine"))
 	const place = "Math.round(document.querySelector('.ln.mine')?.getBoundingClientRect().top)"
-	before := ask[int](b, place)
+	before := browser.Ask[int](b, place)
 	for _, button := range []string{"Wrap", "Warn", "All", "Raw", "Wrap", "Raw"} {
-		b.press(button)
-		b.await("the match stays in its place after "+button, fmt.Sprintf("Math.abs(%s - %d) <= 1", place, before))
-		if !ask[bool](b, "document.querySelector('.pause').textContent.startsWith('Resume')") {
+		b.Press(button)
+		b.Await("the match stays in its place after "+button, fmt.Sprintf("Math.abs(%s - %d) <= 1", place, before))
+		if !browser.Ask[bool](b, "document.querySelector('.pause').textContent.startsWith('Resume')") {
 			t.Errorf("%s ended the pause", button)
 		}
 	}
 
 	// When no search is active, the line at the top of the visible output stays at the top.
-	b.fill(".search input", "")
-	b.must(chromedp.SendKeys(chromedp.CSS(".search input"), kb.Escape))
-	b.keys(kb.End)
-	b.awaitText(".pause", "Pause")
-	ask[chromedp.Void](b, "document.querySelector('.lines').scrollTop /= 3")
-	b.awaitText(".pause", "Resume")
+	b.Fill(".search input", "")
+	b.Must(chromedp.SendKeys(chromedp.CSS(".search input"), kb.Escape))
+	b.Keys(kb.End)
+	b.AwaitText(".pause", "Pause")
+	browser.Ask[chromedp.Void](b, "document.querySelector('.lines').scrollTop /= 3")
+	b.AwaitText(".pause", "Resume")
 	const first = `(() => { const top = document.querySelector('.lines').getBoundingClientRect().top;
 		return [...document.querySelectorAll('.ln')].find((e) => e.getBoundingClientRect().bottom > top + 1).textContent.match(/line (\d+)/)[1]; })()`
-	b.await("lines are there", first)
-	was := ask[string](b, first)
+	b.Await("lines are there", first)
+	was := browser.Ask[string](b, first)
 	for _, button := range []string{"Wrap", "Raw", "Wrap", "Raw"} {
-		b.press(button)
-		b.await("the first line stays after "+button, fmt.Sprintf("%s === %q", first, was))
+		b.Press(button)
+		b.Await("the first line stays after "+button, fmt.Sprintf("%s === %q", first, was))
 	}
-	b.press("Error") // hides all lines, because none is an error; the output must stay paused
-	b.awaitText(".nothing", "No lines at this level")
-	b.awaitText(".pause", "Resume")
-	b.press("All")
+	b.Press("Error") // hides all lines, because none is an error; the output must stay paused
+	b.AwaitText(".nothing", "No lines at this level")
+	b.AwaitText(".pause", "Resume")
+	b.Press("All")
 }
 
 // The page shows each line of output as its time, its level and its message. The time is in the
@@ -150,34 +152,34 @@ func TestPageOutputFormat(t *testing.T) {
 	f := newFakeController(t, 3)
 	written := `time=2026-01-05T23:30:01.250Z level=WARN msg="the \"disk\" is slow" node=n1 took=2s next=2026-01-05T23:30:02.5Z` + "\n" + "\tmain.go:7\n"
 	f.outputs["demo/n1"] = written + f.line(200, "INFO", "now")
-	b := newBrowser(t)
-	b.timezone("Asia/Tokyo")
-	b.open(f.server.URL + "/#/node/n1")
+	b := browser.NewTab(t)
+	b.Timezone("Asia/Tokyo")
+	b.Open(f.server.URL + "/#/node/n1")
 	const shown = `2026-01-06 08:30:01.250 WARN  the "disk" is slow took=2s next=2026-01-06 08:30:02.500`
-	b.await("it is the time here", fmt.Sprintf("document.querySelector('.ln')?.textContent === %q", shown))
-	b.fill(".search input", "WARN  the \"disk")
-	b.awaitText(".found", "1 line")
-	b.must(chromedp.SendKeys(chromedp.CSS(".search input"), kb.Escape))
-	b.keys("r")
-	b.await("r shows what was written", fmt.Sprintf("document.querySelector('.ln')?.textContent === %q", strings.SplitN(written, "\n", 2)[0]))
-	b.awaitText(".found", "0 lines")
-	b.keys("r")
+	b.Await("it is the time here", fmt.Sprintf("document.querySelector('.ln')?.textContent === %q", shown))
+	b.Fill(".search input", "WARN  the \"disk")
+	b.AwaitText(".found", "1 line")
+	b.Must(chromedp.SendKeys(chromedp.CSS(".search input"), kb.Escape))
+	b.Keys("r")
+	b.Await("r shows what was written", fmt.Sprintf("document.querySelector('.ln')?.textContent === %q", strings.SplitN(written, "\n", 2)[0]))
+	b.AwaitText(".found", "0 lines")
+	b.Keys("r")
 
 	// Selected text stays selected when new lines arrive. Copying it gives the text as it is
 	// displayed.
-	ask[chromedp.Void](b, "getSelection().setBaseAndExtent(document.querySelectorAll('.ln')[0], 0, document.querySelectorAll('.ln')[1], 1)")
-	b.awaitText(".pause", "Resume")
+	browser.Ask[chromedp.Void](b, "getSelection().setBaseAndExtent(document.querySelectorAll('.ln')[0], 0, document.querySelectorAll('.ln')[1], 1)")
+	b.AwaitText(".pause", "Resume")
 	f.send("logs n1", strings.Repeat(f.line(201, "INFO", "more"), 500))
-	b.awaitText(".foot", "paused · 500 new")
-	if got := ask[string](b, "getSelection().toString()"); got != shown+"\n    main.go:7" {
+	b.AwaitText(".foot", "paused · 500 new")
+	if got := browser.Ask[string](b, "getSelection().toString()"); got != shown+"\n    main.go:7" {
 		t.Errorf("copying gives %q", got)
 	}
-	ask[chromedp.Void](b, "getSelection().removeAllRanges()")
-	b.awaitText(".ln", "more")
-	b.awaitText(".pause", "Pause")
+	browser.Ask[chromedp.Void](b, "getSelection().removeAllRanges()")
+	b.AwaitText(".ln", "more")
+	b.AwaitText(".pause", "Pause")
 
 	// The complete output can be downloaded unchanged.
-	resp, err := http.Get(ask[string](b, "document.querySelector('a[download]').href"))
+	resp, err := http.Get(browser.Ask[string](b, "document.querySelector('a[download]').href"))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -185,7 +187,7 @@ func TestPageOutputFormat(t *testing.T) {
 	if whole, err := io.ReadAll(resp.Body); err != nil || !strings.HasPrefix(string(whole), written) {
 		t.Errorf("the download begins with %.200q, %v", whole, err)
 	}
-	if name := ask[string](b, "document.querySelector('a[download]').download"); name != "n1-20260105T233001Z.log" {
+	if name := browser.Ask[string](b, "document.querySelector('a[download]').download"); name != "n1-20260105T233001Z.log" {
 		t.Errorf("its name is %s", name)
 	}
 }

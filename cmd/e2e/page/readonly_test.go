@@ -1,4 +1,4 @@
-package e2e
+package page
 
 import (
 	"fmt"
@@ -8,6 +8,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/wiber/wiber/cmd/e2e/internal/browser"
 	"github.com/wiber/wiber/ui"
 )
 
@@ -32,13 +33,13 @@ func TestPageOfAReadOnlyController(t *testing.T) {
 		server.CloseClientConnections()
 		server.Close()
 	}()
-	b := newBrowser(t)
+	b := browser.NewTab(t)
 	for _, url := range []string{f.server.URL, server.URL} {
-		b.open(url)
+		b.Open(url)
 		for _, v := range views {
-			b.visit(v)
+			visit(b, v)
 			acts := url == f.server.URL && !slices.Contains([]string{"groups", "timeline", "nowhere"}, v.name)
-			if got := ask[string](b, acting); (got != "") != acts {
+			if got := browser.Ask[string](b, acting); (got != "") != acts {
 				t.Errorf("%s of %s has the buttons %q", v.name, url, got)
 			}
 		}
@@ -66,17 +67,17 @@ func TestPageOfAnotherName(t *testing.T) {
 		server.CloseClientConnections()
 		server.Close()
 	}()
-	b := newBrowser(t)
-	b.open(server.URL)
-	b.awaitText(".tools", "Log in as admin")
+	b := browser.NewTab(t)
+	b.Open(server.URL)
+	b.AwaitText(".tools", "Log in as admin")
 	for _, v := range views {
 		if v.name == "cluster" || v.name == "node" {
-			b.show(v.fragment)
-			b.awaitText("."+v.name+" .admin-only", "Only admin can see the output of nodes.")
+			b.Show(v.fragment)
+			b.AwaitText("."+v.name+" .admin-only", "Only admin can see the output of nodes.")
 		}
 		if v.name == "operator" || v.name == "manifest" || v.name == "group" {
-			b.visit(v)
-			if got := ask[string](b, acting); got != "" {
+			visit(b, v)
+			if got := browser.Ask[string](b, acting); got != "" {
 				t.Errorf("%s has the buttons %q", v.name, got)
 			}
 		}
@@ -89,12 +90,12 @@ func TestPageOfNodesElsewhere(t *testing.T) {
 	f := newFakeController(t, 3)
 	f.change(1, object{"phase": "Running", "pid": 1, "elsewhere": true})
 	f.change(2, object{"phase": "Unknown", "reason": "cannot reach it on 10.0.0.3: no route to host", "elsewhere": true})
-	b := newBrowser(t)
+	b := browser.NewTab(t)
 	for node, want := range map[string]string{"n2": "Restart,Stop", "n3": "Stop"} {
-		b.open(f.server.URL + "/#/node/" + node)
-		b.await("the buttons of "+node, fmt.Sprintf(`document.querySelector('.actions[aria-label$=%s]')`, node))
-		b.awaitText(".facts", "on another machine")
-		if got := ask[string](b, `[...document.querySelectorAll('.actions[role=group] button')].map((e) => e.textContent).join()`); got != want {
+		b.Open(f.server.URL + "/#/node/" + node)
+		b.Await("the buttons of "+node, fmt.Sprintf(`document.querySelector('.actions[aria-label$=%s]')`, node))
+		b.AwaitText(".facts", "on another machine")
+		if got := browser.Ask[string](b, `[...document.querySelectorAll('.actions[role=group] button')].map((e) => e.textContent).join()`); got != want {
 			t.Errorf("%s has the buttons %q, want %q", node, got, want)
 		}
 	}

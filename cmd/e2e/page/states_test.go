@@ -1,4 +1,4 @@
-package e2e
+package page
 
 import (
 	"fmt"
@@ -10,6 +10,8 @@ import (
 	"time"
 
 	"github.com/chromedp/chromedp"
+
+	"github.com/wiber/wiber/cmd/e2e/internal/browser"
 )
 
 // A user can hold a node down, either for a limited time or until the user starts it again. The
@@ -17,10 +19,10 @@ import (
 func TestPageHeldNode(t *testing.T) {
 	t.Parallel()
 	f := newFakeController(t, 3)
-	b := newBrowser(t)
-	b.open(f.server.URL + "/#/node/n2")
-	b.press("Hold down n2")
-	b.await("the button works again", "!document.querySelector('.actions [aria-disabled=true]')")
+	b := browser.NewTab(t)
+	b.Open(f.server.URL + "/#/node/n2")
+	b.Press("Hold down n2")
+	b.Await("the button works again", "!document.querySelector('.actions [aria-disabled=true]')")
 	held := func(next any) object {
 		gone := object{"type": "Ready", "status": "False", "reason": "NoProcess", "message": "its process is not running"}
 		return object{
@@ -29,20 +31,20 @@ func TestPageHeldNode(t *testing.T) {
 		}
 	}
 	f.change(1, held(clock.Now().Add(90*time.Second)))
-	b.awaitText(".nodehead .phase", "Held down for")
-	first := ask[string](b, "document.querySelector('.nodehead .phase').textContent")
-	b.await("it counts down", fmt.Sprintf("document.querySelector('.nodehead .phase').textContent !== %q", first))
+	b.AwaitText(".nodehead .phase", "Held down for")
+	first := browser.Ask[string](b, "document.querySelector('.nodehead .phase').textContent")
+	b.Await("it counts down", fmt.Sprintf("document.querySelector('.nodehead .phase').textContent !== %q", first))
 	f.change(1, held(clock.Now().Add(2*time.Hour)))
-	b.awaitText(".nodehead .phase", "Held down for 120m")
+	b.AwaitText(".nodehead .phase", "Held down for 120m")
 	f.change(1, held(nil))
-	b.await("it is held without an end", "document.querySelector('.nodehead .phase').textContent.endsWith('Held down')")
-	if got := ask[string](b, "[...document.querySelectorAll('.nodehead button')].map((e) => e.textContent).join()"); got != "Start,Stop,Why?,Manifest" {
+	b.Await("it is held without an end", "document.querySelector('.nodehead .phase').textContent.endsWith('Held down')")
+	if got := browser.Ask[string](b, "[...document.querySelectorAll('.nodehead button')].map((e) => e.textContent).join()"); got != "Start,Stop,Why?,Manifest" {
 		t.Errorf("the buttons are %s", got)
 	}
 
 	// For a node without a process, the page shows a dash for values such as pid and lag. It does
 	// not show any value as 0.
-	facts := ask[string](b, "[...document.querySelector('.facts').childNodes].map((e) => e.nodeType === 1 ? [...e.children].map((c) => c.textContent).join('=') : e.data.trim()).join(' ')")
+	facts := browser.Ask[string](b, "[...document.querySelector('.facts').childNodes].map((e) => e.nodeType === 1 ? [...e.children].map((c) => c.textContent).join('=') : e.data.trim()).join(' ')")
 	for _, want := range []string{"pid=–", "up=–", "lag=–", "leads=–", "restarts=4"} {
 		if !strings.Contains(facts, want) {
 			t.Errorf("%s is not in the facts: %s", want, facts)
@@ -54,18 +56,18 @@ func TestPageHeldNode(t *testing.T) {
 
 	// The overview also shows that the node is held down, and uses the same failure style as for a
 	// crashed node.
-	b.show("#/")
-	b.awaitText(".nodes li:nth-child(2)", "Held down")
-	b.awaitText(".picture .card.tone-bad", "lag –")
-	b.awaitText(".health", "2/3")
+	b.Show("#/")
+	b.AwaitText(".nodes li:nth-child(2)", "Held down")
+	b.AwaitText(".picture .card.tone-bad", "lag –")
+	b.AwaitText(".health", "2/3")
 	f.change(1, held(clock.Now().Add(90*time.Second)))
 	for _, place := range []string{".nodes li:nth-child(2) .phase", ".picture .card.tone-bad .state"} {
-		b.awaitText(place, "Held down for")
-		first := ask[string](b, fmt.Sprintf("document.querySelector(%q).textContent", place))
-		b.await("it counts down in "+place, fmt.Sprintf("document.querySelector(%q).textContent !== %q", place, first))
+		b.AwaitText(place, "Held down for")
+		first := browser.Ask[string](b, fmt.Sprintf("document.querySelector(%q).textContent", place))
+		b.Await("it counts down in "+place, fmt.Sprintf("document.querySelector(%q).textContent !== %q", place, first))
 	}
-	b.press("Start n2")
-	b.await("the button works again", "!document.querySelector('.actions [aria-disabled=true]')")
+	b.Press("Start n2")
+	b.Await("the button works again", "!document.querySelector('.actions [aria-disabled=true]')")
 	f.awaitRequests(t, "/cluster/node/n2/kill?hold=true", "/cluster/node/n2/start")
 }
 
@@ -74,18 +76,18 @@ func TestPageHeldNode(t *testing.T) {
 func TestPageHaltedNode(t *testing.T) {
 	t.Parallel()
 	f := newFakeController(t, 3)
-	b := newBrowser(t)
-	b.open(f.server.URL + "/#/node/n2")
+	b := browser.NewTab(t)
+	b.Open(f.server.URL + "/#/node/n2")
 	const why = "exit code 78: node.json: the file is damaged"
 	f.change(1, object{"phase": "Stopped", "reason": why, "pid": 0})
-	b.awaitText(".nodehead .phase.tone-bad", "Down")
-	b.awaitText(".facts", why)
-	b.show("#/")
-	b.awaitText(".nodes li:nth-child(2) .phase.tone-bad", "Down")
-	b.awaitText(".picture .card.tone-bad .state", "Down")
-	b.await("it can be started", "[...document.querySelectorAll('button')].some((e) => e.textContent === 'Start all')")
+	b.AwaitText(".nodehead .phase.tone-bad", "Down")
+	b.AwaitText(".facts", why)
+	b.Show("#/")
+	b.AwaitText(".nodes li:nth-child(2) .phase.tone-bad", "Down")
+	b.AwaitText(".picture .card.tone-bad .state", "Down")
+	b.Await("it can be started", "[...document.querySelectorAll('button')].some((e) => e.textContent === 'Start all')")
 	f.change(2, object{"phase": "Stopped", "reason": "", "pid": 0})
-	b.awaitText(".nodes li:nth-child(3) .phase.tone-off", "Stopped")
+	b.AwaitText(".nodes li:nth-child(3) .phase.tone-off", "Stopped")
 }
 
 // For a node that has lost its data, the page shows why the data was lost, and what percentage the
@@ -93,13 +95,13 @@ func TestPageHaltedNode(t *testing.T) {
 func TestPageNewReplica(t *testing.T) {
 	t.Parallel()
 	f := newFakeController(t, 3)
-	b := newBrowser(t)
-	b.open(f.server.URL + "/#/node/n2")
+	b := browser.NewTab(t)
+	b.Open(f.server.URL + "/#/node/n2")
 	f.change(1, object{"phase": "Starting", "reason": "new replica, 42% copied", "pid": 4002,
 		"replacement": object{"reason": "its data folder was empty", "since": f.start, "percent": 42}})
-	b.awaitText(".nodehead .phase.tone-busy", "Starting")
-	b.awaitText(".facts", "new replica, 42% copied")
-	b.awaitText(".facts", "its data folder was empty")
+	b.AwaitText(".nodehead .phase.tone-busy", "Starting")
+	b.AwaitText(".facts", "new replica, 42% copied")
+	b.AwaitText(".facts", "its data folder was empty")
 }
 
 // The test imitates a node whose process is paused (SIGSTOP): its connections stay open, but the
@@ -108,29 +110,29 @@ func TestPageNewReplica(t *testing.T) {
 func TestPageHangingNode(t *testing.T) {
 	t.Parallel()
 	f := newFakeController(t, 3)
-	b := newBrowser(t)
-	b.open(f.server.URL + "/")
-	b.awaitText(".health", "Ready 3/3")
-	b.await("one link is down", "document.querySelectorAll('.picture .link.broken').length === 1")
+	b := browser.NewTab(t)
+	b.Open(f.server.URL + "/")
+	b.AwaitText(".health", "Ready 3/3")
+	b.Await("one link is down", "document.querySelectorAll('.picture .link.broken').length === 1")
 	f.hang("demo/n1")
 	silent := object{"type": "Ready", "status": "False", "reason": "Running", "message": "no response within 1s"}
 	f.change(0, object{"phase": "Running", "pid": 4001, "incarnation": 2, "restarts": 0, "term": 3, "lag": 0, "startedAt": f.start, "conditions": []object{silent}})
-	b.awaitText(".nodes li:nth-child(1)", "Not ready")
-	b.awaitText(".nodes li:nth-child(1)", "no response within 1s")
-	b.awaitText(".health", "2/3")
+	b.AwaitText(".nodes li:nth-child(1)", "Not ready")
+	b.AwaitText(".nodes li:nth-child(1)", "no response within 1s")
+	b.AwaitText(".health", "2/3")
 	f.hears("n2", "n1", "suspect")
 	f.hears("n3", "n1", "dead")
-	b.await("its links are drawn broken too", "document.querySelectorAll('.picture .link.broken').length === 3")
-	b.awaitText(".brokenlabel", "n2→n1")
-	b.awaitText(".brokenlabel", "n3→n1")
+	b.Await("its links are drawn broken too", "document.querySelectorAll('.picture .link.broken').length === 3")
+	b.AwaitText(".brokenlabel", "n2→n1")
+	b.AwaitText(".brokenlabel", "n3→n1")
 	unknown := "it is not responding: no response within 1s"
 	silent["message"] = unknown
 	f.change(0, object{"phase": "Unknown", "reason": unknown, "pid": 4001, "incarnation": 2, "restarts": 0, "term": 3, "lag": 0, "startedAt": f.start, "conditions": []object{silent}})
-	b.awaitText(".picture .card.tone-bad", "Unknown")
-	b.awaitText(".picture .card.tone-bad", "lag –")
-	b.show("#/node/n1")
-	b.awaitText(".facts", unknown)
-	if got := ask[int](b, fmt.Sprintf("document.querySelector('.facts').textContent.split(%q).length - 1", unknown)); got != 1 {
+	b.AwaitText(".picture .card.tone-bad", "Unknown")
+	b.AwaitText(".picture .card.tone-bad", "lag –")
+	b.Show("#/node/n1")
+	b.AwaitText(".facts", unknown)
+	if got := browser.Ask[int](b, fmt.Sprintf("document.querySelector('.facts').textContent.split(%q).length - 1", unknown)); got != 1 {
 		t.Errorf("the reason is said %d times", got)
 	}
 }
@@ -141,43 +143,43 @@ func TestPageSeveralClusters(t *testing.T) {
 	t.Parallel()
 	f := newFakeController(t, 3)
 	f.addCluster("other", 1)
-	b := newBrowser(t)
-	b.open(f.server.URL + "/#/node/n1")
-	b.awaitText(".ln", "node runs in demo")
+	b := browser.NewTab(t)
+	b.Open(f.server.URL + "/#/node/n1")
+	b.AwaitText(".ln", "node runs in demo")
 	choose := func(name string) {
-		b.t.Helper()
-		ask[chromedp.Void](b, fmt.Sprintf("{const e = document.querySelector('.health select'); e.value = %q; e.dispatchEvent(new Event('change', {bubbles: true}));}", name))
+		b.T.Helper()
+		browser.Ask[chromedp.Void](b, fmt.Sprintf("{const e = document.querySelector('.health select'); e.value = %q; e.dispatchEvent(new Event('change', {bubbles: true}));}", name))
 	}
 	choose("other")
-	b.await("the address names it", "location.hash === '#/?cluster=other'")
-	b.await("it has one node", "document.querySelectorAll('.nodes li').length === 1")
-	b.await("its groups have leaders", "document.querySelectorAll('.groups tbody .lead').length === 5")
-	b.awaitText(".nodes .ln", "node runs in other")
+	b.Await("the address names it", "location.hash === '#/?cluster=other'")
+	b.Await("it has one node", "document.querySelectorAll('.nodes li').length === 1")
+	b.Await("its groups have leaders", "document.querySelectorAll('.groups tbody .lead').length === 5")
+	b.AwaitText(".nodes .ln", "node runs in other")
 	choose("demo")
-	b.await("the consoles are of the other nodes n1 to n3", "document.querySelectorAll('.nodes li').length === 3 && !document.querySelector('.nodes').textContent.includes('in other')")
-	b.awaitText(".nodes .ln", "node runs in demo")
+	b.Await("the consoles are of the other nodes n1 to n3", "document.querySelectorAll('.nodes li').length === 3 && !document.querySelector('.nodes').textContent.includes('in other')")
+	b.AwaitText(".nodes .ln", "node runs in demo")
 	choose("other")
-	b.awaitText(".nodes .ln", "node runs in other")
-	b.keys("gl")
-	b.await("the timeline is its own", "location.hash === '#/timeline?cluster=other'")
-	b.keys("1")
-	b.await("the node is its own", "location.hash === '#/node/n1?cluster=other'")
-	b.awaitText(".ln", "node runs in other")
-	b.press("Kill n1")
-	b.await("the page asks back for the only node", "document.querySelector('dialog[open] button.danger')")
-	ask[chromedp.Void](b, "document.querySelector('dialog[open] button.danger').click()")
-	b.await("it was asked for", "!document.querySelector('dialog') && !document.querySelector('.actions [aria-disabled=true]')")
+	b.AwaitText(".nodes .ln", "node runs in other")
+	b.Keys("gl")
+	b.Await("the timeline is its own", "location.hash === '#/timeline?cluster=other'")
+	b.Keys("1")
+	b.Await("the node is its own", "location.hash === '#/node/n1?cluster=other'")
+	b.AwaitText(".ln", "node runs in other")
+	b.Press("Kill n1")
+	b.Await("the page asks back for the only node", "document.querySelector('dialog[open] button.danger')")
+	browser.Ask[chromedp.Void](b, "document.querySelector('dialog[open] button.danger').click()")
+	b.Await("it was asked for", "!document.querySelector('dialog') && !document.querySelector('.actions [aria-disabled=true]')")
 	f.awaitRequests(t, "/cluster/node/n1/kill?cluster=other")
-	b.open(f.server.URL + "/#/node/n1?cluster=other")
-	b.awaitText(".ln", "node runs in other")
-	b.show("#/node/n1?cluster=demo")
-	b.awaitText(".ln", "node runs in demo")
+	b.Open(f.server.URL + "/#/node/n1?cluster=other")
+	b.AwaitText(".ln", "node runs in other")
+	b.Show("#/node/n1?cluster=demo")
+	b.AwaitText(".ln", "node runs in demo")
 
 	// The page never shows a cluster other than the one in the address.
-	b.show("#/node/n1?cluster=gone")
-	b.awaitText("h1", "Cluster gone not found")
-	b.press("demo")
-	b.await("the cluster is drawn", "document.querySelectorAll('.picture .card').length === 3")
+	b.Show("#/node/n1?cluster=gone")
+	b.AwaitText("h1", "Cluster gone not found")
+	b.Press("demo")
+	b.Await("the cluster is drawn", "document.querySelectorAll('.picture .card').length === 3")
 }
 
 // If an event has occurred several times, only the times of its first and last occurrence are
@@ -188,13 +190,13 @@ func TestPageTimelineOfRepeatedEvents(t *testing.T) {
 	f.event("Node", "n3", "Warning", "NotReady", "it waits", time.Minute)
 	e := f.events[len(f.events)-1]
 	e["count"], e["firstTimestamp"] = 7, clock.Now().Add(-3*time.Minute)
-	b := newBrowser(t)
-	b.open(f.server.URL + "/#/timeline")
-	b.await("it has two marks", "[...document.querySelectorAll('.lanes .mark')].filter((e) => e.getAttribute('aria-label').includes('NotReady')).length === 2")
-	if n := ask[int](b, "document.querySelectorAll('.lanes .mark line').length"); n != 0 {
+	b := browser.NewTab(t)
+	b.Open(f.server.URL + "/#/timeline")
+	b.Await("it has two marks", "[...document.querySelectorAll('.lanes .mark')].filter((e) => e.getAttribute('aria-label').includes('NotReady')).length === 2")
+	if n := browser.Ask[int](b, "document.querySelectorAll('.lanes .mark line').length"); n != 0 {
 		t.Errorf("%d lines join marks", n)
 	}
-	b.awaitText(".timeline .eventlist", "it waits (×7)")
+	b.AwaitText(".timeline .eventlist", "it waits (×7)")
 }
 
 // referenceTime imitates a cluster's reference time that is ahead of the wall clock by this
@@ -218,14 +220,14 @@ func TestPageComparesTheClusterTimeWithTheWallClock(t *testing.T) {
 		}
 	}
 	setTime(-3*time.Hour + 5*time.Second)
-	b := newBrowser(t)
-	b.open(f.server.URL + "/")
-	b.awaitText("[aria-labelledby=clocks-h]", "▲ The cluster’s time is 3h")
-	b.awaitText("[aria-labelledby=clocks-h]", "behind the clock of the controller’s machine. Check the clocks of the machines (NTP), then restart the nodes")
+	b := browser.NewTab(t)
+	b.Open(f.server.URL + "/")
+	b.AwaitText("[aria-labelledby=clocks-h]", "▲ The cluster’s time is 3h")
+	b.AwaitText("[aria-labelledby=clocks-h]", "behind the clock of the controller’s machine. Check the clocks of the machines (NTP), then restart the nodes")
 	setTime(time.Minute)
-	b.awaitText("[aria-labelledby=clocks-h]", "ahead of the clock of the controller’s machine")
+	b.AwaitText("[aria-labelledby=clocks-h]", "ahead of the clock of the controller’s machine")
 	setTime(0)
-	b.await("there is no warning", "!document.querySelector('[aria-labelledby=clocks-h]').textContent.includes('▲')")
+	b.Await("there is no warning", "!document.querySelector('[aria-labelledby=clocks-h]').textContent.includes('▲')")
 }
 
 // When a publish fails, the page shows whether the message was stored and when to retry. The text
@@ -233,10 +235,10 @@ func TestPageComparesTheClusterTimeWithTheWallClock(t *testing.T) {
 func TestPagePublishFails(t *testing.T) {
 	t.Parallel()
 	f := newFakeController(t, 3)
-	b := newBrowser(t)
-	b.open(f.server.URL + "/#/topic/orders")
-	b.fill("#p-value", "precious")
-	b.excuse(true)
+	b := browser.NewTab(t)
+	b.Open(f.server.URL + "/#/topic/orders")
+	b.Fill("#p-value", "precious")
+	b.Excuse(true)
 	for _, c := range []struct {
 		refusal refusal
 		says    []string
@@ -246,21 +248,21 @@ func TestPagePublishFails(t *testing.T) {
 		{refusal{http.StatusGatewayTimeout, "TIMEOUT", "no acknowledgement within 10s", ""}, []string{"It is unknown whether the message was stored.", "TIMEOUT: no acknowledgement within 10s", "with the same id, it is stored only once."}},
 	} {
 		f.refuse(&c.refusal)
-		b.press("Publish")
+		b.Press("Publish")
 		for _, text := range c.says {
-			b.awaitText(".answer .refusal", text)
+			b.AwaitText(".answer .refusal", text)
 		}
-		if typed := ask[string](b, "document.querySelector('#p-value').value"); typed != "precious" {
+		if typed := browser.Ask[string](b, "document.querySelector('#p-value').value"); typed != "precious" {
 			t.Errorf("after %s the field has %q", c.refusal.code, typed)
 		}
 	}
-	if text := ask[string](b, "document.querySelector('.answer').textContent"); strings.Contains(text, "Try again") {
+	if text := browser.Ask[string](b, "document.querySelector('.answer').textContent"); strings.Contains(text, "Try again") {
 		t.Errorf("the server did not say when to try again: %s", text)
 	}
 	f.refuse(nil)
-	b.press("Publish")
-	b.awaitText(".receipt", "Already stored") // the request that timed out had stored the message
-	b.await("the refusal is gone", "!document.querySelector('.answer .refusal')")
+	b.Press("Publish")
+	b.AwaitText(".receipt", "Already stored") // the request that timed out had stored the message
+	b.Await("the refusal is gone", "!document.querySelector('.answer .refusal')")
 }
 
 // For a topic that does not exist, the page shows the hint that the first message creates the
@@ -268,10 +270,10 @@ func TestPagePublishFails(t *testing.T) {
 func TestPageMissingTopic(t *testing.T) {
 	t.Parallel()
 	f := newFakeController(t, 3)
-	b := newBrowser(t)
-	b.open(f.server.URL + "/#/topic/parcels?show=history")
-	b.awaitText(".messages", "The first message creates the topic")
-	if text := ask[string](b, "document.querySelector('main').textContent"); strings.Contains(text, "NO_TOPIC") {
+	b := browser.NewTab(t)
+	b.Open(f.server.URL + "/#/topic/parcels?show=history")
+	b.AwaitText(".messages", "The first message creates the topic")
+	if text := browser.Ask[string](b, "document.querySelector('main').textContent"); strings.Contains(text, "NO_TOPIC") {
 		t.Errorf("the page says %s", text)
 	}
 }
@@ -281,26 +283,26 @@ func TestPageMissingTopic(t *testing.T) {
 func TestPageTopicWithAnInvalidName(t *testing.T) {
 	t.Parallel()
 	f := newFakeController(t, 3)
-	b := newBrowser(t)
-	b.open(f.server.URL + "/#/topic/..")
-	b.awaitText("h1", "There is no topic ..")
-	b.show("#/topic/a%2Fb")
-	b.awaitText("h1", "There is no topic a/b")
-	b.show("#/topic/orders")
-	b.awaitText(".viewhead", "partition")
+	b := browser.NewTab(t)
+	b.Open(f.server.URL + "/#/topic/..")
+	b.AwaitText("h1", "There is no topic ..")
+	b.Show("#/topic/a%2Fb")
+	b.AwaitText("h1", "There is no topic a/b")
+	b.Show("#/topic/orders")
+	b.AwaitText(".viewhead", "partition")
 }
 
 // The list of topics shows how many messages each topic receives per second.
 func TestPageTopicRates(t *testing.T) {
 	t.Parallel()
 	f := newFakeController(t, 3)
-	b := newBrowser(t)
-	b.open(f.server.URL + "/#/topics")
-	b.await("it does not grow", "document.querySelector('.topiclist tbody td:nth-child(3)')?.textContent === '0'")
+	b := browser.NewTab(t)
+	b.Open(f.server.URL + "/#/topics")
+	b.Await("it does not grow", "document.querySelector('.topiclist tbody td:nth-child(3)')?.textContent === '0'")
 	f.grow(500)
-	b.awaitText(".topiclist tbody tr", "680")
-	b.await("it grew", "Number.parseFloat(document.querySelector('.topiclist tbody td:nth-child(3)').textContent) > 0")
-	b.await("it is quiet again", "document.querySelector('.topiclist tbody td:nth-child(3)').textContent === '0'")
+	b.AwaitText(".topiclist tbody tr", "680")
+	b.Await("it grew", "Number.parseFloat(document.querySelector('.topiclist tbody td:nth-child(3)').textContent) > 0")
+	b.Await("it is quiet again", "document.querySelector('.topiclist tbody td:nth-child(3)').textContent === '0'")
 }
 
 // Clicking an event, in the list or on the time axis, opens the node's output at the time of that
@@ -315,24 +317,24 @@ func TestPageLinksToTimes(t *testing.T) {
 		output.WriteString(f.line(float64(i), "INFO", fmt.Sprintf("second %d", i)))
 	}
 	f.outputs["demo/n2"] = output.String()
-	b := newBrowser(t)
-	b.open(f.server.URL + "/#/timeline")
+	b := browser.NewTab(t)
+	b.Open(f.server.URL + "/#/timeline")
 	marks := `[...document.querySelectorAll('.lanes a.mark')].find((e) => e.getAttribute('aria-label').includes('n2 Exited'))`
-	b.await("the end of n2 is on the axis", marks)
-	ask[chromedp.Void](b, marks+".dispatchEvent(new MouseEvent('click', {bubbles: true, cancelable: true}))")
+	b.Await("the end of n2 is on the axis", marks)
+	browser.Ask[chromedp.Void](b, marks+".dispatchEvent(new MouseEvent('click', {bubbles: true, cancelable: true}))")
 	inSight := "[...document.querySelectorAll('.ln.flash')].some((e) => /second 14[01]/.test(e.textContent) && e.getBoundingClientRect().top > 0 && e.getBoundingClientRect().bottom < innerHeight)"
-	b.await("its output of that second is in sight", inSight)
-	b.show("#/timeline")
+	b.Await("its output of that second is in sight", inSight)
+	b.Show("#/timeline")
 	row := "[...document.querySelectorAll('.eventlist a')].find((e) => e.textContent.includes('Exited'))"
-	b.await("it is in the list too", row)
-	ask[chromedp.Void](b, row+".click()")
-	b.await("its output of that second is in sight again", inSight)
+	b.Await("it is in the list too", row)
+	browser.Ask[chromedp.Void](b, row+".click()")
+	b.Await("its output of that second is in sight again", inSight)
 
-	b.show("#/topic/orders?show=history")
-	b.awaitText(".foot", "offsets 130 – 179")
+	b.Show("#/topic/orders?show=history")
+	b.AwaitText(".foot", "offsets 130 – 179")
 	// The field takes only whole seconds, so the last message shown has offset 99 or 100.
-	b.fillTime(".messages input[type=datetime-local]", f.start.Add(100*time.Second))
-	b.await("the messages up to then are shown", "/offsets (50 – 99|51 – 100) /.test(document.querySelector('.foot').textContent)")
+	b.FillTime(".messages input[type=datetime-local]", f.start.Add(100*time.Second))
+	b.Await("the messages up to then are shown", "/offsets (50 – 99|51 – 100) /.test(document.querySelector('.foot').textContent)")
 }
 
 // Killing one node causes many events: every other node reports the failure, and several groups
@@ -358,16 +360,16 @@ func TestPageCountsFailures(t *testing.T) {
 	// the earlier changes.
 	f.event("Node", "n2", "Normal", "LeaderChanged", "leads shard 1 in term 5, after n3", 25*time.Second)
 	f.events[len(f.events)-1]["metadata"].(object)["annotations"] = object{"wiber.dev/group": "1", "wiber.dev/last-leader": "n3"}
-	b := newBrowser(t)
-	b.open(f.server.URL + "/")
+	b := browser.NewTab(t)
+	b.Open(f.server.URL + "/")
 	for _, text := range []string{
 		"n1 Exited it was ended by SIGKILL", "n1 Suspect n2, n3, n4, n5 see it as suspect", "n1 Dead n2, n3, n4, n5 see it as dead", "n1 Alive n2, n3, n4, n5 see it as alive",
 		"n2 LeaderChanged leads shards 0, 2 and the catalogue, after n1", "n3 LeaderChanged leads shard 1 in term 4, after n1",
 		"n2 LeaderChanged leads shard 1 in term 5, after n3",
 	} {
-		b.awaitText(".eventlist .what", text)
+		b.AwaitText(".eventlist .what", text)
 	}
-	if n := ask[int](b, "document.querySelectorAll('.eventlist li').length"); n != 7 {
+	if n := browser.Ask[int](b, "document.querySelectorAll('.eventlist li').length"); n != 7 {
 		t.Errorf("the list has %d rows", n)
 	}
 }
@@ -380,28 +382,28 @@ func TestPageTimelineHasAnAddress(t *testing.T) {
 	f.events = nil
 	f.event("Node", "n2", "Warning", "Exited", "it was ended by SIGKILL", 20*time.Minute)
 	f.event("Node", "n2", "Normal", "Started", "pid 4002", 19*time.Minute)
-	b := newBrowser(t)
-	b.open(f.server.URL + "/#/timeline")
-	b.awaitText(".charthead", "299 messages/s") // the latest throughput in the controller's first response
-	b.press("1 h")
-	b.press("Warnings")
-	b.press("Earlier")
-	b.awaitText(".unknown", "no data")
-	b.await("it is paused", "/^#.timeline.minutes=60&only=warnings&until=/.test(location.hash)")
-	address := ask[string](b, "location.hash")
-	b.press("Later")
-	b.await("it follows the present again", "location.hash === '#/timeline?minutes=60&only=warnings'")
+	b := browser.NewTab(t)
+	b.Open(f.server.URL + "/#/timeline")
+	b.AwaitText(".charthead", "299 messages/s") // the latest throughput in the controller's first response
+	b.Press("1 h")
+	b.Press("Warnings")
+	b.Press("Earlier")
+	b.AwaitText(".unknown", "no data")
+	b.Await("it is paused", "/^#.timeline.minutes=60&only=warnings&until=/.test(location.hash)")
+	address := browser.Ask[string](b, "location.hash")
+	b.Press("Later")
+	b.Await("it follows the present again", "location.hash === '#/timeline?minutes=60&only=warnings'")
 	exited := "document.querySelector('.eventlist a')"
-	b.await("the end of n2 is in the list", exited)
-	ask[chromedp.Void](b, exited+".click()")
-	b.await("its output is there", "location.hash.startsWith('#/node/n2?at=')")
-	ask[chromedp.Void](b, "history.back()")
-	b.await("back comes to the same hour", "/minutes=60&only=warnings&until=/.test(location.hash)")
-	b.await("and so does its button", "[...document.querySelectorAll('.viewhead [role=group] [aria-pressed=true]')].map((e) => e.textContent).join() === '1 h,Warnings'")
-	b.await("the end of n2 is still there", exited)
-	b.open(f.server.URL + "/" + address)
-	b.awaitText(".charthead", "until ")
-	b.awaitText(".unknown", "no data")
+	b.Await("the end of n2 is in the list", exited)
+	browser.Ask[chromedp.Void](b, exited+".click()")
+	b.Await("its output is there", "location.hash.startsWith('#/node/n2?at=')")
+	browser.Ask[chromedp.Void](b, "history.back()")
+	b.Await("back comes to the same hour", "/minutes=60&only=warnings&until=/.test(location.hash)")
+	b.Await("and so does its button", "[...document.querySelectorAll('.viewhead [role=group] [aria-pressed=true]')].map((e) => e.textContent).join() === '1 h,Warnings'")
+	b.Await("the end of n2 is still there", exited)
+	b.Open(f.server.URL + "/" + address)
+	b.AwaitText(".charthead", "until ")
+	b.AwaitText(".unknown", "no data")
 }
 
 // If the oldest stored event is more than a second later than the creation of the cluster, the
@@ -413,10 +415,10 @@ func TestPageTimelineBeginsWithTheCluster(t *testing.T) {
 	f.events = nil
 	f.event("Node", "n2", "Normal", "Started", "pid 4002", 200*time.Second)
 	f.made = clock.Now().Add(-200*time.Second - 950*time.Millisecond)
-	b := newBrowser(t)
-	b.open(f.server.URL + "/#/timeline")
-	b.await("the nodes are drawn", "document.querySelectorAll('.lanes .run').length === 3")
-	b.await("nothing is unknown", "!document.querySelector('.lanes .unknown')")
+	b := browser.NewTab(t)
+	b.Open(f.server.URL + "/#/timeline")
+	b.Await("the nodes are drawn", "document.querySelectorAll('.lanes .run').length === 3")
+	b.Await("nothing is unknown", "!document.querySelector('.lanes .unknown')")
 }
 
 // When the window is resized, the timeline adapts the labels of its time axis, so that it has as
@@ -424,13 +426,13 @@ func TestPageTimelineBeginsWithTheCluster(t *testing.T) {
 func TestPageTimelineFollowsItsWidth(t *testing.T) {
 	t.Parallel()
 	f := newFakeController(t, 3)
-	b := newBrowser(t)
-	b.onLoad(`window.labels = [];
+	b := browser.NewTab(t)
+	b.OnLoad(`window.labels = [];
 		const {clearRect, fillText} = CanvasRenderingContext2D.prototype;
 		CanvasRenderingContext2D.prototype.clearRect = function (...a) { window.labels = []; clearRect.apply(this, a); };
 		CanvasRenderingContext2D.prototype.fillText = function (text, ...a) { window.labels.push(text); fillText.call(this, text, ...a); };`)
-	b.open(f.server.URL + "/#/timeline")
-	b.await("it has seconds", `window.labels.some((l) => /^\d\d:\d\d:\d\d$/.test(l))`)
-	b.size(390, 844)
-	b.await("it has minutes", `window.labels.filter((l) => /^\d\d:\d\d$/.test(l)).length >= 4`)
+	b.Open(f.server.URL + "/#/timeline")
+	b.Await("it has seconds", `window.labels.some((l) => /^\d\d:\d\d:\d\d$/.test(l))`)
+	b.Size(390, 844)
+	b.Await("it has minutes", `window.labels.filter((l) => /^\d\d:\d\d$/.test(l)).length >= 4`)
 }
