@@ -193,7 +193,7 @@ func (d *decoder) object(root *yaml.Node, kind, prefix string) {
 // paths of the spec's fields.
 func (d *decoder) complete(c *v1alpha1.Cluster, spec string) unplaced {
 	_, hasRoot := d.lines[spec+"dataRoot"]
-	open := unplaced{ports: c.Spec.Replicas != 0, defaultRoot: !hasRoot}
+	open := unplaced{ports: c.Spec.Replicas != 0 && c.Spec.NodeTemplate.IsZero(), defaultRoot: !hasRoot}
 	c.Default()
 	// The body of a request has no file name. Its sender may have another home folder.
 	if root, err := config.Path(c.Spec.DataRoot); err == nil && d.file != "" {

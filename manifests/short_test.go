@@ -32,7 +32,7 @@ func TestShortFormTakesEveryFieldOfTheSpec(t *testing.T) {
 		accepted := false
 		for _, value := range []string{
 			"3", "0", "false", "45s", "2h", "256MiB", "1GiB", "Never", "~/data", "{age: 7d}", "{max: 5s}", "{age: 0s, bytes: 0, messages: 0}",
-			"[{name: a, read: b}]", "[{id: a, host: h, port: 1}]",
+			"[{name: a, read: b}]", "[{id: a, host: h, port: 1}]", "{id: 'a{ordinal}', host: 'h{ordinal}', port: 1}",
 		} {
 			spec := size + name + ": " + value
 			want, wantErr := DecodeBytes("f", []byte(long+strings.ReplaceAll(spec, "\n", "\n  ")))

@@ -29,10 +29,14 @@ type ClusterSpec struct {
 	// cluster is formed.
 	Nodes []NodeSpec `json:"nodes,omitempty"`
 	// Replicas is a short form of Nodes: n1..nN on 127.0.0.1 with client ports from 9101, or
-	// from the next free port if there are other clusters.
+	// from the next free port if there are other clusters. With NodeTemplate, it stands for the
+	// template's first nodes.
 	//
 	// Cluster.Default expands it into Nodes and clears it, so it is always 0 in stored objects.
 	Replicas int `json:"replicas,omitempty" written:"positive"`
+	// NodeTemplate derives nodes from their ordinal, for Replicas and for nodes that are added
+	// later. A node that only the template describes joins the cluster, but never forms one.
+	NodeTemplate NodeTemplate `json:"nodeTemplate,omitzero"`
 	// Shards is the number of data shards, not counting the catalogue. Immutable.
 	Shards int `json:"shards"`
 	// ReplicationFactor is the number of nodes with a copy of each shard. Default: the
@@ -144,6 +148,7 @@ func (s *ClusterSpec) Liveness() Duration {
 func (s *ClusterSpec) SettingsHash() string {
 	d := (&Cluster{Spec: *s}).Clone().Spec
 	d.DataRoot = ""
+	d.NodeTemplate = NodeTemplate{}
 	d.RestartPolicy = ""
 	d.Backoff = Backoff{}
 	d.TerminationGracePeriod = 0

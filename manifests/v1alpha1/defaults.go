@@ -71,6 +71,9 @@ func (c *Cluster) Default() {
 		s.Nodes = make([]NodeSpec, s.Replicas)
 		for i := range s.Nodes {
 			s.Nodes[i] = NodeSpec{ID: fmt.Sprintf("n%d", i+1), Host: DefaultHost, Port: DefaultFirstPort + i}
+			if !s.NodeTemplate.IsZero() {
+				s.Nodes[i] = s.NodeTemplate.Node(i)
+			}
 		}
 		s.Replicas = 0
 	}

@@ -18,7 +18,10 @@ func (c *Cluster) Validate() FieldErrors {
 	}
 	validateMeta(&errs, &c.ObjectMeta)
 	s := &c.Spec
-	s.validateNodes(&errs)
+	before := len(errs)
+	if s.NodeTemplate.validate(&errs); len(errs) == before { // its nodes would repeat its errors
+		s.validateNodes(&errs)
+	}
 	if len(errs) == 0 {
 		s.validateLoopback(&errs)
 	}
