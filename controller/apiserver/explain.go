@@ -48,10 +48,6 @@ func (s *Server) why(r *http.Request, kind string) (*v1alpha1.Explanation, error
 }
 
 func (s *Server) plan(w http.ResponseWriter, r *http.Request) error {
-	back, ok := s.back.(explainer)
-	if !ok {
-		return errNoExplainer
-	}
 	body, err := s.uploads.Read(w, r, manifests.MaxFileBytes)
 	if err != nil {
 		return err
@@ -66,6 +62,14 @@ func (s *Server) plan(w http.ResponseWriter, r *http.Request) error {
 	objects := make([]v1alpha1.Object, len(documents))
 	for i, d := range documents {
 		objects[i] = d.Object
+	}
+	return s.answerPlan(w, r, objects)
+}
+
+func (s *Server) answerPlan(w http.ResponseWriter, r *http.Request, objects []v1alpha1.Object) error {
+	back, ok := s.back.(explainer)
+	if !ok {
+		return errNoExplainer
 	}
 	ctx, cancel := context.WithTimeout(r.Context(), askTimeout)
 	defer cancel()

@@ -14,6 +14,7 @@
 //	GET | DELETE …/groups[/{name}]                consumer groups
 //	POST …/groups/{name}/reset
 //	GET  …/{clusters|nodes|shards}/{name}/why     why an object is in its state
+//	POST …/clusters/{name}/scale                  add or remove nodes
 //	POST …/plan                                   what applying manifests would do
 //	GET  /nodes/{id}/logs[/incarnations]          the log of a node
 //	     /topics …                                publish and read messages (package topics/gateway)
@@ -147,6 +148,7 @@ func (s *Server) routes(o Options) *web.Mux {
 	mux.Route(SharePath, web.Methods{http.MethodPost: {Do: s.share(o.ReadOnly), Body: true}})
 	s.routeObjects(mux)
 	s.routeExplanations(mux)
+	s.routeScale(mux)
 	s.routeEvents(mux)
 	s.routeLogs(mux)
 	s.routeNodes(mux, o)

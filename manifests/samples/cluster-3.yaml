@@ -9,7 +9,7 @@ spec:
     - {id: n2, host: 127.0.0.1, port: 9102, kafkaPort: 9402}   # for Kafka clients; behind a forwarded port, add kafkaAdvertise: "HOST:PORT"
     - {id: n3, host: 127.0.0.1, port: 9103, stopped: false, labels: {}}
   shards: 4                     # data shards; cannot be changed later
-  replicationFactor: 3          # must be the number of nodes for now
+  # replicationFactor: 3        # follows the number of nodes; no other value is supported yet
   dataRoot: .data               # relative to the current folder; cannot be changed later
   restartPolicy: Always         # Always | OnFailure | Never
   backoff: {initial: 1s, max: 60s}

@@ -25,8 +25,8 @@ type Cluster struct {
 // In fields with the tag written:"positive", 0 means "not set". The decoder therefore rejects a
 // manifest that sets such a field to 0.
 type ClusterSpec struct {
-	// Nodes are the nodes, at most MaxNodes. Their order determines their raft ids when the
-	// cluster is formed.
+	// Nodes are the nodes, at most MaxNodes. They can be added and removed while the cluster runs.
+	// Their order determines their raft ids when the cluster is formed.
 	Nodes []NodeSpec `json:"nodes,omitempty"`
 	// Replicas is a short form of Nodes: n1..nN on 127.0.0.1 with client ports from 9101, or
 	// from the next free port if there are other clusters. With NodeTemplate, it stands for the
@@ -220,6 +220,8 @@ type ClusterStatus struct {
 	Conditions []Condition `json:"conditions,omitempty"`
 	// Rollout is the progress of the current revision. Controllers of 0ee8579d do not report it.
 	Rollout RolloutStatus `json:"rollout,omitzero"`
+	// Scaling describes the nodes that are being added or removed.
+	Scaling ScalingStatus `json:"scaling,omitzero"`
 }
 
 // The conditions of a cluster.
@@ -301,12 +303,18 @@ func (s *ClusterSpec) Node(id string) (NodeSpec, bool) {
 func (c *Cluster) Clone() *Cluster {
 	d := *c
 	d.ObjectMeta = c.ObjectMeta.clone()
-	d.Spec.Nodes = slices.Clone(c.Spec.Nodes)
-	for i := range d.Spec.Nodes {
-		d.Spec.Nodes[i].Labels = maps.Clone(d.Spec.Nodes[i].Labels)
-	}
+	d.Spec.Nodes = cloneNodes(c.Spec.Nodes)
 	d.Spec.LivenessTimeout = clonePointer(c.Spec.LivenessTimeout)
 	d.Spec.Access = cloneAccess(c.Spec.Access)
 	d.Status.Conditions = slices.Clone(c.Status.Conditions)
+	d.Status.Scaling = c.Status.Scaling.clone()
 	return &d
+}
+
+func cloneNodes(nodes []NodeSpec) []NodeSpec {
+	nodes = slices.Clone(nodes)
+	for i := range nodes {
+		nodes[i].Labels = maps.Clone(nodes[i].Labels)
+	}
+	return nodes
 }

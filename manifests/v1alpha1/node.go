@@ -75,6 +75,8 @@ type NodeStatus struct {
 	DataDir string `json:"dataDir,omitempty"`
 	// Replacement is set while the node gets a new copy of the data, because it has lost its own.
 	Replacement *nodestatus.Replacement `json:"replacement,omitempty"`
+	// Membership is set while the node is being added to its cluster, or removed from it.
+	Membership *Membership `json:"membership,omitempty"`
 	// LastTermination describes the exit of the previous process.
 	LastTermination *Termination `json:"lastTermination,omitempty"`
 	// NextStart is the time of the next restart during a back-off.
@@ -151,6 +153,7 @@ func (n *Node) Clone() *Node {
 	d.Status.RestartedAt = clonePointer(n.Status.RestartedAt)
 	d.Status.StartedAt = clonePointer(n.Status.StartedAt)
 	d.Status.Replacement = clonePointer(n.Status.Replacement)
+	d.Status.Membership = clonePointer(n.Status.Membership)
 	d.Status.LastTermination = clonePointer(n.Status.LastTermination)
 	d.Status.NextStart = clonePointer(n.Status.NextStart)
 	d.Status.Conditions = slices.Clone(n.Status.Conditions)

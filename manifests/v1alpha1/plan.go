@@ -20,6 +20,9 @@ type ObjectPlan struct {
 	Changes []FieldChange `json:"changes,omitempty"`
 	// Actions are what the controllers would do with the nodes, in order.
 	Actions []PlannedAction `json:"actions,omitempty"`
+	// Moves are the nodes that would join and leave, and BytesToCopy is the sum of their Bytes.
+	Moves       []Move `json:"moves,omitempty"`
+	BytesToCopy uint64 `json:"bytesToCopy,omitempty"`
 	// Tolerance is set for a cluster that is not refused.
 	Tolerance *Tolerance `json:"tolerance,omitempty"`
 	// FeatureLevel is set for a cluster whose level is known.

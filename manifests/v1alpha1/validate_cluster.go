@@ -154,9 +154,9 @@ func (s *ClusterSpec) validateReplication(errs *FieldErrors) {
 	switch nodes := len(s.Nodes); {
 	case nodes == 0:
 	case s.ReplicationFactor < 1 || s.ReplicationFactor > nodes:
-		errs.add(field, "is %d; with %d nodes the range is 1 to %d", s.ReplicationFactor, nodes, nodes)
+		errs.add(field, "is %d; with %d nodes the range is 1 to %d; remove the field, so that it follows the number of nodes", s.ReplicationFactor, nodes, nodes)
 	case s.ReplicationFactor < nodes:
-		errs.add(field, "is %d, but a value below the number of nodes, %d, is not supported yet; remove the field", s.ReplicationFactor, nodes)
+		errs.add(field, "is %d, but a value below the number of nodes, %d, is not supported yet; remove the field, so that it follows the number of nodes", s.ReplicationFactor, nodes)
 	}
 }
 
@@ -270,32 +270,6 @@ func (c *Cluster) ValidateStored() FieldErrors {
 	return errs
 }
 
-// ValidateUpdate checks whether the cluster old may be changed to c. Both clusters must be valid
-// and have their defaults set.
-func (c *Cluster) ValidateUpdate(old *Cluster) FieldErrors {
-	var errs FieldErrors
-	fixed(&errs, "spec.shards", c.Spec.Shards, old.Spec.Shards)
-	fixed(&errs, "spec.dataRoot", filepath.Clean(c.Spec.DataRoot), filepath.Clean(old.Spec.DataRoot))
-	if added := c.Spec.nodesNotIn(&old.Spec); added != "" {
-		errs.add("spec.nodes", "adds %s; adding nodes to a cluster is not supported yet", added)
-	}
-	if removed := old.Spec.nodesNotIn(&c.Spec); removed != "" {
-		errs.add("spec.nodes", "removes %s; removing nodes from a cluster is not supported yet (to stop a node, use stopped: true; to form a new cluster, first delete this one)", removed)
-	}
-	return errs
-}
-
-// nodesNotIn returns the ids of the nodes that the other spec does not have.
-func (s *ClusterSpec) nodesNotIn(other *ClusterSpec) string {
-	var ids []string
-	for _, n := range s.Nodes {
-		if _, ok := other.Node(n.ID); !ok {
-			ids = append(ids, n.ID)
-		}
-	}
-	return strings.Join(ids, ", ")
-}
-
 // ValidateAmong returns an error if c uses a port or a data folder of one of the other clusters. An
 // entry in others with c's own name is skipped.
 func (c *Cluster) ValidateAmong(others []Cluster) FieldErrors {
@@ -307,12 +281,11 @@ func (c *Cluster) ValidateAmong(others []Cluster) FieldErrors {
 		if other.Name == c.Name {
 			continue
 		}
-		for j := range other.Spec.Nodes {
-			n := &other.Spec.Nodes[j]
+		for _, n := range other.AllNodes() {
 			for _, p := range n.ports() {
 				taken[n.socket(p)] = fmt.Sprintf("the %s of node %s of cluster %s", p.name, n.ID, other.Name)
 			}
-			folders[other.Spec.folder(n)] = fmt.Sprintf("node %s of cluster %s", n.ID, other.Name)
+			folders[other.Spec.folder(&n)] = fmt.Sprintf("node %s of cluster %s", n.ID, other.Name)
 		}
 	}
 	c.Spec.validateCollisions(&errs, taken)
