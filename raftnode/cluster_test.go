@@ -33,6 +33,7 @@ type cluster struct {
 	nodes []*node                    // the current nodes, without replaced ones; node number 1 is at index 0
 	every []*node                    // all nodes, including replaced ones
 	conf  func(n *node, step string) // if set, called when a node appends, syncs or applies a configuration change
+	move  func(n *node, g GroupID)   // if set, called at each tick instead of Host.Want
 
 	leaders map[[2]uint64]uint64 // the raft id of the leader, by group and term
 	chosen  map[GroupID][]chosen // the entries that at least one node has applied; entry 1 is at position 0
@@ -193,7 +194,11 @@ func (n *node) start() {
 func (n *node) tick() {
 	n.schedule(100*time.Millisecond, func() {
 		for g := range n.c.o.groups {
-			n.host.Want(GroupID(g), n.c.wanted())
+			if n.c.move != nil {
+				n.c.move(n, GroupID(g))
+			} else {
+				n.host.Want(GroupID(g), n.c.wanted())
+			}
 		}
 		n.host.Tick()
 		n.tick()

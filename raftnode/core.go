@@ -71,6 +71,7 @@ type core struct {
 
 	members membership
 	peers   peers // the members of the configuration
+	move    move
 
 	noSpace bool // see GroupStatus.NoSpace
 	skipped int  // ticks that this quiescent follower has withheld from raft since it last heard from the leader

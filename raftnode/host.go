@@ -219,6 +219,9 @@ func (h *Host) Receive(g GroupID, m *raftpb.Message) error {
 	if !stale {
 		c.peers.markActive(m.GetFrom())
 	}
+	if t := m.GetType(); t == raftpb.MsgPreVote || t == raftpb.MsgPreVoteResp {
+		c.receiveCommitHint(m)
+	}
 	switch m.GetType() {
 	case raftpb.MsgApp, raftpb.MsgHeartbeat:
 		c.skipped = 0

@@ -26,6 +26,8 @@ type leadership struct {
 	early *raftpb.Message // a vote request that came while this node followed a leader; see receiveVote
 	age   int             // ticks since the request in the field early arrived
 
+	candidateLast uint64 // last index in the log of the latest node that asked for a pre-vote
+
 	commit   uint64 // commit index at the last tick
 	led      int    // ticks since the leader or the term changed
 	steady   int    // ticks for which the preferred voter has been ready to lead; negative to delay a retry
@@ -254,7 +256,7 @@ func (c *core) connect() bool {
 	to, most := uint64(0), *c.links.count
 	voters := c.peers.voters()
 	for i := range voters {
-		if v := &voters[i]; v.id != c.cfg.ID && v.linked > most && v.disk != diskFull && v.active() && c.caughtUp(v.id) {
+		if v := &voters[i]; v.id != c.cfg.ID && c.move.keeps(v.id) && v.linked > most && v.disk != diskFull && v.active() && c.caughtUp(v.id) {
 			to, most = v.id, v.linked
 		}
 	}
@@ -277,8 +279,8 @@ func (c *core) connect() bool {
 // If the transfer fails, spread waits ten times as long before the next attempt.
 func (c *core) spread() {
 	l := &c.lead
-	to := &c.peers[0]
-	if to.id == c.cfg.ID || !to.active() || to.disk == diskFull || to.linked < *c.links.count || !c.caughtUp(to.id) {
+	to := c.preferred()
+	if to == nil || to.id == c.cfg.ID || !to.active() || to.disk == diskFull || to.linked < *c.links.count || !c.caughtUp(to.id) {
 		l.steady = min(l.steady, 0)
 		return
 	}
@@ -287,6 +289,16 @@ func (c *core) spread() {
 	}
 	l.steady = -10 * c.cfg.spreadTicks
 	c.transfer(to.id, CauseBalance)
+}
+
+// preferred returns the first voter in the order of preference that stays in the group, or nil.
+func (c *core) preferred() *peer {
+	for i := range c.peers.voters() {
+		if c.move.keeps(c.peers[i].id) {
+			return &c.peers[i]
+		}
+	}
+	return nil
 }
 
 // caughtUp reports whether a member has stored all entries that were committed at the last tick,
@@ -307,14 +319,18 @@ func (c *core) caughtUp(id uint64) bool {
 }
 
 // drain transfers the leadership to the active voter with the longest log, other than this node.
+// Among the voters that are up to date, those that stay in the group come first.
 func (c *core) drain(cause Cause) {
 	var to, match uint64
+	var toStays bool
 	c.rn.WithProgress(func(id uint64, _ raft.ProgressType, pr tracker.Progress) {
 		if p := c.peers.find(id); id == c.cfg.ID || !p.voter || !p.active() {
 			return
 		}
-		if to == 0 || pr.Match > match || pr.Match == match && c.peers.rank(id) < c.peers.rank(to) {
-			to, match = id, pr.Match
+		stays := c.move.keeps(id) && pr.Match >= c.lead.commit
+		longer := pr.Match > match || pr.Match == match && c.peers.rank(id) < c.peers.rank(to)
+		if to == 0 || stays && !toStays || stays == toStays && longer {
+			to, match, toStays = id, pr.Match, stays
 		}
 	})
 	if to != 0 {

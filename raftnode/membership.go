@@ -162,6 +162,12 @@ func (c *core) changeConf(e *raftpb.Entry) {
 	c.setConf(conf)
 	c.members.past = append(c.members.past, confAt{e.GetIndex(), b})
 	c.members.index, c.members.changing = e.GetIndex(), false
+	if c.alone() {
+		// No heartbeat response will confirm the pending reads, so pass them to raft again.
+		for i := range c.reads.asked {
+			c.reads.asked[i].parked = true
+		}
+	}
 	c.touch()
 }
 

@@ -183,8 +183,17 @@ func (c *core) send(out *Output, m *raftpb.Message) {
 		if c.stateless || m.GetIndex() < c.cfg.Committed(c.group) {
 			return // this node must not lead, but raft's own election timeout made it campaign
 		}
+		if m.GetType() == raftpb.MsgPreVote {
+			c.addCommitHint(m)
+		}
+	case raftpb.MsgPreVoteResp:
+		if m.GetReject() {
+			c.addCommitHint(m)
+		}
 	case raftpb.MsgApp:
-		if p != nil && p.delay(m) {
+		// The commit index of a change may be the last message to a member that the change removes.
+		urgent := c.move.active() && (c.members.changing || len(c.members.conf.VotersOutgoing) > 0)
+		if p != nil && !urgent && p.delay(m) {
 			out.Held = true
 			return
 		}

@@ -64,11 +64,14 @@ func (c *core) lacksSpace() bool {
 func (c *core) yielding() bool { return !c.noSpace && c.cfg.Full() }
 
 // yield transfers the leadership to a voter that has space and is up to date, if there is one.
+// Voters that stay in the group come first.
 func (c *core) yield() {
-	for _, v := range c.peers.voters() {
-		if v.disk == diskFree && v.active() && c.caughtUp(v.id) {
-			c.transfer(v.id, CauseDiskFull)
-			return
+	for _, stays := range []bool{true, false} {
+		for _, v := range c.peers.voters() {
+			if c.move.keeps(v.id) == stays && v.disk == diskFree && v.active() && c.caughtUp(v.id) {
+				c.transfer(v.id, CauseDiskFull)
+				return
+			}
 		}
 	}
 }

@@ -28,6 +28,9 @@ const (
 	// QuiescedEarly (raftnode): a leader lists a group in its shared heartbeats although a follower
 	// lacks entries.
 	QuiescedEarly = "quiesced_early"
+	// ShrinkOntoDead (raftnode): a leader changes the voters although a majority of the new voters
+	// does not respond.
+	ShrinkOntoDead = "shrink_onto_dead"
 
 	// DedupInMemory (topics): ids and producers are only in memory, so a restart forgets them.
 	DedupInMemory = "dedup_in_memory"
@@ -120,4 +123,18 @@ const (
 	TransferFromApplied = "transfer_from_applied"
 	// SnapshotNotSaved (member): node.json does not record that a snapshot has replaced a group's log.
 	SnapshotNotSaved = "snapshot_not_saved"
+	// MovedBeforeSettled (member): a move is reported as complete before the group has committed an
+	// entry in its new configuration, so the old replicas go while a restart would still need them.
+	MovedBeforeSettled = "moved_before_settled"
+	// StaleTarget (member): a leader follows the target in its copy of the catalogue, which may be
+	// older than the target in the group's log.
+	StaleTarget = "stale_target"
+	// WrongFounders (member): a node that joins later starts its groups with the current nodes as
+	// voters instead of the founding ones.
+	WrongFounders = "wrong_founders"
+	// TailNotRewritten (member): the uncommitted entries of a group without a leader stay in their
+	// segment, which stops all checkpoints of the node.
+	TailNotRewritten = "tail_not_rewritten"
+	// LostNodeAccepted (member): a node that a recovery has given up is accepted when it returns.
+	LostNodeAccepted = "lost_node_accepted"
 )
