@@ -100,7 +100,7 @@ func (a *app) completeBackup(cmd *cobra.Command, args []string, _ string) ([]str
 // copies only the data on that node.
 func (a *app) backup(ctx context.Context, folder, node string, patterns []wire.TopicSelector) error {
 	start, info := a.clock.Mono(), &backup.Info{ID: rand.Text(), Time: a.clock.Now().UTC()}
-	c, q, err := a.dial(ctx, node, client.Options{Timeout: historyTimeout})
+	c, q, err := a.dial(ctx, node, client.Options{Timeout: historyTimeout, OnlyNodes: node != ""})
 	if err != nil {
 		return err
 	}

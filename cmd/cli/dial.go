@@ -36,7 +36,7 @@ func nodesFlag(cmd *cobra.Command) {
 }
 
 // dial returns a client for the addresses in --nodes or, by default, for the nodes that the
-// controller lists. If node is set, the client uses only that node. The second result is a helper
+// controller lists. If node is set, the client is given only that node. The second result is a helper
 // that can tell the user why a response is slow.
 func (a *app) dial(ctx context.Context, node string, options client.Options) (*client.Client, *quiet, error) {
 	addresses, err := a.addresses(ctx, node)

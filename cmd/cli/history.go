@@ -142,7 +142,7 @@ func (f *historyFlags) options(now time.Time) (client.HistoryOptions, error) {
 // history prints each message as soon as it arrives, so that memory use does not grow with the
 // number of messages.
 func (a *app) history(ctx context.Context, topic, node string, options client.HistoryOptions, match func(*wire.Message) bool) error {
-	c, q, err := a.dial(ctx, node, client.Options{Timeout: historyTimeout})
+	c, q, err := a.dial(ctx, node, client.Options{Timeout: historyTimeout, OnlyNodes: node != ""})
 	if err != nil {
 		return err
 	}

@@ -129,7 +129,7 @@ func (a *app) askNodes(ctx context.Context, c *clusterScreen) {
 		c.clocks, c.clocksErr = a.clocks(limited, addresses)
 	})
 	wg.Go(func() {
-		cl, err := a.client(addresses, client.Options{})
+		cl, err := a.client(addresses, client.Options{OnlyNodes: true})
 		if err != nil {
 			c.topicsErr = err
 			return

@@ -126,7 +126,7 @@ func (a *app) clocks(ctx context.Context, addresses []string) (clockReport, erro
 				return
 			}
 			v.knows, v.ahead = hello.Eps >= 0, wallDifference(&hello, before, a.clock.Now())
-			c, err := a.client([]string{address}, client.Options{})
+			c, err := a.client([]string{address}, client.Options{OnlyNodes: true})
 			if err != nil {
 				v.err = err
 				return

@@ -31,6 +31,8 @@
 //	                         disconnects, and its failure does not affect others.
 //	NoGapNoRepeat:           a Subscription delivers every offset of a partition once,
 //	                         in order, after any number of disconnects.
+//	StaysInItsCluster:       a learned address is used only if the node there belongs to
+//	                         the cluster that has named it.
 //
 // The client does not track leaders, because any node accepts any request. The protocol is
 // described in docs/protocol.md. Start reading at Producer.Send and Producer.run.
@@ -55,7 +57,12 @@ import (
 type Options struct {
 	// Nodes are the client addresses (host:port) of the cluster's nodes, at least one. The
 	// client connects to the first one, and after a failure to the next one.
+	//
+	// Once it has reached a node, the client keeps one more connection open, on which it learns the
+	// cluster's current nodes. It uses those if the ones listed here are unreachable or removed.
 	Nodes []string
+	// OnlyNodes restricts the client to the addresses in Nodes.
+	OnlyNodes bool
 	// Clock defaults to the system clock; tests replace it.
 	Clock timesvc.Clock
 	// Login returns the name and password for nodes that require them; "wiberctl password NAME"
@@ -143,10 +150,11 @@ func (o Options) withDefaults() (Options, error) {
 // Client publishes to and reads from one cluster. All methods may be called
 // concurrently. It connects when it is first used.
 type Client struct {
-	opt  Options
-	pool pool
-	node atomic.Int64 // which of opt.Nodes to connect to; see route.at
-	max  atomic.Int64 // the message size limit in the latest greeting of a node; 0 until one arrives
+	opt   Options
+	pool  pool
+	nodes directory
+	node  atomic.Int64 // which node readers connect to; see route.at
+	max   atomic.Int64 // the message size limit in the latest greeting of a node; 0 until one arrives
 
 	sender func() (*Producer, error) // returns the Producer of Send, which the first call starts
 
@@ -164,6 +172,7 @@ func New(opt Options) (*Client, error) {
 	}
 	ctx, cancel := context.WithCancelCause(context.Background())
 	c := &Client{opt: opt, pool: pool{tokens: make(chan struct{}, opt.Connections)}, ctx: ctx, cancel: cancel}
+	c.nodes.init(opt.Nodes)
 	c.sender = sync.OnceValues(c.newSender)
 	return c, nil
 }

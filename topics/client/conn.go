@@ -25,19 +25,21 @@ var errStalled = errors.New("the node stopped responding")
 // but any may write to it or close it.
 type conn struct {
 	net.Conn
-	addr  string
-	hello wire.Hello
-	in    *wire.ReplyReader
-	ctx   context.Context // ends when the connection is closed from this side
-	end   context.CancelCauseFunc
-	clock timesvc.Clock
+	addr      string
+	hello     wire.Hello
+	clusterID string // empty if the node does not support NODES
+	in        *wire.ReplyReader
+	ctx       context.Context // ends when the connection is closed from this side
+	end       context.CancelCauseFunc
+	clock     timesvc.Clock
 	// patience is how long the method next waits for a reply, or 0 for no limit.
 	patience time.Duration
 	quiet    timesvc.Timer // closes the connection if no reply arrives within patience
 }
 
 // dial connects to a node and waits for its greeting. The connection is closed when ctx ends.
-func (c *Client) dial(ctx context.Context, addr string) (*conn, error) {
+// Unless clusterID is empty, a node of another cluster is refused before it gets the password.
+func (c *Client) dial(ctx context.Context, addr, clusterID string) (*conn, error) {
 	ctx, end := context.WithCancelCause(ctx)
 	late := c.opt.Clock.AfterFunc(c.opt.DialTimeout, func() { end(fmt.Errorf("no response within %v", c.opt.DialTimeout)) })
 	defer late.Stop()
@@ -49,7 +51,7 @@ func (c *Client) dial(ctx context.Context, addr string) (*conn, error) {
 		late.Reset(c.opt.DialTimeout)
 		cn := &conn{Conn: nc, addr: addr, in: wire.NewReplyReader(nc, 0), ctx: ctx, end: end, clock: c.opt.Clock}
 		context.AfterFunc(ctx, func() { nc.Close() })
-		if err = c.greet(cn); err == nil && ctx.Err() == nil {
+		if err = c.greet(cn, clusterID); err == nil && ctx.Err() == nil {
 			return cn, nil
 		}
 	}
@@ -92,12 +94,15 @@ func (cn *conn) next(reply *wire.Reply) error {
 }
 
 // greet reads the greeting, and sends the password if the node asks for one.
-func (c *Client) greet(cn *conn) error {
+func (c *Client) greet(cn *conn, clusterID string) error {
 	var reply wire.Reply
 	if err := cn.expect(&reply, wire.KindHello); err != nil {
 		return err
 	}
-	cn.hello = reply.Hello
+	if clusterID != "" && reply.ClusterID != clusterID {
+		return errors.New("the node belongs to another cluster")
+	}
+	cn.hello, cn.clusterID = reply.Hello, reply.ClusterID
 	c.max.Store(int64(cn.hello.Max))
 	if !cn.hello.Auth || cn.hello.Open && c.opt.Login == nil {
 		return nil

@@ -90,7 +90,7 @@ func TestDialTimeout(t *testing.T) {
 		}
 		defer cl.Close()
 		start := time.Now()
-		if _, err := cl.dial(t.Context(), "a"); err == nil || time.Since(start) != 7*time.Second {
+		if _, err := cl.dial(t.Context(), "a", ""); err == nil || time.Since(start) != 7*time.Second {
 			t.Errorf("after %v: %v", time.Since(start), err)
 		}
 	})

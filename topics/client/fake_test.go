@@ -35,8 +35,10 @@ type fakeCluster struct {
 	// topic has older timestamps than the deleted one.
 	older    int
 	uids     map[string]uint64
-	uid      uint64 // the uid of the newest topic
-	password string // the password that clients must send; empty if none is required
+	uid      uint64   // the uid of the newest topic
+	password string   // the password that clients must send; empty if none is required
+	id       string   // the cluster id in the greeting; without one, the nodes are those of a release
+	listed   []string // the nodes in the reply to NODES
 }
 
 type fakePartition struct {
@@ -66,6 +68,7 @@ type fakeNode struct {
 	stale  uint64 // subtracted from the topic uids that the node reports, so that it seems to lag
 	conns  map[net.Conn]bool
 	dialed int
+	told   []*fakeQueue // the connections that have sent NODES
 }
 
 // fakeAction is what a node does with a request.
@@ -235,7 +238,7 @@ func (n *fakeNode) serve(conn net.Conn) {
 		_, _ = conn.Write(wire.AppendError(nil, wire.Errorf(wire.Busy, "too many connections")))
 		return
 	}
-	out.put(wire.AppendHello(nil, &wire.Hello{Node: n.addr, Cluster: "fake", Now: 5_000_000, Eps: -1, Max: fakeMax, Auth: n.c.password != ""}))
+	out.put(wire.AppendHelloWithID(nil, &wire.Hello{Node: n.addr, Cluster: "fake", Now: 5_000_000, Eps: -1, Max: fakeMax, Auth: n.c.password != ""}, n.c.id))
 	known := n.c.password == ""
 	in := wire.NewReader(conn, fakeMax)
 	var q wire.Request
@@ -264,6 +267,10 @@ func (n *fakeNode) serve(conn net.Conn) {
 			continue
 		case !known:
 			out.put(wire.AppendError(nil, wire.Errorf(wire.NoPassword, "a password is required")))
+			continue
+		}
+		if q.Verb == wire.Nodes {
+			n.follow(out)
 			continue
 		}
 		var do fakeAction

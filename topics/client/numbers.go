@@ -84,7 +84,7 @@ func (p *Producer) ask(ctx context.Context, t wire.TopicSelector) (last uint64, 
 }
 
 func (p *Producer) addTopic(name string, partitions int) *producerTopic {
-	t := &producerTopic{partitions: partitions, numbers: make(map[int]*numbers), turn: int(p.node.Load())}
+	t := &producerTopic{partitions: partitions, numbers: make(map[int]*numbers), turn: p.first}
 	p.topics[name] = t
 	return t
 }

@@ -51,7 +51,8 @@ type Producer struct {
 	// working if a topic is deleted and recreated.
 	pooled bool
 	used   time.Duration // monotonic time at which the Producer was last returned to the pool
-	node   atomic.Int64  // which of Options.Nodes to connect to; see route.at
+	node   atomic.Int64  // which node to connect to; see route.at
+	first  int           // spreads the Producers of a pool over nodes and partitions
 	wait   time.Duration // how long a node may wait for a leader
 	cancel context.CancelFunc
 	done   chan struct{} // closed when run has returned
@@ -128,7 +129,7 @@ func (c *Client) Producer(opt ProducerOptions) (*Producer, error) {
 }
 
 func (c *Client) newProducer(name string, pooled bool, first int) (*Producer, error) {
-	p := &Producer{c: c, name: cmp.Or(name, rand.Text()), random: name == "", pooled: pooled,
+	p := &Producer{c: c, name: cmp.Or(name, rand.Text()), random: name == "", pooled: pooled, first: first,
 		limit: c.opt.WindowMessages, wait: c.opt.Timeout,
 		done: make(chan struct{}), wakec: make(chan struct{}, 1), asking: make(chan struct{}, 1), topics: make(map[string]*producerTopic)}
 	if pooled {
@@ -138,7 +139,7 @@ func (c *Client) newProducer(name string, pooled bool, first int) (*Producer, er
 		p.wait = wire.MaxTimeout
 	}
 	p.changed.L = &p.mu
-	p.node.Store(int64(first))
+	p.node.Store(int64(first % c.nodes.current().preferred))
 	ctx, cancel := context.WithCancel(c.ctx)
 	p.cancel = cancel
 	return p, c.start(func() { p.run(ctx) })

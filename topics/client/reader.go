@@ -75,7 +75,7 @@ func (r *reader) do(step func() error) error {
 		if refused != nil || !errors.As(last, &refused) {
 			last = err
 		}
-		if !late || r.fails < len(r.c.opt.Nodes) {
+		if !late || r.fails < r.round() {
 			return nil
 		}
 		r.skipNode()

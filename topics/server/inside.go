@@ -30,7 +30,14 @@ func newInside(s *Server) (*inside, error) {
 	}
 	in.gateway = gateway.New(gateway.Options{
 		Streams: s.streams, Uploads: s.uploads, Refused: func(code wire.Code) { s.CountRefused(1, code) },
-		Client: func(*http.Request) (*client.Client, func(), error) { return in.client, func() {}, nil },
+		Client: func(*http.Request) (*client.Client, func(), error) {
+			if s.streams.Ending() {
+				if err := s.leavingError(httpAddress); err != nil {
+					return nil, nil, err
+				}
+			}
+			return in.client, func() {}, nil
+		},
 	})
 	return in, nil
 }

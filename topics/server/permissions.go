@@ -17,6 +17,7 @@ var needOf = map[wire.Verb]access.Need{
 	wire.Help:     access.NeedNothing,
 	wire.Quit:     access.NeedNothing,
 	wire.Info:     access.NeedAny,
+	wire.Nodes:    access.NeedAny,
 	wire.Time:     access.NeedAny,
 	wire.Unsub:    access.NeedAny,
 	wire.Topics:   access.NeedRead,

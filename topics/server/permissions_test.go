@@ -105,6 +105,7 @@ func TestEveryVerbChecksItsPermission(t *testing.T) {
 		wire.Auth: {"AUTH x wrong", access.NeedNothing}, wire.Ping: {"PING", access.NeedNothing},
 		wire.Help: {"HELP", access.NeedNothing}, wire.Quit: {"QUIT", access.NeedNothing},
 		wire.Info: {"INFO", access.NeedAny}, wire.Time: {"TIME", access.NeedAny}, wire.Unsub: {"UNSUB 1", access.NeedAny},
+		wire.Nodes:  {"NODES", access.NeedAny},
 		wire.Topics: {"TOPICS orders.eu", access.NeedRead}, wire.Sub: {"SUB *,orders.eu", access.NeedRead},
 		wire.History: {"HISTORY orders.eu", access.NeedRead}, wire.Pub: {"PUB orders.eu x", access.NeedWrite},
 		wire.Pubn: {"PUBN orders.eu 1\nx", access.NeedWrite}, wire.Producer: {"PRODUCER orders.eu p", access.NeedWrite},

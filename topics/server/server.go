@@ -35,6 +35,7 @@ type Server struct {
 	inside     *inside
 	metrics    *metrics
 	stamps     stampCache
+	nodes      atomic.Pointer[nodeList] // never nil
 
 	sessions      atomic.Int64  // open sessions
 	clients       atomic.Int64  // open sessions, without those that the node's own HTTP handlers use
@@ -64,6 +65,7 @@ func New(opts Options) (*Server, error) {
 		positions:  web.NewBudget(positionsShare * opts.NodeBytes),
 		unpacking:  make(chan struct{}, maxUnpacking),
 	}
+	s.nodes.Store(new(nodeList))
 	s.uploads = web.NewUploads(opts.Clock, s.bytes)
 	if s.inside, err = newInside(s); err != nil {
 		return nil, err

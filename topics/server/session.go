@@ -49,6 +49,8 @@ type session struct {
 	resting   atomic.Int64
 	dismissed atomic.Bool
 	draining  atomic.Bool
+	// toldNodes is the list that the client got last, or nil if it has not sent NODES.
+	toldNodes atomic.Pointer[nodeList]
 
 	// strangerSince is 0 if the client has any permission (see isStranger). Otherwise it is the
 	// monotonic time since which the client has had none, plus 1 so that it is never 0.
@@ -222,10 +224,10 @@ var errNeedsTLS = wire.Errorf(wire.Denied, `%v: connect with "openssl s_client -
 func (s *session) hello() []byte {
 	info := s.srv.backend.Info()
 	now, eps := s.srv.backend.Now()
-	return wire.AppendHello(nil, &wire.Hello{
+	return wire.AppendHelloWithID(nil, &wire.Hello{
 		Node: info.Node, Cluster: info.Cluster, Now: now, Eps: eps, Max: info.MaxMessageBytes,
 		Auth: !s.client.IsAdmin(), Open: !s.client.IsAdmin() && s.client.May(access.NeedAny, ""),
-	})
+	}, s.srv.nodes.Load().clusterID)
 }
 
 // end releases the memory of replies that will not be written.
@@ -322,6 +324,8 @@ func (s *session) handle(ctx context.Context, q *wire.Request) bool {
 		err = s.enqueue(ctx, q, func() job { return newTopicList(s, q) })
 	case wire.Info:
 		err = s.answer(ctx, &reply{text: appendNodes(nil, s.srv.backend)})
+	case wire.Nodes:
+		err = s.enqueue(ctx, q, func() job { return nodesJob{s} })
 	case wire.Time:
 		err = s.answer(ctx, &reply{text: appendClocks(nil, s.srv.backend)})
 	case wire.Help:

@@ -53,6 +53,7 @@ func (s *session) writeLoop(ctx context.Context) error {
 			s.emit()
 			progress = true
 		}
+		s.appendChangedNodes()
 		if s.pump() {
 			progress = true
 		}
@@ -66,7 +67,7 @@ func (s *session) writeLoop(ctx context.Context) error {
 		case progress:
 			continue
 		case idle && !s.holding():
-			return nil
+			return s.sayLeaving()
 		}
 		s.rest()
 		s.large.release()

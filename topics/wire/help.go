@@ -31,6 +31,7 @@ var usage = [...]struct {
 	}},
 	{Topics, []string{"TOPICS [<topic|pattern>[,...]]: lists topics, one line per partition"}},
 	{Info, []string{"INFO: lists nodes"}},
+	{Nodes, []string{"NODES: returns the addresses of the nodes, and again whenever they change"}},
 	{Time, []string{"TIME: lists the nodes' clocks, compared with the cluster's time"}},
 	{Auth, []string{"AUTH <name> <password>: required if the greeting has auth=required; \"wiberctl password NAME\" prints the password"}},
 	{Help, []string{"HELP [verb]"}},

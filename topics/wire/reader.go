@@ -151,7 +151,7 @@ func (p *parser) request(verb []byte) error {
 		p.end()
 	case Auth:
 		p.auth()
-	case Info, Time, Quit:
+	case Info, Nodes, Time, Quit:
 		p.end()
 	default:
 		if other := otherProtocol(verb, p.rest); other != "" {

@@ -35,6 +35,7 @@ const (
 	KindProducer
 	KindBye
 	KindError
+	KindNodes
 )
 
 // Reply is one reply. Kind determines which of the other fields are valid. Most fields are named
@@ -42,19 +43,21 @@ const (
 // For the rest, the comment beside the field lists the kinds. The bytes in Message and Text are
 // valid until the next call of ReplyReader.Next.
 type Reply struct {
-	Kind    Kind
-	Hello   Hello
-	Receipt Receipt
-	Tag     string // KindAck; the tag of an error is in Err
-	SID     string // KindSub, KindMessage: the subscription's id, or "-" for a message from HISTORY
-	Message Message
-	End     End
-	Topic   TopicLine
-	Node    NodeLine
-	Clock   ClockLine
-	Epoch   Epoch  // KindProducer
-	Text    []byte // KindPong, KindHelp
-	Err     *Error
+	Kind      Kind
+	Hello     Hello
+	ClusterID string // KindHello; see AppendHelloWithID
+	Receipt   Receipt
+	Tag       string // KindAck; the tag of an error is in Err
+	SID       string // KindSub, KindMessage: the subscription's id, or "-" for a message from HISTORY
+	Message   Message
+	End       End
+	Topic     TopicLine
+	Node      NodeLine
+	Clock     ClockLine
+	Epoch     Epoch  // KindProducer
+	Text      []byte // KindPong, KindHelp
+	Err       *Error
+	Nodes     NodeList
 }
 
 // ReplyReader reads the replies on one connection. It must not be used concurrently.
@@ -125,6 +128,7 @@ var replies = [...]struct {
 	{"TOPIC", KindTopic, (*fields).topicLine},
 	{"NODE", KindNode, (*fields).nodeLine},
 	{"CLOCK", KindClock, (*fields).clockLine},
+	{"+NODES", KindNodes, func(f *fields, p *Reply) { p.Nodes = NodeList{string(f.decode(f.word())), f.pairs()} }},
 	{"HELP", KindHelp, (*fields).text},
 	{"+BYE", KindBye, func(*fields, *Reply) {}},
 	{"-ERR", KindError, (*fields).error},
@@ -316,7 +320,7 @@ func (f *fields) message(p *Reply) {
 
 func (f *fields) hello(p *Reply) {
 	h := &p.Hello
-	*h = Hello{}
+	*h, p.ClusterID = Hello{}, ""
 	f.bad = string(f.word()) != "wiber/1"
 	for name, v := range f.all {
 		switch string(name) {
@@ -324,6 +328,8 @@ func (f *fields) hello(p *Reply) {
 			h.Node = string(f.decode(v))
 		case "cluster":
 			h.Cluster = string(f.decode(v))
+		case "cluster_id":
+			p.ClusterID = string(f.decode(v))
 		case "now":
 			h.Now = f.uint(v)
 		case "eps":
@@ -389,9 +395,15 @@ func (f *fields) topicLine(p *Reply) {
 
 func (f *fields) nodeLine(p *Reply) {
 	p.Node = NodeLine{Node: string(f.decode(f.word()))}
+	p.Node.Fields = f.pairs()
+}
+
+// pairs returns the remaining words of the line.
+func (f *fields) pairs() (list []Field) {
 	for name, v := range f.all {
-		p.Node.Fields = append(p.Node.Fields, Field{string(f.decode(name)), string(f.decode(v))})
+		list = append(list, Field{string(f.decode(name)), string(f.decode(v))})
 	}
+	return list
 }
 
 func (f *fields) clockLine(p *Reply) {

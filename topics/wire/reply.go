@@ -164,13 +164,21 @@ type Epoch struct {
 	Partitions int    // how many partitions the topic has
 }
 
-// Field is one name=value pair of a NODE line.
+// Field is one name=value pair of a NODE or +NODES line.
 type Field struct{ Name, Value string }
 
 // NodeLine is a line of INFO, which describes one node.
 type NodeLine struct {
 	Node   string
 	Fields []Field // in the order in which they are printed
+}
+
+// NodeList is the reply to NODES.
+type NodeList struct {
+	// Reached is the address at which the connection has arrived. If the client has connected to
+	// another one, the port is forwarded.
+	Reached string
+	Nodes   []Field // each node's name and client address
 }
 
 // ClockLine is a line of TIME, which describes the clock of one node.
@@ -198,12 +206,19 @@ func (n *NodeLine) Field(name string) string {
 
 // AppendHello appends the greeting line to dst. Like all Append functions, it returns the extended
 // slice, and allocates only if dst must grow.
-func AppendHello(dst []byte, h *Hello) []byte {
+func AppendHello(dst []byte, h *Hello) []byte { return AppendHelloWithID(dst, h, "") }
+
+// AppendHelloWithID is like AppendHello, and adds the cluster's id unless it is empty. The id tells
+// clusters of the same name apart. A node that sends it supports NODES.
+func AppendHelloWithID(dst []byte, h *Hello, clusterID string) []byte {
 	dst = appendText(dst, "+HELLO wiber/1 node=", h.Node)
 	dst = appendText(dst, " cluster=", h.Cluster)
 	dst = appendNumber(dst, " now=", h.Now)
 	dst = appendNumber(dst, " eps=", h.Eps)
 	dst = appendNumber(dst, " max=", h.Max)
+	if clusterID != "" {
+		dst = appendText(dst, " cluster_id=", clusterID)
+	}
 	dst = appendFlag(dst, " auth=required", h.Auth && !h.Open)
 	dst = appendFlag(dst, " auth=optional", h.Auth && h.Open)
 	return append(dst, '\n')
@@ -299,8 +314,17 @@ func AppendTopicLine(dst []byte, t *TopicLine) []byte {
 
 // AppendNodeLine appends a NODE line.
 func AppendNodeLine(dst []byte, n *NodeLine) []byte {
-	dst = appendText(dst, "NODE ", n.Node)
-	for _, f := range n.Fields {
+	return appendFields(appendText(dst, "NODE ", n.Node), n.Fields)
+}
+
+// AppendNodes appends the reply to NODES.
+func AppendNodes(dst []byte, l *NodeList) []byte {
+	return appendFields(appendText(dst, "+NODES ", l.Reached), l.Nodes)
+}
+
+// appendFields appends the rest of a line.
+func appendFields(dst []byte, fields []Field) []byte {
+	for _, f := range fields {
 		dst = appendEscapedName(append(dst, ' '), []byte(f.Name))
 		dst = appendEscaped(append(dst, '='), f.Value)
 	}

@@ -26,10 +26,11 @@ const (
 	Help
 	Quit
 	Auth
+	Nodes
 )
 
 var verbs = [...]string{Ping: "PING", Pub: "PUB", Pubn: "PUBN", Producer: "PRODUCER", Sub: "SUB", Unsub: "UNSUB",
-	History: "HISTORY", Topics: "TOPICS", Info: "INFO", Time: "TIME", Help: "HELP", Quit: "QUIT", Auth: "AUTH"}
+	History: "HISTORY", Topics: "TOPICS", Info: "INFO", Time: "TIME", Help: "HELP", Quit: "QUIT", Auth: "AUTH", Nodes: "NODES"}
 
 // String implements fmt.Stringer.
 func (v Verb) String() string {
