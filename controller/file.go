@@ -4,9 +4,11 @@ import (
 	"cmp"
 	"context"
 	"fmt"
+	"sync"
 	"time"
 
 	"github.com/wiber/wiber/controller/apiserver"
+	"github.com/wiber/wiber/controller/internal/statefulset"
 	"github.com/wiber/wiber/controller/proc"
 	"github.com/wiber/wiber/manifests"
 	"github.com/wiber/wiber/manifests/v1alpha1"
@@ -29,6 +31,8 @@ type File struct {
 	Name string
 	// Read returns the current objects, ready to be applied, with clusters before topics.
 	Read func() ([]manifests.Document, error)
+	// StatefulSet, if not nil, decides the number of nodes of one of the clusters.
+	StatefulSet *StatefulSet
 }
 
 // followedFile applies the objects of a File that have changed. It does not apply the other objects
@@ -36,22 +40,37 @@ type File struct {
 type followedFile struct {
 	*File
 	c       *Controller
-	applied map[string]string // hash of each object that has been applied, by kind and name
-	failure string            // the last error that was reported
+	applied map[string]string     // hash of each object that has been applied, by kind and name
+	failure string                // the last error that was reported
+	pods    *statefulset.Follower // nil without a StatefulSet
 }
 
 // openFile applies the clusters of the controller's File. It returns nil if there is no File.
-func (c *Controller) openFile() (*followedFile, error) {
+func (c *Controller) openFile() (_ *followedFile, err error) {
 	if c.o.File == nil {
 		return nil, nil
 	}
 	f := &followedFile{File: c.o.File, c: c, applied: map[string]string{}}
-	return f, f.apply(c.ctx, false)
+	if f.StatefulSet == nil {
+		return f, f.apply(c.ctx, false)
+	}
+	if f.pods, err = f.StatefulSet.follow(c); err != nil {
+		return nil, err
+	}
+	if err := f.apply(c.ctx, false); err != nil {
+		return nil, err
+	}
+	return f, f.StatefulSet.wrap(f.pods.Check())
 }
 
 // run applies the changes in the file until ctx ends. After an error it keeps trying, but does not
 // report the same error twice in a row.
 func (f *followedFile) run(ctx context.Context) {
+	if f.pods != nil { // Pods stop soon after the count changes, even if the file is invalid
+		var wg sync.WaitGroup
+		wg.Go(func() { f.pods.Run(ctx) })
+		defer wg.Wait()
+	}
 	for pause(ctx, f.c.clock, readFileEvery) {
 		err := f.apply(ctx, true)
 		if err == nil {
@@ -101,13 +120,21 @@ func (f *followedFile) apply(ctx context.Context, withTopics bool) error {
 }
 
 // putCluster applies the cluster in a document.
-func (f *followedFile) putCluster(d manifests.Document) (apiserver.Put, error) {
+func (f *followedFile) putCluster(d manifests.Document) (put apiserver.Put, err error) {
 	existing, err := f.c.pickClusters("")
 	if err != nil {
-		return apiserver.Put{}, err
+		return put, err
 	}
 	warnings := manifests.Place([]manifests.Document{d}, existing, proc.PortFree)
-	put, err := f.c.PutCluster(d.Object.(*v1alpha1.Cluster), false)
+	apply := func(cl *v1alpha1.Cluster) (err error) {
+		put, err = f.c.PutCluster(cl, false)
+		return err
+	}
+	if cl := d.Object.(*v1alpha1.Cluster); f.pods == nil {
+		err = apply(cl)
+	} else {
+		err = f.pods.Apply(cl, apply)
+	}
 	put.Warnings = append(warnings, put.Warnings...)
 	return put, err
 }

@@ -23,7 +23,7 @@ import (
 // controllerCommand runs a controller.
 func (a *app) controllerCommand() *cobra.Command {
 	var detach bool
-	var file string
+	var file, statefulSet string
 	cmd := &cobra.Command{
 		Use:   "controller",
 		Short: "Run only the controller",
@@ -36,7 +36,8 @@ the same key. Then apply the cluster on any of them; the controllers pass it on.
 
 A controller runs the nodes whose host is an address of its machine, and observes the
 others. With -f it applies a file when it starts and whenever the file changes. Use this
-for the page and the HTTP API of nodes that Kubernetes or systemd runs.
+for the page and the HTTP API of nodes that Kubernetes or systemd runs. In a Pod,
+--statefulset also adds and removes nodes when the replica count of that StatefulSet changes.
 
 With --read-only the page has no buttons and the HTTP API refuses all changes, so that
 you can share the address. Create the clusters first, with "wiberctl up" or "wiberctl
@@ -51,6 +52,16 @@ apply". To make changes, restart the controller without the flag; the nodes keep
 			}
 			if options.File, err = followedFile(file); err != nil {
 				return usage(cmd, err)
+			}
+			if statefulSet != "" {
+				if options.File == nil || detach {
+					return usage(cmd, errors.New("--statefulset needs -f FILE, and cannot be used with -d"))
+				}
+				address, account, err := a.settings.Kubernetes()
+				if err != nil {
+					return fmt.Errorf("--statefulset: %w", err)
+				}
+				options.File.StatefulSet = &controller.StatefulSet{Name: statefulSet, APIServer: address, Account: account}
 			}
 			if detach {
 				return a.detachController(cmd.Context(), options)
@@ -71,6 +82,8 @@ apply". To make changes, restart the controller without the flag; the nodes keep
 	cmd.Flags().BoolVarP(&detach, "detach", "d", false, "run in the background; return when the controller responds")
 	cmd.Flags().Bool(config.ReadOnly, false, "refuse all changes, and show the page without buttons")
 	cmd.Flags().StringVarP(&file, filenameFlag, "f", "", "apply this `file` or folder, now and whenever it changes")
+	cmd.Flags().StringVar(&statefulSet, "statefulset", "", "scale the cluster of -f with the Kubernetes StatefulSet of this `name`")
+	complete(cmd, "statefulset", cobra.NoFileCompletions)
 	return cmd
 }
 

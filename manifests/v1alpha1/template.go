@@ -9,6 +9,10 @@ import (
 // ordinalMark stands for a node's ordinal in a NodeTemplate.
 const ordinalMark = "{ordinal}"
 
+// EventStatefulSet is the reason of events about the StatefulSet that a controller follows: its
+// replica count has changed or, in a warning, the controller cannot follow it.
+const EventStatefulSet = "StatefulSet"
+
 // NodeTemplate describes nodes that differ only in their ordinal, which counts from 0, like the Pods
 // of a StatefulSet.
 type NodeTemplate struct {
