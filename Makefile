@@ -110,8 +110,8 @@ snapshot-memory: ## the heap that the snapshots of a large catalogue and shard n
 	$(GO) test -tags long -count=1 -v -run '^TestSnapshotsNeedLittleMemory$$' ./member
 
 .PHONY: kube
-kube: ## the guide's commands with a real Kubernetes control plane from the PATH, as root on Linux
-	$(GO) test -tags long -count=1 -v -timeout 30m -run '^TestGuideOnKubernetes$$' ./cmd/e2e
+kube: ## the guide's commands with a real Kubernetes control plane from the PATH, and scaling, as root on Linux
+	$(GO) test -tags long -count=1 -v -timeout 30m -run '^Test(Guide|Scaling)OnKubernetes$$' ./cmd/e2e
 
 .PHONY: e2e
 e2e: ## real processes, killed and stopped, a line per run: RUNS=20, SEED=4711 for the first one

@@ -24,7 +24,7 @@ import (
 
 const (
 	// apiServer is reachable only inside the network namespace of the tests' kubelet.
-	apiServer = "https://127.0.0.1:6443"
+	apiServer = "https://127.0.0.1:" + apiPort
 	apiToken  = "test"
 	inDefault = "/api/v1/namespaces/default/"
 )
@@ -48,8 +48,8 @@ func needKubernetes(t *testing.T) {
 	}
 }
 
-// newControlPlane starts Kubernetes with three machines and three volumes. Its namespace "default"
-// accepts only Pods that meet the restricted Pod Security Standard.
+// newControlPlane starts Kubernetes with three machines and five volumes. Its namespace "default"
+// accepts only Pods that meet the restricted Pod Security Standard, and their accounts need Roles.
 func newControlPlane(k *kubelet) *controlPlane {
 	c := &controlPlane{kubelet: k, api: &http.Client{Timeout: time.Minute,
 		Transport: &http.Transport{DialContext: k.dial, TLSClientConfig: &tls.Config{InsecureSkipVerify: true}}}}
@@ -64,6 +64,7 @@ func newControlPlane(k *kubelet) *controlPlane {
 	c.daemon("kube-apiserver", "--etcd-servers=http://127.0.0.1:2379", "--cert-dir=certificates", "--advertise-address="+bridgeAddress,
 		"--token-auth-file="+c.write("tokens", apiToken+",admin,1,system:masters\n"), "--service-cluster-ip-range=10.96.0.0/24",
 		"--service-account-issuer="+apiServer, "--service-account-key-file="+accounts, "--service-account-signing-key-file="+accounts,
+		"--authorization-mode=RBAC",
 		// This plugin would keep Pods off the test's machines, which never report that they are
 		// ready.
 		"--disable-admission-plugins=TaintNodesByCondition")
@@ -78,8 +79,10 @@ func newControlPlane(k *kubelet) *controlPlane {
 		k.check(c.call("POST", "/api/v1/nodes", fmt.Sprintf(`{"metadata": {"name": %[1]q, "labels": {"kubernetes.io/hostname": %[1]q}},
 			"status": {"capacity": {"cpu": "4", "memory": "8Gi", "pods": "10"}, "addresses": [{"type": "InternalIP", "address": %q}],
 			"daemonEndpoints": {"kubeletEndpoint": {"Port": %d}}}}`, name, bridgeAddress, port), nil))
-		k.check(c.call("POST", "/api/v1/persistentvolumes", fmt.Sprintf(`{"metadata": {"name": %q},
-			"spec": {"capacity": {"storage": "10Gi"}, "accessModes": ["ReadWriteOnce"], "hostPath": {"path": "/unused"}}}`, name), nil))
+	}
+	for i := range 5 {
+		k.check(c.call("POST", "/api/v1/persistentvolumes", fmt.Sprintf(`{"metadata": {"name": "v%d"},
+			"spec": {"capacity": {"storage": "10Gi"}, "accessModes": ["ReadWriteOnce"], "hostPath": {"path": "/unused"}}}`, i), nil))
 	}
 	eventually(k.t, time.Minute, "the controllers run", func() error { return c.call("GET", inDefault+"serviceaccounts/default", "", nil) })
 	var syncing sync.WaitGroup
@@ -183,6 +186,9 @@ func (c *controlPlane) syncLoop() {
 			switch p := started[uid]; {
 			case o.Spec.NodeName == "": // not scheduled yet
 			case p == nil:
+				if o.Spec.AutomountServiceAccountToken {
+					c.projectAccount(o.Spec.ServiceAccountName)
+				}
 				started[uid] = c.start(o)
 			case o.Metadata.DeletionTimestamp != "":
 				if p.terminate(p.grace()); p.gone() {
@@ -196,6 +202,15 @@ func (c *controlPlane) syncLoop() {
 			}
 		}
 	}
+}
+
+// projectAccount gives Pods a token of a service account.
+func (c *controlPlane) projectAccount(name string) {
+	var request struct{ Status struct{ Token string } }
+	c.check(c.call("POST", inDefault+"serviceaccounts/"+name+"/token", `{"spec": {}}`, &request))
+	ca, err := os.ReadFile(filepath.Join(c.dir, "certificates", "apiserver.crt"))
+	c.check(err)
+	c.setAccount(request.Status.Token, ca)
 }
 
 // status returns a patch for the Pod's status. The patch contains the placeholder NOW instead of

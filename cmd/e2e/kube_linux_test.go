@@ -37,6 +37,8 @@ func TestKubernetesManifests(t *testing.T) {
 	if set.Spec.PodManagementPolicy != "Parallel" {
 		t.Fatal("the first Pod cannot become ready alone, so Kubernetes would never start the others")
 	}
+	set.Spec.Template.Spec.Containers[0].Lifecycle.PreStop.Sleep.Seconds = 0 // saves time; only a scale-down needs it
+	k.serveScale(len(nodes))
 	page := k.start(objects["Deployment/wiber-page"].pods()[0])
 	for _, node := range nodes {
 		k.start(node)
@@ -151,6 +153,12 @@ func (o kubeObject) pods() (pods []kubeObject) {
 			v.PersistentVolumeClaim.ClaimName = v.Name + "-" + p.Metadata.Name
 			p.Spec.Volumes = append(p.Spec.Volumes, v)
 		}
+		if p.Spec.AutomountServiceAccountToken {
+			p.Spec.Volumes = append(p.Spec.Volumes, podVolume{Name: "account", Projected: new(struct{})})
+			p.Spec.Containers = slices.Clone(p.Spec.Containers)
+			c := &p.Spec.Containers[0]
+			c.VolumeMounts = append(slices.Clip(c.VolumeMounts), struct{ Name, MountPath string }{"account", accountFolder})
+		}
 		pods = append(pods, p)
 	}
 	return pods
@@ -188,17 +196,23 @@ var podNodes = []string{"wiber-0", "wiber-1", "wiber-2"}
 // requests go through a forwarded port and need no password.
 func (k *kubelet) awaitObserved(page *pod, current bool) {
 	k.t.Helper()
+	k.awaitNodes(page, len(podNodes), current)
+}
+
+// awaitNodes is awaitObserved for a cluster that has count nodes, and none that is leaving.
+func (k *kubelet) awaitNodes(page *pod, count int, current bool) {
+	k.t.Helper()
 	page.awaitReady()
-	for _, name := range podNodes {
-		k.pod(name).awaitReady()
+	for i := range count {
+		k.pod(fmt.Sprint("wiber-", i)).awaitReady()
 	}
 	forwarded := &http.Client{Timeout: 5 * time.Second, Transport: &http.Transport{DisableKeepAlives: true,
 		DialContext: func(context.Context, string, string) (net.Conn, error) { return page.forward("8080") }}}
-	eventually(k.t, time.Minute, "the controller shows three ready nodes", func() error {
+	eventually(k.t, time.Minute, fmt.Sprintf("the controller shows %d ready nodes", count), func() error {
 		var c v1alpha1.Cluster
 		err := getJSONBy(forwarded, "http://127.0.0.1:8080/apis/wiber.dev/v1alpha1/clusters/default", &c)
 		ready := v1alpha1.IsConditionTrue(c.Status.Conditions, v1alpha1.ClusterReady)
-		if err == nil && (c.Status.ObservedGeneration != c.Generation || c.Status.ReadyNodes != len(podNodes) || ready != current) {
+		if err == nil && (c.Status.ObservedGeneration != c.Generation || c.Status.ReadyNodes != count || len(c.AllNodes()) != count || ready != current) {
 			err = fmt.Errorf("%+v", c.Status)
 		}
 		return err
@@ -250,7 +264,9 @@ func postHello(c *http.Client, url string) error {
 func (k *kubelet) startLoad() (finish func() time.Duration) {
 	const topics = 4
 	t := k.t
-	topic := func(publisher, n int) string { return fmt.Sprintf("orders.load-%d-%d", publisher, n%topics) }
+	k.loads++
+	prefix := fmt.Sprint("orders.load", k.loads)
+	topic := func(publisher, n int) string { return fmt.Sprintf("%s-%d-%d", prefix, publisher, n%topics) }
 	var (
 		wg      sync.WaitGroup
 		stopped atomic.Bool

@@ -16,15 +16,14 @@ import (
 	"time"
 )
 
-// pauseGoal is the longest that a publisher should wait during a rolling update.
+// pauseGoal is the longest that a publisher should wait during a scaling or a rolling update.
 const pauseGoal = 500 * time.Millisecond
 
 var anyPassword = regexp.MustCompile(`^[0-9a-f]{32}$`)
 
 // The commands in docs/kubernetes.md work with a real control plane. The test
-// prints each command with its output. Clients publish throughout the rolling update, which starts
-// with "kubectl rollout restart" and is over when the next command returns. No publisher may have
-// to wait as long as pauseGoal.
+// prints each command with its output. Clients publish throughout each scaling and rolling update,
+// which is over when the next command returns. No publisher may have to wait as long as pauseGoal.
 func TestGuideOnKubernetes(t *testing.T) {
 	needKubernetes(t)
 	c := newControlPlane(newKubelet(t))
@@ -38,8 +37,8 @@ func TestGuideOnKubernetes(t *testing.T) {
 	}
 	var finish func() time.Duration
 	for _, s := range steps {
-		restarts := strings.HasPrefix(s.command, "kubectl rollout restart")
-		if restarts {
+		disrupts := strings.HasPrefix(s.command, "kubectl rollout restart") || strings.HasPrefix(s.command, "kubectl scale")
+		if disrupts {
 			finish = c.startLoad()
 		}
 		got := c.terminal(s.command)
@@ -47,11 +46,11 @@ func TestGuideOnKubernetes(t *testing.T) {
 		if !matches(normal(anyPassword.ReplaceAllString(want, "…")), normal(got)) {
 			t.Errorf("the guide shows this instead:\n%s", want)
 		}
-		if finish != nil && !restarts {
+		if finish != nil && !disrupts {
 			pause := finish().Round(time.Millisecond)
 			fmt.Printf("longest pause of a publisher: %v; the goal is below %v\n", pause, pauseGoal)
 			if pause >= pauseGoal {
-				t.Error("the rolling update has paused publishing for too long")
+				t.Error("publishing has paused for too long")
 			}
 			finish = nil
 		}

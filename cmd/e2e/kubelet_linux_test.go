@@ -28,6 +28,7 @@ type kubelet struct {
 	binary     string   // the path of wiberctl in the image
 	entrypoint []string // the image's ENTRYPOINT, from the Dockerfile
 	http       *http.Client
+	loads      int // the calls of startLoad
 
 	mu       sync.Mutex // guards the fields below, and the files in the Pods' root folders
 	pods     []*pod     // all Pods that were started, including deleted ones
@@ -62,6 +63,9 @@ type kubeMeta struct {
 
 // bridgeAddress is the address from which the kubelet and the tests connect to Pods.
 const bridgeAddress = "10.0.0.254"
+
+// apiPort is the port of the test's API server at bridgeAddress.
+const apiPort = "6443"
 
 // newKubelet creates the Pods' network and builds the program that they run. It skips the test if
 // this process is not allowed to create network namespaces.

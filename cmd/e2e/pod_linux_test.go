@@ -22,6 +22,8 @@ import (
 // the first container runs.
 type podSpec struct {
 	NodeName, Hostname, Subdomain string
+	ServiceAccountName            string
+	AutomountServiceAccountToken  bool
 	TerminationGracePeriodSeconds int
 	SecurityContext               struct{ RunAsUser, RunAsGroup, FSGroup int }
 	Containers                    []container
@@ -40,7 +42,10 @@ type container struct {
 		ContainerPort int
 	}
 	StartupProbe, LivenessProbe, ReadinessProbe *podProbe
-	VolumeMounts                                []struct{ Name, MountPath string }
+	Lifecycle                                   struct {
+		PreStop struct{ Sleep struct{ Seconds int } }
+	}
+	VolumeMounts []struct{ Name, MountPath string }
 }
 
 type podProbe struct{ HTTPGet struct{ Path, Port string } }
@@ -54,10 +59,18 @@ type podVolume struct {
 		DefaultMode os.FileMode
 	}
 	PersistentVolumeClaim struct{ ClaimName string }
+	Projected             *struct{} // the files of the service account
 }
 
-// files returns the source of a volume's files, as "ConfigMap/NAME" or "Secret/NAME", and the mode
-// of those files. For other kinds of volumes, source is empty.
+// accountFiles is the source of the files of a service account, and accountFolder their place in a
+// Pod. Only one Pod has such files.
+const (
+	accountFiles  = "ServiceAccount"
+	accountFolder = "/var/run/secrets/kubernetes.io/serviceaccount"
+)
+
+// files returns the source of a volume's files, as "ConfigMap/NAME", "Secret/NAME" or accountFiles,
+// and the mode of those files. For other kinds of volumes, source is empty.
 func (v podVolume) files() (source string, mode os.FileMode) {
 	switch {
 	case v.ConfigMap.Name != "":
@@ -65,6 +78,8 @@ func (v podVolume) files() (source string, mode os.FileMode) {
 	case v.Secret.SecretName != "":
 		// In a Pod with an fsGroup, Kubernetes makes the files readable for owner and group (0440).
 		return "Secret/" + v.Secret.SecretName, cmp.Or(v.Secret.DefaultMode, 0o644) | 0o440
+	case v.Projected != nil:
+		return accountFiles, 0o640
 	}
 	return "", 0
 }
@@ -114,8 +129,8 @@ func (k *kubelet) start(object kubeObject) *pod {
 	return p
 }
 
-// terminate asks supervise to send SIGTERM to the container, followed by SIGKILL after the grace
-// period. terminate does not wait for the container to exit.
+// terminate asks supervise to send SIGTERM to the container after its preStop pause, and SIGKILL after
+// the grace period. terminate does not wait for the container to exit.
 func (p *pod) terminate(grace time.Duration) { p.once.Do(func() { p.deletec <- grace }) }
 
 // delete terminates the Pod and returns when it is gone.
@@ -135,6 +150,9 @@ func (p *pod) supervise() {
 	defer p.sandbox.end()
 	for !p.runContainer() {
 		wait(time.Duration(min(p.restarts.Add(1)-1, 1)) * time.Second)
+		if len(p.deletec) > 0 {
+			return
+		}
 	}
 }
 
@@ -173,7 +191,8 @@ func (p *pod) runContainer() (deleted bool) {
 			// started.
 			p.k.publishNames(p, p.ready.Load())
 		case grace := <-p.deletec:
-			cmd.Process.Signal(syscall.SIGTERM)
+			pause := time.Duration(p.Spec.Containers[0].Lifecycle.PreStop.Sleep.Seconds) * time.Second
+			defer clock.AfterFunc(pause, func() { cmd.Process.Signal(syscall.SIGTERM) }).Stop()
 			defer clock.AfterFunc(grace, func() { cmd.Process.Kill() }).Stop()
 			<-running.Done()
 			return true
@@ -226,7 +245,7 @@ func (p *pod) command() *exec.Cmd {
 }
 
 func (p *pod) environment() []string {
-	env := []string{"PATH=/usr/sbin:/usr/bin:/sbin:/bin", "HOME=/"}
+	env := []string{"PATH=/usr/sbin:/usr/bin:/sbin:/bin", "HOME=/", "KUBERNETES_SERVICE_HOST=" + bridgeAddress, "KUBERNETES_SERVICE_PORT=" + apiPort}
 	for _, e := range p.Spec.Containers[0].Env {
 		if e.ValueFrom.FieldRef.FieldPath == "metadata.name" {
 			e.Value = p.Metadata.Name

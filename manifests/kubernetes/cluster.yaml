@@ -6,12 +6,14 @@ apiVersion: wiber.dev/v1alpha1
 kind: Cluster
 metadata: {name: default}
 spec:
-  # One line for each Pod of the StatefulSet. For Kafka clients in other namespaces,
-  # write the hosts as wiber-0.wiber.NAMESPACE.svc.
-  nodes:
-    - {id: wiber-0, host: wiber-0.wiber, port: 9101}
-    - {id: wiber-1, host: wiber-1.wiber, port: 9101}
-    - {id: wiber-2, host: wiber-2.wiber, port: 9101}
+  # The number of Pods that form the cluster. Leave it unchanged afterwards: the cluster
+  # follows the replicas of the StatefulSet.
+  replicas: 3
+  nodeTemplate:
+    id: wiber-{ordinal}
+    # For Kafka clients in other namespaces, write wiber-{ordinal}.wiber.NAMESPACE.svc.
+    host: wiber-{ordinal}.wiber
+    port: 9101
   # Clients and their permissions. "wiberctl password NAME" prints a password.
   access:
     - {name: billing, write: 'orders.*'}

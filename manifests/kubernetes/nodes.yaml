@@ -1,11 +1,11 @@
-# The nodes. Each Pod has the name of its node in cluster.yaml.
+# The nodes. Each Pod has the name of its node, as in the nodeTemplate of cluster.yaml.
 apiVersion: apps/v1
 kind: StatefulSet
 metadata:
   name: wiber
 spec:
   serviceName: wiber
-  replicas: 3                     # the number of nodes in cluster.yaml; it cannot be changed later
+  replicas: 3                     # the number of nodes; "kubectl apply" returns to it after "kubectl scale"
   podManagementPolicy: Parallel   # no node is ready until all have started and formed the cluster
   selector:
     matchLabels: {app.kubernetes.io/name: wiber, app.kubernetes.io/component: node}
@@ -67,6 +67,10 @@ spec:
             httpGet: {path: /readyz, port: http}
             periodSeconds: 2
             timeoutSeconds: 2
+          # After a scale-down, the nodes must learn who leaves before those nodes get SIGTERM.
+          lifecycle:
+            preStop:
+              sleep: {seconds: 3}
           resources:
             requests: {cpu: 250m, memory: 1Gi}
             limits: {memory: 1536Mi}   # above memory in cluster.yaml, which is not a hard limit

@@ -1,4 +1,5 @@
-# The controller, with the page and the HTTP gateway. It only observes the nodes, which do not need it.
+# The controller, with the page and the HTTP gateway. It observes the nodes, and tells them when
+# the StatefulSet is scaled. They do not need it for anything else.
 apiVersion: apps/v1
 kind: Deployment
 metadata:
@@ -11,7 +12,8 @@ spec:
     metadata:
       labels: {app.kubernetes.io/name: wiber, app.kubernetes.io/component: page}
     spec:
-      automountServiceAccountToken: false
+      serviceAccountName: wiber-page
+      automountServiceAccountToken: true
       enableServiceLinks: false
       securityContext:
         runAsNonRoot: true
@@ -22,7 +24,7 @@ spec:
       containers:
         - name: controller
           image: wiber
-          args: [controller, -f, /etc/wiber/config/cluster.yaml, --listen, ":8080", --state, /state/controller]
+          args: [controller, -f, /etc/wiber/config/cluster.yaml, --statefulset, wiber, --listen, ":8080", --state, /state/controller]
           env:
             - {name: WIBER_KEY_FILE, value: /etc/wiber/secret/key}
             - {name: WIBER_ALLOWED_HOSTS, value: wiber-page}   # the name of the Service
@@ -66,3 +68,27 @@ spec:
   selector: {app.kubernetes.io/name: wiber, app.kubernetes.io/component: page}
   ports:
     - {name: http, port: 8080}
+---
+# The controller may read the replica count of the nodes' StatefulSet, and nothing else.
+apiVersion: v1
+kind: ServiceAccount
+metadata:
+  name: wiber-page
+---
+apiVersion: rbac.authorization.k8s.io/v1
+kind: Role
+metadata:
+  name: wiber-page
+rules:
+  - apiGroups: [apps]
+    resources: [statefulsets/scale]
+    resourceNames: [wiber]
+    verbs: [get]
+---
+apiVersion: rbac.authorization.k8s.io/v1
+kind: RoleBinding
+metadata:
+  name: wiber-page
+roleRef: {apiGroup: rbac.authorization.k8s.io, kind: Role, name: wiber-page}
+subjects:
+  - {kind: ServiceAccount, name: wiber-page}
