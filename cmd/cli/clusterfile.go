@@ -12,8 +12,9 @@ import (
 )
 
 // clusterFiles are the files in the working folder from which "wiberctl up" and POST /cluster/start
-// create the first cluster. The first one that exists is used.
-var clusterFiles = []string{config.ClusterFile, "cluster.yaml"}
+// create the first cluster, and which "wiberctl node" reads by default. The first one that exists is
+// used.
+var clusterFiles = []string{config.ClusterFile, "cluster.yaml", "cluster.yml"}
 
 // findClusterFile returns the first of clusterFiles that exists, or nil. Its name is relative to the
 // working folder.

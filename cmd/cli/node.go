@@ -65,12 +65,19 @@ a key file with "openssl rand -hex 32", copy it to each machine, and specify it 
 			if f.id == "" {
 				return usage(cmd, errors.New("specify a node: --id NODE"))
 			}
-			return a.node(cmd.Context(), f, cmd.Flags().Changed("config"))
+			named := cmd.Flags().Changed("config")
+			if !named {
+				if file := findClusterFile(); file != nil {
+					f.config, named = file.Name, true
+					fmt.Fprintf(a.stderr, "using %s\n", file.Name)
+				}
+			}
+			return a.node(cmd.Context(), f, named)
 		},
 	}
 	flags := cmd.Flags()
 	flags.StringVar(&f.id, "id", "", "the id of the `node` to run")
-	flags.StringVar(&f.config, "config", config.ClusterFile, "the `file` that declares the cluster; if the default one does not exist, the built-in cluster is used")
+	flags.StringVar(&f.config, "config", config.ClusterFile, "the `file` that declares the cluster; if the default one does not exist, ./cluster.yaml, ./cluster.yml or the built-in cluster is used")
 	flags.String(config.DataRoot, "", "the `folder` that contains the nodes' folders (default: the dataRoot of the cluster)")
 	flags.String(config.KeyFile, "", "the `file` with the key of the cluster's nodes (default: the one that the controller uses)")
 	accessFlags(cmd)
@@ -80,7 +87,7 @@ a key file with "openssl rand -hex 32", copy it to each machine, and specify it 
 }
 
 // node runs the node f.id of the cluster that the file f.config declares. The parameter named is
-// true if the user gave --config.
+// false if f.config is only the default.
 func (a *app) node(ctx context.Context, f nodeFlags, named bool) error {
 	cluster, err := a.nodeCluster(ctx, f.config, named)
 	if err != nil {

@@ -41,8 +41,8 @@ func (a *app) upCommand() *cobra.Command {
 		Use:   "up",
 		Short: "Start a cluster and print its events",
 		Long: `Starts a controller and a cluster, and prints their events. The cluster is that of the file
-given with -f, or else of ./config/cluster.yaml or ./cluster.yaml, or else a built-in one
-with three nodes. By default it stores its data in .data in the current folder.
+given with -f, or else of ./config/cluster.yaml, ./cluster.yaml or ./cluster.yml, or else a
+built-in one with three nodes. By default it stores its data in .data in the current folder.
 
 Ctrl-C stops all nodes and the controller; a second Ctrl-C leaves them running. Closing the
 terminal stops them too.
@@ -60,7 +60,7 @@ nothing. Without -f, up continues with the existing cluster.`,
 			return orOtherPort(a.up(cmd.Context(), o))
 		},
 	}
-	cmd.Flags().StringVarP(&o.file, "filename", "f", "", "the `file` to apply (default: ./"+config.ClusterFile+" or ./cluster.yaml, if there is no cluster yet)")
+	cmd.Flags().StringVarP(&o.file, "filename", "f", "", "the `file` to apply (default: ./"+config.ClusterFile+", ./cluster.yaml or ./cluster.yml, if there is no cluster yet)")
 	cmd.Flags().BoolVarP(&o.detach, "detach", "d", false, "run in the background; return when the cluster is ready")
 	cmd.Flags().BoolVar(&o.open, "open", false, "open the page in a browser when the cluster is ready")
 	controllerFlags(cmd)
