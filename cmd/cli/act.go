@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"net/url"
+	"slices"
 	"strings"
 	"sync"
 	"syscall"
@@ -98,6 +99,8 @@ func (a *app) explainWait(ctx context.Context, s *apiclient.Client, name string)
 // stopCommand stops a node.
 func (a *app) stopCommand() *cobra.Command {
 	var force bool
+	var listed []v1alpha1.Node
+	warn := func(_ string, nodes []apiserver.NodeState) string { return warnOfQuorum(nodes, listed) }
 	cmd := a.actionCommand(&cobra.Command{
 		Use:   "stop NODE",
 		Short: "Stop a node and keep it stopped",
@@ -110,7 +113,10 @@ warns first, and on a terminal it asks. --yes and --force skip the question.`,
 		Example: `  wiberctl stop n2
   wiberctl stop node/n2 --cluster demo
   wiberctl stop n1 --force           # even if it interrupts publishing`,
-	}, &nodeAction{done: "stopped", query: forced(&force), warn: warnOfQuorum, confirm: func(ctx context.Context, name string) error {
+	}, &nodeAction{done: "stopped", query: forced(&force), warn: warn, confirm: func(ctx context.Context, name string) error {
+		limited, cancel := context.WithTimeout(ctx, majorityTimeout)
+		defer cancel()
+		listed, _ = apiclient.List[v1alpha1.Node](limited, a.controller(), "nodes", nil) // the action reports any error
 		a.yes = a.yes || force
 		return a.confirmNode(ctx, a.controller(), name, !force)
 	}})
@@ -128,10 +134,16 @@ warns first, and on a terminal it asks. --yes and --force skip the question.`,
 }
 
 // warnOfQuorum returns a warning if too few nodes of a cluster are running to form a majority.
-// There is no warning for a cluster in which no node is running.
-func warnOfQuorum(_ string, nodes []apiserver.NodeState) string {
+// There is no warning for a cluster in which no node is running. Nodes that are joining
+// according to listed do not count.
+func warnOfQuorum(nodes []apiserver.NodeState, listed []v1alpha1.Node) string {
 	all, running := map[string]int{}, map[string]int{}
 	for _, n := range nodes {
+		if slices.ContainsFunc(listed, func(l v1alpha1.Node) bool {
+			return l.Namespace == n.Cluster && l.Name == n.ID && isIn(&l, v1alpha1.MembershipJoining)
+		}) {
+			continue
+		}
 		all[n.Cluster]++
 		if n.Running {
 			running[n.Cluster]++

@@ -57,9 +57,14 @@ deleted: fields that the controller sets (uid, resourceVersion, generation,
 creationTimestamp, status) are ignored, and so are the nodes in the output of "get all".
 
 If no controller is running at the default address on this machine, apply starts one in
-the background. With -o it prints the resulting objects instead of a line for each.`,
+the background. With -o it prints the resulting objects instead of a line for each.
+
+Nodes that a manifest adds join the running cluster, and those that it leaves out leave it.
+For nodes that run without a controller, use --nodes. It applies only the list of nodes and
+the topics; each node reads the other settings from its own file.`,
 		Example: `  wiberctl apply -f cluster.yaml --wait
   wiberctl apply -f cluster.yaml --plan
+  wiberctl apply -f cluster.yaml --nodes 127.0.0.1:9101
   wiberctl apply -f - --dry-run=server < topics.yaml
   wiberctl apply -f cluster.yaml --dry-run=server -o yaml`,
 		Annotations: map[string]string{outputsKey: writeOutputs},
@@ -68,14 +73,8 @@ the background. With -o it prints the resulting objects instead of a line for ea
 			if len(o.files) == 0 {
 				return usage(cmd, errors.New("specify what to apply: -f FILE, -f FOLDER or -f -"))
 			}
-			if err := checkDryRun(o.dryRun); err != nil {
-				return usage(cmd, err)
-			}
-			if !cmd.Flags().Changed(config.Output) {
-				a.output = "" // scripts read the usual lines, whatever format the settings choose for get
-			}
-			if o.plan && (o.wait || o.dryRun != "none" || a.output == "name") {
-				return usage(cmd, errors.New("--plan cannot be combined with --wait, --dry-run or -o name"))
+			if err := a.checkApplyFlags(cmd, o); err != nil {
+				return err
 			}
 			return orOtherPort(a.apply(cmd.Context(), o))
 		},
@@ -88,7 +87,22 @@ the background. With -o it prints the resulting objects instead of a line for ea
 	flags.DurationVar(&o.timeout, "timeout", time.Minute, "how long to wait for each object, and with --wait for the clusters")
 	flags.BoolVar(&o.plan, "plan", false, "change nothing, and print what the controller would do; fail if anything would be refused or blocked")
 	flags.BoolVar(&o.noStart, "no-start", false, "do not start a controller if none is running")
+	directFlag(cmd)
 	return cmd
+}
+
+// checkApplyFlags checks the flags that apply and scale share, and settles the output format.
+func (a *app) checkApplyFlags(cmd *cobra.Command, o applyOptions) error {
+	if err := checkDryRun(o.dryRun); err != nil {
+		return usage(cmd, err)
+	}
+	if !cmd.Flags().Changed(config.Output) {
+		a.output = "" // scripts read the usual lines, whatever format the settings choose for get
+	}
+	if o.plan && (o.wait || o.dryRun != "none" || a.output == "name") {
+		return usage(cmd, errors.New("--plan cannot be combined with --wait, --dry-run or -o name"))
+	}
+	return nil
 }
 
 // filesFlag adds the -f flag. purpose is inserted into the flag's help text.
@@ -111,6 +125,9 @@ func (a *app) apply(ctx context.Context, o applyOptions) error {
 func (a *app) applyDocuments(ctx context.Context, o applyOptions, documents []manifests.Document) error {
 	if o.dryRun == "client" {
 		return a.printValid(documents)
+	}
+	if a.surveyor != nil {
+		return a.applyToNodes(ctx, o, documents)
 	}
 	s := a.controller()
 	s.Timeout = o.timeout
@@ -264,7 +281,7 @@ func nameOf(o v1alpha1.Object) string {
 // values of the Reason field in the cluster's Ready condition.
 var needsAction = []string{
 	v1alpha1.ClusterStopped, v1alpha1.ClusterNoQuorum, v1alpha1.ClusterUpdateBlocked, v1alpha1.EventKeysDiffer, v1alpha1.EventDiskFull,
-	v1alpha1.OtherCluster,
+	v1alpha1.OtherCluster, v1alpha1.ScalingRefused, v1alpha1.LayoutDiffers,
 }
 
 // clusterNames returns the names of the clusters in the documents.
@@ -292,6 +309,7 @@ func (a *app) waitReady(ctx context.Context, s *apiclient.Client, clusters []str
 func (a *app) waitClusterReady(ctx context.Context, s *apiclient.Client, name string, timeout time.Duration) error {
 	object := "cluster." + v1alpha1.Group + "/" + name
 	var c v1alpha1.Cluster // the last version that was received; the timeout may interrupt a request
+	progress := waitNotes{app: a}
 	for {
 		var latest v1alpha1.Cluster
 		if err := s.Get(ctx, apiclient.Path+"clusters/"+url.PathEscape(name), nil, &latest); err == nil {
@@ -319,6 +337,9 @@ func (a *app) waitClusterReady(ctx context.Context, s *apiclient.Client, name st
 			}
 			if why != "" {
 				return fmt.Errorf("%s cannot become ready: %s", object, why)
+			}
+			if scaling := v1alpha1.FindCondition(c.Status.Conditions, v1alpha1.ClusterScaling); scaling != nil {
+				progress.print(scaling.Message)
 			}
 		}
 		if pause(ctx, s.Clock, retryEvery) == nil {

@@ -21,7 +21,7 @@ var elsewhere = byName(map[string]string{
 	"annotate, label":           `"wiberctl edit" and "wiberctl patch" change labels and annotations`,
 	"api-resources":             `"wiberctl get" shows clusters, nodes, topics, groups and events`,
 	"attach":                    `"wiberctl logs -f NODE" follows the output of a node`,
-	"autoscale, scale":          `nodes cannot be added to a cluster; "wiberctl edit topic NAME" can add partitions`,
+	"autoscale":                 `"wiberctl scale --replicas N" changes the number of nodes`,
 	"cat, read, xrange":         `"wiberctl history TOPIC" prints the messages of a topic`,
 	"cluster-info, info":        `"wiberctl status" shows the cluster and its nodes`,
 	"consume, subscribe, xread": `"wiberctl sub TOPIC" reads messages`,

@@ -46,6 +46,7 @@ For a consumer group it shows the members, and the offset and the lag in each pa
 		RunE:              func(cmd *cobra.Command, _ []string) error { return a.describe(cmd.Context(), targets) },
 	}
 	selectorFlag(cmd)
+	directFlag(cmd)
 	return cmd
 }
 

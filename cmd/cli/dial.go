@@ -205,7 +205,8 @@ func (a *app) listedAddresses(ctx context.Context, node string) ([]string, error
 }
 
 // nodeAddresses returns the client addresses of all nodes, or of the named one if name is set.
-// Running nodes come first. Apart from that the order is random, to spread clients over the nodes.
+// Running nodes that are not leaving come first. Apart from that the order is random, to spread
+// clients over the nodes.
 func nodeAddresses(nodes []v1alpha1.Node, name string) []string {
 	var running, others []string
 	for _, i := range rand.Perm(len(nodes)) {
@@ -213,7 +214,7 @@ func nodeAddresses(nodes []v1alpha1.Node, name string) []string {
 		address := net.JoinHostPort(n.Spec.Host, strconv.Itoa(n.Spec.Port))
 		switch {
 		case name != "" && n.Name != name:
-		case n.Status.Phase == v1alpha1.NodeRunning:
+		case n.Status.Phase == v1alpha1.NodeRunning && !isIn(n, v1alpha1.MembershipLeaving):
 			running = append(running, address)
 		default:
 			others = append(others, address)

@@ -3,6 +3,7 @@ package cli
 import (
 	"context"
 	"encoding/json"
+	"errors"
 	"fmt"
 	"slices"
 	"strings"
@@ -33,7 +34,10 @@ The LAG of a group is the number of unread messages in its topics, and LAG-TIME 
 the oldest of them. In a partition without a committed offset, all messages count as unread.
 
 With -w it prints a new row for every change until Ctrl-C, and reconnects if the
-controller restarts.`,
+controller restarts.
+
+With --nodes it asks the nodes instead of a controller. They know no labels and no events,
+and of the cluster's spec only the nodes and the shards.`,
 		Example: `  wiberctl get nodes
   wiberctl get node n2 -o yaml
   wiberctl get nodes -w
@@ -44,6 +48,9 @@ controller restarts.`,
 		Args:              withSelector(&targets, parseObjects),
 		ValidArgsFunction: a.orBareNames(a.completeObjects("clusters", "nodes", "topics", "groups", "events", "all")),
 		RunE: func(cmd *cobra.Command, _ []string) error {
+			if watch && a.surveyor != nil {
+				return usage(cmd, errors.New(`-w needs a controller; with --nodes, use "wiberctl status -w"`))
+			}
 			targets, err := findKinds(cmd.Context(), a.controller(), targets, toRead)
 			if err != nil {
 				return err
@@ -57,6 +64,7 @@ controller restarts.`,
 	cmd.Flags().BoolVarP(&watch, "watch", "w", false, "print a new row for every change, until Ctrl-C")
 	cmd.Flags().BoolVar(&a.showLabels, "show-labels", false, "print the labels in the last column")
 	selectorFlag(cmd)
+	directFlag(cmd)
 	return cmd
 }
 

@@ -11,7 +11,6 @@ import (
 	"net/url"
 	"slices"
 	"strconv"
-	"sync"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -146,25 +145,52 @@ func (a *app) logs(ctx context.Context, o logOptions, name string) error {
 	if !o.follow {
 		return a.mergeLogs(ctx, o, sources)
 	}
+	return a.followLogs(ctx, s, o, sources, name == "")
+}
+
+// addedEvery is how often "logs -f" looks for nodes that were added.
+const addedEvery = 2 * time.Second
+
+// followLogs prints logs until all of them have ended. With all, it adds those of new nodes.
+func (a *app) followLogs(ctx context.Context, s *apiclient.Client, o logOptions, sources []logSource, all bool) error {
 	k := newKeeper(s, a.stderr)
-	own, cancel := context.WithCancel(ctx)
+	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
-	var wg sync.WaitGroup
-	errs := make([]error, len(sources))
-	for i, from := range sources {
-		wg.Go(func() {
-			if errs[i] = a.followLog(own, k, o, from); errs[i] != nil && apiclient.RefusalCode(errs[i]) == 0 {
+	endedc := make(chan error)
+	var errs []error
+	seen, running := map[logSource]bool{}, 0
+	follow := func(sources []logSource) {
+		for _, from := range sources {
+			if id := (logSource{name: from.name, cluster: from.cluster, uid: from.uid}); !seen[id] {
+				seen[id] = true
+				running++
+				go func() { endedc <- a.followLog(ctx, k, o, from) }()
+			}
+		}
+	}
+	tick := a.clock.NewTicker(addedEvery)
+	defer tick.Stop()
+	for follow(sources); running > 0; {
+		select {
+		case err := <-endedc:
+			running, errs = running-1, append(errs, err)
+			if err != nil && apiclient.RefusalCode(err) == 0 {
 				cancel()
 			}
-		})
+		case <-tick.C():
+			if all {
+				nodes, _ := apiclient.List[v1alpha1.Node](ctx, s, "nodes", nil) // followLog reports a lost connection
+				follow(logSources(nodes, a.colours()))
+			}
+		}
 	}
-	wg.Wait()
 	return errors.Join(errs...)
 }
 
 // logSource is the log of a node.
 type logSource struct {
 	name, cluster string
+	uid           string // tells a node from a removed one of the same name
 	prefix        string // printed before each line
 }
 
@@ -261,7 +287,7 @@ func logSources(nodes []v1alpha1.Node, colours bool) (sources []logSource) {
 		if colours {
 			name = fmt.Sprintf("\x1b[%dm%s\x1b[0m", nameColours[i%len(nameColours)], name)
 		}
-		sources = append(sources, logSource{name: n.Name, cluster: n.Namespace, prefix: name + " "})
+		sources = append(sources, logSource{name: n.Name, cluster: n.Namespace, uid: n.UID, prefix: name + " "})
 	}
 	return sources
 }

@@ -38,8 +38,10 @@ type outage struct {
 }
 
 // warning says that the change costs a cluster with these nodes its majority. It is empty otherwise,
-// and if there is no majority to lose, or the controller will refuse the change.
+// and if there is no majority to lose, or the controller will refuse the change. Joining nodes do not
+// vote yet, so they do not count.
 func (o outage) warning(nodes []v1alpha1.Node) string {
+	nodes = slices.DeleteFunc(slices.Clone(nodes), func(n v1alpha1.Node) bool { return isIn(&n, v1alpha1.MembershipJoining) })
 	var needed []string
 	before, after, wanted := 0, 0, 0
 	for i := range nodes {

@@ -119,7 +119,7 @@ func (a *app) identify(ctx context.Context, clusters []v1alpha1.Cluster) (nodes 
 	var mu sync.Mutex // guards nodes
 	var wg sync.WaitGroup
 	for _, c := range clusters {
-		for _, spec := range c.Spec.Nodes {
+		for _, spec := range c.AllNodes() {
 			wg.Go(func() {
 				n := v1alpha1.Node{ObjectMeta: v1alpha1.ObjectMeta{Name: spec.ID, Namespace: c.Name}, Spec: v1alpha1.NodeObjectSpec{NodeSpec: spec}}
 				var id nodestatus.Identity

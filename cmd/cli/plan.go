@@ -32,6 +32,11 @@ func (a *app) plan(ctx context.Context, s *apiclient.Client, documents []manifes
 	if err != nil {
 		return err
 	}
+	return a.showPlan(plan)
+}
+
+// showPlan prints a plan. It fails if an object would be refused or blocked.
+func (a *app) showPlan(plan *v1alpha1.Plan) (err error) {
 	if a.output != "" {
 		err = a.printValue(plan)
 	} else {
@@ -74,6 +79,12 @@ func printPlan(w io.Writer, plan *v1alpha1.Plan) {
 			}
 			line("%d. %s %s: %s", i+1, step.Action, step.Node, step.Reason)
 		}
+		for _, m := range o.Moves {
+			line("%s", describeMove(m))
+		}
+		if o.BytesToCopy > 0 {
+			line("To copy: about %s", bytesCell(o.BytesToCopy))
+		}
 		if t := o.Tolerance; t != nil && len(o.Actions) > 0 {
 			line("Tolerated failures: %s", describeTolerance(*t, o.Result == "created"))
 		}
@@ -94,6 +105,17 @@ func printPlan(w io.Writer, plan *v1alpha1.Plan) {
 			line("Blocked: %s", text)
 		}
 	}
+}
+
+func describeMove(m v1alpha1.Move) string {
+	if m.Action == v1alpha1.MoveLeave {
+		return fmt.Sprintf("Move: %s leaves and gives up %s; its folder is kept", m.Node, plural(m.Shards, "shard"))
+	}
+	size := "size unknown"
+	if m.Bytes != nil {
+		size = "about " + bytesCell(*m.Bytes)
+	}
+	return fmt.Sprintf("Move: %s joins and copies %s (%s)", m.Node, plural(m.Shards, "shard"), size)
 }
 
 func describeTolerance(t v1alpha1.Tolerance, created bool) string {

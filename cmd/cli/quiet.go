@@ -101,10 +101,11 @@ func (q *quiet) why(ctx context.Context) string {
 	defer cancel()
 	var mu sync.Mutex // guards the map "there"
 	there := map[string]bool{}
-	total := len(q.addresses)
+	addresses := q.client.Addresses() // the nodes may have changed since the command began
+	total := len(addresses)
 	var wg sync.WaitGroup
-	errs := make([]error, len(q.addresses))
-	for i, address := range q.addresses {
+	errs := make([]error, len(addresses))
+	for i, address := range addresses {
 		wg.Go(func() {
 			hello, err := q.app.greet(ctx, address)
 			if errs[i] = err; err == nil {
@@ -124,7 +125,7 @@ func (q *quiet) why(ctx context.Context) string {
 	switch {
 	case len(there) == 0:
 		return fmt.Sprintf("no node can be reached (%v)", errs[0])
-	case len(there) <= total/2 && len(q.addresses) >= total:
+	case len(there) <= total/2 && len(addresses) >= total:
 		return fmt.Sprintf("no majority: %d of %d nodes can be reached", len(there), total)
 	}
 	if q.producer != nil {

@@ -98,10 +98,11 @@ type app struct {
 	// cluster is the value of the --cluster flag. Unlike settings.Cluster, it ignores the
 	// environment and the settings file.
 	cluster    string
-	showLabels bool      // the flag --show-labels
-	launched   *launched // the controller that the command has started in the background, if any
-	yes        bool      // the flag --yes
-	failed     bool      // whether app.fail has reported an error for any object
+	showLabels bool                // the flag --show-labels
+	launched   *launched           // the controller that the command has started in the background, if any
+	surveyor   *apiclient.Surveyor // set if --nodes replaces the controller; see directFlag
+	yes        bool                // the flag --yes
+	failed     bool                // whether app.fail has reported an error for any object
 }
 
 // outputsKey is the key of an annotation on cobra commands. The annotation's value lists the -o
@@ -152,7 +153,7 @@ nodes on this machine and prints the address of the web page.`,
 		title    string
 		commands []*cobra.Command
 	}{
-		{"Clusters and topics:", []*cobra.Command{a.upCommand(), a.downCommand(), a.applyCommand(), a.diffCommand(), a.editCommand(), a.patchCommand(), a.createCommand(), a.deleteCommand(), a.rolloutCommand()}},
+		{"Clusters and topics:", []*cobra.Command{a.upCommand(), a.downCommand(), a.applyCommand(), a.diffCommand(), a.editCommand(), a.patchCommand(), a.scaleCommand(), a.createCommand(), a.deleteCommand(), a.rolloutCommand()}},
 		{"Messages:", []*cobra.Command{a.pubCommand(), a.subCommand(), a.historyCommand(), a.resetCommand(), a.backupCommand(), a.restoreCommand(), a.migrateCommand(), a.benchCommand()}},
 		{"Status and logs:", []*cobra.Command{a.statusCommand(), a.whyCommand(), a.topCommand(), a.getCommand(), a.describeCommand(), a.explainCommand(), a.eventsCommand(), a.logsCommand(), a.timeCommand(), a.waitCommand()}},
 		{"Single nodes:", []*cobra.Command{a.stopCommand(), a.startCommand(), a.restartCommand(), a.killCommand()}},
@@ -203,6 +204,9 @@ func (a *app) readSettings(cmd *cobra.Command) error {
 	given := map[string]string{}
 	cmd.Flags().Visit(func(f *pflag.Flag) { given[f.Name] = f.Value.String() })
 	a.settings, a.cluster = config.New(given), given[config.Cluster]
+	if err := a.readDirectFlag(cmd); err != nil {
+		return err
+	}
 	output, err := a.settings.Output()
 	// An error can only come from the settings file. It is ignored here, and the command uses its
 	// default format.
@@ -233,6 +237,7 @@ func (a *app) controller() *apiclient.Client {
 	if err != nil {
 		s.Err = err
 	}
+	s.Instead = a.surveyor
 	return s
 }
 

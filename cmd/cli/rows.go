@@ -14,6 +14,7 @@ import (
 
 	"k8s.io/apimachinery/pkg/util/duration"
 
+	"github.com/wiber/wiber/cmd/internal/apiclient"
 	"github.com/wiber/wiber/manifests/v1alpha1"
 )
 
@@ -123,6 +124,7 @@ func clusterState(c *v1alpha1.Cluster) string {
 	ready := v1alpha1.FindCondition(c.Status.Conditions, v1alpha1.ClusterReady)
 	quorum := v1alpha1.FindCondition(c.Status.Conditions, v1alpha1.ClusterQuorumAvailable)
 	progressing := v1alpha1.FindCondition(c.Status.Conditions, v1alpha1.ClusterProgressing)
+	scaling := v1alpha1.FindCondition(c.Status.Conditions, v1alpha1.ClusterScaling)
 	switch {
 	case c.DeletionTimestamp != nil:
 		return "Deleting"
@@ -134,6 +136,10 @@ func clusterState(c *v1alpha1.Cluster) string {
 		return v1alpha1.ClusterStopped
 	case quorum != nil && quorum.Status == v1alpha1.ConditionFalse:
 		return v1alpha1.ClusterNoQuorum
+	case is(v1alpha1.ClusterScaling):
+		return v1alpha1.ClusterScaling
+	case scaling != nil:
+		return scaling.Reason // a user must act
 	case progressing != nil && (progressing.Reason == v1alpha1.ClusterRolloutStopped || progressing.Reason == v1alpha1.ClusterRolloutPaused):
 		return progressing.Reason
 	case ready != nil && (ready.Reason == v1alpha1.ClusterUpdating || ready.Reason == v1alpha1.ClusterUpdateBlocked):
@@ -222,11 +228,18 @@ func shorten(s string) string {
 
 // nodeState returns the text for a node's STATUS column, such as "Restarting in 1s" or
 // "CrashLoopBackOff, next try in 14s". The text starts with the node's phase. It may also contain
-// the shortened reason for that phase and the time until the next start.
+// the shortened reason for that phase and the time until the next start. A running node that joins or
+// leaves shows that instead, as in "Joining, 42% copied".
 func nodeState(n *v1alpha1.Node, now time.Time) string {
 	s := &n.Status
 	phase := cmp.Or(s.Phase, v1alpha1.NodePending)
 	state := string(phase)
+	if m := s.Membership; m != nil && m.State != "" {
+		if phase == v1alpha1.NodeRunning || phase == v1alpha1.NodeStarting {
+			return strings.ToUpper(m.State[:1]) + shorten(oneLine(apiclient.DescribeMembership(m)))[1:]
+		}
+		state += " (" + m.State + ")"
+	}
 	// While a restart is pending, show the countdown instead of the reason.
 	counting := (phase == v1alpha1.NodeRestarting || phase == v1alpha1.NodeCrashLoopBackOff) && s.NextStart != nil
 	if s.Reason != "" && phase != v1alpha1.NodeRunning && !counting {
@@ -266,7 +279,7 @@ func notRunning(n *v1alpha1.Node, now time.Time) string {
 // notStarted returns "".
 func notStarted(n *v1alpha1.Node) string {
 	s := &n.Status
-	if s.Phase != v1alpha1.NodeStopped || n.Spec.Stopped || s.Reason == "" || s.NextStart != nil {
+	if s.Phase != v1alpha1.NodeStopped || n.Spec.Stopped || s.Reason == "" || s.NextStart != nil || isIn(n, v1alpha1.MembershipLeaving) {
 		return ""
 	}
 	why := oneLine(s.Reason)
@@ -274,6 +287,11 @@ func notStarted(n *v1alpha1.Node) string {
 		why = "held down by user request"
 	}
 	return why + "; to start it again, run wiberctl start " + n.Name
+}
+
+// isIn reports whether a node is in a state of v1alpha1.Membership.
+func isIn(n *v1alpha1.Node, state string) bool {
+	return n.Status.Membership != nil && n.Status.Membership.State == state
 }
 
 func topicCells(t *v1alpha1.Topic, now time.Time) []string {

@@ -49,6 +49,7 @@ latest events. For details, use "get", "time", "events" and "describe".`,
 		},
 	}
 	redrawFlag(cmd, &watch)
+	directFlag(cmd)
 	return cmd
 }
 
@@ -142,9 +143,9 @@ func (a *app) askNodes(ctx context.Context, c *clusterScreen) {
 
 // servesReads reports whether a node can serve reads, at least with the consistency "local". A node
 // that is not ready can do so too, if it has reported its role. Such a node is only waiting for a
-// leader or has a full disk.
+// leader or has a full disk. A joining node lacks data.
 func servesReads(n *v1alpha1.Node) bool {
-	return n.Status.Phase == v1alpha1.NodeRunning || n.Status.Phase == v1alpha1.NodeStarting && n.Status.Role != ""
+	return n.Status.Phase == v1alpha1.NodeRunning || n.Status.Phase == v1alpha1.NodeStarting && n.Status.Role != "" && !isIn(n, v1alpha1.MembershipJoining)
 }
 
 func (c *clusterScreen) print(w io.Writer, now time.Time) {
@@ -221,7 +222,11 @@ func (c *clusterScreen) printReasons(b *strings.Builder) {
 	for i := range c.nodes {
 		n := &c.nodes[i]
 		why := notStarted(n)
-		if reason := oneLine(n.Status.Reason); why == "" && shorten(reason) != reason {
+		reason := oneLine(n.Status.Reason)
+		if m := n.Status.Membership; m != nil && m.Waiting != "" {
+			reason = oneLine(apiclient.DescribeMembership(m))
+		}
+		if why == "" && shorten(reason) != reason {
 			why = reason
 		}
 		if why != "" {

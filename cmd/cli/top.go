@@ -34,6 +34,7 @@ func (a *app) topCommand() *cobra.Command {
   SIZE        size of the messages that have not expired
   DISK        size of the node's data folder
   MESSAGES/S  messages that clients published through this node
+  STATUS      only while nodes join or leave
 
 Fields of a node that does not respond are <unknown>. "top nodes" is the same.`,
 		Example: `  wiberctl top
@@ -49,6 +50,7 @@ Fields of a node that does not respond are <unknown>. "top nodes" is the same.`,
 		},
 	}
 	redrawFlag(cmd, &watch)
+	directFlag(cmd)
 	return cmd
 }
 
@@ -80,11 +82,14 @@ func (a *app) top(ctx context.Context, w io.Writer, name string) error {
 	}
 	loads := readLoads(ctx, s, nodes)
 	r := &rows{columns: loadColumns}
+	if slices.ContainsFunc(nodes, func(n v1alpha1.Node) bool { return n.Status.Membership != nil }) {
+		r.narrow = append(slices.Clone(r.narrow), "STATUS")
+	}
 	for i := range nodes {
 		n := &nodes[i]
 		r.names = append(r.names, n.Name)
 		r.namespaces = append(r.namespaces, n.Namespace)
-		r.cells = append(r.cells, loadCells(n, loads[i]))
+		r.cells = append(r.cells, append(loadCells(n, loads[i]), nodeState(n, a.clock.Now())))
 	}
 	r.table(v1alpha1.KindNode, false, false).print(w, noHeaders)
 	return nil

@@ -48,7 +48,8 @@ func (a *app) waitCommand() *cobra.Command {
 
 The objects do not have to exist yet, nor does the controller have to run yet. A condition
 counts only if it applies to the current spec: its observedGeneration must have reached the
-object's generation. For a node, this means that its process has the current settings.`,
+object's generation. For a node, this means that its process has the current settings. A cluster
+is not Ready while nodes join or leave.`,
 		Example: `  wiberctl wait cluster/demo --for=condition=Ready --timeout=60s
   wiberctl wait node/n2 --for=condition=Ready --for=jsonpath='{.status.restarts}'=1
   wiberctl wait nodes --all --for=condition=CaughtUp
@@ -86,6 +87,7 @@ object's generation. For a node, this means that its process has the current set
 	flags.DurationVar(&timeout, "timeout", 30*time.Second, "how long to wait; 0 checks once, a negative value waits forever")
 	flags.BoolVar(&all, "all", false, "wait for all existing objects of the kind")
 	selectorFlag(cmd)
+	directFlag(cmd)
 	complete(cmd, "for", completeCondition)
 	return cmd
 }
@@ -98,7 +100,7 @@ func completeCondition(_ *cobra.Command, _ []string, typed string) ([]string, co
 	var all []string
 	for _, name := range []string{
 		v1alpha1.NodeReady, v1alpha1.ClusterProgressing, v1alpha1.ClusterDegraded, v1alpha1.ClusterQuorumAvailable, v1alpha1.ClusterSynced,
-		v1alpha1.ClusterMixedVersions,
+		v1alpha1.ClusterMixedVersions, v1alpha1.ClusterScaling,
 		v1alpha1.NodeProcessRunning, v1alpha1.NodeJoined, v1alpha1.NodeCaughtUp,
 	} {
 		all = append(all, "condition="+name)
@@ -305,6 +307,9 @@ func (w *waiter) pause(ctx context.Context) (bool, error) {
 // reach waits until a process responds at the controller's address, because the controller may
 // still be starting.
 func (w *waiter) reach(ctx context.Context) error {
+	if w.server.Instead != nil {
+		return nil
+	}
 	for first := true; ; first = false {
 		who, err := w.server.Look(ctx)
 		switch {
@@ -338,6 +343,8 @@ func (w *waiter) await(ctx context.Context, r resource, name string, wanted cond
 			return "", errInterrupted
 		case errors.As(err, &refused) && refused.Code == http.StatusServiceUnavailable:
 			why = refused.Message // the topic's cluster is starting, or the controller is shutting down
+		case errors.As(err, new(*apiclient.NoNodeError)):
+			why = err.Error()
 		case errors.As(err, new(*apiclient.UnreachableError)):
 			why = "the controller does not respond"
 			if !w.lost {

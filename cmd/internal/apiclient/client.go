@@ -1,6 +1,8 @@
 // Package apiclient is wiberctl's client of the controller's HTTP API, which package
 // controller/apiserver serves. It also works for the HTTP ports of nodes, which have the same errors.
 //
+// Without a controller, a Surveyor collects the nodes' own reports, and answers reads in its place.
+//
 // It knows no commands, flags or settings, and prints nothing. Passwords and TLS are left to the
 // http.Client that it is given.
 //
@@ -47,6 +49,8 @@ type Client struct {
 	Clock   timesvc.Clock
 	Timeout time.Duration // limits each call of Object and Put; 0 means no limit
 	Err     error         // why the settings are invalid, or nil; if set, every request fails with it
+	// Instead, if set, answers reads from the nodes' reports, and no request goes to the controller.
+	Instead *Surveyor
 }
 
 // Unscoped returns a copy of the client whose requests name a cluster only if their query does.
@@ -85,6 +89,9 @@ func (r *Response) Result() string {
 // Do sends a request and reads the entire response. For a status of 400 or higher it returns a
 // *RefusedError.
 func (c *Client) Do(ctx context.Context, method, path string, query url.Values, body any) (Response, error) {
+	if c.Instead != nil && method == http.MethodGet {
+		return c.Instead.get(ctx, path, c.Clock.Now())
+	}
 	resp, err := c.send(ctx, method, path, query, body)
 	if err != nil {
 		return Response{}, err
@@ -128,6 +135,9 @@ func (c *Client) Open(ctx context.Context, path string, query url.Values) (io.Re
 func (c *Client) send(ctx context.Context, method, path string, query url.Values, body any) (*http.Response, error) {
 	if c.Err != nil {
 		return nil, c.Err
+	}
+	if c.Instead != nil {
+		return nil, errors.New("this needs a controller, and does not work with --nodes")
 	}
 	if query == nil {
 		query = url.Values{}

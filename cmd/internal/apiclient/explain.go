@@ -6,6 +6,8 @@ import (
 	"errors"
 	"fmt"
 	"net/http"
+	"net/url"
+	"strconv"
 	"strings"
 
 	"github.com/wiber/wiber/manifests"
@@ -36,6 +38,20 @@ func (c *Client) Plan(ctx context.Context, documents []manifests.Document) (*v1a
 		return nil, StrangerError(c.Base)
 	}
 	return plan, nil
+}
+
+// Scale changes the number of a cluster's nodes. query may ask for a dry run or a plan instead.
+func (c *Client) Scale(ctx context.Context, cluster string, to v1alpha1.Scale, query url.Values) (Response, error) {
+	if to.Remove != "" {
+		query.Set("remove", to.Remove)
+	} else {
+		query.Set("replicas", strconv.Itoa(to.Replicas))
+	}
+	if to.Host != "" {
+		query.Set("host", to.Host)
+	}
+	r, err := c.Unscoped().Do(ctx, http.MethodPost, ObjectPath(v1alpha1.KindCluster, cluster)+"/scale", query, nil)
+	return r, c.orTooOld(err, "scale")
 }
 
 // orTooOld replaces the error with which a controller refuses an unknown path.
