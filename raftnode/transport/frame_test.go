@@ -103,7 +103,7 @@ func TestMessageTooLarge(t *testing.T) {
 }
 
 func TestGreetings(t *testing.T) {
-	g := greeting{Hello: Hello{77, []uint64{4, 1 << 41}, Known{2, 76, []uint64{5, 1 << 40}}, 0, Ports{}}, version: 1, from: 1, cluster: "a cluster"}
+	g := greeting{Hello: Hello{Incarnation: 77, Committed: []uint64{4, 1 << 41}, Known: Known{2, 76, []uint64{5, 1 << 40}}}, version: 1, from: 1, cluster: "a cluster"}
 	b := g.append(nil)
 	got, err := readGreeting(bytes.NewReader(b))
 	if err != nil || !reflect.DeepEqual(got, g) {
@@ -116,7 +116,7 @@ func TestGreetings(t *testing.T) {
 			t.Errorf("a change of byte %d was not detected", i)
 		}
 	}
-	a := answer{Hello: Hello{9, []uint64{4, 5, 6}, Known{1, 8, []uint64{1, 2, 3}}, 2, Ports{}}, version: version, verdict: declined, from: 2}
+	a := answer{Hello: Hello{Incarnation: 9, Committed: []uint64{4, 5, 6}, Known: Known{1, 8, []uint64{1, 2, 3}}, Level: 2}, version: version, verdict: declined, from: 2}
 	if got, err := readAnswer(bytes.NewReader(a.append(nil))); err != nil || !reflect.DeepEqual(got, a) {
 		t.Errorf("%+v, %v", got, err)
 	}
@@ -159,7 +159,7 @@ func FuzzFramePayload(f *testing.F) {
 }
 
 func FuzzGreeting(f *testing.F) {
-	g := greeting{Hello: Hello{77, []uint64{4, 1 << 41}, Known{2, 76, []uint64{5, 1 << 40}}, 0, Ports{}}, version: 1, from: 1, cluster: "a cluster"}
+	g := greeting{Hello: Hello{Incarnation: 77, Committed: []uint64{4, 1 << 41}, Known: Known{2, 76, []uint64{5, 1 << 40}}}, version: 1, from: 1, cluster: "a cluster"}
 	f.Add(g.append(nil))
 	f.Fuzz(func(t *testing.T, b []byte) {
 		if g, err := readGreeting(bytes.NewReader(b)); err == nil && len(g.cluster) > maxClusterBytes {

@@ -5,7 +5,9 @@ import (
 	"fmt"
 	"hash/crc32"
 	"io"
+	"net"
 	"slices"
+	"strconv"
 )
 
 // The node that opens a connection is its dialler, and the other node is its acceptor. A connection
@@ -20,7 +22,8 @@ const (
 	maxClusterBytes = 64
 	maxGroups       = 1 << 13
 	maxExtension    = 4096
-	extensionBytes  = 2 + 2 + 2 // the level and the ports
+	extensionBytes  = 2 + 2 + 2 + 8 + 1 + 1 // the level, the ports, the recovery number and the lengths of two texts
+	maxTextBytes    = 255
 )
 
 // Hello is the information that each of the two nodes sends to the other at the start of a
@@ -37,6 +40,21 @@ type Hello struct {
 	Level uint16
 	// Ports are those of the sending node. They are 0 if the node's program does not report them.
 	Ports Ports
+	// Recovery counts the sending node's recoveries from a lost majority. Nodes with different
+	// numbers do not connect; see Receiver.OnRecovery.
+	Recovery uint64
+	// Name and Host are those of the sending node. With them and Ports.Peer, a node that does not
+	// know the sender yet can dial it. A text of more than 255 bytes is sent as "".
+	Name, Host string
+}
+
+// addr returns the address of the sending node's peer port, or "" if the node has not said who and
+// where it is.
+func (h *Hello) addr() string {
+	if h.Name == "" || h.Host == "" || h.Ports.Peer == 0 {
+		return ""
+	}
+	return net.JoinHostPort(h.Host, strconv.Itoa(int(h.Ports.Peer)))
 }
 
 // Ports are the ports of a node that other nodes need to know. While a cluster changes its ports,
@@ -72,6 +90,7 @@ const (
 	declined
 	shutDown
 	replaced
+	otherRecovery
 )
 
 var verdicts = [...]string{
@@ -84,7 +103,10 @@ var verdicts = [...]string{
 	declined:       "it does not accept this node: see its log",
 	shutDown:       "it is shutting down",
 	replaced:       "the folder of this node was replaced by a newer one",
+	otherRecovery:  recoveryRefusal,
 }
+
+const recoveryRefusal = "only one of the two nodes took part in the last recovery from a lost majority"
 
 func (v verdict) String() string {
 	if int(v) < len(verdicts) {
@@ -135,9 +157,7 @@ func (h *Hello) appendHead(b []byte, magic string, version, x uint16, from uint6
 // the extension: its length, and fields to which later programs may add.
 func (h *Hello) appendRest(b []byte, start int, v uint16, text string) []byte {
 	if v == version {
-		for _, field := range []uint16{extensionBytes, h.Level, h.Ports.Peer, h.Ports.Kafka} {
-			b = binary.LittleEndian.AppendUint16(b, field)
-		}
+		b = h.appendExtension(b)
 	}
 	for i, index := range h.Synced {
 		b = binary.LittleEndian.AppendUint64(b, index)
@@ -145,6 +165,42 @@ func (h *Hello) appendRest(b []byte, start int, v uint16, text string) []byte {
 	}
 	b = append(b, text...)
 	return binary.LittleEndian.AppendUint32(b, crc32.Checksum(b[start:], castagnoli))
+}
+
+func (h *Hello) appendExtension(b []byte) []byte {
+	start := len(b)
+	for _, field := range []uint16{0, h.Level, h.Ports.Peer, h.Ports.Kafka} {
+		b = binary.LittleEndian.AppendUint16(b, field)
+	}
+	b = binary.LittleEndian.AppendUint64(b, h.Recovery)
+	for _, text := range []string{h.Name, h.Host} {
+		if len(text) > maxTextBytes {
+			text = ""
+		}
+		b = append(append(b, byte(len(text))), text...)
+	}
+	binary.LittleEndian.PutUint16(b[start:], uint16(len(b)-start-2))
+	return b
+}
+
+// decodeExtension sets the fields that b contains in full. b begins with the level.
+func (h *Hello) decodeExtension(b []byte) {
+	h.Level = binary.LittleEndian.Uint16(b)
+	if len(b) < 6 {
+		return
+	}
+	h.Ports = Ports{binary.LittleEndian.Uint16(b[2:]), binary.LittleEndian.Uint16(b[4:])}
+	if len(b) < 14 {
+		return
+	}
+	h.Recovery, b = binary.LittleEndian.Uint64(b[6:]), b[14:]
+	for _, text := range []*string{&h.Name, &h.Host} {
+		if len(b) == 0 || len(b) <= int(b[0]) {
+			return
+		}
+		end := 1 + int(b[0])
+		*text, b = string(b[1:end]), b[end:]
+	}
 }
 
 // readGreeting reads exactly one greeting.
@@ -185,10 +241,7 @@ func readRest(r io.Reader, head []byte, n int) (h Hello, from uint64, text strin
 		if err != nil {
 			return h, 0, "", err
 		}
-		h.Level = binary.LittleEndian.Uint16(extension[2:])
-		if len(extension) >= 2+extensionBytes {
-			h.Ports = Ports{binary.LittleEndian.Uint16(extension[4:]), binary.LittleEndian.Uint16(extension[6:])}
-		}
+		h.decodeExtension(extension[2:])
 		head = slices.Concat(head, extension)
 	}
 	rest := make([]byte, int(groups)*16+n+4)

@@ -11,7 +11,7 @@ import (
 
 func TestOnlyGreeting8HasTheLevel(t *testing.T) {
 	for v, level := range map[uint16]uint16{oldestVersion: 0, version: 2} {
-		g := greeting{Hello: Hello{77, []uint64{4}, Known{2, 76, []uint64{5}}, 2, Ports{}}, version: v, from: 1, cluster: "c"}
+		g := greeting{Hello: Hello{Incarnation: 77, Committed: []uint64{4}, Known: Known{2, 76, []uint64{5}}, Level: 2}, version: v, from: 1, cluster: "c"}
 		b := g.append(nil)
 		g.Level = level
 		if got, err := readGreeting(bytes.NewReader(b)); err != nil || !reflect.DeepEqual(got, g) {
@@ -28,7 +28,7 @@ func TestOnlyGreeting8HasTheLevel(t *testing.T) {
 }
 
 func TestUnknownFieldsOfAGreetingAreSkipped(t *testing.T) {
-	g := greeting{Hello: Hello{77, []uint64{4}, Known{2, 76, []uint64{5}}, 3, Ports{9201, 9401}}, version: version, from: 1, cluster: "c"}
+	g := greeting{Hello: Hello{Incarnation: 77, Committed: []uint64{4}, Known: Known{2, 76, []uint64{5}}, Level: 3, Ports: Ports{9201, 9401}}, version: version, from: 1, cluster: "c"}
 	known := g.append(nil)
 	const end = headBytes + 2 + extensionBytes
 	for extra, valid := range map[int]bool{5: true, maxExtension - extensionBytes: true, maxExtension - extensionBytes + 1: false} {

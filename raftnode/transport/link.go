@@ -10,6 +10,7 @@ import (
 	"net"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"syscall"
 	"time"
 
@@ -22,10 +23,14 @@ import (
 type link struct {
 	t     *TCP
 	node  uint64 // the peer's node number
+	name  atomic.Pointer[string]
+	peer  peer
 	route route
 	queue queue
 	kickc chan struct{} // signals that the peer has connected to this node, so the link dials at once
 	tried chan struct{} // closed when the first dial has succeeded or failed
+	stop  func()        // ends run and waits for it
+	guest bool          // see linkSet; guarded by linkSet.mu
 
 	failing bool   // the last dial failed, and this was logged
 	refusal string // the last logged reason why a connection was refused; empty after a successful dial
@@ -113,11 +118,15 @@ func (l *link) dial(ctx context.Context) (*peerConn, error) {
 	if err != nil {
 		return nil, err
 	}
-	if a.verdict != welcome && a.verdict != replaced {
+	if a.verdict != welcome && a.verdict != replaced && a.verdict != otherRecovery {
 		return nil, &RefusedError{Peer: l.t.name(l.node), Reason: a.verdict.String()}
 	}
 	if nodeOf(a.from) != l.node {
 		return nil, &RefusedError{Peer: l.t.name(l.node), Reason: otherNode.String()}
+	}
+	if a.Recovery != g.Recovery {
+		l.t.opts.Receiver.OnRecovery(a.from, a.Recovery)
+		return nil, &RefusedError{Peer: l.t.name(l.node), Reason: otherRecovery.String()}
 	}
 	if err := l.t.opts.Receiver.Accept(a.from, a.Hello); err != nil {
 		return nil, &RefusedError{Peer: l.t.name(l.node), Reason: err.Error()}
@@ -126,7 +135,7 @@ func (l *link) dial(ctx context.Context) (*peerConn, error) {
 		return nil, &RefusedError{Peer: l.t.name(l.node), Reason: a.verdict.String()}
 	}
 	_ = conn.SetDeadline(time.Time{})
-	pc := &peerConn{Conn: key.Greeted(conn), process: process{a.from, a.Incarnation}, dialled: true}
+	pc := &peerConn{Conn: key.Greeted(conn), process: process{a.from, a.Incarnation}, link: l, dialled: true}
 	if !stop() || !l.t.connected(pc) {
 		return nil, fmt.Errorf("transport: connect to node %s: %w", l.t.name(l.node), net.ErrClosed)
 	}
@@ -222,7 +231,7 @@ func (l *link) logEnd(err error) {
 	switch {
 	case errors.As(err, &refused):
 		if l.refusal != refused.Reason {
-			l.t.log(slog.LevelWarn, "peer refused the connection", "peer", l.t.name(l.node), "addr", l.route.addr, "reason", refused.Reason)
+			l.t.log(slog.LevelWarn, "peer refused the connection", "peer", l.t.name(l.node), "addr", l.route.configured(), "reason", refused.Reason)
 		}
 		l.failing, l.refusal = true, refused.Reason
 	case errors.Is(err, io.EOF):
@@ -235,7 +244,7 @@ func (l *link) logEnd(err error) {
 		} else if errors.As(err, &op) {
 			err = op.Err
 		}
-		l.t.log(slog.LevelWarn, "peer not connected", "peer", l.t.name(l.node), "addr", l.route.addr, "err", err)
+		l.t.log(slog.LevelWarn, "peer not connected", "peer", l.t.name(l.node), "addr", l.route.configured(), "err", err)
 		l.failing = true
 	}
 }
@@ -248,14 +257,15 @@ type queued struct {
 
 // queue holds the messages for one peer. Both their total size and their number are limited.
 type queue struct {
-	maxBytes, maxMessages int
-	wakec                 chan struct{} // signals that messages are queued
+	maxMessages int
+	wakec       chan struct{} // signals that messages are queued
 
-	mu      sync.Mutex // guards the fields below
-	waiting []queued
-	bytes   int
-	shut    bool
-	dropped uint64
+	mu       sync.Mutex // guards the fields below
+	maxBytes int
+	waiting  []queued
+	bytes    int
+	shut     bool
+	dropped  uint64
 }
 
 func newQueue(maxBytes, maxMessages int) queue {
@@ -300,6 +310,13 @@ func (q *queue) open(yes bool) {
 		q.dropped += uint64(len(q.waiting))
 		q.waiting, q.bytes = nil, 0
 	}
+}
+
+// limit changes the maximum size. Messages that are already queued stay.
+func (q *queue) limit(bytes int) {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	q.maxBytes = bytes
 }
 
 func (q *queue) drops() uint64 {

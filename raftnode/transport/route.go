@@ -14,10 +14,10 @@ import (
 // still give its previous host. So the link also tries the address that it learned from the peer's
 // last connection, and the port that is planned for the peer.
 type route struct {
-	addr    string     // from the settings; never changes
 	planned func() int // returns TCPOptions.PlannedPort for the peer; may be nil
 
 	mu      sync.Mutex // guards the fields below
+	addr    string     // from the settings
 	seen    string     // the host from which the peer last connected, with its peer port
 	use     string     // the address of the next dial; empty for addr
 	tried   string     // the address of the latest attempt to connect
@@ -39,6 +39,31 @@ func (r *route) connect(ctx context.Context, d *net.Dialer) (net.Conn, string, e
 			return conn, addr, err
 		}
 	}
+}
+
+// configured returns the address in the settings.
+func (r *route) configured() string {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	return r.addr
+}
+
+// configure changes the address in the settings, and reports whether it is new. It cancels a dial
+// of the previous address.
+func (r *route) configure(addr string) bool {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	if addr == r.addr {
+		return false
+	}
+	if r.use == r.addr || r.use != r.seen {
+		r.use = ""
+	}
+	if r.abandon != nil && r.tried == r.addr {
+		r.abandon()
+	}
+	r.addr = addr
+	return true
 }
 
 // next returns the address for an attempt to connect, and records how to cancel that attempt.
@@ -69,7 +94,7 @@ func (r *route) dialled(ok bool) {
 
 // plannedAddr returns the host of the settings with the planned port, or "" if no port is planned.
 func (r *route) plannedAddr() string {
-	host, _, err := net.SplitHostPort(r.addr)
+	host, _, err := net.SplitHostPort(r.configured())
 	if r.planned == nil || err != nil {
 		return ""
 	}
@@ -86,7 +111,7 @@ func (r *route) cameFrom(remote net.Addr, peerPort uint16) {
 	if err != nil {
 		return
 	}
-	_, configured, err := net.SplitHostPort(r.addr)
+	_, configured, err := net.SplitHostPort(r.configured())
 	if err != nil {
 		return
 	}

@@ -27,7 +27,7 @@ type TCPOptions struct {
 	Incarnation uint64
 	// Peers maps the number of each other node (raftnode.NodeOf) to the address of its peer port
 	// (host:port). Raft ids are not used as keys, because a node's raft id changes when its folder
-	// is replaced. An entry for this node itself is ignored.
+	// is replaced. An entry for this node itself is ignored. See also TCP.SetPeers.
 	Peers map[uint64]string
 	// PlannedPort returns the peer port that a node will have after its next start, or 0 if that is
 	// unknown. A link tries that port if it cannot connect at the address in Peers. The function is
@@ -46,7 +46,8 @@ type TCPOptions struct {
 	Key *key.Key
 	// Receiver is called from the goroutines of the connections: sequentially for one connection,
 	// concurrently for different ones. Calls of OnUp and OnDown for a peer alternate. A callback
-	// that blocks delays only the peer for which it was called. Callbacks must not call Close.
+	// that blocks delays only the peer for which it was called. Callbacks must not call Close,
+	// SetPeers or SetQueueBytes.
 	Receiver Receiver
 	// Logger logs connection events. Default: none.
 	Logger *slog.Logger
@@ -59,6 +60,7 @@ type TCPOptions struct {
 	dialTimeout            time.Duration // time limit for connecting, and again for the greeting; default: 1 s
 	writeTimeout           time.Duration // time limit for one write (about 1 MiB, or one larger message); default: 5 s
 	minBackoff, maxBackoff time.Duration // range of the delay after a failed dial; default: 50 ms to 500 ms
+	guestTimeout           time.Duration // how long a guest is kept without a connection, at least; default: 1 minute
 }
 
 const queueMessages = 4096 // maximum number of messages in each queue
@@ -82,6 +84,7 @@ func (o TCPOptions) withDefaults() (TCPOptions, error) {
 	o.writeTimeout = cmp.Or(o.writeTimeout, 5*time.Second)
 	o.minBackoff = cmp.Or(o.minBackoff, 50*time.Millisecond)
 	o.maxBackoff = cmp.Or(o.maxBackoff, 500*time.Millisecond)
+	o.guestTimeout = cmp.Or(o.guestTimeout, time.Minute)
 	return o, nil
 }
 
@@ -92,9 +95,8 @@ func (o TCPOptions) withDefaults() (TCPOptions, error) {
 // goroutine. Close ends these goroutines and all calls of Serve.
 type TCP struct {
 	opts  TCPOptions
-	local net.Addr         // the source address for dialling, or nil to let the system choose
-	links map[uint64]*link // keyed by node number, like peers; neither map changes after NewTCP
-	peers map[uint64]*peer
+	local net.Addr // the source address for dialling, or nil to let the system choose
+	links linkSet
 	self  queue
 	// refused logs refused connections. It is rate-limited, because a refused peer keeps trying.
 	refused *slog.Logger
@@ -112,6 +114,9 @@ type peer struct {
 	up    bool       // true if OnUp was called more recently than OnDown
 	last  process    // the process that conns belong to; zero if there are none
 	conns map[*peerConn]bool
+	// recent is set if there has been a connection since the last call of wasIdle.
+	recent  bool
+	dropped bool // no further connections are accepted
 }
 
 // process identifies one incarnation of a peer.
@@ -125,6 +130,7 @@ func (p process) compare(other process) int {
 type peerConn struct {
 	net.Conn
 	process
+	link    *link
 	dialled bool
 }
 
@@ -134,7 +140,7 @@ func NewTCP(o TCPOptions) (*TCP, error) {
 	if err != nil {
 		return nil, err
 	}
-	t := &TCP{opts: o, links: make(map[uint64]*link), peers: make(map[uint64]*peer), self: newQueue(o.QueueBytes, queueMessages)}
+	t := &TCP{opts: o, self: newQueue(o.QueueBytes, queueMessages)}
 	t.refused = loglimit.New(o.Logger)
 	if o.LocalHost != "" {
 		ip, err := net.ResolveIPAddr("ip", o.LocalHost)
@@ -144,20 +150,12 @@ func NewTCP(o TCPOptions) (*TCP, error) {
 		t.local = &net.TCPAddr{IP: ip.IP, Zone: ip.Zone}
 	}
 	t.ctx, t.cancel = context.WithCancel(context.Background())
+	t.links.queueBytes = o.QueueBytes
+	peers := make(map[uint64]Peer)
 	for node, addr := range o.Peers {
-		if node == nodeOf(o.ID) {
-			continue
-		}
-		l := &link{t: t, node: node, route: route{addr: addr}, queue: newQueue(o.QueueBytes, queueMessages), kickc: make(chan struct{}, 1), tried: make(chan struct{})}
-		if o.PlannedPort != nil {
-			l.route.planned = func() int { return o.PlannedPort(node) }
-		}
-		t.links[node] = l
-		t.peers[node] = &peer{conns: make(map[*peerConn]bool)}
+		peers[node] = Peer{Name: o.Names[node], Addr: addr}
 	}
-	for _, l := range t.links {
-		t.wg.Go(func() { l.run(t.ctx) })
-	}
+	t.SetPeers(peers)
 	t.wg.Go(t.runSelf)
 	return t, nil
 }
@@ -166,7 +164,7 @@ func NewTCP(o TCPOptions) (*TCP, error) {
 func (t *TCP) Send(to uint64, m Message) {
 	if to == t.opts.ID {
 		t.self.put(to, m)
-	} else if l := t.links[nodeOf(to)]; l != nil {
+	} else if l := t.links.all()[nodeOf(to)]; l != nil {
 		l.queue.put(to, m)
 	}
 }
@@ -174,11 +172,7 @@ func (t *TCP) Send(to uint64, m Message) {
 // Dropped returns the number of messages that were dropped because a queue was full or a peer
 // was not connected.
 func (t *TCP) Dropped() uint64 {
-	n := t.self.drops()
-	for _, l := range t.links {
-		n += l.queue.drops()
-	}
-	return n
+	return t.self.drops() + t.links.drops()
 }
 
 // runSelf delivers the messages that this node sends to itself.
@@ -202,14 +196,10 @@ func (t *TCP) runSelf() {
 // Serve receives messages on a connection that a peer has dialled. When the connection ends, Serve
 // closes it and returns. The caller must not have read anything from the connection.
 func (t *TCP) Serve(conn net.Conn) {
-	t.mu.Lock()
-	if t.closed {
-		t.mu.Unlock()
+	if !t.enter() {
 		_ = conn.Close()
 		return
 	}
-	t.wg.Add(1)
-	t.mu.Unlock()
 	defer t.wg.Done()
 	defer conn.Close()
 	stop := context.AfterFunc(t.ctx, func() { _ = conn.Close() })
@@ -223,9 +213,19 @@ func (t *TCP) Serve(conn net.Conn) {
 	}
 	err = t.receive(pc)
 	t.ended(pc)
-	if t.ctx.Err() == nil && !errors.Is(err, io.EOF) {
+	if t.ctx.Err() == nil && !errors.Is(err, io.EOF) && t.links.all()[nodeOf(pc.peer)] == pc.link {
 		t.log(slog.LevelInfo, "a peer's connection was lost", "peer", t.name(pc.peer), "err", err)
 	}
+}
+
+// enter reports whether the transport is still open. If so, Close waits for a call of t.wg.Done.
+func (t *TCP) enter() bool {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	if !t.closed {
+		t.wg.Add(1)
+	}
+	return !t.closed
 }
 
 // greeted reads the greeting and answers it.
@@ -240,6 +240,11 @@ func (t *TCP) greeted(conn net.Conn) (*peerConn, error) {
 	}
 	pc := &peerConn{Conn: key.Greeted(conn), process: process{g.from, g.Incarnation}}
 	a, reason := t.judge(g)
+	if a.verdict == welcome {
+		if pc.link = t.linkTo(g); pc.link == nil {
+			a.verdict = unknownPeer
+		}
+	}
 	if a.verdict == welcome && !t.connected(pc) {
 		a.verdict = oldIncarnation
 		if t.ctx.Err() != nil {
@@ -255,9 +260,8 @@ func (t *TCP) greeted(conn net.Conn) (*peerConn, error) {
 		return nil, fmt.Errorf("transport: answer node %s: %w", t.name(g.from), err)
 	}
 	_ = conn.SetDeadline(time.Time{})
-	l := t.links[nodeOf(g.from)]
-	l.route.cameFrom(conn.RemoteAddr(), g.Ports.Peer)
-	l.kick()
+	pc.link.route.cameFrom(conn.RemoteAddr(), g.Ports.Peer)
+	pc.link.kick()
 	return pc, nil
 }
 
@@ -279,10 +283,19 @@ func (t *TCP) judge(g greeting) (a answer, reason string) {
 		a.verdict = otherCluster
 	case nodeOf(g.ID) != nodeOf(t.opts.ID):
 		a.verdict = otherNode
-	case t.links[nodeOf(g.from)] == nil:
+	case nodeOf(g.from) == 0 || nodeOf(g.from) == nodeOf(t.opts.ID):
 		a.verdict = unknownPeer
 	default:
 		a.Hello = t.hello(g.from)
+		if a.Recovery != g.Recovery {
+			t.opts.Receiver.OnRecovery(g.from, g.Recovery)
+			a.Hello, a.verdict = Hello{Incarnation: t.opts.Incarnation, Recovery: a.Recovery}, otherRecovery
+			break
+		}
+		if t.links.all()[nodeOf(g.from)] == nil && a.ID <= g.from && g.addr() == "" {
+			a.Hello, a.verdict = Hello{Incarnation: t.opts.Incarnation}, unknownPeer
+			break
+		}
 		if err := t.opts.Receiver.Accept(g.from, g.Hello); err != nil {
 			a.verdict, reason = declined, err.Error()
 		}
@@ -309,6 +322,8 @@ func refusal(v verdict) string {
 		return "the same node has connected from a later start"
 	case replaced:
 		return "its folder was replaced by a newer one"
+	case otherRecovery:
+		return recoveryRefusal
 	}
 	return "this node is shutting down"
 }
@@ -338,7 +353,7 @@ func (t *TCP) receive(conn *peerConn) error {
 // such an attempt, a reachable peer reports what it knows about this node (see Known). So unless
 // ctx ended first, Receiver.Accept has seen all these reports when Greet returns.
 func (t *TCP) Greet(ctx context.Context) {
-	for _, l := range t.links {
+	for _, l := range t.links.all() {
 		select {
 		case <-l.tried:
 		case <-ctx.Done():
@@ -351,24 +366,29 @@ func (t *TCP) Greet(ctx context.Context) {
 // used. If the peer now has a newer folder or a later incarnation, its earlier connections are
 // closed, because the process that they belonged to has ended.
 func (t *TCP) connected(c *peerConn) bool {
-	p := t.peers[nodeOf(c.peer)]
+	p := &c.link.peer
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	order := c.compare(p.last)
-	if t.ctx.Err() != nil || order < 0 {
+	if t.ctx.Err() != nil || p.dropped || order < 0 {
 		return false
 	}
 	if order > 0 {
-		for old := range p.conns {
-			_ = old.Close()
-		}
-		clear(p.conns)
-		t.notify(p.last.peer, p, false)
+		t.disconnectLocked(p)
 		p.last = c.process
 	}
-	p.conns[c] = true
+	p.conns[c], p.recent = true, true
 	t.notify(c.peer, p, true)
 	return true
+}
+
+// disconnectLocked closes all connections with a peer.
+func (t *TCP) disconnectLocked(p *peer) {
+	for c := range p.conns {
+		_ = c.Close()
+	}
+	clear(p.conns)
+	t.notify(p.last.peer, p, false)
 }
 
 // ended closes and removes a connection. If this node did not cause the end of the connection, the
@@ -381,7 +401,7 @@ func (t *TCP) connected(c *peerConn) bool {
 // no accepted connection.
 func (t *TCP) ended(c *peerConn) {
 	_ = c.Close()
-	p := t.peers[nodeOf(c.peer)]
+	p := &c.link.peer
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if !p.conns[c] {
@@ -418,8 +438,8 @@ func (t *TCP) notify(id uint64, p *peer, up bool) {
 
 // name returns a node's name for logs and errors.
 func (t *TCP) name(id uint64) string {
-	if name := t.opts.Names[nodeOf(id)]; name != "" {
-		return name
+	if l := t.links.all()[nodeOf(id)]; l != nil && *l.name.Load() != "" {
+		return *l.name.Load()
 	}
 	return strconv.FormatUint(id, 10)
 }

@@ -430,7 +430,7 @@ func TestPeerReconnectsBeforeItsOldConnectionEnds(t *testing.T) {
 	a := start(t, listen(t, "127.0.0.1"), TCPOptions{ID: 1, Peers: map[uint64]string{2: gone.Addr().String()}})
 	accept := func() *peerConn {
 		conn, _ := net.Pipe()
-		c := &peerConn{Conn: conn, process: process{2, 1}}
+		c := &peerConn{link: a.links.all()[2], Conn: conn, process: process{2, 1}}
 		if !a.connected(c) {
 			t.Fatal("the peer was refused")
 		}
@@ -484,11 +484,11 @@ func TestBlockedPeer(t *testing.T) {
 	for a.Dropped() == 0 {
 		a.Send(2, Message{Kind: KindRequests, Body: body})
 	}
-	a.links[2].queue.mu.Lock()
-	if n := a.links[2].queue.bytes; n > 1<<20 {
+	a.links.all()[2].queue.mu.Lock()
+	if n := a.links.all()[2].queue.bytes; n > 1<<20 {
 		t.Errorf("%d bytes are queued", n)
 	}
-	a.links[2].queue.mu.Unlock()
+	a.links.all()[2].queue.mu.Unlock()
 	for len(a.statec) == 0 { // fill the kernel's buffers (several megabytes) until a write blocks
 		a.Send(2, Message{Kind: KindRequests, Body: body})
 	}
@@ -632,13 +632,13 @@ func TestLinksWithAKey(t *testing.T) {
 				t.Fatalf("message %d is different", i)
 			}
 		}
-		b.peers[1].mu.Lock()
-		for c := range b.peers[1].conns {
+		b.links.all()[1].peer.mu.Lock()
+		for c := range b.links.all()[1].peer.conns {
 			if _, plain := c.Conn.(*net.TCPConn); plain != local {
 				t.Errorf("inside one machine: %v, plain text: %v", local, plain)
 			}
 		}
-		b.peers[1].mu.Unlock()
+		b.links.all()[1].peer.mu.Unlock()
 		a.stop()
 		b.stop()
 	}

@@ -8,7 +8,8 @@
 // transporttest can also delay, reorder and duplicate messages.
 //
 // The type TCP is the transport used in production. It has two connections with each peer, one for
-// each direction. Each connection is dialled by the node that sends on it.
+// each direction. Each connection is dialled by the node that sends on it. The peers can change
+// while it runs; see TCP.SetPeers.
 //
 // Each peer has a goroutine that sends its queue, and one that detects the end of that connection.
 // runSelf delivers the node's messages to itself, and each accepted connection is read in Serve.
@@ -142,6 +143,9 @@ type Receiver struct {
 	// refused. Accept is called even if the peer has already refused the connection because this
 	// node's folder was replaced, so that this node learns of the replacement.
 	Accept func(peer uint64, h Hello) error
+	// OnRecovery is called instead of Accept, on both sides, if the two nodes have different values
+	// of Hello.Recovery. The connection is refused.
+	OnRecovery func(peer, theirs uint64)
 }
 
 // WithDefaults returns a copy of r in which each nil callback is replaced by a function that does
@@ -158,6 +162,9 @@ func (r Receiver) WithDefaults() Receiver {
 	}
 	if r.OnFirst == nil {
 		r.OnFirst = func(_, _ uint64) {}
+	}
+	if r.OnRecovery == nil {
+		r.OnRecovery = func(_, _ uint64) {}
 	}
 	if r.Hello == nil {
 		r.Hello = func(uint64) Hello { return Hello{} }

@@ -216,6 +216,24 @@ func (e *MemNode) Greet() {
 	}
 }
 
+// Drop ends the connections with a peer, as TCP.SetPeers does for a node that is no longer listed.
+// The peer notices it and dials again, so the two exchange greetings once more.
+func (e *MemNode) Drop(peer uint64) {
+	n, other := e.net, e.net.node(peer)
+	if other == nil || other == e {
+		return
+	}
+	delete(e.met, other)
+	delete(other.met, e)
+	e.down(peer)
+	n.opts.Schedule(n.delay(), func() {
+		if other.linked[e.id] == e {
+			other.down(e.id)
+		}
+		n.connect(other, e)
+	})
+}
+
 // connected calls OnUp. If an earlier incarnation of the peer is still connected, it calls OnDown
 // first.
 func (e *MemNode) connected(peer *MemNode) {
@@ -345,9 +363,15 @@ func (n *Mem) meet(from, to *MemNode) bool {
 	if !from.up {
 		return false
 	}
+	greeting, answer := from.hello(to.id), to.hello(from.id)
+	if greeting.Recovery != answer.Recovery {
+		to.recv.OnRecovery(from.id, greeting.Recovery)
+		from.recv.OnRecovery(to.id, answer.Recovery)
+		return false
+	}
 	// Both receive the other's greeting, even if one of them refuses.
-	a := to.recv.Accept(from.id, from.hello(to.id))
-	b := from.recv.Accept(to.id, to.hello(from.id))
+	a := to.recv.Accept(from.id, greeting)
+	b := from.recv.Accept(to.id, answer)
 	if a != nil || b != nil {
 		return false
 	}

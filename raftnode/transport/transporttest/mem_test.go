@@ -200,3 +200,21 @@ func TestMemSharesNoMemory(t *testing.T) {
 		t.Errorf("%v", got)
 	}
 }
+
+func TestMemNodeIsAddedAndDropped(t *testing.T) {
+	n := newNetwork(1, MemFaults{})
+	added := n.attach(7)
+	n.v.run()
+	n.trace = nil
+	added.Send(1, transport.Message{Kind: transport.KindNack, Body: []byte("new")})
+	n.v.run()
+	greeted := 0
+	added.recv.Accept = func(uint64, transport.Hello) error { greeted++; return fmt.Errorf("removed") }
+	n.nodes[0].Drop(7)
+	n.v.run()
+	for i, want := range []string{"7->1 new", "1 sees 7 down", "7 sees 1 down"} {
+		if len(n.trace) != 3 || !strings.HasSuffix(n.trace[i], want) || greeted != 1 {
+			t.Fatalf("%q, and %d greetings after the drop", n.trace, greeted)
+		}
+	}
+}
