@@ -8,8 +8,9 @@
 //   - Reference, which gives the cluster's time as one node knows it, together with the
 //     maximum error of that time (eps). Both are in microseconds. Reference compares clocks by
 //     exchanging probes, each of which yields four timestamps (probe.go). It keeps the most
-//     accurate reading of each peer (estimate.go), and uses the median clock (ensemble.go). The
-//     node's own clock is steered gradually towards the machine's wall clock (steer.go).
+//     accurate reading of each peer (estimate.go), and uses the median clock (ensemble.go) of
+//     the voters, which can change (voters.go). The node's own clock is steered gradually
+//     towards the machine's wall clock (steer.go).
 //   - Stamper, a hybrid logical clock: it turns reference time into timestamps that
 //     always increase.
 //   - Lamport, the logical clock whose value is part of every stamp.

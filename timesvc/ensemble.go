@@ -50,9 +50,11 @@ const (
 //
 // It is not safe for concurrent use.
 type ensemble struct {
-	peers []peerClock // indexed by voter; the node's own entry is unused
-	self  int
-	ahead []bool // for each voter, whether its clock is ignored for being more than MaxEps ahead
+	peers  []peerClock // indexed by node; the node's own entry is unused
+	self   int
+	ahead  []bool         // for each node, whether its clock is ignored for being more than MaxEps ahead
+	voters []int          // indexes into peers
+	former []formerVoters // oldest first
 
 	// The reference is this node's clock plus the correction corr. The field at is the time of the
 	// last update, which is the last call of advance. While synchronised, corr changes by at most
@@ -72,8 +74,13 @@ type ensemble struct {
 	los, his []int64 // scratch space for the method order
 }
 
-func newEnsemble(voters, self int, now int64) *ensemble {
-	return &ensemble{at: now, began: now, peers: make([]peerClock, voters), self: self, ahead: make([]bool, voters), within: unknown, observed: unknown, state: Unsyncd}
+// newEnsemble returns an ensemble in which all nodes vote.
+func newEnsemble(nodes, self int, now int64) *ensemble {
+	e := &ensemble{at: now, began: now, peers: make([]peerClock, nodes), self: self, ahead: make([]bool, nodes), within: unknown, observed: unknown, state: Unsyncd}
+	for v := range nodes {
+		e.voters = append(e.voters, v)
+	}
+	return e
 }
 
 // forget drops the readings of a peer whose clock has restarted.
@@ -95,7 +102,7 @@ func (e *ensemble) offset(voter int, now int64) interval {
 	switch {
 	case voter == e.self:
 		return interval{}
-	case e.peers[voter].distrusted:
+	case voter == gone || e.peers[voter].distrusted:
 		return unknown
 	}
 	return e.peers[voter].offset(now)
@@ -106,7 +113,7 @@ func (e *ensemble) offset(voter int, now int64) interval {
 // upper limit on that clock's offset.
 func (e *ensemble) medianOffset(now int64) interval {
 	clear(e.ahead)
-	i := e.order(now)
+	i := e.order(e.voters, now)
 	if !i.known() {
 		return i
 	}
@@ -117,7 +124,7 @@ func (e *ensemble) medianOffset(now int64) interval {
 		}
 	}
 	if again {
-		return e.order(now)
+		return e.order(e.voters, now)
 	}
 	return i
 }
@@ -125,11 +132,11 @@ func (e *ensemble) medianOffset(now int64) interval {
 // order returns the interval that contains the median clock's offset. Each clock's offset is known
 // only as an interval, so the result runs from the median of their lower ends to the median of
 // their upper ends.
-func (e *ensemble) order(now int64) interval {
+func (e *ensemble) order(voters []int, now int64) interval {
 	e.los, e.his = e.los[:0], e.his[:0]
-	for v := range e.peers {
+	for _, v := range voters {
 		o := e.offset(v, now)
-		if e.ahead[v] {
+		if o.known() && e.ahead[v] {
 			o.hi = unknown.hi // the clock is ahead, but how far is not trusted
 		}
 		e.los, e.his = append(e.los, o.lo), append(e.his, o.hi)
@@ -219,18 +226,21 @@ func (e *ensemble) slew(guess, passed int64) {
 
 func (e *ensemble) synced(guess, eps int64) (int64, int64) {
 	e.state, e.why = Synchronised, ""
-	if e.fresh() < len(e.peers)/2+1 {
+	if e.fresh() < len(e.voters)/2+1 {
 		e.state = Holdover
 	}
-	if len(e.peers) > 1 {
+	if !e.alone() {
 		e.fit.add(reading{offset: guess, half: eps, at: e.at})
 	}
-	return e.corr, eps
+	return e.corr, e.coverFormer(eps)
 }
+
+// alone reports whether this node is the only voter.
+func (e *ensemble) alone() bool { return len(e.voters) == 1 && e.voters[0] == e.self }
 
 // missing reports whether some voter's clock was never read.
 func (e *ensemble) missing() bool {
-	for v := range e.peers {
+	for _, v := range e.voters {
 		if v != e.self && e.peers[v].readings == 0 {
 			return true
 		}
@@ -242,10 +252,10 @@ func (e *ensemble) missing() bool {
 // corr.
 func (e *ensemble) distance(corr int64) int64 { return max(e.within.hi-corr, corr-e.within.lo) }
 
-// fresh counts the usable clocks that were read recently, including this node's.
+// fresh counts the voters whose clocks are usable and were read recently.
 func (e *ensemble) fresh() int {
 	n := 0
-	for v := range e.peers {
+	for _, v := range e.voters {
 		if e.peerState(v) == PeerOK {
 			n++
 		}
@@ -274,7 +284,7 @@ func (e *ensemble) peerState(v int) string {
 // together with the distrusted ones.
 func (e *ensemble) contradicted() bool {
 	known, distrusted := 0, 0
-	for v := range e.peers {
+	for _, v := range e.voters {
 		switch {
 		case v == e.self || e.peers[v].have && !e.peers[v].distrusted:
 			known++
@@ -282,7 +292,7 @@ func (e *ensemble) contradicted() bool {
 			distrusted++
 		}
 	}
-	majority := len(e.peers)/2 + 1
+	majority := len(e.voters)/2 + 1
 	return known < majority && known+distrusted >= majority
 }
 
@@ -290,7 +300,7 @@ func (e *ensemble) unknownWhy() string {
 	switch {
 	case e.contradicted():
 		return "the readings of the other nodes' clocks are inconsistent: a clock drifts by more than 500 ppm, or jumped"
-	case slices.Contains(e.ahead, true):
+	case slices.ContainsFunc(e.voters, func(v int) bool { return e.ahead[v] }):
 		return "a clock is more than 500 ms ahead of the others, and too few others are available to decide which is correct"
 	case e.ever:
 		return e.why

@@ -28,14 +28,15 @@ const (
 type ReferenceOptions struct {
 	Clock       Clock
 	Self        uint64        // this node's number
-	Voters      []uint64      // the numbers of all nodes
+	Voters      []uint64      // the numbers of the nodes whose clocks make the reference
+	Others      []uint64      // the numbers of all other nodes; see Reference.SetNodes
 	Incarnation uint64        // identifies this start of the node; each start has a new clock
 	TestClock   bool          // set if the clock simulates an error (see Skew); probes tell the peers so
 	Nonce       func() uint64 // returns the nonce of a request; default: random
 }
 
 // Reference is the cluster's reference time as one node knows it: the median of the voters' clocks.
-// The node measures the other voters' clocks by exchanging probes with them.
+// The node measures the other nodes' clocks by exchanging probes with them.
 //
 // The node's own clock starts with the wall clock and advances with Clock.Raw. To stay close to the
 // wall clock, it runs faster or slower by at most SteerPPM. So it follows a time daemon's gradual
@@ -46,15 +47,16 @@ type ReferenceOptions struct {
 // then calls Request and sends the packet. It passes the packets that it receives to Receive. A
 // Reference is safe for concurrent use.
 type Reference struct {
-	o     ReferenceOptions
-	base  int64         // wall clock at the start, nanoseconds since 1970
-	raw   time.Duration // raw clock at the same moment
-	index map[uint64]int
+	o    ReferenceOptions
+	base int64         // wall clock at the start, nanoseconds since 1970
+	raw  time.Duration // raw clock at the same moment
 
 	mu      sync.Mutex  // guards everything below; no other lock is taken while it is held
 	codec   *probeCodec // nil without a key
 	ens     *ensemble
-	peers   []prober // one for each voter, in the order of o.Voters
+	nodes   []uint64       // the numbers of the voters and the others, including this node
+	index   map[uint64]int // the position of each number in nodes
+	peers   []prober       // in the order of nodes
 	epoch   uint32
 	steer   steering
 	lamport uint64
@@ -90,26 +92,19 @@ type request struct {
 
 // NewReference returns a Reference whose own clock starts at the wall clock.
 func NewReference(o ReferenceOptions) (*Reference, error) {
-	self := slices.Index(o.Voters, o.Self)
-	switch {
-	case o.Clock == nil:
+	if o.Clock == nil {
 		return nil, errors.New("timesvc: a Reference needs a Clock")
-	case self < 0:
-		return nil, errors.New("timesvc: a Reference needs to be one of its voters")
 	}
 	if o.Nonce == nil {
 		o.Nonce = drawNonce
 	}
-	r := &Reference{
-		o: o, index: make(map[uint64]int),
-		peers: make([]prober, len(o.Voters)),
-	}
-	for i, v := range o.Voters {
-		r.index[v] = i
-	}
+	r := &Reference{o: o}
 	r.anchor()
 	r.stamped = r.base
-	r.ens = newEnsemble(len(o.Voters), self, r.base)
+	r.ens = newEnsemble(0, 0, r.base)
+	if err := r.setNodesLocked(o.Voters, o.Others); err != nil {
+		return nil, err
+	}
 	return r, nil
 }
 
@@ -183,7 +178,7 @@ func (r *Reference) nowLocked(local int64) (us, eps int64) {
 	}
 	us = max(us, r.last)
 	r.last = us
-	if len(r.o.Voters) == 1 {
+	if eps == 0 && r.ens.alone() {
 		return us, 0
 	}
 	return us, (eps + nsPerUS) / nsPerUS // rounded up
@@ -227,7 +222,7 @@ func (r *Reference) NextRequest() time.Duration {
 	}
 	now, next := r.localLocked(), int64(time.Second)
 	for i := range r.peers {
-		if r.o.Voters[i] != r.o.Self {
+		if r.nodes[i] != r.o.Self {
 			next = min(next, max(r.peers[i].next-now, 0))
 		}
 	}
@@ -246,12 +241,12 @@ func (r *Reference) Request(dst []byte) (to uint64, packet []byte, ok bool) {
 	now := r.localLocked()
 	for i := range r.peers {
 		p := &r.peers[i]
-		if r.o.Voters[i] == r.o.Self || p.next > now {
+		if r.nodes[i] == r.o.Self || p.next > now {
 			continue
 		}
 		p.next = r.nextTickLocked(now, r.intervalLocked(p, now))
 		p.silent++
-		to = r.o.Voters[i]
+		to = r.nodes[i]
 		q := r.newProbe(probeRequest, to, now)
 		q.nonce = r.o.Nonce()
 		packet = r.codec.seal(dst, &q)
@@ -304,6 +299,8 @@ type News struct {
 	// Contradicts is the number of the sender, if the packet gave a reading of its clock that
 	// contradicts the earlier readings. Otherwise it is 0.
 	Contradicts uint64
+	// Due is set if a request has become due earlier than NextRequest said.
+	Due bool
 }
 
 // Receive processes a packet; at is its arrival time on Clock.Raw. If the packet needs a response,
@@ -330,11 +327,12 @@ func (r *Reference) Receive(dst, packet []byte, at time.Duration) (response []by
 	if q.incarnation != p.incarnation || q.epoch != p.epoch {
 		r.ens.forget(i)
 		*p = prober{connected: p.connected, incarnation: q.incarnation, epoch: q.epoch, out: p.out}
+		news.Due = true
 	}
 	p.peerReport = peerReport{heard: true, eps: q.eps, flags: q.flags, lamport: q.lamport}
 	if q.kind == probeRequest {
 		if p.silent >= maxUnanswered {
-			p.silent, p.next = 0, 0 // the peer is reachable again
+			p.silent, p.next, news.Due = 0, 0, true // the peer is reachable again
 		}
 		a := r.newProbe(probeResponse, q.from, r.localLocked())
 		a.nonce = q.nonce
@@ -395,101 +393,4 @@ func (r *Reference) NoteLamport(n uint64) {
 	if n = min(n, MaxLamport); n > r.lamport {
 		r.lamport, r.stamped = n, r.localLocked()
 	}
-}
-
-// Status describes the cluster's clocks as this node sees them.
-type Status struct {
-	State State
-	// Why is the reason if the node is not synchronised.
-	Why string
-	// Now is the reference time, Eps its maximum error, both in microseconds.
-	Now, Eps int64
-	// Offset is how far this node's own clock is ahead of the reference, in microseconds. Drift is
-	// how much faster that clock runs than the reference, in parts per million. Drift is valid only
-	// if DriftKnown is set, which takes a few seconds after the start.
-	Offset     int64
-	Drift      float64
-	DriftKnown bool
-	Lamport    uint64
-	TestClock  bool
-	// Steps counts the jumps of the reference after the first synchronisation. Ignored counts
-	// malformed and unauthenticated packets.
-	Steps   int
-	Ignored uint64
-	Peers   []PeerStatus // in the order of the voters, without this node
-}
-
-// PeerStatus describes another node's clock as this node sees it.
-type PeerStatus struct {
-	ID uint64
-	// State is one of PeerOK, PeerUnknown, PeerSilent, PeerDistrusted, PeerAhead.
-	State string
-	// Offset is how far the peer's clock is ahead of the reference, in microseconds, with the
-	// maximum error Bound. Known is false before the first reading.
-	Known         bool
-	Offset, Bound int64
-	Drift         float64 // how much faster the peer's clock runs than the reference, in parts per million
-	DriftKnown    bool
-	// Reading and Age describe the most accurate measurement of the peer's clock. Reading is its
-	// maximum error at the time when it was taken, and Age is how long ago that was.
-	Reading, Age time.Duration
-	// Heard reports whether the peer has sent a probe. The fields below are its last report.
-	Heard         bool
-	Eps           int64
-	ReportedState State
-	Lamport       uint64
-	TestClock     bool
-	// Says equals ReportedState.
-	//
-	// Deprecated: Use ReportedState.
-	Says State
-}
-
-// Status returns the current state.
-func (r *Reference) Status() Status {
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	local := r.localLocked()
-	us, eps := r.nowLocked(local)
-	e := r.ens
-	s := Status{
-		State: e.state, Why: e.why, Now: us, Eps: eps, Offset: -e.corr / nsPerUS, Drift: -e.fit.ppm, DriftKnown: e.fit.ok,
-		Lamport: r.lamport, TestClock: r.o.TestClock, Steps: e.steps, Ignored: r.ignored,
-	}
-	if len(r.peers) == 1 {
-		s.DriftKnown = true
-	}
-	for i := range r.peers {
-		if i != e.self {
-			s.Peers = append(s.Peers, r.peerLocked(i, eps))
-		}
-	}
-	return s
-}
-
-func (r *Reference) peerLocked(i int, eps int64) PeerStatus {
-	p, c := &r.peers[i], &r.ens.peers[i]
-	s := PeerStatus{ID: r.o.Voters[i], State: r.ens.peerState(i), Heard: p.heard, Eps: p.eps, Lamport: p.lamport,
-		TestClock: p.flags&flagTestClock != 0, ReportedState: Unsyncd}
-	switch {
-	case p.flags&flagSynchronised != 0:
-		s.ReportedState = Synchronised
-	case p.flags&flagHoldover != 0:
-		s.ReportedState = Holdover
-	}
-	s.Says = s.ReportedState
-	if !c.have {
-		return s
-	}
-	at, guess := c.offset(r.ens.at), c.estimate(r.ens.at)
-	s.Known, s.Offset = true, (guess-r.ens.corr)/nsPerUS
-	s.Bound = (max(at.hi-guess, guess-at.lo) + nsPerUS) / nsPerUS
-	if eps >= 0 {
-		s.Bound += eps
-	}
-	drift, ok := c.drift()
-	s.Drift, s.DriftKnown = drift-r.ens.fit.ppm, ok && r.ens.fit.ok
-	s.Reading = time.Duration(c.best.half)
-	s.Age = time.Duration(max(r.ens.at-c.best.at, 0))
-	return s
 }
