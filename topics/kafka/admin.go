@@ -22,7 +22,7 @@ func (c *conn) createTopics(ctx context.Context, req *kmsg.CreateTopicsRequest) 
 		out.Topic = want.Topic
 		t, err := c.createTopic(ctx, want, req.ValidateOnly)
 		if out.ErrorCode, out.ErrorMessage = c.problem(err); err == nil {
-			out.NumPartitions, out.ReplicationFactor = int32(t.Spec.Partitions), int16(len(c.backend.Brokers()))
+			out.NumPartitions, out.ReplicationFactor = int32(t.Spec.Partitions), int16(c.replicationFactor())
 			if stored, ok := c.backend.Topic(t.Name); ok {
 				out.TopicID = topicID(stored)
 			}
@@ -33,6 +33,17 @@ func (c *conn) createTopics(ctx context.Context, req *kmsg.CreateTopicsRequest) 
 		resp.Topics = append(resp.Topics, out)
 	}
 	return resp
+}
+
+// replicationFactor returns the number of copies of every partition, once all nodes have joined or
+// left.
+func (s *Server) replicationFactor() (copies int) {
+	for _, b := range s.backend.Brokers() {
+		if !b.Leaving {
+			copies++
+		}
+	}
+	return copies
 }
 
 // createTopic creates a topic. It sets the topic's deletionPolicy to Delete, so that Kafka clients
@@ -50,7 +61,7 @@ func (c *conn) createTopic(ctx context.Context, want kmsg.CreateTopicsRequestTop
 	exists := errorf(topicAlreadyExists, "topic %s already exists", t.Name)
 	// Every topic is stored on all nodes, so any replication factor up to the number of nodes is
 	// satisfied, and is accepted.
-	switch replicas, nodes := int(want.ReplicationFactor), len(c.backend.Brokers()); {
+	switch replicas, nodes := int(want.ReplicationFactor), c.replicationFactor(); {
 	case wire.CheckNewTopicName(t.Name) != nil:
 		return nil, errorf(invalidTopic, "%s", wire.CheckNewTopicName(t.Name).Text)
 	case t.Name == offsetsTopic.Name:

@@ -76,7 +76,7 @@ func (s *Server) fixedConfigs() []config {
 		fixed("cleanup.policy", "delete", kmsg.ConfigTypeList),
 		fixed("compression.type", "producer", kmsg.ConfigTypeString),
 		fixed("message.timestamp.type", "CreateTime", kmsg.ConfigTypeString),
-		fixed("min.insync.replicas", strconv.Itoa(len(s.backend.Brokers())/2+1), kmsg.ConfigTypeInt),
+		fixed("min.insync.replicas", strconv.Itoa(s.replicationFactor()/2+1), kmsg.ConfigTypeInt),
 	}
 }
 

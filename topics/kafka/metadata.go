@@ -1,6 +1,7 @@
 package kafka
 
 import (
+	"cmp"
 	"context"
 	"encoding/binary"
 	"io"
@@ -90,34 +91,44 @@ func (s *Server) catchUp(ctx context.Context, group uint64) bool {
 type view struct {
 	leaders []backend.Leadership // by raft group
 	up      []Broker             // the nodes that clients should connect to
-	// replicas has the ids of all nodes, online those of the reachable nodes, and offline the rest.
+	// replicas has the ids of all nodes, online those of the reachable nodes that are not still
+	// copying, and offline those of the unreachable ones.
 	replicas, online, offline []int32
 	controller                int32
 }
 
 func (c *conn) view() view {
-	v := view{controller: int32(c.o.Node), offline: []int32{}}
+	v, all := view{offline: []int32{}}, c.brokers()
 	for group := range uint64(c.o.Shards) + 1 {
-		v.leaders = append(v.leaders, c.backend.Leadership(group))
-	}
-	if node := v.leaders[backend.Catalogue].Node; node != 0 {
-		v.controller = int32(node)
+		l := c.backend.Leadership(group)
+		if !slices.ContainsFunc(all, func(b Broker) bool { return b.ID == l.Node }) {
+			l.Node = 0 // clients cannot use a leader without its address
+		}
+		v.leaders = append(v.leaders, l)
 	}
 	// If this node knows no leader of the catalogue, it may itself be cut off while the other nodes
 	// are fine. It then lists all nodes as brokers, because clients forget the brokers that are not
 	// listed.
 	cutOff := v.leaders[backend.Catalogue].Node == 0
-	for _, b := range c.brokers() {
+	// Clients ask any broker for metadata, but a node that is joining or leaving does not know the
+	// leaders of all groups. So it is listed only while it leads, or if there is no other choice.
+	settled := slices.ContainsFunc(all, func(b Broker) bool { return b.Up && !b.Joining && !b.Leaving })
+	for _, b := range all {
 		v.replicas = append(v.replicas, int32(b.ID))
-		online := b.Up || slices.ContainsFunc(v.leaders, func(l backend.Leadership) bool { return l.Node == b.ID })
-		if online || cutOff {
+		leads := slices.ContainsFunc(v.leaders, func(l backend.Leadership) bool { return l.Node == b.ID })
+		if leads || (b.Up || cutOff) && !(settled && (b.Joining || b.Leaving)) {
 			v.up = append(v.up, b)
 		}
-		if online {
+		switch {
+		case leads || b.Up && !b.Joining:
 			v.online = append(v.online, int32(b.ID))
-		} else {
+		case !b.Up:
 			v.offline = append(v.offline, int32(b.ID))
 		}
+	}
+	v.controller = int32(cmp.Or(v.leaders[backend.Catalogue].Node, c.o.Node))
+	if len(v.up) > 0 && !slices.ContainsFunc(v.up, func(b Broker) bool { return int32(b.ID) == v.controller }) {
+		v.controller = int32(v.up[0].ID)
 	}
 	return v
 }

@@ -37,7 +37,7 @@ type Backend interface {
 	SeekClientTime(s topics.Stream, ms uint64) (offset uint64, err error)
 	// DeleteMessages removes a partition's messages below an offset.
 	DeleteMessages(ctx context.Context, s topics.Stream, offset uint64) error
-	// Brokers returns all nodes of the cluster, in the order of their ids.
+	// Brokers returns the current nodes of the cluster, in the order of their ids, which may have gaps.
 	Brokers() []Broker
 }
 
@@ -49,6 +49,8 @@ type Broker struct {
 	// Advertised is set if the user has chosen Host and Port with kafkaAdvertise.
 	Advertised bool
 	Up         bool // true if the broker is this node, or if this node is connected to it
+	// Joining is set while the node copies its replicas, and Leaving while it hands them over.
+	Joining, Leaving bool
 }
 
 // Shared is what the Kafka port shares with the node's other client ports: the memory budgets and
