@@ -39,6 +39,7 @@ type cluster struct {
 	chosen  map[GroupID][]chosen // the entries that at least one node has applied; entry 1 is at position 0
 	changed map[GroupID]uint64   // index of the last entry that changed the group's configuration
 	done    map[string]bool      // proposals that at least one node has applied
+	imposed uint64               // entries up to this index were committed by TakeOver, without a majority
 	elected int
 	sends   map[raftpb.MessageType]int
 	spy     func(Message) // called for each message sent, if set
@@ -411,7 +412,7 @@ func (c *cluster) checkApply(n *node, a Apply, e Entry) {
 	// A configuration change and the entries after it may be committed together, by a majority of
 	// the voters from before the change. So a majority of either the current or the previous
 	// configuration is enough.
-	if conf := n.confs[a.Group]; !c.onMajority(a.Group, e, conf[0]) && !c.onMajority(a.Group, e, conf[1]) {
+	if conf := n.confs[a.Group]; e.Index > c.imposed && !c.onMajority(a.Group, e, conf[0]) && !c.onMajority(a.Group, e, conf[1]) {
 		c.t.Fatalf("D1: group %s: entry %d is applied but not on the disks of a majority of %v", a.Group, e.Index, conf[0])
 	}
 	c.chosen[a.Group] = append(all, got)
