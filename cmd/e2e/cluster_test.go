@@ -350,10 +350,10 @@ func (c *cluster) addresses(names ...string) []string {
 	return addresses
 }
 
-// client returns a client that tries the named nodes in the order given.
+// client returns a client that tries the named nodes in the order given, and no others.
 func (c *cluster) client(o client.Options, names ...string) *client.Client {
 	c.t.Helper()
-	o.Nodes, o.Clock = c.addresses(names...), clock
+	o.Nodes, o.OnlyNodes, o.Clock = c.addresses(names...), true, clock
 	cl, err := client.New(o)
 	if err != nil {
 		c.t.Fatal(err)
