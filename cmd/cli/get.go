@@ -36,8 +36,8 @@ the oldest of them. In a partition without a committed offset, all messages coun
 With -w it prints a new row for every change until Ctrl-C, and reconnects if the
 controller restarts.
 
-With --nodes it asks the nodes instead of a controller. They know no labels and no events,
-and of the cluster's spec only the nodes and the shards.`,
+With --nodes it asks the nodes instead of a controller. There are no labels or events then,
+and the cluster's spec has only the nodes and the shards.`,
 		Example: `  wiberctl get nodes
   wiberctl get node n2 -o yaml
   wiberctl get nodes -w
