@@ -130,15 +130,15 @@ func (n *Node) fields(x *coder) {
 	x.bytes(n.UID[:])
 }
 
-// Enter is the body of an Enter command. If a node was not running when the cluster was formed,
-// this command later records the uid of the node's folder.
+// Enter is the body of an Enter command. It records the uid of the folder of a node that was added
+// later, or was not running when the cluster was formed.
 type Enter struct {
 	Name string
 	UID  [16]byte
 }
 
 // NewEnter returns the request that records a node's uid. It is refused with
-// Conflict if the name is unknown or already has another uid.
+// Conflict if the name is unknown, was removed, or already has another uid.
 func NewEnter(e Enter) Request { return Request{Kind: KindEnter, Body: encode(&e)} }
 
 func (e *Enter) fields(x *coder) {

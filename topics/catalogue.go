@@ -16,7 +16,7 @@ type Catalogue struct {
 	machine
 	info    ClusterInfo
 	formed  bool
-	nodes   []Node // in the order of the Form command, but with current uids and raft ids
+	layout  Layout
 	nextUID uint64
 	byName  map[string]*topicRecord // unlike byUID, this has no deleted topics
 	byUID   map[uint64]*topicRecord
@@ -80,9 +80,9 @@ func (c *Catalogue) execute(e *Entry, cmd *Command, r *Result) {
 	case KindForm:
 		c.form(cmd, r)
 	case KindEnter:
-		c.enter(cmd, r)
+		c.enter(e, cmd, r)
 	case KindReplace:
-		c.replace(cmd, r)
+		c.replace(e, cmd, r)
 	case KindCreate, KindPut:
 		c.put(e, cmd, r)
 	case KindDelete:
@@ -97,6 +97,12 @@ func (c *Catalogue) execute(e *Entry, cmd *Command, r *Result) {
 		c.confirm(cmd, r)
 	case KindLevel:
 		c.raised(cmd, r)
+	case KindLayout:
+		c.changeLayout(e, cmd, r)
+	case KindPlace:
+		c.place(e, cmd, r)
+	case KindMoved:
+		c.moved(e, cmd, r)
 	default:
 		r.Code = Malformed
 	}
@@ -111,31 +117,32 @@ func (c *Catalogue) form(cmd *Command, r *Result) {
 	default:
 		c.info = f.ClusterInfo
 		c.formed = true
-		c.nodes = f.Nodes
+		c.layout = Layout{Nodes: f.Nodes, Founders: uint32(len(f.Nodes))}
 		r.Effect, r.Count = Created, uint32(len(f.Nodes))
 	}
 }
 
-func (c *Catalogue) enter(cmd *Command, r *Result) {
+func (c *Catalogue) enter(e *Entry, cmd *Command, r *Result) {
 	var n Enter
 	if !cmd.read(&n, r) || n.UID == ([16]byte{}) {
 		r.Code = Malformed
 		return
 	}
-	i := slices.IndexFunc(c.nodes, func(have Node) bool { return have.Name == n.Name })
+	i := slices.IndexFunc(c.layout.Nodes, func(have Node) bool { return have.Name == n.Name })
 	switch {
 	case !c.formed:
 		r.Code = NotFormed
-	case i < 0:
+	case i < 0 || c.layout.Nodes[i].State == NodeRemoved:
 		r.Code = Conflict
-	case c.nodes[i].UID == n.UID:
-		r.Offset = c.nodes[i].RaftID
-	case c.nodes[i].UID != [16]byte{}:
+	case c.layout.Nodes[i].UID == n.UID:
+		r.Offset = c.layout.Nodes[i].RaftID
+	case c.layout.Nodes[i].UID != [16]byte{}:
 		r.Code = Conflict
 	default:
-		c.nodes = slices.Clone(c.nodes) // callers of Nodes may still hold the old slice
-		c.nodes[i].UID = n.UID
-		r.Effect, r.Offset = Configured, c.nodes[i].RaftID
+		c.layout.Nodes = slices.Clone(c.layout.Nodes) // callers of Nodes may still hold the old slice
+		c.layout.Nodes[i].UID = n.UID
+		c.layout.changed(e.Index)
+		r.Effect, r.Offset = Configured, c.layout.Nodes[i].RaftID
 	}
 }
 
@@ -143,25 +150,26 @@ func (c *Catalogue) enter(cmd *Command, r *Result) {
 // raftnode.Replacement.
 const replacement = 1 << 16
 
-func (c *Catalogue) replace(cmd *Command, r *Result) {
+func (c *Catalogue) replace(e *Entry, cmd *Command, r *Result) {
 	var p Replace
 	if !cmd.read(&p, r) || p.From == ([16]byte{}) || p.To == ([16]byte{}) {
 		r.Code = Malformed
 		return
 	}
-	i := slices.IndexFunc(c.nodes, func(have Node) bool { return have.Name == p.Name })
+	i := slices.IndexFunc(c.layout.Nodes, func(have Node) bool { return have.Name == p.Name })
 	switch {
 	case !c.formed:
 		r.Code = NotFormed
-	case i >= 0 && c.nodes[i].UID == p.To:
-		r.Offset = c.nodes[i].RaftID
-	case i < 0 || c.nodes[i].UID != p.From:
+	case i >= 0 && c.layout.Nodes[i].UID == p.To:
+		r.Offset = c.layout.Nodes[i].RaftID
+	case i < 0 || c.layout.Nodes[i].UID != p.From:
 		r.Code = Conflict
 	default:
-		c.nodes = slices.Clone(c.nodes) // callers of Nodes may still hold the old slice
-		c.nodes[i].UID = p.To
-		c.nodes[i].RaftID += replacement
-		r.Effect, r.Offset = Configured, c.nodes[i].RaftID
+		c.layout.Nodes = slices.Clone(c.layout.Nodes) // callers of Nodes may still hold the old slice
+		c.layout.Nodes[i].UID = p.To
+		c.layout.Nodes[i].RaftID += replacement
+		c.layout.changed(e.Index)
+		r.Effect, r.Offset = Configured, c.layout.Nodes[i].RaftID
 	}
 }
 
@@ -290,9 +298,9 @@ func (c *Catalogue) Version() uint64 { return c.applied }
 // cluster is not formed yet.
 func (c *Catalogue) Cluster() (ClusterInfo, bool) { return c.info, c.formed }
 
-// Nodes returns the nodes in the order in which the Form command listed them, with their current
-// uids and raft ids.
-func (c *Catalogue) Nodes() []Node { return c.nodes }
+// Nodes returns the nodes in the order of their numbers, with their current uids and raft ids. It
+// includes nodes that are joining or leaving, or were removed.
+func (c *Catalogue) Nodes() []Node { return c.layout.Nodes }
 
 // Len returns the number of topics.
 func (c *Catalogue) Len() int { return len(c.byName) }

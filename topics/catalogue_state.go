@@ -10,6 +10,9 @@ import (
 // Checkpoint copies what has changed since the last checkpoint; see Broker.Checkpoint.
 func (c *Catalogue) Checkpoint() *Checkpoint {
 	p := c.checkpoint(c)
+	if c.layout.Revision > 0 {
+		p.add(stateLayout, &c.layout)
+	}
 	changed := c.changed
 	c.changed = nil
 	p.deferred = append(p.deferred, func() {
@@ -29,7 +32,9 @@ func (c *Catalogue) meta(x *coder) {
 	x.bytes(c.info.ID[:])
 	x.u32(&c.info.Shards)
 	x.u64(&c.nextUID, &c.elapsed)
-	repeated(x, &c.nodes, maxNodes, (*Node).fields)
+	if repeated(x, &c.layout.Nodes, maxNodes, (*Node).fields); x.decoding {
+		c.layout.Founders = uint32(len(c.layout.Nodes)) // unless a record of the layout follows
+	}
 	if c.formed && (c.info.Shards == 0 || c.info.Shards > maxShards) {
 		x.fail()
 	}
@@ -66,6 +71,10 @@ func (c *Catalogue) sortPending() {
 }
 
 func (c *Catalogue) restoreRecord(r *restoring) {
+	if r.kind == stateLayout {
+		r.read(&c.layout)
+		return
+	}
 	t := &topicRecord{settings: &settings{}}
 	if r.kind != stateTopic || !r.read(t) {
 		r.key.fail()

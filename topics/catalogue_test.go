@@ -77,7 +77,7 @@ func TestOnlyTheFirstFormIsValid(t *testing.T) {
 	if r := g.catalogue(NewEnter(Enter{Name: "n1", UID: [16]byte{1}}))[0]; r.Code != NotFormed {
 		t.Fatalf("%+v", r)
 	}
-	form := Form{ClusterInfo: ClusterInfo{ID: [16]byte{7}, Shards: 4}, Nodes: []Node{{"n1", 1, [16]byte{1}}, {"n2", 2, [16]byte{}}}}
+	form := Form{ClusterInfo: ClusterInfo{ID: [16]byte{7}, Shards: 4}, Nodes: []Node{{Name: "n1", RaftID: 1, UID: [16]byte{1}}, {Name: "n2", RaftID: 2, UID: [16]byte{}}}}
 	if r := g.catalogue(NewForm(form))[0]; r.Effect != Created {
 		t.Fatalf("%+v", r)
 	}
@@ -115,7 +115,7 @@ func TestReplacedFolderGetsTheNextRaftID(t *testing.T) {
 	if r := g.catalogue(NewReplace(Replace{"n2", uid(2), uid(3)}))[0]; r.Code != NotFormed {
 		t.Fatalf("%+v", r)
 	}
-	g.catalogue(NewForm(Form{ClusterInfo: ClusterInfo{ID: uid(7), Shards: 4}, Nodes: []Node{{"n1", 1, uid(1)}, {"n2", 2, uid(2)}, {"n3", 3, uid(0)}}}))
+	g.catalogue(NewForm(Form{ClusterInfo: ClusterInfo{ID: uid(7), Shards: 4}, Nodes: []Node{{Name: "n1", RaftID: 1, UID: uid(1)}, {Name: "n2", RaftID: 2, UID: uid(2)}, {Name: "n3", RaftID: 3, UID: uid(0)}}}))
 	before := c.Nodes()
 	next := raftnode.Replacement(2)
 	for _, step := range []struct {
@@ -139,7 +139,7 @@ func TestReplacedFolderGetsTheNextRaftID(t *testing.T) {
 			t.Errorf("%s: %+v", step.name, r)
 		}
 	}
-	want := []Node{{"n1", 1, uid(1)}, {"n2", raftnode.Replacement(next), uid(13)}, {"n3", 3, uid(0)}}
+	want := []Node{{Name: "n1", RaftID: 1, UID: uid(1)}, {Name: "n2", RaftID: raftnode.Replacement(next), UID: uid(13)}, {Name: "n3", RaftID: 3, UID: uid(0)}}
 	if !slices.Equal(c.Nodes(), want) || before[1].RaftID != 2 {
 		t.Errorf("%+v; before: %+v", c.Nodes(), before)
 	}

@@ -27,6 +27,8 @@ const (
 	KindSkip      Kind = 9
 	KindTrim      Kind = 10
 	KindGroup     Kind = 11
+	KindAssign    Kind = 12 // also in the catalogue
+	KindSettled   Kind = 13 // also in the catalogue
 
 	KindForm    Kind = 16
 	KindEnter   Kind = 17
@@ -37,6 +39,9 @@ const (
 	KindConfirm Kind = 22
 	KindReplace Kind = 23
 	KindLevel   Kind = 24
+	KindLayout  Kind = 25
+	KindPlace   Kind = 26
+	KindMoved   Kind = 27
 )
 
 // repeatsStamp reports whether commands of this kind reuse the timestamp of the previous command.

@@ -53,7 +53,7 @@ func goldenEntry(t testing.TB) []byte {
 	add(KindPublish, NewPublish(Publish{UID: 5, Partition: 1, ClientTime: true, Follows: true, Batch: once}, 0, 0).Body)
 	add(KindGroup, NewGroupChange(GroupChange{Name: "billing", Term: 1, Membership: &Membership{3, 2, []byte("members")},
 		Offsets: []Committed{{stream(5, 1), 17, 4, "note"}}}).Body)
-	add(KindForm, NewForm(Form{ClusterInfo{[16]byte{9}, 4}, []Node{{"n1", 1, [16]byte{1}}, {"n2", 2, [16]byte{}}}}).Body)
+	add(KindForm, NewForm(Form{ClusterInfo{[16]byte{9}, 4}, []Node{{Name: "n1", RaftID: 1, UID: [16]byte{1}}, {Name: "n2", RaftID: 2, UID: [16]byte{}}}}).Body)
 	add(KindEnter, NewEnter(Enter{"n2", [16]byte{2}}).Body)
 	add(KindCreate, NewCreate(TopicChange{Name: "orders", Spec: DefaultSpec, SetAnnotations: true, Annotations: []Annotation{PublishAnnotation}}).Body)
 	add(KindPut, NewPut(TopicChange{Name: "orders", Spec: Spec{3, Retention{1, 2, 3}, 4, 5, true}}).Body)

@@ -510,7 +510,7 @@ func (l *Leader) prepare(f *forming, from ForwardingSession, r *Request) {
 			f.command(KindDrop, from, r.Sequence, 0, r.Body)
 			return
 		}
-	case KindTrim, KindGroup: // not checked here, because Apply checks their bodies
+	case KindTrim, KindGroup, KindAssign, KindSettled: // not checked here, because Apply checks their bodies
 		f.command(r.Kind, from, r.Sequence, 0, r.Body)
 		return
 	case KindConfigure:

@@ -22,10 +22,14 @@ var levels = [...]Formats{
 	1: {Entry: 9, State: 8, NodeFile: 1},
 	2: {Entry: 10, State: 9, NodeFile: 2},
 	3: {Entry: 11, State: 10, NodeFile: 3},
+	4: {Entry: 12, State: 11, NodeFile: 4},
 }
 
 // kindLevels has the level that introduced a kind of command, if that is not level 1.
-var kindLevels = [256]Level{KindLevel: 2}
+var kindLevels = [256]Level{
+	KindLevel:  2,
+	KindLayout: LayoutLevel, KindPlace: LayoutLevel, KindMoved: LayoutLevel, KindAssign: LayoutLevel, KindSettled: LayoutLevel,
+}
 
 // HighestLevel returns the highest level that this program supports.
 func HighestLevel() Level { return Level(len(levels) - 1) }

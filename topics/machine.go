@@ -58,6 +58,7 @@ type machine struct {
 	sessions map[uint64]*session // by raft id
 	synced   map[uint64]*Replica // by raft id
 	lineage  lineage
+	assigned Assignment
 	saved    bool            // a checkpoint was taken, or the state was restored from one
 	removed  map[uint64]bool // replicas whose state was dropped since the last checkpoint
 
@@ -186,6 +187,10 @@ func (m *machine) command(e *Entry, level Level, c *Command, s state) {
 		r.Code = Disorder
 	case c.Kind.Level() > level: // the result of a program that does not know the kind
 		r.Code = Malformed
+	case c.Kind == KindAssign:
+		m.assigned.assign(c, r)
+	case c.Kind == KindSettled:
+		m.assigned.settle(c, r)
 	default:
 		s.execute(e, c, r)
 	}

@@ -25,6 +25,8 @@ const (
 	stateCommitted = 12
 	stateLevel     = 13
 	stateLineage   = 14
+	stateAssigned  = 15
+	stateLayout    = 16
 )
 
 // resultKeyBytes is the size of the key of a stateResult.
@@ -172,6 +174,9 @@ func (m *machine) checkpoint(s state) *Checkpoint {
 		c.add(stateLineage, l)
 		l.unsaved = false
 	}
+	if m.assigned.Version > 0 {
+		c.add(stateAssigned, &m.assigned)
+	}
 	for id := range m.removed {
 		if m.sessions[id] == nil {
 			c.delete(stateSession, &session{ForwardingSession: ForwardingSession{RaftID: id}})
@@ -264,6 +269,8 @@ func (m *machine) restoreRecord(r *restoring, s state) {
 		r.read(levelRecord{&m.level})
 	case stateLineage:
 		r.read(&m.lineage)
+	case stateAssigned:
+		r.read(&m.assigned)
 	case stateSession:
 		o := &session{}
 		r.read(o)

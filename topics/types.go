@@ -173,11 +173,14 @@ type Topic struct {
 // Stream returns one of the topic's partitions.
 func (t *Topic) Stream(partition uint32) Stream { return stream(t.UID, partition) }
 
-// Node is a node of the cluster. UID is zero if the node has never run.
+// Node is a node of the cluster. UID is zero if the node has never run, or was removed.
 type Node struct {
 	Name   string
 	RaftID uint64
 	UID    [16]byte
+	// State and Address are not part of a Form command.
+	State   NodeState
+	Address Address
 }
 
 // ClusterInfo has the properties of a cluster that never change.
