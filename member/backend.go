@@ -105,6 +105,9 @@ func (b nodeBackend) NotReady() (reasons []string) {
 	if b.n.readOnly != "" {
 		return []string{b.n.readOnly}
 	}
+	if b.HasLeft() {
+		return []string{"the node is leaving the cluster"}
+	}
 	if b.n.exit.draining.Load() {
 		reasons = append(reasons, "the node is draining")
 	}
@@ -121,6 +124,9 @@ func (b nodeBackend) NotReady() (reasons []string) {
 	}
 	if !b.cat.IsFormed() {
 		reasons = append(reasons, "the catalogue has not been initialised yet")
+	}
+	if j := b.n.joining(); j != nil {
+		reasons = append([]string{fmt.Sprintf("joining, %d%% copied", j.Percent)}, reasons...)
 	}
 	if r := b.n.replacement(); r != nil {
 		if r.Waiting != "" {
@@ -146,11 +152,11 @@ func behind(g raftnode.GroupStatus, reported uint64) string {
 // Status implements backend.Node.
 func (b nodeBackend) Status() nodestatus.Status {
 	s := nodestatus.Status{Node: b.n.o.Node, Cluster: b.n.o.Cluster.Name, Version: b.n.o.Version, Incarnation: b.n.identity().Start.Count(),
-		StartNumber: uint64(b.n.identity().Start), Process: b.n.processStatus(), Replacement: b.n.replacement()}
+		StartNumber: uint64(b.n.identity().Start), Process: b.n.processStatus(), Replacement: b.n.replacement(), Join: b.n.joining()}
 	if b.Engine == nil {
 		return s
 	}
-	s.Level = int(b.Engine.Level())
+	s.Level, s.Layout = int(b.Engine.Level()), new(b.Layout())
 	for _, g := range b.Engine.Status() {
 		chain, applied := b.Chain(g.Group)
 		status := nodestatus.Group{ID: g.Group.String(), Role: g.Role.String(), Leader: b.nodeName(g.Leader),
@@ -193,7 +199,7 @@ func (b nodeBackend) Status() nodestatus.Status {
 // running, because its open files may be the last copy of the data.
 func (n *node) removedFolder() nodestatus.Problem {
 	advice := "run wiberctl backup DIR now"
-	if replaceable(len(n.o.Cluster.Spec.Nodes)) {
+	if n.mayReplace() {
 		advice = fmt.Sprintf("run wiberctl restart %s, and it gets a new copy from the others; if other nodes report this too, first run wiberctl backup DIR", n.o.Node)
 	}
 	return nodestatus.Problem{Reason: v1alpha1.EventDataDamaged, File: lockName,

@@ -39,7 +39,8 @@ type PeerInfo struct {
 //
 //   - If a peer already belongs to the cluster, this node joins with the raft id that is reserved
 //     for this node's name. But if the cluster knows that name with another uid, this node has lost
-//     its data. It then asks to rejoin as a new replica with another raft id.
+//     its data. It then asks to rejoin as a new replica with another raft id. If the cluster's
+//     layout does not list the name, this node waits until it does.
 //   - A new cluster is formed when all nodes in BootstrapConfig.Forming have responded that their
 //     folders are empty. The first node of that list makes the decision, and the other nodes learn
 //     the decision from that node's responses.
@@ -51,6 +52,7 @@ type Bootstrap struct {
 	lost    map[string]error    // for each peer that does not respond, the last error
 	decided *Membership
 	refused error
+	formed  *Membership // the newest one that a peer has reported
 
 	replaces UID // this node's old uid, if it has to be replaced
 	// refusals holds each peer's reason for not replacing this node, or "" if the peer has agreed.
@@ -62,7 +64,7 @@ type BootstrapConfig struct {
 	Self    Identity // this node's identity on disk; it must have no Member yet, or be retired
 	Cluster string
 	Shards  int
-	Forming []string // the nodes that must all respond before a new cluster is formed
+	Forming []string // the nodes that must all respond before a new cluster is formed; nil: never form one
 	All     []string // all configured nodes; they get the raft ids 1, 2, … in this order
 	// NewID returns a random cluster id.
 	NewID func() string
@@ -135,8 +137,14 @@ func (b *Bootstrap) Err() error { return b.refused }
 
 // Waiting returns what the node is waiting for.
 func (b *Bootstrap) Waiting() string {
-	if b.Replaced() {
-		return "waiting to rejoin: " + b.waitingForReplacement()
+	switch {
+	case b.unwanted():
+		return fmt.Sprintf("waiting to be added: cluster %q has %s, but not %s; apply a manifest that lists it (without a controller: wiberctl apply -f FILE --nodes HOST:PORT)",
+			b.c.Cluster, names(wanted(b.formed.Nodes)), b.c.Self.Node)
+	case b.Replaced():
+		return "waiting to rejoin: " + b.waitingForAcceptance()
+	case b.formed != nil || len(b.c.Forming) == 0:
+		return "waiting to join: " + b.waitingForAcceptance()
 	}
 	var names []string
 	for _, name := range b.c.Forming {
@@ -150,13 +158,31 @@ func (b *Bootstrap) Waiting() string {
 	return "waiting for " + b.withKeys(names) + " to form or join the cluster"
 }
 
-func (b *Bootstrap) waitingForReplacement() string {
+// unwanted reports whether the cluster exists, and its layout does not list this node.
+func (b *Bootstrap) unwanted() bool {
+	if b.formed == nil {
+		return false
+	}
+	me, ok := b.formed.byName(b.c.Self.Node)
+	return !ok || !me.State.Wanted()
+}
+
+// adding reports whether this node is to become a new part of a cluster, as far as it knows.
+func (b *Bootstrap) adding() bool {
+	if b.formed == nil {
+		return len(b.c.Forming) == 0 && !b.Replaced()
+	}
+	me, ok := b.formed.byName(b.c.Self.Node)
+	return !ok || me.State != topics.NodeMember
+}
+
+func (b *Bootstrap) waitingForAcceptance() string {
 	refusals := slices.Sorted(maps.Values(b.refusals))
 	silent := slices.Sorted(maps.Keys(b.lost))
 	switch {
 	case len(refusals) > 0 && refusals[0] != "":
 		return strings.Join(slices.Compact(refusals), "; ")
-	case len(refusals) == 0 && len(silent) > 0:
+	case len(refusals) == 0 && len(silent) > 0 && (b.formed == nil || b.Replaced()):
 		return "no response from " + b.withKeys(silent)
 	}
 	return "the cluster has not accepted it yet"
@@ -177,19 +203,21 @@ func (b *Bootstrap) withKeys(names []string) string {
 // join decides whether the node joins the cluster of a peer.
 func (b *Bootstrap) join(peer string, a PeerInfo) {
 	m := a.Member
+	if b.formed == nil || m.Index >= b.formed.Index {
+		b.formed = m
+	}
 	me, ok := m.byName(b.c.Self.Node)
 	switch {
-	case !ok:
-		b.refuse("cluster %q was formed from %s, without %s; adding a node to a formed cluster is not supported yet", b.c.Cluster, names(m.Nodes), b.c.Self.Node)
 	case m.Shards != b.c.Shards:
 		b.refuse("cluster %q was formed with shards: %d, but the file has shards: %d; the number of shards cannot be changed", b.c.Cluster, m.Shards, b.c.Shards)
+	case !ok || m.Index < b.formed.Index || !me.State.Wanted() && me.UID != b.c.Self.nextUID():
 	case me.UID == "":
-		// This node was stopped when the cluster was formed, so the cluster does not know its uid
-		// yet. Keep waiting: the peer writes this node's uid into the catalogue, and a later
+		// This node is new, or was stopped when the cluster was formed, so the cluster does not know
+		// its uid yet. Keep waiting: the peer writes this node's uid into the catalogue, and a later
 		// response will contain that uid.
 	case me.UID == b.c.Self.nextUID() || planted.Bug == planted.ErasedAccepted:
 		b.decided = m
-	case !replaceable(len(b.c.All)):
+	case !m.canReplace(me):
 		b.refused = (&LostError{fmt.Sprintf("the folder of %s is empty or not the original one, but %s reports that %s ran before with uid %s", b.c.Self.Node, peer, b.c.Self.Node, me.UID)}).refusal()
 	default:
 		b.replaces, b.refusals[peer] = me.UID, a.Refused
@@ -199,7 +227,7 @@ func (b *Bootstrap) join(peer string, a PeerInfo) {
 // form decides to form a cluster if this node is the first in the Forming list, and all other nodes
 // of the list have responded that their folders are empty.
 func (b *Bootstrap) form() {
-	if b.decided != nil || b.refused != nil || b.Replaced() || len(b.c.Forming) == 0 {
+	if b.decided != nil || b.refused != nil || b.formed != nil || b.Replaced() || len(b.c.Forming) == 0 {
 		return
 	}
 	if b.c.Forming[0] != b.c.Self.Node || len(b.answers) < len(b.c.Forming)-1 {
@@ -231,6 +259,10 @@ func (b *Bootstrap) form() {
 
 func (b *Bootstrap) refuse(format string, args ...any) {
 	b.refused = &RefusedError{Reason: fmt.Sprintf(format, args...)}
+}
+
+func wanted(nodes []NodeIdentity) []NodeIdentity {
+	return slices.DeleteFunc(slices.Clone(nodes), func(n NodeIdentity) bool { return !n.State.Wanted() })
 }
 
 func names(nodes []NodeIdentity) string {

@@ -5,6 +5,8 @@ import (
 	"fmt"
 	"strings"
 	"testing"
+
+	"github.com/wiber/wiber/topics"
 )
 
 // folders simulates the bootstrap of several nodes, which start with empty folders and contact each
@@ -128,7 +130,7 @@ func TestD6ErasedFolderJoinsAsANewReplica(t *testing.T) {
 // what it is waiting for.
 func TestRetiredNodeWaitsForAMajority(t *testing.T) {
 	all := []string{"n1", "n2", "n3"}
-	member := &Membership{Shards: 4, Nodes: []NodeIdentity{{"n1", 1, "old"}, {"n2", 2, "u2"}, {"n3", 3, "u3"}}}
+	member := &Membership{Shards: 4, Nodes: []NodeIdentity{{Name: "n1", RaftID: 1, UID: "old"}, {Name: "n2", RaftID: 2, UID: "u2"}, {Name: "n3", RaftID: 3, UID: "u3"}}}
 	b := NewBootstrap(BootstrapConfig{Self: Identity{Node: "n1", UID: "old", Member: member, Replacement: &Replacement{UID: "new"}},
 		Cluster: "demo", Shards: 4, Forming: all, All: all, NewID: func() string { t.Fatal("a cluster is formed"); return "" }})
 	const waiting = "waiting to rejoin: "
@@ -239,12 +241,43 @@ func TestContradictorySettingsAreRefused(t *testing.T) {
 		{"another cluster answers", PeerInfo{Cluster: "prod", Node: "n2"}, `"prod"`},
 		{"another node answers", PeerInfo{Cluster: "demo", Node: "n3"}, "n3 responded"},
 		{"another number of shards", PeerInfo{Cluster: "demo", Node: "n2", Member: &Membership{Shards: 8, Nodes: []NodeIdentity{{Name: "n1"}}}}, "shards: 8"},
-		{"not in the list", PeerInfo{Cluster: "demo", Node: "n2", Member: &Membership{Shards: 4, Nodes: []NodeIdentity{{Name: "n2"}}}}, "without n1"},
 	} {
 		b := NewBootstrap(BootstrapConfig{Self: Identity{Node: "n1", UID: "u"}, Cluster: "demo", Shards: 4, Forming: w.order, All: w.order})
 		b.Handle("n2", c.answer)
 		if b.Err() == nil || !strings.Contains(b.Err().Error(), c.want) {
 			t.Errorf("%s: %v", c.name, b.Err())
 		}
+	}
+}
+
+func TestAddedNodeWaitsForTheLayoutAndFormsNoCluster(t *testing.T) {
+	all := []string{"n4", "n1"}
+	b := NewBootstrap(BootstrapConfig{Self: Identity{Node: "n4", UID: "u"}, Cluster: "demo", Shards: 4, Forming: all, All: all})
+	answer := func(index uint64, n4 ...NodeIdentity) string {
+		b.Handle("n1", PeerInfo{Cluster: "demo", Node: "n1", Member: &Membership{Shards: 4, Index: index, Nodes: append([]NodeIdentity{{Name: "n1", RaftID: 1}}, n4...)}})
+		if b.Err() != nil {
+			t.Fatal(b.Err())
+		}
+		if b.Decided() != nil {
+			return "joined"
+		}
+		return b.Waiting()
+	}
+	const unwanted = `waiting to be added: cluster "demo" has n1, but not n4`
+	for i, step := range []struct{ got, want string }{
+		{answer(0), unwanted},
+		{answer(5, NodeIdentity{Name: "n4", State: topics.NodeRemoved}), unwanted},
+		{answer(7, NodeIdentity{Name: "n4", State: topics.NodeJoining}), "waiting to join"},
+		{answer(3, NodeIdentity{Name: "n4", UID: "u"}), "waiting to join"}, // an outdated peer
+	} {
+		if !strings.HasPrefix(step.got, step.want) {
+			t.Errorf("step %d: %q, want %q", i, step.got, step.want)
+		}
+	}
+	if b.Handle("n1", PeerInfo{Cluster: "demo", Node: "n1", UID: "erased", Forming: all}); b.Decided() != nil {
+		t.Fatalf("the node has formed a second cluster: %+v", b.Decided())
+	}
+	if got := answer(8, NodeIdentity{Name: "n4", UID: "u", State: topics.NodeJoining}); got != "joined" {
+		t.Errorf("with its uid in the catalogue, the node is %s", got)
 	}
 }

@@ -46,6 +46,10 @@ func (e *Engine) ConfirmReplacement() bool {
 	if planted.Bug == planted.ReadyWhenVoting {
 		return !slices.ContainsFunc(e.Status(), func(g raftnode.GroupStatus) bool { return !slices.Contains(g.Voters, e.id) })
 	}
+	// Once the nodes have changed, a replacement is a move, which ends only when it is durable.
+	if l := (movingNode{e}).Layout(); e.layout().Origin().Revision > 0 {
+		return len(l.Moving) == 0 && slices.Contains(l.Target.Voters, e.id)
+	}
 	if !e.durablyReplaced(e.id) {
 		return false
 	}

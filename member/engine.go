@@ -12,6 +12,7 @@ import (
 	"github.com/wiber/wiber/member/internal/catalogue"
 	"github.com/wiber/wiber/member/internal/group"
 	"github.com/wiber/wiber/member/internal/layout"
+	"github.com/wiber/wiber/member/internal/move"
 	"github.com/wiber/wiber/member/internal/storage"
 	"github.com/wiber/wiber/raftnode"
 	"github.com/wiber/wiber/raftnode/transport"
@@ -40,7 +41,9 @@ type Engine struct {
 	current       atomic.Pointer[layout.Layout] // replaced under the lock of the catalogue's group
 	session       topics.ForwardingSession      // identifies this start of the node
 	log           *wal.WAL
+	followedLevel topics.Level // of the catalogue; guarded by the lock of its group
 	host          *raftnode.Host
+	mover         *move.Mover
 	groups        *group.Set
 	cat           *catalogue.Copy
 	publisher     publisher
@@ -72,8 +75,16 @@ type EngineConfig struct {
 	Wake func()
 	// WakeSettle tells the settle loop to call Settle. It must not block, and may be nil.
 	WakeSettle func()
-	Logger     *slog.Logger
+	// Changed is called when the result of Membership, the feature level or the voters of a group may
+	// have changed. It must not block or call the engine, and may be nil.
+	Changed func()
+	// ClockFits reports whether the clock of the node with a number has been read, and is within 500
+	// ms of the cluster's time. Other nodes are not added to groups. If it is nil, all clocks fit.
+	ClockFits func(number uint64) bool
+	Logger    *slog.Logger
 
+	// Nodes are those of the node's settings. Their addresses take precedence over those in Folder.
+	Nodes            []v1alpha1.NodeSpec
 	DedupIDs         uint64
 	AutoCreateTopics bool
 	// Retention applies to topics that set no limits of their own.
@@ -106,12 +117,15 @@ func NewEngine(c EngineConfig) (*Engine, error) {
 	if c.WakeSettle == nil {
 		c.WakeSettle = func() {}
 	}
+	if c.Changed == nil {
+		c.Changed = func() {}
+	}
 	e := &Engine{
 		c: c, id: id.raftID(), member: m, log: c.Log,
 		session: topics.ForwardingSession{RaftID: id.raftID(), Start: uint64(id.Start)},
 		limited: loglimit.New(c.Logger),
 	}
-	e.current.Store(m.layout())
+	e.current.Store(m.layout(c.Nodes...))
 	e.levels = newLevels(c, e.layout)
 	e.starts.peers = make(map[uint64]Start)
 	if err := e.startKeeper(); err != nil {
@@ -141,7 +155,7 @@ func NewEngine(c EngineConfig) (*Engine, error) {
 	if err != nil {
 		return nil, err
 	}
-	e.host = host
+	e.host, e.mover = host, move.New(movingNode{e}, host)
 	e.publishStatus()
 	return e, nil
 }
@@ -166,9 +180,9 @@ func (e *Engine) makeGroups() (err error) {
 		MayRaise:     func(r topics.Raise) bool { return e.levels.check(r) == nil },
 		CheckRead:    e.keeper.CheckDropped,
 		ReadFailed:   e.keeper.ReadFailed, LastFetched: e.keeper.LastFetched,
-		CatalogueChangedLocked: func(cat *topics.Catalogue) { e.current.Store(e.layout().With(cat.Nodes())) },
-		CatalogueApplied:       func(outcomes []topics.Outcome) { e.cat.Applied(outcomes) },
-		CatalogueReplaced:      func() { e.cat.Replaced() },
+		CatalogueChangedLocked: e.followCatalogueLocked, ConfChanged: c.Changed,
+		CatalogueApplied:  func(outcomes []topics.Outcome) { e.cat.Applied(outcomes) },
+		CatalogueReplaced: func() { e.cat.Replaced() },
 	})
 	return err
 }
@@ -201,10 +215,7 @@ func (e *Engine) Tick() {
 	if !e.c.ReadOnly {
 		e.starts.record(e.groups.Catalogue())
 		e.cat.Tick()
-		ids := e.cat.RaftIDs()
-		for _, g := range e.groups.All() {
-			e.host.Want(g.ID(), ids)
-		}
+		e.mover.Tick()
 		for _, id := range e.keeper.TakeUnserved() {
 			e.host.HandOver(id)
 		}
@@ -213,10 +224,10 @@ func (e *Engine) Tick() {
 	e.publishStatus()
 }
 
-// led reports whether all groups have a leader and the node is not draining. In that state, the
-// exact timing of ticks does not matter.
+// led reports whether all groups have a leader, no node is joining or leaving, and this one is not
+// draining. In that state, the exact timing of ticks does not matter.
 func (e *Engine) led() bool {
-	return !e.draining && !slices.ContainsFunc(e.Status(), func(g raftnode.GroupStatus) bool { return g.Leader == 0 })
+	return !e.draining && !e.mover.Busy() && !slices.ContainsFunc(e.Status(), func(g raftnode.GroupStatus) bool { return g.Leader == 0 })
 }
 
 // Step processes a raft message from another node. It returns an error if the message is invalid.
@@ -242,7 +253,11 @@ func (e *Engine) Step(m transport.Message) error {
 func (e *Engine) Appended() { e.host.Appended() }
 
 // Applied must be called when Apply has returned for the entries up to index.
-func (e *Engine) Applied(g raftnode.GroupID, index uint64) { e.host.Applied(g, index) }
+func (e *Engine) Applied(g raftnode.GroupID, index uint64) {
+	if e.host.Applied(g, index); !e.c.ReadOnly {
+		e.mover.Applied(g)
+	}
+}
 
 // Release sends the delayed messages that carry only a new commit index; see Work.Held.
 func (e *Engine) Release() { e.host.Release() }

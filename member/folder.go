@@ -15,6 +15,7 @@ import (
 	"github.com/wiber/wiber/member/internal/watchdog"
 	"github.com/wiber/wiber/raftnode/vfs"
 	"github.com/wiber/wiber/raftnode/wal"
+	"github.com/wiber/wiber/topics"
 	"github.com/wiber/wiber/topics/nodefile"
 	"github.com/wiber/wiber/topics/store"
 )
@@ -151,10 +152,36 @@ func (f *Folder) update(change func(*Identity)) error {
 // Join writes the node's membership to disk. If the folder is retired (its data is lost, and the
 // node rejoins as a new replica), Join first moves the folder's old files aside.
 func (f *Folder) Join(m *Membership) error {
+	// Older programs would take all nodes for founders.
+	if m.Revision > 0 {
+		if err := f.meta.Raise(topics.LayoutLevel); err != nil {
+			return err
+		}
+	}
 	if f.Identity().Retired() {
 		return f.replace(m)
 	}
 	return f.update(func(id *Identity) { id.Member = m })
+}
+
+// Remember stores a newer view of the cluster's nodes, for the next start. The raft id and the uid
+// of the folder's own node stay as they are.
+func (f *Folder) Remember(m *Membership) error {
+	id, next := f.Identity(), *m
+	own, _ := id.Member.byName(id.Node)
+	next.Nodes = slices.Clone(m.Nodes)
+	for i := range next.Nodes {
+		if n := &next.Nodes[i]; n.Name == own.Name {
+			n.RaftID, n.UID = own.RaftID, own.UID
+		}
+	}
+	if next.Revision == id.Member.Revision && slices.Equal(next.Nodes, id.Member.Nodes) {
+		return nil
+	}
+	if err := f.meta.Raise(topics.LayoutLevel); err != nil {
+		return err
+	}
+	return f.update(func(id *Identity) { id.Member = &next })
 }
 
 // CountStart chooses the start number (Identity.Start) for this run of the node, and writes the

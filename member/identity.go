@@ -2,6 +2,7 @@ package member
 
 import (
 	"errors"
+	"slices"
 
 	"github.com/wiber/wiber/manifests/v1alpha1"
 	"github.com/wiber/wiber/member/internal/layout"
@@ -19,7 +20,10 @@ type UID string
 type NodeIdentity struct {
 	Name   string `json:"name"`
 	RaftID uint64 `json:"raftId"`        // changes when the node's folder is replaced
-	UID    UID    `json:"uid,omitempty"` // empty if the node was stopped when the cluster was formed
+	UID    UID    `json:"uid,omitempty"` // empty if the node has not run yet, or was removed
+	// State and Address exist from feature level 4 on.
+	State   topics.NodeState `json:"state,omitempty"`
+	Address topics.Address   `json:"address,omitzero"`
 }
 
 // Membership describes the cluster that a folder belongs to. It is synced to disk before the node's
@@ -28,18 +32,42 @@ type Membership struct {
 	ClusterID string         `json:"clusterId"`
 	Cluster   string         `json:"cluster"`
 	Shards    int            `json:"shards"`
-	Nodes     []NodeIdentity `json:"nodes"` // in the order of the cluster file
+	Nodes     []NodeIdentity `json:"nodes"` // in the order of their numbers, including removed ones
 	// Level is the feature level with which the cluster was formed. It is 0 for level 1.
 	Level topics.Level `json:"level,omitempty"`
+	// Founders, Revision and Index are those of the topics.Layout that Nodes is a copy of. They are 0
+	// until the cluster's nodes are changed, and all of Nodes are then founders.
+	Founders int    `json:"founders,omitempty"`
+	Revision uint64 `json:"revision,omitempty"`
+	Index    uint64 `json:"index,omitempty"`
+}
+
+// Present returns the nodes that have not been removed.
+func (m *Membership) Present() []NodeIdentity {
+	return slices.DeleteFunc(slices.Clone(m.Nodes), func(n NodeIdentity) bool { return n.State == topics.NodeRemoved })
+}
+
+// canReplace reports whether the cluster can give a node a new replica in place of a lost one.
+func (m *Membership) canReplace(n NodeIdentity) bool {
+	voters := 0
+	for _, v := range m.Nodes {
+		if v.State == topics.NodeMember || v.State == topics.NodeLeaving {
+			voters++
+		}
+	}
+	return n.State == topics.NodeJoining || replaceable(voters)
 }
 
 // layout returns the layout that the folder knows without its catalogue.
-func (m *Membership) layout() *layout.Layout {
+func (m *Membership) layout(file ...v1alpha1.NodeSpec) *layout.Layout {
 	nodes := make([]layout.Node, len(m.Nodes))
 	for i, n := range m.Nodes {
-		nodes[i] = layout.Node{Name: n.Name, RaftID: n.RaftID, UID: string(n.UID)}
+		nodes[i] = layout.Node{Name: n.Name, RaftID: n.RaftID, UID: string(n.UID), State: n.State, Address: n.Address}
+		if j := slices.IndexFunc(file, func(s v1alpha1.NodeSpec) bool { return s.ID == n.Name }); j >= 0 {
+			nodes[i].Address = addressOf(file[j])
+		}
 	}
-	return layout.New(nodes, m.Shards)
+	return layout.From(layout.Origin{Founders: m.Founders, Revision: m.Revision, Index: m.Index}, nodes, m.Shards)
 }
 
 // byName returns the node with a name.
@@ -129,6 +157,12 @@ func (e *LostError) ExitCode() int { return v1alpha1.ExitNoRestart }
 func (e *LostError) refusal() error {
 	return &RefusedError{e.Reason + ": the node must not vote without the data that it has acknowledged, and the other nodes are no majority that could replace it; nothing was changed; " + restoreAdvice}
 }
+
+// supersededError is a LostError for a folder whose raft id the cluster has given up, because the
+// node was replaced or removed.
+type supersededError struct{ *LostError }
+
+func (e supersededError) Unwrap() error { return e.LostError }
 
 // replaceable reports whether a cluster of this size can replace a node, which requires that the
 // remaining nodes form a majority.

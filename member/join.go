@@ -7,12 +7,29 @@ import (
 	"net"
 	"slices"
 	"strings"
+	"sync"
 	"time"
 
 	"github.com/wiber/wiber/topics/nodestatus"
 )
 
-const joinInterval = 200 * time.Millisecond
+const (
+	joinInterval = 200 * time.Millisecond
+	// During its first hastyFor, a node asks its peers every hastyInterval. A node that is added to a
+	// running cluster needs two or three responses.
+	hastyInterval = 25 * time.Millisecond
+	hastyFor      = 2 * time.Second
+)
+
+// contact is a peer that a node asks while it joins. The name is empty if only the address is known.
+type contact struct{ name, addr string }
+
+// response is the outcome of asking a contact.
+type response struct {
+	contact
+	info PeerInfo
+	err  error
+}
 
 // join waits until the node has joined a cluster and the membership is stored in its folder. It
 // returns at once if that is already the case.
@@ -20,30 +37,25 @@ func (n *node) join(ctx context.Context) error {
 	if id := n.identity(); id.Member != nil && !id.Retired() {
 		return nil
 	}
-	forming := n.o.Bootstrap
-	if len(forming) == 0 {
-		forming = nodeIDs(n.o.Cluster, false)
+	if err := n.beginBootstrap(); err != nil {
+		return err
 	}
-	all := nodeIDs(n.o.Cluster, true)
-	for _, name := range forming {
-		if !slices.Contains(all, name) {
-			return &RefusedError{"--bootstrap names " + name + ", which is not in the file; its nodes are " + strings.Join(all, ", ")}
-		}
-	}
-	n.boot.mu.Lock()
-	n.boot.b = NewBootstrap(BootstrapConfig{Self: n.identity(), Cluster: n.o.Cluster.Name, Shards: n.o.Cluster.Spec.Shards,
-		Forming: forming, All: all, NewID: newID})
-	n.boot.mu.Unlock()
-	ticker := n.clock.NewTicker(joinInterval)
-	defer ticker.Stop()
-	logged := ""
+	var wg sync.WaitGroup
+	defer wg.Wait()
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	timer, began := n.clock.NewTimer(0), n.clock.Mono()
+	defer timer.Stop()
+	asking, responses := make(map[contact]bool), make(chan response)
+	logged, loggedAt := "", began
 	for {
 		done, waiting, err := n.joined()
 		if done || err != nil {
 			return err
 		}
-		if waiting != logged {
-			logged = waiting
+		// The first responses change the text several times.
+		if now := n.clock.Mono(); waiting != logged && (logged == "" || now-loggedAt >= joinInterval) {
+			logged, loggedAt = waiting, now
 			n.log.Info(waiting)
 		}
 		select {
@@ -51,10 +63,43 @@ func (n *node) join(ctx context.Context) error {
 			return context.Cause(ctx)
 		case <-n.exit.requested:
 			return errDrained
-		case <-ticker.C():
-			n.askPeers(ctx)
+		case r := <-responses:
+			delete(asking, r.contact)
+			n.handle(r)
+		case <-timer.C():
+			contacts, self := n.contacts()
+			for _, c := range contacts {
+				if !asking[c] { // a dead machine must not delay the next request to the others
+					asking[c] = true
+					wg.Go(func() { n.ask(ctx, c, self, responses) })
+				}
+			}
+			if n.clock.Mono()-began < hastyFor {
+				timer.Reset(hastyInterval)
+			} else {
+				timer.Reset(joinInterval)
+			}
 		}
 	}
+}
+
+func (n *node) beginBootstrap() error {
+	forming, all := n.o.Bootstrap, nodeIDs(n.o.Cluster, true)
+	for _, name := range forming {
+		if !slices.Contains(all, name) {
+			return &RefusedError{"--bootstrap names " + name + ", which is not in the file; its nodes are " + strings.Join(all, ", ")}
+		}
+	}
+	if len(n.o.Join) > 0 {
+		forming = nil
+	} else if len(forming) == 0 {
+		forming = nodeIDs(n.o.Cluster, false)
+	}
+	n.boot.mu.Lock()
+	defer n.boot.mu.Unlock()
+	n.boot.b = NewBootstrap(BootstrapConfig{Self: n.identity(), Cluster: n.o.Cluster.Name, Shards: n.o.Cluster.Spec.Shards,
+		Forming: forming, All: all, NewID: newID})
+	return nil
 }
 
 // joined checks whether the bootstrap has decided on the cluster's membership. If so, it writes the
@@ -85,28 +130,59 @@ func (n *node) joined() (done bool, waiting string, err error) {
 	return true, "", nil
 }
 
-// askPeers exchanges PeerInfo with each peer once, one after the other, and passes the answers to
-// the bootstrap. It contacts no peer while the disk lacks the space for a new replica.
-func (n *node) askPeers(ctx context.Context) {
+// contacts returns the peers to ask, and what to tell them. They are the nodes of the file, those
+// of Options.Join, and those that the folder or a response has named. There are none while the disk
+// lacks the space for a new replica.
+func (n *node) contacts() (contacts []contact, self PeerInfo) {
 	full := n.spaceForReplica()
 	n.boot.mu.Lock()
-	n.boot.full = full
-	peers, self := n.boot.b.Peers(), n.boot.b.Info()
-	n.boot.mu.Unlock()
-	if full != "" {
-		return
+	defer n.boot.mu.Unlock()
+	if n.boot.full = full; full != "" {
+		return nil, self
 	}
-	dialer := &net.Dialer{LocalAddr: localAddr(n.self.Host)}
-	for _, peer := range peers {
+	for _, peer := range n.boot.b.Peers() {
 		spec, _ := n.o.Cluster.Spec.Node(peer)
-		a, err := askPeer(ctx, n.o.Key, dialer, peerAddr(spec), self)
-		n.boot.mu.Lock()
-		if err != nil {
-			n.boot.b.Lost(peer, err)
-		} else {
-			n.boot.b.Handle(peer, a)
+		contacts = append(contacts, contact{peer, peerAddr(spec)})
+	}
+	addrs := slices.Clone(n.o.Join)
+	if known := cmp.Or(n.boot.b.formed, n.identity().Member); known != nil {
+		for _, peer := range known.Present() {
+			if _, listed := n.o.Cluster.Spec.Node(peer.Name); !listed && peer.Address.Host != "" {
+				addrs = append(addrs, peerAddr(peer.spec()))
+			}
 		}
-		n.boot.mu.Unlock()
+	}
+	for _, addr := range addrs {
+		if addr != peerAddr(n.self) && !slices.ContainsFunc(contacts, func(c contact) bool { return c.addr == addr }) {
+			contacts = append(contacts, contact{addr: addr})
+		}
+	}
+	return contacts, n.boot.b.Info()
+}
+
+// ask exchanges PeerInfo with a peer.
+func (n *node) ask(ctx context.Context, c contact, self PeerInfo, responses chan<- response) {
+	info, err := askPeer(ctx, n.o.Key, &net.Dialer{LocalAddr: localAddr(n.self.Host)}, c.addr, self)
+	select {
+	case responses <- response{c, info, err}:
+	case <-ctx.Done():
+	}
+}
+
+// handle passes a response to the bootstrap.
+func (n *node) handle(r response) {
+	n.boot.mu.Lock()
+	defer n.boot.mu.Unlock()
+	switch b := n.boot.b; {
+	case r.err != nil:
+		b.Lost(cmp.Or(r.name, r.addr), r.err)
+	case r.name != "":
+		b.Handle(r.name, r.info)
+	case r.info.Cluster != n.o.Cluster.Name && slices.Contains(n.o.Join, r.addr):
+		b.refuse("the node at %s belongs to cluster %q, but this node belongs to %q; correct --join", r.addr, r.info.Cluster, n.o.Cluster.Name)
+	case r.info.Cluster == n.o.Cluster.Name && r.info.Member != nil:
+		delete(b.lost, r.addr)
+		b.Handle(r.info.Node, r.info)
 	}
 }
 

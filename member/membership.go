@@ -21,8 +21,8 @@ func (e *Engine) form() {
 	e.Change(topics.NewForm(f), 0, func(topics.Result, error) {})
 }
 
-// enter records a node's uid in the catalogue. This is needed for a node that was stopped when the
-// cluster was formed, because its uid was not known then; see Bootstrap.
+// enter records a node's uid in the catalogue. This is needed for a node that was added, or was
+// stopped when the cluster was formed; see Bootstrap.
 func (e *Engine) enter(name string, uid UID) {
 	e.Change(topics.NewEnter(topics.Enter{Name: name, UID: id16(string(uid))}), 0, func(topics.Result, error) {})
 }
@@ -34,19 +34,28 @@ func (e *Engine) replace(name string, from, to UID) {
 	e.Change(topics.NewReplace(r), 0, func(topics.Result, error) {})
 }
 
-// Membership returns the membership stored in the folder, updated with newer uids and raft ids from
-// the catalogue.
+// Membership returns the membership stored in the folder, updated with what is newer in the
+// catalogue. Each node has the address at which this node tries to reach it.
 func (e *Engine) Membership() *Membership {
-	m := *e.member
-	m.Nodes = nil
-	for _, n := range e.layout().Nodes() {
-		m.Nodes = append(m.Nodes, NodeIdentity{Name: n.Name, RaftID: n.RaftID, UID: UID(n.UID)})
+	m, l := *e.member, e.layout()
+	m.Nodes, m.Founders, m.Revision, m.Index = nil, l.Origin().Founders, l.Origin().Revision, l.Origin().Index
+	for _, n := range l.All() {
+		m.Nodes = append(m.Nodes, NodeIdentity{Name: n.Name, RaftID: n.RaftID, UID: UID(n.UID), State: n.State, Address: n.Address})
 	}
 	return &m
 }
 
 // layout returns the current layout. Any goroutine may call it, with any lock held.
 func (e *Engine) layout() *layout.Layout { return e.current.Load() }
+
+// followCatalogueLocked replaces the layout. It is called with the lock of the catalogue's group.
+func (e *Engine) followCatalogueLocked(cat *topics.Catalogue) {
+	next := e.layout().With(cat.Layout())
+	if e.current.Swap(next) != next || e.followedLevel != cat.Level() {
+		e.followedLevel = cat.Level()
+		e.c.Changed()
+	}
+}
 
 // id16 decodes an id of 32 hex digits. "" is the zero id.
 func id16(s string) (id [16]byte) {

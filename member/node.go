@@ -51,6 +51,9 @@ type Options struct {
 	DataRoot string
 	// Bootstrap contains the nodes that form the cluster. Default: all nodes that are not stopped.
 	Bootstrap []string
+	// Join has the addresses (host:peerPort) of further nodes that an empty folder asks. If it is
+	// set, the node never forms a new cluster.
+	Join []string
 	// AllowedHosts and AllowedOrigins are passed to access.Options as Hosts and Origins. The
 	// cluster's own host names are always allowed.
 	AllowedHosts, AllowedOrigins []string
@@ -89,7 +92,19 @@ func (o Options) hosts() []string {
 }
 
 // mayReplace reports whether the node continues as a new replica if it has lost data.
-func (o Options) mayReplace() bool { return !o.Rescue && replaceable(len(o.Cluster.Spec.Nodes)) }
+func (n *node) mayReplace() bool {
+	var m *Membership
+	if e := n.engine.Load(); e != nil {
+		m = e.Membership()
+	} else if n.folder != nil {
+		m = n.identity().Member
+	}
+	if m == nil { // only the file knows the cluster
+		return !n.o.Rescue && replaceable(len(n.o.Cluster.Spec.Nodes))
+	}
+	self, _ := m.byName(n.o.Node)
+	return !n.o.Rescue && m.canReplace(self)
+}
 
 // peerAddr returns the address of a node's peer port.
 func peerAddr(n v1alpha1.NodeSpec) string { return net.JoinHostPort(n.Host, strconv.Itoa(n.PeerPort)) }
@@ -108,6 +123,10 @@ type node struct {
 	links   *links
 	inbox   inbox
 	settlec chan struct{} // wakes the settle loop
+	layoutc chan struct{} // wakes the layout loop
+	peersc  chan struct{} // wakes the loop that passes the peers to links, gossip and clock
+	// greeted is set when the peers that ran at the start have not refused this node.
+	greeted atomic.Bool
 
 	exit     *exit
 	resolver *resolver
@@ -139,12 +158,17 @@ type node struct {
 // If the node's folder has lost data that the node acknowledged, and the other nodes form a
 // majority, the node continues as a new replica. If it was already asked to exit, it exits instead,
 // and becomes a new replica at its next start.
+//
+// Run returns nil when the node has been removed from its cluster.
 func Run(ctx context.Context, o Options) error {
 	o.process = newProcess(o)
 	for {
 		again, err := runOnce(ctx, o)
 		if err == nil && o.process.restart.Load() && ctx.Err() == nil {
 			return ErrRestart
+		}
+		if err == nil && o.process.resume.Swap(false) && ctx.Err() == nil {
+			continue
 		}
 		if !again {
 			return err
@@ -172,8 +196,13 @@ func runOnce(ctx context.Context, o Options) (again bool, err error) {
 	if !ok {
 		return false, err
 	}
-	if !o.mayReplace() {
+	_, superseded := errors.AsType[supersededError](err)
+	if !superseded && !n.mayReplace() {
 		return false, lost.refusal()
+	}
+	if superseded && n.greeted.Load() && !n.engine.Load().self().State.Wanted() {
+		n.log.Info("this node was removed from the cluster; its folder is kept", "folder", n.dir)
+		return false, n.folder.retire(removedReason, n.wall())
 	}
 	if rerr := n.folder.retire(lost.Reason, n.wall()); rerr != nil {
 		return false, errors.Join(err, rerr)
@@ -195,16 +224,16 @@ func newGuard(o Options) *access.Guard {
 
 // open locks and reads the node's folder.
 func open(o Options) (n *node, release func(), err error) {
-	self, ok := o.Cluster.Spec.Node(o.Node)
-	if !ok {
-		return nil, nil, &RefusedError{fmt.Sprintf("cluster %q has no node %q; its nodes are %s", o.Cluster.Name, o.Node, strings.Join(nodeIDs(o.Cluster, true), ", "))}
-	}
 	if o.process == nil {
 		o.process = newProcess(o)
 	}
 	if o.DataRoot == "" {
 		o.DataRoot = o.Cluster.Spec.DataRoot
 	}
+	if o, err = o.withOwnAddress(); err != nil {
+		return nil, nil, err
+	}
+	self, _ := o.Cluster.Spec.Node(o.Node)
 	path, err := filepath.Abs(o.DataRoot)
 	if err != nil {
 		return nil, nil, err
@@ -228,6 +257,7 @@ func open(o Options) (n *node, release func(), err error) {
 		o: o, clock: o.Clock, log: o.Logger.With("node", o.Node), self: self, dir: filepath.Join(root.Name(), o.Node),
 		tick: time.Duration(o.Cluster.Spec.ElectionTimeout) / group.ElectionTicks, guard: newGuard(o),
 		inbox: newInbox(), settlec: make(chan struct{}, 1), links: &links{ready: make(chan struct{})},
+		layoutc: make(chan struct{}, 1), peersc: make(chan struct{}, 1),
 		exit: newExit(o), resolver: newResolver(o.Clock, o.Node, o.Cluster.Spec.Nodes),
 	}
 	n.start = n.wall()
@@ -248,7 +278,7 @@ func open(o Options) (n *node, release func(), err error) {
 	}
 	n.folder, err = OpenFolder(fsys, n.dir, o.Node, rand.Reader)
 	if lost, ok := errors.AsType[*LostError](err); ok {
-		if err = lost.refusal(); o.mayReplace() {
+		if err = lost.refusal(); n.mayReplace() {
 			n.folder, err = retireFolder(fsys, n.dir, o.Node, rand.Reader, lost.Reason, n.start)
 		}
 	}
@@ -271,14 +301,11 @@ func (n *node) checkIdentity() error {
 	if m == nil {
 		return nil
 	}
-	configured := strings.Join(nodeIDs(c, true), ", ")
 	switch {
 	case m.Cluster != c.Name:
 		return &RefusedError{fmt.Sprintf("folder %s belongs to cluster %q, not to %q; use another dataRoot", n.dir, m.Cluster, c.Name)}
 	case m.Shards != c.Spec.Shards:
 		return &RefusedError{fmt.Sprintf("folder %s was created with shards: %d, but the file has shards: %d; the number of shards cannot be changed", n.dir, m.Shards, c.Spec.Shards)}
-	case names(m.Nodes) != configured:
-		return &RefusedError{fmt.Sprintf("cluster %q was formed from %s, but the file has %s; changing the nodes of a formed cluster is not supported yet", c.Name, names(m.Nodes), configured)}
 	}
 	return nil
 }
@@ -376,6 +403,7 @@ func (n *node) run(ctx context.Context) (err error) {
 		// Try to connect to every peer before raft starts. That way, if the peers refuse this node,
 		// the node learns of it before it can vote.
 		n.links.tcp.Load().Greet(hard)
+		n.inbox.do(func() { n.greeted.Store(true) })
 		gossiped.Go(func() { n.runGossip(gossiping, e) })
 	} else if !n.o.Rescue {
 		start(func() error { return n.awaitSpace(hard) })
@@ -405,9 +433,16 @@ func (n *node) run(ctx context.Context) (err error) {
 		defer close(kafkaServed)
 		return kafkaServer.Serve(serving, n.ports.kafka)
 	})
+	texting, stopText := context.WithCancel(serving)
+	defer stopText()
+	srv.SetNodes(e.member.ClusterID, e.wantedAddresses())
+	if !e.c.ReadOnly {
+		n.warnOfOtherNodes(e)
+		wg.Go(func() { n.layoutLoop(hard, e, srv, stopText) })
+	}
 	start(func() error {
 		defer close(served)
-		err := srv.ServeTCP(serving, n.ports.client)
+		err := srv.ServeTCP(texting, n.ports.client)
 		if err == nil {
 			<-kafkaServed
 		}
@@ -467,7 +502,7 @@ func (n *node) startEngine() (err error) {
 	e, err := NewEngine(EngineConfig{
 		Folder: n.folder, Log: log, Transport: n.links,
 		Reference: n.time.ref.Now, Raw: n.clock.Raw,
-		Mono: n.clock.Mono, Wake: n.inbox.wake, WakeSettle: n.wakeSettle, Logger: n.log,
+		Mono: n.clock.Mono, Wake: n.inbox.wake, WakeSettle: n.wakeSettle, Changed: n.layoutChanged, Logger: n.log, Nodes: spec.Nodes,
 		DedupIDs: uint64(spec.DedupIDs), AutoCreateTopics: spec.AutoCreateTopics, Retention: catalogue.Retention(spec.Retention), ReadOnly: readOnly,
 		ScrubInterval: spec.ScrubInterval.Duration(), Memory: spec.Memory, Rescue: n.o.Rescue,
 	})

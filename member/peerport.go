@@ -23,7 +23,7 @@ import (
 const joinByte = 'B'
 
 const (
-	maxPeerInfoBytes = 64 << 10
+	maxPeerInfoBytes = 1 << 20
 	askTimeout       = 2 * time.Second
 	// handTimeout limits how long a new connection may take to authenticate and send its first
 	// byte.

@@ -23,6 +23,7 @@ type process struct {
 	revision string        // hash of the revision
 	build    string        // identifies the program
 	restart  atomic.Bool   // a restart was requested
+	resume   atomic.Bool   // the node drains only to start again within this call of Run
 }
 
 func newProcess(o Options) *process {

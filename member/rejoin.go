@@ -6,7 +6,7 @@ import (
 	"strings"
 	"syscall"
 
-	"github.com/wiber/wiber/raftnode"
+	"github.com/wiber/wiber/topics"
 	"github.com/wiber/wiber/topics/nodestatus"
 )
 
@@ -14,13 +14,13 @@ import (
 // is not being replaced.
 func (n *node) replacement() *nodestatus.Replacement {
 	id := n.identity()
-	if id.Replacement == nil {
+	if id.Replacement == nil || n.joining() != nil {
 		return nil
 	}
 	r := &nodestatus.Replacement{Reason: id.Replacement.Reason, Since: id.Replacement.Since, OldData: n.folder.oldData()}
 	if e := n.engine.Load(); e != nil {
 		r.Percent = e.copied()
-		if missing := e.unconfirmed(); len(missing) > 0 && e.hasReplaced(e.id) {
+		if missing := e.unconfirmed(); len(missing) > 0 && e.hasReplaced(e.id) && e.layout().Origin().Revision == 0 {
 			r.Waiting = "waiting for confirmation from " + strings.Join(missing.Names(), ", ")
 		}
 		return r
@@ -47,13 +47,17 @@ func (e *Engine) copied() int {
 // The caller passes a partly filled response in a; Reply completes and returns it. connected says
 // whether a process of the asking node already has a raft link to this node. In two cases, Reply
 // also submits a command that writes the asking node's uid into the catalogue. The first is that
-// the asking node was not running when the cluster was formed. The second is that it asks to be
-// replaced, and mayReplace allows that.
+// the asking node was added, or was not running when the cluster was formed. The second is that it
+// asks to be replaced, and mayReplace allows that.
 func (e *Engine) Reply(a, q PeerInfo, connected bool) PeerInfo {
-	a.Member = e.Membership()
+	if a.Member = e.Membership(); e.Level() < topics.LayoutLevel {
+		for i := range a.Member.Nodes {
+			a.Member.Nodes[i].Address = topics.Address{} // the asking node would store it
+		}
+	}
 	m, ok := a.Member.byName(q.Node)
 	switch {
-	case !ok || q.Cluster != a.Cluster || len(q.UID) != 32:
+	case !ok || !m.State.Wanted() || q.Cluster != a.Cluster || len(q.UID) != 32:
 	case m.UID == "":
 		e.enter(q.Node, q.UID)
 	case m.UID == q.Replaces && m.UID != q.UID:
@@ -67,14 +71,14 @@ func (e *Engine) Reply(a, q PeerInfo, connected bool) PeerInfo {
 // mayReplace returns "" if the node m may be replaced by a new replica now. Otherwise it returns
 // the reason why not.
 func (e *Engine) mayReplace(m NodeIdentity, connected bool) string {
-	nodes := len(e.layout().Replicas(raftnode.Catalogue))
+	nodes := len(e.layout().Members())
 	incomplete := e.incomplete(m.Name)
 	switch {
 	case e.c.ReadOnly:
 		return fmt.Sprintf("the disk of %s is full", e.nodeName(e.id))
 	case connected:
 		return fmt.Sprintf("another process of %s is connected to %s; stop one of them", m.Name, e.nodeName(e.id))
-	case len(incomplete) > 0 && nodes-1-len(incomplete) <= nodes/2:
+	case m.State == topics.NodeMember && len(incomplete) > 0 && nodes-1-len(incomplete) <= nodes/2:
 		are := "is"
 		if len(incomplete) > 1 {
 			are = "are"
@@ -89,7 +93,7 @@ func (e *Engine) mayReplace(m NodeIdentity, connected bool) string {
 // incomplete returns the names of the nodes that are being replaced, which means that they have
 // not yet taken the place of their old replica in all groups. It leaves out the node named except.
 func (e *Engine) incomplete(except string) (names []string) {
-	for _, n := range e.layout().Nodes() {
+	for _, n := range e.layout().Members() {
 		if n.Name != except && !e.hasReplaced(n.RaftID) {
 			names = append(names, n.Name)
 		}

@@ -156,7 +156,7 @@ func (e *Engine) compare(peer uint64, known transport.Known) error {
 	case known.ID-e.id > maxStartsMissed*raftnode.Replacement(0):
 		return nil // the folder cannot have been replaced that often, so ignore the peer's claim
 	case known.ID > e.id:
-		return &LostError{fmt.Sprintf("the data folder of this node was replaced by a newer one, as node %s reports", e.nodeName(peer))}
+		return supersededError{&LostError{fmt.Sprintf("the data folder of this node was replaced by a newer one, or the node was removed, as node %s reports", e.nodeName(peer))}}
 	}
 	start := Start(known.Start)
 	if start != 0 && !slices.Contains(e.log.Starts(), known.Start) && start.Count() <= Start(e.session.Start).Count()+maxStartsMissed {

@@ -224,7 +224,7 @@ func TestEveryPathChecksItsPermission(t *testing.T) {
 	want := map[string]access.Need{}
 	for need, routes := range map[access.Need][]string{
 		access.NeedNothing: {"GET /healthz", "GET /readyz", "GET /metrics", "* /", "* /topics/{topic}", "* /topics/{topic}/{rest...}"},
-		access.NeedAny:     {"GET /topics", "GET /v1/topics", "GET /v1/status", "GET /v1/level", "GET /v1/elections", "GET /v1/groups", "GET /v1/groups/{group}"},
+		access.NeedAny:     {"GET /topics", "GET /v1/topics", "GET /v1/status", "GET /v1/level", "GET /v1/layout", "GET /v1/elections", "GET /v1/groups", "GET /v1/groups/{group}"},
 		access.NeedRead: {"GET /v1/topics/{topic}", "GET /topics/{topic}/messages", "GET /topics/{topic}/{partition}/messages",
 			"GET /topics/{topic}/stream", "GET /topics/{topic}/{partition}/stream"},
 		access.NeedWrite: {"PUT /v1/topics/{topic}", "POST /topics/{topic}/messages", "POST /topics/{topic}/{partition}/messages"},

@@ -121,17 +121,6 @@ func (c *Copy) IsFormed() (formed bool) {
 	return formed
 }
 
-// RaftIDs returns the current raft ids of all nodes. The result is empty until the cluster is formed.
-func (c *Copy) RaftIDs() (ids []uint64) {
-	c.g.View(func(v group.View) {
-		ids = make([]uint64, len(v.Catalogue.Nodes()))
-		for i, n := range v.Catalogue.Nodes() {
-			ids[i] = n.RaftID
-		}
-	})
-	return ids
-}
-
 // DeletedTopic is the partition count that tells Refuse that a topic was deleted.
 const DeletedTopic = math.MaxUint32
 

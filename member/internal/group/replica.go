@@ -14,6 +14,7 @@ type stateMachine interface {
 	Checkpoint() *topics.Checkpoint
 	ForgetCheckpoints()
 	Level() topics.Level
+	Assignment() topics.Assignment
 	Restore(next func() (key, value []byte, err error)) error
 	Reports() []topics.ChainReport
 	ChainAt(index uint64) (topics.Chain, bool)
@@ -175,10 +176,20 @@ func (g *Replica) stateChangedLocked(before raftnode.State) {
 	}
 }
 
+// Assignment returns the target in the group's applied state, and whether this node can propose.
+func (g *Replica) Assignment() (a topics.Assignment, leads bool) {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	return g.sm.Assignment(), g.state.Proposing
+}
+
 // setConfLocked is called when the group has applied a change of its configuration.
 func (g *Replica) setConfLocked(c *raftnode.ConfState) {
 	g.conf = c
 	g.compare.SetVoters(c.Voters)
+	if g.o.ConfChanged != nil {
+		g.o.ConfChanged()
+	}
 }
 
 // stateless reports whether the state is empty because the checkpoint was damaged.

@@ -65,6 +65,8 @@ type Options struct {
 	// LastFetched returns when a replica last made progress in fetching a snapshot, or 0 if it needs
 	// none.
 	LastFetched func(raftnode.GroupID) time.Duration
+	// ConfChanged is called with a group's lock held when its configuration has changed. It may be nil.
+	ConfChanged func()
 	// CatalogueChangedLocked is called when the catalogue's state has changed, before its group is
 	// unlocked.
 	CatalogueChangedLocked func(*topics.Catalogue)

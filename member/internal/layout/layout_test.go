@@ -27,22 +27,55 @@ func TestNodesAreFoundDespiteGapsInNumbers(t *testing.T) {
 
 func TestWithTakesOnlyNewerFolders(t *testing.T) {
 	t.Parallel()
-	nodes := Nodes{{"a", 1, "old"}, {"b", raftnode.Replacement(2), "new"}, {"c", 3, "known"}}
+	nodes := Nodes{{Name: "a", RaftID: 1, UID: "old"}, {Name: "b", RaftID: raftnode.Replacement(2), UID: "new"}, {Name: "c", RaftID: 3, UID: "known"}}
 	l := New(slices.Clone(nodes), 1)
 	catalogue := []topics.Node{
 		{Name: "a", RaftID: raftnode.Replacement(1), UID: [16]byte{0xab}},
 		{Name: "b", RaftID: 2, UID: [16]byte{1}},
 		{Name: "c", RaftID: 3},
 	}
-	next := l.With(catalogue)
-	want := Nodes{{"a", raftnode.Replacement(1), "ab" + strings.Repeat("0", 30)}, nodes[1], nodes[2]}
+	next := l.With(topics.Layout{Nodes: catalogue})
+	want := Nodes{{Name: "a", RaftID: raftnode.Replacement(1), UID: "ab" + strings.Repeat("0", 30)}, nodes[1], nodes[2]}
 	if !slices.Equal(next.Nodes(), want) {
 		t.Errorf("nodes = %v, want %v", next.Nodes(), want)
 	}
 	if !slices.Equal(l.Nodes(), nodes) {
 		t.Errorf("the previous layout has changed to %v", l.Nodes())
 	}
-	if next.With(catalogue) != next {
+	if next.With(topics.Layout{Nodes: catalogue}) != next {
 		t.Error("the same catalogue produced another layout")
+	}
+}
+
+func TestWithFollowsTheCataloguesLayout(t *testing.T) {
+	t.Parallel()
+	file, applied := topics.Address{Host: "file"}, topics.Address{Host: "applied"}
+	l := From(Origin{Founders: 1, Revision: 2, Index: 20}, Nodes{
+		{Name: "a", RaftID: 1, UID: "01", Address: file},
+		{Name: "b", RaftID: 2, UID: "02", State: topics.NodeJoining, Address: file}}, 1)
+	catalogue := topics.Layout{Founders: 1, Revision: 1, Index: 10, Nodes: []topics.Node{{Name: "a", RaftID: 1, State: topics.NodeLeaving}}}
+	if l.With(catalogue) != l {
+		t.Error("a catalogue that is still replaying has changed the layout")
+	}
+
+	catalogue = topics.Layout{Founders: 1, Revision: 2, Index: 21, Nodes: []topics.Node{
+		{Name: "a", RaftID: 1, Address: applied}, {Name: "b", RaftID: 2, Address: applied}}}
+	l = l.With(catalogue)
+	if b, _ := l.ByName("b"); b.State != topics.NodeMember || b.Address != file {
+		t.Errorf("in the same revision, b is %+v; want a member with the address of the start", b)
+	}
+
+	catalogue.Revision, catalogue.Index = 3, 30
+	catalogue.Nodes[0].RaftID, catalogue.Nodes[0].State = raftnode.Replacement(1), topics.NodeRemoved
+	catalogue.Nodes = append(catalogue.Nodes, topics.Node{Name: "c", RaftID: 3, State: topics.NodeJoining, Address: applied})
+	l = l.With(catalogue)
+	if got := l.Nodes(); !slices.Equal(got.Names(), []string{"b", "c"}) || got[0].Address != applied {
+		t.Errorf("nodes = %+v, want b and c with the new addresses", got)
+	}
+	if a, _ := l.Node(1); a.RaftID != raftnode.Replacement(1) || a.UID != "" {
+		t.Errorf("the removed node is %+v, want its next raft id and no uid", a)
+	}
+	if replicas, founders := l.Replicas(0).Names(), l.Founders(0); !slices.Equal(replicas, []string{"b"}) || !slices.Equal(founders, []uint64{1}) {
+		t.Errorf("replicas = %v and founders = %v, want b and 1", replicas, founders)
 	}
 }
