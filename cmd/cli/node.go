@@ -9,10 +9,12 @@ import (
 	"io"
 	"io/fs"
 	"log/slog"
+	"net"
 	"os"
 	"path/filepath"
 	"runtime/debug"
 	"slices"
+	"strconv"
 	"strings"
 	"sync"
 	"time"
@@ -33,9 +35,9 @@ import (
 
 // nodeFlags are the flags of node.
 type nodeFlags struct {
-	id, config string
-	bootstrap  []string
-	rescue     bool
+	id, config      string
+	bootstrap, join []string
+	rescue          bool
 }
 
 // nodeCommand runs a node.
@@ -53,17 +55,26 @@ in its last lines of output. Exit status 75 means that "wiberctl restart" has as
 restart from another machine. The node reloads spec.access and spec.livenessTimeout when the
 file changes; other settings need a restart.
 
+To add a node to a running cluster, list it in the file, start it with --join, and run
+"wiberctl apply -f FILE --nodes HOST:PORT". A node that is removed in this way exits with 0
+when the cluster no longer needs it. Until then it can be restarted, although the file no
+longer lists it.
+
 The nodes of a cluster authenticate each other with a shared key. Nodes on one machine use
 the key in .data/controller, as does the controller. The data root gets a link to it, for
 nodes and controllers that start in other folders. For nodes on several machines, create
 a key file with "openssl rand -hex 32", copy it to each machine, and specify it with
 --key-file.`,
 		Example: `  wiberctl node --id n1
-  wiberctl node --id n2 --config cluster.yaml --data-root /var/lib/wiber --key-file wiber.key`,
+  wiberctl node --id n2 --config cluster.yaml --data-root /var/lib/wiber --key-file wiber.key
+  wiberctl node --id n4 --config cluster.yaml --join 127.0.0.1:9201`,
 		Args: noArguments,
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			if f.id == "" {
 				return usage(cmd, errors.New("specify a node: --id NODE"))
+			}
+			if err := checkJoin(f); err != nil {
+				return usage(cmd, err)
 			}
 			named := cmd.Flags().Changed("config")
 			if !named {
@@ -82,8 +93,22 @@ a key file with "openssl rand -hex 32", copy it to each machine, and specify it 
 	flags.String(config.KeyFile, "", "the `file` with the key of the cluster's nodes (default: the one that the controller uses)")
 	accessFlags(cmd)
 	flags.StringSliceVar(&f.bootstrap, "bootstrap", nil, "form the cluster as soon as these `nodes` respond, without waiting for the others")
+	flags.StringSliceVar(&f.join, "join", nil, "join the cluster of the nodes with these peer `addresses` (host:peerPort), and never form a new one")
 	flags.BoolVar(&f.rescue, "rescue", false, "run alone and read-only for \"backup --node\", with all messages in the node's log, even unacknowledged ones")
 	return cmd
+}
+
+func checkJoin(f nodeFlags) error {
+	if len(f.join) > 0 && len(f.bootstrap) > 0 {
+		return errors.New("--join and --bootstrap cannot be used together: a node either joins a cluster or forms one")
+	}
+	for _, address := range f.join {
+		host, port, _ := net.SplitHostPort(address)
+		if n, err := strconv.ParseUint(port, 10, 16); host == "" || n == 0 || err != nil {
+			return fmt.Errorf("--join %s: expected the host and peer port of a node, such as 127.0.0.1:9201", address)
+		}
+	}
+	return nil
 }
 
 // node runs the node f.id of the cluster that the file f.config declares. The parameter named is
@@ -93,9 +118,7 @@ func (a *app) node(ctx context.Context, f nodeFlags, named bool) error {
 	if err != nil {
 		return err
 	}
-	if _, ok := cluster.Spec.Node(f.id); !ok {
-		return fmt.Errorf("cluster %s has no node %q: its nodes are %s", cluster.Name, f.id, strings.Join(nodeIDs(cluster), ", "))
-	}
+	cluster, founders := cluster.WithTemplateNode(f.id)
 	for _, id := range f.bootstrap {
 		if _, ok := cluster.Spec.Node(id); !ok {
 			return fmt.Errorf("--bootstrap: cluster %s has no node %q: its nodes are %s", cluster.Name, id, strings.Join(nodeIDs(cluster), ", "))
@@ -106,7 +129,7 @@ func (a *app) node(ctx context.Context, f nodeFlags, named bool) error {
 		return err
 	}
 	limitMemory(cluster.Spec.Memory)
-	o := member.Options{Node: f.id, Cluster: cluster, Bootstrap: f.bootstrap, Rescue: f.rescue, Clock: timesvc.NewSystem(skew), Version: version()}
+	o := member.Options{Node: f.id, Cluster: cluster, Bootstrap: f.bootstrap, Join: append(f.join, founders...), Rescue: f.rescue, Clock: timesvc.NewSystem(skew), Version: version()}
 	if err := cmp.Or(
 		set(&o.DataRoot, a.settings.DataRoot),
 		set(&o.AllowedHosts, a.settings.AllowedHosts),
@@ -118,10 +141,14 @@ func (a *app) node(ctx context.Context, f nodeFlags, named bool) error {
 	if o.DataRoot, err = filepath.Abs(cmp.Or(o.DataRoot, cluster.Spec.DataRoot)); err != nil {
 		return fmt.Errorf("make the data root absolute: %w", err)
 	}
+	// A node that is leaving is no longer listed, and has its address in its folder.
+	if _, listed := cluster.Spec.Node(f.id); !listed && (v1alpha1.CheckName(v1alpha1.KindNode, f.id) != nil || isMissing(filepath.Join(o.DataRoot, f.id, nodefile.Name))) {
+		return fmt.Errorf("cluster %s has no node %q: its nodes are %s", cluster.Name, f.id, strings.Join(nodeIDs(cluster), ", "))
+	}
 	if err := dataroot.CheckNode(filepath.Join(o.DataRoot, f.id)); err != nil { // before a key is created beside it
 		return err
 	}
-	if o.Key, err = a.nodeKey(ctx, cluster, o.DataRoot, f.id); err != nil {
+	if o.Key, err = a.nodeKey(ctx, cluster, o.DataRoot, f.id, len(f.join)+len(founders) > 0); err != nil {
 		return err
 	}
 	console := &console{out: a.stdout.w, path: filepath.Join(o.DataRoot, f.id, "logs", "console.log"), limit: proc.LogBytes}
@@ -129,7 +156,13 @@ func (a *app) node(ctx context.Context, f nodeFlags, named bool) error {
 	defer console.watch(a.clock)()
 	o.Logger = slog.New(slog.NewTextHandler(console, nil))
 	path, _ := config.Path(f.config) // nodeCluster would have failed if the path were invalid
-	read := func() (*v1alpha1.Cluster, error) { return a.nodeCluster(context.WithoutCancel(ctx), path, true) }
+	read := func() (*v1alpha1.Cluster, error) {
+		c, err := a.nodeCluster(context.WithoutCancel(ctx), path, true)
+		if err == nil {
+			c, _ = c.WithTemplateNode(f.id)
+		}
+		return c, err
+	}
 	permissions := newAccessFile(cluster, path, read, o.Logger.With("node", f.id))
 	defer permissions.watch(a.clock)()
 	o.Access, o.LivenessTimeout, o.Console = &permissions.list, permissions.livenessTimeout, console
@@ -160,7 +193,7 @@ func limitMemory(limit v1alpha1.Size) {
 //
 // If the other nodes are on other machines, or already use a key, they would not get a newly
 // created key. In these two cases a missing file is an error.
-func (a *app) nodeKey(ctx context.Context, c *v1alpha1.Cluster, root, id string) (*key.Key, error) {
+func (a *app) nodeKey(ctx context.Context, c *v1alpha1.Cluster, root, id string, joins bool) (*key.Key, error) {
 	path, err := a.settings.KeyFile()
 	if err != nil {
 		return nil, err
@@ -173,6 +206,9 @@ func (a *app) nodeKey(ctx context.Context, c *v1alpha1.Cluster, root, id string)
 	}
 	if linked := key.LinkedFile(root); isMissing(path) && linked != "" && !isMissing(linked) {
 		path = linked
+	}
+	if isMissing(path) && joins {
+		return nil, fmt.Errorf("key file %s does not exist, and node %s needs the key of the cluster that it joins: specify it with --key-file", path, id)
 	}
 	if isMissing(path) && len(c.Spec.Nodes) > 1 {
 		if slices.ContainsFunc(c.Spec.Nodes, func(n v1alpha1.NodeSpec) bool { return !access.IsLoopback(ctx, n.Host) }) {
