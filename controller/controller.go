@@ -196,7 +196,7 @@ func Run(ctx context.Context, o Options) error {
 func (c *Controller) hasHost(name string) bool {
 	clusters, err := c.pickClusters("")
 	return err == nil && slices.ContainsFunc(clusters, func(cl v1alpha1.Cluster) bool {
-		return slices.ContainsFunc(cl.Spec.Nodes, func(n v1alpha1.NodeSpec) bool { return strings.EqualFold(n.Host, name) })
+		return slices.ContainsFunc(cl.AllNodes(), func(n v1alpha1.NodeSpec) bool { return strings.EqualFold(n.Host, name) })
 	})
 }
 

@@ -27,6 +27,9 @@ func (o *owner) carryOut(e supervise.Effect) error {
 		return c.store.PutHold(*e.Hold)
 	case supervise.SaveRevisions:
 		return c.store.PutRevisions(o.name, e.Revisions)
+	case supervise.SaveNode:
+		_, err := c.store.Put(e.Object.Clone(), false)
+		return err
 	case supervise.SaveNodeStatus:
 		return saveStatus(c.store, e.Object.Clone())
 	case supervise.SaveStatus:
@@ -77,6 +80,8 @@ func (o *owner) begin(e supervise.Effect) {
 		o.goTask(func(ctx context.Context) supervise.Input { return ask.drain(ctx, e) })
 	case supervise.AskToExit:
 		o.goTask(func(ctx context.Context) supervise.Input { return ask.askToExit(ctx, e) })
+	case supervise.PutLayout:
+		o.goTask(func(ctx context.Context) supervise.Input { return ask.putLayout(ctx, e) })
 	case supervise.Prepare:
 		o.goTask(func(ctx context.Context) supervise.Input { return c.prepare(ctx, e) })
 	case supervise.Start:

@@ -48,6 +48,11 @@ func (c *Controller) markPurge(name string, is bool) error {
 	if err != nil || cl.DeletionTimestamp != nil {
 		return err
 	}
+	if !is && len(c.nodesElsewhere(cl)) == 0 {
+		if err := forgetLayout(c.store, cl); err != nil {
+			return err
+		}
+	}
 	datadir.SetPurge(cl, is)
 	cl.ResourceVersion = ""
 	_, err = c.store.Put(cl, false)

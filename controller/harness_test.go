@@ -77,6 +77,7 @@ type fakeNodes struct {
 	leaving   map[string]nodestatus.Process   // node -> what its status says about its process
 	replaced  map[string]*nodestatus.Replacement
 	load      *nodestatus.Load
+	catalogue *fakeCatalogue // nil for nodes that report no layout
 	storage   nodestatus.Storage
 	topic     func(addr string, r nodeapi.Request, into any) (http.Header, error)
 }
@@ -110,6 +111,9 @@ func (f *fakeNodes) Ready(_ context.Context, addr string) error {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	if why := f.unready[id]; why != "" {
+		return &nodeapi.NotReadyError{Why: why}
+	}
+	if why := f.catalogue.notReady(id); why != "" {
 		return &nodeapi.NotReadyError{Why: why}
 	}
 	if f.observed[pid].IsZero() {
@@ -152,10 +156,10 @@ func (f *fakeNodes) Status(_ context.Context, addr string) (nodestatus.Status, e
 	for node, state := range f.gossip[id] {
 		gossip = append(gossip, nodestatus.Gossip{Node: node, State: state, Incarnation: 7, LeftStartNumber: f.left})
 	}
-	return nodestatus.Status{Node: id, Cluster: "demo", Version: "test", Incarnation: 7, StartNumber: 7001, Gossip: gossip, Problems: f.problems[id], Replacement: f.replaced[id], Process: f.leaving[id], Load: f.load, Storage: f.storage, Groups: []nodestatus.Group{
+	return f.catalogue.addTo(nodestatus.Status{Node: id, Cluster: "demo", Version: "test", Incarnation: 7, StartNumber: 7001, Gossip: gossip, Problems: f.problems[id], Replacement: f.replaced[id], Process: f.leaving[id], Load: f.load, Storage: f.storage, Groups: []nodestatus.Group{
 		{ID: v1alpha1.GroupCatalogue, Role: role, Leader: leader, Term: term, Commit: 100, Applied: cmp.Or(f.applied, 90)},
 		{ID: "0", Role: role, Leader: leader, Term: term + 1, Commit: 50 + f.lag[id], Applied: 50, Messages: &stored},
-	}}, err
+	}}), err
 }
 
 // groupLeader is the leader and term that the fake nodes report for the catalogue. For shard 0 they

@@ -48,11 +48,7 @@ func (o *owner) read() (in supervise.Applied, err error) {
 func (o *owner) makeNodes(cl *v1alpha1.Cluster) ([]v1alpha1.Node, error) {
 	settings := cl.Spec.SettingsHash()
 	for _, spec := range cl.Spec.Nodes {
-		result, err := o.c.store.Put(&v1alpha1.Node{
-			TypeMeta:   v1alpha1.TypeMeta{APIVersion: v1alpha1.APIVersion, Kind: v1alpha1.KindNode},
-			ObjectMeta: v1alpha1.ObjectMeta{Name: spec.ID, Namespace: cl.Name, Labels: spec.Labels},
-			Spec:       v1alpha1.NodeObjectSpec{NodeSpec: spec, SettingsHash: settings},
-		}, false)
+		result, err := o.c.store.Put(new(supervise.NodeObject(cl.Name, spec, settings)), false)
 		if err != nil {
 			return nil, fmt.Errorf("create node %s: %w", spec.ID, err)
 		}

@@ -119,6 +119,9 @@ func (c *Controller) putCluster(cl *v1alpha1.Cluster, create, dryRun bool) (apis
 	if err := c.admit(cl, old); err != nil {
 		return apiserver.Put{}, c.refused(cl.Name, dryRun || old == nil, err)
 	}
+	if err := admitLayout(c, cl, old); err != nil {
+		return apiserver.Put{}, c.refused(cl.Name, dryRun, err)
+	}
 	delete(cl.Annotations, datadir.PurgeAnnotation)
 	if old == nil {
 		if err := c.admitRoot(cl, dryRun); err != nil {

@@ -79,7 +79,7 @@ func (s *offline) Pick(name string) (*v1alpha1.Cluster, error) {
 
 func (s *offline) Nodes(cl *v1alpha1.Cluster) (nodes []nodeapi.Node) {
 	for _, n := range cl.Spec.Nodes {
-		nodes = append(nodes, nodeapi.Node{Addr: nodeapi.Address(n, n.HTTPPort), Alive: true})
+		nodes = append(nodes, nodeapi.Node{ID: n.ID, Addr: nodeapi.Address(n, n.HTTPPort), Alive: true})
 	}
 	return nodes
 }
@@ -96,10 +96,7 @@ func (s *offline) Preview(ctx context.Context, cl *v1alpha1.Cluster) (v1alpha1.O
 	errs, result := append(cl.ValidateStored(), cl.ValidateAmong(s.clusters)...), store.Created
 	if old != nil {
 		cl.KeepRolloutAnnotations(old)
-		errs, result = append(errs, cl.ValidateUpdate(old)...), store.Unchanged
-		if len(manifests.Changes(old.Spec, cl.Spec))+len(manifests.Changes(datadir.Written(old), datadir.Written(cl))) > 0 {
-			result = store.Configured
-		}
+		errs = append(errs, cl.ValidateUpdate(old)...)
 	}
 	if len(errs) > 0 {
 		return v1alpha1.ObjectPlan{}, v1alpha1.Invalid(v1alpha1.KindCluster, cl.Name, errs)
@@ -115,10 +112,17 @@ func (s *offline) Preview(ctx context.Context, cl *v1alpha1.Cluster) (v1alpha1.O
 	if old != nil || len(running) > 0 {
 		state = supervise.Suppose(options, now, cmp.Or(old, cl), running)
 	}
+	if old == nil {
+		cl.SetLayoutRequest(v1alpha1.LayoutRequest{})
+	} else if err := requestLayout(ctx, s.o.nodes, state, cl, len(running) == 0 && !datadir.Exists(old.Spec.DataRoot)); err != nil {
+		return v1alpha1.ObjectPlan{}, err
+	} else if result = store.Unchanged; len(manifests.Changes(old.Spec, cl.Spec))+len(manifests.Changes(datadir.Written(old), datadir.Written(cl))) > 0 {
+		result = store.Configured
+	}
 	change := explain.Change{Old: old, New: cl, Preview: state.Preview(now, cl, locator(ctx, s.o))}
 	entry := change.Entry(string(result))
 	for _, a := range entry.Actions {
-		n, _ := cl.Spec.Node(a.Node)
+		n, _ := nodeOf(cl, a.Node)
 		if a.Action == v1alpha1.ActionStart && a.Host == "" {
 			entry.Blocked = append(entry.Blocked, s.portsInUse(n)...)
 		}

@@ -83,6 +83,8 @@ type nodeView struct {
 	lives, alive, ready bool
 	// keptDown is set if the node is held or halted.
 	keptDown bool
+	// changing is set if the node is joining or leaving.
+	changing bool
 	groups   []nodestatus.Group
 }
 
@@ -103,7 +105,7 @@ func (o *owner) publishView() {
 	views := make(map[string]nodeView, len(o.cluster.Nodes))
 	for id, n := range o.cluster.Nodes {
 		v := nodeView{listening: n.Listening(), lives: n.Lives(), alive: n.Process != nil, ready: n.Ready(),
-			keptDown: n.Hold != nil || n.Record.Halted != "", groups: n.Report.Groups}
+			keptDown: n.Hold != nil || n.Record.Halted != "", changing: o.cluster.Changing(id), groups: n.Report.Groups}
 		v.elsewhere, v.located = n.Elsewhere()
 		views[id] = v
 	}

@@ -41,7 +41,7 @@ func (c *Controller) pickNode(cluster, id string) (*v1alpha1.Cluster, v1alpha1.N
 	}
 	var with []v1alpha1.Cluster
 	for _, cl := range clusters {
-		if _, ok := cl.Spec.Node(id); ok {
+		if _, ok := nodeOf(&cl, id); ok {
 			with = append(with, cl)
 		}
 	}
@@ -52,8 +52,14 @@ func (c *Controller) pickNode(cluster, id string) (*v1alpha1.Cluster, v1alpha1.N
 	if err != nil {
 		return nil, v1alpha1.NodeSpec{}, err
 	}
-	spec, _ := cl.Spec.Node(id)
+	spec, _ := nodeOf(cl, id)
 	return cl, spec, nil
+}
+
+// nodeOf returns a node that the spec lists, or that is leaving.
+func nodeOf(cl *v1alpha1.Cluster, id string) (v1alpha1.NodeSpec, bool) {
+	all := v1alpha1.ClusterSpec{Nodes: cl.AllNodes()}
+	return all.Node(id)
 }
 
 // pickClusters returns the named cluster, or all if the name is empty.

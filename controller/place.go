@@ -9,6 +9,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/wiber/wiber/controller/internal/datadir"
 	"github.com/wiber/wiber/controller/internal/supervise"
 	"github.com/wiber/wiber/controller/plan"
 	"github.com/wiber/wiber/manifests/v1alpha1"
@@ -62,6 +63,9 @@ func resolve(ctx context.Context, host string) ([]netip.Addr, error) {
 // locate looks up a node's host with a function like ownAddress.
 func locate(ctx context.Context, own func(context.Context, string) (string, error), e supervise.Locate) supervise.Located {
 	address, err := own(ctx, e.Host)
+	if e.Folder != "" && !datadir.Exists(e.Folder) {
+		address = ""
+	}
 	in := supervise.Located{Node: e.Node, Host: e.Host, Address: address, Unresolved: err != nil}
 	if err == nil && address == "" && e.Previous != "" {
 		still, _ := own(ctx, e.Previous)
@@ -76,17 +80,16 @@ func locate(ctx context.Context, own func(context.Context, string) (string, erro
 func (c *Controller) unsafeMove(cl, old *v1alpha1.Cluster) v1alpha1.FieldErrors {
 	var moving []string
 	staying := 0
-	for _, n := range cl.Spec.Nodes {
-		was, _ := old.Spec.Node(n.ID)
-		switch {
-		case !c.owners.view(cl.Name, n).ready:
-		case was.Host == n.Host || c.isHere(was) && c.isHere(n):
+	for _, was := range old.AllNodes() {
+		switch n, listed := cl.Spec.Node(was.ID); {
+		case !c.owners.view(cl.Name, was).ready:
+		case !listed || was.Host == n.Host || c.isHere(was) && c.isHere(n):
 			staying++
 		default:
 			moving = append(moving, n.ID)
 		}
 	}
-	quorum := plan.Quorum(len(cl.Spec.Nodes))
+	quorum := plan.Quorum(old.Voters())
 	if staying >= quorum || staying+len(moving) < quorum {
 		return nil
 	}
@@ -102,7 +105,7 @@ func (c *Controller) isHere(spec v1alpha1.NodeSpec) bool {
 
 // ownsAny reports whether a cluster has a node on this machine.
 func (c *Controller) ownsAny(cl *v1alpha1.Cluster) bool {
-	return slices.ContainsFunc(cl.Spec.Nodes, c.isHere)
+	return slices.ContainsFunc(cl.AllNodes(), c.isHere)
 }
 
 // isElsewhere reports whether a node belongs on another machine, so that the controller only
@@ -116,5 +119,5 @@ func (c *Controller) isElsewhere(cl *v1alpha1.Cluster, spec v1alpha1.NodeSpec) b
 
 // nodesElsewhere returns the nodes of a cluster that the controller only observes.
 func (c *Controller) nodesElsewhere(cl *v1alpha1.Cluster) []v1alpha1.NodeSpec {
-	return slices.DeleteFunc(slices.Clone(cl.Spec.Nodes), func(n v1alpha1.NodeSpec) bool { return !c.isElsewhere(cl, n) })
+	return slices.DeleteFunc(cl.AllNodes(), func(n v1alpha1.NodeSpec) bool { return !c.isElsewhere(cl, n) })
 }

@@ -51,6 +51,8 @@ func (p portChange) taken(free func(n v1alpha1.NodeSpec, network string, port in
 			var err error
 			switch holder := p.holder(n.Host, port); {
 			case holder == n.ID:
+			case holder != "" && !p.lists(holder):
+				err = fmt.Errorf("port %d is in use by node %s until the cluster has removed it; choose another port", port, holder)
 			case holder != "":
 				err = fmt.Errorf("port %d is in use by node %s until that restarts; choose another port, or move %[2]s first", port, holder)
 			default:
@@ -67,6 +69,11 @@ func (p portChange) taken(free func(n v1alpha1.NodeSpec, network string, port in
 	return errs
 }
 
+func (p portChange) lists(id string) bool {
+	_, ok := p.cl.Spec.Node(id)
+	return ok
+}
+
 // holder returns the running node that listens on a port, or "".
 func (p portChange) holder(host string, port int) string {
 	for _, n := range p.running {
@@ -81,7 +88,7 @@ func (p portChange) holder(host string, port int) string {
 // would not look for it there.
 func (p portChange) unsupported(isOld func(v1alpha1.NodeSpec) bool) v1alpha1.FieldErrors {
 	for i, n := range p.cl.Spec.Nodes {
-		if was, _ := p.old.Spec.Node(n.ID); was.PeerPort == n.PeerPort {
+		if was, had := p.old.Spec.Node(n.ID); !had || was.PeerPort == n.PeerPort {
 			continue
 		}
 		for _, other := range p.running {

@@ -26,8 +26,9 @@ func installPrograms(o Options, st *store.Store) (revision.Programs, error) {
 		if err != nil {
 			return revision.Programs{}, err
 		}
-		runs := make([]store.Run, len(cl.Spec.Nodes))
-		for i, n := range cl.Spec.Nodes {
+		nodes := cl.AllNodes()
+		runs := make([]store.Run, len(nodes))
+		for i, n := range nodes {
 			if runs[i], err = st.Run(cl.Name, n.ID); err != nil {
 				return revision.Programs{}, err
 			}
@@ -141,6 +142,12 @@ func (r rollouts) change(name string, request apiserver.RolloutRequest, level in
 	if err := c.admit(cl, old); err != nil {
 		return put, err
 	}
+	state, err := cloneOf(c, name)
+	if err != nil {
+		return put, err
+	}
+	nodes, _ := state.Facts(false)
+	cl.SetLayoutRequest(nodes.Readdress(&cl.Spec)) // an undo may restore ports
 	// A new generation makes clients wait for a new status, and other controllers take the copy.
 	put.Result = string(store.Configured)
 	if cl.Generation++; request.DryRun {

@@ -30,7 +30,7 @@ func (v clusterView) IsHere(n v1alpha1.NodeSpec) bool { return v.c.isHere(n) }
 // Serves implements share.Machine.
 func (v clusterView) Serves(cluster string) bool {
 	cl, err := v.c.cluster(cluster)
-	return err == nil && slices.ContainsFunc(cl.Spec.Nodes, func(spec v1alpha1.NodeSpec) bool {
+	return err == nil && slices.ContainsFunc(cl.AllNodes(), func(spec v1alpha1.NodeSpec) bool {
 		n := v.c.owners.view(cluster, spec)
 		return n.ready && !n.elsewhere
 	})
@@ -122,9 +122,11 @@ func (c *Controller) admitCopy(cl, old *v1alpha1.Cluster, ids v1alpha1.ClusterID
 
 // countLabelChange increments the generation of a cluster if only its labels or annotations have
 // changed. The store does not increment it for such a change, but other controllers recognise a
-// newer copy only by its higher generation. applyMu must be held.
+// newer copy only by its higher generation, and clients wait for a requested layout by it. applyMu
+// must be held.
 func (c *Controller) countLabelChange(old, cl *v1alpha1.Cluster, result store.Result) error {
-	if result != store.Configured || cl.Generation != old.Generation || share.OnLoopback(&cl.Spec) {
+	if result != store.Configured || cl.Generation != old.Generation ||
+		share.OnLoopback(&cl.Spec) && cl.LayoutRequest().Revision == old.LayoutRequest().Revision {
 		return nil
 	}
 	cl.Generation++

@@ -31,7 +31,7 @@ func (c *Controller) Shutdown(ctx context.Context, withData bool) (apiserver.Shu
 		return out, err
 	}
 	for _, cl := range clusters {
-		for _, spec := range cl.Spec.Nodes {
+		for _, spec := range cl.AllNodes() {
 			if v := c.owners.view(cl.Name, spec); v.lives && v.elsewhere {
 				out.Elsewhere = append(out.Elsewhere, spec)
 			} else if v.lives {

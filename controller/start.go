@@ -33,7 +33,7 @@ func (c *Controller) prepare(ctx context.Context, e supervise.Prepare) (in super
 		return in
 	}
 	if in.Linked = datadir.LinkedKey(cl, c.o.key); in.Linked != nil {
-		for _, spec := range cl.Spec.Nodes { // they may be running without having been adopted yet
+		for _, spec := range cl.AllNodes() { // they may be running without having been adopted yet
 			if answer, err := c.o.nodes.Identity(ctx, httpAddress(spec)); err == nil && answer.Cluster == cl.Name {
 				in.KeyIDs = append(in.KeyIDs, answer.KeyID)
 			}
@@ -55,6 +55,9 @@ func (c *Controller) start(e supervise.Start) (proc.Process, error) {
 		return nil, err
 	}
 	args := []string{"node", "--id", run.Node, "--config", c.files.Path(run.Cluster), "--data-root", e.DataRoot, "--key-file", e.Key.Path}
+	for _, address := range e.Join {
+		args = append(args, "--join", address)
+	}
 	return c.procs.Start(proc.Spec{Node: run.Node, Executable: run.Executable, Args: append(args, c.accessArgs()...), Dir: run.DataDir, LogFile: run.LogFile})
 }
 

@@ -128,6 +128,11 @@ type Node struct {
 	// NotBefore is the end of the node's back-off, and Why is the reason for the back-off.
 	NotBefore time.Duration
 	Why       string
+	// Joining is set if the node does not count for the quorum now, and Leaving if it will not count
+	// when the current moves are complete. A leaving node is Ready while it responds.
+	Joining, Leaving bool
+	// Removed is set if neither the spec nor the cluster has the node. It is stopped at once.
+	Removed bool
 }
 
 // State is the observed state of a cluster.
@@ -139,6 +144,8 @@ type State struct {
 	Down string
 	// Paused is set if no node is to be restarted for being outdated.
 	Paused bool
+	// Moving is set while nodes join or leave. No node that is ready is then restarted for being outdated.
+	Moving bool
 	// Nodes are the nodes of the spec, and others that still have a process. A node that is not
 	// listed has no process.
 	Nodes []Node
@@ -154,19 +161,30 @@ func OtherKey(spec *v1alpha1.ClusterSpec, state State) (others []string, quorum 
 	if len(spec.Nodes) == 1 {
 		return nil, false
 	}
+	voters, otherVoters := len(spec.Nodes), 0
 	for _, n := range state.Nodes {
-		if _, ok := spec.Node(n.ID); ok && n.Alive && n.OtherKey {
+		if _, ok := spec.Node(n.ID); !ok {
+			continue
+		}
+		if n.Alive && n.OtherKey {
 			others = append(others, n.ID)
 		}
+		if n.Joining {
+			voters--
+		} else if n.Alive && n.OtherKey {
+			otherVoters++
+		}
 	}
-	return others, len(others) >= Quorum(len(spec.Nodes))
+	return others, otherVoters >= Quorum(voters)
 }
 
 // Cluster returns the current actions for a cluster. Carrying out an action twice does no harm, so
 // Cluster may be called at any time.
 //
-// A quorum is a majority of all nodes of the spec, including stopped ones. Normally a node is
-// stopped only if a quorum of nodes remains ready. The exceptions are that
+// The caller adds the nodes that are leaving to the spec, because they must run. A quorum is a
+// majority of the voters: all nodes of that spec, including stopped ones, that are not Joining.
+// Normally a node is stopped only if a quorum of nodes remains ready, now and after the current
+// moves. The exceptions are that
 //
 //   - the whole cluster is to be stopped,
 //   - the node has moved to another address,
@@ -218,7 +236,7 @@ func RefuseRestart(spec *v1alpha1.ClusterSpec, state State, id string) Action {
 // running nodes than a quorum, because the user is giving up the quorum on purpose.
 func RefuseStop(spec *v1alpha1.ClusterSpec, state State, id string) Action {
 	v := newView(spec, state)
-	if !v.shouldRun(id) || v.wanted-1 < Quorum(len(spec.Nodes)) {
+	if !v.shouldRun(id) || !v.observed[id].Joining && v.wanted-1 < Quorum(v.voters) {
 		return Action{}
 	}
 	return RefuseRestart(spec, state, id)
@@ -230,9 +248,11 @@ type view struct {
 	state    State
 	observed map[string]Node
 	nodes    []Node // the spec's nodes in their order, then any other observed nodes by id
-	wanted   int    // number of nodes that should run
+	toRun    int    // number of nodes that should run
 	alive    int    // number of the spec's nodes that are running
-	ready    int    // number of the spec's nodes that are ready
+	// voters is the number of nodes that count for the quorum. wanted counts those of them that should
+	// run, and ready those that are ready.
+	voters, wanted, ready int
 	// otherKey is set if a quorum of nodes uses a key other than the controller's.
 	otherKey bool
 	// down has the ids of the nodes that are being stopped, and up has the ids of those that are
@@ -253,15 +273,7 @@ func newView(spec *v1alpha1.ClusterSpec, state State) *view {
 		n := v.observed[want.ID]
 		n.ID = want.ID
 		v.nodes = append(v.nodes, n)
-		if v.shouldRun(want.ID) {
-			v.wanted++
-		}
-		if n.Alive {
-			v.alive++
-		}
-		if n.Alive && n.Ready {
-			v.ready++
-		}
+		v.count(n)
 	}
 	rest := len(v.nodes)
 	for _, n := range state.Nodes {
@@ -272,6 +284,7 @@ func newView(spec *v1alpha1.ClusterSpec, state State) *view {
 	slices.SortFunc(v.nodes[rest:], func(a, b Node) int { return cmp.Compare(a.ID, b.ID) })
 	for _, n := range v.nodes {
 		switch {
+		case n.Removed:
 		case n.Alive && (n.Draining || n.Request == Force):
 			v.down = append(v.down, n.ID)
 		case v.awaited(n), !n.Alive && v.starts(n):
@@ -279,6 +292,19 @@ func newView(spec *v1alpha1.ClusterSpec, state State) *view {
 		}
 	}
 	return v
+}
+
+func (v *view) count(n Node) {
+	add := func(count *int, is bool) {
+		if is {
+			*count++
+		}
+	}
+	add(&v.toRun, v.shouldRun(n.ID))
+	add(&v.alive, n.Alive)
+	add(&v.voters, !n.Joining)
+	add(&v.wanted, !n.Joining && v.shouldRun(n.ID))
+	add(&v.ready, !n.Joining && n.Alive && n.Ready)
 }
 
 // awaited reports whether a node is expected to become ready soon.
@@ -347,7 +373,7 @@ func (v *view) stopped(n Node) (Action, bool) {
 }
 
 func (v *view) startReason(n Node) string {
-	running := fmt.Sprintf("%d of %d nodes running", v.alive, v.wanted)
+	running := fmt.Sprintf("%d of %d nodes running", v.alive, v.toRun)
 	if n.Why != "" {
 		return running + "; previous run: " + n.Why
 	}
@@ -356,14 +382,16 @@ func (v *view) startReason(n Node) string {
 
 // running returns the action for a node that is running and was not asked to exit.
 func (v *view) running(n Node) (Action, bool) {
-	quorum := Quorum(len(v.spec.Nodes))
+	quorum := Quorum(v.voters)
 	stop := Action{Kind: Stop, Node: n.ID, Disruptive: true, Force: v.forced(n)}
 	// Stopping loses nothing if the node is not ready and there is no quorum anyway, or if the spec
 	// itself runs fewer nodes than a quorum.
 	lossless := !n.Ready && v.ready < quorum || v.wanted < quorum
 	_, inSpec := v.spec.Node(n.ID)
 	switch {
-	case v.wanted == 0:
+	case n.Removed:
+		return Action{Kind: Stop, Node: n.ID, Reason: "the cluster has removed it"}, true
+	case v.toRun == 0:
 		stop.Disruptive = false // no other node remains
 		stop.Reason = cmp.Or(v.state.Down, "the cluster is being stopped")
 		return stop, true
@@ -381,6 +409,8 @@ func (v *view) running(n Node) (Action, bool) {
 		stop.Reason = "restart by user request"
 	case n.Outdated && v.state.Paused:
 		return Action{Kind: Wait, Node: n.ID, Reason: "the rollout is paused"}, true
+	case n.Outdated && v.state.Moving && n.Ready:
+		return Action{Kind: Wait, Node: n.ID, Reason: "the rollout continues when no node is joining or leaving"}, true
 	case n.Outdated && v.otherKey:
 		return Action{Kind: Wait, Node: n.ID, Reason: "the settings changed, but with the controller's key it could not connect to the other nodes"}, true
 	case n.Outdated:
@@ -392,7 +422,7 @@ func (v *view) running(n Node) (Action, bool) {
 			return wait, true
 		}
 		stop.Reason = cmp.Or(n.Change, "the settings changed")
-		if len(v.spec.Nodes) < 3 {
+		if v.voters < 3 {
 			quorum = 0
 		}
 	default:
@@ -405,7 +435,10 @@ func (v *view) running(n Node) (Action, bool) {
 		return stop, true
 	}
 	if left := v.remaining(n); left < quorum {
-		return v.keepQuorum(n.ID, left), true
+		return keepQuorum(n.ID, left, v.voters), true
+	}
+	if left, voters := v.afterMoves(n); quorum > 0 && !n.Joining && !n.Leaving && left == Quorum(voters)-1 {
+		return keepQuorum(n.ID, left, voters), true
 	}
 	if wait, ok := waitFor(v.up, n); ok {
 		return wait, true
@@ -415,23 +448,35 @@ func (v *view) running(n Node) (Action, bool) {
 
 // forced reports whether the user wants a node to stop even if the quorum is lost.
 func (v *view) forced(n Node) bool {
-	return n.Request == Force || v.wanted < Quorum(len(v.spec.Nodes))
+	return n.Request == Force || v.wanted < Quorum(v.voters)
 }
 
 // keepQuorum returns the Wait for a node that cannot be stopped without losing the quorum. left is
-// the number of nodes that would remain ready.
-func (v *view) keepQuorum(id string, left int) Action {
-	nodes := len(v.spec.Nodes)
+// how many of the nodes would remain ready.
+func keepQuorum(id string, left, nodes int) Action {
 	return Action{Kind: Wait, Node: id, Quorum: true, Reason: fmt.Sprintf(
 		"the quorum would be lost: without %s only %d of %d nodes would be ready, and a quorum is %d", id, left, nodes, Quorum(nodes))}
 }
 
-// remaining returns how many other nodes are ready and should continue to run.
+// remaining returns how many other voters are ready and should continue to run.
 func (v *view) remaining(n Node) (count int) {
 	for _, o := range v.nodes {
-		if o.ID != n.ID && o.Alive && o.Ready && v.shouldRun(o.ID) {
+		if o.ID != n.ID && !o.Joining && o.Alive && o.Ready && v.shouldRun(o.ID) {
 			count++
 		}
 	}
 	return count
+}
+
+// afterMoves is like remaining for the voters after the current moves, and also returns their number.
+func (v *view) afterMoves(n Node) (left, voters int) {
+	for _, o := range v.nodes[:len(v.spec.Nodes)] {
+		if o.Leaving {
+			continue
+		}
+		if voters++; o.ID != n.ID && o.Alive && (o.Ready || o.Joining) && v.shouldRun(o.ID) {
+			left++
+		}
+	}
+	return left, voters
 }

@@ -25,7 +25,7 @@ func Unproven(spec *v1alpha1.ClusterSpec, state State) (ids []string) {
 
 func (v *view) unproven(n Node) bool {
 	switch {
-	case !v.shouldRun(n.ID):
+	case !v.shouldRun(n.ID), n.Joining, n.Leaving:
 		return false
 	case n.Alive:
 		return !n.Outdated && (!n.Ready || n.Behind || n.Crashed)
@@ -38,7 +38,7 @@ func (v *view) unproven(n Node) bool {
 // awaitUpdated returns a Wait for the outdated node n if another node is unproven. While no node is
 // ready, it waits only for nodes that have failed: the others may need n's restart to get a quorum.
 func (v *view) awaitUpdated(n Node) (Action, bool) {
-	serving := v.ready > 0 && v.wanted >= Quorum(len(v.spec.Nodes))
+	serving := v.ready > 0 && v.wanted >= Quorum(v.voters)
 	for _, o := range v.nodes {
 		if v.unproven(o) && (serving || o.Crashed || !o.Alive && !v.starts(o)) {
 			reason := fmt.Sprintf("one node at a time: %s must first be ready and caught up with the new settings", o.ID)

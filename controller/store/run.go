@@ -40,6 +40,8 @@ type Run struct {
 	// Revision is the hash of the revision that the process was started with. Controllers of 0ee8579d
 	// do not write it.
 	Revision string `json:"revision,omitempty"`
+	// AddressHash is the hash of the node's own host and ports in those settings, if it is known.
+	AddressHash string `json:"addressHash,omitempty"`
 	// UID is the uid of the node's folder, and Incarnation is the folder's start number. Both are
 	// reported by the node.
 	UID         string `json:"uid,omitempty"`

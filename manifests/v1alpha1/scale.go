@@ -67,11 +67,13 @@ func (c *Cluster) scaled(to Scale, portFree func(host string, port int) bool) ([
 		i := highest(nodes)
 		nodes = slices.Delete(nodes, i, i+1)
 	}
+	stopped := !slices.ContainsFunc(nodes, func(n NodeSpec) bool { return !n.Stopped })
 	for len(nodes) < to.Replicas {
 		n, err := nextNode(nodes, c.Leaving(), to.Host, portFree)
 		if err != nil {
 			return nil, err
 		}
+		n.Stopped = stopped // a stopped cluster stays stopped
 		nodes = append(nodes, n)
 	}
 	return nodes, nil
@@ -170,22 +172,5 @@ func (c *Cluster) ValidateUpdate(old *Cluster) FieldErrors {
 	var errs FieldErrors
 	fixed(&errs, "spec.shards", c.Spec.Shards, old.Spec.Shards)
 	fixed(&errs, "spec.dataRoot", filepath.Clean(c.Spec.DataRoot), filepath.Clean(old.Spec.DataRoot))
-	if added := c.Spec.nodesNotIn(&old.Spec); added != "" {
-		errs.add("spec.nodes", "adds %s; adding nodes to a cluster is not supported yet", added)
-	}
-	if removed := old.Spec.nodesNotIn(&c.Spec); removed != "" {
-		errs.add("spec.nodes", "removes %s; removing nodes from a cluster is not supported yet (to stop a node, use stopped: true; to form a new cluster, first delete this one)", removed)
-	}
 	return errs
-}
-
-// nodesNotIn returns the ids of the nodes that the other spec does not have.
-func (s *ClusterSpec) nodesNotIn(other *ClusterSpec) string {
-	var ids []string
-	for _, n := range s.Nodes {
-		if _, ok := other.Node(n.ID); !ok {
-			ids = append(ids, n.ID)
-		}
-	}
-	return strings.Join(ids, ", ")
 }

@@ -185,9 +185,9 @@ func TestValidateUpdateOfACluster(t *testing.T) {
 		{"another host", func(c *Cluster) { c.Spec.Nodes[1].Host = "127.0.0.2" }, nil},
 		{"a fourth node", func(c *Cluster) {
 			c.Spec.Nodes = append(c.Spec.Nodes, NodeSpec{ID: "n4", Host: "127.0.0.1", Port: 9104})
-		}, []string{"spec.nodes: adds n4; adding nodes to a cluster is not supported yet"}},
-		{"a removed node", func(c *Cluster) { c.Spec.Nodes = c.Spec.Nodes[:2] }, []string{"spec.nodes: removes n3; removing nodes"}},
-		{"another id", func(c *Cluster) { c.Spec.Nodes[0].ID = "a" }, []string{"spec.nodes: adds a;", "spec.nodes: removes n1;"}},
+		}, nil},
+		{"a removed node", func(c *Cluster) { c.Spec.Nodes = c.Spec.Nodes[:2] }, nil},
+		{"another id", func(c *Cluster) { c.Spec.Nodes[0].ID = "a" }, nil},
 	} {
 		t.Run(tc.name, func(t *testing.T) { expect(t, demo(tc.change).ValidateUpdate(demo(nil)), tc.want) })
 	}

@@ -46,6 +46,8 @@ type Process struct {
 	Revision string `json:"revision,omitempty"`
 	Build    string `json:"build,omitempty"`
 	MaxLevel int    `json:"maxLevel,omitempty"`
+	// Address is a hash of the node's own host and ports in the file that the process was started with.
+	Address string `json:"address,omitempty"`
 }
 
 // Replacement describes the progress of a node that has lost its data and is copying it from the

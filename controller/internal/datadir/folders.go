@@ -42,7 +42,7 @@ func NewFolders(st *store.Store, nodes Nodes, events *recorder.Recorder, log *sl
 // The check covers only nodes that have run before and should run now.
 func (f *Folders) MissingData(cl *v1alpha1.Cluster) error {
 	var missing []string
-	for _, n := range cl.Spec.Nodes {
+	for _, n := range cl.AllNodes() {
 		if f.nodes.IsElsewhere(cl, n) {
 			if f.nodes.IsMember(cl.Name, n.ID) {
 				return nil
@@ -77,7 +77,7 @@ func (f *Folders) MissingData(cl *v1alpha1.Cluster) error {
 // ClusterID returns the cluster id in the folders of the nodes on this machine, and a folder
 // that has it. The results are empty if none of these nodes has joined a cluster.
 func (f *Folders) ClusterID(cl *v1alpha1.Cluster) (id, dir string) {
-	for _, n := range cl.Spec.Nodes {
+	for _, n := range cl.AllNodes() {
 		dir := filepath.Join(cl.Spec.DataRoot, n.ID)
 		if found, _ := OwnerOf(dir); found != nil && !found.Purged && found.Cluster == cl.Name && !f.nodes.IsElsewhere(cl, n) {
 			return found.ClusterID, dir

@@ -45,7 +45,7 @@ func (f *Folders) moveData(cl *v1alpha1.Cluster, before, state string) error {
 		return nil
 	}
 	copied := Exists(was)
-	for _, n := range cl.Spec.Nodes {
+	for _, n := range cl.AllNodes() {
 		id := n.ID
 		run, err := f.store.Run(cl.Name, id)
 		if err != nil {
@@ -75,7 +75,7 @@ func (f *Folders) moveData(cl *v1alpha1.Cluster, before, state string) error {
 // hasData reports whether root contains the data of this cluster, that is, at least one node folder
 // with the uid recorded for that node.
 func (f *Folders) hasData(cl *v1alpha1.Cluster, root string) bool {
-	for _, n := range cl.Spec.Nodes {
+	for _, n := range cl.AllNodes() {
 		id := n.ID
 		run, err := f.store.Run(cl.Name, id)
 		if err != nil || run.UID == "" {

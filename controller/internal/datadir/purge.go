@@ -31,7 +31,8 @@ func SetPurge(cl *v1alpha1.Cluster, is bool) {
 	}
 }
 
-// Purge removes the data of a cluster's nodes. removed lists the folders whose data it removed.
+// Purge removes the data of a cluster's nodes, including those that it no longer has. removed lists
+// the folders whose data it removed.
 // kept lists the folders that it could not remove completely, each with the reason.
 //
 // Before anything is removed, manifestFile is renamed to purgedFile in every folder that is to be
@@ -53,14 +54,14 @@ func (f *Folders) Purge(cl *v1alpha1.Cluster) (removed, kept []string, err error
 	}
 	defer root.Close()
 	var mine []*os.Root
-	for _, spec := range cl.Spec.Nodes {
+	for _, spec := range append(cl.AllNodes(), f.formerNodes(cl)...) {
 		id := spec.ID
 		dir := filepath.Join(cl.Spec.DataRoot, id)
 		run, err := f.store.Run(cl.Name, id)
 		if err != nil {
 			return nil, nil, err
 		}
-		if run.DataDir == "" && f.nodes.IsElsewhere(cl, spec) {
+		if run.DataDir == "" && spec.Host != "" && f.nodes.IsElsewhere(cl, spec) {
 			continue // the node has never run on this machine
 		}
 		node, err := root.OpenRoot(id)
@@ -108,6 +109,24 @@ func (f *Folders) Purge(cl *v1alpha1.Cluster) (removed, kept []string, err error
 		}
 	}
 	return removed, kept, nil
+}
+
+// formerNodes returns the nodes that the cluster has removed, and whose folders are in its data root.
+// They have only an id.
+func (f *Folders) formerNodes(cl *v1alpha1.Cluster) (nodes []v1alpha1.NodeSpec) {
+	current := v1alpha1.ClusterSpec{Nodes: cl.AllNodes()}
+	id, _ := f.ClusterID(cl)
+	entries, _ := os.ReadDir(cl.Spec.DataRoot) // Purge has opened it
+	for _, e := range entries {
+		if _, has := current.Node(e.Name()); has || !e.IsDir() {
+			continue
+		}
+		found, _ := OwnerOf(filepath.Join(cl.Spec.DataRoot, e.Name()))
+		if found != nil && found.Node == e.Name() && found.Cluster == cl.Name && (id == "" || found.ClusterID == id) {
+			nodes = append(nodes, v1alpha1.NodeSpec{ID: e.Name()})
+		}
+	}
+	return nodes
 }
 
 // lockFolder locks the folder of the node id. It returns an error if the folder is in use, or if it

@@ -24,6 +24,7 @@ func (v *View) Whole() *v1alpha1.Explanation {
 	if c := v1alpha1.FindCondition(cl.Status.Conditions, v1alpha1.ClusterQuorumAvailable); c != nil && c.Status == v1alpha1.ConditionFalse {
 		addCause(e, "", "nothing can be written, because "+c.Message)
 	}
+	v.addScaling(e)
 	v.addNodes(e)
 	for _, p := range v.Problems {
 		addCause(e, p.Node, p.Message)

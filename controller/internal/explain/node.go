@@ -27,6 +27,7 @@ func (v *View) Node(id string) *v1alpha1.Explanation {
 	} else {
 		v.down(e, n)
 	}
+	v.addMembership(e, n)
 	for _, c := range v.Problems {
 		if c.Node == id {
 			e.Causes, e.Healthy = append(e.Causes, c), false
@@ -48,7 +49,7 @@ func (v *View) Node(id string) *v1alpha1.Explanation {
 	e.Next = slices.DeleteFunc(slices.Clone(v.Next), func(s v1alpha1.NextStep) bool { return s.Node != id })
 	e.Events = v.latest(func(event *v1alpha1.Event) bool {
 		if event.InvolvedObject.Kind == v1alpha1.KindCluster {
-			return event.Reason == v1alpha1.EventConfigured || strings.HasPrefix(event.Reason, "Rollout")
+			return event.Reason == v1alpha1.EventConfigured || strings.HasPrefix(event.Reason, "Rollout") || n.Status.Membership != nil && strings.HasPrefix(event.Reason, "Scaling")
 		}
 		return event.InvolvedObject.Name == id
 	})
@@ -82,6 +83,9 @@ func (v *View) running(e *v1alpha1.Explanation, n *v1alpha1.Node) {
 		if st.StartedAt != nil {
 			e.Summary += ", and was started " + v.since(st.StartedAt.Time) + " ago"
 		}
+	case st.Membership != nil && !v.lacksQuorum():
+		_, listed := v.Cluster.Spec.Node(id)
+		e.Summary = process + " is not ready: " + describeMembership(n, listed)
 	default:
 		e.Summary = because(process+" is running, but is not ready", notReady)
 		if v.lacksQuorum() {
@@ -102,7 +106,9 @@ func (v *View) running(e *v1alpha1.Explanation, n *v1alpha1.Node) {
 // down explains a node that has no known process.
 func (v *View) down(e *v1alpha1.Explanation, n *v1alpha1.Node) {
 	st, id := &n.Status, n.Name
-	switch {
+	switch _, listed := v.Cluster.Spec.Node(id); {
+	case !listed && st.Phase == v1alpha1.NodeStopped && st.Reason == "":
+		e.Summary = "it is stopped, and the spec no longer lists it"
 	case n.Spec.Stopped:
 		e.Summary, e.Healthy = `it is stopped by user request ("stopped: true" in the spec)`, true
 		v.advise(e, "Start it", "start "+id)
@@ -135,13 +141,13 @@ func (v *View) down(e *v1alpha1.Explanation, n *v1alpha1.Node) {
 
 // lacksQuorum reports whether fewer nodes than a quorum have a process that responds.
 func (v *View) lacksQuorum() bool {
-	running := 0
+	running, joining := 0, v.Cluster.Joining()
 	for _, n := range v.Nodes {
-		if n.Status.PID != 0 && n.Status.Phase != v1alpha1.NodeUnknown {
+		if n.Status.PID != 0 && n.Status.Phase != v1alpha1.NodeUnknown && !slices.Contains(joining, n.Name) {
 			running++
 		}
 	}
-	return running < plan.Quorum(len(v.Cluster.Spec.Nodes))
+	return running < plan.Quorum(v.Cluster.Voters())
 }
 
 // latest returns the last events about the cluster and its nodes for which keep is true. It leaves

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"fmt"
+	"maps"
 	"slices"
 	"time"
 
@@ -238,6 +239,8 @@ func refused(why error) v1alpha1.ObjectPlan {
 // changes compares the parts of two objects that users write.
 func changes(oldMeta, newMeta v1alpha1.ObjectMeta, oldSpec, newSpec any) (all []v1alpha1.FieldChange) {
 	written := func(m v1alpha1.ObjectMeta, spec any) map[string]any {
+		m.Annotations = maps.Clone(m.Annotations)
+		delete(m.Annotations, v1alpha1.AnnotationLayout) // the plan's moves say the same
 		return map[string]any{"metadata": v1alpha1.ObjectMeta{Name: m.Name, Labels: m.Labels, Annotations: m.Annotations}, "spec": spec}
 	}
 	for _, c := range manifests.Changes(written(oldMeta, oldSpec), written(newMeta, newSpec)) {

@@ -19,7 +19,11 @@ type Change struct {
 // Entry returns the change as a part of a plan.
 func (c *Change) Entry(result string) v1alpha1.ObjectPlan {
 	entry := v1alpha1.ObjectPlan{Result: result, Actions: c.Actions, Tolerance: &c.Tolerance, Warnings: c.moves()}
-	if c.Level != 0 { // no field of a spec needs a higher level
+	entry.Moves, entry.BytesToCopy = c.shardMoves()
+	if c.Unscaled != "" {
+		entry.Blocked = append(entry.Blocked, c.Unscaled)
+	}
+	if c.Level != 0 { // an apply never raises the level
 		entry.FeatureLevel = &v1alpha1.LevelChange{Before: c.Level, After: c.Level}
 	}
 	for _, id := range c.Failing {
@@ -37,7 +41,7 @@ func (c *Change) Warnings() []string {
 	if c.Old == nil {
 		return nil
 	}
-	warnings := c.moves()
+	warnings := append(c.moves(), c.scalingWarnings()...)
 	var stopped, restarted []string
 	for _, n := range c.New.Spec.Nodes {
 		if n.Stopped {

@@ -35,12 +35,14 @@ type Report struct {
 	Older     bool // the node's program does not record elections
 }
 
-// Ask returns a report of each node of the cluster, in the order of the spec. It asks all at once.
+// Ask returns a report of each node of the cluster, in the order of the spec and then those that are
+// leaving. It asks all at once.
 func (v *View) Ask(ctx context.Context, client nodeapi.Client) []Report {
 	cl := v.Cluster
-	reports := make([]Report, len(cl.Spec.Nodes))
+	nodes := cl.AllNodes()
+	reports := make([]Report, len(nodes))
 	var all sync.WaitGroup
-	for i, n := range cl.Spec.Nodes {
+	for i, n := range nodes {
 		if object := v.node(n.ID); object != nil {
 			n = object.Listening()
 		}
@@ -78,21 +80,34 @@ func (v *View) Shard(name string, reports []Report) *v1alpha1.Explanation {
 	e := v.begin(v1alpha1.KindShard, name)
 	s, followers := leadership(name, reports)
 	e.Shard, s.Elections = s, v.elections(name, reports)
-	responding, following := 0, 0
+	nodes, responding, following, moves, joining := 0, 0, 0, 0, v.Cluster.Joining()
 	for _, r := range reports {
 		replica := v.replica(name, r, s, followers)
+		moving := v.moving(r.Node) != ""
+		if moving {
+			moves++
+			e.Causes = append(e.Causes, v1alpha1.Cause{Node: r.Node, Message: v.describeMove(r, followers)})
+			if r.Err == nil {
+				replica.Problem = "" // it is expected to be behind
+			}
+		}
 		s.Replicas = append(s.Replicas, replica)
-		if r.Err == nil {
+		if slices.Contains(joining, r.Node) {
+			continue
+		}
+		if nodes++; r.Err == nil {
 			responding++
 		}
 		if replica.Problem == "" {
 			following++
+		}
+		if replica.Problem == "" || moving {
 			continue
 		}
 		e.Causes = append(e.Causes, v1alpha1.Cause{Node: r.Node, Message: replica.Problem})
 		v.advise(e, "See what is wrong with "+r.Node, "why "+r.Node)
 	}
-	nodes, quorum := len(reports), plan.Quorum(len(reports))
+	quorum := plan.Quorum(nodes)
 	switch {
 	case responding == 0:
 		e.State, e.Summary = v1alpha1.ShardUnknown, "no node responds"
@@ -102,6 +117,8 @@ func (v *View) Shard(name string, reports []Report) *v1alpha1.Explanation {
 		e.State, e.Summary = v1alpha1.ShardNoLeader, "an election is in progress, or the nodes cannot connect to each other; nothing can be written"
 	case following < nodes:
 		e.State, e.Summary = v1alpha1.ShardDegraded, fmt.Sprintf("%s is the leader, but only %d of %d replicas are up to date; a write needs %d", s.Leader, following, nodes, quorum)
+	case moves > 0:
+		e.State, e.Healthy, e.Summary = v1alpha1.ShardAvailable, true, s.Leader+" is the leader, and the shard is moving, because the cluster's nodes are being changed"
 	default:
 		e.State, e.Healthy, e.Summary = v1alpha1.ShardAvailable, true, s.Leader+" is the leader, and all replicas are up to date"
 	}

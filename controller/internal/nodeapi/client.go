@@ -40,6 +40,8 @@ const (
 	// restartTimeout is how long a node has to accept a request to restart. It is longer than
 	// ProbeTimeout, because a probe that times out is soon repeated, but this request is not.
 	restartTimeout = 5 * time.Second
+	// layoutTimeout is how long a node has to commit a layout. Another node is asked afterwards.
+	layoutTimeout = 3 * time.Second
 	// maxNodeAnswer is the maximum size of a node's response, in bytes. A larger response, such as
 	// a list of a million topics, results in an error.
 	maxNodeAnswer = 64 << 20
@@ -66,6 +68,8 @@ type Client interface {
 	// identifies the process that is meant (see nodestatus.Process). Any other process of the node
 	// refuses the request.
 	Restart(ctx context.Context, addr, start, reason string, force bool) error
+	// PutLayout submits a layout, and returns the resulting one.
+	PutLayout(ctx context.Context, addr string, change nodestatus.LayoutChange, dryRun bool) (nodestatus.Layout, error)
 	// Topic sends a request about topics or consumer groups, and stores the decoded response in the
 	// parameter into.
 	Topic(ctx context.Context, addr string, r Request, into any) (header http.Header, err error)
@@ -185,6 +189,14 @@ func (h *HTTP) Restart(ctx context.Context, addr, start, reason string, force bo
 	defer cancel()
 	_, err := h.Do(ctx, http.MethodPost, addr, "/v1/restart", query, nil, nil)
 	return err
+}
+
+// PutLayout implements Client.
+func (h *HTTP) PutLayout(ctx context.Context, addr string, change nodestatus.LayoutChange, dryRun bool) (layout nodestatus.Layout, err error) {
+	ctx, cancel := context.WithTimeout(ctx, layoutTimeout)
+	defer cancel()
+	_, err = h.Do(ctx, http.MethodPut, addr, "/v1/layout", url.Values{"dry-run": {strconv.FormatBool(dryRun)}}, change, &layout)
+	return layout, err
 }
 
 // probe calls Do with a timeout of ProbeTimeout.

@@ -132,16 +132,24 @@ func (b *Backend) Messages(cluster string) (*client.Client, func(), error) {
 	return b.clients.take(cl, func(id string) string { return b.router.clientAddr(cl.Name, id) })
 }
 
-// clientAddr returns the address of a node's client port, or "" if the node does not exist.
-func (o *Router) clientAddr(cluster, id string) string {
+// clientAddr returns the address of a node's client port, or "" if it is unknown. For a node that was
+// removed, or is not ready because it joins or leaves, it returns that of a ready node. So a client
+// continues even if none of the nodes for which it was created remains.
+func (o *Router) clientAddr(cluster, id string) (addr string) {
 	cl, err := o.clusters.Pick(cluster)
-	if err != nil {
+	if err != nil || id == "" {
 		return ""
 	}
-	for i, n := range o.clusters.Nodes(cl) {
-		if cl.Spec.Nodes[i].ID == id {
+	other := ""
+	for _, n := range o.clusters.Nodes(cl) {
+		switch {
+		case n.ID == id && (n.Ready || !n.Changing):
 			return n.ClientAddr
+		case n.ID == id:
+			addr = n.ClientAddr
+		case n.Ready && other == "":
+			other = n.ClientAddr
 		}
 	}
-	return ""
+	return cmp.Or(other, addr)
 }

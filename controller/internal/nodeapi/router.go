@@ -18,15 +18,18 @@ type Clusters interface {
 	Pick(name string) (*v1alpha1.Cluster, error)
 	// List returns the named cluster, or all if name is empty.
 	List(name string) ([]v1alpha1.Cluster, error)
-	// Nodes returns the last observed state of a cluster's nodes, in the order of its spec.
+	// Nodes returns the last observed state of a cluster's nodes, in the order of Cluster.AllNodes.
 	Nodes(cl *v1alpha1.Cluster) []Node
 }
 
 // Node is the last observed state of a node.
 type Node struct {
+	ID    string
 	Addr  string // the address of its HTTP port
 	Alive bool   // it has a process
 	Ready bool
+	// Changing is set if the node is joining or leaving.
+	Changing bool
 	// ClientAddr is the address of its client port.
 	ClientAddr string
 	// Expected is set if the node has a process or will be started.

@@ -28,7 +28,27 @@ func ClusterChanges(old, cl *v1alpha1.Cluster) string {
 		}
 		old.Spec.Nodes[i].Stopped = is.Stopped
 	}
-	var parts []string
+	var parts, add, remove []string
+	var kept []v1alpha1.NodeSpec
+	for _, is := range cl.Spec.Nodes {
+		was, ok := old.Spec.Node(is.ID)
+		if !ok {
+			was, add = is, append(add, is.ID)
+		}
+		kept = append(kept, was)
+	}
+	for _, was := range old.Spec.Nodes {
+		if _, ok := cl.Spec.Node(was.ID); !ok {
+			remove = append(remove, was.ID)
+		}
+	}
+	old.Spec.SetNodes(kept)
+	if len(add) > 0 {
+		parts = append(parts, "adding "+strings.Join(add, ", "))
+	}
+	if len(remove) > 0 {
+		parts = append(parts, "removing "+strings.Join(remove, ", "))
+	}
 	if len(stop) > 0 {
 		parts = append(parts, "stopping "+strings.Join(stop, ", "))
 	}

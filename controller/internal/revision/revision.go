@@ -8,7 +8,7 @@
 // Invariants, each with a test of the same name:
 //
 //	HistoryIsBounded:    the latest ten revisions are kept, each once.
-//	UndoKeepsTheLayout:  an undo changes no host, no permission and no setting of the controller.
+//	UndoKeepsTheLayout:  an undo changes no list of nodes, no host, no permission and no setting of the controller.
 //	UndoRespectsTheLevel: an undo returns to no program that the feature level excludes.
 //
 // Start reading at Record.
@@ -40,6 +40,11 @@ func Record(h store.Revisions, cl *v1alpha1.Cluster, programs Programs, now time
 	same := func(r store.Revision) bool { return r.Hash == hash && samePorts(&r.Spec, &cl.Spec) }
 	previous := Current(h)
 	if same(previous) {
+		if !slices.EqualFunc(previous.Spec.Nodes, cl.Spec.Nodes, func(a, b v1alpha1.NodeSpec) bool { return a.ID == b.ID }) {
+			// Scaling is no revision, but a later change of an added node's ports is one.
+			h.Items = slices.Clone(h.Items)
+			h.Items[len(h.Items)-1].Spec.SetNodes(cl.Clone().Spec.Nodes)
+		}
 		return h
 	}
 	next := store.Revision{Revision: v1alpha1.Revision{
@@ -104,6 +109,7 @@ func restored(spec, revision *v1alpha1.ClusterSpec) v1alpha1.ClusterSpec {
 	now := (&v1alpha1.Cluster{Spec: *spec}).Clone().Spec
 	s := (&v1alpha1.Cluster{Spec: *revision}).Clone().Spec
 	s.Nodes, s.ReplicationFactor, s.Shards, s.DataRoot, s.Access = now.Nodes, now.ReplicationFactor, now.Shards, now.DataRoot, now.Access
+	s.NodeTemplate = now.NodeTemplate
 	s.RestartPolicy, s.Backoff, s.TerminationGracePeriod, s.LivenessTimeout = now.RestartPolicy, now.Backoff, now.TerminationGracePeriod, now.LivenessTimeout
 	for i := range s.Nodes {
 		n := &s.Nodes[i]

@@ -51,7 +51,11 @@ func (x *Exchanger) Copy(name string) (s v1alpha1.Shared, err error) {
 		s.Cluster.UID, s.Cluster.Generation = cl.UID, cl.Generation
 		s.Cluster.CreationTimestamp = cl.CreationTimestamp
 	}
-	s.IDs, err = x.clusterIDs(name, s, "")
+	own := s
+	if s.Cluster != nil {
+		own.Cluster = cl // its status says which nodes are leaving
+	}
+	s.IDs, err = x.clusterIDs(name, own, "")
 	return s, err
 }
 

@@ -102,7 +102,7 @@ func (x *Exchanger) countVotes(cl *v1alpha1.Cluster, peers []peer) {
 	problem := ""
 	if len(others) > agree && !x.o.Machine.Serves(cl.Name) {
 		folders := []string{x.o.State}
-		for _, n := range cl.Spec.Nodes {
+		for _, n := range cl.AllNodes() {
 			if !x.o.Machine.IsElsewhere(cl, n) {
 				folders = append(folders, filepath.Join(cl.Spec.DataRoot, n.ID))
 			}

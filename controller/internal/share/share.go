@@ -137,7 +137,7 @@ func (x *Exchanger) Round(ctx context.Context) {
 	var wg sync.WaitGroup
 	for _, cl := range clusters {
 		wg.Go(func() {
-			peers, isMember := x.peersOf(&cl.Spec)
+			peers, isMember := x.peersOf(cl.AllNodes())
 			x.exchangeAll(ctx, cl.Name, peers)
 			if ctx.Err() == nil {
 				x.countVotes(&cl, peers)
@@ -150,9 +150,18 @@ func (x *Exchanger) Round(ctx context.Context) {
 
 // Change calls change, a function that applies or deletes the cluster with the given name and
 // spec. Before the call, it gets the peers' copies, so that the change is based on the newest copy.
-// After the call, it sends the changed copy to the peers.
+// After the call, it sends the changed copy to the peers. They include the machines of nodes that the
+// change removes.
 func (x *Exchanger) Change(ctx context.Context, name string, spec *v1alpha1.ClusterSpec, change func() error) (Outcome, error) {
-	peers, isMember := x.peersOf(spec)
+	nodes := spec.Nodes
+	if old, _ := x.cluster(name); old != nil { // if the store fails, so does the change
+		for _, n := range old.AllNodes() {
+			if _, listed := spec.Node(n.ID); !listed && !n.IsLoopback() {
+				nodes = append(slices.Clip(nodes), n)
+			}
+		}
+	}
+	peers, isMember := x.peersOf(nodes)
 	x.exchangeAll(ctx, name, peers)
 	if err := change(); err != nil {
 		return Outcome{}, err
@@ -168,13 +177,13 @@ func peerAddr(listen string, n v1alpha1.NodeSpec) string {
 	return net.JoinHostPort(n.Host, port)
 }
 
-// peersOf returns the peers for the cluster with this spec. isMember reports whether a node of that
+// peersOf returns the peers for the cluster with these nodes. isMember reports whether a node of that
 // cluster belongs on this machine.
-func (x *Exchanger) peersOf(spec *v1alpha1.ClusterSpec) (peers []peer, isMember bool) {
-	if OnLoopback(spec) {
+func (x *Exchanger) peersOf(nodes []v1alpha1.NodeSpec) (peers []peer, isMember bool) {
+	if slices.ContainsFunc(nodes, v1alpha1.NodeSpec.IsLoopback) {
 		return nil, true
 	}
-	for _, n := range spec.Nodes {
+	for _, n := range nodes {
 		p := peer{addr: peerAddr(x.o.Listen, n)}
 		if x.o.Machine.IsHere(n) {
 			isMember = true

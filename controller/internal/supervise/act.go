@@ -53,7 +53,7 @@ func (s *step) act() {
 func (n *Node) verified(s *step, mark uint64, disruptive bool) bool {
 	ok := n.lookedAfter(mark)
 	for _, other := range s.Nodes {
-		if disruptive && other != n && other.Ready() {
+		if disruptive && other != n && (other.Ready() || s.scaling.counts(other)) {
 			ok = other.lookedAfter(mark) && ok
 		}
 	}
@@ -82,9 +82,9 @@ func (n *Node) awaitedNode(s *step, since time.Duration) (awaited *Node) {
 	}
 	ready, returning := 0, 0
 	for _, other := range s.all() {
-		switch {
-		case other == n || !other.wanted(s):
-		case other.Ready():
+		switch e, _ := s.scaling.Entry(other.Spec.ID); {
+		case other == n || e.Stopped || !e.Voter:
+		case s.scaling.counts(other):
 			ready++
 		case other.returning(s):
 			returning++
@@ -93,7 +93,7 @@ func (n *Node) awaitedNode(s *step, since time.Duration) (awaited *Node) {
 			}
 		}
 	}
-	if quorum := plan.Quorum(len(s.Object.Spec.Nodes)); ready >= quorum || ready+returning < quorum {
+	if quorum := plan.Quorum(s.scaling.Voters()); ready >= quorum || ready+returning < quorum {
 		return nil
 	}
 	return awaited

@@ -56,7 +56,8 @@ func (n *Node) adoptRecorded(s *step, linked *datadir.KeyFile) {
 // unknown, so the exit does not count as a failure and causes no back-off.
 func (n *Node) missedExit(s *step) {
 	run, pid := &n.Record, n.Record.Process.PID
-	how := plan.Exit{Reason: "exited while no controller was running", Requested: run.Stopping}
+	_, listed := s.Object.Spec.Node(n.Spec.ID) // a node exits when the cluster has removed it
+	how := plan.Exit{Reason: "exited while no controller was running", Requested: run.Stopping || !listed}
 	outcome := plan.After(&s.Object.Spec, 0, how, 0)
 	run.Process = nil
 	run.Stopping = false
@@ -68,7 +69,11 @@ func (n *Node) missedExit(s *step) {
 	run.EndLine = endLine(run, pid, how.Reason, cmp.Or(outcome.Halted, restarting(0, 0)), how.Requested, n.Hold)
 	n.backoff = backoff{why: how.Reason}
 	n.logEnd(s)
-	s.warning(n, v1alpha1.EventExited, "pid %d: %s", pid, how.Reason)
+	record := s.warning
+	if !listed {
+		record = s.normal
+	}
+	record(n, v1alpha1.EventExited, "pid %d: %s", pid, how.Reason)
 }
 
 func (in Searched) record(s *step) {
@@ -76,7 +81,7 @@ func (in Searched) record(s *step) {
 	if n == nil {
 		return
 	}
-	if in.Refusal != "" && in.Refusal != n.refused {
+	if in.Refusal != "" && in.Refusal != n.refused && !s.scaling.replaces(in.Answer.Node, n) {
 		s.log(slog.LevelWarn, n, "cannot adopt a running process", "pid", in.Answer.PID, "err", in.Refusal)
 		s.warning(n, v1alpha1.EventRefused, "cannot adopt pid %d: %s", in.Answer.PID, in.Refusal)
 	}

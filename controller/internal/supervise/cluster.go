@@ -38,7 +38,7 @@ const (
 type Cluster struct {
 	// Object is the Cluster object, with the status that was last saved.
 	Object *v1alpha1.Cluster
-	// Nodes has the nodes of the spec, and others that may still have a process.
+	// Nodes has the nodes of the spec, those that are leaving, and others that may still have a process.
 	Nodes map[string]*Node
 
 	o     Options
@@ -47,6 +47,7 @@ type Cluster struct {
 	// settings is the SettingsHash of the spec.
 	settings string
 	rollout  rollout
+	scaling  scaling
 	notes    Notes
 	// adoptedKey replaces the controller's key for this cluster, if it is not nil.
 	adoptedKey *datadir.KeyFile
@@ -75,12 +76,14 @@ func (c *Cluster) Step(now Time, in Input) []Effect {
 		s.afterLastProcess()
 		return slices.Concat(s.effects, s.replies)
 	}
+	c.scaling.update(s)
 	for _, n := range c.all() {
 		n.expireHold(now)
 	}
 	s.advanceRequests()
-	s.actions = plan.Cluster(&c.Object.Spec, s.state())
+	s.actions = plan.Cluster(c.scaling.spec, s.state())
 	if c.stage == running {
+		c.scaling.submit(s)
 		s.act()
 		s.dropRemoved()
 	}
@@ -105,7 +108,7 @@ func (c *Cluster) Ended() bool { return c.stage == ended }
 // never reach the copy, so it begins them again.
 func (c *Cluster) Clone() *Cluster {
 	d := *c
-	d.requests, d.specWriter = nil, 0
+	d.requests, d.specWriter, d.scaling.inProgress = nil, 0, false
 	d.ids = slices.Clone(c.ids)
 	d.reports = c.reports.clone()
 	d.Nodes = make(map[string]*Node, len(c.Nodes))
@@ -150,6 +153,7 @@ func (in Applied) record(s *step) {
 		}
 	}
 	if changed {
+		s.scaling.update(s)
 		s.revise(old)
 		for _, n := range s.all() {
 			n.specChanged(s)
@@ -190,24 +194,13 @@ func (Tick) record(*step) {}
 
 // state returns the state of the cluster in the form that package plan needs.
 func (s *step) state() plan.State {
-	state := plan.State{Now: s.now.Mono, Down: s.end.why, Paused: s.Object.IsPaused(), Nodes: make([]plan.Node, 0, len(s.ids))}
+	state := plan.State{Now: s.now.Mono, Down: s.end.why, Paused: s.Object.IsPaused(), Moving: s.scaling.moving(s), Nodes: make([]plan.Node, 0, len(s.ids))}
 	for _, n := range s.all() {
-		state.Nodes = append(state.Nodes, n.state(s))
+		observed := n.state(s)
+		s.scaling.addState(s, n, &observed)
+		state.Nodes = append(state.Nodes, observed)
 	}
 	return state
-}
-
-// dropRemoved forgets the nodes that are not in the spec and have no process.
-func (s *step) dropRemoved() {
-	for _, n := range s.all() {
-		if _, ok := s.Object.Spec.Node(n.Spec.ID); ok || n.Lives() || n.task != noTask || n.look.finished == 0 {
-			continue
-		}
-		delete(s.Nodes, n.Spec.ID)
-		s.ids = slices.Sorted(maps.Keys(s.Nodes))
-		s.emit(Forget{n.Spec.ID})
-		s.normal(n, v1alpha1.EventDeleted, "removed from the cluster's spec")
-	}
 }
 
 // nextWake returns the earliest time at which something is due without a new input.
@@ -221,6 +214,7 @@ func (s *step) nextWake() time.Duration {
 			at = min(at, t)
 		}
 	}
+	consider(s.scaling.retryAt)
 	for _, n := range s.all() {
 		consider(n.look.due)
 		consider(n.backoff.until)

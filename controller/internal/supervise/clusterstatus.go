@@ -46,7 +46,7 @@ func (s *step) problems(state plan.State) (problems []nodestatus.Problem) {
 	if text := s.notes.OtherCluster; text != "" {
 		problems = append(problems, nodestatus.Problem{Reason: v1alpha1.OtherCluster, Message: text})
 	}
-	problems = append(problems, keysDiffer(&s.Object.Spec, state)...)
+	problems = append(problems, keysDiffer(s.scaling.spec, state)...)
 	problems = append(problems, s.hangs()...)
 	for _, n := range s.all() {
 		problems = append(problems, n.Report.Problems...)
@@ -71,7 +71,9 @@ func (s *step) addNotes(st *v1alpha1.ClusterStatus) {
 // clusterStatus returns the status of a cluster, summarised from its nodes.
 func (s *step) clusterStatus(state plan.State, problems []nodestatus.Problem) v1alpha1.ClusterStatus {
 	cl, actions := s.Object, s.actions
-	st := v1alpha1.ClusterStatus{ObservedGeneration: cl.Generation, Nodes: len(cl.Spec.Nodes), Conditions: slices.Clone(cl.Status.Conditions)}
+	st := v1alpha1.ClusterStatus{ObservedGeneration: cl.Generation, Nodes: len(cl.Spec.Nodes), Conditions: slices.Clone(cl.Status.Conditions), Scaling: s.scaling.status(s)}
+	scaling := s.scaling.condition(s)
+	s.scaling.addCondition(s, &st, scaling)
 	states := map[string]plan.Node{}
 	for _, n := range state.Nodes {
 		states[n.ID] = n
@@ -124,7 +126,11 @@ func (s *step) clusterStatus(state plan.State, problems []nodestatus.Problem) v1
 			count += why
 		}
 	}
-	quorum := plan.Quorum(len(cl.Spec.Nodes))
+	quorum := plan.Quorum(len(cl.Spec.Nodes)) // of the nodes that the cluster will have
+	if scaling.Reason != "" && wanted > 0 {
+		notReady = scaling.Reason
+		count += "; " + scaling.Message
+	}
 	if wanted > 0 && wanted < quorum {
 		notReady = v1alpha1.ClusterNoQuorum
 		count += fmt.Sprintf("; %d should run, and a quorum is %d", wanted, quorum)
@@ -137,16 +143,24 @@ func (s *step) clusterStatus(state plan.State, problems []nodestatus.Problem) v1
 	if missing == "" {
 		degraded = "NodeStopped"
 	}
-	set(v1alpha1.ClusterReady, wanted >= quorum && wantedReady == wanted && len(outdated) == 0 && len(problems) == 0, "Ready", notReady, count)
+	set(v1alpha1.ClusterReady, wanted >= quorum && wantedReady == wanted && len(outdated) == 0 && len(problems) == 0 && scaling.Reason == "", "Ready", notReady, count)
 	if hangs := s.hangs(); len(hangs) > 0 && progress == "" {
 		missing, degraded = hangs[0].Message, v1alpha1.EventHung
 		set(v1alpha1.ClusterProgressing, false, "", v1alpha1.EventHung, missing)
+	} else if scaling.Reason != "" && wanted > 0 {
+		set(v1alpha1.ClusterProgressing, scaling.Status == v1alpha1.ConditionTrue, scaling.Reason, scaling.Reason, scaling.Message)
 	} else {
 		set(v1alpha1.ClusterProgressing, progress != "" || missing != "", "Acting", "Settled", cmp.Or(progress, missing))
 	}
 	set(v1alpha1.ClusterDegraded, cmp.Or(missing, stopped) != "", degraded, "Healthy", cmp.Or(missing, stopped))
-	set(v1alpha1.ClusterQuorumAvailable, st.ReadyNodes >= quorum, "Quorum", v1alpha1.ClusterNoQuorum,
-		fmt.Sprintf("a quorum is %d of %d nodes", quorum, len(cl.Spec.Nodes)))
+	voters, working := cmp.Or(st.Scaling.Voters, st.Nodes), 0
+	for _, n := range state.Nodes {
+		if n.Ready && !n.Joining {
+			working++
+		}
+	}
+	set(v1alpha1.ClusterQuorumAvailable, working >= plan.Quorum(voters), "Quorum", v1alpha1.ClusterNoQuorum,
+		fmt.Sprintf("a quorum is %d of %d nodes", plan.Quorum(voters), voters))
 	return st
 }
 

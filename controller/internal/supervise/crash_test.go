@@ -84,6 +84,15 @@ var scenarios = []scenario{
 		u.awaitExit(p)
 		u.awaitProcess("n1")
 	}, func(u user) { u.setToken("") }, allRunning + ", revision 3"},
+	{"add a node", running, func(u user) { u.scale(allIDs...) }, allRunning + ", n4 Running"},
+	{"remove two nodes", running, func(u user) { u.scale("n1") }, "Ready, n1 Running, n2, n3"},
+	{"replace a dead node", func(u user) { running(u); u.hold("n1", 0); u.settle() }, func(u user) { u.scale("n2", "n3", "n4") },
+		"Ready, n1, n2 Running, n3 Running, n4 Running"},
+	{"a leaving node crashes", running, func(u user) { u.crashNode("n2"); u.crashNode("n3"); u.scale("n1") }, "Ready, n1 Running, n2, n3"},
+	{"scale a stopped cluster", func(u user) { running(u); u.stop(nodeIDs...); u.settle() }, func(u user) { u.forced = false; u.scale("n4") },
+		"Ready, n1, n2, n3, n4 Running"},
+	{"nodes changed by hand", func(u user) { running(u); u.scale("n1", "n2"); u.awaitOutcome("Ready, n1 Running, n2 Running, n3") },
+		func(u user) { u.scaleByHand(nodeIDs...); u.spawn("n3", u.at.disk.cluster, 0) }, "LayoutDiffers, n1 Running, n2 Running, n3 Running unlisted"},
 	{"shutdown", running, user.shutDown, shutDown},
 	{"delete", running, func(u user) { u.delete(false) }, "no cluster, n1, n2, n3"},
 	{"purge", running, func(u user) { u.delete(true) }, purged},

@@ -18,6 +18,8 @@
 //	A node is started or stopped only after a look that began after plan chose that action. A
 //	disruptive stop also needs such a look at every ready node. So no unforced action costs the
 //	cluster its quorum.
+//	A node that the spec does not list runs until the layout has the requested revision and has
+//	removed it. Only that revision is submitted, so an older layout never replaces a newer one.
 //	Records and holds are saved before the other effects of their step. So a run that is
 //	interrupted anywhere ends in the same state as one that is not.
 //

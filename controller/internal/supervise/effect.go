@@ -9,6 +9,7 @@ import (
 	"github.com/wiber/wiber/controller/proc"
 	"github.com/wiber/wiber/controller/store"
 	"github.com/wiber/wiber/manifests/v1alpha1"
+	"github.com/wiber/wiber/topics/nodestatus"
 )
 
 // Effect is something that the caller of Step must do. The caller must not change what an effect
@@ -28,6 +29,9 @@ type SaveHold struct {
 
 // SaveRevisions stores the history of the cluster.
 type SaveRevisions struct{ Revisions store.Revisions }
+
+// SaveNode creates the object of a node that the cluster has, although the spec does not list it.
+type SaveNode struct{ Object v1alpha1.Node }
 
 // SaveNodeStatus stores the status of a Node object.
 type SaveNodeStatus struct{ Object v1alpha1.Node }
@@ -76,6 +80,9 @@ type Locate struct {
 	Node, Host string
 	// Previous is the address of this machine that Host has stood for so far, or "".
 	Previous string
+	// Folder, if it is not empty, must exist for the node to belong on this machine. It is set for a
+	// node that the spec does not list and that has never run here: a user may run it elsewhere.
+	Folder string
 }
 
 // Search looks for a process of the node that has no record, by asking on its HTTP port. Such a
@@ -123,6 +130,8 @@ type Start struct {
 	Record   store.Run
 	DataRoot string
 	Key      datadir.KeyFile
+	// Join has the peer addresses for --join, if the node is being added.
+	Join []string
 }
 
 // Drain tells a process on this machine what SIGTERM cannot carry: why it is stopped, and whether
@@ -140,6 +149,12 @@ type AskToExit struct {
 	Spec          v1alpha1.NodeSpec
 	Start, Reason string
 	Force         bool
+}
+
+// PutLayout submits a layout to the node Spec. Its result is LayoutPut.
+type PutLayout struct {
+	Spec   v1alpha1.NodeSpec
+	Change nodestatus.LayoutChange
 }
 
 // SetStopped marks nodes as stopped or running in the stored spec. Its result is StoppedSet.
@@ -161,6 +176,7 @@ type Delete struct {
 func (SaveRecord) effect()     {}
 func (SaveRevisions) effect()  {}
 func (SaveHold) effect()       {}
+func (SaveNode) effect()       {}
 func (SaveNodeStatus) effect() {}
 func (SaveStatus) effect()     {}
 func (Forget) effect()         {}
@@ -178,5 +194,6 @@ func (Prepare) effect()        {}
 func (Start) effect()          {}
 func (Drain) effect()          {}
 func (AskToExit) effect()      {}
+func (PutLayout) effect()      {}
 func (SetStopped) effect()     {}
 func (Delete) effect()         {}

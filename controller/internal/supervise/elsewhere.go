@@ -62,7 +62,7 @@ func (in Observed) record(s *step) {
 	if in.Left && n.Process != nil {
 		n.Process.Stopping = true
 	}
-	r.expected = r.expected || n.Spec.Stopped || n.draining() || n.outdated(s)
+	r.expected = r.expected || n.Spec.Stopped || n.draining() || n.outdated(s) || s.scaling.departs(n.Spec.ID)
 	if in.Miss != nil {
 		n.missedElsewhere(s, in.Miss)
 	} else {
@@ -93,7 +93,7 @@ func (n *Node) foundElsewhere(s *step, p nodestatus.Process) {
 	}
 	uptime := time.Duration(p.UptimeMillis) * time.Millisecond
 	n.Process = &Process{ID: proc.Identity{PID: p.PID}, Start: p.Start, adopted: true, startedAt: s.now.Mono - uptime, unready: !first || uptime < startingFor}
-	n.Record.Settings, n.Record.Revision = p.Settings, p.Revision
+	n.Record.Settings, n.Record.Revision, n.Record.AddressHash = p.Settings, p.Revision, p.Address
 	if !same {
 		n.Record.StartedAt = s.now.Wall.Add(-uptime)
 	}

@@ -18,6 +18,9 @@ import (
 // How a process ended and when the node restarts has the same wording in the node's status, in its
 // events and in the last line of its log.
 
+// leftCluster describes the exit of a node that is being removed, unless it is known to have failed.
+const leftCluster = "exited while leaving the cluster"
+
 func (in Exited) record(s *step) {
 	n := s.resultFor(in.Node)
 	if n == nil || !n.has(in.Process) {
@@ -26,6 +29,9 @@ func (in Exited) record(s *step) {
 	run, pid := &n.Record, in.Process.PID
 	how := n.describeExit(s, in.Exit)
 	outcome := plan.After(&s.Object.Spec, run.Failures, how, s.jitter())
+	if how.Reason == leftCluster {
+		outcome.Delay = awaitRemoval
+	}
 	run.Process = nil
 	run.Stopping = false
 	run.Failures = outcome.Failures
@@ -68,6 +74,9 @@ func (n *Node) describeExit(s *step, exit proc.Exit) plan.Exit {
 		Reason: howEnded(exit, p.Stopping, p.signal), Ran: s.now.Mono - p.startedAt}
 	if !p.Stopping && exit.Known && exit.Code == v1alpha1.ExitRestart {
 		how.Requested, how.Reason = true, "stopped on request, for a restart from another machine"
+	}
+	if !p.Stopping && p.signal == 0 && (!exit.Known || exit.Code == 0) && s.scaling.departs(n.Spec.ID) {
+		how.Requested, how.Reason = true, leftCluster
 	}
 	if why := p.liveness.why; why != "" && !p.Stopping {
 		how.Reason = "killed because it hung: " + why

@@ -186,6 +186,15 @@ type AskedToExit struct {
 	Err  error
 }
 
+// LayoutPut is the result of PutLayout.
+type LayoutPut struct {
+	// Revision is the one that was submitted.
+	Revision uint64
+	// Layout is nil unless the cluster has accepted the change. Refusal is not empty if it was refused.
+	Layout  *nodestatus.Layout
+	Refusal string
+}
+
 // StoppedSet is the result of SetStopped. If the spec has changed, Applied comes first.
 type StoppedSet struct {
 	// Outdated is set if nothing was changed because the spec has another generation.

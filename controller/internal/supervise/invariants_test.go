@@ -16,6 +16,9 @@ const (
 	oneProcess   invariant = "a folder never has two processes, and no process is forgotten"
 	recordedOnly invariant = "only the recorded process gets a signal"
 	keepsQuorum  invariant = "no unforced action costs the cluster its quorum"
+	keepsVoters  invariant = "a node that still votes is not stopped for leaving"
+	newestLayout invariant = "an older layout never replaces a newer one"
+	oneCluster   invariant = "an added node forms no cluster"
 	sameEnd      invariant = "every run ends in the state of the run without faults"
 )
 
@@ -63,8 +66,8 @@ func (m *machine) checkSignal(e supervise.Signal) {
 // checkQuorumWithout is called when a process is asked to exit. A process whose last probe has
 // failed seems to be no loss, and the controller cannot know better.
 func (w *world) checkQuorumWithout(p *process) {
-	if !w.forced && !p.missed && w.votes(p) && w.voters() == quorum {
-		w.violate(keepsQuorum, "%s is stopped while only one other node works", p)
+	if !w.forced && !p.missed && w.votes(p) && w.voters() == w.catalogue.quorum() {
+		w.violate(keepsQuorum, "%s is stopped while too few other nodes work", p)
 	}
 }
 
@@ -96,10 +99,13 @@ func (m *machine) settled() bool {
 		}
 	}
 	ready := w.voters()
-	if ready == len(nodeIDs) && m.disk.status.Rollout.Phase != v1alpha1.RolloutComplete {
+	if c := v1alpha1.FindCondition(m.disk.status.Conditions, v1alpha1.ClusterScaling); c != nil || !w.catalogue.Settled() {
+		return c != nil && c.Reason == v1alpha1.LayoutDiffers && w.catalogue.Settled()
+	}
+	if ready == len(cl.Spec.Nodes) && m.disk.status.Rollout.Phase != v1alpha1.RolloutComplete {
 		return false
 	}
-	if ready < quorum {
+	if ready < w.catalogue.quorum() {
 		ready = 0
 	}
 	return m.disk.status.ObservedGeneration == cl.Generation && m.disk.status.ReadyNodes == ready
@@ -115,8 +121,11 @@ func (w *world) outcome() string {
 	} else if c := v1alpha1.FindCondition(m.disk.status.Conditions, v1alpha1.ClusterReady); c != nil && m.disk.cluster != nil {
 		parts[0] = c.Reason
 	}
-	for _, id := range nodeIDs {
+	for _, id := range allIDs {
 		d := &w.machineOf(id).disk
+		if w.catalogue.state(id) == "" && d.nodes[id].Name == "" {
+			continue
+		}
 		words := []string{id}
 		add := func(is bool, word string) {
 			if is {
@@ -124,6 +133,9 @@ func (w *world) outcome() string {
 			}
 		}
 		add(d.nodes[id].Status.Phase != "", string(d.nodes[id].Status.Phase))
+		if m := d.nodes[id].Status.Membership; m != nil {
+			add(true, m.State)
+		}
 		add(d.holds[id] != nil, "held")
 		add((w.processOf(id) != nil) != (d.nodes[id].Status.PID != 0), "misreported")
 		add(!w.data[id], "without data")

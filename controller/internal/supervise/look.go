@@ -60,6 +60,9 @@ func (n *Node) lookIfDue(s *step) {
 	if n.place.host == n.Spec.Host {
 		locate.Previous = n.place.address
 	}
+	if e, _ := s.scaling.Entry(n.Spec.ID); !e.Listed && n.Record.DataDir == "" {
+		locate.Folder = dataDir(s.Object, n.Spec.ID)
+	}
 	s.emit(locate)
 }
 
@@ -76,6 +79,9 @@ func (n *Node) lookedAfter(mark uint64) bool {
 func (n *Node) finishLook(s *step) {
 	n.task, n.look.finished, n.look.observed = noTask, n.look.began, n.look.under
 	n.look.due = s.now.Mono + n.lookInterval(s.now.Mono)
+	if n.Process != nil || n.place.elsewhere {
+		n.look.due = min(n.look.due, s.now.Mono+s.scaling.interval(n.Spec.ID, s.now.Mono))
+	}
 	if n.look.under != s.Object.Generation {
 		n.look.due = 0
 	}

@@ -176,10 +176,10 @@ func (n *Node) state(s *step) plan.Node {
 	return state
 }
 
-// wanted reports whether the spec says that the node should run.
+// wanted reports whether the node should run: the spec says so, or it is leaving.
 func (n *Node) wanted(s *step) bool {
-	spec, ok := s.Object.Spec.Node(n.Spec.ID)
-	return ok && !spec.Stopped
+	e, ok := s.scaling.Entry(n.Spec.ID)
+	return ok && !e.Stopped
 }
 
 // specChanged is called for each new generation of the spec.

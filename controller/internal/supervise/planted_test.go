@@ -5,6 +5,7 @@ import (
 	"syscall"
 	"testing"
 
+	"github.com/wiber/wiber/controller/internal/roster"
 	"github.com/wiber/wiber/controller/internal/supervise"
 )
 
@@ -36,6 +37,8 @@ var plantedBugs = []plantedBug{
 	{name: "stale_result", scenario: "restart after adoption", breaks: recordedOnly, effects: staleResult},
 	{name: "stop_on_old_probe", scenario: "restart while another node hangs", breaks: keepsQuorum, input: oldProbe},
 	{name: "hold_not_saved", scenario: "hold", breaks: sameEnd, effects: holdNotSaved},
+	{name: "stop_unlisted", scenario: "remove two nodes", breaks: keepsVoters, effects: stopUnlisted},
+	{name: "restamp_copy", scenario: "nodes changed by hand", breaks: newestLayout, effects: restampCopy},
 }
 
 func startBeforeSave(_ *supervise.Cluster, _ supervise.Input, effects []supervise.Effect) []supervise.Effect {
@@ -66,6 +69,24 @@ func oldProbe(c *supervise.Cluster, in supervise.Input) supervise.Input {
 
 func holdNotSaved(_ *supervise.Cluster, _ supervise.Input, effects []supervise.Effect) []supervise.Effect {
 	return slices.DeleteFunc(effects, isEffect[supervise.SaveHold])
+}
+
+// stopUnlisted stops a node as soon as the spec does not list it.
+func stopUnlisted(c *supervise.Cluster, _ supervise.Input, effects []supervise.Effect) []supervise.Effect {
+	for _, spec := range c.Object.Leaving() {
+		if n := c.Nodes[spec.ID]; n != nil && n.Process != nil {
+			return append(effects, supervise.Signal{Node: spec.ID, Process: n.Process.ID, Signal: syscall.SIGTERM})
+		}
+	}
+	return effects
+}
+
+// restampCopy submits the controller's copy with the next revision whenever the layout differs from it.
+func restampCopy(c *supervise.Cluster, _ supervise.Input, effects []supervise.Effect) []supervise.Effect {
+	if r, _ := c.Facts(false); r.Phase == roster.Differs && len(c.ReadyNodes()) > 0 {
+		return append(effects, supervise.PutLayout{Spec: c.ReadyNodes()[0], Change: roster.Change(&c.Object.Spec, r.Revision+1)})
+	}
+	return effects
 }
 
 func TestPlantedBugsAreFound(t *testing.T) {

@@ -40,7 +40,7 @@ func (n *Node) notePorts(s *step, asked v1alpha1.Ports, miss *Miss) {
 		known = nil // the process is gone, and the next one has the ports of the spec
 	case miss != nil:
 		n.remote.trySpec = n.Process == nil && !n.remote.trySpec
-	case n.Record.Settings == s.settings:
+	case n.Record.Settings == s.settings, n.Record.AddressHash == n.Spec.AddressHash():
 		known = n.Spec.Ports().All()
 	case !askedKnown:
 		known = asked.All()

@@ -6,6 +6,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/wiber/wiber/controller/internal/roster"
 	"github.com/wiber/wiber/controller/plan"
 	"github.com/wiber/wiber/controller/proc"
 	"github.com/wiber/wiber/controller/store"
@@ -35,6 +36,12 @@ type Preview struct {
 	Failing []string
 	// Level is the feature level that the nodes report, or 0.
 	Level int
+	// Joining and Leaving are the nodes to and from which the shards move. Bytes is the size of the
+	// messages that a node has, or nil if none reports it.
+	Joining, Leaving []string
+	Bytes            *uint64
+	// Unscaled says why the cluster would not get the nodes of the spec, or is empty.
+	Unscaled string
 }
 
 // Preview applies cl to a copy of c, and runs the copy against a model until nothing more happens.
@@ -42,16 +49,28 @@ type Preview struct {
 //
 // The controllers of all machines make the same decisions, so the copy runs their nodes too.
 func (c *Cluster) Preview(now Time, cl *v1alpha1.Cluster, locate func(host string) string) Preview {
-	r := &rehearsal{Cluster: c.Clone(), now: now, changedAt: now.Mono, model: newModel(locate)}
+	r := &rehearsal{Cluster: c.Clone(), now: now, changedAt: now.Mono, model: newModel(locate, newModelLayout(&c.scaling, cl))}
 	before := r.tolerance()
 	r.result.Tolerance = v1alpha1.Tolerance{Before: before, During: before}
 	for _, n := range r.all() {
 		// Without a quorum, a node that is not ready may only be waiting for the others.
-		overdue := before >= 0 && !n.returning(&step{Cluster: c, now: now}) && n.Report.Replacement == nil
+		overdue := before >= 0 && !n.returning(&step{Cluster: c, now: now}) && n.Report.Replacement == nil && !c.Changing(n.Spec.ID)
 		r.model.takeOver(n, r.key().ID(), !n.Ready() && (overdue || len(n.Report.Problems) > 0))
 		r.result.Level = max(r.result.Level, n.Report.Level)
+		if load := n.Report.Load; load != nil && (r.result.Bytes == nil || load.MessageBytes > *r.result.Bytes) {
+			r.result.Bytes = new(load.MessageBytes)
+		}
 	}
+	r.scaling.submission = submission{}
 	r.run(r.applied(cl), Begin{})
+	if request := cl.LayoutRequest(); request.Revision != c.scaling.Requested.Revision {
+		r.result.Joining = request.Joining
+		for _, n := range request.Leaving {
+			r.result.Leaving = append(r.result.Leaving, n.ID)
+		}
+	} else if c.scaling.Phase != roster.Differs {
+		r.result.Joining, r.result.Leaving = c.scaling.Joining(), c.scaling.Leaving()
+	}
 	r.finish(c)
 	return r.result
 }
@@ -73,7 +92,9 @@ func Suppose(o Options, now Time, cl *v1alpha1.Cluster, running map[string]nodes
 		n := c.Nodes[id]
 		n.Report = status
 		n.Process.Ready = len(status.Groups) > 0 && !slices.ContainsFunc(status.Groups, func(g nodestatus.Group) bool { return g.Leader == "" })
+		c.scaling.observe(&step{Cluster: c, now: now}, n)
 	}
+	c.Step(now, Tick{})
 	return c
 }
 
@@ -93,9 +114,8 @@ func (c *Cluster) applied(cl *v1alpha1.Cluster) Applied {
 		in.Object.UID, in.Object.Generation = c.Object.UID, c.Object.Generation+1
 	}
 	for _, spec := range cl.Spec.Nodes {
-		var obj v1alpha1.Node
-		obj.Name, obj.Namespace, obj.Generation = spec.ID, cl.Name, in.Object.Generation
-		obj.Spec = v1alpha1.NodeObjectSpec{NodeSpec: spec, SettingsHash: cl.Spec.SettingsHash()}
+		obj := NodeObject(cl.Name, spec, cl.Spec.SettingsHash())
+		obj.Generation = in.Object.Generation
 		in.Nodes = append(in.Nodes, obj)
 	}
 	return in
@@ -119,7 +139,7 @@ func (r *rehearsal) run(inputs ...Input) {
 				wake = w.At
 			}
 			r.note(e)
-			inputs = append(inputs, r.model.carryOut(e, r.Object)...)
+			inputs = append(inputs, r.model.carryOut(e)...)
 		}
 		r.result.Tolerance.During = min(r.result.Tolerance.During, r.tolerance())
 	}
@@ -139,7 +159,7 @@ func (r *rehearsal) advance(wake time.Duration) bool {
 		}
 	}
 	switch {
-	case settled || r.stage != running:
+	case settled && !r.scales() || r.stage != running:
 		return false
 	case r.now.Mono-r.changedAt < patience:
 	case timer == 0:
@@ -149,6 +169,13 @@ func (r *rehearsal) advance(wake time.Duration) bool {
 	}
 	r.now = Time{Wall: r.now.Wall.Add(wake - r.now.Mono), Mono: wake}
 	return true
+}
+
+// scales reports whether the model may still change the cluster's nodes.
+func (r *rehearsal) scales() bool {
+	working, needed := r.quorum()
+	unfinished := r.scaling.Phase == roster.Pending || r.scaling.Phase == roster.Moving || len(r.Nodes) > len(r.scaling.Entries)
+	return unfinished && working >= needed && r.now.Mono-r.changedAt < 2*probeEvery
 }
 
 // note adds the action that an effect begins to the result.
@@ -202,6 +229,7 @@ func (r *rehearsal) finish(before *Cluster) {
 			p.Waiting = append(p.Waiting, plan.Action{Kind: plan.Wait, Node: spec.ID, Reason: why})
 		}
 	}
+	p.Unscaled = r.scaling.condition(&step{Cluster: r.Cluster, now: r.now}).Message
 	remote := slices.ContainsFunc(p.Actions, func(a v1alpha1.PlannedAction) bool { return a.Host != "" })
 	if synced := r.notes.Synced; remote && synced != nil && synced.Status == v1alpha1.ConditionFalse {
 		p.Absent = append(p.Absent, synced.Message)
@@ -231,11 +259,6 @@ func (c *Cluster) tolerance() int {
 	if c.Object == nil {
 		return -1
 	}
-	ready := 0
-	for _, n := range c.Nodes {
-		if n.Ready() {
-			ready++
-		}
-	}
-	return max(ready-plan.Quorum(len(c.Object.Spec.Nodes)), -1)
+	working, needed := c.quorum()
+	return max(working-needed, -1)
 }

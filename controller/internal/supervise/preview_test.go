@@ -33,7 +33,7 @@ func settledCluster(t *testing.T) (*Cluster, *v1alpha1.Cluster) {
 	cl := v1alpha1.NewCluster()
 	cl.Name, cl.Spec.Replicas = "demo", 3
 	cl.Default()
-	r := &rehearsal{Cluster: New(Options{Key: datadir.KeyFile{Key: key}}), now: Time{previewNow.Wall.Add(-time.Minute), previewNow.Mono - time.Minute}, model: newModel(onlyLoopback)}
+	r := &rehearsal{Cluster: New(Options{Key: datadir.KeyFile{Key: key}}), now: Time{previewNow.Wall.Add(-time.Minute), previewNow.Mono - time.Minute}, model: newModel(onlyLoopback, newModelLayout(new(scaling), cl))}
 	r.changedAt, r.model.lastPID = r.now.Mono, 1000
 	r.run(r.applied(cl), Begin{})
 	return r.Cluster, cl

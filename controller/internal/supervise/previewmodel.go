@@ -6,7 +6,6 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/wiber/wiber/controller/plan"
 	"github.com/wiber/wiber/controller/proc"
 	"github.com/wiber/wiber/manifests/v1alpha1"
 	"github.com/wiber/wiber/topics/nodestatus"
@@ -23,6 +22,7 @@ type model struct {
 	processes map[string]*modelProcess
 	lost      map[string]lostNode
 	lastPID   int
+	layout    *modelLayout
 }
 
 // lostNode is a node whose machine does not respond, or does not start it.
@@ -38,8 +38,8 @@ type modelProcess struct {
 	exiting bool
 }
 
-func newModel(locate func(host string) string) *model {
-	return &model{locate: locate, addresses: map[string]string{}, processes: map[string]*modelProcess{}, lost: map[string]lostNode{}}
+func newModel(locate func(host string) string, layout *modelLayout) *model {
+	return &model{locate: locate, layout: layout, addresses: map[string]string{}, processes: map[string]*modelProcess{}, lost: map[string]lostNode{}}
 }
 
 // takeOver gives the model a node's process. It changes a node of another machine into one of this
@@ -61,7 +61,7 @@ func (m *model) takeOver(n *Node, keyID string, stuck bool) {
 		return
 	}
 	mp := &modelProcess{id: p.ID, answer: Answer{Status: n.Report}, health: p.liveness.Health, exiting: p.Stopping || p.signal != 0 || p.liveness.why != ""}
-	mp.answer.Status.Groups, mp.answer.Status.Gossip = caughtUpGroups, nil
+	mp.answer.Status.Groups, mp.answer.Status.Gossip, mp.answer.Status.Join = caughtUpGroups, nil, nil
 	if p.Misses > 0 {
 		mp.answer.Miss, mp.health.Silent = &Miss{Text: "no response"}, mp.health.Hang == ""
 	} else if stuck {
@@ -102,7 +102,7 @@ func (m *model) otherMachine(address string) string {
 }
 
 // carryOut returns the results of an effect.
-func (m *model) carryOut(e Effect, cl *v1alpha1.Cluster) []Input {
+func (m *model) carryOut(e Effect) []Input {
 	switch e := e.(type) {
 	case Locate:
 		return []Input{Located{Node: e.Node, Host: e.Host, Address: m.address(e)}}
@@ -111,7 +111,10 @@ func (m *model) carryOut(e Effect, cl *v1alpha1.Cluster) []Input {
 	case Observe:
 		return []Input{Observed{Node: e.Spec.ID, Answer: Answer{Miss: m.lost[e.Spec.ID].miss}}}
 	case Probe:
-		return []Input{m.probe(e, plan.Quorum(len(cl.Spec.Nodes)))}
+		return []Input{m.probe(e)}
+	case PutLayout:
+		m.layout.put(e.Change)
+		return []Input{LayoutPut{Revision: e.Change.Revision, Layout: m.layout.report()}}
 	case Prepare:
 		return []Input{Prepared{Node: e.Spec.ID, Settings: e.Cluster.Spec.SettingsHash()}}
 	case Start:
@@ -139,20 +142,16 @@ func (m *model) address(e Locate) string {
 	return address
 }
 
-func (m *model) probe(e Probe, quorum int) Probed {
+func (m *model) probe(e Probe) Probed {
 	in := Probed{Node: e.Spec.ID, Process: e.Process}
 	p := m.processes[in.Node]
 	if in.Exiting = p == nil; in.Exiting {
 		return in
 	}
-	responding := 0
-	for _, other := range m.processes {
-		if other.answer.Miss == nil {
-			responding++
-		}
-	}
-	if in.Answer, in.Health = p.answer, p.health; responding < quorum {
+	quorum := m.layout.advance(in.Node, func(id string) bool { return m.runs(id) && m.processes[id].answer.Miss == nil })
+	if in.Answer, in.Health = p.answer, p.health; !quorum {
 		in.NotReady = "the cluster has no quorum"
 	}
+	in.Status.Layout = m.layout.report()
 	return in
 }

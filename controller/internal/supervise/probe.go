@@ -67,6 +67,7 @@ func (in Probed) record(s *step) {
 			// The other machines see only this report. If it shows outdated settings, they wait for
 			// the node to restart, whatever the record says.
 			n.Record.Settings, n.Record.Revision = reported, cmp.Or(in.Status.Process.Revision, n.Record.Revision)
+			n.Record.AddressHash = cmp.Or(in.Status.Process.Address, n.Record.AddressHash)
 			n.noteGeneration(s)
 		}
 		n.answered(s, in.Answer)
@@ -87,6 +88,7 @@ func (n *Node) answered(s *step, a Answer) {
 	p.lag = n.lag(s)
 	n.recordReport(s)
 	n.setReadiness(s, a.NotReady)
+	s.scaling.observe(s, n)
 	if p.Ready {
 		if !p.everReady {
 			s.log(slog.LevelInfo, n, "node ready", "pid", p.ID.PID)
@@ -104,7 +106,7 @@ func (n *Node) setReadiness(s *step, notReady string) {
 	switch {
 	case ready && !p.Ready && p.unready:
 		s.normal(n, v1alpha1.EventReady, "%s is serving requests", n.describeProcess())
-	case !ready && p.Ready && !p.Stopping:
+	case !ready && p.Ready && !p.Stopping && !s.scaling.departs(n.Spec.ID):
 		s.warning(n, v1alpha1.EventNotReady, "%s", notReady)
 	}
 	p.unready = p.unready || !ready

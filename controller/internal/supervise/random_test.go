@@ -151,3 +151,33 @@ func TestOverlappingCommandsEndAndTheClusterRecovers(t *testing.T) {
 		}
 	}
 }
+
+// The controller of a removed node's machine stays a peer here, as one does that still has the cluster.
+func TestThreeControllersScaleDespiteRandomFaults(t *testing.T) {
+	t.Parallel()
+	for seed := range uint64(6) {
+		w := newWorld(seed, 3)
+		running(user{w, w.machines[0]})
+		left := 0
+		w.inject = func(_ *world, e supervise.Effect) fault {
+			if faults := faultsOf(e); left > 0 && w.random.IntN(20) == 0 {
+				left--
+				return faults[w.random.IntN(len(faults))]
+			}
+			return noFault
+		}
+		for _, step := range []struct{ nodes, want string }{
+			{"n1 n2 n3 n4", allRunning + ", n4 Running"},
+			{"n2", "Ready, n1, n2 Running, n3, n4"},
+			{"n1 n3", "Ready, n1 Running, n2, n3 Running, n4"},
+		} {
+			u := user{w, w.machines[w.random.IntN(len(w.machines))]}
+			left = 4
+			u.scale(strings.Fields(step.nodes)...)
+			u.awaitOutcome(step.want)
+		}
+		if w.broken != nil {
+			t.Fatalf("seed %d: %s", seed, w.report())
+		}
+	}
+}

@@ -131,6 +131,6 @@ func (r *Settle) advance(s *step, _ uint64) (done bool, err error) {
 	if err != nil {
 		return false, err
 	}
-	due := slices.ContainsFunc(plan.Cluster(&s.Object.Spec, s.state()), func(a plan.Action) bool { return a.Node == r.Node && a.Kind == plan.Start })
+	due := slices.ContainsFunc(plan.Cluster(s.scaling.spec, s.state()), func(a plan.Action) bool { return a.Node == r.Node && a.Kind == plan.Start })
 	return !due && n.task != starting, nil
 }

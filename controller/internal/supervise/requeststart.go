@@ -29,7 +29,7 @@ func (r *Restart) advance(s *step, _ uint64) (done bool, err error) {
 	case !s.allObserved():
 		return false, nil
 	}
-	others, cut := plan.OtherKey(&s.Object.Spec, s.state())
+	others, cut := plan.OtherKey(s.scaling.spec, s.state())
 	switch {
 	case n.place.elsewhere && n.Process == nil:
 		return false, n.refuse(s, fmt.Sprintf("it is not responding on %s, and can only be started on that machine", n.Spec.Host))
@@ -143,7 +143,8 @@ func (w *startWait) advance(s *step, n *Node) (done bool, err error) {
 
 // started reports whether a request can stop waiting for the node's new process. That is so in four
 // cases: it is ready; it is still not ready after awaitReady; it is read-only because its disk is
-// full; or it has recovered its log, but too few nodes are running for a quorum.
+// full; or it has recovered its log, but is joining or leaving, or too few nodes are running for a
+// quorum.
 func (n *Node) started(s *step) bool {
 	p := n.Process
 	if n.draining() {
@@ -154,9 +155,9 @@ func (n *Node) started(s *step) bool {
 	}
 	alive := 0
 	for _, other := range s.Nodes {
-		if other.Lives() || other.Next.Kind == plan.Start {
+		if e, _ := s.scaling.Entry(other.Spec.ID); e.Voter && (other.Lives() || other.Next.Kind == plan.Start) {
 			alive++
 		}
 	}
-	return n.Member() && alive < plan.Quorum(len(s.Nodes))
+	return n.Member() && (alive < plan.Quorum(s.scaling.Voters()) || s.Changing(n.Spec.ID))
 }

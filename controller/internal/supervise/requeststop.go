@@ -1,8 +1,10 @@
 package supervise
 
 import (
+	"slices"
 	"time"
 
+	"github.com/wiber/wiber/controller/internal/roster"
 	"github.com/wiber/wiber/controller/plan"
 )
 
@@ -24,8 +26,12 @@ type StopNodes struct {
 
 func (r *StopNodes) advance(s *step, id uint64) (done bool, err error) {
 	for _, name := range r.Nodes {
-		if _, err := s.requested(name); err != nil {
+		n, err := s.requested(name)
+		if err != nil {
 			return false, err
+		}
+		if _, listed := s.Object.Spec.Node(name); !listed {
+			return false, n.conflict("the spec does not list it; it stops when the cluster has removed it")
 		}
 	}
 	if !r.accepted {
@@ -57,7 +63,7 @@ func (r *StopNodes) advance(s *step, id uint64) (done bool, err error) {
 // allowed reports whether n can be stopped now. If it returns neither true nor an error, the request
 // waits.
 func (r *StopNodes) allowed(s *step, n *Node) (bool, error) {
-	refusal := plan.RefuseStop(&s.Object.Spec, s.state(), n.Spec.ID)
+	refusal := plan.RefuseStop(s.scaling.spec, s.state(), n.Spec.ID)
 	if refusal.Reason != "" && !refusal.Quorum || n.wanted(s) && n.awaitedNode(s, r.since) != nil {
 		r.chosen = choice{}
 		return false, nil
@@ -97,5 +103,8 @@ func (r *StopNodes) await(s *step) (done bool, err error) {
 		}
 		return false, r.patience.check(s, n, n.place.elsewhere && !n.draining(), "stopped")
 	}
-	return true, nil
+	// The leaving nodes stop with the last node of the spec.
+	return !slices.ContainsFunc(s.scaling.Entries, func(e roster.Entry) bool {
+		return !e.Listed && e.Stopped && s.Nodes[e.ID].Lives() && !s.Nodes[e.ID].place.elsewhere
+	}), nil
 }

@@ -70,11 +70,17 @@ func (s *step) revise(old *v1alpha1.Cluster) {
 }
 
 // outdated reports whether the node's last process was started with other settings or another
-// restart token than the cluster has now.
+// restart token than the cluster has now. The settings include all addresses, unless the cluster has
+// been scaled. A node that the spec does not list is never outdated.
 func (n *Node) outdated(s *step) bool {
 	run := &n.Record
-	if run.Revision == "" { // release 0ee8579d knows no tokens
+	switch _, listed := s.Object.Spec.Node(n.Spec.ID); {
+	case !listed:
+		return false
+	case run.Revision == "": // release 0ee8579d knows no tokens
 		return run.Settings != s.settings || run.StartedAt.Before(s.rollout.restartedAt)
+	case s.scaling.Scaled() && run.Settings != s.settings:
+		return run.Revision != s.rollout.hash || run.AddressHash != "" && run.AddressHash != n.Spec.AddressHash()
 	}
 	return run.Settings != s.settings || run.Revision != s.rollout.hash
 }
@@ -169,7 +175,7 @@ func (s *step) rolloutStatus(state plan.State) v1alpha1.RolloutStatus {
 	n := pending[0]
 	r.active = r.active || outdated > 0
 	paused := state.Paused && outdated > 0
-	if r.best.advance(n.progress(len(pending)+outdated)) || paused || n.draining() && !n.place.elsewhere {
+	if r.best.advance(n.progress(len(pending)+outdated)) || paused || state.Moving || n.draining() && !n.place.elsewhere {
 		r.progressAt = s.now.Mono // a drain has its own limit
 	}
 	st.Updated, st.Node, st.Message = st.Total-len(pending), n.Spec.ID, n.describePending(s)
@@ -189,7 +195,7 @@ func (s *step) rolloutStatus(state plan.State) v1alpha1.RolloutStatus {
 // pendingNodes returns the nodes that should run and have not finished the rollout, and how many of
 // them are outdated. The one that matters now comes first.
 func (s *step) pendingNodes(state plan.State) (pending []*Node, outdated int) {
-	unproven := plan.Unproven(&s.Object.Spec, state)
+	unproven := plan.Unproven(s.scaling.spec, state)
 	rank := map[*Node]int{}
 	for _, spec := range s.Object.Spec.Nodes {
 		n := s.Nodes[spec.ID]

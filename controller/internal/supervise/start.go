@@ -71,7 +71,7 @@ func (in Prepared) record(s *step) {
 	for _, id := range in.KeyIDs {
 		s.adoptKey(in.Linked, id)
 	}
-	others, cut := plan.OtherKey(&s.Object.Spec, s.state())
+	others, cut := plan.OtherKey(s.scaling.spec, s.state())
 	switch {
 	case in.Err != nil:
 		n.startFailed(s, in.Err)
@@ -97,7 +97,7 @@ func (n *Node) launch(s *step) {
 		run.RestartedAt = run.StartedAt
 	}
 	n.task = starting
-	s.emit(Start{*run, s.Object.Spec.DataRoot, key})
+	s.emit(Start{*run, s.Object.Spec.DataRoot, key, s.scaling.joins(n.Spec.ID)})
 }
 
 // describeRun makes the record describe a process that begins now with the current spec.
@@ -108,6 +108,7 @@ func (n *Node) describeRun(s *step) {
 	run.Ports = []int{n.Spec.Port, n.Spec.PeerPort, n.Spec.HTTPPort, n.Spec.KafkaPort}
 	run.Address = n.place.address
 	run.Settings, run.Revision, run.Generation = s.settings, s.rollout.hash, s.Object.Generation
+	run.AddressHash = n.Spec.AddressHash()
 	run.NextStart = time.Time{}
 	run.Stopping = false
 	run.Incarnation = 0

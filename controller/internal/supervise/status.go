@@ -28,6 +28,9 @@ func (n *Node) publish(s *step) {
 	}
 	n.Object.Status = st
 	s.emit(SaveNodeStatus{n.Object})
+	if was := before.Membership; was != nil && was.State == v1alpha1.MembershipJoining && st.Membership == nil {
+		s.normal(n, v1alpha1.EventNodeJoined, "it has all data, and counts for the quorum")
+	}
 	n.recordReplacement(s, before.Replacement, st.Replacement)
 }
 
@@ -56,6 +59,7 @@ func (n *Node) status(s *step) v1alpha1.NodeStatus {
 		LastTermination:    n.Record.LastTermination,
 		Conditions:         slices.Clone(before.Conditions),
 		Replacement:        before.Replacement,
+		Membership:         s.scaling.membership(n),
 	}
 	if p != nil && p.Misses == 0 && n.Report.Node != "" {
 		st.Replacement = n.Report.Replacement

@@ -54,7 +54,7 @@ func (w *world) manifest() *v1alpha1.Cluster {
 	cl.Spec.LivenessTimeout = new(v1alpha1.Duration(4 * time.Second))
 	cl.Spec.Backoff = v1alpha1.Backoff{Initial: v1alpha1.Duration(100 * time.Millisecond), Max: v1alpha1.Duration(time.Second)}
 	for _, id := range nodeIDs {
-		cl.Spec.Nodes = append(cl.Spec.Nodes, v1alpha1.NodeSpec{ID: id, Host: w.machineOf(id).host})
+		cl.Spec.Nodes = append(cl.Spec.Nodes, w.spec(id))
 	}
 	return cl
 }

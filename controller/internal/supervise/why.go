@@ -21,7 +21,7 @@ type Why struct {
 // Why describes the state after the last step. It changes nothing.
 func (c *Cluster) Why(now Time) Why {
 	why := Why{Probes: map[string]v1alpha1.ProbeResult{}}
-	for _, spec := range c.Object.Spec.Nodes {
+	for _, spec := range c.scaling.Nodes() {
 		n := c.Nodes[spec.ID]
 		if n == nil {
 			continue

@@ -12,7 +12,7 @@ import (
 )
 
 // world is a model of everything around Step: machines with their controllers and stores, and the
-// processes of three nodes. It runs in one goroutine on a virtual clock, and its seed determines the
+// processes of three or four nodes. It runs in one goroutine on a virtual clock, and its seed determines the
 // whole run.
 type world struct {
 	now    time.Duration
@@ -23,7 +23,8 @@ type world struct {
 	processes []*process // those that have not exited
 	lastPID   int
 	// data has the nodes whose folders exist.
-	data map[string]bool
+	data      map[string]bool
+	catalogue catalogue
 
 	// inject, if it is not nil, chooses the fault for each effect.
 	inject func(*world, supervise.Effect) fault
@@ -66,6 +67,7 @@ func newWorld(seed uint64, machines int) *world {
 	for i := range machines {
 		w.machines = append(w.machines, newMachine(w, fmt.Sprintf("10.0.0.%d", i+1)))
 	}
+	w.found()
 	if machines > 1 {
 		w.exchangeRegularly()
 	}
@@ -75,7 +77,7 @@ func newWorld(seed uint64, machines int) *world {
 // fork returns an independent copy of a world with one machine, in which no task, request or exit
 // is in progress. All copies run alike.
 func (w *world) fork() *world {
-	c := &world{now: w.now, random: rand.New(rand.NewPCG(2, 0)), lastPID: w.lastPID, data: maps.Clone(w.data), bug: w.bug, broken: w.broken}
+	c := &world{now: w.now, random: rand.New(rand.NewPCG(2, 0)), lastPID: w.lastPID, data: maps.Clone(w.data), catalogue: w.catalogue, bug: w.bug, broken: w.broken}
 	for _, p := range w.processes {
 		q := *p
 		q.onExit = nil
@@ -96,7 +98,7 @@ func (w *world) fork() *world {
 
 // machineOf returns the machine on which a node belongs.
 func (w *world) machineOf(node string) *machine {
-	return w.machines[slices.Index(nodeIDs, node)%len(w.machines)]
+	return w.machines[slices.Index(allIDs, node)%len(w.machines)]
 }
 
 func (w *world) time() supervise.Time {

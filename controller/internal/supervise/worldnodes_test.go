@@ -7,6 +7,7 @@ import (
 	"syscall"
 	"time"
 
+	"github.com/wiber/wiber/controller/internal/roster"
 	"github.com/wiber/wiber/controller/internal/supervise"
 	"github.com/wiber/wiber/controller/proc"
 	"github.com/wiber/wiber/manifests/v1alpha1"
@@ -21,7 +22,6 @@ const (
 	requestTimeout = time.Second
 	// fatalDedupIDs is a setting with which a process exits before it responds.
 	fatalDedupIDs = 666
-	quorum        = 2
 )
 
 // process is a process of a node. Unlike a real one, it exits without asking the other nodes for
@@ -87,6 +87,7 @@ func (w *world) drain(p *process, code int) {
 	if p.hung || p.draining || p.exit != nil {
 		return
 	}
+	w.checkLeaves(p)
 	w.checkQuorumWithout(p)
 	p.draining = true
 	w.after(w.moment(10*time.Millisecond), func() { w.exit(p, proc.Exit{Known: true, Code: code}) })
@@ -96,7 +97,9 @@ func (w *world) listens(p *process) bool { return p != nil && w.now >= p.born+li
 
 func (w *world) responds(p *process) bool { return w.listens(p) && !p.hung }
 
-func (w *world) votes(p *process) bool { return !p.hung && !p.draining && w.now >= p.born+joinsAfter }
+func (w *world) works(p *process) bool { return !p.hung && !p.draining && w.now >= p.born+joinsAfter }
+
+func (w *world) votes(p *process) bool { return w.works(p) && w.catalogue.isVoter(p.node) }
 
 func (w *world) voters() (count int) {
 	for _, p := range w.processes {
@@ -113,7 +116,7 @@ func (w *world) situation() (s string) {
 		s += fmt.Sprintln(p, w.listens(p), w.votes(p), p.hung, p.draining)
 	}
 	if cl := w.machines[0].disk.cluster; cl != nil {
-		s += fmt.Sprintln(cl.Generation, cl.DeletionTimestamp != nil)
+		s += fmt.Sprintln(cl.Generation, cl.DeletionTimestamp != nil, w.catalogue.Index)
 	}
 	return s
 }
@@ -129,11 +132,12 @@ func (w *world) ask(node string) supervise.Answer {
 	}
 	a := supervise.Answer{NotReady: "no quorum", Status: nodestatus.Status{Node: node, Cluster: p.config.Name, Incarnation: uint64(p.id.PID),
 		Process: nodestatus.Process{Start: strconv.Itoa(p.id.PID), PID: p.id.PID, UptimeMillis: (w.now - p.born).Milliseconds(),
-			Settings: p.config.settings, Revision: p.config.revision, Draining: p.draining}}}
+			Settings: p.config.settings, Revision: p.config.revision, Draining: p.draining, MaxLevel: roster.Level}}}
 	if w.now >= p.born+joinsAfter {
 		a.Status.Groups = []nodestatus.Group{{ID: v1alpha1.GroupCatalogue, Role: string(v1alpha1.RoleFollower)}}
+		a.Status.Layout = w.catalogue.Layout
 	}
-	if w.votes(p) && w.voters() >= quorum {
+	if w.votes(p) && w.voters() >= w.catalogue.quorum() {
 		a.NotReady, a.Status.Groups[0].Leader = "", "n1"
 	}
 	return a

@@ -93,13 +93,15 @@ func (m *machine) load() {
 	object := *m.disk.cluster.Cluster
 	object.Status, m.changed = m.disk.status, false
 	in := supervise.Applied{Object: &object, Nodes: m.disk.makeNodes(), Revisions: m.disk.revisions}
+	in.Stored = map[string]supervise.Stored{}
+	for _, n := range in.Nodes {
+		if m.cluster == nil || m.cluster.Nodes[n.Name] == nil {
+			in.Stored[n.Name] = m.stored(n.Name)
+		}
+	}
 	if m.cluster != nil {
 		m.advance(in)
 		return
-	}
-	in.Stored = map[string]supervise.Stored{}
-	for _, id := range nodeIDs {
-		in.Stored[id] = m.stored(id)
 	}
 	m.cluster = supervise.New(supervise.Options{Executable: "wiberctl", Key: datadir.KeyFile{Key: modelKey}, Seed: m.w.random.Uint64()})
 	m.advance(in)
@@ -234,6 +236,10 @@ func (d *disk) write(e supervise.Effect) func() {
 		return func() { d.revisions = e.Revisions }
 	case supervise.SaveHold:
 		return func() { d.holds[e.Node] = e.Hold }
+	case supervise.SaveNode:
+		return func() { d.nodes[e.Object.Name] = e.Object }
+	case supervise.Forget:
+		return func() { delete(d.nodes, e.Node); delete(d.records, e.Node); delete(d.holds, e.Node) }
 	case supervise.SaveNodeStatus:
 		return func() {
 			n := d.nodes[e.Object.Name]

@@ -46,7 +46,7 @@ func (d *disk) wanted() *storedCluster {
 	return d.cluster
 }
 
-// makeNodes creates or updates the Node objects, and returns them.
+// makeNodes creates or updates the Node objects, and returns all of them.
 func (d *disk) makeNodes() (nodes []v1alpha1.Node) {
 	for _, spec := range d.cluster.Spec.Nodes {
 		n := d.nodes[spec.ID]
@@ -54,7 +54,10 @@ func (d *disk) makeNodes() (nodes []v1alpha1.Node) {
 			n.Name, n.Spec = spec.ID, v1alpha1.NodeObjectSpec{NodeSpec: spec, SettingsHash: d.cluster.settings}
 			n.Generation++
 		}
-		d.nodes[spec.ID], nodes = n, append(nodes, n)
+		d.nodes[spec.ID] = n
+	}
+	for _, id := range slices.Sorted(maps.Keys(d.nodes)) {
+		nodes = append(nodes, d.nodes[id])
 	}
 	return nodes
 }

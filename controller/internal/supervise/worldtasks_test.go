@@ -74,6 +74,8 @@ func (m *machine) runTask(e supervise.Effect, fails bool) taskResult {
 		return taskResult{in: supervise.Drained{Node: e.Spec.ID, Process: e.Process, Err: w.askToDrain(e.Spec.ID, 0, err)}, asked: e.Spec.ID}
 	case supervise.AskToExit:
 		return taskResult{in: supervise.AskedToExit{Node: e.Spec.ID, Err: w.askToDrain(e.Spec.ID, v1alpha1.ExitRestart, err)}, asked: e.Spec.ID}
+	case supervise.PutLayout:
+		return taskResult{in: m.putLayout(e, fails), asked: e.Spec.ID}
 	case supervise.SetStopped:
 		return taskResult{in: m.setStopped(e, err)}
 	case supervise.Delete:
@@ -127,6 +129,9 @@ func (m *machine) start(e supervise.Start, err error) taskResult {
 	if err != nil {
 		return taskResult{in: supervise.Started{Node: node, Err: err}}
 	}
+	if !m.w.data[node] && !slices.Contains(nodeIDs, node) && len(e.Join) == 0 {
+		m.w.violate(oneCluster, "%s is started without --join", node)
+	}
 	p := m.w.spawn(node, m.disk.cluster, e.Record.Starts)
 	return taskResult{in: supervise.Started{Node: node, Process: p.id}, found: p}
 }
@@ -165,7 +170,7 @@ func (m *machine) setStopped(e supervise.SetStopped, err error) supervise.Stoppe
 func (m *machine) delete(e supervise.Delete, err error) supervise.Deleted {
 	m.deleting = true
 	m.checkNoProcess("the deletion")
-	for _, id := range nodeIDs {
+	for _, id := range allIDs {
 		if m.w.machineOf(id) == m && e.Cluster.Annotations[datadir.PurgeAnnotation] != "" {
 			delete(m.w.data, id)
 		}
