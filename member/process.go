@@ -21,6 +21,7 @@ type process struct {
 	began    time.Duration // on the monotonic clock
 	settings string        // hash of the settings
 	revision string        // hash of the revision
+	address  string        // hash of the node's own address; empty if its file does not list it
 	build    string        // identifies the program
 	restart  atomic.Bool   // a restart was requested
 	resume   atomic.Bool   // the node drains only to start again within this call of Run
@@ -28,15 +29,19 @@ type process struct {
 
 func newProcess(o Options) *process {
 	program, _ := os.Executable() // without a path, the build is unknown
-	return &process{start: newID(), began: o.Clock.Mono(), settings: o.Cluster.Spec.SettingsHash(),
+	p := &process{start: newID(), began: o.Clock.Mono(), settings: o.Cluster.Spec.SettingsHash(),
 		revision: o.Cluster.RevisionHash(), build: nodestatus.BuildOf(program)}
+	if self, ok := o.Cluster.Spec.Node(o.Node); ok {
+		p.address = self.AddressHash()
+	}
+	return p
 }
 
 func (n *node) processStatus() nodestatus.Process {
 	p := n.o.process
 	return nodestatus.Process{Start: p.start, PID: os.Getpid(), UptimeMillis: (n.clock.Mono() - p.began).Milliseconds(),
 		Settings: p.settings, Draining: n.exit.isRequested(), Waiting: n.exit.waiting(),
-		Revision: p.revision, Build: p.build, MaxLevel: int(topics.HighestLevel())}
+		Revision: p.revision, Address: p.address, Build: p.build, MaxLevel: int(topics.HighestLevel())}
 }
 
 // LogFile implements server.Process.
