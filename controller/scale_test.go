@@ -184,6 +184,8 @@ func TestScalingNeedsTheLevel(t *testing.T) {
 		w.pass(everyProbe)
 		_, err = w.PutCluster(w.demo(numbered("1234")), false)
 		refused(t, err, v1alpha1.ReasonInvalid, `cannot change at feature level 3; it needs level 4: run "wiberctl rollout finish"`)
+		w.nodes.catalogue.set(func() { w.nodes.catalogue.level = 4 })
+		w.apply(numbered("1234")) // before the next probe
 	})
 }
 

@@ -17,8 +17,14 @@ import (
 // error if they cannot be changed. For fresh, see supervise.Cluster.Facts.
 func requestLayout(ctx context.Context, nodes nodeapi.Client, state *supervise.Cluster, cl *v1alpha1.Cluster, fresh bool) error {
 	r, facts := state.Facts(fresh)
+	ready := state.ReadyNodes()
 	request, err := r.Request(&cl.Spec, facts)
-	if ready := state.ReadyNodes(); err == nil && len(ready) > 0 && request.Revision > r.Requested.Revision {
+	if err != nil && facts.Level < roster.Level && len(ready) > 0 { // it may have been raised since the last probe
+		st, _ := nodes.Status(ctx, httpAddress(ready[0]))
+		facts.Level = max(facts.Level, st.Level)
+		request, err = r.Request(&cl.Spec, facts)
+	}
+	if err == nil && len(ready) > 0 && request.Revision > r.Requested.Revision {
 		// Without a response the change is accepted: it is checked again when it is submitted.
 		ctx, cancel := context.WithTimeout(ctx, nodeapi.ProbeTimeout)
 		defer cancel()
