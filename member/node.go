@@ -202,9 +202,9 @@ func runOnce(ctx context.Context, o Options) (again bool, err error) {
 	}
 	if superseded && n.greeted.Load() && !n.engine.Load().self().State.Wanted() {
 		n.log.Info("this node was removed from the cluster; its folder is kept", "folder", n.dir)
-		return false, n.folder.retire(removedReason, n.wall())
+		return false, n.folder.Retire(removedReason, n.wall())
 	}
-	if rerr := n.folder.retire(lost.Reason, n.wall()); rerr != nil {
+	if rerr := n.folder.Retire(lost.Reason, n.wall()); rerr != nil {
 		return false, errors.Join(err, rerr)
 	}
 	if n.exit.isRequested() {

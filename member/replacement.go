@@ -65,7 +65,7 @@ func retireFolder(fsys vfs.FS, dir, node string, rand io.Reader, reason string, 
 	if !found {
 		f.id.Node = node
 	}
-	return f, f.retire(reason, now)
+	return f, f.Retire(reason, now)
 }
 
 // readIdentity reads node.json.
@@ -76,9 +76,9 @@ func (f *Folder) readIdentity() (found bool, err error) {
 	return f.meta.Get(identityKey, &f.id)
 }
 
-// retire is like retireFolder, but for an open folder. If the folder is already retired, the
-// original reason is kept.
-func (f *Folder) retire(reason string, now time.Time) error {
+// Retire records that the folder's data must not be used any more, so that the node rejoins as a new
+// replica at its next start. If the folder is already retired, the original reason is kept.
+func (f *Folder) Retire(reason string, now time.Time) error {
 	id := f.Identity()
 	if id.Retired() {
 		return nil

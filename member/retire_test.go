@@ -47,7 +47,7 @@ func rejoin(disk vfs.FS) (*Folder, error) {
 		return nil, err
 	}
 	if f.Identity().Replacement == nil {
-		if err := f.retire("its log is damaged", time.Unix(7, 0)); err != nil {
+		if err := f.Retire("its log is damaged", time.Unix(7, 0)); err != nil {
 			return nil, err
 		}
 	}
@@ -150,7 +150,7 @@ func TestSecondReplacementKeepsTheOldestData(t *testing.T) {
 		t.Fatal(err)
 	}
 	first := f.Identity().UID
-	if err := f.retire("its log is damaged again", time.Unix(8, 0)); err != nil {
+	if err := f.Retire("its log is damaged again", time.Unix(8, 0)); err != nil {
 		t.Fatal(err)
 	}
 	if f, err = rejoin(disk); err != nil || f.Identity().UID == first {
