@@ -38,13 +38,13 @@ type Options struct {
 	Node    string            // this node's name
 	Cluster string            // the cluster's id
 	Key     [32]byte          // the cluster's gossip key, derived from the installation's key
-	Peers   map[string]string // peer ports of the other nodes: name -> host:port
+	Peers   map[string]string // peer ports of the other nodes: name -> host:port; see also SetPeers
 	// SecondKey is optional. Messages that are encrypted with it are accepted too, but this node
 	// always encrypts with Key.
 	SecondKey []byte
 	// Meta returns the content of the next heartbeat. It is called from one goroutine.
 	Meta func() Meta
-	// Send sends a packet to a node without blocking. Dial connects to a peer port. All packets and
+	// Send sends a packet to a node without blocking. Dial connects to a value of Peers. All packets and
 	// connections start with FirstByte.
 	Send   func(payload []byte, node string) error
 	Dial   func(addr string, timeout time.Duration) (net.Conn, error)
@@ -57,11 +57,10 @@ type Options struct {
 // When memberlist shuts down, it does not wait for its goroutines and timers. They may run for some
 // seconds after Run has returned, but their log output is then discarded.
 type Gossip struct {
-	o     Options
-	view  *view
-	net   *transport
-	list  *memberlist.Memberlist
-	peers []string
+	o    Options
+	view *view
+	net  *transport
+	list *memberlist.Memberlist
 	// foreign is a rate-limited logger for messages from outside the cluster.
 	foreign *slog.Logger
 
@@ -72,9 +71,10 @@ type Gossip struct {
 
 // New creates a Gossip. Call Run afterwards.
 func New(o Options) (*Gossip, error) {
-	g := &Gossip{o: o, peers: slices.Sorted(maps.Keys(o.Peers)), foreign: loglimit.New(o.Logger)}
-	g.view = newView(append(slices.Clone(g.peers), o.Node), suspectAfter, g.wall(), o.Clock.Mono())
+	g := &Gossip{o: o, foreign: loglimit.New(o.Logger)}
+	g.view = newView(nil, suspectAfter, g.wall(), o.Clock.Mono())
 	g.net = newTransport(&g.o)
+	g.SetPeers(o.Peers)
 	g.nextMeta(false)
 	c := memberlist.DefaultLANConfig()
 	c.Name = o.Node
@@ -116,6 +116,16 @@ func New(o Options) (*Gossip, error) {
 	g.list = list
 	return g, nil
 }
+
+// SetPeers replaces Options.Peers. A new peer is Unknown until its first heartbeat. A node that is
+// no longer listed disappears from Members, and nothing more is sent to it.
+func (g *Gossip) SetPeers(peers map[string]string) {
+	g.net.peers.Store(new(maps.Clone(peers)))
+	g.view.track(append(g.peers(), g.o.Node), g.wall())
+}
+
+// peers returns the sorted names of the other nodes.
+func (g *Gossip) peers() []string { return slices.Sorted(maps.Keys(*g.net.peers.Load())) }
 
 // Packet processes a packet from the peer port that starts with FirstByte. It copies payload
 // and does not block.
@@ -190,7 +200,7 @@ func (g *Gossip) joinLoop(ctx context.Context) {
 }
 
 func (g *Gossip) join() {
-	for _, name := range g.view.missing(g.peers) {
+	for _, name := range g.view.missing(g.peers()) {
 		_, _ = g.list.Join([]string{name + "/" + placeholder.String()})
 	}
 }
@@ -224,9 +234,9 @@ func (g *Gossip) farewell() {
 	g.mu.Lock()
 	msg := append(append([]byte{byte(len(g.o.Node))}, g.o.Node...), g.meta.encode()...)
 	g.mu.Unlock()
-	missing := g.view.missing(g.peers)
+	missing := g.view.missing(g.peers())
 	var wg sync.WaitGroup
-	for _, name := range g.peers {
+	for _, name := range g.peers() {
 		if slices.Contains(missing, name) {
 			continue
 		}
@@ -310,10 +320,10 @@ func (c callbacks) NotifyPingComplete(n *memberlist.Node, _ time.Duration, _ []b
 
 var errForeign = errors.New("it is not a node of this cluster")
 
-// NotifyAlive implements memberlist.AliveDelegate. It rejects nodes that do not belong to the
-// cluster.
+// NotifyAlive implements memberlist.AliveDelegate. It rejects nodes that are not among the
+// peers. That is normal for a moment after a node was added or removed.
 func (c callbacks) NotifyAlive(n *memberlist.Node) error {
-	if _, ok := c.o.Peers[n.Name]; !ok && n.Name != c.o.Node {
+	if _, ok := c.net.addr(n.Name); !ok && n.Name != c.o.Node {
 		return errForeign
 	}
 	return nil
@@ -323,7 +333,7 @@ func (c callbacks) NotifyAlive(n *memberlist.Node) error {
 // different key or cluster label are logged as warnings.
 type logWriter struct{ g *Gossip }
 
-var foreign = []string{"Decrypt packet failed", "unacceptable label", "failed to receive", "Conflicting address", "not a node of this cluster"}
+var foreign = []string{"Decrypt packet failed", "unacceptable label", "failed to receive", "Conflicting address"}
 
 var _ io.Writer = logWriter{}
 

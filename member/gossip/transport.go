@@ -30,10 +30,11 @@ const (
 var placeholder = netip.MustParseAddrPort("127.0.0.1:1")
 
 // transport connects memberlist to the peer port. It looks up a node's address by name in
-// Options.Peers, and ignores the addresses in gossip messages.
+// peers, and ignores the addresses in gossip messages.
 type transport struct {
 	o       *Options
 	clock   timesvc.Clock
+	peers   atomic.Pointer[map[string]string] // see Gossip.SetPeers
 	packetc chan *memberlist.Packet
 	streamc chan net.Conn
 	streams atomic.Int32
@@ -47,6 +48,12 @@ var _ memberlist.NodeAwareTransport = (*transport)(nil)
 
 func newTransport(o *Options) *transport {
 	return &transport{o: o, clock: o.Clock, packetc: make(chan *memberlist.Packet, packetQueue), streamc: make(chan net.Conn, maxStreams)}
+}
+
+// addr returns the address of a peer.
+func (t *transport) addr(node string) (string, bool) {
+	addr, ok := (*t.peers.Load())[node]
+	return addr, ok
 }
 
 // packet queues a copy of a received packet. It does not block.
@@ -105,12 +112,15 @@ func (t *transport) FinalAdvertiseAddr(string, int) (net.IP, int, error) {
 
 // WriteToAddress implements memberlist.NodeAwareTransport.
 func (t *transport) WriteToAddress(b []byte, a memberlist.Address) (time.Time, error) {
+	if _, ok := t.addr(a.Name); !ok {
+		return t.clock.Now(), nil // memberlist probes a removed node until it considers it dead
+	}
 	return t.clock.Now(), t.o.Send(b, a.Name)
 }
 
 // DialAddressTimeout implements memberlist.NodeAwareTransport.
 func (t *transport) DialAddressTimeout(a memberlist.Address, timeout time.Duration) (net.Conn, error) {
-	addr, ok := t.o.Peers[a.Name]
+	addr, ok := t.addr(a.Name)
 	if !ok {
 		return nil, errForeign
 	}

@@ -2,6 +2,7 @@ package gossip
 
 import (
 	"cmp"
+	"maps"
 	"slices"
 	"sync"
 	"time"
@@ -30,8 +31,7 @@ type Member struct {
 	LeftIncarnation uint64
 }
 
-// view derives the states of nodes from their messages. It tracks a fixed set of nodes, and ignores
-// all others.
+// view derives the states of nodes from their messages. It ignores nodes that it does not track.
 //
 // The methods heard and gone are called by memberlist's goroutines. The method tick is called by a
 // goroutine of Gossip.Run.
@@ -59,10 +59,20 @@ type change struct {
 
 func newView(nodes []string, suspectAfter time.Duration, wall time.Time, mono time.Duration) *view {
 	v := &view{suspectAfter: suspectAfter, members: make(map[string]*observed), lastTick: mono}
-	for _, n := range nodes {
-		v.members[n] = &observed{Member: Member{Node: n, State: Unknown, Since: wall}}
-	}
+	v.track(nodes, wall)
 	return v
+}
+
+// track adds those of the nodes that are new, and forgets all that are not listed.
+func (v *view) track(nodes []string, wall time.Time) {
+	v.mu.Lock()
+	defer v.mu.Unlock()
+	maps.DeleteFunc(v.members, func(n string, _ *observed) bool { return !slices.Contains(nodes, n) })
+	for _, n := range nodes {
+		if v.members[n] == nil {
+			v.members[n] = &observed{Member: Member{Node: n, State: Unknown, Since: wall}}
+		}
+	}
 }
 
 // heard records that a node is alive. meta is its report, or nil.
