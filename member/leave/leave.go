@@ -17,8 +17,9 @@
 // Invariants, each with a test of the same name:
 //
 //	MajorityRemains: as long as at least one connected node wants to stay, the nodes without a
-//	                 permission are a majority. This holds even if messages are lost or delayed,
-//	                 or the leader changes.
+//	                 permission are a majority of each group's voters, and of its outgoing voters.
+//	                 This holds even if messages are lost or delayed, or the leader changes. One or
+//	                 two voters are an exception: they delay only a node that is being removed.
 //
 // This package neither drains the node nor limits how long it waits for a permission; package
 // member does both. docs/internals/decisions.md has the reasons for the design. Start reading at Node.Ask.
@@ -44,6 +45,26 @@ type View struct {
 	// Leaderless is set if the catalogue has had no leader for longer than an election takes.
 	Leaderless bool
 	Progress
+	// Nodes replaces Options.Nodes, unless it is empty.
+	Nodes []string
+	Role
+}
+
+// Role says in which groups a node is needed.
+type Role struct {
+	// Replicas has an entry for each of Progress.Groups. If it is empty, all nodes vote in all groups.
+	Replicas []Replica `json:"replicas,omitempty"`
+	// Removing is set if the node is being removed from the cluster, so it may never come back.
+	Removing bool `json:"removing,omitempty"`
+}
+
+// Replica is what a node knows about the voters of one group.
+type Replica struct {
+	Voters []string `json:"voters,omitempty"`
+	// Outgoing are the previous voters during a change, when the group needs a majority of both.
+	Outgoing []string `json:"outgoing,omitempty"`
+	// Ready is like Progress.Joined, but for this group alone.
+	Ready bool `json:"ready,omitempty"`
 }
 
 // Progress describes how far a node's replicas have caught up.
@@ -86,9 +107,10 @@ type Message struct {
 	To   string `json:"-"`
 	Kind Kind   `json:"kind"`
 	RoundID
-	// State and Progress are those of the sender of a report.
+	// State, Progress and Role are those of the sender of a report.
 	State State `json:"state,omitempty"`
 	Progress
+	Role
 	// Unreachable lists the nodes to which the sender of a report cannot send.
 	Unreachable []string `json:"unreachable,omitempty"`
 	// Wait is set in a verdict that is not a permission. It names the unavailable nodes.
@@ -129,14 +151,18 @@ func New(o Options) *Node { return &Node{o: o} }
 // or is empty if the leader has not answered yet.
 func (n *Node) State() (s State, wait string) { return n.state, n.wait }
 
-// Ask asks for permission to leave. Call it repeatedly until the state is Leaving. In two cases the
-// node leaves without a permission, because waiting for one would be pointless: if the cluster is
-// so small that the other nodes can never form a majority, or if it has already lost its majority.
+// Ask asks for permission to leave. Call it repeatedly until the state is Leaving. The node leaves
+// without a permission if waiting for one would be pointless: if no group needs it, or if those
+// that do have already lost their majority.
 func (n *Node) Ask(v View) []Message {
-	switch majority := n.majority(); {
-	case n.state == Leaving:
+	if n.state == Leaving {
 		return nil
-	case len(n.o.Nodes)-1 < majority, len(v.Connected)+1 < majority, v.Leaderless:
+	}
+	running := append([]string{n.o.Self}, v.Connected...)
+	needed := slices.ContainsFunc(n.quorums(v, nil), func(q quorum) bool {
+		return q.needs(n.o.Self, v.Removing) && q.count(running) >= q.majority()
+	})
+	if !needed || v.Leaderless {
 		n.Leave()
 		return nil
 	}
@@ -157,8 +183,8 @@ func (n *Node) Receive(v View, from string, m Message) []Message {
 		return n.receiveAsk(v)
 	case m.Kind == poll && m.Term == v.Term && (m.Term > n.answered.Term || m.Round >= n.answered.Round):
 		n.answered = m.RoundID
-		return []Message{{To: from, Kind: report, RoundID: m.RoundID, State: n.state, Progress: v.Progress, Unreachable: v.Unreachable}}
-	case m.Kind == report && m.RoundID == n.round.id && n.isOpen(v) && slices.Contains(n.o.Nodes, from):
+		return []Message{{To: from, Kind: report, RoundID: m.RoundID, State: n.state, Progress: v.Progress, Role: v.Role, Unreachable: v.Unreachable}}
+	case m.Kind == report && m.RoundID == n.round.id && n.isOpen(v) && slices.Contains(n.nodes(v), from):
 		return n.receiveReport(v, from, m)
 	case m.Kind == verdict && m.RoundID == n.answered && n.state == Asking:
 		if n.wait = m.Wait; m.Wait == "" {
@@ -168,4 +194,10 @@ func (n *Node) Receive(v View, from string, m Message) []Message {
 	return nil
 }
 
-func (n *Node) majority() int { return len(n.o.Nodes)/2 + 1 }
+// nodes returns all nodes of the cluster.
+func (n *Node) nodes(v View) []string {
+	if len(v.Nodes) > 0 {
+		return v.Nodes
+	}
+	return n.o.Nodes
+}

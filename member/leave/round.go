@@ -1,6 +1,7 @@
 package leave
 
 import (
+	"cmp"
 	"slices"
 	"strings"
 	"time"
@@ -47,10 +48,10 @@ func (n *Node) receiveReport(v View, from string, m Message) []Message {
 	return n.decide(v)
 }
 
-// decide gives a permission to each asking node that can be spared, which means that a majority is
-// available without it. If no node wants to stay, all asking nodes get a permission. A node that
-// can be spared gets its permission even if some reports are still missing, because further reports
-// can only increase the number of available nodes.
+// decide gives a permission to each asking node that can be spared, which means that each group
+// that needs it has a majority without it. If no node wants to stay, all asking nodes get a
+// permission. A node that can be spared gets its permission even if some reports are still missing,
+// because further reports can only increase the number of available nodes.
 func (n *Node) decide(v View) (out []Message) {
 	reports := n.round.reports
 	complete := len(n.silent(v)) == 0
@@ -58,12 +59,12 @@ func (n *Node) decide(v View) (out []Message) {
 	for _, r := range reports {
 		all = all && r.State != Staying
 	}
-	for _, node := range n.o.Nodes {
+	for _, node := range n.nodes(v) {
 		r := reports[node]
 		if r.State != Asking {
 			continue
 		}
-		if available := len(n.o.Nodes) - 1 - len(n.unavailable(v, node)); all || available >= n.majority() {
+		if all || len(n.obstacles(v, node)) == 0 {
 			r.State = Leaving
 			reports[node] = r
 			out = append(out, Message{To: node, Kind: verdict, RoundID: n.round.id})
@@ -78,9 +79,10 @@ func (n *Node) decide(v View) (out []Message) {
 // endRound ends the round. Each asking node that got no permission is told which nodes it is
 // waiting for.
 func (n *Node) endRound(v View) (out []Message) {
-	for _, node := range n.o.Nodes {
+	for _, node := range n.nodes(v) {
 		if n.round.reports[node].State == Asking {
-			out = append(out, Message{To: node, Kind: verdict, RoundID: n.round.id, Wait: "waiting for " + strings.Join(n.unavailable(v, node), ", ")})
+			wait := cmp.Or(strings.Join(n.obstacles(v, node), ", "), "the next round")
+			out = append(out, Message{To: node, Kind: verdict, RoundID: n.round.id, Wait: "waiting for " + wait})
 		}
 	}
 	n.round.reports = nil
@@ -95,11 +97,33 @@ func (n *Node) silent(v View) []string {
 	})
 }
 
-// unavailable returns the nodes other than asker that do not count towards a majority, each with
+// obstacles returns what asker has to wait for. It is empty if all groups can spare asker.
+func (n *Node) obstacles(v View, asker string) (all []string) {
+	for _, q := range n.quorums(v, n.round.reports) {
+		if !q.needs(asker, n.round.reports[asker].Removing) {
+			continue
+		}
+		missing := n.unavailable(v, q, asker)
+		switch {
+		case q.small():
+			missing = []string{"the other nodes to take over its replicas"}
+		case len(q.voters)-1-len(missing) >= q.majority():
+			continue
+		}
+		for _, what := range missing {
+			if !slices.Contains(all, what) {
+				all = append(all, what)
+			}
+		}
+	}
+	return all
+}
+
+// unavailable returns the voters other than asker that do not count towards a majority, each with
 // the reason.
-func (n *Node) unavailable(v View, asker string) (nodes []string) {
+func (n *Node) unavailable(v View, q quorum, asker string) (nodes []string) {
 	var healthy []string
-	for _, node := range n.o.Nodes {
+	for _, node := range q.voters {
 		r, reported := n.round.reports[node]
 		switch {
 		case node == asker:
@@ -109,7 +133,7 @@ func (n *Node) unavailable(v View, asker string) (nodes []string) {
 			nodes = append(nodes, node+" (not connected)")
 		case r.State == Leaving:
 			nodes = append(nodes, node+" (leaving)")
-		case !r.Joined || n.lags(r.Groups):
+		case !r.readyIn(q.group) || n.lags(r.Groups, q.group):
 			nodes = append(nodes, node+" (catching up)")
 		default:
 			healthy = append(healthy, node)
@@ -136,13 +160,17 @@ func (n *Node) disconnected(nodes []string) (fewest []string) {
 	return fewest
 }
 
-// lags reports whether one of a node's replicas is too far behind the highest reported commit index.
-func (n *Node) lags(groups []Group) bool {
+// readyIn reports whether the sender of a report can take part in a group's majority.
+func (m *Message) readyIn(group int) bool {
+	return m.Joined || group < len(m.Replicas) && m.Replicas[group].Ready
+}
+
+// lags reports whether a node's replica of a group is too far behind the highest reported commit
+// index.
+func (n *Node) lags(groups []Group, i int) bool {
 	for _, other := range n.round.reports {
-		for i := range min(len(groups), len(other.Groups)) {
-			if groups[i].Applied+n.o.MaxLag < other.Groups[i].Commit {
-				return true
-			}
+		if i < min(len(groups), len(other.Groups)) && groups[i].Applied+n.o.MaxLag < other.Groups[i].Commit {
+			return true
 		}
 	}
 	return false
