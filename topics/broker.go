@@ -16,6 +16,7 @@ type Broker struct {
 	// copy of the catalogue that has not reached this index may still list topics that the shard
 	// has dropped.
 	catalogueIndex uint64
+	drops          drops
 
 	stored     uint64 // number of messages stored since the state was created or restored
 	bytes      uint64 // sum of Extent.Bytes over all partitions
@@ -394,6 +395,9 @@ func (b *Broker) drop(c *Command, r *Result) {
 	t, ok := b.topics[uid]
 	if !ok {
 		return
+	}
+	if b.level >= LayoutLevel {
+		b.drops.add(f)
 	}
 	for p := range t.partitions {
 		if part := b.partitions[stream(uid, p)]; part != nil {

@@ -41,6 +41,7 @@ func (b *Broker) Checkpoint() *Checkpoint {
 	if planted.Bug != planted.BatchersInMemory {
 		b.batchers.checkpoint(c, stateBatcher)
 	}
+	b.drops.checkpoint(c)
 	b.groups.checkpoint(c)
 	b.hot.checkpoint(c)
 	return c
@@ -210,6 +211,8 @@ func (b *Broker) restoreRecord(r *restoring) {
 		b.groups.restoreGroup(r)
 	case stateCommitted:
 		b.groups.restoreOffset(r)
+	case stateDrops:
+		r.read(&b.drops)
 	case stateID:
 		b.restoreID(r)
 	case stateItem:

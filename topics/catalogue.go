@@ -103,6 +103,8 @@ func (c *Catalogue) execute(e *Entry, cmd *Command, r *Result) {
 		c.place(e, cmd, r)
 	case KindMoved:
 		c.moved(e, cmd, r)
+	case KindRecovered:
+		c.recover(e, cmd, r)
 	default:
 		r.Code = Malformed
 	}
@@ -269,12 +271,16 @@ func (c *Catalogue) delete(e *Entry, cmd *Command, r *Result) {
 		r.Code = NoTopic
 		return
 	}
+	c.remove(e, rec)
+	r.Effect, r.UID = Deleted, rec.uid
+}
+
+func (c *Catalogue) remove(e *Entry, rec *topicRecord) {
 	rec = c.modify(rec)
 	rec.deleted = true
-	delete(c.byName, d.Name)
+	delete(c.byName, rec.name)
 	c.sorted.Delete(rec)
 	c.wait(rec, e.Index)
-	r.Effect, r.UID = Deleted, rec.uid
 }
 
 func newSettings(s Spec, as []Annotation) *settings {

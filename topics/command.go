@@ -42,6 +42,8 @@ const (
 	KindLayout  Kind = 25
 	KindPlace   Kind = 26
 	KindMoved   Kind = 27
+
+	KindRecovered Kind = 28
 )
 
 // repeatsStamp reports whether commands of this kind reuse the timestamp of the previous command.

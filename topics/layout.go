@@ -70,7 +70,9 @@ type Layout struct {
 	// Revision is that of the last Layout command. Before the first, all fields but Nodes and
 	// Founders are zero.
 	Revision uint64
-	// Index is the catalogue's entry that last changed this record.
+	// Recovery counts the recoveries from a lost majority; see Recovered.
+	Recovery uint64
+	// Index is the catalogue's entry that last changed this record. It may fall when Recovery rises.
 	Index uint64
 	// Nodes has every node that the cluster has had. The number of a node is its position plus 1.
 	Nodes []Node
@@ -191,12 +193,17 @@ func (c *Catalogue) place(e *Entry, cmd *Command, r *Result) {
 		r.Code = Conflict
 		return
 	}
-	l.Target, l.Moving = p.Target, make([]uint32, c.info.Shards+1)
+	l.aim(p.Target, c.info.Shards)
+	l.changed(e.Index)
+	r.Effect, r.Offset = Configured, p.Version
+}
+
+// aim gives all groups a new target.
+func (l *Layout) aim(t Target, shards uint32) {
+	l.Target, l.Moving = t, make([]uint32, shards+1)
 	for g := range l.Moving {
 		l.Moving[g] = uint32(g)
 	}
-	l.changed(e.Index)
-	r.Effect, r.Offset = Configured, p.Version
 }
 
 // Voters returns the voters of the target. Before the first Place, they are the founding nodes.
@@ -279,6 +286,9 @@ func (l *Layout) value(x *coder) {
 	}
 	l.Target.fields(x)
 	repeated(x, &l.Moving, maxShards+1, func(g *uint32, x *coder) { x.u32(g) })
+	if x.optional(l.Recovery != 0) {
+		x.u64(&l.Recovery)
+	}
 	if l.Revision == 0 || l.Founders == 0 || int(l.Founders) > len(l.Nodes) || !slices.IsSorted(l.Moving) {
 		x.fail()
 	}

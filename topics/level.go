@@ -29,6 +29,7 @@ var levels = [...]Formats{
 var kindLevels = [256]Level{
 	KindLevel:  2,
 	KindLayout: LayoutLevel, KindPlace: LayoutLevel, KindMoved: LayoutLevel, KindAssign: LayoutLevel, KindSettled: LayoutLevel,
+	KindRecovered: LayoutLevel,
 }
 
 // HighestLevel returns the highest level that this program supports.

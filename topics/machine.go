@@ -173,7 +173,7 @@ func (m *machine) command(e *Entry, level Level, c *Command, s state) {
 		}
 		m.last = c.Stamp
 	}
-	inOrder := rises || c.Stamp.TS == m.last.TS && c.Kind.repeatsStamp()
+	inOrder := rises || c.Stamp.TS == m.last.TS && c.Kind.repeatsStamp() || c.Kind == KindRecovered // see RecoveredEntry
 	var from *session
 	if c.Session.RaftID != 0 {
 		if from = m.expecting(c.Session, c.Sequence); from == nil {

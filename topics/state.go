@@ -27,6 +27,7 @@ const (
 	stateLineage   = 14
 	stateAssigned  = 15
 	stateLayout    = 16
+	stateDrops     = 17
 )
 
 // resultKeyBytes is the size of the key of a stateResult.
