@@ -6,14 +6,15 @@ import (
 	"fmt"
 	"net"
 	"os"
-	"slices"
 	"strconv"
 
 	"github.com/wiber/wiber/controller/proc"
 	"github.com/wiber/wiber/manifests/v1alpha1"
 	"github.com/wiber/wiber/member/internal/group"
+	"github.com/wiber/wiber/member/internal/layout"
 	"github.com/wiber/wiber/raftnode"
 	"github.com/wiber/wiber/timesvc"
+	"github.com/wiber/wiber/topics"
 	"github.com/wiber/wiber/topics/backend"
 	"github.com/wiber/wiber/topics/kafka"
 	"github.com/wiber/wiber/topics/nodestatus"
@@ -50,8 +51,8 @@ func (b nodeBackend) Now() (us uint64, eps int64) {
 func (b nodeBackend) Nodes() []backend.NodeInfo {
 	status, states := b.Engine.Status(), b.n.gossipStates()
 	term := b.groups.Catalogue().Status().Term
-	nodes := make([]backend.NodeInfo, 0, len(b.n.identity().Member.Nodes))
-	for _, m := range b.n.identity().Member.Nodes {
+	var nodes []backend.NodeInfo
+	for _, m := range b.layout().Nodes() {
 		line := backend.NodeInfo{ID: m.Name, Role: raftnode.Follower.String(), Term: term}
 		for _, g := range status {
 			if b.nodeName(g.Leader) == m.Name {
@@ -66,8 +67,7 @@ func (b nodeBackend) Nodes() []backend.NodeInfo {
 				line.Gossip = s.State
 			}
 		}
-		if spec, ok := b.n.o.Cluster.Spec.Node(m.Name); ok {
-			spec = b.n.resolver.current(spec)
+		if spec := b.n.current(m); spec.Host != "" {
 			host, port := spec.KafkaAddress()
 			line.Kafka, line.Advertised = net.JoinHostPort(spec.Host, strconv.Itoa(spec.KafkaPort)), net.JoinHostPort(host, strconv.Itoa(port))
 		}
@@ -78,16 +78,27 @@ func (b nodeBackend) Nodes() []backend.NodeInfo {
 
 // Brokers implements kafka.Backend.
 func (b nodeBackend) Brokers() []kafka.Broker {
-	links := b.n.links.list()
 	var brokers []kafka.Broker
-	for _, m := range b.layout().Nodes() {
-		spec, _ := b.n.o.Cluster.Spec.Node(m.Name)
-		broker := kafka.Broker{ID: int(m.Number()), Advertised: spec.KafkaAdvertise != ""}
-		broker.Host, broker.Port = b.n.resolver.current(spec).KafkaAddress()
-		broker.Up = m.Name == b.n.o.Node || slices.ContainsFunc(links, func(l nodestatus.Link) bool { return l.Node == m.Name && l.Up })
+	for _, m := range b.layout().Replicas(raftnode.Catalogue) {
+		spec := b.n.current(m)
+		if spec.Host == "" {
+			continue
+		}
+		broker := kafka.Broker{ID: int(m.Number()), Advertised: spec.KafkaAdvertise != "", Up: m.Name == b.n.o.Node || b.n.links.isUp(m.Number()),
+			Joining: m.State == topics.NodeJoining, Leaving: m.State == topics.NodeLeaving}
+		broker.Host, broker.Port = spec.KafkaAddress()
 		brokers = append(brokers, broker)
 	}
 	return brokers
+}
+
+// current returns a node's address with the ports that it uses now, which are not those of the
+// layout until the node has restarted.
+func (n *node) current(m layout.Node) v1alpha1.NodeSpec {
+	if m.Name == n.o.Node {
+		return n.self
+	}
+	return n.resolver.current(specOf(m.Name, m.Address))
 }
 
 // Clocks implements backend.Node.
@@ -175,7 +186,7 @@ func (b nodeBackend) Status() nodestatus.Status {
 		s.Groups = append(s.Groups, status)
 	}
 	s.Gossip = b.n.gossipStates()
-	s.Links = b.n.links.list()
+	s.Links = b.n.linkStates(b.Engine)
 	list := []nodestatus.Ahead{}
 	for _, g := range b.groups.All() {
 		if by := g.Ahead(); by != 0 {

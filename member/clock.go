@@ -7,8 +7,10 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/wiber/wiber/member/internal/layout"
 	"github.com/wiber/wiber/raftnode"
 	"github.com/wiber/wiber/timesvc"
+	"github.com/wiber/wiber/topics"
 	"github.com/wiber/wiber/topics/nodestatus"
 	"github.com/wiber/wiber/topics/wire"
 )
@@ -28,11 +30,12 @@ const (
 type clock struct {
 	n               *node
 	ref             *timesvc.Reference
-	asked, answered atomic.Uint64 // how many probes this node has sent, and how many it has answered
-	member          *Membership
-	self            uint64        // this node's number
-	synced          chan struct{} // closed at the first synchronisation
-	test            string        // the skew set by WIBER_TEST_CLOCK, if any
+	asked, answered atomic.Uint64                 // how many probes this node has sent, and how many it has answered
+	nodes           atomic.Pointer[layout.Layout] // for the names
+	duec            chan struct{}                 // tells probeLoop that a probe is due earlier than it expects
+	self            uint64                        // this node's number
+	synced          chan struct{}                 // closed at the first synchronisation
+	test            string                        // the skew set by WIBER_TEST_CLOCK, if any
 
 	// The following fields are owned by probeLoop. Times are readings of the monotonic clock.
 	began   time.Duration
@@ -60,13 +63,14 @@ func (n *node) startClock() (*clock, error) {
 func (n *node) newClock() (*clock, error) {
 	id := n.identity()
 	c := &clock{
-		n: n, member: id.Member, self: raftnode.NodeOf(id.raftID()), began: n.clock.Mono(),
-		synced: make(chan struct{}), peers: make(map[uint64]string),
+		n: n, self: raftnode.NodeOf(id.raftID()), began: n.clock.Mono(),
+		synced: make(chan struct{}), duec: make(chan struct{}, 1), peers: make(map[uint64]string),
 	}
-	o := timesvc.ReferenceOptions{Clock: n.clock, Self: c.self, Incarnation: uint64(id.Start)}
-	for _, v := range c.member.Nodes {
-		o.Voters = append(o.Voters, v.number())
-	}
+	l := n.layout()
+	c.nodes.Store(l)
+	n.resolver.set(n.peers(l))
+	o := timesvc.ReferenceOptions{Clock: n.clock, Self: c.self, Incarnation: uint64(id.Start), Voters: likelyVoters(l)}
+	o.Others = c.others(l, o.Voters)
 	if s, ok := n.clock.(interface{ Skew() timesvc.Skew }); ok && !s.Skew().IsZero() {
 		c.test, o.TestClock = s.Skew().String(), true
 		n.log.Warn("this node's clock is shifted for testing (WIBER_TEST_CLOCK)", "clock", c.test)
@@ -83,6 +87,35 @@ func (n *node) newClock() (*clock, error) {
 	return c, nil
 }
 
+// others returns the numbers of the nodes that are no voters. They include this node if it was
+// removed.
+func (c *clock) others(l *layout.Layout, voters []uint64) (others []uint64) {
+	for _, m := range l.All() {
+		if !slices.Contains(voters, m.Number()) && (m.State != topics.NodeRemoved || m.Number() == c.self) {
+			others = append(others, m.Number())
+		}
+	}
+	return others
+}
+
+// setNodes changes the nodes whose clocks are read.
+func (c *clock) setNodes(l *layout.Layout, voters []uint64) {
+	c.nodes.Store(l)
+	if err := c.ref.SetNodes(voters, c.others(l, voters)); err != nil {
+		c.n.log.Error("the clock keeps its previous nodes", "err", err)
+	}
+	c.wake()
+}
+
+func (c *clock) wake() {
+	select {
+	case c.duec <- struct{}{}:
+	default:
+	}
+}
+
+func (c *clock) nodeName(number uint64) string { return c.nodes.Load().Name(number) }
+
 // run probes the other nodes until ctx ends.
 func (c *clock) run(ctx context.Context) {
 	var wg sync.WaitGroup
@@ -94,7 +127,7 @@ func (c *clock) run(ctx context.Context) {
 // silent reports whether a peer has not answered probes recently.
 func (c *clock) silent(node string) bool {
 	return slices.ContainsFunc(c.ref.Status().Peers, func(p timesvc.PeerStatus) bool {
-		return c.member.nodeName(p.ID) == node && (p.State == timesvc.PeerSilent || p.State == timesvc.PeerUnknown)
+		return c.nodeName(p.ID) == node && (p.State == timesvc.PeerSilent || p.State == timesvc.PeerUnknown)
 	})
 }
 
@@ -110,13 +143,14 @@ func (c *clock) probeLoop(ctx context.Context) {
 		case <-ctx.Done():
 			return
 		case <-timer.C():
+		case <-c.duec:
 		}
 		for {
 			to, packet, ok := c.ref.Request(buf[:0])
 			if !ok {
 				break
 			}
-			if addr, ok := c.n.resolver.addr(c.member.nodeName(to)); ok {
+			if addr, ok := c.n.resolver.addr(c.nodeName(to)); ok {
 				_ = c.n.packets.send(packet, addr) // lost probes are sent again
 				c.asked.Add(1)
 			}
@@ -138,9 +172,12 @@ func (c *clock) receive(p packet) {
 		_ = c.n.packets.send(response, p.from)
 		c.answered.Add(1)
 	}
+	if news.Due {
+		c.wake()
+	}
 	if news.Contradicts != 0 {
 		c.n.log.Warn("the readings of a node's clock are inconsistent: it jumped, or drifts by more than 500 ppm; ignoring it for now",
-			"peer", c.member.nodeName(news.Contradicts))
+			"peer", c.nodeName(news.Contradicts))
 	}
 }
 
@@ -172,9 +209,9 @@ func (c *clock) logChanges(s timesvc.Status) {
 			c.peers[p.ID] = p.State
 			switch {
 			case p.State == timesvc.PeerAhead:
-				log.Warn("a node's clock is more than 500 ms ahead; ignoring it", "peer", c.member.nodeName(p.ID), "offset", p.Offset)
+				log.Warn("a node's clock is more than 500 ms ahead; ignoring it", "peer", c.nodeName(p.ID), "offset", p.Offset)
 			case p.State == timesvc.PeerOK && (before == timesvc.PeerAhead || before == timesvc.PeerDistrusted):
-				log.Info("a node's clock is in use again", "peer", c.member.nodeName(p.ID), "offset", p.Offset)
+				log.Info("a node's clock is in use again", "peer", c.nodeName(p.ID), "offset", p.Offset)
 			}
 		}
 	}
@@ -203,15 +240,16 @@ func (c *clock) status() timesvc.Status {
 // lines returns the clocks of all nodes, in the order in which the membership lists the nodes.
 func (c *clock) lines() []wire.ClockLine {
 	s := c.status()
-	lines := make([]wire.ClockLine, 0, len(c.member.Nodes))
-	for _, v := range c.member.Nodes {
-		if v.number() == c.self {
+	var lines []wire.ClockLine
+	for _, v := range c.nodes.Load().Nodes() {
+		if v.Number() == c.self {
 			lines = append(lines, wire.ClockLine{Node: v.Name, Known: true, Offset: s.Offset, Eps: s.Eps,
 				DriftKnown: s.DriftKnown, Drift: s.Drift, State: string(s.State), Lamport: s.Lamport, Test: s.TestClock})
 			continue
 		}
-		i := slices.IndexFunc(s.Peers, func(p timesvc.PeerStatus) bool { return p.ID == v.number() })
-		lines = append(lines, clockLine(v.Name, &s.Peers[i]))
+		if i := slices.IndexFunc(s.Peers, func(p timesvc.PeerStatus) bool { return p.ID == v.Number() }); i >= 0 {
+			lines = append(lines, clockLine(v.Name, &s.Peers[i]))
+		}
 	}
 	return lines
 }
@@ -240,7 +278,7 @@ func (c *clock) report(ahead []nodestatus.Ahead) nodestatus.Clock {
 	}
 	for i := range s.Peers {
 		p := &s.Peers[i]
-		pc := nodestatus.PeerClock{Node: c.member.nodeName(p.ID), State: p.State, Eps: timesvc.Unsynchronised, DriftPPM: known(p.DriftKnown, p.Drift)}
+		pc := nodestatus.PeerClock{Node: c.nodeName(p.ID), State: p.State, Eps: timesvc.Unsynchronised, DriftPPM: known(p.DriftKnown, p.Drift)}
 		if p.Known {
 			pc.OffsetMicros, pc.Eps = &p.Offset, p.Bound
 			pc.BoundMicros, pc.AgeMillis = p.Reading.Microseconds(), p.Age.Milliseconds()

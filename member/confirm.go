@@ -55,7 +55,7 @@ func (e *Engine) ConfirmReplacement() bool {
 	}
 	waited := e.confirmations.waited(e.c.Mono())
 	for _, n := range e.unconfirmed() {
-		switch level := e.levels.ofPeer(n.Name); {
+		switch level := e.levels.ofPeer(n.RaftID); {
 		case level >= confirmLevel:
 			e.groups.Catalogue().Send(n.RaftID, transport.KindConfirm, []byte{confirmRequest})
 		case level > 0 && waited >= assumeConfirmed:
@@ -125,10 +125,10 @@ func (c *confirmations) has(peer uint64) bool {
 }
 
 // ofPeer returns the level that a peer's program supports, or 0 if the peer is not connected.
-func (l *levels) ofPeer(name string) topics.Level {
+func (l *levels) ofPeer(peer uint64) topics.Level {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	if p := l.peers[name]; p.connected {
+	if p := l.peers[raftnode.NodeOf(peer)]; p.connected {
 		return p.supported
 	}
 	return 0

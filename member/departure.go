@@ -27,23 +27,22 @@ import (
 // removedReason is the Replacement.Reason in the folder of a removed node.
 const removedReason = "it was removed from the cluster"
 
-// layoutChanged wakes the loops that follow the layout.
+// layoutChanged wakes the layout loop.
 func (n *node) layoutChanged() {
-	for _, c := range []chan struct{}{n.layoutc, n.peersc} {
-		select {
-		case c <- struct{}{}:
-		default:
-		}
+	select {
+	case n.layoutc <- struct{}{}:
+	default:
 	}
 }
 
-// layoutLoop passes the layout on to clients and to node.json, and calls stopServing when the node has
-// left.
+// layoutLoop passes the layout on to the node's parts, to clients and to node.json, and calls
+// stopServing when the node has left.
 func (n *node) layoutLoop(ctx context.Context, e *Engine, srv *server.Server, stopServing func()) {
 	left, state := false, e.self().State
 	for {
 		hasLeft := e.HasLeft() // read first, so that clients hear of the nodes that remain
 		srv.SetNodes(e.member.ClusterID, e.wantedAddresses())
+		n.followPeers(e)
 		if e.Level() >= topics.LayoutLevel {
 			// Without the copy, a start only has to wait for the catalogue, or for peers to connect.
 			if err := n.folder.Remember(e.Membership()); err != nil {
@@ -113,17 +112,16 @@ func (o Options) withOwnAddress() (Options, error) {
 	if id.Member != nil && id.Member.Cluster == o.Cluster.Name {
 		if self, _ := id.Member.byName(o.Node); self.Address.Host != "" {
 			o.Cluster = o.Cluster.Clone()
-			o.Cluster.Spec.Nodes = append(o.Cluster.Spec.Nodes, self.spec())
+			o.Cluster.Spec.Nodes = append(o.Cluster.Spec.Nodes, specOf(self.Name, self.Address))
 			return o, nil
 		}
 	}
 	return o, &RefusedError{fmt.Sprintf("cluster %q has no node %q; its nodes are %s", o.Cluster.Name, o.Node, strings.Join(nodeIDs(o.Cluster, true), ", "))}
 }
 
-// spec returns the node's name and address as a cluster's spec has them.
-func (n NodeIdentity) spec() v1alpha1.NodeSpec {
-	a := n.Address
-	return v1alpha1.NodeSpec{ID: n.Name, Host: a.Host, Port: int(a.Port), PeerPort: int(a.PeerPort),
+// specOf returns a node's name and address as a cluster's spec has them.
+func specOf(name string, a topics.Address) v1alpha1.NodeSpec {
+	return v1alpha1.NodeSpec{ID: name, Host: a.Host, Port: int(a.Port), PeerPort: int(a.PeerPort),
 		HTTPPort: int(a.HTTPPort), KafkaPort: int(a.KafkaPort), KafkaAdvertise: a.KafkaAdvertise}
 }
 

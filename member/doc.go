@@ -27,6 +27,7 @@
 //	clock loop     sends probes, and logs changes of the clocks
 //	resolvers      one per peer with a host name: look it up for probes and gossip
 //	gossip         heartbeat, check and join; its bounded queues drop packets when they are full
+//	layout loop    passes changes of the nodes to links, gossip, clock, clients and node.json
 //	watch loop     finds raft, append and apply loops that make no progress, for /healthz
 //	load loop      samples the node's counters once a second, and publishes them in node.load
 //

@@ -7,7 +7,6 @@ import (
 	"syscall"
 	"time"
 
-	"github.com/wiber/wiber/manifests/v1alpha1"
 	"github.com/wiber/wiber/member/gossip"
 	"github.com/wiber/wiber/raftnode"
 	"github.com/wiber/wiber/topics/nodestatus"
@@ -19,19 +18,13 @@ import (
 // runGossip takes part in gossip until ctx ends. If gossip cannot be started, the node runs without
 // it.
 func (n *node) runGossip(ctx context.Context, e *Engine) {
-	peers, byAddr := make(map[string]string), make(map[string]v1alpha1.NodeSpec)
-	for _, s := range n.o.Cluster.Spec.Nodes {
-		if s.ID != n.o.Node {
-			peers[s.ID], byAddr[peerAddr(s)] = peerAddr(s), s
-		}
-	}
 	local := localAddr(n.self.Host)
 	dialling := context.WithoutCancel(ctx) // after ctx ends, gossip dials peers to say that it leaves
 	cluster := n.identity().Member
 	g, err := gossip.New(gossip.Options{
 		Node: n.o.Node, Cluster: cluster.ClusterID, Key: n.o.Key.Derive(cluster.ClusterID, "gossip"),
 		SecondKey: n.o.Key.DeriveSecond(cluster.ClusterID, "gossip"),
-		Peers:     peers,
+		Peers:     gossipPeers(n.peers(e.layout())),
 		Meta:      n.gossipMeta(e),
 		Send: func(payload []byte, node string) error {
 			to, ok := n.resolver.addr(node)
@@ -46,7 +39,12 @@ func (n *node) runGossip(ctx context.Context, e *Engine) {
 			}
 			ctx, cancel := context.WithTimeout(dialling, timeout)
 			defer cancel()
-			return dialPeer(ctx, n.o.Key, &net.Dialer{LocalAddr: local}, peerAddr(n.resolver.current(byAddr[addr])))
+			for _, s := range n.peers(e.layout()) {
+				if peerAddr(s) == addr {
+					return dialPeer(ctx, n.o.Key, &net.Dialer{LocalAddr: local}, peerAddr(n.resolver.current(s)))
+				}
+			}
+			return nil, syscall.ENETUNREACH // the node was removed
 		},
 		Clock: n.clock, Logger: n.log,
 	})
@@ -60,9 +58,7 @@ func (n *node) runGossip(ctx context.Context, e *Engine) {
 		}
 	})
 	n.gossip.Store(g)
-	for _, m := range cluster.Nodes { // peers may have connected before gossip started
-		g.Connected(m.Name, uint64(e.starts.met(e.newestID(m.RaftID))))
-	}
+	n.layoutChanged() // peers may have connected or changed before gossip started
 	g.Run(ctx)
 	n.packets.handle(gossip.FirstByte, nil)
 }
@@ -114,7 +110,7 @@ func (n *node) gossipStates() []nodestatus.Gossip {
 	if g := n.gossip.Load(); g != nil {
 		members = g.Members()
 	} else {
-		for _, m := range n.identity().Member.Nodes {
+		for _, m := range n.layout().Nodes() {
 			state := gossip.Unknown
 			if m.Name == n.o.Node {
 				state = gossip.Alive

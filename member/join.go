@@ -9,8 +9,6 @@ import (
 	"strings"
 	"sync"
 	"time"
-
-	"github.com/wiber/wiber/topics/nodestatus"
 )
 
 const (
@@ -148,7 +146,7 @@ func (n *node) contacts() (contacts []contact, self PeerInfo) {
 	if known := cmp.Or(n.boot.b.formed, n.identity().Member); known != nil {
 		for _, peer := range known.Present() {
 			if _, listed := n.o.Cluster.Spec.Node(peer.Name); !listed && peer.Address.Host != "" {
-				addrs = append(addrs, peerAddr(peer.spec()))
+				addrs = append(addrs, peerAddr(specOf(peer.Name, peer.Address)))
 			}
 		}
 	}
@@ -217,8 +215,8 @@ func (n *node) reply(q PeerInfo) PeerInfo {
 	id := n.identity()
 	a := PeerInfo{Cluster: n.o.Cluster.Name, Node: n.o.Node, UID: id.UID}
 	if e := n.engine.Load(); e != nil {
-		connected := slices.ContainsFunc(n.links.list(), func(l nodestatus.Link) bool { return l.Node == q.Node && l.Up })
-		return e.Reply(a, q, connected)
+		asker, known := e.layout().ByName(q.Node)
+		return e.Reply(a, q, known && n.links.isUp(asker.Number()))
 	}
 	if !id.Retired() {
 		a.Member = id.Member

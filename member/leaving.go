@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"encoding/json"
+	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -41,8 +42,7 @@ type exit struct {
 func newExit(o Options) *exit {
 	x := &exit{requested: make(chan struct{}), permitted: make(chan struct{})}
 	x.permit = sync.OnceFunc(func() { close(x.permitted) })
-	x.protocol = leave.New(leave.Options{Self: o.Node, Nodes: nodeIDs(o.Cluster, true),
-		RoundTimeout: o.Cluster.Spec.ElectionTimeout.Duration(), MaxLag: maxReadyLag})
+	x.protocol = leave.New(leave.Options{Self: o.Node, RoundTimeout: o.Cluster.Spec.ElectionTimeout.Duration(), MaxLag: maxReadyLag})
 	return x
 }
 
@@ -193,18 +193,31 @@ func (n *node) leaveView(e *Engine) leave.View {
 	} else {
 		v.Leaderless = e.groups.Sender(raftnode.Catalogue).HeadlessTicks() >= group.LeaderlessTicks
 	}
-	for _, l := range n.links.list() {
+	v.Nodes, v.Removing = e.layout().Nodes().Names(), !e.self().State.Wanted()
+	for _, l := range n.linkStates(e) {
 		if l.Up {
 			v.Connected = append(v.Connected, l.Node)
 		}
 	}
-	v.Joined = n.identity().Replacement == nil
+	whole := n.identity().Replacement == nil
+	v.Joined = whole
 	for _, g := range status {
 		// Peers report their commit index when they connect. Once this node has applied the highest
 		// reported index, it has caught up on the entries that it missed while it was down.
-		missed := e.groups.Get(g.Group).Committed()
-		v.Joined = v.Joined && g.Leader != 0 && g.IsFullVoter(e.id) && g.NeedsSnapshot == 0 && g.Applied >= missed
+		replica := e.groups.Get(g.Group)
+		ready := whole && g.Leader != 0 && g.NeedsSnapshot == 0 && g.Applied >= replica.Committed()
+		conf := replica.Conf()
+		v.Joined = v.Joined && ready && g.IsFullVoter(e.id)
+		v.Replicas = append(v.Replicas, leave.Replica{Voters: e.nodeNames(conf.Voters), Outgoing: e.nodeNames(conf.VotersOutgoing),
+			Ready: ready && (slices.Contains(conf.Voters, e.id) || slices.Contains(conf.VotersOutgoing, e.id))})
 		v.Groups = append(v.Groups, leave.Group{Commit: g.Commit, Applied: g.Applied})
 	}
 	return v
+}
+
+func (e *Engine) nodeNames(ids []uint64) (names []string) {
+	for _, id := range ids {
+		names = append(names, e.nodeName(id))
+	}
+	return names
 }

@@ -30,8 +30,8 @@ type levels struct {
 	mark   func(topics.Level) error
 	marked atomic.Uint32
 
-	mu    sync.Mutex // guards peers; a leaf lock
-	peers map[string]peerLevel
+	mu    sync.Mutex           // guards peers; a leaf lock
+	peers map[uint64]peerLevel // by number, because a peer may connect before the layout has its name
 }
 
 type peerLevel struct {
@@ -41,7 +41,7 @@ type peerLevel struct {
 
 func newLevels(c EngineConfig, layout func() *layout.Layout) *levels {
 	id := c.Folder.Identity()
-	l := &levels{layout: layout, self: id.Node, own: cmp.Or(c.Level, topics.HighestLevel()), mark: c.Folder.meta.Raise, peers: map[string]peerLevel{}}
+	l := &levels{layout: layout, self: id.Node, own: cmp.Or(c.Level, topics.HighestLevel()), mark: c.Folder.meta.Raise, peers: map[uint64]peerLevel{}}
 	if c.ReadOnly {
 		l.mark = func(topics.Level) error { return nil } // such a node stores nothing
 	}
@@ -60,10 +60,9 @@ func (l *levels) connected(peer uint64, up bool) {
 func (l *levels) update(peer uint64, change func(*peerLevel)) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	name := l.layout().Name(peer)
-	p := l.peers[name]
+	p := l.peers[raftnode.NodeOf(peer)]
 	change(&p)
-	l.peers[name] = p
+	l.peers[raftnode.NodeOf(peer)] = p
 }
 
 // nodes returns the level that each node supports. That of a node which is not connected is 0,
@@ -75,7 +74,7 @@ func (l *levels) nodes() []nodestatus.NodeLevel {
 	nodes := make([]nodestatus.NodeLevel, len(all))
 	for i, n := range all {
 		nodes[i].Node = n.Name
-		if p := l.peers[n.Name]; n.Name == l.self {
+		if p := l.peers[n.Number()]; n.Name == l.self {
 			nodes[i].Supported = int(l.own)
 		} else if p.connected {
 			nodes[i].Supported = int(p.supported)

@@ -1,14 +1,15 @@
 package member
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"net"
-	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
 
+	"github.com/wiber/wiber/manifests/v1alpha1"
 	"github.com/wiber/wiber/raftnode"
 	"github.com/wiber/wiber/raftnode/transport"
 	"github.com/wiber/wiber/topics/nodestatus"
@@ -28,8 +29,12 @@ type links struct {
 	tcp   atomic.Pointer[transport.TCP]
 	ready chan struct{} // closed by open
 
-	mu     sync.Mutex // guards states
-	states []nodestatus.Link
+	mu     sync.Mutex                 // guards states
+	states map[uint64]nodestatus.Link // by number and without names, which a guest does not have yet
+}
+
+func newLinks() *links {
+	return &links{ready: make(chan struct{}), states: make(map[uint64]nodestatus.Link)}
 }
 
 func (l *links) open(tcp *transport.TCP) {
@@ -63,43 +68,54 @@ func (l *links) Close() {
 	}
 }
 
+// setPeers changes the peers, and the bytes that may wait to be sent to each.
+func (l *links) setPeers(peers map[uint64]v1alpha1.NodeSpec, queueBytes int) {
+	tcp := l.tcp.Load()
+	tcp.SetQueueBytes(queueBytes)
+	tcp.SetPeers(linkPeers(peers))
+}
+
 // set records whether a peer is connected.
-func (l *links) set(node string, up bool, now time.Time) {
+func (l *links) set(peer uint64, up bool, now time.Time) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	i := slices.IndexFunc(l.states, func(s nodestatus.Link) bool { return s.Node == node })
-	switch {
-	case i < 0:
-		l.states = append(l.states, nodestatus.Link{Node: node, Up: up, Since: now})
-	case l.states[i].Up != up:
-		l.states[i].Up, l.states[i].Since = up, now
+	if s, known := l.states[raftnode.NodeOf(peer)]; !known || s.Up != up {
+		l.states[raftnode.NodeOf(peer)] = nodestatus.Link{Up: up, Since: now}
 	}
 }
 
-func (l *links) list() []nodestatus.Link {
+func (l *links) state(number uint64) nodestatus.Link {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	return slices.Clone(l.states)
+	return l.states[number]
+}
+
+func (l *links) isUp(number uint64) bool { return l.state(number).Up }
+
+// linkStates returns the state of the link to each other node. It is empty if the node is read-only.
+func (n *node) linkStates(e *Engine) (all []nodestatus.Link) {
+	for _, m := range e.layout().Nodes() {
+		if s := n.links.state(m.Number()); m.Name != n.o.Node && !e.c.ReadOnly {
+			s.Node, s.Since = m.Name, cmp.Or(s.Since, n.start)
+			all = append(all, s)
+		}
+	}
+	return all
 }
 
 // openLinks opens the links to the other nodes.
 func (n *node) openLinks(e *Engine) error {
-	id, spec := n.identity(), n.o.Cluster.Spec
-	peers, names := make(map[uint64]string), make(map[uint64]string)
-	for _, m := range id.Member.Nodes {
-		if s, ok := spec.Node(m.Name); ok {
-			peers[m.number()], names[m.number()] = peerAddr(s), m.Name
-		}
-		if m.Name != id.Node {
-			n.links.set(m.Name, false, n.wall())
-		}
+	id := n.identity()
+	peers, names := make(map[uint64]string), map[uint64]string{raftnode.NodeOf(e.id): id.Node}
+	for number, s := range n.peers(e.layout()) {
+		peers[number], names[number] = peerAddr(s), s.ID
 	}
 	// Use the address of the open port, because the node's host name may not resolve any more.
 	local, _, _ := net.SplitHostPort(n.ports.peer.Addr().String())
 	tcp, err := transport.NewTCP(transport.TCPOptions{
 		ID: e.id, Cluster: id.Member.ClusterID, Incarnation: uint64(id.Start), Peers: peers, Names: names,
-		LocalHost: local, Key: n.o.Key, Receiver: n.receiver(e), Logger: n.log, QueueBytes: n.limits().link,
-		PlannedPort: func(node uint64) int { return n.o.plannedPort(names[node]) },
+		LocalHost: local, Key: n.o.Key, Receiver: n.receiver(e), Logger: n.log, QueueBytes: e.limits().link,
+		PlannedPort: func(node uint64) int { return n.o.plannedPort(e.nodeName(node)) },
 	})
 	if err != nil {
 		return err
@@ -132,12 +148,12 @@ func (n *node) receiver(e *Engine) transport.Receiver {
 			}
 		},
 		OnUp: func(peer uint64) {
-			n.links.set(e.nodeName(peer), true, n.wall())
+			n.links.set(peer, true, n.wall())
 			n.resolver.refresh(e.nodeName(peer)) // the peer may have come back with another address
 			n.inbox.do(func() { e.PeerUp(peer) })
 		},
 		OnDown: func(peer uint64) {
-			n.links.set(e.nodeName(peer), false, n.wall())
+			n.links.set(peer, false, n.wall())
 			n.inbox.do(func() { e.PeerDown(peer) })
 		},
 		OnLink: func(peer uint64, up bool) { n.inbox.do(func() { e.Linked(peer, up) }) },
@@ -145,7 +161,7 @@ func (n *node) receiver(e *Engine) transport.Receiver {
 	hello, accept := r.Hello, r.Accept
 	r.Hello = func(peer uint64) transport.Hello {
 		h := hello(peer)
-		h.Ports = greetingPorts(n.self)
+		h.Name, h.Host, h.Ports = n.self.ID, n.self.Host, greetingPorts(n.self)
 		return h
 	}
 	r.Accept = func(peer uint64, h transport.Hello) error {
@@ -158,9 +174,8 @@ func (n *node) receiver(e *Engine) transport.Receiver {
 	takesPart := r.OnFirst
 	r.OnFirst = func(peer, incarnation uint64) {
 		takesPart(peer, incarnation)
-		n.time.ref.Connected(raftnode.NodeOf(peer), incarnation)
-		if g := n.gossip.Load(); g != nil {
-			g.Connected(e.nodeName(peer), incarnation)
+		if m, known := e.layout().Node(peer); known {
+			n.peerTakesPart(m, incarnation)
 		}
 	}
 	return r

@@ -124,7 +124,6 @@ type node struct {
 	inbox   inbox
 	settlec chan struct{} // wakes the settle loop
 	layoutc chan struct{} // wakes the layout loop
-	peersc  chan struct{} // wakes the loop that passes the peers to links, gossip and clock
 	// greeted is set when the peers that ran at the start have not refused this node.
 	greeted atomic.Bool
 
@@ -256,9 +255,9 @@ func open(o Options) (n *node, release func(), err error) {
 	n = &node{
 		o: o, clock: o.Clock, log: o.Logger.With("node", o.Node), self: self, dir: filepath.Join(root.Name(), o.Node),
 		tick: time.Duration(o.Cluster.Spec.ElectionTimeout) / group.ElectionTicks, guard: newGuard(o),
-		inbox: newInbox(), settlec: make(chan struct{}, 1), links: &links{ready: make(chan struct{})},
-		layoutc: make(chan struct{}, 1), peersc: make(chan struct{}, 1),
-		exit: newExit(o), resolver: newResolver(o.Clock, o.Node, o.Cluster.Spec.Nodes),
+		inbox: newInbox(), settlec: make(chan struct{}, 1), links: newLinks(),
+		layoutc: make(chan struct{}, 1),
+		exit:    newExit(o), resolver: newResolver(o.Clock),
 	}
 	n.start = n.wall()
 	fsys := n.watchdog.FS(vfs.Under(root))
@@ -502,7 +501,8 @@ func (n *node) startEngine() (err error) {
 	e, err := NewEngine(EngineConfig{
 		Folder: n.folder, Log: log, Transport: n.links,
 		Reference: n.time.ref.Now, Raw: n.clock.Raw,
-		Mono: n.clock.Mono, Wake: n.inbox.wake, WakeSettle: n.wakeSettle, Changed: n.layoutChanged, Logger: n.log, Nodes: spec.Nodes,
+		Mono: n.clock.Mono, Wake: n.inbox.wake, WakeSettle: n.wakeSettle, Changed: n.layoutChanged, ClockFits: n.time.ref.Fits,
+		Logger: n.log, Nodes: spec.Nodes,
 		DedupIDs: uint64(spec.DedupIDs), AutoCreateTopics: spec.AutoCreateTopics, Retention: catalogue.Retention(spec.Retention), ReadOnly: readOnly,
 		ScrubInterval: spec.ScrubInterval.Duration(), Memory: spec.Memory, Rescue: n.o.Rescue,
 	})

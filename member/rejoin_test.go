@@ -200,7 +200,7 @@ func TestReplacementWaitsForAllPeers(t *testing.T) {
 
 	// n3 returns with a program that cannot confirm.
 	c.start("n3", nil, disk)
-	c.until("n3 is not connected", func() {}, func() bool { return n1.levels.ofPeer("n3") != 0 })
+	c.until("n3 is not connected", func() {}, func() bool { return n1.levels.ofPeer(3) != 0 })
 	if n1.levels.greeted(3, confirmLevel-1); !n1.ConfirmReplacement() {
 		t.Error("n1 waits for an older program")
 	}

@@ -10,13 +10,14 @@ import (
 	"time"
 
 	"github.com/wiber/wiber/manifests/v1alpha1"
+	"github.com/wiber/wiber/raftnode/transport"
 	"github.com/wiber/wiber/timesvc"
 )
 
 func TestResolverFollowsAPeerToAnotherAddress(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		r := newResolver(timesvc.NewSystem(timesvc.Skew{}), "n1", []v1alpha1.NodeSpec{
-			{ID: "n1", Host: "self"}, {ID: "n2", Host: "hangs"}, {ID: "n3", Host: "moves", PeerPort: 9201}, {ID: "n4", Host: "10.0.0.4", PeerPort: 9201}})
+		r := newResolver(timesvc.NewSystem(timesvc.Skew{}))
+		r.set(map[uint64]v1alpha1.NodeSpec{2: {ID: "n2", Host: "hangs"}, 3: {ID: "n3", Host: "moves", PeerPort: 9201}, 4: {ID: "n4", Host: "10.0.0.4", PeerPort: 9201}})
 		var record atomic.Value // the address of n3 in DNS; "" if there is none
 		var silent atomic.Bool
 		record.Store("")
@@ -58,6 +59,38 @@ func TestResolverFollowsAPeerToAnotherAddress(t *testing.T) {
 			if addr, _ := r.addr("n3"); addr.String() != step.want {
 				t.Errorf("%s: n3 is at %v, want %s", step.name, addr, step.want)
 			}
+		}
+	})
+}
+
+func TestResolverFollowsTheLayout(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		r := newResolver(timesvc.NewSystem(timesvc.Skew{}))
+		var oldLookups atomic.Int32
+		r.lookup = func(_ context.Context, _, host string) ([]netip.Addr, error) {
+			if host == "old" {
+				oldLookups.Add(1)
+				return []netip.Addr{netip.MustParseAddr("10.0.0.1")}, nil
+			}
+			return []netip.Addr{netip.MustParseAddr("10.0.0.2")}, nil
+		}
+		go r.run(t.Context(), func(string) bool { return false })
+		check := func(what, host string, port int, want string) {
+			r.set(map[uint64]v1alpha1.NodeSpec{2: {ID: "n2", Host: host, PeerPort: port}})
+			synctest.Wait()
+			if addr, _ := r.addr("n2"); addr.String() != want {
+				t.Errorf("%s: n2 is at %v, want %s", what, addr, want)
+			}
+		}
+		check("added", "old", 1, "10.0.0.1:1")
+		check("another port", "old", 2, "10.0.0.1:2")
+		r.greeted("n2", transport.Ports{Peer: 2})
+		check("another port, which the running node does not use yet", "old", 3, "10.0.0.1:2")
+		check("another host", "new", 3, "10.0.0.2:3")
+		r.set(nil)
+		time.Sleep(time.Minute)
+		if addr, ok := r.addr("n2"); ok || oldLookups.Load() != 1 {
+			t.Errorf("a removed node is at %v, and its first host was looked up %d times", addr, oldLookups.Load())
 		}
 	})
 }

@@ -45,7 +45,7 @@ func (n movingNode) Connected(id uint64) bool { return id == n.e.id || n.e.host.
 
 func (n movingNode) Unfit(node topics.Node) string {
 	e := n.e
-	switch level := e.levels.ofPeer(node.Name); {
+	switch level := e.levels.ofPeer(node.RaftID); {
 	case node.RaftID == e.id || node.State != topics.NodeJoining:
 	case level == 0:
 		return "it is not connected"
@@ -160,7 +160,7 @@ func (e *Engine) refuseLayout(l *topics.Layout, change topics.LayoutChange) stri
 	case change.Revision <= l.Revision:
 		return outdatedRevision(change.Revision, l.Revision)
 	}
-	return move.Check(l, change, func(id uint64) bool { return id == e.id || e.levels.ofPeer(e.nodeName(id)) > 0 })
+	return move.Check(l, change, func(id uint64) bool { return id == e.id || e.levels.ofPeer(id) > 0 })
 }
 
 func outdatedRevision(got, have uint64) string {
