@@ -68,7 +68,6 @@ func (n *node) newClock() (*clock, error) {
 	}
 	l := n.layout()
 	c.nodes.Store(l)
-	n.resolver.set(n.peers(l))
 	o := timesvc.ReferenceOptions{Clock: n.clock, Self: c.self, Incarnation: uint64(id.Start), Voters: likelyVoters(l)}
 	o.Others = c.others(l, o.Voters)
 	if s, ok := n.clock.(interface{ Skew() timesvc.Skew }); ok && !s.Skew().IsZero() {

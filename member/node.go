@@ -365,6 +365,7 @@ func (n *node) run(ctx context.Context) (err error) {
 		n.log.Info("stopped before joining the cluster", "reason", n.exit.reason)
 		return nil
 	} else if err == nil {
+		n.resolver.set(n.peers(n.layout()))
 		if n.time, err = n.startClock(); err == nil {
 			wg.Go(func() { n.time.run(hard) })
 			n.time.await(hard)

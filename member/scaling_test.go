@@ -5,6 +5,7 @@ import (
 	"encoding/json"
 	"fmt"
 	"io"
+	"log/slog"
 	"net/http"
 	"os"
 	"path/filepath"
@@ -42,7 +43,17 @@ func newScaling(t *testing.T, nodes int) *scaling {
 func (s *scaling) start(id string, file ...string) {
 	c := s.all.Clone()
 	c.Spec.Nodes = slices.DeleteFunc(c.Spec.Nodes, func(n v1alpha1.NodeSpec) bool { return !slices.Contains(file, n.ID) })
-	s.nodes[id] = startNode(s.t, c, id)
+	s.nodes[id] = startNodeWith(s.t, c, id, func(o *Options) { o.Logger = slog.New(slog.NewTextHandler(noRefusals{testWriter{s.t}}, nil)) })
+}
+
+// noRefusals fails the test if a node warns of a refused connection, which a removal is no reason for.
+type noRefusals struct{ testWriter }
+
+func (w noRefusals) Write(b []byte) (int, error) {
+	if bytes.Contains(b, []byte("level=WARN")) && (bytes.Contains(b, []byte("refused a peer")) || bytes.Contains(b, []byte("peer refused"))) {
+		w.t.Errorf("unexpected warning: %s", b)
+	}
+	return w.testWriter.Write(b)
 }
 
 func (s *scaling) stop(id string) {

@@ -2,9 +2,11 @@ package transport
 
 import (
 	"encoding/binary"
+	"errors"
 	"fmt"
 	"hash/crc32"
 	"io"
+	"log/slog"
 	"net"
 	"slices"
 	"strconv"
@@ -123,6 +125,29 @@ type RefusedError struct {
 
 func (e *RefusedError) Error() string {
 	return fmt.Sprintf("transport: connection with node %s refused: %s", e.Peer, e.Reason)
+}
+
+// supersededError is the refusal of a raft id that the cluster has given up. That is how a removed
+// or replaced node learns of it, so it is no reason for a warning.
+type supersededError struct{ *RefusedError }
+
+func (e supersededError) Unwrap() error { return e.RefusedError }
+
+// refuse returns the error of a connection that has ended with this verdict.
+func (v verdict) refuse(peer, reason string) error {
+	err := &RefusedError{Peer: peer, Reason: reason}
+	if v == replaced {
+		return supersededError{err}
+	}
+	return err
+}
+
+// levelOf returns the level at which a refusal is logged.
+func levelOf(err error) slog.Level {
+	if errors.As(err, new(supersededError)) {
+		return slog.LevelInfo
+	}
+	return slog.LevelWarn
 }
 
 // greeting is the first message of the dialler.

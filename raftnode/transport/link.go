@@ -129,7 +129,7 @@ func (l *link) dial(ctx context.Context) (*peerConn, error) {
 		return nil, &RefusedError{Peer: l.t.name(l.node), Reason: otherRecovery.String()}
 	}
 	if err := l.t.opts.Receiver.Accept(a.from, a.Hello); err != nil {
-		return nil, &RefusedError{Peer: l.t.name(l.node), Reason: err.Error()}
+		return nil, a.verdict.refuse(l.t.name(l.node), err.Error())
 	}
 	if a.verdict != welcome {
 		return nil, &RefusedError{Peer: l.t.name(l.node), Reason: a.verdict.String()}
@@ -231,7 +231,7 @@ func (l *link) logEnd(err error) {
 	switch {
 	case errors.As(err, &refused):
 		if l.refusal != refused.Reason {
-			l.t.log(slog.LevelWarn, "peer refused the connection", "peer", l.t.name(l.node), "addr", l.route.configured(), "reason", refused.Reason)
+			l.t.log(levelOf(err), "peer refused the connection", "peer", l.t.name(l.node), "addr", l.route.configured(), "reason", refused.Reason)
 		}
 		l.failing, l.refusal = true, refused.Reason
 	case errors.Is(err, io.EOF):

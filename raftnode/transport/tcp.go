@@ -207,7 +207,7 @@ func (t *TCP) Serve(conn net.Conn) {
 	pc, err := t.greeted(conn)
 	if err != nil {
 		if t.ctx.Err() == nil {
-			t.refused.Log(t.ctx, slog.LevelWarn, "refused a peer's connection", "addr", conn.RemoteAddr().String(), "err", err)
+			t.refused.Log(t.ctx, levelOf(err), "refused a peer's connection", "addr", conn.RemoteAddr().String(), "err", err)
 		}
 		return
 	}
@@ -253,7 +253,7 @@ func (t *TCP) greeted(conn net.Conn) (*peerConn, error) {
 	}
 	_, err = conn.Write(a.append(nil))
 	if a.verdict != welcome {
-		return nil, &RefusedError{Peer: t.name(g.from), Reason: cmp.Or(reason, refusal(a.verdict))}
+		return nil, a.verdict.refuse(t.name(g.from), cmp.Or(reason, refusal(a.verdict)))
 	}
 	if err != nil {
 		t.ended(pc)
