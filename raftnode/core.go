@@ -36,7 +36,8 @@ type core struct {
 	err   error // see Host.Err
 
 	// The current Ready.
-	taken    bool // rd holds a Ready that is not advanced yet
+	taken    bool // rd holds a Ready that is not advanced yet, or rewrites is set
+	rewrites bool // record is not from a Ready; see Host.Rewrite
 	rd       raft.Ready
 	held     []Message         // messages to send when the append is durable
 	record   wal.Record        // what the append has to write
@@ -271,6 +272,10 @@ func (c *core) hardState() *raftpb.HardState {
 
 // advance completes the current Ready after its record is durable.
 func (c *core) advance(out *Output) {
+	if c.rewrites {
+		c.record, c.taken, c.rewrites, c.idle = wal.Record{}, false, false, false
+		return
+	}
 	for _, m := range c.held {
 		c.send(out, m.Raft)
 	}

@@ -34,6 +34,8 @@ type Replica struct {
 	// checkpoint was taken. It returns to 0 when the state has been fetched from another node.
 	lost  atomic.Uint64
 	phase atomic.Int32 // phaseRunning, unless a snapshot is being installed
+	// rewrite is the request of Rewrite that the raft loop has not taken yet, or nil.
+	rewrite atomic.Pointer[rewrite]
 
 	// Sender.mu guards the fields below.
 	sm        stateMachine

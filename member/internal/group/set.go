@@ -193,6 +193,7 @@ type Host interface {
 	Wake(raftnode.GroupID)
 	ReadIndex(g raftnode.GroupID, ctx uint64)
 	Stop(raftnode.GroupID)
+	Rewrite(g raftnode.GroupID, first, segment uint64)
 	Restart(raftnode.GroupID) error
 	Status() []raftnode.GroupStatus
 }

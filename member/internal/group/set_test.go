@@ -68,12 +68,13 @@ func newNode(t *testing.T) *node {
 }
 
 // These methods implement transport.Transport and Host.
-func (n *node) Send(_ uint64, m transport.Message) { n.sent = append(n.sent, m) }
-func (n *node) Close()                             {}
-func (n *node) Wake(id raftnode.GroupID)           { n.woken = append(n.woken, id) }
-func (n *node) ReadIndex(raftnode.GroupID, uint64) {}
-func (n *node) Stop(raftnode.GroupID)              {}
-func (n *node) Restart(raftnode.GroupID) error     { return nil }
+func (n *node) Send(_ uint64, m transport.Message)       { n.sent = append(n.sent, m) }
+func (n *node) Close()                                   {}
+func (n *node) Wake(id raftnode.GroupID)                 { n.woken = append(n.woken, id) }
+func (n *node) ReadIndex(raftnode.GroupID, uint64)       {}
+func (n *node) Stop(raftnode.GroupID)                    {}
+func (n *node) Rewrite(raftnode.GroupID, uint64, uint64) {}
+func (n *node) Restart(raftnode.GroupID) error           { return nil }
 
 func form() topics.Request {
 	return topics.NewForm(topics.Form{ClusterInfo: topics.ClusterInfo{Shards: 3}})

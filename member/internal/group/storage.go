@@ -125,6 +125,14 @@ func (g *Replica) Restart() {
 	g.o.Wake()
 }
 
+// rewrite holds the arguments of Rewrite.
+type rewrite struct{ first, segment uint64 }
+
+func (g *Replica) Rewrite(first, segment uint64) {
+	g.rewrite.Store(&rewrite{first, segment})
+	g.o.Wake()
+}
+
 func (g *Replica) ReleaseDedup() {
 	g.mu.Lock()
 	defer g.mu.Unlock()
@@ -162,10 +170,14 @@ func (g *Replica) OnStopped() {
 	g.o.WakeSettle()
 }
 
-// Switch stops and restarts the groups for which Replica.Stop or Replica.Restart was called. Only the
+// Switch carries out the requests of Replica.Stop, Replica.Restart and Replica.Rewrite. Only the
 // raft loop may call it.
 func (s *Set) Switch(host Host) error {
 	for _, g := range s.replicas {
+		if g.rewrite.Load() != nil {
+			r := g.rewrite.Swap(nil)
+			host.Rewrite(g.id, r.first, r.segment)
+		}
 		switch g.phase.Load() {
 		case phaseStop:
 			g.phase.Store(phaseStopping)

@@ -33,22 +33,25 @@ type node struct {
 	disk       *vfstest.Mem
 	host       *raftnode.Host
 	cat, shard *fake
+	followed   *fake // nil, or a shard that other nodes lead; see tail_test.go
 	now        time.Duration
 }
 
-func newNode(t *testing.T) *node {
-	n := startNode(t, vfstest.NewMem(rand.New(rand.NewPCG(1, 2))))
+func newNode(t *testing.T, followed ...raftnode.GroupID) *node {
+	n := startNode(t, vfstest.NewMem(rand.New(rand.NewPCG(1, 2))), followed...)
 	n.submit(n.cat, topics.NewForm(topics.Form{
 		ClusterInfo: topics.ClusterInfo{ID: [16]byte{1}, Shards: 3}, Nodes: []topics.Node{{Name: "n1", RaftID: 1}},
 	}))
 	return n
 }
 
-// startNode restores a node from a disk, and returns when it leads its groups.
-func startNode(t *testing.T, disk *vfstest.Mem) *node {
+// startNode restores a node from a disk, and returns when it leads its groups. The node may
+// follow one more shard, whose other voters are nodes 2 and 3.
+func startNode(t *testing.T, disk *vfstest.Mem, followed ...raftnode.GroupID) *node {
+	held := partial.Holding(slices.Concat(partial.Held(), followed)...)
 	n, quiet := &node{t: t, disk: disk}, slog.New(slog.DiscardHandler)
 	c := Config{
-		ID: 1, Layout: func() *layout.Layout { return partial }, FS: vfs.NewReserve(disk, "log/reserve"), Dir: ".",
+		ID: 1, Layout: func() *layout.Layout { return held }, FS: vfs.NewReserve(disk, "log/reserve"), Dir: ".",
 		Mono: func() time.Duration { n.now++; return n.now }, WakeSettle: func() {}, QueueBytes: func() int { return 1 << 20 },
 		Logger: quiet, Limited: quiet, ScrubInterval: time.Hour,
 	}
@@ -61,10 +64,16 @@ func startNode(t *testing.T, disk *vfstest.Mem) *node {
 	n.must(err)
 	n.cat = newFake(n, catalogueID, topics.NewCatalogue())
 	n.shard = newFake(n, shardID, topics.NewBroker())
-	n.must(n.Restore([]Replica{n.cat, n.shard}))
+	replicas := []Replica{n.cat, n.shard}
+	for _, id := range followed {
+		n.followed = newFake(n, id, topics.NewBroker())
+		n.followed.conf = &raftnode.ConfState{Voters: []uint64{1, 2, 3}}
+		replicas = append(replicas, n.followed)
+	}
+	n.must(n.Restore(replicas))
 	n.host, err = raftnode.New(raftnode.Config{
-		ID: 1, Groups: partial.Held(), Log: c.Log, Logger: quiet, Incarnation: 1,
-		Conf:     func(raftnode.GroupID) *raftnode.ConfState { return onlyN1 },
+		ID: 1, Groups: held.Held(), Log: c.Log, Logger: quiet, Incarnation: 1,
+		Conf:     func(id raftnode.GroupID) *raftnode.ConfState { return n.fake(id).conf },
 		Proposer: func(id raftnode.GroupID) raftnode.Proposer { return n.fake(id).leader },
 		Applied:  func(id raftnode.GroupID) uint64 { return n.fake(id).AppliedIndex() },
 	})
@@ -129,7 +138,9 @@ func (n *node) submit(g *fake, r topics.Request) {
 
 // stream returns the partition of a topic that is in this node's shard, and creates the topic first
 // if necessary.
-func (n *node) stream(name string) topics.Stream {
+func (n *node) stream(name string) topics.Stream { return n.streamIn(shardID, name) }
+
+func (n *node) streamIn(shard raftnode.GroupID, name string) topics.Stream {
 	topic, ok := n.catalogue().Lookup(name)
 	if !ok {
 		spec := topics.DefaultSpec
@@ -138,7 +149,7 @@ func (n *node) stream(name string) topics.Stream {
 		topic, _ = n.catalogue().Lookup(name)
 	}
 	s := topic.Stream(0)
-	for partial.GroupOf(s) != shardID {
+	for partial.GroupOf(s) != shard {
 		s.Partition++
 	}
 	return s
@@ -230,16 +241,18 @@ type fake struct {
 	Replica // nil: the methods that no test needs panic
 	n       *node
 	id      raftnode.GroupID
+	conf    *raftnode.ConfState
 	sm      machine
 	broker  *topics.Broker // nil for the catalogue
 	reader  *topics.Reader
 	leader  *topics.Leader
+	ahead   int64 // microseconds added to the leader's clock
 }
 
 func newFake(n *node, id raftnode.GroupID, sm machine) *fake {
-	f := &fake{n: n, id: id, sm: sm}
+	f := &fake{n: n, id: id, conf: onlyN1, sm: sm}
 	o := topics.LeaderOptions{ID: 1, Machine: sm,
-		Reference: func() (int64, int64) { return 1_000_000, 0 }, Raw: func() (time.Duration, uint32) { return 0, 0 }}
+		Reference: func() (int64, int64) { return 1_000_000 + f.ahead, 0 }, Raw: func() (time.Duration, uint32) { return 0, 0 }}
 	if f.broker, _ = sm.(*topics.Broker); f.broker != nil {
 		f.reader, o.View = topics.NewReader(new(sync.Mutex), f.broker, n.log), n.catalogue()
 	}
@@ -260,6 +273,8 @@ func (f *fake) Unload(segment uint64)                { f.broker.Unload(segment) 
 func (f *fake) FirstLive(s topics.Stream) uint64     { return f.broker.FirstLive(s) }
 func (f *fake) Removed() uint64                      { return f.broker.Removed() }
 
+func (f *fake) Rewrite(first, segment uint64) { f.n.host.Rewrite(f.id, first, segment) }
+
 func (f *fake) Status() raftnode.GroupStatus {
 	all := f.n.host.Status()
 	return all[slices.IndexFunc(all, func(s raftnode.GroupStatus) bool { return s.Group == f.id })]
@@ -274,7 +289,7 @@ func (f *fake) Checkpoint(whole bool) (*store.GroupState, error) {
 	if whole {
 		f.sm.ForgetCheckpoints()
 	}
-	conf, err := raftnode.EncodeConf(onlyN1)
+	conf, err := raftnode.EncodeConf(f.conf)
 	return &store.GroupState{Group: uint64(f.id), ConfState: conf, State: f.sm.Checkpoint()}, err
 }
 

@@ -27,6 +27,9 @@ type Replica interface {
 	// It returns nil if the replica has no state.
 	Checkpoint(whole bool) (*store.GroupState, error)
 
+	// Rewrite asks the raft loop to call raftnode.Host.Rewrite, and does not wait.
+	Rewrite(first, segment uint64)
+
 	Messages
 	Source
 	Receiver
@@ -108,6 +111,7 @@ type replica struct {
 	id      raftnode.GroupID
 	catchUp *catchUp // nil if the group needs no snapshot; owned by the settle loop
 	lookout lookout  // owned by the settle loop
+	stall   stall    // owned by the settle loop
 	// dropped is set each time this node drops a raft message because its disk is full. It is the
 	// index of the first entry in that message that contains a publish.
 	dropped atomic.Uint64

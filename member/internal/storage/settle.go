@@ -193,7 +193,11 @@ func (k *Keeper) checkpoint() (bool, error) {
 		return true, k.take(true)
 	}
 	sealed := k.log.Sealed()
-	if len(sealed) == 0 || !k.allApplied(sealed[0]) {
+	if len(sealed) == 0 {
+		return false, nil
+	}
+	if !k.allApplied(sealed[0]) {
+		k.rewriteTails(sealed[0])
 		return false, nil
 	}
 	segment := sealed[0].Number
